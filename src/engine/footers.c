@@ -96,7 +96,7 @@ static void write_footers(struct goblin *store, struct group *group)
             gb_segment_footer_encode(group->footers[i], segment->salt, writes[i].buffer);
         }
     }
-    gb_io_many(store->io, &store->footers.queue, writes, group->count, group->results);
+    gb_io_many(&store->footers.queue, writes, group->count, group->results);
     for (unsigned i = 0; i < group->count; i++) {
         if (asked[i]) {
             gb_store_count_write(store, GB_BLOCK, group->results[i]);

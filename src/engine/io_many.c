@@ -51,12 +51,11 @@ void gb_io_many_end(struct gb_queue **queue)
     }
 }
 
-void gb_io_many(struct gb_io *io, struct gb_queue **queue, const struct gb_operation *operations,
-                unsigned count, int *results)
+void gb_io_many(struct gb_queue **queue, const struct gb_operation *operations, unsigned count,
+                int *results)
 {
     GB_ASSERT(count <= GB_IO_MANY_MAX);
-    bool alone =
-        *queue == NULL && (count < 2 || io->ops->queue_create(io, GB_IO_MANY_MAX, queue) < 0);
+    bool alone = *queue == NULL || count < 2;
     int rc = 0;
     for (unsigned i = 0; i < count; i++) {
         if (results[i] == 0 && alone) {

@@ -67,6 +67,13 @@ static int build_segments(struct goblin *store, struct goblin_error *error)
         return rc;
     }
     atomic_fetch_add(&store->budget.other, store->segments.count * sizeof(struct gb_segment));
+    store->segments.tally = &store->tally;
+    if (store->segments.count > gb_descriptors_most()) {
+        gb_store_log(store, GOBLIN_LOG_INFO,
+                     "%u segments, and by RLIMIT_NOFILE %u may be open at once: their files are "
+                     "opened as they are needed",
+                     store->segments.count, gb_descriptors_most());
+    }
     return 0;
 }
 
@@ -92,6 +99,19 @@ static int build_lanes(struct goblin *store, struct goblin_error *error)
     }
     gb_store_rebudget(store);
     return 0;
+}
+
+/* Those of the background threads. Now, and not when they are first needed: that is under load,
+ * when descriptors are shortest. */
+static int build_queues(struct goblin *store, struct goblin_error *error)
+{
+    struct gb_io *io = store->io;
+    int rc = io->ops->queue_create(io, GB_IO_MANY_MAX, &store->footers.queue);
+    rc = rc < 0 ? rc : io->ops->queue_create(io, GB_IO_MANY_MAX, &store->wipes);
+    if (rc < 0) {
+        gb_error_set(error, "I/O queues: %s", goblin_strerror(rc));
+    }
+    return rc;
 }
 
 /* ---- the store ----------------------------------------------------------------------------- */
@@ -245,15 +265,11 @@ static int build(struct goblin *store, const struct goblin_options *options,
     if (rc == 0) {
         rc = build_segments(store, error);
     }
-    if (rc == 0 && store->segments.count > gb_descriptors_most()) {
-        gb_store_log(store, GOBLIN_LOG_INFO,
-                     "%u segments, and by RLIMIT_NOFILE %u may be open at once: their files are "
-                     "opened as they are needed",
-                     store->segments.count, gb_descriptors_most());
-    }
     if (rc == 0) {
-        store->segments.tally = &store->tally;
         rc = build_lanes(store, error);
+    }
+    if (rc == 0 && !options->read_only) {
+        rc = build_queues(store, error);
     }
     if (rc == 0) {
         rc = gb_admission_init(store);

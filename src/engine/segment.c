@@ -346,7 +346,7 @@ void gb_segments_sync_many(struct gb_segments *segments, struct gb_queue **queue
         asked += results[i] == 0;
         gb_drive_cache_emptied(&segments->drives[some[i]->drive].cache);
     }
-    gb_io_many(segments->io, queue, syncs, count, results);
+    gb_io_many(queue, syncs, count, results);
     if (segments->tally != NULL) {
         gb_tally_add_shared(segments->tally, GB_COUNT_device_syncs, asked);
     }

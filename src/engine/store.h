@@ -64,7 +64,7 @@ struct gb_worker {
 /* See footers.h. */
 struct gb_footers {
     pthread_mutex_t lock;     /* one round at a time; taken before those of lanes */
-    struct gb_queue *queue;   /* under it; NULL until it is needed */
+    struct gb_queue *queue;   /* under it */
     _Atomic uint32_t waiting; /* segments without theirs */
 };
 
@@ -115,7 +115,7 @@ struct goblin {
     _Atomic uint32_t poked;      /* one bit for each thread that has work */
     struct gb_throttle throttle;
     bool pile_turn;         /* the cleaner's, see victim.c */
-    struct gb_queue *wipes; /* the cleaner's, see headers.c; NULL until it is needed */
+    struct gb_queue *wipes; /* the cleaner's, see headers.c */
     struct gb_footers footers;
     _Atomic uint32_t reclaim_failures; /* rises when the keeper found nothing to reclaim */
     uint64_t expire_cursor;            /* the keeper's, over the index */

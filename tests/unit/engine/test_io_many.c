@@ -49,7 +49,8 @@ static void operations__are_told_their_own_results(void **state)
     int results[COUNT] = {0};
     fill(operations, file);
     simdisk_fail_nth(io, SIMDISK_WRITE, BAD);
-    gb_io_many(io, &queue, operations, COUNT, results);
+    assert_int_equal(io->ops->queue_create(io, GB_IO_MANY_MAX, &queue), 0);
+    gb_io_many(&queue, operations, COUNT, results);
     assert_non_null(queue);
     unsigned failed = 0;
     for (unsigned i = 0; i < COUNT; i++) {
@@ -61,7 +62,7 @@ static void operations__are_told_their_own_results(void **state)
     }
     assert_int_equal(failed, 1);
     /* What has a fault is left out the next time, and keeps it. */
-    gb_io_many(io, &queue, operations, COUNT, results);
+    gb_io_many(&queue, operations, COUNT, results);
     for (unsigned i = 0; i < COUNT; i++) {
         failed -= results[i] == -EIO;
     }
@@ -73,28 +74,17 @@ static void operations__are_told_their_own_results(void **state)
     io->ops->destroy(io);
 }
 
-static int refuse_queue(struct gb_io *io, unsigned depth, struct gb_queue **out)
-{
-    (void)io;
-    (void)depth;
-    (void)out;
-    return -ENOMEM;
-}
-
 static void operations__follow_each_other_where_there_is_no_queue(void **state)
 {
     (void)state;
     struct gb_io *io = simdisk_create(1);
     struct gb_file *file = open_file(io);
-    struct gb_io_ops ops = *io->ops;
-    ops.queue_create = refuse_queue;
-    struct gb_io poor = {.ops = &ops};
     struct gb_operation operations[COUNT];
     struct gb_queue *queue = NULL;
     int results[COUNT] = {0};
     fill(operations, file);
     simdisk_fail_nth(io, SIMDISK_WRITE, BAD);
-    gb_io_many(&poor, &queue, operations, COUNT, results);
+    gb_io_many(&queue, operations, COUNT, results);
     assert_null(queue);
     for (unsigned i = 0; i < COUNT; i++) {
         assert_int_equal(results[i], i + 1 == BAD ? -EIO : 0);
