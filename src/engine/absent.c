@@ -11,8 +11,7 @@ bool gb_absent_note(struct goblin *store, uint32_t slot)
     return lost;
 }
 
-/* Whether the lane may have written to a drive or segment that has been lost. */
-static bool touched_lost(const struct goblin *store, unsigned lane)
+bool gb_absent_touches(const struct goblin *store, unsigned lane)
 {
     unsigned home = gb_segments_home(&store->segments, lane);
     bool strayed = (store->drives[0].identity.strayed >> lane & 1) != 0;
@@ -43,7 +42,7 @@ void gb_absent_settle(struct goblin *store, bool exact)
     struct doubt doubt = {.store = store};
     unsigned lanes = 0;
     for (unsigned i = 0; i < store->lane_count; i++) {
-        doubt.lanes[i] = !exact && touched_lost(store, i);
+        doubt.lanes[i] = !exact && gb_absent_touches(store, i);
         lanes += doubt.lanes[i];
     }
     if (lanes == 0) {

@@ -430,6 +430,8 @@ static int take_objects(struct input *input, const struct gb_chunk_header *heade
         const unsigned char *extents = list > 0 ? input->body + at : NULL;
         at += list;
         if (!input->covered[gb_place_slot(entry.place)]) {
+            struct gb_segment *segment = gb_segment_at(&input->store->segments, entry.place);
+            segment->held |= segment->status == GB_SEGMENT_SEALED;
             (void)gb_absent_note(input->store, gb_place_slot(entry.place));
             continue; /* its segment is gone, or is replayed */
         }

@@ -302,9 +302,37 @@ static int by_generation(const void *a, const void *b)
     return (x->generation > y->generation) - (x->generation < y->generation);
 }
 
+/* Whether no object that the checkpoint lists has to come from the log. */
+static bool covers_its_objects(const struct gb_segments *segments, const bool *covered)
+{
+    bool all = true;
+    for (uint32_t i = 0; i < segments->count; i++) {
+        const struct gb_segment *segment = &segments->table[i];
+        all &= covered[i] || !segment->held || segment->status != GB_SEGMENT_SEALED;
+    }
+    return all;
+}
+
+/* Of a segment that the checkpoint does not cover. If that is `complete`, exact and in no need of
+ * the log, it is of an opening that missed the segment and did not come to its end. Should another
+ * part of its lane be lost now, nothing tells any more which of its objects had been replaced. */
+static bool counts(struct goblin *store, const struct gb_segment *segment, uint64_t floor,
+                   bool complete)
+{
+    if (segment->generation >= floor && complete && gb_absent_touches(store, segment->lane)) {
+        gb_store_log(
+            store, GOBLIN_LOG_WARN,
+            "segment %u was missed by an earlier opening, and another drive or segment was lost "
+            "since: its objects are dropped, for that may have held newer values of them",
+            segment->slot);
+        return false;
+    }
+    return segment->generation >= floor;
+}
+
 /* Everything of a lane from its first uncovered segment on, oldest first: a covered one that is
  * newer may hold the delete of what an older, uncovered one brings back. */
-static int replay_uncovered(struct goblin *store, const bool *covered, uint64_t floor)
+static int replay_uncovered(struct goblin *store, const bool *covered, uint64_t floor, bool exact)
 {
     uint64_t first[GB_LANES_MAX];
     for (unsigned i = 0; i < GB_LANES_MAX; i++) {
@@ -315,10 +343,12 @@ static int replay_uncovered(struct goblin *store, const bool *covered, uint64_t 
     if (order == NULL) {
         return -ENOMEM;
     }
+    bool complete = exact && covers_its_objects(segments, covered);
     uint32_t count = 0;
     for (uint32_t i = 0; i < segments->count; i++) {
         struct gb_segment *segment = &segments->table[i];
-        if (segment->status == GB_SEGMENT_SEALED && (covered[i] || segment->generation >= floor)) {
+        if (segment->status == GB_SEGMENT_SEALED &&
+            (covered[i] || counts(store, segment, floor, complete))) {
             order[count++] = segment;
             if (!covered[i]) {
                 first[segment->lane] = gb_min(first[segment->lane], segment->generation);
@@ -390,7 +420,7 @@ static int recover_all(struct goblin *store, bool *covered, struct goblin_error 
         rc = judge_floor(store, &floor, error);
     }
     rc = rc < 0 ? rc : gb_headers_judge(store, exact, error);
-    rc = rc < 0 ? rc : replay_uncovered(store, covered, floor);
+    rc = rc < 0 ? rc : replay_uncovered(store, covered, floor, exact);
     rc = rc < 0 ? rc : gb_batches_judge(store, exact);
     if (rc == 0) {
         gb_absent_settle(store, exact);

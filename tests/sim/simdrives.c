@@ -90,9 +90,9 @@ void simdrives_note(struct simrun *run, bool open)
 
 bool simdrives_explain(const char *line)
 {
-    static const char *const lines[] = {"what lay on it is lost", "emptied and is used again",
-                                        "takes the place of drive", "before a drive or segment",
-                                        "before the loss of a drive"};
+    static const char *const lines[] = {
+        "what lay on it is lost",    "emptied and is used again",  "takes the place of drive",
+        "before a drive or segment", "before the loss of a drive", "missed by an earlier opening"};
     for (size_t i = 0; i < sizeof(lines) / sizeof(lines[0]); i++) {
         if (strstr(line, lines[i]) != NULL) {
             return true;
