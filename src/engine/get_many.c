@@ -5,7 +5,7 @@
 
 #include "engine/reader_internal.h"
 
-#define AT_ONCE 32u
+#define AT_ONCE GB_INDEX_PREFETCH_MAX
 #define PENDING INT32_MAX /* no result */
 
 struct many {
@@ -66,11 +66,8 @@ static int start_group(struct many *many, size_t count)
     uint64_t hash[AT_ONCE];
     for (size_t i = 0; i < count; i++) {
         hash[i] = gb_index_hash(requests[i].key.data, requests[i].key.len);
-        gb_index_prefetch(index, hash[i]);
     }
-    for (size_t i = 0; i < count; i++) {
-        gb_index_prefetch_item(index, hash[i]);
-    }
+    gb_index_prefetch_many(index, hash, count, true);
     int rc = 0;
     reader->gathers = true;
     for (size_t i = 0; rc == 0 && i < count; i++) {

@@ -102,6 +102,52 @@ void gb_index_prefetch_item(const struct gb_index *index, uint64_t hash)
     }
 }
 
+/* Back to back: a prefetch that misses the TLB holds the processor up, and only those within its
+ * window have their page tables walked meanwhile. */
+static void prefetch_all(const void *const *lines, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        __builtin_prefetch(lines[i]);
+    }
+}
+
+/* The first item in the bucket that may be the key's, or NULL. */
+static const char *guess_item(const struct gb_index *index, const struct gb_bucket *bucket,
+                              uint64_t hash)
+{
+    unsigned matches = gb_index_look_tags(bucket, hash);
+    if (matches == 0) {
+        return NULL;
+    }
+    uint64_t value = gb_index_slot(bucket, (unsigned)__builtin_ctz(matches) / 2 - 1);
+    return (const char *)gb_index_item(index, value);
+}
+
+void gb_index_prefetch_many(const struct gb_index *index, const uint64_t *hashes, size_t count,
+                            bool items)
+{
+    GB_ASSERT(count <= GB_INDEX_PREFETCH_MAX);
+    const void *homes[GB_INDEX_PREFETCH_MAX];
+    const void *lines[GB_INDEX_LOOK_HEAD * GB_INDEX_PREFETCH_MAX];
+    size_t line_count = 0;
+    uint64_t buckets = atomic_load_explicit(&index->buckets, memory_order_relaxed);
+    for (size_t i = 0; i < count; i++) {
+        homes[i] = &index->table[gb_index_home(buckets, hashes[i])];
+        __builtin_prefetch(homes[i]);
+    }
+    for (size_t i = 0; i < count; i++) {
+        const char *item = guess_item(index, homes[i], hashes[i]);
+        const struct gb_bucket *node = item == NULL ? gb_index_next(index, homes[i]) : NULL;
+        if (node != NULL) {
+            lines[line_count++] = node;
+        }
+        for (size_t line = 0; item != NULL && items && line < GB_INDEX_LOOK_HEAD; line++) {
+            lines[line_count++] = item + line * 64;
+        }
+    }
+    prefetch_all(lines, line_count);
+}
+
 uint64_t gb_index_count(const struct gb_index *index)
 {
     uint64_t count = 0;

@@ -43,6 +43,11 @@ void gb_index_prefetch(const struct gb_index *index, uint64_t hash);
  * gb_index_prefetch, or it waits for the bucket. */
 void gb_index_prefetch_item(const struct gb_index *index, uint64_t hash);
 
+/* Buckets and, if wanted, items of several keys, for little more than one wait each. */
+#define GB_INDEX_PREFETCH_MAX 32u
+void gb_index_prefetch_many(const struct gb_index *index, const uint64_t *hashes, size_t count,
+                            bool items);
+
 /* ---- without a lock (inside an RCU read-side critical section) ----------------------------- */
 
 /* A look at a key's bucket. */

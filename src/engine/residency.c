@@ -18,6 +18,7 @@
 
 #define FLOOR_BONUS    4.0  /* a floor's byte hides latency as well as saving device time */
 #define GREEDY_LIVE    0.85 /* blocks with less of themselves alive are walked first */
+#define KEPT_MUCH      0.75 /* of a block that was walked: with more, too little was freed */
 #define EPOCH_REQUESTS 6u   /* per object, until heat is halved */
 #define AHEAD_MAX      8u   /* blocks kept available for puts at the most, however many they take */
 #define AHEAD_PART     8u   /* nor more than 1/8 of all */
@@ -76,6 +77,15 @@ void gb_residency_tick(struct goblin *store, uint64_t requests)
 
 /* ---- which block --------------------------------------------------------------------------- */
 
+/* Its live bytes. Headers and keys weigh more: it is items that take time to move, not bytes, and
+ * that a block of nothing else frees little must not look like a want of memory. */
+static double weight_of(const struct gb_block *block)
+{
+    uint64_t live = atomic_load_explicit(&block->live, memory_order_relaxed);
+    uint32_t resident = (uint32_t)(live >> 32);
+    return resident + ((uint32_t)live - resident) * GREEDY_LIVE / KEPT_MUCH;
+}
+
 /* The block with the smallest live share if that is small; else, unless only such are wanted, the
  * oldest hot one, else the oldest cold one. */
 static uint32_t choose_block(struct goblin *store, bool only_empty)
@@ -94,7 +104,7 @@ static uint32_t choose_block(struct goblin *store, bool only_empty)
         if (block->state != GB_BLOCK_SEALED || atomic_load(&block->fillers) > 0) {
             continue;
         }
-        double live = (double)gb_block_live(block) / arena->block_bytes;
+        double live = weight_of(block) / arena->block_bytes;
         if (live < least_live) {
             least_live = live;
             emptiest = i;
@@ -149,7 +159,6 @@ static bool begin_walk(struct goblin *store, bool only_empty)
     }
     residency->block = block;
     residency->offset = block == 0 ? 64 : 0;
-    residency->ahead_offset = residency->offset;
     residency->ahead_first = residency->ahead_end = 0;
     residency->walked_live = gb_block_live(&store->arena.blocks[block]);
     residency->walked_kept = 0;
@@ -254,22 +263,38 @@ static uint32_t settle_item(struct goblin *store, struct gb_locked *locked, stru
     return gb_item_footprint(copy);
 }
 
-/* The next item of the block being walked. Looks at a few more beyond it, so that their buckets
- * come from memory while this one is dealt with. */
-static struct gb_item *next_item(struct goblin *store, uint64_t *hash)
+/* Looks at the items that the hand comes to next, so that their buckets come from memory at
+ * once. */
+static void look_at_next(struct goblin *store, uint64_t base)
 {
     struct gb_residency *residency = &store->residency;
     uint32_t fill = store->arena.blocks[residency->block].fill;
-    uint64_t base = (uint64_t)residency->block << store->arena.block_shift;
-    while (residency->ahead_end - residency->ahead_first < GB_RESIDENCY_AHEAD &&
-           residency->ahead_offset < fill) {
-        const struct gb_item *item = gb_arena_item(&store->arena, base + residency->ahead_offset);
-        uint64_t *ahead = &residency->ahead_hash[residency->ahead_end++ % GB_RESIDENCY_AHEAD];
-        *ahead = gb_index_hash(item->key, gb_item_key_len(item));
-        gb_index_prefetch(store->index, *ahead);
-        residency->ahead_offset += gb_item_footprint(item);
+    residency->ahead_first = residency->ahead_end = 0;
+    for (uint32_t at = residency->offset; residency->ahead_end < GB_RESIDENCY_AHEAD && at < fill;) {
+        const struct gb_item *item = gb_arena_item(&store->arena, base + at);
+        uint32_t bytes = gb_item_footprint(item);
+        /* Where an item ends is known when it has come; but neighbours are often of one size. */
+        uint64_t guess = at + (uint64_t)GB_RESIDENCY_AHEAD * bytes;
+        if (guess + 64 < fill) {
+            __builtin_prefetch(gb_arena_item(&store->arena, base + guess));
+            __builtin_prefetch(gb_arena_item(&store->arena, base + guess + 64));
+        }
+        residency->ahead_hash[residency->ahead_end++] =
+            gb_index_hash(item->key, gb_item_key_len(item));
+        at += bytes;
     }
-    *hash = residency->ahead_hash[residency->ahead_first++ % GB_RESIDENCY_AHEAD];
+    gb_index_prefetch_many(store->index, residency->ahead_hash, residency->ahead_end, false);
+}
+
+/* Of the block being walked. */
+static struct gb_item *next_item(struct goblin *store, uint64_t *hash)
+{
+    struct gb_residency *residency = &store->residency;
+    uint64_t base = (uint64_t)residency->block << store->arena.block_shift;
+    if (residency->ahead_first == residency->ahead_end) {
+        look_at_next(store, base);
+    }
+    *hash = residency->ahead_hash[residency->ahead_first++];
     return gb_arena_item(&store->arena, base + residency->offset);
 }
 
@@ -328,14 +353,14 @@ static void adjust_threshold(struct goblin *store)
 {
     struct gb_residency *residency = &store->residency;
     double kept = (double)residency->walked_kept / store->arena.block_bytes;
-    if (kept > 0.75) {
+    if (kept > KEPT_MUCH) {
         residency->threshold =
             residency->threshold * 2 < THRESHOLD_MAX ? residency->threshold * 2 : THRESHOLD_MAX;
     } else if (kept < 0.5 && residency->threshold > THRESHOLD_MIN) {
         residency->threshold *= 0.8;
     }
     /* Some blocks hold nothing but headers; that is no want of memory while others hold more. */
-    bool evict = kept > 0.75 && residency->threshold >= THRESHOLD_MAX && is_crowded(store);
+    bool evict = kept > KEPT_MUCH && residency->threshold >= THRESHOLD_MAX && is_crowded(store);
     if (evict && !residency->told) {
         residency->told = true; /* it may be so, and not, with every block */
         gb_store_log(

@@ -30,7 +30,7 @@
 struct goblin;
 
 /* Items that the hand looks at before it comes to them. */
-#define GB_RESIDENCY_AHEAD 4u
+#define GB_RESIDENCY_AHEAD 32u
 
 struct gb_residency {
     pthread_mutex_t lock;
@@ -38,8 +38,7 @@ struct gb_residency {
     struct gb_cursor cold;
     uint32_t block; /* being walked; GB_NO_BLOCK: none */
     uint32_t offset;
-    uint32_t ahead_offset; /* of the first item in it not looked at; hashes of those before it: */
-    uint32_t ahead_first;
+    uint32_t ahead_first; /* hashes of the items from there on */
     uint32_t ahead_end;
     uint64_t ahead_hash[GB_RESIDENCY_AHEAD];
     int64_t credit;       /* bytes freed by candidates' walks and not yet used */
