@@ -1,52 +1,133 @@
 /* When to sync drives. */
 #include "engine/drive_cache.h"
 
+#include <math.h>
+
 #include "base/bits.h"
 #include "base/clock.h"
 #include "engine/store.h"
 
-#define LOOK_NS   INT64_C(1000000000) /* a drive that is written to is measured so often */
-#define FADING    (1.0 / 32)          /* of what was measured, with each new measurement */
-#define FIRST_DUE (4 * GB_DRIVE_CACHE_LEAST)
-
-static uint64_t due_bytes(struct gb_drive_cache *cache)
-{
-    uint64_t due = atomic_load_explicit(&cache->due, memory_order_relaxed);
-    return due != 0 ? due : FIRST_DUE;
-}
+#define SECOND_NS       INT64_C(1000000000)
+#define PROBE_NS        (SECOND_NS / 32) /* between two at first; it doubles up to a second */
+#define PROBE_DOUBLINGS 5u
+#define PAUSE_NS        30000
+#define BRIEF_NS        INT64_C(2000000)
+#define MAJORITY        (GB_DRIVE_CACHE_SAMPLES / 2 + 1)
 
 void gb_drive_cache_wrote(struct goblin *store, unsigned drive, uint64_t bytes)
 {
     struct gb_drive_cache *cache = &store->drives[drive].cache;
     uint64_t before = atomic_fetch_add_explicit(&cache->bytes, bytes, memory_order_relaxed);
     bool step = before / GB_DRIVE_CACHE_LEAST != (before + bytes) / GB_DRIVE_CACHE_LEAST;
-    if (step && before + bytes >= due_bytes(cache) && store->sealer.running) {
+    if (step && gb_drive_cache_is_due(cache, before + bytes) && store->sealer.running) {
         gb_store_poke(store, GB_FLUSHER);
     }
 }
 
-/* Whether it is time for a sync of little, so that the fixed part is known. */
-static bool is_unknown(const struct gb_drive_cache *cache, int64_t now_ns)
+/* ---- learning ------------------------------------------------------------------------------ */
+
+/* The least that a majority keeps to; infinite while there is none. */
+static float median(const struct gb_drive_samples *samples)
 {
-    return now_ns - cache->looked_ns >= LOOK_NS;
+    uint64_t count = gb_min(samples->count, GB_DRIVE_CACHE_SAMPLES);
+    float least = INFINITY;
+    for (unsigned i = 0; i < count; i++) {
+        unsigned within = 0;
+        for (unsigned j = 0; j < count; j++) {
+            within += samples->waits[j] <= samples->waits[i];
+        }
+        least = within >= MAJORITY && samples->waits[i] < least ? samples->waits[i] : least;
+    }
+    return least;
 }
 
-/* The line through all measurements, of which older ones count less. */
+static unsigned best_order(const struct gb_drive_cache *cache)
+{
+    unsigned best = 0;
+    for (unsigned order = 1; order < GB_DRIVE_CACHE_ORDERS; order++) {
+        best = median(&cache->samples[order]) < median(&cache->samples[best]) ? order : best;
+    }
+    return best;
+}
+
 void gb_drive_cache_learn(struct gb_drive_cache *cache, uint64_t bytes, int64_t took_ns)
 {
-    double x = (double)bytes;
-    double y = (double)took_ns;
-    const double sample[GB_DRIVE_CACHE_SUMS] = {1, x, y, x * x, x * y};
-    double *sums = cache->sums;
-    for (unsigned i = 0; i < GB_DRIVE_CACHE_SUMS; i++) {
-        sums[i] += sample[i] - sums[i] * FADING;
+    uint64_t steps = gb_min(bytes, GB_DRIVE_CACHE_MOST) / GB_DRIVE_CACHE_LEAST;
+    if (steps == 0) {
+        return; /* another sync came first */
     }
-    double spread = sums[0] * sums[3] - sums[1] * sums[1];
-    double each = spread > 0 ? (sums[0] * sums[4] - sums[1] * sums[2]) / spread : 0;
-    double fixed = (sums[2] - each * sums[1]) / sums[0];
-    bool never = each <= 0 || fixed >= each * (double)GB_DRIVE_CACHE_MOST;
-    uint64_t due = never ? GB_DRIVE_CACHE_MOST : fixed > 0 ? (uint64_t)(fixed / each) : 0;
-    atomic_store(&cache->due, gb_max(due, GB_DRIVE_CACHE_LEAST));
+    struct gb_drive_samples *samples = &cache->samples[63 - __builtin_clzll(steps)];
+    samples->waits[samples->count++ % GB_DRIVE_CACHE_SAMPLES] =
+        (float)took_ns * (float)took_ns / (float)bytes;
+    cache->probing -= cache->probing > 0;
+    if (cache->probing == 0) {
+        unsigned best = best_order(cache);
+        cache->probes = best == cache->best ? cache->probes : 0;
+        cache->best = best;
+        atomic_store_explicit(&cache->step, GB_DRIVE_CACHE_LEAST << best, memory_order_relaxed);
+    }
+}
+
+void gb_drive_cache_probe(struct gb_drive_cache *cache)
+{
+    unsigned best = cache->best;
+    unsigned turn = cache->probes++;
+    uint64_t order =
+        turn % 2 == 0 ? turn / 2 % gb_max(best, 1) : gb_min(best + 1, GB_DRIVE_CACHE_ORDERS - 1);
+    cache->probing = MAJORITY;
+    atomic_store_explicit(&cache->step, GB_DRIVE_CACHE_LEAST << order, memory_order_relaxed);
+}
+
+static void keep_time(struct gb_drive_cache *cache, int64_t now_ns)
+{
+    if (now_ns - cache->faded_ns >= SECOND_NS) {
+        cache->faded_ns = now_ns;
+        atomic_fetch_sub_explicit(&cache->reading, 1, memory_order_relaxed);
+    }
+    /* One that is under way has the longest time: there may be little to sync. */
+    uint64_t doublings =
+        cache->probing > 0 ? PROBE_DOUBLINGS : gb_min(cache->probes, PROBE_DOUBLINGS);
+    if (now_ns - cache->probed_ns >= PROBE_NS << doublings &&
+        atomic_load(&cache->bytes) >= GB_DRIVE_CACHE_LEAST) {
+        cache->probed_ns = now_ns;
+        gb_drive_cache_probe(cache);
+    }
+}
+
+/* ---- one thing at a time ------------------------------------------------------------------- */
+
+static void wait_briefly(struct goblin *store, bool (*busy)(struct goblin *store))
+{
+    const struct timespec pause = {.tv_nsec = PAUSE_NS};
+    int64_t until_ns = gb_now_ns() + BRIEF_NS;
+    while (busy(store) && gb_now_ns() < until_ns) {
+        (void)nanosleep(&pause, NULL);
+    }
+}
+
+static bool is_writing(struct goblin *store)
+{
+    bool writing = false;
+    for (unsigned i = 0; !writing && i < store->lane_count; i++) {
+        writing = gb_lane_is_writing(&store->lanes[i]);
+    }
+    return writing;
+}
+
+static bool is_stepping(struct goblin *store)
+{
+    bool stepping = false;
+    for (unsigned i = 0; !stepping && i < store->drive_count; i++) {
+        const struct gb_drive_cache *cache = &store->drives[i].cache;
+        stepping = gb_drive_cache_is_due(cache, atomic_load(&cache->bytes)) ||
+                   atomic_load(&cache->syncing);
+    }
+    return stepping;
+}
+
+void gb_drive_caches_yield(struct goblin *store)
+{
+    wait_briefly(store, is_stepping);
 }
 
 /* ---- syncing ------------------------------------------------------------------------------- */
@@ -63,18 +144,19 @@ static bool may_have_lost(struct gb_segments *segments, struct gb_segment *segme
 
 /* Any file of the drive does. Should it fail, the drive may have dropped whatever was not safe yet,
  * and the next sync may succeed: see gb_segment_sync. */
-static int sync_drive(struct goblin *store, unsigned drive)
+static void sync_drive(struct goblin *store, unsigned drive)
 {
     struct gb_segments *segments = &store->segments;
     struct gb_drive_cache *cache = &store->drives[drive].cache;
-    uint64_t bytes = atomic_load(&cache->bytes);
     int64_t began_ns = gb_now_ns();
-    gb_drive_cache_emptied(cache);
+    atomic_store(&cache->syncing, true);
+    uint64_t bytes = atomic_exchange(&cache->bytes, 0);
     gb_store_count_sync(store);
     int rc = store->io->ops->file_sync(store->drives[drive].identity_file);
+    atomic_store(&cache->syncing, false);
     if (rc >= 0) {
         gb_drive_cache_learn(cache, bytes, gb_now_ns() - began_ns);
-        return 0;
+        return;
     }
     for (uint32_t i = 0; i < segments->count; i++) {
         struct gb_segment *segment = &segments->table[i];
@@ -82,7 +164,6 @@ static int sync_drive(struct goblin *store, unsigned drive)
             (void)gb_segments_fail(segments, segment, true);
         }
     }
-    return rc;
 }
 
 void gb_drive_caches_round(struct goblin *store)
@@ -90,14 +171,12 @@ void gb_drive_caches_round(struct goblin *store)
     int64_t now_ns = gb_now_ns();
     for (unsigned i = 0; i < store->drive_count; i++) {
         struct gb_drive_cache *cache = &store->drives[i].cache;
-        uint64_t bytes = atomic_load(&cache->bytes);
-        bool look = is_unknown(cache, now_ns);
-        if (store->drives[i].missing || bytes < (look ? GB_DRIVE_CACHE_LEAST : due_bytes(cache))) {
-            continue;
+        if (gb_drive_cache_is_read(cache)) {
+            keep_time(cache, now_ns);
         }
-        if (sync_drive(store, i) == 0 && look) {
-            (void)sync_drive(store, i);
-            cache->looked_ns = now_ns;
+        if (gb_drive_cache_is_due(cache, atomic_load(&cache->bytes))) {
+            wait_briefly(store, is_writing); /* so that a request may come in between */
+            sync_drive(store, i);
         }
     }
 }

@@ -4,32 +4,72 @@
  * Where a sync of little is quick, so that it is the bytes that take time, they are better asked
  * for often: then nobody waits for long. Where any sync takes its time they are not.
  *
- * So it is measured. With a fixed part f of every sync, a part b for each byte, and syncs after d
- * bytes each, reads wait in proportion to (f + b d)^2 / d, which is least at d = f / b.
+ * So it is measured. Where a sync after d bytes takes t, reads wait in proportion to t^2 / d. Of
+ * the powers of two, the drive's *step* is the d for which that is least, by the median of its last
+ * few syncs; others are tried, the less often the longer it has been the best.
  *
- * Threads: gb_drive_cache_wrote and gb_drive_cache_emptied by any; the rest is the sealer's.
+ * Threads: learning and rounds are the sealer's, the rest is for any. Atomics need no order: they
+ * say when to do what is right at any time.
  */
 #ifndef GB_ENGINE_DRIVE_CACHE_H
 #define GB_ENGINE_DRIVE_CACHE_H
 
 #include <stdatomic.h>
+#include <stdbool.h>
 #include <stdint.h>
 
 struct goblin;
 
-#define GB_DRIVE_CACHE_SUMS 5
+/* Below the least a sync is not worth the call; with the most a drive is left alone: segments that
+ * are sealed have it synced as often. */
+#define GB_DRIVE_CACHE_ORDERS  9u
+#define GB_DRIVE_CACHE_LEAST   UINT64_C(0x40000)
+#define GB_DRIVE_CACHE_MOST    (GB_DRIVE_CACHE_LEAST << (GB_DRIVE_CACHE_ORDERS - 1))
+#define GB_DRIVE_CACHE_SAMPLES 5u
 
+/* All zero to begin with. An order is how often the least step is doubled. */
 struct gb_drive_cache {
-    _Atomic uint64_t bytes;           /* written since the last sync began */
-    _Atomic uint64_t due;             /* that are worth a sync; 0: not known yet */
-    double sums[GB_DRIVE_CACHE_SUMS]; /* of 1, bytes, ns, bytes^2 and bytes * ns, fading */
-    int64_t looked_ns;                /* when little was synced last */
+    _Atomic uint64_t bytes;   /* written since the last sync began */
+    _Atomic uint64_t step;    /* bytes; 0: the least */
+    _Atomic unsigned reading; /* seconds until nobody counts as reading from the drive */
+    _Atomic bool syncing;     /* by the sealer */
+    struct gb_drive_samples {
+        float waits[GB_DRIVE_CACHE_SAMPLES]; /* t^2 / d, in a ring */
+        uint64_t count;
+    } samples[GB_DRIVE_CACHE_ORDERS];
+    unsigned best;     /* order */
+    unsigned probes;   /* since it is that */
+    unsigned probing;  /* syncs until the step is the best one again */
+    int64_t probed_ns; /* last */
+    int64_t faded_ns;  /* when `reading` was last counted down */
 };
 
-/* Below this a sync is not worth the call; a drive of which more are due is left alone: segments
- * that are sealed have it synced as often. */
-#define GB_DRIVE_CACHE_LEAST UINT64_C(0x80000)
-#define GB_DRIVE_CACHE_MOST  UINT64_C(0x4000000)
+static inline uint64_t gb_drive_cache_step(const struct gb_drive_cache *cache)
+{
+    uint64_t step = atomic_load_explicit(&cache->step, memory_order_relaxed);
+    return step != 0 ? step : GB_DRIVE_CACHE_LEAST;
+}
+
+/* A request reads from the drive. */
+static inline void gb_drive_cache_read(struct gb_drive_cache *cache)
+{
+    const unsigned lasts = 2;
+    if (atomic_load_explicit(&cache->reading, memory_order_relaxed) != lasts) {
+        atomic_store_explicit(&cache->reading, lasts, memory_order_relaxed);
+    }
+}
+
+static inline bool gb_drive_cache_is_read(const struct gb_drive_cache *cache)
+{
+    return atomic_load_explicit(&cache->reading, memory_order_relaxed) > 0;
+}
+
+/* Whether so many bytes are better written, and synced, now than with more. Never where nobody
+ * reads. */
+static inline bool gb_drive_cache_is_due(const struct gb_drive_cache *cache, uint64_t bytes)
+{
+    return gb_drive_cache_is_read(cache) && bytes >= gb_drive_cache_step(cache);
+}
 
 /* A write was handed to the drive: wakes the sealer when a sync is due. */
 void gb_drive_cache_wrote(struct goblin *store, unsigned drive, uint64_t bytes);
@@ -42,6 +82,13 @@ static inline void gb_drive_cache_emptied(struct gb_drive_cache *cache)
 
 /* A sync after so many bytes took so long. */
 void gb_drive_cache_learn(struct gb_drive_cache *cache, uint64_t bytes, int64_t took_ns);
+
+/* For the next few syncs the step is another: in turn one of the smaller, and twice the best. */
+void gb_drive_cache_probe(struct gb_drive_cache *cache);
+
+/* For background work that has time: waits, briefly, until no step of a drive that is read is being
+ * written or synced. A request then finds one operation before it, not a row of them. */
+void gb_drive_caches_yield(struct goblin *store);
 
 /* Syncs drives of which it is due. Blocks. */
 void gb_drive_caches_round(struct goblin *store);

@@ -132,6 +132,11 @@ bool gb_footers_due(struct goblin *store)
 {
     uint64_t most = gb_min(SCANNED_BYTES / store->segments.segment_bytes, GB_IO_MANY_MAX);
     most = gb_min(most, store->segments.count / WAITING_SHARE);
+    /* What is synced while the cleaner moves on, it need not wait for afterwards. With direct I/O
+     * that wins nothing: its reads wait behind the sync instead. */
+    if (store->options.caching == GOBLIN_CACHING_BUFFERED && atomic_load(&store->throttle.tight)) {
+        most = 1;
+    }
     return atomic_load(&store->footers.waiting) >= gb_max(most, 1);
 }
 

@@ -293,7 +293,7 @@ static void do_all(struct goblin *store, const struct gb_operation *operation,
         operations[i].file = segments[i]->file;
         asked[i] = results[i] == 0;
     }
-    gb_io_many(&store->wipes, operations, count, results);
+    gb_io_many(&store->cleaner_queue, operations, count, results);
     for (unsigned i = 0; i < count; i++) {
         if (asked[i] && operation->op == GB_OP_WRITE) {
             gb_store_count_write(store, GB_BLOCK, results[i]);

@@ -8,9 +8,9 @@
 #define GB_IO_MANY_MAX 16u
 
 /* Carries the operations out; results[i] is 0 before, and afterwards 0 or the fault of
- * operations[i], whose tag does not matter. One that has a fault already is left out. `*queue`
- * has a depth of GB_IO_MANY_MAX and is the caller's, who ends it by gb_io_many_end. Without one,
- * which is also what a fault of the queue itself leaves, one operation follows the other. Blocks. */
+ * operations[i], whose tag does not matter. One that has a fault already is left out. `*queue` has
+ * a depth of GB_IO_MANY_MAX and is the caller's, who ends it by gb_io_many_end. Without one, which
+ * is also what a fault of the queue itself leaves, one operation follows the other. Blocks. */
 void gb_io_many(struct gb_queue **queue, const struct gb_operation *operations, unsigned count,
                 int *results);
 

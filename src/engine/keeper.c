@@ -11,6 +11,7 @@
 #include "engine/footers.h"
 #include "engine/reclaim.h"
 #include "engine/recover.h"
+#include "engine/relocate.h"
 #include "engine/throttle.h"
 #include "engine/trial.h"
 
@@ -19,7 +20,7 @@
 #define SEAL_NS        200000000
 #define SMALL_SEGMENT  (16 * GB_MIB)
 #define PREFAULT_BYTES (32u << 20)         /* of RAM, beyond the blocks in use */
-#define IDLE_NS        INT64_C(2000000000) /* write blocks unused for this long are given back */
+#define IDLE_NS        INT64_C(2000000000) /* buffers unused for this long are given back */
 
 static void keep_lanes(struct goblin *store)
 {
@@ -102,6 +103,7 @@ static void keep_disk(struct goblin *store)
     }
     gb_trial_round(store);
     make_room(store);
+    gb_mover_trim(store, IDLE_NS);
     gb_admission_round(store);
 }
 

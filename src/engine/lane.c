@@ -1,5 +1,6 @@
 /* Lanes, appending: write blocks, records, summaries. When to turn to another segment, and waiting
- * for room, stand in lane_room.c, durability and reading back in lane_sync.c. */
+ * for room, stand in lane_room.c, durability and reading back in lane_sync.c, what can be done
+ * without waiting in lane_nowait.c. */
 #include "engine/lane.h"
 
 #include <errno.h>
@@ -8,7 +9,6 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
-#include "base/pause.h"
 #include "engine/drive.h"
 #include "engine/footers.h"
 #include "engine/headers.h"
@@ -131,24 +131,27 @@ void gb_lane_trim(struct gb_lane *lane, int64_t min_age_ns)
     gb_lane_unlock(lane);
 }
 
+/* One with memory, if there is such; NULL: none is free. */
+static struct gb_write_block *find_free_block(struct gb_lane *lane)
+{
+    struct gb_write_block *spare = NULL;
+    for (unsigned i = 0; i < lane->block_count; i++) {
+        struct gb_write_block *block = &lane->blocks[i];
+        if (block->state == GB_WRITE_FREE && (spare == NULL || spare->data == NULL)) {
+            spare = block;
+        }
+    }
+    return spare;
+}
+
 /* A free block at the lane's position: one that is there, a new one, or the first to come back. */
 static int next_block(struct gb_lane *lane)
 {
     for (;;) {
-        struct gb_write_block *spare = NULL;
-        for (unsigned i = 0; i < lane->block_count; i++) {
-            struct gb_write_block *block = &lane->blocks[i];
-            if (block->state == GB_WRITE_FREE && (spare == NULL || spare->data == NULL)) {
-                spare = block;
-            }
-        }
+        struct gb_write_block *spare = find_free_block(lane);
         if (spare != NULL && spare->data == NULL) {
             (void)gb_lane_reap(lane, 0);
-            for (unsigned i = 0; i < lane->block_count; i++) {
-                if (lane->blocks[i].state == GB_WRITE_FREE && lane->blocks[i].data != NULL) {
-                    spare = &lane->blocks[i];
-                }
-            }
+            spare = find_free_block(lane);
         }
         if (spare != NULL && (spare->data != NULL || make_block(lane, spare) == 0)) {
             start_block(lane, spare);
@@ -554,107 +557,6 @@ static uint64_t room_needed(const struct gb_append *append)
     return record + gb_span(0, summary) + 2 * (uint64_t)GB_BLOCK + GB_SEGMENT_TRAILER;
 }
 
-/* ---- appending without waiting ------------------------------------------------------------- */
-
-#define LOCK_TRIES 200u /* some microseconds, which is what an append takes */
-
-bool gb_lane_try_lock(struct gb_lane *lane)
-{
-    for (unsigned i = 0; i < LOCK_TRIES; i++) {
-        if (pthread_mutex_trylock(&lane->lock) == 0) {
-            return true;
-        }
-        gb_pause();
-    }
-    return false;
-}
-
-static unsigned count_free_blocks(const struct gb_lane *lane)
-{
-    unsigned count = 0;
-    for (unsigned i = 0; i < lane->block_count; i++) {
-        const struct gb_write_block *block = &lane->blocks[i];
-        count += block->state == GB_WRITE_FREE && block->data != NULL;
-    }
-    return count;
-}
-
-uint64_t gb_lane_padded_span(uint32_t key_len, uint64_t payload_len)
-{
-    return gb_span(key_len, payload_len) + (payload_len > GB_PACKED_MAX ? GB_BLOCK : 0) + 24;
-}
-
-/* Bytes that the record takes in write blocks, at most, and the piece of the summary that its
- * commit may lay behind it. */
-static uint64_t bytes_to_lay(const struct gb_lane *lane, const struct gb_append *append)
-{
-    uint32_t key_len = append->record.key_len;
-    uint64_t bytes = gb_lane_padded_span(key_len, gb_record_inline_len(&append->record));
-    uint64_t summary = lane->summary_len + key_len + GB_LANE_ENTRY_BYTES;
-    return summary >= lane->piece_bytes ? bytes + gb_lane_padded_span(0, summary) : bytes;
-}
-
-/* Whether there are write blocks for so much, and the device takes full ones without waiting. */
-static bool has_blocks(struct gb_lane *lane, const struct gb_append *append)
-{
-    uint64_t bytes = bytes_to_lay(lane, append);
-    uint64_t block_bytes = lane->store->options.write_block_bytes;
-    uint64_t left = lane->current != NULL ? block_bytes - lane->current->fill : 0;
-    if (bytes <= left) {
-        return true;
-    }
-    if (lane->queue->io->ops->submit_waits) {
-        return false;
-    }
-    /* Of each block a header that does not fit leaves the end empty. */
-    bytes += GB_RECORD_HEADER + append->record.key_len + GB_RECORD_HEADER;
-    uint64_t need = (bytes - left + block_bytes - 1) / block_bytes;
-    if (count_free_blocks(lane) < need) {
-        (void)gb_lane_reap(lane, 0);
-    }
-    return count_free_blocks(lane) >= need;
-}
-
-/* Made when it is first needed. */
-static bool has_header_block(struct gb_lane *lane)
-{
-    if (lane->header != NULL) {
-        return lane->header->state == GB_WRITE_FREE;
-    }
-    struct gb_write_block *header = calloc(1, sizeof(*header));
-    if (header == NULL) {
-        return false;
-    }
-    header->data = gb_iomem_map(GB_BLOCK);
-    if (header->data == NULL) {
-        free(header);
-        return false;
-    }
-    atomic_fetch_add(&lane->store->budget.other, GB_BLOCK + sizeof(*header));
-    lane->header = header;
-    return true;
-}
-
-/* Turns to another segment if nothing of that waits for the device: there are write blocks for what
- * the old one still gets and for the new one's header, a free segment has a file, and the second
- * header before is written. */
-static bool turn_at_once(struct gb_lane *lane, enum gb_claim claim)
-{
-    const struct gb_segment *segment = lane->segment;
-    if (lane->queue->io->ops->submit_waits || !gb_lane_may_turn(lane, claim) ||
-        (segment != NULL && atomic_load(&segment->failing))) {
-        return false;
-    }
-    (void)gb_lane_reap(lane, 0);
-    uint64_t summary = lane->summary_len > 0 ? gb_lane_padded_span(0, lane->summary_len) : 0;
-    uint64_t left =
-        lane->current != NULL ? lane->store->options.write_block_bytes - lane->current->fill : 0;
-    if (!has_header_block(lane) || count_free_blocks(lane) < 1u + (summary > left)) {
-        return false;
-    }
-    return gb_lane_seal(lane) == 0 && gb_lane_open_segment(lane, claim, true) == 0;
-}
-
 /* ---- appending ----------------------------------------------------------------------------- */
 
 static int get_ready(struct gb_lane *lane, const struct gb_append *append)
@@ -663,8 +565,8 @@ static int get_ready(struct gb_lane *lane, const struct gb_append *append)
     if (append->nowait) {
         return !gb_lane_rescue_pending(lane, UINT64_MAX) &&
                        (gb_lane_has_room(lane, need, append->claim) ||
-                        turn_at_once(lane, append->claim)) &&
-                       has_blocks(lane, append)
+                        gb_lane_turn_at_once(lane, append->claim)) &&
+                       gb_lane_has_blocks(lane, append)
                    ? 0
                    : -EAGAIN;
     }
@@ -673,7 +575,8 @@ static int get_ready(struct gb_lane *lane, const struct gb_append *append)
     }
     (void)gb_lane_rescue(lane); /* if there is no room for it, there will be none for this */
     if (!gb_lane_has_room(lane, need, append->claim)) {
-        (void)turn_at_once(lane, append->claim); /* so that others do not wait for the lane */
+        (void)gb_lane_turn_at_once(lane,
+                                   append->claim); /* so that others do not wait for the lane */
     }
     return gb_lane_ready(lane, need, append->claim);
 }
@@ -691,9 +594,40 @@ int gb_lane_begin(struct gb_lane *lane, struct gb_append *append)
     return rc;
 }
 
+/* Hands the current block to the device before it is full, where that is better for reads. Without
+ * padding: the end of the record just stamped spills into the next block, as from a full one. */
+static void write_early(struct gb_lane *lane, const struct gb_append *append)
+{
+    struct gb_write_block *block = lane->current;
+    const struct gb_drive *drive = gb_store_drive(lane->store, lane->segment);
+    uint32_t whole = (uint32_t)gb_align_down(block->fill, GB_BLOCK);
+    uint32_t rest = block->fill - whole;
+    if (!gb_drive_cache_is_due(&drive->cache, whole) || block != append->first ||
+        whole < append->first_fill + GB_RECORD_HEADER + append->record.key_len ||
+        lane->queue->io->ops->submit_waits) {
+        return;
+    }
+    (void)gb_lane_reap(lane, 0);
+    struct gb_write_block *next = find_free_block(lane);
+    if (lane->queue->io->ops->queue_in_flight(lane->queue) > 0 || next == NULL) {
+        return; /* the device is behind: full blocks help it most */
+    }
+    if (next->data == NULL && (append->nowait || make_block(lane, next) < 0)) {
+        return;
+    }
+    block->fill = whole;
+    memcpy(next->data, block->data + whole, rest);
+    (void)gb_lane_submit(lane, block); /* a failure is the block's, as in stamp */
+    start_block(lane, next);
+    next->spills_from = rest > 0 ? append->offset : 0;
+    next->fill = rest;
+    lane->position += rest;
+}
+
 uint64_t gb_lane_commit(struct gb_lane *lane, struct gb_append *append, uint64_t sequence)
 {
     stamp(lane, append, sequence);
+    write_early(lane, append);
     gb_segment_count_laid(lane->segment, &append->record);
     uint64_t serial = lane->current != NULL ? lane->current->serial : lane->next_serial - 1;
     /* Room for it was made before the record was laid; a fault here is the device's, and the

@@ -118,13 +118,16 @@ struct gb_lane {
 int gb_lane_init(struct gb_lane *lane, struct goblin *store, unsigned number);
 void gb_lane_fini(struct gb_lane *lane);
 
-static inline void gb_lane_lock(struct gb_lane *lane)
-{
-    (void)pthread_mutex_lock(&lane->lock);
-}
-
 /* Only if nobody holds it for longer than an append takes. */
 bool gb_lane_try_lock(struct gb_lane *lane);
+
+/* Going to sleep and being woken take longer than that. */
+static inline void gb_lane_lock(struct gb_lane *lane)
+{
+    if (!gb_lane_try_lock(lane)) {
+        (void)pthread_mutex_lock(&lane->lock);
+    }
+}
 
 static inline void gb_lane_unlock(struct gb_lane *lane)
 {
@@ -199,6 +202,8 @@ int gb_lane_reserve(struct gb_lane *lane, struct goblin_slice key, uint64_t stre
 int gb_lane_flush(struct gb_lane *lane, int64_t min_age_ns);
 /* Gives the memory of blocks back that have been free for `min_age_ns`. */
 void gb_lane_trim(struct gb_lane *lane, int64_t min_age_ns);
+/* Whether the device has not finished a write of it yet. */
+bool gb_lane_is_writing(struct gb_lane *lane);
 /* The newest serial begun. */
 uint64_t gb_lane_serial(struct gb_lane *lane);
 /* Blocks until the block `serial` and all before it are on the device (and synced). */

@@ -15,6 +15,8 @@ void gb_lane_detach(struct gb_lane *lane, struct gb_write_block *block);
 /* Appends them again; no append is open. Returns 0 if none waits any more. */
 int gb_lane_rescue(struct gb_lane *lane);
 bool gb_lane_rescue_pending(const struct gb_lane *lane, uint64_t serial);
+/* Frees those whose records are elsewhere, once nobody can need their bytes. */
+void gb_lane_forget_rescued(struct gb_lane *lane);
 void gb_lane_rescue_fini(struct gb_lane *lane);
 
 /* Copies bytes of which some are only in a block that failed. 1, or the fault of reading others. */
@@ -43,6 +45,14 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
 
 /* Whether to turn to another segment; see gb_lane_ready. */
 bool gb_lane_may_turn(struct gb_lane *lane, enum gb_claim claim);
+
+/* Turns to another segment if nothing of that waits for the device: there are write blocks for what
+ * the old one still gets and for the new one's header, a free segment has a file, and the second
+ * header before is written. */
+bool gb_lane_turn_at_once(struct gb_lane *lane, enum gb_claim claim);
+
+/* Whether there are write blocks for it, and the device takes full ones without waiting. */
+bool gb_lane_has_blocks(struct gb_lane *lane, const struct gb_append *append);
 
 /* With what may lie in front of the payload, of its table and behind. */
 uint64_t gb_lane_padded_span(uint32_t key_len, uint64_t payload_len);

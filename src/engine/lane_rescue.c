@@ -322,12 +322,25 @@ static int salvage_block(struct gb_lane *lane, struct gb_rescue *rescue)
     return rc;
 }
 
-/* Requests that looked the records up at their old place may still come. */
-static void forget_done(struct gb_lane *lane)
+/* Requests that looked the records up at their old place may still come; and a block beside it,
+ * with which it shares a record, may still have to be rescued. */
+static bool is_needed(const struct gb_lane *lane, const struct gb_segment *segment)
+{
+    bool needed = atomic_load(&segment->readers) > 0;
+    for (unsigned i = 0; i < lane->block_count; i++) {
+        needed |= lane->blocks[i].state != GB_WRITE_FREE && lane->blocks[i].segment == segment;
+    }
+    for (const struct gb_rescue *rescue = lane->rescues; rescue != NULL; rescue = rescue->next) {
+        needed |= !rescue->done && rescue->segment == segment;
+    }
+    return needed;
+}
+
+void gb_lane_forget_rescued(struct gb_lane *lane)
 {
     for (struct gb_rescue **at = &lane->rescues; *at != NULL;) {
         struct gb_rescue *rescue = *at;
-        if (!rescue->done || atomic_load(&rescue->segment->readers) > 0) {
+        if (is_needed(lane, rescue->segment)) {
             at = &rescue->next;
             continue;
         }
@@ -361,7 +374,7 @@ int gb_lane_rescue(struct gb_lane *lane)
             gb_tally_add(&lane->tally, GB_COUNT_blocks_rescued, 1);
         }
     }
-    forget_done(lane);
+    gb_lane_forget_rescued(lane);
     lane->rescuing = false;
     return rc;
 }

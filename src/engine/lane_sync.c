@@ -94,6 +94,15 @@ int gb_lane_flush(struct gb_lane *lane, int64_t min_age_ns)
     return rc;
 }
 
+bool gb_lane_is_writing(struct gb_lane *lane)
+{
+    gb_lane_lock(lane);
+    (void)gb_lane_reap(lane, 0);
+    bool writing = lane->queue->io->ops->queue_in_flight(lane->queue) > 0;
+    gb_lane_unlock(lane);
+    return writing;
+}
+
 uint64_t gb_lane_serial(struct gb_lane *lane)
 {
     gb_lane_lock(lane);
@@ -280,6 +289,7 @@ struct gb_sealing *gb_lane_take_settled(struct gb_lane *lane)
     struct gb_sealing *found = NULL;
     gb_lane_lock(lane);
     (void)gb_lane_reap(lane, 0);
+    gb_lane_forget_rescued(lane);
     for (struct gb_sealing **at = &lane->sealing; *at != NULL; at = &(*at)->next) {
         struct gb_segment *segment = (*at)->segment;
         bool header = lane->header != NULL && lane->header->state != GB_WRITE_FREE &&

@@ -15,6 +15,7 @@
 #include "engine/io_many.h"
 #include "engine/keeper.h"
 #include "engine/recover.h"
+#include "engine/relocate.h"
 #include "engine/store.h"
 
 #define SEQUENCE_LEAP (UINT64_C(1) << 32) /* more than one opening draws */
@@ -107,7 +108,7 @@ static int build_queues(struct goblin *store, struct goblin_error *error)
 {
     struct gb_io *io = store->io;
     int rc = io->ops->queue_create(io, GB_IO_MANY_MAX, &store->footers.queue);
-    rc = rc < 0 ? rc : io->ops->queue_create(io, GB_IO_MANY_MAX, &store->wipes);
+    rc = rc < 0 ? rc : io->ops->queue_create(io, GB_IO_MANY_MAX, &store->cleaner_queue);
     if (rc < 0) {
         gb_error_set(error, "I/O queues: %s", goblin_strerror(rc));
     }
@@ -121,7 +122,8 @@ static void destroy(struct goblin *store)
     for (unsigned i = 0; i < GB_LANES_MAX; i++) {
         gb_lane_fini(&store->lanes[i]);
     }
-    gb_io_many_end(&store->wipes);
+    gb_mover_trim(store, 0);
+    gb_io_many_end(&store->cleaner_queue);
     gb_io_many_end(&store->footers.queue);
     gb_segments_fini(&store->segments);
     gb_drives_close(store->drives, store->drive_count);

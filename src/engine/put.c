@@ -263,7 +263,8 @@ static int put_inline(struct goblin *store, struct gb_publication *publication, 
     const struct gb_record *record = &publication->append.record;
     bool nowait = publication->options->nowait;
     uint64_t size = publication->object_size;
-    if (!enter_lane(store, lane, size, nowait)) {
+    uint64_t cost = gb_throttle_cost(record->key_len, size);
+    if (!enter_lane(store, lane, cost, nowait)) {
         return gb_would_wait(store);
     }
     int answer = gb_admission_publish(store, publication);
@@ -276,7 +277,7 @@ static int put_inline(struct goblin *store, struct gb_publication *publication, 
         *version = publication->version;
     }
     if (nowait) {
-        gb_throttle_spend(store, answer == GOBLIN_OK ? size : 0);
+        gb_throttle_spend(store, answer == GOBLIN_OK ? cost : 0);
         return answer == -EAGAIN ? gb_would_wait(store) : answer;
     }
     int rc = 0;

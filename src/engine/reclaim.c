@@ -20,20 +20,24 @@
 #include "engine/relocate.h"
 #include "engine/throttle.h"
 
-#define BUSY_NS        INT64_C(1000000)
-#define REST_SHARE     3 /* of the time it worked, when all but one of the segments are free */
+#define STRIDE_BYTES   (32 * GB_KIB) /* of a segment, between two looks at credit and clock */
+#define BUSY_NS        INT64_C(250000)
+#define REST_SHARE     3  /* of the time it worked, when all but one of the segments are free */
+#define YIELD_LEISURE  10 /* of 100: with less, the cleaner does not wait for its turn at a drive */
 #define REST_MAX_NS    INT64_C(20000000)
-#define REINSERT_SHARE 4u           /* eviction copies at most 1/4 of a segment forward */
-#define GROUP_BYTES    (8 * GB_MIB) /* of segments that are freed together, if one is smaller */
+#define REINSERT_SHARE 4u  /* eviction copies at most 1/4 of a segment forward */
+#define SPARE_SHARE    20u /* of the room that nothing lives in, what is kept free at the most */
+#define GROUP_BYTES    (12 * GB_MIB) /* of segments that are freed together, if one is smaller */
 
 struct reclaim {
     struct goblin *store;
     struct gb_victim victim;
     struct gb_mover mover;
     uint64_t budget;    /* bytes that eviction may still copy forward */
-    uint64_t position;  /* of the last record met */
+    uint64_t position;  /* up to which credit has been earned */
     uint64_t counted;   /* moved bytes that are off the writers' credit */
     int64_t resumed_ns; /* when the cleaner last rested */
+    uint32_t target;    /* gb_reclaim_target when it began */
     bool unsure;        /* something could not be moved on: the segment must not be wiped */
 };
 
@@ -185,7 +189,7 @@ static int take_object(struct reclaim *reclaim, const struct gb_entry *entry)
 static void earn(struct reclaim *reclaim, uint64_t position)
 {
     uint64_t passed = position > reclaim->position ? position - reclaim->position : 0;
-    uint64_t moved = reclaim->mover.moved_bytes - reclaim->counted;
+    uint64_t moved = reclaim->mover.cost_bytes - reclaim->counted;
     gb_throttle_earn(reclaim->store, (int64_t)passed - (int64_t)moved);
     reclaim->position += passed;
     reclaim->counted += moved;
@@ -197,15 +201,23 @@ static void earn(struct reclaim *reclaim, uint64_t position)
 static void pace(struct reclaim *reclaim)
 {
     struct goblin *store = reclaim->store;
-    int64_t busy_ns = gb_now_ns() - reclaim->resumed_ns;
-    if (busy_ns < BUSY_NS || !store->cleaner.running || atomic_load(&store->keeper_stop)) {
+    if (!store->cleaner.running || atomic_load(&store->keeper_stop)) {
         return;
     }
     int64_t reserve = gb_lane_reserve_segments(store, GB_CLAIM_PLAIN);
-    int64_t target = gb_reclaim_target(store);
     int64_t spare = (int64_t)gb_segments_free_count(&store->segments) - reserve;
-    int64_t rest_ns = spare > 0 ? REST_SHARE * busy_ns * spare / (target - reserve) : 0;
-    rest_ns = rest_ns * gb_throttle_left(store) / 100;
+    int64_t leisure = spare * gb_throttle_left(store) / (reclaim->target - reserve); /* of 100 */
+    int64_t busy_ns = gb_now_ns() - reclaim->resumed_ns;
+    reclaim->mover.ahead.gentle =
+        gb_drive_cache_is_read(&gb_store_drive(store, reclaim->victim.segment)->cache);
+    if (leisure > YIELD_LEISURE) {
+        gb_drive_caches_yield(store);
+    }
+    int64_t rested_ns = gb_now_ns() - reclaim->resumed_ns - busy_ns;
+    if (busy_ns + rested_ns < BUSY_NS) {
+        return;
+    }
+    int64_t rest_ns = REST_SHARE * busy_ns * leisure / 100 - rested_ns;
     if (rest_ns > 0) {
         const struct timespec pause = {.tv_nsec = rest_ns < REST_MAX_NS ? rest_ns : REST_MAX_NS};
         (void)nanosleep(&pause, NULL);
@@ -213,15 +225,19 @@ static void pace(struct reclaim *reclaim)
     reclaim->resumed_ns = gb_now_ns();
 }
 
-/* What each would wait for in its turn is fetched for several at once. */
-static void hint(void *arg, const struct gb_entry *entries, size_t count)
+static void come_to(struct reclaim *reclaim, uint64_t position)
 {
-    const struct reclaim *reclaim = arg;
-    struct goblin_slice keys[GB_TAPE_HINTS];
-    for (size_t i = 0; i < count; i++) {
-        keys[i] = (struct goblin_slice){entries[i].key, entries[i].record.key_len};
+    if (position >= reclaim->position + STRIDE_BYTES) {
+        earn(reclaim, position);
+        pace(reclaim);
     }
-    goblin_hint(reclaim->store, keys, count);
+}
+
+static uint32_t take_several(void *arg, const struct gb_entry *entries, size_t count)
+{
+    struct reclaim *reclaim = arg;
+    come_to(reclaim, entries[0].place);
+    return gb_relocate_several(&reclaim->mover, entries, count, !reclaim->victim.evict);
 }
 
 /* One record, by its kind. */
@@ -255,8 +271,7 @@ static int take_entry(void *arg, const struct gb_entry *entry)
 {
     struct reclaim *reclaim = arg;
     struct gb_mover *mover = &reclaim->mover;
-    earn(reclaim, entry->place);
-    pace(reclaim);
+    come_to(reclaim, entry->place);
     mover->bound = false;
     mover->member = (struct gb_record){.sequence = 0};
     if (gb_batches_binds(reclaim->store, &entry->record)) {
@@ -532,7 +547,7 @@ static int empty(struct reclaim *reclaim)
     if (rc < 0) {
         return rc;
     }
-    records.hint = hint;
+    records.preview = take_several;
     uint64_t used = 0;
     bool sealed = false;
     rc = gb_tape_records(&records, take_entry, reclaim, &used, &sealed);
@@ -557,6 +572,7 @@ static int reclaim_victim(struct goblin *store, const struct gb_victim *victim, 
         .store = store,
         .victim = *victim,
         .budget = store->segments.segment_bytes / REINSERT_SHARE,
+        .target = gb_reclaim_target(store),
         .resumed_ns = gb_now_ns(),
     };
     if (atomic_load(&victim->segment->batch) > atomic_load(&store->batches.settled)) {
@@ -579,12 +595,18 @@ static int reclaim_victim(struct goblin *store, const struct gb_victim *victim, 
 
 uint32_t gb_reclaim_target(const struct goblin *store)
 {
+    const struct gb_segments *segments = &store->segments;
     /* Lanes fill up at about the same time: one for each and, in a cache of which that is a small
      * part, another one, so that they find some while the next are being emptied. A store that is
      * nearly full would have to move more for each that it keeps free. */
     bool cache = store->options.mode == GOBLIN_MODE_CACHE;
-    uint32_t more = cache ? (uint32_t)gb_min(store->lane_count, store->segments.count / 64) : 0;
-    return gb_lane_reserve_segments(store, GB_CLAIM_PLAIN) + store->lane_count + more;
+    uint32_t more = cache ? (uint32_t)gb_min(store->lane_count, segments->count / 64) : 0;
+    /* Where there is room to spare, enough for writers to go on while a group is emptied. */
+    uint64_t whole = segments->count * segments->segment_bytes;
+    uint64_t spare = whole - gb_min(whole, gb_segments_live_bytes(segments));
+    uint64_t ahead = gb_min(spare / SPARE_SHARE, 2 * GROUP_BYTES) / segments->segment_bytes;
+    return gb_lane_reserve_segments(store, GB_CLAIM_PLAIN) +
+           (uint32_t)gb_max(store->lane_count + more, ahead);
 }
 
 /* Small ones share their syncs, as long as there is room to move more. */

@@ -6,35 +6,84 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/clock.h"
+#include "engine/iomem.h"
 #include "engine/lane_internal.h"
 #include "engine/put.h"
+#include "engine/rcu.h"
+#include "engine/throttle.h"
 #include "engine/writer_internal.h"
 
-#define PART_BYTES (256 * GB_KIB) /* of a large payload, moved at once */
+#define PART_BYTES  (256 * GB_KIB) /* of a large payload, moved at once */
+#define AHEAD_SHARE 64u            /* of memory, what is read ahead at the most */
+
+static unsigned chunk_count(const struct goblin *store)
+{
+    uint64_t count = store->budget.total / AHEAD_SHARE / GB_READAHEAD_CHUNK;
+    return (unsigned)gb_min(gb_max(count, 2), GB_READAHEAD_CHUNKS);
+}
+
+static size_t chunks_bytes(const struct goblin *store)
+{
+    return chunk_count(store) * GB_READAHEAD_CHUNK;
+}
+
+static size_t buffer_bytes(const struct goblin *store)
+{
+    return gb_max(PART_BYTES, gb_lane_inline_max(store));
+}
+
+static void give_memory(struct goblin *store)
+{
+    gb_iomem_unmap(store->moving.chunks, chunks_bytes(store));
+    free(store->moving.buffer);
+    store->moving = (struct gb_moving){.chunks = NULL};
+    atomic_fetch_sub(&store->budget.other, chunks_bytes(store) + buffer_bytes(store));
+    gb_store_rebudget(store);
+}
+
+static int take_memory(struct goblin *store)
+{
+    (void)gb_store_take_memory(store, &store->budget.other,
+                               chunks_bytes(store) + buffer_bytes(store), UINT64_MAX);
+    store->moving.chunks = gb_iomem_map(chunks_bytes(store));
+    store->moving.buffer = malloc(buffer_bytes(store));
+    if (store->moving.chunks == NULL || store->moving.buffer == NULL) {
+        give_memory(store);
+        return -ENOMEM;
+    }
+    return 0;
+}
 
 int gb_mover_init(struct gb_mover *mover, struct goblin *store, struct gb_segment *segment)
 {
-    *mover = (struct gb_mover){.store = store, .segment = segment};
-    mover->buffer_bytes = gb_max(PART_BYTES, gb_lane_inline_max(store));
-    mover->buffer = malloc(mover->buffer_bytes);
-    int rc = mover->buffer != NULL
-                 ? gb_tape_open_narrow(&mover->payloads, &store->segments, segment)
-                 : -ENOMEM;
-    if (rc < 0) {
-        free(mover->buffer);
-        return rc;
+    int rc = store->moving.chunks == NULL ? take_memory(store) : 0;
+    *mover = (struct gb_mover){
+        .store = store,
+        .segment = segment,
+        .ahead = {.queue = &store->cleaner_queue,
+                  .tally = &store->tally,
+                  .memory = store->moving.chunks,
+                  .count = chunk_count(store)},
+    };
+    rc = rc < 0 ? rc : gb_tape_open_narrow(&mover->payloads, &store->segments, segment);
+    if (rc == 0) {
+        gb_tape_read_ahead(&mover->payloads, &mover->ahead);
     }
-    (void)gb_store_take_memory(store, &store->budget.write, mover->buffer_bytes, UINT64_MAX);
-    return 0;
+    return rc;
 }
 
 void gb_mover_fini(struct gb_mover *mover)
 {
-    struct goblin *store = mover->store;
     gb_tape_close(&mover->payloads);
-    free(mover->buffer);
-    atomic_fetch_sub(&store->budget.write, mover->buffer_bytes);
-    gb_store_rebudget(store);
+    mover->store->moving.used_ns = gb_now_ns();
+}
+
+void gb_mover_trim(struct goblin *store, int64_t min_age_ns)
+{
+    if (store->moving.chunks != NULL && gb_now_ns() - store->moving.used_ns >= min_age_ns) {
+        give_memory(store);
+    }
 }
 
 /* ---- what is to be moved ------------------------------------------------------------------- */
@@ -51,7 +100,7 @@ struct source {
     uint64_t pinned; /* its block; 0: not */
     const unsigned char *resident;
     uint32_t resident_len;
-    struct gb_extent *extents; /* one, made up, for a direct object */
+    struct gb_extent *extents; /* NULL: it moves as one record; else, of a direct one, made up */
     uint32_t extent_count;
 };
 
@@ -101,6 +150,16 @@ static int copy_extents(struct goblin *store, const struct gb_item *item, struct
     return 0;
 }
 
+static void describe(const struct gb_item *item, struct source *source)
+{
+    source->sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
+    source->size = gb_item_size(item);
+    source->place = atomic_load_explicit(&item->place, memory_order_relaxed);
+    source->meta_len =
+        gb_meta_len_of(atomic_load_explicit(&item->expiry_meta, memory_order_relaxed));
+    source->form = gb_item_form(item);
+}
+
 /* 1: found, with something in the segment; 0: not. */
 static int find(struct gb_mover *mover, struct goblin_slice key, struct source *source)
 {
@@ -109,20 +168,14 @@ static int find(struct gb_mover *mover, struct goblin_slice key, struct source *
     struct gb_locked locked;
     gb_index_lock(store->index, source->hash, &locked);
     const struct gb_item *item = gb_index_find_locked(&locked, key.data, key.len);
-    int rc = 0;
-    if (item != NULL) {
-        source->place = atomic_load_explicit(&item->place, memory_order_relaxed);
-        source->form = gb_item_form(item);
-        rc = gb_relocate_is_in(item, mover->segment->slot);
-    }
+    int rc = item != NULL && gb_relocate_is_in(item, mover->segment->slot);
     if (rc == 1) {
-        source->sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
-        source->size = gb_item_size(item);
-        source->meta_len =
-            gb_meta_len_of(atomic_load_explicit(&item->expiry_meta, memory_order_relaxed));
-        int copied = copy_extents(store, item, source);
+        describe(item, source);
+        /* A store that was made with larger write blocks has records too large for these. */
+        bool whole = source->form == GB_FORM_DIRECT && source->size <= gb_lane_inline_max(store);
+        int copied = whole ? 0 : copy_extents(store, item, source);
         uint64_t place = gb_arena_place(&store->arena, item);
-        if (copied == 0 && gb_arena_pin(&store->arena, place)) {
+        if (copied == 0 && gb_item_resident(item) > 0 && gb_arena_pin(&store->arena, place)) {
             source->pinned = place;
             source->resident = gb_item_bytes(item);
             source->resident_len = gb_item_resident(item);
@@ -149,8 +202,10 @@ static void bind(struct gb_mover *mover, struct gb_record *record)
     record->member = mover->member.member;
 }
 
-static void count_moved(struct gb_mover *mover, uint64_t span)
+static void count_moved(struct gb_mover *mover, uint32_t key_len, uint64_t payload_len)
 {
+    uint64_t span = gb_span(key_len, payload_len);
+    mover->cost_bytes += gb_throttle_cost(key_len, payload_len);
     mover->moved_bytes += span;
     gb_tally_add_shared(&mover->store->tally, GB_COUNT_reinserted_bytes, span);
 }
@@ -175,19 +230,10 @@ static bool swing(struct gb_mover *mover, const struct source *source, struct gb
     return same;
 }
 
-/* What is whole in RAM is not read again. */
-static int move_direct(struct gb_mover *mover, const struct source *source)
+/* 1: moved; 0: the object has changed since it was looked up. */
+static int lay_locked(struct gb_mover *mover, const struct source *source, struct gb_lane *lane,
+                      const unsigned char *payload)
 {
-    const unsigned char *payload = source->resident;
-    int rc = 0;
-    if (source->resident_len < source->size) {
-        payload = mover->buffer;
-        rc = gb_tape_payload(&mover->payloads, gb_place_offset(source->place), source->size,
-                             mover->buffer);
-    }
-    if (rc < 0) {
-        return rc;
-    }
     struct gb_append append = {
         .record = {.type = GB_RECORD_PUT,
                    .key_len = (uint16_t)source->key.len,
@@ -202,18 +248,138 @@ static int move_direct(struct gb_mover *mover, const struct source *source)
     if (same) {
         bind(mover, &append.record);
     }
+    int rc = gb_lane_begin(lane, &append);
+    if (rc < 0) {
+        return rc;
+    }
+    if (!swing(mover, source, lane, &append)) {
+        gb_lane_cancel(lane, &append);
+        return 0;
+    }
+    (void)gb_lane_commit(lane, &append, append.record.sequence);
+    mover->bound |= same;
+    count_moved(mover, (uint32_t)source->key.len, source->size);
+    return 1;
+}
+
+static int read_payload(struct gb_mover *mover, const struct source *source, unsigned char *to)
+{
+    return gb_tape_payload(&mover->payloads, gb_place_offset(source->place), source->size, to);
+}
+
+/* What is whole in RAM is not read again. */
+static int move_direct(struct gb_mover *mover, const struct source *source)
+{
+    unsigned char *buffer = mover->store->moving.buffer;
+    bool resident = source->resident_len == source->size;
+    int rc = resident ? 0 : read_payload(mover, source, buffer);
+    if (rc < 0) {
+        return rc;
+    }
     struct gb_lane *lane = gb_store_lane(mover->store, source->hash);
     gb_lane_lock(lane);
-    rc = gb_lane_begin(lane, &append);
-    if (rc == 0 && swing(mover, source, lane, &append)) {
-        (void)gb_lane_commit(lane, &append, append.record.sequence);
-        mover->bound |= same;
-        count_moved(mover, gb_span((uint32_t)source->key.len, source->size));
-    } else if (rc == 0) {
-        gb_lane_cancel(lane, &append);
+    rc = lay_locked(mover, source, lane, resident ? source->resident : buffer);
+    gb_lane_unlock(lane);
+    return rc < 0 ? rc : 0;
+}
+
+/* ---- several small ones -------------------------------------------------------------------- */
+
+#define SMALL_BYTES (PART_BYTES / GB_TAPE_PREVIEW) /* of a payload, so that all fit the buffer */
+
+struct several {
+    struct small {
+        struct source source; /* not pinned: what is resident is copied at once */
+        unsigned char *payload;
+        uint32_t bit;
+    } some[GB_TAPE_PREVIEW];
+    unsigned count;
+    unsigned char *free; /* of the buffer; NULL: no more is to move */
+    uint32_t done;
+};
+
+/* Inside a read-side section, without the bucket's lock: a record that has been replaced stays so,
+ * and that one still lives is made sure of when it is moved. */
+static void sort_out(struct goblin *store, const struct gb_entry *entry, uint64_t hash,
+                     uint32_t bit, struct several *several)
+{
+    const struct gb_record *record = &entry->record;
+    if (record->type != GB_RECORD_PUT || gb_batches_binds(store, record)) {
+        return;
+    }
+    struct gb_glimpse glimpse;
+    const struct gb_item *item =
+        gb_index_find(store->index, hash, entry->key, record->key_len, &glimpse);
+    if (item == NULL) {
+        return;
+    }
+    struct small *small = &several->some[several->count];
+    struct source *source = &small->source;
+    describe(item, source);
+    uint64_t expiry = atomic_load_explicit(&item->expiry_meta, memory_order_relaxed);
+    if (!gb_index_unchanged(&glimpse)) {
+        return;
+    }
+    if (source->sequence != record->sequence) {
+        several->done |= bit;
+    } else if (several->free != NULL && source->form == GB_FORM_DIRECT &&
+               source->size <= SMALL_BYTES && !gb_store_expired(store, gb_expiry_of(expiry))) {
+        source->key = (struct goblin_slice){entry->key, record->key_len};
+        source->hash = hash;
+        source->resident = gb_item_bytes(item);
+        source->resident_len = gb_item_resident(item);
+        small->payload = several->free;
+        small->bit = bit;
+        several->free += source->size;
+        several->count++;
+    }
+}
+
+static void move_several(struct gb_mover *mover, struct several *several)
+{
+    int rc = 0;
+    for (unsigned i = 0; rc >= 0 && i < several->count; i++) {
+        const struct small *small = &several->some[i];
+        if (small->source.resident_len < small->source.size) {
+            rc = read_payload(mover, &small->source, small->payload);
+        }
+    }
+    struct gb_lane *lane = &mover->store->lanes[mover->segment->lane];
+    gb_lane_lock(lane);
+    for (unsigned i = 0; rc >= 0 && i < several->count; i++) {
+        const struct small *small = &several->some[i];
+        rc = lay_locked(mover, &small->source, lane, small->payload);
+        several->done |= rc > 0 ? small->bit : 0;
     }
     gb_lane_unlock(lane);
-    return rc;
+}
+
+uint32_t gb_relocate_several(struct gb_mover *mover, const struct gb_entry *entries, size_t count,
+                             bool moves)
+{
+    struct goblin *store = mover->store;
+    uint64_t hashes[GB_TAPE_PREVIEW] = {0};
+    for (size_t i = 0; i < count; i++) {
+        hashes[i] = gb_index_hash(entries[i].key, entries[i].record.key_len);
+    }
+    gb_index_prefetch_many(store->index, hashes, count, true);
+    struct several several = {.free = moves ? store->moving.buffer : NULL};
+    gb_rcu_read_lock();
+    for (size_t i = 0; i < count; i++) {
+        sort_out(store, &entries[i], hashes[i], UINT32_C(1) << i, &several);
+        if (entries[i].record.size > SMALL_BYTES && (several.done >> i & 1) == 0) {
+            several.free = NULL; /* what lies behind it waits, so that reading goes forward */
+        }
+    }
+    for (unsigned i = 0; i < several.count; i++) {
+        const struct small *small = &several.some[i];
+        memcpy(small->payload, small->source.resident, small->source.resident_len);
+    }
+    gb_rcu_read_unlock();
+    if (several.count > 0) {
+        move_several(mover, &several);
+    }
+    return several.done;
 }
 
 /* ---- in extents ---------------------------------------------------------------------------- */
@@ -256,9 +422,10 @@ static int feed(struct gb_mover *mover, const struct gb_extent *extent,
             .from = at,
             .to = gb_min(at + PART_BYTES, extent->len),
         };
-        rc = gb_tape_part(&mover->payloads, &part, mover->buffer);
+        rc = gb_tape_part(&mover->payloads, &part, mover->store->moving.buffer);
         if (rc == 0) {
-            int wrote = goblin_writer_write(writer, mover->buffer, part.to - part.from);
+            int wrote =
+                goblin_writer_write(writer, mover->store->moving.buffer, part.to - part.from);
             rc = wrote == -EIO ? -EAGAIN : wrote < 0 ? wrote : 0;
         }
     }
@@ -302,7 +469,7 @@ static int publish(struct gb_mover *mover, const struct source *source, const st
     gb_lane_unlock(publication.lane);
     if (rc == GOBLIN_OK) {
         mover->bound |= same;
-        count_moved(mover, gb_span((uint32_t)source->key.len, list_bytes));
+        count_moved(mover, (uint32_t)source->key.len, list_bytes);
     }
     return rc < 0 ? rc : 0;
 }
@@ -323,7 +490,7 @@ static int move_run(struct gb_mover *mover, const struct source *source, uint32_
         rc = feed(mover, &source->extents[*at], *writer);
     }
     if (rc == 0) {
-        count_moved(mover, gb_span((uint32_t)source->key.len, len));
+        count_moved(mover, (uint32_t)source->key.len, len);
     }
     return rc;
 }
@@ -365,10 +532,7 @@ int gb_relocate_object(struct gb_mover *mover, struct goblin_slice key)
     struct source source;
     int rc = find(mover, key, &source);
     if (rc == 1) {
-        /* A store that was made with larger write blocks has records too large for these. */
-        bool whole =
-            source.form == GB_FORM_DIRECT && source.size <= gb_lane_inline_max(mover->store);
-        rc = whole ? move_direct(mover, &source) : move_extents(mover, &source);
+        rc = source.extents == NULL ? move_direct(mover, &source) : move_extents(mover, &source);
         rc = rc == -ENODATA ? GOBLIN_ECORRUPT : rc;
     }
     let_go(mover, &source);
@@ -419,7 +583,7 @@ int gb_relocate_amendment(struct gb_mover *mover, const struct gb_entry *entry)
         if (counts) {
             (void)gb_lane_commit(lane, &append, sequence);
             mover->bound |= gb_record_is_member(&append.record);
-            count_moved(mover, gb_span(entry->record.key_len, 0));
+            count_moved(mover, entry->record.key_len, 0);
         } else {
             gb_lane_cancel(lane, &append);
         }
@@ -449,7 +613,7 @@ int gb_relocate_keyless(struct gb_mover *mover, const struct gb_record *record)
     int rc = gb_lane_begin(lane, &append);
     if (rc == 0) {
         (void)gb_lane_commit(lane, &append, gb_store_next_sequence(store));
-        count_moved(mover, gb_span(0, 0));
+        count_moved(mover, 0, 0);
     }
     gb_lane_unlock(lane);
     return rc;

@@ -14,21 +14,30 @@ struct gb_mover {
     struct goblin *store;
     struct gb_segment *segment; /* what is being emptied */
     struct gb_tape payloads;
-    unsigned char *buffer;
-    size_t buffer_bytes;
-    uint64_t moved_bytes;    /* spans written so far */
-    struct gb_record member; /* of a batch, if the record that is dealt with counts only with the
+    struct gb_readahead ahead; /* of these */
+    uint64_t moved_bytes;      /* spans written so far */
+    uint64_t cost_bytes;       /* the same, as writers are charged: see throttle.h */
+    struct gb_record member;   /* of a batch, if the record that is dealt with counts only with the
                                 rest of it: its sequence and membership */
-    bool bound;              /* that has a record again */
+    bool bound;                /* that has a record again */
 };
 
+/* One at a time: the cleaner's. Its memory stays for the next one. */
 int gb_mover_init(struct gb_mover *mover, struct goblin *store, struct gb_segment *segment);
 void gb_mover_fini(struct gb_mover *mover);
+/* Gives that back if there has been no mover for `min_age_ns`. */
+void gb_mover_trim(struct goblin *store, int64_t min_age_ns);
 
 /* Moves what the object has in the segment: its payload or some extents of it, or the list of them.
  * 0: moved, or nothing of it was there. GOBLIN_ECORRUPT, -EIO: it cannot be read; -ENOSPC and
  * others: there is no room for it. */
 int gb_relocate_object(struct gb_mover *mover, struct goblin_slice key);
+
+/* The short way for what most records are: plain puts that have been replaced, or that are small
+ * and live. These are moved, if `moves`, with the lane locked once. Returns a bit for each entry,
+ * of up to GB_TAPE_PREVIEW, that is dealt with; whatever is special, or fails, is not. */
+uint32_t gb_relocate_several(struct gb_mover *mover, const struct gb_entry *entries, size_t count,
+                             bool moves);
 
 /* Moves a tombstone that still guards against something older, or a META that still amends
  * something older. */

@@ -169,6 +169,7 @@ static bool start(struct gb_run *run)
         run->data = NULL;
         return false;
     }
+    gb_drive_cache_read(&reader->store->drives[run->segment->drive].cache);
     run->reading = true;
     reader->runs->waiting--;
     reader->runs->reading++;

@@ -68,10 +68,19 @@ struct gb_footers {
     _Atomic uint32_t waiting; /* segments without theirs */
 };
 
+/* What the cleaner keeps from one segment to the next; see relocate.h. */
+struct gb_moving {
+    unsigned char *chunks; /* that are read ahead; NULL: not made */
+    unsigned char *buffer; /* for a payload on its way; made with them */
+    int64_t used_ns;       /* last */
+};
+
 /* See throttle.h. */
 struct gb_throttle {
-    _Atomic bool tight;     /* free segments are short */
-    _Atomic int64_t credit; /* bytes that writers may still append */
+    _Atomic bool tight;        /* free segments are short */
+    _Atomic int64_t slack;     /* bytes that they may take in advance */
+    _Atomic int64_t waited_ns; /* when one of them last had to wait */
+    _Atomic int64_t credit;    /* bytes that writers may still append */
 };
 
 struct goblin {
@@ -114,8 +123,9 @@ struct goblin {
     _Atomic bool keeper_stop;    /* of all */
     _Atomic uint32_t poked;      /* one bit for each thread that has work */
     struct gb_throttle throttle;
-    bool pile_turn;         /* the cleaner's, see victim.c */
-    struct gb_queue *wipes; /* the cleaner's, see headers.c */
+    bool pile_turn;                 /* the cleaner's, see victim.c */
+    struct gb_queue *cleaner_queue; /* for wiping headers and reading ahead */
+    struct gb_moving moving;
     struct gb_footers footers;
     _Atomic uint32_t reclaim_failures; /* rises when the keeper found nothing to reclaim */
     uint64_t expire_cursor;            /* the keeper's, over the index */

@@ -237,6 +237,7 @@ static int read_piece(struct gb_get *get, const struct extent_view *view, struct
             .offset = read_from,
             .tag = gb_tail_tag(piece, GB_TAG_PIECE),
         };
+        gb_drive_cache_read(&get->reader->store->drives[view->segment->drive].cache);
         rc = queue_read(get, &read);
     }
     if (rc < 0) {

@@ -52,6 +52,10 @@ int gb_tape_open_narrow(struct gb_tape *tape, const struct gb_segments *segments
 
 void gb_tape_close(struct gb_tape *tape)
 {
+    if (tape->ahead != NULL) {
+        gb_readahead_end(tape->ahead);
+        tape->ahead = NULL;
+    }
     free(tape->window);
     tape->window = NULL;
 }
@@ -60,6 +64,12 @@ void gb_tape_close(struct gb_tape *tape)
 static uint64_t end_of_records(const struct gb_tape *tape)
 {
     return tape->segment_bytes - GB_SEGMENT_TRAILER;
+}
+
+void gb_tape_read_ahead(struct gb_tape *tape, struct gb_readahead *ahead)
+{
+    tape->ahead = ahead;
+    gb_readahead_begin(ahead, tape->segment->file, end_of_records(tape));
 }
 
 void gb_tape_forget(struct gb_tape *tape)
@@ -74,12 +84,16 @@ int gb_tape_at(struct gb_tape *tape, uint64_t offset, uint32_t len, const unsign
         return -ENODATA;
     }
     if (offset < tape->window_offset || offset + len > tape->window_offset + tape->window_len) {
+        tape->window_len = 0;
+        if (tape->ahead != NULL && gb_readahead_copy(tape->ahead, offset, len, tape->window)) {
+            *bytes = tape->window;
+            return 0;
+        }
         struct gb_file *file = tape->segment->file;
         uint64_t from = gb_align_down(offset, GB_BLOCK);
         uint64_t end = end_of_records(tape);
         end = offset + len <= end ? end : tape->segment_bytes;
         uint64_t want = gb_min(tape->window_bytes + WINDOW_SLACK, end - from);
-        tape->window_len = 0;
         int64_t n = file->io->ops->file_read(file, tape->window, want, from);
         if (n < 0) {
             return (int)n;
@@ -149,7 +163,7 @@ static int decode_some(struct gb_entry *some, const unsigned char *entries, uint
                        uint64_t *at)
 {
     unsigned count = 0;
-    while (*at < len && count < GB_TAPE_HINTS) {
+    while (*at < len && count < GB_TAPE_PREVIEW) {
         int n = gb_entry_decode(&some[count], entries + *at, len - *at);
         if (n < 0) {
             return n;
@@ -163,15 +177,14 @@ static int decode_some(struct gb_entry *some, const unsigned char *entries, uint
 static int visit_piece(const struct gb_tape *tape, const unsigned char *entries, uint64_t len,
                        gb_tape_fn visit, void *arg)
 {
-    struct gb_entry some[GB_TAPE_HINTS];
+    struct gb_entry some[GB_TAPE_PREVIEW];
     uint64_t at = 0;
     while (at < len) {
         int count = decode_some(some, entries, len, &at);
-        if (count > 0 && tape->hint != NULL) {
-            tape->hint(arg, some, (size_t)count);
-        }
+        bool shown = count > 0 && tape->preview != NULL;
+        uint32_t done = shown ? tape->preview(arg, some, (size_t)count) : 0;
         for (int i = 0; i < count; i++) {
-            int rc = visit(arg, &some[i]);
+            int rc = (done >> i & 1) != 0 ? 0 : visit(arg, &some[i]);
             if (rc != 0) {
                 return rc;
             }

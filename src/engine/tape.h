@@ -8,6 +8,7 @@
 #define GB_ENGINE_TAPE_H
 
 #include "engine/format.h"
+#include "engine/readahead.h"
 #include "engine/segment.h"
 
 struct gb_tape {
@@ -17,13 +18,14 @@ struct gb_tape {
     uint64_t window_bytes; /* read at once, besides what was asked for */
     uint64_t window_offset;
     uint64_t window_len;
-    struct gb_tally *tally; /* where reads are counted, or NULL */
-    /* Told of entries that are about to be visited, so that what they need can be fetched; NULL:
-     * nobody is. Only of a summary's. */
-    void (*hint)(void *arg, const struct gb_entry *entries, size_t count);
+    struct gb_tally *tally;     /* where reads are counted, or NULL */
+    struct gb_readahead *ahead; /* that is asked first, or NULL */
+    /* Shown the entries of a summary several at a time, before they are visited; NULL: nobody is.
+     * Returns a bit for each that needs no visit any more. */
+    uint32_t (*preview)(void *arg, const struct gb_entry *entries, size_t count);
 };
 
-#define GB_TAPE_HINTS 16u /* entries at once, at most */
+#define GB_TAPE_PREVIEW 32u /* entries at once, at most */
 
 int gb_tape_open(struct gb_tape *tape, const struct gb_segments *segments,
                  const struct gb_segment *segment);
@@ -31,6 +33,8 @@ int gb_tape_open(struct gb_tape *tape, const struct gb_segments *segments,
  * them. */
 int gb_tape_open_narrow(struct gb_tape *tape, const struct gb_segments *segments,
                         const struct gb_segment *segment);
+/* Reads through `ahead` from now on, which is the tape's until it is closed. */
+void gb_tape_read_ahead(struct gb_tape *tape, struct gb_readahead *ahead);
 void gb_tape_close(struct gb_tape *tape);
 
 /* The segment has been written to since: the window is read anew. */

@@ -3,17 +3,15 @@
 
 #include <time.h>
 
+#include "base/clock.h"
 #include "engine/lane_internal.h"
 
-#define STEP_NS 2000000L
+#define STEP_NS   2000000L
+#define LATELY_NS INT64_C(50000000)
 
-/* What writers may take in advance: half of the free segments that are theirs. */
-static int64_t slack(struct goblin *store)
+static int64_t slack(const struct goblin *store)
 {
-    uint32_t free = gb_segments_free_count(&store->segments);
-    uint32_t reserve = gb_lane_reserve_segments(store, GB_CLAIM_PLAIN);
-    uint64_t theirs = free > reserve ? free - reserve : 0;
-    return (int64_t)(theirs * store->segments.segment_bytes / 2);
+    return atomic_load_explicit(&store->throttle.slack, memory_order_relaxed);
 }
 
 void gb_throttle_wait_slowly(struct goblin *store, uint64_t bytes)
@@ -26,6 +24,7 @@ void gb_throttle_wait_slowly(struct goblin *store, uint64_t bytes)
     bool waited = false;
     for (unsigned ms = 0; ms < GB_THROTTLE_MS && left < -slack(store); ms += STEP_NS / 1000000) {
         const struct timespec pause = {.tv_nsec = STEP_NS};
+        atomic_store_explicit(&throttle->waited_ns, gb_now_ns(), memory_order_relaxed);
         (void)nanosleep(&pause, NULL);
         waited = true;
         if (!atomic_load(&throttle->tight)) {
@@ -33,7 +32,9 @@ void gb_throttle_wait_slowly(struct goblin *store, uint64_t bytes)
         }
         left = atomic_load(&throttle->credit);
     }
-    gb_tally_add_shared(&store->tally, GB_COUNT_puts_delayed, waited);
+    if (waited) {
+        gb_tally_add_shared(&store->tally, GB_COUNT_puts_delayed, 1);
+    }
 }
 
 bool gb_throttle_would_wait(struct goblin *store, uint64_t bytes)
@@ -45,6 +46,11 @@ bool gb_throttle_would_wait(struct goblin *store, uint64_t bytes)
 
 void gb_throttle_begin(struct goblin *store)
 {
+    /* Writers may take half of the free segments that are theirs in advance. */
+    uint32_t free = gb_segments_free_count(&store->segments);
+    uint32_t reserve = gb_lane_reserve_segments(store, GB_CLAIM_PLAIN);
+    uint64_t theirs = free > reserve ? free - reserve : 0;
+    atomic_store(&store->throttle.slack, (int64_t)(theirs * store->segments.segment_bytes / 2));
     if (!atomic_load(&store->throttle.tight)) {
         atomic_store(&store->throttle.credit, 0);
         atomic_store(&store->throttle.tight, true);
@@ -58,6 +64,10 @@ void gb_throttle_end(struct goblin *store)
 
 unsigned gb_throttle_left(struct goblin *store)
 {
+    int64_t waited_ns = atomic_load_explicit(&store->throttle.waited_ns, memory_order_relaxed);
+    if (gb_now_ns() - waited_ns < LATELY_NS) {
+        return 0;
+    }
     int64_t most = slack(store);
     int64_t left = most + atomic_load_explicit(&store->throttle.credit, memory_order_relaxed);
     return left <= 0 ? 0 : left >= most ? 100 : (unsigned)(100 * left / most);

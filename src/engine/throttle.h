@@ -9,6 +9,14 @@
 
 #include "engine/store.h"
 
+/* What a record costs: with its entry in the summary, which has the key once more. */
+#define GB_THROTTLE_ENTRY_BYTES 24u /* of a usual one besides that, and padding */
+static inline uint64_t gb_throttle_cost(uint32_t key_len, uint64_t payload_len)
+{
+    uint64_t padding = payload_len > GB_PACKED_MAX ? GB_BLOCK / 2 : 0;
+    return gb_span(key_len, payload_len) + padding + key_len + GB_THROTTLE_ENTRY_BYTES;
+}
+
 /* About to append `bytes`; no lock is held. Waits at most GB_THROTTLE_MS, if at all. */
 #define GB_THROTTLE_MS 50u
 void gb_throttle_wait_slowly(struct goblin *store, uint64_t bytes);
@@ -34,7 +42,8 @@ static inline void gb_throttle_spend(struct goblin *store, uint64_t bytes)
 void gb_throttle_begin(struct goblin *store);
 void gb_throttle_end(struct goblin *store);
 
-/* The cleaner's: how much of what writers may take in advance is left, of 100; 0: they wait. */
+/* The cleaner's: how much of what writers may take in advance is left, of 100; 0: they wait, or
+ * have lately. */
 unsigned gb_throttle_left(struct goblin *store);
 
 /* The cleaner's: so many bytes more than it moved are behind it. */

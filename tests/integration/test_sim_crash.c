@@ -108,6 +108,10 @@ static void store__keeps_its_promises_through_crashes_that_broke_them(void **sta
         SIMRUN_WITH_BATCHES + 4005966,
         /* Both blocks of a first identity were torn, one crash after the other. */
         SIMRUN_WITH_BATCHES + 1002171,
+        /* Two blocks that shared a record failed, the second after the first was forgotten. */
+        1103138975433,
+        /* A drive came back that an unfinished opening had missed, and another one was lost. */
+        1103138976043,
     };
     struct simrun_result sum = {0};
     for (size_t i = 0; i < sizeof(seeds) / sizeof(seeds[0]); i++) {

@@ -187,6 +187,10 @@ static int open_once(struct simrun *run, struct goblin_error *error)
     int rc = gb_store_open(&run->store, &run->options, simshell_create(run->disk), error);
     if (rc == GOBLIN_OK) {
         simdrives_note(run, true);
+        for (unsigned i = 0; run->seed % 3 == 0 && i < run->store->drive_count; i++) {
+            /* As small beside these write blocks as real ones are beside theirs. */
+            atomic_store(&run->store->drives[i].cache.step, 8 * GB_KIB);
+        }
         const struct goblin_reader_options options = {
             .buffers = (unsigned)simrun_below(run, 4),
             .requests = 1,

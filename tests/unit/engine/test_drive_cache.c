@@ -11,26 +11,38 @@
 
 #include "engine/store.h"
 
-#define MB UINT64_C(1000000)
-
-/* Bytes after which a drive is synced where a sync takes this long. */
-static uint64_t due_where(int64_t fixed_ns, double byte_ns)
+/* Syncs as they are due, with probes between them, on a drive where they take this long. Returns
+ * the step that it comes to. */
+static uint64_t step_where(struct gb_drive_cache *cache, int64_t fixed_ns, double byte_ns)
 {
-    struct gb_drive_cache cache = {.bytes = 0};
-    for (unsigned i = 0; i < 100; i++) {
-        uint64_t bytes = i % 10 == 0 ? 0 : (1 + i % 7) * MB;
-        gb_drive_cache_learn(&cache, bytes, fixed_ns + (int64_t)((double)bytes * byte_ns));
+    for (unsigned i = 0; i < 400; i++) {
+        if (i % 10 == 5) {
+            gb_drive_cache_probe(cache);
+        }
+        uint64_t bytes = gb_drive_cache_step(cache);
+        gb_drive_cache_learn(cache, bytes, fixed_ns + (int64_t)((double)bytes * byte_ns));
     }
-    return atomic_load(&cache.due);
+    return gb_drive_cache_step(cache);
 }
 
-static void sync__is_due_where_its_parts_are_equal(void **state)
+static void step__is_where_the_parts_of_a_sync_are_equal_and_follows_the_drive(void **state)
 {
     (void)state;
-    assert_in_range(due_where(1000000, 0.2), 49 * MB / 10, 51 * MB / 10);
-    assert_int_equal(due_where(10000, 1), GB_DRIVE_CACHE_LEAST);
-    assert_int_equal(due_where(5000000, 0), GB_DRIVE_CACHE_MOST);
-    assert_int_equal(due_where(0, 0), GB_DRIVE_CACHE_MOST);
+    struct gb_drive_cache cache = {.bytes = 0};
+    assert_int_equal(step_where(&cache, 1000000, 0.25), 4 * GB_MIB);
+    assert_int_equal(step_where(&cache, 10000, 1), GB_DRIVE_CACHE_LEAST);
+    assert_int_equal(step_where(&cache, 5000000, 0), GB_DRIVE_CACHE_MOST);
+}
+
+static void step__stays_when_the_machine_stops_for_a_moment(void **state)
+{
+    (void)state;
+    struct gb_drive_cache cache = {.bytes = 0};
+    assert_int_equal(step_where(&cache, 10000, 1), GB_DRIVE_CACHE_LEAST);
+    gb_drive_cache_learn(&cache, GB_DRIVE_CACHE_LEAST, 200000000);
+    gb_drive_cache_learn(&cache, GB_DRIVE_CACHE_LEAST, 50000000);
+    gb_drive_cache_learn(&cache, GB_DRIVE_CACHE_MOST, 1000); /* another sync had done its work */
+    assert_int_equal(gb_drive_cache_step(&cache), GB_DRIVE_CACHE_LEAST);
 }
 
 enum { OPEN, CLEAN, DIRTY, STREAMED, COUNT };
@@ -73,13 +85,17 @@ static void failure__is_that_of_all_that_was_not_safe(void **state)
     assert_int_equal(syncs, 0); /* nothing was written */
     gb_drive_cache_wrote(&store, 0, GB_DRIVE_CACHE_LEAST);
     gb_drive_caches_round(&store);
-    assert_int_equal(syncs, 2); /* the first time it is measured */
+    assert_int_equal(syncs, 0); /* nobody reads */
+    gb_drive_cache_read(&drive.cache);
+    gb_drive_caches_round(&store);
+    assert_int_equal(syncs, 1);
     assert_int_equal(atomic_load(&store.segments.failing_count), 0);
 
     answer = -EIO;
+    gb_drive_cache_read(&drive.cache);
     gb_drive_cache_wrote(&store, 0, GB_DRIVE_CACHE_MOST);
     gb_drive_caches_round(&store);
-    assert_int_equal(syncs, 3);
+    assert_int_equal(syncs, 2);
     for (unsigned i = 0; i < COUNT; i++) {
         assert_int_equal(atomic_load(&store.segments.table[i].unsafe), i != CLEAN);
         assert_int_equal(atomic_load(&store.segments.table[i].failing), i != CLEAN);
@@ -90,7 +106,8 @@ static void failure__is_that_of_all_that_was_not_safe(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(sync__is_due_where_its_parts_are_equal),
+        cmocka_unit_test(step__is_where_the_parts_of_a_sync_are_equal_and_follows_the_drive),
+        cmocka_unit_test(step__stays_when_the_machine_stops_for_a_moment),
         cmocka_unit_test(failure__is_that_of_all_that_was_not_safe),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,88 @@
+/* Beside reads from a drive, write blocks go to it in steps: at no cost in room, and as safely. */
+#include "lib/simstore.h"
+
+#define READ_KEY   UINT64_C(100000)
+#define READ_BYTES 100000u
+#define COUNT      300u /* of 3 MB in all */
+
+static size_t size_at(uint64_t number)
+{
+    return 100 + number * 7919 % 20000;
+}
+
+static void open_with_large_blocks(struct gb_simstore *sim)
+{
+    sim->options.dir_count = 1;
+    sim->options.lanes = 1;
+    sim->options.size_bytes = 128 * GB_MIB;
+    sim->options.segment_bytes = 8 * GB_MIB;
+    sim->options.write_block_bytes = GB_MIB;
+    gb_simstore_open(sim);
+    gb_simstore_put(sim, READ_KEY, READ_BYTES);
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+}
+
+struct writes {
+    uint64_t count;
+    uint64_t bytes;
+};
+
+static struct writes put_all(struct gb_simstore *sim, uint64_t seed)
+{
+    struct goblin_stats before = gb_simstore_stats(sim);
+    struct gb_lane *lane = &sim->store->lanes[0];
+    for (uint64_t number = 0; number < COUNT; number++) {
+        assert_int_equal(gb_simstore_try_put(sim, number, size_at(number), seed + number,
+                                             GOBLIN_DURABILITY_NONE),
+                         GOBLIN_OK);
+        assert_int_equal(gb_lane_written(lane, gb_lane_serial(lane) - 1), 0); /* it keeps up */
+    }
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    struct goblin_stats after = gb_simstore_stats(sim);
+    return (struct writes){after.device_writes - before.device_writes,
+                           after.device_write_bytes - before.device_write_bytes};
+}
+
+static void expect_all_after_a_crash(struct gb_simstore *sim, uint64_t seed)
+{
+    gb_simstore_crash(sim);
+    for (uint64_t number = 0; number < COUNT; number++) {
+        gb_simstore_expect(sim, number, size_at(number), seed + number);
+    }
+}
+
+static void writes__are_smaller_beside_reads_and_no_more_in_all(void **state)
+{
+    struct gb_simstore *sim = *state;
+    open_with_large_blocks(sim);
+    struct writes alone = put_all(sim, 0);
+    gb_simstore_expect(sim, READ_KEY, READ_BYTES, READ_KEY);
+    struct writes beside = put_all(sim, 1);
+    assert_int_equal(alone.count, alone.bytes / GB_MIB + 1);
+    assert_in_range(beside.count, 11, beside.bytes / GB_DRIVE_CACHE_LEAST + 1);
+    assert_int_equal(beside.bytes, alone.bytes);
+    expect_all_after_a_crash(sim, 1);
+}
+
+/* With the records that reach into it from the step before, and out of it into the next. */
+static void step__that_the_device_refuses_goes_elsewhere(void **state)
+{
+    struct gb_simstore *sim = *state;
+    open_with_large_blocks(sim);
+    for (unsigned round = 0; round < 5; round++) { /* a write that fails may have written all */
+        gb_simstore_expect(sim, READ_KEY, READ_BYTES, READ_KEY);
+        simdisk_fail_nth(sim->disk, SIMDISK_WRITE, 4 + round);
+        (void)put_all(sim, round);
+        assert_int_equal(gb_simstore_stats(sim).write_errors, 1);
+        expect_all_after_a_crash(sim, round);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        GB_ON_A_SIMULATED_DISK(writes__are_smaller_beside_reads_and_no_more_in_all),
+        GB_ON_A_SIMULATED_DISK(step__that_the_device_refuses_goes_elsewhere),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
