@@ -164,6 +164,16 @@ static int ask_due(struct gb_net_thread *thread, uint64_t now_ns)
     return 0;
 }
 
+static bool has_free(const struct gb_net_thread *thread)
+{
+    for (unsigned i = 0; i < thread->count; i++) {
+        if (gb_net_conn_is_free(&thread->conns[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Until the next request is due, if one could be sent then. */
 static uint64_t wait_ns(const struct gb_net_thread *thread, uint64_t now_ns)
 {
@@ -171,10 +181,8 @@ static uint64_t wait_ns(const struct gb_net_thread *thread, uint64_t now_ns)
     if (thread->end_ns > now_ns) {
         until_ns = gb_min(until_ns, thread->end_ns);
     }
-    if (thread->load->rate_per_s > 0 && !is_over(thread, now_ns)) {
-        uint64_t due_ns = gb_pace_due_ns(&thread->pace);
-        bool is_full = due_ns <= now_ns; /* ask_due has just been called */
-        until_ns = is_full ? until_ns : gb_min(until_ns, due_ns);
+    if (thread->load->rate_per_s > 0 && !is_over(thread, now_ns) && has_free(thread)) {
+        until_ns = gb_min(until_ns, gb_max(now_ns, gb_pace_due_ns(&thread->pace)));
     }
     return until_ns - now_ns;
 }
