@@ -7,12 +7,13 @@
 #include "base/bits.h"
 #include "engine/format.h"
 
-#define BUDGET_LEAST (64 * GB_MIB) /* smaller ones keep to pages */
+#define WASTE_SHARE 32u /* of the budget, what rounding up may cost */
 
 size_t gb_iomem_size(size_t bytes, uint64_t budget)
 {
-    bool huge = bytes > GB_HUGE_PAGE / 2 && budget >= BUDGET_LEAST;
-    return gb_align_up(bytes, huge ? GB_HUGE_PAGE : GB_BLOCK);
+    size_t huge = gb_align_up(bytes, GB_HUGE_PAGE);
+    bool worth = bytes > GB_HUGE_PAGE / 2 && huge - bytes <= budget / WASTE_SHARE;
+    return worth ? huge : gb_align_up(bytes, GB_BLOCK);
 }
 
 /* A mapping of `bytes` on a huge page's boundary: more is mapped and the ends are cut off. */
@@ -37,7 +38,7 @@ static void *map_aligned(size_t bytes)
 
 void *gb_iomem_map(size_t size)
 {
-    if (size % GB_HUGE_PAGE == 0) {
+    if (size >= GB_HUGE_PAGE) {
         return map_aligned(size);
     }
     void *memory = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
