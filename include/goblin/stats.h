@@ -91,7 +91,7 @@ extern "C" {
     X(memory_ordered_bytes, "the ordered set of keys")                                             \
     X(memory_write_bytes, "write blocks")                                                          \
     X(memory_read_bytes, "readers' chunk buffers")                                                 \
-    X(memory_other_bytes, "segment tables and the like")                                           \
+    X(memory_other_bytes, "segment tables, buffers of the cleaner")                                \
     X(arena_live_bytes, "bytes of live items in the RAM log")                                      \
     X(arena_capacity_bytes, "bytes the RAM log may take at the index's present size")              \
     X(resident_bytes, "value bytes in RAM")                                                        \
