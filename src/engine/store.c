@@ -93,8 +93,9 @@ static uint64_t finding_bytes(const struct goblin *store)
 static uint32_t arena_share(const struct goblin *store)
 {
     const struct gb_budget *budget = &store->budget;
-    uint64_t spent = atomic_load(&budget->write) + atomic_load(&budget->read) +
-                     atomic_load(&budget->other) + finding_bytes(store);
+    uint64_t spent = atomic_load(&budget->coming); /* first: it becomes one of the others */
+    spent += atomic_load(&budget->write) + atomic_load(&budget->read) +
+             atomic_load(&budget->other) + finding_bytes(store);
     uint64_t left = budget->total > spent ? budget->total - spent : 0;
     uint64_t blocks = left / store->arena.block_bytes;
     blocks -= gb_min(blocks, GB_RESIDENCY_HAND + GB_RESIDENCY_MARGIN);
@@ -120,15 +121,19 @@ void gb_store_tighten(struct goblin *store)
 bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint64_t bytes,
                           uint64_t most)
 {
-    uint64_t taken = atomic_load(account);
-    do {
-        if (taken + bytes > most) {
-            return false;
-        }
-    } while (!atomic_compare_exchange_weak(account, &taken, taken + bytes));
+    if (atomic_load(account) + bytes > most) {
+        return false;
+    }
+    /* The arena gives way first, so that the accounts add up to no more than the budget. */
+    atomic_fetch_add(&store->budget.coming, bytes);
     gb_store_rebudget(store);
-    gb_residency_give_way(store); /* before any of it is used */
-    return true;
+    gb_residency_give_way(store);
+    uint64_t taken = atomic_load(account);
+    while (taken + bytes <= most && !atomic_compare_exchange_weak(account, &taken, taken + bytes)) {
+    }
+    atomic_fetch_sub(&store->budget.coming, bytes);
+    gb_store_rebudget(store);
+    return taken + bytes <= most;
 }
 
 /* Calls `account` for the record and, for an object in extents, for each of them. */
