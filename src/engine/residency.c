@@ -338,14 +338,16 @@ enum gb_step gb_residency_step(struct goblin *store, double threshold, bool mand
 
 /* ---- making room --------------------------------------------------------------------------- */
 
-/* Headers and keys alone take more than half of what the arena may have. */
+/* Headers and keys alone take more than half of what the arena may have; of a store, to which
+ * that is no more than a warning, three quarters. */
 static bool is_crowded(struct goblin *store)
 {
     uint64_t live = 0;
     uint64_t resident = 0;
     gb_arena_count(&store->arena, &live, &resident);
     uint64_t capacity = (uint64_t)atomic_load(&store->arena.allowed) * store->arena.block_bytes;
-    return live > resident && live - resident > capacity / 2;
+    uint64_t most = store->options.mode == GOBLIN_MODE_CACHE ? capacity / 2 : capacity / 4 * 3;
+    return live > resident && live - resident > most;
 }
 
 /* After a block walked for new objects: too little freed raises the threshold. */
