@@ -99,6 +99,12 @@ void gb_limits_end(struct gb_limits *limits)
     GB_ASSERT(count > 0);
 }
 
+bool gb_limits_reached(const struct gb_limits *limits)
+{
+    return atomic_load_explicit(&limits->connections, memory_order_relaxed) >=
+           limits->set.connections;
+}
+
 bool gb_limits_crowd_left(struct gb_limits *limits)
 {
     unsigned count = atomic_load_explicit(&limits->connections, memory_order_relaxed);

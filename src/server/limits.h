@@ -63,6 +63,8 @@ void gb_limits_give(struct gb_limits *limits, uint64_t bytes);
 /* Counts a connection; false: there are enough. */
 bool gb_limits_begin(struct gb_limits *limits);
 void gb_limits_end(struct gb_limits *limits);
+/* Whether gb_limits_begin would refuse at this moment. */
+bool gb_limits_reached(const struct gb_limits *limits);
 
 /* Whether a crowd has left: true once for each, for who then gives what it has freed back to the
  * system. */

@@ -3,6 +3,10 @@
  *
  * At a limit (connections, bytes of the budget, descriptors) the socket is not polled for a moment;
  * who waits in its backlog is accepted later, or by another loop.
+ *
+ * A connection is counted once it is there, not before: a place taken for an accept that finds
+ * nobody would stop another loop below the limit. So two loops may accept for the last place; the
+ * loser keeps its socket unread, as the backlog would have, until there is room.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -99,10 +103,26 @@ static void stop_for_a_moment(struct gb_acceptor *acceptor)
     gb_loop_arm(loop, &acceptor->again, loop->now_ms + AGAIN_MS);
 }
 
+/* Serves an accepted socket, or keeps it and stops: false. */
+static bool admit(struct gb_acceptor *acceptor, int fd)
+{
+    if (!gb_limits_begin(acceptor->loop->limits)) {
+        acceptor->kept_fd = fd;
+        stop_for_a_moment(acceptor);
+        return false;
+    }
+    acceptor->kept_fd = -1;
+    place(acceptor, fd);
+    return true;
+}
+
 static void go_on(struct gb_deadline *deadline)
 {
     struct gb_acceptor *acceptor =
         (struct gb_acceptor *)(void *)((char *)deadline - offsetof(struct gb_acceptor, again));
+    if (acceptor->kept_fd >= 0 && !admit(acceptor, acceptor->kept_fd)) {
+        return;
+    }
     int rc = uv_poll_start(&acceptor->poll, UV_READABLE, ready);
     if (rc < 0) {
         gb_loop_arm(acceptor->loop, &acceptor->again, acceptor->loop->now_ms + AGAIN_MS);
@@ -121,17 +141,15 @@ static bool has_spare_bytes(struct gb_limits *limits)
 static bool accept_one(struct gb_acceptor *acceptor)
 {
     struct gb_loop *loop = acceptor->loop;
-    if (!has_spare_bytes(loop->limits) || !gb_limits_begin(loop->limits)) {
+    if (!has_spare_bytes(loop->limits) || gb_limits_reached(loop->limits)) {
         stop_for_a_moment(acceptor);
         return false;
     }
     int fd = accept4(acceptor->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (fd >= 0) {
-        place(acceptor, fd);
-        return true;
+        return admit(acceptor, fd);
     }
     int fault = errno;
-    gb_limits_end(loop->limits);
     if (fault == EAGAIN || fault == EWOULDBLOCK) {
         return false;
     }
@@ -158,8 +176,8 @@ int gb_loop_listen(struct gb_loop *loop, const struct gb_listener *listener, int
     struct gb_loop_internal *internal = loop->internal;
     GB_ASSERT(internal->acceptor_count < GB_LOOP_LISTENERS_MAX);
     struct gb_acceptor *acceptor = &internal->acceptors[internal->acceptor_count];
-    *acceptor =
-        (struct gb_acceptor){.loop = loop, .listener = listener, .fd = fd, .again.fire = go_on};
+    *acceptor = (struct gb_acceptor){
+        .loop = loop, .listener = listener, .fd = fd, .kept_fd = -1, .again.fire = go_on};
     while (acceptor->service < internal->service_count &&
            internal->services[acceptor->service].protocol != listener->protocol) {
         acceptor->service++;
@@ -200,6 +218,9 @@ void gb_loop_accept_end(struct gb_loop *loop)
     for (unsigned i = 0; i < internal->acceptor_count; i++) {
         struct gb_acceptor *acceptor = &internal->acceptors[i];
         gb_wheel_drop(&loop->wheel, &acceptor->again);
+        if (acceptor->kept_fd >= 0) {
+            (void)close(acceptor->kept_fd);
+        }
         uv_close((uv_handle_t *)&acceptor->poll, acceptor_closed);
     }
     internal->acceptor_count = 0;

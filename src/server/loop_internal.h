@@ -24,6 +24,7 @@ struct gb_acceptor {
     const struct gb_listener *listener;
     unsigned service; /* number of the protocol's, the same on all loops */
     int fd;           /* -1: closed */
+    int kept_fd;      /* accepted while another loop took the last place; -1: none */
 };
 
 struct gb_loop_internal {

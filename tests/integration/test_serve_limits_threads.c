@@ -1,5 +1,6 @@
 /* What slow, silent and numerous clients can do to the server, and how it ends. */
 #include <errno.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -196,6 +197,39 @@ static void connections__beyond_the_limit_wait(void **state)
     gb_client_expect(c, "c\n");
     (void)close(b);
     (void)close(c);
+}
+
+/* Whether a client has been answered; it leaves then. */
+static bool one_leaves(struct pollfd *clients, nfds_t count)
+{
+    int ready = poll(clients, count, 0);
+    for (nfds_t i = 0; ready > 0 && i < count; i++) {
+        if (clients[i].revents != 0) {
+            assert_int_equal(ready, 1);
+            gb_client_expect(clients[i].fd, "a\n");
+            (void)close(clients[i].fd);
+            clients[i].fd = -1;
+        }
+    }
+    return ready > 0;
+}
+
+static void connections__that_contend_for_the_last_place_get_it_in_turn(void **state)
+{
+    struct gb_serve *serve = *state;
+    enum { CLIENTS = 16 };
+    struct pollfd clients[CLIENTS];
+    serve->options.threads = 4;
+    serve->options.limits.connections = 1;
+    serve->options.clock = NULL;
+    gb_serve_start(serve);
+    for (unsigned i = 0; i < CLIENTS; i++) {
+        clients[i] = (struct pollfd){.fd = gb_client_open(serve), .events = POLLIN};
+        gb_client_say(clients[i].fd, "echo a\n");
+    }
+    for (unsigned i = 0; i < CLIENTS; i++) {
+        gb_await(one_leaves(clients, CLIENTS));
+    }
 }
 
 static void connections__are_spread_evenly(void **state)
@@ -418,6 +452,7 @@ int main(void)
         ON_SERVER(half_a_request__is_waited_for_only_so_long),
         ON_SERVER(a_waiting_command__is_not_held_against_the_client),
         ON_SERVER(connections__beyond_the_limit_wait),
+        ON_SERVER(connections__that_contend_for_the_last_place_get_it_in_turn),
         ON_SERVER(connections__are_spread_evenly),
         ON_SERVER(half_finished_connections__cost_little_and_leave_nothing),
         ON_SERVER(silent_connections__leave_the_others_room_to_speak),
