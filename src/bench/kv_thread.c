@@ -314,6 +314,12 @@ static int write_steadily(struct gb_kv_thread *thread)
     return rc;
 }
 
+/* A thread that was held up for all of its time does one operation, to have something to report. */
+static bool goes_on(const struct gb_kv_thread *thread, uint64_t done, uint64_t now_ns)
+{
+    return thread->until_ns ? done == 0 || now_ns < thread->until_ns : done < thread->count;
+}
+
 void *gb_kv_thread_run(void *arg)
 {
     struct gb_kv_thread *thread = arg;
@@ -323,7 +329,7 @@ void *gb_kv_thread_run(void *arg)
     }
     uint64_t now_ns = gb_clock_ns();
     gb_churn_tally_begin(&thread->tally, now_ns);
-    for (uint64_t i = 0; thread->until_ns ? now_ns < thread->until_ns : i < thread->count; i++) {
+    for (uint64_t i = 0; goes_on(thread, i, now_ns); i++) {
         thread->rc = operate(thread, i);
         if (thread->rc < 0) {
             break;

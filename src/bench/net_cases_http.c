@@ -211,13 +211,13 @@ int gb_net_case_large(struct gb_net *net, struct goblin_error *error)
     static const char *const ours[] = {"goblin", NULL};
     static const struct gb_net_work http[] = {
         {.name = "64 KiB", .connections = 1, .requests = SMALL_REQUESTS},
-        {.name = "512 MiB", .connections = 1, .requests = LARGE_REQUESTS},
-        {.name = "64 KiB after 512 MiB", .connections = 1, .requests = MIXED_REQUESTS, .timed = 2},
+        {.name = "large", .connections = 1, .requests = LARGE_REQUESTS},
+        {.name = "64 KiB after large", .connections = 1, .requests = MIXED_REQUESTS, .timed = 2},
     };
     static const struct gb_net_work memcache[] = {
         {.name = "64 KiB, memcached's", .connections = 1, .requests = SMALL_REQUESTS},
-        {.name = "512 MiB, memcached's", .connections = 1, .requests = LARGE_REQUESTS},
-        {.name = "64 KiB after 512 MiB, memcached's",
+        {.name = "large, memcached's", .connections = 1, .requests = LARGE_REQUESTS},
+        {.name = "64 KiB after large, memcached's",
          .connections = 1,
          .requests = MIXED_REQUESTS,
          .timed = 2},

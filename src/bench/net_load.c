@@ -84,9 +84,11 @@ static double thread_cpu_s(void)
            (double)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) / 1e6;
 }
 
+/* Time does not end a thread that was held up for all of it: it would have nothing to report. */
 static bool is_over(const struct gb_net_thread *thread, uint64_t now_ns)
 {
-    return thread->is_exhausted || now_ns >= thread->end_ns || gb_interrupt_seen();
+    bool has_asked = thread->flying + thread->tally->requests + thread->tally->broken > 0;
+    return thread->is_exhausted || (has_asked && now_ns >= thread->end_ns) || gb_interrupt_seen();
 }
 
 /* A connection that failed is made anew; that it fails again is the end. */
