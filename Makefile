@@ -8,13 +8,16 @@ KILLS ?= 500
 CHURN_S ?= 3600
 NET_ROUNDS ?= 2000
 CONNECTIONS ?= 20000
+TESTS ?= .
+ROUNDS ?= 1
 CRASH_SEED = $(if $(filter command line environment,$(origin SEED)),--seed $(SEED))
 export JOBS FUZZ_SECONDS
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 .PHONY: help build demo test check units asan tsan tidy fuzz sim soak crash restarts netkills netfuzz
-.PHONY: netmany pressure throttled format install clean need-build need-demo need-test
+.PHONY: netmany jitter pressure throttled clients format install clean
+.PHONY: need-build need-demo need-test need-clients
 
 help: ## print this menu
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -76,6 +79,12 @@ netfuzz: need-test ## NET_ROUNDS (2000) rounds of split, mixed and cut network s
 netmany: need-test ## CONNECTIONS (20000) that begin a request and do not finish it: nothing is left
 	@scripts/build dev integration_serve_many_threads
 	GOBLIN_CONNECTIONS=$(CONNECTIONS) build/dev/tests/integration_serve_many_threads
+
+jitter: need-test ## the tests that match TESTS (all), ROUNDS (1) times, threads held up at random
+	@scripts/build dev
+	GOBLIN_JITTER=$(CURDIR)/build/dev LD_PRELOAD=$(CURDIR)/build/dev/tests/libjitter.so \
+	    ctest --preset dev -R '$(TESTS)' -LE 'checks|fuzz' --repeat until-fail:$(ROUNDS) \
+	    --parallel $$((3 * $(JOBS)))
 
 pressure: need-test ## ten minutes of load in 128 MiB of RAM
 	@scripts/build dev

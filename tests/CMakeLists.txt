@@ -150,6 +150,10 @@ add_executable(confine fault/confine.c)
 add_executable(faultdamage fault/faultdamage.c)
 target_link_libraries(faultdamage PRIVATE goblin_testlib)
 
+# Preloaded by make jitter.
+add_library(jitter MODULE fault/jitter.c)
+target_link_libraries(jitter PRIVATE ${CMAKE_DL_LIBS})
+
 # Scripts see the built programs as GOBLIN and GOBLIN_BENCH, the build and the sources as
 # GOBLIN_BUILD and GOBLIN_SOURCE.
 set(script_environment GOBLIN_BUILD=${CMAKE_BINARY_DIR} GOBLIN_SOURCE=${CMAKE_SOURCE_DIR}

@@ -612,7 +612,7 @@ static void check_crowd(struct crowd *crowd)
         wrong = 0;
         for (unsigned i = 0; i < CROWD; i++) {
             char line[64];
-            (void)snprintf(line, sizeof(line), "mg crowd/%u\r\n", i);
+            (void)snprintf(line, sizeof(line), "mg crowd/%u u\r\n", i); /* not as a fetch */
             gb_client_say(crowd->fd, line);
             assert_true(read_line(crowd->fd, line, sizeof(line)));
             wrong += strcmp(line, crowd->left[i] ? "EN\r" : "HD\r") != 0;

@@ -304,7 +304,7 @@ static void uploads__beyond_memory_wait_and_are_all_stored(void **state)
         assert_int_equal(pthread_create(&uploaders[i].thread, NULL, upload, &uploaders[i]), 0);
     }
     gb_await(count_streams(serve) == CLIENTS);
-    assert_true(gb_serve_gauges(serve).streams_waiting > 0);
+    gb_await(gb_serve_gauges(serve).streams_waiting > 0); /* once the store has refused them */
     (void)pthread_barrier_wait(&all_begun);
     for (unsigned i = 0; i < CLIENTS; i++) {
         assert_int_equal(pthread_join(uploaders[i].thread, NULL), 0);
@@ -320,7 +320,7 @@ static void uploads__beyond_memory_wait_and_are_all_stored(void **state)
     (void)close(fd);
     (void)pthread_barrier_destroy(&all_begun);
     gb_await(gb_serve_gauges(serve).connections == 0);
-    assert_int_equal(gb_serve_gauges(serve).streams, 0);
+    gb_await(gb_serve_gauges(serve).streams == 0);
 }
 
 int main(void)
