@@ -231,7 +231,7 @@ int gb_conn_open(struct gb_loop *loop, const struct gb_listener *listener, int f
         gb_limits_end(loop->limits);
         return -ENOMEM;
     }
-    gb_limits_take_anyway(loop->limits, conn->charge); /* accepting saw to it that there is room */
+    gb_limits_take_fixed(loop->limits, conn->charge);
     conn->listener = listener;
     conn->number = atomic_fetch_add_explicit(&numbers, 1, memory_order_relaxed) + 1;
     conn->refs = 2; /* the socket's, and its handle's */
@@ -276,6 +276,7 @@ void gb_conn_unref(struct gb_conn *conn)
     struct gb_loop *loop = conn->loop;
     uint64_t charge = conn->charge;
     free(conn);
+    gb_limits_unfix(loop->limits, charge);
     gb_loop_give_bytes(loop, charge);
 }
 

@@ -144,7 +144,7 @@ bool gb_conn_in_row(const struct gb_conn *conn);
 void gb_conn_swallow(struct gb_conn *conn, uint64_t len);
 
 /* The next `len` bytes behind what on_bytes consumes go into a stream that has begun, through two
- * buffers of the network budget (waiting in line for them, then never less than both). `done` is
+ * buffers of the network budget (which are the smaller the less there is left of it). `done` is
  * called when all have come: with GOBLIN_OK, or the fault of a write; the rest is then thrown away
  * first, so that the next command is found. It is not called when the connection closes: then the
  * stream is aborted, and freed for `stream->arg` by stream->gone. Commit is the session's. The
@@ -210,6 +210,11 @@ struct gb_send_request {
  * under way it always has room; on_bytes is not called when there are as many. Failing memory cuts
  * the connection. */
 void gb_conn_send(struct gb_conn *conn, const struct gb_send_request *request);
+
+/* From within on_bytes, before a command changes `key` (empty: every key). True: a send of it may
+ * still have to look into the store and must not find the change; on_bytes returns 0 then, and is
+ * called with the same bytes when the send is over. */
+bool gb_conn_await_sends(struct gb_conn *conn, struct goblin_slice key);
 
 struct gb_conn *gb_send_conn(const struct gb_send *send);
 uint64_t *gb_send_tag(struct gb_send *send);

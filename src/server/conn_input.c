@@ -20,6 +20,7 @@
 #include "server/metrics.h"
 
 #define LEAST_BUFFER_BYTES 128u
+#define SHORT_READ_BYTES   512u /* a command or a few; a third of what a connection costs anyway */
 
 static bool is_scratch(const struct gb_conn *conn)
 {
@@ -29,7 +30,8 @@ static bool is_scratch(const struct gb_conn *conn)
 static bool is_full(const struct gb_conn *conn)
 {
     const struct gb_limits_options *set = &conn->loop->limits->set;
-    return conn->unsent >= set->output_bytes || conn->send_count >= set->sends;
+    return conn->unsent >= set->output_bytes || conn->send_count >= set->sends ||
+           conn->awaited != NULL;
 }
 
 static bool is_open_for_commands(const struct gb_conn *conn)
@@ -59,7 +61,7 @@ bool gb_conn_wants_input(const struct gb_conn *conn)
 
 static void woken(struct gb_waiter *waiter);
 
-void gb_conn_wait_for_bytes(struct gb_conn *conn)
+static void wait_for_bytes(struct gb_conn *conn)
 {
     if (!conn->waiting) {
         gb_metrics_add(conn->loop->metrics, GB_METRICS_waits_bytes, 1);
@@ -80,13 +82,6 @@ static unsigned char *take_scratch(struct gb_conn *conn)
         }
     }
     return pools->scratch;
-}
-
-static bool has_fresh_bytes(const struct gb_conn *conn)
-{
-    struct gb_limits *limits = conn->loop->limits;
-    uint64_t used = atomic_load_explicit(&limits->used_bytes, memory_order_relaxed);
-    return used + conn->loop->internal->pools.scratch_bytes <= limits->set.network_bytes / 4 * 3;
 }
 
 /* ---- buffers ------------------------------------------------------------------------------- */
@@ -146,7 +141,7 @@ static void make_room(struct gb_conn *conn)
         move_to(conn, least);
     }
     if (!conn->closed && !conn->waiting) {
-        gb_conn_wait_for_bytes(conn);
+        wait_for_bytes(conn);
     }
 }
 
@@ -180,12 +175,10 @@ static void woken(struct gb_waiter *waiter)
         (struct gb_conn *)(void *)((char *)waiter - offsetof(struct gb_conn, waiter));
     conn->waiting = false;
     gb_conn_ref(conn);
-    if (conn->upload != NULL) {
-        gb_conn_upload_wake(conn->upload);
-    } else if (conn->len > 0) {
+    if (conn->len > 0) {
         make_room(conn);
-    } else if (!has_fresh_bytes(conn)) {
-        gb_conn_wait_for_bytes(conn);
+    } else if (gb_limits_overrun(conn->loop->limits)) {
+        wait_for_bytes(conn);
     }
     conn->begun_ms = conn->command_ms = conn->loop->now_ms;
     gb_conn_settle(conn);
@@ -212,6 +205,29 @@ static size_t receive(struct gb_conn *conn, unsigned char *to, size_t room)
     return 0;
 }
 
+/* A buffer for new commands: the loop's, or a short one while bytes are, so that small requests are
+ * served beside any crowd of large ones. False: the connection waits in line, or is closed. */
+static bool begin_input(struct gb_conn *conn)
+{
+    struct gb_limits *limits = conn->loop->limits;
+    size_t scratch_bytes = conn->loop->internal->pools.scratch_bytes;
+    if (gb_limits_may_read(limits, scratch_bytes)) {
+        conn->in = take_scratch(conn);
+        conn->in_capacity = scratch_bytes;
+        conn->start = conn->len = 0;
+        if (conn->in == NULL) {
+            gb_conn_cut(conn, GB_CONN_END_session);
+        }
+    } else if (!gb_limits_overrun(limits)) {
+        gb_limits_take_anyway(limits, SHORT_READ_BYTES);
+        move_to(conn, SHORT_READ_BYTES);
+    } else {
+        wait_for_bytes(conn);
+        gb_conn_settle(conn);
+    }
+    return conn->in != NULL;
+}
+
 void gb_conn_read(struct gb_conn *conn)
 {
     if (conn->upload != NULL) {
@@ -226,19 +242,8 @@ void gb_conn_read(struct gb_conn *conn)
         gb_conn_settle(conn);
         return;
     }
-    if (conn->in == NULL) {
-        if (!has_fresh_bytes(conn)) {
-            gb_conn_wait_for_bytes(conn);
-            gb_conn_settle(conn);
-            return;
-        }
-        conn->in = take_scratch(conn);
-        if (conn->in == NULL) {
-            gb_conn_cut(conn, GB_CONN_END_session);
-            return;
-        }
-        conn->in_capacity = conn->loop->internal->pools.scratch_bytes;
-        conn->start = conn->len = 0;
+    if (conn->in == NULL && !begin_input(conn)) {
+        return;
     }
     size_t used = conn->start + conn->len;
     if (used == conn->in_capacity) { /* whole commands, left because output had to go first */
@@ -273,7 +278,7 @@ static bool take_command(struct gb_conn *conn)
         return false;
     }
     if (n == 0) {
-        conn->want = (size_t)gb_max(conn->want, conn->len + 1);
+        conn->want = conn->awaited != NULL ? 0 : (size_t)gb_max(conn->want, conn->len + 1);
         return false;
     }
     consume(conn, (size_t)n);

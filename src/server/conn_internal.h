@@ -150,6 +150,7 @@ struct gb_conn {
     struct gb_pieces main;
     struct gb_send *sends;
     struct gb_send *sends_last;
+    struct gb_send *awaited; /* no command is taken before this one is over; may be NULL */
     unsigned send_count;
     size_t unsent; /* bytes in all lists */
     bool blocked;  /* the socket took no more */
@@ -214,7 +215,6 @@ void gb_conn_turn(struct gb_conn *conn);
 void gb_conn_free_input(struct gb_conn *conn);
 /* Whether a command may be taken now. */
 bool gb_conn_can_take(const struct gb_conn *conn);
-void gb_conn_wait_for_bytes(struct gb_conn *conn);
 /* If part of a request is there, or bytes of one are still to come, request_ms counts from here
  * on. */
 void gb_conn_note_partial(struct gb_conn *conn);
@@ -227,7 +227,6 @@ size_t gb_conn_upload_room(struct gb_upload *upload, unsigned char **to);
 bool gb_conn_upload_take(struct gb_upload *upload, size_t len);
 /* Feeds it what has been received already. */
 void gb_conn_upload_feed(struct gb_conn *conn);
-void gb_conn_upload_wake(struct gb_upload *upload);
 void gb_conn_upload_close(struct gb_conn *conn);
 
 /* ---- conn_tls.c ---------------------------------------------------------------------------- */

@@ -35,17 +35,14 @@ static struct gb_piece_out *take_owned(struct gb_conn *conn, size_t room, bool m
         pools->block_count--;
     } else {
         uint64_t charge = sizeof(*piece) + room;
-        bool taken = gb_limits_take(conn->loop->limits, charge);
-        if (!taken && !must) {
+        if (must) {
+            gb_limits_take_anyway(conn->loop->limits, charge);
+        } else if (!gb_limits_take_spare(conn->loop->limits, charge, GB_LIMITS_FOR_COPY)) {
             return NULL;
         }
         piece = malloc(charge);
-        if (piece != NULL && !taken) {
-            gb_limits_take_anyway(conn->loop->limits, charge);
-        } else if (piece == NULL && taken) {
-            gb_loop_give_bytes(conn->loop, charge);
-        }
         if (piece == NULL) {
+            gb_loop_give_bytes(conn->loop, charge);
             return NULL;
         }
         *piece = (struct gb_piece_out){.charge = charge};

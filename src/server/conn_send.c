@@ -114,9 +114,15 @@ static void wake(struct gb_waiter *waiter)
     gb_conn_unref(conn);
 }
 
+/* The store is not asked again: what is held may be dropped and read anew. */
+static bool has_all(const struct gb_send *send)
+{
+    return send->done && send->holds == 0;
+}
+
 static bool keep_key(struct gb_send *send)
 {
-    if (send->done || send->key != NULL) {
+    if (has_all(send) || send->key != NULL) {
         return true;
     }
     size_t len = send->ask.key.len;
@@ -305,6 +311,9 @@ static void pass_turn(struct gb_conn *conn)
         conn->sends_last = NULL;
     }
     conn->send_count--;
+    if (conn->awaited == send) {
+        conn->awaited = NULL;
+    }
     gb_conn_splice(&conn->main, &send->trailer);
     gb_conn_splice(&conn->main, &send->after);
     if (conn->sends != NULL) {
@@ -328,7 +337,7 @@ void gb_conn_send_advance(struct gb_conn *conn)
                 break;
             }
         }
-        if (!send->done || send->holds > 0) {
+        if (!has_all(send)) {
             break;
         }
         pass_turn(conn);
@@ -365,7 +374,7 @@ void gb_conn_send_close(struct gb_conn *conn)
 {
     struct gb_send *send = conn->sends;
     (void)gb_conn_drop_pieces(conn, &conn->main); /* counts on the first send */
-    conn->sends = conn->sends_last = NULL;
+    conn->sends = conn->sends_last = conn->awaited = NULL;
     conn->send_count = 0;
     while (send != NULL) {
         struct gb_send *next = send->next;
@@ -384,6 +393,21 @@ void gb_conn_send_close(struct gb_conn *conn)
 }
 
 /* ---- what sessions ask --------------------------------------------------------------------- */
+
+static bool is_of(const struct gb_send *send, struct goblin_slice key)
+{
+    return send->ask.key.len == key.len && memcmp(send->ask.key.data, key.data, key.len) == 0;
+}
+
+bool gb_conn_await_sends(struct gb_conn *conn, struct goblin_slice key)
+{
+    for (struct gb_send *send = conn->sends; send != NULL; send = send->next) {
+        if (!has_all(send) && (key.len == 0 || is_of(send, key))) {
+            conn->awaited = send;
+        }
+    }
+    return conn->awaited != NULL;
+}
 
 struct gb_conn *gb_send_conn(const struct gb_send *send)
 {

@@ -109,12 +109,15 @@ void gb_conn_upload_feed(struct gb_conn *conn)
     }
 }
 
-void gb_conn_upload_wake(struct gb_upload *upload)
+/* Who has a stream does not wait for bytes: those who have the bytes may be waiting for a
+ * stream. */
+static void take_buffers(struct gb_upload *upload)
 {
     struct gb_conn *conn = upload->conn;
-    if (!gb_limits_take(conn->loop->limits, 2 * upload->half_bytes)) {
-        gb_conn_wait_for_bytes(conn);
-        return;
+    upload->half_bytes = gb_limits_take_upload(conn->loop->limits) / 2;
+    if (upload->half_bytes == 0) {
+        upload->half_bytes = GB_CONN_BLOCK_BYTES / 2;
+        gb_limits_take_anyway(conn->loop->limits, GB_CONN_BLOCK_BYTES);
     }
     upload->bytes = malloc(2 * upload->half_bytes);
     if (upload->bytes == NULL) {
@@ -146,14 +149,13 @@ void gb_conn_upload(struct gb_conn *conn, struct gb_stream *stream, uint64_t len
         .stream_gone = stream->gone,
         .stream_arg = stream->arg,
         .left = len,
-        .half_bytes = (size_t)conn->loop->limits->set.upload_bytes / 2,
         .result = GOBLIN_OK,
     };
     stream->done = written;
     stream->arg = upload;
     conn->upload = upload;
     gb_conn_pause(conn);
-    gb_conn_upload_wake(upload);
+    take_buffers(upload);
     if (!conn->in_turn && !conn->closed) {
         gb_conn_note_partial(conn);
         gb_conn_settle(conn);

@@ -61,6 +61,7 @@ void gb_http_unref(struct gb_http_conn *conn)
     }
     struct gb_http *http = conn->http;
     gb_certs_unref(conn->certs);
+    gb_limits_unfix(http->loop->limits, conn->charge);
     gb_loop_give_bytes(http->loop, conn->charge);
     free(conn);
     let_go(http);
@@ -232,7 +233,7 @@ static struct gb_http_conn *open_conn(struct gb_http *http, struct MHD_Connectio
         return NULL;
     }
     /* Nothing is accepted without spare bytes; one connection of a loop may need more of them. */
-    gb_limits_take_anyway(loop->limits, charge);
+    gb_limits_take_fixed(loop->limits, charge);
     conn->http = http;
     conn->mhd = mhd;
     conn->listener = listener;

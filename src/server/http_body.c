@@ -135,7 +135,7 @@ static struct gb_http_chunk *add_chunk(struct gb_http_body *body, const struct g
 
 static bool copy_chunk(struct gb_loop *loop, struct gb_http_chunk *chunk, size_t len)
 {
-    if (!gb_limits_take(loop->limits, len)) {
+    if (!gb_limits_take_spare(loop->limits, len, GB_LIMITS_FOR_COPY)) {
         return false;
     }
     unsigned char *copy = malloc(len);

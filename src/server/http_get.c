@@ -117,11 +117,8 @@ static enum MHD_Result choose_ranges(struct gb_http_conn *conn)
  * got with one nobody can tell of a unix socket. */
 static bool take_long_block(struct gb_http_conn *conn, uint64_t length)
 {
-    struct gb_limits *limits = conn->http->loop->limits;
-    uint64_t used = atomic_load_explicit(&limits->used_bytes, memory_order_relaxed);
-    bool spare = used + LONG_BLOCK_BYTES <= limits->set.network_bytes / 4;
-    if (length <= GB_HTTP_BLOCK_BYTES || conn->listener->is_unix || !spare ||
-        !gb_limits_take(limits, LONG_BLOCK_BYTES)) {
+    if (length <= GB_HTTP_BLOCK_BYTES || conn->listener->is_unix ||
+        !gb_limits_take_spare(conn->http->loop->limits, LONG_BLOCK_BYTES, GB_LIMITS_FOR_SPEED)) {
         return false;
     }
     conn->request.body.charge = LONG_BLOCK_BYTES;

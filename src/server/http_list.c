@@ -34,6 +34,7 @@ struct gb_http_list {
     size_t last_len;
     size_t skip; /* bytes in front of a key that its rule has put there */
     size_t limit;
+    uint64_t page_bytes; /* PAGE_BYTES, less in a small budget */
     size_t count;
     FILE *file;
     char *text;
@@ -59,7 +60,7 @@ static int write_entry(void *arg, struct goblin_slice key, const struct goblin_i
 {
     struct gb_http_list *list = arg;
     char etag[GB_HTTP_ETAG_BYTES];
-    if (list->count == list->limit || ftello(list->file) >= (off_t)PAGE_BYTES) {
+    if (list->count == list->limit || ftello(list->file) >= (off_t)list->page_bytes) {
         list->more = true;
         return GOBLIN_CHANGED; /* any answer that ends the scan */
     }
@@ -128,7 +129,8 @@ static bool submit(struct gb_http_list *list)
 {
     struct gb_http_conn *conn = list->conn;
     struct gb_loop *loop = conn->http->loop;
-    uint64_t charge = sizeof(*list) + PAGE_BYTES + ENTRY_BYTES;
+    list->page_bytes = gb_min(PAGE_BYTES, loop->limits->set.network_bytes / 16);
+    uint64_t charge = sizeof(*list) + list->page_bytes + ENTRY_BYTES;
     if (!gb_limits_take(loop->limits, charge)) {
         gb_metrics_add(loop->metrics, GB_METRICS_waits_bytes, 1);
         gb_loop_wait(&loop->bytes_line, &list->waiter);

@@ -127,8 +127,8 @@ static bool get_room(struct gb_http_conn *conn)
     struct gb_loop *loop = conn->http->loop;
     const struct gb_limits_options *set = &loop->limits->set;
     bool is_short = upload->length <= set->whole_bytes;
-    size_t size = is_short ? gb_max(upload->length, 1) : set->upload_bytes;
-    if (!gb_limits_take(loop->limits, size)) {
+    size_t size = is_short ? gb_max(upload->length, 1) : gb_limits_take_upload(loop->limits);
+    if (is_short ? !gb_limits_take(loop->limits, size) : size == 0) {
         gb_metrics_add(loop->metrics, GB_METRICS_waits_bytes, 1);
         gb_loop_wait(&loop->bytes_line, &upload->waiter);
         return false;

@@ -23,6 +23,7 @@
 #define ACCEPTS_PER_ROUND 16
 #define AGAIN_MS          32
 #define SPARE_BYTES       16384u /* of the budget, for a connection to begin with */
+#define DEALT_BYTES       98304u /* set aside for a socket on its way: no connection costs more */
 
 /* A socket on its way to another loop. */
 struct dealt {
@@ -51,6 +52,8 @@ static void take_dealt(struct gb_post *post)
     struct dealt *dealt = (struct dealt *)(void *)post;
     gb_loop_refresh(dealt->loop);
     serve(dealt->loop, dealt->service, dealt->listener, dealt->fd);
+    gb_limits_unfix(dealt->loop->limits, DEALT_BYTES);
+    gb_loop_give_bytes(dealt->loop, DEALT_BYTES);
     atomic_fetch_sub_explicit(&dealt->loop->internal->load, 1, memory_order_relaxed);
     free(dealt);
 }
@@ -73,10 +76,13 @@ static struct gb_loop *choose(struct gb_loop *loop)
     return least;
 }
 
+/* A socket is paid for while it is on its way, or all that wait for a busy loop would be accepted
+ * against the same bytes. Where that would stop accepting, it stays here. */
 static void place(struct gb_acceptor *acceptor, int fd)
 {
     struct gb_loop *loop = acceptor->loop;
-    struct gb_loop *to = choose(loop);
+    struct gb_loop *to =
+        gb_limits_may_accept(loop->limits, 2 * (uint64_t)DEALT_BYTES) ? choose(loop) : loop;
     struct dealt *dealt = to != loop ? malloc(sizeof(*dealt)) : NULL;
     if (dealt == NULL) {
         serve(loop, acceptor->service, acceptor->listener, fd);
@@ -90,17 +96,18 @@ static void place(struct gb_acceptor *acceptor, int fd)
         .fd = fd,
     };
     atomic_fetch_add_explicit(&to->internal->load, 1, memory_order_relaxed);
+    gb_limits_take_fixed(loop->limits, DEALT_BYTES);
     gb_loop_post(to, &dealt->post);
 }
 
 static void ready(uv_poll_t *poll, int status, int events);
+static void go_on(uv_timer_t *timer);
 
 static void stop_for_a_moment(struct gb_acceptor *acceptor)
 {
-    struct gb_loop *loop = acceptor->loop;
-    gb_metrics_add(loop->metrics, GB_METRICS_accept_stops, 1);
+    gb_metrics_add(acceptor->loop->metrics, GB_METRICS_accept_stops, 1);
     (void)uv_poll_stop(&acceptor->poll);
-    gb_loop_arm(loop, &acceptor->again, loop->now_ms + AGAIN_MS);
+    (void)uv_timer_start(&acceptor->again, go_on, AGAIN_MS, 0);
 }
 
 /* Serves an accepted socket, or keeps it and stops: false. */
@@ -116,32 +123,24 @@ static bool admit(struct gb_acceptor *acceptor, int fd)
     return true;
 }
 
-static void go_on(struct gb_deadline *deadline)
+static void go_on(uv_timer_t *timer)
 {
-    struct gb_acceptor *acceptor =
-        (struct gb_acceptor *)(void *)((char *)deadline - offsetof(struct gb_acceptor, again));
+    struct gb_acceptor *acceptor = timer->data;
+    gb_loop_refresh(acceptor->loop);
     if (acceptor->kept_fd >= 0 && !admit(acceptor, acceptor->kept_fd)) {
         return;
     }
     int rc = uv_poll_start(&acceptor->poll, UV_READABLE, ready);
     if (rc < 0) {
-        gb_loop_arm(acceptor->loop, &acceptor->again, acceptor->loop->now_ms + AGAIN_MS);
+        stop_for_a_moment(acceptor);
     }
-}
-
-/* Connections may take half of the budget by being there; the rest is for what they say, or they
- * would leave each other nothing to be read with. */
-static bool has_spare_bytes(struct gb_limits *limits)
-{
-    return atomic_load_explicit(&limits->used_bytes, memory_order_relaxed) + SPARE_BYTES <=
-           limits->set.network_bytes / 2;
 }
 
 /* False: no more in this round. */
 static bool accept_one(struct gb_acceptor *acceptor)
 {
     struct gb_loop *loop = acceptor->loop;
-    if (!has_spare_bytes(loop->limits) || gb_limits_reached(loop->limits)) {
+    if (!gb_limits_may_accept(loop->limits, SPARE_BYTES)) {
         stop_for_a_moment(acceptor);
         return false;
     }
@@ -176,8 +175,7 @@ int gb_loop_listen(struct gb_loop *loop, const struct gb_listener *listener, int
     struct gb_loop_internal *internal = loop->internal;
     GB_ASSERT(internal->acceptor_count < GB_LOOP_LISTENERS_MAX);
     struct gb_acceptor *acceptor = &internal->acceptors[internal->acceptor_count];
-    *acceptor = (struct gb_acceptor){
-        .loop = loop, .listener = listener, .fd = fd, .kept_fd = -1, .again.fire = go_on};
+    *acceptor = (struct gb_acceptor){.loop = loop, .listener = listener, .fd = fd, .kept_fd = -1};
     while (acceptor->service < internal->service_count &&
            internal->services[acceptor->service].protocol != listener->protocol) {
         acceptor->service++;
@@ -188,7 +186,8 @@ int gb_loop_listen(struct gb_loop *loop, const struct gb_listener *listener, int
         (void)close(fd);
         return rc;
     }
-    acceptor->poll.data = acceptor;
+    (void)uv_timer_init(&loop->uv, &acceptor->again); /* cannot fail */
+    acceptor->poll.data = acceptor->again.data = acceptor;
     internal->acceptor_count++;
     return GOBLIN_OK;
 }
@@ -217,7 +216,7 @@ void gb_loop_accept_end(struct gb_loop *loop)
     struct gb_loop_internal *internal = loop->internal;
     for (unsigned i = 0; i < internal->acceptor_count; i++) {
         struct gb_acceptor *acceptor = &internal->acceptors[i];
-        gb_wheel_drop(&loop->wheel, &acceptor->again);
+        uv_close((uv_handle_t *)&acceptor->again, NULL);
         if (acceptor->kept_fd >= 0) {
             (void)close(acceptor->kept_fd);
         }

@@ -19,7 +19,7 @@ struct gb_loop_service {
 /* One listening socket of a loop. */
 struct gb_acceptor {
     uv_poll_t poll;
-    struct gb_deadline again; /* accepting goes on */
+    uv_timer_t again; /* accepting goes on */
     struct gb_loop *loop;
     const struct gb_listener *listener;
     unsigned service; /* number of the protocol's, the same on all loops */

@@ -307,10 +307,31 @@ static ptrdiff_t take_value(struct gb_mc_session *session, const struct gb_mc_pa
     return (ptrdiff_t)(used + size + 2);
 }
 
+static bool may_change(const struct gb_mc_request *request)
+{
+    switch (request->verb) {
+    case GB_MC_GET:
+    case GB_MC_GETS:
+    case GB_MC_ME:
+        return false;
+    case GB_MC_MG:
+        return gb_mc_has(request, 'T') || gb_mc_has(request, 'N') || gb_mc_has(request, 'R');
+    case GB_MC_FLUSH_ALL:
+        return true;
+    default:
+        return request->key.len > 0;
+    }
+}
+
 static ptrdiff_t carry_out(struct gb_mc_session *session, const struct gb_mc_parser *before,
                            const char *data, size_t len, size_t used)
 {
-    enum gb_mc_verb verb = session->event.request.verb;
+    const struct gb_mc_request *request = &session->event.request;
+    enum gb_mc_verb verb = request->verb;
+    if (may_change(request) && gb_conn_await_sends(session->conn, gb_mc_slice(request->key))) {
+        session->parser = *before;
+        return 0;
+    }
     if (gb_mc_stores(verb)) {
         return take_value(session, before, data, len, used);
     }
@@ -343,11 +364,11 @@ static ptrdiff_t take_one(struct gb_conn *conn, const unsigned char *bytes, size
     switch (session->event.kind) {
     case GB_MC_REQUEST:
         begin(session);
-        gb_metrics_add(session->home->loop->metrics, GB_METRICS_requests, 1);
-        if (!session->authenticated) {
-            return gb_mc_auth_take(session, &before, data, len, used);
-        }
-        return carry_out(session, &before, data, len, used);
+        ptrdiff_t taken = session->authenticated
+                              ? carry_out(session, &before, data, len, used)
+                              : gb_mc_auth_take(session, &before, data, len, used);
+        gb_metrics_add(session->home->loop->metrics, GB_METRICS_requests, taken != 0);
+        return taken;
     case GB_MC_KEYS_END:
         gb_mc_session_say(session, GB_MC_LITERAL("END"));
         break;

@@ -118,7 +118,7 @@ static bool make_window(struct gb_origin_fill *fill)
 {
     struct gb_limits *limits = fill->loop->limits;
     size_t bytes = (size_t)gb_max(1, gb_min(fill->head.length, GB_ORIGIN_WINDOW_BYTES));
-    if (!gb_limits_take(limits, bytes)) {
+    if (!gb_limits_take_spare(limits, bytes, GB_LIMITS_FOR_COPY)) {
         bytes = gb_min(bytes, GB_ORIGIN_WINDOW_LEAST);
         gb_limits_take_anyway(limits, bytes);
         gb_metrics_add(fill->loop->metrics, GB_METRICS_waits_bytes, 1);

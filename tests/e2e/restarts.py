@@ -239,6 +239,8 @@ def kill_it(goblin, directory, kills, draw):
             writes += worker.writes
         server.start()
         look_over(server, states)
+        if life % 25 == 24:
+            print("%d of %d kills" % (life + 1, kills), flush=True)
     if server.end(signal.SIGTERM) != 0:
         raise AssertionError("the server did not end well")
     print("%d kills, %d writes acknowledged, all there" % (kills, writes))

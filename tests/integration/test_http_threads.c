@@ -423,8 +423,6 @@ static void clients_that_left_before_they_were_accepted__do_not_stay(void **stat
     }
     int fd = gb_client_open(serve);
     say_line(fd, "GET", "/k", "");
-    /* Accepting stops for a moment at its limit. */
-    turn_until(serve, 40, gb_serve_counter(serve, GB_METRICS_requests) > 0);
     expect_status(fd, 404);
     (void)close(fd);
     expect_nothing_left(serve);
@@ -457,7 +455,6 @@ struct uploader {
     pthread_t thread;
     struct gb_serve *serve;
     uint64_t number;
-    _Atomic bool done;
 };
 
 static void *upload_and_read(void *arg)
@@ -469,40 +466,46 @@ static void *upload_and_read(void *arg)
     put(fd, path, 2000000, uploader->number, 201);
     get(fd, path, 2000000, uploader->number);
     (void)close(fd);
-    atomic_store(&uploader->done, true);
     return NULL;
 }
 
 static void uploads__wait_for_bytes_of_the_budget(void **state)
 {
     struct gb_serve *serve = *state;
-    struct uploader uploaders[12];
-    const size_t count = sizeof(uploaders) / sizeof(uploaders[0]);
+    enum { CLIENTS = 12 };
+    struct uploader uploaders[CLIENTS];
+    int fds[CLIENTS];
     serve->options.limits.network_bytes = GB_MIB;
-    serve->options.limits.upload_bytes = 512 * GB_KIB;
     gb_serve_start(serve);
-    int one = gb_client_open(serve);
-    int two = gb_client_open(serve);
-    gb_await(gb_serve_gauges(serve).connections == 2);
-    put_head(one, "/one", 2000000);
-    put_head(two, "/two", 2000000);
+    for (size_t i = 0; i < CLIENTS; i++) {
+        fds[i] = gb_client_open(serve);
+    }
+    gb_await(gb_serve_gauges(serve).connections == CLIENTS);
+    for (size_t i = 0; i < CLIENTS; i++) {
+        put_head(fds[i], "/never", 2000000);
+    }
     gb_await(gb_serve_counter(serve, GB_METRICS_waits_bytes) > 0);
-    (void)close(one);
-    (void)close(two);
-    for (size_t i = 0; i < count; i++) {
-        uploaders[i].serve = serve;
-        uploaders[i].number = i;
-        atomic_init(&uploaders[i].done, false);
+    for (size_t i = 0; i < CLIENTS; i++) {
+        (void)close(fds[i]);
+        uploaders[i] = (struct uploader){.serve = serve, .number = i};
         assert_int_equal(pthread_create(&uploaders[i].thread, NULL, upload_and_read, &uploaders[i]),
                          0);
     }
-    for (size_t i = 0; i < count; i++) {
-        while (!atomic_load(&uploaders[i].done)) {
-            gb_serve_advance(serve, 20); /* accepting stops for a moment when bytes are short */
-            (void)usleep(10000);
-        }
+    for (size_t i = 0; i < CLIENTS; i++) {
         assert_int_equal(pthread_join(uploaders[i].thread, NULL), 0);
     }
+    expect_nothing_left(serve);
+}
+
+static void a_listing__fits_the_smallest_budget(void **state)
+{
+    struct gb_serve *serve = *state;
+    serve->options.limits.network_bytes = GB_MIB;
+    gb_serve_start(serve);
+    int fd = gb_client_open(serve);
+    say_line(fd, "GET", "/?prefix=k", "");
+    expect_status(fd, 200);
+    (void)close(fd);
     expect_nothing_left(serve);
 }
 
@@ -552,6 +555,7 @@ int main(void)
         GB_TEST(clients_that_left_before_they_were_accepted__do_not_stay),
         GB_TEST(a_server_that_stops__lets_go_of_everything),
         GB_TEST(uploads__wait_for_bytes_of_the_budget),
+        GB_TEST(a_listing__fits_the_smallest_budget),
         GB_TEST(a_value_that_is_too_long__is_refused),
 #undef GB_TEST
     };

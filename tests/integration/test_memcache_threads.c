@@ -6,6 +6,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "lib/mcclient.h"
 #include "lib/pattern.h"
 #include "lib/sanitized.h"
 #include "lib/serve.h"
@@ -80,31 +81,6 @@ static bool read_line(int fd, char *line, size_t room)
     return false;
 }
 
-/* In one piece: line and value apart would wait for the peer's late acknowledgement. */
-static void set_pattern(int fd, const char *key, size_t size, uint64_t seed)
-{
-    char *text = malloc(size + 320);
-    assert_non_null(text);
-    size_t len = (size_t)sprintf(text, "set %.250s 0 0 %zu\r\n", key, size);
-    gb_pattern_fill(text + len, size, seed, 0);
-    memcpy(text + len + size, "\r\n", 2);
-    gb_client_send(fd, text, len + size + 2);
-    free(text);
-}
-
-static void expect_pattern(int fd, const char *key, size_t size, uint64_t seed)
-{
-    char line[320];
-    (void)snprintf(line, sizeof(line), "VALUE %s 0 %zu\r\n", key, size);
-    gb_client_expect(fd, line);
-    char *value = malloc(size + 2);
-    assert_non_null(value);
-    gb_client_receive(fd, value, size + 2);
-    assert_true(gb_pattern_holds(value, size, seed, 0));
-    assert_memory_equal(value + size, "\r\n", 2);
-    free(value);
-}
-
 /* ---- objects on disk ----------------------------------------------------------------------- */
 
 static void a_line_of_many_keys__brings_what_lies_on_disk_in_order(void **state)
@@ -120,7 +96,7 @@ static void a_line_of_many_keys__brings_what_lies_on_disk_in_order(void **state)
     for (size_t i = 0; i < KEYS; i++) {
         char key[16];
         (void)snprintf(key, sizeof(key), "key%zu", i);
-        set_pattern(fd, key, SIZE, i);
+        gb_mcclient_set(fd, key, SIZE, i);
         gb_client_expect(fd, "STORED\r\n");
         len += (size_t)sprintf(line + len, " %s", key);
     }
@@ -129,7 +105,7 @@ static void a_line_of_many_keys__brings_what_lies_on_disk_in_order(void **state)
     for (size_t i = 0; i < KEYS; i++) {
         char key[16];
         (void)snprintf(key, sizeof(key), "key%zu", i);
-        expect_pattern(fd, key, SIZE, i);
+        gb_mcclient_expect(fd, key, SIZE, i);
     }
     gb_client_expect(fd, "END\r\n");
     ask(fd, "mg key0 s k Oq c\r\nmn\r\n", "HD s40000 kkey0 Oq c");
@@ -147,7 +123,7 @@ static void meta_answers__keep_their_texts_until_the_disk_has_answered(void **st
     for (size_t i = 0; i < KEYS; i++) {
         char key[16];
         (void)snprintf(key, sizeof(key), "key%zu", i);
-        set_pattern(fd, key, SIZE, i);
+        gb_mcclient_set(fd, key, SIZE, i);
         gb_client_expect(fd, "STORED\r\n");
     }
     char *value = malloc(SIZE + 2);
@@ -215,7 +191,7 @@ static void a_client_that_leaves_within_an_answer__frees_all(void **state)
     serve->options.clock = NULL;
     start(serve);
     int other = gb_client_open(serve);
-    set_pattern(other, "large", 8000000, 1);
+    gb_mcclient_set(other, "large", 8000000, 1);
     gb_client_expect(other, "STORED\r\n");
     for (int i = 0; i < 20; i++) {
         int fd = gb_client_open(serve);
@@ -237,7 +213,7 @@ static unsigned fill_up(int fd, const char *name, size_t size)
     for (unsigned i = 0; i < 2000; i++) {
         char key[32];
         (void)snprintf(key, sizeof(key), "%s%u", name, i);
-        set_pattern(fd, key, size, i);
+        gb_mcclient_set(fd, key, size, i);
         assert_true(read_line(fd, line, sizeof(line)));
         if (strcmp(line, "STORED\r") != 0) {
             assert_string_equal(line, "SERVER_ERROR out of memory storing object\r");
@@ -255,7 +231,7 @@ static void a_full_store__refuses_and_keeps_what_it_has(void **state)
     serve->options.store.size_bytes = 64 * GB_MIB;
     start(serve);
     int fd = gb_client_open(serve);
-    set_pattern(fd, "kept", 50000, 7);
+    gb_mcclient_set(fd, "kept", 50000, 7);
     gb_client_expect(fd, "STORED\r\n");
     assert_true(fill_up(fd, "streamed", 2000000) > 5); /* does not fit any more */
     (void)fill_up(fd, "whole", 100000);                /* nor do smaller ones, then */
@@ -264,11 +240,11 @@ static void a_full_store__refuses_and_keeps_what_it_has(void **state)
     for (uint64_t seed = 8;; seed++) {
         char line[128];
         assert_true(seed < 100);
-        set_pattern(fd, "kept", 20000000, seed);
+        gb_mcclient_set(fd, "kept", 20000000, seed);
         assert_true(read_line(fd, line, sizeof(line)));
         if (strcmp(line, "STORED\r") != 0) {
             gb_client_say(fd, "get kept\r\n");
-            expect_pattern(fd, "kept", size, seed - 1);
+            gb_mcclient_expect(fd, "kept", size, seed - 1);
             gb_client_expect(fd, "END\r\n");
             break;
         }
@@ -283,7 +259,7 @@ static void a_cache__drops_what_a_refused_set_was_to_replace(void **state)
     start_with(serve, (struct gb_memcache_options){.value_max_bytes = 1000});
     int fd = gb_client_open(serve);
     ask(fd, "set k 0 0 1\r\nx\r\nset l 0 0 1\r\ny\r\n", "STORED\r\nSTORED\r\n");
-    set_pattern(fd, "k", 1001, 1);
+    gb_mcclient_set(fd, "k", 1001, 1);
     gb_client_expect(fd, "SERVER_ERROR object too large for cache\r\n");
     ask(fd, "get k\r\nappend l 0 0 1001 noreply\r\n", "END\r\n");
     char *value = calloc(1, 1003);

@@ -190,10 +190,10 @@ static void connections__beyond_the_limit_wait(void **state)
     gb_client_expect(b, "b\n");
     int c = gb_client_open(serve); /* the kernel's doing */
     gb_client_say(c, "echo c\n");
-    gb_await((gb_serve_advance(serve, 100), gb_serve_counter(serve, GB_METRICS_accept_stops) > 0));
+    gb_await(gb_serve_counter(serve, GB_METRICS_accept_stops) > 0);
     assert_int_equal(gb_serve_gauges(serve).connections, 2);
     (void)close(a);
-    gb_await((gb_serve_advance(serve, 100), gb_serve_counter(serve, GB_METRICS_accepted) == 3));
+    gb_await(gb_serve_counter(serve, GB_METRICS_accepted) == 3);
     gb_client_expect(c, "c\n");
     (void)close(b);
     (void)close(c);
@@ -221,7 +221,6 @@ static void connections__that_contend_for_the_last_place_get_it_in_turn(void **s
     struct pollfd clients[CLIENTS];
     serve->options.threads = 4;
     serve->options.limits.connections = 1;
-    serve->options.clock = NULL;
     gb_serve_start(serve);
     for (unsigned i = 0; i < CLIENTS; i++) {
         clients[i] = (struct pollfd){.fd = gb_client_open(serve), .events = POLLIN};
@@ -270,7 +269,7 @@ static void half_finished_connections__cost_little_and_leave_nothing(void **stat
         gb_client_say(fds[i], i % 2 == 0 ? "get half" : "set k 100\nhalf");
     }
     gb_await(gb_serve_gauges(serve).connections == CLIENTS);
-    assert_true(gb_serve_gauges(serve).network_bytes - before < CLIENTS * 4096);
+    gb_await(gb_serve_gauges(serve).network_bytes < before + CLIENTS * 4096);
     for (unsigned i = 0; i < CLIENTS; i++) {
         (void)close(fds[i]);
     }
@@ -288,15 +287,14 @@ static void silent_connections__leave_the_others_room_to_speak(void **state)
     for (unsigned i = 0; i < CLIENTS; i++) {
         fds[i] = gb_client_open(serve); /* most wait in the kernel's queue */
     }
-    gb_await((gb_serve_advance(serve, 50), gb_serve_counter(serve, GB_METRICS_accept_stops) > 10));
+    gb_await(gb_serve_counter(serve, GB_METRICS_accept_stops) > 10);
     assert_true(gb_serve_gauges(serve).connections < CLIENTS);
     gb_client_say(fds[0], "set k 5\nhelloget k\n");
     gb_client_expect(fds[0], "OK\nVALUE 5\nhello\n");
     for (unsigned i = 0; i < CLIENTS; i++) {
         (void)close(fds[i]);
     }
-    gb_await(
-        (gb_serve_advance(serve, 50), gb_serve_counter(serve, GB_METRICS_accepted) == CLIENTS));
+    gb_await(gb_serve_counter(serve, GB_METRICS_accepted) == CLIENTS);
     gb_await(gb_serve_gauges(serve).connections == 0);
 }
 
@@ -306,7 +304,6 @@ static void values__wait_for_the_budget_and_are_all_stored(void **state)
     enum { CLIENTS = 60, SIZE = 60000 };
     static int fds[CLIENTS];
     serve->options.limits.network_bytes = GB_MIB;
-    serve->options.clock = NULL; /* accepting is tried again after a while */
     gb_serve_start(serve);
     char *value = malloc(SIZE);
     assert_non_null(value);
