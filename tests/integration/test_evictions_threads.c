@@ -84,20 +84,12 @@ static uint64_t evictions(const struct goblin_stats *stats)
     return stats->left_disk + stats->left_ram + stats->left_admission;
 }
 
-/* Objects may go on leaving for a while: until what is told and what is counted are the same. */
-static struct goblin_stats settle(struct gb_fixture *fixture, struct watch *watch)
+static bool counted_as_told(struct gb_fixture *fixture, const struct watch *watch)
 {
-    struct goblin_stats stats = gb_fixture_stats(fixture);
-    for (unsigned i = 0; evictions(&stats) != atomic_load(&watch->count); i++) {
-        const struct timespec pause = {.tv_nsec = 1000000};
-        if (i > 10000) {
-            fail_msg("%llu counted, %llu told", (unsigned long long)evictions(&stats),
-                     (unsigned long long)atomic_load(&watch->count));
-        }
-        (void)nanosleep(&pause, NULL);
-        stats = gb_fixture_stats(fixture);
-    }
-    return stats;
+    const struct goblin_stats stats = gb_fixture_stats(fixture);
+    return watch->causes[GOBLIN_EVICTION_DISK] == stats.left_disk &&
+           watch->causes[GOBLIN_EVICTION_RAM] == stats.left_ram &&
+           watch->causes[GOBLIN_EVICTION_ADMISSION] == stats.left_admission;
 }
 
 /* The first key of which what was told does not agree with whether it is there; `keys`: none. */
@@ -114,25 +106,22 @@ static uint64_t first_wrong(struct gb_fixture *fixture, const struct watch *watc
     return watch->keys;
 }
 
-/* While nothing leaves, the keys that were told are those that are not there. */
+/* The keys that were told are those that are not there. Objects may go on leaving for a while, and
+ * one is told, removed and counted at three moments; but what was told wrongly stays wrong. */
 static void check_told(struct gb_fixture *fixture, struct watch *watch)
 {
-    struct goblin_stats before;
-    struct goblin_stats after;
-    uint64_t wrong;
-    unsigned tries = 0;
-    do {
-        assert_true(tries++ < 1000);
-        before = settle(fixture, watch);
-        wrong = first_wrong(fixture, watch);
-        after = gb_fixture_stats(fixture);
-    } while (evictions(&before) != evictions(&after));
-    if (wrong < watch->keys) {
-        fail_msg("key %llu was told %d times", (unsigned long long)wrong, watch->told[wrong]);
+    for (unsigned tries = 0;; tries++) {
+        uint64_t wrong = first_wrong(fixture, watch);
+        if (wrong == watch->keys && counted_as_told(fixture, watch)) {
+            return;
+        }
+        if (tries == 1000 && wrong < watch->keys) {
+            fail_msg("key %llu was told %d times", (unsigned long long)wrong, watch->told[wrong]);
+        } else if (tries == 1000) {
+            fail_msg("%llu were told, but others counted", (unsigned long long)watch->count);
+        }
+        (void)nanosleep(&(struct timespec){.tv_nsec = 10000000}, NULL);
     }
-    assert_int_equal(watch->causes[GOBLIN_EVICTION_DISK], after.left_disk);
-    assert_int_equal(watch->causes[GOBLIN_EVICTION_RAM], after.left_ram);
-    assert_int_equal(watch->causes[GOBLIN_EVICTION_ADMISSION], after.left_admission);
 }
 
 static void run(struct gb_fixture *fixture, uint64_t each, size_t size, struct watch *watch)
