@@ -106,7 +106,7 @@ static void move_to(struct gb_conn *conn, size_t bytes)
         gb_conn_cut(conn, GB_CONN_END_session);
         return;
     }
-    size_t len = conn->len;
+    size_t len = conn->in != NULL ? conn->len : 0;
     if (len > 0) {
         memcpy(in, conn->in + conn->start, len);
     }
@@ -211,10 +211,10 @@ static bool begin_input(struct gb_conn *conn)
 {
     struct gb_limits *limits = conn->loop->limits;
     size_t scratch_bytes = conn->loop->internal->pools.scratch_bytes;
+    conn->start = conn->len = 0;
     if (gb_limits_may_read(limits, scratch_bytes)) {
         conn->in = take_scratch(conn);
         conn->in_capacity = scratch_bytes;
-        conn->start = conn->len = 0;
         if (conn->in == NULL) {
             gb_conn_cut(conn, GB_CONN_END_session);
         }
