@@ -40,7 +40,7 @@ int gb_lane_init(struct gb_lane *lane, struct goblin *store, unsigned number)
     (void)pthread_mutex_init(&lane->lock, NULL);
     (void)pthread_mutex_init(&lane->sync_lock, NULL);
     (void)pthread_cond_init(&lane->sync_done, NULL);
-    uint64_t share = store->options.memory_bytes / 24 / store->lane_count;
+    uint64_t share = store->options.memory_bytes / GB_SLABS_SHARE / store->lane_count;
     lane->block_count =
         (unsigned)gb_max(2, gb_min(share / store->options.write_block_bytes, GB_LANE_BLOCKS_MAX));
     lane->piece_bytes = summary_piece_bytes(lane);
@@ -63,7 +63,7 @@ void gb_lane_fini(struct gb_lane *lane)
         lane->queue->io->ops->queue_destroy(lane->queue);
     }
     for (unsigned i = 0; i < lane->block_count; i++) {
-        gb_iomem_unmap(lane->blocks[i].data, lane->store->options.write_block_bytes);
+        gb_slabs_give(lane->store, lane->blocks[i].data);
     }
     if (lane->header != NULL) {
         gb_iomem_unmap(lane->header->data, GB_BLOCK);
@@ -100,20 +100,8 @@ static void start_block(struct gb_lane *lane, struct gb_write_block *block)
 
 static int make_block(struct gb_lane *lane, struct gb_write_block *block)
 {
-    block->data = gb_iomem_map(lane->store->options.write_block_bytes);
-    if (block->data == NULL) {
-        return -ENOMEM;
-    }
-    /* Never refused: gb_lane_init saw to it that so many blocks fit. */
-    (void)gb_store_take_memory(lane->store, &lane->store->budget.write,
-                               lane->store->options.write_block_bytes, UINT64_MAX);
-    return 0;
-}
-
-void gb_lane_free_block(struct gb_lane *lane, unsigned char *data)
-{
-    gb_iomem_unmap(data, lane->store->options.write_block_bytes);
-    atomic_fetch_sub(&lane->store->budget.write, lane->store->options.write_block_bytes);
+    block->data = gb_slabs_take(lane->store);
+    return block->data != NULL ? 0 : -ENOMEM;
 }
 
 void gb_lane_trim(struct gb_lane *lane, int64_t min_age_ns)
@@ -124,7 +112,7 @@ void gb_lane_trim(struct gb_lane *lane, int64_t min_age_ns)
         struct gb_write_block *block = &lane->blocks[i];
         if (block->data != NULL && block->state == GB_WRITE_FREE &&
             now - block->since_ns >= min_age_ns) {
-            gb_lane_free_block(lane, block->data);
+            gb_slabs_give(lane->store, block->data);
             block->data = NULL;
         }
     }

@@ -30,9 +30,6 @@ void gb_lane_clean(struct gb_lane *lane, struct gb_segment *segment);
 /* A failing segment of the lane holds nothing any more: it need not be synced. Locks the lane. */
 void gb_lane_saved(struct gb_lane *lane, struct gb_segment *segment);
 
-/* Gives a block's memory back to the system. */
-void gb_lane_free_block(struct gb_lane *lane, unsigned char *data);
-
 /* Recomputes how far a segment is written. */
 void gb_lane_advance(struct gb_lane *lane, struct gb_segment *segment);
 

@@ -57,7 +57,7 @@ void gb_lane_rescue_fini(struct gb_lane *lane)
 {
     while (lane->rescues != NULL) {
         struct gb_rescue *next = lane->rescues->next;
-        gb_lane_free_block(lane, lane->rescues->data);
+        gb_slabs_give(lane->store, lane->rescues->data);
         free(lane->rescues);
         lane->rescues = next;
     }
@@ -346,7 +346,7 @@ void gb_lane_forget_rescued(struct gb_lane *lane)
         }
         *at = rescue->next;
         struct gb_segment *segment = rescue->segment;
-        gb_lane_free_block(lane, rescue->data);
+        gb_slabs_give(lane->store, rescue->data);
         free(rescue);
         gb_lane_advance(lane, segment);
     }

@@ -133,6 +133,7 @@ static void destroy(struct goblin *store)
     gb_ordered_fini(&store->ordered);
     gb_arena_fini(&store->arena);
     gb_pool_fini(store);
+    gb_slabs_fini(&store->slabs);
     gb_residency_fini(&store->residency);
     gb_admission_fini(store);
     gb_batches_fini(&store->batches);
@@ -302,6 +303,7 @@ static struct goblin *create_store(struct gb_io *io)
     }
     store->io = io;
     gb_pool_init(&store->pool);
+    gb_slabs_init(&store->slabs);
     gb_ordered_init(&store->ordered);
     gb_batches_init(&store->batches);
     gb_evict_init(&store->evictions);

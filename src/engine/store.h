@@ -10,6 +10,7 @@
  *   bucket -> ordered                      a leaf: one key of it, or a batch copied out
  *   bucket -> admission                    a leaf: noting keys that were asked for
  *   bucket -> evictions                    a leaf, but for what the embedder takes: telling him
+ *   lane -> slabs                          a leaf: the memory of write blocks
  *   keeper                                 a leaf: waking the background thread
  *   readers                                a leaf: the list of readers
  * No lock is held while a callback of the embedder runs, but for that of evictions, which must not
@@ -38,6 +39,7 @@
 #include "engine/pool.h"
 #include "engine/residency.h"
 #include "engine/segment.h"
+#include "engine/slab.h"
 
 struct goblin_reader;
 
@@ -93,6 +95,7 @@ struct goblin {
 
     struct gb_budget budget;
     struct gb_pool pool;
+    struct gb_slabs slabs;
     struct gb_arena arena;
     struct gb_index *index;
     struct gb_ordered ordered;
