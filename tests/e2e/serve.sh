@@ -57,11 +57,11 @@ refuse() { # exit code, what is said, options...
 mkdir cache
 CACHE_DIRECTORY=$work/cache GOBLIN_MEMCACHE=127.0.0.1:0,127.0.0.1:0 start
 [ "$(grep -c '^memcache 127.0.0.1:' ports)" = 2 ] || fail "the port file has: $(cat ports)"
-grep -q "^goblin .*: $work/cache, .* of disk, 256 MiB of memory" out || fail "it said: $(cat out)"
-port=$(sed -n '1s/.*://p' ports)
-grep -qF "nc 127.0.0.1 $port" out || fail "it does not say how to talk to it: $(cat out)"
 ask 'set k 0 0 5\r\nhello\r\n' STORED
-stop
+port=$(sed -n '1s/.*://p' ports)
+stop # it has spoken by now; the port file comes before that
+grep -q "^goblin .*: $work/cache, .* of disk, 256 MiB of memory" out || fail "it said: $(cat out)"
+grep -qF "nc 127.0.0.1 $port" out || fail "it does not say how to talk to it: $(cat out)"
 ls cache/*.seg >/dev/null || fail 'there is no store in CACHE_DIRECTORY'
 
 # The same store again, with options from a file; the environment and the command line have the
