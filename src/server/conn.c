@@ -3,9 +3,11 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
+#include <linux/sockios.h>
 #include <netinet/in.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -331,7 +333,7 @@ void gb_conn_cut(struct gb_conn *conn, enum gb_conn_end why)
     gb_conn_send_close(conn);
     (void)gb_conn_drop_pieces(conn, &conn->main);
     gb_conn_upload_close(conn);
-    if (conn->tls != NULL && !conn->shaking) {
+    if (conn->tls != NULL && !conn->shaking && !conn->lingering) {
         gb_tls_finish(conn->tls);
     }
     uv_close((uv_handle_t *)&conn->poll, handle_closed);
@@ -383,12 +385,55 @@ static bool is_through(const struct gb_conn *conn)
            (conn->loop->draining && stuck && conn->len == 0 && conn->swallow == 0);
 }
 
+static void discard(uv_poll_t *poll, int status, int events)
+{
+    (void)events;
+    struct gb_conn *conn = poll->data;
+    char bytes[4096];
+    ssize_t n = status < 0 ? 0 : recv(conn->fd, bytes, sizeof(bytes), 0);
+    if (n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR)) {
+        gb_conn_cut(conn, GB_CONN_END_session);
+    }
+}
+
+static void linger_fired(struct gb_deadline *deadline)
+{
+    gb_conn_cut(FROM_DEADLINE(deadline, stall_deadline), GB_CONN_END_session);
+}
+
+/* TCP answers what is said to a closed socket with a reset, and forgets what it had still to send.
+ * So towards a peer who goes on talking only our half is closed at first. False: there is no
+ * need. */
+static bool linger(struct gb_conn *conn)
+{
+    struct gb_loop *loop = conn->loop;
+    int unacknowledged = 0;
+    if (conn->lingering || loop->draining) {
+        return !loop->draining;
+    }
+    if (conn->ended || conn->len == 0 || conn->listener->is_unix ||
+        ioctl(conn->fd, SIOCOUTQ, &unacknowledged) != 0 || unacknowledged == 0) {
+        return false;
+    }
+    conn->lingering = true;
+    if (conn->tls != NULL) {
+        gb_tls_finish(conn->tls);
+    }
+    conn->stall_deadline.fire = linger_fired;
+    gb_loop_arm(loop, &conn->stall_deadline, loop->now_ms + loop->limits->set.stall_ms);
+    return shutdown(conn->fd, SHUT_WR) == 0 &&
+           uv_poll_start(&conn->poll, UV_READABLE, discard) == 0;
+}
+
 void gb_conn_settle(struct gb_conn *conn)
 {
     if (conn->closed || conn->in_turn) {
         return;
     }
-    if (is_through(conn)) {
+    if (conn->lingering || is_through(conn)) {
+        if (linger(conn)) {
+            return;
+        }
         gb_conn_cut(conn, conn->finishing ? GB_CONN_END_session
                           : conn->ended   ? GB_CONN_END_client
                                           : GB_CONN_END_drained);

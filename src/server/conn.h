@@ -115,7 +115,8 @@ uint64_t gb_conn_bytes_out(const struct gb_conn *conn);
 /* The next connection of the loop, the first for NULL: for lists of connections. */
 struct gb_conn *gb_conn_next(const struct gb_loop *loop, const struct gb_conn *conn);
 
-/* Takes no more commands; closes when all output is sent. */
+/* Takes no more commands; closes when all output is sent. If the peer has said more and has not got
+ * all yet, he is given stall_ms to close first. */
 void gb_conn_finish(struct gb_conn *conn);
 bool gb_conn_is_finishing(const struct gb_conn *conn);
 

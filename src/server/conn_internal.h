@@ -124,6 +124,7 @@ struct gb_conn {
     bool closed;
     bool listens;   /* all that is expected of the client: it is never idle */
     bool finishing; /* no more commands; closes when all is sent */
+    bool lingering; /* all is sent; what the peer still says is thrown away */
     bool ended;     /* the peer sends no more */
     bool shaking;   /* hands, by TLS: nothing else happens before that is done */
     bool is_ready;

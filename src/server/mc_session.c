@@ -380,7 +380,8 @@ static ptrdiff_t take_one(struct gb_conn *conn, const unsigned char *bytes, size
         gb_mc_put_end(session, session->event.good);
         break;
     case GB_MC_CLOSE:
-        return GB_CONN_CLOSE;
+        gb_conn_finish(conn); /* what came before is answered to its end */
+        return 0;
     case GB_MC_VALUE:
     case GB_MC_MORE:
         break;

@@ -1,5 +1,6 @@
 /* Clients that stop reading or writing in the middle of large values: the others are served all the
  * same, and they themselves get what they asked for, as of when they asked. */
+#include <string.h>
 #include <unistd.h>
 
 #include "lib/mcclient.h"
@@ -156,6 +157,18 @@ static void a_change__does_not_overtake_the_gets_before_it(void **state)
     }
 }
 
+static void a_line_without_end__closes_when_the_get_before_it_is_answered(void **state)
+{
+    char text[30000] = "get big\r\n"; /* more than the server reads */
+    memset(text + strlen(text), 'x', sizeof(text) - strlen(text) - 1);
+    start(*state);
+    int fd = stall(*state, MEMCACHE, text, count_accepted);
+    gb_mcclient_expect(fd, "big", BIG, 1);
+    gb_client_expect(fd, "END\r\n");
+    gb_client_expect_end(fd);
+    (void)close(fd);
+}
+
 /* Such an object is handed over whole while its key is still in the loop's input buffer. */
 static void an_object_in_ram__is_found_again_when_others_have_spoken(void **state)
 {
@@ -195,6 +208,7 @@ int main(void)
         ON_SERVER(stalled_uploads__keep_nobody_out),
         ON_SERVER(a_full_budget__still_serves_those_who_are_there),
         ON_SERVER(a_change__does_not_overtake_the_gets_before_it),
+        ON_SERVER(a_line_without_end__closes_when_the_get_before_it_is_answered),
         ON_SERVER(an_object_in_ram__is_found_again_when_others_have_spoken),
     };
     return cmocka_run_group_tests_name("stalled_clients", tests, NULL, NULL);
