@@ -13,9 +13,6 @@
 
 enum { PAGE_BYTES = 4096 };
 
-/* Values up to here are made in one piece for engines that can only put whole values. */
-static const uint64_t WHOLE_MAX_BYTES = UINT64_C(1) << 30;
-
 int gb_content_init(struct gb_content *content, const struct gb_corpus *corpus,
                     struct goblin_error *error)
 {
@@ -25,11 +22,7 @@ int gb_content_init(struct gb_content *content, const struct gb_corpus *corpus,
     if (!content->generated) {
         return 0;
     }
-    uint64_t pool = GB_PAYLOAD_POOL_BYTES;
-    if (corpus->max_bytes > pool && corpus->max_bytes <= WHOLE_MAX_BYTES) {
-        uint64_t strides = (corpus->max_bytes - 1) / GB_PAYLOAD_STRIDE_BYTES + 1;
-        pool = strides * GB_PAYLOAD_STRIDE_BYTES;
-    }
+    uint64_t pool = gb_payload_pool_bytes(corpus->max_bytes);
     int rc = gb_payload_init(&content->payload, corpus->seed, pool);
     if (rc < 0) {
         gb_explain_set(error, "make %llu MiB of random bytes: %s", (unsigned long long)(pool >> 20),
@@ -74,14 +67,15 @@ int gb_content_window_open(struct gb_content_window *window, const struct gb_con
         }
         return rc;
     }
-    window->capacity = content->corpus->max_bytes < WHOLE_MAX_BYTES
+    window->capacity = content->corpus->max_bytes < GB_PAYLOAD_WHOLE_BYTES
                            ? (size_t)content->corpus->max_bytes + 1
-                           : (size_t)WHOLE_MAX_BYTES;
+                           : (size_t)GB_PAYLOAD_WHOLE_BYTES;
     window->buffer = malloc(window->capacity);
     if (!window->buffer) {
         return -ENOMEM;
     }
-    memset(window->buffer, 0, window->capacity);
+    /* Of malloc and memset compilers make calloc, which touches nothing. */
+    explicit_bzero(window->buffer, window->capacity);
     window->content = content;
     return 0;
 }
@@ -139,10 +133,6 @@ const void *gb_content_window_prepare(struct gb_content_window *window, uint64_t
     const struct gb_content *content = window->content;
     if (!content->generated) {
         return window_read(window, object, offset, len);
-    }
-    if (len > content->payload.pool_bytes) {
-        errno = EFBIG;
-        return NULL;
     }
     return gb_payload_window_prepare(&window->payload, object, content->corpus->sizes[object],
                                      offset, len);

@@ -114,7 +114,7 @@ int gb_net_set_study(struct gb_net_set *set, double scale, double zipf, uint64_t
     if (rc < 0) {
         return rc;
     }
-    rc = gb_payload_init(&set->payload, seed, GB_PAYLOAD_POOL_BYTES);
+    rc = gb_payload_init(&set->payload, seed, gb_payload_pool_bytes(set->corpus.max_bytes));
     return set_explain(set, rc, error);
 }
 

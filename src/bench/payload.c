@@ -19,6 +19,13 @@ static void fill(uint64_t *words, uint64_t count, uint64_t seed)
     }
 }
 
+uint64_t gb_payload_pool_bytes(uint64_t max_bytes)
+{
+    return max_bytes > GB_PAYLOAD_POOL_BYTES && max_bytes <= GB_PAYLOAD_WHOLE_BYTES
+               ? gb_align_up(max_bytes, GB_PAYLOAD_STRIDE_BYTES)
+               : GB_PAYLOAD_POOL_BYTES;
+}
+
 int gb_payload_init(struct gb_payload *payload, uint64_t seed, uint64_t pool_bytes)
 {
     if (pool_bytes == 0 || pool_bytes % GB_PAYLOAD_STRIDE_BYTES != 0 ||
@@ -142,7 +149,11 @@ const void *gb_payload_window_prepare(struct gb_payload_window *window, uint64_t
                                       uint64_t size, uint64_t offset, uint64_t len)
 {
     const struct gb_payload *payload = window->payload;
-    GB_ASSERT(len <= payload->pool_bytes && len <= size && offset <= size - len);
+    GB_ASSERT(len <= size && offset <= size - len);
+    if (len > payload->pool_bytes) {
+        errno = EFBIG;
+        return NULL;
+    }
     restore(window);
     uint64_t place = pool_place(payload, object, offset);
     uint64_t at = gb_align_down(offset, GB_PAYLOAD_STRIDE_BYTES);

@@ -24,6 +24,7 @@
 #include <stdint.h>
 
 #define GB_PAYLOAD_POOL_BYTES   (UINT64_C(64) << 20) /* a good default */
+#define GB_PAYLOAD_WHOLE_BYTES  (UINT64_C(1) << 30)  /* the largest value made in one piece */
 #define GB_PAYLOAD_STRIDE_BYTES (UINT64_C(64) << 10)
 #define GB_PAYLOAD_STAMP_BYTES  UINT64_C(32)
 
@@ -33,6 +34,10 @@ struct gb_payload {
     uint64_t seed;
     int fd; /* the pool's memfd */
 };
+
+/* A pool from which values of up to `max_bytes` are made in one piece, for engines that can only
+ * put whole values. Beyond GB_PAYLOAD_WHOLE_BYTES it is the default. */
+uint64_t gb_payload_pool_bytes(uint64_t max_bytes);
 
 /* `pool_bytes` is a multiple of 64 KiB, not 0. The descriptor is close-on-exec; a forked child may
  * go on using the payload. Errors: -EINVAL, -ENOMEM, errno of memfd_create and mmap. */
@@ -54,8 +59,8 @@ __attribute__((warn_unused_result)) int gb_payload_window_open(struct gb_payload
 void gb_payload_window_close(struct gb_payload_window *window);
 
 /* Bytes [offset, offset + len) of the value of `object`, which has `size` bytes, in one piece.
- * Borrowed until the next call on this window; len <= pool_bytes, so larger values are taken piece
- * by piece. Aligned to 64 KiB if `offset` is. */
+ * Borrowed until the next call on this window; aligned to 64 KiB if `offset` is. NULL, and errno
+ * EFBIG, if len > pool_bytes: larger values are taken piece by piece. */
 const void *gb_payload_window_prepare(struct gb_payload_window *window, uint64_t object,
                                       uint64_t size, uint64_t offset, uint64_t len);
 

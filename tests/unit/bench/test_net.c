@@ -178,6 +178,24 @@ static void set__spreads_sizes_and_is_written_as_files(void **state)
     gb_scratch_remove(dir);
 }
 
+/* RocksDB takes a value only whole. */
+static void set__of_the_study_has_its_largest_value_in_one_piece(void **state)
+{
+    (void)state;
+    struct gb_net_set set;
+    struct gb_payload_window window;
+    struct goblin_error error;
+    assert_int_equal(gb_net_set_study(&set, 1.0 / 48, 0.9, 1, &error), 0);
+    uint64_t size = set.corpus.max_bytes;
+    assert_true(size > GB_PAYLOAD_POOL_BYTES);
+    assert_int_equal(gb_payload_window_open(&window, &set.payload), 0);
+    assert_non_null(gb_payload_window_prepare(&window, 0, size, 0, size));
+    assert_null(gb_payload_window_prepare(&window, 0, 2 * size, 0, 2 * size));
+    assert_int_equal(errno, EFBIG);
+    gb_payload_window_close(&window);
+    gb_net_set_fini(&set);
+}
+
 static void set__of_nothing_is_refused(void **state)
 {
     (void)state;
@@ -395,6 +413,7 @@ int main(void)
         cmocka_unit_test(ratio__is_of_requests_where_values_are_small_and_of_bytes_where_not),
         cmocka_unit_test(run__is_void_with_wrong_values_or_losses_of_ours),
         cmocka_unit_test(set__spreads_sizes_and_is_written_as_files),
+        cmocka_unit_test(set__of_the_study_has_its_largest_value_in_one_piece),
         cmocka_unit_test(set__of_nothing_is_refused),
         cmocka_unit_test(extstore__is_given_sizes_that_memcached_accepts),
         cmocka_unit_test(goblin_ram__has_hardly_anything_to_write),
