@@ -12,6 +12,7 @@
 #define PROBE_DOUBLINGS 5u
 #define PAUSE_NS        30000
 #define BRIEF_NS        INT64_C(2000000)
+#define LARGER_MARGIN   1.25F /* a larger step makes the longest wait longer: it must pay */
 #define MAJORITY        (GB_DRIVE_CACHE_SAMPLES / 2 + 1)
 
 void gb_drive_cache_wrote(struct goblin *store, unsigned drive, uint64_t bytes)
@@ -41,40 +42,44 @@ static float median(const struct gb_drive_samples *samples)
     return least;
 }
 
-static unsigned best_order(const struct gb_drive_cache *cache)
+static void end_probe(struct gb_drive_cache *cache)
 {
-    unsigned best = 0;
-    for (unsigned order = 1; order < GB_DRIVE_CACHE_ORDERS; order++) {
-        best = median(&cache->samples[order]) < median(&cache->samples[best]) ? order : best;
-    }
-    return best;
+    cache->probing = false;
+    atomic_store_explicit(&cache->step, GB_DRIVE_CACHE_LEAST << cache->best.order,
+                          memory_order_relaxed);
 }
 
 void gb_drive_cache_learn(struct gb_drive_cache *cache, uint64_t bytes, int64_t took_ns)
 {
-    uint64_t steps = gb_min(bytes, GB_DRIVE_CACHE_MOST) / GB_DRIVE_CACHE_LEAST;
-    if (steps == 0) {
+    if (bytes < GB_DRIVE_CACHE_LEAST) {
         return; /* another sync came first */
     }
-    struct gb_drive_samples *samples = &cache->samples[63 - __builtin_clzll(steps)];
+    struct gb_drive_samples *samples = cache->probing ? &cache->tried : &cache->best;
+    samples->bytes = bytes;
     samples->waits[samples->count++ % GB_DRIVE_CACHE_SAMPLES] =
         (float)took_ns * (float)took_ns / (float)bytes;
-    cache->probing -= cache->probing > 0;
-    if (cache->probing == 0) {
-        unsigned best = best_order(cache);
-        cache->probes = best == cache->best ? cache->probes : 0;
-        cache->best = best;
-        atomic_store_explicit(&cache->step, GB_DRIVE_CACHE_LEAST << best, memory_order_relaxed);
+    if (cache->probing && samples->count == GB_DRIVE_CACHE_SAMPLES) {
+        float margin = samples->order > cache->best.order ? LARGER_MARGIN : 1;
+        if (margin * median(samples) < median(&cache->best)) {
+            cache->best = *samples;
+            cache->probes = 0;
+        }
+        end_probe(cache);
     }
 }
 
 void gb_drive_cache_probe(struct gb_drive_cache *cache)
 {
-    unsigned best = cache->best;
+    const struct gb_drive_samples *best = &cache->best;
+    if (best->count < MAJORITY) {
+        return;
+    }
     unsigned turn = cache->probes++;
-    uint64_t order =
-        turn % 2 == 0 ? turn / 2 % gb_max(best, 1) : gb_min(best + 1, GB_DRIVE_CACHE_ORDERS - 1);
-    cache->probing = MAJORITY;
+    unsigned twice = 64 - (unsigned)__builtin_clzll(best->bytes / GB_DRIVE_CACHE_LEAST);
+    uint64_t order = turn % 2 == 0 ? turn / 2 % gb_max(best->order, 1)
+                                   : gb_min(twice, GB_DRIVE_CACHE_ORDERS - 1);
+    cache->tried = (struct gb_drive_samples){.order = (unsigned)order};
+    cache->probing = order != best->order;
     atomic_store_explicit(&cache->step, GB_DRIVE_CACHE_LEAST << order, memory_order_relaxed);
 }
 
@@ -82,16 +87,25 @@ static void keep_time(struct gb_drive_cache *cache, int64_t now_ns)
 {
     if (now_ns - cache->faded_ns >= SECOND_NS) {
         cache->faded_ns = now_ns;
-        atomic_fetch_sub_explicit(&cache->reading, 1, memory_order_relaxed);
+        if (atomic_fetch_sub_explicit(&cache->reading, 1, memory_order_relaxed) == 1) {
+            cache->probes = 0;
+        }
     }
-    /* One that is under way has the longest time: there may be little to sync. */
-    uint64_t doublings =
-        cache->probing > 0 ? PROBE_DOUBLINGS : gb_min(cache->probes, PROBE_DOUBLINGS);
-    if (now_ns - cache->probed_ns >= PROBE_NS << doublings &&
-        atomic_load(&cache->bytes) >= GB_DRIVE_CACHE_LEAST) {
-        cache->probed_ns = now_ns;
+    uint64_t bytes = atomic_load(&cache->bytes);
+    int64_t since_ns = now_ns - cache->probed_ns;
+    if (!cache->probing) {
+        if (bytes < GB_DRIVE_CACHE_LEAST ||
+            since_ns < PROBE_NS << gb_min(cache->probes, PROBE_DOUBLINGS)) {
+            return;
+        }
         gb_drive_cache_probe(cache);
+    } else if (!gb_drive_cache_is_due(cache, bytes)) {
+        if (since_ns < SECOND_NS) {
+            return;
+        }
+        end_probe(cache); /* too little is written for such a step */
     }
+    cache->probed_ns = now_ns;
 }
 
 /* ---- one thing at a time ------------------------------------------------------------------- */

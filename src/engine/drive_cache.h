@@ -5,8 +5,9 @@
  * for often: then nobody waits for long. Where any sync takes its time they are not.
  *
  * So it is measured. Where a sync after d bytes takes t, reads wait in proportion to t^2 / d. Of
- * the powers of two, the drive's *step* is the d for which that is least, by the median of its last
- * few syncs; others are tried, the less often the longer it has been the best.
+ * the powers of two, the drive's *step* is the one with which that is least. Now and then another
+ * is tried for a few syncs, the less often the longer the step has held, and their median is set
+ * against that of the few before them. Nothing older counts: drives have their moods.
  *
  * Threads: learning and rounds are the sealer's, the rest is for any. Atomics need no order: they
  * say when to do what is right at any time.
@@ -22,8 +23,8 @@ struct goblin;
 
 /* Below the least a sync is not worth the call; with the most a drive is left alone: segments that
  * are sealed have it synced as often. */
-#define GB_DRIVE_CACHE_ORDERS  9u
-#define GB_DRIVE_CACHE_LEAST   UINT64_C(0x40000)
+#define GB_DRIVE_CACHE_ORDERS  10u
+#define GB_DRIVE_CACHE_LEAST   UINT64_C(0x20000)
 #define GB_DRIVE_CACHE_MOST    (GB_DRIVE_CACHE_LEAST << (GB_DRIVE_CACHE_ORDERS - 1))
 #define GB_DRIVE_CACHE_SAMPLES 5u
 
@@ -34,13 +35,14 @@ struct gb_drive_cache {
     _Atomic unsigned reading; /* seconds until nobody counts as reading from the drive */
     _Atomic bool syncing;     /* by the sealer */
     struct gb_drive_samples {
+        unsigned order;                      /* of the step that was asked for */
         float waits[GB_DRIVE_CACHE_SAMPLES]; /* t^2 / d, in a ring */
+        uint64_t bytes; /* the last d: more than the step, if writes are fast */
         uint64_t count;
-    } samples[GB_DRIVE_CACHE_ORDERS];
-    unsigned best;     /* order */
-    unsigned probes;   /* since it is that */
-    unsigned probing;  /* syncs until the step is the best one again */
-    int64_t probed_ns; /* last */
+    } best, tried;
+    bool probing;      /* the step is that of `tried` */
+    unsigned probes;   /* since the best is that, and the drive is read */
+    int64_t probed_ns; /* when a probe last began, synced or ended */
     int64_t faded_ns;  /* when `reading` was last counted down */
 };
 
@@ -83,7 +85,8 @@ static inline void gb_drive_cache_emptied(struct gb_drive_cache *cache)
 /* A sync after so many bytes took so long. */
 void gb_drive_cache_learn(struct gb_drive_cache *cache, uint64_t bytes, int64_t took_ns);
 
-/* For the next few syncs the step is another: in turn one of the smaller, and twice the best. */
+/* For the next few syncs the step is another: in turn one of the smaller, and twice what a sync
+ * covers now. */
 void gb_drive_cache_probe(struct gb_drive_cache *cache);
 
 /* For background work that has time: waits, briefly, until no step of a drive that is read is being
