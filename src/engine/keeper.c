@@ -68,7 +68,8 @@ static void make_room(struct goblin *store)
     while (found && steps++ < store->segments.count &&
            gb_segments_coming_count(&store->segments) < gb_reclaim_target(store) &&
            !atomic_load(&store->keeper_stop)) {
-        gb_throttle_begin(store);
+        gb_throttle_begin(store, gb_segments_free_count(&store->segments),
+                          gb_reclaim_target(store));
         int rc = gb_reclaim_some(store, GB_EFFORT_MOVE);
         rc = rc != 0 ? rc : try_harder(store);
         found = rc > 0;

@@ -84,6 +84,7 @@ struct gb_throttle {
     _Atomic int64_t slack;     /* bytes that they may take in advance */
     _Atomic int64_t waited_ns; /* when one of them last had to wait */
     _Atomic int64_t credit;    /* bytes that writers may still append */
+    unsigned share;            /* of 100 bytes won, what they are credited; the cleaner's */
 };
 
 struct goblin {

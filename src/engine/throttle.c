@@ -44,16 +44,23 @@ bool gb_throttle_would_wait(struct goblin *store, uint64_t bytes)
            atomic_load(&throttle->credit) - (int64_t)bytes < -slack(store);
 }
 
-void gb_throttle_begin(struct goblin *store)
+void gb_throttle_begin(struct goblin *store, uint32_t free, uint32_t target)
 {
-    /* Writers may take half of the free segments that are theirs in advance. */
-    uint32_t free = gb_segments_free_count(&store->segments);
+    struct gb_throttle *throttle = &store->throttle;
     uint32_t reserve = gb_lane_reserve_segments(store, GB_CLAIM_PLAIN);
     uint64_t theirs = free > reserve ? free - reserve : 0;
-    atomic_store(&store->throttle.slack, (int64_t)(theirs * store->segments.segment_bytes / 2));
-    if (!atomic_load(&store->throttle.tight)) {
-        atomic_store(&store->throttle.credit, 0);
-        atomic_store(&store->throttle.tight, true);
+    uint64_t enough = store->options.mode == GOBLIN_MODE_STORE ? (target - reserve) / 2 : 0;
+    throttle->share = (unsigned)gb_min(100, 100 * (theirs + 1) / (enough + 1));
+    /* Writers may take half of the free segments that are theirs in advance. That is not called in
+     * when they have: they would stop until it is earned. */
+    int64_t advance = (int64_t)(theirs * store->segments.segment_bytes / 2);
+    bool tight = atomic_load(&throttle->tight);
+    if (!tight || advance > slack(store)) {
+        atomic_store(&throttle->slack, advance);
+    }
+    if (!tight) {
+        atomic_store(&throttle->credit, 0);
+        atomic_store(&throttle->tight, true);
     }
 }
 
@@ -77,7 +84,8 @@ void gb_throttle_earn(struct goblin *store, int64_t bytes)
 {
     /* What nobody needs is not saved up: it would let a burst through later. */
     int64_t most = (int64_t)store->segments.segment_bytes;
-    int64_t credit = atomic_fetch_add(&store->throttle.credit, bytes) + bytes;
+    int64_t theirs = bytes * store->throttle.share / 100;
+    int64_t credit = atomic_fetch_add(&store->throttle.credit, theirs) + theirs;
     if (credit > most) {
         (void)atomic_compare_exchange_strong(&store->throttle.credit, &credit, most);
     }

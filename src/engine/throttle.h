@@ -2,7 +2,9 @@
  * Writers beside a cleaner that makes room for them. Free segments come in large steps; a writer
  * that may go on until there are none stops for as long as the next one takes. So as soon as they
  * run short, writers spend credit, which the cleaner earns byte by byte as it passes what is dead,
- * and wait a little each when it is spent.
+ * and wait a little each when it is spent. While less than half of their segments are free they are
+ * credited only a share: given all, they would keep the store at its last one for good. Not in a
+ * cache, where the next free segment is never far.
  */
 #ifndef GB_ENGINE_THROTTLE_H
 #define GB_ENGINE_THROTTLE_H
@@ -38,8 +40,9 @@ static inline void gb_throttle_spend(struct goblin *store, uint64_t bytes)
     }
 }
 
-/* The cleaner's: free segments run short; there are enough again. */
-void gb_throttle_begin(struct goblin *store);
+/* The cleaner's: segments run short, or still do, `free` of the `target` that it is to keep;
+ * there are enough again. */
+void gb_throttle_begin(struct goblin *store, uint32_t free, uint32_t target);
 void gb_throttle_end(struct goblin *store);
 
 /* The cleaner's: how much of what writers may take in advance is left, of 100; 0: they wait, or
