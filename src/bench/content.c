@@ -134,6 +134,10 @@ const void *gb_content_window_prepare(struct gb_content_window *window, uint64_t
     if (!content->generated) {
         return window_read(window, object, offset, len);
     }
+    if (len > content->payload.pool_bytes) {
+        errno = EFBIG;
+        return NULL;
+    }
     return gb_payload_window_prepare(&window->payload, object, content->corpus->sizes[object],
                                      offset, len);
 }

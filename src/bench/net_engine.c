@@ -33,7 +33,7 @@ static struct gb_engine_key key_of(const struct gb_net_set *set, uint64_t object
 static int put_all(struct gb_net_engine *engine, const struct gb_net_set *set,
                    struct gb_payload_window *window)
 {
-    int rc = 0;
+    int rc = set->corpus.max_bytes > set->payload.pool_bytes ? -EFBIG : 0; /* they are put whole */
     for (uint64_t object = 0; object < set->corpus.count && rc >= 0; object++) {
         char text[GB_CORPUS_KEY_MAX];
         struct gb_engine_key key = key_of(set, object, text);

@@ -149,11 +149,7 @@ const void *gb_payload_window_prepare(struct gb_payload_window *window, uint64_t
                                       uint64_t size, uint64_t offset, uint64_t len)
 {
     const struct gb_payload *payload = window->payload;
-    GB_ASSERT(len <= size && offset <= size - len);
-    if (len > payload->pool_bytes) {
-        errno = EFBIG;
-        return NULL;
-    }
+    GB_ASSERT(len <= payload->pool_bytes && len <= size && offset <= size - len);
     restore(window);
     uint64_t place = pool_place(payload, object, offset);
     uint64_t at = gb_align_down(offset, GB_PAYLOAD_STRIDE_BYTES);

@@ -59,8 +59,8 @@ __attribute__((warn_unused_result)) int gb_payload_window_open(struct gb_payload
 void gb_payload_window_close(struct gb_payload_window *window);
 
 /* Bytes [offset, offset + len) of the value of `object`, which has `size` bytes, in one piece.
- * Borrowed until the next call on this window; aligned to 64 KiB if `offset` is. NULL, and errno
- * EFBIG, if len > pool_bytes: larger values are taken piece by piece. */
+ * Borrowed until the next call on this window; len <= pool_bytes, so larger values are taken piece
+ * by piece. Aligned to 64 KiB if `offset` is. */
 const void *gb_payload_window_prepare(struct gb_payload_window *window, uint64_t object,
                                       uint64_t size, uint64_t offset, uint64_t len);
 

@@ -190,8 +190,6 @@ static void set__of_the_study_has_its_largest_value_in_one_piece(void **state)
     assert_true(size > GB_PAYLOAD_POOL_BYTES);
     assert_int_equal(gb_payload_window_open(&window, &set.payload), 0);
     assert_non_null(gb_payload_window_prepare(&window, 0, size, 0, size));
-    assert_null(gb_payload_window_prepare(&window, 0, 2 * size, 0, 2 * size));
-    assert_int_equal(errno, EFBIG);
     gb_payload_window_close(&window);
     gb_net_set_fini(&set);
 }
