@@ -36,7 +36,7 @@ goblin_room(engine base PkgConfig::URING PkgConfig::URCU PkgConfig::XXHASH Threa
 
 goblin_room(server goblin_proto goblin_engine PkgConfig::UV PkgConfig::SYSTEMD PkgConfig::MHD
     PkgConfig::GNUTLS PkgConfig::CURL)
-goblin_embed(server status.html gb_http_page)
+goblin_embed(server http/status.html gb_http_page)
 
 if(EXISTS ${CMAKE_SOURCE_DIR}/src/cli/goblin.c)
     goblin_program(goblin cli goblin_server PkgConfig::INIH)

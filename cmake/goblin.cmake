@@ -24,7 +24,7 @@ endif()
 # A room is a static library goblin_<name> of all C files in src/<name>, linked against the rooms
 # and libraries that follow.
 function(goblin_room name)
-    file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/src/${name}/*.c)
+    file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/src/${name}/*.c)
     add_library(goblin_${name} STATIC ${sources})
     target_include_directories(goblin_${name} PUBLIC ${CMAKE_SOURCE_DIR}/src
         ${CMAKE_SOURCE_DIR}/include)
@@ -58,7 +58,7 @@ endfunction()
 # A program is all C files of src/<room>; the ones that are not its main() form a library, so that
 # tests can link them.
 function(goblin_program name room)
-    file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/src/${room}/*.c)
+    file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/src/${room}/*.c)
     if(room STREQUAL "bench")
         set(main ${CMAKE_SOURCE_DIR}/src/bench/main.c)
     else()

@@ -1,4 +1,4 @@
-# Every tests/unit/<room>/test_*.c and tests/integration/test_*.c is one cmocka program and one
+# Every test_*.c below tests/unit/<module> and tests/integration/test_*.c is one cmocka program and one
 # test; every tests/fuzz/fuzz_*.c replays its corpus; every tests/e2e/*.sh and tests/checks/*.sh is
 # a test. Labels: the kind of test (unit, integration, fuzz, e2e, checks), and `threads` for
 # whatever has threads, concurrent or model in its name, which the thread sanitizer runs again; the
@@ -65,7 +65,7 @@ endforeach()
 add_custom_target(goblin_faulty DEPENDS ${faulty_libraries})
 
 function(goblin_tests pattern prefix label)
-    file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/${pattern})
+    file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/${pattern})
     foreach(source ${sources})
         get_filename_component(name ${source} NAME_WE)
         string(REGEX REPLACE "^test_" "" short ${name})

@@ -1,11 +1,11 @@
 /* goblin-bench: one program, several measurements; each is a command of its own file. */
-#include "bench/churn.h"
-#include "bench/kv.h"
-#include "bench/micro.h"
-#include "bench/net.h"
-#include "bench/relative.h"
-#include "bench/simulate.h"
-#include "bench/study.h"
+#include "bench/churn/churn.h"
+#include "bench/kv/kv.h"
+#include "bench/micro/micro.h"
+#include "bench/net/net.h"
+#include "bench/relative/relative.h"
+#include "bench/report/simulate.h"
+#include "bench/study/study.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -21,7 +21,7 @@
 #include <goblin/error.h>
 
 #include "cli/options.h"
-#include "server/tls_client.h"
+#include "server/tls/tls_client.h"
 
 #define GB_CLIENT_BUFFER 65536u /* a head must fit */
 #define GB_CLIENT_HOST   256u

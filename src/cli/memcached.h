@@ -16,7 +16,7 @@
 
 #include <goblin/error.h>
 
-#include "server/tls.h"
+#include "server/tls/tls.h"
 
 #define GB_MEMCACHED_LISTEN_MAX 16u
 #define GB_MEMCACHED_STORES_MAX 8u

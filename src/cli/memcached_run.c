@@ -13,8 +13,8 @@
 #include "cli/memcached.h"
 #include "cli/say.h"
 #include "cli/testclock.h"
-#include "server/loop.h"
-#include "server/memcache.h"
+#include "server/loop/loop.h"
+#include "server/memcache/memcache.h"
 #include "server/server.h"
 
 #define ADDRESS_BYTES    160u

@@ -12,7 +12,7 @@
 #include "cli/serve_http.h"
 #include "cli/testclock.h"
 #include "cli/verbs.h"
-#include "server/memcache.h"
+#include "server/memcache/memcache.h"
 #include "server/server.h"
 
 #define DEFAULT_SIZE_MOST  (8 * GB_GIB)

@@ -3,7 +3,7 @@
 #define GB_CLI_SERVE_HTTP_H
 
 #include "cli/options.h"
-#include "server/http.h"
+#include "server/http/http.h"
 
 /* As the command line has them. */
 struct gb_serve_http_settings {

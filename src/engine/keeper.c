@@ -7,13 +7,13 @@
 #include "base/clock.h"
 #include "base/thread.h"
 
-#include "engine/expire.h"
-#include "engine/footers.h"
-#include "engine/reclaim.h"
-#include "engine/recover.h"
-#include "engine/relocate.h"
-#include "engine/throttle.h"
-#include "engine/trial.h"
+#include "engine/gc/expire.h"
+#include "engine/gc/reclaim.h"
+#include "engine/gc/relocate.h"
+#include "engine/gc/trial.h"
+#include "engine/log/footers.h"
+#include "engine/log/throttle.h"
+#include "engine/recovery/recover.h"
 
 #define ROUND_NS       50000000
 #define ROUND_NS_LEAST 1000000

@@ -9,7 +9,7 @@
 #ifndef GB_ENGINE_KEEPER_H
 #define GB_ENGINE_KEEPER_H
 
-#include "engine/store.h"
+#include "engine/core/store.h"
 
 int gb_keeper_start(struct goblin *store);
 void gb_keeper_stop(struct goblin *store);

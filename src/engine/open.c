@@ -6,17 +6,17 @@
 #include <sys/random.h>
 
 #include "base/assert.h"
-#include "engine/config.h"
-#include "engine/descriptors.h"
-#include "engine/drive.h"
-#include "engine/footers.h"
-#include "engine/headers.h"
-#include "engine/heads.h"
-#include "engine/io_many.h"
+#include "engine/core/store.h"
+#include "engine/disk/config.h"
+#include "engine/disk/drive.h"
+#include "engine/gc/relocate.h"
+#include "engine/io/descriptors.h"
+#include "engine/io/io_many.h"
 #include "engine/keeper.h"
-#include "engine/recover.h"
-#include "engine/relocate.h"
-#include "engine/store.h"
+#include "engine/log/footers.h"
+#include "engine/log/headers.h"
+#include "engine/recovery/heads.h"
+#include "engine/recovery/recover.h"
 
 #define SEQUENCE_LEAP (UINT64_C(1) << 32) /* more than one opening draws */
 #define LARGE_BLOCK   (2 * GB_MIB)

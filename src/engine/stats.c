@@ -3,8 +3,8 @@
 
 #include <string.h>
 
-#include "engine/reader_internal.h"
-#include "engine/store.h"
+#include "engine/core/store.h"
+#include "engine/read/reader_internal.h"
 
 #define SNAPSHOT_TRIES 64u
 

@@ -1,9 +1,9 @@
 /* The protocols of the program. */
 #include <string.h>
 
-#include "server/http.h"
-#include "server/memcache.h"
-#include "server/protocol.h"
+#include "server/http/http.h"
+#include "server/loop/protocol.h"
+#include "server/memcache/memcache.h"
 
 /* In the order in which help and start-up name them; NULL ends the list. */
 static const struct gb_protocol *const protocols[] = {

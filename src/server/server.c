@@ -12,11 +12,11 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/clock.h"
-#include "server/backend.h"
-#include "server/listen.h"
-#include "server/loop.h"
+#include "server/backend/backend.h"
+#include "server/loop/listen.h"
+#include "server/loop/loop.h"
+#include "server/loop/work.h"
 #include "server/server_internal.h"
-#include "server/work.h"
 
 #define LOOPS_MOST     64u
 #define REQUEST_BYTES  9216u /* about what the engine holds per request of a reader */

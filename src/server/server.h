@@ -19,11 +19,11 @@
 
 #include <goblin/goblin.h>
 
-#include "server/limits.h"
-#include "server/log.h"
-#include "server/metrics.h"
-#include "server/origin.h"
-#include "server/protocol.h"
+#include "server/loop/log.h"
+#include "server/loop/protocol.h"
+#include "server/origin/origin.h"
+#include "server/util/limits.h"
+#include "server/util/metrics.h"
 
 struct gb_server;
 

@@ -4,8 +4,8 @@
 
 #include <stdatomic.h>
 
-#include "server/listen.h"
-#include "server/loop.h"
+#include "server/loop/listen.h"
+#include "server/loop/loop.h"
 #include "server/server.h"
 
 struct gb_server {

@@ -23,7 +23,7 @@
 
 #include "base/bits.h"
 #include "crash/crash.h"
-#include "engine/io.h"
+#include "engine/io/io.h"
 
 #define START_MS    INT64_C(1700000000000)
 #define RESTARTS    20u /* of each kind */

@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "crash/crash.h"
-#include "engine/store.h"
+#include "engine/core/store.h"
 
 #define TICK_NS     1000000
 #define COUNT_TICKS 10u

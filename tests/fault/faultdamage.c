@@ -16,7 +16,7 @@
 
 #include "base/bits.h"
 #include "base/rng.h"
-#include "engine/format_headers.h"
+#include "engine/format/format_headers.h"
 
 #define SLOTS     4096u
 #define PLACES    65536u

@@ -11,7 +11,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "engine/format.h"
+#include "engine/format/format.h"
 #include "lib/reseal.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -6,7 +6,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/rng.h"
-#include "bench/net_reply.h"
+#include "bench/net/net_reply.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

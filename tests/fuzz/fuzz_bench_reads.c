@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
-#include "bench/reads_csv.h"
+#include "bench/report/reads_csv.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "bench/relative.h"
+#include "bench/relative/relative.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
-#include "bench/trace.h"
+#include "bench/workload/trace.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

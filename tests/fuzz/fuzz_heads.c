@@ -1,5 +1,5 @@
 /* Fuzz: the heads file's header and records. What decodes must encode to the same bytes. */
-#include "engine/heads_codec.h"
+#include "engine/recovery/heads_codec.h"
 #include "fuzz/fuzz.h"
 
 #define SALT UINT64_C(0x0123456789abcdef)

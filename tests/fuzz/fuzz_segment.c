@@ -1,5 +1,5 @@
 /* Segment header and footer: as given, and again with a good sum. */
-#include "engine/format_headers.h"
+#include "engine/format/format_headers.h"
 #include "fuzz/fuzz.h"
 
 #define SALT UINT64_C(0x5a17)

@@ -6,7 +6,7 @@
 
 #include <goblin/options.h>
 
-#include "engine/heads_codec.h"
+#include "engine/recovery/heads_codec.h"
 #include "fuzz/fuzz.h"
 
 #define SALT UINT64_C(0x5a17)

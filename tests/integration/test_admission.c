@@ -7,7 +7,7 @@
 
 #include "base/rng.h"
 #include "engine/keeper.h"
-#include "engine/lane_internal.h"
+#include "engine/log/lane_internal.h"
 #include "lib/pattern.h"
 #include "lib/simstore.h"
 

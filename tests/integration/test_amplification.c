@@ -10,9 +10,9 @@
 #include <unistd.h>
 
 #include "base/rng.h"
-#include "engine/footers.h"
-#include "engine/heads.h"
 #include "engine/keeper.h"
+#include "engine/log/footers.h"
+#include "engine/recovery/heads.h"
 #include "lib/simstore.h"
 
 /* ---- to the byte --------------------------------------------------------------------------- */

@@ -10,7 +10,7 @@
 
 #include <goblin/check.h>
 
-#include "engine/format_headers.h"
+#include "engine/format/format_headers.h"
 #include "lib/fixture.h"
 #include "lib/pattern.h"
 

@@ -6,7 +6,7 @@
 #include <time.h>
 
 #include "base/rng.h"
-#include "engine/store.h"
+#include "engine/core/store.h"
 #include "lib/fixture.h"
 #include "lib/pattern.h"
 #include "lib/sanitized.h"

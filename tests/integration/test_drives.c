@@ -7,8 +7,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "engine/format.h"
-#include "engine/store.h"
+#include "engine/core/store.h"
+#include "engine/format/format.h"
 #include "lib/fixture.h"
 #include "lib/pattern.h"
 #include "lib/reseal.h"

@@ -4,8 +4,8 @@
 #include <errno.h>
 #include <string.h>
 
-#include "engine/footers.h"
-#include "engine/lane_internal.h"
+#include "engine/log/footers.h"
+#include "engine/log/lane_internal.h"
 #include "lib/simstore.h"
 
 #define OBJECTS         40u

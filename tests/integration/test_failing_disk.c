@@ -14,8 +14,8 @@
 #include <goblin/reader.h>
 
 #include "base/bits.h"
+#include "engine/core/store.h"
 #include "engine/keeper.h"
-#include "engine/store.h"
 #include "lib/pattern.h"
 #include "sim/simdisk.h"
 #include "sim/simshell.h"

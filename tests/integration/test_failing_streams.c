@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "engine/keeper.h"
-#include "engine/writer_internal.h"
+#include "engine/write/writer_internal.h"
 #include "lib/pattern.h"
 #include "lib/simstore.h"
 

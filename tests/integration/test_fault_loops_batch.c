@@ -1,5 +1,5 @@
 /* Fault loops over batches: all of one, or nothing. */
-#include "engine/store.h"
+#include "engine/core/store.h"
 #include "lib/faultloop.h"
 
 #define NONE    GOBLIN_DURABILITY_NONE

@@ -1,5 +1,5 @@
 /* Fault loops over closing a store, and over warming, which brings back what it has kept. */
-#include "engine/recover.h"
+#include "engine/recovery/recover.h"
 #include "lib/faultloop.h"
 
 #define NONE GOBLIN_DURABILITY_NONE

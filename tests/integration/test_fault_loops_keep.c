@@ -1,7 +1,7 @@
 /* Fault loops over what the store does in the background, and over checkpoints. */
+#include "engine/core/store.h"
+#include "engine/gc/reclaim.h"
 #include "engine/keeper.h"
-#include "engine/reclaim.h"
-#include "engine/store.h"
 #include "lib/faultloop.h"
 
 #define NONE   GOBLIN_DURABILITY_NONE

@@ -6,8 +6,8 @@
 #include <time.h>
 
 #include "lib/faultserve.h"
-#include "server/http.h"
-#include "server/memcache.h"
+#include "server/http/http.h"
+#include "server/memcache/memcache.h"
 
 enum { SMALL, MIDDLING, LARGE, DELETED, NUMBER, ROW };
 

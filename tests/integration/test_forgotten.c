@@ -3,9 +3,9 @@
  * same, and they do not come back with a recovery from the log. */
 #include <stdio.h>
 
-#include "engine/headers.h"
+#include "engine/gc/reclaim.h"
 #include "engine/keeper.h"
-#include "engine/reclaim.h"
+#include "engine/log/headers.h"
 #include "lib/simstore.h"
 
 #define OBJECTS 150000u

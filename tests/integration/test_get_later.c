@@ -2,7 +2,7 @@
  * read has begun; afterwards they are as any other. */
 #include <string.h>
 
-#include "engine/reader_internal.h"
+#include "engine/read/reader_internal.h"
 #include "lib/pattern.h"
 #include "lib/simstore.h"
 

@@ -4,10 +4,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "engine/footers.h"
-#include "engine/format_headers.h"
+#include "engine/format/format_headers.h"
 #include "engine/keeper.h"
-#include "engine/lane_internal.h"
+#include "engine/log/footers.h"
+#include "engine/log/lane_internal.h"
 #include "lib/simstore.h"
 
 #define VICTIM  1u /* deleted in the second segment */

@@ -9,9 +9,9 @@
 
 #include "lib/pattern.h"
 #include "lib/serve.h"
-#include "server/conn.h"
-#include "server/http.h"
-#include "server/loop.h"
+#include "server/conn/conn.h"
+#include "server/http/http.h"
+#include "server/loop/loop.h"
 #include "server/server_internal.h"
 
 static const struct gb_http_options http_options = {.value_bytes = 64 * GB_MIB};

@@ -10,8 +10,8 @@
 #include "lib/pattern.h"
 #include "lib/sanitized.h"
 #include "lib/serve.h"
-#include "server/conn.h"
-#include "server/memcache.h"
+#include "server/conn/conn.h"
+#include "server/memcache/memcache.h"
 
 /* ---- set-up -------------------------------------------------------------------------------- */
 

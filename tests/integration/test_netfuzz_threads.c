@@ -12,8 +12,8 @@
 
 #include "lib/netclient.h"
 #include "lib/serve.h"
-#include "server/http.h"
-#include "server/memcache.h"
+#include "server/http/http.h"
+#include "server/memcache/memcache.h"
 
 enum { STREAMS_MOST = 8, ROUNDS_MOST = 200, ENOUGH_MS = 4000 };
 

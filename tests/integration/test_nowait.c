@@ -5,8 +5,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "engine/headers.h"
 #include "engine/keeper.h"
+#include "engine/log/headers.h"
 #include "lib/pattern.h"
 #include "lib/simstore.h"
 

@@ -11,7 +11,7 @@
 
 #include "lib/pattern.h"
 #include "lib/serve.h"
-#include "server/http.h"
+#include "server/http/http.h"
 
 enum { BIG = 3000000, CONNECTIONS = 64, CLIENTS = 16 };
 

@@ -2,8 +2,8 @@
  * keeper, over the simulated disk, as when the keeper is busy elsewhere. */
 #include <stdlib.h>
 
+#include "engine/core/store.h"
 #include "engine/keeper.h"
-#include "engine/store.h"
 #include "lib/fixture.h"
 #include "sim/simdisk.h"
 #include "sim/simshell.h"

@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "base/rng.h"
-#include "engine/store.h"
+#include "engine/core/store.h"
 #include "lib/fixture.h"
 #include "lib/pattern.h"
 

@@ -10,8 +10,8 @@
 
 #include "lib/pattern.h"
 #include "lib/serve.h"
-#include "server/conn.h"
-#include "server/loop_internal.h"
+#include "server/conn/conn.h"
+#include "server/loop/loop_internal.h"
 
 #define BIG_BYTES 8000000u
 

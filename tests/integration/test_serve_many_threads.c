@@ -12,8 +12,8 @@
 
 #include "lib/sanitized.h"
 #include "lib/serve.h"
-#include "server/http.h"
-#include "server/memcache.h"
+#include "server/http/http.h"
+#include "server/memcache/memcache.h"
 
 enum { CONNECTIONS = 3000, ROUNDS = 3 };
 

@@ -8,7 +8,7 @@
 
 #include "lib/pattern.h"
 #include "lib/serve.h"
-#include "server/conn.h"
+#include "server/conn/conn.h"
 
 /* ---- commands ------------------------------------------------------------------------------ */
 

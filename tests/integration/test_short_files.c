@@ -1,6 +1,6 @@
 /* Segment files that a crash left shorter than they were made. What lies in them whole can be read,
  * also where the reads, as direct I/O aligns them, go beyond the end. */
-#include "engine/format.h"
+#include "engine/format/format.h"
 #include "lib/simstore.h"
 
 #define SECTOR 512u

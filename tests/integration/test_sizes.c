@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/lane.h"
+#include "engine/log/lane.h"
 #include "lib/fixture.h"
 #include "lib/pattern.h"
 

@@ -4,8 +4,8 @@
 #include <unistd.h>
 
 #include "lib/mcclient.h"
-#include "server/http.h"
-#include "server/memcache.h"
+#include "server/http/http.h"
+#include "server/memcache/memcache.h"
 
 enum { BIG = 8000000, STALLED = 24 };
 enum { MEMCACHE, HTTP }; /* listeners */

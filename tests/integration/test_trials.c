@@ -2,8 +2,8 @@
 #include <errno.h>
 #include <string.h>
 
+#include "engine/gc/trial.h"
 #include "engine/keeper.h"
-#include "engine/trial.h"
 #include "lib/simstore.h"
 
 #define SIZE    30000u

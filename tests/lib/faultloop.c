@@ -12,7 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "engine/store.h"
+#include "engine/core/store.h"
 #include "lib/memfault.h"
 #include "lib/pattern.h"
 #include "sim/simshell.h"

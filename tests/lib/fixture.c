@@ -9,7 +9,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "engine/io.h"
+#include "engine/io/io.h"
 #include "lib/pattern.h"
 
 #define START_MS INT64_C(1700000000000)

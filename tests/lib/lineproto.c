@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include "base/bits.h"
-#include "server/conn.h"
-#include "server/metrics.h"
+#include "server/conn/conn.h"
+#include "server/util/metrics.h"
 
 #define KEY_MAX 64u
 

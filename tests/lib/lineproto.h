@@ -16,7 +16,7 @@
 #ifndef GB_TESTS_LINEPROTO_H
 #define GB_TESTS_LINEPROTO_H
 
-#include "server/protocol.h"
+#include "server/loop/protocol.h"
 
 extern const struct gb_protocol gb_line_protocol;
 

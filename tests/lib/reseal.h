@@ -4,8 +4,8 @@
 #define GB_TESTS_RESEAL_H
 
 #include "base/bits.h"
-#include "engine/format.h"
-#include "engine/format_seal.h"
+#include "engine/format/format.h"
+#include "engine/format/format_seal.h"
 
 /* A whole block: identity, segment header or footer, checkpoint head. */
 static inline void reseal_block(unsigned char *block, uint64_t seed)

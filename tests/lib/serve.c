@@ -18,9 +18,9 @@
 #include <unistd.h>
 
 #include "lib/pattern.h"
-#include "server/conn.h"
-#include "server/loop_internal.h"
-#include "server/mc_session.h"
+#include "server/conn/conn.h"
+#include "server/loop/loop_internal.h"
+#include "server/memcache/mc_session.h"
 
 #define PATIENCE_S 60
 

@@ -6,7 +6,7 @@
 #ifndef GB_TESTS_SIMSTORE_H
 #define GB_TESTS_SIMSTORE_H
 
-#include "engine/store.h"
+#include "engine/core/store.h"
 #include "lib/fixture.h"
 #include "sim/simdisk.h"
 

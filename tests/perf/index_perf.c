@@ -17,9 +17,9 @@
 #include <sys/mman.h>
 #include <time.h>
 
-#include "engine/index.h"
-#include "engine/item.h"
-#include "engine/rcu.h"
+#include "engine/index/index.h"
+#include "engine/index/item.h"
+#include "engine/util/rcu.h"
 
 #define KEY_BYTES 20
 #define MOVE_RUN  2048 /* objects between two grace periods */

@@ -12,7 +12,7 @@
 
 #include "base/bits.h"
 #include "base/rng.h"
-#include "engine/keytree.h"
+#include "engine/index/keytree.h"
 
 #define KEY_BYTES 20u
 

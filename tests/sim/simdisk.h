@@ -36,7 +36,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "engine/io.h"
+#include "engine/io/io.h"
 
 /* What faults can be aimed at. NAME: everything that takes a path except sync_dir, and changes of
  * a file's size. SYNC: file_sync, GB_OP_SYNC and sync_dir. */

@@ -7,8 +7,8 @@
 #include <goblin/stats.h>
 
 #include "base/bits.h"
+#include "engine/gc/trial.h"
 #include "engine/keeper.h"
-#include "engine/trial.h"
 #include "sim/simrun_internal.h"
 
 #define MARK UINT64_C(0x6661756c74730000) /* tells the generator from the run's own */

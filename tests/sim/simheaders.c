@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/bits.h"
-#include "engine/format_headers.h"
+#include "engine/format/format_headers.h"
 #include "sim/simpages.h"
 #include "sim/simrun_internal.h"
 

@@ -7,7 +7,7 @@
 #include <goblin/writer.h>
 
 #include "base/rng.h"
-#include "engine/store.h"
+#include "engine/core/store.h"
 #include "sim/simdisk.h"
 #include "sim/simmodel.h"
 #include "sim/simrun.h"

@@ -3,7 +3,7 @@
 #ifndef GB_SIM_SIMSHELL_H
 #define GB_SIM_SIMSHELL_H
 
-#include "engine/io.h"
+#include "engine/io/io.h"
 
 struct gb_io *simshell_create(struct gb_io *disk);
 

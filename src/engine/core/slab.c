@@ -1,0 +1,121 @@
+/* Write blocks in shared huge pages: see slab.h. */
+#include "engine/core/slab.h"
+
+#include "base/assert.h"
+#include "base/bits.h"
+#include "engine/core/store.h"
+#include "engine/io/iomem.h"
+
+void gb_slabs_init(struct gb_slabs *slabs)
+{
+    *slabs = (struct gb_slabs){.count = 0};
+    (void)pthread_mutex_init(&slabs->lock, NULL);
+}
+
+void gb_slabs_fini(struct gb_slabs *slabs)
+{
+    GB_ASSERT(slabs->count == 0);
+    (void)pthread_mutex_destroy(&slabs->lock);
+}
+
+static unsigned char *map(struct goblin *store, size_t bytes)
+{
+    unsigned char *memory = gb_iomem_map(bytes);
+    if (memory != NULL) {
+        (void)gb_store_take_memory(store, &store->budget.write, bytes, UINT64_MAX);
+    }
+    return memory;
+}
+
+static void unmap(struct goblin *store, unsigned char *memory, size_t bytes)
+{
+    gb_iomem_unmap(memory, bytes);
+    atomic_fetch_sub(&store->budget.write, bytes);
+}
+
+static uint64_t slabs_most(const struct goblin_options *options)
+{
+    bool shared = options->write_block_bytes <= GB_HUGE_PAGE / 2;
+    return shared ? gb_min(options->memory_bytes / GB_SLABS_SHARE / GB_HUGE_PAGE, GB_SLABS_MAX) : 0;
+}
+
+/* From the first slab that has one, so that the last ones empty. NULL: all are full. */
+static unsigned char *take_locked(struct gb_slabs *slabs, size_t block_bytes)
+{
+    for (struct gb_slab *slab = slabs->at; slab < slabs->at + GB_SLABS_MAX; slab++) {
+        unsigned number = (unsigned)__builtin_ctzll(~slab->taken);
+        if (slab->base != NULL && number < GB_HUGE_PAGE / block_bytes) {
+            slab->taken |= UINT64_C(1) << number;
+            return slab->base + number * block_bytes;
+        }
+    }
+    return NULL;
+}
+
+/* The first block of a slab that is counted already. It is mapped without the lock, for making room
+ * in the budget takes others. */
+static unsigned char *add_slab(struct goblin *store)
+{
+    struct gb_slabs *slabs = &store->slabs;
+    unsigned char *base = map(store, GB_HUGE_PAGE);
+    (void)pthread_mutex_lock(&slabs->lock);
+    if (base == NULL) {
+        slabs->count--;
+    } else {
+        struct gb_slab *slab = slabs->at;
+        while (slab->base != NULL) {
+            slab++;
+        }
+        *slab = (struct gb_slab){.base = base, .taken = 1};
+    }
+    (void)pthread_mutex_unlock(&slabs->lock);
+    return base;
+}
+
+unsigned char *gb_slabs_take(struct goblin *store)
+{
+    struct gb_slabs *slabs = &store->slabs;
+    size_t block_bytes = store->options.write_block_bytes;
+    (void)pthread_mutex_lock(&slabs->lock);
+    unsigned char *block = take_locked(slabs, block_bytes);
+    bool adds = block == NULL && slabs->count < slabs_most(&store->options);
+    slabs->count += adds;
+    (void)pthread_mutex_unlock(&slabs->lock);
+    if (block != NULL) {
+        return block;
+    }
+    return adds ? add_slab(store) : map(store, block_bytes);
+}
+
+/* NULL: the block was mapped by itself. */
+static struct gb_slab *find_locked(struct gb_slabs *slabs, const unsigned char *block)
+{
+    for (struct gb_slab *slab = slabs->at; slab < slabs->at + GB_SLABS_MAX; slab++) {
+        if (slab->base != NULL && (uintptr_t)block - (uintptr_t)slab->base < GB_HUGE_PAGE) {
+            return slab;
+        }
+    }
+    return NULL;
+}
+
+void gb_slabs_give(struct goblin *store, unsigned char *block)
+{
+    struct gb_slabs *slabs = &store->slabs;
+    size_t block_bytes = store->options.write_block_bytes;
+    if (block == NULL) {
+        return;
+    }
+    (void)pthread_mutex_lock(&slabs->lock);
+    struct gb_slab *slab = find_locked(slabs, block);
+    if (slab == NULL) {
+        unmap(store, block, block_bytes);
+    } else {
+        slab->taken &= ~(UINT64_C(1) << ((size_t)(block - slab->base) / block_bytes));
+        if (slab->taken == 0) {
+            unmap(store, slab->base, GB_HUGE_PAGE);
+            slab->base = NULL;
+            slabs->count--;
+        }
+    }
+    (void)pthread_mutex_unlock(&slabs->lock);
+}

@@ -1,0 +1,630 @@
+/* Moving objects and amendments on disk. */
+#include "engine/gc/relocate.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/clock.h"
+#include "engine/io/iomem.h"
+#include "engine/log/lane_internal.h"
+#include "engine/log/throttle.h"
+#include "engine/util/rcu.h"
+#include "engine/write/put.h"
+#include "engine/write/writer_internal.h"
+
+#define PART_BYTES  (256 * GB_KIB) /* of a large payload, moved at once */
+#define AHEAD_SHARE 64u            /* of memory, what is read ahead at the most */
+
+static unsigned chunk_count(const struct goblin *store)
+{
+    uint64_t count = store->budget.total / AHEAD_SHARE / GB_READAHEAD_CHUNK;
+    return (unsigned)gb_min(gb_max(count, 2), GB_READAHEAD_CHUNKS);
+}
+
+static size_t chunks_bytes(const struct goblin *store)
+{
+    return chunk_count(store) * GB_READAHEAD_CHUNK;
+}
+
+static size_t buffer_bytes(const struct goblin *store)
+{
+    return gb_max(PART_BYTES, gb_lane_inline_max(store));
+}
+
+static void give_memory(struct goblin *store)
+{
+    gb_iomem_unmap(store->moving.chunks, chunks_bytes(store));
+    free(store->moving.buffer);
+    store->moving = (struct gb_moving){.chunks = NULL};
+    atomic_fetch_sub(&store->budget.other, chunks_bytes(store) + buffer_bytes(store));
+    gb_store_rebudget(store);
+}
+
+static int take_memory(struct goblin *store)
+{
+    (void)gb_store_take_memory(store, &store->budget.other,
+                               chunks_bytes(store) + buffer_bytes(store), UINT64_MAX);
+    store->moving.chunks = gb_iomem_map(chunks_bytes(store));
+    store->moving.buffer = malloc(buffer_bytes(store));
+    if (store->moving.chunks == NULL || store->moving.buffer == NULL) {
+        give_memory(store);
+        return -ENOMEM;
+    }
+    return 0;
+}
+
+int gb_mover_init(struct gb_mover *mover, struct goblin *store, struct gb_segment *segment)
+{
+    int rc = store->moving.chunks == NULL ? take_memory(store) : 0;
+    *mover = (struct gb_mover){
+        .store = store,
+        .segment = segment,
+        .ahead = {.queue = &store->cleaner_queue,
+                  .tally = &store->tally,
+                  .memory = store->moving.chunks,
+                  .count = chunk_count(store)},
+    };
+    rc = rc < 0 ? rc : gb_tape_open_narrow(&mover->payloads, &store->segments, segment);
+    if (rc == 0) {
+        gb_tape_read_ahead(&mover->payloads, &mover->ahead);
+    }
+    return rc;
+}
+
+void gb_mover_fini(struct gb_mover *mover)
+{
+    gb_tape_close(&mover->payloads);
+    mover->store->moving.used_ns = gb_now_ns();
+}
+
+void gb_mover_trim(struct goblin *store, int64_t min_age_ns)
+{
+    if (store->moving.chunks != NULL && gb_now_ns() - store->moving.used_ns >= min_age_ns) {
+        give_memory(store);
+    }
+}
+
+/* ---- what is to be moved ------------------------------------------------------------------- */
+
+/* An object as it was when looked up. */
+struct source {
+    struct goblin_slice key;
+    uint64_t hash;
+    uint64_t sequence;
+    uint64_t size;
+    uint64_t place; /* of the payload, or of the list of extents */
+    uint32_t meta_len;
+    enum gb_form form;
+    uint64_t pinned; /* its block; 0: not */
+    const unsigned char *resident;
+    uint32_t resident_len;
+    struct gb_extent *extents; /* NULL: it moves as one record; else, of a direct one, made up */
+    uint32_t extent_count;
+};
+
+bool gb_relocate_is_in(const struct gb_item *item, uint32_t slot)
+{
+    uint64_t place = atomic_load_explicit(&item->place, memory_order_relaxed);
+    return (!gb_item_ram_only(item) && gb_place_slot(place) == slot) ||
+           (gb_item_form(item) == GB_FORM_EXTENTS && gb_relocate_touches(item, slot));
+}
+
+bool gb_relocate_touches(const struct gb_item *item, uint32_t slot)
+{
+    const unsigned char *side = item->key + gb_item_key_len(item);
+    uint64_t count = gb_load_le64(side);
+    for (uint64_t i = 0; i < count; i++) {
+        struct gb_extent extent;
+        if (gb_extent_decode(&extent, side + GB_EXTENTS_HEADER + i * GB_EXTENT_SIZE) == 0 &&
+            gb_place_slot(extent.place) == slot) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int copy_extents(struct goblin *store, const struct gb_item *item, struct source *source)
+{
+    bool direct = source->form == GB_FORM_DIRECT;
+    const unsigned char *side = item->key + gb_item_key_len(item);
+    source->extent_count = direct ? 1 : (uint32_t)gb_load_le64(side);
+    source->extents = calloc(source->extent_count, sizeof(*source->extents));
+    if (source->extents == NULL) {
+        return -ENOMEM;
+    }
+    if (direct) {
+        source->extents[0] = (struct gb_extent){
+            .place = source->place,
+            .len = source->size,
+            .generation = gb_segment_at(&store->segments, source->place)->generation,
+        };
+        return 0;
+    }
+    for (uint32_t i = 0; i < source->extent_count; i++) {
+        int rc = gb_extent_decode(&source->extents[i],
+                                  side + GB_EXTENTS_HEADER + (size_t)i * GB_EXTENT_SIZE);
+        GB_ASSERT(rc == 0);
+    }
+    return 0;
+}
+
+static void describe(const struct gb_item *item, struct source *source)
+{
+    source->sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
+    source->size = gb_item_size(item);
+    source->place = atomic_load_explicit(&item->place, memory_order_relaxed);
+    source->meta_len =
+        gb_meta_len_of(atomic_load_explicit(&item->expiry_meta, memory_order_relaxed));
+    source->form = gb_item_form(item);
+}
+
+/* 1: found, with something in the segment; 0: not. */
+static int find(struct gb_mover *mover, struct goblin_slice key, struct source *source)
+{
+    struct goblin *store = mover->store;
+    *source = (struct source){.key = key, .hash = gb_index_hash(key.data, key.len)};
+    struct gb_locked locked;
+    gb_index_lock(store->index, source->hash, &locked);
+    const struct gb_item *item = gb_index_find_locked(&locked, key.data, key.len);
+    int rc = item != NULL && gb_relocate_is_in(item, mover->segment->slot);
+    if (rc == 1) {
+        describe(item, source);
+        /* A store that was made with larger write blocks has records too large for these. */
+        bool whole = source->form == GB_FORM_DIRECT && source->size <= gb_lane_inline_max(store);
+        int copied = whole ? 0 : copy_extents(store, item, source);
+        uint64_t place = gb_arena_place(&store->arena, item);
+        if (copied == 0 && gb_item_resident(item) > 0 && gb_arena_pin(&store->arena, place)) {
+            source->pinned = place;
+            source->resident = gb_item_bytes(item);
+            source->resident_len = gb_item_resident(item);
+        }
+        rc = copied < 0 ? copied : 1;
+    }
+    gb_index_unlock(&locked);
+    return rc;
+}
+
+static void let_go(struct gb_mover *mover, struct source *source)
+{
+    if (source->pinned != 0) {
+        gb_arena_unpin(&mover->store->arena, source->pinned);
+    }
+    free(source->extents);
+}
+
+/* The record that is about to be laid is the member that the mover deals with. */
+static void bind(struct gb_mover *mover, struct gb_record *record)
+{
+    record->link = mover->member.link;
+    record->members = mover->member.members;
+    record->member = mover->member.member;
+}
+
+static void count_moved(struct gb_mover *mover, uint32_t key_len, uint64_t payload_len)
+{
+    uint64_t span = gb_span(key_len, payload_len);
+    mover->cost_bytes += gb_throttle_cost(key_len, payload_len);
+    mover->moved_bytes += span;
+    gb_tally_add_shared(&mover->store->tally, GB_COUNT_reinserted_bytes, span);
+}
+
+/* ---- in one record ------------------------------------------------------------------------- */
+
+/* The item stays where it is and gets a new place: nothing moves in RAM. */
+static bool swing(struct gb_mover *mover, const struct source *source, struct gb_lane *lane,
+                  struct gb_append *append)
+{
+    struct goblin *store = mover->store;
+    struct gb_locked locked;
+    gb_index_lock(store->index, source->hash, &locked);
+    struct gb_item *item = gb_index_find_locked(&locked, source->key.data, source->key.len);
+    bool same = item != NULL &&
+                atomic_load_explicit(&item->sequence, memory_order_relaxed) == source->sequence;
+    if (same) {
+        uint64_t place = gb_place(lane->segment->slot, append->layout.payload_offset);
+        gb_store_move_locked(store, item, place, &append->record);
+    }
+    gb_index_unlock(&locked);
+    return same;
+}
+
+/* 1: moved; 0: the object has changed since it was looked up. */
+static int lay_locked(struct gb_mover *mover, const struct source *source, struct gb_lane *lane,
+                      const unsigned char *payload)
+{
+    struct gb_append append = {
+        .record = {.type = GB_RECORD_PUT,
+                   .key_len = (uint16_t)source->key.len,
+                   .meta_len = (uint16_t)source->meta_len,
+                   .size = source->size},
+        .key = source->key.data,
+        .parts = {payload},
+        .part_len = {source->size},
+        .claim = GB_CLAIM_MOVE,
+    };
+    bool same = source->sequence == mover->member.sequence;
+    if (same) {
+        bind(mover, &append.record);
+    }
+    int rc = gb_lane_begin(lane, &append);
+    if (rc < 0) {
+        return rc;
+    }
+    if (!swing(mover, source, lane, &append)) {
+        gb_lane_cancel(lane, &append);
+        return 0;
+    }
+    (void)gb_lane_commit(lane, &append, append.record.sequence);
+    mover->bound |= same;
+    count_moved(mover, (uint32_t)source->key.len, source->size);
+    return 1;
+}
+
+static int read_payload(struct gb_mover *mover, const struct source *source, unsigned char *to)
+{
+    return gb_tape_payload(&mover->payloads, gb_place_offset(source->place), source->size, to);
+}
+
+/* What is whole in RAM is not read again. */
+static int move_direct(struct gb_mover *mover, const struct source *source)
+{
+    unsigned char *buffer = mover->store->moving.buffer;
+    bool resident = source->resident_len == source->size;
+    int rc = resident ? 0 : read_payload(mover, source, buffer);
+    if (rc < 0) {
+        return rc;
+    }
+    struct gb_lane *lane = gb_store_lane(mover->store, source->hash);
+    gb_lane_lock(lane);
+    rc = lay_locked(mover, source, lane, resident ? source->resident : buffer);
+    gb_lane_unlock(lane);
+    return rc < 0 ? rc : 0;
+}
+
+/* ---- several small ones -------------------------------------------------------------------- */
+
+#define SMALL_BYTES (PART_BYTES / GB_TAPE_PREVIEW) /* of a payload, so that all fit the buffer */
+
+struct several {
+    struct small {
+        struct source source; /* not pinned: what is resident is copied at once */
+        unsigned char *payload;
+        uint32_t bit;
+    } some[GB_TAPE_PREVIEW];
+    unsigned count;
+    unsigned char *free; /* of the buffer; NULL: no more is to move */
+    uint32_t done;
+};
+
+/* Inside a read-side section, without the bucket's lock: a record that has been replaced stays so,
+ * and that one still lives is made sure of when it is moved. */
+static void sort_out(struct goblin *store, const struct gb_entry *entry, uint64_t hash,
+                     uint32_t bit, struct several *several)
+{
+    const struct gb_record *record = &entry->record;
+    if (record->type != GB_RECORD_PUT || gb_batches_binds(store, record)) {
+        return;
+    }
+    struct gb_glimpse glimpse;
+    const struct gb_item *item =
+        gb_index_find(store->index, hash, entry->key, record->key_len, &glimpse);
+    if (item == NULL) {
+        return;
+    }
+    struct small *small = &several->some[several->count];
+    struct source *source = &small->source;
+    describe(item, source);
+    uint64_t expiry = atomic_load_explicit(&item->expiry_meta, memory_order_relaxed);
+    if (!gb_index_unchanged(&glimpse)) {
+        return;
+    }
+    if (source->sequence != record->sequence) {
+        several->done |= bit;
+    } else if (several->free != NULL && source->form == GB_FORM_DIRECT &&
+               source->size <= SMALL_BYTES && !gb_store_expired(store, gb_expiry_of(expiry))) {
+        source->key = (struct goblin_slice){entry->key, record->key_len};
+        source->hash = hash;
+        source->resident = gb_item_bytes(item);
+        source->resident_len = gb_item_resident(item);
+        small->payload = several->free;
+        small->bit = bit;
+        several->free += source->size;
+        several->count++;
+    }
+}
+
+static void move_several(struct gb_mover *mover, struct several *several)
+{
+    int rc = 0;
+    for (unsigned i = 0; rc >= 0 && i < several->count; i++) {
+        const struct small *small = &several->some[i];
+        if (small->source.resident_len < small->source.size) {
+            rc = read_payload(mover, &small->source, small->payload);
+        }
+    }
+    struct gb_lane *lane = &mover->store->lanes[mover->segment->lane];
+    gb_lane_lock(lane);
+    for (unsigned i = 0; rc >= 0 && i < several->count; i++) {
+        const struct small *small = &several->some[i];
+        rc = lay_locked(mover, &small->source, lane, small->payload);
+        several->done |= rc > 0 ? small->bit : 0;
+    }
+    gb_lane_unlock(lane);
+}
+
+uint32_t gb_relocate_several(struct gb_mover *mover, const struct gb_entry *entries, size_t count,
+                             bool moves)
+{
+    struct goblin *store = mover->store;
+    uint64_t hashes[GB_TAPE_PREVIEW] = {0};
+    for (size_t i = 0; i < count; i++) {
+        hashes[i] = gb_index_hash(entries[i].key, entries[i].record.key_len);
+    }
+    gb_index_prefetch_many(store->index, hashes, count, true);
+    struct several several = {.free = moves ? store->moving.buffer : NULL};
+    gb_rcu_read_lock();
+    for (size_t i = 0; i < count; i++) {
+        sort_out(store, &entries[i], hashes[i], UINT32_C(1) << i, &several);
+        if (entries[i].record.size > SMALL_BYTES && (several.done >> i & 1) == 0) {
+            several.free = NULL; /* what lies behind it waits, so that reading goes forward */
+        }
+    }
+    for (unsigned i = 0; i < several.count; i++) {
+        const struct small *small = &several.some[i];
+        memcpy(small->payload, small->source.resident, small->source.resident_len);
+    }
+    gb_rcu_read_unlock();
+    if (several.count > 0) {
+        move_several(mover, &several);
+    }
+    return several.done;
+}
+
+/* ---- in extents ---------------------------------------------------------------------------- */
+
+/* The list that the object is to have. */
+struct list {
+    unsigned char *bytes;
+    uint32_t count;
+    uint32_t capacity;
+};
+
+static int add_extents(struct list *list, const unsigned char *extents, uint32_t count)
+{
+    if (count == 0) {
+        return 0; /* an object of no bytes */
+    }
+    if (list->count + count > list->capacity) {
+        uint32_t capacity = 2 * (list->count + count);
+        unsigned char *bytes = realloc(list->bytes, (size_t)capacity * GB_EXTENT_SIZE);
+        if (bytes == NULL) {
+            return -ENOMEM;
+        }
+        list->bytes = bytes;
+        list->capacity = capacity;
+    }
+    memcpy(list->bytes + (size_t)list->count * GB_EXTENT_SIZE, extents,
+           (size_t)count * GB_EXTENT_SIZE);
+    list->count += count;
+    return 0;
+}
+
+static int feed(struct gb_mover *mover, const struct gb_extent *extent,
+                struct goblin_writer *writer)
+{
+    int rc = 0;
+    for (uint64_t at = 0; rc == 0 && at < extent->len; at += PART_BYTES) {
+        const struct gb_part part = {
+            .offset = gb_place_offset(extent->place),
+            .len = extent->len,
+            .from = at,
+            .to = gb_min(at + PART_BYTES, extent->len),
+        };
+        rc = gb_tape_part(&mover->payloads, &part, mover->store->moving.buffer);
+        if (rc == 0) {
+            int wrote =
+                goblin_writer_write(writer, mover->store->moving.buffer, part.to - part.from);
+            rc = wrote == -EIO ? -EAGAIN : wrote < 0 ? wrote : 0;
+        }
+    }
+    return rc;
+}
+
+static int publish(struct gb_mover *mover, const struct source *source, const struct list *list)
+{
+    static const struct goblin_put_options always;
+    size_t list_bytes = (size_t)list->count * GB_EXTENT_SIZE;
+    if (list_bytes > gb_lane_inline_max(mover->store)) {
+        return GOBLIN_ETOOBIG;
+    }
+    struct gb_publication publication = {
+        .lane = gb_store_lane(mover->store, source->hash),
+        .hash = source->hash,
+        .append = {.record = {.type = GB_RECORD_PUT,
+                              .key_len = (uint16_t)source->key.len,
+                              .meta_len = (uint16_t)source->meta_len,
+                              .size = source->size,
+                              .extent_count = list->count},
+                   .key = source->key.data,
+                   .parts = {list->bytes},
+                   .part_len = {list_bytes},
+                   .extents = list->bytes,
+                   .claim = GB_CLAIM_MOVE},
+        .options = &always,
+        .form = GB_FORM_EXTENTS,
+        .object_size = source->size,
+        .resident_parts = {source->resident},
+        .resident_len = {source->resident_len},
+        .resident_want = source->resident_len,
+        .relocates = source->sequence,
+    };
+    bool same = source->sequence == mover->member.sequence;
+    if (same) {
+        bind(mover, &publication.append.record);
+    }
+    gb_lane_lock(publication.lane);
+    int rc = gb_publish(mover->store, &publication);
+    gb_lane_unlock(publication.lane);
+    if (rc == GOBLIN_OK) {
+        mover->bound |= same;
+        count_moved(mover, (uint32_t)source->key.len, list_bytes);
+    }
+    return rc < 0 ? rc : 0;
+}
+
+/* Extents from `*at` on that lie in the segment go through one writer; *at is then behind them. */
+static int move_run(struct gb_mover *mover, const struct source *source, uint32_t *at,
+                    struct goblin_writer **writer)
+{
+    uint32_t end = *at;
+    uint64_t len = 0;
+    for (; end < source->extent_count &&
+           gb_place_slot(source->extents[end].place) == mover->segment->slot;
+         end++) {
+        len += source->extents[end].len;
+    }
+    int rc = gb_writer_begin_move(writer, mover->store, source->key, len);
+    for (; rc == 0 && *at < end; ++*at) {
+        rc = feed(mover, &source->extents[*at], *writer);
+    }
+    if (rc == 0) {
+        count_moved(mover, (uint32_t)source->key.len, len);
+    }
+    return rc;
+}
+
+/* The writers keep what they wrote until the list that names it is published. */
+static int move_extents(struct gb_mover *mover, const struct source *source)
+{
+    struct list list = {.bytes = NULL};
+    struct goblin_writer **writers = calloc(source->extent_count, sizeof(struct goblin_writer *));
+    uint32_t runs = 0;
+    int rc = writers != NULL ? 0 : -ENOMEM;
+    for (uint32_t i = 0; rc == 0 && i < source->extent_count;) {
+        if (gb_place_slot(source->extents[i].place) != mover->segment->slot) {
+            unsigned char same[GB_EXTENT_SIZE];
+            gb_extent_encode(&source->extents[i], same);
+            rc = add_extents(&list, same, 1);
+            i++;
+            continue;
+        }
+        const unsigned char *extents = NULL;
+        uint32_t count = 0;
+        rc = move_run(mover, source, &i, &writers[runs]);
+        rc = rc == 0 ? gb_writer_finish_move(writers[runs], &extents, &count) : rc;
+        rc = rc == -EIO && atomic_load(&mover->store->segments.failing_count) > 0 ? -EAGAIN : rc;
+        rc = rc == 0 ? add_extents(&list, extents, count) : rc;
+        runs++;
+    }
+    rc = rc == 0 ? publish(mover, source, &list) : rc;
+    for (uint32_t i = 0; i < runs; i++) {
+        goblin_writer_abort(writers[i]);
+    }
+    free(writers);
+    free(list.bytes);
+    return rc;
+}
+
+int gb_relocate_object(struct gb_mover *mover, struct goblin_slice key)
+{
+    struct source source;
+    int rc = find(mover, key, &source);
+    if (rc == 1) {
+        rc = source.extents == NULL ? move_direct(mover, &source) : move_extents(mover, &source);
+        rc = rc == -ENODATA ? GOBLIN_ECORRUPT : rc;
+    }
+    let_go(mover, &source);
+    return rc;
+}
+
+/* ---- amendments ---------------------------------------------------------------------------- */
+
+bool gb_relocate_restate(struct gb_record *record, const struct gb_item *item)
+{
+    if (item == NULL || gb_item_ram_only(item)) {
+        /* Deleted, or expired by an expiry that must not be forgotten, or only RAM has a newer. */
+        const struct gb_record was = *record;
+        *record = (struct gb_record){
+            .type = GB_RECORD_DELETE, .key_len = was.key_len, .version = was.version};
+        if (gb_record_is_member(&was)) {
+            record->link = was.link;
+            record->members = was.members;
+            record->member = was.member;
+        }
+        return true;
+    }
+    if (record->type != GB_RECORD_META ||
+        atomic_load_explicit(&item->sequence, memory_order_relaxed) != record->link) {
+        return false;
+    }
+    gb_item_tell(item, record); /* the last one counts, also when an earlier moves on behind it */
+    return true;
+}
+
+int gb_relocate_amendment(struct gb_mover *mover, const struct gb_entry *entry)
+{
+    struct goblin *store = mover->store;
+    uint64_t hash = gb_index_hash(entry->key, entry->record.key_len);
+    struct gb_lane *lane = gb_store_lane(store, hash);
+    struct gb_append append = {.record = entry->record, .key = entry->key, .claim = GB_CLAIM_MOVE};
+    gb_batches_loosen(store, &append.record);
+    gb_lane_lock(lane);
+    int rc = gb_lane_begin(lane, &append);
+    if (rc == 0) {
+        struct gb_locked locked;
+        gb_index_lock(store->index, hash, &locked);
+        const struct gb_item *item =
+            gb_index_find_locked(&locked, entry->key, entry->record.key_len);
+        bool counts = gb_relocate_restate(&append.record, item);
+        uint64_t sequence = counts ? gb_store_next_sequence(store) : 0;
+        gb_index_unlock(&locked);
+        if (counts) {
+            (void)gb_lane_commit(lane, &append, sequence);
+            mover->bound |= gb_record_is_member(&append.record);
+            count_moved(mover, entry->record.key_len, 0);
+        } else {
+            gb_lane_cancel(lane, &append);
+        }
+    }
+    gb_lane_unlock(lane);
+    return rc;
+}
+
+int gb_relocate_bury(struct gb_mover *mover, struct goblin_slice key)
+{
+    struct gb_entry tombstone = {
+        .record = {.type = GB_RECORD_DELETE, .key_len = (uint16_t)key.len},
+        .key = key.data,
+    };
+    bind(mover, &tombstone.record);
+    return gb_relocate_amendment(mover, &tombstone);
+}
+
+/* ---- batches ------------------------------------------------------------------------------- */
+
+int gb_relocate_keyless(struct gb_mover *mover, const struct gb_record *record)
+{
+    struct goblin *store = mover->store;
+    struct gb_lane *lane = &store->lanes[mover->segment->lane];
+    struct gb_append append = {.record = *record, .claim = GB_CLAIM_MOVE};
+    gb_lane_lock(lane);
+    int rc = gb_lane_begin(lane, &append);
+    if (rc == 0) {
+        (void)gb_lane_commit(lane, &append, gb_store_next_sequence(store));
+        count_moved(mover, 0, 0);
+    }
+    gb_lane_unlock(lane);
+    return rc;
+}
+
+int gb_relocate_stand_in(struct gb_mover *mover)
+{
+    if (!gb_record_is_member(&mover->member) || mover->bound) {
+        return 0;
+    }
+    struct gb_record record = {.type = GB_RECORD_STANDIN};
+    bind(mover, &record);
+    return gb_relocate_keyless(mover, &record);
+}

@@ -1,0 +1,196 @@
+/* When to sync drives. */
+#include "engine/log/drive_cache.h"
+
+#include <math.h>
+
+#include "base/bits.h"
+#include "base/clock.h"
+#include "engine/core/store.h"
+
+#define SECOND_NS       INT64_C(1000000000)
+#define PROBE_NS        (SECOND_NS / 32) /* between two at first; it doubles up to a second */
+#define PROBE_DOUBLINGS 5u
+#define PAUSE_NS        30000
+#define BRIEF_NS        INT64_C(2000000)
+#define LARGER_MARGIN   1.25F /* a larger step makes the longest wait longer: it must pay */
+#define MAJORITY        (GB_DRIVE_CACHE_SAMPLES / 2 + 1)
+
+void gb_drive_cache_wrote(struct goblin *store, unsigned drive, uint64_t bytes)
+{
+    struct gb_drive_cache *cache = &store->drives[drive].cache;
+    uint64_t before = atomic_fetch_add_explicit(&cache->bytes, bytes, memory_order_relaxed);
+    bool step = before / GB_DRIVE_CACHE_LEAST != (before + bytes) / GB_DRIVE_CACHE_LEAST;
+    if (step && gb_drive_cache_is_due(cache, before + bytes) && store->sealer.running) {
+        gb_store_poke(store, GB_FLUSHER);
+    }
+}
+
+/* ---- learning ------------------------------------------------------------------------------ */
+
+/* The least that a majority keeps to; infinite while there is none. */
+static float median(const struct gb_drive_samples *samples)
+{
+    uint64_t count = gb_min(samples->count, GB_DRIVE_CACHE_SAMPLES);
+    float least = INFINITY;
+    for (unsigned i = 0; i < count; i++) {
+        unsigned within = 0;
+        for (unsigned j = 0; j < count; j++) {
+            within += samples->waits[j] <= samples->waits[i];
+        }
+        least = within >= MAJORITY && samples->waits[i] < least ? samples->waits[i] : least;
+    }
+    return least;
+}
+
+static void end_probe(struct gb_drive_cache *cache)
+{
+    cache->probing = false;
+    atomic_store_explicit(&cache->step, GB_DRIVE_CACHE_LEAST << cache->best.order,
+                          memory_order_relaxed);
+}
+
+void gb_drive_cache_learn(struct gb_drive_cache *cache, uint64_t bytes, int64_t took_ns)
+{
+    if (bytes < GB_DRIVE_CACHE_LEAST) {
+        return; /* another sync came first */
+    }
+    struct gb_drive_samples *samples = cache->probing ? &cache->tried : &cache->best;
+    samples->bytes = bytes;
+    samples->waits[samples->count++ % GB_DRIVE_CACHE_SAMPLES] =
+        (float)took_ns * (float)took_ns / (float)bytes;
+    if (cache->probing && samples->count == GB_DRIVE_CACHE_SAMPLES) {
+        float margin = samples->order > cache->best.order ? LARGER_MARGIN : 1;
+        if (margin * median(samples) < median(&cache->best)) {
+            cache->best = *samples;
+            cache->probes = 0;
+        }
+        end_probe(cache);
+    }
+}
+
+void gb_drive_cache_probe(struct gb_drive_cache *cache)
+{
+    const struct gb_drive_samples *best = &cache->best;
+    if (best->count < MAJORITY) {
+        return;
+    }
+    unsigned turn = cache->probes++;
+    unsigned twice = 64 - (unsigned)__builtin_clzll(best->bytes / GB_DRIVE_CACHE_LEAST);
+    uint64_t order = turn % 2 == 0 ? turn / 2 % gb_max(best->order, 1)
+                                   : gb_min(twice, GB_DRIVE_CACHE_ORDERS - 1);
+    cache->tried = (struct gb_drive_samples){.order = (unsigned)order};
+    cache->probing = order != best->order;
+    atomic_store_explicit(&cache->step, GB_DRIVE_CACHE_LEAST << order, memory_order_relaxed);
+}
+
+static void keep_time(struct gb_drive_cache *cache, int64_t now_ns)
+{
+    if (now_ns - cache->faded_ns >= SECOND_NS) {
+        cache->faded_ns = now_ns;
+        if (atomic_fetch_sub_explicit(&cache->reading, 1, memory_order_relaxed) == 1) {
+            cache->probes = 0;
+        }
+    }
+    uint64_t bytes = atomic_load(&cache->bytes);
+    int64_t since_ns = now_ns - cache->probed_ns;
+    if (!cache->probing) {
+        if (bytes < GB_DRIVE_CACHE_LEAST ||
+            since_ns < PROBE_NS << gb_min(cache->probes, PROBE_DOUBLINGS)) {
+            return;
+        }
+        gb_drive_cache_probe(cache);
+    } else if (!gb_drive_cache_is_due(cache, bytes)) {
+        if (since_ns < SECOND_NS) {
+            return;
+        }
+        end_probe(cache); /* too little is written for such a step */
+    }
+    cache->probed_ns = now_ns;
+}
+
+/* ---- one thing at a time ------------------------------------------------------------------- */
+
+static void wait_briefly(struct goblin *store, bool (*busy)(struct goblin *store))
+{
+    const struct timespec pause = {.tv_nsec = PAUSE_NS};
+    int64_t until_ns = gb_now_ns() + BRIEF_NS;
+    while (busy(store) && gb_now_ns() < until_ns) {
+        (void)nanosleep(&pause, NULL);
+    }
+}
+
+static bool is_writing(struct goblin *store)
+{
+    bool writing = false;
+    for (unsigned i = 0; !writing && i < store->lane_count; i++) {
+        writing = gb_lane_is_writing(&store->lanes[i]);
+    }
+    return writing;
+}
+
+static bool is_stepping(struct goblin *store)
+{
+    bool stepping = false;
+    for (unsigned i = 0; !stepping && i < store->drive_count; i++) {
+        const struct gb_drive_cache *cache = &store->drives[i].cache;
+        stepping = gb_drive_cache_is_due(cache, atomic_load(&cache->bytes)) ||
+                   atomic_load(&cache->syncing);
+    }
+    return stepping;
+}
+
+void gb_drive_caches_yield(struct goblin *store)
+{
+    wait_briefly(store, is_stepping);
+}
+
+/* ---- syncing ------------------------------------------------------------------------------- */
+
+static bool may_have_lost(struct gb_segments *segments, struct gb_segment *segment, unsigned drive)
+{
+    (void)pthread_mutex_lock(&segments->lock);
+    bool may = segment->drive == drive && gb_segment_is_log(segment) &&
+               (segment->status == GB_SEGMENT_OPEN || atomic_load(&segment->dirty) ||
+                atomic_load(&segment->stream_dirty));
+    (void)pthread_mutex_unlock(&segments->lock);
+    return may;
+}
+
+/* Any file of the drive does. Should it fail, the drive may have dropped whatever was not safe yet,
+ * and the next sync may succeed: see gb_segment_sync. */
+static void sync_drive(struct goblin *store, unsigned drive)
+{
+    struct gb_segments *segments = &store->segments;
+    struct gb_drive_cache *cache = &store->drives[drive].cache;
+    int64_t began_ns = gb_now_ns();
+    atomic_store(&cache->syncing, true);
+    uint64_t bytes = atomic_exchange(&cache->bytes, 0);
+    gb_store_count_sync(store);
+    int rc = store->io->ops->file_sync(store->drives[drive].identity_file);
+    atomic_store(&cache->syncing, false);
+    if (rc >= 0) {
+        gb_drive_cache_learn(cache, bytes, gb_now_ns() - began_ns);
+        return;
+    }
+    for (uint32_t i = 0; i < segments->count; i++) {
+        struct gb_segment *segment = &segments->table[i];
+        if (may_have_lost(segments, segment, drive) && !atomic_exchange(&segment->unsafe, true)) {
+            (void)gb_segments_fail(segments, segment, true);
+        }
+    }
+}
+
+void gb_drive_caches_round(struct goblin *store)
+{
+    int64_t now_ns = gb_now_ns();
+    for (unsigned i = 0; i < store->drive_count; i++) {
+        struct gb_drive_cache *cache = &store->drives[i].cache;
+        if (gb_drive_cache_is_read(cache)) {
+            keep_time(cache, now_ns);
+        }
+        if (gb_drive_cache_is_due(cache, atomic_load(&cache->bytes))) {
+            wait_briefly(store, is_writing); /* so that a request may come in between */
+            sync_drive(store, i);
+        }
+    }
+}

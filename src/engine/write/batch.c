@@ -1,0 +1,644 @@
+/*
+ * Committing a batch.
+ *
+ * Its lanes are locked, in order, from before its sequence numbers are drawn until it is visible:
+ * so nobody else changes one of its keys meanwhile, and in each lane the records of a key stay in
+ * the order of their sequences. With room for all of it in every lane, conditions judged and items
+ * laid in RAM, the records are laid, each marked as a member; those too that delete what is not
+ * there, for that it is not may rest on what a crash takes back. They count for nothing until the
+ * last one is there. Then all buckets are locked, and all slots swung.
+ *
+ * What fails after the first record has been laid leaves members that never become a batch; a VOID
+ * says so (batches.h).
+ */
+#include <goblin/batch.h>
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "engine/log/lane_internal.h"
+#include "engine/log/throttle.h"
+#include "engine/write/put.h"
+
+#define ROOM_MAX    (16 * GB_MIB)
+#define ROOM_SHARE  4u   /* of a segment, so that a lane has all of it in one */
+#define FIXED_BYTES 512u /* that a change counts for, besides its bytes */
+#define TRIES       16u  /* with room that others took, or a device that failed */
+#define NO_CHANGE   SIZE_MAX
+
+static const struct goblin_put_options no_options;
+
+struct member {
+    struct goblin_change *change;
+    const struct goblin_put_options *options;
+    struct gb_lane *lane;
+    struct gb_locked locked; /* and the hash */
+    struct gb_item *item;    /* of a put */
+    struct gb_record record;
+    uint64_t place;
+    bool inserted;
+};
+
+struct batch {
+    struct goblin *store;
+    struct member *members; /* in the order of the changes; those that are overruled left out */
+    struct gb_locked **locks;
+    uint16_t *table; /* of keys, to find those that come twice: member numbers from 1 on; 0: none */
+    uint64_t table_mask;
+    uint32_t count;
+    uint32_t lanes;      /* a bit for each */
+    uint32_t laid_lanes; /* with a record of the present attempt */
+    enum gb_claim claim;
+    uint64_t bytes; /* keys, metadata and values */
+    uint64_t resident_bytes;
+    uint64_t bare_bytes;
+    struct gb_load loads[GB_LANES_MAX];
+    uint64_t serials[GB_LANES_MAX];
+    size_t which;
+};
+
+static uint64_t payload_len(const struct member *member)
+{
+    return member->change->remove ? 0 : member->options->meta.len + member->change->value.len;
+}
+
+static uint32_t key_len(const struct member *member)
+{
+    return (uint32_t)member->change->key.len;
+}
+
+/* ---- the changes ----------------------------------------------------------------------------- */
+
+static int check_change(const struct goblin *store, const struct goblin_change *change)
+{
+    struct goblin_put_options options = change->options != NULL ? *change->options : no_options;
+    options.nowait = false;
+    options.durability = GOBLIN_DURABILITY_DEFAULT;
+    int rc = gb_check_put(store, change->key, change->remove ? 0 : change->value.len, &options);
+    if (rc == 0 && change->remove && options.condition == GOBLIN_IF_ABSENT) {
+        return -EINVAL;
+    }
+    if (rc == 0 && !change->remove &&
+        options.meta.len + change->value.len > gb_lane_inline_max(store)) {
+        return GOBLIN_ETOOBIG;
+    }
+    return rc;
+}
+
+static int check(const struct goblin *store, const struct goblin_change *changes, size_t count,
+                 enum goblin_durability durability, size_t *which)
+{
+    *which = NO_CHANGE;
+    if (store->options.read_only) {
+        return -EROFS;
+    }
+    if (count > GOBLIN_BATCH_MAX || (unsigned)durability > GOBLIN_DURABILITY_SYNCED) {
+        return -EINVAL;
+    }
+    for (size_t i = 0; i < count; i++) {
+        int rc = check_change(store, &changes[i]);
+        if (rc < 0) {
+            *which = i;
+            return rc;
+        }
+    }
+    return 0;
+}
+
+uint64_t goblin_batch_room(const struct goblin *store)
+{
+    return gb_min(store->segments.segment_bytes / ROOM_SHARE, ROOM_MAX);
+}
+
+static bool same_key(const struct member *a, const struct member *b)
+{
+    return a->change->key.len == b->change->key.len &&
+           memcmp(a->change->key.data, b->change->key.data, a->change->key.len) == 0;
+}
+
+/* Where the key of the member stands in the table, or would stand. */
+static uint16_t *find_key(const struct batch *batch, const struct member *member)
+{
+    for (uint64_t at = member->locked.hash;; at++) {
+        uint16_t *number = &batch->table[at & batch->table_mask];
+        if (*number == 0 || same_key(&batch->members[*number - 1], member)) {
+            return number;
+        }
+    }
+}
+
+/* From the last one backwards, so that the first of a key that is met is the one that counts. */
+static void leave_overruled_out(struct batch *batch)
+{
+    uint32_t kept = batch->count;
+    for (uint32_t i = batch->count; i > 0; i--) {
+        uint16_t *number = find_key(batch, &batch->members[i - 1]);
+        if (*number == 0) {
+            *number = (uint16_t)i;
+        } else {
+            batch->members[i - 1].change = NULL;
+            kept--;
+        }
+    }
+    if (kept == batch->count) {
+        return;
+    }
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < batch->count; i++) {
+        if (batch->members[i].change != NULL) {
+            batch->members[count++] = batch->members[i];
+        }
+    }
+    batch->count = count;
+}
+
+/* What it takes of lanes and of RAM. */
+static int measure(struct batch *batch)
+{
+    struct goblin *store = batch->store;
+    uint64_t room = 0;
+    batch->claim = GB_CLAIM_DELETE;
+    /* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): release frees the members */
+    for (uint32_t i = 0; i < batch->count; i++) {
+        const struct member *member = &batch->members[i];
+        uint64_t len = payload_len(member);
+        room += 2 * (uint64_t)key_len(member) + len + FIXED_BYTES +
+                (len > GB_PACKED_MAX ? GB_BLOCK : 0);
+        batch->bytes += key_len(member) + len;
+        batch->lanes |= 1u << member->lane->number;
+        gb_load_add(&batch->loads[member->lane->number], &member->record);
+        if (!member->change->remove) {
+            uint32_t resident = gb_residency_initial(store, len);
+            batch->claim = GB_CLAIM_PLAIN;
+            batch->bare_bytes += gb_item_footprint_for(key_len(member), 0, 0);
+            batch->resident_bytes += resident;
+        }
+    }
+    return room > goblin_batch_room(store) ? GOBLIN_ETOOBIG : 0;
+}
+
+static void fill_record(struct member *member)
+{
+    const struct goblin_put_options *options = member->options;
+    const struct goblin_change *change = member->change;
+    member->record =
+        (struct gb_record){.type = GB_RECORD_DELETE, .key_len = (uint16_t)change->key.len};
+    if (!change->remove) {
+        member->record = (struct gb_record){
+            .type = GB_RECORD_PUT,
+            .key_len = (uint16_t)change->key.len,
+            .meta_len = (uint16_t)options->meta.len,
+            .marks = options->marks,
+            .flags = options->flags,
+            .version = options->version,
+            .size = payload_len(member),
+            .expires_ms = options->expires_ms,
+        };
+    }
+}
+
+static int build(struct batch *batch, struct goblin_change *changes, size_t count)
+{
+    batch->members = calloc(count, sizeof(*batch->members));
+    batch->locks = calloc(count, sizeof(struct gb_locked *));
+    batch->table_mask = (UINT64_C(4) << (63 - __builtin_clzll(count))) - 1; /* at most half full */
+    batch->table = calloc(batch->table_mask + 1, sizeof(*batch->table));
+    if (batch->members == NULL || batch->locks == NULL || batch->table == NULL) {
+        return -ENOMEM;
+    }
+    batch->count = (uint32_t)count;
+    for (size_t i = 0; i < count; i++) {
+        struct member *member = &batch->members[i];
+        struct goblin_change *change = &changes[i];
+        member->change = change;
+        member->options = change->options != NULL ? change->options : &no_options;
+        member->locked.hash = gb_index_hash(change->key.data, change->key.len);
+        member->lane = gb_store_lane(batch->store, member->locked.hash);
+        gb_index_prefetch(batch->store->index, member->locked.hash);
+        fill_record(member);
+    }
+    leave_overruled_out(batch);
+    return measure(batch);
+}
+
+static void release(struct batch *batch)
+{
+    free(batch->members);
+    free(batch->locks);
+    free(batch->table);
+}
+
+/* ---- lanes ----------------------------------------------------------------------------------- */
+
+static bool has_lane(const struct batch *batch, unsigned number)
+{
+    return (batch->lanes >> number & 1) != 0;
+}
+
+static void unlock_lanes(struct batch *batch)
+{
+    for (unsigned i = batch->store->lane_count; i > 0; i--) {
+        if (has_lane(batch, i - 1)) {
+            gb_lane_unlock(&batch->store->lanes[i - 1]);
+        }
+    }
+    (void)pthread_mutex_unlock(&batch->store->batches.lock);
+}
+
+/* Returns a lane without room for its part, or NULL: each has it. */
+static struct gb_lane *lock_lanes(struct batch *batch)
+{
+    struct goblin *store = batch->store;
+    struct gb_lane *poor = NULL;
+    (void)pthread_mutex_lock(&store->batches.lock);
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        if (has_lane(batch, i)) {
+            struct gb_lane *lane = &store->lanes[i];
+            gb_lane_lock(lane);
+            (void)gb_lane_rescue(lane); /* as before every append */
+            poor = gb_lane_takes(lane, &batch->loads[i], batch->claim) ? poor : lane;
+        }
+    }
+    return poor;
+}
+
+/* With no lock held: the cleaner may need any. */
+static int wait_for_room(struct batch *batch, struct gb_lane *lane)
+{
+    const struct gb_load *load = &batch->loads[lane->number];
+    gb_lane_lock(lane);
+    int rc = gb_lane_make_room(lane, load, batch->claim);
+    if (rc == -ENOSPC && batch->claim == GB_CLAIM_DELETE) {
+        rc = gb_lane_wait(lane, GB_CLAIM_DELETE);
+        rc = rc == 0 ? gb_lane_make_room(lane, load, batch->claim) : rc;
+    }
+    gb_lane_unlock(lane);
+    return rc;
+}
+
+/* ---- judging --------------------------------------------------------------------------------- */
+
+/* The lanes are locked, so what is there can but expire or be evicted until it is changed. */
+static int judge(struct batch *batch)
+{
+    struct goblin *store = batch->store;
+    int answer = GOBLIN_OK;
+    for (uint32_t i = 0; answer == GOBLIN_OK && i < batch->count; i++) {
+        struct member *member = &batch->members[i];
+        const struct goblin_slice key = member->change->key;
+        fill_record(member); /* anew, if this is not the first attempt */
+        if (!member->change->remove && member->options->condition == GOBLIN_ALWAYS) {
+            continue;
+        }
+        struct gb_locked locked;
+        gb_index_lock(store->index, member->locked.hash, &locked);
+        const struct gb_item *old = gb_index_find_locked(&locked, key.data, key.len);
+        uint64_t version =
+            old != NULL ? atomic_load_explicit(&old->version, memory_order_relaxed) : 0;
+        if (old != NULL && gb_store_expired(store, gb_expiry_of(atomic_load_explicit(
+                                                       &old->expiry_meta, memory_order_relaxed)))) {
+            old = NULL;
+        }
+        answer = gb_check_condition(member->options, old);
+        gb_index_unlock(&locked);
+        if (answer != GOBLIN_OK) {
+            member->change->version = version;
+            batch->which = (size_t)i;
+        } else if (member->change->remove) {
+            member->record.version = version;
+        }
+    }
+    return answer;
+}
+
+/* ---- items in RAM ---------------------------------------------------------------------------- */
+
+/* Until they are published their blocks must not be walked. */
+static void hold_block(struct goblin *store, const struct gb_item *item, int32_t change)
+{
+    struct gb_block *block = gb_arena_block(&store->arena, gb_arena_place(&store->arena, item));
+    /* Release: pairs with the acquire load in gb_arena_walk. */
+    atomic_fetch_add_explicit(&block->fillers, (uint32_t)change, memory_order_release);
+}
+
+static void let_items_go(struct batch *batch)
+{
+    for (uint32_t i = 0; i < batch->count; i++) {
+        struct member *member = &batch->members[i];
+        if (member->item != NULL) {
+            hold_block(batch->store, member->item, -1);
+            member->item = NULL;
+        }
+    }
+}
+
+/* Bytes of the arena that blocks which are not walked may take. */
+static uint64_t share_of_ram(const struct goblin *store)
+{
+    return (uint64_t)atomic_load(&store->arena.allowed) * store->arena.block_bytes / 4;
+}
+
+static struct gb_item *lay_item(struct goblin *store, const struct member *member, bool bare)
+{
+    const struct goblin_put_options *options = member->options;
+    const struct goblin_slice value = member->change->value;
+    struct gb_publication publication = {
+        .lane = member->lane,
+        .append = {.record = member->record, .key = member->change->key.data},
+        .options = &no_options,
+        .form = GB_FORM_DIRECT,
+        .object_size = member->record.size,
+        .resident_parts = {options->meta.data, value.data},
+        .resident_len = {bare ? 0 : options->meta.len, bare ? 0 : value.len},
+    };
+    uint32_t footprint = 0;
+    return gb_publish_lay(store, &publication, &footprint);
+}
+
+/* One of many that does not fit is as good as none: what has been laid is dead. */
+static int lay_items(struct batch *batch)
+{
+    struct goblin *store = batch->store;
+    bool bare = batch->bare_bytes + batch->resident_bytes > share_of_ram(store);
+    if (bare && batch->bare_bytes > share_of_ram(store)) {
+        return -ENOMEM;
+    }
+    for (uint32_t i = 0; i < batch->count; i++) {
+        struct member *member = &batch->members[i];
+        if (member->change->remove) {
+            continue;
+        }
+        member->item = lay_item(store, member, bare);
+        if (member->item == NULL && gb_ordered_give_up(store)) {
+            member->item = lay_item(store, member, bare);
+        }
+        if (member->item == NULL) {
+            let_items_go(batch);
+            return -ENOMEM;
+        }
+        hold_block(store, member->item, 1);
+    }
+    return 0;
+}
+
+/* ---- records --------------------------------------------------------------------------------- */
+
+static int lay_record(struct batch *batch, struct member *member, uint64_t first, uint32_t number)
+{
+    const struct goblin_put_options *options = member->options;
+    const struct goblin_slice value = member->change->value;
+    bool put = !member->change->remove;
+    struct gb_record *record = &member->record;
+    record->members = batch->count;
+    record->member = number;
+    record->link = first;
+    record->sequence = first + number;
+    record->version = record->version == 0 ? record->sequence : record->version;
+    struct gb_append append = {
+        .record = *record,
+        .key = member->change->key.data,
+        .parts = {put ? options->meta.data : NULL, put ? value.data : NULL},
+        .part_len = {put ? options->meta.len : 0, put ? value.len : 0},
+        .claim = batch->claim,
+        .steady = true,
+    };
+    int rc = gb_lane_begin(member->lane, &append);
+    if (rc < 0) {
+        return rc;
+    }
+    batch->laid_lanes |= 1u << member->lane->number;
+    member->place = gb_place(member->lane->segment->slot, append.layout.payload_offset);
+    batch->serials[member->lane->number] = gb_lane_commit(member->lane, &append, record->sequence);
+    return 0;
+}
+
+static void fail(struct batch *batch, uint64_t first)
+{
+    if (batch->laid_lanes != 0) {
+        gb_batches_fail(batch->store, first, batch->laid_lanes);
+    }
+}
+
+/* All of them, one after the other; *first is the number of the batch. */
+static int lay_records(struct batch *batch, uint64_t *first)
+{
+    struct goblin *store = batch->store;
+    *first = atomic_fetch_add_explicit(&store->sequence, batch->count, memory_order_relaxed) + 1;
+    batch->laid_lanes = 0;
+    int rc = gb_batches_prepare(store);
+    for (uint32_t i = 0; rc == 0 && i < batch->count; i++) {
+        rc = lay_record(batch, &batch->members[i], *first, i);
+    }
+    return rc;
+}
+
+/* ---- publishing ------------------------------------------------------------------------------ */
+
+static struct gb_item *find(struct member *member)
+{
+    const struct goblin_slice key = member->change->key;
+    return gb_index_find_locked(&member->locked, key.data, key.len);
+}
+
+static uint64_t place_in_ram(const struct batch *batch, const struct member *member)
+{
+    return gb_arena_place(&batch->store->arena, member->item);
+}
+
+/* New keys first: that is all that can fail. No reader sees it before the buckets are unlocked. */
+static int insert_new(struct batch *batch)
+{
+    int rc = 0;
+    uint32_t i = 0;
+    for (; rc == 0 && i < batch->count; i++) {
+        struct member *member = &batch->members[i];
+        member->inserted = false;
+        if (member->item != NULL && find(member) == NULL) {
+            rc = gb_index_insert_locked(&member->locked, place_in_ram(batch, member));
+            member->inserted = rc == 0;
+        }
+    }
+    for (; rc < 0 && i > 0; i--) {
+        struct member *member = &batch->members[i - 1];
+        if (member->inserted &&
+            gb_index_find_place_locked(&member->locked, place_in_ram(batch, member))) {
+            gb_index_remove_locked(&member->locked);
+        }
+    }
+    return rc;
+}
+
+static void init_item(const struct batch *batch, const struct member *member)
+{
+    const struct gb_record *record = &member->record;
+    atomic_init(&member->item->place, member->place);
+    atomic_init(&member->item->sequence, record->sequence);
+    atomic_init(&member->item->heat, 0);
+    gb_item_init_state(member->item, record);
+    gb_store_note_expiry(batch->store, record->expires_ms);
+}
+
+static void publish_put(struct batch *batch, struct member *member)
+{
+    struct goblin *store = batch->store;
+    struct gb_item *item = member->item;
+    struct gb_tally *tally = &member->lane->tally;
+    gb_arena_born(&store->arena, item);
+    if (member->inserted) {
+        gb_store_disk_born(store, item);
+        if (gb_ordered_kept(&store->ordered)) {
+            gb_ordered_add(&store->ordered, member->change->key);
+        }
+    } else {
+        const struct gb_item *old = find(member);
+        GB_ASSERT(old != NULL);
+        gb_index_replace_locked(&member->locked, place_in_ram(batch, member));
+        gb_store_disk_replaced(store, old, item);
+        gb_arena_died(&store->arena, old);
+        gb_tally_add(tally, GB_COUNT_left_overwritten, 1);
+    }
+    member->change->version = member->record.version;
+    gb_tally_add(tally, GB_COUNT_puts, 1);
+    gb_tally_add(tally, GB_COUNT_put_bytes, payload_len(member));
+    gb_tally_add(tally, GB_COUNT_put_key_bytes, key_len(member));
+}
+
+static void publish_delete(struct batch *batch, struct member *member)
+{
+    const struct gb_item *old = find(member);
+    if (old != NULL) {
+        gb_store_forget_locked(batch->store, &member->locked, old);
+        gb_tally_add(&member->lane->tally, GB_COUNT_deletes, 1);
+        gb_tally_add(&member->lane->tally, GB_COUNT_left_deleted, 1);
+    }
+}
+
+static int publish(struct batch *batch)
+{
+    struct gb_index *index = batch->store->index;
+    for (uint32_t i = 0; i < batch->count; i++) {
+        struct member *member = &batch->members[i];
+        batch->locks[i] = &member->locked;
+        gb_index_prefetch_item(index, member->locked.hash);
+        if (member->item != NULL) {
+            init_item(batch, member);
+        }
+    }
+    gb_index_lock_many(index, batch->locks, batch->count);
+    int rc = insert_new(batch);
+    for (uint32_t i = 0; rc == 0 && i < batch->count; i++) {
+        struct member *member = &batch->members[i];
+        if (member->change->remove) {
+            publish_delete(batch, member);
+        } else {
+            publish_put(batch, member);
+        }
+    }
+    gb_index_unlock_many(batch->locks, batch->count);
+    return rc;
+}
+
+/* ---- commit ---------------------------------------------------------------------------------- */
+
+/* The lanes are locked and have room. -EAGAIN: a device failed meanwhile. */
+static int commit_locked(struct batch *batch)
+{
+    struct goblin *store = batch->store;
+    int answer = judge(batch);
+    if (answer != GOBLIN_OK) {
+        return answer;
+    }
+    int rc = lay_items(batch);
+    if (rc < 0) {
+        return rc;
+    }
+    uint64_t first = 0;
+    rc = lay_records(batch, &first);
+    rc = rc < 0 ? rc : publish(batch);
+    let_items_go(batch);
+    if (rc < 0) {
+        fail(batch, first);
+        return rc;
+    }
+    gb_batches_laid(store, first, batch->count);
+    gb_tally_add_shared(&store->tally, GB_COUNT_batches, 1);
+    return GOBLIN_OK;
+}
+
+static int commit(struct batch *batch)
+{
+    struct goblin *store = batch->store;
+    int rc = -EAGAIN;
+    for (unsigned i = 0; rc == -EAGAIN && i < TRIES; i++) {
+        struct gb_lane *poor = lock_lanes(batch);
+        rc = poor == NULL ? commit_locked(batch) : -EAGAIN;
+        unlock_lanes(batch);
+        if (poor != NULL) {
+            int waited = wait_for_room(batch, poor);
+            rc = waited < 0 ? waited : rc;
+        }
+    }
+    if (rc == -EAGAIN) {
+        return store->options.mode == GOBLIN_MODE_STORE ? -ENOSPC : -EIO;
+    }
+    return rc;
+}
+
+/* All are on their way before one is waited for. */
+static int make_durable(struct batch *batch, enum goblin_durability durability)
+{
+    struct goblin *store = batch->store;
+    int rc = 0;
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        if (has_lane(batch, i) && gb_put_durability(store, durability) > GOBLIN_DURABILITY_NONE) {
+            (void)gb_lane_flush(&store->lanes[i], 0);
+        }
+    }
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        if (has_lane(batch, i)) {
+            int made = gb_make_durable(store, &store->lanes[i], batch->serials[i], durability);
+            rc = rc < 0 ? rc : made;
+        }
+    }
+    return rc;
+}
+
+static int carry_out(struct batch *batch, enum goblin_durability durability)
+{
+    struct goblin *store = batch->store;
+    int rc = gb_batches_overdue(store) ? gb_batches_settle(store) : 0;
+    if (rc < 0) {
+        return rc;
+    }
+    if (batch->claim == GB_CLAIM_PLAIN) {
+        gb_throttle_wait(store, batch->bytes);
+    }
+    int answer = commit(batch);
+    if (answer == GOBLIN_OK) {
+        rc = make_durable(batch, durability);
+    }
+    return rc < 0 ? rc : answer;
+}
+
+int goblin_batch_commit(struct goblin *store, struct goblin_change *changes, size_t count,
+                        enum goblin_durability durability, size_t *which)
+{
+    size_t unwanted = 0;
+    which = which != NULL ? which : &unwanted;
+    int rc = check(store, changes, count, durability, which);
+    if (rc < 0 || count == 0) {
+        return rc < 0 ? rc : GOBLIN_OK;
+    }
+    struct batch batch = {.store = store, .which = NO_CHANGE};
+    rc = build(&batch, changes, count);
+    if (rc == 0) {
+        rc = carry_out(&batch, durability);
+    }
+    if (batch.which != NO_CHANGE) {
+        *which = (size_t)(batch.members[batch.which].change - changes);
+    }
+    release(&batch);
+    return rc;
+}

@@ -1,0 +1,124 @@
+/* Free blocks of the RAM log, and which of them give their memory back. */
+#include "engine/index/arena.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdint.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#define BLOCK_BYTES (256 * GB_KIB)
+#define BLOCKS      64u
+#define ALLOWED     8u
+#define SPARE       2u
+
+static void fill_block(struct gb_arena *arena, uint32_t number)
+{
+    memset(arena->base + (uint64_t)number * BLOCK_BYTES, 0xa5, BLOCK_BYTES);
+}
+
+static bool has_bytes(const struct gb_arena *arena, uint32_t number)
+{
+    return arena->base[(uint64_t)number * BLOCK_BYTES + BLOCK_BYTES / 2] == 0xa5;
+}
+
+/* Opens so many blocks, whatever is allowed, and frees them again. */
+static void use_blocks(struct gb_arena *arena, uint32_t count)
+{
+    struct gb_cursor cursor;
+    uint32_t taken[BLOCKS];
+    gb_cursor_init(&cursor, GB_BLOCK_HOT);
+    for (uint32_t i = 0; i < count + 2; i++) { /* the last two are not sealed: gap and current */
+        assert_true(gb_cursor_renew(arena, &cursor, GB_RENEW_FORCED));
+        taken[i] = cursor.block;
+        fill_block(arena, cursor.block);
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        assert_true(gb_arena_walk(arena, taken[i]));
+        gb_arena_walked(arena, taken[i]);
+    }
+    assert_int_equal(gb_arena_release(arena, gb_arena_limbo_stamp(arena)), count);
+}
+
+static uint32_t count_bytes(const struct gb_arena *arena)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < BLOCKS; i++) {
+        count += has_bytes(arena, i);
+    }
+    return count;
+}
+
+static void trim__gives_back_what_is_beyond_the_share(void **state)
+{
+    (void)state;
+    struct gb_arena arena;
+    assert_int_equal(gb_arena_init(&arena, (uint64_t)BLOCKS * BLOCK_BYTES, BLOCK_BYTES), 0);
+    atomic_store(&arena.allowed, ALLOWED);
+    use_blocks(&arena, 12); /* and two stay in use */
+    assert_int_equal(count_bytes(&arena), 14);
+    gb_arena_trim(&arena, SPARE);
+    assert_int_equal(count_bytes(&arena), ALLOWED + SPARE);
+    gb_arena_trim(&arena, SPARE);
+    assert_int_equal(count_bytes(&arena), ALLOWED + SPARE);
+    atomic_store(&arena.allowed, 1); /* less than is in use: all that is free goes */
+    gb_arena_trim(&arena, 0);
+    assert_int_equal(count_bytes(&arena), 2);
+    gb_arena_fini(&arena);
+}
+
+/* Blocks that share a huge page with others should not be given back in turn. */
+static void trim__chooses_the_same_blocks_again(void **state)
+{
+    (void)state;
+    struct gb_arena arena;
+    assert_int_equal(gb_arena_init(&arena, (uint64_t)BLOCKS * BLOCK_BYTES, BLOCK_BYTES), 0);
+    atomic_store(&arena.allowed, BLOCKS / 2);
+    use_blocks(&arena, BLOCKS / 2 + 4);
+    gb_arena_trim(&arena, SPARE);
+    uint64_t bare = 0;
+    for (uint32_t i = 0; i < BLOCKS; i++) {
+        bare |= (uint64_t)arena.blocks[i].bare << i;
+    }
+    assert_int_equal(__builtin_popcountll(bare), 4);
+    for (unsigned round = 0; round < 5; round++) {
+        atomic_store(&arena.allowed, BLOCKS / 2 + 2 * (round + 1)); /* two are in use for good */
+        use_blocks(&arena, BLOCKS / 2 + 2);
+        gb_arena_trim(&arena, SPARE);
+        for (uint32_t i = 0; i < BLOCKS; i++) {
+            assert_true(!arena.blocks[i].bare || (bare >> i & 1) != 0);
+            assert_true(arena.blocks[i].loose == ((bare >> i & 1) != 0));
+        }
+    }
+    gb_arena_fini(&arena);
+}
+
+static void take__prefers_blocks_that_kept_their_memory(void **state)
+{
+    (void)state;
+    struct gb_arena arena;
+    assert_int_equal(gb_arena_init(&arena, (uint64_t)BLOCKS * BLOCK_BYTES, BLOCK_BYTES), 0);
+    atomic_store(&arena.allowed, ALLOWED);
+    use_blocks(&arena, 12);
+    gb_arena_trim(&arena, SPARE);
+    struct gb_cursor cursor;
+    gb_cursor_init(&cursor, GB_BLOCK_HOT);
+    for (uint32_t i = 0; i < ALLOWED + SPARE - 2; i++) {
+        assert_true(gb_cursor_renew(&arena, &cursor, GB_RENEW_FORCED));
+        assert_true(has_bytes(&arena, cursor.block));
+    }
+    assert_true(gb_cursor_renew(&arena, &cursor, GB_RENEW_FORCED));
+    assert_false(has_bytes(&arena, cursor.block));
+    gb_arena_fini(&arena);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(trim__gives_back_what_is_beyond_the_share),
+        cmocka_unit_test(trim__chooses_the_same_blocks_again),
+        cmocka_unit_test(take__prefers_blocks_that_kept_their_memory),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
