@@ -13,14 +13,15 @@
 #include <unistd.h>
 
 #include "base/bits.h"
+#include "base/explain.h"
 #include "cli/say.h"
 
 #define SILENCE_S 30
 
 static int explain(struct goblin_error *error, int fault, const char *what)
 {
-    (void)gb_say_explain(error, "%s: %s", what,
-                         fault == -EAGAIN ? "the server is silent" : goblin_strerror(fault));
+    gb_explain_set(error, "%s: %s", what,
+                   fault == -EAGAIN ? "the server is silent" : goblin_strerror(fault));
     return fault;
 }
 
@@ -59,7 +60,7 @@ static int connect_tcp(const char *place, char host[GB_CLIENT_HOST], struct gobl
     const char *colon = strrchr(place, ':');
     size_t len = colon == NULL ? 0 : (size_t)(colon - place);
     if (len == 0 || colon[1] == '\0' || len >= GB_CLIENT_HOST) {
-        return gb_say_explain(error, "'%.200s': give HOST:PORT, or the path of a socket", place);
+        return gb_explain_option(error, "'%.200s': give HOST:PORT, or the path of a socket", place);
     }
     bool bracketed = place[0] == '[' && colon[-1] == ']';
     len -= bracketed ? 2 : 0;
@@ -69,7 +70,7 @@ static int connect_tcp(const char *place, char host[GB_CLIENT_HOST], struct gobl
     struct addrinfo *found = NULL;
     int result = getaddrinfo(host, colon + 1, &hints, &found);
     if (result != 0) {
-        return gb_say_explain(error, "%.200s: %s", place, gai_strerror(result));
+        return gb_explain_option(error, "%.200s: %s", place, gai_strerror(result));
     }
     int fd = -ENOENT;
     for (const struct addrinfo *at = found; fd < 0 && at != NULL; at = at->ai_next) {
@@ -112,8 +113,8 @@ static int open_tls(struct gb_client *client, const struct gb_client_server *ser
     struct goblin_error why;
     int result = gb_tls_client_open(&client->tls, client->fd, &options, &why);
     if (result < 0) {
-        (void)gb_say_explain(error, "%.400s%s", why.text,
-                             result == -EKEYREJECTED ? " (--ca-file says whom to trust)" : "");
+        gb_explain_set(error, "%.400s%s", why.text,
+                       result == -EKEYREJECTED ? " (--ca-file says whom to trust)" : "");
         (void)close(client->fd);
     }
     return result;
@@ -275,7 +276,7 @@ int gb_client_answer(struct gb_client *client, struct goblin_error *error)
     do {
         ssize_t len = receive_to(client, "\r\n");
         if (len >= 0 && strncmp(client->buffer + client->begin, "HTTP/1.", 7) != 0) {
-            return gb_say_explain(error, "%s: this is no HTTP server", client->host);
+            return gb_explain_option(error, "%s: this is no HTTP server", client->host);
         }
         len = len < 0 ? len : receive_to(client, "\r\n\r\n");
         if (len < 0) {
@@ -286,7 +287,7 @@ int gb_client_answer(struct gb_client *client, struct goblin_error *error)
         client->begin += (size_t)len;
         status = strlen(head) < 12 ? 0 : (int)strtol(head + 9, NULL, 10); /* behind "HTTP/1.1 " */
         if (status < 100 || status > 999) {
-            return gb_say_explain(error, "%s: this is no HTTP server", client->host);
+            return gb_explain_option(error, "%s: this is no HTTP server", client->host);
         }
         client->head = head;
         expect_body(client, head, status);
@@ -370,7 +371,7 @@ static int read_all(struct gb_client *client, char *text, size_t most, struct go
     while ((n = gb_client_read(client, text + len, most - len, error)) > 0) {
         len += (size_t)n;
         if (len == most) {
-            return gb_say_explain(error, "%s: the answer is too long", client->host);
+            return gb_explain_option(error, "%s: the answer is too long", client->host);
         }
     }
     text[len] = '\0';
@@ -396,7 +397,7 @@ int gb_client_fetch(char **text, const struct gb_client_server *server, const ch
     } else if (result > 0) {
         int status = result;
         result =
-            gb_say_explain(error, "%s: %s: the server answers %d", client->host, target, status);
+            gb_explain_option(error, "%s: %s: the server answers %d", client->host, target, status);
     }
     gb_client_close(client);
 free_both:

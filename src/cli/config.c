@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/explain.h"
 #include "cli/say.h"
 
 #define NAME_BYTES 96u
@@ -76,7 +77,7 @@ static int set_from_line(struct reading *reading, const char *section, const cha
         result = set(reading, name, value, GB_SOURCE_FILE);
     }
     if (result == GOBLIN_MISS) {
-        return gb_say_explain(reading->error, "%s: no such option", name);
+        return gb_explain_option(reading->error, "%s: no such option", name);
     }
     return result;
 }
@@ -89,7 +90,7 @@ static int take_line(void *arg, const char *section, const char *name, const cha
         return 1;
     }
     if (reading->cut) {
-        reading->result = gb_say_explain(reading->error, "the line is too long");
+        reading->result = gb_explain_option(reading->error, "the line is too long");
     } else {
         int result = set_from_line(reading, section, name, value);
         reading->result = result < 0 ? result : GOBLIN_OK;
@@ -111,21 +112,21 @@ static int load_file(struct reading *reading, const char *name)
 {
     reading->file = fopen(name, "re");
     if (reading->file == NULL) {
-        return gb_say_explain(reading->error, "%s: %s", name, strerror(errno));
+        return gb_explain_option(reading->error, "%s: %s", name, strerror(errno));
     }
     int line = ini_parse_stream(next_line, reading, take_line, reading);
     bool broken = ferror(reading->file) != 0;
     (void)fclose(reading->file);
     if (broken || line == -2) {
-        return gb_say_explain(reading->error, "%s: cannot be read", name);
+        return gb_explain_option(reading->error, "%s: cannot be read", name);
     }
     if (line > 0) {
         struct goblin_error why = *reading->error;
-        return gb_say_explain(reading->error, "%s:%d: %.400s", name, line,
-                              reading->result < 0 ? why.text
-                                                  : "neither a [section] nor NAME = VALUE");
+        return gb_explain_option(reading->error, "%s:%d: %.400s", name, line,
+                                 reading->result < 0 ? why.text
+                                                     : "neither a [section] nor NAME = VALUE");
     }
-    return reading->cut ? gb_say_explain(reading->error, "%s: a line is too long", name)
+    return reading->cut ? gb_explain_option(reading->error, "%s: a line is too long", name)
                         : GOBLIN_OK;
 }
 
@@ -171,7 +172,7 @@ static int load_environment(struct reading *reading)
             int result = text == NULL ? GOBLIN_OK : set_from_variable(reading, row, text);
             if (result < 0) {
                 struct goblin_error why = *reading->error;
-                return gb_say_explain(reading->error, "%s: %.400s", variable, why.text);
+                return gb_explain_option(reading->error, "%s: %.400s", variable, why.text);
             }
         }
     }

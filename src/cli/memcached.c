@@ -9,6 +9,7 @@
 #include <sysexits.h>
 
 #include "base/bits.h"
+#include "base/explain.h"
 #include "base/units.h"
 #include "cli/say.h"
 
@@ -180,7 +181,7 @@ static int parse_number(const char *text, unsigned long long most, unsigned long
 
 static int wrong(const struct row *row, const char *text, struct goblin_error *error)
 {
-    return gb_say_explain(error, "-%c %s: not a value for --%s", row->letter, text, row->name);
+    return gb_explain_option(error, "-%c %s: not a value for --%s", row->letter, text, row->name);
 }
 
 static int ignore(const struct row *row)
@@ -193,10 +194,10 @@ static int ignore(const struct row *row)
 static int parse_slabs(const struct row *row, const char *text, struct goblin_error *error)
 {
     if (row->effect == EFFECT_FACTOR && strtod(text, NULL) <= 1.0) {
-        return gb_say_explain(error, "Factor must be greater than 1");
+        return gb_explain_option(error, "Factor must be greater than 1");
     }
     if (row->effect == EFFECT_CHUNK && strtol(text, NULL, 10) <= 0) {
-        return gb_say_explain(error, "Chunk size must be greater than 0");
+        return gb_explain_option(error, "Chunk size must be greater than 0");
     }
     return ignore(row);
 }
@@ -249,7 +250,7 @@ static int parse_listen(struct gb_memcached_settings *settings, char *text,
             continue;
         }
         if (settings->listen_count == GB_MEMCACHED_LISTEN_MAX) {
-            return gb_say_explain(error, "-l: at most %u addresses", GB_MEMCACHED_LISTEN_MAX);
+            return gb_explain_option(error, "-l: at most %u addresses", GB_MEMCACHED_LISTEN_MAX);
         }
         settings->listen_plain[settings->listen_count] = plain;
         settings->listen[settings->listen_count++] = item;
@@ -264,10 +265,11 @@ static int parse_path(struct gb_memcached_settings *settings, const char *text,
     const char *colon = text == NULL ? NULL : strrchr(text, ':');
     uint64_t bytes = 0;
     if (colon == NULL || colon == text || gb_units_parse_size(colon + 1, &bytes) != 0) {
-        return gb_say_explain(error, "-o ext_path: give it as ext_path=DIR:SIZE, failed to parse");
+        return gb_explain_option(error,
+                                 "-o ext_path: give it as ext_path=DIR:SIZE, failed to parse");
     }
     if (settings->store_count == GB_MEMCACHED_STORES_MAX) {
-        return gb_say_explain(error, "-o ext_path: at most %u of them", GB_MEMCACHED_STORES_MAX);
+        return gb_explain_option(error, "-o ext_path: at most %u of them", GB_MEMCACHED_STORES_MAX);
     }
     char *path = malloc((size_t)(colon - text) + sizeof(".goblin"));
     if (path == NULL) {
@@ -290,7 +292,7 @@ static int parse_choice(const char *name, const char *value, unsigned most, unsi
 {
     unsigned long long number = 0;
     if (value == NULL || parse_number(value, most, &number) != 0) {
-        return gb_say_explain(error, "-o %s: give it as a number from 0 to %u", name, most);
+        return gb_explain_option(error, "-o %s: give it as a number from 0 to %u", name, most);
     }
     *out = (unsigned)number;
     return GOBLIN_OK;
@@ -320,7 +322,7 @@ static int take_tls_choice(struct gb_memcached_settings *settings, const char *n
         result = parse_choice(name, value, 3, &number, error);
         settings->tls_options.newest_only = number == 3;
     } else if (value == NULL || (strcmp(value, "PEM") != 0 && strcmp(value, "1") != 0)) {
-        result = gb_say_explain(error, "-o ssl_keyformat: only PEM is read");
+        result = gb_explain_option(error, "-o ssl_keyformat: only PEM is read");
     }
     return result;
 }
@@ -340,7 +342,7 @@ static int take_suboption(struct gb_memcached_settings *settings, const char *na
     }
     if (strcmp(name, "idle_timeout") == 0) {
         if (value == NULL || parse_number(value, 1u << 30, &number) != 0) {
-            return gb_say_explain(error, "-o idle_timeout: give it in seconds");
+            return gb_explain_option(error, "-o idle_timeout: give it in seconds");
         }
         settings->idle_ms = number == 0 ? -1 : (int64_t)number * 1000;
         return GOBLIN_OK;
@@ -351,7 +353,8 @@ static int take_suboption(struct gb_memcached_settings *settings, const char *na
     for (size_t i = 0; i < sizeof(tls_files) / sizeof(tls_files[0]); i++) {
         if (strcmp(name, tls_files[i].name) == 0) {
             memcpy((char *)settings + tls_files[i].offset, &value, sizeof(value));
-            return value != NULL ? GOBLIN_OK : gb_say_explain(error, "-o %s: needs a file", name);
+            return value != NULL ? GOBLIN_OK
+                                 : gb_explain_option(error, "-o %s: needs a file", name);
         }
     }
     for (size_t i = 0; i < sizeof(ignored) / sizeof(ignored[0]); i++) {
@@ -360,7 +363,7 @@ static int take_suboption(struct gb_memcached_settings *settings, const char *na
             return GOBLIN_OK;
         }
     }
-    return gb_say_explain(error, "-o: Illegal suboption \"%s\"", name);
+    return gb_explain_option(error, "-o: Illegal suboption \"%s\"", name);
 }
 
 static int parse_extended(struct gb_memcached_settings *settings, char *text,
@@ -441,7 +444,7 @@ static int take_row(struct gb_memcached_settings *settings, const struct row *ro
     case EFFECT_PROTOCOL:
         return strcmp(text, "ascii") == 0 || strcmp(text, "auto") == 0
                    ? GOBLIN_OK
-                   : gb_say_explain(error, "-B %s: only ascii is served", text);
+                   : gb_explain_option(error, "-B %s: only ascii is served", text);
     case EFFECT_EXTENDED:
         return parse_extended(settings, text, error);
     case EFFECT_FACTOR:
@@ -452,7 +455,7 @@ static int take_row(struct gb_memcached_settings *settings, const struct row *ro
     case EFFECT_REFUSED:
         break;
     }
-    return gb_say_explain(error, "-%c: %s", row->letter, row->help);
+    return gb_explain_option(error, "-%c: %s", row->letter, row->help);
 }
 
 /* ---- the command line ---------------------------------------------------------------------- */
@@ -482,21 +485,21 @@ static int finish_tls(struct gb_memcached_settings *settings, struct goblin_erro
     settings->refusal = EX_USAGE;
     for (unsigned i = 0; i < settings->listen_count; i++) {
         if (settings->listen_plain[i] && !settings->tls) {
-            return gb_say_explain(error, "-l notls:%s: needs -Z", settings->listen[i]);
+            return gb_explain_option(error, "-l notls:%s: needs -Z", settings->listen[i]);
         }
     }
     if (!settings->tls) {
         return GOBLIN_OK;
     }
     if (settings->port == 0 || settings->unix_path != NULL) {
-        return gb_say_explain(error, "-Z: needs a TCP port");
+        return gb_explain_option(error, "-Z: needs a TCP port");
     }
     if (settings->tls_files.chain == NULL) {
-        return gb_say_explain(error, "-Z: needs -o ssl_chain_cert=FILE");
+        return gb_explain_option(error, "-Z: needs -o ssl_chain_cert=FILE");
     }
     if (settings->tls_options.clients != GB_TLS_CLIENTS_ANY &&
         settings->tls_options.ca_file == NULL) {
-        return gb_say_explain(error, "-o ssl_verify_mode: needs -o ssl_ca_cert=FILE");
+        return gb_explain_option(error, "-o ssl_verify_mode: needs -o ssl_ca_cert=FILE");
     }
     if (settings->tls_files.key == NULL) {
         settings->tls_files.key = settings->tls_files.chain;
@@ -543,8 +546,8 @@ int gb_memcached_parse(struct gb_memcached_settings *settings, int argc, char **
         const struct row *row = find_row(answer);
         if (row == NULL) {
             settings->refusal = EXIT_FAILURE;
-            result = gb_say_explain(error, "%s: %s", argv[optind - 1],
-                                    answer == ':' ? "needs a value" : "no such option");
+            result = gb_explain_option(error, "%s: %s", argv[optind - 1],
+                                       answer == ':' ? "needs a value" : "no such option");
         } else {
             settings->refusal = refusal_of(row->effect);
             result = take_row(settings, row, optarg, error);

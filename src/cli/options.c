@@ -7,6 +7,7 @@
 #include <strings.h>
 
 #include "base/assert.h"
+#include "base/explain.h"
 #include "base/units.h"
 #include "cli/say.h"
 
@@ -66,7 +67,7 @@ static int parse_choice(const struct gb_option *row, const char *text, int *out,
             return GOBLIN_OK;
         }
         if (word[len] == '\0') {
-            return gb_say_explain(error, "--%s %s: give one of %s", row->name, text, row->value);
+            return gb_explain_option(error, "--%s %s: give one of %s", row->name, text, row->value);
         }
         word += len + 1;
     }
@@ -98,22 +99,22 @@ static int parse_number(const struct gb_option *row, const char *text, uint64_t 
                  : row->kind == GB_OPTION_DURATION ? gb_units_parse_duration(text, out)
                                                    : gb_units_parse_count(text, out);
     if (result == -ERANGE) {
-        return gb_say_explain(error, "--%s %s: too large", row->name, text);
+        return gb_explain_option(error, "--%s %s: too large", row->name, text);
     }
     if (result != 0) {
-        return gb_say_explain(error, "--%s %s: give %s", row->name, text, example_of(row));
+        return gb_explain_option(error, "--%s %s: give %s", row->name, text, example_of(row));
     }
     if (row->kind == GB_OPTION_DURATION) {
         *out /= 1000000;
     }
     char limit[GB_UNITS_TEXT];
     if (*out < row->least) {
-        return gb_say_explain(error, "--%s %s: at least %s", row->name, text,
-                              format_limit(limit, row, row->least));
+        return gb_explain_option(error, "--%s %s: at least %s", row->name, text,
+                                 format_limit(limit, row, row->least));
     }
     if (row->most != 0 && *out > row->most) {
-        return gb_say_explain(error, "--%s %s: at most %s", row->name, text,
-                              format_limit(limit, row, row->most));
+        return gb_explain_option(error, "--%s %s: at most %s", row->name, text,
+                                 format_limit(limit, row, row->most));
     }
     return GOBLIN_OK;
 }
@@ -129,7 +130,7 @@ static int parse_flag(const struct gb_option *row, const char *text, bool *out,
             return GOBLIN_OK;
         }
     }
-    return gb_say_explain(error, "--%s %s: give yes or no", row->name, text);
+    return gb_explain_option(error, "--%s %s: give yes or no", row->name, text);
 }
 
 static int add_item(const struct gb_option *row, struct gb_option_list *list, const char *text,
@@ -139,8 +140,8 @@ static int add_item(const struct gb_option *row, struct gb_option_list *list, co
         *list = (struct gb_option_list){.source = source};
     }
     if (list->count == GB_OPTION_LIST_MAX) {
-        return gb_say_explain(error, "--%s %s: at most %u of them", row->name, text,
-                              GB_OPTION_LIST_MAX);
+        return gb_explain_option(error, "--%s %s: at most %u of them", row->name, text,
+                                 GB_OPTION_LIST_MAX);
     }
     list->items[list->count++] = text;
     return GOBLIN_OK;
@@ -190,18 +191,18 @@ static int explain_rejection(const struct parser *parser, int answer, char **arg
     if (answer == ':') {
         size_t index = find_row(parser, optopt);
         GB_ASSERT(index < parser->count);
-        return gb_say_explain(parser->error, "--%s needs a value: %s", parser->rows[index]->name,
-                              parser->rows[index]->value);
+        return gb_explain_option(parser->error, "--%s needs a value: %s", parser->rows[index]->name,
+                                 parser->rows[index]->value);
     }
     if (optopt == 0) {
-        return gb_say_explain(parser->error, "%s: no such option, or not a unique one",
-                              argv[optind - 1]);
+        return gb_explain_option(parser->error, "%s: no such option, or not a unique one",
+                                 argv[optind - 1]);
     }
     if (optopt >= LONG_BASE) {
-        return gb_say_explain(parser->error, "--%s takes no value",
-                              parser->rows[find_row(parser, optopt)]->name);
+        return gb_explain_option(parser->error, "--%s takes no value",
+                                 parser->rows[find_row(parser, optopt)]->name);
     }
-    return gb_say_explain(parser->error, "-%c: no such option", optopt);
+    return gb_explain_option(parser->error, "-%c: no such option", optopt);
 }
 
 /* A command line that is read again says everything anew, lists too. */

@@ -16,12 +16,3 @@ enum gb_exit gb_say(enum gb_exit code, const char *format, ...)
     va_end(args);
     return code;
 }
-
-int gb_say_explain(struct goblin_error *error, const char *format, ...)
-{
-    va_list args;
-    va_start(args, format);
-    (void)vsnprintf(error->text, sizeof(error->text), format, args);
-    va_end(args);
-    return GOBLIN_EOPTION;
-}

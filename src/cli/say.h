@@ -20,8 +20,4 @@ enum gb_exit {
 __attribute__((format(printf, 2, 3))) enum gb_exit gb_say(enum gb_exit code, const char *format,
                                                           ...);
 
-/* Fills `error` for a caller that knows more, and returns GOBLIN_EOPTION. */
-__attribute__((format(printf, 2, 3))) int gb_say_explain(struct goblin_error *error,
-                                                         const char *format, ...);
-
 #endif

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/bits.h"
+#include "base/explain.h"
 #include "cli/serve_http.h"
 #include "cli/testclock.h"
 #include "cli/verbs.h"
@@ -322,9 +323,9 @@ static int choose_dir(char out[PATH_BYTES], struct goblin_error *error)
     } else if (home != NULL && home[0] == '/') {
         n = snprintf(out, PATH_BYTES, "%s/.cache/goblin", home);
     } else {
-        return gb_say_explain(error, "no HOME to keep a store in: say where with --store DIR");
+        return gb_explain_option(error, "no HOME to keep a store in: say where with --store DIR");
     }
-    return n < (int)PATH_BYTES ? GOBLIN_OK : gb_say_explain(error, "HOME is too long");
+    return n < (int)PATH_BYTES ? GOBLIN_OK : gb_explain_option(error, "HOME is too long");
 }
 
 /* Private, and its parent too if it is new. */
@@ -338,7 +339,7 @@ static int make_dir(const char *dir, struct goblin_error *error)
         (void)mkdir(parent, 0700); /* if it cannot be made, the next one says why */
     }
     if (mkdir(dir, 0700) != 0 && errno != EEXIST) {
-        (void)gb_say_explain(error, "%s: %s", dir, strerror(errno));
+        gb_explain_set(error, "%s: %s", dir, strerror(errno));
         return -errno;
     }
     return GOBLIN_OK;
@@ -411,7 +412,7 @@ static int make_memcache(struct protocols *out, const struct serve_settings *set
     };
     if (settings->memcache_tls.count > 0) {
         if (out->http.options.certificate_count == 0) {
-            return gb_say_explain(error, "--memcache-tls needs a --certificate CHAIN:KEY");
+            return gb_explain_option(error, "--memcache-tls needs a --certificate CHAIN:KEY");
         }
         options.tls = (struct gb_tls_options){
             .certificates = out->http.options.certificates,
@@ -421,7 +422,7 @@ static int make_memcache(struct protocols *out, const struct serve_settings *set
             .ca_file = settings->memcache_ca_file,
         };
     } else if (settings->memcache_ca_file != NULL) {
-        return gb_say_explain(error, "--memcache-client-ca needs a --memcache-tls ADDRESS");
+        return gb_explain_option(error, "--memcache-client-ca needs a --memcache-tls ADDRESS");
     }
     return gb_memcache_create(&out->memcache, &options, error);
 }
@@ -462,10 +463,10 @@ static int add_service(struct gb_server_options *out, const struct service *serv
     const struct gb_protocol *found = gb_protocols_find(service->protocol);
     for (unsigned i = 0; i < service->addresses->count; i++) {
         if (found == NULL) {
-            return gb_say_explain(error, "--%s: this build does not serve it", service->option);
+            return gb_explain_option(error, "--%s: this build does not serve it", service->option);
         }
         if (out->listen_count == GB_SERVER_ADDRESSES_MAX) {
-            return gb_say_explain(error, "at most %u addresses", GB_SERVER_ADDRESSES_MAX);
+            return gb_explain_option(error, "at most %u addresses", GB_SERVER_ADDRESSES_MAX);
         }
         out->listen[out->listen_count++] = (struct gb_server_listen){
             .protocol = found,
@@ -517,7 +518,7 @@ static int parse_mode(unsigned *out, const char *text, struct goblin_error *erro
     char *end = NULL;
     unsigned long mode = text == NULL ? 0700 : strtoul(text, &end, 8);
     if (text != NULL && (text[0] < '0' || text[0] > '7' || *end != '\0' || mode > 0777)) {
-        return gb_say_explain(error, "--unix-mode %s: give permissions such as 0770", text);
+        return gb_explain_option(error, "--unix-mode %s: give permissions such as 0770", text);
     }
     *out = (unsigned)mode;
     return GOBLIN_OK;

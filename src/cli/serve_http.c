@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/explain.h"
 #include "cli/say.h"
 
 /* A piece of an option's text, with an end of its own. NULL without memory. */
@@ -21,7 +22,7 @@ static int add_certificate(struct gb_serve_http *http, const char *text, struct 
 {
     const char *colon = strchr(text, ':');
     if (colon == NULL || colon == text || colon[1] == '\0' || strchr(colon + 1, ':') != NULL) {
-        return gb_say_explain(error, "--certificate %s: give CHAIN:KEY: two files", text);
+        return gb_explain_option(error, "--certificate %s: give CHAIN:KEY: two files", text);
     }
     struct gb_certs_files *files = &http->certificates[http->options.certificate_count++];
     files->chain = keep(http, text, (size_t)(colon - text));
@@ -34,7 +35,7 @@ static int add_rule(struct gb_serve_http *http, const char *text, struct goblin_
     const char *slash = strchr(text, '/');
     const char *sign = slash == NULL ? NULL : strchr(slash, '=');
     if (sign == NULL) {
-        return gb_say_explain(error, "--http-map %s: give [HOST]/PATH=KEY", text);
+        return gb_explain_option(error, "--http-map %s: give [HOST]/PATH=KEY", text);
     }
     struct gb_http_rule *rule = &http->rules[http->options.rule_count++];
     rule->host = slash == text ? NULL : keep(http, text, (size_t)(slash - text));
@@ -61,10 +62,10 @@ int gb_serve_http_fill(struct gb_serve_http *out, const struct gb_serve_http_set
         result = add_rule(out, settings->rules.items[i], error);
     }
     if (result >= 0 && secure && settings->certificates.count == 0) {
-        return gb_say_explain(error, "--https needs a --certificate CHAIN:KEY");
+        return gb_explain_option(error, "--https needs a --certificate CHAIN:KEY");
     }
     if (result == -ENOMEM) {
-        (void)gb_say_explain(error, "no memory");
+        gb_explain_set(error, "no memory");
     }
     return result < 0 ? result : gb_http_check(&out->options, error);
 }

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/bits.h"
+#include "base/explain.h"
 #include "cli/text.h"
 
 const struct gb_option gb_session_options[] = {
@@ -77,16 +78,16 @@ static int split_dirs(struct gb_session *session, struct goblin_error *error)
 {
     session->dirs_text = strdup(session->name);
     if (session->dirs_text == NULL) {
-        (void)gb_say_explain(error, "%s: %s", session->name, goblin_strerror(-ENOMEM));
+        gb_explain_set(error, "%s: %s", session->name, goblin_strerror(-ENOMEM));
         return -ENOMEM;
     }
     for (char *rest = session->dirs_text, *dir; (dir = strsep(&rest, ",")) != NULL;) {
         if (dir[0] == '\0') {
-            return gb_say_explain(error, "'%s': a directory's name is empty", session->name);
+            return gb_explain_option(error, "'%s': a directory's name is empty", session->name);
         }
         if (session->dir_count == GB_SESSION_DIRS_MAX) {
-            return gb_say_explain(error, "'%s': at most %u directories", session->name,
-                                  GB_SESSION_DIRS_MAX);
+            return gb_explain_option(error, "'%s': at most %u directories", session->name,
+                                     GB_SESSION_DIRS_MAX);
         }
         session->dirs[session->dir_count++] = dir;
     }

@@ -4,6 +4,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/explain.h"
 #include "base/units.h"
 #include "cli/say.h"
 
@@ -19,14 +20,14 @@ static int parse_hex(const char *text, size_t len, unsigned char *storage,
                      struct goblin_error *error)
 {
     if (len % 2 != 0) {
-        return gb_say_explain(error, "key %.64s: hex needs two digits per byte", text);
+        return gb_explain_option(error, "key %.64s: hex needs two digits per byte", text);
     }
     for (size_t i = 0; i < len / 2; i++) {
         int high = hex_digit(text[2 * i]);
         int low = hex_digit(text[2 * i + 1]);
         if (high < 0 || low < 0) {
-            return gb_say_explain(error, "key %.64s: not hex; leave --hex away for a plain key",
-                                  text);
+            return gb_explain_option(error, "key %.64s: not hex; leave --hex away for a plain key",
+                                     text);
         }
         storage[i] = (unsigned char)(high << 4 | low);
     }
@@ -39,8 +40,8 @@ int gb_text_parse_key(const char *text, bool hex, unsigned char storage[GOBLIN_K
     size_t len = strlen(text);
     size_t key_len = hex ? len / 2 : len;
     if (len == 0 || key_len > GOBLIN_KEY_MAX) {
-        return gb_say_explain(error, "a key is 1 to %u bytes, this one has %zu", GOBLIN_KEY_MAX,
-                              key_len);
+        return gb_explain_option(error, "a key is 1 to %u bytes, this one has %zu", GOBLIN_KEY_MAX,
+                                 key_len);
     }
     if (hex) {
         int result = parse_hex(text, len, storage, error);
@@ -157,23 +158,23 @@ int gb_text_parse_range(const char *text, struct gb_text_range *range, struct go
     char first[GB_UNITS_TEXT];
     const char *dash = strchr(text, '-');
     if (dash == NULL || (size_t)(dash - text) >= sizeof(first)) {
-        return gb_say_explain(error, "range %.64s: give A-B, A- or -N", text);
+        return gb_explain_option(error, "range %.64s: give A-B, A- or -N", text);
     }
     memcpy(first, text, (size_t)(dash - text));
     first[dash - text] = '\0';
     const char *last = dash + 1;
     *range = (struct gb_text_range){.last = UINT64_MAX, .suffix = first[0] == '\0'};
     if (first[0] != '\0' && gb_units_parse_size(first, &range->first) != 0) {
-        return gb_say_explain(error, "range %.64s: %s is not a size", text, first);
+        return gb_explain_option(error, "range %.64s: %s is not a size", text, first);
     }
     if ((last[0] != '\0' || range->suffix) && gb_units_parse_size(last, &range->last) != 0) {
-        return gb_say_explain(error, "range %.64s: give A-B, A- or -N", text);
+        return gb_explain_option(error, "range %.64s: give A-B, A- or -N", text);
     }
     if (range->suffix && range->last == 0) {
-        return gb_say_explain(error, "range %.64s: the last 0 bytes are none", text);
+        return gb_explain_option(error, "range %.64s: the last 0 bytes are none", text);
     }
     if (!range->suffix && range->last < range->first) {
-        return gb_say_explain(error, "range %.64s: ends before it starts", text);
+        return gb_explain_option(error, "range %.64s: ends before it starts", text);
     }
     return GOBLIN_OK;
 }

@@ -12,6 +12,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/clock.h"
+#include "base/explain.h"
 #include "server/backend/backend.h"
 #include "server/loop/listen.h"
 #include "server/loop/loop.h"
@@ -73,13 +74,12 @@ int gb_server_check(const struct gb_server_options *options, struct goblin_error
     int rc = GOBLIN_OK;
     const uint64_t network = server->limits.set.network_bytes;
     if (network >= server->options.memory_bytes) {
-        (void)snprintf(error->text, sizeof(error->text),
-                       "the network budget of %llu bytes leaves nothing of %llu bytes of memory",
-                       (unsigned long long)network,
-                       (unsigned long long)server->options.memory_bytes);
+        gb_explain_set(
+            error, "the network budget of %llu bytes leaves nothing of %llu bytes of memory",
+            (unsigned long long)network, (unsigned long long)server->options.memory_bytes);
         rc = GOBLIN_EOPTION;
     } else if (options->listen_count == 0) {
-        (void)snprintf(error->text, sizeof(error->text), "no address to listen at");
+        gb_explain_set(error, "no address to listen at");
         rc = GOBLIN_EOPTION;
     }
     for (size_t i = 0; rc == GOBLIN_OK && i < options->listen_count; i++) {
@@ -274,7 +274,7 @@ static int write_file(const char *name, const struct gb_server *server, bool por
         rc = -errno;
     }
     if (rc < 0) {
-        (void)snprintf(error->text, sizeof(error->text), "%s: %s", name, goblin_strerror(rc));
+        gb_explain_set(error, "%s: %s", name, goblin_strerror(rc));
         return rc;
     }
     return GOBLIN_OK;
@@ -393,7 +393,7 @@ int gb_server_start(struct gb_server **out, const struct gb_server_options *opti
     int rc = build(server, error);
     if (rc < 0) {
         if (error->text[0] == '\0') {
-            (void)snprintf(error->text, sizeof(error->text), "start: %s", goblin_strerror(rc));
+            gb_explain_set(error, "start: %s", goblin_strerror(rc));
         }
         (void)take_apart(server);
         return rc;

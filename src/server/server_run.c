@@ -18,6 +18,7 @@
 #include "base/units.h"
 #include <goblin/stats.h>
 
+#include "base/explain.h"
 #include "server/server_internal.h"
 
 #define WAIT_MOST_MS  1000
@@ -209,7 +210,7 @@ int gb_server_run(const struct gb_server_options *options, struct goblin_error *
     process.server->runs = true;
     rc = prepare_watchdog(&process);
     if (rc < 0) {
-        (void)snprintf(error->text, sizeof(error->text), "start: %s", goblin_strerror(rc));
+        gb_explain_set(error, "start: %s", goblin_strerror(rc));
     } else {
         if (!options->quiet_start) {
             print_start(process.server);
@@ -221,7 +222,7 @@ int gb_server_run(const struct gb_server_options *options, struct goblin_error *
     int closed = gb_server_stop(process.server);
     if (rc >= 0 && closed < 0) {
         rc = closed;
-        (void)snprintf(error->text, sizeof(error->text), "close: %s", goblin_strerror(rc));
+        gb_explain_set(error, "close: %s", goblin_strerror(rc));
     }
     free(process.pulses);
 unblock:

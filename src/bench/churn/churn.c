@@ -2,10 +2,10 @@
 #include "bench/churn/churn.h"
 
 #include "base/bits.h"
+#include "base/explain.h"
 #include "base/progress.h"
 #include "base/units.h"
 #include "bench/engines/rocksdb_api.h"
-#include "bench/util/explain.h"
 #include "bench/util/interrupt.h"
 #include "bench/util/procfs.h"
 #include "bench/util/scratch.h"

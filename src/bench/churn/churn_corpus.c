@@ -2,8 +2,8 @@
 #include "bench/churn/churn.h"
 
 #include "base/bits.h"
+#include "base/explain.h"
 #include "base/rng.h"
-#include "bench/util/explain.h"
 
 #include <errno.h>
 #include <math.h>

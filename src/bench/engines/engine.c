@@ -1,6 +1,6 @@
 /* The table of engines, and the one that does nothing. */
 #include "bench/engines/engine.h"
-#include "bench/util/explain.h"
+#include "base/explain.h"
 
 #include <errno.h>
 #include <stdio.h>

@@ -7,8 +7,8 @@
  * reads in flight. There is no index, no checksum, and the bytes are not the object's: what
  * another engine takes beyond this is its own cost.
  */
+#include "base/explain.h"
 #include "bench/engines/engine.h"
-#include "bench/util/explain.h"
 
 #include <liburing.h>
 

@@ -1,7 +1,7 @@
 /* libgoblin through its public API, with fixed heads as in the study and with adaptive residency.
  */
+#include "base/explain.h"
 #include "bench/engines/engine.h"
-#include "bench/util/explain.h"
 #include "bench/util/scratch.h"
 
 #include <goblin/goblin.h>

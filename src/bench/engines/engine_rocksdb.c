@@ -16,9 +16,9 @@
  * oldest half and by force beyond a quarter of garbage. Under churn half of the budget is memtables
  * of an eighth each, the other half one LRU cache.
  */
+#include "base/explain.h"
 #include "bench/engines/engine.h"
 #include "bench/engines/rocksdb_api.h"
-#include "bench/util/explain.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -5,8 +5,8 @@
  * whose requests tell what the slots hold; entries are handed over in order as soon as those before
  * them have been.
  */
+#include "base/explain.h"
 #include "bench/engines/kv_engine.h"
-#include "bench/util/explain.h"
 
 #include <goblin/goblin.h>
 #include <goblin/reader.h>

@@ -3,9 +3,9 @@
  * it comes. It knows no direct I/O, compacts in one thread of its own, and compresses by Snappy
  * where the others use LZ4.
  */
+#include "base/explain.h"
 #include "bench/engines/kv_engine.h"
 #include "bench/util/dynlib.h"
-#include "bench/util/explain.h"
 
 #include <dlfcn.h>
 #include <errno.h>

@@ -4,9 +4,9 @@
  * the page cache and nothing else, so in byrx nothing bounds its memory, and direct I/O it has
  * none.
  */
+#include "base/explain.h"
 #include "bench/engines/kv_engine.h"
 #include "bench/util/dynlib.h"
-#include "bench/util/explain.h"
 
 #include "base/bits.h"
 

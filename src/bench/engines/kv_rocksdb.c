@@ -11,9 +11,9 @@
  * less two memtables.
  */
 #include "base/clock.h"
+#include "base/explain.h"
 #include "bench/engines/kv_engine.h"
 #include "bench/util/dynlib.h"
-#include "bench/util/explain.h"
 
 #include "base/bits.h"
 

@@ -2,8 +2,8 @@
 #include "bench/kv/kv.h"
 
 #include "base/bits.h"
+#include "base/explain.h"
 #include "bench/util/cgroup.h"
-#include "bench/util/explain.h"
 #include "bench/util/interrupt.h"
 #include "bench/util/scratch.h"
 
@@ -244,7 +244,7 @@ static int do_step(struct kv *kv, struct column *column, enum gb_kv_workload wor
         char where[128];
         snprintf(where, sizeof(where), "%s, %s, %s", gb_kv_workload_names[workload],
                  column->ops->name, step->name);
-        gb_explain_wrap(error, where);
+        gb_explain_wrap(error, "%s", where);
     }
     return rc;
 }

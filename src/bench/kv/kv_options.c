@@ -1,7 +1,7 @@
 /* The command line of `goblin-bench kv`. */
 #include "bench/kv/kv.h"
 
-#include "bench/util/explain.h"
+#include "base/explain.h"
 #include "bench/util/flags.h"
 
 #include <errno.h>

@@ -1,8 +1,8 @@
 /* The JSON and the table of `goblin-bench kv`. */
 #include "bench/kv/kv.h"
 
+#include "base/explain.h"
 #include "base/json.h"
-#include "bench/util/explain.h"
 
 #include <errno.h>
 #include <string.h>

@@ -2,8 +2,8 @@
 #include "bench/kv/kv_thread.h"
 
 #include "base/clock.h"
+#include "base/explain.h"
 #include "bench/util/cgroup.h"
-#include "bench/util/explain.h"
 #include "bench/util/procfs.h"
 #include "bench/util/scratch.h"
 

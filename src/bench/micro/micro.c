@@ -1,8 +1,8 @@
 /* The cases of `goblin-bench micro`, their table and their JSON. */
 #include "bench/micro/micro.h"
 
+#include "base/explain.h"
 #include "base/json.h"
-#include "bench/util/explain.h"
 #include "bench/util/flags.h"
 #include "bench/util/scratch.h"
 

@@ -2,7 +2,7 @@
 #include "bench/micro/micro.h"
 
 #include "base/clock.h"
-#include "bench/util/explain.h"
+#include "base/explain.h"
 #include "goblin/reader.h"
 
 #include <errno.h>

@@ -2,8 +2,8 @@
 #include "bench/micro/micro.h"
 
 #include "base/clock.h"
+#include "base/explain.h"
 #include "base/rng.h"
-#include "bench/util/explain.h"
 #include "bench/util/scratch.h"
 #include "goblin/reader.h"
 

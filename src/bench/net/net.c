@@ -1,7 +1,7 @@
 /* goblin-bench net: cases one after the other, then the reports. */
 #include "bench/net/net.h"
 
-#include "bench/util/explain.h"
+#include "base/explain.h"
 #include "bench/util/interrupt.h"
 #include "bench/util/scratch.h"
 

@@ -2,7 +2,7 @@
 #include "bench/net/net.h"
 
 #include "base/bits.h"
-#include "bench/util/explain.h"
+#include "base/explain.h"
 #include "bench/util/scratch.h"
 
 #include <errno.h>
@@ -208,7 +208,7 @@ int gb_net_bout_turn(struct gb_net_bout *bout, struct gb_net_contender *contende
     } else if (rc < 0) {
         char where[128];
         snprintf(where, sizeof(where), "%s: %s, %s", bout->name, contender->peer->name, work->name);
-        gb_explain_wrap(error, where);
+        gb_explain_wrap(error, "%s", where);
     } else if (meter.result < 0) {
         rc = meter.result;
         gb_explain_set(error, "%s: %s cannot be watched: %s", bout->name, contender->peer->name,

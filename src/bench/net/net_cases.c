@@ -2,7 +2,7 @@
 #include "bench/net/net.h"
 
 #include "base/bits.h"
-#include "bench/util/explain.h"
+#include "base/explain.h"
 
 #include <errno.h>
 #include <stdio.h>

@@ -2,8 +2,8 @@
 #include "bench/net/net_engine.h"
 
 #include "base/bits.h"
+#include "base/explain.h"
 #include "bench/net/net.h"
-#include "bench/util/explain.h"
 
 #include <errno.h>
 

@@ -3,8 +3,8 @@
 
 #include "base/bits.h"
 #include "base/clock.h"
+#include "base/explain.h"
 #include "bench/net/net_conn.h"
-#include "bench/util/explain.h"
 #include "bench/util/interrupt.h"
 
 #include <errno.h>

@@ -2,9 +2,9 @@
 #include "bench/net/net_null.h"
 
 #include "base/bits.h"
+#include "base/explain.h"
 #include "bench/net/net.h"
 #include "bench/net/net_engine.h"
-#include "bench/util/explain.h"
 
 #include <arpa/inet.h>
 #include <errno.h>

@@ -1,7 +1,7 @@
 /* The command line of `goblin-bench net`. */
 #include "bench/net/net.h"
 
-#include "bench/util/explain.h"
+#include "base/explain.h"
 #include "bench/util/flags.h"
 
 #include <errno.h>

@@ -2,8 +2,8 @@
 #include "bench/net/net.h"
 
 #include "base/bits.h"
+#include "base/explain.h"
 #include "bench/net/net_null.h"
-#include "bench/util/explain.h"
 #include "bench/util/scratch.h"
 
 #include <errno.h>

@@ -2,10 +2,10 @@
 #include "bench/net/net.h"
 
 #include "base/bits.h"
+#include "base/explain.h"
 #include "base/json.h"
 #include "base/units.h"
 #include "bench/report/report_parts.h"
-#include "bench/util/explain.h"
 
 #include <errno.h>
 #include <stdio.h>

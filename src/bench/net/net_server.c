@@ -3,8 +3,8 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/explain.h"
 #include "bench/util/cgroup.h"
-#include "bench/util/explain.h"
 #include "bench/util/interrupt.h"
 #include "bench/util/procfs.h"
 

@@ -2,8 +2,8 @@
 #include "bench/net/net.h"
 
 #include "base/bits.h"
+#include "base/explain.h"
 #include "base/rng.h"
-#include "bench/util/explain.h"
 #include "bench/workload/corpus.h"
 #include "bench/workload/popularity.h"
 

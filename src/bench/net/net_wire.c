@@ -1,8 +1,8 @@
 /* A network of two namespaces: see net_wire.h. */
 #include "bench/net/net_wire.h"
 
+#include "base/explain.h"
 #include "bench/net/net_server.h"
-#include "bench/util/explain.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -1,7 +1,7 @@
 /* The command `goblin-bench relative`. */
 #include "bench/relative/relative.h"
 
-#include "bench/util/explain.h"
+#include "base/explain.h"
 #include "bench/util/flags.h"
 
 #include <errno.h>

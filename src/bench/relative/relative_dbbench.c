@@ -9,7 +9,7 @@
  */
 #include "bench/relative/relative.h"
 
-#include "bench/util/explain.h"
+#include "base/explain.h"
 
 #include <errno.h>
 #include <math.h>

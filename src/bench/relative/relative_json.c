@@ -1,7 +1,7 @@
 /* What goblin-bench kv writes, read again: JSON (RFC 8259), an array of flat objects. */
 #include "bench/relative/relative.h"
 
-#include "bench/util/explain.h"
+#include "base/explain.h"
 
 #include <errno.h>
 #include <math.h>

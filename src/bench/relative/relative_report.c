@@ -1,7 +1,7 @@
 /* Relative throughput as text, as Markdown, and as plots. */
 #include "bench/relative/relative.h"
 
-#include "bench/util/explain.h"
+#include "base/explain.h"
 #include "bench/util/gnuplot.h"
 #include "bench/util/scratch.h"
 

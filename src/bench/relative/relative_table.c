@@ -1,7 +1,7 @@
 /* Rows into columns, lines and medians; files into rows. */
 #include "bench/relative/relative.h"
 
-#include "bench/util/explain.h"
+#include "base/explain.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -82,7 +82,7 @@ int gb_relative_file(const char *path, unsigned source, struct gb_relative_rows 
              : gb_relative_dbbench(text, len, name ? name + 1 : path, source, rows, error);
     free(text);
     if (rc < 0) {
-        gb_explain_wrap(error, path);
+        gb_explain_wrap(error, "%s", path);
     }
     return rc;
 }

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/explain.h"
 
 static const char header[] = "engine,slice,index,object,bytes,first_ns,last_ns,source,chunks";
 static const char *const source_names[] = {"ram", "disk", "miss"};
@@ -174,17 +175,11 @@ __attribute__((format(printf, 3, 4))) static int complain(const struct gb_reads_
                                                           struct goblin_error *error,
                                                           const char *format, ...)
 {
-    if (error == NULL) {
-        return -EINVAL;
-    }
-    int used = snprintf(error->text, sizeof(error->text), "%s:%llu: ", reader->path,
-                        (unsigned long long)reader->line_number);
-    if (used > 0 && (size_t)used < sizeof(error->text)) {
-        va_list arguments;
-        va_start(arguments, format);
-        (void)vsnprintf(error->text + used, sizeof(error->text) - (size_t)used, format, arguments);
-        va_end(arguments);
-    }
+    va_list arguments;
+    va_start(arguments, format);
+    gb_explain_vset(error, format, arguments);
+    va_end(arguments);
+    gb_explain_wrap(error, "%s:%llu", reader->path, (unsigned long long)reader->line_number);
     return -EINVAL;
 }
 
@@ -238,9 +233,7 @@ int gb_reads_reader_open(const char *path, struct gb_reads_reader **out, struct 
     reader->file = fopen(path, "re");
     if (reader->file == NULL) {
         result = -errno;
-        if (error != NULL) {
-            (void)snprintf(error->text, sizeof(error->text), "%s: %s", path, strerror(errno));
-        }
+        gb_explain_set(error, "%s: %s", path, strerror(errno));
         goto close_reader;
     }
     (void)setvbuf(reader->file, NULL, _IOFBF, BUFFER_BYTES);

@@ -12,9 +12,9 @@
 #include <unistd.h>
 
 #include "base/bits.h"
+#include "base/explain.h"
 #include "base/json.h"
 #include "bench/report/report_parts.h"
-#include "bench/util/explain.h"
 
 void gb_report_latency(const struct gb_histogram *histogram_ns, struct gb_latency *out)
 {

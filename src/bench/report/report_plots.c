@@ -5,9 +5,9 @@
 #include <string.h>
 
 #include "base/bits.h"
+#include "base/explain.h"
 #include "bench/report/report_parts.h"
 #include "bench/report/simulate.h"
-#include "bench/util/explain.h"
 #include "bench/util/gnuplot.h"
 
 enum { COMMANDS_MAX = 1024 };

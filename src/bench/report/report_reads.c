@@ -5,10 +5,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/explain.h"
 #include "base/rng.h"
 #include "bench/report/reads_csv.h"
 #include "bench/report/report_parts.h"
-#include "bench/util/explain.h"
 
 enum {
     ENGINES_MAX = 16,

@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "bench/util/explain.h"
+#include "base/explain.h"
 #include "bench/util/gnuplot.h"
 
 size_t gb_simulate_plot_rates(uint64_t *rates_bps, size_t most)

@@ -2,10 +2,10 @@
 #include "bench/study/study.h"
 
 #include "base/clock.h"
+#include "base/explain.h"
 #include "base/progress.h"
 #include "base/units.h"
 #include "bench/util/cgroup.h"
-#include "bench/util/explain.h"
 #include "bench/util/interrupt.h"
 #include "bench/util/procfs.h"
 #include "bench/util/scratch.h"

@@ -1,7 +1,7 @@
 /* The command line of `goblin-bench study`. */
+#include "base/explain.h"
 #include "base/units.h"
 #include "bench/study/study.h"
-#include "bench/util/explain.h"
 #include "bench/util/flags.h"
 
 #include <errno.h>

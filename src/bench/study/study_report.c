@@ -1,9 +1,9 @@
 /* Figures into reports: the yardsticks, the offline bound, the files, the table on the terminal. */
 #include "bench/study/study.h"
 
+#include "base/explain.h"
 #include "base/units.h"
 #include "bench/engines/rocksdb_api.h"
-#include "bench/util/explain.h"
 
 #include <errno.h>
 #include <limits.h>

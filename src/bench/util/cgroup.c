@@ -1,6 +1,6 @@
 /* Limits RAM and device operations by cgroups, version 1 or 2. */
 #include "bench/util/cgroup.h"
-#include "bench/util/explain.h"
+#include "base/explain.h"
 
 #include <errno.h>
 #include <fcntl.h>

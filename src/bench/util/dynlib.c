@@ -1,6 +1,6 @@
 /* C libraries loaded at run time: see dynlib.h. */
 #include "bench/util/dynlib.h"
-#include "bench/util/explain.h"
+#include "base/explain.h"
 
 #include <dlfcn.h>
 #include <errno.h>

@@ -1,7 +1,7 @@
 /* Runs fio and reads its terse output. */
 #include "bench/util/fio.h"
 
-#include "bench/util/explain.h"
+#include "base/explain.h"
 
 #include <errno.h>
 #include <fcntl.h>

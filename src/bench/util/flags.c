@@ -2,8 +2,8 @@
 #include "bench/util/flags.h"
 
 #include "base/assert.h"
+#include "base/explain.h"
 #include "base/units.h"
-#include "bench/util/explain.h"
 
 #include <errno.h>
 #include <getopt.h>
@@ -84,7 +84,7 @@ static int flag_take(const struct gb_flag *flag, void *target, const char *text,
         if (rc < 0) {
             char name[64] = "--";
             strncat(name, flag->name, sizeof(name) - 3);
-            gb_explain_wrap(error, name);
+            gb_explain_wrap(error, "%s", name);
         }
         return rc;
     }

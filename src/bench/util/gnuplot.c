@@ -11,7 +11,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "bench/util/explain.h"
+#include "base/explain.h"
 
 static const char preamble[] = "set terminal svg size 900,540 font 'sans,13' background 'white'\n"
                                "set output '%s.svg'\n"

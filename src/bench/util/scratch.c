@@ -1,6 +1,6 @@
 /* Scratch directories of the bench. */
 #include "bench/util/scratch.h"
-#include "bench/util/explain.h"
+#include "base/explain.h"
 
 #include "base/units.h"
 

@@ -2,7 +2,7 @@
 #include "bench/worker/worker.h"
 
 #include "base/clock.h"
-#include "bench/util/explain.h"
+#include "base/explain.h"
 #include "bench/util/procfs.h"
 #include "bench/worker/churn_store.h"
 

@@ -6,7 +6,7 @@
  * the ends of its chunks are compared afterwards, and so is the version they are of.
  */
 #include "base/clock.h"
-#include "bench/util/explain.h"
+#include "base/explain.h"
 #include "bench/util/pace.h"
 #include "bench/util/procfs.h"
 #include "bench/worker/churn_store.h"

@@ -1,6 +1,6 @@
 /* Populates an engine from several threads, which take objects in the corpus's order. */
 #include "base/clock.h"
-#include "bench/util/explain.h"
+#include "base/explain.h"
 #include "bench/util/procfs.h"
 #include "bench/worker/worker.h"
 

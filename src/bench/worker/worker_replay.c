@@ -8,7 +8,7 @@
  * object is read once more, every byte compared, outside all figures.
  */
 #include "base/clock.h"
-#include "bench/util/explain.h"
+#include "base/explain.h"
 #include "bench/worker/worker.h"
 #include "bench/workload/samples.h"
 

@@ -1,7 +1,7 @@
 /* The bytes of a corpus, generated or from files. */
 #include "bench/workload/content.h"
 
-#include "bench/util/explain.h"
+#include "base/explain.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/explain.h"
 #include "base/rng.h"
 #include "base/units.h"
 #include "bench/workload/corpus_build.h"
@@ -58,23 +59,23 @@ static int check_options(const struct gb_corpus_options *options, struct goblin_
 {
     double most = options->kind == GB_CORPUS_STUDY ? 64 : 1;
     if (!(options->scale > 0 && options->scale <= most)) {
-        return gb_corpus_build_fail(error, -EINVAL, "scale %g is not within (0, %g]",
-                                    options->scale, most);
+        return gb_explain_fail(error, -EINVAL, "scale %g is not within (0, %g]", options->scale,
+                               most);
     }
     if (!(options->zipf_exponent >= 0 && options->zipf_exponent <= 3)) {
-        return gb_corpus_build_fail(error, -EINVAL, "Zipf exponent %g is not within [0, 3]",
-                                    options->zipf_exponent);
+        return gb_explain_fail(error, -EINVAL, "Zipf exponent %g is not within [0, 3]",
+                               options->zipf_exponent);
     }
     if (!(options->scan_share >= 0 && options->scan_share < 1)) {
-        return gb_corpus_build_fail(error, -EINVAL, "scan share %g is not within [0, 1)",
-                                    options->scan_share);
+        return gb_explain_fail(error, -EINVAL, "scan share %g is not within [0, 1)",
+                               options->scan_share);
     }
     if (options->requests > UINT32_MAX) {
-        return gb_corpus_build_fail(error, -EINVAL, "more than %u requests", UINT32_MAX);
+        return gb_explain_fail(error, -EINVAL, "more than %u requests", UINT32_MAX);
     }
     bool needs_path = options->kind == GB_CORPUS_DATA || options->kind == GB_CORPUS_TRACE;
     if (needs_path && options->path == NULL) {
-        return gb_corpus_build_fail(error, -EINVAL, "no path to read the corpus from");
+        return gb_explain_fail(error, -EINVAL, "no path to read the corpus from");
     }
     return 0;
 }
@@ -96,7 +97,7 @@ static int list_named(struct gb_corpus_build *build, const struct gb_corpus_opti
         return result;
     }
     if (build->corpus.count == 0) {
-        return gb_corpus_build_fail(error, -EINVAL, "%s: no objects found", path);
+        return gb_explain_fail(error, -EINVAL, "%s: no objects found", path);
     }
     double share = (double)build->corpus.count * options->scale;
     uint64_t keep = share < 1 ? 1 : (uint64_t)llround(share);
@@ -122,7 +123,7 @@ static int list_study(struct gb_corpus_build *build, const struct gb_corpus_opti
     uint64_t requests = options->requests != 0 ? options->requests : default_requests(objects);
     int result = gb_corpus_study_list(build, options, requests, counts);
     if (result == 0 && build->corpus.count == 0) {
-        return gb_corpus_build_fail(error, -EINVAL, "scale %g leaves no objects", options->scale);
+        return gb_explain_fail(error, -EINVAL, "scale %g leaves no objects", options->scale);
     }
     return result;
 }
@@ -206,7 +207,7 @@ fini_build:
     gb_corpus_build_fini(&build);
     free(counts);
     if (result == -ENOMEM) {
-        return gb_corpus_build_fail(error, result, "not enough memory for the corpus");
+        return gb_explain_fail(error, result, "not enough memory for the corpus");
     }
     return result;
 }

@@ -2,7 +2,6 @@
 #include "bench/workload/corpus_build.h"
 
 #include <errno.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -22,17 +21,6 @@ void gb_corpus_build_fini(struct gb_corpus_build *build)
     gb_corpus_fini(&build->corpus);
     free(build->table);
     build->table = NULL;
-}
-
-int gb_corpus_build_fail(struct goblin_error *error, int code, const char *format, ...)
-{
-    if (error != NULL) {
-        va_list arguments;
-        va_start(arguments, format);
-        (void)vsnprintf(error->text, sizeof(error->text), format, arguments);
-        va_end(arguments);
-    }
-    return code;
 }
 
 /* Eight bytes at a time through the mixer; the length and the seed go in first. */

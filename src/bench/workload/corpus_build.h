@@ -39,10 +39,6 @@ __attribute__((warn_unused_result)) int gb_corpus_build_sample(struct gb_corpus_
 /* Moves the finished corpus out and frees the rest. */
 void gb_corpus_build_take(struct gb_corpus_build *build, struct gb_corpus *corpus);
 
-/* Writes a text into `error` (which may be NULL) and returns `code`. */
-__attribute__((format(printf, 3, 4))) int gb_corpus_build_fail(struct goblin_error *error, int code,
-                                                               const char *format, ...);
-
 /* The makers. Each fills the build with objects. */
 int gb_corpus_debian_list(struct gb_corpus_build *build, const char *directory,
                           struct goblin_error *error);

@@ -8,6 +8,8 @@
 
 #include "bench/workload/corpus_build.h"
 
+#include "base/explain.h"
+
 static int compare_names(const FTSENT **a, const FTSENT **b)
 {
     return strcmp((*a)->fts_name, (*b)->fts_name);
@@ -49,14 +51,14 @@ int gb_corpus_data_list(struct gb_corpus_build *build, const char *directory,
                                entry->fts_info != FTS_DP;
         if (is_root_missing) {
             int fault = entry->fts_errno != 0 ? entry->fts_errno : ENOTDIR;
-            result = gb_corpus_build_fail(error, -fault, "%s: %s", directory, strerror(fault));
+            result = gb_explain_fail(error, -fault, "%s: %s", directory, strerror(fault));
         } else if (entry->fts_info == FTS_F) {
             result = add_file(build, entry, strlen(root));
         }
     }
     if (walk == NULL) {
         int fault = errno;
-        result = gb_corpus_build_fail(error, -fault, "%s: %s", directory, strerror(fault));
+        result = gb_explain_fail(error, -fault, "%s: %s", directory, strerror(fault));
     } else {
         (void)fts_close(walk);
     }

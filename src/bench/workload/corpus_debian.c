@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/explain.h"
 #include "bench/workload/corpus_build.h"
 #include "bench/workload/source.h"
 
@@ -101,9 +102,9 @@ static int read_index(struct gb_corpus_build *build, const char *path, struct go
     }
     free(line);
     if (result < 0) {
-        (void)gb_corpus_build_fail(error, result, "%s:%llu: %s", path, (unsigned long long)number,
-                                   result == -EINVAL ? "not a Filename or Size that can be used"
-                                                     : strerror(-result));
+        (void)gb_explain_fail(error, result, "%s:%llu: %s", path, (unsigned long long)number,
+                              result == -EINVAL ? "not a Filename or Size that can be used"
+                                                : strerror(-result));
     }
     int closed = gb_source_close(&source, path, result == 0, result == 0 ? error : NULL);
     return result < 0 ? result : closed;
@@ -116,18 +117,18 @@ int gb_corpus_debian_list(struct gb_corpus_build *build, const char *directory,
     int count = scandir(directory, &entries, is_index, alphasort);
     if (count < 0) {
         int fault = errno;
-        return gb_corpus_build_fail(error, -fault, "%s: %s", directory, strerror(fault));
+        return gb_explain_fail(error, -fault, "%s: %s", directory, strerror(fault));
     }
     int result = 0;
     if (count == 0) {
-        result = gb_corpus_build_fail(
-            error, -ENOENT, "%s: no package index (run apt-get update to get one)", directory);
+        result = gb_explain_fail(error, -ENOENT,
+                                 "%s: no package index (run apt-get update to get one)", directory);
     }
     for (int i = 0; i < count; i++) {
         char path[4096];
         int len = snprintf(path, sizeof(path), "%s/%s", directory, entries[i]->d_name);
         if (result == 0 && (len < 0 || (size_t)len >= sizeof(path))) {
-            result = gb_corpus_build_fail(error, -ENAMETOOLONG, "%s: name too long", directory);
+            result = gb_explain_fail(error, -ENAMETOOLONG, "%s: name too long", directory);
         }
         if (result == 0) {
             result = read_index(build, path, error);

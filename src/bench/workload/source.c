@@ -9,6 +9,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/explain.h"
 #include "bench/workload/corpus_build.h"
 
 static const struct {
@@ -85,15 +86,15 @@ int gb_source_open(struct gb_source *source, const char *path, struct goblin_err
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
         int fault = errno;
-        return gb_corpus_build_fail(error, -fault, "%s: %s", path, strerror(fault));
+        return gb_explain_fail(error, -fault, "%s: %s", path, strerror(fault));
     }
     if (source->tool_name != NULL) {
         int unpacked = -1;
         int result = start_tool(source->tool_name, fd, &source->tool, &unpacked);
         (void)close(fd);
         if (result < 0) {
-            return gb_corpus_build_fail(error, result, "%s: cannot run %s: %s", path,
-                                        source->tool_name, strerror(-result));
+            return gb_explain_fail(error, result, "%s: cannot run %s: %s", path, source->tool_name,
+                                   strerror(-result));
         }
         fd = unpacked;
     }
@@ -102,7 +103,7 @@ int gb_source_open(struct gb_source *source, const char *path, struct goblin_err
         int fault = errno;
         (void)close(fd);
         (void)reap(source);
-        return gb_corpus_build_fail(error, -fault, "%s: %s", path, strerror(fault));
+        return gb_explain_fail(error, -fault, "%s: %s", path, strerror(fault));
     }
     (void)setvbuf(source->file, NULL, _IOFBF, 1 << 18);
     return 0;
@@ -115,8 +116,7 @@ int gb_source_close(struct gb_source *source, const char *path, int is_at_end,
     source->file = NULL;
     bool is_whole = reap(source);
     if (is_at_end && !is_whole) {
-        return gb_corpus_build_fail(error, -EIO, "%s: %s could not unpack it", path,
-                                    source->tool_name);
+        return gb_explain_fail(error, -EIO, "%s: %s could not unpack it", path, source->tool_name);
     }
     return 0;
 }

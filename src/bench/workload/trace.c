@@ -8,6 +8,7 @@
 #include <strings.h>
 
 #include "base/bits.h"
+#include "base/explain.h"
 #include "bench/workload/source.h"
 #include "bench/workload/trace_columns.h"
 
@@ -30,8 +31,8 @@ struct reading {
 
 static int fail(const struct reading *reading, int code, const char *complaint)
 {
-    return gb_corpus_build_fail(reading->error, code, "%s:%llu: %s", reading->name,
-                                (unsigned long long)reading->number, complaint);
+    return gb_explain_fail(reading->error, code, "%s:%llu: %s", reading->name,
+                           (unsigned long long)reading->number, complaint);
 }
 
 static int add_request(struct reading *reading, uint32_t object)
@@ -188,16 +189,16 @@ int gb_trace_read_stream(struct gb_corpus_build *build, const struct gb_corpus_o
                               .error = error};
     enum gb_trace_format format = guess_format(name);
     if (options->trace_format != NULL && !format_named(options->trace_format, &format)) {
-        return gb_corpus_build_fail(error, -EINVAL,
-                                    "\"%s\" is not a trace format (oracle, csv, twitter, wiki)",
-                                    options->trace_format);
+        return gb_explain_fail(error, -EINVAL,
+                               "\"%s\" is not a trace format (oracle, csv, twitter, wiki)",
+                               options->trace_format);
     }
     int result = format == GB_TRACE_ORACLE ? read_records(&reading) : read_lines(&reading, format);
     if (result >= 0 && ferror(file)) {
         return fail(&reading, -EIO, "cannot be read");
     }
     if (result >= 0 && schedule->count == 0) {
-        return gb_corpus_build_fail(error, -EINVAL, "%s: no requests found", name);
+        return gb_explain_fail(error, -EINVAL, "%s: no requests found", name);
     }
     return result;
 }

@@ -13,6 +13,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/explain.h"
 #include "server/conn/conn.h"
 #include "server/http/http_internal.h"
 #include "server/http/http_socket.h"
@@ -512,10 +513,7 @@ static int start(struct gb_loop *loop, const void *options, void **state,
         rc = start_daemon(http, &http->secure, true);
     }
     if (rc < 0) {
-        if (error != NULL) {
-            (void)snprintf(error->text, sizeof(error->text), "libmicrohttpd: %s",
-                           goblin_strerror(rc));
-        }
+        gb_explain_set(error, "libmicrohttpd: %s", goblin_strerror(rc));
         stop(loop, http);
         return rc;
     }

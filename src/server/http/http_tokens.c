@@ -16,6 +16,8 @@
 
 #include "server/http/http_internal.h"
 
+#include "base/explain.h"
+
 #define TOKEN_LEAST 16u
 #define TOKEN_MOST  256u
 
@@ -88,19 +90,6 @@ static int read_line(struct gb_http_tokens *tokens, char *line)
     return add_token(tokens, token, strlen(token), writes);
 }
 
-static int explain(struct goblin_error *error, const char *file, unsigned line, int fault)
-{
-    if (error != NULL && fault == -EINVAL) {
-        (void)snprintf(error->text, sizeof(error->text),
-                       "%s: line %u: say 'read' or 'write', and a token of 16 to 256 characters or "
-                       "'anonymous'",
-                       file, line);
-    } else if (error != NULL) {
-        (void)snprintf(error->text, sizeof(error->text), "%s: %s", file, goblin_strerror(fault));
-    }
-    return fault;
-}
-
 int gb_http_tokens_load(struct gb_http_tokens **out, const char *file, struct goblin_error *error)
 {
     *out = NULL;
@@ -109,7 +98,7 @@ int gb_http_tokens_load(struct gb_http_tokens **out, const char *file, struct go
     }
     FILE *stream = fopen(file, "re");
     if (stream == NULL) {
-        return explain(error, file, 0, -errno);
+        return gb_explain_fail(error, -errno, "%s: %s", file, goblin_strerror(-errno));
     }
     struct gb_http_tokens *tokens = calloc(1, sizeof(*tokens));
     char line[1024];
@@ -126,7 +115,11 @@ int gb_http_tokens_load(struct gb_http_tokens **out, const char *file, struct go
     (void)fclose(stream);
     if (rc < 0) {
         gb_http_tokens_free(tokens);
-        return explain(error, file, number, rc);
+        return rc != -EINVAL ? gb_explain_fail(error, rc, "%s: %s", file, goblin_strerror(rc))
+                             : gb_explain_fail(error, rc,
+                                               "%s: line %u: say 'read' or 'write', and a token of "
+                                               "16 to 256 characters or 'anonymous'",
+                                               file, number);
     }
     *out = tokens;
     return GOBLIN_OK;

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/explain.h"
 
 #define PORT_TEXT 8
 
@@ -21,14 +22,6 @@ struct parsed {
     char host[GB_LOOP_ADDRESS_TEXT]; /* or the path; empty: all addresses */
     char port[PORT_TEXT];
 };
-
-static int explain(struct goblin_error *error, int code, const char *address, const char *why)
-{
-    if (error != NULL) {
-        (void)snprintf(error->text, sizeof(error->text), "listen at %s: %s", address, why);
-    }
-    return code;
-}
 
 /* ---- addresses ----------------------------------------------------------------------------- */
 
@@ -51,24 +44,25 @@ static int parse(struct parsed *out, const char *address, struct goblin_error *e
     if (path != address || path[0] == '/') {
         out->is_unix = true;
         if (path[0] == '\0' || strlen(path) >= sizeof(((struct sockaddr_un *)0)->sun_path)) {
-            return explain(error, GOBLIN_EOPTION, address,
-                           "a socket's path is 1 to 107 bytes long");
+            return gb_explain_fail(error, GOBLIN_EOPTION, "listen at %s: %s", address,
+                                   "a socket's path is 1 to 107 bytes long");
         }
         (void)snprintf(out->host, sizeof(out->host), "%s", path);
         return GOBLIN_OK;
     }
     const char *colon = strrchr(address, ':');
     if (colon == NULL || parse_port(out, colon + 1) != 0) {
-        return explain(error, GOBLIN_EOPTION, address,
-                       "give HOST:PORT, [IPV6]:PORT, :PORT or /PATH");
+        return gb_explain_fail(error, GOBLIN_EOPTION, "listen at %s: %s", address,
+                               "give HOST:PORT, [IPV6]:PORT, :PORT or /PATH");
     }
     size_t len = (size_t)(colon - address);
     bool bracketed = len >= 2 && address[0] == '[' && address[len - 1] == ']';
     if (!bracketed && memchr(address, ':', len) != NULL) {
-        return explain(error, GOBLIN_EOPTION, address, "put an IPv6 address in [brackets]");
+        return gb_explain_fail(error, GOBLIN_EOPTION, "listen at %s: %s", address,
+                               "put an IPv6 address in [brackets]");
     }
     if (len >= sizeof(out->host)) {
-        return explain(error, GOBLIN_EOPTION, address, "too long");
+        return gb_explain_fail(error, GOBLIN_EOPTION, "listen at %s: %s", address, "too long");
     }
     (void)snprintf(out->host, sizeof(out->host), "%.*s", (int)(bracketed ? len - 2 : len),
                    bracketed ? address + 1 : address);
@@ -205,7 +199,8 @@ static int open_tcp(struct gb_listen_place *places, const char *address,
     int rc =
         getaddrinfo(parsed->host[0] == '\0' ? NULL : parsed->host, parsed->port, &hints, &list);
     if (rc != 0) {
-        return explain(error, GOBLIN_EOPTION, address, gai_strerror(rc));
+        return gb_explain_fail(error, GOBLIN_EOPTION, "listen at %s: %s", address,
+                               gai_strerror(rc));
     }
     int count = 0;
     int absent = 0;
@@ -231,7 +226,7 @@ static int open_tcp(struct gb_listen_place *places, const char *address,
         while (count > 0) {
             gb_listen_close(&places[--count]);
         }
-        return explain(error, rc, address, goblin_strerror(rc));
+        return gb_explain_fail(error, rc, "listen at %s: %s", address, goblin_strerror(rc));
     }
     return count;
 }
@@ -313,7 +308,8 @@ int gb_listen_open(struct gb_listen_place places[GB_LISTEN_PLACES_MAX], const ch
         return open_tcp(places, address, &parsed, options, error);
     }
     rc = open_unix(&places[0], parsed.host, options);
-    return rc < 0 ? explain(error, rc, address, goblin_strerror(rc)) : 1;
+    return rc < 0 ? gb_explain_fail(error, rc, "listen at %s: %s", address, goblin_strerror(rc))
+                  : 1;
 }
 
 void gb_listen_close(struct gb_listen_place *place)

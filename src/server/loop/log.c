@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "base/bits.h"
+#include "base/explain.h"
 #include "server/loop/loop.h"
 
 #define LINE_BYTES    8192u
@@ -172,10 +173,7 @@ static int open_file(struct log_file *file, char **copy, const char *name, int o
     if (file->fd < 0) {
         int rc = file->fd;
         file->fd = -1;
-        if (error != NULL) {
-            (void)snprintf(error->text, sizeof(error->text), "log %s: %s", name,
-                           goblin_strerror(rc));
-        }
+        gb_explain_set(error, "log %s: %s", name, goblin_strerror(rc));
         return rc;
     }
     file->name = *copy;

@@ -9,6 +9,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "base/explain.h"
 #include "base/thread.h"
 #include "server/loop/log.h"
 #include "server/loop/loop_internal.h"
@@ -474,10 +475,7 @@ free_loop:
     free(loop->metrics);
     free(loop);
 fail:
-    if (error != NULL) {
-        (void)snprintf(error->text, sizeof(error->text), "%s of loop %u: %s", what, options->number,
-                       goblin_strerror(rc));
-    }
+    gb_explain_set(error, "%s of loop %u: %s", what, options->number, goblin_strerror(rc));
     return rc;
 }
 

@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/explain.h"
+
 enum { FILE_MAX = 65536, TOKEN_MAX = 1024 };
 
 struct gb_mc_auth {
@@ -57,8 +59,7 @@ int gb_mc_auth_load(struct gb_mc_auth **out, const char *path, struct goblin_err
     if (result < 0) {
         const char *why = result == -EINVAL ? "not lines of NAME:PASSWORD, 64 KiB at the most"
                                             : goblin_strerror(result);
-        (void)snprintf(error->text, sizeof(error->text), "authentication file: %.300s: %s", path,
-                       why);
+        gb_explain_set(error, "authentication file: %.300s: %s", path, why);
         free(auth);
         return result;
     }

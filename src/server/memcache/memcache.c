@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/explain.h"
 #include "server/memcache/mc_auth.h"
 #include "server/memcache/mc_session.h"
 
@@ -41,7 +42,7 @@ static int try_files(const struct gb_memcache_options *options, struct goblin_er
 
 static int say_no_memory(struct goblin_error *error)
 {
-    (void)snprintf(error->text, sizeof(error->text), "memcache: %s", goblin_strerror(-ENOMEM));
+    gb_explain_set(error, "memcache: %s", goblin_strerror(-ENOMEM));
     return -ENOMEM;
 }
 

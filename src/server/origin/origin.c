@@ -11,6 +11,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/explain.h"
 #include "base/rng.h"
 #include "server/loop/loop_internal.h"
 #include "server/origin/origin_internal.h"
@@ -26,14 +27,6 @@ struct socket_poll {
 };
 
 /* ---- options ------------------------------------------------------------------------------- */
-
-static int explain(struct goblin_error *error, const char *what, const char *value)
-{
-    if (error != NULL) {
-        (void)snprintf(error->text, sizeof(error->text), "origin %.200s: %s", value, what);
-    }
-    return GOBLIN_EOPTION;
-}
 
 static bool has_part(CURLU *url, CURLUPart part)
 {
@@ -63,11 +56,14 @@ int gb_origin_check(const struct gb_origin_options *options, struct goblin_error
         return -ENOMEM;
     }
     if (curl_url_set(url, CURLUPART_URL, options->url, 0) != CURLUE_OK || !is_web(url)) {
-        rc = explain(error, "give http://HOST[:PORT][/PATH] or https://…", options->url);
+        rc = gb_explain_option(error, "origin %.200s: give http://HOST[:PORT][/PATH] or https://…",
+                               options->url);
     } else if (has_part(url, CURLUPART_QUERY) || has_part(url, CURLUPART_FRAGMENT)) {
-        rc = explain(error, "a path may follow the host, but no ? and no #", options->url);
+        rc = gb_explain_option(
+            error, "origin %.200s: a path may follow the host, but no ? and no #", options->url);
     } else if (options->ca_file != NULL && access(options->ca_file, R_OK) != 0) {
-        rc = explain(error, "the file of certificates cannot be read", options->ca_file);
+        rc = gb_explain_option(error, "origin %.200s: the file of certificates cannot be read",
+                               options->ca_file);
     }
     curl_url_cleanup(url);
     return rc;

@@ -8,6 +8,8 @@
 
 #include <gnutls/x509.h>
 
+#include "base/explain.h"
+
 #define CHAIN_MOST 16u
 #define FILE_MOST  (1u << 20)
 
@@ -26,25 +28,17 @@ struct gb_certs {
 
 /* ---- reading ------------------------------------------------------------------------------- */
 
-static int explain(struct goblin_error *error, const char *file, const char *why)
-{
-    if (error != NULL) {
-        (void)snprintf(error->text, sizeof(error->text), "%s: %s", file, why);
-    }
-    return -EINVAL;
-}
-
 /* Owns: out->data is the caller's. */
 static int read_file(const char *file, gnutls_datum_t *out, struct goblin_error *error)
 {
     int rc = gnutls_load_file(file, out);
     if (rc < 0) {
-        (void)explain(error, file, gnutls_strerror(rc));
+        (void)gb_explain_fail(error, -EINVAL, "%s: %s", file, gnutls_strerror(rc));
         return errno == ENOENT ? -ENOENT : -EINVAL;
     }
     if (out->size > FILE_MOST) {
         gnutls_free(out->data);
-        return explain(error, file, "too large for a certificate");
+        return gb_explain_fail(error, -EINVAL, "%s: %s", file, "too large for a certificate");
     }
     return 0;
 }
@@ -62,7 +56,7 @@ static int read_chain(struct certificate *certificate, const char *file, struct 
                                      GNUTLS_X509_CRT_LIST_IMPORT_FAIL_IF_EXCEED);
     gnutls_free(text.data);
     if (rc < 0) {
-        return explain(error, file, gnutls_strerror(rc));
+        return gb_explain_fail(error, -EINVAL, "%s: %s", file, gnutls_strerror(rc));
     }
     rc = gnutls_pcert_import_x509_list(certificate->chain, chain, &count, 0);
     if (rc >= 0) {
@@ -72,7 +66,7 @@ static int read_chain(struct certificate *certificate, const char *file, struct 
     for (unsigned i = rc >= 0 ? 1 : 0; i < count; i++) {
         gnutls_x509_crt_deinit(chain[i]);
     }
-    return rc < 0 ? explain(error, file, gnutls_strerror(rc)) : 0;
+    return rc < 0 ? gb_explain_fail(error, -EINVAL, "%s: %s", file, gnutls_strerror(rc)) : 0;
 }
 
 static int read_key(struct certificate *certificate, const char *file, struct goblin_error *error)
@@ -88,7 +82,7 @@ static int read_key(struct certificate *certificate, const char *file, struct go
     }
     explicit_bzero(text.data, text.size);
     gnutls_free(text.data);
-    return rc < 0 ? explain(error, file, gnutls_strerror(rc)) : 0;
+    return rc < 0 ? gb_explain_fail(error, -EINVAL, "%s: %s", file, gnutls_strerror(rc)) : 0;
 }
 
 /* A key that belongs to another certificate would be noticed by clients only. */
@@ -114,10 +108,10 @@ static int check_pair(struct certificate *certificate, const char *file, struct 
                                         &chain_len);
     }
     if (rc < 0) {
-        return explain(error, file, gnutls_strerror(rc));
+        return gb_explain_fail(error, -EINVAL, "%s: %s", file, gnutls_strerror(rc));
     }
     if (chain_len != key_len || memcmp(of_chain, of_key, key_len) != 0) {
-        return explain(error, file, "not the key of its certificate");
+        return gb_explain_fail(error, -EINVAL, "%s: %s", file, "not the key of its certificate");
     }
     return 0;
 }

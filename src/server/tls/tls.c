@@ -9,6 +9,7 @@
 #include <sys/socket.h>
 
 #include "base/bits.h"
+#include "base/explain.h"
 
 #define RECORD_BYTES 16384u /* of plain text, at most: RFC 8446, 5.1 */
 #define RECORDS_MOST 16u    /* received in one go */
@@ -33,12 +34,10 @@ struct gb_tls_session {
 
 /* ---- contexts ------------------------------------------------------------------------------ */
 
-static int explain(struct goblin_error *error, const char *what, int rc)
+static int fail_with_gnutls(struct goblin_error *error, const char *what, int rc)
 {
-    if (error != NULL) {
-        (void)snprintf(error->text, sizeof(error->text), "%s: %s", what, gnutls_strerror(rc));
-    }
-    return rc == GNUTLS_E_MEMORY_ERROR ? -ENOMEM : -EINVAL;
+    return gb_explain_fail(error, rc == GNUTLS_E_MEMORY_ERROR ? -ENOMEM : -EINVAL, "%s: %s", what,
+                           gnutls_strerror(rc));
 }
 
 /* NOLINTNEXTLINE(readability-function-size): the signature is GnuTLS's */
@@ -83,7 +82,8 @@ static int load_authorities(struct gb_tls *tls, const struct gb_tls_options *opt
     int rc = gnutls_certificate_set_x509_trust_file(tls->credentials, options->ca_file,
                                                     GNUTLS_X509_FMT_PEM);
     return rc > 0 ? GOBLIN_OK
-                  : explain(error, options->ca_file, rc == 0 ? GNUTLS_E_NO_CERTIFICATE_FOUND : rc);
+                  : fail_with_gnutls(error, options->ca_file,
+                                     rc == 0 ? GNUTLS_E_NO_CERTIFICATE_FOUND : rc);
 }
 
 int gb_tls_load(struct gb_tls **out, const struct gb_tls_options *options,
@@ -91,7 +91,7 @@ int gb_tls_load(struct gb_tls **out, const struct gb_tls_options *options,
 {
     struct gb_tls *tls = calloc(1, sizeof(*tls));
     if (tls == NULL) {
-        return explain(error, "TLS", GNUTLS_E_MEMORY_ERROR);
+        return fail_with_gnutls(error, "TLS", GNUTLS_E_MEMORY_ERROR);
     }
     tls->refs = 1;
     tls->clients = options->clients;
@@ -102,7 +102,7 @@ int gb_tls_load(struct gb_tls **out, const struct gb_tls_options *options,
             options->newest_only ? GB_CERTS_PRIORITIES ":-VERS-TLS1.2" : GB_CERTS_PRIORITIES, NULL);
     }
     if (rc < 0) {
-        rc = explain(error, "TLS", rc);
+        rc = fail_with_gnutls(error, "TLS", rc);
     } else {
         gnutls_certificate_set_retrieve_function2(tls->credentials, retrieve);
         rc = gb_certs_load(&tls->certs, options->certificates, options->certificate_count, error);

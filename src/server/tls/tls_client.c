@@ -11,6 +11,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/explain.h"
+
 #define PRIORITIES "NORMAL:-VERS-ALL:+VERS-TLS1.3:+VERS-TLS1.2"
 
 struct gb_tls_client {
@@ -26,7 +28,7 @@ static int explain(struct goblin_error *error, int fault, const char *what, cons
     while (len > 0 && (why[len - 1] == ' ' || why[len - 1] == '.')) {
         len--; /* GnuTLS's sentences */
     }
-    (void)snprintf(error->text, sizeof(error->text), "%.200s: %.*s", what, len, why);
+    gb_explain_set(error, "%.200s: %.*s", what, len, why);
     return fault;
 }
 

@@ -1,0 +1,56 @@
+/* Error messages: see explain.h. */
+#include "base/explain.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+void gb_explain_vset(struct goblin_error *error, const char *format, va_list arguments)
+{
+    if (error == NULL) {
+        return;
+    }
+    int saved_errno = errno;
+    struct goblin_error next = {{0}}; /* the arguments may point into *error */
+    (void)vsnprintf(next.text, sizeof(next.text), format, arguments);
+    *error = next;
+    errno = saved_errno;
+}
+
+void gb_explain_set(struct goblin_error *error, const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    gb_explain_vset(error, format, arguments);
+    va_end(arguments);
+}
+
+int gb_explain_fail(struct goblin_error *error, int code, const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    gb_explain_vset(error, format, arguments);
+    va_end(arguments);
+    return code;
+}
+
+int gb_explain_option(struct goblin_error *error, const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    gb_explain_vset(error, format, arguments);
+    va_end(arguments);
+    return GOBLIN_EOPTION;
+}
+
+void gb_explain_wrap(struct goblin_error *error, const char *format, ...)
+{
+    if (error == NULL) {
+        return;
+    }
+    struct goblin_error context;
+    va_list arguments;
+    va_start(arguments, format);
+    gb_explain_vset(&context, format, arguments);
+    va_end(arguments);
+    gb_explain_set(error, "%s%s%s", context.text, error->text[0] == '\0' ? "" : ": ", error->text);
+}
