@@ -1,4 +1,5 @@
 /* goblin-bench: one program, several measurements; each is a command of its own file. */
+#include "base/stdfds.h"
 #include "bench/churn/churn.h"
 #include "bench/kv/kv.h"
 #include "bench/micro/micro.h"
@@ -38,6 +39,11 @@ static void print_help(FILE *out)
 
 int main(int argc, char **argv)
 {
+    int result = gb_stdfds_reserve();
+    if (result < 0) {
+        fprintf(stderr, "goblin-bench: standard descriptors: %s\n", strerror(-result));
+        return 1;
+    }
     if (argc < 2) {
         print_help(stderr);
         return 2;

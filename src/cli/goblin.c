@@ -1,10 +1,16 @@
 /* goblin: main(). */
 #include <signal.h>
 
+#include "base/stdfds.h"
 #include "cli/command.h"
+#include "cli/say.h"
 
 int main(int argc, char **argv)
 {
+    int result = gb_stdfds_reserve();
+    if (result < 0) {
+        return (int)gb_say(GB_EXIT_FAULT, "standard descriptors: %s", goblin_strerror(result));
+    }
     /* A closed pipe is an answer of write(), so that the store is closed properly. */
     (void)signal(SIGPIPE, SIG_IGN);
     return gb_command_run(argc, argv);

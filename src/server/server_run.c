@@ -4,6 +4,7 @@
  * Signals are blocked in every thread and taken by the main one, which does nothing else but ask
  * the loops, for the watchdog, whether they still turn.
  */
+#include <errno.h>
 #include <malloc.h>
 #include <signal.h>
 #include <stdio.h>
@@ -84,7 +85,9 @@ static void print_start(struct gb_server *server)
             (void)fputc('\n', stdout);
         }
     }
-    (void)fflush(stdout);
+    if (fflush(stdout) != 0 && errno == EBADF) {
+        clearerr(stdout); /* a server started without standard output has not failed */
+    }
 }
 
 /* ---- watchdog ------------------------------------------------------------------------------ */
