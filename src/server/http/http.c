@@ -23,6 +23,10 @@
 #define SOON_MS 1000 /* how often a client that is to send something is looked at */
 #define RUNS    4    /* of libmicrohttpd, in one round of the loop */
 
+/* MHD_USE_NO_THREAD_SAFETY by value: headers before 1.0 lack the name, and the program may run with
+ * a newer library than it was built with. Older libraries ignore the bit. */
+#define GB_HTTP_NO_THREAD_SAFETY (1u << 19)
+
 /* One of libmicrohttpd's, and what the loop polls for it. */
 struct gb_http_daemon {
     struct gb_http *http;
@@ -399,8 +403,11 @@ static struct MHD_Daemon *start_mhd(struct gb_http *http, bool tls)
         {MHD_OPTION_HTTPS_PRIORITIES, 0, (void *)(uintptr_t)tls_priorities},
         {MHD_OPTION_END, 0, NULL},
     };
+    /* A daemon belongs to one loop. Unless it is told so, libmicrohttpd 1.0 defers
+     * MHD_add_connection to the next MHD_run, and accept_socket needs the connection at once. */
     unsigned flags = MHD_USE_ERROR_LOG | MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET |
-                     MHD_ALLOW_SUSPEND_RESUME | (tls ? (unsigned)MHD_USE_TLS : 0);
+                     GB_HTTP_NO_THREAD_SAFETY | MHD_ALLOW_SUSPEND_RESUME |
+                     (tls ? (unsigned)MHD_USE_TLS : 0);
     return MHD_start_daemon(flags, 0, NULL, NULL, gb_http_handle, http, MHD_OPTION_ARRAY, plain,
                             MHD_OPTION_ARRAY, tls ? secure : &secure[2], MHD_OPTION_END);
 }
