@@ -14,19 +14,26 @@
 #include <sysexits.h>
 #include <unistd.h>
 
-int gb_daemon_raise_files(unsigned count)
+void gb_daemon_use_all_files(void)
 {
     struct rlimit limit;
+    if (getrlimit(RLIMIT_NOFILE, &limit) == 0) {
+        limit.rlim_cur = limit.rlim_max;
+        (void)setrlimit(RLIMIT_NOFILE, &limit); /* the server adapts to whatever results */
+    }
+}
+
+int gb_daemon_raise_files(unsigned wanted, unsigned needed)
+{
+    struct rlimit limit;
+    gb_daemon_use_all_files();
     if (getrlimit(RLIMIT_NOFILE, &limit) != 0) {
         (void)fprintf(stderr, "failed to getrlimit number of files\n");
         return EX_OSERR;
     }
-    if (limit.rlim_cur >= count) {
-        return GB_DAEMON_CONTINUE;
-    }
-    limit.rlim_cur = count;
-    limit.rlim_max = limit.rlim_max > count ? limit.rlim_max : count;
-    if (setrlimit(RLIMIT_NOFILE, &limit) != 0) {
+    const struct rlimit raised = {.rlim_cur = wanted, .rlim_max = wanted};
+    if (limit.rlim_cur < wanted && setrlimit(RLIMIT_NOFILE, &raised) != 0 &&
+        limit.rlim_cur < needed) {
         (void)fprintf(stderr, "failed to set rlimit for open files. Try starting as root or "
                               "requesting smaller maxconns value.\n");
         return EX_OSERR;

@@ -13,9 +13,12 @@
 
 #define GB_DAEMON_CONTINUE (-1) /* of those that return an exit code else */
 
-/* Raises the limit on open files to `count`, the hard one too where that is allowed.
- * Returns GB_DAEMON_CONTINUE, or EX_OSERR. */
-int gb_daemon_raise_files(unsigned count);
+/* Raises the soft limit on open files to the hard one. */
+void gb_daemon_use_all_files(void);
+
+/* Raises the limit on open files to at least `wanted`, the hard one too where that is allowed, and
+ * otherwise as far as it goes. Returns GB_DAEMON_CONTINUE, or EX_OSERR if it stays below `needed`. */
+int gb_daemon_raise_files(unsigned wanted, unsigned needed);
 
 /* Core dumps as large as is allowed, or EX_OSERR. */
 int gb_daemon_allow_core(void);

@@ -14,7 +14,6 @@
 #include "cli/say.h"
 
 #define LEAST_MEMORY (16 * GB_MIB)
-#define THREADS_MOST 64u
 #define TEST_CLOCK   256 /* has no letter */
 
 enum effect {
@@ -233,6 +232,7 @@ static int parse_memory(struct gb_memcached_settings *settings, const struct row
         return wrong(row, text, error);
     }
     settings->memory_bytes = megabytes * GB_MIB;
+    settings->memory_given = true;
     if (settings->memory_bytes < LEAST_MEMORY) {
         (void)gb_say(GB_EXIT_OK, "memcached: -m %s: less than 16 is not enough; taking 16", text);
         settings->memory_bytes = LEAST_MEMORY;
@@ -390,11 +390,7 @@ static int parse_count(struct gb_memcached_settings *settings, const struct row 
     if (text[0] < '0' || text[0] > '9' || *end != '\0' || number == 0 || number > 1u << 20) {
         return wrong(row, text, error);
     }
-    if (row->offset == AT(threads) && number > THREADS_MOST) {
-        (void)gb_say(GB_EXIT_OK, "memcached: -t %s: there are at most %u loops", text,
-                     THREADS_MOST);
-        number = THREADS_MOST;
-    }
+    settings->connections_given = settings->connections_given || row->offset == AT(connections);
     unsigned value = (unsigned)number;
     memcpy((char *)settings + row->offset, &value, sizeof(value));
     return GOBLIN_OK;

@@ -29,9 +29,11 @@ struct gb_memcached_settings {
     const char *unix_path; /* without TLS always */
     unsigned unix_mode;
     uint64_t memory_bytes;
+    bool memory_given;
     uint64_t item_bytes; /* the largest value */
     bool keep_all;       /* -M: a full store refuses */
     unsigned connections;
+    bool connections_given;
     unsigned threads; /* 0: one per core */
     unsigned turn_commands;
     unsigned backlog;

@@ -16,6 +16,7 @@
 #include "server/loop/loop.h"
 #include "server/memcache/memcache.h"
 #include "server/server.h"
+#include "server/sizing.h"
 
 #define ADDRESS_BYTES    160u
 #define FILES_BESIDE     1024u /* the store's, and logs */
@@ -202,11 +203,23 @@ static void become_ready(void *arg, struct gb_server *server)
 
 /* ---- all together -------------------------------------------------------------------------- */
 
+/* The log shows only errors without -v, and these are meant for whoever starts the server. */
+static void say_warning(const char *text)
+{
+    (void)gb_say(GB_EXIT_OK, "memcached: %s", text);
+}
+
 static void fill_server(struct work *work)
 {
     const struct gb_memcached_settings *settings = &work->settings;
     struct gb_server_options *server = &work->server;
-    server->memory_bytes = settings->memory_bytes;
+    struct gb_host host;
+    gb_host_read(&host);
+    server->memory_bytes = settings->memory_given
+                               ? settings->memory_bytes
+                               : gb_sizing_default_memory(&host, settings->memory_bytes);
+    server->fit_connections = true;
+    server->on_warning = say_warning;
     server->unix_mode = settings->unix_mode;
     server->backlog = (int)settings->backlog;
     server->threads = settings->threads;
@@ -232,7 +245,8 @@ static int become(struct work *work)
     const struct gb_memcached_settings *settings = &work->settings;
     int code = settings->core_dumps ? gb_daemon_allow_core() : GB_DAEMON_CONTINUE;
     if (code == GB_DAEMON_CONTINUE) {
-        code = gb_daemon_raise_files(settings->connections + FILES_BESIDE);
+        code = gb_daemon_raise_files(settings->connections + FILES_BESIDE,
+                                     settings->connections_given ? settings->connections : 0);
     }
     if (code == GB_DAEMON_CONTINUE) {
         code = gb_daemon_find_user(&work->user, settings->user);

@@ -10,6 +10,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "cli/daemon.h"
 #include "cli/serve_http.h"
 #include "cli/testclock.h"
 #include "cli/verbs.h"
@@ -165,8 +166,8 @@ static const struct gb_option serve_options[] = {
      .offset = AT(threads),
      .value = "N",
      .least = 1,
-     .most = 64,
-     .help = "event loops (one per core)"},
+     .most = 1u << 20,
+     .help = "event loops, lowered to what fits (one per usable CPU)"},
     {.name = "workers",
      .kind = GB_OPTION_COUNT,
      .offset = AT(workers),
@@ -584,6 +585,7 @@ static enum gb_exit run_serve(const struct gb_verb_call *call)
     if (result < 0) {
         return say_fault(result, &error);
     }
+    gb_daemon_use_all_files();
     fill_store(&options, &session, settings);
     struct protocols protocols = {0};
     result = make_protocols(&protocols, &options, settings, &error);

@@ -60,7 +60,6 @@ const struct gb_option gb_session_options[] = {
 };
 
 const struct gb_session_settings gb_session_defaults = {
-    .memory_bytes = 256 * GB_MIB,
     .log = GOBLIN_LOG_WARN,
 };
 

@@ -14,7 +14,7 @@
 
 /* What every verb that opens a store lets the user set. */
 struct gb_session_settings {
-    uint64_t memory_bytes;
+    uint64_t memory_bytes; /* 0: the default of the library, or of the server */
     const char *heads_dir;
     bool degraded;
     int io;        /* enum goblin_io */

@@ -2,7 +2,6 @@
 #include "server/server.h"
 
 #include <errno.h>
-#include <sched.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,49 +18,36 @@
 #include "server/loop/work.h"
 #include "server/server_internal.h"
 
-#define LOOPS_MOST     64u
-#define REQUEST_BYTES  9216u /* about what the engine holds per request of a reader */
-#define READ_THREADS   8u    /* per loop, where there is no io_uring: reads at once */
-#define DRAIN_STEP_NS  5000000
-#define DEFAULT_MEMORY (256 * GB_MIB)
+#define DRAIN_STEP_NS 5000000
 
 /* ---- what is to be ------------------------------------------------------------------------- */
 
-static unsigned count_cores(void)
-{
-    cpu_set_t set;
-    if (sched_getaffinity(0, sizeof(set), &set) != 0) {
-        return 1;
-    }
-    int count = CPU_COUNT(&set);
-    return count < 1 ? 1 : (unsigned)count;
-}
-
 static void choose(struct gb_server *server, const struct gb_server_options *options)
 {
+    struct gb_host host;
+    gb_host_read(&host);
+    gb_sizing_plan(&server->sizing, options, &host);
     server->options = *options;
     struct gb_server_options *set = &server->options;
-    set->memory_bytes = set->memory_bytes == 0 ? DEFAULT_MEMORY : set->memory_bytes;
+    set->memory_bytes = server->sizing.memory_bytes;
+    set->store.memory_bytes = server->sizing.store_memory_bytes;
+    set->threads = server->sizing.loops;
     set->unix_mode = set->unix_mode == 0 ? 0700 : set->unix_mode;
     set->backlog = set->backlog == 0 ? 1024 : set->backlog;
-    set->threads = set->threads == 0 ? count_cores() : set->threads;
-    set->threads = (unsigned)gb_min(set->threads, LOOPS_MOST);
-    gb_limits_init(&server->limits, &set->limits, set->memory_bytes);
-    uint64_t network = server->limits.set.network_bytes;
-    set->store.memory_bytes = set->memory_bytes > network ? set->memory_bytes - network : 0;
+    gb_limits_init(&server->limits, &server->sizing.limits, set->memory_bytes);
 }
 
-static struct goblin_reader_options choose_reader(const struct gb_server_options *options)
+static void warn_about_sizing(const struct gb_server *server)
 {
-    uint64_t chunk = options->store.chunk_bytes == 0 ? 256 * GB_KIB : options->store.chunk_bytes;
-    uint64_t share = options->store.memory_bytes / options->threads;
-    uint64_t buffers = share / 16 / (chunk + 32 * GB_KIB);
-    uint64_t requests = share / 128 / REQUEST_BYTES;
-    return (struct goblin_reader_options){
-        .buffers = (unsigned)gb_min(gb_max(buffers, 4), 64),
-        .requests = (unsigned)gb_min(gb_max(requests, 32), 512),
-        .threads = READ_THREADS,
-    };
+    for (unsigned i = 0; i < server->sizing.warning_count; i++) {
+        const char *text = server->sizing.warnings[i].text;
+        if (server->options.on_warning != NULL) {
+            server->options.on_warning(text);
+        } else {
+            const struct gb_log_field field[] = {GB_LOG_TEXT("text", text)};
+            gb_log_event(server->log, GOBLIN_LOG_WARN, "sizing", field, 1);
+        }
+    }
 }
 
 int gb_server_check(const struct gb_server_options *options, struct goblin_error *error)
@@ -213,7 +199,7 @@ static int create_loops(struct gb_server *server, struct goblin_error *error)
         .work = server->work,
         .limits = &server->limits,
         .log = server->log,
-        .reader = choose_reader(&server->options),
+        .reader = server->sizing.reader,
         .loops = server->loops,
         .loop_count = &server->loops_planned,
         .clock = server->options.clock,
@@ -312,6 +298,7 @@ static int build(struct gb_server *server, struct goblin_error *error)
 {
     int rc = gb_log_open(&server->log, &server->options.log, error);
     if (rc >= 0) {
+        warn_about_sizing(server);
         rc = open_listeners(server, error);
     }
     if (rc >= 0) {

@@ -40,7 +40,7 @@ struct gb_server_listen {
 
 struct gb_server_options {
     struct goblin_options store; /* memory_bytes is set by the server, log and clocks as they are */
-    uint64_t memory_bytes;       /* engine and network together; 0: 256 MiB */
+    uint64_t memory_bytes;       /* engine and network together; 0: 256 MiB, less on a small host */
 
     struct gb_server_listen listen[GB_SERVER_ADDRESSES_MAX];
     size_t listen_count;
@@ -49,11 +49,15 @@ struct gb_server_options {
     const char *port_file; /* written once all listen: a line "PROTOCOL ADDRESS" each; NULL: none */
     const char *pid_file;
 
-    unsigned threads; /* loops; 0: one per core this process may use */
+    unsigned threads; /* loops, lowered to what fits (sizing.h); 0: one per usable CPU */
     struct gb_limits_options limits;
+    bool fit_connections; /* lower limits.connections to what the open-file limit leaves */
     struct gb_log_options log;
     struct gb_origin_options origin;
     bool quiet_start; /* no words about how to talk to it on standard output */
+
+    /* Receives the warnings about options that do not fit the host; NULL: they are logged. */
+    void (*on_warning)(const char *text);
 
     /* Called once, when all listeners accept; may be NULL. */
     void (*on_ready)(void *arg, struct gb_server *server);

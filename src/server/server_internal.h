@@ -7,9 +7,11 @@
 #include "server/loop/listen.h"
 #include "server/loop/loop.h"
 #include "server/server.h"
+#include "server/sizing.h"
 
 struct gb_server {
     struct gb_server_options options; /* with what was left to us filled in; constant */
+    struct gb_sizing sizing;
     struct gb_limits limits;
     struct gb_log *log;
     struct goblin *store;

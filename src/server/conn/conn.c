@@ -36,6 +36,8 @@ void gb_conn_pools_init(struct gb_loop *loop)
     pools->scratch_bytes = (size_t)gb_min(
         gb_max(loop->limits->set.network_bytes / 512, GB_CONN_SCRATCH_LEAST), GB_CONN_SCRATCH_MOST);
     pools->blocks_most = (unsigned)gb_min(gb_max(share / GB_CONN_BLOCK_BYTES, 2), 256);
+    pools->sends_most =
+        (unsigned)gb_min(gb_max(share / GB_CONN_SEND_CHARGE, 16), GB_CONN_SENDS_KEPT);
 }
 
 void gb_conn_pools_fini(struct gb_loop *loop)

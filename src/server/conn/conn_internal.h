@@ -184,6 +184,7 @@ struct gb_conn_pools {
     struct gb_piece_out *held; /* free ones without bytes */
     struct gb_send *sends;     /* free, charged */
     unsigned send_count;
+    unsigned sends_most;
     struct gb_conn *ready;
     struct gb_conn *ready_last;
     struct gb_conn *dirty;

@@ -20,7 +20,7 @@ static void free_send(struct gb_send *send)
     struct gb_conn_pools *pools = &conn->loop->internal->pools;
     gb_loop_leave(&conn->loop->request_line, &send->waiter);
     free(send->key);
-    if (pools->send_count < GB_CONN_SENDS_KEPT) {
+    if (pools->send_count < pools->sends_most) {
         send->next = pools->sends;
         pools->sends = send;
         pools->send_count++;

@@ -1,25 +1,11 @@
 /* The network budget, and the defaults of all limits. */
 #include "server/util/limits.h"
 
-#include <sys/resource.h>
-
 #include "base/assert.h"
 #include "base/bits.h"
 
-#define SHARE_LEAST       (64 * GB_KIB) /* of the budget, for one value on its way */
-#define CONNECTIONS_MOST  65536u
-#define DESCRIPTORS_SPARE 512u /* the store's files, rings, listeners, logs */
-#define CROWD_LEAST       1024u
-
-static unsigned choose_connections(void)
-{
-    struct rlimit limit;
-    if (getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur == RLIM_INFINITY) {
-        return CONNECTIONS_MOST;
-    }
-    uint64_t spare = gb_min(DESCRIPTORS_SPARE, limit.rlim_cur / 2);
-    return (unsigned)gb_min(limit.rlim_cur - spare, CONNECTIONS_MOST);
-}
+#define SHARE_LEAST (64 * GB_KIB) /* of the budget, for one value on its way */
+#define CROWD_LEAST 1024u
 
 static void default_bytes(uint64_t *value, uint64_t otherwise)
 {
@@ -47,7 +33,6 @@ void gb_limits_init(struct gb_limits *limits, const struct gb_limits_options *op
     default_bytes(&set->whole_bytes, gb_min(256 * GB_KIB, share));
     default_bytes(&set->upload_bytes, gb_min(512 * GB_KIB, share));
     default_bytes(&set->output_bytes, gb_min(256 * GB_KIB, share));
-    default_count(&set->connections, choose_connections());
     default_count(&set->turn_commands, 64);
     default_count(&set->sends, 16);
     default_count(&set->streams, 64);

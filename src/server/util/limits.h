@@ -33,7 +33,7 @@ struct gb_limits_options {
                                  larger one streams; (256 KiB, less in a small budget) */
     uint64_t upload_bytes;  /* a streaming upload's buffers, both, at best; (512 KiB, less …) */
     uint64_t output_bytes;  /* a connection with so much unsent gets no new command; (256 KiB) */
-    unsigned connections;   /* (what the limit on descriptors leaves, 65,536 at the most) */
+    unsigned connections;   /* (left to the caller: it depends on the host, see sizing.h) */
     unsigned turn_commands; /* of one connection before others have their turn; (64) */
     unsigned sends;         /* objects on their way out at once, per connection; (16) */
     unsigned streams;       /* uploads under way at once, all loops; (64) */

@@ -1,0 +1,144 @@
+/* The sizing rules: see sizing.h. */
+#include "server/sizing.h"
+
+#include "base/assert.h"
+#include "base/bits.h"
+#include "base/explain.h"
+#include "base/units.h"
+
+#define MEMORY_USUAL (256 * GB_MIB)
+#define MEMORY_LEAST (16 * GB_MIB)
+
+#define LOOPS_MOST         64u
+#define LOOP_NETWORK_BYTES (256 * GB_KIB) /* so that idle pools stay a small part of the budget */
+
+#define BUFFERS_LEAST  4u
+#define BUFFERS_MOST   64u
+#define REQUESTS_LEAST 32u
+#define REQUESTS_MOST  512u
+#define REQUEST_BYTES  9216u        /* about what the engine holds per request of a reader */
+#define HUGE_PAGE      (2 * GB_MIB) /* the engine may round a reader's buffers up to it */
+#define READ_THREADS   8u           /* per loop, where there is no io_uring */
+
+#define LOOP_FILES       12u /* libuv 6, the reader 2, two HTTP daemons 2 each */
+#define ORIGIN_FILES     4u  /* per loop: libcurl's wake-up pair and connections */
+#define ADDRESS_FILES    2u  /* per loop: an IPv4 and an IPv6 socket */
+#define STORE_FILES      512u
+#define CONNECTIONS_MOST 65536u
+
+static struct goblin_error *next_warning(struct gb_sizing *sizing)
+{
+    GB_ASSERT(sizing->warning_count < GB_SIZING_WARNINGS_MAX);
+    return &sizing->warnings[sizing->warning_count++];
+}
+
+/* The other half is for the program itself, thread stacks and the kernel's socket buffers. */
+uint64_t gb_sizing_default_memory(const struct gb_host *host, uint64_t usual_bytes)
+{
+    uint64_t half = gb_align_down(host->memory_bytes / 2, GB_MIB);
+    return gb_min(usual_bytes, gb_max(half, MEMORY_LEAST));
+}
+
+/* Returns the part of the store's memory that loops and their buffers are sized by. */
+static uint64_t plan_memory(struct gb_sizing *sizing, const struct gb_server_options *options,
+                            const struct gb_host *host)
+{
+    uint64_t memory = options->memory_bytes != 0 ? options->memory_bytes
+                                                 : gb_sizing_default_memory(host, MEMORY_USUAL);
+    struct gb_limits limits;
+    gb_limits_init(&limits, &options->limits, memory);
+    sizing->memory_bytes = memory;
+    sizing->limits = limits.set;
+    sizing->store_memory_bytes = memory - gb_min(memory, limits.set.network_bytes);
+    if (memory <= host->memory_bytes) {
+        return sizing->store_memory_bytes;
+    }
+    char asked[GB_UNITS_TEXT];
+    char limit[GB_UNITS_TEXT];
+    gb_explain_set(next_warning(sizing), "memory of %s exceeds the %s available to this process",
+                   gb_units_format_size(asked, sizeof(asked), memory),
+                   gb_units_format_size(limit, sizeof(limit), host->memory_bytes));
+    return gb_sizing_default_memory(host, sizing->store_memory_bytes);
+}
+
+static uint64_t buffer_bytes(const struct gb_server_options *options)
+{
+    uint64_t chunk = options->store.chunk_bytes == 0 ? 256 * GB_KIB : options->store.chunk_bytes;
+    return gb_max(chunk, options->store.first_chunk_bytes) + 32 * GB_KIB;
+}
+
+static uint64_t files_per_loop(const struct gb_server_options *options)
+{
+    return LOOP_FILES + ADDRESS_FILES * options->listen_count +
+           (options->origin.url != NULL ? ORIGIN_FILES : 0);
+}
+
+/* The engine gives readers half of its memory at most; loops take a third, and a quarter of the
+ * descriptors. */
+static void plan_loops(struct gb_sizing *sizing, const struct gb_server_options *options,
+                       const struct gb_host *host, uint64_t memory_bytes)
+{
+    uint64_t smallest_reader = gb_align_up(BUFFERS_LEAST * buffer_bytes(options), HUGE_PAGE) +
+                               (uint64_t)REQUESTS_LEAST * REQUEST_BYTES;
+    const struct {
+        uint64_t loops;
+        const char *reason;
+    } bounds[] = {
+        {LOOPS_MOST, "the supported maximum"},
+        {memory_bytes / 3 / smallest_reader, "limited by memory"},
+        {sizing->limits.network_bytes / LOOP_NETWORK_BYTES, "limited by network memory"},
+        {host->files / 4 / files_per_loop(options), "limited by the open-file limit"},
+    };
+    const char *reason = NULL;
+    sizing->loops = options->threads != 0 ? options->threads : host->cpus;
+    for (size_t i = 0; i < sizeof(bounds) / sizeof(bounds[0]); i++) {
+        uint64_t most = gb_max(bounds[i].loops, 1);
+        if (most < sizing->loops) {
+            sizing->loops = (unsigned)most;
+            reason = bounds[i].reason;
+        }
+    }
+    if (reason != NULL && options->threads != 0) {
+        gb_explain_set(next_warning(sizing), "threads lowered from %u to %u (%s)", options->threads,
+                       sizing->loops, reason);
+    }
+}
+
+static void plan_reader(struct gb_sizing *sizing, const struct gb_server_options *options,
+                        uint64_t memory_bytes)
+{
+    uint64_t share = memory_bytes / sizing->loops;
+    uint64_t buffers = share / 16 / buffer_bytes(options);
+    uint64_t requests = share / 128 / REQUEST_BYTES;
+    sizing->reader = (struct goblin_reader_options){
+        .buffers = (unsigned)gb_min(gb_max(buffers, BUFFERS_LEAST), BUFFERS_MOST),
+        .requests = (unsigned)gb_min(gb_max(requests, REQUESTS_LEAST), REQUESTS_MOST),
+        .threads = READ_THREADS,
+    };
+}
+
+static void plan_connections(struct gb_sizing *sizing, const struct gb_server_options *options,
+                             const struct gb_host *host)
+{
+    uint64_t taken = gb_min(STORE_FILES, host->files / 2) + sizing->loops * files_per_loop(options);
+    uint64_t left = host->files > taken ? host->files - taken : 1;
+    unsigned asked = options->limits.connections;
+    if (asked == 0) {
+        sizing->limits.connections = (unsigned)gb_min(left, CONNECTIONS_MOST);
+    } else if (options->fit_connections && asked > left) {
+        sizing->limits.connections = (unsigned)left;
+        gb_explain_set(next_warning(sizing),
+                       "connections lowered from %u to %u (limited by the open-file limit)", asked,
+                       sizing->limits.connections);
+    }
+}
+
+void gb_sizing_plan(struct gb_sizing *sizing, const struct gb_server_options *options,
+                    const struct gb_host *host)
+{
+    *sizing = (struct gb_sizing){0};
+    uint64_t memory_bytes = plan_memory(sizing, options, host);
+    plan_loops(sizing, options, host, memory_bytes);
+    plan_reader(sizing, options, memory_bytes);
+    plan_connections(sizing, options, host);
+}

@@ -1,0 +1,34 @@
+/*
+ * Fits a server to its host: memory, event loops, read buffers and connections.
+ *
+ * A pure function of the options and the host's limits. docs/operations.md gives the rules.
+ */
+#ifndef GB_SERVER_SIZING_H
+#define GB_SERVER_SIZING_H
+
+#include <goblin/reader.h>
+
+#include "server/server.h"
+#include "server/util/host.h"
+
+#define GB_SIZING_WARNINGS_MAX 3u /* memory, threads, connections */
+
+struct gb_sizing {
+    uint64_t memory_bytes;       /* engine and network together */
+    uint64_t store_memory_bytes; /* 0: the network budget leaves nothing */
+    unsigned loops;
+    struct goblin_reader_options reader; /* of each loop */
+    struct gb_limits_options limits;     /* with every default filled in */
+
+    /* About explicit options that do not fit. Lowering a default needs no warning. */
+    struct goblin_error warnings[GB_SIZING_WARNINGS_MAX];
+    unsigned warning_count;
+};
+
+/* The memory of a server that was given none: `usual_bytes`, or less on a small host. */
+uint64_t gb_sizing_default_memory(const struct gb_host *host, uint64_t usual_bytes);
+
+void gb_sizing_plan(struct gb_sizing *sizing, const struct gb_server_options *options,
+                    const struct gb_host *host);
+
+#endif
