@@ -13,6 +13,7 @@
 #include "base/clock.h"
 #include "base/explain.h"
 #include "server/backend/backend.h"
+#include "server/conn/conn.h"
 #include "server/loop/listen.h"
 #include "server/loop/loop.h"
 #include "server/loop/work.h"
@@ -187,21 +188,20 @@ static int listen_on(struct gb_server *server, struct gb_loop *loop)
 static int create_loops(struct gb_server *server, struct goblin_error *error)
 {
     unsigned count = server->options.threads;
-    server->loops = calloc(count, sizeof(struct gb_loop *));
-    if (server->loops == NULL) {
+    server->context.loops = calloc(count, sizeof(struct gb_loop *));
+    if (server->context.loops == NULL) {
         return -ENOMEM;
     }
-    server->loops_planned = count;
+    server->context.loop_count = count;
     struct gb_loop_options options = {
-        .server = server,
+        .context = &server->context,
         .store = server->store,
         .backend = server->backend,
         .work = server->work,
         .limits = &server->limits,
         .log = server->log,
+        .conns = &gb_conn_hooks,
         .reader = server->sizing.reader,
-        .loops = server->loops,
-        .loop_count = &server->loops_planned,
         .clock = server->options.clock,
         .clock_arg = server->options.clock_arg,
         .wall_clock = server->options.store.clock,
@@ -209,14 +209,14 @@ static int create_loops(struct gb_server *server, struct goblin_error *error)
     };
     for (unsigned i = 0; i < count; i++) {
         options.number = i;
-        int rc = gb_loop_create(&server->loops[i], &options, error);
+        int rc = gb_loop_create(&server->context.loops[i], &options, error);
         if (rc < 0) {
             return rc;
         }
         server->loop_count = i + 1;
-        rc = start_protocols(server, server->loops[i], error);
+        rc = start_protocols(server, server->context.loops[i], error);
         if (rc >= 0) {
-            rc = listen_on(server, server->loops[i]);
+            rc = listen_on(server, server->context.loops[i]);
         }
         if (rc < 0) {
             return rc;
@@ -228,7 +228,7 @@ static int create_loops(struct gb_server *server, struct goblin_error *error)
 static int start_loops(struct gb_server *server)
 {
     for (unsigned i = 0; i < server->loop_count; i++) {
-        int rc = gb_loop_start(server->loops[i]);
+        int rc = gb_loop_start(server->context.loops[i]);
         if (rc < 0) {
             return rc;
         }
@@ -284,6 +284,26 @@ static int64_t monotonic_ms(void)
     return (int64_t)(gb_clock_ns() / 1000000);
 }
 
+static void ask_to_end(struct gb_server *server)
+{
+    atomic_store(&server->end_asked, true);
+    if (server->runs) {
+        (void)kill(getpid(), SIGTERM); /* blocked in all threads: the main one takes it */
+    }
+}
+
+static void fill_context(struct gb_server *server)
+{
+    struct gb_context *context = &server->context;
+    context->mode = server->options.store.mode;
+    context->backlog = server->options.backlog;
+    context->started_ms = monotonic_ms();
+    context->server = server;
+    context->read_gauges = gb_server_read_gauges;
+    context->reload = gb_server_reload;
+    context->shut_down = ask_to_end;
+}
+
 static int open_store(struct gb_server *server, struct goblin_error *error)
 {
     struct goblin_options options = server->options.store;
@@ -317,8 +337,8 @@ static int build(struct gb_server *server, struct goblin_error *error)
         rc = gb_backend_create_local(&server->backend, &how);
     }
     if (rc >= 0 && server->options.origin.url != NULL) {
-        rc = gb_origin_create(&server->origin, &server->options.origin, server->options.threads,
-                              error);
+        rc = gb_origin_create(&server->context.origin, &server->options.origin,
+                              server->options.threads, error);
     }
     if (rc >= 0) {
         rc = create_loops(server, error);
@@ -339,18 +359,18 @@ static int build(struct gb_server *server, struct goblin_error *error)
 static int take_apart(struct gb_server *server)
 {
     for (unsigned i = 0; i < server->loop_count; i++) {
-        gb_loop_quiesce(server->loops[i]);
+        gb_loop_quiesce(server->context.loops[i]);
     }
     for (unsigned i = 0; i < server->loop_count; i++) {
-        gb_loop_stop(server->loops[i]);
+        gb_loop_stop(server->context.loops[i]);
     }
     gb_work_destroy(server->work);
     gb_backend_destroy(server->backend);
     for (unsigned i = 0; i < server->loop_count; i++) {
-        gb_loop_destroy(server->loops[i]);
+        gb_loop_destroy(server->context.loops[i]);
     }
-    free(server->loops);
-    gb_origin_destroy(server->origin);
+    free(server->context.loops);
+    gb_origin_destroy(server->context.origin);
     close_listeners(server);
     int rc = goblin_close(server->store);
     if (rc < 0 && server->log != NULL) {
@@ -376,7 +396,7 @@ int gb_server_start(struct gb_server **out, const struct gb_server_options *opti
         return -ENOMEM;
     }
     choose(server, options);
-    server->started_ms = monotonic_ms();
+    fill_context(server);
     int rc = build(server, error);
     if (rc < 0) {
         if (error->text[0] == '\0') {
@@ -385,7 +405,7 @@ int gb_server_start(struct gb_server **out, const struct gb_server_options *opti
         (void)take_apart(server);
         return rc;
     }
-    atomic_store(&server->ready, true);
+    atomic_store(&server->context.ready, true);
     server->ready_once = true;
     log_listeners(server);
     *out = server;
@@ -400,11 +420,11 @@ void gb_server_drain(struct gb_server *server)
     if (atomic_exchange(&server->draining, true)) {
         return;
     }
-    atomic_store(&server->ready, false);
+    atomic_store(&server->context.ready, false);
     server->drain_until_ms = monotonic_ms() + server->limits.set.drain_ms;
     gb_log_event(server->log, GOBLIN_LOG_INFO, "draining", NULL, 0);
     for (unsigned i = 0; i < server->loop_count; i++) {
-        gb_loop_drain(server->loops[i]);
+        gb_loop_drain(server->context.loops[i]);
     }
 }
 
@@ -428,57 +448,27 @@ void gb_server_reload(struct gb_server *server)
 {
     gb_log_reopen(server->log);
     for (unsigned i = 0; i < server->loop_count; i++) {
-        gb_loop_reload(server->loops[i]);
+        gb_loop_reload(server->context.loops[i]);
     }
     gb_log_event(server->log, GOBLIN_LOG_INFO, "reloaded", NULL, 0);
 }
 
-/* ---- what protocols ask -------------------------------------------------------------------- */
-
-const struct gb_server_options *gb_server_options_of(const struct gb_server *server)
-{
-    return &server->options;
-}
-
-struct gb_limits *gb_server_limits(struct gb_server *server)
-{
-    return &server->limits;
-}
-
-struct gb_log *gb_server_log(struct gb_server *server)
-{
-    return server->log;
-}
-
-struct gb_origin *gb_server_origin(struct gb_server *server)
-{
-    return server->origin;
-}
-
-struct goblin *gb_server_store(struct gb_server *server)
-{
-    return server->store;
-}
+/* ---- a running server ---------------------------------------------------------------------- */
 
 bool gb_server_ready(const struct gb_server *server)
 {
-    return atomic_load(&server->ready);
-}
-
-int64_t gb_server_uptime_ms(const struct gb_server *server)
-{
-    return monotonic_ms() - server->started_ms;
+    return atomic_load(&server->context.ready);
 }
 
 unsigned gb_server_loop_count(const struct gb_server *server)
 {
-    return server->loops_planned;
+    return server->context.loop_count;
 }
 
 struct gb_loop *gb_server_loop(struct gb_server *server, unsigned number)
 {
-    GB_ASSERT(number < server->loops_planned);
-    return server->loops[number];
+    GB_ASSERT(number < server->context.loop_count);
+    return server->context.loops[number];
 }
 
 size_t gb_server_listener_count(const struct gb_server *server)
@@ -494,9 +484,7 @@ const struct gb_listener *gb_server_listener(const struct gb_server *server, siz
 
 void gb_server_sum_metrics(struct gb_server *server, struct gb_metrics_snapshot *snapshot)
 {
-    for (unsigned i = 0; i < server->loops_planned; i++) {
-        gb_metrics_sum(snapshot, server->loops[i]->metrics);
-    }
+    gb_context_sum_metrics(&server->context, snapshot);
 }
 
 void gb_server_read_gauges(struct gb_server *server, struct gb_server_gauges *gauges)
@@ -517,17 +505,9 @@ void gb_server_read_gauges(struct gb_server *server, struct gb_server_gauges *ga
         .workers = work.threads,
         .workers_idle = work.idle,
         .jobs_waiting = work.waiting,
-        .loops = server->loops_planned,
+        .loops = server->context.loop_count,
         .draining = atomic_load(&server->draining),
     };
-}
-
-void gb_server_ask_to_end(struct gb_server *server)
-{
-    atomic_store(&server->end_asked, true);
-    if (server->runs) {
-        (void)kill(getpid(), SIGTERM); /* blocked in all threads: the main one takes it */
-    }
 }
 
 bool gb_server_end_asked(const struct gb_server *server)

@@ -1,5 +1,5 @@
 /*
- * The server as a whole: what src/cli fills in and runs, and what protocols may ask of it.
+ * The server as a whole: what src/cli fills in and runs. Protocols see it as loop/context.h.
  *
  * gb_server_run is the life of a process: it opens the store and the listeners, runs the loops,
  * tells systemd (if it listens) how it goes, and returns when SIGTERM or SIGINT has been obeyed.
@@ -19,6 +19,7 @@
 
 #include <goblin/goblin.h>
 
+#include "server/loop/context.h"
 #include "server/loop/log.h"
 #include "server/loop/protocol.h"
 #include "server/origin/origin.h"
@@ -82,17 +83,10 @@ void gb_server_drain(struct gb_server *server);
 int gb_server_stop(struct gb_server *server);
 void gb_server_reload(struct gb_server *server);
 
-/* ---- for protocols. Threads: any ----------------------------------------------------------- */
+/* ---- a running server. Threads: any -------------------------------------------------------- */
 
-const struct gb_server_options *gb_server_options_of(const struct gb_server *server);
-struct gb_limits *gb_server_limits(struct gb_server *server);
-struct gb_log *gb_server_log(struct gb_server *server);
-struct goblin *gb_server_store(struct gb_server *server);
-/* NULL: there is none. */
-struct gb_origin *gb_server_origin(struct gb_server *server);
 /* The whole machine is ready: the store is open, all listeners accept, it is not draining. */
 bool gb_server_ready(const struct gb_server *server);
-int64_t gb_server_uptime_ms(const struct gb_server *server);
 
 unsigned gb_server_loop_count(const struct gb_server *server);
 struct gb_loop *gb_server_loop(struct gb_server *server, unsigned number);
@@ -100,30 +94,6 @@ size_t gb_server_listener_count(const struct gb_server *server);
 const struct gb_listener *gb_server_listener(const struct gb_server *server, size_t number);
 
 void gb_server_sum_metrics(struct gb_server *server, struct gb_metrics_snapshot *snapshot);
-
-/* X(name, help): as of now. */
-#define GB_SERVER_GAUGES(X)                                                                        \
-    X(connections, "connections open")                                                             \
-    X(connections_limit, "connections that may be open")                                           \
-    X(network_bytes, "bytes of the network budget in use")                                         \
-    X(network_budget_bytes, "the network budget")                                                  \
-    X(waiting, "connections that wait for bytes of the budget")                                    \
-    X(streams, "uploads under way")                                                                \
-    X(streams_waiting, "uploads that wait for another to end")                                     \
-    X(workers, "threads for what may block")                                                       \
-    X(workers_idle, "of these without work")                                                       \
-    X(jobs_waiting, "jobs that no worker has taken yet")                                           \
-    X(loops, "event loops")                                                                        \
-    X(draining, "1 from SIGTERM on")
-
-struct gb_server_gauges {
-#define GB_X(name, help) uint64_t name;
-    GB_SERVER_GAUGES(GB_X)
-#undef GB_X
-};
 void gb_server_read_gauges(struct gb_server *server, struct gb_server_gauges *gauges);
-
-/* Begins the end of the process, as SIGTERM does: for a protocol's own command to shut down. */
-void gb_server_ask_to_end(struct gb_server *server);
 
 #endif

@@ -17,19 +17,15 @@ struct gb_server {
     struct goblin *store;
     struct gb_work *work;
     struct gb_backend *backend;
-    struct gb_origin *origin; /* NULL: there is none */
 
     struct gb_listener listeners[GB_LOOP_LISTENERS_MAX]; /* constant once loops run */
     struct gb_listen_place places[GB_LOOP_LISTENERS_MAX];
     unsigned listener_count;
 
-    struct gb_loop **loops; /* constant once they run */
-    unsigned loops_planned;
-    unsigned loop_count; /* created so far */
+    struct gb_context context; /* owns the loops and the origin */
+    unsigned loop_count;       /* created so far */
 
-    int64_t started_ms;
     int64_t drain_until_ms;
-    _Atomic bool ready;
     _Atomic bool draining;
     _Atomic bool end_asked;
     bool ready_once;

@@ -111,7 +111,7 @@ static void ask_pulse(struct process *process)
     for (unsigned i = 0; i < process->server->loop_count; i++) {
         atomic_store(&process->pulses[i].came, false);
         process->pulses[i].post.run = beat;
-        gb_loop_post(process->server->loops[i], &process->pulses[i].post);
+        gb_loop_post(process->server->context.loops[i], &process->pulses[i].post);
     }
 }
 

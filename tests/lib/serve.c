@@ -19,6 +19,7 @@
 
 #include "lib/pattern.h"
 #include "server/conn/conn.h"
+#include "server/conn/conn_internal.h"
 #include "server/loop/loop_internal.h"
 #include "server/memcache/mc_session.h"
 
@@ -154,7 +155,7 @@ struct pooled {
 static void sum_pools(struct gb_post *post)
 {
     struct pooled *pooled = (struct pooled *)(void *)post;
-    const struct gb_conn_pools *pools = &pooled->loop->internal->pools;
+    const struct gb_conn_pools *pools = pooled->loop->pools;
     pooled->bytes = pools->scratch != NULL ? pools->scratch_bytes : 0;
     for (const struct gb_piece_out *at = pools->blocks; at != NULL; at = at->next) {
         pooled->bytes += at->charge;

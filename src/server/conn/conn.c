@@ -21,28 +21,28 @@ _Static_assert(GB_CONN_END_COUNT <= GB_METRICS_ENDS, "every way to end is counte
 #define FROM_DEADLINE(deadline, member)                                                            \
     ((struct gb_conn *)(void *)((char *)(deadline)-offsetof(struct gb_conn, member)))
 
-static struct gb_conn_pools *pools_of(const struct gb_loop *loop)
-{
-    return &loop->internal->pools;
-}
-
 /* ---- pools --------------------------------------------------------------------------------- */
 
-void gb_conn_pools_init(struct gb_loop *loop)
+static int create_pools(struct gb_loop *loop)
 {
-    struct gb_conn_pools *pools = pools_of(loop);
-    unsigned loops = *loop->internal->options.loop_count;
+    struct gb_conn_pools *pools = calloc(1, sizeof(*pools));
+    if (pools == NULL) {
+        return -ENOMEM;
+    }
+    loop->pools = pools;
+    unsigned loops = loop->context->loop_count;
     uint64_t share = loop->limits->set.network_bytes / 32 / (loops == 0 ? 1 : loops);
     pools->scratch_bytes = (size_t)gb_min(
         gb_max(loop->limits->set.network_bytes / 512, GB_CONN_SCRATCH_LEAST), GB_CONN_SCRATCH_MOST);
     pools->blocks_most = (unsigned)gb_min(gb_max(share / GB_CONN_BLOCK_BYTES, 2), 256);
     pools->sends_most =
         (unsigned)gb_min(gb_max(share / GB_CONN_SEND_CHARGE, 16), GB_CONN_SENDS_KEPT);
+    return 0;
 }
 
-void gb_conn_pools_fini(struct gb_loop *loop)
+static void destroy_pools(struct gb_loop *loop)
 {
-    struct gb_conn_pools *pools = pools_of(loop);
+    struct gb_conn_pools *pools = loop->pools;
     while (pools->blocks != NULL) {
         struct gb_piece_out *next = pools->blocks->next;
         gb_limits_give(loop->limits, pools->blocks->charge);
@@ -63,8 +63,9 @@ void gb_conn_pools_fini(struct gb_loop *loop)
     if (pools->scratch != NULL) {
         gb_limits_give(loop->limits, pools->scratch_bytes);
         free(pools->scratch);
-        pools->scratch = NULL;
     }
+    free(pools);
+    loop->pools = NULL;
 }
 
 /* ---- what there is to do ------------------------------------------------------------------- */
@@ -84,7 +85,7 @@ static void go_on(struct gb_conn *conn, bool readable)
 
 void gb_conn_mark_ready(struct gb_conn *conn)
 {
-    struct gb_conn_pools *pools = pools_of(conn->loop);
+    struct gb_conn_pools *pools = conn->loop->pools;
     if (conn->is_ready || conn->closed) {
         return;
     }
@@ -99,9 +100,9 @@ void gb_conn_mark_ready(struct gb_conn *conn)
     pools->ready_last = conn;
 }
 
-bool gb_conn_run_ready(struct gb_loop *loop)
+static void run_ready(struct gb_loop *loop)
 {
-    struct gb_conn_pools *pools = pools_of(loop);
+    struct gb_conn_pools *pools = loop->pools;
     struct gb_conn *conn = pools->ready;
     pools->ready = pools->ready_last = NULL;
     while (conn != NULL) {
@@ -113,12 +114,16 @@ bool gb_conn_run_ready(struct gb_loop *loop)
         gb_conn_unref(conn);
         conn = next;
     }
-    return pools->ready != NULL;
+}
+
+static bool is_idle(const struct gb_loop *loop)
+{
+    return loop->pools->ready == NULL && loop->pools->dirty == NULL;
 }
 
 void gb_conn_mark_dirty(struct gb_conn *conn)
 {
-    struct gb_conn_pools *pools = pools_of(conn->loop);
+    struct gb_conn_pools *pools = conn->loop->pools;
     if (conn->is_dirty || conn->closed) {
         return;
     }
@@ -128,9 +133,9 @@ void gb_conn_mark_dirty(struct gb_conn *conn)
     pools->dirty = conn;
 }
 
-bool gb_conn_run_dirty(struct gb_loop *loop)
+static bool run_dirty(struct gb_loop *loop)
 {
-    struct gb_conn_pools *pools = pools_of(loop);
+    struct gb_conn_pools *pools = loop->pools;
     struct gb_conn *conn = pools->dirty;
     bool some = conn != NULL;
     pools->dirty = NULL;
@@ -518,7 +523,7 @@ static void stall_fired(struct gb_deadline *deadline)
 
 /* ---- all of a loop ------------------------------------------------------------------------- */
 
-void gb_conn_drain_all(struct gb_loop *loop)
+static void drain_all(struct gb_loop *loop)
 {
     struct gb_conn *next = NULL;
     for (struct gb_conn *conn = loop->conns; conn != NULL; conn = next) {
@@ -527,12 +532,22 @@ void gb_conn_drain_all(struct gb_loop *loop)
     }
 }
 
-void gb_conn_cut_all(struct gb_loop *loop)
+static void cut_all(struct gb_loop *loop)
 {
     while (loop->conns != NULL) {
         gb_conn_cut(loop->conns, GB_CONN_END_drained);
     }
 }
+
+const struct gb_loop_conn_hooks gb_conn_hooks = {
+    .create = create_pools,
+    .destroy = destroy_pools,
+    .run_ready = run_ready,
+    .run_dirty = run_dirty,
+    .is_idle = is_idle,
+    .drain_all = drain_all,
+    .cut_all = cut_all,
+};
 
 /* ---- what sessions ask --------------------------------------------------------------------- */
 

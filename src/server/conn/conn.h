@@ -222,4 +222,7 @@ uint64_t *gb_send_tag(struct gb_send *send);
 /* At the send's place in the output; from on_head and on_body. */
 void gb_send_append(struct gb_send *send, const void *data, size_t len);
 
+/* For gb_loop_options.conns. */
+extern const struct gb_loop_conn_hooks gb_conn_hooks;
+
 #endif

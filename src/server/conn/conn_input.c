@@ -16,7 +16,6 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "server/conn/conn_internal.h"
-#include "server/loop/loop_internal.h"
 #include "server/util/metrics.h"
 
 #define LEAST_BUFFER_BYTES 128u
@@ -24,7 +23,7 @@
 
 static bool is_scratch(const struct gb_conn *conn)
 {
-    return conn->in == conn->loop->internal->pools.scratch;
+    return conn->in == conn->loop->pools->scratch;
 }
 
 static bool is_full(const struct gb_conn *conn)
@@ -74,7 +73,7 @@ static void wait_for_bytes(struct gb_conn *conn)
 /* The loop's scratch buffer, or NULL without memory. */
 static unsigned char *take_scratch(struct gb_conn *conn)
 {
-    struct gb_conn_pools *pools = &conn->loop->internal->pools;
+    struct gb_conn_pools *pools = conn->loop->pools;
     if (pools->scratch == NULL) {
         pools->scratch = malloc(pools->scratch_bytes);
         if (pools->scratch != NULL) {
@@ -154,8 +153,8 @@ static void keep_input(struct gb_conn *conn)
     }
     if (conn->pauses > 0) {
         if (is_scratch(conn)) { /* it is the connection's now, with its charge */
-            conn->loop->internal->pools.scratch = NULL;
-            conn->in_charge = conn->loop->internal->pools.scratch_bytes;
+            conn->loop->pools->scratch = NULL;
+            conn->in_charge = conn->loop->pools->scratch_bytes;
         }
         return;
     }
@@ -210,7 +209,7 @@ static size_t receive(struct gb_conn *conn, unsigned char *to, size_t room)
 static bool begin_input(struct gb_conn *conn)
 {
     struct gb_limits *limits = conn->loop->limits;
-    size_t scratch_bytes = conn->loop->internal->pools.scratch_bytes;
+    size_t scratch_bytes = conn->loop->pools->scratch_bytes;
     conn->start = conn->len = 0;
     if (gb_limits_may_read(limits, scratch_bytes)) {
         conn->in = take_scratch(conn);

@@ -192,16 +192,6 @@ struct gb_conn_pools {
 
 /* ---- conn.c -------------------------------------------------------------------------------- */
 
-void gb_conn_pools_init(struct gb_loop *loop);
-void gb_conn_pools_fini(struct gb_loop *loop);
-
-/* All connections with more to do have a turn; true if some still have. */
-bool gb_conn_run_ready(struct gb_loop *loop);
-/* Writes what was appended outside of turns. True if there was something. */
-bool gb_conn_run_dirty(struct gb_loop *loop);
-void gb_conn_drain_all(struct gb_loop *loop);
-void gb_conn_cut_all(struct gb_loop *loop);
-
 void gb_conn_mark_ready(struct gb_conn *conn);
 void gb_conn_mark_dirty(struct gb_conn *conn);
 

@@ -8,7 +8,6 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "server/conn/conn_internal.h"
-#include "server/loop/loop_internal.h"
 #include "server/util/metrics.h"
 
 #define HOLD_PROGRESS_BYTES (2 * (uint64_t)65536) /* within hold_ms: the client keeps up */
@@ -28,7 +27,7 @@ static void append_piece(struct gb_pieces *pieces, struct gb_piece_out *piece)
 
 static struct gb_piece_out *take_owned(struct gb_conn *conn, size_t room, bool must)
 {
-    struct gb_conn_pools *pools = &conn->loop->internal->pools;
+    struct gb_conn_pools *pools = conn->loop->pools;
     struct gb_piece_out *piece = pools->blocks;
     if (room == GB_CONN_BLOCK_BYTES && piece != NULL) {
         pools->blocks = piece->next;
@@ -56,7 +55,7 @@ static struct gb_piece_out *take_owned(struct gb_conn *conn, size_t room, bool m
 
 static void free_owned(struct gb_conn *conn, struct gb_piece_out *piece)
 {
-    struct gb_conn_pools *pools = &conn->loop->internal->pools;
+    struct gb_conn_pools *pools = conn->loop->pools;
     bool is_block = piece->charge == sizeof(*piece) + GB_CONN_BLOCK_BYTES;
     bool wanted = atomic_load_explicit(&conn->loop->limits->waiters, memory_order_relaxed) > 0;
     if (is_block && pools->block_count < pools->blocks_most && !wanted) {
@@ -73,7 +72,7 @@ static void free_owned(struct gb_conn *conn, struct gb_piece_out *piece)
 /* The reader's bytes are not needed any more. */
 static void let_go(struct gb_conn *conn, struct gb_piece_out *piece)
 {
-    struct gb_conn_pools *pools = &conn->loop->internal->pools;
+    struct gb_conn_pools *pools = conn->loop->pools;
     if (piece->pending) {
         conn->sends->released = true;
     } else {
@@ -168,7 +167,7 @@ void gb_conn_put(struct gb_conn *conn, struct gb_pieces *pieces, const void *dat
 struct gb_piece_out *gb_conn_put_held(struct gb_conn *conn, struct gb_pieces *pieces,
                                       const struct goblin_chunk *chunk)
 {
-    struct gb_conn_pools *pools = &conn->loop->internal->pools;
+    struct gb_conn_pools *pools = conn->loop->pools;
     struct gb_piece_out *piece = pools->held;
     if (piece != NULL) {
         pools->held = piece->next;

@@ -6,7 +6,6 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "server/conn/conn_internal.h"
-#include "server/loop/loop_internal.h"
 #include "server/util/metrics.h"
 
 static bool is_first(const struct gb_send *send)
@@ -17,7 +16,7 @@ static bool is_first(const struct gb_send *send)
 static void free_send(struct gb_send *send)
 {
     struct gb_conn *conn = send->conn;
-    struct gb_conn_pools *pools = &conn->loop->internal->pools;
+    struct gb_conn_pools *pools = conn->loop->pools;
     gb_loop_leave(&conn->loop->request_line, &send->waiter);
     free(send->key);
     if (pools->send_count < pools->sends_most) {
@@ -33,7 +32,7 @@ static void free_send(struct gb_send *send)
 
 static struct gb_send *new_send(struct gb_loop *loop)
 {
-    struct gb_conn_pools *pools = &loop->internal->pools;
+    struct gb_conn_pools *pools = loop->pools;
     struct gb_send *send = pools->sends;
     if (send != NULL) {
         pools->sends = send->next;

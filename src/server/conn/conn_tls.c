@@ -10,7 +10,6 @@
 #include <string.h>
 
 #include "server/conn/conn_internal.h"
-#include "server/loop/loop_internal.h"
 #include "server/util/metrics.h"
 
 int gb_conn_tls_open(struct gb_conn *conn, struct gb_tls *tls)

@@ -17,8 +17,8 @@
 #include "server/conn/conn.h"
 #include "server/http/http_internal.h"
 #include "server/http/http_socket.h"
+#include "server/loop/context.h"
 #include "server/loop/log.h"
-#include "server/server.h"
 
 #define SOON_MS 1000 /* how often a client that is to send something is looked at */
 #define RUNS    4    /* of libmicrohttpd, in one round of the loop */
@@ -511,7 +511,7 @@ static int start(struct gb_loop *loop, const void *options, void **state,
         let_go(http);
         return rc;
     }
-    http->origin = gb_server_origin(loop->server);
+    http->origin = loop->context->origin;
     rc = http->origin == NULL ? GOBLIN_OK : gb_origin_start(http->origin, loop);
     if (rc >= 0) {
         rc = start_daemon(http, &http->plain, false);

@@ -8,8 +8,8 @@
 #include "base/clock.h"
 #include "server/conn/conn.h"
 #include "server/http/http_internal.h"
+#include "server/loop/context.h"
 #include "server/loop/log.h"
-#include "server/server.h"
 
 #define ALLOW_ALL  "GET, HEAD, PUT, DELETE, OPTIONS"
 #define ALLOW_READ "GET, HEAD, OPTIONS"

@@ -8,7 +8,7 @@
 
 #include "server/conn/conn.h"
 #include "server/http/http_internal.h"
-#include "server/server.h"
+#include "server/loop/context.h"
 
 /* ---- health -------------------------------------------------------------------------------- */
 
@@ -21,7 +21,7 @@ enum MHD_Result gb_http_health(struct gb_http_conn *conn, struct gb_http_input *
 enum MHD_Result gb_http_readiness(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     (void)input;
-    bool ready = gb_server_ready(conn->http->loop->server) && !conn->http->loop->draining;
+    bool ready = atomic_load(&conn->http->loop->context->ready) && !conn->http->loop->draining;
     return ready ? gb_http_answer_text(conn, 200, "ready")
                  : gb_http_answer_text(conn, 503, "not ready");
 }
@@ -51,10 +51,10 @@ static void put_store(FILE *out, struct goblin *store)
     }
 }
 
-static void put_gauges(FILE *out, struct gb_server *server)
+static void put_gauges(FILE *out, const struct gb_context *context)
 {
     struct gb_server_gauges gauges;
-    gb_server_read_gauges(server, &gauges);
+    context->read_gauges(context->server, &gauges);
 #define GB_X(name, help)                                                                           \
     put_head(out, "goblin_server_", #name, help, "gauge");                                         \
     (void)fprintf(out, "goblin_server_" #name " %" PRIu64 "\n", gauges.name);
@@ -62,7 +62,7 @@ static void put_gauges(FILE *out, struct gb_server *server)
 #undef GB_X
     put_head(out, "goblin_server_", "uptime_seconds", "since the server started", "gauge");
     (void)fprintf(out, "goblin_server_uptime_seconds %.3f\n",
-                  (double)gb_server_uptime_ms(server) / 1000);
+                  (double)gb_context_uptime_ms(context) / 1000);
 }
 
 static void put_counters(FILE *out, const struct gb_metrics_snapshot *snapshot)
@@ -120,7 +120,7 @@ static void put_latencies(FILE *out, const struct gb_metrics_snapshot *snapshot)
     }
 }
 
-static int write_metrics(struct gb_server *server, char **text, size_t *len)
+static int write_metrics(const struct gb_loop *loop, char **text, size_t *len)
 {
     struct gb_metrics_snapshot *snapshot = calloc(1, sizeof(*snapshot));
     FILE *out = snapshot != NULL ? open_memstream(text, len) : NULL;
@@ -128,9 +128,9 @@ static int write_metrics(struct gb_server *server, char **text, size_t *len)
         free(snapshot);
         return -1;
     }
-    gb_server_sum_metrics(server, snapshot);
-    put_store(out, gb_server_store(server));
-    put_gauges(out, server);
+    gb_context_sum_metrics(loop->context, snapshot);
+    put_store(out, loop->store);
+    put_gauges(out, loop->context);
     put_counters(out, snapshot);
     put_latencies(out, snapshot);
     free(snapshot);
@@ -142,7 +142,7 @@ enum MHD_Result gb_http_metrics(struct gb_http_conn *conn, struct gb_http_input 
     (void)input;
     char *text = NULL;
     size_t len = 0;
-    if (write_metrics(conn->http->loop->server, &text, &len) != 0) {
+    if (write_metrics(conn->http->loop, &text, &len) != 0) {
         free(text);
         return gb_http_answer_text(conn, 503, "no memory");
     }

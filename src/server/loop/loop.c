@@ -128,9 +128,8 @@ void gb_loop_give_bytes(struct gb_loop *loop, uint64_t bytes)
     if (atomic_load(&loop->limits->waiters) == 0) {
         return;
     }
-    const struct gb_loop_options *options = &loop->internal->options;
-    for (unsigned i = 0; i < *options->loop_count; i++) {
-        struct gb_loop *other = options->loops[i];
+    for (unsigned i = 0; i < loop->context->loop_count; i++) {
+        struct gb_loop *other = loop->context->loops[i];
         if (!atomic_exchange(&other->internal->wake_bytes, true) && other != loop) {
             notify(other);
         }
@@ -274,12 +273,12 @@ static void settle_round(struct gb_loop *loop)
     if (atomic_exchange(&internal->wake_bytes, false)) {
         wake_line(&loop->bytes_line);
     }
-    bool more = gb_conn_run_dirty(loop);
+    bool more = internal->options.conns->run_dirty(loop);
     for (int i = 0; i < ROUNDS_PER_PAUSE && (internal->touched || more); i++) {
         if (internal->touched) {
             poll_reader(loop);
         }
-        more = gb_conn_run_dirty(loop);
+        more = internal->options.conns->run_dirty(loop);
     }
     gb_log_flush(loop);
 }
@@ -313,7 +312,7 @@ static void keep_busy(uv_idle_t *idle)
 {
     struct gb_loop *loop = idle->data;
     gb_loop_refresh(loop);
-    (void)gb_conn_run_ready(loop);
+    loop->internal->options.conns->run_ready(loop);
 }
 
 static void close_handles(struct gb_loop *loop)
@@ -355,8 +354,8 @@ static void before_sleep(uv_prepare_t *prepare)
         close_handles(loop);
         return;
     }
-    bool asleep = loop->internal->pools.ready == NULL && loop->internal->pools.dirty == NULL &&
-                  !internal->touched && !atomic_load(&internal->wake_bytes);
+    bool asleep = internal->options.conns->is_idle(loop) && !internal->touched &&
+                  !atomic_load(&internal->wake_bytes);
     if (asleep) {
         (void)uv_idle_stop(&internal->busy);
     } else {
@@ -415,7 +414,7 @@ static void fill_in(struct gb_loop *loop, const struct gb_loop_options *options)
     internal->options = *options;
     internal->posts_last = &internal->posts;
     internal->tick_ms = INT64_MAX;
-    loop->server = options->server;
+    loop->context = options->context;
     loop->number = options->number;
     loop->store = options->store;
     loop->backend = options->backend;
@@ -453,12 +452,17 @@ int gb_loop_create(struct gb_loop **out, const struct gb_loop_options *options,
     if (rc < 0) {
         goto close_loop;
     }
+    what = "memory";
+    rc = options->conns->create(loop);
+    if (rc < 0) {
+        goto close_loop;
+    }
     what = "event loop";
-    gb_conn_pools_init(loop);
     rc = add_handles(loop);
     if (rc < 0) {
         close_handles(loop);
         (void)uv_run(&loop->uv, UV_RUN_DEFAULT);
+        options->conns->destroy(loop);
         goto close_loop;
     }
     uv_update_time(&loop->uv);
@@ -525,7 +529,7 @@ static void drain(struct gb_loop *loop)
             service->protocol->drain(loop, service->state);
         }
     }
-    gb_conn_drain_all(loop);
+    loop->internal->options.conns->drain_all(loop);
 }
 
 static void drain_posted(struct gb_post *post)
@@ -537,7 +541,7 @@ static void stop_posted(struct gb_post *post)
 {
     struct gb_loop *loop = owner_of(post, offsetof(struct gb_loop_internal, stop_post))->async.data;
     drain(loop);
-    gb_conn_cut_all(loop);
+    loop->internal->options.conns->cut_all(loop);
     for (unsigned i = 0; i < loop->internal->service_count; i++) {
         const struct gb_loop_service *service = &loop->internal->services[i];
         if (service->protocol->stop != NULL) {
@@ -614,7 +618,7 @@ void gb_loop_destroy(struct gb_loop *loop)
     if (loop == NULL) {
         return;
     }
-    gb_conn_pools_fini(loop);
+    loop->internal->options.conns->destroy(loop);
     goblin_reader_destroy(loop->reader);
     int rc = uv_loop_close(&loop->uv);
     GB_ASSERT(rc == 0);

@@ -24,15 +24,16 @@
 
 #include <goblin/reader.h>
 
+#include "server/loop/context.h"
 #include "server/loop/log.h"
 #include "server/util/limits.h"
 #include "server/util/wheel.h"
 
 struct gb_backend;
 struct gb_conn;
+struct gb_conn_pools;
 struct gb_loop;
 struct gb_protocol;
-struct gb_server;
 struct gb_work;
 
 #define GB_LOOP_LISTENERS_MAX 32u
@@ -79,9 +80,9 @@ struct gb_line {
 
 struct gb_loop {
     uv_loop_t uv;
-    struct gb_server *server;   /* [any] */
-    unsigned number;            /* [any] */
-    struct goblin *store;       /* [any] */
+    const struct gb_context *context; /* [any] */
+    unsigned number;                  /* [any] */
+    struct goblin *store;             /* [any] */
     struct gb_backend *backend; /* [any] the way to the store for all but counting and listing */
     struct gb_work *work;       /* [any] */
     struct gb_limits *limits;   /* [any] */
@@ -97,7 +98,8 @@ struct gb_loop {
     struct gb_line request_line; /* for gb_backend_read that said -EAGAIN */
 
     struct gb_log_buffer access_lines;
-    struct gb_conn *conns; /* all of this loop */
+    struct gb_conn *conns;       /* all of this loop */
+    struct gb_conn_pools *pools; /* created and owned by the connection layer */
     bool draining;
 
     struct gb_loop_internal *internal;
@@ -133,8 +135,20 @@ void gb_loop_leave(struct gb_line *line, struct gb_waiter *waiter);
 
 /* ---- for the server ------------------------------------------------------------------------ */
 
+/* How a loop drives the connection layer above it. All run on the loop's thread, except that
+ * `create` precedes its start and `destroy` follows its end. */
+struct gb_loop_conn_hooks {
+    int (*create)(struct gb_loop *loop); /* sets loop->pools; 0 or -ENOMEM */
+    void (*destroy)(struct gb_loop *loop);
+    void (*run_ready)(struct gb_loop *loop);     /* a turn for each connection with more to do */
+    bool (*run_dirty)(struct gb_loop *loop);     /* writes pending output; true if there was any */
+    bool (*is_idle)(const struct gb_loop *loop); /* neither of the two has work */
+    void (*drain_all)(struct gb_loop *loop);
+    void (*cut_all)(struct gb_loop *loop);
+};
+
 struct gb_loop_options {
-    struct gb_server *server;
+    const struct gb_context *context;
     unsigned number;
     struct goblin *store;
     struct gb_backend *backend;
@@ -142,8 +156,7 @@ struct gb_loop_options {
     struct gb_limits *limits;
     struct gb_log *log;
     struct goblin_reader_options reader;
-    struct gb_loop *const *loops; /* all of the server, this one too; borrowed */
-    const unsigned *loop_count;
+    const struct gb_loop_conn_hooks *conns;
     int64_t (*clock)(void *arg); /* monotonic milliseconds; NULL: CLOCK_MONOTONIC */
     void *clock_arg;
     goblin_clock_fn wall_clock; /* NULL: CLOCK_REALTIME */

@@ -66,11 +66,11 @@ static unsigned load_of(const struct gb_loop *loop)
 /* This loop, or one that has less to do. */
 static struct gb_loop *choose(struct gb_loop *loop)
 {
-    const struct gb_loop_options *options = &loop->internal->options;
+    const struct gb_context *context = loop->context;
     struct gb_loop *least = loop;
-    for (unsigned i = 0; i < *options->loop_count; i++) {
-        if (load_of(options->loops[i]) < load_of(least)) {
-            least = options->loops[i];
+    for (unsigned i = 0; i < context->loop_count; i++) {
+        if (load_of(context->loops[i]) < load_of(least)) {
+            least = context->loops[i];
         }
     }
     return least;

@@ -4,7 +4,6 @@
 
 #include <pthread.h>
 
-#include "server/conn/conn_internal.h"
 #include "server/loop/loop.h"
 #include "server/loop/work.h"
 
@@ -73,8 +72,6 @@ struct gb_loop_internal {
     bool stopping;
     bool handles_closed;
     unsigned handles; /* of connections, open or closing */
-
-    struct gb_conn_pools pools;
 };
 
 /* ---- loop_accept.c ------------------------------------------------------------------------- */

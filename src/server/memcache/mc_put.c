@@ -129,11 +129,11 @@ static void dropped(struct gb_mc_session *session, int result)
 void gb_mc_put_refuse(struct gb_mc_session *session, int fault)
 {
     const struct gb_mc_request *request = &session->event.request;
-    const struct gb_server_options *options = gb_server_options_of(session->home->loop->server);
+    const struct gb_context *context = session->home->loop->context;
     bool sets = request->verb == GB_MC_SET || (request->verb == GB_MC_MS && request->mode == 'S');
     session->fault = fault;
     gb_mc_session_count(session, GB_MC_COUNT_cmd_set);
-    if (sets && !compares(request) && options->store.mode == GOBLIN_MODE_CACHE) {
+    if (sets && !compares(request) && context->mode == GOBLIN_MODE_CACHE) {
         (void)gb_mc_session_new_change(session, GB_CHANGE_DELETE);
         gb_mc_session_change(session, dropped);
     } else {

@@ -162,7 +162,8 @@ static void refresh_certificates(struct gb_mc_session *session)
         gb_mc_session_say(session, GB_MC_LITERAL("Error TLS not enabled"));
         return;
     }
-    gb_server_reload(session->home->loop->server);
+    const struct gb_context *context = session->home->loop->context;
+    context->reload(context->server);
     gb_mc_session_say(session, GB_MC_LITERAL("OK"));
 }
 
@@ -175,7 +176,8 @@ static void shut_down(struct gb_mc_session *session)
     } else if (request->words == 1 ||
                (request->words == 2 && gb_mc_is(gb_mc_next_word(&rest), "graceful"))) {
         gb_conn_finish(session->conn);
-        gb_server_ask_to_end(session->home->loop->server);
+        const struct gb_context *context = session->home->loop->context;
+        context->shut_down(context->server);
     } else {
         gb_mc_session_say(session, GB_MC_LITERAL("CLIENT_ERROR invalid shutdown mode"));
     }

@@ -21,10 +21,10 @@
 #include "proto/mc_write.h"
 #include "server/backend/backend.h"
 #include "server/conn/conn.h"
+#include "server/loop/context.h"
 #include "server/loop/log.h"
 #include "server/memcache/mc_count.h"
 #include "server/memcache/memcache.h"
-#include "server/server.h"
 #include "server/util/metrics.h"
 
 /* The marks of an object (GOBLIN_MARKS) that are memcached's. */

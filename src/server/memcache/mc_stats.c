@@ -75,11 +75,11 @@ static void sum_counts(struct gb_memcache *memcache, uint64_t sums[GB_MC_COUNTER
 static void gather(struct gb_mc_session *session, struct figures *figures)
 {
     struct gb_memcache *memcache = session->home->memcache;
-    struct gb_server *server = session->home->loop->server;
+    const struct gb_context *context = session->home->loop->context;
     memset(figures, 0, sizeof(*figures));
     goblin_stats(session->home->loop->store, &figures->store);
-    gb_server_read_gauges(server, &figures->gauges);
-    gb_server_sum_metrics(server, &figures->metrics);
+    context->read_gauges(context->server, &figures->gauges);
+    gb_context_sum_metrics(context, &figures->metrics);
     (void)pthread_mutex_lock(&memcache->lock);
     sum_counts(memcache, figures->counts);
     for (size_t i = 0; i < GB_MC_COUNTER_COUNT; i++) {
@@ -106,7 +106,7 @@ static void put_process(struct gb_mc_session *session)
     struct rusage usage = {0};
     (void)getrusage(RUSAGE_SELF, &usage);
     put_number(session, "pid", (uint64_t)getpid());
-    put_number(session, "uptime", (uint64_t)gb_server_uptime_ms(loop->server) / 1000);
+    put_number(session, "uptime", (uint64_t)gb_context_uptime_ms(loop->context) / 1000);
     put_number(session, "time", (uint64_t)loop->wall_ms / 1000);
     put(session, "version", GB_MC_VERSION_TEXT);
     put_number(session, "pointer_size", 8 * sizeof(void *));
@@ -239,7 +239,7 @@ static void put_tls(struct gb_mc_session *session, const struct gb_tls_options *
 static void put_settings(struct gb_mc_session *session, const struct figures *figures)
 {
     const struct gb_memcache_options *options = &session->home->memcache->options;
-    const struct gb_server_options *server = gb_server_options_of(session->home->loop->server);
+    const struct gb_context *context = session->home->loop->context;
     const struct gb_listener *listener = gb_conn_listener(session->conn);
     const char *colon = strrchr(listener->address, ':');
     put_number(session, "maxbytes", figures->store.disk_bytes);
@@ -248,10 +248,10 @@ static void put_settings(struct gb_mc_session *session, const struct figures *fi
     put_number(session, "udpport", 0);
     put(session, "inter", listener->is_unix ? "NULL" : listener->address);
     put_number(session, "verbosity", 0);
-    put(session, "evictions", server->store.mode == GOBLIN_MODE_CACHE ? "on" : "off");
+    put(session, "evictions", context->mode == GOBLIN_MODE_CACHE ? "on" : "off");
     put(session, "domain_socket", listener->is_unix ? listener->address : "NULL");
     put_number(session, "num_threads", figures->gauges.loops);
-    put_number(session, "tcp_backlog", (uint64_t)(server->backlog > 0 ? server->backlog : 1024));
+    put_number(session, "tcp_backlog", (uint64_t)context->backlog);
     put(session, "cas_enabled", "yes");
     put(session, "auth_enabled_ascii", options->auth_file != NULL ? options->auth_file : "no");
     put(session, "flush_enabled", options->no_flush ? "no" : "yes");
@@ -318,14 +318,14 @@ static void walk_on(struct gb_post *post)
 {
     struct walk *walk = (struct walk *)post;
     struct gb_loop *home = walk->session->home->loop;
-    const struct gb_loop *here = gb_server_loop(home->server, walk->next);
+    const struct gb_loop *here = home->context->loops[walk->next];
     for (struct gb_conn *conn = gb_conn_next(here, NULL); conn != NULL;
          conn = gb_conn_next(here, conn)) {
         add_conn(walk, conn);
     }
     walk->next++;
-    if (walk->next < gb_server_loop_count(home->server)) {
-        gb_loop_post(gb_server_loop(home->server, walk->next), &walk->post);
+    if (walk->next < home->context->loop_count) {
+        gb_loop_post(home->context->loops[walk->next], &walk->post);
     } else {
         walk->post.run = walk_home;
         gb_loop_post(home, &walk->post);
@@ -342,7 +342,7 @@ static void list_conns(struct gb_mc_session *session)
     walk->session = session;
     walk->post.run = walk_on;
     gb_conn_pause(session->conn);
-    gb_loop_post(gb_server_loop(session->home->loop->server, 0), &walk->post);
+    gb_loop_post(session->home->loop->context->loops[0], &walk->post);
 }
 
 /* -------------------------------------------------------------------------------------------- */

@@ -1,0 +1,66 @@
+/*
+ * What a protocol may know of the server it runs in, and ask of it.
+ *
+ * The server fills in one context and hands it to every loop. Actions and figures that belong to
+ * higher layers are callbacks.
+ *
+ * Threads: any. All fields but `ready` are constant once the loops run.
+ */
+#ifndef GB_SERVER_CONTEXT_H
+#define GB_SERVER_CONTEXT_H
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+#include <goblin/goblin.h>
+
+#include "server/util/metrics.h"
+
+struct gb_loop;
+struct gb_origin;
+struct gb_server;
+
+/* X(name, help): as of now. */
+#define GB_SERVER_GAUGES(X)                                                                        \
+    X(connections, "connections open")                                                             \
+    X(connections_limit, "connections that may be open")                                           \
+    X(network_bytes, "bytes of the network budget in use")                                         \
+    X(network_budget_bytes, "the network budget")                                                  \
+    X(waiting, "connections that wait for bytes of the budget")                                    \
+    X(streams, "uploads under way")                                                                \
+    X(streams_waiting, "uploads that wait for another to end")                                     \
+    X(workers, "threads for what may block")                                                       \
+    X(workers_idle, "of these without work")                                                       \
+    X(jobs_waiting, "jobs that no worker has taken yet")                                           \
+    X(loops, "event loops")                                                                        \
+    X(draining, "1 from SIGTERM on")
+
+struct gb_server_gauges {
+#define GB_X(name, help) uint64_t name;
+    GB_SERVER_GAUGES(GB_X)
+#undef GB_X
+};
+
+struct gb_context {
+    struct gb_loop **loops;
+    unsigned loop_count;
+    struct gb_origin *origin; /* NULL: there is none */
+    enum goblin_mode mode;    /* of the store */
+    int backlog;
+    int64_t started_ms;
+    _Atomic bool
+        ready; /* the store is open, all listeners accept, and the server is not draining */
+
+    struct gb_server *server; /* the argument of the callbacks */
+    void (*read_gauges)(struct gb_server *server, struct gb_server_gauges *gauges);
+    void (*reload)(struct gb_server *server);    /* as SIGHUP does */
+    void (*shut_down)(struct gb_server *server); /* as SIGTERM does */
+};
+
+int64_t gb_context_uptime_ms(const struct gb_context *context);
+
+/* Adds the metrics of all loops to `snapshot`. */
+void gb_context_sum_metrics(const struct gb_context *context, struct gb_metrics_snapshot *snapshot);
+
+#endif
