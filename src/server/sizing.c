@@ -50,12 +50,13 @@ static uint64_t plan_memory(struct gb_sizing *sizing, const struct gb_server_opt
     sizing->memory_bytes = memory;
     sizing->limits = limits.set;
     sizing->store_memory_bytes = memory - gb_min(memory, limits.set.network_bytes);
-    if (memory <= host->memory_bytes) {
+    if (memory < host->memory_bytes) {
         return sizing->store_memory_bytes;
     }
     char asked[GB_UNITS_TEXT];
     char limit[GB_UNITS_TEXT];
-    gb_explain_set(next_warning(sizing), "memory of %s exceeds the %s available to this process",
+    gb_explain_set(next_warning(sizing),
+                   "memory of %s does not fit in the %s available to this process",
                    gb_units_format_size(asked, sizeof(asked), memory),
                    gb_units_format_size(limit, sizeof(limit), host->memory_bytes));
     return gb_sizing_default_memory(host, sizing->store_memory_bytes);
