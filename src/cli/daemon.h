@@ -17,7 +17,8 @@
 void gb_daemon_use_all_files(void);
 
 /* Raises the limit on open files to at least `wanted`, the hard one too where that is allowed, and
- * otherwise as far as it goes. Returns GB_DAEMON_CONTINUE, or EX_OSERR if it stays below `needed`. */
+ * otherwise as far as it goes. Returns GB_DAEMON_CONTINUE, or EX_OSERR if it stays below
+ * `needed`. */
 int gb_daemon_raise_files(unsigned wanted, unsigned needed);
 
 /* Core dumps as large as is allowed, or EX_OSERR. */

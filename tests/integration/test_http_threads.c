@@ -132,7 +132,8 @@ static void pipeline__takes_rounds(void **state)
     gb_serve_start(serve);
     int fd = gb_client_open(serve);
     put(fd, "/object", 10, 1, 201);
-    struct rounds rounds = {.post = {.run = begin_counting}, .loop = serve->server->loops[0]};
+    struct rounds rounds = {.post = {.run = begin_counting},
+                            .loop = gb_server_loop(serve->server, 0)};
     gb_loop_post(rounds.loop, &rounds.post);
     gb_await(atomic_load(&rounds.count) > 0);
     const char one[] = "GET /object HTTP/1.1\r\nHost: test\r\n\r\n";
