@@ -7,10 +7,16 @@ set -uo pipefail
 need varnishtest
 
 scripts=$GOBLIN_SOURCE/tests/e2e/http
+# libmicrohttpd gives some responses itself. A line that ends in "# mhd N" is for its version N.x.
+major=$(python3 -c 'import ctypes
+version = ctypes.CDLL("libmicrohttpd.so.12").MHD_get_version
+version.restype = ctypes.c_char_p
+print(version().decode().split(".")[0])') || exit 1
 serve
 for script in "$scripts"/*.vtc; do
     checks=$((checks + 1))
-    varnishtest -t 60 -D addr="${http%:*}" -D port="${http##*:}" "$script" >vtc.log 2>&1 ||
+    sed -e "s/ # mhd $major\$//" -e '/ # mhd [0-9]$/d' "$script" >script.vtc
+    varnishtest -t 60 -D addr="${http%:*}" -D port="${http##*:}" script.vtc >vtc.log 2>&1 ||
         fail "$(basename "$script"): $(grep -E '^----' vtc.log | head -5)"
 done
 # It can fail.
