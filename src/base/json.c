@@ -52,31 +52,20 @@ static size_t sequence_length(const unsigned char *text, size_t len)
     return point < least[need] || point > 0x10ffff || is_surrogate ? 0 : need;
 }
 
-static void put_escaped(struct gb_json *json, unsigned char c)
+size_t gb_json_escape(char out[GB_JSON_ESCAPE_BYTES], unsigned char c, enum gb_json_escaping how)
 {
-    switch (c) {
-    case '"':
-        put(json, "\\\"");
-        break;
-    case '\\':
-        put(json, "\\\\");
-        break;
-    case '\n':
-        put(json, "\\n");
-        break;
-    case '\r':
-        put(json, "\\r");
-        break;
-    case '\t':
-        put(json, "\\t");
-        break;
-    default:
-        if (c < 0x20 || c == 0x7f) {
-            (void)fprintf(json->file, "\\u%04x", c);
-        } else {
-            (void)fputc(c, json->file);
-        }
+    static const char specials[] = "\"\\\n\r\t";
+    static const char letters[] = "\"\\nrt";
+    const char *special = memchr(specials, c, sizeof(specials) - 1);
+    if (special != NULL && how == GB_JSON_ESCAPE_SHORT) {
+        return (size_t)snprintf(out, GB_JSON_ESCAPE_BYTES, "\\%c", letters[special - specials]);
     }
+    if (special != NULL || c < 0x20 || c >= 0x7f) {
+        return (size_t)snprintf(out, GB_JSON_ESCAPE_BYTES, "\\u%04x", c);
+    }
+    out[0] = (char)c;
+    out[1] = '\0';
+    return 1;
 }
 
 static void put_quoted(struct gb_json *json, const char *text, size_t len)
@@ -86,7 +75,9 @@ static void put_quoted(struct gb_json *json, const char *text, size_t len)
     for (size_t i = 0; i < len;) {
         size_t step = sequence_length(bytes + i, len - i);
         if (step == 1) {
-            put_escaped(json, bytes[i]);
+            char escaped[GB_JSON_ESCAPE_BYTES];
+            (void)gb_json_escape(escaped, bytes[i], GB_JSON_ESCAPE_SHORT);
+            put(json, escaped);
         } else if (step == 0) {
             put(json, "\\ufffd");
             step = 1;

@@ -57,4 +57,15 @@ void gb_json_null(struct gb_json *json, const char *name);
 /* Ends the document with a newline and flushes. Errors: -EIO if anything was not written. */
 int gb_json_finish(struct gb_json *json);
 
+enum { GB_JSON_ESCAPE_BYTES = 7 };
+
+enum gb_json_escaping {
+    GB_JSON_ESCAPE_SHORT,   /* \n, \" and the like where JSON has them */
+    GB_JSON_ESCAPE_NUMERIC, /* always \u00NN */
+};
+
+/* Writes the code point U+00`c` as it appears in a JSON string, NUL-terminated and in printable
+ * ASCII. Returns its length, which is 1 if it needs no escape. */
+size_t gb_json_escape(char out[GB_JSON_ESCAPE_BYTES], unsigned char c, enum gb_json_escaping how);
+
 #endif

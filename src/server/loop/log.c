@@ -13,6 +13,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/json.h"
 #include "server/loop/loop.h"
 
 #define LINE_BYTES    8192u
@@ -65,13 +66,12 @@ static void put_quoted(struct line *line, const char *text, size_t len)
     put_text(line, "\"");
     for (size_t i = 0; i < len; i++) {
         unsigned char c = (unsigned char)text[i];
-        if (c >= 0x20 && c < 0x7f && c != '"' && c != '\\') {
-            put(line, text + i, 1);
-            continue;
+        char code[GB_JSON_ESCAPE_BYTES];
+        size_t n = gb_json_escape(code, c, GB_JSON_ESCAPE_NUMERIC);
+        if (n > 1 && !line->json) {
+            n = (size_t)snprintf(code, sizeof(code), "\\x%02x", c);
         }
-        char code[8];
-        int n = snprintf(code, sizeof(code), line->json ? "\\u%04x" : "\\x%02x", c);
-        put(line, code, (size_t)n);
+        put(line, code, n);
     }
     put_text(line, "\"");
 }
