@@ -116,6 +116,10 @@ static void relative_json__refuses_what_kv_does_not_write(void **state)
     }
     assert_int_equal(read_json("[\n\n7]"), -EBADMSG);
     assert_non_null(strstr(error.text, "line 3"));
+    assert_int_equal(
+        read_json("[{\"engine\":\"e,\",\"workload\":\"w\",\n\"step\":\"s\",\"qps\":1},\n\n{}\n]"),
+        -EBADMSG);
+    assert_non_null(strstr(error.text, "line 4"));
 }
 
 /* ---- db_bench ------------------------------------------------------------------------------- */
