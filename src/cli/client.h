@@ -20,7 +20,7 @@
 
 #include <goblin/error.h>
 
-#include "cli/options.h"
+#include "base/options.h"
 #include "server/tls/tls_client.h"
 
 #define GB_CLIENT_BUFFER 65536u /* a head must fit */

@@ -12,7 +12,7 @@
 
 #include <stddef.h>
 
-#include "cli/options.h"
+#include "base/options.h"
 
 extern const struct gb_option gb_config_options[];
 

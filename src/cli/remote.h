@@ -12,8 +12,8 @@
 
 #include <goblin/goblin.h>
 
+#include "base/options.h"
 #include "cli/client.h"
-#include "cli/options.h"
 #include "cli/say.h"
 #include "cli/text.h"
 

@@ -2,7 +2,7 @@
 #ifndef GB_CLI_SERVE_HTTP_H
 #define GB_CLI_SERVE_HTTP_H
 
-#include "cli/options.h"
+#include "base/options.h"
 #include "server/http/http.h"
 
 /* As the command line has them. */

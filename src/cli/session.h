@@ -7,7 +7,7 @@
 
 #include <goblin/goblin.h>
 
-#include "cli/options.h"
+#include "base/options.h"
 #include "cli/say.h"
 
 #define GB_SESSION_DIRS_MAX 64u

@@ -9,8 +9,8 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+#include "base/options.h"
 #include "cli/config.h"
-#include "cli/options.h"
 #include "cli/remote.h"
 #include "cli/say.h"
 #include "cli/session.h"

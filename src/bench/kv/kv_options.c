@@ -158,37 +158,37 @@ static int take_rocksdb_lib(void *target, const char *text, struct goblin_error 
 /* ---- the table ----------------------------------------------------------------------------- */
 
 #define ROW(kind, name, field, value, help)                                                        \
-    GB_FLAG_ROW(kind, name, gb_kv_options, field, value, help)
+    GB_OPTION_ROW(kind, name, gb_kv_options, field, value, help)
 #define LIMITED(kind, name, field, least, most, value, help)                                       \
-    GB_FLAG_LIMITED(kind, name, gb_kv_options, field, least, most, value, help)
+    GB_OPTION_LIMITED(kind, name, gb_kv_options, field, least, most, value, help)
 
-static const struct gb_flag kv_flags[] = {
-    ROW(TEXT, "dir", dir, "SCRATCH",
+static const struct gb_option kv_flags[] = {
+    ROW(NAME, "dir", dir, "SCRATCH",
         "where the engines store; a directory is made in it and removed afterwards"),
-    ROW(TEXT, "json", json, "FILE", "where the figures go, for goblin-bench relative"),
+    ROW(NAME, "json", json, "FILE", "where the figures go, for goblin-bench relative"),
     {.name = "engines",
-     .kind = GB_FLAG_CUSTOM,
+     .kind = GB_OPTION_CUSTOM,
      .value = "A,B,...",
      .take = take_engines,
      .help = "default goblin,rocksdb"},
     {.name = "workload",
-     .kind = GB_FLAG_CUSTOM,
+     .kind = GB_OPTION_CUSTOM,
      .value = "A,B,...",
      .take = take_workloads,
      .help = "of byrx, iobuf and iodir; default all"},
     {.name = "steps",
-     .kind = GB_FLAG_CUSTOM,
+     .kind = GB_OPTION_CUSTOM,
      .value = "A,B,...",
      .take = take_steps,
      .help = "in this order; default fillseq,overwritesome,revrangeww,fwdrangeww,readww,overwrite"},
     {.name = "rocksdb-lib",
-     .kind = GB_FLAG_CUSTOM,
+     .kind = GB_OPTION_CUSTOM,
      .value = "[LABEL=]PATH",
      .take = take_rocksdb_lib,
      .help = "a RocksDB to load, once for each build; default librocksdb.so.7.8, or librocksdb.so"},
-    ROW(TEXT, "leveldb-lib", leveldb_lib.path, "PATH",
+    ROW(NAME, "leveldb-lib", leveldb_lib.path, "PATH",
         "the LevelDB to load; default libleveldb.so.1d"),
-    ROW(TEXT, "lmdb-lib", lmdb_lib.path, "PATH", "the LMDB to load; default liblmdb.so.0"),
+    ROW(NAME, "lmdb-lib", lmdb_lib.path, "PATH", "the LMDB to load; default liblmdb.so.0"),
     LIMITED(COUNT, "keys", keys, 1000, 1e10, "N", "default 2M"),
     LIMITED(SIZE, "key-size", key_bytes, GB_KV_KEY_LEAST, GB_KV_KEY_MOST, "SIZE", "default 20"),
     LIMITED(SIZE, "value-size", value_bytes, GB_KV_VALUE_LEAST, GB_KV_VALUE_MOST, "SIZE",
@@ -222,7 +222,7 @@ static const struct gb_flag kv_flags[] = {
     LIMITED(COUNT, "background-jobs", background_jobs, 1, 64, "N", "of trees; default 3"),
     LIMITED(REAL, "bloom-bits", bloom_bits, 1, 100, "X", "a key, of trees; default 10"),
     ROW(COUNT, "seed", seed, "N", "of values and choices; default 1"),
-    ROW(SWITCH, "keep", keep, NULL, "leave the scratch directory behind"),
+    ROW(FLAG, "keep", keep, NULL, "leave the scratch directory behind"),
     {.name = NULL},
 };
 

@@ -278,21 +278,21 @@ static int micro_write(const struct gb_micro_options *options, const struct micr
 
 #define AT(field) offsetof(struct gb_micro_options, field)
 
-static const struct gb_flag micro_flags[] = {
+static const struct gb_option micro_flags[] = {
     {.name = "dir",
-     .kind = GB_FLAG_TEXT,
+     .kind = GB_OPTION_NAME,
      .offset = AT(dir),
      .value = "SCRATCH",
      .help = "where stores are made, one at a time, and removed"},
     {.name = "scale",
-     .kind = GB_FLAG_REAL,
+     .kind = GB_OPTION_REAL,
      .offset = AT(scale),
-     .least = 1e-4,
-     .most = 16,
+     .real_least = 1e-4,
+     .real_most = 16,
      .value = "X",
      .help = "of objects and operations; default 1: needs 4 GiB of disk, 2 of RAM"},
     {.name = "out",
-     .kind = GB_FLAG_TEXT,
+     .kind = GB_OPTION_NAME,
      .offset = AT(out),
      .value = "FILE",
      .help = "the figures as JSON"},

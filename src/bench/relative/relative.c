@@ -19,15 +19,15 @@ struct relative_options {
     bool markdown;
 };
 
-static const struct gb_flag relative_flags[] = {
-    GB_FLAG_ROW(TEXT, "base", relative_options, base, "TEXT",
-                "the column whose name begins so; default the first one of the first file"),
-    GB_FLAG_ROW(TEXT, "engine", relative_options, engine, "NAME", "only columns of this engine"),
-    GB_FLAG_LIMITED(REAL, "threshold", relative_options, threshold, 0, 100, "PERCENT",
-                    "slower by more is a regression; default 5"),
-    GB_FLAG_ROW(SWITCH, "markdown", relative_options, markdown, NULL, "print tables as Markdown"),
-    GB_FLAG_ROW(TEXT, "out", relative_options, out, "RESULTS",
-                "where relative.md and the plots go, besides being printed"),
+static const struct gb_option relative_flags[] = {
+    GB_OPTION_ROW(NAME, "base", relative_options, base, "TEXT",
+                  "the column whose name begins so; default the first one of the first file"),
+    GB_OPTION_ROW(NAME, "engine", relative_options, engine, "NAME", "only columns of this engine"),
+    GB_OPTION_LIMITED(REAL, "threshold", relative_options, threshold, 0, 100, "PERCENT",
+                      "slower by more is a regression; default 5"),
+    GB_OPTION_ROW(FLAG, "markdown", relative_options, markdown, NULL, "print tables as Markdown"),
+    GB_OPTION_ROW(NAME, "out", relative_options, out, "RESULTS",
+                  "where relative.md and the plots go, besides being printed"),
     {.name = NULL},
 };
 

@@ -1,13 +1,14 @@
 /* The command line of goblin-bench simulate. */
 #include <errno.h>
-#include <getopt.h>
 #include <limits.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/explain.h"
 #include "base/json.h"
+#include "base/options.h"
 #include "base/units.h"
 #include "bench/report/simulate.h"
 
@@ -18,7 +19,7 @@ struct simulate_options {
     const char *directory; /* of the plot; NULL = that of reads.csv */
     uint64_t rate_bps;
     bool is_json;
-    bool is_plotted;
+    bool no_plot;
 };
 
 static const char usage[] =
@@ -31,46 +32,43 @@ static const char usage[] =
     "  --out DIR     where link.dat and link.svg go (beside READS.CSV)\n"
     "  --no-plot     leave out the plot over 100 Mbit/s to 100 Gbit/s\n";
 
+static int take_rate(void *settings, const char *text, struct goblin_error *error)
+{
+    struct simulate_options *options = settings;
+    if (gb_units_parse_rate(text, &options->rate_bps) < 0 || options->rate_bps == 0) {
+        return gb_explain_option(error, "\"%s\" is not a rate such as 937mbit", text);
+    }
+    return 0;
+}
+
 /* 0 = go on, 1 = help was printed, negative = a complaint was. */
 static int parse_options(struct simulate_options *options, int argc, char **argv)
 {
-    static const struct option names[] = {
-        {"rate", required_argument, NULL, 'r'}, {"json", no_argument, NULL, 'j'},
-        {"out", required_argument, NULL, 'o'},  {"no-plot", no_argument, NULL, 'n'},
-        {"help", no_argument, NULL, 'h'},       {NULL, 0, NULL, 0},
+    static const struct gb_option table[] = {
+        {.name = "rate", .kind = GB_OPTION_CUSTOM, .value = "RATE", .take = take_rate},
+        GB_OPTION_ROW(FLAG, "json", simulate_options, is_json, NULL, NULL),
+        GB_OPTION_ROW(TEXT, "out", simulate_options, directory, "DIR", NULL),
+        GB_OPTION_ROW(FLAG, "no-plot", simulate_options, no_plot, NULL, NULL),
+        {.name = "help", .letter = 'h', .kind = GB_OPTION_HELP},
+        {0},
     };
-    *options = (struct simulate_options){.rate_bps = STUDY_RATE_BPS, .is_plotted = true};
-    int name;
-    optind = 1;
-    while ((name = getopt_long(argc, argv, "h", names, NULL)) != -1) {
-        switch (name) {
-        case 'r':
-            if (gb_units_parse_rate(optarg, &options->rate_bps) < 0 || options->rate_bps == 0) {
-                (void)fprintf(stderr, "--rate: \"%s\" is not a rate such as 937mbit\n", optarg);
-                return -EINVAL;
-            }
-            break;
-        case 'j':
-            options->is_json = true;
-            break;
-        case 'o':
-            options->directory = optarg;
-            break;
-        case 'n':
-            options->is_plotted = false;
-            break;
-        case 'h':
-            (void)fputs(usage, stdout);
-            return 1;
-        default:
-            return -EINVAL;
-        }
+    *options = (struct simulate_options){.rate_bps = STUDY_RATE_BPS};
+    struct goblin_error error;
+    int first = gb_options_parse(&(struct gb_option_group){"", table, options}, 1, argc, argv,
+                                 false, &error);
+    if (first < 0) {
+        (void)fprintf(stderr, "%s\n", error.text);
+        return -EINVAL;
     }
-    if (optind + 1 != argc) {
+    if (first == 0) {
+        (void)fputs(usage, stdout);
+        return 1;
+    }
+    if (first + 1 != argc) {
         (void)fputs(usage, stderr);
         return -EINVAL;
     }
-    options->reads_path = argv[optind];
+    options->reads_path = argv[first];
     return 0;
 }
 
@@ -171,21 +169,21 @@ int gb_cmd_simulate(int argc, char **argv)
     struct goblin_error error = {{0}};
     simulation->rates_bps[0] = options.rate_bps;
     simulation->rate_count = 1;
-    if (options.is_plotted || options.is_json) {
+    if (!options.no_plot || options.is_json) {
         simulation->rate_count +=
             gb_simulate_plot_rates(simulation->rates_bps + 1, GB_SIMULATE_RATES_MAX - 1);
     }
     result = gb_simulate_run(simulation, options.reads_path, &error);
     if (result == 0 && simulation->engine_count == 0) {
         result = -EINVAL;
-        (void)snprintf(error.text, sizeof(error.text), "%s: no requests", options.reads_path);
+        gb_explain_set(&error, "%s: no requests", options.reads_path);
     }
     if (result == 0 && options.is_json) {
         result = print_json(simulation);
     } else if (result == 0) {
         print_table(simulation);
     }
-    if (result == 0 && options.is_plotted) {
+    if (result == 0 && !options.no_plot) {
         result = plot(simulation, &options, &error);
     }
     free(simulation);

@@ -32,26 +32,26 @@ static int take_custom(void *target, const char *text, struct goblin_error *erro
 
 #define AT(field) offsetof(struct target, field)
 
-static const struct gb_flag flags[] = {
-    {.name = "text", .kind = GB_FLAG_TEXT, .offset = AT(text), .value = "NAME", .help = "a name"},
-    {.name = "size", .kind = GB_FLAG_SIZE, .offset = AT(size), .value = "SIZE", .help = "a size"},
-    {.name = "rate", .kind = GB_FLAG_RATE, .offset = AT(rate), .value = "RATE", .help = "a rate"},
+static const struct gb_option flags[] = {
+    {.name = "text", .kind = GB_OPTION_NAME, .offset = AT(text), .value = "NAME", .help = "a name"},
+    {.name = "size", .kind = GB_OPTION_SIZE, .offset = AT(size), .value = "SIZE", .help = "a size"},
+    {.name = "rate", .kind = GB_OPTION_RATE, .offset = AT(rate), .value = "RATE", .help = "a rate"},
     {.name = "count",
-     .kind = GB_FLAG_COUNT,
+     .kind = GB_OPTION_COUNT,
      .offset = AT(count),
      .least = 2,
      .most = 9,
      .value = "N",
      .help = "a count"},
     {.name = "real",
-     .kind = GB_FLAG_REAL,
+     .kind = GB_OPTION_REAL,
      .offset = AT(real),
-     .most = 3,
+     .real_most = 3,
      .value = "X",
      .help = "a number"},
-    {.name = "on", .kind = GB_FLAG_SWITCH, .offset = AT(on), .help = "a switch"},
+    {.name = "on", .kind = GB_OPTION_FLAG, .offset = AT(on), .help = "a switch"},
     {.name = "custom",
-     .kind = GB_FLAG_CUSTOM,
+     .kind = GB_OPTION_CUSTOM,
      .value = "WORD",
      .take = take_custom,
      .help = "a word"},
@@ -117,6 +117,16 @@ static void flags_parse__refuses_what_it_cannot_read(void **state)
     assert_string_equal(error.text, "--custom: not good");
 }
 
+static void flags_parse__gives_an_ambiguous_abbreviation_to_the_first_flag(void **state)
+{
+    (void)state;
+    struct target target;
+    struct goblin_error error;
+    assert_int_equal(parse(&target, &error, "--c", "5"), 0);
+    assert_int_equal(target.count, 5);
+    assert_int_equal(parse(&target, &error, "--help", "--other"), 1);
+}
+
 static void flags_parse__asks_for_help(void **state)
 {
     (void)state;
@@ -142,6 +152,7 @@ int main(void)
         cmocka_unit_test(flags_parse__fills_every_kind),
         cmocka_unit_test(flags_parse__names_flag_and_limit_when_a_number_is_outside),
         cmocka_unit_test(flags_parse__refuses_what_it_cannot_read),
+        cmocka_unit_test(flags_parse__gives_an_ambiguous_abbreviation_to_the_first_flag),
         cmocka_unit_test(flags_parse__asks_for_help),
         cmocka_unit_test(flags_command__repeats_what_was_typed_as_far_as_it_fits),
     };

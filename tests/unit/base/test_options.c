@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "cli/options.h"
+#include "base/options.h"
 
 struct settings {
     bool quick;

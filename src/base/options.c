@@ -1,0 +1,285 @@
+/* Option tables over getopt_long: parsing into settings structs. */
+#include "base/options.h"
+
+#include <errno.h>
+#include <getopt.h>
+#include <string.h>
+#include <strings.h>
+
+#include "base/assert.h"
+#include "base/units.h"
+
+/* getopt_long's answers for long options: outside the range of characters. */
+enum { LONG_BASE = 256, LETTERS_MAX = 2 * GB_OPTIONS_MAX + 3 };
+
+/* ---- values -------------------------------------------------------------------------------- */
+
+/* Each function here returns whether it accepts value->text for value->row. If not, value->problem
+ * says why; it starts as GB_PROBLEM_MALFORMED. */
+
+static bool take_choice(const struct gb_option_rejection *value, int *out)
+{
+    const char *word = value->row->value;
+    size_t text_len = strlen(value->text);
+    for (int i = 0;; i++) {
+        size_t len = strcspn(word, "|");
+        if (len == text_len && memcmp(word, value->text, len) == 0) {
+            *out = i;
+            return true;
+        }
+        if (word[len] == '\0') {
+            return false;
+        }
+        word += len + 1;
+    }
+}
+
+static bool take_number(struct gb_option_rejection *value, uint64_t *out)
+{
+    const struct gb_option *row = value->row;
+    uint64_t number = 0;
+    int result = row->kind == GB_OPTION_SIZE       ? gb_units_parse_size(value->text, &number)
+                 : row->kind == GB_OPTION_DURATION ? gb_units_parse_duration(value->text, &number)
+                 : row->kind == GB_OPTION_RATE     ? gb_units_parse_rate(value->text, &number)
+                                                   : gb_units_parse_count(value->text, &number);
+    if (result != 0) {
+        value->problem = result == -ERANGE ? GB_PROBLEM_OVERFLOW : GB_PROBLEM_MALFORMED;
+        return false;
+    }
+    if (row->kind == GB_OPTION_DURATION) {
+        number /= 1000000;
+    }
+    if (number < row->least || (row->most != 0 && number > row->most)) {
+        value->problem = number < row->least ? GB_PROBLEM_BELOW : GB_PROBLEM_ABOVE;
+        return false;
+    }
+    *out = number;
+    return true;
+}
+
+static bool take_real(const struct gb_option_rejection *value, double *out)
+{
+    double number = 0;
+    if (gb_units_parse_real(value->text, value->row->real_least, value->row->real_most, &number) <
+        0) {
+        return false;
+    }
+    *out = number;
+    return true;
+}
+
+static bool take_flag(const struct gb_option_rejection *value, bool *out)
+{
+    static const char *const words[] = {"no", "yes", "false", "true", "off", "on", "0", "1"};
+    for (size_t i = 0; i < sizeof(words) / sizeof(words[0]); i++) {
+        if (strcasecmp(value->text, words[i]) == 0) {
+            *out = i % 2 == 1;
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool take_item(struct gb_option_rejection *value, struct gb_option_list *list,
+                      enum gb_option_source source)
+{
+    if (list->source != source) {
+        *list = (struct gb_option_list){.source = source};
+    }
+    if (list->count == GB_OPTION_LIST_MAX) {
+        value->problem = GB_PROBLEM_ABOVE;
+        return false;
+    }
+    list->items[list->count++] = value->text;
+    return true;
+}
+
+static bool take_value(struct gb_option_rejection *value, void *settings,
+                       enum gb_option_source source, struct goblin_error *error)
+{
+    const struct gb_option *row = value->row;
+    void *member = (char *)settings + row->offset;
+    value->problem = GB_PROBLEM_MALFORMED;
+    switch (row->kind) {
+    case GB_OPTION_FLAG:
+        return take_flag(value, member);
+    case GB_OPTION_NAME:
+    case GB_OPTION_TEXT:
+        if (row->kind == GB_OPTION_NAME && value->text[0] == '\0') {
+            return false;
+        }
+        memcpy(member, &value->text, sizeof(value->text));
+        return true;
+    case GB_OPTION_SIZE:
+    case GB_OPTION_DURATION:
+    case GB_OPTION_COUNT:
+    case GB_OPTION_RATE:
+        return take_number(value, member);
+    case GB_OPTION_REAL:
+        return take_real(value, member);
+    case GB_OPTION_CHOICE:
+        return take_choice(value, member);
+    case GB_OPTION_LIST:
+        return take_item(value, member, source);
+    case GB_OPTION_CUSTOM:
+        value->problem = GB_PROBLEM_CUSTOM;
+        return row->take(settings, value->text, error) >= 0;
+    case GB_OPTION_HELP:
+        break;
+    }
+    return false;
+}
+
+int gb_options_set(const struct gb_option_group *groups, size_t group_count, const char *name,
+                   const char *text, enum gb_option_source source, struct goblin_error *error)
+{
+    for (size_t i = 0; i < group_count; i++) {
+        for (const struct gb_option *row = groups[i].options; row->name != NULL; row++) {
+            if (strcmp(row->name, name) != 0) {
+                continue;
+            }
+            struct gb_option_rejection value = {.row = row, .text = text};
+            if (take_value(&value, groups[i].settings, source, error)) {
+                return GOBLIN_OK;
+            }
+            gb_options_explain(&value, error);
+            return GOBLIN_EOPTION;
+        }
+    }
+    return GOBLIN_MISS;
+}
+
+/* ---- command lines ------------------------------------------------------------------------- */
+
+struct parser {
+    struct option longs[GB_OPTIONS_MAX + 1];
+    const struct gb_option *rows[GB_OPTIONS_MAX];
+    void *settings[GB_OPTIONS_MAX];
+    size_t count;
+    char letters[LETTERS_MAX];
+    const struct gb_option_syntax *syntax;
+};
+
+static void add_row(struct parser *parser, const struct gb_option *row, void *settings)
+{
+    GB_ASSERT(parser->count < GB_OPTIONS_MAX);
+    size_t index = parser->count++;
+    parser->rows[index] = row;
+    parser->settings[index] = settings;
+    bool takes_value = row->kind != GB_OPTION_FLAG && row->kind != GB_OPTION_HELP;
+    /* getopt_long sees no ambiguity between options that differ only in their names. */
+    parser->longs[index] = (struct option){
+        .name = row->name,
+        .has_arg = takes_value ? required_argument : no_argument,
+        .val = parser->syntax->first_match_wins ? 0 : LONG_BASE + (int)index,
+    };
+    if (row->letter != 0) {
+        GB_ASSERT(!parser->syntax->first_match_wins);
+        size_t len = strlen(parser->letters);
+        parser->letters[len++] = row->letter;
+        if (takes_value) {
+            parser->letters[len++] = ':';
+        }
+        parser->letters[len] = '\0';
+    }
+}
+
+/* The row of a long option's `val` or of a letter; parser->count if there is none. */
+static size_t find_row(const struct parser *parser, int answer)
+{
+    if (answer >= LONG_BASE) {
+        return (size_t)(answer - LONG_BASE);
+    }
+    for (size_t i = 0; answer != 0 && i < parser->count; i++) {
+        if (parser->rows[i]->letter == answer) {
+            return i;
+        }
+    }
+    return parser->count;
+}
+
+/* What getopt_long rejected: an unknown option ('?') or a missing argument (':'). */
+static struct gb_option_rejection rejection_of(const struct parser *parser, int answer, char **argv)
+{
+    size_t index = find_row(parser, optopt);
+    struct gb_option_rejection rejection = {
+        .problem = GB_PROBLEM_UNKNOWN,
+        .row = index < parser->count ? parser->rows[index] : NULL,
+        .text = argv[optind - 1],
+        .command = argv[0],
+    };
+    if (answer == ':') {
+        rejection.problem = GB_PROBLEM_MISSING_VALUE;
+    } else if (optopt >= LONG_BASE) {
+        rejection.problem = GB_PROBLEM_UNWANTED_VALUE;
+    } else {
+        rejection.letter = (char)optopt;
+    }
+    return rejection;
+}
+
+static int reject(const struct parser *parser, struct gb_option_rejection rejection,
+                  struct goblin_error *error)
+{
+    (parser->syntax->explain != NULL ? parser->syntax->explain : gb_options_explain)(&rejection,
+                                                                                     error);
+    return GOBLIN_EOPTION;
+}
+
+/* A command line that is read again says everything anew, lists too. */
+static void forget_list(const struct gb_option *row, void *settings)
+{
+    struct gb_option_list *list = (void *)((char *)settings + row->offset);
+    if (row->kind == GB_OPTION_LIST && list->source == GB_SOURCE_COMMAND) {
+        *list = (struct gb_option_list){.count = 0};
+    }
+}
+
+int gb_options_parse_with(const struct gb_option_group *groups, size_t group_count, int argc,
+                          char **argv, const struct gb_option_syntax *syntax,
+                          struct goblin_error *error)
+{
+    GB_ASSERT(!syntax->first_match_wins || syntax->explain != NULL);
+    struct parser parser = {.syntax = syntax};
+    (void)snprintf(parser.letters, sizeof(parser.letters), "%s",
+                   syntax->stop_at_operand ? "+:" : ":");
+    for (size_t i = 0; i < group_count; i++) {
+        for (const struct gb_option *row = groups[i].options; row->name != NULL; row++) {
+            add_row(&parser, row, groups[i].settings);
+            forget_list(row, groups[i].settings);
+        }
+    }
+    opterr = 0;
+    optind = 0; /* makes glibc start afresh, permutation state included */
+    for (;;) {
+        int long_index = 0;
+        int answer = getopt_long(argc, argv, parser.letters, parser.longs, &long_index);
+        if (answer == -1) {
+            return optind;
+        }
+        if (answer == '?' || answer == ':') {
+            return reject(&parser, rejection_of(&parser, answer, argv), error);
+        }
+        size_t index = answer == 0 ? (size_t)long_index : find_row(&parser, answer);
+        GB_ASSERT(index < parser.count);
+        const struct gb_option *row = parser.rows[index];
+        if (row->kind == GB_OPTION_HELP) {
+            return 0;
+        }
+        struct gb_option_rejection value = {
+            .row = row,
+            .text = row->kind == GB_OPTION_FLAG ? "yes" : optarg,
+            .command = argv[0],
+        };
+        if (!take_value(&value, parser.settings[index], GB_SOURCE_COMMAND, error)) {
+            return reject(&parser, value, error);
+        }
+    }
+}
+
+int gb_options_parse(const struct gb_option_group *groups, size_t group_count, int argc,
+                     char **argv, bool stop_at_operand, struct goblin_error *error)
+{
+    const struct gb_option_syntax syntax = {.stop_at_operand = stop_at_operand};
+    return gb_options_parse_with(groups, group_count, argc, argv, &syntax, error);
+}
