@@ -299,7 +299,7 @@ static int churn_report(struct gb_churn *churn, struct goblin_error *error)
                              &churn->outcomes[i], &results[i]);
         is_void = is_void || gb_churn_result_is_void(&results[i], !options->evicts);
     }
-    if (gb_rocksdb_api_open(&api, options->rocksdb_lib, &ignored) == 0) {
+    if (gb_rocksdb_api_open(&api, GB_ROCKSDB_FOR_OBJECTS, options->rocksdb_lib, &ignored) == 0) {
         gb_rocksdb_api_file(&api, library, sizeof(library));
         gb_rocksdb_api_close(&api);
     }

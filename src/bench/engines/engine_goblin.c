@@ -2,6 +2,7 @@
  */
 #include "base/explain.h"
 #include "bench/engines/engine.h"
+#include "bench/engines/goblin_db.h"
 #include "bench/util/scratch.h"
 
 #include <goblin/goblin.h>
@@ -14,13 +15,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 enum {
     PUT_WHOLE_MAX_BYTES = 4 << 20, /* beyond this a value is streamed */
     ROUNDING_BYTES = 4096,
     SPARE_BYTES = 512 << 20,
-    WARM_POLL_MS = 5,
 };
 
 struct goblin_engine {
@@ -33,21 +32,13 @@ struct goblin_get {
     bool disk;
 };
 
-static void goblin_log(void *arg, enum goblin_log_level level, const char *line)
-{
-    (void)arg;
-    if (level != GOBLIN_LOG_INFO) {
-        fprintf(stderr, "goblin: %s\n", line);
-    }
-}
-
 static int goblin_engine_close(void *engine)
 {
     struct goblin_engine *goblin = engine;
     goblin_reader_destroy(goblin->reader);
-    int rc = goblin->store ? goblin_close(goblin->store) : GOBLIN_OK;
+    int rc = gb_goblin_db_close(goblin->store);
     free(goblin);
-    return rc < 0 ? rc : 0;
+    return rc;
 }
 
 /* Room for every value, its headers and rounding, and as much again of the slack that segments
@@ -66,12 +57,7 @@ static int goblin_engine_open(void **engine, const struct gb_engine_config *conf
         gb_explain_set(error, "out of memory");
         return -ENOMEM;
     }
-    char data[PATH_MAX];
-    snprintf(data, sizeof(data), "%s/data", config->dir);
-    const char *const dirs[] = {data};
     struct goblin_options options = GOBLIN_OPTIONS_INIT;
-    options.dirs = dirs;
-    options.dir_count = 1;
     options.create = phase == GB_ENGINE_POPULATE;
     if (options.create) {
         options.size_bytes = config->disk_bytes ? config->disk_bytes : goblin_disk_bytes(config);
@@ -84,15 +70,14 @@ static int goblin_engine_open(void **engine, const struct gb_engine_config *conf
     if (residency == GOBLIN_RESIDENCY_ADAPTIVE) {
         options.head_bytes = (uint32_t)config->floor_bytes;
     }
-    options.log = goblin_log;
-    int rc = goblin_open(&goblin->store, &options, error);
+    int rc = gb_goblin_db_open(&goblin->store, config->dir, &options, error);
     if (rc >= 0 && phase != GB_ENGINE_POPULATE) {
         rc = goblin_reader_create(&goblin->reader, goblin->store, NULL);
-    }
-    if (rc < 0) {
-        if (!error->text[0]) {
+        if (rc < 0) {
             gb_explain_set(error, "%s", goblin_strerror(rc));
         }
+    }
+    if (rc < 0) {
         goblin_engine_close(goblin);
         return rc;
     }
@@ -167,15 +152,8 @@ static int goblin_barrier(void *engine, struct goblin_error *error)
 static int goblin_warm(void *engine)
 {
     struct goblin_engine *goblin = engine;
-    const struct timespec pause = {.tv_nsec = WARM_POLL_MS * 1000000L};
-    struct goblin_stats stats;
-    for (;;) {
-        goblin_stats(goblin->store, &stats);
-        if (!stats.warming) {
-            return 0;
-        }
-        nanosleep(&pause, NULL);
-    }
+    gb_goblin_db_warm(goblin->store);
+    return 0;
 }
 
 static int goblin_on_chunk(void *arg, const struct goblin_chunk *chunk)

@@ -18,7 +18,7 @@
  */
 #include "base/explain.h"
 #include "bench/engines/engine.h"
-#include "bench/engines/rocksdb_api.h"
+#include "bench/engines/rocksdb_db.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -48,56 +48,49 @@ static const double blob_gc_force_threshold = 0.25;
 enum { PLAIN = 0, BLOB = 1, CACHED = 2 };
 
 struct rocksdb {
-    struct gb_rocksdb_api api;
+    struct gb_rocksdb_db base;
     bool blob;
     bool cached;
     bool churn;
-    void *db;
-    void *options;
-    void *table;
-    void *cache;
-    void *write;
-    void *read;
-    void *quiet; /* reads that do not fill the cache */
-    void *flush;
+    void *quiet;         /* reads that do not fill the cache */
     int thread_io;       /* /proc/thread-self/io of the thread that gets; -1 before its first get */
     uint64_t asked;      /* how often it was read */
     uint64_t read_bytes; /* what it said last */
 };
 
-/* Frees RocksDB's own error text after copying it. */
-static int rocksdb_failed(struct rocksdb *rocksdb, char *text, struct goblin_error *error)
+static int rocksdb_checked(int rc, struct goblin_error *error)
 {
-    gb_explain_set(error, "rocksdb: %s", text);
-    rocksdb->api.free(text);
-    return -EIO;
+    if (rc < 0) {
+        gb_explain_wrap(error, "rocksdb");
+    }
+    return rc;
 }
 
 static void rocksdb_set_cache(struct rocksdb *rocksdb, size_t bytes)
 {
-    const struct gb_rocksdb_api *api = &rocksdb->api;
-    rocksdb->cache = api->cache_create_lru(bytes);
-    api->block_based_options_set_block_cache(rocksdb->table, rocksdb->cache);
-    api->block_based_options_set_cache_index_and_filter_blocks(rocksdb->table, 1);
+    const struct gb_rocksdb_api *api = &rocksdb->base.api;
+    rocksdb->base.cache = api->cache_create_lru(bytes);
+    api->block_based_options_set_block_cache(rocksdb->base.table, rocksdb->base.cache);
+    api->block_based_options_set_cache_index_and_filter_blocks(rocksdb->base.table, 1);
     if (rocksdb->blob) {
-        api->options_set_blob_cache(rocksdb->options, rocksdb->cache);
+        api->options_set_blob_cache(rocksdb->base.options, rocksdb->base.cache);
     }
 }
 
 static void rocksdb_set_churn_memory(struct rocksdb *rocksdb, uint64_t memory_bytes)
 {
-    const struct gb_rocksdb_api *api = &rocksdb->api;
+    const struct gb_rocksdb_api *api = &rocksdb->base.api;
     size_t half = (size_t)memory_bytes / 2;
-    api->options_set_write_buffer_size(rocksdb->options, half / CHURN_MEMTABLES);
-    api->options_set_max_write_buffer_number(rocksdb->options, CHURN_MEMTABLES);
-    api->options_set_db_write_buffer_size(rocksdb->options, half);
+    api->options_set_write_buffer_size(rocksdb->base.options, half / CHURN_MEMTABLES);
+    api->options_set_max_write_buffer_number(rocksdb->base.options, CHURN_MEMTABLES);
+    api->options_set_db_write_buffer_size(rocksdb->base.options, half);
     rocksdb_set_cache(rocksdb, half);
 }
 
 static void rocksdb_set_memory(struct rocksdb *rocksdb, const struct gb_engine_config *config,
                                enum gb_engine_phase phase)
 {
-    const struct gb_rocksdb_api *api = &rocksdb->api;
+    const struct gb_rocksdb_api *api = &rocksdb->base.api;
     bool idle = rocksdb->cached && phase == GB_ENGINE_REPLAY;
     double scaled = (double)MEMTABLE_BYTES * config->scale;
     size_t memtable =
@@ -106,13 +99,14 @@ static void rocksdb_set_memory(struct rocksdb *rocksdb, const struct gb_engine_c
         rocksdb_set_churn_memory(rocksdb, config->memory_bytes);
         return;
     }
-    api->options_set_write_buffer_size(rocksdb->options, idle ? IDLE_MEMTABLE_BYTES : memtable);
-    api->options_set_max_write_buffer_number(rocksdb->options, MEMTABLES);
+    api->options_set_write_buffer_size(rocksdb->base.options,
+                                       idle ? IDLE_MEMTABLE_BYTES : memtable);
+    api->options_set_max_write_buffer_number(rocksdb->base.options, MEMTABLES);
     if (!idle) {
-        api->options_set_db_write_buffer_size(rocksdb->options, config->memory_bytes);
+        api->options_set_db_write_buffer_size(rocksdb->base.options, config->memory_bytes);
     }
     if (!rocksdb->cached) {
-        api->block_based_options_set_no_block_cache(rocksdb->table, 1);
+        api->block_based_options_set_no_block_cache(rocksdb->base.table, 1);
         return;
     }
     rocksdb_set_cache(rocksdb, idle ? config->memory_bytes : POPULATE_CACHE_BYTES);
@@ -121,78 +115,60 @@ static void rocksdb_set_memory(struct rocksdb *rocksdb, const struct gb_engine_c
 /* What keeps dead data few where the disk is bounded. */
 static void rocksdb_set_bounded(struct rocksdb *rocksdb)
 {
-    const struct gb_rocksdb_api *api = &rocksdb->api;
-    api->options_set_level_compaction_dynamic_level_bytes(rocksdb->options, 1);
+    const struct gb_rocksdb_api *api = &rocksdb->base.api;
+    api->options_set_level_compaction_dynamic_level_bytes(rocksdb->base.options, 1);
     if (rocksdb->blob) {
-        api->options_set_blob_file_size(rocksdb->options, BLOB_FILE_BYTES);
-        api->options_set_enable_blob_gc(rocksdb->options, 1);
-        api->options_set_blob_gc_age_cutoff(rocksdb->options, blob_gc_age_cutoff);
-        api->options_set_blob_gc_force_threshold(rocksdb->options, blob_gc_force_threshold);
+        api->options_set_blob_file_size(rocksdb->base.options, BLOB_FILE_BYTES);
+        api->options_set_enable_blob_gc(rocksdb->base.options, 1);
+        api->options_set_blob_gc_age_cutoff(rocksdb->base.options, blob_gc_age_cutoff);
+        api->options_set_blob_gc_force_threshold(rocksdb->base.options, blob_gc_force_threshold);
     }
 }
 
 static void rocksdb_set_options(struct rocksdb *rocksdb, const struct gb_engine_config *config,
                                 enum gb_engine_phase phase)
 {
-    const struct gb_rocksdb_api *api = &rocksdb->api;
-    rocksdb->options = api->options_create();
-    rocksdb->table = api->block_based_options_create();
-    api->options_set_create_if_missing(rocksdb->options, phase == GB_ENGINE_POPULATE);
-    api->options_set_compression(rocksdb->options, 0);
-    api->options_set_compaction_style(rocksdb->options, 0);
-    api->options_set_use_direct_reads(rocksdb->options, 1);
-    api->options_set_use_direct_io_for_flush_and_compaction(rocksdb->options, 1);
-    api->options_set_allow_mmap_reads(rocksdb->options, 0);
-    api->options_set_allow_mmap_writes(rocksdb->options, 0);
-    api->options_set_max_background_jobs(rocksdb->options, BACKGROUND_JOBS);
+    const struct gb_rocksdb_api *api = &rocksdb->base.api;
+    api->options_set_create_if_missing(rocksdb->base.options, phase == GB_ENGINE_POPULATE);
+    api->options_set_compression(rocksdb->base.options, 0);
+    api->options_set_compaction_style(rocksdb->base.options, 0);
+    api->options_set_use_direct_reads(rocksdb->base.options, 1);
+    api->options_set_use_direct_io_for_flush_and_compaction(rocksdb->base.options, 1);
+    api->options_set_allow_mmap_reads(rocksdb->base.options, 0);
+    api->options_set_allow_mmap_writes(rocksdb->base.options, 0);
+    api->options_set_max_background_jobs(rocksdb->base.options, BACKGROUND_JOBS);
     if (rocksdb->blob) {
-        api->options_set_enable_blob_files(rocksdb->options, 1);
-        api->options_set_min_blob_size(rocksdb->options, BLOB_MIN_BYTES);
-        api->options_set_blob_compression_type(rocksdb->options, 0);
+        api->options_set_enable_blob_files(rocksdb->base.options, 1);
+        api->options_set_min_blob_size(rocksdb->base.options, BLOB_MIN_BYTES);
+        api->options_set_blob_compression_type(rocksdb->base.options, 0);
     }
     if (rocksdb->cached || config->disk_bytes) {
-        api->block_based_options_set_filter_policy(rocksdb->table,
+        api->block_based_options_set_filter_policy(rocksdb->base.table,
                                                    api->filterpolicy_create_bloom_full(BLOOM_BITS));
     }
     if (config->disk_bytes) {
         rocksdb_set_bounded(rocksdb);
     }
     if (phase == GB_ENGINE_CHURN) {
-        api->options_enable_statistics(rocksdb->options); /* the only count of bytes written */
+        api->options_enable_statistics(rocksdb->base.options); /* the only count of bytes written */
     }
     rocksdb_set_memory(rocksdb, config, phase);
-    api->options_set_block_based_table_factory(rocksdb->options, rocksdb->table);
-    rocksdb->write = api->writeoptions_create();
-    api->writeoptions_disable_WAL(rocksdb->write, 1);
-    rocksdb->read = api->readoptions_create();
+    api->writeoptions_disable_WAL(rocksdb->base.write, 1);
     rocksdb->quiet = api->readoptions_create();
     api->readoptions_set_fill_cache(rocksdb->quiet, 0);
-    rocksdb->flush = api->flushoptions_create();
-    api->flushoptions_set_wait(rocksdb->flush, 1);
+    api->flushoptions_set_wait(rocksdb->base.flush, 1);
 }
 
 static int rocksdb_close(void *engine)
 {
     struct rocksdb *rocksdb = engine;
-    const struct gb_rocksdb_api *api = &rocksdb->api;
-    if (rocksdb->db) {
-        api->close(rocksdb->db);
-    }
-    if (rocksdb->options) {
-        api->flushoptions_destroy(rocksdb->flush);
-        api->readoptions_destroy(rocksdb->quiet);
-        api->readoptions_destroy(rocksdb->read);
-        api->writeoptions_destroy(rocksdb->write);
-        api->block_based_options_destroy(rocksdb->table);
-        api->options_destroy(rocksdb->options);
-    }
-    if (rocksdb->cache) {
-        api->cache_destroy(rocksdb->cache);
+    if (rocksdb->quiet) {
+        rocksdb->base.api.readoptions_destroy(rocksdb->quiet);
     }
     if (rocksdb->thread_io >= 0) {
         close(rocksdb->thread_io);
     }
-    gb_rocksdb_api_close(&rocksdb->api);
+    gb_rocksdb_db_close(&rocksdb->base);
     free(rocksdb);
     return 0;
 }
@@ -209,12 +185,10 @@ static int rocksdb_open(void **engine, const struct gb_engine_config *config,
     rocksdb->blob = (variant & BLOB) != 0;
     rocksdb->cached = (variant & CACHED) != 0;
     rocksdb->churn = phase == GB_ENGINE_CHURN;
-    int rc = gb_rocksdb_api_open(&rocksdb->api, config->rocksdb_lib, error);
+    int rc = gb_rocksdb_db_init(&rocksdb->base, GB_ROCKSDB_FOR_OBJECTS, config->rocksdb_lib, error);
     if (rc == 0) {
         rocksdb_set_options(rocksdb, config, phase);
-        char *text = NULL;
-        rocksdb->db = rocksdb->api.open(rocksdb->options, config->dir, &text);
-        rc = text ? rocksdb_failed(rocksdb, text, error) : 0;
+        rc = rocksdb_checked(gb_rocksdb_db_open(&rocksdb->base, config->dir, error), error);
     }
     if (rc < 0) {
         rocksdb_close(rocksdb);
@@ -234,47 +208,25 @@ static int rocksdb_put(void *engine, unsigned worker, const struct gb_engine_key
         return -ENOMEM;
     }
     char *text = NULL;
-    rocksdb->api.put(rocksdb->db, rocksdb->write, key->data, key->len, data, (size_t)value->size,
-                     &text);
+    rocksdb->base.api.put(rocksdb->base.db, rocksdb->base.write, key->data, key->len, data,
+                          (size_t)value->size, &text);
     if (text) {
-        fprintf(stderr, "rocksdb: %s\n", text);
-        rocksdb->api.free(text);
-        return -EIO;
+        return gb_rocksdb_db_report(&rocksdb->base, text);
     }
     return 0;
-}
-
-/* The C API of 7.8 has no rocksdb_wait_for_compact, so its properties are asked until none of
- * them names work, running or due. */
-static bool rocksdb_idle(struct rocksdb *rocksdb)
-{
-    static const char *const properties[] = {
-        "rocksdb.num-running-flushes",
-        "rocksdb.mem-table-flush-pending",
-        "rocksdb.num-running-compactions",
-        "rocksdb.compaction-pending",
-    };
-    for (size_t i = 0; i < sizeof(properties) / sizeof(properties[0]); i++) {
-        uint64_t value = 0;
-        if (rocksdb->api.property_int(rocksdb->db, properties[i], &value) == 0 && value != 0) {
-            return false;
-        }
-    }
-    return true;
 }
 
 static int rocksdb_barrier(void *engine, struct goblin_error *error)
 {
     struct rocksdb *rocksdb = engine;
-    char *text = NULL;
-    rocksdb->api.flush(rocksdb->db, rocksdb->flush, &text);
-    if (text) {
-        return rocksdb_failed(rocksdb, text, error);
+    int rc = rocksdb_checked(gb_rocksdb_db_flush(&rocksdb->base, error), error);
+    if (rc < 0) {
+        return rc;
     }
     /* A compaction that ends may ask for the next one a moment later: idle twice in a row. */
     const struct timespec pause = {.tv_nsec = BARRIER_POLL_MS * 1000000L};
     for (int idle = 0; idle < 2;) {
-        idle = rocksdb_idle(rocksdb) ? idle + 1 : 0;
+        idle = gb_rocksdb_db_is_idle(&rocksdb->base) ? idle + 1 : 0;
         nanosleep(&pause, NULL);
     }
     return 0;
@@ -303,30 +255,23 @@ static int rocksdb_get(void *engine, const struct gb_engine_get *get)
 {
     struct rocksdb *rocksdb = engine;
     char *text = NULL;
-    void *slice = rocksdb->api.get_pinned(rocksdb->db, get->quiet ? rocksdb->quiet : rocksdb->read,
-                                          get->key->data, get->key->len, &text);
+    void *slice = rocksdb->base.api.get_pinned(rocksdb->base.db,
+                                               get->quiet ? rocksdb->quiet : rocksdb->base.read,
+                                               get->key->data, get->key->len, &text);
     if (text) {
-        fprintf(stderr, "rocksdb: %s\n", text);
-        rocksdb->api.free(text);
-        return -EIO;
+        return gb_rocksdb_db_report(&rocksdb->base, text);
     }
     if (!slice) {
         return GB_ENGINE_MISS;
     }
     size_t len = 0;
-    const char *data = rocksdb->api.pinnableslice_value(slice, &len);
+    const char *data = rocksdb->base.api.pinnableslice_value(slice, &len);
     get->chunk(get->arg, data, len);
-    rocksdb->api.pinnableslice_destroy(slice);
+    rocksdb->base.api.pinnableslice_destroy(slice);
     uint64_t read_bytes = rocksdb_thread_reads(rocksdb);
     int answer = read_bytes > rocksdb->read_bytes ? GB_ENGINE_DISK : GB_ENGINE_RAM;
     rocksdb->read_bytes = read_bytes;
     return answer;
-}
-
-static uint64_t rocksdb_property(struct rocksdb *rocksdb, const char *name)
-{
-    uint64_t value = 0;
-    return rocksdb->api.property_int(rocksdb->db, name, &value) == 0 ? value : 0;
 }
 
 /* Lines of "<name> COUNT : <number>"; 0 where there is none. */
@@ -343,16 +288,17 @@ static uint64_t rocksdb_ticker(const char *text, const char *name)
 /* What RocksDB says of its own writes and files: too slow to be asked between requests. */
 static void rocksdb_count(struct rocksdb *rocksdb, struct gb_engine_stats *stats)
 {
-    char *text = rocksdb->api.options_statistics_get_string(rocksdb->options);
+    char *text = rocksdb->base.api.options_statistics_get_string(rocksdb->base.options);
     if (text) {
         stats->counted_write_bytes = rocksdb_ticker(text, "rocksdb.flush.write.bytes") +
                                      rocksdb_ticker(text, "rocksdb.compact.write.bytes");
         stats->counted_user_bytes = rocksdb_ticker(text, "rocksdb.bytes.written");
-        rocksdb->api.free(text);
+        rocksdb->base.api.free(text);
     }
-    stats->live_bytes = rocksdb_property(rocksdb, "rocksdb.estimate-live-data-size");
-    stats->disk_used_bytes = rocksdb_property(rocksdb, "rocksdb.total-sst-files-size") +
-                             rocksdb_property(rocksdb, "rocksdb.total-blob-file-size");
+    stats->live_bytes = gb_rocksdb_db_property(&rocksdb->base, "rocksdb.estimate-live-data-size");
+    stats->disk_used_bytes =
+        gb_rocksdb_db_property(&rocksdb->base, "rocksdb.total-sst-files-size") +
+        gb_rocksdb_db_property(&rocksdb->base, "rocksdb.total-blob-file-size");
     stats->disk_file_bytes = stats->disk_used_bytes;
 }
 
@@ -361,8 +307,8 @@ static void rocksdb_stats(void *engine, struct gb_engine_stats *stats)
     struct rocksdb *rocksdb = engine;
     memset(stats, 0, sizeof(*stats));
     stats->bench_reads = rocksdb->asked;
-    if (rocksdb->cache) {
-        stats->memory_used_bytes = rocksdb->api.cache_get_usage(rocksdb->cache);
+    if (rocksdb->base.cache) {
+        stats->memory_used_bytes = rocksdb->base.api.cache_get_usage(rocksdb->base.cache);
     }
     if (rocksdb->churn) {
         rocksdb_count(rocksdb, stats);

@@ -14,20 +14,19 @@
 #include <goblin/stats.h>
 
 #include "base/bits.h"
+#include "bench/engines/goblin_db.h"
 
 #include <errno.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 enum {
     SMALL_CHUNK_BYTES = 16 << 10,
     BUFFERS = 32,      /* fewer in little memory */
     RECORD_BYTES = 64, /* about what a record has beside key and value */
     SPARE_BYTES = 64 << 20,
-    WARM_POLL_MS = 5,
     LANES_USUAL = 4, /* fewer threads write to fewer, so that neighbours lie closer together */
 };
 
@@ -64,30 +63,12 @@ struct session {
     struct goblin_request requests[GB_KV_BATCH_MAX]; /* of the slots */
 };
 
-static void goblin_log(void *arg, enum goblin_log_level level, const char *line)
-{
-    (void)arg;
-    if (level != GOBLIN_LOG_INFO) {
-        fprintf(stderr, "goblin: %s\n", line);
-    }
-}
-
 static int kv_close(void *engine)
 {
     struct goblin_kv *goblin = engine;
-    int rc = goblin->store ? goblin_close(goblin->store) : GOBLIN_OK;
+    int rc = gb_goblin_db_close(goblin->store);
     free(goblin);
-    return rc < 0 ? rc : 0;
-}
-
-/* Waits until what was in RAM is there again. */
-static void warm(struct goblin *store)
-{
-    const struct timespec pause = {.tv_nsec = WARM_POLL_MS * 1000000L};
-    struct goblin_stats stats;
-    for (goblin_stats(store, &stats); stats.warming; goblin_stats(store, &stats)) {
-        nanosleep(&pause, NULL);
-    }
+    return rc;
 }
 
 static int kv_open(void **engine, const struct gb_kv_config *config, struct goblin_error *error)
@@ -97,12 +78,7 @@ static int kv_open(void **engine, const struct gb_kv_config *config, struct gobl
         gb_explain_set(error, "out of memory");
         return -ENOMEM;
     }
-    char data[PATH_MAX];
-    snprintf(data, sizeof(data), "%s/data", config->dir);
-    const char *const dirs[] = {data};
     struct goblin_options options = GOBLIN_OPTIONS_INIT;
-    options.dirs = dirs;
-    options.dir_count = 1;
     options.create = config->create;
     if (config->create) {
         uint64_t record = config->key_bytes + config->value_bytes + RECORD_BYTES;
@@ -118,18 +94,14 @@ static int kv_open(void **engine, const struct gb_kv_config *config, struct gobl
         options.chunk_bytes = SMALL_CHUNK_BYTES; /* so that many small reads have a buffer each */
         options.first_chunk_bytes = SMALL_CHUNK_BYTES;
     }
-    options.log = goblin_log;
     goblin->key_bytes = config->key_bytes;
     goblin->value_bytes = config->value_bytes;
-    int rc = goblin_open(&goblin->store, &options, error);
+    int rc = gb_goblin_db_open(&goblin->store, config->dir, &options, error);
     if (rc < 0) {
-        if (!error->text[0]) {
-            gb_explain_set(error, "%s", goblin_strerror(rc));
-        }
         kv_close(goblin);
         return rc;
     }
-    warm(goblin->store);
+    gb_goblin_db_warm(goblin->store);
     *engine = goblin;
     return 0;
 }

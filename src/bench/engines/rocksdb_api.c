@@ -9,22 +9,24 @@
 #include <stdlib.h>
 #include <string.h>
 
-int gb_rocksdb_api_open(struct gb_rocksdb_api *api, const char *path, struct goblin_error *error)
+#define GB_X(result, name, ...) {"rocksdb_" #name, offsetof(struct gb_rocksdb_api, name)},
+static const struct gb_dynlib_symbol object_symbols[] = {GB_ROCKSDB_COMMON(GB_X)
+                                                             GB_ROCKSDB_OBJECTS(GB_X){NULL, 0}};
+static const struct gb_dynlib_symbol kv_symbols[] = {GB_ROCKSDB_COMMON(GB_X)
+                                                         GB_ROCKSDB_KV(GB_X){NULL, 0}};
+#undef GB_X
+
+int gb_rocksdb_api_open(struct gb_rocksdb_api *api, enum gb_rocksdb_use use, const char *path,
+                        struct goblin_error *error)
 {
     static const char *const files[] = {"librocksdb.so.7.8", "librocksdb.so", NULL};
-    static const struct gb_dynlib_symbol symbols[] = {
-#define GB_X(result, name, ...) {"rocksdb_" #name, offsetof(struct gb_rocksdb_api, name)},
-        GB_ROCKSDB_SYMBOLS(GB_X)
-#undef GB_X
-            {NULL, 0},
-    };
-    static const struct gb_dynlib dynlib = {
+    const struct gb_dynlib dynlib = {
         .what = "RocksDB",
         .package = "librocksdb-dev",
         .flag = "--rocksdb-lib",
-        .needs = "7.8 or newer",
+        .needs = use == GB_ROCKSDB_FOR_KV ? "version 6 or newer" : "7.8 or newer",
         .files = files,
-        .symbols = symbols,
+        .symbols = use == GB_ROCKSDB_FOR_KV ? kv_symbols : object_symbols,
     };
     memset(api, 0, sizeof(*api));
     return gb_dynlib_open(&dynlib, path, &api->library, api, error);

@@ -86,7 +86,7 @@ static bool has_rocksdb(struct gb_net *net)
     if (!gb_net_wants(net, "rocksdb")) {
         return false;
     }
-    if (gb_rocksdb_api_open(&api, NULL, &error) < 0) {
+    if (gb_rocksdb_api_open(&api, GB_ROCKSDB_FOR_OBJECTS, NULL, &error) < 0) {
         gb_net_leave_out(net, "rocksdb", error.text);
         return false;
     }

@@ -202,7 +202,8 @@ static int report_files(const struct gb_study *study, const struct gb_engine_res
     struct gb_rocksdb_api api;
     struct goblin_error ignored;
     snprintf(reads, sizeof(reads), "%s/reads.csv", study->options.out);
-    if (gb_rocksdb_api_open(&api, study->options.rocksdb_lib, &ignored) == 0) {
+    if (gb_rocksdb_api_open(&api, GB_ROCKSDB_FOR_OBJECTS, study->options.rocksdb_lib, &ignored) ==
+        0) {
         gb_rocksdb_api_file(&api, library, sizeof(library));
         gb_rocksdb_api_close(&api);
     }
