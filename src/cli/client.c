@@ -1,84 +1,28 @@
-/* The client: one request, one answer. */
+/* The HTTP client: see client.h. */
 #include "cli/client.h"
 
+#include <arpa/inet.h>
 #include <errno.h>
 #include <netdb.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
-#include <sys/socket.h>
-#include <sys/time.h>
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "base/bits.h"
+#include "base/clock.h"
 #include "base/explain.h"
-#include "cli/say.h"
 
-#define SILENCE_S 30
+#define SILENCE_S    30L
+#define BUFFER_BYTES 65536L
 
-static int explain(struct goblin_error *error, int fault, const char *what)
+static int fail(struct goblin_error *error, int fault, const char *what)
 {
-    gb_explain_set(error, "%s: %s", what,
-                   fault == -EAGAIN ? "the server is silent" : goblin_strerror(fault));
-    return fault;
+    return gb_explain_fail(error, fault, "%s: %s", what,
+                           fault == -EAGAIN ? "the server is silent" : goblin_strerror(fault));
 }
 
-/* ---- connecting ---------------------------------------------------------------------------- */
-
-static int connect_to(int family, const struct sockaddr *to, socklen_t len)
-{
-    const struct timeval silence = {.tv_sec = SILENCE_S};
-    int fd = socket(family, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (fd < 0) {
-        return -errno;
-    }
-    if (setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &silence, sizeof(silence)) != 0 ||
-        setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &silence, sizeof(silence)) != 0 ||
-        connect(fd, to, len) != 0) {
-        int fault = -errno;
-        (void)close(fd);
-        return fault;
-    }
-    return fd;
-}
-
-static int connect_unix(const char *path)
-{
-    struct sockaddr_un to = {.sun_family = AF_UNIX};
-    if (strlen(path) >= sizeof(to.sun_path)) {
-        return -ENAMETOOLONG;
-    }
-    memcpy(to.sun_path, path, strlen(path) + 1);
-    return connect_to(AF_UNIX, (const struct sockaddr *)&to, sizeof(to));
-}
-
-/* `host`: becomes the place without its port and brackets. */
-static int connect_tcp(const char *place, char host[GB_CLIENT_HOST], struct goblin_error *error)
-{
-    const char *colon = strrchr(place, ':');
-    size_t len = colon == NULL ? 0 : (size_t)(colon - place);
-    if (len == 0 || colon[1] == '\0' || len >= GB_CLIENT_HOST) {
-        return gb_explain_option(error, "'%.200s': give HOST:PORT, or the path of a socket", place);
-    }
-    bool bracketed = place[0] == '[' && colon[-1] == ']';
-    len -= bracketed ? 2 : 0;
-    memcpy(host, place + (bracketed ? 1 : 0), len);
-    host[len] = '\0';
-    const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
-    struct addrinfo *found = NULL;
-    int result = getaddrinfo(host, colon + 1, &hints, &found);
-    if (result != 0) {
-        return gb_explain_option(error, "%.200s: %s", place, gai_strerror(result));
-    }
-    int fd = -ENOENT;
-    for (const struct addrinfo *at = found; fd < 0 && at != NULL; at = at->ai_next) {
-        fd = connect_to(at->ai_family, at->ai_addr, at->ai_addrlen);
-    }
-    freeaddrinfo(found);
-    return fd < 0 ? explain(error, fd, place) : fd;
-}
+/* ---- the server ---------------------------------------------------------------------------- */
 
 static int read_token(struct gb_client *client, const char *name, struct goblin_error *error)
 {
@@ -88,7 +32,7 @@ static int read_token(struct gb_client *client, const char *name, struct goblin_
         if (file != NULL) {
             (void)fclose(file);
         }
-        return explain(error, fault, name);
+        return fail(error, fault, name);
     }
     (void)fclose(file);
     client->token[strcspn(client->token, "\r\n")] = '\0';
@@ -102,309 +46,360 @@ static const char *behind(const char *address, const char *scheme)
     return strncmp(address, scheme, len) == 0 ? address + len : NULL;
 }
 
-static int open_tls(struct gb_client *client, const struct gb_client_server *server,
-                    const char *name, struct goblin_error *error)
+/* client->host is HOST:PORT. An IPv6 address may lack brackets; PORT may be a service name. */
+static int set_host(struct gb_client *client, struct goblin_error *error)
 {
-    const struct gb_tls_client_options options = {
-        .name = name,
-        .ca_file = server->ca_file,
-        .insecure = server->insecure,
-    };
-    struct goblin_error why;
-    int result = gb_tls_client_open(&client->tls, client->fd, &options, &why);
-    if (result < 0) {
-        gb_explain_set(error, "%.400s%s", why.text,
-                       result == -EKEYREJECTED ? " (--ca-file says whom to trust)" : "");
-        (void)close(client->fd);
+    const char *place = client->host;
+    const char *colon = strrchr(place, ':');
+    if (colon == NULL || colon == place || colon[1] == '\0') {
+        return gb_explain_option(error, "'%.200s': give HOST:PORT, or the path of a socket", place);
     }
-    return result;
+    char host[GB_CLIENT_HOST + 2];
+    bool is_bare_ipv6 = place[0] != '[' && strchr(place, ':') != colon;
+    (void)snprintf(host, sizeof(host), is_bare_ipv6 ? "[%.*s]" : "%.*s", (int)(colon - place),
+                   place);
+    char number[8];
+    const char *port = colon + 1;
+    const struct servent *service = getservbyname(port, "tcp");
+    if (service != NULL) {
+        (void)snprintf(number, sizeof(number), "%u", ntohs((uint16_t)service->s_port));
+        port = number;
+    }
+    CURLUcode code = curl_url_set(client->url, CURLUPART_HOST, host, 0);
+    if (code == CURLUE_OK) {
+        code = curl_url_set(client->url, CURLUPART_PORT, port, 0);
+    }
+    return code == CURLUE_OK
+               ? GOBLIN_OK
+               : gb_explain_option(error, "%.200s: %s", place, curl_url_strerror(code));
 }
 
-static int open_place(struct gb_client *client, const struct gb_client_server *server,
-                      struct goblin_error *error)
+static int set_trust(struct gb_client *client, struct goblin_error *error)
 {
-    char name[GB_CLIENT_HOST];
-    const char *secure = behind(server->address, "https://");
-    const char *plain = behind(server->address, "http://");
-    const char *place = secure != NULL ? secure : plain != NULL ? plain : server->address;
+    const char *ca_file = client->server->ca_file;
+    (void)curl_easy_setopt(client->curl, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
+    if (client->server->insecure) {
+        (void)curl_easy_setopt(client->curl, CURLOPT_SSL_VERIFYPEER, 0L);
+        (void)curl_easy_setopt(client->curl, CURLOPT_SSL_VERIFYHOST, 0L);
+    } else if (ca_file != NULL) {
+        if (access(ca_file, R_OK) != 0) {
+            return fail(error, -errno, ca_file);
+        }
+        (void)curl_easy_setopt(client->curl, CURLOPT_CAPATH, NULL); /* the file alone counts */
+        if (curl_easy_setopt(client->curl, CURLOPT_CAINFO, ca_file) != CURLE_OK) {
+            return fail(error, -ENOMEM, ca_file);
+        }
+    }
+    return GOBLIN_OK;
+}
+
+static int set_address(struct gb_client *client, struct goblin_error *error)
+{
+    const char *address = client->server->address;
+    const char *secure = behind(address, "https://");
+    const char *plain = behind(address, "http://");
+    const char *path = address[0] == '/' ? address : behind(address, "unix:");
+    if (curl_url_set(client->url, CURLUPART_URL,
+                     secure != NULL ? "https://localhost" : "http://localhost", 0) != CURLUE_OK) {
+        return fail(error, -ENOMEM, address);
+    }
+    if (path != NULL) {
+        client->socket_path = path;
+        (void)snprintf(client->host, sizeof(client->host), "localhost");
+        if (strlen(path) >= sizeof(((struct sockaddr_un){0}).sun_path)) {
+            return fail(error, -ENAMETOOLONG, path);
+        }
+        CURLcode code = curl_easy_setopt(client->curl, CURLOPT_UNIX_SOCKET_PATH, path);
+        return code == CURLE_OK ? GOBLIN_OK : fail(error, -ENOMEM, path);
+    }
+    const char *place = secure != NULL ? secure : plain != NULL ? plain : address;
     (void)snprintf(client->host, sizeof(client->host), "%.*s", (int)strcspn(place, "/"), place);
-    client->fd = connect_tcp(client->host, name, error);
-    if (client->fd < 0 || secure == NULL) {
-        return client->fd < 0 ? client->fd : GOBLIN_OK;
-    }
-    return open_tls(client, server, name, error);
+    int result = set_host(client, error);
+    return result < 0 || secure == NULL ? result : set_trust(client, error);
 }
 
-int gb_client_open(struct gb_client *client, const struct gb_client_server *server,
+int gb_client_init(struct gb_client *client, const struct gb_client_server *server,
                    struct goblin_error *error)
 {
-    client->tls = NULL;
-    client->token[0] = '\0';
-    client->begin = client->end = 0;
-    int result =
-        server->token_file == NULL ? GOBLIN_OK : read_token(client, server->token_file, error);
+    *client = (struct gb_client){.server = server};
+    if (curl_global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK) {
+        return fail(error, -ENOMEM, "libcurl");
+    }
+    client->curl = curl_easy_init();
+    client->url = curl_url();
+    int result = GOBLIN_OK;
+    if (client->curl == NULL || client->url == NULL ||
+        curl_easy_setopt(client->curl, CURLOPT_PROXY, "") != CURLE_OK) {
+        result = fail(error, -ENOMEM, "libcurl");
+    }
+    if (result >= 0 && server->token_file != NULL) {
+        result = read_token(client, server->token_file, error);
+    }
+    if (result >= 0) {
+        result = set_address(client, error);
+    }
     if (result < 0) {
+        gb_client_fini(client);
         return result;
     }
-    const char *path =
-        server->address[0] == '/' ? server->address : behind(server->address, "unix:");
-    if (path == NULL) {
-        return open_place(client, server, error);
-    }
-    (void)snprintf(client->host, sizeof(client->host), "localhost");
-    client->fd = connect_unix(path);
-    return client->fd < 0 ? explain(error, client->fd, path) : GOBLIN_OK;
-}
-
-void gb_client_close(struct gb_client *client)
-{
-    gb_tls_client_close(client->tls);
-    client->tls = NULL;
-    (void)close(client->fd);
-    client->fd = -1;
-}
-
-/* ---- asking -------------------------------------------------------------------------------- */
-
-int gb_client_send(struct gb_client *client, const void *bytes, size_t len)
-{
-    const char *from = bytes;
-    if (client->tls != NULL) {
-        return gb_tls_client_send(client->tls, bytes, len);
-    }
-    while (len > 0) {
-        ssize_t n = send(client->fd, from, len, MSG_NOSIGNAL);
-        if (n < 0 && errno != EINTR) {
-            return -errno;
-        }
-        from += n > 0 ? n : 0;
-        len -= n > 0 ? (size_t)n : 0;
-    }
+    (void)curl_easy_setopt(client->curl, CURLOPT_CURLU, client->url);
+    (void)curl_easy_setopt(client->curl, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
+    (void)curl_easy_setopt(client->curl, CURLOPT_CONNECTTIMEOUT, SILENCE_S);
+    (void)curl_easy_setopt(client->curl, CURLOPT_BUFFERSIZE, BUFFER_BYTES);
+    (void)curl_easy_setopt(client->curl, CURLOPT_NOSIGNAL, 1L);
+    (void)curl_easy_setopt(client->curl, CURLOPT_ERRORBUFFER, client->detail);
     return GOBLIN_OK;
 }
 
-int gb_client_ask(struct gb_client *client, const char *method, const char *target,
-                  const char *fields, struct goblin_error *error)
+void gb_client_fini(struct gb_client *client)
 {
-    bool has_token = client->token[0] != '\0';
-    client->is_head = strcmp(method, "HEAD") == 0;
-    int len = snprintf(client->buffer, sizeof(client->buffer),
-                       "%s %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n%s%s%s%s\r\n", method,
-                       target, client->host, has_token ? "Authorization: Bearer " : "",
-                       client->token, has_token ? "\r\n" : "", fields);
-    int result = len < (int)sizeof(client->buffer)
-                     ? gb_client_send(client, client->buffer, (size_t)len)
-                     : -EMSGSIZE;
-    return result < 0 ? explain(error, result, client->host) : result;
+    curl_easy_cleanup(client->curl);
+    curl_url_cleanup(client->url);
+    curl_global_cleanup();
 }
 
-/* ---- the answer ---------------------------------------------------------------------------- */
+/* ---- a transfer ---------------------------------------------------------------------------- */
 
-static ssize_t recv_some(int fd, void *to, size_t room)
-{
-    ssize_t n = recv(fd, to, room, 0);
-    return n < 0 ? -errno : n;
-}
+struct transfer {
+    struct gb_client *client;
+    const struct gb_client_request *request;
+    int status;         /* of the final response, once all its headers have arrived; else 0 */
+    bool canceled;      /* by a callback of the caller's */
+    uint64_t active_ns; /* when bytes last moved or a callback returned */
+    curl_off_t moved_bytes;
+};
 
-/* More bytes behind those that are there: how many, 0 at the end, or a fault. */
-static ssize_t receive(struct gb_client *client)
+/* libcurl reports success for a response that ends within its headers, so their end is noted. */
+static size_t on_header(char *line, size_t size, size_t count, void *arg)
 {
-    if (client->begin == client->end) {
-        client->begin = client->end = 0;
+    struct transfer *transfer = arg;
+    long status = 0;
+    (void)curl_easy_getinfo(transfer->client->curl, CURLINFO_RESPONSE_CODE, &status);
+    if (status >= 200 && count > 0 && (line[0] == '\r' || line[0] == '\n')) {
+        transfer->status = (int)status;
     }
-    if (client->end == sizeof(client->buffer)) {
-        return -EMSGSIZE;
-    }
-    char *to = client->buffer + client->end;
-    size_t room = sizeof(client->buffer) - client->end;
-    ssize_t n;
-    do {
-        n = client->tls != NULL ? gb_tls_client_receive(client->tls, to, room)
-                                : recv_some(client->fd, to, room);
-    } while (n == -EINTR);
-    client->end += n > 0 ? (size_t)n : 0;
-    return n;
+    transfer->active_ns = gb_clock_ns();
+    return size * count;
 }
 
-/* Length of what ends with `mark`, mark included, from `begin` on; or a fault. */
-static ssize_t receive_to(struct gb_client *client, const char *mark)
+static bool wants_body(const struct transfer *transfer)
 {
-    for (;;) {
-        const char *from = client->buffer + client->begin;
-        const char *found = memmem(from, client->end - client->begin, mark, strlen(mark));
-        if (found != NULL) {
-            return found - from + (ssize_t)strlen(mark);
-        }
-        ssize_t n = receive(client);
-        if (n <= 0) {
-            return n < 0 ? n : -EPROTO;
-        }
-    }
+    return transfer->request->write != NULL && transfer->status == transfer->request->wanted_status;
 }
 
-/* The value of a field of the head, without its line's end; NULL: it has none. */
-static const char *find_field(const char *head, const char *name)
+static size_t on_write(char *data, size_t size, size_t count, void *arg)
 {
-    const size_t len = strlen(name);
-    for (const char *line = strstr(head, "\r\n"); line != NULL; line = strstr(line, "\r\n")) {
-        line += 2;
-        if (strncasecmp(line, name, len) == 0 && line[len] == ':') {
-            line += len + 1;
-            return line + strspn(line, " \t");
-        }
-    }
-    return NULL;
-}
-
-/* How the body will come, from the head that lies in front of `begin`. */
-static void expect_body(struct gb_client *client, const char *head, int status)
-{
-    const char *length = find_field(head, "Content-Length");
-    const char *coding = find_field(head, "Transfer-Encoding");
-    bool none = client->is_head || status == 204 || status == 304;
-    client->chunked = !none && coding != NULL && strncasecmp(coding, "chunked", 7) == 0;
-    client->to_the_end = !none && !client->chunked && length == NULL;
-    client->left = none || client->chunked || length == NULL ? 0 : strtoull(length, NULL, 10);
-    client->over = none || (!client->chunked && !client->to_the_end && client->left == 0);
-    client->chunk_open = false;
-}
-
-int gb_client_answer(struct gb_client *client, struct goblin_error *error)
-{
-    int status;
-    client->begin = client->end = 0;
-    do {
-        ssize_t len = receive_to(client, "\r\n");
-        if (len >= 0 && strncmp(client->buffer + client->begin, "HTTP/1.", 7) != 0) {
-            return gb_explain_option(error, "%s: this is no HTTP server", client->host);
-        }
-        len = len < 0 ? len : receive_to(client, "\r\n\r\n");
-        if (len < 0) {
-            return explain(error, (int)len, client->host);
-        }
-        char *head = client->buffer + client->begin;
-        head[len - 2] = '\0'; /* behind the last line's end */
-        client->begin += (size_t)len;
-        status = strlen(head) < 12 ? 0 : (int)strtol(head + 9, NULL, 10); /* behind "HTTP/1.1 " */
-        if (status < 100 || status > 999) {
-            return gb_explain_option(error, "%s: this is no HTTP server", client->host);
-        }
-        client->head = head;
-        expect_body(client, head, status);
-    } while (status < 200);
-    return status;
-}
-
-bool gb_client_field(const struct gb_client *client, const char *name, char *out, size_t size)
-{
-    const char *value = find_field(client->head, name);
-    if (value == NULL) {
-        return false;
-    }
-    size_t len = strcspn(value, "\r\n");
-    if (len >= size) {
-        return false;
-    }
-    memcpy(out, value, len);
-    out[len] = '\0';
-    return true;
-}
-
-/* The next chunk's size into `left`; at the last one the body is over. */
-static int begin_chunk(struct gb_client *client)
-{
-    for (int lines = client->chunk_open ? 2 : 1; lines > 0; lines--) {
-        ssize_t len = receive_to(client, "\r\n");
-        if (len < 0) {
-            return (int)len;
-        }
-        const char *line = client->buffer + client->begin;
-        char *end;
-        client->left = lines == 1 ? strtoull(line, &end, 16) : 0;
-        if (lines == 1 ? end == line : len != 2) {
-            return -EPROTO;
-        }
-        client->begin += (size_t)len;
-    }
-    client->chunk_open = true;
-    client->over = client->left == 0;
-    return GOBLIN_OK;
-}
-
-ssize_t gb_client_read(struct gb_client *client, void *bytes, size_t size,
-                       struct goblin_error *error)
-{
-    if (!client->over && client->chunked && client->left == 0) {
-        int result = begin_chunk(client);
-        if (result < 0) {
-            return explain(error, result, client->host);
-        }
-    }
-    if (client->over) {
+    struct transfer *transfer = arg;
+    if (!wants_body(transfer)) {
         return 0;
     }
-    if (client->begin == client->end) {
-        ssize_t n = receive(client);
-        if (n == 0 && client->to_the_end) {
-            client->over = true;
-            return 0;
-        }
-        if (n <= 0) {
-            return explain(error, n == 0 ? -EPROTO : (int)n, client->host);
-        }
-    }
-    size_t len = gb_min(size, client->end - client->begin);
-    len = client->to_the_end ? len : gb_min(len, client->left);
-    memcpy(bytes, client->buffer + client->begin, len);
-    client->begin += len;
-    client->left -= client->to_the_end ? 0 : len;
-    client->over = !client->to_the_end && !client->chunked && client->left == 0;
-    return (ssize_t)len;
+    transfer->canceled = transfer->request->write(transfer->request->arg, data, size * count) < 0;
+    transfer->active_ns = gb_clock_ns();
+    return transfer->canceled ? 0 : size * count;
 }
 
-/* ---- all of it ----------------------------------------------------------------------------- */
-
-static int read_all(struct gb_client *client, char *text, size_t most, struct goblin_error *error)
+static size_t on_read(char *buffer, size_t size, size_t count, void *arg)
 {
-    size_t len = 0;
-    ssize_t n;
-    while ((n = gb_client_read(client, text + len, most - len, error)) > 0) {
-        len += (size_t)n;
-        if (len == most) {
-            return gb_explain_option(error, "%s: the answer is too long", client->host);
-        }
+    struct transfer *transfer = arg;
+    size_t got = 0;
+    transfer->canceled =
+        transfer->request->read(transfer->request->arg, buffer, size * count, &got) < 0;
+    transfer->active_ns = gb_clock_ns();
+    return transfer->canceled ? CURL_READFUNC_ABORT : got;
+}
+
+/* CURLOPT_LOW_SPEED_TIME would blame the server for a slow pipe on our side. */
+static int on_progress(void *arg, curl_off_t down_total, curl_off_t down, curl_off_t up_total,
+                       curl_off_t up)
+{
+    struct transfer *transfer = arg;
+    (void)down_total;
+    (void)up_total;
+    if (down + up != transfer->moved_bytes) {
+        transfer->moved_bytes = down + up;
+        transfer->active_ns = gb_clock_ns();
     }
-    text[len] = '\0';
-    return n < 0 ? (int)n : GOBLIN_OK;
+    return gb_clock_ns() - transfer->active_ns > (uint64_t)SILENCE_S * 1000000000;
+}
+
+static bool add_header(struct curl_slist **list, const char *name, const char *text, size_t len)
+{
+    char line[GB_CLIENT_TOKEN + 32];
+    (void)snprintf(line, sizeof(line), "%s%.*s", name, (int)len, text);
+    struct curl_slist *longer = curl_slist_append(*list, line);
+    *list = longer != NULL ? longer : *list;
+    return longer != NULL;
+}
+
+/* False: out of memory. *list is the caller's to free either way. */
+static bool make_headers(struct curl_slist **list, const char *token, const char *lines)
+{
+    bool ok = add_header(list, "Accept:", "", 0) && add_header(list, "Connection: close", "", 0);
+    if (ok && token[0] != '\0') {
+        ok = add_header(list, "Authorization: Bearer ", token, strlen(token));
+    }
+    for (const char *end = NULL; ok && (end = strstr(lines, "\r\n")) != NULL; lines = end + 2) {
+        ok = add_header(list, "", lines, (size_t)(end - lines));
+    }
+    return ok;
+}
+
+static CURLcode run_transfer(struct transfer *transfer, struct curl_slist *headers)
+{
+    CURL *curl = transfer->client->curl;
+    const struct gb_client_request *request = transfer->request;
+    if (curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, request->method) != CURLE_OK ||
+        curl_easy_setopt(curl, CURLOPT_REQUEST_TARGET, request->target) != CURLE_OK) {
+        return CURLE_OUT_OF_MEMORY;
+    }
+    (void)curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers);
+    (void)curl_easy_setopt(curl, CURLOPT_NOBODY, (long)(strcmp(request->method, "HEAD") == 0));
+    (void)curl_easy_setopt(curl, CURLOPT_HEADERFUNCTION, on_header);
+    (void)curl_easy_setopt(curl, CURLOPT_HEADERDATA, transfer);
+    (void)curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, on_write);
+    (void)curl_easy_setopt(curl, CURLOPT_WRITEDATA, transfer);
+    (void)curl_easy_setopt(curl, CURLOPT_XFERINFOFUNCTION, on_progress);
+    (void)curl_easy_setopt(curl, CURLOPT_XFERINFODATA, transfer);
+    (void)curl_easy_setopt(curl, CURLOPT_NOPROGRESS, 0L);
+    if (request->read != NULL) {
+        curl_off_t size =
+            request->size_bytes == GB_CLIENT_CHUNKED ? -1 : (curl_off_t)request->size_bytes;
+        (void)curl_easy_setopt(curl, CURLOPT_UPLOAD, 1L);
+        (void)curl_easy_setopt(curl, CURLOPT_INFILESIZE_LARGE, size);
+        (void)curl_easy_setopt(curl, CURLOPT_READFUNCTION, on_read);
+        (void)curl_easy_setopt(curl, CURLOPT_READDATA, transfer);
+    }
+    return curl_easy_perform(curl);
+}
+
+static int explain_failure(const struct gb_client *client, CURLcode code,
+                           struct goblin_error *error)
+{
+    long os_errno = 0;
+    (void)curl_easy_getinfo(client->curl, CURLINFO_OS_ERRNO, &os_errno);
+    const char *host = client->host;
+    int name_len = (int)strlen(host);
+    if (strrchr(host, ':') != NULL) {
+        name_len = (int)(strrchr(host, ':') - host); /* TLS messages leave the port out */
+    }
+    switch (code) {
+    case CURLE_COULDNT_RESOLVE_HOST:
+        return gb_explain_option(error, "%s: %s", host, gai_strerror(EAI_NONAME));
+    case CURLE_COULDNT_CONNECT:
+        return fail(error, os_errno != 0 ? (int)-os_errno : -ECONNREFUSED,
+                    client->socket_path != NULL ? client->socket_path : host);
+    case CURLE_OPERATION_TIMEDOUT:
+    case CURLE_ABORTED_BY_CALLBACK:
+        return fail(error, -EAGAIN, host);
+    case CURLE_UNSUPPORTED_PROTOCOL:
+    case CURLE_WEIRD_SERVER_REPLY:
+        return gb_explain_fail(error, -EPROTONOSUPPORT, "%s: this is no HTTP server", host);
+    case CURLE_SSL_CACERT_BADFILE:
+        return gb_explain_fail(error, -EINVAL, "%s: no certificate is in it",
+                               client->server->ca_file != NULL ? client->server->ca_file
+                                                               : "the system's CA file");
+    case CURLE_PEER_FAILED_VERIFICATION:
+        return gb_explain_fail(
+            error, -EKEYREJECTED,
+            "%.*s: The certificate is NOT trusted. %s (--ca-file says whom to trust)", name_len,
+            host,
+            strstr(client->detail, "subject name") != NULL
+                ? "The name in the certificate does not match the expected"
+                : client->detail);
+    case CURLE_SSL_CONNECT_ERROR:
+        return gb_explain_fail(error, -EPROTO, "%.*s: %s", name_len, host, client->detail);
+    case CURLE_OUT_OF_MEMORY:
+        return fail(error, -ENOMEM, host);
+    default:
+        return fail(error, os_errno != 0 ? (int)-os_errno : -EPROTO, host);
+    }
+}
+
+int gb_client_perform(struct gb_client *client, const struct gb_client_request *request,
+                      struct goblin_error *error)
+{
+    struct transfer transfer = {.client = client, .request = request, .active_ns = gb_clock_ns()};
+    struct curl_slist *headers = NULL;
+    CURLcode code =
+        make_headers(&headers, client->token, request->headers != NULL ? request->headers : "")
+            ? run_transfer(&transfer, headers)
+            : CURLE_OUT_OF_MEMORY;
+    curl_slist_free_all(headers);
+    if (transfer.canceled) {
+        return fail(error, -ECANCELED, client->host);
+    }
+    /* A server may refuse an upload and close before it has all of it. */
+    if (transfer.status != 0 && (code == CURLE_OK || !wants_body(&transfer))) {
+        return transfer.status;
+    }
+    return explain_failure(client, code, error);
+}
+
+const char *gb_client_header(const struct gb_client *client, const char *name)
+{
+    struct curl_header *header = NULL;
+    CURLHcode code = curl_easy_header(client->curl, name, 0, CURLH_HEADER, -1, &header);
+    return code == CURLHE_OK ? header->value : NULL;
+}
+
+/* ---- a whole body -------------------------------------------------------------------------- */
+
+struct text {
+    char *bytes;
+    size_t len;
+    size_t most;
+};
+
+static int append(void *arg, const void *data, size_t len)
+{
+    struct text *text = arg;
+    if (len >= text->most - text->len) {
+        return -EMSGSIZE;
+    }
+    memcpy(text->bytes + text->len, data, len);
+    text->len += len;
+    return 0;
+}
+
+static int fetch_into(struct text *text, struct gb_client *client, const char *target,
+                      struct goblin_error *error)
+{
+    const struct gb_client_request request = {
+        .method = "GET", .target = target, .write = append, .wanted_status = 200, .arg = text};
+    int result = gb_client_perform(client, &request, error);
+    text->bytes[text->len] = '\0';
+    switch (result) {
+    case 200:
+        return GOBLIN_OK;
+    case -ECANCELED:
+        return gb_explain_option(error, "%s: the answer is too long", client->host);
+    case -EPROTONOSUPPORT:
+        return GOBLIN_EOPTION;
+    default:
+        return result < 0 ? result
+                          : gb_explain_option(error, "%s: %s: the server answers %d", client->host,
+                                              target, result);
+    }
 }
 
 int gb_client_fetch(char **text, const struct gb_client_server *server, const char *target,
                     size_t most, struct goblin_error *error)
 {
-    struct gb_client *client = malloc(sizeof(*client));
-    *text = malloc(most + 1);
-    int result = client == NULL || *text == NULL ? explain(error, -ENOMEM, server->address)
-                                                 : gb_client_open(client, server, error);
-    if (result < 0) {
-        goto free_both;
+    struct gb_client client;
+    struct text body = {.bytes = malloc(most + 1), .most = most};
+    *text = NULL;
+    if (body.bytes == NULL) {
+        return fail(error, -ENOMEM, server->address);
     }
-    result = gb_client_ask(client, "GET", target, "", error);
+    int result = gb_client_init(&client, server, error);
     if (result >= 0) {
-        result = gb_client_answer(client, error);
+        result = fetch_into(&body, &client, target, error);
+        gb_client_fini(&client);
     }
-    if (result == 200) {
-        result = read_all(client, *text, most, error);
-    } else if (result > 0) {
-        int status = result;
-        result =
-            gb_explain_option(error, "%s: %s: the server answers %d", client->host, target, status);
-    }
-    gb_client_close(client);
-free_both:
-    free(client);
     if (result < 0) {
-        free(*text);
-        *text = NULL;
+        free(body.bytes);
+        return result;
     }
-    return result;
+    *text = body.bytes;
+    return GOBLIN_OK;
 }

@@ -1,14 +1,12 @@
 /*
- * An HTTP/1.1 client of one connection, for verbs that ask a running server.
+ * The HTTP/1.1 client of the subcommands that talk to a running server, on libcurl.
  *
- * One exchange per connection: gb_client_open, gb_client_ask, gb_client_answer, gb_client_read
- * until it says 0, gb_client_close. A body that ends before its announced end is a fault, never
- * short.
+ * One request per client: gb_client_init, gb_client_perform, gb_client_fini. A truncated response
+ * is an error. Proxy variables are ignored and redirects are not followed. An HTTPS server must
+ * present a certificate for the name or IP address that it is reached by.
  *
- * A server that serves HTTPS must show a certificate for the name, or the IP address, that it is
- * asked by.
- *
- * Threads: one. Blocks: in all calls; a server that is silent for half a minute is a fault.
+ * Threads: one. Blocks: a server that is silent for 30 seconds is an error; time spent in the
+ * caller's callbacks does not count.
  */
 #ifndef GB_CLI_CLIENT_H
 #define GB_CLI_CLIENT_H
@@ -16,16 +14,15 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
-#include <sys/types.h>
+
+#include <curl/curl.h>
 
 #include <goblin/error.h>
 
 #include "base/options.h"
-#include "server/tls/tls_client.h"
 
-#define GB_CLIENT_BUFFER 65536u /* a head must fit */
-#define GB_CLIENT_HOST   256u
-#define GB_CLIENT_TOKEN  1024u
+#define GB_CLIENT_HOST  256u
+#define GB_CLIENT_TOKEN 1024u
 
 /* Which server, and how to ask it. */
 struct gb_client_server {
@@ -56,45 +53,49 @@ struct gb_client_server {
     }
 
 struct gb_client {
-    int fd;
-    struct gb_tls_client *tls;   /* NULL: none is spoken */
-    char host[GB_CLIENT_HOST];   /* as the server wants to hear it */
-    char token[GB_CLIENT_TOKEN]; /* empty: none */
-    bool is_head;                /* the request has the method HEAD: no body comes */
-    bool chunked;
-    bool to_the_end;  /* the body ends with the connection */
-    bool chunk_open;  /* the end of a chunk's line is still to come */
-    bool over;        /* the body is */
-    const char *head; /* of the answer; until the body is read */
-    uint64_t left;    /* of the body, or of the chunk */
-    size_t begin;     /* what was received and not used */
-    size_t end;
-    char buffer[GB_CLIENT_BUFFER];
+    CURL *curl;
+    CURLU *url;
+    const struct gb_client_server *server; /* borrowed until gb_client_fini */
+    const char *socket_path;               /* NULL: TCP */
+    char host[GB_CLIENT_HOST];             /* HOST:PORT as given, for messages */
+    char token[GB_CLIENT_TOKEN];           /* empty: none */
+    char detail[CURL_ERROR_SIZE];
 };
 
-/* Returns GOBLIN_OK or a fault, explained; then there is nothing to close. */
-int gb_client_open(struct gb_client *client, const struct gb_client_server *server,
+#define GB_CLIENT_CHUNKED UINT64_MAX
+
+struct gb_client_request {
+    const char *method;
+    const char *target;  /* sent as it is */
+    const char *headers; /* further lines, each with its CRLF; may be NULL */
+
+    /* The request's body; NULL: none. Fills `buffer`, sets *got to 0 at the end and returns 0 or a
+     * negative code. */
+    int (*read)(void *arg, void *buffer, size_t len, size_t *got);
+    uint64_t size_bytes; /* or GB_CLIENT_CHUNKED */
+
+    /* Receives the body of a response with `wanted_status`; other bodies are not read. May be NULL.
+     * Returns 0 or a negative code. */
+    int (*write)(void *arg, const void *data, size_t len);
+    int wanted_status;
+
+    void *arg;
+};
+
+/* Checks the address and reads the files; it does not connect. Returns GOBLIN_OK or an error,
+ * explained; then there is nothing to release. */
+int gb_client_init(struct gb_client *client, const struct gb_client_server *server,
                    struct goblin_error *error);
 
-/* Sends a head. `fields` are further lines, each with its CRLF, or "". */
-int gb_client_ask(struct gb_client *client, const char *method, const char *target,
-                  const char *fields, struct goblin_error *error);
+/* Returns the response's status, or an error, explained: GOBLIN_EOPTION for a name that does not
+ * resolve, -EPROTONOSUPPORT for a peer that does not speak HTTP, -ECANCELED from a callback. */
+int gb_client_perform(struct gb_client *client, const struct gb_client_request *request,
+                      struct goblin_error *error);
 
-/* Receives the answer's head. Returns the status, or a fault, explained. */
-int gb_client_answer(struct gb_client *client, struct goblin_error *error);
+/* A header of the response, valid until the next call; NULL: there is none. */
+const char *gb_client_header(const struct gb_client *client, const char *name);
 
-/* A field of the answer's head, before the body is read. False: it has none, or it does not fit. */
-bool gb_client_field(const struct gb_client *client, const char *name, char *out, size_t size);
-
-/* Sends bytes of a request's body, behind gb_client_ask. Returns GOBLIN_OK or a fault: an answer
- * may have come all the same. */
-int gb_client_send(struct gb_client *client, const void *bytes, size_t len);
-
-/* Bytes of the body: how many, 0 at its end, or a fault, explained. */
-ssize_t gb_client_read(struct gb_client *client, void *bytes, size_t size,
-                       struct goblin_error *error);
-
-void gb_client_close(struct gb_client *client);
+void gb_client_fini(struct gb_client *client);
 
 /* GET, whole, with a NUL behind it: a body of up to `most` bytes. Returns GOBLIN_OK, or a fault,
  * explained; any status but 200 is one. Owns: *text is the caller's to free. */

@@ -12,8 +12,6 @@
 
 #define TARGET_BYTES (3u * GOBLIN_KEY_MAX + 2u)
 #define FIELDS_BYTES 512u
-#define FIELD_BYTES  256u
-#define PIECE_BYTES  65536u
 #define PAGE_MOST    (16u << 20) /* a page of a list is about a megabyte */
 
 const struct gb_option gb_remote_options[] = {
@@ -80,7 +78,7 @@ static struct exchange *open_exchange(const struct gb_client_server *remote,
     exchange->target[0] = '/';
     /* So that it is none of the server's own paths. */
     (void)write_escaped(exchange->target + 1, key, 1);
-    int result = gb_client_open(&exchange->client, remote, &error);
+    int result = gb_client_init(&exchange->client, remote, &error);
     if (result < 0) {
         free(exchange);
         *code = say_fault(&error, result);
@@ -91,7 +89,7 @@ static struct exchange *open_exchange(const struct gb_client_server *remote,
 
 static void close_exchange(struct exchange *exchange)
 {
-    gb_client_close(&exchange->client);
+    gb_client_fini(&exchange->client);
     free(exchange);
 }
 
@@ -113,17 +111,15 @@ static enum gb_exit say_status(const struct exchange *exchange, int status)
     }
 }
 
-/* Asks without a body. The status, or -1 when a fault has been said, with its code. */
-static int ask(struct exchange *exchange, const char *method, const char *fields,
-               enum gb_exit *code)
+/* The status, or -1 with *code set. An error is reported, unless a callback caused it. */
+static int ask(struct exchange *exchange, struct gb_client_request request, enum gb_exit *code)
 {
     struct goblin_error error;
-    int result = gb_client_ask(&exchange->client, method, exchange->target, fields, &error);
-    if (result >= 0) {
-        result = gb_client_answer(&exchange->client, &error);
-    }
+    request.target = exchange->target;
+    int result = gb_client_perform(&exchange->client, &request, &error);
     if (result < 0) {
-        *code = say_fault(&error, GOBLIN_OK);
+        *code = result == -ECANCELED ? GB_EXIT_FAULT : say_fault(&error, result);
+        return -1;
     }
     return result;
 }
@@ -146,27 +142,45 @@ static void write_range(char out[FIELDS_BYTES], const struct gb_text_range *rang
     }
 }
 
-static enum gb_exit receive_value(struct exchange *exchange, const char *output)
+struct download {
+    struct gb_sink sink; /* opened only once the server has accepted the request */
+    bool is_open;
+    int fault;
+};
+
+static void open_download(struct download *download)
 {
-    struct goblin_error error = {{0}};
-    struct gb_sink sink;
-    unsigned char piece[PIECE_BYTES];
-    ssize_t n = 0;
-    gb_sink_init(&sink, output);
-    int fault = gb_sink_open(&sink);
-    while (fault == 0 &&
-           (n = gb_client_read(&exchange->client, piece, sizeof(piece), &error)) > 0) {
-        fault = gb_sink_write(&sink, piece, (size_t)n);
+    if (!download->is_open) {
+        download->is_open = true;
+        download->fault = gb_sink_open(&download->sink);
     }
-    int close_fault = gb_sink_close(&sink, fault == 0 && n == 0);
-    fault = fault != 0 ? fault : close_fault;
+}
+
+static int write_download(void *arg, const void *data, size_t len)
+{
+    struct download *download = arg;
+    open_download(download);
+    if (download->fault == 0) {
+        download->fault = gb_sink_write(&download->sink, data, len);
+    }
+    return download->fault;
+}
+
+/* `code` is the outcome of the transfer. */
+static enum gb_exit finish_download(struct download *download, enum gb_exit code)
+{
+    if (code == GB_EXIT_OK) {
+        open_download(download); /* an empty value */
+    }
+    int close_fault = gb_sink_close(&download->sink, code == GB_EXIT_OK && download->fault == 0);
+    int fault = download->fault != 0 ? download->fault : close_fault;
     if (fault == -EPIPE) {
         return GB_EXIT_OK; /* the reader of the pipe has seen enough */
     }
     if (fault != 0) {
-        return gb_say(GB_EXIT_FAULT, "%s: %s", gb_sink_name(&sink), strerror(-fault));
+        return gb_say(GB_EXIT_FAULT, "%s: %s", gb_sink_name(&download->sink), strerror(-fault));
     }
-    return n < 0 ? say_fault(&error, GOBLIN_OK) : GB_EXIT_OK;
+    return code;
 }
 
 enum gb_exit gb_remote_get(const struct gb_client_server *remote, struct goblin_slice key,
@@ -179,97 +193,83 @@ enum gb_exit gb_remote_get(const struct gb_client_server *remote, struct goblin_
         return code;
     }
     write_range(fields, range);
-    int status = ask(exchange, "GET", fields, &code);
-    if (status == (range == NULL ? 200 : 206)) {
-        code = receive_value(exchange, output);
-    } else if (status >= 0) {
+    struct download download = {0};
+    gb_sink_init(&download.sink, output);
+    const struct gb_client_request request = {
+        .method = "GET",
+        .headers = fields,
+        .write = write_download,
+        .wanted_status = range == NULL ? 200 : 206,
+        .arg = &download,
+    };
+    int status = ask(exchange, request, &code);
+    if (status >= 0 && status != request.wanted_status) {
         code = say_status(exchange, status);
     }
+    code = finish_download(&download, code);
     close_exchange(exchange);
     return code;
 }
 
 /* ---- put ----------------------------------------------------------------------------------- */
 
-static void write_put_fields(char out[FIELDS_BYTES], const struct gb_remote_put *put, uint64_t size)
+static void write_put_fields(char out[FIELDS_BYTES], const struct gb_remote_put *put)
 {
     static const char *const durabilities[] = {"", "Goblin-Durability: written\r\n",
                                                "Goblin-Durability: synced\r\n"};
     char ttl[64] = "";
-    char length[64] = "Transfer-Encoding: chunked\r\n";
     if (put->ttl_ms != 0) {
         (void)snprintf(ttl, sizeof(ttl), "Goblin-TTL: %" PRId64 "\r\n", (put->ttl_ms + 999) / 1000);
     }
-    if (size != GOBLIN_SIZE_UNKNOWN) {
-        (void)snprintf(length, sizeof(length), "Content-Length: %" PRIu64 "\r\n", size);
-    }
-    (void)snprintf(out, FIELDS_BYTES, "%s%s%s%s%s", length, ttl, durabilities[put->durability],
+    (void)snprintf(out, FIELDS_BYTES, "%s%s%s%s", ttl, durabilities[put->durability],
                    put->if_absent ? "If-None-Match: *\r\n" : "",
                    put->if_present ? "If-Match: *\r\n" : "");
 }
 
-/* One piece as a chunk of its own, or as it is. */
-static int send_piece(struct gb_client *client, const void *piece, size_t len, bool chunked)
-{
-    char head[32];
-    int head_len = snprintf(head, sizeof(head), "%zx\r\n", len);
-    int result = chunked ? gb_client_send(client, head, (size_t)head_len) : GOBLIN_OK;
-    if (result >= 0) {
-        result = gb_client_send(client, piece, len);
-    }
-    return result >= 0 && chunked ? gb_client_send(client, "\r\n", 2) : result;
-}
+struct upload {
+    int fd;
+    uint64_t left_bytes; /* or GB_CLIENT_CHUNKED */
+    int fault;
+};
 
-/* Sends what the source has. Returns 0, or the negative errno of reading in *source_fault. When the
- * server does not take it all, it has answered, or is gone: either way that is seen next. */
-static void send_value(struct gb_client *client, const struct gb_remote_put *put, uint64_t size,
-                       int *source_fault)
+static int read_upload(void *arg, void *buffer, size_t len, size_t *got)
 {
-    unsigned char piece[PIECE_BYTES];
-    const bool chunked = size == GOBLIN_SIZE_UNKNOWN;
-    uint64_t left = size;
-    int result = GOBLIN_OK;
-    while (result >= 0 && left > 0) {
-        size_t len = left < sizeof(piece) ? (size_t)left : sizeof(piece);
-        size_t got = 0;
-        *source_fault = gb_stream_read(put->fd, piece, len, &got);
-        if (*source_fault == 0 && got < len && !chunked) {
-            *source_fault = GOBLIN_ESIZE; /* it has become shorter */
-        }
-        if (*source_fault != 0 || got == 0) {
-            break;
-        }
-        result = send_piece(client, piece, got, chunked);
-        left -= chunked ? 0 : got;
+    struct upload *upload = arg;
+    len = upload->left_bytes < len ? (size_t)upload->left_bytes : len;
+    upload->fault = gb_stream_read(upload->fd, buffer, len, got);
+    if (upload->fault == 0 && upload->left_bytes != GB_CLIENT_CHUNKED) {
+        upload->left_bytes -= *got;
+        upload->fault = *got < len ? GOBLIN_ESIZE : 0; /* the file has become shorter */
     }
-    if (chunked && result >= 0 && *source_fault == 0) {
-        (void)gb_client_send(client, "0\r\n\r\n", 5);
-    }
+    return upload->fault;
 }
 
 enum gb_exit gb_remote_put(const struct gb_client_server *remote, struct goblin_slice key,
                            const struct gb_remote_put *put)
 {
     char fields[FIELDS_BYTES];
-    struct goblin_error error;
     enum gb_exit code = GB_EXIT_OK;
     struct exchange *exchange = open_exchange(remote, key, &code);
     if (exchange == NULL) {
         return code;
     }
     const uint64_t size = gb_stream_size(put->fd);
-    int source_fault = 0;
-    write_put_fields(fields, put, size);
-    int result = gb_client_ask(&exchange->client, "PUT", exchange->target, fields, &error);
-    if (result >= 0) {
-        send_value(&exchange->client, put, size, &source_fault);
-        result = source_fault != 0 ? GOBLIN_OK : gb_client_answer(&exchange->client, &error);
-    }
-    if (source_fault != 0) {
-        code = gb_say(GB_EXIT_FAULT, "%s: %s", put->path, goblin_strerror(source_fault));
-    } else if (result < 0) {
-        code = say_fault(&error, GOBLIN_OK);
-    } else if (result != 201 && result != 204) {
+    struct upload upload = {
+        .fd = put->fd,
+        .left_bytes = size == GOBLIN_SIZE_UNKNOWN ? GB_CLIENT_CHUNKED : size,
+    };
+    write_put_fields(fields, put);
+    const struct gb_client_request request = {
+        .method = "PUT",
+        .headers = fields,
+        .read = read_upload,
+        .size_bytes = upload.left_bytes,
+        .arg = &upload,
+    };
+    int result = ask(exchange, request, &code);
+    if (upload.fault != 0) {
+        code = gb_say(GB_EXIT_FAULT, "%s: %s", put->path, goblin_strerror(upload.fault));
+    } else if (result >= 0 && result != 201 && result != 204) {
         code = say_status(exchange, result);
     }
     close_exchange(exchange);
@@ -285,7 +285,7 @@ enum gb_exit gb_remote_rm(const struct gb_client_server *remote, struct goblin_s
     if (exchange == NULL) {
         return code;
     }
-    int status = ask(exchange, "DELETE", "", &code);
+    int status = ask(exchange, (struct gb_client_request){.method = "DELETE"}, &code);
     if (status >= 0 && status != 204) {
         code = say_status(exchange, status);
     }
@@ -310,16 +310,16 @@ enum gb_exit gb_remote_stat(const struct gb_client_server *remote, struct goblin
     if (exchange == NULL) {
         return code;
     }
-    int status = ask(exchange, "HEAD", "", &code);
+    int status = ask(exchange, (struct gb_client_request){.method = "HEAD"}, &code);
     if (status >= 0 && status != 200) {
         code = say_status(exchange, status);
     } else if (status == 200) {
         (void)printf("key       %s\n", gb_text_format_key(text, key, false));
         for (size_t i = 0; i < sizeof(fields) / sizeof(fields[0]); i++) {
-            char value[FIELD_BYTES];
-            bool there = gb_client_field(&exchange->client, fields[i].name, value, sizeof(value));
-            if (there || fields[i].otherwise != NULL) {
-                (void)printf("%-9s %s\n", fields[i].label, there ? value : fields[i].otherwise);
+            const char *value = gb_client_header(&exchange->client, fields[i].name);
+            value = value != NULL ? value : fields[i].otherwise;
+            if (value != NULL) {
+                (void)printf("%-9s %s\n", fields[i].label, value);
             }
         }
     }
