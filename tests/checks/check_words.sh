@@ -31,3 +31,19 @@ printf 'See %s/elsewhere.\n' "$(dirname "$(cd "$inner" && pwd -P)")" >"$inner/do
 refuses 'a path beside the checkout' 'this machine' "$house/scripts/check-words" "$inner"
 printf 'See docs/somewhere/elsewhere.\n' >"$inner/docs/f.md"
 passes 'a relative path' "$house/scripts/check-words" "$inner"
+
+# In a git worktree, .git is a file that holds the absolute path of the repository.
+printf 'gitdir: /ho%s\ngitdir: %s/main/.git\n' 'me/someone/main/.git' "$root/somewhere" >"$inner/.git"
+passes 'a worktree' "$house/scripts/check-words" "$inner"
+
+# A clone in a directory whose name the sources and the examples in the documents use.
+# shellcheck disable=SC2016 # meant literally
+printf '%s\n' '${DIR}/src/base "$top"/build/dev --store /data/0 /var/lib/goblin' >"$inner/docs/f.md"
+for parent in /src /build /data /var/lib "$root/src" "$root/build" "$root/data"; do
+    passes "a clone in $parent" "$house/scripts/check-words" "$inner" "$parent"
+done
+printf 'See /etc/nothing-of-this-name.\n' >"$inner/docs/f.md"
+passes 'a name that is not beside the checkout' "$house/scripts/check-words" "$inner" /etc
+printf 'See /etc/passwd.\n' >"$inner/docs/f.md"
+refuses 'a file beside a checkout in a top-level directory' 'this machine' \
+    "$house/scripts/check-words" "$inner" /etc
