@@ -17,13 +17,13 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <sys/random.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/bits.h"
 #include "crash/crash.h"
 #include "engine/io/io.h"
+#include "lib/seed.h"
 
 #define START_MS    INT64_C(1700000000000)
 #define RESTARTS    20u /* of each kind */
@@ -315,12 +315,9 @@ static bool parse(struct run *run, int argc, char **argv)
         {"dir", required_argument, NULL, 'd'},   {"goblin", required_argument, NULL, 'g'},
         {"lie", no_argument, NULL, 'l'},         {NULL, 0, NULL, 0},
     };
-    const char *given = getenv("GOBLIN_SEED");
-    uint32_t drawn = 0;
     bool picked = false;
-    (void)getrandom(&drawn, sizeof(drawn), 0);
-    run->seed = drawn;
-    bool good = given == NULL || parse_number(given, &run->seed);
+    bool good = true;
+    run->seed = gb_seed_get();
     for (int option = 0; good && (option = getopt_long(argc, argv, "", options, NULL)) != -1;) {
         switch (option) {
         case 'k':

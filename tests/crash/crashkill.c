@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -16,6 +17,14 @@
 /* What a busy machine adds to flush_ms: the device's time; and the longest that the victim was kept
  * from running, which is measured. */
 #define GRACE_NS    INT64_C(250000000)
+
+/* GRACE_NS bounds wall-clock time, which a stalled device breaks, so it applies only with
+ * GOBLIN_TIME_BOUNDS=1 (make crash, make soak). Otherwise the device is given a minute. */
+static int64_t grace_ns(void)
+{
+    const char *bounds = getenv("GOBLIN_TIME_BOUNDS");
+    return bounds != NULL && bounds[0] == '1' ? GRACE_NS : PATIENCE_NS;
+}
 
 struct life {
     struct crash_shared *shared;
@@ -213,7 +222,7 @@ static void end_life(const struct life *life, struct crash_coverage *coverage)
         .life = shared->life,
         .clean = !WIFSIGNALED(life->status),
         .killed_ns = life->killed_ns,
-        .window_ns = (int64_t)shared->setting.options.flush_ms * 1000000 + GRACE_NS +
+        .window_ns = (int64_t)shared->setting.options.flush_ms * 1000000 + grace_ns() +
                      atomic_load(&shared->hiccup_ns),
     };
     if (end.clean) {

@@ -34,6 +34,7 @@
 #include "base/units.h"
 #include "fault/faultmodel.h"
 #include "lib/pattern.h"
+#include "lib/seed.h"
 
 #define WORDS_MAX   16
 #define STREAM_STEP ((size_t)100000)
@@ -533,10 +534,7 @@ int main(int argc, char **argv)
         (void)fprintf(stderr, "usage: faultload LOG < commands\n");
         return 2;
     }
-    const char *seed_text = getenv("GOBLIN_SEED");
-    uint64_t seed = seed_text != NULL ? number(seed_text) : (uint64_t)time(NULL);
-    (void)fprintf(stderr, "GOBLIN_SEED=%llu\n", (unsigned long long)seed);
-    gb_rng_init(&load.rng, seed);
+    gb_rng_init(&load.rng, gb_seed_get());
     reserve(&load, 1);
     (void)setvbuf(stdout, NULL, _IOLBF, 0);
     char line[4096];

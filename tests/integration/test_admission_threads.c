@@ -4,11 +4,11 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/random.h>
 
 #include "base/rng.h"
 #include "lib/fixture.h"
 #include "lib/pattern.h"
+#include "lib/seed.h"
 
 #define WORKERS    3u
 #define KEYS       1500u /* of each worker; others read them too */
@@ -113,10 +113,7 @@ static void run_crew(struct gb_fixture *fixture, struct goblin_stats *stats)
     fixture->options.segment_bytes = GB_MIB;
     fixture->options.memory_bytes = 16 * GB_MIB;
     struct crew crew = {.fixture = fixture};
-    assert_int_equal(getrandom(&crew.seed, sizeof(crew.seed), 0), sizeof(crew.seed));
-    const char *given = getenv("GOBLIN_SEED");
-    crew.seed = given != NULL ? strtoull(given, NULL, 0) : crew.seed;
-    print_message("seed %llu (GOBLIN_SEED)\n", (unsigned long long)crew.seed);
+    crew.seed = gb_seed_get();
     gb_fixture_open(fixture);
     struct worker *workers = calloc(WORKERS, sizeof(*workers));
     assert_non_null(workers);

@@ -12,6 +12,7 @@
 #include "lib/fixture.h"
 #include "lib/pattern.h"
 #include "lib/sanitized.h"
+#include "lib/seed.h"
 
 #define VALUE_MAX (600 * GB_KIB)
 #define LOADERS   3u
@@ -138,12 +139,10 @@ static void run_crew(struct gb_fixture *fixture, struct load *loads, struct peak
 static void check_budget(struct gb_fixture *fixture, uint64_t memory_bytes, uint64_t keys,
                          size_t size_most, unsigned operations)
 {
-    struct timespec now;
-    (void)clock_gettime(CLOCK_REALTIME, &now);
-    printf("seed %ld\n", now.tv_nsec);
+    uint64_t seed = gb_seed_get();
     struct load loads[LOADERS];
     for (unsigned i = 0; i < LOADERS; i++) {
-        loads[i] = (struct load){.seed = (uint64_t)now.tv_nsec + i,
+        loads[i] = (struct load){.seed = seed + i,
                                  .keys = keys,
                                  .size_most = size_most,
                                  .operations = GB_SANITIZED ? operations / 8 : operations,

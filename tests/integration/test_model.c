@@ -12,12 +12,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/random.h>
 #include <time.h>
 
 #include "base/rng.h"
 #include "lib/fixture.h"
 #include "lib/pattern.h"
+#include "lib/seed.h"
 
 #define OWNERS    3u
 #define READERS   2u
@@ -699,12 +699,9 @@ static struct model *begin_model(struct gb_fixture *fixture, enum goblin_mode mo
 {
     struct model *model = calloc(1, sizeof(*model));
     assert_non_null(model);
-    uint64_t fresh = 0;
-    assert_int_equal(getrandom(&fresh, sizeof(fresh), 0), sizeof(fresh));
     model->fixture = fixture;
-    model->seed = number_from("GOBLIN_SEED", fresh);
+    model->seed = gb_seed_get();
     model->cache = mode == GOBLIN_MODE_CACHE;
-    print_message("GOBLIN_SEED=%" PRIu64 "\n", model->seed);
     (void)pthread_mutex_init(&model->lock, NULL);
     fixture->options.mode = mode;
     fixture->options.residency = residency;

@@ -3,7 +3,7 @@
  * of one that was cut, the beginning of them; and once all have left nothing of them remains.
  *
  * GOBLIN_SEED replays (the kernel may still join pieces as it likes); GOBLIN_NETFUZZ_ROUNDS is how
- * many rounds there are, else a few seconds' worth. */
+ * many rounds there are. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,11 +11,13 @@
 #include <unistd.h>
 
 #include "lib/netclient.h"
+#include "lib/sanitized.h"
+#include "lib/seed.h"
 #include "lib/serve.h"
 #include "server/http/http.h"
 #include "server/memcache/memcache.h"
 
-enum { STREAMS_MOST = 8, ROUNDS_MOST = 200, ENOUGH_MS = 4000 };
+enum { STREAMS_MOST = 8, ROUNDS = GB_SANITIZED ? 20 : 60 };
 
 static struct gb_memcache *memcache;
 
@@ -203,24 +205,13 @@ static void play(struct gb_serve *serve, uint64_t seed)
     expect_nothing_left(serve);
 }
 
-static int64_t now_ms(void)
-{
-    struct timespec now;
-    (void)clock_gettime(CLOCK_MONOTONIC, &now);
-    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
-}
-
 static void streams__are_answered_alike_however_they_are_split(void **state)
 {
-    const char *seed_text = getenv("GOBLIN_SEED");
     const char *rounds_text = getenv("GOBLIN_NETFUZZ_ROUNDS");
-    int64_t began_ms = now_ms();
-    uint64_t seed =
-        seed_text != NULL ? strtoull(seed_text, NULL, 10) : gb_rng_mix((uint64_t)began_ms) >> 32;
-    uint64_t rounds = rounds_text != NULL ? strtoull(rounds_text, NULL, 10) : ROUNDS_MOST;
-    print_message("GOBLIN_SEED=%llu\n", (unsigned long long)seed);
+    uint64_t seed = gb_seed_get();
+    uint64_t rounds = rounds_text != NULL ? strtoull(rounds_text, NULL, 10) : ROUNDS;
     uint64_t done = 0;
-    for (; done < rounds && (rounds_text != NULL || now_ms() - began_ms < ENOUGH_MS); done++) {
+    for (; done < rounds; done++) {
         play(*state, seed + done);
     }
     print_message("%llu rounds\n", (unsigned long long)done);

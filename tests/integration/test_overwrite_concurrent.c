@@ -11,6 +11,7 @@
 #include "lib/fixture.h"
 #include "lib/pattern.h"
 #include "lib/sanitized.h"
+#include "lib/seed.h"
 
 #define KEYS       60u
 #define THREADS    3u
@@ -180,9 +181,7 @@ static void *read_all(void *arg)
 
 static void init_crew(struct crew *crew, struct gb_fixture *fixture)
 {
-    struct timespec now;
-    (void)clock_gettime(CLOCK_REALTIME, &now);
-    *crew = (struct crew){.fixture = fixture, .seed = (uint64_t)now.tv_nsec};
+    *crew = (struct crew){.fixture = fixture, .seed = gb_seed_get()};
     printf("seed %llu\n", (unsigned long long)crew->seed);
 }
 

@@ -3,13 +3,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/random.h>
 #include <time.h>
 
 #include <goblin/scan.h>
 
 #include "base/rng.h"
 #include "lib/fixture.h"
+#include "lib/seed.h"
 
 /* ---- a sorted array of short keys ---------------------------------------------------------- */
 
@@ -55,13 +55,8 @@ static struct member random_member(struct gb_rng *rng)
 static struct model *new_model(void)
 {
     struct model *model = calloc(1, sizeof(*model));
-    uint64_t seed = 0;
     assert_non_null(model);
-    assert_int_equal(getrandom(&seed, sizeof(seed), 0), sizeof(seed));
-    const char *given = getenv("GOBLIN_SEED");
-    seed = given != NULL ? strtoull(given, NULL, 0) : seed;
-    printf("GOBLIN_SEED=%llu\n", (unsigned long long)seed);
-    gb_rng_init(&model->rng, seed);
+    gb_rng_init(&model->rng, gb_seed_get());
     for (unsigned i = 0; i < MEMBERS; i++) {
         model->members[i] = random_member(&model->rng);
     }

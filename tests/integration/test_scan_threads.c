@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/random.h>
 
 #include <goblin/scan.h>
 
@@ -14,6 +13,7 @@
 #include "lib/fixture.h"
 #include "lib/pattern.h"
 #include "lib/sanitized.h"
+#include "lib/seed.h"
 
 #define STEADY   1500u /* keys with even numbers, which stay */
 #define WRITERS  2u
@@ -225,10 +225,7 @@ static void start(struct hand *hand, struct crew *crew, unsigned number, void *(
 static void run_crew(struct crew *crew)
 {
     struct gb_fixture *fixture = crew->fixture;
-    const char *given = getenv("GOBLIN_SEED");
-    assert_int_equal(getrandom(&crew->seed, sizeof(crew->seed), 0), sizeof(crew->seed));
-    crew->seed = given != NULL ? strtoull(given, NULL, 0) : crew->seed;
-    printf("GOBLIN_SEED=%llu\n", (unsigned long long)crew->seed);
+    crew->seed = gb_seed_get();
     gb_fixture_open(fixture);
     for (uint64_t i = 0; i < STEADY; i++) {
         assert_int_equal(gb_fixture_put(fixture, 2 * i, crew->value, 2 * i), GOBLIN_OK);

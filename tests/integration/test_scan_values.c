@@ -4,13 +4,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/random.h>
 
 #include <goblin/scan.h>
 
 #include "base/rng.h"
 #include "lib/fixture.h"
 #include "lib/pattern.h"
+#include "lib/seed.h"
 
 #define FIRST   100000u /* keys of six digits are in the order of their numbers */
 #define OBJECTS 1500u
@@ -30,13 +30,8 @@ struct model {
 static struct model *new_model(struct gb_fixture *fixture)
 {
     struct model *model = calloc(1, sizeof(*model));
-    uint64_t seed = 0;
     assert_non_null(model);
-    assert_int_equal(getrandom(&seed, sizeof(seed), 0), sizeof(seed));
-    const char *given = getenv("GOBLIN_SEED");
-    seed = given != NULL ? strtoull(given, NULL, 0) : seed;
-    printf("GOBLIN_SEED=%llu\n", (unsigned long long)seed);
-    gb_rng_init(&model->rng, seed);
+    gb_rng_init(&model->rng, gb_seed_get());
     model->fixture = fixture;
     return model;
 }

@@ -6,10 +6,10 @@
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/random.h>
 
 #include <cmocka.h>
 
+#include "lib/seed.h"
 #include "sim/simmodel.h"
 #include "sim/simrun.h"
 #include "sim/simrun_internal.h"
@@ -122,14 +122,7 @@ static void store__keeps_its_promises_through_crashes_that_broke_them(void **sta
 static void store__keeps_its_promises_through_fresh_crashes(void **state)
 {
     (void)state;
-    uint32_t first = 0;
-    const char *given = getenv("GOBLIN_SEED");
-    if (given != NULL) {
-        first = (uint32_t)strtoul(given, NULL, 0);
-    } else {
-        assert_int_equal(getrandom(&first, sizeof(first), 0), sizeof(first));
-    }
-    print_message("seeds from %" PRIu32 " (GOBLIN_SEED)\n", first);
+    uint32_t first = (uint32_t)gb_seed_get() + 1000; /* past the fixed seeds above */
     struct simrun_result sum = {0};
     run_seeds(first, FRESH_SEEDS, &sum);
     run_seeds(SIMRUN_WITH_BATCHES + first, FRESH_SEEDS, &sum);

@@ -14,6 +14,7 @@
 
 #include "base/bits.h"
 #include "lib/sanitized.h"
+#include "lib/seed.h"
 
 static _Thread_local uint64_t calls_left; /* up to the one that fails; 0: none will */
 static _Thread_local bool has_failed;
@@ -101,7 +102,7 @@ struct gb_memfault_steps gb_memfault_steps(uint64_t step, uint64_t sanitized_ste
     if (asked_step != NULL) {
         tried.step = gb_max(strtoull(asked_step, NULL, 10), 1);
     }
-    tried.first = 1 + (uint64_t)time(NULL) % tried.step;
+    tried.first = 1 + gb_seed_get() % tried.step;
     if (asked_first != NULL) {
         tried.first = gb_max(strtoull(asked_first, NULL, 10), 1);
     }

@@ -11,6 +11,7 @@
 #include <cmocka.h>
 
 #include "base/rng.h"
+#include "lib/seed.h"
 #include "proto/http_date.h"
 
 #define NOVEMBER_1994 INT64_C(784111777)
@@ -145,8 +146,7 @@ static void what_is_written__is_an_imf_fixdate(void **state)
 static void dates__agree_with_the_c_library(void **state)
 {
     (void)state;
-    uint64_t seed = (uint64_t)time(NULL);
-    print_message("seed %llu\n", (unsigned long long)seed);
+    uint64_t seed = gb_seed_get();
     struct gb_rng rng;
     gb_rng_init(&rng, seed);
     for (int i = 0; i < 20000; i++) {

@@ -11,6 +11,7 @@
 #include <cmocka.h>
 
 #include "base/rng.h"
+#include "lib/seed.h"
 #include "proto/http_path.h"
 
 static void expect_parts(const char *text, const char *authority, const char *path,
@@ -141,8 +142,7 @@ static void a_query__has_parameters(void **state)
 static void a_key__comes_back_from_its_path(void **state)
 {
     (void)state;
-    uint64_t seed = (uint64_t)time(NULL);
-    print_message("seed %llu\n", (unsigned long long)seed);
+    uint64_t seed = gb_seed_get();
     struct gb_rng rng;
     gb_rng_init(&rng, seed);
     for (int round = 0; round < 2000; round++) {

@@ -11,6 +11,7 @@
 
 #include "base/bits.h"
 #include "base/rng.h"
+#include "lib/seed.h"
 #include "proto/http_range.h"
 
 /* "first+len first+len ..." of what a field asks for; "whole" or "none". */
@@ -153,8 +154,7 @@ static void too_many_ranges__are_ignored(void **state)
 static void ranges__cover_what_was_asked_for_and_no_byte_twice(void **state)
 {
     (void)state;
-    uint64_t seed = (uint64_t)time(NULL);
-    print_message("seed %llu\n", (unsigned long long)seed);
+    uint64_t seed = gb_seed_get();
     struct gb_rng rng;
     gb_rng_init(&rng, seed);
     for (int round = 0; round < 5000; round++) {

@@ -148,6 +148,9 @@ static void report__writes_all_its_files(void **state)
     assert_true(contains("report.md", "- a note"));
     static const char *const plots[] = {"latency_cdf", "first_last", "throughput", "rss", "link"};
     bool has_gnuplot = system("command -v gnuplot >/dev/null 2>&1") == 0;
+    if (!has_gnuplot) {
+        print_message("SKIPPED: the plots: gnuplot is not installed\n");
+    }
     for (size_t i = 0; i < sizeof(plots) / sizeof(plots[0]); i++) {
         char name[64];
         (void)snprintf(name, sizeof(name), "%s.dat", plots[i]);

@@ -10,6 +10,7 @@
 #include <cmocka.h>
 
 #include "engine/index/index_look.h"
+#include "lib/seed.h"
 
 #define RANGE_BYTES       GB_MIB
 #define SMALL_RANGE_BYTES (64 * GB_KIB) /* 1024 buckets */
@@ -95,8 +96,7 @@ static uint64_t random_below(uint64_t *state, uint64_t limit)
 
 static uint64_t new_seed(const char *test)
 {
-    const char *given = getenv("GOBLIN_SEED");
-    uint64_t seed = given != NULL ? strtoull(given, NULL, 0) : (uint64_t)time(NULL);
+    uint64_t seed = gb_seed_get();
     (void)printf("%s: seed %llu\n", test, (unsigned long long)seed);
     return seed;
 }

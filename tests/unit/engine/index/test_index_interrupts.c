@@ -17,6 +17,7 @@
 
 #include "engine/index/index.h"
 #include "engine/index/item.h"
+#include "lib/seed.h"
 
 #define LASTING    300   /* keys that are always there */
 #define NUMBERS    20000 /* all keys; their items lie ready in the arena */
@@ -141,9 +142,7 @@ static void lock__never_locks_a_bucket_that_the_key_has_left(void **state)
 static int set_up(void **state)
 {
     (void)state;
-    const char *given = getenv("GOBLIN_SEED");
-    random_state = given != NULL ? strtoull(given, NULL, 0) : (uint64_t)time(NULL);
-    (void)printf("seed %llu\n", (unsigned long long)random_state);
+    random_state = gb_seed_get();
     arena = calloc(NUMBERS + 1, ITEM_BYTES);
     assert_non_null(arena);
     for (uint64_t number = 0; number < NUMBERS; number++) {

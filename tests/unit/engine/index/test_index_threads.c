@@ -13,6 +13,7 @@
 #include "engine/index/index.h"
 #include "engine/index/item.h"
 #include "engine/util/rcu.h"
+#include "lib/seed.h"
 
 #define BLOCK_BYTES     16384
 #define BLOCKS          96
@@ -286,9 +287,8 @@ static void *walk_many(void *arg)
 
 static void open_world(struct world *world)
 {
-    const char *given = getenv("GOBLIN_SEED");
     *world = (struct world){
-        .seed = given != NULL ? strtoull(given, NULL, 0) : (uint64_t)time(NULL),
+        .seed = gb_seed_get(),
         .mutex = PTHREAD_MUTEX_INITIALIZER,
         .changed = PTHREAD_COND_INITIALIZER,
     };

@@ -6,13 +6,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/random.h>
 
 #include <cmocka.h>
 
 #include "base/bits.h"
 #include "base/rng.h"
 #include "engine/index/keytree_internal.h"
+#include "lib/seed.h"
 
 #define TREE_BYTES (64 * GB_MIB)
 
@@ -450,13 +450,7 @@ static void keytree__says_when_it_is_full(void **state)
 
 int main(void)
 {
-    const char *given = getenv("GOBLIN_SEED");
-    if (given != NULL) {
-        test_seed = strtoull(given, NULL, 0);
-    } else if (getrandom(&test_seed, sizeof(test_seed), 0) != sizeof(test_seed)) {
-        return 1;
-    }
-    printf("GOBLIN_SEED=%llu\n", (unsigned long long)test_seed);
+    test_seed = gb_seed_get();
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(keytree__agrees_with_an_array_on_short_keys),
         cmocka_unit_test(keytree__agrees_with_an_array_on_numbered_keys),

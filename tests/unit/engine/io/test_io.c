@@ -16,6 +16,7 @@
 
 #include "base/bits.h"
 #include "engine/io/io.h"
+#include "lib/seed.h"
 #include "sim/simdisk.h"
 
 #define BIG_DEPTH 600u
@@ -503,14 +504,17 @@ static bool readable(int fd, int timeout_ms)
     return poll(&wait, 1, timeout_ms) == 1;
 }
 
+static bool backend_has_eventfd; /* set by main for each group */
+
 static void queue_eventfd__is_readable_while_events_wait(void **state)
 {
     struct fixture *fx = *state;
     struct gb_queue *queue = new_queue(fx, 4);
     int fd = fx->ops->queue_eventfd(queue);
-    if (fd == -ENOSYS) {
+    if (!backend_has_eventfd) {
+        assert_int_equal(fd, -ENOSYS);
         fx->ops->queue_destroy(queue);
-        skip();
+        return;
     }
     assert_true(fd >= 0);
     assert_int_equal(fx->ops->queue_eventfd(queue), fd);
@@ -543,7 +547,7 @@ static void queue_eventfd__asked_for_late_misses_nothing(void **state)
     assert_int_equal(fx->ops->queue_submit(queue), 0);
     int fd = fx->ops->queue_eventfd(queue);
     struct gb_event event;
-    if (fd != -ENOSYS) {
+    if (backend_has_eventfd) {
         int got = 0;
         while (got == 0) {
             assert_true(readable(fd, 60000));
@@ -593,9 +597,7 @@ static void model_prepare(struct fixture *fx, struct gb_queue *queue, struct mod
 static void queue__agrees_with_a_plain_array(void **state)
 {
     struct fixture *fx = *state;
-    unsigned seed = (unsigned)time(NULL);
-    print_message("seed %u\n", seed);
-    srand(seed);
+    srand((unsigned)gb_seed_get());
     struct gb_file *file = open_new(fx, "model");
     struct gb_queue *queue = new_queue(fx, MODEL_DEPTH);
     struct model *model = calloc(1, sizeof(*model));
@@ -725,7 +727,7 @@ static bool has_uring(void)
     struct gb_io *io;
     char why[256];
     if (gb_io_uring_create(&io, "/tmp", why, sizeof(why)) != 0) {
-        print_message("skipping uring: %s\n", why);
+        print_message("SKIPPED: the uring group: %s\n", why);
         return false;
     }
     io->ops->destroy(io);
@@ -759,6 +761,7 @@ int main(void)
         cmocka_unit_test(queue__agrees_with_a_plain_array),
     };
     int failed = cmocka_run_group_tests_name("sync", tests, set_up_sync, remove_scratch);
+    backend_has_eventfd = true;
     failed += cmocka_run_group_tests_name("threads", tests, set_up_threads, remove_scratch);
     failed += cmocka_run_group_tests_name("simulated disk", tests, set_up_sim, destroy_sim);
     if (has_uring()) {

@@ -12,6 +12,7 @@
 
 #include <cmocka.h>
 
+#include "lib/seed.h"
 #include "sim/simdisk.h"
 #include "sim/siminode.h"
 #include "sim/simnames.h"
@@ -728,8 +729,7 @@ static void write_at_random(struct gb_file *file, struct gb_rng *rng, struct his
 static void power_cut__never_invents_bytes(void **state)
 {
     (void)state;
-    uint64_t first_seed = (uint64_t)time(NULL);
-    print_message("seed %llu\n", (unsigned long long)first_seed);
+    uint64_t first_seed = gb_seed_get();
     for (uint64_t seed = first_seed; seed < first_seed + SEEDS; seed++) {
         struct gb_rng rng;
         gb_rng_init(&rng, seed);

@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include "base/rng.h"
+#include "lib/seed.h"
 #include "server/util/wheel.h"
 
 #define COUNT 500u
@@ -138,8 +139,7 @@ static void model__of_many_agrees(void **state)
     (void)state;
     static struct gb_wheel wheel;
     static struct alarm alarms[COUNT];
-    uint64_t seed = (uint64_t)(uintptr_t)&wheel ^ (uint64_t)now_ms;
-    printf("seed %llu\n", (unsigned long long)seed);
+    uint64_t seed = gb_seed_get();
     struct gb_rng rng;
     gb_rng_init(&rng, seed);
     now_ms = 1000;
