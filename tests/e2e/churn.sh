@@ -2,6 +2,8 @@
 # goblin-bench churn on a store of some MiB: every engine returns the right versions, the reports
 # hold what they promise, counts from inside and outside agree, and nothing is left behind.
 set -uo pipefail
+# shellcheck source=tests/lib/skip.sh
+. "$(dirname "$0")/../lib/skip.sh"
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-churn-test.XXXXXX")
 mounted=
 cleanup() {
@@ -30,7 +32,8 @@ churn_well() { # bytes at least, flags...
     shift
     for seconds in 1 5 20; do
         churn --duration "$seconds" "$@" || return
-        figures user_bytes | awk -v least="$least" '$1 < least { exit 1 }' && return
+        figures user_bytes | awk -v least="$least" '$1 < least { exit 1 } END { if (!NR) exit 1 }' &&
+            return
     done
     echo "hardly anything was overwritten in $seconds s: $(figures user_bytes | tr '\n' ' ')" >&2
     return 1
@@ -49,6 +52,13 @@ figures() {
     sed -n "s/^ *\"$1\": \([-0-9.e]*\),\{0,1\}\$/\1/p" results/churn.json
 }
 
+all_zero() { # names: each is reported, and is 0 everywhere
+    local name
+    for name in "$@"; do
+        [ "$(figures "$name" | sort -u)" = 0 ] || fail "$name is not 0: '$(figures "$name" | xargs)'"
+    done
+}
+
 within() { # percent, figures' name: every one of them is at most so far from 0
     figures "$2" | awk -v most="$1" '
         { n++; if ($1 > most || $1 < -most) exit 1 }
@@ -61,7 +71,7 @@ nothing_left
 for file in churn.json churn.md churn_time.dat churn_cdf.dat; do
     [ -s "results/$file" ] || fail "there is no $file"
 done
-if command -v gnuplot >/dev/null; then
+if have gnuplot 'the plots'; then
     for plot in churn_time churn_cdf; do
         [ -s "results/$plot.svg" ] || fail "there is no $plot.svg"
         holds results/churn.md "($plot.svg)"
@@ -72,17 +82,18 @@ for engine in goblin rocksdb rocksdb-blob; do
     holds results/churn.json "\"name\": \"$engine\""
     holds results/churn.md "| $engine | busy |"
 done
-for field in wrong stale lost refused misses; do
-    figures $field | grep -qvx 0 && fail "$field is not 0: $(figures $field | tr '\n' ' ')"
-done
+all_zero wrong stale lost refused misses
 # A second idle, some busy and one after that, for three engines.
 [ "$(grep -c '"phase":' results/churn.json)" -eq $((3 * (seconds + 2))) ] ||
     fail "the timelines are not of $((seconds + 2)) seconds"
 [ "$(grep -c '"settled": true' results/churn.json)" -eq 3 ] || fail 'an engine did not settle'
 if [ "$(stat -f -c %T .)" != tmpfs ]; then
     within 5 engine_off_percent
-    figures file_off_percent | head -n 1 | awk '$1 > 5 || $1 < -5 { exit 1 }' ||
+    figures file_off_percent | head -n 1 |
+        awk '$1 > 5 || $1 < -5 { exit 1 } END { if (!NR) exit 1 }' ||
         fail "goblin's files are not what it says: $(figures file_off_percent | head -n 1) % off"
+else
+    skip_part 'the comparison with the bytes that the kernel counts: tmpfs counts none'
 fi
 
 # ---- a store that must make room -----------------------------------------------------------------
@@ -92,7 +103,8 @@ nothing_left
 for field in wrong stale lost; do
     [ "$(figures $field)" = 0 ] || fail "$field is $(figures $field) in a full store"
 done
-figures process_amplification | awk '$1 < 1.5 { exit 1 }' || fail 'nothing was moved to make room'
+figures process_amplification | awk '$1 < 1.5 { exit 1 } END { if (!NR) exit 1 }' ||
+    fail 'nothing was moved to make room'
 within 5 engine_off_percent
 within 5 file_off_percent
 
@@ -111,7 +123,7 @@ if mount_device; then
     umount "$mounted" || fail 'the device is still in use'
     mounted=
 else
-    echo 'skipped: no loop device can be mounted here, so no device counts for the engine alone'
+    skip_part 'a block device of its own: no loop device can be mounted'
 fi
 
 # ---- what goes wrong is explained ----------------------------------------------------------------

@@ -27,7 +27,7 @@ client() { # name, how to see that it is there, how to call it
     elif [ "${CLIENTS_ALL:-}" = yes ]; then
         fail "$1 is not installed"
     else
-        echo "left out: $1, which is not installed"
+        skip_part "$1 is not installed"
     fi
 }
 for module in pylibmc pymemcache memcache; do
@@ -44,7 +44,7 @@ if [ "${CLIENTS_ALL:-}" = yes ]; then
         go build -o go-client "$here/clients/client.go" || fail 'the client of Go does not build'
     client go 'test -x go-client' ./go-client
 fi
-[ ${#clients[@]} -gt 0 ] || { echo 'skipped: there is no client'; exit 77; }
+[ ${#clients[@]} -gt 0 ] || skip 'no client is installed'
 
 run() { # phase
     local each at

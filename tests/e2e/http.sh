@@ -148,29 +148,23 @@ done
 grep -vE '^(# (HELP|TYPE) [a-z_]+ .+|[a-z_]+(\{[^}]*\})? [0-9.e+-]+)$' body && fail 'not all is metrics'
 
 # ---- wget goes on where it was cut off -----------------------------------------------------------
-if command -v wget >/dev/null; then
+if have wget 'a resumed download'; then
     head -c 7000000 large >part
     wget -q -c -O part "$url/dir/large" || fail 'wget -c'
     same part large
-else
-    echo 'skipped: wget is not installed'
 fi
-if command -v aria2c >/dev/null; then
+if have aria2c 'a parallel download'; then
     aria2c -q -x 4 -s 4 -k 1M -o aria "$url/dir/large" || fail aria2c
     same aria large
-else
-    echo 'skipped: aria2c is not installed'
 fi
 
 # zsync asks for the blocks that it lacks, many ranges in one request.
-if command -v zsyncmake >/dev/null; then
+if have zsyncmake 'a download by many ranges'; then
     zsyncmake -u "$url/dir/large" -o large.zsync large 2>/dev/null || fail zsyncmake
     { head -c 3000000 large; head -c 5000 /dev/urandom; tail -c +3005001 large | head -c 9000000
       head -c 4000 /dev/urandom; tail -c +12009001 large; } >seed
     zsync -q -i seed -o synced large.zsync >zsync.log 2>&1 || fail "zsync: $(tail -3 zsync.log)"
     same synced large
-else
-    echo 'skipped: zsync is not installed'
 fi
 
 # ---- by a unix socket, and by IPv6 ---------------------------------------------------------------

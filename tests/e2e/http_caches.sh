@@ -159,7 +159,7 @@ for each in varnish nginx; do
     [ $each = nginx ] || program=varnishd
     if ! command -v "$program" >/dev/null; then
         [ "${CLIENTS_ALL:-}" != yes ] || fail "$program is not installed"
-        echo "left out: $program, which is not installed"
+        skip_part "$program is not installed"
         continue
     fi
     ran=$((ran + 1))
@@ -173,5 +173,5 @@ for each in varnish nginx; do
     end_cache
     curl -s -X DELETE "http://$http/large" "http://$http/small" "http://$http/put"
 done
-[ "$ran" -gt 0 ] || { echo "skipped: neither Varnish nor nginx"; exit 77; }
+[ "$ran" -gt 0 ] || skip 'neither Varnish nor nginx is installed'
 finish

@@ -53,6 +53,13 @@ rest() {
     await quiet
 }
 
+wait_for_clients() { # `wait` with several pids returns only the status of the last
+    local client
+    for client in "${clients[@]}"; do
+        wait "$client" || fail "a client ended with $?"
+    done
+}
+
 set_origin() { # NAME=VALUE&…
     curl -sS -m 10 -X PUT "$there/_set?$1"
 }
@@ -291,7 +298,7 @@ for group in 1 2 3 4; do
 done
 await counts collapsed $((before + 999))
 set_origin hold=0
-wait "${clients[@]}"
+wait_for_clients
 asks 1
 checks=$((checks + 1))
 [ "$(sha256sum crowd.*.* | cut -c 1-64 | uniq -c | tr -s ' ' | cut -d ' ' -f 2)" = 1000 ] ||
@@ -308,15 +315,18 @@ for number in $(seq 20); do
 done
 await counts collapsed $((before + 19))
 set_origin hold=0
-wait "${clients[@]}"
+wait_for_clients
 asks 20
 
 curl -sS -m 100 --limit-rate 4M -o slow "$url/slow?cc=max-age=100&size=24000000" &
 slow=$!
 stored() { [ "$(curl -sS -m 10 "$url/?prefix=slow" | grep -c slow)" -gt 0 ]; }
+await test -s slow
+kill -STOP "$slow" # it stays behind however long the fill takes
 await stored
 checks=$((checks + 1))
-kill -0 "$slow" || fail 'the slow client was not slow, or held up the fill'
+[ "$(stat -c %s slow)" -lt 24000000 ] || fail 'the slow client was not slow'
+kill -CONT "$slow"
 expect 200 "$url/slow?cc=max-age=100&size=24000000"
 wait "$slow" || fail "the slow client: $?"
 same slow body
@@ -386,7 +396,7 @@ expect 200 "$url/stale?cc=max-age=0,stale-if-error=100"
 expect 502 "$url/dying?cc=max-age=100&size=30000000&slow=0.02"
 
 # ---- https ---------------------------------------------------------------------------------------
-if command -v openssl >/dev/null; then
+if have openssl 'an HTTPS origin'; then
     openssl req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -days 2 \
         -subj /CN=127.0.0.1 -addext subjectAltName=IP:127.0.0.1 2>/dev/null
     start_origin cert.pem key.pem

@@ -18,7 +18,7 @@ has Allow 'GET, HEAD, OPTIONS'
 
 browser=$(command -v chromium || true)
 if [ -z "$browser" ]; then
-    echo 'left out: the page in a browser; chromium is not installed'
+    skip_part 'the page in a browser: chromium is not installed'
     finish
     exit
 fi

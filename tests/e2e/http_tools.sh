@@ -22,7 +22,7 @@ has_tool() { # tool
     if [ "$all" = yes ]; then
         fail "$1 is not installed"
     else
-        echo "left out: $1, which is not installed"
+        skip_part "$1 is not installed"
     fi
     return 1
 }
@@ -40,7 +40,7 @@ head -c "$size" /dev/urandom >file
 expect 201 -T file "http://$http/file"
 
 # ---- litmus --------------------------------------------------------------------------------------
-if [ -x /usr/bin/python3 ] && has_tool litmus; then
+if have /usr/bin/python3 litmus && has_tool litmus; then
     /usr/bin/python3 "$here/http/mkcol.py" "$http" between &
     helper=$!
     for _ in $(seq 400); do
@@ -89,7 +89,8 @@ if has_tool ab; then
             fail "ab $keep: $(cat ab.log)"
     done
     timeout 120 ab -q -k -n "$requests" -c 8 -u file -T text/plain "http://$http/put" >ab.log 2>&1
-    [ "$(number '^Complete requests: *([0-9]+)' ab.log)" = "$requests" ] || fail "ab -u: $(cat ab.log)"
+    [ "$(number '^Complete requests: *([0-9]+)' ab.log)" = "$requests" ] &&
+        ! grep -q '^Non-2xx' ab.log || fail "ab -u: $(cat ab.log)"
     expect 200 "http://$http/put"
     same body file
 fi
@@ -119,5 +120,5 @@ if [ "$all" = yes ] && has_tool slowhttptest; then
     expect 200 "http://$http/file"
     same body file
 fi
-[ "$ran" -gt 0 ] || { echo 'skipped: none of the tools is installed'; exit 77; }
+[ "$ran" -gt 0 ] || skip 'none of the tools is installed'
 finish

@@ -2,6 +2,8 @@
 # What `make install` leaves is enough to build and run a C and a C++ program, shared and static,
 # and libgoblin.so shows what the public headers declare: all of it and nothing else.
 set -euo pipefail
+# shellcheck source=tests/lib/skip.sh
+. "$(dirname "$0")/../lib/skip.sh"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -24,7 +26,7 @@ done
 
 # The unit as systemd reads it, with the program that was installed; it has to find fault with a bad
 # one.
-if command -v systemd-analyze >/dev/null; then
+if have systemd-analyze 'the unit file'; then
     unit=$work/goblin.service
     sed "s|^ExecStart=[^ ]*|ExecStart=$work/usr/bin/goblin|" \
         "$work/usr/lib/systemd/system/goblin.service" >"$unit"

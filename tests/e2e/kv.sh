@@ -2,6 +2,8 @@
 # goblin-bench kv with a few thousand keys: every engine that is there answers rightly in every step,
 # the figures are what they promise, and nothing is left behind.
 set -uo pipefail
+# shellcheck source=tests/lib/skip.sh
+. "$(dirname "$0")/../lib/skip.sh"
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-kv-test.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 cd "$work" || exit 1
@@ -90,7 +92,7 @@ for engine in leveldb lmdb; do
         grep -qF '"workload": "iodir"' kv.json && fail "$engine has done direct I/O"
         holds kv.json '"step": "fwdrange"'
     else
-        echo "skipped: there is no lib$engine"
+        skip_part "lib$engine is not installed"
         refuses 1 "--$engine-lib" --engines $engine
     fi
 done

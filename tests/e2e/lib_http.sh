@@ -1,15 +1,17 @@
 # For the tests of HTTP: a server of one's own, and questions to it. To be sourced; sets work, leaves
 # the caller in it, and ends the server with the script.
+# shellcheck source=tests/lib/skip.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/skip.sh"
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-http.XXXXXX")
 server=
 failures=0
 checks=0
 
+# Every server must exit with 0, not only the last one of a test.
 end_server() {
     if [ -n "$server" ]; then
         kill "$server" 2>/dev/null
-        wait "$server"
-        ended=$?
+        wait "$server" || fail "the server ended with $?: $(cat server.log)"
         server=
     fi
 }
@@ -18,7 +20,7 @@ cd "$work" || exit 1
 [ -x "${GOBLIN:-}" ] || { echo "GOBLIN must name the program" >&2; exit 1; }
 
 need() { # tool: the whole test is about it
-    command -v "$1" >/dev/null || { echo "skipped: $1 is not installed"; exit 77; }
+    command -v "$1" >/dev/null || skip "$1 is not installed"
 }
 
 fail() {
@@ -45,7 +47,10 @@ serve() { # options...
 
 ask() { # curl's arguments...; head and body are what came, code its status
     checks=$((checks + 1))
-    code=$(curl -sS -m 60 -D head -o body -w '%{http_code}' "$@" 2>curl.err) || true
+    : >head # so that no check passes on the previous response
+    : >body
+    code=$(curl -sS -m 60 -D head -o body -w '%{http_code}' "$@" 2>curl.err)
+    curl_status=$?
 }
 
 # Asks and looks at the status.
@@ -54,6 +59,9 @@ expect() { # status, curl's arguments...
     shift
     ask "$@"
     [ "$code" = "$status" ] || fail "curl $*: $code, not $status: $(cat curl.err)"
+    # A server that refuses a request may close the connection before the upload ends, and
+    # status 000 expects no response at all.
+    [ "$curl_status" -eq 0 ] || [[ $status != [123]* ]] || fail "curl $*: $(cat curl.err)"
 }
 
 field() { # name: its value in the last answer
@@ -72,7 +80,6 @@ same() { # file, file
 
 finish() {
     end_server
-    [ "${ended:-0}" -eq 0 ] || fail "the server ended with $ended: $(cat server.log)"
     echo "$checks checks, $failures failed"
     [ "$failures" -eq 0 ]
 }

@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # The manual pages are well-formed, and manual, help and completion know the same verbs and options.
 set -euo pipefail
+# shellcheck source=tests/lib/skip.sh
+. "$(dirname "$0")/../lib/skip.sh"
 man=$GOBLIN_SOURCE/docs/man
 status=0
 work=$(mktemp -d)
@@ -11,7 +13,7 @@ complain() {
     status=1
 }
 
-if command -v groff >/dev/null; then
+if have groff 'the syntax of the manual pages'; then
     for page in "$man"/*.1; do
         said=$(groff -ww -mdoc -Tutf8 -z "$page" 2>&1)
         [ -z "$said" ] || complain "$said"

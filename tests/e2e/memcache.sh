@@ -3,6 +3,8 @@
 # sockets; the same transcripts played to a real memcached, so that what they expect is what it
 # answers; libmemcached's own checker and load; memcached-tool.
 set -uo pipefail
+# shellcheck source=tests/lib/skip.sh
+. "$(dirname "$0")/../lib/skip.sh"
 here=$(cd "$(dirname "$0")" && pwd)
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-memcache.XXXXXX")
 pids=()
@@ -16,7 +18,7 @@ cleanup() {
 trap cleanup EXIT
 cd "$work" || exit 1
 [ -x "${GOBLIN:-}" ] || { echo "GOBLIN must name the program" >&2; exit 1; }
-[ -x /usr/bin/python3 ] || { echo "skipped: there is no /usr/bin/python3"; exit 77; }
+[ -x /usr/bin/python3 ] || skip 'there is no /usr/bin/python3'
 failures=0
 
 fail() {
@@ -61,7 +63,7 @@ for split in 0 -1 3000; do
 done
 
 # ---- memcached -----------------------------------------------------------------------------------
-if command -v memcached >/dev/null; then
+if have memcached 'the transcripts against memcached'; then
     user=()
     if [ "$(id -u)" -eq 0 ]; then
         user=(-u nobody)
@@ -80,22 +82,18 @@ if command -v memcached >/dev/null; then
         play "$work/theirs/socket" memcached 0 "${transcripts[@]}" "$here/memcache/large.txt"
         play "$work/theirs/socket" memcached 7 "${transcripts[@]}"
     else
-        echo "the transcripts are those of memcached 1.6.18; left out for $version"
+        skip_part "the transcripts against $version: they are those of memcached 1.6.18"
     fi
-else
-    echo "left out: the transcripts against memcached, which is not installed"
 fi
 
 # ---- clients of others ---------------------------------------------------------------------------
-if command -v memccapable >/dev/null; then
+if have memccapable "libmemcached's checker and load"; then
     timeout 120 memccapable -h 127.0.0.1 -p "$port" -a >capable 2>&1
     grep -q '^All tests passed$' capable && ! grep -qi fail capable ||
         fail "memccapable -a: $(cat capable)"
     timeout 120 memcaslap -s "$address" -T 1 -c 16 -x 20000 -v 0.5 >slap 2>&1
     grep -q '^verify_failed: 0$' slap && grep -q '^cmd_get: [1-9]' slap ||
         fail "memcaslap -v: $(cat slap)"
-else
-    echo "left out: libmemcached's checker and load; libmemcached-tools is not installed"
 fi
 
 tool=/usr/share/memcached/scripts/memcached-tool
@@ -110,7 +108,7 @@ if [ -r "$tool" ]; then
     timeout 30 perl "$tool" "$address" display | grep -q '^ *1 ' ||
         fail 'memcached-tool display shows no class'
 else
-    echo "left out: memcached-tool, which is not installed"
+    skip_part 'memcached-tool is not installed'
 fi
 
 kill "${pids[0]}"

@@ -8,7 +8,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 . "$here/lib_http.sh"
 need openssl
 need curl
-[ -x /usr/bin/python3 ] || { echo "skipped: there is no /usr/bin/python3"; exit 77; }
+[ -x /usr/bin/python3 ] || skip 'there is no /usr/bin/python3'
 
 authority() { # file
     openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 30 \
@@ -72,17 +72,15 @@ done
 say "$tls" 'set k 0 0 5\r\nhello\r\nget k\r\nquit\r\n' $'STORED\r\nVALUE k 0 5\r\nhello\r\nEND\r'
 [ "$(shown "$tls" two.example)" = two.example ] || fail "two.example gets $(shown "$tls" two.example)"
 openssl s_client -connect "$tls" -tls1_1 </dev/null >/dev/null 2>&1 && fail 'TLS 1.1 is taken'
-if command -v sslscan >/dev/null; then
+if have sslscan 'the scan of protocols and ciphers'; then
     checks=$((checks + 1))
     sslscan --no-colour "$tls" >scan 2>&1
     enabled=$(sed -n 's/^\(SSLv[23]\|TLSv1\.[0-3]\) *enabled$/\1/p' scan | tr '\n' ' ')
     [ "$enabled" = 'TLSv1.2 TLSv1.3 ' ] || fail "sslscan finds: $enabled"
     grep -E '^(Accepted|Preferred)' scan | grep -vE 'GCM|CHACHA20' && fail 'a cipher without AEAD'
     grep -q '^Preferred' scan || fail "sslscan saw no ciphers: $(cat scan)"
-    grep -qi 'vulnerable to heartbleed' scan && grep -i heartbleed scan | grep -vqi 'not vulnerable' |
-        grep . && fail 'heartbleed'
-else
-    echo 'left out: sslscan, which is not installed'
+    grep -i 'vulnerable to heartbleed' scan >heartbleed || fail 'sslscan did not test heartbleed'
+    grep -vi 'not vulnerable' heartbleed && fail 'heartbleed'
 fi
 
 # ---- read again: who is connected stays ----------------------------------------------------------
@@ -123,7 +121,7 @@ for _ in $(seq 20); do
 done
 printf 'quit\r\n' >&4
 exec 4>&-
-wait "$talker"
+wait "$talker" || fail "the client that stayed connected ended with $?"
 [ "$(tr -d '\r' <out | sort | uniq -c | tr -s ' \n' ' ')" = ' 1 MN 21 OK ' ] || fail "out: $(cat out)"
 
 # ---- clients' certificates -----------------------------------------------------------------------

@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # goblin memcached: memcached's command line, as its service files and test suites use it.
 set -uo pipefail
+# shellcheck source=tests/lib/skip.sh
+. "$(dirname "$0")/../lib/skip.sh"
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-memcached-test.XXXXXX")
 pids=()
 cleanup() {
@@ -95,15 +97,13 @@ ask "$port" 'set k 0 100 1\r\nx\r\ndebugtime 99\r\nget k\r\ndebugtime 2\r\nget k
 stop
 
 # libmemcached's checker and load, of which some end with 0 whatever they found.
-if command -v memccapable >/dev/null; then
+if have memccapable "libmemcached's checker and load"; then
     start -l 127.0.0.1:0 -m 64
     timeout 120 memccapable -h 127.0.0.1 -p "$port" -a >capable 2>&1
     grep -q '^All tests passed$' capable && ! grep -qi fail capable || fail "$(cat capable)"
     timeout 120 memcaslap -s "127.0.0.1:$port" -T 1 -c 8 -x 5000 -v 0.5 >slap 2>&1
     grep -q '^verify_failed: 0$' slap && grep -q '^cmd_get: [1-9]' slap || fail "$(cat slap)"
     stop
-else
-    echo "left out: libmemcached's checker and load, which are not installed"
 fi
 
 # Without its password a client gets nowhere.
@@ -165,7 +165,7 @@ if [ "$(id -u)" = 0 ] && id nobody >/dev/null 2>&1; then
     stop
     me=(-u "$(id -un)")
 else
-    echo 'left out: -u, which only root may use'
+    skip_part '-u: only root may change the user'
 fi
 
 # What cannot be served is refused, and -h does not promise it.
@@ -205,7 +205,7 @@ refuse 1 'ext_path=DIR:SIZE' -o ext_path=nowhere
 refuse 1 'in seconds' -o idle_timeout
 refuse 1 'authentication file' -Y "$work/none"
 refuse 71 '127.0.0.1' -l 127.0.0.1.2.3 -p 11211 -m 16
-if command -v memcached >/dev/null; then
+if have memcached "the comparison with memcached's exit codes"; then
     theirs=(-s "$work/theirs.socket")
     for line in "${refused[@]}"; do
         [[ $line == *127.0.0.1* ]] && theirs=()
@@ -214,8 +214,6 @@ if command -v memcached >/dev/null; then
         timeout 20 memcached -u nobody "${theirs[@]}" ${line#* } >said 2>&1 || got=$?
         [ "$got" = "${line%% *}" ] || fail "memcached ${line#* } ends with $got: $(cat said)"
     done
-else
-    echo 'left out: how memcached, which is not installed, refuses the same'
 fi
 "$GOBLIN" memcached -V | grep -q '^memcached 1\.' || fail '-V'
 "$GOBLIN" memcached -h >help || fail '-h'

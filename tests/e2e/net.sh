@@ -2,10 +2,9 @@
 # goblin-bench net against the servers that are installed: values come back right, figures are there
 # and make sense, and neither data nor processes are left behind. Skipped without memcached.
 set -uo pipefail
-if ! PATH=$PATH:/usr/sbin command -v memcached >/dev/null; then
-    echo 'skipped: memcached is not installed'
-    exit 77
-fi
+# shellcheck source=tests/lib/skip.sh
+. "$(dirname "$0")/../lib/skip.sh"
+PATH=$PATH:/usr/sbin command -v memcached >/dev/null || skip 'memcached is not installed'
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-net-test.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 cd "$work" || exit 1
@@ -50,10 +49,10 @@ figure() {
         here && $1 == name { sub(/,$/, "", $2); print $2; exit }' net.json
 }
 
-all_zero() {
+all_zero() { # names: each is reported, and is 0 everywhere
     local name
     for name in "$@"; do
-        figures "$name" | grep -qvx 0 && fail "$name is not 0: $(figures "$name" | tr '\n' ' ')"
+        [ "$(figures "$name" | sort -u)" = 0 ] || fail "$name is not 0: '$(figures "$name" | xargs)'"
     done
 }
 
@@ -83,7 +82,7 @@ above mixed get memcached got_bytes 0
 for file in net.md net_small.dat net_small_latency.dat net_burst.dat; do
     [ -s "results/$file" ] || fail "there is no $file"
 done
-if command -v gnuplot >/dev/null; then
+if have gnuplot 'the plots'; then
     for plot in net_small net_small_latency net_mixed; do
         [ -s "results/$plot.svg" ] || fail "there is no $plot.svg"
         holds results/net.md "($plot.svg)"
@@ -95,7 +94,7 @@ holds out 'lost 0 of 10000'
 net --cases link --peers rocksdb,null --json net.json >out 2>err || fail "the wire ended with $?: $(cat err)"
 nothing_left
 if grep -q 'left out: link' err; then
-    echo "skipped: $(grep 'left out' err)"
+    skip_part "$(grep 'left out' err)"
 else
     all_zero wrong errors unanswered misses
     above link get null got_bytes 0
@@ -103,20 +102,16 @@ else
 fi
 
 # ---- files ---------------------------------------------------------------------------------------
-if PATH=$PATH:/usr/sbin command -v nginx >/dev/null; then
+if have nginx 'the HTTP peers'; then
     net --cases static,large --peers nginx,varnish --json net.json >out 2>err ||
         fail "the run over HTTP ended with $?: $(cat err)"
     nothing_left
     all_zero wrong errors unanswered
     above static get nginx got_bytes 0
     above large large nginx hits 10
-    if PATH=$PATH:/usr/sbin command -v varnishd >/dev/null; then
+    if have varnishd 'the varnish peer'; then
         above static get varnish got_bytes 0
-    else
-        echo 'skipped: varnish is not installed'
     fi
-else
-    echo 'skipped: nginx is not installed'
 fi
 
 # ---- goblin --------------------------------------------------------------------------------------
@@ -132,7 +127,7 @@ if serves memcache; then
     above mixed get goblin got_bytes 0
     above ram check goblin ram_per_object_bytes 500
 else
-    echo 'skipped: this goblin does not speak memcached'
+    fail 'goblin serve refuses --memcache'
 fi
 if serves memcache && serves http; then
     # A sanitizer's own memory does not fit into the cgroup that `static` makes.
@@ -146,7 +141,7 @@ if serves memcache && serves http; then
     above large large goblin hits 10
     above large "large, memcached's" goblin hits 10
 else
-    echo 'skipped: this goblin does not serve HTTP'
+    fail 'goblin serve refuses --memcache or --http'
 fi
 
 # ---- what goes wrong is explained ----------------------------------------------------------------

@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # goblin-bench relative over results of kv and of db_bench: ratios, marks, exit codes, plots.
 set -uo pipefail
+# shellcheck source=tests/lib/skip.sh
+. "$(dirname "$0")/../lib/skip.sh"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cd "$work" || exit 1
@@ -55,7 +57,7 @@ holds out '^\| readww \| 12447 \| 1\.00 \| 1\.10 \|$'
 relative 3 base.json new.json --out results
 holds results/relative.md '^\| overwrite \| 100 \| 1\.00 \| \*\*0\.85'
 holds results/relative_byrx.dat '^"overwrite" 1\.0000 1\.0000 1\.0000 0\.8500 0\.8000 0\.9000$'
-if command -v gnuplot >/dev/null; then
+if have gnuplot 'the plot'; then
     [ -s results/relative_byrx.svg ] || fail 'there is no plot'
     holds results/relative.md '\(relative_byrx\.svg\)'
 fi

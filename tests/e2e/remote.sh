@@ -117,7 +117,7 @@ certificate() { # file, subjectAltName
     openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 30 \
         -keyout "$1.key" -out "$1.pem" -subj "/CN=$1" -addext "subjectAltName=$2" 2>/dev/null
 }
-if command -v openssl >/dev/null; then
+if have openssl 'TLS'; then
     certificate one DNS:localhost,IP:127.0.0.1
     certificate other DNS:other.example
     printf 'read a-token-that-may-read\nwrite a-token-that-may-write\n' >tokens

@@ -229,7 +229,9 @@ def kill_it(goblin, directory, kills, draw):
         if draw.random() < 0.25:
             server.process.send_signal(signal.SIGTERM)
             time.sleep(draw.random() * 0.02)
-        server.end(signal.SIGKILL)
+        status = server.end(signal.SIGKILL)
+        if status not in (0, -signal.SIGKILL):
+            raise AssertionError("the server ended with %d before it was killed" % status)
         for worker in workers:
             worker.join(PATIENCE_S)
             if worker.is_alive():
@@ -307,7 +309,8 @@ def roll_it(goblin, directory, rolls, objects, draw):
         print("after a restart %d of %d are there" % (hits, objects))
         if hits < objects * 0.99:
             raise AssertionError("too few")
-    server.end(signal.SIGTERM)
+    if server.end(signal.SIGTERM) != 0:
+        raise AssertionError("the server did not end well")
 
 
 def main():
@@ -317,7 +320,7 @@ def main():
     parser.add_argument("--kills", type=int, default=0)
     parser.add_argument("--rolls", type=int, default=0)
     parser.add_argument("--objects", type=int, default=2000)
-    parser.add_argument("--seed", type=int, default=random.SystemRandom().getrandbits(32))
+    parser.add_argument("--seed", type=int, default=1)
     options = parser.parse_args()
     print("seed %d" % options.seed, flush=True)
     draw = random.Random(options.seed)

@@ -4,7 +4,7 @@ set -uo pipefail
 # shellcheck source=tests/e2e/lib_http.sh
 . "$(dirname "$0")/lib_http.sh"
 need curl
-[ -x /usr/bin/python3 ] || { echo 'skipped: there is no /usr/bin/python3'; exit 77; }
+[ -x /usr/bin/python3 ] || skip 'there is no /usr/bin/python3'
 
 shows() { # file, extended regular expression
     checks=$((checks + 1))
@@ -46,7 +46,7 @@ refuses 2 'no HTTP server' "$(sed -n 's/^memcache //p' ports)" --once
 refuses 2 'give --once' "$http" --token-file token
 refuses 2 'at least 100 ms' "$http" --interval 1ms
 
-if command -v openssl >/dev/null; then
+if have openssl 'TLS'; then
     openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 30 \
         -keyout one.key -out one.pem -subj /CN=one -addext subjectAltName=IP:127.0.0.1 2>/dev/null
     serve --http-tokens tokens --https 127.0.0.1:0 --certificate one.pem:one.key

@@ -23,7 +23,7 @@ lives() { # line, prefix...
         return
     fi
     holds rc -ge 0
-    holds ms -lt 2000
+    took_under ms 2000
     tell put 0 60 8 200K written && whole && holds ok -eq 60
     tell stream 300 4 300K 1M synced && whole && holds ok -eq 4
     tell put 400 60 8 200K none && whole && holds ok -eq 60
@@ -31,7 +31,7 @@ lives() { # line, prefix...
     ok sync
     tell read 0 460 && whole
     ok close
-    tell open "$work/disk/store" memory=16M && holds rc -ge 0 && holds ms -lt 2000
+    tell open "$work/disk/store" memory=16M && holds rc -ge 0 && took_under ms 2000
     tell verify synced && whole
     ok close
     load_end
@@ -84,7 +84,7 @@ tell put 0 800 100K 200K written && whole && holds ok -eq 800
 tell stream 1000 10 1M 4M synced && whole && holds ok -eq 10
 tell read 0 1100 && whole && holds ok -eq 810
 ok close
-tell open "$work/disk/many" memory=16M && holds rc -ge 0 && holds ms -lt 2000
+tell open "$work/disk/many" memory=16M && holds rc -ge 0 && took_under ms 2000
 tell verify synced && whole && holds ok -eq 810
 tell churn 2 300 8 300K synced && whole
 ok close

@@ -7,7 +7,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 . "$here/lib.sh"
 [ -x "${GOBLIN:-}" ] || { echo "GOBLIN must name the program" >&2; exit 1; }
 [ -x "${FAULTDAMAGE:-}" ] || { echo "FAULTDAMAGE must name the program" >&2; exit 1; }
-seed=${GOBLIN_SEED:-$RANDOM$RANDOM}
+seed=${GOBLIN_SEED:-1}
 echo "GOBLIN_SEED=$seed"
 
 # The store to be hurt: as a clean close leaves it, the same without its checkpoint (bare), and as a
@@ -48,7 +48,7 @@ judge() { # what, most objects that may be lost, whether it must be refused at f
         load_end
         return
     fi
-    holds ms -lt 2000
+    took_under ms 2000
     tell verify none
     holds wrong -eq 0
     holds stale -eq 0

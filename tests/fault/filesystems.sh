@@ -12,7 +12,7 @@ lives_on() { # dir
     rm -f log said
     load_start log
     tell open "$dir/store" create=1 size=64M segment=2M memory=16M && holds rc -ge 0
-    holds ms -lt 2000
+    took_under ms 2000
     tell put 0 100 8 200K written && whole && holds ok -eq 100
     tell stream 200 4 1M 3M synced && whole && holds ok -eq 4
     tell delete 0 10 synced && whole
@@ -20,7 +20,7 @@ lives_on() { # dir
     load_kill
     load_start log
     tell open "$dir/store" memory=16M && holds rc -ge 0
-    holds ms -lt 2000
+    took_under ms 2000
     tell verify written && whole
     tell put 300 50 8 200K none && whole
     ok close
@@ -28,7 +28,7 @@ lives_on() { # dir
     # Large segments of which nothing is written yet: reserved or sparse, never filled.
     load_start log.large
     tell open "$dir/large" create=1 size=8T segment=1G memory=64M lanes=1 && holds rc -ge 0
-    holds ms -lt 2000
+    took_under ms 2000
     tell stats device_write_bytes && holds device_write_bytes -lt 1000000
     ok close
     load_end
@@ -42,7 +42,7 @@ can() { # name, what follows mounted_file's name
     shift
     echo "== $name"
     grep -qw "${name%%-*}" /proc/filesystems || {
-        echo "this kernel has no ${name%%-*}"
+        skip_part "this kernel has no ${name%%-*}"
         return 1
     }
     checks=$((checks + 1))

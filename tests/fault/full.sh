@@ -22,7 +22,7 @@ for mode in store cache; do
         load_start log
         tell open "$work/disk/store" create=1 size=192M segment=2M memory=64M mode=$mode io=$io
         if [ "$(field rc)" -lt 0 ] && [ $io = uring ]; then
-            echo "no io_uring here: $answer"
+            skip_part "io_uring: $answer"
             load_end
             continue
         fi
@@ -36,7 +36,7 @@ for mode in store cache; do
             # A cache makes room from its own.
             holds failed -eq 0
         fi
-        holds slowest_ms -lt 5000
+        took_under slowest_ms 5000
         said 'No space left on device'
         pass test "$(grep -c 'No space left' said)" -le 20
         tell read 0 100 && sound && holds failed -eq 0
@@ -85,6 +85,7 @@ for io in uring sync; do
     load_start log
     tell open "$work/disk/store" create=1 size=64M segment=2M memory=64M mode=store io=$io head=4K
     if [ "$(field rc)" -lt 0 ] && [ $io = uring ]; then
+        skip_part "io_uring: $answer"
         load_end
         continue
     fi
@@ -106,7 +107,7 @@ for io in uring sync; do
     second=$(find disk/store -name '*.seg' -size +0 | sort | head -n 2 | tail -n 1)
     truncate -s 1M "$second"
     tell open "$work/disk/store" memory=64M io=$io && holds rc -ge 0
-    holds ms -lt 2000
+    took_under ms 2000
     tell verify written && sound && holds failed -eq 0
     pass test "$(field right)" -ge 100
     tell put 500 40 100K 200K written && whole

@@ -4,11 +4,8 @@
 # A script runs in mount and process namespaces of its own: when it ends, however it ends, the kernel
 # kills what it started, takes its mounts away and with them the loop devices.
 set -uo pipefail
-
-skip() {
-    echo "SKIPPED: $*"
-    exit 77
-}
+# shellcheck source=tests/lib/skip.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/skip.sh"
 
 need() { # tools
     local tool
@@ -54,6 +51,7 @@ pass() { # command...
 }
 
 finish() {
+    [ ! -e "$work/absent-fields" ] || fail "$(cat "$work/absent-fields")"
     echo "$checks checks, $failures failed"
     [ "$failures" -eq 0 ]
     exit
@@ -82,24 +80,33 @@ tell() {
     echo "$*" >&7
     if ! read -r -t "$patience" answer <&8; then
         fail "no answer to '$*'"
-        answer="none rc=-999 failed=999 missing=999 wrong=999 stale=999"
+        answer=none
         return 1
     fi
     echo "  $* -> $answer"
 }
 
+# A field that is absent fails the test. Callers run this in a subshell, so `finish` reports it.
 field() { # name: its value in the answer
     local value=${answer#* "$1"=}
-    [ "$value" != "$answer" ] || value=-999
+    if [ "$value" = "$answer" ]; then
+        echo "'$answer' has no field $1" >>"$work/absent-fields"
+        return 1
+    fi
     echo "${value%% *}"
 }
 
 # The answer must hold name=value, or with another operator than = compare as a number.
 holds() { # name, operator, value
     local got
-    got=$(field "$1")
     checks=$((checks + 1))
-    [ "$got" "$2" "$3" ] || fail "'$answer': $1 must be $2 $3"
+    got=$(field "$1") && test "$got" "$2" "$3" || fail "'$answer': $1 must be $2 $3"
+}
+
+# A bound on wall-clock time. A busy machine breaks it, so it applies only with GOBLIN_TIME_BOUNDS=1
+# (make soak).
+took_under() { # name, milliseconds
+    [ "${GOBLIN_TIME_BOUNDS:-}" != 1 ] || holds "$1" -lt "$2"
 }
 
 ok() { # command that must succeed

@@ -81,6 +81,6 @@ on_both_ways_to_read() { # a function, which is given the one, then the other
         rm -r "$work/mnt/probe"
         "$1" uring
     else
-        echo "no io_uring here: $(cat said)"
+        skip_part "io_uring: $(cat said)"
     fi
 }

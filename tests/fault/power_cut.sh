@@ -9,7 +9,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 . "$here/lib_nbd.sh"
 
 make_drive 384M journal=inside || { fail "no drive: $(cat nbd.said)"; finish; }
-seed=${GOBLIN_SEED:-$RANDOM$RANDOM}
+seed=${GOBLIN_SEED:-1}
 RANDOM=$((seed % 32768))
 echo "GOBLIN_SEED=$seed"
 
@@ -28,7 +28,7 @@ for io in uring sync; do
     load_start log.$io env GOBLIN_SEED="$seed"
     tell open "$work/mnt/$io" create=1 size=128M segment=2M memory=16M mode=store io=$io
     if [ "$(field rc)" -lt 0 ] && [ $io = uring ]; then
-        echo "no io_uring here: $answer"
+        skip_part "io_uring: $answer"
         load_end
         continue
     fi

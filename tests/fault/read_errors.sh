@@ -15,7 +15,7 @@ for io in uring sync; do
     load_start log
     tell open "$work/mnt/$io" create=1 size=96M segment=2M memory=16M head=4K mode=store io=$io
     if [ "$(field rc)" -lt 0 ] && [ $io = uring ]; then
-        echo "no io_uring here: $answer"
+        skip_part "io_uring: $answer"
         load_end
         continue
     fi

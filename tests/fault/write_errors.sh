@@ -16,7 +16,7 @@ start() { # io: false where there is no such path
     tell open "$work/mnt/store" create=1 size=64M segment=2M memory=16M mode=store io="$1" \
         flush_ms=50
     if [ "$(field rc)" -lt 0 ] && [ "$1" = uring ]; then
-        echo "no io_uring here: $answer"
+        skip_part "io_uring: $answer"
         load_end
         return 1
     fi

@@ -12,10 +12,13 @@ nobody  the server must refuse, whatever the client's certificate is good for el
 The server's certificate must be good for NAME by CA; CHAIN and KEY are the client's own.
 """
 import os
+import random
 import socket
 import ssl
 import sys
 import time
+
+RANDOM = random.Random(int(os.environ.get("GOBLIN_SEED", "1")))
 
 WAIT_S = 60
 address, ca, name, mode = sys.argv[1:5]
@@ -107,7 +110,7 @@ def try_sizes(version):
     assert client.version() == {ssl.TLSVersion.TLSv1_2: "TLSv1.2",
                                 ssl.TLSVersion.TLSv1_3: "TLSv1.3"}[version]
     file = client.makefile("rb")
-    values = {b"v%d" % size: os.urandom(size) for size in
+    values = {b"v%d" % size: RANDOM.randbytes(size) for size in
               (0, 1, 4095, 8192, 16383, 16384, 16385, 65536, 262144, 262145, 500000, 5000001)}
     for key, value in values.items():
         client.sendall(set_command(key, value))
@@ -125,7 +128,7 @@ def try_sizes(version):
 def try_pipelines():
     client = connect()
     file = client.makefile("rb")
-    value = os.urandom(700)
+    value = RANDOM.randbytes(700)
     client.sendall(b"".join(set_command(b"p%d" % i, value) for i in range(500)))
     expect(file, b"STORED\r\n" * 500)
     client.sendall(b"".join(b"get p%d\r\n" % i for i in range(500)))
@@ -135,7 +138,7 @@ def try_pipelines():
 
 
 def try_pieces():
-    value = os.urandom(20000)
+    value = RANDOM.randbytes(20000)
     for step in (1, 7, 100000):
         client = Pieces()
         client.shake(step)
@@ -201,7 +204,7 @@ def try_slow_reader():
     plain.connect((host, int(port)))
     client = make_context().wrap_socket(plain, server_hostname=name)
     file = client.makefile("rb", buffering=4096)
-    values = [os.urandom(900000), os.urandom(30000), os.urandom(300000)]
+    values = [RANDOM.randbytes(900000), RANDOM.randbytes(30000), RANDOM.randbytes(300000)]
     for i, value in enumerate(values):
         client.sendall(set_command(b"slow%d" % i, value))
         expect(file, b"STORED\r\n")
@@ -256,7 +259,7 @@ def try_no_handshakes():
         b"\x16\x03\x01\x00\x00" * 500,                   # empty ones
         b"\x15\x03\x03\x00\x02\x01\x5a" * 500,           # nothing but warnings
         b"\x17\x03\x03\x00\x05hello",                    # data before the handshake
-        os.urandom(5000),
+        RANDOM.randbytes(5000),
     ]
     for data in noise:
         plain = dial()
@@ -276,8 +279,9 @@ def try_no_handshakes():
 
 
 def try_bad_records():
-    for bad in (b"\x17\x03\x03\x00\x20" + os.urandom(32), b"\x17\x03\x03\x48\x00" + b"\0" * 18432,
-                b"\x16\x03\x03\x00\x04\x00\x00\x00\x00", os.urandom(100), b"mn\r\n" * 50):
+    for bad in (b"\x17\x03\x03\x00\x20" + RANDOM.randbytes(32),
+                b"\x17\x03\x03\x48\x00" + b"\0" * 18432,
+                b"\x16\x03\x03\x00\x04\x00\x00\x00\x00", RANDOM.randbytes(100), b"mn\r\n" * 50):
         client = Pieces()
         client.shake(100000)
         client.tls.write(b"set bad 5 0 3\r\n")
