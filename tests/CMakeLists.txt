@@ -1,13 +1,39 @@
 # Every test_*.c below tests/unit/<module> and tests/integration/test_*.c is one cmocka program and one
 # test; every tests/fuzz/fuzz_*.c replays its corpus; every tests/e2e/*.sh and tests/checks/*.sh is
-# a test. Labels: the kind of test (unit, integration, fuzz, e2e, checks), and `threads` for
-# whatever has threads, concurrent or model in its name, which the thread sanitizer runs again; the
-# target `threaded` builds no more than these need.
+# a test. Labels:
+#   unit, integration, fuzz, crash, e2e, checks, fault   the kind of test
+#   quick, full   the tier: quick (`make test`) unless tiers.txt says otherwise
+#   threads       has threads, concurrent or model in its name; the thread sanitizer runs it again
+#   seeded        reads GOBLIN_SEED; `make soak` runs it with a fresh one
+# The targets `quick` and `threaded` build only what the tests with those labels need.
 pkg_check_modules(CMOCKA REQUIRED IMPORTED_TARGET cmocka)
 add_custom_target(threaded)
+add_custom_target(quick)
+# For the scripts among them.
 if(TARGET goblin)
-    add_dependencies(threaded goblin) # for the scripts among them
+    add_dependencies(threaded goblin)
 endif()
+get_property(products DIRECTORY ${CMAKE_SOURCE_DIR} PROPERTY BUILDSYSTEM_TARGETS)
+add_dependencies(quick ${products} goblin-crash faultload)
+
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS tiers.txt)
+file(STRINGS tiers.txt tier_lines REGEX "^[^#]")
+foreach(line ${tier_lines})
+    if(NOT line MATCHES "^(full|manual|no-sanitizer) +([^ ]+) +[^ ]")
+        message(FATAL_ERROR "tiers.txt: expected full, manual or no-sanitizer, a name, a reason: ${line}")
+    endif()
+    list(APPEND listed_${CMAKE_MATCH_1} ${CMAKE_MATCH_2})
+endforeach()
+
+# Sets `result` to whether tiers.txt lists the test under `mark`.
+function(goblin_listed result mark test)
+    list(JOIN listed_${mark} "|" names)
+    if(names AND test MATCHES "^(${names})$")
+        set(${result} TRUE PARENT_SCOPE)
+    else()
+        set(${result} FALSE PARENT_SCOPE)
+    endif()
+endfunction()
 
 # The longer a test may take, the earlier it begins, so that no core waits for the other at the end.
 set(unit_timeout_s 900)
@@ -29,13 +55,34 @@ target_link_libraries(goblin-sim PRIVATE goblin_testlib)
 add_executable(goblin-crash crash/crash_main.c)
 target_link_libraries(goblin-crash PRIVATE goblin_testlib)
 
-function(goblin_test_properties test label timeout_s)
+# Registers a test, unless tiers.txt excludes it from this build. The command follows.
+function(goblin_add_test test label timeout_s source)
+    goblin_listed(manual manual ${test})
+    goblin_listed(unsanitized no-sanitizer ${test})
+    if(manual OR (GOBLIN_SANITIZE AND unsanitized))
+        return()
+    endif()
+    add_test(NAME ${test} COMMAND ${ARGN})
+
     set(labels ${label})
+    goblin_listed(full full ${test})
+    if(full)
+        list(APPEND labels full)
+    else()
+        list(APPEND labels quick)
+        if(TARGET ${test})
+            add_dependencies(quick ${test})
+        endif()
+    endif()
     if(test MATCHES "threads|concurrent|model")
         list(APPEND labels threads)
         if(TARGET ${test})
             add_dependencies(threaded ${test})
         endif()
+    endif()
+    file(STRINGS ${source} seeds REGEX "gb_seed_get|GOBLIN_SEED")
+    if(seeds OR label STREQUAL "fault" OR test MATCHES "fault_loops")
+        list(APPEND labels seeded)
     endif()
     set(cost ${timeout_s})
     if(label MATCHES "unit|fuzz")
@@ -78,8 +125,7 @@ function(goblin_tests pattern prefix label)
             add_dependencies(${target} goblin_faulty)
             set_target_properties(${target} PROPERTIES LINK_DEPENDS "${faulty_libraries}")
         endif()
-        add_test(NAME ${target} COMMAND ${target})
-        goblin_test_properties(${target} ${label} ${unit_timeout_s})
+        goblin_add_test(${target} ${label} ${unit_timeout_s} ${source} ${target})
     endforeach()
 endfunction()
 
@@ -124,9 +170,8 @@ foreach(source ${sources})
         target_link_options(${target} PRIVATE -fsanitize=fuzzer)
     else()
         target_sources(${target} PRIVATE fuzz/replay.c)
-        add_test(NAME ${target}
-            COMMAND ${target} ${CMAKE_CURRENT_SOURCE_DIR}/fuzz/corpus/${short})
-        goblin_test_properties(${target} fuzz ${unit_timeout_s})
+        goblin_add_test(${target} fuzz ${unit_timeout_s} ${source}
+            ${target} ${CMAKE_CURRENT_SOURCE_DIR}/fuzz/corpus/${short})
     endif()
 endforeach()
 
@@ -134,12 +179,11 @@ endforeach()
 add_executable(goblin_fuzz_seeds ${CMAKE_CURRENT_SOURCE_DIR}/fuzz/seeds.c)
 target_link_libraries(goblin_fuzz_seeds PRIVATE goblin_testlib)
 
-# A few real kills with a fresh seed; and that a log which says more than was promised is found out:
+# A few real kills; and that a log which says more than was promised is found out:
 # it ends there, after two kills as a rule, but a kill may come before anything was lost.
-add_test(NAME crash_kills COMMAND goblin-crash --kills 15)
-add_test(NAME crash_lies COMMAND goblin-crash --kills 100 --lie)
-goblin_test_properties(crash_kills crash ${unit_timeout_s})
-goblin_test_properties(crash_lies crash ${unit_timeout_s})
+goblin_add_test(crash_kills crash ${unit_timeout_s} crash/crash_main.c goblin-crash --kills 15)
+goblin_add_test(crash_lies crash ${unit_timeout_s} crash/crash_main.c
+    goblin-crash --kills 100 --lie)
 set_tests_properties(crash_lies PROPERTIES PASS_REGULAR_EXPRESSION "violation .* the log has:")
 
 # Real faults and hostile surroundings: fault/test_*.c are cmocka programs, fault/*.sh scripts that
@@ -166,19 +210,23 @@ if(TARGET goblin-bench)
     list(APPEND script_environment GOBLIN_BENCH=$<TARGET_FILE:goblin-bench>)
 endif()
 
+# A script also fails on output that its exit status would hide: `fail` called in a subshell, a
+# misspelt helper, a comparison with something that is not a number.
+set(script_failures "(^|\n)FAILED: " "line [0-9]+: [^\n]*: command not found"
+    "line [0-9]+: [^\n]*(integer expression|operator|operand) expected")
+
 function(goblin_scripts pattern label timeout_s)
     file(GLOB scripts CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/${pattern})
     foreach(script ${scripts})
         get_filename_component(name ${script} NAME_WE)
         if(name MATCHES "^lib")
             continue() # what the others source
-        elseif(GOBLIN_SANITIZE AND (label STREQUAL "checks" OR name MATCHES "^(install|manual|pressure)$"))
-            continue() # no C of ours runs; nobody installs it, or reads; their memory would count
         endif()
-        add_test(NAME ${label}_${name} COMMAND bash ${script})
-        goblin_test_properties(${label}_${name} ${label} ${timeout_s})
-        set_tests_properties(${label}_${name} PROPERTIES ENVIRONMENT "${script_environment}"
-            SKIP_RETURN_CODE 77)
+        goblin_add_test(${label}_${name} ${label} ${timeout_s} ${script} bash ${script})
+        if(TEST ${label}_${name})
+            set_tests_properties(${label}_${name} PROPERTIES ENVIRONMENT "${script_environment}"
+                SKIP_RETURN_CODE 77 FAIL_REGULAR_EXPRESSION "${script_failures}")
+        endif()
     endforeach()
 endfunction()
 
