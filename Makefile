@@ -20,7 +20,7 @@ export JOBS FUZZ_SECONDS
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help build demo test test-all test-rest check quick full units
+.PHONY: help build demo test test-all test-rest test-mhd check quick full units
 .PHONY: asan tsan tidy fuzz sim soak crash restarts netkills netfuzz
 .PHONY: netmany jitter pressure throttled clients format install clean
 .PHONY: need-build need-demo need-format need-check need-test need-test-all need-clients
@@ -65,6 +65,9 @@ tsan: need-test-all ## the threaded tests again under the thread sanitizer
 tidy: need-test-all ## clang-tidy; scripts/tidy --changed checks only your changes
 	scripts/tidy
 
+test-mhd: need-test ## the HTTP tests against another libmicrohttpd: MHD_LIB=.../libmicrohttpd.so.12
+	scripts/test-mhd
+
 fuzz: need-test-all ## run every fuzz target for FUZZ_SECONDS (60) each
 	scripts/fuzz
 
@@ -90,7 +93,10 @@ netkills: need-test ## KILLS (500) times kill -9 of a loaded server, each looked
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_KILLS=$(KILLS) \
 	    $(SOAK) bash tests/e2e/restarts.sh
 
-netfuzz: need-test ## NET_ROUNDS (2000) rounds of split, mixed and cut network streams; SEED= replays
+nettest-mhd: need-test ## the HTTP tests against another libmicrohttpd: MHD_LIB=.../libmicrohttpd.so.12
+	scripts/test-mhd
+
+fuzz: need-test ## NET_ROUNDS (2000) rounds of split, mixed and cut network streams; SEED= replays
 	@scripts/build dev integration_netfuzz_threads
 	GOBLIN_NETFUZZ_ROUNDS=$(NET_ROUNDS) \
 	    $(SOAK) build/dev/tests/integration_netfuzz_threads
