@@ -27,12 +27,12 @@ endforeach()
 
 # Sets `result` to whether tiers.txt lists the test under `mark`.
 function(goblin_listed result mark test)
-    list(JOIN listed_${mark} "|" names)
-    if(names AND test MATCHES "^(${names})$")
-        set(${result} TRUE PARENT_SCOPE)
-    else()
-        set(${result} FALSE PARENT_SCOPE)
-    endif()
+    set(${result} FALSE PARENT_SCOPE)
+    foreach(name ${listed_${mark}}) # one at a time: CMake allows few groups in an expression
+        if(test MATCHES "^(${name})$")
+            set(${result} TRUE PARENT_SCOPE)
+        endif()
+    endforeach()
 endfunction()
 
 # The longer a test may take, the earlier it begins, so that no core waits for the other at the end.
