@@ -93,10 +93,7 @@ netkills: need-test ## KILLS (500) times kill -9 of a loaded server, each looked
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_KILLS=$(KILLS) \
 	    $(SOAK) bash tests/e2e/restarts.sh
 
-nettest-mhd: need-test ## the HTTP tests against another libmicrohttpd: MHD_LIB=.../libmicrohttpd.so.12
-	scripts/test-mhd
-
-fuzz: need-test ## NET_ROUNDS (2000) rounds of split, mixed and cut network streams; SEED= replays
+netfuzz: need-test ## NET_ROUNDS (2000) rounds of split, mixed and cut network streams; SEED= replays
 	@scripts/build dev integration_netfuzz_threads
 	GOBLIN_NETFUZZ_ROUNDS=$(NET_ROUNDS) \
 	    $(SOAK) build/dev/tests/integration_netfuzz_threads
