@@ -170,6 +170,7 @@ struct transfer {
 };
 
 /* libcurl reports success for a response that ends within its headers, so their end is noted. */
+/* NOLINTNEXTLINE(readability-non-const-parameter): the signature is libcurl's */
 static size_t on_header(char *line, size_t size, size_t count, void *arg)
 {
     struct transfer *transfer = arg;
