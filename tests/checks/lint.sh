@@ -36,7 +36,6 @@ done
 tree=$root/src/checkout
 fresh src/checkout/{src/base,tests/lib,build/dev}
 cp "$house/.clang-tidy" "$tree"
-cp "$house/tests/.clang-tidy" "$tree/tests"
 export GOBLIN_RESULTS=$root/results
 tidy=("$house/scripts/tidy" --root "$tree")
 no_braces() { # function's name
