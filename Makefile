@@ -75,7 +75,7 @@ sim: need-test ## one simulated life of a store, step by step: make sim SEED=7
 	@scripts/build dev goblin-sim
 	build/dev/tests/goblin-sim --seed $(SEED)
 
-soak: need-test ## fresh seeds: SEEDS (10,000) simulator runs, then the seeded tests; SEED= replays
+soak: need-test ## fresh seeds: SEEDS (10,000) simulator runs, then every randomized test
 	@scripts/build dev goblin-sim
 	build/dev/tests/goblin-sim --seeds $(SEEDS)
 	$(SOAK) scripts/run-tests dev -L seeded
