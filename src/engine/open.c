@@ -289,6 +289,7 @@ static int build(struct goblin *store, const struct goblin_options *options,
         leap(store);
         if (rc == 0) {
             gb_headers_mend(store);
+            gb_resume_if_stalled(store);
         }
     }
     count_opening(store);

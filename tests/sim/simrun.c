@@ -15,6 +15,11 @@
 #define CYCLES_MAX 6u
 #define STEPS_MAX  150u
 
+/* One seed in RESTART_SHARE goes on with many short runs: each leaves segments nearly empty. */
+#define RESTART_SHARE     16u
+#define RESTART_CYCLES    40u
+#define RESTART_STEPS_MAX 8u
+
 /* ---- telling ------------------------------------------------------------------------------- */
 
 bool simrun_fail(struct simrun *run, const char *format, ...)
@@ -300,7 +305,7 @@ static enum simcrash end_life(struct simrun *run)
 
 /* ---- one life after the other -------------------------------------------------------------- */
 
-static bool work(struct simrun *run)
+static bool work(struct simrun *run, uint64_t steps_max)
 {
     run->faults.writes_alone = true;
     if (simrun_chance(run, 40)) {
@@ -316,11 +321,13 @@ static bool work(struct simrun *run)
         run->faults.writes_alone = kind == SIMDISK_WRITE;
     }
     simfaults_begin(run);
-    uint64_t steps = simrun_below(run, STEPS_MAX);
+    uint64_t steps = simrun_below(run, steps_max);
     bool good = true;
     for (uint64_t i = 0; i < steps && good && !simrun_dark(run); i++) {
         simfaults_step(run);
-        good = simwork_step(run) && simcheck_counters(run) && !simrun_failed(run);
+        simspace_step(run);
+        good = simwork_step(run) && simcheck_counters(run) && simspace_check(run) &&
+               !simrun_failed(run);
     }
     simfaults_end(run);
     run->evicts |= simrun_hurt(run) && run->options.mode == GOBLIN_MODE_CACHE;
@@ -334,8 +341,9 @@ static void live(struct simrun *run)
 {
     uint64_t cycles = 2 + simrun_below(run, CYCLES_MAX - 1);
     enum simcrash crash = SIMCRASH_NONE;
-    for (uint64_t i = 0; i < cycles; i++) {
-        if (!open_store(run, &crash) || !work(run)) {
+    uint64_t restarts = run->seed % RESTART_SHARE == 1 ? RESTART_CYCLES : 0;
+    for (uint64_t i = 0; i < cycles + restarts; i++) {
+        if (!open_store(run, &crash) || !work(run, i < cycles ? STEPS_MAX : RESTART_STEPS_MAX)) {
             break;
         }
         crash = end_life(run);

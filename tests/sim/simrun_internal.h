@@ -77,6 +77,12 @@ struct simfaults {
     uint64_t told;     /* failures that there are once the one that was ordered has come */
 };
 
+/* As of the start of an operation. */
+struct simspace {
+    uint64_t needed_bytes; /* live, held by streams, and what the operation writes */
+    uint64_t evicted;
+};
+
 struct simrun {
     uint64_t seed;
     bool trace;
@@ -96,6 +102,7 @@ struct simrun {
                            since the store was last open */
     struct simheaders headers;
     struct simfaults faults;
+    struct simspace space;
     bool killed;        /* what is left of the process may complain while it is taken apart */
     bool evicts;        /* objects may have left for lack of room */
     uint64_t reclaimed; /* in this life: segments */
@@ -185,6 +192,14 @@ bool simfaults_given_up(const struct simrun *run);
 void simfaults_all_synced(struct simrun *run, bool given_up);
 /* What the store may say about it. */
 bool simfaults_explain(const struct simrun *run, const char *line);
+
+/* ---- simspace.c ---------------------------------------------------------------------------- */
+
+/* Before and after each operation. */
+void simspace_step(struct simrun *run);
+bool simspace_check(struct simrun *run);
+/* The store has refused or evicted for lack of space. False if it is far from full. */
+bool simspace_ran_out(struct simrun *run, const char *how);
 
 /* ---- simheaders.c -------------------------------------------------------------------------- */
 

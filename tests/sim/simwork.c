@@ -74,6 +74,7 @@ struct simstate simwork_draw_state(struct simrun *run)
         .meta_len = simrun_chance(run, 15) ? (uint32_t)simrun_below(run, GOBLIN_META_MAX + 1) : 0,
         .expires_ms = draw_expiry(run),
     };
+    run->space.needed_bytes += state.size;
     return state;
 }
 
@@ -84,7 +85,7 @@ bool simwork_may_refuse(struct simrun *run, int rc)
     bool refused = rc == -ENOSPC || rc == -ENOMEM ||
                    (rc == -EDQUOT && run->options.write_budget_day_bytes != 0);
     run->result->refused += refused;
-    return refused;
+    return refused && (rc != -ENOSPC || simspace_ran_out(run, "a write was refused"));
 }
 
 int simwork_expected(const struct simrun *run, unsigned key, enum goblin_condition condition,

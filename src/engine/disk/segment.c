@@ -276,6 +276,7 @@ int gb_segments_take(struct gb_segments *segments, const struct gb_taking *takin
     segment->generation = taking->generation;
     segment->salt = salt;
     segment->used_bytes = 0;
+    segment->packing = (struct gb_packing){.overhead_bytes = 0};
     segment->guarded = false;
     segment->stuck = false;
     segment->refused = false;
@@ -316,6 +317,14 @@ void gb_segments_seal(struct gb_segments *segments, struct gb_segment *segment)
     (void)pthread_mutex_lock(&segments->lock);
     GB_ASSERT(segment->status == GB_SEGMENT_OPEN);
     segment->status = GB_SEGMENT_SEALED;
+    (void)pthread_mutex_unlock(&segments->lock);
+}
+
+void gb_segments_reopen(struct gb_segments *segments, struct gb_segment *segment)
+{
+    (void)pthread_mutex_lock(&segments->lock);
+    GB_ASSERT(segment->status == GB_SEGMENT_SEALED);
+    segment->status = GB_SEGMENT_OPEN;
     (void)pthread_mutex_unlock(&segments->lock);
 }
 

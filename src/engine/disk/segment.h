@@ -20,6 +20,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "engine/disk/packing.h"
 #include "engine/format/format.h"
 #include "engine/io/io.h"
 #include "engine/log/drive_cache.h"
@@ -46,6 +47,7 @@ struct gb_segment {
                                     older is there */
     _Atomic uint64_t written;    /* the device has everything below this offset */
     uint64_t used_bytes;         /* end of the last record; final once sealed */
+    struct gb_packing packing;   /* under its lane's lock; final once sealed */
     _Atomic uint32_t readers;    /* requests that may read it */
     _Atomic uint32_t pending;    /* extents still being streamed */
     _Atomic bool stream_dirty;   /* streams wrote to it since it was last synced */
@@ -176,6 +178,8 @@ int gb_segments_give_back(struct gb_segments *segments, struct gb_segment *segme
 int gb_segments_prepare(struct gb_segments *segments, uint32_t ahead);
 
 void gb_segments_seal(struct gb_segments *segments, struct gb_segment *segment);
+/* The reverse, for a segment that recovery found without a footer. */
+void gb_segments_reopen(struct gb_segments *segments, struct gb_segment *segment);
 
 /* Holds records: what is older than a tombstone must not be there any more when that leaves. */
 static inline bool gb_segment_is_log(const struct gb_segment *segment)
@@ -252,6 +256,7 @@ static inline void gb_segment_count_laid(struct gb_segment *segment, const struc
     uint64_t span = gb_span(record->key_len, payload);
     atomic_fetch_add_explicit(&segment->laid_bytes, span, memory_order_relaxed);
     segment->has_rooms |= extent;
+    gb_packing_add(&segment->packing, record->key_len, payload, extent);
     if (gb_record_is_member(record) && atomic_load(&segment->batch) < record->link) {
         atomic_store(&segment->batch, record->link);
     }

@@ -5,12 +5,17 @@
  * In a store everything that lives moves on, so a segment is worth it as soon as a little of it is
  * dead. In a cache only segments that are mostly dead are emptied that way: what has been
  * overwritten must not push out what has not. Without such, the oldest segment is evicted.
+ *
+ * Space that holds no record is won as well: the padding of small flushes, and the unwritten end of
+ * a segment that was open when the store was closed or killed.
  */
 #include "engine/gc/victim.h"
 
 #define STORE_GARBAGE_SHARE 32u /* a store moves what is left of a segment with 1/32 dead */
 #define CACHE_LIVE_SHARE    2u  /* a cache, of one with at most 1/2 alive */
-#define CACHE_GARBAGE_SHARE 4u  /* and at least 1/4 dead: the rest of it was never written */
+#define CACHE_GARBAGE_SHARE 4u  /* and at least 1/4 to be won */
+#define UNUSED_SHARE        16u /* space without records counts from 1/16 of a segment on */
+#define SEGMENT_OVERHEAD    (32 * GB_KIB) /* headers, footer, and the margin that a lane leaves */
 #define PILE_SHARE          16u /* tombstones of a lane, as a part of its log, that are too many */
 
 /* Above every other score, which is at most an age: a 64-bit number. */
@@ -21,17 +26,20 @@ struct lane_survey {
     uint64_t oldest;    /* generation of the oldest segment; UINT64_MAX: none */
     uint64_t log_bytes; /* in segments */
     uint64_t kept_bytes;
+    uint64_t largest_bytes; /* of the records in its sealed segments */
+    bool open;              /* it has a segment to append to */
 };
 
 struct survey {
     struct lane_survey lanes[GB_LANES_MAX];
     uint64_t newest; /* generation */
+    uint32_t free_count;
 };
 
 static void survey_locked(const struct goblin *store, struct survey *survey)
 {
     const struct gb_segments *segments = &store->segments;
-    *survey = (struct survey){.newest = 0};
+    *survey = (struct survey){.free_count = gb_segments_free_count_locked(segments)};
     for (unsigned i = 0; i < GB_LANES_MAX; i++) {
         survey->lanes[i].oldest = UINT64_MAX;
     }
@@ -43,6 +51,10 @@ static void survey_locked(const struct goblin *store, struct survey *survey)
             lane->log_bytes += segments->segment_bytes;
             lane->kept_bytes += atomic_load(&segment->kept_bytes);
             survey->newest = gb_max(survey->newest, segment->generation);
+            lane->open |= segment->status == GB_SEGMENT_OPEN;
+            if (segment->status == GB_SEGMENT_SEALED) {
+                lane->largest_bytes = gb_max(lane->largest_bytes, segment->packing.largest_bytes);
+            }
         }
     }
 }
@@ -64,6 +76,19 @@ static bool wins_room(const struct goblin *store, const struct gb_segment *segme
     return !gb_store_drive(store, segment)->retired;
 }
 
+/* What a segment has left beside `taken` bytes, beyond the gap that a full one has as well because
+ * the next record did not fit. 0 if that is too little to be worth a copy. */
+static uint64_t unused(const struct goblin *store, const struct survey *survey,
+                       const struct gb_segment *segment, uint64_t taken)
+{
+    uint64_t whole = store->segments.segment_bytes;
+    /* Anything larger than a write block is cut into extents that fit. */
+    uint64_t gap =
+        gb_min(survey->lanes[segment->lane].largest_bytes, store->options.write_block_bytes);
+    uint64_t left = whole - gb_min(whole, taken + gap + SEGMENT_OVERHEAD);
+    return left >= whole / UNUSED_SHARE ? left : 0;
+}
+
 /* Room won × age ÷ bytes moved; negative: not worth it. */
 static double score(const struct goblin *store, const struct survey *survey,
                     const struct gb_segment *segment)
@@ -81,15 +106,18 @@ static double score(const struct goblin *store, const struct survey *survey,
     if (atomic_load(&segment->failing)) {
         return FAILING_FIRST * age;
     }
-    if (!wins_room(store, segment)) {
+    bool has_target = survey->free_count > 0 || survey->lanes[segment->lane].open;
+    if (!wins_room(store, segment) || !has_target) {
         return -1;
     }
-    bool cache = store->options.mode == GOBLIN_MODE_CACHE;
-    if (cache ? moves > whole / CACHE_LIVE_SHARE || garbage < whole / CACHE_GARBAGE_SHARE
-              : garbage < whole / STORE_GARBAGE_SHARE) {
-        return -1;
-    }
-    return (double)garbage * age / (double)(whole + moves);
+    uint64_t unwritten = unused(store, survey, segment, segment->used_bytes);
+    uint64_t unpacked = unused(store, survey, segment, moves + segment->packing.overhead_bytes);
+    uint64_t won = gb_max(garbage + unwritten, unpacked);
+    bool worth = store->options.mode == GOBLIN_MODE_CACHE
+                     ? moves <= whole / CACHE_LIVE_SHARE && won >= whole / CACHE_GARBAGE_SHARE
+                     : won >= whole / STORE_GARBAGE_SHARE;
+    /* A cache copies more for an unwritten end: each restart leaves only one for each lane. */
+    return worth || unwritten > 0 ? (double)won * age / (double)(whole + moves) : -1;
 }
 
 static struct gb_segment *best_locked(struct goblin *store, const struct survey *survey,
@@ -155,7 +183,7 @@ bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_vic
     struct gb_segment *best = NULL;
     store->pile_turn = !store->pile_turn; /* every other time, so that the rest has its share */
     /* An old segment without a gap may need more than one to be moved into. */
-    bool spare = gb_segments_free_count_locked(segments) > 1;
+    bool spare = survey.free_count > 1;
     if (!cache && store->pile_turn && spare && effort != GB_EFFORT_SAVE) {
         best = under_pile_locked(store, &survey);
     }

@@ -40,6 +40,10 @@ int gb_lane_seal(struct gb_lane *lane);
  * lane->header must be free, it does not wait for the device: -EAGAIN where it would have to. */
 int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait);
 
+/* Continues at `position` in a segment that recovery found unfinished, for the cleaner alone. Its
+ * earlier records are in no summary, so it gets no footer. Locks the lane. */
+void gb_lane_resume(struct gb_lane *lane, struct gb_segment *segment, uint64_t position);
+
 /* Whether to turn to another segment; see gb_lane_ready. */
 bool gb_lane_may_turn(struct gb_lane *lane, enum gb_claim claim);
 

@@ -84,6 +84,18 @@ int gb_lane_wait(struct gb_lane *lane, enum gb_claim claim)
     return rc;
 }
 
+void gb_lane_resume(struct gb_lane *lane, struct gb_segment *segment, uint64_t position)
+{
+    gb_lane_lock(lane);
+    lane->segment = segment;
+    lane->position = position;
+    lane->kept_for = GB_CLAIM_MOVE;
+    lane->footer = (struct gb_segment_footer){.generation = segment->generation};
+    lane->summary_failed = true;
+    gb_lane_advance(lane, segment);
+    gb_lane_unlock(lane);
+}
+
 /* Whether to turn to another segment. While there is none, one with something alive in it stays
  * open for the small records that still fit, such as deletes. */
 bool gb_lane_may_turn(struct gb_lane *lane, enum gb_claim claim)

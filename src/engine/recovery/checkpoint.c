@@ -412,6 +412,23 @@ static int take_segments(struct input *input, const struct gb_chunk_header *head
     return 0;
 }
 
+/* A checkpoint lists live objects only, so these stand for all records of their segments. */
+static void count_packing(struct gb_segments *segments, const struct gb_entry *entry,
+                          const unsigned char *extents)
+{
+    const struct gb_record *record = &entry->record;
+    gb_packing_add(&gb_segment_at(segments, entry->place)->packing, record->key_len,
+                   gb_record_inline_len(record), false);
+    for (uint32_t i = 0; extents != NULL && i < record->extent_count; i++) {
+        struct gb_extent extent;
+        if (gb_extent_decode(&extent, extents + (size_t)i * GB_EXTENT_SIZE) == 0 &&
+            gb_place_slot(extent.place) < segments->count) {
+            gb_packing_add(&gb_segment_at(segments, extent.place)->packing, record->key_len,
+                           extent.len, true);
+        }
+    }
+}
+
 static int take_objects(struct input *input, const struct gb_chunk_header *header)
 {
     size_t at = 0;
@@ -435,6 +452,7 @@ static int take_objects(struct input *input, const struct gb_chunk_header *heade
             (void)gb_absent_note(input->store, gb_place_slot(entry.place));
             continue; /* its segment is gone, or is replayed */
         }
+        count_packing(&input->store->segments, &entry, extents);
         int rc = gb_recover_object(input->store, &entry, extents);
         if (rc < 0) {
             return rc;

@@ -285,6 +285,7 @@ static int replay_segment(struct goblin *store, struct gb_segment *segment)
     }
     struct replay replay = {.store = store, .tape = &tape, .segment = segment};
     atomic_store(&segment->laid_bytes, 0);
+    segment->packing = (struct gb_packing){.overhead_bytes = 0};
     uint64_t used = 0;
     rc = gb_tape_records(&tape, replay_entry, &replay, &used, &replay.sealed);
     segment->used_bytes = gb_align_up(used, GB_BLOCK);

@@ -35,6 +35,12 @@ int gb_checkpoint_load(struct goblin *store, bool *covered, bool *exact);
  * *offset says where. */
 int gb_checkpoint_verify(struct goblin *store, const struct gb_drive *drive, uint64_t *offset);
 
+/* ---- resume.c ------------------------------------------------------------------------------ */
+
+/* If no segment is free, lets the cleaner continue in those that a crash left unfinished. After
+ * recovery, before the background threads start. */
+void gb_resume_if_stalled(struct goblin *store);
+
 /* ---- absent.c ------------------------------------------------------------------------------ */
 
 /* An object, or a part of it, lay in this slot and is not found: counts it if that is because of a

@@ -8,7 +8,6 @@
 #include "engine/log/throttle.h"
 #include "engine/write/writer_internal.h"
 
-#define EXTENT_LEAST  (64 * GB_KIB) /* shorter regions are not worth a record */
 #define EXTENT_GROWTH (4 * GB_MIB)  /* first region of a value of unknown size; then doubling */
 
 /* ---- room ---------------------------------------------------------------------------------- */
@@ -81,7 +80,7 @@ static int open_extent(struct goblin_writer *writer)
     if (writer->announced != GOBLIN_SIZE_UNKNOWN) {
         want = gb_max(writer->announced - handed, writer->fill);
     }
-    uint64_t least = gb_max(EXTENT_LEAST, gb_min(want, gb_align_up(writer->fill, GB_UNIT)));
+    uint64_t least = gb_max(GB_EXTENT_LEAST, gb_min(want, gb_align_up(writer->fill, GB_UNIT)));
     rc = count_streaming(writer, want);
     if (rc < 0) {
         return rc;
@@ -138,7 +137,7 @@ static void note_extent(struct goblin_writer *writer)
     writer->extent_count++;
     uint64_t rest = writer->room.len - writer->room_used;
     atomic_fetch_sub(&writer->store->streaming_bytes, rest);
-    if (rest < EXTENT_LEAST) {
+    if (rest < GB_EXTENT_LEAST) {
         /* Not dead bytes that could be won back: moved, it would have the same room again. */
         atomic_fetch_sub(&segment->laid_bytes, rest);
     }
