@@ -303,6 +303,7 @@ static struct goblin *create_store(struct gb_io *io)
         return NULL;
     }
     store->io = io;
+    store->round = gb_keeper_round;
     gb_pool_init(&store->pool);
     gb_slabs_init(&store->slabs);
     gb_ordered_init(&store->ordered);

@@ -80,6 +80,16 @@ void gb_store_poke(struct goblin *store, uint32_t whom)
     (void)pthread_mutex_unlock(&store->keeper_lock);
 }
 
+bool gb_store_ask_cleaner(struct goblin *store)
+{
+    if (store->cleaner.running) {
+        gb_store_poke(store, GB_SEALER | GB_CLEANER);
+    } else {
+        store->round(store);
+    }
+    return store->cleaner.running;
+}
+
 /* What finding the objects takes: as it is, and as it will be once each lane has filled the block
  * that it lays objects in, until when nobody may look at the accounts. */
 static uint64_t finding_bytes(const struct goblin *store)

@@ -124,9 +124,10 @@ struct goblin {
     struct gb_worker sealer;
     struct gb_worker cleaner;
     struct gb_worker warmer;
-    pthread_mutex_t keeper_lock; /* of what wakes them */
-    _Atomic bool keeper_stop;    /* of all */
-    _Atomic uint32_t poked;      /* one bit for each thread that has work */
+    void (*round)(struct goblin *store); /* their work, for a store without them; set at open */
+    pthread_mutex_t keeper_lock;         /* of what wakes them */
+    _Atomic bool keeper_stop;            /* of all */
+    _Atomic uint32_t poked;              /* one bit for each thread that has work */
     struct gb_throttle throttle;
     bool pile_turn;                 /* the cleaner's, see victim.c */
     struct gb_queue *cleaner_queue; /* for wiping headers and reading ahead */
@@ -238,6 +239,10 @@ void gb_store_read_failed(struct goblin *store, struct gb_segment *segment, uint
 
 /* Wakes background threads: they have work. */
 void gb_store_poke(struct goblin *store, uint32_t whom);
+
+/* Free segments are needed. True: the cleaner has been woken. False: the store has no background
+ * threads, and the caller has made their round. No lock is held. */
+bool gb_store_ask_cleaner(struct goblin *store);
 
 /* Takes the item out of the index with all its accounts; the bucket is locked and `locked` has
  * found it. */

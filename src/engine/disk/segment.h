@@ -61,6 +61,7 @@ struct gb_segment {
     uint8_t status;
     bool guarded;   /* holds a CLEAR that older segments of its lane still need */
     bool stuck;     /* it could not be emptied: left alone until the next open */
+    bool cramped;   /* emptying it failed for lack of a free segment; the cleaner's */
     bool named;     /* the checkpoint that was loaded tells of it */
     bool held;      /* and of objects in it */
     bool has_rooms; /* of streams, or may have; under its lane's lock */

@@ -625,16 +625,24 @@ static int reclaim_group(struct goblin *store, enum gb_effort effort)
     struct group group = {.count = 0};
     struct gb_victim victim;
     int rc = 0;
+    bool cramped = false;
     while (rc == 0 && takes_more(store, &group) && gb_victim_choose(store, effort, &victim)) {
         rc = reclaim_victim(store, &victim, &group);
         if (rc == -EBUSY) {
             rc = 0; /* guarded by now: the next one */
+        } else if (rc == -ENOSPC && !victim.segment->cramped) {
+            victim.segment->cramped = cramped = true; /* another may have nothing to write */
+            rc = 0;
         } else if (rc < 0 && !is_for_want_of_room(rc)) {
             victim.segment->stuck = true;
             gb_store_log(store, GOBLIN_LOG_ERROR,
                          "segment %u could not be emptied (%s) and is left alone",
                          victim.segment->slot, goblin_strerror(rc));
         }
+    }
+    if (cramped) {
+        gb_victim_retry_all(store);
+        rc = rc == 0 ? -ENOSPC : rc;
     }
     return group.count > 0 ? release(store, &group) : rc;
 }

@@ -127,8 +127,8 @@ static struct gb_segment *best_locked(struct goblin *store, const struct survey 
     double most = 0;
     for (uint32_t i = 0; i < store->segments.count; i++) {
         struct gb_segment *segment = &store->segments.table[i];
-        bool candidate =
-            can_be_emptied(survey, segment) && (!failing || atomic_load(&segment->failing));
+        bool candidate = can_be_emptied(survey, segment) && !segment->cramped &&
+                         (!failing || atomic_load(&segment->failing));
         double now = candidate ? score(store, survey, segment) : -1;
         if (now > most) {
             most = now;
@@ -170,6 +170,13 @@ static struct gb_segment *under_pile_locked(struct goblin *store, const struct s
         }
     }
     return NULL;
+}
+
+void gb_victim_retry_all(struct goblin *store)
+{
+    for (uint32_t i = 0; i < store->segments.count; i++) {
+        store->segments.table[i].cramped = false;
+    }
 }
 
 bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_victim *victim)

@@ -23,6 +23,9 @@ enum gb_effort {
 /* False: no segment is worth it, or none can be emptied now. */
 bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_victim *victim);
 
+/* Segments marked `cramped` are passed over until this call. */
+void gb_victim_retry_all(struct goblin *store);
+
 /* Whether its records need not be looked at: nothing of it lives, and it guards against nothing
  * that is older. Either there is no such in its lane; or it holds no deletes, and whatever its
  * objects had replaced has been replaced again, or deleted, by records that are still there. Rooms

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/low_fds.h"
 
 #define FILE_MODE  0640
 #define MOST_LEAST 8u
@@ -94,7 +95,7 @@ static int open_locked(struct gb_descriptors *pool, struct gb_descriptor *descri
     }
     int fd;
     do {
-        fd = open(descriptor->path, flags | O_CLOEXEC, FILE_MODE);
+        fd = gb_low_fds_open(descriptor->path, flags | O_CLOEXEC, FILE_MODE);
     } while (fd < 0 &&
              (errno == EINTR || ((errno == EMFILE || errno == ENFILE) && evict_locked(pool))));
     if (fd < 0) {

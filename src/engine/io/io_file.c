@@ -16,6 +16,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/low_fds.h"
 
 #define FILE_MODE 0640 /* of probes */
 #define DIR_MODE  0750
@@ -91,7 +92,7 @@ static int open_retrying(const char *path, int flags)
 {
     int fd;
     do {
-        fd = open(path, flags | O_CLOEXEC, FILE_MODE);
+        fd = gb_low_fds_open(path, flags | O_CLOEXEC, FILE_MODE);
     } while (fd < 0 && errno == EINTR);
     return fd < 0 ? -errno : fd;
 }
@@ -453,7 +454,9 @@ int gb_io_file_make_dir(struct gb_io *io, const char *path)
 int gb_io_file_list(struct gb_io *io, const char *dir, gb_list_fn visit, void *arg)
 {
     (void)io;
+    bool acquired = gb_low_fds_acquire();
     DIR *stream = opendir(dir);
+    gb_low_fds_release(acquired);
     if (stream == NULL) {
         return -errno;
     }

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/low_fds.h"
 #include "base/thread.h"
 #include "engine/io/io_file.h"
 
@@ -241,7 +242,7 @@ static int queue_eventfd(struct gb_queue *base)
     (void)pthread_mutex_lock(&queue->lock);
     int fd = queue->event_fd;
     if (fd < 0) {
-        fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
+        fd = gb_low_fds_eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
         queue->event_fd = fd;
         fd = fd < 0 ? -errno : fd;
         if (queue->done.first != NULL) {

@@ -22,6 +22,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/low_fds.h"
 #include "engine/io/io.h"
 #include "engine/io/io_file.h"
 
@@ -83,7 +84,9 @@ static int ring_init(struct io_uring *ring, unsigned depth)
     unsigned flags = FLAGS_WANTED;
     for (;;) {
         struct io_uring_params params = {.flags = flags, .cq_entries = depth};
+        bool acquired = gb_low_fds_acquire();
         int rc = io_uring_queue_init_params(entries, ring, &params);
+        gb_low_fds_release(acquired);
         if (rc == -EINVAL && flags != FLAGS_NEEDED) {
             flags = FLAGS_NEEDED;
         } else if (rc == -ENOMEM && entries > 1) {
@@ -440,7 +443,7 @@ static int queue_eventfd(struct gb_queue *base)
         return queue->event_fd;
     }
     /* Readable from the start if something has come already: only later completions ring it. */
-    int fd = eventfd(1, EFD_CLOEXEC | EFD_NONBLOCK);
+    int fd = gb_low_fds_eventfd(1, EFD_CLOEXEC | EFD_NONBLOCK);
     if (fd < 0) {
         return -errno;
     }

@@ -5,7 +5,6 @@
 
 #include "base/clock.h"
 #include "engine/core/store.h"
-#include "engine/keeper.h"
 #include "engine/log/lane_internal.h"
 
 #define PATIENCE_PASSING 250u /* fruitless rounds of reclaiming, 20 ms or more each */
@@ -50,11 +49,7 @@ static int wait_for_room(struct gb_lane *lane, enum gb_claim claim)
             break;
         }
         (void)pthread_mutex_unlock(&segments->lock);
-        if (store->cleaner.running) {
-            gb_store_poke(store, GB_SEALER | GB_CLEANER);
-        } else {
-            gb_keeper_round(store);
-        }
+        (void)gb_store_ask_cleaner(store);
         (void)pthread_mutex_lock(&segments->lock);
         if (gb_segments_free_count_locked(segments) > enough || !store->cleaner.running) {
             continue;

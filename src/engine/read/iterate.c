@@ -150,12 +150,13 @@ int goblin_clear(struct goblin *store)
     /* With the lanes held nothing is published between the records and the sweep. */
     lock_lanes(store);
     int rc = append_clears(store, serials);
-    for (unsigned i = 0; rc == -ENOSPC && store->cleaner.running && i < CLEAR_PATIENCE; i++) {
+    for (unsigned i = 0; rc == -ENOSPC && i < CLEAR_PATIENCE; i++) {
         /* The cleaner needs the lanes to make room. */
         unlock_lanes(store);
         const struct timespec pause = {.tv_nsec = 20000000};
-        gb_store_poke(store, GB_SEALER | GB_CLEANER);
-        (void)nanosleep(&pause, NULL);
+        if (gb_store_ask_cleaner(store)) {
+            (void)nanosleep(&pause, NULL);
+        }
         lock_lanes(store);
         rc = append_clears(store, serials);
     }

@@ -8,7 +8,7 @@
 #include "engine/log/throttle.h"
 #include "engine/write/writer_internal.h"
 
-#define EXTENT_GROWTH (4 * GB_MIB)  /* first region of a value of unknown size; then doubling */
+#define EXTENT_GROWTH (4 * GB_MIB) /* first region of a value of unknown size; then doubling */
 
 /* ---- room ---------------------------------------------------------------------------------- */
 
