@@ -1,6 +1,10 @@
 # Goblin: one library target per room; arrows point one way (see ARCHITECTURE.md).
 cmake_minimum_required(VERSION 3.25)
-project(goblin VERSION 0.1.0 LANGUAGES C
+set(version_header ${CMAKE_CURRENT_SOURCE_DIR}/include/goblin/version.h)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${version_header})
+file(STRINGS ${version_header} version REGEX "^#define GOBLIN_VERSION_STRING")
+string(REGEX MATCH "[0-9]+\\.[0-9]+\\.[0-9]+" version "${version}")
+project(goblin VERSION ${version} LANGUAGES C
     DESCRIPTION "an object store and cache for hosts with little RAM and a fast local SSD")
 
 option(GOBLIN_TESTS "build the tests" ON)

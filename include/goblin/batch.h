@@ -46,13 +46,31 @@ struct goblin_change {
  *          into one write block (`write_block_bytes` less 12 KiB; such values are put by
  *          themselves); -EINVAL: more than GOBLIN_BATCH_MAX changes; -ENOMEM: RAM has no room for
  *          so many keys at once. *which is the change that is at fault, where it is one. */
-GOBLIN_NODISCARD int goblin_batch_commit(struct goblin *store, struct goblin_change *changes,
-                                         size_t count, enum goblin_durability durability,
-                                         size_t *which);
+GOBLIN_SIZED GOBLIN_NODISCARD int goblin_batch_commit(struct goblin *store,
+                                                      struct goblin_change *changes, size_t count,
+                                                      enum goblin_durability durability,
+                                                      size_t *which);
 
 /* Bytes that the changes of a batch may come to together: each counts its key twice, its metadata
  * and value, and 512; one of more than 16 KiB also 4096. A quarter of a segment, up to 16 MiB. */
 uint64_t goblin_batch_room(const struct goblin *store);
+
+/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+
+/* `sizes`: of struct goblin_change and of struct goblin_put_options. */
+GOBLIN_NODISCARD int goblin_batch_commit_sized(struct goblin *store, struct goblin_change *changes,
+                                               size_t count, enum goblin_durability durability,
+                                               size_t *which, const size_t sizes[2]);
+
+#ifndef GOBLIN_NO_INLINE
+static inline int goblin_batch_commit(struct goblin *store, struct goblin_change *changes,
+                                      size_t count, enum goblin_durability durability,
+                                      size_t *which)
+{
+    const size_t sizes[2] = {sizeof(struct goblin_change), sizeof(struct goblin_put_options)};
+    return goblin_batch_commit_sized(store, changes, count, durability, which, sizes);
+}
+#endif
 
 #ifdef __cplusplus
 }

@@ -84,8 +84,25 @@ const char *goblin_part_name(enum goblin_part part);
 /* Returns GOBLIN_OK when everything has been looked at, whatever was found, or a fault: those of
  * goblin_open (no repair is possible then), -ENOMEM, or that of a repair which could not go on.
  * Blocks: for as long as reading everything takes. Threads: calls back from the calling one. */
-GOBLIN_NODISCARD int goblin_check(const struct goblin_check_options *options,
-                                  struct goblin_check_result *result, struct goblin_error *error);
+GOBLIN_SIZED GOBLIN_NODISCARD int goblin_check(const struct goblin_check_options *options,
+                                               struct goblin_check_result *result,
+                                               struct goblin_error *error);
+
+/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+
+GOBLIN_NODISCARD int goblin_check_sized(const struct goblin_check_options *options,
+                                        struct goblin_check_result *result,
+                                        struct goblin_error *error, size_t options_size,
+                                        size_t store_size, size_t result_size);
+
+#ifndef GOBLIN_NO_INLINE
+static inline int goblin_check(const struct goblin_check_options *options,
+                               struct goblin_check_result *result, struct goblin_error *error)
+{
+    return goblin_check_sized(options, result, error, sizeof(struct goblin_check_options),
+                              sizeof(struct goblin_options), sizeof(struct goblin_check_result));
+}
+#endif
 
 #ifdef __cplusplus
 }

@@ -79,8 +79,9 @@ struct goblin_slice {
  *         GOBLIN_EFORMAT, GOBLIN_EIDENTITY, GOBLIN_EDRIVE and GOBLIN_ESEGMENT (see `degraded`),
  *         GOBLIN_EOPTION, -EBUSY (open elsewhere), -ENOENT (no store and no `create`), -ENOMEM, any
  *         errno of the file system. */
-GOBLIN_NODISCARD int goblin_open(struct goblin **out, const struct goblin_options *options,
-                                 struct goblin_error *error);
+GOBLIN_SIZED GOBLIN_NODISCARD int goblin_open(struct goblin **out,
+                                              const struct goblin_options *options,
+                                              struct goblin_error *error);
 
 /* Writes everything, checkpoints and frees. Readers and writers must have been destroyed.
  * NULL is fine. Returns GOBLIN_OK, or the first fault; the store is gone either way. */
@@ -126,14 +127,15 @@ struct goblin_put_options {
  * version the object now has (also when the answer is GOBLIN_EXISTS or GOBLIN_CHANGED). Returns
  * GOBLIN_OK, GOBLIN_MISS, GOBLIN_EXISTS or GOBLIN_CHANGED. A fault after the value became visible
  * (a failed flush or sync) leaves it visible and says that its durability was not reached. */
-GOBLIN_NODISCARD int goblin_put(struct goblin *store, struct goblin_slice key,
-                                struct goblin_slice value, const struct goblin_put_options *options,
-                                uint64_t *version);
+GOBLIN_SIZED GOBLIN_NODISCARD int goblin_put(struct goblin *store, struct goblin_slice key,
+                                             struct goblin_slice value,
+                                             const struct goblin_put_options *options,
+                                             uint64_t *version);
 
 /* Returns GOBLIN_OK or GOBLIN_MISS; with condition GOBLIN_IF_VERSION also GOBLIN_CHANGED. Of the
  * options only condition, if_version, durability and nowait count; NULL: all zero. */
-GOBLIN_NODISCARD int goblin_delete(struct goblin *store, struct goblin_slice key,
-                                   const struct goblin_put_options *options);
+GOBLIN_SIZED GOBLIN_NODISCARD int goblin_delete(struct goblin *store, struct goblin_slice key,
+                                                const struct goblin_put_options *options);
 
 enum goblin_amend_what {
     GOBLIN_AMEND_EXPIRES = 1u << 0,
@@ -159,9 +161,9 @@ struct goblin_amendment {
  * was like: read in the same step, so that of several callers who set a mark exactly one finds it
  * clear. It is filled for GOBLIN_OK and GOBLIN_CHANGED. What changes nothing costs no write.
  * Returns GOBLIN_OK, GOBLIN_MISS, or for GOBLIN_IF_VERSION GOBLIN_CHANGED. */
-GOBLIN_NODISCARD int goblin_amend(struct goblin *store, struct goblin_slice key,
-                                  const struct goblin_amendment *amendment,
-                                  struct goblin_info *before);
+GOBLIN_SIZED GOBLIN_NODISCARD int goblin_amend(struct goblin *store, struct goblin_slice key,
+                                               const struct goblin_amendment *amendment,
+                                               struct goblin_info *before);
 
 /* goblin_amend of the expiry alone. Returns GOBLIN_OK or GOBLIN_MISS. */
 GOBLIN_NODISCARD int goblin_touch(struct goblin *store, struct goblin_slice key, int64_t expires_ms,
@@ -169,8 +171,8 @@ GOBLIN_NODISCARD int goblin_touch(struct goblin *store, struct goblin_slice key,
 
 /* Looks an object up without reading its bytes; does not count as an access.
  * Returns GOBLIN_OK or GOBLIN_MISS. */
-GOBLIN_NODISCARD int goblin_stat(struct goblin *store, struct goblin_slice key,
-                                 struct goblin_info *info);
+GOBLIN_SIZED GOBLIN_NODISCARD int goblin_stat(struct goblin *store, struct goblin_slice key,
+                                              struct goblin_info *info);
 
 /* Says that these keys come next: in puts, stats or gets. Starts to fetch, for all of them at once,
  * the memory that each operation would otherwise wait for when its turn comes. For whoever knows
@@ -205,6 +207,58 @@ typedef int (*goblin_iterate_fn)(void *arg, struct goblin_slice key,
  * Returns GOBLIN_OK, or the callback's nonzero answer. */
 GOBLIN_NODISCARD int goblin_iterate(struct goblin *store, uint64_t *cursor, size_t limit,
                                     goblin_iterate_fn visit, void *arg);
+
+/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+
+GOBLIN_NODISCARD int goblin_open_sized(struct goblin **out, const struct goblin_options *options,
+                                       struct goblin_error *error, size_t options_size);
+GOBLIN_NODISCARD int goblin_put_sized(struct goblin *store, struct goblin_slice key,
+                                      struct goblin_slice value,
+                                      const struct goblin_put_options *options, uint64_t *version,
+                                      size_t options_size);
+GOBLIN_NODISCARD int goblin_delete_sized(struct goblin *store, struct goblin_slice key,
+                                         const struct goblin_put_options *options,
+                                         size_t options_size);
+GOBLIN_NODISCARD int goblin_amend_sized(struct goblin *store, struct goblin_slice key,
+                                        const struct goblin_amendment *amendment,
+                                        struct goblin_info *before, size_t amendment_size,
+                                        size_t info_size);
+GOBLIN_NODISCARD int goblin_stat_sized(struct goblin *store, struct goblin_slice key,
+                                       struct goblin_info *info, size_t info_size);
+
+#ifndef GOBLIN_NO_INLINE
+static inline int goblin_open(struct goblin **out, const struct goblin_options *options,
+                              struct goblin_error *error)
+{
+    return goblin_open_sized(out, options, error, sizeof(struct goblin_options));
+}
+
+static inline int goblin_put(struct goblin *store, struct goblin_slice key,
+                             struct goblin_slice value, const struct goblin_put_options *options,
+                             uint64_t *version)
+{
+    return goblin_put_sized(store, key, value, options, version, sizeof(struct goblin_put_options));
+}
+
+static inline int goblin_delete(struct goblin *store, struct goblin_slice key,
+                                const struct goblin_put_options *options)
+{
+    return goblin_delete_sized(store, key, options, sizeof(struct goblin_put_options));
+}
+
+static inline int goblin_amend(struct goblin *store, struct goblin_slice key,
+                               const struct goblin_amendment *amendment, struct goblin_info *before)
+{
+    return goblin_amend_sized(store, key, amendment, before, sizeof(struct goblin_amendment),
+                              sizeof(struct goblin_info));
+}
+
+static inline int goblin_stat(struct goblin *store, struct goblin_slice key,
+                              struct goblin_info *info)
+{
+    return goblin_stat_sized(store, key, info, sizeof(struct goblin_info));
+}
+#endif
 
 #ifdef __cplusplus
 }

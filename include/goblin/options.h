@@ -14,6 +14,7 @@
 #include <stdint.h>
 
 #include <goblin/error.h>
+#include <goblin/version.h>
 
 #ifdef __cplusplus
 extern "C" {
@@ -144,10 +145,30 @@ struct goblin_options {
     }
 #endif
 
-void goblin_options_init(struct goblin_options *options);
+GOBLIN_SIZED void goblin_options_init(struct goblin_options *options);
 
 /* GOBLIN_OK, or GOBLIN_EOPTION with the field, the limit and the remedy in `error`. */
-int goblin_options_check(const struct goblin_options *options, struct goblin_error *error);
+GOBLIN_SIZED int goblin_options_check(const struct goblin_options *options,
+                                      struct goblin_error *error);
+
+/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+
+void goblin_options_init_sized(struct goblin_options *options, size_t options_size);
+int goblin_options_check_sized(const struct goblin_options *options, struct goblin_error *error,
+                               size_t options_size);
+
+#ifndef GOBLIN_NO_INLINE
+static inline void goblin_options_init(struct goblin_options *options)
+{
+    goblin_options_init_sized(options, sizeof(struct goblin_options));
+}
+
+static inline int goblin_options_check(const struct goblin_options *options,
+                                       struct goblin_error *error)
+{
+    return goblin_options_check_sized(options, error, sizeof(struct goblin_options));
+}
+#endif
 
 #ifdef __cplusplus
 }

@@ -32,8 +32,9 @@ struct goblin_reader_options {
 };
 
 /* Errors: -ENOMEM (also when the buffers would take more than the memory budget allows). */
-GOBLIN_NODISCARD int goblin_reader_create(struct goblin_reader **out, struct goblin *store,
-                                          const struct goblin_reader_options *options);
+GOBLIN_SIZED GOBLIN_NODISCARD int goblin_reader_create(struct goblin_reader **out,
+                                                       struct goblin *store,
+                                                       const struct goblin_reader_options *options);
 
 /* Cancels what is in flight, waits for the device and frees. NULL is fine. */
 void goblin_reader_destroy(struct goblin_reader *reader);
@@ -91,7 +92,8 @@ struct goblin_request {
  * left to read (misses included). Owns: *request is the library's until on_done.
  * Returns GOBLIN_OK when on_done has been or will be called; a fault moves nothing: -EAGAIN (too
  * many in flight), GOBLIN_EKEY, -EINVAL. */
-GOBLIN_NODISCARD int goblin_submit(struct goblin_reader *reader, struct goblin_request *request);
+GOBLIN_SIZED GOBLIN_NODISCARD int goblin_submit(struct goblin_reader *reader,
+                                                struct goblin_request *request);
 
 /* Delivers what has become ready. timeout_ms 0 returns at once, < 0 waits for at least one event.
  * Returns the number of requests still in flight, or a fault of the ring itself. */
@@ -111,7 +113,8 @@ void goblin_release(struct goblin_reader *reader, uint64_t hold);
 
 /* Submit and poll until done, in one call. Other requests of the reader progress meanwhile.
  * Returns what on_done would have got. */
-GOBLIN_NODISCARD int goblin_get(struct goblin_reader *reader, struct goblin_request *request);
+GOBLIN_SIZED GOBLIN_NODISCARD int goblin_get(struct goblin_reader *reader,
+                                             struct goblin_request *request);
 
 /* Many gets in one call: results[i] is what goblin_get would return for requests[i], and on_done,
  * where it is not NULL, is called as well. Memory is fetched for many keys at once, as by
@@ -123,8 +126,9 @@ GOBLIN_NODISCARD int goblin_get(struct goblin_reader *reader, struct goblin_requ
  * -EINVAL) starts none. Any other fault ends those that have no result yet with GOBLIN_ECANCELED:
  * that of the ring itself, or -EAGAIN, when the caller holds so many chunks that no request can go
  * on. Not to be called from a callback of the reader. Blocks. */
-GOBLIN_NODISCARD int goblin_get_many(struct goblin_reader *reader, struct goblin_request *requests,
-                                     size_t count, int *results);
+GOBLIN_SIZED GOBLIN_NODISCARD int goblin_get_many(struct goblin_reader *reader,
+                                                  struct goblin_request *requests, size_t count,
+                                                  int *results);
 
 /* A grow-only buffer, page-aligned. Zero it first; free with goblin_buffer_free. */
 struct goblin_buffer {
@@ -138,9 +142,56 @@ void goblin_buffer_free(struct goblin_buffer *buffer);
  * allows it. `info` and `meta` may be NULL. Returns GOBLIN_OK, GOBLIN_MISS or a fault. A value of
  * which any byte cannot be read, or fails its checksum, is a miss: it is never GOBLIN_ECORRUPT.
  * On a miss the buffer's len is 0. Blocks. */
-GOBLIN_NODISCARD int goblin_load(struct goblin_reader *reader, struct goblin_slice key,
-                                 struct goblin_buffer *buffer, struct goblin_info *info,
-                                 struct goblin_buffer *meta);
+GOBLIN_SIZED GOBLIN_NODISCARD int goblin_load(struct goblin_reader *reader, struct goblin_slice key,
+                                              struct goblin_buffer *buffer,
+                                              struct goblin_info *info, struct goblin_buffer *meta);
+
+/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+
+GOBLIN_NODISCARD int goblin_reader_create_sized(struct goblin_reader **out, struct goblin *store,
+                                                const struct goblin_reader_options *options,
+                                                size_t options_size);
+GOBLIN_NODISCARD int goblin_submit_sized(struct goblin_reader *reader,
+                                         struct goblin_request *request, size_t request_size);
+GOBLIN_NODISCARD int goblin_get_sized(struct goblin_reader *reader, struct goblin_request *request,
+                                      size_t request_size);
+GOBLIN_NODISCARD int goblin_get_many_sized(struct goblin_reader *reader,
+                                           struct goblin_request *requests, size_t count,
+                                           int *results, size_t request_size);
+GOBLIN_NODISCARD int goblin_load_sized(struct goblin_reader *reader, struct goblin_slice key,
+                                       struct goblin_buffer *buffer, struct goblin_info *info,
+                                       struct goblin_buffer *meta, size_t info_size);
+
+#ifndef GOBLIN_NO_INLINE
+static inline int goblin_reader_create(struct goblin_reader **out, struct goblin *store,
+                                       const struct goblin_reader_options *options)
+{
+    return goblin_reader_create_sized(out, store, options, sizeof(struct goblin_reader_options));
+}
+
+static inline int goblin_submit(struct goblin_reader *reader, struct goblin_request *request)
+{
+    return goblin_submit_sized(reader, request, sizeof(struct goblin_request));
+}
+
+static inline int goblin_get(struct goblin_reader *reader, struct goblin_request *request)
+{
+    return goblin_get_sized(reader, request, sizeof(struct goblin_request));
+}
+
+static inline int goblin_get_many(struct goblin_reader *reader, struct goblin_request *requests,
+                                  size_t count, int *results)
+{
+    return goblin_get_many_sized(reader, requests, count, results, sizeof(struct goblin_request));
+}
+
+static inline int goblin_load(struct goblin_reader *reader, struct goblin_slice key,
+                              struct goblin_buffer *buffer, struct goblin_info *info,
+                              struct goblin_buffer *meta)
+{
+    return goblin_load_sized(reader, key, buffer, info, meta, sizeof(struct goblin_info));
+}
+#endif
 
 #ifdef __cplusplus
 }

@@ -36,8 +36,9 @@ struct goblin_range {
  * Errors: GOBLIN_EUNORDERED (switched off at open); -ENOMEM (`memory_bytes` is too small to keep
  *         this store's keys in order); GOBLIN_EKEY (a bound is longer than a key may be). A scan
  *         that has begun may also end so. */
-GOBLIN_NODISCARD int goblin_scan(struct goblin *store, const struct goblin_range *range,
-                                 goblin_iterate_fn visit, void *arg);
+GOBLIN_SIZED GOBLIN_NODISCARD int goblin_scan(struct goblin *store,
+                                              const struct goblin_range *range,
+                                              goblin_iterate_fn visit, void *arg);
 
 /* A chunk of the value under `key`, as <goblin/reader.h> has them: those of one object come one
  * after the other, in order, resident ones first, the last one is marked `last`; most small values
@@ -63,9 +64,32 @@ typedef int (*goblin_scan_fn)(void *arg, struct goblin_slice key, const struct g
  * Errors: those of goblin_scan; -ENOMEM (also for the memory of a first scan, as in
  *         goblin_reader_create); -EBUSY: the reader is in a scan already; -EAGAIN: all its requests
  *         are held by others; a fault of the ring. */
-GOBLIN_NODISCARD int goblin_scan_values(struct goblin_reader *reader,
-                                        const struct goblin_range *range, unsigned flags,
-                                        goblin_scan_fn visit, void *arg);
+GOBLIN_SIZED GOBLIN_NODISCARD int goblin_scan_values(struct goblin_reader *reader,
+                                                     const struct goblin_range *range,
+                                                     unsigned flags, goblin_scan_fn visit,
+                                                     void *arg);
+
+/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+
+GOBLIN_NODISCARD int goblin_scan_sized(struct goblin *store, const struct goblin_range *range,
+                                       goblin_iterate_fn visit, void *arg, size_t range_size);
+GOBLIN_NODISCARD int goblin_scan_values_sized(struct goblin_reader *reader,
+                                              const struct goblin_range *range, unsigned flags,
+                                              goblin_scan_fn visit, void *arg, size_t range_size);
+
+#ifndef GOBLIN_NO_INLINE
+static inline int goblin_scan(struct goblin *store, const struct goblin_range *range,
+                              goblin_iterate_fn visit, void *arg)
+{
+    return goblin_scan_sized(store, range, visit, arg, sizeof(struct goblin_range));
+}
+
+static inline int goblin_scan_values(struct goblin_reader *reader, const struct goblin_range *range,
+                                     unsigned flags, goblin_scan_fn visit, void *arg)
+{
+    return goblin_scan_values_sized(reader, range, flags, visit, arg, sizeof(struct goblin_range));
+}
+#endif
 
 #ifdef __cplusplus
 }

@@ -1,6 +1,6 @@
 /*
  * What a store has done and what it holds. Counters only grow from open; gauges are as of now.
- * Both come from one list each, so that a program can print them all without knowing them.
+ * Both come from one list, so that a program can print them all without knowing them.
  *
  * Every object that was there at open or put since is either there now or counted once by why it
  * left: objects at open + puts = objects + the sum of left_*, but for left_drive, which counts what
@@ -15,8 +15,16 @@
 extern "C" {
 #endif
 
-/* X(name, help) */
-#define GOBLIN_COUNTERS(X)                                                                         \
+/* Every statistic in the order of struct goblin_stats, as COUNTER(name, help) or GAUGE(name, help).
+ * A new one of either kind goes at the end of this list: the two below are closed. */
+#define GOBLIN_STATS(COUNTER, GAUGE) GOBLIN_FIRST_COUNTERS(COUNTER) GOBLIN_FIRST_GAUGES(GAUGE)
+
+/* Those of one kind, as X(name, help). */
+#define GOBLIN_COUNTERS(X) GOBLIN_STATS(X, GOBLIN_STATS_SKIP)
+#define GOBLIN_GAUGES(X)   GOBLIN_STATS(GOBLIN_STATS_SKIP, X)
+#define GOBLIN_STATS_SKIP(name, help)
+
+#define GOBLIN_FIRST_COUNTERS(X)                                                                   \
     X(gets, "requests for an object")                                                              \
     X(hits, "requests that found their object")                                                    \
     X(hits_resident, "hits served whole from RAM")                                                 \
@@ -64,8 +72,7 @@ extern "C" {
     X(admission_rejected, "values refused because the write budget was spent")                     \
     X(checkpoints, "checkpoints written")
 
-/* X(name, help) */
-#define GOBLIN_GAUGES(X)                                                                           \
+#define GOBLIN_FIRST_GAUGES(X)                                                                     \
     X(objects, "objects in the index, expired ones until they are swept")                          \
     X(ordered_keys, "keys in the ordered set; 0 until it is asked for")                            \
     X(ram_only_objects, "of these in RAM alone, not on disk")                                      \
@@ -100,13 +107,12 @@ extern "C" {
 
 struct goblin_stats {
 #define GOBLIN_X(name, help) uint64_t name;
-    GOBLIN_COUNTERS(GOBLIN_X)
-    GOBLIN_GAUGES(GOBLIN_X)
+    GOBLIN_STATS(GOBLIN_X, GOBLIN_X)
 #undef GOBLIN_X
 };
 
 /* A consistent enough snapshot: each number is exact at some moment of the call. */
-void goblin_stats(struct goblin *store, struct goblin_stats *stats);
+GOBLIN_SIZED void goblin_stats(struct goblin *store, struct goblin_stats *stats);
 
 struct goblin_stats_field {
     const char *name;
@@ -115,8 +121,25 @@ struct goblin_stats_field {
     bool counter;
 };
 
-/* The list, in order; *count is its length. Static. */
-const struct goblin_stats_field *goblin_stats_fields(size_t *count);
+/* The fields of the caller's struct goblin_stats, in order; *count is their number. Static. */
+GOBLIN_SIZED const struct goblin_stats_field *goblin_stats_fields(size_t *count);
+
+/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+
+void goblin_stats_sized(struct goblin *store, struct goblin_stats *stats, size_t stats_size);
+const struct goblin_stats_field *goblin_stats_fields_sized(size_t *count, size_t stats_size);
+
+#ifndef GOBLIN_NO_INLINE
+static inline void goblin_stats(struct goblin *store, struct goblin_stats *stats)
+{
+    goblin_stats_sized(store, stats, sizeof(struct goblin_stats));
+}
+
+static inline const struct goblin_stats_field *goblin_stats_fields(size_t *count)
+{
+    return goblin_stats_fields_sized(count, sizeof(struct goblin_stats));
+}
+#endif
 
 #ifdef __cplusplus
 }

@@ -28,9 +28,10 @@ struct goblin_writer;
  * Errors: as goblin_put; -ENOSPC also when uncommitted values would take more than half the
  *         store; -ENOMEM when the memory budget has no block left for another writer; -EINVAL for
  *         `nowait`: later calls wait. */
-GOBLIN_NODISCARD int goblin_writer_begin(struct goblin_writer **out, struct goblin *store,
-                                         struct goblin_slice key, uint64_t size,
-                                         const struct goblin_put_options *options);
+GOBLIN_SIZED GOBLIN_NODISCARD int goblin_writer_begin(struct goblin_writer **out,
+                                                      struct goblin *store, struct goblin_slice key,
+                                                      uint64_t size,
+                                                      const struct goblin_put_options *options);
 
 /* Appends. A device that refuses some of the bytes is no fault as long as another place takes them.
  * After a fault only abort is left.
@@ -45,6 +46,23 @@ GOBLIN_NODISCARD int goblin_writer_commit(struct goblin_writer *writer, uint64_t
 
 /* Drops everything and frees the writer. NULL is fine. */
 void goblin_writer_abort(struct goblin_writer *writer);
+
+/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+
+GOBLIN_NODISCARD int goblin_writer_begin_sized(struct goblin_writer **out, struct goblin *store,
+                                               struct goblin_slice key, uint64_t size,
+                                               const struct goblin_put_options *options,
+                                               size_t options_size);
+
+#ifndef GOBLIN_NO_INLINE
+static inline int goblin_writer_begin(struct goblin_writer **out, struct goblin *store,
+                                      struct goblin_slice key, uint64_t size,
+                                      const struct goblin_put_options *options)
+{
+    return goblin_writer_begin_sized(out, store, key, size, options,
+                                     sizeof(struct goblin_put_options));
+}
+#endif
 
 #ifdef __cplusplus
 }

@@ -11,9 +11,13 @@
 #include "engine/gc/reclaim.h"
 #include "engine/gc/relocate.h"
 #include "engine/gc/trial.h"
+#include "engine/log/batches.h"
+#include "engine/log/drive_cache.h"
 #include "engine/log/footers.h"
+#include "engine/log/lane.h"
 #include "engine/log/throttle.h"
 #include "engine/recovery/recover.h"
+#include "engine/write/admission.h"
 
 #define ROUND_NS       50000000
 #define ROUND_NS_LEAST 1000000
@@ -77,7 +81,7 @@ static void make_room(struct goblin *store)
     }
     if (!found || steps > store->segments.count ||
         (freed == 0 && gb_segments_free_count(&store->segments) < gb_reclaim_target(store))) {
-        atomic_fetch_add(&store->reclaim_failures, 1);
+        atomic_fetch_add(&store->cleaning.failures, 1);
         if (store->options.mode == GOBLIN_MODE_STORE) {
             gb_segments_none(&store->segments);
         }

@@ -6,6 +6,7 @@
 #include <sys/random.h>
 
 #include "base/assert.h"
+#include "base/explain.h"
 #include "engine/core/store.h"
 #include "engine/disk/config.h"
 #include "engine/disk/drive.h"
@@ -13,10 +14,13 @@
 #include "engine/io/descriptors.h"
 #include "engine/io/io_many.h"
 #include "engine/keeper.h"
+#include "engine/log/batches.h"
 #include "engine/log/footers.h"
 #include "engine/log/headers.h"
+#include "engine/log/lane.h"
 #include "engine/recovery/heads.h"
 #include "engine/recovery/recover.h"
+#include "engine/write/admission.h"
 
 #define SEQUENCE_LEAP (UINT64_C(1) << 32) /* more than one opening draws */
 #define LARGE_BLOCK   (2 * GB_MIB)
@@ -50,8 +54,8 @@ static int build_memory(struct goblin *store, struct goblin_error *error)
         rc = gb_index_create(&store->index, store->arena.base, options->memory_bytes);
     }
     if (rc < 0) {
-        gb_error_set(error, "reserving addresses for %llu bytes of memory: %s",
-                     (unsigned long long)options->memory_bytes, goblin_strerror(rc));
+        gb_explain_set(error, "reserving addresses for %llu bytes of memory: %s",
+                       (unsigned long long)options->memory_bytes, goblin_strerror(rc));
         return rc;
     }
     atomic_fetch_add(&store->budget.other,
@@ -64,7 +68,7 @@ static int build_segments(struct goblin *store, struct goblin_error *error)
 {
     int rc = gb_segments_init(&store->segments, store->io, store->drives, store->drive_count);
     if (rc < 0) {
-        gb_error_set(error, "table of segments: %s", goblin_strerror(rc));
+        gb_explain_set(error, "table of segments: %s", goblin_strerror(rc));
         return rc;
     }
     atomic_fetch_add(&store->budget.other, store->segments.count * sizeof(struct gb_segment));
@@ -84,7 +88,7 @@ static int build_lanes(struct goblin *store, struct goblin_error *error)
     for (unsigned i = 0; i < store->lane_count; i++) {
         int rc = gb_lane_init(&store->lanes[i], store, i);
         if (rc < 0) {
-            gb_error_set(error, "write buffers: %s", goblin_strerror(rc));
+            gb_explain_set(error, "write buffers: %s", goblin_strerror(rc));
             return rc;
         }
     }
@@ -92,10 +96,10 @@ static int build_lanes(struct goblin *store, struct goblin_error *error)
     uint64_t blocks = 2 * (uint64_t)store->lane_count * store->options.write_block_bytes;
     uint64_t spent = blocks + atomic_load(&store->budget.other);
     if (spent > store->budget.total / 2) {
-        gb_error_set(error,
-                     "memory of %llu bytes: %llu go to write buffers and tables; give at least "
-                     "twice that, or fewer lanes",
-                     (unsigned long long)store->budget.total, (unsigned long long)spent);
+        gb_explain_set(error,
+                       "memory of %llu bytes: %llu go to write buffers and tables; give at least "
+                       "twice that, or fewer lanes",
+                       (unsigned long long)store->budget.total, (unsigned long long)spent);
         return GOBLIN_EOPTION;
     }
     gb_store_rebudget(store);
@@ -108,9 +112,9 @@ static int build_queues(struct goblin *store, struct goblin_error *error)
 {
     struct gb_io *io = store->io;
     int rc = io->ops->queue_create(io, GB_IO_MANY_MAX, &store->footers.queue);
-    rc = rc < 0 ? rc : io->ops->queue_create(io, GB_IO_MANY_MAX, &store->cleaner_queue);
+    rc = rc < 0 ? rc : io->ops->queue_create(io, GB_IO_MANY_MAX, &store->cleaning.queue);
     if (rc < 0) {
-        gb_error_set(error, "I/O queues: %s", goblin_strerror(rc));
+        gb_explain_set(error, "I/O queues: %s", goblin_strerror(rc));
     }
     return rc;
 }
@@ -123,7 +127,7 @@ static void destroy(struct goblin *store)
         gb_lane_fini(&store->lanes[i]);
     }
     gb_mover_trim(store, 0);
-    gb_io_many_end(&store->cleaner_queue);
+    gb_io_many_end(&store->cleaning.queue);
     gb_io_many_end(&store->footers.queue);
     gb_segments_fini(&store->segments);
     gb_drives_close(store->drives, store->drive_count);
@@ -218,7 +222,7 @@ static int begin_epoch(struct goblin *store, const struct gb_refusals *refusals,
         passage.floor = gb_store_next_sequence(store);
         int rc = gb_checkpoint_write(store, GB_CHECKPOINT_OPENING);
         if (rc < 0) {
-            gb_error_set(error, "a checkpoint after a loss: %s", goblin_strerror(rc));
+            gb_explain_set(error, "a checkpoint after a loss: %s", goblin_strerror(rc));
             return rc;
         }
     }
@@ -245,7 +249,7 @@ static int build(struct goblin *store, const struct goblin_options *options,
 {
     int rc = copy_settings(store, options);
     if (rc < 0) {
-        gb_error_set(error, "%s", goblin_strerror(rc));
+        gb_explain_set(error, "%s", goblin_strerror(rc));
         return rc;
     }
     gb_config_resolve(&store->options); /* for a store that is made; adopted and resolved again */
@@ -333,7 +337,7 @@ static int open_with_what_is_there(struct goblin **out, const struct goblin_opti
         if (store == NULL) {
             io->ops->destroy(io);
             free(rejects.list);
-            gb_error_set(error, "%s", goblin_strerror(-ENOMEM));
+            gb_explain_set(error, "%s", goblin_strerror(-ENOMEM));
             return -ENOMEM;
         }
         store->batches.rejects = rejects;
@@ -363,35 +367,35 @@ int gb_store_open(struct goblin **out, const struct goblin_options *options, str
 {
     int rc = open_with_what_is_there(out, options, io, error);
     if (rc < 0) {
-        gb_error_wrap(error, "open store");
+        gb_explain_wrap(error, "open store");
         return rc;
     }
-    gb_error_set(error, "%s", "");
+    gb_explain_set(error, "%s", "");
     if ((*out)->options.ordered == GOBLIN_ORDERED_ALWAYS) {
         (void)gb_ordered_build(*out); /* begins; the keeper goes on, and so does a scan */
     }
     return GOBLIN_OK;
 }
 
-int goblin_open(struct goblin **out, const struct goblin_options *options,
-                struct goblin_error *error)
+int gb_native_open(struct goblin **out, const struct goblin_options *options,
+                   struct goblin_error *error)
 {
-    int rc = goblin_options_check(options, error);
+    int rc = gb_native_options_check(options, error);
     if (rc < 0) {
-        gb_error_wrap(error, "open store");
+        gb_explain_wrap(error, "open store");
         return rc;
     }
     struct gb_io *io = NULL;
     rc = gb_drives_choose_io(&io, options, error);
     if (rc < 0) {
-        gb_error_wrap(error, "open store");
+        gb_explain_wrap(error, "open store");
         return rc;
     }
     rc = gb_store_open(out, options, io, error);
     if (rc >= 0 && !options->read_only) {
         int started = gb_keeper_start(*out);
         if (started < 0) {
-            gb_error_set(error, "open store: background threads: %s", goblin_strerror(started));
+            gb_explain_set(error, "open store: background threads: %s", goblin_strerror(started));
             gb_store_abandon(*out);
             return started;
         }

@@ -5,19 +5,16 @@
 
 #include "engine/core/store.h"
 #include "engine/read/reader_internal.h"
+#include "engine/write/admission.h"
 
 #define SNAPSHOT_TRIES 64u
 
 static const struct goblin_stats_field fields[] = {
-#define GOBLIN_X(name, help) {#name, help, offsetof(struct goblin_stats, name), true},
-    GOBLIN_COUNTERS(GOBLIN_X)
-#undef GOBLIN_X
-#define GOBLIN_X(name, help) {#name, help, offsetof(struct goblin_stats, name), false},
-        GOBLIN_GAUGES(GOBLIN_X)
-#undef GOBLIN_X
-};
+#define COUNTER(name, help) {#name, help, offsetof(struct goblin_stats, name), true},
+#define GAUGE(name, help)   {#name, help, offsetof(struct goblin_stats, name), false},
+    GOBLIN_STATS(COUNTER, GAUGE)};
 
-const struct goblin_stats_field *goblin_stats_fields(size_t *count)
+const struct goblin_stats_field *gb_native_stats_fields(size_t *count)
 {
     *count = sizeof(fields) / sizeof(fields[0]);
     return fields;
@@ -42,34 +39,42 @@ static void add_small(struct goblin_stats *stats, const struct goblin_reader *re
     stats->get_resident_bytes += bytes;
 }
 
+struct census {
+    const struct goblin *store;
+    struct goblin_stats *stats;
+    uint64_t made; /* free segments with a file */
+    uint64_t away; /* on drives that are missing */
+};
+
+static bool count_segment(void *arg, struct gb_segment *segment)
+{
+    struct census *census = arg;
+    census->made += segment->status == GB_SEGMENT_FREE && segment->file != NULL;
+    census->away += gb_store_drive(census->store, segment)->missing;
+    census->stats->segments_free = census->store->segments.free_count;
+    census->stats->segments_lost += segment->status == GB_SEGMENT_LOST;
+    census->stats->segments_failing += atomic_load(&segment->failing) && gb_segment_is_log(segment);
+    return false;
+}
+
 static void count_segments(struct goblin *store, struct goblin_stats *stats)
 {
     struct gb_segments *segments = &store->segments;
-    (void)pthread_mutex_lock(&segments->lock);
+    struct census census = {.store = store, .stats = stats};
+    (void)gb_segments_visit(segments, 0, count_segment, &census);
     stats->segments = segments->count;
-    stats->segments_free = segments->free_count;
     stats->disk_bytes = segments->count * segments->segment_bytes;
-    uint64_t made = 0;
-    uint64_t away = 0; /* on drives that are missing */
-    for (uint32_t i = 0; i < segments->count; i++) {
-        const struct gb_segment *segment = &segments->table[i];
-        made += segment->status == GB_SEGMENT_FREE && segment->file != NULL;
-        away += gb_store_drive(store, segment)->missing;
-        stats->segments_lost += segment->status == GB_SEGMENT_LOST;
-        stats->segments_failing += atomic_load(&segment->failing) && gb_segment_is_log(segment);
-    }
     stats->disk_used_bytes =
-        (segments->count - segments->free_count - away) * segments->segment_bytes;
+        (segments->count - stats->segments_free - census.away) * segments->segment_bytes;
     stats->drives = store->drive_count;
     for (unsigned i = 0; i < store->drive_count; i++) {
         stats->drives_missing += store->drives[i].missing;
-        stats->drives_retired += store->drives[i].retired;
+        stats->drives_retired += gb_segments_is_retired(segments, i);
     }
-    (void)pthread_mutex_unlock(&segments->lock);
     stats->disk_used_bytes += atomic_load(&store->checkpoint_bytes) +
                               atomic_load(&store->heads_bytes) +
                               2 * (uint64_t)GB_BLOCK * (stats->drives - stats->drives_missing);
-    stats->disk_file_bytes = stats->disk_used_bytes + made * segments->segment_bytes;
+    stats->disk_file_bytes = stats->disk_used_bytes + census.made * segments->segment_bytes;
     stats->live_bytes = gb_segments_live_bytes(segments);
     stats->live_user_bytes = atomic_load(&segments->live_user_bytes);
 }
@@ -125,7 +130,7 @@ static void count_memory(struct goblin *store, struct goblin_stats *stats)
         memory.arena + memory.index + memory.ordered + memory.write + memory.read + memory.other;
 }
 
-void goblin_stats(struct goblin *store, struct goblin_stats *stats)
+void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
 {
     *stats = (struct goblin_stats){0};
     (void)pthread_mutex_lock(&store->readers_lock);

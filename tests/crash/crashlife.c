@@ -41,16 +41,15 @@ static void *work(void *arg)
     return NULL;
 }
 
+static bool is_reclaiming(void *arg, struct gb_segment *segment)
+{
+    (void)arg;
+    return segment->status == GB_SEGMENT_RECLAIMING;
+}
+
 static bool reclaims(struct goblin *store)
 {
-    struct gb_segments *segments = &store->segments;
-    bool found = false;
-    (void)pthread_mutex_lock(&segments->lock);
-    for (uint32_t i = 0; i < segments->count; i++) {
-        found |= segments->table[i].status == GB_SEGMENT_RECLAIMING;
-    }
-    (void)pthread_mutex_unlock(&segments->lock);
-    return found;
+    return gb_segments_visit(&store->segments, 0, is_reclaiming, NULL) != NULL;
 }
 
 /* Tells the killer what goes on, and for how long this process was kept from running. */

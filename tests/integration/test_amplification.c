@@ -12,6 +12,7 @@
 #include "base/rng.h"
 #include "engine/keeper.h"
 #include "engine/log/footers.h"
+#include "engine/log/lane.h"
 #include "engine/recovery/heads.h"
 #include "lib/simstore.h"
 

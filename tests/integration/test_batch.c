@@ -6,6 +6,8 @@
 
 #include "base/rng.h"
 #include "engine/keeper.h"
+#include "engine/log/batches.h"
+#include "engine/log/lane.h"
 #include "lib/pattern.h"
 #include "lib/simstore.h"
 

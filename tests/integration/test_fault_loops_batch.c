@@ -1,5 +1,6 @@
 /* Fault loops over batches: all of one, or nothing. */
 #include "engine/core/store.h"
+#include "engine/log/batches.h"
 #include "lib/faultloop.h"
 
 #define NONE    GOBLIN_DURABILITY_NONE

@@ -7,6 +7,7 @@
 
 #include "engine/keeper.h"
 #include "engine/log/headers.h"
+#include "engine/log/lane.h"
 #include "lib/pattern.h"
 #include "lib/simstore.h"
 

@@ -1,4 +1,6 @@
 /* Beside reads from a drive, write blocks go to it in steps: at no cost in room, and as safely. */
+#include "engine/log/drive_cache.h"
+#include "engine/log/lane.h"
 #include "lib/simstore.h"
 
 #define READ_KEY   UINT64_C(100000)

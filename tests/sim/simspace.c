@@ -2,7 +2,7 @@
 #include "engine/gc/reclaim.h"
 #include "sim/simrun_internal.h"
 
-/* An unfinished stream holds its bytes, and the rest of the segments in which it starts and ends. */
+/* An unfinished stream holds its bytes and the rest of its first and last segments. */
 static uint64_t held_by_streams(const struct simrun *run)
 {
     uint64_t bytes = 0;
@@ -35,7 +35,11 @@ static uint64_t capacity(const struct simrun *run)
 
 bool simspace_ran_out(struct simrun *run, const char *how)
 {
-    bool excused = simrun_dark(run) || simrun_hurt(run) || run->faults.was_full;
+    struct goblin_stats stats;
+    goblin_stats(run->store, &stats);
+    /* Free segments are not kept on each drive: a missing one may have had them all. */
+    bool stranded = stats.drives_missing > 0 && stats.segments_free == 0;
+    bool excused = simrun_dark(run) || simrun_hurt(run) || run->faults.was_full || stranded;
     if (excused || run->space.needed_bytes > capacity(run) / 2) {
         return true;
     }

@@ -4,6 +4,7 @@
 
 #include "base/bits.h"
 #include "engine/keeper.h"
+#include "engine/log/lane.h"
 #include "lib/pattern.h"
 #include "sim/simrun_internal.h"
 

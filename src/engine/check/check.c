@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/explain.h"
 #include "engine/check/check_internal.h"
 #include "engine/disk/config.h"
 #include "engine/disk/drive.h"
@@ -141,7 +142,7 @@ void gb_check_dealt(struct gb_check *check, const struct gb_case *about, bool re
 static int open_store(struct gb_check *check, const struct goblin_options *options,
                       struct goblin_error *error)
 {
-    int rc = goblin_options_check(options, error);
+    int rc = gb_native_options_check(options, error);
     struct gb_io *io = NULL;
     rc = rc < 0 ? rc : gb_drives_choose_io(&io, options, error);
     return rc < 0 ? rc : gb_store_open(&check->store, options, io, error);
@@ -164,13 +165,13 @@ static int look(struct gb_check *check, struct goblin_error *error)
         gb_check_objects(check);
     }
     struct goblin_stats stats;
-    goblin_stats(check->store, &stats);
+    gb_native_stats(check->store, &stats);
     check->result->checksum_errors = stats.checksum_errors;
     check->result->read_errors = stats.read_errors;
     rc = goblin_close(check->store);
     rc = check->fault < 0 ? check->fault : rc;
     if (rc < 0) {
-        gb_error_set(error, "check: %s", goblin_strerror(rc));
+        gb_explain_set(error, "check: %s", goblin_strerror(rc));
     }
     return rc;
 }
@@ -183,20 +184,20 @@ static int mend(struct gb_check *check, struct goblin_error *error)
     options.degraded = true;
     int rc = open_store(check, &options, error);
     if (rc < 0) {
-        gb_error_wrap(error, "repair");
+        gb_explain_wrap(error, "repair");
         return rc;
     }
     gb_check_mend(check);
     rc = goblin_close(check->store);
     rc = check->fault < 0 ? check->fault : rc;
     if (rc < 0) {
-        gb_error_set(error, "repair: %s", goblin_strerror(rc));
+        gb_explain_set(error, "repair: %s", goblin_strerror(rc));
     }
     return rc;
 }
 
-int goblin_check(const struct goblin_check_options *options, struct goblin_check_result *result,
-                 struct goblin_error *error)
+int gb_native_check(const struct goblin_check_options *options, struct goblin_check_result *result,
+                    struct goblin_error *error)
 {
     *result = (struct goblin_check_result){0};
     struct gb_check check = {.options = options, .result = result};

@@ -124,7 +124,7 @@ static int remove_object(struct goblin *store, const struct gb_case *about)
         .if_version = about->version,
         .durability = GOBLIN_DURABILITY_SYNCED,
     };
-    int rc = goblin_delete(store, key, &options);
+    int rc = gb_native_delete(store, key, &options);
     return rc < 0 ? rc : 0;
 }
 

@@ -132,11 +132,11 @@ static int visit(void *arg, struct goblin_slice key, const struct goblin_info *i
         .on_done = judge,
         .arg = look,
     };
-    int rc = goblin_submit(tour->reader, &look->request);
+    int rc = gb_native_submit(tour->reader, &look->request);
     while (rc == -EAGAIN) {
         /* One that has failed keeps its place until its other reads are in. */
         rc = goblin_poll(tour->reader, -1);
-        rc = rc < 0 ? rc : goblin_submit(tour->reader, &look->request);
+        rc = rc < 0 ? rc : gb_native_submit(tour->reader, &look->request);
     }
     if (rc < 0) {
         look->busy = false;
@@ -175,8 +175,8 @@ void gb_check_objects(struct gb_check *check)
     tour.count = (unsigned)gb_min(tour.count != 0 ? tour.count : READS_DEFAULT, READS_MAX);
     tour.looks = calloc(tour.count, sizeof(*tour.looks));
     const struct goblin_reader_options options = {.requests = tour.count};
-    int rc =
-        tour.looks != NULL ? goblin_reader_create(&tour.reader, check->store, &options) : -ENOMEM;
+    int rc = tour.looks != NULL ? gb_native_reader_create(&tour.reader, check->store, &options)
+                                : -ENOMEM;
     if (rc >= 0) {
         for (unsigned i = 0; i < tour.count; i++) {
             tour.looks[i].tour = &tour;

@@ -1,20 +1,6 @@
 /*
  * The store: what ties index, RAM log, disk log and readers together. Internal to the engine.
- *
- * Locks, in the order they may be taken:
- *   rescue -> lane                         a stream is moved from a segment that failed
- *   batches -> lane                        a batch is laid: in several lanes, locked in order
- *   lane -> bucket -> arena, segments      appending and publishing; of a batch, all its buckets
- *   residency -> bucket -> arena           moving items in RAM
- *   lane -> building -> bucket, residency  the ordered set of keys: while it is built or given up
- *   bucket -> ordered                      a leaf: one key of it, or a batch copied out
- *   bucket -> admission                    a leaf: noting keys that were asked for
- *   bucket -> evictions                    a leaf, but for what the embedder takes: telling him
- *   lane -> slabs                          a leaf: the memory of write blocks
- *   keeper                                 a leaf: waking the background thread
- *   readers                                a leaf: the list of readers
- * No lock is held while a callback of the embedder runs, but for that of evictions, which must not
- * call the store.
+ * ARCHITECTURE.md gives the order of its locks.
  */
 #ifndef GB_ENGINE_STORE_H
 #define GB_ENGINE_STORE_H
@@ -28,7 +14,10 @@
 #include <goblin/goblin.h>
 #include <goblin/stats.h>
 
+#include "engine/core/admission_state.h"
+#include "engine/core/batches_state.h"
 #include "engine/core/evict.h"
+#include "engine/core/lane_state.h"
 #include "engine/core/ordered.h"
 #include "engine/core/pool.h"
 #include "engine/core/residency.h"
@@ -36,10 +25,8 @@
 #include "engine/disk/segment.h"
 #include "engine/index/arena.h"
 #include "engine/index/index.h"
-#include "engine/log/batches.h"
-#include "engine/log/lane.h"
 #include "engine/util/counters.h"
-#include "engine/write/admission.h"
+#include "engine/util/native.h"
 
 struct goblin_reader;
 
@@ -78,6 +65,15 @@ struct gb_moving {
     int64_t used_ns;       /* last */
 };
 
+/* Owned by the cleaner; others only read `failures`. */
+struct gb_cleaning {
+    struct gb_queue *queue; /* for wiping headers and reading ahead */
+    struct gb_moving moving;
+    uint64_t expire_cursor;    /* over the index */
+    _Atomic uint32_t failures; /* rises when there was nothing to reclaim */
+    bool pile_turn;            /* see victim.c */
+};
+
 /* See throttle.h. */
 struct gb_throttle {
     _Atomic bool tight;        /* free segments are short */
@@ -112,7 +108,6 @@ struct goblin {
     _Atomic uint64_t next_stream;     /* numbers streams */
     _Atomic uint64_t streaming_bytes; /* reserved by uncommitted streams */
     pthread_mutex_t rescue_lock;      /* one stream is moved from a failed segment at a time */
-    _Atomic uint64_t clear_sequence;  /* records before it are gone */
     uint64_t epoch;
 
     struct gb_tally tally; /* shared adds, and what ended readers had counted */
@@ -129,14 +124,10 @@ struct goblin {
     _Atomic bool keeper_stop;            /* of all */
     _Atomic uint32_t poked;              /* one bit for each thread that has work */
     struct gb_throttle throttle;
-    bool pile_turn;                 /* the cleaner's, see victim.c */
-    struct gb_queue *cleaner_queue; /* for wiping headers and reading ahead */
-    struct gb_moving moving;
+    struct gb_cleaning cleaning;
     struct gb_footers footers;
-    _Atomic uint32_t reclaim_failures; /* rises when the keeper found nothing to reclaim */
-    uint64_t expire_cursor;            /* the keeper's, over the index */
-    _Atomic bool expiring;             /* an object has had an expiry since open */
-    _Atomic bool forgetful;            /* the log may hold objects that the index has let go */
+    _Atomic bool expiring;  /* an object has had an expiry since open */
+    _Atomic bool forgetful; /* the log may hold objects that the index has let go */
     _Atomic bool warming;
     pthread_mutex_t checkpoint_lock; /* one checkpoint at a time */
     uint64_t heads_salt; /* of the heads file that goes with the checkpoint loaded; 0: none */

@@ -1,51 +1,16 @@
 /* Options: the validator that explains, and the defaults. */
 #include "engine/disk/config.h"
 
-#include <stdarg.h>
-#include <stdio.h>
-#include <string.h>
 #include <time.h>
 
 #include "base/bits.h"
-#include "engine/log/lane.h"
+#include "base/explain.h"
+#include "engine/util/native.h"
 
 #define MEMORY_LEAST   (8 * GB_MIB)
 #define MEMORY_MOST    (UINT64_C(1) << 40) /* so that places in the RAM log fit an index entry */
 #define SEGMENTS_LEAST 8u
 #define BUDGET_MOST    (UINT64_C(1) << 45)
-
-void gb_error_set(struct goblin_error *error, const char *format, ...)
-{
-    if (error == NULL) {
-        return;
-    }
-    va_list args;
-    va_start(args, format);
-    (void)vsnprintf(error->text, sizeof(error->text), format, args);
-    va_end(args);
-}
-
-void gb_error_wrap(struct goblin_error *error, const char *format, ...)
-{
-    if (error == NULL) {
-        return;
-    }
-    char inner[sizeof(error->text)];
-    memcpy(inner, error->text, sizeof(inner));
-    va_list args;
-    va_start(args, format);
-    int n = vsnprintf(error->text, sizeof(error->text), format, args);
-    va_end(args);
-    if (n > 0 && (size_t)n < sizeof(error->text) && inner[0] != '\0') {
-        size_t room = sizeof(error->text) - (size_t)n;
-        (void)snprintf(error->text + n, room, ": %.*s", (int)room, inner);
-    }
-}
-
-void goblin_options_init(struct goblin_options *options)
-{
-    *options = (struct goblin_options)GOBLIN_OPTIONS_INIT;
-}
 
 /* One row of the validator: a value that is 0 (default) or must lie in [least, most]. */
 struct range {
@@ -62,19 +27,19 @@ static int check_range(const struct range *range, struct goblin_error *error)
         return GOBLIN_OK;
     }
     if (range->value < range->least || range->value > range->most) {
-        gb_error_set(error, "%s is %llu: it must be between %llu and %llu, or 0 for the default",
-                     range->name, (unsigned long long)range->value,
-                     (unsigned long long)range->least, (unsigned long long)range->most);
+        gb_explain_set(error, "%s is %llu: it must be between %llu and %llu, or 0 for the default",
+                       range->name, (unsigned long long)range->value,
+                       (unsigned long long)range->least, (unsigned long long)range->most);
         return GOBLIN_EOPTION;
     }
     if (range->multiple == 0 && !gb_is_power_of_two(range->value)) {
-        gb_error_set(error, "%s is %llu: it must be a power of two", range->name,
-                     (unsigned long long)range->value);
+        gb_explain_set(error, "%s is %llu: it must be a power of two", range->name,
+                       (unsigned long long)range->value);
         return GOBLIN_EOPTION;
     }
     if (range->multiple > 1 && range->value % range->multiple != 0) {
-        gb_error_set(error, "%s is %llu: it must be a multiple of %llu", range->name,
-                     (unsigned long long)range->value, (unsigned long long)range->multiple);
+        gb_explain_set(error, "%s is %llu: it must be a multiple of %llu", range->name,
+                       (unsigned long long)range->value, (unsigned long long)range->multiple);
         return GOBLIN_EOPTION;
     }
     return GOBLIN_OK;
@@ -97,8 +62,8 @@ static int check_enums(const struct goblin_options *options, struct goblin_error
     };
     for (size_t i = 0; i < sizeof(enums) / sizeof(enums[0]); i++) {
         if (enums[i].value > enums[i].most) {
-            gb_error_set(error, "%s is %u: the largest value is %u", enums[i].name, enums[i].value,
-                         enums[i].most);
+            gb_explain_set(error, "%s is %u: the largest value is %u", enums[i].name,
+                           enums[i].value, enums[i].most);
             return GOBLIN_EOPTION;
         }
     }
@@ -111,22 +76,22 @@ static int check_admission(const struct goblin_options *options, enum goblin_mod
 {
     if (mode == GOBLIN_MODE_STORE &&
         (options->admit != GOBLIN_ADMIT_ALL || options->write_budget_day_bytes != 0)) {
-        gb_error_set(error, "%s: only for a cache; a store writes all that it takes",
-                     options->admit != GOBLIN_ADMIT_ALL ? "admit" : "write_budget_day_bytes");
+        gb_explain_set(error, "%s: only for a cache; a store writes all that it takes",
+                       options->admit != GOBLIN_ADMIT_ALL ? "admit" : "write_budget_day_bytes");
         return GOBLIN_EOPTION;
     }
     return GOBLIN_OK;
 }
 
-int goblin_options_check(const struct goblin_options *options, struct goblin_error *error)
+int gb_native_options_check(const struct goblin_options *options, struct goblin_error *error)
 {
-    gb_error_set(error, "%s", "");
+    gb_explain_set(error, "%s", "");
     if (options->dirs == NULL || options->dir_count == 0 || options->dir_count > 255) {
-        gb_error_set(error, "dirs: 1 to 255 directories are needed, one per drive");
+        gb_explain_set(error, "dirs: 1 to 255 directories are needed, one per drive");
         return GOBLIN_EOPTION;
     }
     if (options->create && options->read_only) {
-        gb_error_set(error, "create and read_only exclude each other");
+        gb_explain_set(error, "create and read_only exclude each other");
         return GOBLIN_EOPTION;
     }
     const struct range ranges[] = {
@@ -148,14 +113,14 @@ int goblin_options_check(const struct goblin_options *options, struct goblin_err
         }
     }
     if (options->create && options->size_bytes == 0) {
-        gb_error_set(error, "size_bytes: a new store needs a size, such as 100G");
+        gb_explain_set(error, "size_bytes: a new store needs a size, such as 100G");
         return GOBLIN_EOPTION;
     }
     if (options->size_bytes != 0 && options->segment_bytes != 0 &&
         gb_config_slots(options->size_bytes, options->segment_bytes, (unsigned)options->dir_count) <
             SEGMENTS_LEAST) {
-        gb_error_set(error, "size_bytes: each drive needs room for at least %u segments",
-                     SEGMENTS_LEAST);
+        gb_explain_set(error, "size_bytes: each drive needs room for at least %u segments",
+                       SEGMENTS_LEAST);
         return GOBLIN_EOPTION;
     }
     int rc = check_enums(options, error);
@@ -232,8 +197,8 @@ void gb_config_resolve(struct goblin_options *options)
 
 static int disagree(struct goblin_error *error, const char *name, uint64_t asked, uint64_t made)
 {
-    gb_error_set(error, "%s is %llu, but the store was made with %llu: leave it out", name,
-                 (unsigned long long)asked, (unsigned long long)made);
+    gb_explain_set(error, "%s is %llu, but the store was made with %llu: leave it out", name,
+                   (unsigned long long)asked, (unsigned long long)made);
     return GOBLIN_EOPTION;
 }
 

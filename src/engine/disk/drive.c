@@ -11,6 +11,7 @@
 #include <time.h>
 
 #include "base/bits.h"
+#include "base/explain.h"
 #include "engine/disk/config.h"
 #include "engine/format/format_seal.h"
 
@@ -65,11 +66,11 @@ int gb_drives_choose_io(struct gb_io **io, const struct goblin_options *options,
         }
         if (rc >= 0) {
             (*io)->ops->destroy(*io);
-            gb_error_set(error, "%s", goblin_strerror(-ENOMEM));
+            gb_explain_set(error, "%s", goblin_strerror(-ENOMEM));
             return -ENOMEM;
         }
         if (options->io == GOBLIN_IO_URING) {
-            gb_error_set(error, "io_uring cannot be used: %s", why);
+            gb_explain_set(error, "io_uring cannot be used: %s", why);
             return rc;
         }
         if (options->log != NULL) {
@@ -80,7 +81,7 @@ int gb_drives_choose_io(struct gb_io **io, const struct goblin_options *options,
     }
     int rc = gb_io_sync_create(io);
     if (rc < 0) {
-        gb_error_set(error, "%s", goblin_strerror(rc));
+        gb_explain_set(error, "%s", goblin_strerror(rc));
     }
     return rc;
 }
@@ -315,25 +316,25 @@ void gb_drive_explain(const struct gb_drive *drive, int rc, struct goblin_error 
     const char *dir = drive->dir;
     switch (rc) {
     case -EBUSY:
-        gb_error_set(error,
-                     "%s: the store is open in another process; stop that one, or ask it to do "
-                     "this instead",
-                     dir);
+        gb_explain_set(error,
+                       "%s: the store is open in another process; stop that one, or ask it to do "
+                       "this instead",
+                       dir);
         break;
     case GOBLIN_ENOTSTORE:
-        gb_error_set(error, "%s: neither empty nor a Goblin store; nothing was touched", dir);
+        gb_explain_set(error, "%s: neither empty nor a Goblin store; nothing was touched", dir);
         break;
     case GOBLIN_EFORMAT:
-        gb_error_set(error,
-                     "%s: it is of format version %u, and this library reads version %u only; "
-                     "nothing was touched",
-                     dir, drive->identity.version, GB_FORMAT_VERSION);
+        gb_explain_set(error,
+                       "%s: it is of format version %u, and this library reads version %u only; "
+                       "nothing was touched",
+                       dir, drive->identity.version, GB_FORMAT_VERSION);
         break;
     case -ENOENT:
-        gb_error_set(error, "%s: no store here; make one first", dir);
+        gb_explain_set(error, "%s: no store here; make one first", dir);
         break;
     default:
-        gb_error_set(error, "%s: %s", dir, goblin_strerror(rc));
+        gb_explain_set(error, "%s: %s", dir, goblin_strerror(rc));
         break;
     }
 }

@@ -9,6 +9,7 @@
 #include <time.h>
 
 #include "base/bits.h"
+#include "base/explain.h"
 #include "engine/disk/config.h"
 #include "engine/disk/drive_internal.h"
 
@@ -70,7 +71,7 @@ static int make_identities(struct party *party)
         int rc = gb_drive_sync_parents(party->io, drive->dir);
         rc = rc == 0 ? gb_drive_write_identity(drive) : rc;
         if (rc < 0) {
-            gb_error_set(party->error, "%s: %s", drive->dir, goblin_strerror(rc));
+            gb_explain_set(party->error, "%s: %s", drive->dir, goblin_strerror(rc));
             return rc;
         }
     }
@@ -126,11 +127,11 @@ static int do_without(struct party *party, struct gb_drive *drive, const char *w
     drive->missing = true;
     unsigned number = drive->identity.drive + 1;
     if (party->newest.mode == GOBLIN_MODE_STORE && !party->options->degraded) {
-        gb_error_set(party->error,
-                     "%s: drive %u of %u %s; %s, or open the store without it, `degraded` "
-                     "(--degraded): what lay on it will then be missing, for good once something "
-                     "is written",
-                     drive->dir, number, party->count, why, advice);
+        gb_explain_set(party->error,
+                       "%s: drive %u of %u %s; %s, or open the store without it, `degraded` "
+                       "(--degraded): what lay on it will then be missing, for good once something "
+                       "is written",
+                       drive->dir, number, party->count, why, advice);
         return GOBLIN_EDRIVE;
     }
     warn(party, "%s: drive %u of %u %s: what lay on it is lost, the rest is served; %s", drive->dir,
@@ -211,13 +212,13 @@ static int check_membership(const struct party *party, const struct gb_drive *dr
     const struct gb_identity *identity = &drive->identity;
     unsigned place = (unsigned)(drive - party->drives);
     if (memcmp(identity->store_id, other->identity.store_id, sizeof(identity->store_id)) != 0) {
-        gb_error_set(party->error, "%s: it is a drive of another store than %s", drive->dir,
-                     other->dir);
+        gb_explain_set(party->error, "%s: it is a drive of another store than %s", drive->dir,
+                       other->dir);
         return GOBLIN_EIDENTITY;
     }
     if (identity->drive != place || identity->drive_count != party->count ||
         identity->first_slot != place * identity->slot_count) {
-        gb_error_set(
+        gb_explain_set(
             party->error, "%s: it is drive %u of %u of a store, but was given as drive %u of %u",
             drive->dir, identity->drive + 1, identity->drive_count, place + 1, party->count);
         return GOBLIN_EIDENTITY;
@@ -320,7 +321,7 @@ int gb_drives_open(struct gb_drive **drives, unsigned *count, struct gb_io *io,
     };
     party.drives = calloc(party.count, sizeof(*party.drives));
     if (party.drives == NULL) {
-        gb_error_set(error, "%s", goblin_strerror(-ENOMEM));
+        gb_explain_set(error, "%s", goblin_strerror(-ENOMEM));
         return -ENOMEM;
     }
     int rc = open_all(&party);
@@ -372,7 +373,7 @@ static int write_one(struct gb_drive *drive, struct goblin_error *error)
     int rc = gb_drive_write_identity(drive);
     if (rc < 0) {
         drive->refused = true;
-        gb_error_set(error, "%s: %s", drive->dir, goblin_strerror(rc));
+        gb_explain_set(error, "%s: %s", drive->dir, goblin_strerror(rc));
     }
     return rc;
 }

@@ -8,6 +8,7 @@
 #include <sys/random.h>
 
 #include "base/assert.h"
+#include "base/clock.h"
 #include "engine/io/io_many.h"
 
 int gb_segments_init(struct gb_segments *segments, struct gb_io *io, struct gb_drive *drives,
@@ -203,7 +204,7 @@ static void has_room(struct gb_segments *segments, struct gb_segment *segment)
     (void)pthread_mutex_unlock(&segments->lock);
 }
 
-uint32_t gb_segments_free_count_locked(const struct gb_segments *segments)
+static uint32_t free_count_locked(const struct gb_segments *segments)
 {
     uint32_t count = segments->free_count;
     for (unsigned d = 0; d < segments->drive_count; d++) {
@@ -496,7 +497,7 @@ void gb_segments_keep(struct gb_segments *segments, struct gb_segment *segment)
 uint32_t gb_segments_free_count(struct gb_segments *segments)
 {
     (void)pthread_mutex_lock(&segments->lock);
-    uint32_t count = gb_segments_free_count_locked(segments);
+    uint32_t count = free_count_locked(segments);
     (void)pthread_mutex_unlock(&segments->lock);
     return count;
 }
@@ -584,9 +585,58 @@ uint32_t gb_segments_used_count(struct gb_segments *segments)
 uint32_t gb_segments_coming_count(struct gb_segments *segments)
 {
     (void)pthread_mutex_lock(&segments->lock);
-    uint32_t count = gb_segments_free_count_locked(segments) + segments->draining_count;
+    uint32_t count = free_count_locked(segments) + segments->draining_count;
     (void)pthread_mutex_unlock(&segments->lock);
     return count;
+}
+
+uint32_t gb_segments_draining_count(struct gb_segments *segments)
+{
+    (void)pthread_mutex_lock(&segments->lock);
+    uint32_t count = segments->draining_count;
+    (void)pthread_mutex_unlock(&segments->lock);
+    return count;
+}
+
+void gb_segments_wait(struct gb_segments *segments, uint32_t count, int64_t wait_ns)
+{
+    int64_t until_ns = gb_now_ns() + wait_ns;
+    const struct timespec until = {.tv_sec = until_ns / 1000000000,
+                                   .tv_nsec = until_ns % 1000000000};
+    (void)pthread_mutex_lock(&segments->lock);
+    if (free_count_locked(segments) <= count) {
+        (void)pthread_cond_clockwait(&segments->freed, &segments->lock, CLOCK_MONOTONIC, &until);
+    }
+    (void)pthread_mutex_unlock(&segments->lock);
+}
+
+enum gb_segment_status gb_segments_status(struct gb_segments *segments,
+                                          const struct gb_segment *segment)
+{
+    (void)pthread_mutex_lock(&segments->lock);
+    enum gb_segment_status status = segment->status;
+    (void)pthread_mutex_unlock(&segments->lock);
+    return status;
+}
+
+struct gb_segment *gb_segments_visit(struct gb_segments *segments, uint32_t first,
+                                     gb_segment_fn visit, void *arg)
+{
+    struct gb_segment *found = NULL;
+    (void)pthread_mutex_lock(&segments->lock);
+    for (uint32_t i = first; found == NULL && i < segments->count; i++) {
+        found = visit(arg, &segments->table[i]) ? &segments->table[i] : NULL;
+    }
+    (void)pthread_mutex_unlock(&segments->lock);
+    return found;
+}
+
+void gb_segments_claim(struct gb_segments *segments, struct gb_segment *segment)
+{
+    (void)pthread_mutex_lock(&segments->lock);
+    GB_ASSERT(segment->status == GB_SEGMENT_SEALED);
+    segment->status = GB_SEGMENT_RECLAIMING;
+    (void)pthread_mutex_unlock(&segments->lock);
 }
 
 uint64_t gb_segments_live_bytes(const struct gb_segments *segments)

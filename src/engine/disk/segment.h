@@ -20,10 +20,10 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "engine/disk/drive_state.h"
 #include "engine/disk/packing.h"
 #include "engine/format/format.h"
 #include "engine/io/io.h"
-#include "engine/log/drive_cache.h"
 #include "engine/util/counters.h"
 
 enum gb_segment_status {
@@ -80,38 +80,6 @@ struct gb_segment {
 #define GB_CHECKPOINT_NAME "CHECKPOINT"
 #define GB_CHECKPOINT_NEW  ".new" /* behind it while it is being written */
 
-/* Of a retired drive; the cleaner's, see trial.h. */
-struct gb_trials {
-    bool waiting;     /* for the next one */
-    int64_t since_ms; /* the last one, or since the drive was retired, or has returned */
-    int64_t pause_ms;
-    uint32_t count; /* since it was retired */
-};
-
-struct gb_drive {
-    char *dir;
-    struct gb_file *identity_file; /* holds the lock */
-    struct gb_identity identity;
-    struct gb_alignment alignment;
-    bool direct;
-    bool full; /* had no room for the last file; tried again at need. Under the segments' lock */
-    bool full_told;              /* by gb_segments_prepare; the same */
-    uint64_t writes;             /* of one block each, to the identity, that are not counted yet */
-    uint64_t syncs;              /* of the identity; the same */
-    uint64_t read_bytes;         /* of the identity, in one read */
-    unsigned failures;           /* segments on it that failed; under the lock of the segments */
-    bool retired;                /* too many have: it is not written to until a trial succeeds */
-    uint32_t returns;            /* times that one did; as failures */
-    _Atomic uint32_t names;      /* files made on it, beginning with 1 for those that were there */
-    _Atomic uint32_t names_safe; /* of these, whose names are still there after a power cut */
-    struct gb_trials trials;
-    struct gb_drive_cache cache;
-    bool refused; /* it did not take the identity of `identity.epoch` while being opened */
-    bool missing; /* it is not there: its identity is deduced, its segments are lost */
-    bool bereft;  /* what it held before this opening is lost, and was not lost before */
-    bool pierced; /* a segment of it is: no header of it could be read */
-};
-
 struct gb_segments {
     struct gb_io *io;
     struct gb_tally *tally; /* of the store, for tapes and syncs; may be NULL */
@@ -122,7 +90,7 @@ struct gb_segments {
     uint32_t count;
     struct gb_segment *table;
 
-    pthread_mutex_t lock;
+    pthread_mutex_t lock;         /* taken in segment.c only */
     pthread_cond_t freed;         /* a slot has become free */
     pthread_mutex_t streams_lock; /* one gb_segments_sync_streams at a time */
     pthread_mutex_t strays_lock;  /* a leaf: over the drives' identities while the store is open */
@@ -183,10 +151,15 @@ void gb_segments_seal(struct gb_segments *segments, struct gb_segment *segment);
 void gb_segments_reopen(struct gb_segments *segments, struct gb_segment *segment);
 
 /* Holds records: what is older than a tombstone must not be there any more when that leaves. */
+static inline bool gb_segment_status_is_log(enum gb_segment_status status)
+{
+    return status == GB_SEGMENT_OPEN || status == GB_SEGMENT_SEALED ||
+           status == GB_SEGMENT_RECLAIMING || status == GB_SEGMENT_DRAINING;
+}
+
 static inline bool gb_segment_is_log(const struct gb_segment *segment)
 {
-    return segment->status == GB_SEGMENT_OPEN || segment->status == GB_SEGMENT_SEALED ||
-           segment->status == GB_SEGMENT_RECLAIMING || segment->status == GB_SEGMENT_DRAINING;
+    return gb_segment_status_is_log(segment->status);
 }
 
 /* fdatasync, and the directory's if the file has been made since that was synced. One at a time: of
@@ -235,11 +208,25 @@ void gb_segments_return(struct gb_segments *segments, unsigned drive);
 
 /* Free ones that can be taken: where others have filled the file system, those with a file. */
 uint32_t gb_segments_free_count(struct gb_segments *segments);
-uint32_t gb_segments_free_count_locked(const struct gb_segments *segments);
 /* Those that are not free, whether they can be taken or not. */
 uint32_t gb_segments_used_count(struct gb_segments *segments);
 /* Free ones and those that will be when their readers are done. */
 uint32_t gb_segments_coming_count(struct gb_segments *segments);
+
+/* Those that are empty but still held by readers. */
+uint32_t gb_segments_draining_count(struct gb_segments *segments);
+/* Waits until a segment is freed or `wait_ns` have passed, unless more than `count` are free. */
+void gb_segments_wait(struct gb_segments *segments, uint32_t count, int64_t wait_ns);
+
+enum gb_segment_status gb_segments_status(struct gb_segments *segments,
+                                          const struct gb_segment *segment);
+/* Calls `visit` for the segments from slot `first` on while no state can change, until it returns
+ * true. Returns that segment, or NULL. `visit` must not call into `segments`. */
+typedef bool (*gb_segment_fn)(void *arg, struct gb_segment *segment);
+struct gb_segment *gb_segments_visit(struct gb_segments *segments, uint32_t first,
+                                     gb_segment_fn visit, void *arg);
+/* The cleaner starts to empty a sealed one. */
+void gb_segments_claim(struct gb_segments *segments, struct gb_segment *segment);
 
 /* ---- accounts ---------------------------------------------------------------------------- */
 

@@ -4,6 +4,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/log/batches.h"
+#include "engine/log/lane.h"
+
 #define ROUND_BUCKETS 512u
 #define ROUND_BYTES   (32 * GB_KIB) /* of keys; more than one bucket's longest */
 
@@ -106,9 +109,10 @@ void gb_expire_some(struct goblin *store)
     }
     uint32_t buckets = 0;
     do {
-        gb_index_scan_bucket(store->index, &store->expire_cursor, gather, &harvest);
+        gb_index_scan_bucket(store->index, &store->cleaning.expire_cursor, gather, &harvest);
         buckets++;
-    } while (store->expire_cursor != 0 && buckets < ROUND_BUCKETS && harvest.len < ROUND_BYTES / 2);
+    } while (store->cleaning.expire_cursor != 0 && buckets < ROUND_BUCKETS &&
+             harvest.len < ROUND_BYTES / 2);
     int rc = 0;
     for (size_t at = 0; rc == 0 && at < harvest.len;) {
         uint32_t key_len = 0;

@@ -15,6 +15,8 @@
 #include "base/clock.h"
 #include "engine/core/evict.h"
 #include "engine/gc/relocate.h"
+#include "engine/log/batches.h"
+#include "engine/log/drive_cache.h"
 #include "engine/log/headers.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/throttle.h"
@@ -357,19 +359,30 @@ struct group {
     unsigned count;
 };
 
+struct dead_list {
+    unsigned lane;
+    bool *dead; /* by slot */
+};
+
+static bool note_if_dead(void *arg, struct gb_segment *segment)
+{
+    struct dead_list *list = arg;
+    list->dead[segment->slot] = segment->lane == list->lane &&
+                                segment->status == GB_SEGMENT_SEALED &&
+                                atomic_load(&segment->live_bytes) == 0;
+    return false;
+}
+
 /* Syncs a lane, and notes of which of its segments that makes safe what has replaced them: where
  * most is dead, as in a cache that is overwritten, one sync does for many. */
 static int sync_lane(struct goblin *store, struct gb_lane *lane)
 {
     struct gb_segments *segments = &store->segments;
     bool *dead = calloc(segments->count, sizeof(*dead));
-    (void)pthread_mutex_lock(&segments->lock);
-    for (uint32_t i = 0; dead != NULL && i < segments->count; i++) {
-        const struct gb_segment *segment = &segments->table[i];
-        dead[i] = segment->lane == lane->number && segment->status == GB_SEGMENT_SEALED &&
-                  atomic_load(&segment->live_bytes) == 0;
+    struct dead_list list = {.lane = lane->number, .dead = dead};
+    if (dead != NULL) {
+        (void)gb_segments_visit(segments, 0, note_if_dead, &list);
     }
-    (void)pthread_mutex_unlock(&segments->lock);
     int rc = gb_segments_sync_streams(segments);
     rc = rc < 0 ? rc : gb_lane_synced(lane, gb_lane_serial(lane));
     for (uint32_t i = 0; dead != NULL && rc >= 0 && i < segments->count; i++) {
@@ -413,11 +426,8 @@ static void secure(struct goblin *store, struct group *group)
 /* The cleaner alone makes segments draining, and free again; but lanes change what lies beside. */
 static bool is_drained(struct gb_segments *segments, const struct gb_segment *segment)
 {
-    (void)pthread_mutex_lock(&segments->lock);
-    bool drained = segment->status == GB_SEGMENT_DRAINING && !segment->stuck &&
-                   atomic_load(&segment->readers) == 0;
-    (void)pthread_mutex_unlock(&segments->lock);
-    return drained;
+    return gb_segments_status(segments, segment) == GB_SEGMENT_DRAINING && !segment->stuck &&
+           atomic_load(&segment->readers) == 0;
 }
 
 static int bury_entry(void *arg, const struct gb_entry *entry)
@@ -477,9 +487,7 @@ uint32_t gb_reclaim_drained(struct goblin *store)
     struct gb_segment *drained[GB_WIPES_MAX];
     unsigned some = 0;
     uint32_t freed = 0;
-    (void)pthread_mutex_lock(&segments->lock);
-    uint32_t count = segments->draining_count > 0 ? segments->count : 0;
-    (void)pthread_mutex_unlock(&segments->lock);
+    uint32_t count = gb_segments_draining_count(segments) > 0 ? segments->count : 0;
     for (uint32_t i = 0; i < count; i++) {
         if (is_drained(segments, &segments->table[i])) {
             drained[some++] = &segments->table[i];

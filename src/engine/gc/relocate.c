@@ -8,7 +8,9 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "engine/io/iomem.h"
+#include "engine/log/batches.h"
 #include "engine/log/lane_internal.h"
+#include "engine/log/restate.h"
 #include "engine/log/throttle.h"
 #include "engine/util/rcu.h"
 #include "engine/write/put.h"
@@ -35,9 +37,9 @@ static size_t buffer_bytes(const struct goblin *store)
 
 static void give_memory(struct goblin *store)
 {
-    gb_iomem_unmap(store->moving.chunks, chunks_bytes(store));
-    free(store->moving.buffer);
-    store->moving = (struct gb_moving){.chunks = NULL};
+    gb_iomem_unmap(store->cleaning.moving.chunks, chunks_bytes(store));
+    free(store->cleaning.moving.buffer);
+    store->cleaning.moving = (struct gb_moving){.chunks = NULL};
     atomic_fetch_sub(&store->budget.other, chunks_bytes(store) + buffer_bytes(store));
     gb_store_rebudget(store);
 }
@@ -46,9 +48,9 @@ static int take_memory(struct goblin *store)
 {
     (void)gb_store_take_memory(store, &store->budget.other,
                                chunks_bytes(store) + buffer_bytes(store), UINT64_MAX);
-    store->moving.chunks = gb_iomem_map(chunks_bytes(store));
-    store->moving.buffer = malloc(buffer_bytes(store));
-    if (store->moving.chunks == NULL || store->moving.buffer == NULL) {
+    store->cleaning.moving.chunks = gb_iomem_map(chunks_bytes(store));
+    store->cleaning.moving.buffer = malloc(buffer_bytes(store));
+    if (store->cleaning.moving.chunks == NULL || store->cleaning.moving.buffer == NULL) {
         give_memory(store);
         return -ENOMEM;
     }
@@ -57,13 +59,13 @@ static int take_memory(struct goblin *store)
 
 int gb_mover_init(struct gb_mover *mover, struct goblin *store, struct gb_segment *segment)
 {
-    int rc = store->moving.chunks == NULL ? take_memory(store) : 0;
+    int rc = store->cleaning.moving.chunks == NULL ? take_memory(store) : 0;
     *mover = (struct gb_mover){
         .store = store,
         .segment = segment,
-        .ahead = {.queue = &store->cleaner_queue,
+        .ahead = {.queue = &store->cleaning.queue,
                   .tally = &store->tally,
-                  .memory = store->moving.chunks,
+                  .memory = store->cleaning.moving.chunks,
                   .count = chunk_count(store)},
     };
     rc = rc < 0 ? rc : gb_tape_open_narrow(&mover->payloads, &store->segments, segment);
@@ -76,12 +78,13 @@ int gb_mover_init(struct gb_mover *mover, struct goblin *store, struct gb_segmen
 void gb_mover_fini(struct gb_mover *mover)
 {
     gb_tape_close(&mover->payloads);
-    mover->store->moving.used_ns = gb_now_ns();
+    mover->store->cleaning.moving.used_ns = gb_now_ns();
 }
 
 void gb_mover_trim(struct goblin *store, int64_t min_age_ns)
 {
-    if (store->moving.chunks != NULL && gb_now_ns() - store->moving.used_ns >= min_age_ns) {
+    if (store->cleaning.moving.chunks != NULL &&
+        gb_now_ns() - store->cleaning.moving.used_ns >= min_age_ns) {
         give_memory(store);
     }
 }
@@ -270,7 +273,7 @@ static int read_payload(struct gb_mover *mover, const struct source *source, uns
 /* What is whole in RAM is not read again. */
 static int move_direct(struct gb_mover *mover, const struct source *source)
 {
-    unsigned char *buffer = mover->store->moving.buffer;
+    unsigned char *buffer = mover->store->cleaning.moving.buffer;
     bool resident = source->resident_len == source->size;
     int rc = resident ? 0 : read_payload(mover, source, buffer);
     if (rc < 0) {
@@ -363,7 +366,7 @@ uint32_t gb_relocate_several(struct gb_mover *mover, const struct gb_entry *entr
         hashes[i] = gb_index_hash(entries[i].key, entries[i].record.key_len);
     }
     gb_index_prefetch_many(store->index, hashes, count, true);
-    struct several several = {.free = moves ? store->moving.buffer : NULL};
+    struct several several = {.free = moves ? store->cleaning.moving.buffer : NULL};
     gb_rcu_read_lock();
     for (size_t i = 0; i < count; i++) {
         sort_out(store, &entries[i], hashes[i], UINT32_C(1) << i, &several);
@@ -422,10 +425,10 @@ static int feed(struct gb_mover *mover, const struct gb_extent *extent,
             .from = at,
             .to = gb_min(at + PART_BYTES, extent->len),
         };
-        rc = gb_tape_part(&mover->payloads, &part, mover->store->moving.buffer);
+        rc = gb_tape_part(&mover->payloads, &part, mover->store->cleaning.moving.buffer);
         if (rc == 0) {
-            int wrote =
-                goblin_writer_write(writer, mover->store->moving.buffer, part.to - part.from);
+            int wrote = goblin_writer_write(writer, mover->store->cleaning.moving.buffer,
+                                            part.to - part.from);
             rc = wrote == -EIO ? -EAGAIN : wrote < 0 ? wrote : 0;
         }
     }
@@ -541,28 +544,6 @@ int gb_relocate_object(struct gb_mover *mover, struct goblin_slice key)
 
 /* ---- amendments ---------------------------------------------------------------------------- */
 
-bool gb_relocate_restate(struct gb_record *record, const struct gb_item *item)
-{
-    if (item == NULL || gb_item_ram_only(item)) {
-        /* Deleted, or expired by an expiry that must not be forgotten, or only RAM has a newer. */
-        const struct gb_record was = *record;
-        *record = (struct gb_record){
-            .type = GB_RECORD_DELETE, .key_len = was.key_len, .version = was.version};
-        if (gb_record_is_member(&was)) {
-            record->link = was.link;
-            record->members = was.members;
-            record->member = was.member;
-        }
-        return true;
-    }
-    if (record->type != GB_RECORD_META ||
-        atomic_load_explicit(&item->sequence, memory_order_relaxed) != record->link) {
-        return false;
-    }
-    gb_item_tell(item, record); /* the last one counts, also when an earlier moves on behind it */
-    return true;
-}
-
 int gb_relocate_amendment(struct gb_mover *mover, const struct gb_entry *entry)
 {
     struct goblin *store = mover->store;
@@ -577,7 +558,7 @@ int gb_relocate_amendment(struct gb_mover *mover, const struct gb_entry *entry)
         gb_index_lock(store->index, hash, &locked);
         const struct gb_item *item =
             gb_index_find_locked(&locked, entry->key, entry->record.key_len);
-        bool counts = gb_relocate_restate(&append.record, item);
+        bool counts = gb_restate_record(&append.record, item);
         uint64_t sequence = counts ? gb_store_next_sequence(store) : 0;
         gb_index_unlock(&locked);
         if (counts) {

@@ -48,10 +48,6 @@ int gb_relocate_stand_in(struct gb_mover *mover);
 /* Moves a record without a key as it is. */
 int gb_relocate_keyless(struct gb_mover *mover, const struct gb_record *record);
 
-/* Makes a DELETE or META say what holds of its key now that it is to be laid again; `item` is the
- * key's (NULL: it has none) and its bucket locked. False: it is needed no longer. */
-bool gb_relocate_restate(struct gb_record *record, const struct gb_item *item);
-
 /* Whether the object has something in the slot. */
 bool gb_relocate_is_in(const struct gb_item *item, uint32_t slot);
 /* Whether an object in extents has one in the slot. */

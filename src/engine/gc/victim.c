@@ -30,33 +30,40 @@ struct lane_survey {
     bool open;              /* it has a segment to append to */
 };
 
+/* Taken in one pass; the choice is made in another. In between, lanes may open and seal segments,
+ * but only the cleaner, which is the caller, removes one. */
 struct survey {
+    const struct goblin *store;
     struct lane_survey lanes[GB_LANES_MAX];
     uint64_t newest; /* generation */
     uint32_t free_count;
 };
 
-static void survey_locked(const struct goblin *store, struct survey *survey)
+static bool survey_segment(void *arg, struct gb_segment *segment)
 {
-    const struct gb_segments *segments = &store->segments;
-    *survey = (struct survey){.free_count = gb_segments_free_count_locked(segments)};
+    struct survey *survey = arg;
+    if (gb_segment_is_log(segment)) {
+        struct lane_survey *lane = &survey->lanes[segment->lane];
+        lane->oldest = gb_min(lane->oldest, segment->generation);
+        lane->log_bytes += survey->store->segments.segment_bytes;
+        lane->kept_bytes += atomic_load(&segment->kept_bytes);
+        survey->newest = gb_max(survey->newest, segment->generation);
+        lane->open |= segment->status == GB_SEGMENT_OPEN;
+        if (segment->status == GB_SEGMENT_SEALED) {
+            lane->largest_bytes = gb_max(lane->largest_bytes, segment->packing.largest_bytes);
+        }
+    }
+    return false;
+}
+
+static void take_survey(struct goblin *store, struct survey *survey)
+{
+    *survey =
+        (struct survey){.store = store, .free_count = gb_segments_free_count(&store->segments)};
     for (unsigned i = 0; i < GB_LANES_MAX; i++) {
         survey->lanes[i].oldest = UINT64_MAX;
     }
-    for (uint32_t i = 0; i < segments->count; i++) {
-        const struct gb_segment *segment = &segments->table[i];
-        if (gb_segment_is_log(segment)) {
-            struct lane_survey *lane = &survey->lanes[segment->lane];
-            lane->oldest = gb_min(lane->oldest, segment->generation);
-            lane->log_bytes += segments->segment_bytes;
-            lane->kept_bytes += atomic_load(&segment->kept_bytes);
-            survey->newest = gb_max(survey->newest, segment->generation);
-            lane->open |= segment->status == GB_SEGMENT_OPEN;
-            if (segment->status == GB_SEGMENT_SEALED) {
-                lane->largest_bytes = gb_max(lane->largest_bytes, segment->packing.largest_bytes);
-            }
-        }
-    }
+    (void)gb_segments_visit(&store->segments, 0, survey_segment, survey);
 }
 
 static bool is_oldest(const struct survey *survey, const struct gb_segment *segment)
@@ -66,8 +73,9 @@ static bool is_oldest(const struct survey *survey, const struct gb_segment *segm
 
 static bool can_be_emptied(const struct survey *survey, const struct gb_segment *segment)
 {
-    return segment->status == GB_SEGMENT_SEALED && !segment->stuck &&
-           atomic_load(&segment->pending) == 0 && (!segment->guarded || is_oldest(survey, segment));
+    return segment->status == GB_SEGMENT_SEALED && segment->generation <= survey->newest &&
+           !segment->stuck && atomic_load(&segment->pending) == 0 &&
+           (!segment->guarded || is_oldest(survey, segment));
 }
 
 /* On a drive that is not written to nothing can be won; but what failed there is to be saved. */
@@ -120,56 +128,52 @@ static double score(const struct goblin *store, const struct survey *survey,
     return worth || unwritten > 0 ? (double)won * age / (double)(whole + moves) : -1;
 }
 
-static struct gb_segment *best_locked(struct goblin *store, const struct survey *survey,
-                                      bool failing)
+struct choice {
+    const struct survey *survey;
+    bool failing; /* only such segments are candidates */
+    struct gb_segment *best;
+    double most; /* its score */
+};
+
+static bool choose_best(void *arg, struct gb_segment *segment)
 {
-    struct gb_segment *best = NULL;
-    double most = 0;
-    for (uint32_t i = 0; i < store->segments.count; i++) {
-        struct gb_segment *segment = &store->segments.table[i];
-        bool candidate = can_be_emptied(survey, segment) && !segment->cramped &&
-                         (!failing || atomic_load(&segment->failing));
-        double now = candidate ? score(store, survey, segment) : -1;
-        if (now > most) {
-            most = now;
-            best = segment;
-        }
+    struct choice *choice = arg;
+    bool candidate = can_be_emptied(choice->survey, segment) && !segment->cramped &&
+                     (!choice->failing || atomic_load(&segment->failing));
+    double now = candidate ? score(choice->survey->store, choice->survey, segment) : -1;
+    if (now > choice->most) {
+        choice->most = now;
+        choice->best = segment;
     }
-    return best;
+    return false;
 }
 
 /* The oldest segment that can be emptied; of those that are their lane's oldest, unless there is no
  * such: the others cost a tombstone for each object that leaves. */
-static struct gb_segment *oldest_locked(struct goblin *store, const struct survey *survey)
+static bool choose_oldest(void *arg, struct gb_segment *segment)
 {
-    struct gb_segment *best = NULL;
-    for (uint32_t i = 0; i < store->segments.count; i++) {
-        struct gb_segment *segment = &store->segments.table[i];
-        if (!can_be_emptied(survey, segment) || !wins_room(store, segment)) {
-            continue;
-        }
-        bool first = is_oldest(survey, segment);
-        if (best == NULL || (first && !is_oldest(survey, best)) ||
-            (first == is_oldest(survey, best) && segment->generation < best->generation)) {
-            best = segment;
-        }
+    struct choice *choice = arg;
+    const struct survey *survey = choice->survey;
+    const struct gb_segment *best = choice->best;
+    if (!can_be_emptied(survey, segment) || !wins_room(survey->store, segment)) {
+        return false;
     }
-    return best;
+    bool first = is_oldest(survey, segment);
+    if (best == NULL || (first && !is_oldest(survey, best)) ||
+        (first == is_oldest(survey, best) && segment->generation < best->generation)) {
+        choice->best = segment;
+    }
+    return false;
 }
 
 /* Of a lane that has gathered too many tombstones: they leave only as its oldest segments do. */
-static struct gb_segment *under_pile_locked(struct goblin *store, const struct survey *survey)
+static bool is_under_pile(void *arg, struct gb_segment *segment)
 {
-    for (uint32_t i = 0; i < store->segments.count; i++) {
-        struct gb_segment *segment = &store->segments.table[i];
-        const struct lane_survey *lane = &survey->lanes[segment->lane];
-        if (is_oldest(survey, segment) && can_be_emptied(survey, segment) &&
-            lane->kept_bytes > store->segments.segment_bytes &&
-            lane->kept_bytes > lane->log_bytes / PILE_SHARE) {
-            return segment;
-        }
-    }
-    return NULL;
+    const struct survey *survey = arg;
+    const struct lane_survey *lane = &survey->lanes[segment->lane];
+    return is_oldest(survey, segment) && can_be_emptied(survey, segment) &&
+           lane->kept_bytes > survey->store->segments.segment_bytes &&
+           lane->kept_bytes > lane->log_bytes / PILE_SHARE;
 }
 
 void gb_victim_retry_all(struct goblin *store)
@@ -184,33 +188,32 @@ bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_vic
     struct gb_segments *segments = &store->segments;
     struct survey survey;
     *victim = (struct gb_victim){.segment = NULL};
-    (void)pthread_mutex_lock(&segments->lock);
-    survey_locked(store, &survey);
+    take_survey(store, &survey);
     bool cache = store->options.mode == GOBLIN_MODE_CACHE;
-    struct gb_segment *best = NULL;
-    store->pile_turn = !store->pile_turn; /* every other time, so that the rest has its share */
+    struct choice choice = {.survey = &survey, .failing = effort == GB_EFFORT_SAVE};
+    /* Every other time, so that the rest has its share. */
+    store->cleaning.pile_turn = !store->cleaning.pile_turn;
     /* An old segment without a gap may need more than one to be moved into. */
     bool spare = survey.free_count > 1;
-    if (!cache && store->pile_turn && spare && effort != GB_EFFORT_SAVE) {
-        best = under_pile_locked(store, &survey);
+    if (!cache && store->cleaning.pile_turn && spare && effort != GB_EFFORT_SAVE) {
+        choice.best = gb_segments_visit(segments, 0, is_under_pile, &survey);
     }
-    if (best == NULL && effort != GB_EFFORT_EVICT) {
-        best = best_locked(store, &survey, effort == GB_EFFORT_SAVE);
+    if (choice.best == NULL && effort != GB_EFFORT_EVICT) {
+        (void)gb_segments_visit(segments, 0, choose_best, &choice);
     }
-    if (best == NULL && cache && effort >= GB_EFFORT_ANY) {
-        best = oldest_locked(store, &survey);
-        victim->evict = best != NULL;
+    if (choice.best == NULL && cache && effort >= GB_EFFORT_ANY) {
+        (void)gb_segments_visit(segments, 0, choose_oldest, &choice);
+        victim->evict = choice.best != NULL;
     }
-    if (best != NULL) {
-        victim->segment = best;
-        victim->oldest = is_oldest(&survey, best);
-        best->status = GB_SEGMENT_RECLAIMING;
+    if (choice.best != NULL) {
+        victim->segment = choice.best;
+        victim->oldest = is_oldest(&survey, choice.best);
+        gb_segments_claim(segments, choice.best);
     }
-    (void)pthread_mutex_unlock(&segments->lock);
-    return best != NULL;
+    return choice.best != NULL;
 }
 
-bool gb_victim_is_outdated(struct goblin *store, const struct gb_victim *victim)
+bool gb_victim_is_outdated(const struct goblin *store, const struct gb_victim *victim)
 {
     const struct gb_segment *segment = victim->segment;
     bool guards =
@@ -221,22 +224,25 @@ bool gb_victim_is_outdated(struct goblin *store, const struct gb_victim *victim)
            atomic_load(&segment->batch) <= atomic_load(&store->batches.settled);
 }
 
+static bool is_outlived(void *arg, struct gb_segment *segment)
+{
+    const struct survey *survey = arg;
+    const struct gb_victim other = {.segment = segment, .oldest = is_oldest(survey, segment)};
+    return segment->outlived && can_be_emptied(survey, segment) &&
+           wins_room(survey->store, segment) && gb_victim_is_outdated(survey->store, &other);
+}
+
 unsigned gb_victim_choose_others(struct goblin *store, struct gb_segment **others, unsigned most)
 {
-    struct gb_segments *segments = &store->segments;
     struct survey survey;
     unsigned count = 0;
-    (void)pthread_mutex_lock(&segments->lock);
-    survey_locked(store, &survey);
-    for (uint32_t i = 0; i < segments->count && count < most; i++) {
-        struct gb_segment *segment = &segments->table[i];
-        const struct gb_victim other = {.segment = segment, .oldest = is_oldest(&survey, segment)};
-        if (segment->outlived && can_be_emptied(&survey, segment) && wins_room(store, segment) &&
-            gb_victim_is_outdated(store, &other)) {
-            segment->status = GB_SEGMENT_RECLAIMING;
-            others[count++] = segment;
+    take_survey(store, &survey);
+    for (uint32_t slot = 0; count < most; slot = others[count++]->slot + 1) {
+        others[count] = gb_segments_visit(&store->segments, slot, is_outlived, &survey);
+        if (others[count] == NULL) {
+            break;
         }
+        gb_segments_claim(&store->segments, others[count]);
     }
-    (void)pthread_mutex_unlock(&segments->lock);
     return count;
 }

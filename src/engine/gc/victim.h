@@ -30,7 +30,7 @@ void gb_victim_retry_all(struct goblin *store);
  * that is older. Either there is no such in its lane; or it holds no deletes, and whatever its
  * objects had replaced has been replaced again, or deleted, by records that are still there. Rooms
  * of streams are asked for by records elsewhere. */
-bool gb_victim_is_outdated(struct goblin *store, const struct gb_victim *victim);
+bool gb_victim_is_outdated(const struct goblin *store, const struct gb_victim *victim);
 
 /* Such segments, of which it is known that what replaced them is safe: they are marked as
  * reclaiming. Returns how many, `most` at the most. */

@@ -11,7 +11,7 @@
 #include "base/assert.h"
 #include "engine/core/store.h"
 #include "engine/log/batches_internal.h"
-#include "engine/write/put.h"
+#include "engine/log/lane.h"
 
 #define MEMBER_BYTES  2048u /* of the store's memory, for each member that may be unsettled */
 #define MEMBERS_LEAST 4096u

@@ -6,6 +6,7 @@
 
 #include "engine/core/store.h"
 #include "engine/disk/drive.h"
+#include "engine/log/batches.h"
 #include "engine/log/batches_internal.h"
 
 void gb_batches_forget_log(struct gb_batches *batches)

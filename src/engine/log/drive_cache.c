@@ -6,6 +6,7 @@
 #include "base/bits.h"
 #include "base/clock.h"
 #include "engine/core/store.h"
+#include "engine/log/lane.h"
 
 #define SECOND_NS       INT64_C(1000000000)
 #define PROBE_NS        (SECOND_NS / 32) /* between two at first; it doubles up to a second */
@@ -148,12 +149,10 @@ void gb_drive_caches_yield(struct goblin *store)
 
 static bool may_have_lost(struct gb_segments *segments, struct gb_segment *segment, unsigned drive)
 {
-    (void)pthread_mutex_lock(&segments->lock);
-    bool may = segment->drive == drive && gb_segment_is_log(segment) &&
-               (segment->status == GB_SEGMENT_OPEN || atomic_load(&segment->dirty) ||
-                atomic_load(&segment->stream_dirty));
-    (void)pthread_mutex_unlock(&segments->lock);
-    return may;
+    enum gb_segment_status status = gb_segments_status(segments, segment);
+    return segment->drive == drive && gb_segment_status_is_log(status) &&
+           (status == GB_SEGMENT_OPEN || atomic_load(&segment->dirty) ||
+            atomic_load(&segment->stream_dirty));
 }
 
 /* Any file of the drive does. Should it fail, the drive may have dropped whatever was not safe yet,

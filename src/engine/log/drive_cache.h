@@ -19,32 +19,15 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "engine/disk/drive_state.h"
+
 struct goblin;
 
 /* Below the least a sync is not worth the call; with the most a drive is left alone: segments that
  * are sealed have it synced as often. */
-#define GB_DRIVE_CACHE_ORDERS  10u
-#define GB_DRIVE_CACHE_LEAST   UINT64_C(0x20000)
-#define GB_DRIVE_CACHE_MOST    (GB_DRIVE_CACHE_LEAST << (GB_DRIVE_CACHE_ORDERS - 1))
-#define GB_DRIVE_CACHE_SAMPLES 5u
-
-/* All zero to begin with. An order is how often the least step is doubled. */
-struct gb_drive_cache {
-    _Atomic uint64_t bytes;   /* written since the last sync began */
-    _Atomic uint64_t step;    /* bytes; 0: the least */
-    _Atomic unsigned reading; /* seconds until nobody counts as reading from the drive */
-    _Atomic bool syncing;     /* by the sealer */
-    struct gb_drive_samples {
-        unsigned order;                      /* of the step that was asked for */
-        float waits[GB_DRIVE_CACHE_SAMPLES]; /* t^2 / d, in a ring */
-        uint64_t bytes; /* the last d: more than the step, if writes are fast */
-        uint64_t count;
-    } best, tried;
-    bool probing;      /* the step is that of `tried` */
-    unsigned probes;   /* since the best is that, and the drive is read */
-    int64_t probed_ns; /* when a probe last began, synced or ended */
-    int64_t faded_ns;  /* when `reading` was last counted down */
-};
+#define GB_DRIVE_CACHE_ORDERS 10u
+#define GB_DRIVE_CACHE_LEAST  UINT64_C(0x20000)
+#define GB_DRIVE_CACHE_MOST   (GB_DRIVE_CACHE_LEAST << (GB_DRIVE_CACHE_ORDERS - 1))
 
 static inline uint64_t gb_drive_cache_step(const struct gb_drive_cache *cache)
 {
@@ -75,12 +58,6 @@ static inline bool gb_drive_cache_is_due(const struct gb_drive_cache *cache, uin
 
 /* A write was handed to the drive: wakes the sealer when a sync is due. */
 void gb_drive_cache_wrote(struct goblin *store, unsigned drive, uint64_t bytes);
-
-/* A sync of the drive begins. */
-static inline void gb_drive_cache_emptied(struct gb_drive_cache *cache)
-{
-    atomic_store_explicit(&cache->bytes, 0, memory_order_relaxed);
-}
 
 /* A sync after so many bytes took so long. */
 void gb_drive_cache_learn(struct gb_drive_cache *cache, uint64_t bytes, int64_t took_ns);

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/explain.h"
 #include "engine/disk/config.h"
 #include "engine/disk/drive.h"
 #include "engine/io/io_many.h"
@@ -219,12 +220,13 @@ static int refuse(const struct goblin *store, const struct gb_segment *segment, 
     if (gb_segment_path(&store->segments, segment->slot, path, sizeof(path)) < 0) {
         path[0] = '\0';
     }
-    gb_error_set(error,
-                 "%s%s: neither header of the segment can be read (%s); without it its objects are "
-                 "lost and what it replaced or deleted may be back: bring the drive in order, or "
-                 "goblin check --repair makes what is left the store, or `degraded` (--degraded) "
-                 "serves it",
-                 path, count > 1 ? " and others" : "", goblin_strerror(segment->doubt));
+    gb_explain_set(
+        error,
+        "%s%s: neither header of the segment can be read (%s); without it its objects are "
+        "lost and what it replaced or deleted may be back: bring the drive in order, or "
+        "goblin check --repair makes what is left the store, or `degraded` (--degraded) "
+        "serves it",
+        path, count > 1 ? " and others" : "", goblin_strerror(segment->doubt));
     return GOBLIN_ESEGMENT;
 }
 
@@ -293,7 +295,7 @@ static void do_all(struct goblin *store, const struct gb_operation *operation,
         operations[i].file = segments[i]->file;
         asked[i] = results[i] == 0;
     }
-    gb_io_many(&store->cleaner_queue, operations, count, results);
+    gb_io_many(&store->cleaning.queue, operations, count, results);
     for (unsigned i = 0; i < count; i++) {
         if (asked[i] && operation->op == GB_OP_WRITE) {
             gb_store_count_write(store, GB_BLOCK, results[i]);

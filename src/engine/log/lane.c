@@ -12,6 +12,7 @@
 #include "engine/core/store.h"
 #include "engine/disk/drive.h"
 #include "engine/io/iomem.h"
+#include "engine/log/drive_cache.h"
 #include "engine/log/footers.h"
 #include "engine/log/headers.h"
 #include "engine/log/lane_internal.h"

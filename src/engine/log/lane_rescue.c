@@ -11,8 +11,9 @@
 #include "base/assert.h"
 #include "engine/core/store.h"
 #include "engine/disk/tape.h"
-#include "engine/gc/relocate.h"
+#include "engine/log/batches.h"
 #include "engine/log/lane_internal.h"
+#include "engine/log/restate.h"
 
 /* ---- what failed --------------------------------------------------------------------------- */
 
@@ -84,7 +85,7 @@ static bool restate(struct gb_lane *lane, struct gb_append *append, struct gb_it
     struct goblin *store = lane->store;
     struct gb_record *record = &append->record;
     if (record->type != GB_RECORD_PUT) {
-        bool holds = gb_relocate_restate(record, item);
+        bool holds = gb_restate_record(record, item);
         record->sequence = holds ? gb_store_next_sequence(store) : record->sequence;
         return holds;
     }
@@ -160,7 +161,7 @@ static int lay_again(struct gb_lane *lane, struct gb_record *record, const unsig
                             atomic_load_explicit(&lane->store->forgetful, memory_order_relaxed))) {
         struct gb_record tombstone = *record;
         tombstone.type = GB_RECORD_DELETE;
-        (void)gb_relocate_restate(&tombstone, NULL);
+        (void)gb_restate_record(&tombstone, NULL);
         rc = append_again(lane, &tombstone, key, NULL);
     }
     return rc < 0 ? rc : 0;
@@ -379,19 +380,11 @@ int gb_lane_rescue(struct gb_lane *lane)
     return rc;
 }
 
-static bool others_fail(struct gb_lane *lane, const struct gb_segment *saved)
+static bool fails_in_same_lane(void *arg, struct gb_segment *segment)
 {
-    struct gb_segments *segments = &lane->store->segments;
-    bool fail = false;
-    (void)pthread_mutex_lock(&segments->lock);
-    for (uint32_t i = 0; i < segments->count; i++) {
-        const struct gb_segment *segment = &segments->table[i];
-        fail |= segment != saved && segment->lane == lane->number &&
-                atomic_load(&segment->failing) && gb_segment_is_log(segment) &&
-                segment->status != GB_SEGMENT_DRAINING;
-    }
-    (void)pthread_mutex_unlock(&segments->lock);
-    return fail;
+    const struct gb_segment *saved = arg;
+    return segment != saved && segment->lane == saved->lane && atomic_load(&segment->failing) &&
+           gb_segment_is_log(segment) && segment->status != GB_SEGMENT_DRAINING;
 }
 
 void gb_lane_saved(struct gb_lane *lane, struct gb_segment *segment)
@@ -400,7 +393,9 @@ void gb_lane_saved(struct gb_lane *lane, struct gb_segment *segment)
     gb_lane_clean(lane, segment);
     /* It is in blocks that may still have to be written. */
     atomic_store(&lane->moved_to, lane->next_serial - 1);
-    lane->lost_serial = others_fail(lane, segment) ? lane->lost_serial : 0;
+    if (gb_segments_visit(&lane->store->segments, 0, fails_in_same_lane, segment) == NULL) {
+        lane->lost_serial = 0;
+    }
     atomic_store(&segment->stream_dirty, false);
     gb_lane_unlock(lane);
 }

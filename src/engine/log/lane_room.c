@@ -1,9 +1,7 @@
 /* Lanes, room: when a lane turns to another segment, what it leaves to others, and waiting for the
  * cleaner. */
 #include <errno.h>
-#include <time.h>
 
-#include "base/clock.h"
 #include "engine/core/store.h"
 #include "engine/log/lane_internal.h"
 
@@ -32,34 +30,28 @@ static int wait_for_room(struct gb_lane *lane, enum gb_claim claim)
     struct goblin *store = lane->store;
     struct gb_segments *segments = &store->segments;
     gb_lane_unlock(lane);
-    uint32_t failures = atomic_load(&store->reclaim_failures);
+    uint32_t failures = atomic_load(&store->cleaning.failures);
     bool cache = store->options.mode == GOBLIN_MODE_CACHE;
     uint32_t enough = gb_lane_reserve_segments(store, claim);
     int rc = -ENOSPC;
-    (void)pthread_mutex_lock(&segments->lock);
     while (!atomic_load(&store->keeper_stop)) {
-        if (gb_segments_free_count_locked(segments) > enough) {
+        /* In this order, so that a segment that is freed in between is seen as one or the other. */
+        uint32_t failed = atomic_load(&store->cleaning.failures) - failures;
+        bool draining = gb_segments_draining_count(segments) > 0;
+        if (gb_segments_free_count(segments) > enough) {
             rc = 0;
             break;
         }
         /* Streams and readers that keep old segments end: a cache is never full for long, nor is a
          * store that has emptied some. */
-        bool passing = store->cleaner.running && (cache || segments->draining_count > 0);
-        if (atomic_load(&store->reclaim_failures) - failures > (passing ? PATIENCE_PASSING : 2)) {
+        bool passing = store->cleaner.running && (cache || draining);
+        if (failed > (passing ? PATIENCE_PASSING : 2)) {
             break;
         }
-        (void)pthread_mutex_unlock(&segments->lock);
-        (void)gb_store_ask_cleaner(store);
-        (void)pthread_mutex_lock(&segments->lock);
-        if (gb_segments_free_count_locked(segments) > enough || !store->cleaner.running) {
-            continue;
+        if (gb_store_ask_cleaner(store)) {
+            gb_segments_wait(segments, enough, 20000000);
         }
-        int64_t until_ns = gb_now_ns() + 20000000;
-        const struct timespec until = {.tv_sec = until_ns / 1000000000,
-                                       .tv_nsec = until_ns % 1000000000};
-        (void)pthread_cond_clockwait(&segments->freed, &segments->lock, CLOCK_MONOTONIC, &until);
     }
-    (void)pthread_mutex_unlock(&segments->lock);
     gb_lane_lock(lane);
     return rc;
 }

@@ -167,29 +167,27 @@ int gb_lane_written(struct gb_lane *lane, uint64_t serial)
     return rc;
 }
 
+static bool take_if_dirty(void *arg, struct gb_segment *segment)
+{
+    const unsigned *lane = arg;
+    return segment->lane == *lane && gb_segment_is_log(segment) &&
+           atomic_exchange(&segment->dirty, false);
+}
+
 /* A dirty segment of the lane that its list had no place for, from the slot *at on. */
 static struct gb_segment *take_beyond(const struct gb_lane *lane, uint32_t *at)
 {
     struct gb_segments *segments = &lane->store->segments;
-    struct gb_segment *found = NULL;
-    (void)pthread_mutex_lock(&segments->lock);
-    for (; found == NULL && *at < segments->count; ++*at) {
-        struct gb_segment *segment = &segments->table[*at];
-        if (segment->lane == lane->number && gb_segment_is_log(segment) &&
-            atomic_exchange(&segment->dirty, false)) {
-            found = segment;
-        }
-    }
-    (void)pthread_mutex_unlock(&segments->lock);
+    unsigned number = lane->number;
+    struct gb_segment *found = gb_segments_visit(segments, *at, take_if_dirty, &number);
+    *at = found != NULL ? found->slot + 1 : segments->count;
     return found;
 }
 
 static bool is_emptied(struct gb_segments *segments, const struct gb_segment *segment)
 {
-    (void)pthread_mutex_lock(&segments->lock);
-    bool emptied = segment->status == GB_SEGMENT_DRAINING || !gb_segment_is_log(segment);
-    (void)pthread_mutex_unlock(&segments->lock);
-    return emptied;
+    enum gb_segment_status status = gb_segments_status(segments, segment);
+    return status == GB_SEGMENT_DRAINING || !gb_segment_status_is_log(status);
 }
 
 /* With the lane unlocked: the cleaner may be done with the segment before the sync is. */
@@ -366,4 +364,32 @@ int gb_lane_fetch(struct gb_lane *lane, struct gb_segment *segment, uint64_t off
     }
     gb_lane_unlock(lane);
     return rc;
+}
+
+/* ---- durability as callers ask for it -------------------------------------------------------- */
+
+int gb_make_durable(struct goblin *store, struct gb_lane *lane, uint64_t serial,
+                    enum goblin_durability durability)
+{
+    switch (gb_put_durability(store, durability)) {
+    case GOBLIN_DURABILITY_SYNCED:
+        return gb_lane_synced(lane, serial);
+    case GOBLIN_DURABILITY_WRITTEN:
+        return gb_lane_written(lane, serial);
+    case GOBLIN_DURABILITY_NONE:
+    case GOBLIN_DURABILITY_DEFAULT:
+    default:
+        return 0;
+    }
+}
+
+int goblin_sync(struct goblin *store)
+{
+    /* The bytes of streams before the records that name them. */
+    int rc = gb_segments_sync_streams(&store->segments);
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        int synced = gb_lane_synced(&store->lanes[i], gb_lane_serial(&store->lanes[i]));
+        rc = rc < 0 ? rc : synced;
+    }
+    return rc < 0 ? rc : GOBLIN_OK;
 }

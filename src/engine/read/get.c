@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "engine/read/reader_internal.h"
 #include "engine/util/rcu.h"
+#include "engine/write/admission.h"
 
 /* ---- the end of a request ------------------------------------------------------------------ */
 

@@ -11,17 +11,24 @@
 struct many {
     struct goblin_reader *reader;
     struct goblin_request *requests;
+    size_t stride; /* bytes from one request to the next */
     int *results;
     size_t count;
     size_t started; /* requests before this one are, or have ended */
     size_t ended;   /* requests before this one have */
 };
 
-static int check(const struct goblin_request *requests, size_t count)
+static struct goblin_request *request_at(const struct many *many, size_t number)
+{
+    return (void *)((unsigned char *)many->requests + number * many->stride);
+}
+
+static int check(const struct many *many)
 {
     int rc = 0;
-    for (size_t i = 0; rc == 0 && i < count; i++) {
-        rc = requests[i].on_chunk == NULL ? -EINVAL : gb_check_key(requests[i].key);
+    for (size_t i = 0; rc == 0 && i < many->count; i++) {
+        const struct goblin_request *request = request_at(many, i);
+        rc = request->on_chunk == NULL ? -EINVAL : gb_check_key(request->key);
     }
     return rc;
 }
@@ -46,7 +53,7 @@ static int start(struct many *many, uint64_t hash)
     if (rc < 0) {
         return rc;
     }
-    struct goblin_request *request = &many->requests[many->started];
+    struct goblin_request *request = request_at(many, many->started);
     int *result = &many->results[many->started];
     many->started++;
     int answer = gb_get_small(reader, request, hash);
@@ -62,10 +69,10 @@ static int start_group(struct many *many, size_t count)
 {
     struct goblin_reader *reader = many->reader;
     const struct gb_index *index = reader->store->index;
-    const struct goblin_request *requests = &many->requests[many->started];
     uint64_t hash[AT_ONCE];
     for (size_t i = 0; i < count; i++) {
-        hash[i] = gb_index_hash(requests[i].key.data, requests[i].key.len);
+        const struct goblin_slice key = request_at(many, many->started + i)->key;
+        hash[i] = gb_index_hash(key.data, key.len);
     }
     gb_index_prefetch_many(index, hash, count, true);
     int rc = 0;
@@ -90,7 +97,7 @@ static bool all_ended(struct many *many)
 static void abandon(struct many *many)
 {
     for (size_t i = many->ended; i < many->count; i++) {
-        struct goblin_request *request = &many->requests[i];
+        struct goblin_request *request = request_at(many, i);
         if (many->results[i] != PENDING) {
             continue;
         }
@@ -105,11 +112,15 @@ static void abandon(struct many *many)
     }
 }
 
-int goblin_get_many(struct goblin_reader *reader, struct goblin_request *requests, size_t count,
-                    int *results)
+int gb_native_get_many(struct goblin_reader *reader, struct goblin_request *requests, size_t count,
+                       int *results, size_t stride)
 {
-    struct many many = {.reader = reader, .requests = requests, .results = results, .count = count};
-    int rc = check(requests, count);
+    struct many many = {.reader = reader,
+                        .requests = requests,
+                        .stride = stride,
+                        .results = results,
+                        .count = count};
+    int rc = check(&many);
     if (rc < 0) {
         return rc;
     }

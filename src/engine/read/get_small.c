@@ -5,6 +5,7 @@
 #include "engine/index/index_look.h"
 #include "engine/read/reader_internal.h"
 #include "engine/util/rcu.h"
+#include "engine/write/admission.h"
 
 #define TICK_REQUESTS 256u
 

@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "engine/core/store.h"
+#include "engine/log/lane.h"
 
 #define CLEAR_PATIENCE 50u /* looks for room for a clear, 20 ms apart */
 
@@ -171,17 +172,6 @@ int goblin_clear(struct goblin *store)
     unlock_lanes(store);
     for (unsigned i = 0; rc == 0 && i < store->lane_count; i++) {
         rc = gb_lane_synced(&store->lanes[i], serials[i]);
-    }
-    return rc < 0 ? rc : GOBLIN_OK;
-}
-
-int goblin_sync(struct goblin *store)
-{
-    /* The bytes of streams before the records that name them. */
-    int rc = gb_segments_sync_streams(&store->segments);
-    for (unsigned i = 0; i < store->lane_count; i++) {
-        int synced = gb_lane_synced(&store->lanes[i], gb_lane_serial(&store->lanes[i]));
-        rc = rc < 0 ? rc : synced;
     }
     return rc < 0 ? rc : GOBLIN_OK;
 }

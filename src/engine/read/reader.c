@@ -75,8 +75,8 @@ static void destroy(struct goblin_reader *reader)
     free(reader);
 }
 
-int goblin_reader_create(struct goblin_reader **out, struct goblin *store,
-                         const struct goblin_reader_options *options)
+int gb_native_reader_create(struct goblin_reader **out, struct goblin *store,
+                            const struct goblin_reader_options *options)
 {
     struct goblin_reader *reader = calloc(1, sizeof(*reader));
     if (reader == NULL) {
@@ -194,7 +194,7 @@ static int check(const struct goblin_reader *reader, const struct goblin_request
     return reader->free_gets == NULL ? -EAGAIN : 0;
 }
 
-int goblin_submit(struct goblin_reader *reader, struct goblin_request *request)
+int gb_native_submit(struct goblin_reader *reader, struct goblin_request *request)
 {
     int rc = check(reader, request);
     if (rc < 0) {
@@ -306,7 +306,7 @@ static int wait_for(struct goblin_reader *reader, struct goblin_request *request
     return rc < 0 ? rc : answer;
 }
 
-int goblin_get(struct goblin_reader *reader, struct goblin_request *request)
+int gb_native_get(struct goblin_reader *reader, struct goblin_request *request)
 {
     int rc = check(reader, request);
     if (rc < 0) {
@@ -374,8 +374,9 @@ static int load_chunk(void *arg, const struct goblin_chunk *chunk)
     return GOBLIN_CHUNK_DONE;
 }
 
-int goblin_load(struct goblin_reader *reader, struct goblin_slice key, struct goblin_buffer *buffer,
-                struct goblin_info *info, struct goblin_buffer *meta)
+int gb_native_load(struct goblin_reader *reader, struct goblin_slice key,
+                   struct goblin_buffer *buffer, struct goblin_info *info,
+                   struct goblin_buffer *meta)
 {
     struct load load = {.buffer = buffer, .meta = meta};
     struct goblin_request request = {

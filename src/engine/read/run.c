@@ -2,6 +2,7 @@
 #include "engine/read/run.h"
 
 #include "base/assert.h"
+#include "engine/log/drive_cache.h"
 #include "engine/read/reader_internal.h"
 
 #define NEAR      16u            /* runs, the last ones planned, that may grow */

@@ -165,7 +165,7 @@ static int visit_batch(struct tour *tour, goblin_iterate_fn visit, void *arg)
     for (uint32_t i = 0; i < tour->batch.count; i++) {
         struct goblin_slice key = gb_keybatch_key(&tour->batch, i);
         struct goblin_info info;
-        if (goblin_stat(store, key, &info) != GOBLIN_OK) {
+        if (gb_native_stat(store, key, &info) != GOBLIN_OK) {
             continue; /* gone since it was copied */
         }
         int rc = visit(arg, key, &info);
@@ -177,8 +177,8 @@ static int visit_batch(struct tour *tour, goblin_iterate_fn visit, void *arg)
     return 0;
 }
 
-int goblin_scan(struct goblin *store, const struct goblin_range *range, goblin_iterate_fn visit,
-                void *arg)
+int gb_native_scan(struct goblin *store, const struct goblin_range *range, goblin_iterate_fn visit,
+                   void *arg)
 {
     static const struct goblin_range all;
     range = range != NULL ? range : &all;

@@ -410,8 +410,8 @@ static int hand_over_all(struct gb_value_scan *scan)
 
 /* ---- the whole ----------------------------------------------------------------------------- */
 
-int goblin_scan_values(struct goblin_reader *reader, const struct goblin_range *range,
-                       unsigned flags, goblin_scan_fn visit, void *arg)
+int gb_native_scan_values(struct goblin_reader *reader, const struct goblin_range *range,
+                          unsigned flags, goblin_scan_fn visit, void *arg)
 {
     static const struct goblin_range all;
     range = range != NULL ? range : &all;

@@ -3,6 +3,8 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "engine/log/drive_cache.h"
+#include "engine/log/lane.h"
 #include "engine/read/reader_internal.h"
 
 #define LONG_TAIL (512 * GB_KIB)

@@ -8,6 +8,7 @@
 #include <sys/random.h>
 
 #include "base/assert.h"
+#include "engine/log/batches.h"
 #include "engine/recovery/heads.h"
 #include "engine/recovery/recover.h"
 
@@ -113,34 +114,35 @@ static unsigned char *room_for(struct output *output, size_t need)
     return output->fault < 0 ? NULL : output->buffer + GB_CHUNK_HEADER + output->len;
 }
 
+static bool write_segment(void *arg, struct gb_segment *segment)
+{
+    struct output *output = arg;
+    /* Of an empty one that could not be wiped it must be known that nothing in it counts. */
+    bool empty = segment->status == GB_SEGMENT_DRAINING;
+    if (!empty &&
+        (segment->status != GB_SEGMENT_SEALED || atomic_load(&segment->batch) > output->settled)) {
+        return false;
+    }
+    unsigned char *to = room_for(output, GB_SEGMENT_STATE_SIZE);
+    if (to == NULL) {
+        return true;
+    }
+    const struct gb_segment_state state = {
+        .slot = segment->slot,
+        .generation = segment->generation,
+        .live_bytes = atomic_load(&segment->live_bytes),
+        .used_bytes = segment->used_bytes,
+    };
+    gb_segment_state_encode(&state, to);
+    output->len += GB_SEGMENT_STATE_SIZE;
+    output->count++;
+    return false;
+}
+
 static void write_segments(struct output *output)
 {
-    struct gb_segments *segments = &output->store->segments;
     output->kind = GB_CHUNK_SEGMENTS;
-    (void)pthread_mutex_lock(&segments->lock);
-    for (uint32_t i = 0; i < segments->count; i++) {
-        const struct gb_segment *segment = &segments->table[i];
-        /* Of an empty one that could not be wiped it must be known that nothing in it counts. */
-        bool empty = segment->status == GB_SEGMENT_DRAINING;
-        if (!empty && (segment->status != GB_SEGMENT_SEALED ||
-                       atomic_load(&segment->batch) > output->settled)) {
-            continue;
-        }
-        unsigned char *to = room_for(output, GB_SEGMENT_STATE_SIZE);
-        if (to == NULL) {
-            break;
-        }
-        const struct gb_segment_state state = {
-            .slot = i,
-            .generation = segment->generation,
-            .live_bytes = atomic_load(&segment->live_bytes),
-            .used_bytes = segment->used_bytes,
-        };
-        gb_segment_state_encode(&state, to);
-        output->len += GB_SEGMENT_STATE_SIZE;
-        output->count++;
-    }
-    (void)pthread_mutex_unlock(&segments->lock);
+    (void)gb_segments_visit(&output->store->segments, 0, write_segment, output);
     end_chunk(output);
 }
 

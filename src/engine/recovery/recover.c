@@ -6,7 +6,9 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/explain.h"
 #include "engine/disk/config.h"
+#include "engine/log/batches.h"
 #include "engine/log/headers.h"
 
 /* ---- objects ------------------------------------------------------------------------------- */
@@ -383,9 +385,10 @@ static int judge_floor(struct goblin *store, uint64_t *floor, struct goblin_erro
         return 0;
     }
     if (!store->options.degraded) {
-        gb_error_set(error, "a drive or segment was lost, and so is the checkpoint that told which "
-                            "of the older objects are current: `degraded` (--degraded) serves the "
-                            "newest that is left of each");
+        gb_explain_set(error,
+                       "a drive or segment was lost, and so is the checkpoint that told which "
+                       "of the older objects are current: `degraded` (--degraded) serves the "
+                       "newest that is left of each");
         return GOBLIN_EDRIVE;
     }
     gb_store_log(store, GOBLIN_LOG_WARN,
@@ -445,18 +448,18 @@ static bool is_forgetful(const struct goblin *store)
 int gb_recover(struct goblin *store, struct goblin_error *error)
 {
     bool *covered = calloc(store->segments.count, sizeof(*covered));
-    gb_error_set(error, "%s", "");
+    gb_explain_set(error, "%s", "");
     int rc = covered != NULL ? recover_all(store, covered, error) : -ENOMEM;
     if (rc == -ENOMEM) {
-        gb_error_set(error,
-                     "memory of %llu bytes is too small for the %llu keys found so far: give more",
-                     (unsigned long long)store->budget.total,
-                     (unsigned long long)gb_index_count(store->index));
+        gb_explain_set(
+            error, "memory of %llu bytes is too small for the %llu keys found so far: give more",
+            (unsigned long long)store->budget.total,
+            (unsigned long long)gb_index_count(store->index));
     } else if (rc < 0 && error != NULL && error->text[0] == '\0') {
-        gb_error_set(error, "%s", goblin_strerror(rc));
+        gb_explain_set(error, "%s", goblin_strerror(rc));
     }
     if (rc < 0) {
-        gb_error_wrap(error, "recovery");
+        gb_explain_wrap(error, "recovery");
     } else if (rc == 0) {
         atomic_store(&store->forgetful, is_forgetful(store));
     }

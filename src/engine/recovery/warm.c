@@ -263,7 +263,7 @@ static int warm_alone(struct warming *warming, const struct wanted *wanted)
         .on_done = land,
         .arg = flight,
     };
-    rc = goblin_submit(warming->reader, &flight->request);
+    rc = gb_native_submit(warming->reader, &flight->request);
     if (rc < 0) {
         land(flight, rc, NULL);
     }
@@ -342,7 +342,7 @@ static void warm_from_log(struct goblin *store)
     warming.payload = malloc(NEAR_BYTES);
     const struct goblin_reader_options options = {.requests = 2 * WARM_FLIGHTS};
     if (warming.wanted != NULL && warming.payload != NULL &&
-        goblin_reader_create(&warming.reader, store, &options) >= 0) {
+        gb_native_reader_create(&warming.reader, store, &options) >= 0) {
         int rc = 0;
         for (unsigned i = 0; rc == 0 && i < 3; i++) {
             warming.least = bounds[i][0];

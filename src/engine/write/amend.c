@@ -1,7 +1,9 @@
 /* Delete, amend and touch: records without payload about an object that is there. */
 #include <errno.h>
 
+#include "engine/log/batches.h"
 #include "engine/log/lane_internal.h"
+#include "engine/write/admission.h"
 #include "engine/write/put.h"
 
 static const struct goblin_put_options no_options;
@@ -179,8 +181,8 @@ static int carry_out(struct goblin *store, struct goblin_slice key, struct chang
     return rc < 0 ? rc : answer;
 }
 
-int goblin_delete(struct goblin *store, struct goblin_slice key,
-                  const struct goblin_put_options *options)
+int gb_native_delete(struct goblin *store, struct goblin_slice key,
+                     const struct goblin_put_options *options)
 {
     options = options != NULL ? options : &no_options;
     int rc = gb_check_put(store, key, 0, options);
@@ -197,8 +199,8 @@ int goblin_delete(struct goblin *store, struct goblin_slice key,
     return carry_out(store, key, &change);
 }
 
-int goblin_amend(struct goblin *store, struct goblin_slice key,
-                 const struct goblin_amendment *amendment, struct goblin_info *before)
+int gb_native_amend(struct goblin *store, struct goblin_slice key,
+                    const struct goblin_amendment *amendment, struct goblin_info *before)
 {
     const unsigned known = GOBLIN_AMEND_EXPIRES | GOBLIN_AMEND_FLAGS | GOBLIN_AMEND_VERSION;
     const struct goblin_put_options options = {
@@ -235,5 +237,5 @@ int goblin_touch(struct goblin *store, struct goblin_slice key, int64_t expires_
 {
     const struct goblin_amendment amendment = {
         .what = GOBLIN_AMEND_EXPIRES, .expires_ms = expires_ms, .durability = durability};
-    return goblin_amend(store, key, &amendment, NULL);
+    return gb_native_amend(store, key, &amendment, NULL);
 }

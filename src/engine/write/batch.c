@@ -18,6 +18,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "engine/log/batches.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/throttle.h"
 #include "engine/write/put.h"
@@ -622,8 +623,8 @@ static int carry_out(struct batch *batch, enum goblin_durability durability)
     return rc < 0 ? rc : answer;
 }
 
-int goblin_batch_commit(struct goblin *store, struct goblin_change *changes, size_t count,
-                        enum goblin_durability durability, size_t *which)
+int gb_native_batch_commit(struct goblin *store, struct goblin_change *changes, size_t count,
+                           enum goblin_durability durability, size_t *which)
 {
     size_t unwanted = 0;
     which = which != NULL ? which : &unwanted;

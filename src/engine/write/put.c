@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "engine/log/throttle.h"
 #include "engine/util/rcu.h"
+#include "engine/write/admission.h"
 
 static const struct goblin_put_options no_options;
 
@@ -52,21 +53,6 @@ int gb_check_put(const struct goblin *store, struct goblin_slice key, uint64_t v
         return GOBLIN_ETOOBIG;
     }
     return gb_check_key(key);
-}
-
-int gb_make_durable(struct goblin *store, struct gb_lane *lane, uint64_t serial,
-                    enum goblin_durability durability)
-{
-    switch (gb_put_durability(store, durability)) {
-    case GOBLIN_DURABILITY_SYNCED:
-        return gb_lane_synced(lane, serial);
-    case GOBLIN_DURABILITY_WRITTEN:
-        return gb_lane_written(lane, serial);
-    case GOBLIN_DURABILITY_NONE:
-    case GOBLIN_DURABILITY_DEFAULT:
-    default:
-        return 0;
-    }
 }
 
 /* ---- publishing ---------------------------------------------------------------------------- */
@@ -287,8 +273,8 @@ static int put_inline(struct goblin *store, struct gb_publication *publication, 
     return rc < 0 ? rc : answer;
 }
 
-int goblin_put(struct goblin *store, struct goblin_slice key, struct goblin_slice value,
-               const struct goblin_put_options *options, uint64_t *version)
+int gb_native_put(struct goblin *store, struct goblin_slice key, struct goblin_slice value,
+                  const struct goblin_put_options *options, uint64_t *version)
 {
     options = options != NULL ? options : &no_options;
     int rc = gb_check_put(store, key, value.len, options);
@@ -330,7 +316,7 @@ int goblin_put(struct goblin *store, struct goblin_slice key, struct goblin_slic
 
 /* ---- stat ---------------------------------------------------------------------------------- */
 
-int goblin_stat(struct goblin *store, struct goblin_slice key, struct goblin_info *info)
+int gb_native_stat(struct goblin *store, struct goblin_slice key, struct goblin_info *info)
 {
     int rc = gb_check_key(key);
     if (rc < 0) {

@@ -38,16 +38,6 @@ struct gb_item *gb_publish_lay(struct goblin *store, struct gb_publication *publ
 int gb_put_streamed(struct goblin *store, struct goblin_slice key, struct goblin_slice value,
                     const struct goblin_put_options *options, uint64_t *version);
 
-static inline enum goblin_durability gb_put_durability(const struct goblin *store,
-                                                       enum goblin_durability durability)
-{
-    return durability == GOBLIN_DURABILITY_DEFAULT ? store->options.durability : durability;
-}
-
-/* Waits as `durability` asks (DEFAULT: the store's). */
-int gb_make_durable(struct goblin *store, struct gb_lane *lane, uint64_t serial,
-                    enum goblin_durability durability);
-
 /* Whether the condition holds for what is there (NULL: nothing). */
 int gb_check_condition(const struct goblin_put_options *options, const struct gb_item *item);
 

@@ -10,6 +10,7 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "engine/write/admission.h"
 #include "engine/write/put.h"
 #include "engine/write/writer_internal.h"
 
@@ -101,8 +102,9 @@ static int begin(struct goblin_writer **out, struct goblin *store, const struct 
     return GOBLIN_OK;
 }
 
-int goblin_writer_begin(struct goblin_writer **out, struct goblin *store, struct goblin_slice key,
-                        uint64_t size, const struct goblin_put_options *options)
+int gb_native_writer_begin(struct goblin_writer **out, struct goblin *store,
+                           struct goblin_slice key, uint64_t size,
+                           const struct goblin_put_options *options)
 {
     static const struct goblin_put_options none;
     options = options != NULL ? options : &none;

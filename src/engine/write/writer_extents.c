@@ -5,7 +5,9 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "engine/log/drive_cache.h"
 #include "engine/log/throttle.h"
+#include "engine/write/admission.h"
 #include "engine/write/writer_internal.h"
 
 #define EXTENT_GROWTH (4 * GB_MIB) /* first region of a value of unknown size; then doubling */

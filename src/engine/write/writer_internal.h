@@ -12,7 +12,7 @@
 
 #include <goblin/writer.h>
 
-#include "engine/core/store.h"
+#include "engine/log/lane.h"
 
 struct gb_writer_block {
     unsigned char *data;

@@ -1,0 +1,51 @@
+/*
+ * Versions, and how the interface grows.
+ *
+ * A program that was built or written against one release works with every later one. Structs that
+ * the caller allocates can gain fields at their end, because each call that takes one is an inline
+ * function that passes the struct's size to goblin_NAME_sized. The library treats input fields
+ * beyond that size as zero and does not write output fields beyond it. So always zero a struct
+ * before filling it. If a program is newer than the library, output fields that the library does
+ * not know are zero, and a nonzero input field that it does not know is -E2BIG.
+ *
+ * The library also exports each of these calls under its plain name, with the struct layouts of
+ * release 0.1 for good. Bindings and dlsym users that need later fields call the _sized functions.
+ * Defining GOBLIN_NO_INLINE makes the headers declare the exported plain functions instead of the
+ * inline ones, for tools that generate bindings.
+ *
+ * struct goblin_slice, goblin_buffer, goblin_error and goblin_stats_field never change.
+ */
+#ifndef GOBLIN_VERSION_H
+#define GOBLIN_VERSION_H
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/* Of these headers. */
+#define GOBLIN_VERSION_MAJOR  0
+#define GOBLIN_VERSION_MINOR  2
+#define GOBLIN_VERSION_PATCH  0
+#define GOBLIN_VERSION_STRING "0.2.0"
+
+/* For comparisons: #if GOBLIN_VERSION_NUMBER >= GOBLIN_MAKE_VERSION(0, 2, 0) */
+#define GOBLIN_MAKE_VERSION(major, minor, patch) ((major)*1000000 + (minor)*1000 + (patch))
+#define GOBLIN_VERSION_NUMBER                                                                      \
+    GOBLIN_MAKE_VERSION(GOBLIN_VERSION_MAJOR, GOBLIN_VERSION_MINOR, GOBLIN_VERSION_PATCH)
+
+/* Of the library that the program runs with. The text is static. Threads: any. */
+const char *goblin_version(void);
+int goblin_version_number(void);
+
+/* Marks a call that passes the sizes of its structs. */
+#ifdef GOBLIN_NO_INLINE
+#define GOBLIN_SIZED
+#else
+#define GOBLIN_SIZED static inline
+#endif
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif

@@ -1,0 +1,299 @@
+/* The _sized calls: they convert between the caller's struct layouts and the library's. With equal
+ * sizes, the usual case, the calls on single objects copy nothing. */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/bits.h"
+#include "base/explain.h"
+#include "engine/abi/sizes.h"
+
+/* ---- converting ---------------------------------------------------------------------------- */
+
+/* Copies what both have and zeroes the rest. */
+static void resize(void *to, size_t to_size, const void *from, size_t from_size)
+{
+    size_t common = gb_min(to_size, from_size);
+    memcpy(to, from, common);
+    memset((unsigned char *)to + common, 0, to_size - common);
+}
+
+/* -E2BIG if the caller has set a field that this library does not know. */
+static int check_tail(const void *theirs, size_t their_size, size_t own_size)
+{
+    const unsigned char *bytes = theirs;
+    for (size_t i = own_size; i < their_size; i++) {
+        if (bytes[i] != 0) {
+            return -E2BIG;
+        }
+    }
+    return 0;
+}
+
+/* Fills `own` from an input struct; NULL counts as all zero. */
+static int take(void *own, size_t own_size, const void *theirs, size_t their_size)
+{
+    if (theirs == NULL) {
+        memset(own, 0, own_size);
+        return 0;
+    }
+    resize(own, own_size, theirs, their_size);
+    return check_tail(theirs, their_size, own_size);
+}
+
+static int take_explained(void *own, size_t own_size, const void *theirs, size_t their_size,
+                          struct goblin_error *error)
+{
+    int rc = take(own, own_size, theirs, their_size);
+    return rc == 0 ? 0
+                   : gb_explain_fail(error, rc, "an option is set that libgoblin %s does not have",
+                                     GOBLIN_VERSION_STRING);
+}
+
+/* ---- the store ----------------------------------------------------------------------------- */
+
+void goblin_options_init_sized(struct goblin_options *options, size_t options_size)
+{
+    memset(options, 0, options_size);
+}
+
+int goblin_options_check_sized(const struct goblin_options *options, struct goblin_error *error,
+                               size_t options_size)
+{
+    struct goblin_options own;
+    int rc = take_explained(&own, sizeof(own), options, options_size, error);
+    return rc < 0 ? rc : gb_native_options_check(&own, error);
+}
+
+int goblin_open_sized(struct goblin **out, const struct goblin_options *options,
+                      struct goblin_error *error, size_t options_size)
+{
+    struct goblin_options own;
+    int rc = take_explained(&own, sizeof(own), options, options_size, error);
+    return rc < 0 ? rc : gb_native_open(out, &own, error);
+}
+
+void goblin_stats_sized(struct goblin *store, struct goblin_stats *stats, size_t stats_size)
+{
+    struct goblin_stats own;
+    gb_native_stats(store, &own);
+    resize(stats, stats_size, &own, sizeof(own));
+}
+
+const struct goblin_stats_field *goblin_stats_fields_sized(size_t *count, size_t stats_size)
+{
+    const struct goblin_stats_field *fields = gb_native_stats_fields(count);
+    *count = gb_min(*count, stats_size / sizeof(uint64_t));
+    return fields;
+}
+
+int goblin_check_sized(const struct goblin_check_options *options,
+                       struct goblin_check_result *result, struct goblin_error *error,
+                       size_t options_size, size_t store_size, size_t result_size)
+{
+    struct goblin_check_options own;
+    struct goblin_options store;
+    struct goblin_check_result found = {0};
+    int rc = take_explained(&own, sizeof(own), options, options_size, error);
+    rc = rc < 0 ? rc : take_explained(&store, sizeof(store), own.store, store_size, error);
+    own.store = &store;
+    if (rc == 0 && result_size == sizeof(*result)) {
+        return gb_native_check(&own, result, error);
+    }
+    rc = rc < 0 ? rc : gb_native_check(&own, &found, error);
+    resize(result, result_size, &found, sizeof(found));
+    return rc;
+}
+
+/* ---- writing ------------------------------------------------------------------------------- */
+
+int goblin_put_sized(struct goblin *store, struct goblin_slice key, struct goblin_slice value,
+                     const struct goblin_put_options *options, uint64_t *version,
+                     size_t options_size)
+{
+    if (options_size == sizeof(*options)) {
+        return gb_native_put(store, key, value, options, version);
+    }
+    struct goblin_put_options own;
+    int rc = take(&own, sizeof(own), options, options_size);
+    return rc < 0 ? rc : gb_native_put(store, key, value, &own, version);
+}
+
+int goblin_delete_sized(struct goblin *store, struct goblin_slice key,
+                        const struct goblin_put_options *options, size_t options_size)
+{
+    if (options_size == sizeof(*options)) {
+        return gb_native_delete(store, key, options);
+    }
+    struct goblin_put_options own;
+    int rc = take(&own, sizeof(own), options, options_size);
+    return rc < 0 ? rc : gb_native_delete(store, key, &own);
+}
+
+int goblin_amend_sized(struct goblin *store, struct goblin_slice key,
+                       const struct goblin_amendment *amendment, struct goblin_info *before,
+                       size_t amendment_size, size_t info_size)
+{
+    if (amendment_size == sizeof(*amendment) && info_size == sizeof(*before)) {
+        return gb_native_amend(store, key, amendment, before);
+    }
+    struct goblin_amendment own;
+    struct goblin_info info = {0};
+    int rc = take(&own, sizeof(own), amendment, amendment_size);
+    rc = rc < 0 ? rc : gb_native_amend(store, key, &own, &info);
+    if (before != NULL && (rc == GOBLIN_OK || rc == GOBLIN_CHANGED)) {
+        resize(before, info_size, &info, sizeof(info));
+    }
+    return rc;
+}
+
+int goblin_writer_begin_sized(struct goblin_writer **out, struct goblin *store,
+                              struct goblin_slice key, uint64_t size,
+                              const struct goblin_put_options *options, size_t options_size)
+{
+    struct goblin_put_options own;
+    int rc = take(&own, sizeof(own), options, options_size);
+    return rc < 0 ? rc : gb_native_writer_begin(out, store, key, size, &own);
+}
+
+/* A batch in the library's layout. */
+struct batch {
+    struct goblin_change *changes;
+    struct goblin_put_options *options;
+    size_t count;
+};
+
+static struct goblin_change *change_at(struct goblin_change *changes, size_t size, size_t number)
+{
+    return (void *)((unsigned char *)changes + number * size);
+}
+
+static int take_batch(struct batch *own, struct goblin_change *theirs, const size_t sizes[2],
+                      size_t *which)
+{
+    for (size_t i = 0; i < own->count; i++) {
+        struct goblin_change *change = &own->changes[i];
+        if (take(change, sizeof(*change), change_at(theirs, sizes[0], i), sizes[0]) < 0 ||
+            take(&own->options[i], sizeof(own->options[i]), change->options, sizes[1]) < 0) {
+            if (which != NULL) {
+                *which = i;
+            }
+            return -E2BIG;
+        }
+        change->options = &own->options[i];
+    }
+    return 0;
+}
+
+int goblin_batch_commit_sized(struct goblin *store, struct goblin_change *changes, size_t count,
+                              enum goblin_durability durability, size_t *which,
+                              const size_t sizes[2])
+{
+    if (sizes[0] < GB_FIRST_CHANGE_SIZE) {
+        return -EINVAL;
+    }
+    bool same = sizes[0] == sizeof(*changes) && sizes[1] == sizeof(*changes->options);
+    if (same || count == 0 || count > GOBLIN_BATCH_MAX) { /* the last two read no change */
+        return gb_native_batch_commit(store, changes, count, durability, which);
+    }
+    struct batch own = {
+        .changes = calloc(count, sizeof(*own.changes)),
+        .options = calloc(count, sizeof(*own.options)),
+        .count = count,
+    };
+    int rc = own.changes != NULL && own.options != NULL ? take_batch(&own, changes, sizes, which)
+                                                        : -ENOMEM;
+    if (rc == 0) {
+        rc = gb_native_batch_commit(store, own.changes, count, durability, which);
+        for (size_t i = 0; i < count; i++) {
+            change_at(changes, sizes[0], i)->version = own.changes[i].version;
+        }
+    }
+    free(own.changes);
+    free(own.options);
+    return rc;
+}
+
+/* ---- reading ------------------------------------------------------------------------------- */
+
+int goblin_stat_sized(struct goblin *store, struct goblin_slice key, struct goblin_info *info,
+                      size_t info_size)
+{
+    if (info_size == sizeof(*info)) {
+        return gb_native_stat(store, key, info);
+    }
+    struct goblin_info own;
+    int rc = gb_native_stat(store, key, &own);
+    if (rc == GOBLIN_OK) {
+        resize(info, info_size, &own, sizeof(own));
+    }
+    return rc;
+}
+
+int goblin_load_sized(struct goblin_reader *reader, struct goblin_slice key,
+                      struct goblin_buffer *buffer, struct goblin_info *info,
+                      struct goblin_buffer *meta, size_t info_size)
+{
+    if (info == NULL || info_size == sizeof(*info)) {
+        return gb_native_load(reader, key, buffer, info, meta);
+    }
+    struct goblin_info own;
+    int rc = gb_native_load(reader, key, buffer, &own, meta);
+    if (rc == GOBLIN_OK) {
+        resize(info, info_size, &own, sizeof(own));
+    }
+    return rc;
+}
+
+int goblin_reader_create_sized(struct goblin_reader **out, struct goblin *store,
+                               const struct goblin_reader_options *options, size_t options_size)
+{
+    struct goblin_reader_options own;
+    int rc = take(&own, sizeof(own), options, options_size);
+    return rc < 0 ? rc : gb_native_reader_create(out, store, &own);
+}
+
+static int check_request(const struct goblin_request *request, size_t size)
+{
+    return size < GB_FIRST_REQUEST_SIZE ? -EINVAL : check_tail(request, size, sizeof(*request));
+}
+
+int goblin_submit_sized(struct goblin_reader *reader, struct goblin_request *request,
+                        size_t request_size)
+{
+    int rc = check_request(request, request_size);
+    return rc < 0 ? rc : gb_native_submit(reader, request);
+}
+
+int goblin_get_sized(struct goblin_reader *reader, struct goblin_request *request,
+                     size_t request_size)
+{
+    int rc = check_request(request, request_size);
+    return rc < 0 ? rc : gb_native_get(reader, request);
+}
+
+int goblin_get_many_sized(struct goblin_reader *reader, struct goblin_request *requests,
+                          size_t count, int *results, size_t request_size)
+{
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && request_size != sizeof(*requests) && i < count; i++) {
+        rc = check_request((void *)((unsigned char *)requests + i * request_size), request_size);
+    }
+    return rc < 0 ? rc : gb_native_get_many(reader, requests, count, results, request_size);
+}
+
+int goblin_scan_sized(struct goblin *store, const struct goblin_range *range,
+                      goblin_iterate_fn visit, void *arg, size_t range_size)
+{
+    struct goblin_range own;
+    int rc = take(&own, sizeof(own), range, range_size);
+    return rc < 0 ? rc : gb_native_scan(store, &own, visit, arg);
+}
+
+int goblin_scan_values_sized(struct goblin_reader *reader, const struct goblin_range *range,
+                             unsigned flags, goblin_scan_fn visit, void *arg, size_t range_size)
+{
+    struct goblin_range own;
+    int rc = take(&own, sizeof(own), range, range_size);
+    return rc < 0 ? rc : gb_native_scan_values(reader, &own, flags, visit, arg);
+}

@@ -1,0 +1,24 @@
+/* The sizes that the extensible structs had in release 0.1. */
+#ifndef GB_ENGINE_SIZES_H
+#define GB_ENGINE_SIZES_H
+
+#include "engine/util/native.h"
+
+/* A struct that ended with `last` and was aligned as `widest`. */
+#define GB_SIZE_THROUGH(name, last, widest)                                                        \
+    ((offsetof(struct name, last) + sizeof(((struct name *)0)->last) + _Alignof(widest) - 1) /     \
+     _Alignof(widest) * _Alignof(widest))
+
+#define GB_FIRST_OPTIONS_SIZE        GB_SIZE_THROUGH(goblin_options, clock_arg, uint64_t)
+#define GB_FIRST_PUT_OPTIONS_SIZE    GB_SIZE_THROUGH(goblin_put_options, nowait, uint64_t)
+#define GB_FIRST_AMENDMENT_SIZE      GB_SIZE_THROUGH(goblin_amendment, nowait, uint64_t)
+#define GB_FIRST_INFO_SIZE           GB_SIZE_THROUGH(goblin_info, accesses, uint64_t)
+#define GB_FIRST_READER_OPTIONS_SIZE GB_SIZE_THROUGH(goblin_reader_options, threads, unsigned)
+#define GB_FIRST_REQUEST_SIZE        GB_SIZE_THROUGH(goblin_request, internal, uint64_t)
+#define GB_FIRST_CHANGE_SIZE         GB_SIZE_THROUGH(goblin_change, version, uint64_t)
+#define GB_FIRST_RANGE_SIZE          GB_SIZE_THROUGH(goblin_range, reverse, size_t)
+#define GB_FIRST_STATS_SIZE          GB_SIZE_THROUGH(goblin_stats, warming, uint64_t)
+#define GB_FIRST_CHECK_OPTIONS_SIZE  GB_SIZE_THROUGH(goblin_check_options, arg, size_t)
+#define GB_FIRST_CHECK_RESULT_SIZE   GB_SIZE_THROUGH(goblin_check_result, read_errors, uint64_t)
+
+#endif
