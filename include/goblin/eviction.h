@@ -36,7 +36,22 @@ typedef void (*goblin_evicted_fn)(void *arg, const struct goblin_eviction *evict
 /* Has `evicted` called from now on, in place of whoever was told before; NULL: nobody is. When this
  * returns, the one before is not being called, and will not be. Nobody at first: it costs nothing.
  * Blocks: while a call is under way; so not from within one. */
-void goblin_watch_evictions(struct goblin *store, goblin_evicted_fn evicted, void *arg);
+GOBLIN_SIZED void goblin_watch_evictions(struct goblin *store, goblin_evicted_fn evicted,
+                                         void *arg);
+
+/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+
+/* The fields of an eviction behind `info` follow an info of `info_size` bytes, 1024 at most. */
+void goblin_watch_evictions_sized(struct goblin *store, goblin_evicted_fn evicted, void *arg,
+                                  size_t info_size);
+
+#ifndef GOBLIN_NO_INLINE
+static inline void goblin_watch_evictions(struct goblin *store, goblin_evicted_fn evicted,
+                                          void *arg)
+{
+    goblin_watch_evictions_sized(store, evicted, arg, sizeof(struct goblin_info));
+}
+#endif
 
 #ifdef __cplusplus
 }

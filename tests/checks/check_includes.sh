@@ -58,3 +58,15 @@ refuses 'a room without a rule' 'no rule for the room attic' "${check[@]}"
 fresh include/goblin
 printf '#include "base/bits.h"\n' >"$root/include/goblin/f.h"
 refuses 'a public header that needs an internal one' 'include may not include' "${check[@]}"
+
+says engine/log '"engine/core/store.h"'
+passes 'a lower layer' "${check[@]}"
+says engine '"engine/recovery/recover.h"'
+passes 'a layer below the folder of the module' "${check[@]}"
+for upward in 'engine/core engine/log/lane.h' 'engine/log engine/keeper.h' \
+    'server/http server/memcache/memcache.h' 'bench/net bench/kv/kv.h' 'bench/kv bench/net/net.h'; do
+    says "${upward% *}" "\"${upward#* }\""
+    refuses "$upward" 'is not in a lower layer' "${check[@]}"
+done
+says engine/attic '<stdio.h>'
+refuses 'a folder that is no layer' 'is not a layer' "${check[@]}"

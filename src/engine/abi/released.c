@@ -112,3 +112,8 @@ int goblin_check(const struct goblin_check_options *options, struct goblin_check
     return goblin_check_sized(options, result, error, GB_FIRST_CHECK_OPTIONS_SIZE,
                               GB_FIRST_OPTIONS_SIZE, GB_FIRST_CHECK_RESULT_SIZE);
 }
+
+void goblin_watch_evictions(struct goblin *store, goblin_evicted_fn evicted, void *arg)
+{
+    goblin_watch_evictions_sized(store, evicted, arg, GB_FIRST_INFO_SIZE);
+}

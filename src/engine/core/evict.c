@@ -1,7 +1,12 @@
 /* Evictions: counted, and told to whoever watches. */
 #include "engine/core/evict.h"
 
+#include <string.h>
+
+#include "base/assert.h"
 #include "engine/core/store.h"
+
+#define INFO_SIZE_MAX 1024u
 
 void gb_evict_init(struct gb_evictions *evictions)
 {
@@ -13,22 +18,42 @@ void gb_evict_fini(struct gb_evictions *evictions)
     (void)pthread_mutex_destroy(&evictions->lock);
 }
 
-void goblin_watch_evictions(struct goblin *store, goblin_evicted_fn evicted, void *arg)
+void goblin_watch_evictions_sized(struct goblin *store, goblin_evicted_fn evicted, void *arg,
+                                  size_t info_size)
 {
+    GB_ASSERT(info_size <= INFO_SIZE_MAX);
     struct gb_evictions *evictions = &store->evictions;
     (void)pthread_mutex_lock(&evictions->lock);
     evictions->evicted = evicted;
     evictions->arg = arg;
+    evictions->info_size = info_size;
     atomic_store_explicit(&evictions->watched, evicted != NULL, memory_order_relaxed);
     (void)pthread_mutex_unlock(&evictions->lock);
+}
+
+/* An eviction contains an info, so its layout depends on the release the embedder was built for. */
+static void call_resized(const struct gb_evictions *evictions, const struct goblin_eviction *own)
+{
+    union {
+        struct goblin_eviction eviction;
+        unsigned char bytes[sizeof(*own) + INFO_SIZE_MAX];
+    } theirs = {.bytes = {0}};
+    size_t before = offsetof(struct goblin_eviction, info);
+    size_t behind = before + sizeof(own->info);
+    memcpy(theirs.bytes, own, before + gb_min(evictions->info_size, sizeof(own->info)));
+    memcpy(theirs.bytes + before + evictions->info_size, (const unsigned char *)own + behind,
+           sizeof(*own) - behind);
+    evictions->evicted(evictions->arg, &theirs.eviction);
 }
 
 static void tell(struct goblin *store, const struct goblin_eviction *eviction)
 {
     struct gb_evictions *evictions = &store->evictions;
     (void)pthread_mutex_lock(&evictions->lock);
-    if (evictions->evicted != NULL) {
+    if (evictions->evicted != NULL && evictions->info_size == sizeof(eviction->info)) {
         evictions->evicted(evictions->arg, eviction);
+    } else if (evictions->evicted != NULL) {
+        call_resized(evictions, eviction);
     }
     (void)pthread_mutex_unlock(&evictions->lock);
 }

@@ -22,6 +22,7 @@ struct gb_evictions {
     pthread_mutex_t lock; /* for what follows, and while it is called */
     goblin_evicted_fn evicted;
     void *arg;
+    size_t info_size; /* of struct goblin_info as the embedder was built */
 };
 
 void gb_evict_init(struct gb_evictions *evictions);

@@ -8,6 +8,7 @@
 
 #include <goblin/batch.h>
 #include <goblin/check.h>
+#include <goblin/eviction.h>
 #include <goblin/scan.h>
 #include <goblin/stats.h>
 #include <goblin/writer.h>
