@@ -23,7 +23,7 @@ allows engine '"base/bits.h"'
 allows engine '<goblin/error.h>'
 allows engine '<urcu/urcu-bp.h>'
 allows server '"proto/memcached.h"'
-allows cluster '"server/backend.h"'
+allows cluster '"server/backend/backend.h"'
 allows bench '"proto/http.h"'
 allows cli '"cluster/cluster.h"'
 
