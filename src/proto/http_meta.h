@@ -34,6 +34,10 @@ enum gb_http_meta_kind {
     GB_HTTP_META_ETAG = 8,
     GB_HTTP_META_ORIGIN = 9,
     GB_HTTP_META_VARIANT = 10,
+    /* Of what was written through gRPC (kv_meta.h); HTTP skips them. */
+    GB_HTTP_META_TTL = 11,
+    GB_HTTP_META_USER_NUMBER = 12,
+    GB_HTTP_META_USER_TEXT = 13,
     GB_HTTP_META_NAMED = 64,
 };
 

@@ -12,7 +12,7 @@
 #include "base/bits.h"
 #include "base/clock.h"
 #include "base/explain.h"
-#include "server/backend/backend.h"
+#include "server/backend/replicated.h"
 #include "server/conn/conn.h"
 #include "server/loop/listen.h"
 #include "server/loop/loop.h"
@@ -314,6 +314,27 @@ static int open_store(struct gb_server *server, struct goblin_error *error)
     return goblin_open(&server->store, &options, error);
 }
 
+static int create_backend(struct gb_server *server, struct goblin_error *error)
+{
+    const struct gb_server_options *options = &server->options;
+    if (options->create_backend != NULL) {
+        return options->create_backend(&server->backend, options->create_backend_arg, server->store,
+                                       server->log, error);
+    }
+    const struct gb_backend_local_options how = {
+        .store = server->store,
+        .work = server->work,
+        .streams = server->limits.set.streams,
+        .durability = server->options.store.durability,
+    };
+    return gb_backend_create_local(&server->backend, &how);
+}
+
+static const struct gb_replicated_ops *replicated(const struct gb_server *server)
+{
+    return server->backend != NULL ? server->backend->ops->replicated : NULL;
+}
+
 static int build(struct gb_server *server, struct goblin_error *error)
 {
     int rc = gb_log_open(&server->log, &server->options.log, error);
@@ -328,13 +349,7 @@ static int build(struct gb_server *server, struct goblin_error *error)
         rc = gb_work_create(&server->work, server->limits.set.workers);
     }
     if (rc >= 0) {
-        const struct gb_backend_local_options how = {
-            .store = server->store,
-            .work = server->work,
-            .streams = server->limits.set.streams,
-            .durability = server->options.store.durability,
-        };
-        rc = gb_backend_create_local(&server->backend, &how);
+        rc = create_backend(server, error);
     }
     if (rc >= 0 && server->options.origin.url != NULL) {
         rc = gb_origin_create(&server->context.origin, &server->options.origin,
@@ -360,6 +375,9 @@ static int take_apart(struct gb_server *server)
 {
     for (unsigned i = 0; i < server->loop_count; i++) {
         gb_loop_quiesce(server->context.loops[i]);
+    }
+    if (replicated(server) != NULL) {
+        replicated(server)->stop(server->backend);
     }
     for (unsigned i = 0; i < server->loop_count; i++) {
         gb_loop_stop(server->context.loops[i]);
@@ -423,6 +441,9 @@ void gb_server_drain(struct gb_server *server)
     atomic_store(&server->context.ready, false);
     server->drain_until_ms = monotonic_ms() + server->limits.set.drain_ms;
     gb_log_event(server->log, GOBLIN_LOG_INFO, "draining", NULL, 0);
+    if (replicated(server) != NULL) {
+        replicated(server)->drain(server->backend);
+    }
     for (unsigned i = 0; i < server->loop_count; i++) {
         gb_loop_drain(server->context.loops[i]);
     }
@@ -447,6 +468,9 @@ int gb_server_stop(struct gb_server *server)
 void gb_server_reload(struct gb_server *server)
 {
     gb_log_reopen(server->log);
+    if (replicated(server) != NULL) {
+        replicated(server)->reload(server->backend);
+    }
     for (unsigned i = 0; i < server->loop_count; i++) {
         gb_loop_reload(server->context.loops[i]);
     }

@@ -26,6 +26,7 @@
 #include "server/util/limits.h"
 #include "server/util/metrics.h"
 
+struct gb_backend;
 struct gb_server;
 
 #define GB_SERVER_ADDRESSES_MAX 16u
@@ -56,6 +57,11 @@ struct gb_server_options {
     struct gb_log_options log;
     struct gb_origin_options origin;
     bool quiet_start; /* no words about how to talk to it on standard output */
+
+    /* Creates another backend than the local one over the store; may be NULL. */
+    int (*create_backend)(struct gb_backend **out, void *arg, struct goblin *store,
+                          struct gb_log *log, struct goblin_error *error);
+    void *create_backend_arg;
 
     /* Receives the warnings about options that do not fit the host; NULL: they are logged. */
     void (*on_warning)(const char *text);

@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "server/backend/backend_local.h"
+#include "server/backend/replicated.h"
 #include "server/util/metrics.h"
 
 /* ---- changes ------------------------------------------------------------------------------- */
@@ -197,4 +198,20 @@ int gb_backend_stat(struct gb_loop *loop, struct goblin_slice key, struct goblin
 void gb_backend_count_streams(struct gb_backend *backend, unsigned *active, unsigned *waiting)
 {
     backend->ops->count_streams(backend, active, waiting);
+}
+
+const char *gb_backend_strerror(int code)
+{
+    switch (code) {
+    case GB_KV_ENOTLEADER:
+        return "this node is not the leader";
+    case GB_KV_EUNAVAILABLE:
+        return "the cluster is unavailable: no leader, no quorum, or this node is not ready";
+    case GB_KV_EUNKNOWN:
+        return "the outcome of the write is unknown";
+    case GB_KV_ESERIAL:
+        return "the slot has seen a higher serial number";
+    default:
+        return goblin_strerror(code);
+    }
 }

@@ -154,6 +154,8 @@ int gb_backend_stat(struct gb_loop *loop, struct goblin_slice key, struct goblin
 
 /* ---- the table ----------------------------------------------------------------------------- */
 
+struct gb_replicated_ops;
+
 struct gb_backend_ops {
     int (*change)(struct gb_backend *backend, struct gb_loop *loop, struct gb_change *change);
     int (*edit)(struct gb_backend *backend, struct gb_loop *loop, struct gb_edit *edit);
@@ -167,6 +169,7 @@ struct gb_backend_ops {
                 struct goblin_info *info);
     void (*count_streams)(struct gb_backend *backend, unsigned *active, unsigned *waiting);
     void (*destroy)(struct gb_backend *backend);
+    const struct gb_replicated_ops *replicated; /* replicated.h; NULL for the local one */
 };
 
 struct gb_backend {

@@ -1,0 +1,60 @@
+/*
+ * A node of the replicated service, as the command line sees it.
+ *
+ * A node's directory holds two stores, `journal` and `data`. gb_cluster_init creates them;
+ * gb_cluster_attach turns the options of a server into those of the node in a directory.
+ *
+ * Threads: one at a time. Every error is explained in `error`.
+ */
+#ifndef GB_CLUSTER_CLUSTER_H
+#define GB_CLUSTER_CLUSTER_H
+
+#include "proto/kv.h"
+
+struct gb_server_options;
+
+struct gb_cluster_init_options {
+    const char *dir;
+    uint64_t id;
+    /* Of a new cluster: all its members, `id` among them. Every founding member is given the same
+     * name, members and sizes, from which the cluster's id and quota follow. */
+    struct gb_kv_members members;
+    const char *name;
+    /* Of a node that is to be added to a running cluster instead: that cluster's id. */
+    uint64_t join;
+
+    uint64_t size_bytes;   /* of disk, for both stores; 0: 1 GiB */
+    uint64_t memory_bytes; /* that the node will be run with; 0: 256 MiB */
+};
+
+/* Refuses a directory that holds a node already. *cluster_id may be NULL. */
+int gb_cluster_init(const struct gb_cluster_init_options *options, uint64_t *cluster_id,
+                    struct goblin_error *error);
+
+/* Makes the stopped node in `dir` the only member of a new cluster, with all of its journal, and
+ * raises the version by 2^40. What only other nodes had is lost. `member`: its id and addresses. */
+int gb_cluster_recover(const char *dir, const struct gb_kv_member *member, uint64_t *cluster_id,
+                       struct goblin_error *error);
+
+struct gb_cluster_options {
+    const char *dir;
+    const char *peer_listen; /* HOST:PORT; NULL: this member's peer address */
+    /* Mutual TLS between peers: all three, or none. PEM files, read again at SIGHUP. */
+    const char *peer_cert;
+    const char *peer_key;
+    const char *peer_ca;
+    bool peer_plain;      /* allows peer traffic without TLS off loopback */
+    bool lease_reads;     /* the same on every node */
+    uint32_t election_ms; /* 0: 1000 */
+};
+
+struct gb_cluster;
+
+/* Sets the store, the memory split and the backend of `server`, whose memory_bytes is the node's
+ * whole budget. Opens nothing. Owns: `options` is copied, not what it points to; *out must outlive
+ * the server and is freed by gb_cluster_destroy. */
+int gb_cluster_attach(struct gb_cluster **out, const struct gb_cluster_options *options,
+                      struct gb_server_options *server, struct goblin_error *error);
+void gb_cluster_destroy(struct gb_cluster *cluster);
+
+#endif
