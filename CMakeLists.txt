@@ -43,8 +43,19 @@ goblin_room(server goblin_proto goblin_engine PkgConfig::UV PkgConfig::SYSTEMD P
     PkgConfig::GNUTLS PkgConfig::CURL)
 goblin_embed(server http/status.html gb_http_page)
 
+# The guards in src/cluster are written for this one version; older ones lose acknowledged writes.
+pkg_check_modules(RAFT QUIET IMPORTED_TARGET raft=0.22.1)
+file(GLOB_RECURSE cluster_sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/src/cluster/*.c)
+if(NOT RAFT_FOUND)
+    message(STATUS "libraft 0.22.1 was not found: building without cluster support")
+elseif(cluster_sources)
+    goblin_room(cluster goblin_server PkgConfig::RAFT)
+    target_compile_definitions(goblin_cluster PUBLIC GOBLIN_CLUSTER)
+endif()
+
 if(EXISTS ${CMAKE_SOURCE_DIR}/src/cli/goblin.c)
-    goblin_program(goblin cli goblin_server PkgConfig::INIH)
+    goblin_program(goblin cli goblin_server PkgConfig::INIH PkgConfig::JANSSON
+        $<TARGET_NAME_IF_EXISTS:goblin_cluster>)
     target_compile_definitions(goblin_cli PRIVATE GOBLIN_VERSION="${PROJECT_VERSION}")
 endif()
 if(EXISTS ${CMAKE_SOURCE_DIR}/src/bench/main.c)

@@ -35,3 +35,11 @@ passes 'test needs nothing large' lacks 'clang|llvm|chromium|php|varnish|nginx|r
 sed '/^sudo/,$d' "$root/out" >"$root/plan"
 passes 'the packages are named first' grep -q libcmocka-dev "$root/plan"
 [ -e /usr/sbin/policy-rc.d ] || passes 'and so is policy-rc.d' grep -q policy-rc.d "$root/plan"
+passes 'and libraft' grep -q 'libraft-dev 0.22.1 .*(optional)' "$root/plan"
+
+# Everything is installed but libraft, and apt-get cannot get it.
+stub dpkg-query 'echo installed'
+passes 'build goes on without libraft' bootstrap build
+passes 'and says so' grep -q 'without cluster support' "$root/out"
+bootstrap test-all || echo refused >>"$root/out"
+passes 'test-all does not' grep -qx refused "$root/out"
