@@ -44,7 +44,7 @@ static void let_go(struct gb_http *http)
     if (--http->refs > 0) {
         return;
     }
-    gb_http_tokens_free(http->tokens);
+    gb_tokens_free(http->tokens);
     gb_certs_unref(http->certs);
     free(http);
 }
@@ -503,7 +503,7 @@ static int start(struct gb_loop *loop, const void *options, void **state,
     http->loop = loop;
     http->options = options != NULL ? options : &defaults;
     http->refs = 1;
-    int rc = gb_http_tokens_load(&http->tokens, http->options->tokens_file, error);
+    int rc = gb_tokens_load(&http->tokens, http->options->tokens_file, error);
     if (rc >= 0 && wants_tls(http->options)) {
         rc = load_certs(&http->certs, http->options, error);
     }
@@ -567,11 +567,11 @@ static void reload(struct gb_loop *loop, void *state)
 {
     struct gb_http *http = state;
     struct goblin_error error = {.text = ""};
-    struct gb_http_tokens *tokens = NULL;
-    if (gb_http_tokens_load(&tokens, http->options->tokens_file, &error) < 0) {
+    struct gb_tokens *tokens = NULL;
+    if (gb_tokens_load(&tokens, http->options->tokens_file, &error) < 0) {
         report(loop, "tokens kept as they were", &error);
     } else {
-        gb_http_tokens_free(http->tokens);
+        gb_tokens_free(http->tokens);
         http->tokens = tokens;
     }
     struct gb_certs *certs = NULL;
@@ -599,9 +599,9 @@ static void drain(struct gb_loop *loop, void *state)
 
 int gb_http_check(const struct gb_http_options *options, struct goblin_error *error)
 {
-    struct gb_http_tokens *tokens = NULL;
-    int rc = gb_http_tokens_load(&tokens, options->tokens_file, error);
-    gb_http_tokens_free(tokens);
+    struct gb_tokens *tokens = NULL;
+    int rc = gb_tokens_load(&tokens, options->tokens_file, error);
+    gb_tokens_free(tokens);
     if (rc >= 0 && wants_tls(options)) {
         struct gb_certs *certs = NULL;
         rc = load_certs(&certs, options, error);

@@ -13,7 +13,6 @@
  *     http_upload.c    the body of a PUT, gathered or streamed
  *     http_list.c      the keys of a prefix
  *     http_status.c    health, metrics, and the page that draws them (status.html)
- *     http_tokens.c    who may do what
  *     http_tls.c       how connections come by a certificate (certs.h)
  *
  * A connection has one request at a time, and lives as long as libmicrohttpd or anything that was
@@ -168,9 +167,9 @@ struct gb_http {
     const struct gb_http_options *options;
     struct gb_http_daemon *plain;
     struct gb_http_daemon *secure;
-    struct gb_origin *origin;      /* NULL: there is none */
-    struct gb_http_tokens *tokens; /* NULL: everybody may do everything */
-    struct gb_certs *certs;        /* NULL: no TLS */
+    struct gb_origin *origin; /* NULL: there is none */
+    struct gb_tokens *tokens; /* NULL: everybody may do everything */
+    struct gb_certs *certs;   /* NULL: no TLS */
     struct gb_http_conn *conns;
     const struct gb_listener *accepting;
     struct gb_http_conn *accepted; /* the connection that is being accepted, if it is still there */

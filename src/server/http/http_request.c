@@ -317,12 +317,13 @@ static enum MHD_Result judge_rights(struct gb_http_conn *conn)
         return refuse_method(conn);
     }
     if (conn->http->tokens != NULL && needs_token(request)) {
-        switch (gb_http_tokens_judge(conn->http->tokens, request->fields.authorization, writing)) {
-        case GB_HTTP_MAY:
+        switch (gb_tokens_judge(conn->http->tokens, request->fields.authorization,
+                                writing ? GB_ROLE_WRITE : GB_ROLE_READ)) {
+        case GB_TOKENS_ALLOWED:
             break;
-        case GB_HTTP_MAY_NOT:
+        case GB_TOKENS_FORBIDDEN:
             return gb_http_answer_text(conn, 403, "this token may not do that");
-        case GB_HTTP_UNKNOWN:
+        case GB_TOKENS_UNKNOWN:
             return gb_http_answer_text(conn, 401, "a bearer token is needed");
         }
     }

@@ -1,20 +1,10 @@
-/*
- * Who may do what: bearer tokens (RFC 6750) out of a file.
- *
- *     # a comment
- *     read   n0b0dy-kn0ws-this
- *     write  n0r-this
- *     read   anonymous
- *
- * Who may write may read. `anonymous` stands for whoever brings no token. Tokens are 16 to 256
- * characters without blanks.
- */
+/* Bearer tokens: see tokens.h. */
+#include "server/util/tokens.h"
+
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-#include "server/http/http_internal.h"
 
 #include "base/explain.h"
 
@@ -24,17 +14,16 @@
 struct token {
     unsigned char bytes[TOKEN_MOST]; /* zeros behind the token */
     size_t len;
-    bool writes;
+    enum gb_role role;
 };
 
-struct gb_http_tokens {
+struct gb_tokens {
     struct token *list;
     size_t count;
-    bool anonymous_reads;
-    bool anonymous_writes;
+    enum gb_role anonymous;
 };
 
-void gb_http_tokens_free(struct gb_http_tokens *tokens)
+void gb_tokens_free(struct gb_tokens *tokens)
 {
     if (tokens == NULL) {
         return;
@@ -46,11 +35,10 @@ void gb_http_tokens_free(struct gb_http_tokens *tokens)
     free(tokens);
 }
 
-static int add_token(struct gb_http_tokens *tokens, const char *text, size_t len, bool writes)
+static int add_token(struct gb_tokens *tokens, const char *text, size_t len, enum gb_role role)
 {
     if (len == strlen("anonymous") && memcmp(text, "anonymous", len) == 0) {
-        tokens->anonymous_reads = true;
-        tokens->anonymous_writes = tokens->anonymous_writes || writes;
+        tokens->anonymous = role > tokens->anonymous ? role : tokens->anonymous;
         return 0;
     }
     if (len < TOKEN_LEAST || len > TOKEN_MOST) {
@@ -69,12 +57,23 @@ static int add_token(struct gb_http_tokens *tokens, const char *text, size_t len
     struct token *token = &list[tokens->count++];
     memcpy(token->bytes, text, len);
     token->len = len;
-    token->writes = writes;
+    token->role = role;
     return 0;
 }
 
+static enum gb_role parse_role(const char *name)
+{
+    static const char *const names[] = {"", "read", "write", "admin"};
+    for (enum gb_role role = GB_ROLE_READ; role <= GB_ROLE_ADMIN; role++) {
+        if (strcmp(name, names[role]) == 0) {
+            return role;
+        }
+    }
+    return GB_ROLE_NONE;
+}
+
 /* Returns 0, -EINVAL or -ENOMEM. */
-static int read_line(struct gb_http_tokens *tokens, char *line)
+static int read_line(struct gb_tokens *tokens, char *line)
 {
     char *rest = NULL;
     char *right = strtok_r(line, " \t\r\n", &rest);
@@ -82,15 +81,14 @@ static int read_line(struct gb_http_tokens *tokens, char *line)
         return 0;
     }
     const char *token = strtok_r(NULL, " \t\r\n", &rest);
-    bool writes = strcmp(right, "write") == 0;
-    if (token == NULL || strtok_r(NULL, " \t\r\n", &rest) != NULL ||
-        (!writes && strcmp(right, "read") != 0)) {
+    enum gb_role role = parse_role(right);
+    if (token == NULL || strtok_r(NULL, " \t\r\n", &rest) != NULL || role == GB_ROLE_NONE) {
         return -EINVAL;
     }
-    return add_token(tokens, token, strlen(token), writes);
+    return add_token(tokens, token, strlen(token), role);
 }
 
-int gb_http_tokens_load(struct gb_http_tokens **out, const char *file, struct goblin_error *error)
+int gb_tokens_load(struct gb_tokens **out, const char *file, struct goblin_error *error)
 {
     *out = NULL;
     if (file == NULL) {
@@ -100,7 +98,7 @@ int gb_http_tokens_load(struct gb_http_tokens **out, const char *file, struct go
     if (stream == NULL) {
         return gb_explain_fail(error, -errno, "%s: %s", file, goblin_strerror(-errno));
     }
-    struct gb_http_tokens *tokens = calloc(1, sizeof(*tokens));
+    struct gb_tokens *tokens = calloc(1, sizeof(*tokens));
     char line[1024];
     unsigned number = 0;
     int rc = tokens == NULL ? -ENOMEM : 0;
@@ -114,12 +112,13 @@ int gb_http_tokens_load(struct gb_http_tokens **out, const char *file, struct go
     explicit_bzero(line, sizeof(line));
     (void)fclose(stream);
     if (rc < 0) {
-        gb_http_tokens_free(tokens);
-        return rc != -EINVAL ? gb_explain_fail(error, rc, "%s: %s", file, goblin_strerror(rc))
-                             : gb_explain_fail(error, rc,
-                                               "%s: line %u: say 'read' or 'write', and a token of "
-                                               "16 to 256 characters or 'anonymous'",
-                                               file, number);
+        gb_tokens_free(tokens);
+        return rc != -EINVAL
+                   ? gb_explain_fail(error, rc, "%s: %s", file, goblin_strerror(rc))
+                   : gb_explain_fail(error, rc,
+                                     "%s: line %u: say 'read', 'write' or 'admin', and a token of "
+                                     "16 to 256 characters or 'anonymous'",
+                                     file, number);
     }
     *out = tokens;
     return GOBLIN_OK;
@@ -135,34 +134,31 @@ static bool is_token(const struct token *token, const unsigned char *bytes, size
     return differences == 0;
 }
 
-enum gb_http_may gb_http_tokens_judge(const struct gb_http_tokens *tokens,
-                                      struct gb_http_text authorization, bool writing)
+enum gb_tokens_verdict gb_tokens_judge(const struct gb_tokens *tokens,
+                                       struct gb_http_text authorization, enum gb_role needed)
 {
     const struct gb_http_text scheme = GB_HTTP_TEXT("Bearer ");
     unsigned char bytes[TOKEN_MOST] = {0};
     if (authorization.at == NULL) {
-        bool may = writing ? tokens->anonymous_writes : tokens->anonymous_reads;
-        return may ? GB_HTTP_MAY : GB_HTTP_UNKNOWN;
+        return tokens->anonymous >= needed ? GB_TOKENS_ALLOWED : GB_TOKENS_UNKNOWN;
     }
     if (authorization.len <= scheme.len ||
         !gb_http_text_same_name((struct gb_http_text){authorization.at, scheme.len}, scheme)) {
-        return GB_HTTP_UNKNOWN;
+        return GB_TOKENS_UNKNOWN;
     }
     const struct gb_http_text given = gb_http_text_trim(
         (struct gb_http_text){authorization.at + scheme.len, authorization.len - scheme.len});
     if (given.len > TOKEN_MOST) {
-        return GB_HTTP_UNKNOWN;
+        return GB_TOKENS_UNKNOWN;
     }
     memcpy(bytes, given.at, given.len);
-    bool known = false;
-    bool writes = false;
+    enum gb_role role = GB_ROLE_NONE;
     for (size_t i = 0; i < tokens->count; i++) {
         bool same = is_token(&tokens->list[i], bytes, given.len);
-        known = known || same;
-        writes = writes || (same && tokens->list[i].writes);
+        role = same && tokens->list[i].role > role ? tokens->list[i].role : role;
     }
-    if (!known) {
-        return GB_HTTP_UNKNOWN;
+    if (role == GB_ROLE_NONE) {
+        return GB_TOKENS_UNKNOWN;
     }
-    return writing && !writes ? GB_HTTP_MAY_NOT : GB_HTTP_MAY;
+    return role >= needed ? GB_TOKENS_ALLOWED : GB_TOKENS_FORBIDDEN;
 }

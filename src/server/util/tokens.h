@@ -1,0 +1,41 @@
+/*
+ * Bearer tokens (RFC 6750) from a file, for HTTP and gRPC.
+ *
+ *     # a comment
+ *     read   n0b0dy-kn0ws-this
+ *     write  n0r-this-0ne-either
+ *     admin  and-least-0f-all-this
+ *     read   anonymous
+ *
+ * Each role includes those before it. `anonymous` stands for a request without a token. Tokens are
+ * 16 to 256 characters without blanks.
+ *
+ * Threads: a set of tokens is constant once loaded.
+ */
+#ifndef GB_SERVER_TOKENS_H
+#define GB_SERVER_TOKENS_H
+
+#include <goblin/goblin.h>
+
+#include "proto/http_text.h"
+
+enum gb_role { GB_ROLE_NONE, GB_ROLE_READ, GB_ROLE_WRITE, GB_ROLE_ADMIN };
+
+enum gb_tokens_verdict {
+    GB_TOKENS_ALLOWED,
+    GB_TOKENS_FORBIDDEN, /* a known token with a lower role */
+    GB_TOKENS_UNKNOWN,   /* a token is needed, and none or an unknown one was sent */
+};
+
+struct gb_tokens;
+
+/* *out is NULL if `file` is. Errors: those of the file, explained; -EINVAL; -ENOMEM. */
+int gb_tokens_load(struct gb_tokens **out, const char *file, struct goblin_error *error);
+void gb_tokens_free(struct gb_tokens *tokens); /* accepts NULL */
+
+/* Judges the value of an Authorization field, which may be absent. The time taken does not depend
+ * on how much of a token matches. */
+enum gb_tokens_verdict gb_tokens_judge(const struct gb_tokens *tokens,
+                                       struct gb_http_text authorization, enum gb_role needed);
+
+#endif
