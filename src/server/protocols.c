@@ -1,6 +1,7 @@
 /* The protocols of the program. */
 #include <string.h>
 
+#include "server/grpc/grpc.h"
 #include "server/http/http.h"
 #include "server/loop/protocol.h"
 #include "server/memcache/memcache.h"
@@ -9,6 +10,7 @@
 static const struct gb_protocol *const protocols[] = {
     &gb_memcache_protocol,
     &gb_http_protocol,
+    &gb_grpc_protocol,
     NULL,
 };
 

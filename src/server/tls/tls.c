@@ -17,6 +17,7 @@
 struct gb_tls {
     unsigned refs;
     enum gb_tls_clients clients;
+    const char *alpn;
     struct gb_certs *certs;
     gnutls_certificate_credentials_t credentials;
     gnutls_priority_t priorities;
@@ -95,6 +96,7 @@ int gb_tls_load(struct gb_tls **out, const struct gb_tls_options *options,
     }
     tls->refs = 1;
     tls->clients = options->clients;
+    tls->alpn = options->alpn;
     int rc = gnutls_certificate_allocate_credentials(&tls->credentials);
     if (rc >= 0) {
         rc = gnutls_priority_init(
@@ -236,6 +238,11 @@ int gb_tls_open(struct gb_tls_session **out, struct gb_tls *tls, int fd)
     }
     if (rc >= 0) {
         rc = gnutls_credentials_set(session->gnutls, GNUTLS_CRD_CERTIFICATE, tls->credentials);
+    }
+    if (rc >= 0 && tls->alpn != NULL) {
+        const gnutls_datum_t name = {(unsigned char *)(uintptr_t)tls->alpn,
+                                     (unsigned)strlen(tls->alpn)};
+        rc = gnutls_alpn_set_protocols(session->gnutls, &name, 1, GNUTLS_ALPN_MANDATORY);
     }
     if (rc < 0) {
         gb_tls_close(session);

@@ -35,6 +35,7 @@ struct gb_tls_options {
     size_t certificate_count;                  /* 0: there is no TLS */
     enum gb_tls_clients clients;
     const char *ca_file; /* authorities for clients' certificates, PEM */
+    const char *alpn;    /* the protocol offered by ALPN, static; NULL: none */
     bool newest_only;    /* TLS 1.3; else 1.2 too */
 };
 

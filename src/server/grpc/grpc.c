@@ -1,0 +1,114 @@
+/* gRPC as the server sees it: the state of each loop, and the files that it reads. */
+#include "server/grpc/grpc.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "base/explain.h"
+#include "server/backend/replicated.h"
+#include "server/util/tokens.h"
+
+struct gb_grpc_loop {
+    const struct gb_grpc_options *options;
+    struct gb_tokens *tokens;
+    struct gb_tls *tls;
+};
+
+static int load_tls(struct gb_tls **out, const struct gb_grpc_options *options,
+                    struct goblin_error *error)
+{
+    struct gb_tls_options tls = options->tls;
+    tls.alpn = "h2";
+    *out = NULL;
+    return tls.certificate_count > 0 ? gb_tls_load(out, &tls, error) : GOBLIN_OK;
+}
+
+int gb_grpc_check(const struct gb_grpc_options *options, struct goblin_error *error)
+{
+    struct gb_tokens *tokens = NULL;
+    struct gb_tls *tls = NULL;
+    int rc = gb_tokens_load(&tokens, options->tokens_file, error);
+    if (rc >= 0) {
+        rc = load_tls(&tls, options, error);
+    }
+    gb_tokens_free(tokens);
+    gb_tls_unref(tls);
+    return rc;
+}
+
+static void stop(struct gb_loop *loop, void *state)
+{
+    (void)loop;
+    struct gb_grpc_loop *home = state;
+    gb_tokens_free(home->tokens);
+    gb_tls_unref(home->tls);
+    free(home);
+}
+
+static int start(struct gb_loop *loop, const void *options, void **state,
+                 struct goblin_error *error)
+{
+    if (!gb_backend_is_replicated(loop->backend)) {
+        return gb_explain_fail(error, -EINVAL, "grpc: only a node of a cluster serves gRPC");
+    }
+    struct gb_grpc_loop *home = calloc(1, sizeof(*home));
+    if (home == NULL) {
+        return gb_explain_fail(error, -ENOMEM, "grpc: %s", goblin_strerror(-ENOMEM));
+    }
+    home->options = options;
+    int rc = gb_tokens_load(&home->tokens, home->options->tokens_file, error);
+    if (rc >= 0) {
+        rc = load_tls(&home->tls, home->options, error);
+    }
+    if (rc < 0) {
+        stop(loop, home);
+        return rc;
+    }
+    *state = home;
+    return GOBLIN_OK;
+}
+
+static void accept_socket(struct gb_loop *loop, void *state, const struct gb_listener *listener,
+                          int fd)
+{
+    (void)state;
+    (void)listener;
+    (void)close(fd);
+    gb_limits_end(loop->limits);
+}
+
+static void log_kept(struct gb_loop *loop, const char *event, const struct goblin_error *error)
+{
+    const struct gb_log_field fields[] = {GB_LOG_TEXT("error", error->text)};
+    gb_log_event(loop->log, GOBLIN_LOG_ERROR, event, fields, 1);
+}
+
+static void reload(struct gb_loop *loop, void *state)
+{
+    struct gb_grpc_loop *home = state;
+    struct gb_tokens *tokens = NULL;
+    struct gb_tls *tls = NULL;
+    struct goblin_error error = {{0}};
+    if (gb_tokens_load(&tokens, home->options->tokens_file, &error) < 0) {
+        log_kept(loop, "tokens kept as they were", &error);
+    } else {
+        gb_tokens_free(home->tokens);
+        home->tokens = tokens;
+    }
+    if (load_tls(&tls, home->options, &error) < 0) {
+        log_kept(loop, "certificates kept as they were", &error);
+    } else {
+        gb_tls_unref(home->tls);
+        home->tls = tls;
+    }
+}
+
+const struct gb_protocol gb_grpc_protocol = {
+    .name = "grpc",
+    .example = "grpcurl -plaintext ADDRESS list",
+    .start = start,
+    .accept = accept_socket,
+    .reload = reload,
+    .stop = stop,
+};
