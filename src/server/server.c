@@ -351,6 +351,9 @@ static int build(struct gb_server *server, struct goblin_error *error)
     if (rc >= 0) {
         rc = create_backend(server, error);
     }
+    if (rc >= 0 && server->options.origin.url != NULL && replicated(server) != NULL) {
+        rc = gb_explain_option(error, "a cluster node cannot have an origin");
+    }
     if (rc >= 0 && server->options.origin.url != NULL) {
         rc = gb_origin_create(&server->context.origin, &server->options.origin,
                               server->options.threads, error);

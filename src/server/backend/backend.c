@@ -215,3 +215,27 @@ const char *gb_backend_strerror(int code)
         return goblin_strerror(code);
     }
 }
+
+const char *gb_backend_explain(const struct gb_backend *backend, int code)
+{
+    if (gb_backend_is_replicated(backend) && code == -EBUSY) {
+        return "this node is overloaded";
+    }
+    if (gb_backend_is_replicated(backend) && code == -ENOSPC) {
+        return "the cluster's quota is used up";
+    }
+    return gb_backend_strerror(code);
+}
+
+bool gb_backend_is_unavailable(int code)
+{
+    return code == GB_KV_ENOTLEADER || code == GB_KV_EUNAVAILABLE || code == GB_KV_EUNKNOWN ||
+           code == -EBUSY;
+}
+
+bool gb_backend_is_visible(struct gb_backend *backend, struct goblin_slice key,
+                           const struct goblin_info *info)
+{
+    return !gb_backend_is_replicated(backend) ||
+           backend->ops->replicated->visible(backend, key, info);
+}

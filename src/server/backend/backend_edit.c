@@ -13,7 +13,12 @@
 #include "server/backend/backend_local.h"
 #include "server/util/metrics.h"
 
-enum join_step { JOIN_FRONT = 0, JOIN_OLD, JOIN_BACK, JOIN_COMMIT };
+enum join_step {
+    JOIN_FRONT = 0 /* until the stream has begun */,
+    JOIN_OLD,
+    JOIN_BACK,
+    JOIN_COMMIT
+};
 
 struct gb_edit_work {
     struct gb_post post; /* first */
@@ -340,7 +345,7 @@ static void stream_done(struct gb_stream *stream)
         stored(work, stream->result, stream->version);
     } else if (stream->result >= 0) {
         step_stream(work);
-    } else if (stream->writer == NULL) { /* it did not begin */
+    } else if (work->step == JOIN_FRONT) { /* it did not begin */
         finish(work, stream->result);
     } else {
         give_up_stream(work, stream->result);

@@ -21,6 +21,15 @@ static inline bool gb_backend_is_replicated(const struct gb_backend *backend)
 
 /* goblin_strerror, with enum gb_kv_error too. */
 const char *gb_backend_strerror(int code);
+/* The same for a client of `backend`: in a cluster -EBUSY is overload and -ENOSPC the quota. */
+const char *gb_backend_explain(const struct gb_backend *backend, int code);
+
+/* Whether an error of a replicated backend is likely to pass by itself. */
+bool gb_backend_is_unavailable(int code);
+
+/* Whether a listing may show the object. Threads: any. */
+bool gb_backend_is_visible(struct gb_backend *backend, struct goblin_slice key,
+                           const struct goblin_info *info);
 
 /* ---- watches ------------------------------------------------------------------------------- */
 

@@ -153,7 +153,8 @@ void gb_conn_swallow(struct gb_conn *conn, uint64_t len);
 void gb_conn_upload(struct gb_conn *conn, struct gb_stream *stream, uint64_t len,
                     void (*done)(struct gb_conn *conn, struct gb_stream *stream, int result));
 
-/* No on_bytes until gb_conn_resume, and a reference until then. Pauses nest. */
+/* No on_bytes until gb_conn_resume, and a reference until then. Pauses nest. If on_bytes
+ * pauses and returns 0, it is called with the same bytes after the pause. */
 void gb_conn_pause(struct gb_conn *conn);
 /* Harmless for the caller if the connection was closed meanwhile (see gb_conn_is_closed), but the
  * state may be gone when it returns. */

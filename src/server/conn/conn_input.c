@@ -277,7 +277,8 @@ static bool take_command(struct gb_conn *conn)
         return false;
     }
     if (n == 0) {
-        conn->want = conn->awaited != NULL ? 0 : (size_t)gb_max(conn->want, conn->len + 1);
+        bool again = conn->awaited != NULL || conn->pauses > 0;
+        conn->want = again ? 0 : (size_t)gb_max(conn->want, conn->len + 1);
         return false;
     }
     consume(conn, (size_t)n);

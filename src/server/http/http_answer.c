@@ -102,6 +102,10 @@ static void add_cors(struct gb_http_conn *conn, struct MHD_Response **response)
 static const char *allowed(const struct gb_http_conn *conn)
 {
     const struct gb_http_text path = conn->request.parts.path;
+    if (gb_http_cluster_is_route(conn)) {
+        return gb_http_text_equal(path, GB_HTTP_TEXT("/_cluster")) ? "GET, HEAD, OPTIONS"
+                                                                   : "PUT, OPTIONS";
+    }
     bool endpoint = gb_http_text_equal(path, GB_HTTP_TEXT("/healthz")) ||
                     gb_http_text_equal(path, GB_HTTP_TEXT("/readyz")) ||
                     gb_http_text_equal(path, GB_HTTP_TEXT("/metrics")) ||
@@ -152,6 +156,10 @@ enum MHD_Result gb_http_answer_text(struct gb_http_conn *conn, int status, const
 
 enum MHD_Result gb_http_answer_fault(struct gb_http_conn *conn, int fault)
 {
+    const struct gb_backend *backend = conn->http->loop->backend;
+    if (gb_backend_is_replicated(backend) && gb_backend_is_unavailable(fault)) {
+        return gb_http_answer_text(conn, 503, gb_backend_explain(backend, fault));
+    }
     switch (fault) {
     case GOBLIN_MISS:
         return gb_http_answer_text(conn, 404, "no such object");
@@ -160,7 +168,7 @@ enum MHD_Result gb_http_answer_fault(struct gb_http_conn *conn, int fault)
         return gb_http_answer_text(conn, 412, "a condition does not hold");
     case -ENOSPC:
     case -EDQUOT:
-        return gb_http_answer_text(conn, 507, goblin_strerror(fault));
+        return gb_http_answer_text(conn, 507, gb_backend_explain(backend, fault));
     case GOBLIN_ETOOBIG:
         return gb_http_answer_text(conn, 413, goblin_strerror(fault));
     case GOBLIN_EKEY:

@@ -12,6 +12,8 @@
  *     http_put.c       PUT and DELETE
  *     http_upload.c    the body of a PUT, gathered or streamed
  *     http_list.c      the keys of a prefix
+ *     http_fence.c     the fence before a read of a replicated store
+ *     http_cluster.c   the status, metrics and administration of a cluster
  *     http_status.c    health, metrics, and the page that draws them (status.html)
  *     http_tls.c       how connections come by a certificate (certs.h)
  *
@@ -36,6 +38,7 @@
 #include "server/http/http.h"
 #include "server/http/http_access.h"
 #include "server/http/http_body.h"
+#include "server/http/http_cluster.h"
 #include "server/http/http_origin.h"
 #include "server/http/http_upload.h"
 #include "server/tls/certs.h"
@@ -132,6 +135,7 @@ struct gb_http_request {
     struct gb_http_upload upload;
     struct gb_http_list *list;
     struct gb_http_origin *origin;
+    struct gb_http_cluster_call *cluster; /* owned; NULL: there was none */
 };
 
 struct gb_http_conn {

@@ -60,6 +60,9 @@ static int write_entry(void *arg, struct goblin_slice key, const struct goblin_i
 {
     struct gb_http_list *list = arg;
     char etag[GB_HTTP_ETAG_BYTES];
+    if (!gb_backend_is_visible(list->conn->http->loop->backend, key, info)) {
+        return 0;
+    }
     if (list->count == list->limit || ftello(list->file) >= (off_t)list->page_bytes) {
         list->more = true;
         return GOBLIN_CHANGED; /* any answer that ends the scan */

@@ -258,6 +258,10 @@ static enum MHD_Result find_step(struct gb_http_conn *conn)
             return reading ? MHD_YES : refuse_method(conn);
         }
     }
+    if (gb_http_cluster_is_route(conn)) {
+        request->step = gb_http_cluster_route;
+        return MHD_YES;
+    }
     const struct gb_http_options *options = conn->http->options;
     const struct gb_http_rule *rule = find_rule(options, request->fields.host, request->parts.path);
     if (rule == NULL) {
@@ -317,8 +321,10 @@ static enum MHD_Result judge_rights(struct gb_http_conn *conn)
         return refuse_method(conn);
     }
     if (conn->http->tokens != NULL && needs_token(request)) {
-        switch (gb_tokens_judge(conn->http->tokens, request->fields.authorization,
-                                writing ? GB_ROLE_WRITE : GB_ROLE_READ)) {
+        enum gb_role role = gb_http_cluster_is_route(conn) ? GB_ROLE_ADMIN
+                            : writing                      ? GB_ROLE_WRITE
+                                                           : GB_ROLE_READ;
+        switch (gb_tokens_judge(conn->http->tokens, request->fields.authorization, role)) {
         case GB_TOKENS_ALLOWED:
             break;
         case GB_TOKENS_FORBIDDEN:
@@ -384,6 +390,10 @@ static enum MHD_Result begin(struct gb_http_conn *conn, const char *method, cons
     enum MHD_Result result = judge_head(conn, version);
     if (result == MHD_YES && !request->answered && request->step == NULL) {
         result = find_step(conn);
+    }
+    if (result == MHD_YES && !request->answered &&
+        gb_backend_is_replicated(conn->http->loop->backend)) {
+        result = gb_http_fence_prepare(conn);
     }
     return result;
 }
@@ -474,8 +484,9 @@ void gb_http_clean(struct gb_http_conn *conn)
     gb_http_upload_clean(conn);
     gb_http_list_clean(conn);
     gb_http_origin_clean(conn);
+    gb_http_fence_clean(conn);
     if (request->look.reading || request->body.active != NULL || request->upload.busy ||
-        request->list != NULL) {
+        request->list != NULL || request->cluster != NULL) {
         request->abandoned = true; /* whoever is not through yet calls again */
         return;
     }

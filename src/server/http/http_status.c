@@ -22,6 +22,12 @@ enum MHD_Result gb_http_readiness(struct gb_http_conn *conn, struct gb_http_inpu
 {
     (void)input;
     bool ready = atomic_load(&conn->http->loop->context->ready) && !conn->http->loop->draining;
+    struct gb_backend *backend = conn->http->loop->backend;
+    if (ready && gb_backend_is_replicated(backend)) {
+        struct gb_kv_status status;
+        backend->ops->replicated->status(backend, &status);
+        ready = status.ready;
+    }
     return ready ? gb_http_answer_text(conn, 200, "ready")
                  : gb_http_answer_text(conn, 503, "not ready");
 }
@@ -133,6 +139,9 @@ static int write_metrics(const struct gb_loop *loop, char **text, size_t *len)
     put_gauges(out, loop->context);
     put_counters(out, snapshot);
     put_latencies(out, snapshot);
+    if (gb_backend_is_replicated(loop->backend)) {
+        gb_http_cluster_write_metrics(out, loop->backend);
+    }
     free(snapshot);
     return fclose(out);
 }

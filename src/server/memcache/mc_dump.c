@@ -55,7 +55,8 @@ static int visit(void *arg, struct goblin_slice key, const struct goblin_info *i
     struct gb_mc_dump *dump = arg;
     bool expired = info->expires_ms != 0 && info->expires_ms <= dump->now_ms;
     if (key.len > GB_MC_KEY_MAX || expired || dump->left == 0 ||
-        dump->len + GB_MC_DUMP_MAX > sizeof(dump->text)) {
+        dump->len + GB_MC_DUMP_MAX > sizeof(dump->text) ||
+        !gb_backend_is_visible(dump->session->home->loop->backend, key, info)) {
         return 0;
     }
     char *to = dump->text + dump->len;

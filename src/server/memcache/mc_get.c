@@ -142,6 +142,11 @@ static enum gb_send_answer on_head(struct gb_send *send, int result, const struc
     (void)meta;
     struct gb_mc_answer *answer = answer_of(send);
     count_look(answer, result, info);
+    if (result < 0 && answer->session->replicated != NULL) {
+        bool ends_line = answer->last || answer->request.verb == GB_MC_MG;
+        *(ends_line ? &answer->fault : &answer->session->keys_fault) = result;
+        return GB_SEND_NO_BODY;
+    }
     if (result != GOBLIN_OK) { /* what cannot be read is not there */
         say_miss(send, answer);
         return GB_SEND_NO_BODY;
@@ -177,6 +182,17 @@ static void log_answer(const struct gb_mc_answer *answer, enum gb_metrics_tier t
     }
 }
 
+static void say_fault(struct gb_send *send, const struct gb_mc_answer *answer, bool body)
+{
+    char room[GB_MC_FAULT_MAX];
+    const struct gb_mc_text text = gb_mc_session_fault_text(answer->session, answer->fault, room);
+    if (body) {
+        gb_send_append(send, "\r\n", 2);
+    }
+    gb_send_append(send, text.data, text.len);
+    gb_send_append(send, "\r\n", 2);
+}
+
 static void on_body(struct gb_send *send, bool from_ram)
 {
     struct gb_mc_answer *answer = answer_of(send);
@@ -185,7 +201,9 @@ static void on_body(struct gb_send *send, bool from_ram)
     /* Saying something closes the connection if there is no memory for it, and with it all answers
      * that are its session's. */
     take_out(answer);
-    if (body && answer->last) {
+    if (answer->fault != 0) {
+        say_fault(send, answer, body);
+    } else if (body && answer->last) {
         gb_send_append(send, "\r\nEND\r\n", 7);
     } else if (body) {
         gb_send_append(send, "\r\n", 2);
@@ -235,12 +253,32 @@ static void send_key(struct gb_mc_session *session)
     struct gb_mc_answer *answer = begin_answer(session);
     if (answer != NULL) {
         answer->last = session->outcome != 0;
+        if (answer->last) {
+            answer->fault = session->keys_fault;
+            session->keys_fault = 0;
+        }
         send_object(session, answer);
+    }
+}
+
+void gb_mc_get_end(struct gb_mc_session *session)
+{
+    int fault = session->keys_fault;
+    session->keys_fault = 0;
+    session->keys_begun = false;
+    if (fault != 0) {
+        gb_mc_session_say_fault(session, fault);
+    } else {
+        gb_mc_session_say(session, GB_MC_LITERAL("END"));
     }
 }
 
 static void touched_key(struct gb_mc_session *session, int result)
 {
+    if (result < 0 && session->replicated != NULL) {
+        gb_mc_cluster_fail_key(session, result, session->outcome != 0);
+        return;
+    }
     gb_mc_session_count(session,
                         result == GOBLIN_OK ? GB_MC_COUNT_touch_hits : GB_MC_COUNT_touch_misses);
     send_key(session);
@@ -385,6 +423,8 @@ static void look_meta(struct gb_mc_session *session)
         session->info = (struct goblin_info){0};
         if (result == GOBLIN_MISS && gb_mc_has(request, 'N')) {
             make_object(session);
+        } else if (result < 0 && session->replicated != NULL) {
+            gb_mc_session_say_fault(session, result);
         } else {
             send_meta(session, false);
         }
@@ -412,7 +452,9 @@ void gb_mc_get_debug(struct gb_mc_session *session)
     gb_mc_session_count(session, GB_MC_COUNT_cmd_meta);
     const struct gb_mc_request *request = &session->event.request;
     int result = gb_backend_stat(session->home->loop, gb_mc_slice(request->key), &session->info);
-    if (result != GOBLIN_OK) {
+    if (result < 0 && session->replicated != NULL) {
+        gb_mc_session_say_fault(session, result);
+    } else if (result != GOBLIN_OK) {
         gb_mc_session_say(session, GB_MC_LITERAL("EN"));
     } else {
         struct gb_mc_object object;

@@ -38,24 +38,32 @@ void gb_mc_session_say_meta(struct gb_mc_session *session, const char code[2],
     }
 }
 
+struct gb_mc_text gb_mc_session_fault_text(struct gb_mc_session *session, int fault,
+                                           char room[GB_MC_FAULT_MAX])
+{
+    if (fault == GOBLIN_ETOOBIG) {
+        gb_mc_session_count(session, GB_MC_COUNT_store_too_large);
+        return GB_MC_LITERAL("SERVER_ERROR object too large for cache");
+    }
+    if (fault == -ENOMEM || fault == -ENOSPC || fault == -EDQUOT) {
+        gb_mc_session_count(session, GB_MC_COUNT_store_no_memory);
+        if (fault != -ENOSPC || session->replicated == NULL) {
+            return GB_MC_LITERAL("SERVER_ERROR out of memory storing object");
+        }
+    }
+    int len = snprintf(room, GB_MC_FAULT_MAX, "SERVER_ERROR %s",
+                       gb_backend_explain(session->home->loop->backend, fault));
+    return (struct gb_mc_text){room, len < 0 ? 0 : gb_min((uint64_t)len, GB_MC_FAULT_MAX - 1)};
+}
+
 void gb_mc_session_say_fault(struct gb_mc_session *session, int fault)
 {
     enum gb_mc_verb verb = session->event.request.verb;
+    char room[GB_MC_FAULT_MAX];
     if (verb == GB_MC_MG || verb == GB_MC_MS || verb == GB_MC_MD || verb == GB_MC_MA) {
         session->event.request.noreply = false;
     }
-    if (fault == GOBLIN_ETOOBIG) {
-        gb_mc_session_count(session, GB_MC_COUNT_store_too_large);
-        gb_mc_session_say(session, GB_MC_LITERAL("SERVER_ERROR object too large for cache"));
-    } else if (fault == -ENOMEM || fault == -ENOSPC || fault == -EDQUOT) {
-        gb_mc_session_count(session, GB_MC_COUNT_store_no_memory);
-        gb_mc_session_say(session, GB_MC_LITERAL("SERVER_ERROR out of memory storing object"));
-    } else {
-        char text[128];
-        int len = snprintf(text, sizeof(text), "SERVER_ERROR %s", goblin_strerror(fault));
-        size_t most = len < 0 ? 0 : gb_min((uint64_t)len, sizeof(text) - 1);
-        gb_mc_session_say(session, (struct gb_mc_text){text, most});
-    }
+    gb_mc_session_say(session, gb_mc_session_fault_text(session, fault, room));
 }
 
 int64_t gb_mc_session_expiry(const struct gb_mc_session *session, int64_t exptime_s)
@@ -116,12 +124,21 @@ struct gb_change *gb_mc_session_new_change(struct gb_mc_session *session, enum g
     return &session->change;
 }
 
+static void changed(struct gb_mc_session *session, int result)
+{
+    if (session->replicated != NULL) {
+        gb_mc_cluster_changed(session, result);
+    } else {
+        session->next_step(session, result);
+    }
+}
+
 static void change_done(struct gb_change *change)
 {
     struct gb_mc_session *session = change->arg;
     struct gb_conn *conn = session->conn;
     if (!gb_conn_is_closed(conn)) {
-        session->next_step(session, change->result);
+        changed(session, change->result);
     }
     gb_conn_resume(conn);
 }
@@ -135,7 +152,7 @@ void gb_mc_session_change(struct gb_mc_session *session, gb_mc_step *step)
     if (result == GB_PENDING) {
         gb_conn_pause(session->conn);
     } else {
-        step(session, result);
+        changed(session, result);
     }
 }
 
@@ -334,6 +351,15 @@ static ptrdiff_t carry_out(struct gb_mc_session *session, const struct gb_mc_par
         session->parser = *before;
         return 0;
     }
+    enum gb_mc_admission admission =
+        session->replicated != NULL ? gb_mc_cluster_admit(session, data, len, &used) : GB_MC_RUN;
+    if (admission == GB_MC_WAIT) {
+        session->parser = *before;
+        return 0;
+    }
+    if (admission == GB_MC_ANSWERED) {
+        return (ptrdiff_t)used;
+    }
     if (gb_mc_stores(verb)) {
         return take_value(session, before, data, len, used);
     }
@@ -363,6 +389,11 @@ static ptrdiff_t take_one(struct gb_conn *conn, const unsigned char *bytes, size
     }
     const struct gb_mc_parser before = session->parser;
     size_t used = gb_mc_parse(&session->parser, data, len, &session->event);
+    bool ends_keys = session->event.kind == GB_MC_KEYS_END || session->event.kind == GB_MC_REFUSED;
+    if (ends_keys && gb_mc_cluster_await_keys(session)) {
+        session->parser = before;
+        return 0;
+    }
     switch (session->event.kind) {
     case GB_MC_REQUEST:
         begin(session);
@@ -372,9 +403,11 @@ static ptrdiff_t take_one(struct gb_conn *conn, const unsigned char *bytes, size
         gb_metrics_add(session->home->loop->metrics, GB_METRICS_requests, taken != 0);
         return taken;
     case GB_MC_KEYS_END:
-        gb_mc_session_say(session, GB_MC_LITERAL("END"));
+        gb_mc_get_end(session);
         break;
     case GB_MC_REFUSED:
+        session->keys_begun = false;
+        session->keys_fault = 0;
         gb_metrics_add(session->home->loop->metrics, GB_METRICS_bad_requests, 1);
         gb_mc_session_say(session, session->event.text);
         break;
@@ -424,6 +457,7 @@ static int on_open(struct gb_conn *conn)
     const struct gb_listener *listener = gb_conn_listener(conn);
     session->conn = conn;
     session->home = gb_memcache_home(listener->options, gb_conn_loop(conn));
+    session->replicated = session->home->loop->backend->ops->replicated;
     session->authenticated = session->home->auth == NULL;
     gb_mc_parser_init(&session->parser, session->home->memcache->options.value_max_bytes);
     gb_mc_watch_opened(session);

@@ -2,7 +2,7 @@
  * What the parts of the memcached session know of each other: memcache.c (the protocol, and what
  * its loops share), mc_session.c (a connection and its commands), mc_get.c, mc_put.c (values that
  * come), mc_edit.c (values made from old ones), mc_change.c (delete, touch, flush_all), mc_stats.c,
- * mc_dump.c, mc_watch.c and mc_auth.c.
+ * mc_dump.c, mc_watch.c, mc_auth.c and mc_cluster.c.
  *
  * A command is carried out in steps. Each asks the backend for something and names what follows;
  * what is answered at once follows at once, else the connection pauses, and the command's texts
@@ -19,7 +19,7 @@
 #include "proto/mc_admin.h"
 #include "proto/mc_parse.h"
 #include "proto/mc_write.h"
-#include "server/backend/backend.h"
+#include "server/backend/replicated.h"
 #include "server/conn/conn.h"
 #include "server/loop/context.h"
 #include "server/loop/log.h"
@@ -75,6 +75,7 @@ struct gb_mc_answer {
     uint64_t begun_ns;
     uint64_t bytes;
     int64_t left_before_s; /* when the command itself has changed the expiry */
+    int fault;             /* in a cluster: the error that replaces EN or END */
     bool last;             /* key of its line */
     bool hit;
     bool won;
@@ -114,6 +115,13 @@ struct gb_mc_session {
     int64_t expires_ms; /* of arithmetic: of the new value */
     int fault;
     uint8_t outcome;
+
+    const struct gb_replicated_ops *replicated; /* NULL: standalone, and the rest is unused */
+    struct gb_fence fence;
+    uint64_t fenced_bytes; /* of the input, that had arrived when the last fence began */
+    int fence_result;
+    int keys_fault;  /* of a key of the current get or gat */
+    bool keys_begun; /* that line has had a key */
 };
 
 /* ---- mc_session.c -------------------------------------------------------------------------- */
@@ -152,6 +160,11 @@ static inline struct goblin_slice gb_mc_slice(struct gb_mc_text text)
     return (struct goblin_slice){text.data, text.len};
 }
 
+/* The line for such a fault, without its end. It may lie in `room`. */
+#define GB_MC_FAULT_MAX 128u
+struct gb_mc_text gb_mc_session_fault_text(struct gb_mc_session *session, int fault,
+                                           char room[GB_MC_FAULT_MAX]);
+
 /* The expiry that a time of the command means. */
 int64_t gb_mc_session_expiry(const struct gb_mc_session *session, int64_t exptime_s);
 
@@ -163,6 +176,8 @@ void gb_mc_session_describe(const struct gb_mc_session *session, const struct go
 
 /* One key of get, gets, gat, gats; `last`: nothing but the end of the line follows. */
 void gb_mc_get_key(struct gb_mc_session *session, bool last);
+/* The end of a line of keys: END, or the error that one of them met in a cluster. */
+void gb_mc_get_end(struct gb_mc_session *session);
 void gb_mc_get_meta(struct gb_mc_session *session);
 void gb_mc_get_debug(struct gb_mc_session *session);
 void gb_mc_get_close(struct gb_mc_session *session);
@@ -211,6 +226,23 @@ void gb_mc_dump_begin(struct gb_mc_session *session, enum gb_mc_dump_form form, 
 void gb_mc_dump_drained(struct gb_mc_session *session);
 /* The connection is closed. */
 void gb_mc_dump_close(struct gb_mc_session *session);
+
+/* ---- mc_cluster.c: only if session->replicated ---------------------------------------------- */
+
+enum gb_mc_admission {
+    GB_MC_RUN,
+    GB_MC_WAIT,     /* the command is to be parsed again later */
+    GB_MC_ANSWERED, /* with an error; *used bytes are consumed */
+};
+
+/* Fences or refuses the command that was parsed from the first *used bytes of `data`. */
+enum gb_mc_admission gb_mc_cluster_admit(struct gb_mc_session *session, const char *data,
+                                         size_t len, size_t *used);
+/* As gb_conn_await_sends, for the earlier keys of the current line. */
+bool gb_mc_cluster_await_keys(struct gb_mc_session *session);
+void gb_mc_cluster_fail_key(struct gb_mc_session *session, int fault, bool last);
+/* Calls next_step with the result of a change, after a fence if that step reads. */
+void gb_mc_cluster_changed(struct gb_mc_session *session, int result);
 
 /* ---- memcache.c ---------------------------------------------------------------------------- */
 

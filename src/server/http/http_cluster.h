@@ -1,0 +1,45 @@
+/* HTTP on a replicated backend: read fences (http_fence.c), and the routes and metrics of the
+ * cluster (http_cluster.c). */
+#ifndef GB_SERVER_HTTP_CLUSTER_H
+#define GB_SERVER_HTTP_CLUSTER_H
+
+#include <stdio.h>
+#include <sys/types.h>
+
+#include <microhttpd.h>
+
+#include "server/backend/replicated.h"
+
+struct gb_http_conn;
+struct gb_http_input;
+
+/* A request's fence or administrative call. */
+struct gb_http_cluster_call {
+    union {
+        struct gb_fence fence;
+        struct gb_admin admin;
+    };
+    /* The step that follows a fence. */
+    enum MHD_Result (*step)(struct gb_http_conn *conn, struct gb_http_input *input);
+    char *why; /* owned; the explanation of a failed administrative call, or NULL */
+    int result;
+    bool begun;
+    bool busy; /* the backend has it */
+};
+
+/* Allocates the request's call, and puts a fence in front of its step if that reads the store. */
+enum MHD_Result gb_http_fence_prepare(struct gb_http_conn *conn);
+/* Frees the call unless the backend still has it. */
+void gb_http_fence_clean(struct gb_http_conn *conn);
+
+/* Notes what the backend returned for the request's call, which may be GB_PENDING. */
+void gb_http_fence_call_begun(struct gb_http_conn *conn, int result);
+/* A pending call is over. The connection may be gone afterwards. */
+void gb_http_fence_call_ended(struct gb_http_conn *conn, int result);
+
+/* Whether the request is for /_cluster or below. On a standalone server those are keys. */
+bool gb_http_cluster_is_route(const struct gb_http_conn *conn);
+enum MHD_Result gb_http_cluster_route(struct gb_http_conn *conn, struct gb_http_input *input);
+void gb_http_cluster_write_metrics(FILE *out, struct gb_backend *backend);
+
+#endif

@@ -1,0 +1,79 @@
+/* The fence in front of a request that reads a replicated store. */
+#include <errno.h>
+#include <stdlib.h>
+
+#include "server/http/http_internal.h"
+
+void gb_http_fence_call_begun(struct gb_http_conn *conn, int result)
+{
+    struct gb_http_cluster_call *call = conn->request.cluster;
+    call->begun = true;
+    call->result = result;
+    call->busy = result == GB_PENDING;
+    if (call->busy) {
+        gb_http_ref(conn);
+    }
+}
+
+void gb_http_fence_call_ended(struct gb_http_conn *conn, int result)
+{
+    conn->request.cluster->busy = false;
+    conn->request.cluster->result = result;
+    if (conn->request.abandoned) {
+        gb_http_clean(conn);
+    } else {
+        gb_http_resume(conn);
+    }
+    gb_http_unref(conn);
+}
+
+static void fenced(struct gb_fence *fence, int result)
+{
+    gb_http_fence_call_ended(fence->arg, result);
+}
+
+static enum MHD_Result await_fence(struct gb_http_conn *conn, struct gb_http_input *input)
+{
+    struct gb_http_cluster_call *call = conn->request.cluster;
+    struct gb_loop *loop = conn->http->loop;
+    if (!call->begun) {
+        call->fence = (struct gb_fence){.done = fenced, .arg = conn};
+        gb_http_fence_call_begun(conn, loop->backend->ops->replicated->fence(loop, &call->fence));
+    }
+    if (call->busy) {
+        gb_http_suspend(conn);
+        return MHD_YES;
+    }
+    if (call->result < 0) {
+        return gb_http_answer_fault(conn, call->result);
+    }
+    conn->request.step = call->step;
+    return call->step(conn, input);
+}
+
+/* Every PUT reads: it answers 201 or 204 by whether the key exists. */
+enum MHD_Result gb_http_fence_prepare(struct gb_http_conn *conn)
+{
+    struct gb_http_request *request = &conn->request;
+    request->cluster = calloc(1, sizeof(*request->cluster));
+    if (request->cluster == NULL) {
+        return gb_http_answer_fault(conn, -ENOMEM);
+    }
+    if (request->step == gb_http_get || request->step == gb_http_list ||
+        request->step == gb_http_put ||
+        (request->step == gb_http_delete && gb_http_has_conditions(conn))) {
+        request->cluster->step = request->step;
+        request->step = await_fence;
+    }
+    return MHD_YES;
+}
+
+void gb_http_fence_clean(struct gb_http_conn *conn)
+{
+    struct gb_http_cluster_call *call = conn->request.cluster;
+    if (call != NULL && !call->busy) {
+        free(call->why);
+        free(call);
+        conn->request.cluster = NULL;
+    }
+}
