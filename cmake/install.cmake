@@ -46,4 +46,8 @@ configure_file(${CMAKE_SOURCE_DIR}/packaging/systemd/goblin.service
 install(FILES ${CMAKE_BINARY_DIR}/goblin.service DESTINATION lib/systemd/system)
 install(FILES ${CMAKE_SOURCE_DIR}/packaging/serve.ini
     DESTINATION ${CMAKE_INSTALL_DATADIR}/goblin)
+configure_file(${CMAKE_SOURCE_DIR}/packaging/systemd/goblin-node.service
+    ${CMAKE_BINARY_DIR}/goblin-node.service @ONLY)
+install(FILES ${CMAKE_BINARY_DIR}/goblin-node.service ${CMAKE_SOURCE_DIR}/packaging/node.ini
+    DESTINATION ${CMAKE_INSTALL_DATADIR}/goblin)
 install(FILES ${CMAKE_SOURCE_DIR}/LICENSE DESTINATION ${CMAKE_INSTALL_DOCDIR})

@@ -185,7 +185,9 @@ static size_t on_header(char *line, size_t size, size_t count, void *arg)
 
 static bool wants_body(const struct transfer *transfer)
 {
-    return transfer->request->write != NULL && transfer->status == transfer->request->wanted_status;
+    int wanted = transfer->request->wanted_status;
+    return transfer->request->write != NULL &&
+           (transfer->status == wanted || wanted == GB_CLIENT_ANY_STATUS);
 }
 
 static size_t on_write(char *data, size_t size, size_t count, void *arg)

@@ -62,7 +62,8 @@ struct gb_client {
     char detail[CURL_ERROR_SIZE];
 };
 
-#define GB_CLIENT_CHUNKED UINT64_MAX
+#define GB_CLIENT_CHUNKED    UINT64_MAX
+#define GB_CLIENT_ANY_STATUS (-1)
 
 struct gb_client_request {
     const char *method;
@@ -77,7 +78,7 @@ struct gb_client_request {
     /* Receives the body of a response with `wanted_status`; other bodies are not read. May be NULL.
      * Returns 0 or a negative code. */
     int (*write)(void *arg, const void *data, size_t len);
-    int wanted_status;
+    int wanted_status; /* or GB_CLIENT_ANY_STATUS */
 
     void *arg;
 };

@@ -11,9 +11,9 @@
 #include "cli/verbs.h"
 
 static const struct gb_verb *const verbs[] = {
-    &gb_verbs_init,  &gb_verbs_put,   &gb_verbs_get,   &gb_verbs_rm,   &gb_verbs_touch,
-    &gb_verbs_ls,    &gb_verbs_stat,  &gb_verbs_stats, &gb_verbs_load, &gb_verbs_check,
-    &gb_verbs_clear, &gb_verbs_serve, &gb_verbs_top,
+    &gb_verbs_init,  &gb_verbs_put,   &gb_verbs_get,   &gb_verbs_rm,      &gb_verbs_touch,
+    &gb_verbs_ls,    &gb_verbs_stat,  &gb_verbs_stats, &gb_verbs_load,    &gb_verbs_check,
+    &gb_verbs_clear, &gb_verbs_serve, &gb_verbs_top,   &gb_verbs_cluster,
 };
 enum { VERB_COUNT = sizeof(verbs) / sizeof(verbs[0]) };
 
@@ -83,8 +83,51 @@ static void print_verb(FILE *out, const struct gb_verb *verb)
     }
 }
 
-static enum gb_exit help(const char *name)
+static const char *subcommand_word(const struct gb_verb *group, const struct gb_verb *subcommand)
 {
+    return subcommand->name + strlen(group->name) + 1;
+}
+
+static void print_subcommands(FILE *out, const struct gb_verb *group)
+{
+    (void)fprintf(out, "usage: goblin %s SUBCOMMAND OPERANDS [OPTIONS]\n\n%s.\n\n", group->name,
+                  group->summary);
+    for (const struct gb_verb *const *verb = group->subcommands; *verb != NULL; verb++) {
+        (void)fprintf(out, "  %-9s  %s\n", subcommand_word(group, *verb), (*verb)->summary);
+    }
+    (void)fprintf(out, "\ngoblin help %s SUBCOMMAND explains one.\n", group->name);
+}
+
+/* NULL if there is none, which has been reported. */
+static const struct gb_verb *find_subcommand(const struct gb_verb *group, const char *word)
+{
+    for (const struct gb_verb *const *verb = group->subcommands; *verb != NULL; verb++) {
+        if (strcmp(subcommand_word(group, *verb), word) == 0) {
+            return *verb;
+        }
+    }
+    (void)gb_say(GB_EXIT_USAGE, "%s %s: no such subcommand; goblin help %s lists them", group->name,
+                 word, group->name);
+    return NULL;
+}
+
+static enum gb_exit help_group(const struct gb_verb *group, const char *word)
+{
+    if (word == NULL) {
+        print_subcommands(stdout, group);
+        return GB_EXIT_OK;
+    }
+    const struct gb_verb *verb = find_subcommand(group, word);
+    if (verb == NULL) {
+        return GB_EXIT_USAGE;
+    }
+    print_verb(stdout, verb);
+    return GB_EXIT_OK;
+}
+
+static enum gb_exit help(int count, char **words)
+{
+    const char *name = count > 0 ? words[0] : NULL;
     if (name == NULL) {
         print_overview(stdout);
         return GB_EXIT_OK;
@@ -96,6 +139,9 @@ static enum gb_exit help(const char *name)
     const struct gb_verb *verb = find_verb(name);
     if (verb == NULL) {
         return gb_say(GB_EXIT_USAGE, "%s: no such verb; goblin help lists them", name);
+    }
+    if (verb->subcommands != NULL) {
+        return help_group(verb, count > 1 ? words[1] : NULL);
     }
     print_verb(stdout, verb);
     return GB_EXIT_OK;
@@ -135,6 +181,9 @@ static enum gb_exit run_verb(const struct gb_verb *verb, struct gb_session_setti
     void *settings = calloc(1, verb->settings_bytes + 1); /* never of zero bytes */
     if (settings == NULL) {
         return gb_say(GB_EXIT_FAULT, "%s: %s", verb->name, strerror(ENOMEM));
+    }
+    if (verb->set_defaults != NULL) {
+        verb->set_defaults(settings);
     }
     struct gb_config config = {0};
     struct gb_client_server remote = {0};
@@ -178,6 +227,25 @@ static enum gb_exit run_verb(const struct gb_verb *verb, struct gb_session_setti
     return code;
 }
 
+/* argv[0] is the group. */
+static enum gb_exit run_group(const struct gb_verb *group, struct gb_session_settings *store,
+                              int argc, char **argv)
+{
+    struct goblin_error error;
+    if (argc > 1 && (strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-h") == 0)) {
+        return help_group(group, NULL);
+    }
+    if (group->check_support(&error) < 0) {
+        return gb_say(GB_EXIT_FAULT, "%s: %s", group->name, error.text);
+    }
+    if (argc == 1) {
+        print_subcommands(stderr, group);
+        return GB_EXIT_USAGE;
+    }
+    const struct gb_verb *verb = find_subcommand(group, argv[1]);
+    return verb == NULL ? GB_EXIT_USAGE : run_verb(verb, store, argc - 1, argv + 1);
+}
+
 static enum gb_exit dispatch(int argc, char **argv)
 {
     struct front_settings front = {0};
@@ -195,7 +263,7 @@ static enum gb_exit dispatch(int argc, char **argv)
         return version();
     }
     if (front.help) {
-        return help(first < argc ? argv[first] : NULL);
+        return help(argc - first, argv + first);
     }
     if (first == argc) {
         print_overview(stderr);
@@ -203,7 +271,7 @@ static enum gb_exit dispatch(int argc, char **argv)
     }
     const char *name = argv[first];
     if (strcmp(name, "help") == 0) {
-        return help(first + 1 < argc ? argv[first + 1] : NULL);
+        return help(argc - first - 1, argv + first + 1);
     }
     if (strcmp(name, "version") == 0) {
         return version();
@@ -215,6 +283,10 @@ static enum gb_exit dispatch(int argc, char **argv)
     const struct gb_verb *verb = find_verb(name);
     if (verb == NULL) {
         return gb_say(GB_EXIT_USAGE, "%s: no such verb; goblin help lists them", name);
+    }
+    if (verb->subcommands != NULL) {
+        return first == 1 ? run_group(verb, &store, argc - first, argv + first)
+                          : gb_say(GB_EXIT_USAGE, "%s: options go after the subcommand", name);
     }
     return run_verb(verb, &store, argc - first, argv + first);
 }

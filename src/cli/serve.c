@@ -11,6 +11,7 @@
 #include "base/bits.h"
 #include "base/explain.h"
 #include "cli/daemon.h"
+#include "cli/serve_cluster.h"
 #include "cli/serve_http.h"
 #include "cli/testclock.h"
 #include "cli/verbs.h"
@@ -19,6 +20,7 @@
 
 #define DEFAULT_SIZE_MOST  (8 * GB_GIB)
 #define DEFAULT_SIZE_LEAST (64 * GB_MIB)
+#define NOT_GIVEN          (-1)
 #define PATH_BYTES         4096u
 
 struct serve_settings {
@@ -34,8 +36,8 @@ struct serve_settings {
     const char *store;
     uint64_t store_bytes;
     uint64_t segment_bytes;
-    int store_mode;
-    int durability; /* of enum goblin_durability, one less */
+    int store_mode; /* or NOT_GIVEN */
+    int durability; /* of enum goblin_durability, one less; or NOT_GIVEN */
     int64_t flush_ms;
     uint64_t threads;
     uint64_t workers;
@@ -61,6 +63,7 @@ struct serve_settings {
     uint64_t origin_connections;
     uint64_t origin_bytes;
     uint64_t origin_redirects;
+    struct gb_serve_cluster_settings cluster;
 };
 
 #define AT(member) offsetof(struct serve_settings, member)
@@ -303,8 +306,16 @@ static const struct gb_option serve_options[] = {
      .kind = GB_OPTION_FLAG,
      .offset = AT(test_clock),
      .help = "memcached's debugtime N moves expiries' clock by N seconds; for tests"},
+    GB_SERVE_CLUSTER_OPTIONS(serve_settings),
     {0},
 };
+
+static void set_defaults(void *arg)
+{
+    struct serve_settings *settings = arg;
+    settings->store_mode = NOT_GIVEN;
+    settings->durability = NOT_GIVEN;
+}
 
 /* ---- the store ----------------------------------------------------------------------------- */
 
@@ -385,8 +396,11 @@ static void fill_store(struct gb_server_options *out, const struct gb_session *s
     store->create = is_new || settings->store_bytes != 0;
     store->size_bytes = settings->store_bytes;
     store->segment_bytes = settings->segment_bytes;
-    store->mode = (enum goblin_mode)settings->store_mode;
-    store->durability = (enum goblin_durability)(settings->durability + 1);
+    store->mode = settings->store_mode == NOT_GIVEN ? GOBLIN_MODE_CACHE
+                                                    : (enum goblin_mode)settings->store_mode;
+    store->durability = settings->durability == NOT_GIVEN
+                            ? GOBLIN_DURABILITY_NONE
+                            : (enum goblin_durability)(settings->durability + 1);
     store->flush_ms = (uint32_t)settings->flush_ms;
     if (is_new && store->size_bytes == 0) {
         store->size_bytes = choose_size(session->dirs[0]);
@@ -400,6 +414,7 @@ static void fill_store(struct gb_server_options *out, const struct gb_session *s
 struct protocols {
     struct gb_memcache *memcache;
     struct gb_serve_http http;
+    struct gb_grpc_options grpc;
     _Atomic int64_t offset_ms; /* what the test's clock is ahead */
 };
 
@@ -438,6 +453,10 @@ static int make_protocols(struct protocols *out, struct gb_server_options *serve
     int result =
         gb_serve_http_fill(&out->http, &settings->http_settings, settings->https.count > 0, error);
     out->http.options.value_bytes = settings->value_max_bytes;
+    if (result >= 0 && settings->cluster.node.dir != NULL) {
+        result =
+            gb_serve_cluster_fill_grpc(&out->grpc, &settings->cluster, &out->http.options, error);
+    }
     return result < 0 ? result : make_memcache(out, settings, error);
 }
 
@@ -485,7 +504,8 @@ static int add_services(struct gb_server_options *out, const struct serve_settin
     static const struct gb_option_list usual_memcache = {.items = {"127.0.0.1:11211"}, .count = 1};
     static const struct gb_option_list usual_http = {.items = {"127.0.0.1:8080"}, .count = 1};
     bool usual = settings->memcache.count + settings->memcache_tls.count + settings->http.count +
-                     settings->https.count ==
+                     settings->https.count + settings->cluster.grpc.count +
+                     settings->cluster.grpc_tls.count ==
                  0;
     const struct service services[] = {
         {.option = "memcache",
@@ -505,6 +525,15 @@ static int add_services(struct gb_server_options *out, const struct serve_settin
          .protocol = "http",
          .addresses = &settings->https,
          .options = &protocols->http.options,
+         .tls = true},
+        {.option = "grpc",
+         .protocol = "grpc",
+         .addresses = &settings->cluster.grpc,
+         .options = &protocols->grpc},
+        {.option = "grpc-tls",
+         .protocol = "grpc",
+         .addresses = &settings->cluster.grpc_tls,
+         .options = &protocols->grpc,
          .tls = true},
     };
     int result = GOBLIN_OK;
@@ -570,7 +599,7 @@ static enum gb_exit say_fault(int fault, const struct goblin_error *error)
                   error->text);
 }
 
-static enum gb_exit run_serve(const struct gb_verb_call *call)
+static enum gb_exit run_standalone(const struct gb_verb_call *call)
 {
     const struct serve_settings *settings = call->settings;
     struct gb_server_options options = {0};
@@ -606,6 +635,90 @@ static enum gb_exit run_serve(const struct gb_verb_call *call)
     return result < 0 ? say_fault(result, &error) : GB_EXIT_OK;
 }
 
+/* ---- a cluster node ------------------------------------------------------------------------ */
+
+static int refuse_contradictions(const struct serve_settings *settings,
+                                 const struct gb_session_settings *store,
+                                 struct goblin_error *error)
+{
+    static const char own_stores[] = "a node uses the stores that goblin cluster init created";
+    static const char keeps_all[] = "a node keeps every object";
+    static const char synced[] = "every write is synced on a majority";
+    const struct {
+        const char *name;
+        bool given;
+        const char *why;
+    } options[] = {
+        {"store", settings->store != NULL, own_stores},
+        {"store-size", settings->store_bytes != 0, own_stores},
+        {"segment", settings->segment_bytes != 0, own_stores},
+        {"heads-dir", store->heads_dir != NULL, own_stores},
+        {"store-mode", settings->store_mode == GOBLIN_MODE_CACHE, keeps_all},
+        {"admit", store->admit != 0, keeps_all},
+        {"write-budget", store->write_budget_day_bytes != 0, keeps_all},
+        {"degraded", store->degraded, keeps_all},
+        {"durability",
+         settings->durability != NOT_GIVEN && settings->durability + 1 != GOBLIN_DURABILITY_SYNCED,
+         synced},
+        {"flush", settings->flush_ms != 0, synced},
+        {"origin", settings->origin != NULL, "a cluster is not a cache"},
+        {"test-clock", settings->test_clock, "the leader keeps a cluster's time"},
+    };
+    for (size_t i = 0; i < sizeof(options) / sizeof(options[0]); i++) {
+        if (options[i].given) {
+            return gb_explain_option(error, "--%s cannot be used with --cluster: %s",
+                                     options[i].name, options[i].why);
+        }
+    }
+    return GOBLIN_OK;
+}
+
+static enum gb_exit run_node(const struct gb_verb_call *call)
+{
+    const struct serve_settings *settings = call->settings;
+    struct gb_server_options options = {
+        .store = {.io = (enum goblin_io)call->store->io,
+                  .caching = (enum goblin_caching)call->store->caching,
+                  .residency = (enum goblin_residency)call->store->residency},
+    };
+    struct goblin_error error = {{0}};
+    struct protocols protocols = {0};
+    struct gb_cluster *cluster = NULL;
+    gb_daemon_use_all_files();
+    int result = refuse_contradictions(settings, call->store, &error);
+    if (result >= 0) {
+        result = make_protocols(&protocols, &options, settings, &error);
+    }
+    if (result >= 0) {
+        result = fill_server(&options, call->store, settings, &protocols, &error);
+    }
+    if (result >= 0) {
+        result = gb_serve_cluster_attach(&cluster, &settings->cluster, &options, &error);
+    }
+    if (result >= 0) {
+        result = gb_server_check(&options, &error);
+    }
+    if (result >= 0 && !call->config->check) {
+        result = gb_server_run(&options, &error);
+    }
+    if (cluster != NULL) {
+        gb_cluster_destroy(cluster);
+    }
+    drop_protocols(&protocols);
+    return result < 0 ? say_fault(result, &error) : GB_EXIT_OK;
+}
+
+static enum gb_exit run_serve(const struct gb_verb_call *call)
+{
+    const struct serve_settings *settings = call->settings;
+    struct goblin_error error = {{0}};
+    int result = gb_serve_cluster_check(&settings->cluster, &error);
+    if (result < 0) {
+        return say_fault(result, &error);
+    }
+    return settings->cluster.node.dir != NULL ? run_node(call) : run_standalone(call);
+}
+
 const struct gb_verb gb_verbs_serve = {
     .name = "serve",
     .operands = "",
@@ -616,6 +729,7 @@ const struct gb_verb gb_verbs_serve = {
         "anew.",
     .options = serve_options,
     .settings_bytes = sizeof(struct serve_settings),
+    .set_defaults = set_defaults,
     .operands_most = 0,
     .opens_store = true,
     .configurable = true,

@@ -30,13 +30,19 @@ struct gb_verb {
     const char *summary;  /* one line */
     const char *details;  /* a paragraph or more, in lines, or NULL */
     const struct gb_option *options;
-    size_t settings_bytes; /* zeroed before parsing */
+    size_t settings_bytes;                /* zeroed before parsing */
+    void (*set_defaults)(void *settings); /* called after that; may be NULL */
     int operands_least;
     int operands_most; /* -1: any number */
     bool opens_store;  /* takes gb_session_options too */
     bool asks_server;  /* takes gb_remote_options too: --server in place of the first operand */
     bool configurable; /* takes gb_config_options too: a file, and the environment */
     enum gb_exit (*run)(const struct gb_verb_call *call);
+
+    /* A verb that only groups others has a name, a summary and these. Each subcommand's name is
+     * "VERB WORD"; the list ends with NULL. `check_support` says why this build cannot run them. */
+    const struct gb_verb *const *subcommands;
+    int (*check_support)(struct goblin_error *error);
 };
 
 /* For tables of verbs without options of their own. */
@@ -55,5 +61,6 @@ extern const struct gb_verb gb_verbs_stats;
 extern const struct gb_verb gb_verbs_clear;
 extern const struct gb_verb gb_verbs_serve;
 extern const struct gb_verb gb_verbs_top;
+extern const struct gb_verb gb_verbs_cluster;
 
 #endif

@@ -39,6 +39,10 @@ for verb in "${verbs[@]}"; do
     *) row='^  (    |-[a-z], )--[a-z-]+' ;;
     esac
     "$GOBLIN" help "$verb" >"$work/help"
+    if [ "$verb" = cluster ]; then
+        "$GOBLIN" help cluster | sed -n 's/^  \([a-z][a-z]*\)  .*/\1/p' |
+            xargs -n 1 "$GOBLIN" help cluster >"$work/help"
+    fi
     grep -oE -- '--[a-z-]+' "$work/help" | sed 's/^--//' >>"$work/shown" || true
     grep -oE -- "$row" "$work/help" | sed 's/.*--//' | sort -u | comm -23 - "$work/explained" |
         sed "s/.*/goblin.1 does not explain --& under $verb/" >>"$work/wrong"
@@ -90,6 +94,10 @@ completes "$GOBLIN_SOURCE/LICENSE" get store key -o "$GOBLIN_SOURCE/LIC"
 completes clear help cl
 completes --once top 127.0.0.1:8080 --on
 completes --server get --ser
+completes promote cluster pro
+completes --nodes cluster dev --no
+completes lease cluster dev --leader-reads le
+completes "$GOBLIN_SOURCE/docs" cluster init "$GOBLIN_SOURCE/do"
 if [ -n "${GOBLIN_BENCH:-}" ]; then
     program=$GOBLIN_BENCH function=_goblin_bench
     completes study st

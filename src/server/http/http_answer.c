@@ -122,6 +122,9 @@ enum MHD_Result gb_http_answer(struct gb_http_conn *conn, int status, struct MHD
     if (status == 405 || request->method == GB_HTTP_OPTIONS) {
         gb_http_add_field(&response, "Allow", allowed(conn));
     }
+    if (gb_http_cluster_is_route(conn)) { /* tells a node from a server that has such a key */
+        gb_http_add_field(&response, "Goblin-Cluster", "1");
+    }
     if (status == 401) {
         gb_http_add_field(&response, "WWW-Authenticate", "Bearer realm=\"goblin\"");
     }

@@ -1,0 +1,203 @@
+/* The verb `cluster`, and its subcommands that work on a node's directory: init and recover. */
+#include "cli/cluster.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/bits.h"
+#include "base/explain.h"
+#include "cli/cluster_support.h"
+#include "cluster/cluster.h"
+
+int gb_cluster_parse_member(struct gb_kv_member *member, const char *text,
+                            struct goblin_error *error)
+{
+    if (gb_kv_member_parse(member, text) != GOBLIN_OK) {
+        return gb_explain_option(error,
+                                 "%s: expected " GB_CLUSTER_MEMBER_SYNTAX
+                                 ", such as 1=10.0.0.1:5254,10.0.0.1:50055",
+                                 text);
+    }
+    return GOBLIN_OK;
+}
+
+enum gb_exit gb_cluster_say(const char *subcommand, int fault, const struct goblin_error *error)
+{
+    return gb_say(fault == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "cluster %s: %s",
+                  subcommand, error->text);
+}
+
+/* ---- init ---------------------------------------------------------------------------------- */
+
+struct init_settings {
+    uint64_t id;
+    struct gb_option_list members;
+    const char *name;
+    const char *join;
+    uint64_t size_bytes;
+    uint64_t memory_bytes;
+};
+
+static const struct gb_option init_options[] = {
+    GB_OPTION_LIMITED(COUNT, "id", init_settings, id, 1, INT32_MAX, "ID", "this node's id"),
+    GB_OPTION_ROW(LIST, "member", init_settings, members, GB_CLUSTER_MEMBER_SYNTAX,
+                  "a member of a new cluster; once for each, this node too"),
+    GB_OPTION_ROW(NAME, "name", init_settings, name, "NAME", "the new cluster's name (goblin)"),
+    GB_OPTION_ROW(NAME, "join", init_settings, join, "CLUSTER_ID",
+                  "prepare a node to be added to that running cluster instead"),
+    GB_OPTION_LIMITED(SIZE, "size", init_settings, size_bytes, 1, 0, "SIZE",
+                      "disk for the journal and the data (1G)"),
+    GB_OPTION_LIMITED(SIZE, "memory", init_settings, memory_bytes, 8 * GB_MIB, 0, "SIZE",
+                      "RAM that the node will be run with (256M)"),
+    {0},
+};
+
+static int read_join(uint64_t *out, const struct init_settings *settings,
+                     struct goblin_error *error)
+{
+    size_t len = strlen(settings->join);
+    if (settings->members.count > 0 || settings->name != NULL) {
+        return gb_explain_option(error, "--member and --name are for a new cluster, not --join");
+    }
+    *out = strtoull(settings->join, NULL, 16);
+    if (len > 16 || strspn(settings->join, "0123456789abcdefABCDEF") != len || *out == 0) {
+        return gb_explain_option(
+            error, "--join %s: expected the hexadecimal id that goblin cluster status prints",
+            settings->join);
+    }
+    return GOBLIN_OK;
+}
+
+static int read_members(struct gb_kv_members *out, const struct init_settings *settings,
+                        struct goblin_error *error)
+{
+    if (settings->members.count == 0) {
+        return gb_explain_option(error, "give every --member of a new cluster, or --join");
+    }
+    if (settings->members.count > GB_KV_MEMBERS_MAX) {
+        return gb_explain_option(error, "a cluster has at most %u members", GB_KV_MEMBERS_MAX);
+    }
+    int result = GOBLIN_OK;
+    for (; result >= 0 && out->count < settings->members.count; out->count++) {
+        result = gb_cluster_parse_member(&out->list[out->count],
+                                         settings->members.items[out->count], error);
+    }
+    return result;
+}
+
+static enum gb_exit run_init(const struct gb_verb_call *call)
+{
+    const struct init_settings *settings = call->settings;
+    struct goblin_error error = {{0}};
+    struct gb_cluster_init_options options = {
+        .dir = call->operands[0],
+        .id = settings->id,
+        .name = settings->name != NULL ? settings->name : "goblin",
+        .size_bytes = settings->size_bytes,
+        .memory_bytes = settings->memory_bytes,
+    };
+    if (settings->id == 0) {
+        return gb_say(GB_EXIT_USAGE, "cluster init: --id is required");
+    }
+    uint64_t cluster_id = 0;
+    int result = settings->join != NULL ? read_join(&options.join, settings, &error)
+                                        : read_members(&options.members, settings, &error);
+    if (result >= 0) {
+        result = gb_cluster_init(&options, &cluster_id, &error);
+    }
+    if (result < 0) {
+        return gb_cluster_say("init", result, &error);
+    }
+    (void)printf("%s: node %" PRIu64 " of cluster %016" PRIx64 "\n", options.dir, options.id,
+                 cluster_id);
+    return GB_EXIT_OK;
+}
+
+static const struct gb_verb init_verb = {
+    .name = "cluster init",
+    .operands = "DIR",
+    .summary = "Creates a node's directory",
+    .details = "Give every founding member the same --member list, --name, --size and --memory.\n"
+               "PEER is the HOST:PORT at which other nodes reach a member, GRPC the one at which\n"
+               "clients do. Run the node with goblin serve --cluster DIR.",
+    .options = init_options,
+    .settings_bytes = sizeof(struct init_settings),
+    .operands_least = 1,
+    .operands_most = 1,
+    .run = run_init,
+};
+
+/* ---- recover ------------------------------------------------------------------------------- */
+
+struct recover_settings {
+    bool yes;
+};
+
+static const struct gb_option recover_options[] = {
+    GB_OPTION_ROW(FLAG, "yes", recover_settings, yes, NULL, "accept that writes may be lost"),
+    {0},
+};
+
+static enum gb_exit run_recover(const struct gb_verb_call *call)
+{
+    const struct recover_settings *settings = call->settings;
+    const char *dir = call->operands[0];
+    struct goblin_error error = {{0}};
+    struct gb_kv_member member;
+    int result = gb_cluster_parse_member(&member, call->operands[1], &error);
+    if (result < 0) {
+        return gb_cluster_say("recover", result, &error);
+    }
+    (void)gb_say(GB_EXIT_OK,
+                 "warning: acknowledged writes that never reached %s will be missing, and writes "
+                 "that it received but that were never acknowledged will take effect. The other "
+                 "nodes of the old cluster must stay stopped.",
+                 dir);
+    if (!settings->yes) {
+        return gb_say(GB_EXIT_USAGE, "cluster recover: nothing was changed; confirm with --yes");
+    }
+    uint64_t cluster_id = 0;
+    result = gb_cluster_recover(dir, &member, &cluster_id, &error);
+    if (result < 0) {
+        return gb_cluster_say("recover", result, &error);
+    }
+    (void)printf("%s: node %" PRIu64 ", the only member of the new cluster %016" PRIx64 "\n", dir,
+                 member.id, cluster_id);
+    return GB_EXIT_OK;
+}
+
+static const struct gb_verb recover_verb = {
+    .name = "cluster recover",
+    .operands = "DIR " GB_CLUSTER_MEMBER_SYNTAX,
+    .summary = "Makes a new cluster from one stopped node",
+    .details = "Only for when a majority of the voters is lost for good. Writes that only the\n"
+               "lost nodes had are missing afterwards.",
+    .options = recover_options,
+    .settings_bytes = sizeof(struct recover_settings),
+    .operands_least = 2,
+    .operands_most = 2,
+    .run = run_recover,
+};
+
+/* ---- the verb ------------------------------------------------------------------------------ */
+
+static const struct gb_verb *const subcommands[] = {
+    &init_verb,
+    &gb_cluster_admin_status,
+    &gb_cluster_admin_add,
+    &gb_cluster_admin_promote,
+    &gb_cluster_admin_demote,
+    &gb_cluster_admin_remove,
+    &gb_cluster_admin_transfer,
+    &recover_verb,
+    &gb_cluster_dev_verb,
+    NULL,
+};
+
+const struct gb_verb gb_verbs_cluster = {
+    .name = "cluster",
+    .summary = "Sets up and manages a replicated cluster",
+    .subcommands = subcommands,
+    .check_support = gb_cluster_support_check,
+};
