@@ -10,6 +10,7 @@ NET_ROUNDS ?= 2000
 CONNECTIONS ?= 20000
 TESTS ?= .
 ROUNDS ?= 1
+CHAOS_ROUNDS ?= 200
 # SEED if it was given, otherwise a fresh one. Only the long runs use it; the tests have a fixed seed.
 FRESH_SEED := $(strip $(if $(filter command line environment,$(origin SEED)),$(SEED),\
     $(shell od -An -N3 -tu4 /dev/urandom)))
@@ -22,17 +23,20 @@ export JOBS FUZZ_SECONDS
 .NOTPARALLEL:
 .PHONY: help build demo test test-all test-rest test-mhd check quick full units
 .PHONY: asan tsan tidy fuzz sim soak crash restarts netkills netfuzz
-.PHONY: netmany jitter pressure throttled clients format install clean
+.PHONY: cluster cluster-chaos netmany jitter pressure throttled clients format install clean
 .PHONY: need-build need-demo need-format need-check need-test need-test-all need-clients
 
 help: ## print this menu
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 build: need-build ## build goblin, goblin-bench and libgoblin into build/release
 	scripts/build release
 
 demo: need-demo build ## DATA=/usr/share as objects, measured beside RocksDB, in about a minute
 	scripts/demo build/release $(DATA)
+
+cluster: build ## three nodes on loopback: write, kill the leader, read everything back
+	scripts/cluster-demo build/release/goblin
 
 test: need-test ## library, CLI and server end to end; about 5 minutes, no root
 	@scripts/run-steps quick
@@ -92,6 +96,11 @@ netkills: need-test ## KILLS (500) times kill -9 of a loaded server, each looked
 	@scripts/build dev goblin
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_KILLS=$(KILLS) \
 	    $(SOAK) bash tests/e2e/restarts.sh
+
+cluster-chaos: need-test ## CHAOS_ROUNDS (200) faults on five loaded nodes, history checked; SEED=
+	@scripts/build dev goblin
+	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(CHAOS_ROUNDS) \
+	    $(SOAK) bash tests/e2e/cluster_chaos.sh
 
 netfuzz: need-test ## NET_ROUNDS (2000) rounds of split, mixed and cut network streams; SEED= replays
 	@scripts/build dev integration_netfuzz_threads

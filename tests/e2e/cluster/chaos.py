@@ -1,0 +1,196 @@
+"""Five real nodes under load, one fault per round; the clients' history must be linearizable.
+
+Clients write and read a few shared keys, which shows stale reads, and write keys that nobody
+overwrites, which shows lost writes. The seed picks faults and victims; timing is the machine's.
+"""
+import argparse
+import collections
+import random
+import signal
+import threading
+import time
+
+from history import OK, REFUSED, UNKNOWN, Op, test_checker, violations
+from network import Network
+from nodes import NETWORK_ERRORS, Node, Program, free_ports, settle, until
+
+CLIENTS = 5
+SHARED_KEYS = 4
+TIMEOUT_S = 0.5
+OPS_PER_FAULT = 60  # acknowledged while the fault lasts, so a majority must make progress
+PADDING = b'.' * 200
+
+
+def refusal(text):
+    """The outcome of a write that was answered with this error."""
+    if b'outcome of the write is unknown' in text:
+        return UNKNOWN
+    assert any(word in text for word in (b'unavailable', b'overloaded', b'not the leader')), text
+    return REFUSED
+
+
+def by_http(node, key, value):
+    """(outcome, value, version) of a write, or of a read if value is None."""
+    status, body, headers = node.request('GET' if value is None else 'PUT', '/' + key, value,
+                                         timeout=TIMEOUT_S)
+    if status == 404 and value is None:
+        return OK, None, 0
+    if status >= 300:
+        return refusal(body), value, None
+    return OK, value or body, int(headers['ETag'].strip('"').split('-')[0], 16)
+
+
+def by_memcached(node, key, value):
+    with node.memcache(TIMEOUT_S) as client:
+        if value is None:
+            return (OK, *client.get_all([key]).get(key, (None, 0)))
+        line = client.ask(b'ms %s %d c\r\n%s' % (key.encode(), len(value), value))
+    return (OK, value, int(line[4:])) if line.startswith(b'HD c') else (refusal(line), value, None)
+
+
+class Load:
+    def __init__(self, nodes, seed):
+        self.nodes = nodes
+        self.history = []
+        self.acknowledged = [0] * CLIENTS
+        self.stopping = False
+        self.threads = [threading.Thread(target=self.run, args=(i, random.Random(seed * 100 + i)),
+                                         daemon=True) for i in range(CLIENTS)]
+        for thread in self.threads:
+            thread.start()
+
+    def run(self, client, rng):
+        serial = 0
+        while not self.stopping:
+            serial += 1
+            name, draw = f'{client}-{serial}', rng.random()
+            key = f'own-{name}' if draw < 0.2 else f'shared-{rng.randrange(SHARED_KEYS)}'
+            value = name.encode() + PADDING if draw < 0.5 else None
+            # Each client favours one node, so that a node that is cut off keeps being asked.
+            node = self.nodes[client] if rng.random() < 0.9 else rng.choice(self.nodes)
+            begun = time.monotonic_ns()
+            try:
+                outcome, seen, version = rng.choice((by_http, by_memcached))(node, key, value)
+            except ConnectionRefusedError:
+                outcome, seen, version = REFUSED, value, None
+            except NETWORK_ERRORS:
+                outcome, seen, version = UNKNOWN, value, None
+            self.history.append(Op(key, value is not None, seen, version, begun,
+                                   time.monotonic_ns(), outcome, node.id))
+            self.acknowledged[client] += outcome == OK and value is not None
+            time.sleep(0.002 if outcome == OK else 0.02)
+
+    def progress(self, writes=OPS_PER_FAULT):
+        goal = sum(self.acknowledged) + writes
+
+        def reached():
+            assert all(thread.is_alive() for thread in self.threads), 'a client has failed'
+            return sum(self.acknowledged) >= goal
+        until('acknowledged writes', reached)
+
+    def finish(self):
+        """Stops the clients, then reads every key through every node."""
+        self.stopping = True
+        for thread in self.threads:
+            thread.join()
+        keys = sorted({op.key for op in self.history})
+        for node in self.nodes:
+            begun = time.monotonic_ns()
+            found = node.read_all(keys)
+            ended = time.monotonic_ns()
+            self.history += [Op(key, False, *found.get(key, (None, 0)), begun, ended, OK, node.id)
+                             for key in keys]
+
+
+class Faults:
+    def __init__(self, nodes, network, load, rng):
+        self.nodes, self.network, self.load, self.rng = nodes, network, load, rng
+
+    def victims(self):
+        """One or two nodes; mostly the leader is one of them."""
+        leader = settle(self.nodes)
+        others = self.rng.sample([node for node in self.nodes if node is not leader], 2)
+        return ([leader] + others if self.rng.random() < 0.8 else others)[:self.rng.randint(1, 2)]
+
+    def kill(self):
+        victims = self.victims()
+        for node in victims:
+            node.end(signal.SIGKILL)
+        self.load.progress()
+        for node in victims:
+            node.start()
+
+    def pause(self):
+        victims = self.victims()
+        for node in victims:
+            node.send(signal.SIGSTOP)
+        self.load.progress()
+        for node in victims:
+            node.send(signal.SIGCONT)
+
+    def partition(self, one_way=False):
+        self.network.partition(self.victims(), one_way)
+        self.load.progress()
+        self.network.heal()
+
+    def one_way_partition(self):
+        self.partition(one_way=True)
+
+    def rolling_restart(self):
+        for node in self.rng.sample(self.nodes, len(self.nodes)):
+            node.end(signal.SIGTERM)
+            node.start()
+            settle(self.nodes)
+
+    def kill_all(self):
+        for node in self.nodes:
+            node.send(signal.SIGKILL)
+        for node in self.nodes:
+            node.end(signal.SIGKILL)
+            node.start()
+
+    def forever(self):
+        kinds = [self.kill, self.pause, self.partition, self.one_way_partition,
+                 self.rolling_restart, self.kill_all]
+        while True:
+            yield from self.rng.sample(kinds, len(kinds))
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument('goblin')
+    parser.add_argument('work')
+    parser.add_argument('--seed', type=int, required=True)
+    parser.add_argument('--rounds', type=int, required=True)
+    parser.add_argument('--leader-reads', required=True)
+    options = parser.parse_args()
+    print(f'GOBLIN_SEED={options.seed}', flush=True)
+    test_checker()
+
+    program, ports = Program(options.goblin), free_ports()
+    nodes = [Node(program, i, f'{options.work}/node-{i}')
+             .configure(ports, leader_reads=options.leader_reads) for i in range(1, 6)]
+    network = Network(nodes)
+    for node in nodes:
+        node.init(*(f'--member={i}={address}' for i, address in network.addresses.items()))
+        node.start()
+    settle(nodes)
+    load = Load(nodes, options.seed)
+    load.progress()
+    faults = Faults(nodes, network, load, random.Random(options.seed))
+    for number, fault in zip(range(1, options.rounds + 1), faults.forever()):
+        print(f'round {number}: {fault.__name__}', flush=True)
+        fault()
+        settle(nodes)
+        load.progress(OPS_PER_FAULT // 2)
+    load.finish()
+    for node in nodes:
+        node.end(signal.SIGTERM)
+
+    print('writes:', dict(collections.Counter(op.outcome for op in load.history if op.writes)))
+    print('reads:', dict(collections.Counter(op.outcome for op in load.history if not op.writes)))
+    found = violations(load.history)
+    assert not found, f'{len(found)} violations:\n' + '\n'.join(found[:10])
+
+
+main()

@@ -1,0 +1,228 @@
+"""The life of a cluster: life.py GOBLIN SCRATCH
+
+`goblin cluster dev` starts three nodes. Each step ends by reading every acknowledged write back
+through every running node.
+"""
+import json
+import os
+import random
+import shutil
+import signal
+import subprocess
+import sys
+
+from nodes import ELECTION, PATIENCE_S, Node, Program, expect, free_ports, settle, until
+
+
+class Cluster:
+    def __init__(self, program, work):
+        self.program, self.work = program, work
+        self.nodes = []
+        self.dev = None
+        self.written = {}
+        self.ports = free_ports()
+
+    def start_dev(self):
+        path = f'{self.work}/ports'
+        if os.path.exists(path):
+            os.remove(path)
+        with open(f'{self.work}/dev.log', 'ab') as log:
+            self.dev = subprocess.Popen(
+                [self.program.path, 'cluster', 'dev', '--nodes', '3', '--dir', f'{self.work}/dev',
+                 '--port-file', path, '--election-timeout', ELECTION], stdout=log, stderr=log)
+        until('the port file', lambda: os.path.exists(path) or self.dev.poll() is not None)
+        self.nodes = [Node(self.program, i, f'{self.work}/dev/node-{i}') for i in (1, 2, 3)]
+        with open(path, encoding='utf-8') as file:
+            for number, pid, protocol, address in map(str.split, file):
+                node = self.nodes[int(number) - 1]
+                node.pid = int(pid)
+                node.ports[protocol] = int(address.removeprefix('127.0.0.1:'))
+
+    def stop_dev(self):
+        self.dev.terminate()
+        expect(self.dev.wait(PATIENCE_S), 0)
+
+    def running(self):
+        return [node for node in self.nodes if node.pid is not None]
+
+    def leader(self):
+        return settle(self.running())
+
+    def follower(self):
+        leader = self.leader()
+        return next(node for node in self.running() if node is not leader)
+
+    def write(self, name):
+        for node in self.running():
+            key = f'{name}-{node.id}'
+            self.written[key] = key.encode() * 50
+            node.put(key, self.written[key])
+
+    def verify(self):
+        for node in self.running():
+            found = node.read_all(self.written)
+            expect({key: value for key, (value, _) in found.items()}, self.written)
+
+    def change(self, *words):
+        self.program.insist('cluster', *words, '--server', self.follower().at('http'))
+
+    def voters(self):
+        return {member['id']: member['voter'] for member in self.leader().status()['members']}
+
+    def join(self, number):
+        node = Node(self.program, number, f'{self.work}/node-{number}').configure(self.ports)
+        leader = self.leader()
+        node.init('--join', leader.status()['cluster'])
+        node.start()
+        self.program.insist('cluster', 'add', f'{number}={node.at("peer-listen")}', '--server',
+                            leader.at('http'))
+        self.nodes.append(node)
+        return node
+
+
+def status(cluster):
+    leader = cluster.leader()
+    words = ('cluster', 'status', '--server', cluster.follower().at('http'))
+    said = json.loads(cluster.program.run(*words, '--json'))
+    expect(said['leader'], leader.id)
+    assert said['term'] >= 1
+    expect([member['grpc'] for member in said['members']], [n.at('grpc') for n in cluster.nodes])
+    assert 'leader' in cluster.program.run(*words)
+    assert b'goblin_cluster_peer_lag_entries{peer=' in leader.request('GET', '/metrics')[1]
+
+
+def http_through_every_node(cluster):
+    for writer, reader in zip(cluster.nodes, cluster.nodes[1:] + cluster.nodes[:1]):
+        expect(writer.request('PUT', '/h', b'one', {'Content-Type': 'text/x'})[0], 201)
+        code, body, headers = reader.request('GET', '/h')
+        expect((code, body, headers['Content-Type']), (200, b'one', 'text/x'))
+        expect(reader.request('PUT', '/h', b'two', {'If-Match': headers['ETag']})[0], 204)
+        expect(writer.request('PUT', '/h', b'three', {'If-Match': headers['ETag']})[0], 412)
+        expect([o['key'] for o in json.loads(writer.request('GET', '/')[1])['objects']], ['h'])
+        expect(writer.request('DELETE', '/h')[0], 204)
+        expect(reader.request('GET', '/h')[0], 404)
+
+
+def memcached_through_every_node(cluster):
+    for first, second in zip(cluster.nodes, cluster.nodes[1:] + cluster.nodes[:1]):
+        with first.memcache() as a, second.memcache() as b:
+            expect(a.ask(b'add m 0 0 1\r\n1'), b'STORED')
+            expect(b.ask(b'add m 0 0 1\r\n2'), b'NOT_STORED')
+            expect(b.ask(b'incr m 4'), b'5')
+            expect(a.ask(b'append m 0 0 1\r\n0'), b'STORED')
+            value, version = b.get_all(['m'])['m']
+            expect(value, b'50')
+            expect(a.ask(b'cas m 7 0 1 %d\r\nx' % version), b'STORED')
+            expect(b.ask(b'cas m 0 0 1 %d\r\ny' % version), b'EXISTS')
+            expect(a.ask(b'touch m 1000'), b'TOUCHED')
+            expect(b.ask(b'mg m T0 t f'), b'HD t-1 f7')
+            assert a.ask(b'flush_all').startswith(b'CLIENT_ERROR')
+            expect(a.ask(b'touch m -1'), b'TOUCHED')
+            expect(b.ask(b'delete m'), b'NOT_FOUND')
+
+
+def large_values(cluster):
+    value = random.Random(1).randbytes(3 << 20)
+    follower = cluster.follower()
+    expect(follower.request('PUT', '/large', value)[0], 201)
+    with follower.memcache() as client:
+        expect(client.ask(b'append large 0 0 3\r\nend'), b'STORED')
+        size = 65 << 20
+        expect(client.ask(b'set huge 0 0 %d\r\n' % size + bytes(size)),
+               b'SERVER_ERROR object too large for cache')
+    cluster.written['large'] = value + b'end'
+
+
+def failover(cluster):
+    leader = cluster.leader()
+    leader.end(signal.SIGKILL)
+    cluster.write('without-leader')
+    cluster.verify()
+    leader.start()
+
+
+def sigterm_hands_over(cluster):
+    leader = cluster.leader()
+    term = leader.status()['term']
+    leader.end(signal.SIGTERM)
+    assert max(node.status()['term'] for node in cluster.running()) > term
+    cluster.write('handed-over')
+    leader.start()
+
+
+def restart_of_all(cluster):
+    ports = [node.ports for node in cluster.nodes]
+    for node in cluster.nodes:
+        if node.process is not None:
+            node.end(signal.SIGKILL)
+    cluster.stop_dev()
+    assert not any(os.path.exists(f'/proc/{node.pid}') for node in cluster.running())
+    cluster.start_dev()
+    expect([node.ports for node in cluster.nodes], ports)
+
+
+def transfer(cluster):
+    target = cluster.follower()
+    cluster.change('transfer', target.id)
+    expect(cluster.leader().id, target.id)
+
+
+def wiped_data(cluster):
+    node = cluster.follower()
+    node.end(signal.SIGKILL)
+    shutil.rmtree(f'{node.dir}/data')
+    cluster.write('while-wiped')
+    node.start()
+    cluster.leader()
+    assert node.status()['counters']['copies'] >= 1
+
+
+def replace_a_node(cluster):
+    old = cluster.follower()
+    new = cluster.join(4)
+    expect(cluster.voters()[new.id], False)
+    cluster.change('promote', new.id)
+    expect(cluster.voters()[new.id], True)
+    cluster.change('demote', old.id)
+    expect(cluster.voters()[old.id], False)
+    cluster.change('remove', old.id)
+    old.end(signal.SIGTERM)
+    cluster.nodes.remove(old)
+    expect(cluster.voters(), {node.id: True for node in cluster.nodes})
+    cluster.program.refuses(3, '', 'cluster', 'promote', 99, '--server', new.at('http'))
+
+
+def recover(cluster):
+    survivor = next(node for node in cluster.nodes if node.id == 4)
+    before = survivor.status()
+    for node in cluster.nodes:
+        node.end(signal.SIGKILL)
+    cluster.nodes = [survivor]
+    words = ('cluster', 'recover', survivor.dir, f'4={survivor.at("peer-listen")}')
+    cluster.program.refuses(2, 'will be missing', *words)
+    cluster.program.run(*words, '--yes')
+    survivor.start()
+    cluster.write('recovered')
+    after = survivor.status()
+    assert after['cluster'] != before['cluster'] and after['version'] >= before['version'] + 2**40
+    cluster.join(5)
+
+
+def main():
+    cluster = Cluster(Program(sys.argv[1]), sys.argv[2])
+    cluster.start_dev()
+    status(cluster)
+    http_through_every_node(cluster)
+    for step in (memcached_through_every_node, large_values, failover, sigterm_hands_over,
+                 restart_of_all, transfer, wiped_data, replace_a_node, recover):
+        print(step.__name__, flush=True)
+        step(cluster)
+        cluster.leader()
+        cluster.write(step.__name__)
+        cluster.verify()
+    for node in cluster.running():
+        node.end(signal.SIGTERM)
+    cluster.stop_dev()
+
+
+main()

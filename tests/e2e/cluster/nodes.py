@@ -1,0 +1,204 @@
+"""Real node processes for the cluster tests, and small HTTP and memcached clients."""
+import http.client
+import json
+import os
+import signal
+import socket
+import subprocess
+import time
+
+PATIENCE_S = 120  # only ends a test that hangs
+ELECTION = '300ms'
+NETWORK_ERRORS = (OSError, http.client.HTTPException)
+
+
+def expect(got, wanted):
+    assert got == wanted, f'expected {wanted!r:.300}, got {got!r:.300}'
+
+
+def until(what, attempt):
+    """Returns the first true result of attempt(). Network errors count as false."""
+    deadline = time.monotonic() + PATIENCE_S
+    while True:
+        try:
+            result = attempt()
+            if result:
+                return result
+        except NETWORK_ERRORS:
+            pass
+        assert time.monotonic() < deadline, f'gave up waiting for {what}'
+        time.sleep(0.02)
+
+
+def free_ports():
+    """Unused ports below the kernel's ephemeral range, which stay free while a node is down."""
+    for i in range(10000):
+        port = 10000 + (os.getpid() * 64 + i) % 10000
+        with socket.socket() as probe:
+            try:
+                probe.bind(('127.0.0.1', port))
+            except OSError:
+                continue
+        yield port
+
+
+class Program:
+    """The goblin program."""
+
+    def __init__(self, path):
+        self.path = path
+
+    def attempt(self, *words):
+        return subprocess.run([self.path, *map(str, words)], capture_output=True, text=True,
+                              timeout=PATIENCE_S, check=False)
+
+    def run(self, *words):
+        done = self.attempt(*words)
+        assert done.returncode == 0, f'{words}: {done.stderr}'
+        return done.stdout
+
+    def refuses(self, code, message, *words):
+        done = self.attempt(*words)
+        assert done.returncode == code and message in done.stderr, f'{words}: {done}'
+
+    def insist(self, *words):
+        """Repeats a membership change that the cluster may refuse for a while."""
+        said = set()
+
+        def attempt():
+            done = self.attempt(*words)
+            if done.returncode != 0 and done.stderr not in said:
+                said.add(done.stderr)
+                print('  retrying after:', done.stderr.strip(), flush=True)
+            return done.returncode == 0
+        until(words, attempt)
+
+
+class Memcache:
+    """One connection."""
+
+    def __init__(self, port, timeout=PATIENCE_S):
+        self.socket = socket.create_connection(('127.0.0.1', port), timeout)
+        self.file = self.socket.makefile('rb')
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.file.close()
+        self.socket.close()
+
+    def line(self):
+        line = self.file.readline()
+        if not line.endswith(b'\r\n'):
+            raise ConnectionError('the connection ended')
+        return line[:-2]
+
+    def ask(self, request):
+        self.socket.sendall(request + b'\r\n')
+        return self.line()
+
+    def get_all(self, keys):
+        """{key: (value, version)} of those that exist. A server error raises ConnectionError."""
+        found = {}
+        for start in range(0, len(keys), 200):
+            part = keys[start:start + 200]
+            self.socket.sendall(b'gets ' + ' '.join(part).encode() + b'\r\n')
+            while (line := self.line()) != b'END':
+                if not line.startswith(b'VALUE '):
+                    raise ConnectionError(line.decode())
+                _, key, _, size, version = line.split()
+                value = self.file.read(int(size))
+                expect(self.line(), b'')
+                found[key.decode()] = (value, int(version))
+        return found
+
+
+class Node:
+    """A node whose directory is `base`, with its options in base.ini and its log in base.log."""
+
+    def __init__(self, program, number, base):
+        self.program, self.id, self.dir = program, number, base
+        self.ports = {}
+        self.pid = None
+        self.process = None  # None if `goblin cluster dev` started it
+
+    def configure(self, ports, **options):
+        self.ports = {name: next(ports) for name in ('peer-listen', 'http', 'memcache')}
+        options = {'cluster': self.dir, 'memory': '128M', 'threads': 1, 'log': 'info',
+                   'election-timeout': ELECTION, **{name: self.at(name) for name in self.ports},
+                   **{name.replace('_', '-'): value for name, value in options.items()}}
+        with open(self.dir + '.ini', 'w', encoding='utf-8') as file:
+            file.writelines(f'{name} = {value}\n' for name, value in options.items())
+        return self
+
+    def init(self, *options):
+        return self.program.run('cluster', 'init', self.dir, '--id', self.id, '--size', '256M',
+                                '--memory', '128M', *options)
+
+    def at(self, name):
+        return f'127.0.0.1:{self.ports[name]}'
+
+    def start(self):
+        with open(self.dir + '.log', 'ab') as log:
+            self.process = subprocess.Popen(
+                [self.program.path, 'serve', '--quiet', '--config', self.dir + '.ini'],
+                stdout=log, stderr=log)
+        self.pid = self.process.pid
+
+    def send(self, number):
+        os.kill(self.pid, number)
+
+    def end(self, number):
+        """Signals the node and waits for its end, which must be the one that was asked for."""
+        self.send(number)
+        if self.process is None:
+            until(f'the end of node {self.id}', lambda: not os.path.exists(f'/proc/{self.pid}'))
+        else:
+            expect(self.process.wait(PATIENCE_S), 0 if number == signal.SIGTERM else -number)
+        self.pid = self.process = None
+
+    def request(self, method, path, body=None, headers=None, timeout=PATIENCE_S):
+        """(status, body, headers)"""
+        connection = http.client.HTTPConnection('127.0.0.1', self.ports['http'], timeout=timeout)
+        try:
+            connection.request(method, path, body, headers or {})
+            response = connection.getresponse()
+            return response.status, response.read(), response.headers
+        finally:
+            connection.close()
+
+    def memcache(self, timeout=PATIENCE_S):
+        return Memcache(self.ports['memcache'], timeout)
+
+    def status(self):
+        return json.loads(self.request('GET', '/_cluster')[1])
+
+    def is_ready(self):
+        assert self.process is None or self.process.poll() is None, f'node {self.id} has ended'
+        return self.request('GET', '/readyz')[0] == 200
+
+    def put(self, key, value):
+        """Repeats the write until it is acknowledged."""
+        def attempt():
+            status, body, _ = self.request('PUT', '/' + key, value)
+            assert status in (201, 204, 503), (status, body)
+            return status != 503
+        until(f'a write at node {self.id}', attempt)
+
+    def read_all(self, keys):
+        """Memcache.get_all, repeated until it is answered."""
+        def attempt():
+            with self.memcache() as client:
+                return [client.get_all(list(keys))]
+        return until(f'a read at node {self.id}', attempt)[0]
+
+
+def settle(nodes):
+    """Waits until all are ready and follow one of them, which it returns."""
+    def leader():
+        if not all(node.is_ready() for node in nodes):
+            return None
+        leaders = {node.status()['leader'] for node in nodes}
+        return next((node for node in nodes if leaders == {node.id}), None)
+    return until(f'a leader among nodes {[node.id for node in nodes]}', leader)
