@@ -34,13 +34,16 @@ pkg_check_modules(GNUTLS REQUIRED IMPORTED_TARGET gnutls)
 pkg_check_modules(CURL REQUIRED IMPORTED_TARGET libcurl)
 pkg_check_modules(INIH REQUIRED IMPORTED_TARGET inih)
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
+pkg_check_modules(NGHTTP2 REQUIRED IMPORTED_TARGET libnghttp2)
+pkg_check_modules(PROTOBUF_C REQUIRED IMPORTED_TARGET libprotobuf-c)
 
 goblin_room(base)
 goblin_room(proto base)
 goblin_room(engine base PkgConfig::URING PkgConfig::URCU PkgConfig::XXHASH Threads::Threads)
+include(cmake/protobuf.cmake)
 
 goblin_room(server goblin_proto goblin_engine PkgConfig::UV PkgConfig::SYSTEMD PkgConfig::MHD
-    PkgConfig::GNUTLS PkgConfig::CURL)
+    PkgConfig::GNUTLS PkgConfig::CURL goblin_rpc PkgConfig::NGHTTP2)
 goblin_embed(server http/status.html gb_http_page)
 
 # The guards in src/cluster are written for this one version; older ones lose acknowledged writes.

@@ -133,6 +133,11 @@ void gb_conn_mark_dirty(struct gb_conn *conn)
     pools->dirty = conn;
 }
 
+void gb_conn_flush_soon(struct gb_conn *conn)
+{
+    gb_conn_mark_dirty(conn);
+}
+
 static bool run_dirty(struct gb_loop *loop)
 {
     struct gb_conn_pools *pools = loop->pools;
@@ -141,6 +146,9 @@ static bool run_dirty(struct gb_loop *loop)
     pools->dirty = NULL;
     while (conn != NULL) {
         struct gb_conn *next = conn->next_dirty;
+        if (!conn->closed && conn->ops->on_flush != NULL) {
+            conn->ops->on_flush(conn);
+        }
         conn->is_dirty = false;
         if (!conn->closed) {
             gb_conn_flush(conn);
@@ -378,6 +386,11 @@ static bool is_quiet(const struct gb_conn *conn)
            conn->upload == NULL && !gb_conn_tls_is_unsent(conn);
 }
 
+static bool is_busy(const struct gb_conn *conn)
+{
+    return conn->ops->is_busy != NULL && conn->ops->is_busy(conn);
+}
+
 static bool is_through(const struct gb_conn *conn)
 {
     if (!is_quiet(conn)) {
@@ -388,8 +401,8 @@ static bool is_through(const struct gb_conn *conn)
     }
     /* What is left of the input is not a whole command, or it would have been taken. */
     bool stuck = !conn->is_ready && !conn->waiting && !gb_conn_can_take(conn);
-    return (conn->ended && stuck) ||
-           (conn->loop->draining && stuck && conn->len == 0 && conn->swallow == 0);
+    return (conn->ended && stuck) || (conn->loop->draining && stuck && conn->len == 0 &&
+                                      conn->swallow == 0 && !is_busy(conn));
 }
 
 static void discard(uv_poll_t *poll, int status, int events)
@@ -472,9 +485,9 @@ void gb_conn_settle(struct gb_conn *conn)
 static bool is_ours_to_move(const struct gb_conn *conn)
 {
     bool upload_waits = conn->upload != NULL && !gb_conn_wants_input(conn);
-    return !conn->shaking &&
-           (conn->sends != NULL || conn->main.first != NULL || conn->waiting || upload_waits ||
-            (conn->pauses > 0 && conn->upload == NULL) || conn->is_ready || conn->listens);
+    return !conn->shaking && (conn->sends != NULL || conn->main.first != NULL || conn->waiting ||
+                              upload_waits || (conn->pauses > 0 && conn->upload == NULL) ||
+                              conn->is_ready || conn->listens || is_busy(conn));
 }
 
 static void input_fired(struct gb_deadline *deadline)

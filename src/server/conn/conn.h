@@ -81,6 +81,14 @@ struct gb_conn_ops {
      * it is sent if the socket takes it at once. May be NULL. */
     void (*on_cut)(struct gb_conn *conn, enum gb_conn_end why);
 
+    /* Output is about to be written, before the loop sleeps: the session may append more. See
+     * gb_conn_flush_soon. May be NULL. */
+    void (*on_flush)(struct gb_conn *conn);
+
+    /* Whether requests are under way although the session is not paused. If so, the connection is
+     * not idle, and a draining server waits for gb_conn_finish. May be NULL. */
+    bool (*is_busy)(const struct gb_conn *conn);
+
     /* The socket is closed. Nothing but gb_conn_resume and what only tells of the connection
      * (gb_conn_state, gb_conn_why_closed …) may be called from here on. The state lives until
      * pauses and references are over. May be NULL. */
@@ -172,6 +180,9 @@ void gb_conn_append(struct gb_conn *conn, const void *data, size_t len);
 #define GB_CONN_RESERVE_MAX 8192u
 unsigned char *gb_conn_reserve(struct gb_conn *conn, size_t len);
 void gb_conn_commit(struct gb_conn *conn, size_t len);
+
+/* Has on_flush called before the loop sleeps. */
+void gb_conn_flush_soon(struct gb_conn *conn);
 
 /* Too much is unsent: whoever produces output by himself (listings, events) stops until
  * on_drained. */

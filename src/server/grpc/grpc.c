@@ -3,17 +3,9 @@
 
 #include <errno.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "base/explain.h"
-#include "server/backend/replicated.h"
-#include "server/util/tokens.h"
-
-struct gb_grpc_loop {
-    const struct gb_grpc_options *options;
-    struct gb_tokens *tokens;
-    struct gb_tls *tls;
-};
+#include "server/grpc/grpc_session.h"
 
 static int load_tls(struct gb_tls **out, const struct gb_grpc_options *options,
                     struct goblin_error *error)
@@ -56,7 +48,7 @@ static int start(struct gb_loop *loop, const void *options, void **state,
     if (home == NULL) {
         return gb_explain_fail(error, -ENOMEM, "grpc: %s", goblin_strerror(-ENOMEM));
     }
-    home->options = options;
+    *home = (struct gb_grpc_loop){.loop = loop, .options = options};
     int rc = gb_tokens_load(&home->tokens, home->options->tokens_file, error);
     if (rc >= 0) {
         rc = load_tls(&home->tls, home->options, error);
@@ -72,10 +64,26 @@ static int start(struct gb_loop *loop, const void *options, void **state,
 static void accept_socket(struct gb_loop *loop, void *state, const struct gb_listener *listener,
                           int fd)
 {
+    const struct gb_grpc_loop *home = state;
+    int rc =
+        gb_conn_open(loop, listener, fd, &gb_grpc_session_ops, listener->tls ? home->tls : NULL);
+    if (rc < 0) {
+        const char *why = goblin_strerror(rc);
+        const struct gb_log_field fields[] = {GB_LOG_TEXT("error", why)};
+        gb_log_event(loop->log, GOBLIN_LOG_WARN, "connection_refused", fields, 1);
+    }
+}
+
+static void drain(struct gb_loop *loop, void *state)
+{
     (void)state;
-    (void)listener;
-    (void)close(fd);
-    gb_limits_end(loop->limits);
+    struct gb_conn *next = NULL;
+    for (struct gb_conn *conn = gb_conn_next(loop, NULL); conn != NULL; conn = next) {
+        next = gb_conn_next(loop, conn);
+        if (gb_conn_listener(conn)->protocol == &gb_grpc_protocol) {
+            gb_grpc_session_drain(gb_conn_state(conn));
+        }
+    }
 }
 
 static void log_kept(struct gb_loop *loop, const char *event, const struct goblin_error *error)
@@ -110,5 +118,6 @@ const struct gb_protocol gb_grpc_protocol = {
     .start = start,
     .accept = accept_socket,
     .reload = reload,
+    .drain = drain,
     .stop = stop,
 };

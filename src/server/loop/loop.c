@@ -516,6 +516,16 @@ static struct gb_loop_internal *owner_of(struct gb_post *post, size_t offset)
     return (struct gb_loop_internal *)(void *)((char *)post - offset);
 }
 
+void *gb_loop_protocol_state(const struct gb_loop *loop, const struct gb_protocol *protocol)
+{
+    for (unsigned i = 0; i < loop->internal->service_count; i++) {
+        if (loop->internal->services[i].protocol == protocol) {
+            return loop->internal->services[i].state;
+        }
+    }
+    return NULL;
+}
+
 static void drain(struct gb_loop *loop)
 {
     if (loop->draining) {

@@ -112,6 +112,9 @@ struct gb_loop {
  * before it returns. */
 void gb_loop_post(struct gb_loop *loop, struct gb_post *post);
 
+/* What the start of a protocol gave for this loop; NULL if it is not served. */
+void *gb_loop_protocol_state(const struct gb_loop *loop, const struct gb_protocol *protocol);
+
 void gb_loop_add_hook(struct gb_loop *loop, struct gb_hook *hook);
 void gb_loop_remove_hook(struct gb_loop *loop, struct gb_hook *hook);
 

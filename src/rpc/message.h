@@ -1,0 +1,94 @@
+/*
+ * gRPC messages, for the server and its clients: framing, status codes, and protobuf decoding in
+ * bounded memory.
+ *
+ * On a stream, each message follows a prefix:
+ *
+ *     0                1                        5
+ *     compressed (0)   length (4, big-endian)   protobuf ...
+ *
+ * The C code for the .proto files in this folder is generated with every `string` as `bytes`, so
+ * that a zero byte cuts nothing short. No message that a peer sends contains itself, so the schema
+ * bounds the depth of decoding; unknown fields are skipped without looking inside.
+ *
+ * Threads: any; an arena belongs to one.
+ */
+#ifndef GB_RPC_MESSAGE_H
+#define GB_RPC_MESSAGE_H
+
+#include <stdalign.h>
+#include <stdbool.h>
+#include <string.h>
+
+#include <protobuf-c/protobuf-c.h>
+
+#include <goblin/goblin.h>
+
+#define GB_RPC_PREFIX_BYTES 5u
+#define GB_RPC_REQUEST_MAX  (4u << 20)
+#define GB_RPC_RESPONSE_MAX (5u << 20) /* 4 MiB of keys and values, and their encoding */
+
+enum gb_rpc_status {
+    GB_RPC_OK = 0,
+    GB_RPC_INVALID_ARGUMENT = 3,
+    GB_RPC_DEADLINE_EXCEEDED = 4,
+    GB_RPC_NOT_FOUND = 5,
+    GB_RPC_PERMISSION_DENIED = 7,
+    GB_RPC_RESOURCE_EXHAUSTED = 8,
+    GB_RPC_UNIMPLEMENTED = 12,
+    GB_RPC_INTERNAL = 13,
+    GB_RPC_UNAVAILABLE = 14,
+    GB_RPC_UNAUTHENTICATED = 16,
+};
+
+/* Memory that is freed all at once. It must not be moved after gb_rpc_arena_init. */
+struct gb_rpc_arena {
+    struct gb_rpc_block *blocks;
+    unsigned char *next;
+    size_t room_bytes;  /* at `next` */
+    size_t limit_bytes; /* what may still be allocated */
+    bool exhausted;     /* an allocation has failed */
+    alignas(8) unsigned char first[4096];
+};
+
+/* With enough room to decode and translate any valid message of `message_bytes`. */
+void gb_rpc_arena_init(struct gb_rpc_arena *arena, size_t message_bytes);
+void gb_rpc_arena_fini(struct gb_rpc_arena *arena);
+/* Uninitialized room for `count` items, aligned to 8 bytes, or NULL. */
+void *gb_rpc_alloc(struct gb_rpc_arena *arena, size_t count, size_t item_bytes);
+
+/* A message of that type in the arena. NULL: malformed, or the arena is exhausted. */
+void *gb_rpc_decode(struct gb_rpc_arena *arena, const ProtobufCMessageDescriptor *type,
+                    struct goblin_slice bytes);
+
+/* With the prefix. */
+size_t gb_rpc_encoded_bytes(const ProtobufCMessage *message);
+void gb_rpc_encode(const ProtobufCMessage *message, unsigned char *out);
+uint32_t gb_rpc_prefix_length(const unsigned char prefix[GB_RPC_PREFIX_BYTES]);
+
+/* The value of grpc-timeout in milliseconds, rounded up; -1 if it is malformed. */
+int64_t gb_rpc_parse_timeout_ms(struct goblin_slice text);
+
+bool gb_rpc_is_utf8(struct goblin_slice text);
+
+static inline struct goblin_slice gb_rpc_slice(ProtobufCBinaryData bytes)
+{
+    return (struct goblin_slice){bytes.data, bytes.len};
+}
+
+static inline ProtobufCBinaryData gb_rpc_bytes(struct goblin_slice slice)
+{
+    return (ProtobufCBinaryData){slice.len, (uint8_t *)(uintptr_t)slice.data};
+}
+
+static inline ProtobufCBinaryData gb_rpc_text(const char *text)
+{
+    return (ProtobufCBinaryData){strlen(text), (uint8_t *)(uintptr_t)text};
+}
+
+static inline bool gb_rpc_equal(ProtobufCBinaryData a, ProtobufCBinaryData b)
+{
+    return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
+}
+
+#endif

@@ -1,0 +1,188 @@
+/*
+ * Request messages of a call.
+ *
+ * A message gets its whole buffer from the network budget when its prefix arrives. If a long one
+ * cannot have it, it gets a buffer of one stream window and waits in the loop's line; the window
+ * stays shut meanwhile, so the client sends no more of it while other calls go on.
+ */
+#include "base/bits.h"
+#include "server/grpc/grpc_session.h"
+
+void gb_grpc_input_drop(struct gb_grpc_call *call)
+{
+    if (call->waiting) {
+        gb_loop_leave(&call->loop->bytes_line, &call->waiter);
+        call->session->home->waiting--;
+        call->waiting = false;
+    }
+    gb_grpc_buffer_destroy(call->loop, gb_grpc_keep_request(call));
+}
+
+struct gb_grpc_buffer *gb_grpc_keep_request(struct gb_grpc_call *call)
+{
+    struct gb_grpc_buffer *input = call->input;
+    call->input = NULL;
+    return input;
+}
+
+static void open_window(struct gb_grpc_call *call, size_t bytes)
+{
+    if (bytes > 0 && nghttp2_submit_window_update(call->session->h2, NGHTTP2_FLAG_NONE,
+                                                  call->stream_id, (int32_t)bytes) != 0) {
+        gb_grpc_finish_no_memory(call);
+    }
+    gb_grpc_session_mark(call->session);
+}
+
+/* The window is opened by the size of each message that has room. A short unary request fits the
+ * initial window and needs nothing. */
+static void admit(struct gb_grpc_call *call)
+{
+    size_t bytes = GB_RPC_PREFIX_BYTES + call->input->size;
+    if (call->method->streams || bytes > GB_GRPC_WINDOW_BYTES / 2) {
+        open_window(call, bytes);
+    }
+}
+
+static void woken(struct gb_waiter *waiter)
+{
+    struct gb_grpc_call *call = GB_GRPC_CALL_OF(waiter, waiter);
+    struct gb_grpc_buffer *whole =
+        gb_grpc_buffer_create(call->loop, gb_rpc_prefix_length(call->prefix));
+    if (whole == NULL) {
+        gb_loop_wait(&call->loop->bytes_line, waiter);
+        return;
+    }
+    whole->len = call->input->len;
+    memcpy(whole->bytes, call->input->bytes, whole->len);
+    gb_grpc_buffer_destroy(call->loop, call->input);
+    call->session->home->waiting--;
+    call->waiting = false;
+    call->input = whole;
+    gb_grpc_call_expect(call, call->loop->limits->set.request_ms);
+    admit(call);
+}
+
+static void begin_message(struct gb_grpc_call *call)
+{
+    uint32_t len = gb_rpc_prefix_length(call->prefix);
+    if (call->prefix[0] != 0) {
+        gb_grpc_finish(call, GB_RPC_UNIMPLEMENTED, "compressed messages are not supported");
+        return;
+    }
+    if (len > GB_RPC_REQUEST_MAX) {
+        gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED, "the request is larger than 4 MiB");
+        return;
+    }
+    call->input = gb_grpc_buffer_create(call->loop, len);
+    if (call->input != NULL) {
+        admit(call);
+        return;
+    }
+    uint64_t budget_bytes = call->loop->limits->set.network_bytes;
+    if (len > budget_bytes / 2) {
+        gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED,
+                       "the request is too large for this node's network memory");
+        return;
+    }
+    /* Those who wait must not hold the memory that they wait for. */
+    uint64_t most = budget_bytes / 8 / GB_GRPC_WINDOW_BYTES / call->loop->context->loop_count;
+    if (len > GB_GRPC_WINDOW_BYTES && call->session->home->waiting < most) {
+        call->input = gb_grpc_buffer_create(call->loop, GB_GRPC_WINDOW_BYTES);
+    }
+    if (call->input == NULL) {
+        gb_grpc_finish_no_memory(call);
+        return;
+    }
+    gb_metrics_add(call->loop->metrics, GB_METRICS_waits_bytes, 1);
+    call->waiting = true;
+    call->session->home->waiting++;
+    call->waiter.wake = woken;
+    gb_loop_wait(&call->loop->bytes_line, &call->waiter);
+}
+
+static bool is_complete(const struct gb_grpc_call *call)
+{
+    return call->input != NULL && !call->waiting && call->input->len == call->input->size;
+}
+
+static void dispatch(struct gb_grpc_call *call)
+{
+    struct gb_rpc_arena arena;
+    gb_rpc_arena_init(&arena, call->input->len);
+    const void *request = gb_rpc_decode(
+        &arena, call->method->request, (struct goblin_slice){call->input->bytes, call->input->len});
+    call->requests++;
+    call->prefix_len = 0;
+    if (call->output == NULL) {
+        gb_grpc_call_expect(call, 0);
+    }
+    if (request == NULL && arena.exhausted) {
+        gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED, "the request has too many fields");
+    } else if (request == NULL) {
+        gb_grpc_finish(call, GB_RPC_INTERNAL, "the request is not a valid protobuf message");
+    } else if (call->loop->now_ms >= call->deadline_ms) {
+        gb_grpc_finish(call, GB_RPC_DEADLINE_EXCEEDED, "the deadline has passed");
+    } else {
+        call->method->handle(call, request, &arena);
+    }
+    gb_rpc_arena_fini(&arena);
+    gb_grpc_input_drop(call);
+}
+
+/* Returns how many bytes it took. */
+static size_t take(struct gb_grpc_call *call, const unsigned char *data, size_t len)
+{
+    if (call->prefix_len < GB_RPC_PREFIX_BYTES) {
+        if (call->prefix_len == 0 && call->requests > 0 && call->output == NULL) {
+            gb_grpc_call_expect(call, call->loop->limits->set.request_ms);
+        }
+        len = gb_min(len, GB_RPC_PREFIX_BYTES - call->prefix_len);
+        memcpy(call->prefix + call->prefix_len, data, len);
+        call->prefix_len = (uint8_t)(call->prefix_len + len);
+        if (call->prefix_len == GB_RPC_PREFIX_BYTES) {
+            begin_message(call);
+        }
+        return len;
+    }
+    struct gb_grpc_buffer *input = call->input;
+    len = gb_min(len, input->size - input->len);
+    if (len == 0 && call->waiting) {
+        gb_grpc_finish_no_memory(call);
+    } else if (len == 0) {
+        gb_grpc_finish(call, GB_RPC_INTERNAL, "this method takes one request only");
+    } else {
+        memcpy(input->bytes + input->len, data, len);
+        input->len += len;
+    }
+    return len;
+}
+
+void gb_grpc_input_add(struct gb_grpc_call *call, const unsigned char *data, size_t len)
+{
+    if (call->output == NULL) {
+        gb_grpc_call_progress(call, len, call->loop->limits->set.request_ms);
+    }
+    while (len > 0 && !call->finished) {
+        size_t taken = take(call, data, len);
+        data += taken;
+        len -= taken;
+        if (!call->finished && call->method->streams && is_complete(call)) {
+            dispatch(call);
+        }
+    }
+}
+
+void gb_grpc_input_end(struct gb_grpc_call *call)
+{
+    if (call->finished) {
+        return;
+    }
+    if (is_complete(call)) {
+        dispatch(call);
+    } else if (call->prefix_len > 0 || call->requests == 0) {
+        gb_grpc_finish(call, GB_RPC_INTERNAL, "the request is missing or cut short");
+    } else if (call->on_end != NULL) {
+        call->on_end(call);
+    }
+}

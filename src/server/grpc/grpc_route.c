@@ -1,0 +1,254 @@
+/* The route check, response header and errors of every KVStore call, and KVManager.Router. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/bits.h"
+#include "generated/goblin_kv.pb-c.h"
+#include "server/grpc/grpc_kv.h"
+
+#define SHARDS (1u << GOBLIN__PROTO__SHARD__SHARD_FACTOR__DEFAULT)
+
+ProtobufCBinaryData gb_grpc_member_text(char text[GB_GRPC_MEMBER_TEXT],
+                                        const struct gb_kv_member *member)
+{
+    (void)snprintf(text, GB_GRPC_MEMBER_TEXT, "%" PRIu64 "@%s", member->id, member->grpc);
+    return gb_rpc_text(text);
+}
+
+ProtobufCBinaryData gb_grpc_id_text(char text[GB_GRPC_ID_TEXT], uint64_t id)
+{
+    char *at = text + GB_GRPC_ID_TEXT - 1;
+    for (*at = '\0'; id > 0; id /= 10) {
+        *--at = (char)('0' + id % 10);
+    }
+    return gb_rpc_text(at);
+}
+
+/* The members that clients can reach. It points into itself. */
+struct addresses {
+    Goblin__Proto__Cluster__ClusterAddress cluster;
+    Goblin__Proto__Cluster__ServerAddress servers[GB_KV_MEMBERS_MAX];
+    Goblin__Proto__Cluster__ServerAddress *pointers[GB_KV_MEMBERS_MAX];
+    char texts[GB_KV_MEMBERS_MAX][GB_GRPC_MEMBER_TEXT];
+    struct gb_kv_status status;
+};
+
+static void list_members(struct addresses *out, const struct gb_grpc_call *call)
+{
+    gb_grpc_backend(call)->status(call->loop->backend, &out->status);
+    goblin__proto__cluster__cluster_address__init(&out->cluster);
+    out->cluster.servers = out->pointers;
+    for (unsigned i = 0; i < out->status.members.count; i++) {
+        const struct gb_kv_member *member = &out->status.members.list[i];
+        if (member->grpc[0] != '\0') {
+            goblin__proto__cluster__server_address__init(&out->servers[i]);
+            out->servers[i].hostname = gb_grpc_member_text(out->texts[i], member);
+            out->pointers[out->cluster.n_servers++] = &out->servers[i];
+        }
+    }
+}
+
+/* ---- errors -------------------------------------------------------------------------------- */
+
+/* The header is field 1 of every response, so this one stands in for any of them. */
+static void reply_header(struct gb_grpc_call *call, Goblin__Proto__ResponseHeader *header)
+{
+    Goblin__Proto__Connect__Response response = GOBLIN__PROTO__CONNECT__RESPONSE__INIT;
+    response.header = header;
+    gb_grpc_reply(call, &response.base);
+}
+
+void gb_grpc_refuse(struct gb_grpc_call *call, const char *why)
+{
+    Goblin__Proto__ResponseHeader header = GOBLIN__PROTO__RESPONSE_HEADER__INIT;
+    header.code = GOBLIN__PROTO__RESPONSE_CODE__BAD_REQUEST;
+    header.message = gb_rpc_text(why);
+    reply_header(call, &header);
+}
+
+static Goblin__Proto__ResponseCode code_of(int status)
+{
+    switch (status) {
+    case GOBLIN_OK:
+        return GOBLIN__PROTO__RESPONSE_CODE__OK;
+    case GOBLIN_CHANGED:
+        return GOBLIN__PROTO__RESPONSE_CODE__PRECOND_NOT_MATCHED;
+    case GB_KV_ENOTLEADER:
+        return GOBLIN__PROTO__RESPONSE_CODE__NOT_LEADER;
+    case GB_KV_ESERIAL:
+    case GOBLIN_EKEY:
+    case GOBLIN_EMETA:
+    case GOBLIN_ETOOBIG:
+    case -EINVAL:
+        return GOBLIN__PROTO__RESPONSE_CODE__BAD_REQUEST;
+    default:
+        return GOBLIN__PROTO__RESPONSE_CODE__GENERAL_ERROR;
+    }
+}
+
+static const char *explain(int status)
+{
+    switch (status) {
+    case GOBLIN_CHANGED:
+        return "a precondition does not hold";
+    case GOBLIN_EKEY:
+        return "a key must be 1 to 4,096 bytes and must not start with the internal prefix";
+    case GOBLIN_ETOOBIG:
+        return "a request or its answer is limited to 4,096 entries and 4 MiB";
+    case -EINVAL:
+        return "a metadata condition or a transfer does not fit what is stored or written";
+    case -EBUSY:
+        return "the node is overloaded";
+    default:
+        return gb_backend_strerror(status);
+    }
+}
+
+bool gb_grpc_accept_answer(struct gb_grpc_call *call, const struct gb_kv_answer *answer,
+                           Goblin__Proto__ResponseHeader *header, char leader[GB_GRPC_ID_TEXT])
+{
+    if (call->finished) {
+        return false;
+    }
+    goblin__proto__response_header__init(header);
+    header->code = code_of(answer->status);
+    header->latestversion = answer->latest_version;
+    header->leaderhint = gb_grpc_id_text(leader, answer->leader);
+    if (answer->status == -ENOSPC) { /* the only error that clients do not retry elsewhere */
+        gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED, "the cluster's quota is used up");
+    } else if (answer->status != GOBLIN_OK) {
+        header->message = gb_rpc_text(explain(answer->status));
+        reply_header(call, header);
+    }
+    return answer->status == GOBLIN_OK;
+}
+
+/* ---- submitting ---------------------------------------------------------------------------- */
+
+static bool check_route(struct gb_grpc_call *call, uint64_t claimed)
+{
+    uint64_t version = claimed == 0 ? 0 : gb_grpc_backend(call)->route_version(call->loop->backend);
+    if (claimed == version) {
+        return true;
+    }
+    struct addresses addresses;
+    Goblin__Proto__ResponseHeader header = GOBLIN__PROTO__RESPONSE_HEADER__INIT;
+    list_members(&addresses, call);
+    header.code = claimed < version ? GOBLIN__PROTO__RESPONSE_CODE__CLIENT_ROUTE_OUT_OF_DATE
+                                    : GOBLIN__PROTO__RESPONSE_CODE__SERVER_ROUTE_OUT_OF_DATE;
+    header.message = gb_rpc_text("routeVersion differs from this node's");
+    header.latestversion = addresses.status.version;
+    header.routehint = &addresses.cluster;
+    reply_header(call, &header);
+    return false;
+}
+
+bool gb_grpc_submit(struct gb_grpc_call *call, const Goblin__Proto__RequestHeader *header)
+{
+    struct gb_kv_request *request = &call->transaction.request;
+    bool reads = gb_kv_is_read_only(request);
+    if (!reads && !call->may_write) {
+        gb_grpc_finish(call, GB_RPC_PERMISSION_DENIED, "this token may not write");
+        return false;
+    }
+    request->allow_stale = request->allow_stale && reads;
+    if (header != NULL && !request->allow_stale && !check_route(call, header->routeversion)) {
+        return false;
+    }
+    request->leader_only = !request->allow_stale && !(reads && call->any_node);
+    request->known_version = header != NULL ? header->knownversion : 0;
+    request->timeout_ms = (uint32_t)gb_min((uint64_t)(call->deadline_ms - call->loop->now_ms),
+                                           GB_REPLICATED_TIMEOUT_MS);
+    request->client = (struct goblin_slice){call->client, call->client_len};
+    request->slot = call->slot;
+    request->serial = call->serial;
+    call->transaction.arg = call;
+    int rc = gb_grpc_backend(call)->transact(call->loop, &call->transaction);
+    if (rc == GB_PENDING) {
+        gb_grpc_hold(call);
+        return true;
+    }
+    Goblin__Proto__ResponseHeader unused;
+    char leader[GB_GRPC_ID_TEXT];
+    (void)gb_grpc_accept_answer(call, &(struct gb_kv_answer){.status = rc}, &unused, leader);
+    return false;
+}
+
+/* ---- Router -------------------------------------------------------------------------------- */
+
+static Goblin__Proto__Shard__ShardInfo **list_shards(struct gb_rpc_arena *arena)
+{
+    Goblin__Proto__Shard__ShardInfo *shards = gb_rpc_alloc(arena, SHARDS, sizeof(*shards));
+    Goblin__Proto__Shard__ShardInfo **pointers = gb_rpc_alloc(arena, SHARDS, sizeof(void *));
+    if (shards == NULL || pointers == NULL) {
+        return NULL;
+    }
+    for (unsigned i = 0; i < SHARDS; i++) {
+        goblin__proto__shard__shard_info__init(&shards[i]);
+        shards[i].id = i;
+        pointers[i] = &shards[i];
+    }
+    return pointers;
+}
+
+static void reply_route(struct gb_grpc_call *call, Goblin__Proto__ResponseHeader *header,
+                        struct addresses *addresses, Goblin__Proto__Shard__ShardInfo **shards)
+{
+    Goblin__Proto__Cluster__ClusterAddress *cluster = &addresses->cluster;
+    Goblin__Proto__Partition partition = GOBLIN__PROTO__PARTITION__INIT;
+    partition.n_allshards = SHARDS;
+    partition.allshards = shards;
+
+    Goblin__Proto__Placement__ClusterWithShardSet owner =
+        GOBLIN__PROTO__PLACEMENT__CLUSTER_WITH_SHARD_SET__INIT;
+    Goblin__Proto__Placement__ClusterWithShardSet *owners = &owner;
+    owner.n_shards = SHARDS;
+    owner.shards = shards;
+    owner.cluster = cluster;
+    Goblin__Proto__Placement__PlacementMap map = GOBLIN__PROTO__PLACEMENT__PLACEMENT_MAP__INIT;
+    map.n_clusterwithshards = 1;
+    map.clusterwithshards = &owners;
+    Goblin__Proto__Cluster__ClusterAddressSet all =
+        GOBLIN__PROTO__CLUSTER__CLUSTER_ADDRESS_SET__INIT;
+    all.n_clusters = 1;
+    all.clusters = &cluster;
+    Goblin__Proto__Placement placement = GOBLIN__PROTO__PLACEMENT__INIT;
+    placement.placementmap = &map;
+    placement.allclusters = &all;
+
+    Goblin__Proto__RouteInfo route = GOBLIN__PROTO__ROUTE_INFO__INIT;
+    route.version = addresses->status.route_version;
+    route.partitioninfo = &partition;
+    route.placementinfo = &placement;
+    Goblin__Proto__Router__Response response = GOBLIN__PROTO__ROUTER__RESPONSE__INIT;
+    response.header = header;
+    response.routeinfo = &route;
+    gb_grpc_reply(call, &response.base);
+}
+
+static void router(struct gb_grpc_call *call, const void *request, struct gb_rpc_arena *arena)
+{
+    (void)request;
+    struct addresses addresses;
+    list_members(&addresses, call);
+    Goblin__Proto__Shard__ShardInfo **shards = list_shards(arena);
+    const struct gb_kv_answer answer = {
+        .status = addresses.cluster.n_servers > 0 ? GOBLIN_OK : GB_KV_EUNAVAILABLE,
+        .latest_version = addresses.status.version,
+        .leader = addresses.status.leader,
+    };
+    Goblin__Proto__ResponseHeader header;
+    char leader[GB_GRPC_ID_TEXT];
+    if (shards == NULL) {
+        gb_grpc_finish_no_memory(call);
+    } else if (gb_grpc_accept_answer(call, &answer, &header, leader)) {
+        reply_route(call, &header, &addresses, shards);
+    }
+}
+
+const struct gb_grpc_method gb_grpc_route_methods[] = {
+    {"/goblin.proto.KVManager/Router", GB_ROLE_READ, GB_METRICS_OP_other,
+     &goblin__proto__router__request__descriptor, router, false},
+    {0},
+};

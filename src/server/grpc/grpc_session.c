@@ -1,0 +1,281 @@
+/* A gRPC connection: bytes to and from nghttp2, and the limits that keep a client from flooding. */
+#include "server/grpc/grpc_session.h"
+
+#include <errno.h>
+
+#include "base/bits.h"
+
+#define SESSION_BYTES     (40 * GB_KIB) /* nghttp2's frame buffer and header tables */
+#define CONNECTION_WINDOW (8 << 20) /* streams are what limits memory; this only must not slow */
+#define RESETS_PER_SECOND (GB_GRPC_STREAMS_MAX + 100)
+#define INPUT_SLICE_BYTES (16 * GB_KIB) /* between two looks at how much output is unsent */
+
+/* ---- output -------------------------------------------------------------------------------- */
+
+void gb_grpc_session_mark(struct gb_grpc_session *session)
+{
+    gb_conn_flush_soon(session->conn);
+}
+
+void gb_grpc_session_flush(struct gb_grpc_session *session)
+{
+    session->has_events = false;
+    while (session->greeted && session->h2 != NULL && !gb_conn_full(session->conn)) {
+        const uint8_t *data = NULL;
+        ssize_t len = nghttp2_session_mem_send(session->h2, &data);
+        if (len < 0) {
+            gb_conn_cut(session->conn, GB_CONN_END_session);
+        } else if (len > 0) {
+            gb_conn_append(session->conn, data, (size_t)len);
+        } else {
+            if (!nghttp2_session_want_read(session->h2) &&
+                !nghttp2_session_want_write(session->h2)) {
+                gb_conn_finish(session->conn);
+            }
+            return;
+        }
+    }
+}
+
+static void say_goodbye(struct gb_grpc_session *session)
+{
+    (void)nghttp2_submit_goaway(session->h2, NGHTTP2_FLAG_NONE,
+                                nghttp2_session_get_last_proc_stream_id(session->h2),
+                                NGHTTP2_NO_ERROR, NULL, 0);
+}
+
+void gb_grpc_session_drain(struct gb_grpc_session *session)
+{
+    for (struct gb_grpc_call *call = session->calls; call != NULL; call = call->next) {
+        if (call->on_tick != NULL || (call->method != NULL && call->method->streams)) {
+            gb_grpc_finish(call, GB_RPC_UNAVAILABLE, "the node is shutting down");
+        }
+    }
+    if (session->greeted) {
+        say_goodbye(session);
+        gb_grpc_session_flush(session);
+    }
+}
+
+/* ---- nghttp2's callbacks ------------------------------------------------------------------- */
+
+static struct gb_grpc_call *call_of(nghttp2_session *h2, int32_t stream_id)
+{
+    return nghttp2_session_get_stream_user_data(h2, stream_id);
+}
+
+static bool is_request(const nghttp2_frame *frame)
+{
+    return frame->hd.type == NGHTTP2_HEADERS && frame->headers.cat == NGHTTP2_HCAT_REQUEST;
+}
+
+static int on_begin_headers(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
+{
+    struct gb_grpc_session *session = arg;
+    if (!is_request(frame)) {
+        return 0;
+    }
+    /* A cancelled call still costs work until the backend has answered it. */
+    struct gb_grpc_call *call = session->call_count < 2 * GB_GRPC_STREAMS_MAX
+                                    ? gb_grpc_call_create(session, frame->hd.stream_id)
+                                    : NULL;
+    session->headers = (struct gb_grpc_headers){0};
+    int rc = call != NULL ? nghttp2_session_set_stream_user_data(h2, frame->hd.stream_id, call)
+                          : nghttp2_submit_rst_stream(h2, NGHTTP2_FLAG_NONE, frame->hd.stream_id,
+                                                      NGHTTP2_REFUSED_STREAM);
+    return rc == 0 ? 0 : NGHTTP2_ERR_CALLBACK_FAILURE;
+}
+
+static struct gb_http_text text_of(nghttp2_rcbuf *buffer)
+{
+    nghttp2_vec bytes = nghttp2_rcbuf_get_buf(buffer);
+    return (struct gb_http_text){(const char *)bytes.base, bytes.len};
+}
+
+static int on_header(nghttp2_session *h2, const nghttp2_frame *frame, nghttp2_rcbuf *name,
+                     nghttp2_rcbuf *value, uint8_t flags, void *arg)
+{
+    (void)flags;
+    (void)arg;
+    struct gb_grpc_call *call = call_of(h2, frame->hd.stream_id);
+    if (call != NULL && is_request(frame)) {
+        gb_grpc_headers_add(call, text_of(name), text_of(value));
+    }
+    return 0;
+}
+
+static int on_data(nghttp2_session *h2, uint8_t flags, int32_t stream_id, const uint8_t *data,
+                   size_t len, void *arg)
+{
+    (void)flags;
+    (void)arg;
+    struct gb_grpc_call *call = call_of(h2, stream_id);
+    if (call != NULL) {
+        gb_grpc_input_add(call, data, len);
+    }
+    return nghttp2_session_consume_connection(h2, len) == 0 ? 0 : NGHTTP2_ERR_CALLBACK_FAILURE;
+}
+
+static bool ends_stream(const nghttp2_frame *frame)
+{
+    return (frame->hd.type == NGHTTP2_HEADERS || frame->hd.type == NGHTTP2_DATA) &&
+           (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
+}
+
+static int on_frame_received(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
+{
+    (void)arg;
+    struct gb_grpc_call *call = call_of(h2, frame->hd.stream_id);
+    if (call != NULL && is_request(frame)) {
+        gb_grpc_headers_end(call);
+    }
+    if (call != NULL && ends_stream(frame)) {
+        gb_grpc_input_end(call);
+    }
+    return 0;
+}
+
+/* After a complete response, a client that is still sending is told to stop (RFC 9113, 8.1). */
+static int on_frame_sent(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
+{
+    (void)arg;
+    if (ends_stream(frame) &&
+        nghttp2_session_get_stream_remote_close(h2, frame->hd.stream_id) == 0 &&
+        nghttp2_submit_rst_stream(h2, NGHTTP2_FLAG_NONE, frame->hd.stream_id, NGHTTP2_NO_ERROR) !=
+            0) {
+        return NGHTTP2_ERR_CALLBACK_FAILURE;
+    }
+    return 0;
+}
+
+static void count_reset(struct gb_grpc_session *session)
+{
+    int64_t now_ms = session->home->loop->now_ms;
+    if (now_ms - session->resets_since_ms >= 1000) {
+        session->resets_since_ms = now_ms;
+        session->resets = 0;
+    }
+    if (++session->resets > RESETS_PER_SECOND) {
+        (void)nghttp2_session_terminate_session(session->h2, NGHTTP2_ENHANCE_YOUR_CALM);
+    }
+}
+
+static int on_stream_closed(nghttp2_session *h2, int32_t stream_id, uint32_t code, void *arg)
+{
+    struct gb_grpc_call *call = call_of(h2, stream_id);
+    if (code != NGHTTP2_NO_ERROR || call == NULL || !call->finished) {
+        count_reset(arg);
+    }
+    if (call != NULL) {
+        gb_grpc_call_close(call);
+    }
+    return 0;
+}
+
+/* ---- the connection's callbacks ------------------------------------------------------------ */
+
+static int create_h2(struct gb_grpc_session *session)
+{
+    nghttp2_session_callbacks *callbacks = NULL;
+    nghttp2_option *options = NULL;
+    nghttp2_session *h2 = NULL;
+    int rc = nghttp2_session_callbacks_new(&callbacks);
+    if (rc == 0) {
+        rc = nghttp2_option_new(&options);
+    }
+    if (rc == 0) {
+        nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks, on_begin_headers);
+        nghttp2_session_callbacks_set_on_header_callback2(callbacks, on_header);
+        nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_data);
+        nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, on_frame_received);
+        nghttp2_session_callbacks_set_on_frame_send_callback(callbacks, on_frame_sent);
+        nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_stream_closed);
+        nghttp2_option_set_no_auto_window_update(options, 1);
+        nghttp2_option_set_no_closed_streams(options, 1);
+        rc = nghttp2_session_server_new2(&h2, callbacks, session, options);
+    }
+    nghttp2_option_del(options);
+    nghttp2_session_callbacks_del(callbacks);
+    session->h2 = rc == 0 ? h2 : NULL;
+    return rc;
+}
+
+static int on_open(struct gb_conn *conn)
+{
+    static const nghttp2_settings_entry settings[] = {
+        {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, GB_GRPC_STREAMS_MAX},
+        {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, GB_GRPC_HEADERS_MAX},
+    };
+    struct gb_grpc_session *session = gb_conn_state(conn);
+    struct gb_loop *loop = gb_conn_loop(conn);
+    session->conn = conn;
+    session->home = gb_loop_protocol_state(loop, gb_conn_listener(conn)->protocol);
+    gb_limits_take_fixed(loop->limits, SESSION_BYTES);
+    /* The settings go out with the answer to the client's preface, so after a TLS handshake. */
+    int rc = create_h2(session);
+    if (rc == 0) {
+        rc = nghttp2_submit_settings(session->h2, NGHTTP2_FLAG_NONE, settings, 2);
+    }
+    if (rc == 0) {
+        rc = nghttp2_session_set_local_window_size(session->h2, NGHTTP2_FLAG_NONE, 0,
+                                                   CONNECTION_WINDOW);
+    }
+    return rc == 0 ? GOBLIN_OK : -ENOMEM;
+}
+
+static ptrdiff_t on_bytes(struct gb_conn *conn, const unsigned char *data, size_t len)
+{
+    struct gb_grpc_session *session = gb_conn_state(conn);
+    session->greeted = true;
+    len = gb_min(len, INPUT_SLICE_BYTES);
+    if (nghttp2_session_mem_recv(session->h2, data, len) < 0) {
+        gb_metrics_add(gb_conn_loop(conn)->metrics, GB_METRICS_bad_requests, 1);
+        return GB_CONN_CLOSE;
+    }
+    gb_grpc_session_flush(session);
+    return (ptrdiff_t)len;
+}
+
+static void on_flush(struct gb_conn *conn)
+{
+    gb_grpc_session_flush(gb_conn_state(conn));
+}
+
+static void on_cut(struct gb_conn *conn, enum gb_conn_end why)
+{
+    struct gb_grpc_session *session = gb_conn_state(conn);
+    if (why == GB_CONN_END_idle) {
+        say_goodbye(session);
+        gb_grpc_session_flush(session);
+    }
+}
+
+static bool is_busy(const struct gb_conn *conn)
+{
+    const struct gb_grpc_session *session = gb_conn_state((struct gb_conn *)(uintptr_t)conn);
+    return session->calls != NULL;
+}
+
+static void on_close(struct gb_conn *conn)
+{
+    struct gb_grpc_session *session = gb_conn_state(conn);
+    struct gb_loop *loop = gb_conn_loop(conn);
+    nghttp2_session_del(session->h2);
+    session->h2 = NULL;
+    while (session->calls != NULL) {
+        gb_grpc_call_close(session->calls);
+    }
+    gb_limits_unfix(loop->limits, SESSION_BYTES);
+    gb_loop_give_bytes(loop, SESSION_BYTES);
+}
+
+const struct gb_conn_ops gb_grpc_session_ops = {
+    .state_bytes = sizeof(struct gb_grpc_session),
+    .on_open = on_open,
+    .on_bytes = on_bytes,
+    .on_drained = on_flush,
+    .on_flush = on_flush,
+    .on_cut = on_cut,
+    .is_busy = is_busy,
+    .on_close = on_close,
+};

@@ -1,0 +1,224 @@
+/* KVStore.Watch: one watch of exact keys on a stream. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/bits.h"
+#include "generated/goblin_kv.pb-c.h"
+#include "server/grpc/grpc_kv.h"
+
+#define HEARTBEAT_MS 30000
+
+struct key {
+    struct goblin_slice key;
+    uint64_t version; /* that the client has; 0: none */
+};
+
+/* In a buffer of the network budget, followed by the bytes of the keys. */
+struct watch {
+    struct gb_watch watch;
+    bool active;
+    bool retrieves;
+    uint64_t newest_known; /* the highest version of `keys` */
+    uint64_t latest_version;
+    char id[48];
+    size_t key_count;
+    struct key keys[];
+};
+
+static struct watch *watch_of(const struct gb_grpc_call *call)
+{
+    struct gb_grpc_buffer *buffer = call->state;
+    return (struct watch *)(void *)buffer->bytes;
+}
+
+static void send_changes(struct gb_grpc_call *call, Goblin__Proto__Watch__Change **changes,
+                         size_t count)
+{
+    const struct watch *watch = watch_of(call);
+    Goblin__Proto__ResponseHeader header = GOBLIN__PROTO__RESPONSE_HEADER__INIT;
+    Goblin__Proto__Watch__Response message = GOBLIN__PROTO__WATCH__RESPONSE__INIT;
+    header.code = GOBLIN__PROTO__RESPONSE_CODE__OK;
+    header.latestversion = watch->latest_version;
+    message.header = &header;
+    message.watchid = gb_rpc_text(watch->id);
+    message.n_changes = count;
+    message.changes = changes;
+    gb_grpc_send(call, &message.base);
+    gb_grpc_note_event(call);
+    gb_grpc_tick_in(call, HEARTBEAT_MS);
+}
+
+static void send_heartbeat(struct gb_grpc_call *call)
+{
+    Goblin__Proto__Watch__Change change = GOBLIN__PROTO__WATCH__CHANGE__INIT;
+    change.eventtype = GOBLIN__PROTO__WATCH__EVENT_TYPE__HEARTBEAT;
+    send_changes(call, (Goblin__Proto__Watch__Change *[]){&change}, 1);
+}
+
+/* Whether the client said that it has this change already. A delete follows the version that it
+ * carries. */
+static bool is_known(const struct watch *watch, const struct gb_watch_event *event)
+{
+    uint64_t version = event->version + event->deleted;
+    for (size_t i = 0; version <= watch->newest_known && i < watch->key_count; i++) {
+        if (gb_rpc_equal(gb_rpc_bytes(watch->keys[i].key), gb_rpc_bytes(event->key))) {
+            return version <= watch->keys[i].version;
+        }
+    }
+    return false;
+}
+
+static void on_event(struct gb_watch *backend_watch, const struct gb_watch_event *event)
+{
+    struct gb_grpc_call *call = backend_watch->arg;
+    struct watch *watch = watch_of(call);
+    if (event == NULL) {
+        gb_grpc_finish(call, GB_RPC_UNAVAILABLE, "the watch has lost events");
+        return;
+    }
+    if (call->finished || is_known(watch, event)) {
+        return;
+    }
+    Goblin__Proto__Watch__Change change = GOBLIN__PROTO__WATCH__CHANGE__INIT;
+    change.key = gb_rpc_bytes(event->key);
+    change.value = gb_rpc_bytes(event->value);
+    change.version = event->version;
+    change.eventtype = event->deleted ? GOBLIN__PROTO__WATCH__EVENT_TYPE__DELETED
+                                      : GOBLIN__PROTO__WATCH__EVENT_TYPE__OVERWRITTEN;
+    watch->latest_version = gb_max(watch->latest_version, event->version);
+    send_changes(call, (Goblin__Proto__Watch__Change *[]){&change}, 1);
+}
+
+/* The first response: the state of the keys that were asked for, or that have changed. */
+static void send_state(struct gb_grpc_call *call, const struct gb_kv_result *results)
+{
+    const struct watch *watch = watch_of(call);
+    struct gb_rpc_arena arena;
+    gb_rpc_arena_init(&arena, 0);
+    Goblin__Proto__Watch__Change *changes =
+        gb_rpc_alloc(&arena, watch->key_count, sizeof(*changes));
+    Goblin__Proto__Watch__Change **pointers =
+        gb_rpc_alloc(&arena, watch->key_count, sizeof(void *));
+    size_t count = 0;
+    for (size_t i = 0; i < watch->key_count && !arena.exhausted; i++) {
+        const struct key *key = &watch->keys[i];
+        bool exists = results[i].result == GOBLIN_OK;
+        bool outdated = key->version != 0 && (!exists || results[i].info.version > key->version);
+        if (!watch->retrieves && !outdated) {
+            continue;
+        }
+        Goblin__Proto__Watch__Change *change = pointers[count++] = &changes[i];
+        goblin__proto__watch__change__init(change);
+        change->key = gb_rpc_bytes(key->key);
+        change->eventtype = GOBLIN__PROTO__WATCH__EVENT_TYPE__INIT_NOTEXIST;
+        if (exists) {
+            change->eventtype = GOBLIN__PROTO__WATCH__EVENT_TYPE__INIT_EXIST;
+            change->value = gb_rpc_bytes(results[i].value);
+            change->version = results[i].info.version;
+        }
+    }
+    if (arena.exhausted) {
+        gb_grpc_finish_no_memory(call);
+    } else {
+        send_changes(call, pointers, count);
+    }
+    gb_rpc_arena_fini(&arena);
+}
+
+static void started(struct gb_transaction *transaction, const struct gb_kv_answer *answer)
+{
+    struct gb_grpc_call *call = transaction->arg;
+    struct watch *watch = watch_of(call);
+    Goblin__Proto__ResponseHeader header;
+    char leader[GB_GRPC_ID_TEXT];
+    watch->active = answer->status == GOBLIN_OK;
+    watch->latest_version = answer->latest_version;
+    if (gb_grpc_accept_answer(call, answer, &header, leader)) {
+        send_state(call, answer->results);
+    }
+    gb_grpc_release(call);
+}
+
+static void on_free(struct gb_grpc_call *call)
+{
+    struct watch *watch = watch_of(call);
+    if (watch->active) {
+        gb_grpc_backend(call)->unwatch(call->loop, &watch->watch);
+    }
+    gb_grpc_buffer_destroy(call->loop, call->state);
+}
+
+/* NULL without memory. */
+static struct watch *create(struct gb_grpc_call *call,
+                            const Goblin__Proto__Watch__CreateRequest *request)
+{
+    size_t size = sizeof(struct watch) + request->n_entries * sizeof(struct key);
+    for (size_t i = 0; i < request->n_entries; i++) {
+        size += request->entries[i]->key.len;
+    }
+    call->state = gb_grpc_buffer_create(call->loop, size);
+    if (call->state == NULL) {
+        return NULL;
+    }
+    struct watch *watch = watch_of(call);
+    *watch = (struct watch){
+        .watch = {.on_event = on_event, .arg = call},
+        .retrieves = request->retrieveonconnected,
+        .key_count = request->n_entries,
+    };
+    (void)snprintf(watch->id, sizeof(watch->id), "%" PRIx64 "-%u-%" PRIx32, call->begun_ns,
+                   call->loop->number, (uint32_t)call->stream_id);
+    unsigned char *bytes = (unsigned char *)&watch->keys[watch->key_count];
+    for (size_t i = 0; i < watch->key_count; i++) {
+        const Goblin__Proto__Read__Entry *entry = request->entries[i];
+        if (entry->key.len > 0) {
+            memcpy(bytes, entry->key.data, entry->key.len);
+        }
+        watch->keys[i] = (struct key){{bytes, entry->key.len}, entry->version};
+        watch->newest_known = gb_max(watch->newest_known, entry->version);
+        bytes += entry->key.len;
+    }
+    call->on_tick = send_heartbeat;
+    call->on_free = on_free;
+    return watch;
+}
+
+static void handle_watch(struct gb_grpc_call *call, const void *arg, struct gb_rpc_arena *arena)
+{
+    const Goblin__Proto__Watch__Request *message = arg;
+    if (call->requests > 1) {
+        gb_grpc_finish(call, GB_RPC_OK, NULL);
+        return;
+    }
+    if (message->kind_case != GOBLIN__PROTO__WATCH__REQUEST__KIND_CREATE_REQ ||
+        message->createreq->n_entries == 0 || message->createreq->n_entries > GB_KV_ITEMS_MAX) {
+        gb_grpc_refuse(call, "a watch starts with a createReq of 1 to 4,096 entries");
+        return;
+    }
+    struct gb_kv_op *ops = gb_rpc_alloc(arena, message->createreq->n_entries, sizeof(*ops));
+    struct watch *watch = ops != NULL ? create(call, message->createreq) : NULL;
+    if (watch == NULL) {
+        gb_grpc_finish_no_memory(call);
+        return;
+    }
+    for (size_t i = 0; i < watch->key_count; i++) {
+        bool wants_value = watch->retrieves || watch->keys[i].version != 0;
+        ops[i] = (struct gb_kv_op){
+            .kind = GB_KV_GET,
+            .options = wants_value ? GB_KV_WANT_VALUE : 0,
+            .key = watch->keys[i].key,
+        };
+    }
+    call->transaction = (struct gb_transaction){
+        .request = {.ops = ops, .op_count = watch->key_count},
+        .watch = &watch->watch,
+        .done = started,
+    };
+    (void)gb_grpc_submit(call, message->header);
+}
+
+const struct gb_grpc_method gb_grpc_watch_methods[] = {
+    {"/goblin.proto.KVStore/Watch", GB_ROLE_READ, GB_METRICS_OP_other,
+     &goblin__proto__watch__request__descriptor, handle_watch, true},
+    {0},
+};

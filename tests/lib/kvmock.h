@@ -1,0 +1,34 @@
+/*
+ * A replicated backend without a cluster, for tests of the gRPC transport. It stores nothing: every
+ * operation succeeds with version 7, and a read gives its key as the value.
+ */
+#ifndef GB_TESTS_KVMOCK_H
+#define GB_TESTS_KVMOCK_H
+
+#include "lib/serve.h"
+
+/* Makes the next start of `serve` a gRPC server over the mock, with one loop. */
+void gb_kvmock_use(struct gb_serve *serve);
+
+/* ---- a client that writes frames by hand --------------------------------------------------- */
+
+enum { GB_H2_DATA = 0, GB_H2_HEADERS = 1, GB_H2_RESET = 3, GB_H2_SETTINGS = 4, GB_H2_GOAWAY = 7 };
+enum { GB_H2_END_STREAM = 1, GB_H2_END_HEADERS = 4, GB_H2_PAYLOAD_MAX = 16384 };
+
+struct gb_h2_frame {
+    uint8_t type;
+    uint8_t flags;
+    uint32_t stream;
+    size_t len;
+    const unsigned char *payload;
+};
+
+/* These three return false if the server has closed the connection. */
+bool gb_h2_greet(int fd);
+bool gb_h2_send(int fd, const struct gb_h2_frame *frame);
+bool gb_h2_begin_call(int fd, uint32_t stream, const char *path);
+
+/* The payload lives until the next call. False at the end of the connection. */
+bool gb_h2_receive(int fd, struct gb_h2_frame *frame);
+
+#endif
