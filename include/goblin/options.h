@@ -69,6 +69,10 @@ typedef void (*goblin_log_fn)(void *arg, enum goblin_log_level level, const char
 /* Milliseconds since 1970-01-01 UTC; expiry is judged by it. Threads: any. Must not block. */
 typedef int64_t (*goblin_clock_fn)(void *arg);
 
+/* An object cannot be read and is about to be dropped: no read misses it before this has returned.
+ * Threads: any. Must be quick, and must not call into any store. */
+typedef void (*goblin_loss_fn)(void *arg, const void *key, size_t key_len);
+
 struct goblin_options {
     /* Where. One directory per drive, each on a file system of its own for the most speed.
      * Borrowed for the call. An empty or absent directory is made a store only with `create`. */
@@ -132,6 +136,13 @@ struct goblin_options {
     void *log_arg;
     goblin_clock_fn clock; /* NULL: CLOCK_REALTIME */
     void *clock_arg;
+
+    /* Since 0.2, for stores that are copies of others. */
+    goblin_loss_fn on_loss; /* NULL: losses are only logged and counted */
+    void *on_loss_arg;
+    bool keep_expired; /* nothing expires: the caller judges `expires_ms` and deletes */
+    bool preallocate;  /* open makes every segment file, or fails with -ENOSPC */
+    uint8_t reserved[6];
 };
 
 #ifdef __cplusplus

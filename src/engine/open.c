@@ -244,6 +244,13 @@ static void warn_of_buffering(const struct goblin *store)
     }
 }
 
+static int preallocate(struct goblin *store, struct goblin_error *error)
+{
+    int rc = gb_segments_prepare(&store->segments, store->segments.count);
+    return rc < 0 ? gb_explain_fail(error, rc, "allocating all segments: %s", goblin_strerror(rc))
+                  : 0;
+}
+
 static int build(struct goblin *store, const struct goblin_options *options,
                  const struct gb_refusals *refusals, struct goblin_error *error)
 {
@@ -295,6 +302,9 @@ static int build(struct goblin *store, const struct goblin_options *options,
             gb_headers_mend(store);
             gb_resume_if_stalled(store);
         }
+    }
+    if (rc == 0 && options->preallocate && !options->read_only) {
+        rc = preallocate(store, error);
     }
     count_opening(store);
     return rc;

@@ -2,6 +2,7 @@
 #include "proto/kv.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "proto/kv_meta.h"
@@ -120,4 +121,10 @@ int gb_kv_member_parse(struct gb_kv_member *member, const char *text)
         valid = parse_address(member->grpc, grpc, strlen(grpc));
     }
     return valid ? GOBLIN_OK : -EINVAL;
+}
+
+void gb_kv_member_format(char text[GB_KV_MEMBER_TEXT], const struct gb_kv_member *member)
+{
+    (void)snprintf(text, GB_KV_MEMBER_TEXT, "%llu=%s%s%s", (unsigned long long)member->id,
+                   member->peer, member->grpc[0] != '\0' ? "," : "", member->grpc);
 }

@@ -151,6 +151,8 @@ struct gb_kv_members {
 
 /* "ID=PEER_HOST:PORT[,GRPC_HOST:PORT]", as a voter. GOBLIN_OK or -EINVAL. */
 int gb_kv_member_parse(struct gb_kv_member *member, const char *text);
+#define GB_KV_MEMBER_TEXT (2 * GB_KV_ADDRESS_MAX + 24)
+void gb_kv_member_format(char text[GB_KV_MEMBER_TEXT], const struct gb_kv_member *member);
 
 enum gb_kv_admin_kind {
     GB_KV_ADMIN_ADD,     /* `member`, as a standby */

@@ -79,7 +79,8 @@ static void judge(void *arg, int result, const struct goblin_info *info)
     struct look *look = arg;
     struct gb_check *check = look->tour->check;
     look->busy = false;
-    if (result == GOBLIN_MISS && gb_expired(look->info.expires_ms, gb_store_now_ms(check->store))) {
+    if (result == GOBLIN_MISS &&
+        gb_expired(look->info.expires_ms, gb_store_expiry_now_ms(check->store))) {
         check->result->expired++;
         return;
     }

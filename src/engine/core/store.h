@@ -142,6 +142,12 @@ static inline int64_t gb_store_now_ms(const struct goblin *store)
     return store->options.clock(store->options.clock_arg);
 }
 
+/* The time by which expiry is judged. */
+static inline int64_t gb_store_expiry_now_ms(const struct goblin *store)
+{
+    return store->options.keep_expired ? INT64_MIN : gb_store_now_ms(store);
+}
+
 static inline uint64_t gb_store_next_sequence(struct goblin *store)
 {
     return atomic_fetch_add_explicit(&store->sequence, 1, memory_order_relaxed) + 1;
@@ -191,7 +197,7 @@ static inline bool gb_expired(int64_t expires_ms, int64_t now_ms)
 /* The clock is asked only about what expires at all. */
 static inline bool gb_store_expired(const struct goblin *store, int64_t expires_ms)
 {
-    return expires_ms != 0 && gb_expired(expires_ms, gb_store_now_ms(store));
+    return expires_ms != 0 && gb_expired(expires_ms, gb_store_expiry_now_ms(store));
 }
 
 static inline int gb_check_key(struct goblin_slice key)
@@ -235,6 +241,14 @@ void gb_store_poke(struct goblin *store, uint32_t whom);
  * threads, and the caller has made their round. No lock is held. */
 bool gb_store_ask_cleaner(struct goblin *store);
 
+/* Before an unreadable object is dropped or reported as a miss. */
+static inline void gb_store_tell_loss(const struct goblin *store, const void *key, size_t key_len)
+{
+    if (store->options.on_loss != NULL) {
+        store->options.on_loss(store->options.on_loss_arg, key, key_len);
+    }
+}
+
 /* Takes the item out of the index with all its accounts; the bucket is locked and `locked` has
  * found it. */
 void gb_store_forget_locked(struct goblin *store, struct gb_locked *locked,
@@ -243,7 +257,8 @@ void gb_store_forget_locked(struct goblin *store, struct gb_locked *locked,
 /* An object expires then from now on (0: never). Until one does nobody looks for the expired. */
 static inline void gb_store_note_expiry(struct goblin *store, int64_t expires_ms)
 {
-    if (expires_ms != 0 && !atomic_load_explicit(&store->expiring, memory_order_relaxed)) {
+    if (expires_ms != 0 && !store->options.keep_expired &&
+        !atomic_load_explicit(&store->expiring, memory_order_relaxed)) {
         atomic_store_explicit(&store->expiring, true, memory_order_relaxed);
     }
 }
@@ -267,25 +282,5 @@ void gb_store_move_locked(struct goblin *store, struct gb_item *item, uint64_t p
 /* Both at once, without touching what an overwrite leaves as it was. */
 void gb_store_disk_replaced(struct goblin *store, const struct gb_item *old,
                             const struct gb_item *item);
-
-/* A public view of an item. Acquire: pairs with the release store in gb_item_amend; beside a
- * version nothing is older than it, so that whoever swaps by version has not judged by the past. */
-static inline void gb_item_describe(const struct gb_item *item, struct goblin_info *info)
-{
-    uint64_t version = atomic_load_explicit(&item->version, memory_order_acquire);
-    uint64_t packed = atomic_load_explicit(&item->expiry_meta, memory_order_relaxed);
-    uint32_t meta_len = gb_meta_len_of(packed);
-    uint32_t resident = gb_item_resident(item);
-    *info = (struct goblin_info){
-        .size = gb_item_size(item) - meta_len,
-        .version = version,
-        .expires_ms = gb_expiry_of(packed),
-        .resident = resident > meta_len ? resident - meta_len : 0,
-        .flags = atomic_load_explicit(&item->flags, memory_order_relaxed),
-        .meta_len = (uint16_t)meta_len,
-        .marks = gb_marks_of(packed),
-        .accesses = atomic_load_explicit(&item->heat, memory_order_relaxed) >> 4,
-    };
-}
 
 #endif

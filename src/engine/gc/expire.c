@@ -21,7 +21,7 @@ struct harvest {
 static bool is_expired(struct goblin *store, const struct gb_item *item)
 {
     int64_t expires = gb_expiry_of(atomic_load_explicit(&item->expiry_meta, memory_order_relaxed));
-    return gb_expired(expires, gb_store_now_ms(store));
+    return gb_expired(expires, gb_store_expiry_now_ms(store));
 }
 
 /* A crash that takes it back, with a batch, brings back what was there before: no record may say

@@ -53,6 +53,9 @@ static void let_go(struct goblin *store, struct gb_locked *locked, const struct 
     if (reason != GB_COUNT_left_expired) {
         atomic_store_explicit(&store->forgetful, true, memory_order_relaxed);
     }
+    if (reason == GB_COUNT_left_bad) {
+        gb_store_tell_loss(store, item->key, gb_item_key_len(item));
+    }
     if (reason == GB_COUNT_left_disk) {
         gb_evict_locked(store, locked, item, GOBLIN_EVICTION_DISK);
     } else {
@@ -88,7 +91,7 @@ static enum fate judge(struct reclaim *reclaim, const struct gb_entry *entry)
         uint32_t epoch = atomic_load_explicit(&store->residency.epoch, memory_order_relaxed);
         uint8_t heat = atomic_load_explicit(&item->heat, memory_order_relaxed);
         uint64_t expiry = atomic_load_explicit(&item->expiry_meta, memory_order_relaxed);
-        bool expired = gb_expired(gb_expiry_of(expiry), gb_store_now_ms(store));
+        bool expired = gb_expired(gb_expiry_of(expiry), gb_store_expiry_now_ms(store));
         bool liked = !extents && gb_heat_count(heat, epoch) > 0 &&
                      gb_span(record->key_len, gb_item_size(item)) <= reclaim->budget;
         fate = !expired && (!reclaim->victim.evict || liked) ? MOVES : LEFT;

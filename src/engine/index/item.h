@@ -23,6 +23,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include <goblin/goblin.h>
+
 #include "base/bits.h"
 #include "engine/format/format.h"
 
@@ -193,6 +195,26 @@ static inline uint32_t gb_item_footprint(const struct gb_item *item)
 {
     return gb_item_footprint_for(gb_item_key_len(item), gb_item_side_len(item),
                                  gb_item_resident(item));
+}
+
+/* A public view of an item. Acquire: pairs with the release store in gb_item_amend; beside a
+ * version nothing is older than it, so that whoever swaps by version has not judged by the past. */
+static inline void gb_item_describe(const struct gb_item *item, struct goblin_info *info)
+{
+    uint64_t version = atomic_load_explicit(&item->version, memory_order_acquire);
+    uint64_t packed = atomic_load_explicit(&item->expiry_meta, memory_order_relaxed);
+    uint32_t meta_len = gb_meta_len_of(packed);
+    uint32_t resident = gb_item_resident(item);
+    *info = (struct goblin_info){
+        .size = gb_item_size(item) - meta_len,
+        .version = version,
+        .expires_ms = gb_expiry_of(packed),
+        .resident = resident > meta_len ? resident - meta_len : 0,
+        .flags = atomic_load_explicit(&item->flags, memory_order_relaxed),
+        .meta_len = (uint16_t)meta_len,
+        .marks = gb_marks_of(packed),
+        .accesses = atomic_load_explicit(&item->heat, memory_order_relaxed) >> 4,
+    };
 }
 
 #endif

@@ -208,6 +208,7 @@ static void drop_bad(struct gb_get *get, const struct gb_piece *piece, int reaso
         offset = piece->at;
     }
     gb_store_read_failed(store, segment, offset, reason);
+    gb_store_tell_loss(store, get->key.data, get->key.len);
     if (store->options.read_only) {
         return;
     }

@@ -30,7 +30,7 @@ static void catch_item(void *arg, struct gb_locked *locked, struct gb_item *item
     struct catch *catch = arg;
     struct caught entry = {.key_len = gb_item_key_len(item)};
     gb_item_describe(item, &entry.info);
-    if (gb_expired(entry.info.expires_ms, gb_store_now_ms(catch->store))) {
+    if (gb_expired(entry.info.expires_ms, gb_store_expiry_now_ms(catch->store))) {
         return;
     }
     size_t need = sizeof(entry) + entry.key_len;

@@ -323,7 +323,7 @@ int gb_native_stat(struct goblin *store, struct goblin_slice key, struct goblin_
         return rc;
     }
     uint64_t hash = gb_index_hash(key.data, key.len);
-    int64_t now = gb_store_now_ms(store);
+    int64_t now = gb_store_expiry_now_ms(store);
     int answer = GOBLIN_MISS;
     gb_rcu_read_lock();
     struct gb_glimpse glimpse;

@@ -120,8 +120,9 @@ struct gb_stream {
     int result;
     uint64_t version;
 
-    struct gb_loop *loop; /* the backend's from here on */
-    struct goblin_writer *writer;
+    struct gb_loop *loop;         /* the backend's from here on */
+    struct goblin_writer *writer; /* the local backend's */
+    void *spool;                  /* a node's */
     struct gb_job job;
     struct gb_stream *next;
     struct gb_stream *prev;

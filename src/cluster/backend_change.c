@@ -1,0 +1,129 @@
+/* The changes and edits of memcached and HTTP, as transactions of one operation. */
+#include <errno.h>
+#include <stdlib.h>
+
+#include "base/bits.h"
+#include "cluster/run.h"
+#include "server/backend/backend_local.h"
+
+/* ---- changes ------------------------------------------------------------------------------- */
+
+/* An expiry travels as a length: this node's clock may differ from the cluster's. */
+static int64_t ttl_of(const struct gb_loop *loop, int64_t expires_ms)
+{
+    if (expires_ms == 0 || expires_ms <= loop->wall_ms) {
+        return expires_ms == 0 ? 0 : -1;
+    }
+    return (int64_t)gb_min((uint64_t)(expires_ms - loop->wall_ms), GB_KV_TTL_MS_MAX);
+}
+
+static struct gb_kv_op op_of_amendment(const struct gb_loop *loop,
+                                       const struct goblin_amendment *amendment)
+{
+    return (struct gb_kv_op){
+        .kind = GB_KV_AMEND,
+        .options = ((amendment->what & GOBLIN_AMEND_EXPIRES) != 0 ? GB_KV_SET_TTL : 0u) |
+                   ((amendment->what & GOBLIN_AMEND_FLAGS) != 0 ? GB_KV_SET_FLAGS : 0u) |
+                   ((amendment->what & GOBLIN_AMEND_VERSION) != 0 ? GB_KV_NEW_VERSION : 0u),
+        .condition = amendment->condition,
+        .number = amendment->if_version,
+        .ttl_ms = ttl_of(loop, amendment->expires_ms),
+        .flags = amendment->flags,
+        .marks = amendment->marks_set,
+        .marks_clear = amendment->marks_clear,
+    };
+}
+
+static struct gb_kv_op op_of(const struct gb_loop *loop, const struct gb_change *change)
+{
+    const struct goblin_put_options *options = &change->options;
+    struct gb_kv_op op = {.kind = GB_KV_AMEND, .options = GB_KV_SET_TTL};
+    op.ttl_ms = ttl_of(loop, options->expires_ms);
+    if (change->kind == GB_CHANGE_AMEND) {
+        op = op_of_amendment(loop, &change->amendment);
+    } else if (change->kind != GB_CHANGE_TOUCH) {
+        op.kind = change->kind == GB_CHANGE_PUT ? GB_KV_PUT : GB_KV_DELETE;
+        op.condition = options->condition;
+        op.number = options->if_version;
+    }
+    if (change->kind == GB_CHANGE_PUT) {
+        op.value = change->value;
+        op.meta = options->meta;
+        op.flags = options->flags;
+        op.marks = options->marks;
+    }
+    op.key = change->key;
+    return op;
+}
+
+static void end_change(struct gb_transaction *transaction, const struct gb_kv_answer *answer)
+{
+    struct gb_change *change = transaction->arg;
+    free(transaction);
+    change->result = answer->status < 0 ? answer->status : GB_KV_EUNKNOWN;
+    if (answer->status == GOBLIN_OK && answer->result_count == 1) {
+        change->result = answer->results[0].result;
+        change->version = answer->results[0].info.version;
+        change->before = answer->results[0].info;
+    }
+    change->done(change);
+}
+
+int gb_backend_cluster_change(struct gb_backend *backend, struct gb_loop *loop,
+                              struct gb_change *change)
+{
+    (void)backend;
+    change->loop = loop;
+    if (change->kind == GB_CHANGE_SYNC || change->kind == GB_CHANGE_CLEAR) {
+        /* Every acknowledged write is synced on a majority. */
+        change->result = change->kind == GB_CHANGE_SYNC ? GOBLIN_OK : -ENOTSUP;
+        return change->result;
+    }
+    const struct gb_kv_op op = op_of(loop, change);
+    struct gb_transaction *transaction = malloc(sizeof(*transaction));
+    int rc = -ENOMEM;
+    if (transaction != NULL) {
+        *transaction = (struct gb_transaction){
+            .request = {.ops = &op, .op_count = 1}, .done = end_change, .arg = change};
+        rc = gb_backend_transact(loop, transaction);
+    }
+    if (rc != GB_PENDING) {
+        free(transaction);
+        change->result = rc;
+    }
+    return rc;
+}
+
+/* ---- edits --------------------------------------------------------------------------------- */
+
+struct fenced_edit {
+    struct gb_fence fence; /* first */
+    struct gb_loop *loop;
+};
+
+static void edit_after_fence(struct gb_fence *fence, int result)
+{
+    struct gb_edit *edit = fence->arg;
+    struct gb_loop *loop = ((struct fenced_edit *)(void *)fence)->loop;
+    free(fence);
+    edit->result = result;
+    if (result < 0 || gb_local_edit(loop->backend, loop, edit) != GB_PENDING) {
+        edit->done(edit);
+    }
+}
+
+int gb_backend_cluster_edit(struct gb_backend *backend, struct gb_loop *loop, struct gb_edit *edit)
+{
+    struct fenced_edit *fenced = malloc(sizeof(*fenced));
+    int rc = -ENOMEM;
+    if (fenced != NULL) {
+        *fenced = (struct fenced_edit){{edit_after_fence, edit}, loop};
+        rc = gb_backend_cluster_fence(loop, &fenced->fence);
+    }
+    if (rc == GB_PENDING) {
+        return rc;
+    }
+    free(fenced);
+    edit->result = rc;
+    return rc < 0 ? rc : gb_local_edit(backend, loop, edit);
+}

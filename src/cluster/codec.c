@@ -1,0 +1,104 @@
+/* Little-endian fields in and out of byte buffers. */
+#include "cluster/codec.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/bits.h"
+
+#define CAPACITY_LEAST 128u
+#define CAPACITY_KEPT  (512 * GB_KIB)
+
+unsigned char *gb_codec_extend(struct gb_outbuf *out, size_t len)
+{
+    if (!out->failed && (out->data == NULL || len > out->capacity - out->len)) {
+        size_t capacity =
+            gb_max(out->len + len + CAPACITY_LEAST, out->capacity + out->capacity / 2);
+        unsigned char *data = realloc(out->data, capacity);
+        out->failed = data == NULL;
+        if (data != NULL) {
+            out->data = data;
+            out->capacity = capacity;
+        }
+    }
+    if (out->failed) {
+        return NULL;
+    }
+    out->len += len;
+    return out->data + out->len - len;
+}
+
+void gb_codec_put(struct gb_outbuf *out, uint64_t value, unsigned bytes)
+{
+    unsigned char *to = gb_codec_extend(out, bytes);
+    for (unsigned i = 0; to != NULL && i < bytes; i++) {
+        to[i] = (unsigned char)(value >> (8 * i));
+    }
+}
+
+void gb_codec_put_raw(struct gb_outbuf *out, struct goblin_slice raw)
+{
+    unsigned char *to = raw.len > 0 ? gb_codec_extend(out, raw.len) : NULL;
+    if (to != NULL) {
+        memcpy(to, raw.data, raw.len);
+    }
+}
+
+void gb_codec_put_sized(struct gb_outbuf *out, struct goblin_slice raw)
+{
+    gb_codec_put(out, raw.len, 4);
+    gb_codec_put_raw(out, raw);
+}
+
+void gb_codec_reset(struct gb_outbuf *out)
+{
+    if (out->capacity > CAPACITY_KEPT) {
+        gb_codec_free(out);
+    }
+    out->len = 0;
+    out->failed = false;
+}
+
+void gb_codec_free(struct gb_outbuf *out)
+{
+    free(out->data);
+    *out = (struct gb_outbuf){.data = NULL};
+}
+
+struct goblin_slice gb_codec_get_raw(struct gb_inbuf *in, size_t len)
+{
+    in->failed |= len > in->left;
+    if (in->failed || len == 0) {
+        return (struct goblin_slice){"", 0};
+    }
+    in->at += len;
+    in->left -= len;
+    return (struct goblin_slice){in->at - len, len};
+}
+
+uint64_t gb_codec_get(struct gb_inbuf *in, unsigned bytes)
+{
+    const struct goblin_slice raw = gb_codec_get_raw(in, bytes);
+    uint64_t value = 0;
+    for (size_t i = 0; i < raw.len; i++) {
+        value |= (uint64_t)((const unsigned char *)raw.data)[i] << (8 * i);
+    }
+    return value;
+}
+
+uint64_t gb_codec_get_to(struct gb_inbuf *in, unsigned bytes, uint64_t most)
+{
+    uint64_t value = gb_codec_get(in, bytes);
+    in->failed |= value > most;
+    return in->failed ? 0 : value;
+}
+
+struct goblin_slice gb_codec_get_sized(struct gb_inbuf *in)
+{
+    return gb_codec_get_raw(in, gb_codec_get(in, 4));
+}
+
+bool gb_codec_equal(struct goblin_slice a, struct goblin_slice b)
+{
+    return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
+}

@@ -1,0 +1,168 @@
+/* The data store as a node uses it. */
+#include "cluster/data.h"
+
+#include <errno.h>
+
+static int count_object(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    gb_effect_count(arg, key, NULL, info);
+    return 0;
+}
+
+int gb_data_init(struct gb_data *data, struct goblin *store)
+{
+    const struct goblin_reader_options options = {.buffers = 2, .requests = 2};
+    uint64_t cursor = 0;
+    *data = (struct gb_data){.store = store};
+    int rc = goblin_reader_create(&data->reader, store, &options);
+    rc = rc < 0 ? rc : goblin_iterate(store, &cursor, 0, count_object, &data->totals);
+    return rc < 0 ? rc : 0;
+}
+
+void gb_data_fini(struct gb_data *data)
+{
+    goblin_reader_destroy(data->reader);
+    gb_codec_free(&data->buffer);
+    data->reader = NULL;
+}
+
+/* ---- applying ------------------------------------------------------------------------------ */
+
+static int put(struct gb_data *data, const struct gb_effect *effect)
+{
+    const struct goblin_put_options options = {
+        .meta = effect->meta,
+        .expires_ms = effect->info.expires_ms,
+        .version = effect->info.version,
+        .flags = effect->info.flags,
+        .marks = effect->info.marks,
+        .durability = GOBLIN_DURABILITY_NONE,
+    };
+    return goblin_put(data->store, effect->key, effect->value, &options, NULL);
+}
+
+static int amend(struct gb_data *data, const struct gb_effect *effect)
+{
+    const struct goblin_amendment amendment = {
+        .what = GOBLIN_AMEND_EXPIRES | GOBLIN_AMEND_FLAGS | GOBLIN_AMEND_VERSION,
+        .flags = effect->info.flags,
+        .expires_ms = effect->info.expires_ms,
+        .version = effect->info.version,
+        .marks_set = effect->info.marks,
+        .marks_clear = GOBLIN_MARKS,
+        .durability = GOBLIN_DURABILITY_NONE,
+    };
+    return goblin_amend(data->store, effect->key, &amendment, NULL);
+}
+
+static int apply(struct gb_data *data, const struct gb_effect *effect)
+{
+    struct goblin_info before = {.version = 0};
+    struct goblin_info after = effect->info;
+    bool found = goblin_stat(data->store, effect->key, &before) == GOBLIN_OK;
+    if (!found && effect->kind != GB_EFFECT_PUT) {
+        return 0;
+    }
+    if (data->on_change != NULL && effect->kind != GB_EFFECT_AMEND) {
+        data->on_change(data->arg, effect, before.version);
+    }
+    int rc = 0;
+    if (effect->kind == GB_EFFECT_PUT) {
+        rc = put(data, effect);
+    } else if (effect->kind == GB_EFFECT_DELETE) {
+        rc = goblin_delete(data->store, effect->key, NULL);
+    } else {
+        after.size = before.size;
+        after.meta_len = before.meta_len;
+        rc = amend(data, effect);
+    }
+    gb_effect_count(&data->totals, effect->key, found ? &before : NULL,
+                    effect->kind != GB_EFFECT_DELETE ? &after : NULL);
+    return rc < 0 ? rc : 0;
+}
+
+int gb_data_apply(struct gb_data *data, struct gb_inbuf *effects)
+{
+    struct gb_effect effect;
+    int rc = 0;
+    while (rc == 0 && gb_effect_next(effects, &effect)) {
+        rc = apply(data, &effect);
+    }
+    return effects->failed ? GOBLIN_EFORMAT : rc;
+}
+
+int gb_data_apply_entry(struct gb_data *data, enum gb_entry_type type, uint64_t term,
+                        struct goblin_slice payload, struct gb_floor *at)
+{
+    struct gb_inbuf in = gb_codec_reader(payload);
+    at->index++;
+    at->term = term;
+    if (type == GB_ENTRY_MEMBERS) {
+        gb_effect_decode_members(&in, &at->members);
+        at->members_index = at->index;
+    } else if (type == GB_ENTRY_EFFECTS) {
+        gb_effect_decode_state(&in, &at->state);
+    }
+    return gb_data_apply(data, &in);
+}
+
+int gb_data_clear(struct gb_data *data)
+{
+    data->totals = (struct gb_totals){.keys = 0};
+    int rc = goblin_clear(data->store);
+    return rc < 0 ? rc : 0;
+}
+
+/* ---- reading ------------------------------------------------------------------------------- */
+
+struct reading {
+    struct gb_outbuf *buffer;
+    struct goblin_info info;
+    bool started;
+};
+
+static int take_chunk(void *arg, const struct goblin_chunk *chunk)
+{
+    struct reading *reading = arg;
+    if (!reading->started) {
+        reading->started = true;
+        reading->info = *chunk->info;
+        gb_codec_put_raw(reading->buffer, chunk->meta);
+    }
+    gb_codec_put_raw(reading->buffer, (struct goblin_slice){chunk->data, chunk->len});
+    return GOBLIN_CHUNK_DONE;
+}
+
+int gb_data_read_into(struct goblin_reader *reader, struct gb_outbuf *buffer,
+                      struct goblin_slice key, bool with_value, struct gb_effect *object)
+{
+    struct reading reading = {.buffer = buffer};
+    struct goblin_request request = {
+        .key = key,
+        .offset = with_value ? 0 : UINT64_MAX,
+        .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET,
+        .on_chunk = take_chunk,
+        .arg = &reading,
+    };
+    gb_codec_reset(buffer);
+    (void)gb_codec_extend(buffer, 0);
+    int rc = goblin_get(reader, &request);
+    if (rc != GOBLIN_OK || buffer->failed) {
+        return buffer->failed ? -ENOMEM : rc;
+    }
+    size_t meta_len = reading.info.meta_len;
+    *object = (struct gb_effect){
+        .kind = GB_EFFECT_PUT,
+        .key = key,
+        .meta = {buffer->data, meta_len},
+        .value = {buffer->data + meta_len, buffer->len - meta_len},
+        .info = reading.info,
+    };
+    return GOBLIN_OK;
+}
+
+int gb_data_read(struct gb_data *data, struct goblin_slice key, bool with_value,
+                 struct gb_effect *object)
+{
+    return gb_data_read_into(data->reader, &data->buffer, key, with_value, object);
+}

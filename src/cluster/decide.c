@@ -1,0 +1,226 @@
+/* From a request to its effects and answer: all of it, or nothing. Retries, and the quota. */
+#include "cluster/decide.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "base/bits.h"
+
+#define ANSWER_KEPT_MS    (10 * 60 * INT64_C(1000)) /* far longer than any deadline */
+#define ANSWER_KEY_MAX    (sizeof(GB_KV_INTERNAL_PREFIX) + 4 + GB_KV_CLIENT_MAX)
+#define SHRINKING_PERCENT 110u /* of the quota, for the stored answers of deletes */
+
+bool gb_decide_find(struct gb_decision *decision, struct goblin_slice key,
+                    struct gb_overlay_object *object)
+{
+    struct gb_node *node = decision->node;
+    if (!decision->writes || !gb_overlay_find(&node->overlay, key, object)) {
+        *object = (struct gb_overlay_object){.put_index = 0};
+        object->stored = goblin_stat(node->data.store, key, &object->info) == GOBLIN_OK;
+    }
+    return object->stored && !gb_effect_is_expired(&object->info, decision->time_ms);
+}
+
+int gb_decide_fetch(struct gb_decision *decision, struct goblin_slice key,
+                    const struct gb_overlay_object *object, bool with_value, struct gb_effect *put)
+{
+    struct gb_node *node = decision->node;
+    if (object->put_index <= node->applied.index) {
+        int rc = gb_data_read(&node->data, key, with_value, put);
+        return rc == GOBLIN_OK ? 0 : rc == -ENOMEM ? rc : GB_KV_EUNAVAILABLE;
+    }
+    struct gb_message_entry entry = {.payload = gb_codec_slice(&node->leading.open)};
+    if (object->put_index <= node->journal.last &&
+        !gb_node_check(node, gb_journal_read(&node->journal, object->put_index, &entry),
+                       "reading the journal")) {
+        return GB_KV_EUNAVAILABLE;
+    }
+    struct gb_inbuf in = gb_codec_reader(entry.payload);
+    (void)gb_codec_get_raw(&in, object->put_offset);
+    return gb_effect_next(&in, put) ? 0 : -ENOMEM;
+}
+
+int gb_decide_emit(struct gb_decision *decision, struct gb_effect *effect,
+                   const struct gb_overlay_object *before)
+{
+    struct gb_node *node = decision->node;
+    struct gb_leading *leading = &node->leading;
+    struct gb_overlay_object after = *before;
+    if (effect->kind == GB_EFFECT_PUT) {
+        effect->info.size = effect->value.len;
+        effect->info.meta_len = (uint16_t)effect->meta.len;
+        after.put_index = node->journal.last + 1;
+        after.put_offset = (uint32_t)leading->open.len;
+    }
+    after.stored = effect->kind != GB_EFFECT_DELETE;
+    after.info = effect->info;
+    gb_effect_count(&leading->state.totals, effect->key, before->stored ? &before->info : NULL,
+                    after.stored ? &after.info : NULL);
+    gb_effect_encode(&leading->open, effect);
+    return leading->open.failed
+               ? -ENOMEM
+               : gb_overlay_add(&node->overlay, effect->key, node->journal.last + 1, &after);
+}
+
+/* ---- a request ----------------------------------------------------------------------------- */
+
+/* GOBLIN_OK or GOBLIN_CHANGED, with the answer in the call; or an error. */
+static int judge(struct gb_decision *decision)
+{
+    int status = gb_decide_conditions(decision);
+    gb_call_set_status(decision->call, status);
+    for (size_t i = 0; status == GOBLIN_OK && i < decision->request->op_count; i++) {
+        int rc = gb_decide_op(decision, i);
+        status = rc < 0 ? rc : status;
+    }
+    return decision->call->answer.failed ? -ENOMEM : status;
+}
+
+/* An object that the store has just dropped would have passed for absent. */
+static int unless_lost(const struct gb_node *node, int rc)
+{
+    return node->view->lost ? GB_KV_EUNAVAILABLE : rc;
+}
+
+void gb_decide_read(struct gb_node *node, struct gb_call *call)
+{
+    struct gb_kv_request request;
+    struct gb_decision decision = {
+        .node = node, .call = call, .request = &request, .time_ms = node->applied.state.time_ms};
+    int rc = gb_call_decode(&request, gb_codec_slice(&call->request), &node->scratch);
+    rc = unless_lost(node, rc < 0 ? rc : judge(&decision));
+    if (rc < 0) {
+        gb_call_set_status(call, rc);
+    }
+}
+
+/* ---- retries ------------------------------------------------------------------------------- */
+
+static struct goblin_slice answer_key(unsigned char key[ANSWER_KEY_MAX],
+                                      const struct gb_kv_request *request)
+{
+    const size_t prefix = sizeof(GB_KV_INTERNAL_PREFIX);
+    memcpy(key, GB_KV_INTERNAL_PREFIX "r", prefix);
+    gb_store_le32(key + prefix, request->slot);
+    memcpy(key + prefix + 4, request->client.data, request->client.len);
+    return (struct goblin_slice){key, prefix + 4 + request->client.len};
+}
+
+/* 1: the request was decided before, and the call has that answer. The serial number is the
+ * metadata of the stored answer. */
+static int recall(struct gb_decision *decision, struct goblin_slice key)
+{
+    struct gb_overlay_object object;
+    struct gb_effect put;
+    if (!gb_decide_find(decision, key, &object)) {
+        return 0;
+    }
+    int rc = gb_decide_fetch(decision, key, &object, false, &put);
+    uint64_t serial = rc == 0 && put.meta.len == 8 ? gb_load_le64(put.meta.data) : 0;
+    if (rc < 0 || serial < decision->request->serial) {
+        return rc;
+    }
+    if (serial > decision->request->serial) {
+        gb_call_set_status(decision->call, GB_KV_ESERIAL);
+        return 1;
+    }
+    rc = gb_decide_fetch(decision, key, &object, true, &put);
+    if (rc == 0) {
+        gb_codec_reset(&decision->call->answer);
+        gb_codec_put_raw(&decision->call->answer, put.value);
+    }
+    return rc < 0 ? rc : 1;
+}
+
+/* Also an answer that wrote nothing: a late duplicate must not be judged again. */
+static int remember(struct gb_decision *decision, struct goblin_slice key)
+{
+    unsigned char serial[8];
+    struct gb_overlay_object before;
+    gb_store_le64(serial, decision->request->serial);
+    struct gb_effect effect = {
+        .kind = GB_EFFECT_PUT,
+        .key = key,
+        .meta = {serial, sizeof(serial)},
+        .value = gb_codec_slice(&decision->call->answer),
+        .info = {.version = decision->version, .expires_ms = decision->time_ms + ANSWER_KEPT_MS},
+    };
+    (void)gb_decide_find(decision, key, &before);
+    return gb_decide_emit(decision, &effect, &before);
+}
+
+/* ---- writes -------------------------------------------------------------------------------- */
+
+static bool outgrows(const struct gb_node *node, const struct gb_totals *before, unsigned percent)
+{
+    const struct gb_totals *after = &node->leading.state.totals;
+    const struct gb_quota *quota = &node->applied.quota;
+    return (after->keys > before->keys && after->keys * 100 > quota->keys * percent) ||
+           (after->key_bytes > before->key_bytes &&
+            after->key_bytes * 100 > quota->keys * GB_QUOTA_KEY_BYTES * percent) ||
+           (after->bytes > before->bytes && after->bytes * 100 > quota->bytes * percent);
+}
+
+static int decide_once(struct gb_decision *decision)
+{
+    struct gb_node *node = decision->node;
+    const struct gb_totals before = node->leading.state.totals;
+    unsigned char key_bytes[ANSWER_KEY_MAX];
+    bool identified = decision->request->client.len > 0;
+    const struct goblin_slice key = answer_key(key_bytes, decision->request);
+    int rc = identified ? recall(decision, key) : 0;
+    if (rc != 0) {
+        return rc;
+    }
+    rc = judge(decision);
+    rc = rc >= 0 && outgrows(node, &before, 100) ? -ENOSPC : rc;
+    if (rc >= 0 && identified) {
+        rc = remember(decision, key);
+    }
+    return rc >= 0 && outgrows(node, &before, SHRINKING_PERCENT) ? -ENOSPC : rc;
+}
+
+static struct gb_decision next_decision(struct gb_node *node)
+{
+    return (struct gb_decision){
+        .node = node,
+        .writes = true,
+        .time_ms = node->leading.state.time_ms,
+        .version = node->leading.state.version + 1,
+    };
+}
+
+bool gb_decide_write(struct gb_node *node, struct gb_call *call)
+{
+    struct gb_leading *leading = &node->leading;
+    const struct gb_totals totals = leading->state.totals;
+    size_t len = leading->open.len;
+    uint64_t records = node->overlay.last;
+    struct gb_kv_request request;
+    struct gb_decision decision = next_decision(node);
+    decision.call = call;
+    decision.request = &request;
+    int rc = gb_call_decode(&request, gb_codec_slice(&call->request), &node->scratch);
+    rc = unless_lost(node, rc < 0 ? rc : decide_once(&decision));
+    if (rc < 0) {
+        leading->state.totals = totals;
+        leading->open.len = len;
+        leading->open.failed &= len == 0;
+        gb_overlay_undo(&node->overlay, records);
+        gb_call_set_status(call, rc);
+        return false;
+    }
+    leading->state.version += decision.wrote;
+    gb_call_stamp(call, leading->state.version, node->id);
+    return true;
+}
+
+void gb_decide_sweep(struct gb_node *node, struct goblin_slice key)
+{
+    struct gb_decision decision = next_decision(node);
+    struct gb_overlay_object object;
+    if (!gb_decide_find(&decision, key, &object) && object.stored) {
+        struct gb_effect effect = {.kind = GB_EFFECT_DELETE, .key = key, .info = object.info};
+        (void)gb_node_check(node, gb_decide_emit(&decision, &effect, &object), "expiring a key");
+    }
+}

@@ -1,0 +1,130 @@
+/* How a node divides its disk and memory. */
+#include "cluster/layout.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/bits.h"
+#include "base/explain.h"
+
+#define SIZE_LEAST      (128 * GB_MIB)
+#define MEMORY_LEAST    (64 * GB_MIB)
+#define JOURNAL_PERCENT 35u /* of its store; followers go half beyond, and one entry beyond that */
+#define DATA_PERCENT    70u /* the rest is left to garbage collection */
+#define INDEX_PERCENT   45u /* of the server's memory */
+#define KEY_MEMORY      (96u + GB_QUOTA_KEY_BYTES)
+#define SIZE_FILE       "size"
+
+static uint64_t clamp(uint64_t value, uint64_t least, uint64_t most)
+{
+    return gb_min(gb_max(value, least), most);
+}
+
+static void plan_stores(struct gb_layout_plan *plan, uint64_t memory_bytes)
+{
+    uint64_t journal_size = clamp(plan->size_bytes / 8, 48 * GB_MIB, 4 * GB_GIB);
+    plan->journal = (struct goblin_options){
+        .dirs = &plan->dirs[0],
+        .dir_count = 1,
+        .size_bytes = journal_size,
+        .segment_bytes = journal_size >= 128 * GB_MIB ? 4 * GB_MIB : GB_MIB,
+        .lanes = 1,
+        .mode = GOBLIN_MODE_STORE,
+        .memory_bytes = clamp(memory_bytes / 16, 8 * GB_MIB, 16 * GB_MIB),
+        .residency = GOBLIN_RESIDENCY_FIXED,
+        .head_bytes = 4096,
+        .ordered = GOBLIN_ORDERED_OFF,
+        .write_block_bytes = 256 * GB_KIB,
+        .preallocate = true,
+    };
+    plan->journal_bytes = journal_size * JOURNAL_PERCENT / 100;
+    plan->journal_entries = plan->journal.memory_bytes / 512;
+    plan->window_bytes = clamp(memory_bytes / 64, GB_MIB, 4 * GB_MIB);
+    plan->call_bytes = clamp(memory_bytes / 16, 2 * (uint64_t)GB_KV_BYTES_MAX, 64 * GB_MIB);
+    /* The window counts three times: the journal's cache, guests' calls, and peers' buffers. */
+    uint64_t own = plan->journal.memory_bytes + 3 * plan->window_bytes + plan->call_bytes;
+    plan->data = (struct goblin_options){
+        .dirs = &plan->dirs[1],
+        .dir_count = 1,
+        .create = true,
+        .size_bytes = plan->size_bytes - journal_size,
+        .mode = GOBLIN_MODE_STORE,
+        .memory_bytes = memory_bytes - own,
+        .keep_expired = true,
+        .preallocate = true,
+    };
+    /* While the journal is replayed, the store may hold that much more than the quota. */
+    uint64_t reserved =
+        plan->journal_bytes * 3 / 2 + gb_max(16 * GB_MIB, plan->data.size_bytes / 16);
+    plan->capacity.bytes = (plan->data.size_bytes - reserved) / 100 * DATA_PERCENT;
+    plan->capacity.keys = plan->data.memory_bytes / 100 * INDEX_PERCENT / KEY_MEMORY;
+}
+
+int gb_layout_make(struct gb_layout_plan *plan, const char *dir, uint64_t size_bytes,
+                   uint64_t memory_bytes, struct goblin_error *error)
+{
+    plan->size_bytes = size_bytes != 0 ? size_bytes : GB_GIB;
+    memory_bytes = memory_bytes != 0 ? memory_bytes : 256 * GB_MIB;
+    if (plan->size_bytes < SIZE_LEAST || plan->size_bytes > UINT64_C(1) << 50) {
+        return gb_explain_option(error, "a node's size must be between 128 MiB and 1 PiB");
+    }
+    if (memory_bytes < MEMORY_LEAST || memory_bytes > UINT64_C(1) << 40) {
+        return gb_explain_option(error, "a node's memory must be between 64 MiB and 1 TiB");
+    }
+    if (dir[0] == '\0' || snprintf(plan->journal_dir, PATH_MAX, "%s/journal", dir) >= PATH_MAX) {
+        return gb_explain_option(error, "the name of the node's directory is empty or too long");
+    }
+    (void)snprintf(plan->data_dir, PATH_MAX, "%s/data", dir);
+    plan->dirs[0] = plan->journal_dir;
+    plan->dirs[1] = plan->data_dir;
+    plan_stores(plan, memory_bytes);
+    return GOBLIN_OK;
+}
+
+int gb_layout_load(struct gb_layout_plan *plan, const char *dir, uint64_t memory_bytes,
+                   struct goblin_error *error)
+{
+    char path[PATH_MAX];
+    char text[32] = "";
+    (void)snprintf(path, sizeof(path), "%s/" SIZE_FILE, dir);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0 && errno == ENOENT) {
+        return gb_explain_fail(error, -ENOENT,
+                               "%s holds no node: create one with "
+                               "'goblin cluster init'",
+                               dir);
+    }
+    if (fd < 0) {
+        return gb_explain_fail(error, -errno, "%s: %s", path, strerror(errno));
+    }
+    ssize_t len = read(fd, text, sizeof(text) - 1);
+    (void)close(fd);
+    char *end = NULL;
+    uint64_t size_bytes = strtoull(text, &end, 10);
+    if (len <= 0 || size_bytes == 0 || *end != '\n') {
+        return gb_explain_fail(error, GOBLIN_ECORRUPT, "%s does not hold the node's size", path);
+    }
+    return gb_layout_make(plan, dir, size_bytes, memory_bytes, error);
+}
+
+int gb_layout_save(const struct gb_layout_plan *plan, const char *dir, struct goblin_error *error)
+{
+    int dir_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = openat(dir_fd, SIZE_FILE, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0640);
+    int rc = GOBLIN_OK;
+    if (fd < 0 || dprintf(fd, "%llu\n", (unsigned long long)plan->size_bytes) < 0 ||
+        fsync(fd) != 0 || fsync(dir_fd) != 0) {
+        rc = gb_explain_fail(error, -errno, "%s/" SIZE_FILE ": %s", dir, strerror(errno));
+    }
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    if (dir_fd >= 0) {
+        (void)close(dir_fd);
+    }
+    return rc;
+}

@@ -1,0 +1,92 @@
+/*
+ * Messages between nodes. All have the same header; the table says what its three numbers mean.
+ * docs/format.md has the bytes.
+ *
+ *   type        index / id    log_term / step  commit / hint    body
+ *   APPEND      previous      its term         commit index     entries
+ *   APPENDED    rejected      -                last index       -
+ *   VOTE        last index    its term         -                -
+ *   VOTED       -             -                -                -
+ *   OFFER       -             -                -                a floor
+ *   TAKE_OVER   last index    its term         -                -
+ *   CONFIRM     ticket        -                -                -
+ *   CONFIRMED   ticket        -                wall clock       -
+ *   ASK_INDEX   ticket        -                -                -
+ *   READ_INDEX  ticket        -                read index       -
+ *   FORWARD     call          -                -                a call
+ *   FORWARDED   call          -                -                its answer
+ *   ASK_COPY    copy          -                the floor        -
+ *   COPY        copy          chunk            first applied    effects
+ *   COPIED      copy          chunks received  -                -
+ */
+#ifndef GB_CLUSTER_MESSAGE_H
+#define GB_CLUSTER_MESSAGE_H
+
+#include "cluster/effect.h"
+
+/* A request and its stored answer in one entry, behind a batch of others. */
+#define GB_MESSAGE_BYTES_MAX (2 * GB_KV_BYTES_MAX + (2u << 20))
+
+enum gb_message_type {
+    GB_MESSAGE_APPEND = 1,
+    GB_MESSAGE_APPENDED,
+    GB_MESSAGE_VOTE,
+    GB_MESSAGE_VOTED,
+    GB_MESSAGE_OFFER,
+    GB_MESSAGE_TAKE_OVER,
+    GB_MESSAGE_CONFIRM,
+    GB_MESSAGE_CONFIRMED,
+    GB_MESSAGE_ASK_INDEX,
+    GB_MESSAGE_READ_INDEX,
+    GB_MESSAGE_FORWARD,
+    GB_MESSAGE_FORWARDED,
+    GB_MESSAGE_ASK_COPY,
+    GB_MESSAGE_COPY,
+    GB_MESSAGE_COPIED,
+};
+
+enum gb_message_flag {
+    GB_MESSAGE_PRE_VOTE = 1u << 0, /* VOTE, VOTED */
+    GB_MESSAGE_DISRUPT = 1u << 1,  /* VOTE: the leader asked for this election */
+    GB_MESSAGE_GRANTED = 1u << 2,  /* VOTED */
+    GB_MESSAGE_READY = 1u << 3,    /* CONFIRMED */
+    GB_MESSAGE_LAST = 1u << 4,     /* COPY */
+};
+
+struct gb_message {
+    enum gb_message_type type;
+    unsigned flags;
+    uint64_t term;
+    union {
+        uint64_t index;
+        uint64_t id;
+    };
+    union {
+        uint64_t log_term;
+        uint64_t step;
+    };
+    union {
+        uint64_t commit;
+        uint64_t hint;
+    };
+    struct goblin_slice body;
+};
+
+#define GB_MESSAGE_HEADER 34u
+void gb_message_encode_header(unsigned char out[GB_MESSAGE_HEADER],
+                              const struct gb_message *message);
+/* Also checks the body of an APPEND, an OFFER and a COPY. The body points into `bytes`. */
+bool gb_message_decode(struct gb_message *message, struct goblin_slice bytes);
+
+/* One entry of an APPEND. */
+struct gb_message_entry {
+    enum gb_entry_type type;
+    uint64_t term;
+    struct goblin_slice payload;
+};
+
+void gb_message_put_entry(struct gb_outbuf *out, const struct gb_message_entry *entry);
+/* False at the end of the input, or if it is too short. */
+bool gb_message_next_entry(struct gb_inbuf *in, struct gb_message_entry *entry);
+
+#endif

@@ -1,0 +1,315 @@
+/* A node's life and turns, and what it notices of its role. */
+#include <errno.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/bits.h"
+#include "base/explain.h"
+#include "base/rng.h"
+#include "cluster/consensus.h"
+
+void gb_node_log(struct gb_node *node, enum goblin_log_level level, const char *format, ...)
+{
+    char text[256];
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(text, sizeof(text), format, arguments);
+    va_end(arguments);
+    node->options.host.log(node->options.host.arg, level, text, false);
+}
+
+bool gb_node_check(struct gb_node *node, int rc, const char *what)
+{
+    if (rc < 0 && !node->failed) {
+        char text[256];
+        (void)snprintf(text, sizeof(text), "%s failed: %s", what, goblin_strerror(rc));
+        node->failed = true;
+        gb_apply_set_ready(node, false);
+        node->options.host.log(node->options.host.arg, GOBLIN_LOG_ERROR, text, true);
+    }
+    return !node->failed;
+}
+
+void gb_node_send(struct gb_node *node, uint64_t to, const struct gb_message *message)
+{
+    unsigned char header[GB_MESSAGE_HEADER];
+    gb_message_encode_header(header, message);
+    if (!node->failed) {
+        node->options.host.send(node->options.host.arg, to,
+                                (struct goblin_slice){header, sizeof(header)}, message->body);
+    }
+}
+
+/* ---- the role ------------------------------------------------------------------------------ */
+
+struct gb_peer *gb_node_peer(struct gb_node *node, uint64_t id)
+{
+    for (unsigned i = 0; i < node->leading.peer_count; i++) {
+        if (node->leading.peers[i].id == id) {
+            return &node->leading.peers[i];
+        }
+    }
+    return NULL;
+}
+
+static void match_peers(struct gb_node *node)
+{
+    struct gb_leading *leading = &node->leading;
+    for (unsigned i = leading->peer_count; i > 0; i--) {
+        if (gb_effect_find_member(&node->members, leading->peers[i - 1].id) == NULL) {
+            leading->peers[i - 1] = leading->peers[--leading->peer_count];
+        }
+    }
+    for (unsigned i = 0; i < node->members.count; i++) {
+        uint64_t id = node->members.list[i].id;
+        if (id != node->id && gb_node_peer(node, id) == NULL) {
+            leading->peers[leading->peer_count++] = (struct gb_peer){.id = id};
+        }
+    }
+}
+
+/* Calls in the open entry are told apart from the others by gb_route_settle. */
+static void stop_leading(struct gb_node *node)
+{
+    gb_node_log(node, GOBLIN_LOG_INFO, "no longer the leader of term %llu",
+                (unsigned long long)node->leading.term);
+    gb_read_revoke_lease(node);
+    gb_overlay_drop(&node->overlay, UINT64_MAX);
+    gb_codec_free(&node->leading.open);
+    node->leading = (struct gb_leading){.term = 0};
+    node->reads.confirmed = 0;
+    node->leader_heard_ms = node->now_ms;
+}
+
+void gb_node_observe(struct gb_node *node)
+{
+    uint64_t term = gb_consensus_role(node) == GB_KV_LEADER ? node->journal.head.term : 0;
+    if (gb_node_leads(node) && node->leading.term != term) {
+        stop_leading(node);
+    }
+    if (term != 0 && !gb_node_leads(node)) {
+        node->leading.term = term;
+        node->counts.elections++;
+        node->leading.first_ticket = gb_read_ticket(node);
+        gb_node_log(node, GOBLIN_LOG_INFO, "elected leader of term %llu", (unsigned long long)term);
+    }
+    if (term != 0) {
+        match_peers(node);
+    }
+    node->view->leader = node->leader;
+}
+
+/* ---- life ---------------------------------------------------------------------------------- */
+
+static void tell_change(void *arg, const struct gb_effect *effect, uint64_t removed)
+{
+    struct gb_node *node = arg;
+    if (node->ready) {
+        node->options.host.changed(node->options.host.arg, effect, removed);
+    }
+}
+
+static int open_stores(struct gb_node *node, struct goblin_error *error)
+{
+    const struct gb_node_options *options = &node->options;
+    int rc = gb_journal_init(&node->journal, options->journal, options->window_bytes);
+    if (rc == GOBLIN_ECORRUPT || rc == -ENOENT) {
+        return gb_explain_fail(error, rc,
+                               "the journal is damaged: remove this member from the cluster and "
+                               "add the node again under a new id");
+    }
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, "opening the journal: %s", goblin_strerror(rc));
+    }
+    const struct gb_quota *quota = &node->journal.head.floor.quota;
+    if (quota->keys > options->capacity.keys || quota->bytes > options->capacity.bytes) {
+        return gb_explain_fail(error, GOBLIN_EOPTION,
+                               "the cluster's quota is %llu keys and %llu bytes, but this node's "
+                               "memory and disk hold only %llu keys and %llu bytes",
+                               (unsigned long long)quota->keys, (unsigned long long)quota->bytes,
+                               (unsigned long long)options->capacity.keys,
+                               (unsigned long long)options->capacity.bytes);
+    }
+    rc = gb_data_init(&node->data, options->data);
+    node->data.on_change = tell_change;
+    node->data.arg = node;
+    return rc < 0 ? gb_explain_fail(error, rc, "reading the data: %s", goblin_strerror(rc)) : 0;
+}
+
+int gb_node_create(struct gb_node **out, const struct gb_node_options *options,
+                   struct goblin_error *error)
+{
+    struct gb_node *node = calloc(1, sizeof(*node));
+    if (node == NULL) {
+        return gb_explain_fail(error, -ENOMEM, "%s", goblin_strerror(-ENOMEM));
+    }
+    node->options = *options;
+    node->view = options->view;
+    gb_node_set_time(node, options->now_ms, options->wall_ms);
+    int rc = open_stores(node, error);
+    if (rc == 0) {
+        node->id = node->journal.head.id;
+        node->next_id = (gb_rng_mix(options->seed + 1) >> 2) + 1;
+        node->leader_heard_ms = node->now_ms - options->election_ms;
+        node->damaged = node->journal.head.data_is_empty;
+        gb_read_init(node);
+        gb_apply_rewind(node);
+        gb_consensus_start(node);
+        rc = node->failed ? gb_explain_fail(error, -EIO, "the node cannot start: see its log") : 0;
+    }
+    if (rc < 0) {
+        gb_node_destroy(node);
+        return rc;
+    }
+    *out = node;
+    return GOBLIN_OK;
+}
+
+void gb_node_destroy(struct gb_node *node)
+{
+    if (node == NULL) {
+        return;
+    }
+    gb_apply_set_ready(node, false);
+    gb_read_revoke_lease(node);
+    gb_route_expire(node, INT64_MAX);
+    gb_consensus_stop(node);
+    gb_overlay_fini(&node->overlay);
+    gb_data_fini(&node->data);
+    gb_journal_fini(&node->journal);
+    gb_call_scratch_free(&node->scratch);
+    gb_codec_free(&node->leading.open);
+    gb_codec_free(&node->copying.out.keys);
+    gb_codec_free(&node->body);
+    free(node);
+}
+
+/* ---- events -------------------------------------------------------------------------------- */
+
+void gb_node_set_time(struct gb_node *node, int64_t now_ms, int64_t wall_ms)
+{
+    node->now_ms = now_ms;
+    /* Far enough from the end of time for any TTL. */
+    node->wall_ms = wall_ms < 0 ? 0 : (int64_t)gb_min((uint64_t)wall_ms, GB_TIME_MS_MAX / 2);
+}
+
+bool gb_node_receive(struct gb_node *node, uint64_t from, struct goblin_slice bytes)
+{
+    struct gb_message message;
+    if (!gb_message_decode(&message, bytes) || from == node->id || from == 0) {
+        return false;
+    }
+    if (node->failed) {
+        return true;
+    }
+    if (message.type <= GB_MESSAGE_TAKE_OVER) {
+        gb_consensus_receive(node, from, &message);
+    } else if (message.type <= GB_MESSAGE_READ_INDEX) {
+        gb_read_receive(node, from, &message);
+    } else if (message.type <= GB_MESSAGE_FORWARDED) {
+        gb_route_receive(node, from, &message);
+    } else {
+        gb_copy_receive(node, from, &message);
+    }
+    return true;
+}
+
+void gb_node_call(struct gb_node *node, struct gb_call *call)
+{
+    call->deadline_ms = node->now_ms + call->timeout_ms;
+    if (call->kind == GB_CALL_FENCE || call->kind == GB_CALL_READ) {
+        gb_read_call(node, call);
+    } else if (call->kind == GB_CALL_WRITE || !gb_members_call_locally(node, call)) {
+        gb_route_push(&node->waiting, call);
+    }
+}
+
+void gb_node_synced(struct gb_node *node, enum gb_node_store store, int result)
+{
+    if (store == GB_NODE_DATA) {
+        if (gb_node_check(node, result, "syncing the data")) {
+            gb_apply_synced(node);
+        }
+        return;
+    }
+    node->journal_syncing = false;
+    if (gb_node_check(node, result, "syncing the journal") &&
+        node->journal_sync_to > node->journal.synced) {
+        node->journal.synced = node->journal_sync_to;
+        gb_consensus_persisted(node, node->journal.synced);
+    }
+}
+
+static void sync_journal(struct gb_node *node)
+{
+    if (!node->journal_syncing && node->journal.synced < node->journal.last && !node->failed) {
+        node->journal_syncing = true;
+        node->journal_sync_to = node->journal.last;
+        node->counts.journal_syncs++;
+        node->options.host.sync(node->options.host.arg, GB_NODE_JOURNAL);
+    }
+}
+
+bool gb_node_turn(struct gb_node *node)
+{
+    if (node->now_ms - node->expired_ms >= GB_NODE_TICK_MS) {
+        node->expired_ms = node->now_ms;
+        gb_route_expire(node, node->now_ms);
+    }
+    if (node->failed) {
+        return false;
+    }
+    sync_journal(node); /* of what has just been received, while this turn applies */
+    gb_consensus_tick(node);
+    bool more = gb_apply_turn(node);
+    gb_route_settle(node);
+    gb_members_turn(node);
+    gb_route_turn(node);
+    gb_propose_turn(node);
+    sync_journal(node);
+    more |= gb_replicate_turn(node);
+    gb_read_turn(node);
+    more |= gb_copy_turn(node);
+    return more && !node->failed;
+}
+
+void gb_node_retire(struct gb_node *node)
+{
+    node->retiring = true;
+}
+
+void gb_node_status(const struct gb_node *node, struct gb_kv_status *status)
+{
+    bool led = gb_node_leads(node) ||
+               node->now_ms - node->leader_heard_ms < (int64_t)node->options.election_ms;
+    *status = node->counts;
+    status->cluster_id = node->journal.head.cluster_id;
+    status->id = node->id;
+    status->leader = led ? node->leader : 0;
+    status->role = gb_consensus_role(node);
+    status->ready = node->ready && status->leader != 0;
+    status->route_version = node->view->route_version;
+    status->members = node->damaged ? node->members : node->applied.members;
+    for (unsigned i = 0; i < status->members.count && gb_node_leads(node); i++) {
+        uint64_t id = status->members.list[i].id;
+        status->match_index[i] = gb_consensus_match(node, id);
+        status->member_ready[i] = id == node->id && node->ready;
+        for (unsigned j = 0; j < node->leading.peer_count; j++) {
+            const struct gb_peer *peer = &node->leading.peers[j];
+            status->member_ready[i] |= peer->id == id && peer->ready && gb_read_is_live(node, peer);
+        }
+    }
+    status->term = node->journal.head.term;
+    status->commit_index = node->commit;
+    status->applied_index = node->applied.index;
+    status->floor_index = node->journal.head.floor.index;
+    status->first_index = node->journal.first;
+    status->version = node->applied.state.version;
+    status->journal_bytes = node->journal.bytes;
+    status->keys = node->data.totals.keys;
+    status->bytes = node->data.totals.bytes;
+    status->quota_keys = node->applied.quota.keys;
+    status->quota_bytes = node->applied.quota.bytes;
+    status->copying = node->damaged || node->copying.id != 0;
+}

@@ -1,0 +1,253 @@
+/* The state of a node, and what its files call of each other. All of it belongs to one thread. */
+#ifndef GB_CLUSTER_NODE_INTERNAL_H
+#define GB_CLUSTER_NODE_INTERNAL_H
+
+#include "cluster/data.h"
+#include "cluster/journal.h"
+#include "cluster/node.h"
+#include "cluster/overlay.h"
+
+#define GB_PEER_ASKS 4u
+
+struct gb_calls {
+    struct gb_call *first;
+    struct gb_call *last;
+};
+
+/* What a leader knows of another member, in its own term. */
+struct gb_peer {
+    uint64_t id;
+
+    /* replicate.c: entries that the core has ordered sent. They are read when the peer has room. */
+    bool has_append;
+    uint64_t previous;
+    uint64_t previous_term;
+    uint64_t send_to;
+    uint64_t commit_sent;
+
+    /* read.c */
+    uint64_t confirmed; /* the highest ticket */
+    int64_t heard_ms;
+    int64_t wall_ahead_ms; /* its wall clock less our monotonic one */
+    bool ready;
+    struct gb_peer_ask {
+        uint64_t theirs; /* tickets */
+        uint64_t ours;
+    } asks[GB_PEER_ASKS];
+    unsigned ask_count;
+};
+
+#define GB_READ_ROUNDS 8u
+
+/* Tickets number the rounds of a leader and the questions of a follower. */
+struct gb_reads {
+    uint64_t first; /* of this process; random */
+    uint64_t next;
+    uint64_t wanted;    /* the highest that somebody waits for */
+    uint64_t confirmed; /* as the leader, in this term; 0: none */
+    uint64_t answered;  /* the highest with a read index */
+    int64_t sent_ms[GB_READ_ROUNDS];
+    uint64_t lease_from;       /* earlier rounds give no lease */
+    int64_t promised_until_ms; /* no vote and no campaign before */
+    uint64_t promised_term;
+    struct gb_calls unconfirmed; /* by ticket */
+    struct gb_calls unapplied;   /* wait for their index, version or readiness */
+};
+
+struct gb_leading {
+    uint64_t term;         /* 0: this node does not lead */
+    uint64_t first_ticket; /* of this term */
+    uint64_t barrier;
+    uint64_t first_stamp;  /* its first entry of effects; 0: none yet */
+    struct gb_state state; /* after all decisions; valid once `deciding` */
+    bool deciding;
+    int64_t time_ahead_ms; /* cluster time less the monotonic clock */
+    int64_t sweep_at_ms;
+    uint64_t sweep_cursor;
+    struct gb_outbuf open; /* the entry after the journal's last; empty: none */
+    uint64_t window_bytes; /* of entries closed and not applied */
+    uint64_t handing_to;
+    int64_t handing_until_ms;
+    bool transferred; /* it has told a node to take over, and uses no lease any more */
+    struct gb_peer peers[GB_KV_MEMBERS_MAX];
+    unsigned peer_count;
+};
+
+struct gb_copying {
+    /* Receiving. */
+    uint64_t id; /* 0: none is asked for */
+    uint64_t source;
+    uint64_t chunks;
+    uint64_t base;
+    int64_t progress_ms;
+    bool complete;          /* all chunks are there; the store is being synced */
+    uint64_t valid_through; /* a fresh copy serves any floor up to this index; 0: none is fresh */
+    int64_t asked_ms;
+    uint64_t offered_index;   /* a floor that the log does not reach, */
+    int64_t offered_until_ms; /* and until when the leader is taken to need it */
+
+    /* Sending, to one node at a time. */
+    struct gb_copy_out {
+        uint64_t to; /* 0: nobody */
+        uint64_t id;
+        uint64_t base;
+        uint64_t cursor;
+        uint64_t sent;
+        uint64_t acknowledged;
+        uint64_t match;
+        int64_t progress_ms;
+        bool walked; /* `keys` holds the last ones */
+        bool ended;
+        struct gb_outbuf keys; /* found and not sent, from keys_at on */
+        size_t keys_at;
+    } out;
+};
+
+enum gb_data_sync { GB_DATA_SYNC_NONE, GB_DATA_SYNC_FLOOR, GB_DATA_SYNC_COPY, GB_DATA_SYNC_VOID };
+
+struct gb_node {
+    struct gb_node_options options;
+    struct gb_view *view;
+    uint64_t id;
+    bool failed;
+    bool retiring;
+    int64_t now_ms;
+    int64_t wall_ms;
+    int64_t expired_ms; /* when deadlines were last looked at */
+    struct gb_kv_status counts;
+
+    struct gb_journal journal;
+    bool journal_syncing;
+    uint64_t journal_sync_to;
+
+    struct gb_consensus *consensus;
+    struct gb_kv_members members; /* the latest in the log, committed or not */
+    uint64_t commit;
+    uint64_t leader;
+    int64_t leader_heard_ms;
+
+    struct gb_data data;
+    struct gb_floor applied;
+    uint64_t unfloored_bytes;
+    enum gb_data_sync data_sync;
+    struct gb_floor next_floor;
+    bool floor_asked;
+    bool damaged; /* the store needs a copy, or is receiving one */
+    bool ready;
+    uint64_t ready_ticket;
+    uint64_t ready_index; /* 0: not known yet */
+
+    struct gb_reads reads;
+    struct gb_leading leading;
+    struct gb_overlay overlay;
+    struct gb_copying copying;
+
+    struct gb_calls waiting;   /* writes and administration, not decided or forwarded yet */
+    struct gb_calls decided;   /* by index */
+    struct gb_calls forwarded; /* by id */
+    struct gb_calls pending;   /* administration that waits for a transfer or a floor */
+    uint64_t next_id;          /* of forwarded calls and copies; random at first */
+    uint64_t guest_bytes;      /* of calls from other nodes */
+
+    struct gb_call_scratch scratch;
+    struct gb_outbuf body; /* of a message being built */
+};
+
+/* ---- node.c -------------------------------------------------------------------------------- */
+
+__attribute__((format(printf, 3, 4))) void gb_node_log(struct gb_node *node,
+                                                       enum goblin_log_level level,
+                                                       const char *format, ...);
+/* Ends the node if `rc` is an error. Returns whether it goes on. */
+bool gb_node_check(struct gb_node *node, int rc, const char *what);
+void gb_node_send(struct gb_node *node, uint64_t to, const struct gb_message *message);
+struct gb_peer *gb_node_peer(struct gb_node *node, uint64_t id);
+/* The role, the term or the members may have changed. */
+void gb_node_observe(struct gb_node *node);
+
+static inline int64_t gb_node_heartbeat_ms(const struct gb_node *node)
+{
+    return node->options.election_ms / 10;
+}
+
+static inline bool gb_node_leads(const struct gb_node *node)
+{
+    return node->leading.term != 0;
+}
+
+/* ---- route.c ------------------------------------------------------------------------------- */
+
+void gb_route_push(struct gb_calls *calls, struct gb_call *call);
+struct gb_call *gb_route_pop(struct gb_calls *calls);
+/* Hands the call back with the answer it has, or with a status alone. */
+void gb_route_answer(struct gb_node *node, struct gb_call *call);
+void gb_route_refuse(struct gb_node *node, struct gb_call *call, int status);
+/* Another node leads and has been heard of lately. */
+bool gb_route_has_leader(struct gb_node *node);
+void gb_route_receive(struct gb_node *node, uint64_t from, const struct gb_message *message);
+/* Decides or forwards what waits, and answers what is settled. */
+void gb_route_turn(struct gb_node *node);
+void gb_route_settle(struct gb_node *node);
+/* Refuses the calls whose deadline is not after `now_ms`. */
+void gb_route_expire(struct gb_node *node, int64_t now_ms);
+
+/* ---- read.c -------------------------------------------------------------------------------- */
+
+void gb_read_init(struct gb_node *node);
+void gb_read_call(struct gb_node *node, struct gb_call *call);
+/* A ticket that is issued after this call. */
+uint64_t gb_read_ticket(struct gb_node *node);
+void gb_read_receive(struct gb_node *node, uint64_t from, const struct gb_message *message);
+void gb_read_turn(struct gb_node *node);
+void gb_read_revoke_lease(struct gb_node *node);
+/* The latest wall clock that a majority has reached. */
+int64_t gb_read_majority_wall_ms(struct gb_node *node);
+bool gb_read_is_live(const struct gb_node *node, const struct gb_peer *peer);
+
+/* ---- propose.c, decide.c, members.c -------------------------------------------------------- */
+
+/* Whether this node leads and can decide another request now. */
+bool gb_propose_can_decide(struct gb_node *node);
+void gb_propose_call(struct gb_node *node, struct gb_call *call);
+void gb_propose_close(struct gb_node *node);
+void gb_propose_turn(struct gb_node *node);
+
+/* Fills the answer of a read from the applied state. */
+void gb_decide_read(struct gb_node *node, struct gb_call *call);
+/* Fills the answer of a write and adds its effects to the open entry. False: there was an error;
+ * nothing was added, and the answer need not wait. */
+bool gb_decide_write(struct gb_node *node, struct gb_call *call);
+/* Adds the delete of a key to the open entry if it has expired. */
+void gb_decide_sweep(struct gb_node *node, struct goblin_slice key);
+
+/* False: it is for the leader. */
+bool gb_members_call_locally(struct gb_node *node, struct gb_call *call);
+void gb_members_call(struct gb_node *node, struct gb_call *call);
+void gb_members_turn(struct gb_node *node);
+
+/* ---- apply.c, copy.c, replicate.c ---------------------------------------------------------- */
+
+/* True: more can be applied at once. */
+bool gb_apply_turn(struct gb_node *node);
+void gb_apply_synced(struct gb_node *node);
+void gb_apply_set_ready(struct gb_node *node, bool ready);
+void gb_apply_damaged(struct gb_node *node, const char *why);
+/* Applying continues after the journal's floor. */
+void gb_apply_rewind(struct gb_node *node);
+/* Whether the journal holds `percent` of what a leader lets it take. */
+bool gb_apply_journal_is_at(const struct gb_node *node, unsigned percent);
+
+/* Whether the store can continue from a floor that the log does not reach. If not, a copy is
+ * asked for. */
+bool gb_copy_covers(struct gb_node *node, const struct gb_floor *floor);
+void gb_copy_receive(struct gb_node *node, uint64_t from, const struct gb_message *message);
+void gb_copy_synced(struct gb_node *node);
+/* True: more can be sent at once. */
+bool gb_copy_turn(struct gb_node *node);
+
+void gb_replicate_order(struct gb_node *node, uint64_t to, const struct gb_message *append,
+                        uint64_t count);
+/* True: more can be sent at once. */
+bool gb_replicate_turn(struct gb_node *node);
+
+#endif

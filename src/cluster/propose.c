@@ -1,0 +1,148 @@
+/* A leader's entries: when it may decide, the time of an entry, when one closes, and expiry. */
+#include <errno.h>
+#include <string.h>
+
+#include "base/bits.h"
+#include "cluster/consensus.h"
+
+#define ENTRIES_IN_FLIGHT 6u /* beyond them an entry waits until it is full */
+#define SWEEP_OBJECTS     8192u
+#define EFFECT_BYTES      128u /* of overlay, which the window counts too */
+
+static uint64_t window_of(const struct gb_node *node)
+{
+    return node->leading.window_bytes + node->leading.open.len +
+           (node->overlay.last - node->overlay.dropped) * EFFECT_BYTES;
+}
+
+bool gb_propose_can_decide(struct gb_node *node)
+{
+    struct gb_leading *leading = &node->leading;
+    if (!gb_node_leads(node) || !node->ready || leading->handing_to != 0 ||
+        gb_consensus_is_transferring(node) || leading->barrier == 0 ||
+        node->applied.index < leading->barrier || node->reads.confirmed < leading->first_ticket) {
+        return false;
+    }
+    if (!leading->deciding) {
+        if (node->applied.index < node->journal.last) {
+            return false;
+        }
+        leading->deciding = true;
+        leading->window_bytes = 0;
+        leading->state = node->applied.state;
+        leading->time_ahead_ms = leading->state.time_ms - node->now_ms;
+        gb_overlay_drop(&node->overlay, UINT64_MAX);
+    }
+    return window_of(node) < node->options.window_bytes && !gb_apply_journal_is_at(node, 100);
+}
+
+/* Cluster time runs with the leader's monotonic clock, and steps ahead only as far as a majority's
+ * wall clocks agree. */
+static int64_t cluster_time_ms(struct gb_node *node)
+{
+    struct gb_leading *leading = &node->leading;
+    int64_t ahead_ms = gb_read_majority_wall_ms(node) - node->now_ms;
+    leading->time_ahead_ms = ahead_ms > leading->time_ahead_ms ? ahead_ms : leading->time_ahead_ms;
+    return node->now_ms + leading->time_ahead_ms;
+}
+
+static void open_entry(struct gb_node *node)
+{
+    struct gb_leading *leading = &node->leading;
+    if (leading->open.len == 0) {
+        leading->state.time_ms = cluster_time_ms(node);
+        gb_effect_encode_state(&leading->open, &leading->state);
+    }
+}
+
+void gb_propose_close(struct gb_node *node)
+{
+    struct gb_leading *leading = &node->leading;
+    struct gb_outbuf *open = &leading->open;
+    size_t len = open->len;
+    if (len == 0 || !gb_node_check(node, open->failed ? -ENOMEM : 0, "building an entry")) {
+        return;
+    }
+    open->len = 0; /* the state at its end replaces that at its start */
+    gb_effect_encode_state(open, &leading->state);
+    gb_consensus_submit(node, GB_ENTRY_EFFECTS, (struct goblin_slice){open->data, len});
+    gb_codec_reset(open);
+    leading->window_bytes += len;
+    leading->first_stamp = leading->first_stamp != 0 ? leading->first_stamp : node->journal.last;
+    node->counts.proposed_entries++;
+}
+
+/* Even an answer that writes nothing waits for its entry: a deposed leader must not give it. */
+void gb_propose_call(struct gb_node *node, struct gb_call *call)
+{
+    open_entry(node);
+    if (!gb_decide_write(node, call)) {
+        gb_route_answer(node, call);
+        return;
+    }
+    call->index = node->journal.last + 1;
+    call->term = node->leading.term;
+    gb_route_push(&node->decided, call);
+    node->counts.proposed_requests++;
+    if (node->leading.open.len >= node->options.batch_bytes) {
+        gb_propose_close(node);
+    }
+}
+
+/* ---- expiry -------------------------------------------------------------------------------- */
+
+static int sweep_object(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    struct gb_node *node = arg;
+    if (gb_effect_is_expired(info, node->leading.state.time_ms)) {
+        gb_decide_sweep(node, key);
+    }
+    return 0;
+}
+
+/* Expired objects are invisible at once; this frees their space and tells watchers. */
+static void sweep(struct gb_node *node)
+{
+    struct gb_leading *leading = &node->leading;
+    for (unsigned seen = 0; seen < SWEEP_OBJECTS && leading->open.len < node->options.batch_bytes;
+         seen += 64) {
+        if (goblin_iterate(node->data.store, &leading->sweep_cursor, 64, sweep_object, node) < 0 ||
+            leading->sweep_cursor == 0) {
+            return;
+        }
+    }
+}
+
+static void keep_time(struct gb_node *node)
+{
+    struct gb_leading *leading = &node->leading;
+    int64_t period_ms = node->options.election_ms / 4;
+    if (leading->first_stamp == 0 ||
+        (leading->state.totals.expiring > 0 && node->now_ms >= leading->sweep_at_ms)) {
+        open_entry(node);
+        size_t len = leading->open.len;
+        if (leading->state.totals.expiring > 0) {
+            sweep(node);
+        }
+        bool found = leading->open.len > len;
+        leading->sweep_at_ms = node->now_ms + (found ? GB_NODE_TICK_MS : period_ms);
+    }
+}
+
+void gb_propose_turn(struct gb_node *node)
+{
+    struct gb_leading *leading = &node->leading;
+    if (gb_node_leads(node) && leading->barrier == 0 && !node->failed) {
+        if (gb_journal_term(&node->journal, node->journal.last) != leading->term) {
+            gb_consensus_submit(node, GB_ENTRY_BARRIER, (struct goblin_slice){"", 0});
+        }
+        leading->barrier = node->journal.last;
+    }
+    if (gb_propose_can_decide(node)) {
+        keep_time(node);
+    }
+    if (node->journal.last - node->commit < ENTRIES_IN_FLIGHT ||
+        leading->open.len >= node->options.batch_bytes) {
+        gb_propose_close(node);
+    }
+}

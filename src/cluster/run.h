@@ -1,0 +1,119 @@
+/*
+ * A running node, and the server's backend on top of it.
+ *
+ * run.c owns the node's thread. The loops of the server hand it orders,
+ * and get them back by posts. backend*.c and watch.c are the loops' side.
+ */
+#ifndef GB_CLUSTER_RUN_H
+#define GB_CLUSTER_RUN_H
+
+#include "cluster/cluster.h"
+#include "cluster/errand.h"
+#include "cluster/layout.h"
+#include "cluster/node.h"
+#include "server/backend/replicated.h"
+
+#define GB_WATCH_BUCKETS 1024u
+
+/* A call on its way from a loop and back. */
+struct gb_order {
+    struct gb_call call; /* first */
+    struct gb_post post;
+    struct gb_cluster *cluster;
+    struct gb_loop *loop;
+    uint64_t counted_bytes;
+    void (*done)(struct gb_order *order); /* on the loop; it frees the order, or sends it again */
+    void *owner;
+    struct gb_watcher *watcher; /* to be started with the answer, or NULL */
+};
+
+struct gb_cluster {
+    struct gb_backend backend; /* first */
+    struct gb_cluster_options options;
+    struct gb_layout_plan plan;
+    struct gb_log *log;
+    struct goblin *journal;
+    struct goblin *data;
+    struct gb_view view;
+    _Atomic uint64_t call_bytes; /* of orders, spools and watch events */
+    _Atomic unsigned streams;
+    _Atomic bool retire; /* these three are requests to the node's thread */
+    _Atomic bool reload;
+    _Atomic bool stop;
+    int wake_fd;
+
+    pthread_mutex_t lock; /* of the next four; a leaf */
+    struct gb_call *orders;
+    bool closed;
+    uint64_t refused; /* orders, for lack of memory */
+    struct gb_kv_status status;
+
+    pthread_mutex_t watch_lock; /* of the buckets; taken before a loop's posts */
+    struct gb_watched *watched[GB_WATCH_BUCKETS];
+    uint64_t changes;
+    _Atomic unsigned watcher_count;
+
+    /* The node's thread. */
+    pthread_t thread;
+    bool running;
+    struct gb_node *node;
+    struct gb_peers *peers;
+    struct gb_kv_members members;
+    struct gb_errand syncs[2]; /* by enum gb_node_store */
+};
+
+static inline struct gb_cluster *gb_run_cluster_of(struct gb_backend *backend)
+{
+    return (struct gb_cluster *)(void *)backend;
+}
+
+/* ---- run.c. Threads: any ------------------------------------------------------------------- */
+
+/* CLOCK_BOOTTIME: a lease must not outlast a suspend. */
+int64_t gb_run_now_ms(void);
+int gb_run_start(struct gb_cluster *cluster, struct goblin_error *error);
+/* Answers every order. Harmless twice, and after a failed start. */
+void gb_run_stop(struct gb_cluster *cluster);
+void gb_run_wake(struct gb_cluster *cluster);
+void gb_run_status(struct gb_cluster *cluster, struct gb_kv_status *status);
+
+/* Takes from the budget of calls, unless it is used up. */
+bool gb_run_take_bytes(struct gb_cluster *cluster, uint64_t bytes);
+/* NULL: out of memory. */
+struct gb_order *gb_run_create_order(struct gb_loop *loop, void (*done)(struct gb_order *order),
+                                     void *owner);
+void gb_run_destroy_order(struct gb_order *order);
+/* GB_PENDING; or -EBUSY or GB_KV_EUNAVAILABLE, and the order is still the caller's. */
+int gb_run_send(struct gb_order *order);
+/* Has `done` called by a post, without the node. */
+void gb_run_return(struct gb_order *order);
+
+/* ---- backend*.c ---------------------------------------------------------------------------- */
+
+extern const struct gb_backend_ops gb_backend_cluster_ops;
+
+int gb_backend_transact(struct gb_loop *loop, struct gb_transaction *transaction);
+int gb_backend_cluster_fence(struct gb_loop *loop, struct gb_fence *fence);
+
+int gb_backend_cluster_change(struct gb_backend *backend, struct gb_loop *loop,
+                              struct gb_change *change);
+int gb_backend_cluster_edit(struct gb_backend *backend, struct gb_loop *loop, struct gb_edit *edit);
+void gb_backend_spool_begin(struct gb_backend *backend, struct gb_loop *loop,
+                            struct gb_stream *stream);
+void gb_backend_spool_write(struct gb_backend *backend, struct gb_stream *stream);
+void gb_backend_spool_commit(struct gb_backend *backend, struct gb_stream *stream);
+void gb_backend_spool_abort(struct gb_backend *backend, struct gb_stream *stream);
+
+/* ---- watch.c ------------------------------------------------------------------------------- */
+
+/* For the keys that the request reads. NULL: out of memory. Threads: the loop's. */
+struct gb_watcher *gb_watch_create(struct gb_loop *loop, struct gb_watch *watch,
+                                   const struct gb_kv_request *request);
+/* Also for one that never started. Threads: the loop's. */
+void gb_watch_destroy(struct gb_watcher *watcher);
+/* Threads: the node's, between two entries. */
+void gb_watch_start(struct gb_watcher *watcher);
+/* As `changed` of gb_node_host. */
+void gb_watch_tell(struct gb_cluster *cluster, const struct gb_effect *effect, uint64_t removed);
+
+#endif
