@@ -48,7 +48,7 @@ static const struct gb_option init_options[] = {
                   "prepare a node to be added to that running cluster instead"),
     GB_OPTION_LIMITED(SIZE, "size", init_settings, size_bytes, 1, 0, "SIZE",
                       "disk for the journal and the data (1G)"),
-    GB_OPTION_LIMITED(SIZE, "memory", init_settings, memory_bytes, 8 * GB_MIB, 0, "SIZE",
+    GB_OPTION_LIMITED(SIZE, "memory", init_settings, memory_bytes, 64 * GB_MIB, 0, "SIZE",
                       "RAM that the node will be run with (256M)"),
     {0},
 };

@@ -32,11 +32,11 @@ static const struct gb_option dev_options[] = {
                   "once all are ready, write lines ID PID PROTOCOL ADDRESS there"),
     GB_OPTION_LIMITED(SIZE, "size", dev_settings, layout.size_bytes, 1, 0, "SIZE",
                       "disk for each node (256M)"),
-    GB_OPTION_LIMITED(SIZE, "memory", dev_settings, layout.memory_bytes, 8 * GB_MIB, 0, "SIZE",
+    GB_OPTION_LIMITED(SIZE, "memory", dev_settings, layout.memory_bytes, 64 * GB_MIB, 0, "SIZE",
                       "RAM for each node (128M)"),
     GB_OPTION_ROW(CHOICE, "leader-reads", dev_settings, layout.leader_reads, "quorum|lease",
                   "as for serve (quorum)"),
-    GB_OPTION_LIMITED(DURATION, "election-timeout", dev_settings, layout.election_ms, 50, 60000,
+    GB_OPTION_LIMITED(DURATION, "election-timeout", dev_settings, layout.election_ms, 100, 60000,
                       "TIME", "as for serve (1s)"),
     {0},
 };

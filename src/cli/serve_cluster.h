@@ -39,7 +39,7 @@ struct gb_serve_cluster_settings {
                       "allow peer traffic without TLS beyond loopback"),                           \
         GB_OPTION_ROW(CHOICE, "leader-reads", type_, cluster.leader_reads, "quorum|lease",         \
                       "confirm each read with a majority, or rely on clocks (quorum)"),            \
-        GB_OPTION_LIMITED(DURATION, "election-timeout", type_, cluster.election_ms, 50, 60000,     \
+        GB_OPTION_LIMITED(DURATION, "election-timeout", type_, cluster.election_ms, 100, 60000,    \
                           "TIME", "start an election after so long without a leader (1s)")
 
 /* Refuses options of a node without --cluster, and --cluster in a build without support. */
