@@ -224,6 +224,9 @@ const char *gb_backend_explain(const struct gb_backend *backend, int code)
     if (gb_backend_is_replicated(backend) && code == -ENOSPC) {
         return "the cluster's quota is used up";
     }
+    if (gb_backend_is_replicated(backend) && code == GOBLIN_EKEY) {
+        return "a key is 1 to 4096 bytes and does not start with the cluster's reserved prefix";
+    }
     return gb_backend_strerror(code);
 }
 

@@ -175,7 +175,7 @@ enum MHD_Result gb_http_answer_fault(struct gb_http_conn *conn, int fault)
     case GOBLIN_ETOOBIG:
         return gb_http_answer_text(conn, 413, goblin_strerror(fault));
     case GOBLIN_EKEY:
-        return gb_http_answer_text(conn, 414, goblin_strerror(fault));
+        return gb_http_answer_text(conn, 414, gb_backend_explain(backend, fault));
     case GOBLIN_EMETA:
         return gb_http_answer_text(conn, 431, goblin_strerror(fault));
     case -EROFS:
