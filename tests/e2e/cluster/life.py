@@ -3,6 +3,7 @@
 `goblin cluster dev` starts three nodes. Each step ends by reading every acknowledged write back
 through every running node.
 """
+import concurrent.futures
 import json
 import os
 import random
@@ -11,7 +12,7 @@ import signal
 import subprocess
 import sys
 
-from nodes import ELECTION, PATIENCE_S, Node, Program, expect, free_ports, settle, until
+from nodes import PATIENCE_S, Node, Program, expect, free_ports, settle, until
 
 
 class Cluster:
@@ -29,7 +30,7 @@ class Cluster:
         with open(f'{self.work}/dev.log', 'ab') as log:
             self.dev = subprocess.Popen(
                 [self.program.path, 'cluster', 'dev', '--nodes', '3', '--dir', f'{self.work}/dev',
-                 '--port-file', path, '--election-timeout', ELECTION], stdout=log, stderr=log)
+                 '--port-file', path], stdout=log, stderr=log)
         until('the port file', lambda: os.path.exists(path) or self.dev.poll() is not None)
         self.nodes = [Node(self.program, i, f'{self.work}/dev/node-{i}') for i in (1, 2, 3)]
         with open(path, encoding='utf-8') as file:
@@ -70,7 +71,8 @@ class Cluster:
         return {member['id']: member['voter'] for member in self.leader().status()['members']}
 
     def join(self, number):
-        node = Node(self.program, number, f'{self.work}/node-{number}').configure(self.ports)
+        node = Node(self.program, number, f'{self.work}/node-{number}')
+        node.configure(self.ports, election_timeout='1s')
         leader = self.leader()
         node.init('--join', leader.status()['cluster'])
         node.start()
@@ -133,6 +135,18 @@ def large_values(cluster):
     cluster.written['large'] = value + b'end'
 
 
+def counter(cluster):
+    """Increments through all nodes at once count once each."""
+    def count(node):
+        with node.memcache() as client:
+            return [int(client.ask(b'incr counter 1')) for _ in range(20)]
+
+    cluster.leader().put('counter', b'0')
+    with concurrent.futures.ThreadPoolExecutor(3) as pool:
+        expect(sorted(sum(pool.map(count, cluster.nodes), [])), list(range(1, 61)))
+    cluster.written['counter'] = b'60'
+
+
 def failover(cluster):
     leader = cluster.leader()
     leader.end(signal.SIGKILL)
@@ -142,12 +156,22 @@ def failover(cluster):
 
 
 def sigterm_hands_over(cluster):
-    leader = cluster.leader()
+    """With an election timeout this long, only a handover raises the term before the leader ends."""
+    def restart_patient(node):
+        node.end(signal.SIGTERM)
+        node.start('--election-timeout', '30s')
+        until('readiness', node.is_ready)
+
+    first = cluster.leader()
+    leader, other = (node for node in cluster.nodes if node is not first)
+    restart_patient(leader)
+    restart_patient(other)
+    cluster.program.insist('cluster', 'transfer', leader.id, '--server', leader.at('http'))
+    restart_patient(first)
+    until('ready followers', lambda: all(m.get('ready') for m in leader.status()['members']))
     term = leader.status()['term']
     leader.end(signal.SIGTERM)
     assert max(node.status()['term'] for node in cluster.running()) > term
-    cluster.write('handed-over')
-    leader.start()
 
 
 def restart_of_all(cluster):
@@ -163,8 +187,7 @@ def restart_of_all(cluster):
 
 def transfer(cluster):
     target = cluster.follower()
-    cluster.change('transfer', target.id)
-    expect(cluster.leader().id, target.id)
+    until('the transfer', lambda: cluster.change('transfer', target.id) or cluster.leader() is target)
 
 
 def wiped_data(cluster):
@@ -189,7 +212,7 @@ def replace_a_node(cluster):
     old.end(signal.SIGTERM)
     cluster.nodes.remove(old)
     expect(cluster.voters(), {node.id: True for node in cluster.nodes})
-    cluster.program.refuses(3, '', 'cluster', 'promote', 99, '--server', new.at('http'))
+    cluster.program.refuses(3, 'no member has this id', 'cluster', 'promote', 99, '--server', new.at('http'))
 
 
 def recover(cluster):
@@ -213,8 +236,8 @@ def main():
     cluster.start_dev()
     status(cluster)
     http_through_every_node(cluster)
-    for step in (memcached_through_every_node, large_values, failover, sigterm_hands_over,
-                 restart_of_all, transfer, wiped_data, replace_a_node, recover):
+    for step in (memcached_through_every_node, large_values, counter, failover,
+                 sigterm_hands_over, restart_of_all, transfer, wiped_data, replace_a_node, recover):
         print(step.__name__, flush=True)
         step(cluster)
         cluster.leader()

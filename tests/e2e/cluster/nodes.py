@@ -139,10 +139,10 @@ class Node:
     def at(self, name):
         return f'127.0.0.1:{self.ports[name]}'
 
-    def start(self):
+    def start(self, *options):
         with open(self.dir + '.log', 'ab') as log:
             self.process = subprocess.Popen(
-                [self.program.path, 'serve', '--quiet', '--config', self.dir + '.ini'],
+                [self.program.path, 'serve', '--quiet', '--config', self.dir + '.ini', *options],
                 stdout=log, stderr=log)
         self.pid = self.process.pid
 
