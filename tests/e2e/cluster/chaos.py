@@ -5,6 +5,7 @@ overwrites, which shows lost writes. The seed picks faults and victims; timing i
 """
 import argparse
 import collections
+import contextlib
 import random
 import signal
 import threading
@@ -129,8 +130,11 @@ class Faults:
             node.send(signal.SIGCONT)
 
     def partition(self, one_way=False):
-        self.network.partition(self.victims(), one_way)
+        victims = self.victims()
+        self.network.partition(victims, one_way)
         self.load.progress()
+        with contextlib.suppress(*NETWORK_ERRORS):
+            assert by_http(victims[0], 'shared-0', None)[0] != OK, 'a minority served a read'
         self.network.heal()
 
     def one_way_partition(self):

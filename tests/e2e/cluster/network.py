@@ -1,4 +1,5 @@
 """Relays in front of the nodes' peer ports, which can hold the traffic between chosen nodes."""
+import functools
 import os
 import socket
 import threading
@@ -8,8 +9,8 @@ import time
 def owner(port, to_port, nodes):
     """The id of the node that has the connection between these ports on loopback, or None."""
     with open('/proc/net/tcp', encoding='ascii') as table:
-        names = {f'socket:[{row[9]}]' for row in map(str.split, table)
-                 if row[1].endswith(f':{port:04X}') and row[2].endswith(f':{to_port:04X}')}
+        ends = f':{port:04X} 0100007F:{to_port:04X} '
+        names = {f'socket:[{line.split()[9]}]' for line in table if ends in line}
     for node in nodes:
         try:
             paths = [entry.path for entry in os.scandir(f'/proc/{node.pid}/fd')]
@@ -54,20 +55,19 @@ class Network:
             except OSError:
                 return
             with far:
-                source = owner(port, near.getsockname()[1], self.nodes)
-                if source is None:
-                    return
-                back = threading.Thread(target=self.copy, args=(far, near, (node.id, source)),
-                                        daemon=True)
+                # Reading the kernel's table is slow, so it waits until there is a partition.
+                source = functools.cache(lambda: owner(port, near.getsockname()[1], self.nodes))
+                back = threading.Thread(target=self.copy, daemon=True,
+                                        args=(far, near, lambda: (node.id, source())))
                 back.start()
-                self.copy(near, far, (source, node.id))
+                self.copy(near, far, lambda: (source(), node.id))
                 back.join()
 
     def copy(self, source, sink, pair):
         try:
             sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(65536):
-                while pair in self.held:
+                while self.held and pair() in self.held:
                     time.sleep(0.01)
                 sink.sendall(data)
         except OSError:

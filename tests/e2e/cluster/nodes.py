@@ -4,6 +4,7 @@ import json
 import os
 import signal
 import socket
+import struct
 import subprocess
 import time
 
@@ -42,6 +43,14 @@ def free_ports():
         yield port
 
 
+def connect(port, timeout):
+    """A socket that closes with a reset, so that thousands of them leave nothing in TIME_WAIT."""
+    made = socket.create_connection(('127.0.0.1', port), timeout)
+    made.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack('ii', 1, 0))
+    made.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return made
+
+
 class Program:
     """The goblin program."""
 
@@ -78,7 +87,7 @@ class Memcache:
     """One connection."""
 
     def __init__(self, port, timeout=PATIENCE_S):
-        self.socket = socket.create_connection(('127.0.0.1', port), timeout)
+        self.socket = connect(port, timeout)
         self.file = self.socket.makefile('rb')
 
     def __enter__(self):
@@ -160,7 +169,8 @@ class Node:
 
     def request(self, method, path, body=None, headers=None, timeout=PATIENCE_S):
         """(status, body, headers)"""
-        connection = http.client.HTTPConnection('127.0.0.1', self.ports['http'], timeout=timeout)
+        connection = http.client.HTTPConnection('127.0.0.1', self.ports['http'])
+        connection.sock = connect(self.ports['http'], timeout)
         try:
             connection.request(method, path, body, headers or {})
             response = connection.getresponse()
