@@ -206,8 +206,12 @@ static const char *http_with(struct gb_serve *serve, const char *line, const cha
                    line, fields);
     gb_client_say(fd, text);
     size_t len = 0;
-    for (ssize_t n = 0; (n = recv(fd, text + len, sizeof(text) - 1 - len, 0)) > 0;) {
-        len += (size_t)n;
+    for (ssize_t n = 0; (n = recv(fd, text + len, sizeof(text) - 1 - len, 0)) != 0;) {
+        if (n < 0) {
+            assert_int_equal(errno, EINTR);
+        } else {
+            len += (size_t)n;
+        }
     }
     text[len] = '\0';
     (void)close(fd);
