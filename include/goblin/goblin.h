@@ -201,8 +201,9 @@ typedef int (*goblin_iterate_fn)(void *arg, struct goblin_slice key,
 
 /* Visits up to `limit` objects (0: no limit; whole index buckets are finished, so a few more may
  * come) from `*cursor`, which is 0 at first, is moved on, and is 0 again after the last object. No
- * order. An object that exists throughout a whole iteration is visited at least once; one that
- * comes, goes or moves meanwhile may be visited or not. A cursor stays valid over any changes and
+ * order. An object that exists throughout a whole iteration is visited at least once, and exactly
+ * once if no key is added or deleted meanwhile, however the store moves it; one that
+ * comes or goes meanwhile may be visited or not. A cursor stays valid over any changes and
  * until the store is closed.
  * Returns GOBLIN_OK, or the callback's nonzero answer. */
 GOBLIN_NODISCARD int goblin_iterate(struct goblin *store, uint64_t *cursor, size_t limit,

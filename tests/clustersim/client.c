@@ -1,0 +1,289 @@
+/* Simulated clients: each has one job at a time, sends it to any node, and notes what it sees. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/bits.h"
+#include "clustersim/world.h"
+
+#define KEYS_AT_ONCE 2u
+#define OPS_PER_KEY  40u
+#define ACCOUNTS     3u
+#define BALANCE      1000u /* of all accounts together */
+#define TIMEOUT_MS   (4 * WORLD_ELECTION_MS)
+
+static const struct goblin_slice accounts[ACCOUNTS] = {{"a0", 2}, {"a1", 2}, {"a2", 2}};
+
+/* ---- jobs ---------------------------------------------------------------------------------- */
+
+static void draw_key_job(struct world *world, struct client *client)
+{
+    while (world->started[world->key] >= OPS_PER_KEY && world->key + KEYS_AT_ONCE < WORLD_KEYS) {
+        world->key++;
+    }
+    client->key = world->key + (unsigned)world_below(world, KEYS_AT_ONCE);
+    client->key = world->started[client->key] < OPS_PER_KEY ? client->key : world->key;
+    GB_ASSERT(world->started[client->key] < OPS_PER_KEY);
+    world->started[client->key]++;
+    client->op = (struct history_op){
+        .kind = (enum history_kind)(world_one_in(world, 3) ? 0 : world_below(world, 4)),
+        .written = world_one_in(world, 8) ? 0 : ++world->last_value,
+    };
+    client->job = client->op.kind == HISTORY_READ && !world_one_in(world, 3) ? JOB_FENCE : JOB_KEY;
+}
+
+static void draw_job(struct world *world, struct client *client)
+{
+    uint64_t roll = world_below(world, 100);
+    if (!world->rough && world->read_back < world->key) { /* a lost write would show here */
+        client->job = JOB_KEY;
+        client->key = world->read_back++;
+        client->op = (struct history_op){.kind = HISTORY_READ};
+    } else if (roll < 75) {
+        draw_key_job(world, client);
+    } else if (roll < 85) {
+        client->job = JOB_TRANSFER;
+    } else if (roll < 93) {
+        client->job = JOB_AUDIT;
+    } else {
+        client->job = roll < 97 || !world->rough ? JOB_EXPIRING : JOB_ADMIN;
+    }
+    client->busy = true;
+    client->in_doubt = false;
+    client->identified = world_one_in(world, 2);
+    client->serial++;
+    client->op.began = ++world->events;
+}
+
+static void end_job(struct world *world, struct client *client, bool done)
+{
+    client->busy = false;
+    if (client->job > JOB_FENCE || (!done && !client->in_doubt)) {
+        return;
+    }
+    struct history *history = &world->histories[client->key];
+    client->op.ended = done ? ++world->events : HISTORY_NEVER;
+    history->ops[history->count++] = client->op;
+    world->result->unknown += !done;
+    world->result->reads += client->op.kind == HISTORY_READ;
+    if (done && client->op.kind != HISTORY_READ) {
+        world->result->writes++;
+        world->last_write_ms = world->now_ms;
+    }
+}
+
+/* ---- requests ------------------------------------------------------------------------------ */
+
+struct draft {
+    struct gb_kv_request request;
+    struct gb_kv_op ops[ACCOUNTS + 1];
+    char key[16];
+    unsigned char value[300];
+};
+
+static struct goblin_slice key_of(char text[16], unsigned key)
+{
+    return (struct goblin_slice){text, (size_t)snprintf(text, 16, "k%u", key)};
+}
+
+/* A value is its object's flags, and its bytes begin with them too. */
+static void draft_key(const struct client *client, struct draft *draft)
+{
+    const struct history_op *op = &client->op;
+    const struct goblin_slice key = key_of(draft->key, client->key);
+    struct gb_kv_op *ops = draft->ops;
+    if (op->kind != HISTORY_WRITE) {
+        *ops++ = (struct gb_kv_op){.kind = GB_KV_GET, .key = key, .options = GB_KV_WANT_VALUE};
+    }
+    if (op->kind != HISTORY_READ) {
+        gb_store_le32(draft->value, op->written);
+        *ops++ = (struct gb_kv_op){
+            .kind = op->written != 0 ? GB_KV_PUT : GB_KV_DELETE,
+            .key = key,
+            .value = {draft->value, 4 + op->written * 37 % (sizeof(draft->value) - 4)},
+            .flags = op->written,
+            .condition = op->kind == HISTORY_CREATE ? GOBLIN_IF_ABSENT : GOBLIN_ALWAYS,
+        };
+    }
+    draft->request.op_count = (size_t)(ops - draft->ops);
+}
+
+static void draft_other(struct world *world, const struct client *client, struct draft *draft)
+{
+    struct gb_kv_op *ops = draft->ops;
+    uint64_t from = world_below(world, ACCOUNTS);
+    if (client->job == JOB_TRANSFER) {
+        *ops++ = (struct gb_kv_op){.kind = GB_KV_PUT,
+                                   .key = accounts[0],
+                                   .value = {"1000", 4},
+                                   .condition = GOBLIN_IF_ABSENT};
+        *ops++ = (struct gb_kv_op){.kind = GB_KV_TRANSFER,
+                                   .key = accounts[from],
+                                   .value = accounts[(from + 1) % ACCOUNTS],
+                                   .number = world_below(world, 200)};
+    } else if (client->job == JOB_EXPIRING) {
+        *ops++ = (struct gb_kv_op){.kind = world_one_in(world, 3) ? GB_KV_AMEND : GB_KV_PUT,
+                                   .options = GB_KV_SET_TTL | GB_KV_NEW_VERSION,
+                                   .key = key_of(draft->key, WORLD_KEYS + (unsigned)from),
+                                   .ttl_ms = (int64_t)world_below(world, 300)};
+    }
+    for (unsigned i = 0; client->job == JOB_AUDIT && i < ACCOUNTS; i++) {
+        *ops++ =
+            (struct gb_kv_op){.kind = GB_KV_GET, .key = accounts[i], .options = GB_KV_WANT_VALUE};
+    }
+    draft->request.op_count = (size_t)(ops - draft->ops);
+    draft->request.allow_stale = true;
+}
+
+static struct gb_kv_admin draw_admin(struct world *world)
+{
+    const struct machine *machine = &world->machines[world_below(world, WORLD_MACHINES)];
+    const struct gb_kv_members *members = &world->latest.members;
+    const struct gb_kv_member *member = gb_effect_find_member(members, machine->id);
+    struct gb_kv_admin admin = {.kind = GB_KV_ADMIN_TRANSFER, .member = {.id = machine->id}};
+    unsigned voters = 0;
+    for (unsigned i = 0; i < members->count; i++) {
+        voters += members->list[i].voter;
+    }
+    (void)snprintf(admin.member.peer, sizeof(admin.member.peer), "node:%u", (unsigned)machine->id);
+    if (!world->changes_members || world_one_in(world, 4)) {
+        admin.kind = world_one_in(world, 2) ? GB_KV_ADMIN_TRANSFER : GB_KV_ADMIN_FLOOR;
+    } else if (member == NULL && !machine->member) {
+        admin.kind = GB_KV_ADMIN_ADD;
+    } else if (member != NULL && !member->voter && !world_one_in(world, 5)) {
+        admin.kind = GB_KV_ADMIN_PROMOTE;
+    } else if (member != NULL && (!member->voter || voters > world->least_voters)) {
+        admin.kind = world_one_in(world, 3) ? GB_KV_ADMIN_REMOVE : GB_KV_ADMIN_DEMOTE;
+    }
+    return admin;
+}
+
+static void prepare_call(struct world *world, struct client *client)
+{
+    struct draft draft = {.request = {.timeout_ms = TIMEOUT_MS}};
+    struct gb_kv_request *request = &draft.request;
+    unsigned char name = (unsigned char)(client - world->clients);
+    request->ops = draft.ops;
+    request->allow_stale = world->options.plant == CLUSTERSIM_STALE_READ;
+    request->leader_only = world_one_in(world, 4);
+    request->known_version = client->known_version * !request->allow_stale;
+    request->serial = client->serial;
+    if (client->identified && world->options.plant != CLUSTERSIM_DOUBLE_APPLY) {
+        request->client = (struct goblin_slice){&name, 1};
+    }
+    gb_call_fini(&client->call);
+    client->call = (struct gb_call){.next = NULL};
+    if (client->job == JOB_FENCE) {
+        gb_call_init_fence(&client->call, request);
+    } else if (client->job == JOB_ADMIN) {
+        const struct gb_kv_admin admin = draw_admin(world);
+        world_trace(world, "admin %d of %llu", admin.kind, (unsigned long long)admin.member.id);
+        GB_ASSERT(gb_call_init_admin(&client->call, &admin) == 0);
+        client->call.timeout_ms = TIMEOUT_MS;
+    } else {
+        if (client->job == JOB_KEY) {
+            draft_key(client, &draft);
+        } else {
+            draft_other(world, client, &draft);
+        }
+        GB_ASSERT(gb_kv_check(request) == GOBLIN_OK && gb_call_init(&client->call, request) == 0);
+    }
+}
+
+/* ---- answers ------------------------------------------------------------------------------- */
+
+/* As a loop of the server does after a fence. */
+static bool read_store(struct client *client)
+{
+    const struct machine *machine = client->at;
+    char text[16];
+    struct goblin_info info;
+    if (machine->node == NULL) {
+        return false;
+    }
+    const struct gb_view_mark mark = gb_view_mark(&machine->view);
+    int rc = goblin_stat(machine->stores[GB_NODE_DATA], key_of(text, client->key), &info);
+    client->op.seen = rc == GOBLIN_OK ? info.flags : 0;
+    return gb_view_holds(&machine->view, mark);
+}
+
+static void audit(struct world *world, const struct client *client,
+                  const struct gb_kv_answer *answer)
+{
+    uint64_t sum = 0;
+    for (size_t i = 0; i < answer->result_count; i++) {
+        char text[24] = "";
+        memcpy(text, answer->results[i].value.data, answer->results[i].value.len);
+        sum += strtoull(text, NULL, 10);
+    }
+    if (sum != (answer->results[0].result == GOBLIN_OK ? BALANCE : 0)) {
+        world_fail(world, "the accounts add up to %llu", (unsigned long long)sum);
+    }
+    if (answer->latest_version < client->call.known_version) {
+        world_fail(world, "a stale read is older than the version that its client knew");
+    }
+}
+
+static void take_answer(struct world *world, struct client *client)
+{
+    struct gb_kv_answer answer;
+    GB_ASSERT(
+        gb_call_decode_answer(&answer, gb_codec_slice(&client->call.answer), &world->scratch) == 0);
+    bool done = answer.status == GOBLIN_OK && (client->job != JOB_FENCE || read_store(client));
+    if (done && client->job == JOB_AUDIT) {
+        audit(world, client, &answer);
+    } else if (done && client->job == JOB_KEY && client->op.kind != HISTORY_WRITE) {
+        const struct gb_kv_result *result = &answer.results[0];
+        client->op.seen = result->result == GOBLIN_OK ? gb_load_le32(result->value.data) : 0;
+    }
+    client->known_version = gb_max(client->known_version, answer.latest_version);
+    client->in_doubt |= answer.status == GB_KV_EUNKNOWN;
+    client->at = NULL;
+    client->next_ms = world->now_ms + (int64_t)world_below(world, 12);
+    if (!done && client->in_doubt && client->identified && client->job == JOB_KEY) {
+        world->result->retries++;
+    } else {
+        end_job(world, client, done);
+    }
+}
+
+void client_step(struct world *world, struct client *client)
+{
+    if (client->at != NULL && client->answered) {
+        take_answer(world, client);
+    }
+    struct machine *machine = &world->machines[world_below(world, WORLD_MACHINES)];
+    if (client->at != NULL || world->now_ms < client->next_ms || machine->node == NULL ||
+        machine->up_at_ms > world->now_ms || !machine->member) {
+        return;
+    }
+    if (!client->busy) {
+        draw_job(world, client);
+    }
+    if (world->options.plant == CLUSTERSIM_LOST_WRITE && client->job == JOB_KEY &&
+        client->op.kind == HISTORY_WRITE && world_one_in(world, 20)) {
+        end_job(world, client, true);
+        return;
+    }
+    prepare_call(world, client);
+    machine_set_time(machine);
+    client->at = machine;
+    client->answered = client->job == JOB_FENCE &&
+                       gb_view_passes(&machine->view, &client->call, machine->node->now_ms);
+    if (client->answered) {
+        world->result->lease_reads++;
+        gb_call_set_status(&client->call, GOBLIN_OK);
+    } else {
+        machine->has_events = true;
+        gb_node_call(machine->node, &client->call);
+    }
+}
+
+void client_give_up(struct world *world, struct client *client)
+{
+    client->in_doubt |= client->at != NULL && client->op.kind != HISTORY_READ;
+    if (client->busy) {
+        end_job(world, client, false);
+    }
+}

@@ -1,0 +1,46 @@
+/*
+ * A whole cluster in one thread: the product's nodes on simulated disks, with a network, clocks,
+ * faults and clients drawn from one seed. After a rough time everything heals.
+ *
+ * Checked throughout: one leader for each term, one entry and one state for each committed index,
+ * no node ends or loses its data without a cause, transactions are atomic also for stale readers,
+ * and one wrong clock does not move cluster time. Checked at the end: every member is ready and
+ * equal, writes succeed, and each key's history is linearizable.
+ */
+#ifndef GB_CLUSTERSIM_CLUSTERSIM_H
+#define GB_CLUSTERSIM_CLUSTERSIM_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* Errors made on purpose, which the checks must find. */
+enum clustersim_plant {
+    CLUSTERSIM_NOTHING,
+    CLUSTERSIM_STALE_READ,   /* linearizable reads are asked as stale ones */
+    CLUSTERSIM_LOST_WRITE,   /* some writes count as done and are never sent */
+    CLUSTERSIM_DOUBLE_APPLY, /* retries carry no identity */
+};
+
+struct clustersim_options {
+    uint64_t seed;
+    enum clustersim_plant plant;
+    bool trace;
+};
+
+/* X(name) */
+#define CLUSTERSIM_COUNTS(X)                                                                       \
+    X(writes)                                                                                      \
+    X(reads)                                                                                       \
+    X(lease_reads) X(unknown) X(retries) X(crashes) X(elections) X(copies) X(damages) X(changes)
+
+struct clustersim_result {
+    char why[256]; /* empty: all checks held */
+#define CLUSTERSIM_X(name) uint64_t name;
+    CLUSTERSIM_COUNTS(CLUSTERSIM_X)
+#undef CLUSTERSIM_X
+};
+
+/* Adds to the counts of `result`. Returns whether all checks held. */
+bool clustersim_run(const struct clustersim_options *options, struct clustersim_result *result);
+
+#endif

@@ -1,0 +1,237 @@
+/* One simulated machine: the host of a node, with a disk that outlives it. */
+#include <string.h>
+
+#include "base/assert.h"
+#include "clustersim/world.h"
+#include "engine/log/lane.h"
+#include "sim/simshell.h"
+
+#define TURNS_MAX 4u /* in a millisecond */
+
+static void note_loss(void *arg, const void *key, size_t key_len)
+{
+    (void)key;
+    (void)key_len;
+    ((struct machine *)arg)->view.lost = true;
+}
+
+static int open_store(struct machine *machine, enum gb_node_store store)
+{
+    const char *dir = store == GB_NODE_JOURNAL ? "/journal" : "/data";
+    const struct goblin_options options = {
+        .dirs = &dir,
+        .dir_count = 1,
+        .create = true,
+        .size_bytes = 16 * GB_MIB,
+        .segment_bytes = GB_MIB,
+        .lanes = store == GB_NODE_JOURNAL ? 1 : 2,
+        .mode = GOBLIN_MODE_STORE,
+        .memory_bytes = 8 * GB_MIB,
+        .chunk_bytes = 16 * GB_KIB,
+        .first_chunk_bytes = 16 * GB_KIB,
+        .write_block_bytes = 64 * GB_KIB,
+        .flush_ms = UINT32_MAX,
+        .checkpoint_s = UINT32_MAX,
+        .on_loss = store == GB_NODE_DATA ? note_loss : NULL,
+        .on_loss_arg = machine,
+        .keep_expired = true,
+    };
+    return gb_store_open(&machine->stores[store], &options, simshell_create(machine->disk), NULL);
+}
+
+void machine_format(struct machine *machine, const struct gb_floor *floor)
+{
+    struct world *world = machine->world;
+    if (machine->disk != NULL) {
+        machine_crash(machine, false);
+        machine->disk->ops->destroy(machine->disk);
+    }
+    machine->disk = simdisk_create(gb_rng_next(&world->rng));
+    machine->id = ++world->next_id;
+    machine->member = machine->hurt = false;
+    struct gb_journal_head head = {.cluster_id = 1, .id = machine->id, .data_is_empty = true};
+    if (floor != NULL) {
+        head = (struct gb_journal_head){1, machine->id, floor->term, 0, false, *floor};
+    }
+    GB_ASSERT(open_store(machine, GB_NODE_JOURNAL) == GOBLIN_OK);
+    GB_ASSERT(gb_journal_create(machine->stores[GB_NODE_JOURNAL], &head) == 0);
+    GB_ASSERT(goblin_close(machine->stores[GB_NODE_JOURNAL]) == GOBLIN_OK);
+    machine->stores[GB_NODE_JOURNAL] = NULL;
+}
+
+/* ---- what the node asks for ---------------------------------------------------------------- */
+
+static bool can_send(void *arg, uint64_t to)
+{
+    (void)to;
+    struct world *world = ((struct machine *)arg)->world;
+    return !world->rough || !world_one_in(world, 20);
+}
+
+static void send_message(void *arg, uint64_t to, struct goblin_slice header,
+                         struct goblin_slice body)
+{
+    const struct machine *machine = arg;
+    world_send(machine->world, machine, to, header, body);
+}
+
+static void begin_sync(void *arg, enum gb_node_store store)
+{
+    struct machine *machine = arg;
+    struct world *world = machine->world;
+    uint64_t most_ms = world->rough && world_one_in(world, 50) ? 2 * WORLD_ELECTION_MS : 3;
+    GB_ASSERT(machine->syncs[store].tell_at_ms == 0);
+    machine->syncs[store].sync_at_ms = world->now_ms + (int64_t)world_below(world, most_ms);
+    machine->syncs[store].tell_at_ms =
+        machine->syncs[store].sync_at_ms + (int64_t)world_below(world, 3);
+}
+
+static void answer(void *arg, struct gb_call *call)
+{
+    (void)arg;
+    ((struct client *)(void *)call)->answered = true;
+}
+
+static bool is_busy(void *arg)
+{
+    (void)arg;
+    return false;
+}
+
+static void changed(void *arg, const struct gb_effect *effect, uint64_t removed)
+{
+    (void)arg;
+    (void)effect;
+    (void)removed;
+}
+
+static void set_members(void *arg, const struct gb_kv_members *members)
+{
+    const struct machine *machine = arg;
+    char text[3 * GB_KV_MEMBERS_MAX + 1] = "";
+    for (size_t i = 0; i < members->count; i++) {
+        text[3 * i] = (char)('0' + members->list[i].id % 10);
+        text[3 * i + 1] = members->list[i].voter ? 'v' : 's';
+        text[3 * i + 2] = ' ';
+    }
+    world_trace(machine->world, "node %llu: members %s", (unsigned long long)machine->id, text);
+}
+
+static void log_line(void *arg, enum goblin_log_level level, const char *text, bool fatal)
+{
+    struct machine *machine = arg;
+    world_trace(machine->world, "node %llu: %s", (unsigned long long)machine->id, text);
+    machine->ended |= fatal;
+    if (level == GOBLIN_LOG_ERROR && !machine->doomed && (fatal || !machine->hurt)) {
+        world_fail(machine->world, "node %llu, without a cause: %s",
+                   (unsigned long long)machine->id, text);
+    }
+}
+
+/* ---- life ---------------------------------------------------------------------------------- */
+
+static int64_t now_ms(const struct machine *machine)
+{
+    return machine->world->now_ms * machine->rate_percent / 100;
+}
+
+static int64_t wall_ms(const struct machine *machine)
+{
+    return WORLD_EPOCH_MS + machine->world->now_ms + machine->wall_ahead_ms;
+}
+
+void machine_set_time(struct machine *machine)
+{
+    gb_node_set_time(machine->node, now_ms(machine), wall_ms(machine));
+}
+
+void machine_start(struct machine *machine)
+{
+    struct world *world = machine->world;
+    struct goblin_error error = {"a store does not open"};
+    int rc = open_store(machine, GB_NODE_JOURNAL);
+    rc = rc < 0 ? rc : open_store(machine, GB_NODE_DATA);
+    struct gb_node_options options = world->node;
+    options.host = (struct gb_node_host){machine, can_send, send_message, begin_sync, answer,
+                                         is_busy, changed,  set_members,  log_line};
+    options.journal = machine->stores[GB_NODE_JOURNAL];
+    options.data = machine->stores[GB_NODE_DATA];
+    options.view = memset(&machine->view, 0, sizeof(machine->view));
+    options.seed = gb_rng_next(&world->rng);
+    options.now_ms = now_ms(machine);
+    options.wall_ms = wall_ms(machine);
+    rc = rc < 0 ? rc : gb_node_create(&machine->node, &options, &error);
+    world_trace(world, "node %llu starts: %d", (unsigned long long)machine->id, rc);
+    machine->checked = 0;
+    if (rc < 0 && !machine->doomed) {
+        world_fail(world, "node %llu: %s", (unsigned long long)machine->id, error.text);
+    }
+    if (rc < 0) {
+        machine_crash(machine, true);
+    }
+}
+
+/* After a failed write or sync only a power cut is honest: the page cache would lie. */
+void machine_crash(struct machine *machine, bool power)
+{
+    if (power || machine->doomed) {
+        simdisk_power_cut(machine->disk);
+    } else {
+        simdisk_crash_process(machine->disk);
+    }
+    if (machine->node != NULL) {
+        world_trace(machine->world, "node %llu crashes", (unsigned long long)machine->id);
+        machine->node->failed = true; /* it sends nothing more */
+        gb_node_destroy(machine->node);
+        machine->node = NULL;
+    }
+    for (unsigned store = 0; store < 2; store++) {
+        if (machine->stores[store] != NULL) {
+            gb_store_abandon(machine->stores[store]);
+            machine->stores[store] = NULL;
+        }
+        machine->syncs[store].sync_at_ms = machine->syncs[store].tell_at_ms = 0;
+    }
+    simdisk_restart(machine->disk);
+    for (unsigned kind = 0; kind < SIMDISK_KINDS; kind++) {
+        simdisk_cut_at_nth(machine->disk, (enum simdisk_kind)kind, 0);
+        simdisk_fail_nth(machine->disk, (enum simdisk_kind)kind, 0);
+    }
+    machine->ended = machine->doomed = false;
+}
+
+/* A sync is done some time before the node hears of it, so later appends may be lost. */
+static void go_on_syncing(struct machine *machine, enum gb_node_store store)
+{
+    int64_t now = machine->world->now_ms;
+    if (machine->syncs[store].sync_at_ms != 0 && machine->syncs[store].sync_at_ms <= now) {
+        machine->syncs[store].sync_at_ms = 0;
+        machine->syncs[store].result = goblin_sync(machine->stores[store]);
+    }
+    if (machine->syncs[store].tell_at_ms != 0 && machine->syncs[store].tell_at_ms <= now) {
+        machine->syncs[store].tell_at_ms = 0;
+        machine->has_events = true;
+        gb_node_synced(machine->node, store, machine->syncs[store].result);
+    }
+}
+
+void machine_turn(struct machine *machine)
+{
+    struct world *world = machine->world;
+    uint64_t copies = machine->node->counts.copies;
+    machine_set_time(machine);
+    go_on_syncing(machine, GB_NODE_JOURNAL);
+    go_on_syncing(machine, GB_NODE_DATA);
+    machine->has_events |= world->now_ms - machine->turned_ms >= GB_NODE_TICK_MS / 2;
+    for (unsigned i = 0; i < TURNS_MAX && machine->has_events; i++) {
+        machine->has_events = gb_node_turn(machine->node);
+        machine->turned_ms = world->now_ms;
+    }
+    if (world->rough && world_one_in(world, 100)) { /* one lane gets ahead of the other */
+        (void)gb_lane_flush(&machine->stores[GB_NODE_DATA]->lanes[world_below(world, 2)], 0);
+    }
+    if (machine->node->counts.copies > copies) {
+        world->result->copies++;
+        machine->hurt = false;
+    }
+}
