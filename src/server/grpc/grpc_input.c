@@ -133,7 +133,7 @@ static void dispatch(struct gb_grpc_call *call)
 /* Returns how many bytes it took. */
 static size_t take(struct gb_grpc_call *call, const unsigned char *data, size_t len)
 {
-    if (call->prefix_len < GB_RPC_PREFIX_BYTES) {
+    if (call->input == NULL) {
         if (call->prefix_len == 0 && call->requests > 0 && call->output == NULL) {
             gb_grpc_call_expect(call, call->loop->limits->set.request_ms);
         }

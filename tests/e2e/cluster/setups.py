@@ -1,0 +1,57 @@
+"""The two set-ups that the tests of gRPC and of the C client run against."""
+import contextlib
+import os
+import signal
+import subprocess
+
+from nodes import ELECTION, PATIENCE_S, Node, expect, free_ports, settle, until
+
+TOKENS = {role: f'{role}-0123456789abcdef' for role in ('read', 'write', 'admin')}
+
+
+@contextlib.contextmanager
+def dev_cluster(program, work, election=ELECTION):
+    """Three ready nodes of `goblin cluster dev`, the leader first."""
+    port_file = f'{work}/ports'
+    with open(f'{work}/dev.log', 'wb') as log:
+        dev = subprocess.Popen([program.path, 'cluster', 'dev', '--dir', f'{work}/dev',
+                                '--port-file', port_file, '--election-timeout', election],
+                               stdout=log, stderr=log)
+    until('the port file', lambda: os.path.exists(port_file) or dev.poll() is not None)
+    nodes = {number: Node(program, number, f'{work}/dev/node-{number}') for number in (1, 2, 3)}
+    with open(port_file, encoding='utf-8') as file:
+        for number, pid, protocol, address in map(str.split, file):
+            nodes[int(number)].pid = int(pid)
+            nodes[int(number)].ports[protocol] = int(address.split(':')[1])
+    leader = settle(list(nodes.values()))
+    yield sorted(nodes.values(), key=lambda node: node is not leader)
+    dev.terminate()
+    dev.wait(PATIENCE_S)
+
+
+@contextlib.contextmanager
+def secure_node(program, work):
+    """A cluster of one, with TOKENS and mutual TLS. ca.pem, node.pem and node.key are in `work`."""
+    def openssl(name, *words):
+        subprocess.run(['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt',
+                        'ec_paramgen_curve:prime256v1', '-nodes', '-days', '2', '-subj',
+                        f'/CN={name}', '-keyout', f'{name}.key', '-out', f'{name}.pem', *words],
+                       cwd=work, check=True, capture_output=True)
+    openssl('ca')
+    openssl('other')
+    openssl('node', '-CA', 'ca.pem', '-CAkey', 'ca.key', '-addext', 'subjectAltName=IP:127.0.0.1',
+            '-addext', 'basicConstraints=CA:FALSE')
+    with open(f'{work}/tokens', 'w', encoding='utf-8') as file:
+        file.writelines(f'{role} {token}\n' for role, token in TOKENS.items())
+    ports = free_ports()
+    port = next(ports)
+    node = Node(program, 1, f'{work}/secure').configure(
+        ports, grpc_tls=f'127.0.0.1:{port}', certificate=f'{work}/node.pem:{work}/node.key',
+        grpc_client_ca=f'{work}/ca.pem', grpc_tokens=f'{work}/tokens')
+    node.ports['grpc'] = port
+    node.init('--member', f'1={node.at("peer-listen")},{node.at("grpc")}')
+    node.start()
+    settle([node])
+    yield node
+    expect(node.process.poll(), None)
+    node.end(signal.SIGTERM)
