@@ -41,6 +41,7 @@ goblin_room(base)
 goblin_room(proto base)
 goblin_room(engine base PkgConfig::URING PkgConfig::URCU PkgConfig::XXHASH Threads::Threads)
 include(cmake/protobuf.cmake)
+goblin_room(client base goblin_rpc PkgConfig::NGHTTP2 PkgConfig::GNUTLS Threads::Threads)
 
 goblin_room(server goblin_proto goblin_engine PkgConfig::UV PkgConfig::SYSTEMD PkgConfig::MHD
     PkgConfig::GNUTLS PkgConfig::CURL goblin_rpc PkgConfig::NGHTTP2)
@@ -62,7 +63,7 @@ if(EXISTS ${CMAKE_SOURCE_DIR}/src/cli/goblin.c)
     target_compile_definitions(goblin_cli PRIVATE GOBLIN_VERSION="${PROJECT_VERSION}")
 endif()
 if(EXISTS ${CMAKE_SOURCE_DIR}/src/bench/main.c)
-    goblin_program(goblin-bench bench goblin_engine PkgConfig::JANSSON ${CMAKE_DL_LIBS} m)
+    goblin_program(goblin-bench bench goblin_engine goblin_client PkgConfig::JANSSON ${CMAKE_DL_LIBS} m)
 endif()
 
 include(cmake/install.cmake)

@@ -33,6 +33,27 @@ install(DIRECTORY ${CMAKE_SOURCE_DIR}/include/goblin DESTINATION ${CMAKE_INSTALL
     FILES_MATCHING PATTERN "*.h")
 install(FILES ${CMAKE_BINARY_DIR}/goblin.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig)
 
+# libgoblin-client. Its header lies outside include/goblin, which is libgoblin's alone.
+set(client_map ${CMAKE_SOURCE_DIR}/cmake/libgoblin-client.map)
+add_library(libgoblin_client SHARED $<TARGET_OBJECTS:goblin_client>)
+target_link_libraries(libgoblin_client PRIVATE goblin_rpc goblin_base PkgConfig::NGHTTP2
+    PkgConfig::GNUTLS Threads::Threads)
+target_link_options(libgoblin_client PRIVATE LINKER:--version-script=${client_map})
+if(NOT GOBLIN_SANITIZE)
+    target_link_options(libgoblin_client PRIVATE LINKER:-z,defs)
+endif()
+set_target_properties(libgoblin_client PROPERTIES
+    OUTPUT_NAME goblin-client
+    LINKER_LANGUAGE C
+    LINK_DEPENDS ${client_map}
+    VERSION ${PROJECT_VERSION}
+    SOVERSION ${PROJECT_VERSION_MAJOR})
+configure_file(${CMAKE_SOURCE_DIR}/cmake/goblin-client.pc.in ${CMAKE_BINARY_DIR}/goblin-client.pc
+    @ONLY)
+install(TARGETS libgoblin_client LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR})
+install(FILES ${CMAKE_SOURCE_DIR}/include/goblin-client.h DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
+install(FILES ${CMAKE_BINARY_DIR}/goblin-client.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig)
+
 # docs/man/<page>.<section>, completions/bash/<program>.
 foreach(section 1 3 5 7)
     file(GLOB pages CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/docs/man/*.${section})

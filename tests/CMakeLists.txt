@@ -44,7 +44,7 @@ file(GLOB support CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/lib/*.c
 list(FILTER support EXCLUDE REGEX "_main\\.c$|/test_[^/]*$")
 add_library(goblin_testlib STATIC ${support})
 target_include_directories(goblin_testlib PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
-target_link_libraries(goblin_testlib PUBLIC goblin_server goblin_proto goblin_engine
+target_link_libraries(goblin_testlib PUBLIC goblin_server goblin_client goblin_proto goblin_engine
     PkgConfig::CMOCKA)
 
 # Simulated lives of a store, one per seed: make sim, make soak.
@@ -217,6 +217,14 @@ add_executable(confine fault/confine.c)
 add_executable(faultdamage fault/faultdamage.c)
 target_link_libraries(faultdamage PRIVATE goblin_testlib)
 
+# For e2e/cluster_client.sh. They use the shared library, as an application does.
+add_executable(cluster_client_test e2e/cluster/client_test.c)
+add_executable(cluster_client_example ${CMAKE_SOURCE_DIR}/examples/cluster_client.c)
+foreach(target cluster_client_test cluster_client_example)
+    target_include_directories(${target} PRIVATE ${CMAKE_SOURCE_DIR}/include)
+    target_link_libraries(${target} PRIVATE libgoblin_client PkgConfig::CMOCKA)
+endforeach()
+
 # Preloaded by make jitter.
 add_library(jitter MODULE fault/jitter.c)
 target_link_libraries(jitter PRIVATE ${CMAKE_DL_LIBS})
@@ -245,7 +253,7 @@ function(goblin_scripts pattern label timeout_s)
         if(name MATCHES "^lib")
             continue() # what the others source
         endif()
-        if(name MATCHES "^cluster" AND NOT TARGET goblin_cluster)
+        if(name MATCHES "^(cluster|grpc)" AND NOT TARGET goblin_cluster)
             continue()
         endif()
         goblin_add_test(${label}_${name} ${label} ${timeout_s} ${script} bash ${script})

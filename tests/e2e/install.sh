@@ -17,6 +17,7 @@ export PKG_CONFIG_PATH
 PKG_CONFIG_PATH=$(dirname "$pc")
 
 for file in bin/goblin include/goblin/goblin.h share/doc/goblin/LICENSE share/goblin/serve.ini \
+    share/goblin/proto/goblin_kv.proto share/goblin/proto/goblin_admin.proto \
     lib/systemd/system/goblin.service; do
     [ -e "$work/usr/$file" ] || {
         echo "not installed: $file"
@@ -80,3 +81,18 @@ try 'hello from disk' 'C, shared' gcc -std=c17 "${warn[@]}" "$examples/hello.c" 
 try 'hello from disk' 'C, static' gcc -std=c17 "${warn[@]}" "$examples/hello.c" "${static[@]}"
 try 'hello from C++' 'C++, shared' g++ -std=c++11 "${warn[@]}" "$examples/hello.cc" "${shared[@]}"
 try 'hello from C++' 'C++, static' g++ -std=c++11 "${warn[@]}" "$examples/hello.cc" "${static[@]}"
+
+# libgoblin-client shows what its header declares, and the example builds. With no cluster to talk
+# to, it is only run far enough to refuse an address; cluster_client.sh runs the rest.
+grep -oE '\bgoblin_client_[a-z_]+\(' "$work/usr/include/goblin-client.h" | tr -d '(' |
+    grep -vxE 'goblin_client_(open|submit|execute)' | sort -u >"$work/named"
+nm -D --defined-only --format=posix "$lib/libgoblin-client.so" | awk '$2 != "A" { print $1 }' |
+    sed 's/@.*//' | sort -u | diff "$work/named" -
+read -ra client <<<"$(pkg-config --cflags --libs goblin-client)"
+gcc -std=c17 "${warn[@]}" "$examples/cluster_client.c" "${client[@]}" -o "$work/program"
+printed=$(LD_LIBRARY_PATH=$lib "$work/program" no-port 2>&1) || true
+[[ $printed == *HOST:PORT* ]] || {
+    echo "the client's example printed: $printed"
+    exit 1
+}
+echo 'the client library works'

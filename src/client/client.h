@@ -1,0 +1,126 @@
+/*
+ * What the files of libgoblin-client share.
+ *
+ *     client.c    opening, polling, closing
+ *     nodes.c     the nodes that are known, and which of them to ask
+ *     retry.c     a call, attempt after attempt
+ *     request.c   transactions
+ *     simple.c    put, get and delete
+ *     watch.c     watches
+ *     lock.c      locks, on top of the public calls
+ *
+ * Threads: a client's owner.
+ */
+#ifndef GB_CLIENT_CLIENT_H
+#define GB_CLIENT_CLIENT_H
+
+#include <goblin-client.h>
+
+#include "base/clock.h"
+#include "client/channel.h"
+
+#define GB_CLIENT_SERVERS_MAX 16u
+#define GB_CLIENT_NODES_MAX   GB_CHANNEL_POLL_MAX
+
+/* A decoded response and its memory. */
+struct gb_client_response {
+    struct goblin_client_answer answer; /* first, for goblin_client_answer_free */
+    const void *message;
+    struct gb_rpc_arena arena;
+};
+
+/* The first member of what it belongs to, which `done` frees. */
+struct gb_client_call {
+    struct gb_channel_call attempt; /* first; the caller sets path and request */
+    const ProtobufCMessageDescriptor *response_type;
+    bool writes;
+    bool any_node; /* goes to the nearest node instead of the leader */
+    /* Set for a stream, which is renewed for ever. It must not end the call. */
+    void (*on_response)(struct gb_client_call *call, const void *message);
+    /* Once. Owns: `response`, which is NULL unless the status is GOBLIN_OK. */
+    void (*done)(struct gb_client_call *call, int status, struct gb_client_response *response);
+
+    /* retry.c's */
+    struct goblin_client *client;
+    struct gb_client_call *next;
+    struct gb_client_call *prev;
+    struct gb_client_response *response;
+    int64_t deadline_ms;
+    int64_t wake_ms; /* when the attempt is given up, or the next one starts */
+    unsigned attempts;
+    size_t node;
+    uint64_t node_received_bytes; /* when the node was last known to be alive */
+    bool may_be_applied;
+    uint32_t slot;
+    uint64_t serial; /* 0: no identity */
+};
+
+struct gb_client_node {
+    uint64_t id; /* 0: not known to be a member */
+    int64_t avoid_until_ms;
+};
+
+struct goblin_client {
+    struct goblin_client_options options; /* with its own texts */
+    char *authorization;
+    gnutls_certificate_credentials_t credentials;
+    char id[33];
+    uint64_t serial;
+    uint32_t slot_count;
+    uint32_t *free_slots; /* has room for all */
+    uint32_t free_slot_count;
+    uint64_t known_version;
+
+    /* The configured servers come first, and stay. */
+    struct gb_channel channels[GB_CLIENT_NODES_MAX];
+    struct gb_client_node nodes[GB_CLIENT_NODES_MAX];
+    size_t node_count;
+    size_t server_count;
+    size_t leader; /* where to try next */
+    size_t nearest;
+    struct goblin_client_member members[GB_CLIENT_NODES_MAX];
+    size_t member_count;
+    struct gb_client_call route_call;
+    bool asks_route;
+    int route_status;
+    int64_t next_route_ms;
+
+    struct gb_client_call *calls;
+    struct goblin_client_watch *watches;
+    int64_t wake_ms; /* no call's is earlier */
+    bool polling;
+    bool closing;
+    struct goblin_error last_error;
+};
+
+static inline int64_t gb_client_now_ms(void)
+{
+    return gb_now_ns() / 1000000;
+}
+
+/* Copies a caller's struct of another release into one of ours. GOBLIN_OK or -E2BIG. */
+int gb_client_import(void *to, size_t size, const void *from, size_t from_size);
+/* Records the status as the last error, and returns it. */
+int gb_client_fail(struct goblin_client *client, int status);
+
+/* Parses options.servers. Errors: -EINVAL, explained. */
+int gb_nodes_init(struct goblin_client *client, struct goblin_error *error);
+/* Gives a new client with the same options what `from` has learned. */
+void gb_nodes_copy(struct goblin_client *to, const struct goblin_client *from);
+size_t gb_nodes_choose(struct goblin_client *client, bool any_node);
+/* The node could not serve a call. */
+void gb_nodes_failed(struct goblin_client *client, size_t node);
+/* The node is not the leader, and names this one; 0: none. */
+void gb_nodes_redirect(struct goblin_client *client, size_t node, uint64_t leader_id);
+uint64_t gb_nodes_parse_id(ProtobufCBinaryData text);
+
+/* `done` is not called before this returns, nor after an error: -ENOMEM, -ECANCELED. */
+int gb_retry_start(struct goblin_client *client, struct gb_client_call *call);
+/* Ends the call with that status. */
+void gb_retry_finish(struct gb_client_call *call, int status);
+void gb_retry_run_timers(struct goblin_client *client);
+
+/* Frees the watches that were ended by goblin_client_unwatch, or all. */
+void gb_watch_collect(struct goblin_client *client, bool all);
+
+#endif

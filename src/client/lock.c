@@ -1,0 +1,233 @@
+/*
+ * Locks: a key that is put if absent, with a TTL, and renewed on condition of its version. The
+ * value is the id of the lock's own client, by which it recognizes a renewal whose answer was lost.
+ */
+#include <errno.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdlib.h>
+
+#include "client/client.h"
+
+#define RETRY_MS 50
+
+struct goblin_client_lock {
+    struct goblin_client *client; /* this and `version`: the renewing thread's while it runs */
+    uint64_t version;
+    uint64_t token;
+    uint32_t ttl_s;
+    pthread_t thread;
+
+    pthread_mutex_t mutex; /* guards the next two */
+    int64_t held_until_ms; /* by boot_ms; 0: lost */
+    bool stopping;
+    pthread_cond_t stop;
+
+    size_t key_len;
+    unsigned char key[];
+};
+
+/* This clock goes on while the machine is suspended, as the TTL does. */
+static int64_t boot_ms(void)
+{
+    struct timespec now;
+    (void)clock_gettime(CLOCK_BOOTTIME, &now);
+    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+static struct goblin_slice key_of(const struct goblin_client_lock *lock)
+{
+    return (struct goblin_slice){lock->key, lock->key_len};
+}
+
+static void hold_until(struct goblin_client_lock *lock, int64_t until_ms)
+{
+    (void)pthread_mutex_lock(&lock->mutex);
+    lock->held_until_ms = until_ms;
+    (void)pthread_mutex_unlock(&lock->mutex);
+}
+
+/* Takes the lock if `version` is 0, else renews it. The TTL is counted from before the request. */
+static int put(struct goblin_client_lock *lock)
+{
+    const struct goblin_client_condition condition = {
+        .kind = lock->version == 0 ? GOBLIN_CLIENT_IF_ABSENT : GOBLIN_CLIENT_IF_VERSION,
+        .key = key_of(lock),
+        .version = lock->version,
+    };
+    const struct goblin_client_op op = {
+        .kind = GOBLIN_CLIENT_PUT,
+        .key = key_of(lock),
+        .value = {lock->client->id, strlen(lock->client->id)},
+        .ttl_s = lock->ttl_s,
+    };
+    const struct goblin_client_request request = {
+        .conditions = &condition, .condition_count = 1, .ops = &op, .op_count = 1};
+    struct goblin_client_answer *answer = NULL;
+    int64_t sent_ms = boot_ms();
+    int rc = goblin_client_execute(lock->client, &request, &answer);
+    if (rc == GOBLIN_OK) {
+        lock->version = answer->results[0]->version;
+        hold_until(lock, sent_ms + (int64_t)lock->ttl_s * 1000);
+    }
+    goblin_client_answer_free(answer);
+    return rc;
+}
+
+/* Learns the key's version. GOBLIN_OK: it is still ours; GOBLIN_MISS: it is not; or an error. */
+static int look_up(struct goblin_client_lock *lock)
+{
+    void *value = NULL;
+    size_t len = 0;
+    uint64_t version = 0;
+    int rc = goblin_client_get(lock->client, key_of(lock), &value, &len, &version);
+    if (rc == GOBLIN_OK && strcmp(value, lock->client->id) != 0) {
+        rc = GOBLIN_MISS;
+    }
+    lock->version = rc == GOBLIN_OK ? version : lock->version;
+    free(value);
+    return rc;
+}
+
+/* False: the lock is being released. */
+static bool pause_for(struct goblin_client_lock *lock, int64_t pause_ms)
+{
+    int64_t until_ms = gb_client_now_ms() + pause_ms;
+    const struct timespec until = {until_ms / 1000, until_ms % 1000 * 1000000};
+    (void)pthread_mutex_lock(&lock->mutex);
+    while (!lock->stopping &&
+           pthread_cond_clockwait(&lock->stop, &lock->mutex, CLOCK_MONOTONIC, &until) == 0) {
+    }
+    bool goes_on = !lock->stopping;
+    (void)pthread_mutex_unlock(&lock->mutex);
+    return goes_on;
+}
+
+static void *renew(void *arg)
+{
+    struct goblin_client_lock *lock = arg;
+    int rc = GOBLIN_OK;
+    while (pause_for(lock, rc == GOBLIN_OK ? (int64_t)lock->ttl_s * 1000 / 3 : RETRY_MS)) {
+        rc = put(lock);
+        if (rc == GOBLIN_CHANGED && look_up(lock) == GOBLIN_MISS) {
+            hold_until(lock, 0);
+            break;
+        }
+    }
+    return NULL;
+}
+
+static void destroy(struct goblin_client_lock *lock)
+{
+    goblin_client_close(lock->client);
+    (void)pthread_cond_destroy(&lock->stop);
+    (void)pthread_mutex_destroy(&lock->mutex);
+    free(lock);
+}
+
+static int release(struct goblin_client_lock *lock)
+{
+    int rc = look_up(lock);
+    if (rc != GOBLIN_OK) {
+        return rc;
+    }
+    const struct goblin_client_op op = {
+        .kind = GOBLIN_CLIENT_DELETE, .key = key_of(lock), .version = lock->version};
+    struct goblin_client_answer *answer = NULL;
+    rc = goblin_client_execute(lock->client,
+                               &(struct goblin_client_request){.ops = &op, .op_count = 1}, &answer);
+    rc = rc == GOBLIN_OK ? answer->results[0]->status : rc;
+    goblin_client_answer_free(answer);
+    return rc;
+}
+
+/* The thread takes no signals: they are the application's. */
+static int start_thread(struct goblin_client_lock *lock)
+{
+    sigset_t all;
+    sigset_t before;
+    (void)sigfillset(&all);
+    (void)pthread_sigmask(SIG_SETMASK, &all, &before);
+    int rc = pthread_create(&lock->thread, NULL, renew, lock);
+    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    return rc == 0 ? GOBLIN_OK : -rc;
+}
+
+static int acquire(struct goblin_client_lock *lock, uint32_t wait_ms)
+{
+    int64_t until_ms = gb_client_now_ms() + wait_ms;
+    int rc = put(lock);
+    while (rc == GOBLIN_CHANGED && gb_client_now_ms() < until_ms) {
+        (void)pause_for(lock, RETRY_MS);
+        rc = put(lock);
+    }
+    if (rc != GOBLIN_OK) {
+        return rc == GOBLIN_CHANGED ? GOBLIN_EXISTS : rc;
+    }
+    lock->token = lock->version;
+    rc = start_thread(lock);
+    if (rc < 0) {
+        (void)release(lock);
+        (void)gb_client_fail(lock->client, rc);
+    }
+    return rc;
+}
+
+int goblin_client_lock(struct goblin_client_lock **out, struct goblin_client *client,
+                       struct goblin_slice key, uint32_t ttl_s, uint32_t wait_ms)
+{
+    *out = NULL;
+    if (client->polling || key.len == 0 || key.len > GOBLIN_KEY_MAX) {
+        return gb_client_fail(client, client->polling ? -EDEADLK : -EINVAL);
+    }
+    struct goblin_client_lock *lock = calloc(1, sizeof(*lock) + key.len);
+    if (lock == NULL) {
+        return gb_client_fail(client, -ENOMEM);
+    }
+    struct goblin_client_options options = client->options;
+    options.no_retry_identity = false;
+    lock->ttl_s = ttl_s == 0 ? 20 : ttl_s;
+    lock->key_len = key.len;
+    memcpy(lock->key, key.data, key.len);
+    (void)pthread_mutex_init(&lock->mutex, NULL);
+    (void)pthread_cond_init(&lock->stop, NULL);
+    int rc = goblin_client_open(&lock->client, &options, &client->last_error);
+    if (rc >= 0) {
+        gb_nodes_copy(lock->client, client);
+        rc = acquire(lock, wait_ms);
+        if (rc < 0) {
+            client->last_error = lock->client->last_error;
+        }
+    }
+    if (rc == GOBLIN_OK) {
+        *out = lock;
+    } else {
+        destroy(lock);
+    }
+    return rc;
+}
+
+uint64_t goblin_client_lock_token(const struct goblin_client_lock *lock)
+{
+    return lock->token;
+}
+
+bool goblin_client_lock_is_held(struct goblin_client_lock *lock)
+{
+    (void)pthread_mutex_lock(&lock->mutex);
+    bool held = boot_ms() < lock->held_until_ms;
+    (void)pthread_mutex_unlock(&lock->mutex);
+    return held;
+}
+
+int goblin_client_unlock(struct goblin_client_lock *lock)
+{
+    (void)pthread_mutex_lock(&lock->mutex);
+    lock->stopping = true;
+    (void)pthread_cond_signal(&lock->stop);
+    (void)pthread_mutex_unlock(&lock->mutex);
+    (void)pthread_join(lock->thread, NULL);
+    int rc = release(lock);
+    destroy(lock);
+    return rc;
+}

@@ -1,0 +1,209 @@
+/* The nodes that a client knows: the configured servers, and the members that Router names. */
+#include <errno.h>
+#include <stdio.h>
+
+#include "base/explain.h"
+#include "client/client.h"
+#include "generated/goblin_kv.pb-c.h"
+
+#define AVOID_MS       500   /* after a failure, a hint that names the node is not followed */
+#define RETURN_MS      30000 /* until stale reads try the first server again */
+#define ROUTE_PAUSE_MS 1000  /* between two requests for the members */
+
+int gb_nodes_init(struct goblin_client *client, struct goblin_error *error)
+{
+    const char *at = client->options.servers != NULL ? client->options.servers : "";
+    do {
+        char address[GB_TRANSPORT_ADDRESS_MAX];
+        size_t len = strcspn(at, ",");
+        (void)snprintf(address, sizeof(address), "%.*s", (int)len, at);
+        const char *colon = strrchr(address, ':');
+        if (len >= sizeof(address) || colon == NULL || colon == address || colon[1] == '\0' ||
+            colon[1 + strspn(colon + 1, "0123456789")] != '\0' ||
+            client->node_count == GB_CLIENT_SERVERS_MAX) {
+            return gb_explain_fail(error, -EINVAL,
+                                   "servers: \"%s\": expected 1 to 16 of HOST:PORT, with commas",
+                                   address);
+        }
+        gb_channel_init(&client->channels[client->node_count++], address, client->credentials);
+        at += len;
+    } while (*at++ == ',');
+    client->server_count = client->node_count;
+    return GOBLIN_OK;
+}
+
+void gb_nodes_copy(struct goblin_client *to, const struct goblin_client *from)
+{
+    for (size_t i = 0; i < from->node_count; i++) {
+        gb_channel_init(&to->channels[i], from->channels[i].transport.address, to->credentials);
+        to->nodes[i] = from->nodes[i];
+    }
+    to->node_count = from->node_count;
+    to->leader = from->leader;
+    to->nearest = from->nearest;
+}
+
+uint64_t gb_nodes_parse_id(ProtobufCBinaryData text)
+{
+    uint64_t id = 0;
+    for (size_t i = 0; i < text.len && text.data[i] != '@'; i++) {
+        if (text.data[i] < '0' || text.data[i] > '9' || i >= 10) {
+            return 0;
+        }
+        id = id * 10 + (uint64_t)(text.data[i] - '0');
+    }
+    return id;
+}
+
+/* ---- members ------------------------------------------------------------------------------- */
+
+/* The node with this address, added if need be; GB_CLIENT_NODES_MAX if there is no room. */
+static size_t find_node(struct goblin_client *client, const char *address)
+{
+    size_t spare = client->node_count;
+    for (size_t i = 0; i < client->node_count; i++) {
+        if (strcmp(client->channels[i].transport.address, address) == 0) {
+            return i;
+        }
+        if (i >= client->server_count && client->nodes[i].id == 0 &&
+            client->channels[i].h2 == NULL && !client->channels[i].dropping) {
+            spare = i;
+        }
+    }
+    if (spare < GB_CLIENT_NODES_MAX) {
+        gb_channel_init(&client->channels[spare], address, client->credentials);
+        client->nodes[spare] = (struct gb_client_node){0};
+        client->node_count += spare == client->node_count;
+    }
+    return spare;
+}
+
+static void add_member(struct goblin_client *client, ProtobufCBinaryData text, uint64_t leader_id)
+{
+    char address[GB_TRANSPORT_ADDRESS_MAX];
+    uint64_t id = gb_nodes_parse_id(text);
+    const uint8_t *at = id != 0 ? memchr(text.data, '@', text.len) : NULL;
+    if (at == NULL || text.len >= sizeof(address) || client->member_count == GB_CLIENT_NODES_MAX) {
+        return;
+    }
+    (void)snprintf(address, sizeof(address), "%.*s", (int)(text.data + text.len - at - 1),
+                   (const char *)at + 1);
+    size_t node = find_node(client, address);
+    if (node == GB_CLIENT_NODES_MAX) {
+        return;
+    }
+    client->nodes[node].id = id;
+    client->members[client->member_count++] = (struct goblin_client_member){
+        id, client->channels[node].transport.address, id == leader_id};
+    if (id == leader_id && client->nodes[node].avoid_until_ms <= gb_client_now_ms()) {
+        client->leader = node;
+    }
+}
+
+static int take_route(struct goblin_client *client, const Goblin__Proto__Router__Response *message)
+{
+    const Goblin__Proto__Placement *placement =
+        message->routeinfo != NULL ? message->routeinfo->placementinfo : NULL;
+    if (placement == NULL || placement->allclusters == NULL ||
+        placement->allclusters->n_clusters != 1) {
+        return gb_client_fail(client, -EPROTO);
+    }
+    const Goblin__Proto__Cluster__ClusterAddress *cluster = placement->allclusters->clusters[0];
+    client->member_count = 0;
+    for (size_t i = 0; i < client->node_count; i++) {
+        client->nodes[i].id = 0;
+    }
+    for (size_t i = 0; i < cluster->n_servers; i++) {
+        add_member(client, cluster->servers[i]->hostname,
+                   gb_nodes_parse_id(message->header->leaderhint));
+    }
+    return (int)client->member_count;
+}
+
+static void route_arrived(struct gb_client_call *call, int status,
+                          struct gb_client_response *response)
+{
+    struct goblin_client *client = call->client;
+    client->asks_route = false;
+    client->route_status = response != NULL ? take_route(client, response->message) : status;
+    goblin_client_answer_free(response != NULL ? &response->answer : NULL);
+}
+
+static void ask_route(struct goblin_client *client)
+{
+    static const unsigned char empty[GB_RPC_PREFIX_BYTES];
+    if (client->asks_route) {
+        return;
+    }
+    client->route_call = (struct gb_client_call){
+        .attempt = {.path = "/goblin.proto.KVManager/Router", .request = {empty, sizeof(empty)}},
+        .response_type = &goblin__proto__router__response__descriptor,
+        .any_node = true,
+        .done = route_arrived,
+    };
+    client->next_route_ms = gb_client_now_ms() + ROUTE_PAUSE_MS;
+    client->route_status = gb_retry_start(client, &client->route_call);
+    client->asks_route = client->route_status >= 0;
+}
+
+int goblin_client_members(struct goblin_client *client)
+{
+    if (client->polling) {
+        return gb_client_fail(client, -EDEADLK);
+    }
+    ask_route(client);
+    while (client->asks_route) {
+        (void)goblin_client_poll(client, -1);
+    }
+    return client->route_status;
+}
+
+const struct goblin_client_member *goblin_client_member(const struct goblin_client *client,
+                                                        size_t index)
+{
+    return index < client->member_count ? &client->members[index] : NULL;
+}
+
+/* ---- choosing ------------------------------------------------------------------------------ */
+
+size_t gb_nodes_choose(struct goblin_client *client, bool any_node)
+{
+    /* The members are learned early: the only configured server may be the one that fails. */
+    if (!any_node && client->next_route_ms == 0) {
+        ask_route(client);
+    }
+    if (any_node && client->nearest != 0 &&
+        client->nodes[0].avoid_until_ms + RETURN_MS <= gb_client_now_ms()) {
+        client->nearest = 0;
+    }
+    return any_node ? client->nearest : client->leader;
+}
+
+void gb_nodes_failed(struct goblin_client *client, size_t node)
+{
+    client->nodes[node].avoid_until_ms = gb_client_now_ms() + AVOID_MS;
+    if (client->leader == node) {
+        client->leader = (node + 1) % client->node_count;
+    }
+    if (client->nearest == node) {
+        client->nearest = (node + 1) % client->node_count;
+    }
+}
+
+void gb_nodes_redirect(struct goblin_client *client, size_t node, uint64_t leader_id)
+{
+    int64_t now_ms = gb_client_now_ms();
+    size_t named = 0;
+    while (named < client->node_count && (leader_id == 0 || client->nodes[named].id != leader_id)) {
+        named++;
+    }
+    if (named < client->node_count && named != node &&
+        client->nodes[named].avoid_until_ms <= now_ms) {
+        client->leader = named;
+    } else if (client->leader == node) {
+        client->leader = (node + 1) % client->node_count;
+    }
+    if (now_ms >= client->next_route_ms) {
+        ask_route(client);
+    }
+}

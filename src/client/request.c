@@ -1,0 +1,365 @@
+/* Transactions: to protobuf and back. A lone operation travels as Put, Get or Delete. */
+#include <errno.h>
+#include <stdlib.h>
+
+#include "client/client.h"
+#include "generated/goblin_kv.pb-c.h"
+
+#define ITEMS_MAX 4096u
+
+enum method {
+    GET = GOBLIN_CLIENT_GET,
+    PUT = GOBLIN_CLIENT_PUT,
+    DELETE = GOBLIN_CLIENT_DELETE,
+    TRANSACTION
+};
+
+static const struct {
+    const char *path;
+    const ProtobufCMessageDescriptor *response;
+} methods[] = {
+    [GET] = {"/goblin.proto.KVStore/Get", &goblin__proto__get__response__descriptor},
+    [PUT] = {"/goblin.proto.KVStore/Put", &goblin__proto__put__response__descriptor},
+    [DELETE] = {"/goblin.proto.KVStore/Delete", &goblin__proto__delete__response__descriptor},
+    [TRANSACTION] = {"/goblin.proto.KVStore/Transaction",
+                     &goblin__proto__transaction__response__descriptor},
+};
+
+/* Where a blocking call waits for its answer. */
+struct waiter {
+    bool done;
+    int status;
+    struct gb_client_response *response;
+};
+
+struct request {
+    struct gb_client_call call;
+    enum method method;
+    size_t op_count;
+    goblin_client_done_fn done; /* NULL: `arg` is a struct waiter */
+    void *arg;
+    unsigned char body[];
+};
+
+/* ---- encoding ------------------------------------------------------------------------------ */
+
+struct entry {
+    Goblin__Proto__ReadWrite__Entry entry;
+    union {
+        Goblin__Proto__Read__Entry get;
+        Goblin__Proto__Write__Entry put;
+        Goblin__Proto__Remove__Entry delete;
+    };
+};
+
+struct condition {
+    Goblin__Proto__Precondition condition;
+    union {
+        Goblin__Proto__Precondition__ExistCondition exists;
+        Goblin__Proto__Precondition__VersionCondition version;
+    };
+};
+
+static int to_entry(struct entry *out, const struct goblin_client_op *op)
+{
+    goblin__proto__read_write__entry__init(&out->entry);
+    switch (op->kind) {
+    case GOBLIN_CLIENT_GET:
+        goblin__proto__read__entry__init(&out->get);
+        out->get.key = gb_rpc_bytes(op->key);
+        out->entry.kind_case = GOBLIN__PROTO__READ_WRITE__ENTRY__KIND_READ_ENTRY;
+        out->entry.readentry = &out->get;
+        break;
+    case GOBLIN_CLIENT_PUT:
+        goblin__proto__write__entry__init(&out->put);
+        out->put.key = gb_rpc_bytes(op->key);
+        out->put.value = gb_rpc_bytes(op->value);
+        out->put.enablettl = op->ttl_s > 0;
+        out->put.ttl = op->ttl_s;
+        out->entry.kind_case = GOBLIN__PROTO__READ_WRITE__ENTRY__KIND_WRITE_ENTRY;
+        out->entry.writeentry = &out->put;
+        break;
+    case GOBLIN_CLIENT_DELETE:
+        goblin__proto__remove__entry__init(&out->delete);
+        out->delete.key = gb_rpc_bytes(op->key);
+        out->delete.version = op->version;
+        out->entry.kind_case = GOBLIN__PROTO__READ_WRITE__ENTRY__KIND_REMOVE_ENTRY;
+        out->entry.removeentry = &out->delete;
+        break;
+    default:
+        return -EINVAL;
+    }
+    return op->key.len > GB_RPC_REQUEST_MAX || op->value.len > GB_RPC_REQUEST_MAX ? -EMSGSIZE
+                                                                                  : GOBLIN_OK;
+}
+
+static int to_condition(struct condition *out, const struct goblin_client_condition *condition)
+{
+    goblin__proto__precondition__init(&out->condition);
+    if ((unsigned)condition->kind > GOBLIN_CLIENT_IF_OTHER_VERSION ||
+        condition->key.len > GOBLIN_KEY_MAX) {
+        return -EINVAL;
+    }
+    if (condition->kind < GOBLIN_CLIENT_IF_VERSION) {
+        goblin__proto__precondition__exist_condition__init(&out->exists);
+        out->exists.key = gb_rpc_bytes(condition->key);
+        out->exists.shouldexist = condition->kind == GOBLIN_CLIENT_IF_PRESENT;
+        out->condition.kind_case = GOBLIN__PROTO__PRECONDITION__KIND_EXIST_COND;
+        out->condition.existcond = &out->exists;
+        return GOBLIN_OK;
+    }
+    goblin__proto__precondition__version_condition__init(&out->version);
+    out->version.key = gb_rpc_bytes(condition->key);
+    out->version.version = condition->version;
+    /* The comparisons are declared in the same order. */
+    out->version.op =
+        (Goblin__Proto__Precondition__CompareOp)(condition->kind - GOBLIN_CLIENT_IF_VERSION);
+    out->condition.kind_case = GOBLIN__PROTO__PRECONDITION__KIND_VERSION_COND;
+    out->condition.versioncond = &out->version;
+    return GOBLIN_OK;
+}
+
+static int to_transaction(Goblin__Proto__Transaction__Request *out,
+                          const struct goblin_client_request *request,
+                          struct goblin_client_sizes sizes, struct gb_rpc_arena *arena)
+{
+    if (request->op_count > ITEMS_MAX || request->condition_count > ITEMS_MAX) {
+        return -EINVAL;
+    }
+    struct entry *entries = gb_rpc_alloc(arena, request->op_count, sizeof(*entries));
+    struct condition *conditions =
+        gb_rpc_alloc(arena, request->condition_count, sizeof(*conditions));
+    out->entries = gb_rpc_alloc(arena, request->op_count, sizeof(void *));
+    out->preconds = gb_rpc_alloc(arena, request->condition_count, sizeof(void *));
+    int rc = arena->exhausted ? -ENOMEM : GOBLIN_OK;
+    for (size_t i = 0; rc >= 0 && i < request->op_count; i++) {
+        struct goblin_client_op op;
+        rc = gb_client_import(&op, sizeof(op), (const char *)request->ops + i * sizes.op, sizes.op);
+        rc = rc < 0 ? rc : to_entry(&entries[i], &op);
+        out->entries[out->n_entries++] = &entries[i].entry;
+    }
+    for (size_t i = 0; rc >= 0 && i < request->condition_count; i++) {
+        struct goblin_client_condition condition;
+        rc = gb_client_import(&condition, sizeof(condition),
+                              (const char *)request->conditions + i * sizes.condition,
+                              sizes.condition);
+        rc = rc < 0 ? rc : to_condition(&conditions[i], &condition);
+        out->preconds[out->n_preconds++] = &conditions[i].condition;
+    }
+    return rc;
+}
+
+static int create(struct request **out, enum method method, const ProtobufCMessage *message)
+{
+    size_t size = gb_rpc_encoded_bytes(message);
+    if (size > GB_RPC_PREFIX_BYTES + GB_RPC_REQUEST_MAX) {
+        return -EMSGSIZE;
+    }
+    struct request *request = *out = malloc(sizeof(*request) + size);
+    if (request == NULL) {
+        return -ENOMEM;
+    }
+    *request = (struct request){
+        .call.attempt = {.path = methods[method].path, .request = {request->body, size}},
+        .call.response_type = methods[method].response,
+        .method = method,
+    };
+    gb_rpc_encode(message, request->body);
+    return GOBLIN_OK;
+}
+
+static int encode(struct request **out, const Goblin__Proto__Transaction__Request *message)
+{
+    if (message->n_entries != 1 || message->n_preconds != 0) {
+        return create(out, TRANSACTION, &message->base);
+    }
+    const Goblin__Proto__ReadWrite__Entry *entry = message->entries[0];
+    if (entry->kind_case == GOBLIN__PROTO__READ_WRITE__ENTRY__KIND_WRITE_ENTRY) {
+        Goblin__Proto__Put__Request put = GOBLIN__PROTO__PUT__REQUEST__INIT;
+        put.entry = entry->writeentry;
+        return create(out, PUT, &put.base);
+    }
+    if (entry->kind_case == GOBLIN__PROTO__READ_WRITE__ENTRY__KIND_REMOVE_ENTRY) {
+        Goblin__Proto__Delete__Request delete = GOBLIN__PROTO__DELETE__REQUEST__INIT;
+        delete.entry = entry->removeentry;
+        return create(out, DELETE, &delete.base);
+    }
+    Goblin__Proto__Get__Request get = GOBLIN__PROTO__GET__REQUEST__INIT;
+    get.header = message->header;
+    get.entry = entry->readentry;
+    get.allowstale = message->allowstale;
+    return create(out, GET, &get.base);
+}
+
+/* ---- decoding ------------------------------------------------------------------------------ */
+
+/* One of the three is not NULL, or else the response is malformed. */
+static bool from_result(struct goblin_client_result *out, const Goblin__Proto__Read__Result *get,
+                        const Goblin__Proto__Write__Result *put,
+                        const Goblin__Proto__Remove__Result *delete)
+{
+    Goblin__Proto__ResponseCode code = GOBLIN__PROTO__RESPONSE_CODE__UNKNOWN;
+    *out = (struct goblin_client_result){0};
+    if (get != NULL) {
+        code = get->code;
+        out->version = get->version;
+        out->value = gb_rpc_slice(get->value);
+    } else if (put != NULL) {
+        code = put->code;
+        out->version = put->version;
+    } else if (delete != NULL) {
+        code = delete->code;
+        out->version = delete->version;
+    }
+    out->status = code == GOBLIN__PROTO__RESPONSE_CODE__OK ? GOBLIN_OK : GOBLIN_MISS;
+    return out->status == GOBLIN_OK || code == GOBLIN__PROTO__RESPONSE_CODE__KEY_NOT_EXIST;
+}
+
+static bool from_message(struct goblin_client_result *out, enum method method, const void *message,
+                         size_t index)
+{
+    const Goblin__Proto__Transaction__Response *transaction = message;
+    if (method == GET) {
+        return from_result(out, ((const Goblin__Proto__Get__Response *)message)->result, NULL,
+                           NULL);
+    }
+    if (method == PUT) {
+        return from_result(out, NULL, ((const Goblin__Proto__Put__Response *)message)->result,
+                           NULL);
+    }
+    if (method == DELETE) {
+        return from_result(out, NULL, NULL,
+                           ((const Goblin__Proto__Delete__Response *)message)->result);
+    }
+    if (index >= transaction->n_results) {
+        return false;
+    }
+    const Goblin__Proto__ReadWrite__Result *result = transaction->results[index];
+    switch (result->kind_case) {
+    case GOBLIN__PROTO__READ_WRITE__RESULT__KIND_READ_RESULT:
+        return from_result(out, result->readresult, NULL, NULL);
+    case GOBLIN__PROTO__READ_WRITE__RESULT__KIND_WRITE_RESULT:
+        return from_result(out, NULL, result->writeresult, NULL);
+    case GOBLIN__PROTO__READ_WRITE__RESULT__KIND_REMOVE_RESULT:
+        return from_result(out, NULL, NULL, result->removeresult);
+    default:
+        return false;
+    }
+}
+
+static int decode(const struct request *request, struct gb_client_response *response)
+{
+    size_t count = request->op_count;
+    struct goblin_client_result *results = gb_rpc_alloc(&response->arena, count, sizeof(*results));
+    const struct goblin_client_result **pointers =
+        gb_rpc_alloc(&response->arena, count, sizeof(void *));
+    int rc = response->arena.exhausted ? -ENOMEM : GOBLIN_OK;
+    for (size_t i = 0; rc >= 0 && i < count; i++) {
+        pointers[i] = &results[i];
+        rc = from_message(&results[i], request->method, response->message, i) ? rc : -EPROTO;
+    }
+    if (rc < 0) {
+        return gb_client_fail(request->call.client,
+                              request->call.writes ? GOBLIN_CLIENT_EUNKNOWN : rc);
+    }
+    response->answer.status = GOBLIN_OK;
+    response->answer.results = pointers;
+    response->answer.result_count = count;
+    return GOBLIN_OK;
+}
+
+void goblin_client_answer_free(struct goblin_client_answer *answer)
+{
+    if (answer != NULL) {
+        gb_rpc_arena_fini(&((struct gb_client_response *)answer)->arena);
+        free(answer);
+    }
+}
+
+static void finished(struct gb_client_call *call, int status, struct gb_client_response *response)
+{
+    struct request *request = (struct request *)call;
+    if (response != NULL && (status = decode(request, response)) < 0) {
+        goblin_client_answer_free(&response->answer);
+        response = NULL;
+    }
+    if (request->done == NULL) {
+        *(struct waiter *)request->arg = (struct waiter){true, status, response};
+    } else if (response == NULL) {
+        request->done(request->arg,
+                      &(struct goblin_client_answer){
+                          .status = status, .latest_version = call->client->known_version});
+    } else {
+        request->done(request->arg, &response->answer);
+        goblin_client_answer_free(&response->answer);
+    }
+    free(request);
+}
+
+/* ---- calls --------------------------------------------------------------------------------- */
+
+static int submit(struct goblin_client *client, const struct goblin_client_request *theirs,
+                  goblin_client_done_fn done, void *arg, struct goblin_client_sizes sizes)
+{
+    Goblin__Proto__Transaction__Request message = GOBLIN__PROTO__TRANSACTION__REQUEST__INIT;
+    Goblin__Proto__RequestHeader header = GOBLIN__PROTO__REQUEST_HEADER__INIT;
+    struct goblin_client_request ours;
+    struct request *request = NULL;
+    struct gb_rpc_arena arena;
+    bool writes = false;
+    gb_rpc_arena_init(&arena, 0);
+    int rc = gb_client_import(&ours, sizeof(ours), theirs, sizes.request);
+    rc = rc < 0 ? rc : to_transaction(&message, &ours, sizes, &arena);
+    for (size_t i = 0; rc >= 0 && i < message.n_entries; i++) {
+        writes |=
+            message.entries[i]->kind_case != GOBLIN__PROTO__READ_WRITE__ENTRY__KIND_READ_ENTRY;
+    }
+    header.knownversion = client->known_version;
+    message.allowstale = ours.allow_stale && !writes;
+    message.header = message.allowstale ? &header : NULL;
+    rc = rc < 0 ? rc : encode(&request, &message);
+    gb_rpc_arena_fini(&arena);
+    if (rc < 0) {
+        return gb_client_fail(client, rc);
+    }
+    request->call.writes = writes;
+    request->call.any_node = message.allowstale;
+    request->call.done = finished;
+    request->op_count = ours.op_count;
+    request->done = done;
+    request->arg = arg;
+    rc = gb_retry_start(client, &request->call);
+    if (rc < 0) {
+        free(request);
+    }
+    return rc;
+}
+
+int goblin_client_submit_sized(struct goblin_client *client,
+                               const struct goblin_client_request *request,
+                               goblin_client_done_fn done, void *arg,
+                               struct goblin_client_sizes sizes)
+{
+    return done != NULL ? submit(client, request, done, arg, sizes)
+                        : gb_client_fail(client, -EINVAL);
+}
+
+int goblin_client_execute_sized(struct goblin_client *client,
+                                const struct goblin_client_request *request,
+                                struct goblin_client_answer **answer,
+                                struct goblin_client_sizes sizes)
+{
+    struct waiter waiter = {0};
+    int rc = client->polling ? gb_client_fail(client, -EDEADLK)
+                             : submit(client, request, NULL, &waiter, sizes);
+    while (rc >= 0 && !waiter.done) {
+        (void)goblin_client_poll(client, -1);
+    }
+    struct goblin_client_answer *got = waiter.response != NULL ? &waiter.response->answer : NULL;
+    if (answer != NULL) {
+        *answer = got;
+    } else {
+        goblin_client_answer_free(got);
+    }
+    return rc < 0 ? rc : waiter.status;
+}

@@ -1,0 +1,290 @@
+/*
+ * A call, attempt after attempt, until a node answers it or its time is up.
+ *
+ * A write holds a slot while it is pending, and keeps its serial number through all attempts. The
+ * next write in that slot has a higher one, so the cluster refuses a late copy of the earlier.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/bits.h"
+#include "base/explain.h"
+#include "client/client.h"
+#include "generated/goblin_kv.pb-c.h"
+
+#define PAUSE_MAX_MS 50    /* between attempts */
+#define SILENCE_MS   45000 /* of a stream; the server's heartbeats come every 30 s */
+
+static void wake_at(struct gb_client_call *call, int64_t at_ms)
+{
+    call->wake_ms = at_ms < call->deadline_ms ? at_ms : call->deadline_ms;
+    if (call->wake_ms < call->client->wake_ms) {
+        call->client->wake_ms = call->wake_ms;
+    }
+}
+
+static void drop_response(struct gb_client_call *call)
+{
+    goblin_client_answer_free(call->response != NULL ? &call->response->answer : NULL);
+    call->response = NULL;
+}
+
+void gb_retry_finish(struct gb_client_call *call, int status)
+{
+    struct goblin_client *client = call->client;
+    call->may_be_applied |= call->writes && call->attempt.channel != NULL;
+    gb_channel_cancel(&call->attempt);
+    if (client->calls == call) {
+        client->calls = call->next;
+    } else {
+        call->prev->next = call->next;
+    }
+    if (call->next != NULL) {
+        call->next->prev = call->prev;
+    }
+    if (call->serial != 0) {
+        client->free_slots[client->free_slot_count++] = call->slot;
+    }
+    if (status < 0) {
+        status = call->may_be_applied ? GOBLIN_CLIENT_EUNKNOWN : status;
+        gb_explain_set(&client->last_error, "%s: %s: %s", goblin_client_strerror(status),
+                       client->channels[call->node].transport.address, call->attempt.text);
+    }
+    if (status != GOBLIN_OK) {
+        drop_response(call);
+    }
+    struct gb_client_response *response = call->response;
+    call->response = NULL;
+    call->done(call, status, response);
+}
+
+/* ---- the end of an attempt ----------------------------------------------------------------- */
+
+/* Never ends the call itself: the timer does. */
+static void retry_later(struct gb_client_call *call)
+{
+    int64_t now_ms = gb_client_now_ms();
+    drop_response(call);
+    if (call->may_be_applied && call->serial == 0) {
+        call->deadline_ms = now_ms;
+    }
+    int64_t pause_ms =
+        call->attempts < 2 ? 0 : (int64_t)gb_min(PAUSE_MAX_MS, (uint64_t)call->attempts * 2);
+    wake_at(call, now_ms + pause_ms);
+}
+
+static void node_failed(struct gb_client_call *call)
+{
+    call->may_be_applied |= call->writes && !call->attempt.unsent;
+    gb_nodes_failed(call->client, call->node);
+    retry_later(call);
+}
+
+/* It is the first field of every response. */
+static const Goblin__Proto__ResponseHeader *header_of(const void *message)
+{
+    const void *header = NULL;
+    memcpy(&header, (const char *)message + offsetof(Goblin__Proto__Connect__Response, header),
+           sizeof(header));
+    return header;
+}
+
+static void judge_header(struct gb_client_call *call, const Goblin__Proto__ResponseHeader *header)
+{
+    if (header->message.len > 0) {
+        (void)snprintf(call->attempt.text, sizeof(call->attempt.text), "%.*s",
+                       (int)header->message.len, (const char *)header->message.data);
+    }
+    switch (header->code) {
+    case GOBLIN__PROTO__RESPONSE_CODE__OK:
+        gb_retry_finish(call, GOBLIN_OK);
+        break;
+    case GOBLIN__PROTO__RESPONSE_CODE__PRECOND_NOT_MATCHED:
+        gb_retry_finish(call, GOBLIN_CHANGED);
+        break;
+    case GOBLIN__PROTO__RESPONSE_CODE__BAD_REQUEST:
+        gb_retry_finish(call, -EINVAL);
+        break;
+    case GOBLIN__PROTO__RESPONSE_CODE__NOT_LEADER:
+        gb_nodes_redirect(call->client, call->node, gb_nodes_parse_id(header->leaderhint));
+        retry_later(call);
+        break;
+    default:
+        node_failed(call);
+    }
+}
+
+static void on_end(struct gb_channel_call *attempt)
+{
+    struct gb_client_call *call = (struct gb_client_call *)attempt;
+    if (call->response != NULL) {
+        judge_header(call, header_of(call->response->message));
+        return;
+    }
+    switch (attempt->status) {
+    case GB_RPC_UNAUTHENTICATED:
+    case GB_RPC_PERMISSION_DENIED:
+        gb_retry_finish(call, -EACCES);
+        break;
+    case GB_RPC_RESOURCE_EXHAUSTED:
+        gb_retry_finish(call, -ENOSPC);
+        break;
+    case GB_RPC_INVALID_ARGUMENT:
+    case GB_RPC_UNIMPLEMENTED:
+        gb_retry_finish(call, -EPROTO);
+        break;
+    default:
+        node_failed(call);
+    }
+}
+
+static void on_message(struct gb_channel_call *attempt, struct goblin_slice bytes)
+{
+    struct gb_client_call *call = (struct gb_client_call *)attempt;
+    struct goblin_client *client = call->client;
+    const Goblin__Proto__ResponseHeader *header = NULL;
+    drop_response(call);
+    struct gb_client_response *response = call->response = malloc(sizeof(*response));
+    if (response != NULL) {
+        gb_rpc_arena_init(&response->arena, bytes.len);
+        response->message = gb_rpc_decode(&response->arena, call->response_type, bytes);
+        header = response->message != NULL ? header_of(response->message) : NULL;
+    }
+    if (header == NULL) {
+        gb_channel_cancel(attempt);
+        (void)snprintf(attempt->text, sizeof(attempt->text), "the response could not be decoded");
+        node_failed(call);
+        return;
+    }
+    response->answer = (struct goblin_client_answer){.latest_version = header->latestversion};
+    if (call != &client->route_call) {
+        client->known_version = gb_max(client->known_version, header->latestversion);
+    }
+    if (call->on_response != NULL && header->code == GOBLIN__PROTO__RESPONSE_CODE__OK) {
+        call->attempts = 0;
+        call->node_received_bytes = client->channels[call->node].received_bytes;
+        wake_at(call, gb_client_now_ms() + SILENCE_MS);
+        call->on_response(call, response->message);
+        drop_response(call);
+    }
+}
+
+/* ---- the start of an attempt --------------------------------------------------------------- */
+
+static void begin_attempt(struct gb_client_call *call, int64_t now_ms)
+{
+    struct goblin_client *client = call->client;
+    const char *metadata[2 * GB_CHANNEL_METADATA_MAX + 1];
+    const char **at = metadata;
+    char timeout[24];
+    char slot[12];
+    char serial[24];
+    call->node = gb_nodes_choose(client, call->any_node);
+    call->node_received_bytes = client->channels[call->node].received_bytes;
+    call->attempts++;
+    wake_at(call,
+            now_ms + client->options.attempt_ms + (int64_t)(call->attempt.request.len / GB_KIB));
+    if (call->on_response == NULL) {
+        (void)snprintf(timeout, sizeof(timeout), "%" PRId64 "m", call->wake_ms - now_ms);
+        *at++ = "grpc-timeout";
+        *at++ = timeout;
+    }
+    if (client->authorization != NULL) {
+        *at++ = "authorization";
+        *at++ = client->authorization;
+    }
+    if (call->serial != 0) {
+        (void)snprintf(slot, sizeof(slot), "%" PRIu32, call->slot);
+        (void)snprintf(serial, sizeof(serial), "%" PRIu64, call->serial);
+        const char *const identity[] = {"goblin-client-id", client->id, "goblin-slot", slot,
+                                        "goblin-serial",    serial};
+        memcpy(at, identity, sizeof(identity));
+        at += 6;
+    }
+    *at = NULL;
+    if (!gb_channel_start(&client->channels[call->node], &call->attempt, metadata)) {
+        node_failed(call);
+    }
+}
+
+static int take_slot(struct goblin_client *client, struct gb_client_call *call)
+{
+    if (client->free_slot_count == 0) {
+        uint32_t *slots = reallocarray(client->free_slots, client->slot_count + 1, sizeof(*slots));
+        if (slots == NULL) {
+            return -ENOMEM;
+        }
+        client->free_slots = slots;
+        slots[client->free_slot_count++] = client->slot_count++;
+    }
+    call->slot = client->free_slots[--client->free_slot_count];
+    call->serial = ++client->serial;
+    return GOBLIN_OK;
+}
+
+int gb_retry_start(struct goblin_client *client, struct gb_client_call *call)
+{
+    if (client->closing) {
+        return gb_client_fail(client, -ECANCELED);
+    }
+    if (call->writes && !client->options.no_retry_identity && take_slot(client, call) < 0) {
+        return gb_client_fail(client, -ENOMEM);
+    }
+    int64_t now_ms = gb_client_now_ms();
+    call->client = client;
+    call->attempt.on_message = on_message;
+    call->attempt.on_end = on_end;
+    call->deadline_ms = call->on_response != NULL ? INT64_MAX : now_ms + client->options.timeout_ms;
+    call->next = client->calls;
+    if (call->next != NULL) {
+        call->next->prev = call;
+    }
+    client->calls = call;
+    begin_attempt(call, now_ms);
+    return GOBLIN_OK;
+}
+
+/* ---- timers -------------------------------------------------------------------------------- */
+
+/* Returns whether the node has sent nothing at all meanwhile. */
+static bool give_up_attempt(struct gb_client_call *call)
+{
+    struct gb_channel_call *attempt = &call->attempt;
+    bool silent = attempt->channel->received_bytes == call->node_received_bytes;
+    gb_channel_cancel(attempt);
+    attempt->unsent = attempt->sent_bytes < attempt->request.len;
+    (void)snprintf(attempt->text, sizeof(attempt->text), "no answer in time");
+    node_failed(call);
+    return silent;
+}
+
+/* A callback may add calls, at the front of the list, but never removes another. */
+void gb_retry_run_timers(struct goblin_client *client)
+{
+    int64_t now_ms = gb_client_now_ms();
+    bool silent[GB_CLIENT_NODES_MAX] = {false};
+    if (now_ms < client->wake_ms) {
+        return;
+    }
+    client->wake_ms = INT64_MAX;
+    struct gb_client_call *next = NULL;
+    for (struct gb_client_call *call = client->calls; call != NULL; call = next) {
+        next = call->next;
+        if (now_ms < call->wake_ms) {
+            wake_at(call, call->wake_ms);
+        } else if (call->attempt.channel != NULL) {
+            silent[call->node] |= give_up_attempt(call);
+        } else if (now_ms >= call->deadline_ms) {
+            gb_retry_finish(call, GOBLIN_CLIENT_EUNAVAILABLE);
+        } else {
+            begin_attempt(call, now_ms);
+        }
+    }
+    for (size_t i = 0; i < client->node_count; i++) {
+        if (silent[i]) {
+            gb_channel_drop(&client->channels[i], "the node does not answer");
+        }
+    }
+}

@@ -1,0 +1,185 @@
+/* Watches. Every attempt asks for the keys' state; what was reported already is filtered here. */
+#include <errno.h>
+#include <stdlib.h>
+
+#include "client/client.h"
+#include "generated/goblin_kv.pb-c.h"
+
+#define KEYS_MAX   4096u
+#define UNREPORTED UINT64_MAX
+
+struct key {
+    ProtobufCBinaryData key;
+    uint64_t version; /* last reported; 0: absent */
+};
+
+struct goblin_client_watch {
+    struct gb_client_call call;
+    struct goblin_client_watch *next;
+    goblin_client_event_fn on_event; /* NULL after goblin_client_unwatch */
+    void *arg;
+    bool active;
+    struct key *keys; /* sorted */
+    size_t key_count;
+    struct gb_rpc_arena arena; /* holds the keys and the request */
+};
+
+static int compare_keys(const void *left, const void *right)
+{
+    ProtobufCBinaryData a = ((const struct key *)left)->key;
+    ProtobufCBinaryData b = ((const struct key *)right)->key;
+    if (a.len != b.len) {
+        return a.len < b.len ? -1 : 1;
+    }
+    return memcmp(a.data, b.data, a.len);
+}
+
+static void on_response(struct gb_client_call *call, const void *arg)
+{
+    struct goblin_client_watch *watch = (struct goblin_client_watch *)call;
+    const Goblin__Proto__Watch__Response *message = arg;
+    for (size_t i = 0; i < message->n_changes && watch->on_event != NULL; i++) {
+        const Goblin__Proto__Watch__Change *change = message->changes[i];
+        bool exists = change->eventtype == GOBLIN__PROTO__WATCH__EVENT_TYPE__INIT_EXIST ||
+                      change->eventtype == GOBLIN__PROTO__WATCH__EVENT_TYPE__OVERWRITTEN;
+        const struct goblin_client_event event = {
+            .status = exists ? GOBLIN_OK : GOBLIN_MISS,
+            .key = gb_rpc_slice(change->key),
+            .value = gb_rpc_slice(change->value),
+            .version = exists ? change->version : 0,
+        };
+        bool is_change = change->eventtype == GOBLIN__PROTO__WATCH__EVENT_TYPE__OVERWRITTEN;
+        struct key *key = bsearch(&(struct key){.key = change->key}, watch->keys, watch->key_count,
+                                  sizeof(*key), compare_keys); /* a heartbeat has none */
+        if (key != NULL && (is_change || key->version != event.version)) {
+            key->version = event.version;
+            watch->on_event(watch->arg, &event);
+        }
+    }
+}
+
+static void ended(struct gb_client_call *call, int status, struct gb_client_response *response)
+{
+    struct goblin_client_watch *watch = (struct goblin_client_watch *)call;
+    goblin_client_answer_free(response != NULL ? &response->answer : NULL);
+    watch->active = false;
+    if (watch->on_event != NULL) {
+        watch->on_event(watch->arg,
+                        &(struct goblin_client_event){.status = status < 0 ? status : -EPROTO});
+    }
+}
+
+static int copy_keys(struct goblin_client_watch *watch, const struct goblin_slice *keys,
+                     size_t count)
+{
+    watch->keys = gb_rpc_alloc(&watch->arena, count, sizeof(*watch->keys));
+    for (size_t i = 0; i < count; i++) {
+        if (keys[i].len == 0 || keys[i].len > GOBLIN_KEY_MAX) {
+            return -EINVAL;
+        }
+        uint8_t *bytes = gb_rpc_alloc(&watch->arena, keys[i].len, 1);
+        if (watch->arena.exhausted) {
+            return -ENOMEM;
+        }
+        watch->keys[i] =
+            (struct key){{keys[i].len, memcpy(bytes, keys[i].data, keys[i].len)}, UNREPORTED};
+    }
+    qsort(watch->keys, count, sizeof(*watch->keys), compare_keys);
+    for (size_t i = 0; i < count; i++) {
+        if (i == 0 || compare_keys(&watch->keys[i], &watch->keys[watch->key_count - 1]) != 0) {
+            watch->keys[watch->key_count++] = watch->keys[i];
+        }
+    }
+    return GOBLIN_OK;
+}
+
+static int encode(struct goblin_client_watch *watch)
+{
+    Goblin__Proto__Watch__CreateRequest create = GOBLIN__PROTO__WATCH__CREATE_REQUEST__INIT;
+    Goblin__Proto__Watch__Request message = GOBLIN__PROTO__WATCH__REQUEST__INIT;
+    Goblin__Proto__Read__Entry *entries =
+        gb_rpc_alloc(&watch->arena, watch->key_count, sizeof(*entries));
+    create.entries = gb_rpc_alloc(&watch->arena, watch->key_count, sizeof(void *));
+    for (size_t i = 0; i < watch->key_count && !watch->arena.exhausted; i++) {
+        goblin__proto__read__entry__init(&entries[i]);
+        entries[i].key = watch->keys[i].key;
+        create.entries[create.n_entries++] = &entries[i];
+    }
+    create.retrieveonconnected = true;
+    message.kind_case = GOBLIN__PROTO__WATCH__REQUEST__KIND_CREATE_REQ;
+    message.createreq = &create;
+    size_t size = gb_rpc_encoded_bytes(&message.base);
+    if (size > GB_RPC_PREFIX_BYTES + GB_RPC_REQUEST_MAX) {
+        return -EMSGSIZE;
+    }
+    unsigned char *body = gb_rpc_alloc(&watch->arena, size, 1);
+    if (watch->arena.exhausted) {
+        return -ENOMEM;
+    }
+    gb_rpc_encode(&message.base, body);
+    watch->call = (struct gb_client_call){
+        .attempt = {.path = "/goblin.proto.KVStore/Watch", .request = {body, size}},
+        .response_type = &goblin__proto__watch__response__descriptor,
+        .on_response = on_response,
+        .done = ended,
+    };
+    return GOBLIN_OK;
+}
+
+static void destroy(struct goblin_client_watch *watch)
+{
+    gb_rpc_arena_fini(&watch->arena);
+    free(watch);
+}
+
+int goblin_client_watch(struct goblin_client_watch **out, struct goblin_client *client,
+                        const struct goblin_slice *keys, size_t key_count,
+                        goblin_client_event_fn on_event, void *arg)
+{
+    *out = NULL;
+    if (key_count == 0 || key_count > KEYS_MAX || on_event == NULL) {
+        return gb_client_fail(client, -EINVAL);
+    }
+    struct goblin_client_watch *watch = calloc(1, sizeof(*watch));
+    if (watch == NULL) {
+        return gb_client_fail(client, -ENOMEM);
+    }
+    gb_rpc_arena_init(&watch->arena, (size_t)KEYS_MAX * GOBLIN_KEY_MAX);
+    int rc = copy_keys(watch, keys, key_count);
+    rc = rc < 0 ? rc : encode(watch);
+    rc = rc < 0 ? rc : gb_retry_start(client, &watch->call);
+    if (rc < 0) {
+        destroy(watch);
+        return gb_client_fail(client, rc);
+    }
+    watch->on_event = on_event;
+    watch->arg = arg;
+    watch->active = true;
+    watch->next = client->watches;
+    *out = client->watches = watch;
+    return GOBLIN_OK;
+}
+
+/* It may be called from the watch's own callback, so the next poll does the work. */
+void goblin_client_unwatch(struct goblin_client_watch *watch)
+{
+    if (watch != NULL) {
+        watch->on_event = NULL;
+    }
+}
+
+void gb_watch_collect(struct goblin_client *client, bool all)
+{
+    for (struct goblin_client_watch **at = &client->watches; *at != NULL;) {
+        struct goblin_client_watch *watch = *at;
+        if (!all && watch->on_event != NULL) {
+            at = &watch->next;
+            continue;
+        }
+        *at = watch->next;
+        if (watch->active) {
+            gb_retry_finish(&watch->call, GOBLIN_MISS);
+        }
+        destroy(watch);
+    }
+}

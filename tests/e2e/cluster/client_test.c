@@ -1,0 +1,302 @@
+/*
+ * libgoblin-client against the nodes that client.py has started, in the directory that holds their
+ * certificates: client_test FOLLOWER SECURE_NODE PID1 PID2 PID3
+ */
+#include <errno.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <goblin-client.h>
+
+#include <setjmp.h>
+#include <stdarg.h>
+
+#include <cmocka.h>
+
+#define KEY(text) GOBLIN_LITERAL(text)
+#define IN_FLIGHT 300u
+
+static char **arguments;
+
+static struct goblin_client *open_with(struct goblin_client_options options)
+{
+    struct goblin_client *client = NULL;
+    assert_int_equal(goblin_client_open(&client, &options, NULL), GOBLIN_OK);
+    return client;
+}
+
+static int set_up(void **state)
+{
+    *state = open_with((struct goblin_client_options){
+        .servers = arguments[1], .timeout_ms = 60000, .attempt_ms = 500});
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    goblin_client_close(*state);
+    return 0;
+}
+
+static pid_t leader_pid(struct goblin_client *client)
+{
+    for (;;) {
+        assert_int_equal(goblin_client_put(client, KEY("probe"), KEY(""), 0, NULL), GOBLIN_OK);
+        assert_int_equal(goblin_client_members(client), 3);
+        assert_null(goblin_client_member(client, 3));
+        for (size_t i = 0; i < 3; i++) {
+            const struct goblin_client_member *member = goblin_client_member(client, i);
+            if (member->is_leader) {
+                return (pid_t)strtol(arguments[2 + member->id], NULL, 10);
+            }
+        }
+    }
+}
+
+static void simple_calls__find_the_leader_from_a_follower(void **state)
+{
+    enum { LONG_BYTES = 3 << 20 };
+    struct goblin_client *client = *state;
+    char *bytes = calloc(2, LONG_BYTES);
+    void *value = NULL;
+    size_t len = 0;
+    uint64_t written = 0;
+    uint64_t read = 0;
+    assert_int_equal(
+        goblin_client_put(client, KEY("k"), (struct goblin_slice){bytes, LONG_BYTES}, 0, &written),
+        GOBLIN_OK);
+    assert_int_equal(goblin_client_get(client, KEY("k"), &value, &len, &read), GOBLIN_OK);
+    assert_int_equal(len, LONG_BYTES);
+    assert_memory_equal(value, bytes, len);
+    assert_int_equal(read, written);
+    free(value);
+    assert_int_equal(goblin_client_delete(client, KEY("k")), GOBLIN_OK);
+    assert_int_equal(goblin_client_delete(client, KEY("k")), GOBLIN_MISS);
+    assert_int_equal(goblin_client_get(client, KEY("k"), &value, &len, NULL), GOBLIN_MISS);
+    assert_int_equal(goblin_client_put(client, KEY("k"),
+                                       (struct goblin_slice){bytes, (size_t)2 * LONG_BYTES}, 0,
+                                       NULL),
+                     -EMSGSIZE);
+    assert_int_equal(goblin_client_delete(client, KEY("")), -EINVAL);
+    assert_non_null(strstr(goblin_client_last_error(client), "1 to 4,096 bytes"));
+    free(bytes);
+}
+
+static void execute__runs_transactions_and_stale_reads_see_them(void **state)
+{
+    const struct goblin_client_condition absent = {.kind = GOBLIN_CLIENT_IF_ABSENT,
+                                                   .key = KEY("t")};
+    const struct goblin_client_op ops[] = {
+        {.kind = GOBLIN_CLIENT_PUT, .key = KEY("t"), .value = KEY("v")},
+        {.kind = GOBLIN_CLIENT_DELETE, .key = KEY("none")},
+        {.kind = GOBLIN_CLIENT_GET, .key = KEY("t")},
+    };
+    const struct goblin_client_request request = {&absent, 1, ops, 3, false};
+    struct goblin_client_answer *answer = NULL;
+    assert_int_equal(goblin_client_execute(*state, &request, &answer), GOBLIN_OK);
+    assert_int_equal(answer->result_count, 3);
+    assert_int_equal(answer->results[1]->status, GOBLIN_MISS);
+    assert_memory_equal(answer->results[2]->value.data, "v", 1);
+    const struct goblin_client_condition newer = {GOBLIN_CLIENT_IF_NEWER, KEY("t"),
+                                                  answer->results[0]->version - 1};
+    goblin_client_answer_free(answer);
+    assert_int_equal(
+        goblin_client_execute(*state, &(struct goblin_client_request){&newer, 1, &ops[2], 1, true},
+                              NULL),
+        GOBLIN_OK);
+    assert_int_equal(goblin_client_execute(*state, &request, &answer), GOBLIN_CHANGED);
+    assert_null(answer);
+}
+
+static void open__checks_options_of_any_size(void **state)
+{
+    (void)state;
+    struct {
+        struct goblin_client_options options;
+        uint64_t future;
+    } newer = {{.servers = arguments[1]}, 1};
+    struct goblin_client *client = NULL;
+    assert_int_equal(goblin_client_open_sized(&client, &newer.options, NULL, sizeof(newer)),
+                     -E2BIG);
+    newer.options.timeout_ms = UINT32_MAX;
+    assert_int_equal(goblin_client_open(&client, &newer.options, NULL), -EINVAL);
+    assert_int_equal(goblin_client_open_sized(&client, &newer.options, NULL, sizeof(char *)),
+                     GOBLIN_OK);
+    goblin_client_close(client);
+    assert_int_equal(
+        goblin_client_open(&client, &(struct goblin_client_options){.servers = "a:1,"}, NULL),
+        -EINVAL);
+}
+
+static int put_securely(const char *ca_file, const char *cert_file, const char *token,
+                        uint32_t timeout_ms)
+{
+    struct goblin_client *client = open_with((struct goblin_client_options){
+        .servers = arguments[2],
+        .token = token,
+        .ca_file = ca_file,
+        .cert_file = cert_file,
+        .key_file = cert_file != NULL ? "node.key" : NULL,
+        .timeout_ms = timeout_ms,
+    });
+    static const char value[200000];
+    int rc =
+        goblin_client_put(client, KEY("k"), (struct goblin_slice){value, sizeof(value)}, 0, NULL);
+    goblin_client_close(client);
+    return rc;
+}
+
+static void tls__needs_both_certificates_and_a_token(void **state)
+{
+    (void)state;
+    const char *token = "write-0123456789abcdef";
+    assert_int_equal(put_securely("ca.pem", "node.pem", token, 0), GOBLIN_OK);
+    assert_int_equal(put_securely("ca.pem", "node.pem", "read-0123456789abcdef", 0), -EACCES);
+    assert_int_equal(put_securely("other.pem", "node.pem", token, 100), GOBLIN_CLIENT_EUNAVAILABLE);
+    assert_true(put_securely("ca.pem", NULL, token, 100) < 0);
+}
+
+static void lock__excludes_renews_and_notices_its_loss(void **state)
+{
+    struct goblin_client_lock *lock = NULL;
+    struct goblin_client_lock *second = NULL;
+    uint64_t version = 0;
+    assert_int_equal(goblin_client_lock(&lock, *state, KEY("lock"), 3, 0), GOBLIN_OK);
+    uint64_t token = goblin_client_lock_token(lock);
+    while (version <= token) {
+        void *value = NULL;
+        size_t len = 0;
+        assert_int_equal(goblin_client_lock(&second, *state, KEY("lock"), 3, 100), GOBLIN_EXISTS);
+        assert_int_equal(goblin_client_get(*state, KEY("lock"), &value, &len, &version), GOBLIN_OK);
+        free(value);
+    }
+    assert_int_equal(goblin_client_delete(*state, KEY("lock")), GOBLIN_OK);
+    assert_int_equal(goblin_client_lock(&second, *state, KEY("lock"), 0, 0), GOBLIN_OK);
+    assert_true(goblin_client_lock_token(second) > token);
+    while (goblin_client_lock_is_held(lock)) {
+        (void)goblin_client_poll(*state, 20);
+    }
+    assert_int_equal(goblin_client_unlock(lock), GOBLIN_MISS);
+    assert_true(goblin_client_lock_is_held(second));
+    assert_int_equal(goblin_client_unlock(second), GOBLIN_OK);
+    assert_int_equal(goblin_client_delete(*state, KEY("lock")), GOBLIN_MISS);
+}
+
+/* Puts of fresh keys on condition that they are absent: one that is applied twice fails. */
+struct load {
+    struct goblin_client *client;
+    unsigned submitted;
+    unsigned answered;
+    unsigned wanted;
+    unsigned events;
+    uint64_t watched_version;
+};
+
+static void submit_one(struct load *load);
+
+static void answered(void *arg, const struct goblin_client_answer *answer)
+{
+    struct load *load = arg;
+    assert_int_equal(answer->status, GOBLIN_OK);
+    assert_int_equal(goblin_client_poll(load->client, 0), -EDEADLK);
+    load->answered++;
+    if (load->submitted < load->wanted) {
+        submit_one(load);
+    }
+}
+
+static void submit_one(struct load *load)
+{
+    char text[24];
+    const struct goblin_slice key = {
+        text, (size_t)snprintf(text, sizeof(text), "once%u", load->submitted++)};
+    const struct goblin_client_condition absent = {.kind = GOBLIN_CLIENT_IF_ABSENT, .key = key};
+    const struct goblin_client_op put = {.kind = GOBLIN_CLIENT_PUT, .key = key};
+    assert_int_equal(goblin_client_submit(
+                         load->client, &(struct goblin_client_request){&absent, 1, &put, 1, false},
+                         answered, load),
+                     GOBLIN_OK);
+}
+
+static void on_event(void *arg, const struct goblin_client_event *event)
+{
+    struct load *load = arg;
+    assert_int_equal(event->status, load->events++ == 0 ? GOBLIN_MISS : GOBLIN_OK);
+    load->watched_version = event->version;
+}
+
+static void survive(struct load *load, int signal_number)
+{
+    pid_t leader = leader_pid(load->client);
+    uint64_t version = 0;
+    load->wanted += 6 * IN_FLIGHT;
+    for (unsigned i = 0; i < IN_FLIGHT; i++) {
+        submit_one(load);
+    }
+    while (load->answered < load->wanted - 4 * IN_FLIGHT) {
+        (void)goblin_client_poll(load->client, -1);
+    }
+    (void)goblin_client_poll(load->client, 0);
+    assert_int_equal(kill(leader, signal_number), 0);
+    while (load->answered < load->wanted) {
+        (void)goblin_client_poll(load->client, -1);
+    }
+    (void)kill(leader, SIGCONT);
+    assert_int_equal(goblin_client_put(load->client, KEY("watched"), KEY("v"), 0, &version),
+                     GOBLIN_OK);
+    while (load->watched_version != version) {
+        (void)goblin_client_poll(load->client, -1);
+    }
+}
+
+static void failover__applies_each_write_once_and_keeps_watches(void **state)
+{
+    struct load load = {.client = *state};
+    struct goblin_client_watch *watch = NULL;
+    assert_int_equal(goblin_client_watch(&watch, *state, &KEY("watched"), 1, on_event, &load),
+                     GOBLIN_OK);
+    while (load.events == 0) {
+        (void)goblin_client_poll(*state, -1);
+    }
+    survive(&load, SIGSTOP);
+    survive(&load, SIGKILL);
+    assert_int_equal(load.events, 3);
+    goblin_client_unwatch(watch);
+}
+
+static void note_status(void *arg, const struct goblin_client_answer *answer)
+{
+    *(int *)arg = answer->status;
+}
+
+static void close__ends_what_is_pending(void **state)
+{
+    const struct goblin_client_op get = {.kind = GOBLIN_CLIENT_GET, .key = KEY("k")};
+    int status = 0;
+    assert_int_equal(
+        goblin_client_submit(*state, &(struct goblin_client_request){.ops = &get, .op_count = 1},
+                             note_status, &status),
+        GOBLIN_OK);
+    goblin_client_close(*state);
+    *state = NULL;
+    assert_int_equal(status, -ECANCELED);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+
+int main(int argc, char **argv)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(simple_calls__find_the_leader_from_a_follower),
+        TEST(execute__runs_transactions_and_stale_reads_see_them),
+        TEST(open__checks_options_of_any_size),
+        TEST(tls__needs_both_certificates_and_a_token),
+        TEST(lock__excludes_renews_and_notices_its_loss),
+        TEST(close__ends_what_is_pending),
+        TEST(failover__applies_each_write_once_and_keeps_watches),
+    };
+    arguments = argv;
+    return argc == 6 ? cmocka_run_group_tests(tests, NULL, NULL) : 2;
+}

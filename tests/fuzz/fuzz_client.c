@@ -1,0 +1,96 @@
+/*
+ * Fuzz: what the C client makes of a server's bytes. The first byte chooses a call; the rest is its
+ * response message (bits 7-6 of that byte: 0, 1), the stream's bytes (2), or HTTP/2 frames (3).
+ */
+#include <netinet/in.h>
+#include <stdio.h>
+#include <sys/socket.h>
+
+#include "client/client.h"
+#include "fuzz/fuzz.h"
+
+/* A port of ours on which nothing listens: the bytes are fed in directly. */
+static const char *address(void)
+{
+    static char text[32];
+    if (text[0] == '\0') {
+        struct sockaddr_in bound = {.sin_family = AF_INET,
+                                    .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+        socklen_t len = sizeof(bound);
+        int fd = socket(AF_INET, SOCK_STREAM, 0);
+        GB_ASSERT(bind(fd, (struct sockaddr *)&bound, len) == 0 &&
+                  getsockname(fd, (struct sockaddr *)&bound, &len) == 0);
+        (void)snprintf(text, sizeof(text), "127.0.0.1:%u", ntohs(bound.sin_port));
+    }
+    return text;
+}
+
+static void on_answer(void *arg, const struct goblin_client_answer *answer)
+{
+    (void)arg;
+    for (size_t i = 0; i < answer->result_count; i++) {
+        (void)gb_rpc_is_utf8(answer->results[i]->value);
+    }
+}
+
+static void on_event(void *arg, const struct goblin_client_event *event)
+{
+    (void)arg;
+    (void)gb_rpc_is_utf8(event->value);
+}
+
+static void start_call(struct goblin_client *client, unsigned kind)
+{
+    const struct goblin_client_op ops[] = {
+        {.kind = GOBLIN_CLIENT_GET, .key = {"k", 1}},
+        {.kind = GOBLIN_CLIENT_PUT, .key = {"k", 1}},
+        {.kind = GOBLIN_CLIENT_DELETE, .key = {"k", 1}},
+    };
+    const struct goblin_client_request request = {.ops = &ops[kind % 3],
+                                                  .op_count = kind == 3 ? 3 : 1};
+    struct goblin_client_watch *watch = NULL;
+    if (kind == 5) {
+        (void)gb_nodes_choose(client, false); /* asks for the route */
+        return;
+    }
+    client->next_route_ms = INT64_MAX;
+    GB_ASSERT((kind == 4 ? goblin_client_watch(&watch, client, &ops[0].key, 1, on_event, NULL)
+                         : goblin_client_submit(client, &request, on_answer, NULL)) == GOBLIN_OK);
+}
+
+static void feed_frame(struct gb_channel *channel, uint8_t type, uint8_t flags, const void *payload,
+                       size_t len)
+{
+    const unsigned char head[] = {0, (uint8_t)(len >> 8),     (uint8_t)len, type, flags, 0, 0,
+                                  0, type != NGHTTP2_SETTINGS};
+    (void)(gb_channel_feed(channel, head, sizeof(head)) && gb_channel_feed(channel, payload, len));
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    struct goblin_client *client = NULL;
+    if (size == 0 || size > 16384) {
+        return 0;
+    }
+    GB_ASSERT(goblin_client_open(&client, &(struct goblin_client_options){.servers = address()},
+                                 NULL) == GOBLIN_OK);
+    start_call(client, (data[0] & 63u) % 6);
+    struct gb_channel *channel = &client->channels[0];
+    const unsigned char prefix[] = {0, 0, 0, (uint8_t)((size - 1) >> 8), (uint8_t)(size - 1)};
+    const uint8_t *unsent = NULL;
+    GB_ASSERT(channel->h2 != NULL);
+    while (nghttp2_session_mem_send(channel->h2, &unsent) > 0) {
+    }
+    feed_frame(channel, NGHTTP2_SETTINGS, 0, "", 0);
+    feed_frame(channel, NGHTTP2_HEADERS, NGHTTP2_FLAG_END_HEADERS, "\x88", 1); /* :status 200 */
+    if (data[0] >> 6 < 2) {
+        feed_frame(channel, NGHTTP2_DATA, 0, prefix, sizeof(prefix));
+    }
+    if (data[0] >> 6 < 3) {
+        feed_frame(channel, NGHTTP2_DATA, NGHTTP2_FLAG_END_STREAM, data + 1, size - 1);
+    } else {
+        (void)gb_channel_feed(channel, data + 1, size - 1);
+    }
+    goblin_client_close(client);
+    return 0;
+}
