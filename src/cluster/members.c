@@ -141,6 +141,17 @@ static void hand_over(struct gb_node *node)
 
 /* ---- calls --------------------------------------------------------------------------------- */
 
+/* A leader does not give up its own vote: until that is committed, the others may need it to
+ * stand for election, which the core allows only to voters. */
+static void leave_to_successor(struct gb_node *node, struct gb_call *call)
+{
+    if (begin_handing(node, 0)) {
+        gb_route_push(&node->waiting, call);
+    } else {
+        refuse(node, call, -EINVAL, "no other voter is ready to take over");
+    }
+}
+
 bool gb_members_call_locally(struct gb_node *node, struct gb_call *call)
 {
     struct gb_kv_admin admin;
@@ -175,6 +186,8 @@ void gb_members_call(struct gb_node *node, struct gb_call *call)
         refuse(node, call, -EBUSY, "another change of the members is not committed yet");
     } else if ((why = change(node, &members, &admin)) != NULL) {
         refuse(node, call, -EINVAL, why);
+    } else if (admin.member.id == node->id && admin.kind != GB_KV_ADMIN_PROMOTE) {
+        leave_to_successor(node, call);
     } else {
         submit_members(node, call, &members);
     }

@@ -25,6 +25,15 @@ void gb_replicate_order(struct gb_node *node, uint64_t to, const struct gb_messa
     peer->send_to = append->index + count;
 }
 
+/* A change of the members leaves only when the leader has synced it. If the leader lost it in a
+ * crash, it could need the vote of a removed node that has the longer log and cannot stand. */
+static bool is_held(const struct gb_node *node, const struct gb_peer *peer)
+{
+    uint64_t next = peer->previous + 1;
+    return next <= peer->send_to && next > node->journal.synced &&
+           gb_journal_slot(&node->journal, next)->type == GB_ENTRY_MEMBERS;
+}
+
 static void send_some(struct gb_node *node, struct gb_peer *peer)
 {
     struct gb_message message = {
@@ -38,7 +47,7 @@ static void send_some(struct gb_node *node, struct gb_peer *peer)
         peer->send_to = peer->previous; /* trimmed meanwhile; the core will offer its floor */
     }
     gb_codec_reset(&node->body);
-    while (peer->previous < peer->send_to &&
+    while (peer->previous < peer->send_to && !is_held(node, peer) &&
            node->body.len < MESSAGE_BATCHES * node->options.batch_bytes) {
         struct gb_message_entry entry;
         if (!gb_node_check(node, gb_journal_read(&node->journal, peer->previous + 1, &entry),
@@ -77,7 +86,7 @@ bool gb_replicate_turn(struct gb_node *node)
     for (unsigned i = 0; i < node->leading.peer_count && !node->failed; i++) {
         struct gb_peer *peer = &node->leading.peers[i];
         announce_commit(node, peer);
-        if (peer->has_append && host->can_send(host->arg, peer->id)) {
+        if (peer->has_append && !is_held(node, peer) && host->can_send(host->arg, peer->id)) {
             send_some(node, peer);
             more |= peer->has_append;
         }

@@ -28,6 +28,20 @@ static void cluster__keeps_its_promises_through_faults(void **state)
 #undef CLUSTERSIM_X
 }
 
+/* These shrink a cluster to one voter while its leader crashes. */
+static void removal_of_a_voter__never_leaves_the_cluster_without_a_candidate(void **state)
+{
+    (void)state;
+    static const uint64_t seeds[] = {1483, 1606, 2048};
+    for (size_t i = 0; i < sizeof(seeds) / sizeof(seeds[0]); i++) {
+        const struct clustersim_options options = {.seed = seeds[i]};
+        struct clustersim_result result = {.why = ""};
+        if (!clustersim_run(&options, &result)) {
+            fail_msg("seed %llu: %s", (unsigned long long)options.seed, result.why);
+        }
+    }
+}
+
 static void seed__gives_the_same_run_twice(void **state)
 {
     (void)state;
@@ -78,6 +92,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(cluster__keeps_its_promises_through_faults),
+        cmocka_unit_test(removal_of_a_voter__never_leaves_the_cluster_without_a_candidate),
         cmocka_unit_test(seed__gives_the_same_run_twice),
         cmocka_unit_test(checker__finds_planted_errors),
         cmocka_unit_test(checker__lets_an_unknown_write_happen_once_or_never),
