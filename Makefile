@@ -23,7 +23,7 @@ export JOBS FUZZ_SECONDS
 .NOTPARALLEL:
 .PHONY: help build demo test test-all test-rest test-mhd check quick full units
 .PHONY: asan tsan tidy fuzz sim soak crash restarts netkills netfuzz
-.PHONY: cluster cluster-chaos netmany jitter pressure throttled clients format install clean
+.PHONY: cluster cluster-sim cluster-chaos netmany jitter pressure throttled clients format install clean
 .PHONY: need-build need-demo need-format need-check need-test need-test-all need-clients
 
 help: ## print this menu
@@ -96,6 +96,10 @@ netkills: need-test ## KILLS (500) times kill -9 of a loaded server, each looked
 	@scripts/build dev goblin
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_KILLS=$(KILLS) \
 	    $(SOAK) bash tests/e2e/restarts.sh
+
+cluster-sim: need-test ## SEEDS (10,000) runs of a simulated cluster, from a fresh seed or SEED=
+	@scripts/build dev goblin-cluster-sim
+	build/dev/tests/goblin-cluster-sim $(FRESH_SEED) $(SEEDS)
 
 cluster-chaos: need-test ## CHAOS_ROUNDS (200) faults on five loaded nodes, history checked; SEED=
 	@scripts/build dev goblin
