@@ -15,7 +15,7 @@ def main(goblin: str, dirs: str) -> None:
     for line in run("ls", "--json").splitlines():
         info = json.loads(line)
         value = hashlib.sha256(run("get", info["key"])).hexdigest()
-        meta = run("get", info["key"], "--meta") if info["meta_len"] > 0 else b""
+        meta = run("get", info["key"], "--meta") if info["metadata"] > 0 else b""
         print(*(info[field] for field in FIELDS), value, meta.hex())
 
 
