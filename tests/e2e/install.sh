@@ -69,7 +69,7 @@ try() { # what it prints, what it is, compiler and its flags...
     local wanted=$1 what=$2 printed
     shift 2
     "$@" -o "$work/program"
-    printed=$(LD_LIBRARY_PATH=$lib "$work/program" "$work/store")
+    printed=$(cd "$work" && LD_LIBRARY_PATH=$lib "$work/program" "$work/store")
     rm -rf "$work/store"
     if [ "$printed" != "$wanted" ]; then
         echo "$what printed: $printed"
@@ -79,6 +79,9 @@ try() { # what it prints, what it is, compiler and its flags...
 }
 try 'hello from disk' 'C, shared' gcc -std=c17 "${warn[@]}" "$examples/hello.c" "${shared[@]}"
 try 'hello from disk' 'C, static' gcc -std=c17 "${warn[@]}" "$examples/hello.c" "${static[@]}"
+awk '/^```$/ { printing = 0 } printing; /^```c$/ { printing = 1 }' "$GOBLIN_SOURCE/README.md" \
+    >"$work/readme.c"
+try 'hello' "the README's example" gcc -std=c17 "${warn[@]}" "$work/readme.c" "${shared[@]}"
 try 'hello from C++' 'C++, shared' g++ -std=c++11 "${warn[@]}" "$examples/hello.cc" "${shared[@]}"
 try 'hello from C++' 'C++, static' g++ -std=c++11 "${warn[@]}" "$examples/hello.cc" "${static[@]}"
 
