@@ -179,14 +179,19 @@ size_t gb_nodes_choose(struct goblin_client *client, bool any_node)
     return any_node ? client->nearest : client->leader;
 }
 
+static size_t next_node(const struct goblin_client *client, size_t node)
+{
+    return node + 1 < client->node_count ? node + 1 : 0;
+}
+
 void gb_nodes_failed(struct goblin_client *client, size_t node)
 {
     client->nodes[node].avoid_until_ms = gb_client_now_ms() + AVOID_MS;
     if (client->leader == node) {
-        client->leader = (node + 1) % client->node_count;
+        client->leader = next_node(client, node);
     }
     if (client->nearest == node) {
-        client->nearest = (node + 1) % client->node_count;
+        client->nearest = next_node(client, node);
     }
 }
 
@@ -201,7 +206,7 @@ void gb_nodes_redirect(struct goblin_client *client, size_t node, uint64_t leade
         client->nodes[named].avoid_until_ms <= now_ms) {
         client->leader = named;
     } else if (client->leader == node) {
-        client->leader = (node + 1) % client->node_count;
+        client->leader = next_node(client, node);
     }
     if (now_ms >= client->next_route_ms) {
         ask_route(client);
