@@ -64,6 +64,7 @@ if(EXISTS ${CMAKE_SOURCE_DIR}/src/cli/goblin.c)
 endif()
 if(EXISTS ${CMAKE_SOURCE_DIR}/src/bench/main.c)
     goblin_program(goblin-bench bench goblin_engine goblin_client PkgConfig::JANSSON ${CMAKE_DL_LIBS} m)
+    goblin_protos(goblin_bench ${CMAKE_SOURCE_DIR}/src/bench/cluster/etcd.proto)
 endif()
 
 include(cmake/install.cmake)

@@ -1,6 +1,7 @@
 /* goblin-bench: one program, several measurements; each is a command of its own file. */
 #include "base/stdfds.h"
 #include "bench/churn/churn.h"
+#include "bench/cluster/cluster.h"
 #include "bench/kv/kv.h"
 #include "bench/micro/micro.h"
 #include "bench/net/net.h"
@@ -22,6 +23,7 @@ static const struct command commands[] = {
     {"churn", "a reader beside overwrites of a store that is nearly full", gb_cmd_churn},
     {"kv", "small values and ordered keys, step by step on several engines", gb_cmd_kv},
     {"net", "servers side by side under one load generator", gb_cmd_net},
+    {"cluster", "replicated stores across simulated data centres", gb_cmd_cluster},
     {"relative", "throughput of versions as a multiple of a base version's", gb_cmd_relative},
     {"simulate", "recorded requests behind an ideal link of any rate", gb_cmd_simulate},
     {"micro", "what one small call costs, and one object in RAM", gb_cmd_micro},

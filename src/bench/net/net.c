@@ -24,22 +24,10 @@ static void print_list(void)
     }
 }
 
-/* The goblin that was built or installed with this program, else any. */
 static void find_goblin(struct gb_net *net, char path[PATH_MAX])
 {
-    static const char name[] = "goblin";
-    if (net->options.programs[GB_NET_PROGRAM_goblin]) {
-        return;
-    }
-    ssize_t len = readlink("/proc/self/exe", path, PATH_MAX - sizeof(name) - 1);
-    net->options.programs[GB_NET_PROGRAM_goblin] = name;
-    if (len > 0) {
-        path[len] = '\0';
-        char *slash = strrchr(path, '/');
-        memcpy(slash + 1, name, sizeof(name));
-        if (access(path, X_OK) == 0) {
-            net->options.programs[GB_NET_PROGRAM_goblin] = path;
-        }
+    if (!net->options.programs[GB_NET_PROGRAM_goblin]) {
+        net->options.programs[GB_NET_PROGRAM_goblin] = gb_net_server_goblin(path);
     }
 }
 

@@ -26,8 +26,8 @@
 
 #include "bench/net/net_load.h"
 #include "bench/net/net_null.h"
-#include "bench/net/net_server.h"
 #include "bench/net/net_wire.h"
+#include "bench/util/net_server.h"
 #include "goblin/error.h"
 
 enum { GB_NET_CASES_MAX = 16, GB_NET_PEERS_MAX = 8, GB_NET_ROWS_MAX = 256 };

@@ -2,7 +2,7 @@
 #include "bench/net/net_wire.h"
 
 #include "base/explain.h"
-#include "bench/net/net_server.h"
+#include "bench/util/net_server.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -1,5 +1,5 @@
 /* Server processes: see net_server.h. */
-#include "bench/net/net_server.h"
+#include "bench/util/net_server.h"
 
 #include "base/assert.h"
 #include "base/bits.h"
@@ -90,6 +90,18 @@ int gb_net_server_find(const char *program, char path[PATH_MAX])
         }
     }
     return -ENOENT;
+}
+
+const char *gb_net_server_goblin(char path[PATH_MAX])
+{
+    static const char name[] = "goblin";
+    ssize_t len = readlink("/proc/self/exe", path, PATH_MAX - sizeof(name) - 1);
+    if (len <= 0) {
+        return name;
+    }
+    path[len] = '\0';
+    memcpy(strrchr(path, '/') + 1, name, sizeof(name));
+    return access(path, X_OK) == 0 ? path : name;
 }
 
 int gb_net_server_cap(struct gb_net_server *server, uint64_t bytes, struct goblin_error *error)

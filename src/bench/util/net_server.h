@@ -55,6 +55,9 @@ int gb_net_server_port(uint16_t *port, struct goblin_error *error);
  * directories of system programs. -ENOENT. */
 int gb_net_server_find(const char *program, char path[PATH_MAX]);
 
+/* The goblin that was built or installed with this program, in `path`; else just its name. */
+const char *gb_net_server_goblin(char path[PATH_MAX]);
+
 /* A memory cgroup of `bytes` for a server that is started afterwards. Errors: what the machine
  * does not allow. */
 int gb_net_server_cap(struct gb_net_server *server, uint64_t bytes, struct goblin_error *error);

@@ -1,0 +1,182 @@
+/* goblin-bench cluster: one cluster after the other, then the reports. */
+#include "bench/cluster/cluster.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/explain.h"
+#include "base/json.h"
+#include "bench/report/report_parts.h"
+#include "bench/util/interrupt.h"
+#include "bench/util/scratch.h"
+
+struct bench {
+    struct gb_cbench_options options;
+    char programs[GB_CBENCH_SYSTEMS][PATH_MAX];
+    char scratch[1024];
+    struct gb_wan wan;
+    struct gb_cbench_rows rows;
+};
+
+static int find_programs(struct bench *bench, struct goblin_error *error)
+{
+    char beside[PATH_MAX];
+    for (unsigned i = 0; i < GB_CBENCH_SYSTEMS; i++) {
+        const char *name = bench->options.programs[i];
+        name = name != NULL ? name : gb_net_server_goblin(beside);
+        if (gb_cbench_has(bench->options.systems, i) &&
+            gb_net_server_find(name, bench->programs[i]) < 0) {
+            return gb_explain_fail(error, -ENOENT,
+                                   "%s is not installed; install it%s or leave it out of --systems",
+                                   name, i == GB_CBENCH_ETCD ? " (Debian: etcd-server)" : "");
+        }
+    }
+    return 0;
+}
+
+static int run_cluster(struct bench *bench, struct gb_cbench_nodes nodes, unsigned cases,
+                       struct goblin_error *error)
+{
+    if (cases == 0 || !gb_cbench_has(bench->options.systems, nodes.system_id)) {
+        return 0;
+    }
+    nodes.options = &bench->options;
+    nodes.system = nodes.system_id == GB_CBENCH_GOBLIN ? &gb_cbench_goblin : &gb_cbench_etcd;
+    nodes.program = bench->programs[nodes.system_id];
+    nodes.scratch = bench->scratch;
+    nodes.wan = &bench->wan;
+    int rc = gb_cbench_nodes_start(&nodes, error);
+    rc = rc < 0 ? rc : gb_cbench_measure(&nodes, cases, &bench->rows, error);
+    gb_cbench_nodes_stop(&nodes);
+    if (rc < 0) {
+        gb_explain_wrap(error, "%s, %s", gb_cbench_system_names[nodes.system_id],
+                        gb_cbench_topology_names[nodes.topology]);
+    }
+    return rc;
+}
+
+/* How a leader reads is a setting of Goblin's nodes, so the second way takes a second cluster. */
+static int run_topology(struct bench *bench, enum gb_cbench_topology topology,
+                        struct goblin_error *error)
+{
+    unsigned cases = bench->options.cases;
+    struct gb_cbench_nodes nodes = {
+        .system_id = GB_CBENCH_GOBLIN, .topology = topology, .leader_reads = GB_CBENCH_LEASE};
+    int rc = run_cluster(bench, nodes, cases, error);
+    nodes.leader_reads = GB_CBENCH_QUORUM;
+    rc = rc < 0 ? rc : run_cluster(bench, nodes, cases & 1u << GB_CBENCH_LEADER_READ, error);
+    nodes.system_id = GB_CBENCH_ETCD;
+    return rc < 0 ? rc : run_cluster(bench, nodes, cases, error);
+}
+
+static int run_all(struct bench *bench, struct goblin_error *error)
+{
+    const struct gb_cbench_options *options = &bench->options;
+    int rc = gb_scratch_make(options->dir, error);
+    rc = rc < 0 ? rc : gb_scratch_make(options->out, error);
+    if (rc < 0) {
+        return rc;
+    }
+    (void)snprintf(bench->scratch, sizeof(bench->scratch), "%s/goblin-cluster-XXXXXX",
+                   options->dir);
+    if (mkdtemp(bench->scratch) == NULL) {
+        return gb_explain_fail(error, -EIO, "%s: %s", options->dir, strerror(errno));
+    }
+    rc = gb_wan_open(&bench->wan, (unsigned)options->nodes, options->round_trip_ms, error);
+    if (rc >= 0) {
+        for (unsigned i = 0; rc >= 0 && i < GB_CBENCH_TOPOLOGIES; i++) {
+            rc = gb_cbench_has(options->topologies, i) ? run_topology(bench, i, error) : 0;
+        }
+        gb_wan_close(&bench->wan);
+    }
+    (void)gb_scratch_remove(bench->scratch);
+    return rc;
+}
+
+/* ---- reports ------------------------------------------------------------------------------- */
+
+static void write_row(struct gb_json *json, const struct gb_cbench_row *row)
+{
+    gb_json_object(json, NULL);
+    gb_json_string(json, "system", gb_cbench_system_names[row->system]);
+    gb_json_string(json, "topology", gb_cbench_topology_names[row->topology]);
+    gb_json_string(json, "pressure", gb_cbench_pressure_names[row->pressure]);
+    gb_json_string(json, "case", gb_cbench_case_names[row->which]);
+    gb_json_string(json, "operation", gb_cbench_operation(row));
+    if (row->mode == GB_CBENCH_NO_READ) {
+        gb_json_null(json, "read_mode");
+    } else {
+        gb_json_string(json, "read_mode", gb_cbench_mode_names[row->mode]);
+    }
+    gb_json_unsigned(json, "clients", row->clients);
+    gb_json_rounded(json, "qps", row->qps, 1);
+    gb_json_rounded(json, "p50_ms", row->p50_ms, 3);
+    gb_json_rounded(json, "p99_ms", row->p99_ms, 3);
+    gb_json_rounded(json, "cpu_us_per_op", row->cpu_us_per_op, 1);
+    gb_json_unsigned(json, "rss_peak_bytes", row->rss_peak_bytes);
+    gb_json_rounded(json, "client_cpu_us_per_op", row->client_cpu_us_per_op, 1);
+    gb_json_rounded(json, "router_cpu_us_per_op", row->router_cpu_us_per_op, 1);
+    gb_json_rounded(json, "round_trip_ms", row->round_trip_ms, 3);
+    gb_json_unsigned(json, "failed", row->failed);
+    gb_json_end(json);
+}
+
+static int write_json(const struct bench *bench, struct goblin_error *error)
+{
+    struct gb_json json;
+    FILE *file = fopen(bench->options.json, "we");
+    if (file == NULL) {
+        return gb_explain_fail(error, -EIO, "%s: %s", bench->options.json, strerror(errno));
+    }
+    gb_json_init(&json, file);
+    gb_json_array(&json, NULL);
+    for (size_t i = 0; i < bench->rows.count; i++) {
+        write_row(&json, &bench->rows.list[i]);
+    }
+    gb_json_end(&json);
+    int rc = gb_json_finish(&json);
+    return fclose(file) == 0 && rc >= 0
+               ? 0
+               : gb_explain_fail(error, -EIO, "%s: cannot write", bench->options.json);
+}
+
+static int report(const struct bench *bench, struct goblin_error *error)
+{
+    const struct gb_report files = {.directory = bench->options.out};
+    gb_cbench_print_tables(stdout, &bench->options, &bench->rows);
+    int rc = bench->options.json != NULL ? write_json(bench, error) : 0;
+    FILE *file = rc < 0 ? NULL : gb_report_create(&files, "cluster.md", error);
+    if (file == NULL) {
+        return -EIO;
+    }
+    gb_cbench_print_tables(file, &bench->options, &bench->rows);
+    rc = gb_report_finish(&files, file, "cluster.md", error);
+    return rc < 0 ? rc : gb_cbench_draw_plots(files.directory, &bench->rows, error);
+}
+
+static bool succeeded(int rc, const struct goblin_error *error)
+{
+    if (rc < 0) {
+        fprintf(stderr, "goblin-bench cluster: %s\n", error->text);
+    }
+    return rc >= 0;
+}
+
+int gb_cmd_cluster(int argc, char **argv)
+{
+    struct bench bench = {0};
+    struct goblin_error error = {{0}};
+    int rc = gb_cbench_options_parse(&bench.options, argc, argv, &error);
+    if (rc != 0) {
+        return succeeded(rc, &error) ? 0 : 2;
+    }
+    gb_interrupt_catch();
+    bool done = succeeded(find_programs(&bench, &error), &error) &&
+                succeeded(run_all(&bench, &error), &error);
+    if (bench.rows.count > 0) { /* also what was measured before a failure */
+        done = succeeded(report(&bench, &error), &error) && done;
+    }
+    free(bench.rows.list);
+    return done ? 0 : 1;
+}

@@ -1,0 +1,120 @@
+/* The load generator: closed loops of requests, all on one thread and one connection. */
+#include <errno.h>
+#include <string.h>
+
+#include "base/bits.h"
+#include "base/clock.h"
+#include "base/explain.h"
+#include "base/rng.h"
+#include "bench/cluster/cluster.h"
+#include "bench/util/interrupt.h"
+
+#define POOL_BYTES  (64 * GB_KIB)              /* of random bytes, from which values are cut */
+#define PATIENCE_NS (60 * INT64_C(1000000000)) /* without any success */
+
+struct client {
+    struct gb_cbench_request request; /* first */
+    struct load *load;
+    struct gb_cbench_group *group;
+    int64_t sent_ns;
+};
+
+struct load {
+    const struct gb_cbench_system *system;
+    void *connection;
+    int64_t until_ns;
+    int64_t succeeded_ns;
+    unsigned in_flight;
+    int refusal;
+    struct gb_rng rng;
+    struct client clients[GB_CBENCH_CLIENTS_MAX];
+    unsigned char pool[POOL_BYTES + GB_CBENCH_VALUE_BYTES];
+};
+
+/* 16 hexadecimal digits, in no order that a store could profit from. */
+static void make_key(char key[16], uint64_t number)
+{
+    uint64_t mixed = gb_rng_mix(number);
+    for (unsigned i = 0; i < 16; i++) {
+        key[i] = "0123456789abcdef"[mixed >> 4 * i & 15];
+    }
+}
+
+static void send_next(struct client *client, int64_t now_ns)
+{
+    struct load *load = client->load;
+    struct gb_cbench_group *group = client->group;
+    char key[16];
+    if (now_ns >= load->until_ns || (group->in_order && group->started == group->keys)) {
+        return;
+    }
+    uint64_t number = group->in_order ? group->started : gb_rng_below(&load->rng, group->keys);
+    make_key(key, group->absent ? number + group->keys : number);
+    group->started++;
+    client->request.key = (struct goblin_slice){key, sizeof(key)};
+    if (group->verb == GB_CBENCH_PUT) {
+        client->request.value = (struct goblin_slice){
+            load->pool + gb_rng_below(&load->rng, POOL_BYTES), GB_CBENCH_VALUE_BYTES};
+    }
+    client->sent_ns = now_ns;
+    int rc = load->system->submit(load->connection, &client->request);
+    client->request.key = (struct goblin_slice){NULL, 0};
+    load->in_flight += rc >= 0;
+    load->refusal = rc < 0 ? rc : load->refusal;
+}
+
+static void done(struct gb_cbench_request *request, int status, size_t value_bytes, const char *why)
+{
+    struct client *client = (struct client *)request;
+    struct gb_cbench_group *group = client->group;
+    int64_t now_ns = gb_now_ns();
+    bool has_value =
+        status == GOBLIN_OK && (group->verb == GB_CBENCH_GET || group->verb == GB_CBENCH_GET_STALE);
+    client->load->in_flight--;
+    if (status < 0) {
+        group->failed++;
+        (void)snprintf(group->why, sizeof(group->why), "%s", why);
+    } else if (status != (group->absent ? GOBLIN_MISS : GOBLIN_OK) ||
+               (has_value && value_bytes != GB_CBENCH_VALUE_BYTES)) {
+        group->wrong++;
+    } else {
+        gb_histogram_add(&group->latency_ns, (uint64_t)(now_ns - client->sent_ns));
+    }
+    client->load->succeeded_ns = status >= 0 ? now_ns : client->load->succeeded_ns;
+    send_next(client, now_ns);
+}
+
+double gb_cbench_load(const struct gb_cbench_system *system, void **connection,
+                      struct gb_cbench_group groups[2], double seconds, struct goblin_error *error)
+{
+    struct load load = {.system = system, .connection = *connection};
+    gb_rng_init(&load.rng, (uint64_t)(seconds * 1000) + groups[0].clients);
+    for (size_t at = 0; at < sizeof(load.pool); at += 8) {
+        gb_store_le64(load.pool + at, gb_rng_next(&load.rng));
+    }
+    int64_t begun_ns = load.succeeded_ns = gb_now_ns();
+    load.until_ns = begun_ns + (int64_t)(seconds * 1e9);
+    for (unsigned i = 0; i < groups[0].clients + groups[1].clients; i++) {
+        struct gb_cbench_group *group = &groups[i >= groups[0].clients];
+        load.clients[i] = (struct client){{.verb = group->verb, .done = done}, &load, group, 0};
+        send_next(&load.clients[i], gb_now_ns());
+    }
+    const char *why = NULL;
+    while (why == NULL && (load.in_flight > 0 || load.refusal < 0)) {
+        system->poll(*connection, 100);
+        if (gb_interrupt_seen()) {
+            why = "interrupted";
+        } else if (load.refusal < 0) {
+            why = strerror(-load.refusal);
+        } else if (gb_now_ns() - load.succeeded_ns > PATIENCE_NS) {
+            why = "no request has succeeded for a minute";
+        }
+    }
+    if (why == NULL) {
+        return (double)(gb_now_ns() - begun_ns) / 1e9;
+    }
+    load.until_ns = 0;
+    system->close(*connection);
+    *connection = NULL;
+    return gb_explain_fail(error, -1, "%s", why);
+}

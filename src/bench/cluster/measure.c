@@ -1,0 +1,267 @@
+/* The six cases: who sends what to which node, and the rows that come of it. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/explain.h"
+#include "bench/cluster/cluster.h"
+
+#define LOW_WRITERS  4u
+#define LOW_READERS  1u
+#define FILL_CLIENTS 256u
+#define TRIES        3 /* of a run during which the leader changes */
+#define FILL_TRIES   100
+#define FOR_EVER_S   1e6
+
+enum { WRITERS, READERS };
+
+struct cost {
+    double nodes_s;
+    double client_s;
+    double router_s;
+};
+
+/* One case at one number of clients. */
+struct run {
+    struct gb_cbench_nodes *nodes;
+    struct gb_cbench_row row; /* what its rows share */
+    struct gb_cbench_group groups[2];
+    void *connection;
+    double seconds;
+    struct cost cost;
+    struct gb_ping ping;
+};
+
+static void *connect_to(const struct gb_cbench_nodes *nodes, unsigned id,
+                        struct goblin_error *error)
+{
+    char address[GB_CBENCH_ADDRESS_TEXT];
+    gb_explain_set(error, "out of memory");
+    return nodes->system->connect(nodes->options, gb_cbench_address(address, id, GB_CBENCH_PORT));
+}
+
+/* Sends `verb` for each of the first `keys` keys, and again until none fails or misses. */
+static int sweep(const struct gb_cbench_nodes *nodes, enum gb_cbench_verb verb, uint64_t keys,
+                 struct goblin_error *error)
+{
+    struct gb_cbench_group groups[2];
+    void *connection =
+        connect_to(nodes, verb == GB_CBENCH_PUT ? nodes->leader : nodes->near, error);
+    for (int i = 0; connection != NULL; i++) {
+        groups[0] = (struct gb_cbench_group){
+            .verb = verb, .clients = FILL_CLIENTS, .in_order = true, .keys = keys};
+        groups[1].clients = 0;
+        gb_histogram_init(&groups[0].latency_ns);
+        if (gb_cbench_load(nodes->system, &connection, groups, FOR_EVER_S, error) < 0) {
+            break;
+        }
+        bool clean = groups[0].failed + groups[0].wrong == 0;
+        if (clean || i == (verb == GB_CBENCH_PUT ? TRIES : FILL_TRIES)) {
+            nodes->system->close(connection);
+            return clean ? 0
+                         : gb_explain_fail(error, -EIO, "cannot store the keys: %s",
+                                           groups[0].failed > 0 ? groups[0].why
+                                                                : "a follower lacks some");
+        }
+        (void)nanosleep(&(struct timespec){.tv_nsec = 100000000}, NULL);
+    }
+    return -EIO;
+}
+
+/* ---- one run ------------------------------------------------------------------------------- */
+
+static void plan(struct run *run, unsigned clients)
+{
+    enum gb_cbench_case which = run->row.which;
+    bool low = run->row.pressure == GB_CBENCH_LOW;
+    bool reads = which != GB_CBENCH_WRITE && which != GB_CBENCH_DELETE;
+    bool writes = which != GB_CBENCH_LEADER_READ && which != GB_CBENCH_FOLLOWER_READ;
+    unsigned share = reads && writes ? clients / 2 : clients;
+    run->groups[WRITERS] = (struct gb_cbench_group){
+        .verb = which == GB_CBENCH_DELETE ? GB_CBENCH_REMOVE : GB_CBENCH_PUT,
+        .clients = writes * (low ? LOW_WRITERS : share),
+        .in_order = which == GB_CBENCH_DELETE,
+        .keys = run->nodes->options->keys,
+    };
+    run->groups[READERS] = (struct gb_cbench_group){
+        .verb = which == GB_CBENCH_FOLLOWER_READ ? GB_CBENCH_GET_STALE : GB_CBENCH_GET,
+        .clients = reads * (low ? LOW_READERS : share),
+        .absent = which == GB_CBENCH_READ_ABSENT,
+        .keys = run->nodes->options->keys,
+    };
+    gb_histogram_init(&run->groups[WRITERS].latency_ns);
+    gb_histogram_init(&run->groups[READERS].latency_ns);
+    run->seconds = 0;
+    run->cost = (struct cost){0};
+}
+
+/* Adds the CPU time used so far, times `sign`. */
+static void account(struct run *run, double sign)
+{
+    struct timespec own;
+    double nodes_s = 0;
+    gb_cbench_nodes_usage(run->nodes, &nodes_s, &run->row.rss_peak_bytes);
+    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &own);
+    run->cost.nodes_s += sign * nodes_s;
+    run->cost.client_s += sign * ((double)own.tv_sec + (double)own.tv_nsec / 1e9);
+    run->cost.router_s += sign * gb_wan_cpu_s(run->nodes->wan);
+}
+
+/* Deletes use keys up; they are stored again, with the clock stopped. */
+static int apply_load(struct run *run, double seconds, struct goblin_error *error)
+{
+    struct gb_cbench_group *writers = &run->groups[WRITERS];
+    int rc = 0;
+    while (rc >= 0 && run->seconds < seconds) {
+        account(run, -1);
+        double took = gb_cbench_load(run->nodes->system, &run->connection, run->groups,
+                                     seconds - run->seconds, error);
+        account(run, 1);
+        run->seconds += took;
+        rc = took < 0 ? -EIO : 0;
+        if (rc >= 0 && writers->in_order) {
+            rc = sweep(run->nodes, GB_CBENCH_PUT, writers->started, error);
+            writers->started = 0;
+        }
+    }
+    return rc;
+}
+
+static int try_run(struct run *run, unsigned clients, struct goblin_error *error)
+{
+    const struct gb_cbench_nodes *nodes = run->nodes;
+    double duration_s = nodes->options->duration_s;
+    run->connection = connect_to(
+        nodes, run->row.which == GB_CBENCH_FOLLOWER_READ ? nodes->near : nodes->leader, error);
+    plan(run, clients);
+    int rc = run->connection != NULL ? apply_load(run, duration_s / 5, error) : -ENOMEM;
+    if (rc >= 0 && (rc = gb_ping_start(&run->ping, nodes->far)) < 0) {
+        gb_explain_set(error, "cannot ping: %s", strerror(-rc));
+    }
+    if (rc >= 0) {
+        plan(run, clients);
+        rc = apply_load(run, duration_s, error);
+        run->row.round_trip_ms = gb_ping_stop(&run->ping);
+    }
+    if (run->connection != NULL) {
+        nodes->system->close(run->connection);
+    }
+    return rc;
+}
+
+/* ---- rows ---------------------------------------------------------------------------------- */
+
+const char *gb_cbench_operation(const struct gb_cbench_row *row)
+{
+    if (row->mode != GB_CBENCH_NO_READ) {
+        return "read";
+    }
+    return row->which == GB_CBENCH_DELETE ? "delete" : "write";
+}
+
+static void print_progress(const struct gb_cbench_row *row, const char *why)
+{
+    fprintf(stderr,
+            "%-6s %-8s %-13s %-6s %-6s %4u clients: %7.0f/s, p50 %.2f ms, p99 %.2f ms; CPU %.1f + "
+            "%.1f client + %.1f router us/op; RSS %" PRIu64 " MiB; round trip %.2f ms\n",
+            gb_cbench_system_names[row->system], gb_cbench_topology_names[row->topology],
+            gb_cbench_case_names[row->which], gb_cbench_operation(row),
+            gb_cbench_mode_names[row->mode], row->clients, row->qps, row->p50_ms, row->p99_ms,
+            row->cpu_us_per_op, row->client_cpu_us_per_op, row->router_cpu_us_per_op,
+            row->rss_peak_bytes >> 20, row->round_trip_ms);
+    if (row->failed > 0) {
+        fprintf(stderr, "       %" PRIu64 " requests failed and are not counted: %s\n", row->failed,
+                why);
+    }
+}
+
+static int add_row(const struct run *run, const struct gb_cbench_group *group,
+                   struct gb_cbench_rows *rows, struct goblin_error *error)
+{
+    double total =
+        (double)(run->groups[WRITERS].latency_ns.count + run->groups[READERS].latency_ns.count);
+    if (group->wrong > 0 || group->latency_ns.count == 0) {
+        return gb_explain_fail(error, -EIO,
+                               "%" PRIu64 " answers were wrong and %" PRIu64 " requests failed. %s",
+                               group->wrong, group->failed, group->why);
+    }
+    struct gb_cbench_row *list = reallocarray(rows->list, rows->count + 1, sizeof(*list));
+    if (list == NULL) {
+        return gb_explain_fail(error, -ENOMEM, "out of memory");
+    }
+    rows->list = list;
+    struct gb_cbench_row *row = &list[rows->count++];
+    *row = run->row;
+    if (group == &run->groups[READERS]) {
+        row->mode = group->verb == GB_CBENCH_GET_STALE ? GB_CBENCH_STALE : run->nodes->leader_reads;
+    }
+    row->clients = group->clients;
+    row->failed = group->failed;
+    row->qps = (double)group->latency_ns.count / run->seconds;
+    row->p50_ms = gb_histogram_quantile(&group->latency_ns, 0.5) / 1e6;
+    row->p99_ms = gb_histogram_quantile(&group->latency_ns, 0.99) / 1e6;
+    row->total_qps = total / run->seconds;
+    row->cpu_us_per_op = run->cost.nodes_s * 1e6 / total;
+    row->client_cpu_us_per_op = run->cost.client_s * 1e6 / total;
+    row->router_cpu_us_per_op = run->cost.router_s * 1e6 / total;
+    print_progress(row, group->why);
+    return 0;
+}
+
+static int measure_once(struct run *run, unsigned clients, struct gb_cbench_rows *rows,
+                        struct goblin_error *error)
+{
+    int rc = 0;
+    for (int tries = 1;; tries++) {
+        unsigned leader = run->nodes->leader;
+        rc = try_run(run, clients, error);
+        rc = rc < 0 ? rc : gb_cbench_nodes_place(run->nodes, error);
+        if (rc < 0 || run->nodes->leader == leader) {
+            break;
+        }
+        if (tries == TRIES) {
+            return gb_explain_fail(error, -EAGAIN, "the leader keeps changing");
+        }
+        fprintf(stderr, "the leader has changed; repeating the run\n");
+    }
+    for (size_t i = 0; rc >= 0 && i < 2; i++) {
+        rc = run->groups[i].clients > 0 ? add_row(run, &run->groups[i], rows, error) : 0;
+    }
+    return rc;
+}
+
+static int measure_case(struct run *run, struct gb_cbench_rows *rows, struct goblin_error *error)
+{
+    const struct gb_cbench_options *options = run->nodes->options;
+    int rc = 0;
+    if (run->row.which == GB_CBENCH_FOLLOWER_READ) {
+        rc = sweep(run->nodes, GB_CBENCH_GET_STALE, options->keys, error);
+    }
+    run->row.pressure = GB_CBENCH_LOW;
+    if (rc >= 0 && gb_cbench_has(options->pressures, GB_CBENCH_LOW)) {
+        rc = measure_once(run, 0, rows, error);
+    }
+    run->row.pressure = GB_CBENCH_EXTREME;
+    for (size_t i = 0;
+         rc >= 0 && i < options->step_count && gb_cbench_has(options->pressures, GB_CBENCH_EXTREME);
+         i++) {
+        rc = measure_once(run, options->clients[i], rows, error);
+    }
+    if (rc < 0) {
+        gb_explain_wrap(error, "%s", gb_cbench_case_names[run->row.which]);
+    }
+    return rc;
+}
+
+int gb_cbench_measure(struct gb_cbench_nodes *nodes, unsigned cases, struct gb_cbench_rows *rows,
+                      struct goblin_error *error)
+{
+    struct run run = {.nodes = nodes,
+                      .row = {.system = nodes->system_id, .topology = nodes->topology}};
+    int rc = sweep(nodes, GB_CBENCH_PUT, nodes->options->keys, error);
+    for (; rc >= 0 && run.row.which < GB_CBENCH_CASES; run.row.which++) {
+        rc = gb_cbench_has(cases, run.row.which) ? measure_case(&run, rows, error) : 0;
+    }
+    return rc;
+}

@@ -1,0 +1,155 @@
+/* The command line of `goblin-bench cluster`. */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/bits.h"
+#include "base/explain.h"
+#include "bench/cluster/cluster.h"
+#include "bench/util/flags.h"
+
+const char *const gb_cbench_system_names[] = {"goblin", "etcd", NULL};
+const char *const gb_cbench_topology_names[] = {"cross-dc", "same-dc", NULL};
+const char *const gb_cbench_pressure_names[] = {"extreme", "low", NULL};
+const char *const gb_cbench_case_names[] = {
+    "write", "leader-read", "follower-read", "read-existing", "read-absent", "delete", NULL};
+const char *const gb_cbench_mode_names[] = {"", "lease", "quorum", "stale", NULL};
+
+static int take_names(unsigned *chosen, const char *const *names, const char *text,
+                      struct goblin_error *error)
+{
+    *chosen = 0;
+    do {
+        size_t len = strcspn(text, ",");
+        unsigned i = 0;
+        while (names[i] != NULL && (strlen(names[i]) != len || memcmp(names[i], text, len) != 0)) {
+            i++;
+        }
+        if (names[i] == NULL) {
+            return gb_explain_fail(error, -EINVAL,
+                                   "\"%.*s\" is unknown; see goblin-bench cluster --help", (int)len,
+                                   text);
+        }
+        *chosen |= 1u << i;
+        text += len;
+    } while (*text++ == ',');
+    return 0;
+}
+
+static int take_systems(void *options, const char *text, struct goblin_error *error)
+{
+    return take_names(&((struct gb_cbench_options *)options)->systems, gb_cbench_system_names, text,
+                      error);
+}
+
+static int take_topologies(void *options, const char *text, struct goblin_error *error)
+{
+    return take_names(&((struct gb_cbench_options *)options)->topologies, gb_cbench_topology_names,
+                      text, error);
+}
+
+static int take_pressures(void *options, const char *text, struct goblin_error *error)
+{
+    return take_names(&((struct gb_cbench_options *)options)->pressures, gb_cbench_pressure_names,
+                      text, error);
+}
+
+static int take_cases(void *options, const char *text, struct goblin_error *error)
+{
+    return take_names(&((struct gb_cbench_options *)options)->cases, gb_cbench_case_names, text,
+                      error);
+}
+
+static int take_clients(void *target, const char *text, struct goblin_error *error)
+{
+    struct gb_cbench_options *options = target;
+    unsigned long last = 1;
+    options->step_count = 0;
+    do {
+        char *end = NULL;
+        unsigned long count = strtoul(text, &end, 10);
+        if (count <= last || count > GB_CBENCH_CLIENTS_MAX || (*end != ',' && *end != '\0') ||
+            options->step_count == GB_CBENCH_STEPS_MAX) {
+            return gb_explain_fail(error, -EINVAL,
+                                   "expected up to 16 rising numbers from 2 to 1024");
+        }
+        options->clients[options->step_count++] = (unsigned)count;
+        last = count;
+        text = end;
+    } while (*text++ == ',');
+    return 0;
+}
+
+#define LIST(name_, take_, help_)                                                                  \
+    {                                                                                              \
+        .name = (name_), .kind = GB_OPTION_CUSTOM, .value = "A,B,...", .take = (take_),            \
+        .help = (help_)                                                                            \
+    }
+
+static const struct gb_option flags[] = {
+    GB_OPTION_ROW(NAME, "dir", gb_cbench_options, dir, "SCRATCH",
+                  "where nodes store; a directory is made in it and removed afterwards"),
+    GB_OPTION_ROW(NAME, "out", gb_cbench_options, out, "RESULTS",
+                  "where cluster.md and the plots go; default SCRATCH"),
+    GB_OPTION_ROW(NAME, "json", gb_cbench_options, json, "FILE", "where the figures go as JSON"),
+    LIST("systems", take_systems, "of goblin and etcd; default both"),
+    LIST("topology", take_topologies, "of cross-dc and same-dc; default both"),
+    LIST("pressure", take_pressures, "of extreme and low; default both"),
+    LIST(
+        "cases", take_cases,
+        "of write, leader-read, follower-read, read-existing, read-absent and delete; default all"),
+    LIST("clients", take_clients,
+         "requests in flight at extreme pressure; default 16,64,256,512,1024"),
+    GB_OPTION_LIMITED(COUNT, "nodes", gb_cbench_options, nodes, 3, GB_WAN_NODES_MAX, "N",
+                      "of each cluster; default 5"),
+    GB_OPTION_LIMITED(REAL, "duration", gb_cbench_options, duration_s, 0.01, 3600, "SECONDS",
+                      "of a run, after a fifth as long that is not counted; default 5"),
+    GB_OPTION_LIMITED(REAL, "round-trip", gb_cbench_options, round_trip_ms, 0, 500, "MS",
+                      "between data centres; default 10"),
+    GB_OPTION_LIMITED(COUNT, "keys", gb_cbench_options, keys, 1, 1000000000, "N",
+                      "that are stored, with 1 KiB each; default 50000"),
+    GB_OPTION_LIMITED(SIZE, "memory", gb_cbench_options, memory_bytes, 8 * GB_MIB, 0, "SIZE",
+                      "of a goblin node; default 256M"),
+    GB_OPTION_LIMITED(SIZE, "size", gb_cbench_options, size_bytes, 1, 0, "SIZE",
+                      "of a goblin node's disk; default 1G"),
+    GB_OPTION_ROW(FLAG, "retry-identity", gb_cbench_options, retry_identity, NULL,
+                  "goblin's writes carry an identity for safe retries; etcd has none"),
+    GB_OPTION_ROW(NAME, "goblin", gb_cbench_options, programs[GB_CBENCH_GOBLIN], "PATH",
+                  "the program; default the one beside goblin-bench, else PATH's"),
+    GB_OPTION_ROW(NAME, "etcd", gb_cbench_options, programs[GB_CBENCH_ETCD], "PATH",
+                  "the program; default PATH's"),
+    {0},
+};
+
+int gb_cbench_options_parse(struct gb_cbench_options *options, int argc, char **argv,
+                            struct goblin_error *error)
+{
+    *options = (struct gb_cbench_options){
+        .programs[GB_CBENCH_ETCD] = "etcd",
+        .systems = ~0u,
+        .topologies = ~0u,
+        .pressures = ~0u,
+        .cases = ~0u,
+        .clients = {16, 64, 256, 512, 1024},
+        .step_count = 5,
+        .nodes = 5,
+        .keys = 50000,
+        .memory_bytes = 256 * GB_MIB,
+        .size_bytes = GB_GIB,
+        .duration_s = 5,
+        .round_trip_ms = 10,
+    };
+    int rc = gb_flags_parse(flags, options, argc, argv, error);
+    if (rc == 1) {
+        printf("Usage: goblin-bench cluster --dir SCRATCH [flags]\n\n"
+               "Runs clusters in network namespaces of their own and measures them at one "
+               "client.\n\n");
+        gb_flags_help(flags, stdout);
+        printf("\nExit codes: 0 done, 1 failed or an answer was wrong, 2 usage.\n");
+    }
+    if (rc == 0 && options->dir == NULL) {
+        return gb_explain_fail(error, -EINVAL, "--dir is missing: say where the nodes may store");
+    }
+    options->out = options->out != NULL ? options->out : options->dir;
+    return rc;
+}

@@ -1,0 +1,95 @@
+/* Throughput and latency against clients, for all writes and for all reads, in each topology. */
+#include <errno.h>
+#include <stdlib.h>
+
+#include "base/explain.h"
+#include "bench/cluster/cluster.h"
+#include "bench/util/gnuplot.h"
+
+#define MODES  (GB_CBENCH_STALE + 1u)
+#define SERIES (GB_CBENCH_SYSTEMS * MODES)
+
+struct plot {
+    const struct gb_cbench_rows *rows;
+    enum gb_cbench_topology topology;
+    bool reads;
+    unsigned series; /* a bit for each system and read mode that has points */
+};
+
+static bool is_point(const struct plot *plot, const struct gb_cbench_row *row, unsigned series)
+{
+    bool only_reads = row->which == GB_CBENCH_LEADER_READ || row->which == GB_CBENCH_FOLLOWER_READ;
+    return row->topology == plot->topology && row->system * MODES + row->mode == series &&
+           (plot->reads ? only_reads : row->which == GB_CBENCH_WRITE);
+}
+
+static void write_data(FILE *out, struct plot *plot)
+{
+    for (unsigned series = 0; series < SERIES; series++) {
+        fprintf(out, "$s%u << END\n", series);
+        for (size_t i = 0; i < plot->rows->count; i++) {
+            const struct gb_cbench_row *row = &plot->rows->list[i];
+            if (is_point(plot, row, series)) {
+                fprintf(out, "%u %.0f %.4f %.4f\n", row->clients, row->qps, row->p50_ms,
+                        row->p99_ms);
+                plot->series |= 1u << series;
+            }
+        }
+        fprintf(out, "END\n");
+    }
+}
+
+static void write_curves(FILE *out, const struct plot *plot, unsigned column, const char *what)
+{
+    for (unsigned series = 0; series < SERIES; series++) {
+        if (gb_cbench_has(plot->series, series)) {
+            fprintf(
+                out, " $s%u using 1:%u with linespoints lc %u pt 7 ps 0.5 dt %u title '%s %s %s',",
+                series, column, series + 1, column == 4 ? 2 : 1,
+                gb_cbench_system_names[series / MODES], gb_cbench_mode_names[series % MODES], what);
+        }
+    }
+}
+
+static int draw(const char *directory, struct plot *plot, struct goblin_error *error)
+{
+    const char *topology = gb_cbench_topology_names[plot->topology];
+    const char *what = plot->reads ? "reads" : "writes";
+    char name[48];
+    char *commands = NULL;
+    size_t len = 0;
+    FILE *out = open_memstream(&commands, &len);
+    if (out == NULL) {
+        return gb_explain_fail(error, -ENOMEM, "out of memory");
+    }
+    write_data(out, plot);
+    fprintf(out,
+            "set multiplot layout 1,2 title 'All %s, %s'\nset grid\nset key below font ',8'\n"
+            "set logscale x 2\nset xrange [0.8:1280]\nset xlabel 'clients'\n"
+            "set ylabel 'requests per second'\nset yrange [0:*]\nplot",
+            what, topology);
+    write_curves(out, plot, 2, "");
+    fprintf(out, "\nset ylabel 'latency, ms'\nset yrange [*:*]\nset logscale y\nplot");
+    write_curves(out, plot, 3, "p50");
+    write_curves(out, plot, 4, "p99");
+    fprintf(out, "\nunset multiplot\n");
+    int rc = fclose(out) == 0 ? 0 : gb_explain_fail(error, -ENOMEM, "out of memory");
+    (void)snprintf(name, sizeof(name), "cluster_%s_%s", topology, what);
+    if (rc >= 0 && plot->series != 0 &&
+        (rc = gb_gnuplot_draw(directory, name, commands, error)) == 0) {
+        fprintf(stderr, "gnuplot is not installed: %s.svg is not drawn\n", name);
+    }
+    free(commands);
+    return rc;
+}
+
+int gb_cbench_draw_plots(const char *directory, const struct gb_cbench_rows *rows,
+                         struct goblin_error *error)
+{
+    int rc = 0;
+    for (unsigned i = 0; rc >= 0 && i < 2 * GB_CBENCH_TOPOLOGIES; i++) {
+        rc = draw(directory, &(struct plot){.rows = rows, .topology = i / 2, .reads = i % 2 == 1},
+                  error);
+    }
+    return rc;
+}

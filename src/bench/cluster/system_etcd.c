@@ -1,0 +1,192 @@
+/* etcd in the cluster benchmark: its v3 API, over the gRPC channel of libgoblin-client. */
+#include <errno.h>
+#include <stdlib.h>
+
+#include "base/clock.h"
+#include "bench/cluster/cluster.h"
+#include "client/channel.h"
+#include "generated/etcd.pb-c.h"
+
+#define STATUS_PATIENCE_NS 2000000000
+
+static const char *const metadata[] = {"grpc-timeout", "10000m", NULL};
+
+static int prepare(const struct gb_cbench_nodes *nodes, unsigned id, struct gb_net_argv *argv,
+                   struct goblin_error *error)
+{
+    (void)error;
+    char address[GB_CBENCH_ADDRESS_TEXT];
+    char members[GB_WAN_NODES_MAX * (GB_CBENCH_ADDRESS_TEXT + 16)];
+    int len = 0;
+    for (unsigned i = 1; i <= nodes->options->nodes; i++) {
+        len += snprintf(members + len, sizeof(members) - (size_t)len, "%sn%u=http://%s",
+                        i > 1 ? "," : "", i, gb_cbench_address(address, i, GB_CBENCH_PEER_PORT));
+    }
+    gb_net_argv_add(argv, "--name=n%u", id);
+    gb_net_argv_add(argv, "--data-dir=%s/data", nodes->servers[id].dir);
+    gb_net_argv_add(argv, "--initial-cluster=%s", members);
+    gb_net_argv_add(argv, "--listen-peer-urls=http://%s",
+                    gb_cbench_address(address, id, GB_CBENCH_PEER_PORT));
+    gb_net_argv_add(argv, "--initial-advertise-peer-urls=http://%s", address);
+    gb_net_argv_add(argv, "--listen-client-urls=http://%s",
+                    gb_cbench_address(address, id, GB_CBENCH_PORT));
+    gb_net_argv_add(argv, "--advertise-client-urls=http://%s", address);
+    /* etcd keeps every overwritten value until it is compacted. */
+    gb_net_argv_add(argv, "--auto-compaction-retention=30s");
+    gb_net_argv_add(argv, "--quota-backend-bytes=8589934592");
+    gb_net_argv_add(argv, "--logger=zap");
+    gb_net_argv_add(argv, "--log-level=error");
+    return 0;
+}
+
+static void *connect_to(const struct gb_cbench_options *options, const char *address)
+{
+    (void)options;
+    struct gb_channel *channel = malloc(sizeof(*channel));
+    if (channel != NULL) {
+        gb_channel_init(channel, address, NULL);
+    }
+    return channel;
+}
+
+static void poll_channel(void *channel, int timeout_ms)
+{
+    gb_channel_poll(channel, 1, timeout_ms);
+}
+
+static void close_channel(void *channel)
+{
+    gb_channel_drop(channel, "closed");
+    free(channel);
+}
+
+/* ---- the leader ---------------------------------------------------------------------------- */
+
+struct status_call {
+    struct gb_channel_call call;
+    bool leads;
+};
+
+static void status_arrived(struct gb_channel_call *call, struct goblin_slice bytes)
+{
+    struct gb_rpc_arena arena;
+    gb_rpc_arena_init(&arena, bytes.len);
+    const Etcd__StatusResponse *status =
+        gb_rpc_decode(&arena, &etcd__status_response__descriptor, bytes);
+    ((struct status_call *)call)->leads =
+        status != NULL && status->header != NULL && status->header->member_id == status->leader;
+    gb_rpc_arena_fini(&arena);
+}
+
+static void status_ended(struct gb_channel_call *call)
+{
+    (void)call;
+}
+
+static unsigned find_leader(const struct gb_cbench_nodes *nodes)
+{
+    static const unsigned char empty[GB_RPC_PREFIX_BYTES];
+    for (unsigned id = 1; id <= nodes->options->nodes; id++) {
+        char address[GB_CBENCH_ADDRESS_TEXT];
+        struct gb_channel channel;
+        struct status_call status = {.call = {.path = "/etcdserverpb.Maintenance/Status",
+                                              .request = {empty, sizeof(empty)},
+                                              .on_message = status_arrived,
+                                              .on_end = status_ended}};
+        int64_t until_ns = gb_now_ns() + STATUS_PATIENCE_NS;
+        gb_channel_init(&channel, gb_cbench_address(address, id, GB_CBENCH_PORT), NULL);
+        (void)gb_channel_start(&channel, &status.call, metadata);
+        while (status.call.channel != NULL && gb_now_ns() < until_ns) {
+            gb_channel_poll(&channel, 1, 100);
+        }
+        gb_channel_drop(&channel, "closed");
+        if (status.leads) {
+            return id;
+        }
+    }
+    return 0;
+}
+
+/* ---- requests ------------------------------------------------------------------------------ */
+
+struct call {
+    struct gb_channel_call call;
+    struct gb_cbench_request *request;
+    int status;
+    size_t value_bytes;
+    unsigned char body[];
+};
+
+static void on_message(struct gb_channel_call *attempt, struct goblin_slice bytes)
+{
+    struct call *call = (struct call *)attempt;
+    struct gb_rpc_arena arena;
+    gb_rpc_arena_init(&arena, bytes.len);
+    if (call->request->verb == GB_CBENCH_PUT) {
+        call->status = GOBLIN_OK;
+    } else if (call->request->verb == GB_CBENCH_REMOVE) {
+        const Etcd__DeleteRangeResponse *response =
+            gb_rpc_decode(&arena, &etcd__delete_range_response__descriptor, bytes);
+        if (response != NULL) {
+            call->status = response->deleted > 0 ? GOBLIN_OK : GOBLIN_MISS;
+        }
+    } else {
+        const Etcd__RangeResponse *response =
+            gb_rpc_decode(&arena, &etcd__range_response__descriptor, bytes);
+        if (response != NULL) {
+            call->status = response->n_kvs > 0 ? GOBLIN_OK : GOBLIN_MISS;
+            call->value_bytes = response->n_kvs > 0 ? response->kvs[0]->value.len : 0;
+        }
+    }
+    gb_rpc_arena_fini(&arena);
+}
+
+static void on_end(struct gb_channel_call *attempt)
+{
+    struct call *call = (struct call *)attempt;
+    call->request->done(call->request, attempt->status == GB_RPC_OK ? call->status : -EIO,
+                        call->value_bytes, attempt->text);
+    free(call);
+}
+
+static int submit(void *channel, struct gb_cbench_request *request)
+{
+    static const char *const paths[] = {
+        [GB_CBENCH_PUT] = "/etcdserverpb.KV/Put",
+        [GB_CBENCH_GET] = "/etcdserverpb.KV/Range",
+        [GB_CBENCH_GET_STALE] = "/etcdserverpb.KV/Range",
+        [GB_CBENCH_REMOVE] = "/etcdserverpb.KV/DeleteRange",
+    };
+    Etcd__Request message = ETCD__REQUEST__INIT;
+    message.key = gb_rpc_bytes(request->key);
+    message.value = gb_rpc_bytes(request->value);
+    message.serializable = request->verb == GB_CBENCH_GET_STALE;
+    size_t size = gb_rpc_encoded_bytes(&message.base);
+    struct call *call = malloc(sizeof(*call) + size);
+    if (call == NULL) {
+        return -ENOMEM;
+    }
+    *call = (struct call){
+        .call = {.path = paths[request->verb],
+                 .request = {call->body, size},
+                 .on_message = on_message,
+                 .on_end = on_end},
+        .request = request,
+        .status = -EPROTO,
+    };
+    gb_rpc_encode(&message.base, call->body);
+    if (!gb_channel_start(channel, &call->call, metadata)) {
+        free(call);
+        return -ECONNRESET;
+    }
+    return 0;
+}
+
+const struct gb_cbench_system gb_cbench_etcd = {
+    .prepare = prepare,
+    .find_leader = find_leader,
+    .connect = connect_to,
+    .submit = submit,
+    .poll = poll_channel,
+    .close = close_channel,
+};

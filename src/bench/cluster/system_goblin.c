@@ -1,0 +1,133 @@
+/* Goblin in the cluster benchmark: `goblin serve --cluster`, through libgoblin-client. */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <spawn.h>
+#include <stdlib.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <goblin-client.h>
+
+#include "base/explain.h"
+#include "bench/cluster/cluster.h"
+
+/* It reports its own errors on standard error. */
+static bool run_quietly(const struct gb_net_argv *argv)
+{
+    posix_spawn_file_actions_t actions;
+    pid_t pid = 0;
+    int status = -1;
+    if (posix_spawn_file_actions_init(&actions) != 0) {
+        return false;
+    }
+    if (posix_spawn_file_actions_addopen(&actions, STDOUT_FILENO, "/dev/null", O_WRONLY, 0) == 0 &&
+        posix_spawn(&pid, argv->words[0], &actions, NULL, argv->words, environ) == 0) {
+        while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
+        }
+    }
+    (void)posix_spawn_file_actions_destroy(&actions);
+    return status == 0;
+}
+
+static int prepare(const struct gb_cbench_nodes *nodes, unsigned id, struct gb_net_argv *argv,
+                   struct goblin_error *error)
+{
+    const struct gb_cbench_options *options = nodes->options;
+    char peer[GB_CBENCH_ADDRESS_TEXT];
+    char grpc[GB_CBENCH_ADDRESS_TEXT];
+    struct gb_net_argv init = {0};
+    gb_net_argv_add(&init, "%s", nodes->program);
+    gb_net_argv_add(&init, "cluster");
+    gb_net_argv_add(&init, "init");
+    gb_net_argv_add(&init, "%s/data", nodes->servers[id].dir);
+    gb_net_argv_add(&init, "--id=%u", id);
+    gb_net_argv_add(&init, "--size=%" PRIu64, options->size_bytes);
+    gb_net_argv_add(&init, "--memory=%" PRIu64, options->memory_bytes);
+    for (unsigned i = 1; i <= options->nodes; i++) {
+        gb_net_argv_add(&init, "--member=%u=%s,%s", i,
+                        gb_cbench_address(peer, i, GB_CBENCH_PEER_PORT),
+                        gb_cbench_address(grpc, i, GB_CBENCH_PORT));
+    }
+    if (!run_quietly(&init)) {
+        return gb_explain_fail(error, -ECHILD, "goblin cluster init failed");
+    }
+    gb_net_argv_add(argv, "serve");
+    gb_net_argv_add(argv, "--cluster=%s/data", nodes->servers[id].dir);
+    gb_net_argv_add(argv, "--grpc=%s", gb_cbench_address(grpc, id, GB_CBENCH_PORT));
+    gb_net_argv_add(argv, "--memory=%" PRIu64, options->memory_bytes);
+    gb_net_argv_add(argv, "--leader-reads=%s", gb_cbench_mode_names[nodes->leader_reads]);
+    gb_net_argv_add(argv, "--threads=1"); /* the load comes over one connection */
+    gb_net_argv_add(argv, "--peer-plain");
+    return 0;
+}
+
+static void *connect_to(const struct gb_cbench_options *options, const char *address)
+{
+    const struct goblin_client_options settings = {
+        .servers = address,
+        .attempt_ms = 10000,
+        .no_retry_identity = !options->retry_identity,
+    };
+    struct goblin_client *client = NULL;
+    return goblin_client_open(&client, &settings, NULL) == GOBLIN_OK ? client : NULL;
+}
+
+static unsigned find_leader(const struct gb_cbench_nodes *nodes)
+{
+    char address[GB_CBENCH_ADDRESS_TEXT];
+    struct goblin_client *client =
+        connect_to(nodes->options, gb_cbench_address(address, 1, GB_CBENCH_PORT));
+    unsigned leader = 0;
+    int count = client != NULL ? goblin_client_members(client) : 0;
+    for (int i = 0; i < count; i++) {
+        const struct goblin_client_member *member = goblin_client_member(client, (size_t)i);
+        leader = member->is_leader ? (unsigned)member->id : leader;
+    }
+    goblin_client_close(client);
+    return leader;
+}
+
+static void answered(void *arg, const struct goblin_client_answer *answer)
+{
+    struct gb_cbench_request *request = arg;
+    if (answer->status == GOBLIN_OK) {
+        request->done(request, answer->results[0]->status, answer->results[0]->value.len, NULL);
+    } else {
+        request->done(request, -EIO, 0, goblin_client_strerror(answer->status));
+    }
+}
+
+static int submit(void *client, struct gb_cbench_request *request)
+{
+    static const enum goblin_client_op_kind kinds[] = {
+        [GB_CBENCH_PUT] = GOBLIN_CLIENT_PUT,
+        [GB_CBENCH_GET] = GOBLIN_CLIENT_GET,
+        [GB_CBENCH_GET_STALE] = GOBLIN_CLIENT_GET,
+        [GB_CBENCH_REMOVE] = GOBLIN_CLIENT_DELETE,
+    };
+    const struct goblin_client_op op = {
+        .kind = kinds[request->verb], .key = request->key, .value = request->value};
+    const struct goblin_client_request one = {
+        .ops = &op, .op_count = 1, .allow_stale = request->verb == GB_CBENCH_GET_STALE};
+    return goblin_client_submit(client, &one, answered, request);
+}
+
+static void poll_client(void *client, int timeout_ms)
+{
+    (void)goblin_client_poll(client, timeout_ms);
+}
+
+static void close_client(void *client)
+{
+    goblin_client_close(client);
+}
+
+const struct gb_cbench_system gb_cbench_goblin = {
+    .prepare = prepare,
+    .find_leader = find_leader,
+    .connect = connect_to,
+    .submit = submit,
+    .poll = poll_client,
+    .close = close_client,
+};

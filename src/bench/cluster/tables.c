@@ -1,0 +1,170 @@
+/* The three tables, in Markdown: Goblin's, etcd's, and what eBay published for its Goblin. */
+#include "bench/cluster/cluster.h"
+
+#define SATURATED 0.95 /* of the highest throughput */
+
+/* `published` is by column: cross-DC extreme, cross-DC low, same-DC low. */
+static const struct line {
+    const char *label;
+    enum gb_cbench_case which;
+    enum gb_cbench_mode mode;
+    const char *published[3];
+} lines[] = {
+    {"leader write",
+     GB_CBENCH_WRITE,
+     GB_CBENCH_NO_READ,
+     {"23 k / 136 / 26", "215 / 26.4 / 16.2", "319 / 21 / 8"}},
+    {"leader read",
+     GB_CBENCH_LEADER_READ,
+     GB_CBENCH_LEASE,
+     {"26 k / 10 / 1.38", "1,906 / 0.45 / 0.25", ""}},
+    {"leader read", GB_CBENCH_LEADER_READ, GB_CBENCH_QUORUM, {NULL}},
+    {"follower read",
+     GB_CBENCH_FOLLOWER_READ,
+     GB_CBENCH_STALE,
+     {"103 k / 1.07 / 0.24", "5,105 / 0.53 / 0.26", ""}},
+    {"read existing & write: writes",
+     GB_CBENCH_READ_EXISTING,
+     GB_CBENCH_NO_READ,
+     {"3.8 k / 38 / 20.3", "228 / 25.6 / 18.2", "335 / 21.6 / 8.4"}},
+    {"its reads",
+     GB_CBENCH_READ_EXISTING,
+     GB_CBENCH_LEASE,
+     {"24.4 k / 13.4 / 1", "1,904 / 0.41 / 0.24", "1,846 / 0.35 / 0.06"}},
+    {"its reads", GB_CBENCH_READ_EXISTING, GB_CBENCH_QUORUM, {NULL}},
+    {"read absent & write: writes",
+     GB_CBENCH_READ_ABSENT,
+     GB_CBENCH_NO_READ,
+     {"3.3 k / 38.5 / 20", "227 / 26 / 18.2", "336 / 21.6 / 8.4"}},
+    {"its reads",
+     GB_CBENCH_READ_ABSENT,
+     GB_CBENCH_LEASE,
+     {"24 k / 25.6 / 3.6", "1,911 / 0.4 / 0.24", "1,881 / 0.36 / 0.07"}},
+    {"its reads", GB_CBENCH_READ_ABSENT, GB_CBENCH_QUORUM, {NULL}},
+    {"leader delete",
+     GB_CBENCH_DELETE,
+     GB_CBENCH_NO_READ,
+     {"25 k / 39 / 25.3", "225 / 26 / 16", "317 / 20.7 / 8"}},
+};
+
+#define LINE_COUNT (sizeof(lines) / sizeof(lines[0]))
+
+struct table {
+    const struct gb_cbench_rows *rows;
+    enum gb_cbench_system_id system;
+    struct {
+        enum gb_cbench_topology topology;
+        enum gb_cbench_pressure pressure;
+    } columns[GB_CBENCH_TOPOLOGIES * GB_CBENCH_PRESSURES];
+    size_t column_count;
+};
+
+static bool belongs(const struct gb_cbench_row *row, const struct table *table,
+                    const struct line *line, size_t column)
+{
+    return row->system == table->system && row->which == line->which && row->mode == line->mode &&
+           row->topology == table->columns[column].topology &&
+           row->pressure == table->columns[column].pressure;
+}
+
+/* The run with the fewest clients that saturates the system, or NULL. */
+static const struct gb_cbench_row *find_cell(const struct table *table, const struct line *line,
+                                             size_t column)
+{
+    double best = 0;
+    for (size_t i = 0; i < table->rows->count; i++) {
+        const struct gb_cbench_row *row = &table->rows->list[i];
+        best = belongs(row, table, line, column) && row->total_qps > best ? row->total_qps : best;
+    }
+    for (size_t i = 0; i < table->rows->count; i++) {
+        const struct gb_cbench_row *row = &table->rows->list[i];
+        if (belongs(row, table, line, column) && row->total_qps >= best * SATURATED) {
+            return row;
+        }
+    }
+    return NULL;
+}
+
+static void print_line(FILE *out, const struct table *table, const struct line *line)
+{
+    bool measured = false;
+    for (size_t column = 0; column < table->column_count; column++) {
+        measured |= find_cell(table, line, column) != NULL;
+    }
+    if (!measured) {
+        return;
+    }
+    fprintf(out, line->mode == GB_CBENCH_NO_READ ? "| %s%s |" : "| %s (%s) |", line->label,
+            gb_cbench_mode_names[line->mode]);
+    for (size_t column = 0; column < table->column_count; column++) {
+        const struct gb_cbench_row *row = find_cell(table, line, column);
+        if (row == NULL) {
+            fprintf(out, " |");
+        } else {
+            fprintf(out, row->qps < 10000 ? " %.0f" : " %.1f k",
+                    row->qps < 10000 ? row->qps : row->qps / 1000);
+            fprintf(out, " / %.2f / %.2f (%u) |", row->p99_ms, row->p50_ms, row->clients);
+        }
+    }
+    fputc('\n', out);
+}
+
+static void print_round_trips(FILE *out, const struct table *table)
+{
+    fprintf(out, "| round trip under load, highest median |");
+    for (size_t column = 0; column < table->column_count; column++) {
+        double highest = 0;
+        for (size_t i = 0; i < LINE_COUNT; i++) {
+            const struct gb_cbench_row *row = find_cell(table, &lines[i], column);
+            highest = row != NULL && row->round_trip_ms > highest ? row->round_trip_ms : highest;
+        }
+        fprintf(out, highest > 0 ? " %.2f ms |" : " |", highest);
+    }
+    fprintf(out, "\n\n");
+}
+
+static void print_measured(FILE *out, const struct table *table)
+{
+    fprintf(out, "| %s |", gb_cbench_system_names[table->system]);
+    for (size_t i = 0; i < table->column_count; i++) {
+        fprintf(out, " %s, %s |", gb_cbench_topology_names[table->columns[i].topology],
+                gb_cbench_pressure_names[table->columns[i].pressure]);
+    }
+    fprintf(out, "\n|---|");
+    for (size_t i = 0; i < table->column_count; i++) {
+        fprintf(out, "---|");
+    }
+    fputc('\n', out);
+    for (size_t i = 0; i < LINE_COUNT; i++) {
+        print_line(out, table, &lines[i]);
+    }
+    print_round_trips(out, table);
+}
+
+void gb_cbench_print_tables(FILE *out, const struct gb_cbench_options *options,
+                            const struct gb_cbench_rows *rows)
+{
+    struct table table = {.rows = rows};
+    for (unsigned i = 0; i < GB_CBENCH_TOPOLOGIES * GB_CBENCH_PRESSURES; i++) {
+        if (gb_cbench_has(options->topologies, i / GB_CBENCH_PRESSURES) &&
+            gb_cbench_has(options->pressures, i % GB_CBENCH_PRESSURES)) {
+            table.columns[table.column_count].topology = i / GB_CBENCH_PRESSURES;
+            table.columns[table.column_count++].pressure = i % GB_CBENCH_PRESSURES;
+        }
+    }
+    fprintf(out, "%u nodes, 1 KiB values. Cells are QPS / p99 ms / p50 ms (clients).\n\n",
+            (unsigned)options->nodes);
+    for (; table.system < GB_CBENCH_SYSTEMS; table.system++) {
+        if (gb_cbench_has(options->systems, table.system)) {
+            print_measured(out, &table);
+        }
+    }
+    fprintf(out, "| eBay's Goblin, as published: 5 nodes of 15 CPUs | cross-dc, extreme | "
+                 "cross-dc, low | same-dc, low |\n|---|---|---|---|\n");
+    for (size_t i = 0; i < LINE_COUNT; i++) {
+        const char *const *cells = lines[i].published;
+        if (cells[0] != NULL) {
+            fprintf(out, "| %s | %s | %s | %s |\n", lines[i].label, cells[0], cells[1], cells[2]);
+        }
+    }
+}
