@@ -49,7 +49,7 @@ def secure_node(program, work):
         ports, grpc_tls=f'127.0.0.1:{port}', certificate=f'{work}/node.pem:{work}/node.key',
         grpc_client_ca=f'{work}/ca.pem', grpc_tokens=f'{work}/tokens')
     node.ports['grpc'] = port
-    node.init('--member', f'1={node.at("peer-listen")},{node.at("grpc")}')
+    node.init('--member', f'1={node.at("peer-listen")},{node.at("grpc")}', '--size', '128M')
     node.start()
     settle([node])
     yield node
