@@ -32,7 +32,7 @@ mapfile -t verbs < <("$GOBLIN" help | sed -n 's/^  \([a-z][a-z]*\)  .*/\1/p' | g
 [ "${#verbs[@]}" -ge 11 ] || complain "goblin help lists too few verbs: ${verbs[*]}"
 for verb in "${verbs[@]}"; do
     { sed -n "/^\.Ss $verb\$/,/^\.S[sh] /p" "$man/goblin.1" &&
-        sed -n '/^\.Sh OPTIONS OF THE STORE/,/^\.Sh VERBS/p' "$man/goblin.1"; } |
+        sed -n '/^\.Sh STORE OPTIONS/,/^\.Sh COMMANDS/p' "$man/goblin.1"; } |
         explained >"$work/explained"
     case $verb in
     memcached) row='^-., --[a-z-]+' ;; # as memcached's own help looks
