@@ -1,10 +1,10 @@
 /*
- * Error codes and answers of libgoblin.
+ * Error codes and results of libgoblin.
  *
- * Every call that can fail returns an int. Negative is a fault: either a negated errno value
+ * Every call that can fail returns an int. Negative is an error: either a negated errno value
  * (-ENOSPC, -EIO, -ENOMEM, -EINVAL, -EBUSY ...) or one of the GOBLIN_E codes below, which lie
- * outside the errno range. Zero or positive is an answer (enum goblin_answer): a miss or a put
- * whose condition did not hold is an answer, never a fault.
+ * outside the errno range. Zero or positive is a result (enum goblin_answer): a miss or a put
+ * whose condition was not met is not an error. GOBLIN_OK is 1, so test for errors with `< 0`.
  */
 #ifndef GOBLIN_ERROR_H
 #define GOBLIN_ERROR_H
@@ -17,17 +17,18 @@ extern "C" {
 #define GOBLIN_ERRORS(X)                                                                           \
     X(GOBLIN_ENOTSTORE, -2001, "not a Goblin store")                                               \
     X(GOBLIN_EFORMAT, -2002, "the store was written by a format version this library cannot read") \
-    X(GOBLIN_EIDENTITY, -2003, "the directory belongs to another store or another drive of it")    \
+    X(GOBLIN_EIDENTITY, -2003, "the directory belongs to a different store or drive")              \
     X(GOBLIN_ECORRUPT, -2004, "stored bytes do not match their checksum")                          \
     X(GOBLIN_EKEY, -2005, "a key is 1 to 4096 bytes")                                              \
     X(GOBLIN_EMETA, -2006, "user metadata is at most 4096 bytes")                                  \
     X(GOBLIN_ETOOBIG, -2007, "the value is larger than this store can hold")                       \
-    X(GOBLIN_ESIZE, -2008, "the writer was given another number of bytes than it announced")       \
+    X(GOBLIN_ESIZE, -2008, "the number of bytes written differs from the declared size")           \
     X(GOBLIN_EOPTION, -2009, "an option is out of range")                                          \
     X(GOBLIN_ECLOSED, -2010, "the store is closing")                                               \
     X(GOBLIN_ECANCELED, -2011, "the request was cancelled")                                        \
     X(GOBLIN_EDRIVE, -2012, "a drive of the store is missing")                                     \
-    X(GOBLIN_EUNORDERED, -2013, "the store was opened without keys in order: `ordered` is off")    \
+    X(GOBLIN_EUNORDERED, -2013,                                                                    \
+      "ordered scans are disabled: the store was opened with `ordered` off")                       \
     X(GOBLIN_ESEGMENT, -2014, "a segment of the store cannot be read")
 
 enum goblin_error_code {

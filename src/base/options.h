@@ -57,6 +57,7 @@ struct gb_option {
     double real_least; /* of a real; both always apply */
     double real_most;
     const char *help;
+    const char *topic; /* if set, the help starts a new section with this title at the row */
     /* Returns 0, or a negative code with the reason (without the option's name) in `error`. */
     int (*take)(void *settings, const char *text, struct goblin_error *error);
 };

@@ -45,7 +45,7 @@ void gb_options_explain(const struct gb_option_rejection *rejection, struct gobl
         if (rejection->letter != 0) {
             gb_explain_set(error, "-%c: no such option", rejection->letter);
         } else {
-            gb_explain_set(error, "%s: no such option, or not a unique one", text);
+            gb_explain_set(error, "%s: no such option, or an ambiguous abbreviation", text);
         }
         break;
     case GB_PROBLEM_MISSING_VALUE:
@@ -62,15 +62,15 @@ void gb_options_explain(const struct gb_option_rejection *rejection, struct gobl
         gb_explain_set(error, "--%s %s: too large", row->name, text);
         break;
     case GB_PROBLEM_BELOW:
-        gb_explain_set(error, "--%s %s: at least %s", row->name, text,
+        gb_explain_set(error, "--%s %s: must be at least %s", row->name, text,
                        format_limit(limit, row, row->least));
         break;
     case GB_PROBLEM_ABOVE:
         if (row->kind == GB_OPTION_LIST) {
-            gb_explain_set(error, "--%s %s: at most %u of them", row->name, text,
+            gb_explain_set(error, "--%s %s: may be given at most %u times", row->name, text,
                            GB_OPTION_LIST_MAX);
         } else {
-            gb_explain_set(error, "--%s %s: at most %s", row->name, text,
+            gb_explain_set(error, "--%s %s: must be at most %s", row->name, text,
                            format_limit(limit, row, row->most));
         }
         break;
@@ -98,11 +98,10 @@ static void print_row(FILE *out, const struct gb_option *row)
 void gb_options_print(FILE *out, const struct gb_option_group *groups, size_t group_count)
 {
     for (size_t i = 0; i < group_count; i++) {
-        if (groups[i].options->name == NULL) {
-            continue;
-        }
-        (void)fprintf(out, "\n%s:\n", groups[i].title);
         for (const struct gb_option *row = groups[i].options; row->name != NULL; row++) {
+            if (row->topic != NULL || row == groups[i].options) {
+                (void)fprintf(out, "\n%s:\n", row->topic != NULL ? row->topic : groups[i].title);
+            }
             print_row(out, row);
         }
     }

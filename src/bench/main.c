@@ -19,14 +19,14 @@ struct command {
 };
 
 static const struct command commands[] = {
-    {"study", "a large object corpus on several engines, replayed in turns", gb_cmd_study},
-    {"churn", "a reader beside overwrites of a store that is nearly full", gb_cmd_churn},
-    {"kv", "small values and ordered keys, step by step on several engines", gb_cmd_kv},
-    {"net", "servers side by side under one load generator", gb_cmd_net},
+    {"study", "load and replay a corpus of large objects on several engines", gb_cmd_study},
+    {"churn", "read latency during overwrites of a nearly full store", gb_cmd_churn},
+    {"kv", "small values and range scans on several engines", gb_cmd_kv},
+    {"net", "compare servers under the same network load", gb_cmd_net},
     {"cluster", "replicated stores across simulated data centres", gb_cmd_cluster},
-    {"relative", "throughput of versions as a multiple of a base version's", gb_cmd_relative},
-    {"simulate", "recorded requests behind an ideal link of any rate", gb_cmd_simulate},
-    {"micro", "what one small call costs, and one object in RAM", gb_cmd_micro},
+    {"relative", "throughput relative to a baseline, and regressions", gb_cmd_relative},
+    {"simulate", "replay recorded requests through an ideal network link", gb_cmd_simulate},
+    {"micro", "the cost of single calls, and RAM per object", gb_cmd_micro},
 };
 
 static void print_help(FILE *out)
@@ -35,8 +35,8 @@ static void print_help(FILE *out)
     for (size_t i = 0; i < sizeof(commands) / sizeof(commands[0]); i++) {
         fprintf(out, "  %-10s %s\n", commands[i].name, commands[i].help);
     }
-    fprintf(out,
-            "\ngoblin-bench COMMAND --help says more. Exit codes: 0 done, 1 failed, 2 usage.\n");
+    fprintf(out, "\nRun goblin-bench COMMAND --help for details.\nExit codes: 0 success, 1 error, "
+                 "2 usage error.\n");
 }
 
 int main(int argc, char **argv)
@@ -59,6 +59,6 @@ int main(int argc, char **argv)
             return commands[i].run(argc - 1, argv + 1);
         }
     }
-    fprintf(stderr, "goblin-bench: \"%s\" is no command; see goblin-bench --help\n", argv[1]);
+    fprintf(stderr, "goblin-bench: \"%s\" is not a command; see goblin-bench --help\n", argv[1]);
     return 2;
 }

@@ -29,16 +29,16 @@ static const struct gb_option check_options[] = {
      .value = "N",
      .least = 1,
      .most = 64,
-     .help = "objects read at once (4)"},
+     .help = "objects to read in parallel (default: 4)"},
     {.name = "repair",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct check_settings, repair),
-     .help = "mend what can be mended, remove objects that are bad"},
+     .help = "repair what can be repaired, and remove corrupt objects"},
     {.name = "yes",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct check_settings, yes),
-     .help = "with --repair: empty drives that missed an opening and use them again, use empty "
-             "directories in the place of lost drives"},
+     .help = "with --repair: erase and reuse stale drives, and replace lost drives with empty "
+             "directories"},
     {.name = "json",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct check_settings, json),
@@ -113,10 +113,12 @@ static void print_text(struct check *check, const struct goblin_finding *finding
     if (finding->state == GOBLIN_FINDING_FOUND) {
         bool object = finding->part == GOBLIN_PART_OBJECT;
         print_head(check, finding, object ? "bad" : finding->harmless ? "harmless" : "damaged");
-        (void)printf(": %s\n    at %s, offset %" PRIu64 "\n    it means: %s\n", finding->what,
-                     finding->path, finding->offset, finding->means);
+        (void)printf(": %s\n"
+                     "    at %s, offset %" PRIu64 "\n"
+                     "    effect: %s\n",
+                     finding->what, finding->path, finding->offset, finding->means);
         (void)printf("    a repair %s\n",
-                     finding->remedy != NULL ? finding->remedy : "can do nothing about it");
+                     finding->remedy != NULL ? finding->remedy : "cannot fix this");
     } else if (finding->state == GOBLIN_FINDING_REPAIRED) {
         print_head(check, finding, "repaired");
         (void)putchar('\n');
@@ -191,10 +193,11 @@ static void finish_text(const struct check *check, const struct goblin_check_res
                  result->bad_objects, result->removed, result->expired, result->checksum_errors,
                  result->read_errors);
     if (result->damaged + result->harmless > result->bad_objects) {
-        (void)printf("%" PRIu64 " damaged, %" PRIu64 " harmless findings besides; ",
+        (void)printf("%" PRIu64 " damaged, %" PRIu64 " harmless findings; ",
                      result->damaged - result->bad_objects, result->harmless);
-        (void)(check->settings->repair ? printf("%" PRIu64 " repaired in all\n", result->repaired)
-                                       : printf("--repair mends what can be mended\n"));
+        (void)(check->settings->repair
+                   ? printf("%" PRIu64 " repaired in total\n", result->repaired)
+                   : printf("run again with --repair to fix what can be fixed\n"));
     }
 }
 
@@ -235,7 +238,7 @@ static enum gb_exit run_check(const struct gb_verb_call *call)
 {
     const struct check_settings *settings = call->settings;
     if (settings->yes && !settings->repair) {
-        return gb_say(GB_EXIT_USAGE, "check: --yes says what --repair may do; give both");
+        return gb_say(GB_EXIT_USAGE, "check: --yes requires --repair");
     }
     struct check *check = calloc(1, sizeof(*check));
     if (check == NULL) {
@@ -250,12 +253,12 @@ static enum gb_exit run_check(const struct gb_verb_call *call)
 const struct gb_verb gb_verbs_check = {
     .name = "check",
     .operands = "DIR",
-    .summary = "Reads all of a store, and explains and mends what is damaged",
+    .summary = "Checks a whole store, and reports or repairs damage",
     .details =
-        "Every structure is looked at and every byte of every object read. Exit code 1 says\n"
-        "that damage was found, also when --repair has mended it; a second check then finds\n"
-        "nothing. Harmless findings, such as what a crash leaves, do not count. Without\n"
-        "--repair nothing is written. The store must not be open elsewhere for writing.",
+        "Verifies every structure and every byte of every object. Exit code 1 means that\n"
+        "damage was found, even if it was repaired; a second check then finds nothing.\n"
+        "Harmless findings, such as the remains of a crash, do not count. Nothing is written\n"
+        "without --repair. The store must not be open for writing elsewhere.",
     .options = check_options,
     .settings_bytes = sizeof(struct check_settings),
     .operands_least = 1,

@@ -19,7 +19,8 @@
 static int fail(struct goblin_error *error, int fault, const char *what)
 {
     return gb_explain_fail(error, fault, "%s: %s", what,
-                           fault == -EAGAIN ? "the server is silent" : goblin_strerror(fault));
+                           fault == -EAGAIN ? "the server did not respond in time"
+                                            : goblin_strerror(fault));
 }
 
 /* ---- the server ---------------------------------------------------------------------------- */
@@ -52,7 +53,8 @@ static int set_host(struct gb_client *client, struct goblin_error *error)
     const char *place = client->host;
     const char *colon = strrchr(place, ':');
     if (colon == NULL || colon == place || colon[1] == '\0') {
-        return gb_explain_option(error, "'%.200s': give HOST:PORT, or the path of a socket", place);
+        return gb_explain_option(error, "'%.200s': expected HOST:PORT or the path of a socket",
+                                 place);
     }
     char host[GB_CLIENT_HOST + 2];
     bool is_bare_ipv6 = place[0] != '[' && strchr(place, ':') != colon;
@@ -296,15 +298,15 @@ static int explain_failure(const struct gb_client *client, CURLcode code,
         return fail(error, -EAGAIN, host);
     case CURLE_UNSUPPORTED_PROTOCOL:
     case CURLE_WEIRD_SERVER_REPLY:
-        return gb_explain_fail(error, -EPROTONOSUPPORT, "%s: this is no HTTP server", host);
+        return gb_explain_fail(error, -EPROTONOSUPPORT, "%s: not an HTTP server", host);
     case CURLE_SSL_CACERT_BADFILE:
-        return gb_explain_fail(error, -EINVAL, "%s: no certificate is in it",
+        return gb_explain_fail(error, -EINVAL, "%s: contains no certificate",
                                client->server->ca_file != NULL ? client->server->ca_file
                                                                : "the system's CA file");
     case CURLE_PEER_FAILED_VERIFICATION:
         return gb_explain_fail(
             error, -EKEYREJECTED,
-            "%.*s: The certificate is NOT trusted. %s (--ca-file says whom to trust)", name_len,
+            "%.*s: The certificate is NOT trusted. %s (use --ca-file to trust its CA)", name_len,
             host,
             strstr(client->detail, "subject name") != NULL
                 ? "The name in the certificate does not match the expected"
@@ -375,12 +377,12 @@ static int fetch_into(struct text *text, struct gb_client *client, const char *t
     case 200:
         return GOBLIN_OK;
     case -ECANCELED:
-        return gb_explain_option(error, "%s: the answer is too long", client->host);
+        return gb_explain_option(error, "%s: the response is too long", client->host);
     case -EPROTONOSUPPORT:
         return GOBLIN_EOPTION;
     default:
         return result < 0 ? result
-                          : gb_explain_option(error, "%s: %s: the server answers %d", client->host,
+                          : gb_explain_option(error, "%s: %s: the server returned %d", client->host,
                                               target, result);
     }
 }

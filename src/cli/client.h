@@ -40,16 +40,16 @@ struct gb_client_server {
      .kind = GB_OPTION_TEXT,                                                                       \
      .offset = (at) + offsetof(struct gb_client_server, token_file),                               \
      .value = "FILE",                                                                              \
-     .help = "whose first line is the token that the server wants"},                               \
+     .help = "read the bearer token from the first line of FILE"},                                 \
         {.name = "ca-file",                                                                        \
          .kind = GB_OPTION_TEXT,                                                                   \
          .offset = (at) + offsetof(struct gb_client_server, ca_file),                              \
          .value = "FILE",                                                                          \
-         .help = "certificates to trust in an https server (the system's)"},                       \
+         .help = "CA certificates for an HTTPS server (default: the system's)"},                   \
     {                                                                                              \
         .name = "insecure", .kind = GB_OPTION_FLAG,                                                \
         .offset = (at) + offsetof(struct gb_client_server, insecure),                              \
-        .help = "take any certificate of an https server"                                          \
+        .help = "do not verify an HTTPS server's certificate"                                      \
     }
 
 struct gb_client {

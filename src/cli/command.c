@@ -29,7 +29,7 @@ static const struct gb_option front_options[] = {
      .letter = 'h',
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct front_settings, help),
-     .help = "explain the program or the verb"},
+     .help = "show help for the program or a command"},
     {.name = "version",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct front_settings, version),
@@ -49,16 +49,17 @@ static const struct gb_verb *find_verb(const char *name)
 
 static void print_overview(FILE *out)
 {
-    (void)fputs("usage: goblin VERB OPERANDS [OPTIONS]\n\n", out);
+    (void)fputs("usage: goblin COMMAND OPERANDS [OPTIONS]\n\n", out);
     for (size_t i = 0; i < VERB_COUNT; i++) {
         (void)fprintf(out, "  %-9s  %s\n", verbs[i]->name, verbs[i]->summary);
     }
-    (void)fputs("  memcached  Serves a store under memcached's own command line\n"
-                "  help       explain the program, or one verb: goblin help VERB\n"
-                "  version    print the version\n\n"
-                "DIR is a store's directory, or several, one per drive: DIR1,DIR2.\n"
-                "Exit codes: 0 done, 1 no such object or damage found, 2 wrong usage, 3 fault.\n",
-                out);
+    (void)fputs(
+        "  memcached  Serves a store, accepting memcached's command line\n"
+        "  help       Shows help for a command: goblin help COMMAND\n"
+        "  version    Prints the version\n\n"
+        "DIR is a store's directory, or one directory per drive: DIR1,DIR2.\n"
+        "Exit codes: 0 success, 1 no such object or damage found, 2 usage error, 3 other error.\n",
+        out);
 }
 
 static void print_verb(FILE *out, const struct gb_verb *verb)
@@ -70,16 +71,18 @@ static void print_verb(FILE *out, const struct gb_verb *verb)
     }
     gb_options_print(out, &(struct gb_option_group){"Options", verb->options, NULL}, 1);
     if (verb->asks_server) {
-        gb_options_print(out, &(struct gb_option_group){"Instead of DIR", gb_remote_options, NULL},
-                         1);
+        gb_options_print(
+            out,
+            &(struct gb_option_group){"Remote access (instead of DIR)", gb_remote_options, NULL},
+            1);
     }
     if (verb->opens_store) {
-        gb_options_print(
-            out, &(struct gb_option_group){"Options of the store", gb_session_options, NULL}, 1);
+        gb_options_print(out, &(struct gb_option_group){"Store options", gb_session_options, NULL},
+                         1);
     }
     if (verb->configurable) {
-        gb_options_print(
-            out, &(struct gb_option_group){"Where options come from", gb_config_options, NULL}, 1);
+        gb_options_print(out, &(struct gb_option_group){"Configuration", gb_config_options, NULL},
+                         1);
     }
 }
 
@@ -95,7 +98,10 @@ static void print_subcommands(FILE *out, const struct gb_verb *group)
     for (const struct gb_verb *const *verb = group->subcommands; *verb != NULL; verb++) {
         (void)fprintf(out, "  %-9s  %s\n", subcommand_word(group, *verb), (*verb)->summary);
     }
-    (void)fprintf(out, "\ngoblin help %s SUBCOMMAND explains one.\n", group->name);
+    (void)fprintf(out,
+                  "\n"
+                  "Run goblin help %s SUBCOMMAND for details.\n",
+                  group->name);
 }
 
 /* NULL if there is none, which has been reported. */
@@ -138,7 +144,7 @@ static enum gb_exit help(int count, char **words)
     }
     const struct gb_verb *verb = find_verb(name);
     if (verb == NULL) {
-        return gb_say(GB_EXIT_USAGE, "%s: no such verb; goblin help lists them", name);
+        return gb_say(GB_EXIT_USAGE, "%s: no such command; goblin help lists them", name);
     }
     if (verb->subcommands != NULL) {
         return help_group(verb, count > 1 ? words[1] : NULL);
@@ -278,11 +284,11 @@ static enum gb_exit dispatch(int argc, char **argv)
     }
     if (strcmp(name, "memcached") == 0) {
         return first == 1 ? (enum gb_exit)gb_memcached_run(argc - first, argv + first)
-                          : gb_say(GB_EXIT_USAGE, "%s: its options stand behind it", name);
+                          : gb_say(GB_EXIT_USAGE, "%s: options go after the command", name);
     }
     const struct gb_verb *verb = find_verb(name);
     if (verb == NULL) {
-        return gb_say(GB_EXIT_USAGE, "%s: no such verb; goblin help lists them", name);
+        return gb_say(GB_EXIT_USAGE, "%s: no such command; goblin help lists them", name);
     }
     if (verb->subcommands != NULL) {
         return first == 1 ? run_group(verb, &store, argc - first, argv + first)

@@ -18,11 +18,11 @@ const struct gb_option gb_config_options[] = {
      .kind = GB_OPTION_TEXT,
      .offset = offsetof(struct gb_config, file),
      .value = "FILE",
-     .help = "an INI file with options; the environment overrides it"},
+     .help = "read options from an INI file; the environment and command line override it"},
     {.name = "check-config",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct gb_config, check),
-     .help = "say what is wrong with the options, and end"},
+     .help = "validate the options and exit"},
     {0},
 };
 
@@ -124,7 +124,7 @@ static int load_file(struct reading *reading, const char *name)
         struct goblin_error why = *reading->error;
         return gb_explain_option(reading->error, "%s:%d: %.400s", name, line,
                                  reading->result < 0 ? why.text
-                                                     : "neither a [section] nor NAME = VALUE");
+                                                     : "expected [section] or NAME = VALUE");
     }
     return reading->cut ? gb_explain_option(reading->error, "%s: a line is too long", name)
                         : GOBLIN_OK;

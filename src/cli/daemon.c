@@ -179,7 +179,7 @@ void gb_daemon_ready(int ready_fd, bool silent)
         (void)close(null);
     }
     if (write(ready_fd, "", 1) != 1) {
-        (void)fprintf(stderr, "the process that started the daemon has gone\n");
+        (void)fprintf(stderr, "the process that started the daemon has exited\n");
     }
     (void)close(ready_fd);
 }

@@ -23,20 +23,20 @@ static const struct gb_option get_options[] = {
      .kind = GB_OPTION_TEXT,
      .offset = offsetof(struct get_settings, output),
      .value = "FILE",
-     .help = "write there; the file appears when it is whole (standard output)"},
+     .help = "write to FILE, which appears only when complete (default: standard output)"},
     {.name = "range",
      .kind = GB_OPTION_TEXT,
      .offset = offsetof(struct get_settings, range),
      .value = "A-B",
-     .help = "bytes A to B, both inclusive; A- to the end; -N the last N"},
+     .help = "bytes A to B inclusive; A- for the rest; -N for the last N"},
     {.name = "meta",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct get_settings, meta),
-     .help = "the metadata instead of the value"},
+     .help = "print the metadata instead of the value"},
     {.name = "hex",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct get_settings, hex),
-     .help = "KEY is given in hex"},
+     .help = "KEY is in hex"},
     {0},
 };
 
@@ -161,7 +161,7 @@ static enum gb_exit run_get(const struct gb_verb_call *call)
     struct gb_text_range range = {.last = UINT64_MAX};
     struct goblin_error error;
     if (settings->meta && settings->range != NULL) {
-        return gb_say(GB_EXIT_USAGE, "get: --range is of the value; give it without --meta");
+        return gb_say(GB_EXIT_USAGE, "get: --range cannot be used with --meta");
     }
     if (gb_text_parse_key(call->operands[1], settings->hex, storage, &request.key, &error) < 0 ||
         (settings->range != NULL && gb_text_parse_range(settings->range, &range, &error) < 0)) {
@@ -194,7 +194,7 @@ const struct gb_verb gb_verbs_get = {
     .name = "get",
     .operands = "DIR KEY",
     .summary = "Writes an object's bytes to standard output or a file",
-    .details = "Exit code 1 says that there is no such object, or no byte in the range.",
+    .details = "Exit code 1 means that the object does not exist or the range is outside it.",
     .options = get_options,
     .settings_bytes = sizeof(struct get_settings),
     .operands_least = 2,

@@ -33,23 +33,23 @@ static const struct gb_option load_options[] = {
      .value = "N",
      .least = 1,
      .most = GB_CREW_MAX,
-     .help = "files read at once (4)"},
+     .help = "files to read in parallel (default: 4)"},
     {.name = "prefix",
      .kind = GB_OPTION_TEXT,
      .offset = offsetof(struct load_settings, prefix),
      .value = "TEXT",
-     .help = "put in front of every key"},
+     .help = "prefix for every key"},
     {.name = "ttl",
      .kind = GB_OPTION_DURATION,
      .offset = offsetof(struct load_settings, ttl_ms),
      .value = "TIME",
      .least = 1,
      .most = INT64_MAX / 2,
-     .help = "let the objects expire after this time (never)"},
+     .help = "expire the objects after this time (default: never)"},
     {.name = "if-absent",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct load_settings, if_absent),
-     .help = "leave objects that are there already as they are"},
+     .help = "skip objects that already exist"},
     {.name = "json",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct load_settings, json),
@@ -216,7 +216,8 @@ static void print_summary(const struct load *load, uint64_t elapsed_ns)
                  gb_units_format_size(bytes, sizeof(bytes), load->bytes),
                  gb_units_format_duration(time, sizeof(time), elapsed_ns),
                  gb_units_format_size(rate_text, sizeof(rate_text), (uint64_t)rate));
-    (void)printf("; %" PRIu64 " were there, %" PRIu64 " are no regular files, %" PRIu64 " failed\n",
+    (void)printf("; %" PRIu64 " already existed, %" PRIu64 " were not regular files, %" PRIu64
+                 " failed\n",
                  load->present, load->skipped, load->failed);
 }
 
@@ -273,9 +274,8 @@ const struct gb_verb gb_verbs_load = {
     .name = "load",
     .operands = "DIR SRC",
     .summary = "Stores every regular file below a directory",
-    .details =
-        "A file's key is its path below SRC. Symbolic links and special files are passed over.\n"
-        "What was loaded is synced at the end; exit code 3 says that some files failed.",
+    .details = "A file's key is its path below SRC. Symbolic links and special files are skipped.\n"
+               "The store is synced at the end. Exit code 3 means that some files failed.",
     .options = load_options,
     .settings_bytes = sizeof(struct load_settings),
     .operands_least = 2,

@@ -27,40 +27,40 @@ static const struct gb_option ls_options[] = {
      .letter = 'l',
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct ls_settings, details),
-     .help = "size, resident bytes, version, flags and expiry too"},
+     .help = "also show size, resident bytes, version, flags and expiry"},
     {.name = "json",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct ls_settings, json),
-     .help = "a JSON object per line"},
+     .help = "print one JSON object per line"},
     {.name = "hex",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct ls_settings, hex),
-     .help = "keys in hex, also those given here, as other verbs take them with --hex"},
+     .help = "print keys in hex, and read the keys in options as hex"},
     {.name = "prefix",
      .kind = GB_OPTION_TEXT,
      .offset = offsetof(struct ls_settings, prefix),
      .value = "KEY",
-     .help = "only keys that begin so"},
+     .help = "only keys with this prefix"},
     {.name = "from",
      .kind = GB_OPTION_TEXT,
      .offset = offsetof(struct ls_settings, from),
      .value = "KEY",
-     .help = "only this key and those after it"},
+     .help = "start at this key"},
     {.name = "to",
      .kind = GB_OPTION_TEXT,
      .offset = offsetof(struct ls_settings, to),
      .value = "KEY",
-     .help = "only keys before this one"},
+     .help = "stop before this key"},
     {.name = "reverse",
      .letter = 'r',
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct ls_settings, reverse),
-     .help = "the last key first"},
+     .help = "list in descending order"},
     {.name = "unsorted",
      .letter = 'U',
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct ls_settings, unsorted),
-     .help = "in no order: at once, and without memory to put the keys in order"},
+     .help = "list in any order; starts at once and needs no memory for sorting"},
     {.name = "limit",
      .kind = GB_OPTION_COUNT,
      .offset = offsetof(struct ls_settings, limit),
@@ -183,8 +183,7 @@ static enum gb_exit list(struct gb_session *session, struct listing *listing)
     }
     if (result == -ENOMEM && !listing->settings->unsorted) {
         return gb_say(GB_EXIT_FAULT,
-                      "%s: the keys do not fit into memory in order; give --memory more, or "
-                      "--unsorted",
+                      "%s: not enough memory to sort the keys; increase --memory or use --unsorted",
                       session->name);
     }
     return result < 0 ? gb_session_say(session, "list", NULL, result) : GB_EXIT_OK;
@@ -195,7 +194,7 @@ static enum gb_exit run_ls(const struct gb_verb_call *call)
     struct listing listing = {.settings = call->settings};
     struct goblin_error error = {{0}};
     if (listing.settings->unsorted && listing.settings->reverse) {
-        return gb_say(GB_EXIT_USAGE, "ls: --reverse and --unsorted exclude each other");
+        return gb_say(GB_EXIT_USAGE, "ls: --reverse cannot be used with --unsorted");
     }
     if (parse_range(&listing, &error) != GOBLIN_OK) {
         return gb_say(GB_EXIT_USAGE, "ls: %s", error.text);
@@ -216,9 +215,8 @@ const struct gb_verb gb_verbs_ls = {
     .name = "ls",
     .operands = "DIR",
     .summary = "Lists the keys of a store in order, or a range of them",
-    .details = "Keys are in the order of their bytes. Without --hex and --json, a backslash and "
-               "bytes that are not printable UTF-8 are\n"
-               "shown as \\xNN, so that a line is always one key.",
+    .details = "Keys are sorted bytewise. In plain output, backslashes and bytes that are not\n"
+               "printable UTF-8 are shown as \\xNN, so each line is exactly one key.",
     .options = ls_options,
     .settings_bytes = sizeof(struct ls_settings),
     .operands_least = 1,

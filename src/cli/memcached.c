@@ -52,15 +52,14 @@ static const struct row rows[] = {
      "unix socket to listen on (disables network support)"},
     {'a', "unix-mask", "mask", EFFECT_OCTAL, AT(unix_mode),
      "access mask for the unix socket, in octal (default: 700)"},
-    {'A', "enable-shutdown", NULL, EFFECT_FLAG, AT(shutdown), "obey the shutdown command"},
+    {'A', "enable-shutdown", NULL, EFFECT_FLAG, AT(shutdown), "enable the shutdown command"},
     {'l', "listen", "addr", EFFECT_LISTEN, 0,
-     "address to listen on, with or without a port; several, parted by commas (default: all);\n"
-     "    notls:<addr> is without TLS despite -Z"},
+     "addresses to listen on, comma-separated, with optional ports (default: all);\n"
+     "    notls:<addr> disables TLS for one address"},
     {'d', "daemon", NULL, EFFECT_FLAG, AT(daemon), "run as a daemon"},
     {'r', "enable-coredumps", NULL, EFFECT_FLAG, AT(core_dumps), "maximize core file limit"},
     {'u', "user", "user", EFFECT_TEXT, AT(user), "assume identity of <user> (only as root)"},
-    {'m', "memory-limit", "num", EFFECT_MEMORY, 0,
-     "memory in megabytes, for everything (default: 64)"},
+    {'m', "memory-limit", "num", EFFECT_MEMORY, 0, "total memory in megabytes (default: 64)"},
     {'M', "disable-evictions", NULL, EFFECT_FLAG, AT(keep_all),
      "return an error when the store is full instead of evicting"},
     {'c', "conn-limit", "num", EFFECT_COUNT, AT(connections),
@@ -74,10 +73,10 @@ static const struct row rows[] = {
     {'t', "threads", "num", EFFECT_COUNT, AT(threads),
      "number of threads to use (default: one per core)"},
     {'R', "max-reqs-per-event", "num", EFFECT_COUNT, AT(turn_commands),
-     "requests of a connection before others have their turn (default: 20)"},
+     "requests per connection before yielding to others (default: 20)"},
     {'b', "listen-backlog", "num", EFFECT_COUNT, AT(backlog),
      "set the backlog queue limit (default: 1024)"},
-    {'B', "protocol", "name", EFFECT_PROTOCOL, 0, "protocol: ascii, or auto, which is the same"},
+    {'B', "protocol", "name", EFFECT_PROTOCOL, 0, "protocol: ascii or auto (both mean ascii)"},
     {'I', "max-item-size", "num", EFFECT_ITEM, 0,
      "max value size (default: 1m, min: 1k, max: 1024m)"},
     {'F', "disable-flush-all", NULL, EFFECT_FLAG, AT(no_flush), "disable flush_all command"},
@@ -97,16 +96,17 @@ static const struct row rows[] = {
      "    ssl_verify_mode=<num>  clients' certificates: 0 none, 1 asked for, 2 or 3 required\n"
      "    ssl_min_version=<num>  3: TLS 1.3 only; else 1.2 too"},
     {TEST_CLOCK, "test-clock", NULL, EFFECT_FLAG, AT(test_clock),
-     "obey debugtime N, which moves the clock of expiries by N seconds; for tests"},
+     "for tests: let the debugtime command move the expiry clock"},
     {'U', "udp-port", "num", EFFECT_UDP, 0, NULL},
     {'C', "disable-cas", NULL, EFFECT_IGNORED, 0, "every object has a version"},
     {'f', "slab-growth-factor", "num", EFFECT_FACTOR, 0, "there are no slab classes"},
     {'n', "slab-min-size", "bytes", EFFECT_CHUNK, 0, "there are no slab classes"},
-    {'L', "enable-largepages", NULL, EFFECT_IGNORED, 0, "memory is mapped as the store needs it"},
-    {'D', "delimiter", "char", EFFECT_IGNORED, 0, "there are no statistics by prefix"},
-    {'N', "napi-ids", "num", EFFECT_IGNORED, 0, "connections are spread by their number"},
-    {'e', "memory-file", "file", EFFECT_IGNORED, 0, "what -o ext_path=DIR:SIZE holds stays"},
-    {'S', "enable-sasl", NULL, EFFECT_REFUSED, 0, "it needs the binary protocol; give -Y FILE"},
+    {'L', "enable-largepages", NULL, EFFECT_IGNORED, 0, "memory is mapped on demand"},
+    {'D', "delimiter", "char", EFFECT_IGNORED, 0, "there are no per-prefix statistics"},
+    {'N', "napi-ids", "num", EFFECT_IGNORED, 0, "connections are balanced by count"},
+    {'e', "memory-file", "file", EFFECT_IGNORED, 0,
+     "the store at -o ext_path=DIR:SIZE already survives restarts"},
+    {'S', "enable-sasl", NULL, EFFECT_REFUSED, 0, "it needs the binary protocol; use -Y FILE"},
 };
 enum { ROWS = sizeof(rows) / sizeof(rows[0]) };
 
@@ -180,12 +180,13 @@ static int parse_number(const char *text, unsigned long long most, unsigned long
 
 static int wrong(const struct row *row, const char *text, struct goblin_error *error)
 {
-    return gb_explain_option(error, "-%c %s: not a value for --%s", row->letter, text, row->name);
+    return gb_explain_option(error, "-%c %s: not a valid value for --%s", row->letter, text,
+                             row->name);
 }
 
 static int ignore(const struct row *row)
 {
-    (void)gb_say(GB_EXIT_OK, "memcached: -%c has no meaning here: %s", row->letter, row->help);
+    (void)gb_say(GB_EXIT_OK, "memcached: -%c is ignored: %s", row->letter, row->help);
     return GOBLIN_OK;
 }
 
@@ -208,7 +209,7 @@ static int parse_udp(const struct row *row, const char *text, struct goblin_erro
         return wrong(row, text, error);
     }
     if (strcmp(text, "-1") == 0 || port != 0) {
-        (void)gb_say(GB_EXIT_OK, "memcached: -U %s has no meaning here: UDP is not served", text);
+        (void)gb_say(GB_EXIT_OK, "memcached: -U %s is ignored: UDP is not supported", text);
     }
     return GOBLIN_OK;
 }
@@ -234,7 +235,7 @@ static int parse_memory(struct gb_memcached_settings *settings, const struct row
     settings->memory_bytes = megabytes * GB_MIB;
     settings->memory_given = true;
     if (settings->memory_bytes < LEAST_MEMORY) {
-        (void)gb_say(GB_EXIT_OK, "memcached: -m %s: less than 16 is not enough; taking 16", text);
+        (void)gb_say(GB_EXIT_OK, "memcached: -m %s: below the minimum; using 16", text);
         settings->memory_bytes = LEAST_MEMORY;
     }
     return GOBLIN_OK;
@@ -265,11 +266,11 @@ static int parse_path(struct gb_memcached_settings *settings, const char *text,
     const char *colon = text == NULL ? NULL : strrchr(text, ':');
     uint64_t bytes = 0;
     if (colon == NULL || colon == text || gb_units_parse_size(colon + 1, &bytes) != 0) {
-        return gb_explain_option(error,
-                                 "-o ext_path: give it as ext_path=DIR:SIZE, failed to parse");
+        return gb_explain_option(error, "-o ext_path: failed to parse; expected ext_path=DIR:SIZE");
     }
     if (settings->store_count == GB_MEMCACHED_STORES_MAX) {
-        return gb_explain_option(error, "-o ext_path: at most %u of them", GB_MEMCACHED_STORES_MAX);
+        return gb_explain_option(error, "-o ext_path: may be given at most %u times",
+                                 GB_MEMCACHED_STORES_MAX);
     }
     char *path = malloc((size_t)(colon - text) + sizeof(".goblin"));
     if (path == NULL) {
@@ -292,7 +293,7 @@ static int parse_choice(const char *name, const char *value, unsigned most, unsi
 {
     unsigned long long number = 0;
     if (value == NULL || parse_number(value, most, &number) != 0) {
-        return gb_explain_option(error, "-o %s: give it as a number from 0 to %u", name, most);
+        return gb_explain_option(error, "-o %s: expected a number from 0 to %u", name, most);
     }
     *out = (unsigned)number;
     return GOBLIN_OK;
@@ -322,7 +323,7 @@ static int take_tls_choice(struct gb_memcached_settings *settings, const char *n
         result = parse_choice(name, value, 3, &number, error);
         settings->tls_options.newest_only = number == 3;
     } else if (value == NULL || (strcmp(value, "PEM") != 0 && strcmp(value, "1") != 0)) {
-        result = gb_explain_option(error, "-o ssl_keyformat: only PEM is read");
+        result = gb_explain_option(error, "-o ssl_keyformat: only PEM is supported");
     }
     return result;
 }
@@ -342,7 +343,7 @@ static int take_suboption(struct gb_memcached_settings *settings, const char *na
     }
     if (strcmp(name, "idle_timeout") == 0) {
         if (value == NULL || parse_number(value, 1u << 30, &number) != 0) {
-            return gb_explain_option(error, "-o idle_timeout: give it in seconds");
+            return gb_explain_option(error, "-o idle_timeout: expected a number of seconds");
         }
         settings->idle_ms = number == 0 ? -1 : (int64_t)number * 1000;
         return GOBLIN_OK;
@@ -359,7 +360,7 @@ static int take_suboption(struct gb_memcached_settings *settings, const char *na
     }
     for (size_t i = 0; i < sizeof(ignored) / sizeof(ignored[0]); i++) {
         if (strcmp(name, ignored[i]) == 0) {
-            (void)gb_say(GB_EXIT_OK, "memcached: -o %s has no meaning here", name);
+            (void)gb_say(GB_EXIT_OK, "memcached: -o %s is ignored", name);
             return GOBLIN_OK;
         }
     }
@@ -440,7 +441,7 @@ static int take_row(struct gb_memcached_settings *settings, const struct row *ro
     case EFFECT_PROTOCOL:
         return strcmp(text, "ascii") == 0 || strcmp(text, "auto") == 0
                    ? GOBLIN_OK
-                   : gb_explain_option(error, "-B %s: only ascii is served", text);
+                   : gb_explain_option(error, "-B %s: only ascii is supported", text);
     case EFFECT_EXTENDED:
         return parse_extended(settings, text, error);
     case EFFECT_FACTOR:
@@ -550,7 +551,7 @@ int gb_memcached_parse(struct gb_memcached_settings *settings, int argc, char **
         }
     }
     for (int i = optind; result >= 0 && i < argc; i++) {
-        (void)gb_say(GB_EXIT_OK, "memcached: '%s' has no meaning here: it is no option", argv[i]);
+        (void)gb_say(GB_EXIT_OK, "memcached: '%s' is ignored: it is not an option", argv[i]);
     }
     return result < 0 ? result : finish_tls(settings, error);
 }
@@ -565,7 +566,7 @@ void gb_memcached_free(struct gb_memcached_settings *settings)
 
 void gb_memcached_help(FILE *out)
 {
-    (void)fputs("goblin memcached: Goblin under memcached's command line\n\n", out);
+    (void)fputs("goblin memcached: runs Goblin with memcached's command line\n\n", out);
     for (size_t i = 0; i < ROWS; i++) {
         const struct row *row = &rows[i];
         if (row->effect >= EFFECT_FACTOR || row->help == NULL) {

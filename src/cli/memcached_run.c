@@ -53,8 +53,7 @@ static int make_scratch(struct work *work)
         work->scratch[0] = '\0';
         return code;
     }
-    (void)gb_say(GB_EXIT_OK, "memcached: no ext_path: values lie in %s until the end",
-                 work->scratch);
+    (void)gb_say(GB_EXIT_OK, "memcached: no ext_path: using the temporary store %s", work->scratch);
     return GB_DAEMON_CONTINUE;
 }
 
@@ -314,7 +313,7 @@ int gb_memcached_run(int argc, char **argv)
     int code = 0;
     if (gb_memcached_parse(&work->settings, argc, argv, &error) < 0) {
         code = work->settings.refusal;
-        (void)gb_say(GB_EXIT_USAGE, "memcached: %s; -h lists what there is", error.text);
+        (void)gb_say(GB_EXIT_USAGE, "memcached: %s; -h lists the options", error.text);
     } else if (work->settings.help) {
         gb_memcached_help(stdout);
     } else if (work->settings.version || work->settings.license) {

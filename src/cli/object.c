@@ -84,11 +84,11 @@ static const struct gb_option rm_options[] = {
      .kind = GB_OPTION_CHOICE,
      .offset = offsetof(struct rm_settings, durability),
      .value = "none|written|synced",
-     .help = "what has to have happened: nothing, write, fdatasync (none)"},
+     .help = "return at once, after the write, or after fdatasync (default: none)"},
     {.name = "hex",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct rm_settings, hex),
-     .help = "keys are given in hex"},
+     .help = "keys are in hex"},
     {0},
 };
 
@@ -114,7 +114,7 @@ const struct gb_verb gb_verbs_rm = {
     .name = "rm",
     .operands = "DIR KEY...",
     .summary = "Removes objects",
-    .details = "Exit code 1 says that some were not there; the others are removed all the same.",
+    .details = "Exit code 1 means that some keys did not exist; the others are still removed.",
     .options = rm_options,
     .settings_bytes = sizeof(struct rm_settings),
     .operands_least = 2,
@@ -140,20 +140,20 @@ static const struct gb_option touch_options[] = {
      .value = "TIME",
      .least = 1,
      .most = INT64_MAX / 2,
-     .help = "let them expire after this time, counted from now"},
+     .help = "expire the objects after this time from now"},
     {.name = "forever",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct touch_settings, forever),
-     .help = "let them never expire"},
+     .help = "remove the expiry"},
     {.name = "durability",
      .kind = GB_OPTION_CHOICE,
      .offset = offsetof(struct touch_settings, durability),
      .value = "none|written|synced",
-     .help = "what has to have happened: nothing, write, fdatasync (none)"},
+     .help = "return at once, after the write, or after fdatasync (default: none)"},
     {.name = "hex",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct touch_settings, hex),
-     .help = "keys are given in hex"},
+     .help = "keys are in hex"},
     {0},
 };
 
@@ -168,7 +168,7 @@ static enum gb_exit run_touch(const struct gb_verb_call *call)
 {
     const struct touch_settings *touch = call->settings;
     if (touch->forever == (touch->ttl_ms != 0)) {
-        return gb_say(GB_EXIT_USAGE, "touch: give one of --ttl TIME and --forever");
+        return gb_say(GB_EXIT_USAGE, "touch: use exactly one of --ttl TIME and --forever");
     }
     return for_each_key(call, "touch", touch->hex, false, touch_key);
 }
@@ -196,11 +196,11 @@ static const struct gb_option stat_options[] = {
     {.name = "json",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct stat_settings, json),
-     .help = "print a JSON object per key"},
+     .help = "print one JSON object per key"},
     {.name = "hex",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct stat_settings, hex),
-     .help = "keys are given in hex"},
+     .help = "keys are in hex"},
     {0},
 };
 

@@ -29,45 +29,45 @@ static const struct gb_option put_options[] = {
      .value = "TIME",
      .least = 1,
      .most = INT64_MAX / 2,
-     .help = "let the object expire after this time (never)"},
+     .help = "expire the object after this time (default: never)"},
     {.name = "flags",
      .kind = GB_OPTION_COUNT,
      .offset = offsetof(struct put_settings, flags),
      .value = "N",
      .most = UINT32_MAX,
-     .help = "a number kept with the object (0)"},
+     .help = "a number stored with the object (default: 0)"},
     {.name = "meta",
      .kind = GB_OPTION_TEXT,
      .offset = offsetof(struct put_settings, meta),
      .value = "TEXT",
-     .help = "metadata kept with the object, up to 4096 bytes"},
+     .help = "metadata stored with the object, up to 4096 bytes"},
     {.name = "if-absent",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct put_settings, if_absent),
-     .help = "only if there is no such object"},
+     .help = "store only if the key does not exist"},
     {.name = "if-present",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct put_settings, if_present),
-     .help = "only if there is one"},
+     .help = "store only if the key exists"},
     {.name = "if-version",
      .kind = GB_OPTION_COUNT,
      .offset = offsetof(struct put_settings, if_version),
      .value = "N",
      .least = 1,
-     .help = "only if its version is N"},
+     .help = "store only if the current version is N"},
     {.name = "durability",
      .kind = GB_OPTION_CHOICE,
      .offset = offsetof(struct put_settings, durability),
      .value = "none|written|synced",
-     .help = "what has to have happened: nothing, write, fdatasync (none)"},
+     .help = "return at once, after the write, or after fdatasync (default: none)"},
     {.name = "hex",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct put_settings, hex),
-     .help = "KEY is given in hex"},
+     .help = "KEY is in hex"},
     {.name = "json",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct put_settings, json),
-     .help = "print answer, version and size as a JSON object"},
+     .help = "print the result, version and size as a JSON object"},
     {0},
 };
 
@@ -75,10 +75,11 @@ static enum gb_exit check_settings(const struct put_settings *settings)
 {
     int conditions = settings->if_absent + settings->if_present + (settings->if_version != 0);
     if (conditions > 1) {
-        return gb_say(GB_EXIT_USAGE, "put: give one of --if-absent, --if-present and --if-version");
+        return gb_say(GB_EXIT_USAGE,
+                      "put: use only one of --if-absent, --if-present and --if-version");
     }
     if (settings->meta != NULL && strlen(settings->meta) > GOBLIN_META_MAX) {
-        return gb_say(GB_EXIT_USAGE, "put: --meta has %zu bytes, at most %u are kept",
+        return gb_say(GB_EXIT_USAGE, "put: --meta is %zu bytes long; the limit is %u",
                       strlen(settings->meta), GOBLIN_META_MAX);
     }
     return GB_EXIT_OK;
@@ -126,7 +127,7 @@ static enum gb_exit report(const struct put_settings *settings, struct goblin_sl
     case GOBLIN_MISS:
         return gb_say(GB_EXIT_MISS, "'%s': not stored: there is no such object", text);
     case GOBLIN_EXISTS:
-        return gb_say(GB_EXIT_MISS, "'%s': not stored: there is one already, version %llu", text,
+        return gb_say(GB_EXIT_MISS, "'%s': not stored: it already exists, with version %llu", text,
                       (unsigned long long)version);
     default:
         return gb_say(GB_EXIT_MISS, "'%s': not stored: its version is %llu, not %llu", text,
@@ -225,9 +226,8 @@ const struct gb_verb gb_verbs_put = {
     .name = "put",
     .operands = "DIR KEY FILE|-",
     .summary = "Stores a file, or standard input, as one object",
-    .details =
-        "The object becomes visible when all of it has been read, never in part. Exit code 1\n"
-        "says that a condition did not hold.",
+    .details = "The object becomes visible atomically, once all of it has been read. Exit code 1\n"
+               "means that a condition was not met.",
     .options = put_options,
     .settings_bytes = sizeof(struct put_settings),
     .operands_least = 3,

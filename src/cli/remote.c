@@ -19,15 +19,14 @@ const struct gb_option gb_remote_options[] = {
      .kind = GB_OPTION_TEXT,
      .offset = offsetof(struct gb_client_server, address),
      .value = "ADDRESS",
-     .help = "ask the server at HOST:PORT (HTTP), https://HOST:PORT or /SOCKET"},
+     .help = "use the server at HOST:PORT (HTTP), https://HOST:PORT or /SOCKET"},
     GB_CLIENT_OPTIONS(0),
     {0},
 };
 
 enum gb_exit gb_remote_refuse(const char *verb, const char *option)
 {
-    return gb_say(GB_EXIT_USAGE, "%s: --%s is for a store that is opened, not for --server", verb,
-                  option);
+    return gb_say(GB_EXIT_USAGE, "%s: --%s cannot be used with --server", verb, option);
 }
 
 /* ---- one exchange -------------------------------------------------------------------------- */
@@ -101,13 +100,13 @@ static enum gb_exit say_status(const struct exchange *exchange, int status)
     case 404:
         return gb_say(GB_EXIT_MISS, "'%s': no such object", text);
     case 412:
-        return gb_say(GB_EXIT_MISS, "'%s': not stored: the condition does not hold", text);
+        return gb_say(GB_EXIT_MISS, "'%s': not stored: the condition was not met", text);
     case 416:
-        return gb_say(GB_EXIT_MISS, "'%s': no byte is in the range", text);
+        return gb_say(GB_EXIT_MISS, "'%s': the range is outside the object", text);
     default:
-        return gb_say(GB_EXIT_FAULT, "'%s': the server answers %d%s", text, status,
-                      status == 401 || status == 403 ? ": give a token that may, with --token-file"
-                                                     : "");
+        return gb_say(
+            GB_EXIT_FAULT, "'%s': the server returned %d%s", text, status,
+            status == 401 || status == 403 ? ": pass an authorized token with --token-file" : "");
     }
 }
 
@@ -408,7 +407,8 @@ static enum gb_exit ask_page(struct list *list, int *more)
     }
     *more = take_page(list, page);
     free(page);
-    return *more < 0 ? gb_say(GB_EXIT_FAULT, "%s: this is no list of keys", list->remote->address)
+    return *more < 0 ? gb_say(GB_EXIT_FAULT, "%s: the response is not a list of keys",
+                              list->remote->address)
                      : GB_EXIT_OK;
 }
 

@@ -19,28 +19,34 @@ struct gb_serve_cluster_settings {
 
 /* The rows of an option table; the settings `type_` has them as its member `cluster`. */
 #define GB_SERVE_CLUSTER_OPTIONS(type_)                                                            \
-    GB_OPTION_ROW(NAME, "cluster", type_, cluster.node.dir, "DIR",                                 \
-                  "run the cluster node that goblin cluster init made there"),                     \
-        GB_OPTION_ROW(LIST, "grpc", type_, cluster.grpc, "ADDRESS", "a node serves gRPC there"),   \
+    {.name = "cluster",                                                                            \
+     .kind = GB_OPTION_NAME,                                                                       \
+     .offset = offsetof(struct type_, cluster.node.dir),                                           \
+     .value = "DIR",                                                                               \
+     .topic = "Cluster",                                                                           \
+     .help = "run the node that goblin cluster init created in DIR"},                              \
+        GB_OPTION_ROW(LIST, "grpc", type_, cluster.grpc, "ADDRESS", "serve gRPC at this address"), \
         GB_OPTION_ROW(LIST, "grpc-tls", type_, cluster.grpc_tls, "ADDRESS",                        \
-                      "serve gRPC over TLS there; needs a --certificate"),                         \
+                      "serve gRPC over TLS; needs --certificate"),                                 \
         GB_OPTION_ROW(NAME, "grpc-client-ca", type_, cluster.grpc_ca_file, "FILE",                 \
-                      "require client certificates from this CA there (none)"),                    \
+                      "require TLS client certificates from this CA (default: off)"),              \
         GB_OPTION_ROW(NAME, "grpc-tokens", type_, cluster.grpc_tokens_file, "FILE",                \
-                      "who may read, write and administer by gRPC (everybody)"),                   \
+                      "require bearer tokens listed in FILE (default: open access)"),              \
         GB_OPTION_ROW(NAME, "peer-listen", type_, cluster.node.peer_listen, "ADDRESS",             \
-                      "where to accept other nodes (this member's peer address)"),                 \
+                      "accept other nodes here (default: this member's peer address)"),            \
         GB_OPTION_ROW(NAME, "peer-cert", type_, cluster.node.peer_cert, "FILE",                    \
                       "this node's certificate for mutual TLS between nodes"),                     \
-        GB_OPTION_ROW(NAME, "peer-key", type_, cluster.node.peer_key, "FILE", "its private key"),  \
+        GB_OPTION_ROW(NAME, "peer-key", type_, cluster.node.peer_key, "FILE",                      \
+                      "this node's private key"),                                                  \
         GB_OPTION_ROW(NAME, "peer-ca", type_, cluster.node.peer_ca, "FILE",                        \
                       "the CA of all nodes' certificates"),                                        \
         GB_OPTION_ROW(FLAG, "peer-plain", type_, cluster.node.peer_plain, NULL,                    \
                       "allow peer traffic without TLS beyond loopback"),                           \
         GB_OPTION_ROW(CHOICE, "leader-reads", type_, cluster.leader_reads, "quorum|lease",         \
-                      "confirm each read with a majority, or rely on clocks (quorum)"),            \
+                      "confirm each read with a majority, or rely on clocks (default: quorum)"),   \
         GB_OPTION_LIMITED(DURATION, "election-timeout", type_, cluster.election_ms, 100, 60000,    \
-                          "TIME", "start an election after so long without a leader (1s)")
+                          "TIME",                                                                  \
+                          "start an election after this long without a leader (default: 1s)")
 
 /* Refuses options of a node without --cluster, and --cluster in a build without support. */
 int gb_serve_cluster_check(const struct gb_serve_cluster_settings *settings,

@@ -22,7 +22,7 @@ static int add_certificate(struct gb_serve_http *http, const char *text, struct 
 {
     const char *colon = strchr(text, ':');
     if (colon == NULL || colon == text || colon[1] == '\0' || strchr(colon + 1, ':') != NULL) {
-        return gb_explain_option(error, "--certificate %s: give CHAIN:KEY: two files", text);
+        return gb_explain_option(error, "--certificate %s: expected two files, as CHAIN:KEY", text);
     }
     struct gb_certs_files *files = &http->certificates[http->options.certificate_count++];
     files->chain = keep(http, text, (size_t)(colon - text));
@@ -35,7 +35,7 @@ static int add_rule(struct gb_serve_http *http, const char *text, struct goblin_
     const char *slash = strchr(text, '/');
     const char *sign = slash == NULL ? NULL : strchr(slash, '=');
     if (sign == NULL) {
-        return gb_explain_option(error, "--http-map %s: give [HOST]/PATH=KEY", text);
+        return gb_explain_option(error, "--http-map %s: expected [HOST]/PATH=KEY", text);
     }
     struct gb_http_rule *rule = &http->rules[http->options.rule_count++];
     rule->host = slash == text ? NULL : keep(http, text, (size_t)(slash - text));

@@ -15,47 +15,48 @@ const struct gb_option gb_session_options[] = {
      .offset = offsetof(struct gb_session_settings, memory_bytes),
      .value = "SIZE",
      .least = 8 * GB_MIB,
-     .help = "RAM for the store, everything included (256M)"},
+     .help = "total memory limit (default: 256M)"},
     {.name = "io",
      .kind = GB_OPTION_CHOICE,
      .offset = offsetof(struct gb_session_settings, io),
      .value = "auto|uring|sync",
-     .help = "how to talk to the device (auto)"},
+     .help = "I/O interface (default: auto)"},
     {.name = "caching",
      .kind = GB_OPTION_CHOICE,
      .offset = offsetof(struct gb_session_settings, caching),
      .value = "direct|buffered",
-     .help = "past the page cache, or through it (direct)"},
+     .help = "bypass the page cache or use it (default: direct)"},
     {.name = "heads-dir",
      .kind = GB_OPTION_TEXT,
      .offset = offsetof(struct gb_session_settings, heads_dir),
      .value = "DIR",
-     .help = "where the resident bytes are kept between runs"},
+     .help = "save resident bytes here at close, for a faster warm-up"},
     {.name = "residency",
      .kind = GB_OPTION_CHOICE,
      .offset = offsetof(struct gb_session_settings, residency),
      .value = "adaptive|fixed",
-     .help = "what stays in RAM: what pays most, or equal heads (adaptive)"},
+     .help =
+         "keep the most useful bytes in RAM, or equal heads of all objects (default: adaptive)"},
     {.name = "degraded",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct gb_session_settings, degraded),
-     .help = "in store mode: open without missing drives or segments"},
+     .help = "in store mode, open even if drives or segments are missing"},
     {.name = "admit",
      .kind = GB_OPTION_CHOICE,
      .offset = offsetof(struct gb_session_settings, admit),
      .value = "all|second",
-     .help = "what a cache writes: all, or what is asked for again (all)"},
+     .help = "a cache writes all values, or only those read after their put (default: all)"},
     {.name = "write-budget",
      .kind = GB_OPTION_SIZE,
      .offset = offsetof(struct gb_session_settings, write_budget_day_bytes),
      .value = "SIZE",
      .least = GB_MIB,
-     .help = "the most a cache writes to its drives in a day (no limit)"},
+     .help = "most bytes a cache writes to its drives per day (default: no limit)"},
     {.name = "log",
      .kind = GB_OPTION_CHOICE,
      .offset = offsetof(struct gb_session_settings, log),
      .value = "error|warn|info",
-     .help = "what of the library's log to show (warn)"},
+     .help = "log level (default: warn)"},
     {0},
 };
 
@@ -82,7 +83,7 @@ static int split_dirs(struct gb_session *session, struct goblin_error *error)
     }
     for (char *rest = session->dirs_text, *dir; (dir = strsep(&rest, ",")) != NULL;) {
         if (dir[0] == '\0') {
-            return gb_explain_option(error, "'%s': a directory's name is empty", session->name);
+            return gb_explain_option(error, "'%s': a directory name is empty", session->name);
         }
         if (session->dir_count == GB_SESSION_DIRS_MAX) {
             return gb_explain_option(error, "'%s': at most %u directories", session->name,
@@ -146,17 +147,44 @@ static const char *open_remedy(int fault)
 {
     switch (fault) {
     case -ENOENT:
-        return ": goblin init DIR --size SIZE";
+        return " with goblin init DIR --size SIZE";
     case GOBLIN_ENOTSTORE:
-        return ": check the name, or give init an empty directory";
+        return ". Check the path, or run goblin init on an empty directory";
     default:
         return "";
     }
 }
 
+struct goblin_error gb_session_name_flag(int fault, const struct goblin_error *error,
+                                         const char *size_flag)
+{
+    static const char opening[] = "open store: ";
+    const struct {
+        const char *field;
+        const char *flag;
+    } names[] = {
+        {"size_bytes", size_flag}, {"segment_bytes", "--segment"},
+        {"lanes", "--lanes"},      {"memory_bytes", "--memory"},
+        {"admit", "--admit"},      {"write_budget_day_bytes", "--write-budget"},
+    };
+    struct goblin_error named = *error;
+    const char *text = error->text;
+    if (strncmp(text, opening, strlen(opening)) == 0) {
+        text += strlen(opening);
+    }
+    size_t len = strcspn(text, " :");
+    for (size_t i = 0; fault == GOBLIN_EOPTION && i < sizeof(names) / sizeof(names[0]); i++) {
+        if (strlen(names[i].field) == len && strncmp(text, names[i].field, len) == 0) {
+            gb_explain_set(&named, "%s%s", names[i].flag, text + len);
+        }
+    }
+    return named;
+}
+
 enum gb_exit gb_session_say_open(int fault, const struct goblin_error *error)
 {
-    return gb_say(fault == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "%s%s", error->text,
+    const struct goblin_error named = gb_session_name_flag(fault, error, "--size");
+    return gb_say(fault == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "%s%s", named.text,
                   open_remedy(fault));
 }
 
@@ -187,17 +215,16 @@ static const char *remedy(int fault)
 {
     switch (fault) {
     case -ENOSPC:
-        return "; the store is full, or values being written take half of it: remove objects, or "
-               "make a larger one";
+        return "; the store is full, or unfinished uploads take half of it: remove objects or "
+               "create a larger store";
     case -EDQUOT:
-        return "; the write budget of the day is spent for now: try later, or give --write-budget "
-               "more";
+        return "; the daily write budget is used up: try later or increase --write-budget";
     case -ENOMEM:
-        return "; give --memory more";
+        return "; increase --memory";
     case GOBLIN_ETOOBIG:
-        return "; make a larger store with init --size";
+        return "; create a larger store with goblin init --size";
     case GOBLIN_ECORRUPT:
-        return "; see what is damaged with goblin check";
+        return "; run goblin check to find the damage";
     case GOBLIN_ESIZE:
         return "; the source changed while it was being read";
     default:

@@ -67,4 +67,8 @@ enum gb_exit gb_session_close(struct gb_session *session, enum gb_exit code);
 enum gb_exit gb_session_say(const struct gb_session *session, const char *doing,
                             const struct goblin_slice *key, int fault);
 
+/* `error`, with the option that the library rejected named by its flag instead of its field. */
+struct goblin_error gb_session_name_flag(int fault, const struct goblin_error *error,
+                                         const char *size_flag);
+
 #endif

@@ -24,26 +24,26 @@ static const struct gb_option init_options[] = {
      .offset = offsetof(struct init_settings, size_bytes),
      .value = "SIZE",
      .least = 1,
-     .help = "disk for the whole store, all drives together (required)"},
+     .help = "total disk space over all drives (required)"},
     {.name = "segment",
      .kind = GB_OPTION_SIZE,
      .offset = offsetof(struct init_settings, segment_bytes),
      .value = "SIZE",
      .least = GB_MIB,
      .most = GB_GIB,
-     .help = "size of a segment, a power of two (chosen from the size)"},
+     .help = "segment size, a power of two (default: chosen from the store's size)"},
     {.name = "lanes",
      .kind = GB_OPTION_COUNT,
      .offset = offsetof(struct init_settings, lanes),
      .value = "N",
      .least = 1,
      .most = 16,
-     .help = "independent append streams (4)"},
+     .help = "independent append streams (default: 4)"},
     {.name = "mode",
      .kind = GB_OPTION_CHOICE,
      .offset = offsetof(struct init_settings, mode),
      .value = "cache|store",
-     .help = "when full, drop the oldest objects, or refuse writes (cache)"},
+     .help = "when full, a cache evicts and a store refuses writes (default: cache)"},
     {0},
 };
 
@@ -52,7 +52,7 @@ static enum gb_exit run_init(const struct gb_verb_call *call)
     const struct init_settings *init = call->settings;
     const char *name = call->operands[0];
     if (init->size_bytes == 0) {
-        return gb_say(GB_EXIT_USAGE, "init: say how much disk the store may use: --size 100G");
+        return gb_say(GB_EXIT_USAGE, "init: --size is required, for example --size 100G");
     }
     struct gb_session session;
     struct goblin_error error = {{0}};
@@ -60,7 +60,8 @@ static enum gb_exit run_init(const struct gb_verb_call *call)
                                      &(struct goblin_options){.read_only = true}, &error);
     if (result == GOBLIN_OK) {
         (void)gb_session_close(&session, GB_EXIT_OK);
-        return gb_say(GB_EXIT_FAULT, "%s: there is a store already; goblin clear empties it", name);
+        return gb_say(GB_EXIT_FAULT, "%s: a store already exists here; goblin clear empties it",
+                      name);
     }
     if (result != -ENOENT) {
         return gb_session_say_open(result, &error);
@@ -79,9 +80,10 @@ static enum gb_exit run_init(const struct gb_verb_call *call)
 const struct gb_verb gb_verbs_init = {
     .name = "init",
     .operands = "DIR[,DIR2...]",
-    .summary = "Makes a store in an empty or absent directory",
-    .details = "A directory that holds anything else is refused and never touched. Give one\n"
-               "directory per drive.",
+    .summary = "Creates a store in an empty or new directory",
+    .details =
+        "Use one directory per drive. A directory that holds other files is refused and left\n"
+        "unchanged.",
     .options = init_options,
     .settings_bytes = sizeof(struct init_settings),
     .operands_least = 1,
@@ -136,9 +138,6 @@ static void format_value(char *text, const char *name, uint64_t value)
 {
     if (ends_in(name, "_bytes")) {
         (void)gb_units_format_size(text, GB_UNITS_TEXT, value);
-    } else if (ends_in(name, "_permille")) {
-        (void)snprintf(text, GB_UNITS_TEXT, "%llu.%03llu", (unsigned long long)value / 1000,
-                       (unsigned long long)value % 1000);
     } else {
         (void)gb_units_format_count(text, GB_UNITS_TEXT, value);
     }
@@ -182,7 +181,7 @@ static enum gb_exit run_stats(const struct gb_verb_call *call)
 const struct gb_verb gb_verbs_stats = {
     .name = "stats",
     .operands = "DIR",
-    .summary = "Prints what a store holds: objects, disk and memory",
+    .summary = "Prints a store's statistics: objects, disk and memory",
     .options = stats_options,
     .settings_bytes = sizeof(struct stats_settings),
     .operands_least = 1,
@@ -201,7 +200,7 @@ static const struct gb_option clear_options[] = {
     {.name = "yes",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct clear_settings, yes),
-     .help = "really do it (required)"},
+     .help = "confirm the removal (required)"},
     {0},
 };
 
@@ -210,7 +209,7 @@ static enum gb_exit run_clear(const struct gb_verb_call *call)
     const struct clear_settings *settings = call->settings;
     const char *name = call->operands[0];
     if (!settings->yes) {
-        return gb_say(GB_EXIT_USAGE, "clear: this removes every object in %s; add --yes to do it",
+        return gb_say(GB_EXIT_USAGE, "clear: this removes every object in %s; add --yes to confirm",
                       name);
     }
     struct gb_session session;

@@ -26,8 +26,7 @@ static int parse_hex(const char *text, size_t len, unsigned char *storage,
         int high = hex_digit(text[2 * i]);
         int low = hex_digit(text[2 * i + 1]);
         if (high < 0 || low < 0) {
-            return gb_explain_option(error, "key %.64s: not hex; leave --hex away for a plain key",
-                                     text);
+            return gb_explain_option(error, "key %.64s: not hex; omit --hex for a plain key", text);
         }
         storage[i] = (unsigned char)(high << 4 | low);
     }
@@ -158,7 +157,7 @@ int gb_text_parse_range(const char *text, struct gb_text_range *range, struct go
     char first[GB_UNITS_TEXT];
     const char *dash = strchr(text, '-');
     if (dash == NULL || (size_t)(dash - text) >= sizeof(first)) {
-        return gb_explain_option(error, "range %.64s: give A-B, A- or -N", text);
+        return gb_explain_option(error, "range %.64s: expected A-B, A- or -N", text);
     }
     memcpy(first, text, (size_t)(dash - text));
     first[dash - text] = '\0';
@@ -168,10 +167,10 @@ int gb_text_parse_range(const char *text, struct gb_text_range *range, struct go
         return gb_explain_option(error, "range %.64s: %s is not a size", text, first);
     }
     if ((last[0] != '\0' || range->suffix) && gb_units_parse_size(last, &range->last) != 0) {
-        return gb_explain_option(error, "range %.64s: give A-B, A- or -N", text);
+        return gb_explain_option(error, "range %.64s: expected A-B, A- or -N", text);
     }
     if (range->suffix && range->last == 0) {
-        return gb_explain_option(error, "range %.64s: the last 0 bytes are none", text);
+        return gb_explain_option(error, "range %.64s: the range is empty", text);
     }
     if (!range->suffix && range->last < range->first) {
         return gb_explain_option(error, "range %.64s: ends before it starts", text);

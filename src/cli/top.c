@@ -35,14 +35,14 @@ static const struct gb_option top_options[] = {
     {.name = "once",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct top_settings, once),
-     .help = "print what there was since the server started, and end"},
+     .help = "print averages since the server started, and exit"},
     {.name = "interval",
      .kind = GB_OPTION_DURATION,
      .offset = offsetof(struct top_settings, period_ms),
      .value = "TIME",
      .least = 100,
      .most = 3600000,
-     .help = "between two looks (2s)"},
+     .help = "time between updates (default: 2s)"},
     GB_CLIENT_OPTIONS(offsetof(struct top_settings, server)),
     {0},
 };
@@ -199,7 +199,7 @@ static enum gb_exit run_top(const struct gb_verb_call *call)
     } else if (settings.once) {
         gb_topview_write(stdout, screen.address, screen.samples[1], NULL, 0);
     } else if (isatty(STDIN_FILENO) == 0 || isatty(STDOUT_FILENO) == 0) {
-        code = gb_say(GB_EXIT_USAGE, "top: this is no terminal: give --once");
+        code = gb_say(GB_EXIT_USAGE, "top: the output is not a terminal; use --once");
     } else {
         result = open_screen(&screen);
         if (result == GOBLIN_OK) {
@@ -216,10 +216,9 @@ static enum gb_exit run_top(const struct gb_verb_call *call)
 const struct gb_verb gb_verbs_top = {
     .name = "top",
     .operands = "ADDRESS",
-    .summary = "Shows live what a server does",
+    .summary = "Shows a server's activity live",
     .details =
-        "ADDRESS is where it serves HTTP: HOST:PORT, https://HOST:PORT, or the path of a unix "
-        "socket.",
+        "ADDRESS is the server's HTTP address: HOST:PORT, https://HOST:PORT or a socket path.",
     .options = top_options,
     .settings_bytes = sizeof(struct top_settings),
     .operands_least = 1,

@@ -98,7 +98,7 @@ static void put_room(const struct view *view)
             gb_topview_value(now, "goblin_memory_budget_bytes"));
     put_bar(view, "network", gb_topview_value(now, "goblin_server_network_bytes"),
             gb_topview_value(now, "goblin_server_network_budget_bytes"));
-    (void)fputs("memory by owner:", view->out);
+    (void)fputs("memory by component:", view->out);
     for (size_t i = 0; i < sizeof(owners) / sizeof(owners[0]); i++) {
         char series[SERIES_BYTES];
         char text[GB_UNITS_TEXT];

@@ -97,7 +97,7 @@ static void keep_disk(struct goblin *store)
     uint64_t ahead = gb_max(each * store->lane_count, gb_reclaim_target(store));
     int prepared = gb_segments_prepare(&store->segments, (uint32_t)ahead);
     if (prepared < 0) {
-        gb_store_log(store, GOBLIN_LOG_ERROR, "making segments ahead failed: %s",
+        gb_store_log(store, GOBLIN_LOG_ERROR, "preallocating segments failed: %s",
                      goblin_strerror(prepared));
     }
     gb_expire_some(store);

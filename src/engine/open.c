@@ -75,8 +75,8 @@ static int build_segments(struct goblin *store, struct goblin_error *error)
     store->segments.tally = &store->tally;
     if (store->segments.count > gb_descriptors_most()) {
         gb_store_log(store, GOBLIN_LOG_INFO,
-                     "%u segments, and by RLIMIT_NOFILE %u may be open at once: their files are "
-                     "opened as they are needed",
+                     "the store has %u segments, but RLIMIT_NOFILE allows %u open at once: segment "
+                     "files are opened on demand",
                      store->segments.count, gb_descriptors_most());
     }
     return 0;
@@ -97,8 +97,8 @@ static int build_lanes(struct goblin *store, struct goblin_error *error)
     uint64_t spent = blocks + atomic_load(&store->budget.other);
     if (spent > store->budget.total / 2) {
         gb_explain_set(error,
-                       "memory of %llu bytes: %llu go to write buffers and tables; give at least "
-                       "twice that, or fewer lanes",
+                       "memory of %llu bytes is too small: write buffers and tables take %llu; "
+                       "allow at least twice that, or use fewer lanes",
                        (unsigned long long)store->budget.total, (unsigned long long)spent);
         return GOBLIN_EOPTION;
     }
@@ -222,7 +222,7 @@ static int begin_epoch(struct goblin *store, const struct gb_refusals *refusals,
         passage.floor = gb_store_next_sequence(store);
         int rc = gb_checkpoint_write(store, GB_CHECKPOINT_OPENING);
         if (rc < 0) {
-            gb_explain_set(error, "a checkpoint after a loss: %s", goblin_strerror(rc));
+            gb_explain_set(error, "writing a checkpoint after data loss: %s", goblin_strerror(rc));
             return rc;
         }
     }
@@ -237,8 +237,8 @@ static void warn_of_buffering(const struct goblin *store)
         if (!store->drives[i].direct && !store->drives[i].missing &&
             store->options.caching == GOBLIN_CACHING_DIRECT) {
             gb_store_log(store, GOBLIN_LOG_WARN,
-                         "%s: the file system refuses direct I/O; the page cache is used, which "
-                         "`memory` does not bound",
+                         "%s: the file system does not support direct I/O; using the page cache, "
+                         "which the memory limit does not cover",
                          store->drives[i].dir);
         }
     }

@@ -12,6 +12,7 @@
 #include "base/bits.h"
 #include "base/clock.h"
 #include "base/explain.h"
+#include "base/units.h"
 #include "server/backend/replicated.h"
 #include "server/conn/conn.h"
 #include "server/loop/listen.h"
@@ -61,12 +62,15 @@ int gb_server_check(const struct gb_server_options *options, struct goblin_error
     int rc = GOBLIN_OK;
     const uint64_t network = server->limits.set.network_bytes;
     if (network >= server->options.memory_bytes) {
-        gb_explain_set(
-            error, "the network budget of %llu bytes leaves nothing of %llu bytes of memory",
-            (unsigned long long)network, (unsigned long long)server->options.memory_bytes);
+        char network_text[GB_UNITS_TEXT];
+        char memory_text[GB_UNITS_TEXT];
+        gb_explain_set(error, "--network-memory %s leaves nothing of --memory %s for the store",
+                       gb_units_format_size_exact(network_text, sizeof(network_text), network),
+                       gb_units_format_size_exact(memory_text, sizeof(memory_text),
+                                                  server->options.memory_bytes));
         rc = GOBLIN_EOPTION;
     } else if (options->listen_count == 0) {
-        gb_explain_set(error, "no address to listen at");
+        gb_explain_set(error, "no address to listen on");
         rc = GOBLIN_EOPTION;
     }
     for (size_t i = 0; rc == GOBLIN_OK && i < options->listen_count; i++) {

@@ -53,7 +53,7 @@ done
 expect 0 check store
 [ "$(wc -l <out)" -eq 2 ] || fail "a sound store gave '$(cat out)'"
 expect 2 check store --yes
-grep -qF 'give both' err || fail "--yes alone said '$(cat err)'"
+grep -qF 'requires --repair' err || fail "--yes alone said '$(cat err)'"
 
 flip store/GOBLIN 50
 flip store/CHECKPOINT 5000
@@ -61,19 +61,19 @@ flip store/00000000.seg $((1048576 - 4096 + 60))
 flip store/00000001.seg 4100
 : >store/strange
 expect 1 check store
-prints '^damaged: identity: store/GOBLIN: one of the two identity blocks does not verify$'
+prints '^damaged: identity: store/GOBLIN: one of the two superblock copies is corrupt$'
 prints '^damaged: checkpoint: store/CHECKPOINT: '
 prints '^damaged: summary: store/00000000.seg: '
 prints '^damaged: record: store/00000001.seg: '
 prints '^harmless: file: store/strange: '
 prints '^    at store/00000001.seg, offset 4096$'
-prints '^    it means: '
-prints '^    a repair writes both anew$'
-prints '^    a repair can do nothing about it$'
+prints '^    effect: '
+prints '^    a repair rewrites both copies$'
+prints '^    a repair cannot fix this$'
 prints '^0 bad, 0 of them removed; '
-prints '^4 damaged, 1 harmless findings besides; --repair mends what can be mended$'
+prints '^4 damaged, 1 harmless findings; run again with --repair to fix what can be fixed$'
 expect 1 check store --json
-for text in '"part": "identity"' '"state": "found"' '"harmless": true' '"repair": "writes both anew"' \
+for text in '"part": "identity"' '"state": "found"' '"harmless": true' '"repair": "rewrites both copies"' \
     '"damaged": 4,' '"unrepaired": 0,'; do
     grep -qF -- "$text" out || fail "--json printed '$(cat out)', not '$text'"
 done
@@ -82,7 +82,7 @@ for text in '"repairs": [' '"state": "repaired"' '"repaired": 4,' '"unrepaired":
     grep -qF -- "$text" out || fail "--repair --json printed '$(cat out)', not '$text'"
 done
 expect 0 check store
-prints '^0 damaged, 1 harmless findings besides; '
+prints '^0 damaged, 1 harmless findings; '
 rm store/strange
 expect 0 check store
 all_there store 30
@@ -101,7 +101,7 @@ all_there one,two 5 --degraded
 expect 0 put one,two new value.1 --degraded
 mv away one
 expect 3 get one,two key/1
-grep -qF 'missed an opening' err || fail "with a stale drive it said '$(cat err)'"
+grep -qF 'is stale' err || fail "with a stale drive it said '$(cat err)'"
 expect 1 check one,two --repair
 prints '^not repaired: drive: one$'
 expect 1 check one,two --repair --yes

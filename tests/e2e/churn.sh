@@ -136,8 +136,8 @@ refuses() { # exit code, text, flags...
     holds err "$text"
     nothing_left
 }
-refuses 2 '--engines: "nosuch" is no engine' --engines goblin,nosuch
-refuses 2 '"control" keeps no values' --engines control
+refuses 2 '--engines: "nosuch" is not a valid engine' --engines goblin,nosuch
+refuses 2 '"control" stores no values' --engines control
 refuses 2 'fewer --rounds' --rounds 2
 refuses 2 '--fill "2"' --fill 2
 refuses 1 '--rocksdb-lib' --rocksdb-lib ./nosuch.so --engines rocksdb

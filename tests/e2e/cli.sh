@@ -50,42 +50,46 @@ make_file() { # name, bytes
 }
 
 # ---- usage ---------------------------------------------------------------------------------------
-expect 2 'usage: goblin VERB' goblin
-expect 2 'gte: no such verb; goblin help lists them' goblin gte
+expect 2 'usage: goblin COMMAND' goblin
+expect 2 'gte: no such command; goblin help lists them' goblin gte
 expect 2 '--nonsense: no such option' goblin --nonsense
 expect 2 'put: too few operands; usage: goblin put DIR KEY FILE|-' goblin put store key
 expect 2 'get: too many operands' goblin get store key more
-expect 2 '--memory 1M: at least 8M' goblin get store key --memory 1M
+expect 2 '--memory 1M: must be at least 8M' goblin get store key --memory 1M
 expect 2 '--io fast: give one of auto|uring|sync' goblin get store key --io fast
 expect 2 '--caching none: give one of direct|buffered' goblin get store key --caching none
 expect 2 '--admit never: give one of all|second' goblin get store key --admit never
-expect 2 '--write-budget 10K: at least 1M' goblin get store key --write-budget 10K
-expect 2 "'store,': a directory's name is empty" goblin get store, key
+expect 2 '--write-budget 10K: must be at least 1M' goblin get store key --write-budget 10K
+expect 2 "'store,': a directory name is empty" goblin get store, key
 expect 0 '' goblin help
 expect 0 '' goblin help put
 expect 0 '' goblin put --help
-expect 2 'nothing: no such verb' goblin help nothing
+expect 2 'nothing: no such command' goblin help nothing
 expect 0 '' goblin version
 [[ $(cat out) =~ ^goblin\ [0-9]+\.[0-9]+\.[0-9]+$ ]] || fail "version prints '$(cat out)'"
 
 # ---- init: a typing error must never erase anything ---------------------------------------------
-expect 2 'say how much disk the store may use' goblin init store
+expect 2 'init: --size is required' goblin init store
 expect 2 '--size huge: give a size such as 64M or 1.5G' goblin init store --size huge
-expect 2 '--segment 1K: at least 1M' goblin init store --size 64M --segment 1K
-expect 2 '--lanes 17: at most 16' goblin init store --size 64M --lanes 17
+expect 2 'goblin: --size 1K: must be between 8M and 1P' goblin init store --size 1K
+expect 2 'goblin: --segment 3M: must be a power of two' goblin init store --size 64M --segment 3M
+expect 2 'goblin: --size: too small' goblin init store --size 64M --segment 32M
+expect 2 'serve: --store-size 1K: must be between' goblin serve --store store --store-size 1K --check-config
+expect 2 '--segment 1K: must be at least 1M' goblin init store --size 64M --segment 1K
+expect 2 '--lanes 17: must be at most 16' goblin init store --size 64M --lanes 17
 expect 2 '--mode both: give one of cache|store' goblin init store --size 64M --mode both
 expect 2 'segment' goblin init store --size 64M --segment 3M
 [ ! -e store ] || fail 'a refused init left something'
 mkdir mine && echo precious >mine/file
-expect 3 'neither empty nor a Goblin store; nothing was touched: check' goblin init mine --size 64M
+expect 3 'neither empty nor a Goblin store; nothing was changed. Check' goblin init mine --size 64M
 expect 3 'neither empty nor a Goblin store' goblin put mine key mine/file
 expect 3 'neither empty nor a Goblin store' goblin clear mine --yes
 [ "$(ls mine) $(cat mine/file)" = 'file precious' ] || fail 'a directory was touched'
-expect 3 'no store here; make one first: goblin init' goblin put absent key mine/file
-expect 3 'no store here; make one first: goblin init' goblin ls absent
+expect 3 'no store here; create one first with goblin init' goblin put absent key mine/file
+expect 3 'no store here; create one first with goblin init' goblin ls absent
 [ ! -e absent ] || fail 'put made a directory'
 expect 0 '' goblin init store --size 1G --segment 4M --lanes 2 --memory 32M
-expect 3 'there is a store already' goblin init store --size 1G
+expect 3 'a store already exists' goblin init store --size 1G
 mkdir empty
 expect 0 '' goblin init empty --size 64M
 expect 0 '' goblin ls empty
@@ -141,7 +145,7 @@ range 2999990-9999999999 2999990 10
 range -1G 0 3000000
 expect 1 'has 3000000 bytes, the range starts at 3000000' goblin get store file --range 3000000-
 expect 2 'ends before it starts' goblin get store file --range 9-5
-expect 2 'give A-B, A- or -N' goblin get store file --range 9
+expect 2 'expected A-B, A- or -N' goblin get store file --range 9
 expect 1 'no such object' goblin get store nothing --range -5
 
 # ---- keys of any bytes ---------------------------------------------------------------------------
@@ -181,16 +185,16 @@ expect 0 '' goblin get store meta
 same out value
 expect 0 '' goblin get store file --meta
 [ ! -s out ] || fail 'an object without metadata has some'
-expect 2 '--flags 4294967296: at most 4294967295' goblin put store meta value --flags 4294967296
-expect 2 '--meta has 4097 bytes, at most 4096' \
+expect 2 '--flags 4294967296: must be at most 4294967295' goblin put store meta value --flags 4294967296
+expect 2 '--meta is 4097 bytes long; the limit is 4096' \
     goblin put store meta value --meta "$(printf '%04097d' 0)"
-expect 2 'give it without --meta' goblin get store meta --meta --range 0-1
+expect 2 'cannot be used with --meta' goblin get store meta --meta --range 0-1
 
 # ---- conditions ----------------------------------------------------------------------------------
 version_of() {
     goblin stat store "$1" --json | sed -n 's/.*"version": \([0-9]*\).*/\1/p'
 }
-expect 1 'there is one already' goblin put store meta mine/file --if-absent
+expect 1 'it already exists' goblin put store meta mine/file --if-absent
 expect 1 'there is no such object' goblin put store nothing mine/file --if-present
 expect 1 'there is no such object' goblin put store nothing mine/file --if-version 1
 expect 0 '' goblin put store fresh mine/file --if-absent
@@ -200,7 +204,7 @@ expect 1 "its version is $version, not $((version + 1000))" \
     goblin put store fresh value --if-version $((version + 1000))
 expect 0 '' goblin put store fresh value --if-version "$version"
 expect 1 "not $version" goblin put store fresh value --if-version "$version"
-expect 2 'give one of --if-absent' goblin put store fresh value --if-absent --if-present
+expect 2 'use only one of --if-absent' goblin put store fresh value --if-absent --if-present
 expect 0 '' goblin get store fresh
 same out value
 
@@ -217,8 +221,8 @@ expect 0 '' goblin touch store brief fresh --ttl 1ms --durability written
 expect 1 'no such object' goblin stat store brief
 expect 1 "'fresh': no such object" goblin get store fresh
 expect 1 "'fresh': no such object" goblin touch store fresh --ttl 1h
-expect 2 'give one of --ttl TIME and --forever' goblin touch store meta
-expect 2 'give one of --ttl TIME and --forever' goblin touch store meta --ttl 1h --forever
+expect 2 'use exactly one of --ttl TIME and --forever' goblin touch store meta
+expect 2 'use exactly one of --ttl TIME and --forever' goblin touch store meta --ttl 1h --forever
 expect 1 "'nothing': no such object" goblin rm store nothing meta
 expect 1 "'meta': no such object" goblin get store meta
 expect 0 '' goblin rm store pipe/0 pipe/1 --durability synced
@@ -246,7 +250,7 @@ prints 73697a652f30
 goblin ls store -U | LC_ALL=C sort | cmp - all || fail 'ls --unsorted lists others'
 goblin ls store -U --prefix size/ --from size/4 --to size/5 | LC_ALL=C sort >out
 grep '^size/4' all >wanted && same out wanted
-expect 2 '--reverse and --unsorted exclude each other' goblin ls store -U -r
+expect 2 '--reverse cannot be used with --unsorted' goblin ls store -U -r
 expect 2 'ls: ' goblin ls store --from 0g --hex
 expect 2 'ls: ' goblin ls store --prefix ''
 expect 0 '' goblin ls store --from zzz
@@ -282,7 +286,7 @@ exec 9>hold
 head -c 300000 value >&9
 for verb in 'put store other value' 'get store file' 'ls store' 'rm store file' 'stats store'; do
     read -ra words <<<"$verb"
-    expect 3 'the store is open in another process; stop that one' goblin "${words[@]}"
+    expect 3 'the store is open in another process; stop that process' goblin "${words[@]}"
 done
 exec 9>&-
 wait $holder || fail 'the holder failed'
@@ -300,7 +304,7 @@ make_file tree/a/b/one 1048576
 echo spaced >'tree/with space/x y'
 ln -s empty tree/link
 expect 0 '' goblin load store tree --workers 3 --prefix t/ --memory 32M
-grep -qE '^loaded 204 objects, 7.68 MiB .*; 0 were there, 1 are no regular files, 0 failed$' out ||
+grep -qE '^loaded 204 objects, 7.68 MiB .*; 0 already existed, 1 were not regular files, 0 failed$' out ||
     fail "load printed '$(cat out)'"
 (cd tree && find . -type f -printf '%P\n') >names
 while read -r name; do
@@ -340,7 +344,7 @@ prints 'bad: victim: stored bytes do not match their checksum'
 grep -qE '^bad: small: ' out || fail "check found '$(cat out)'"
 expect 1 'stored bytes do not match' goblin check damaged --json
 grep -qF '"bad_objects": 2' out || fail "check --json found '$(cat out)'"
-expect 3 'see what is damaged with goblin check' goblin get damaged victim -o copy2
+expect 3 'run goblin check to find the damage' goblin get damaged victim -o copy2
 [ ! -e copy2 ] || fail 'a damaged object was written to a file'
 expect 1 'stored bytes do not match' goblin check damaged --repair
 grep -qE '^2 bad, 2 of them removed' out || fail "check --repair printed '$(cat out)'"
@@ -369,7 +373,7 @@ expect 0 '' goblin init thrifty --size 64M
 make_file large 4000000
 mkdir many
 for i in $(seq 12); do ln large "many/$i"; done
-expect 3 'the write budget of the day is spent' goblin load thrifty many --write-budget 64M
+expect 3 'the daily write budget is used up' goblin load thrifty many --write-budget 64M
 expect 0 '' goblin load thrifty many
 expect 0 '' goblin put thrifty small "$GOBLIN_SOURCE/README.md" --admit second
 expect 1 'no such object' goblin get thrifty small
@@ -381,7 +385,7 @@ expect 0 '' goblin put d1,d2 file value
 expect 0 '' goblin get d1,d2 file
 same out value
 goblin get d1 file >out 2>err && fail 'one drive of two opened'
-expect 2 'add --yes to do it' goblin clear store
+expect 2 'add --yes to confirm' goblin clear store
 expect 0 '' goblin get store file
 expect 0 '' goblin clear store --yes
 expect 0 '' goblin ls store

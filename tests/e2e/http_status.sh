@@ -42,7 +42,7 @@ for key in one two three; do
 done
 browse "$url/status"
 shows '3 objects'
-shows 'of 256 MiB of disk'
+shows 'of 256 MiB disk'
 for chart in rate tiers times memory; do
     shows "aria-label=\"$chart\""
 done
@@ -57,6 +57,6 @@ serve --http-tokens tokens
 expect 401 "http://$http/metrics"
 expect 200 "http://$http/status"
 browse "http://$http/status"
-shows 'the server answers 401'
+shows 'the server returned 401'
 shows '<form id="entry">'
 finish

@@ -82,7 +82,7 @@ for _ in $(seq 100); do
     sleep 0.05
 done
 grep -q 'tokens kept as they were.*line 1' server.log || fail "the log: $(cat server.log)"
-grep -q 'certificates kept as they were.*not the key of its certificate' server.log ||
+grep -q 'certificates kept as they were.*the key does not match its certificate' server.log ||
     fail "the log: $(cat server.log)"
 CA=three.pem secure 200 three.example /k
 
@@ -98,7 +98,7 @@ refuses() { # text, options...
 refuses 'line 1' --http-tokens tokens
 refuses 'absent: No such file' --http-tokens absent
 refuses 'needs a --certificate' --https 127.0.0.1:0
-refuses 'not the key of its certificate' --certificate two.pem:two.key
+refuses 'the key does not match its certificate' --certificate two.pem:two.key
 refuses 'two files' --certificate two.pem
 refuses '[HOST]/PATH=KEY' --http-map nothing
 finish

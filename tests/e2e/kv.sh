@@ -77,7 +77,7 @@ refuses() { # exit code, text, flags...
     holds err "$text"
     nothing_left
 }
-refuses 2 '--engines: "nosuch" is no engine' --engines goblin,nosuch
+refuses 2 '--engines: "nosuch" is not a valid engine' --engines goblin,nosuch
 refuses 2 'must fill' --steps readww
 refuses 1 '--rocksdb-lib' --rocksdb-lib ./nosuch.so
 refuses 1 'give less data' --keys 9G

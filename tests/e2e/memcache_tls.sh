@@ -112,7 +112,7 @@ for _ in $(seq 400); do
     grep -q 'certificates kept' server.log && break
     sleep 0.05
 done
-grep -q 'certificates kept as they were.*not the key of its certificate' server.log ||
+grep -q 'certificates kept as they were.*the key does not match its certificate' server.log ||
     fail "the log: $(tail server.log)"
 [ "$(shown "$tls" three.example)" = three.example ] || fail 'what is no good was taken'
 cp three.key two.key
@@ -145,7 +145,7 @@ good=(--memcache-tls 127.0.0.1:0 --certificate one.pem:one.key)
 "$GOBLIN" serve --check-config --store other "${good[@]}" --memcache-client-ca ours.pem ||
     fail 'good options are refused'
 refuses 'needs a --certificate' --memcache-tls 127.0.0.1:0
-refuses 'not the key of its certificate' --memcache-tls 127.0.0.1:0 --certificate one.pem:ours.key
+refuses 'the key does not match its certificate' --memcache-tls 127.0.0.1:0 --certificate one.pem:ours.key
 refuses 'absent' "${good[@]}" --memcache-client-ca absent
 refuses 'one.key' "${good[@]}" --memcache-client-ca one.key
 refuses 'needs a --memcache-tls' --memcache-client-ca ours.pem
@@ -165,7 +165,7 @@ start() { # options...
 }
 cat two.key two.pem >both.pem
 start -Z -l 127.0.0.1:0,notls:127.0.0.1:0 --test-clock -o ssl_chain_cert=both.pem,ssl_min_version=3,ssl_ciphers=ALL
-grep -q 'ssl_ciphers has no meaning here' server.log || fail "no warning: $(cat server.log)"
+grep -q 'ssl_ciphers is ignored' server.log || fail "no warning: $(cat server.log)"
 printf 'stats settings\r\nquit\r\n' | timeout 30 openssl s_client -connect "$tls" -quiet \
     -verify_quiet 2>/dev/null | tr -d '\r' >stats
 grep -qx 'STAT ssl_enabled yes' stats && grep -qx 'STAT ssl_min_version tlsv1.3' stats &&

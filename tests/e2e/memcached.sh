@@ -57,8 +57,8 @@ ask() { # port, what is sent, what must come back
 
 # As memcached's tests begin: any port, told by a file; memory, threads, verbosity.
 start -l 127.0.0.1 -p -1 -U 0 -m 64 -c 200 -t 2 -R 10 -b 64 -v -o modern,idle_timeout=60
-grep -q 'modern has no meaning' said || fail "no warning: $(cat said)"
-grep -q "values lie in $work/tmp/goblin-memcached-" said || fail "where is the store: $(cat said)"
+grep -q 'modern is ignored' said || fail "no warning: $(cat said)"
+grep -q "using the temporary store $work/tmp/goblin-memcached-" said || fail "where is the store: $(cat said)"
 ask "$port" 'set k 7 0 5\r\nhello\r\nget k\r\n' $'STORED\nVALUE k 7 5\nhello\nEND'
 ask "$port" "set big 0 0 1048577\r\n$(head -c 1048577 /dev/zero | tr '\0' x)\r\n" \
     'SERVER_ERROR object too large for cache'
@@ -84,7 +84,7 @@ stop
 # A file that memcached left at ext_path stays; the store lies beside it. Several: one per drive.
 echo extstore >theirs
 start -l 127.0.0.1:0 -m 16 -U 11211 -o "ext_path=$work/theirs:64M,ext_path=$work/second:64M"
-grep -q 'UDP is not served' said || fail "no warning: $(cat said)"
+grep -q 'UDP is not supported' said || fail "no warning: $(cat said)"
 ask "$port" 'set k 0 0 1\r\nx\r\n' STORED
 stop
 [ "$(cat theirs)" = extstore ] || fail 'the file of memcached was touched'
@@ -193,16 +193,16 @@ refuse 1 'Illegal suboption "nonsense"' -o nonsense
 refuse 1 'no such option' --nonsense
 refuse 1 'no such option' -q
 refuse 1 'needs a value' -p
-refuse 64 'not a value for --port' -p 70000
-refuse 64 'not a value for --udp-port' -U 70000
-refuse 64 'not a value for --max-item-size' -I 12
-refuse 1 'not a value for --conn-limit' -c 0
-refuse 1 'not a value for --threads' -t 0
-refuse 1 'not a value for --max-reqs-per-event' -R 0
+refuse 64 'not a valid value for --port' -p 70000
+refuse 64 'not a valid value for --udp-port' -U 70000
+refuse 64 'not a valid value for --max-item-size' -I 12
+refuse 1 'not a valid value for --conn-limit' -c 0
+refuse 1 'not a valid value for --threads' -t 0
+refuse 1 'not a valid value for --max-reqs-per-event' -R 0
 refuse 1 'Factor must be' -f 1
 refuse 1 'Chunk size must be' -n 0
 refuse 1 'ext_path=DIR:SIZE' -o ext_path=nowhere
-refuse 1 'in seconds' -o idle_timeout
+refuse 1 'a number of seconds' -o idle_timeout
 refuse 1 'authentication file' -Y "$work/none"
 refuse 71 '127.0.0.1' -l 127.0.0.1.2.3 -p 11211 -m 16
 if have memcached "the comparison with memcached's exit codes"; then

@@ -154,10 +154,10 @@ refuses() { # exit code, text, flags...
     holds err "$text"
     nothing_left
 }
-refuses 2 '"nosuch" is no case' --cases small,nosuch
+refuses 2 '"nosuch" is not a valid case' --cases small,nosuch
 refuses 2 'ram is named twice' --cases ram,ram
-refuses 2 '"squid" is no peer' --peers squid
-refuses 2 'each needs one of the --connections' --threads 3 --connections 2
+refuses 2 '"squid" is not a valid peer' --peers squid
+refuses 2 'must not exceed --connections' --threads 3 --connections 2
 refuses 2 '--scale' --scale 0
 refuses 1 'none of its peers' --cases small --peers memcached --memcached ./nosuch
 if [ "$(df -k --output=avail . | tail -n 1)" -lt 1000000000 ]; then

@@ -56,12 +56,12 @@ run 0 '' get --server "$http" dir/small --range 4990- -o copy
 cmp copy <(tail -c 10 small) || fail 'a range to the end'
 run 0 '' get --server "$http" dir/small --range -7 -o copy
 cmp copy <(tail -c 7 small) || fail 'the last bytes'
-run 1 'no byte is in the range' get --server "$http" dir/small --range 5000-
+run 1 'the range is outside the object' get --server "$http" dir/small --range 5000-
 "$GOBLIN" get --server "$http" dir/large | head -c 10 >copy || fail 'a pipe that has seen enough'
 
 # Conditions, expiries, durability.
-run 1 'the condition does not hold' put --server "$http" dir/small empty --if-absent
-run 1 'the condition does not hold' put --server "$http" none empty --if-present
+run 1 'the condition was not met' put --server "$http" dir/small empty --if-absent
+run 1 'the condition was not met' put --server "$http" none empty --if-present
 run 0 '' put --server "$http" dir/small large --if-present --ttl 1h --durability synced
 run 0 GMT stat --server "$http" dir/small
 grep -q '^expires .*GMT$' out || fail "no expiry: $(cat out)"
@@ -86,12 +86,12 @@ run 0 many/1006 ls --server "$work/socket" --prefix many/ --limit 7
 run 0 0001ff0a2f ls --server "$http" --hex --prefix 0001
 run 0 'a?b#c%41' ls --server "$http" --prefix 'a?'
 run 0 '' ls --server "$http" --prefix nothing
-run 2 '--json is for a store' ls --server "$http" --json
+run 2 '--json cannot be used with --server' ls --server "$http" --json
 
 # What a server cannot do, and what it does not let one do.
-run 2 '--meta is for a store' get --server "$http" dir/large --meta
-run 2 '--flags is for a store' put --server "$http" dir/large small --flags 1
-run 2 '--json is for a store' stat --server "$http" dir/large --json
+run 2 '--meta cannot be used with --server' get --server "$http" dir/large --meta
+run 2 '--flags cannot be used with --server' put --server "$http" dir/large small --flags 1
+run 2 '--json cannot be used with --server' stat --server "$http" dir/large --json
 run 2 'no such option' touch --server "$http" dir/large --forever
 run 2 'too few operands' get --server "$http"
 run 3 'Connection refused' get --server 127.0.0.1:1 key
@@ -99,15 +99,15 @@ run 3 'absent: No such file' put --server "$http" key absent
 printf 'read a-token-that-may-read\n' >tokens
 echo a-token-that-may-read >token
 serve --http-tokens tokens --max-value 1M
-run 3 'the server answers 401' get --server "$http" dir/large
-run 3 'the server answers 401' ls --server "$http"
+run 3 'the server returned 401' get --server "$http" dir/large
+run 3 'the server returned 401' ls --server "$http"
 run 0 dir/large ls --server "$http" --token-file token
 run 0 '' get --server "$http" dir/large --token-file token -o copy
 same copy large
-run 3 'the server answers 403' rm --server "$http" dir/large --token-file token
+run 3 'the server returned 403' rm --server "$http" dir/large --token-file token
 serve --max-value 1M
-run 3 'the server answers 413' put --server "$http" dir/large large
-run 3 'the server answers 413' put --server "$http" dir/large - <large
+run 3 'the server returned 413' put --server "$http" dir/large large
+run 3 'the server returned 413' put --server "$http" dir/large - <large
 cat large | "$GOBLIN" put --server "$http" dir/large - 2>said && fail 'a pipe of too much was stored'
 run 0 '' get --server "$http" dir/large -o copy
 same copy large
@@ -140,19 +140,19 @@ if have openssl 'TLS'; then
     run 0 many/2499 ls --server "https://$https" --ca-file one.pem --token-file token --prefix many/
     same out <(seq 1000 2499 | sed 's/^/many\//')
     run 1 'no such object' rm --server "https://$https" --ca-file one.pem --token-file token tls/none
-    run 3 'the server answers 401' get --server "https://$https" --ca-file one.pem tls/small
+    run 3 'the server returned 401' get --server "https://$https" --ca-file one.pem tls/small
     run 3 'Protocol error' get --server "$https" tls/small
     run 3 'NOT trusted' get --server "https://$https" tls/small
-    run 3 '--ca-file says whom to trust' get --server "https://$https" --ca-file other.pem tls/small
+    run 3 'use --ca-file to trust its CA' get --server "https://$https" --ca-file other.pem tls/small
     run 3 'absent: No such file' get --server "https://$https" --ca-file absent tls/small
-    run 3 'empty: no certificate is in it' get --server "https://$https" --ca-file empty tls/small
+    run 3 'empty: contains no certificate' get --server "https://$https" --ca-file empty tls/small
     run 3 '127.0.0.1: ' get --server "https://$http" --ca-file one.pem tls/small
     # Somebody else's certificate, that we trust, for the name that it has.
     serve --https 127.0.0.1:0 --certificate other.pem:other.key
     run 3 'does not match' get --server "https://$https" --ca-file other.pem tls/small
     run 0 '' get --server "https://$https" --insecure tls/small -o copy
     same copy small
-    run 2 'give HOST:PORT' get --server https://nowhere tls/small
+    run 2 'expected HOST:PORT' get --server https://nowhere tls/small
     serve
 fi
 

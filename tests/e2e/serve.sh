@@ -99,7 +99,7 @@ printf 'memory = lots\n' >bad.ini
 refuse 2 'bad.ini:1: --memory lots: give a size' --config bad.ini --check-config
 refuse 2 'put an IPv6 address in [brackets]' --memcache ::1:5 --store new
 refuse 2 '--unix-mode 9' --unix-mode 9 --store new
-refuse 2 'network budget' --network-memory 64M --memory 64M --store new
+refuse 2 '--network-memory 64M leaves nothing' --network-memory 64M --memory 64M --store new
 refuse 3 'neither empty nor a Goblin store' --store /usr --memcache 127.0.0.1:0
 [ ! -e new ] || fail 'a store was made for options that are wrong'
 

@@ -74,10 +74,10 @@ refuses() { # exit code, text, flags...
     holds err "$text"
     nothing_left
 }
-refuses 2 '--engines: "nosuch" is no engine' --engines goblin,nosuch
+refuses 2 '--engines: "nosuch" is not a valid engine' --engines goblin,nosuch
 refuses 2 '--slices 0 is outside 1 to 10000' --slices 0
 refuses 2 '--memory "lots" is not a SIZE' --memory lots
-refuses 2 '--nosuch is no flag' --nosuch
+refuses 2 '--nosuch: no such flag' --nosuch
 refuses 1 '--rocksdb-lib' --rocksdb-lib ./nosuch.so --engines rocksdb
 
 # ---- ended from outside --------------------------------------------------------------------------

@@ -38,12 +38,12 @@ for address in "$http" "http://$http" "$work/socket" "unix:$work/socket"; do
     shows once '^get +ram .* (us|ms)$'
     shows once '^put +none .* (us|ms)$'
 done
-refuses 2 'the server answers 401' "$http" --once
-refuses 2 'the server answers 401' "$http" --once --token-file wrong
+refuses 2 'the server returned 401' "$http" --once
+refuses 2 'the server returned 401' "$http" --once --token-file wrong
 refuses 3 'No such file' "$http" --once --token-file absent
-refuses 2 'give HOST:PORT' nowhere --once
-refuses 2 'no HTTP server' "$(sed -n 's/^memcache //p' ports)" --once
-refuses 2 'give --once' "$http" --token-file token
+refuses 2 'expected HOST:PORT' nowhere --once
+refuses 2 'not an HTTP server' "$(sed -n 's/^memcache //p' ports)" --once
+refuses 2 'use --once' "$http" --token-file token
 refuses 2 'at least 100 ms' "$http" --interval 1ms
 
 if have openssl 'TLS'; then
@@ -57,7 +57,7 @@ if have openssl 'TLS'; then
         shows once "^goblin at https://$https, up .*; 1 objects, "
     done
     refuses 3 'NOT trusted' "https://$https" --once --token-file token
-    refuses 2 'the server answers 401' "https://$https" --once --insecure
+    refuses 2 'the server returned 401' "https://$https" --once --insecure
     refuses 3 'top: 127.0.0.1: ' "https://$http" --once --insecure
 fi
 

@@ -89,6 +89,6 @@ tell verify synced && whole && holds ok -eq 810
 tell churn 2 300 8 300K synced && whole
 ok close
 load_end
-said '200 segments, and by RLIMIT_NOFILE 32 may be open at once'
+said '200 segments, but RLIMIT_NOFILE allows 32 open at once'
 pass test "$(find disk/many -name '*.seg' | wc -l)" -gt 64
 finish

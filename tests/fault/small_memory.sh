@@ -15,7 +15,7 @@ holds left_ram -ge 100000
 holds objects -le 200000
 holds objects -ge 20000
 holds memory_used_bytes -le $((8 << 20))
-said 'memory of 8388608 bytes is too small for the keys of this store: objects leave'
+said 'memory of 8388608 bytes is too small for the keys of this store: objects are being evicted'
 pass test "$(grep -c 'is too small for the keys' said)" -eq 1
 tell read 0 300000 && sound && holds failed -eq 0
 pass test "$(field right)" -ge 20000

@@ -103,7 +103,7 @@ all_fail() { # io, how
     alive
     tell stats write_errors drives_retired && holds write_errors -ge 1
     holds drives_retired -eq 1
-    said 'it is not written to any more'
+    said 'the drive is retired from writing'
     rm write.eio
     check_after_kill "$1"
 }

@@ -217,7 +217,7 @@ static void amplification__agrees_with_kernel_and_file_system(void **state)
     fixture->options.mode = GOBLIN_MODE_CACHE;
     uint64_t before = kernel_write_bytes();
     gb_fixture_open(fixture);
-    if (gb_fixture_logged(fixture, "refuses direct I/O")) {
+    if (gb_fixture_logged(fixture, "does not support direct I/O")) {
         print_message("skipped: no direct I/O here, and the page cache writes when it likes\n");
         skip();
     }

@@ -21,7 +21,7 @@ static void listen(void *arg, enum goblin_log_level level, const char *line)
 {
     struct scene *scene = arg;
     scene->lines +=
-        level == GOBLIN_LOG_ERROR && strstr(line, "the object is dropped, the segment") != NULL;
+        level == GOBLIN_LOG_ERROR && strstr(line, "the object is dropped, and the segment") != NULL;
 }
 
 static void begin(struct scene *scene)

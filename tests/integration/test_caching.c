@@ -57,7 +57,7 @@ static void caching__is_what_was_asked_for(void **state)
         assert_int_equal(goblin_sync(fixture->store), GOBLIN_OK);
         count_segments(fixture, &direct, &buffered);
         assert_true(direct + buffered > 0);
-        bool refused = gb_fixture_logged(fixture, "refuses direct I/O");
+        bool refused = gb_fixture_logged(fixture, "does not support direct I/O");
         assert_int_equal(asked[round] == GOBLIN_CACHING_BUFFERED ? direct : buffered,
                          refused && asked[round] == GOBLIN_CACHING_DIRECT ? buffered : 0);
         if (round == 0) {

@@ -139,7 +139,7 @@ static void lose_and_find(struct gb_fixture *fixture, unsigned drive, unsigned l
     gb_fixture_close(fixture);
     take_away(fixture, drive);
     open_again(fixture);
-    assert_true(gb_fixture_logged(fixture, "what lay on it is lost, the rest is served"));
+    assert_true(gb_fixture_logged(fixture, "its objects are lost, the others are served"));
     assert_true(gb_fixture_logged(fixture, fixture->drive[drive]));
     struct goblin_stats stats = gb_fixture_stats(fixture);
     assert_int_equal(stats.drives, 3);
@@ -158,7 +158,7 @@ static void lose_and_find(struct gb_fixture *fixture, unsigned drive, unsigned l
 
     bring_back(fixture, drive);
     open_again(fixture);
-    assert_true(gb_fixture_logged(fixture, "it has been emptied and is used again"));
+    assert_true(gb_fixture_logged(fixture, "it has been erased and is in use again"));
     stats = gb_fixture_stats(fixture);
     assert_int_equal(stats.drives_missing, 0);
     assert_int_equal(stats.segments_lost, 0);
@@ -230,7 +230,7 @@ static void cache__lets_nothing_back_in_through_the_log(void **state)
     bring_back(fixture, 1);
     remove_checkpoints(fixture);
     open_again(fixture);
-    assert_true(gb_fixture_logged(fixture, "before the loss of a drive or segment is dropped"));
+    assert_true(gb_fixture_logged(fixture, "before the loss of a drive or segment are dropped"));
     (void)inspect(fixture, &ledger, true);
     for (uint64_t i = 0; i < OBJECTS; i += 9) {
         gb_fixture_expect(fixture, i, 4000, ledger.seed[i]);
@@ -302,7 +302,7 @@ static void cache__uses_an_empty_directory_when_asked(void **state)
     assert_int_equal(mkdir(fixture->drive[1], 0700), 0);
     fixture->options.create = true;
     open_again(fixture);
-    assert_true(gb_fixture_logged(fixture, "takes the place of drive 2 of 3"));
+    assert_true(gb_fixture_logged(fixture, "replaces drive 2 of 3"));
     assert_int_equal(gb_fixture_stats(fixture).drives_missing, 0);
     fill(fixture, &ledger);
     gb_fixture_reopen(fixture);
@@ -358,7 +358,7 @@ static void cache__takes_no_directory_of_others_for_a_missing_drive(void **state
     int fd = open(path, O_CREAT | O_RDWR, 0600);
     assert_true(fd >= 0);
     (void)close(fd);
-    expect_refusal(fixture, GOBLIN_ENOTSTORE, "nothing was touched");
+    expect_refusal(fixture, GOBLIN_ENOTSTORE, "nothing was changed");
     assert_int_equal(unlink(path), 0);
     bring_back(fixture, 1);
     gb_fixture_open(fixture);
@@ -415,7 +415,7 @@ static void store__goes_without_a_drive_only_when_asked(void **state)
     gb_fixture_close(fixture);
     bring_back(fixture, 0);
     fixture->options.degraded = false;
-    expect_refusal(fixture, GOBLIN_EDRIVE, "missed an opening");
+    expect_refusal(fixture, GOBLIN_EDRIVE, "is stale");
     expect_refusal(fixture, GOBLIN_EDRIVE, "goblin check --repair --yes");
     fixture->options.degraded = true;
     open_again(fixture);
@@ -451,7 +451,7 @@ static void store__asks_before_it_trusts_the_log_after_a_loss(void **state)
     expect_refusal(fixture, GOBLIN_EDRIVE, "degraded");
     fixture->options.degraded = true;
     open_again(fixture);
-    assert_true(gb_fixture_logged(fixture, "as they were before"));
+    assert_true(gb_fixture_logged(fixture, "checkpoint are lost: replaced or deleted"));
     for (uint64_t i = 0; i < OBJECTS; i++) {
         if (ledger.seed[i] != 0) { /* nothing that is current is lost by it */
             gb_fixture_expect(fixture, i, ledger.size[i], ledger.seed[i]);
@@ -482,7 +482,7 @@ static void open__names_both_versions_of_the_format(void **state)
     gb_fixture_close(fixture);
     path_of(fixture, 1, "GOBLIN", path);
     rewrite_version(path, GB_BLOCK);
-    (void)snprintf(text, sizeof(text), "version %u, and this library reads version %u",
+    (void)snprintf(text, sizeof(text), "version %u, but this library reads only version %u",
                    GB_FORMAT_VERSION + 1, GB_FORMAT_VERSION);
     expect_refusal(fixture, GOBLIN_EFORMAT, text);
     expect_refusal(fixture, GOBLIN_EFORMAT, fixture->drive[1]);

@@ -19,7 +19,7 @@ static void listen(void *arg, enum goblin_log_level level, const char *line)
     (void)level;
     struct said *said = arg;
     said->unusable |= strstr(line, "not usable") != NULL || strstr(line, "damaged") != NULL;
-    said->dropped |= strstr(line, "without a checkpoint") != NULL;
+    said->dropped |= strstr(line, "there is no checkpoint") != NULL;
 }
 
 static size_t read_checkpoint(struct gb_simstore *sim, unsigned char *bytes)

@@ -20,7 +20,7 @@ static void listen(void *arg, enum goblin_log_level level, const char *line)
 {
     (void)level;
     struct scene *scene = arg;
-    scene->emptied |= strstr(line, "emptied and is used again") != NULL;
+    scene->emptied |= strstr(line, "erased and is in use again") != NULL;
 }
 
 /* The process is gone with the power. */

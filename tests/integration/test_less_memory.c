@@ -105,8 +105,8 @@ static void cache__lets_objects_go_when_their_keys_do_not_fit(void **state)
     }
     uint64_t left = count_keys(fixture);
     assert_in_range(left, SOME / 50, SOME - 1);
-    assert_true(gb_fixture_logged(fixture, "objects leave")); /* ends the log with a zero */
-    assert_int_equal(count_lines(fixture, "objects leave"), 1);
+    assert_true(gb_fixture_logged(fixture, "being evicted")); /* ends the log with a zero */
+    assert_int_equal(count_lines(fixture, "being evicted"), 1);
     fixture->options.memory_bytes = 64 * GB_MIB;
     gb_fixture_reopen(fixture);
     assert_in_range(count_keys(fixture), 1, left);
@@ -136,7 +136,7 @@ static void store__says_that_its_keys_do_not_fit(void **state)
     fixture->store = NULL;
     assert_int_equal(rc, -ENOMEM);
     assert_non_null(strstr(error.text, "too small for the"));
-    assert_non_null(strstr(error.text, "give more"));
+    assert_non_null(strstr(error.text, "increase the memory limit"));
     assert_in_range(memory, 8 * GB_MIB, 20 * GB_MIB);
     fixture->options.memory_bytes = 64 * GB_MIB;
     gb_fixture_open(fixture);

@@ -343,7 +343,7 @@ static void scan__is_refused_where_it_is_switched_off(void **state)
     unsigned count = 0;
     int rc = goblin_scan(fixture->store, NULL, count_key, &count);
     assert_int_equal(rc, GOBLIN_EUNORDERED);
-    assert_non_null(strstr(goblin_strerror(rc), "in order"));
+    assert_non_null(strstr(goblin_strerror(rc), "ordered scans are disabled"));
     assert_int_equal(count, 0);
     assert_int_equal(gb_fixture_stats(fixture).memory_ordered_bytes, 0);
     fixture->options.ordered = (enum goblin_ordered)3;

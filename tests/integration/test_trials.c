@@ -19,8 +19,8 @@ static void listen(void *arg, enum goblin_log_level level, const char *line)
 {
     (void)level;
     struct scene *scene = arg;
-    scene->left += strstr(line, "it is not written to any more") != NULL;
-    scene->used += strstr(line, "it is used again") != NULL;
+    scene->left += strstr(line, "the drive is retired from writing") != NULL;
+    scene->used += strstr(line, "is in use again") != NULL;
 }
 
 static void begin(struct scene *scene, size_t drives, enum goblin_mode mode)

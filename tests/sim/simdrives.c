@@ -91,8 +91,9 @@ void simdrives_note(struct simrun *run, bool open)
 bool simdrives_explain(const char *line)
 {
     static const char *const lines[] = {
-        "what lay on it is lost",    "emptied and is used again",  "takes the place of drive",
-        "before a drive or segment", "before the loss of a drive", "missed by an earlier opening"};
+        "lost, the others are served", "erased and is in use again",
+        "directory replaces drive",    "lost after an unclean shutdown",
+        "before the loss of a drive",  "absent at an earlier open"};
     for (size_t i = 0; i < sizeof(lines) / sizeof(lines[0]); i++) {
         if (strstr(line, lines[i]) != NULL) {
             return true;

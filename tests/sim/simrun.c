@@ -58,7 +58,7 @@ static void listen(void *arg, enum goblin_log_level level, const char *line)
     struct simrun *run = arg;
     simrun_trace(run, "log %d: %s", (int)level, line);
     if (level != GOBLIN_LOG_INFO && !simrun_dark(run) && !simrun_hurt(run) && !run->killed &&
-        strstr(line, "did not list") == NULL && !simdrives_explain(line) &&
+        strstr(line, "missing from its summary") == NULL && !simdrives_explain(line) &&
         !simfaults_explain(run, line) && !simheaders_explain(run, line)) {
         (void)simrun_fail(run, "the store says: %s", line);
     }

@@ -14,7 +14,7 @@ static int take_engines(void *target, const char *text, struct goblin_error *err
     int rc = gb_engine_list(options->engines, &options->engine_count, text, error);
     for (size_t i = 0; i < options->engine_count && rc == 0; i++) {
         if (!options->engines[i]->keeps_bytes) {
-            gb_explain_set(error, "\"%s\" keeps no values that could be overwritten",
+            gb_explain_set(error, "\"%s\" stores no values, so it cannot be overwritten",
                            options->engines[i]->name);
             rc = -EINVAL;
         }
@@ -29,125 +29,125 @@ static const struct gb_option churn_flags[] = {
      .kind = GB_OPTION_NAME,
      .offset = AT(dir),
      .value = "SCRATCH",
-     .help = "where the engines store; a directory is made in it and removed afterwards"},
+     .help = "scratch location; a temporary directory is created in it"},
     {.name = "out",
      .kind = GB_OPTION_NAME,
      .offset = AT(out),
      .value = "RESULTS",
-     .help = "where churn.json, churn.md and the plots go"},
+     .help = "directory for churn.json, churn.md and the plots"},
     {.name = "engines",
      .kind = GB_OPTION_CUSTOM,
      .value = "A,B,...",
      .take = take_engines,
-     .help = "which ones of the study's; default goblin,rocksdb,rocksdb-blob"},
+     .help = "engines, named as in study (default: goblin,rocksdb,rocksdb-blob)"},
     {.name = "size",
      .kind = GB_OPTION_SIZE,
      .offset = AT(size_bytes),
      .least = 16 << 20,
      .most = UINT64_C(1000000000000000),
      .value = "SIZE",
-     .help = "of the store; default 4G. RocksDB knows no bound and takes more"},
+     .help = "store size; RocksDB has no limit and uses more (default: 4G)"},
     {.name = "fill",
      .kind = GB_OPTION_REAL,
      .offset = AT(fill),
      .real_least = 0.05,
      .real_most = 0.97,
      .value = "SHARE",
-     .help = "of it that live objects take; default 0.9"},
+     .help = "fraction of the store filled with live objects (default: 0.9)"},
     {.name = "least",
      .kind = GB_OPTION_SIZE,
      .offset = AT(least_bytes),
      .least = 64,
      .most = 64 << 20,
      .value = "SIZE",
-     .help = "of an object; default 1K"},
+     .help = "smallest object size (default: 1K)"},
     {.name = "most",
      .kind = GB_OPTION_SIZE,
      .offset = AT(most_bytes),
      .least = 64,
      .most = 64 << 20,
      .value = "SIZE",
-     .help = "of an object, the logarithm being drawn evenly; default 256K"},
+     .help = "largest object size; sizes are log-uniform (default: 256K)"},
     {.name = "memory",
      .kind = GB_OPTION_SIZE,
      .offset = AT(memory_bytes),
      .least = 8 << 20,
      .most = UINT64_C(1000000000000000),
      .value = "SIZE",
-     .help = "for each engine; default 256M"},
+     .help = "memory per engine (default: 256M)"},
     {.name = "write-rate",
      .kind = GB_OPTION_SIZE,
      .offset = AT(write_rate),
      .value = "SIZE",
-     .help = "overwritten every second; default 20M, 0: flat out"},
+     .help = "bytes overwritten per second; 0 is unlimited (default: 20M)"},
     {.name = "read-rate",
      .kind = GB_OPTION_COUNT,
      .offset = AT(read_rate),
      .value = "N",
-     .help = "reads every second; default 500, 0: one after the other"},
+     .help = "reads per second; 0 is unlimited (default: 500)"},
     {.name = "duration",
      .kind = GB_OPTION_COUNT,
      .offset = AT(duration_s),
      .least = 1,
      .most = GB_CHURN_SECONDS_MAX,
      .value = "SECONDS",
-     .help = "of overwriting, all rounds together; default 60"},
+     .help = "total time of overwriting over all rounds (default: 60)"},
     {.name = "idle",
      .kind = GB_OPTION_COUNT,
      .offset = AT(idle_s),
      .least = 1,
      .most = GB_CHURN_SECONDS_MAX,
      .value = "SECONDS",
-     .help = "of reading alone before, and again after; default 10"},
+     .help = "time of reading alone, both before and after (default: 10)"},
     {.name = "rounds",
      .kind = GB_OPTION_COUNT,
      .offset = AT(rounds),
      .least = 1,
      .most = 100,
      .value = "N",
-     .help = "in which the engines take turns; default 2"},
+     .help = "interleaved rounds (default: 2)"},
     {.name = "age",
      .kind = GB_OPTION_REAL,
      .offset = AT(age),
      .real_least = 0,
      .real_most = 100,
      .value = "X",
-     .help = "of all live bytes, overwritten flat out before the first round; default 0.5"},
+     .help = "fraction of the live bytes overwritten before the first round (default: 0.5)"},
     {.name = "seed",
      .kind = GB_OPTION_COUNT,
      .offset = AT(seed),
      .value = "N",
-     .help = "of objects, values and choices; default 1"},
+     .help = "random seed (default: 1)"},
     {.name = "cache",
      .kind = GB_OPTION_FLAG,
      .offset = AT(evicts),
-     .help = "let goblin evict when it is full, and count misses, instead of keeping all"},
+     .help = "run goblin in cache mode, and count misses"},
     {.name = "rocksdb-lib",
      .kind = GB_OPTION_NAME,
      .offset = AT(rocksdb_lib),
      .value = "PATH",
-     .help = "the RocksDB to load; default librocksdb.so.7.8, then librocksdb.so"},
+     .help = "RocksDB library (default: librocksdb.so.7.8, then librocksdb.so)"},
     {.name = "keep",
      .kind = GB_OPTION_FLAG,
      .offset = AT(keep),
-     .help = "leave the scratch directory behind"},
+     .help = "keep the scratch directory"},
     {.name = NULL},
 };
 
 static void churn_help(void)
 {
-    printf(
-        "Usage: goblin-bench churn --dir SCRATCH --out RESULTS [flags]\n\n"
-        "Fills a store with live objects and measures a reader of random ones alone, beside\n"
-        "steady overwrites of random ones, and right after them; each engine in its own process\n"
-        "with the same memory budget, taking turns. A read's time ends with its last byte, and\n"
-        "begins when it was due if the one before was late. Bytes and versions are compared,\n"
-        "and in the end every object's. Bytes written are counted by the engine, by the kernel\n"
-        "for its process and by the block device, from the first overwrite until nothing more\n"
-        "is written; files are measured from outside beside what the engine says it uses.\n\n"
-        "Flags:\n");
+    printf("Usage: goblin-bench churn --dir SCRATCH --out RESULTS [flags]\n\n"
+           "Fills a store, then measures random reads before, during and after steady random\n"
+           "overwrites. Engines run interleaved, each in its own process with the same memory.\n"
+           "A read is timed to its last byte, from its scheduled start if the previous read ran\n"
+           "late. Bytes and versions are verified, and every object is checked at the end.\n"
+           "Bytes written are counted by the engine, the kernel and the block device, from the\n"
+           "first overwrite until writing stops. Disk usage is measured from the files and\n"
+           "compared with what the engine reports.\n\n"
+           "Flags:\n");
     gb_flags_help(churn_flags, stdout);
-    printf("\nExit codes: 0 done, 1 failed or bytes were wrong, 2 usage.\n");
+    printf("\n"
+           "Exit codes: 0 success, 1 error or wrong data, 2 usage error.\n");
 }
 
 static int churn_check(const struct gb_churn_options *options, struct goblin_error *error)
@@ -158,11 +158,12 @@ static int churn_check(const struct gb_churn_options *options, struct goblin_err
     } else if (!options->out) {
         text = "--out is missing: name a directory for the results";
     } else if (options->least_bytes > options->most_bytes) {
-        text = "--least is more than --most";
+        text = "--least must not exceed --most";
     } else if (options->duration_s < options->rounds || options->idle_s < options->rounds) {
-        text = "every round needs a whole second of --duration and of --idle: give fewer --rounds";
+        text =
+            "every round needs at least a second of --duration and of --idle: use fewer --rounds";
     } else if (options->duration_s + 2 * options->idle_s > GB_CHURN_SECONDS_MAX) {
-        text = "--duration and twice --idle come to more than an hour";
+        text = "--duration plus twice --idle must not exceed an hour";
     }
     if (text) {
         gb_explain_set(error, "%s", text);

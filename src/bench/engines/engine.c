@@ -40,7 +40,8 @@ static int list_add(const struct gb_engine_ops **engines, size_t *count, const c
             strncat(known, i ? ", " : "", sizeof(known) - strlen(known) - 1);
             strncat(known, gb_engine_table[i]->name, sizeof(known) - strlen(known) - 1);
         }
-        gb_explain_set(error, "\"%.*s\" is no engine: give some of %s", (int)len, name, known);
+        gb_explain_set(error, "\"%.*s\" is not a valid engine: choose from %s", (int)len, name,
+                       known);
         return -EINVAL;
     }
     for (size_t i = 0; i < *count; i++) {

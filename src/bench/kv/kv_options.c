@@ -35,7 +35,8 @@ static int take_names(struct gb_kv_options *options, const char *text,
 static int refuse(const char *what, const char *name, size_t len, const char *known,
                   struct goblin_error *error)
 {
-    gb_explain_set(error, "\"%.*s\" is no %s: give some of %s", (int)len, name, what, known);
+    gb_explain_set(error, "\"%.*s\" is not a valid %s: choose from %s", (int)len, name, what,
+                   known);
     return -EINVAL;
 }
 
@@ -139,7 +140,7 @@ static int take_rocksdb_lib(void *target, const char *text, struct goblin_error 
     if (equals && (!slash || equals < slash)) {
         size_t len = (size_t)(equals - text);
         if (len == 0 || len >= sizeof(library->label)) {
-            gb_explain_set(error, "\"%s\": a label has 1 to %zu letters", text,
+            gb_explain_set(error, "\"%s\": a label must have 1 to %zu characters", text,
                            sizeof(library->label) - 1);
             return -EINVAL;
         }
@@ -163,78 +164,84 @@ static int take_rocksdb_lib(void *target, const char *text, struct goblin_error 
     GB_OPTION_LIMITED(kind, name, gb_kv_options, field, least, most, value, help)
 
 static const struct gb_option kv_flags[] = {
-    ROW(NAME, "dir", dir, "SCRATCH",
-        "where the engines store; a directory is made in it and removed afterwards"),
-    ROW(NAME, "json", json, "FILE", "where the figures go, for goblin-bench relative"),
+    ROW(NAME, "dir", dir, "SCRATCH", "scratch location; a temporary directory is created in it"),
+    ROW(NAME, "json", json, "FILE", "write the results as JSON, for goblin-bench relative"),
     {.name = "engines",
      .kind = GB_OPTION_CUSTOM,
      .value = "A,B,...",
      .take = take_engines,
-     .help = "default goblin,rocksdb"},
+     .help = "engines to measure (default: goblin,rocksdb)"},
     {.name = "workload",
      .kind = GB_OPTION_CUSTOM,
      .value = "A,B,...",
      .take = take_workloads,
-     .help = "of byrx, iobuf and iodir; default all"},
+     .help = "any of byrx, iobuf and iodir (default: all)"},
     {.name = "steps",
      .kind = GB_OPTION_CUSTOM,
      .value = "A,B,...",
      .take = take_steps,
-     .help = "in this order; default fillseq,overwritesome,revrangeww,fwdrangeww,readww,overwrite"},
+     .help =
+         "steps, in order (default: fillseq,overwritesome,revrangeww,fwdrangeww,readww,overwrite)"},
     {.name = "rocksdb-lib",
      .kind = GB_OPTION_CUSTOM,
      .value = "[LABEL=]PATH",
      .take = take_rocksdb_lib,
-     .help = "a RocksDB to load, once for each build; default librocksdb.so.7.8, or librocksdb.so"},
+     .help = "RocksDB library; repeat to compare builds (default: librocksdb.so.7.8, then "
+             "librocksdb.so)"},
     ROW(NAME, "leveldb-lib", leveldb_lib.path, "PATH",
-        "the LevelDB to load; default libleveldb.so.1d"),
-    ROW(NAME, "lmdb-lib", lmdb_lib.path, "PATH", "the LMDB to load; default liblmdb.so.0"),
-    LIMITED(COUNT, "keys", keys, 1000, 1e10, "N", "default 2M"),
-    LIMITED(SIZE, "key-size", key_bytes, GB_KV_KEY_LEAST, GB_KV_KEY_MOST, "SIZE", "default 20"),
+        "LevelDB library (default: libleveldb.so.1d)"),
+    ROW(NAME, "lmdb-lib", lmdb_lib.path, "PATH", "LMDB library (default: liblmdb.so.0)"),
+    LIMITED(COUNT, "keys", keys, 1000, 1e10, "N", "number of keys (default: 2M)"),
+    LIMITED(SIZE, "key-size", key_bytes, GB_KV_KEY_LEAST, GB_KV_KEY_MOST, "SIZE",
+            "key size (default: 20)"),
     LIMITED(SIZE, "value-size", value_bytes, GB_KV_VALUE_LEAST, GB_KV_VALUE_MOST, "SIZE",
-            "default 400"),
+            "value size (default: 400)"),
     LIMITED(REAL, "compression-ratio", compression_ratio, 0.01, 1, "X",
-            "what compressing leaves of values; default 0.5"),
+            "compressed size of a value, as a fraction (default: 0.5)"),
     LIMITED(REAL, "duration", duration_s, 0.01, 1e6, "SECONDS",
-            "of every step that does not end by itself; default 30"),
+            "duration of each timed step (default: 30)"),
     LIMITED(REAL, "warmup", warm_s, 0, 1e6, "SECONDS",
-            "of the same before it, not measured; default 5"),
+            "unmeasured warm-up before each timed step (default: 5)"),
     LIMITED(REAL, "settle", settle_s, 0, 1e6, "SECONDS",
-            "to wait for background work after a step at the most; default 60"),
-    LIMITED(COUNT, "repeat", repeat, 1, 100, "N", "all of it so often; default 1"),
-    LIMITED(COUNT, "threads", threads, 1, 64, "N", "that do a step; default 1"),
-    LIMITED(COUNT, "range", range, 1, GB_KV_BATCH_MAX, "N", "entries of a range; default 10"),
-    LIMITED(COUNT, "batch", batch, 1, GB_KV_BATCH_MAX, "N", "keys of a multiread; default 10"),
+            "longest wait for background work after a step (default: 60)"),
+    LIMITED(COUNT, "repeat", repeat, 1, 100, "N", "repetitions of the whole run (default: 1)"),
+    LIMITED(COUNT, "threads", threads, 1, 64, "N", "client threads per step (default: 1)"),
+    LIMITED(COUNT, "range", range, 1, GB_KV_BATCH_MAX, "N", "entries per range scan (default: 10)"),
+    LIMITED(COUNT, "batch", batch, 1, GB_KV_BATCH_MAX, "N", "keys per multiread (default: 10)"),
     LIMITED(SIZE, "write-rate", write_rate, 1, 1e12, "SIZE",
-            "of the writer beside reads, every second; default 2M"),
+            "bytes per second written during read steps (default: 2M)"),
     LIMITED(SIZE, "memory", memory_bytes, LEAST_MEMORY_BYTES, 1e15, "SIZE",
-            "of an engine in byrx; default 1.5 times all keys and values"),
+            "memory per engine in byrx (default: 1.5 times the data size)"),
     LIMITED(SIZE, "io-memory", io_memory_bytes, LEAST_MEMORY_BYTES, 1e15, "SIZE",
-            "in iobuf and iodir; default 0.4 times"),
-    LIMITED(REAL, "zipf", zipf, 0.01, 0.999, "X", "popularity in ycsb steps; default 0.99"),
+            "memory per engine in iobuf and iodir (default: 0.4 times the data size)"),
+    LIMITED(REAL, "zipf", zipf, 0.01, 0.999, "X",
+            "Zipf exponent of the ycsb steps (default: 0.99)"),
     LIMITED(REAL, "size-factor", size_factor, 1.1, 100, "X",
-            "disk of engines that bound it / all keys and values; default 1.5"),
-    LIMITED(SIZE, "block-size", block_bytes, 512, 1 << 20, "SIZE", "of trees; default 8K"),
-    LIMITED(SIZE, "memtable", memtable_bytes, 64 << 10, 1e12, "SIZE", "of trees; default 16M"),
-    LIMITED(SIZE, "file-size", file_bytes, 64 << 10, 1e12, "SIZE", "of trees; default 16M"),
+            "disk limit, for engines that have one, as a multiple of the data size (default: 1.5)"),
+    LIMITED(SIZE, "block-size", block_bytes, 512, 1 << 20, "SIZE", "LSM block size (default: 8K)"),
+    LIMITED(SIZE, "memtable", memtable_bytes, 64 << 10, 1e12, "SIZE",
+            "LSM memtable size (default: 16M)"),
+    LIMITED(SIZE, "file-size", file_bytes, 64 << 10, 1e12, "SIZE",
+            "LSM memtable size (default: 16M)"),
     LIMITED(SIZE, "level-size", level_bytes, 64 << 10, 1e12, "SIZE",
-            "of a tree's first level below 0; default 64M"),
-    LIMITED(COUNT, "background-jobs", background_jobs, 1, 64, "N", "of trees; default 3"),
-    LIMITED(REAL, "bloom-bits", bloom_bits, 1, 100, "X", "a key, of trees; default 10"),
-    ROW(COUNT, "seed", seed, "N", "of values and choices; default 1"),
-    ROW(FLAG, "keep", keep, NULL, "leave the scratch directory behind"),
+            "LSM level 1 size (default: 64M)"),
+    LIMITED(COUNT, "background-jobs", background_jobs, 1, 64, "N",
+            "LSM background jobs (default: 3)"),
+    LIMITED(REAL, "bloom-bits", bloom_bits, 1, 100, "X",
+            "LSM Bloom filter bits per key (default: 10)"),
+    ROW(COUNT, "seed", seed, "N", "random seed (default: 1)"),
+    ROW(FLAG, "keep", keep, NULL, "keep the scratch directory"),
     {.name = NULL},
 };
 
 static void kv_help(void)
 {
-    printf(
-        "Usage: goblin-bench kv --dir SCRATCH [flags]\n\n"
-        "Fills engines with small values in key order and measures ranges, gets and overwrites\n"
-        "in steps, each step on every engine before the next, every time in a process of its\n"
-        "own with the same memory. Every byte of every answer is compared, and in the end every\n"
-        "entry. Defaults are those of Mark Callaghan's scripts for RocksDB's db_bench.\n\n"
-        "Flags:\n");
+    printf("Usage: goblin-bench kv --dir SCRATCH [flags]\n\n"
+           "Fills engines with small values in key order, then measures range scans, gets and\n"
+           "overwrites. Each step runs on every engine before the next, in a new process with the\n"
+           "same memory. Every result is verified, and every entry is checked at the end.\n"
+           "Defaults follow Mark Callaghan's scripts for RocksDB's db_bench.\n\n"
+           "Flags:\n");
     gb_flags_help(kv_flags, stdout);
     printf("\nEngines:\n");
     for (size_t i = 0; gb_kv_table[i]; i++) {
@@ -244,7 +251,8 @@ static void kv_help(void)
     for (const struct gb_kv_step *step = gb_kv_steps; step->name; step++) {
         printf("  %-14s %s\n", step->name, step->help);
     }
-    printf("\nExit codes: 0 done, 1 failed or bytes were wrong, 2 usage.\n");
+    printf("\n"
+           "Exit codes: 0 success, 1 error or wrong data, 2 usage error.\n");
 }
 
 static int kv_check(const struct gb_kv_options *options, struct goblin_error *error)
@@ -255,7 +263,7 @@ static int kv_check(const struct gb_kv_options *options, struct goblin_error *er
     } else if (options->steps[0]->kind != GB_KV_FILL) {
         text = "--steps: the first one must fill the engines: fillseq or fillrandom";
     } else if (options->threads > options->keys) {
-        text = "--threads: there are fewer --keys";
+        text = "--threads must not exceed --keys";
     }
     if (text) {
         gb_explain_set(error, "%s", text);

@@ -283,19 +283,19 @@ static const struct gb_option micro_flags[] = {
      .kind = GB_OPTION_NAME,
      .offset = AT(dir),
      .value = "SCRATCH",
-     .help = "where stores are made, one at a time, and removed"},
+     .help = "scratch location for temporary stores"},
     {.name = "scale",
      .kind = GB_OPTION_REAL,
      .offset = AT(scale),
      .real_least = 1e-4,
      .real_most = 16,
      .value = "X",
-     .help = "of objects and operations; default 1: needs 4 GiB of disk, 2 of RAM"},
+     .help = "scales objects and operations; 1 needs 4 GiB of disk and 2 GiB of RAM (default: 1)"},
     {.name = "out",
      .kind = GB_OPTION_NAME,
      .offset = AT(out),
      .value = "FILE",
-     .help = "the figures as JSON"},
+     .help = "write the results as JSON"},
     {.name = NULL},
 };
 
@@ -320,12 +320,13 @@ int gb_cmd_micro(int argc, char **argv)
     struct goblin_error error = {{0}};
     int rc = gb_flags_parse(micro_flags, &options, argc, argv, &error);
     if (rc == 1) {
-        printf("Usage: goblin-bench micro --dir SCRATCH [flags]\n\n"
-               "Small calls at full speed: puts of 400 bytes over existing keys with a RAM log of\n"
-               "1.5 times its live bytes and with headers filling four fifths of the memory, gets\n"
-               "of resident values by one and two threads and with keys known ahead, the RAM an\n"
-               "object takes of which nothing is resident, and how long 373,165 objects take to\n"
-               "open.\n\nFlags:\n");
+        printf(
+            "Usage: goblin-bench micro --dir SCRATCH [flags]\n\n"
+            "Microbenchmarks of the library: 400-byte overwrites, with an arena of 1.5 times the\n"
+            "live bytes and with headers filling four fifths of the memory; gets of resident\n"
+            "values from one and two threads and with prefetch hints; RAM per object with nothing\n"
+            "resident; and the time to open a store of 373,165 objects.\n\n"
+            "Flags:\n");
         gb_flags_help(micro_flags, stdout);
         return 0;
     }

@@ -29,7 +29,8 @@ static int take_cases(void *target, const char *text, struct goblin_error *error
         size_t len = strcspn(at, ",");
         const struct gb_net_case *found = find_case(at, len);
         if (!found) {
-            gb_explain_set(error, "\"%.*s\" is no case; see goblin-bench net --list", (int)len, at);
+            gb_explain_set(error, "\"%.*s\" is not a valid case; see goblin-bench net --list",
+                           (int)len, at);
             return -EINVAL;
         }
         for (size_t i = 0; i < options->case_count; i++) {
@@ -54,7 +55,7 @@ static int take_peers(void *target, const char *text, struct goblin_error *error
         snprintf(name, sizeof(name), "%.*s", (int)len, at);
         if (!gb_net_peer_find(name)) {
             gb_explain_set(error,
-                           "\"%s\" is no peer: there are goblin, goblin-ram, memcached, "
+                           "\"%s\" is not a valid peer: choose from goblin, goblin-ram, memcached, "
                            "extstore, nginx, varnish, rocksdb and null",
                            name);
             return -EINVAL;
@@ -70,31 +71,28 @@ static const struct gb_option net_flags[] = {
      .kind = GB_OPTION_NAME,
      .offset = AT(dir),
      .value = "SCRATCH",
-     .help = "where servers store; a directory is made in it and removed afterwards"},
+     .help = "scratch location; a temporary directory is created in it"},
     {.name = "out",
      .kind = GB_OPTION_NAME,
      .offset = AT(out),
      .value = "RESULTS",
-     .help = "where net.md and the plots go"},
+     .help = "directory for net.md and the plots"},
     {.name = "json",
      .kind = GB_OPTION_NAME,
      .offset = AT(json),
      .value = "FILE",
-     .help = "where the figures go as JSON"},
+     .help = "write the results as JSON"},
     {.name = "cases",
      .kind = GB_OPTION_CUSTOM,
      .value = "A,B,...",
      .take = take_cases,
-     .help = "which ones; default all"},
-    {.name = "list",
-     .kind = GB_OPTION_FLAG,
-     .offset = AT(list),
-     .help = "say what cases there are, and end"},
+     .help = "cases to run (default: all)"},
+    {.name = "list", .kind = GB_OPTION_FLAG, .offset = AT(list), .help = "list the cases and exit"},
     {.name = "peers",
      .kind = GB_OPTION_CUSTOM,
      .value = "A,B,...",
      .take = take_peers,
-     .help = "only these of each case: goblin, goblin-ram, memcached, extstore, nginx, varnish, "
+     .help = "run only these servers: goblin, goblin-ram, memcached, extstore, nginx, varnish, "
              "rocksdb, null"},
     {.name = "scale",
      .kind = GB_OPTION_REAL,
@@ -102,104 +100,104 @@ static const struct gb_option net_flags[] = {
      .real_least = 0.001,
      .real_most = 100,
      .value = "X",
-     .help = "of objects and memory; default 1, which needs 10 GiB of disk"},
+     .help = "scales objects and memory; 1 needs 10 GiB of disk (default: 1)"},
     {.name = "zipf",
      .kind = GB_OPTION_REAL,
      .offset = AT(zipf),
      .real_least = 0,
      .real_most = 3,
      .value = "X",
-     .help = "exponent of popularity, 0 for all alike; default 0.9"},
+     .help = "Zipf exponent; 0 is uniform (default: 0.9)"},
     {.name = "rounds",
      .kind = GB_OPTION_COUNT,
      .offset = AT(rounds),
      .least = 1,
      .most = 100,
      .value = "N",
-     .help = "in which the peers take turns; default 3"},
+     .help = "interleaved rounds (default: 3)"},
     {.name = "duration",
      .kind = GB_OPTION_REAL,
      .offset = AT(duration_s),
      .real_least = 0.05,
      .real_most = 3600,
      .value = "SECONDS",
-     .help = "of a turn of one work, after a fifth as long that is not counted; default 5"},
+     .help = "duration of each run, after a warm-up a fifth as long (default: 5)"},
     {.name = "threads",
      .kind = GB_OPTION_COUNT,
      .offset = AT(threads),
      .least = 1,
      .most = GB_NET_THREADS_MAX,
      .value = "N",
-     .help = "of the load generator; default 1"},
+     .help = "load generator threads (default: 1)"},
     {.name = "server-threads",
      .kind = GB_OPTION_COUNT,
      .offset = AT(server_threads),
      .least = 1,
      .most = GB_NET_THREADS_MAX,
      .value = "N",
-     .help = "of every server; default 1"},
+     .help = "threads per server (default: 1)"},
     {.name = "connections",
      .kind = GB_OPTION_COUNT,
      .offset = AT(connections),
      .least = 1,
      .most = 10000,
      .value = "N",
-     .help = "default 16"},
+     .help = "client connections (default: 16)"},
     {.name = "depth",
      .kind = GB_OPTION_COUNT,
      .offset = AT(depth),
      .least = 1,
      .most = GB_NET_DEPTH_MAX,
      .value = "N",
-     .help = "requests in flight on each connection where they are pipelined; default 16"},
+     .help = "requests in flight per connection in pipelined runs (default: 16)"},
     {.name = "pin",
      .kind = GB_OPTION_FLAG,
      .offset = AT(pin),
-     .help = "servers on the first --server-threads processors, the generator on the next ones"},
+     .help = "pin the servers to the first CPUs and the load generator to the next"},
     {.name = "seed",
      .kind = GB_OPTION_COUNT,
      .offset = AT(seed),
      .value = "N",
-     .help = "of objects, values and choices; default 1"},
+     .help = "random seed (default: 1)"},
     {.name = "goblin",
      .kind = GB_OPTION_NAME,
      .offset = AT(programs[GB_NET_PROGRAM_goblin]),
      .value = "PATH",
-     .help = "the program; default the one beside goblin-bench, else PATH's"},
+     .help = "goblin program (default: next to goblin-bench, then from PATH)"},
     {.name = "memcached",
      .kind = GB_OPTION_NAME,
      .offset = AT(programs[GB_NET_PROGRAM_memcached]),
      .value = "PATH",
-     .help = "default PATH's, as with the next two"},
+     .help = "memcached program (default: from PATH)"},
     {.name = "nginx",
      .kind = GB_OPTION_NAME,
      .offset = AT(programs[GB_NET_PROGRAM_nginx]),
      .value = "PATH",
-     .help = "the static file server, and what varnish fetches from"},
+     .help = "nginx program, also the backend of varnish (default: from PATH)"},
     {.name = "varnishd",
      .kind = GB_OPTION_NAME,
      .offset = AT(programs[GB_NET_PROGRAM_varnishd]),
      .value = "PATH",
-     .help = "the HTTP cache"},
+     .help = "varnishd program (default: from PATH)"},
     {.name = "keep",
      .kind = GB_OPTION_FLAG,
      .offset = AT(keep),
-     .help = "leave the scratch directory behind"},
+     .help = "keep the scratch directory"},
     {.name = NULL},
 };
 
 static void net_help(void)
 {
-    printf(
-        "Usage: goblin-bench net --dir SCRATCH [flags]\n\n"
-        "Starts servers on free ports of 127.0.0.1, gives each the same objects, and lets them\n"
-        "take turns under the same load; then reads everything again and counts what is lost.\n"
-        "Peers that are not installed are left out. In an open loop a request's time begins when\n"
-        "it was due, however late it could be sent. Values are compared once their time has been\n"
-        "taken. Servers are ended and their data removed, whatever happens.\n\n"
-        "Flags:\n");
+    printf("Usage: goblin-bench net --dir SCRATCH [flags]\n\n"
+           "Starts servers on free ports of 127.0.0.1, loads the same objects into each, and runs\n"
+           "the same load against them, interleaved. Then it reads everything back and counts\n"
+           "losses. Servers that are not installed are skipped. In an open loop, a request is\n"
+           "timed from its scheduled start. Values are verified outside the timed part. Servers\n"
+           "are always stopped and their data removed.\n\n"
+           "Flags:\n");
     gb_flags_help(net_flags, stdout);
-    printf("\nExit codes: 0 done, 1 failed, or values were wrong or goblin lost some, 2 usage.\n");
+    printf("\n"
+           "Exit codes: 0 success, 1 error, wrong data or values lost by goblin, 2 usage error.\n");
 }
 
 static int net_check(const struct gb_net_options *options, struct goblin_error *error)
@@ -213,7 +211,7 @@ static int net_check(const struct gb_net_options *options, struct goblin_error *
         return -EINVAL;
     }
     if (options->threads > options->connections) {
-        gb_explain_set(error, "--threads: each needs one of the --connections");
+        gb_explain_set(error, "--threads must not exceed --connections");
         return -EINVAL;
     }
     uint64_t wanted = options->threads + options->server_threads;

@@ -21,13 +21,13 @@ struct relative_options {
 
 static const struct gb_option relative_flags[] = {
     GB_OPTION_ROW(NAME, "base", relative_options, base, "TEXT",
-                  "the column whose name begins so; default the first one of the first file"),
+                  "baseline column, by name prefix (default: the first column of the first file)"),
     GB_OPTION_ROW(NAME, "engine", relative_options, engine, "NAME", "only columns of this engine"),
     GB_OPTION_LIMITED(REAL, "threshold", relative_options, threshold, 0, 100, "PERCENT",
-                      "slower by more is a regression; default 5"),
+                      "slowdown in percent that counts as a regression (default: 5)"),
     GB_OPTION_ROW(FLAG, "markdown", relative_options, markdown, NULL, "print tables as Markdown"),
     GB_OPTION_ROW(NAME, "out", relative_options, out, "RESULTS",
-                  "where relative.md and the plots go, besides being printed"),
+                  "also write relative.md and the plots to this directory"),
     {.name = NULL},
 };
 
@@ -35,13 +35,14 @@ static void help(void)
 {
     printf(
         "Usage: goblin-bench relative BASE[,MORE...] [NEW[,MORE...]...] [flags]\n\n"
-        "Prints throughput as a multiple of a base version's, step by step. Files are what\n"
-        "goblin-bench kv --json has written, what db_bench has printed, or a report.tsv of its\n"
-        "benchmark.sh. Measurements of the same engine, version and step in one argument, be it\n"
-        "in one file or in several with commas between, count as repetitions: their median,\n"
-        "least and most are taken.\n\nFlags:\n");
+        "Prints the throughput of each step relative to a baseline. Inputs are JSON files\n"
+        "from goblin-bench kv, db_bench output, or a report.tsv from RocksDB's benchmark.sh.\n"
+        "Within one argument (a file, or comma-separated files), measurements of the same\n"
+        "engine, version and step are repetitions: their median, minimum and maximum are shown.\n\n"
+        "Flags:\n");
     gb_flags_help(relative_flags, stdout);
-    printf("\nExit codes: 0 done, 1 failed, 2 usage, 3 a regression.\n");
+    printf("\n"
+           "Exit codes: 0 success, 1 error, 2 usage error, 3 regression.\n");
 }
 
 /* The files of one argument. */

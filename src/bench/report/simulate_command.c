@@ -23,14 +23,12 @@ struct simulate_options {
 };
 
 static const char usage[] =
-    "usage: goblin-bench simulate READS.CSV [--rate RATE] [--json] [--out DIR | --no-plot]\n"
-    "\n"
-    "Puts recorded requests behind one perfect wire and says what arrives when.\n"
-    "\n"
-    "  --rate RATE   the wire, as in 937mbit or 10gbit (937mbit)\n"
+    "usage: goblin-bench simulate READS.CSV [--rate RATE] [--json] [--out DIR | --no-plot]\n\n"
+    "Replays recorded requests through an ideal network link and reports the throughput.\n\n"
+    "  --rate RATE   link speed, such as 10gbit (default: 937mbit)\n"
     "  --json        print JSON instead of a table\n"
-    "  --out DIR     where link.dat and link.svg go (beside READS.CSV)\n"
-    "  --no-plot     leave out the plot over 100 Mbit/s to 100 Gbit/s\n";
+    "  --out DIR     directory for link.dat and link.svg (default: next to READS.CSV)\n"
+    "  --no-plot     skip the plot from 100 Mbit/s to 100 Gbit/s\n";
 
 static int take_rate(void *settings, const char *text, struct goblin_error *error)
 {

@@ -20,7 +20,7 @@ static int take_corpus(void *target, const char *text, struct goblin_error *erro
         options->corpus.kind = GB_CORPUS_DEBIAN;
     } else {
         gb_explain_set(error,
-                       "\"%s\" is no corpus: give study or debian, or use --data DIR or "
+                       "\"%s\" is not a valid corpus: choose study or debian, or use --data DIR or "
                        "--trace FILE",
                        text);
         return -EINVAL;
@@ -70,7 +70,7 @@ static int take_cap(void *target, const char *text, struct goblin_error *error)
 {
     struct gb_study_options *options = target;
     if (strcmp(text, "study") != 0) {
-        gb_explain_set(error, "\"%s\" is no set of limits: give study", text);
+        gb_explain_set(error, "\"%s\" is not a valid set of limits: the only one is study", text);
         return -EINVAL;
     }
     options->cap = true;
@@ -84,160 +84,160 @@ static const struct gb_option study_flags[] = {
      .kind = GB_OPTION_CUSTOM,
      .value = "NAME",
      .take = take_corpus,
-     .help = "study (the published marginals; default) or debian (its package index)"},
+     .help = "study (the published distributions) or debian (its package index) (default: study)"},
     {.name = "data",
      .kind = GB_OPTION_CUSTOM,
      .value = "DIR",
      .take = take_data,
-     .help = "the files of a directory instead"},
+     .help = "use the files of a directory as the corpus"},
     {.name = "trace",
      .kind = GB_OPTION_CUSTOM,
      .value = "FILE",
      .take = take_trace,
-     .help = "a request log instead"},
+     .help = "use a request log as the corpus"},
     {.name = "trace-format",
      .kind = GB_OPTION_NAME,
      .offset = AT(corpus.trace_format),
      .value = "NAME",
-     .help = "its format; default: guessed"},
+     .help = "format of the request log (default: detected)"},
     {.name = "scale",
      .kind = GB_OPTION_REAL,
      .offset = AT(corpus.scale),
      .real_least = 1e-5,
      .real_most = 16,
      .value = "X",
-     .help = "of objects, requests and memory; default 0.125, the original is 1"},
+     .help = "scales objects, requests and memory; 1 is the original study (default: 0.125)"},
     {.name = "zipf",
      .kind = GB_OPTION_REAL,
      .offset = AT(corpus.zipf_exponent),
      .real_most = 3,
      .value = "X",
-     .help = "exponent of popularity; default 0.9"},
+     .help = "Zipf exponent (default: 0.9)"},
     {.name = "requests",
      .kind = GB_OPTION_COUNT,
      .offset = AT(corpus.requests),
      .value = "N",
-     .help = "length of the schedule; default: the corpus's own"},
+     .help = "number of requests (default: set by the corpus)"},
     {.name = "shifts",
      .kind = GB_OPTION_CUSTOM,
      .value = "N",
      .take = take_shifts,
-     .help = "how often popularity is dealt anew on the way; default 0"},
+     .help = "times that popularity is reshuffled during the run (default: 0)"},
     {.name = "scan",
      .kind = GB_OPTION_REAL,
      .offset = AT(corpus.scan_share),
      .real_most = 0.95,
      .value = "SHARE",
-     .help = "of requests that walk through all objects; default 0"},
+     .help = "fraction of requests that scan through all objects (default: 0)"},
     {.name = "seed",
      .kind = GB_OPTION_COUNT,
      .offset = AT(corpus.seed),
      .value = "N",
-     .help = "of corpus, schedule and payload; default 1"},
+     .help = "random seed (default: 1)"},
     {.name = "engines",
      .kind = GB_OPTION_CUSTOM,
      .value = "A,B,...",
      .take = take_engines,
-     .help = "which ones; default: all"},
+     .help = "engines to measure (default: all)"},
     {.name = "no-controls",
      .kind = GB_OPTION_FLAG,
      .offset = AT(no_controls),
-     .help = "leave out `null` and `control`, the yardsticks, and with them the bound"},
+     .help = "skip the baselines `null` and `control`, and the offline bound"},
     {.name = "no-fio",
      .kind = GB_OPTION_FLAG,
      .offset = AT(no_fio),
-     .help = "do not run fio beside them"},
+     .help = "skip the fio baseline"},
     {.name = "dir",
      .kind = GB_OPTION_NAME,
      .offset = AT(dir),
      .value = "SCRATCH",
-     .help = "where the engines store; a directory is made in it and removed afterwards"},
+     .help = "scratch location; a temporary directory is created in it"},
     {.name = "out",
      .kind = GB_OPTION_NAME,
      .offset = AT(out),
      .value = "RESULTS",
-     .help = "where reads.csv, summary.json, metadata.json and report.md go"},
+     .help = "directory for reads.csv, summary.json, metadata.json and report.md"},
     {.name = "memory",
      .kind = GB_OPTION_SIZE,
      .offset = AT(memory_bytes),
      .least = 8 << 20,
      .most = UINT64_C(1000000000000000),
      .value = "SIZE",
-     .help = "for each engine; default: 5220 MiB for the study's 62.1 GiB, in proportion"},
+     .help = "memory per engine (default: 5220 MiB per 62.1 GiB of corpus)"},
     {.name = "floor",
      .kind = GB_OPTION_SIZE,
      .offset = AT(floor_bytes),
      .least = 4096,
      .most = 65536,
      .value = "SIZE",
-     .help = "head of every object that `goblin` keeps; default: the library's own"},
+     .help = "minimum head size in `goblin` (default: the library's)"},
     {.name = "first-chunk",
      .kind = GB_OPTION_SIZE,
      .offset = AT(first_chunk_bytes),
      .least = 16384,
      .most = 4194304,
      .value = "SIZE",
-     .help = "first read of a tail in `goblin` and `goblin-fixed`; default: the library's own"},
+     .help = "size of the first tail read in `goblin` and `goblin-fixed` (default: the library's)"},
     {.name = "slices",
      .kind = GB_OPTION_COUNT,
      .offset = AT(slices),
      .least = 1,
      .most = GB_STUDY_SLICES_MAX,
      .value = "N",
-     .help = "in which the engines take turns; default 20"},
+     .help = "interleaved slices of the schedule (default: 20)"},
     {.name = "workers",
      .kind = GB_OPTION_COUNT,
      .offset = AT(workers),
      .least = 1,
      .most = GB_STUDY_WORKERS_MAX,
      .value = "N",
-     .help = "threads that populate; default 4"},
+     .help = "threads that load the corpus (default: 4)"},
     {.name = "verify-every",
      .kind = GB_OPTION_COUNT,
      .offset = AT(verify_every),
      .value = "K",
-     .help = "re-read and compare the object of each K-th request; default 16, 0: none"},
+     .help = "fully verify the object of every K-th request; 0 is never (default: 16)"},
     {.name = "link-rate",
      .kind = GB_OPTION_RATE,
      .offset = AT(link_rate_bps),
      .least = 1000,
      .most = UINT64_C(10000000000000),
      .value = "RATE",
-     .help = "of the idealised link; default 937mbit"},
+     .help = "speed of the ideal link (default: 937mbit)"},
     {.name = "rocksdb-lib",
      .kind = GB_OPTION_NAME,
      .offset = AT(rocksdb_lib),
      .value = "PATH",
-     .help = "the RocksDB to load; default librocksdb.so.7.8, then librocksdb.so"},
+     .help = "RocksDB library (default: librocksdb.so.7.8, then librocksdb.so)"},
     {.name = "cap",
      .kind = GB_OPTION_CUSTOM,
      .value = "study",
      .take = take_cap,
-     .help = "run in cgroups of 8 GiB, 33,542 read and 16,771 write operations a second"},
+     .help = "run in cgroups limited to 8 GiB, 33,542 read IOPS and 16,771 write IOPS"},
     {.name = "keep",
      .kind = GB_OPTION_FLAG,
      .offset = AT(keep),
-     .help = "leave the scratch directory behind"},
+     .help = "keep the scratch directory"},
     {.name = NULL},
 };
 
 static void study_help(void)
 {
     printf("Usage: goblin-bench study --dir SCRATCH --out RESULTS [flags]\n\n"
-           "Populates engines with one corpus, reopens them, and replays one schedule in\n"
-           "alternating slices, one request at a time, each engine in its own process with the\n"
-           "same memory budget. A request's time ends when its last chunk arrives. Of every chunk\n"
-           "the first and last 64 bytes are copied and compared after the request; the object of\n"
-           "each K-th request is read again and compared whole, and in the end every object is,\n"
-           "all outside the figures. Objects are put by several threads in the corpus's order;\n"
-           "populating ends when the engine is closed, so that it could be restarted.\n\n"
+           "Loads one corpus into each engine, reopens it, and replays one schedule of requests,\n"
+           "one at a time, in interleaved slices. Each engine has its own process and the same\n"
+           "memory. Loading uses several threads and is timed until the engine has closed. A\n"
+           "request is timed to its last chunk. Verification is not timed: it covers the first\n"
+           "and last 64 bytes of every chunk, the whole object of every K-th request, and every\n"
+           "object at the end.\n\n"
            "Flags:\n");
     gb_flags_help(study_flags, stdout);
     printf("\nEngines:\n");
     for (size_t i = 0; gb_engine_table[i]; i++) {
         printf("  %-20s %s\n", gb_engine_table[i]->name, gb_engine_table[i]->describe);
     }
-    printf("\nExit codes: 0 done, 1 failed or bytes were wrong, 2 usage.\n");
+    printf("\n"
+           "Exit codes: 0 success, 1 error or wrong data, 2 usage error.\n");
 }
 
 static int study_check(const struct gb_study_options *options, struct goblin_error *error)
@@ -251,8 +251,7 @@ static int study_check(const struct gb_study_options *options, struct goblin_err
         return -EINVAL;
     }
     if (options->corpus.scale > 1 && options->corpus.kind != GB_CORPUS_STUDY) {
-        gb_explain_set(error,
-                       "--scale %g: above 1 only the study's corpus can grow; give 1 or less",
+        gb_explain_set(error, "--scale %g: must be at most 1, except with the study corpus",
                        options->corpus.scale);
         return -EINVAL;
     }

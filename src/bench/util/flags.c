@@ -31,7 +31,7 @@ static void explain_rejection(const struct gb_option_rejection *rejection,
     switch (rejection->problem) {
     case GB_PROBLEM_UNKNOWN:
     case GB_PROBLEM_UNWANTED_VALUE:
-        gb_explain_set(error, "%s is no flag of this command; see %s --help", rejection->text,
+        gb_explain_set(error, "%s: no such flag; see %s --help", rejection->text,
                        rejection->command);
         break;
     case GB_PROBLEM_MISSING_VALUE:
@@ -97,5 +97,5 @@ void gb_flags_help(const struct gb_option *flags, FILE *out)
                           flags->value ? flags->value : "");
         fprintf(out, "%*s%s\n", len < HELP_COLUMN ? HELP_COLUMN - len : 1, "", flags->help);
     }
-    fprintf(out, "  --help%*sthis text\n", HELP_COLUMN - 8, "");
+    fprintf(out, "  --help%*sshow this help\n", HELP_COLUMN - 8, "");
 }

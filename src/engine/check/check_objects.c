@@ -90,11 +90,11 @@ static void judge(void *arg, int result, const struct goblin_info *info)
     }
     check->result->objects++;
     if (result == GOBLIN_MISS) {
-        find_bad(look, "the index knows it, but it could not be read back");
+        find_bad(look, "it is in the index but could not be read");
     } else if (result < 0) {
         find_bad(look, goblin_strerror(result));
     } else if (look->out_of_order || look->next != look->info.size) {
-        find_bad(look, "reading it gave other bytes than its size says");
+        find_bad(look, "the bytes read do not match its size");
     }
 }
 

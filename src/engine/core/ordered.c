@@ -108,7 +108,7 @@ static void clear_away(struct goblin *store)
     ordered->too_many = gb_index_count(store->index);
     gb_store_log(store, GOBLIN_LOG_WARN,
                  "memory of %llu bytes is too small to keep %llu keys in order: scans are refused "
-                 "until there are fewer; raise it",
+                 "until there are fewer; increase the memory limit",
                  (unsigned long long)store->budget.total, (unsigned long long)ordered->too_many);
     gb_keytree_fini(&ordered->tree);
     gb_store_rebudget(store);

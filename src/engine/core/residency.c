@@ -365,13 +365,12 @@ static void adjust_threshold(struct goblin *store)
     bool evict = kept > KEPT_MUCH && residency->threshold >= THRESHOLD_MAX && is_crowded(store);
     if (evict && !residency->told) {
         residency->told = true; /* it may be so, and not, with every block */
-        gb_store_log(
-            store, GOBLIN_LOG_WARN,
-            "memory of %llu bytes is too small for the keys of this store: %s; raise it or "
-            "store fewer objects",
-            (unsigned long long)store->budget.total,
-            store->options.mode == GOBLIN_MODE_CACHE ? "objects leave"
-                                                     : "soon it can take no more");
+        gb_store_log(store, GOBLIN_LOG_WARN,
+                     "memory of %llu bytes is too small for the keys of this store: %s; increase "
+                     "the memory limit or store fewer objects",
+                     (unsigned long long)store->budget.total,
+                     store->options.mode == GOBLIN_MODE_CACHE ? "objects are being evicted"
+                                                              : "new keys will soon be refused");
     }
     residency->evicting = evict;
 }

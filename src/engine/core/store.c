@@ -35,14 +35,14 @@ void gb_store_write_failed(struct goblin *store, struct gb_segment *segment, uin
                            int fault)
 {
     gb_store_log(store, GOBLIN_LOG_ERROR,
-                 "segment %u: writing at %llu failed (%s): it is abandoned, what it was to hold "
-                 "goes elsewhere",
+                 "segment %u: write at offset %llu failed (%s): the segment is abandoned and its "
+                 "data is written elsewhere",
                  segment->slot, (unsigned long long)offset, goblin_strerror(fault));
     /* A file system that is full says nothing of its drive. */
     if (gb_segments_fail(&store->segments, segment, fault != -ENOSPC)) {
         gb_store_log(store, GOBLIN_LOG_ERROR,
-                     "%s: %u segments of the drive have failed: it is not written to any more, "
-                     "but tried now and then; if it stays so, replace it",
+                     "%s: %u segments of the drive have failed: the drive is retired from writing "
+                     "and will be probed periodically; replace it if it does not recover",
                      store->drives[segment->drive].dir, GB_DRIVE_FAILURES_MAX);
     }
     gb_store_poke(store, GB_KEEPER | GB_CLEANER);
@@ -52,8 +52,8 @@ void gb_store_read_failed(struct goblin *store, struct gb_segment *segment, uint
                           int fault)
 {
     gb_store_log(store, GOBLIN_LOG_ERROR,
-                 "segment %u, offset %llu: %s; the object is dropped, the segment is to be emptied "
-                 "and set aside",
+                 "segment %u, offset %llu: %s; the object is dropped, and the segment will be "
+                 "emptied and set aside",
                  segment->slot, (unsigned long long)offset, goblin_strerror(fault));
     if (!store->options.read_only) {
         (void)gb_segments_fail(&store->segments, segment, false);

@@ -1,10 +1,13 @@
 /* Options: the validator that explains, and the defaults. */
 #include "engine/disk/config.h"
 
+#include <stdio.h>
+#include <string.h>
 #include <time.h>
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/units.h"
 #include "engine/util/native.h"
 
 #define MEMORY_LEAST   (8 * GB_MIB)
@@ -21,25 +24,45 @@ struct range {
     uint64_t multiple; /* of this; 0: a power of two; 1: anything */
 };
 
+static bool is_size(const char *name)
+{
+    return strstr(name, "_bytes") != NULL;
+}
+
+/* An option's value as one would type it: "64M", "4". */
+static const char *format_value(char text[GB_UNITS_TEXT], const char *name, uint64_t value)
+{
+    if (is_size(name)) {
+        return gb_units_format_size_exact(text, GB_UNITS_TEXT, value);
+    }
+    (void)snprintf(text, GB_UNITS_TEXT, "%llu", (unsigned long long)value);
+    return text;
+}
+
+/* Messages begin with the field's name, which the command line replaces with its flag. */
 static int check_range(const struct range *range, struct goblin_error *error)
 {
     if (range->value == 0) {
         return GOBLIN_OK;
     }
+    const char *name = range->name;
+    char value[GB_UNITS_TEXT];
+    char least[GB_UNITS_TEXT];
+    char most[GB_UNITS_TEXT];
+    (void)format_value(value, name, range->value);
     if (range->value < range->least || range->value > range->most) {
-        gb_explain_set(error, "%s is %llu: it must be between %llu and %llu, or 0 for the default",
-                       range->name, (unsigned long long)range->value,
-                       (unsigned long long)range->least, (unsigned long long)range->most);
+        gb_explain_set(error, "%s %s: must be between %s and %s", name, value,
+                       format_value(least, name, range->least),
+                       format_value(most, name, range->most));
         return GOBLIN_EOPTION;
     }
     if (range->multiple == 0 && !gb_is_power_of_two(range->value)) {
-        gb_explain_set(error, "%s is %llu: it must be a power of two", range->name,
-                       (unsigned long long)range->value);
+        gb_explain_set(error, "%s %s: must be a power of two", name, value);
         return GOBLIN_EOPTION;
     }
     if (range->multiple > 1 && range->value % range->multiple != 0) {
-        gb_explain_set(error, "%s is %llu: it must be a multiple of %llu", range->name,
-                       (unsigned long long)range->value, (unsigned long long)range->multiple);
+        gb_explain_set(error, "%s %s: must be a multiple of %s", name, value,
+                       format_value(least, name, range->multiple));
         return GOBLIN_EOPTION;
     }
     return GOBLIN_OK;
@@ -76,7 +99,7 @@ static int check_admission(const struct goblin_options *options, enum goblin_mod
 {
     if (mode == GOBLIN_MODE_STORE &&
         (options->admit != GOBLIN_ADMIT_ALL || options->write_budget_day_bytes != 0)) {
-        gb_explain_set(error, "%s: only for a cache; a store writes all that it takes",
+        gb_explain_set(error, "%s: only for a cache; store mode writes every value",
                        options->admit != GOBLIN_ADMIT_ALL ? "admit" : "write_budget_day_bytes");
         return GOBLIN_EOPTION;
     }
@@ -91,7 +114,7 @@ int gb_native_options_check(const struct goblin_options *options, struct goblin_
         return GOBLIN_EOPTION;
     }
     if (options->create && options->read_only) {
-        gb_explain_set(error, "create and read_only exclude each other");
+        gb_explain_set(error, "create cannot be used with read_only");
         return GOBLIN_EOPTION;
     }
     const struct range ranges[] = {
@@ -119,7 +142,8 @@ int gb_native_options_check(const struct goblin_options *options, struct goblin_
     if (options->size_bytes != 0 && options->segment_bytes != 0 &&
         gb_config_slots(options->size_bytes, options->segment_bytes, (unsigned)options->dir_count) <
             SEGMENTS_LEAST) {
-        gb_explain_set(error, "size_bytes: each drive needs room for at least %u segments",
+        gb_explain_set(error,
+                       "size_bytes: too small; each drive needs space for at least %u segments",
                        SEGMENTS_LEAST);
         return GOBLIN_EOPTION;
     }
@@ -197,8 +221,11 @@ void gb_config_resolve(struct goblin_options *options)
 
 static int disagree(struct goblin_error *error, const char *name, uint64_t asked, uint64_t made)
 {
-    gb_explain_set(error, "%s is %llu, but the store was made with %llu: leave it out", name,
-                   (unsigned long long)asked, (unsigned long long)made);
+    char asked_text[GB_UNITS_TEXT];
+    char made_text[GB_UNITS_TEXT];
+    gb_explain_set(
+        error, "%s %s: the store was created with %s, which cannot change; omit the option", name,
+        format_value(asked_text, name, asked), format_value(made_text, name, made));
     return GOBLIN_EOPTION;
 }
 

@@ -317,21 +317,21 @@ void gb_drive_explain(const struct gb_drive *drive, int rc, struct goblin_error 
     switch (rc) {
     case -EBUSY:
         gb_explain_set(error,
-                       "%s: the store is open in another process; stop that one, or ask it to do "
-                       "this instead",
+                       "%s: the store is open in another process; stop that process, or use "
+                       "--server if it is a server",
                        dir);
         break;
     case GOBLIN_ENOTSTORE:
-        gb_explain_set(error, "%s: neither empty nor a Goblin store; nothing was touched", dir);
+        gb_explain_set(error, "%s: neither empty nor a Goblin store; nothing was changed", dir);
         break;
     case GOBLIN_EFORMAT:
         gb_explain_set(error,
-                       "%s: it is of format version %u, and this library reads version %u only; "
-                       "nothing was touched",
+                       "%s: the store has format version %u, but this library reads only version "
+                       "%u; nothing was changed",
                        dir, drive->identity.version, GB_FORMAT_VERSION);
         break;
     case -ENOENT:
-        gb_explain_set(error, "%s: no store here; make one first", dir);
+        gb_explain_set(error, "%s: no store here; create one first", dir);
         break;
     default:
         gb_explain_set(error, "%s: %s", dir, goblin_strerror(rc));

@@ -127,15 +127,15 @@ static int do_without(struct party *party, struct gb_drive *drive, const char *w
     drive->missing = true;
     unsigned number = drive->identity.drive + 1;
     if (party->newest.mode == GOBLIN_MODE_STORE && !party->options->degraded) {
-        gb_explain_set(party->error,
-                       "%s: drive %u of %u %s; %s, or open the store without it, `degraded` "
-                       "(--degraded): what lay on it will then be missing, for good once something "
-                       "is written",
-                       drive->dir, number, party->count, why, advice);
+        gb_explain_set(
+            party->error,
+            "%s: drive %u of %u %s; %s, or open the store without it using `degraded` "
+            "(--degraded): its objects will be missing, permanently after the first write",
+            drive->dir, number, party->count, why, advice);
         return GOBLIN_EDRIVE;
     }
-    warn(party, "%s: drive %u of %u %s: what lay on it is lost, the rest is served; %s", drive->dir,
-         number, party->count, why, advice);
+    warn(party, "%s: drive %u of %u %s: its objects are lost, the others are served; %s",
+         drive->dir, number, party->count, why, advice);
     return 0;
 }
 
@@ -162,10 +162,10 @@ static int renew_identity(const struct party *party, struct gb_drive *drive)
 static int take_back(struct party *party, struct gb_drive *drive)
 {
     char why[96];
-    (void)snprintf(why, sizeof(why), "missed an opening of its store (epoch %llu, not %llu)",
-                   (unsigned long long)drive->identity.epoch,
-                   (unsigned long long)party->newest.epoch);
-    static const char advice[] = "goblin check --repair --yes empties it and uses it again";
+    (void)snprintf(
+        why, sizeof(why), "is stale: the store was opened without it (epoch %llu, not %llu)",
+        (unsigned long long)drive->identity.epoch, (unsigned long long)party->newest.epoch);
+    static const char advice[] = "goblin check --repair --yes erases and reuses it";
     if (!may_readd(party)) {
         return do_without(party, drive, why, advice);
     }
@@ -173,11 +173,11 @@ static int take_back(struct party *party, struct gb_drive *drive)
     rc = rc < 0 ? rc : renew_identity(party, drive);
     if (rc < 0) {
         char fault[160];
-        (void)snprintf(fault, sizeof(fault), "%s and cannot be emptied: %s", why,
+        (void)snprintf(fault, sizeof(fault), "%s and cannot be erased: %s", why,
                        goblin_strerror(rc));
-        return do_without(party, drive, fault, "mend or replace it");
+        return do_without(party, drive, fault, "repair or replace it");
     }
-    warn(party, "%s: drive %u of %u %s: it has been emptied and is used again", drive->dir,
+    warn(party, "%s: drive %u of %u %s; it has been erased and is in use again", drive->dir,
          drive->identity.drive + 1, party->count, why);
     return 0;
 }
@@ -196,10 +196,9 @@ static int take_replacement(struct party *party, struct gb_drive *drive)
     rc = rc < 0 ? rc : gb_drive_sync_parents(party->io, drive->dir);
     rc = rc < 0 ? rc : renew_identity(party, drive);
     if (rc < 0) {
-        return do_without(party, drive, goblin_strerror(rc), "mend or replace it");
+        return do_without(party, drive, goblin_strerror(rc), "repair or replace it");
     }
-    warn(party,
-         "%s: an empty directory takes the place of drive %u of %u: what lay on that is lost",
+    warn(party, "%s: an empty directory replaces drive %u of %u, whose objects are lost",
          drive->dir, drive->identity.drive + 1, party->count);
     return 0;
 }
@@ -212,15 +211,15 @@ static int check_membership(const struct party *party, const struct gb_drive *dr
     const struct gb_identity *identity = &drive->identity;
     unsigned place = (unsigned)(drive - party->drives);
     if (memcmp(identity->store_id, other->identity.store_id, sizeof(identity->store_id)) != 0) {
-        gb_explain_set(party->error, "%s: it is a drive of another store than %s", drive->dir,
-                       other->dir);
+        gb_explain_set(party->error, "%s: this drive belongs to a different store than %s",
+                       drive->dir, other->dir);
         return GOBLIN_EIDENTITY;
     }
     if (identity->drive != place || identity->drive_count != party->count ||
         identity->first_slot != place * identity->slot_count) {
-        gb_explain_set(
-            party->error, "%s: it is drive %u of %u of a store, but was given as drive %u of %u",
-            drive->dir, identity->drive + 1, identity->drive_count, place + 1, party->count);
+        gb_explain_set(party->error,
+                       "%s: this is drive %u of %u, but it was given as drive %u of %u", drive->dir,
+                       identity->drive + 1, identity->drive_count, place + 1, party->count);
         return GOBLIN_EIDENTITY;
     }
     return 0;
@@ -260,7 +259,7 @@ static int judge_drive(struct party *party, struct gb_drive *drive, int claim)
     int rc = 0;
     drive->bereft = (claim < GB_CLAIM_BARE || behind) && !known_lost;
     if (claim < 0) {
-        rc = do_without(party, drive, goblin_strerror(claim), "bring it back or replace it");
+        rc = do_without(party, drive, goblin_strerror(claim), "restore or replace it");
     } else if (claim == GB_CLAIM_EMPTY) {
         rc = take_replacement(party, drive);
     } else if (behind || known_lost) {

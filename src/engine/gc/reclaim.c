@@ -162,7 +162,7 @@ static int move(struct reclaim *reclaim, struct goblin_slice key, bool elsewhere
     reclaim->budget = 0;
     if (!room) {
         gb_store_log(store, GOBLIN_LOG_ERROR,
-                     "segment %u: an object of it cannot be moved (%s) and is dropped",
+                     "segment %u: an object cannot be moved (%s) and is dropped",
                      reclaim->victim.segment->slot, goblin_strerror(rc));
     }
     bool dropped = drop(reclaim, key, room ? GB_COUNT_left_disk : GB_COUNT_left_bad);
@@ -344,7 +344,7 @@ static int take_strays(struct reclaim *reclaim)
         rc = move_strays(reclaim, &strays, &count);
     } while (rc == 0 && cursor != 0);
     free(strays.bytes);
-    gb_store_log(store, GOBLIN_LOG_WARN, "segment %u did not list %llu of its objects",
+    gb_store_log(store, GOBLIN_LOG_WARN, "segment %u: %llu objects were missing from its summary",
                  reclaim->victim.segment->slot, (unsigned long long)count);
     return rc;
 }
@@ -647,7 +647,7 @@ static int reclaim_group(struct goblin *store, enum gb_effort effort)
         } else if (rc < 0 && !is_for_want_of_room(rc)) {
             victim.segment->stuck = true;
             gb_store_log(store, GOBLIN_LOG_ERROR,
-                         "segment %u could not be emptied (%s) and is left alone",
+                         "segment %u could not be garbage-collected (%s) and is skipped",
                          victim.segment->slot, goblin_strerror(rc));
         }
     }

@@ -125,9 +125,8 @@ static void try_drive(struct goblin *store, unsigned number, int64_t now_ms)
     trials->waiting = false;
     gb_segments_return(&store->segments, number);
     gb_tally_add_shared(&store->tally, GB_COUNT_drive_returns, 1);
-    gb_store_log(store, GOBLIN_LOG_WARN,
-                 "%s: the drive is well again at trial %u: it is used again", drive->dir,
-                 trials->count);
+    gb_store_log(store, GOBLIN_LOG_WARN, "%s: the drive passed health probe %u and is in use again",
+                 drive->dir, trials->count);
     trials->count = 0;
     gb_store_poke(store, GB_CLEANER);
 }

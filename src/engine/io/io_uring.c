@@ -112,7 +112,7 @@ static int do_without(struct uring_io *io, unsigned depth, int refusal, struct g
     if (io->log != NULL && !atomic_exchange(&io->told, true)) {
         char line[160];
         snprintf(line, sizeof(line),
-                 "no more rings (%s%s): plain reads and writes do for what comes after",
+                 "cannot create more io_uring rings (%s%s): new queues use plain reads and writes",
                  strerror(-refusal),
                  refusal == -ENOMEM ? ", RLIMIT_MEMLOCK is too low for them" : "");
         io->log(io->log_arg, GOBLIN_LOG_WARN, line);

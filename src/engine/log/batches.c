@@ -257,7 +257,7 @@ static int write_notes(struct goblin *store, uint64_t settled)
     }
     store->batches.named |= all;
     if (rc < 0) {
-        gb_store_log(store, GOBLIN_LOG_WARN, "noting which batches are whole failed: %s",
+        gb_store_log(store, GOBLIN_LOG_WARN, "recording completed batches failed: %s",
                      goblin_strerror(rc));
     }
     return rc < 0 ? rc : 0;

@@ -65,9 +65,10 @@ int gb_batches_load(struct goblin *store)
     }
     if (fault < 0 && !told) {
         /* Of two evils: what was written together may come apart, but nothing old is lost. */
-        gb_store_log(store, GOBLIN_LOG_WARN,
-                     "the note of which batches are whole cannot be read (%s): all are taken to be",
-                     goblin_strerror(fault));
+        gb_store_log(
+            store, GOBLIN_LOG_WARN,
+            "the record of completed batches cannot be read (%s): all batches are assumed complete",
+            goblin_strerror(fault));
         batches->known = UINT64_MAX;
         return 0;
     }
@@ -240,10 +241,10 @@ int gb_batches_judge(struct goblin *store, bool exact)
     }
     bool again = !are_the_same(&rejects, &batches->rejects);
     if (again) {
-        gb_store_log(store, GOBLIN_LOG_INFO,
-                     "%zu batches had not been written whole, or were taken back: the log is read "
-                     "again without them",
-                     rejects.count);
+        gb_store_log(
+            store, GOBLIN_LOG_INFO,
+            "%zu batches were incomplete or rolled back: reading the log again without them",
+            rejects.count);
     }
     free(batches->rejects.list);
     batches->rejects = rejects;

@@ -113,11 +113,10 @@ static int settle(struct goblin *store, struct group *group)
     for (unsigned i = 0; i < group->count; i++) {
         if (group->results[i] < 0) {
             rc = group->results[i];
-            gb_store_log(
-                store, GOBLIN_LOG_ERROR,
-                "segment %u: its footer could not be written (%s): until it is emptied, an "
-                "opening reads all of it",
-                group->segments[i]->slot, goblin_strerror(rc));
+            gb_store_log(store, GOBLIN_LOG_ERROR,
+                         "segment %u: its footer could not be written (%s): every open must scan "
+                         "it until it is garbage-collected",
+                         group->segments[i]->slot, goblin_strerror(rc));
         }
     }
     for (unsigned i = 0; i < group->sealing_count; i++) {

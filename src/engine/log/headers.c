@@ -123,7 +123,7 @@ static void note_mending(struct goblin *store, struct gb_segment *segment,
     if (hurt && headers->good) {
         gb_tally_add_shared(&store->tally, GB_COUNT_headers_by_copy, 1);
         gb_store_log(store, GOBLIN_LOG_WARN,
-                     "segment %u: one of its two headers cannot be read (%s): the other one does",
+                     "segment %u: one of its two headers cannot be read (%s): using the other",
                      segment->slot, goblin_strerror(headers->fault));
     }
 }
@@ -220,13 +220,11 @@ static int refuse(const struct goblin *store, const struct gb_segment *segment, 
     if (gb_segment_path(&store->segments, segment->slot, path, sizeof(path)) < 0) {
         path[0] = '\0';
     }
-    gb_explain_set(
-        error,
-        "%s%s: neither header of the segment can be read (%s); without it its objects are "
-        "lost and what it replaced or deleted may be back: bring the drive in order, or "
-        "goblin check --repair makes what is left the store, or `degraded` (--degraded) "
-        "serves it",
-        path, count > 1 ? " and others" : "", goblin_strerror(segment->doubt));
+    gb_explain_set(error,
+                   "%s%s: neither header of the segment can be read (%s); its objects are lost, "
+                   "and values that it replaced or deleted may reappear: fix the drive, accept the "
+                   "loss with goblin check --repair, or open with `degraded` (--degraded)",
+                   path, count > 1 ? " and others" : "", goblin_strerror(segment->doubt));
     return GOBLIN_ESEGMENT;
 }
 
@@ -252,7 +250,7 @@ int gb_headers_judge(struct goblin *store, bool exact, struct goblin_error *erro
         } else if (exact && segment->held && is_gone(store, segment)) {
             segment->gone = true;
             gb_store_log(store, GOBLIN_LOG_ERROR,
-                         "segment %u: it is empty, and was not: its objects are lost", i);
+                         "segment %u is unexpectedly empty: its objects are lost", i);
         }
     }
     bool stern = store->options.mode == GOBLIN_MODE_STORE && !store->options.degraded;

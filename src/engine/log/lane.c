@@ -369,8 +369,8 @@ static void note_stray(struct gb_lane *lane, const struct gb_segment *segment)
     }
     (void)pthread_mutex_unlock(&store->segments.strays_lock);
     if (rc < 0) {
-        gb_store_log(store, GOBLIN_LOG_WARN, "noting where lane %u writes failed: %s", lane->number,
-                     goblin_strerror(rc));
+        gb_store_log(store, GOBLIN_LOG_WARN, "recording the write position of lane %u failed: %s",
+                     lane->number, goblin_strerror(rc));
     }
 }
 

@@ -50,8 +50,8 @@ void gb_absent_settle(struct goblin *store, bool exact)
     }
     if (store->options.mode == GOBLIN_MODE_STORE) {
         gb_store_log(store, GOBLIN_LOG_WARN,
-                     "the store was not closed before a drive or segment was lost: an object whose "
-                     "last value lay on it may be there as it was before");
+                     "a drive or segment was lost after an unclean shutdown: objects last written "
+                     "to it may have reverted to older values");
         return;
     }
     uint64_t cursor = 0;
@@ -60,7 +60,7 @@ void gb_absent_settle(struct goblin *store, bool exact)
     } while (cursor != 0);
     gb_tally_add_shared(&store->tally, GB_COUNT_left_drive, doubt.count);
     gb_store_log(store, GOBLIN_LOG_WARN,
-                 "the store was not closed before a drive or segment was lost: %llu other objects "
-                 "are dropped, for it may have held newer values of them",
+                 "a drive or segment was lost after an unclean shutdown: %llu other objects are "
+                 "dropped, because it may have held newer values of them",
                  (unsigned long long)doubt.count);
 }

@@ -580,7 +580,7 @@ int gb_checkpoint_load(struct goblin *store, bool *covered, bool *exact)
     const struct gb_drive *drive = find_newest(&input, &rc);
     if (drive != NULL) {
         if (rc != -ENOENT) {
-            gb_store_log(store, GOBLIN_LOG_WARN, "a checkpoint is damaged (%s): a copy does",
+            gb_store_log(store, GOBLIN_LOG_WARN, "a checkpoint is damaged (%s): using a copy",
                          goblin_strerror(rc));
         }
         /* Verified whole before any of it counts. */

@@ -200,8 +200,8 @@ int gb_heads_write(struct goblin *store, uint64_t salt)
     free(dump.stream.window);
     if (rc < 0) {
         gb_store_log(store, GOBLIN_LOG_WARN,
-                     "resident bytes could not be kept in %s (%s): the next open starts cold", path,
-                     goblin_strerror(rc));
+                     "resident bytes could not be saved in %s (%s): the next open starts cold",
+                     path, goblin_strerror(rc));
         (void)ops->unlink(store->io, path);
     }
     return rc;

@@ -323,11 +323,10 @@ static bool counts(struct goblin *store, const struct gb_segment *segment, uint6
                    bool complete)
 {
     if (segment->generation >= floor && complete && gb_absent_touches(store, segment->lane)) {
-        gb_store_log(
-            store, GOBLIN_LOG_WARN,
-            "segment %u was missed by an earlier opening, and another drive or segment was lost "
-            "since: its objects are dropped, for that may have held newer values of them",
-            segment->slot);
+        gb_store_log(store, GOBLIN_LOG_WARN,
+                     "segment %u was absent at an earlier open, and another drive or segment has "
+                     "been lost since: its objects are dropped, because they may be out of date",
+                     segment->slot);
         return false;
     }
     return segment->generation >= floor;
@@ -378,22 +377,20 @@ static int judge_floor(struct goblin *store, uint64_t *floor, struct goblin_erro
         return 0;
     }
     if (store->options.mode == GOBLIN_MODE_CACHE) {
-        gb_store_log(
-            store, GOBLIN_LOG_WARN,
-            "without a checkpoint what was stored before the loss of a drive or segment is "
-            "dropped");
+        gb_store_log(store, GOBLIN_LOG_WARN,
+                     "there is no checkpoint: objects stored before the loss of a drive or segment "
+                     "are dropped");
         return 0;
     }
     if (!store->options.degraded) {
-        gb_explain_set(error,
-                       "a drive or segment was lost, and so is the checkpoint that told which "
-                       "of the older objects are current: `degraded` (--degraded) serves the "
-                       "newest that is left of each");
+        gb_explain_set(error, "a drive or segment was lost, and so was the checkpoint that "
+                              "recorded which older objects are current: `degraded` (--degraded) "
+                              "serves the newest remaining value of each");
         return GOBLIN_EDRIVE;
     }
     gb_store_log(store, GOBLIN_LOG_WARN,
-                 "a drive or segment, and the checkpoint after it, are lost: objects may be as "
-                 "they were before they were replaced or deleted");
+                 "a drive or segment and the following checkpoint are lost: replaced or deleted "
+                 "values may reappear");
     *floor = 0;
     return 0;
 }
@@ -451,10 +448,11 @@ int gb_recover(struct goblin *store, struct goblin_error *error)
     gb_explain_set(error, "%s", "");
     int rc = covered != NULL ? recover_all(store, covered, error) : -ENOMEM;
     if (rc == -ENOMEM) {
-        gb_explain_set(
-            error, "memory of %llu bytes is too small for the %llu keys found so far: give more",
-            (unsigned long long)store->budget.total,
-            (unsigned long long)gb_index_count(store->index));
+        gb_explain_set(error,
+                       "memory of %llu bytes is too small for the %llu keys found so far: increase "
+                       "the memory limit",
+                       (unsigned long long)store->budget.total,
+                       (unsigned long long)gb_index_count(store->index));
     } else if (rc < 0 && error != NULL && error->text[0] == '\0') {
         gb_explain_set(error, "%s", goblin_strerror(rc));
     }

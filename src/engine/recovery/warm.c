@@ -364,7 +364,7 @@ void gb_warm(struct goblin *store)
         rc = gb_heads_load(store, store->heads_salt);
         if (rc == GOBLIN_ECORRUPT) {
             gb_store_log(store, GOBLIN_LOG_WARN,
-                         "the heads file is damaged: heads come from the log");
+                         "the heads file is damaged: reading heads from the log");
         }
     }
     if (rc != -ENOMEM) {

@@ -18,7 +18,7 @@ const char *goblin_strerror(int code)
     case GOBLIN_EXISTS:
         return "the object exists";
     case GOBLIN_CHANGED:
-        return "the object has another version";
+        return "the object has a different version";
     default: {
         const char *text = strerrordesc_np(code < 0 ? -code : code);
         return text != NULL ? text : "unknown error";

@@ -63,8 +63,8 @@ static int read_back(const struct goblin_writer *writer, uint64_t at, uint64_t u
 static int lose(const struct goblin_writer *writer, int fault)
 {
     gb_store_log(writer->store, GOBLIN_LOG_ERROR,
-                 "segment %u: bytes that a stream wrote at %llu cannot be had back (%s): it has to "
-                 "begin again",
+                 "segment %u: streamed bytes at offset %llu cannot be read back (%s): the value "
+                 "must be written again",
                  writer->room.segment->slot, (unsigned long long)writer->room.offset,
                  goblin_strerror(fault));
     return -EIO;

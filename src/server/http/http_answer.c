@@ -168,7 +168,7 @@ enum MHD_Result gb_http_answer_fault(struct gb_http_conn *conn, int fault)
         return gb_http_answer_text(conn, 404, "no such object");
     case GOBLIN_EXISTS:
     case GOBLIN_CHANGED:
-        return gb_http_answer_text(conn, 412, "a condition does not hold");
+        return gb_http_answer_text(conn, 412, "precondition failed");
     case -ENOSPC:
     case -EDQUOT:
         return gb_http_answer_text(conn, 507, gb_backend_explain(backend, fault));

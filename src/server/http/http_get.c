@@ -40,7 +40,7 @@ static enum MHD_Result answer_head(struct gb_http_conn *conn)
 
 static enum MHD_Result answer_unsatisfiable(struct gb_http_conn *conn)
 {
-    static char text[] = "nothing of the range lies within the object\n";
+    static char text[] = "the range is outside the object\n";
     char range[48];
     (void)snprintf(range, sizeof(range), "bytes */%" PRIu64, conn->request.look.object.info.size);
     struct MHD_Response *response =
@@ -65,7 +65,7 @@ static bool judge(struct gb_http_conn *conn, enum MHD_Result *result)
         return true;
     }
     case GB_HTTP_PRECONDITION_FAILED:
-        *result = gb_http_answer_text(conn, 412, "a condition does not hold");
+        *result = gb_http_answer_text(conn, 412, "precondition failed");
         return true;
     }
     return false;

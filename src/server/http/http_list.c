@@ -237,7 +237,8 @@ enum MHD_Result gb_http_list(struct gb_http_conn *conn, struct gb_http_input *in
         list->skip = conn->request.key_len;
         list->waiter.wake = woken;
         if (read_parameters(conn, list) < 0) {
-            return gb_http_answer_text(conn, 400, "a listing takes prefix, after and limit");
+            return gb_http_answer_text(
+                conn, 400, "a listing accepts only the parameters prefix, after and limit");
         }
         (void)submit(list);
     }

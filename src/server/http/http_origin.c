@@ -214,7 +214,7 @@ enum MHD_Result gb_http_origin_begin(struct gb_http_conn *conn)
         return gb_http_answer_fault(conn, rc);
     }
     if (request->origin->loops) {
-        return gb_http_answer_text(conn, 508, "the request has come back to where it was");
+        return gb_http_answer_text(conn, 508, "request loop detected");
     }
     request->origin->alone = request->origin->unkept || request->origin->authorized ||
                              request->fields.cache_control.no_store;
@@ -411,7 +411,7 @@ static enum MHD_Result judge(struct gb_http_conn *conn, const struct gb_origin_k
         validate_behind(conn);
         return serve_stale(conn);
     case GB_CACHE_IMPOSSIBLE:
-        return gb_http_answer_text(conn, 504, "what is in the cache is not fresh");
+        return gb_http_answer_text(conn, 504, "the cached response is stale");
     case GB_CACHE_VALIDATE:
         break;
     }
@@ -472,8 +472,9 @@ static enum MHD_Result failed(struct gb_http_conn *conn)
     }
     leave(origin);
     return gb_http_answer_text(conn, status,
-                               status == 504 ? "the origin does not answer"
-                                             : "the origin cannot be reached, or gives no answer");
+                               status == 504
+                                   ? "the origin timed out"
+                                   : "the origin is unreachable or sent no valid response");
 }
 
 static bool is_error(int status)

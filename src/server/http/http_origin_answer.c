@@ -320,7 +320,7 @@ enum MHD_Result gb_http_origin_answer(struct gb_http_conn *conn)
         return gb_http_answer(conn, 304, response);
     }
     case GB_HTTP_PRECONDITION_FAILED:
-        return gb_http_answer_text(conn, 412, "a condition does not hold");
+        return gb_http_answer_text(conn, 412, "precondition failed");
     case GB_HTTP_PROCEED:
     case GB_HTTP_BAD_CONDITION:
         break;

@@ -104,16 +104,16 @@ static const char *words(int status)
 {
     switch (status) {
     case 411:
-        return "say how long it is, or send it in chunks";
+        return "Content-Length or chunked encoding is required";
     case 413:
-        return "the value is larger than this server takes";
+        return "the value exceeds this server's size limit";
     case 431:
-        return "the fields to be kept are longer than 4096 bytes";
+        return "the headers to be stored exceed 4096 bytes";
     case 503:
         return "no memory";
     default:
-        return "Goblin-TTL is a number of seconds, Goblin-Durability none, written or synced, and "
-               "there is no Content-Range";
+        return "Goblin-TTL must be a number of seconds, Goblin-Durability must be none, written or "
+               "synced, and Content-Range is not allowed";
     }
 }
 
@@ -147,9 +147,9 @@ static enum MHD_Result judge(struct gb_http_conn *conn)
     }
     switch (gb_http_judge(conn, exists ? &request->look.object : NULL, false)) {
     case GB_HTTP_PRECONDITION_FAILED:
-        return gb_http_answer_text(conn, 412, "a condition does not hold");
+        return gb_http_answer_text(conn, 412, "precondition failed");
     case GB_HTTP_BAD_CONDITION:
-        return gb_http_answer_text(conn, 400, "a condition is no list of entity tags");
+        return gb_http_answer_text(conn, 400, "malformed If-Match or If-None-Match header");
     case GB_HTTP_NOT_MODIFIED:
     case GB_HTTP_PROCEED:
         break;
@@ -183,7 +183,7 @@ static enum MHD_Result answer_put(struct gb_http_conn *conn)
     const struct gb_http_upload *upload = &conn->request.upload;
     char etag[GB_HTTP_ETAG_BYTES];
     if (upload->result == GOBLIN_MISS) {
-        return gb_http_answer_text(conn, 412, "a condition does not hold");
+        return gb_http_answer_text(conn, 412, "precondition failed");
     }
     if (upload->result != GOBLIN_OK) {
         return gb_http_answer_fault(conn, upload->result);

@@ -170,8 +170,8 @@ static enum MHD_Result refuse_method(struct gb_http_conn *conn)
     for (size_t i = 0; i < sizeof(known) / sizeof(known[0]); i++) {
         is_known = is_known || strcmp(conn->request.method_name, known[i]) == 0;
     }
-    return is_known ? gb_http_answer_text(conn, 405, "not for this: see Allow")
-                    : gb_http_answer_text(conn, 501, "no such method");
+    return is_known ? gb_http_answer_text(conn, 405, "method not allowed; see the Allow header")
+                    : gb_http_answer_text(conn, 501, "method not implemented");
 }
 
 static struct gb_http_text without_port(struct gb_http_text host)
@@ -265,18 +265,18 @@ static enum MHD_Result find_step(struct gb_http_conn *conn)
     const struct gb_http_options *options = conn->http->options;
     const struct gb_http_rule *rule = find_rule(options, request->fields.host, request->parts.path);
     if (rule == NULL) {
-        return gb_http_answer_text(conn, 404, "nothing is served here");
+        return gb_http_answer_text(conn, 404, "nothing is served at this path");
     }
     int64_t len = make_key(request, rule);
     if (len < 0) {
         return len == -ENOMEM ? gb_http_answer_fault(conn, -ENOMEM)
-                              : gb_http_answer_text(conn, 400, "the path is not one");
+                              : gb_http_answer_text(conn, 400, "malformed path");
     }
     if (len > 0 && conn->http->origin != NULL) {
         int rc = gb_http_origin_key(conn);
         if (rc < 0) {
             return rc == -ENOMEM ? gb_http_answer_fault(conn, rc)
-                                 : gb_http_answer_text(conn, 400, "the query is not one");
+                                 : gb_http_answer_text(conn, 400, "malformed query string");
         }
     }
     if (len == 0 && !reading) {
@@ -328,9 +328,9 @@ static enum MHD_Result judge_rights(struct gb_http_conn *conn)
         case GB_TOKENS_ALLOWED:
             break;
         case GB_TOKENS_FORBIDDEN:
-            return gb_http_answer_text(conn, 403, "this token may not do that");
+            return gb_http_answer_text(conn, 403, "this token does not permit the request");
         case GB_TOKENS_UNKNOWN:
-            return gb_http_answer_text(conn, 401, "a bearer token is needed");
+            return gb_http_answer_text(conn, 401, "a bearer token is required");
         }
     }
     return writing && conn->http->options->read_only ? refuse_method(conn) : MHD_YES;
@@ -347,14 +347,15 @@ static enum MHD_Result judge_head(struct gb_http_conn *conn, const char *version
         return gb_http_answer_fault(conn, -ENOMEM);
     }
     if (fields->bad || status == 400 || (!is_1_0 && fields->host.at == NULL)) {
-        return gb_http_answer_text(conn, 400, "the request breaks the protocol");
+        return gb_http_answer_text(conn, 400, "malformed request");
     }
     if (status != 0) {
-        return gb_http_answer_text(conn, status, status == 413 ? "too large" : "no such encoding");
+        return gb_http_answer_text(conn, status,
+                                   status == 413 ? "too large" : "unsupported transfer encoding");
     }
     if (gb_http_path_split((struct gb_http_text){request->target, request->target_len},
                            &request->parts) != 0) {
-        return gb_http_answer_text(conn, 400, "the target is not one");
+        return gb_http_answer_text(conn, 400, "malformed request target");
     }
     if (request->parts.authority.at != NULL) {
         fields->host = request->parts.authority;
@@ -364,17 +365,17 @@ static enum MHD_Result judge_head(struct gb_http_conn *conn, const char *version
         return MHD_YES;
     }
     if (path_is(request, "*")) {
-        return gb_http_answer_text(conn, 400, "the target is not one");
+        return gb_http_answer_text(conn, 400, "malformed request target");
     }
     if (fields->expect.at != NULL &&
         !gb_http_text_same_name(fields->expect, GB_HTTP_TEXT("100-continue"))) {
-        return gb_http_answer_text(conn, 417, "no such expectation");
+        return gb_http_answer_text(conn, 417, "unsupported Expect header");
     }
     if (request->method != GB_HTTP_PUT &&
         (fields->transfer_encoding.at != NULL ||
          (fields->content_length.at != NULL &&
           !gb_http_text_equal(fields->content_length, GB_HTTP_TEXT("0"))))) {
-        return gb_http_answer_text(conn, 400, "only a PUT has a body");
+        return gb_http_answer_text(conn, 400, "only PUT may have a body");
     }
     return judge_rights(conn);
 }

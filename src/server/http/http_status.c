@@ -66,7 +66,7 @@ static void put_gauges(FILE *out, const struct gb_context *context)
     (void)fprintf(out, "goblin_server_" #name " %" PRIu64 "\n", gauges.name);
     GB_SERVER_GAUGES(GB_X)
 #undef GB_X
-    put_head(out, "goblin_server_", "uptime_seconds", "since the server started", "gauge");
+    put_head(out, "goblin_server_", "uptime_seconds", "seconds since the server started", "gauge");
     (void)fprintf(out, "goblin_server_uptime_seconds %.3f\n",
                   (double)gb_context_uptime_ms(context) / 1000);
 }
@@ -84,7 +84,7 @@ static void put_counters(FILE *out, const struct gb_metrics_snapshot *snapshot)
         put_head(out, "goblin_server_", name, gb_metrics_counter_names[i].help, "counter");
         (void)fprintf(out, "goblin_server_%s %" PRIu64 "\n", name, snapshot->counters[i]);
     }
-    put_head(out, "goblin_server_", "closed_total", "connections closed, by why", "counter");
+    put_head(out, "goblin_server_", "closed_total", "connections closed, by reason", "counter");
     for (size_t i = 0; i < sizeof(ends) / sizeof(ends[0]); i++) {
         (void)fprintf(out, "goblin_server_closed_total{why=\"%s\"} %" PRIu64 "\n", ends[i],
                       snapshot->ends[i]);
@@ -112,7 +112,7 @@ static void put_times(FILE *out, const char *labels, const struct gb_metrics_tim
 
 static void put_latencies(FILE *out, const struct gb_metrics_snapshot *snapshot)
 {
-    put_head(out, "goblin_", "request_seconds", "time from a request to its answer", "histogram");
+    put_head(out, "goblin_", "request_seconds", "request latency", "histogram");
     for (size_t op = 0; op < GB_METRICS_OP_COUNT; op++) {
         for (size_t tier = 0; tier < GB_METRICS_TIER_COUNT; tier++) {
             const struct gb_metrics_times *times = &snapshot->latency[op][tier];

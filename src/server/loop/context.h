@@ -23,18 +23,18 @@ struct gb_server;
 
 /* X(name, help): as of now. */
 #define GB_SERVER_GAUGES(X)                                                                        \
-    X(connections, "connections open")                                                             \
-    X(connections_limit, "connections that may be open")                                           \
+    X(connections, "open connections")                                                             \
+    X(connections_limit, "maximum open connections")                                               \
     X(network_bytes, "bytes of the network budget in use")                                         \
     X(network_budget_bytes, "the network budget")                                                  \
-    X(waiting, "connections that wait for bytes of the budget")                                    \
-    X(streams, "uploads under way")                                                                \
-    X(streams_waiting, "uploads that wait for another to end")                                     \
-    X(workers, "threads for what may block")                                                       \
-    X(workers_idle, "of these without work")                                                       \
-    X(jobs_waiting, "jobs that no worker has taken yet")                                           \
+    X(waiting, "connections waiting for network memory")                                           \
+    X(streams, "uploads in progress")                                                              \
+    X(streams_waiting, "uploads waiting for a free slot")                                          \
+    X(workers, "worker threads for blocking operations")                                           \
+    X(workers_idle, "idle worker threads")                                                         \
+    X(jobs_waiting, "jobs waiting for a worker")                                                   \
     X(loops, "event loops")                                                                        \
-    X(draining, "1 from SIGTERM on")
+    X(draining, "1 while shutting down")
 
 struct gb_server_gauges {
 #define GB_X(name, help) uint64_t name;

@@ -45,7 +45,7 @@ static int parse(struct parsed *out, const char *address, struct goblin_error *e
         out->is_unix = true;
         if (path[0] == '\0' || strlen(path) >= sizeof(((struct sockaddr_un *)0)->sun_path)) {
             return gb_explain_fail(error, GOBLIN_EOPTION, "listen at %s: %s", address,
-                                   "a socket's path is 1 to 107 bytes long");
+                                   "a socket path must be 1 to 107 bytes long");
         }
         (void)snprintf(out->host, sizeof(out->host), "%s", path);
         return GOBLIN_OK;
@@ -53,7 +53,7 @@ static int parse(struct parsed *out, const char *address, struct goblin_error *e
     const char *colon = strrchr(address, ':');
     if (colon == NULL || parse_port(out, colon + 1) != 0) {
         return gb_explain_fail(error, GOBLIN_EOPTION, "listen at %s: %s", address,
-                               "give HOST:PORT, [IPV6]:PORT, :PORT or /PATH");
+                               "expected HOST:PORT, [IPV6]:PORT, :PORT or /PATH");
     }
     size_t len = (size_t)(colon - address);
     bool bracketed = len >= 2 && address[0] == '[' && address[len - 1] == ']';

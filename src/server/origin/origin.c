@@ -56,13 +56,15 @@ int gb_origin_check(const struct gb_origin_options *options, struct goblin_error
         return -ENOMEM;
     }
     if (curl_url_set(url, CURLUPART_URL, options->url, 0) != CURLUE_OK || !is_web(url)) {
-        rc = gb_explain_option(error, "origin %.200s: give http://HOST[:PORT][/PATH] or https://…",
+        rc = gb_explain_option(error,
+                               "--origin %.200s: expected http://HOST[:PORT][/PATH] or https://…",
                                options->url);
     } else if (has_part(url, CURLUPART_QUERY) || has_part(url, CURLUPART_FRAGMENT)) {
-        rc = gb_explain_option(
-            error, "origin %.200s: a path may follow the host, but no ? and no #", options->url);
+        rc = gb_explain_option(error,
+                               "--origin %.200s: the URL may have a path, but no query or fragment",
+                               options->url);
     } else if (options->ca_file != NULL && access(options->ca_file, R_OK) != 0) {
-        rc = gb_explain_option(error, "origin %.200s: the file of certificates cannot be read",
+        rc = gb_explain_option(error, "--origin-ca %.200s: the file cannot be read",
                                options->ca_file);
     }
     curl_url_cleanup(url);

@@ -111,7 +111,8 @@ static int check_pair(struct certificate *certificate, const char *file, struct 
         return gb_explain_fail(error, -EINVAL, "%s: %s", file, gnutls_strerror(rc));
     }
     if (chain_len != key_len || memcmp(of_chain, of_key, key_len) != 0) {
-        return gb_explain_fail(error, -EINVAL, "%s: %s", file, "not the key of its certificate");
+        return gb_explain_fail(error, -EINVAL, "%s: %s", file,
+                               "the key does not match its certificate");
     }
     return 0;
 }

@@ -21,8 +21,8 @@
     X(put, "a value stored, conditions and appends among them")                                    \
     X(upload, "a value stored as it arrived")                                                      \
     X(delete, "an object deleted")                                                                 \
-    X(touch, "an expiry changed, or an object looked up without its bytes")                        \
-    X(edit, "a value changed by arithmetic or joining")                                            \
+    X(touch, "an expiry changed, or an object looked up without its value")                        \
+    X(edit, "a value incremented, decremented, appended or prepended")                             \
     X(other, "everything else")
 
 /* X(name, help): where the answer came from. Changes are all `none`. */
@@ -30,35 +30,35 @@
     X(ram, "all bytes were in RAM")                                                                \
     X(disk, "some bytes came from the device")                                                     \
     X(miss, "there was no such object")                                                            \
-    X(none, "not a matter of tiers")
+    X(none, "not a read")
 
 /* X(name, help): only grow. */
 #define GB_METRICS_COUNTERS(X)                                                                     \
     X(accepted, "connections accepted")                                                            \
-    X(accept_stops, "times accepting stopped: too many connections, or no bytes or descriptors")   \
+    X(accept_stops, "times accepting paused for lack of connection slots, memory or descriptors")  \
     X(accept_errors, "accepts that failed")                                                        \
     X(bytes_in, "bytes received")                                                                  \
     X(bytes_out, "bytes sent")                                                                     \
-    X(requests, "requests answered")                                                               \
-    X(bad_requests, "requests that broke their protocol")                                          \
+    X(requests, "requests completed")                                                              \
+    X(bad_requests, "malformed requests")                                                          \
     X(uploads, "values that were streamed in")                                                     \
-    X(waits_bytes, "times a connection waited for bytes of the network budget")                    \
-    X(waits_stream, "times an upload waited for another to end")                                   \
-    X(waits_request, "times a read waited for room in the reader")                                 \
-    X(output_stops, "times a connection was not read because its output was not taken")            \
+    X(waits_bytes, "times a connection waited for network memory")                                 \
+    X(waits_stream, "times an upload waited for a free slot")                                      \
+    X(waits_request, "times a read waited for a free slot in the reader")                          \
+    X(output_stops, "times input was paused because the client was not reading its responses")     \
     X(holds_copied, "times unsent bytes were copied out of the reader's buffers")                  \
     X(holds_dropped, "times unsent bytes were dropped, to be read again")                          \
-    X(sends_resumed, "reads begun again in the middle for a slow client")                          \
-    X(turns_ended, "times a pipeline had to let others have their turn")                           \
-    X(to_workers, "changes that could not be made at once")                                        \
+    X(sends_resumed, "reads resumed partway for a slow client")                                    \
+    X(turns_ended, "times a pipelining connection yielded to others")                              \
+    X(to_workers, "writes that could not complete immediately")                                    \
     X(slow_requests, "requests slower than the slow log's threshold")                              \
     X(origin_requests, "requests sent to the origin")                                              \
-    X(origin_collapsed, "requests that followed another one to the origin")                        \
-    X(origin_revalidated, "objects that the origin said are unchanged")                            \
+    X(origin_collapsed, "requests coalesced with another request to the origin")                   \
+    X(origin_revalidated, "objects that the origin revalidated")                                   \
     X(origin_stale, "stale objects served")                                                        \
-    X(origin_unstored, "answers of the origin that were passed through and not stored")            \
+    X(origin_unstored, "origin responses passed through without being stored")                     \
     X(origin_failures, "requests to the origin that failed or were cut off")                       \
-    X(origin_bytes, "bytes of bodies received from the origin")
+    X(origin_bytes, "body bytes received from the origin")
 
 enum gb_metrics_op {
 #define GB_X(name, help) GB_METRICS_OP_##name,

@@ -116,8 +116,8 @@ int gb_tokens_load(struct gb_tokens **out, const char *file, struct goblin_error
         return rc != -EINVAL
                    ? gb_explain_fail(error, rc, "%s: %s", file, goblin_strerror(rc))
                    : gb_explain_fail(error, rc,
-                                     "%s: line %u: say 'read', 'write' or 'admin', and a token of "
-                                     "16 to 256 characters or 'anonymous'",
+                                     "%s: line %u: expected 'read', 'write' or 'admin', then a "
+                                     "token of 16 to 256 characters or 'anonymous'",
                                      file, number);
     }
     *out = tokens;

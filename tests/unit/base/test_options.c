@@ -162,20 +162,20 @@ static void parse__names_option_limit_and_remedy(void **state)
         const char *line;
         const char *text;
     } cases[] = {
-        {"--size 1K", "--size 1K: at least 4K"},
-        {"--size 2G", "--size 2G: at most 1G"},
+        {"--size 1K", "--size 1K: must be at least 4K"},
+        {"--size 2G", "--size 2G: must be at most 1G"},
         {"--size big", "--size big: give a size such as 64M or 1.5G"},
         {"--size 99999999999P", "--size 99999999999P: too large"},
         {"--size -4K", "--size -4K: give a size such as 64M or 1.5G"},
         {"--ttl 10", "--ttl 10: give a duration such as 500ms, 30s or 1h"},
-        {"--ttl 10us", "--ttl 10us: at least 1 ms"},
-        {"--count 65", "--count 65: at most 64"},
+        {"--ttl 10us", "--ttl 10us: must be at least 1 ms"},
+        {"--count 65", "--count 65: must be at most 64"},
         {"--count many", "--count many: give a whole number"},
         {"--mode fast", "--mode fast: give one of cache|store|storeroom"},
         {"--name", "--name needs a value: NAME"},
         {"-n", "--name needs a value: NAME"},
         {"--quick=yes", "--quick takes no value"},
-        {"--nonsense", "--nonsense: no such option, or not a unique one"},
+        {"--nonsense", "--nonsense: no such option, or an ambiguous abbreviation"},
         {"-x", "-x: no such option"},
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {

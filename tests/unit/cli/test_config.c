@@ -158,9 +158,9 @@ static void mistakes__are_told_with_file_and_line(void **state)
     char line[300];
     (void)snprintf(line, sizeof(line), "\nsize = %0250d\n", 1);
     expect_fault(fixture, "size = 1\n\nsize = big\n", ":3: --size big: give a size");
-    expect_fault(fixture, "size = 2G\n", ":1: --size 2G: at most 1G");
+    expect_fault(fixture, "size = 2G\n", ":1: --size 2G: must be at most 1G");
     expect_fault(fixture, "[part]\nnone = 1\n", ":2: none: no such option");
-    expect_fault(fixture, "size\n", ":1: neither a [section] nor NAME = VALUE");
+    expect_fault(fixture, "size\n", ":1: expected [section] or NAME = VALUE");
     expect_fault(fixture, "quick = perhaps\n", ":1: --quick perhaps: give yes or no");
     expect_fault(fixture, line, "too long");
     assert_int_equal(setenv("GOBLIN_SIZE", "much", 1), 0);
@@ -182,7 +182,7 @@ static void list__has_an_end(void **state)
     for (unsigned i = 0; i <= GB_OPTION_LIST_MAX; i++) {
         (void)strcat(text, "list = item\n");
     }
-    expect_fault(fixture, text, ":17: --list item: at most 16 of them");
+    expect_fault(fixture, text, ":17: --list item: may be given at most 16 times");
 }
 
 int main(void)

@@ -35,8 +35,8 @@ static void net_options__have_defaults_and_limits(void **state)
     (void)state;
     static const char *const bad[][2] = {
         {"--out b", "--dir"},
-        {"--dir a --cases small,", "\"\" is no case"},
-        {"--dir a --cases smal", "\"smal\" is no case"},
+        {"--dir a --cases small,", "\"\" is not a valid case"},
+        {"--dir a --cases smal", "\"smal\" is not a valid case"},
         {"--dir a --cases small,ram,small", "twice"},
         {"--dir a --peers goblin,apache", "apache"},
         {"--dir a --threads 2 --connections 1", "--connections"},

@@ -31,10 +31,10 @@ static void check__refuses_others_in_words(void **state)
 {
     (void)state;
     static const char *const bad[][2] = {
-        {"localhost", "give HOST:PORT"}, {"127.0.0.1:", "give HOST:PORT"},
-        {"a:65536", "give HOST:PORT"},   {"a:-1", "give HOST:PORT"},
-        {"a:1x", "give HOST:PORT"},      {"::1:80", "[brackets]"},
-        {"unix:", "1 to 107 bytes"},     {"", "give HOST:PORT"},
+        {"localhost", "expected HOST:PORT"}, {"127.0.0.1:", "expected HOST:PORT"},
+        {"a:65536", "expected HOST:PORT"},   {"a:-1", "expected HOST:PORT"},
+        {"a:1x", "expected HOST:PORT"},      {"::1:80", "[brackets]"},
+        {"unix:", "1 to 107 bytes"},         {"", "expected HOST:PORT"},
     };
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
         struct goblin_error error;
