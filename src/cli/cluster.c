@@ -46,10 +46,7 @@ static const struct gb_option init_options[] = {
     GB_OPTION_ROW(NAME, "name", init_settings, name, "NAME", "the new cluster's name (goblin)"),
     GB_OPTION_ROW(NAME, "join", init_settings, join, "CLUSTER_ID",
                   "prepare a node to be added to that running cluster instead"),
-    GB_OPTION_LIMITED(SIZE, "size", init_settings, size_bytes, 1, 0, "SIZE",
-                      "disk for the journal and the data (1G)"),
-    GB_OPTION_LIMITED(SIZE, "memory", init_settings, memory_bytes, 64 * GB_MIB, 0, "SIZE",
-                      "RAM that the node will be run with (256M)"),
+    GB_CLUSTER_SIZE_OPTIONS(init_settings),
     {0},
 };
 
@@ -190,6 +187,8 @@ static const struct gb_verb *const subcommands[] = {
     &gb_cluster_admin_demote,
     &gb_cluster_admin_remove,
     &gb_cluster_admin_transfer,
+    &gb_cluster_backup_verb,
+    &gb_cluster_backup_restore_verb,
     &recover_verb,
     &gb_cluster_dev_verb,
     NULL,

@@ -1,6 +1,7 @@
 /* The subcommands of `cluster` that ask a running node over HTTP: status and membership changes. */
 #include <errno.h>
 #include <inttypes.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include <jansson.h>
@@ -11,6 +12,7 @@
 #include "proto/http_path.h"
 
 #define MEMBER_TEXT_MAX (2 * GB_KV_ADDRESS_MAX + 16)
+#define REPLY_MAX       (32u << 20)
 
 struct admin_settings {
     struct gb_client_server server;
@@ -19,7 +21,7 @@ struct admin_settings {
 
 #define SERVER_OPTIONS                                                                             \
     GB_OPTION_ROW(TEXT, "server", admin_settings, server.address, "ADDRESS",                       \
-                  "any node's HTTP address: HOST:PORT, https://HOST:PORT or /SOCKET"),             \
+                  GB_CLUSTER_SERVER_HELP),                                                         \
         GB_CLIENT_OPTIONS(offsetof(struct admin_settings, server))
 
 static const struct gb_option change_options[] = {SERVER_OPTIONS, {0}};
@@ -31,16 +33,20 @@ static const struct gb_option status_options[] = {
 
 /* ---- asking -------------------------------------------------------------------------------- */
 
-struct body {
-    char text[16384]; /* with a terminator */
-    size_t len;
-};
-
 static int append(void *arg, const void *data, size_t len)
 {
-    struct body *body = arg;
-    if (len >= sizeof(body->text) - body->len) {
+    struct gb_cluster_reply *body = arg;
+    if (len >= REPLY_MAX - body->len) {
         return -EMSGSIZE;
+    }
+    if (len >= body->capacity - body->len) {
+        size_t capacity = 2 * (body->len + len + 1);
+        char *text = realloc(body->text, capacity);
+        if (text == NULL) {
+            return -ENOMEM;
+        }
+        body->text = text;
+        body->capacity = capacity;
     }
     memcpy(body->text + body->len, data, len);
     body->len += len;
@@ -48,17 +54,22 @@ static int append(void *arg, const void *data, size_t len)
     return 0;
 }
 
-static int perform(const struct gb_client_server *server, const char *method, const char *target,
-                   struct body *body, struct goblin_error *error)
+int gb_cluster_admin_ask(const struct gb_client_server *server, const char *method,
+                         const char *target, struct gb_cluster_reply *reply,
+                         struct goblin_error *error)
 {
     const struct gb_client_request request = {.method = method,
                                               .target = target,
                                               .write = append,
                                               .wanted_status = GB_CLIENT_ANY_STATUS,
-                                              .arg = body};
+                                              .arg = reply};
     struct gb_client client;
     if (server->address == NULL) {
         return gb_explain_option(error, "--server is required: the HTTP address of any node");
+    }
+    reply->len = 0;
+    if (append(reply, "", 0) < 0) {
+        return gb_explain_fail(error, -ENOMEM, "%s", strerror(ENOMEM));
     }
     int result = gb_client_init(&client, server, error);
     if (result < 0) {
@@ -75,8 +86,8 @@ static int perform(const struct gb_client_server *server, const char *method, co
         return gb_explain_fail(error, -EPROTO, "%s: not a cluster node", server->address);
     }
     if (status >= 300) {
-        return gb_explain_fail(error, -EIO, "%s: %.*s", server->address,
-                               (int)strcspn(body->text, "\r\n"), body->text);
+        return gb_explain_fail(error, status == 503 ? -EAGAIN : -EIO, "%s: %.*s", server->address,
+                               (int)strcspn(reply->text, "\r\n"), reply->text);
     }
     return status < 0 ? status : GOBLIN_OK;
 }
@@ -138,21 +149,22 @@ static enum gb_exit run_status(const struct gb_verb_call *call)
 {
     const struct admin_settings *settings = call->settings;
     struct goblin_error error = {{0}};
-    struct body body = {0};
-    int result = perform(&settings->server, "GET", "/_cluster", &body, &error);
+    struct gb_cluster_reply body = {0};
+    int result = gb_cluster_admin_ask(&settings->server, "GET", "/_cluster", &body, &error);
+    json_t *status = result < 0 ? NULL : json_loads(body.text, 0, NULL);
+    if (status != NULL && settings->json) {
+        (void)fputs(body.text, stdout);
+    } else if (status != NULL) {
+        print_status(status);
+    }
+    free(body.text);
     if (result < 0) {
         return gb_cluster_say("status", result, &error);
     }
-    if (settings->json) {
-        (void)fputs(body.text, stdout);
-        return GB_EXIT_OK;
-    }
-    json_t *status = json_loads(body.text, 0, NULL);
     if (status == NULL) {
         return gb_say(GB_EXIT_FAULT, "cluster status: %s: the answer is not JSON",
                       settings->server.address);
     }
-    print_status(status);
     json_decref(status);
     return GB_EXIT_OK;
 }
@@ -173,15 +185,15 @@ static enum gb_exit change(const struct gb_verb_call *call, const char *action, 
 {
     const struct admin_settings *settings = call->settings;
     struct goblin_error error = {{0}};
-    struct body body = {0};
+    struct gb_cluster_reply body = {0};
     char target[3 * MEMBER_TEXT_MAX + 64];
     (void)snprintf(target, sizeof(target), "/_cluster/%s%s", action, query);
     /* A standalone server would take the change for a write of a key. */
-    int result = perform(&settings->server, "GET", "/_cluster", &body, &error);
+    int result = gb_cluster_admin_ask(&settings->server, "GET", "/_cluster", &body, &error);
     if (result >= 0) {
-        body = (struct body){0};
-        result = perform(&settings->server, "PUT", target, &body, &error);
+        result = gb_cluster_admin_ask(&settings->server, "PUT", target, &body, &error);
     }
+    free(body.text);
     return result < 0 ? gb_cluster_say(action, result, &error) : GB_EXIT_OK;
 }
 

@@ -116,11 +116,15 @@ static void end_admin(struct gb_order *order)
     (void)snprintf(why, sizeof(why), "%s", gb_backend_strerror(rc));
     if (rc == answer.status && answer.result_count > 0) {
         const struct goblin_slice text = answer.results[0].value;
-        (void)snprintf(why, sizeof(why), "%.*s", (int)text.len, (const char *)text.data);
+        if (rc == GOBLIN_OK) {
+            admin->page = text;
+        } else {
+            (void)snprintf(why, sizeof(why), "%.*s", (int)text.len, (const char *)text.data);
+        }
     }
+    admin->done(admin, rc, why);
     gb_call_scratch_free(&scratch);
     gb_run_destroy_order(order);
-    admin->done(admin, rc, why);
 }
 
 static int begin_admin(struct gb_loop *loop, struct gb_admin *admin)

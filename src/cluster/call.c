@@ -147,7 +147,7 @@ int gb_call_decode_admin(struct gb_kv_admin *admin, struct goblin_slice bytes)
     struct gb_inbuf in = gb_codec_reader(bytes);
     struct gb_kv_members added;
     bool known = gb_codec_get(&in, 1) == GB_CALL_ADMIN;
-    admin->kind = (enum gb_kv_admin_kind)gb_codec_get_to(&in, 1, GB_KV_ADMIN_FLOOR);
+    admin->kind = (enum gb_kv_admin_kind)gb_codec_get_to(&in, 1, GB_KV_ADMIN_BACKUP);
     admin->member = (struct gb_kv_member){.id = gb_codec_get(&in, 8)};
     gb_effect_decode_members(&in, &added);
     if (!known || !gb_codec_is_done(&in) || added.count != (admin->kind == GB_KV_ADMIN_ADD)) {

@@ -9,6 +9,8 @@
 #ifndef GB_CLUSTER_CLUSTER_H
 #define GB_CLUSTER_CLUSTER_H
 
+#include <stdio.h>
+
 #include "proto/kv.h"
 
 struct gb_server_options;
@@ -22,6 +24,8 @@ struct gb_cluster_init_options {
     const char *name;
     /* Of a node that is to be added to a running cluster instead: that cluster's id. */
     uint64_t join;
+    /* Of a new cluster with one member: the file of a backup to start from, or NULL. */
+    const char *backup;
 
     uint64_t size_bytes;   /* of disk, for both stores; 0: 1 GiB */
     uint64_t memory_bytes; /* that the node will be run with; 0: 256 MiB */
@@ -35,6 +39,16 @@ int gb_cluster_init(const struct gb_cluster_init_options *options, uint64_t *clu
  * raises the version by 2^40. What only other nodes had is lost. `member`: its id and addresses. */
 int gb_cluster_recover(const char *dir, const struct gb_kv_member *member, uint64_t *cluster_id,
                        struct goblin_error *error);
+
+struct gb_cluster_backup_source {
+    /* Asks the node for a page; `token` 0 is the first. *page lives until the next call. */
+    int (*fetch)(void *arg, uint64_t token, struct goblin_slice *page, struct goblin_error *error);
+    void *arg;
+};
+
+/* Checks and writes all pages of a backup. */
+int gb_cluster_backup(const struct gb_cluster_backup_source *source, FILE *file, uint64_t *keys,
+                      struct goblin_error *error);
 
 struct gb_cluster_options {
     const char *dir;

@@ -12,7 +12,6 @@
 
 #define CHUNK_BATCHES   4u /* of batch_bytes in a chunk */
 #define CHUNKS_AHEAD    8u
-#define WALK_OBJECTS    256u
 #define STALL_ELECTIONS 5
 #define CAUGHT_UP       16u /* entries that the receiver may lag when the floor is released */
 
@@ -140,57 +139,25 @@ static void begin(struct gb_node *node, uint64_t to, const struct gb_message *qu
         (out->to != 0 && (out->to != to || out->id == question->id))) {
         return;
     }
-    gb_codec_free(&out->keys);
+    gb_codec_free(&out->walk.keys);
     *out = (struct gb_copy_out){
         .to = to, .id = question->id, .base = node->applied.index, .progress_ms = node->now_ms};
     gb_node_log(node, GOBLIN_LOG_INFO, "sending a copy of the data to node %llu",
                 (unsigned long long)to);
 }
 
-static int note_key(void *arg, struct goblin_slice key, const struct goblin_info *info)
-{
-    (void)info;
-    gb_codec_put_sized(arg, key);
-    return 0;
-}
-
-/* Adds the next object to the message. */
-static int add_object(struct gb_node *node)
-{
-    struct gb_copy_out *out = &node->copying.out;
-    if (out->keys_at == out->keys.len) {
-        gb_codec_reset(&out->keys);
-        out->keys_at = 0;
-        int rc = goblin_iterate(node->data.store, &out->cursor, WALK_OBJECTS, note_key, &out->keys);
-        out->walked = out->cursor == 0;
-        return out->keys.failed ? -ENOMEM : rc;
-    }
-    struct gb_inbuf in = {.at = out->keys.data + out->keys_at,
-                          .left = out->keys.len - out->keys_at};
-    struct gb_effect object;
-    int rc = gb_data_read(&node->data, gb_codec_get_sized(&in), true, &object);
-    out->keys_at = out->keys.len - in.left;
-    if (rc == GOBLIN_OK) {
-        gb_effect_encode(&node->body, &object);
-    }
-    return node->body.failed ? -ENOMEM : rc;
-}
-
 static bool send_chunk(struct gb_node *node)
 {
     struct gb_copy_out *out = &node->copying.out;
-    int rc = 0;
     gb_codec_reset(&node->body);
-    while (rc >= 0 && !out->ended && node->body.len < CHUNK_BATCHES * node->options.batch_bytes) {
-        rc = out->walked && out->keys_at == out->keys.len ? 0 : add_object(node);
-        out->ended = out->walked && out->keys_at == out->keys.len;
-    }
+    int rc = gb_data_walk(&node->data, &out->walk, &node->body,
+                          CHUNK_BATCHES * node->options.batch_bytes);
     if (rc < 0 || node->view->lost) {
         return false;
     }
     const struct gb_message message = {
         .type = GB_MESSAGE_COPY,
-        .flags = out->ended ? GB_MESSAGE_LAST : 0u,
+        .flags = out->walk.ended ? GB_MESSAGE_LAST : 0u,
         .id = out->id,
         .step = out->sent++,
         .hint = out->base,
@@ -209,7 +176,7 @@ static bool is_over(struct gb_node *node)
         return true;
     }
     uint64_t match = gb_consensus_match(node, out->to);
-    bool delivered = out->ended && out->acknowledged == out->sent;
+    bool delivered = out->walk.ended && out->acknowledged == out->sent;
     if (delivered && match > out->match) {
         out->match = match;
         out->progress_ms = node->now_ms;
@@ -224,7 +191,7 @@ static bool send(struct gb_node *node)
     const struct gb_node_host *host = &node->options.host;
     struct gb_copy_out *out = &node->copying.out;
     bool over = is_over(node);
-    if (!over && !out->ended && out->sent - out->acknowledged < CHUNKS_AHEAD &&
+    if (!over && !out->walk.ended && out->sent - out->acknowledged < CHUNKS_AHEAD &&
         host->can_send(host->arg, out->to)) {
         if (send_chunk(node)) {
             return true;
@@ -232,7 +199,7 @@ static bool send(struct gb_node *node)
         over = true;
     }
     if (over) {
-        gb_codec_free(&out->keys);
+        gb_codec_free(&out->walk.keys);
         out->to = 0;
     }
     return false;

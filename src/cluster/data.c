@@ -3,6 +3,8 @@
 
 #include <errno.h>
 
+#define WALK_OBJECTS 256u
+
 static int count_object(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     gb_effect_count(arg, key, NULL, info);
@@ -165,4 +167,46 @@ int gb_data_read(struct gb_data *data, struct goblin_slice key, bool with_value,
                  struct gb_effect *object)
 {
     return gb_data_read_into(data->reader, &data->buffer, key, with_value, object);
+}
+
+/* ---- walking ------------------------------------------------------------------------------- */
+
+static int note_key(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    (void)info;
+    gb_codec_put_sized(arg, key);
+    return 0;
+}
+
+static int find_keys(struct gb_data *data, struct gb_walk *walk)
+{
+    gb_codec_reset(&walk->keys);
+    walk->keys_at = 0;
+    int rc = goblin_iterate(data->store, &walk->cursor, WALK_OBJECTS, note_key, &walk->keys);
+    walk->has_last_keys = walk->cursor == 0;
+    return walk->keys.failed ? -ENOMEM : rc;
+}
+
+static int add_object(struct gb_data *data, struct gb_walk *walk, struct gb_outbuf *out)
+{
+    struct gb_inbuf in = {.at = walk->keys.data + walk->keys_at,
+                          .left = walk->keys.len - walk->keys_at};
+    struct gb_effect object;
+    int rc = gb_data_read(data, gb_codec_get_sized(&in), true, &object);
+    walk->keys_at = walk->keys.len - in.left;
+    if (rc == GOBLIN_OK) {
+        gb_effect_encode(out, &object);
+    }
+    return out->failed ? -ENOMEM : rc;
+}
+
+int gb_data_walk(struct gb_data *data, struct gb_walk *walk, struct gb_outbuf *out,
+                 size_t until_len)
+{
+    int rc = 0;
+    while (rc >= 0 && !walk->ended && out->len < until_len) {
+        rc = walk->keys_at == walk->keys.len ? find_keys(data, walk) : add_object(data, walk, out);
+        walk->ended = walk->has_last_keys && walk->keys_at == walk->keys.len;
+    }
+    return rc < 0 ? rc : 0;
 }

@@ -38,4 +38,17 @@ int gb_data_read(struct gb_data *data, struct goblin_slice key, bool with_value,
 int gb_data_read_into(struct goblin_reader *reader, struct gb_outbuf *buffer,
                       struct goblin_slice key, bool with_value, struct gb_effect *object);
 
+/* A walk that meets every object that stays in the store meanwhile. Zero it; free `keys`. */
+struct gb_walk {
+    uint64_t cursor;
+    struct gb_outbuf keys; /* found and not read, from keys_at on */
+    size_t keys_at;
+    bool has_last_keys;
+    bool ended;
+};
+
+/* Adds the next objects to `out` as PUTs, until it has `until_len` bytes or the walk has ended. */
+int gb_data_walk(struct gb_data *data, struct gb_walk *walk, struct gb_outbuf *out,
+                 size_t until_len);
+
 #endif

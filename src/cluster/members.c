@@ -4,15 +4,6 @@
 
 #include "cluster/consensus.h"
 
-/* The explanation travels as the value of a result. */
-static void refuse(struct gb_node *node, struct gb_call *call, int status, const char *why)
-{
-    const struct gb_kv_result result = {.value = {why, strlen(why)}};
-    gb_call_set_status(call, status);
-    gb_call_add_result(call, &result);
-    gb_route_answer(node, call);
-}
-
 static bool is_ready(struct gb_node *node, uint64_t id)
 {
     const struct gb_peer *peer = gb_node_peer(node, id);
@@ -148,15 +139,21 @@ static void leave_to_successor(struct gb_node *node, struct gb_call *call)
     if (begin_handing(node, 0)) {
         gb_route_push(&node->waiting, call);
     } else {
-        refuse(node, call, -EINVAL, "no other voter is ready to take over");
+        gb_route_explain(node, call, -EINVAL, "no other voter is ready to take over");
     }
 }
 
 bool gb_members_call_locally(struct gb_node *node, struct gb_call *call)
 {
     struct gb_kv_admin admin;
-    if (gb_call_decode_admin(&admin, gb_codec_slice(&call->request)) < 0) {
+    if (gb_call_decode_admin(&admin, gb_codec_slice(&call->request)) < 0 ||
+        (admin.kind == GB_KV_ADMIN_BACKUP && call->from != 0)) {
         gb_route_refuse(node, call, -EINVAL);
+        return true;
+    }
+    if (admin.kind == GB_KV_ADMIN_BACKUP) {
+        call->allow_stale = admin.member.id != 0; /* its first page is a linearizable read */
+        gb_read_call(node, call);
         return true;
     }
     if (admin.kind != GB_KV_ADMIN_FLOOR) {
@@ -178,14 +175,14 @@ void gb_members_call(struct gb_node *node, struct gb_call *call)
     if (admin.kind == GB_KV_ADMIN_TRANSFER && admin.member.id == node->id) {
         gb_route_refuse(node, call, GOBLIN_OK);
     } else if (admin.kind == GB_KV_ADMIN_TRANSFER && !begin_handing(node, admin.member.id)) {
-        refuse(node, call, -EINVAL, "no such voter is ready to take over");
+        gb_route_explain(node, call, -EINVAL, "no such voter is ready to take over");
     } else if (admin.kind == GB_KV_ADMIN_TRANSFER) {
         call->term = node->leading.term;
         gb_route_push(&node->pending, call);
     } else if (gb_consensus_is_changing(node)) {
-        refuse(node, call, -EBUSY, "another change of the members is not committed yet");
+        gb_route_explain(node, call, -EBUSY, "another change of the members is not committed yet");
     } else if ((why = change(node, &members, &admin)) != NULL) {
-        refuse(node, call, -EINVAL, why);
+        gb_route_explain(node, call, -EINVAL, why);
     } else if (admin.member.id == node->id && admin.kind != GB_KV_ADMIN_PROMOTE) {
         leave_to_successor(node, call);
     } else {
@@ -209,7 +206,8 @@ void gb_members_turn(struct gb_node *node)
         if (done) {
             gb_route_refuse(node, call, GOBLIN_OK);
         } else if (call->term != 0 && gb_node_leads(node) && !handing) {
-            refuse(node, call, GB_KV_EUNAVAILABLE, "the other node did not take over in time");
+            gb_route_explain(node, call, GB_KV_EUNAVAILABLE,
+                             "the other node did not take over in time");
         } else {
             gb_route_push(&node->pending, call);
         }

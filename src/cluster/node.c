@@ -180,7 +180,8 @@ void gb_node_destroy(struct gb_node *node)
     gb_journal_fini(&node->journal);
     gb_call_scratch_free(&node->scratch);
     gb_codec_free(&node->leading.open);
-    gb_codec_free(&node->copying.out.keys);
+    gb_codec_free(&node->copying.out.walk.keys);
+    gb_codec_free(&node->backing.walk.keys);
     gb_codec_free(&node->body);
     free(node);
 }
@@ -305,6 +306,8 @@ void gb_node_status(const struct gb_node *node, struct gb_kv_status *status)
     status->applied_index = node->applied.index;
     status->floor_index = node->journal.head.floor.index;
     status->first_index = node->journal.first;
+    status->last_index = node->journal.last;
+    status->last_term = gb_journal_term(&node->journal, node->journal.last);
     status->version = node->applied.state.version;
     status->journal_bytes = node->journal.bytes;
     status->keys = node->data.totals.keys;

@@ -91,16 +91,21 @@ struct gb_copying {
         uint64_t to; /* 0: nobody */
         uint64_t id;
         uint64_t base;
-        uint64_t cursor;
         uint64_t sent;
         uint64_t acknowledged;
         uint64_t match;
         int64_t progress_ms;
-        bool walked; /* `keys` holds the last ones */
-        bool ended;
-        struct gb_outbuf keys; /* found and not sent, from keys_at on */
-        size_t keys_at;
+        struct gb_walk walk;
     } out;
+};
+
+/* The backup that is being served; a new one replaces it. */
+struct gb_backing {
+    uint64_t id;    /* 0: none */
+    uint64_t epoch; /* of the view */
+    uint64_t pages;
+    uint64_t index; /* of the last entry that a page had */
+    struct gb_walk walk;
 };
 
 enum gb_data_sync { GB_DATA_SYNC_NONE, GB_DATA_SYNC_FLOOR, GB_DATA_SYNC_COPY, GB_DATA_SYNC_VOID };
@@ -141,6 +146,7 @@ struct gb_node {
     struct gb_leading leading;
     struct gb_overlay overlay;
     struct gb_copying copying;
+    struct gb_backing backing;
 
     struct gb_calls waiting;   /* writes and administration, not decided or forwarded yet */
     struct gb_calls decided;   /* by index */
@@ -182,6 +188,7 @@ struct gb_call *gb_route_pop(struct gb_calls *calls);
 /* Hands the call back with the answer it has, or with a status alone. */
 void gb_route_answer(struct gb_node *node, struct gb_call *call);
 void gb_route_refuse(struct gb_node *node, struct gb_call *call, int status);
+void gb_route_explain(struct gb_node *node, struct gb_call *call, int status, const char *why);
 /* Another node leads and has been heard of lately. */
 bool gb_route_has_leader(struct gb_node *node);
 void gb_route_receive(struct gb_node *node, uint64_t from, const struct gb_message *message);
@@ -225,7 +232,7 @@ bool gb_members_call_locally(struct gb_node *node, struct gb_call *call);
 void gb_members_call(struct gb_node *node, struct gb_call *call);
 void gb_members_turn(struct gb_node *node);
 
-/* ---- apply.c, copy.c, replicate.c ---------------------------------------------------------- */
+/* ---- apply.c, copy.c, backup_source.c, replicate.c ----------------------------------------- */
 
 /* True: more can be applied at once. */
 bool gb_apply_turn(struct gb_node *node);
@@ -244,6 +251,9 @@ void gb_copy_receive(struct gb_node *node, uint64_t from, const struct gb_messag
 void gb_copy_synced(struct gb_node *node);
 /* True: more can be sent at once. */
 bool gb_copy_turn(struct gb_node *node);
+
+/* Answers a GB_KV_ADMIN_BACKUP from the applied state. */
+void gb_backup_source_serve(struct gb_node *node, struct gb_call *call);
 
 void gb_replicate_order(struct gb_node *node, uint64_t to, const struct gb_message *append,
                         uint64_t count);

@@ -293,6 +293,8 @@ static void serve(struct gb_node *node)
             gb_route_refuse(node, call, GOBLIN_OK);
         } else if (host->is_busy(host->arg)) {
             gb_route_refuse(node, call, -EBUSY);
+        } else if (call->kind == GB_CALL_ADMIN) {
+            gb_backup_source_serve(node, call);
         } else {
             gb_decide_read(node, call);
             gb_route_answer(node, call);

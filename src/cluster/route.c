@@ -1,6 +1,7 @@
 /* The way of a write: it waits, is decided here or forwarded to the leader, and is answered. */
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/bits.h"
 #include "cluster/consensus.h"
@@ -64,6 +65,15 @@ void gb_route_answer(struct gb_node *node, struct gb_call *call)
 void gb_route_refuse(struct gb_node *node, struct gb_call *call, int status)
 {
     gb_call_set_status(call, status);
+    gb_route_answer(node, call);
+}
+
+/* The explanation travels as the value of a result. */
+void gb_route_explain(struct gb_node *node, struct gb_call *call, int status, const char *why)
+{
+    const struct gb_kv_result result = {.value = {why, strlen(why)}};
+    gb_call_set_status(call, status);
+    gb_call_add_result(call, &result);
     gb_route_answer(node, call);
 }
 

@@ -1,4 +1,4 @@
-/* Creating a node, and making a new cluster of one that is left. */
+/* Creating a node, empty or from a backup, and making a new cluster of one that is left. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,8 +10,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
-#include "cluster/cluster.h"
-#include "cluster/data.h"
+#include "cluster/backup_file.h"
 #include "cluster/journal.h"
 #include "cluster/layout.h"
 
@@ -49,19 +48,84 @@ static int found(struct gb_journal_head *head, const struct gb_cluster_init_opti
     return in.failed ? gb_explain_option(error, "members need distinct ids and peer addresses") : 0;
 }
 
+static int draw_cluster_id(uint64_t *id)
+{
+    int rc = getrandom(id, sizeof(*id), 0) == (ssize_t)sizeof(*id) ? 0 : -errno;
+    *id |= 1;
+    return rc;
+}
+
+static int read_backup(const char *path, struct gb_data *data, struct gb_state *state,
+                       struct goblin_error *error)
+{
+    struct stat status;
+    if (stat(path, &status) == 0 && !S_ISREG(status.st_mode)) {
+        return gb_explain_option(error, "%s is not a regular file", path);
+    }
+    FILE *file = fopen(path, "re");
+    if (file == NULL) {
+        return gb_explain_fail(error, -errno, "%s: %s", path, strerror(errno));
+    }
+    int rc = gb_backup_file_read(file, path, data, state, error);
+    (void)fclose(file);
+    return rc;
+}
+
+/* Checks the backup before anything is created, and lets the floor continue from it. */
+static int adopt_backup(struct gb_journal_head *head, const char *path, struct goblin_error *error)
+{
+    struct gb_floor *floor = &head->floor;
+    const struct gb_totals *totals = &floor->state.totals;
+    int rc = read_backup(path, NULL, &floor->state, error);
+    uint64_t keys = gb_max(totals->keys, totals->key_bytes / GB_QUOTA_KEY_BYTES);
+    if (rc == 0 && (keys > floor->quota.keys || totals->bytes > floor->quota.bytes)) {
+        return gb_explain_option(error,
+                                 "the backup needs a quota of %llu keys and %llu bytes, but "
+                                 "--memory and --size give %llu keys and %llu bytes",
+                                 (unsigned long long)keys, (unsigned long long)totals->bytes,
+                                 (unsigned long long)floor->quota.keys,
+                                 (unsigned long long)floor->quota.bytes);
+    }
+    floor->state.version += RECOVERED_VERSIONS;
+    return rc < 0 ? rc : draw_cluster_id(&head->cluster_id);
+}
+
+static int fill(struct goblin *store, const char *path, const struct gb_totals *expected,
+                struct goblin_error *error)
+{
+    struct gb_data data;
+    struct gb_state state;
+    int rc = gb_data_init(&data, store);
+    rc = rc < 0 ? gb_explain_fail(error, rc, "%s", goblin_strerror(rc))
+                : read_backup(path, &data, &state, error);
+    if (rc == 0 && memcmp(&data.totals, expected, sizeof(*expected)) != 0) {
+        rc = gb_explain_fail(error, GOBLIN_ECORRUPT,
+                             "%s: the objects do not match the backup's checksum", path);
+    }
+    gb_data_fini(&data);
+    return rc;
+}
+
 static int create_stores(struct gb_layout_plan *plan, const struct gb_journal_head *head,
-                         struct goblin_error *error)
+                         const char *backup, struct goblin_error *error)
 {
     struct goblin *store = NULL;
     int rc = goblin_open(&store, &plan->data, error);
-    rc = rc < 0 ? rc : goblin_close(store);
+    if (rc < 0) {
+        return rc;
+    }
+    rc = backup != NULL ? fill(store, backup, &head->floor.state.totals, error) : 0;
+    int closed = goblin_close(store);
+    if (rc == 0 && closed < 0) {
+        return gb_explain_fail(error, closed, "%s: %s", plan->data_dir, goblin_strerror(closed));
+    }
     plan->journal.create = true;
     rc = rc < 0 ? rc : goblin_open(&store, &plan->journal, error);
     if (rc < 0) {
         return rc;
     }
     rc = gb_journal_create(store, head);
-    int closed = goblin_close(store);
+    closed = goblin_close(store);
     rc = rc < 0 ? rc : closed;
     return rc < 0 ? gb_explain_fail(error, rc, "%s: %s", plan->journal_dir, goblin_strerror(rc))
                   : 0;
@@ -79,12 +143,18 @@ int gb_cluster_init(const struct gb_cluster_init_options *options, uint64_t *clu
     }
     rc = rc < 0 || options->join != 0 ? rc : found(&head, options, &plan.capacity, error);
     if (rc >= 0 && (access(plan.journal_dir, F_OK) == 0 || access(plan.data_dir, F_OK) == 0)) {
-        rc = gb_explain_fail(error, -EEXIST, "%s holds a node already", options->dir);
+        rc = gb_explain_fail(
+            error, -EEXIST,
+            access(plan.journal_dir, F_OK) == 0
+                ? "%s holds a node already"
+                : "%s holds an unfinished node or other data: use an empty directory",
+            options->dir);
     }
+    rc = rc < 0 || options->backup == NULL ? rc : adopt_backup(&head, options->backup, error);
     if (rc >= 0 && mkdir(options->dir, 0750) != 0 && errno != EEXIST) {
         rc = gb_explain_fail(error, -errno, "%s: %s", options->dir, strerror(errno));
     }
-    rc = rc < 0 ? rc : create_stores(&plan, &head, error);
+    rc = rc < 0 ? rc : create_stores(&plan, &head, options->backup, error);
     rc = rc < 0 ? rc : gb_layout_save(&plan, options->dir, error);
     if (cluster_id != NULL) {
         *cluster_id = head.cluster_id;
@@ -107,13 +177,14 @@ static int refound(struct gb_journal *journal, struct gb_data *data,
         rc = rc < 0 ? rc : gb_data_apply_entry(data, entry.type, entry.term, entry.payload, &floor);
     }
     rc = rc < 0 ? rc : goblin_sync(data->store);
-    uint64_t random = 0;
-    if (rc < 0 || getrandom(&random, sizeof(random), 0) != (ssize_t)sizeof(random)) {
-        return rc < 0 ? rc : -errno;
+    uint64_t cluster_id = 0;
+    rc = rc < 0 ? rc : draw_cluster_id(&cluster_id);
+    if (rc < 0) {
+        return rc;
     }
     struct gb_journal_head *head = &journal->head;
     *head = (struct gb_journal_head){
-        .cluster_id = random | 1, .id = member->id, .term = head->term + 1};
+        .cluster_id = cluster_id, .id = member->id, .term = head->term + 1};
     floor.members_index = ++floor.index;
     floor.term = head->term;
     floor.members = (struct gb_kv_members){.count = 1, .list = {*member}};

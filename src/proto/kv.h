@@ -161,6 +161,7 @@ enum gb_kv_admin_kind {
     GB_KV_ADMIN_REMOVE,
     GB_KV_ADMIN_TRANSFER, /* leadership, to `member.id`; 0: to any ready voter */
     GB_KV_ADMIN_FLOOR,    /* this node syncs its data, so that its journal can be trimmed */
+    GB_KV_ADMIN_BACKUP,   /* a page from this node: the first, or the one `member.id` names */
 };
 
 struct gb_kv_admin {
@@ -193,6 +194,8 @@ enum gb_kv_role { GB_KV_FOLLOWER, GB_KV_CANDIDATE, GB_KV_LEADER };
     X(applied_index, "the last entry applied")                                                     \
     X(floor_index, "the entry up to which the data store is synced")                               \
     X(first_index, "the oldest entry in the journal")                                              \
+    X(last_index, "the newest entry in the journal")                                               \
+    X(last_term, "the term of the newest entry")                                                   \
     X(version, "the last version applied")                                                         \
     X(journal_bytes, "bytes of entries in the journal")                                            \
     X(keys, "keys stored")                                                                         \

@@ -28,6 +28,7 @@ allows bench '"proto/http.h"'
 allows cli '"cluster/cluster.h"'
 
 forbids base '"engine/item.h"'
+allows base '<goblin/error.h>'
 forbids base '<goblin/goblin.h>'
 forbids base '<liburing.h>'
 forbids engine '"server/backend.h"'

@@ -75,6 +75,7 @@ struct gb_admin {
     /* As the status of a gb_kv_answer; `why` explains an error and lives during the call. */
     void (*done)(struct gb_admin *admin, int result, const char *why);
     void *arg;
+    struct goblin_slice page; /* of a backup; lives during `done` */
 };
 
 struct gb_replicated_ops {
@@ -85,7 +86,7 @@ struct gb_replicated_ops {
     void (*unwatch)(struct gb_loop *loop, struct gb_watch *watch);
     /* GOBLIN_OK if reading may start at once; else as `transact`. */
     int (*fence)(struct gb_loop *loop, struct gb_fence *fence);
-    /* As `transact`. A follower forwards it to the leader, except GB_KV_ADMIN_FLOOR. */
+    /* As `transact`. A follower forwards it to the leader, except a floor or a backup. */
     int (*admin)(struct gb_loop *loop, struct gb_admin *admin);
     /* Whether a listing may show the object: it is neither internal nor expired. Threads: any. */
     bool (*visible)(struct gb_backend *backend, struct goblin_slice key,

@@ -4,6 +4,7 @@
  *     GET /_cluster                               the status as JSON
  *     PUT /_cluster/add?member=ID=PEER[,GRPC]
  *     PUT /_cluster/promote?id=ID                 also demote, remove and transfer
+ *     PUT /_cluster/backup[?id=NEXT]              the first page of a backup, or the next
  *
  * Changes are PUTs because a browser sends no PUT to another site without asking it first.
  */
@@ -134,6 +135,21 @@ static int write_status(FILE *out, struct gb_backend *backend)
     return gb_json_finish(&json);
 }
 
+/* Takes `bytes` over. */
+static enum MHD_Result answer_owned(struct gb_http_conn *conn, char *bytes, size_t len,
+                                    const char *type)
+{
+    struct MHD_Response *response =
+        MHD_create_response_from_buffer(len, bytes, MHD_RESPMEM_MUST_FREE);
+    if (response == NULL) {
+        free(bytes);
+    }
+    gb_http_add_field(&response, "Content-Type", type);
+    gb_http_add_field(&response, "Cache-Control", "no-store");
+    conn->request.bytes_out = len;
+    return gb_http_answer(conn, 200, response);
+}
+
 static enum MHD_Result answer_status(struct gb_http_conn *conn)
 {
     char *text = NULL;
@@ -147,15 +163,7 @@ static enum MHD_Result answer_status(struct gb_http_conn *conn)
         free(text);
         return gb_http_answer_fault(conn, -ENOMEM);
     }
-    struct MHD_Response *response =
-        MHD_create_response_from_buffer(len, text, MHD_RESPMEM_MUST_FREE);
-    if (response == NULL) {
-        free(text);
-    }
-    gb_http_add_field(&response, "Content-Type", "application/json");
-    gb_http_add_field(&response, "Cache-Control", "no-store");
-    conn->request.bytes_out = len;
-    return gb_http_answer(conn, 200, response);
+    return answer_owned(conn, text, len, "application/json");
 }
 
 /* ---- administration ------------------------------------------------------------------------ */
@@ -165,10 +173,10 @@ static bool find_action(struct gb_http_text path, enum gb_kv_admin_kind *kind)
     static const char *const paths[] = {
         [GB_KV_ADMIN_ADD] = ROUTE "/add",           [GB_KV_ADMIN_PROMOTE] = ROUTE "/promote",
         [GB_KV_ADMIN_DEMOTE] = ROUTE "/demote",     [GB_KV_ADMIN_REMOVE] = ROUTE "/remove",
-        [GB_KV_ADMIN_TRANSFER] = ROUTE "/transfer",
+        [GB_KV_ADMIN_TRANSFER] = ROUTE "/transfer", [GB_KV_ADMIN_BACKUP] = ROUTE "/backup",
     };
     for (unsigned i = 0; i < sizeof(paths) / sizeof(paths[0]); i++) {
-        if (gb_http_text_equal(path, gb_http_text_of(paths[i]))) {
+        if (paths[i] != NULL && gb_http_text_equal(path, gb_http_text_of(paths[i]))) {
             *kind = (enum gb_kv_admin_kind)i;
             return true;
         }
@@ -183,7 +191,7 @@ static bool read_member(struct gb_http_text query, struct gb_kv_admin *request)
     struct gb_http_text value;
     struct gb_http_text unused;
     if (!gb_http_path_next_parameter(&query, &name, &value)) {
-        return request->kind == GB_KV_ADMIN_TRANSFER;
+        return request->kind == GB_KV_ADMIN_TRANSFER || request->kind == GB_KV_ADMIN_BACKUP;
     }
     if (gb_http_path_next_parameter(&query, &unused, &unused)) {
         return false;
@@ -205,20 +213,31 @@ static void administered(struct gb_admin *admin, int result, const char *why)
 {
     struct gb_http_conn *conn = admin->arg;
     if (result != GOBLIN_OK && why != NULL && why[0] != '\0') {
-        conn->request.cluster->why = strndup(why, 240);
+        conn->request.cluster->text = strndup(why, 240);
+    } else if (result == GOBLIN_OK && admin->page.len > 0) {
+        char *page = malloc(admin->page.len);
+        conn->request.cluster->text =
+            page != NULL ? memcpy(page, admin->page.data, admin->page.len) : NULL;
+        result = page != NULL ? result : -ENOMEM;
     }
     gb_http_fence_call_ended(conn, result);
 }
 
 static enum MHD_Result answer_action(struct gb_http_conn *conn)
 {
-    const struct gb_http_cluster_call *call = conn->request.cluster;
+    struct gb_http_cluster_call *call = conn->request.cluster;
+    if (call->result == GOBLIN_OK && call->text != NULL) {
+        char *page = call->text;
+        call->text = NULL;
+        return answer_owned(conn, page, call->admin.page.len, "application/octet-stream");
+    }
     if (call->result == GOBLIN_OK) {
         return gb_http_answer(conn, 204, gb_http_empty_response());
     }
     bool passing = gb_backend_is_unavailable(call->result) || call->result == -ENOMEM;
-    const char *why =
-        call->why != NULL ? call->why : gb_backend_explain(conn->http->loop->backend, call->result);
+    const char *why = call->text != NULL
+                          ? call->text
+                          : gb_backend_explain(conn->http->loop->backend, call->result);
     return gb_http_answer_text(conn, passing ? 503 : 409, why);
 }
 

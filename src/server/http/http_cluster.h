@@ -21,7 +21,7 @@ struct gb_http_cluster_call {
     };
     /* The step that follows a fence. */
     enum MHD_Result (*step)(struct gb_http_conn *conn, struct gb_http_input *input);
-    char *why; /* owned; the explanation of a failed administrative call, or NULL */
+    char *text; /* owned; why an administrative call failed, a page of a backup, or NULL */
     int result;
     bool begun;
     bool busy; /* the backend has it */

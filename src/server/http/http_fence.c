@@ -72,7 +72,7 @@ void gb_http_fence_clean(struct gb_http_conn *conn)
 {
     struct gb_http_cluster_call *call = conn->request.cluster;
     if (call != NULL && !call->busy) {
-        free(call->why);
+        free(call->text);
         free(call);
         conn->request.cluster = NULL;
     }

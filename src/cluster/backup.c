@@ -1,0 +1,77 @@
+/* The pages of a backup. */
+#include "cluster/backup.h"
+
+#include <string.h>
+
+#include <xxhash.h>
+
+#include "base/bits.h"
+
+#define MAGIC       "GOBLINBK"
+#define VERSION_AT  8u
+#define LENGTH_AT   9u
+#define CHECKSUM_AT 13u
+
+void gb_backup_encode(struct gb_outbuf *out, const struct gb_backup_page *page)
+{
+    size_t start = out->len;
+    gb_codec_put_raw(out, (struct goblin_slice){MAGIC, VERSION_AT});
+    gb_codec_put(out, GB_CLUSTER_FORMAT, 1);
+    (void)gb_codec_extend(out, GB_BACKUP_PREFIX - LENGTH_AT);
+    gb_codec_put(out, page->id, 8);
+    gb_codec_put(out, page->number, 8);
+    gb_codec_put(out, page->next, 4);
+    gb_effect_encode_state(out, &page->state);
+    gb_codec_put_raw(out, page->effects);
+    if (!out->failed) {
+        unsigned char *prefix = out->data + start;
+        size_t len = out->len - start - GB_BACKUP_PREFIX;
+        gb_store_le32(prefix + LENGTH_AT, (uint32_t)len);
+        gb_store_le64(prefix + CHECKSUM_AT, XXH3_64bits(prefix + GB_BACKUP_PREFIX, len));
+    }
+}
+
+int gb_backup_measure(const unsigned char prefix[GB_BACKUP_PREFIX], size_t *len)
+{
+    if (memcmp(prefix, MAGIC, VERSION_AT) != 0) {
+        return GOBLIN_ENOTSTORE;
+    }
+    if (prefix[VERSION_AT] != GB_CLUSTER_FORMAT) {
+        return GOBLIN_EFORMAT;
+    }
+    *len = GB_BACKUP_PREFIX + (size_t)gb_load_le32(prefix + LENGTH_AT);
+    return *len <= GB_BACKUP_PAGE_MAX ? GOBLIN_OK : GOBLIN_ECORRUPT;
+}
+
+static bool has_valid_effects(struct gb_inbuf in)
+{
+    struct gb_effect effect;
+    while (gb_effect_next(&in, &effect)) {
+    }
+    return gb_codec_is_done(&in);
+}
+
+int gb_backup_decode_next(struct gb_backup_page *page, struct goblin_slice bytes)
+{
+    const unsigned char *prefix = bytes.data;
+    size_t len = 0;
+    int rc = bytes.len < GB_BACKUP_PREFIX ? GOBLIN_ECORRUPT : gb_backup_measure(prefix, &len);
+    if (rc < 0 || len != bytes.len) {
+        return rc < 0 ? rc : GOBLIN_ECORRUPT;
+    }
+    struct gb_inbuf in = {.at = prefix + GB_BACKUP_PREFIX, .left = len - GB_BACKUP_PREFIX};
+    in.failed = XXH3_64bits(in.at, in.left) != gb_load_le64(prefix + CHECKSUM_AT);
+    struct gb_backup_page read = {.id = gb_codec_get(&in, 8)};
+    read.number = gb_codec_get(&in, 8);
+    read.next = gb_codec_get_to(&in, 4, INT32_MAX);
+    gb_effect_decode_state(&in, &read.state);
+    read.effects = (struct goblin_slice){in.at, in.left};
+    bool follows = page->id == 0
+                       ? read.id != 0 && read.number == 0
+                       : page->next != 0 && read.id == page->id && read.number == page->number + 1;
+    if (!follows || !has_valid_effects(in)) {
+        return GOBLIN_ECORRUPT;
+    }
+    *page = read;
+    return GOBLIN_OK;
+}

@@ -1,0 +1,31 @@
+/*
+ * The pages of a backup. Applied in order, their effects give the data as of the last page.
+ * docs/cluster-format.md has the bytes.
+ */
+#ifndef GB_CLUSTER_BACKUP_H
+#define GB_CLUSTER_BACKUP_H
+
+#include "cluster/effect.h"
+
+#define GB_BACKUP_PREFIX   21u /* magic, version, length and checksum */
+#define GB_BACKUP_PAGE_MAX (2 * GB_KV_BYTES_MAX + (4u << 20))
+
+struct gb_backup_page {
+    uint64_t id;     /* the same in all pages of a backup */
+    uint64_t number; /* from 0 */
+    uint64_t next;   /* what to ask the node for; 0: this is the last page */
+    struct gb_state state;
+    struct goblin_slice effects;
+};
+
+void gb_backup_encode(struct gb_outbuf *out, const struct gb_backup_page *page);
+
+/* The length of the page that starts with `prefix`. GOBLIN_ENOTSTORE: it is no backup;
+ * GOBLIN_EFORMAT: it is of another version; GOBLIN_ECORRUPT. */
+int gb_backup_measure(const unsigned char prefix[GB_BACKUP_PREFIX], size_t *len);
+
+/* Replaces *page, zeroed at first, with the one that must follow it. Its effects point into
+ * `bytes`. Errors: as above. */
+int gb_backup_decode_next(struct gb_backup_page *page, struct goblin_slice bytes);
+
+#endif

@@ -1,0 +1,105 @@
+/*
+ * A node serves a backup page by page, while writes go on. Each page has the effects applied since
+ * the page before, then the next objects of a walk over the store. So the journal need only reach
+ * back one page, and a client that disappears costs nothing.
+ */
+#include <errno.h>
+
+#include "base/rng.h"
+#include "cluster/backup.h"
+#include "cluster/node_internal.h"
+
+#define LOG_BATCHES    32u /* of batch_bytes: a page takes no entry or object beyond them */
+#define OBJECT_BATCHES 16u
+
+static void begin(struct gb_node *node)
+{
+    struct gb_backing *backing = &node->backing;
+    gb_codec_free(&backing->walk.keys);
+    *backing = (struct gb_backing){.id = gb_rng_mix(node->next_id++) | 1,
+                                   .epoch = node->view->epoch,
+                                   .index = node->applied.index};
+}
+
+static uint64_t token_of(const struct gb_backing *backing)
+{
+    return (backing->id + backing->pages) % INT32_MAX + 1;
+}
+
+static int add_entries(struct gb_node *node)
+{
+    struct gb_backing *backing = &node->backing;
+    while (backing->index < node->applied.index &&
+           node->body.len < LOG_BATCHES * node->options.batch_bytes) {
+        struct gb_message_entry entry;
+        if (!gb_node_check(node, gb_journal_read(&node->journal, ++backing->index, &entry),
+                           "reading the journal")) {
+            return -EIO;
+        }
+        if (entry.type == GB_ENTRY_EFFECTS) {
+            struct gb_inbuf in = gb_codec_reader(entry.payload);
+            (void)gb_codec_get_raw(&in, GB_STATE_BYTES);
+            gb_codec_put_raw(&node->body, gb_codec_get_raw(&in, in.left));
+        }
+    }
+    return 0;
+}
+
+static int add_page(struct gb_node *node, struct gb_outbuf *out)
+{
+    struct gb_backing *backing = &node->backing;
+    uint64_t batch_bytes = node->options.batch_bytes;
+    gb_codec_reset(&node->body);
+    int rc = add_entries(node);
+    if (rc == 0 && node->body.len < LOG_BATCHES * batch_bytes) {
+        rc = gb_data_walk(&node->data, &backing->walk, &node->body,
+                          node->body.len + OBJECT_BATCHES * batch_bytes);
+    }
+    struct gb_backup_page page = {.id = backing->id,
+                                  .number = backing->pages++,
+                                  .state = node->applied.state,
+                                  .effects = gb_codec_slice(&node->body)};
+    bool last = backing->walk.ended && backing->index == node->applied.index;
+    page.next = last ? 0 : token_of(backing);
+    backing->id = last || rc < 0 ? 0 : backing->id;
+    gb_backup_encode(out, &page);
+    if (node->body.failed || out->failed) {
+        return -ENOMEM;
+    }
+    return rc < 0 || node->view->lost ? GB_KV_EUNAVAILABLE : 0;
+}
+
+/* Returns why the backup cannot go on, or NULL. */
+static const char *check_token(const struct gb_node *node, uint64_t token)
+{
+    const struct gb_backing *backing = &node->backing;
+    if (backing->id == 0 || token != token_of(backing) || backing->epoch != node->view->epoch) {
+        return "the backup was interrupted: the node restarted, or another backup began";
+    }
+    return backing->index + 1 < node->journal.first
+               ? "the backup fell too far behind the cluster's writes"
+               : NULL;
+}
+
+void gb_backup_source_serve(struct gb_node *node, struct gb_call *call)
+{
+    struct gb_kv_admin admin;
+    struct gb_outbuf page = {.data = NULL};
+    (void)gb_call_decode_admin(&admin, gb_codec_slice(&call->request));
+    const char *why = admin.member.id == 0 ? NULL : check_token(node, admin.member.id);
+    if (why != NULL) {
+        gb_route_explain(node, call, -EINVAL, why);
+        return;
+    }
+    if (admin.member.id == 0) {
+        begin(node);
+    }
+    int rc = add_page(node, &page);
+    gb_call_set_status(call, rc < 0 ? rc : GOBLIN_OK);
+    if (rc == 0) {
+        gb_call_add_result(call, &(struct gb_kv_result){.value = gb_codec_slice(&page)});
+    }
+    gb_codec_free(&page);
+    gb_codec_reset(&node->body);
+    gb_route_answer(node, call);
+}
