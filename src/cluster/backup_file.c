@@ -51,15 +51,15 @@ int gb_backup_file_read(FILE *file, const char *name, struct gb_data *data, stru
     struct gb_backup_page page = {.id = 0};
     uint64_t pages = 0;
     int rc = 0;
-    while (rc == 0 && (pages == 0 || page.next != 0)) {
+    while (rc >= 0 && (pages == 0 || page.next != 0)) {
         rc = read_page(file, &buffer, &page);
         struct gb_inbuf effects = gb_codec_reader(page.effects);
         rc = rc < 0 || data == NULL ? rc : gb_data_apply(data, &effects);
-        pages += rc == 0;
+        pages += rc >= 0;
     }
     gb_codec_free(&buffer);
     *state = page.state;
-    rc = rc == 0 && fgetc(file) != EOF ? GOBLIN_ECORRUPT : rc;
+    rc = rc >= 0 && fgetc(file) != EOF ? GOBLIN_ECORRUPT : rc;
     return rc < 0 ? explain(error, rc, name, pages) : 0;
 }
 

@@ -6,7 +6,7 @@
 #include "cluster/cluster.h"
 #include "cluster/data.h"
 
-/* Checks the file to its end, and applies it to `data` unless that is NULL. Errors are explained. */
+/* Checks the file, and applies it to `data` unless that is NULL. 0 or an explained error. */
 int gb_backup_file_read(FILE *file, const char *name, struct gb_data *data, struct gb_state *state,
                         struct goblin_error *error);
 

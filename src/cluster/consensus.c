@@ -140,6 +140,10 @@ static void send_message(struct gb_node *node, const struct gb_step *step,
     struct gb_message message = {.type = GB_MESSAGE_TAKE_OVER};
     switch (from->type) {
     case RAFT_APPEND_ENTRIES:
+        /* The core takes a floor at index 1 for an entry, and never offers it to a new node. */
+        if (append->prev_log_index == 0 && gb_consensus_guards(node, GB_GUARD_FIRST_FLOOR)) {
+            send_offer(node, from->server_id, append->term);
+        }
         message.index = append->prev_log_index;
         message.log_term = append->prev_log_term;
         gb_replicate_order(node, from->server_id, &message, append->n_entries);

@@ -13,6 +13,7 @@
 #define CHUNK_BATCHES   4u /* of batch_bytes in a chunk */
 #define CHUNKS_AHEAD    8u
 #define STALL_ELECTIONS 5
+#define STUCK_ELECTIONS 3
 #define CAUGHT_UP       16u /* entries that the receiver may lag when the floor is released */
 
 static bool has_stalled(const struct gb_node *node, int64_t progress_ms)
@@ -132,10 +133,23 @@ void gb_copy_synced(struct gb_node *node)
 
 /* ---- sending ------------------------------------------------------------------------------- */
 
+/* A leader becomes ready by a commit, which may itself need a voter that only a copy can help.
+ * After a while that voter gets the unverified store; both check their totals when they can. */
+static bool can_give(struct gb_node *node, uint64_t to)
+{
+    const struct gb_kv_member *member = gb_effect_find_member(&node->members, to);
+    if (gb_node_peer(node, to) == NULL || member == NULL) {
+        return false;
+    }
+    bool stuck = node->now_ms - node->leading.since_ms >=
+                 STUCK_ELECTIONS * (int64_t)node->options.election_ms;
+    return node->ready || (member->voter && stuck && !node->damaged && !node->view->lost);
+}
+
 static void begin(struct gb_node *node, uint64_t to, const struct gb_message *question)
 {
     struct gb_copy_out *out = &node->copying.out;
-    if (gb_node_peer(node, to) == NULL || !node->ready || node->applied.index < question->hint ||
+    if (!can_give(node, to) || node->applied.index < question->hint ||
         (out->to != 0 && (out->to != to || out->id == question->id))) {
         return;
     }
@@ -172,7 +186,7 @@ static bool send_chunk(struct gb_node *node)
 static bool is_over(struct gb_node *node)
 {
     struct gb_copy_out *out = &node->copying.out;
-    if (!gb_node_leads(node) || !node->ready || gb_node_peer(node, out->to) == NULL) {
+    if (!can_give(node, out->to)) {
         return true;
     }
     uint64_t match = gb_consensus_match(node, out->to);

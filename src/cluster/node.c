@@ -90,6 +90,7 @@ void gb_node_observe(struct gb_node *node)
     }
     if (term != 0 && !gb_node_leads(node)) {
         node->leading.term = term;
+        node->leading.since_ms = node->now_ms;
         node->counts.elections++;
         node->leading.first_ticket = gb_read_ticket(node);
         gb_node_log(node, GOBLIN_LOG_INFO, "elected leader of term %llu", (unsigned long long)term);

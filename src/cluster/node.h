@@ -46,6 +46,7 @@ enum gb_node_guard {
     GB_GUARD_HIGHEST_COMMIT = 1u << 5,
     GB_GUARD_TRIMMED_PREFIX = 1u << 6,
     GB_GUARD_SOLE_VOTER_TERM = 1u << 7,
+    GB_GUARD_FIRST_FLOOR = 1u << 8,
 };
 
 struct gb_node_options {

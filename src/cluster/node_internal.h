@@ -57,6 +57,7 @@ struct gb_reads {
 struct gb_leading {
     uint64_t term;         /* 0: this node does not lead */
     uint64_t first_ticket; /* of this term */
+    int64_t since_ms;
     uint64_t barrier;
     uint64_t first_stamp;  /* its first entry of effects; 0: none yet */
     struct gb_state state; /* after all decisions; valid once `deciding` */

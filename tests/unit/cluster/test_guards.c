@@ -166,6 +166,29 @@ static bool sole_voter_leads_each_life_in_a_new_term(struct world *world)
     return start(world)->leading.term > first;
 }
 
+static void step_all(struct world *world, unsigned ms)
+{
+    for (unsigned i = 0; i < ms; i++) {
+        world_step(world);
+    }
+}
+
+static bool node_joins_before_the_first_floor_is_raised(struct world *world)
+{
+    struct gb_node *leader = start(world);
+    struct gb_kv_members members = world->latest.members;
+    struct gb_outbuf payload = {.data = NULL};
+    machine_start(&world->machines[1]);
+    step_all(world, WORLD_ELECTION_MS);
+    members.list[members.count++] = (struct gb_kv_member){.id = 2, .peer = "node:2"};
+    gb_effect_encode_members(&payload, &members);
+    gb_consensus_submit(leader, GB_ENTRY_MEMBERS, gb_codec_slice(&payload));
+    gb_codec_free(&payload);
+    step_all(world, 5 * WORLD_ELECTION_MS);
+    assert_int_equal(leader->journal.head.floor.index, 1);
+    return world->machines[1].node->ready;
+}
+
 static void guards__are_needed_and_enough(void **state)
 {
     (void)state;
@@ -181,6 +204,7 @@ static void guards__are_needed_and_enough(void **state)
         {GB_GUARD_HIGHEST_COMMIT, commit_index_does_not_fall},
         {GB_GUARD_TRIMMED_PREFIX, append_behind_a_trimmed_entry_is_accepted},
         {GB_GUARD_SOLE_VOTER_TERM, sole_voter_leads_each_life_in_a_new_term},
+        {GB_GUARD_FIRST_FLOOR, node_joins_before_the_first_floor_is_raised},
     };
     for (size_t i = 0; i < 2 * sizeof(cases) / sizeof(cases[0]); i++) {
         const struct clustersim_options options = {.seed = 1};
@@ -188,7 +212,7 @@ static void guards__are_needed_and_enough(void **state)
         enum gb_node_guard guard = cases[i / 2].guard;
         bool guarded = i % 2 == 0;
         struct world *world =
-            world_create(&options, &result, guard == GB_GUARD_SOLE_VOTER_TERM ? 1 : 5);
+            world_create(&options, &result, guard >= GB_GUARD_SOLE_VOTER_TERM ? 1 : 5);
         world->node.without_guards = guarded ? 0 : guard;
         if (cases[i / 2].script(world) != guarded) {
             fail_msg("case %zu %s its guard", i / 2, guarded ? "fails with" : "passes without");

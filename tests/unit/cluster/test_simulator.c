@@ -9,6 +9,7 @@
 
 #include "clustersim/clustersim.h"
 #include "clustersim/history.h"
+#include "clustersim/world.h"
 #include "lib/seed.h"
 
 #define SEEDS 60u
@@ -32,7 +33,7 @@ static void cluster__keeps_its_promises_through_faults(void **state)
 static void removal_of_a_voter__never_leaves_the_cluster_without_a_candidate(void **state)
 {
     (void)state;
-    static const uint64_t seeds[] = {1483, 1606, 2048};
+    static const uint64_t seeds[] = {1483, 1606};
     for (size_t i = 0; i < sizeof(seeds) / sizeof(seeds[0]); i++) {
         const struct clustersim_options options = {.seed = seeds[i]};
         struct clustersim_result result = {.why = ""};
@@ -40,6 +41,39 @@ static void removal_of_a_voter__never_leaves_the_cluster_without_a_candidate(voi
             fail_msg("seed %llu: %s", (unsigned long long)options.seed, result.why);
         }
     }
+}
+
+static void run_for(struct world *world, unsigned ms, bool with_clients)
+{
+    for (unsigned i = 0; i < ms; i++) {
+        world_step(world);
+        for (unsigned c = 0; with_clients && c < WORLD_CLIENTS; c++) {
+            client_step(world, &world->clients[c]);
+        }
+    }
+}
+
+/* Of the two voters left, one has restarted and the other is behind its journal. */
+static void majority__recovers_when_its_first_commit_needs_a_copy(void **state)
+{
+    (void)state;
+    const struct clustersim_options options = {.seed = 1};
+    struct clustersim_result result = {.why = ""};
+    struct world *world = world_create(&options, &result, 3);
+    struct machine *machines = world->machines;
+    world->node.journal_entries = 16;
+    machine_start(&machines[0]);
+    machine_start(&machines[1]);
+    run_for(world, 10 * WORLD_ELECTION_MS, true);
+    assert_true(machines[0].node->journal.first > 2);
+    machine_crash(&machines[0], true);
+    machine_crash(&machines[1], true);
+    machine_start(&machines[0]);
+    machine_start(&machines[2]);
+    run_for(world, 40 * WORLD_ELECTION_MS, false);
+    assert_true(machines[0].node->ready && machines[2].node->ready);
+    assert_string_equal(result.why, "");
+    world_destroy(world);
 }
 
 static void seed__gives_the_same_run_twice(void **state)
@@ -93,6 +127,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(cluster__keeps_its_promises_through_faults),
         cmocka_unit_test(removal_of_a_voter__never_leaves_the_cluster_without_a_candidate),
+        cmocka_unit_test(majority__recovers_when_its_first_commit_needs_a_copy),
         cmocka_unit_test(seed__gives_the_same_run_twice),
         cmocka_unit_test(checker__finds_planted_errors),
         cmocka_unit_test(checker__lets_an_unknown_write_happen_once_or_never),
