@@ -35,7 +35,7 @@ static int fail(struct task *task, const char *what, int rc)
     if (!task->result->error.text[0]) {
         gb_explain_set(&task->result->error, "%s: %s", what, goblin_strerror(rc));
     } else {
-        gb_explain_wrap(&task->result->error, what);
+        gb_explain_wrap(&task->result->error, "%s", what);
     }
     return rc;
 }
