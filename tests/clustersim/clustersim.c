@@ -60,7 +60,8 @@ static void damage(struct world *world, struct machine *machine)
     int len = snprintf(key, sizeof(key), "k%u", (unsigned)world_below(world, world->key + 1));
     world_trace(world, "node %llu loses %s", (unsigned long long)machine->id, key);
     world->result->damages++;
-    machine->hurt = machine->view.lost = true;
+    machine->hurt = true;
+    machine->view.lost = true;
     if (goblin_delete(machine->stores[GB_NODE_DATA], (struct goblin_slice){key, (size_t)len},
                       NULL) >= 0 &&
         world_one_in(world, 2) && goblin_sync(machine->stores[GB_NODE_DATA]) == GOBLIN_OK) {
