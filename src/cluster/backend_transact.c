@@ -99,14 +99,20 @@ static void deliver_posted(struct gb_post *post)
     deliver((struct get *)(void *)post);
 }
 
+static void finish_later(struct get *get, int result)
+{
+    get->result.result = result;
+    get->post.run = deliver_posted;
+    gb_loop_post(get->order->loop, &get->post);
+}
+
 /* By a post, it also comes after the events of watches that the read may have seen. */
 static void finish(struct get *get, int result)
 {
-    get->result.result = result;
     if (get->submitting || get->order->cluster->watcher_count > 0) {
-        get->post.run = deliver_posted;
-        gb_loop_post(get->order->loop, &get->post);
+        finish_later(get, result);
     } else {
+        get->result.result = result;
         deliver(get);
     }
 }
@@ -154,7 +160,7 @@ static void submit(struct gb_waiter *waiter)
         get->waiter.wake = submit;
         gb_loop_wait(&loop->request_line, &get->waiter);
     } else if (rc < 0) {
-        finish(get, rc);
+        finish_later(get, rc);
     }
 }
 

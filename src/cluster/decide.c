@@ -6,7 +6,7 @@
 
 #include "base/bits.h"
 
-#define ANSWER_KEPT_MS    (10 * 60 * INT64_C(1000)) /* far longer than any deadline */
+#define ANSWER_KEPT_MS    (INT64_C(1000) * 60 * 10) /* far longer than any deadline */
 #define ANSWER_KEY_MAX    (sizeof(GB_KV_INTERNAL_PREFIX) + 4 + GB_KV_CLIENT_MAX)
 #define SHRINKING_PERCENT 110u /* of the quota, for the stored answers of deletes */
 

@@ -114,7 +114,7 @@ static int open_listener(struct gb_peers *peers, struct goblin_error *error)
     const char *address = peers->options.listen;
     split_address(&lookup, address);
     int rc = resolve(&lookup);
-    if (rc != 0) {
+    if (rc != 0 || lookup.found == NULL) {
         return gb_explain_option(error, "peer address %s: %s", address, gai_strerror(rc));
     }
     if (!is_allowed(peers, lookup.found)) {

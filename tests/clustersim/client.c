@@ -101,7 +101,7 @@ static void draft_key(const struct client *client, struct draft *draft)
         *ops++ = (struct gb_kv_op){
             .kind = op->written != 0 ? GB_KV_PUT : GB_KV_DELETE,
             .key = key,
-            .value = {draft->value, 4 + op->written * 37 % (sizeof(draft->value) - 4)},
+            .value = {draft->value, 4 + (size_t)op->written * 37 % (sizeof(draft->value) - 4)},
             .flags = op->written,
             .condition = op->kind == HISTORY_CREATE ? GOBLIN_IF_ABSENT : GOBLIN_ALWAYS,
         };

@@ -44,7 +44,8 @@ static void crash(struct world *world, struct machine *machine)
 {
     world->result->crashes += machine->node != NULL;
     machine_crash(machine, world_one_in(world, 2));
-    machine->up_at_ms = world->now_ms + (int64_t)world_below(world, 6 * WORLD_ELECTION_MS);
+    machine->up_at_ms =
+        world->now_ms + (int64_t)world_below(world, UINT64_C(6) * WORLD_ELECTION_MS);
 }
 
 /* One store at a time, and only while others can replace it. Either the engine tells of a loss, or
@@ -90,7 +91,8 @@ static void draw_fault(struct world *world, struct machine *machine)
     } else if (roll < 5 && !machine->doomed) {
         doom(world, machine);
     } else if (roll < 8) {
-        machine->up_at_ms = world->now_ms + (int64_t)world_below(world, 3 * WORLD_ELECTION_MS);
+        machine->up_at_ms =
+            world->now_ms + (int64_t)world_below(world, UINT64_C(3) * WORLD_ELECTION_MS);
         world_trace(world, "node %llu is paused", (unsigned long long)machine->id);
     } else if (roll < 9) {
         damage(world, machine);
@@ -168,7 +170,7 @@ static void heal(struct world *world)
     world_trace(world, "healing");
     while (world->result->why[0] == '\0') {
         step(world);
-        if (index == 0 && world->last_write_ms > began_ms + 5 * WORLD_ELECTION_MS) {
+        if (index == 0 && world->last_write_ms > began_ms + INT64_C(5) * WORLD_ELECTION_MS) {
             index = world->latest.index;
         }
         if (index != 0 && world->read_back >= world->key && has_healed(world, index)) {
