@@ -101,7 +101,7 @@ cluster-sim: need-test ## SEEDS (10,000) runs of a simulated cluster, from a fre
 	@scripts/build dev goblin-cluster-sim
 	build/dev/tests/goblin-cluster-sim $(FRESH_SEED) $(SEEDS)
 
-cluster-chaos: need-test ## CHAOS_ROUNDS (200) faults on five loaded nodes, history checked; SEED=
+cluster-chaos: need-test-all ## CHAOS_ROUNDS (200) faults on five loaded nodes, history checked; SEED=
 	@scripts/build dev goblin
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(CHAOS_ROUNDS) \
 	    $(SOAK) bash tests/e2e/cluster_chaos.sh

@@ -7,13 +7,21 @@
 programs=$(cd "$(dirname "${BASH_SOURCE[0]}")/cluster" && pwd)
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-cluster.XXXXXX")
 group=
+launcher=() # a command that the program is run under
 trap '[ -z "$group" ] || kill -KILL -- "-$group" 2>/dev/null; rm -rf "$work"' EXIT
+
+# Makes the Python modules of these .proto files, or skips the test.
+need_grpc() { # files of src/rpc...
+    /usr/bin/python3 -c 'import grpc, google.protobuf' || skip 'there is no python3-grpcio'
+    protoc -I"$programs/../../../src/rpc" --python_out="$work" "$@" || exit 1
+    export PYTHONPATH=$work
+}
 
 # The program gets a process group of its own, so that what a failure leaves running ends with it.
 run_cluster_test() { # program, its arguments...
     local program=$1 status
     shift
-    setsid /usr/bin/python3 -B "$programs/$program" "$GOBLIN" "$work" "$@" &
+    setsid "${launcher[@]}" /usr/bin/python3 -B "$programs/$program" "$GOBLIN" "$work" "$@" &
     group=$!
     wait "$group"
     status=$?

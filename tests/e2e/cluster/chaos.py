@@ -11,42 +11,17 @@ import signal
 import threading
 import time
 
+import disks
 from history import OK, REFUSED, UNKNOWN, Op, test_checker, violations
 from network import Network
 from nodes import NETWORK_ERRORS, Node, Program, free_ports, settle, until
+from protocols import Grpc, by_http, by_memcached
 
 CLIENTS = 5
 SHARED_KEYS = 4
-TIMEOUT_S = 0.5
 OPS_PER_FAULT = 60  # acknowledged while the fault lasts, so a majority must make progress
+SMALL_DISKS = 3  # a majority, so nothing is acknowledged without a node whose disk is full
 PADDING = b'.' * 200
-
-
-def refusal(text):
-    """The outcome of a write that was answered with this error."""
-    if b'outcome of the write is unknown' in text:
-        return UNKNOWN
-    assert any(word in text for word in (b'unavailable', b'overloaded', b'not the leader')), text
-    return REFUSED
-
-
-def by_http(node, key, value):
-    """(outcome, value, version) of a write, or of a read if value is None."""
-    status, body, headers = node.request('GET' if value is None else 'PUT', '/' + key, value,
-                                         timeout=TIMEOUT_S)
-    if status == 404 and value is None:
-        return OK, None, 0
-    if status >= 300:
-        return refusal(body), value, None
-    return OK, value or body, int(headers['ETag'].strip('"').split('-')[0], 16)
-
-
-def by_memcached(node, key, value):
-    with node.memcache(TIMEOUT_S) as client:
-        if value is None:
-            return (OK, *client.get_all([key]).get(key, (None, 0)))
-        line = client.ask(b'ms %s %d c\r\n%s' % (key.encode(), len(value), value))
-    return (OK, value, int(line[4:])) if line.startswith(b'HD c') else (refusal(line), value, None)
 
 
 class Load:
@@ -61,6 +36,7 @@ class Load:
             thread.start()
 
     def run(self, client, rng):
+        protocols = (by_http, by_memcached, Grpc(self.nodes, f'client-{client}', rng).by_grpc)
         serial = 0
         while not self.stopping:
             serial += 1
@@ -69,15 +45,16 @@ class Load:
             value = name.encode() + PADDING if draw < 0.5 else None
             # Each client favours one node, so that a node that is cut off keeps being asked.
             node = self.nodes[client] if rng.random() < 0.9 else rng.choice(self.nodes)
+            protocol = rng.choice(protocols)
             begun = time.monotonic_ns()
             try:
-                outcome, seen, version = rng.choice((by_http, by_memcached))(node, key, value)
+                outcome, seen, version = protocol(node, key, value)
             except ConnectionRefusedError:
                 outcome, seen, version = REFUSED, value, None
             except NETWORK_ERRORS:
                 outcome, seen, version = UNKNOWN, value, None
             self.history.append(Op(key, value is not None, seen, version, begun,
-                                   time.monotonic_ns(), outcome, node.id))
+                                   time.monotonic_ns(), outcome, node.id, protocol.__name__))
             self.acknowledged[client] += outcome == OK and value is not None
             time.sleep(0.002 if outcome == OK else 0.02)
 
@@ -99,13 +76,14 @@ class Load:
             begun = time.monotonic_ns()
             found = node.read_all(keys)
             ended = time.monotonic_ns()
-            self.history += [Op(key, False, *found.get(key, (None, 0)), begun, ended, OK, node.id)
-                             for key in keys]
+            self.history += [Op(key, False, *found.get(key, (None, 0)), begun, ended, OK, node.id,
+                                'at the end') for key in keys]
 
 
 class Faults:
-    def __init__(self, nodes, network, load, rng):
+    def __init__(self, nodes, network, load, rng, small):
         self.nodes, self.network, self.load, self.rng = nodes, network, load, rng
+        self.small = small  # the nodes whose disks can be filled
 
     def victims(self):
         """One or two nodes; mostly the leader is one of them."""
@@ -153,9 +131,24 @@ class Faults:
             node.end(signal.SIGKILL)
             node.start()
 
+    def full_disk(self):
+        """A node has allocated its space, so it must serve and restart without any more."""
+        for node in self.small:
+            disks.fill(node)
+        self.load.progress()
+        for node in self.small:
+            # 3 reports that the last checkpoint found no room; the next start reads the log.
+            node.end(self.rng.choice((signal.SIGKILL, signal.SIGTERM)), codes=(0, 3))
+            disks.fill(node)
+            node.start()
+        settle(self.nodes)
+        self.load.progress()
+        for node in self.small:
+            disks.empty(node)
+
     def forever(self):
         kinds = [self.kill, self.pause, self.partition, self.one_way_partition,
-                 self.rolling_restart, self.kill_all]
+                 self.rolling_restart, self.kill_all] + [self.full_disk] * bool(self.small)
         while True:
             yield from self.rng.sample(kinds, len(kinds))
 
@@ -167,21 +160,25 @@ def main():
     parser.add_argument('--seed', type=int, required=True)
     parser.add_argument('--rounds', type=int, required=True)
     parser.add_argument('--leader-reads', required=True)
+    parser.add_argument('--may-mount', action='store_true')
     options = parser.parse_args()
     print(f'GOBLIN_SEED={options.seed}', flush=True)
     test_checker()
 
     program, ports = Program(options.goblin), free_ports()
     nodes = [Node(program, i, f'{options.work}/node-{i}')
-             .configure(ports, leader_reads=options.leader_reads) for i in range(1, 6)]
+             .configure(ports, 'grpc', leader_reads=options.leader_reads) for i in range(1, 6)]
+    small = nodes[:SMALL_DISKS] if options.may_mount else []
+    for node in small:
+        disks.mount(node, '144M')
     network = Network(nodes)
     for node in nodes:
-        node.init(*(f'--member={i}={address}' for i, address in network.addresses.items()))
+        node.init('--size=128M', *(f'--member={i}={at}' for i, at in network.addresses.items()))
         node.start()
     settle(nodes)
     load = Load(nodes, options.seed)
     load.progress()
-    faults = Faults(nodes, network, load, random.Random(options.seed))
+    faults = Faults(nodes, network, load, random.Random(options.seed), small)
     for number, fault in zip(range(1, options.rounds + 1), faults.forever()):
         print(f'round {number}: {fault.__name__}', flush=True)
         fault()
@@ -191,8 +188,12 @@ def main():
     for node in nodes:
         node.end(signal.SIGTERM)
 
-    print('writes:', dict(collections.Counter(op.outcome for op in load.history if op.writes)))
-    print('reads:', dict(collections.Counter(op.outcome for op in load.history if not op.writes)))
+    for protocol in ('by_http', 'by_memcached', 'by_grpc'):
+        for what, writes in (('writes', True), ('reads', False)):
+            counts = collections.Counter(op.outcome for op in load.history
+                                         if (op.protocol, op.writes) == (protocol, writes))
+            print(what, protocol, dict(counts))
+            assert counts[OK] > 0
     found = violations(load.history)
     assert not found, f'{len(found)} violations:\n' + '\n'.join(found[:10])
 

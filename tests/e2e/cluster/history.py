@@ -8,7 +8,7 @@ import collections
 OK, REFUSED, UNKNOWN = 'ok', 'refused', 'unknown'
 
 # A read of an absent key has the value None and the version 0. Only an OK operation has a version.
-Op = collections.namedtuple('Op', 'key writes value version begun ended outcome node')
+Op = collections.namedtuple('Op', 'key writes value version begun ended outcome node protocol')
 
 
 def wrong_values(ops):
@@ -53,7 +53,7 @@ def violations(history):
 def test_checker():
     """The checker passes a good history and catches each planted fault."""
     def op(writes, value, version, begun, outcome=OK):
-        return Op('k', writes, value, version, begun, begun + 1, outcome, 0)
+        return Op('k', writes, value, version, begun, begun + 1, outcome, 0, '')
     good = [op(False, None, 0, 0), op(True, 'a', 1, 2), op(True, 'b', 2, 4), op(False, 'a', 1, 4),
             op(True, 'c', None, 6, UNKNOWN), op(True, 'd', None, 6, REFUSED), op(False, 'b', 2, 8)]
     assert not violations(good + [op(False, 'c', 3, 10)])

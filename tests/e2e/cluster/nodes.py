@@ -132,8 +132,8 @@ class Node:
         self.pid = None
         self.process = None  # None if `goblin cluster dev` started it
 
-    def configure(self, ports, **options):
-        self.ports = {name: next(ports) for name in ('peer-listen', 'http', 'memcache')}
+    def configure(self, ports, *listeners, **options):
+        self.ports = {name: next(ports) for name in ('peer-listen', 'http', 'memcache', *listeners)}
         options = {'cluster': self.dir, 'memory': '128M', 'threads': 1, 'log': 'info',
                    'election-timeout': ELECTION, **{name: self.at(name) for name in self.ports},
                    **{name.replace('_', '-'): value for name, value in options.items()}}
@@ -158,13 +158,14 @@ class Node:
     def send(self, number):
         os.kill(self.pid, number)
 
-    def end(self, number):
-        """Signals the node and waits for its end, which must be the one that was asked for."""
+    def end(self, number, codes=(0,)):
+        """Signals the node and waits for its end, by that signal or, at SIGTERM, with a code."""
         self.send(number)
         if self.process is None:
             until(f'the end of node {self.id}', lambda: not os.path.exists(f'/proc/{self.pid}'))
         else:
-            expect(self.process.wait(PATIENCE_S), 0 if number == signal.SIGTERM else -number)
+            code = self.process.wait(PATIENCE_S)
+            assert code in (codes if number == signal.SIGTERM else (-number,)), (self.id, code)
         self.pid = self.process = None
 
     def request(self, method, path, body=None, headers=None, timeout=PATIENCE_S):
