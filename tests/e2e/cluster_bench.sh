@@ -17,6 +17,7 @@ ends_with() { # exit code, part of the message, flags...
 ends_with 2 '--dir is missing'
 ends_with 2 '"moon" is unknown' --dir "$work" --topology cross-dc,moon
 ends_with 2 'rising numbers' --dir "$work" --clients 8,4
+ends_with 2 'need the system goblin' --dir "$work" --systems etcd --cases stall
 ends_with 1 'is not installed' --dir "$work" --etcd "$work/none"
 
 { [ -w /dev/net/tun ] && unshare -rn true; } || skip 'no network namespaces or TUN devices'
@@ -47,4 +48,24 @@ for row in rows:
     assert row['qps'] > 0 and row['p99_ms'] >= row['p50_ms'] > 0, row
     assert row['cpu_us_per_op'] > 0 and row['rss_peak_bytes'] > 0, row
     assert row['round_trip_ms'] > 9.9, row  # the router cannot deliver early
+PYTHON
+
+"$GOBLIN_BENCH" cluster "${small[@]}" --topology same-dc --cases failover,memory --kills 1 \
+    --overfill 0.05 --duration 0.05 --json "$work/events.json" | tee "$work/printed"
+[ "$(grep -c '| same-dc |' "$work/printed")" -eq 3 ]
+[ -z "$(ls -A "$work/scratch")" ]
+/usr/bin/python3 - "$work/rows.json" "$work/events.json" <<'PYTHON'
+import json
+import pathlib
+import sys
+
+steady, rows = (json.loads(pathlib.Path(path).read_bytes()) for path in sys.argv[1:])
+assert [(row['system'], row['case'], row['event']) for row in rows] == [
+    ('goblin', 'failover', 'leader-killed'), ('etcd', 'failover', 'leader-killed'),
+    ('goblin', 'memory', 'stopped-follower')], rows
+for row in rows:
+    assert row.keys() == steady[0].keys(), row
+    assert row['max_ms'] >= row['p50_ms'] > 0 and row['rss_peak_bytes'] > 0, row
+    # No follower stands for election this early, so a shorter time means that no leader died.
+    assert row['max_ms'] > 300 if row['case'] == 'failover' else row['qps'] > 0, row
 PYTHON

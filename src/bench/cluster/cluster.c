@@ -35,6 +35,21 @@ static int find_programs(struct bench *bench, struct goblin_error *error)
     return 0;
 }
 
+static int measure(struct gb_cbench_nodes *nodes, unsigned cases, struct gb_cbench_rows *rows,
+                   struct goblin_error *error)
+{
+    switch (nodes->event_case) {
+    case GB_CBENCH_FAILOVER:
+        return gb_cbench_failover(nodes, rows, error);
+    case GB_CBENCH_STALL:
+        return gb_cbench_stall(nodes, rows, error);
+    case GB_CBENCH_MEMORY:
+        return gb_cbench_memory(nodes, rows, error);
+    default:
+        return gb_cbench_measure(nodes, cases, rows, error);
+    }
+}
+
 static int run_cluster(struct bench *bench, struct gb_cbench_nodes nodes, unsigned cases,
                        struct goblin_error *error)
 {
@@ -46,8 +61,10 @@ static int run_cluster(struct bench *bench, struct gb_cbench_nodes nodes, unsign
     nodes.program = bench->programs[nodes.system_id];
     nodes.scratch = bench->scratch;
     nodes.wan = &bench->wan;
+    nodes.size_bytes = nodes.event_case == GB_CBENCH_MEMORY ? gb_cbench_memory_size(&bench->options)
+                                                            : bench->options.size_bytes;
     int rc = gb_cbench_nodes_start(&nodes, error);
-    rc = rc < 0 ? rc : gb_cbench_measure(&nodes, cases, &bench->rows, error);
+    rc = rc < 0 ? rc : measure(&nodes, cases, &bench->rows, error);
     gb_cbench_nodes_stop(&nodes);
     if (rc < 0) {
         gb_explain_wrap(error, "%s, %s", gb_cbench_system_names[nodes.system_id],
@@ -56,18 +73,39 @@ static int run_cluster(struct bench *bench, struct gb_cbench_nodes nodes, unsign
     return rc;
 }
 
+static int run_event(struct bench *bench, enum gb_cbench_topology topology,
+                     enum gb_cbench_case which, struct goblin_error *error)
+{
+    unsigned cases = bench->options.cases & 1u << which;
+    struct gb_cbench_nodes nodes = {.system_id = GB_CBENCH_GOBLIN,
+                                    .topology = topology,
+                                    .leader_reads = GB_CBENCH_LEASE,
+                                    .event_case = which};
+    int rc = run_cluster(bench, nodes, cases, error);
+    nodes.system_id = GB_CBENCH_ETCD;
+    rc = rc < 0 ? rc : run_cluster(bench, nodes, cases & 1u << GB_CBENCH_FAILOVER, error);
+    if (rc < 0) {
+        gb_explain_wrap(error, "%s", gb_cbench_case_names[which]);
+    }
+    return rc;
+}
+
 /* How a leader reads is a setting of Goblin's nodes, so the second way takes a second cluster. */
 static int run_topology(struct bench *bench, enum gb_cbench_topology topology,
                         struct goblin_error *error)
 {
-    unsigned cases = bench->options.cases;
+    unsigned cases = bench->options.cases & GB_CBENCH_STEADY_CASES;
     struct gb_cbench_nodes nodes = {
         .system_id = GB_CBENCH_GOBLIN, .topology = topology, .leader_reads = GB_CBENCH_LEASE};
     int rc = run_cluster(bench, nodes, cases, error);
     nodes.leader_reads = GB_CBENCH_QUORUM;
     rc = rc < 0 ? rc : run_cluster(bench, nodes, cases & 1u << GB_CBENCH_LEADER_READ, error);
     nodes.system_id = GB_CBENCH_ETCD;
-    return rc < 0 ? rc : run_cluster(bench, nodes, cases, error);
+    rc = rc < 0 ? rc : run_cluster(bench, nodes, cases, error);
+    for (unsigned which = GB_CBENCH_FAILOVER; rc >= 0 && which < GB_CBENCH_CASES; which++) {
+        rc = run_event(bench, topology, which, error);
+    }
+    return rc;
 }
 
 static int run_all(struct bench *bench, struct goblin_error *error)
@@ -119,6 +157,12 @@ static void write_row(struct gb_json *json, const struct gb_cbench_row *row)
     gb_json_rounded(json, "router_cpu_us_per_op", row->router_cpu_us_per_op, 1);
     gb_json_rounded(json, "round_trip_ms", row->round_trip_ms, 3);
     gb_json_unsigned(json, "failed", row->failed);
+    gb_json_rounded(json, "max_ms", row->max_ms, 3);
+    if (row->event == GB_CBENCH_NO_EVENT) {
+        gb_json_null(json, "event");
+    } else {
+        gb_json_string(json, "event", gb_cbench_event_names[row->event]);
+    }
     gb_json_end(json);
 }
 

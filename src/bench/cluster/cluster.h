@@ -7,10 +7,12 @@
  *     system_goblin.c, system_etcd.c   how a system is started and spoken to
  *     nodes.c                          its processes
  *     load.c                           the load generator
- *     measure.c                        the cases
- *     tables.c, plots.c                the reports
+ *     measure.c                        the cases of steady load
+ *     failover.c, stall.c, memory.c    the cases with an event
+ *     http.c                           single HTTP requests, for the last two
+ *     rows.c, tables.c, plots.c        the results and reports
  *
- * Threads: one, beside those of wan.h.
+ * Threads: one, beside those of wan.h and stall.c.
  */
 #ifndef GB_BENCH_CLUSTER_H
 #define GB_BENCH_CLUSTER_H
@@ -23,10 +25,13 @@
 #include "bench/util/net_server.h"
 
 #define GB_CBENCH_VALUE_BYTES 1024u
+#define GB_CBENCH_PAGE_BYTES  4096u /* the values of the case `memory` */
+#define GB_CBENCH_LOW_WRITERS 4u
 #define GB_CBENCH_CLIENTS_MAX 1024u
 #define GB_CBENCH_STEPS_MAX   16u
 #define GB_CBENCH_PORT        7001u /* for clients */
 #define GB_CBENCH_PEER_PORT   7002u
+#define GB_CBENCH_HTTP_PORT   7003u
 
 int gb_cmd_cluster(int argc, char **argv);
 
@@ -42,8 +47,13 @@ enum gb_cbench_case {
     GB_CBENCH_READ_EXISTING, /* this and the next: beside writes */
     GB_CBENCH_READ_ABSENT,
     GB_CBENCH_DELETE,
+    GB_CBENCH_FAILOVER, /* from here on: with an event, on a cluster of its own, and if asked for */
+    GB_CBENCH_STALL,    /* this and the next: only Goblin */
+    GB_CBENCH_MEMORY,
     GB_CBENCH_CASES,
 };
+#define GB_CBENCH_STEADY_CASES ((1u << GB_CBENCH_FAILOVER) - 1)
+
 enum gb_cbench_mode { GB_CBENCH_NO_READ, GB_CBENCH_LEASE, GB_CBENCH_QUORUM, GB_CBENCH_STALE };
 
 /* By the enums above; NULL ends each. */
@@ -68,6 +78,8 @@ struct gb_cbench_options {
     uint64_t keys;
     uint64_t memory_bytes;
     uint64_t size_bytes;
+    uint64_t kills;
+    double overfill;
     double duration_s;
     double round_trip_ms;
     bool retry_identity;
@@ -126,11 +138,14 @@ struct gb_cbench_nodes {
     enum gb_cbench_system_id system_id;
     enum gb_cbench_topology topology;
     enum gb_cbench_mode leader_reads;
+    enum gb_cbench_case event_case; /* 0: the cluster is for the cases of steady load */
+    uint64_t size_bytes;
     const char *program;
     const char *scratch;
     struct gb_wan *wan;
 
     struct gb_net_server servers[GB_WAN_NODES_MAX + 1];
+    struct gb_net_argv commands[GB_WAN_NODES_MAX + 1];
     unsigned leader;
     unsigned near; /* the follower in the leader's data centre */
     unsigned far;  /* the last one, which is in another if there are several */
@@ -140,6 +155,13 @@ const char *gb_cbench_address(char text[GB_CBENCH_ADDRESS_TEXT], unsigned id, un
 
 /* Starts fresh nodes and places them. gb_cbench_nodes_stop is due also after an error. */
 int gb_cbench_nodes_start(struct gb_cbench_nodes *nodes, struct goblin_error *error);
+/* Starts the process of a node that is prepared, or has ended. */
+int gb_cbench_nodes_run(struct gb_cbench_nodes *nodes, unsigned id, struct goblin_error *error);
+/* Fails if a node has ended by itself, or the user has interrupted. */
+int gb_cbench_nodes_check(const struct gb_cbench_nodes *nodes, struct goblin_error *error);
+/* A connection of nodes->system, or NULL, explained. */
+void *gb_cbench_nodes_connect(const struct gb_cbench_nodes *nodes, unsigned id,
+                              struct goblin_error *error);
 /* Waits for a leader, and arranges the data centres around it. */
 int gb_cbench_nodes_place(struct gb_cbench_nodes *nodes, struct goblin_error *error);
 /* The CPU time of all nodes, and the highest peak RSS of one. */
@@ -148,21 +170,40 @@ void gb_cbench_nodes_usage(const struct gb_cbench_nodes *nodes, double *cpu_s,
 /* Kills them and removes their data. */
 void gb_cbench_nodes_stop(struct gb_cbench_nodes *nodes);
 
+/* ---- http.c -------------------------------------------------------------------------------- */
+
+#define GB_CBENCH_ANSWER_TEXT 8192u
+
+/* `request` is "METHOD PATH". Returns the status, with the start of the response in `answer`. */
+int gb_cbench_http(unsigned id, const char *request, struct goblin_slice body,
+                   char answer[GB_CBENCH_ANSWER_TEXT], struct goblin_error *error);
+/* Waits until the node has applied every write that was acknowledged before. */
+int gb_cbench_http_await(const struct gb_cbench_nodes *nodes, unsigned id,
+                         struct goblin_error *error);
+
 /* ---- load.c -------------------------------------------------------------------------------- */
+
+#define GB_CBENCH_KEY_TEXT   16u
+#define GB_CBENCH_FOR_EVER_S 1e6
+
+struct goblin_slice gb_cbench_key(char text[GB_CBENCH_KEY_TEXT], uint64_t number);
 
 /* Clients that each send their next request when the last one is answered. */
 struct gb_cbench_group {
     enum gb_cbench_verb verb;
     unsigned clients;
-    bool absent;   /* asks for keys that were never written */
-    bool in_order; /* each key once, from the first; else at random */
+    bool absent;      /* asks for keys that were never written */
+    bool in_order;    /* each key once, from the first; else at random */
+    bool page_values; /* of GB_CBENCH_PAGE_BYTES */
     uint64_t keys;
+    const _Atomic bool *stop; /* NULL, or ends the run when set; relaxed, it guards nothing */
 
     /* Runs add to these. */
     uint64_t started;
     uint64_t failed;
     uint64_t wrong; /* a miss that should be a hit or the reverse, or a value of another length */
     struct gb_histogram latency_ns; /* of the rest */
+    int64_t longest_gap_ns;         /* that one client went without a success */
     char why[160];                  /* of the last failure */
 };
 
@@ -171,19 +212,32 @@ struct gb_cbench_group {
 double gb_cbench_load(const struct gb_cbench_system *system, void **connection,
                       struct gb_cbench_group groups[2], double seconds, struct goblin_error *error);
 
-/* ---- measure.c and the reports ------------------------------------------------------------- */
+/* ---- the cases and the reports ------------------------------------------------------------- */
 
+enum gb_cbench_event {
+    GB_CBENCH_NO_EVENT,
+    GB_CBENCH_KILL,
+    GB_CBENCH_COPY,
+    GB_CBENCH_LARGE_VALUE,
+    GB_CBENCH_STOPPED_FOLLOWER,
+};
+
+extern const char *const gb_cbench_event_names[];
+
+/* What was not measured is NaN. */
 struct gb_cbench_row {
     enum gb_cbench_system_id system;
     enum gb_cbench_topology topology;
     enum gb_cbench_pressure pressure;
     enum gb_cbench_case which;
     enum gb_cbench_mode mode;
+    enum gb_cbench_event event;
     unsigned clients;
     uint64_t failed;
     double qps;
     double p50_ms;
     double p99_ms;
+    double max_ms;
     /* These are of the whole run, so the halves of a mixed case share them. */
     double total_qps;
     double cpu_us_per_op;
@@ -198,9 +252,29 @@ struct gb_cbench_rows {
     size_t count;
 };
 
+/* Adds `shared` with the group's figures, or returns NULL, explained. 0 seconds: it has no rate. */
+struct gb_cbench_row *gb_cbench_rows_add(struct gb_cbench_rows *rows,
+                                         const struct gb_cbench_row *shared,
+                                         const struct gb_cbench_group *group, double seconds,
+                                         struct goblin_error *error);
+int gb_cbench_rows_add_event(struct gb_cbench_rows *rows, const struct gb_cbench_nodes *nodes,
+                             enum gb_cbench_event event, const struct gb_cbench_group *group,
+                             double seconds, struct goblin_error *error);
+
+/* Sends `verb` for each of the first `keys` keys, and again until none fails or misses. */
+int gb_cbench_sweep(const struct gb_cbench_nodes *nodes, enum gb_cbench_verb verb, uint64_t keys,
+                    struct goblin_error *error);
 /* Fills the cluster, and runs the cases whose bits are set at every chosen pressure. */
 int gb_cbench_measure(struct gb_cbench_nodes *nodes, unsigned cases, struct gb_cbench_rows *rows,
                       struct goblin_error *error);
+int gb_cbench_failover(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *rows,
+                       struct goblin_error *error);
+int gb_cbench_stall(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *rows,
+                    struct goblin_error *error);
+int gb_cbench_memory(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *rows,
+                     struct goblin_error *error);
+/* The size of a node that holds the values of the case `memory`. */
+uint64_t gb_cbench_memory_size(const struct gb_cbench_options *options);
 
 const char *gb_cbench_operation(const struct gb_cbench_row *row);
 void gb_cbench_print_tables(FILE *out, const struct gb_cbench_options *options,

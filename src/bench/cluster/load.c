@@ -17,6 +17,7 @@ struct client {
     struct load *load;
     struct gb_cbench_group *group;
     int64_t sent_ns;
+    int64_t succeeded_ns; /* or when the run began */
 };
 
 struct load {
@@ -28,33 +29,48 @@ struct load {
     int refusal;
     struct gb_rng rng;
     struct client clients[GB_CBENCH_CLIENTS_MAX];
-    unsigned char pool[POOL_BYTES + GB_CBENCH_VALUE_BYTES];
+    unsigned char pool[POOL_BYTES + GB_CBENCH_PAGE_BYTES];
 };
 
 /* 16 hexadecimal digits, in no order that a store could profit from. */
-static void make_key(char key[16], uint64_t number)
+struct goblin_slice gb_cbench_key(char text[GB_CBENCH_KEY_TEXT], uint64_t number)
 {
     uint64_t mixed = gb_rng_mix(number);
-    for (unsigned i = 0; i < 16; i++) {
-        key[i] = "0123456789abcdef"[mixed >> 4 * i & 15];
+    for (unsigned i = 0; i < GB_CBENCH_KEY_TEXT; i++) {
+        text[i] = "0123456789abcdef"[mixed >> 4 * i & 15];
     }
+    return (struct goblin_slice){text, GB_CBENCH_KEY_TEXT};
+}
+
+static size_t value_size(const struct gb_cbench_group *group)
+{
+    return group->page_values ? GB_CBENCH_PAGE_BYTES : GB_CBENCH_VALUE_BYTES;
+}
+
+static void end_gap(struct client *client, int64_t now_ns)
+{
+    if (now_ns - client->succeeded_ns > client->group->longest_gap_ns) {
+        client->group->longest_gap_ns = now_ns - client->succeeded_ns;
+    }
+    client->succeeded_ns = now_ns;
 }
 
 static void send_next(struct client *client, int64_t now_ns)
 {
     struct load *load = client->load;
     struct gb_cbench_group *group = client->group;
-    char key[16];
-    if (now_ns >= load->until_ns || (group->in_order && group->started == group->keys)) {
+    char key[GB_CBENCH_KEY_TEXT];
+    if (now_ns >= load->until_ns || (group->in_order && group->started == group->keys) ||
+        (group->stop != NULL && atomic_load_explicit(group->stop, memory_order_relaxed))) {
+        end_gap(client, now_ns); /* also one that no success ends */
         return;
     }
     uint64_t number = group->in_order ? group->started : gb_rng_below(&load->rng, group->keys);
-    make_key(key, group->absent ? number + group->keys : number);
     group->started++;
-    client->request.key = (struct goblin_slice){key, sizeof(key)};
+    client->request.key = gb_cbench_key(key, group->absent ? number + group->keys : number);
     if (group->verb == GB_CBENCH_PUT) {
         client->request.value = (struct goblin_slice){
-            load->pool + gb_rng_below(&load->rng, POOL_BYTES), GB_CBENCH_VALUE_BYTES};
+            load->pool + gb_rng_below(&load->rng, POOL_BYTES), value_size(group)};
     }
     client->sent_ns = now_ns;
     int rc = load->system->submit(load->connection, &client->request);
@@ -75,10 +91,11 @@ static void done(struct gb_cbench_request *request, int status, size_t value_byt
         group->failed++;
         (void)snprintf(group->why, sizeof(group->why), "%s", why);
     } else if (status != (group->absent ? GOBLIN_MISS : GOBLIN_OK) ||
-               (has_value && value_bytes != GB_CBENCH_VALUE_BYTES)) {
+               (has_value && value_bytes != value_size(group))) {
         group->wrong++;
     } else {
         gb_histogram_add(&group->latency_ns, (uint64_t)(now_ns - client->sent_ns));
+        end_gap(client, now_ns);
     }
     client->load->succeeded_ns = status >= 0 ? now_ns : client->load->succeeded_ns;
     send_next(client, now_ns);
@@ -96,7 +113,8 @@ double gb_cbench_load(const struct gb_cbench_system *system, void **connection,
     load.until_ns = begun_ns + (int64_t)(seconds * 1e9);
     for (unsigned i = 0; i < groups[0].clients + groups[1].clients; i++) {
         struct gb_cbench_group *group = &groups[i >= groups[0].clients];
-        load.clients[i] = (struct client){{.verb = group->verb, .done = done}, &load, group, 0};
+        load.clients[i] =
+            (struct client){{.verb = group->verb, .done = done}, &load, group, 0, begun_ns};
         send_next(&load.clients[i], gb_now_ns());
     }
     const char *why = NULL;

@@ -1,18 +1,15 @@
-/* The six cases: who sends what to which node, and the rows that come of it. */
+/* The six cases of steady load: who sends what to which node, and what it costs. */
 #include <errno.h>
 #include <inttypes.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/explain.h"
 #include "bench/cluster/cluster.h"
 
-#define LOW_WRITERS  4u
 #define LOW_READERS  1u
 #define FILL_CLIENTS 256u
 #define TRIES        3 /* of a run during which the leader changes */
 #define FILL_TRIES   100
-#define FOR_EVER_S   1e6
 
 enum { WRITERS, READERS };
 
@@ -33,27 +30,18 @@ struct run {
     struct gb_ping ping;
 };
 
-static void *connect_to(const struct gb_cbench_nodes *nodes, unsigned id,
-                        struct goblin_error *error)
-{
-    char address[GB_CBENCH_ADDRESS_TEXT];
-    gb_explain_set(error, "out of memory");
-    return nodes->system->connect(nodes->options, gb_cbench_address(address, id, GB_CBENCH_PORT));
-}
-
-/* Sends `verb` for each of the first `keys` keys, and again until none fails or misses. */
-static int sweep(const struct gb_cbench_nodes *nodes, enum gb_cbench_verb verb, uint64_t keys,
-                 struct goblin_error *error)
+int gb_cbench_sweep(const struct gb_cbench_nodes *nodes, enum gb_cbench_verb verb, uint64_t keys,
+                    struct goblin_error *error)
 {
     struct gb_cbench_group groups[2];
     void *connection =
-        connect_to(nodes, verb == GB_CBENCH_PUT ? nodes->leader : nodes->near, error);
+        gb_cbench_nodes_connect(nodes, verb == GB_CBENCH_PUT ? nodes->leader : nodes->near, error);
     for (int i = 0; connection != NULL; i++) {
         groups[0] = (struct gb_cbench_group){
             .verb = verb, .clients = FILL_CLIENTS, .in_order = true, .keys = keys};
         groups[1].clients = 0;
         gb_histogram_init(&groups[0].latency_ns);
-        if (gb_cbench_load(nodes->system, &connection, groups, FOR_EVER_S, error) < 0) {
+        if (gb_cbench_load(nodes->system, &connection, groups, GB_CBENCH_FOR_EVER_S, error) < 0) {
             break;
         }
         bool clean = groups[0].failed + groups[0].wrong == 0;
@@ -80,7 +68,7 @@ static void plan(struct run *run, unsigned clients)
     unsigned share = reads && writes ? clients / 2 : clients;
     run->groups[WRITERS] = (struct gb_cbench_group){
         .verb = which == GB_CBENCH_DELETE ? GB_CBENCH_REMOVE : GB_CBENCH_PUT,
-        .clients = writes * (low ? LOW_WRITERS : share),
+        .clients = writes * (low ? GB_CBENCH_LOW_WRITERS : share),
         .in_order = which == GB_CBENCH_DELETE,
         .keys = run->nodes->options->keys,
     };
@@ -121,7 +109,7 @@ static int apply_load(struct run *run, double seconds, struct goblin_error *erro
         run->seconds += took;
         rc = took < 0 ? -EIO : 0;
         if (rc >= 0 && writers->in_order) {
-            rc = sweep(run->nodes, GB_CBENCH_PUT, writers->started, error);
+            rc = gb_cbench_sweep(run->nodes, GB_CBENCH_PUT, writers->started, error);
             writers->started = 0;
         }
     }
@@ -132,7 +120,7 @@ static int try_run(struct run *run, unsigned clients, struct goblin_error *error
 {
     const struct gb_cbench_nodes *nodes = run->nodes;
     double duration_s = nodes->options->duration_s;
-    run->connection = connect_to(
+    run->connection = gb_cbench_nodes_connect(
         nodes, run->row.which == GB_CBENCH_FOLLOWER_READ ? nodes->near : nodes->leader, error);
     plan(run, clients);
     int rc = run->connection != NULL ? apply_load(run, duration_s / 5, error) : -ENOMEM;
@@ -151,14 +139,6 @@ static int try_run(struct run *run, unsigned clients, struct goblin_error *error
 }
 
 /* ---- rows ---------------------------------------------------------------------------------- */
-
-const char *gb_cbench_operation(const struct gb_cbench_row *row)
-{
-    if (row->mode != GB_CBENCH_NO_READ) {
-        return "read";
-    }
-    return row->which == GB_CBENCH_DELETE ? "delete" : "write";
-}
 
 static void print_progress(const struct gb_cbench_row *row, const char *why)
 {
@@ -181,26 +161,13 @@ static int add_row(const struct run *run, const struct gb_cbench_group *group,
 {
     double total =
         (double)(run->groups[WRITERS].latency_ns.count + run->groups[READERS].latency_ns.count);
-    if (group->wrong > 0 || group->latency_ns.count == 0) {
-        return gb_explain_fail(error, -EIO,
-                               "%" PRIu64 " answers were wrong and %" PRIu64 " requests failed. %s",
-                               group->wrong, group->failed, group->why);
+    struct gb_cbench_row *row = gb_cbench_rows_add(rows, &run->row, group, run->seconds, error);
+    if (row == NULL) {
+        return -EIO;
     }
-    struct gb_cbench_row *list = reallocarray(rows->list, rows->count + 1, sizeof(*list));
-    if (list == NULL) {
-        return gb_explain_fail(error, -ENOMEM, "out of memory");
-    }
-    rows->list = list;
-    struct gb_cbench_row *row = &list[rows->count++];
-    *row = run->row;
     if (group == &run->groups[READERS]) {
         row->mode = group->verb == GB_CBENCH_GET_STALE ? GB_CBENCH_STALE : run->nodes->leader_reads;
     }
-    row->clients = group->clients;
-    row->failed = group->failed;
-    row->qps = (double)group->latency_ns.count / run->seconds;
-    row->p50_ms = gb_histogram_quantile(&group->latency_ns, 0.5) / 1e6;
-    row->p99_ms = gb_histogram_quantile(&group->latency_ns, 0.99) / 1e6;
     row->total_qps = total / run->seconds;
     row->cpu_us_per_op = run->cost.nodes_s * 1e6 / total;
     row->client_cpu_us_per_op = run->cost.client_s * 1e6 / total;
@@ -236,7 +203,7 @@ static int measure_case(struct run *run, struct gb_cbench_rows *rows, struct gob
     const struct gb_cbench_options *options = run->nodes->options;
     int rc = 0;
     if (run->row.which == GB_CBENCH_FOLLOWER_READ) {
-        rc = sweep(run->nodes, GB_CBENCH_GET_STALE, options->keys, error);
+        rc = gb_cbench_sweep(run->nodes, GB_CBENCH_GET_STALE, options->keys, error);
     }
     run->row.pressure = GB_CBENCH_LOW;
     if (rc >= 0 && gb_cbench_has(options->pressures, GB_CBENCH_LOW)) {
@@ -259,8 +226,8 @@ int gb_cbench_measure(struct gb_cbench_nodes *nodes, unsigned cases, struct gb_c
 {
     struct run run = {.nodes = nodes,
                       .row = {.system = nodes->system_id, .topology = nodes->topology}};
-    int rc = sweep(nodes, GB_CBENCH_PUT, nodes->options->keys, error);
-    for (; rc >= 0 && run.row.which < GB_CBENCH_CASES; run.row.which++) {
+    int rc = gb_cbench_sweep(nodes, GB_CBENCH_PUT, nodes->options->keys, error);
+    for (; rc >= 0 && run.row.which < GB_CBENCH_FAILOVER; run.row.which++) {
         rc = gb_cbench_has(cases, run.row.which) ? measure_case(&run, rows, error) : 0;
     }
     return rc;

@@ -20,19 +20,32 @@ const char *gb_cbench_address(char text[GB_CBENCH_ADDRESS_TEXT], unsigned id, un
     return text;
 }
 
+void *gb_cbench_nodes_connect(const struct gb_cbench_nodes *nodes, unsigned id,
+                              struct goblin_error *error)
+{
+    char address[GB_CBENCH_ADDRESS_TEXT];
+    gb_explain_set(error, "out of memory");
+    return nodes->system->connect(nodes->options, gb_cbench_address(address, id, GB_CBENCH_PORT));
+}
+
+int gb_cbench_nodes_run(struct gb_cbench_nodes *nodes, unsigned id, struct goblin_error *error)
+{
+    return gb_net_server_start(&nodes->servers[id], &nodes->commands[id], 0, error);
+}
+
 static int start_node(struct gb_cbench_nodes *nodes, unsigned id, struct goblin_error *error)
 {
     struct gb_net_server *server = &nodes->servers[id];
-    struct gb_net_argv argv = {0};
+    struct gb_net_argv *argv = &nodes->commands[id];
     server->name = gb_cbench_system_names[nodes->system_id];
     server->port = GB_CBENCH_PORT;
     server->netns = nodes->wan->namespaces[id];
     (void)gb_wan_host(server->host, id);
     (void)snprintf(server->dir, sizeof(server->dir), "%s/node-%u", nodes->scratch, id);
-    gb_net_argv_add(&argv, "%s", nodes->program);
+    gb_net_argv_add(argv, "%s", nodes->program);
     int rc = gb_scratch_make(server->dir, error);
-    rc = rc < 0 ? rc : nodes->system->prepare(nodes, id, &argv, error);
-    return rc < 0 ? rc : gb_net_server_start(server, &argv, 0, error);
+    rc = rc < 0 ? rc : nodes->system->prepare(nodes, id, argv, error);
+    return rc < 0 ? rc : gb_cbench_nodes_run(nodes, id, error);
 }
 
 int gb_cbench_nodes_start(struct gb_cbench_nodes *nodes, struct goblin_error *error)
@@ -44,7 +57,7 @@ int gb_cbench_nodes_start(struct gb_cbench_nodes *nodes, struct goblin_error *er
     return rc < 0 ? rc : gb_cbench_nodes_place(nodes, error);
 }
 
-static int check_alive(const struct gb_cbench_nodes *nodes, struct goblin_error *error)
+int gb_cbench_nodes_check(const struct gb_cbench_nodes *nodes, struct goblin_error *error)
 {
     char how[32];
     for (unsigned id = 1; id <= nodes->options->nodes; id++) {
@@ -60,7 +73,7 @@ int gb_cbench_nodes_place(struct gb_cbench_nodes *nodes, struct goblin_error *er
     unsigned count = (unsigned)nodes->options->nodes;
     int64_t until_ns = gb_now_ns() + ELECTION_PATIENCE_NS;
     int rc = 0;
-    while ((rc = check_alive(nodes, error)) == 0 &&
+    while ((rc = gb_cbench_nodes_check(nodes, error)) == 0 &&
            (nodes->leader = nodes->system->find_leader(nodes)) == 0) {
         if (gb_now_ns() > until_ns) {
             return gb_explain_fail(error, -ETIMEDOUT, "no leader was elected");

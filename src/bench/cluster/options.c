@@ -12,7 +12,8 @@ const char *const gb_cbench_system_names[] = {"goblin", "etcd", NULL};
 const char *const gb_cbench_topology_names[] = {"cross-dc", "same-dc", NULL};
 const char *const gb_cbench_pressure_names[] = {"extreme", "low", NULL};
 const char *const gb_cbench_case_names[] = {
-    "write", "leader-read", "follower-read", "read-existing", "read-absent", "delete", NULL};
+    "write",  "leader-read", "follower-read", "read-existing", "read-absent",
+    "delete", "failover",    "stall",         "memory",        NULL};
 const char *const gb_cbench_mode_names[] = {"", "lease", "quorum", "stale", NULL};
 
 static int take_names(unsigned *chosen, const char *const *names, const char *text,
@@ -95,9 +96,9 @@ static const struct gb_option flags[] = {
     LIST("systems", take_systems, "of goblin and etcd; default both"),
     LIST("topology", take_topologies, "of cross-dc and same-dc; default both"),
     LIST("pressure", take_pressures, "of extreme and low; default both"),
-    LIST(
-        "cases", take_cases,
-        "of write, leader-read, follower-read, read-existing, read-absent and delete; default all"),
+    LIST("cases", take_cases,
+         "of write, leader-read, follower-read, read-existing, read-absent and delete, which are "
+         "the default; and of failover, stall and memory"),
     LIST("clients", take_clients,
          "requests in flight at extreme pressure; default 16,64,256,512,1024"),
     GB_OPTION_LIMITED(COUNT, "nodes", gb_cbench_options, nodes, 3, GB_WAN_NODES_MAX, "N",
@@ -112,6 +113,10 @@ static const struct gb_option flags[] = {
                       "of a goblin node; default 256M"),
     GB_OPTION_LIMITED(SIZE, "size", gb_cbench_options, size_bytes, 1, 0, "SIZE",
                       "of a goblin node's disk; default 1G"),
+    GB_OPTION_LIMITED(COUNT, "kills", gb_cbench_options, kills, 1, 1000, "N",
+                      "of the leader in the case failover; default 9"),
+    GB_OPTION_LIMITED(REAL, "overfill", gb_cbench_options, overfill, 0.01, 1000, "X",
+                      "the case memory stores X times --memory; default 10"),
     GB_OPTION_ROW(FLAG, "retry-identity", gb_cbench_options, retry_identity, NULL,
                   "goblin's writes carry an identity for safe retries; etcd has none"),
     GB_OPTION_ROW(NAME, "goblin", gb_cbench_options, programs[GB_CBENCH_GOBLIN], "PATH",
@@ -129,13 +134,15 @@ int gb_cbench_options_parse(struct gb_cbench_options *options, int argc, char **
         .systems = ~0u,
         .topologies = ~0u,
         .pressures = ~0u,
-        .cases = ~0u,
+        .cases = GB_CBENCH_STEADY_CASES,
         .clients = {16, 64, 256, 512, 1024},
         .step_count = 5,
         .nodes = 5,
         .keys = 50000,
         .memory_bytes = 256 * GB_MIB,
         .size_bytes = GB_GIB,
+        .kills = 9,
+        .overfill = 10,
         .duration_s = 5,
         .round_trip_ms = 10,
     };
@@ -149,6 +156,10 @@ int gb_cbench_options_parse(struct gb_cbench_options *options, int argc, char **
     }
     if (rc == 0 && options->dir == NULL) {
         return gb_explain_fail(error, -EINVAL, "--dir is missing: say where the nodes may store");
+    }
+    if (rc == 0 && options->cases >> GB_CBENCH_STALL != 0 &&
+        !gb_cbench_has(options->systems, GB_CBENCH_GOBLIN)) {
+        return gb_explain_fail(error, -EINVAL, "the cases stall and memory need the system goblin");
     }
     options->out = options->out != NULL ? options->out : options->dir;
     return rc;

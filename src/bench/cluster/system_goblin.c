@@ -42,7 +42,7 @@ static int prepare(const struct gb_cbench_nodes *nodes, unsigned id, struct gb_n
     gb_net_argv_add(&init, "init");
     gb_net_argv_add(&init, "%s/data", nodes->servers[id].dir);
     gb_net_argv_add(&init, "--id=%u", id);
-    gb_net_argv_add(&init, "--size=%" PRIu64, options->size_bytes);
+    gb_net_argv_add(&init, "--size=%" PRIu64, nodes->size_bytes);
     gb_net_argv_add(&init, "--memory=%" PRIu64, options->memory_bytes);
     for (unsigned i = 1; i <= options->nodes; i++) {
         gb_net_argv_add(&init, "--member=%u=%s,%s", i,
@@ -59,6 +59,10 @@ static int prepare(const struct gb_cbench_nodes *nodes, unsigned id, struct gb_n
     gb_net_argv_add(argv, "--leader-reads=%s", gb_cbench_mode_names[nodes->leader_reads]);
     gb_net_argv_add(argv, "--threads=1"); /* the load comes over one connection */
     gb_net_argv_add(argv, "--peer-plain");
+    if (nodes->event_case >= GB_CBENCH_STALL) {
+        char http[GB_CBENCH_ADDRESS_TEXT];
+        gb_net_argv_add(argv, "--http=%s", gb_cbench_address(http, id, GB_CBENCH_HTTP_PORT));
+    }
     return 0;
 }
 

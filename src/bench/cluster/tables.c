@@ -1,4 +1,4 @@
-/* The three tables, in Markdown: Goblin's, etcd's, and what eBay published for its Goblin. */
+/* The tables, in Markdown: Goblin's, etcd's, what eBay published for its Goblin, and events. */
 #include "bench/cluster/cluster.h"
 
 #define SATURATED 0.95 /* of the highest throughput */
@@ -141,8 +141,8 @@ static void print_measured(FILE *out, const struct table *table)
     print_round_trips(out, table);
 }
 
-void gb_cbench_print_tables(FILE *out, const struct gb_cbench_options *options,
-                            const struct gb_cbench_rows *rows)
+static void print_steady(FILE *out, const struct gb_cbench_options *options,
+                         const struct gb_cbench_rows *rows)
 {
     struct table table = {.rows = rows};
     for (unsigned i = 0; i < GB_CBENCH_TOPOLOGIES * GB_CBENCH_PRESSURES; i++) {
@@ -166,5 +166,37 @@ void gb_cbench_print_tables(FILE *out, const struct gb_cbench_options *options,
         if (cells[0] != NULL) {
             fprintf(out, "| %s | %s | %s | %s |\n", lines[i].label, cells[0], cells[1], cells[2]);
         }
+    }
+}
+
+static void print_events(FILE *out, const struct gb_cbench_options *options,
+                         const struct gb_cbench_rows *rows)
+{
+    fprintf(out,
+            "%u nodes; Goblin's have --memory %.0f MiB.\n\n"
+            "| event | system | topology | wait for a write, p50 ms | longest, ms | "
+            "peak RSS, MiB |\n|---|---|---|---|---|---|\n",
+            (unsigned)options->nodes, (double)options->memory_bytes / (1 << 20));
+    for (size_t i = 0; i < rows->count; i++) {
+        const struct gb_cbench_row *row = &rows->list[i];
+        if (row->event != GB_CBENCH_NO_EVENT) {
+            fprintf(out, "| %s | %s | %s | %.1f | %.1f | %.1f |\n",
+                    gb_cbench_event_names[row->event], gb_cbench_system_names[row->system],
+                    gb_cbench_topology_names[row->topology], row->p50_ms, row->max_ms,
+                    (double)row->rss_peak_bytes / (1 << 20));
+        }
+    }
+}
+
+void gb_cbench_print_tables(FILE *out, const struct gb_cbench_options *options,
+                            const struct gb_cbench_rows *rows)
+{
+    bool steady = (options->cases & GB_CBENCH_STEADY_CASES) != 0;
+    if (steady) {
+        print_steady(out, options, rows);
+    }
+    if ((options->cases & ~GB_CBENCH_STEADY_CASES) != 0) {
+        fputs(steady ? "\n" : "", out);
+        print_events(out, options, rows);
     }
 }

@@ -101,8 +101,10 @@ int gb_wan_open(struct gb_wan *wan, unsigned nodes, double round_trip_ms,
     wan->routing = failed == NULL && rc == 0;
     if (!wan->routing) {
         gb_wan_close(wan);
-        return gb_explain_fail(error, -EPERM, "cannot create %s: %s",
-                               failed != NULL ? failed : "the router", strerror(rc));
+        return gb_explain_fail(
+            error, -EPERM,
+            "cannot create %s: %s; this needs root, or user namespaces and access to /dev/net/tun",
+            failed != NULL ? failed : "the router", strerror(rc));
     }
     return 0;
 }

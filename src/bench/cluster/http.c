@@ -1,0 +1,76 @@
+/* Single, blocking HTTP requests to a Goblin node. */
+#include <arpa/inet.h>
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/explain.h"
+#include "bench/cluster/cluster.h"
+
+#define SILENCE_S   60
+#define PATIENCE_NS (600 * INT64_C(1000000000)) /* for a node to catch up */
+
+static bool send_all(int fd, const void *bytes, size_t len)
+{
+    for (size_t at = 0; at < len;) {
+        ssize_t sent = send(fd, (const char *)bytes + at, len - at, MSG_NOSIGNAL);
+        if (sent < 0) {
+            return false;
+        }
+        at += (size_t)sent;
+    }
+    return true;
+}
+
+int gb_cbench_http(unsigned id, const char *request, struct goblin_slice body,
+                   char answer[GB_CBENCH_ANSWER_TEXT], struct goblin_error *error)
+{
+    static const char version[] = "HTTP/1.1 ";
+    const struct timeval silence = {.tv_sec = SILENCE_S};
+    const struct sockaddr_in address = {.sin_family = AF_INET,
+                                        .sin_port = htons(GB_CBENCH_HTTP_PORT),
+                                        .sin_addr.s_addr = htonl(GB_WAN_NETWORK + id + 1)};
+    char head[256];
+    (void)snprintf(head, sizeof(head),
+                   "%s HTTP/1.1\r\nHost: node\r\nConnection: close\r\nContent-Length: %zu\r\n\r\n",
+                   request, body.len);
+    ssize_t len = -1;
+    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &silence, sizeof(silence)) == 0 &&
+        setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &silence, sizeof(silence)) == 0 &&
+        connect(fd, (const struct sockaddr *)&address, sizeof(address)) == 0 &&
+        send_all(fd, head, strlen(head))) {
+        (void)send_all(fd, body.data, body.len); /* a refusal may come early, and says more */
+        len = recv(fd, answer, GB_CBENCH_ANSWER_TEXT - 1, MSG_WAITALL);
+    }
+    const char *why = len < 0 ? strerror(errno) : "the answer is not HTTP";
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    answer[len > 0 ? len : 0] = '\0';
+    if (strncmp(answer, version, strlen(version)) != 0) {
+        return gb_explain_fail(error, -EIO, "%s at node %u: %s", request, id, why);
+    }
+    return (uint16_t)strtoul(answer + strlen(version), NULL, 10);
+}
+
+int gb_cbench_http_await(const struct gb_cbench_nodes *nodes, unsigned id,
+                         struct goblin_error *error)
+{
+    char answer[GB_CBENCH_ANSWER_TEXT];
+    int64_t until_ns = gb_now_ns() + PATIENCE_NS;
+    int rc = 0;
+    /* Reads are linearizable, so even a miss shows that the node has applied all earlier writes. */
+    while (gb_cbench_http(id, "GET /absent", (struct goblin_slice){NULL, 0}, answer, error) !=
+               404 &&
+           (rc = gb_cbench_nodes_check(nodes, error)) == 0) {
+        if (gb_now_ns() > until_ns) {
+            return gb_explain_fail(error, -ETIMEDOUT, "node %u does not catch up", id);
+        }
+        (void)nanosleep(&(struct timespec){.tv_nsec = 20000000}, NULL);
+    }
+    return rc;
+}

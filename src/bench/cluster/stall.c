@@ -1,0 +1,127 @@
+/* The case `stall`: how long small writes wait beside a node's copy, and beside a large value. */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/bits.h"
+#include "base/explain.h"
+#include "base/rng.h"
+#include "bench/cluster/cluster.h"
+#include "bench/util/scratch.h"
+
+#define LARGE_BYTES (64 * GB_MIB)
+
+/* The writers have a thread, because a node must be started by the main one. It owns all but `stop`
+ * until it is joined. */
+struct writers {
+    const struct gb_cbench_system *system;
+    void *connection;
+    struct gb_cbench_group groups[2];
+    _Atomic bool stop;
+    double seconds;
+    struct goblin_error error;
+};
+
+static void *write_on(void *arg)
+{
+    struct writers *writers = arg;
+    writers->seconds = gb_cbench_load(writers->system, &writers->connection, writers->groups,
+                                      GB_CBENCH_FOR_EVER_S, &writers->error);
+    return NULL;
+}
+
+static int copy_node(struct gb_cbench_nodes *nodes, struct goblin_error *error)
+{
+    char store[PATH_MAX + 16];
+    char answer[GB_CBENCH_ANSWER_TEXT];
+    unsigned id = nodes->far;
+    (void)gb_net_server_stop(&nodes->servers[id]);
+    (void)snprintf(store, sizeof(store), "%s/data/data", nodes->servers[id].dir);
+    (void)gb_scratch_remove(store);
+    int rc = gb_cbench_nodes_run(nodes, id, error);
+    rc = rc < 0 ? rc : gb_cbench_http_await(nodes, id, error);
+    rc = rc < 0
+             ? rc
+             : gb_cbench_http(id, "GET /_cluster", (struct goblin_slice){NULL, 0}, answer, error);
+    if (rc >= 0 &&
+        (strstr(answer, "\"copies\": ") == NULL || strstr(answer, "\"copies\": 0") != NULL)) {
+        return gb_explain_fail(
+            error, -EIO,
+            "node %u needed no copy, because its journal held all the data: raise --keys", id);
+    }
+    return rc;
+}
+
+static int put_large(struct gb_cbench_nodes *nodes, struct goblin_error *error)
+{
+    char answer[GB_CBENCH_ANSWER_TEXT];
+    struct gb_rng rng;
+    unsigned char *value = malloc(LARGE_BYTES);
+    if (value == NULL) {
+        return gb_explain_fail(error, -ENOMEM, "out of memory");
+    }
+    gb_rng_init(&rng, 1);
+    for (size_t at = 0; at < LARGE_BYTES; at += 8) {
+        gb_store_le64(value + at, gb_rng_next(&rng));
+    }
+    int rc = gb_cbench_http(nodes->leader, "PUT /large", (struct goblin_slice){value, LARGE_BYTES},
+                            answer, error);
+    free(value);
+    if (rc >= 0 && rc != 201) {
+        return gb_explain_fail(error, -EIO, "a value of 64 MiB was answered with status %d", rc);
+    }
+    /* The work is not over until the last follower has applied it. */
+    for (unsigned id = 1; rc >= 0 && id <= nodes->options->nodes; id++) {
+        rc = gb_cbench_http_await(nodes, id, error);
+    }
+    return rc;
+}
+
+static void pause_for(double seconds)
+{
+    int64_t ns = (int64_t)(seconds * 1e9);
+    (void)nanosleep(&(struct timespec){.tv_sec = ns / 1000000000, .tv_nsec = ns % 1000000000},
+                    NULL);
+}
+
+static int write_beside(struct gb_cbench_nodes *nodes, enum gb_cbench_event event,
+                        struct gb_cbench_rows *rows, struct goblin_error *error)
+{
+    struct writers writers = {.system = nodes->system};
+    pthread_t thread;
+    writers.groups[0] = (struct gb_cbench_group){.verb = GB_CBENCH_PUT,
+                                                 .clients = GB_CBENCH_LOW_WRITERS,
+                                                 .keys = nodes->options->keys,
+                                                 .stop = &writers.stop};
+    gb_histogram_init(&writers.groups[0].latency_ns);
+    int rc = gb_cbench_nodes_place(nodes, error);
+    if (rc < 0 ||
+        (writers.connection = gb_cbench_nodes_connect(nodes, nodes->leader, error)) == NULL) {
+        return -EIO;
+    }
+    if (pthread_create(&thread, NULL, write_on, &writers) != 0) {
+        nodes->system->close(writers.connection);
+        return gb_explain_fail(error, -EAGAIN, "cannot start a thread");
+    }
+    pause_for(nodes->options->duration_s / 5);
+    rc = event == GB_CBENCH_COPY ? copy_node(nodes, error) : put_large(nodes, error);
+    pause_for(nodes->options->duration_s / 5);
+    atomic_store_explicit(&writers.stop, true, memory_order_relaxed);
+    (void)pthread_join(thread, NULL);
+    if (writers.seconds < 0) {
+        return rc < 0 ? rc : gb_explain_fail(error, -EIO, "%s", writers.error.text);
+    }
+    nodes->system->close(writers.connection);
+    return rc < 0 ? rc
+                  : gb_cbench_rows_add_event(rows, nodes, event, &writers.groups[0],
+                                             writers.seconds, error);
+}
+
+int gb_cbench_stall(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *rows,
+                    struct goblin_error *error)
+{
+    int rc = gb_cbench_sweep(nodes, GB_CBENCH_PUT, nodes->options->keys, error);
+    rc = rc < 0 ? rc : gb_cbench_http_await(nodes, nodes->far, error);
+    rc = rc < 0 ? rc : write_beside(nodes, GB_CBENCH_COPY, rows, error);
+    return rc < 0 ? rc : write_beside(nodes, GB_CBENCH_LARGE_VALUE, rows, error);
+}
