@@ -75,14 +75,29 @@ const struct goblin_client_member *goblin_client_member(const struct goblin_clie
 
 /* ---- transactions -------------------------------------------------------------------------- */
 
-enum goblin_client_op_kind { GOBLIN_CLIENT_GET, GOBLIN_CLIENT_PUT, GOBLIN_CLIENT_DELETE };
+/* User metadata: two lists that are stored beside a value, in less than 4 KiB. Texts are UTF-8.
+ * This struct never changes. */
+struct goblin_client_meta {
+    const uint64_t *numbers;
+    size_t number_count;
+    const struct goblin_slice *texts;
+    size_t text_count;
+};
+
+enum goblin_client_op_kind {
+    GOBLIN_CLIENT_GET,
+    GOBLIN_CLIENT_PUT,
+    GOBLIN_CLIENT_DELETE,
+    GOBLIN_CLIENT_GET_WITH_META /* a GET that also fills `meta` and `updated_s` of its result */
+};
 
 struct goblin_client_op {
     enum goblin_client_op_kind kind;
     uint32_t ttl_s; /* PUT; 0: never expires */
     struct goblin_slice key;
-    struct goblin_slice value; /* PUT */
-    uint64_t version;          /* DELETE: only this version; 0: any */
+    struct goblin_slice value;      /* PUT */
+    uint64_t version;               /* DELETE: only this version; 0: any */
+    struct goblin_client_meta meta; /* PUT; replaces what the key had */
 };
 
 enum goblin_client_condition_kind {
@@ -92,13 +107,28 @@ enum goblin_client_condition_kind {
                                  and fail for an absent key */
     GOBLIN_CLIENT_IF_NEWER,
     GOBLIN_CLIENT_IF_OLDER,
-    GOBLIN_CLIENT_IF_OTHER_VERSION
+    GOBLIN_CLIENT_IF_OTHER_VERSION,
+    /* "Item `position` of `meta`, `compare`, the stored item". Holds for a key that is absent or
+     * has no metadata. If it fails, only the PUTs of that key are skipped; if it holds, they must
+     * carry the same `meta`. At most one for each key. */
+    GOBLIN_CLIENT_IF_META_NUMBER,
+    GOBLIN_CLIENT_IF_META_TEXT
+};
+
+enum goblin_client_compare {
+    GOBLIN_CLIENT_EQUAL,
+    GOBLIN_CLIENT_GREATER,
+    GOBLIN_CLIENT_LESS,
+    GOBLIN_CLIENT_NOT_EQUAL
 };
 
 struct goblin_client_condition {
     enum goblin_client_condition_kind kind;
     struct goblin_slice key;
     uint64_t version;
+    struct goblin_client_meta meta; /* this and the next two: IF_META_NUMBER, IF_META_TEXT */
+    uint32_t position;
+    enum goblin_client_compare compare;
 };
 
 /* If all conditions hold, the operations run in order and commit together. Up to 4,096 each. */
@@ -113,9 +143,12 @@ struct goblin_client_request {
 };
 
 struct goblin_client_result {
-    int status;                /* GOBLIN_OK; GOBLIN_MISS: a GET or DELETE found nothing */
-    uint64_t version;          /* that was read, written or deleted */
+    int status;       /* GOBLIN_OK; GOBLIN_MISS: a GET or DELETE found nothing; GOBLIN_CHANGED: a
+                   condition on metadata skipped this PUT */
+    uint64_t version; /* that was read, written or deleted */
     struct goblin_slice value; /* GET */
+    struct goblin_client_meta meta;
+    uint64_t updated_s; /* when the value was put, since 1970; 0: not known */
 };
 
 struct goblin_client_answer {
@@ -155,6 +188,12 @@ GOBLIN_NODISCARD int goblin_client_put(struct goblin_client *client, struct gobl
 GOBLIN_NODISCARD int goblin_client_get(struct goblin_client *client, struct goblin_slice key,
                                        void **value, size_t *len, uint64_t *version);
 GOBLIN_NODISCARD int goblin_client_delete(struct goblin_client *client, struct goblin_slice key);
+
+/* Moves `amount` between two keys that hold decimal text, atomically. Their TTLs restart, and their
+ * metadata is dropped. Blocks. GOBLIN_OK or an error; -EINVAL also for a key that is absent or no
+ * number, an overdraft, an overflow of 64 bits, or the same key twice. */
+GOBLIN_NODISCARD int goblin_client_transfer(struct goblin_client *client, struct goblin_slice from,
+                                            struct goblin_slice to, uint64_t amount);
 
 /* ---- watches ------------------------------------------------------------------------------- */
 

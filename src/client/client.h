@@ -5,6 +5,8 @@
  *     nodes.c     the nodes that are known, and which of them to ask
  *     retry.c     a call, attempt after attempt
  *     request.c   transactions
+ *     meta.c      their user metadata
+ *     transfer.c  TRANSFER
  *     simple.c    put, get and delete
  *     watch.c     watches
  *     lock.c      locks, on top of the public calls

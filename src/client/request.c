@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "client/client.h"
+#include "client/meta.h"
 #include "generated/goblin_kv.pb-c.h"
 
 #define ITEMS_MAX 4096u
@@ -57,14 +58,18 @@ struct condition {
     union {
         Goblin__Proto__Precondition__ExistCondition exists;
         Goblin__Proto__Precondition__VersionCondition version;
+        Goblin__Proto__Precondition__UserMetaCondition meta;
     };
 };
 
-static int to_entry(struct entry *out, const struct goblin_client_op *op)
+static int to_entry(struct entry *out, const struct goblin_client_op *op,
+                    struct gb_rpc_arena *arena)
 {
+    int rc = GOBLIN_OK;
     goblin__proto__read_write__entry__init(&out->entry);
     switch (op->kind) {
     case GOBLIN_CLIENT_GET:
+    case GOBLIN_CLIENT_GET_WITH_META:
         goblin__proto__read__entry__init(&out->get);
         out->get.key = gb_rpc_bytes(op->key);
         out->entry.kind_case = GOBLIN__PROTO__READ_WRITE__ENTRY__KIND_READ_ENTRY;
@@ -76,6 +81,7 @@ static int to_entry(struct entry *out, const struct goblin_client_op *op)
         out->put.value = gb_rpc_bytes(op->value);
         out->put.enablettl = op->ttl_s > 0;
         out->put.ttl = op->ttl_s;
+        rc = gb_meta_encode(&out->put.udfmeta, &op->meta, arena);
         out->entry.kind_case = GOBLIN__PROTO__READ_WRITE__ENTRY__KIND_WRITE_ENTRY;
         out->entry.writeentry = &out->put;
         break;
@@ -89,16 +95,37 @@ static int to_entry(struct entry *out, const struct goblin_client_op *op)
     default:
         return -EINVAL;
     }
-    return op->key.len > GB_RPC_REQUEST_MAX || op->value.len > GB_RPC_REQUEST_MAX ? -EMSGSIZE
-                                                                                  : GOBLIN_OK;
+    return op->key.len > GB_RPC_REQUEST_MAX || op->value.len > GB_RPC_REQUEST_MAX ? -EMSGSIZE : rc;
 }
 
-static int to_condition(struct condition *out, const struct goblin_client_condition *condition)
+static int to_meta_condition(struct condition *out, const struct goblin_client_condition *condition,
+                             struct gb_rpc_arena *arena)
+{
+    if ((unsigned)condition->compare > GOBLIN_CLIENT_NOT_EQUAL) {
+        return -EINVAL;
+    }
+    goblin__proto__precondition__user_meta_condition__init(&out->meta);
+    out->meta.key = gb_rpc_bytes(condition->key);
+    out->meta.metatype = condition->kind == GOBLIN_CLIENT_IF_META_TEXT
+                             ? GOBLIN__PROTO__PRECONDITION__UDF_META_TYPE__STR
+                             : GOBLIN__PROTO__PRECONDITION__UDF_META_TYPE__NUM;
+    out->meta.pos = condition->position;
+    out->meta.op = (Goblin__Proto__Precondition__CompareOp)condition->compare; /* the same order */
+    out->condition.kind_case = GOBLIN__PROTO__PRECONDITION__KIND_USER_META_COND;
+    out->condition.usermetacond = &out->meta;
+    return gb_meta_encode(&out->meta.udfmeta, &condition->meta, arena);
+}
+
+static int to_condition(struct condition *out, const struct goblin_client_condition *condition,
+                        struct gb_rpc_arena *arena)
 {
     goblin__proto__precondition__init(&out->condition);
-    if ((unsigned)condition->kind > GOBLIN_CLIENT_IF_OTHER_VERSION ||
+    if ((unsigned)condition->kind > GOBLIN_CLIENT_IF_META_TEXT ||
         condition->key.len > GOBLIN_KEY_MAX) {
         return -EINVAL;
+    }
+    if (condition->kind >= GOBLIN_CLIENT_IF_META_NUMBER) {
+        return to_meta_condition(out, condition, arena);
     }
     if (condition->kind < GOBLIN_CLIENT_IF_VERSION) {
         goblin__proto__precondition__exist_condition__init(&out->exists);
@@ -135,7 +162,8 @@ static int to_transaction(Goblin__Proto__Transaction__Request *out,
     for (size_t i = 0; rc >= 0 && i < request->op_count; i++) {
         struct goblin_client_op op;
         rc = gb_client_import(&op, sizeof(op), (const char *)request->ops + i * sizes.op, sizes.op);
-        rc = rc < 0 ? rc : to_entry(&entries[i], &op);
+        rc = rc < 0 ? rc : to_entry(&entries[i], &op, arena);
+        out->ismetareturned |= op.kind == GOBLIN_CLIENT_GET_WITH_META;
         out->entries[out->n_entries++] = &entries[i].entry;
     }
     for (size_t i = 0; rc >= 0 && i < request->condition_count; i++) {
@@ -143,7 +171,7 @@ static int to_transaction(Goblin__Proto__Transaction__Request *out,
         rc = gb_client_import(&condition, sizeof(condition),
                               (const char *)request->conditions + i * sizes.condition,
                               sizes.condition);
-        rc = rc < 0 ? rc : to_condition(&conditions[i], &condition);
+        rc = rc < 0 ? rc : to_condition(&conditions[i], &condition, arena);
         out->preconds[out->n_preconds++] = &conditions[i].condition;
     }
     return rc;
@@ -188,6 +216,7 @@ static int encode(struct request **out, const Goblin__Proto__Transaction__Reques
     get.header = message->header;
     get.entry = entry->readentry;
     get.allowstale = message->allowstale;
+    get.ismetareturned = message->ismetareturned;
     return create(out, GET, &get.base);
 }
 
@@ -196,7 +225,7 @@ static int encode(struct request **out, const Goblin__Proto__Transaction__Reques
 /* One of the three is not NULL, or else the response is malformed. */
 static bool from_result(struct goblin_client_result *out, const Goblin__Proto__Read__Result *get,
                         const Goblin__Proto__Write__Result *put,
-                        const Goblin__Proto__Remove__Result *delete)
+                        const Goblin__Proto__Remove__Result *delete, struct gb_rpc_arena *arena)
 {
     Goblin__Proto__ResponseCode code = GOBLIN__PROTO__RESPONSE_CODE__UNKNOWN;
     *out = (struct goblin_client_result){0};
@@ -204,6 +233,10 @@ static bool from_result(struct goblin_client_result *out, const Goblin__Proto__R
         code = get->code;
         out->version = get->version;
         out->value = gb_rpc_slice(get->value);
+        out->updated_s = get->updatetime;
+        if (gb_meta_decode(&out->meta, get->udfmeta, arena) < 0) {
+            return false;
+        }
     } else if (put != NULL) {
         code = put->code;
         out->version = put->version;
@@ -212,24 +245,30 @@ static bool from_result(struct goblin_client_result *out, const Goblin__Proto__R
         out->version = delete->version;
     }
     out->status = code == GOBLIN__PROTO__RESPONSE_CODE__OK ? GOBLIN_OK : GOBLIN_MISS;
-    return out->status == GOBLIN_OK || code == GOBLIN__PROTO__RESPONSE_CODE__KEY_NOT_EXIST;
+    if (put != NULL && put->version == 0) {
+        out->status = GOBLIN_CHANGED;
+    }
+    return code == GOBLIN__PROTO__RESPONSE_CODE__OK ||
+           code == GOBLIN__PROTO__RESPONSE_CODE__KEY_NOT_EXIST;
 }
 
-static bool from_message(struct goblin_client_result *out, enum method method, const void *message,
-                         size_t index)
+static bool from_message(struct goblin_client_result *out, enum method method,
+                         struct gb_client_response *response, size_t index)
 {
+    const void *message = response->message;
+    struct gb_rpc_arena *arena = &response->arena;
     const Goblin__Proto__Transaction__Response *transaction = message;
     if (method == GET) {
-        return from_result(out, ((const Goblin__Proto__Get__Response *)message)->result, NULL,
-                           NULL);
+        return from_result(out, ((const Goblin__Proto__Get__Response *)message)->result, NULL, NULL,
+                           arena);
     }
     if (method == PUT) {
-        return from_result(out, NULL, ((const Goblin__Proto__Put__Response *)message)->result,
-                           NULL);
+        return from_result(out, NULL, ((const Goblin__Proto__Put__Response *)message)->result, NULL,
+                           arena);
     }
     if (method == DELETE) {
         return from_result(out, NULL, NULL,
-                           ((const Goblin__Proto__Delete__Response *)message)->result);
+                           ((const Goblin__Proto__Delete__Response *)message)->result, arena);
     }
     if (index >= transaction->n_results) {
         return false;
@@ -237,11 +276,11 @@ static bool from_message(struct goblin_client_result *out, enum method method, c
     const Goblin__Proto__ReadWrite__Result *result = transaction->results[index];
     switch (result->kind_case) {
     case GOBLIN__PROTO__READ_WRITE__RESULT__KIND_READ_RESULT:
-        return from_result(out, result->readresult, NULL, NULL);
+        return from_result(out, result->readresult, NULL, NULL, arena);
     case GOBLIN__PROTO__READ_WRITE__RESULT__KIND_WRITE_RESULT:
-        return from_result(out, NULL, result->writeresult, NULL);
+        return from_result(out, NULL, result->writeresult, NULL, arena);
     case GOBLIN__PROTO__READ_WRITE__RESULT__KIND_REMOVE_RESULT:
-        return from_result(out, NULL, NULL, result->removeresult);
+        return from_result(out, NULL, NULL, result->removeresult, arena);
     default:
         return false;
     }
@@ -253,12 +292,13 @@ static int decode(const struct request *request, struct gb_client_response *resp
     struct goblin_client_result *results = gb_rpc_alloc(&response->arena, count, sizeof(*results));
     const struct goblin_client_result **pointers =
         gb_rpc_alloc(&response->arena, count, sizeof(void *));
-    int rc = response->arena.exhausted ? -ENOMEM : GOBLIN_OK;
-    for (size_t i = 0; rc >= 0 && i < count; i++) {
+    bool decoded = !response->arena.exhausted;
+    for (size_t i = 0; decoded && i < count; i++) {
         pointers[i] = &results[i];
-        rc = from_message(&results[i], request->method, response->message, i) ? rc : -EPROTO;
+        decoded = from_message(&results[i], request->method, response, i);
     }
-    if (rc < 0) {
+    if (!decoded) {
+        int rc = response->arena.exhausted ? -ENOMEM : -EPROTO;
         return gb_client_fail(request->call.client,
                               request->call.writes ? GOBLIN_CLIENT_EUNKNOWN : rc);
     }
@@ -307,7 +347,7 @@ static int submit(struct goblin_client *client, const struct goblin_client_reque
     struct request *request = NULL;
     struct gb_rpc_arena arena;
     bool writes = false;
-    gb_rpc_arena_init(&arena, 0);
+    gb_rpc_arena_init(&arena, GB_RPC_REQUEST_MAX);
     int rc = gb_client_import(&ours, sizeof(ours), theirs, sizes.request);
     rc = rc < 0 ? rc : to_transaction(&message, &ours, sizes, &arena);
     for (size_t i = 0; rc >= 0 && i < message.n_entries; i++) {

@@ -1,15 +1,31 @@
 """Runs client_test.c and the client's example against real nodes: client.py GOBLIN SCRATCH BIN"""
+import json
 import subprocess
 import sys
 
 from nodes import PATIENCE_S, Program, expect
 from setups import dev_cluster, secure_node
 
+
+def stored_answers_are_hidden(node):
+    """The example has written one key, and its clients have left stored answers."""
+    listed = json.loads(node.request('GET', '/')[1])['objects']
+    expect([entry['path'] for entry in listed], ['counter'])
+    assert node.status()['keys'] > 1
+    with node.memcache() as connection:
+        connection.socket.sendall(b'lru_crawler metadump all\r\n')
+        expect(connection.file.readline().split()[0], b'key=counter')
+        expect(connection.line(), b'END')
+        assert b'reserved prefix' in connection.ask(b'set \xffgb/x 0 0 1\r\nx')
+    assert b'reserved prefix' in node.request('PUT', '/%FFgb/x', b'x')[1]
+
+
 program, work, binaries = Program(sys.argv[1]), sys.argv[2], sys.argv[3]
 with dev_cluster(program, work) as nodes, secure_node(program, work) as secure:
     for count in (1, 2):
         expect(subprocess.check_output([f'{binaries}/cluster_client_example', nodes[1].at('grpc')],
                                        text=True, timeout=PATIENCE_S), f'counter: {count}\n')
+    stored_answers_are_hidden(nodes[1])
     pids = [str(node.pid) for node in sorted(nodes, key=lambda node: node.id)]
     subprocess.run([f'{binaries}/cluster_client_test', nodes[1].at('grpc'), secure.at('grpc'), *pids],
                    cwd=work, check=True, timeout=3 * PATIENCE_S)

@@ -99,8 +99,9 @@ static void execute__runs_transactions_and_stale_reads_see_them(void **state)
     assert_int_equal(answer->result_count, 3);
     assert_int_equal(answer->results[1]->status, GOBLIN_MISS);
     assert_memory_equal(answer->results[2]->value.data, "v", 1);
-    const struct goblin_client_condition newer = {GOBLIN_CLIENT_IF_NEWER, KEY("t"),
-                                                  answer->results[0]->version - 1};
+    const struct goblin_client_condition newer = {.kind = GOBLIN_CLIENT_IF_NEWER,
+                                                  .key = KEY("t"),
+                                                  .version = answer->results[0]->version - 1};
     goblin_client_answer_free(answer);
     assert_int_equal(
         goblin_client_execute(*state, &(struct goblin_client_request){&newer, 1, &ops[2], 1, true},
@@ -108,6 +109,102 @@ static void execute__runs_transactions_and_stale_reads_see_them(void **state)
         GOBLIN_OK);
     assert_int_equal(goblin_client_execute(*state, &request, &answer), GOBLIN_CHANGED);
     assert_null(answer);
+}
+
+/* Puts "m" on a condition about the same metadata. Returns the put's status or an error. */
+static int put_if(struct goblin_client *client, struct goblin_client_condition condition,
+                  uint64_t number, struct goblin_slice text)
+{
+    const uint64_t numbers[] = {UINT64_MAX, number};
+    condition.key = KEY("m");
+    condition.meta = (struct goblin_client_meta){numbers, 2, &text, 1};
+    const struct goblin_client_op put = {
+        .kind = GOBLIN_CLIENT_PUT, .key = KEY("m"), .value = KEY("v"), .meta = condition.meta};
+    struct goblin_client_answer *answer = NULL;
+    int rc = goblin_client_execute(
+        client, &(struct goblin_client_request){&condition, 1, &put, 1, false}, &answer);
+    assert_int_not_equal(rc, GOBLIN_CHANGED);
+    rc = rc < 0 ? rc : answer->results[0]->status;
+    goblin_client_answer_free(answer);
+    return rc;
+}
+
+static void meta__is_stored_compared_and_returned(void **state)
+{
+    struct goblin_client_condition greater = {
+        .kind = GOBLIN_CLIENT_IF_META_NUMBER, .position = 1, .compare = GOBLIN_CLIENT_GREATER};
+    const struct goblin_client_condition less = {.kind = GOBLIN_CLIENT_IF_META_TEXT,
+                                                 .compare = GOBLIN_CLIENT_LESS};
+    assert_int_equal(put_if(*state, greater, 5, KEY("x")), GOBLIN_OK);
+    assert_int_equal(put_if(*state, greater, 6, KEY("y")), GOBLIN_OK);
+    assert_int_equal(put_if(*state, less, 2, KEY("a\0b")), GOBLIN_OK);
+    assert_int_equal(put_if(*state, greater, 2, KEY("a")), GOBLIN_CHANGED);
+    assert_int_equal(put_if(*state, less, 9, KEY("b")), GOBLIN_CHANGED);
+    assert_int_equal(put_if(*state, greater, 9, KEY("\xff")), -EINVAL);
+    assert_int_equal(put_if(*state, greater, 9, (struct goblin_slice){"", SIZE_MAX}), -EINVAL);
+    greater.position = 2;
+    assert_int_equal(put_if(*state, greater, 9, KEY("x")), -EINVAL);
+
+    const struct goblin_client_op gets[] = {{.kind = GOBLIN_CLIENT_GET_WITH_META, .key = KEY("m")},
+                                            {.kind = GOBLIN_CLIENT_GET, .key = KEY("none")}};
+    for (size_t count = 1; count <= 2; count++) { /* as a Get, and as a Transaction */
+        const struct goblin_client_request request = {.ops = gets, .op_count = count};
+        struct goblin_client_answer *answer = NULL;
+        assert_int_equal(goblin_client_execute(*state, &request, &answer), GOBLIN_OK);
+        const struct goblin_client_meta *meta = &answer->results[0]->meta;
+        assert_true(meta->number_count == 2 && meta->text_count == 1 && meta->texts[0].len == 3);
+        assert_true(meta->numbers[0] == UINT64_MAX && meta->numbers[1] == 2);
+        assert_memory_equal(meta->texts[0].data, "a\0b", 3);
+        assert_true(answer->results[0]->updated_s > 0);
+        goblin_client_answer_free(answer);
+    }
+}
+
+static void execute__takes_structs_that_end_before_their_meta(void **state)
+{
+    const struct {
+        enum goblin_client_condition_kind kind;
+        struct goblin_slice key;
+        uint64_t version;
+    } conditions[] = {{GOBLIN_CLIENT_IF_ABSENT, KEY("o"), 0},
+                      {GOBLIN_CLIENT_IF_ABSENT, KEY("p"), 0}};
+    const struct {
+        enum goblin_client_op_kind kind;
+        uint32_t ttl_s;
+        struct goblin_slice key;
+        struct goblin_slice value;
+        uint64_t version;
+    } ops[] = {{GOBLIN_CLIENT_PUT, 0, KEY("o"), KEY("v"), 0},
+               {GOBLIN_CLIENT_PUT, 0, KEY("p"), KEY("v"), 0}};
+    const struct goblin_client_request request = {(const void *)conditions, 2, (const void *)ops, 2,
+                                                  false};
+    const struct goblin_client_sizes sizes = {sizeof(request), sizeof(*conditions), sizeof(*ops)};
+    assert_int_equal(goblin_client_execute_sized(*state, &request, NULL, sizes), GOBLIN_OK);
+    assert_int_equal(goblin_client_delete(*state, KEY("o")), GOBLIN_OK);
+    assert_int_equal(goblin_client_execute_sized(*state, &request, NULL, sizes), GOBLIN_CHANGED);
+}
+
+static void expect_text(struct goblin_client *client, struct goblin_slice key, const char *text)
+{
+    void *value = NULL;
+    size_t len = 0;
+    assert_int_equal(goblin_client_get(client, key, &value, &len, NULL), GOBLIN_OK);
+    assert_string_equal(value, text);
+    free(value);
+}
+
+static void transfer__moves_an_amount_or_nothing(void **state)
+{
+    assert_int_equal(goblin_client_put(*state, KEY("a"), KEY("10000000000"), 0, NULL), GOBLIN_OK);
+    assert_int_equal(goblin_client_transfer(*state, KEY("a"), KEY("b"), 1), -EINVAL);
+    assert_non_null(strstr(goblin_client_last_error(*state), "does not exist"));
+    assert_int_equal(goblin_client_put(*state, KEY("b"), KEY("5"), 0, NULL), GOBLIN_OK);
+    assert_int_equal(goblin_client_transfer(*state, KEY("a"), KEY("b"), 9999999999), GOBLIN_OK);
+    assert_int_equal(goblin_client_transfer(*state, KEY("a"), KEY("b"), 2), -EINVAL);
+    assert_int_equal(goblin_client_transfer(*state, KEY("a"), KEY("a"), 1), -EINVAL);
+    assert_int_equal(goblin_client_transfer(*state, KEY(""), KEY(""), 0), -EINVAL);
+    expect_text(*state, KEY("a"), "1");
+    expect_text(*state, KEY("b"), "10000000004");
 }
 
 static void open__checks_options_of_any_size(void **state)
@@ -201,6 +298,7 @@ static void answered(void *arg, const struct goblin_client_answer *answer)
     struct load *load = arg;
     assert_int_equal(answer->status, GOBLIN_OK);
     assert_int_equal(goblin_client_poll(load->client, 0), -EDEADLK);
+    assert_int_equal(goblin_client_transfer(load->client, KEY("a"), KEY("b"), 0), -EDEADLK);
     load->answered++;
     if (load->submitted < load->wanted) {
         submit_one(load);
@@ -291,6 +389,9 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         TEST(simple_calls__find_the_leader_from_a_follower),
         TEST(execute__runs_transactions_and_stale_reads_see_them),
+        TEST(meta__is_stored_compared_and_returned),
+        TEST(execute__takes_structs_that_end_before_their_meta),
+        TEST(transfer__moves_an_amount_or_nothing),
         TEST(open__checks_options_of_any_size),
         TEST(tls__needs_both_certificates_and_a_token),
         TEST(lock__excludes_renews_and_notices_its_loss),
