@@ -1,8 +1,18 @@
 /* What the options of `serve` for a cluster node become: see serve_cluster.h. */
 #include "cli/serve_cluster.h"
 
+#include <string.h>
+
 #include "base/explain.h"
 #include "cli/cluster_support.h"
+#include "server/loop/listen.h"
+
+/* The resolver would take a port above 65535 modulo 65536. */
+static bool is_tcp_address(const char *address)
+{
+    return address[0] != '/' && strncmp(address, "unix:", 5) != 0 &&
+           gb_listen_check(address, NULL) == GOBLIN_OK;
+}
 
 int gb_serve_cluster_check(const struct gb_serve_cluster_settings *settings,
                            struct goblin_error *error)
@@ -24,6 +34,10 @@ int gb_serve_cluster_check(const struct gb_serve_cluster_settings *settings,
         {"leader-reads", settings->leader_reads != 0},
         {"election-timeout", settings->election_ms != 0},
     };
+    if (node->peer_listen != NULL && !is_tcp_address(node->peer_listen)) {
+        return gb_explain_option(error, "--peer-listen %s: expected HOST:PORT or [IPV6]:PORT",
+                                 node->peer_listen);
+    }
     if (node->dir != NULL) {
         return gb_cluster_support_check(error);
     }

@@ -25,17 +25,18 @@ for file in bin/goblin include/goblin/goblin.h share/doc/goblin/LICENSE share/go
     }
 done
 
-# The unit as systemd reads it, with the program that was installed; it has to find fault with a bad
-# one.
+# The units as systemd reads them, with the program that was installed; it has to find fault with a
+# bad one.
 if have systemd-analyze 'the unit file'; then
-    unit=$work/goblin.service
-    sed "s|^ExecStart=[^ ]*|ExecStart=$work/usr/bin/goblin|" \
-        "$work/usr/lib/systemd/system/goblin.service" >"$unit"
-    said=$(systemd-analyze verify --man=no "$unit" 2>&1 | grep -F goblin.service || true)
-    if [ -n "$said" ]; then
-        echo "$said"
-        exit 1
-    fi
+    for file in share/goblin/goblin-node.service lib/systemd/system/goblin.service; do
+        unit=$work/${file##*/}
+        sed "s|^ExecStart=[^ ]*|ExecStart=$work/usr/bin/goblin|" "$work/usr/$file" >"$unit"
+        said=$(systemd-analyze verify --man=no "$unit" 2>&1 | grep -F "${file##*/}" || true)
+        if [ -n "$said" ]; then
+            echo "$said"
+            exit 1
+        fi
+    done
     sed 's/^ProtectHome=.*/ProtectHome=perhaps/' "$unit" >"$work/goblin-bad.service"
     systemd-analyze verify --man=no "$work/goblin-bad.service" 2>&1 | grep -qi 'protect home' || {
         echo 'systemd-analyze finds nothing wrong with a bad unit'

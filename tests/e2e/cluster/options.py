@@ -47,6 +47,9 @@ def bad_options(node):
                    ('--durability', 'none'), ('--origin', 'http://127.0.0.1:1')):
         program.refuses(USAGE, f'{option[0]} cannot be used with --cluster', *check, *option)
     program.refuses(USAGE, 'needs a --certificate', *check, '--grpc-tls', '127.0.0.1:0')
+    for address in ('127.0.0.1', '127.0.0.1:70000', '/peers'):
+        program.refuses(USAGE, f'--peer-listen {address}: expected HOST:PORT', *check,
+                        '--peer-listen', address)
 
 
 def standalone_is_no_node():
