@@ -5,6 +5,14 @@
 
 #include "base/bits.h"
 
+/* Tests fill gigabytes. Storing whole words is several times faster than copying them, except under
+ * the thread sanitizer. */
+#ifdef __SANITIZE_THREAD__
+#define WHOLE_WORDS false
+#else
+#define WHOLE_WORDS true
+#endif
+
 static uint64_t word(uint64_t seed, uint64_t number)
 {
     return seed ^ (number * UINT64_C(0x9e3779b97f4a7c15));
@@ -14,9 +22,12 @@ void gb_pattern_fill(void *to, size_t len, uint64_t seed, uint64_t offset)
 {
     unsigned char *out = to;
     while (len > 0) {
+        size_t skip = offset % 8;
+        for (; WHOLE_WORDS && skip == 0 && len > 8; out += 8, offset += 8, len -= 8) {
+            gb_store_le64(out, word(seed, offset / 8));
+        }
         unsigned char bytes[8];
         gb_store_le64(bytes, word(seed, offset / 8));
-        size_t skip = offset % 8;
         size_t n = gb_min(len, 8 - skip);
         memcpy(out, bytes + skip, n);
         out += n;
