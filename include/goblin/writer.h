@@ -40,6 +40,12 @@ GOBLIN_SIZED GOBLIN_NODISCARD int goblin_writer_begin(struct goblin_writer **out
 GOBLIN_NODISCARD int goblin_writer_write(struct goblin_writer *writer, const void *data,
                                          size_t len);
 
+/* Since 0.2. Replaces these four of the options that the value was begun with, for callers that
+ * learn them only at its end.
+ * Errors: -EINVAL: the expiry or the marks are out of range; the writer stays as it was. */
+GOBLIN_NODISCARD int goblin_writer_amend(struct goblin_writer *writer, uint64_t version,
+                                         int64_t expires_ms, uint32_t flags, uint8_t marks);
+
 /* Publishes and frees the writer, whatever the answer. Answers as goblin_put, errors as
  * goblin_writer_write too; GOBLIN_ESIZE: fewer bytes than announced, nothing was stored. */
 GOBLIN_NODISCARD int goblin_writer_commit(struct goblin_writer *writer, uint64_t *version);

@@ -31,7 +31,7 @@ static const struct gb_option dev_options[] = {
     GB_OPTION_ROW(NAME, "port-file", dev_settings, port_file, "FILE",
                   "once all are ready, write lines ID PID PROTOCOL ADDRESS there"),
     GB_OPTION_LIMITED(SIZE, "size", dev_settings, layout.size_bytes, 1, 0, "SIZE",
-                      "disk for each node (256M)"),
+                      "disk for each node (1G)"),
     GB_OPTION_LIMITED(SIZE, "memory", dev_settings, layout.memory_bytes, 64 * GB_MIB, 0, "SIZE",
                       "RAM for each node (128M)"),
     GB_OPTION_ROW(CHOICE, "leader-reads", dev_settings, layout.leader_reads, "quorum|lease",

@@ -20,7 +20,7 @@
 #include "cluster/cluster.h"
 
 #define DEFAULT_NODES        3u
-#define DEFAULT_SIZE_BYTES   (256 * GB_MIB)
+#define DEFAULT_SIZE_BYTES   GB_GIB
 #define DEFAULT_MEMORY_BYTES (128 * GB_MIB)
 
 /* Below the ports that the kernel gives to outgoing connections, which could otherwise take those

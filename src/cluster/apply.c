@@ -51,13 +51,19 @@ static void publish(struct gb_node *node)
     node->view->applied = applied->index;
 }
 
-void gb_apply_rewind(struct gb_node *node)
+void gb_apply_doubt(struct gb_node *node)
 {
     gb_apply_set_ready(node, false);
-    node->applied = node->journal.head.floor;
-    node->unfloored_bytes = 0;
     node->ready_ticket = gb_read_ticket(node);
     node->ready_index = 0;
+}
+
+void gb_apply_rewind(struct gb_node *node)
+{
+    gb_apply_doubt(node);
+    gb_data_abort(&node->data.parts);
+    node->applied = node->journal.head.floor;
+    node->unfloored_bytes = 0;
     node->data_sync = node->data_sync == GB_DATA_SYNC_FLOOR ? GB_DATA_SYNC_VOID : node->data_sync;
     node->view->applying = node->applied.index;
     node->view->version = node->applied.state.version;
@@ -71,7 +77,8 @@ static void check_store(struct gb_node *node)
         return;
     }
     if (node->view->lost) {
-        gb_apply_damaged(node, "an object cannot be read");
+        gb_propose_close(node);
+        gb_apply_set_ready(node, false);
     } else if (node->ready_index == 0 || node->applied.index < node->ready_index) {
         return;
     } else if (memcmp(&node->data.totals, &node->applied.state.totals, sizeof(struct gb_totals)) !=
@@ -85,6 +92,11 @@ static void check_store(struct gb_node *node)
 }
 
 /* ---- the floor ----------------------------------------------------------------------------- */
+
+const struct gb_floor *gb_apply_boundary(const struct gb_node *node)
+{
+    return node->data.parts.writer != NULL ? &node->before_parts : &node->applied;
+}
 
 static uint64_t first_to_keep(const struct gb_node *node)
 {
@@ -123,7 +135,7 @@ void gb_apply_synced(struct gb_node *node)
  * whose receiver continues from the present one. */
 static void raise_floor(struct gb_node *node)
 {
-    uint64_t entries = node->applied.index - node->journal.head.floor.index;
+    uint64_t entries = gb_apply_boundary(node)->index - node->journal.head.floor.index;
     bool full = gb_apply_journal_is_at(node, 90);
     bool due = node->unfloored_bytes >= gb_min(FLOOR_BYTES, node->options.journal_bytes / 4) ||
                entries >= node->options.journal_entries / 4 || node->floor_asked || full;
@@ -134,7 +146,7 @@ static void raise_floor(struct gb_node *node)
         trim(node);
     } else if (due && entries > 0 && !node->damaged && node->copying.out.to == 0) {
         node->data_sync = GB_DATA_SYNC_FLOOR;
-        node->next_floor = node->applied;
+        node->next_floor = *gb_apply_boundary(node);
         node->unfloored_bytes = 0;
         node->floor_asked = false;
         node->options.host.sync(node->options.host.arg, GB_NODE_DATA);
@@ -160,8 +172,17 @@ static size_t apply_next(struct gb_node *node)
         node->leading.window_bytes -= gb_min(node->leading.window_bytes, entry.payload.len);
     }
     node->copying.valid_through = 0;
+    bool was_whole = node->data.parts.writer == NULL;
+    const struct gb_state state_before = node->applied.state;
+    uint64_t term_before = node->applied.term;
     int rc =
         gb_data_apply_entry(&node->data, entry.type, entry.term, entry.payload, &node->applied);
+    if (was_whole && node->data.parts.writer != NULL) {
+        node->before_parts = node->applied;
+        node->before_parts.index = index - 1;
+        node->before_parts.term = term_before;
+        node->before_parts.state = state_before;
+    }
     if (gb_node_check(node, rc, "applying an entry")) {
         publish(node);
         gb_overlay_drop(&node->overlay, index);
@@ -176,7 +197,8 @@ static bool can_apply(const struct gb_node *node)
 {
     bool awaits_offer =
         node->copying.valid_through != 0 && node->now_ms < node->copying.offered_until_ms;
-    return node->applied.index < node->commit && !node->damaged && !node->failed && !awaits_offer;
+    return node->applied.index < node->commit && !node->damaged && !node->view->lost &&
+           !node->failed && !awaits_offer;
 }
 
 bool gb_apply_turn(struct gb_node *node)

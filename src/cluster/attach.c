@@ -11,13 +11,6 @@
 #define ELECTION_MS_LEAST 100u
 #define ELECTION_MS_MOST  60000u
 
-static void note_loss(void *arg, const void *key, size_t key_len)
-{
-    (void)key;
-    (void)key_len;
-    ((struct gb_cluster *)arg)->view.lost = true;
-}
-
 static int create_backend(struct gb_backend **out, void *arg, struct goblin *store,
                           struct gb_log *log, struct goblin_error *error)
 {
@@ -70,8 +63,8 @@ static void take_store(struct gb_cluster *cluster, struct gb_server_options *ser
     store->durability = GOBLIN_DURABILITY_NONE;
     store->keep_expired = data->keep_expired;
     store->preallocate = data->preallocate;
-    store->on_loss = note_loss;
-    store->on_loss_arg = cluster;
+    store->on_loss = gb_repair_note_loss;
+    store->on_loss_arg = &cluster->view;
     cluster->plan.journal.io = store->io;
     cluster->plan.journal.caching = store->caching;
 }

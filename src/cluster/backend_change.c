@@ -34,7 +34,7 @@ static struct gb_kv_op op_of_amendment(const struct gb_loop *loop,
     };
 }
 
-static struct gb_kv_op op_of(const struct gb_loop *loop, const struct gb_change *change)
+struct gb_kv_op gb_backend_op_of(const struct gb_loop *loop, const struct gb_change *change)
 {
     const struct goblin_put_options *options = &change->options;
     struct gb_kv_op op = {.kind = GB_KV_AMEND, .options = GB_KV_SET_TTL};
@@ -56,16 +56,21 @@ static struct gb_kv_op op_of(const struct gb_loop *loop, const struct gb_change 
     return op;
 }
 
-static void end_change(struct gb_transaction *transaction, const struct gb_kv_answer *answer)
+void gb_backend_take_answer(struct gb_change *change, const struct gb_kv_answer *answer)
 {
-    struct gb_change *change = transaction->arg;
-    free(transaction);
     change->result = answer->status < 0 ? answer->status : GB_KV_EUNKNOWN;
     if (answer->status == GOBLIN_OK && answer->result_count == 1) {
         change->result = answer->results[0].result;
         change->version = answer->results[0].info.version;
         change->before = answer->results[0].info;
     }
+}
+
+static void end_change(struct gb_transaction *transaction, const struct gb_kv_answer *answer)
+{
+    struct gb_change *change = transaction->arg;
+    free(transaction);
+    gb_backend_take_answer(change, answer);
     change->done(change);
 }
 
@@ -79,7 +84,7 @@ int gb_backend_cluster_change(struct gb_backend *backend, struct gb_loop *loop,
         change->result = change->kind == GB_CHANGE_SYNC ? GOBLIN_OK : -ENOTSUP;
         return change->result;
     }
-    const struct gb_kv_op op = op_of(loop, change);
+    const struct gb_kv_op op = gb_backend_op_of(loop, change);
     struct gb_transaction *transaction = malloc(sizeof(*transaction));
     int rc = -ENOMEM;
     if (transaction != NULL) {

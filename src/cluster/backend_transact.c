@@ -122,8 +122,9 @@ static int take_chunk(void *arg, const struct goblin_chunk *chunk)
     struct get *get = arg;
     if (!get->started) {
         uint64_t bytes = chunk->meta.len + (get->request.offset == 0 ? chunk->info->size : 0);
-        if (!gb_run_take_bytes(get->order->cluster, bytes)) {
-            get->result.result = -EBUSY;
+        bool fits = bytes <= GB_KV_BYTES_MAX + GOBLIN_META_MAX;
+        if (!fits || !gb_run_take_bytes(get->order->cluster, bytes)) {
+            get->result.result = fits ? -EBUSY : GOBLIN_ETOOBIG;
             return GOBLIN_CHUNK_STOP;
         }
         get->order->counted_bytes += bytes;
@@ -143,8 +144,8 @@ static void end_read(void *arg, int result, const struct goblin_info *info)
     (void)info;
     struct get *get = arg;
     gb_loop_request_ended(get->order->loop);
-    if (get->result.result == -EBUSY || get->bytes.failed) {
-        result = get->bytes.failed ? -ENOMEM : -EBUSY;
+    if (get->result.result < 0 || get->bytes.failed) {
+        result = get->bytes.failed ? -ENOMEM : get->result.result;
     } else if (result < 0) {
         result = GB_KV_EUNAVAILABLE; /* the node is stopping, or repairing its store */
     }

@@ -18,7 +18,7 @@ static void begin(struct gb_node *node)
     gb_codec_free(&backing->walk.keys);
     *backing = (struct gb_backing){.id = gb_rng_mix(node->next_id++) | 1,
                                    .epoch = node->view->epoch,
-                                   .index = node->applied.index};
+                                   .index = gb_apply_boundary(node)->index};
 }
 
 static uint64_t token_of(const struct gb_backing *backing)
@@ -52,8 +52,7 @@ static int add_page(struct gb_node *node, struct gb_outbuf *out)
     gb_codec_reset(&node->body);
     int rc = add_entries(node);
     if (rc == 0 && node->body.len < LOG_BATCHES * batch_bytes) {
-        rc = gb_data_walk(&node->data, &backing->walk, &node->body,
-                          node->body.len + OBJECT_BATCHES * batch_bytes);
+        rc = gb_data_walk(&node->data, &backing->walk, &node->body, OBJECT_BATCHES * batch_bytes);
     }
     struct gb_backup_page page = {.id = backing->id,
                                   .number = backing->pages++,

@@ -128,6 +128,38 @@ int gb_call_decode(struct gb_kv_request *request, struct goblin_slice bytes,
     return gb_codec_is_done(&in) && gb_kv_check(request) == GOBLIN_OK ? 0 : -EINVAL;
 }
 
+int gb_call_init_part(struct gb_call *call, const struct gb_call_part *part,
+                      const struct gb_kv_request *request)
+{
+    gb_codec_put(&call->request, GB_CALL_PART, 1);
+    gb_codec_put(&call->request, part->upload, 8);
+    gb_codec_put(&call->request, part->offset, 8);
+    gb_codec_put(&call->request, part->size, 8);
+    int rc = gb_call_init(call, request);
+    call->kind = GB_CALL_PART;
+    return rc;
+}
+
+int gb_call_decode_part(struct gb_call_part *part, struct gb_kv_request *request,
+                        struct goblin_slice bytes, struct gb_call_scratch *scratch)
+{
+    struct gb_inbuf in = gb_codec_reader(bytes);
+    bool known = gb_codec_get(&in, 1) == GB_CALL_PART;
+    part->upload = gb_codec_get(&in, 8);
+    part->offset = gb_codec_get_to(&in, 8, GB_KV_LONG_MAX);
+    part->size = gb_codec_get_to(&in, 8, GB_KV_LONG_MAX);
+    if (!known || in.failed || part->upload == 0 || part->size == 0) {
+        return -EINVAL;
+    }
+    int rc = gb_call_decode(request, (struct goblin_slice){in.at, in.left}, scratch);
+    if (rc < 0 || request->op_count != 1 || request->condition_count + request->client.len > 0) {
+        return rc < 0 ? rc : -EINVAL;
+    }
+    const struct gb_kv_op *op = request->ops;
+    bool is_plain_put = op->kind == GB_KV_PUT && (op->options & ~(unsigned)GB_KV_SET_TTL) == 0;
+    return is_plain_put && part->offset + op->value.len <= part->size ? 0 : -EINVAL;
+}
+
 int gb_call_init_admin(struct gb_call *call, const struct gb_kv_admin *admin)
 {
     struct gb_outbuf *out = &call->request;
@@ -160,7 +192,7 @@ int gb_call_decode_admin(struct gb_kv_admin *admin, struct goblin_slice bytes)
 int gb_call_init_forwarded(struct gb_call *call, struct goblin_slice request)
 {
     struct gb_inbuf in = gb_codec_reader(request);
-    call->kind = (enum gb_call_kind)gb_codec_get_to(&in, 1, GB_CALL_ADMIN);
+    call->kind = (enum gb_call_kind)gb_codec_get_to(&in, 1, GB_CALL_PART);
     call->leader_only = true;
     call->timeout_ms = TIMEOUT_MS_MAX;
     if (call->kind < GB_CALL_WRITE) {

@@ -14,6 +14,7 @@ enum gb_call_kind {
     GB_CALL_READ,
     GB_CALL_WRITE,
     GB_CALL_ADMIN,
+    GB_CALL_PART,
 };
 
 struct gb_call {
@@ -30,14 +31,26 @@ struct gb_call {
     int64_t deadline_ms;
     int64_t not_before_ms;
     uint64_t from;   /* the node that forwarded it; 0: none */
+    uint64_t to;     /* the node that it was forwarded to */
     uint64_t ticket; /* of a read; of a forwarded call, its id */
     uint64_t index;  /* that must be applied first */
     uint64_t term;   /* in which it was decided or forwarded */
 };
 
+/* A long value is put by a series of calls, each sent when the one before has succeeded. All have
+ * the same PUT, with the next bytes as its value. The first has none, and waits for its turn. The
+ * last is answered as a write. -EAGAIN: nothing was written; start again under another id. */
+struct gb_call_part {
+    uint64_t upload; /* not 0 */
+    uint64_t offset;
+    uint64_t size;
+};
+
 /* These fill a zeroed call. 0 or -ENOMEM; the request has passed gb_kv_check. */
 void gb_call_init_fence(struct gb_call *call, const struct gb_kv_request *request);
 int gb_call_init(struct gb_call *call, const struct gb_kv_request *request);
+int gb_call_init_part(struct gb_call *call, const struct gb_call_part *part,
+                      const struct gb_kv_request *request);
 int gb_call_init_admin(struct gb_call *call, const struct gb_kv_admin *admin);
 /* From another node's `request`, which is checked: also -EINVAL. */
 int gb_call_init_forwarded(struct gb_call *call, struct goblin_slice request);
@@ -53,6 +66,8 @@ void gb_call_scratch_free(struct gb_call_scratch *scratch);
 /* What they fill points into the encoded bytes and `scratch`. 0, -EINVAL or -ENOMEM. */
 int gb_call_decode(struct gb_kv_request *request, struct goblin_slice bytes,
                    struct gb_call_scratch *scratch);
+int gb_call_decode_part(struct gb_call_part *part, struct gb_kv_request *request,
+                        struct goblin_slice bytes, struct gb_call_scratch *scratch);
 int gb_call_decode_admin(struct gb_kv_admin *admin, struct goblin_slice bytes);
 int gb_call_decode_answer(struct gb_kv_answer *answer, struct goblin_slice bytes,
                           struct gb_call_scratch *scratch);

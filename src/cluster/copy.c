@@ -85,7 +85,7 @@ static int clear(struct gb_node *node)
     node->journal.head.data_is_empty = true;
     int rc = gb_journal_save(&node->journal);
     rc = rc < 0 ? rc : gb_data_clear(&node->data);
-    node->view->lost = false;
+    gb_repair_forget(node);
     gb_apply_rewind(node);
     return rc;
 }
@@ -119,6 +119,7 @@ static void take_chunk(struct gb_node *node, uint64_t from, const struct gb_mess
 void gb_copy_synced(struct gb_node *node)
 {
     struct gb_copying *copying = &node->copying;
+    gb_data_abort(&node->data.pieces);
     node->journal.head.data_is_empty = false;
     if (gb_node_check(node, gb_journal_save(&node->journal), "ending a copy")) {
         node->damaged = false;

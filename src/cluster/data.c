@@ -11,18 +11,32 @@ static int count_object(void *arg, struct goblin_slice key, const struct goblin_
     return 0;
 }
 
+int gb_data_recount(struct gb_data *data)
+{
+    uint64_t cursor = 0;
+    data->totals = (struct gb_totals){.keys = 0};
+    int rc = goblin_iterate(data->store, &cursor, 0, count_object, &data->totals);
+    return rc < 0 ? rc : 0;
+}
+
 int gb_data_init(struct gb_data *data, struct goblin *store)
 {
     const struct goblin_reader_options options = {.buffers = 2, .requests = 2};
-    uint64_t cursor = 0;
     *data = (struct gb_data){.store = store};
     int rc = goblin_reader_create(&data->reader, store, &options);
-    rc = rc < 0 ? rc : goblin_iterate(store, &cursor, 0, count_object, &data->totals);
-    return rc < 0 ? rc : 0;
+    return rc < 0 ? rc : gb_data_recount(data);
+}
+
+void gb_data_abort(struct gb_data_run *run)
+{
+    goblin_writer_abort(run->writer);
+    run->writer = NULL;
 }
 
 void gb_data_fini(struct gb_data *data)
 {
+    gb_data_abort(&data->parts);
+    gb_data_abort(&data->pieces);
     goblin_reader_destroy(data->reader);
     gb_codec_free(&data->buffer);
     data->reader = NULL;
@@ -57,12 +71,28 @@ static int amend(struct gb_data *data, const struct gb_effect *effect)
     return goblin_amend(data->store, effect->key, &amendment, NULL);
 }
 
-static int apply(struct gb_data *data, const struct gb_effect *effect)
+static struct gb_data_run *run_of(struct gb_data *data, const struct gb_effect *effect)
+{
+    return effect->kind == GB_EFFECT_PART ? &data->parts : &data->pieces;
+}
+
+static int commit(struct gb_data_run *run, const struct goblin_info *info)
+{
+    struct goblin_writer *writer = run->writer;
+    int rc = goblin_writer_amend(writer, info->version, info->expires_ms, info->flags, info->marks);
+    if (rc < 0) {
+        return rc;
+    }
+    run->writer = NULL;
+    return goblin_writer_commit(writer, NULL);
+}
+
+static int change(struct gb_data *data, const struct gb_effect *effect)
 {
     struct goblin_info before = {.version = 0};
     struct goblin_info after = effect->info;
     bool found = goblin_stat(data->store, effect->key, &before) == GOBLIN_OK;
-    if (!found && effect->kind != GB_EFFECT_PUT) {
+    if (!found && effect->kind != GB_EFFECT_PUT && !gb_effect_is_partial(effect)) {
         return 0;
     }
     if (data->on_change != NULL && effect->kind != GB_EFFECT_AMEND) {
@@ -71,6 +101,8 @@ static int apply(struct gb_data *data, const struct gb_effect *effect)
     int rc = 0;
     if (effect->kind == GB_EFFECT_PUT) {
         rc = put(data, effect);
+    } else if (gb_effect_is_partial(effect)) {
+        rc = commit(run_of(data, effect), &effect->info);
     } else if (effect->kind == GB_EFFECT_DELETE) {
         rc = goblin_delete(data->store, effect->key, NULL);
     } else {
@@ -81,6 +113,36 @@ static int apply(struct gb_data *data, const struct gb_effect *effect)
     gb_effect_count(&data->totals, effect->key, found ? &before : NULL,
                     effect->kind != GB_EFFECT_DELETE ? &after : NULL);
     return rc < 0 ? rc : 0;
+}
+
+/* A run with a gap is dropped; the totals then tell that an object is missing. */
+static int extend(struct gb_data *data, const struct gb_effect *effect)
+{
+    const struct goblin_put_options options = {.meta = effect->meta,
+                                               .durability = GOBLIN_DURABILITY_NONE};
+    struct gb_data_run *run = run_of(data, effect);
+    int rc = 0;
+    if (effect->offset == 0) {
+        gb_data_abort(run);
+        *run = (struct gb_data_run){.size = effect->info.size};
+        rc = goblin_writer_begin(&run->writer, data->store, effect->key, run->size, &options);
+    }
+    if (run->writer == NULL || run->len != effect->offset || run->size != effect->info.size) {
+        gb_data_abort(run);
+        return rc < 0 ? rc : 0;
+    }
+    run->len += effect->value.len;
+    rc = goblin_writer_write(run->writer, effect->value.data, effect->value.len);
+    return rc < 0 ? rc : gb_effect_ends_value(effect) ? change(data, effect) : 0;
+}
+
+static int apply(struct gb_data *data, const struct gb_effect *effect)
+{
+    if (effect->kind == GB_EFFECT_ABORT) {
+        gb_data_abort(&data->parts);
+        return 0;
+    }
+    return gb_effect_is_partial(effect) ? extend(data, effect) : change(data, effect);
 }
 
 int gb_data_apply(struct gb_data *data, struct gb_inbuf *effects)
@@ -110,6 +172,8 @@ int gb_data_apply_entry(struct gb_data *data, enum gb_entry_type type, uint64_t 
 
 int gb_data_clear(struct gb_data *data)
 {
+    gb_data_abort(&data->parts);
+    gb_data_abort(&data->pieces);
     data->totals = (struct gb_totals){.keys = 0};
     int rc = goblin_clear(data->store);
     return rc < 0 ? rc : 0;
@@ -135,13 +199,15 @@ static int take_chunk(void *arg, const struct goblin_chunk *chunk)
     return GOBLIN_CHUNK_DONE;
 }
 
-int gb_data_read_into(struct goblin_reader *reader, struct gb_outbuf *buffer,
-                      struct goblin_slice key, bool with_value, struct gb_effect *object)
+static int read_range(struct goblin_reader *reader, struct gb_outbuf *buffer,
+                      struct goblin_slice key, uint64_t offset, uint64_t length,
+                      struct gb_effect *object)
 {
     struct reading reading = {.buffer = buffer};
     struct goblin_request request = {
         .key = key,
-        .offset = with_value ? 0 : UINT64_MAX,
+        .offset = offset,
+        .length = length,
         .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET,
         .on_chunk = take_chunk,
         .arg = &reading,
@@ -161,6 +227,27 @@ int gb_data_read_into(struct goblin_reader *reader, struct gb_outbuf *buffer,
         .info = reading.info,
     };
     return GOBLIN_OK;
+}
+
+int gb_data_read_into(struct goblin_reader *reader, struct gb_outbuf *buffer,
+                      struct goblin_slice key, bool with_value, struct gb_effect *object)
+{
+    return read_range(reader, buffer, key, with_value ? 0 : UINT64_MAX, 0, object);
+}
+
+int gb_data_read_piece(struct gb_data *data, struct goblin_slice key, uint64_t offset, size_t most,
+                       struct gb_effect *piece)
+{
+    int rc = read_range(data->reader, &data->buffer, key, offset, most, piece);
+    if (rc == GOBLIN_OK && offset > 0 && offset >= piece->info.size) {
+        offset = 0;
+        rc = read_range(data->reader, &data->buffer, key, offset, most, piece);
+    }
+    if (rc == GOBLIN_OK && piece->value.len < piece->info.size) {
+        piece->kind = GB_EFFECT_PIECE;
+        piece->offset = offset;
+    }
+    return rc;
 }
 
 int gb_data_read(struct gb_data *data, struct goblin_slice key, bool with_value,
@@ -187,25 +274,36 @@ static int find_keys(struct gb_data *data, struct gb_walk *walk)
     return walk->keys.failed ? -ENOMEM : rc;
 }
 
-static int add_object(struct gb_data *data, struct gb_walk *walk, struct gb_outbuf *out)
+/* An object that is replaced between two of its pieces is read again from its start. */
+static int add_object(struct gb_data *data, struct gb_walk *walk, struct gb_outbuf *out,
+                      size_t most)
 {
     struct gb_inbuf in = {.at = walk->keys.data + walk->keys_at,
                           .left = walk->keys.len - walk->keys_at};
     struct gb_effect object;
-    int rc = gb_data_read(data, gb_codec_get_sized(&in), true, &object);
-    walk->keys_at = walk->keys.len - in.left;
+    int rc = gb_data_read_piece(data, gb_codec_get_sized(&in), walk->offset, most, &object);
+    walk->offset = 0;
+    if (rc == GOBLIN_OK && object.offset > 0 && object.info.version != walk->version) {
+        return rc;
+    }
     if (rc == GOBLIN_OK) {
         gb_effect_encode(out, &object);
+        walk->version = object.info.version;
+        walk->offset = gb_effect_ends_value(&object) ? 0 : object.offset + object.value.len;
+    }
+    if (walk->offset == 0) {
+        walk->keys_at = walk->keys.len - in.left;
     }
     return out->failed ? -ENOMEM : rc;
 }
 
-int gb_data_walk(struct gb_data *data, struct gb_walk *walk, struct gb_outbuf *out,
-                 size_t until_len)
+int gb_data_walk(struct gb_data *data, struct gb_walk *walk, struct gb_outbuf *out, size_t bytes)
 {
+    size_t until_len = out->len + bytes;
     int rc = 0;
     while (rc >= 0 && !walk->ended && out->len < until_len) {
-        rc = walk->keys_at == walk->keys.len ? find_keys(data, walk) : add_object(data, walk, out);
+        rc = walk->keys_at == walk->keys.len ? find_keys(data, walk)
+                                             : add_object(data, walk, out, bytes);
         walk->ended = walk->has_last_keys && walk->keys_at == walk->keys.len;
     }
     return rc < 0 ? rc : 0;

@@ -37,7 +37,10 @@ int gb_decide_fetch(struct gb_decision *decision, struct goblin_slice key,
     }
     struct gb_inbuf in = gb_codec_reader(entry.payload);
     (void)gb_codec_get_raw(&in, object->put_offset);
-    return gb_effect_next(&in, put) ? 0 : -ENOMEM;
+    if (!gb_effect_next(&in, put)) {
+        return -ENOMEM;
+    }
+    return with_value && gb_effect_is_partial(put) ? GOBLIN_ETOOBIG : 0;
 }
 
 int gb_decide_emit(struct gb_decision *decision, struct gb_effect *effect,
@@ -51,6 +54,11 @@ int gb_decide_emit(struct gb_decision *decision, struct gb_effect *effect,
         effect->info.meta_len = (uint16_t)effect->meta.len;
         after.put_index = node->journal.last + 1;
         after.put_offset = (uint32_t)leading->open.len;
+    }
+    if (decision->part.upload != 0) {
+        effect->kind = GB_EFFECT_PART;
+        effect->offset = decision->part.offset;
+        effect->info.size = decision->part.size;
     }
     after.stored = effect->kind != GB_EFFECT_DELETE;
     after.info = effect->info;
@@ -200,7 +208,10 @@ bool gb_decide_write(struct gb_node *node, struct gb_call *call)
     struct gb_decision decision = next_decision(node);
     decision.call = call;
     decision.request = &request;
-    int rc = gb_call_decode(&request, gb_codec_slice(&call->request), &node->scratch);
+    const struct goblin_slice bytes = gb_codec_slice(&call->request);
+    int rc = call->kind == GB_CALL_PART
+                 ? gb_call_decode_part(&decision.part, &request, bytes, &node->scratch)
+                 : gb_call_decode(&request, bytes, &node->scratch);
     rc = unless_lost(node, rc < 0 ? rc : decide_once(&decision));
     if (rc < 0) {
         leading->state.totals = totals;

@@ -8,7 +8,8 @@ struct gb_decision {
     struct gb_node *node;
     struct gb_call *call;
     const struct gb_kv_request *request;
-    bool writes; /* judged after all earlier decisions, not at the applied state */
+    struct gb_call_part part; /* with an upload: the request's value is the end of a long one */
+    bool writes;              /* judged after all earlier decisions, not at the applied state */
     int64_t time_ms;
     uint64_t version; /* that its writes take */
     bool wrote;

@@ -14,6 +14,9 @@
 void gb_effect_encode(struct gb_outbuf *out, const struct gb_effect *effect)
 {
     gb_codec_put(out, effect->kind, 1);
+    if (effect->kind == GB_EFFECT_ABORT) {
+        return;
+    }
     gb_codec_put(out, effect->info.marks, 1);
     gb_codec_put(out, effect->key.len, 2);
     gb_codec_put(out, effect->meta.len, 2);
@@ -21,6 +24,10 @@ void gb_effect_encode(struct gb_outbuf *out, const struct gb_effect *effect)
     gb_codec_put(out, effect->info.flags, 4);
     gb_codec_put(out, effect->info.version, 8);
     gb_codec_put(out, (uint64_t)effect->info.expires_ms, 8);
+    if (gb_effect_is_partial(effect)) {
+        gb_codec_put(out, effect->offset, 8);
+        gb_codec_put(out, effect->info.size, 8);
+    }
     gb_codec_put_raw(out, effect->key);
     gb_codec_put_raw(out, effect->meta);
     gb_codec_put_raw(out, effect->value);
@@ -32,18 +39,27 @@ bool gb_effect_next(struct gb_inbuf *in, struct gb_effect *effect)
         return false;
     }
     *effect =
-        (struct gb_effect){.kind = (enum gb_effect_kind)gb_codec_get_to(in, 1, GB_EFFECT_AMEND)};
+        (struct gb_effect){.kind = (enum gb_effect_kind)gb_codec_get_to(in, 1, GB_EFFECT_ABORT)};
+    if (effect->kind == GB_EFFECT_ABORT) {
+        return true;
+    }
     struct goblin_info *info = &effect->info;
     info->marks = (uint8_t)gb_codec_get_to(in, 1, GOBLIN_MARKS);
     size_t key_len = gb_codec_get_to(in, 2, GOBLIN_KEY_MAX);
     info->meta_len = (uint16_t)gb_codec_get_to(in, 2, GOBLIN_META_MAX);
-    info->size = gb_codec_get_to(in, 4, 2 * (uint64_t)GB_KV_BYTES_MAX);
+    size_t value_len = gb_codec_get_to(in, 4, 2 * (uint64_t)GB_KV_BYTES_MAX);
     info->flags = (uint32_t)gb_codec_get(in, 4);
     info->version = gb_codec_get(in, 8);
     info->expires_ms = (int64_t)gb_codec_get_to(in, 8, GB_TIME_MS_MAX);
+    info->size = value_len;
+    if (gb_effect_is_partial(effect)) {
+        effect->offset = gb_codec_get_to(in, 8, GB_KV_LONG_MAX);
+        info->size = gb_codec_get_to(in, 8, GB_KV_LONG_MAX);
+        in->failed |= value_len == 0 || effect->offset + value_len > info->size;
+    }
     effect->key = gb_codec_get_raw(in, key_len);
     effect->meta = gb_codec_get_raw(in, info->meta_len);
-    effect->value = gb_codec_get_raw(in, info->size);
+    effect->value = gb_codec_get_raw(in, value_len);
     in->failed |= effect->kind < GB_EFFECT_PUT || key_len == 0 || info->version == 0;
     return !in->failed;
 }
@@ -159,6 +175,7 @@ bool gb_effect_is_valid_entry(enum gb_entry_type type, struct goblin_slice paylo
         struct gb_effect effect;
         gb_effect_decode_state(&in, &state);
         while (gb_effect_next(&in, &effect)) {
+            in.failed |= effect.kind == GB_EFFECT_PIECE;
         }
     } else if (type == GB_ENTRY_MEMBERS) {
         struct gb_kv_members members;

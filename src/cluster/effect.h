@@ -13,16 +13,39 @@
 
 enum gb_entry_type { GB_ENTRY_EFFECTS = 1, GB_ENTRY_BARRIER = 2, GB_ENTRY_MEMBERS = 3 };
 
-enum gb_effect_kind { GB_EFFECT_PUT = 1, GB_EFFECT_DELETE = 2, GB_EFFECT_AMEND = 3 };
+/* A long value is a run of PARTs, with other effects between them. The one at offset 0 drops any
+ * unfinished run, and the one that reaches the size is a PUT of the whole. PIECEs are the same for
+ * an object read from a store; a backup may have one run of each at a time. */
+enum gb_effect_kind {
+    GB_EFFECT_PUT = 1,
+    GB_EFFECT_DELETE = 2,
+    GB_EFFECT_AMEND = 3,
+    GB_EFFECT_PART = 4,
+    GB_EFFECT_PIECE = 5,
+    GB_EFFECT_ABORT = 6, /* drops an unfinished run of PARTs; it has no other field */
+};
 
-/* Of `info`: version, expiry, flags and marks; decoding also sets size and meta_len. */
+/* Of `info`: version, expiry, flags and marks, and for a PART or PIECE the size of the whole value.
+ * Decoding always sets size and meta_len. */
 struct gb_effect {
     enum gb_effect_kind kind;
     struct goblin_slice key;
     struct goblin_slice meta;
     struct goblin_slice value;
     struct goblin_info info;
+    uint64_t offset; /* of `value` in the whole */
 };
+
+static inline bool gb_effect_is_partial(const struct gb_effect *effect)
+{
+    return effect->kind == GB_EFFECT_PART || effect->kind == GB_EFFECT_PIECE;
+}
+
+/* For a PUT, PART or PIECE. */
+static inline bool gb_effect_ends_value(const struct gb_effect *effect)
+{
+    return effect->offset + effect->value.len == effect->info.size;
+}
 
 void gb_effect_encode(struct gb_outbuf *out, const struct gb_effect *effect);
 /* False at the end of the input, or if it is malformed: then in->failed. */

@@ -26,7 +26,7 @@ static uint64_t clamp(uint64_t value, uint64_t least, uint64_t most)
 
 static void plan_stores(struct gb_layout_plan *plan, uint64_t memory_bytes)
 {
-    uint64_t journal_size = clamp(plan->size_bytes / 8, 48 * GB_MIB, 4 * GB_GIB);
+    uint64_t journal_size = plan->journal_size_bytes;
     plan->journal = (struct goblin_options){
         .dirs = &plan->dirs[0],
         .dir_count = 1,
@@ -64,10 +64,10 @@ static void plan_stores(struct gb_layout_plan *plan, uint64_t memory_bytes)
     plan->capacity.keys = plan->data.memory_bytes / 100 * INDEX_PERCENT / KEY_MEMORY;
 }
 
-int gb_layout_make(struct gb_layout_plan *plan, const char *dir, uint64_t size_bytes,
-                   uint64_t memory_bytes, struct goblin_error *error)
+/* With the plan's two sizes. */
+static int make(struct gb_layout_plan *plan, const char *dir, uint64_t memory_bytes,
+                struct goblin_error *error)
 {
-    plan->size_bytes = size_bytes != 0 ? size_bytes : GB_GIB;
     memory_bytes = memory_bytes != 0 ? memory_bytes : 256 * GB_MIB;
     if (plan->size_bytes < SIZE_LEAST || plan->size_bytes > UINT64_C(1) << 50) {
         return gb_explain_option(error, "a node's size must be between 128 MiB and 1 PiB");
@@ -85,11 +85,22 @@ int gb_layout_make(struct gb_layout_plan *plan, const char *dir, uint64_t size_b
     return GOBLIN_OK;
 }
 
+/* The journal holds a long value whole. parts.c relies on its limit being at least 30 % of the
+ * byte quota, or 112 MiB. */
+int gb_layout_make(struct gb_layout_plan *plan, const char *dir, uint64_t size_bytes,
+                   uint64_t memory_bytes, struct goblin_error *error)
+{
+    plan->size_bytes = size_bytes != 0 ? size_bytes : GB_GIB;
+    uint64_t least = clamp(plan->size_bytes / 16 * 5, 48 * GB_MIB, 320 * GB_MIB);
+    plan->journal_size_bytes = clamp(plan->size_bytes / 8, least, 4 * GB_GIB);
+    return make(plan, dir, memory_bytes, error);
+}
+
 int gb_layout_load(struct gb_layout_plan *plan, const char *dir, uint64_t memory_bytes,
                    struct goblin_error *error)
 {
     char path[PATH_MAX];
-    char text[32] = "";
+    char text[64] = "";
     (void)snprintf(path, sizeof(path), "%s/" SIZE_FILE, dir);
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0 && errno == ENOENT) {
@@ -104,11 +115,13 @@ int gb_layout_load(struct gb_layout_plan *plan, const char *dir, uint64_t memory
     ssize_t len = read(fd, text, sizeof(text) - 1);
     (void)close(fd);
     char *end = NULL;
-    uint64_t size_bytes = strtoull(text, &end, 10);
-    if (len <= 0 || size_bytes == 0 || *end != '\n') {
+    plan->size_bytes = strtoull(text, &end, 10);
+    plan->journal_size_bytes = *end == ' ' ? strtoull(end, &end, 10)
+                                           : clamp(plan->size_bytes / 8, 48 * GB_MIB, 4 * GB_GIB);
+    if (len <= 0 || *end != '\n' || plan->journal_size_bytes > plan->size_bytes / 2) {
         return gb_explain_fail(error, GOBLIN_ECORRUPT, "%s does not hold the node's size", path);
     }
-    return gb_layout_make(plan, dir, size_bytes, memory_bytes, error);
+    return make(plan, dir, memory_bytes, error);
 }
 
 int gb_layout_save(const struct gb_layout_plan *plan, const char *dir, struct goblin_error *error)
@@ -116,7 +129,9 @@ int gb_layout_save(const struct gb_layout_plan *plan, const char *dir, struct go
     int dir_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     int fd = openat(dir_fd, SIZE_FILE, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0640);
     int rc = GOBLIN_OK;
-    if (fd < 0 || dprintf(fd, "%llu\n", (unsigned long long)plan->size_bytes) < 0 ||
+    if (fd < 0 ||
+        dprintf(fd, "%llu %llu\n", (unsigned long long)plan->size_bytes,
+                (unsigned long long)plan->journal_size_bytes) < 0 ||
         fsync(fd) != 0 || fsync(dir_fd) != 0) {
         rc = gb_explain_fail(error, -errno, "%s/" SIZE_FILE ": %s", dir, strerror(errno));
     }

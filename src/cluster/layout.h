@@ -11,6 +11,7 @@ struct gb_layout_plan {
     char data_dir[PATH_MAX];
     const char *dirs[2]; /* the two above */
     uint64_t size_bytes;
+    uint64_t journal_size_bytes; /* of them */
     struct goblin_options journal;
     struct goblin_options data; /* memory_bytes is that of the server */
     struct gb_quota capacity;

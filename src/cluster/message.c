@@ -47,7 +47,7 @@ static void check_entries(struct gb_inbuf *in, const struct gb_message *message)
 bool gb_message_decode(struct gb_message *message, struct goblin_slice bytes)
 {
     struct gb_inbuf in = gb_codec_reader(bytes);
-    message->type = (enum gb_message_type)gb_codec_get_to(&in, 1, GB_MESSAGE_COPIED);
+    message->type = (enum gb_message_type)gb_codec_get_to(&in, 1, GB_MESSAGE_FETCHED);
     message->flags = (unsigned)gb_codec_get(&in, 1);
     message->term = gb_codec_get_to(&in, 8, INT64_MAX);
     message->index = gb_codec_get_to(&in, 8, INT64_MAX);
@@ -60,11 +60,14 @@ bool gb_message_decode(struct gb_message *message, struct goblin_slice bytes)
         struct gb_floor floor;
         gb_effect_decode_floor(&in, &floor);
         in.failed |= floor.members_index == 0 || floor.term == 0 || floor.members.count == 0;
-    } else if (message->type == GB_MESSAGE_COPY) {
+    } else if (message->type == GB_MESSAGE_COPY || message->type == GB_MESSAGE_FETCHED) {
         struct gb_effect effect;
         while (gb_effect_next(&in, &effect)) {
-            in.failed |= effect.kind != GB_EFFECT_PUT;
+            in.failed |= effect.kind != GB_EFFECT_PUT && effect.kind != GB_EFFECT_PIECE;
         }
+    } else if (message->type == GB_MESSAGE_FETCH) {
+        in.failed |= in.left == 0 || in.left > GOBLIN_KEY_MAX;
+        in.left = 0;
     } else if (message->type == GB_MESSAGE_FORWARD || message->type == GB_MESSAGE_FORWARDED) {
         in.left = 0;
     }

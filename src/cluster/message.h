@@ -18,6 +18,8 @@
  *   ASK_COPY    copy          -                the floor        -
  *   COPY        copy          chunk            first applied    effects
  *   COPIED      copy          chunks received  -                -
+ *   FETCH       repair        offset           least applied    a key
+ *   FETCHED     repair        offset           -                an effect; none: it is absent
  */
 #ifndef GB_CLUSTER_MESSAGE_H
 #define GB_CLUSTER_MESSAGE_H
@@ -43,6 +45,8 @@ enum gb_message_type {
     GB_MESSAGE_ASK_COPY,
     GB_MESSAGE_COPY,
     GB_MESSAGE_COPIED,
+    GB_MESSAGE_FETCH,
+    GB_MESSAGE_FETCHED,
 };
 
 enum gb_message_flag {
@@ -75,7 +79,8 @@ struct gb_message {
 #define GB_MESSAGE_HEADER 34u
 void gb_message_encode_header(unsigned char out[GB_MESSAGE_HEADER],
                               const struct gb_message *message);
-/* Also checks the body of an APPEND, an OFFER and a COPY. The body points into `bytes`. */
+/* Also checks the body of an APPEND, an OFFER, a COPY, a FETCH and a FETCHED. The body points
+ * into `bytes`. */
 bool gb_message_decode(struct gb_message *message, struct goblin_slice bytes);
 
 /* One entry of an APPEND. */

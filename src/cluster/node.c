@@ -211,8 +211,10 @@ bool gb_node_receive(struct gb_node *node, uint64_t from, struct goblin_slice by
         gb_read_receive(node, from, &message);
     } else if (message.type <= GB_MESSAGE_FORWARDED) {
         gb_route_receive(node, from, &message);
-    } else {
+    } else if (message.type <= GB_MESSAGE_COPIED) {
         gb_copy_receive(node, from, &message);
+    } else {
+        gb_repair_receive(node, from, &message);
     }
     return true;
 }
@@ -222,7 +224,7 @@ void gb_node_call(struct gb_node *node, struct gb_call *call)
     call->deadline_ms = node->now_ms + call->timeout_ms;
     if (call->kind == GB_CALL_FENCE || call->kind == GB_CALL_READ) {
         gb_read_call(node, call);
-    } else if (call->kind == GB_CALL_WRITE || !gb_members_call_locally(node, call)) {
+    } else if (call->kind != GB_CALL_ADMIN || !gb_members_call_locally(node, call)) {
         gb_route_push(&node->waiting, call);
     }
 }
@@ -265,8 +267,10 @@ bool gb_node_turn(struct gb_node *node)
     sync_journal(node); /* of what has just been received, while this turn applies */
     gb_consensus_tick(node);
     bool more = gb_apply_turn(node);
+    gb_repair_turn(node);
     gb_route_settle(node);
     gb_members_turn(node);
+    gb_parts_admit(node);
     gb_route_turn(node);
     gb_propose_turn(node);
     sync_journal(node);
@@ -315,5 +319,6 @@ void gb_node_status(const struct gb_node *node, struct gb_kv_status *status)
     status->bytes = node->data.totals.bytes;
     status->quota_keys = node->applied.quota.keys;
     status->quota_bytes = node->applied.quota.bytes;
+    status->max_value_bytes = gb_parts_max_value(node);
     status->copying = node->damaged || node->copying.id != 0;
 }

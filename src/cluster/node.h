@@ -29,7 +29,8 @@ struct gb_node_host {
     void (*answer)(void *arg, struct gb_call *call);
     /* Answers take too much memory: reads are refused. */
     bool (*is_busy)(void *arg);
-    /* A put or delete is about to be applied; NULL: changes are skipped from here on. */
+    /* A put, a last part or a delete is about to be applied; NULL: changes are skipped from here
+     * on. */
     void (*changed)(void *arg, const struct gb_effect *effect, uint64_t removed);
     void (*members)(void *arg, const struct gb_kv_members *members);
     /* After a line of GOBLIN_LOG_ERROR with `fatal`, the node does nothing more. */

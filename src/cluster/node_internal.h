@@ -1,164 +1,8 @@
-/* The state of a node, and what its files call of each other. All of it belongs to one thread. */
+/* What the files of a node call of each other. */
 #ifndef GB_CLUSTER_NODE_INTERNAL_H
 #define GB_CLUSTER_NODE_INTERNAL_H
 
-#include "cluster/data.h"
-#include "cluster/journal.h"
-#include "cluster/node.h"
-#include "cluster/overlay.h"
-
-#define GB_PEER_ASKS 4u
-
-struct gb_calls {
-    struct gb_call *first;
-    struct gb_call *last;
-};
-
-/* What a leader knows of another member, in its own term. */
-struct gb_peer {
-    uint64_t id;
-
-    /* replicate.c: entries that the core has ordered sent. They are read when the peer has room. */
-    bool has_append;
-    uint64_t previous;
-    uint64_t previous_term;
-    uint64_t send_to;
-    uint64_t commit_sent;
-
-    /* read.c */
-    uint64_t confirmed; /* the highest ticket */
-    int64_t heard_ms;
-    int64_t wall_ahead_ms; /* its wall clock less our monotonic one */
-    bool ready;
-    struct gb_peer_ask {
-        uint64_t theirs; /* tickets */
-        uint64_t ours;
-    } asks[GB_PEER_ASKS];
-    unsigned ask_count;
-};
-
-#define GB_READ_ROUNDS 8u
-
-/* Tickets number the rounds of a leader and the questions of a follower. */
-struct gb_reads {
-    uint64_t first; /* of this process; random */
-    uint64_t next;
-    uint64_t wanted;    /* the highest that somebody waits for */
-    uint64_t confirmed; /* as the leader, in this term; 0: none */
-    uint64_t answered;  /* the highest with a read index */
-    int64_t sent_ms[GB_READ_ROUNDS];
-    uint64_t lease_from;       /* earlier rounds give no lease */
-    int64_t promised_until_ms; /* no vote and no campaign before */
-    uint64_t promised_term;
-    struct gb_calls unconfirmed; /* by ticket */
-    struct gb_calls unapplied;   /* wait for their index, version or readiness */
-};
-
-struct gb_leading {
-    uint64_t term;         /* 0: this node does not lead */
-    uint64_t first_ticket; /* of this term */
-    int64_t since_ms;
-    uint64_t barrier;
-    uint64_t first_stamp;  /* its first entry of effects; 0: none yet */
-    struct gb_state state; /* after all decisions; valid once `deciding` */
-    bool deciding;
-    int64_t time_ahead_ms; /* cluster time less the monotonic clock */
-    int64_t sweep_at_ms;
-    uint64_t sweep_cursor;
-    struct gb_outbuf open; /* the entry after the journal's last; empty: none */
-    uint64_t window_bytes; /* of entries closed and not applied */
-    uint64_t handing_to;
-    int64_t handing_until_ms;
-    bool transferred; /* it has told a node to take over, and uses no lease any more */
-    struct gb_peer peers[GB_KV_MEMBERS_MAX];
-    unsigned peer_count;
-};
-
-struct gb_copying {
-    /* Receiving. */
-    uint64_t id; /* 0: none is asked for */
-    uint64_t source;
-    uint64_t chunks;
-    uint64_t base;
-    int64_t progress_ms;
-    bool complete;          /* all chunks are there; the store is being synced */
-    uint64_t valid_through; /* a fresh copy serves any floor up to this index; 0: none is fresh */
-    int64_t asked_ms;
-    uint64_t offered_index;   /* a floor that the log does not reach, */
-    int64_t offered_until_ms; /* and until when the leader is taken to need it */
-
-    /* Sending, to one node at a time. */
-    struct gb_copy_out {
-        uint64_t to; /* 0: nobody */
-        uint64_t id;
-        uint64_t base;
-        uint64_t sent;
-        uint64_t acknowledged;
-        uint64_t match;
-        int64_t progress_ms;
-        struct gb_walk walk;
-    } out;
-};
-
-/* The backup that is being served; a new one replaces it. */
-struct gb_backing {
-    uint64_t id;    /* 0: none */
-    uint64_t epoch; /* of the view */
-    uint64_t pages;
-    uint64_t index; /* of the last entry that a page had */
-    struct gb_walk walk;
-};
-
-enum gb_data_sync { GB_DATA_SYNC_NONE, GB_DATA_SYNC_FLOOR, GB_DATA_SYNC_COPY, GB_DATA_SYNC_VOID };
-
-struct gb_node {
-    struct gb_node_options options;
-    struct gb_view *view;
-    uint64_t id;
-    bool failed;
-    bool retiring;
-    int64_t now_ms;
-    int64_t wall_ms;
-    int64_t expired_ms; /* when deadlines were last looked at */
-    struct gb_kv_status counts;
-
-    struct gb_journal journal;
-    bool journal_syncing;
-    uint64_t journal_sync_to;
-
-    struct gb_consensus *consensus;
-    struct gb_kv_members members; /* the latest in the log, committed or not */
-    uint64_t commit;
-    uint64_t leader;
-    int64_t leader_heard_ms;
-
-    struct gb_data data;
-    struct gb_floor applied;
-    uint64_t unfloored_bytes;
-    enum gb_data_sync data_sync;
-    struct gb_floor next_floor;
-    bool floor_asked;
-    bool damaged; /* the store needs a copy, or is receiving one */
-    bool ready;
-    uint64_t ready_ticket;
-    uint64_t ready_index; /* 0: not known yet */
-
-    struct gb_reads reads;
-    struct gb_leading leading;
-    struct gb_overlay overlay;
-    struct gb_copying copying;
-    struct gb_backing backing;
-
-    struct gb_calls waiting;   /* writes and administration, not decided or forwarded yet */
-    struct gb_calls decided;   /* by index */
-    struct gb_calls forwarded; /* by id */
-    struct gb_calls pending;   /* administration that waits for a transfer or a floor */
-    uint64_t next_id;          /* of forwarded calls and copies; random at first */
-    uint64_t guest_bytes;      /* of calls from other nodes */
-
-    struct gb_call_scratch scratch;
-    struct gb_outbuf body; /* of a message being built */
-};
+#include "cluster/node_state.h"
 
 /* ---- node.c -------------------------------------------------------------------------------- */
 
@@ -212,13 +56,23 @@ void gb_read_revoke_lease(struct gb_node *node);
 int64_t gb_read_majority_wall_ms(struct gb_node *node);
 bool gb_read_is_live(const struct gb_node *node, const struct gb_peer *peer);
 
-/* ---- propose.c, decide.c, members.c -------------------------------------------------------- */
+/* ---- propose.c, parts.c, decide.c, members.c ------------------------------------------------ */
 
 /* Whether this node leads and can decide another request now. */
 bool gb_propose_can_decide(struct gb_node *node);
 void gb_propose_call(struct gb_node *node, struct gb_call *call);
+/* Logs an effect that changes no object, and closes the entry. */
+void gb_propose_effect(struct gb_node *node, const struct gb_effect *effect);
 void gb_propose_close(struct gb_node *node);
 void gb_propose_turn(struct gb_node *node);
+
+/* The longest value of a write, whole or in parts. */
+uint64_t gb_parts_max_value(const struct gb_node *node);
+void gb_parts_call(struct gb_node *node, struct gb_call *call);
+/* Gives the next upload its turn. */
+void gb_parts_admit(struct gb_node *node);
+/* Aborts a value that has stalled or fills the journal. The leader must be deciding. */
+void gb_parts_watch(struct gb_node *node);
 
 /* Fills the answer of a read from the applied state. */
 void gb_decide_read(struct gb_node *node, struct gb_call *call);
@@ -233,13 +87,17 @@ bool gb_members_call_locally(struct gb_node *node, struct gb_call *call);
 void gb_members_call(struct gb_node *node, struct gb_call *call);
 void gb_members_turn(struct gb_node *node);
 
-/* ---- apply.c, copy.c, backup_source.c, replicate.c ----------------------------------------- */
+/* ---- apply.c, copy.c, repair.c, backup_source.c, replicate.c ------------------------------- */
 
 /* True: more can be applied at once. */
 bool gb_apply_turn(struct gb_node *node);
 void gb_apply_synced(struct gb_node *node);
 void gb_apply_set_ready(struct gb_node *node, bool ready);
 void gb_apply_damaged(struct gb_node *node, const char *why);
+/* The node is not ready until it has checked its store at a new read index. */
+void gb_apply_doubt(struct gb_node *node);
+/* The last applied state that is not inside a long value: replaying can start after it. */
+const struct gb_floor *gb_apply_boundary(const struct gb_node *node);
 /* Applying continues after the journal's floor. */
 void gb_apply_rewind(struct gb_node *node);
 /* Whether the journal holds `percent` of what a leader lets it take. */
@@ -252,6 +110,11 @@ void gb_copy_receive(struct gb_node *node, uint64_t from, const struct gb_messag
 void gb_copy_synced(struct gb_node *node);
 /* True: more can be sent at once. */
 bool gb_copy_turn(struct gb_node *node);
+
+void gb_repair_receive(struct gb_node *node, uint64_t from, const struct gb_message *message);
+void gb_repair_turn(struct gb_node *node);
+/* The store has been cleared. */
+void gb_repair_forget(struct gb_node *node);
 
 /* Answers a GB_KV_ADMIN_BACKUP from the applied state. */
 void gb_backup_source_serve(struct gb_node *node, struct gb_call *call);

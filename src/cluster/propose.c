@@ -15,7 +15,7 @@ static uint64_t window_of(const struct gb_node *node)
            (node->overlay.last - node->overlay.dropped) * EFFECT_BYTES;
 }
 
-bool gb_propose_can_decide(struct gb_node *node)
+static bool is_deciding(struct gb_node *node)
 {
     struct gb_leading *leading = &node->leading;
     if (!gb_node_leads(node) || !node->ready || leading->handing_to != 0 ||
@@ -32,8 +32,16 @@ bool gb_propose_can_decide(struct gb_node *node)
         leading->state = node->applied.state;
         leading->time_ahead_ms = leading->state.time_ms - node->now_ms;
         gb_overlay_drop(&node->overlay, UINT64_MAX);
+        leading->parts = (struct gb_parts){
+            .first_index = node->data.parts.writer != NULL ? node->before_parts.index + 1 : 0};
     }
-    return window_of(node) < node->options.window_bytes && !gb_apply_journal_is_at(node, 100);
+    return true;
+}
+
+bool gb_propose_can_decide(struct gb_node *node)
+{
+    return is_deciding(node) && window_of(node) < node->options.window_bytes &&
+           !gb_apply_journal_is_at(node, 100);
 }
 
 /* Cluster time runs with the leader's monotonic clock, and steps ahead only as far as a majority's
@@ -68,6 +76,7 @@ void gb_propose_close(struct gb_node *node)
     gb_consensus_submit(node, GB_ENTRY_EFFECTS, (struct goblin_slice){open->data, len});
     gb_codec_reset(open);
     leading->window_bytes += len;
+    leading->parts.log_bytes += gb_journal_cost(len);
     leading->first_stamp = leading->first_stamp != 0 ? leading->first_stamp : node->journal.last;
     node->counts.proposed_entries++;
 }
@@ -87,6 +96,13 @@ void gb_propose_call(struct gb_node *node, struct gb_call *call)
     if (node->leading.open.len >= node->options.batch_bytes) {
         gb_propose_close(node);
     }
+}
+
+void gb_propose_effect(struct gb_node *node, const struct gb_effect *effect)
+{
+    open_entry(node);
+    gb_effect_encode(&node->leading.open, effect);
+    gb_propose_close(node);
 }
 
 /* ---- expiry -------------------------------------------------------------------------------- */
@@ -137,6 +153,9 @@ void gb_propose_turn(struct gb_node *node)
             gb_consensus_submit(node, GB_ENTRY_BARRIER, (struct goblin_slice){"", 0});
         }
         leading->barrier = node->journal.last;
+    }
+    if (is_deciding(node)) { /* also with a full journal, which only this may relieve */
+        gb_parts_watch(node);
     }
     if (gb_propose_can_decide(node)) {
         keep_time(node);

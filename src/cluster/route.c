@@ -92,14 +92,17 @@ static void expire(struct gb_node *node, struct gb_calls *calls, int64_t now_ms,
 
 void gb_route_expire(struct gb_node *node, int64_t now_ms)
 {
-    /* The answer of a leader that has been replaced comes at once or never. */
+    /* The answer of a leader that has been replaced comes at once, if it can be reached, or
+     * never. */
+    const struct gb_node_host *host = &node->options.host;
     for (struct gb_call *call = node->forwarded.first; call != NULL; call = call->next) {
         int64_t soon_ms = node->now_ms + LIVE_HEARTBEATS * gb_node_heartbeat_ms(node);
         if (call->term < node->journal.head.term && call->deadline_ms > soon_ms) {
-            call->deadline_ms = soon_ms;
+            call->deadline_ms = host->can_send(host->arg, call->to) ? soon_ms : node->now_ms;
         }
     }
     expire(node, &node->waiting, now_ms, GB_KV_EUNAVAILABLE);
+    expire(node, &node->uploads, now_ms, -EAGAIN);
     expire(node, &node->reads.unconfirmed, now_ms, GB_KV_EUNAVAILABLE);
     expire(node, &node->reads.unapplied, now_ms, GB_KV_EUNAVAILABLE);
     expire(node, &node->pending, now_ms, GB_KV_EUNAVAILABLE);
@@ -141,6 +144,7 @@ bool gb_route_has_leader(struct gb_node *node)
 static void forward(struct gb_node *node, struct gb_call *call)
 {
     call->ticket = node->next_id++;
+    call->to = node->leader;
     call->term = node->journal.head.term;
     const struct gb_message message = {
         .type = GB_MESSAGE_FORWARD, .id = call->ticket, .body = gb_codec_slice(&call->request)};
@@ -175,6 +179,8 @@ void gb_route_turn(struct gb_node *node)
         struct gb_call *call = gb_route_pop(&node->waiting);
         if (call->kind == GB_CALL_ADMIN) {
             gb_members_call(node, call);
+        } else if (call->kind == GB_CALL_PART) {
+            gb_parts_call(node, call);
         } else {
             gb_propose_call(node, call);
         }

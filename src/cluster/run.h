@@ -37,6 +37,7 @@ struct gb_cluster {
     struct gb_view view;
     _Atomic uint64_t call_bytes; /* of orders, spools and watch events */
     _Atomic unsigned streams;
+    _Atomic unsigned spool_files;
     _Atomic bool retire; /* these three are requests to the node's thread */
     _Atomic bool reload;
     _Atomic bool stop;
@@ -98,6 +99,19 @@ int gb_backend_cluster_fence(struct gb_loop *loop, struct gb_fence *fence);
 int gb_backend_cluster_change(struct gb_backend *backend, struct gb_loop *loop,
                               struct gb_change *change);
 int gb_backend_cluster_edit(struct gb_backend *backend, struct gb_loop *loop, struct gb_edit *edit);
+struct gb_kv_op gb_backend_op_of(const struct gb_loop *loop, const struct gb_change *change);
+/* Sets the result of a change from the answer to its operation. */
+void gb_backend_take_answer(struct gb_change *change, const struct gb_kv_answer *answer);
+/* Puts the first `size` bytes of a file as the value of `change`, whose `done` follows unless this
+ * fails. Borrows the file. */
+int gb_backend_upload(struct gb_loop *loop, struct gb_change *change, int fd, uint64_t size);
+
+/* The longest value that a single request can put with this key and metadata. */
+static inline uint64_t gb_backend_whole_max(struct goblin_slice key, struct goblin_slice meta)
+{
+    return GB_KV_BYTES_MAX - key.len - meta.len;
+}
+
 void gb_backend_spool_begin(struct gb_backend *backend, struct gb_loop *loop,
                             struct gb_stream *stream);
 void gb_backend_spool_write(struct gb_backend *backend, struct gb_stream *stream);

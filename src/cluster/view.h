@@ -1,20 +1,31 @@
 /*
  * What a node publishes, so that other threads can read the data store without asking it.
  *
- * The node writes all fields but `lost`; any thread reads. All accesses are sequentially
- * consistent: `commit` is raised before any peer hears of it, and `applying` before the store
- * changes.
+ * The node writes all fields but those about losses; any thread reads. All accesses are
+ * sequentially consistent: `commit` is raised before any peer hears of it, and `applying` before
+ * the store changes.
  */
 #ifndef GB_CLUSTER_VIEW_H
 #define GB_CLUSTER_VIEW_H
 
+#include <pthread.h>
 #include <stdatomic.h>
 
 #include "cluster/call.h"
 
+#define GB_VIEW_LOSS_BYTES 65536u
+
+/* The keys of objects that the store has dropped as unreadable, oldest first. Zero it first. */
+struct gb_losses {
+    pthread_mutex_t lock; /* of the rest; a leaf */
+    bool overflowed;
+    size_t len;
+    unsigned char keys[GB_VIEW_LOSS_BYTES]; /* each behind a length of 2 bytes */
+};
+
 struct gb_view {
     _Atomic uint64_t epoch; /* odd while the node is ready; rises with each change of that */
-    _Atomic bool lost;      /* the store has dropped an unreadable object; set by any thread */
+    _Atomic bool lost;      /* there are losses */
     _Atomic uint64_t commit;
     _Atomic uint64_t applying; /* the entry being applied, or the last one */
     _Atomic uint64_t applied;
@@ -23,7 +34,11 @@ struct gb_view {
     _Atomic int64_t lease_until_ms;
     _Atomic uint64_t leader;
     _Atomic uint64_t route_version;
+    struct gb_losses losses;
 };
+
+/* The data store's on_loss; `arg` is the view. Threads: any. */
+void gb_repair_note_loss(void *arg, const void *key, size_t key_len);
 
 /* Taken before a read of the store; what was read counts only if gb_view_holds afterwards. */
 struct gb_view_mark {

@@ -208,7 +208,9 @@ static void tell_key(struct gb_cluster *cluster, const struct gb_effect *effect,
     for (struct gb_watched *at = *bucket_of(cluster, effect->key); at != NULL; at = at->next) {
         if (at->watcher->told != number && gb_codec_equal(at->key, effect->key)) {
             at->watcher->told = number;
-            change = change != NULL ? change : create_change(cluster, effect, removed);
+            if (change == NULL && !gb_effect_is_partial(effect)) { /* that fits no event */
+                change = create_change(cluster, effect, removed);
+            }
             post(at->watcher, change);
         }
     }

@@ -9,9 +9,10 @@
 
 #include <goblin/goblin.h>
 
-#define GB_KV_BYTES_MAX   (4u << 20) /* keys, values and metadata of a request, or of an answer */
-#define GB_KV_ITEMS_MAX   4096u      /* operations of a request; as many conditions */
-#define GB_KV_CLIENT_MAX  64u        /* bytes of a client id */
+#define GB_KV_BYTES_MAX   (4u << 20)  /* keys, values and metadata of a request, or of an answer */
+#define GB_KV_LONG_MAX    (64u << 20) /* a value that is put in parts */
+#define GB_KV_ITEMS_MAX   4096u       /* operations of a request; as many conditions */
+#define GB_KV_CLIENT_MAX  64u         /* bytes of a client id */
 #define GB_KV_TTL_MS_MAX  (UINT64_C(1000) * UINT32_MAX)
 #define GB_KV_MEMBERS_MAX 9u
 #define GB_KV_ADDRESS_MAX 128u /* with its terminator */
@@ -181,6 +182,7 @@ enum gb_kv_role { GB_KV_FOLLOWER, GB_KV_CANDIDATE, GB_KV_LEADER };
     X(read_rounds, "rounds that asked a majority to confirm the leader")                           \
     X(copies, "full copies of the data received")                                                  \
     X(copy_received_bytes, "bytes of copies received")                                             \
+    X(repairs, "unreadable objects that were fetched from another node")                           \
     X(copy_sent_bytes, "bytes of copies sent")                                                     \
     X(refused_not_leader, "requests refused because another node leads")                           \
     X(refused_unavailable, "requests that found no leader, quorum or ready node in time")          \
@@ -202,6 +204,7 @@ enum gb_kv_role { GB_KV_FOLLOWER, GB_KV_CANDIDATE, GB_KV_LEADER };
     X(bytes, "bytes that count against the quota")                                                 \
     X(quota_keys, "the most keys that the cluster accepts")                                        \
     X(quota_bytes, "the most bytes that the cluster accepts")                                      \
+    X(max_value_bytes, "the longest value that HTTP and memcached can store")                      \
     X(copying, "1 while this node needs or receives a full copy")
 
 struct gb_kv_status {

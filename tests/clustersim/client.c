@@ -1,4 +1,5 @@
 /* Simulated clients: each has one job at a time, sends it to any node, and notes what it sees. */
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,6 +12,8 @@
 #define OPS_PER_KEY  40u
 #define ACCOUNTS     3u
 #define BALANCE      1000u /* of all accounts together */
+#define PART_BYTES   3000u
+#define UPLOADS_MAX  3u
 #define TIMEOUT_MS   (4 * WORLD_ELECTION_MS)
 
 static const struct goblin_slice accounts[ACCOUNTS] = {{"a0", 2}, {"a1", 2}, {"a2", 2}};
@@ -31,11 +34,16 @@ static void draw_key_job(struct world *world, struct client *client)
         .written = world_one_in(world, 8) ? 0 : ++world->last_value,
     };
     client->job = client->op.kind == HISTORY_READ && !world_one_in(world, 3) ? JOB_FENCE : JOB_KEY;
+    if (client->op.kind == HISTORY_WRITE && client->op.written != 0 && world_one_in(world, 6)) {
+        client->part.size = 4 + world_below(world, UINT64_C(6) * PART_BYTES);
+    }
 }
 
 static void draw_job(struct world *world, struct client *client)
 {
     uint64_t roll = world_below(world, 100);
+    client->part = (struct gb_call_part){.size = 0};
+    client->uploads = 0;
     if (!world->rough && world->read_back < world->key) { /* a lost write would show here */
         client->job = JOB_KEY;
         client->key = world->read_back++;
@@ -51,7 +59,7 @@ static void draw_job(struct world *world, struct client *client)
     }
     client->busy = true;
     client->in_doubt = false;
-    client->identified = world_one_in(world, 2);
+    client->identified = world_one_in(world, 2) && client->part.size == 0;
     client->serial++;
     client->op.began = ++world->events;
 }
@@ -69,6 +77,7 @@ static void end_job(struct world *world, struct client *client, bool done)
     world->result->reads += client->op.kind == HISTORY_READ;
     if (done && client->op.kind != HISTORY_READ) {
         world->result->writes++;
+        world->result->long_writes += client->part.size != 0;
         world->last_write_ms = world->now_ms;
     }
 }
@@ -79,7 +88,7 @@ struct draft {
     struct gb_kv_request request;
     struct gb_kv_op ops[ACCOUNTS + 1];
     char key[16];
-    unsigned char value[300];
+    unsigned char value[PART_BYTES];
 };
 
 static struct goblin_slice key_of(char text[16], unsigned key)
@@ -87,7 +96,20 @@ static struct goblin_slice key_of(char text[16], unsigned key)
     return (struct goblin_slice){text, (size_t)snprintf(text, 16, "k%u", key)};
 }
 
-/* A value is its object's flags, and its bytes begin with them too. */
+/* A value is its object's flags. Its bytes begin with them, and the rest follows from them. */
+static unsigned char byte_of(uint32_t value, uint64_t at)
+{
+    return (unsigned char)(at < 4 ? value >> 8 * at : (value + at) % 251);
+}
+
+static struct goblin_slice fill(struct draft *draft, uint32_t value, uint64_t offset, size_t len)
+{
+    for (size_t i = 0; i < len; i++) {
+        draft->value[i] = byte_of(value, offset + i);
+    }
+    return (struct goblin_slice){draft->value, len};
+}
+
 static void draft_key(const struct client *client, struct draft *draft)
 {
     const struct history_op *op = &client->op;
@@ -97,11 +119,12 @@ static void draft_key(const struct client *client, struct draft *draft)
         *ops++ = (struct gb_kv_op){.kind = GB_KV_GET, .key = key, .options = GB_KV_WANT_VALUE};
     }
     if (op->kind != HISTORY_READ) {
-        gb_store_le32(draft->value, op->written);
         *ops++ = (struct gb_kv_op){
             .kind = op->written != 0 ? GB_KV_PUT : GB_KV_DELETE,
             .key = key,
-            .value = {draft->value, 4 + (size_t)op->written * 37 % (sizeof(draft->value) - 4)},
+            .value = client->part.size != 0
+                         ? fill(draft, op->written, client->part.offset, client->part_len)
+                         : fill(draft, op->written, 0, 4 + (size_t)op->written * 37 % 296),
             .flags = op->written,
             .condition = op->kind == HISTORY_CREATE ? GOBLIN_IF_ABSENT : GOBLIN_ALWAYS,
         };
@@ -181,6 +204,15 @@ static void prepare_call(struct world *world, struct client *client)
         world_trace(world, "admin %d of %llu", admin.kind, (unsigned long long)admin.member.id);
         GB_ASSERT(gb_call_init_admin(&client->call, &admin) == 0);
         client->call.timeout_ms = TIMEOUT_MS;
+    } else if (client->part.size != 0) {
+        if (client->part.upload == 0) {
+            client->part.upload = ++world->events;
+            client->part.offset = client->part_len = 0;
+            client->uploads++;
+        }
+        draft_key(client, &draft);
+        request->leader_only = false;
+        GB_ASSERT(gb_call_init_part(&client->call, &client->part, request) == 0);
     } else {
         if (client->job == JOB_KEY) {
             draft_key(client, &draft);
@@ -225,17 +257,50 @@ static void audit(struct world *world, const struct client *client,
     }
 }
 
+static uint32_t value_of(struct world *world, const struct gb_kv_result *result)
+{
+    const unsigned char *bytes = result->value.data;
+    for (size_t i = 0; i < result->value.len; i++) {
+        if (bytes[i] != byte_of(result->info.flags, i)) {
+            world_fail(world, "value %u has a wrong byte at %zu", result->info.flags, i);
+            break;
+        }
+    }
+    return gb_load_le32(bytes);
+}
+
+/* Whether a long value goes on, with its next part or from its start. */
+static bool continues(struct world *world, struct client *client, int status)
+{
+    struct gb_call_part *part = &client->part;
+    part->offset += client->part_len;
+    if (part->offset == part->size && status != -EAGAIN) {
+        return false;
+    }
+    client->part_len = gb_min(part->size - part->offset, PART_BYTES);
+    part->upload = status == GOBLIN_OK ? part->upload : 0;
+    client->at = NULL;
+    client->next_ms = world->now_ms + (int64_t)world_below(world, 3);
+    if ((status != GOBLIN_OK && client->uploads == UPLOADS_MAX) || world_one_in(world, 100)) {
+        end_job(world, client, false);
+    }
+    return true;
+}
+
 static void take_answer(struct world *world, struct client *client)
 {
     struct gb_kv_answer answer;
     GB_ASSERT(
         gb_call_decode_answer(&answer, gb_codec_slice(&client->call.answer), &world->scratch) == 0);
+    if (client->part.size != 0 && continues(world, client, answer.status)) {
+        return;
+    }
     bool done = answer.status == GOBLIN_OK && (client->job != JOB_FENCE || read_store(client));
     if (done && client->job == JOB_AUDIT) {
         audit(world, client, &answer);
     } else if (done && client->job == JOB_KEY && client->op.kind != HISTORY_WRITE) {
         const struct gb_kv_result *result = &answer.results[0];
-        client->op.seen = result->result == GOBLIN_OK ? gb_load_le32(result->value.data) : 0;
+        client->op.seen = result->result == GOBLIN_OK ? value_of(world, result) : 0;
     }
     client->known_version = gb_max(client->known_version, answer.latest_version);
     client->in_doubt |= answer.status == GB_KV_EUNKNOWN;

@@ -62,7 +62,7 @@ static void damage(struct world *world, struct machine *machine)
     world_trace(world, "node %llu loses %s", (unsigned long long)machine->id, key);
     world->result->damages++;
     machine->hurt = true;
-    machine->view.lost = true;
+    gb_repair_note_loss(&machine->view, key, (size_t)len);
     if (goblin_delete(machine->stores[GB_NODE_DATA], (struct goblin_slice){key, (size_t)len},
                       NULL) >= 0 &&
         world_one_in(world, 2) && goblin_sync(machine->stores[GB_NODE_DATA]) == GOBLIN_OK) {

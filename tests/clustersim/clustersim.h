@@ -31,7 +31,9 @@ struct clustersim_options {
 #define CLUSTERSIM_COUNTS(X)                                                                       \
     X(writes)                                                                                      \
     X(reads)                                                                                       \
-    X(lease_reads) X(unknown) X(retries) X(crashes) X(elections) X(copies) X(damages) X(changes)
+    X(lease_reads)                                                                                 \
+    X(unknown)                                                                                     \
+    X(retries) X(crashes) X(elections) X(copies) X(damages) X(changes) X(repairs) X(long_writes)
 
 struct clustersim_result {
     char why[256]; /* empty: all checks held */

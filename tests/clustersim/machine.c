@@ -8,13 +8,6 @@
 
 #define TURNS_MAX 4u /* in a millisecond */
 
-static void note_loss(void *arg, const void *key, size_t key_len)
-{
-    (void)key;
-    (void)key_len;
-    ((struct machine *)arg)->view.lost = true;
-}
-
 static int open_store(struct machine *machine, enum gb_node_store store)
 {
     const char *dir = store == GB_NODE_JOURNAL ? "/journal" : "/data";
@@ -32,8 +25,8 @@ static int open_store(struct machine *machine, enum gb_node_store store)
         .write_block_bytes = 64 * GB_KIB,
         .flush_ms = UINT32_MAX,
         .checkpoint_s = UINT32_MAX,
-        .on_loss = store == GB_NODE_DATA ? note_loss : NULL,
-        .on_loss_arg = machine,
+        .on_loss = store == GB_NODE_DATA ? gb_repair_note_loss : NULL,
+        .on_loss_arg = &machine->view,
         .keep_expired = true,
     };
     return gb_store_open(&machine->stores[store], &options, simshell_create(machine->disk), NULL);
@@ -162,7 +155,7 @@ void machine_start(struct machine *machine)
     options.wall_ms = wall_ms(machine);
     rc = rc < 0 ? rc : gb_node_create(&machine->node, &options, &error);
     world_trace(world, "node %llu starts: %d", (unsigned long long)machine->id, rc);
-    machine->checked = 0;
+    machine->checked = machine->repairs = 0;
     if (rc < 0 && !machine->doomed) {
         world_fail(world, "node %llu: %s", (unsigned long long)machine->id, error.text);
     }
@@ -232,6 +225,12 @@ void machine_turn(struct machine *machine)
     }
     if (machine->node->counts.copies > copies) {
         world->result->copies++;
+        machine->hurt = false;
+    }
+    if (machine->node->counts.repairs > machine->repairs && machine->node->ready &&
+        !machine->view.lost && goblin_sync(machine->stores[GB_NODE_DATA]) == GOBLIN_OK) {
+        machine->repairs = machine->node->counts.repairs;
+        world->result->repairs++;
         machine->hurt = false;
     }
 }

@@ -25,7 +25,7 @@ struct machine {
     struct gb_view view;
     bool ended;  /* by itself */
     bool doomed; /* its disk is to fail */
-    bool hurt;   /* its data was damaged, and it has not had a copy since */
+    bool hurt;   /* its data was damaged, and it has not had a repair or a copy since */
     bool member; /* at some time */
     bool has_events;
     int64_t up_at_ms; /* of one that is down or paused */
@@ -37,6 +37,7 @@ struct machine {
         int64_t tell_at_ms;
         int result;
     } syncs[2];
+    uint64_t repairs; /* of this process, that have been counted */
     uint64_t checked; /* committed entries up to here were compared with the others' */
 };
 
@@ -64,6 +65,9 @@ struct client {
     bool in_doubt; /* a try may have taken effect */
     uint64_t serial;
     uint64_t known_version;
+    struct gb_call_part part; /* of a long value; size 0: the job has none */
+    size_t part_len;
+    unsigned uploads; /* that the job has begun */
 };
 
 struct world {

@@ -195,6 +195,25 @@ static void commit__takes_version_and_metadata_along(void **state)
     }
 }
 
+static void amend__replaces_what_the_value_was_begun_with(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    const int64_t far_ms = INT64_C(1) << 43;
+    const struct goblin_put_options options = {.version = 1, .flags = 2, .expires_ms = 3};
+    struct gb_key key;
+    struct goblin_info info;
+    gb_fixture_open(fixture);
+    struct goblin_writer *writer = begin(fixture, 0, GB_MIB, &options);
+    assert_int_equal(write_pattern(writer, 0, GB_MIB, 1), GOBLIN_OK);
+    assert_int_equal(goblin_writer_amend(writer, 77, far_ms, 5, 1), GOBLIN_OK);
+    assert_int_equal(goblin_writer_amend(writer, 78, -1, 6, 0), -EINVAL);
+    assert_int_equal(goblin_writer_commit(writer, NULL), GOBLIN_OK);
+    assert_int_equal(goblin_stat(fixture->store, gb_key_at(&key, 0), &info), GOBLIN_OK);
+    assert_true(info.version == 77 && info.expires_ms == far_ms);
+    assert_true(info.flags == 5 && info.marks == 1);
+    gb_fixture_expect(fixture, 0, GB_MIB, 1);
+}
+
 static void uncommitted_values__are_not_seen(void **state)
 {
     struct gb_fixture *fixture = *state;
@@ -379,6 +398,7 @@ int main(void)
         GB_ON_BOTH_PATHS(commit__refuses_less_than_announced),
         GB_ON_BOTH_PATHS(commit__judges_conditions_at_the_end),
         GB_ON_BOTH_PATHS(commit__takes_version_and_metadata_along),
+        GB_ON_BOTH_PATHS(amend__replaces_what_the_value_was_begun_with),
         GB_ON_BOTH_PATHS(uncommitted_values__are_not_seen),
         GB_ON_BOTH_PATHS(writers__may_be_many_at_once),
         GB_ON_BOTH_PATHS(writers__are_refused_when_memory_has_no_block_left),

@@ -248,6 +248,23 @@ static int publish(struct goblin_writer *writer, bool extents, uint64_t *version
     return rc < 0 ? rc : answer;
 }
 
+int goblin_writer_amend(struct goblin_writer *writer, uint64_t version, int64_t expires_ms,
+                        uint32_t flags, uint8_t marks)
+{
+    struct goblin_put_options options = writer->options;
+    options.version = version;
+    options.expires_ms = expires_ms;
+    options.flags = flags;
+    options.marks = marks;
+    int rc = gb_check_put(writer->store, (struct goblin_slice){writer->key, writer->key_len}, 0,
+                          &options);
+    if (rc < 0) {
+        return rc;
+    }
+    writer->options = options;
+    return GOBLIN_OK;
+}
+
 int goblin_writer_commit(struct goblin_writer *writer, uint64_t *version)
 {
     int rc = writer->fault;

@@ -28,6 +28,8 @@ class Writer(threading.Thread):
             filling = len(self.steps) < len(KEYS)
             key = KEYS[len(self.steps)] if filling else rng.choice(KEYS)
             value = rng.randbytes(rng.randrange(100_000)) if filling or rng.random() < 0.8 else None
+            if len(self.steps) % 100 == 99:  # long values, among the objects and in the log
+                key, value = KEYS[rng.randrange(2)], rng.randbytes(5 << 20)
             self.steps.append((key, value))
             if value is None:
                 until('a delete', lambda: self.node.request('DELETE', '/' + key)[0] != 503)

@@ -127,6 +127,15 @@ def long_values(client):
     ok(client.ExeBatch(entries=[remove(key) for key in values]))
 
 
+def too_long_for_grpc(client, node):
+    _, responses = client.watch({'createReq': {'entries': [{'key': b'huge'}]}})
+    ok(next(responses))
+    node.put('huge', bytes(5 * MIB))
+    fails(Status.UNAVAILABLE, list, responses)
+    bad(client.Get(entry={'key': b'huge'}))
+    ok(client.ExeBatch(entries=[remove(b'huge')]))
+
+
 def conditions(client):
     version = client.put(b'c', b'old')
 
@@ -421,8 +430,8 @@ def main():
         for test, *arguments in (
                 (single_keys,), (conditions,), (metadata_conditions,), (transfers,), (retries,),
                 (watches,), (standard_services,), (bad_input, nodes[0]), (long_values,),
-                (slow_watcher, nodes[0]), (administration, nodes), (followers_and_routes, nodes),
-                (without_quorum, nodes)):
+                (too_long_for_grpc, nodes[0]), (slow_watcher, nodes[0]), (administration, nodes),
+                (followers_and_routes, nodes), (without_quorum, nodes)):
             begun = time.monotonic()
             test(client, *arguments)
             print(f'ok {test.__name__} ({time.monotonic() - begun:.1f} s)', flush=True)

@@ -4,6 +4,7 @@
 through every running node.
 """
 import concurrent.futures
+import glob
 import json
 import os
 import random
@@ -74,7 +75,7 @@ class Cluster:
         node = Node(self.program, number, f'{self.work}/node-{number}')
         node.configure(self.ports, election_timeout='1s')
         leader = self.leader()
-        node.init('--join', leader.status()['cluster'])
+        node.init('--join', leader.status()['cluster'], '--size', '1G')
         node.start()
         self.program.insist('cluster', 'add', f'{number}={node.at("peer-listen")}', '--server',
                             leader.at('http'))
@@ -133,6 +134,66 @@ def large_values(cluster):
         expect(client.ask(b'set huge 0 0 %d\r\n' % size + bytes(size)),
                b'SERVER_ERROR object too large for cache')
     cluster.written['large'] = value + b'end'
+
+
+def long_values(cluster):
+    """Values that no entry can hold, from several clients at once."""
+    leader, follower = cluster.leader(), cluster.follower()
+    expect(leader.status()['max_value_bytes'], 64 << 20)
+    rng = random.Random(2)
+    longest = rng.randbytes(64 << 20)
+    others = [longest[i:i + (4 << 20) + i] for i in range(3)]
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        puts = [pool.submit(follower.put, 'longest', longest)]
+        puts += [pool.submit(node.put, f'long-{node.id}', value)
+                 for node, value in zip(cluster.nodes, others)]
+        for put in puts:
+            put.result()
+    for node, value in zip(cluster.nodes, others):
+        assert node.request('GET', '/longest')[1] == longest
+        assert leader.request('GET', f'/long-{node.id}')[1] == value
+        expect(node.request('DELETE', f'/long-{node.id}')[0], 204)
+    with follower.memcache() as client:
+        expect(client.ask(b'add longest 0 0 %d\r\n' % len(others[2]) + others[2]), b'NOT_STORED')
+    assert follower.request('GET', '/longest', None, {'Range': 'bytes=-9'})[1] == longest[-9:]
+    expect(follower.request('PUT', '/longest', iter(others[:2]))[0], 204)  # chunked
+    with leader.memcache() as client:
+        expect(client.ask(b'prepend longest 0 0 5\r\nstart'), b'STORED')
+    cluster.written['longest'] = b'start' + others[0] + others[1]
+
+
+def bad_object_on_every_node(cluster):
+    """Each node finds another object damaged, and none needs a full copy."""
+    rng = random.Random(3)
+    values = {node: rng.randbytes(300_000 * node.id) for node in cluster.nodes}
+    for node, value in values.items():
+        cluster.written[f'bad-{node.id}'] = value
+        node.put(f'bad-{node.id}', value)
+    index = cluster.leader().status()['last_index']
+    cluster.leader().put('filler', bytes(32 << 20))  # else the journal would write them again
+    cluster.leader().put('filler', b'')
+    until('the floors', lambda: all(n.status()['floor_index'] >= index for n in cluster.nodes))
+    for node in cluster.nodes:
+        node.end(signal.SIGTERM)
+        flip_a_bit(glob.glob(f'{node.dir}/data/**', recursive=True), values[node][200_000:200_032])
+    for node in cluster.nodes:
+        node.start()
+    cluster.leader()
+    for node, value in values.items():
+        until('the repair', lambda n=node, v=value: n.request('GET', f'/bad-{n.id}')[1] == v)
+        counters = node.status()['counters']
+        assert counters['repairs'] >= 1 and counters['copies'] == 0, counters
+
+
+def flip_a_bit(paths, pattern):
+    for path in filter(os.path.isfile, paths):
+        with open(path, 'r+b') as file:
+            at = file.read().find(pattern)
+            if at >= 0:
+                file.seek(at)
+                file.write(bytes([pattern[0] ^ 1]))
+                return
+    raise AssertionError('the value is in no file')
 
 
 def counter(cluster):
@@ -236,8 +297,9 @@ def main():
     cluster.start_dev()
     status(cluster)
     http_through_every_node(cluster)
-    for step in (memcached_through_every_node, large_values, counter, failover,
-                 sigterm_hands_over, restart_of_all, transfer, wiped_data, replace_a_node, recover):
+    for step in (memcached_through_every_node, large_values, long_values, counter, failover,
+                 sigterm_hands_over, restart_of_all, bad_object_on_every_node, transfer,
+                 wiped_data, replace_a_node, recover):
         print(step.__name__, flush=True)
         step(cluster)
         cluster.leader()
