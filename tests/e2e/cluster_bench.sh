@@ -50,19 +50,25 @@ for row in rows:
     assert row['round_trip_ms'] > 9.9, row  # the router cannot deliver early
 PYTHON
 
-"$GOBLIN_BENCH" cluster "${small[@]}" --topology same-dc --cases failover,memory --kills 1 \
-    --overfill 0.05 --duration 0.05 --json "$work/events.json" | tee "$work/printed"
-[ "$(grep -c '| same-dc |' "$work/printed")" -eq 3 ]
+events=("${small[@]}" --topology same-dc --duration 0.05)
+"$GOBLIN_BENCH" cluster "${events[@]}" --cases failover,memory --kills 1 --overfill 0.05 \
+    --json "$work/events.json" | tee "$work/printed"
+# The smallest node that takes 64 MiB, and more keys than it would replay from its own journal.
+"$GOBLIN_BENCH" cluster "${events[@]}" --cases stall --size 1G --keys 40000 \
+    --json "$work/stalls.json" | tee -a "$work/printed"
+[ "$(grep -c '| same-dc |' "$work/printed")" -eq 5 ]
 [ -z "$(ls -A "$work/scratch")" ]
-/usr/bin/python3 - "$work/rows.json" "$work/events.json" <<'PYTHON'
+/usr/bin/python3 - "$work"/{rows,events,stalls}.json <<'PYTHON'
 import json
 import pathlib
 import sys
 
-steady, rows = (json.loads(pathlib.Path(path).read_bytes()) for path in sys.argv[1:])
+steady, rows, stalls = (json.loads(pathlib.Path(path).read_bytes()) for path in sys.argv[1:])
+rows += stalls
 assert [(row['system'], row['case'], row['event']) for row in rows] == [
     ('goblin', 'failover', 'leader-killed'), ('etcd', 'failover', 'leader-killed'),
-    ('goblin', 'memory', 'stopped-follower')], rows
+    ('goblin', 'memory', 'stopped-follower'),
+    ('goblin', 'stall', 'copy'), ('goblin', 'stall', 'large-value')], rows
 for row in rows:
     assert row.keys() == steady[0].keys(), row
     assert row['max_ms'] >= row['p50_ms'] > 0 and row['rss_peak_bytes'] > 0, row

@@ -10,9 +10,9 @@
 
 uint64_t gb_cbench_memory_size(const struct gb_cbench_options *options)
 {
-    /* A node's quota is a little over half its size. */
-    double needed = 2.25 * options->overfill * (double)options->memory_bytes;
-    return gb_max(options->size_bytes, gb_align_up((uint64_t)needed, 64 * GB_MIB));
+    /* A node's quota is a little over half its size, and less on a small one. */
+    double needed = 2.1 * options->overfill * (double)options->memory_bytes;
+    return gb_max(options->size_bytes, gb_align_up((uint64_t)needed + 512 * GB_MIB, 64 * GB_MIB));
 }
 
 /* Sends `verb` for every key. Returns the seconds this took, or -1, explained. */

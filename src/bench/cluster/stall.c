@@ -68,7 +68,8 @@ static int put_large(struct gb_cbench_nodes *nodes, struct goblin_error *error)
                             answer, error);
     free(value);
     if (rc >= 0 && rc != 201) {
-        return gb_explain_fail(error, -EIO, "a value of 64 MiB was answered with status %d", rc);
+        return gb_explain_fail(error, -EIO, "a value of 64 MiB was answered with status %d%s", rc,
+                               rc == 413 ? ": it needs a --size of 1G" : "");
     }
     /* The work is not over until the last follower has applied it. */
     for (unsigned id = 1; rc >= 0 && id <= nodes->options->nodes; id++) {
