@@ -219,7 +219,7 @@ bool gb_decide_write(struct gb_node *node, struct gb_call *call)
         leading->open.failed &= len == 0;
         gb_overlay_undo(&node->overlay, records);
         gb_call_set_status(call, rc);
-        return false;
+        return rc != -ENOMEM && rc != GB_KV_EUNAVAILABLE;
     }
     leading->state.version += decision.wrote;
     gb_call_stamp(call, leading->state.version, node->id);

@@ -111,8 +111,10 @@ static bool begin_handing(struct gb_node *node, uint64_t wanted)
 static void hand_over(struct gb_node *node)
 {
     struct gb_leading *leading = &node->leading;
+    bool stalled =
+        node->journal_syncing && node->now_ms - node->journal_sync_ms >= node->options.election_ms;
     if (leading->handing_to == 0 && !gb_consensus_is_transferring(node) &&
-        (node->retiring || node->damaged) && leading->barrier != 0) {
+        (node->retiring || node->damaged || stalled) && leading->barrier != 0) {
         (void)begin_handing(node, 0);
     }
     uint64_t to = leading->handing_to;

@@ -250,6 +250,7 @@ static void sync_journal(struct gb_node *node)
     if (!node->journal_syncing && node->journal.synced < node->journal.last && !node->failed) {
         node->journal_syncing = true;
         node->journal_sync_to = node->journal.last;
+        node->journal_sync_ms = node->now_ms;
         node->counts.journal_syncs++;
         node->options.host.sync(node->options.host.arg, GB_NODE_JOURNAL);
     }

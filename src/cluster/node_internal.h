@@ -76,8 +76,8 @@ void gb_parts_watch(struct gb_node *node);
 
 /* Fills the answer of a read from the applied state. */
 void gb_decide_read(struct gb_node *node, struct gb_call *call);
-/* Fills the answer of a write and adds its effects to the open entry. False: there was an error;
- * nothing was added, and the answer need not wait. */
+/* Fills the answer of a write and adds its effects to the open entry. An error adds none.
+ * False: the answer says nothing about the data, and need not wait. */
 bool gb_decide_write(struct gb_node *node, struct gb_call *call);
 /* Adds the delete of a key to the open entry if it has expired. */
 void gb_decide_sweep(struct gb_node *node, struct goblin_slice key);

@@ -148,6 +148,7 @@ struct gb_node {
     struct gb_journal journal;
     bool journal_syncing;
     uint64_t journal_sync_to;
+    int64_t journal_sync_ms; /* when it began */
 
     struct gb_consensus *consensus;
     struct gb_kv_members members; /* the latest in the log, committed or not */

@@ -245,6 +245,28 @@ static void deposed_leader__reports_no_failed_condition(void **state)
     (void)expect_ok(scene, client);
 }
 
+/* To the old leader, OLD is no number. */
+static void deposed_leader__reports_no_error_about_the_data(void **state)
+{
+    struct scene *scene = *state;
+    const struct gb_kv_op op = {.kind = GB_KV_TRANSFER, .key = KEY, .value = NEW};
+    (void)expect_ok(scene, begin_delete(scene, scene->follower, depose(scene)));
+    const struct client *client =
+        begin(scene, scene->leader, (struct gb_kv_request){.ops = &op, .op_count = 1});
+    pass_time(scene, WORLD_ELECTION_MS);
+    lose(scene, scene->leader, 0);
+    (void)expect_ok(scene, client);
+}
+
+static void leader__hands_over_when_its_sync_stalls(void **state)
+{
+    struct scene *scene = *state;
+    scene->stalled = scene->leader;
+    (void)expect_ok(scene, begin_put(scene, scene->leader, NEW));
+    pass_time(scene, 2 * WORLD_ELECTION_MS);
+    assert_true(gb_node_leads(scene->follower->node) || gb_node_leads(scene->other->node));
+}
+
 static void deposed_leader__serves_no_read(void **state)
 {
     struct scene *scene = *state;
@@ -571,6 +593,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(deposed_leader__reports_no_failed_condition, of_three),
+        TEST(deposed_leader__reports_no_error_about_the_data, of_three),
+        TEST(leader__hands_over_when_its_sync_stalls, of_three),
         TEST(deposed_leader__serves_no_read, of_three),
         TEST(deposed_leader__serves_no_read, with_leases),
         TEST(new_leader__reads_nothing_before_its_barrier, of_three),

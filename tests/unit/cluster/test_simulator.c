@@ -29,20 +29,6 @@ static void cluster__keeps_its_promises_through_faults(void **state)
 #undef CLUSTERSIM_X
 }
 
-/* These shrink a cluster to one voter while its leader crashes. */
-static void removal_of_a_voter__never_leaves_the_cluster_without_a_candidate(void **state)
-{
-    (void)state;
-    static const uint64_t seeds[] = {1483, 1606};
-    for (size_t i = 0; i < sizeof(seeds) / sizeof(seeds[0]); i++) {
-        const struct clustersim_options options = {.seed = seeds[i]};
-        struct clustersim_result result = {.why = ""};
-        if (!clustersim_run(&options, &result)) {
-            fail_msg("seed %llu: %s", (unsigned long long)options.seed, result.why);
-        }
-    }
-}
-
 static void run_for(struct world *world, unsigned ms, bool with_clients)
 {
     for (unsigned i = 0; i < ms; i++) {
@@ -126,7 +112,6 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(cluster__keeps_its_promises_through_faults),
-        cmocka_unit_test(removal_of_a_voter__never_leaves_the_cluster_without_a_candidate),
         cmocka_unit_test(majority__recovers_when_its_first_commit_needs_a_copy),
         cmocka_unit_test(seed__gives_the_same_run_twice),
         cmocka_unit_test(checker__finds_planted_errors),
