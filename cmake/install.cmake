@@ -6,8 +6,9 @@ set(libgoblin_map ${CMAKE_SOURCE_DIR}/cmake/libgoblin.map)
 add_library(libgoblin_shared SHARED ${libgoblin_objects})
 target_link_libraries(libgoblin_shared PRIVATE PkgConfig::URING PkgConfig::URCU PkgConfig::XXHASH
     Threads::Threads)
+# nodelete: liburcu runs a destructor when a thread that used a store ends, even after dlclose.
 target_link_options(libgoblin_shared PRIVATE LINKER:--version-script=${libgoblin_map}
-    LINKER:-Bsymbolic-functions)
+    LINKER:-Bsymbolic-functions LINKER:-z,nodelete)
 if(NOT GOBLIN_SANITIZE)
     target_link_options(libgoblin_shared PRIVATE LINKER:-z,defs)
 endif()

@@ -59,7 +59,7 @@ int gb_drives_choose_io(struct gb_io **io, const struct goblin_options *options,
         char place[PATH_MAX];
         char why[256] = "";
         probe_place(first_present(options), place, sizeof(place));
-        int rc = gb_io_uring_create(io, place, why, sizeof(why));
+        int rc = gb_io_uring_create(io, options->read_only ? NULL : place, why, sizeof(why));
         if (rc >= 0 && (options->io == GOBLIN_IO_URING ||
                         gb_io_uring_do_without(*io, options->log, options->log_arg) == 0)) {
             return 0;

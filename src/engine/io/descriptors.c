@@ -3,8 +3,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
@@ -29,14 +27,30 @@ unsigned gb_descriptors_most(void)
 
 void gb_descriptors_init(struct gb_descriptors *pool)
 {
-    *pool = (struct gb_descriptors){.most = gb_descriptors_most()};
+    *pool = (struct gb_descriptors){.most = gb_descriptors_most(), .base = AT_FDCWD};
     (void)pthread_mutex_init(&pool->lock, NULL);
 }
 
 void gb_descriptors_fini(struct gb_descriptors *pool)
 {
     GB_ASSERT(pool->hand == NULL);
+    if (atomic_load(&pool->base) != AT_FDCWD) {
+        (void)close(atomic_load(&pool->base));
+    }
     (void)pthread_mutex_destroy(&pool->lock);
+}
+
+int gb_descriptors_base(struct gb_descriptors *pool, const char *path)
+{
+    int base = atomic_load(&pool->base);
+    if (path[0] == '/' || base != AT_FDCWD) {
+        return base;
+    }
+    int fd = gb_low_fds_open(".", O_PATH | O_DIRECTORY | O_CLOEXEC, 0);
+    if (fd >= 0 && !atomic_compare_exchange_strong(&pool->base, &base, fd)) {
+        (void)close(fd);
+    }
+    return atomic_load(&pool->base);
 }
 
 /* ---- the ring, with the lock held ---------------------------------------------------------- */
@@ -89,17 +103,26 @@ static bool evict_locked(struct gb_descriptors *pool)
     return false;
 }
 
+static int open_path_locked(struct gb_descriptors *pool, const char *path, int flags)
+{
+    int fd;
+    do {
+        int base = gb_descriptors_base(pool, path);
+        bool acquired = gb_low_fds_acquire();
+        fd = openat(base, path, flags | O_CLOEXEC, FILE_MODE);
+        gb_low_fds_release(acquired);
+    } while (fd < 0 &&
+             (errno == EINTR || ((errno == EMFILE || errno == ENFILE) && evict_locked(pool))));
+    return fd < 0 ? -errno : fd;
+}
+
 static int open_locked(struct gb_descriptors *pool, struct gb_descriptor *descriptor, int flags)
 {
     while (pool->open >= pool->most && evict_locked(pool)) {
     }
-    int fd;
-    do {
-        fd = gb_low_fds_open(descriptor->path, flags | O_CLOEXEC, FILE_MODE);
-    } while (fd < 0 &&
-             (errno == EINTR || ((errno == EMFILE || errno == ENFILE) && evict_locked(pool))));
+    int fd = open_path_locked(pool, descriptor->path, flags);
     if (fd < 0) {
-        return errno == ENFILE ? -EMFILE : -errno;
+        return fd;
     }
     descriptor->fd = fd;
     link_locked(pool, descriptor);
@@ -110,24 +133,19 @@ static int open_locked(struct gb_descriptors *pool, struct gb_descriptor *descri
 
 /* ---- one file ------------------------------------------------------------------------------ */
 
-/* The embedder may change its working directory. */
-static char *absolute(const char *path)
+int gb_descriptors_open_plain(struct gb_descriptors *pool, const char *path, int flags)
 {
-    char whole[PATH_MAX];
-    if (path[0] == '/') {
-        return strdup(path);
-    }
-    size_t len = getcwd(whole, sizeof(whole)) != NULL ? strlen(whole) : sizeof(whole);
-    int n = len < sizeof(whole) ? snprintf(whole + len, sizeof(whole) - len, "/%s", path) : -1;
-    /* Too deep to be named: as it was given. */
-    return strdup(n > 0 && (size_t)n < sizeof(whole) - len ? whole : path);
+    (void)pthread_mutex_lock(&pool->lock);
+    int fd = open_path_locked(pool, path, flags);
+    (void)pthread_mutex_unlock(&pool->lock);
+    return fd;
 }
 
 int gb_descriptors_open(struct gb_descriptors *pool, struct gb_descriptor *descriptor,
                         const char *path, int flags)
 {
     *descriptor =
-        (struct gb_descriptor){.path = absolute(path), .flags = flags & ~(O_CREAT | O_EXCL)};
+        (struct gb_descriptor){.path = strdup(path), .flags = flags & ~(O_CREAT | O_EXCL)};
     atomic_init(&descriptor->users, GB_DESCRIPTOR_CLOSED);
     if (descriptor->path == NULL) {
         return -ENOMEM;

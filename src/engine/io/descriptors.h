@@ -16,7 +16,7 @@
 #include <stdbool.h>
 
 struct gb_descriptor {
-    char *path; /* absolute; NULL: it has none and is never closed on the way */
+    char *path; /* NULL: it has none and is never closed on the way */
     int flags;  /* of open(2), to open it again */
     int fd;     /* changes only under the pool's lock, while `users` is GB_DESCRIPTOR_CLOSED */
     _Atomic int users;
@@ -32,6 +32,7 @@ struct gb_descriptors {
     struct gb_descriptor *hand; /* into the ring; NULL: it is empty */
     unsigned open;              /* in the ring */
     unsigned most;
+    _Atomic int base; /* see gb_descriptors_base; AT_FDCWD until it is needed */
 };
 
 /* How many a pool keeps open, by the limit as it is now. */
@@ -41,6 +42,14 @@ void gb_descriptors_init(struct gb_descriptors *pool);
 /* All must have been closed. */
 void gb_descriptors_fini(struct gb_descriptors *pool);
 
+/* The directory to give to openat(2) and its kin with `path`. The embedder may change its working
+ * directory, so the first relative path pins it. */
+int gb_descriptors_base(struct gb_descriptors *pool, const char *path);
+
+/* Opens a path for a moment, outside the pool, which gives way if descriptors are short. Returns
+ * the descriptor, which is the caller's to close, or a negative errno. */
+int gb_descriptors_open_plain(struct gb_descriptors *pool, const char *path, int flags);
+
 /* Opens a path, with flags of open(2), for a descriptor not in use yet, and leaves it acquired.
  * Returns the descriptor or a negative errno. */
 int gb_descriptors_open(struct gb_descriptors *pool, struct gb_descriptor *descriptor,
@@ -49,8 +58,8 @@ int gb_descriptors_open(struct gb_descriptors *pool, struct gb_descriptor *descr
 void gb_descriptors_adopt(struct gb_descriptor *descriptor, int fd);
 void gb_descriptors_close(struct gb_descriptors *pool, struct gb_descriptor *descriptor);
 
-/* Keeps the file open until the release. Returns its descriptor, or a negative errno: -EMFILE when
- * none can be had, what open(2) says of the path otherwise. */
+/* Keeps the file open until the release. Returns its descriptor, or a negative errno: what
+ * open(2) says of the path. */
 int gb_descriptors_acquire(struct gb_descriptors *pool, struct gb_descriptor *descriptor);
 void gb_descriptors_release(struct gb_descriptor *descriptor);
 

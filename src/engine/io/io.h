@@ -3,7 +3,11 @@
  *
  * Everything the engine does to a disk goes through a struct gb_io, of which there are three: uring
  * (io_uring), sync (pread and pwrite in the calling thread), and the simulated disk of the tests.
- * Negative errno throughout. Paths are absolute or relative to the working directory.
+ * Negative errno throughout. Paths are absolute, or relative to the directory that was the working
+ * directory when the first relative one was used.
+ *
+ * Files and directories that are made get the owner of the first file that was locked, so that a
+ * store stays its owner's whoever writes to it.
  *
  * Lengths, offsets and buffers of a file opened with GB_OPEN_DIRECT keep to its alignment.
  *
@@ -35,6 +39,12 @@ enum gb_open_flags {
 struct gb_alignment {
     uint32_t memory; /* of buffers */
     uint32_t offset; /* of offsets and lengths */
+};
+
+/* What a file keeps through renames and reboots, and a copy of it does not have. */
+struct gb_fingerprint {
+    uint64_t inode;
+    uint64_t born_ns; /* since 1970; 0: the file system does not tell */
 };
 
 /* A finished operation: `result` is the byte count for reads and writes (all of them, short only
@@ -71,6 +81,8 @@ struct gb_io_ops {
     int (*file_open)(struct gb_io *io, const char *path, unsigned flags, struct gb_file **out);
     void (*file_close)(struct gb_file *file);
     int (*file_size)(struct gb_file *file, uint64_t *bytes);
+    /* NULL in a backend whose files cannot be copied. */
+    int (*file_fingerprint)(struct gb_file *file, struct gb_fingerprint *out);
     /* What the kernel says (statx), or 4096 where it says nothing. */
     int (*file_alignment)(struct gb_file *file, struct gb_alignment *out);
     /* Reserves real blocks for [0, bytes) and grows the file to it. Never writes zeros: a file
@@ -116,6 +128,7 @@ struct gb_io_ops {
 /* Every backend's struct begins with this. */
 struct gb_io {
     const struct gb_io_ops *ops;
+    uint64_t seed; /* for hash tables: random, but 0 on a simulated disk, whose runs must replay */
 };
 
 /* Every backend's file and queue begin with these. */
@@ -135,7 +148,8 @@ int gb_io_sync_create(struct gb_io **out);
 
 /* io_uring for reads, writes and syncs; names and blocking calls as in sync. Fails with a reason in
  * `why` (one line, `why_len` bytes) unless a real write and read through a ring in `probe_dir`
- * gave the right bytes; the probe file has no name left afterwards. */
+ * gave the right bytes; the probe file has no name left afterwards. It lies in memory if
+ * `probe_dir` is NULL, full or not writable. */
 int gb_io_uring_create(struct gb_io **out, const char *probe_dir, char *why, size_t why_len);
 
 /* From here on a queue for which the kernel grants no ring (RLIMIT_MEMLOCK, descriptors, a filter

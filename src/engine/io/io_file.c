@@ -10,16 +10,19 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/mman.h>
+#include <sys/random.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/clock.h"
 #include "base/low_fds.h"
+#include "engine/io/forks.h"
 
-#define FILE_MODE 0640 /* of probes */
-#define DIR_MODE  0750
+#define DIR_MODE 0750
 
 /* What direct I/O may need where the kernel does not say (before Linux 6.1, and file systems that
  * do not fill it in): no logical block in use is larger. */
@@ -30,6 +33,7 @@ struct real_file {
     struct gb_descriptor descriptor;
     struct gb_alignment alignment; /* 1 and 1 without GB_OPEN_DIRECT; fixed at open */
     bool locked;                   /* the descriptor is among those of the locks */
+    struct gb_withheld withheld;   /* while it is */
 };
 
 static struct real_file *real(struct gb_file *file)
@@ -42,9 +46,24 @@ static const struct real_file *real_const(const struct gb_file *file)
     return (const struct real_file *)file;
 }
 
+static struct gb_real_io *real_io(struct gb_io *io)
+{
+    return (struct gb_real_io *)io;
+}
+
 static struct gb_descriptors *pool_of(const struct gb_file *file)
 {
-    return &((struct gb_real_io *)file->io)->descriptors;
+    return &real_io(file->io)->descriptors;
+}
+
+static int base_of(struct gb_io *io, const char *path)
+{
+    return gb_descriptors_base(&real_io(io)->descriptors, path);
+}
+
+static int open_plain(struct gb_io *io, const char *path, int flags)
+{
+    return gb_descriptors_open_plain(&real_io(io)->descriptors, path, flags);
 }
 
 void gb_io_file_init(struct gb_real_io *io)
@@ -52,6 +71,11 @@ void gb_io_file_init(struct gb_real_io *io)
     gb_descriptors_init(&io->descriptors);
     (void)pthread_mutex_init(&io->locks.lock, NULL);
     io->locks.count = 0;
+    io->locks.owner = (struct gb_owner){.known = false};
+    if (getrandom(&io->base.seed, sizeof(io->base.seed), 0) != (ssize_t)sizeof(io->base.seed)) {
+        io->base.seed = (uint64_t)gb_now_ns() ^ (uintptr_t)io;
+    }
+    gb_forks_watch();
 }
 
 void gb_io_file_fini(struct gb_real_io *io)
@@ -88,13 +112,62 @@ static struct gb_alignment ask_direct_alignment(int fd)
     return answer;
 }
 
-static int open_retrying(const char *path, int flags)
+static struct gb_owner owner_of(struct gb_io *io)
 {
-    int fd;
-    do {
-        fd = gb_low_fds_open(path, flags | O_CLOEXEC, FILE_MODE);
-    } while (fd < 0 && errno == EINTR);
-    return fd < 0 ? -errno : fd;
+    struct gb_locks *locks = &real_io(io)->locks;
+    (void)pthread_mutex_lock(&locks->lock);
+    struct gb_owner owner = locks->owner;
+    (void)pthread_mutex_unlock(&locks->lock);
+    return owner;
+}
+
+/* A store that root makes belongs to whoever has the directory. */
+static void give_to_directory(struct gb_io *io, int fd, const char *path)
+{
+    char dir[PATH_MAX];
+    const char *slash = strrchr(path, '/');
+    (void)snprintf(dir, sizeof(dir), "%.*s.", slash == NULL ? 0 : (int)(slash - path + 1), path);
+    struct stat status;
+    if (geteuid() == 0 && fstatat(base_of(io, dir), dir, &status, 0) == 0 && status.st_uid != 0) {
+        (void)!fchown(fd, status.st_uid, status.st_gid);
+    }
+}
+
+/* Only what has just been made is given away, and by its descriptor: a name in another user's
+ * directory may lead anywhere. Who may not change the user can still set the group. */
+static void give_to_owner(int fd, const struct gb_owner *owner, mode_t mode)
+{
+    struct stat status;
+    if (fstat(fd, &status) != 0) {
+        return;
+    }
+    if ((status.st_mode & ACCESSPERMS) != mode) {
+        (void)fchmod(fd, mode | (status.st_mode & S_ISGID));
+    }
+    if ((status.st_uid != owner->user || status.st_gid != owner->group) &&
+        fchown(fd, owner->user, owner->group) != 0) {
+        (void)!fchown(fd, (uid_t)-1, owner->group);
+    }
+}
+
+/* O_EXCL tells whether the file is new. */
+static int open_descriptor(struct real_file *file, const char *path, int flags)
+{
+    struct gb_descriptors *pool = pool_of(&file->base);
+    if ((flags & O_CREAT) == 0) {
+        return gb_descriptors_open(pool, &file->descriptor, path, flags);
+    }
+    int fd = gb_descriptors_open(pool, &file->descriptor, path, flags | O_EXCL);
+    if (fd == -EEXIST && (flags & O_EXCL) == 0) {
+        return gb_descriptors_open(pool, &file->descriptor, path, flags & ~O_CREAT);
+    }
+    const struct gb_owner owner = owner_of(file->base.io);
+    if (fd >= 0 && owner.known) {
+        give_to_owner(fd, &owner, owner.mode);
+    } else if (fd >= 0) {
+        give_to_directory(file->base.io, fd, path);
+    }
+    return fd;
 }
 
 int gb_io_file_open(struct gb_io *io, const char *path, unsigned flags, struct gb_file **out)
@@ -116,7 +189,7 @@ int gb_io_file_open(struct gb_io *io, const char *path, unsigned flags, struct g
     file->base.io = io;
     file->locked = false;
     file->alignment = (struct gb_alignment){1, 1};
-    int fd = gb_descriptors_open(pool_of(&file->base), &file->descriptor, path, os_flags);
+    int fd = open_descriptor(file, path, os_flags);
     if (fd < 0) {
         free(file);
         return fd;
@@ -130,7 +203,7 @@ int gb_io_file_open(struct gb_io *io, const char *path, unsigned flags, struct g
 }
 
 /* For file systems without O_TMPFILE. */
-static int open_and_unlink(const char *dir, int os_flags)
+static int open_and_unlink(struct gb_io *io, const char *dir, int os_flags)
 {
     static atomic_uint serial; /* relaxed: only makes names differ within the process */
     char path[PATH_MAX];
@@ -139,20 +212,28 @@ static int open_and_unlink(const char *dir, int os_flags)
     if (len < 0 || (size_t)len >= sizeof(path)) {
         return -ENAMETOOLONG;
     }
-    int fd = open_retrying(path, os_flags | O_CREAT | O_EXCL);
+    int fd = open_plain(io, path, os_flags | O_CREAT | O_EXCL);
     if (fd >= 0 || fd == -EINVAL) { /* O_DIRECT may be refused after the name was made */
-        unlink(path);
+        (void)gb_io_file_unlink(io, path);
     }
     return fd;
+}
+
+static int open_in_memory(void)
+{
+    bool acquired = gb_low_fds_acquire();
+    int fd = memfd_create("goblin-probe", MFD_CLOEXEC);
+    gb_low_fds_release(acquired);
+    return fd < 0 ? -errno : fd;
 }
 
 int gb_io_file_open_nameless(struct gb_io *io, const char *dir, unsigned flags,
                              struct gb_file **out)
 {
     int os_flags = O_RDWR | ((flags & GB_OPEN_DIRECT) != 0 ? O_DIRECT : 0);
-    int fd = open_retrying(dir, os_flags | O_TMPFILE);
-    if (fd == -EOPNOTSUPP || fd == -EISDIR || fd == -EINVAL) {
-        fd = open_and_unlink(dir, os_flags);
+    int fd = dir == NULL ? open_in_memory() : open_plain(io, dir, os_flags | O_TMPFILE);
+    if (dir != NULL && (fd == -EOPNOTSUPP || fd == -EISDIR || fd == -EINVAL)) {
+        fd = open_and_unlink(io, dir, os_flags);
     }
     if (fd < 0) {
         return fd;
@@ -173,7 +254,7 @@ int gb_io_file_open_nameless(struct gb_io *io, const char *dir, unsigned flags,
 
 static struct gb_locks *locks_of(struct gb_file *file)
 {
-    return &((struct gb_real_io *)file->io)->locks;
+    return &real_io(file->io)->locks;
 }
 
 static void forget_lock(struct gb_file *file)
@@ -187,6 +268,9 @@ static void forget_lock(struct gb_file *file)
         }
     }
     (void)pthread_mutex_unlock(&locks->lock);
+    /* A child that has not run the fork handlers shares the lock, and would keep it. */
+    (void)flock(real(file)->descriptor.fd, LOCK_UN);
+    gb_forks_release(&real(file)->withheld);
 }
 
 void gb_io_file_close(struct gb_file *file)
@@ -220,6 +304,25 @@ int gb_io_file_size(struct gb_file *file, uint64_t *bytes)
         return fd;
     }
     int rc = size_of(fd, bytes);
+    gb_io_file_release(file);
+    return rc;
+}
+
+/* Not the device's number, which may change with every boot. */
+int gb_io_file_fingerprint(struct gb_file *file, struct gb_fingerprint *out)
+{
+    int fd = gb_io_file_acquire(file);
+    if (fd < 0) {
+        return fd;
+    }
+    struct stat status;
+    int rc = fstat(fd, &status) != 0 ? -errno : 0;
+    *out = (struct gb_fingerprint){.inode = rc == 0 ? status.st_ino : 0};
+    struct statx more;
+    if (statx(fd, "", AT_EMPTY_PATH, STATX_BTIME, &more) == 0 &&
+        (more.stx_mask & STATX_BTIME) != 0) {
+        out->born_ns = (uint64_t)more.stx_btime.tv_sec * 1000000000 + more.stx_btime.tv_nsec;
+    }
     gb_io_file_release(file);
     return rc;
 }
@@ -336,6 +439,12 @@ static int note_lock(struct gb_file *file, int fd)
     } else if (locks->count < GB_LOCKS_MAX) {
         locks->fds[locks->count++] = fd;
         real(file)->locked = true;
+        gb_forks_withhold(&real(file)->withheld, fd);
+        struct stat status;
+        if (!locks->owner.known && fstat(fd, &status) == 0) {
+            mode_t mode = (status.st_mode & DEFFILEMODE) | S_IRUSR | S_IWUSR;
+            locks->owner = (struct gb_owner){true, status.st_uid, status.st_gid, mode};
+        }
     } else {
         rc = -ENOLCK;
     }
@@ -435,30 +544,40 @@ int64_t gb_io_file_write(struct gb_file *file, const void *buffer, size_t len, u
 
 int gb_io_file_rename(struct gb_io *io, const char *from, const char *to)
 {
-    (void)io;
-    return rename(from, to) != 0 ? -errno : 0;
+    return renameat(base_of(io, from), from, base_of(io, to), to) != 0 ? -errno : 0;
 }
 
 int gb_io_file_unlink(struct gb_io *io, const char *path)
 {
-    (void)io;
-    return unlink(path) != 0 ? -errno : 0;
+    return unlinkat(base_of(io, path), path, 0) != 0 ? -errno : 0;
 }
 
 int gb_io_file_make_dir(struct gb_io *io, const char *path)
 {
-    (void)io;
-    return mkdir(path, DIR_MODE) != 0 ? -errno : 0;
+    if (mkdirat(base_of(io, path), path, DIR_MODE) != 0) {
+        return -errno;
+    }
+    const struct gb_owner owner = owner_of(io);
+    int fd = owner.known ? open_plain(io, path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW) : -1;
+    if (fd >= 0) {
+        /* Who may read the files may search the directory. */
+        give_to_owner(fd, &owner, owner.mode | (owner.mode & (S_IRUSR | S_IRGRP | S_IROTH)) >> 2);
+        close(fd);
+    }
+    return 0;
 }
 
 int gb_io_file_list(struct gb_io *io, const char *dir, gb_list_fn visit, void *arg)
 {
-    (void)io;
-    bool acquired = gb_low_fds_acquire();
-    DIR *stream = opendir(dir);
-    gb_low_fds_release(acquired);
+    int fd = open_plain(io, dir, O_RDONLY | O_DIRECTORY);
+    if (fd < 0) {
+        return fd;
+    }
+    DIR *stream = fdopendir(fd);
     if (stream == NULL) {
-        return -errno;
+        int fault = -errno;
+        close(fd);
+        return fault;
     }
     int rc = 0;
     while (rc == 0) {
@@ -478,8 +597,7 @@ int gb_io_file_list(struct gb_io *io, const char *dir, gb_list_fn visit, void *a
 
 int gb_io_file_sync_dir(struct gb_io *io, const char *dir)
 {
-    (void)io;
-    int fd = open_retrying(dir, O_RDONLY | O_DIRECTORY);
+    int fd = open_plain(io, dir, O_RDONLY | O_DIRECTORY);
     if (fd < 0) {
         return fd;
     }
@@ -494,11 +612,15 @@ int gb_io_file_sync_dir(struct gb_io *io, const char *dir)
 
 int gb_io_file_free_space(struct gb_io *io, const char *dir, uint64_t *bytes)
 {
-    (void)io;
-    struct statvfs status;
-    if (statvfs(dir, &status) != 0) {
-        return -errno;
+    int fd = open_plain(io, dir, O_PATH);
+    if (fd < 0) {
+        return fd;
     }
-    *bytes = (uint64_t)status.f_bavail * status.f_frsize;
-    return 0;
+    struct statvfs status;
+    int rc = fstatvfs(fd, &status) != 0 ? -errno : 0;
+    close(fd);
+    if (rc == 0) {
+        *bytes = (uint64_t)status.f_bavail * status.f_frsize;
+    }
+    return rc;
 }

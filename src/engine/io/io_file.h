@@ -6,6 +6,7 @@
 #define GB_ENGINE_IO_FILE_H
 
 #include <pthread.h>
+#include <sys/types.h>
 #include <time.h>
 
 #include "engine/io/descriptors.h"
@@ -13,11 +14,19 @@
 
 #define GB_LOCKS_MAX 255u /* one for each drive */
 
+struct gb_owner {
+    bool known;
+    uid_t user;
+    gid_t group;
+    mode_t mode;
+};
+
 /* Descriptors that hold a lock. */
 struct gb_locks {
     pthread_mutex_t lock;
     int fds[GB_LOCKS_MAX];
     unsigned count;
+    struct gb_owner owner; /* of the first file that was locked */
 };
 
 /* Both backends' structs begin with this. */
@@ -33,6 +42,7 @@ void gb_io_file_fini(struct gb_real_io *io);
 int gb_io_file_open(struct gb_io *io, const char *path, unsigned flags, struct gb_file **out);
 void gb_io_file_close(struct gb_file *file);
 int gb_io_file_size(struct gb_file *file, uint64_t *bytes);
+int gb_io_file_fingerprint(struct gb_file *file, struct gb_fingerprint *out);
 int gb_io_file_alignment(struct gb_file *file, struct gb_alignment *out);
 int gb_io_file_allocate(struct gb_file *file, uint64_t bytes);
 int gb_io_file_truncate(struct gb_file *file, uint64_t bytes);
@@ -58,14 +68,16 @@ int gb_io_file_free_space(struct gb_io *io, const char *dir, uint64_t *bytes);
 /* The part of a struct gb_io_ops that is the same for both. */
 #define GB_IO_FILE_OPS                                                                             \
     .file_open = gb_io_file_open, .file_close = gb_io_file_close, .file_size = gb_io_file_size,    \
-    .file_alignment = gb_io_file_alignment, .file_allocate = gb_io_file_allocate,                  \
-    .file_truncate = gb_io_file_truncate, .file_sync = gb_io_file_sync,                            \
-    .file_lock = gb_io_file_lock, .file_advise_away = gb_io_file_advise_away,                      \
-    .file_read = gb_io_file_read, .file_write = gb_io_file_write, .rename = gb_io_file_rename,     \
-    .unlink = gb_io_file_unlink, .make_dir = gb_io_file_make_dir, .list = gb_io_file_list,         \
-    .sync_dir = gb_io_file_sync_dir, .free_space = gb_io_file_free_space
+    .file_fingerprint = gb_io_file_fingerprint, .file_alignment = gb_io_file_alignment,            \
+    .file_allocate = gb_io_file_allocate, .file_truncate = gb_io_file_truncate,                    \
+    .file_sync = gb_io_file_sync, .file_lock = gb_io_file_lock,                                    \
+    .file_advise_away = gb_io_file_advise_away, .file_read = gb_io_file_read,                      \
+    .file_write = gb_io_file_write, .rename = gb_io_file_rename, .unlink = gb_io_file_unlink,      \
+    .make_dir = gb_io_file_make_dir, .list = gb_io_file_list, .sync_dir = gb_io_file_sync_dir,     \
+    .free_space = gb_io_file_free_space
 
-/* Opens a file of `dir` that has no name (or has lost it before this returns). Takes only
+/* Opens a file of `dir` that has no name (or has lost it before this returns), or one in memory
+ * if `dir` is NULL. Takes only
  * GB_OPEN_DIRECT of the flags. Owns: *out until gb_io_file_close. */
 int gb_io_file_open_nameless(struct gb_io *io, const char *dir, unsigned flags,
                              struct gb_file **out);

@@ -23,8 +23,10 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/low_fds.h"
+#include "engine/io/forks.h"
 #include "engine/io/io.h"
 #include "engine/io/io_file.h"
+#include "engine/util/faults.h"
 
 /* Entries of a submission ring at most: 8 KiB, and one syscall for as many operations. */
 #define SUBMISSIONS_MAX 128u
@@ -62,7 +64,8 @@ struct slot {
 struct uring_queue {
     struct gb_queue base;
     struct io_uring ring;
-    int event_fd; /* -1 until asked for */
+    struct gb_withheld withheld; /* the ring holds the locks */
+    int event_fd;                /* -1 until asked for */
     unsigned in_flight;
     struct slot *free;
     struct slot *waiting; /* to go into the submission ring, oldest first */
@@ -143,8 +146,11 @@ static int queue_create(struct gb_io *io, unsigned depth, struct gb_queue **out)
     }
     int rc = ring_init(&queue->ring, depth);
     if (rc == 0) {
+        gb_forks_withhold(&queue->withheld, queue->ring.ring_fd);
+        (void)io_uring_ring_dontfork(&queue->ring); /* a mapping keeps a ring alive too */
         rc = hold_locks(io_of(io), &queue->ring);
         if (rc != 0) {
+            gb_forks_release(&queue->withheld);
             io_uring_queue_exit(&queue->ring);
         }
     }
@@ -475,6 +481,7 @@ static void queue_destroy(struct gb_queue *base)
     /* By itself the kernel would let go of the locks some time after the ring. */
     (void)io_uring_unregister_files(&queue->ring);
     (void)atomic_fetch_sub_explicit(&io_of(base->io)->queues, 1, memory_order_release);
+    gb_forks_release(&queue->withheld);
     io_uring_queue_exit(&queue->ring);
     if (queue->event_fd >= 0) {
         close(queue->event_fd);
@@ -584,7 +591,7 @@ static int probe_dir_files(struct gb_io *io, struct gb_queue *queue, const char 
     }
     static const unsigned ways[] = {0, GB_OPEN_DIRECT};
     int rc = 0;
-    for (unsigned i = 0; i < 2 && rc == 0; i++) {
+    for (unsigned i = 0; i < (dir != NULL ? 2u : 1u) && rc == 0; i++) {
         struct gb_file *file;
         *step = "probe file";
         rc = gb_io_file_open_nameless(io, dir, ways[i], &file);
@@ -599,6 +606,14 @@ static int probe_dir_files(struct gb_io *io, struct gb_queue *queue, const char 
     }
     free(buffer);
     return rc;
+}
+
+/* A directory that is full or may not be written says nothing of rings. */
+static int probe(struct gb_io *io, struct gb_queue *queue, const char *dir, const char **step)
+{
+    int rc = probe_dir_files(io, queue, dir, step);
+    bool again = dir != NULL && gb_fault_is_lack(rc) && queue_in_flight(queue) == 0;
+    return again ? probe_dir_files(io, queue, NULL, step) : rc;
 }
 
 int gb_io_uring_create(struct gb_io **out, const char *probe_dir, char *why, size_t why_len)
@@ -624,7 +639,7 @@ int gb_io_uring_create(struct gb_io **out, const char *probe_dir, char *why, siz
         static const int none = -1;
         step = "io_uring_register"; /* locks rest on it */
         rc = io_uring_register_files(&uring_of(queue)->ring, &none, 1);
-        rc = rc == 0 ? probe_dir_files(io, queue, probe_dir, &step) : rc;
+        rc = rc == 0 ? probe(io, queue, probe_dir, &step) : rc;
     }
     queue_destroy(queue);
     if (rc != 0) {

@@ -1,0 +1,61 @@
+/*
+ * The two kinds of errno. Either the device failed, and what lies on it may be lost; or the process
+ * lacks a right or a resource, which says nothing of the data. A lack is reported by its own name,
+ * never drops an object, sets a segment aside or retires a drive, and ends when its cause does.
+ */
+#ifndef GB_ENGINE_FAULTS_H
+#define GB_ENGINE_FAULTS_H
+
+#include <errno.h>
+#include <stdbool.h>
+
+/* A lack of space in the file system. */
+static inline bool gb_fault_is_no_room(int fault)
+{
+    return fault == -ENOSPC || fault == -EDQUOT;
+}
+
+/* A lack that stops an operation before it reaches the file. After any other, a failed sync may
+ * have dropped what it was to write. */
+static inline bool gb_fault_is_no_access(int fault)
+{
+    switch (fault) {
+    case -EACCES:
+    case -EPERM:
+    case -EMFILE:
+    case -ENFILE:
+    case -ENAMETOOLONG:
+    case -ELOOP:
+    case -ETXTBSY:
+    case -ENOKEY:
+    case -EKEYEXPIRED:
+    case -EKEYREVOKED:
+    case -EKEYREJECTED:
+        return true;
+    default:
+        return false;
+    }
+}
+
+/* What is not listed counts against the device: -EIO, -ENXIO, -EUCLEAN, a file that is gone. */
+static inline bool gb_fault_is_lack(int fault)
+{
+    switch (fault) {
+    case -EROFS:
+    case -EFBIG:
+    case -EMLINK:
+    case -ENOMEM:
+    case -ENOBUFS:
+    case -ENOLCK:
+    case -EAGAIN:
+    case -EINTR:
+    case -ECANCELED:
+    case -ENOSYS:
+    case -EOPNOTSUPP:
+        return true;
+    default:
+        return gb_fault_is_no_room(fault) || gb_fault_is_no_access(fault);
+    }
+}
+
+#endif
