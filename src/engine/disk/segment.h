@@ -67,6 +67,9 @@ struct gb_segment {
     bool has_rooms; /* of streams, or may have; under its lane's lock */
     bool outlived;  /* what replaced all of its contents is safe; the cleaner's */
     bool gone;      /* an exact one did, though it is free: they are lost */
+    bool unpaired;  /* its second header could not be written; under its lane's lock */
+    bool headless;  /* nor its first: no opening will find what is in it; the same */
+    bool landed;    /* a block of records has reached it; the same */
     bool refused;   /* it is failing because it could not be written or synced, not for a read */
     bool spare; /* of a lost one: it is empty all the same, its headers wiped or never written */
     uint32_t failed_in; /* its drive's `returns` when it failed */

@@ -386,6 +386,7 @@ static int write_second_header(struct gb_lane *lane)
         return rc;
     }
     if (rc < 0) {
+        lane->segment->unpaired = true;
         gb_store_write_failed(store, lane->segment,
                               gb_segment_header_at(store->segments.segment_bytes, 1), rc);
     }
@@ -436,6 +437,7 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
         lane->segment = NULL;
         return rc;
     }
+    lane->segment->unpaired = lane->segment->headless = lane->segment->landed = false;
     if (nowait) {
         submit_second_header(lane);
     } else {
@@ -625,6 +627,19 @@ uint64_t gb_lane_commit(struct gb_lane *lane, struct gb_append *append, uint64_t
     return serial;
 }
 
+/* A stream writes past the lane's blocks, so nothing would rescue its bytes from a segment that
+ * turns out to have no header: it gets room only once the second header is on the device. */
+static int ready_for_stream(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
+{
+    int rc = gb_lane_ready(lane, need, claim);
+    while (rc >= 0 && lane->header != NULL && lane->header->state == GB_WRITE_IN_FLIGHT &&
+           lane->header->segment == lane->segment) {
+        rc = gb_lane_reap(lane, -1);
+        rc = rc < 0 ? rc : gb_lane_ready(lane, need, claim);
+    }
+    return rc;
+}
+
 int gb_lane_reserve(struct gb_lane *lane, struct goblin_slice key, uint64_t stream, uint64_t want,
                     uint64_t least, struct gb_room *room)
 {
@@ -638,7 +653,7 @@ int gb_lane_reserve(struct gb_lane *lane, struct goblin_slice key, uint64_t stre
     /* The tables of a region and its padding come on top of what room_needed counts. */
     uint64_t overhead = room_needed(&extent) - least;
     (void)gb_lane_rescue(lane);
-    int rc = gb_lane_ready(lane, least + overhead, room->claim);
+    int rc = ready_for_stream(lane, least + overhead, room->claim);
     if (rc < 0) {
         return rc;
     }

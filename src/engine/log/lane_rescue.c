@@ -12,6 +12,7 @@
 #include "engine/core/store.h"
 #include "engine/disk/tape.h"
 #include "engine/log/batches.h"
+#include "engine/log/headers.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/restate.h"
 
@@ -278,13 +279,21 @@ static int salvage_record(struct gb_lane *lane, struct gb_tape *tape, struct sal
     return lay_again(lane, &record, key, salvage->payload);
 }
 
-/* The segment's header again. Should it fail again there is the other one, without which nothing
- * would have been laid in the segment. */
-static void save_header(const struct gb_lane *lane, const struct gb_rescue *rescue)
+/* The segment's first header again, or else its second if that failed too. Without either, blocks
+ * that did reach the segment are safe only once the cleaner has moved their records. */
+static void save_header(struct gb_lane *lane, struct gb_rescue *rescue)
 {
-    const struct gb_io_ops *ops = rescue->segment->file->io->ops;
-    gb_store_count_write(lane->store, GB_BLOCK, 0);
-    (void)ops->file_write(rescue->segment->file, rescue->data, GB_BLOCK, 0);
+    struct gb_segment *segment = rescue->segment;
+    if (gb_headers_write(lane->store, segment, 0) == 0) {
+        return;
+    }
+    while (lane->header != NULL && lane->header->state == GB_WRITE_IN_FLIGHT &&
+           gb_lane_reap(lane, -1) >= 0) {
+    }
+    if (segment->unpaired && gb_headers_write(lane->store, segment, 1) < 0) {
+        segment->headless = true;
+        rescue->lost |= segment->landed;
+    }
 }
 
 /* What cannot be had is lost, and the rest goes on; what has no room waits for some. */

@@ -66,9 +66,13 @@ int gb_lane_reap(struct gb_lane *lane, int timeout_ms)
         if (events[i].result < 0) {
             gb_tally_add(&lane->tally, GB_COUNT_write_errors, 1);
             gb_store_write_failed(lane->store, segment, block->offset, events[i].result);
-            if (block != lane->header) { /* the other header says the same */
-                gb_lane_detach(lane, block);
-            }
+        }
+        if (block == lane->header) {
+            segment->unpaired = events[i].result < 0; /* the other header says the same */
+        } else if (events[i].result < 0 || segment->headless) {
+            gb_lane_detach(lane, block);
+        } else {
+            segment->landed = true;
         }
         block->state = GB_WRITE_FREE;
         note_dirty(lane, segment);
