@@ -41,7 +41,8 @@
  *   Errors:  GOBLIN_EKEY, GOBLIN_EMETA, GOBLIN_ETOOBIG, -EINVAL for arguments; -EIO when every
  *            drive has failed; -ENOSPC in store mode; -EDQUOT when the write budget of a cache
  *            is spent; -EROFS when read-only.
- *   Units:   bytes; expiry in milliseconds since 1970-01-01 UTC, 0 means never.
+ *   Units:   bytes; expiry in milliseconds since 1970-01-01 UTC, 0 means never. Any expiry is
+ *            accepted: a past one hides the object, and one after the year 2527 is clamped.
  */
 #ifndef GOBLIN_GOBLIN_H
 #define GOBLIN_GOBLIN_H

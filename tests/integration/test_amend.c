@@ -189,7 +189,6 @@ static void amend__says_what_is_wrong_with_its_arguments(void **state)
         {.marks_set = 0x80},
         {.marks_clear = 0x80},
         {.condition = GOBLIN_IF_ABSENT},
-        {.what = GOBLIN_AMEND_EXPIRES, .expires_ms = -1},
         {.durability = (enum goblin_durability)9},
     };
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {

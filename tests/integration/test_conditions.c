@@ -114,10 +114,8 @@ static void put__says_what_is_wrong_with_its_arguments(void **state)
 {
     struct gb_fixture *fixture = *state;
     gb_fixture_open(fixture);
-    const struct goblin_put_options past = {.expires_ms = -1};
     const struct goblin_put_options odd = {.condition = (enum goblin_condition)4};
     const struct goblin_put_options absent = {.condition = GOBLIN_IF_ABSENT};
-    assert_int_equal(goblin_put(fixture->store, KEY, VALUE, &past, NULL), -EINVAL);
     assert_int_equal(goblin_put(fixture->store, KEY, VALUE, &odd, NULL), -EINVAL);
     assert_int_equal(goblin_delete(fixture->store, KEY, &absent), -EINVAL);
     const struct goblin_slice huge = {KEY.data, 80 * GB_MIB}; /* never looked at */

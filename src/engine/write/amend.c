@@ -46,7 +46,7 @@ static void apply(struct goblin *store, struct gb_item *item, struct change *cha
     gb_item_tell(item, record);
     const struct gb_record was = *record;
     if ((amendment->what & GOBLIN_AMEND_EXPIRES) != 0) {
-        record->expires_ms = amendment->expires_ms;
+        record->expires_ms = gb_put_expiry(amendment->expires_ms);
     }
     if ((amendment->what & GOBLIN_AMEND_FLAGS) != 0) {
         record->flags = amendment->flags;

@@ -195,7 +195,7 @@ static void fill_record(struct member *member)
             .flags = options->flags,
             .version = options->version,
             .size = payload_len(member),
-            .expires_ms = options->expires_ms,
+            .expires_ms = gb_put_expiry(options->expires_ms),
         };
     }
 }

@@ -40,8 +40,7 @@ int gb_check_put(const struct goblin *store, struct goblin_slice key, uint64_t v
     if (options->meta.len > GOBLIN_META_MAX) {
         return GOBLIN_EMETA;
     }
-    if (options->expires_ms < 0 || (uint64_t)options->expires_ms > GB_SIZE_MASK ||
-        options->marks > GOBLIN_MARKS || (unsigned)options->condition > GOBLIN_IF_VERSION ||
+    if (options->marks > GOBLIN_MARKS || (unsigned)options->condition > GOBLIN_IF_VERSION ||
         (unsigned)options->durability > GOBLIN_DURABILITY_SYNCED ||
         (options->nowait &&
          gb_put_durability(store, options->durability) > GOBLIN_DURABILITY_NONE)) {
@@ -300,7 +299,7 @@ int gb_native_put(struct goblin *store, struct goblin_slice key, struct goblin_s
                            .flags = options->flags,
                            .version = options->version,
                            .size = size,
-                           .expires_ms = options->expires_ms},
+                           .expires_ms = gb_put_expiry(options->expires_ms)},
                 .key = key.data,
                 .parts = {options->meta.data, value.data},
                 .part_len = {options->meta.len, value.len},

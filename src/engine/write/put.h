@@ -44,6 +44,13 @@ int gb_check_condition(const struct goblin_put_options *options, const struct gb
 /* Counts what was to be done without waiting and cannot be; -EAGAIN. */
 int gb_would_wait(struct goblin *store);
 
+/* A caller's expiry as a record holds it: before 1970 is as past as any, and the year 2527 is the
+ * latest. */
+static inline int64_t gb_put_expiry(int64_t expires_ms)
+{
+    return expires_ms < 0 ? 1 : (int64_t)gb_min((uint64_t)expires_ms, GB_SIZE_MASK);
+}
+
 /* The options of a put, checked. */
 int gb_check_put(const struct goblin *store, struct goblin_slice key, uint64_t value_len,
                  const struct goblin_put_options *options);
