@@ -17,7 +17,10 @@ extern "C" {
 
 /* Every statistic in the order of struct goblin_stats, as COUNTER(name, help) or GAUGE(name, help).
  * A new one of either kind goes at the end of this list: the two below are closed. */
-#define GOBLIN_STATS(COUNTER, GAUGE) GOBLIN_FIRST_COUNTERS(COUNTER) GOBLIN_FIRST_GAUGES(GAUGE)
+#define GOBLIN_STATS(COUNTER, GAUGE)                                                               \
+    GOBLIN_FIRST_COUNTERS(COUNTER)                                                                 \
+    GOBLIN_FIRST_GAUGES(GAUGE)                                                                     \
+    COUNTER(values_reverted, "damaged records discarded at open, uncovering an older value")
 
 /* Those of one kind, as X(name, help). */
 #define GOBLIN_COUNTERS(X) GOBLIN_STATS(X, GOBLIN_STATS_SKIP)

@@ -87,6 +87,8 @@ static void store__keeps_its_promises_through_crashes_that_broke_them(void **sta
         8900005641,
         /* An expiry was on a drive that failed when a cache forgot what it expired. */
         3736888587,
+        /* A stream went on in a segment of which both headers had been refused. */
+        5512005560,
         /* Others filled the file system, and a lane had no segment for its deletes. */
         200715,
         201253,

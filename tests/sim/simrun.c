@@ -53,13 +53,20 @@ void simrun_trace(const struct simrun *run, const char *format, ...)
 
 /* The store complains only of what the disk did to it; so it may of a segment whose list of records
  * a power cut has torn. */
+/* The oracle judges what is served instead. */
+static bool is_torn_record(const struct simrun *run, const char *line)
+{
+    return run->result->crashes > 0 && strstr(line, "record is discarded") != NULL;
+}
+
 static void listen(void *arg, enum goblin_log_level level, const char *line)
 {
     struct simrun *run = arg;
     simrun_trace(run, "log %d: %s", (int)level, line);
     if (level != GOBLIN_LOG_INFO && !simrun_dark(run) && !simrun_hurt(run) && !run->killed &&
         strstr(line, "missing from its summary") == NULL && !simdrives_explain(line) &&
-        !simfaults_explain(run, line) && !simheaders_explain(run, line)) {
+        !simfaults_explain(run, line) && !simheaders_explain(run, line) &&
+        !is_torn_record(run, line)) {
         (void)simrun_fail(run, "the store says: %s", line);
     }
 }

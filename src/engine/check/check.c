@@ -68,6 +68,13 @@ static const struct {
     [GB_TROUBLE_RECORD] = {GOBLIN_PART_RECORD, false, "the record's header is corrupt",
                            "the segment's summary is used; without it the record would be lost",
                            "rewrites it from the summary"},
+    [GB_TROUBLE_DISCARDED] = {GOBLIN_PART_RECORD, false, "the record is damaged and was discarded",
+                              "its change is lost: the key has its older value, if it had one",
+                              "erases the record and accepts the older value"},
+    [GB_TROUBLE_TORN] = {GOBLIN_PART_RECORD, true,
+                         "the record is incomplete, which a crash can cause, and was discarded",
+                         "its change is lost: the key has its older value",
+                         "erases the record and accepts the older value"},
     [GB_TROUBLE_OBJECT] = {GOBLIN_PART_OBJECT, false, NULL, "the object is lost",
                            "removes it, so that no older value of its key reappears"},
 };

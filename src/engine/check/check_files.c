@@ -7,6 +7,7 @@
 #include "engine/check/check_internal.h"
 #include "engine/disk/tape.h"
 #include "engine/log/headers.h"
+#include "engine/recovery/discards.h"
 #include "engine/recovery/recover.h"
 
 static const struct goblin_slice no_key;
@@ -181,6 +182,40 @@ struct census {
     bool sealed;
 };
 
+static void found_record(const struct census *census, enum gb_trouble trouble,
+                         const struct gb_entry *entry)
+{
+    struct gb_check *check = census->check;
+    struct gb_case about = {
+        .trouble = trouble,
+        .slot = census->segment->slot,
+        .generation = census->segment->generation,
+        .offset = entry->place,
+        .record = entry->record,
+    };
+    if (gb_segment_path(&check->store->segments, about.slot, about.path, sizeof(about.path)) < 0) {
+        about.path[0] = '\0';
+    }
+    gb_check_found(check, &about, (struct goblin_slice){entry->key, entry->record.key_len});
+}
+
+static int judge_discard(void *arg, const struct gb_discard *discard)
+{
+    const struct census *census = arg;
+    if (gb_discards_matters(census->check->store, discard)) {
+        found_record(census, discard->torn ? GB_TROUBLE_TORN : GB_TROUBLE_DISCARDED,
+                     &discard->entry);
+    }
+    return census->check->fault;
+}
+
+/* The record of a stream verifies though its extents may not: then the index has an older one. */
+static int judge_scanned(void *arg, const struct gb_entry *entry)
+{
+    bool stream = entry->record.type == GB_RECORD_PUT && entry->record.extent_count > 0;
+    return stream ? judge_discard(arg, &(struct gb_discard){*entry, true, true}) : 0;
+}
+
 /* A record of the summary against its own header. */
 static int compare_record(void *arg, const struct gb_entry *entry)
 {
@@ -198,18 +233,7 @@ static int compare_record(void *arg, const struct gb_entry *entry)
     if (rc == 0 && record.sequence == entry->record.sequence && record.type == entry->record.type) {
         return 0;
     }
-    struct gb_check *check = census->check;
-    struct gb_case about = {
-        .trouble = GB_TROUBLE_RECORD,
-        .slot = census->segment->slot,
-        .generation = census->segment->generation,
-        .offset = entry->place,
-        .record = entry->record,
-    };
-    if (gb_segment_path(&check->store->segments, about.slot, about.path, sizeof(about.path)) < 0) {
-        about.path[0] = '\0';
-    }
-    gb_check_found(check, &about, (struct goblin_slice){entry->key, entry->record.key_len});
+    found_record(census, GB_TROUBLE_RECORD, entry);
     return 0;
 }
 
@@ -238,17 +262,16 @@ static void check_sealed(struct gb_check *check, struct census *census)
     enum footer footer = rc < 0 ? FOOTER_BAD : judge_footer(block, segment);
     check->result->segments++;
     check->result->unsealed += footer == FOOTER_NONE;
-    if (footer != FOOTER_GOOD) {
-        if (footer == FOOTER_BAD) {
-            found_in(check, segment, GB_TROUBLE_FOOTER, at);
-        }
-        return;
+    if (footer == FOOTER_BAD) {
+        found_in(check, segment, GB_TROUBLE_FOOTER, at);
     }
     uint64_t used = 0;
-    rc = gb_tape_records(&census->tape, compare_record, census, &used, &census->sealed);
+    census->tape.discarded = footer == FOOTER_GOOD ? NULL : judge_discard;
+    rc = gb_tape_records(&census->tape, footer == FOOTER_GOOD ? compare_record : judge_scanned,
+                         census, &used, &census->sealed);
     if (rc == -ENOMEM) {
         check->fault = rc;
-    } else if (!census->sealed) {
+    } else if (footer == FOOTER_GOOD && !census->sealed) {
         found_in(check, segment, GB_TROUBLE_SUMMARY, at);
     }
 }

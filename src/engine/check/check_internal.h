@@ -27,6 +27,8 @@ enum gb_trouble {
     GB_TROUBLE_FOOTER,
     GB_TROUBLE_SUMMARY,
     GB_TROUBLE_RECORD,
+    GB_TROUBLE_DISCARDED, /* a damaged record, and an older value shows */
+    GB_TROUBLE_TORN,      /* the same, where a crash can explain it */
     GB_TROUBLE_OBJECT,
 };
 

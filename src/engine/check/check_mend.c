@@ -101,6 +101,9 @@ static int mend_segment(struct goblin *store, const struct gb_case *about)
         return wipe(segment, store->segments.segment_bytes - GB_SEGMENT_FOOTER);
     case GB_TROUBLE_RECORD:
         return rewrite_record(segment, about);
+    case GB_TROUBLE_DISCARDED:
+    case GB_TROUBLE_TORN:
+        return patch(segment, about->offset, (const unsigned char[8]){0}, 8); /* its magic */
     case GB_TROUBLE_DRIVE_GONE:
     case GB_TROUBLE_DRIVE_OUTSIDE:
     case GB_TROUBLE_STRANGER:
@@ -151,6 +154,8 @@ static bool has_remedy(const struct gb_check *check, const struct gb_case *about
     case GB_TROUBLE_FOOTER:
     case GB_TROUBLE_SUMMARY:
     case GB_TROUBLE_RECORD:
+    case GB_TROUBLE_DISCARDED:
+    case GB_TROUBLE_TORN:
     case GB_TROUBLE_OBJECT:
     default:
         return true;

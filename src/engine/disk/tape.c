@@ -302,10 +302,63 @@ static int find_magic(struct gb_tape *tape, uint64_t *offset)
     }
 }
 
+static bool is_in_one_block(uint64_t offset, uint64_t end)
+{
+    return offset / GB_BLOCK == (end - 1) / GB_BLOCK;
+}
+
+/* Of a record whose header verifies and whose payload does not. A killed process loses whole write
+ * blocks: a record's end with its sums, or several units of its middle. */
+static bool may_be_torn(struct gb_tape *tape, uint64_t offset, const struct gb_layout *layout)
+{
+    unsigned bad = 0;
+    for (uint64_t at = 0; at < layout->payload_len && bad < 2; at += GB_UNIT) {
+        const struct gb_part unit = {layout->payload_offset, layout->payload_len, at,
+                                     gb_min(at + GB_UNIT, layout->payload_len)};
+        bad += gb_tape_part(tape, &unit, NULL) < 0;
+    }
+    if (layout->payload_len > GB_UNIT || is_in_one_block(offset, layout->end)) {
+        return bad > 1;
+    }
+    struct gb_entry next;
+    struct gb_layout next_layout;
+    unsigned char key[4096];
+    return !is_in_one_block(layout->end - 1, layout->end + 1) ||
+           scan_at(tape, layout->end, &next, &next_layout, key) != 1;
+}
+
+/* Where a record may begin and none verifies. What earlier generations left has older sequences. */
+static int tell_bad_header(struct gb_tape *tape, uint64_t offset, void *arg)
+{
+    const unsigned char *bytes = NULL;
+    uint64_t end = end_of_records(tape);
+    uint32_t len = (uint32_t)gb_min(GB_RECORD_HEADER + 4096, end - gb_min(end, offset));
+    struct gb_discard discard = {.entry = {.place = offset}};
+    struct gb_record *record = &discard.entry.record;
+    if (len < GB_RECORD_HEADER || gb_tape_at(tape, offset, len, &bytes) < 0 ||
+        gb_record_decode(record, tape->segment->salt, offset, bytes, len) >= 0 ||
+        !gb_record_guess(record, bytes) || record->sequence <= tape->segment->generation) {
+        return 0;
+    }
+    record->key_len = (uint16_t)gb_min(record->key_len, len - GB_RECORD_HEADER);
+    discard.entry.key = bytes + GB_RECORD_HEADER;
+    discard.torn = !is_in_one_block(offset, offset + GB_RECORD_HEADER + record->key_len);
+    return tape->discarded(arg, &discard);
+}
+
+/* Behind the last record that counts, the next begins at once or, after a flush, in a new block. */
+static int tell_gap(struct gb_tape *tape, uint64_t offset, void *arg)
+{
+    int rc = tell_bad_header(tape, offset, arg);
+    uint64_t block = gb_align_up(offset, GB_BLOCK);
+    return rc != 0 || block == offset ? rc : tell_bad_header(tape, block, arg);
+}
+
 static int by_scan(struct gb_tape *tape, gb_tape_fn visit, void *arg, uint64_t *used_bytes)
 {
     unsigned char key[4096];
     uint64_t offset = GB_SEGMENT_HEADER;
+    uint64_t expected = offset; /* of the next record */
     *used_bytes = GB_SEGMENT_HEADER;
     while (offset + GB_RECORD_HEADER <= end_of_records(tape)) {
         struct gb_entry entry;
@@ -314,7 +367,8 @@ static int by_scan(struct gb_tape *tape, gb_tape_fn visit, void *arg, uint64_t *
         if (rc < 0) {
             return rc;
         }
-        bool whole = rc == 1;
+        bool found = rc == 1;
+        bool whole = found;
         if (whole && entry.record.type != GB_RECORD_EXTENT && layout.payload_len > 0) {
             rc = gb_tape_payload(tape, layout.payload_offset, layout.payload_len, NULL);
             if (rc < 0 && rc != GOBLIN_ECORRUPT && rc != -ENODATA) {
@@ -323,7 +377,15 @@ static int by_scan(struct gb_tape *tape, gb_tape_fn visit, void *arg, uint64_t *
             whole = rc == 0;
         }
         if (!whole) {
-            rc = find_magic(tape, &offset);
+            rc = 0;
+            if (tape->discarded != NULL && found) {
+                const struct gb_discard discard = {entry, true, may_be_torn(tape, offset, &layout)};
+                rc = tape->discarded(arg, &discard);
+                expected = layout.end;
+            } else if (tape->discarded != NULL && offset == expected) {
+                rc = tell_gap(tape, offset, arg);
+            }
+            rc = rc < 0 ? rc : find_magic(tape, &offset);
             if (rc < 0) {
                 return rc;
             }
@@ -333,7 +395,7 @@ static int by_scan(struct gb_tape *tape, gb_tape_fn visit, void *arg, uint64_t *
         if (rc != 0) {
             return rc;
         }
-        offset = layout.end;
+        offset = expected = layout.end;
         *used_bytes = offset;
     }
     return 0;

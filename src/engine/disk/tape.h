@@ -11,6 +11,13 @@
 #include "engine/format/format.h"
 #include "engine/io/readahead.h"
 
+/* A record that a scan passes over because it does not verify. */
+struct gb_discard {
+    struct gb_entry entry; /* `place` is its offset; only as good as its header */
+    bool verified;         /* the header and key are: the payload is what is wrong */
+    bool torn;             /* an interrupted write can explain it */
+};
+
 struct gb_tape {
     const struct gb_segment *segment;
     uint64_t segment_bytes;
@@ -23,6 +30,8 @@ struct gb_tape {
     /* Shown the entries of a summary several at a time, before they are visited; NULL: nobody is.
      * Returns a bit for each that needs no visit any more. */
     uint32_t (*preview)(void *arg, const struct gb_entry *entries, size_t count);
+    /* Told of what a scan discards, with the visitor's `arg`; NULL: nobody is. A fault stops. */
+    int (*discarded)(void *arg, const struct gb_discard *discard);
 };
 
 #define GB_TAPE_PREVIEW 32u /* entries at once, at most */

@@ -183,6 +183,10 @@ bool gb_record_has_magic(const unsigned char *bytes);
 /* What a header says of the key behind it; to be believed once all of it is decoded. */
 uint16_t gb_record_peek_key_len(const unsigned char *header);
 
+/* The type, key length, sequence and version of a header that does not verify, for a report.
+ * False: it has no magic. */
+bool gb_record_guess(struct gb_record *record, const unsigned char *header);
+
 /* Bytes of payload that lie in the record itself. */
 uint64_t gb_record_inline_len(const struct gb_record *record);
 

@@ -155,6 +155,17 @@ uint16_t gb_record_peek_key_len(const unsigned char *header)
     return gb_load_le16(header + RECORD_KEY_LEN);
 }
 
+bool gb_record_guess(struct gb_record *record, const unsigned char *header)
+{
+    *record = (struct gb_record){
+        .type = header[RECORD_TYPE],
+        .key_len = (uint16_t)gb_min(gb_record_peek_key_len(header), KEY_MAX),
+        .sequence = gb_load_le64(header + RECORD_SEQUENCE),
+        .version = gb_load_le64(header + RECORD_VERSION),
+    };
+    return gb_record_has_magic(header);
+}
+
 void gb_record_encode(const struct gb_record *record, const void *key, uint64_t salt,
                       uint64_t offset, unsigned char *out)
 {

@@ -10,6 +10,7 @@
 #include "engine/disk/config.h"
 #include "engine/log/batches.h"
 #include "engine/log/headers.h"
+#include "engine/recovery/discards.h"
 
 /* ---- objects ------------------------------------------------------------------------------- */
 
@@ -108,6 +109,7 @@ struct replay {
     struct goblin *store;
     struct gb_tape *tape;
     struct gb_segment *segment;
+    struct gb_discards **discards;
     uint64_t max_sequence;
     bool sealed; /* its records are known to be whole, with all they name */
 };
@@ -165,6 +167,12 @@ static int judge_member(struct replay *replay, const struct gb_entry *entry)
     return rc;
 }
 
+static int note_discard(void *arg, const struct gb_discard *discard)
+{
+    struct replay *replay = arg;
+    return gb_discards_add(replay->discards, replay->segment, discard);
+}
+
 static int replay_put(struct replay *replay, const struct gb_entry *entry)
 {
     struct gb_layout layout;
@@ -191,7 +199,8 @@ static int replay_put(struct replay *replay, const struct gb_entry *entry)
     }
     rc = rc > 0 ? 0 : rc;
     free(list);
-    return rc == GOBLIN_ECORRUPT ? 0 : rc;
+    return rc == GOBLIN_ECORRUPT ? note_discard(replay, &(struct gb_discard){*entry, true, true})
+                                 : rc;
 }
 
 static void replay_meta(struct goblin *store, const struct gb_entry *entry)
@@ -278,14 +287,17 @@ static int make_safe(struct goblin *store, struct gb_segment *segment)
     return store->options.read_only ? 0 : gb_segment_sync(&store->segments, segment);
 }
 
-static int replay_segment(struct goblin *store, struct gb_segment *segment)
+static int replay_segment(struct goblin *store, struct gb_segment *segment,
+                          struct gb_discards **discards)
 {
     struct gb_tape tape;
     int rc = gb_tape_open(&tape, &store->segments, segment);
     if (rc < 0) {
         return rc;
     }
-    struct replay replay = {.store = store, .tape = &tape, .segment = segment};
+    struct replay replay = {
+        .store = store, .tape = &tape, .segment = segment, .discards = discards};
+    tape.discarded = note_discard;
     atomic_store(&segment->laid_bytes, 0);
     segment->packing = (struct gb_packing){.overhead_bytes = 0};
     uint64_t used = 0;
@@ -334,7 +346,8 @@ static bool counts(struct goblin *store, const struct gb_segment *segment, uint6
 
 /* Everything of a lane from its first uncovered segment on, oldest first: a covered one that is
  * newer may hold the delete of what an older, uncovered one brings back. */
-static int replay_uncovered(struct goblin *store, const bool *covered, uint64_t floor, bool exact)
+static int replay_uncovered(struct goblin *store, const bool *covered, uint64_t floor, bool exact,
+                            struct gb_discards **discards)
 {
     uint64_t first[GB_LANES_MAX];
     for (unsigned i = 0; i < GB_LANES_MAX; i++) {
@@ -361,7 +374,7 @@ static int replay_uncovered(struct goblin *store, const bool *covered, uint64_t 
     int rc = 0;
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
         if (order[i]->generation >= first[order[i]->lane]) {
-            rc = replay_segment(store, order[i]);
+            rc = replay_segment(store, order[i], discards);
         }
     }
     free(order);
@@ -421,11 +434,14 @@ static int recover_all(struct goblin *store, bool *covered, struct goblin_error 
         rc = judge_floor(store, &floor, error);
     }
     rc = rc < 0 ? rc : gb_headers_judge(store, exact, error);
-    rc = rc < 0 ? rc : replay_uncovered(store, covered, floor, exact);
+    struct gb_discards *discards = NULL;
+    rc = rc < 0 ? rc : replay_uncovered(store, covered, floor, exact, &discards);
     rc = rc < 0 ? rc : gb_batches_judge(store, exact);
     if (rc == 0) {
         gb_absent_settle(store, exact);
+        gb_discards_report(store, discards);
     }
+    gb_discards_free(discards);
     return rc;
 }
 

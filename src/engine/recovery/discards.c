@@ -1,0 +1,79 @@
+/* Noting, judging and reporting discarded records. */
+#include "engine/recovery/discards.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#define LINES_MAX 10u /* in the log, for one opening */
+
+struct gb_discards {
+    struct gb_discards *next;
+    uint32_t slot;
+    struct gb_discard discard;
+    unsigned char key[];
+};
+
+int gb_discards_add(struct gb_discards **list, const struct gb_segment *segment,
+                    const struct gb_discard *discard)
+{
+    size_t key_len = discard->entry.record.key_len;
+    struct gb_discards *added = malloc(sizeof(*added) + key_len);
+    if (added == NULL) {
+        return -ENOMEM;
+    }
+    added->next = *list;
+    added->slot = segment->slot;
+    added->discard = *discard;
+    memcpy(added->key, discard->entry.key, key_len);
+    added->discard.entry.key = added->key;
+    *list = added;
+    return 0;
+}
+
+bool gb_discards_matters(struct goblin *store, const struct gb_discard *discard)
+{
+    const struct gb_record *record = &discard->entry.record;
+    if (record->type == GB_RECORD_SUMMARY || record->type == GB_RECORD_EXTENT) {
+        return false;
+    }
+    struct gb_locked locked;
+    gb_index_lock(store->index, gb_index_hash(discard->entry.key, record->key_len), &locked);
+    const struct gb_item *item = gb_index_find_locked(&locked, discard->entry.key, record->key_len);
+    /* A copy that the cleaner made has the version of its original. */
+    bool matters = item == NULL ? !discard->verified && !discard->torn
+                                : atomic_load(&item->sequence) < record->sequence &&
+                                      (record->type != GB_RECORD_PUT ||
+                                       atomic_load(&item->version) != record->version);
+    gb_index_unlock(&locked);
+    return matters;
+}
+
+void gb_discards_report(struct goblin *store, const struct gb_discards *list)
+{
+    uint64_t count = 0;
+    for (; list != NULL; list = list->next) {
+        const struct gb_discard *discard = &list->discard;
+        if (gb_discards_matters(store, discard) && count++ < LINES_MAX) {
+            gb_store_log(store, GOBLIN_LOG_WARN,
+                         "segment %u, offset %llu: a %s record is discarded, so an older value of "
+                         "its key %s served; goblin check lists such keys",
+                         list->slot, (unsigned long long)discard->entry.place,
+                         discard->torn ? "torn or damaged" : "damaged",
+                         discard->verified ? "is" : "may be");
+        }
+    }
+    if (count > LINES_MAX) {
+        gb_store_log(store, GOBLIN_LOG_WARN, "%llu times in all, a record is discarded",
+                     (unsigned long long)count);
+    }
+    gb_tally_add_shared(&store->tally, GB_COUNT_values_reverted, count);
+}
+
+void gb_discards_free(struct gb_discards *list)
+{
+    while (list != NULL) {
+        struct gb_discards *next = list->next;
+        free(list);
+        list = next;
+    }
+}
