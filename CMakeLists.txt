@@ -40,10 +40,11 @@ pkg_check_modules(PROTOBUF_C REQUIRED IMPORTED_TARGET libprotobuf-c)
 goblin_room(base)
 goblin_room(proto base)
 goblin_room(engine base PkgConfig::URING PkgConfig::URCU PkgConfig::XXHASH Threads::Threads)
+goblin_room(backup goblin_engine)
 include(cmake/protobuf.cmake)
 goblin_room(client base goblin_rpc PkgConfig::NGHTTP2 PkgConfig::GNUTLS Threads::Threads)
 
-goblin_room(server goblin_proto goblin_engine PkgConfig::UV PkgConfig::SYSTEMD PkgConfig::MHD
+goblin_room(server goblin_proto goblin_backup PkgConfig::UV PkgConfig::SYSTEMD PkgConfig::MHD
     PkgConfig::GNUTLS PkgConfig::CURL goblin_rpc PkgConfig::NGHTTP2)
 goblin_embed(server http/status.html gb_http_page)
 

@@ -1,6 +1,7 @@
 # libgoblin as a shared and a static library made of the objects that the programs and tests link,
 # and everything else that is installed beside the programs.
-set(libgoblin_objects $<TARGET_OBJECTS:goblin_engine> $<TARGET_OBJECTS:goblin_base>)
+set(libgoblin_objects $<TARGET_OBJECTS:goblin_engine> $<TARGET_OBJECTS:goblin_base>
+    $<TARGET_OBJECTS:goblin_backup>)
 set(libgoblin_map ${CMAKE_SOURCE_DIR}/cmake/libgoblin.map)
 
 add_library(libgoblin_shared SHARED ${libgoblin_objects})

@@ -62,7 +62,7 @@ static int set_host(struct gb_client *client, struct goblin_error *error)
                    place);
     char number[8];
     const char *port = colon + 1;
-    const struct servent *service = getservbyname(port, "tcp");
+    const struct servent *service = port[0] > '9' ? getservbyname(port, "tcp") : NULL;
     if (service != NULL) {
         (void)snprintf(number, sizeof(number), "%u", ntohs((uint16_t)service->s_port));
         port = number;

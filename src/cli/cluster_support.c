@@ -41,15 +41,6 @@ int gb_cluster_recover(const char *dir, const struct gb_kv_member *member, uint6
     return gb_cluster_init(NULL, cluster_id, error);
 }
 
-int gb_cluster_backup(const struct gb_cluster_backup_source *source, FILE *file, uint64_t *keys,
-                      struct goblin_error *error)
-{
-    (void)source;
-    (void)file;
-    *keys = 0;
-    return gb_cluster_support_check(error);
-}
-
 int gb_cluster_attach(struct gb_cluster **out, const struct gb_cluster_options *options,
                       struct gb_server_options *server, struct goblin_error *error)
 {

@@ -113,27 +113,17 @@ static int print_object(void *arg, struct goblin_slice key, const struct goblin_
     return count_one(listing);
 }
 
-/* Of a server's list, which tells no more that could be shown. */
-static int print_key(void *arg, struct goblin_slice key)
-{
-    struct listing *listing = arg;
-    char text[GB_TEXT_KEY];
-    (void)puts(gb_text_format_key(text, key, listing->settings->hex));
-    return count_one(listing);
-}
-
 static enum gb_exit list_server(const struct gb_verb_call *call, struct listing *listing)
 {
     const struct ls_settings *settings = listing->settings;
-    const char *local = settings->details        ? "long"
-                        : settings->json         ? "json"
-                        : settings->reverse      ? "reverse"
+    const char *local = settings->reverse        ? "reverse"
                         : settings->unsorted     ? "unsorted"
                         : settings->from != NULL ? "from"
                         : settings->to != NULL   ? "to"
                                                  : NULL;
     return local != NULL ? gb_remote_refuse("ls", local)
-                         : gb_remote_ls(call->remote, listing->range.prefix, print_key, listing);
+                         : gb_remote_ls(call->remote, listing->range.prefix,
+                                        settings->details || settings->json, print_object, listing);
 }
 
 static int compare(struct goblin_slice a, struct goblin_slice b)

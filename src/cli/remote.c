@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/explain.h"
 #include "cli/sink.h"
 #include "cli/stream.h"
 
@@ -63,6 +64,20 @@ static enum gb_exit say_fault(const struct goblin_error *error, int fault)
     return gb_say(fault == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "%s", error->text);
 }
 
+static int init_exchange(struct exchange *exchange, const struct gb_client_server *remote,
+                         struct goblin_slice key, struct goblin_error *error)
+{
+    if (key.len > GOBLIN_KEY_MAX) {
+        (void)gb_explain_fail(error, GOBLIN_EKEY, "%s", goblin_strerror(GOBLIN_EKEY));
+        return GOBLIN_EKEY;
+    }
+    exchange->key = key;
+    exchange->target[0] = '/';
+    /* So that it is none of the server's own paths. */
+    (void)write_escaped(exchange->target + 1, key, 1);
+    return gb_client_init(&exchange->client, remote, error);
+}
+
 /* NULL when a fault has been said, with its code. */
 static struct exchange *open_exchange(const struct gb_client_server *remote,
                                       struct goblin_slice key, enum gb_exit *code)
@@ -73,11 +88,7 @@ static struct exchange *open_exchange(const struct gb_client_server *remote,
         *code = gb_say(GB_EXIT_FAULT, "%s", goblin_strerror(-ENOMEM));
         return NULL;
     }
-    exchange->key = key;
-    exchange->target[0] = '/';
-    /* So that it is none of the server's own paths. */
-    (void)write_escaped(exchange->target + 1, key, 1);
-    int result = gb_client_init(&exchange->client, remote, &error);
+    int result = init_exchange(exchange, remote, key, &error);
     if (result < 0) {
         free(exchange);
         *code = say_fault(&error, result);
@@ -243,15 +254,11 @@ static int read_upload(void *arg, void *buffer, size_t len, size_t *got)
     return upload->fault;
 }
 
-enum gb_exit gb_remote_put(const struct gb_client_server *remote, struct goblin_slice key,
-                           const struct gb_remote_put *put)
+/* The status, or an explained error: -ECANCELED if the file could not be read. */
+static int send_file(struct exchange *exchange, const struct gb_remote_put *put,
+                     struct goblin_error *error)
 {
     char fields[FIELDS_BYTES];
-    enum gb_exit code = GB_EXIT_OK;
-    struct exchange *exchange = open_exchange(remote, key, &code);
-    if (exchange == NULL) {
-        return code;
-    }
     const uint64_t size = gb_stream_size(put->fd);
     struct upload upload = {
         .fd = put->fd,
@@ -260,19 +267,112 @@ enum gb_exit gb_remote_put(const struct gb_client_server *remote, struct goblin_
     write_put_fields(fields, put);
     const struct gb_client_request request = {
         .method = "PUT",
+        .target = exchange->target,
         .headers = fields,
         .read = read_upload,
         .size_bytes = upload.left_bytes,
         .arg = &upload,
     };
-    int result = ask(exchange, request, &code);
-    if (upload.fault != 0) {
-        code = gb_say(GB_EXIT_FAULT, "%s: %s", put->path, goblin_strerror(upload.fault));
-    } else if (result >= 0 && result != 201 && result != 204) {
+    int result = gb_client_perform(&exchange->client, &request, error);
+    return upload.fault == 0 ? result
+                             : gb_explain_fail(error, -ECANCELED, "%s: %s", put->path,
+                                               goblin_strerror(upload.fault));
+}
+
+enum gb_exit gb_remote_put(const struct gb_client_server *remote, struct goblin_slice key,
+                           const struct gb_remote_put *put)
+{
+    struct goblin_error error;
+    enum gb_exit code = GB_EXIT_OK;
+    struct exchange *exchange = open_exchange(remote, key, &code);
+    if (exchange == NULL) {
+        return code;
+    }
+    int result = send_file(exchange, put, &error);
+    if (result < 0) {
+        code = say_fault(&error, result);
+    } else if (result != 201 && result != 204) {
         code = say_status(exchange, result);
     }
     close_exchange(exchange);
     return code;
+}
+
+int gb_remote_store(const struct gb_client_server *remote, struct goblin_slice key,
+                    const struct gb_remote_put *put, struct goblin_error *error)
+{
+    struct exchange exchange;
+    int result = init_exchange(&exchange, remote, key, error);
+    if (result < 0) {
+        return result;
+    }
+    result = send_file(&exchange, put, error);
+    gb_client_fini(&exchange.client);
+    switch (result) {
+    case 201:
+    case 204:
+        return GOBLIN_OK;
+    case 412:
+        return GOBLIN_EXISTS;
+    case 401:
+    case 403:
+    case 405:
+        return gb_explain_fail(error, -EACCES, "the server returned %d: %s", result,
+                               result == 405 ? "it is read-only"
+                                             : "pass an authorized token with --token-file");
+    case 503:
+    case 507:
+        return gb_explain_fail(error, -ENOSPC, "the server returned %d: %s", result,
+                               result == 503 ? "it is busy" : "it has no room");
+    case -ECONNREFUSED:
+    case -ENOENT:
+    case -EAGAIN:
+    case -EKEYREJECTED:
+    case GOBLIN_EOPTION:
+        return -ENOTCONN;
+    default:
+        return result < 0 ? result : gb_explain_fail(error, -EIO, "the server returned %d", result);
+    }
+}
+
+int gb_remote_find(const struct gb_client_server *remote, struct goblin_slice key)
+{
+    struct exchange exchange;
+    int result = init_exchange(&exchange, remote, key, NULL);
+    if (result < 0) {
+        return result;
+    }
+    const struct gb_client_request request = {.method = "HEAD",
+                                              .target = exchange.target,
+                                              .headers = "Cache-Control: only-if-cached\r\n"};
+    result = gb_client_perform(&exchange.client, &request, NULL);
+    gb_client_fini(&exchange.client);
+    return result == 200 ? GOBLIN_OK : result == 404 || result == 504 ? GOBLIN_MISS : -EIO;
+}
+
+/* ---- stats --------------------------------------------------------------------------------- */
+
+enum gb_exit gb_remote_stats(const struct gb_client_server *remote, struct goblin_stats *stats)
+{
+    struct goblin_error error;
+    char *text;
+    if (gb_client_fetch(&text, remote, "/metrics", PAGE_MOST, &error) < 0) {
+        return say_fault(&error, GOBLIN_OK);
+    }
+    size_t count;
+    const struct goblin_stats_field *fields = goblin_stats_fields(&count);
+    bool is_goblin = strstr(text, "\ngoblin_objects ") != NULL;
+    for (size_t i = 0; i < count; i++) {
+        char name[128];
+        int len = snprintf(name, sizeof(name), "\ngoblin_%s%s ", fields[i].name,
+                           fields[i].counter ? "_total" : "");
+        const char *at = strstr(text, name);
+        uint64_t value = at != NULL ? strtoull(at + len, NULL, 10) : 0;
+        memcpy((char *)stats + fields[i].offset, &value, sizeof(value));
+    }
+    free(text);
+    return is_goblin ? GB_EXIT_OK
+                     : gb_say(GB_EXIT_FAULT, "%s: not a Goblin server", remote->address);
 }
 
 /* ---- rm, stat ------------------------------------------------------------------------------ */
@@ -355,11 +455,32 @@ static int read_escaped(const char *text, unsigned char out[GOBLIN_KEY_MAX])
 struct list {
     const struct gb_client_server *remote;
     struct goblin_slice prefix;
-    int (*on_key)(void *arg, struct goblin_slice key);
+    bool details;
+    goblin_iterate_fn visit;
     void *arg;
     unsigned char after[GOBLIN_KEY_MAX]; /* the key that the next page begins behind */
     size_t after_len;                    /* 0: the first page */
 };
+
+/* A member of the entry in which `at` lies, behind its key; 0 if it has none. */
+static uint64_t read_member(const char *at, const char *name)
+{
+    const char *found = memmem(at, strcspn(at, "}"), name, strlen(name));
+    return found != NULL ? strtoull(found + strlen(name), NULL, 10) : 0;
+}
+
+static struct goblin_info read_info(const char *at)
+{
+    return (struct goblin_info){
+        .size = read_member(at, "\"size\":"),
+        .version = read_member(at, "\"version\":"),
+        .expires_ms = (int64_t)read_member(at, "\"expires_ms\":"),
+        .resident = read_member(at, "\"resident\":"),
+        .flags = (uint32_t)read_member(at, "\"flags\":"),
+        .meta_len = (uint16_t)read_member(at, "\"metadata\":"),
+        .marks = (uint8_t)read_member(at, "\"marks\":"),
+    };
+}
 
 /* The keys of a page. In JSON a quote within a text is escaped, so that "path":" is nothing else.
  * Returns 1 if another page follows, 0 at the end or when enough was taken, or -EPROTO. */
@@ -375,7 +496,8 @@ static int take_page(struct list *list, const char *page)
         if (len <= 0) {
             return -EPROTO;
         }
-        if (list->on_key(list->arg, (struct goblin_slice){key, (size_t)len}) != 0) {
+        const struct goblin_info info = read_info(at);
+        if (list->visit(list->arg, (struct goblin_slice){key, (size_t)len}, &info) != 0) {
             return 0;
         }
     }
@@ -396,7 +518,8 @@ static enum gb_exit ask_page(struct list *list, int *more)
     struct goblin_error error;
     char target[2 * TARGET_BYTES + 32];
     char *page;
-    char *end = write_escaped(stpcpy(target, "/?prefix="), list->prefix, 0);
+    char *end = write_escaped(stpcpy(target, list->details ? "/?details&prefix=" : "/?prefix="),
+                              list->prefix, 0);
     if (list->after_len > 0) {
         end = stpcpy(end, "&after=");
         (void)write_escaped(end, (struct goblin_slice){list->after, list->after_len}, 0);
@@ -413,9 +536,10 @@ static enum gb_exit ask_page(struct list *list, int *more)
 }
 
 enum gb_exit gb_remote_ls(const struct gb_client_server *remote, struct goblin_slice prefix,
-                          int (*on_key)(void *arg, struct goblin_slice key), void *arg)
+                          bool details, goblin_iterate_fn visit, void *arg)
 {
-    struct list list = {.remote = remote, .prefix = prefix, .on_key = on_key, .arg = arg};
+    struct list list = {
+        .remote = remote, .prefix = prefix, .details = details, .visit = visit, .arg = arg};
     enum gb_exit code = GB_EXIT_OK;
     int more = 1;
     while (code == GB_EXIT_OK && more > 0) {

@@ -11,6 +11,7 @@
 #include <stdint.h>
 
 #include <goblin/goblin.h>
+#include <goblin/stats.h>
 
 #include "base/options.h"
 #include "cli/client.h"
@@ -39,13 +40,26 @@ struct gb_remote_put {
 enum gb_exit gb_remote_put(const struct gb_client_server *remote, struct goblin_slice key,
                            const struct gb_remote_put *put);
 
+/* As gb_remote_put, but says nothing. Returns GOBLIN_OK, GOBLIN_EXISTS or an explained error:
+ * -EACCES if the server refuses all writes, -ENOTCONN if it cannot be reached.
+ * Threads: any, while another client exists. */
+int gb_remote_store(const struct gb_client_server *remote, struct goblin_slice key,
+                    const struct gb_remote_put *put, struct goblin_error *error);
+
+/* GOBLIN_OK, GOBLIN_MISS or an error; says nothing. */
+int gb_remote_find(const struct gb_client_server *remote, struct goblin_slice key);
+
+/* What the server's metrics tell of its store. */
+enum gb_exit gb_remote_stats(const struct gb_client_server *remote, struct goblin_stats *stats);
+
 enum gb_exit gb_remote_rm(const struct gb_client_server *remote, struct goblin_slice key);
 
 /* Prints what the server tells of the object. */
 enum gb_exit gb_remote_stat(const struct gb_client_server *remote, struct goblin_slice key);
 
-/* Hands over the keys that begin with `prefix` in their order, until `on_key` answers nonzero. */
+/* Hands over the keys that begin with `prefix` in their order, until `visit` answers nonzero.
+ * Without `details` their info has only size and expiry. */
 enum gb_exit gb_remote_ls(const struct gb_client_server *remote, struct goblin_slice prefix,
-                          int (*on_key)(void *arg, struct goblin_slice key), void *arg);
+                          bool details, goblin_iterate_fn visit, void *arg);
 
 #endif

@@ -1,9 +1,9 @@
 /*
- * Where a value goes: standard output, or a file that appears whole or not at all.
+ * Where a value goes: standard output, or a file, treated as cp treats it.
  *
- * A file is written under a temporary name beside its final one and renamed at the end, so that a
- * miss or a fault leaves an older file as it was. Devices and pipes are written in place. Nothing
- * is opened before gb_sink_open.
+ * Links are followed, and an existing file keeps its mode, owner and other names. Where that allows
+ * it, the file is written under a temporary name and renamed at the end, so that a fault leaves an
+ * older file as it was; otherwise it is written in place. Nothing is opened before gb_sink_open.
  */
 #ifndef GB_CLI_SINK_H
 #define GB_CLI_SINK_H
@@ -13,6 +13,8 @@
 
 struct gb_sink {
     const char *path; /* NULL: standard output */
+    bool precious;    /* set after init: it is synced, and a new file is for its owner alone */
+    char *target;     /* where the links lead */
     char *temporary;  /* NULL: written in place */
     int fd;           /* -1: not open */
 };
@@ -27,6 +29,9 @@ int gb_sink_write(struct gb_sink *sink, const void *data, size_t len);
 
 /* With `keep` gives the file its name, else removes it. Harmless when nothing was opened. */
 int gb_sink_close(struct gb_sink *sink, bool keep);
+
+/* Whether `path` is "-" or another name of standard output. */
+bool gb_sink_is_standard(const char *path);
 
 /* For messages. */
 const char *gb_sink_name(const struct gb_sink *sink);

@@ -162,14 +162,18 @@ static void print_stats_text(const struct goblin_stats *stats)
 static enum gb_exit run_stats(const struct gb_verb_call *call)
 {
     const struct stats_settings *settings = call->settings;
-    struct gb_session session;
-    enum gb_exit code = gb_session_open(&session, call->operands[0], call->store,
-                                        &(struct goblin_options){.read_only = true});
+    struct gb_session session = {.store = NULL};
+    struct goblin_stats stats;
+    enum gb_exit code = call->remote->address != NULL
+                            ? gb_remote_stats(call->remote, &stats)
+                            : gb_session_open(&session, call->operands[0], call->store,
+                                              &(struct goblin_options){.read_only = true});
     if (code != GB_EXIT_OK) {
         return code;
     }
-    struct goblin_stats stats;
-    goblin_stats(session.store, &stats);
+    if (session.store != NULL) {
+        goblin_stats(session.store, &stats);
+    }
     if (settings->json) {
         print_stats_json(&stats);
     } else {
@@ -187,6 +191,7 @@ const struct gb_verb gb_verbs_stats = {
     .operands_least = 1,
     .operands_most = 1,
     .opens_store = true,
+    .asks_server = true,
     .run = run_stats,
 };
 

@@ -1,88 +1,61 @@
-/* Backup files: writing the pages that a node serves, and reading them back. */
+/* Reading a backup into a node's data store. */
 #include "cluster/backup_file.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <string.h>
 
+#include "backup/restore.h"
 #include "base/explain.h"
 
-static int explain(struct goblin_error *error, int rc, const char *name, uint64_t pages)
-{
-    if (rc == GOBLIN_ENOTSTORE && pages == 0) {
-        return gb_explain_fail(error, rc, "%s: not a cluster backup", name);
-    }
-    if (rc == GOBLIN_EFORMAT && pages == 0) {
-        return gb_explain_fail(error, rc, "%s: the backup is of a later release", name);
-    }
-    if (rc == GOBLIN_ECORRUPT || rc == GOBLIN_ENOTSTORE || rc == GOBLIN_EFORMAT) {
-        return gb_explain_fail(error, GOBLIN_ECORRUPT, "%s: the backup is damaged in page %llu",
-                               name, (unsigned long long)pages);
-    }
-    return gb_explain_fail(error, rc, "%s: %s", name,
-                           rc == -ENODATA ? "the backup is incomplete" : goblin_strerror(rc));
-}
+struct reading {
+    struct gb_intake intake;
+    struct gb_data *data;
+};
 
-/* ---- reading ------------------------------------------------------------------------------- */
-
-static int read_more(FILE *file, struct gb_outbuf *buffer, size_t len)
+static int apply(void *arg, const struct gb_effect *effect, struct goblin_error *error)
 {
-    unsigned char *to = gb_codec_extend(buffer, len);
-    if (to == NULL) {
-        return -ENOMEM;
+    struct reading *reading = arg;
+    if (effect->info.size > GB_KV_LONG_MAX) {
+        return gb_explain_fail(error, GOBLIN_ETOOBIG,
+                               "an object has %" PRIu64 " bytes; a cluster's limit is 64 MiB",
+                               effect->info.size);
     }
-    return fread(to, 1, len, file) == len ? 0 : ferror(file) ? -errno : -ENODATA;
-}
-
-static int read_page(FILE *file, struct gb_outbuf *buffer, struct gb_backup_page *page)
-{
-    size_t len = 0;
-    buffer->len = 0;
-    int rc = read_more(file, buffer, GB_BACKUP_PREFIX);
-    rc = rc == -ENODATA && page->id == 0 ? GOBLIN_ENOTSTORE : rc;
-    rc = rc < 0 ? rc : gb_backup_measure(buffer->data, &len);
-    rc = rc < 0 ? rc : read_more(file, buffer, len - GB_BACKUP_PREFIX);
-    return rc < 0 ? rc : gb_backup_decode_next(page, gb_codec_slice(buffer));
+    if (reading->intake.page.of_store &&
+        (gb_restore_is_internal(effect->key) || effect->info.version >= UINT64_C(1) << 62)) {
+        return gb_explain_fail(error, -EINVAL,
+                               "an object has a key or version that a cluster reserves");
+    }
+    int rc = reading->data != NULL ? gb_data_apply_one(reading->data, effect) : 0;
+    return rc < 0 ? gb_explain_fail(error, rc, "%s", goblin_strerror(rc)) : 0;
 }
 
 int gb_backup_file_read(FILE *file, const char *name, struct gb_data *data, struct gb_state *state,
                         struct goblin_error *error)
 {
-    struct gb_outbuf buffer = {.data = NULL};
-    struct gb_backup_page page = {.id = 0};
-    uint64_t pages = 0;
+    struct reading reading = {.intake = {.on_effect = apply, .arg = &reading}, .data = data};
+    unsigned char buffer[16384];
     int rc = 0;
-    while (rc >= 0 && (pages == 0 || page.next != 0)) {
-        rc = read_page(file, &buffer, &page);
-        struct gb_inbuf effects = gb_codec_reader(page.effects);
-        rc = rc < 0 || data == NULL ? rc : gb_data_apply(data, &effects);
-        pages += rc >= 0;
+    while (rc == 0 && !feof(file)) {
+        size_t got = fread(buffer, 1, sizeof(buffer), file);
+        rc = ferror(file)
+                 ? gb_explain_fail(error, -errno, "%s", strerror(errno))
+                 : gb_intake_feed(&reading.intake, (struct goblin_slice){buffer, got}, error);
     }
-    gb_codec_free(&buffer);
-    *state = page.state;
-    rc = rc >= 0 && fgetc(file) != EOF ? GOBLIN_ECORRUPT : rc;
-    return rc < 0 ? explain(error, rc, name, pages) : 0;
-}
-
-/* ---- writing ------------------------------------------------------------------------------- */
-
-int gb_cluster_backup(const struct gb_cluster_backup_source *source, FILE *file, uint64_t *keys,
-                      struct goblin_error *error)
-{
-    struct gb_backup_page page = {.id = 0};
-    for (uint64_t pages = 0; pages == 0 || page.next != 0; pages++) {
-        struct goblin_slice bytes = {NULL, 0};
-        int rc = source->fetch(source->arg, page.next, &bytes, error);
-        if (rc < 0) {
-            return rc;
-        }
-        rc = gb_backup_decode_next(&page, bytes);
-        if (rc < 0) {
-            return explain(error, rc, "the node's answer", pages);
-        }
-        if (fwrite(bytes.data, 1, bytes.len, file) != bytes.len) {
-            return gb_explain_fail(error, -errno, "writing the backup: %s", strerror(errno));
-        }
+    rc = rc < 0 ? rc : gb_intake_finish(&reading.intake, NULL, error);
+    *state = reading.intake.page.state;
+    if (rc == GOBLIN_ENOTSTORE) {
+        gb_explain_set(error, "not a cluster backup, nor a store's");
+    } else if (rc == 0 && data != NULL && reading.intake.page.of_store) {
+        state->totals = data->totals; /* the backup may have a key twice */
+    } else if (rc == 0 && data != NULL &&
+               memcmp(&data->totals, &state->totals, sizeof(state->totals)) != 0) {
+        rc = gb_explain_fail(error, GOBLIN_ECORRUPT,
+                             "the objects do not match the backup's checksum");
     }
-    *keys = page.state.totals.keys;
-    return GOBLIN_OK;
+    if (rc < 0) {
+        gb_explain_wrap(error, "%s", name);
+    }
+    gb_intake_fini(&reading.intake);
+    return rc;
 }

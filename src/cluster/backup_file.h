@@ -1,12 +1,14 @@
-/* Backup files. gb_cluster_backup of cluster.h writes them. */
+/* Reading the backup of a cluster or of a single store into a node's data store. */
 #ifndef GB_CLUSTER_BACKUP_FILE_H
 #define GB_CLUSTER_BACKUP_FILE_H
 
-#include "cluster/backup.h"
-#include "cluster/cluster.h"
+#include <stdio.h>
+
+#include "backup/backup.h"
 #include "cluster/data.h"
 
-/* Checks the file, and applies it to `data` unless that is NULL. 0 or an explained error. */
+/* Checks the file, and applies it to `data` unless that is NULL; the totals of `state` are then
+ * those of the store. 0 or an explained error. */
 int gb_backup_file_read(FILE *file, const char *name, struct gb_data *data, struct gb_state *state,
                         struct goblin_error *error);
 

@@ -5,8 +5,8 @@
  */
 #include <errno.h>
 
+#include "backup/backup.h"
 #include "base/rng.h"
-#include "cluster/backup.h"
 #include "cluster/node_internal.h"
 
 #define LOG_BATCHES    32u /* of batch_bytes: a page takes no entry or object beyond them */

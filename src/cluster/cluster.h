@@ -40,16 +40,6 @@ int gb_cluster_init(const struct gb_cluster_init_options *options, uint64_t *clu
 int gb_cluster_recover(const char *dir, const struct gb_kv_member *member, uint64_t *cluster_id,
                        struct goblin_error *error);
 
-struct gb_cluster_backup_source {
-    /* Asks the node for a page; `token` 0 is the first. *page lives until the next call. */
-    int (*fetch)(void *arg, uint64_t token, struct goblin_slice *page, struct goblin_error *error);
-    void *arg;
-};
-
-/* Checks and writes all pages of a backup. */
-int gb_cluster_backup(const struct gb_cluster_backup_source *source, FILE *file, uint64_t *keys,
-                      struct goblin_error *error);
-
 struct gb_cluster_options {
     const char *dir;
     const char *peer_listen; /* HOST:PORT; NULL: this member's peer address */

@@ -1,75 +1,12 @@
-/*
- * The data store as a node uses it: effects in, objects out, and the totals of what it holds.
- *
- * Threads: the node's. Blocks: on the device.
- */
+/* Entries of the log, applied to the data store. */
 #ifndef GB_CLUSTER_DATA_H
 #define GB_CLUSTER_DATA_H
 
-#include <goblin/reader.h>
-#include <goblin/writer.h>
-
+#include "backup/data.h"
 #include "cluster/effect.h"
 
-/* A value of which some PARTs or PIECEs have been applied. */
-struct gb_data_run {
-    struct goblin_writer *writer; /* NULL: none */
-    uint64_t len;
-    uint64_t size;
-};
-
-struct gb_data {
-    struct goblin *store;
-    struct goblin_reader *reader;
-    struct gb_totals totals;
-    struct gb_outbuf buffer;
-    struct gb_data_run parts;
-    struct gb_data_run pieces;
-    /* Told of a put, a last part or a delete before it is made; `removed` is the deleted version.
-     * May be NULL. */
-    void (*on_change)(void *arg, const struct gb_effect *effect, uint64_t removed);
-    void *arg;
-};
-
-/* Walks the whole store for its totals. Borrows the store. Fini also after a failure. */
-int gb_data_init(struct gb_data *data, struct goblin *store);
-void gb_data_fini(struct gb_data *data);
-
-/* Applies all effects of the input. 0 or an error. */
-int gb_data_apply(struct gb_data *data, struct gb_inbuf *effects);
 /* Applies an entry, and moves `at` on to it. */
 int gb_data_apply_entry(struct gb_data *data, enum gb_entry_type type, uint64_t term,
                         struct goblin_slice payload, struct gb_floor *at);
-int gb_data_clear(struct gb_data *data);
-void gb_data_abort(struct gb_data_run *run);
-/* Walks the whole store for its totals again. */
-int gb_data_recount(struct gb_data *data);
-
-/* An object as a PUT; it lives until the next read. GOBLIN_OK, GOBLIN_MISS or an error. */
-int gb_data_read(struct gb_data *data, struct goblin_slice key, bool with_value,
-                 struct gb_effect *object);
-/* The same with any reader and buffer. */
-int gb_data_read_into(struct goblin_reader *reader, struct gb_outbuf *buffer,
-                      struct goblin_slice key, bool with_value, struct gb_effect *object);
-
-/* As gb_data_read, but of a value longer than `most` bytes it gives the PIECE from `offset` on.
- * A value that does not reach beyond `offset` is read from its start. */
-int gb_data_read_piece(struct gb_data *data, struct goblin_slice key, uint64_t offset, size_t most,
-                       struct gb_effect *piece);
-
-/* A walk that meets every object that stays in the store meanwhile. Zero it; free `keys`. */
-struct gb_walk {
-    uint64_t cursor;
-    struct gb_outbuf keys; /* found and not read, from keys_at on */
-    size_t keys_at;
-    uint64_t offset;  /* in the value of that key, */
-    uint64_t version; /* and its version while the offset is not 0 */
-    bool has_last_keys;
-    bool ended;
-};
-
-/* Adds about `bytes` more to `out`, or what is left of the walk: PUTs, and PIECEs of values that
- * are longer than that. */
-int gb_data_walk(struct gb_data *data, struct gb_walk *walk, struct gb_outbuf *out, size_t bytes);
 
 #endif

@@ -9,7 +9,7 @@
 
 #include <gnutls/gnutls.h>
 
-#include "cluster/codec.h"
+#include "backup/codec.h"
 
 /* A certificate with its key, and the authority that peers' certificates must come from. */
 struct gb_link_identity;

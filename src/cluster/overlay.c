@@ -7,8 +7,8 @@
 
 #include <xxhash.h>
 
+#include "backup/codec.h"
 #include "base/bits.h"
-#include "cluster/codec.h"
 
 struct gb_overlay_record {
     uint64_t older; /* in its chain */

@@ -11,6 +11,7 @@
 #include "base/bits.h"
 #include "base/explain.h"
 #include "cluster/backup_file.h"
+#include "cluster/cluster.h"
 #include "cluster/journal.h"
 #include "cluster/layout.h"
 
@@ -90,23 +91,20 @@ static int adopt_backup(struct gb_journal_head *head, const char *path, struct g
     return rc < 0 ? rc : draw_cluster_id(&head->cluster_id);
 }
 
-static int fill(struct goblin *store, const char *path, const struct gb_totals *expected,
+static int fill(struct goblin *store, const char *path, struct gb_totals *totals,
                 struct goblin_error *error)
 {
     struct gb_data data;
-    struct gb_state state;
+    struct gb_state state = {.version = 0};
     int rc = gb_data_init(&data, store);
     rc = rc < 0 ? gb_explain_fail(error, rc, "%s", goblin_strerror(rc))
                 : read_backup(path, &data, &state, error);
-    if (rc == 0 && memcmp(&data.totals, expected, sizeof(*expected)) != 0) {
-        rc = gb_explain_fail(error, GOBLIN_ECORRUPT,
-                             "%s: the objects do not match the backup's checksum", path);
-    }
+    *totals = state.totals;
     gb_data_fini(&data);
     return rc;
 }
 
-static int create_stores(struct gb_layout_plan *plan, const struct gb_journal_head *head,
+static int create_stores(struct gb_layout_plan *plan, struct gb_journal_head *head,
                          const char *backup, struct goblin_error *error)
 {
     struct goblin *store = NULL;

@@ -91,6 +91,7 @@ completes synced put --durability = s
 completes "$GOBLIN_SOURCE/docs" get "$GOBLIN_SOURCE/do"
 completes "$GOBLIN_SOURCE/LICENSE" put store key "$GOBLIN_SOURCE/LIC"
 completes "$GOBLIN_SOURCE/LICENSE" get store key -o "$GOBLIN_SOURCE/LIC"
+completes "$GOBLIN_SOURCE/LICENSE" restore "$GOBLIN_SOURCE/LIC"
 completes clear help cl
 completes --once top 127.0.0.1:8080 --on
 completes --server get --ser

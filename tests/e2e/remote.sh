@@ -86,7 +86,8 @@ run 0 many/1006 ls --server "$work/socket" --prefix many/ --limit 7
 run 0 0001ff0a2f ls --server "$http" --hex --prefix 0001
 run 0 'a?b#c%41' ls --server "$http" --prefix 'a?'
 run 0 '' ls --server "$http" --prefix nothing
-run 2 '--json cannot be used with --server' ls --server "$http" --json
+run 0 '{"key":"dir/large","size":9000000,' ls --server "$http" --json --prefix dir/
+run 2 '--reverse cannot be used with --server' ls --server "$http" --reverse
 
 # What a server cannot do, and what it does not let one do.
 run 2 '--meta cannot be used with --server' get --server "$http" dir/large --meta

@@ -12,6 +12,7 @@
  *     http_put.c       PUT and DELETE
  *     http_upload.c    the body of a PUT, gathered or streamed
  *     http_list.c      the keys of a prefix
+ *     http_backup.c    backing up and restoring the whole store
  *     http_fence.c     the fence before a read of a replicated store
  *     http_cluster.c   the status, metrics and administration of a cluster
  *     http_status.c    health, metrics, and the page that draws them (status.html)
@@ -134,6 +135,7 @@ struct gb_http_request {
     struct gb_http_body body;
     struct gb_http_upload upload;
     struct gb_http_list *list;
+    struct gb_http_backup *backup;
     struct gb_http_origin *origin;
     struct gb_http_cluster_call *cluster; /* owned; NULL: there was none */
 };
@@ -259,6 +261,13 @@ enum MHD_Result gb_http_health(struct gb_http_conn *conn, struct gb_http_input *
 enum MHD_Result gb_http_readiness(struct gb_http_conn *conn, struct gb_http_input *input);
 enum MHD_Result gb_http_metrics(struct gb_http_conn *conn, struct gb_http_input *input);
 enum MHD_Result gb_http_status(struct gb_http_conn *conn, struct gb_http_input *input);
+
+/* ---- http_backup.c ------------------------------------------------------------------------- */
+
+/* Whether the request is GET /?backup or PUT /?restore. Neither can name a key. */
+bool gb_http_backup_is_route(const struct gb_http_request *request);
+enum MHD_Result gb_http_backup_route(struct gb_http_conn *conn, struct gb_http_input *input);
+void gb_http_backup_clean(struct gb_http_conn *conn);
 
 /* status.html, from the build. */
 extern const unsigned char gb_http_page[];

@@ -40,6 +40,7 @@ struct gb_http_list {
     char *text;
     size_t len;
     struct gb_json json;
+    bool details;
     bool more;
     bool running;
     bool done;
@@ -76,6 +77,13 @@ static int write_entry(void *arg, struct goblin_slice key, const struct goblin_i
     gb_json_string(&list->json, "etag", etag);
     if (info->expires_ms != 0) {
         gb_json_signed(&list->json, "expires_ms", info->expires_ms);
+    }
+    if (list->details) {
+        gb_json_unsigned(&list->json, "resident", info->resident);
+        gb_json_unsigned(&list->json, "version", info->version);
+        gb_json_unsigned(&list->json, "flags", info->flags);
+        gb_json_unsigned(&list->json, "metadata", info->meta_len);
+        gb_json_unsigned(&list->json, "marks", info->marks);
     }
     gb_json_end(&list->json);
     memcpy(list->last, key.data, key.len);
@@ -194,6 +202,8 @@ static int read_parameters(struct gb_http_conn *conn, struct gb_http_list *list)
             prefix_len = read_key(conn, value, list->prefix);
         } else if (gb_http_text_equal(name, GB_HTTP_TEXT("after"))) {
             after_len = read_key(conn, value, list->after);
+        } else if (gb_http_text_equal(name, GB_HTTP_TEXT("details"))) {
+            list->details = true;
         } else if (!gb_http_text_equal(name, GB_HTTP_TEXT("limit")) ||
                    gb_http_text_number(value, &limit) != 0 || limit == 0) {
             return -EINVAL;
@@ -238,7 +248,8 @@ enum MHD_Result gb_http_list(struct gb_http_conn *conn, struct gb_http_input *in
         list->waiter.wake = woken;
         if (read_parameters(conn, list) < 0) {
             return gb_http_answer_text(
-                conn, 400, "a listing accepts only the parameters prefix, after and limit");
+                conn, 400,
+                "a listing accepts only the parameters prefix, after, limit and details");
         }
         (void)submit(list);
     }

@@ -258,8 +258,9 @@ static enum MHD_Result find_step(struct gb_http_conn *conn)
             return reading ? MHD_YES : refuse_method(conn);
         }
     }
-    if (gb_http_cluster_is_route(conn)) {
-        request->step = gb_http_cluster_route;
+    if (gb_http_cluster_is_route(conn) || gb_http_backup_is_route(request)) {
+        request->step =
+            gb_http_backup_is_route(request) ? gb_http_backup_route : gb_http_cluster_route;
         return MHD_YES;
     }
     const struct gb_http_options *options = conn->http->options;
@@ -320,10 +321,17 @@ static enum MHD_Result judge_rights(struct gb_http_conn *conn)
     if (request->method == GB_HTTP_OTHER) {
         return refuse_method(conn);
     }
+    /* A backup or a restore reaches the keys that rules keep out of HTTP. */
+    bool whole = gb_http_backup_is_route(request);
+    bool beyond_rules = whole && conn->http->options->rule_count > 0;
+    if (beyond_rules && conn->http->tokens == NULL) {
+        return gb_http_answer_text(conn, 403,
+                                   "a server that maps paths needs an admin token for this");
+    }
     if (conn->http->tokens != NULL && needs_token(request)) {
-        enum gb_role role = gb_http_cluster_is_route(conn) ? GB_ROLE_ADMIN
-                            : writing                      ? GB_ROLE_WRITE
-                                                           : GB_ROLE_READ;
+        enum gb_role role = gb_http_cluster_is_route(conn) || beyond_rules ? GB_ROLE_ADMIN
+                            : writing || whole                             ? GB_ROLE_WRITE
+                                                                           : GB_ROLE_READ;
         switch (gb_tokens_judge(conn->http->tokens, request->fields.authorization, role)) {
         case GB_TOKENS_ALLOWED:
             break;
@@ -484,10 +492,11 @@ void gb_http_clean(struct gb_http_conn *conn)
     gb_http_body_clean(conn);
     gb_http_upload_clean(conn);
     gb_http_list_clean(conn);
+    gb_http_backup_clean(conn);
     gb_http_origin_clean(conn);
     gb_http_fence_clean(conn);
     if (request->look.reading || request->body.active != NULL || request->upload.busy ||
-        request->list != NULL || request->cluster != NULL) {
+        request->list != NULL || request->backup != NULL || request->cluster != NULL) {
         request->abandoned = true; /* whoever is not through yet calls again */
         return;
     }

@@ -1,5 +1,6 @@
 """Backup and restore: backup.py GOBLIN SCRATCH"""
 import glob
+import json
 import os
 import random
 import signal
@@ -107,7 +108,7 @@ def bad_files_create_nothing(path):
     second = first + 21 + struct.unpack_from('<I', whole, first + 9)[0]
     for content, message in (
             (b'', 'not a cluster backup'), (b'some text\n' * 9, 'not a cluster backup'),
-            (whole[:8] + b'\2' + whole[9:], 'a later release'),
+            (whole[:8] + b'\3' + whole[9:], 'a later release'),
             (whole[:first], 'incomplete'), (whole[:-1], 'incomplete'), (whole + b'\n', 'damaged'),
             (whole[:first] + whole[second:], 'damaged in page 1'),
             (whole[:-1] + bytes([whole[-1] ^ 1]), 'damaged')):
@@ -135,6 +136,21 @@ def too_small_a_node_is_refused(node):
                     '1=h:1', '--size', '128M')
 
 
+def backups_cross_between_clusters_and_stores(node):
+    def listing(*where):
+        lines = subprocess.check_output([PROGRAM.path, 'ls', '--json', *where]).splitlines()
+        return [{**json.loads(line), 'resident': 0} for line in lines]
+
+    PROGRAM.run('backup', f'{WORK}/of-node', '--server', node.at('http'))
+    PROGRAM.refuses(3, 'a cluster node', 'restore', f'{WORK}/of-node', '--server', node.at('http'))
+    PROGRAM.run('restore', f'{WORK}/of-node', f'{WORK}/plain')
+    expect(listing(f'{WORK}/plain'), listing('--server', node.at('http')))
+    PROGRAM.run('backup', f'{WORK}/plain', f'{WORK}/of-store')
+    other = restore(f'{WORK}/of-store', 9)
+    expect(other.read_all(KEYS), node.read_all(KEYS))
+    other.end(signal.SIGTERM)
+
+
 def main():
     nodes = start_cluster()
     leader = settle(nodes)
@@ -148,6 +164,7 @@ def main():
     restored_node_takes_members(restored)
     bad_files_create_nothing(path)
     newer_backup_ends_an_older_one(restored)
+    backups_cross_between_clusters_and_stores(restored)
     too_small_a_node_is_refused(restored)
     restored.end(signal.SIGTERM)
 

@@ -1,5 +1,5 @@
 /* The pages of a backup. */
-#include "cluster/backup.h"
+#include "backup/backup.h"
 
 #include <string.h>
 
@@ -7,27 +7,37 @@
 
 #include "base/bits.h"
 
-#define MAGIC       "GOBLINBK"
-#define VERSION_AT  8u
-#define LENGTH_AT   9u
-#define CHECKSUM_AT 13u
+#define MAGIC        "GOBLINBK"
+#define STORE_FORMAT 2u
+#define VERSION_AT   8u
+#define LENGTH_AT    9u
+#define CHECKSUM_AT  13u
+
+/* The seed keeps a damaged version byte from turning one format into the other. */
+static uint64_t checksum(const unsigned char *prefix, size_t len)
+{
+    return XXH3_64bits_withSeed(prefix + GB_BACKUP_PREFIX, len, prefix[VERSION_AT] - 1u);
+}
 
 void gb_backup_encode(struct gb_outbuf *out, const struct gb_backup_page *page)
 {
     size_t start = out->len;
     gb_codec_put_raw(out, (struct goblin_slice){MAGIC, VERSION_AT});
-    gb_codec_put(out, GB_CLUSTER_FORMAT, 1);
+    gb_codec_put(out, page->of_store ? STORE_FORMAT : GB_CLUSTER_FORMAT, 1);
     (void)gb_codec_extend(out, GB_BACKUP_PREFIX - LENGTH_AT);
     gb_codec_put(out, page->id, 8);
     gb_codec_put(out, page->number, 8);
     gb_codec_put(out, page->next, 4);
     gb_effect_encode_state(out, &page->state);
+    if (page->of_store) {
+        gb_codec_put(out, page->unreadable, 8);
+    }
     gb_codec_put_raw(out, page->effects);
     if (!out->failed) {
         unsigned char *prefix = out->data + start;
         size_t len = out->len - start - GB_BACKUP_PREFIX;
         gb_store_le32(prefix + LENGTH_AT, (uint32_t)len);
-        gb_store_le64(prefix + CHECKSUM_AT, XXH3_64bits(prefix + GB_BACKUP_PREFIX, len));
+        gb_store_le64(prefix + CHECKSUM_AT, checksum(prefix, len));
     }
 }
 
@@ -36,7 +46,7 @@ int gb_backup_measure(const unsigned char prefix[GB_BACKUP_PREFIX], size_t *len)
     if (memcmp(prefix, MAGIC, VERSION_AT) != 0) {
         return GOBLIN_ENOTSTORE;
     }
-    if (prefix[VERSION_AT] != GB_CLUSTER_FORMAT) {
+    if (prefix[VERSION_AT] != GB_CLUSTER_FORMAT && prefix[VERSION_AT] != STORE_FORMAT) {
         return GOBLIN_EFORMAT;
     }
     *len = GB_BACKUP_PREFIX + (size_t)gb_load_le32(prefix + LENGTH_AT);
@@ -46,7 +56,7 @@ int gb_backup_measure(const unsigned char prefix[GB_BACKUP_PREFIX], size_t *len)
 static bool has_valid_effects(struct gb_inbuf in)
 {
     struct gb_effect effect;
-    while (gb_effect_next(&in, &effect)) {
+    while (gb_effect_next_long(&in, &effect)) {
     }
     return gb_codec_is_done(&in);
 }
@@ -60,15 +70,18 @@ int gb_backup_decode_next(struct gb_backup_page *page, struct goblin_slice bytes
         return rc < 0 ? rc : GOBLIN_ECORRUPT;
     }
     struct gb_inbuf in = {.at = prefix + GB_BACKUP_PREFIX, .left = len - GB_BACKUP_PREFIX};
-    in.failed = XXH3_64bits(in.at, in.left) != gb_load_le64(prefix + CHECKSUM_AT);
+    in.failed = checksum(prefix, in.left) != gb_load_le64(prefix + CHECKSUM_AT);
     struct gb_backup_page read = {.id = gb_codec_get(&in, 8)};
     read.number = gb_codec_get(&in, 8);
     read.next = gb_codec_get_to(&in, 4, INT32_MAX);
     gb_effect_decode_state(&in, &read.state);
+    read.of_store = prefix[VERSION_AT] == STORE_FORMAT;
+    read.unreadable = read.of_store ? gb_codec_get(&in, 8) : 0;
     read.effects = (struct goblin_slice){in.at, in.left};
     bool follows = page->id == 0
                        ? read.id != 0 && read.number == 0
-                       : page->next != 0 && read.id == page->id && read.number == page->number + 1;
+                       : page->next != 0 && read.id == page->id &&
+                             read.of_store == page->of_store && read.number == page->number + 1;
     if (!follows || !has_valid_effects(in)) {
         return GOBLIN_ECORRUPT;
     }

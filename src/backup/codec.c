@@ -1,5 +1,5 @@
 /* Little-endian fields in and out of byte buffers. */
-#include "cluster/codec.h"
+#include "backup/codec.h"
 
 #include <stdlib.h>
 #include <string.h>

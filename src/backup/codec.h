@@ -2,8 +2,8 @@
  * Little-endian fields in and out of byte buffers. Errors are sticky, so a run of calls is checked
  * once at its end.
  */
-#ifndef GB_CLUSTER_CODEC_H
-#define GB_CLUSTER_CODEC_H
+#ifndef GB_BACKUP_CODEC_H
+#define GB_BACKUP_CODEC_H
 
 #include <goblin/goblin.h>
 

@@ -1,11 +1,11 @@
 /*
  * The pages of a backup. Applied in order, their effects give the data as of the last page.
- * docs/cluster-format.md has the bytes.
+ * docs/backup.md has the bytes.
  */
-#ifndef GB_CLUSTER_BACKUP_H
-#define GB_CLUSTER_BACKUP_H
+#ifndef GB_BACKUP_BACKUP_H
+#define GB_BACKUP_BACKUP_H
 
-#include "cluster/effect.h"
+#include "backup/effect.h"
 
 #define GB_BACKUP_PREFIX   21u /* magic, version, length and checksum */
 #define GB_BACKUP_PAGE_MAX (2 * GB_KV_BYTES_MAX + (4u << 20))
@@ -16,6 +16,8 @@ struct gb_backup_page {
     uint64_t next;   /* what to ask the node for; 0: this is the last page */
     struct gb_state state;
     struct goblin_slice effects;
+    bool of_store;       /* format 2, of a single store; else format 1, of a cluster */
+    uint64_t unreadable; /* format 2: objects left out so far */
 };
 
 void gb_backup_encode(struct gb_outbuf *out, const struct gb_backup_page *page);

@@ -1,0 +1,295 @@
+/* A store as a node or a restore uses it. */
+#include "backup/data.h"
+
+#include <errno.h>
+
+#define WALK_OBJECTS 256u
+
+static int count_object(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    gb_effect_count(arg, key, NULL, info);
+    return 0;
+}
+
+int gb_data_recount(struct gb_data *data)
+{
+    uint64_t cursor = 0;
+    data->totals = (struct gb_totals){.keys = 0};
+    int rc = goblin_iterate(data->store, &cursor, 0, count_object, &data->totals);
+    return rc < 0 ? rc : 0;
+}
+
+int gb_data_init(struct gb_data *data, struct goblin *store)
+{
+    const struct goblin_reader_options options = {.buffers = 2, .requests = 2};
+    *data = (struct gb_data){.store = store};
+    int rc = goblin_reader_create(&data->reader, store, &options);
+    return rc < 0 ? rc : gb_data_recount(data);
+}
+
+void gb_data_abort(struct gb_data_run *run)
+{
+    goblin_writer_abort(run->writer);
+    run->writer = NULL;
+}
+
+void gb_data_fini(struct gb_data *data)
+{
+    gb_data_abort(&data->parts);
+    gb_data_abort(&data->pieces);
+    goblin_reader_destroy(data->reader);
+    gb_codec_free(&data->buffer);
+    data->reader = NULL;
+}
+
+/* ---- applying ------------------------------------------------------------------------------ */
+
+static int put(struct gb_data *data, const struct gb_effect *effect)
+{
+    const struct goblin_put_options options = {
+        .meta = effect->meta,
+        .expires_ms = effect->info.expires_ms,
+        .version = effect->info.version,
+        .flags = effect->info.flags,
+        .marks = effect->info.marks,
+        .durability = GOBLIN_DURABILITY_NONE,
+    };
+    return goblin_put(data->store, effect->key, effect->value, &options, NULL);
+}
+
+static int amend(struct gb_data *data, const struct gb_effect *effect)
+{
+    const struct goblin_amendment amendment = {
+        .what = GOBLIN_AMEND_EXPIRES | GOBLIN_AMEND_FLAGS | GOBLIN_AMEND_VERSION,
+        .flags = effect->info.flags,
+        .expires_ms = effect->info.expires_ms,
+        .version = effect->info.version,
+        .marks_set = effect->info.marks,
+        .marks_clear = GOBLIN_MARKS,
+        .durability = GOBLIN_DURABILITY_NONE,
+    };
+    return goblin_amend(data->store, effect->key, &amendment, NULL);
+}
+
+static struct gb_data_run *run_of(struct gb_data *data, const struct gb_effect *effect)
+{
+    return effect->kind == GB_EFFECT_PART ? &data->parts : &data->pieces;
+}
+
+static int commit(struct gb_data_run *run, const struct goblin_info *info)
+{
+    struct goblin_writer *writer = run->writer;
+    int rc = goblin_writer_amend(writer, info->version, info->expires_ms, info->flags, info->marks);
+    if (rc < 0) {
+        return rc;
+    }
+    run->writer = NULL;
+    return goblin_writer_commit(writer, NULL);
+}
+
+static int change(struct gb_data *data, const struct gb_effect *effect)
+{
+    struct goblin_info before = {.version = 0};
+    struct goblin_info after = effect->info;
+    bool found = goblin_stat(data->store, effect->key, &before) == GOBLIN_OK;
+    if (!found && effect->kind != GB_EFFECT_PUT && !gb_effect_is_partial(effect)) {
+        return 0;
+    }
+    if (data->on_change != NULL && effect->kind != GB_EFFECT_AMEND) {
+        data->on_change(data->arg, effect, before.version);
+    }
+    int rc = 0;
+    if (effect->kind == GB_EFFECT_PUT) {
+        rc = put(data, effect);
+    } else if (gb_effect_is_partial(effect)) {
+        rc = commit(run_of(data, effect), &effect->info);
+    } else if (effect->kind == GB_EFFECT_DELETE) {
+        rc = goblin_delete(data->store, effect->key, NULL);
+    } else {
+        after.size = before.size;
+        after.meta_len = before.meta_len;
+        rc = amend(data, effect);
+    }
+    gb_effect_count(&data->totals, effect->key, found ? &before : NULL,
+                    effect->kind != GB_EFFECT_DELETE ? &after : NULL);
+    return rc < 0 ? rc : 0;
+}
+
+/* A run with a gap is dropped; the totals then tell that an object is missing. */
+static int extend(struct gb_data *data, const struct gb_effect *effect)
+{
+    const struct goblin_put_options options = {.meta = effect->meta,
+                                               .durability = GOBLIN_DURABILITY_NONE};
+    struct gb_data_run *run = run_of(data, effect);
+    int rc = 0;
+    if (effect->offset == 0) {
+        gb_data_abort(run);
+        *run = (struct gb_data_run){.size = effect->info.size};
+        rc = goblin_writer_begin(&run->writer, data->store, effect->key, run->size, &options);
+    }
+    if (run->writer == NULL || run->len != effect->offset || run->size != effect->info.size) {
+        gb_data_abort(run);
+        return rc < 0 ? rc : 0;
+    }
+    run->len += effect->value.len;
+    rc = goblin_writer_write(run->writer, effect->value.data, effect->value.len);
+    return rc < 0 ? rc : gb_effect_ends_value(effect) ? change(data, effect) : 0;
+}
+
+int gb_data_apply_one(struct gb_data *data, const struct gb_effect *effect)
+{
+    if (effect->kind == GB_EFFECT_ABORT) {
+        gb_data_abort(&data->parts);
+        return 0;
+    }
+    return gb_effect_is_partial(effect) ? extend(data, effect) : change(data, effect);
+}
+
+int gb_data_apply(struct gb_data *data, struct gb_inbuf *effects)
+{
+    struct gb_effect effect;
+    int rc = 0;
+    while (rc == 0 && gb_effect_next(effects, &effect)) {
+        rc = gb_data_apply_one(data, &effect);
+    }
+    return effects->failed ? GOBLIN_EFORMAT : rc;
+}
+
+int gb_data_clear(struct gb_data *data)
+{
+    gb_data_abort(&data->parts);
+    gb_data_abort(&data->pieces);
+    data->totals = (struct gb_totals){.keys = 0};
+    int rc = goblin_clear(data->store);
+    return rc < 0 ? rc : 0;
+}
+
+/* ---- reading ------------------------------------------------------------------------------- */
+
+struct reading {
+    struct gb_outbuf *buffer;
+    struct goblin_info info;
+    bool started;
+};
+
+static int take_chunk(void *arg, const struct goblin_chunk *chunk)
+{
+    struct reading *reading = arg;
+    if (!reading->started) {
+        reading->started = true;
+        reading->info = *chunk->info;
+        gb_codec_put_raw(reading->buffer, chunk->meta);
+    }
+    gb_codec_put_raw(reading->buffer, (struct goblin_slice){chunk->data, chunk->len});
+    return GOBLIN_CHUNK_DONE;
+}
+
+static int read_range(struct goblin_reader *reader, struct gb_outbuf *buffer,
+                      struct goblin_slice key, uint64_t offset, uint64_t length,
+                      struct gb_effect *object)
+{
+    struct reading reading = {.buffer = buffer};
+    struct goblin_request request = {
+        .key = key,
+        .offset = offset,
+        .length = length,
+        .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET,
+        .on_chunk = take_chunk,
+        .arg = &reading,
+    };
+    gb_codec_reset(buffer);
+    (void)gb_codec_extend(buffer, 0);
+    int rc = goblin_get(reader, &request);
+    if (rc != GOBLIN_OK || buffer->failed) {
+        return buffer->failed ? -ENOMEM : rc;
+    }
+    size_t meta_len = reading.info.meta_len;
+    *object = (struct gb_effect){
+        .kind = GB_EFFECT_PUT,
+        .key = key,
+        .meta = {buffer->data, meta_len},
+        .value = {buffer->data + meta_len, buffer->len - meta_len},
+        .info = reading.info,
+    };
+    return GOBLIN_OK;
+}
+
+int gb_data_read_into(struct goblin_reader *reader, struct gb_outbuf *buffer,
+                      struct goblin_slice key, bool with_value, struct gb_effect *object)
+{
+    return read_range(reader, buffer, key, with_value ? 0 : UINT64_MAX, 0, object);
+}
+
+int gb_data_read_piece(struct gb_data *data, struct goblin_slice key, uint64_t offset, size_t most,
+                       struct gb_effect *piece)
+{
+    int rc = read_range(data->reader, &data->buffer, key, offset, most, piece);
+    if (rc == GOBLIN_OK && offset > 0 && offset >= piece->info.size) {
+        offset = 0;
+        rc = read_range(data->reader, &data->buffer, key, offset, most, piece);
+    }
+    if (rc == GOBLIN_OK && piece->value.len < piece->info.size) {
+        piece->kind = GB_EFFECT_PIECE;
+        piece->offset = offset;
+    }
+    return rc;
+}
+
+int gb_data_read(struct gb_data *data, struct goblin_slice key, bool with_value,
+                 struct gb_effect *object)
+{
+    return gb_data_read_into(data->reader, &data->buffer, key, with_value, object);
+}
+
+/* ---- walking ------------------------------------------------------------------------------- */
+
+static int note_key(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    (void)info;
+    gb_codec_put_sized(arg, key);
+    return 0;
+}
+
+static int find_keys(struct gb_data *data, struct gb_walk *walk)
+{
+    gb_codec_reset(&walk->keys);
+    walk->keys_at = 0;
+    int rc = goblin_iterate(data->store, &walk->cursor, WALK_OBJECTS, note_key, &walk->keys);
+    walk->has_last_keys = walk->cursor == 0;
+    return walk->keys.failed ? -ENOMEM : rc;
+}
+
+/* An object that is replaced between two of its pieces is read again from its start. */
+static int add_object(struct gb_data *data, struct gb_walk *walk, struct gb_outbuf *out,
+                      size_t most)
+{
+    struct gb_inbuf in = {.at = walk->keys.data + walk->keys_at,
+                          .left = walk->keys.len - walk->keys_at};
+    struct gb_effect object;
+    int rc = gb_data_read_piece(data, gb_codec_get_sized(&in), walk->offset, most, &object);
+    walk->offset = 0;
+    if (rc == GOBLIN_OK && object.offset > 0 && object.info.version != walk->version) {
+        return rc;
+    }
+    if (rc == GOBLIN_OK) {
+        gb_effect_encode(out, &object);
+        walk->version = object.info.version;
+        walk->offset = gb_effect_ends_value(&object) ? 0 : object.offset + object.value.len;
+    }
+    if (walk->offset == 0) {
+        walk->keys_at = walk->keys.len - in.left;
+    }
+    return out->failed ? -ENOMEM : rc;
+}
+
+int gb_data_walk(struct gb_data *data, struct gb_walk *walk, struct gb_outbuf *out, size_t bytes)
+{
+    size_t until_len = out->len + bytes;
+    int rc = 0;
+    while (rc >= 0 && !walk->ended && out->len < until_len) {
+        rc = walk->keys_at == walk->keys.len ? find_keys(data, walk)
+                                             : add_object(data, walk, out, bytes);
+        walk->ended = walk->has_last_keys && walk->keys_at == walk->keys.len;
+    }
+    return rc < 0 ? rc : 0;
+}

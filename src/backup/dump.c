@@ -1,0 +1,281 @@
+/* The pages of a store's backup. */
+#include "backup/dump.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <goblin/reader.h>
+#include <goblin/stats.h>
+
+#include "base/bits.h"
+#include "base/clock.h"
+#include "base/rng.h"
+
+#define BUFFERS      4u
+#define HOLDS_MAX    (2 * BUFFERS)
+#define KEYS_AT_ONCE 64u
+#define ATTEMPTS     3u /* to read one version of an object */
+
+/* The object that is being read. */
+struct reading {
+    struct goblin_request request;
+    struct goblin_info info; /* from the first chunk on */
+    uint64_t offset;         /* of dump->value in the whole value */
+    int result;
+    bool active;
+    bool started;
+    bool done;
+};
+
+struct gb_dump {
+    struct goblin *store;
+    struct goblin_reader *reader;
+    size_t page_bytes;
+    struct gb_backup_page page; /* the next one; its totals are the estimate */
+    struct gb_totals written;
+    uint64_t left_bad; /* the store's counter, when last looked at */
+
+    uint64_t cursor;
+    bool has_last_keys;
+    struct gb_outbuf keys;
+    struct gb_inbuf waiting; /* of `keys` */
+
+    struct reading reading;
+    unsigned failures;
+    uint64_t failed_version;
+    uint64_t holds[HOLDS_MAX];
+    unsigned hold_count;
+    struct gb_outbuf meta;
+    struct gb_outbuf value;
+    struct gb_outbuf effects;
+    struct gb_outbuf bytes;
+};
+
+static uint64_t count_bad(struct goblin *store)
+{
+    struct goblin_stats stats;
+    goblin_stats(store, &stats);
+    return stats.left_bad;
+}
+
+static int estimate(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    gb_effect_count(arg, key, NULL, info);
+    return 0;
+}
+
+int gb_dump_create(struct gb_dump **out, struct goblin *store, size_t page_bytes)
+{
+    struct gb_dump *dump = calloc(1, sizeof(*dump));
+    if (dump == NULL) {
+        return -ENOMEM;
+    }
+    dump->store = store;
+    dump->page_bytes = page_bytes;
+    dump->left_bad = count_bad(store);
+    dump->page = (struct gb_backup_page){.id = gb_rng_mix(gb_clock_ns()) | 1, .of_store = true};
+    int rc = -ENOMEM;
+    for (unsigned buffers = BUFFERS; rc == -ENOMEM && buffers > 0; buffers /= 2) {
+        const struct goblin_reader_options options = {.buffers = buffers, .requests = 2};
+        rc = goblin_reader_create(&dump->reader, store, &options);
+    }
+    uint64_t cursor = 0;
+    rc = rc < 0 ? rc : goblin_iterate(store, &cursor, 0, estimate, &dump->page.state.totals);
+    if (rc < 0) {
+        gb_dump_destroy(dump);
+        return rc;
+    }
+    *out = dump;
+    return 0;
+}
+
+static void release_holds(struct gb_dump *dump)
+{
+    while (dump->hold_count > 0) {
+        goblin_release(dump->reader, dump->holds[--dump->hold_count]);
+    }
+}
+
+void gb_dump_destroy(struct gb_dump *dump)
+{
+    if (dump == NULL) {
+        return;
+    }
+    if (dump->reading.active && !dump->reading.done) {
+        goblin_cancel(dump->reader, &dump->reading.request);
+    }
+    release_holds(dump);
+    goblin_reader_destroy(dump->reader);
+    gb_codec_free(&dump->keys);
+    gb_codec_free(&dump->meta);
+    gb_codec_free(&dump->value);
+    gb_codec_free(&dump->effects);
+    gb_codec_free(&dump->bytes);
+    free(dump);
+}
+
+/* ---- one object ---------------------------------------------------------------------------- */
+
+/* Chunks are held only to stop the reader from running ahead of the pages. */
+static int take_chunk(void *arg, const struct goblin_chunk *chunk)
+{
+    struct gb_dump *dump = arg;
+    if (!dump->reading.started) {
+        dump->reading.started = true;
+        dump->reading.info = *chunk->info;
+        gb_codec_put_raw(&dump->meta, chunk->meta);
+    }
+    gb_codec_put_raw(&dump->value, (struct goblin_slice){chunk->data, chunk->len});
+    if (dump->value.failed || dump->meta.failed) {
+        return GOBLIN_CHUNK_STOP;
+    }
+    if (chunk->resident || chunk->last || dump->value.len < dump->page_bytes ||
+        dump->hold_count == HOLDS_MAX) {
+        return GOBLIN_CHUNK_DONE;
+    }
+    dump->holds[dump->hold_count++] = chunk->hold;
+    return GOBLIN_CHUNK_HOLD;
+}
+
+static void take_result(void *arg, int result, const struct goblin_info *info)
+{
+    struct gb_dump *dump = arg;
+    (void)info;
+    dump->reading.done = true;
+    dump->reading.result = result == GOBLIN_ECANCELED ? -ENOMEM : result;
+}
+
+static int begin_object(struct gb_dump *dump, struct goblin_slice key)
+{
+    release_holds(dump);
+    dump->meta.len = 0;
+    dump->value.len = 0;
+    dump->reading = (struct reading){.request = {.key = key,
+                                                 .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET,
+                                                 .on_chunk = take_chunk,
+                                                 .on_done = take_result,
+                                                 .arg = dump}};
+    int rc = goblin_submit(dump->reader, &dump->reading.request);
+    dump->reading.active = rc >= 0;
+    return rc;
+}
+
+/* The object was deleted, was replaced and its space reused, or is damaged. */
+static int retry_object(struct gb_dump *dump)
+{
+    const struct goblin_slice key = dump->reading.request.key;
+    struct goblin_info info;
+    dump->reading.active = false;
+    if (goblin_stat(dump->store, key, &info) != GOBLIN_OK) {
+        uint64_t left_bad = count_bad(dump->store);
+        dump->page.unreadable += left_bad > dump->left_bad;
+        dump->left_bad = left_bad;
+        return 0;
+    }
+    dump->failures = info.version == dump->failed_version ? dump->failures + 1 : 1;
+    dump->failed_version = info.version;
+    if (dump->failures == ATTEMPTS) {
+        dump->page.unreadable++;
+        return 0;
+    }
+    return begin_object(dump, key);
+}
+
+static void add_effect(struct gb_dump *dump)
+{
+    struct reading *reading = &dump->reading;
+    size_t len = gb_min(dump->value.len, dump->page_bytes);
+    const struct gb_effect effect = {
+        .kind = len == reading->info.size ? GB_EFFECT_PUT : GB_EFFECT_PIECE,
+        .key = reading->request.key,
+        .meta = gb_codec_slice(&dump->meta),
+        .value = {dump->value.data, len},
+        .info = reading->info,
+        .offset = reading->offset,
+    };
+    gb_effect_encode(&dump->effects, &effect);
+    reading->offset += len;
+    dump->value.len -= len;
+    if (dump->value.len > 0) {
+        memmove(dump->value.data, dump->value.data + len, dump->value.len);
+    }
+    if (gb_effect_ends_value(&effect)) {
+        reading->active = false;
+        gb_effect_count(&dump->written, effect.key, NULL, &effect.info);
+        dump->page.state.version = gb_max(dump->page.state.version, effect.info.version);
+    }
+}
+
+static int continue_object(struct gb_dump *dump)
+{
+    struct reading *reading = &dump->reading;
+    while (!reading->done && (dump->value.len < dump->page_bytes ||
+                              reading->offset + dump->value.len == reading->info.size)) {
+        release_holds(dump);
+        int rc = goblin_poll(dump->reader, -1);
+        if (rc < 0) {
+            return rc;
+        }
+    }
+    if (reading->done && reading->result != GOBLIN_OK) {
+        bool is_of_object = reading->result == GOBLIN_MISS || reading->result == GOBLIN_ECORRUPT;
+        return is_of_object ? retry_object(dump) : reading->result;
+    }
+    add_effect(dump);
+    return 0;
+}
+
+/* ---- all objects --------------------------------------------------------------------------- */
+
+static int note_key(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    (void)info;
+    gb_codec_put_sized(arg, key);
+    return 0;
+}
+
+static int step(struct gb_dump *dump)
+{
+    if (dump->reading.active) {
+        return continue_object(dump);
+    }
+    if (dump->waiting.left > 0) {
+        dump->failures = 0;
+        return begin_object(dump, gb_codec_get_sized(&dump->waiting));
+    }
+    dump->keys.len = 0;
+    int rc = goblin_iterate(dump->store, &dump->cursor, KEYS_AT_ONCE, note_key, &dump->keys);
+    dump->has_last_keys = dump->cursor == 0;
+    dump->waiting = gb_codec_reader(gb_codec_slice(&dump->keys));
+    return dump->keys.failed ? -ENOMEM : rc;
+}
+
+static bool has_ended(const struct gb_dump *dump)
+{
+    return dump->has_last_keys && dump->waiting.left == 0 && !dump->reading.active;
+}
+
+int gb_dump_next(struct gb_dump *dump, struct goblin_slice *bytes, struct gb_backup_page *page)
+{
+    int rc = 0;
+    dump->effects.len = 0;
+    while (rc >= 0 && !has_ended(dump) && dump->effects.len < dump->page_bytes) {
+        rc = step(dump);
+        rc = dump->effects.failed ? -ENOMEM : rc;
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    *page = dump->page;
+    page->effects = gb_codec_slice(&dump->effects);
+    page->next = !has_ended(dump);
+    if (page->next == 0) {
+        page->state.totals = dump->written;
+    }
+    dump->page.number++;
+    dump->bytes.len = 0;
+    gb_backup_encode(&dump->bytes, page);
+    *bytes = gb_codec_slice(&dump->bytes);
+    return dump->bytes.failed ? -ENOMEM : 0;
+}

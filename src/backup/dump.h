@@ -1,0 +1,23 @@
+/*
+ * Makes the pages of a store's backup, one per call, while the store is in use.
+ *
+ * Each object is read by one request, however many pages it takes, so its pieces are of one value.
+ * Threads: one at a time. Blocks: on the device.
+ */
+#ifndef GB_BACKUP_DUMP_H
+#define GB_BACKUP_DUMP_H
+
+#include "backup/backup.h"
+
+struct gb_dump;
+
+/* A page has `page_bytes` to twice as many. Borrows the store. 0 or an error. */
+int gb_dump_create(struct gb_dump **out, struct goblin *store, size_t page_bytes);
+/* NULL is fine. */
+void gb_dump_destroy(struct gb_dump *dump);
+
+/* The next page, encoded and as its fields; both live until the next call. The last page has `next`
+ * 0. Returns 0 or an error. */
+int gb_dump_next(struct gb_dump *dump, struct goblin_slice *bytes, struct gb_backup_page *page);
+
+#endif

@@ -1,0 +1,103 @@
+/* Restoring a backup into a single store. */
+#include "backup/restore.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <string.h>
+#include <time.h>
+
+#include <goblin/stats.h>
+
+#include "base/bits.h"
+#include "base/explain.h"
+
+/* The source went on after its backup, and clients may remember those versions too. */
+#define VERSIONS_AFTER (UINT64_C(1) << 40)
+
+bool gb_restore_is_internal(struct goblin_slice key)
+{
+    const size_t len = sizeof(GB_KV_INTERNAL_PREFIX) - 1;
+    return key.len >= len && memcmp(key.data, GB_KV_INTERNAL_PREFIX, len) == 0;
+}
+
+static uint64_t count_dropped(struct goblin *store)
+{
+    struct goblin_stats stats;
+    goblin_stats(store, &stats);
+    return stats.left_disk + stats.left_ram + stats.left_bad + stats.admission_refused;
+}
+
+static int skip_versions(struct gb_restore *restore, uint64_t version)
+{
+    if (version <= restore->skipped || version > UINT64_MAX - 2 * VERSIONS_AFTER) {
+        return 0;
+    }
+    int rc = goblin_skip_versions(restore->data.store, version + VERSIONS_AFTER);
+    restore->skipped = rc < 0 ? restore->skipped : version;
+    return rc == -ERANGE ? 0 : rc;
+}
+
+static int apply(void *arg, const struct gb_effect *effect, struct goblin_error *error)
+{
+    struct gb_restore *restore = arg;
+    const struct gb_backup_page *page = &restore->intake.page;
+    if (!page->of_store && gb_restore_is_internal(effect->key)) {
+        return 0;
+    }
+    int rc = skip_versions(restore, page->state.version);
+    rc = rc < 0 ? rc : skip_versions(restore, effect->info.version);
+    rc = rc < 0 ? rc : gb_data_apply_one(&restore->data, effect);
+    return rc >= 0 ? 0
+                   : gb_explain_fail(error, rc, "storing an object of %" PRIu64 " bytes: %s",
+                                     effect->info.size, goblin_strerror(rc));
+}
+
+static int find_object(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    (void)key;
+    return gb_effect_is_expired(info, *(const int64_t *)arg) ? 0 : -EEXIST;
+}
+
+int gb_restore_init(struct gb_restore *restore, struct goblin *store, bool overwrite,
+                    struct goblin_error *error)
+{
+    *restore = (struct gb_restore){.data.store = store};
+    if (store == NULL) {
+        return 0;
+    }
+    restore->intake = (struct gb_intake){.on_effect = apply, .arg = restore};
+    restore->dropped = count_dropped(store);
+    uint64_t cursor = 0;
+    int64_t now_ms = (int64_t)time(NULL) * 1000;
+    int rc = overwrite ? 0 : goblin_iterate(store, &cursor, 0, find_object, &now_ms);
+    return rc >= 0
+               ? 0
+               : gb_explain_fail(error, rc, "%s",
+                                 rc == -EEXIST ? "the store is not empty" : goblin_strerror(rc));
+}
+
+int gb_restore_finish(struct gb_restore *restore, struct goblin_backup_result *result,
+                      struct goblin_error *error)
+{
+    struct goblin *store = restore->data.store;
+    int rc = gb_intake_finish(&restore->intake, result, error);
+    if (rc < 0 || store == NULL) {
+        return rc;
+    }
+    rc = goblin_sync(store);
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, "sync: %s", goblin_strerror(rc));
+    }
+    uint64_t dropped = count_dropped(store) - restore->dropped;
+    return dropped == 0 ? 0
+                        : gb_explain_fail(error, -ENOSPC,
+                                          "the cache evicted or did not write %" PRIu64
+                                          " objects during the restore",
+                                          dropped);
+}
+
+void gb_restore_fini(struct gb_restore *restore)
+{
+    gb_data_fini(&restore->data);
+    gb_intake_fini(&restore->intake);
+}

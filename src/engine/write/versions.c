@@ -1,0 +1,20 @@
+/* Keeping the store's own versions apart from those that were passed in. */
+#include <errno.h>
+
+#include <goblin/backup.h>
+
+#include "engine/core/store.h"
+
+int goblin_skip_versions(struct goblin *store, uint64_t version)
+{
+    if (store->options.read_only) {
+        return -EROFS;
+    }
+    if (version >= UINT64_C(1) << 62) {
+        return -ERANGE;
+    }
+    uint64_t now = atomic_load(&store->sequence);
+    while (now < version && !atomic_compare_exchange_weak(&store->sequence, &now, version)) {
+    }
+    return GOBLIN_OK;
+}
