@@ -12,10 +12,12 @@
 #include "base/clock.h"
 #include "base/rng.h"
 
-#define BUFFERS      4u
-#define HOLDS_MAX    (2 * BUFFERS)
-#define KEYS_AT_ONCE 64u
-#define ATTEMPTS     3u /* to read one version of an object */
+#define AHEAD         4u /* chunks of a large object */
+#define HOLDS_MAX     (2 * AHEAD)
+#define SMALL_BYTES   (8 * GB_KIB)
+#define SMALL_AT_ONCE 16u
+#define KEYS_AT_ONCE  64u
+#define ATTEMPTS      3u /* to read one version of an object */
 
 /* The object that is being read. */
 struct reading {
@@ -28,17 +30,26 @@ struct reading {
     bool done;
 };
 
+/* A small object that is read together with others. */
+struct small {
+    struct goblin_info info;
+    struct gb_outbuf bytes; /* metadata, then value */
+};
+
 struct gb_dump {
     struct goblin *store;
     struct goblin_reader *reader;
     size_t page_bytes;
     struct gb_backup_page page; /* the next one; its totals are the estimate */
     struct gb_totals written;
-    uint64_t left_bad; /* the store's counter, when last looked at */
+    uint64_t left_bad; /* the store's counter, as far as it is accounted for */
 
     uint64_t cursor;
     bool has_last_keys;
-    struct gb_outbuf keys;
+    struct gb_outbuf small_keys;
+    struct gb_inbuf small_waiting; /* of `small_keys` */
+    struct small small[SMALL_AT_ONCE];
+    struct gb_outbuf keys;   /* of the other objects */
     struct gb_inbuf waiting; /* of `keys` */
 
     struct reading reading;
@@ -76,8 +87,10 @@ int gb_dump_create(struct gb_dump **out, struct goblin *store, size_t page_bytes
     dump->left_bad = count_bad(store);
     dump->page = (struct gb_backup_page){.id = gb_rng_mix(gb_clock_ns()) | 1, .of_store = true};
     int rc = -ENOMEM;
-    for (unsigned buffers = BUFFERS; rc == -ENOMEM && buffers > 0; buffers /= 2) {
-        const struct goblin_reader_options options = {.buffers = buffers, .requests = 2};
+    for (unsigned buffers = page_bytes < GB_MIB ? AHEAD : SMALL_AT_ONCE;
+         rc == -ENOMEM && buffers > 0; buffers /= 2) {
+        const struct goblin_reader_options options = {.buffers = buffers,
+                                                      .requests = SMALL_AT_ONCE};
         rc = goblin_reader_create(&dump->reader, store, &options);
     }
     uint64_t cursor = 0;
@@ -107,6 +120,10 @@ void gb_dump_destroy(struct gb_dump *dump)
     }
     release_holds(dump);
     goblin_reader_destroy(dump->reader);
+    for (unsigned i = 0; i < SMALL_AT_ONCE; i++) {
+        gb_codec_free(&dump->small[i].bytes);
+    }
+    gb_codec_free(&dump->small_keys);
     gb_codec_free(&dump->keys);
     gb_codec_free(&dump->meta);
     gb_codec_free(&dump->value);
@@ -153,6 +170,7 @@ static int begin_object(struct gb_dump *dump, struct goblin_slice key)
     dump->value.len = 0;
     dump->reading = (struct reading){.request = {.key = key,
                                                  .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET,
+                                                 .ahead = AHEAD,
                                                  .on_chunk = take_chunk,
                                                  .on_done = take_result,
                                                  .arg = dump}};
@@ -168,9 +186,9 @@ static int retry_object(struct gb_dump *dump)
     struct goblin_info info;
     dump->reading.active = false;
     if (goblin_stat(dump->store, key, &info) != GOBLIN_OK) {
-        uint64_t left_bad = count_bad(dump->store);
-        dump->page.unreadable += left_bad > dump->left_bad;
-        dump->left_bad = left_bad;
+        bool was_bad = count_bad(dump->store) > dump->left_bad;
+        dump->page.unreadable += was_bad;
+        dump->left_bad += was_bad;
         return 0;
     }
     dump->failures = info.version == dump->failed_version ? dump->failures + 1 : 1;
@@ -180,6 +198,15 @@ static int retry_object(struct gb_dump *dump)
         return 0;
     }
     return begin_object(dump, key);
+}
+
+static void encode(struct gb_dump *dump, const struct gb_effect *effect)
+{
+    gb_effect_encode(&dump->effects, effect);
+    if (gb_effect_ends_value(effect)) {
+        gb_effect_count(&dump->written, effect->key, NULL, &effect->info);
+        dump->page.state.version = gb_max(dump->page.state.version, effect->info.version);
+    }
 }
 
 static void add_effect(struct gb_dump *dump)
@@ -194,17 +221,13 @@ static void add_effect(struct gb_dump *dump)
         .info = reading->info,
         .offset = reading->offset,
     };
-    gb_effect_encode(&dump->effects, &effect);
+    encode(dump, &effect);
     reading->offset += len;
     dump->value.len -= len;
     if (dump->value.len > 0) {
         memmove(dump->value.data, dump->value.data + len, dump->value.len);
     }
-    if (gb_effect_ends_value(&effect)) {
-        reading->active = false;
-        gb_effect_count(&dump->written, effect.key, NULL, &effect.info);
-        dump->page.state.version = gb_max(dump->page.state.version, effect.info.version);
-    }
+    reading->active = !gb_effect_ends_value(&effect);
 }
 
 static int continue_object(struct gb_dump *dump)
@@ -226,34 +249,90 @@ static int continue_object(struct gb_dump *dump)
     return 0;
 }
 
+/* ---- small objects ------------------------------------------------------------------------- */
+
+static int take_small(void *arg, const struct goblin_chunk *chunk)
+{
+    struct small *small = arg;
+    if (small->bytes.len == 0) {
+        small->info = *chunk->info;
+        gb_codec_put_raw(&small->bytes, chunk->meta);
+    }
+    gb_codec_put_raw(&small->bytes, (struct goblin_slice){chunk->data, chunk->len});
+    return GOBLIN_CHUNK_DONE;
+}
+
+/* One that fails, or has grown since it was found, joins those that are read singly. */
+static int add_small(struct gb_dump *dump)
+{
+    struct goblin_request requests[SMALL_AT_ONCE];
+    int results[SMALL_AT_ONCE];
+    size_t count = 0;
+    for (; count < SMALL_AT_ONCE && dump->small_waiting.left > 0; count++) {
+        gb_codec_reset(&dump->small[count].bytes);
+        (void)gb_codec_extend(&dump->small[count].bytes, 0);
+        requests[count] = (struct goblin_request){.key = gb_codec_get_sized(&dump->small_waiting),
+                                                  .length = SMALL_BYTES,
+                                                  .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET,
+                                                  .on_chunk = take_small,
+                                                  .arg = &dump->small[count]};
+    }
+    release_holds(dump);
+    int rc = goblin_get_many(dump->reader, requests, count, results);
+    for (size_t i = 0; rc >= 0 && i < count; i++) {
+        const struct small *small = &dump->small[i];
+        const struct goblin_info *info = &small->info;
+        if (results[i] != GOBLIN_OK || small->bytes.failed || info->size > SMALL_BYTES) {
+            gb_codec_put_sized(&dump->keys, requests[i].key);
+            continue;
+        }
+        encode(dump, &(struct gb_effect){.kind = GB_EFFECT_PUT,
+                                         .key = requests[i].key,
+                                         .meta = {small->bytes.data, info->meta_len},
+                                         .value = {small->bytes.data + info->meta_len, info->size},
+                                         .info = *info});
+    }
+    return rc;
+}
+
 /* ---- all objects --------------------------------------------------------------------------- */
 
 static int note_key(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
-    (void)info;
-    gb_codec_put_sized(arg, key);
+    struct gb_dump *dump = arg;
+    gb_codec_put_sized(info->size <= SMALL_BYTES ? &dump->small_keys : &dump->keys, key);
     return 0;
 }
 
+static int find_keys(struct gb_dump *dump)
+{
+    dump->keys.len = 0;
+    dump->small_keys.len = 0;
+    int rc = goblin_iterate(dump->store, &dump->cursor, KEYS_AT_ONCE, note_key, dump);
+    dump->has_last_keys = dump->cursor == 0;
+    dump->small_waiting = gb_codec_reader(gb_codec_slice(&dump->small_keys));
+    return rc;
+}
+
+/* Of the keys that were found together, the small objects go first. */
 static int step(struct gb_dump *dump)
 {
     if (dump->reading.active) {
         return continue_object(dump);
     }
-    if (dump->waiting.left > 0) {
+    if (dump->small_waiting.left == 0 && dump->waiting.left > 0) {
         dump->failures = 0;
         return begin_object(dump, gb_codec_get_sized(&dump->waiting));
     }
-    dump->keys.len = 0;
-    int rc = goblin_iterate(dump->store, &dump->cursor, KEYS_AT_ONCE, note_key, &dump->keys);
-    dump->has_last_keys = dump->cursor == 0;
+    int rc = dump->small_waiting.left > 0 ? add_small(dump) : find_keys(dump);
     dump->waiting = gb_codec_reader(gb_codec_slice(&dump->keys));
-    return dump->keys.failed ? -ENOMEM : rc;
+    return dump->keys.failed || dump->small_keys.failed ? -ENOMEM : rc;
 }
 
 static bool has_ended(const struct gb_dump *dump)
 {
-    return dump->has_last_keys && dump->waiting.left == 0 && !dump->reading.active;
+    return dump->has_last_keys && dump->small_waiting.left == 0 && dump->waiting.left == 0 &&
+           !dump->reading.active;
 }
 
 int gb_dump_next(struct gb_dump *dump, struct goblin_slice *bytes, struct gb_backup_page *page)

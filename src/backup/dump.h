@@ -11,7 +11,7 @@
 
 struct gb_dump;
 
-/* A page has `page_bytes` to twice as many. Borrows the store. 0 or an error. */
+/* Pages end soon after `page_bytes`. Borrows the store. 0 or an error. */
 int gb_dump_create(struct gb_dump **out, struct goblin *store, size_t page_bytes);
 /* NULL is fine. */
 void gb_dump_destroy(struct gb_dump *dump);

@@ -20,7 +20,7 @@ done
 sync
 measure 'device write' dd if=/dev/zero of=raw bs=2M count=512 oflag=direct conv=fsync status=none
 measure 'device read' dd if=raw of=/dev/null bs=2M iflag=direct status=none
-measure 'backup to a pipe' "$goblin" backup store - --memory 64M
+measure 'backup to /dev/null' "$goblin" backup store - --memory 64M
 measure 'backup to the device' "$goblin" backup store saved --memory 64M
 dd if=saved iflag=nocache count=0 status=none
 measure 'restore from the device' "$goblin" restore saved restored --memory 64M
