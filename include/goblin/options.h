@@ -96,11 +96,11 @@ struct goblin_options {
     bool readd_drives; /* empty and use drives that missed an opening, use empty directories in the
                           place of lost ones */
 
-    /* Fixed at creation. */
+    /* Fixed at creation; <goblin/resize.h> changes all but the mode. */
     uint64_t size_bytes;    /* disk used by the whole store, drives together; create: required */
     uint64_t segment_bytes; /* 1 MiB to 1 GiB, a power of two; 0: chosen from size_bytes */
     unsigned lanes;         /* independent append streams, 1 to 16, best a multiple of the drives;
-                               0: about 4, fewer in little memory */
+                               0: about 4, fewer in little memory or a small store */
     enum goblin_mode mode;
 
     /* Memory: everything the library allocates for this store. 8 MiB to 1 TiB; 0: 256 MiB. */
@@ -122,7 +122,9 @@ struct goblin_options {
      * within so many milliseconds, so the death of the process loses at most what is younger, and
      * what the device had not finished. Of power loss it says nothing. 0: 1000. */
     uint32_t flush_ms;
-    uint32_t checkpoint_s; /* seconds between checkpoints; 0: 300; UINT32_MAX: never */
+    /* Seconds between checkpoints; 0: 300; UINT32_MAX: only at close. One is skipped until the log
+     * has grown by ten times its size. */
+    uint32_t checkpoint_s;
 
     /* Wear, of a cache only (<goblin/goblin.h>, "Admission"). */
     enum goblin_admit admit;

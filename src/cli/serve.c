@@ -39,6 +39,7 @@ struct serve_settings {
     int store_mode; /* or NOT_GIVEN */
     int durability; /* of enum goblin_durability, one less; or NOT_GIVEN */
     int64_t flush_ms;
+    int64_t checkpoint_ms;
     uint64_t threads;
     uint64_t workers;
     uint64_t uploads;
@@ -127,6 +128,13 @@ static const struct gb_option serve_options[] = {
      .least = 1,
      .most = 3600000,
      .help = "longest time a write stays buffered with durability none (default: 1s)"},
+    {.name = "checkpoint",
+     .kind = GB_OPTION_DURATION,
+     .offset = AT(checkpoint_ms),
+     .value = "TIME",
+     .least = 1000,
+     .most = UINT64_C(1000) * INT32_MAX,
+     .help = "least time between checkpoints of the index (default: 5m)"},
     {.name = "memcache-tls",
      .topic = "TLS",
      .kind = GB_OPTION_LIST,
@@ -404,7 +412,10 @@ static void fill_store(struct gb_server_options *out, const struct gb_session *s
                        const struct serve_settings *settings)
 {
     struct goblin_options *store = &out->store;
-    bool is_new = is_empty_or_absent(session->dirs[0]);
+    bool is_new = true;
+    for (size_t i = 0; i < session->dir_count; i++) {
+        is_new &= is_empty_or_absent(session->dirs[i]);
+    }
     store->create = is_new || settings->store_bytes != 0;
     store->size_bytes = settings->store_bytes;
     store->segment_bytes = settings->segment_bytes;
@@ -414,6 +425,7 @@ static void fill_store(struct gb_server_options *out, const struct gb_session *s
                             ? GOBLIN_DURABILITY_NONE
                             : (enum goblin_durability)(settings->durability + 1);
     store->flush_ms = (uint32_t)settings->flush_ms;
+    store->checkpoint_s = (uint32_t)(settings->checkpoint_ms / 1000);
     if (is_new && store->size_bytes == 0) {
         store->size_bytes = choose_size(session->dirs[0]);
     }
@@ -637,6 +649,9 @@ static enum gb_exit run_standalone(const struct gb_verb_call *call)
     if (result >= 0) {
         result = gb_server_check(&options, &error);
     }
+    if (result >= 0 && call->config->check) {
+        result = gb_server_check_files(&options, &error);
+    }
     if (result >= 0 && !call->config->check && settings->store == NULL) {
         result = make_dir(dir, &error);
     }
@@ -692,7 +707,8 @@ static enum gb_exit run_node(const struct gb_verb_call *call)
     struct gb_server_options options = {
         .store = {.io = (enum goblin_io)call->store->io,
                   .caching = (enum goblin_caching)call->store->caching,
-                  .residency = (enum goblin_residency)call->store->residency},
+                  .residency = (enum goblin_residency)call->store->residency,
+                  .checkpoint_s = (uint32_t)(settings->checkpoint_ms / 1000)},
     };
     struct goblin_error error = {{0}};
     struct protocols protocols = {0};
@@ -711,8 +727,9 @@ static enum gb_exit run_node(const struct gb_verb_call *call)
     if (result >= 0) {
         result = gb_server_check(&options, &error);
     }
-    if (result >= 0 && !call->config->check) {
-        result = gb_server_run(&options, &error);
+    if (result >= 0) {
+        result = call->config->check ? gb_server_check_files(&options, &error)
+                                     : gb_server_run(&options, &error);
     }
     if (cluster != NULL) {
         gb_cluster_destroy(cluster);

@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <goblin/resize.h>
+
 #include "base/bits.h"
 #include "base/explain.h"
 #include "cli/text.h"
@@ -126,6 +128,14 @@ int gb_session_prepare(struct gb_session *session, const char *name,
     return GOBLIN_OK;
 }
 
+int gb_session_settle_resize(const struct goblin_options *options, struct goblin_error *error)
+{
+    const struct goblin_resize_options unchanged = {
+        .store = options, .from_dirs = options->dirs, .from_dir_count = options->dir_count};
+    int result = goblin_resize(&unchanged, error);
+    return result < 0 ? result : GOBLIN_OK;
+}
+
 int gb_session_try_open(struct gb_session *session, const char *name,
                         const struct gb_session_settings *settings,
                         const struct goblin_options *options, struct goblin_error *error)
@@ -134,6 +144,10 @@ int gb_session_try_open(struct gb_session *session, const char *name,
     int result = gb_session_prepare(session, name, settings, &all, error);
     if (result == GOBLIN_OK) {
         result = goblin_open(&session->store, &all, error);
+    }
+    if (result == -EINPROGRESS) {
+        result = gb_session_settle_resize(&all, error);
+        result = result < 0 ? result : goblin_open(&session->store, &all, error);
     }
     if (result != GOBLIN_OK) {
         session->store = NULL;

@@ -56,6 +56,9 @@ int gb_session_prepare(struct gb_session *session, const char *name,
                        struct goblin_error *error);
 void gb_session_forget(struct gb_session *session);
 
+/* Finishes or undoes an interrupted resize, which a read-only open reports as -EINPROGRESS. */
+int gb_session_settle_resize(const struct goblin_options *options, struct goblin_error *error);
+
 /* Says what gb_session_try_open could not do. */
 enum gb_exit gb_session_say_open(int fault, const struct goblin_error *error);
 

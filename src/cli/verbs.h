@@ -62,6 +62,7 @@ extern const struct gb_verb gb_verbs_restore;
 extern const struct gb_verb gb_verbs_check;
 extern const struct gb_verb gb_verbs_stats;
 extern const struct gb_verb gb_verbs_clear;
+extern const struct gb_verb gb_verbs_resize;
 extern const struct gb_verb gb_verbs_serve;
 extern const struct gb_verb gb_verbs_top;
 extern const struct gb_verb gb_verbs_cluster;

@@ -108,6 +108,7 @@ static void keep_disk(struct goblin *store)
     }
     gb_trial_round(store);
     make_room(store);
+    gb_checkpoint_keep_room(store);
     gb_mover_trim(store, IDLE_NS);
     gb_admission_round(store);
 }
@@ -196,17 +197,38 @@ static void *seal(void *arg)
 static void *clean(void *arg)
 {
     struct goblin *store = arg;
-    int64_t checkpointed = gb_now_ns();
-    int64_t period = (int64_t)store->options.checkpoint_s * 1000000000;
     while (!atomic_load(&store->keeper_stop)) {
         (void)wait_round(store, &store->cleaner, GB_CLEANER, ROUND_NS);
         keep_disk(store);
-        if (store->options.checkpoint_s != UINT32_MAX && gb_now_ns() - checkpointed > period) {
-            (void)gb_checkpoint_write(store, GB_CHECKPOINT_RUNNING);
-            checkpointed = gb_now_ns();
-        }
     }
     return NULL;
+}
+
+static uint64_t written_bytes(struct goblin *store)
+{
+    struct goblin_stats stats;
+    gb_native_stats(store, &stats);
+    return stats.device_write_bytes;
+}
+
+static void *write_checkpoints(void *arg)
+{
+    struct goblin *store = arg;
+    int64_t period_ns = (int64_t)store->options.checkpoint_s * 1000000000;
+    uint64_t written = 0;
+    uint64_t sequence = store->opening_sequence;
+    for (;;) {
+        (void)wait_round(store, &store->checkpointer, 0, period_ns);
+        if (atomic_load(&store->keeper_stop)) {
+            return NULL;
+        }
+        uint64_t now = atomic_load(&store->sequence);
+        if (gb_checkpoint_is_due(store, written_bytes(store) - written, now - sequence)) {
+            (void)gb_checkpoint_write(store, GB_CHECKPOINT_RUNNING);
+            written = written_bytes(store);
+            sequence = now;
+        }
+    }
 }
 
 static void *warm(void *arg)
@@ -236,6 +258,9 @@ int gb_keeper_start(struct goblin *store)
     int rc = start(&store->keeper, store, keep, "goblin-keeper");
     rc = rc == 0 ? start(&store->sealer, store, seal, "goblin-sealer") : rc;
     rc = rc == 0 ? start(&store->cleaner, store, clean, "goblin-cleaner") : rc;
+    if (rc == 0 && store->options.checkpoint_s != UINT32_MAX) {
+        rc = start(&store->checkpointer, store, write_checkpoints, "goblin-checkpt");
+    }
     if (rc == 0 && gb_index_count(store->index) > 0) {
         atomic_store(&store->warming, true); /* until the warmer says that it is done */
         rc = start(&store->warmer, store, warm, "goblin-warmer");
@@ -252,8 +277,10 @@ void gb_keeper_stop(struct goblin *store)
     (void)pthread_cond_signal(&store->keeper.wake);
     (void)pthread_cond_signal(&store->sealer.wake);
     (void)pthread_cond_signal(&store->cleaner.wake);
+    (void)pthread_cond_signal(&store->checkpointer.wake);
     (void)pthread_mutex_unlock(&store->keeper_lock);
     join(&store->warmer);
+    join(&store->checkpointer);
     join(&store->cleaner);
     join(&store->sealer);
     join(&store->keeper);

@@ -18,13 +18,13 @@
 #include "engine/log/footers.h"
 #include "engine/log/headers.h"
 #include "engine/log/lane.h"
+#include "engine/recovery/epochs.h"
 #include "engine/recovery/heads.h"
 #include "engine/recovery/recover.h"
 #include "engine/write/admission.h"
 
-#define SEQUENCE_LEAP (UINT64_C(1) << 32) /* more than one opening draws */
-#define LARGE_BLOCK   (2 * GB_MIB)
-#define OPEN_AGAIN    INT_MIN
+#define LARGE_BLOCK (2 * GB_MIB)
+#define OPEN_AGAIN  INT_MIN
 
 /* ---- memory -------------------------------------------------------------------------------- */
 
@@ -150,6 +150,7 @@ static void destroy(struct goblin *store)
     (void)pthread_cond_destroy(&store->keeper.wake);
     (void)pthread_cond_destroy(&store->sealer.wake);
     (void)pthread_cond_destroy(&store->cleaner.wake);
+    (void)pthread_cond_destroy(&store->checkpointer.wake);
     if (store->io != NULL) {
         store->io->ops->destroy(store->io);
     }
@@ -181,15 +182,6 @@ static void count_opening(struct goblin *store)
     }
 }
 
-/* What a crash took with it had been numbered, and its versions told: they are not given again.
- * Each opening has a range of its own, so that several crashes in a row do not meet in one. */
-static void leap(struct goblin *store)
-{
-    uint64_t first_epoch = store->drive_count > 1 ? 2 : 1;
-    uint64_t begin = (store->epoch - gb_min(store->epoch, first_epoch)) * SEQUENCE_LEAP;
-    atomic_store(&store->sequence, gb_max(atomic_load(&store->sequence), begin));
-}
-
 /* Lanes with segments on other drives than their own. */
 static uint32_t find_strays(struct goblin *store)
 {
@@ -215,7 +207,7 @@ static int begin_epoch(struct goblin *store, const struct gb_refusals *refusals,
 {
     struct gb_passage passage = {
         .floor = store->drives[0].identity.floor,
-        .beyond = refusals->epoch,
+        .beyond = gb_max(refusals->epoch, gb_epochs_beyond(store)),
         .strayed = find_strays(store),
     };
     if (gb_drives_bereft(store->drives, store->drive_count) && store->epoch > 0) {
@@ -297,7 +289,7 @@ static int build(struct goblin *store, const struct goblin_options *options,
     }
     if (rc == 0 && !options->read_only) {
         rc = begin_epoch(store, refusals, error);
-        leap(store);
+        gb_epochs_leap(store);
         if (rc == 0) {
             gb_headers_mend(store);
             gb_resume_if_stalled(store);
@@ -331,6 +323,7 @@ static struct goblin *create_store(struct gb_io *io)
     (void)pthread_cond_init(&store->keeper.wake, NULL);
     (void)pthread_cond_init(&store->sealer.wake, NULL);
     (void)pthread_cond_init(&store->cleaner.wake, NULL);
+    (void)pthread_cond_init(&store->checkpointer.wake, NULL);
     return store;
 }
 
@@ -430,6 +423,7 @@ int goblin_close(struct goblin *store)
         }
         int settled = gb_footers_settle(store, true);
         rc = rc < 0 ? rc : settled;
+        gb_checkpoint_keep_room(store);
         int written = gb_checkpoint_write(store, GB_CHECKPOINT_CLEAN);
         rc = rc < 0 ? rc : written;
     }

@@ -43,14 +43,15 @@ struct census {
     const struct goblin *store;
     struct goblin_stats *stats;
     uint64_t made; /* free segments with a file */
-    uint64_t away; /* on drives that are missing */
+    uint64_t away; /* parked, or on drives that are missing */
 };
 
 static bool count_segment(void *arg, struct gb_segment *segment)
 {
     struct census *census = arg;
     census->made += segment->status == GB_SEGMENT_FREE && segment->file != NULL;
-    census->away += gb_store_drive(census->store, segment)->missing;
+    census->away +=
+        gb_store_drive(census->store, segment)->missing || segment->status == GB_SEGMENT_PARKED;
     census->stats->segments_free = census->store->segments.free_count;
     census->stats->segments_lost += segment->status == GB_SEGMENT_LOST;
     census->stats->segments_failing += atomic_load(&segment->failing) && gb_segment_is_log(segment);
@@ -63,7 +64,9 @@ static void count_segments(struct goblin *store, struct goblin_stats *stats)
     struct census census = {.store = store, .stats = stats};
     (void)gb_segments_visit(segments, 0, count_segment, &census);
     stats->segments = segments->count;
-    stats->disk_bytes = segments->count * segments->segment_bytes;
+    stats->disk_bytes =
+        gb_align_down(store->options.size_bytes / store->drive_count, segments->segment_bytes) *
+        store->drive_count;
     stats->disk_used_bytes =
         (segments->count - stats->segments_free - census.away) * segments->segment_bytes;
     stats->drives = store->drive_count;

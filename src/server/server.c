@@ -308,16 +308,6 @@ static void fill_context(struct gb_server *server)
     context->shut_down = ask_to_end;
 }
 
-static int open_store(struct gb_server *server, struct goblin_error *error)
-{
-    struct goblin_options options = server->options.store;
-    if (options.log == NULL) {
-        options.log = gb_log_engine;
-        options.log_arg = server->log;
-    }
-    return goblin_open(&server->store, &options, error);
-}
-
 static int create_backend(struct gb_server *server, struct goblin_error *error)
 {
     const struct gb_server_options *options = &server->options;
@@ -347,7 +337,7 @@ static int build(struct gb_server *server, struct goblin_error *error)
         rc = open_listeners(server, error);
     }
     if (rc >= 0) {
-        rc = open_store(server, error);
+        rc = gb_server_open_store(server, error);
     }
     if (rc >= 0) {
         rc = gb_work_create(&server->work, server->limits.set.workers);

@@ -77,8 +77,11 @@ struct gb_server_options {
 /* Returns GOBLIN_OK after a drained end, or the fault, explained. */
 int gb_server_run(const struct gb_server_options *options, struct goblin_error *error);
 
-/* Looks at everything that can be looked at without opening anything: --check-config. */
+/* Looks at everything that can be looked at without opening anything. */
 int gb_server_check(const struct gb_server_options *options, struct goblin_error *error);
+/* For --check-config, after that: the store, the files and the addresses. Changes nothing, and
+ * works beside a running server. */
+int gb_server_check_files(const struct gb_server_options *options, struct goblin_error *error);
 
 /* Returns when all listeners accept. Owns: options are copied, not what they point to. */
 int gb_server_start(struct gb_server **out, const struct gb_server_options *options,

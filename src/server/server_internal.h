@@ -34,6 +34,9 @@ struct gb_server {
     _Atomic bool runs; /* gb_server_run waits for signals */
 };
 
+/* Resizes a cache first if its options ask for another size or more drives. */
+int gb_server_open_store(struct gb_server *server, struct goblin_error *error);
+
 bool gb_server_drained(const struct gb_server *server);
 bool gb_server_end_asked(const struct gb_server *server);
 

@@ -21,6 +21,7 @@
 
 #include "base/explain.h"
 #include "server/server_internal.h"
+#include "server/util/patience.h"
 
 #define WAIT_MOST_MS  1000
 #define MANY          1024u /* connections, whose memory is worth giving back */
@@ -206,7 +207,10 @@ int gb_server_run(const struct gb_server_options *options, struct goblin_error *
     (void)sigaddset(&process.signals, SIGINT);
     (void)sigaddset(&process.signals, SIGHUP);
     (void)pthread_sigmask(SIG_BLOCK, &process.signals, &before);
+    struct gb_patience patience;
+    gb_patience_begin(&patience);
     int rc = gb_server_start(&process.server, options, error);
+    gb_patience_end(&patience);
     if (rc < 0) {
         goto unblock;
     }
@@ -222,7 +226,9 @@ int gb_server_run(const struct gb_server_options *options, struct goblin_error *
         wait_for_the_end(&process);
         drain(&process);
     }
+    gb_patience_begin(&patience);
     int closed = gb_server_stop(process.server);
+    gb_patience_end(&patience);
     if (rc >= 0 && closed < 0) {
         rc = closed;
         gb_explain_set(error, "close: %s", goblin_strerror(rc));

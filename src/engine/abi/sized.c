@@ -7,6 +7,7 @@
 #include "base/bits.h"
 #include "base/explain.h"
 #include "engine/abi/sizes.h"
+#include "engine/resize/resize.h"
 
 /* ---- converting ---------------------------------------------------------------------------- */
 
@@ -70,7 +71,19 @@ int goblin_open_sized(struct goblin **out, const struct goblin_options *options,
 {
     struct goblin_options own;
     int rc = take_explained(&own, sizeof(own), options, options_size, error);
+    rc = rc < 0 ? rc : gb_resize_settle(&own, error);
     return rc < 0 ? rc : gb_native_open(out, &own, error);
+}
+
+int goblin_resize_sized(const struct goblin_resize_options *options, struct goblin_error *error,
+                        size_t options_size, size_t store_size)
+{
+    struct goblin_resize_options own;
+    struct goblin_options store;
+    int rc = take_explained(&own, sizeof(own), options, options_size, error);
+    rc = rc < 0 ? rc : take_explained(&store, sizeof(store), own.store, store_size, error);
+    own.store = &store;
+    return rc < 0 ? rc : gb_native_resize(&own, error);
 }
 
 void goblin_stats_sized(struct goblin *store, struct goblin_stats *stats, size_t stats_size)
@@ -97,6 +110,10 @@ int goblin_check_sized(const struct goblin_check_options *options,
     int rc = take_explained(&own, sizeof(own), options, options_size, error);
     rc = rc < 0 ? rc : take_explained(&store, sizeof(store), own.store, store_size, error);
     own.store = &store;
+    if (rc == 0) {
+        int settled = gb_resize_settle(&store, error);
+        rc = settled < 0 ? settled : 0;
+    }
     if (rc == 0 && result_size == sizeof(*result)) {
         return gb_native_check(&own, result, error);
     }

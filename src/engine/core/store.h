@@ -71,6 +71,8 @@ struct gb_cleaning {
     struct gb_moving moving;
     uint64_t expire_cursor;    /* over the index */
     _Atomic uint32_t failures; /* rises when there was nothing to reclaim */
+    uint64_t room_objects;     /* when the size of a checkpoint was last estimated, */
+    uint64_t room_bytes;       /* and that size */
     bool pile_turn;            /* see victim.c */
 };
 
@@ -109,6 +111,7 @@ struct goblin {
     _Atomic uint64_t streaming_bytes; /* reserved by uncommitted streams */
     pthread_mutex_t rescue_lock;      /* one stream is moved from a failed segment at a time */
     uint64_t epoch;
+    uint64_t opening_sequence; /* the last one before this epoch's */
 
     struct gb_tally tally; /* shared adds, and what ended readers had counted */
 
@@ -118,6 +121,7 @@ struct goblin {
     struct gb_worker keeper;
     struct gb_worker sealer;
     struct gb_worker cleaner;
+    struct gb_worker checkpointer;
     struct gb_worker warmer;
     void (*round)(struct goblin *store); /* their work, for a store without them; set at open */
     pthread_mutex_t keeper_lock;         /* of what wakes them */

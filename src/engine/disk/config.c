@@ -13,6 +13,7 @@
 #define MEMORY_LEAST   (8 * GB_MIB)
 #define MEMORY_MOST    (UINT64_C(1) << 40) /* so that places in the RAM log fit an index entry */
 #define SEGMENTS_LEAST 8u
+#define SLOTS_FEW      32u
 #define BUDGET_MOST    (UINT64_C(1) << 45)
 
 /* One row of the validator: a value that is 0 (default) or must lie in [least, most]. */
@@ -173,7 +174,9 @@ static int64_t real_clock(void *arg)
 
 uint32_t gb_config_slots(uint64_t size_bytes, uint64_t segment_bytes, unsigned drives)
 {
-    return (uint32_t)gb_min(size_bytes / drives / segment_bytes, GB_SLOTS_MAX / drives);
+    /* One slot's space is left to checkpoints and the small files, unless slots are few. */
+    uint64_t slots = size_bytes / drives / segment_bytes;
+    return (uint32_t)gb_min(slots - (slots > SLOTS_FEW), GB_SLOTS_MAX / drives);
 }
 
 void gb_config_resolve(struct goblin_options *options)
@@ -197,6 +200,10 @@ void gb_config_resolve(struct goblin_options *options)
                 : gb_config_slots(o->size_bytes, o->segment_bytes, (unsigned)o->dir_count);
         uint64_t slots = per_drive * o->dir_count;
         o->lanes = o->memory_bytes < 32 * GB_MIB || slots < 32 ? 2 : 4;
+        /* Each lane keeps a segment free and another unfilled, which a small store feels. */
+        if (o->size_bytes >= 64 * GB_MIB && o->size_bytes < 192 * GB_MIB) {
+            o->lanes = o->size_bytes < 96 * GB_MIB ? 1 : 2;
+        }
         /* As many for each drive, so that each lane can keep to one. */
         size_t dealt = (o->lanes + o->dir_count - 1) / o->dir_count * o->dir_count;
         o->lanes = dealt <= GB_LANES_MAX ? (unsigned)dealt : o->lanes;
@@ -224,7 +231,7 @@ static int disagree(struct goblin_error *error, const char *name, uint64_t asked
     char asked_text[GB_UNITS_TEXT];
     char made_text[GB_UNITS_TEXT];
     gb_explain_set(
-        error, "%s %s: the store was created with %s, which cannot change; omit the option", name,
+        error, "%s %s: the store was created with %s; omit the option, or use goblin resize", name,
         format_value(asked_text, name, asked), format_value(made_text, name, made));
     return GOBLIN_EOPTION;
 }

@@ -54,6 +54,7 @@ struct gb_drive {
     uint64_t writes;             /* of one block each, to the identity, that are not counted yet */
     uint64_t syncs;              /* of the identity; the same */
     uint64_t read_bytes;         /* of the identity, in one read */
+    uint32_t parked;             /* slots; the cleaner's */
     unsigned failures;           /* segments on it that failed; under the lock of the segments */
     bool retired;                /* too many have: it is not written to until a trial succeeds */
     uint32_t returns;            /* times that one did; as failures */

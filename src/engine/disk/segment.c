@@ -11,6 +11,8 @@
 #include "base/clock.h"
 #include "engine/io/io_many.h"
 
+#define PARKED_SINCE (-EIDRM) /* of a sync that was asked for before its segment was freed */
+
 int gb_segments_init(struct gb_segments *segments, struct gb_io *io, struct gb_drive *drives,
                      unsigned drive_count)
 {
@@ -352,6 +354,7 @@ void gb_segments_sync_many(struct gb_segments *segments, struct gb_queue **queue
     for (unsigned i = 0; i < count; i++) {
         (void)pthread_mutex_lock(&some[i]->sync_lock);
         results[i] = atomic_load(&some[i]->unsafe) ? -EIO : sync_name(segments, some[i]);
+        results[i] = some[i]->file == NULL ? PARKED_SINCE : results[i];
         syncs[i] = (struct gb_operation){.op = GB_OP_SYNC, .file = some[i]->file};
         asked += results[i] == 0;
         gb_drive_cache_emptied(&segments->drives[some[i]->drive].cache);
@@ -361,6 +364,7 @@ void gb_segments_sync_many(struct gb_segments *segments, struct gb_queue **queue
         gb_tally_add_shared(segments->tally, GB_COUNT_device_syncs, asked);
     }
     for (unsigned i = 0; i < count; i++) {
+        results[i] = results[i] == PARKED_SINCE ? 0 : results[i];
         if (results[i] < 0 && !atomic_exchange(&some[i]->unsafe, true)) {
             (void)gb_segments_fail(segments, some[i], true);
         }

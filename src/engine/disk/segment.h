@@ -34,6 +34,7 @@ enum gb_segment_status {
     GB_SEGMENT_DRAINING,
     GB_SEGMENT_PREPARING, /* its file is being made */
     GB_SEGMENT_LOST,      /* its drive is missing, or it could not be read or written */
+    GB_SEGMENT_PARKED,    /* it has no file, and its space is left to checkpoints */
 };
 
 struct gb_segment {
@@ -93,7 +94,7 @@ struct gb_segments {
     uint32_t count;
     struct gb_segment *table;
 
-    pthread_mutex_t lock;         /* taken in segment.c only */
+    pthread_mutex_t lock;         /* taken in segment*.c only */
     pthread_cond_t freed;         /* a slot has become free */
     pthread_mutex_t streams_lock; /* one gb_segments_sync_streams at a time */
     pthread_mutex_t strays_lock;  /* a leaf: over the drives' identities while the store is open */
@@ -148,6 +149,13 @@ int gb_segments_give_back(struct gb_segments *segments, struct gb_segment *segme
 /* Makes files ahead, so that `ahead` free segments have one and gb_segments_take need not wait for
  * the file system. -ENOSPC is said once, not again while it lasts. */
 int gb_segments_prepare(struct gb_segments *segments, uint32_t ahead);
+
+/* Parks or frees slots of a drive until `count` are parked, as far as `reserve` stay free. Threads:
+ * the cleaner. */
+void gb_segments_park(struct gb_segments *segments, unsigned drive, uint32_t count,
+                      uint32_t reserve);
+/* Space has been freed on the file systems: drives that were full are tried again. */
+void gb_segments_hope(struct gb_segments *segments);
 
 void gb_segments_seal(struct gb_segments *segments, struct gb_segment *segment);
 /* The reverse, for a segment that recovery found without a footer. */

@@ -13,7 +13,7 @@
 #include "engine/recovery/recover.h"
 
 #define CHUNK_TARGET (256 * GB_KIB)
-#define COPIES       2u /* on as many drives; the loss of one then leaves one */
+#define SYNC_BYTES   (8 * GB_MIB) /* so that other syncs find little to wait for */
 
 static int path_of(const struct gb_drive *drive, const char *suffix, char *path, size_t len)
 {
@@ -32,7 +32,7 @@ struct copy {
 
 struct output {
     struct goblin *store;
-    struct copy copies[COPIES];
+    struct copy copies[GB_CHECKPOINT_COPIES];
     unsigned copy_count;
     uint64_t offset;
     uint64_t salt;
@@ -67,6 +67,11 @@ static int put_bytes(struct output *output, const void *bytes, size_t len)
         int64_t n = copy->file->io->ops->file_write(copy->file, bytes, len, output->offset);
         copy->fault = n < 0 ? (int)n : 0;
         gb_store_count_write(output->store, len, n);
+        if (n >= 0 && (output->offset + len) / SYNC_BYTES > output->offset / SYNC_BYTES) {
+            copy->fault = copy->file->io->ops->file_sync(copy->file);
+            gb_store_count_sync(output->store);
+            (void)copy->file->io->ops->file_advise_away(copy->file);
+        }
     }
     output->offset += len;
     return any_whole(output);
@@ -146,27 +151,21 @@ static void write_segments(struct output *output)
     end_chunk(output);
 }
 
-static void write_item(void *arg, struct gb_locked *locked, struct gb_item *item)
+static uint32_t list_len(const struct gb_item *item)
 {
-    (void)locked;
-    struct output *output = arg;
-    if (gb_item_ram_only(item)) {
-        return;
-    }
     uint32_t side = gb_item_side_len(item);
-    uint32_t list = side > 0 ? side - GB_EXTENTS_HEADER : 0;
-    unsigned char *to = room_for(output, GB_ENTRY_MAX + list);
-    if (to == NULL) {
-        return;
-    }
+    return side > 0 ? side - GB_EXTENTS_HEADER : 0;
+}
+
+static size_t encode_item(const struct gb_item *item, uint32_t epoch, unsigned char *to)
+{
     uint64_t packed = atomic_load_explicit(&item->expiry_meta, memory_order_relaxed);
-    uint32_t epoch = atomic_load_explicit(&output->store->residency.epoch, memory_order_relaxed);
     uint8_t heat = atomic_load_explicit(&item->heat, memory_order_relaxed);
     struct gb_entry entry = {
         .record = {.type = GB_RECORD_PUT,
                    .key_len = (uint16_t)gb_item_key_len(item),
                    .meta_len = (uint16_t)gb_meta_len_of(packed),
-                   .extent_count = list / GB_EXTENT_SIZE,
+                   .extent_count = list_len(item) / GB_EXTENT_SIZE,
                    .sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed),
                    .size = gb_item_size(item)},
         .key = item->key,
@@ -175,8 +174,27 @@ static void write_item(void *arg, struct gb_locked *locked, struct gb_item *item
         .heat = (uint8_t)(gb_heat_count(heat, epoch) << 4), /* as of epoch 0 */
     };
     gb_item_tell(item, &entry.record);
-    size_t n = gb_entry_encode(&entry, to);
-    memcpy(to + n, item->key + entry.record.key_len + GB_EXTENTS_HEADER, list);
+    return gb_entry_encode(&entry, to);
+}
+
+size_t gb_checkpoint_entry_bytes(const struct gb_item *item)
+{
+    unsigned char scratch[GB_ENTRY_MAX];
+    return encode_item(item, 0, scratch) + list_len(item);
+}
+
+static void write_item(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    (void)locked;
+    struct output *output = arg;
+    uint32_t list = list_len(item);
+    unsigned char *to = gb_item_ram_only(item) ? NULL : room_for(output, GB_ENTRY_MAX + list);
+    if (to == NULL) {
+        return;
+    }
+    uint32_t epoch = atomic_load_explicit(&output->store->residency.epoch, memory_order_relaxed);
+    size_t n = encode_item(item, epoch, to);
+    memcpy(to + n, item->key + gb_item_key_len(item) + GB_EXTENTS_HEADER, list);
     output->len += n + list;
     output->count++;
 }
@@ -218,6 +236,10 @@ static int write_file(struct output *output, bool clean, bool heads)
 static int open_copy(struct goblin *store, struct copy *copy)
 {
     char path[4096];
+    if (gb_checkpoint_must_replace(store, copy->drive) &&
+        path_of(copy->drive, "", path, sizeof(path)) == 0) {
+        (void)store->io->ops->unlink(store->io, path); /* a crash now costs a longer recovery */
+    }
     int rc = path_of(copy->drive, GB_CHECKPOINT_NEW, path, sizeof(path));
     if (rc == 0) {
         rc = store->io->ops->file_open(store->io, path, GB_OPEN_CREATE, &copy->file);
@@ -241,8 +263,11 @@ static int finish_copy(struct goblin *store, struct copy *copy)
         ops->file_close(copy->file);
         copy->file = NULL;
     }
-    rc = rc < 0 ? rc : path_of(copy->drive, "", path, sizeof(path));
-    rc = rc < 0 ? rc : path_of(copy->drive, GB_CHECKPOINT_NEW, path_new, sizeof(path_new));
+    int named = path_of(copy->drive, GB_CHECKPOINT_NEW, path_new, sizeof(path_new));
+    if (rc == -ENOSPC && named == 0) {
+        (void)ops->unlink(store->io, path_new); /* the log needs its space more */
+    }
+    rc = rc < 0 ? rc : named < 0 ? named : path_of(copy->drive, "", path, sizeof(path));
     rc = rc < 0 ? rc : ops->rename(store->io, path_new, path);
     return rc < 0 ? rc : ops->sync_dir(store->io, copy->drive->dir);
 }
@@ -250,7 +275,7 @@ static int finish_copy(struct goblin *store, struct copy *copy)
 static void begin_copies(struct output *output)
 {
     struct goblin *store = output->store;
-    for (unsigned i = 0; i < store->drive_count && output->copy_count < COPIES; i++) {
+    for (unsigned i = 0; i < store->drive_count && output->copy_count < GB_CHECKPOINT_COPIES; i++) {
         if (!store->drives[i].missing) {
             struct copy *copy = &output->copies[output->copy_count++];
             *copy = (struct copy){.drive = &store->drives[i]};

@@ -23,6 +23,18 @@ enum gb_checkpoint_kind {
     GB_CHECKPOINT_CLEAN,   /* the last thing a closing store does, with resident bytes beside it */
 };
 
+#define GB_CHECKPOINT_COPIES 2u
+
+/* What an object takes in a checkpoint; its bucket is locked. */
+size_t gb_checkpoint_entry_bytes(const struct gb_item *item);
+
+/* checkpoint_policy.c: by what has been written and drawn since the last one. */
+bool gb_checkpoint_is_due(struct goblin *store, uint64_t log_bytes, uint64_t sequences);
+/* Keeps as many slots without a file as the checkpoint needs. Threads: the cleaner. */
+void gb_checkpoint_keep_room(struct goblin *store);
+/* Whether the drive's checkpoint has to go before the next one fits within the store's size. */
+bool gb_checkpoint_must_replace(struct goblin *store, const struct gb_drive *drive);
+
 /* Writes a checkpoint, on two drives if there are two, so that one may be lost. */
 int gb_checkpoint_write(struct goblin *store, enum gb_checkpoint_kind kind);
 

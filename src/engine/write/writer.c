@@ -81,6 +81,11 @@ static int begin(struct goblin_writer **out, struct goblin *store, const struct 
     writer->blocks[0].data = buffers->blocks[0];
     writer->blocks[1].data = buffers->blocks[1];
     writer->block_bytes = store->options.write_block_bytes;
+    if (size != GOBLIN_SIZE_UNKNOWN && size > gb_lane_inline_max(store)) {
+        /* An extent holds whole blocks, so up to one is lost at the end of each segment. */
+        writer->block_bytes =
+            (uint32_t)gb_min(writer->block_bytes, store->segments.segment_bytes / 8);
+    }
     writer->store = store;
     writer->hash = gb_index_hash(key.data, key.len);
     writer->lane = gb_store_lane(store, writer->hash);

@@ -1,0 +1,66 @@
+/*
+ * Changing the size or the drives of a closed store. Since 0.2.
+ *
+ * The objects are copied, with their versions, into a new store in the same directories, which then
+ * replaces the old one. If the file system has no room for both, the old store's files are removed
+ * as the copy goes on. After a crash, the next goblin_open for writing, or goblin_resize, finishes
+ * the change or undoes it; no object is lost either way.
+ */
+#ifndef GOBLIN_RESIZE_H
+#define GOBLIN_RESIZE_H
+
+#include <goblin/goblin.h>
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+struct goblin_resize_options {
+    /* As the store is to be opened afterwards. size_bytes 0 keeps the size; segment_bytes and lanes
+     * 0 are chosen as for a new store. The mode stays. */
+    const struct goblin_options *store;
+    /* The directories that it has now, in order. NULL: those of `store` that hold a drive, so this
+     * is needed only to remove one. */
+    const char *const *from_dirs;
+    size_t from_dir_count;
+
+    /* Called from time to time by the calling thread; may be NULL. */
+    void (*on_progress)(void *arg, uint64_t done_bytes, uint64_t total_bytes);
+    void *arg;
+
+    /* Only compares the options with the superblocks: locks nothing and changes nothing. */
+    bool check_only;
+    /* Changes only a cache, and only for its size or drives. Any other difference is the error that
+     * goblin_open would give. */
+    bool caches_only;
+    uint8_t reserved[6];
+};
+
+/* A cache that shrinks keeps its most recently written objects. Needs memory for the index twice.
+ * Returns GOBLIN_OK, or GOBLIN_EXISTS if the store is already as described.
+ * Errors: those of goblin_open; -ENOSPC: in store mode the objects do not fit. Unless `error` says
+ *         that the resize is unfinished, the store is unchanged.
+ * Blocks: for as long as copying takes. */
+GOBLIN_SIZED GOBLIN_NODISCARD int goblin_resize(const struct goblin_resize_options *options,
+                                                struct goblin_error *error);
+
+/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+
+GOBLIN_NODISCARD int goblin_resize_sized(const struct goblin_resize_options *options,
+                                         struct goblin_error *error, size_t options_size,
+                                         size_t store_size);
+
+#ifndef GOBLIN_NO_INLINE
+static inline int goblin_resize(const struct goblin_resize_options *options,
+                                struct goblin_error *error)
+{
+    return goblin_resize_sized(options, error, sizeof(struct goblin_resize_options),
+                               sizeof(struct goblin_options));
+}
+#endif
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif

@@ -1,0 +1,51 @@
+/* Epochs and the sequences that belong to them. */
+#include "engine/recovery/epochs.h"
+
+#include "base/rng.h"
+#include "engine/disk/drive.h"
+
+#define RANGE     (2 * GB_EPOCHS_MARGIN)
+#define STEPS_MAX 4096u /* of the epoch at one open; each costs a sync */
+
+static uint64_t first_epoch(const struct goblin *store)
+{
+    return store->drive_count > 1 ? 2 : 1;
+}
+
+static uint64_t last_used(const struct goblin *store, uint64_t sequence)
+{
+    return (sequence + GB_EPOCHS_MARGIN) / RANGE + first_epoch(store);
+}
+
+uint64_t gb_epochs_beyond(const struct goblin *store)
+{
+    uint64_t used = last_used(store, atomic_load(&store->sequence));
+    return store->epoch > 0 && used > store->epoch && used - store->epoch <= STEPS_MAX ? used : 0;
+}
+
+/* A sequence too far ahead for the epoch to follow leaps by an amount that differs at each open. */
+void gb_epochs_leap(struct goblin *store)
+{
+    uint64_t found = atomic_load(&store->sequence);
+    uint64_t begin = (store->epoch - gb_min(store->epoch, first_epoch(store))) * RANGE;
+    if (found > begin) {
+        begin = found + GB_EPOCHS_MARGIN + gb_rng_mix(store->epoch) % RANGE;
+    }
+    store->opening_sequence = begin;
+    atomic_store(&store->sequence, begin);
+}
+
+int gb_epochs_succeed(struct goblin *store, const struct goblin *old)
+{
+    uint64_t last = gb_max(old->epoch, last_used(store, atomic_load(&old->sequence)));
+    uint64_t epoch = gb_align_down(last, 2) + 4;
+    int rc = 0;
+    for (unsigned i = 0; rc >= 0 && i < 2 * store->drive_count; i++) {
+        struct gb_drive *drive = &store->drives[i / 2];
+        drive->identity.epoch = epoch - 1 + i % 2;
+        rc = gb_drives_note_again(drive);
+    }
+    store->epoch = epoch;
+    gb_epochs_leap(store);
+    return rc;
+}

@@ -1,0 +1,290 @@
+/* The steps of a resize, and of settling one that was interrupted. */
+#include "engine/resize/resize.h"
+
+#include <stdlib.h>
+
+#include "base/explain.h"
+#include "base/units.h"
+#include "engine/keeper.h"
+#include "engine/recovery/epochs.h"
+
+#define SURE_PERCENT   80u /* of a store is usable whatever the objects are */
+#define WORKING_MEMORY (8 * GB_MIB)
+
+struct job {
+    struct gb_plan plan;
+    struct gb_copy copy;
+    struct goblin_options target;
+    uint64_t sure_bytes; /* a size that surely holds the objects */
+    bool threads;
+    struct goblin_error *error;
+};
+
+/* ---- the two stores ------------------------------------------------------------------------ */
+
+static int open_store(struct job *job, struct goblin **out, const struct goblin_options *options,
+                      const char *prefix)
+{
+    struct gb_io *view = gb_resize_view(job->plan.io, prefix);
+    return view != NULL ? gb_store_open(out, options, view, job->error) : -ENOMEM;
+}
+
+/* What the caller has chosen for serving does not apply to the copy. */
+static struct goblin_options plain_options(const struct job *job, const char *dirs[], bool old)
+{
+    return (struct goblin_options){
+        .dirs = dirs,
+        .dir_count = gb_plan_list(&job->plan, old, dirs),
+        .degraded = old && job->target.degraded,
+        .memory_bytes = job->target.memory_bytes,
+        .ordered = GOBLIN_ORDERED_OFF,
+        .checkpoint_s = UINT32_MAX,
+        .caching = job->target.caching,
+        .log = job->target.log,
+        .log_arg = job->target.log_arg,
+        .clock = job->target.clock,
+        .clock_arg = job->target.clock_arg,
+        .keep_expired = job->target.keep_expired,
+    };
+}
+
+/* Segments that have been consumed count as lost, which is no news. */
+static int open_old(struct job *job, bool read_only)
+{
+    const char *dirs[GB_DRIVES_MAX];
+    struct goblin_options options = plain_options(job, dirs, true);
+    options.read_only = read_only;
+    if (job->plan.phase == GB_RESIZE_CONSUMING) {
+        options.degraded = true;
+        options.log = NULL;
+    }
+    return open_store(job, &job->copy.from, &options, "");
+}
+
+static int open_new(struct job *job)
+{
+    const char *dirs[GB_DRIVES_MAX];
+    const struct goblin *old = job->copy.from;
+    struct goblin_options options = plain_options(job, dirs, false);
+    bool resumes = job->plan.phase == GB_RESIZE_CONSUMING;
+    uint64_t used = ((uint64_t)atomic_load(&old->arena.used) << old->arena.block_shift) +
+                    gb_index_bytes(old->index);
+    uint64_t total = old->options.memory_bytes;
+    options.memory_bytes =
+        gb_min(total, gb_max(used / 2 * 3 + WORKING_MEMORY, total - gb_min(total, used)));
+    if (!resumes) {
+        options.create = true;
+        options.size_bytes = job->target.size_bytes;
+        options.segment_bytes = job->target.segment_bytes;
+        options.lanes = job->target.lanes;
+        options.mode = job->target.mode;
+    }
+    int rc = open_store(job, &job->copy.to, &options, GB_RESIZE_PREFIX);
+    rc = rc < 0 || resumes ? rc : gb_epochs_succeed(job->copy.to, old);
+    return rc < 0 || !job->threads ? rc : gb_keeper_start(job->copy.to);
+}
+
+static int close_store(struct goblin **store, int rc)
+{
+    if (rc < 0 && *store != NULL) {
+        gb_store_abandon(*store);
+    }
+    rc = rc < 0 ? rc : goblin_close(*store);
+    *store = NULL;
+    return rc;
+}
+
+/* ---- room ---------------------------------------------------------------------------------- */
+
+/* What the new store can take of its directories; with `consumes`, also what the old one has
+ * there. Directories with the same free space are taken to share it. */
+static uint64_t room_bytes(const struct job *job, bool consumes)
+{
+    const struct gb_plan *plan = &job->plan;
+    const struct gb_segments *old = &job->copy.from->segments;
+    uint64_t free_bytes[GB_PLAN_DIRS_MAX] = {0};
+    uint64_t room = 0;
+    for (unsigned i = 0; i < plan->count; i++) {
+        if (plan->dirs[i].to != 0) {
+            (void)plan->io->ops->free_space(plan->io, plan->dirs[i].path, &free_bytes[i]);
+        }
+    }
+    for (unsigned i = 0; i < plan->count; i++) {
+        uint64_t sharers = 0;
+        for (unsigned j = 0; j < plan->count; j++) {
+            sharers += free_bytes[j] / GB_MIB == free_bytes[i] / GB_MIB && plan->dirs[j].to != 0;
+        }
+        uint64_t bytes = free_bytes[i] / gb_max(sharers, 1);
+        for (uint32_t slot = 0; consumes && slot < old->count; slot++) {
+            const struct gb_segment *segment = &old->table[slot];
+            bool here = segment->drive + 1u == plan->dirs[i].from && segment->file != NULL;
+            bytes += here ? old->segment_bytes : 0;
+        }
+        room += plan->dirs[i].to != 0
+                    ? gb_min(bytes, job->target.size_bytes / job->target.dir_count)
+                    : 0;
+    }
+    return room;
+}
+
+static int refuse(const struct job *job, const char *what, uint64_t bytes)
+{
+    char text[GB_UNITS_TEXT];
+    (void)gb_units_format_size(text, sizeof(text), bytes);
+    return gb_explain_fail(job->error, -ENOSPC, "%s about %s; nothing was changed", what, text);
+}
+
+/* Consuming cannot be undone, so in store mode it begins only if the objects surely fit. */
+static int choose_way(struct job *job)
+{
+    struct goblin *old = job->copy.from;
+    const struct goblin_options *target = &job->target;
+    const struct gb_need need = gb_resize_need(old);
+    uint64_t sure = need.bytes / SURE_PERCENT * 100;
+    job->sure_bytes = sure;
+    uint64_t working = (2 * (uint64_t)target->lanes + 2) * target->segment_bytes;
+    bool cache = target->mode == GOBLIN_MODE_CACHE;
+    if (!cache && gb_segments_live_bytes(&old->segments) > target->size_bytes) {
+        return refuse(job, "the objects do not fit: they need a size of", sure);
+    }
+    uint64_t whole = target->size_bytes / target->dir_count * target->dir_count;
+    job->copy.consumes = room_bytes(job, false) < gb_min(sure + working, whole);
+    if (cache || !job->copy.consumes) {
+        return 0;
+    }
+    working += (old->segments.count / GB_RESIZE_STEPS + 1) * old->segments.segment_bytes +
+               need.largest_bytes;
+    if (room_bytes(job, false) < gb_min(working, whole)) {
+        return refuse(job, "the file system is too full: resizing needs free space of", working);
+    }
+    return room_bytes(job, true) < sure
+               ? refuse(job,
+                        "without room for a second copy, resizing needs a size, and space on the "
+                        "file system, of",
+                        sure)
+               : 0;
+}
+
+/* Only a clean checkpoint tells which objects are current once segments are missing. */
+static int prepare_to_consume(struct job *job)
+{
+    int rc = close_store(&job->copy.from, 0);
+    rc = rc < 0 ? rc : open_old(job, false);
+    rc = close_store(&job->copy.from, rc);
+    return rc < 0 ? rc : open_old(job, true);
+}
+
+/* ---- steps --------------------------------------------------------------------------------- */
+
+static int copy_objects(struct job *job)
+{
+    bool resumes = job->plan.phase == GB_RESIZE_CONSUMING;
+    job->copy.consumes = resumes;
+    int rc = open_old(job, true);
+    rc = rc < 0 || resumes ? rc : choose_way(job);
+    rc = rc < 0 || resumes || !job->copy.consumes ? rc : prepare_to_consume(job);
+    rc = rc < 0 ? rc : open_new(job);
+    rc = rc < 0 || !job->copy.consumes ? rc : gb_plan_enter(&job->plan, GB_RESIZE_CONSUMING);
+    if (rc >= 0) {
+        rc = gb_resize_copy(&job->copy);
+        if ((rc == -ENOSPC || rc == GOBLIN_ETOOBIG) && !job->copy.consumes) {
+            rc = refuse(job, "the objects do not fit: they need a size of",
+                        gb_max(job->sure_bytes, job->target.size_bytes / 8 * 9));
+        } else if (rc == GOBLIN_ECORRUPT) {
+            gb_explain_set(job->error, "an object is damaged: goblin check --repair removes it");
+        }
+    }
+    rc = close_store(&job->copy.to, rc);
+    return close_store(&job->copy.from, rc);
+}
+
+/* Gives the error a text if it has none, and says what state the store is in. */
+static int conclude(struct job *job, int rc)
+{
+    if (rc < 0 && job->error != NULL && job->error->text[0] == '\0') {
+        gb_explain_set(job->error, "%s",
+                       rc == -EBUSY ? "another process is resizing the store"
+                                    : goblin_strerror(rc));
+    }
+    if (rc < 0) {
+        gb_explain_wrap(job->error,
+                        job->plan.phase == GB_RESIZE_TENTATIVE
+                            ? "resize"
+                            : "the resize is unfinished and continues at the next open");
+    }
+    gb_plan_fini(&job->plan);
+    free(job);
+    return rc < 0 ? rc : GOBLIN_OK;
+}
+
+static struct job *create_job(struct gb_io *io, const struct goblin_resize_options *options,
+                              bool threads, struct goblin_error *error)
+{
+    struct job *job = calloc(1, sizeof(*job));
+    if (job != NULL) {
+        job->plan.io = io;
+        job->copy.options = options;
+        job->target = *options->store;
+        job->threads = threads;
+        job->error = error;
+    }
+    gb_explain_set(error, "%s", job != NULL ? "" : goblin_strerror(-ENOMEM));
+    return job;
+}
+
+static int continue_plan(struct job *job)
+{
+    struct gb_plan *plan = &job->plan;
+    if (plan->phase == GB_RESIZE_TENTATIVE) {
+        return gb_resize_undo(plan);
+    }
+    for (unsigned i = 0; i < plan->count && plan->phase != GB_RESIZE_DONE; i++) {
+        if (plan->dirs[i].file == NULL) {
+            return gb_explain_fail(job->error, GOBLIN_EDRIVE, "%s: this drive is missing",
+                                   plan->dirs[i].path);
+        }
+    }
+    int rc = plan->phase == GB_RESIZE_CONSUMING ? copy_objects(job) : 0;
+    return rc < 0 ? rc : gb_resize_replace(plan);
+}
+
+int gb_resize_settle_on(struct gb_io *io, const struct goblin_resize_options *options, bool threads,
+                        struct goblin_error *error)
+{
+    const char *const *dirs =
+        options->from_dirs != NULL ? options->from_dirs : options->store->dirs;
+    size_t count = options->from_dirs != NULL ? options->from_dir_count : options->store->dir_count;
+    struct job *job = create_job(io, options, threads, error);
+    if (job == NULL) {
+        return -ENOMEM;
+    }
+    int rc = gb_plan_load(&job->plan, dirs, count);
+    return conclude(job, rc == -ENOENT ? 0 : rc < 0 ? rc : continue_plan(job));
+}
+
+int gb_resize_on(struct gb_io *io, const struct goblin_resize_options *options, bool threads,
+                 struct goblin_error *error)
+{
+    struct gb_survey survey;
+    int rc = gb_resize_settle_on(io, options, threads, error);
+    if (rc >= 0 && options->from_dirs != NULL) { /* an earlier attempt may have come through */
+        const struct goblin_resize_options done = {.store = options->store};
+        rc = gb_resize_settle_on(io, &done, threads, error);
+        if (rc >= 0 && gb_resize_survey(&survey, io, &done, NULL) == GOBLIN_EXISTS &&
+            survey.identity.drive_count != options->from_dir_count) {
+            return GOBLIN_EXISTS;
+        }
+    }
+    rc = rc < 0 ? rc : gb_resize_survey(&survey, io, options, error);
+    struct job *job = rc == GOBLIN_OK ? create_job(io, options, threads, error) : NULL;
+    if (job == NULL) {
+        return rc == GOBLIN_OK ? -ENOMEM : rc;
+    }
+    job->target = survey.target;
+    rc = gb_plan_create(&job->plan, &survey);
+    rc = rc < 0 ? rc : copy_objects(job);
+    if (rc < 0 && job->plan.phase == GB_RESIZE_TENTATIVE) {
+        (void)gb_resize_undo(&job->plan);
+    }
+    return conclude(job, rc < 0 ? rc : gb_resize_replace(&job->plan));
+}

@@ -1,0 +1,234 @@
+/* The new store's files beside the old one's: how it sees them, and how they take over. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/resize/resize.h"
+
+#define NAMES_AT_ONCE 256u
+#define NAME_BYTES    32u
+
+int gb_resize_path(char path[PATH_MAX], const char *dir, const char *name)
+{
+    return snprintf(path, PATH_MAX, "%s/%s", dir, name) < PATH_MAX ? 0 : -ENAMETOOLONG;
+}
+
+bool gb_resize_has(struct gb_io *io, const char *dir, const char *name)
+{
+    char path[PATH_MAX];
+    struct gb_file *file = NULL;
+    if (gb_resize_path(path, dir, name) < 0 ||
+        io->ops->file_open(io, path, GB_OPEN_READ_ONLY, &file) < 0) {
+        return false;
+    }
+    io->ops->file_close(file);
+    return true;
+}
+
+/* ---- the view ------------------------------------------------------------------------------ */
+
+struct view {
+    struct gb_io base;
+    struct gb_io_ops ops;
+    struct gb_io *disk;
+    const char *prefix;
+};
+
+static struct gb_io *disk_of(struct gb_io *io)
+{
+    return ((struct view *)io)->disk;
+}
+
+/* A name that is too long stays so, and the disk refuses it. */
+static const char *translate(struct gb_io *io, const char *path, char out[PATH_MAX + NAME_BYTES])
+{
+    const char *slash = strrchr(path, '/');
+    const char *name = slash != NULL ? slash + 1 : path;
+    (void)snprintf(out, PATH_MAX + NAME_BYTES, "%.*s%s%s", (int)(name - path), path,
+                   ((struct view *)io)->prefix, name);
+    return out;
+}
+
+static void view_destroy(struct gb_io *io)
+{
+    free(io);
+}
+
+static int view_open(struct gb_io *io, const char *path, unsigned flags, struct gb_file **out)
+{
+    char real[PATH_MAX + NAME_BYTES];
+    return disk_of(io)->ops->file_open(disk_of(io), translate(io, path, real), flags, out);
+}
+
+static int view_rename(struct gb_io *io, const char *from, const char *to)
+{
+    char real[2][PATH_MAX + NAME_BYTES];
+    return disk_of(io)->ops->rename(disk_of(io), translate(io, from, real[0]),
+                                    translate(io, to, real[1]));
+}
+
+static int view_unlink(struct gb_io *io, const char *path)
+{
+    char real[PATH_MAX + NAME_BYTES];
+    return disk_of(io)->ops->unlink(disk_of(io), translate(io, path, real));
+}
+
+struct listing {
+    const char *prefix;
+    gb_list_fn visit;
+    void *arg;
+};
+
+static int visit_own(void *arg, const char *name)
+{
+    const struct listing *listing = arg;
+    size_t len = strlen(listing->prefix);
+    return strncmp(name, listing->prefix, len) == 0 ? listing->visit(listing->arg, name + len) : 0;
+}
+
+static int view_list(struct gb_io *io, const char *dir, gb_list_fn visit, void *arg)
+{
+    struct listing listing = {((struct view *)io)->prefix, visit, arg};
+    return disk_of(io)->ops->list(disk_of(io), dir, visit_own, &listing);
+}
+
+static int view_make_dir(struct gb_io *io, const char *path)
+{
+    return disk_of(io)->ops->make_dir(disk_of(io), path);
+}
+
+static int view_sync_dir(struct gb_io *io, const char *dir)
+{
+    return disk_of(io)->ops->sync_dir(disk_of(io), dir);
+}
+
+static int view_free_space(struct gb_io *io, const char *dir, uint64_t *bytes)
+{
+    return disk_of(io)->ops->free_space(disk_of(io), dir, bytes);
+}
+
+static int view_queue_create(struct gb_io *io, unsigned depth, struct gb_queue **out)
+{
+    return disk_of(io)->ops->queue_create(disk_of(io), depth, out);
+}
+
+struct gb_io *gb_resize_view(struct gb_io *disk, const char *prefix)
+{
+    struct view *view = malloc(sizeof(*view));
+    if (view == NULL) {
+        return NULL;
+    }
+    *view = (struct view){{&view->ops, disk->seed}, *disk->ops, disk, prefix};
+    view->ops.destroy = view_destroy;
+    view->ops.file_open = view_open;
+    view->ops.rename = view_rename;
+    view->ops.unlink = view_unlink;
+    view->ops.list = view_list;
+    view->ops.make_dir = view_make_dir;
+    view->ops.sync_dir = view_sync_dir;
+    view->ops.free_space = view_free_space;
+    view->ops.queue_create = view_queue_create;
+    return &view->base;
+}
+
+/* ---- removing and renaming ----------------------------------------------------------------- */
+
+static bool is_of_a_store(const char *name)
+{
+    static const char *const names[] = {"GOBLIN", "STATE", GB_BATCHES_NAME, GB_CHECKPOINT_NAME,
+                                        (GB_CHECKPOINT_NAME GB_CHECKPOINT_NEW)};
+    bool known = strspn(name, "0123456789") == 8 && strcmp(name + 8, ".seg") == 0;
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+        known |= strcmp(name, names[i]) == 0;
+    }
+    return known;
+}
+
+struct names {
+    const char *prefix;
+    unsigned count;
+    char list[NAMES_AT_ONCE][NAME_BYTES];
+};
+
+static int gather(void *arg, const char *name)
+{
+    struct names *names = arg;
+    size_t len = strlen(names->prefix);
+    if (strncmp(name, names->prefix, len) == 0 && is_of_a_store(name + len)) {
+        (void)snprintf(names->list[names->count++], NAME_BYTES, "%s", name);
+    }
+    return names->count == NAMES_AT_ONCE;
+}
+
+/* Removes the files of the store whose names have `prefix`, or renames them without it; durably. */
+static int clear(struct gb_io *io, const char *dir, const char *prefix, bool renames)
+{
+    struct names names = {.prefix = prefix};
+    int rc = 0;
+    do {
+        names.count = 0;
+        rc = io->ops->list(io, dir, gather, &names);
+        for (unsigned i = 0; rc >= 0 && i < names.count; i++) {
+            char from[PATH_MAX];
+            char to[PATH_MAX];
+            (void)gb_resize_path(to, dir, names.list[i] + strlen(prefix));
+            rc = gb_resize_path(from, dir, names.list[i]);
+            rc = rc < 0 ? rc : renames ? io->ops->rename(io, from, to) : io->ops->unlink(io, from);
+        }
+    } while (rc >= 0 && names.count > 0);
+    return rc < 0 ? rc : io->ops->sync_dir(io, dir);
+}
+
+/* Last from the directories that stay in use, whose next open would otherwise not see the rest. */
+static int end_plan(struct gb_plan *plan, bool keeps_old)
+{
+    struct gb_io *io = plan->io;
+    int rc = 0;
+    for (unsigned i = 0; rc >= 0 && i < 2 * plan->count; i++) {
+        const struct gb_plan_dir *dir = &plan->dirs[i % plan->count];
+        bool stays = (keeps_old ? dir->from : dir->to) != 0;
+        char path[PATH_MAX];
+        if (dir->file != NULL && stays == (i >= plan->count)) {
+            rc = gb_resize_path(path, dir->path, GB_RESIZE_NAME);
+            rc = rc < 0 ? rc : io->ops->unlink(io, path);
+            rc = rc < 0 ? rc : io->ops->sync_dir(io, dir->path);
+        }
+    }
+    return rc;
+}
+
+int gb_resize_undo(struct gb_plan *plan)
+{
+    int rc = 0;
+    for (unsigned i = 0; rc >= 0 && i < plan->count; i++) {
+        if (plan->dirs[i].file != NULL) {
+            rc = clear(plan->io, plan->dirs[i].path, GB_RESIZE_PREFIX, false);
+        }
+    }
+    return rc < 0 ? rc : end_plan(plan, true);
+}
+
+static int run_phase(struct gb_plan *plan, enum gb_resize_phase phase)
+{
+    if (plan->phase > phase) {
+        return 0;
+    }
+    int rc = gb_plan_enter(plan, phase);
+    for (unsigned i = 0; rc >= 0 && i < plan->count; i++) {
+        const struct gb_plan_dir *dir = &plan->dirs[i];
+        if (phase == GB_RESIZE_REMOVING && dir->from != 0) {
+            rc = clear(plan->io, dir->path, "", false);
+        } else if (phase == GB_RESIZE_RENAMING && dir->to != 0) {
+            rc = clear(plan->io, dir->path, GB_RESIZE_PREFIX, true);
+        }
+    }
+    return rc;
+}
+
+int gb_resize_replace(struct gb_plan *plan)
+{
+    int rc = run_phase(plan, GB_RESIZE_REMOVING);
+    rc = rc < 0 ? rc : run_phase(plan, GB_RESIZE_RENAMING);
+    rc = rc < 0 ? rc : run_phase(plan, GB_RESIZE_DONE);
+    return rc < 0 ? rc : end_plan(plan, false);
+}

@@ -1,0 +1,111 @@
+/* Resizing on the real disk: absolute paths, and the choice of an I/O backend. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "base/explain.h"
+#include "engine/disk/drive.h"
+#include "engine/resize/resize.h"
+
+static bool is_interrupted(struct gb_io *io, const char *const *dirs, size_t count)
+{
+    bool found = false;
+    for (size_t i = 0; i < count; i++) {
+        found |= gb_resize_has(io, dirs[i], GB_RESIZE_NAME);
+    }
+    return found;
+}
+
+int gb_resize_settle(const struct goblin_options *options, struct goblin_error *error)
+{
+    struct gb_io *io = NULL;
+    if (gb_native_options_check(options, NULL) < 0 || gb_io_sync_create(&io) < 0) {
+        return GOBLIN_OK; /* opening says what is wrong */
+    }
+    bool interrupted = is_interrupted(io, options->dirs, options->dir_count);
+    io->ops->destroy(io);
+    if (!interrupted) {
+        return GOBLIN_OK;
+    }
+    if (options->read_only) {
+        return gb_explain_fail(error, -EINPROGRESS,
+                               "%s: a resize is running or was interrupted; opening the store for "
+                               "writing settles it",
+                               options->dirs[0]);
+    }
+    int rc = gb_drives_choose_io(&io, options, error);
+    if (rc >= 0) {
+        rc =
+            gb_resize_settle_on(io, &(struct goblin_resize_options){.store = options}, true, error);
+        io->ops->destroy(io);
+    }
+    return rc;
+}
+
+/* The plan outlives the working directory, and equal directories must have equal names. */
+static int resolve(char *out[], const char *const *dirs, size_t count)
+{
+    char here[PATH_MAX];
+    for (size_t i = 0; i < count; i++) {
+        out[i] = realpath(dirs[i], NULL);
+        if (out[i] != NULL) {
+            continue;
+        }
+        bool absolute = dirs[i][0] == '/';
+        if ((!absolute && getcwd(here, sizeof(here)) == NULL) ||
+            asprintf(&out[i], "%s%s%s", absolute ? "" : here, absolute ? "" : "/", dirs[i]) < 0) {
+            out[i] = NULL;
+            return -errno;
+        }
+    }
+    return 0;
+}
+
+/* The I/O backend is chosen, and its warnings logged, only if there is work for it. */
+static int resize_if_needed(const struct goblin_resize_options *options, struct goblin_error *error)
+{
+    struct gb_survey survey;
+    struct gb_io *io = NULL;
+    int rc = gb_io_sync_create(&io);
+    if (rc < 0) {
+        return rc;
+    }
+    bool interrupted = is_interrupted(io, options->store->dirs, options->store->dir_count) ||
+                       is_interrupted(io, options->from_dirs, options->from_dir_count);
+    rc = interrupted ? GOBLIN_OK : gb_resize_survey(&survey, io, options, error);
+    io->ops->destroy(io);
+    if (options->check_only || (rc != GOBLIN_OK && options->from_dirs == NULL)) {
+        return rc;
+    }
+    rc = gb_drives_choose_io(&io, options->store, error);
+    if (rc >= 0) {
+        rc = gb_resize_on(io, options, true, error);
+        io->ops->destroy(io);
+    }
+    return rc;
+}
+
+int gb_native_resize(const struct goblin_resize_options *options, struct goblin_error *error)
+{
+    char *paths[2][GB_DRIVES_MAX] = {{NULL}};
+    struct goblin_options store = *options->store;
+    struct goblin_resize_options resolved = *options;
+    size_t from_count = options->from_dirs != NULL ? options->from_dir_count : 0;
+    store.create = false;
+    int rc = gb_native_options_check(&store, error);
+    if (rc >= 0 && options->from_dirs != NULL && (from_count == 0 || from_count > GB_DRIVES_MAX)) {
+        rc = gb_explain_option(error, "from_dirs: 1 to 255 directories are needed, one per drive");
+    }
+    rc = rc < 0 ? rc : resolve(paths[0], options->from_dirs, from_count);
+    rc = rc < 0 ? rc : resolve(paths[1], store.dirs, store.dir_count);
+    store.dirs = (const char *const *)paths[1];
+    resolved.store = &store;
+    resolved.from_dirs = from_count > 0 ? (const char *const *)paths[0] : NULL;
+    resolved.from_dir_count = from_count;
+    rc = rc < 0 ? rc : resize_if_needed(&resolved, error);
+    for (size_t i = 0; i < GB_DRIVES_MAX; i++) {
+        free(paths[0][i]);
+        free(paths[1][i]);
+    }
+    return rc;
+}

@@ -1,0 +1,283 @@
+/* The file RESIZE in every directory of a resize: its lock, the drives before and after, and the
+ * phase. docs/format.md has the bytes. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/random.h>
+#include <time.h>
+
+#include <xxhash.h>
+
+#include "engine/disk/drive_internal.h"
+#include "engine/resize/resize.h"
+
+#define MAGIC       "GOBLINRS"
+#define SUM_AT      8u
+#define LEN_AT      16u
+#define ID_AT       20u
+#define SELF_AT     28u
+#define HEADER      30u
+#define PLAN_MAX    (HEADER + GB_PLAN_DIRS_MAX * (2 + PATH_MAX) + 1)
+#define PHASE_BYTES "1234"
+#define LOCK_TRIES  100u /* 10 ms apart: a killed process may hold the lock for a moment */
+
+void gb_plan_fini(struct gb_plan *plan)
+{
+    for (unsigned i = 0; i < plan->count; i++) {
+        if (plan->dirs[i].file != NULL) {
+            plan->io->ops->file_close(plan->dirs[i].file);
+        }
+        free(plan->dirs[i].path);
+    }
+    plan->count = 0;
+}
+
+size_t gb_plan_list(const struct gb_plan *plan, bool old, const char *dirs[GB_DRIVES_MAX])
+{
+    size_t count = 0;
+    for (unsigned i = 0; i < plan->count; i++) {
+        unsigned place = old ? plan->dirs[i].from : plan->dirs[i].to;
+        if (place != 0) {
+            dirs[place - 1] = plan->dirs[i].path;
+            count++;
+        }
+    }
+    return count;
+}
+
+/* NULL: out of memory. */
+static struct gb_plan_dir *add_dir(struct gb_plan *plan, const char *path)
+{
+    struct gb_plan_dir *dir = &plan->dirs[plan->count];
+    *dir = (struct gb_plan_dir){.path = strdup(path)};
+    plan->count += dir->path != NULL;
+    return dir->path != NULL ? dir : NULL;
+}
+
+static int lock(struct gb_io *io, struct gb_plan_dir *dir, unsigned flags)
+{
+    char path[PATH_MAX];
+    int rc = gb_resize_path(path, dir->path, GB_RESIZE_NAME);
+    rc = rc < 0 ? rc : io->ops->file_open(io, path, flags, &dir->file);
+    if (rc < 0) {
+        return rc;
+    }
+    rc = io->ops->file_lock(dir->file, false);
+    for (unsigned i = 0; rc == -EWOULDBLOCK && i < LOCK_TRIES; i++) {
+        (void)nanosleep(&(struct timespec){.tv_nsec = 10000000}, NULL);
+        rc = io->ops->file_lock(dir->file, false);
+    }
+    struct gb_file *again = NULL; /* its holder may have finished meanwhile, and removed it */
+    rc = rc < 0 ? rc : io->ops->file_open(io, path, GB_OPEN_READ_ONLY, &again);
+    io->ops->file_close(rc < 0 ? dir->file : again);
+    dir->file = rc < 0 ? NULL : dir->file;
+    return rc == -EWOULDBLOCK ? -EBUSY : rc;
+}
+
+/* ---- writing ------------------------------------------------------------------------------- */
+
+static int write_copy(struct gb_plan *plan, unsigned self)
+{
+    size_t len = HEADER;
+    for (unsigned i = 0; i < plan->count; i++) {
+        len += 2 + strlen(plan->dirs[i].path) + 1;
+    }
+    unsigned char *bytes = malloc(len);
+    if (bytes == NULL) {
+        return -ENOMEM;
+    }
+    memcpy(bytes, MAGIC, SUM_AT);
+    gb_store_le32(bytes + LEN_AT, (uint32_t)len);
+    gb_store_le64(bytes + ID_AT, plan->id);
+    gb_store_le16(bytes + SELF_AT, (uint16_t)self);
+    unsigned char *at = bytes + HEADER;
+    for (unsigned i = 0; i < plan->count; i++) {
+        *at++ = (unsigned char)plan->dirs[i].from;
+        *at++ = (unsigned char)plan->dirs[i].to;
+        at = (unsigned char *)stpcpy((char *)at, plan->dirs[i].path) + 1;
+    }
+    gb_store_le64(bytes + SUM_AT, XXH3_64bits(bytes + LEN_AT, len - LEN_AT));
+    struct gb_plan_dir *dir = &plan->dirs[self];
+    int64_t rc = plan->io->ops->file_write(dir->file, bytes, len, 0);
+    free(bytes);
+    dir->len = len;
+    rc = rc < 0 ? rc : plan->io->ops->file_sync(dir->file);
+    return rc < 0 ? (int)rc : plan->io->ops->sync_dir(plan->io, dir->path);
+}
+
+static int list_dirs(struct gb_plan *plan, const struct gb_survey *survey)
+{
+    for (size_t i = 0; i < survey->from_count + survey->target.dir_count; i++) {
+        bool old = i < survey->from_count;
+        size_t place = old ? i : i - survey->from_count;
+        const char *path = old ? survey->from[place] : survey->target.dirs[place];
+        unsigned at = 0;
+        while (at < plan->count && strcmp(plan->dirs[at].path, path) != 0) {
+            at++;
+        }
+        if (at == plan->count && add_dir(plan, path) == NULL) {
+            return -ENOMEM;
+        }
+        *(old ? &plan->dirs[at].from : &plan->dirs[at].to) = (unsigned)place + 1;
+    }
+    return 0;
+}
+
+static int make_dir(struct gb_io *io, const char *dir)
+{
+    int rc = io->ops->make_dir(io, dir);
+    return rc < 0 && rc != -EEXIST ? rc : gb_drive_sync_parents(io, dir);
+}
+
+/* New files get the owner of the first file that is locked. */
+static void adopt_owner(struct gb_io *io, const struct gb_survey *survey)
+{
+    for (size_t i = 0; i < survey->from_count; i++) {
+        char path[PATH_MAX];
+        struct gb_file *file = NULL;
+        if (gb_resize_path(path, survey->from[i], "GOBLIN") == 0 &&
+            io->ops->file_open(io, path, GB_OPEN_READ_ONLY, &file) == 0) {
+            (void)io->ops->file_lock(file, true);
+            io->ops->file_close(file);
+        }
+    }
+}
+
+int gb_plan_create(struct gb_plan *plan, const struct gb_survey *survey)
+{
+    adopt_owner(plan->io, survey);
+    int rc = getrandom(&plan->id, sizeof(plan->id), 0) < 0 ? -errno : list_dirs(plan, survey);
+    for (unsigned i = 0; rc >= 0 && i < plan->count; i++) {
+        struct gb_plan_dir *dir = &plan->dirs[i];
+        rc = dir->from != 0 ? 0 : make_dir(plan->io, dir->path);
+        rc = rc < 0 ? rc : lock(plan->io, dir, GB_OPEN_CREATE | GB_OPEN_EXCLUSIVE);
+        rc = rc < 0 ? rc : write_copy(plan, i);
+    }
+    return rc == -EEXIST ? -EBUSY : rc;
+}
+
+int gb_plan_enter(struct gb_plan *plan, enum gb_resize_phase phase)
+{
+    int64_t rc = 0;
+    plan->phase = phase;
+    for (unsigned i = 0; rc >= 0 && i < plan->count; i++) {
+        const struct gb_plan_dir *dir = &plan->dirs[i];
+        if (dir->file != NULL) {
+            rc = plan->io->ops->file_write(dir->file, &PHASE_BYTES[phase - 1], 1, dir->len);
+            rc = rc < 0 ? rc : plan->io->ops->file_sync(dir->file);
+        }
+    }
+    return rc < 0 ? (int)rc : 0;
+}
+
+/* ---- reading ------------------------------------------------------------------------------- */
+
+/* The places are 1 to some n, each once. */
+static bool is_complete(const struct gb_plan *plan, bool old)
+{
+    const char *dirs[GB_DRIVES_MAX] = {NULL};
+    size_t count = gb_plan_list(plan, old, dirs);
+    bool complete = count > 0 && count <= GB_DRIVES_MAX;
+    for (size_t i = 0; complete && i < count; i++) {
+        complete = dirs[i] != NULL;
+    }
+    return complete;
+}
+
+int64_t gb_plan_decode(struct gb_plan *plan, struct goblin_slice bytes, unsigned *self)
+{
+    const unsigned char *data = bytes.data;
+    size_t len = bytes.len >= HEADER ? gb_load_le32(data + LEN_AT) : 0;
+    if (len < HEADER || len > bytes.len || memcmp(data, MAGIC, SUM_AT) != 0 ||
+        gb_load_le64(data + SUM_AT) != XXH3_64bits(data + LEN_AT, len - LEN_AT)) {
+        return GOBLIN_ECORRUPT;
+    }
+    for (size_t at = HEADER; at < len;) {
+        const unsigned char *end = at + 2 < len ? memchr(data + at + 2, 0, len - at - 2) : NULL;
+        if (end == NULL || plan->count == GB_PLAN_DIRS_MAX) {
+            return GOBLIN_ECORRUPT;
+        }
+        struct gb_plan_dir *dir = add_dir(plan, (const char *)data + at + 2);
+        if (dir == NULL) {
+            return -ENOMEM;
+        }
+        dir->from = data[at];
+        dir->to = data[at + 1];
+        at = (size_t)(end - data) + 1;
+    }
+    const char *phase = len < bytes.len ? memchr(PHASE_BYTES, data[len], GB_RESIZE_DONE) : NULL;
+    plan->phase = phase != NULL ? (enum gb_resize_phase)(*phase - '0') : GB_RESIZE_TENTATIVE;
+    plan->id = gb_load_le64(data + ID_AT);
+    *self = gb_load_le16(data + SELF_AT);
+    bool valid = *self < plan->count && is_complete(plan, true) && is_complete(plan, false);
+    return valid ? (int64_t)len : GOBLIN_ECORRUPT;
+}
+
+/* Takes the locked `found` into the plan, under the path by which it was found: the store may have
+ * been moved. GOBLIN_ECORRUPT: it holds no copy of this plan. */
+static int adopt(struct gb_plan *plan, struct gb_plan_dir *found)
+{
+    struct gb_plan *copy = calloc(1, sizeof(*copy));
+    unsigned char *bytes = malloc(PLAN_MAX);
+    unsigned self = 0;
+    int64_t rc = copy != NULL && bytes != NULL ? 0 : -ENOMEM;
+    rc = rc < 0 ? rc : plan->io->ops->file_read(found->file, bytes, PLAN_MAX, 0);
+    rc = rc < 0 ? rc : gb_plan_decode(copy, (struct goblin_slice){bytes, (size_t)rc}, &self);
+    free(bytes);
+    if (rc >= 0 && plan->count == 0) {
+        copy->io = plan->io;
+        *plan = *copy;
+        copy->count = 0;
+    }
+    if (rc >= 0 && (copy->id != plan->id || self >= plan->count || plan->dirs[self].file != NULL)) {
+        rc = GOBLIN_ECORRUPT;
+    }
+    char *path = rc >= 0 ? strdup(found->path) : NULL;
+    if (path != NULL) {
+        struct gb_plan_dir *dir = &plan->dirs[self];
+        free(dir->path);
+        *dir = (struct gb_plan_dir){path, dir->from, dir->to, found->file, (uint64_t)rc};
+        found->file = NULL;
+        plan->phase = copy->phase > plan->phase ? copy->phase : plan->phase;
+    }
+    if (copy != NULL) {
+        gb_plan_fini(copy);
+    }
+    free(copy);
+    return rc < 0 ? (int)rc : path != NULL ? 0 : -ENOMEM;
+}
+
+/* A file without a plan is all that an interrupted start has left in its directory. */
+static int visit(struct gb_plan *plan, const char *dir)
+{
+    struct gb_io *io = plan->io;
+    char name[PATH_MAX];
+    char path[PATH_MAX];
+    (void)snprintf(name, sizeof(name), "%s", dir);
+    struct gb_plan_dir found = {.path = name};
+    int rc = lock(io, &found, 0);
+    if (rc < 0) {
+        return rc == -ENOENT || rc == -ENOTDIR ? 0 : rc;
+    }
+    rc = adopt(plan, &found);
+    if (rc == GOBLIN_ECORRUPT && !gb_resize_has(io, name, GB_RESIZE_PREFIX "GOBLIN")) {
+        (void)gb_resize_path(path, name, GB_RESIZE_NAME);
+        rc = io->ops->unlink(io, path);
+    }
+    if (found.file != NULL) {
+        io->ops->file_close(found.file);
+    }
+    return rc;
+}
+
+int gb_plan_load(struct gb_plan *plan, const char *const *dirs, size_t count)
+{
+    int rc = 0;
+    for (size_t i = 0; rc >= 0 && i < count; i++) {
+        rc = visit(plan, dirs[i]);
+    }
+    for (unsigned i = 0; rc >= 0 && i < plan->count; i++) {
+        rc = plan->dirs[i].file == NULL ? visit(plan, plan->dirs[i].path) : 0;
+    }
+    return rc >= 0 && plan->count == 0 ? -ENOENT : rc;
+}

@@ -1,0 +1,234 @@
+/* Resizing on a simulated disk: every change, with and without room for a second copy, cut off at
+ * points spread over its whole length. */
+#include <errno.h>
+#include <string.h>
+
+#include "engine/resize/resize.h"
+#include "lib/seed.h"
+#include "lib/simstore.h"
+
+#define OBJECTS 120u
+#define CUTS    14u /* spread over the resize, and as many at its very end */
+
+struct change {
+    const char *from[3];
+    const char *to[3];
+    unsigned from_mib;
+    unsigned to_mib;
+    bool cramped; /* the disk has no room for a second copy */
+};
+
+static const struct change changes[] = {
+    {{"/a"}, {"/a"}, 24, 48, false},       {{"/a"}, {"/a"}, 48, 24, true},
+    {{"/a"}, {"/a", "/b"}, 24, 32, true},  {{"/a", "/b", "/c"}, {"/b", "/c"}, 48, 48, false},
+    {{"/a", "/b"}, {"/b"}, 32, 32, false},
+};
+
+static size_t count_of(const char *const dirs[3])
+{
+    return dirs[2] != NULL ? 3 : dirs[1] != NULL ? 2 : 1;
+}
+
+static size_t size_of(uint64_t number)
+{
+    return number % 40 == 1 ? 1500 * GB_KIB : number % 3 == 0 ? 150 * GB_KIB : number * 7;
+}
+
+static bool is_deleted(uint64_t number)
+{
+    return number % 10 == 5;
+}
+
+static void use(struct gb_simstore *sim, const char *const dirs[3], unsigned mib)
+{
+    sim->options.dirs = dirs;
+    sim->options.dir_count = count_of(dirs);
+    sim->options.size_bytes = mib * GB_MIB;
+}
+
+static uint64_t version_of(struct gb_simstore *sim, uint64_t number)
+{
+    struct gb_key key;
+    struct goblin_info info;
+    assert_int_equal(goblin_stat(sim->store, gb_key_at(&key, number), &info), GOBLIN_OK);
+    return info.version;
+}
+
+/* Older values and deleted keys stay in the log, and the store is not closed cleanly. */
+static struct gb_simstore *create(const struct change *change, enum goblin_mode mode,
+                                  uint64_t versions[OBJECTS])
+{
+    void *state = NULL;
+    assert_int_equal(gb_simstore_setup(&state), 0);
+    struct gb_simstore *sim = state;
+    sim->options.mode = mode;
+    sim->options.lanes = 2;
+    use(sim, change->from, change->from_mib);
+    gb_simstore_open(sim);
+    for (uint64_t i = 0; i < UINT64_C(2) * OBJECTS; i++) {
+        gb_simstore_put(sim, i % OBJECTS, i < OBJECTS ? 100 : size_of(i % OBJECTS));
+        versions[i % OBJECTS] = version_of(sim, i % OBJECTS);
+    }
+    for (uint64_t i = 0; i < OBJECTS; i++) {
+        struct gb_key key;
+        assert_true(!is_deleted(i) || goblin_delete(sim->store, gb_key_at(&key, i), NULL) > 0);
+    }
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    goblin_reader_destroy(sim->reader);
+    gb_store_abandon(sim->store);
+    sim->reader = NULL;
+    sim->store = NULL;
+    if (change->cramped) {
+        simdisk_fill(sim->disk, 10 * GB_MIB);
+    }
+    return sim;
+}
+
+static int resize(struct gb_simstore *sim, const struct change *change, struct goblin_error *error)
+{
+    use(sim, change->to, change->to_mib);
+    const struct goblin_resize_options options = {.store = &sim->options,
+                                                  .from_dirs = change->from,
+                                                  .from_dir_count = count_of(change->from)};
+    return gb_resize_on(sim->disk, &options, false, error);
+}
+
+static int refuse_leftovers(void *arg, const char *name)
+{
+    (void)arg;
+    return strcmp(name, GB_RESIZE_NAME) == 0 || strncmp(name, GB_RESIZE_PREFIX, 4) == 0;
+}
+
+static void expect_all(struct gb_simstore *sim, const uint64_t versions[OBJECTS])
+{
+    for (size_t i = 0; i < sim->options.dir_count; i++) {
+        assert_int_equal(
+            sim->disk->ops->list(sim->disk, sim->options.dirs[i], refuse_leftovers, NULL), 0);
+    }
+    gb_simstore_open(sim);
+    for (uint64_t i = 0; i < OBJECTS; i++) {
+        assert_int_equal(gb_simstore_has(sim, i), !is_deleted(i));
+        if (!is_deleted(i)) {
+            gb_simstore_expect(sim, i, size_of(i), i);
+            assert_int_equal(version_of(sim, i), versions[i]);
+        }
+    }
+    gb_simstore_put(sim, OBJECTS, 1);
+    assert_true(version_of(sim, OBJECTS) > versions[OBJECTS - 1]);
+    void *state = sim;
+    assert_int_equal(gb_simstore_teardown(&state), 0);
+}
+
+static uint64_t operations(struct gb_simstore *sim)
+{
+    struct simdisk_counts counts;
+    simdisk_counts(sim->disk, &counts);
+    return counts.operations[SIMDISK_ANY];
+}
+
+/* Returns whether the change has come through. */
+static bool settle(struct gb_simstore *sim, const struct change *change, uint64_t cut_at)
+{
+    struct goblin_error error = {""};
+    struct gb_survey survey;
+    const struct goblin_resize_options options = {.store = &sim->options};
+    use(sim, change->from, 0);
+    for (int attempt = 0; attempt < 2; attempt++) { /* settling is cut off too */
+        simdisk_restart(sim->disk);
+        simdisk_cut_at_nth(sim->disk, SIMDISK_ANY, attempt == 0 ? cut_at : 0);
+        int rc = gb_resize_settle_on(sim->disk, &options, false, &error);
+        if (attempt == 0) {
+            simdisk_power_cut(sim->disk);
+        } else if (rc < 0) {
+            fail_msg("%s", error.text);
+        }
+    }
+    use(sim, change->to, change->to_mib);
+    assert_int_equal(gb_resize_settle_on(sim->disk, &options, false, &error), GOBLIN_OK);
+    bool through = gb_resize_survey(&survey, sim->disk, &options, NULL) == GOBLIN_EXISTS;
+    if (!through) {
+        use(sim, change->from, change->from_mib);
+    }
+    return through;
+}
+
+static void cut_off_everywhere(const struct change *change, enum goblin_mode mode, uint64_t seed)
+{
+    uint64_t versions[OBJECTS];
+    struct goblin_error error = {""};
+    struct gb_simstore *sim = create(change, mode, versions);
+    uint64_t length = operations(sim);
+    if (resize(sim, change, &error) != GOBLIN_OK) {
+        fail_msg("%s", error.text);
+    }
+    length = operations(sim) - length;
+    expect_all(sim, versions);
+    unsigned through = 0;
+    for (uint64_t i = 0; i < UINT64_C(2) * CUTS; i++) {
+        uint64_t step = i < CUTS ? length / CUTS : 5;
+        uint64_t at = i < CUTS ? 1 + i * step + seed % step : length - (i - CUTS) * step - seed % 5;
+        sim = create(change, mode, versions);
+        simdisk_cut_at_nth(sim->disk, SIMDISK_ANY, at);
+        (void)resize(sim, change, &error);
+        through += settle(sim, change, 1 + (seed + i * 37) % 150);
+        expect_all(sim, versions);
+    }
+    assert_in_range(through, change->cramped ? CUTS + 3 : 1, 2 * CUTS - 1);
+}
+
+static void resize__loses_nothing_wherever_it_is_cut_off(void **state)
+{
+    (void)state;
+    uint64_t seed = gb_seed_get();
+    for (size_t i = 0; i < sizeof(changes) / sizeof(changes[0]); i++) {
+        cut_off_everywhere(&changes[i], i + 1 == 5 ? GOBLIN_MODE_CACHE : GOBLIN_MODE_STORE, seed);
+    }
+}
+
+static void store_mode__refuses_what_does_not_fit(void **state)
+{
+    (void)state;
+    static const struct change tight[] = {
+        {{"/a"}, {"/a"}, 24, 8, false},  /* by its size alone */
+        {{"/a"}, {"/a"}, 24, 11, false}, /* found while copying */
+        {{"/a"}, {"/a"}, 24, 12, true},
+    };
+    for (size_t i = 0; i < sizeof(tight) / sizeof(tight[0]); i++) {
+        uint64_t versions[OBJECTS];
+        struct goblin_error error = {""};
+        struct gb_simstore *sim = create(&tight[i], GOBLIN_MODE_STORE, versions);
+        assert_int_equal(resize(sim, &tight[i], &error), -ENOSPC);
+        assert_non_null(strstr(error.text, "nothing was changed"));
+        use(sim, tight[i].from, tight[i].from_mib);
+        expect_all(sim, versions);
+    }
+}
+
+static void cache__keeps_its_newest_objects(void **state)
+{
+    struct gb_simstore *sim = *state;
+    static const struct change change = {{"/a"}, {"/a"}, 64, 16, false};
+    use(sim, change.from, change.from_mib);
+    gb_simstore_open(sim);
+    for (uint64_t i = 0; i < 400; i++) {
+        gb_simstore_put(sim, i, 100 * GB_KIB);
+    }
+    gb_simstore_close(sim);
+    simdisk_fill(sim->disk, GB_MIB);
+    assert_int_equal(resize(sim, &change, NULL), GOBLIN_OK);
+    gb_simstore_open(sim);
+    assert_false(gb_simstore_has(sim, 0));
+    for (uint64_t i = 350; i < 400; i++) {
+        gb_simstore_expect(sim, i, 100 * GB_KIB, i);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(resize__loses_nothing_wherever_it_is_cut_off),
+        cmocka_unit_test(store_mode__refuses_what_does_not_fit),
+        GB_ON_A_SIMULATED_DISK(cache__keeps_its_newest_objects),
+    };
+    return cmocka_run_group_tests_name("resize", tests, NULL, NULL);
+}
