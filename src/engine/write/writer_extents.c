@@ -328,6 +328,14 @@ static int ready_extent(struct goblin_writer *writer)
     return rc == 0 && writer->room.segment == NULL ? open_extent(writer) : rc;
 }
 
+/* Less than a unit is left of the extent, and that is not for the announced end of the value. */
+static bool is_used_up(const struct goblin_writer *writer)
+{
+    uint64_t left = writer->room.len - writer->room_used;
+    uint64_t rest = writer->announced - (writer->taken - writer->fill);
+    return left < GB_UNIT && (rest == 0 || rest > left);
+}
+
 int gb_writer_drain(struct goblin_writer *writer, bool last)
 {
     int rc = 0;
@@ -350,8 +358,7 @@ int gb_writer_drain(struct goblin_writer *writer, bool last)
         if (len > 0) {
             rc = hand_over(writer, len);
         }
-        if (rc == 0 && (len == 0 || writer->room.len - writer->room_used < GB_UNIT) &&
-            !(last && writer->fill == 0)) {
+        if (rc == 0 && (len == 0 || is_used_up(writer)) && !(last && writer->fill == 0)) {
             rc = gb_writer_close_extent(writer);
         }
     }
