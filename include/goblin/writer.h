@@ -42,7 +42,7 @@ GOBLIN_NODISCARD int goblin_writer_write(struct goblin_writer *writer, const voi
 
 /* Since 0.2. Replaces these four of the options that the value was begun with, for callers that
  * learn them only at its end.
- * Errors: -EINVAL: the expiry or the marks are out of range; the writer stays as it was. */
+ * Errors: -EINVAL: the marks are out of range; the writer stays as it was. */
 GOBLIN_NODISCARD int goblin_writer_amend(struct goblin_writer *writer, uint64_t version,
                                          int64_t expires_ms, uint32_t flags, uint8_t marks);
 

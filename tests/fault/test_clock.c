@@ -125,8 +125,11 @@ static void expiries__reach_beyond_2038_and_to_the_formats_limit(void **state)
     const struct goblin_put_options beyond = {.expires_ms = EXPIRY_MOST + 1};
     assert_int_equal(
         goblin_put(fixture->store, gb_key_at(&key, count), GOBLIN_LITERAL("value"), &beyond, NULL),
-        -EINVAL);
+        GOBLIN_OK);
     gb_fixture_reopen(fixture);
+    struct goblin_info clamped;
+    assert_int_equal(goblin_stat(fixture->store, gb_key_at(&key, count), &clamped), GOBLIN_OK);
+    assert_int_equal(clamped.expires_ms, EXPIRY_MOST);
     for (size_t i = 0; i < count; i++) {
         struct goblin_info info;
         assert_int_equal(goblin_stat(fixture->store, gb_key_at(&key, i), &info), GOBLIN_OK);

@@ -206,7 +206,7 @@ static void amend__replaces_what_the_value_was_begun_with(void **state)
     struct goblin_writer *writer = begin(fixture, 0, GB_MIB, &options);
     assert_int_equal(write_pattern(writer, 0, GB_MIB, 1), GOBLIN_OK);
     assert_int_equal(goblin_writer_amend(writer, 77, far_ms, 5, 1), GOBLIN_OK);
-    assert_int_equal(goblin_writer_amend(writer, 78, -1, 6, 0), -EINVAL);
+    assert_int_equal(goblin_writer_amend(writer, 78, 0, 6, UINT8_MAX), -EINVAL);
     assert_int_equal(goblin_writer_commit(writer, NULL), GOBLIN_OK);
     assert_int_equal(goblin_stat(fixture->store, gb_key_at(&key, 0), &info), GOBLIN_OK);
     assert_true(info.version == 77 && info.expires_ms == far_ms);

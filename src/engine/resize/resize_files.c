@@ -185,7 +185,7 @@ static int end_plan(struct gb_plan *plan, bool keeps_old)
     struct gb_io *io = plan->io;
     int rc = 0;
     for (unsigned i = 0; rc >= 0 && i < 2 * plan->count; i++) {
-        const struct gb_plan_dir *dir = &plan->dirs[i % plan->count];
+        const struct gb_plan_dir *dir = &plan->dirs[i < plan->count ? i : i - plan->count];
         bool stays = (keeps_old ? dir->from : dir->to) != 0;
         char path[PATH_MAX];
         if (dir->file != NULL && stays == (i >= plan->count)) {

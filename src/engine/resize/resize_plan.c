@@ -86,7 +86,7 @@ static int write_copy(struct gb_plan *plan, unsigned self)
     if (bytes == NULL) {
         return -ENOMEM;
     }
-    memcpy(bytes, MAGIC, SUM_AT);
+    memcpy(bytes, MAGIC, sizeof(MAGIC));
     gb_store_le32(bytes + LEN_AT, (uint32_t)len);
     gb_store_le64(bytes + ID_AT, plan->id);
     gb_store_le16(bytes + SELF_AT, (uint16_t)self);

@@ -84,7 +84,7 @@ static int check_drive(const struct surveying *at, size_t place)
 {
     const struct gb_survey *survey = at->survey;
     const char *dir = survey->from[place];
-    struct gb_identity identity;
+    struct gb_identity identity = {.drive = 0};
     if (peek(at->io, dir, &identity, NULL) != GOBLIN_OK) {
         bool needed = survey->identity.mode == GOBLIN_MODE_STORE && !at->options->store->degraded;
         return needed && survey->from_count == survey->identity.drive_count
