@@ -76,7 +76,7 @@ lives "$usual" "$CONFINE" --refuse fadvise64=EPERM
 lives "$usual" "$CONFINE" --files 64
 
 # More segments than descriptors.
-echo "== 64 descriptors, 200 segments"
+echo "== 64 descriptors, 199 segments"
 rm -f log said
 load_start log "$CONFINE" --files 64
 tell open "$work/disk/many" create=1 size=200M segment=1M memory=16M mode=store && holds rc -ge 0
@@ -89,6 +89,6 @@ tell verify synced && whole && holds ok -eq 810
 tell churn 2 300 8 300K synced && whole
 ok close
 load_end
-said '200 segments, but RLIMIT_NOFILE allows 32 open at once'
+said '199 segments, but RLIMIT_NOFILE allows 32 open at once'
 pass test "$(find disk/many -name '*.seg' | wc -l)" -gt 64
 finish

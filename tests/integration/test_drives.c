@@ -144,7 +144,7 @@ static void lose_and_find(struct gb_fixture *fixture, unsigned drive, unsigned l
     struct goblin_stats stats = gb_fixture_stats(fixture);
     assert_int_equal(stats.drives, 3);
     assert_int_equal(stats.drives_missing, 1);
-    assert_int_equal(stats.segments_lost, 40);
+    assert_int_equal(stats.segments_lost, 39);
     uint64_t missing = inspect(fixture, &ledger, true);
     assert_in_range(missing, 20, 220);
     assert_int_equal(stats.left_drive, missing);

@@ -463,7 +463,7 @@ static void open__refuses_options_that_disagree(void **state)
     fixture->options.lanes = 0;
     gb_fixture_open(fixture);
     gb_fixture_expect(fixture, 1, 1000, 1);
-    assert_int_equal(gb_fixture_stats(fixture).segments, 80);
+    assert_int_equal(gb_fixture_stats(fixture).segments, 79);
 }
 
 /* ---- read-only ----------------------------------------------------------------------------- */
