@@ -27,13 +27,14 @@ static const struct command commands[] = {
     {"relative", "throughput relative to a baseline, and regressions", gb_cmd_relative},
     {"simulate", "replay recorded requests through an ideal network link", gb_cmd_simulate},
     {"micro", "the cost of single calls, and RAM per object", gb_cmd_micro},
+    {"checkpoint", "puts beside a checkpoint, and the time to close and open", gb_cmd_checkpoint},
 };
 
 static void print_help(FILE *out)
 {
     fprintf(out, "Usage: goblin-bench COMMAND [flags]\n\nCommands:\n");
     for (size_t i = 0; i < sizeof(commands) / sizeof(commands[0]); i++) {
-        fprintf(out, "  %-10s %s\n", commands[i].name, commands[i].help);
+        fprintf(out, "  %-11s %s\n", commands[i].name, commands[i].help);
     }
     fprintf(out, "\nRun goblin-bench COMMAND --help for details.\nExit codes: 0 success, 1 error, "
                  "2 usage error.\n");

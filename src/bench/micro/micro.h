@@ -38,7 +38,8 @@ struct gb_micro_store {
     char dir[PATH_MAX];
     uint64_t objects;
     uint64_t memory_bytes;
-    uint64_t size_bytes;
+    uint64_t size_bytes; /* 0: room for all that is put */
+    uint32_t checkpoint_s;
     size_t value_bytes; /* 0: GB_MICRO_VALUE_BYTES; at most GB_MICRO_LARGE_BYTES */
 };
 
@@ -54,6 +55,9 @@ void gb_micro_store_options(const struct gb_micro_store *store, const char **dir
 
 /* The key of object `number`. */
 void gb_micro_store_key(uint64_t number, char key[GB_MICRO_KEY_BYTES + 1]);
+
+/* Puts object `number`; `value` has the store's value size and gets the number written into it. */
+int gb_micro_store_put(struct gb_micro_store *store, uint64_t number, unsigned char *value);
 
 /* Puts objects [first, end) once each, in order. */
 int gb_micro_store_load(struct gb_micro_store *store, uint64_t first, uint64_t end,
@@ -86,5 +90,8 @@ double gb_micro_store_object_bytes(struct gb_micro_store *store, struct goblin_s
 
 /* The command; argv[0] is "micro". Returns an exit code. */
 int gb_cmd_micro(int argc, char **argv);
+
+/* The same for "checkpoint", in micro_checkpoint.c. */
+int gb_cmd_checkpoint(int argc, char **argv);
 
 #endif

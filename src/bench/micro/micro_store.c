@@ -58,6 +58,7 @@ void gb_micro_store_options(const struct gb_micro_store *store, const char **dir
     made->create = true;
     made->size_bytes = store->size_bytes;
     made->memory_bytes = store->memory_bytes;
+    made->checkpoint_s = store->checkpoint_s;
     made->durability = GOBLIN_DURABILITY_NONE;
 }
 
@@ -71,8 +72,10 @@ int gb_micro_store_open(struct gb_micro_store *store, const struct gb_micro_opti
         return -ENAMETOOLONG;
     }
     store->value_bytes = store->value_bytes == 0 ? GB_MICRO_VALUE_BYTES : store->value_bytes;
-    store->size_bytes =
-        (store->objects + puts) * (store->value_bytes + OVERHEAD_BYTES) + (UINT64_C(512) << 20);
+    if (store->size_bytes == 0) {
+        store->size_bytes =
+            (store->objects + puts) * (store->value_bytes + OVERHEAD_BYTES) + (UINT64_C(512) << 20);
+    }
     gb_micro_store_options(store, dirs, &made);
     int rc = gb_scratch_check(options->dir, made.size_bytes, error);
     rc = rc < 0 ? rc : gb_scratch_make(store->dir, error);
@@ -91,7 +94,7 @@ void gb_micro_store_close(struct gb_micro_store *store)
     }
 }
 
-static int micro_put(struct gb_micro_store *store, uint64_t number, unsigned char *value)
+int gb_micro_store_put(struct gb_micro_store *store, uint64_t number, unsigned char *value)
 {
     char key[GB_MICRO_KEY_BYTES + 1];
     gb_micro_store_key(number, key);
@@ -107,7 +110,7 @@ int gb_micro_store_load(struct gb_micro_store *store, uint64_t first, uint64_t e
     unsigned char value[GB_MICRO_LARGE_BYTES];
     memset(value, 0x5a, sizeof(value));
     for (uint64_t i = first; i < end; i++) {
-        int rc = micro_put(store, i, value);
+        int rc = gb_micro_store_put(store, i, value);
         if (rc < 0) {
             gb_explain_set(error, "put: %s", goblin_strerror(rc));
             return rc;
@@ -125,7 +128,7 @@ int gb_micro_store_overwrite(struct gb_micro_store *store, uint64_t count, doubl
     gb_rng_init(&rng, count);
     uint64_t started_ns = gb_clock_ns();
     for (uint64_t i = 0; i < count; i++) {
-        int rc = micro_put(store, gb_rng_below(&rng, store->objects), value);
+        int rc = gb_micro_store_put(store, gb_rng_below(&rng, store->objects), value);
         if (rc < 0) {
             gb_explain_set(error, "put: %s", goblin_strerror(rc));
             return rc;
