@@ -11,6 +11,7 @@
 #include "base/bits.h"
 #include "base/clock.h"
 #include "base/explain.h"
+#include "base/publish.h"
 #include "cli/cluster.h"
 #include "cli/cluster_layout.h"
 
@@ -199,19 +200,15 @@ static void print_ports(FILE *out, const struct dev *dev)
     }
 }
 
-/* Renamed into place, so that whoever waits for it finds it whole. */
 static int write_port_file(const struct dev *dev, const char *path, struct goblin_error *error)
 {
-    char temporary[PATH_MAX + 8];
-    (void)snprintf(temporary, sizeof(temporary), "%s.new", path);
-    FILE *file = fopen(temporary, "we");
-    if (file != NULL) {
-        print_ports(file, dev);
+    struct gb_publish out;
+    int rc = gb_publish_open(&out, path);
+    if (rc == 0) {
+        print_ports(out.file, dev);
+        rc = gb_publish_close(&out);
     }
-    if (file == NULL || fclose(file) != 0 || rename(temporary, path) != 0) {
-        return gb_explain_fail(error, -errno, "%s: %s", path, strerror(errno));
-    }
-    return GOBLIN_OK;
+    return rc < 0 ? gb_explain_fail(error, rc, "%s: %s", path, strerror(-rc)) : GOBLIN_OK;
 }
 
 /* ---- the subcommand ------------------------------------------------------------------------ */

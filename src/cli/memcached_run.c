@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/bits.h"
+#include "base/publish.h"
 #include "cli/daemon.h"
 #include "cli/memcached.h"
 #include "cli/say.h"
@@ -154,25 +155,21 @@ static void fill_addresses(struct work *work)
 static void tell_ports(struct gb_server *server)
 {
     const char *name = getenv("MEMCACHED_PORT_FILENAME");
-    char temporary[4096];
-    if (name == NULL ||
-        snprintf(temporary, sizeof(temporary), "%s.lck", name) >= (int)sizeof(temporary)) {
+    struct gb_publish out;
+    if (name == NULL) {
         return;
     }
-    FILE *file = fopen(temporary, "ae");
-    if (file == NULL) {
-        (void)gb_say(GB_EXIT_OK, "memcached: %s: %s", temporary, strerror(errno));
-        return;
-    }
-    for (size_t i = 0; i < gb_server_listener_count(server); i++) {
+    int rc = gb_publish_open(&out, name);
+    for (size_t i = 0; rc == 0 && i < gb_server_listener_count(server); i++) {
         const struct gb_listener *listener = gb_server_listener(server, i);
         if (!listener->is_unix) {
-            (void)fprintf(file, "TCP %s: %s\n", listener->address[0] == '[' ? "INET6" : "INET",
+            (void)fprintf(out.file, "TCP %s: %s\n", listener->address[0] == '[' ? "INET6" : "INET",
                           strrchr(listener->address, ':') + 1);
         }
     }
-    if (fclose(file) != 0 || rename(temporary, name) != 0) {
-        (void)gb_say(GB_EXIT_OK, "memcached: %s: %s", name, strerror(errno));
+    rc = rc < 0 ? rc : gb_publish_close(&out);
+    if (rc < 0) {
+        (void)gb_say(GB_EXIT_OK, "memcached: %s: %s", name, strerror(-rc));
     }
 }
 

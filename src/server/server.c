@@ -12,6 +12,7 @@
 #include "base/bits.h"
 #include "base/clock.h"
 #include "base/explain.h"
+#include "base/publish.h"
 #include "base/units.h"
 #include "server/backend/replicated.h"
 #include "server/conn/conn.h"
@@ -248,21 +249,16 @@ static int write_file(const char *name, const struct gb_server *server, bool por
     if (name == NULL) {
         return GOBLIN_OK;
     }
-    /* Renamed into place, so that whoever waits for it finds it whole. */
-    char temporary[4096];
-    int n = snprintf(temporary, sizeof(temporary), "%s.new", name);
-    FILE *file = n < (int)sizeof(temporary) ? fopen(temporary, "we") : NULL;
-    int rc = file == NULL ? -(n < (int)sizeof(temporary) ? errno : ENAMETOOLONG) : 0;
-    for (unsigned i = 0; file != NULL && ports && i < server->listener_count; i++) {
-        (void)fprintf(file, "%s %s\n", server->listeners[i].protocol->name,
+    struct gb_publish out;
+    int rc = gb_publish_open(&out, name);
+    for (unsigned i = 0; rc == 0 && ports && i < server->listener_count; i++) {
+        (void)fprintf(out.file, "%s %s\n", server->listeners[i].protocol->name,
                       server->listeners[i].address);
     }
-    if (file != NULL && !ports) {
-        (void)fprintf(file, "%ld\n", (long)getpid());
+    if (rc == 0 && !ports) {
+        (void)fprintf(out.file, "%ld\n", (long)getpid());
     }
-    if (file != NULL && (fclose(file) != 0 || rename(temporary, name) != 0)) {
-        rc = -errno;
-    }
+    rc = rc < 0 ? rc : gb_publish_close(&out);
     if (rc < 0) {
         gb_explain_set(error, "%s: %s", name, goblin_strerror(rc));
         return rc;
