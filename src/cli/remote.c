@@ -352,16 +352,10 @@ int gb_remote_find(const struct gb_client_server *remote, struct goblin_slice ke
 
 /* ---- stats --------------------------------------------------------------------------------- */
 
-enum gb_exit gb_remote_stats(const struct gb_client_server *remote, struct goblin_stats *stats)
+bool gb_remote_read_metrics(const char *text, struct goblin_stats *stats)
 {
-    struct goblin_error error;
-    char *text;
-    if (gb_client_fetch(&text, remote, "/metrics", PAGE_MOST, &error) < 0) {
-        return say_fault(&error, GOBLIN_OK);
-    }
     size_t count;
     const struct goblin_stats_field *fields = goblin_stats_fields(&count);
-    bool is_goblin = strstr(text, "\ngoblin_objects ") != NULL;
     for (size_t i = 0; i < count; i++) {
         char name[128];
         int len = snprintf(name, sizeof(name), "\ngoblin_%s%s ", fields[i].name,
@@ -370,6 +364,17 @@ enum gb_exit gb_remote_stats(const struct gb_client_server *remote, struct gobli
         uint64_t value = at != NULL ? strtoull(at + len, NULL, 10) : 0;
         memcpy((char *)stats + fields[i].offset, &value, sizeof(value));
     }
+    return strstr(text, "\ngoblin_objects ") != NULL;
+}
+
+enum gb_exit gb_remote_stats(const struct gb_client_server *remote, struct goblin_stats *stats)
+{
+    struct goblin_error error;
+    char *text;
+    if (gb_client_fetch(&text, remote, "/metrics", PAGE_MOST, &error) < 0) {
+        return say_fault(&error, GOBLIN_OK);
+    }
+    bool is_goblin = gb_remote_read_metrics(text, stats);
     free(text);
     return is_goblin ? GB_EXIT_OK
                      : gb_say(GB_EXIT_FAULT, "%s: not a Goblin server", remote->address);
@@ -452,16 +457,6 @@ static int read_escaped(const char *text, unsigned char out[GOBLIN_KEY_MAX])
     return len;
 }
 
-struct list {
-    const struct gb_client_server *remote;
-    struct goblin_slice prefix;
-    bool details;
-    goblin_iterate_fn visit;
-    void *arg;
-    unsigned char after[GOBLIN_KEY_MAX]; /* the key that the next page begins behind */
-    size_t after_len;                    /* 0: the first page */
-};
-
 /* A member of the entry in which `at` lies, behind its key; 0 if it has none. */
 static uint64_t read_member(const char *at, const char *name)
 {
@@ -482,9 +477,8 @@ static struct goblin_info read_info(const char *at)
     };
 }
 
-/* The keys of a page. In JSON a quote within a text is escaped, so that "path":" is nothing else.
- * Returns 1 if another page follows, 0 at the end or when enough was taken, or -EPROTO. */
-static int take_page(struct list *list, const char *page)
+/* In JSON a quote within a text is escaped, so that "path":" is nothing else. */
+int gb_remote_read_page(struct gb_remote_list *list, const char *page)
 {
     static const char path[] = "\"path\":\"";
     static const char next[] = "\"next\":\"";
@@ -513,7 +507,7 @@ static int take_page(struct list *list, const char *page)
     return 1;
 }
 
-static enum gb_exit ask_page(struct list *list, int *more)
+static enum gb_exit ask_page(struct gb_remote_list *list, int *more)
 {
     struct goblin_error error;
     char target[2 * TARGET_BYTES + 32];
@@ -528,7 +522,7 @@ static enum gb_exit ask_page(struct list *list, int *more)
     if (result < 0) {
         return say_fault(&error, GOBLIN_OK);
     }
-    *more = take_page(list, page);
+    *more = gb_remote_read_page(list, page);
     free(page);
     return *more < 0 ? gb_say(GB_EXIT_FAULT, "%s: the response is not a list of keys",
                               list->remote->address)
@@ -538,7 +532,7 @@ static enum gb_exit ask_page(struct list *list, int *more)
 enum gb_exit gb_remote_ls(const struct gb_client_server *remote, struct goblin_slice prefix,
                           bool details, goblin_iterate_fn visit, void *arg)
 {
-    struct list list = {
+    struct gb_remote_list list = {
         .remote = remote, .prefix = prefix, .details = details, .visit = visit, .arg = arg};
     enum gb_exit code = GB_EXIT_OK;
     int more = 1;

@@ -62,4 +62,22 @@ enum gb_exit gb_remote_stat(const struct gb_client_server *remote, struct goblin
 enum gb_exit gb_remote_ls(const struct gb_client_server *remote, struct goblin_slice prefix,
                           bool details, goblin_iterate_fn visit, void *arg);
 
+/* Fills `stats` from the text of /metrics. False: it is not a Goblin server's. */
+bool gb_remote_read_metrics(const char *text, struct goblin_stats *stats);
+
+/* A listing under way. */
+struct gb_remote_list {
+    const struct gb_client_server *remote;
+    struct goblin_slice prefix;
+    bool details;
+    goblin_iterate_fn visit;
+    void *arg;
+    unsigned char after[GOBLIN_KEY_MAX]; /* the key that the next page begins behind */
+    size_t after_len;                    /* 0: the first page */
+};
+
+/* Visits the keys of a page. Returns 1 if another page follows, 0 at the end or when enough was
+ * taken, or -EPROTO. */
+int gb_remote_read_page(struct gb_remote_list *list, const char *page);
+
 #endif

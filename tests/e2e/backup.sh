@@ -28,6 +28,14 @@ holds_tree() { # store
     diff -r tree exported || fail "$1 does not hold the tree"
 }
 
+# Over 11 MB at 30 MiB/s take more than 350 ms, however fast the machine is.
+run_slowly() { # what is said, verb and its operands...
+    local started=${EPOCHREALTIME//[.,]/}
+    run 0 "$@" --rate 30M
+    local ms=$(((${EPOCHREALTIME//[.,]/} - started) / 1000))
+    [ "$ms" -ge 350 ] || fail "$* --rate 30M took only $ms ms"
+}
+
 mkdir -p tree/a/b
 : >tree/empty
 for size in 1 5000 40000 1048576 1048577 9000000; do
@@ -39,10 +47,10 @@ run 0 '' put first fancy tree/a/b/5000 --ttl 1h --flags 7 --meta colour
 listing first >wanted
 
 # ---- closed stores -------------------------------------------------------------------------------
-run 0 'saved 8 objects' backup first saved
+run_slowly 'saved 8 objects' backup first saved
 is "$(stat -c %a saved)" 600
 run 0 'verified 8 objects' restore --verify saved
-run 0 'restored 8 objects' restore saved second
+run_slowly 'restored 8 objects' restore saved second
 is "$(listing second)" "$(<wanted)"
 is "$("$GOBLIN" get second fancy --meta)" colour
 holds_tree second
@@ -85,14 +93,14 @@ at=(--server "$http" --token-file writer)
 run 3 'returned 403' backup served --server "$http" --token-file reader
 run 3 'returned 403' restore saved --server "$http" --token-file reader
 run 3 '7 failed' load tree --server "$http" --token-file reader
-run 0 'restored 8' restore saved "${at[@]}"
+run_slowly 'restored 8' restore saved "${at[@]}"
 is "$(listing "${at[@]}")" "$(<wanted)"
 run 3 'not empty' restore saved "${at[@]}"
 run 3 incomplete restore - --overwrite "${at[@]}" < <(cat truncated)
 expect 422 -H "Authorization: Bearer $(<writer)" -X PUT --data-binary @damaged \
     "http://$http/?restore&overwrite"
 curl -s -H "Authorization: Bearer $(<writer)" "http://$http/?backup" | head -c 100 >/dev/null
-run 0 'saved 8' backup served "${at[@]}"
+run_slowly 'saved 8' backup served "${at[@]}"
 run 0 'restored 8' restore served third
 is "$(listing third)" "$(<wanted)"
 holds_tree third
@@ -130,6 +138,17 @@ is "$(stat -c %a private) $(readlink link) $(stat -c %a made)" '600 target 644'
 for file in private target made other redirected; do
     same "$file" tree/a/b/5000
 done
+
+# A pid file keeps its mode, and links at its name or its temporary name lead nowhere.
+echo old | tee pid victim >/dev/null
+chmod 640 pid
+ln -s victim pid.new
+serve --pid-file pid
+is "$(stat -c %a pid) $(<pid) $(<victim)" "640 $server old"
+ln -s victim planted
+serve --pid-file planted
+is "$(<planted) $(<victim)" "$server old"
+end_server
 
 # ---- load ----------------------------------------------------------------------------------------
 mkdir large
