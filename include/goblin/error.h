@@ -29,7 +29,8 @@ extern "C" {
     X(GOBLIN_EDRIVE, -2012, "a drive of the store is missing")                                     \
     X(GOBLIN_EUNORDERED, -2013,                                                                    \
       "ordered scans are disabled: the store was opened with `ordered` off")                       \
-    X(GOBLIN_ESEGMENT, -2014, "a segment of the store cannot be read")
+    X(GOBLIN_ESEGMENT, -2014, "a segment of the store cannot be read")                             \
+    X(GOBLIN_EFORKED, -2015, "the store was opened before fork(), and only the parent may use it")
 
 enum goblin_error_code {
 #define GOBLIN_X(name, code, sentence) name = (code),

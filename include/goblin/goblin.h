@@ -10,7 +10,9 @@
  * Keep in mind:
  * - A store directory is open in one process at a time (-EBUSY for the second, after a second in
  *   which one that was killed may come to rest).
- * - Do not fork() while a store is open and use it in the child.
+ * - After fork() a store, its readers and its writers stay the parent's. In the child their calls
+ *   return GOBLIN_EFORKED or do nothing, and the child does not hold the lock. It may open stores
+ *   of its own. The library calls liburcu-bp's fork handlers, so the program must not.
  * - A value is visible at once, to every thread, when the call that stores it returns; how soon
  *   it is safe on disk is its durability.
  *

@@ -103,7 +103,8 @@ struct goblin_options {
                                0: about 4, fewer in little memory or a small store */
     enum goblin_mode mode;
 
-    /* Memory: everything the library allocates for this store. 8 MiB to 1 TiB; 0: 256 MiB. */
+    /* Memory: everything the library allocates for this store. 8 MiB to 1 TiB; 0: what the store
+     * last had, and at least 256 MiB unless `maintenance` is set. */
     uint64_t memory_bytes;
     enum goblin_residency residency;
     enum goblin_ordered ordered; /* the set of keys in order that <goblin/scan.h> goes through */
@@ -144,7 +145,10 @@ struct goblin_options {
     void *on_loss_arg;
     bool keep_expired; /* nothing expires: the caller judges `expires_ms` and deletes */
     bool preallocate;  /* open makes every segment file, or fails with -ENOSPC */
-    uint8_t reserved[6];
+    /* A tool opens the store, not its usual program. With less memory than the store last had, a
+     * cache then answers -ENOMEM instead of evicting, and the recorded amount stays. */
+    bool maintenance;
+    uint8_t reserved[5];
 };
 
 #ifdef __cplusplus

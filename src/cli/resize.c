@@ -96,6 +96,7 @@ static enum gb_exit run_resize(const struct gb_verb_call *call)
     struct goblin_options store = {.size_bytes = settings->size_bytes,
                                    .segment_bytes = settings->segment_bytes,
                                    .lanes = (unsigned)settings->lanes};
+    store.maintenance = true;
     int result = gb_session_prepare(&session, call->operands[0], call->store, &store, &error);
     const struct goblin_resize_options options = {
         .store = &store,

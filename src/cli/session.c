@@ -17,7 +17,7 @@ const struct gb_option gb_session_options[] = {
      .offset = offsetof(struct gb_session_settings, memory_bytes),
      .value = "SIZE",
      .least = 8 * GB_MIB,
-     .help = "total memory limit (default: 256M)"},
+     .help = "total memory limit (default: what the store last had, else 256M)"},
     {.name = "io",
      .kind = GB_OPTION_CHOICE,
      .offset = offsetof(struct gb_session_settings, io),
@@ -141,6 +141,7 @@ int gb_session_try_open(struct gb_session *session, const char *name,
                         const struct goblin_options *options, struct goblin_error *error)
 {
     struct goblin_options all = *options;
+    all.maintenance = true;
     int result = gb_session_prepare(session, name, settings, &all, error);
     if (result == GOBLIN_OK) {
         result = goblin_open(&session->store, &all, error);

@@ -10,6 +10,7 @@
 #include "engine/core/store.h"
 #include "engine/disk/config.h"
 #include "engine/disk/drive.h"
+#include "engine/gc/expire.h"
 #include "engine/gc/relocate.h"
 #include "engine/io/descriptors.h"
 #include "engine/io/io_many.h"
@@ -21,6 +22,7 @@
 #include "engine/recovery/epochs.h"
 #include "engine/recovery/heads.h"
 #include "engine/recovery/recover.h"
+#include "engine/recovery/tenancy.h"
 #include "engine/write/admission.h"
 
 #define LARGE_BLOCK (2 * GB_MIB)
@@ -58,6 +60,7 @@ static int build_memory(struct goblin *store, struct goblin_error *error)
                        (unsigned long long)options->memory_bytes, goblin_strerror(rc));
         return rc;
     }
+    gb_index_seed(store->index, store->io->seed);
     atomic_fetch_add(&store->budget.other,
                      store->arena.block_count * sizeof(struct gb_block) + sizeof(*store));
     gb_residency_init(&store->residency);
@@ -236,6 +239,16 @@ static void warn_of_buffering(const struct goblin *store)
     }
 }
 
+static int mend(struct goblin *store, struct goblin_error *error)
+{
+    int rc = gb_headers_mend(store);
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, "wiping a segment header: %s", goblin_strerror(rc));
+    }
+    gb_resume_if_stalled(store);
+    return 0;
+}
+
 static int preallocate(struct goblin *store, struct goblin_error *error)
 {
     int rc = gb_segments_prepare(&store->segments, store->segments.count);
@@ -262,6 +275,7 @@ static int build(struct goblin *store, const struct goblin_options *options,
     if (rc < 0) {
         return rc;
     }
+    gb_tenancy_adopt(store, &adopted);
     gb_config_resolve(&adopted);
     store->options = adopted;
     store->options.dirs = NULL;
@@ -290,10 +304,7 @@ static int build(struct goblin *store, const struct goblin_options *options,
     if (rc == 0 && !options->read_only) {
         rc = begin_epoch(store, refusals, error);
         gb_epochs_leap(store);
-        if (rc == 0) {
-            gb_headers_mend(store);
-            gb_resume_if_stalled(store);
-        }
+        rc = rc == 0 ? mend(store, error) : rc;
     }
     if (rc == 0 && options->preallocate && !options->read_only) {
         rc = preallocate(store, error);
@@ -309,7 +320,9 @@ static struct goblin *create_store(struct gb_io *io)
         return NULL;
     }
     store->io = io;
+    store->forks = gb_forks_depth;
     store->round = gb_keeper_round;
+    store->purge = gb_expire_all;
     gb_pool_init(&store->pool);
     gb_slabs_init(&store->slabs);
     gb_ordered_init(&store->ordered);
@@ -374,6 +387,7 @@ int gb_store_open(struct goblin **out, const struct goblin_options *options, str
         return rc;
     }
     gb_explain_set(error, "%s", "");
+    gb_tenancy_begin(*out);
     if ((*out)->options.ordered == GOBLIN_ORDERED_ALWAYS) {
         (void)gb_ordered_build(*out); /* begins; the keeper goes on, and so does a scan */
     }
@@ -411,6 +425,9 @@ int goblin_close(struct goblin *store)
     if (store == NULL) {
         return GOBLIN_OK;
     }
+    if (gb_store_is_inherited(store)) {
+        return GOBLIN_EFORKED;
+    }
     gb_keeper_stop(store); /* the warmer has a reader of its own */
     GB_ASSERT(store->readers == NULL);
     int rc = 0;
@@ -426,6 +443,7 @@ int goblin_close(struct goblin *store)
         gb_checkpoint_keep_room(store);
         int written = gb_checkpoint_write(store, GB_CHECKPOINT_CLEAN);
         rc = rc < 0 ? rc : written;
+        gb_tenancy_end(store);
     }
     destroy(store);
     return rc < 0 ? rc : GOBLIN_OK;

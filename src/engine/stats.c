@@ -136,6 +136,9 @@ static void count_memory(struct goblin *store, struct goblin_stats *stats)
 void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
 {
     *stats = (struct goblin_stats){0};
+    if (gb_store_is_inherited(store)) {
+        return;
+    }
     (void)pthread_mutex_lock(&store->readers_lock);
     add(stats, &store->tally);
     for (const struct goblin_reader *reader = store->readers; reader != NULL;

@@ -58,6 +58,7 @@ if [ -s "$work/data" ]; then
     cat "$work/data"
     exit 1
 fi
+readelf -d "$lib/libgoblin.so" | grep -q NODELETE # threads may end after a dlclose
 readelf -d "$lib/libgoblin.so" | grep -q 'SONAME.*libgoblin\.so\.[0-9]*\]'
 
 warn=(-Wall -Wextra -Wpedantic -Werror)

@@ -20,6 +20,7 @@ tell put 200 10 80K 200K none && whole
 tell stream 300 3 600K 1M none && whole
 ok sync
 cp -r --sparse=always clean killed
+rm killed/STATE # the copy stands for a kill, and must not be reported as a copy
 ok close
 load_end
 cp -r --sparse=always clean bare

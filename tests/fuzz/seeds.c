@@ -6,6 +6,7 @@
 
 #include <goblin/options.h>
 
+#include "engine/format/format_state.h"
 #include "engine/recovery/heads_codec.h"
 #include "fuzz/fuzz.h"
 
@@ -227,6 +228,15 @@ static void make_settled(void)
     save("settled", "unsealed", block, 40);
 }
 
+static void make_state(void)
+{
+    unsigned char block[GB_BLOCK];
+    const struct gb_state_block state = {
+        .store_id = "sixteen bytes id", .open = true, .memory_bytes = 1u << 28, .inode = 12};
+    gb_state_block_encode(&state, block);
+    save("state", "unsealed", block, 56);
+}
+
 static void make_heads(void)
 {
     unsigned char block[GB_BLOCK];
@@ -250,6 +260,7 @@ int main(int argc, char **argv)
     root = argv[1];
     make_heads();
     make_settled();
+    make_state();
     make_identities();
     make_segments();
     make_records_and_entries();

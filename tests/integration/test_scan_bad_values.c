@@ -42,7 +42,7 @@ static struct gb_segment *find_value(struct gb_simstore *sim, uint64_t number, c
     struct gb_key text;
     struct goblin_slice key = gb_key_at(&text, number);
     struct gb_locked locked;
-    gb_index_lock(sim->store->index, gb_index_hash(key.data, key.len), &locked);
+    gb_index_lock(sim->store->index, gb_index_hash(sim->store->index, key.data, key.len), &locked);
     const struct gb_item *item = gb_index_find_locked(&locked, key.data, key.len);
     assert_non_null(item);
     uint64_t place = atomic_load(&item->place);

@@ -84,7 +84,7 @@ static void fill_item(const struct bed *bed, uint64_t place, const unsigned char
 static void put(struct bed *bed, const unsigned char *key, uint64_t place)
 {
     fill_item(bed, place, key);
-    uint64_t hash = gb_index_hash(key, KEY_BYTES);
+    uint64_t hash = gb_index_hash(bed->index, key, KEY_BYTES);
     struct gb_locked locked;
     gb_index_lock(bed->index, hash, &locked);
     if (gb_index_find_locked(&locked, key, KEY_BYTES) != NULL) {
@@ -98,7 +98,7 @@ static void put(struct bed *bed, const unsigned char *key, uint64_t place)
 
 static bool get(const struct bed *bed, const unsigned char *key, unsigned char *value)
 {
-    uint64_t hash = gb_index_hash(key, KEY_BYTES);
+    uint64_t hash = gb_index_hash(bed->index, key, KEY_BYTES);
     struct gb_glimpse glimpse;
     const struct gb_item *item;
     gb_rcu_read_lock();
@@ -239,7 +239,7 @@ static bool move_one(struct bed *bed, uint64_t i)
     uint64_t to = place_of(bed, !bed->upper, i);
     const struct gb_item *item = item_at(bed, from);
     struct gb_locked locked;
-    gb_index_lock(bed->index, gb_index_hash(item->key, KEY_BYTES), &locked);
+    gb_index_lock(bed->index, gb_index_hash(bed->index, item->key, KEY_BYTES), &locked);
     bool there = gb_index_find_place_locked(&locked, from);
     if (there) {
         memcpy(item_at(bed, to), item, bed->footprint);

@@ -24,6 +24,9 @@ static const struct {
         {GOBLIN_PART_DRIVE, false, "the drive is missing: it is stale, or its directory is empty",
          "its objects are lost; the others are intact",
          "erases and reuses the directory, if confirmed (--yes, or readd_drives in the library)"},
+    [GB_TROUBLE_COPIED] = {GOBLIN_PART_DRIVE, false, "the store was copied while it was open",
+                           "objects may be missing or out of date; use goblin backup instead",
+                           "accepts the copy as it is"},
     [GB_TROUBLE_STRANGER] = {GOBLIN_PART_FILE, true, "this file does not belong to the store",
                              "nothing", NULL},
     [GB_TROUBLE_IDENTITY] = {GOBLIN_PART_IDENTITY, false,
@@ -152,6 +155,7 @@ static int look(struct gb_check *check, struct goblin_error *error)
     options.create = false;
     options.read_only = true;
     options.degraded = true;
+    options.maintenance = true;
     options.readd_drives = false;
     options.heads_dir = NULL;
     int rc = open_store(check, &options, error);
@@ -167,6 +171,12 @@ static int look(struct gb_check *check, struct goblin_error *error)
     check->result->checksum_errors = stats.checksum_errors;
     check->result->read_errors = stats.read_errors;
     rc = goblin_close(check->store);
+    if (check->fault == 0 && stats.left_ram > 0) {
+        return gb_explain_fail(error, -ENOMEM,
+                               "check: memory of %llu bytes is too small to look at every object: "
+                               "increase the memory limit",
+                               (unsigned long long)stats.memory_budget_bytes);
+    }
     rc = check->fault < 0 ? check->fault : rc;
     if (rc < 0) {
         gb_explain_set(error, "check: %s", goblin_strerror(rc));
@@ -180,6 +190,7 @@ static int mend(struct gb_check *check, struct goblin_error *error)
     options.create = false;
     options.read_only = false;
     options.degraded = true;
+    options.maintenance = true;
     int rc = open_store(check, &options, error);
     if (rc < 0) {
         gb_explain_wrap(error, "repair");

@@ -6,11 +6,21 @@
 
 #include "engine/check/check_internal.h"
 #include "engine/disk/tape.h"
+#include "engine/format/format_state.h"
 #include "engine/log/headers.h"
 #include "engine/recovery/discards.h"
 #include "engine/recovery/recover.h"
+#include "engine/util/faults.h"
 
 static const struct goblin_slice no_key;
+
+/* A lack is no finding: it ends the check. */
+static bool lacks(struct gb_check *check, int64_t rc)
+{
+    bool lack = rc < 0 && gb_fault_is_lack((int)rc);
+    check->fault = lack ? (int)rc : check->fault;
+    return lack;
+}
 
 static void path_in(char *path, size_t len, const char *dir, const char *name)
 {
@@ -40,8 +50,8 @@ static bool is_segment_of(const struct gb_drive *drive, const char *name)
 
 static int visit_name(void *arg, const char *name)
 {
-    static const char *const own[] = {"GOBLIN", GB_CHECKPOINT_NAME, GB_BATCHES_NAME, "HEADS",
-                                      "lost+found"};
+    static const char *const own[] = {"GOBLIN", GB_CHECKPOINT_NAME, GB_BATCHES_NAME, GB_STATE_NAME,
+                                      "HEADS",  "lost+found"};
     const struct listing *listing = arg;
     struct gb_case about = {.trouble = GB_TROUBLE_STRANGER};
     for (size_t i = 0; i < sizeof(own) / sizeof(own[0]); i++) {
@@ -87,6 +97,9 @@ static void check_identity(struct gb_check *check, const struct gb_drive *drive)
     unsigned char blocks[2 * GB_BLOCK] = {0};
     struct gb_file *file = drive->identity_file;
     int64_t n = file->io->ops->file_read(file, blocks, sizeof(blocks), 0);
+    if (lacks(check, n)) {
+        return;
+    }
     for (unsigned i = 0; i < 2; i++) {
         const unsigned char *block = blocks + (size_t)i * GB_BLOCK;
         struct gb_identity identity;
@@ -106,9 +119,7 @@ static void check_checkpoint(struct gb_check *check, const struct gb_drive *driv
 {
     struct gb_case about = {.trouble = GB_TROUBLE_CHECKPOINT};
     int rc = gb_checkpoint_verify(check->store, drive, &about.offset);
-    if (rc == -ENOMEM) {
-        check->fault = rc;
-    } else if (rc < 0 && rc != -ENOENT) {
+    if (!lacks(check, rc) && rc < 0 && rc != -ENOENT) {
         path_in(about.path, sizeof(about.path), drive->dir, GB_CHECKPOINT_NAME);
         gb_check_found(check, &about, no_key);
     }
@@ -136,7 +147,11 @@ static void check_length(struct gb_check *check, const struct gb_segment *segmen
 {
     uint64_t bytes = 0;
     uint64_t whole = check->store->segments.segment_bytes;
-    if (segment->file->io->ops->file_size(segment->file, &bytes) < 0) {
+    int rc = segment->file->io->ops->file_size(segment->file, &bytes);
+    if (lacks(check, rc)) {
+        return;
+    }
+    if (rc < 0) {
         found_in(check, segment, GB_TROUBLE_UNREADABLE, 0);
     } else if (bytes < whole) {
         bool sealed = segment->status == GB_SEGMENT_SEALED;
@@ -233,7 +248,9 @@ static int compare_record(void *arg, const struct gb_entry *entry)
     if (rc == 0 && record.sequence == entry->record.sequence && record.type == entry->record.type) {
         return 0;
     }
-    found_record(census, GB_TROUBLE_RECORD, entry);
+    if (!lacks(census->check, rc)) {
+        found_record(census, GB_TROUBLE_RECORD, entry);
+    }
     return 0;
 }
 
@@ -259,6 +276,9 @@ static void check_sealed(struct gb_check *check, struct census *census)
     uint64_t at = check->store->segments.segment_bytes - GB_SEGMENT_FOOTER;
     const unsigned char *block = NULL;
     int rc = gb_tape_at(&census->tape, at, GB_SEGMENT_FOOTER, &block);
+    if (lacks(check, rc)) {
+        return;
+    }
     enum footer footer = rc < 0 ? FOOTER_BAD : judge_footer(block, segment);
     check->result->segments++;
     check->result->unsealed += footer == FOOTER_NONE;
@@ -269,9 +289,7 @@ static void check_sealed(struct gb_check *check, struct census *census)
     census->tape.discarded = footer == FOOTER_GOOD ? NULL : judge_discard;
     rc = gb_tape_records(&census->tape, footer == FOOTER_GOOD ? compare_record : judge_scanned,
                          census, &used, &census->sealed);
-    if (rc == -ENOMEM) {
-        check->fault = rc;
-    } else if (footer == FOOTER_GOOD && !census->sealed) {
+    if (!lacks(check, rc) && footer == FOOTER_GOOD && !census->sealed) {
         found_in(check, segment, GB_TROUBLE_SUMMARY, at);
     }
 }
@@ -304,6 +322,11 @@ static void check_segment(struct gb_check *check, const struct gb_segment *segme
 void gb_check_files(struct gb_check *check)
 {
     struct goblin *store = check->store;
+    if (store->state.copied) {
+        struct gb_case about = {.trouble = GB_TROUBLE_COPIED};
+        (void)snprintf(about.path, sizeof(about.path), "%s", store->drives[0].dir);
+        gb_check_found(check, &about, no_key);
+    }
     for (unsigned i = 0; i < store->drive_count && check->fault == 0; i++) {
         struct listing listing = {.check = check, .drive = &store->drives[i]};
         if (store->drives[i].missing) {

@@ -11,6 +11,7 @@
 enum gb_trouble {
     GB_TROUBLE_DRIVE_GONE,      /* its directory cannot be used */
     GB_TROUBLE_DRIVE_OUTSIDE,   /* its directory could take its place again */
+    GB_TROUBLE_COPIED,          /* while it was open */
     GB_TROUBLE_STRANGER,        /* a file that is none of the store's */
     GB_TROUBLE_IDENTITY,        /* one block of two */
     GB_TROUBLE_CHECKPOINT,      /* does not verify */

@@ -106,6 +106,7 @@ static int mend_segment(struct goblin *store, const struct gb_case *about)
         return patch(segment, about->offset, (const unsigned char[8]){0}, 8); /* its magic */
     case GB_TROUBLE_DRIVE_GONE:
     case GB_TROUBLE_DRIVE_OUTSIDE:
+    case GB_TROUBLE_COPIED:
     case GB_TROUBLE_STRANGER:
     case GB_TROUBLE_IDENTITY:
     case GB_TROUBLE_CHECKPOINT:
@@ -156,6 +157,7 @@ static bool has_remedy(const struct gb_check *check, const struct gb_case *about
     case GB_TROUBLE_RECORD:
     case GB_TROUBLE_DISCARDED:
     case GB_TROUBLE_TORN:
+    case GB_TROUBLE_COPIED:
     case GB_TROUBLE_OBJECT:
     default:
         return true;
@@ -177,6 +179,9 @@ static void mend_one(struct gb_check *check, const struct gb_case *about)
     int rc = 0;
     if (about->trouble == GB_TROUBLE_CHECKPOINT_HALF || about->trouble == GB_TROUBLE_CHECKPOINT) {
         rc = drop_half(store, about);
+    } else if (about->trouble == GB_TROUBLE_COPIED) {
+        store->state.copied = false;
+        rc = gb_state_write(store->drives, store->drive_count, &store->state, true, true);
     } else if (about->trouble == GB_TROUBLE_OBJECT) {
         rc = remove_object(store, about);
         check->result->removed += rc >= 0;

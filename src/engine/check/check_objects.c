@@ -6,6 +6,7 @@
 #include <goblin/reader.h>
 
 #include "engine/check/check_internal.h"
+#include "engine/util/faults.h"
 
 #define READS_DEFAULT 4u
 #define READS_MAX     64u
@@ -47,7 +48,7 @@ static uint64_t place_of(struct goblin *store, const struct look *look)
 {
     uint64_t place = 0;
     struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(look->key, look->key_len), &locked);
+    gb_index_lock(store->index, gb_index_hash(store->index, look->key, look->key_len), &locked);
     const struct gb_item *item = gb_index_find_locked(&locked, look->key, look->key_len);
     if (item != NULL) {
         place = atomic_load_explicit(&item->place, memory_order_relaxed);
@@ -84,7 +85,7 @@ static void judge(void *arg, int result, const struct goblin_info *info)
         check->result->expired++;
         return;
     }
-    if (result == -ENOMEM || result == -EMFILE || result == GOBLIN_ECANCELED) {
+    if (gb_fault_is_lack(result) || result == GOBLIN_ECANCELED) {
         check->fault = check->fault < 0 ? check->fault : result;
         return;
     }

@@ -21,6 +21,9 @@ void gb_evict_fini(struct gb_evictions *evictions)
 void goblin_watch_evictions_sized(struct goblin *store, goblin_evicted_fn evicted, void *arg,
                                   size_t info_size)
 {
+    if (gb_store_is_inherited(store)) {
+        return;
+    }
     GB_ASSERT(info_size <= INFO_SIZE_MAX);
     struct gb_evictions *evictions = &store->evictions;
     (void)pthread_mutex_lock(&evictions->lock);

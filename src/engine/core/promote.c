@@ -104,7 +104,7 @@ bool gb_residency_admit(struct goblin *store, const struct gb_item *item, unsign
         struct gb_item *copy = gb_arena_item(&store->arena, promotion->place);
         gb_item_copy_head(copy, item, resident);
         promotion->sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
-        promotion->hash = gb_index_hash(item->key, gb_item_key_len(item));
+        promotion->hash = gb_index_hash(store->index, item->key, gb_item_key_len(item));
         promotion->resident = resident;
         promotion->filled = had;
         atomic_fetch_add(&gb_arena_block(&store->arena, promotion->place)->fillers, 1);
@@ -169,8 +169,8 @@ static int try_restore(struct goblin *store, struct goblin_slice key, uint32_t r
 int gb_residency_restore(struct goblin *store, struct goblin_slice key, uint64_t sequence,
                          uint32_t resident, struct gb_promotion *promotion)
 {
-    *promotion =
-        (struct gb_promotion){.sequence = sequence, .hash = gb_index_hash(key.data, key.len)};
+    *promotion = (struct gb_promotion){.sequence = sequence,
+                                       .hash = gb_index_hash(store->index, key.data, key.len)};
     int rc = try_restore(store, key, resident, promotion);
     /* Restoring leaves bare items dead behind it: their blocks come first. Blocks with one large
      * item each can be walked for ever and none comes back. */

@@ -227,6 +227,11 @@ static uint32_t keep_of(const struct goblin *store, const struct gb_item *item, 
     return FLOOR_BONUS * gb_residency_worth(count + 1, size, 0, floor) > threshold ? floor : 0;
 }
 
+static bool may_evict(const struct goblin *store)
+{
+    return store->options.mode == GOBLIN_MODE_CACHE && !store->keeps_keys;
+}
+
 /* One item under its bucket lock: moved with what it keeps, or gone. Returns bytes it takes now. */
 static uint32_t settle_item(struct goblin *store, struct gb_locked *locked, struct gb_item *item,
                             uint32_t keep)
@@ -240,12 +245,15 @@ static uint32_t settle_item(struct goblin *store, struct gb_locked *locked, stru
         gb_tally_add_shared(&store->tally, GB_COUNT_left_expired, 1);
         return 0;
     }
+    if (residency->evicting && gb_store_expired(store, expires)) {
+        atomic_store_explicit(&residency->clogged, true, memory_order_relaxed);
+    }
     bool cut = keep < gb_item_size(item) || residency->evicting;
     if (gb_item_ram_only(item) && cut) {
         gb_evict_locked(store, locked, item, GOBLIN_EVICTION_ADMISSION);
         return 0;
     }
-    if (cache && residency->evicting && gb_item_resident(item) == 0) {
+    if (may_evict(store) && residency->evicting && gb_item_resident(item) == 0) {
         atomic_store_explicit(&store->forgetful, true, memory_order_relaxed);
         gb_evict_locked(store, locked, item, GOBLIN_EVICTION_RAM);
         return 0;
@@ -280,7 +288,7 @@ static void look_at_next(struct goblin *store, uint64_t base)
             __builtin_prefetch(gb_arena_item(&store->arena, base + guess + 64));
         }
         residency->ahead_hash[residency->ahead_end++] =
-            gb_index_hash(item->key, gb_item_key_len(item));
+            gb_index_hash(store->index, item->key, gb_item_key_len(item));
         at += bytes;
     }
     gb_index_prefetch_many(store->index, residency->ahead_hash, residency->ahead_end, false);
@@ -338,9 +346,7 @@ enum gb_step gb_residency_step(struct goblin *store, double threshold, bool mand
 
 /* ---- making room --------------------------------------------------------------------------- */
 
-/* Headers and keys alone take more than half of what the arena may have; of a store, to which
- * that is no more than a warning, three quarters. */
-static bool is_crowded(struct goblin *store)
+bool gb_residency_is_crowded(struct goblin *store)
 {
     uint64_t live = 0;
     uint64_t resident = 0;
@@ -362,15 +368,16 @@ static void adjust_threshold(struct goblin *store)
         residency->threshold *= 0.8;
     }
     /* Some blocks hold nothing but headers; that is no want of memory while others hold more. */
-    bool evict = kept > KEPT_MUCH && residency->threshold >= THRESHOLD_MAX && is_crowded(store);
+    bool evict =
+        kept > KEPT_MUCH && residency->threshold >= THRESHOLD_MAX && gb_residency_is_crowded(store);
     if (evict && !residency->told) {
         residency->told = true; /* it may be so, and not, with every block */
         gb_store_log(store, GOBLIN_LOG_WARN,
                      "memory of %llu bytes is too small for the keys of this store: %s; increase "
                      "the memory limit or store fewer objects",
                      (unsigned long long)store->budget.total,
-                     store->options.mode == GOBLIN_MODE_CACHE ? "objects are being evicted"
-                                                              : "new keys will soon be refused");
+                     may_evict(store) ? "objects are being evicted"
+                                      : "new keys will soon be refused");
     }
     residency->evicting = evict;
 }

@@ -47,8 +47,10 @@ struct gb_residency {
     bool told;            /* and that has been logged */
     uint32_t walked_live; /* of the block being walked */
     uint32_t walked_kept;
-    _Atomic uint32_t ahead;          /* blocks that the keeper keeps available for puts */
-    _Atomic uint32_t renewals;       /* blocks that puts took since the keeper looked */
+    _Atomic uint32_t ahead;    /* blocks that the keeper keeps available for puts */
+    _Atomic uint32_t renewals; /* blocks that puts took since the keeper looked */
+    _Atomic bool
+        clogged; /* memory is short, and the hand has met what only the cleaner may expire */
     _Atomic bool starved;            /* one found none since then */
     _Atomic uint32_t pressed;        /* puts that would have the hand walk beyond the budget */
     _Atomic uint32_t small_reads;    /* that might have asked for room */
@@ -59,6 +61,10 @@ struct gb_residency {
 
 void gb_residency_init(struct gb_residency *residency);
 void gb_residency_fini(struct gb_residency *residency);
+
+/* Headers and keys alone take more than half of what the arena may have; of a store, to which
+ * that is no more than a warning, three quarters. */
+bool gb_residency_is_crowded(struct goblin *store);
 
 /* Blocks that promotions leave free beyond what the keeper keeps ahead of puts: what the hand may
  * hold at once while it walks a block (survivors with their bytes, survivors without). */

@@ -38,8 +38,7 @@ void gb_store_write_failed(struct goblin *store, struct gb_segment *segment, uin
                  "segment %u: write at offset %llu failed (%s): the segment is abandoned and its "
                  "data is written elsewhere",
                  segment->slot, (unsigned long long)offset, goblin_strerror(fault));
-    /* A file system that is full says nothing of its drive. */
-    if (gb_segments_fail(&store->segments, segment, fault != -ENOSPC)) {
+    if (gb_segments_fail(&store->segments, segment, true, fault)) {
         gb_store_log(store, GOBLIN_LOG_ERROR,
                      "%s: %u segments of the drive have failed: the drive is retired from writing "
                      "and will be probed periodically; replace it if it does not recover",
@@ -56,7 +55,7 @@ void gb_store_read_failed(struct goblin *store, struct gb_segment *segment, uint
                  "emptied and set aside",
                  segment->slot, (unsigned long long)offset, goblin_strerror(fault));
     if (!store->options.read_only) {
-        (void)gb_segments_fail(&store->segments, segment, false);
+        (void)gb_segments_fail(&store->segments, segment, false, fault);
         gb_store_poke(store, GB_KEEPER | GB_CLEANER);
     }
 }

@@ -16,6 +16,7 @@
 
 #include "engine/core/admission_state.h"
 #include "engine/core/batches_state.h"
+#include "engine/core/budget_state.h"
 #include "engine/core/evict.h"
 #include "engine/core/lane_state.h"
 #include "engine/core/ordered.h"
@@ -23,21 +24,14 @@
 #include "engine/core/residency.h"
 #include "engine/core/slab.h"
 #include "engine/disk/segment.h"
+#include "engine/disk/state.h"
 #include "engine/index/arena.h"
 #include "engine/index/index.h"
+#include "engine/io/forks.h"
 #include "engine/util/counters.h"
 #include "engine/util/native.h"
 
 struct goblin_reader;
-
-/* What the memory budget is spent on besides the arena. Bytes. */
-struct gb_budget {
-    uint64_t total;
-    _Atomic uint64_t write;
-    _Atomic uint64_t read;
-    _Atomic uint64_t other;
-    _Atomic uint64_t coming; /* that the arena is making way for: in no account yet */
-};
 
 struct gb_worker {
     pthread_t thread;
@@ -91,12 +85,15 @@ struct goblin {
     struct gb_io *io;
     struct gb_drive *drives;
     unsigned drive_count;
+    struct gb_state state;
+    bool keeps_keys; /* a cache evicts nothing for lack of RAM; see tenancy.h */
 
     struct gb_budget budget;
     struct gb_pool pool;
     struct gb_slabs slabs;
     struct gb_arena arena;
     struct gb_index *index;
+    unsigned forks; /* gb_forks_depth at open; here because every call reads both */
     struct gb_ordered ordered;
     struct gb_segments segments;
     struct gb_residency residency;
@@ -124,6 +121,7 @@ struct goblin {
     struct gb_worker checkpointer;
     struct gb_worker warmer;
     void (*round)(struct goblin *store); /* their work, for a store without them; set at open */
+    void (*purge)(struct goblin *store); /* removes all that has expired; the same */
     pthread_mutex_t keeper_lock;         /* of what wakes them */
     _Atomic bool keeper_stop;            /* of all */
     _Atomic uint32_t poked;              /* one bit for each thread that has work */
@@ -157,9 +155,15 @@ static inline uint64_t gb_store_next_sequence(struct goblin *store)
     return atomic_fetch_add_explicit(&store->sequence, 1, memory_order_relaxed) + 1;
 }
 
-static inline struct gb_lane *gb_store_lane(struct goblin *store, uint64_t hash)
+static inline struct gb_lane *gb_store_lane(struct goblin *store, const void *key, size_t key_len)
 {
-    return &store->lanes[(hash >> 40 & 0xff) % store->lane_count];
+    return &store->lanes[gb_record_lane(key, key_len, store->lane_count)];
+}
+
+/* This is a child of the process that opened the store, and must not touch it. */
+static inline bool gb_store_is_inherited(const struct goblin *store)
+{
+    return store->forks != gb_forks_depth;
 }
 
 static inline const struct gb_drive *gb_store_drive(const struct goblin *store,

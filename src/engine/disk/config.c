@@ -183,7 +183,7 @@ void gb_config_resolve(struct goblin_options *options)
 {
     struct goblin_options *o = options;
     bool fixed = o->residency == GOBLIN_RESIDENCY_FIXED;
-    o->memory_bytes = o->memory_bytes != 0 ? o->memory_bytes : 256 * GB_MIB;
+    o->memory_bytes = o->memory_bytes != 0 ? o->memory_bytes : GB_MEMORY_DEFAULT;
     if (o->segment_bytes == 0 && o->size_bytes != 0) {
         /* A few hundred segments, so that one is a small part of the store; but not so many files
          * that a large store runs out of descriptors. */

@@ -8,6 +8,8 @@
 
 #define GB_LANES_MAX 16u
 
+#define GB_MEMORY_DEFAULT (UINT64_C(256) << 20)
+
 /* Replaces the zeros of checked options by defaults, those that depend on each other included. */
 void gb_config_resolve(struct goblin_options *options);
 

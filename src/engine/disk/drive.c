@@ -14,6 +14,7 @@
 #include "base/explain.h"
 #include "engine/disk/config.h"
 #include "engine/format/format_seal.h"
+#include "engine/format/format_state.h"
 
 #define NAME       "GOBLIN"
 #define LOCK_TRIES 100u /* 10 ms apart */
@@ -222,6 +223,8 @@ int gb_drive_claim(struct gb_drive *drive, struct gb_io *io, const struct goblin
         return rc;
     }
     unsigned flags = make && strangers == 0 ? GB_OPEN_CREATE : 0u;
+    drive->read_only = options->read_only;
+    flags |= drive->read_only ? GB_OPEN_READ_ONLY : 0u;
     rc = io->ops->file_open(io, path, flags, &drive->identity_file);
     if (rc == -ENOENT) {
         return strangers > 0 ? GOBLIN_ENOTSTORE : GB_CLAIM_EMPTY;
@@ -284,6 +287,9 @@ int gb_drive_empty(struct gb_drive *drive)
     rc = rc < 0 ? rc : remove_name(drive, GB_CHECKPOINT_NAME);
     rc = rc < 0 ? rc : remove_name(drive, GB_CHECKPOINT_NAME GB_CHECKPOINT_NEW);
     rc = rc < 0 ? rc : remove_name(drive, GB_BATCHES_NAME);
+    if (rc >= 0 && drive->identity_file->io->ops->file_fingerprint != NULL) {
+        rc = remove_name(drive, GB_STATE_NAME); /* other backends have none */
+    }
     struct gb_io *io = drive->identity_file->io;
     return rc < 0 ? rc : io->ops->sync_dir(io, drive->dir);
 }

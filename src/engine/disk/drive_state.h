@@ -49,7 +49,9 @@ struct gb_drive {
     struct gb_identity identity;
     struct gb_alignment alignment;
     bool direct;
+    bool read_only; /* and so its files are opened */
     bool full; /* had no room for the last file; tried again at need. Under the segments' lock */
+    int lack_told;               /* any other lack, as full_told */
     bool full_told;              /* by gb_segments_prepare; the same */
     uint64_t writes;             /* of one block each, to the identity, that are not counted yet */
     uint64_t syncs;              /* of the identity; the same */

@@ -12,6 +12,7 @@
 #include "base/explain.h"
 #include "engine/disk/config.h"
 #include "engine/disk/drive_internal.h"
+#include "engine/util/faults.h"
 
 #define FIRST_EPOCH 2u /* of several drives, in which anything is written */
 
@@ -99,14 +100,13 @@ static int make_store(struct party *party)
 /* Faults that are no drive's: they end the opening, whatever the other drives say. */
 static bool is_final(int rc)
 {
-    static const int finals[] = {-EBUSY,  GOBLIN_ENOTSTORE, GOBLIN_EFORMAT, -ENOMEM,
-                                 -EMFILE, -ENFILE,          -ENAMETOOLONG,  -EINVAL};
+    static const int finals[] = {-EBUSY, GOBLIN_ENOTSTORE, GOBLIN_EFORMAT, -EINVAL};
     for (size_t i = 0; i < sizeof(finals) / sizeof(finals[0]); i++) {
         if (finals[i] == rc) {
             return true;
         }
     }
-    return false;
+    return gb_fault_is_lack(rc);
 }
 
 /* What the others say of a drive that cannot say it itself. */

@@ -10,6 +10,7 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "engine/io/io_many.h"
+#include "engine/util/faults.h"
 
 #define PARKED_SINCE (-EIDRM) /* of a sync that was asked for before its segment was freed */
 
@@ -86,6 +87,7 @@ int gb_segment_open_file(struct gb_segments *segments, struct gb_segment *segmen
             return rc;
         }
         unsigned flags = (create ? GB_OPEN_CREATE : 0u) | (drive->direct ? GB_OPEN_DIRECT : 0u);
+        flags |= drive->read_only ? GB_OPEN_READ_ONLY : 0u;
         rc = segments->io->ops->file_open(segments->io, path, flags, &segment->file);
     }
     if (rc < 0 || !create) {
@@ -171,12 +173,13 @@ static uint32_t count_made_locked(const struct gb_segments *segments)
  * its drive only slots with a file count from here on. Returns the fault, 0 if it has been told. */
 static int give_up(struct gb_segments *segments, struct gb_segment *segment, int fault)
 {
-    bool no_room = fault == -ENOSPC || fault == -EDQUOT;
-    bool passing = no_room || fault == -EMFILE || fault == -ENOMEM;
+    bool no_room = gb_fault_is_no_room(fault);
+    bool passing = gb_fault_is_lack(fault);
     (void)pthread_mutex_lock(&segments->lock);
     bool was_free = segment->status == GB_SEGMENT_PREPARING; /* and is counted so */
     struct gb_drive *drive = &segments->drives[segment->drive];
-    bool told = no_room && drive->full_told;
+    bool told = no_room ? drive->full_told : was_free && drive->lack_told == fault;
+    drive->lack_told = passing && was_free ? fault : drive->lack_told;
     drive->full |= no_room;
     drive->full_told |= no_room && was_free; /* the keeper tells, who makes files ahead */
     bool usable = passing && !drive->retired;
@@ -198,6 +201,7 @@ static void has_room(struct gb_segments *segments, struct gb_segment *segment)
     struct gb_drive *drive = &segments->drives[segment->drive];
     drive->full = false;
     drive->full_told = false;
+    drive->lack_told = 0;
     if (segment->status == GB_SEGMENT_PREPARING) {
         segment->status = drive->retired ? GB_SEGMENT_LOST : GB_SEGMENT_FREE;
         segment->spare = drive->retired;
@@ -288,6 +292,7 @@ int gb_segments_take(struct gb_segments *segments, const struct gb_taking *takin
     atomic_store(&segment->dirty, false);
     atomic_store(&segment->unsafe, false);
     atomic_store(&segment->failing, false);
+    atomic_store(&segment->lack, 0);
     atomic_store(&segment->written, 0);
     atomic_store(&segment->live_bytes, 0);
     atomic_store(&segment->laid_bytes, 0);
@@ -353,7 +358,8 @@ void gb_segments_sync_many(struct gb_segments *segments, struct gb_queue **queue
     uint64_t asked = 0;
     for (unsigned i = 0; i < count; i++) {
         (void)pthread_mutex_lock(&some[i]->sync_lock);
-        results[i] = atomic_load(&some[i]->unsafe) ? -EIO : sync_name(segments, some[i]);
+        results[i] = atomic_load(&some[i]->unsafe) ? gb_segment_fault(some[i])
+                                                   : sync_name(segments, some[i]);
         results[i] = some[i]->file == NULL ? PARKED_SINCE : results[i];
         syncs[i] = (struct gb_operation){.op = GB_OP_SYNC, .file = some[i]->file};
         asked += results[i] == 0;
@@ -365,8 +371,9 @@ void gb_segments_sync_many(struct gb_segments *segments, struct gb_queue **queue
     }
     for (unsigned i = 0; i < count; i++) {
         results[i] = results[i] == PARKED_SINCE ? 0 : results[i];
-        if (results[i] < 0 && !atomic_exchange(&some[i]->unsafe, true)) {
-            (void)gb_segments_fail(segments, some[i], true);
+        bool doubtful = results[i] < 0 && !gb_fault_is_no_access(results[i]);
+        if (doubtful && !atomic_exchange(&some[i]->unsafe, true)) {
+            (void)gb_segments_fail(segments, some[i], true, results[i]);
         }
     }
     for (unsigned i = 0; i < count; i++) {
@@ -424,17 +431,23 @@ static void retire_locked(struct gb_segments *segments, unsigned drive)
     }
 }
 
-bool gb_segments_fail(struct gb_segments *segments, struct gb_segment *segment, bool write)
+bool gb_segments_fail(struct gb_segments *segments, struct gb_segment *segment, bool write,
+                      int fault)
 {
     bool retired = false;
+    bool lack = gb_fault_is_lack(fault);
     (void)pthread_mutex_lock(&segments->lock);
     struct gb_drive *drive = &segments->drives[segment->drive];
-    if (atomic_exchange(&segment->failing, true)) {
+    bool news = !atomic_load(&segment->failing);
+    bool blameless = news || atomic_load(&segment->lack) < 0; /* so far */
+    atomic_store(&segment->lack, blameless && lack ? fault : 0);
+    atomic_store(&segment->failing, true);
+    atomic_fetch_add(&segments->failing_count, news);
+    if (!blameless) {
         segment->refused &= write;
     } else {
         note_failure(segments, segment, write);
-        atomic_fetch_add(&segments->failing_count, 1);
-        drive->failures += write;
+        drive->failures += write && !lack;
         if (drive->failures >= GB_DRIVE_FAILURES_MAX && !drive->retired) {
             retire_locked(segments, segment->drive);
             retired = true;
@@ -469,7 +482,8 @@ void gb_segments_free(struct gb_segments *segments, struct gb_segment *segment)
     segments->draining_count--;
     const struct gb_drive *drive = &segments->drives[segment->drive];
     bool failing = atomic_load(&segment->failing);
-    bool well = !failing || (segment->refused && segment->failed_in < drive->returns);
+    bool well = !failing || atomic_load(&segment->lack) < 0 ||
+                (segment->refused && segment->failed_in < drive->returns);
     if (drive->retired || !well) {
         segment->status = GB_SEGMENT_LOST;
         segment->spare = !failing || segment->refused;

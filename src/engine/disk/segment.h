@@ -15,6 +15,7 @@
 #ifndef GB_ENGINE_SEGMENT_H
 #define GB_ENGINE_SEGMENT_H
 
+#include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -55,6 +56,7 @@ struct gb_segment {
     _Atomic bool dirty;          /* its lane did: see gb_lane_clean */
     _Atomic bool unsafe;         /* a sync failed: see gb_segment_sync */
     _Atomic bool failing;        /* the device refused a part of it: to be emptied and set aside */
+    _Atomic int lack;            /* why it is failing, if not for the device (faults.h); else 0 */
     uint32_t slot;
     uint32_t name; /* `names` of its drive when the file was made */
     uint8_t drive;
@@ -98,6 +100,7 @@ struct gb_segments {
     pthread_cond_t freed;         /* a slot has become free */
     pthread_mutex_t streams_lock; /* one gb_segments_sync_streams at a time */
     pthread_mutex_t strays_lock;  /* a leaf: over the drives' identities while the store is open */
+    _Atomic int lack;             /* that keeps the cleaner from freeing any (faults.h); 0: none */
     uint32_t free_count;
     uint32_t draining_count;
     _Atomic uint32_t failing_count;   /* segments that have failed since open */
@@ -138,16 +141,16 @@ struct gb_taking {
 };
 
 /* Takes a free segment for a lane, file open and preallocated. -ENOSPC: none free, or no room for
- * its file; a fault of the file system otherwise (the slot is set aside as lost). */
+ * its file; a fault of the file system otherwise (unless it is a lack, the slot is set aside). */
 int gb_segments_take(struct gb_segments *segments, const struct gb_taking *taking,
                      struct gb_segment **out);
 
-/* For want of room the segment that was taken cannot be used: it is free again, as if its file
+/* For a lack the segment that was taken cannot be used: it is free again, as if its file
  * could not be made. What gb_segments_take says then. */
 int gb_segments_give_back(struct gb_segments *segments, struct gb_segment *segment, int fault);
 
 /* Makes files ahead, so that `ahead` free segments have one and gb_segments_take need not wait for
- * the file system. -ENOSPC is said once, not again while it lasts. */
+ * the file system. A lack is said once, not again while it lasts. */
 int gb_segments_prepare(struct gb_segments *segments, uint32_t ahead);
 
 /* Parks or frees slots of a drive until `count` are parked, as far as `reserve` stay free. Threads:
@@ -188,9 +191,18 @@ void gb_segments_sync_many(struct gb_segments *segments, struct gb_queue **queue
 int gb_segments_sync_streams(struct gb_segments *segments);
 
 /* The device failed in the segment: it takes no more, and the cleaner empties it. With `write`, its
- * drive is retired after GB_DRIVE_FAILURES_MAX of them. Returns whether it was now. */
+ * drive is retired after GB_DRIVE_FAILURES_MAX of them. Returns whether it was now. A `fault` that
+ * is a lack counts against neither: the segment is free again once it is empty. */
 #define GB_DRIVE_FAILURES_MAX 3u
-bool gb_segments_fail(struct gb_segments *segments, struct gb_segment *segment, bool write);
+bool gb_segments_fail(struct gb_segments *segments, struct gb_segment *segment, bool write,
+                      int fault);
+
+/* What to tell whoever waits for a failing segment. */
+static inline int gb_segment_fault(const struct gb_segment *segment)
+{
+    int lack = atomic_load(&segment->lack);
+    return lack < 0 ? lack : -EIO;
+}
 
 /* Nothing names it any more, but readers may hold it still. */
 void gb_segments_drain(struct gb_segments *segments, struct gb_segment *segment);

@@ -9,6 +9,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "engine/util/faults.h"
 
 #define WINDOW        (1 * GB_MIB)
 #define WINDOW_NARROW (128 * GB_KIB)
@@ -251,7 +252,7 @@ static int by_summary(struct gb_tape *tape, const struct gb_segment_footer *foot
     }
     free(pieces);
     free(lens);
-    return usable || rc == -ENOMEM ? rc : GOBLIN_ECORRUPT;
+    return usable || gb_fault_is_lack(rc) ? rc : GOBLIN_ECORRUPT;
 }
 
 /* ---- by scanning --------------------------------------------------------------------------- */
@@ -405,10 +406,14 @@ int gb_tape_records(struct gb_tape *tape, gb_tape_fn visit, void *arg, uint64_t 
                     bool *sealed)
 {
     struct gb_segment_footer footer;
-    if (read_footer(tape, &footer) == 0) {
+    int rc = read_footer(tape, &footer);
+    if (gb_fault_is_lack(rc)) {
+        return rc;
+    }
+    if (rc == 0) {
         *used_bytes = footer.used_bytes;
         *sealed = true;
-        int rc = by_summary(tape, &footer, visit, arg);
+        rc = by_summary(tape, &footer, visit, arg);
         if (rc != GOBLIN_ECORRUPT) {
             return rc;
         }

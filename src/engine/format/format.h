@@ -177,6 +177,9 @@ struct gb_layout {
     uint64_t end; /* of the record, 8-aligned */
 };
 
+/* The lane of a key. All its records lie in that one, so this is part of the format. */
+unsigned gb_record_lane(const void *key, size_t key_len, unsigned lanes);
+
 /* Whether a record may begin here: its sum tells. */
 bool gb_record_has_magic(const unsigned char *bytes);
 

@@ -145,6 +145,11 @@ static uint64_t record_sum(const unsigned char *header, const void *key, size_t 
     return XXH3_64bits_withSeed(key, key_len, XXH3_64bits_withSeed(header, RECORD_SUM, seed));
 }
 
+unsigned gb_record_lane(const void *key, size_t key_len, unsigned lanes)
+{
+    return (unsigned)(XXH3_64bits(key, key_len) >> 40 & 0xff) % lanes;
+}
+
 bool gb_record_has_magic(const unsigned char *bytes)
 {
     return gb_load_le32(bytes) == RECORD_MAGIC;

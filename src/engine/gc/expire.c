@@ -8,6 +8,7 @@
 #include "engine/log/lane.h"
 
 #define ROUND_BUCKETS 512u
+#define AGAIN_MAX     4u            /* times over the same buckets */
 #define ROUND_BYTES   (32 * GB_KIB) /* of keys; more than one bucket's longest */
 
 /* Keys found in a round, each behind its length. */
@@ -15,7 +16,8 @@ struct harvest {
     struct goblin *store;
     unsigned char *bytes;
     size_t len;
-    bool waits; /* some that a store must not say of on its own */
+    bool spilled; /* some did not fit */
+    bool waits;   /* some that a store must not say of on its own */
 };
 
 static bool is_expired(struct goblin *store, const struct gb_item *item)
@@ -43,7 +45,9 @@ static void gather(void *arg, struct gb_locked *locked, struct gb_item *item)
         harvest->waits = true;
         expired = false;
     }
-    if (!expired || harvest->len + sizeof(key_len) + key_len > ROUND_BYTES) {
+    bool fits = harvest->len + sizeof(key_len) + key_len <= ROUND_BYTES;
+    harvest->spilled |= expired && !fits;
+    if (!expired || !fits) {
         return;
     }
     memcpy(harvest->bytes + harvest->len, &key_len, sizeof(key_len));
@@ -53,8 +57,8 @@ static void gather(void *arg, struct gb_locked *locked, struct gb_item *item)
 
 static int bury(struct goblin *store, const unsigned char *key, uint32_t key_len)
 {
-    uint64_t hash = gb_index_hash(key, key_len);
-    struct gb_lane *lane = gb_store_lane(store, hash);
+    uint64_t hash = gb_index_hash(store->index, key, key_len);
+    struct gb_lane *lane = gb_store_lane(store, key, key_len);
     struct gb_append append = {
         .record = {.type = GB_RECORD_DELETE, .key_len = (uint16_t)key_len},
         .key = key,
@@ -88,7 +92,7 @@ static int bury(struct goblin *store, const unsigned char *key, uint32_t key_len
 static void forget(struct goblin *store, const unsigned char *key, uint32_t key_len)
 {
     struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(key, key_len), &locked);
+    gb_index_lock(store->index, gb_index_hash(store->index, key, key_len), &locked);
     const struct gb_item *item = gb_index_find_locked(&locked, key, key_len);
     if (item != NULL && is_expired(store, item)) {
         gb_store_forgetful(store, item);
@@ -98,21 +102,18 @@ static void forget(struct goblin *store, const unsigned char *key, uint32_t key_
     gb_index_unlock(&locked);
 }
 
-void gb_expire_some(struct goblin *store)
+/* Goes on from *cursor. 1: some were left, and may go the next time; 0; or a fault. */
+static int expire_from(struct goblin *store, uint64_t *cursor)
 {
-    if (!atomic_load_explicit(&store->expiring, memory_order_relaxed)) {
-        return;
-    }
     struct harvest harvest = {.store = store, .bytes = malloc(ROUND_BYTES)};
     if (harvest.bytes == NULL) {
-        return; /* the next round will do */
+        return -ENOMEM;
     }
     uint32_t buckets = 0;
     do {
-        gb_index_scan_bucket(store->index, &store->cleaning.expire_cursor, gather, &harvest);
+        gb_index_scan_bucket(store->index, cursor, gather, &harvest);
         buckets++;
-    } while (store->cleaning.expire_cursor != 0 && buckets < ROUND_BUCKETS &&
-             harvest.len < ROUND_BYTES / 2);
+    } while (*cursor != 0 && buckets < ROUND_BUCKETS && harvest.len < ROUND_BYTES / 2);
     int rc = 0;
     for (size_t at = 0; rc == 0 && at < harvest.len;) {
         uint32_t key_len = 0;
@@ -129,4 +130,28 @@ void gb_expire_some(struct goblin *store)
     if (harvest.waits) {
         (void)gb_batches_settle(store); /* for the next round */
     }
+    return rc < 0 ? rc : harvest.waits || harvest.spilled;
+}
+
+void gb_expire_some(struct goblin *store)
+{
+    if (atomic_exchange(&store->residency.clogged, false)) {
+        gb_expire_all(store);
+    } else if (atomic_load_explicit(&store->expiring, memory_order_relaxed)) {
+        (void)expire_from(store, &store->cleaning.expire_cursor); /* or in the next round */
+    }
+}
+
+void gb_expire_all(struct goblin *store)
+{
+    uint64_t cursor = 0;
+    int rc = 0;
+    do {
+        uint64_t start = cursor;
+        rc = expire_from(store, &cursor);
+        for (unsigned i = 0; rc == 1 && i < AGAIN_MAX; i++) {
+            cursor = start;
+            rc = expire_from(store, &cursor);
+        }
+    } while (rc >= 0 && cursor != 0);
 }

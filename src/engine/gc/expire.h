@@ -10,4 +10,7 @@
  * minds that. The cleaner's work. */
 void gb_expire_some(struct goblin *store);
 
+/* The same for the whole index at once. Threads: any that holds no lock. */
+void gb_expire_all(struct goblin *store);
+
 #endif

@@ -20,6 +20,7 @@
 #include "engine/log/headers.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/throttle.h"
+#include "engine/util/faults.h"
 #include "engine/util/rcu.h"
 
 #define STRIDE_BYTES   (32 * GB_KIB) /* of a segment, between two looks at credit and clock */
@@ -78,7 +79,7 @@ static enum fate judge(struct reclaim *reclaim, const struct gb_entry *entry)
     const struct gb_record *record = &entry->record;
     uint32_t slot = reclaim->victim.segment->slot;
     struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(entry->key, record->key_len), &locked);
+    gb_index_lock(store->index, gb_index_hash(store->index, entry->key, record->key_len), &locked);
     const struct gb_item *item = gb_index_find_locked(&locked, entry->key, record->key_len);
     enum fate fate = item == NULL ? FORGOTTEN : GONE;
     bool extents = item != NULL && gb_item_form(item) == GB_FORM_EXTENTS;
@@ -109,7 +110,7 @@ static bool drop(struct reclaim *reclaim, struct goblin_slice key, enum gb_count
     struct goblin *store = reclaim->store;
     uint32_t slot = reclaim->victim.segment->slot;
     struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(key.data, key.len), &locked);
+    gb_index_lock(store->index, gb_index_hash(store->index, key.data, key.len), &locked);
     const struct gb_item *item = gb_index_find_locked(&locked, key.data, key.len);
     bool here = item != NULL && gb_relocate_is_in(item, slot);
     if (here) {
@@ -141,6 +142,18 @@ static bool is_for_want_of_room(int rc)
     return rc == -ENOSPC || rc == -ENOMEM || rc == -EAGAIN;
 }
 
+/* A lack that making room does not cure. The work is tried again in every round; the log is told
+ * once, and writers that wait for a segment learn why there is none. */
+static bool is_hindered(struct goblin *store, int rc)
+{
+    bool hindered = gb_fault_is_lack(rc) && !is_for_want_of_room(rc);
+    if (hindered && atomic_exchange(&store->segments.lack, rc) != rc) {
+        gb_store_log(store, GOBLIN_LOG_ERROR, "garbage collection has to wait: %s",
+                     goblin_strerror(rc));
+    }
+    return hindered;
+}
+
 /* Moves an object. What cannot be read leaves, with a line that says so. */
 static int move(struct reclaim *reclaim, struct goblin_slice key, bool elsewhere)
 {
@@ -152,7 +165,7 @@ static int move(struct reclaim *reclaim, struct goblin_slice key, bool elsewhere
         return 0;
     }
     bool room = is_for_want_of_room(rc);
-    if (room && !reclaim->victim.evict) {
+    if (room ? !reclaim->victim.evict : gb_fault_is_lack(rc)) {
         return rc;
     }
     if (!room && rc != GOBLIN_ECORRUPT && store->options.mode == GOBLIN_MODE_STORE) {
@@ -473,10 +486,14 @@ static uint32_t wipe(struct goblin *store, struct gb_segment *const *drained, un
     for (unsigned i = 0; i < count; i++) {
         /* What the device refuses once it may take the next time. */
         int rc = results[i] < 0 ? gb_headers_wipe(store, drained[i]) : 0;
+        if (is_hindered(store, rc) || rc == -ENOMEM) {
+            continue; /* it stays draining */
+        }
         if (rc < 0) {
             strand(store, drained[i], rc);
             continue;
         }
+        atomic_store(&store->segments.lack, 0);
         gb_tally_add_shared(&store->tally, GB_COUNT_segments_reclaimed, 1);
         gb_segments_free(&store->segments, drained[i]);
         freed++;
@@ -644,7 +661,7 @@ static int reclaim_group(struct goblin *store, enum gb_effort effort)
         } else if (rc == -ENOSPC && !victim.segment->cramped) {
             victim.segment->cramped = cramped = true; /* another may have nothing to write */
             rc = 0;
-        } else if (rc < 0 && !is_for_want_of_room(rc)) {
+        } else if (rc < 0 && !gb_fault_is_lack(rc)) {
             victim.segment->stuck = true;
             gb_store_log(store, GOBLIN_LOG_ERROR,
                          "segment %u could not be garbage-collected (%s) and is skipped",
@@ -660,10 +677,14 @@ static int reclaim_group(struct goblin *store, enum gb_effort effort)
 
 int gb_reclaim_some(struct goblin *store, enum gb_effort effort)
 {
+    if (atomic_load(&store->segments.lack) < 0 &&
+        gb_segments_draining_count(&store->segments) > 0 && gb_reclaim_drained(store) == 0) {
+        return 0; /* more would be emptied, or evicted, and not be freed either */
+    }
     int rc = reclaim_group(store, effort);
     if (is_for_want_of_room(rc) && effort == GB_EFFORT_ANY &&
         store->options.mode == GOBLIN_MODE_CACHE) {
         rc = reclaim_group(store, GB_EFFORT_EVICT);
     }
-    return is_for_want_of_room(rc) ? 0 : rc;
+    return is_for_want_of_room(rc) || is_hindered(store, rc) ? 0 : rc;
 }

@@ -167,7 +167,7 @@ static void describe(const struct gb_item *item, struct source *source)
 static int find(struct gb_mover *mover, struct goblin_slice key, struct source *source)
 {
     struct goblin *store = mover->store;
-    *source = (struct source){.key = key, .hash = gb_index_hash(key.data, key.len)};
+    *source = (struct source){.key = key, .hash = gb_index_hash(store->index, key.data, key.len)};
     struct gb_locked locked;
     gb_index_lock(store->index, source->hash, &locked);
     const struct gb_item *item = gb_index_find_locked(&locked, key.data, key.len);
@@ -279,7 +279,7 @@ static int move_direct(struct gb_mover *mover, const struct source *source)
     if (rc < 0) {
         return rc;
     }
-    struct gb_lane *lane = gb_store_lane(mover->store, source->hash);
+    struct gb_lane *lane = gb_store_lane(mover->store, source->key.data, source->key.len);
     gb_lane_lock(lane);
     rc = lay_locked(mover, source, lane, resident ? source->resident : buffer);
     gb_lane_unlock(lane);
@@ -363,7 +363,7 @@ uint32_t gb_relocate_several(struct gb_mover *mover, const struct gb_entry *entr
     struct goblin *store = mover->store;
     uint64_t hashes[GB_TAPE_PREVIEW] = {0};
     for (size_t i = 0; i < count; i++) {
-        hashes[i] = gb_index_hash(entries[i].key, entries[i].record.key_len);
+        hashes[i] = gb_index_hash(store->index, entries[i].key, entries[i].record.key_len);
     }
     gb_index_prefetch_many(store->index, hashes, count, true);
     struct several several = {.free = moves ? store->cleaning.moving.buffer : NULL};
@@ -443,7 +443,7 @@ static int publish(struct gb_mover *mover, const struct source *source, const st
         return GOBLIN_ETOOBIG;
     }
     struct gb_publication publication = {
-        .lane = gb_store_lane(mover->store, source->hash),
+        .lane = gb_store_lane(mover->store, source->key.data, source->key.len),
         .hash = source->hash,
         .append = {.record = {.type = GB_RECORD_PUT,
                               .key_len = (uint16_t)source->key.len,
@@ -547,8 +547,8 @@ int gb_relocate_object(struct gb_mover *mover, struct goblin_slice key)
 int gb_relocate_amendment(struct gb_mover *mover, const struct gb_entry *entry)
 {
     struct goblin *store = mover->store;
-    uint64_t hash = gb_index_hash(entry->key, entry->record.key_len);
-    struct gb_lane *lane = gb_store_lane(store, hash);
+    uint64_t hash = gb_index_hash(store->index, entry->key, entry->record.key_len);
+    struct gb_lane *lane = gb_store_lane(store, entry->key, entry->record.key_len);
     struct gb_append append = {.record = entry->record, .key = entry->key, .claim = GB_CLAIM_MOVE};
     gb_batches_loosen(store, &append.record);
     gb_lane_lock(lane);

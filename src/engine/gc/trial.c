@@ -13,6 +13,7 @@
 
 #include "engine/disk/drive.h"
 #include "engine/log/headers.h"
+#include "engine/util/faults.h"
 
 #define BYTES   (64 * GB_KIB) /* written to a segment */
 #define WELL_MS GB_TRIAL_PAUSE_MAX_MS
@@ -80,8 +81,8 @@ static int try_segments(struct goblin *store, unsigned drive)
             break;
         }
         int one = try_segment(store, segment);
-        if (one == -ENOSPC || one == -EDQUOT) {
-            continue; /* others have filled the file system: that says nothing of the drive */
+        if (gb_fault_is_lack(one)) {
+            continue; /* that says nothing of the drive */
         }
         rc = one;
         tried++;

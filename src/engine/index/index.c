@@ -79,9 +79,15 @@ void gb_index_reset(struct gb_index *index)
     }
 }
 
-uint64_t gb_index_hash(const void *key, size_t len)
+void gb_index_seed(struct gb_index *index, uint64_t seed)
 {
-    return XXH3_64bits(key, len);
+    GB_ASSERT(gb_index_count(index) == 0);
+    index->seed = seed;
+}
+
+uint64_t gb_index_hash(const struct gb_index *index, const void *key, size_t len)
+{
+    return XXH3_64bits_withSeed(key, len, index->seed);
 }
 
 void gb_index_prefetch(const struct gb_index *index, uint64_t hash)

@@ -33,8 +33,12 @@ struct gb_item;
 int gb_index_create(struct gb_index **out, const unsigned char *arena, uint64_t max_bytes);
 void gb_index_destroy(struct gb_index *index);
 
-/* XXH3_64bits of the key. Low bits choose the bucket, the top 16 are the tag. */
-uint64_t gb_index_hash(const void *key, size_t len);
+/* Clients choose keys, so they must not know where these go. To be called while the index is
+ * empty; until then the seed is 0. */
+void gb_index_seed(struct gb_index *index, uint64_t seed);
+
+/* XXH3 of the key, seeded. Low bits choose the bucket, the top 16 are the tag. */
+uint64_t gb_index_hash(const struct gb_index *index, const void *key, size_t len);
 
 /* Starts fetching the bucket of `hash` into the cache. */
 void gb_index_prefetch(const struct gb_index *index, uint64_t hash);

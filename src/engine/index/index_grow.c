@@ -87,7 +87,7 @@ static void append(struct gb_index *index, struct chain *chain, uint64_t value,
 static uint64_t hash_of(const struct gb_index *index, uint64_t value)
 {
     const struct gb_item *item = gb_index_item(index, value);
-    return gb_index_hash(item->key, gb_item_key_len(item));
+    return gb_index_hash(index, item->key, gb_item_key_len(item));
 }
 
 /* Reads and empties one bucket; starts fetching the items if they will be asked. */

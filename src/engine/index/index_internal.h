@@ -67,6 +67,7 @@ struct gb_index {
     struct gb_bucket *table;
     struct gb_bucket *end;
     const unsigned char *arena;
+    uint64_t seed;
     void *range; /* as mapped */
     size_t range_bytes;
     uint64_t max_buckets; /* home buckets and nodes together */

@@ -6,7 +6,7 @@
  * Negative errno throughout. Paths are absolute, or relative to the directory that was the working
  * directory when the first relative one was used.
  *
- * Files and directories that are made get the owner of the first file that was locked, so that a
+ * Files and directories that are made get the owner of the first file that was opened, so that a
  * store stays its owner's whoever writes to it.
  *
  * Lengths, offsets and buffers of a file opened with GB_OPEN_DIRECT keep to its alignment.

@@ -121,6 +121,18 @@ static struct gb_owner owner_of(struct gb_io *io)
     return owner;
 }
 
+static void note_owner(struct gb_io *io, int fd)
+{
+    struct gb_locks *locks = &real_io(io)->locks;
+    struct stat status;
+    (void)pthread_mutex_lock(&locks->lock);
+    if (!locks->owner.known && fstat(fd, &status) == 0) {
+        mode_t mode = (status.st_mode & DEFFILEMODE) | S_IRUSR | S_IWUSR;
+        locks->owner = (struct gb_owner){true, status.st_uid, status.st_gid, mode};
+    }
+    (void)pthread_mutex_unlock(&locks->lock);
+}
+
 /* A store that root makes belongs to whoever has the directory. */
 static void give_to_directory(struct gb_io *io, int fd, const char *path)
 {
@@ -194,6 +206,7 @@ int gb_io_file_open(struct gb_io *io, const char *path, unsigned flags, struct g
         free(file);
         return fd;
     }
+    note_owner(io, fd);
     if ((flags & GB_OPEN_DIRECT) != 0) {
         file->alignment = ask_direct_alignment(fd);
     }
@@ -440,11 +453,6 @@ static int note_lock(struct gb_file *file, int fd)
         locks->fds[locks->count++] = fd;
         real(file)->locked = true;
         gb_forks_withhold(&real(file)->withheld, fd);
-        struct stat status;
-        if (!locks->owner.known && fstat(fd, &status) == 0) {
-            mode_t mode = (status.st_mode & DEFFILEMODE) | S_IRUSR | S_IWUSR;
-            locks->owner = (struct gb_owner){true, status.st_uid, status.st_gid, mode};
-        }
     } else {
         rc = -ENOLCK;
     }

@@ -26,7 +26,7 @@ struct gb_locks {
     pthread_mutex_t lock;
     int fds[GB_LOCKS_MAX];
     unsigned count;
-    struct gb_owner owner; /* of the first file that was locked */
+    struct gb_owner owner; /* of the first file that was opened */
 };
 
 /* Both backends' structs begin with this. */

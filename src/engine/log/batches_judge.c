@@ -8,6 +8,7 @@
 #include "engine/disk/drive.h"
 #include "engine/log/batches.h"
 #include "engine/log/batches_internal.h"
+#include "engine/util/faults.h"
 
 void gb_batches_forget_log(struct gb_batches *batches)
 {
@@ -37,6 +38,10 @@ static int read_note(struct goblin *store, const struct gb_drive *drive, uint64_
         unsigned char block[GB_BLOCK] = {0};
         struct gb_settled note;
         int64_t got = io->ops->file_read(file, block, sizeof(block), copy * (uint64_t)GB_BLOCK);
+        if (got < 0 && gb_fault_is_lack((int)got)) {
+            io->ops->file_close(file);
+            return (int)got;
+        }
         gb_store_count_read(store, got > 0 ? (uint64_t)got : 0);
         first = got >= 0 && memcmp(block, (unsigned char[8]){0}, 8) == 0;
         if (got >= 0 && gb_settled_decode(&note, block) == 0 &&
@@ -57,11 +62,11 @@ int gb_batches_load(struct goblin *store)
     int fault = 0;
     for (unsigned i = 0; i < store->drive_count; i++) {
         int rc = store->drives[i].missing ? 0 : read_note(store, &store->drives[i], &settled);
+        if (gb_fault_is_lack(rc)) {
+            return rc;
+        }
         told |= rc == 1;
         fault = rc < 0 ? rc : fault;
-    }
-    if (fault == -ENOMEM) {
-        return fault;
     }
     if (fault < 0 && !told) {
         /* Of two evils: what was written together may come apart, but nothing old is lost. */

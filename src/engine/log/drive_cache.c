@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "engine/core/store.h"
 #include "engine/log/lane.h"
+#include "engine/util/faults.h"
 
 #define SECOND_NS       INT64_C(1000000000)
 #define PROBE_NS        (SECOND_NS / 32) /* between two at first; it doubles up to a second */
@@ -171,10 +172,10 @@ static void sync_drive(struct goblin *store, unsigned drive)
         gb_drive_cache_learn(cache, bytes, gb_now_ns() - began_ns);
         return;
     }
-    for (uint32_t i = 0; i < segments->count; i++) {
+    for (uint32_t i = 0; i < segments->count && !gb_fault_is_no_access(rc); i++) {
         struct gb_segment *segment = &segments->table[i];
         if (may_have_lost(segments, segment, drive) && !atomic_exchange(&segment->unsafe, true)) {
-            (void)gb_segments_fail(segments, segment, true);
+            (void)gb_segments_fail(segments, segment, true, rc);
         }
     }
 }

@@ -10,6 +10,7 @@
 #include "engine/disk/config.h"
 #include "engine/disk/drive.h"
 #include "engine/io/io_many.h"
+#include "engine/util/faults.h"
 
 #define MEND_BOTH ((1u << GB_HEADER_COPIES) - 1)
 
@@ -21,11 +22,6 @@ static uint64_t place_of(const struct goblin *store, unsigned copy)
 }
 
 /* ---- looking ------------------------------------------------------------------------------- */
-
-static bool is_shortage(int fault)
-{
-    return fault == -ENOMEM || fault == -EMFILE || fault == -ENFILE;
-}
 
 static bool belongs(const struct goblin *store, const struct gb_segment *segment,
                     const struct gb_segment_header *header)
@@ -44,7 +40,7 @@ static int look_at(struct goblin *store, const struct gb_segment *segment, unsig
     int64_t n = store->io->ops->file_read(segment->file, block, GB_BLOCK, place_of(store, copy));
     if (n < 0) {
         *fault = (int)n;
-        return is_shortage((int)n) ? (int)n : GB_COPY_UNREADABLE;
+        return gb_fault_is_lack((int)n) ? (int)n : GB_COPY_UNREADABLE;
     }
     gb_store_count_read(store, (uint64_t)n);
     /* A file that a crash left short reads as if it had been given its size. */
@@ -150,7 +146,7 @@ static int read_segment(struct goblin *store, struct gb_segment *segment, int *d
     }
     if (rc < 0) {
         *doubt = rc;
-        return is_shortage(rc) ? rc : 0;
+        return gb_fault_is_lack(rc) ? rc : 0;
     }
     rc = gb_headers_look(store, segment, &headers);
     if (rc < 0) {
@@ -175,7 +171,7 @@ static void lose(struct goblin *store, struct gb_segment *segment)
     store->segments.free_count--;
 }
 
-int gb_headers_read(struct goblin *store)
+int gb_headers_read(struct goblin *store, struct goblin_error *error)
 {
     int rc = 0;
     for (uint32_t i = 0; rc == 0 && i < store->segments.count; i++) {
@@ -186,6 +182,10 @@ int gb_headers_read(struct goblin *store)
         }
         int doubt = 0;
         rc = read_segment(store, segment, &doubt);
+        if (gb_fault_is_lack(rc)) {
+            gb_explain_set(error, "%s/" GB_SEGMENT_NAME ": %s", gb_store_drive(store, segment)->dir,
+                           segment->slot, goblin_strerror(rc));
+        }
         if (rc == 0 && doubt < 0) {
             lose(store, segment);
             segment->doubt = doubt;
@@ -343,10 +343,13 @@ static void write_anew(struct goblin *store, struct gb_segment *segment)
 }
 
 /* Of a free segment, or of one that is lost for good. */
-static void wipe_anew(struct goblin *store, struct gb_segment *segment)
+static int wipe_anew(struct goblin *store, struct gb_segment *segment)
 {
     int rc = gb_segment_open_file(&store->segments, segment, false);
     rc = rc < 0 ? rc : gb_headers_wipe(store, segment);
+    if (gb_fault_is_lack(rc) && !gb_fault_is_no_room(rc)) {
+        return rc;
+    }
     bool was_free = segment->status == GB_SEGMENT_FREE;
     segment->status = rc < 0 ? GB_SEGMENT_LOST : GB_SEGMENT_FREE;
     if (was_free && rc < 0) {
@@ -359,19 +362,22 @@ static void wipe_anew(struct goblin *store, struct gb_segment *segment)
         gb_store_log(store, GOBLIN_LOG_ERROR, "segment %u cannot be freed (%s): it is set aside",
                      segment->slot, goblin_strerror(rc));
     }
+    return 0;
 }
 
-void gb_headers_mend(struct goblin *store)
+int gb_headers_mend(struct goblin *store)
 {
-    for (uint32_t i = 0; i < store->segments.count; i++) {
+    int rc = 0;
+    for (uint32_t i = 0; rc == 0 && i < store->segments.count; i++) {
         struct gb_segment *segment = &store->segments.table[i];
         /* A store keeps what it was opened without: its operator may find a way to it yet. */
         bool given_up = segment->doubt < 0 && store->options.mode == GOBLIN_MODE_CACHE;
         if (given_up || (segment->mend != 0 && segment->status == GB_SEGMENT_FREE)) {
-            wipe_anew(store, segment);
+            rc = wipe_anew(store, segment);
         } else if (segment->mend != 0 && segment->status == GB_SEGMENT_SEALED) {
             write_anew(store, segment);
         }
         segment->mend = 0;
     }
+    return rc;
 }

@@ -31,12 +31,12 @@ struct gb_headers {
 };
 
 /* Reads both headers of a segment whose file is open. 0, or what ends the opening: GOBLIN_EFORMAT,
- * or a shortage that says nothing of the drive. */
+ * or a lack (faults.h). */
 int gb_headers_look(struct goblin *store, const struct gb_segment *segment,
                     struct gb_headers *headers);
 
 /* Opening, first: what every segment is. One with nothing to go by is lost and doubtful. */
-int gb_headers_read(struct goblin *store);
+int gb_headers_read(struct goblin *store, struct goblin_error *error);
 
 /* After the checkpoint has been loaded, or has not: what the doubtful ones mean. `exact`: it is the
  * last thing that was written, so that what it does not name holds nothing. A store in store mode
@@ -44,8 +44,9 @@ int gb_headers_read(struct goblin *store);
 int gb_headers_judge(struct goblin *store, bool exact, struct goblin_error *error);
 
 /* When the new epoch is safe, and with it that what was lost stays lost: writes headers anew from
- * their copies and wipes what is to be free. What cannot be written is set aside. */
-void gb_headers_mend(struct goblin *store);
+ * their copies and wipes what is to be free. What cannot be written is set aside. Returns 0,
+ * or a lack that ends the opening; a full file system does not. */
+int gb_headers_mend(struct goblin *store);
 
 /* Encodes the header of a segment that has been taken. */
 void gb_headers_encode(const struct gb_segments *segments, const struct gb_segment *segment,

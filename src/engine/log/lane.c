@@ -16,6 +16,7 @@
 #include "engine/log/footers.h"
 #include "engine/log/headers.h"
 #include "engine/log/lane_internal.h"
+#include "engine/util/faults.h"
 
 #define LANE_UNITS_MAX 512u /* of a record: what fits into the largest write block */
 #define SUMMARY_PIECES 512u /* of a segment's size, one piece of the summary */
@@ -380,7 +381,7 @@ static int write_second_header(struct gb_lane *lane)
 {
     struct goblin *store = lane->store;
     int rc = gb_headers_write(store, lane->segment, 1);
-    if (rc == -ENOSPC || rc == -EDQUOT) {
+    if (gb_fault_is_lack(rc)) {
         rc = gb_segments_give_back(&store->segments, lane->segment, rc);
         lane->segment = NULL;
         return rc;

@@ -15,6 +15,7 @@
 #include "engine/log/headers.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/restate.h"
+#include "engine/util/faults.h"
 
 /* ---- what failed --------------------------------------------------------------------------- */
 
@@ -134,7 +135,8 @@ static int append_again(struct gb_lane *lane, const struct gb_record *record,
     enum outcome outcome = LAID; /* a CLEAR with its own sequence: it clears no more */
     if (record->key_len > 0) {
         struct gb_locked locked;
-        gb_index_lock(lane->store->index, gb_index_hash(key, record->key_len), &locked);
+        gb_index_lock(lane->store->index, gb_index_hash(lane->store->index, key, record->key_len),
+                      &locked);
         struct gb_item *item = gb_index_find_locked(&locked, key, record->key_len);
         bool holds = restate(lane, &append, item) || may_be_back(lane->store, record, item);
         outcome = holds ? LAID : item != NULL ? OUTDATED : FORGOTTEN;
@@ -248,6 +250,11 @@ static int fetch_payload(const struct gb_lane *lane, struct gb_tape *tape,
     return rc;
 }
 
+static int lack_or_corrupt(int fault)
+{
+    return gb_fault_is_lack(fault) ? fault : GOBLIN_ECORRUPT;
+}
+
 /* The record at `offset`, if there is one; *end is then where it ends. GOBLIN_ECORRUPT: its bytes
  * cannot be had. */
 static int salvage_record(struct gb_lane *lane, struct gb_tape *tape, struct salvage *salvage,
@@ -257,15 +264,16 @@ static int salvage_record(struct gb_lane *lane, struct gb_tape *tape, struct sal
     unsigned char *key = salvage->head + GB_RECORD_HEADER;
     *end = 0;
     gb_tape_forget(tape); /* appending the one before may have completed a write */
-    if (fetch(lane, tape, offset, salvage->head, GB_RECORD_HEADER) < 0) {
-        return GOBLIN_ECORRUPT;
+    int rc = fetch(lane, tape, offset, salvage->head, GB_RECORD_HEADER);
+    if (rc < 0) {
+        return lack_or_corrupt(rc);
     }
     uint32_t key_len = gb_record_peek_key_len(salvage->head);
-    if (key_len > GOBLIN_KEY_MAX ||
-        fetch(lane, tape, offset + GB_RECORD_HEADER, key, key_len) < 0 ||
-        gb_record_decode(&record, tape->segment->salt, offset, salvage->head,
-                         GB_RECORD_HEADER + key_len) < 0) {
-        return GOBLIN_ECORRUPT;
+    rc = key_len > GOBLIN_KEY_MAX ? GOBLIN_ECORRUPT
+                                  : fetch(lane, tape, offset + GB_RECORD_HEADER, key, key_len);
+    if (rc < 0 || gb_record_decode(&record, tape->segment->salt, offset, salvage->head,
+                                   GB_RECORD_HEADER + key_len) < 0) {
+        return lack_or_corrupt(rc);
     }
     struct gb_layout layout;
     gb_record_layout(&record, offset, &layout);
@@ -273,10 +281,8 @@ static int salvage_record(struct gb_lane *lane, struct gb_tape *tape, struct sal
     if (record.type == GB_RECORD_SUMMARY || record.type == GB_RECORD_EXTENT) {
         return 0; /* the listing is given up with the segment; rooms count by their PUT alone */
     }
-    if (fetch_payload(lane, tape, &layout, salvage->payload) < 0) {
-        return GOBLIN_ECORRUPT;
-    }
-    return lay_again(lane, &record, key, salvage->payload);
+    rc = fetch_payload(lane, tape, &layout, salvage->payload);
+    return rc < 0 ? lack_or_corrupt(rc) : lay_again(lane, &record, key, salvage->payload);
 }
 
 /* The segment's first header again, or else its second if that failed too. Without either, blocks

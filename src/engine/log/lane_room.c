@@ -42,6 +42,10 @@ static int wait_for_room(struct gb_lane *lane, enum gb_claim claim)
             rc = 0;
             break;
         }
+        if (failed > 2 && atomic_load(&segments->lack) < 0) {
+            rc = atomic_load(&segments->lack);
+            break;
+        }
         /* Streams and readers that keep old segments end: a cache is never full for long, nor is a
          * store that has emptied some. */
         bool passing = store->cleaner.running && (cache || draining);

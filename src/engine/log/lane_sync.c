@@ -140,6 +140,17 @@ static uint64_t moved(const struct gb_lane *lane, uint64_t serial)
     return serial < moved_to ? moved_to : serial;
 }
 
+/* Why the blocks that wait for their rescue were refused. */
+static int refusal(const struct gb_lane *lane)
+{
+    for (const struct gb_rescue *rescue = lane->rescues; rescue != NULL; rescue = rescue->next) {
+        if (!rescue->done) {
+            return gb_segment_fault(rescue->segment);
+        }
+    }
+    return -EIO;
+}
+
 static int written_locked(struct gb_lane *lane, uint64_t serial)
 {
     for (unsigned tries = 0; tries < RESCUES_MAX; tries++) {
@@ -157,10 +168,10 @@ static int written_locked(struct gb_lane *lane, uint64_t serial)
             return lane->lost_serial != 0 && lane->lost_serial <= until ? -EIO : 0;
         }
         if (rc < 0 || gb_lane_rescue(lane) < 0) {
-            return rc < 0 ? rc : -EIO; /* also for want of room: the device has refused it */
+            return rc < 0 ? rc : refusal(lane); /* also for want of room to rescue it */
         }
     }
-    return -EIO;
+    return refusal(lane);
 }
 
 int gb_lane_written(struct gb_lane *lane, uint64_t serial)
@@ -389,6 +400,9 @@ int gb_make_durable(struct goblin *store, struct gb_lane *lane, uint64_t serial,
 
 int goblin_sync(struct goblin *store)
 {
+    if (gb_store_is_inherited(store)) {
+        return GOBLIN_EFORKED;
+    }
     /* The bytes of streams before the records that name them. */
     int rc = gb_segments_sync_streams(&store->segments);
     for (unsigned i = 0; i < store->lane_count; i++) {

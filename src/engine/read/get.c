@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "engine/read/reader_internal.h"
+#include "engine/util/faults.h"
 #include "engine/util/rcu.h"
 #include "engine/write/admission.h"
 
@@ -213,7 +214,7 @@ static void drop_bad(struct gb_get *get, const struct gb_piece *piece, int reaso
         return;
     }
     struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(get->key.data, get->key.len), &locked);
+    gb_index_lock(store->index, gb_index_hash(store->index, get->key.data, get->key.len), &locked);
     const struct gb_item *item = gb_index_find_locked(&locked, get->key.data, get->key.len);
     if (item != NULL &&
         atomic_load_explicit(&item->sequence, memory_order_relaxed) == get->sequence) {
@@ -226,7 +227,7 @@ static void drop_bad(struct gb_get *get, const struct gb_piece *piece, int reaso
 
 static void fail(struct gb_get *get, const struct gb_piece *piece, int reason)
 {
-    if (reason == -ENOMEM || reason == -EMFILE) {
+    if (gb_fault_is_lack(reason)) {
         gb_get_end(get, reason); /* says nothing of the object */
         return;
     }

@@ -72,7 +72,7 @@ static int start_group(struct many *many, size_t count)
     uint64_t hash[AT_ONCE];
     for (size_t i = 0; i < count; i++) {
         const struct goblin_slice key = request_at(many, many->started + i)->key;
-        hash[i] = gb_index_hash(key.data, key.len);
+        hash[i] = gb_index_hash(index, key.data, key.len);
     }
     gb_index_prefetch_many(index, hash, count, true);
     int rc = 0;
@@ -115,6 +115,9 @@ static void abandon(struct many *many)
 int gb_native_get_many(struct goblin_reader *reader, struct goblin_request *requests, size_t count,
                        int *results, size_t stride)
 {
+    if (gb_store_is_inherited(reader->store)) {
+        return GOBLIN_EFORKED;
+    }
     struct many many = {.reader = reader,
                         .requests = requests,
                         .stride = stride,

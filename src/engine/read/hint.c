@@ -7,7 +7,7 @@ static void hint_some(const struct goblin *store, const struct goblin_slice *key
     uint64_t hash[GB_INDEX_PREFETCH_MAX];
     for (size_t i = 0; i < count; i++) {
         bool good = gb_check_key(keys[i]) == 0;
-        hash[i] = good ? gb_index_hash(keys[i].data, keys[i].len) : 0;
+        hash[i] = good ? gb_index_hash(store->index, keys[i].data, keys[i].len) : 0;
     }
     gb_index_prefetch_many(store->index, hash, count, true);
 }

@@ -70,6 +70,9 @@ static int visit_caught(const struct catch *catch, goblin_iterate_fn visit, void
 int goblin_iterate(struct goblin *store, uint64_t *cursor, size_t limit, goblin_iterate_fn visit,
                    void *arg)
 {
+    if (gb_store_is_inherited(store)) {
+        return GOBLIN_EFORKED;
+    }
     struct catch catch = {.store = store};
     size_t count = 0;
     int rc = 0;
@@ -143,6 +146,9 @@ static void unlock_lanes(struct goblin *store)
 
 int goblin_clear(struct goblin *store)
 {
+    if (gb_store_is_inherited(store)) {
+        return GOBLIN_EFORKED;
+    }
     if (store->options.read_only) {
         return -EROFS;
     }

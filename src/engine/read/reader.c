@@ -78,6 +78,9 @@ static void destroy(struct goblin_reader *reader)
 int gb_native_reader_create(struct goblin_reader **out, struct goblin *store,
                             const struct goblin_reader_options *options)
 {
+    if (gb_store_is_inherited(store)) {
+        return GOBLIN_EFORKED;
+    }
     struct goblin_reader *reader = calloc(1, sizeof(*reader));
     if (reader == NULL) {
         return -ENOMEM;
@@ -118,7 +121,7 @@ int gb_native_reader_create(struct goblin_reader **out, struct goblin *store,
 
 void goblin_reader_destroy(struct goblin_reader *reader)
 {
-    if (reader == NULL) {
+    if (reader == NULL || gb_store_is_inherited(reader->store)) {
         return;
     }
     struct goblin *store = reader->store;
@@ -184,6 +187,9 @@ void gb_reader_give_buffer(struct goblin_reader *reader, unsigned number)
 
 static int check(const struct goblin_reader *reader, const struct goblin_request *request)
 {
+    if (gb_store_is_inherited(reader->store)) {
+        return GOBLIN_EFORKED;
+    }
     int rc = gb_check_key(request->key);
     if (rc < 0) {
         return rc;
@@ -200,7 +206,7 @@ int gb_native_submit(struct goblin_reader *reader, struct goblin_request *reques
     if (rc < 0) {
         return rc;
     }
-    uint64_t hash = gb_index_hash(request->key.data, request->key.len);
+    uint64_t hash = gb_index_hash(reader->store->index, request->key.data, request->key.len);
     if (gb_get_small(reader, request, hash) == GB_GET_NOT_SMALL) {
         gb_get_start(reader, request, hash, NULL, NULL);
     }
@@ -238,6 +244,9 @@ static void advance_all(struct goblin_reader *reader)
 
 int goblin_poll(struct goblin_reader *reader, int timeout_ms)
 {
+    if (gb_store_is_inherited(reader->store)) {
+        return GOBLIN_EFORKED;
+    }
     const struct gb_io_ops *ops = reader->queue->io->ops;
     struct gb_event events[EVENTS_AT_ONCE];
     advance_all(reader); /* what a write block already gave, and held buffers that came back */
@@ -267,11 +276,17 @@ int goblin_poll(struct goblin_reader *reader, int timeout_ms)
 
 int goblin_reader_eventfd(struct goblin_reader *reader)
 {
+    if (gb_store_is_inherited(reader->store)) {
+        return GOBLIN_EFORKED;
+    }
     return reader->queue->io->ops->queue_eventfd(reader->queue);
 }
 
 void goblin_cancel(struct goblin_reader *reader, struct goblin_request *request)
 {
+    if (gb_store_is_inherited(reader->store)) {
+        return;
+    }
     for (struct gb_get *get = reader->active; get != NULL; get = get->next) {
         if (get->request == request) {
             gb_get_end(get, GOBLIN_ECANCELED);
@@ -283,6 +298,9 @@ void goblin_cancel(struct goblin_reader *reader, struct goblin_request *request)
 
 void goblin_release(struct goblin_reader *reader, uint64_t hold)
 {
+    if (gb_store_is_inherited(reader->store)) {
+        return;
+    }
     gb_get_release_hold(reader, hold);
 }
 
@@ -312,7 +330,7 @@ int gb_native_get(struct goblin_reader *reader, struct goblin_request *request)
     if (rc < 0) {
         return rc;
     }
-    uint64_t hash = gb_index_hash(request->key.data, request->key.len);
+    uint64_t hash = gb_index_hash(reader->store->index, request->key.data, request->key.len);
     rc = gb_get_small(reader, request, hash);
     return rc == GB_GET_NOT_SMALL ? wait_for(reader, request, hash, NULL) : rc;
 }
@@ -389,7 +407,7 @@ int gb_native_load(struct goblin_reader *reader, struct goblin_slice key,
     if (rc < 0) {
         return rc;
     }
-    uint64_t hash = gb_index_hash(key.data, key.len);
+    uint64_t hash = gb_index_hash(reader->store->index, key.data, key.len);
     if (gb_get_small_load(reader, key, hash, (struct goblin_buffer *[]){buffer, meta}, info)) {
         return GOBLIN_OK;
     }

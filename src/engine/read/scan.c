@@ -160,7 +160,7 @@ static int visit_batch(struct tour *tour, goblin_iterate_fn visit, void *arg)
     struct goblin *store = tour->scan.store;
     for (uint32_t i = 0; i < tour->batch.count; i++) {
         struct goblin_slice key = gb_keybatch_key(&tour->batch, i);
-        gb_index_prefetch(store->index, gb_index_hash(key.data, key.len));
+        gb_index_prefetch(store->index, gb_index_hash(store->index, key.data, key.len));
     }
     for (uint32_t i = 0; i < tour->batch.count; i++) {
         struct goblin_slice key = gb_keybatch_key(&tour->batch, i);
@@ -180,6 +180,9 @@ static int visit_batch(struct tour *tour, goblin_iterate_fn visit, void *arg)
 int gb_native_scan(struct goblin *store, const struct goblin_range *range, goblin_iterate_fn visit,
                    void *arg)
 {
+    if (gb_store_is_inherited(store)) {
+        return GOBLIN_EFORKED;
+    }
     static const struct goblin_range all;
     range = range != NULL ? range : &all;
     struct tour *tour = malloc(sizeof(*tour));

@@ -147,7 +147,7 @@ static int fill(struct gb_value_scan *scan, struct stretch *stretch)
     for (int i = 0; i < count; i++) {
         struct entry *entry = &stretch->entries[i];
         *entry = (struct entry){.scan = scan, .key = gb_keybatch_key(&stretch->keys, (uint32_t)i)};
-        entry->hash = gb_index_hash(entry->key.data, entry->key.len);
+        entry->hash = gb_index_hash(scan->reader->store->index, entry->key.data, entry->key.len);
         entry->request = (struct goblin_request){
             .key = entry->key,
             .flags = scan->flags,
@@ -413,6 +413,9 @@ static int hand_over_all(struct gb_value_scan *scan)
 int gb_native_scan_values(struct goblin_reader *reader, const struct goblin_range *range,
                           unsigned flags, goblin_scan_fn visit, void *arg)
 {
+    if (gb_store_is_inherited(reader->store)) {
+        return GOBLIN_EFORKED;
+    }
     static const struct goblin_range all;
     range = range != NULL ? range : &all;
     int rc = take_memory(reader);

@@ -6,6 +6,7 @@
 #include "engine/log/drive_cache.h"
 #include "engine/log/lane.h"
 #include "engine/read/reader_internal.h"
+#include "engine/util/faults.h"
 
 #define LONG_TAIL (512 * GB_KIB)
 
@@ -375,6 +376,10 @@ int gb_tail_verify(const struct gb_get *get, const struct gb_piece *piece)
     const unsigned char *bytes = piece->data + piece->skew;
     const unsigned char *sums = find_sums(piece, &view);
     int32_t result = result_of(piece);
+    int32_t sums_result = piece->window != NULL ? piece->window->result : 0;
+    if (gb_fault_is_lack(result) || gb_fault_is_lack(sums_result)) {
+        return gb_fault_is_lack(result) ? result : sums_result;
+    }
     if (sums == NULL || result < 0 || (uint64_t)result < piece->skew + (piece->to - piece->from)) {
         return -EIO; /* the file ends where it should not */
     }

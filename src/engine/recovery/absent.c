@@ -30,8 +30,7 @@ struct doubt {
 static void drop_doubtful(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     struct doubt *doubt = arg;
-    uint64_t hash = gb_index_hash(item->key, gb_item_key_len(item));
-    if (doubt->lanes[gb_store_lane(doubt->store, hash)->number]) {
+    if (doubt->lanes[gb_store_lane(doubt->store, item->key, gb_item_key_len(item))->number]) {
         gb_store_forget_locked(doubt->store, locked, item);
         doubt->count++;
     }

@@ -11,6 +11,7 @@
 #include "engine/log/batches.h"
 #include "engine/recovery/heads.h"
 #include "engine/recovery/recover.h"
+#include "engine/util/faults.h"
 
 #define CHUNK_TARGET (256 * GB_KIB)
 #define SYNC_BYTES   (8 * GB_MIB) /* so that other syncs find little to wait for */
@@ -358,6 +359,9 @@ int gb_checkpoint_write(struct goblin *store, enum gb_checkpoint_kind kind)
 
 int goblin_checkpoint(struct goblin *store)
 {
+    if (gb_store_is_inherited(store)) {
+        return GOBLIN_EFORKED;
+    }
     if (store->options.read_only) {
         return -EROFS;
     }
@@ -588,6 +592,10 @@ static const struct gb_drive *find_newest(struct input *input, int *rc)
     for (unsigned i = 0; i < store->drive_count; i++) {
         const struct gb_drive *drive = &store->drives[i];
         int found = drive->missing ? -ENOENT : examine(input, drive, least);
+        if (gb_fault_is_lack(found)) {
+            *rc = found; /* it may be the newest */
+            return NULL;
+        }
         if (found == 0) {
             newest = drive;
             least = input->head.sequence + 1;

@@ -37,7 +37,8 @@ bool gb_discards_matters(struct goblin *store, const struct gb_discard *discard)
         return false;
     }
     struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(discard->entry.key, record->key_len), &locked);
+    gb_index_lock(store->index, gb_index_hash(store->index, discard->entry.key, record->key_len),
+                  &locked);
     const struct gb_item *item = gb_index_find_locked(&locked, discard->entry.key, record->key_len);
     /* A copy that the cleaner made has the version of its original. */
     bool matters = item == NULL ? !discard->verified && !discard->torn

@@ -11,6 +11,7 @@
 #include "engine/log/batches.h"
 #include "engine/log/headers.h"
 #include "engine/recovery/discards.h"
+#include "engine/util/faults.h"
 
 /* ---- objects ------------------------------------------------------------------------------- */
 
@@ -69,7 +70,8 @@ int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
     if (extents != NULL && !extents_hold(store, extents, record->extent_count)) {
         /* It replaces what is there all the same. */
         struct gb_locked locked;
-        gb_index_lock(store->index, gb_index_hash(entry->key, record->key_len), &locked);
+        gb_index_lock(store->index, gb_index_hash(store->index, entry->key, record->key_len),
+                      &locked);
         struct gb_item *old = gb_index_find_locked(&locked, entry->key, record->key_len);
         if (old != NULL && atomic_load(&old->sequence) < record->sequence) {
             gb_store_forget_locked(store, &locked, old);
@@ -82,7 +84,7 @@ int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
         return -ENOMEM;
     }
     struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(entry->key, record->key_len), &locked);
+    gb_index_lock(store->index, gb_index_hash(store->index, entry->key, record->key_len), &locked);
     struct gb_item *old = gb_index_find_locked(&locked, entry->key, record->key_len);
     int rc = 0;
     bool newer = old == NULL || atomic_load(&old->sequence) < record->sequence;
@@ -149,7 +151,7 @@ static void replay_delete(struct goblin *store, const struct gb_entry *entry)
 {
     const struct gb_record *record = &entry->record;
     struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(entry->key, record->key_len), &locked);
+    gb_index_lock(store->index, gb_index_hash(store->index, entry->key, record->key_len), &locked);
     struct gb_item *item = gb_index_find_locked(&locked, entry->key, record->key_len);
     if (item != NULL && atomic_load(&item->sequence) < record->sequence) {
         gb_store_forget_locked(store, &locked, item);
@@ -207,7 +209,7 @@ static void replay_meta(struct goblin *store, const struct gb_entry *entry)
 {
     const struct gb_record *record = &entry->record;
     struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(entry->key, record->key_len), &locked);
+    gb_index_lock(store->index, gb_index_hash(store->index, entry->key, record->key_len), &locked);
     struct gb_item *item = gb_index_find_locked(&locked, entry->key, record->key_len);
     if (item != NULL && atomic_load(&item->sequence) == record->link) {
         gb_item_amend(item, record); /* a later one, if there is one, comes later */
@@ -226,7 +228,7 @@ static void clear_item(void *arg, struct gb_locked *locked, struct gb_item *item
 {
     struct clear *clear = arg;
     uint32_t key_len = gb_item_key_len(item);
-    if (gb_store_lane(clear->store, gb_index_hash(item->key, key_len)) == clear->lane &&
+    if (gb_store_lane(clear->store, item->key, key_len) == clear->lane &&
         atomic_load(&item->sequence) < clear->before) {
         gb_store_forget_locked(clear->store, locked, item);
     }
@@ -410,7 +412,7 @@ static int judge_floor(struct goblin *store, uint64_t *floor, struct goblin_erro
 
 static int recover_all(struct goblin *store, bool *covered, struct goblin_error *error)
 {
-    int rc = gb_headers_read(store);
+    int rc = gb_headers_read(store, error);
     if (rc < 0) {
         return rc;
     }
@@ -418,11 +420,11 @@ static int recover_all(struct goblin *store, bool *covered, struct goblin_error 
     uint64_t floor = store->drives[0].identity.floor;
     rc = gb_batches_load(store);
     if (rc < 0) {
-        return rc;
+        return gb_explain_fail(error, rc, GB_BATCHES_NAME ": %s", goblin_strerror(rc));
     }
     int loaded = gb_checkpoint_load(store, covered, &exact);
-    if (loaded == -ENOMEM) {
-        return loaded; /* the log holds no fewer objects */
+    if (gb_fault_is_lack(loaded)) { /* nothing is wrong with it, and the log may know less */
+        return gb_explain_fail(error, loaded, GB_CHECKPOINT_NAME ": %s", goblin_strerror(loaded));
     }
     if (loaded < 0 && loaded != -ENOENT) {
         gb_store_log(store, GOBLIN_LOG_WARN,
@@ -466,9 +468,12 @@ int gb_recover(struct goblin *store, struct goblin_error *error)
     if (rc == -ENOMEM) {
         gb_explain_set(error,
                        "memory of %llu bytes is too small for the %llu keys found so far: increase "
-                       "the memory limit",
+                       "the memory limit%s",
                        (unsigned long long)store->budget.total,
-                       (unsigned long long)gb_index_count(store->index));
+                       (unsigned long long)gb_index_count(store->index),
+                       store->state.memory_bytes > store->budget.total
+                           ? ", or omit it to use what the store last had"
+                           : "");
     } else if (rc < 0 && error != NULL && error->text[0] == '\0') {
         gb_explain_set(error, "%s", goblin_strerror(rc));
     }

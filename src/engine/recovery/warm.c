@@ -197,8 +197,9 @@ static bool hold_segment(struct warming *warming, const struct wanted *wanted)
         let_segment_go(warming);
         struct gb_glimpse glimpse;
         gb_rcu_read_lock();
-        const struct gb_item *item = gb_index_find(store->index, gb_index_hash(key.data, key.len),
-                                                   key.data, key.len, &glimpse);
+        const struct gb_item *item =
+            gb_index_find(store->index, gb_index_hash(store->index, key.data, key.len), key.data,
+                          key.len, &glimpse);
         bool there = item != NULL &&
                      atomic_load_explicit(&item->place, memory_order_relaxed) == wanted->place &&
                      gb_index_unchanged(&glimpse);

@@ -7,6 +7,7 @@
 #include "base/units.h"
 #include "engine/keeper.h"
 #include "engine/recovery/epochs.h"
+#include "engine/recovery/tenancy.h"
 
 #define SURE_PERCENT   80u /* of a store is usable whatever the objects are */
 #define WORKING_MEMORY (8 * GB_MIB)
@@ -45,6 +46,7 @@ static struct goblin_options plain_options(const struct job *job, const char *di
         .clock = job->target.clock,
         .clock_arg = job->target.clock_arg,
         .keep_expired = job->target.keep_expired,
+        .maintenance = job->target.maintenance,
     };
 }
 
@@ -80,6 +82,9 @@ static int open_new(struct job *job)
         options.mode = job->target.mode;
     }
     int rc = open_store(job, &job->copy.to, &options, GB_RESIZE_PREFIX);
+    if (rc >= 0) {
+        gb_tenancy_succeed(job->copy.to, old);
+    }
     rc = rc < 0 || resumes ? rc : gb_epochs_succeed(job->copy.to, old);
     return rc < 0 || !job->threads ? rc : gb_keeper_start(job->copy.to);
 }

@@ -124,7 +124,7 @@ static int judge(const struct copying *copying, int read)
 static struct gb_item *find(struct goblin *store, struct goblin_slice key, bool forgets)
 {
     struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(key.data, key.len), &locked);
+    gb_index_lock(store->index, gb_index_hash(store->index, key.data, key.len), &locked);
     struct gb_item *item = gb_index_find_locked(&locked, key.data, key.len);
     if (item != NULL && forgets) {
         gb_store_forget_locked(store, &locked, item);

@@ -206,7 +206,7 @@ static int copy_out(struct goblin *store, uint64_t hash, struct goblin_slice key
 int gb_admission_write(struct goblin *store, struct goblin_slice key)
 {
     static const struct goblin_put_options always;
-    uint64_t hash = gb_index_hash(key.data, key.len);
+    uint64_t hash = gb_index_hash(store->index, key.data, key.len);
     struct copy copy;
     int rc = copy_out(store, hash, key, &copy);
     if (rc <= 0) {
@@ -215,7 +215,7 @@ int gb_admission_write(struct goblin *store, struct goblin_slice key)
     /* As a relocation: as amended, and only if it is still the same. The cleaner must not wait for
      * the space that it makes itself, as a plain append does. */
     struct gb_publication publication = {
-        .lane = gb_store_lane(store, hash),
+        .lane = gb_store_lane(store, key.data, key.len),
         .hash = hash,
         .append = {.record = copy.record,
                    .key = key.data,
@@ -242,7 +242,7 @@ int gb_admission_write(struct goblin *store, struct goblin_slice key)
 static void unask(struct goblin *store, struct goblin_slice key)
 {
     struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(key.data, key.len), &locked);
+    gb_index_lock(store->index, gb_index_hash(store->index, key.data, key.len), &locked);
     struct gb_item *item = gb_index_find_locked(&locked, key.data, key.len);
     if (item != NULL && gb_item_ram_only(item)) {
         atomic_store_explicit(&item->place, GB_PLACE_RAM, memory_order_relaxed);

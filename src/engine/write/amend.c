@@ -148,8 +148,8 @@ static int append_change(struct goblin *store, struct gb_lane *lane, uint64_t ha
 
 static int carry_out(struct goblin *store, struct goblin_slice key, struct change *change)
 {
-    uint64_t hash = gb_index_hash(key.data, key.len);
-    struct gb_lane *lane = gb_store_lane(store, hash);
+    uint64_t hash = gb_index_hash(store->index, key.data, key.len);
+    struct gb_lane *lane = gb_store_lane(store, key.data, key.len);
     bool erase = change->amendment == NULL;
     enum goblin_durability durability = change->options->durability;
     change->append.key = key.data;

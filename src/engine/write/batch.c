@@ -92,6 +92,9 @@ static int check(const struct goblin *store, const struct goblin_change *changes
                  enum goblin_durability durability, size_t *which)
 {
     *which = NO_CHANGE;
+    if (gb_store_is_inherited(store)) {
+        return GOBLIN_EFORKED;
+    }
     if (store->options.read_only) {
         return -EROFS;
     }
@@ -215,8 +218,8 @@ static int build(struct batch *batch, struct goblin_change *changes, size_t coun
         struct goblin_change *change = &changes[i];
         member->change = change;
         member->options = change->options != NULL ? change->options : &no_options;
-        member->locked.hash = gb_index_hash(change->key.data, change->key.len);
-        member->lane = gb_store_lane(batch->store, member->locked.hash);
+        member->locked.hash = gb_index_hash(batch->store->index, change->key.data, change->key.len);
+        member->lane = gb_store_lane(batch->store, change->key.data, change->key.len);
         gb_index_prefetch(batch->store->index, member->locked.hash);
         fill_record(member);
     }
@@ -617,6 +620,7 @@ static int carry_out(struct batch *batch, enum goblin_durability durability)
         gb_throttle_wait(store, batch->bytes);
     }
     int answer = commit(batch);
+    answer = gb_put_purged(store, answer) ? commit(batch) : answer;
     if (answer == GOBLIN_OK) {
         rc = make_durable(batch, durability);
     }

@@ -34,6 +34,9 @@ int gb_check_condition(const struct goblin_put_options *options, const struct gb
 int gb_check_put(const struct goblin *store, struct goblin_slice key, uint64_t value_len,
                  const struct goblin_put_options *options)
 {
+    if (gb_store_is_inherited(store)) {
+        return GOBLIN_EFORKED;
+    }
     if (store->options.read_only) {
         return -EROFS;
     }
@@ -231,6 +234,15 @@ int gb_would_wait(struct goblin *store)
     return -EAGAIN;
 }
 
+bool gb_put_purged(struct goblin *store, int answer)
+{
+    if (answer != -ENOMEM || !atomic_load_explicit(&store->expiring, memory_order_relaxed)) {
+        return false;
+    }
+    store->purge(store);
+    return true;
+}
+
 /* Whether a put of so many bytes may go on, with the lane locked. */
 static bool enter_lane(struct goblin *store, struct gb_lane *lane, uint64_t bytes, bool nowait)
 {
@@ -285,10 +297,10 @@ int gb_native_put(struct goblin *store, struct goblin_slice key, struct goblin_s
         return options->nowait ? gb_would_wait(store)
                                : gb_put_streamed(store, key, value, options, version);
     }
-    uint64_t hash = gb_index_hash(key.data, key.len);
+    uint64_t hash = gb_index_hash(store->index, key.data, key.len);
     gb_index_prefetch(store->index, hash);
     struct gb_publication publication = {
-        .lane = gb_store_lane(store, hash),
+        .lane = gb_store_lane(store, key.data, key.len),
         .hash = hash,
         .append =
             {
@@ -310,18 +322,23 @@ int gb_native_put(struct goblin *store, struct goblin_slice key, struct goblin_s
         .resident_parts = {options->meta.data, value.data},
         .resident_len = {options->meta.len, value.len},
     };
-    return put_inline(store, &publication, version);
+    rc = put_inline(store, &publication, version);
+    bool again = rc < 0 && !options->nowait && publication.serial == 0 && gb_put_purged(store, rc);
+    return again ? put_inline(store, &publication, version) : rc;
 }
 
 /* ---- stat ---------------------------------------------------------------------------------- */
 
 int gb_native_stat(struct goblin *store, struct goblin_slice key, struct goblin_info *info)
 {
+    if (gb_store_is_inherited(store)) {
+        return GOBLIN_EFORKED;
+    }
     int rc = gb_check_key(key);
     if (rc < 0) {
         return rc;
     }
-    uint64_t hash = gb_index_hash(key.data, key.len);
+    uint64_t hash = gb_index_hash(store->index, key.data, key.len);
     int64_t now = gb_store_expiry_now_ms(store);
     int answer = GOBLIN_MISS;
     gb_rcu_read_lock();

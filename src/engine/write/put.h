@@ -41,6 +41,10 @@ int gb_put_streamed(struct goblin *store, struct goblin_slice key, struct goblin
 /* Whether the condition holds for what is there (NULL: nothing). */
 int gb_check_condition(const struct goblin_put_options *options, const struct gb_item *item);
 
+/* After a change was refused with `answer`: whether it was for want of RAM that expired objects may
+ * have held. They are gone then, and it is worth another try. No lock is held. */
+bool gb_put_purged(struct goblin *store, int answer);
+
 /* Counts what was to be done without waiting and cannot be; -EAGAIN. */
 int gb_would_wait(struct goblin *store);
 

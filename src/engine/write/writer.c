@@ -87,8 +87,8 @@ static int begin(struct goblin_writer **out, struct goblin *store, const struct 
             (uint32_t)gb_min(writer->block_bytes, store->segments.segment_bytes / 8);
     }
     writer->store = store;
-    writer->hash = gb_index_hash(key.data, key.len);
-    writer->lane = gb_store_lane(store, writer->hash);
+    writer->hash = gb_index_hash(store->index, key.data, key.len);
+    writer->lane = gb_store_lane(store, key.data, key.len);
     writer->options = *options;
     writer->claim = GB_CLAIM_PLAIN;
     writer->announced = size == GOBLIN_SIZE_UNKNOWN ? size : size + options->meta.len;
@@ -126,6 +126,9 @@ int gb_native_writer_begin(struct goblin_writer **out, struct goblin *store,
 
 int goblin_writer_write(struct goblin_writer *writer, const void *data, size_t len)
 {
+    if (gb_store_is_inherited(writer->store)) {
+        return GOBLIN_EFORKED;
+    }
     if (writer->fault < 0) {
         return writer->fault;
     }
@@ -243,9 +246,7 @@ static int publish(struct goblin_writer *writer, bool extents, uint64_t *version
     gb_tally_add(&lane->tally, GB_COUNT_put_bytes, answer == GOBLIN_OK ? writer->taken : 0);
     gb_tally_add(&lane->tally, GB_COUNT_put_key_bytes, answer == GOBLIN_OK ? writer->key_len : 0);
     gb_lane_unlock(lane);
-    if (version != NULL) {
-        *version = publication.version;
-    }
+    *version = publication.version;
     int rc = 0;
     if (answer == GOBLIN_OK) {
         rc = gb_make_durable(store, lane, publication.serial, writer->options.durability);
@@ -270,7 +271,14 @@ int goblin_writer_amend(struct goblin_writer *writer, uint64_t version, int64_t 
     return GOBLIN_OK;
 }
 
-int goblin_writer_commit(struct goblin_writer *writer, uint64_t *version)
+static void end(struct goblin_writer *writer)
+{
+    (void)gb_writer_wait(writer);
+    let_go(writer);
+    destroy(writer);
+}
+
+static int commit(struct goblin_writer *writer, uint64_t *version)
 {
     int rc = writer->fault;
     if (rc == 0 && writer->announced != GOBLIN_SIZE_UNKNOWN && writer->taken != writer->announced) {
@@ -281,22 +289,27 @@ int goblin_writer_commit(struct goblin_writer *writer, uint64_t *version)
         rc = finish_extents(writer);
     }
     if (rc == 0) {
-        rc = publish(writer, extents, version);
+        uint64_t now = 0; /* set once conditions have been judged: then it is not tried again */
+        rc = publish(writer, extents, &now);
+        rc = now == 0 && gb_put_purged(writer->store, rc) ? publish(writer, extents, &now) : rc;
+        if (version != NULL) {
+            *version = now;
+        }
     }
-    (void)gb_writer_wait(writer);
-    let_go(writer);
-    destroy(writer);
+    end(writer);
     return rc;
+}
+
+int goblin_writer_commit(struct goblin_writer *writer, uint64_t *version)
+{
+    return gb_store_is_inherited(writer->store) ? GOBLIN_EFORKED : commit(writer, version);
 }
 
 void goblin_writer_abort(struct goblin_writer *writer)
 {
-    if (writer == NULL) {
-        return;
+    if (writer != NULL && !gb_store_is_inherited(writer->store)) {
+        end(writer);
     }
-    (void)gb_writer_wait(writer);
-    let_go(writer);
-    destroy(writer);
 }
 
 /* ---- pieces that move ---------------------------------------------------------------------- */
@@ -352,10 +365,10 @@ static int put_streamed_once(struct goblin *store, struct goblin_slice key,
     }
     rc = goblin_writer_write(writer, value.data, value.len);
     if (rc < 0) {
-        goblin_writer_abort(writer);
+        end(writer);
         return rc;
     }
-    return goblin_writer_commit(writer, version);
+    return commit(writer, version);
 }
 
 int gb_put_streamed(struct goblin *store, struct goblin_slice key, struct goblin_slice value,

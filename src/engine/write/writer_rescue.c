@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "engine/util/faults.h"
 #include "engine/write/writer_internal.h"
 
 #define READ_BYTES (128 * GB_KIB) /* at once; in whole units */
@@ -67,7 +68,7 @@ static int lose(const struct goblin_writer *writer, int fault)
                  "must be written again",
                  writer->room.segment->slot, (unsigned long long)writer->room.offset,
                  goblin_strerror(fault));
-    return -EIO;
+    return gb_fault_is_lack(fault) ? fault : -EIO;
 }
 
 static int feed(const struct goblin_writer *writer, struct goblin_writer *carrier,
@@ -125,7 +126,8 @@ int gb_writer_rescue(struct goblin_writer *writer)
     int rc = gb_writer_wait(writer);
     writer->refused = false;
     if (rc < 0 || writer->moves) {
-        return rc < 0 ? rc : -EIO;
+        const struct gb_segment *segment = writer->room.segment;
+        return rc < 0 ? rc : segment != NULL ? gb_segment_fault(segment) : -EIO;
     }
     void *buffer = NULL;
     if (posix_memalign(&buffer, GB_BLOCK, READ_BYTES) != 0) {

@@ -56,7 +56,7 @@ static uint64_t place_of(const struct fixture *fixture, const void *key, size_t 
 {
     struct gb_glimpse glimpse;
     const struct gb_item *item =
-        gb_index_find(fixture->index, gb_index_hash(key, len), key, len, &glimpse);
+        gb_index_find(fixture->index, gb_index_hash(fixture->index, key, len), key, len, &glimpse);
     assert_true(gb_index_unchanged(&glimpse));
     return item == NULL ? 0 : (uint64_t)((const unsigned char *)item - fixture->arena);
 }
@@ -66,7 +66,7 @@ static int set_place(struct fixture *fixture, const void *key, size_t len, uint6
 {
     struct gb_locked locked;
     int answer = 0;
-    gb_index_lock(fixture->index, gb_index_hash(key, len), &locked);
+    gb_index_lock(fixture->index, gb_index_hash(fixture->index, key, len), &locked);
     if (gb_index_find_locked(&locked, key, len) == NULL) {
         answer = place == 0 ? 0 : gb_index_insert_locked(&locked, place);
     } else if (place == 0) {
@@ -120,7 +120,7 @@ static void check_chains(const struct fixture *fixture)
                 }
                 assert_int_equal(used++, i);
                 const struct gb_item *item = gb_index_item(index, slot);
-                uint64_t hash = gb_index_hash(item->key, gb_item_key_len(item));
+                uint64_t hash = gb_index_hash(fixture->index, item->key, gb_item_key_len(item));
                 assert_int_equal(gb_index_home(buckets, hash), home);
                 assert_int_equal(gb_index_marks(hash), slot & ~GB_PLACE_MASK);
             }
@@ -176,7 +176,7 @@ static void find__compares_keys_when_hashes_are_equal(void **state)
     (void)state;
     struct fixture fixture;
     open_fixture(&fixture, RANGE_BYTES);
-    const uint64_t hash = gb_index_hash("one", 3);
+    const uint64_t hash = gb_index_hash(fixture.index, "one", 3);
     const char *keys[] = {"one", "two", "six"};
     uint64_t places[3];
     for (int i = 0; i < 3; i++) {
@@ -223,7 +223,7 @@ static void unchanged__fails_under_a_lock_and_after_it(void **state)
     struct fixture fixture;
     open_fixture(&fixture, RANGE_BYTES);
     uint64_t number = 7;
-    uint64_t hash = gb_index_hash(&number, sizeof(number));
+    uint64_t hash = gb_index_hash(fixture.index, &number, sizeof(number));
     assert_int_equal(add_number(&fixture, number), 0);
     struct gb_glimpse glimpse;
     assert_non_null(gb_index_find(fixture.index, hash, &number, sizeof(number), &glimpse));
@@ -263,7 +263,7 @@ static void find_place_locked__finds_exactly_the_place_it_is_given(void **state)
     uint64_t place = place_of_number(&fixture, number);
     uint64_t moved = add_item(&fixture, &number, sizeof(number));
     struct gb_locked locked;
-    gb_index_lock(fixture.index, gb_index_hash(&number, sizeof(number)), &locked);
+    gb_index_lock(fixture.index, gb_index_hash(fixture.index, &number, sizeof(number)), &locked);
     assert_false(gb_index_find_place_locked(&locked, moved));
     assert_true(gb_index_find_place_locked(&locked, place));
     gb_index_replace_locked(&locked, moved);

@@ -145,13 +145,13 @@ static int set_up(void **state)
     random_state = gb_seed_get();
     arena = calloc(NUMBERS + 1, ITEM_BYTES);
     assert_non_null(arena);
+    assert_int_equal(gb_index_create(&index_under_test, arena, 4 * GB_MIB), 0);
     for (uint64_t number = 0; number < NUMBERS; number++) {
         struct gb_item *item = (struct gb_item *)(void *)(arena + place_of(number));
         item->size_key = gb_item_pack_size(0, sizeof(number), GB_FORM_DIRECT);
         memcpy(item->key, &number, sizeof(number));
-        hashes[number] = gb_index_hash(&number, sizeof(number));
+        hashes[number] = gb_index_hash(index_under_test, &number, sizeof(number));
     }
-    assert_int_equal(gb_index_create(&index_under_test, arena, 4 * GB_MIB), 0);
     assert_true(signal(SIGALRM, interrupt) != SIG_ERR);
     start_timer(30);
     return 0;

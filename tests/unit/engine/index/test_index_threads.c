@@ -119,7 +119,7 @@ static uint64_t new_item(struct world *world, struct pen *pen, uint64_t number)
 /* Inserts, replaces, removes or changes the fields of one key. */
 static void write_once(struct world *world, struct pen *pen, uint64_t number, uint64_t choice)
 {
-    uint64_t hash = gb_index_hash(&number, sizeof(number));
+    uint64_t hash = gb_index_hash(world->index, &number, sizeof(number));
     uint64_t place = choice < 2 ? new_item(world, pen, number) : 0;
     struct gb_locked locked;
     gb_index_lock(world->index, hash, &locked);
@@ -174,7 +174,8 @@ static void empty_block(struct world *world, struct pen *pen, unsigned block)
         const struct gb_item *item = item_at(world, place);
         uint64_t copy = allot(world, pen, 0);
         struct gb_locked locked;
-        gb_index_lock(world->index, gb_index_hash(item->key, gb_item_key_len(item)), &locked);
+        gb_index_lock(world->index, gb_index_hash(world->index, item->key, gb_item_key_len(item)),
+                      &locked);
         if (gb_index_find_place_locked(&locked, place)) {
             memcpy(item_at(world, copy), item, ITEM_BYTES);
             gb_index_replace_locked(&locked, copy);
@@ -221,7 +222,7 @@ static void *move_blocks(void *arg)
 /* Looks until the two fields are a consistent pair. False: a miss. */
 static bool read_once(const struct world *world, uint64_t number)
 {
-    uint64_t hash = gb_index_hash(&number, sizeof(number));
+    uint64_t hash = gb_index_hash(world->index, &number, sizeof(number));
     struct gb_glimpse glimpse;
     const struct gb_item *item;
     uint64_t sequence = 0;
@@ -362,7 +363,8 @@ static void *race(void *arg)
     for (uint64_t number = 0; number < COMING; number++) {
         uint64_t place = new_item(racer->world, &racer->pen, number);
         struct gb_locked locked;
-        gb_index_lock(racer->world->index, gb_index_hash(&number, sizeof(number)), &locked);
+        gb_index_lock(racer->world->index,
+                      gb_index_hash(racer->world->index, &number, sizeof(number)), &locked);
         if (gb_index_find_locked(&locked, &number, sizeof(number)) == NULL) {
             assert_int_equal(gb_index_insert_locked(&locked, place), 0);
             racer->won++;

@@ -1,0 +1,93 @@
+/* Reading and writing the file STATE. */
+#include "engine/disk/state.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/bits.h"
+#include "engine/format/format_state.h"
+
+static bool has_state(const struct gb_drive *drive)
+{
+    return !drive->missing && drive->identity_file->io->ops->file_fingerprint != NULL;
+}
+
+/* Also takes the fingerprint of the drive's superblock. */
+static int open_state(const struct gb_drive *drive, unsigned flags, struct gb_file **file,
+                      struct gb_fingerprint *print)
+{
+    struct gb_io *io = drive->identity_file->io;
+    char path[PATH_MAX];
+    int n = snprintf(path, sizeof(path), "%s/" GB_STATE_NAME, drive->dir);
+    if (n < 0 || (size_t)n >= sizeof(path)) {
+        return -ENAMETOOLONG;
+    }
+    int rc = io->ops->file_fingerprint(drive->identity_file, print);
+    return rc < 0 ? rc : io->ops->file_open(io, path, flags, file);
+}
+
+static void read_one(const struct gb_drive *drive, struct gb_state *state)
+{
+    struct gb_file *file = NULL;
+    struct gb_fingerprint print = {0};
+    if (open_state(drive, GB_OPEN_READ_ONLY, &file, &print) < 0) {
+        return;
+    }
+    unsigned char block[GB_BLOCK];
+    struct gb_state_block found;
+    int64_t n = file->io->ops->file_read(file, block, sizeof(block), 0);
+    file->io->ops->file_close(file);
+    if (n != GB_BLOCK || gb_state_block_decode(&found, block) < 0 ||
+        memcmp(found.store_id, drive->identity.store_id, sizeof(found.store_id)) != 0) {
+        return;
+    }
+    bool dated = found.born_ns != 0 && print.born_ns != 0;
+    bool same = found.inode == print.inode && (!dated || found.born_ns == print.born_ns);
+    state->copied |= found.copied || (found.open && !same);
+    state->memory_bytes = gb_max(state->memory_bytes, found.memory_bytes);
+}
+
+void gb_state_read(const struct gb_drive *drives, unsigned count, struct gb_state *state)
+{
+    *state = (struct gb_state){.memory_bytes = 0};
+    for (unsigned i = 0; i < count; i++) {
+        if (has_state(&drives[i])) {
+            read_one(&drives[i], state);
+        }
+    }
+}
+
+static int write_one(const struct gb_drive *drive, struct gb_state_block *state, bool sync)
+{
+    struct gb_file *file = NULL;
+    struct gb_fingerprint print = {0};
+    int rc = open_state(drive, GB_OPEN_CREATE, &file, &print);
+    if (rc < 0) {
+        return rc;
+    }
+    unsigned char block[GB_BLOCK];
+    memcpy(state->store_id, drive->identity.store_id, sizeof(state->store_id));
+    state->inode = print.inode;
+    state->born_ns = print.born_ns;
+    gb_state_block_encode(state, block);
+    struct gb_io *io = file->io;
+    int64_t n = io->ops->file_write(file, block, sizeof(block), 0);
+    rc = n < 0 ? (int)n : sync ? io->ops->file_sync(file) : 0;
+    io->ops->file_close(file);
+    return rc == 0 && sync ? io->ops->sync_dir(io, drive->dir) : rc;
+}
+
+int gb_state_write(const struct gb_drive *drives, unsigned count, const struct gb_state *state,
+                   bool open, bool sync)
+{
+    struct gb_state_block block = {
+        .open = open, .copied = state->copied, .memory_bytes = state->memory_bytes};
+    int fault = 0;
+    for (unsigned i = 0; i < count; i++) {
+        int rc = has_state(&drives[i]) ? write_one(&drives[i], &block, sync) : 0;
+        fault = rc < 0 ? rc : fault;
+    }
+    return fault;
+}

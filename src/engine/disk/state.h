@@ -1,0 +1,26 @@
+/*
+ * What one opening tells the next through the file STATE on each drive: how much memory the store
+ * had, and whether it is open. A store that is marked open has crashed or, if its superblock is not
+ * the file that it was, has been copied while open.
+ *
+ * The file is advice. One that is absent or cannot be read says nothing, and a backend without
+ * fingerprints has none.
+ */
+#ifndef GB_ENGINE_STATE_H
+#define GB_ENGINE_STATE_H
+
+#include "engine/disk/drive_state.h"
+
+struct gb_state {
+    uint64_t memory_bytes; /* 0: not known */
+    bool copied;           /* while it was open; stays until a repair accepts it */
+};
+
+void gb_state_read(const struct gb_drive *drives, unsigned count, struct gb_state *state);
+
+/* On every drive that is there. `sync`: it must survive a power cut, which a stale mark need not.
+ * Returns 0 or the last fault. */
+int gb_state_write(const struct gb_drive *drives, unsigned count, const struct gb_state *state,
+                   bool open, bool sync);
+
+#endif
