@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include <goblin/check.h>
+#include <goblin/resize.h>
 
 #include "engine/core/store.h"
 #include "lib/fixture.h"
@@ -89,6 +90,19 @@ static void maintenance__never_evicts_from_a_store_without_the_file(void **state
     expect_whole(fixture, 0, 256 * GB_MIB);
 }
 
+static void resize__keeps_the_record_and_evicts_nothing(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    const struct goblin_resize_options options = {.store = &fixture->options};
+    fill(fixture);
+    fixture->options.size_bytes *= 2;
+    fixture->options.memory_bytes = 8 * GB_MIB;
+    assert_int_equal(goblin_resize(&options, NULL), -ENOMEM);
+    fixture->options.memory_bytes = 0;
+    assert_int_equal(goblin_resize(&options, NULL), GOBLIN_OK);
+    expect_whole(fixture, 0, 48 * GB_MIB);
+}
+
 static void copy_store(const char *from, const char *to)
 {
     char path[400];
@@ -153,6 +167,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         ON_FILES(maintenance__defaults_to_the_last_memory_and_never_evicts_with_less),
         ON_FILES(maintenance__never_evicts_from_a_store_without_the_file),
+        ON_FILES(resize__keeps_the_record_and_evicts_nothing),
         ON_FILES(copy__is_reported_if_the_store_was_open_until_it_is_accepted),
         ON_FILES(crash__is_no_copy_even_after_a_rename),
     };

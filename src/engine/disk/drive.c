@@ -223,6 +223,7 @@ int gb_drive_claim(struct gb_drive *drive, struct gb_io *io, const struct goblin
         return rc;
     }
     unsigned flags = make && strangers == 0 ? GB_OPEN_CREATE : 0u;
+    drive->io = io;
     drive->read_only = options->read_only;
     flags |= drive->read_only ? GB_OPEN_READ_ONLY : 0u;
     rc = io->ops->file_open(io, path, flags, &drive->identity_file);
@@ -256,7 +257,7 @@ int gb_drive_write_identity(struct gb_drive *drive)
 int gb_drive_write_block(struct gb_drive *drive, unsigned number)
 {
     unsigned char block[GB_BLOCK];
-    struct gb_io *io = drive->identity_file->io;
+    struct gb_io *io = drive->io;
     gb_identity_encode(&drive->identity, block);
     int64_t n = io->ops->file_write(drive->identity_file, block, sizeof(block),
                                     (uint64_t)number * GB_BLOCK);
@@ -269,7 +270,7 @@ int gb_drive_write_block(struct gb_drive *drive, unsigned number)
 static int remove_name(struct gb_drive *drive, const char *name)
 {
     char path[PATH_MAX];
-    struct gb_io *io = drive->identity_file->io;
+    struct gb_io *io = drive->io;
     int rc = path_in(drive->dir, name, path, sizeof(path));
     rc = rc == 0 ? io->ops->unlink(io, path) : rc;
     return rc == -ENOENT ? 0 : rc;
@@ -287,16 +288,16 @@ int gb_drive_empty(struct gb_drive *drive)
     rc = rc < 0 ? rc : remove_name(drive, GB_CHECKPOINT_NAME);
     rc = rc < 0 ? rc : remove_name(drive, GB_CHECKPOINT_NAME GB_CHECKPOINT_NEW);
     rc = rc < 0 ? rc : remove_name(drive, GB_BATCHES_NAME);
-    if (rc >= 0 && drive->identity_file->io->ops->file_fingerprint != NULL) {
+    if (rc >= 0 && drive->io->ops->file_fingerprint != NULL) {
         rc = remove_name(drive, GB_STATE_NAME); /* other backends have none */
     }
-    struct gb_io *io = drive->identity_file->io;
+    struct gb_io *io = drive->io;
     return rc < 0 ? rc : io->ops->sync_dir(io, drive->dir);
 }
 
 void gb_drive_probe_direct(struct gb_drive *drive, const struct goblin_options *options)
 {
-    struct gb_io *io = drive->identity_file->io;
+    struct gb_io *io = drive->io;
     char path[PATH_MAX];
     drive->alignment = (struct gb_alignment){.memory = 1, .offset = 512};
     if (options->caching != GOBLIN_CACHING_DIRECT ||

@@ -45,6 +45,7 @@ struct gb_trials {
 
 struct gb_drive {
     char *dir;
+    struct gb_io *io;              /* for names: it may be a view, which its files do not know */
     struct gb_file *identity_file; /* holds the lock */
     struct gb_identity identity;
     struct gb_alignment alignment;

@@ -11,14 +11,14 @@
 
 static bool has_state(const struct gb_drive *drive)
 {
-    return !drive->missing && drive->identity_file->io->ops->file_fingerprint != NULL;
+    return !drive->missing && drive->io->ops->file_fingerprint != NULL;
 }
 
 /* Also takes the fingerprint of the drive's superblock. */
 static int open_state(const struct gb_drive *drive, unsigned flags, struct gb_file **file,
                       struct gb_fingerprint *print)
 {
-    struct gb_io *io = drive->identity_file->io;
+    struct gb_io *io = drive->io;
     char path[PATH_MAX];
     int n = snprintf(path, sizeof(path), "%s/" GB_STATE_NAME, drive->dir);
     if (n < 0 || (size_t)n >= sizeof(path)) {
@@ -72,7 +72,7 @@ static int write_one(const struct gb_drive *drive, struct gb_state_block *state,
     state->inode = print.inode;
     state->born_ns = print.born_ns;
     gb_state_block_encode(state, block);
-    struct gb_io *io = file->io;
+    struct gb_io *io = drive->io;
     int64_t n = io->ops->file_write(file, block, sizeof(block), 0);
     rc = n < 0 ? (int)n : sync ? io->ops->file_sync(file) : 0;
     io->ops->file_close(file);
