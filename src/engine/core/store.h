@@ -85,7 +85,7 @@ struct goblin {
     struct gb_io *io;
     struct gb_drive *drives;
     unsigned drive_count;
-    struct gb_state state;
+    struct gb_state_note state;
     bool keeps_keys; /* a cache evicts nothing for lack of RAM; see tenancy.h */
 
     struct gb_budget budget;

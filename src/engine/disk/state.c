@@ -28,7 +28,7 @@ static int open_state(const struct gb_drive *drive, unsigned flags, struct gb_fi
     return rc < 0 ? rc : io->ops->file_open(io, path, flags, file);
 }
 
-static void read_one(const struct gb_drive *drive, struct gb_state *state)
+static void read_one(const struct gb_drive *drive, struct gb_state_note *state)
 {
     struct gb_file *file = NULL;
     struct gb_fingerprint print = {0};
@@ -49,9 +49,9 @@ static void read_one(const struct gb_drive *drive, struct gb_state *state)
     state->memory_bytes = gb_max(state->memory_bytes, found.memory_bytes);
 }
 
-void gb_state_read(const struct gb_drive *drives, unsigned count, struct gb_state *state)
+void gb_state_read(const struct gb_drive *drives, unsigned count, struct gb_state_note *state)
 {
-    *state = (struct gb_state){.memory_bytes = 0};
+    *state = (struct gb_state_note){.memory_bytes = 0};
     for (unsigned i = 0; i < count; i++) {
         if (has_state(&drives[i])) {
             read_one(&drives[i], state);
@@ -79,7 +79,7 @@ static int write_one(const struct gb_drive *drive, struct gb_state_block *state,
     return rc == 0 && sync ? io->ops->sync_dir(io, drive->dir) : rc;
 }
 
-int gb_state_write(const struct gb_drive *drives, unsigned count, const struct gb_state *state,
+int gb_state_write(const struct gb_drive *drives, unsigned count, const struct gb_state_note *state,
                    bool open, bool sync)
 {
     struct gb_state_block block = {

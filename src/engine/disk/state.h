@@ -11,16 +11,16 @@
 
 #include "engine/disk/drive_state.h"
 
-struct gb_state {
+struct gb_state_note {
     uint64_t memory_bytes; /* 0: not known */
     bool copied;           /* while it was open; stays until a repair accepts it */
 };
 
-void gb_state_read(const struct gb_drive *drives, unsigned count, struct gb_state *state);
+void gb_state_read(const struct gb_drive *drives, unsigned count, struct gb_state_note *state);
 
 /* On every drive that is there. `sync`: it must survive a power cut, which a stale mark need not.
  * Returns 0 or the last fault. */
-int gb_state_write(const struct gb_drive *drives, unsigned count, const struct gb_state *state,
+int gb_state_write(const struct gb_drive *drives, unsigned count, const struct gb_state_note *state,
                    bool open, bool sync);
 
 #endif
