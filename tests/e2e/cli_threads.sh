@@ -39,10 +39,11 @@ for workers in 1 16; do
     (cd tree && find . -type f -printf "$workers/%P\n")
 done | sort | cmp - keys || fail 'ls lists other keys than were loaded'
 
-# A store that is full ends the load, with one message.
+# A load into a store that fills up names every file that is left out.
 goblin init full --size 16M --segment 1M --mode store
 code=0
 goblin load full tree --workers 8 >out 2>err || code=$?
 [ "$code" -eq 3 ] || fail "a load into a full store ended with $code"
-[ "$(grep -c 'the store is full' err)" -eq 1 ] || fail "a full store said '$(cat err)'"
+left_out=$(($(find tree -type f | wc -l) - $(goblin ls full | wc -l)))
+[ "$(grep -c 'the store is full' err)" -eq "$left_out" ] || fail "a full store said '$(cat err)'"
 goblin check full --workers 4 >out || fail "a full store is damaged: $(cat out)"
