@@ -1,4 +1,5 @@
 /* Feeds the messages of peers to libraft's core, behind the guards that it needs. */
+#include "base/rng.h"
 #include "cluster/consensus_internal.h"
 
 #define FOLLOWER_FULL_PERCENT 150u
@@ -223,6 +224,18 @@ static void receive_plain(struct gb_node *node, uint64_t from, const struct gb_m
     }
 }
 
+/* The core lets a follower keep its random timeout from term to term. Every election takes the
+ * shortest one away, so failovers would grow slower. */
+static void redraw_timeout(struct gb_node *node)
+{
+    struct raft *raft = &node->consensus->raft;
+    uint32_t least_ms = node->options.election_ms;
+    if (raft_state(raft) == RAFT_FOLLOWER) {
+        uint64_t random = gb_rng_mix(node->options.seed + node->journal.head.term);
+        raft->follower_state.randomized_election_timeout = least_ms + (unsigned)(random % least_ms);
+    }
+}
+
 void gb_consensus_receive(struct gb_node *node, uint64_t from, const struct gb_message *message)
 {
     bool leads = message->type == GB_MESSAGE_APPEND || message->type == GB_MESSAGE_OFFER;
@@ -231,6 +244,7 @@ void gb_consensus_receive(struct gb_node *node, uint64_t from, const struct gb_m
     }
     if (leads && message->term >= node->journal.head.term) {
         node->leader_heard_ms = node->now_ms;
+        redraw_timeout(node);
     }
     if (message->type == GB_MESSAGE_APPEND) {
         receive_append(node, from, message);
