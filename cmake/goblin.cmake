@@ -25,10 +25,10 @@ endif()
 # A room is a static library goblin_<name> of all C files in src/<name>, linked against the rooms
 # and libraries that follow.
 function(goblin_room name)
-    file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/src/${name}/*.c)
+    file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/src/${name}/*.c)
     add_library(goblin_${name} STATIC ${sources})
-    target_include_directories(goblin_${name} PUBLIC ${CMAKE_SOURCE_DIR}/src
-        ${CMAKE_SOURCE_DIR}/include)
+    target_include_directories(goblin_${name} PUBLIC ${PROJECT_SOURCE_DIR}/src
+        ${PROJECT_SOURCE_DIR}/include)
     set_target_properties(goblin_${name} PROPERTIES POSITION_INDEPENDENT_CODE ON)
     foreach(dep ${ARGN})
         if(dep STREQUAL "base")
@@ -41,7 +41,7 @@ endfunction()
 
 # A file of a room as bytes in its library: const unsigned char <symbol>[], const size_t <symbol>_len.
 function(goblin_embed room name symbol)
-    set(source ${CMAKE_SOURCE_DIR}/src/${room}/${name})
+    set(source ${PROJECT_SOURCE_DIR}/src/${room}/${name})
     set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${source})
     goblin_embed_file(${room} ${source} ${symbol})
 endfunction()
@@ -50,7 +50,7 @@ function(goblin_embed_file room source symbol)
     get_filename_component(name ${source} NAME)
     file(READ ${source} hex HEX)
     string(REGEX REPLACE "([0-9a-f][0-9a-f])" "0x\\1," bytes "${hex}")
-    set(made ${CMAKE_BINARY_DIR}/embedded/${symbol}.c)
+    set(made ${PROJECT_BINARY_DIR}/embedded/${symbol}.c)
     file(CONFIGURE OUTPUT ${made} CONTENT "/* ${name} */
 #include <stddef.h>
 extern const unsigned char ${symbol}[];
@@ -64,16 +64,33 @@ endfunction()
 # A program is all C files of src/<room>; the ones that are not its main() form a library, so that
 # tests can link them.
 function(goblin_program name room)
-    file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/src/${room}/*.c)
+    file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/src/${room}/*.c)
     if(room STREQUAL "bench")
-        set(main ${CMAKE_SOURCE_DIR}/src/bench/main.c)
+        set(main ${PROJECT_SOURCE_DIR}/src/bench/main.c)
     else()
-        set(main ${CMAKE_SOURCE_DIR}/src/${room}/${name}.c)
+        set(main ${PROJECT_SOURCE_DIR}/src/${room}/${name}.c)
     endif()
     list(REMOVE_ITEM sources ${main})
     add_library(goblin_${room} STATIC ${sources})
     target_link_libraries(goblin_${room} PUBLIC ${ARGN})
     add_executable(${name} ${main})
     target_link_libraries(${name} PRIVATE goblin_${room})
-    install(TARGETS ${name} DESTINATION ${CMAKE_INSTALL_BINDIR})
+endfunction()
+
+# The shared library lib<name>.so, which exports what cmake/lib<name>.map lists. Its objects follow.
+function(goblin_shared_library target name)
+    set(map ${PROJECT_SOURCE_DIR}/cmake/lib${name}.map)
+    add_library(${target} SHARED ${ARGN})
+    target_include_directories(${target} INTERFACE $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/include>)
+    target_link_options(${target} PRIVATE LINKER:--version-script=${map})
+    # A sanitizer, ours or that of an enclosing project, leaves symbols for the program to define.
+    if(PROJECT_IS_TOP_LEVEL AND NOT GOBLIN_SANITIZE)
+        target_link_options(${target} PRIVATE LINKER:-z,defs)
+    endif()
+    set_target_properties(${target} PROPERTIES
+        OUTPUT_NAME ${name}
+        LINKER_LANGUAGE C
+        LINK_DEPENDS ${map}
+        VERSION ${PROJECT_VERSION}
+        SOVERSION ${PROJECT_VERSION_MAJOR})
 endfunction()

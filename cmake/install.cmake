@@ -1,76 +1,78 @@
-# libgoblin as a shared and a static library made of the objects that the programs and tests link,
-# and everything else that is installed beside the programs.
-set(libgoblin_objects $<TARGET_OBJECTS:goblin_engine> $<TARGET_OBJECTS:goblin_base>
-    $<TARGET_OBJECTS:goblin_backup>)
-set(libgoblin_map ${CMAKE_SOURCE_DIR}/cmake/libgoblin.map)
+# What is installed. Only the systemd units record the prefix; the rest of the tree can be moved.
+include(GNUInstallDirs)
+include(CMakePackageConfigHelpers)
 
-add_library(libgoblin_shared SHARED ${libgoblin_objects})
-target_link_libraries(libgoblin_shared PRIVATE PkgConfig::URING PkgConfig::URCU PkgConfig::XXHASH
-    Threads::Threads)
-# nodelete: liburcu runs a destructor when a thread that used a store ends, even after dlclose.
-target_link_options(libgoblin_shared PRIVATE LINKER:--version-script=${libgoblin_map}
-    LINKER:-Bsymbolic-functions LINKER:-z,nodelete)
-if(NOT GOBLIN_SANITIZE)
-    target_link_options(libgoblin_shared PRIVATE LINKER:-z,defs)
+# Installs cmake/<name>.pc.in. The file finds the prefix from its own place, unless the directories
+# were given as absolute paths.
+function(goblin_install_pc name)
+    set(prefix ${CMAKE_INSTALL_PREFIX})
+    if(NOT IS_ABSOLUTE ${CMAKE_INSTALL_LIBDIR})
+        file(RELATIVE_PATH up /prefix/${CMAKE_INSTALL_LIBDIR}/pkgconfig /prefix)
+        string(REGEX REPLACE "/$" "" prefix "\${pcfiledir}/${up}")
+    endif()
+    set(libdir "\${prefix}")
+    set(includedir "\${prefix}")
+    cmake_path(APPEND libdir ${CMAKE_INSTALL_LIBDIR})
+    cmake_path(APPEND includedir ${CMAKE_INSTALL_INCLUDEDIR})
+    list(TRANSFORM dependency_dirs PREPEND " -L" OUTPUT_VARIABLE dependency_flags)
+    list(JOIN dependency_flags "" dependency_flags)
+    configure_file(${PROJECT_SOURCE_DIR}/cmake/${name}.pc.in ${name}.pc @ONLY)
+    install(FILES ${PROJECT_BINARY_DIR}/${name}.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig)
+endfunction()
+
+# Installs a library as the imported target goblin::<name>.
+function(goblin_install_library target name)
+    set_target_properties(${target} PROPERTIES EXPORT_NAME ${name})
+    install(TARGETS ${target} EXPORT goblin INCLUDES DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
+endfunction()
+
+# Installs a systemd unit, then fills in the program's path, which `cmake --install --prefix` may change.
+function(goblin_install_unit name destination)
+    install(FILES packaging/systemd/${name} DESTINATION ${destination})
+    install(CODE "set(bindir [[${CMAKE_INSTALL_BINDIR}]])
+        set(unit [[${destination}/${name}]])")
+    install(CODE [[
+        get_filename_component(prefix "${CMAKE_INSTALL_PREFIX}/" ABSOLUTE)
+        cmake_path(ABSOLUTE_PATH bindir BASE_DIRECTORY "${prefix}")
+        cmake_path(ABSOLUTE_PATH unit BASE_DIRECTORY "${prefix}")
+        file(READ "$ENV{DESTDIR}${unit}" text)
+        string(REPLACE "%BINDIR%" "${bindir}" text "${text}")
+        file(WRITE "$ENV{DESTDIR}${unit}" "${text}")]])
+endfunction()
+
+goblin_install_library(libgoblin_shared goblin)
+goblin_install_library(libgoblin_static static)
+goblin_install_library(libgoblin_xxhash xxhash_fallback)
+goblin_install_pc(goblin)
+install(DIRECTORY include/goblin DESTINATION ${CMAKE_INSTALL_INCLUDEDIR} FILES_MATCHING PATTERN "*.h")
+install(FILES LICENSE DESTINATION ${CMAKE_INSTALL_DOCDIR})
+
+# The exported targets depend on no other package, so their file is the whole configuration. It is
+# not named goblin-config.cmake: that file would include goblin-config-version.cmake as one of its own.
+set(package_dir ${CMAKE_INSTALL_LIBDIR}/cmake/goblin)
+install(EXPORT goblin NAMESPACE goblin:: FILE goblinConfig.cmake DESTINATION ${package_dir})
+write_basic_package_version_file(goblinConfigVersion.cmake COMPATIBILITY AnyNewerVersion)
+install(FILES ${PROJECT_BINARY_DIR}/goblinConfigVersion.cmake DESTINATION ${package_dir})
+
+if(NOT GOBLIN_PROGRAMS)
+    return()
 endif()
-set_target_properties(libgoblin_shared PROPERTIES
-    OUTPUT_NAME goblin
-    LINKER_LANGUAGE C
-    LINK_DEPENDS ${libgoblin_map}
-    VERSION ${PROJECT_VERSION}
-    SOVERSION ${PROJECT_VERSION_MAJOR})
 
-add_library(libgoblin_static STATIC ${libgoblin_objects})
-set_target_properties(libgoblin_static PROPERTIES OUTPUT_NAME goblin LINKER_LANGUAGE C)
+# The client's header is outside include/goblin, which is libgoblin's alone.
+goblin_install_library(libgoblin_client client)
+goblin_install_pc(goblin-client)
+install(FILES include/goblin-client.h DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
 
-# The .pc file finds its prefix from where it lies, so that an installed tree can be moved.
-file(RELATIVE_PATH GOBLIN_PREFIX_FROM_PC /prefix/${CMAKE_INSTALL_LIBDIR}/pkgconfig /prefix)
-string(REGEX REPLACE "/$" "" GOBLIN_PREFIX_FROM_PC ${GOBLIN_PREFIX_FROM_PC})
-configure_file(${CMAKE_SOURCE_DIR}/cmake/goblin.pc.in ${CMAKE_BINARY_DIR}/goblin.pc @ONLY)
-
-install(TARGETS libgoblin_shared libgoblin_static
-    LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR}
-    ARCHIVE DESTINATION ${CMAKE_INSTALL_LIBDIR})
-install(DIRECTORY ${CMAKE_SOURCE_DIR}/include/goblin DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}
-    FILES_MATCHING PATTERN "*.h")
-install(FILES ${CMAKE_BINARY_DIR}/goblin.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig)
-
-# libgoblin-client. Its header lies outside include/goblin, which is libgoblin's alone.
-set(client_map ${CMAKE_SOURCE_DIR}/cmake/libgoblin-client.map)
-add_library(libgoblin_client SHARED $<TARGET_OBJECTS:goblin_client>)
-target_link_libraries(libgoblin_client PRIVATE goblin_rpc goblin_base PkgConfig::NGHTTP2
-    PkgConfig::GNUTLS Threads::Threads)
-target_link_options(libgoblin_client PRIVATE LINKER:--version-script=${client_map})
-if(NOT GOBLIN_SANITIZE)
-    target_link_options(libgoblin_client PRIVATE LINKER:-z,defs)
-endif()
-set_target_properties(libgoblin_client PROPERTIES
-    OUTPUT_NAME goblin-client
-    LINKER_LANGUAGE C
-    LINK_DEPENDS ${client_map}
-    VERSION ${PROJECT_VERSION}
-    SOVERSION ${PROJECT_VERSION_MAJOR})
-configure_file(${CMAKE_SOURCE_DIR}/cmake/goblin-client.pc.in ${CMAKE_BINARY_DIR}/goblin-client.pc
-    @ONLY)
-install(TARGETS libgoblin_client LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR})
-install(FILES ${CMAKE_SOURCE_DIR}/include/goblin-client.h DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
-install(FILES ${CMAKE_BINARY_DIR}/goblin-client.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig)
-
-# docs/man/<page>.<section>, completions/bash/<program>.
-foreach(section 1 3 5 7)
-    file(GLOB pages CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/docs/man/*.${section})
-    install(FILES ${pages} DESTINATION ${CMAKE_INSTALL_MANDIR}/man${section})
+install(TARGETS goblin goblin-bench)
+file(GLOB pages CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/docs/man/*.[1-8])
+foreach(page ${pages})
+    string(REGEX MATCH ".$" section ${page})
+    install(FILES ${page} DESTINATION ${CMAKE_INSTALL_MANDIR}/man${section})
 endforeach()
-file(GLOB completions CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/completions/bash/*)
-install(FILES ${completions} DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)
-# The service, for systemd's own directory below the prefix, and a file of options to start from.
-configure_file(${CMAKE_SOURCE_DIR}/packaging/systemd/goblin.service
-    ${CMAKE_BINARY_DIR}/goblin.service @ONLY)
-install(FILES ${CMAKE_BINARY_DIR}/goblin.service DESTINATION lib/systemd/system)
-install(FILES ${CMAKE_SOURCE_DIR}/packaging/serve.ini
-    DESTINATION ${CMAKE_INSTALL_DATADIR}/goblin)
-configure_file(${CMAKE_SOURCE_DIR}/packaging/systemd/goblin-node.service
-    ${CMAKE_BINARY_DIR}/goblin-node.service @ONLY)
-install(FILES ${CMAKE_BINARY_DIR}/goblin-node.service ${CMAKE_SOURCE_DIR}/packaging/node.ini
-    DESTINATION ${CMAKE_INSTALL_DATADIR}/goblin)
-install(FILES ${CMAKE_SOURCE_DIR}/LICENSE DESTINATION ${CMAKE_INSTALL_DOCDIR})
+install(DIRECTORY completions/bash/ DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)
+
+set(data_dir ${CMAKE_INSTALL_DATADIR}/goblin)
+goblin_install_unit(goblin.service lib/systemd/system)
+goblin_install_unit(goblin-node.service ${data_dir})
+install(FILES packaging/serve.ini packaging/node.ini DESTINATION ${data_dir})
+install(FILES src/rpc/goblin_kv.proto src/rpc/goblin_admin.proto DESTINATION ${data_dir}/proto)

@@ -2,8 +2,8 @@
 # the headers before anything is built.
 find_program(PROTOC protoc REQUIRED)
 find_program(PROTOC_GEN_C protoc-gen-c REQUIRED)
-set(proto_scratch ${CMAKE_BINARY_DIR}/protobuf/scratch)
-set(proto_include ${CMAKE_BINARY_DIR}/protobuf)
+set(proto_scratch ${PROJECT_BINARY_DIR}/protobuf/scratch)
+set(proto_include ${PROJECT_BINARY_DIR}/protobuf)
 file(MAKE_DIRECTORY ${proto_scratch} ${proto_include}/generated)
 
 # Adds the code for each file to `target`; NAME.proto gives "generated/NAME.pb-c.h". Strings become
@@ -28,12 +28,10 @@ function(goblin_protos target)
     target_include_directories(${target} SYSTEM PUBLIC ${proto_include})
 endfunction()
 
-set(rpc ${CMAKE_SOURCE_DIR}/src/rpc)
+set(rpc ${PROJECT_SOURCE_DIR}/src/rpc)
 goblin_room(rpc PkgConfig::PROTOBUF_C)
 goblin_protos(goblin_rpc ${rpc}/goblin_kv.proto ${rpc}/goblin_admin.proto ${rpc}/health.proto
     ${rpc}/reflection.proto ${rpc}/schema.proto)
-install(FILES ${rpc}/goblin_kv.proto ${rpc}/goblin_admin.proto
-    DESTINATION ${CMAKE_INSTALL_DATADIR}/goblin/proto)
 
 # The descriptors that server reflection hands out.
 file(READ ${rpc}/reflection.proto text)

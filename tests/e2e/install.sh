@@ -29,8 +29,8 @@ done
 # bad one.
 if have systemd-analyze 'the unit file'; then
     for file in share/goblin/goblin-node.service lib/systemd/system/goblin.service; do
-        unit=$work/${file##*/}
-        sed "s|^ExecStart=[^ ]*|ExecStart=$work/usr/bin/goblin|" "$work/usr/$file" >"$unit"
+        unit=$work/usr/$file
+        grep -q "^ExecStart=$work/usr/bin/goblin " "$unit"
         said=$(systemd-analyze verify --man=no "$unit" 2>&1 | grep -F "${file##*/}" || true)
         if [ -n "$said" ]; then
             echo "$said"
@@ -101,3 +101,17 @@ printed=$(LD_LIBRARY_PATH=$lib "$work/program" no-port 2>&1) || true
     exit 1
 }
 echo 'the client library works'
+
+# consumers.sh tries the other CMake targets.
+mkdir "$work/app"
+cat >"$work/app/CMakeLists.txt" <<END
+cmake_minimum_required(VERSION 3.16)
+project(app C)
+find_package(goblin REQUIRED)
+add_executable(app "$examples/cluster_client.c")
+target_link_libraries(app PRIVATE goblin::client)
+END
+cmake -S "$work/app" -B "$work/app/build" -DCMAKE_PREFIX_PATH="$work/usr" >"$work/log"
+cmake --build "$work/app/build"
+[[ $("$work/app/build/app" no-port 2>&1) == *HOST:PORT* ]]
+echo 'goblin::client works'

@@ -1,0 +1,45 @@
+# goblin, goblin-bench and libgoblin-client, with the modules and libraries that only they need.
+pkg_check_modules(UV REQUIRED IMPORTED_TARGET libuv)
+pkg_check_modules(SYSTEMD REQUIRED IMPORTED_TARGET libsystemd)
+pkg_check_modules(MHD REQUIRED IMPORTED_TARGET libmicrohttpd)
+pkg_check_modules(GNUTLS REQUIRED IMPORTED_TARGET gnutls)
+pkg_check_modules(CURL REQUIRED IMPORTED_TARGET libcurl)
+pkg_check_modules(INIH REQUIRED IMPORTED_TARGET inih)
+pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
+pkg_check_modules(NGHTTP2 REQUIRED IMPORTED_TARGET libnghttp2)
+pkg_check_modules(PROTOBUF_C REQUIRED IMPORTED_TARGET libprotobuf-c)
+
+goblin_room(proto base)
+include(${CMAKE_CURRENT_LIST_DIR}/protobuf.cmake)
+goblin_room(client base goblin_rpc PkgConfig::NGHTTP2 PkgConfig::GNUTLS Threads::Threads)
+
+goblin_room(server goblin_proto goblin_backup PkgConfig::UV PkgConfig::SYSTEMD PkgConfig::MHD
+    PkgConfig::GNUTLS PkgConfig::CURL goblin_rpc PkgConfig::NGHTTP2)
+goblin_embed(server http/status.html gb_http_page)
+
+# The guards in src/cluster are written for this one version; older ones lose acknowledged writes.
+pkg_check_modules(RAFT QUIET IMPORTED_TARGET raft=0.22.1)
+if(RAFT_FOUND)
+    set(raft PkgConfig::RAFT)
+    if(GOBLIN_STATIC_RAFT)
+        find_library(GOBLIN_RAFT_ARCHIVE libraft.a HINTS ${RAFT_LIBRARY_DIRS} REQUIRED)
+        set(raft ${GOBLIN_RAFT_ARCHIVE})
+    endif()
+    goblin_room(cluster goblin_server ${raft})
+    target_include_directories(goblin_cluster SYSTEM PUBLIC ${RAFT_INCLUDE_DIRS})
+    target_compile_definitions(goblin_cluster PUBLIC GOBLIN_CLUSTER)
+elseif(GOBLIN_STATIC_RAFT)
+    message(FATAL_ERROR "GOBLIN_STATIC_RAFT needs libraft 0.22.1, which was not found")
+else()
+    message(STATUS "libraft 0.22.1 was not found: building without cluster support")
+endif()
+
+goblin_program(goblin cli goblin_server PkgConfig::INIH PkgConfig::JANSSON
+    $<TARGET_NAME_IF_EXISTS:goblin_cluster>)
+goblin_program(goblin-bench bench goblin_engine goblin_client PkgConfig::JANSSON ${CMAKE_DL_LIBS} m)
+goblin_protos(goblin_bench ${PROJECT_SOURCE_DIR}/src/bench/cluster/etcd.proto)
+
+goblin_shared_library(libgoblin_client goblin-client $<TARGET_OBJECTS:goblin_client>)
+target_link_libraries(libgoblin_client PRIVATE goblin_rpc goblin_base PkgConfig::NGHTTP2
+    PkgConfig::GNUTLS Threads::Threads)
+add_library(goblin::client ALIAS libgoblin_client)
