@@ -1,0 +1,138 @@
+# Prometheus alert rules for Goblin. They expect job names that begin with "goblin", and a job of its
+# own for each cluster.
+groups:
+  - name: goblin
+    rules:
+      - alert: GoblinDown
+        expr: up{job=~"goblin.*"} == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} cannot be scraped'
+          description: Check that the server runs, and that the scrape has a valid token.
+
+      - alert: GoblinRestarting
+        expr: resets(goblin_server_uptime_seconds[30m]) >= 3
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has restarted {{ $value }} times in 30 minutes'
+          description: Look in its log for the cause, and in the kernel log for out-of-memory kills.
+
+      - alert: GoblinDriveUnavailable
+        expr: goblin_drives_missing + goblin_drives_retired > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} has a missing or retired drive'
+          description: The log names the drive. While all drives are retired, writes fail.
+
+      - alert: GoblinDeviceErrors
+        expr: increase(goblin_read_errors_total[15m]) + increase(goblin_write_errors_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has failed reads or writes'
+          description: Check the kernel log, the health of the drive and the free space of its file system.
+
+      - alert: GoblinCorruptData
+        expr: increase(goblin_checksum_errors_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has found corrupt data'
+          description: Corrupt data is not served. Check the drive, and run goblin check on the closed store.
+
+      - alert: GoblinConnectionsNearLimit
+        expr: goblin_server_connections / goblin_server_connections_limit > 0.9
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its connections'
+          description: Raise --connections or the limit on open files.
+
+      - alert: GoblinRefusingConnections
+        expr: rate(goblin_server_rejected_total[2m]) > 0 or goblin_server_accepting == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} keeps new connections out'
+          description: The "limit reached" lines of its log name the limit.
+
+      - alert: GoblinWritesThrottled
+        expr: rate(goblin_puts_delayed_total[5m]) / rate(goblin_puts_total[5m]) > 0.1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} delays {{ $value | humanizePercentage }} of its writes'
+          description: Garbage collection is not keeping up. Enlarge the store or write less.
+
+      - alert: GoblinOriginFailing
+        expr: >-
+          rate(goblin_server_origin_failures_total[5m])
+          / rate(goblin_server_origin_requests_total[5m]) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value | humanizePercentage }} of the origin requests of {{ $labels.instance }} fail'
+          description: Check the origin and the network path to it.
+
+  - name: goblin-cluster
+    rules:
+      - alert: GoblinClusterNoLeader
+        expr: goblin_cluster_leader_id == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} knows no leader'
+          description: This node cannot reach a majority of the voters. Check the other nodes and the peer network.
+
+      - alert: GoblinClusterNodeNotReady
+        expr: goblin_cluster_ready == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} is not serving data'
+          description: goblin cluster status shows whether it is catching up or receiving a full copy.
+
+      - alert: GoblinClusterPeerUnavailable
+        expr: goblin_cluster_peer_ready == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Node {{ $labels.peer }} of {{ $labels.job }} is unreachable or not ready'
+          description: If it is a voter, the cluster survives one failure fewer. Restart or replace the node.
+
+      - alert: GoblinClusterPeerLagging
+        expr: goblin_cluster_peer_lag_entries > 1000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Node {{ $labels.peer }} of {{ $labels.job }} is {{ $value }} entries behind'
+          description: Check its drive and its link to the leader.
+
+      - alert: GoblinClusterLeaderChanges
+        expr: sum by (job) (increase(goblin_cluster_elections_total[15m])) > 3
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The leader of {{ $labels.job }} changes often'
+          description: Unless nodes are being restarted, check the peer network and the drives, or raise --election-timeout.
+
+      - alert: GoblinClusterRequestsFailing
+        expr: >-
+          rate(goblin_cluster_refused_unavailable_total[2m])
+          + rate(goblin_cluster_refused_overload_total[2m])
+          + rate(goblin_cluster_unknown_outcomes_total[2m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} is failing requests'
+          description: The node is overloaded or has no quorum. The dashboard shows the errors by reason.
+
+      - alert: GoblinClusterQuotaNearlyUsed
+        expr: >-
+          max by (job) (goblin_cluster_bytes / goblin_cluster_quota_bytes) > 0.85
+          or max by (job) (goblin_cluster_keys / goblin_cluster_quota_keys) > 0.85
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.job }} has used {{ $value | humanizePercentage }} of its quota'
+          description: At the quota, writes are refused. Delete keys, or restore a backup into a larger cluster.

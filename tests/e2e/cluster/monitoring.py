@@ -1,0 +1,164 @@
+"""Prometheus scrapes a server and a cluster, and evaluates every alert rule and dashboard query.
+
+Usage: monitoring.py GOBLIN SCRATCH_DIRECTORY DIRECTORY_OF_THE_RULES_AND_THE_DASHBOARD
+"""
+import json
+import re
+import subprocess
+import sys
+import time
+import urllib.error
+import urllib.parse
+import urllib.request
+from pathlib import Path
+
+goblin, work, shipped = sys.argv[1], Path(sys.argv[2]), Path(sys.argv[3]).resolve()
+http = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+children = []
+# What Grafana fills in.
+VARIABLES = {'$job': '.*', '$instance': '.*', '$__rate_interval': '1m'}
+SELECTOR = re.compile(r'\b(?:goblin_\w+|up\b)(?:\{[^}]*\})?')
+
+
+def wait_for(what, probe):
+    deadline = time.monotonic() + 120
+    while not (result := probe()):
+        assert time.monotonic() < deadline, f'timed out waiting for {what}'
+        assert all(child.poll() is None for child in children), 'a server has exited'
+        time.sleep(0.1)
+    return result
+
+
+def start(name, *command):
+    with open(work / f'{name}.log', 'w') as log:
+        children.append(subprocess.Popen(command, cwd=work, stdout=log, stderr=log))
+
+
+def find(file, pattern):
+    path = work / file
+    return wait_for(file, lambda: path.exists() and re.findall(pattern, path.read_text()))
+
+
+def start_prometheus(jobs):
+    (work / 'prometheus.yml').write_text(json.dumps({
+        'global': {'scrape_interval': '500ms', 'evaluation_interval': '500ms'},
+        'rule_files': [str(shipped / 'alerts.yml')],
+        'scrape_configs': [{'job_name': job, 'static_configs': [{'targets': targets}]}
+                           for job, targets in jobs.items()]}))
+    start('prometheus', 'prometheus', '--config.file=prometheus.yml', '--storage.tsdb.path=tsdb',
+          '--web.listen-address=127.0.0.1:0')
+    find('prometheus.log', 'Server is ready')
+    return find('prometheus.log', r'Listening on.* address=(127\.0\.0\.1:\d+)')[0]
+
+
+def api(path, **parameters):
+    url = f'http://{prometheus}/api/v1/{path}?{urllib.parse.urlencode(parameters)}'
+    try:
+        return json.load(http.open(url))['data']
+    except urllib.error.HTTPError as error:
+        sys.exit(f'FAILED: {parameters}: {error.read()}')
+
+
+def query(expression):
+    for name, value in VARIABLES.items():
+        expression = expression.replace(name, value)
+    return api('query', query=expression)['result']
+
+
+def load(address):
+    """One request of each kind that the dashboard names."""
+    url = f'http://{address}/key'
+    for method, path, body in (('PUT', '', b'1'), ('GET', '', None), ('DELETE', '', None),
+                               ('PUT', '-large', bytes(1 << 20))):
+        http.open(urllib.request.Request(url + path, body, method=method)).read()
+
+
+def problems(expression, text=''):
+    """What an expression, or the text that shows its labels, names but no server exports."""
+    found, labels = [], set()
+    selectors = SELECTOR.findall(expression)
+    for selector in selectors:
+        series = [each['metric'] for each in query(selector)]
+        labels.update(*series)
+        jobs = {'goblin-cluster'} if selector.startswith('goblin_cluster_') else set(JOBS)
+        found += [f'{job} has no {selector}' for job in jobs - {each['job'] for each in series}]
+        for label, values in re.findall(r'(\w+)=~"([\w|]+)"', selector):
+            found += [f'no {label}="{value}" in {selector}'
+                      for value in set(values.split('|')) - {each.get(label) for each in series}]
+    named = set(re.findall(r'\w+', ' '.join(re.findall(r'\bby \(([^)]*)\)', expression))))
+    named.update(re.findall(r'\{\{ *(?:\$labels\.)?(\w+)', text))
+    found += [f'no label {label} in {expression}' for label in named - labels]
+    return found if selectors else [f'no metric in {expression}']
+
+
+def check_the_check():
+    for bad in (('rate(goblin_gets[1m])',), ('gobln_gets_total',),
+                ('goblin_request_seconds_count{op="fetch"}',),
+                ('goblin_request_seconds_count{op=~"get|fetch"}',),
+                ('sum by (reason) (goblin_server_closed_total)',),
+                ('goblin_objects', '{{peer}}'), ('goblin_objects', '{{ $labels.peer }}')):
+        assert problems(*bad), f'not noticed: {bad}'
+
+
+def alert_rules():
+    return [rule for group in api('rules')['groups'] for rule in group['rules']]
+
+
+def check_alerts():
+    wait_for('the rules to run', lambda: all(rule['health'] != 'unknown' for rule in alert_rules()))
+    rules, found = alert_rules(), []
+    assert rules
+    for rule in rules:
+        found += problems(rule['query'], ' '.join(rule['annotations'].values()))
+        if (rule['health'], rule['state']) != ('ok', 'inactive'):
+            found.append(f'with healthy servers: {rule}')
+    print(len(rules), 'alert rules')
+    return found
+
+
+def check_dashboard():
+    dashboard = json.loads((shipped / 'dashboard.json').read_text())
+    targets = [target for panel in dashboard['panels'] for target in panel.get('targets', [])]
+    assert targets
+    found = []
+    for target in targets:
+        found += problems(target['expr'], target['legendFormat'])
+        results = query(target['expr'])
+        if all(each['value'][1] == 'NaN' for each in results):
+            found.append(f'no data: {target["expr"]}')
+        legend = set(re.findall(r'\{\{(\w+)', target['legendFormat']))
+        if any(legend - set(each['metric']) for each in results):
+            found.append(f'the result lacks a label of its legend: {target}')
+    for variable in dashboard['templating']['list']:
+        if variable['type'] == 'query':
+            selector, label = re.fullmatch(r'label_values\((.*), (\w+)\)', variable['query']).groups()
+            found += problems(f'count by ({label}) ({selector})')
+    print(len(targets), 'dashboard queries')
+    return found
+
+
+def scraped_under_load():
+    for addresses in JOBS.values():
+        load(addresses[0])
+    rates = query('sum by (job, op) (rate(goblin_request_seconds_count{op!="other"}[1m])) > 0')
+    return len(rates) == 4 * len(JOBS) and len(query('up == 1')) == 4
+
+
+try:
+    start('server', goblin, 'serve', '--store=store', '--store-size=64M', '--memory=64M',
+          '--http=127.0.0.1:0', '--port-file=server.ports')
+    start('cluster', goblin, 'cluster', 'dev', '--nodes=3', '--size=128M', '--dir=cluster',
+          '--port-file=cluster.ports')
+    JOBS = {'goblin': find('server.ports', r'http (\S+)'),
+            'goblin-cluster': find('cluster.ports', r'http (\S+)')}
+    prometheus = start_prometheus(JOBS)
+    wait_for('two scrapes of every server', scraped_under_load)
+    check_the_check()
+    failures = check_alerts() + check_dashboard()
+finally:
+    for child in reversed(children):
+        child.terminate()
+        child.wait()
+for failure in failures:
+    print('FAILED:', failure)
+sys.exit(bool(failures) or any(child.returncode for child in children))
