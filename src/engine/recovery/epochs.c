@@ -5,7 +5,7 @@
 #include "engine/disk/drive.h"
 
 #define RANGE     (2 * GB_EPOCHS_MARGIN)
-#define BASES     (UINT64_C(1) << 52) /* so that versions stay exact as doubles */
+#define BASES     (UINT64_C(1) << 34) /* a wider base lengthens every record's numbers */
 #define STEPS_MAX 4096u               /* of the epoch at one open; each costs a sync */
 
 static uint64_t first_epoch(const struct goblin *store)
