@@ -4,6 +4,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "base/rng.h"
 #include "lib/fixture.h"
@@ -79,6 +80,24 @@ static void read_one(struct worker *worker, struct gb_rng *rng, struct goblin_re
     }
 }
 
+/* On a fast disk, large values could spend the whole budget before the cleaner has run once. */
+static void await_cleaner(struct worker *worker, struct goblin_reader *reader,
+                          struct goblin_buffer *loaded)
+{
+    struct gb_fixture *fixture = worker->crew->fixture;
+    for (unsigned mine = 0; mine < KEYS; mine++) {
+        struct gb_key key;
+        if (worker->written[mine] != 0) {
+            uint64_t number = (uint64_t)worker->number * KEYS + mine;
+            worker->crew->wrong +=
+                goblin_load(reader, gb_key_at(&key, number), loaded, NULL, NULL) < 0;
+        }
+    }
+    for (unsigned i = 0; i < 10000 && gb_fixture_stats(fixture).admission_written == 0; i++) {
+        (void)nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL);
+    }
+}
+
 static void *work(void *arg)
 {
     struct worker *worker = arg;
@@ -94,6 +113,9 @@ static void *work(void *arg)
         return NULL;
     }
     for (unsigned i = 0; i < OPERATIONS; i++) {
+        if (i == OPERATIONS / 32) {
+            await_cleaner(worker, reader, &loaded);
+        }
         if (gb_rng_below(&rng, 3) == 0) {
             write_one(worker, &rng, value);
         } else {

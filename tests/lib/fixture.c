@@ -16,12 +16,18 @@
 
 /* ---- life ---------------------------------------------------------------------------------- */
 
+static const char *parent_dir(void)
+{
+    const char *dir = getenv("GOBLIN_FIXTURE_DIR");
+    dir = dir != NULL ? dir : getenv("TMPDIR");
+    return dir != NULL ? dir : "/var/tmp";
+}
+
 void gb_fixture_begin(void)
 {
     char why[256];
     struct gb_io *io = NULL;
-    const char *dir = getenv("TMPDIR");
-    if (gb_io_uring_create(&io, dir != NULL ? dir : "/var/tmp", why, sizeof(why)) < 0) {
+    if (gb_io_uring_create(&io, parent_dir(), why, sizeof(why)) < 0) {
         printf("no io_uring here (%s): the sync path alone is tested\n", why);
         cmocka_set_skip_filter("*(io_uring)");
         return;
@@ -51,12 +57,10 @@ static void keep_line(void *arg, enum goblin_log_level level, const char *line)
 static int setup(void **state, enum goblin_io io)
 {
     struct gb_fixture *fixture = calloc(1, sizeof(*fixture));
-    const char *dir = getenv("TMPDIR");
     if (fixture == NULL) {
         return -1;
     }
-    (void)snprintf(fixture->root, sizeof(fixture->root), "%s/goblin-test-XXXXXX",
-                   dir != NULL ? dir : "/var/tmp");
+    (void)snprintf(fixture->root, sizeof(fixture->root), "%s/goblin-test-XXXXXX", parent_dir());
     if (mkdtemp(fixture->root) == NULL) {
         free(fixture);
         return -1;
