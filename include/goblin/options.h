@@ -100,7 +100,7 @@ struct goblin_options {
     uint64_t size_bytes;    /* disk used by the whole store, drives together; create: required */
     uint64_t segment_bytes; /* 1 MiB to 1 GiB, a power of two; 0: chosen from size_bytes */
     unsigned lanes;         /* independent append streams, 1 to 16, best a multiple of the drives;
-                               0: about 4, fewer in little memory or a small store */
+                               0: chosen from the CPUs, the drives, the memory and the size */
     enum goblin_mode mode;
 
     /* Memory: everything the library allocates for this store. 8 MiB to 1 TiB; 0: what the store

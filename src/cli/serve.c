@@ -29,6 +29,7 @@ struct serve_settings {
     const char *store;
     uint64_t store_bytes;
     uint64_t segment_bytes;
+    uint64_t lanes;
     int store_mode; /* or NOT_GIVEN */
     int durability; /* of enum goblin_durability, one less; or NOT_GIVEN */
     int64_t flush_ms;
@@ -122,6 +123,13 @@ static const struct gb_option serve_options[] = {
      .least = GB_MIB,
      .most = GB_GIB,
      .help = "segment size of a new store (default: chosen from the store's size)"},
+    {.name = "lanes",
+     .kind = GB_OPTION_COUNT,
+     .offset = AT(lanes),
+     .value = "N",
+     .least = 1,
+     .most = 16,
+     .help = "append streams of a new store (default: chosen from CPUs, drives and memory)"},
     {.name = "durability",
      .kind = GB_OPTION_CHOICE,
      .offset = AT(durability),
@@ -373,6 +381,7 @@ static void fill_store(struct gb_server_options *out, const struct gb_session *s
     store->create = is_new || settings->store_bytes != 0;
     store->size_bytes = settings->store_bytes;
     store->segment_bytes = settings->segment_bytes;
+    store->lanes = (unsigned)settings->lanes;
     store->mode = settings->store_mode == NOT_GIVEN ? GOBLIN_MODE_CACHE
                                                     : (enum goblin_mode)settings->store_mode;
     store->durability = settings->durability == NOT_GIVEN
@@ -680,6 +689,7 @@ static int refuse_contradictions(const struct serve_settings *settings,
         {"store", settings->store != NULL, own_stores},
         {"store-size", settings->store_bytes != 0, own_stores},
         {"segment", settings->segment_bytes != 0, own_stores},
+        {"lanes", settings->lanes != 0, own_stores},
         {"heads-dir", store->heads_dir != NULL, own_stores},
         {"store-mode", settings->store_mode == GOBLIN_MODE_CACHE, keeps_all},
         {"admit", store->admit != 0, keeps_all},

@@ -1,6 +1,7 @@
 /* Options: the validator that explains, and the defaults. */
 #include "engine/disk/config.h"
 
+#include <sched.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -14,6 +15,8 @@
 #define MEMORY_MOST    (UINT64_C(1) << 40) /* so that places in the RAM log fit an index entry */
 #define SEGMENTS_LEAST 8u
 #define SLOTS_FEW      32u
+#define LANE_MEMORY    (32 * GB_MIB) /* for each lane beyond four */
+#define LANE_SLOTS     30u
 #define BUDGET_MOST    (UINT64_C(1) << 45)
 
 /* One row of the validator: a value that is 0 (default) or must lie in [least, most]. */
@@ -183,6 +186,37 @@ uint32_t gb_config_slots(uint64_t size_bytes, uint64_t segment_bytes, unsigned d
     return (uint32_t)gb_min(slots - (slots > SLOTS_FEW), GB_SLOTS_MAX / drives);
 }
 
+static unsigned usable_cpus(void)
+{
+    cpu_set_t sets[8];
+    return sched_getaffinity(0, sizeof(sets), sets) == 0 ? (unsigned)CPU_COUNT_S(sizeof(sets), sets)
+                                                         : 1;
+}
+
+unsigned gb_config_lanes(const struct goblin_options *options, unsigned cpus)
+{
+    const struct goblin_options *o = options;
+    uint64_t per_drive = o->segment_bytes == 0 ? SEGMENTS_LEAST
+                                               : gb_config_slots(o->size_bytes, o->segment_bytes,
+                                                                 (unsigned)o->dir_count);
+    uint64_t slots = per_drive * o->dir_count;
+    /* Each lane holds write blocks and arena blocks, and keeps a segment free and one unfilled. */
+    uint64_t affordable = gb_min(o->memory_bytes / LANE_MEMORY, slots / LANE_SLOTS);
+    uint64_t lanes = clamp(power_of_two_below(gb_min(cpus, affordable)), 4, GB_LANES_MAX);
+    if (o->memory_bytes < 32 * GB_MIB || slots < 32) {
+        lanes = 2;
+    }
+    if (o->size_bytes >= 64 * GB_MIB && o->size_bytes < 192 * GB_MIB) {
+        lanes = o->size_bytes < 96 * GB_MIB ? 1 : 2;
+    }
+    /* As many for each drive, so that each lane can keep to one. */
+    uint64_t dealt = (lanes + o->dir_count - 1) / o->dir_count * o->dir_count;
+    if (dealt > GB_LANES_MAX && o->dir_count <= GB_LANES_MAX) {
+        dealt -= o->dir_count;
+    }
+    return (unsigned)(dealt <= GB_LANES_MAX ? dealt : lanes);
+}
+
 void gb_config_resolve(struct goblin_options *options)
 {
     struct goblin_options *o = options;
@@ -197,21 +231,7 @@ void gb_config_resolve(struct goblin_options *options)
             o->segment_bytes = GB_GIB;
         }
     }
-    if (o->lanes == 0) {
-        uint64_t per_drive =
-            o->segment_bytes == 0
-                ? SEGMENTS_LEAST
-                : gb_config_slots(o->size_bytes, o->segment_bytes, (unsigned)o->dir_count);
-        uint64_t slots = per_drive * o->dir_count;
-        o->lanes = o->memory_bytes < 32 * GB_MIB || slots < 32 ? 2 : 4;
-        /* Each lane keeps a segment free and another unfilled, which a small store feels. */
-        if (o->size_bytes >= 64 * GB_MIB && o->size_bytes < 192 * GB_MIB) {
-            o->lanes = o->size_bytes < 96 * GB_MIB ? 1 : 2;
-        }
-        /* As many for each drive, so that each lane can keep to one. */
-        size_t dealt = (o->lanes + o->dir_count - 1) / o->dir_count * o->dir_count;
-        o->lanes = dealt <= GB_LANES_MAX ? (unsigned)dealt : o->lanes;
-    }
+    o->lanes = o->lanes != 0 ? o->lanes : gb_config_lanes(o, usable_cpus());
     o->head_bytes = o->head_bytes != 0 ? o->head_bytes : (uint32_t)((fixed ? 16 : 8) * GB_KIB);
     o->chunk_bytes = o->chunk_bytes != 0 ? o->chunk_bytes : (uint32_t)(256 * GB_KIB);
     o->first_chunk_bytes =

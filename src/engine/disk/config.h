@@ -13,6 +13,9 @@
 /* Replaces the zeros of checked options by defaults, those that depend on each other included. */
 void gb_config_resolve(struct goblin_options *options);
 
+/* The lanes of a new store whose memory and segment size are resolved. */
+unsigned gb_config_lanes(const struct goblin_options *options, unsigned cpus);
+
 /* Takes what was fixed at creation from a drive's identity. GOBLIN_EOPTION and a text when the
  * options ask for something else. */
 int gb_config_adopt(struct goblin_options *options, const struct gb_identity *identity,
