@@ -46,8 +46,9 @@ static void keep_memory(struct goblin *store)
     if (atomic_load(&store->budget.lent) > 0) {
         gb_residency_give_way(store); /* a borrower does not wait for it */
     }
-    gb_residency_reclaim(store, gb_residency_look_ahead(store));
+    (void)gb_residency_reclaim(store, gb_residency_look_ahead(store));
     gb_residency_release(store);
+    gb_residency_serve_claim(store);
     gb_arena_trim(&store->arena, GB_RESIDENCY_HAND);
     gb_arena_prefault(&store->arena, PREFAULT_BYTES >> store->arena.block_shift);
 }

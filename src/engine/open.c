@@ -33,8 +33,8 @@
 /* ---- memory -------------------------------------------------------------------------------- */
 
 /* Large enough that what is left over at a block's end does not count and large objects fit; small
- * enough that the few that must stay free do not count either. No object has more in RAM than a
- * block takes, so it is 2 MiB as soon as there are still enough of them. */
+ * enough that the few that must stay free do not count either. Only hot objects get more of RAM
+ * than a block takes, so it is 2 MiB as soon as there are still enough of them. */
 static uint32_t arena_block_bytes(const struct goblin_options *options)
 {
     bool fixed = options->residency == GOBLIN_RESIDENCY_FIXED;
@@ -63,8 +63,9 @@ static int build_memory(struct goblin *store, struct goblin_error *error)
         return rc;
     }
     gb_index_seed(store->index, store->io->seed);
-    atomic_fetch_add(&store->budget.other,
-                     store->arena.block_count * sizeof(struct gb_block) + sizeof(*store));
+    store->arena.floor_bytes = options->head_bytes;
+    uint64_t entries = (uint64_t)store->arena.block_count + store->arena.span_slots;
+    atomic_fetch_add(&store->budget.other, entries * sizeof(struct gb_block) + sizeof(*store));
     gb_residency_init(&store->residency);
     return 0;
 }

@@ -5,115 +5,242 @@
 #include "base/assert.h"
 #include "engine/core/residency_internal.h"
 #include "engine/core/store.h"
+#include "engine/index/span.h"
 
 #define SURVIVORS_MAX 4u   /* worthier items met before a candidate is refused */
 #define TIDY_VAIN_MAX 8u   /* blocks tidied without a gain before memory counts as full */
 #define STEPS_MAX     256u /* items met at all */
 #define SMALL_BYTES   4096u
-#define SMALL_ASKS    4u /* of so many reads of small objects one asks, if memory is full */
+#define PAUSE_LEAST   3u /* reads of small objects between two that ask, if memory is full */
+#define PAUSE_MOST    255u
+#define SPAN_COUNT    2u /* accesses from which an object gets a span if half the arena is free */
+#define CLAIM_COUNT   4u /* from which it takes any free memory, or claims some */
+#define FLOOR_COUNT   8u /* from which an object without its floor may take another's */
 
-static uint32_t reserve_of(struct goblin *store)
-{
-    return atomic_load(&store->residency.ahead) + GB_RESIDENCY_RESERVE;
-}
+/* An object that asks for its first shape.resident bytes. */
+struct candidate {
+    struct gb_shape shape;
+    uint64_t hash;
+    uint32_t had;
+    unsigned count;
+};
 
 /* Memory that nobody has asked for yet: a first read may promote, without the hand. */
 static bool has_slack(struct goblin *store)
 {
-    return gb_arena_available(&store->arena) > reserve_of(store);
+    return gb_arena_available(&store->arena) > gb_residency_reserve(store);
 }
 
 /* Deciding about a small object costs a good part of reading it once more. What is popular is read
- * again soon, and asks then. */
-static bool may_ask(struct goblin *store, uint64_t size)
+ * again soon, and asks then. Lossy, as heat is. */
+static bool may_ask(struct goblin *store, uint64_t size, unsigned count)
 {
-    return size > SMALL_BYTES || has_slack(store) ||
-           atomic_fetch_add_explicit(&store->residency.small_reads, 1, memory_order_relaxed) %
-                   SMALL_ASKS ==
-               0;
+    if (size > SMALL_BYTES || has_slack(store)) {
+        return true;
+    }
+    if (count < FLOOR_COUNT && gb_residency_within_hot_share(store, 0)) {
+        return false; /* floors fill the memory, and it could cut none */
+    }
+    _Atomic uint32_t *pause = &store->residency.small_pause;
+    uint32_t left = atomic_load_explicit(pause, memory_order_relaxed);
+    if (left > 0) {
+        atomic_store_explicit(pause, left - 1, memory_order_relaxed);
+    }
+    return left == 0;
 }
 
-/* Moves the hand until what it freed pays for `bytes`. */
-static bool win_credit(struct goblin *store, uint32_t bytes, double worth)
+/* Small objects ask less often while they are refused, as under uniform reads. */
+static void pause_small(struct gb_residency *residency, bool admitted)
+{
+    uint32_t last = residency->small_backoff;
+    uint64_t next = admitted ? last / 4 : 2 * last + 1;
+    residency->small_backoff = (uint32_t)gb_min(gb_max(next, PAUSE_LEAST), PAUSE_MOST);
+    atomic_store_explicit(&residency->small_pause, residency->small_backoff, memory_order_relaxed);
+}
+
+static double worth_of(const struct candidate *candidate)
+{
+    return gb_residency_worth(candidate->count, candidate->shape.size, candidate->had,
+                              candidate->shape.resident);
+}
+
+/* Moves the hand until what it freed pays for the candidate. */
+static bool win_credit(struct goblin *store, const struct candidate *candidate)
 {
     struct gb_residency *residency = &store->residency;
+    int64_t bytes = gb_shape_footprint(&candidate->shape);
+    bool for_floor = candidate->shape.resident <= store->options.head_bytes &&
+                     candidate->count >= FLOOR_COUNT && gb_residency_within_hot_share(store, 0);
+    const struct gb_demand demand = {worth_of(candidate),
+                                     for_floor ? GB_FLOORS_LESSER : GB_FLOORS_STAY, false};
     unsigned survivors = 0;
-    for (unsigned steps = 0; residency->credit < (int64_t)bytes; steps++) {
+    for (unsigned steps = 0; residency->credit < bytes; steps++) {
         if (gb_arena_available(&store->arena) == 0) {
             /* What survives takes blocks before those walked come back: not beyond the budget. */
             gb_store_poke(store, GB_KEEPER);
             return false;
         }
         uint32_t freed = 0;
-        enum gb_step step = gb_residency_step(store, worth, false, &freed);
+        enum gb_step step = gb_residency_step(store, &demand, &freed);
         residency->credit += freed;
         survivors += step == GB_STEP_SURVIVED;
         if (step == GB_STEP_NOTHING || survivors >= SURVIVORS_MAX || steps >= STEPS_MAX) {
             return false;
         }
     }
+    residency->credit -= bytes;
     return true;
 }
 
-static uint64_t lay_promotion(struct goblin *store, struct gb_shape *shape)
+/* Whether it may displace the floors of objects that nobody reads. */
+static bool outranks_floors(const struct goblin *store, const struct candidate *candidate)
+{
+    return candidate->count == GB_HEAT_MAX &&
+           gb_residency_within_hot_share(store, candidate->shape.resident - candidate->had);
+}
+
+/* Whether dead items take an eighth of the arena and `bytes` more. */
+static bool has_garbage(const struct goblin *store, uint32_t bytes)
+{
+    uint64_t live = 0;
+    uint64_t resident = 0;
+    gb_arena_count(&store->arena, &live, &resident);
+    uint64_t used = (uint64_t)atomic_load(&store->arena.used) * store->arena.block_bytes;
+    return live + bytes < used - used / 8;
+}
+
+static void claim(struct goblin *store, const struct candidate *candidate)
+{
+    if (!gb_ram_claim_is_vacant(store)) {
+        return;
+    }
+    bool outranks = outranks_floors(store, candidate);
+    const struct gb_demand demand = {worth_of(candidate),
+                                     outranks ? GB_FLOORS_UNREAD : GB_FLOORS_STAY, false};
+    uint32_t bytes = gb_shape_footprint(&candidate->shape);
+    /* There must be something that it could cut, or it would only be in the way of other claims. */
+    if (outranks || !gb_residency_within_hot_share(store, 0) || has_garbage(store, bytes)) {
+        gb_ram_claim_make(store, candidate->hash, gb_arena_span_blocks(&store->arena, bytes),
+                          &demand);
+    }
+}
+
+/* The place of a span with one filler, or 0. */
+static uint64_t place_in_span(struct goblin *store, const struct candidate *candidate)
+{
+    bool claimed = gb_ram_claim_is_of(store, candidate->hash);
+    uint32_t reserve = claimed ? GB_RESIDENCY_RESERVE : gb_residency_reserve(store);
+    if (!claimed && candidate->count < CLAIM_COUNT) {
+        reserve += atomic_load(&store->arena.allowed) / 2;
+    }
+    uint64_t place =
+        gb_arena_span_open(&store->arena, gb_shape_footprint(&candidate->shape), reserve);
+    if (place != 0 && claimed) {
+        gb_ram_claim_end(store);
+    } else if (place == 0 && candidate->count >= CLAIM_COUNT) {
+        claim(store, candidate);
+    }
+    return place;
+}
+
+static uint64_t lay_promotion(struct goblin *store, struct candidate *candidate, uint32_t reserve)
 {
     struct gb_cursor *cursor = &store->residency.hot;
-    uint32_t bytes = gb_residency_fit(store, cursor, shape);
+    struct gb_shape shortened = candidate->shape;
+    (void)gb_residency_fit(store, cursor, &shortened);
+    if (shortened.resident > candidate->had) {
+        candidate->shape = shortened;
+    }
+    uint32_t bytes = gb_shape_footprint(&candidate->shape);
     if (!gb_cursor_fits(&store->arena, cursor, bytes) &&
-        !gb_cursor_renew(&store->arena, cursor, reserve_of(store))) {
+        !gb_cursor_renew(&store->arena, cursor, reserve)) {
         gb_store_poke(store, GB_KEEPER);
         return 0;
     }
-    return gb_cursor_lay(&store->arena, cursor, bytes);
+    uint64_t place = gb_cursor_lay(&store->arena, cursor, bytes);
+    atomic_fetch_add(&gb_arena_block(&store->arena, place)->fillers, 1);
+    return place;
+}
+
+/* A place in a block, which has one more filler, or 0. It may shorten the candidate. */
+static uint64_t place_in_block(struct goblin *store, struct candidate *candidate)
+{
+    uint32_t reserve = gb_residency_reserve(store);
+    bool whole = candidate->shape.resident == candidate->shape.size;
+    if (whole && gb_ram_claim_is_of(store, candidate->hash)) {
+        uint64_t place = lay_promotion(store, candidate, reserve - 1);
+        if (place != 0) {
+            gb_ram_claim_end(store);
+            return place;
+        }
+    }
+    if (has_slack(store)) {
+        return lay_promotion(store, candidate, reserve);
+    }
+    bool admitted = candidate->count >= 1 && win_credit(store, candidate);
+    if (candidate->shape.size <= SMALL_BYTES) {
+        pause_small(&store->residency, admitted);
+    }
+    uint64_t place = admitted ? lay_promotion(store, candidate, reserve) : 0;
+    if (place == 0 && whole && candidate->shape.size > store->options.head_bytes &&
+        outranks_floors(store, candidate)) {
+        claim(store, candidate);
+    }
+    return place;
+}
+
+/* The most resident bytes that an item in that shape can have in a block. */
+static uint32_t block_takes(const struct goblin *store, const struct gb_shape *shape)
+{
+    uint32_t most = gb_arena_item_max(&store->arena) - gb_shape_fixed(shape) - 8;
+    return shape->size <= most ? (uint32_t)shape->size : (uint32_t)gb_align_down(most, GB_BLOCK);
+}
+
+/* Whether the whole object needs a span, and may have one. */
+static bool fits_span(const struct goblin *store, const struct gb_shape *shape)
+{
+    return store->options.residency == GOBLIN_RESIDENCY_ADAPTIVE &&
+           shape->size > block_takes(store, shape) &&
+           shape->size + gb_shape_fixed(shape) + 8 <= gb_arena_span_most(&store->arena);
 }
 
 bool gb_residency_admit(struct goblin *store, const struct gb_item *item, unsigned count,
                         struct gb_promotion *promotion)
 {
-    struct gb_residency *residency = &store->residency;
     promotion->place = 0;
     uint64_t size = gb_item_size(item);
-    struct gb_shape shape = gb_shape_of(item, 0);
-    uint32_t most = gb_arena_item_max(&store->arena) - gb_shape_fixed(&shape) - 8;
-    uint32_t resident = size <= most ? (uint32_t)size : (uint32_t)gb_align_down(most, GB_BLOCK);
-    if (store->options.residency == GOBLIN_RESIDENCY_FIXED) {
-        resident = gb_residency_initial(store, size);
-    }
     uint32_t had = gb_item_resident(item);
-    if (resident <= had || (resident < size && resident - had < resident / 4) ||
-        !may_ask(store, size) || pthread_mutex_trylock(&residency->lock) != 0) {
+    struct candidate candidate = {.shape = gb_shape_of(item, 0), .had = had, .count = count};
+    uint32_t part = store->options.residency == GOBLIN_RESIDENCY_FIXED
+                        ? gb_residency_initial(store, size)
+                        : block_takes(store, &candidate.shape);
+    bool for_block = part > had && (part == size || part - had >= part / 4);
+    bool for_span = had < size && count >= SPAN_COUNT && fits_span(store, &candidate.shape);
+    if (!(for_block || for_span) || !may_ask(store, size, count) ||
+        pthread_mutex_trylock(&store->residency.lock) != 0) {
         return false;
     }
-    shape.resident = resident;
-    uint32_t bytes = gb_shape_footprint(&shape);
-    bool admitted = has_slack(store);
-    if (!admitted && count >= 1) {
-        double worth = gb_residency_worth(count, size, had, resident);
-        admitted = win_credit(store, bytes, worth);
-        residency->credit -= admitted ? (int64_t)bytes : 0;
+    candidate.hash = gb_index_hash(store->index, gb_item_key(item), gb_item_key_len(item));
+    if (for_span) {
+        candidate.shape.resident = (uint32_t)size;
+        promotion->place = place_in_span(store, &candidate);
     }
-    if (admitted) {
-        promotion->place = lay_promotion(store, &shape);
-        resident = shape.resident;
+    if (for_block && promotion->place == 0) {
+        candidate.shape.resident = part;
+        promotion->place = place_in_block(store, &candidate);
     }
-    if (promotion->place != 0 && resident > had) {
-        struct gb_item *copy = gb_arena_item(&store->arena, promotion->place);
-        gb_item_copy_head(copy, item, &shape);
-        promotion->sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
-        promotion->hash = gb_index_hash(store->index, gb_item_key(item), gb_item_key_len(item));
-        promotion->resident = resident;
-        promotion->filled = had;
-        atomic_fetch_add(&gb_arena_block(&store->arena, promotion->place)->fillers, 1);
-        memcpy(gb_promotion_bytes(store, promotion), gb_item_bytes(item), had);
-    } else if (promotion->place != 0) {
-        gb_cursor_unlay(&residency->hot, gb_shape_footprint(&shape));
-        promotion->place = 0;
-    }
-    (void)pthread_mutex_unlock(&residency->lock);
+    (void)pthread_mutex_unlock(&store->residency.lock);
     if (promotion->place == 0) {
         gb_tally_add_shared(&store->tally, GB_COUNT_promotions_refused, 1);
+        return false;
     }
-    return promotion->place != 0;
+    gb_item_copy_head(gb_arena_item(&store->arena, promotion->place), item, &candidate.shape);
+    promotion->sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
+    promotion->hash = candidate.hash;
+    promotion->resident = candidate.shape.resident;
+    promotion->filled = had;
+    memcpy(gb_promotion_bytes(store, promotion), gb_item_bytes(item), had);
+    return true;
 }
 
 /* Blocks, or a share of all: what warms up fast must not be in the way of who needs memory next. */
@@ -130,19 +257,24 @@ static int lay_restored(struct goblin *store, const struct gb_item *item, uint32
     struct gb_cursor *cursor = hot ? &residency->hot : &residency->cold;
     const struct gb_shape shape = gb_shape_of(item, resident);
     uint32_t bytes = gb_shape_footprint(&shape);
+    uint32_t reserve = atomic_load(&residency->ahead) +
+                       (uint32_t)gb_max(RESTORE_LEAVES, atomic_load(&store->arena.allowed) / 32);
     if (bytes > gb_arena_item_max(&store->arena)) {
-        return 0;
-    }
-    uint32_t left = (uint32_t)gb_max(RESTORE_LEAVES, atomic_load(&store->arena.allowed) / 32);
-    if (!gb_cursor_fits(&store->arena, cursor, bytes) &&
-        !gb_cursor_renew(&store->arena, cursor, atomic_load(&store->residency.ahead) + left)) {
+        bool spans = resident == size && fits_span(store, &shape);
+        promotion->place = spans ? gb_arena_span_open(&store->arena, bytes, reserve) : 0;
+        if (promotion->place == 0) {
+            return 0; /* smaller objects may still fit */
+        }
+    } else if (gb_cursor_fits(&store->arena, cursor, bytes) ||
+               gb_cursor_renew(&store->arena, cursor, reserve)) {
+        promotion->place = gb_cursor_lay(&store->arena, cursor, bytes);
+        atomic_fetch_add(&gb_arena_block(&store->arena, promotion->place)->fillers, 1);
+    } else {
         return -ENOMEM;
     }
-    promotion->place = gb_cursor_lay(&store->arena, cursor, bytes);
     promotion->resident = resident;
     promotion->filled = 0;
     gb_item_copy_head(gb_arena_item(&store->arena, promotion->place), item, &shape);
-    atomic_fetch_add(&gb_arena_block(&store->arena, promotion->place)->fillers, 1);
     return 1;
 }
 

@@ -9,6 +9,7 @@
 #include "engine/core/evict.h"
 #include "engine/core/residency_internal.h"
 #include "engine/core/store.h"
+#include "engine/index/span.h"
 #include "engine/util/rcu.h"
 
 /* A device read costs about this much, whatever its size, and this much per byte. Only the ratio
@@ -24,6 +25,7 @@
 #define AHEAD_PART     8u   /* nor more than 1/8 of all */
 #define AHEAD_SHARE    32u  /* of all blocks, kept if puts have found none all the same */
 #define AHEAD_CALM     16u  /* rounds with more than enough, until there is one less */
+#define HOT_SHARE      4u
 #define GIVE_WAY_TRIES 16u
 #define RENEW_TRIES    32u
 #define PINNED_NS      100000 /* wait for blocks that readers hold */
@@ -63,6 +65,20 @@ double gb_residency_worth(unsigned count, uint64_t size, uint64_t from, uint64_t
     return count * saved / (double)(to - from);
 }
 
+uint32_t gb_residency_reserve(const struct goblin *store)
+{
+    const struct gb_residency *residency = &store->residency;
+    return atomic_load(&residency->ahead) + atomic_load(&residency->claim.blocks) +
+           GB_RESIDENCY_RESERVE;
+}
+
+bool gb_residency_within_hot_share(const struct goblin *store, uint64_t more)
+{
+    const struct gb_arena *arena = &store->arena;
+    return atomic_load_explicit(&arena->promoted_bytes, memory_order_relaxed) + more <=
+           (uint64_t)atomic_load(&arena->allowed) * arena->block_bytes / HOT_SHARE;
+}
+
 void gb_residency_tick(struct goblin *store, uint64_t requests)
 {
     struct gb_residency *residency = &store->residency;
@@ -86,53 +102,70 @@ static double weight_of(const struct gb_block *block)
     return resident + ((uint32_t)live - resident) * GREEDY_LIVE / KEPT_MUCH;
 }
 
-/* The block with the smallest live share if that is small; else, unless only such are wanted, the
- * oldest hot one, else the oldest cold one. */
-static uint32_t choose_block(struct goblin *store, bool only_empty)
+enum aim {
+    AIM_DEAD,   /* mostly dead blocks only */
+    AIM_BYTES,  /* then whatever holds more than floors */
+    AIM_FLOORS, /* then the oldest with resident bytes */
+};
+
+/* The sealed blocks that come first by each measure. */
+struct survey {
+    uint32_t emptiest;
+    double least_live;
+    uint32_t oldest[2]; /* by enum gb_block_kind */
+    uint32_t oldest_filled;
+    uint32_t hot;
+};
+
+static void note_older(const struct gb_arena *arena, uint32_t *oldest, uint32_t number)
 {
-    struct gb_arena *arena = &store->arena;
-    uint32_t oldest = GB_NO_BLOCK;
-    uint32_t emptiest = GB_NO_BLOCK;
-    uint64_t oldest_stamp = UINT64_MAX;
-    double least_live = 2.0;
-    uint32_t hot = 0;
-    uint32_t cold_oldest = GB_NO_BLOCK;
-    uint64_t cold_stamp = UINT64_MAX;
-    (void)pthread_mutex_lock(&arena->lock);
-    for (uint32_t i = 0; i < arena->never_used; i++) {
+    if (*oldest == GB_NO_BLOCK || arena->blocks[number].stamp < arena->blocks[*oldest].stamp) {
+        *oldest = number;
+    }
+}
+
+static void survey_locked(const struct gb_arena *arena, uint32_t from, uint32_t to,
+                          struct survey *survey)
+{
+    for (uint32_t i = from; i < to; i++) {
         const struct gb_block *block = &arena->blocks[i];
         if (block->state != GB_BLOCK_SEALED || atomic_load(&block->fillers) > 0) {
             continue;
         }
         double live = weight_of(block) / arena->block_bytes;
-        if (live < least_live) {
-            least_live = live;
-            emptiest = i;
+        if (live < survey->least_live) {
+            survey->least_live = live;
+            survey->emptiest = i;
         }
-        if (block->kind == GB_BLOCK_HOT) {
-            hot++;
-            if (block->stamp < oldest_stamp) {
-                oldest_stamp = block->stamp;
-                oldest = i;
-            }
-        } else if (block->stamp < cold_stamp) {
-            cold_stamp = block->stamp;
-            cold_oldest = i;
+        note_older(arena, &survey->oldest[block->kind], i);
+        if (atomic_load_explicit(&block->live, memory_order_relaxed) >> 32 >
+            arena->block_bytes / 2) {
+            note_older(arena, &survey->oldest_filled, i);
         }
+        survey->hot += block->kind == GB_BLOCK_HOT ? block->length : 0;
     }
+}
+
+/* The block with the smallest live share if that is small; else the oldest of what is aimed at. */
+static uint32_t choose_block(struct goblin *store, enum aim aim)
+{
+    struct gb_arena *arena = &store->arena;
+    struct survey survey = {GB_NO_BLOCK, GREEDY_LIVE, {GB_NO_BLOCK, GB_NO_BLOCK}, GB_NO_BLOCK, 0};
+    (void)pthread_mutex_lock(&arena->lock);
+    survey_locked(arena, 0, arena->never_used, &survey);
+    survey_locked(arena, arena->block_count, atomic_load(&arena->span_end), &survey);
     uint32_t used = atomic_load(&arena->used);
     (void)pthread_mutex_unlock(&arena->lock);
-    if (emptiest != GB_NO_BLOCK && least_live < GREEDY_LIVE) {
-        return emptiest;
+    if (survey.emptiest != GB_NO_BLOCK || aim == AIM_DEAD) {
+        return survey.emptiest;
     }
-    if (only_empty) {
-        return GB_NO_BLOCK;
+    if (aim == AIM_FLOORS && survey.oldest_filled != GB_NO_BLOCK) {
+        return survey.oldest_filled;
     }
     /* Hot blocks are walked in turn; when few are left, what fills memory lies in cold ones. */
-    if (oldest != GB_NO_BLOCK && (hot > used / 8 || cold_oldest == GB_NO_BLOCK)) {
-        return oldest;
-    }
-    return cold_oldest;
+    uint32_t hot = survey.oldest[GB_BLOCK_HOT];
+    uint32_t cold = survey.oldest[GB_BLOCK_COLD];
+    return hot != GB_NO_BLOCK && (survey.hot > used / 8 || cold == GB_NO_BLOCK) ? hot : cold;
 }
 
 /* While readers hold what was walked, what survives takes blocks that do not come back: not beyond
@@ -147,13 +180,13 @@ static bool may_walk(struct goblin *store)
     return limbo == 0 || (limbo < GB_RESIDENCY_SPARE / 2 && atomic_load(&arena->used) < most);
 }
 
-static bool begin_walk(struct goblin *store, bool only_empty)
+static bool begin_walk(struct goblin *store, enum aim aim)
 {
     struct gb_residency *residency = &store->residency;
     if (!may_walk(store)) {
         return false;
     }
-    uint32_t block = choose_block(store, only_empty);
+    uint32_t block = choose_block(store, aim);
     if (block == GB_NO_BLOCK || !gb_arena_walk(&store->arena, block)) {
         return false;
     }
@@ -168,7 +201,12 @@ static bool begin_walk(struct goblin *store, bool only_empty)
 static void end_walk(struct goblin *store)
 {
     struct gb_residency *residency = &store->residency;
-    gb_arena_walked(&store->arena, residency->block);
+    if (gb_arena_is_span(&store->arena, residency->block) &&
+        gb_block_live(&store->arena.blocks[residency->block]) > 0) {
+        gb_arena_span_keep(&store->arena, residency->block);
+    } else {
+        gb_arena_walked(&store->arena, residency->block);
+    }
     residency->block = GB_NO_BLOCK;
 }
 
@@ -201,22 +239,31 @@ static uint64_t lay_copy(struct goblin *store, const struct gb_item *item, struc
     return gb_cursor_lay(&store->arena, cursor, bytes);
 }
 
-/* How many bytes of a live item stay, at the given threshold. */
-static uint32_t keep_of(const struct goblin *store, const struct gb_item *item, double threshold,
-                        bool mandatory)
+/* How many bytes of a live item stay. */
+static uint32_t keep_of(const struct goblin *store, const struct gb_item *item,
+                        const struct gb_demand *demand)
 {
     uint32_t resident = gb_item_resident(item);
     uint64_t size = gb_item_size(item);
     uint32_t floor = (uint32_t)gb_min(floor_of(store, size), resident);
     uint32_t epoch = atomic_load_explicit(&store->residency.epoch, memory_order_relaxed);
     unsigned count = gb_heat_count(atomic_load_explicit(&item->heat, memory_order_relaxed), epoch);
-    if (resident > floor && gb_residency_worth(count, size, floor, resident) > threshold) {
-        return resident;
+    if (resident > floor) {
+        /* A saturated count understates the accesses by any amount. */
+        bool spared = count == GB_HEAT_MAX && demand->threshold < THRESHOLD_MAX &&
+                      gb_residency_within_hot_share(store, 0);
+        if (spared || gb_residency_worth(count, size, floor, resident) > demand->threshold) {
+            return resident;
+        }
     }
-    if (!mandatory || floor == 0) {
+    if (demand->floors == GB_FLOORS_STAY || floor == 0) {
         return floor;
     }
-    return FLOOR_BONUS * gb_residency_worth(count + 1, size, 0, floor) > threshold ? floor : 0;
+    if (demand->floors == GB_FLOORS_UNREAD) {
+        return count > 0 ? floor : 0;
+    }
+    double worth = FLOOR_BONUS * gb_residency_worth(count + 1, size, 0, floor);
+    return worth > demand->threshold ? floor : 0;
 }
 
 static bool may_evict(const struct goblin *store)
@@ -249,6 +296,9 @@ static uint32_t settle_item(struct goblin *store, struct gb_locked *locked, stru
         atomic_store_explicit(&store->forgetful, true, memory_order_relaxed);
         gb_evict_locked(store, locked, item, GOBLIN_EVICTION_RAM);
         return 0;
+    }
+    if (gb_arena_is_span(&store->arena, residency->block) && keep == gb_item_resident(item)) {
+        return gb_item_footprint(item);
     }
     struct gb_shape shape = gb_shape_of(item, keep);
     uint64_t place = lay_copy(store, item, &shape);
@@ -297,12 +347,14 @@ static struct gb_item *next_item(struct goblin *store, uint64_t *hash)
     return gb_arena_item(&store->arena, base + residency->offset);
 }
 
-enum gb_step gb_residency_step(struct goblin *store, double threshold, bool mandatory,
+enum gb_step gb_residency_step(struct goblin *store, const struct gb_demand *demand,
                                uint32_t *freed)
 {
     struct gb_residency *residency = &store->residency;
     *freed = 0;
-    if (residency->block == GB_NO_BLOCK && !begin_walk(store, false)) {
+    bool for_floors = demand->floors != GB_FLOORS_STAY && !demand->for_puts;
+    if (residency->block == GB_NO_BLOCK &&
+        !begin_walk(store, for_floors ? AIM_FLOORS : AIM_BYTES)) {
         return GB_STEP_NOTHING;
     }
     const struct gb_block *block = &store->arena.blocks[residency->block];
@@ -323,8 +375,8 @@ enum gb_step gb_residency_step(struct goblin *store, double threshold, bool mand
         *freed = bytes;
         return GB_STEP_DEAD;
     }
-    uint32_t keep = keep_of(store, item, threshold, mandatory);
-    uint32_t floor = floor_of(store, gb_item_size(item));
+    uint32_t keep = keep_of(store, item, demand);
+    uint32_t safe = for_floors ? 0 : floor_of(store, gb_item_size(item));
     uint32_t now = settle_item(store, &locked, item, keep);
     gb_index_unlock(&locked);
     residency->walked_kept += now;
@@ -332,7 +384,7 @@ enum gb_step gb_residency_step(struct goblin *store, double threshold, bool mand
     if (now == 0) {
         return GB_STEP_DEAD;
     }
-    return keep == resident && keep > floor ? GB_STEP_SURVIVED : GB_STEP_CUT;
+    return keep == resident && keep > safe ? GB_STEP_SURVIVED : GB_STEP_CUT;
 }
 
 /* ---- making room --------------------------------------------------------------------------- */
@@ -376,10 +428,11 @@ static void adjust_threshold(struct goblin *store)
 static bool walk_block(struct goblin *store)
 {
     struct gb_residency *residency = &store->residency;
+    const struct gb_demand demand = {residency->threshold, GB_FLOORS_LESSER, true};
     enum gb_step step = GB_STEP_DEAD;
     while (step != GB_STEP_BLOCK) {
         uint32_t freed = 0;
-        step = gb_residency_step(store, residency->threshold, true, &freed);
+        step = gb_residency_step(store, &demand, &freed);
         if (step == GB_STEP_NOTHING) {
             return false;
         }
@@ -394,14 +447,14 @@ static bool beyond(struct goblin *store)
     return atomic_load(&store->arena.used) > atomic_load(&store->arena.allowed);
 }
 
-void gb_residency_reclaim(struct goblin *store, uint32_t blocks)
+bool gb_residency_reclaim(struct goblin *store, uint32_t blocks)
 {
     struct gb_residency *residency = &store->residency;
     /* Every pass may free nothing but raise the threshold; it doubles, so this many are enough. */
     uint32_t passes = 2 * atomic_load(&store->arena.used) + 64;
     for (uint32_t i = 0; i < passes; i++) {
         if (gb_arena_available(&store->arena) + atomic_load(&store->arena.limbo) >= blocks) {
-            return;
+            return true;
         }
         (void)pthread_mutex_lock(&residency->lock);
         if (beyond(store)) {
@@ -410,15 +463,16 @@ void gb_residency_reclaim(struct goblin *store, uint32_t blocks)
         bool walked = walk_block(store);
         (void)pthread_mutex_unlock(&residency->lock);
         if (!walked) {
-            return;
+            return false;
         }
     }
+    return false;
 }
 
 void gb_residency_give_way(struct goblin *store)
 {
     for (unsigned i = 0; i < GIVE_WAY_TRIES && beyond(store); i++) {
-        gb_residency_reclaim(store, GB_RESIDENCY_RESERVE);
+        (void)gb_residency_reclaim(store, GB_RESIDENCY_RESERVE);
         gb_residency_release(store);
     }
 }
@@ -427,11 +481,11 @@ bool gb_residency_tidy(struct goblin *store)
 {
     struct gb_residency *residency = &store->residency;
     (void)pthread_mutex_lock(&residency->lock);
-    bool walks = residency->block != GB_NO_BLOCK || begin_walk(store, true);
+    bool walks = residency->block != GB_NO_BLOCK || begin_walk(store, AIM_DEAD);
     enum gb_step step = walks ? GB_STEP_DEAD : GB_STEP_NOTHING;
     while (step != GB_STEP_BLOCK && step != GB_STEP_NOTHING) {
         uint32_t freed = 0;
-        step = gb_residency_step(store, 0, false, &freed);
+        step = gb_residency_step(store, &(struct gb_demand){0}, &freed);
     }
     (void)pthread_mutex_unlock(&residency->lock);
     return walks;
@@ -493,7 +547,7 @@ static bool walk_and_renew(struct goblin *store, struct gb_cursor *cursor)
     const struct timespec pause = {.tv_nsec = PINNED_NS};
     uint32_t stuck = 0;
     for (unsigned attempt = 0; attempt < RENEW_TRIES; attempt++) {
-        gb_residency_reclaim(store, 2 + stuck);
+        bool gained = gb_residency_reclaim(store, 2 + stuck);
         gb_residency_release(store);
         if (gb_cursor_renew(&store->arena, cursor, 0)) {
             return true;
@@ -501,6 +555,8 @@ static bool walk_and_renew(struct goblin *store, struct gb_cursor *cursor)
         stuck = atomic_load(&store->arena.limbo);
         if (stuck > 0) {
             (void)nanosleep(&pause, NULL);
+        } else if (!gained && !may_evict(store) && gb_residency_is_crowded(store)) {
+            return false; /* keys fill the memory, and walking it again changes nothing */
         }
     }
     return false;

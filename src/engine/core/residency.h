@@ -10,6 +10,7 @@
  * bytes (laid again), or is cut down to its floor, under pressure to a bare header. It moves
  *  - for a candidate (an object just read from the device that would become whole): items worth
  *    less are cut until there is room, and after four that are worth more the candidate is refused;
+ *  - for a claim (a hot candidate that needs more room than one read can wait for), on the keeper;
  *  - for new objects: against a threshold that rises while too little is freed and sinks again.
  * Floors and headers that survive move to cold blocks, walked only when much in them is dead.
  *
@@ -32,6 +33,29 @@ struct goblin;
 /* Items that the hand looks at before it comes to them. */
 #define GB_RESIDENCY_AHEAD 32u
 
+/* Which floors a walk may cut. */
+enum gb_floors {
+    GB_FLOORS_STAY,
+    GB_FLOORS_UNREAD, /* those of objects that nobody has read of late */
+    GB_FLOORS_LESSER, /* those worth less than the threshold */
+};
+
+/* What the hand is moved for. */
+struct gb_demand {
+    double threshold; /* worth below which bytes go */
+    enum gb_floors floors;
+    bool for_puts;
+};
+
+struct gb_ram_claim {
+    _Atomic uint32_t blocks; /* that other promotions leave free; 0: none */
+    bool made;
+    uint64_t hash;
+    int64_t made_ms;
+    int64_t patience_bytes;
+    struct gb_demand demand;
+};
+
 struct gb_residency {
     pthread_mutex_t lock;
     struct gb_cursor hot;
@@ -51,9 +75,11 @@ struct gb_residency {
     _Atomic uint32_t renewals; /* blocks that puts took since the keeper looked */
     _Atomic bool
         clogged; /* memory is short, and the hand has met what only the cleaner may expire */
-    _Atomic bool starved;            /* one found none since then */
-    _Atomic uint32_t pressed;        /* puts that would have the hand walk beyond the budget */
-    _Atomic uint32_t small_reads;    /* that might have asked for room */
+    _Atomic bool starved;         /* one found none since then */
+    _Atomic uint32_t pressed;     /* puts that would have the hand walk beyond the budget */
+    _Atomic uint32_t small_pause; /* reads of small objects that go by before one asks */
+    uint32_t small_backoff;       /* the last such pause */
+    struct gb_ram_claim claim;
     uint32_t calm_rounds;            /* the keeper's: since `ahead` was too few or changed */
     _Atomic uint32_t epoch;          /* of the heat counters */
     _Atomic uint64_t epoch_requests; /* requests since it began */
@@ -83,6 +109,8 @@ bool gb_residency_is_crowded(struct goblin *store);
 uint32_t gb_residency_initial(const struct goblin *store, uint64_t size);
 
 /* ---- heat ---------------------------------------------------------------------------------- */
+
+#define GB_HEAT_MAX 15u
 
 static inline unsigned gb_heat_count(uint8_t heat, uint32_t epoch)
 {
@@ -126,8 +154,11 @@ bool gb_residency_renew(struct goblin *store, struct gb_cursor *cursor);
 /* The same without waiting or walking: false also where that would help. The keeper is woken. */
 bool gb_residency_try_renew(struct goblin *store, struct gb_cursor *cursor);
 
-/* Walks until `blocks` are available or coming, or nothing more can be freed. */
-void gb_residency_reclaim(struct goblin *store, uint32_t blocks);
+/* Walks until `blocks` are available or coming. False: nothing more can be freed. */
+bool gb_residency_reclaim(struct goblin *store, uint32_t blocks);
+
+/* Frees memory for the claim, if there is one. The keeper's. */
+void gb_residency_serve_claim(struct goblin *store);
 
 /* Walks one block that is mostly dead, if there is one, cutting nothing. True: it did. */
 bool gb_residency_tidy(struct goblin *store);
@@ -150,15 +181,15 @@ struct gb_promotion {
     uint32_t filled;
 };
 
-/* Asks for room to keep `item`'s first bytes (all if a block takes them). `count`: its accesses
- * with this one. The caller has the item's block pinned. True: *promotion must be finished or
- * dropped. */
+/* Asks for room to keep `item`'s first bytes (all if a block or a span takes them). `count`: its
+ * accesses with this one. The caller has the item's block pinned. True: *promotion must be finished
+ * or dropped. */
 bool gb_residency_admit(struct goblin *store, const struct gb_item *item, unsigned count,
                         struct gb_promotion *promotion);
 
 /* Asks for room for the first `resident` bytes of an object that open found bare. 1: *promotion
- * must be finished or dropped; 0: the object is gone, changed or has them; -ENOMEM: memory is
- * full. */
+ * must be finished or dropped; 0: the object is gone, changed, has them, or needs a span and gets
+ * none; -ENOMEM: memory is full. */
 int gb_residency_restore(struct goblin *store, struct goblin_slice key, uint64_t sequence,
                          uint32_t resident, struct gb_promotion *promotion);
 

@@ -4,48 +4,74 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 
 #include "base/assert.h"
+#include "engine/index/span.h"
 
 #define FIRST_PLACE 64u /* places are never 0: block 0 starts here */
+
+/* Reserves addresses for the blocks, and for `span_slots` more that are not accessible yet. */
+static int map(struct gb_arena *arena, uint32_t span_slots)
+{
+    uint64_t block_range = (uint64_t)arena->block_count << arena->block_shift;
+    uint64_t span_range = (uint64_t)span_slots << arena->block_shift;
+    uint64_t bytes = block_range + span_range;
+    /* Huge pages want 2 MiB alignment: map more and cut. */
+    uint64_t slack = 2 * GB_MIB;
+    unsigned char *raw =
+        mmap(NULL, bytes + slack, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+    if (raw == MAP_FAILED) {
+        return -ENOMEM;
+    }
+    unsigned char *base = (unsigned char *)gb_align_up((uintptr_t)raw, slack);
+    if (base > raw) {
+        (void)munmap(raw, (size_t)(base - raw));
+    }
+    (void)munmap(base + bytes, (size_t)(raw + slack - base));
+    if (mprotect(base, block_range, PROT_READ | PROT_WRITE) != 0) {
+        (void)munmap(base, bytes);
+        return -ENOMEM;
+    }
+    (void)madvise(base, block_range, MADV_HUGEPAGE);
+    (void)madvise(base + block_range, span_range, MADV_NOHUGEPAGE); /* they count by the page */
+    arena->base = base;
+    arena->reserved_bytes = bytes;
+    arena->span_slots = span_slots;
+    return 0;
+}
+
+/* Spans double the addresses. Under a limit on them, other mappings have the better use. */
+static bool addresses_are_limited(void)
+{
+    struct rlimit limit;
+    return getrlimit(RLIMIT_AS, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY;
+}
 
 int gb_arena_init(struct gb_arena *arena, uint64_t reserve, uint32_t block_bytes)
 {
     GB_ASSERT(gb_is_power_of_two(block_bytes) && reserve >= block_bytes);
     *arena = (struct gb_arena){
         .block_bytes = block_bytes,
+        .floor_bytes = UINT32_MAX,
         .whole = {.head = GB_NO_BLOCK},
         .loose = {.head = GB_NO_BLOCK},
     };
     arena->block_shift = (unsigned)__builtin_ctz(block_bytes);
     arena->block_count = (uint32_t)(reserve / block_bytes);
-    arena->reserved_bytes = (uint64_t)arena->block_count * block_bytes;
-    arena->blocks = calloc(arena->block_count, sizeof(*arena->blocks));
+    uint32_t span_slots = addresses_are_limited() ? 0 : arena->block_count;
+    arena->blocks = calloc((size_t)arena->block_count + span_slots, sizeof(*arena->blocks));
     if (arena->blocks == NULL) {
         return -ENOMEM;
     }
-    /* Huge pages want 2 MiB alignment: map more and cut. */
-    uint64_t slack = 2 * GB_MIB;
-    unsigned char *raw = mmap(NULL, arena->reserved_bytes + slack, PROT_READ | PROT_WRITE,
-                              MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-    if (raw == MAP_FAILED) {
-        int rc = -errno;
+    int rc = map(arena, span_slots);
+    if (rc < 0) {
         free(arena->blocks);
         arena->blocks = NULL;
         return rc;
     }
-    unsigned char *base = (unsigned char *)gb_align_up((uintptr_t)raw, slack);
-    if (base > raw) {
-        (void)munmap(raw, (size_t)(base - raw));
-    }
-    unsigned char *end = base + arena->reserved_bytes;
-    unsigned char *raw_end = raw + arena->reserved_bytes + slack;
-    if (raw_end > end) {
-        (void)munmap(end, (size_t)(raw_end - end));
-    }
-    arena->base = base;
-    (void)madvise(arena->base, arena->reserved_bytes, MADV_HUGEPAGE);
     (void)pthread_mutex_init(&arena->lock, NULL);
+    atomic_store(&arena->span_end, arena->block_count);
     atomic_store(&arena->allowed, arena->block_count);
     return 0;
 }
@@ -139,6 +165,13 @@ void gb_arena_trim(struct gb_arena *arena, uint32_t spare)
     uint32_t keep = used < most ? most - used : 0;
     uint32_t free = arena->whole.count + arena->loose.count;
     uint32_t excess = free > keep ? free - keep : 0;
+    uint32_t touched_most = arena->never_used + (keep > free ? keep - free : 0);
+    if (arena->prefaulted > touched_most) {
+        (void)madvise(arena->base + ((uint64_t)touched_most << arena->block_shift),
+                      (uint64_t)(arena->prefaulted - touched_most) << arena->block_shift,
+                      MADV_DONTNEED);
+        arena->prefaulted = touched_most;
+    }
     for (uint32_t number = arena->loose.head; number != GB_NO_BLOCK && excess > 0;
          number = arena->blocks[number].next_free) {
         if (!arena->blocks[number].bare) {
@@ -170,6 +203,7 @@ bool gb_cursor_renew(struct gb_arena *arena, struct gb_cursor *cursor, uint32_t 
         block->state = GB_BLOCK_OPEN;
         block->kind = cursor->kind;
         block->bare = false;
+        block->length = 1;
         atomic_store_explicit(&block->live, 0, memory_order_relaxed);
         atomic_store(&arena->used, used + 1);
         cursor->block = number;
@@ -206,6 +240,10 @@ void gb_arena_born(struct gb_arena *arena, const struct gb_item *item)
 {
     struct gb_block *block = gb_arena_block(arena, gb_arena_place(arena, item));
     atomic_fetch_add_explicit(&block->live, live_of(item), memory_order_relaxed);
+    uint32_t resident = gb_item_resident(item);
+    if (resident > arena->floor_bytes) {
+        atomic_fetch_add_explicit(&arena->promoted_bytes, resident, memory_order_relaxed);
+    }
 }
 
 void gb_arena_died(struct gb_arena *arena, const struct gb_item *item)
@@ -214,13 +252,16 @@ void gb_arena_died(struct gb_arena *arena, const struct gb_item *item)
     struct gb_block *block = gb_arena_block(arena, gb_arena_place(arena, item));
     uint64_t before = atomic_fetch_sub_explicit(&block->live, gone, memory_order_relaxed);
     GB_ASSERT((uint32_t)before >= (uint32_t)gone && before >= gone);
+    if (gone >> 32 > arena->floor_bytes) {
+        atomic_fetch_sub_explicit(&arena->promoted_bytes, gone >> 32, memory_order_relaxed);
+    }
 }
 
 void gb_arena_count(const struct gb_arena *arena, uint64_t *live_bytes, uint64_t *resident_bytes)
 {
     *live_bytes = 0;
     *resident_bytes = 0;
-    for (uint32_t i = 0; i < arena->block_count; i++) {
+    for (uint32_t i = 0, end = atomic_load(&arena->span_end); i < end; i++) {
         uint64_t live = atomic_load_explicit(&arena->blocks[i].live, memory_order_relaxed);
         *live_bytes += (uint32_t)live;
         *resident_bytes += live >> 32;
@@ -234,7 +275,9 @@ bool gb_arena_pin(struct gb_arena *arena, uint64_t place)
     if (pins > 0) {
         return true;
     }
-    uint32_t pinned = atomic_fetch_add_explicit(&arena->pinned, 1, memory_order_relaxed) + 1;
+    uint32_t pinned =
+        atomic_fetch_add_explicit(&arena->pinned, block->length, memory_order_relaxed) +
+        block->length;
     if (pinned > atomic_load_explicit(&arena->allowed, memory_order_relaxed) / 4 + 1) {
         gb_arena_unpin(arena, place);
         return false;
@@ -245,11 +288,12 @@ bool gb_arena_pin(struct gb_arena *arena, uint64_t place)
 void gb_arena_unpin(struct gb_arena *arena, uint64_t place)
 {
     struct gb_block *block = gb_arena_block(arena, place);
+    uint32_t length = block->length; /* the block may be reused once the pin is gone */
     /* Release: the reader's last look at the bytes comes before the reclaimer's acquire load. */
     uint32_t pins = atomic_fetch_sub_explicit(&block->pins, 1, memory_order_release);
     GB_ASSERT(pins > 0);
     if (pins == 1) {
-        atomic_fetch_sub_explicit(&arena->pinned, 1, memory_order_relaxed);
+        atomic_fetch_sub_explicit(&arena->pinned, length, memory_order_relaxed);
     }
 }
 
@@ -291,10 +335,7 @@ uint32_t gb_arena_release(struct gb_arena *arena, uint64_t before)
     uint32_t freed = 0;
     (void)pthread_mutex_lock(&arena->lock);
     for (uint32_t i = 0; i < arena->never_used && atomic_load(&arena->limbo) > 0; i++) {
-        struct gb_block *block = &arena->blocks[i];
-        /* Acquire: pairs with the release in gb_arena_unpin. */
-        if (block->state == GB_BLOCK_LIMBO && block->stamp <= before &&
-            atomic_load_explicit(&block->pins, memory_order_acquire) == 0) {
+        if (gb_block_is_releasable(&arena->blocks[i], before)) {
             give_free_locked(arena, i);
             atomic_fetch_sub(&arena->limbo, 1);
             atomic_fetch_sub(&arena->used, 1);
@@ -302,7 +343,7 @@ uint32_t gb_arena_release(struct gb_arena *arena, uint64_t before)
         }
     }
     (void)pthread_mutex_unlock(&arena->lock);
-    return freed;
+    return freed + (atomic_load(&arena->limbo) > 0 ? gb_arena_span_release(arena, before) : 0);
 }
 
 uint32_t gb_arena_available(struct gb_arena *arena)
@@ -312,18 +353,31 @@ uint32_t gb_arena_available(struct gb_arena *arena)
     return used < allowed ? allowed - used : 0;
 }
 
-void gb_arena_prefault(struct gb_arena *arena, uint32_t blocks)
+/* The next block to prefault, or GB_NO_BLOCK. */
+static uint32_t next_untouched(struct gb_arena *arena, uint32_t blocks)
 {
     (void)pthread_mutex_lock(&arena->lock);
-    uint32_t first = arena->never_used;
+    uint32_t free = arena->whole.count + arena->loose.count;
+    uint32_t available = gb_arena_available(arena);
+    uint64_t end = arena->never_used + gb_min(blocks, available > free ? available - free : 0);
+    uint32_t next = (uint32_t)gb_max(arena->never_used, arena->prefaulted);
+    bool wanted = next < gb_min(end, arena->block_count);
+    arena->prefaulted = wanted ? next + 1 : arena->prefaulted;
     (void)pthread_mutex_unlock(&arena->lock);
-    uint64_t end = gb_min((uint64_t)first + blocks, atomic_load(&arena->allowed));
+    return wanted ? next : GB_NO_BLOCK;
+}
+
+void gb_arena_prefault(struct gb_arena *arena, uint32_t blocks)
+{
     /* Changes nothing that is there, so a block may be opened meanwhile. One at a time: who maps
      * memory waits for the call to end, and 32 MiB take 50 ms. Kernels before 5.14 do not know it,
      * and then the first touch pays. */
-    for (uint64_t i = gb_max(first, arena->prefaulted); i < end; i++) {
-        (void)madvise(arena->base + (i << arena->block_shift), arena->block_bytes,
+    for (uint32_t i = 0; i < blocks; i++) {
+        uint32_t number = next_untouched(arena, blocks);
+        if (number == GB_NO_BLOCK) {
+            return;
+        }
+        (void)madvise(arena->base + ((uint64_t)number << arena->block_shift), arena->block_bytes,
                       MADV_POPULATE_WRITE);
-        arena->prefaulted = (uint32_t)i + 1;
     }
 }

@@ -8,6 +8,8 @@
  *
  *   free -> open (a cursor's) -> sealed -> walking -> limbo -> free
  *
+ * Behind the blocks lie the slots of spans (span.h), which share the table and the states.
+ *
  * Threads: any. `lock` guards the states and the list of free blocks; live, pins and fillers are
  * atomics. A cursor belongs to whoever holds the lock its owner names.
  */
@@ -42,6 +44,7 @@ struct gb_block {
     _Atomic uint32_t fillers; /* promotions that still copy bytes in: not walked before 0 */
     uint32_t fill;            /* bytes laid, final once sealed */
     uint32_t next_free;
+    uint32_t length; /* of a span, in slots; 1 for a block */
     uint8_t state;
     uint8_t kind;
     bool bare;      /* its memory was given back and it has not been opened since */
@@ -62,18 +65,23 @@ struct gb_arena {
     uint32_t block_bytes;
     unsigned block_shift;
     uint32_t block_count; /* reserved */
+    uint32_t span_slots;  /* reserved behind them; 0 where addresses are short */
+    uint32_t floor_bytes; /* an item with more resident bytes counts as promoted */
     struct gb_block *blocks;
 
     pthread_mutex_t lock;
     struct gb_free_list whole;
     struct gb_free_list loose;
     uint32_t never_used; /* blocks from here on have not been opened */
-    uint32_t prefaulted; /* nor touched, from here on; the keeper's */
+    uint32_t prefaulted; /* nor touched, from here on */
+    uint64_t span_bytes;
+    _Atomic uint32_t span_end; /* slots from here on have not been used */
     uint64_t next_stamp;
     _Atomic uint32_t allowed; /* blocks that the memory budget has room for */
-    _Atomic uint32_t used;    /* blocks not free */
-    _Atomic uint32_t limbo;
-    _Atomic uint32_t pinned; /* blocks with pins */
+    _Atomic uint32_t used;    /* blocks not free, and the spans' bytes in blocks */
+    _Atomic uint32_t limbo;   /* a span counts as one */
+    _Atomic uint32_t pinned;  /* blocks with pins; a span counts by its length */
+    _Atomic uint64_t promoted_bytes;
 };
 
 /* `reserve`: addresses, a multiple of block_bytes; no memory is touched. */
@@ -93,6 +101,11 @@ static inline uint64_t gb_arena_place(const struct gb_arena *arena, const struct
 static inline struct gb_block *gb_arena_block(struct gb_arena *arena, uint64_t place)
 {
     return &arena->blocks[place >> arena->block_shift];
+}
+
+static inline bool gb_arena_is_span(const struct gb_arena *arena, uint32_t number)
+{
+    return number >= arena->block_count;
 }
 
 /* ---- laying items -------------------------------------------------------------------------- */
@@ -169,6 +182,13 @@ bool gb_arena_pin(struct gb_arena *arena, uint64_t place);
 void gb_arena_unpin(struct gb_arena *arena, uint64_t place);
 
 /* ---- reclaiming ---------------------------------------------------------------------------- */
+
+/* Under the arena's lock. Acquire: pairs with the release in gb_arena_unpin. */
+static inline bool gb_block_is_releasable(const struct gb_block *block, uint64_t before)
+{
+    return block->state == GB_BLOCK_LIMBO && block->stamp <= before &&
+           atomic_load_explicit(&block->pins, memory_order_acquire) == 0;
+}
 
 /* Takes a sealed block for walking; false if it is not sealed or still being filled. */
 bool gb_arena_walk(struct gb_arena *arena, uint32_t number);

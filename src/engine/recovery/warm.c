@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "engine/disk/tape.h"
+#include "engine/index/span.h"
 #include "engine/read/reader_internal.h"
 #include "engine/recovery/heads.h"
 #include "engine/recovery/recover.h"
@@ -68,7 +69,8 @@ static uint32_t target_of(const struct goblin *store, const struct gb_item *item
     }
     uint64_t most = gb_arena_item_max(&store->arena) - GB_HEADER_WIDE_BYTES -
                     gb_item_key_len(item) - gb_item_side_len(item) - 8;
-    return (uint32_t)(target <= most ? target : gb_align_down(most, GB_BLOCK));
+    bool spans = target == size && size <= gb_arena_span_most(&store->arena);
+    return (uint32_t)(target <= most || spans ? target : gb_align_down(most, GB_BLOCK));
 }
 
 static size_t room_left(const struct warming *warming)
@@ -248,17 +250,22 @@ static int warm_alone(struct warming *warming, const struct wanted *wanted)
         return rc;
     }
     const struct goblin_slice key = key_of(warming, wanted);
-    rc = gb_residency_restore(warming->store, key, wanted->sequence, wanted->resident,
-                              &flight->promotion);
+    struct goblin *store = warming->store;
+    uint32_t resident = wanted->resident;
+    rc = gb_residency_restore(store, key, wanted->sequence, resident, &flight->promotion);
+    if (rc == 0 && resident > store->options.head_bytes) {
+        resident = store->options.head_bytes; /* its span may have found no room */
+        rc = gb_residency_restore(store, key, wanted->sequence, resident, &flight->promotion);
+    }
     if (rc <= 0) {
         return rc;
     }
     flight->warming = warming;
-    flight->resident = wanted->resident;
+    flight->resident = resident;
     flight->busy = true;
     flight->request = (struct goblin_request){
         .key = key,
-        .length = wanted->resident, /* metadata comes on top; what is too much is not kept */
+        .length = resident, /* metadata comes on top; what is too much is not kept */
         .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET,
         .on_chunk = take_chunk,
         .on_done = land,

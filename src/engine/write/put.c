@@ -73,6 +73,11 @@ struct gb_item *gb_publish_lay(struct goblin *store, struct gb_publication *publ
     uint64_t wanted =
         gb_max(gb_residency_initial(store, publication->object_size), publication->resident_want);
     uint32_t resident = (uint32_t)gb_min(wanted, at_hand);
+    if (resident >
+        gb_arena_item_max(&store->arena) - GB_HEADER_WIDE_BYTES - record->key_len - side) {
+        /* An object that is moved out of a span has to earn another. */
+        resident = (uint32_t)gb_min(gb_residency_initial(store, publication->object_size), at_hand);
+    }
     const struct gb_shape shape = {
         .size = publication->object_size,
         .key_len = record->key_len,
