@@ -4,7 +4,6 @@ pkg_check_modules(SYSTEMD REQUIRED IMPORTED_TARGET libsystemd)
 pkg_check_modules(MHD REQUIRED IMPORTED_TARGET libmicrohttpd)
 pkg_check_modules(GNUTLS REQUIRED IMPORTED_TARGET gnutls)
 pkg_check_modules(CURL REQUIRED IMPORTED_TARGET libcurl)
-pkg_check_modules(INIH REQUIRED IMPORTED_TARGET inih)
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 pkg_check_modules(NGHTTP2 REQUIRED IMPORTED_TARGET libnghttp2)
 pkg_check_modules(PROTOBUF_C REQUIRED IMPORTED_TARGET libprotobuf-c)
@@ -34,7 +33,7 @@ else()
     message(STATUS "libraft 0.22.1 was not found: building without cluster support")
 endif()
 
-goblin_program(goblin cli goblin_server PkgConfig::INIH PkgConfig::JANSSON
+goblin_program(goblin cli goblin_server PkgConfig::JANSSON
     $<TARGET_NAME_IF_EXISTS:goblin_cluster>)
 goblin_program(goblin-bench bench goblin_engine goblin_client PkgConfig::JANSSON ${CMAKE_DL_LIBS} m)
 goblin_protos(goblin_bench ${PROJECT_SOURCE_DIR}/src/bench/cluster/etcd.proto)

@@ -23,7 +23,7 @@ static bool take_choice(const struct gb_option_rejection *value, int *out)
     size_t text_len = strlen(value->text);
     for (int i = 0;; i++) {
         size_t len = strcspn(word, "|");
-        if (len == text_len && memcmp(word, value->text, len) == 0) {
+        if (len == text_len && strncasecmp(word, value->text, len) == 0) {
             *out = i;
             return true;
         }
@@ -34,6 +34,18 @@ static bool take_choice(const struct gb_option_rejection *value, int *out)
     }
 }
 
+static int parse_count(const struct gb_option *row, const char *text, uint64_t *out)
+{
+    uint64_t ns = 0;
+    bool has_unit = text[strspn(text, "0123456789.")] != '\0';
+    if (row->unit_ns != 0 && has_unit && gb_units_parse_duration(text, &ns) == 0 &&
+        ns % row->unit_ns == 0) {
+        *out = ns / row->unit_ns;
+        return 0;
+    }
+    return gb_units_parse_count(text, out);
+}
+
 static bool take_number(struct gb_option_rejection *value, uint64_t *out)
 {
     const struct gb_option *row = value->row;
@@ -41,7 +53,7 @@ static bool take_number(struct gb_option_rejection *value, uint64_t *out)
     int result = row->kind == GB_OPTION_SIZE       ? gb_units_parse_size(value->text, &number)
                  : row->kind == GB_OPTION_DURATION ? gb_units_parse_duration(value->text, &number)
                  : row->kind == GB_OPTION_RATE     ? gb_units_parse_rate(value->text, &number)
-                                                   : gb_units_parse_count(value->text, &number);
+                                                   : parse_count(row, value->text, &number);
     if (result != 0) {
         value->problem = result == -ERANGE ? GB_PROBLEM_OVERFLOW : GB_PROBLEM_MALFORMED;
         return false;
@@ -59,9 +71,14 @@ static bool take_number(struct gb_option_rejection *value, uint64_t *out)
 
 static bool take_real(const struct gb_option_rejection *value, double *out)
 {
-    double number = 0;
-    if (gb_units_parse_real(value->text, value->row->real_least, value->row->real_most, &number) <
-        0) {
+    const struct gb_option *row = value->row;
+    uint64_t ns = 0;
+    int result = gb_units_parse_real(value->text, row->real_least, row->real_most, out);
+    if (result != -EINVAL || row->unit_ns == 0 || gb_units_parse_duration(value->text, &ns) != 0) {
+        return result == 0;
+    }
+    double number = (double)ns / (double)row->unit_ns;
+    if (number < row->real_least || number > row->real_most) {
         return false;
     }
     *out = number;
@@ -130,21 +147,33 @@ static bool take_value(struct gb_option_rejection *value, void *settings,
     return false;
 }
 
+const struct gb_option *gb_options_find(const struct gb_option_group *groups, size_t group_count,
+                                        const char *name)
+{
+    for (size_t i = 0; i < group_count; i++) {
+        for (const struct gb_option *row = groups[i].options; row->name != NULL; row++) {
+            if (strcmp(row->name, name) == 0) {
+                return row;
+            }
+        }
+    }
+    return NULL;
+}
+
 int gb_options_set(const struct gb_option_group *groups, size_t group_count, const char *name,
                    const char *text, enum gb_option_source source, struct goblin_error *error)
 {
     for (size_t i = 0; i < group_count; i++) {
-        for (const struct gb_option *row = groups[i].options; row->name != NULL; row++) {
-            if (strcmp(row->name, name) != 0) {
-                continue;
-            }
-            struct gb_option_rejection value = {.row = row, .text = text};
-            if (take_value(&value, groups[i].settings, source, error)) {
-                return GOBLIN_OK;
-            }
-            gb_options_explain(&value, error);
-            return GOBLIN_EOPTION;
+        struct gb_option_rejection value = {.row = gb_options_find(&groups[i], 1, name),
+                                            .text = text};
+        if (value.row == NULL) {
+            continue;
         }
+        if (take_value(&value, groups[i].settings, source, error)) {
+            return GOBLIN_OK;
+        }
+        gb_options_explain(&value, error);
+        return GOBLIN_EOPTION;
     }
     return GOBLIN_MISS;
 }
@@ -258,7 +287,10 @@ int gb_options_parse_with(const struct gb_option_group *groups, size_t group_cou
             return optind;
         }
         if (answer == '?' || answer == ':') {
-            return reject(&parser, rejection_of(&parser, answer, argv), error);
+            struct gb_option_rejection rejection = rejection_of(&parser, answer, argv);
+            const char *name = rejection.text + strspn(rejection.text, "-");
+            rejection.similar = gb_options_suggest(groups, group_count, name);
+            return reject(&parser, rejection, error);
         }
         size_t index = answer == 0 ? (size_t)long_index : find_row(&parser, answer);
         GB_ASSERT(index < parser.count);

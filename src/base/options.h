@@ -56,6 +56,7 @@ struct gb_option {
     uint64_t most;
     double real_least; /* of a real; both always apply */
     double real_most;
+    uint64_t unit_ns; /* of a count or real that is a time: it may be written as a duration too */
     const char *help;
     const char *topic; /* if set, the help starts a new section with this title at the row */
     /* Returns 0, or a negative code with the reason (without the option's name) in `error`. */
@@ -74,6 +75,16 @@ struct gb_option {
         .least = (uint64_t)(least_), .most = (uint64_t)(most_), .real_least = (double)(least_),    \
         .real_most = (double)(most_), .value = (value_), .help = (help_)                           \
     }
+
+/* A count or real that is a time in `unit_ns_`. */
+#define GB_OPTION_TIME(kind_, name_, type_, field_, unit_ns_, least_, most_, help_)                \
+    {                                                                                              \
+        .name = (name_), .kind = GB_OPTION_##kind_, .offset = offsetof(struct type_, field_),      \
+        .least = (uint64_t)(least_), .most = (uint64_t)(most_), .real_least = (double)(least_),    \
+        .real_most = (double)(most_), .unit_ns = (unit_ns_), .value = "TIME", .help = (help_)      \
+    }
+#define GB_OPTION_SECOND      UINT64_C(1000000000)
+#define GB_OPTION_MILLISECOND UINT64_C(1000000)
 
 struct gb_option_group {
     const char *title; /* over the options in the help */
@@ -101,6 +112,7 @@ struct gb_option_rejection {
     const char *text;            /* the value, or for the first three problems the argument */
     char letter;                 /* of an unknown short option, else 0 */
     const char *command;         /* argv[0]; NULL outside of a command line */
+    const char *similar;         /* of an unknown option: the name probably meant, or NULL */
 };
 
 /* How a program reads its command line. All zero is getopt_long's own behaviour. */
@@ -124,6 +136,14 @@ int gb_options_parse_with(const struct gb_option_group *groups, size_t group_cou
 /* The same with the default syntax and messages. */
 int gb_options_parse(const struct gb_option_group *groups, size_t group_count, int argc,
                      char **argv, bool stop_at_operand, struct goblin_error *error);
+
+/* The row called `name`, or NULL. */
+const struct gb_option *gb_options_find(const struct gb_option_group *groups, size_t group_count,
+                                        const char *name);
+
+/* The name of which `name`, up to any =, is probably a misspelling; or NULL. */
+const char *gb_options_suggest(const struct gb_option_group *groups, size_t group_count,
+                               const char *name);
 
 /* Sets the option called `name` from a text that outlives the settings; a flag takes yes or no.
  * Returns GOBLIN_OK, GOBLIN_MISS if no group has it, or GOBLIN_EOPTION, explained. */

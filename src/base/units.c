@@ -5,53 +5,47 @@
 #include <ctype.h>
 #include <errno.h>
 #include <math.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
 #include "base/bits.h"
+#include "base/words.h"
 
 #define MEGA UINT64_C(1000000)
 #define GIGA UINT64_C(1000000000)
 
 struct unit {
-    const char *name;
+    const char *names; /* separated by |; the first may be empty */
     uint64_t factor;
 };
 
 static const struct unit size_units[] = {
-    {"", 1},
-    {"b", 1},
-    {"k", GB_KIB},
-    {"kb", GB_KIB},
-    {"kib", GB_KIB},
-    {"m", GB_MIB},
-    {"mb", GB_MIB},
-    {"mib", GB_MIB},
-    {"g", GB_GIB},
-    {"gb", GB_GIB},
-    {"gib", GB_GIB},
-    {"t", 1024 * GB_GIB},
-    {"tb", 1024 * GB_GIB},
-    {"tib", 1024 * GB_GIB},
-    {"p", GB_GIB * 1024 * 1024},
-    {"pb", GB_GIB * 1024 * 1024},
-    {"pib", GB_GIB * 1024 * 1024},
+    {"|b|byte|bytes", 1},
+    {"k|kb|ki|kib", GB_KIB},
+    {"m|mb|mi|mib", GB_MIB},
+    {"g|gb|gi|gib", GB_GIB},
+    {"t|tb|ti|tib", GB_GIB << 10},
+    {"p|pb|pi|pib", GB_GIB << 20},
     {NULL, 0},
 };
 
 static const struct unit rate_units[] = {
-    {"", 1},   {"bit", 1}, {"kbit", 1000}, {"mbit", MEGA}, {"gbit", GIGA}, {"tbit", 1000 * GIGA},
-    {NULL, 0},
+    {"|bit|bit/s", 1},     {"kbit|kbit/s", 1000},        {"mbit|mbit/s", MEGA},
+    {"gbit|gbit/s", GIGA}, {"tbit|tbit/s", 1000 * GIGA}, {NULL, 0},
 };
 
 static const struct unit duration_units[] = {
-    {"ns", 1},           {"us", 1000},
-    {"ms", MEGA},        {"s", GIGA},
-    {"sec", GIGA},       {"m", 60 * GIGA},
-    {"min", 60 * GIGA},  {"h", 3600 * GIGA},
-    {"d", 86400 * GIGA}, {"w", GIGA * 7 * 86400},
+    {"ns|nsec", 1},
+    {"us|usec|\u00b5s|\u03bcs", 1000},
+    {"ms|msec|millisecond|milliseconds", MEGA},
+    {"|s|sec|secs|second|seconds", GIGA},
+    {"m|min|mins|minute|minutes", 60 * GIGA},
+    {"h|hr|hrs|hour|hours", 3600 * GIGA},
+    {"d|day|days", 86400 * GIGA},
+    {"w|week|weeks", GIGA * 7 * 86400},
     {NULL, 0},
 };
 
@@ -70,12 +64,12 @@ enum { FRACTION_DIGITS = 9 };
 
 __extension__ typedef unsigned __int128 wide;
 
-/* Reads digits[.digits]. Returns where it stopped, or NULL with errno in *fault. */
+/* Reads digits[.digits] or .digits. Returns where it stopped, or NULL with errno in *fault. */
 static const char *parse_decimal(const char *text, struct decimal *out, int *fault)
 {
     *out = (struct decimal){.scale = 1};
     *fault = -EINVAL;
-    if (!isdigit((unsigned char)*text)) {
+    if (!isdigit((unsigned char)*text) && *text != '.') {
         return NULL;
     }
     for (; isdigit((unsigned char)*text); text++) {
@@ -108,78 +102,119 @@ static const char *parse_decimal(const char *text, struct decimal *out, int *fau
     return text;
 }
 
-static const struct unit *find_unit(const struct unit *units, const char *name, size_t len)
+static const struct unit *find_unit(const struct unit *units, const char *text, size_t text_len)
 {
-    for (; units->name != NULL; units++) {
-        if (strlen(units->name) == len && strncasecmp(units->name, name, len) == 0) {
-            return units;
-        }
+    for (; units->names != NULL; units++) {
+        const char *name = units->names;
+        do {
+            size_t len = strcspn(name, "|");
+            if (len == text_len && strncasecmp(name, text, len) == 0) {
+                return units;
+            }
+            name += len;
+        } while (*name++ == '|');
     }
     return NULL;
 }
 
-static int multiply(const struct decimal *number, uint64_t factor, uint64_t *out)
-{
-    uint64_t whole;
-    if (__builtin_mul_overflow(number->whole, factor, &whole)) {
-        return -ERANGE;
-    }
-    wide product = (wide)number->fraction * factor;
-    if (product % number->scale != 0) {
-        return -EINVAL;
-    }
-    if (__builtin_add_overflow(whole, (uint64_t)(product / number->scale), &whole)) {
-        return -ERANGE;
-    }
-    *out = whole;
-    return 0;
-}
+/* One number with its unit. */
+struct term {
+    uint64_t value; /* rounded down */
+    uint64_t factor;
+    bool is_exact;
+    bool has_unit;
+};
 
-static int parse(const char *text, const struct unit *units, const char *suffix, uint64_t *out)
+/* Moves *text behind the term. */
+static int parse_term(const char **text, const struct unit *units, struct term *term)
 {
     struct decimal number;
     int fault;
-    const char *rest = parse_decimal(text, &number, &fault);
-    if (rest == NULL) {
+    const char *end = parse_decimal(*text, &number, &fault);
+    if (end == NULL) {
         return fault;
     }
-    if (*rest == ' ' && rest[1] != '\0') {
-        rest++;
-    }
-    size_t len = strlen(rest);
-    size_t suffix_len = strlen(suffix);
-    if (suffix_len != 0 && len > suffix_len && strcasecmp(rest + len - suffix_len, suffix) == 0) {
-        len -= suffix_len;
-    }
-    const struct unit *unit = find_unit(units, rest, len);
+    const char *name = end + gb_words_blanks_len(end);
+    size_t len = gb_min(gb_words_word_len(name), strcspn(name, "0123456789"));
+    const struct unit *unit = find_unit(units, name, len);
     if (unit == NULL) {
         return -EINVAL;
     }
-    return multiply(&number, unit->factor, out);
+    wide part = (wide)number.fraction * unit->factor;
+    wide value = (wide)number.whole * unit->factor + part / number.scale;
+    *term = (struct term){.value = (uint64_t)value,
+                          .factor = unit->factor,
+                          .is_exact = part % number.scale == 0,
+                          .has_unit = len != 0};
+    *text = len != 0 ? name + len : end;
+    return value > UINT64_MAX ? -ERANGE : 0;
+}
+
+static int parse(const char *text, const struct unit *units, uint64_t *out)
+{
+    struct term term = {0};
+    int result = parse_term(&text, units, &term);
+    if (result != 0) {
+        return result;
+    }
+    /* Few decimal fractions of a binary unit are whole bytes, yet 1.2G is a clear request. */
+    bool may_round = units == size_units && term.factor > 1 && term.value > 0;
+    if (*text != '\0' || !(term.is_exact || may_round)) {
+        return -EINVAL;
+    }
+    *out = term.value;
+    return 0;
 }
 
 int gb_units_parse_size(const char *text, uint64_t *out_bytes)
 {
-    return parse(text, size_units, "", out_bytes);
+    return parse(text, size_units, out_bytes);
 }
 
 int gb_units_parse_rate(const char *text, uint64_t *out_bits_per_second)
 {
-    return parse(text, rate_units, "/s", out_bits_per_second);
+    return parse(text, rate_units, out_bits_per_second);
 }
 
 int gb_units_parse_duration(const char *text, uint64_t *out_ns)
 {
-    if (strcmp(text, "0") == 0) {
-        *out_ns = 0;
-        return 0;
+    uint64_t total_ns = 0;
+    for (uint64_t last_factor = UINT64_MAX;; text += gb_words_blanks_len(text)) {
+        struct term term = {0};
+        int result = parse_term(&text, duration_units, &term);
+        if (result != 0) {
+            return result;
+        }
+        bool is_alone = last_factor == UINT64_MAX && *text == '\0';
+        if (!term.is_exact || term.factor >= last_factor || !(term.has_unit || is_alone)) {
+            return -EINVAL;
+        }
+        if (__builtin_add_overflow(total_ns, term.value, &total_ns)) {
+            return -ERANGE;
+        }
+        if (*text == '\0') {
+            *out_ns = total_ns;
+            return 0;
+        }
+        last_factor = term.factor;
     }
-    return parse(text, duration_units, "", out_ns);
 }
 
 int gb_units_parse_count(const char *text, uint64_t *out)
 {
-    return parse(text, count_units, "", out);
+    return parse(text, count_units, out);
+}
+
+const char *gb_units_diagnose(const char *text)
+{
+    const char *comma = strchr(text, ',');
+    if (text[0] == '-' && isdigit((unsigned char)text[1])) {
+        return "must not be negative";
+    }
+    if (isdigit((unsigned char)text[0]) && comma != NULL && isdigit((unsigned char)comma[1])) {
+        return "the comma is ambiguous; write 1.5 for a fraction, 1500 for thousands";
+    }
+    return NULL;
 }
 
 int gb_units_parse_real(const char *text, double least, double most, double *out)

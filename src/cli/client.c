@@ -12,6 +12,8 @@
 
 #include "base/clock.h"
 #include "base/explain.h"
+#include "base/textfile.h"
+#include "base/words.h"
 
 #define SILENCE_S    30L
 #define BUFFER_BYTES 65536L
@@ -25,19 +27,51 @@ static int fail(struct goblin_error *error, int fault, const char *what)
 
 /* ---- the server ---------------------------------------------------------------------------- */
 
-static int read_token(struct gb_client *client, const char *name, struct goblin_error *error)
+/* The first line that is neither blank nor a comment. A token may start with # too, so a first line
+ * that is one word counts if nothing follows. */
+static char *find_token_line(struct gb_textfile *file)
 {
-    FILE *file = fopen(name, "re");
-    if (file == NULL || fgets(client->token, sizeof(client->token), file) == NULL) {
-        int fault = file == NULL || ferror(file) ? -errno : -ENODATA;
-        if (file != NULL) {
-            (void)fclose(file);
+    char *first = gb_textfile_next(file);
+    for (char *line = first; line != NULL; line = gb_textfile_next(file)) {
+        if (!gb_words_at_end(line)) {
+            return line;
         }
-        return fail(error, fault, name);
     }
-    (void)fclose(file);
-    client->token[strcspn(client->token, "\r\n")] = '\0';
+    file->line = 1;
+    first = first != NULL ? gb_words_trim(first) : NULL;
+    return first != NULL && first[gb_words_word_len(first)] == '\0' ? first : NULL;
+}
+
+static int take_token(struct gb_client *client, char *line, struct goblin_error *error)
+{
+    if (line == NULL) {
+        return gb_explain_fail(error, -ENODATA, "the file has no token");
+    }
+    const char *token = line[0] == '\0' ? line : gb_words_cut_token(line, error);
+    if (token == NULL) {
+        return -EINVAL;
+    }
+    if (strlen(token) >= sizeof(client->token)) {
+        return gb_explain_fail(error, -EINVAL, "the token is longer than %zu characters",
+                               sizeof(client->token) - 1);
+    }
+    (void)snprintf(client->token, sizeof(client->token), "%s", token);
     return GOBLIN_OK;
+}
+
+static int read_token(struct gb_client *client, const char *path, struct goblin_error *error)
+{
+    struct gb_textfile file;
+    int result = gb_textfile_open(&file, path, error);
+    if (result == 0) {
+        result = take_token(client, find_token_line(&file), error);
+        result = result < 0 ? gb_textfile_blame(&file, result, error) : result;
+        gb_textfile_close(&file);
+    }
+    if (result < 0) {
+        gb_explain_set(error, "--token-file %s", error->text);
+    }
+    return result;
 }
 
 /* What follows `scheme` if the address begins with it, else NULL. */

@@ -28,7 +28,7 @@
 struct gb_client_server {
     char *address;          /* "HOST:PORT", "[IPV6]:PORT", "http://HOST:PORT", "https://HOST:PORT",
                                "/SOCKET" or "unix:SOCKET" */
-    const char *token_file; /* whose first line is the token; NULL: none */
+    const char *token_file; /* holds the token; NULL: none */
     const char *ca_file;    /* whom to trust; NULL: whom the system does */
     bool insecure;          /* trust whoever answers */
 };
@@ -40,7 +40,7 @@ struct gb_client_server {
      .kind = GB_OPTION_TEXT,                                                                       \
      .offset = (at) + offsetof(struct gb_client_server, token_file),                               \
      .value = "FILE",                                                                              \
-     .help = "read the bearer token from the first line of FILE"},                                 \
+     .help = "read the bearer token from FILE"},                                                   \
         {.name = "ca-file",                                                                        \
          .kind = GB_OPTION_TEXT,                                                                   \
          .offset = (at) + offsetof(struct gb_client_server, ca_file),                              \

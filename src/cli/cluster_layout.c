@@ -202,7 +202,7 @@ static int write_config(const struct gb_cluster_layout *layout,
     }
     (void)fprintf(file,
                   "# Written by goblin cluster dev at every start.\n"
-                  "cluster = %s\nmemory = %s\nleader-reads = %s\nthreads = 1\nlog = info\n"
+                  "cluster = \"%s\"\nmemory = %s\nleader-reads = %s\nthreads = 1\nlog = info\n"
                   "grpc = 127.0.0.1:%u\nhttp = 127.0.0.1:%u\nmemcache = 127.0.0.1:%u\n",
                   gb_cluster_layout_path(dir, layout, id, ""),
                   gb_units_format_size_exact(memory, sizeof(memory), layout->memory_bytes),

@@ -160,15 +160,17 @@ static enum gb_exit version(void)
     return GB_EXIT_OK;
 }
 
-static enum gb_exit check_operands(const struct gb_verb *verb, int count)
+static enum gb_exit check_operands(const struct gb_verb *verb, int count, char *const *operands)
 {
     if (count < verb->operands_least) {
         return gb_say(GB_EXIT_USAGE, "%s: too few operands; usage: goblin %s %s", verb->name,
                       verb->name, verb->operands);
     }
     if (verb->operands_most >= 0 && count > verb->operands_most) {
-        return gb_say(GB_EXIT_USAGE, "%s: too many operands; usage: goblin %s %s", verb->name,
-                      verb->name, verb->operands);
+        return gb_say(GB_EXIT_USAGE,
+                      "%s: too many operands, from '%s' on; usage: goblin %s %s%s[OPTIONS]",
+                      verb->name, operands[verb->operands_most], verb->name, verb->operands,
+                      verb->operands[0] == '\0' ? "" : " ");
     }
     return GB_EXIT_OK;
 }
@@ -176,8 +178,13 @@ static enum gb_exit check_operands(const struct gb_verb *verb, int count)
 /* Runs the verb, whose options have been taken. */
 static enum gb_exit run_operands(const struct gb_verb *verb, const struct gb_verb_call *call)
 {
-    enum gb_exit code = check_operands(verb, call->operand_count);
+    enum gb_exit code = check_operands(verb, call->operand_count, call->operands);
     return code == GB_EXIT_OK ? verb->run(call) : code;
+}
+
+static void warn(const char *text)
+{
+    (void)gb_say(GB_EXIT_OK, "warning: %s", text);
 }
 
 /* argv[0] is the verb; `store` holds what stood in front of it. */
@@ -192,7 +199,7 @@ static enum gb_exit run_verb(const struct gb_verb *verb, struct gb_session_setti
     if (verb->set_defaults != NULL) {
         verb->set_defaults(settings);
     }
-    struct gb_config config = {0};
+    struct gb_config config = {.warn = warn};
     struct gb_client_server remote = {0};
     const struct gb_option_group groups[] = {
         {"", front_options, &front},

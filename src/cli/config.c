@@ -3,12 +3,12 @@
 
 #include <ctype.h>
 #include <errno.h>
-#include <ini.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/explain.h"
-#include "cli/say.h"
+#include "cli/config_ini.h"
+#include "cli/config_value.h"
 
 #define NAME_BYTES 96u
 #define PREFIX     "GOBLIN_"
@@ -26,108 +26,56 @@ const struct gb_option gb_config_options[] = {
     {0},
 };
 
+struct gb_config_entry {
+    const struct gb_option *row;
+    char *text;    /* the settings point to it */
+    unsigned line; /* 0: from the environment */
+};
+
 struct reading {
     struct gb_config *config;
     const struct gb_option_group *groups;
     size_t group_count;
-    struct goblin_error *error;
-    FILE *file;
-    int result;
-    bool cut; /* the line that is being read is longer than the library takes */
 };
 
-/* A copy that lives as long as the settings. */
-static const char *keep(struct gb_config *config, const char *text)
+static void warn_of_repetition(const struct gb_config *config, const struct gb_config_entry *entry)
 {
-    char **texts = realloc(config->texts, (config->text_count + 1) * sizeof(*texts));
-    if (texts == NULL) {
-        return NULL;
+    for (size_t i = config->entry_count; i-- > 0;) {
+        const struct gb_config_entry *earlier = &config->entries[i];
+        if (earlier->row != entry->row) {
+            continue;
+        }
+        if (strcmp(earlier->text, entry->text) != 0) {
+            struct goblin_error warning;
+            gb_explain_set(&warning,
+                           "%.300s:%u: %s overrides the value on line %u; remove one of them",
+                           config->path, entry->line, entry->row->name, earlier->line);
+            config->warn(warning.text);
+        }
+        return;
     }
-    config->texts = texts;
-    char *copy = strdup(text);
-    if (copy != NULL) {
-        texts[config->text_count++] = copy;
-    }
-    return copy;
 }
 
-static int set(struct reading *reading, const char *name, const char *text,
-               enum gb_option_source source)
-{
-    const char *copy = keep(reading->config, text);
-    if (copy == NULL) {
-        return -ENOMEM;
-    }
-    return gb_options_set(reading->groups, reading->group_count, name, copy, source,
-                          reading->error);
-}
-
-/* ---- the file ------------------------------------------------------------------------------ */
-
-static int set_from_line(struct reading *reading, const char *section, const char *name,
-                         const char *value)
-{
-    int result = GOBLIN_MISS;
-    if (section[0] != '\0') {
-        char full[NAME_BYTES];
-        (void)snprintf(full, sizeof(full), "%s-%s", section, name);
-        result = set(reading, full, value, GB_SOURCE_FILE);
-    }
-    if (result == GOBLIN_MISS) {
-        result = set(reading, name, value, GB_SOURCE_FILE);
-    }
-    if (result == GOBLIN_MISS) {
-        return gb_explain_option(reading->error, "%s: no such option", name);
-    }
-    return result;
-}
-
-/* Nonzero: the line is fine. After the first that is not, the others are passed over. */
-static int take_line(void *arg, const char *section, const char *name, const char *value)
+static int set(void *arg, const struct gb_option *row, const char *text, unsigned line,
+               struct goblin_error *error)
 {
     struct reading *reading = arg;
-    if (reading->result < 0) {
-        return 1;
+    struct gb_config *config = reading->config;
+    struct gb_config_entry entry = {.row = row, .text = strdup(text), .line = line};
+    struct gb_config_entry *entries =
+        entry.text == NULL ? NULL
+                           : realloc(config->entries, (config->entry_count + 1) * sizeof(*entries));
+    if (entries == NULL) {
+        free(entry.text);
+        return -ENOMEM;
     }
-    if (reading->cut) {
-        reading->result = gb_explain_option(reading->error, "the line is too long");
-    } else {
-        int result = set_from_line(reading, section, name, value);
-        reading->result = result < 0 ? result : GOBLIN_OK;
+    config->entries = entries;
+    if (line != 0 && row->kind != GB_OPTION_LIST && config->warn != NULL) {
+        warn_of_repetition(config, &entry);
     }
-    return reading->result >= 0;
-}
-
-static char *next_line(char *line, int room, void *stream)
-{
-    struct reading *reading = stream;
-    char *got = fgets(line, room, reading->file);
-    if (got != NULL && strchr(line, '\n') == NULL && strlen(line) == (size_t)room - 1) {
-        reading->cut = true;
-    }
-    return got;
-}
-
-static int load_file(struct reading *reading, const char *name)
-{
-    reading->file = fopen(name, "re");
-    if (reading->file == NULL) {
-        return gb_explain_option(reading->error, "%s: %s", name, strerror(errno));
-    }
-    int line = ini_parse_stream(next_line, reading, take_line, reading);
-    bool broken = ferror(reading->file) != 0;
-    (void)fclose(reading->file);
-    if (broken || line == -2) {
-        return gb_explain_option(reading->error, "%s: cannot be read", name);
-    }
-    if (line > 0) {
-        struct goblin_error why = *reading->error;
-        return gb_explain_option(reading->error, "%s:%d: %.400s", name, line,
-                                 reading->result < 0 ? why.text
-                                                     : "expected [section] or NAME = VALUE");
-    }
-    return reading->cut ? gb_explain_option(reading->error, "%s: a line is too long", name)
-                        : GOBLIN_OK;
+    entries[config->entry_count++] = entry;
+    return gb_options_set(reading->groups, reading->group_count, row->name, entry.text,
+                          line != 0 ? GB_SOURCE_FILE : GB_SOURCE_ENVIRONMENT, error);
 }
 
 /* ---- the environment ----------------------------------------------------------------------- */
@@ -144,35 +92,33 @@ static void format_variable(char out[NAME_BYTES], const char *name)
     }
 }
 
-/* A list's value is cut at its commas. */
-static int set_from_variable(struct reading *reading, const struct gb_option *row, const char *text)
+static int set_from_variable(struct reading *reading, const struct gb_option *row, const char *text,
+                             struct goblin_error *error)
 {
-    if (row->kind != GB_OPTION_LIST) {
-        return set(reading, row->name, text, GB_SOURCE_ENVIRONMENT);
-    }
+    struct gb_config_items items = {0};
     char *copy = strdup(text);
-    int result = copy == NULL ? -ENOMEM : GOBLIN_OK;
-    char *rest = copy;
-    for (char *item = NULL; result >= 0 && (item = strsep(&rest, ",")) != NULL;) {
-        if (item[0] != '\0') {
-            result = set(reading, row->name, item, GB_SOURCE_ENVIRONMENT);
-        }
+    int result = copy == NULL ? -ENOMEM : gb_config_value_from_variable(&items, row, copy, error);
+    if (result >= 0 && items.count == 0 && row->kind != GB_OPTION_LIST) {
+        result = set(reading, row, "", 0, error);
     }
+    for (size_t i = 0; result >= 0 && i < items.count; i++) {
+        result = set(reading, row, items.texts[i], 0, error);
+    }
+    gb_config_value_free(&items);
     free(copy);
-    return result;
+    return result == -ENOMEM ? gb_explain_fail(error, result, "%s", strerror(ENOMEM)) : result;
 }
 
-static int load_environment(struct reading *reading)
+static int load_environment(struct reading *reading, struct goblin_error *error)
 {
     for (size_t i = 0; i < reading->group_count; i++) {
         for (const struct gb_option *row = reading->groups[i].options; row->name != NULL; row++) {
             char variable[NAME_BYTES];
             format_variable(variable, row->name);
             const char *text = getenv(variable);
-            int result = text == NULL ? GOBLIN_OK : set_from_variable(reading, row, text);
-            if (result < 0) {
-                struct goblin_error why = *reading->error;
-                return gb_explain_option(reading->error, "%s: %.400s", variable, why.text);
+            if (text != NULL && set_from_variable(reading, row, text, error) < 0) {
+                gb_explain_wrap(error, "%s", variable);
+                return GOBLIN_EOPTION;
             }
         }
     }
@@ -184,25 +130,39 @@ static int load_environment(struct reading *reading)
 int gb_config_load(struct gb_config *config, const struct gb_option_group *groups,
                    size_t group_count, struct goblin_error *error)
 {
-    struct reading reading = {
-        .config = config,
-        .groups = groups,
-        .group_count = group_count,
-        .error = error,
-    };
-    const char *file = config->file != NULL ? config->file : getenv(PREFIX "CONFIG");
-    int result = file == NULL ? GOBLIN_OK : load_file(&reading, file);
-    if (result >= 0) {
-        result = load_environment(&reading);
+    struct reading reading = {.config = config, .groups = groups, .group_count = group_count};
+    const struct gb_config_ini ini = {groups, group_count, set, &reading};
+    config->path = config->file != NULL ? config->file : getenv(PREFIX "CONFIG");
+    int result = config->path == NULL ? GOBLIN_OK : gb_config_ini_read(&ini, config->path, error);
+    return result < 0 ? result : load_environment(&reading, error);
+}
+
+void gb_config_locate(const struct gb_config *config, struct goblin_error *error)
+{
+    for (size_t i = config->entry_count; i-- > 0;) {
+        const struct gb_config_entry *entry = &config->entries[i];
+        struct goblin_error start;
+        gb_explain_set(&start, "--%s %s", entry->row->name, entry->text);
+        size_t len = strlen(start.text);
+        if (strncmp(error->text, start.text, len) != 0 || strchr(": ", error->text[len]) == NULL) {
+            continue;
+        }
+        char variable[NAME_BYTES];
+        format_variable(variable, entry->row->name);
+        if (entry->line == 0) {
+            gb_explain_wrap(error, "%s", variable);
+        } else {
+            gb_explain_wrap(error, "%.200s:%u", config->path, entry->line);
+        }
+        return;
     }
-    return result;
 }
 
 void gb_config_free(struct gb_config *config)
 {
-    for (size_t i = 0; i < config->text_count; i++) {
-        free(config->texts[i]);
+    for (size_t i = 0; i < config->entry_count; i++) {
+        free(config->entries[i].text);
     }
-    free(config->texts);
+    free(config->entries);
     *config = (struct gb_config){0};
 }

@@ -7,6 +7,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/units.h"
 #include "cli/memcached_parse.h"
 
 #define LEAST_MEGABYTES 16
@@ -181,7 +182,10 @@ static int take_memory(const struct given *given)
     if (unit == given->text) {
         return wrong(given, EX_USAGE);
     }
-    if (*unit != '\0' && strcasecmp(unit, "m") != 0 && strcasecmp(unit, "mb") != 0) {
+    /* memcached ignores the unit, so warn unless it changes nothing. */
+    uint64_t bytes = 0;
+    if (*unit != '\0' &&
+        (gb_units_parse_size(given->text, &bytes) != 0 || bytes != (uint64_t)megabytes * GB_MIB)) {
         gb_memcached_warn(settings, "-m: \"%s\" is read as %lld megabytes", given->text, megabytes);
     }
     if (megabytes < 0) {

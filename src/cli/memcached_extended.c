@@ -88,11 +88,8 @@ static int take_durability(const struct item *item)
 static int take_downtime(const struct item *item)
 {
     const char *text = item->value == NULL ? "" : item->value;
-    size_t digits = strspn(text, "0123456789");
     uint64_t ns = 0;
-    if (digits > 0 && digits <= 10 && text[digits] == '\0') {
-        ns = strtoull(text, NULL, 10) * 1000000000;
-    } else if (gb_units_parse_duration(text, &ns) != 0) {
+    if (gb_units_parse_duration(text, &ns) != 0) {
         return expected(item, "a number of seconds, or a time such as 5m");
     }
     item->settings->max_downtime_ms = ns < 1000000 ? -1 : (int64_t)(ns / 1000000);

@@ -1,9 +1,11 @@
 /* The verb `serve`: its options, and what they become. */
 #include <stdatomic.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "cli/blame.h"
 #include "cli/daemon.h"
 #include "cli/serve_cluster.h"
 #include "cli/serve_dir.h"
@@ -102,9 +104,8 @@ static const struct gb_option serve_options[] = {
      .topic = "Storage",
      .kind = GB_OPTION_TEXT,
      .offset = AT(store),
-     .value = "DIR",
-     .help =
-         "store directory, or DIR,DIR2; created if absent (default: the user's cache directory)"},
+     .value = "DIR[,DIR]",
+     .help = "one directory per drive; created if absent (default: the user's cache directory)"},
     {.name = "store-size",
      .kind = GB_OPTION_SIZE,
      .offset = AT(store_bytes),
@@ -627,9 +628,12 @@ static int fill_server(struct gb_server_options *out, const struct gb_session_se
     return result < 0 ? result : add_services(out, settings, protocols, error);
 }
 
-static enum gb_exit say_fault(int fault, const struct goblin_error *error)
+static enum gb_exit say_fault(const struct gb_verb_call *call, int fault,
+                              const struct goblin_error *error)
 {
-    const struct goblin_error named = gb_session_name_flag(fault, error, "--store-size");
+    struct goblin_error named = gb_session_name_flag(fault, error, "--store-size");
+    gb_blame_option(serve_options, call->settings, &named);
+    gb_config_locate(call->config, &named);
     return gb_say(fault == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "serve: %s", named.text);
 }
 
@@ -646,7 +650,7 @@ static enum gb_exit run_standalone(const struct gb_verb_call *call)
                                     call->store, &options.store, &error);
     }
     if (result < 0) {
-        return say_fault(result, &error);
+        return say_fault(call, result, &error);
     }
     gb_daemon_use_all_files();
     fill_store(&options, &session, settings);
@@ -669,7 +673,7 @@ static enum gb_exit run_standalone(const struct gb_verb_call *call)
     }
     drop_protocols(&protocols);
     gb_session_forget(&session);
-    return result < 0 ? say_fault(result, &error) : GB_EXIT_OK;
+    return result < 0 ? say_fault(call, result, &error) : GB_EXIT_OK;
 }
 
 /* ---- a cluster node ------------------------------------------------------------------------ */
@@ -747,16 +751,23 @@ static enum gb_exit run_node(const struct gb_verb_call *call)
         gb_cluster_destroy(cluster);
     }
     drop_protocols(&protocols);
-    return result < 0 ? say_fault(result, &error) : GB_EXIT_OK;
+    return result < 0 ? say_fault(call, result, &error) : GB_EXIT_OK;
 }
 
 static enum gb_exit run_serve(const struct gb_verb_call *call)
 {
     const struct serve_settings *settings = call->settings;
     struct goblin_error error = {{0}};
+    const char *port = settings->port_file;
+    if (port != NULL && port[0] != '\0' && port[strspn(port, "0123456789")] == '\0') {
+        (void)gb_say(GB_EXIT_OK,
+                     "warning: --port-file %s names a file; to choose a port, use --http or "
+                     "--memcache HOST:%s",
+                     port, port);
+    }
     int result = gb_serve_cluster_check(&settings->cluster, &error);
     if (result < 0) {
-        return say_fault(result, &error);
+        return say_fault(call, result, &error);
     }
     return settings->cluster.node.dir != NULL ? run_node(call) : run_standalone(call);
 }

@@ -182,6 +182,7 @@ struct goblin_error gb_session_name_flag(int fault, const struct goblin_error *e
         {"segment_bytes", "--segment"},
         {"lanes", "--lanes"},
         {"memory_bytes", "--memory"},
+        {"memory", "--memory"},
         {"admit", "--admit"},
         {"write_budget_day_bytes", "--write-budget"},
         {"max_downtime_ms", "--max-downtime"},

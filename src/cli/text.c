@@ -157,23 +157,23 @@ int gb_text_parse_range(const char *text, struct gb_text_range *range, struct go
     char first[GB_UNITS_TEXT];
     const char *dash = strchr(text, '-');
     if (dash == NULL || (size_t)(dash - text) >= sizeof(first)) {
-        return gb_explain_option(error, "range %.64s: expected A-B, A- or -N", text);
+        return gb_explain_option(error, "--range %.64s: expected A-B, A- or -N", text);
     }
     memcpy(first, text, (size_t)(dash - text));
     first[dash - text] = '\0';
     const char *last = dash + 1;
     *range = (struct gb_text_range){.last = UINT64_MAX, .suffix = first[0] == '\0'};
     if (first[0] != '\0' && gb_units_parse_size(first, &range->first) != 0) {
-        return gb_explain_option(error, "range %.64s: %s is not a size", text, first);
+        return gb_explain_option(error, "--range %.64s: %s is not a size", text, first);
     }
     if ((last[0] != '\0' || range->suffix) && gb_units_parse_size(last, &range->last) != 0) {
-        return gb_explain_option(error, "range %.64s: expected A-B, A- or -N", text);
+        return gb_explain_option(error, "--range %.64s: expected A-B, A- or -N", text);
     }
     if (range->suffix && range->last == 0) {
-        return gb_explain_option(error, "range %.64s: the range is empty", text);
+        return gb_explain_option(error, "--range %.64s: the range is empty", text);
     }
     if (!range->suffix && range->last < range->first) {
-        return gb_explain_option(error, "range %.64s: ends before it starts", text);
+        return gb_explain_option(error, "--range %.64s: ends before it starts", text);
     }
     return GOBLIN_OK;
 }

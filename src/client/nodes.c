@@ -15,18 +15,19 @@ int gb_nodes_init(struct goblin_client *client, struct goblin_error *error)
     const char *at = client->options.servers != NULL ? client->options.servers : "";
     do {
         char address[GB_TRANSPORT_ADDRESS_MAX];
-        size_t len = strcspn(at, ",");
+        at += strspn(at, " \t");
+        size_t len = strcspn(at, ", \t");
         (void)snprintf(address, sizeof(address), "%.*s", (int)len, at);
+        at += len + strspn(at + len, " \t");
         const char *colon = strrchr(address, ':');
         if (len >= sizeof(address) || colon == NULL || colon == address || colon[1] == '\0' ||
-            colon[1 + strspn(colon + 1, "0123456789")] != '\0' ||
+            (*at != ',' && *at != '\0') || colon[1 + strspn(colon + 1, "0123456789")] != '\0' ||
             client->node_count == GB_CLIENT_SERVERS_MAX) {
             return gb_explain_fail(error, -EINVAL,
                                    "servers: \"%s\": expected 1 to 16 of HOST:PORT, with commas",
                                    address);
         }
         gb_channel_init(&client->channels[client->node_count++], address, client->credentials);
-        at += len;
     } while (*at++ == ',');
     client->server_count = client->node_count;
     return GOBLIN_OK;

@@ -70,6 +70,13 @@ int gb_server_check(const struct gb_server_options *options, struct goblin_error
                        gb_units_format_size_exact(memory_text, sizeof(memory_text),
                                                   server->options.memory_bytes));
         rc = GOBLIN_EOPTION;
+    } else if (server->options.store.memory_bytes < 8 * GB_MIB) {
+        char memory_text[GB_UNITS_TEXT];
+        rc = gb_explain_option(
+            error,
+            "--memory %s leaves less than 8M for the store beside the network's share; raise it",
+            gb_units_format_size_exact(memory_text, sizeof(memory_text),
+                                       server->options.memory_bytes));
     } else if (options->listen_count == 0) {
         gb_explain_set(error, "no address to listen on");
         rc = GOBLIN_EOPTION;

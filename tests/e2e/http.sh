@@ -56,6 +56,10 @@ has Cache-Control 'max-age=3600'
 expect 201 -T tiny -H 'Cache-Control: max-age=3600' -H 'Goblin-TTL: 0' "$url/for-ever"
 expect 200 "$url/for-ever"
 has Expires ''
+expect 204 -T tiny -H 'Goblin-TTL: 1h30m' "$url/for-ever"
+expect 200 "$url/for-ever"
+[ $((($(date -d "$(field Expires)" +%s) - $(date -d "$(field Last-Modified)" +%s) + 30) / 60)) = 90 ] ||
+    fail "Expires is '$(field Expires)'"
 expect 400 -T tiny -H 'Goblin-TTL: soon' "$url/kept"
 expect 400 -T tiny -H 'Goblin-Durability: perhaps' "$url/kept"
 for durability in none written synced; do

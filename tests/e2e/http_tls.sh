@@ -81,7 +81,7 @@ for _ in $(seq 100); do
     grep -q 'certificates kept' server.log && break
     sleep 0.05
 done
-grep -q 'tokens kept as they were.*line 1' server.log || fail "the log: $(cat server.log)"
+grep -q 'tokens kept as they were.*tokens:1: expected' server.log || fail "the log: $(cat server.log)"
 grep -q 'certificates kept as they were.*the key does not match its certificate' server.log ||
     fail "the log: $(cat server.log)"
 CA=three.pem secure 200 three.example /k
@@ -95,7 +95,7 @@ refuses() { # text, options...
         >refused 2>&1 && fail "$* was taken"
     grep -qF -- "$text" refused || fail "$* says '$(cat refused)'"
 }
-refuses 'line 1' --http-tokens tokens
+refuses 'tokens:1: expected' --http-tokens tokens
 refuses 'absent: No such file' --http-tokens absent
 refuses 'needs a --certificate' --https 127.0.0.1:0
 refuses 'the key does not match its certificate' --certificate two.pem:two.key

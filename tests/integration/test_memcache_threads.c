@@ -720,7 +720,7 @@ static void an_authentication_file__must_be_one(void **state)
     struct goblin_error error = {{0}};
     const struct gb_memcache_options options = {.auth_file = auth_path};
     assert_true(gb_memcache_create(&memcache, &options, &error) < 0);
-    assert_non_null(strstr(error.text, "not lines of NAME:PASSWORD"));
+    assert_non_null(strstr(error.text, ":1: expected NAME:PASSWORD"));
 }
 
 #define MEMCACHE_TEST(test) cmocka_unit_test_setup_teardown(test, set_up, tear_down)

@@ -2,16 +2,21 @@
 #include "bench/util/flags.h"
 
 #include "base/explain.h"
+#include "base/units.h"
 
 #include <errno.h>
 #include <string.h>
 
 enum { HELP_COLUMN = 26 };
 
-static void explain_malformed(const struct gb_option *flag, const char *text,
+static void explain_malformed(const struct gb_option_rejection *rejection,
                               struct goblin_error *error)
 {
-    if (flag->kind == GB_OPTION_NAME) {
+    const struct gb_option *flag = rejection->row;
+    const char *text = rejection->text;
+    if (flag->unit_ns != 0 || (text[0] != '-' && gb_units_diagnose(text) != NULL)) {
+        gb_options_explain(rejection, error);
+    } else if (flag->kind == GB_OPTION_NAME) {
         gb_explain_set(error, "--%s is empty: give a %s", flag->name, flag->value);
     } else if (flag->kind == GB_OPTION_REAL) {
         gb_explain_set(error, "--%s \"%s\": give a number from %.10g to %.10g", flag->name, text,
@@ -31,6 +36,12 @@ static void explain_rejection(const struct gb_option_rejection *rejection,
     switch (rejection->problem) {
     case GB_PROBLEM_UNKNOWN:
     case GB_PROBLEM_UNWANTED_VALUE:
+        if (rejection->similar != NULL && rejection->problem == GB_PROBLEM_UNKNOWN &&
+            strchr(rejection->text, '=') == NULL) {
+            gb_explain_set(error, "%s: no such flag; did you mean --%s?", rejection->text,
+                           rejection->similar);
+            break;
+        }
         gb_explain_set(error, "%s: no such flag; see %s --help", rejection->text,
                        rejection->command);
         break;
@@ -39,15 +50,18 @@ static void explain_rejection(const struct gb_option_rejection *rejection,
                        rejection->command);
         break;
     case GB_PROBLEM_MALFORMED:
-    case GB_PROBLEM_OVERFLOW:
-        explain_malformed(flag, rejection->text, error);
+        explain_malformed(rejection, error);
         break;
     case GB_PROBLEM_BELOW:
     case GB_PROBLEM_ABOVE:
-        gb_explain_set(error, "--%s %s is outside %.10g to %.10g: give a %s between them",
-                       flag->name, rejection->text, (double)flag->least, (double)flag->most,
-                       flag->value);
+        if (flag->kind != GB_OPTION_COUNT || flag->unit_ns != 0 || flag->most == 0) {
+            gb_options_explain(rejection, error);
+            break;
+        }
+        gb_explain_set(error, "--%s %s is outside %.11g to %.11g: give a number between them",
+                       flag->name, rejection->text, (double)flag->least, (double)flag->most);
         break;
+    case GB_PROBLEM_OVERFLOW:
     case GB_PROBLEM_CUSTOM:
         gb_options_explain(rejection, error);
         break;

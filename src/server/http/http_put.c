@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/bits.h"
+#include "base/units.h"
 #include "proto/http_meta.h"
 #include "server/http/http_internal.h"
 
@@ -16,24 +17,40 @@ uint64_t gb_http_value_bytes(const struct gb_http_conn *conn)
 
 /* ---- the head ------------------------------------------------------------------------------ */
 
-/* Whether the fields say for how long; 400 if what they say is nothing. */
+/* Seconds, however many, or a duration, which is rounded up so that it never means "no expiry". */
+static bool parse_ttl(struct gb_http_text field, uint64_t *ttl_ms)
+{
+    char text[64];
+    uint64_t number = 0;
+    if (gb_http_text_number(field, &number) != -EINVAL) {
+        *ttl_ms = gb_min(number, UINT64_MAX / 1000) * 1000;
+        return true;
+    }
+    if (field.len >= sizeof(text)) {
+        return false;
+    }
+    (void)snprintf(text, sizeof(text), "%.*s", (int)field.len, field.at);
+    if (gb_units_parse_duration(text, &number) != 0) {
+        return false;
+    }
+    *ttl_ms = number / 1000000 + (number % 1000000 != 0);
+    return true;
+}
+
+/* Returns 0, or 400 for a malformed field. */
 static int read_ttl(struct gb_http_conn *conn, int64_t *expires_ms)
 {
     const struct gb_http_fields *fields = &conn->request.fields;
-    uint64_t ttl_s = 0;
-    if (fields->ttl.at != NULL) {
-        if (gb_http_text_number(fields->ttl, &ttl_s) == -EINVAL) {
-            return 400;
-        }
-    } else if (fields->cache_control.s_maxage_s > 0) {
-        ttl_s = (uint64_t)fields->cache_control.s_maxage_s;
-    } else if (fields->cache_control.s_maxage_s < 0 && fields->cache_control.max_age_s > 0) {
-        ttl_s = (uint64_t)fields->cache_control.max_age_s;
+    const struct gb_cache_control *control = &fields->cache_control;
+    int64_t age_s = control->s_maxage_s >= 0 ? control->s_maxage_s : control->max_age_s;
+    uint64_t ttl_ms = age_s > 0 ? gb_min((uint64_t)age_s, UINT64_MAX / 1000) * 1000 : 0;
+    if (fields->ttl.at != NULL && !parse_ttl(fields->ttl, &ttl_ms)) {
+        return 400;
     }
     /* Three hundred years are for ever. */
-    *expires_ms = ttl_s == 0 || ttl_s > UINT64_C(9467280000)
+    *expires_ms = ttl_ms == 0 || ttl_ms > UINT64_C(9467280000000)
                       ? 0
-                      : conn->http->loop->wall_ms + (int64_t)ttl_s * 1000;
+                      : conn->http->loop->wall_ms + (int64_t)ttl_ms;
     return 0;
 }
 
@@ -114,7 +131,8 @@ static const char *words(int status)
     case 503:
         return "no memory";
     default:
-        return "Goblin-TTL must be a number of seconds, Goblin-Durability must be none, written or "
+        return "Goblin-TTL must be seconds or a duration such as 1h30m, Goblin-Durability must be "
+               "none, written or "
                "synced, and Content-Range is not allowed";
     }
 }

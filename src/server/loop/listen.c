@@ -59,7 +59,9 @@ static int parse(struct parsed *out, const char *address, struct goblin_error *e
     bool bracketed = len >= 2 && address[0] == '[' && address[len - 1] == ']';
     if (!bracketed && memchr(address, ':', len) != NULL) {
         return gb_explain_fail(error, GOBLIN_EOPTION, "listen at %s: %s", address,
-                               "put an IPv6 address in [brackets]");
+                               strstr(address, "://") != NULL
+                                   ? "write HOST:PORT without the scheme"
+                                   : "put an IPv6 address in [brackets]");
     }
     if (len >= sizeof(out->host)) {
         return gb_explain_fail(error, GOBLIN_EOPTION, "listen at %s: %s", address, "too long");

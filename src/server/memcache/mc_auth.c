@@ -7,61 +7,74 @@
 #include <string.h>
 
 #include "base/explain.h"
+#include "base/textfile.h"
+#include "base/words.h"
 
-enum { FILE_MAX = 65536, TOKEN_MAX = 1024 };
+enum { TABLE_MAX = 65536, TOKEN_MAX = 1024 };
 
 struct gb_mc_auth {
     size_t len;
-    char text[]; /* lines, each with its end */
+    char text[TABLE_MAX + 1]; /* NAME:PASSWORD, each with a NUL behind it */
 };
 
-static int read_file(struct gb_mc_auth *auth, const char *path)
-{
-    FILE *file = fopen(path, "re");
-    if (file == NULL) {
-        return -errno;
-    }
-    auth->len = fread(auth->text, 1, FILE_MAX, file);
-    int result = ferror(file) ? -EIO : fgetc(file) != EOF ? -EINVAL : GOBLIN_OK;
-    (void)fclose(file);
-    if (auth->len > 0 && auth->text[auth->len - 1] != '\n') {
-        auth->text[auth->len++] = '\n';
-    }
-    return result;
-}
-
-/* The line at *at, which is moved behind it. It may end in CR LF; one of blanks is empty. */
+/* The entry at *at, which is moved behind it. */
 static struct gb_mc_text next_line(const struct gb_mc_auth *auth, size_t *at)
 {
-    const char *line = auth->text + *at;
-    const char *end = memchr(line, '\n', auth->len - *at); /* each has one */
-    *at += (size_t)(end - line) + 1;
-    bool blank = line + strspn(line, " \t\r") == end;
-    return (struct gb_mc_text){line, blank ? 0 : (size_t)(end - line) - (end[-1] == '\r')};
+    const struct gb_mc_text line = {auth->text + *at, strlen(auth->text + *at)};
+    *at += line.len + 1;
+    return line;
 }
 
-static bool is_table(const struct gb_mc_auth *auth)
+/* Messages never quote the line: any part of it may be a password. */
+static int add_line(struct gb_mc_auth *auth, char *line, struct goblin_error *error)
 {
-    bool good = true;
-    for (size_t at = 0; at < auth->len;) {
-        struct gb_mc_text line = next_line(auth, &at);
-        good = good && (line.len == 0 || memchr(line.data, ':', line.len) != NULL);
+    if (gb_words_at_end(line)) {
+        return 0;
     }
-    return good;
+    char *password = line;
+    const char *name = gb_words_trim(strsep(&password, ":"));
+    if (password == NULL) {
+        return gb_explain_fail(error, -EINVAL, "expected NAME:PASSWORD, but there is no colon");
+    }
+    if (gb_words_quote_len(name) != 0) {
+        return gb_explain_fail(error, -EINVAL, "write NAME:PASSWORD without quotes");
+    }
+    size_t len = strlen(name) + 1 + strlen(password);
+    if (len > TOKEN_MAX + 1) {
+        return gb_explain_fail(error, -EINVAL,
+                               "name and password are longer than %d bytes together", TOKEN_MAX);
+    }
+    if (auth->len + len > TABLE_MAX) {
+        return gb_explain_fail(error, -EINVAL, "all names and passwords may take at most %d KiB",
+                               TABLE_MAX >> 10);
+    }
+    (void)stpcpy(stpcpy(stpcpy(auth->text + auth->len, name), ":"), password);
+    auth->len += len + 1;
+    return 0;
+}
+
+static int read_file(struct gb_mc_auth *auth, const char *path, struct goblin_error *error)
+{
+    struct gb_textfile file;
+    int result = gb_textfile_open(&file, path, error);
+    if (result < 0) {
+        return result;
+    }
+    for (char *line = NULL; result == 0 && (line = gb_textfile_next(&file)) != NULL;) {
+        result = add_line(auth, line, error);
+    }
+    gb_textfile_close(&file);
+    return result < 0 ? gb_textfile_blame(&file, result, error) : 0;
 }
 
 int gb_mc_auth_load(struct gb_mc_auth **out, const char *path, struct goblin_error *error)
 {
-    struct gb_mc_auth *auth = calloc(1, sizeof(*auth) + FILE_MAX + 1);
-    int result = auth == NULL ? -ENOMEM : read_file(auth, path);
-    if (result == GOBLIN_OK && !is_table(auth)) {
-        result = -EINVAL;
-    }
+    struct gb_mc_auth *auth = calloc(1, sizeof(*auth));
+    int result = auth == NULL ? gb_explain_fail(error, -ENOMEM, "%s", goblin_strerror(-ENOMEM))
+                              : read_file(auth, path, error);
     if (result < 0) {
-        const char *why = result == -EINVAL ? "not lines of NAME:PASSWORD, 64 KiB at the most"
-                                            : goblin_strerror(result);
-        gb_explain_set(error, "authentication file: %.300s: %s", path, why);
-        free(auth);
+        gb_explain_wrap(error, "authentication file");
+        gb_mc_auth_free(auth);
         return result;
     }
     *out = auth;
@@ -80,7 +93,7 @@ void gb_mc_auth_free(struct gb_mc_auth *auth)
 static bool same(struct gb_mc_text line, const char *given, size_t len)
 {
     unsigned different = line.len != len;
-    for (size_t i = 0; i < len; i++) { /* an empty line has its end */
+    for (size_t i = 0; i < len; i++) {
         different |= (unsigned char)given[i] ^ (unsigned char)line.data[i < line.len ? i : 0];
     }
     return different == 0;

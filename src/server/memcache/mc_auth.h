@@ -3,6 +3,9 @@
  * key whose value is "NAME PASSWORD" as a connection's first command. Binary clients use SASL PLAIN
  * (RFC 4616) against the same file.
  *
+ * A password is all that follows the first colon of its line. Blanks around a name, empty lines and
+ * lines that start with # or ; are ignored. A name may have several passwords.
+ *
  * Threads: a table belongs to its loop.
  */
 #ifndef GB_SERVER_MC_AUTH_H
@@ -10,8 +13,8 @@
 
 #include "server/memcache/mc_session.h"
 
-/* Errors: any errno of reading the file; -EINVAL: it has more than 64 KiB, or a line without a
- * colon; explained. */
+/* Errors: those of gb_textfile_open; -EINVAL for a malformed line, or more than 64 KiB of names and
+ * passwords; explained. */
 int gb_mc_auth_load(struct gb_mc_auth **out, const char *path, struct goblin_error *error);
 void gb_mc_auth_free(struct gb_mc_auth *auth);
 

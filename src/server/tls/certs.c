@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include <gnutls/x509.h>
 
@@ -33,7 +34,8 @@ static int read_file(const char *file, gnutls_datum_t *out, struct goblin_error 
 {
     int rc = gnutls_load_file(file, out);
     if (rc < 0) {
-        (void)gb_explain_fail(error, -EINVAL, "%s: %s", file, gnutls_strerror(rc));
+        gb_explain_set(error, "%s: %s", file,
+                       access(file, R_OK) != 0 ? strerror(errno) : gnutls_strerror(rc));
         return errno == ENOENT ? -ENOENT : -EINVAL;
     }
     if (out->size > FILE_MOST) {

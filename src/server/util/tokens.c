@@ -2,11 +2,13 @@
 #include "server/util/tokens.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/explain.h"
+#include "base/textfile.h"
+#include "base/words.h"
 #include "proto/http_auth.h"
 
 #define TOKEN_LEAST 16u
@@ -36,18 +38,23 @@ void gb_tokens_free(struct gb_tokens *tokens)
     free(tokens);
 }
 
-static int add_token(struct gb_tokens *tokens, const char *text, size_t len, enum gb_role role)
+/* Messages never quote the line: any word of it may be a secret. */
+static int add_token(struct gb_tokens *tokens, const char *text, enum gb_role role,
+                     struct goblin_error *error)
 {
-    if (len == strlen("anonymous") && memcmp(text, "anonymous", len) == 0) {
+    size_t len = strlen(text);
+    if (strcasecmp(text, "anonymous") == 0) {
         tokens->anonymous = role > tokens->anonymous ? role : tokens->anonymous;
         return 0;
     }
     if (len < TOKEN_LEAST || len > TOKEN_MOST) {
-        return -EINVAL;
+        return gb_explain_fail(error, -EINVAL,
+                               "expected 'anonymous' or a token of %u to %u characters, not %zu",
+                               TOKEN_LEAST, TOKEN_MOST, len);
     }
     struct token *list = calloc(tokens->count + 1, sizeof(*list));
     if (list == NULL) {
-        return -ENOMEM;
+        return gb_explain_fail(error, -ENOMEM, "%s", goblin_strerror(-ENOMEM));
     }
     if (tokens->count > 0) {
         memcpy(list, tokens->list, tokens->count * sizeof(*list));
@@ -66,60 +73,49 @@ static enum gb_role parse_role(const char *name)
 {
     static const char *const names[] = {"", "read", "write", "admin"};
     for (enum gb_role role = GB_ROLE_READ; role <= GB_ROLE_ADMIN; role++) {
-        if (strcmp(name, names[role]) == 0) {
+        if (strcasecmp(name, names[role]) == 0) {
             return role;
         }
     }
     return GB_ROLE_NONE;
 }
 
-/* Returns 0, -EINVAL or -ENOMEM. */
-static int read_line(struct gb_tokens *tokens, char *line)
+static int read_line(struct gb_tokens *tokens, char *line, struct goblin_error *error)
 {
-    char *rest = NULL;
-    char *right = strtok_r(line, " \t\r\n", &rest);
-    if (right == NULL || right[0] == '#') {
+    if (gb_words_at_end(line)) {
         return 0;
     }
-    const char *token = strtok_r(NULL, " \t\r\n", &rest);
-    enum gb_role role = parse_role(right);
-    if (token == NULL || strtok_r(NULL, " \t\r\n", &rest) != NULL || role == GB_ROLE_NONE) {
-        return -EINVAL;
+    enum gb_role role = parse_role(gb_words_cut(&line));
+    if (role == GB_ROLE_NONE) {
+        return gb_explain_fail(error, -EINVAL,
+                               "expected 'read', 'write' or 'admin', a space and a token");
     }
-    return add_token(tokens, token, strlen(token), role);
+    const char *token = gb_words_cut_token(line, error);
+    return token == NULL ? -EINVAL : add_token(tokens, token, role, error);
 }
 
-int gb_tokens_load(struct gb_tokens **out, const char *file, struct goblin_error *error)
+int gb_tokens_load(struct gb_tokens **out, const char *path, struct goblin_error *error)
 {
     *out = NULL;
-    if (file == NULL) {
+    if (path == NULL) {
         return GOBLIN_OK;
     }
-    FILE *stream = fopen(file, "re");
-    if (stream == NULL) {
-        return gb_explain_fail(error, -errno, "%s: %s", file, goblin_strerror(-errno));
-    }
     struct gb_tokens *tokens = calloc(1, sizeof(*tokens));
-    char line[1024];
-    unsigned number = 0;
-    int rc = tokens == NULL ? -ENOMEM : 0;
-    while (rc == 0 && fgets(line, sizeof(line), stream) != NULL) {
-        number++;
-        rc = strlen(line) == sizeof(line) - 1 ? -EINVAL : read_line(tokens, line);
+    if (tokens == NULL) {
+        return gb_explain_fail(error, -ENOMEM, "%s: %s", path, goblin_strerror(-ENOMEM));
     }
-    if (rc == 0 && ferror(stream) != 0) {
-        rc = -EIO;
+    struct gb_textfile file;
+    int rc = gb_textfile_open(&file, path, error);
+    if (rc == 0) {
+        for (char *line = NULL; rc == 0 && (line = gb_textfile_next(&file)) != NULL;) {
+            rc = read_line(tokens, line, error);
+        }
+        rc = rc < 0 ? gb_textfile_blame(&file, rc, error) : rc;
+        gb_textfile_close(&file);
     }
-    explicit_bzero(line, sizeof(line));
-    (void)fclose(stream);
     if (rc < 0) {
         gb_tokens_free(tokens);
-        return rc != -EINVAL
-                   ? gb_explain_fail(error, rc, "%s: %s", file, goblin_strerror(rc))
-                   : gb_explain_fail(error, rc,
-                                     "%s: line %u: expected 'read', 'write' or 'admin', then a "
-                                     "token of 16 to 256 characters or 'anonymous'",
-                                     file, number);
+        return rc;
     }
     *out = tokens;
     return GOBLIN_OK;

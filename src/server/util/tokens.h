@@ -9,7 +9,8 @@
  *     read   anonymous
  *
  * Each role includes those before it. `anonymous` stands for a request without a token. Tokens are
- * 16 to 256 characters without blanks.
+ * 16 to 256 characters without blanks, and may be in quotes. A comment may follow. A token that is
+ * listed twice has the higher role.
  *
  * Threads: a set of tokens is constant once loaded.
  */
@@ -30,8 +31,8 @@ enum gb_tokens_verdict {
 
 struct gb_tokens;
 
-/* *out is NULL if `file` is. Errors: those of the file, explained; -EINVAL; -ENOMEM. */
-int gb_tokens_load(struct gb_tokens **out, const char *file, struct goblin_error *error);
+/* *out is NULL if `path` is. Errors: those of the file, explained; -EINVAL; -ENOMEM. */
+int gb_tokens_load(struct gb_tokens **out, const char *path, struct goblin_error *error);
 void gb_tokens_free(struct gb_tokens *tokens); /* accepts NULL */
 
 /* Judges the value of an Authorization field, which may be absent. The time taken does not depend

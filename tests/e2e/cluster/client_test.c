@@ -225,6 +225,12 @@ static void open__checks_options_of_any_size(void **state)
     assert_int_equal(
         goblin_client_open(&client, &(struct goblin_client_options){.servers = "a:1,"}, NULL),
         -EINVAL);
+    assert_int_equal(
+        goblin_client_open(&client, &(struct goblin_client_options){.servers = "a:1 b:2"}, NULL),
+        -EINVAL);
+    const struct goblin_client_options spaced = {.servers = " 127.0.0.1:1 , 127.0.0.1:2 "};
+    assert_int_equal(goblin_client_open(&client, &spaced, NULL), GOBLIN_OK);
+    goblin_client_close(client);
 }
 
 static int put_securely(const char *ca_file, const char *cert_file, const char *token,

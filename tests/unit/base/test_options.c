@@ -166,8 +166,13 @@ static void parse__names_option_limit_and_remedy(void **state)
         {"--size 2G", "--size 2G: must be at most 1G"},
         {"--size big", "--size big: give a size such as 64M or 1.5G"},
         {"--size 99999999999P", "--size 99999999999P: too large"},
-        {"--size -4K", "--size -4K: give a size such as 64M or 1.5G"},
-        {"--ttl 10", "--ttl 10: give a duration such as 500ms, 30s or 1h"},
+        {"--size -4K", "--size -4K: give a size such as 64M or 1.5G; it must not be negative"},
+        {"--size 1,5M",
+         "--size 1,5M: the comma is ambiguous; write 1.5 for a fraction, 1500 for thousands"},
+        {"--size 64", "--size 64: must be at least 4K; a number without a unit is bytes"},
+        {"--szie=1", "--szie=1: no such option, or an ambiguous abbreviation; --help lists them"},
+        {"--cuont=1", "--cuont=1: no such option; did you mean --count?"},
+        {"--ttl 1h30", "--ttl 1h30: give a duration such as 500ms, 30s or 1h"},
         {"--ttl 10us", "--ttl 10us: must be at least 1 ms"},
         {"--count 65", "--count 65: must be at most 64"},
         {"--count many", "--count many: give a whole number"},
@@ -175,8 +180,9 @@ static void parse__names_option_limit_and_remedy(void **state)
         {"--name", "--name needs a value: NAME"},
         {"-n", "--name needs a value: NAME"},
         {"--quick=yes", "--quick takes no value"},
-        {"--nonsense", "--nonsense: no such option, or an ambiguous abbreviation"},
-        {"-x", "-x: no such option"},
+        {"--nonsense",
+         "--nonsense: no such option, or an ambiguous abbreviation; --help lists them"},
+        {"-x", "-x: no such option; --help lists them"},
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         struct settings settings;

@@ -14,6 +14,7 @@
 #include <cmocka.h>
 
 #include "cli/client.h"
+#include "lib/memfile.h"
 
 /* A server of one request. */
 struct mock {
@@ -171,9 +172,43 @@ static void client__ignores_proxy_variables(void **state)
     EXPECT("HTTP/1.1 204 No\r\n\r\n", "GET", 204);
 }
 
+/* The token, or the message behind the file's path. */
+static void expect_token(const char *text, const char *expected)
+{
+    struct gb_memfile file;
+    struct gb_client client;
+    struct goblin_error error = {{0}};
+    gb_memfile_open(&file, text, strlen(text));
+    const struct gb_client_server server = {.address = "127.0.0.1:1", .token_file = file.path};
+    if (gb_client_init(&client, &server, &error) == GOBLIN_OK) {
+        assert_string_equal(client.token, expected);
+        gb_client_fini(&client);
+    } else {
+        assert_string_equal(error.text + strlen("--token-file ") + strlen(file.path), expected);
+    }
+    gb_memfile_close(&file);
+}
+
+static void token_file__is_read_as_people_write_it(void **state)
+{
+    (void)state;
+    char text[GB_CLIENT_TOKEN + 1];
+    expect_token("secret\nmy notes\n", "secret");
+    expect_token("\ufeffsecret\r\n", "secret");
+    expect_token("#old\n\n  \u201csecret\u201d\u00a0# new", "secret");
+    expect_token("#secret\n", "#secret");
+    expect_token("\n", "");
+    expect_token("# a comment\n", ":1: the file has no token");
+    expect_token("\nadmin secret\n",
+                 ":2: expected one token without spaces; start a comment with #");
+    (void)snprintf(text, sizeof(text), "%01024d", 1);
+    expect_token(text, ":1: the token is longer than 1023 characters");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(token_file__is_read_as_people_write_it),
         cmocka_unit_test(client__reads_a_body_of_known_length),
         cmocka_unit_test(client__reads_chunks),
         cmocka_unit_test(client__reads_to_the_end_of_the_connection),

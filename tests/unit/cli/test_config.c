@@ -10,6 +10,8 @@
 
 #include <cmocka.h>
 
+#include "base/explain.h"
+#include "cli/blame.h"
 #include "cli/config.h"
 
 struct settings {
@@ -155,16 +157,67 @@ static void expect_fault(struct fixture *fixture, const char *text, const char *
 static void mistakes__are_told_with_file_and_line(void **state)
 {
     struct fixture *fixture = *state;
-    char line[300];
-    (void)snprintf(line, sizeof(line), "\nsize = %0250d\n", 1);
     expect_fault(fixture, "size = 1\n\nsize = big\n", ":3: --size big: give a size");
     expect_fault(fixture, "size = 2G\n", ":1: --size 2G: must be at most 1G");
     expect_fault(fixture, "[part]\nnone = 1\n", ":2: none: no such option");
     expect_fault(fixture, "size\n", ":1: expected [section] or NAME = VALUE");
     expect_fault(fixture, "quick = perhaps\n", ":1: --quick perhaps: give yes or no");
-    expect_fault(fixture, line, "too long");
+    expect_fault(fixture, "size =\n  big\nquick = yes\n", ":1: --size big: give a size");
     assert_int_equal(setenv("GOBLIN_SIZE", "much", 1), 0);
     expect_fault(fixture, "", "GOBLIN_SIZE: --size much: give a size");
+}
+
+static void environment__may_have_blanks_and_quotes(void **state)
+{
+    struct fixture *fixture = *state;
+    assert_int_equal(setenv("GOBLIN_SIZE", "\"1 MiB\"\r", 1), 0);
+    assert_int_equal(setenv("GOBLIN_LIST", " a #1 , b,", 1), 0);
+    assert_int_equal(load(fixture), GOBLIN_OK);
+    assert_int_equal(fixture->settings.size_bytes, 1 << 20);
+    assert_int_equal(fixture->settings.list.count, 2);
+    assert_string_equal(fixture->settings.list.items[0], "a #1");
+    assert_string_equal(fixture->settings.list.items[1], "b");
+    assert_int_equal(setenv("GOBLIN_LIST", "'a', 'b'", 1), 0);
+    expect_fault(fixture, "", "GOBLIN_LIST: text follows the closing quote");
+}
+
+static void check_warning(const char *text)
+{
+    assert_non_null(strstr(text, ":3: size overrides the value on line 2"));
+    function_called();
+}
+
+static void a_repeated_option__takes_its_last_value_with_a_warning(void **state)
+{
+    struct fixture *fixture = *state;
+    write_file(fixture, "size = 1K\nsize = 1K\nSIZE = 2K\nlist = a\nlist = b\n");
+    fixture->config.warn = check_warning;
+    expect_function_call(check_warning);
+    assert_int_equal(load(fixture), GOBLIN_OK);
+    assert_int_equal(fixture->settings.size_bytes, 2048);
+}
+
+static void a_later_error__gets_the_option_and_its_line(void **state)
+{
+    struct fixture *fixture = *state;
+    char expected[128];
+    write_file(fixture, "list = a\n  a:80\npart-name = c,d\n");
+    assert_int_equal(load(fixture), GOBLIN_OK);
+    static const char *const cases[][2] = {
+        {"listen at a:80: in use", ":2: --list a:80: in use"},
+        {"d: not a store", ":3: --part-name c,d: d: not a store"},
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        gb_explain_set(&fixture->error, "%s", cases[i][0]);
+        gb_blame_option(table, &fixture->settings, &fixture->error);
+        gb_config_locate(&fixture->config, &fixture->error);
+        (void)snprintf(expected, sizeof(expected), "%s%s", fixture->file, cases[i][1]);
+        assert_string_equal(fixture->error.text, expected);
+    }
+    gb_explain_set(&fixture->error, "--list ab: from the command line");
+    gb_blame_option(table, &fixture->settings, &fixture->error);
+    gb_config_locate(&fixture->config, &fixture->error);
+    assert_string_equal(fixture->error.text, "--list ab: from the command line");
 }
 
 static void a_missing_file__is_a_fault(void **state)
@@ -196,6 +249,11 @@ int main(void)
                                         setup, teardown),
         cmocka_unit_test_setup_teardown(mistakes__are_told_with_file_and_line, setup, teardown),
         cmocka_unit_test_setup_teardown(a_missing_file__is_a_fault, setup, teardown),
+        cmocka_unit_test_setup_teardown(environment__may_have_blanks_and_quotes, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_repeated_option__takes_its_last_value_with_a_warning,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(a_later_error__gets_the_option_and_its_line, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(list__has_an_end, setup, teardown),
     };
     return cmocka_run_group_tests_name("config", tests, NULL, NULL);

@@ -10,6 +10,8 @@
 
 #include <cmocka.h>
 
+#include "lib/arguments.h"
+
 struct target {
     const char *text;
     uint64_t size;
@@ -146,9 +148,45 @@ static void flags_command__repeats_what_was_typed_as_far_as_it_fits(void **state
     assert_string_equal(text, "goblin-bench study ");
 }
 
+static void flags_parse__takes_a_time_as_a_number_or_a_duration(void **state)
+{
+    (void)state;
+    static const struct gb_option times[] = {
+        GB_OPTION_TIME(REAL, "real", target, real, GB_OPTION_MILLISECOND, 0.5, 2000, ""),
+        GB_OPTION_TIME(COUNT, "count", target, count, GB_OPTION_SECOND, 1, 3600, ""),
+        {0},
+    };
+    static const struct {
+        const char *line;
+        uint64_t count;
+        double real;
+        const char *error;
+    } cases[] = {
+        {"x --count 60 --real 1e1", 60, 10, ""},
+        {"x --count 1k --real 1.5s", 1000, 1500, ""},
+        {"x --count 1m30s --real 500us", 90, 0.5, ""},
+        {"x --count 1.5s", 0, 0, "--count 1.5s: give whole seconds, such as 30s or 5m"},
+        {"x --count 2h", 0, 0, "--count 2h: must be at most 1h 00m"},
+        {"x --real 3s", 0, 0, "--real 3s: give a duration from 500 us to 2 s"},
+        {"x --real 0.1", 0, 0, "--real 0.1: give a duration from 500 us to 2 s"},
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        struct gb_arguments arguments;
+        struct target target = {0};
+        struct goblin_error error = {{0}};
+        gb_arguments_split(&arguments, cases[i].line);
+        assert_int_equal(gb_flags_parse(times, &target, arguments.argc, arguments.argv, &error),
+                         cases[i].error[0] == '\0' ? 0 : -EINVAL);
+        assert_string_equal(error.text, cases[i].error);
+        assert_int_equal(target.count, cases[i].count);
+        assert_true(target.real == cases[i].real);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(flags_parse__takes_a_time_as_a_number_or_a_duration),
         cmocka_unit_test(flags_parse__fills_every_kind),
         cmocka_unit_test(flags_parse__names_flag_and_limit_when_a_number_is_outside),
         cmocka_unit_test(flags_parse__refuses_what_it_cannot_read),
