@@ -26,6 +26,7 @@ export JOBS FUZZ_SECONDS
 .PHONY: asan tsan tidy fuzz sim soak crash restarts netkills netfuzz differences
 .PHONY: cluster cluster-sim cluster-chaos netmany jitter pressure throttled clients format install clean
 .PHONY: cache-tests need-build need-demo need-format need-check need-test need-test-all need-clients
+.PHONY: deb test-deb need-deb need-test-deb
 
 help: ## print this menu
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -155,10 +156,16 @@ format: need-format ## put every C file into the house's shape
 install: build ## install under PREFIX (/usr/local), below DESTDIR if set
 	cmake --install build/release --prefix $(PREFIX)
 
-clean: ## remove what was built
-	rm -rf build/dev build/release build/asan build/tsan build/fuzz build/results
+deb: need-deb ## build Debian packages into build/deb
+	scripts/build-deb
 
-need-build need-demo need-format need-check need-test-all need-clients:
+test-deb: need-test-deb deb ## lintian, then install, run, upgrade and purge them in a clean Debian; root
+	tests/deb/run.sh build/deb
+
+clean: ## remove what was built
+	rm -rf build/deb build/dev build/release build/asan build/tsan build/fuzz build/results
+
+need-build need-demo need-format need-check need-test-all need-clients need-deb need-test-deb:
 	@scripts/bootstrap $(@:need-%=%)
 
 # In CI a skip fails, so the optional tools of the quick tests must be there too.
