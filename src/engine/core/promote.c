@@ -10,8 +10,7 @@
 #define SURVIVORS_MAX 4u   /* worthier items met before a candidate is refused */
 #define TIDY_VAIN_MAX 8u   /* blocks tidied without a gain before memory counts as full */
 #define STEPS_MAX     256u /* items met at all */
-#define SMALL_BYTES   4096u
-#define PAUSE_LEAST   3u /* reads of small objects between two that ask, if memory is full */
+#define PAUSE_LEAST   3u   /* reads of small objects between two that ask, if memory is full */
 #define PAUSE_MOST    255u
 #define SPAN_COUNT    2u /* accesses from which an object gets a span if half the arena is free */
 #define CLAIM_COUNT   4u /* from which it takes any free memory, or claims some */
@@ -31,11 +30,11 @@ static bool has_slack(struct goblin *store)
     return gb_arena_available(&store->arena) > gb_residency_reserve(store);
 }
 
-/* Deciding about a small object costs a good part of reading it once more. What is popular is read
- * again soon, and asks then. Lossy, as heat is. */
-static bool may_ask(struct goblin *store, uint64_t size, unsigned count)
+/* Deciding about as little as a floor costs a good part of reading it once more. What is popular is
+ * read again soon, and asks then. Lossy, as heat is. */
+static bool may_ask(struct goblin *store, uint32_t resident, unsigned count)
 {
-    if (size > SMALL_BYTES || has_slack(store)) {
+    if (resident > store->options.head_bytes || has_slack(store)) {
         return true;
     }
     if (count < FLOOR_COUNT && gb_residency_within_hot_share(store, 0)) {
@@ -178,7 +177,7 @@ static uint64_t place_in_block(struct goblin *store, struct candidate *candidate
         return lay_promotion(store, candidate, reserve);
     }
     bool admitted = candidate->count >= 1 && win_credit(store, candidate);
-    if (candidate->shape.size <= SMALL_BYTES) {
+    if (candidate->shape.resident <= store->options.head_bytes) {
         pause_small(&store->residency, admitted);
     }
     uint64_t place = admitted ? lay_promotion(store, candidate, reserve) : 0;
@@ -216,7 +215,7 @@ bool gb_residency_admit(struct goblin *store, const struct gb_item *item, unsign
                         : block_takes(store, &candidate.shape);
     bool for_block = part > had && (part == size || part - had >= part / 4);
     bool for_span = had < size && count >= SPAN_COUNT && fits_span(store, &candidate.shape);
-    if (!(for_block || for_span) || !may_ask(store, size, count) ||
+    if (!(for_block || for_span) || !may_ask(store, part, count) ||
         pthread_mutex_trylock(&store->residency.lock) != 0) {
         return false;
     }
