@@ -54,3 +54,12 @@ void gb_explain_wrap(struct goblin_error *error, const char *format, ...)
     va_end(arguments);
     gb_explain_set(error, "%s%s%s", context.text, error->text[0] == '\0' ? "" : ": ", error->text);
 }
+
+void gb_explain_scrub(struct goblin_error *error)
+{
+    for (size_t i = 0; error != NULL && error->text[i] != '\0'; i++) {
+        if ((unsigned char)error->text[i] < ' ' || error->text[i] == '\x7f') {
+            error->text[i] = error->text[i] == '\t' ? ' ' : '?';
+        }
+    }
+}

@@ -29,4 +29,7 @@ __attribute__((format(printf, 2, 3))) int gb_explain_option(struct goblin_error 
 __attribute__((format(printf, 2, 3))) void gb_explain_wrap(struct goblin_error *error,
                                                            const char *format, ...);
 
+/* Replaces control characters, for a message that quotes a file. */
+void gb_explain_scrub(struct goblin_error *error);
+
 #endif

@@ -1,7 +1,6 @@
 /* Text files, decoded and cut into lines: see textfile.h. */
 #include "base/textfile.h"
 
-#include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdbool.h>
@@ -156,10 +155,6 @@ char *gb_textfile_next(struct gb_textfile *file)
 int gb_textfile_blame(const struct gb_textfile *file, int code, struct goblin_error *error)
 {
     gb_explain_wrap(error, "%.200s:%u", file->path, file->line);
-    for (size_t i = 0; error != NULL && error->text[i] != '\0'; i++) {
-        if (iscntrl((unsigned char)error->text[i])) {
-            error->text[i] = error->text[i] == '\t' ? ' ' : '?';
-        }
-    }
+    gb_explain_scrub(error);
     return code;
 }

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/explain.h"
+#include "base/units.h"
 #include "cli/config_ini.h"
 #include "cli/config_value.h"
 
@@ -137,14 +138,38 @@ int gb_config_load(struct gb_config *config, const struct gb_option_group *group
     return result < 0 ? result : load_environment(&reading, error);
 }
 
+/* What follows "--NAME TEXT" at the start of the message, or NULL. */
+static const char *behind(const char *message, const char *name, const char *text)
+{
+    struct goblin_error start;
+    gb_explain_set(&start, "--%s %s", name, text);
+    size_t len = strlen(start.text);
+    bool matches = strncmp(message, start.text, len) == 0 && strchr(": ", message[len]) != NULL;
+    return matches ? message + len : NULL;
+}
+
+/* The server prints sizes in their shortest form; this puts back the one that was written. */
+static bool claim(const struct gb_config_entry *entry, struct goblin_error *error)
+{
+    const char *name = entry->row->name;
+    const char *rest = behind(error->text, name, entry->text);
+    char size[GB_UNITS_TEXT];
+    uint64_t bytes = 0;
+    if (rest == NULL && entry->row->kind == GB_OPTION_SIZE &&
+        gb_units_parse_size(entry->text, &bytes) == 0) {
+        rest = behind(error->text, name, gb_units_format_size_exact(size, sizeof(size), bytes));
+    }
+    if (rest != NULL) {
+        gb_explain_set(error, "--%s %s%s", name, entry->text, rest);
+    }
+    return rest != NULL;
+}
+
 void gb_config_locate(const struct gb_config *config, struct goblin_error *error)
 {
     for (size_t i = config->entry_count; i-- > 0;) {
         const struct gb_config_entry *entry = &config->entries[i];
-        struct goblin_error start;
-        gb_explain_set(&start, "--%s %s", entry->row->name, entry->text);
-        size_t len = strlen(start.text);
-        if (strncmp(error->text, start.text, len) != 0 || strchr(": ", error->text[len]) == NULL) {
+        if (!claim(entry, error)) {
             continue;
         }
         char variable[NAME_BYTES];

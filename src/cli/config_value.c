@@ -336,7 +336,9 @@ bool gb_config_value_continues(const struct gb_config_items *items, const struct
 bool gb_config_value_is_missing(const struct gb_config_items *items, const struct gb_option *row)
 {
     bool is_empty = items->count == 0 || (items->count == 1 && items->texts[0][0] == '\0');
-    return is_empty && (row->kind != GB_OPTION_TEXT || shape_of(row)->is_path);
+    bool server_accepts =
+        strcmp(row->name, "origin-ca") == 0 || strcmp(row->name, "heads-dir") == 0;
+    return is_empty && (row->kind != GB_OPTION_TEXT || (shape_of(row)->is_path && !server_accepts));
 }
 
 char *gb_config_value_join(const struct gb_config_items *items, const struct gb_option *row)

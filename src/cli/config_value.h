@@ -27,7 +27,7 @@ int gb_config_value_from_variable(struct gb_config_items *items, const struct gb
 /* Whether an option that has these items may have more on the next line. */
 bool gb_config_value_continues(const struct gb_config_items *items, const struct gb_option *row);
 
-/* Whether there is no item though one is needed. Only a text that is not a path may be empty. */
+/* Whether there is no item though one is needed. A text may be empty, but most paths may not. */
 bool gb_config_value_is_missing(const struct gb_config_items *items, const struct gb_option *row);
 
 /* The items of an option that is not a list, as its one text. Owns: the caller. NULL: no memory. */

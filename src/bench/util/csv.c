@@ -38,6 +38,7 @@ int gb_csv_fail(const struct gb_csv *csv, struct goblin_error *error, const char
     gb_explain_vset(error, format, arguments);
     va_end(arguments);
     gb_explain_wrap(error, "%s:%llu", csv->name, (unsigned long long)csv->line);
+    gb_explain_scrub(error);
     return -EINVAL;
 }
 

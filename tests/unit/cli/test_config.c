@@ -201,10 +201,11 @@ static void a_later_error__gets_the_option_and_its_line(void **state)
 {
     struct fixture *fixture = *state;
     char expected[128];
-    write_file(fixture, "list = a\n  a:80\npart-name = c,d\n");
+    write_file(fixture, "list = a\n  a:80\npart-name = c,d\nsize = 1024 KiB\n");
     assert_int_equal(load(fixture), GOBLIN_OK);
     static const char *const cases[][2] = {
         {"listen at a:80: in use", ":2: --list a:80: in use"},
+        {"--size 1M: too small", ":4: --size 1024 KiB: too small"},
         {"d: not a store", ":3: --part-name c,d: d: not a store"},
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {

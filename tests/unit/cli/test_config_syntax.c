@@ -100,6 +100,7 @@ static void values__keep_their_own_punctuation(void **state)
         {"memcache = /run/my sockets/a,b", "memcache=/run/my sockets/a,b|"},
         {"certificate = my a.pem:my a.key", "certificate=my a.pem:my a.key|"},
         {"http-origins = ; none", "http-origins=|"},
+        {"origin-ca =\nheads-dir =", "origin-ca=|heads-dir=|"},
         {"memory = 1,5G", "memory=1,5G|"},
     };
     CHECK_ALL(samples);
