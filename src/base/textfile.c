@@ -76,7 +76,7 @@ static uint32_t utf16_unit(const struct gb_textfile *file, size_t at)
 /* What is not valid becomes a NUL, which is then reported with its line. */
 static int decode_utf16(struct gb_textfile *file)
 {
-    char *text = calloc(1, 2 * file->len);
+    char *text = calloc(1, 2 * file->len + 1);
     if (text == NULL) {
         return -ENOMEM;
     }

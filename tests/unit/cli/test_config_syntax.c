@@ -77,8 +77,7 @@ static void layout_and_spelling__do_not_matter(void **state)
         "access-log = a.log\t;all\n; more\nhttp-read-only = yes ; always\n",
         "access-log = \"a.log\" #all\n\"http-read-only\" = 'yes'\n",
         "access-log = \u201ca.log\u201d\nhttp-read-only = \u2018yes\u2019\n",
-        "access-log = \x93"
-        "a.log\x94\xa0\nhttp-read-only\xa0= yes\n",
+        "access-log = \223a.log\x94\xa0\nhttp-read-only\xa0= yes\n",
         "access-log\u00a0=\u00a0a.log\u200b\n\u00a0\u00a0http-read-only = yes\u00a0\n",
     };
     for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++) {
