@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/explain.h"
+#include "base/units.h"
 #include "engine/core/store.h"
 #include "engine/disk/config.h"
 #include "engine/disk/drive.h"
@@ -102,10 +103,13 @@ static int build_lanes(struct goblin *store, struct goblin_error *error)
     uint64_t blocks = 2 * (uint64_t)store->lane_count * store->options.write_block_bytes;
     uint64_t spent = blocks + atomic_load(&store->budget.other);
     if (spent > store->budget.total / 2) {
+        char total[GB_UNITS_TEXT];
+        char taken[GB_UNITS_TEXT];
         gb_explain_set(error,
-                       "memory of %llu bytes is too small: write buffers and tables take %llu; "
-                       "allow at least twice that, or use fewer lanes",
-                       (unsigned long long)store->budget.total, (unsigned long long)spent);
+                       "memory %s is too small: write buffers and tables take %s; allow at least "
+                       "twice that, or use fewer lanes or a smaller store",
+                       gb_units_format_size_exact(total, sizeof(total), store->budget.total),
+                       gb_units_format_size(taken, sizeof(taken), spent));
         return GOBLIN_EOPTION;
     }
     gb_store_rebudget(store);

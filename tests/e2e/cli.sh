@@ -90,6 +90,8 @@ expect 3 'no store here; create one first with goblin init' goblin ls absent
 [ ! -e absent ] || fail 'put made a directory'
 expect 0 '' goblin init store --size 1G --segment 4M --lanes 2 --memory 32M
 expect 3 'a store already exists' goblin init store --size 1G
+expect 2 '--memory 8M is too small' goblin init refused --size 60T --memory 8M
+expect 0 '' goblin init refused --size 64M
 mkdir empty
 expect 0 '' goblin init empty --size 64M
 expect 0 '' goblin ls empty
