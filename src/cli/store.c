@@ -63,9 +63,7 @@ static enum gb_exit run_init(const struct gb_verb_call *call)
         return gb_say(GB_EXIT_FAULT, "%s: a store already exists here; goblin clear empties it",
                       name);
     }
-    /* An earlier init that was refused for its options has left an unused store, which is made
-     * again. One that has been used is not, and refuses the options a second time. */
-    if (result != -ENOENT && result != GOBLIN_EOPTION) {
+    if (result != -ENOENT) {
         return gb_session_say_open(result, &error);
     }
     const struct goblin_options options = {

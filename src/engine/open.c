@@ -298,6 +298,9 @@ static int build(struct goblin *store, const struct goblin_options *options,
     if (rc == 0) {
         rc = build_lanes(store, error);
     }
+    if (rc == GOBLIN_EOPTION) {
+        gb_drives_unmake(store->drives, store->drive_count);
+    }
     if (rc == 0 && !options->read_only) {
         rc = build_queues(store, error);
     }

@@ -277,6 +277,15 @@ static int remove_name(struct gb_drive *drive, const char *name)
     return rc == -ENOENT ? 0 : rc;
 }
 
+void gb_drives_unmake(struct gb_drive *drives, unsigned count)
+{
+    for (unsigned i = 0; i < count; i++) {
+        if (drives[i].made) {
+            (void)remove_name(&drives[i], NAME);
+        }
+    }
+}
+
 int gb_drive_empty(struct gb_drive *drive)
 {
     const struct gb_identity *identity = &drive->identity;

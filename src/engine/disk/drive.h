@@ -27,6 +27,9 @@ int gb_drives_open(struct gb_drive **drives, unsigned *count, struct gb_io *io,
                    struct goblin_error *error);
 void gb_drives_close(struct gb_drive *drives, unsigned count);
 
+/* Removes the superblocks of a store that gb_drives_open has just made, and that is still empty. */
+void gb_drives_unmake(struct gb_drive *drives, unsigned count);
+
 /* Something that lay on a drive has been lost since the store was last opened: with it, or with a
  * segment of it. */
 bool gb_drives_bereft(const struct gb_drive *drives, unsigned count);

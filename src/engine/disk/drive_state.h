@@ -65,6 +65,7 @@ struct gb_drive {
     _Atomic uint32_t names_safe; /* of these, whose names are still there after a power cut */
     struct gb_trials trials;
     struct gb_drive_cache cache;
+    bool made;    /* by this opening */
     bool refused; /* it did not take the identity of `identity.epoch` while being opened */
     bool missing; /* it is not there: its identity is deduced, its segments are lost */
     bool bereft;  /* what it held before this opening is lost, and was not lost before */

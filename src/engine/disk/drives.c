@@ -66,6 +66,7 @@ static int make_identities(struct party *party)
     }
     for (unsigned i = 0; i < party->count; i++) {
         struct gb_drive *drive = &party->drives[i];
+        drive->made = true;
         drive->identity = identity;
         drive->identity.drive = i;
         drive->identity.first_slot = i * identity.slot_count;
