@@ -3,10 +3,11 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/sanitized.h"
 #include "lib/simstore.h"
 
 #define OBJECTS   6u
-#define SEEDS     2u /* of how writes are torn */
+#define SEEDS     (GB_SANITIZED ? 1u : 2u) /* of how writes are torn */
 #define SIZE      3000u
 #define STRAY_MAX 400u
 

@@ -4,11 +4,13 @@
 #include <string.h>
 
 #include "engine/resize/resize.h"
+#include "lib/sanitized.h"
 #include "lib/seed.h"
 #include "lib/simstore.h"
 
 #define OBJECTS 120u
-#define CUTS    14u /* spread over the resize, and as many at its very end */
+/* Spread over the resize, and as many at its very end. */
+#define CUTS    (GB_SANITIZED ? 7u : 14u)
 
 struct change {
     const char *from[3];

@@ -3,12 +3,13 @@
 #include <errno.h>
 
 #include "engine/keeper.h"
+#include "lib/sanitized.h"
 #include "lib/simstore.h"
 
 #define SMALL      2u
 #define FILLER     (12 * GB_KIB)
 #define FIRST_FILL 1000000u /* number of the first key that fills a store */
-#define CYCLES     300u
+#define CYCLES     (GB_SANITIZED ? 100u : 300u)
 
 static void configure(struct gb_simstore *sim, enum goblin_mode mode)
 {

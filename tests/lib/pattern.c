@@ -1,54 +1,42 @@
 /* Self-describing values. */
 #include "lib/pattern.h"
 
+#include <endian.h>
 #include <string.h>
 
 #include "base/bits.h"
 
-/* Tests fill gigabytes. Storing whole words is several times faster than copying them, except under
- * the thread sanitizer. */
-#ifdef __SANITIZE_THREAD__
-#define WHOLE_WORDS false
-#else
-#define WHOLE_WORDS true
-#endif
+#define PIECE_BYTES 4096u
 
-static uint64_t word(uint64_t seed, uint64_t number)
+/* Tests fill gigabytes. Words go into a buffer of our own without the sanitizers' checks, which
+ * then see the caller's bytes in one memcpy or memcmp. Returns the byte at `offset`. */
+__attribute__((no_sanitize("address", "thread", "undefined"))) static const unsigned char *
+make_piece(uint64_t words[PIECE_BYTES / 8 + 1], size_t len, uint64_t seed, uint64_t offset)
 {
-    return seed ^ (number * UINT64_C(0x9e3779b97f4a7c15));
+    for (size_t i = 0; i * 8 < offset % 8 + len; i++) {
+        words[i] = htole64(seed ^ ((offset / 8 + i) * UINT64_C(0x9e3779b97f4a7c15)));
+    }
+    return (const unsigned char *)words + offset % 8;
 }
 
 void gb_pattern_fill(void *to, size_t len, uint64_t seed, uint64_t offset)
 {
-    unsigned char *out = to;
-    while (len > 0) {
-        size_t skip = offset % 8;
-        for (; WHOLE_WORDS && skip == 0 && len > 8; out += 8, offset += 8, len -= 8) {
-            gb_store_le64(out, word(seed, offset / 8));
-        }
-        unsigned char bytes[8];
-        gb_store_le64(bytes, word(seed, offset / 8));
-        size_t n = gb_min(len, 8 - skip);
-        memcpy(out, bytes + skip, n);
-        out += n;
-        offset += n;
-        len -= n;
+    uint64_t words[PIECE_BYTES / 8 + 1];
+    for (size_t at = 0; at < len; at += PIECE_BYTES) {
+        size_t n = gb_min(len - at, PIECE_BYTES);
+        memcpy((unsigned char *)to + at, make_piece(words, n, seed, offset + at), n);
     }
 }
 
 bool gb_pattern_holds(const void *bytes, size_t len, uint64_t seed, uint64_t offset)
 {
-    const unsigned char *in = bytes;
-    unsigned char expected[4096];
-    while (len > 0) {
-        size_t n = gb_min(len, sizeof(expected));
-        gb_pattern_fill(expected, n, seed, offset);
-        if (memcmp(in, expected, n) != 0) {
+    uint64_t words[PIECE_BYTES / 8 + 1];
+    for (size_t at = 0; at < len; at += PIECE_BYTES) {
+        size_t n = gb_min(len - at, PIECE_BYTES);
+        const unsigned char *expected = make_piece(words, n, seed, offset + at);
+        if (memcmp((const unsigned char *)bytes + at, expected, n) != 0) {
             return false;
         }
-        in += n;
-        offset += n;
-        len -= n;
     }
     return true;
 }
