@@ -4,6 +4,7 @@
 #   unit, integration, fuzz, crash, e2e, checks, fault   the kind of test
 #   quick, full   the tier: quick (`make test`) unless tiers.txt says otherwise
 #   threads       has threads, concurrent or model in its name; the thread sanitizer runs it again
+#   once-in-ci    CI does not repeat it under the address sanitizer
 #   seeded        reads GOBLIN_SEED; `make soak` runs it with a fresh one
 # The targets `quick` and `threaded` build only what the tests with those labels need.
 pkg_check_modules(CMOCKA REQUIRED IMPORTED_TARGET cmocka)
@@ -19,8 +20,8 @@ add_dependencies(quick ${products} goblin-crash faultload)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS tiers.txt)
 file(STRINGS tiers.txt tier_lines REGEX "^[^#]")
 foreach(line ${tier_lines})
-    if(NOT line MATCHES "^(full|manual|no-sanitizer) +([^ ]+) +[^ ]")
-        message(FATAL_ERROR "tiers.txt: expected full, manual or no-sanitizer, a name, a reason: ${line}")
+    if(NOT line MATCHES "^(full|manual|no-sanitizer|once-in-ci) +([^ ]+) +[^ ]")
+        message(FATAL_ERROR "tiers.txt: expected a mark, a name and a reason: ${line}")
     endif()
     list(APPEND listed_${CMAKE_MATCH_1} ${CMAKE_MATCH_2})
 endforeach()
@@ -79,6 +80,10 @@ function(goblin_add_test test label timeout_s source)
         if(TARGET ${test})
             add_dependencies(threaded ${test})
         endif()
+    endif()
+    goblin_listed(once once-in-ci ${test})
+    if(once)
+        list(APPEND labels once-in-ci)
     endif()
     file(STRINGS ${source} seeds REGEX "gb_seed_get|GOBLIN_SEED")
     if(seeds OR label STREQUAL "fault" OR test MATCHES "fault_loops")
