@@ -3,7 +3,8 @@
 # a test. Labels:
 #   unit, integration, fuzz, crash, e2e, checks, fault   the kind of test
 #   quick, full   the tier: quick (`make test`) unless tiers.txt says otherwise
-#   threads       has threads, concurrent or model in its name; the thread sanitizer runs it again
+#   threads       has threads or concurrent in its name, or is integration_model;
+#                 the thread sanitizer runs it again
 #   once-in-ci    CI does not repeat it under the address sanitizer
 #   seeded        reads GOBLIN_SEED; `make soak` runs it with a fresh one
 # The targets `quick` and `threaded` build only what the tests with those labels need.
@@ -75,7 +76,7 @@ function(goblin_add_test test label timeout_s source)
             add_dependencies(quick ${test})
         endif()
     endif()
-    if(test MATCHES "threads|concurrent|model")
+    if(test MATCHES "threads|concurrent|^integration_model$")
         list(APPEND labels threads)
         if(TARGET ${test})
             add_dependencies(threaded ${test})
