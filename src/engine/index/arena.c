@@ -9,7 +9,8 @@
 #include "base/assert.h"
 #include "engine/index/span.h"
 
-#define FIRST_PLACE 64u /* places are never 0: block 0 starts here */
+#define DONTNEED_LOCKED 24  /* MADV_DONTNEED_LOCKED, which older headers lack */
+#define FIRST_PLACE     64u /* places are never 0: block 0 starts here */
 
 /* Reserves addresses for the blocks, and for `span_slots` more that are not accessible yet. */
 static int map(struct gb_arena *arena, uint32_t span_slots)
@@ -149,12 +150,17 @@ static void give_free_locked(struct gb_arena *arena, uint32_t number)
     push_locked(arena, block->loose ? &arena->loose : &arena->whole, number);
 }
 
+bool gb_arena_discard(void *at, uint64_t bytes)
+{
+    return madvise(at, bytes, MADV_DONTNEED) == 0 || madvise(at, bytes, DONTNEED_LOCKED) == 0;
+}
+
 static void give_back_locked(struct gb_arena *arena, uint32_t number)
 {
     struct gb_block *block = &arena->blocks[number];
     block->bare = block->loose = true;
-    (void)madvise(arena->base + ((uint64_t)number << arena->block_shift), arena->block_bytes,
-                  MADV_DONTNEED);
+    (void)gb_arena_discard(arena->base + ((uint64_t)number << arena->block_shift),
+                           arena->block_bytes);
 }
 
 void gb_arena_trim(struct gb_arena *arena, uint32_t spare)
@@ -167,9 +173,8 @@ void gb_arena_trim(struct gb_arena *arena, uint32_t spare)
     uint32_t excess = free > keep ? free - keep : 0;
     uint32_t touched_most = arena->never_used + (keep > free ? keep - free : 0);
     if (arena->prefaulted > touched_most) {
-        (void)madvise(arena->base + ((uint64_t)touched_most << arena->block_shift),
-                      (uint64_t)(arena->prefaulted - touched_most) << arena->block_shift,
-                      MADV_DONTNEED);
+        (void)gb_arena_discard(arena->base + ((uint64_t)touched_most << arena->block_shift),
+                               (uint64_t)(arena->prefaulted - touched_most) << arena->block_shift);
         arena->prefaulted = touched_most;
     }
     for (uint32_t number = arena->loose.head; number != GB_NO_BLOCK && excess > 0;

@@ -206,6 +206,9 @@ uint32_t gb_arena_available(struct gb_arena *arena);
  * they are allowed, so that laying the first items in them does not wait for it. The keeper's. */
 void gb_arena_prefault(struct gb_arena *arena, uint32_t blocks);
 
+/* Returns pages to the system. False: they are locked (mlockall) and the kernel predates 5.18. */
+bool gb_arena_discard(void *at, uint64_t bytes);
+
 /* Gives memory of free blocks beyond `allowed` and `spare` more back to the system. Of a huge page
  * only small ones are left then, so it does that to the same few blocks rather than to others. */
 void gb_arena_trim(struct gb_arena *arena, uint32_t spare);

@@ -84,7 +84,9 @@ uint64_t gb_arena_span_open(struct gb_arena *arena, uint32_t bytes, uint32_t res
     if (atomic_load(&arena->used) + length + reserve <= atomic_load(&arena->allowed)) {
         number = find_slots_locked(arena, length);
     }
-    bool opened = number != GB_NO_BLOCK && reach_locked(arena, number + length);
+    /* Pages that could not be given back would add to the blocks' memory for good. */
+    bool opened = number != GB_NO_BLOCK && reach_locked(arena, number + length) &&
+                  gb_arena_discard(address_of(arena, number), in_pages(1));
     if (opened) {
         struct gb_block *span = &arena->blocks[number];
         span->state = GB_BLOCK_SEALED;
@@ -126,7 +128,7 @@ uint32_t gb_arena_span_release(struct gb_arena *arena, uint64_t before)
         uint64_t bytes = in_pages(span->fill);
         span->state = GB_BLOCK_OPEN;
         (void)pthread_mutex_unlock(&arena->lock);
-        (void)madvise(address_of(arena, i), bytes, MADV_DONTNEED);
+        (void)gb_arena_discard(address_of(arena, i), bytes);
         (void)pthread_mutex_lock(&arena->lock);
         span->state = GB_BLOCK_FREE;
         account_locked(arena, arena->span_bytes - bytes);
