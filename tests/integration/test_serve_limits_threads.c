@@ -363,9 +363,9 @@ static void silent_connections__leave_the_others_room_to_speak(void **state)
     gb_await(gb_serve_gauges(serve).connections == 0);
 }
 
-static void values__wait_for_the_budget_and_are_all_stored(void **state)
+/* Every client sends `first` bytes of its value before any sends the rest. */
+static void store_values_in_turn(struct gb_serve *serve, size_t first)
 {
-    struct gb_serve *serve = *state;
     enum { CLIENTS = 60, SIZE = 60000 };
     static int fds[CLIENTS];
     serve->options.limits.network_bytes = GB_MIB;
@@ -378,14 +378,14 @@ static void values__wait_for_the_budget_and_are_all_stored(void **state)
         (void)snprintf(line, sizeof(line), "set k%u %d\n", i, SIZE);
         gb_pattern_fill(value, SIZE, i, 0);
         gb_client_say(fds[i], line);
-        gb_client_send(fds[i], value, 1000);
+        gb_client_send(fds[i], value, first);
     }
     gb_await(gb_serve_counter(serve, GB_METRICS_waits_bytes) +
                  gb_serve_counter(serve, GB_METRICS_accept_stops) >
              0);
     for (unsigned i = 0; i < CLIENTS; i++) {
         gb_pattern_fill(value, SIZE, i, 0);
-        gb_client_send(fds[i], value + 1000, SIZE - 1000);
+        gb_client_send(fds[i], value + first, SIZE - first);
     }
     for (unsigned i = 0; i < CLIENTS; i++) {
         char key[16];
@@ -398,6 +398,16 @@ static void values__wait_for_the_budget_and_are_all_stored(void **state)
         (void)close(fds[i]);
     }
     free(value);
+}
+
+static void values__wait_for_the_budget_and_are_all_stored(void **state)
+{
+    store_values_in_turn(*state, 1000);
+}
+
+static void values__whose_beginnings_fill_the_budget_are_all_stored(void **state)
+{
+    store_values_in_turn(*state, 17000);
 }
 
 /* ---- the end ------------------------------------------------------------------------------- */
@@ -522,6 +532,7 @@ int main(void)
         ON_SERVER(half_finished_connections__cost_little_and_leave_nothing),
         ON_SERVER(silent_connections__leave_the_others_room_to_speak),
         ON_SERVER(values__wait_for_the_budget_and_are_all_stored),
+        ON_SERVER(values__whose_beginnings_fill_the_budget_are_all_stored),
         ON_SERVER(drain__finishes_what_has_begun),
         ON_SERVER(stop__cuts_what_does_not_end),
         ON_SERVER(addresses__of_every_kind_are_served),

@@ -93,6 +93,10 @@ static unsigned char *take_scratch(struct gb_conn *conn)
 
 void gb_conn_free_input(struct gb_conn *conn)
 {
+    if (conn->overdrawn) {
+        conn->overdrawn = false;
+        atomic_store(&conn->loop->limits->overdrawn, false);
+    }
     if (conn->in != NULL && !is_scratch(conn)) {
         free(conn->in);
         gb_loop_give_bytes(conn->loop, conn->in_charge);
@@ -152,6 +156,24 @@ static void watch_gathering(struct gb_conn *conn)
     gb_loop_arm(loop, &conn->gather_deadline, loop->now_ms + loop->limits->set.hold_ms);
 }
 
+/* The beginnings of values that cannot be streamed may fill the share for copies, and then all
+ * would wait for each other. So one at a time takes its buffer from the rest of the budget. */
+static bool overdraw(struct gb_conn *conn, size_t need)
+{
+    struct gb_limits *limits = conn->loop->limits;
+    if (!conn->overdrawn && atomic_exchange(&limits->overdrawn, true)) {
+        return false;
+    }
+    conn->overdrawn = false;
+    if (!gb_limits_take(limits, need)) {
+        atomic_store(&limits->overdrawn, false);
+        return false;
+    }
+    move_to(conn, need);
+    conn->overdrawn = true;
+    return true;
+}
+
 /* Room for what the command needs, in one piece; else the connection stands in line. */
 static void make_room(struct gb_conn *conn)
 {
@@ -174,6 +196,9 @@ static void make_room(struct gb_conn *conn)
             watch_gathering(conn);
         }
         move_to(conn, need);
+        return;
+    }
+    if (large && conn->cramped && overdraw(conn, need)) {
         return;
     }
     if (is_scratch(conn)) {

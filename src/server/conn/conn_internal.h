@@ -134,8 +134,9 @@ struct gb_conn {
     bool waiting; /* in the line for bytes */
     bool full;    /* on_drained is due */
     bool handle_closed;
-    bool cramped; /* the present command gets no large buffer: see gb_conn_is_cramped */
-    bool partial; /* a command has begun to arrive */
+    bool overdrawn; /* `in` is the one buffer of gb_limits.overdrawn */
+    bool cramped;   /* the present command gets no large buffer: see gb_conn_is_cramped */
+    bool partial;   /* a command has begun to arrive */
 
     /* Input: `len` bytes from `start` in `in`, which is the loop's scratch during a turn. */
     unsigned char *in;

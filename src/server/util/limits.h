@@ -74,6 +74,7 @@ struct gb_limits {
     unsigned listeners; /* these two are constant once the loops run */
     unsigned reserve;   /* connections that each listener can always have */
     _Atomic unsigned refusals;
+    _Atomic bool overdrawn;   /* one connection has a buffer beyond the share for copies */
     _Atomic unsigned crowd;   /* the most connections since memory was last given to the system */
     _Atomic unsigned waiters; /* in the loops' lines, so that giving back wakes only if it helps */
     _Atomic unsigned stopped; /* listening sockets whose last client found no room */
