@@ -85,8 +85,9 @@ static struct gb_loop *choose(struct gb_loop *loop)
 static void place(struct gb_acceptor *acceptor, int fd)
 {
     struct gb_loop *loop = acceptor->loop;
-    bool affordable =
-        gb_limits_fits(loop->limits, 2 * (uint64_t)DEALT_BYTES, gb_limits_budget(loop->limits));
+    /* An eighth is left for the sockets that come while a busy loop has yet to take these. */
+    uint64_t budget = gb_limits_budget(loop->limits);
+    bool affordable = gb_limits_fits(loop->limits, 2 * (uint64_t)DEALT_BYTES + budget / 8, budget);
     struct gb_loop *to = affordable ? choose(loop) : loop;
     struct dealt *dealt = to != loop ? malloc(sizeof(*dealt)) : NULL;
     if (dealt == NULL) {
