@@ -174,8 +174,8 @@ static bool overdraw(struct gb_conn *conn, size_t need)
     return true;
 }
 
-/* Room for what the command needs, in one piece; else the connection stands in line. */
-static void make_room(struct gb_conn *conn)
+/* Room for what the command needs, in one piece. False: the connection must wait for it. */
+static bool find_room(struct gb_conn *conn)
 {
     struct gb_limits *limits = conn->loop->limits;
     size_t need = (size_t)gb_align_up(gb_max(conn->want, conn->len), LEAST_BUFFER_BYTES);
@@ -184,7 +184,7 @@ static void make_room(struct gb_conn *conn)
             memmove(conn->in, conn->in + conn->start, conn->len);
             conn->start = 0;
         }
-        return;
+        return true;
     }
     if (conn->want <= conn->len + 1) {
         need = (size_t)gb_max(need, gb_min(2 * conn->len, 2048)); /* it grows by the line */
@@ -196,10 +196,10 @@ static void make_room(struct gb_conn *conn)
             watch_gathering(conn);
         }
         move_to(conn, need);
-        return;
+        return true;
     }
     if (large && conn->cramped && overdraw(conn, need)) {
-        return;
+        return true;
     }
     if (is_scratch(conn)) {
         size_t least = (size_t)gb_align_up(gb_max(conn->len, 1), LEAST_BUFFER_BYTES);
@@ -208,7 +208,20 @@ static void make_room(struct gb_conn *conn)
     }
     if (large && !conn->cramped) {
         cramp(conn);
-    } else if (!conn->closed && !conn->waiting) {
+        return true;
+    }
+    return conn->closed;
+}
+
+/* A connection can have a turn while it is in line. If that finds room it must leave the line: it
+ * reads nothing there, and those before it may be waiting for the bytes that it now holds. */
+static void make_room(struct gb_conn *conn)
+{
+    bool found = find_room(conn);
+    if (found && conn->waiting) {
+        gb_loop_leave(&conn->loop->bytes_line, &conn->waiter);
+        conn->waiting = false;
+    } else if (!found && !conn->waiting) {
         wait_for_bytes(conn);
     }
 }

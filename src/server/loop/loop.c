@@ -99,6 +99,11 @@ void gb_loop_leave(struct gb_line *line, struct gb_waiter *waiter)
 /* Until somebody stands in line again, for whom there was not enough. */
 static void wake_line(struct gb_line *line)
 {
+    /* The one who tries is out of the line. Bytes that are given meanwhile must still wake it. */
+    bool counted = line->total != NULL && line->ends.next != &line->ends;
+    if (counted) {
+        atomic_fetch_add(line->total, 1);
+    }
     while (line->woken == NULL && line->ends.next != &line->ends) {
         struct gb_waiter *waiter = line->ends.next;
         unlink_waiter(line, waiter);
@@ -108,6 +113,9 @@ static void wake_line(struct gb_line *line)
             break;
         }
         line->woken = NULL;
+    }
+    if (counted) {
+        atomic_fetch_sub(line->total, 1);
     }
 }
 
