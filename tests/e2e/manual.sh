@@ -62,6 +62,8 @@ if [ -n "${GOBLIN_BENCH:-}" ]; then
             sed -n 's/^\.It Fl -\([a-z-]*\).*/\1/p' | sort -u >"$work/explained"
         diff "$work/shown" "$work/explained" ||
             complain "goblin-bench.1 (>) and goblin-bench $command --help (<) differ"
+        diff <("$GOBLIN_BENCH" "$command" --help) <("$GOBLIN_BENCH" help "$command") ||
+            complain "goblin-bench help $command differs from $command --help"
     done
 fi
 
