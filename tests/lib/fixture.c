@@ -11,6 +11,7 @@
 
 #include "engine/io/io.h"
 #include "lib/pattern.h"
+#include "lib/sanitized.h"
 
 #define START_MS INT64_C(1700000000000)
 
@@ -33,6 +34,10 @@ void gb_fixture_begin(void)
         return;
     }
     io->ops->destroy(io);
+    /* CI's time is short, and the build without sanitizers runs both paths. */
+    if (GB_SANITIZED && getenv("CI") != NULL) {
+        cmocka_set_skip_filter("* (sync)");
+    }
 }
 
 static int64_t read_clock(void *arg)
