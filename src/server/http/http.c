@@ -49,6 +49,7 @@ static void let_go(struct gb_http *http)
     if (--http->refs > 0) {
         return;
     }
+    gb_http_hot_clear(&http->hot);
     gb_tokens_free(http->tokens);
     gb_certs_unref(http->certs);
     free(http);
@@ -502,7 +503,7 @@ static int start(struct gb_loop *loop, const void *options, void **state,
     if (http == NULL) {
         return -ENOMEM;
     }
-    http->loop = loop;
+    http->loop = http->hot.loop = loop;
     http->options = options != NULL ? options : &defaults;
     http->refs = 1;
     int rc = gb_tokens_load(&http->tokens, http->options->tokens_file, error);

@@ -14,6 +14,7 @@
 
 struct gb_http;
 struct gb_http_conn;
+struct gb_http_hot_slot;
 
 /* A stretch of bytes that have come and have not gone. */
 struct gb_http_chunk {
@@ -57,6 +58,8 @@ struct gb_http_body {
     uint64_t seen_gone;  /* when `hold` was armed */
     uint64_t seen_acked; /* when the client was last asked whether it keeps up */
     size_t charge;       /* of the block that libmicrohttpd takes */
+
+    struct gb_http_hot_slot *hot; /* whose copy is being sent; NULL: none */
     int fault;
     unsigned tries;
     bool parking;   /* `active` was cancelled: it is to be read again later */

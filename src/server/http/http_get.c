@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/bits.h"
 #include "proto/http_meta.h"
@@ -136,6 +137,33 @@ size_t gb_http_take_block(struct gb_http_conn *conn, uint64_t length)
     return body->charge;
 }
 
+/* A response from the copy of a hot object, of which the chunk is the whole; else NULL. With TLS
+ * the bytes are copied anyway, and progress through a unix socket could not be watched. */
+static struct MHD_Response *of_hot_copy(struct gb_http_conn *conn,
+                                        const struct gb_http_chunk *chunk)
+{
+    struct gb_http_body *body = &conn->request.body;
+    if (conn->tls || conn->listener->is_unix || body->from_disk || chunk->len != body->size) {
+        return NULL;
+    }
+    const struct gb_http_hot_value value = {
+        .key = {conn->request.key, conn->request.key_len},
+        .version = body->version,
+        .data = chunk->data,
+        .size = chunk->len,
+    };
+    int fd = gb_http_hot_open(&conn->http->hot, &value, &body->hot);
+    if (fd < 0) {
+        return NULL;
+    }
+    struct MHD_Response *response = MHD_create_response_from_fd64(chunk->len, fd);
+    if (response == NULL) {
+        (void)close(fd);
+        gb_http_hot_leave(&conn->http->hot, &body->hot);
+    }
+    return response;
+}
+
 /* A response of the one chunk that is all there is to send, without another copy of it. */
 static struct MHD_Response *of_chunk(struct gb_http_conn *conn)
 {
@@ -143,6 +171,10 @@ static struct MHD_Response *of_chunk(struct gb_http_conn *conn)
     struct gb_http_chunk *chunk = &body->chunks[body->first];
     body->fixed = true; /* until the request is over, see gb_http_clean */
     conn->request.bytes_out = chunk->len;
+    struct MHD_Response *hot = of_hot_copy(conn, chunk);
+    if (hot != NULL) {
+        return hot;
+    }
     return MHD_create_response_from_buffer(chunk->len, (void *)(uintptr_t)chunk->data,
                                            MHD_RESPMEM_PERSISTENT);
 }

@@ -9,6 +9,7 @@
  *     http_look.c      an object's metadata and validators, before anything is decided by them
  *     http_get.c       GET and HEAD of an object
  *     http_body.c      an object's bytes, or parts of it, as the client takes them
+ *     http_hot.c       copies of hot objects, for sendfile
  *     http_origin*.c, http_proxy.c   requests that an origin answers: see http_origin.h
  *     http_put.c       PUT and DELETE
  *     http_upload.c    the body of a PUT, gathered or streamed
@@ -43,6 +44,7 @@
 #include "server/http/http_access.h"
 #include "server/http/http_body.h"
 #include "server/http/http_cluster.h"
+#include "server/http/http_hot.h"
 #include "server/http/http_origin.h"
 #include "server/http/http_route.h"
 #include "server/http/http_upload.h"
@@ -191,6 +193,7 @@ struct gb_http {
     struct gb_tokens *tokens; /* NULL: everybody may do everything */
     struct gb_certs *certs;   /* NULL: no TLS */
     struct gb_http_conn *conns;
+    struct gb_http_hot hot;
     struct gb_http_body *holders; /* see gb_http_body_park_blocked */
     const struct gb_listener *accepting;
     struct gb_http_conn *accepted; /* the connection that is being accepted, if it is still there */

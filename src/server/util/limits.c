@@ -185,7 +185,8 @@ bool gb_limits_fits(const struct gb_limits *limits, uint64_t bytes, uint64_t bud
 /* How many connections there may be in all when this listener adds one. */
 static unsigned places_for(const struct gb_limits *limits, unsigned listener)
 {
-    unsigned places = limits->set.connections;
+    unsigned places =
+        limits->set.connections - atomic_load_explicit(&limits->descriptors, memory_order_relaxed);
     if (unused_reserve(limits, listener) == 0) {
         for (unsigned i = 0; i < limits->listeners; i++) {
             places -= unused_reserve(limits, i);
@@ -254,6 +255,18 @@ void gb_limits_end(struct gb_limits *limits, unsigned listener)
 {
     count_down(&limits->of_listener[listener]);
     count_down(&limits->connections);
+}
+
+bool gb_limits_take_descriptor(struct gb_limits *limits)
+{
+    unsigned places = limits->set.connections;
+    return atomic_load_explicit(&limits->connections, memory_order_relaxed) < places / 2 &&
+           count_up_to(&limits->descriptors, places / 8);
+}
+
+void gb_limits_give_descriptor(struct gb_limits *limits)
+{
+    count_down(&limits->descriptors);
 }
 
 bool gb_limits_begin_refusal(struct gb_limits *limits, uint64_t bytes)

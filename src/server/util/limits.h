@@ -74,7 +74,8 @@ struct gb_limits {
     unsigned listeners; /* these two are constant once the loops run */
     unsigned reserve;   /* connections that each listener can always have */
     _Atomic unsigned refusals;
-    _Atomic bool overdrawn;   /* one connection has a buffer beyond the share for copies */
+    _Atomic unsigned descriptors; /* see gb_limits_take_descriptor */
+    _Atomic bool overdrawn;       /* one connection has a buffer beyond the share for copies */
     _Atomic unsigned crowd;   /* the most connections since memory was last given to the system */
     _Atomic unsigned waiters; /* in the loops' lines, so that giving back wakes only if it helps */
     _Atomic unsigned stopped; /* listening sockets whose last client found no room */
@@ -133,6 +134,11 @@ enum gb_limits_kind gb_limits_lack(const struct gb_limits *limits, unsigned list
 /* Counts a connection; false: there are enough. */
 bool gb_limits_begin(struct gb_limits *limits, unsigned listener);
 void gb_limits_end(struct gb_limits *limits, unsigned listener);
+
+/* Takes a connection's place for a descriptor that only saves time; false: half of the places are
+ * in use, or an eighth by such descriptors. */
+bool gb_limits_take_descriptor(struct gb_limits *limits);
+void gb_limits_give_descriptor(struct gb_limits *limits);
 
 /* Counts a connection that stays only for its refusal, and takes its bytes as fixed ones; false:
  * there are enough of those, too. Its end does not give the bytes back. */

@@ -50,6 +50,7 @@
     X(holds_copied, "times unsent bytes were copied out of the reader's buffers")                  \
     X(holds_dropped, "times unsent bytes were dropped, to be read again")                          \
     X(sends_resumed, "reads resumed partway for a slow client")                                    \
+    X(hot_sends, "HTTP responses sent from the copy of a hot object")                              \
     X(turns_ended, "times a pipelining connection yielded to others")                              \
     X(to_workers, "writes that could not complete immediately")                                    \
     X(slow_requests, "requests slower than the slow log's threshold")                              \
