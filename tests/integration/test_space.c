@@ -229,6 +229,27 @@ static void store__recovers_from_them_after_a_clean_close_too(void **state)
     expect_recovery(sim, end);
 }
 
+/* While a put waits, garbage collection may free no segment but leave room in the lane's own. */
+static void full_store__takes_overwrites_with_less_than_a_segment_to_win(void **state)
+{
+    struct gb_simstore *sim = *state;
+    configure(sim, GOBLIN_MODE_STORE);
+    sim->options.size_bytes = 16 * GB_MIB;
+    sim->options.lanes = 1;
+    gb_simstore_open(sim);
+    uint64_t count = 0;
+    while (gb_simstore_try_put(sim, count, 5 * FILLER, count, GOBLIN_DURABILITY_NONE) > 0) {
+        count++;
+    }
+    for (uint64_t number = 0; number < 4; number++) {
+        struct gb_key key;
+        assert_int_equal(goblin_delete(sim->store, gb_key_at(&key, number), NULL), GOBLIN_OK);
+    }
+    for (uint64_t i = 0; i < 100; i++) {
+        gb_simstore_put(sim, 4 + i * 37 % (count - 4), 5 * FILLER);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -237,6 +258,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(store__takes_back_the_padding_of_durable_puts),
         GB_ON_A_SIMULATED_DISK(cache__evicts_nothing_for_the_padding_of_durable_puts),
         cmocka_unit_test(full_store__does_not_copy_what_wins_nothing),
+        GB_ON_A_SIMULATED_DISK(full_store__takes_overwrites_with_less_than_a_segment_to_win),
         GB_ON_A_SIMULATED_DISK(store__recovers_from_crashes_that_took_its_last_free_segment),
         GB_ON_A_SIMULATED_DISK(store__recovers_from_them_after_a_clean_close_too),
     };

@@ -149,6 +149,8 @@ int gb_lane_ready(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
         }
         if (rc == -ENOSPC && claim == GB_CLAIM_PLAIN) {
             rc = gb_lane_wait(lane, claim);
+            /* Without freeing a segment, the cleaner may have turned the lane to one with room. */
+            rc = rc == -ENOSPC && gb_lane_has_room(lane, need, claim) ? 0 : rc;
         }
         if (rc < 0) {
             return rc;

@@ -278,7 +278,7 @@ static int wait_for_room(struct batch *batch, struct gb_lane *lane)
     int rc = gb_lane_make_room(lane, load, batch->claim);
     if (rc == -ENOSPC && batch->claim == GB_CLAIM_DELETE) {
         rc = gb_lane_wait(lane, GB_CLAIM_DELETE);
-        rc = rc == 0 ? gb_lane_make_room(lane, load, batch->claim) : rc;
+        rc = rc == 0 || rc == -ENOSPC ? gb_lane_make_room(lane, load, batch->claim) : rc;
     }
     gb_lane_unlock(lane);
     return rc;
