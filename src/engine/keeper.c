@@ -82,14 +82,24 @@ static int take_from_pins(struct goblin *store, bool last_resort)
     return due && gb_segments_release(segments, true) > 0;
 }
 
+/* Emptied segments count as free, but readers can keep them for long. While writers find none, a
+ * cache therefore empties some more. */
+static bool lacks_room(struct goblin *store)
+{
+    struct gb_segments *segments = &store->segments;
+    bool stalled =
+        store->options.mode == GOBLIN_MODE_CACHE &&
+        gb_segments_free_count(segments) <= gb_lane_reserve_segments(store, GB_CLAIM_PLAIN);
+    return gb_segments_coming_count(segments) < gb_reclaim_target(store) * (stalled ? 2 : 1);
+}
+
 /* One segment after the other until enough are free, or will be. */
 static void make_room(struct goblin *store)
 {
     uint32_t freed = gb_reclaim_drained(store);
     bool found = true;
     uint32_t steps = 0; /* what wins nothing by itself may have to be done for each segment once */
-    while (found && steps++ < store->segments.count &&
-           gb_segments_coming_count(&store->segments) < gb_reclaim_target(store) &&
+    while (found && steps++ < store->segments.count && lacks_room(store) &&
            !atomic_load(&store->keeper_stop)) {
         gb_throttle_begin(store, gb_segments_free_count(&store->segments),
                           gb_reclaim_target(store));

@@ -289,18 +289,30 @@ static void store__lives_with_endless_overwrites(void **state)
     }
 }
 
+/* Opens a cache with one object, whose segment gets a reader. */
+static struct gb_segment *hold_first_segment(struct gb_fixture *fixture)
+{
+    open_mode(fixture, GOBLIN_MODE_CACHE, 1);
+    assert_int_equal(gb_fixture_put(fixture, 0, 100, 0), GOBLIN_OK);
+    struct gb_segment *segment = fixture->store->lanes[0].segment;
+    atomic_fetch_add(&segment->readers, 1);
+    return segment;
+}
+
+static void cache__takes_puts_while_an_evicted_segment_is_read(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    struct gb_segment *segment = hold_first_segment(fixture);
+    (void)put_bytes(fixture, 1, STORE_BYTES + STORE_BYTES / 4);
+    assert_false(present(fixture, 0));
+    atomic_fetch_sub(&segment->readers, 1);
+}
+
 /* Nothing frees the segment of the first object, which is then evicted and deleted. */
 static void delete_what_is_being_evicted(struct gb_fixture *fixture)
 {
     struct gb_key key;
-    open_mode(fixture, GOBLIN_MODE_CACHE, 1);
-    assert_int_equal(gb_fixture_put(fixture, 0, 100, 0), GOBLIN_OK);
-    for (uint32_t i = 0; i < fixture->store->segments.count; i++) {
-        struct gb_segment *segment = &fixture->store->segments.table[i];
-        if (segment->status == GB_SEGMENT_OPEN) {
-            atomic_fetch_add(&segment->readers, 1);
-        }
-    }
+    (void)hold_first_segment(fixture);
     for (uint64_t number = 1; present(fixture, 0); number++) {
         assert_true(number < 10000);
         assert_int_equal(gb_fixture_put(fixture, number, 20000, number), GOBLIN_OK);
@@ -334,6 +346,7 @@ int main(void)
         GB_ON_BOTH_PATHS(cache__takes_streams_of_many_segments),
         GB_ON_BOTH_PATHS(cache__never_brings_back_what_was_deleted),
         GB_ON_BOTH_PATHS(cache__never_brings_back_what_was_deleted_while_it_was_evicted),
+        GB_ON_BOTH_PATHS(cache__takes_puts_while_an_evicted_segment_is_read),
         GB_ON_BOTH_PATHS(store__refuses_when_full_and_keeps_serving),
         GB_ON_BOTH_PATHS(store__takes_deletes_when_full_and_gives_their_space_back),
         GB_ON_BOTH_PATHS(store__may_be_cleared_when_full),
