@@ -454,10 +454,15 @@ static void a_network__short_of_bytes_makes_all_wait_and_nobody_for_ever(void **
     serve->options.limits.network_bytes = 1200 * GB_KIB;
     gb_serve_start(serve);
     int fds[CLIENTS];
+    /* All connect first: once the fills have taken the budget, a new client would get 503. */
     for (unsigned i = 0; i < CLIENTS; i++) {
-        char path[16];
-        (void)snprintf(path, sizeof(path), "/big%u", i / 2);
-        fds[i] = ask(serve, path);
+        fds[i] = gb_client_open(serve);
+        gb_await(gb_serve_counter(serve, GB_METRICS_accepted) == i + 1);
+    }
+    for (unsigned i = 0; i < CLIENTS; i++) {
+        char text[64];
+        (void)snprintf(text, sizeof(text), "GET /big%u HTTP/1.1\r\nHost: test\r\n\r\n", i / 2);
+        gb_client_say(fds[i], text);
     }
     expect_all_together(serve, fds);
     assert_true(gb_serve_counter(serve, GB_METRICS_waits_bytes) > 0);
