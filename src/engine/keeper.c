@@ -88,7 +88,7 @@ static bool lacks_room(struct goblin *store)
 {
     struct gb_segments *segments = &store->segments;
     bool stalled =
-        store->options.mode == GOBLIN_MODE_CACHE &&
+        store->options.mode == GOBLIN_MODE_CACHE && atomic_load(&store->cleaning.waiting) > 0 &&
         gb_segments_free_count(segments) <= gb_lane_reserve_segments(store, GB_CLAIM_PLAIN);
     return gb_segments_coming_count(segments) < gb_reclaim_target(store) * (stalled ? 2 : 1);
 }

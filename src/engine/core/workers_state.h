@@ -41,6 +41,7 @@ struct gb_cleaning {
     struct gb_moving moving;
     uint64_t expire_cursor;    /* over the index */
     _Atomic uint32_t failures; /* rises when there was nothing to reclaim */
+    _Atomic uint32_t waiting;  /* writers, for a free segment */
     uint64_t room_objects;     /* when the size of a checkpoint was last estimated, */
     uint64_t room_bytes;       /* and that size */
     bool pile_turn;            /* see victim.c */

@@ -34,6 +34,7 @@ static int wait_for_room(struct gb_lane *lane, enum gb_claim claim)
     bool cache = store->options.mode == GOBLIN_MODE_CACHE;
     uint32_t enough = gb_lane_reserve_segments(store, claim);
     int rc = -ENOSPC;
+    atomic_fetch_add(&store->cleaning.waiting, 1);
     while (!atomic_load(&store->keeper_stop)) {
         /* In this order, so that a segment that is freed in between is seen as one or the other. */
         uint32_t failed = atomic_load(&store->cleaning.failures) - failures;
@@ -56,6 +57,7 @@ static int wait_for_room(struct gb_lane *lane, enum gb_claim claim)
             gb_segments_wait(segments, enough, 20000000);
         }
     }
+    atomic_fetch_sub(&store->cleaning.waiting, 1);
     gb_lane_lock(lane);
     return rc;
 }
