@@ -287,6 +287,32 @@ static void uniform_reads__move_next_to_nothing_in_ram(void **state)
     assert_true(stats_of(bed).arena_moved_bytes - before < UINT64_C(2) * CROWD * SMALL / 50);
 }
 
+/* Their floors alone exceed the memory, so a promotion finds nothing to displace. */
+static void reads_of_large_objects__copy_less_in_ram_than_they_read(void **state)
+{
+    static const size_t sizes[] = {12 * GB_KIB, 20 * GB_KIB, 32 * GB_KIB};
+    const unsigned count = 2400;
+    struct bed *bed = *state;
+    for (unsigned i = 0; i < count; i++) {
+        put(bed, i, sizes[i % 3]);
+        if (i % 16 == 0) {
+            pass_time(bed);
+        }
+    }
+    const struct goblin_stats before = stats_of(bed);
+    struct gb_rng rng;
+    gb_rng_init(&rng, count);
+    for (unsigned i = 0; i < 2 * count; i++) {
+        (void)load(bed, gb_rng_below(&rng, count));
+        if (i % 128 == 0) {
+            pass_time(bed);
+        }
+    }
+    const struct goblin_stats after = stats_of(bed);
+    assert_in_range(after.arena_moved_bytes - before.arena_moved_bytes, 0,
+                    (after.device_read_bytes - before.device_read_bytes) / 2);
+}
+
 /* With the store's own threads. */
 static void a_whole_object__is_whole_again_after_a_restart(void **state)
 {
@@ -326,6 +352,7 @@ int main(void)
         ON_BED(a_whole_object__survives_garbage_collection),
         ON_BED(popular_small_objects__displace_those_that_nobody_reads),
         ON_BED(uniform_reads__move_next_to_nothing_in_ram),
+        ON_BED(reads_of_large_objects__copy_less_in_ram_than_they_read),
         GB_ON_BOTH_PATHS(a_whole_object__is_whole_again_after_a_restart),
     };
     return gb_fixture_run("hot_objects", tests);

@@ -16,6 +16,11 @@
 #define CLAIM_COUNT   4u /* from which it takes any free memory, or claims some */
 #define FLOOR_COUNT   8u /* from which an object without its floor may take another's */
 
+/* Copying a floor frees nothing, so large candidates have an allowance for it. */
+#define ALLOWANCE_SHARE 8   /* each adds 1/8 of its size */
+#define ALLOWANCE_TIMES 16  /* and each freed byte adds this many */
+#define STEP_BYTES      256 /* take as long to copy as an item takes to look up */
+
 /* An object that asks for its first shape.resident bytes. */
 struct candidate {
     struct gb_shape shape;
@@ -63,6 +68,13 @@ static double worth_of(const struct candidate *candidate)
                               candidate->shape.resident);
 }
 
+static void add_allowance(struct goblin *store, int64_t bytes)
+{
+    int64_t sum = store->residency.allowance_bytes + bytes;
+    int64_t most = (int64_t)store->arena.block_bytes * ALLOWANCE_TIMES;
+    store->residency.allowance_bytes = sum < most ? sum : most;
+}
+
 /* Moves the hand until what it freed pays for the candidate. */
 static bool win_credit(struct goblin *store, const struct candidate *candidate)
 {
@@ -73,7 +85,12 @@ static bool win_credit(struct goblin *store, const struct candidate *candidate)
     const struct gb_demand demand = {worth_of(candidate),
                                      for_floor ? GB_FLOORS_LESSER : GB_FLOORS_STAY, false};
     unsigned survivors = 0;
+    bool large = candidate->shape.resident > store->options.head_bytes; /* small ones pause */
+    add_allowance(store, large ? bytes / ALLOWANCE_SHARE : 0);
     for (unsigned steps = 0; residency->credit < bytes; steps++) {
+        if (large && residency->allowance_bytes <= 0) {
+            return false;
+        }
         if (gb_arena_available(&store->arena) == 0) {
             /* What survives takes blocks before those walked come back: not beyond the budget. */
             gb_store_poke(store, GB_KEEPER);
@@ -82,6 +99,10 @@ static bool win_credit(struct goblin *store, const struct candidate *candidate)
         uint32_t freed = 0;
         enum gb_step step = gb_residency_step(store, &demand, &freed);
         residency->credit += freed;
+        if (large) {
+            int64_t copied = step == GB_STEP_CUT ? residency->last_kept : 0;
+            add_allowance(store, (int64_t)freed * ALLOWANCE_TIMES - copied - STEP_BYTES);
+        }
         survivors += step == GB_STEP_SURVIVED;
         if (step == GB_STEP_NOTHING || survivors >= SURVIVORS_MAX || steps >= STEPS_MAX) {
             return false;

@@ -380,6 +380,7 @@ enum gb_step gb_residency_step(struct goblin *store, const struct gb_demand *dem
     uint32_t now = settle_item(store, &locked, item, keep);
     gb_index_unlock(&locked);
     residency->walked_kept += now;
+    residency->last_kept = now;
     *freed = bytes > now ? bytes - now : 0;
     if (now == 0) {
         return GB_STEP_DEAD;

@@ -71,6 +71,8 @@ struct gb_residency {
     bool told;            /* and that has been logged */
     uint32_t walked_live; /* of the block being walked */
     uint32_t walked_kept;
+    uint32_t last_kept;        /* bytes of the last live item that the hand met */
+    int64_t allowance_bytes;   /* of floors that large candidates may still have copied */
     _Atomic uint32_t ahead;    /* blocks that the keeper keeps available for puts */
     _Atomic uint32_t renewals; /* blocks that puts took since the keeper looked */
     _Atomic bool
