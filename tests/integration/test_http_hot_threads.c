@@ -1,7 +1,10 @@
 /* Hot objects are sent from copies: always the current value, and within the limits. */
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/sendfile.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "lib/pattern.h"
@@ -12,6 +15,20 @@
 enum { SIZE = 1000000, MANY = 3 * GB_HTTP_HOT_HITS };
 
 static unsigned char bytes[SIZE];
+static _Atomic unsigned interruptions;
+
+/* Replaces the C library's for libmicrohttpd. An interrupted call sends less than there is room
+ * for. */
+/* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
+__attribute__((visibility("default"))) ssize_t sendfile64(int to, int from, off64_t *offset,
+                                                          size_t count)
+{
+    if (count > 1 && atomic_load(&interruptions) > 0) {
+        atomic_fetch_sub(&interruptions, 1);
+        count = 1;
+    }
+    return syscall(SYS_sendfile, to, from, offset, count);
+}
 
 static int start(struct gb_serve *serve)
 {
@@ -135,6 +152,45 @@ static void a_slow_client__gets_the_value_that_it_asked_for(void **state)
     (void)close(fd);
 }
 
+static void an_interrupted_send__goes_on(void **state)
+{
+    struct gb_serve *serve = *state;
+    int fd = start(serve);
+    put(fd, 1);
+    gb_await(get(serve, fd, 1));
+    for (unsigned times = 1; times <= MANY; times++) {
+        atomic_store(&interruptions, times);
+        assert_true(get(serve, fd, 1));
+        assert_int_equal(atomic_load(&interruptions), 0);
+    }
+    (void)close(fd);
+}
+
+/* Each asks for more than its socket holds, so it stays in the middle of a response. */
+static void more_clients_than_senders__all_get_their_bytes(void **state)
+{
+    enum { CLIENTS = GB_HTTP_HOT_SENDERS + 8 };
+    struct gb_serve *serve = *state;
+    int fds[CLIENTS];
+    int fd = start(serve);
+    put(fd, 1);
+    gb_await(get(serve, fd, 1));
+    for (unsigned i = 0; i < CLIENTS; i++) {
+        fds[i] = gb_client_open(serve);
+        for (unsigned j = 0; j < MANY; j++) {
+            gb_client_say(fds[i], "GET /k HTTP/1.1\r\nHost: a\r\n\r\n");
+        }
+    }
+    gb_await(!get(serve, fd, 1));
+    for (unsigned i = 0; i < CLIENTS; i++) {
+        assert_int_equal(read_head(fds[i]), 200);
+        expect_bytes(fds[i], SIZE, 1, 0);
+        (void)close(fds[i]);
+    }
+    gb_await(get(serve, fd, 1));
+    (void)close(fd);
+}
+
 static bool has_hit_ram(struct gb_serve *serve)
 {
     static struct gb_metrics_snapshot metrics;
@@ -176,6 +232,8 @@ int main(void)
         ON_SERVER(a_copy__is_charged_until_the_object_cools),
         ON_SERVER(a_copy__is_never_sent_for_other_bytes),
         ON_SERVER(a_slow_client__gets_the_value_that_it_asked_for),
+        ON_SERVER(an_interrupted_send__goes_on),
+        ON_SERVER(more_clients_than_senders__all_get_their_bytes),
         ON_SERVER(a_small_budget__makes_no_copy),
         ON_SERVER(few_descriptors__make_no_copy),
     };

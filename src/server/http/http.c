@@ -334,6 +334,7 @@ static void run(struct gb_http_daemon *daemon)
         (void)uv_idle_start(&daemon->busy, go_on);
     } else {
         (void)uv_idle_stop(&daemon->busy);
+        gb_http_hot_wake(&daemon->http->hot);
     }
     if (timed_out && timeout_ms > 0) {
         (void)uv_timer_start(&daemon->timer, timed, timeout_ms, 0);

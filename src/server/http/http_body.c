@@ -545,7 +545,7 @@ void gb_http_body_clean(struct gb_http_conn *conn)
     gb_loop_leave(&loop->request_line, &body->waiter);
     gb_loop_leave(&loop->reread_line, &body->waiter);
     leave_holders(body);
-    gb_http_hot_leave(&conn->http->hot, &body->hot);
+    gb_http_hot_leave(&conn->http->hot, conn->fd, &body->hot);
     if (body->charge > 0) {
         gb_loop_give_buffer(loop, body->charge);
     }

@@ -152,14 +152,14 @@ static struct MHD_Response *of_hot_copy(struct gb_http_conn *conn,
         .data = chunk->data,
         .size = chunk->len,
     };
-    int fd = gb_http_hot_open(&conn->http->hot, &value, &body->hot);
+    int fd = gb_http_hot_open(&conn->http->hot, &value, conn->fd, &body->hot);
     if (fd < 0) {
         return NULL;
     }
     struct MHD_Response *response = MHD_create_response_from_fd64(chunk->len, fd);
     if (response == NULL) {
         (void)close(fd);
-        gb_http_hot_leave(&conn->http->hot, &body->hot);
+        gb_http_hot_leave(&conn->http->hot, conn->fd, &body->hot);
     }
     return response;
 }

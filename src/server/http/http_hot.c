@@ -10,6 +10,7 @@
 
 #include "base/assert.h"
 #include "base/rng.h"
+#include "server/http/http_socket.h"
 #include "server/util/metrics.h"
 
 /* ---- copies -------------------------------------------------------------------------------- */
@@ -134,7 +135,7 @@ static struct gb_http_hot_slot *count_hit(struct gb_http_hot *hot,
 
 /* ---- responses ----------------------------------------------------------------------------- */
 
-int gb_http_hot_open(struct gb_http_hot *hot, const struct gb_http_hot_value *value,
+int gb_http_hot_open(struct gb_http_hot *hot, const struct gb_http_hot_value *value, int socket,
                      struct gb_http_hot_slot **slot)
 {
     if (value->size < GB_HTTP_HOT_LEAST_BYTES || value->size > GB_HTTP_HOT_MOST_BYTES) {
@@ -148,7 +149,7 @@ int gb_http_hot_open(struct gb_http_hot *hot, const struct gb_http_hot_value *va
         found->hits = 0; /* not again with every request */
         return -1;
     }
-    if (!gb_limits_take_descriptor(hot->loop->limits)) {
+    if (hot->sender_count == GB_HTTP_HOT_SENDERS || !gb_limits_take_descriptor(hot->loop->limits)) {
         return -1;
     }
     int fd = fcntl(found->fd, F_DUPFD_CLOEXEC, 0);
@@ -157,17 +158,36 @@ int gb_http_hot_open(struct gb_http_hot *hot, const struct gb_http_hot_value *va
         return -1;
     }
     found->users++;
+    hot->senders[hot->sender_count++] = (struct pollfd){.fd = socket, .events = POLLOUT};
     *slot = found;
     gb_metrics_add(hot->loop->metrics, GB_METRICS_hot_sends, 1);
     return fd;
 }
 
-void gb_http_hot_leave(struct gb_http_hot *hot, struct gb_http_hot_slot **slot)
+void gb_http_hot_leave(struct gb_http_hot *hot, int socket, struct gb_http_hot_slot **slot)
 {
-    if (*slot != NULL) {
-        (*slot)->users--;
-        *slot = NULL;
-        gb_limits_give_descriptor(hot->loop->limits);
+    if (*slot == NULL) {
+        return;
+    }
+    (*slot)->users--;
+    *slot = NULL;
+    gb_limits_give_descriptor(hot->loop->limits);
+    for (unsigned i = 0; i < hot->sender_count; i++) {
+        if (hot->senders[i].fd == socket) {
+            hot->senders[i] = hot->senders[--hot->sender_count];
+            break;
+        }
+    }
+}
+
+/* Polling a socket without room makes the kernel report when it has some again. */
+void gb_http_hot_wake(struct gb_http_hot *hot)
+{
+    int ready = hot->sender_count > 0 ? poll(hot->senders, hot->sender_count, 0) : 0;
+    for (unsigned i = 0; ready != 0 && i < hot->sender_count; i++) {
+        if (ready < 0 || (hot->senders[i].revents & POLLOUT) != 0) {
+            gb_http_socket_report_room(hot->senders[i].fd);
+        }
     }
 }
 

@@ -49,6 +49,13 @@ bool gb_http_socket_full(int fd)
     return poll(&socket, 1, 0) == 0;
 }
 
+/* Setting this option wakes those who wait for room. 0, the system's default, is what it has. */
+void gb_http_socket_report_room(int fd)
+{
+    const int unchanged = 0;
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unchanged, sizeof(unchanged));
+}
+
 bool gb_http_socket_ended(int fd)
 {
     char byte = 0;

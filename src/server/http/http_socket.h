@@ -17,6 +17,9 @@ int64_t gb_http_socket_unanswered_ms(int fd);
 /* Whether a writer would have to wait. */
 bool gb_http_socket_full(int fd);
 
+/* If a writer would not have to wait, makes an edge-triggered epoll say so again. */
+void gb_http_socket_report_room(int fd);
+
 /* All that has come was read, and nothing will come any more. */
 bool gb_http_socket_ended(int fd);
 
