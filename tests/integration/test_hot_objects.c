@@ -304,9 +304,7 @@ static void reads_of_large_objects__copy_less_in_ram_than_they_read(void **state
     gb_rng_init(&rng, count);
     for (unsigned i = 0; i < 2 * count; i++) {
         (void)load(bed, gb_rng_below(&rng, count));
-        if (i % 128 == 0) {
-            pass_time(bed);
-        }
+        pass_time(bed);
     }
     const struct goblin_stats after = stats_of(bed);
     assert_in_range(after.arena_moved_bytes - before.arena_moved_bytes, 0,
