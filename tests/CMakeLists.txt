@@ -6,6 +6,7 @@
 #   threads       has threads or concurrent in its name, or is integration_model;
 #                 the thread sanitizer runs it again
 #   once-in-ci    CI does not repeat it under the address sanitizer
+#   twice-in-ci   CI does not repeat it under the thread sanitizer
 #   asan-in-ci    CI runs it only under the address sanitizer
 #   seeded        reads GOBLIN_SEED; `make soak` runs it with a fresh one
 # The targets `quick` and `threaded` build only what the tests with those labels need.
@@ -22,7 +23,7 @@ add_dependencies(quick ${products} goblin-crash faultload)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS tiers.txt)
 file(STRINGS tiers.txt tier_lines REGEX "^[^#]")
 foreach(line ${tier_lines})
-    if(NOT line MATCHES "^(full|manual|no-sanitizer|once-in-ci|asan-in-ci) +([^ ]+) +[^ ]")
+    if(NOT line MATCHES "^(full|manual|no-sanitizer|once-in-ci|twice-in-ci|asan-in-ci) +([^ ]+) +[^ ]")
         message(FATAL_ERROR "tiers.txt: expected a mark, a name and a reason: ${line}")
     endif()
     list(APPEND listed_${CMAKE_MATCH_1} ${CMAKE_MATCH_2})
@@ -91,6 +92,10 @@ function(goblin_add_test test label timeout_s source)
         list(APPEND labels asan-in-ci)
     elseif(once)
         list(APPEND labels once-in-ci)
+    endif()
+    goblin_listed(twice twice-in-ci ${test})
+    if(twice)
+        list(APPEND labels twice-in-ci)
     endif()
     file(STRINGS ${source} seeds REGEX "gb_seed_get|GOBLIN_SEED")
     if(seeds OR label STREQUAL "fault" OR test MATCHES "fault_loops")

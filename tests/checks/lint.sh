@@ -55,3 +55,24 @@ for file in tests/lib/new.c tests/lib/new.h src/base/new.c src/base/base.h; do
     refuses "missing braces in $file" "$file:3" "${tidy[@]}"
     rm "$tree/$file"
 done
+
+# CI's analyzer skips a file only while neither it nor anything that it includes has changed.
+mkdir "$tree/scripts"
+echo '#include "base/inner.h"' >"$tree/src/base/base.h"
+echo 'int inner(void);' >"$tree/src/base/inner.h"
+printf 'int good(void);\nint good(void)\n{\n    int *none = 0;\n    return *none;\n}\n' \
+    >>"$tree/tests/lib/good.c"
+git -C "$tree" init -q
+git -C "$tree" add .
+git -C "$tree" -c user.name=test -c user.email=test@example.com commit -qm test
+in_ci=(env CI=true "${tidy[@]}")
+echo 0123456789012345678901234567890123456789 >"$tree/scripts/analyzed-commit.txt"
+refuses 'a fault, if the analyzed commit is unknown' NullDereference "${in_ci[@]}"
+git -C "$tree" rev-parse HEAD >"$tree/scripts/analyzed-commit.txt"
+passes 'a file that has not changed' "${in_ci[@]}"
+refuses 'the same file outside CI' NullDereference env -u CI "${tidy[@]}"
+for file in tests/lib/good.c src/base/inner.h .clang-tidy; do
+    echo >>"$tree/$file"
+    refuses "a fault, after a change to $file" NullDereference "${in_ci[@]}"
+    git -C "$tree" checkout -q -- "$file"
+done
