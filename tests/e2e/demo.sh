@@ -21,7 +21,7 @@ shows 'loaded [0-9,]+ objects, .* 0 failed'
 shows 'the same bytes'
 shows '0 bad, .* 0 checksum errors, 0 read errors'
 shows "goblin +($number){8}($number){0,1}[0-9]+"
-shows "rocksdb +($number){8}($number){0,1}[0-9]+"
+shows "rocksdb-tuned +($number){8}($number){0,1}[0-9]+"
 shows 'compared with its file: all the same\.'
 [ -z "$(ls "$work")" ] || {
     echo "the demo leaves behind: $(ls "$work")"
