@@ -15,6 +15,7 @@ cmake_dependent_option(GOBLIN_TESTS "build the tests" ON "GOBLIN_PROGRAMS;PROJEC
 option(GOBLIN_STATIC_RAFT "require libraft and link it statically" OFF)
 option(GOBLIN_WERROR "treat warnings as errors" OFF)
 set(GOBLIN_SANITIZE "" CACHE STRING "address,undefined | thread | (empty)")
+option(GOBLIN_COVERAGE "count the lines and branches that run (gcc only)" OFF)
 option(GOBLIN_FUZZ "build libFuzzer targets (clang only)" OFF)
 
 set(CMAKE_C_STANDARD 17)

@@ -12,21 +12,20 @@ CONNECTIONS ?= 20000
 TESTS ?= .
 ROUNDS ?= 1
 CHAOS_ROUNDS ?= 200
+TRAFFIC_ROUNDS ?= 1000
 # SEED if it was given, otherwise a fresh one. Only the long runs use it; the tests have a fixed seed.
 FRESH_SEED := $(strip $(if $(filter command line environment,$(origin SEED)),$(SEED),\
     $(shell od -An -N3 -tu4 /dev/urandom)))
 SOAK = GOBLIN_SEED=$(FRESH_SEED) GOBLIN_TIME_BOUNDS=1
-# What test-all runs after the tests of `make test`.
-REST = check full asan tsan tidy
 export JOBS FUZZ_SECONDS
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help build demo test test-all test-rest test-mhd check quick full units
-.PHONY: asan tsan tidy fuzz sim soak crash restarts netkills netfuzz differences
+.PHONY: help build demo test test-all check quick full units
+.PHONY: asan tsan tidy fuzz fuzz-brief coverage sim soak crash restarts netkills netfuzz differences
 .PHONY: cluster cluster-sim cluster-chaos netmany jitter pressure throttled clients format install clean
-.PHONY: cache-tests need-build need-demo need-format need-check need-test need-test-all need-clients
-.PHONY: deb test-deb need-deb need-test-deb
+.PHONY: cache-tests proxy-traffic need-build need-demo need-format need-check need-test need-test-all need-clients
+.PHONY: s3 crowds need-coverage deb test-deb need-deb need-test-deb
 
 help: ## print this menu
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -34,7 +33,7 @@ help: ## print this menu
 build: need-build ## build goblin, goblin-bench and libgoblin into build/release
 	scripts/build release
 
-demo: need-demo build ## DATA=/usr/share as objects, measured beside RocksDB, in about a minute
+demo: need-demo build ## compare with RocksDB on the files in DATA (/usr/share); about a minute
 	scripts/demo build/release $(DATA)
 
 cluster: build ## three nodes on loopback: write, kill the leader, read everything back
@@ -43,12 +42,8 @@ cluster: build ## three nodes on loopback: write, kill the leader, read everythi
 test: need-test ## library, CLI and server end to end; about 5 minutes, no root
 	@scripts/run-steps quick
 
-test-all: need-test-all ## also lint, sanitizers, disk faults (as root), other clients, the browser
-	@scripts/run-steps quick $(REST)
-
-# Continues a `make test`, as CI does, and adds to its results.
-test-rest: need-test-all
-	@scripts/run-steps --continue $(REST)
+test-all: need-test-all ## make test, then lint, disk faults (as root), other clients, sanitizers, fuzzing
+	@scripts/run-steps quick check full asan tsan fuzz-brief tidy
 
 check: need-check ## format, sizes, includes, headers, words, shellcheck, pyflakes
 	scripts/check
@@ -71,13 +66,16 @@ tsan: need-test-all ## the threaded tests again under the thread sanitizer
 tidy: need-test-all ## clang-tidy; scripts/tidy --changed checks only your changes
 	scripts/tidy
 
-test-mhd: need-test ## the HTTP tests against another libmicrohttpd: MHD_LIB=.../libmicrohttpd.so.12
-	scripts/test-mhd
-
 fuzz: need-test-all ## run every fuzz target for FUZZ_SECONDS (60) each
-	scripts/fuzz
+	GOBLIN_SEED=$(FRESH_SEED) scripts/fuzz
 
-sim: need-test ## one simulated life of a store, step by step: make sim SEED=7
+fuzz-brief: need-test-all
+	FUZZ_SECONDS=3 scripts/fuzz
+
+coverage: need-coverage ## the lines and branches that the tests matching TESTS (all) reach
+	scripts/coverage -R '$(TESTS)'
+
+sim: need-test ## trace one run of the store simulator: make sim SEED=7
 	@scripts/build dev goblin-sim
 	build/dev/tests/goblin-sim --seed $(SEED)
 
@@ -86,18 +84,18 @@ soak: need-test ## fresh seeds: SEEDS (10,000) simulator runs, then every random
 	build/dev/tests/goblin-sim --seeds $(SEEDS)
 	$(SOAK) scripts/run-tests dev -L seeded
 
-crash: need-test ## KILLS (500) times kill -9 of a loaded store, each looked over; SEED= replays
+crash: need-test ## kill a loaded store KILLS (500) times and verify it each time; SEED= replays
 	@scripts/build dev goblin-crash goblin
 	$(SOAK) build/dev/tests/goblin-crash --kills $(KILLS) --goblin build/dev/goblin
 
-restarts: need-test ## CHURN_S (3600) seconds of churn, then 20 clean and 20 dirty restarts
+restarts: need-test ## CHURN_S (3600) seconds of churn, then 20 clean and 20 unclean restarts
 	@scripts/build dev goblin-crash goblin
 	$(SOAK) build/dev/tests/goblin-crash --churn $(CHURN_S) --goblin build/dev/goblin
 
-netkills: need-test ## KILLS (500) times kill -9 of a loaded server, each looked over; SEED=
+netkills: need-test ## kill a loaded server KILLS (500) times and verify it each time; SEED= replays
 	@scripts/build dev goblin
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_KILLS=$(KILLS) \
-	    $(SOAK) bash tests/e2e/restarts.sh
+	    $(SOAK) bash tests/e2e/cli/restarts.sh
 
 cluster-sim: need-test ## SEEDS (10,000) runs of a simulated cluster, from a fresh seed or SEED=
 	@scripts/build dev goblin-cluster-sim
@@ -106,30 +104,42 @@ cluster-sim: need-test ## SEEDS (10,000) runs of a simulated cluster, from a fre
 cluster-chaos: need-test-all ## CHAOS_ROUNDS (200) faults on five loaded nodes, history checked; SEED=
 	@scripts/build dev goblin
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(CHAOS_ROUNDS) \
-	    $(SOAK) bash tests/e2e/cluster_chaos.sh
+	    $(SOAK) bash tests/e2e/cluster/cluster_chaos.sh
+
+proxy-traffic: need-test ## TRAFFIC_ROUNDS (1000) rounds of concurrent clients through --proxy; SEED=
+	@scripts/build dev goblin
+	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(TRAFFIC_ROUNDS) \
+	    $(SOAK) bash tests/e2e/http/http_traffic.sh
 
 netfuzz: need-test ## NET_ROUNDS (2000) rounds of split, mixed and cut network streams; SEED= replays
 	@scripts/build dev integration_netfuzz_threads
 	GOBLIN_NETFUZZ_ROUNDS=$(NET_ROUNDS) \
 	    $(SOAK) build/dev/tests/integration_netfuzz_threads
 
-differences: need-test-all ## DIFFER_SEEDS (300) random sessions, to memcached and to Goblin; SEED= replays
+differences: need-test-all ## compare with memcached on DIFFER_SEEDS (300) random sessions; SEED= replays
 	@scripts/build dev goblin
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_DIFFER_SEEDS=$(DIFFER_SEEDS) \
-	    $(SOAK) tests/e2e/memcache_differences.sh
+	    $(SOAK) tests/e2e/memcache/memcache_differences.sh
 
-cache-tests: need-clients build ## the public HTTP caching suite, beside nginx and Varnish
+cache-tests: need-clients build ## the public HTTP caching suite, compared with nginx and Varnish
 	scripts/cache-tests build/release/goblin
 
-netmany: need-test ## CONNECTIONS (20000) that begin a request and do not finish it: nothing is left
+s3: need-clients ## the AWS CLI, boto3, s3cmd and rclone through --s3 to MinIO, from conda-forge
+	@scripts/build dev goblin
+	command -v minio || test -x build/minio/bin/minio || \
+	    micromamba create -y -p $(CURDIR)/build/minio -c conda-forge minio-server
+	PATH="$$PATH:$(CURDIR)/build/minio/bin" GOBLIN=$(CURDIR)/build/dev/goblin \
+	    /usr/bin/python3 -B tests/e2e/http/proxy/s3_clients.py
+
+netmany: need-test ## check that CONNECTIONS (20000) unfinished requests leak nothing
 	@scripts/build dev integration_serve_many_threads
 	GOBLIN_CONNECTIONS=$(CONNECTIONS) build/dev/tests/integration_serve_many_threads
 
-crowds: need-test ## how long a new request takes beside 5,000 idle connections or 1,000 slow transfers
+crowds: need-test ## latency of new requests during 5,000 idle connections or 1,000 slow transfers
 	@scripts/build dev goblin
-	GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/crowds.sh --measure
+	GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/cli/crowds.sh --measure
 
-jitter: need-test-all ## the tests that match TESTS (all), ROUNDS (1) times, threads held up at random
+jitter: need-test-all ## run the tests matching TESTS (all) ROUNDS (1) times, with random thread delays
 	@scripts/build dev
 	GOBLIN_JITTER=$(CURDIR)/build/dev LD_PRELOAD=$(CURDIR)/build/dev/tests/libjitter.so \
 	    ctest --preset dev -R '$(TESTS)' -LE 'checks|fuzz' --repeat until-fail:$(ROUNDS) \
@@ -139,18 +149,18 @@ pressure: need-test-all ## ten minutes of load in 128 MiB of RAM
 	@scripts/build dev
 	FAULT_SECONDS=600 FAULTLOAD=$(CURDIR)/build/dev/tests/faultload bash tests/fault/pressure.sh
 
-throttled: need-test-all ## p99 of what is in RAM, and of stats, above a drive of 200 reads a second
+throttled: need-test-all ## p99 of RAM hits and stats while the drive serves only 200 reads a second
 	@scripts/build dev goblin faultload
 	GOBLIN=$(CURDIR)/build/dev/goblin FAULTLOAD=$(CURDIR)/build/dev/tests/faultload \
 	    bash tests/perf/throttled.sh
 
-clients: need-clients ## every client and tool of others against the server, in some minutes
+clients: need-clients ## all third-party clients and tools against the server; a few minutes
 	@scripts/build dev goblin
-	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/clients.sh
-	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/http_tools.sh
-	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/http_caches.sh
+	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/memcache/clients.sh
+	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/http/http_tools.sh
+	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/http/http_caches.sh
 
-format: need-format ## put every C file into the house's shape
+format: need-format ## format every C file with clang-format
 	scripts/check-format --fix
 
 install: build ## install under PREFIX (/usr/local), below DESTDIR if set
@@ -162,10 +172,12 @@ deb: need-deb ## build Debian packages into build/deb
 test-deb: need-test-deb deb ## lintian, then install, run, upgrade and purge them in a clean Debian; root
 	tests/deb/run.sh build/deb
 
-clean: ## remove what was built
-	rm -rf build/deb build/dev build/release build/asan build/tsan build/fuzz build/results
+clean: ## remove the build outputs
+	rm -rf build/deb build/dev build/release build/asan build/tsan build/fuzz build/coverage \
+	    build/minio build/results
 
-need-build need-demo need-format need-check need-test-all need-clients need-deb need-test-deb:
+need-build need-demo need-format need-check need-test-all need-clients need-coverage need-deb \
+    need-test-deb:
 	@scripts/bootstrap $(@:need-%=%)
 
 # In CI a skip fails, so the optional tools of the quick tests must be there too.

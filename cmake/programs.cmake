@@ -1,19 +1,22 @@
 # goblin, goblin-bench and libgoblin-client, with the modules and libraries that only they need.
 pkg_check_modules(UV REQUIRED IMPORTED_TARGET libuv)
 pkg_check_modules(SYSTEMD REQUIRED IMPORTED_TARGET libsystemd)
-pkg_check_modules(MHD REQUIRED IMPORTED_TARGET libmicrohttpd)
 pkg_check_modules(GNUTLS REQUIRED IMPORTED_TARGET gnutls)
 pkg_check_modules(CURL REQUIRED IMPORTED_TARGET libcurl)
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 pkg_check_modules(NGHTTP2 REQUIRED IMPORTED_TARGET libnghttp2)
 pkg_check_modules(PROTOBUF_C REQUIRED IMPORTED_TARGET libprotobuf-c)
+pkg_check_modules(ZLIB REQUIRED IMPORTED_TARGET zlib)
+pkg_check_modules(EXPAT REQUIRED IMPORTED_TARGET expat)
 
 goblin_room(proto base)
 include(${CMAKE_CURRENT_LIST_DIR}/protobuf.cmake)
 goblin_room(client base goblin_rpc PkgConfig::NGHTTP2 PkgConfig::GNUTLS Threads::Threads)
 
-goblin_room(server goblin_proto goblin_backup PkgConfig::UV PkgConfig::SYSTEMD PkgConfig::MHD
-    PkgConfig::GNUTLS PkgConfig::CURL goblin_rpc PkgConfig::NGHTTP2)
+include(${CMAKE_CURRENT_LIST_DIR}/llhttp.cmake)
+goblin_room(server goblin_proto goblin_backup PkgConfig::UV PkgConfig::SYSTEMD goblin_llhttp
+    PkgConfig::GNUTLS PkgConfig::CURL goblin_rpc PkgConfig::NGHTTP2 PkgConfig::ZLIB
+    PkgConfig::EXPAT)
 goblin_embed(server http/status.html gb_http_page)
 
 # The guards in src/cluster are written for this one version; older ones lose acknowledged writes.
@@ -35,7 +38,8 @@ endif()
 
 goblin_program(goblin cli goblin_server PkgConfig::JANSSON
     $<TARGET_NAME_IF_EXISTS:goblin_cluster>)
-goblin_program(goblin-bench bench goblin_engine goblin_client PkgConfig::JANSSON ${CMAKE_DL_LIBS} m)
+goblin_program(goblin-bench bench goblin_engine goblin_client goblin_proto PkgConfig::JANSSON
+    PkgConfig::GNUTLS ${CMAKE_DL_LIBS} m)
 goblin_protos(goblin_bench ${PROJECT_SOURCE_DIR}/src/bench/cluster/etcd.proto)
 
 goblin_shared_library(libgoblin_client goblin-client $<TARGET_OBJECTS:goblin_client>)

@@ -24,7 +24,7 @@ extern "C" {
 #endif
 
 /* Beside these: -EINVAL (a bad request), -EMSGSIZE (over 4 MiB), -EACCES (the token), -ENOSPC (the
- * quota), -EPROTO, -ENOMEM, -ECANCELED (the client was closed). */
+ * quota, or too many watches), -EPROTO, -ENOMEM, -ECANCELED (the client was closed). */
 enum goblin_client_error {
     GOBLIN_CLIENT_EUNAVAILABLE = -3002, /* no node could serve it within the timeout */
     GOBLIN_CLIENT_EUNKNOWN = -3003      /* the write may or may not have been committed */
@@ -212,7 +212,8 @@ typedef void (*goblin_client_event_fn)(void *arg, const struct goblin_client_eve
 
 /* Reports the state of each key, and then its changes in order, as long as the client is polled.
  * After a lost connection it reconnects by itself and reports the keys whose state differs; values
- * in between are skipped. Owns: *out lives until goblin_client_unwatch, also after an error. */
+ * in between are skipped. Owns: *out lives until goblin_client_unwatch, also after an error.
+ * Errors: -ENOSPC beyond 16,384 watches, and as an event if the node has no room for this one. */
 GOBLIN_NODISCARD int goblin_client_watch(struct goblin_client_watch **out,
                                          struct goblin_client *client,
                                          const struct goblin_slice *keys, size_t key_count,
@@ -225,14 +226,16 @@ struct goblin_client_lock;
 
 /* Takes the lock `key`: puts it if it is absent, with a TTL of `ttl_s` (0: 20). A thread with a
  * connection of its own renews it every third of that, so the lock needs no polling and may outlive
- * the client. Blocks: tries for `wait_ms`. Returns GOBLIN_OK, GOBLIN_EXISTS or an error. */
+ * the client. Blocks: tries for `wait_ms`. Returns GOBLIN_OK, with at least a third of the TTL
+ * left; GOBLIN_EXISTS; or an error. After GOBLIN_CLIENT_EUNKNOWN the key may stay for its TTL. */
 GOBLIN_NODISCARD int goblin_client_lock(struct goblin_client_lock **out,
                                         struct goblin_client *client, struct goblin_slice key,
                                         uint32_t ttl_s, uint32_t wait_ms);
 /* The fencing token: higher than that of every earlier holder. Threads: any. */
 uint64_t goblin_client_lock_token(const struct goblin_client_lock *lock);
-/* False once the key was changed by another, or while no renewal is younger than the TTL. A process
- * can be paused right after asking, so guard what matters with the token. Threads: any. */
+/* False once the key was changed by another, or while no renewal is younger than 99% of the TTL,
+ * counted from when it was first sent. A process can be paused right after asking, so guard what
+ * matters with the token. Threads: any. */
 bool goblin_client_lock_is_held(struct goblin_client_lock *lock);
 /* Releases and frees it. GOBLIN_OK; GOBLIN_MISS: it had been lost; or an error, after which the key
  * stays until it expires. Blocks. */

@@ -1,13 +1,10 @@
-# Every test_*.c below tests/unit/<module> and tests/integration/test_*.c is one cmocka program and one
-# test; every tests/fuzz/fuzz_*.c replays its corpus; every tests/e2e/*.sh and tests/checks/*.sh is
+# Every test_*.c below tests/unit/<module> and tests/integration is one cmocka program and one
+# test; every tests/fuzz/fuzz_*.c replays its corpus; every *.sh below tests/e2e and tests/checks is
 # a test. Labels:
 #   unit, integration, fuzz, crash, e2e, checks, fault   the kind of test
 #   quick, full   the tier: quick (`make test`) unless tiers.txt says otherwise
-#   threads       has threads or concurrent in its name, or is integration_model;
+#   threads       has threads or concurrent in its name, or that mark in tiers.txt;
 #                 the thread sanitizer runs it again
-#   once-in-ci    CI does not repeat it under the address sanitizer
-#   twice-in-ci   CI does not repeat it under the thread sanitizer
-#   asan-in-ci    CI runs it only under the address sanitizer
 #   seeded        reads GOBLIN_SEED; `make soak` runs it with a fresh one
 # The targets `quick` and `threaded` build only what the tests with those labels need.
 pkg_check_modules(CMOCKA REQUIRED IMPORTED_TARGET cmocka)
@@ -23,7 +20,7 @@ add_dependencies(quick ${products} goblin-crash faultload)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS tiers.txt)
 file(STRINGS tiers.txt tier_lines REGEX "^[^#]")
 foreach(line ${tier_lines})
-    if(NOT line MATCHES "^(full|manual|no-sanitizer|once-in-ci|twice-in-ci|asan-in-ci) +([^ ]+) +[^ ]")
+    if(NOT line MATCHES "^(full|manual|no-sanitizer|threads) +([^ ]+) +[^ ]")
         message(FATAL_ERROR "tiers.txt: expected a mark, a name and a reason: ${line}")
     endif()
     list(APPEND listed_${CMAKE_MATCH_1} ${CMAKE_MATCH_2})
@@ -43,7 +40,7 @@ endfunction()
 set(unit_timeout_s 900)
 set(e2e_timeout_s 600)
 
-file(GLOB support CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/lib/*.c
+file(GLOB_RECURSE support CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/lib/*.c
     ${CMAKE_CURRENT_SOURCE_DIR}/sim/*.c ${CMAKE_CURRENT_SOURCE_DIR}/crash/*.c)
 list(FILTER support EXCLUDE REGEX "_main\\.c$|/test_[^/]*$")
 add_library(goblin_testlib STATIC ${support})
@@ -52,7 +49,7 @@ target_link_libraries(goblin_testlib PUBLIC goblin_server goblin_client goblin_p
     PkgConfig::CMOCKA)
 
 # Simulated lives of a store, one per seed: make sim, make soak.
-add_executable(goblin-sim sim/sim_main.c)
+add_executable(goblin-sim sim/store/sim_main.c)
 target_link_libraries(goblin-sim PRIVATE goblin_testlib)
 
 # Real lives of a store and their ends: make crash, make restarts.
@@ -63,7 +60,7 @@ target_link_libraries(goblin-crash PRIVATE goblin_testlib)
 function(goblin_add_test test label timeout_s source)
     goblin_listed(manual manual ${test})
     goblin_listed(unsanitized no-sanitizer ${test})
-    if(manual OR (GOBLIN_SANITIZE AND unsanitized))
+    if(manual OR (unsanitized AND (GOBLIN_SANITIZE OR GOBLIN_COVERAGE)))
         return()
     endif()
     add_test(NAME ${test} COMMAND ${ARGN})
@@ -78,24 +75,12 @@ function(goblin_add_test test label timeout_s source)
             add_dependencies(quick ${test})
         endif()
     endif()
-    if(test MATCHES "threads|concurrent|^integration_model$")
+    goblin_listed(threaded threads ${test})
+    if(threaded OR test MATCHES "threads|concurrent")
         list(APPEND labels threads)
         if(TARGET ${test})
             add_dependencies(threaded ${test})
         endif()
-    endif()
-    goblin_listed(once once-in-ci ${test})
-    goblin_listed(only_sanitized asan-in-ci ${test})
-    if(only_sanitized AND (once OR unsanitized OR NOT full))
-        message(FATAL_ERROR "tiers.txt: ${test} is asan-in-ci, so it must be full and sanitized")
-    elseif(only_sanitized)
-        list(APPEND labels asan-in-ci)
-    elseif(once)
-        list(APPEND labels once-in-ci)
-    endif()
-    goblin_listed(twice twice-in-ci ${test})
-    if(twice)
-        list(APPEND labels twice-in-ci)
     endif()
     file(STRINGS ${source} seeds REGEX "gb_seed_get|GOBLIN_SEED")
     if(seeds OR label STREQUAL "fault" OR test MATCHES "fault_loops")
@@ -109,18 +94,13 @@ function(goblin_add_test test label timeout_s source)
 endfunction()
 
 # For the fault loops: what is tested, with every call that takes memory redirected to
-# lib/memfault.c. libmicrohttpd too, where there is an archive of it.
+# lib/memfault.c.
 set(faulty_symbols ${CMAKE_CURRENT_SOURCE_DIR}/lib/memfault.syms)
-find_library(mhd_archive libmicrohttpd.a HINTS ${MHD_LIBRARY_DIRS})
 set(faulty_sources $<TARGET_FILE:goblin_server> $<TARGET_FILE:goblin_engine>
     $<TARGET_FILE:goblin_base>)
 set(faulty_libraries ${CMAKE_CURRENT_BINARY_DIR}/libgoblin_server_faulty.a
     ${CMAKE_CURRENT_BINARY_DIR}/libgoblin_engine_faulty.a
     ${CMAKE_CURRENT_BINARY_DIR}/libgoblin_base_faulty.a)
-if(mhd_archive)
-    list(APPEND faulty_sources ${mhd_archive})
-    list(APPEND faulty_libraries ${CMAKE_CURRENT_BINARY_DIR}/libmicrohttpd_faulty.a)
-endif()
 foreach(source library IN ZIP_LISTS faulty_sources faulty_libraries)
     add_custom_command(OUTPUT ${library}
         COMMAND ${CMAKE_OBJCOPY} --redefine-syms=${faulty_symbols} ${source} ${library}
@@ -236,13 +216,18 @@ add_executable(confine fault/confine.c)
 add_executable(faultdamage fault/faultdamage.c)
 target_link_libraries(faultdamage PRIVATE goblin_testlib)
 
-# For e2e/cluster_client.sh. They use the shared library, as an application does.
+# For e2e/cluster/cluster_client.sh. They use the shared library, as an application does.
 add_executable(cluster_client_test e2e/cluster/client_test.c)
 add_executable(cluster_client_example ${CMAKE_SOURCE_DIR}/examples/cluster_client.c)
 foreach(target cluster_client_test cluster_client_example)
     target_include_directories(${target} PRIVATE ${CMAKE_SOURCE_DIR}/include)
-    target_link_libraries(${target} PRIVATE libgoblin_client PkgConfig::CMOCKA)
+    target_link_libraries(${target} PRIVATE libgoblin_client PkgConfig::CMOCKA Threads::Threads)
+    add_dependencies(threaded ${target})
 endforeach()
+
+# Preloaded by e2e/cluster/cluster_promises.sh, ahead of any sanitizer's library.
+add_library(wrong_clock MODULE e2e/cluster/wrong_clock.c)
+set_target_properties(wrong_clock PROPERTIES COMPILE_OPTIONS -fno-sanitize=all LINK_OPTIONS -fno-sanitize=all)
 
 # Preloaded by make jitter.
 add_library(jitter MODULE fault/jitter.c)
@@ -252,7 +237,7 @@ target_link_libraries(jitter PRIVATE ${CMAKE_DL_LIBS})
 # GOBLIN_BUILD and GOBLIN_SOURCE.
 set(script_environment GOBLIN_BUILD=${CMAKE_BINARY_DIR} GOBLIN_SOURCE=${CMAKE_SOURCE_DIR}
     FAULTLOAD=$<TARGET_FILE:faultload> CONFINE=$<TARGET_FILE:confine>
-    FAULTDAMAGE=$<TARGET_FILE:faultdamage>)
+    FAULTDAMAGE=$<TARGET_FILE:faultdamage> GOBLIN_WRONG_CLOCK=$<TARGET_FILE:wrong_clock>)
 if(TARGET goblin)
     list(APPEND script_environment GOBLIN=$<TARGET_FILE:goblin>)
 endif()
@@ -266,7 +251,7 @@ set(script_failures "(^|\n)FAILED: " "line [0-9]+: [^\n]*: command not found"
     "line [0-9]+: [^\n]*(integer expression|operator|operand) expected")
 
 function(goblin_scripts pattern label timeout_s)
-    file(GLOB scripts CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/${pattern})
+    file(GLOB_RECURSE scripts CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/${pattern})
     foreach(script ${scripts})
         get_filename_component(name ${script} NAME_WE)
         if(name MATCHES "^lib")

@@ -42,8 +42,10 @@ struct goblin_restore_options {
 
 struct goblin_backup_result {
     uint64_t objects;
-    uint64_t bytes;      /* of the stream */
-    uint64_t unreadable; /* objects that the backup lacks because the source could not read them */
+    uint64_t bytes; /* of the stream */
+    uint64_t
+        unreadable; /* objects that the backup lacks: the source could not read them, or had lost
+                            them at open or since. A loss of unknown size counts as one */
 };
 
 /* Returns GOBLIN_OK when the stream is complete; look at result->unreadable too. `result` may be
@@ -55,7 +57,8 @@ GOBLIN_SIZED GOBLIN_NODISCARD int goblin_backup(struct goblin *store,
 
 /* Restores the backup of a store or of a cluster, and syncs. With `store` NULL it only checks the
  * stream. After an error the store keeps the whole objects that came before it; check first, or
- * clear the store, if that is not wanted. Later writes never get a restored version.
+ * clear the store, if that is not wanted. Until it succeeds, a store that was empty is marked as by
+ * goblin_mark_restoring. Later writes never get a restored version.
  * Errors: -EEXIST (the store has objects); GOBLIN_ENOTSTORE (no backup); GOBLIN_EFORMAT (of a later
  *         release); -ENODATA (truncated); GOBLIN_ECORRUPT; -ENOSPC, also if a cache evicted objects
  *         meanwhile; those of goblin_put and of `read`. */
@@ -68,6 +71,12 @@ GOBLIN_SIZED GOBLIN_NODISCARD int goblin_restore(struct goblin *store,
  * above `version`. This is as durable as the next write.
  * Errors: -EROFS; -ERANGE from 2^62 on, which the store's own numbers never reach. */
 GOBLIN_NODISCARD int goblin_skip_versions(struct goblin *store, uint64_t version);
+
+/* Durably marks the store as holding part of a restore, or removes the mark. A marked store opens
+ * with a warning, goblin_check reports it, and its backups count as incomplete. goblin_clear and a
+ * repair also remove the mark. Since 0.3.
+ * Errors: -EROFS; those of the device. */
+GOBLIN_NODISCARD int goblin_mark_restoring(struct goblin *store, bool restoring);
 
 /* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
 

@@ -2,17 +2,17 @@
  * Batches: puts and deletes of several keys that become visible together and survive a crash
  * together.
  *
- * Keep in mind:
- * - Readers in the process: whoever has seen one change of a batch sees all of them from then on.
- *   That goes for gets of every kind, scans and iterations. Each of them looks a key up at a moment
- *   of its own: what read one key before the batch and another one after it has seen both sides.
- * - A crash, be it of the process or of the machine, leaves all of a batch or nothing of it, as far
- *   as nobody has overwritten it since, whatever its durability was. Once GOBLIN_DURABILITY_WRITTEN
- *   or _SYNCED has been acknowledged it leaves all, as of a put.
- * - A fault leaves nothing of it, but for one that says that its durability was not reached.
- * - Afterwards its objects are objects like others: each may be replaced, deleted, expire or, in a
- *   cache, be evicted by itself. A drive that is lost takes what lay on it, of batches too.
- * - Admission passes batches: they are always written, at the budget's debt.
+ * - Visibility. A thread that has seen one change of a batch sees all of them from then on, in
+ *   gets of every kind, scans and iterations. Reads are not snapshots, though: each key is looked
+ *   up at its own moment, so a caller can read one key before the batch and another after it.
+ * - Crashes. At any durability, a crash of the process or the machine leaves all of a batch or
+ *   none of it, apart from keys that were overwritten since. A batch acknowledged as
+ *   GOBLIN_DURABILITY_WRITTEN or _SYNCED is as safe as a put with that durability.
+ * - Errors. After an error nothing of the batch is stored, unless the error reports only that its
+ *   durability was not reached.
+ * - Afterwards its objects are independent: each can be replaced or deleted, expire, or be evicted
+ *   from a cache. The loss of a drive loses the objects on it, whether or not they came in a batch.
+ * - Admission does not apply: a batch is always written, and can overdraw the write budget.
  */
 #ifndef GOBLIN_BATCH_H
 #define GOBLIN_BATCH_H
@@ -23,36 +23,38 @@
 extern "C" {
 #endif
 
-#define GOBLIN_BATCH_MAX 4096u /* changes */
+#define GOBLIN_BATCH_MAX 4096u /* changes in one batch */
 
-/* Of the options durability and nowait do not count; NULL: all zero. */
+/* One put or delete. `options` may be NULL, for all zero. Its durability and nowait are ignored. */
 struct goblin_change {
     struct goblin_slice key;
     struct goblin_slice value; /* of a put */
     const struct goblin_put_options *options;
-    bool remove;      /* it is a delete */
-    uint64_t version; /* out, of a put: the version the object now has; of a change whose condition
-                         does not hold, what the object has */
+    bool remove;      /* a delete instead of a put */
+    uint64_t version; /* out: the object's version after a put, or its current version if this
+                         change's condition failed */
 };
 
-/* Carries all the changes out, or none. Of several of one key the last one counts, the others are
- * as if they were not there. All conditions are judged in one step with the changes: if one does
- * not hold, nothing is changed, the answer is that change's, and *which (NULL is fine) is its place
- * in `changes`. To delete what is not there is GOBLIN_OK.
- * Returns GOBLIN_OK, GOBLIN_MISS, GOBLIN_EXISTS or GOBLIN_CHANGED.
- * Threads: any, but batches of one store are laid one after the other.
+/* Applies all `count` changes, or none. If a key appears more than once, only its last change
+ * counts. All conditions are evaluated atomically with the changes. Deleting a missing key is
+ * GOBLIN_OK. `which` may be NULL.
+ * Returns: GOBLIN_OK; or, if a condition fails, GOBLIN_MISS, GOBLIN_EXISTS or GOBLIN_CHANGED. Then
+ *          nothing is changed, and *which is the index of that change.
+ * Threads: any, but the batches of one store are written one at a time.
  * Blocks:  as goblin_put.
- * Errors:  as goblin_put; GOBLIN_ETOOBIG: more than goblin_batch_room, or a value that does not go
- *          into one write block (`write_block_bytes` less 12 KiB; such values are put by
- *          themselves); -EINVAL: more than GOBLIN_BATCH_MAX changes; -ENOMEM: RAM has no room for
- *          so many keys at once. *which is the change that is at fault, where it is one. */
+ * Errors:  those of goblin_put;
+ *          GOBLIN_ETOOBIG if the batch exceeds goblin_batch_room, or a value does not fit in one
+ *          write block (`write_block_bytes` less 12 KiB; store such values with goblin_put);
+ *          -EINVAL for more than GOBLIN_BATCH_MAX changes;
+ *          -ENOMEM if RAM cannot take so many keys at once.
+ *          If a single change caused the error, *which is its index. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_batch_commit(struct goblin *store,
                                                       struct goblin_change *changes, size_t count,
                                                       enum goblin_durability durability,
                                                       size_t *which);
 
-/* Bytes that the changes of a batch may come to together: each counts its key twice, its metadata
- * and value, and 512; one of more than 16 KiB also 4096. A quarter of a segment, up to 16 MiB. */
+/* Returns the size limit of a batch in bytes: a quarter of a segment, at most 16 MiB. Each change
+ * counts as twice its key, plus its metadata and value, plus 512. One above 16 KiB adds 4096. */
 uint64_t goblin_batch_room(const struct goblin *store);
 
 /* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */

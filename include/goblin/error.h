@@ -46,11 +46,11 @@ enum goblin_answer {
 };
 
 /* A sentence for any code that a libgoblin call returns, without a final stop. Never NULL; the
- * text is static for GOBLIN_E codes and answers, and strerror()'s for errno values. Threads:
+ * text is static for GOBLIN_E codes and results, and strerror()'s for errno values. Threads:
  * any. */
 const char *goblin_strerror(int code);
 
-/* Where set-up calls explain a fault, wrapped outside-in: "open store: /data/0: not a Goblin
+/* Where set-up calls explain an error, outermost step first: "open store: /data/0: not a Goblin
  * store". Always terminated; empty after success. May be NULL in every call that takes one. */
 struct goblin_error {
     char text[512];

@@ -1,49 +1,55 @@
 /*
  * libgoblin: an object store and cache for hosts with little RAM and a fast local SSD.
  *
- * The first bytes of every object (its head) stay in RAM, the rest (its tail) lies on SSD, and a
- * read hands over ordered chunks as they become ready. This header opens stores and changes them;
- * <goblin/batch.h> changes several keys at once, <goblin/reader.h> reads, <goblin/writer.h> streams
- * large values in, <goblin/scan.h> goes through keys in order, <goblin/stats.h> counts, and
- * <goblin/eviction.h> tells which objects had to leave.
+ * The first bytes of every object (its head) stay in RAM, and the rest (its tail) is on the SSD. A
+ * read delivers ordered chunks as they become ready. This header opens stores and changes them.
  *
- * Keep in mind:
- * - A store directory is open in one process at a time (-EBUSY for the second, after a second in
- *   which one that was killed may come to rest).
- * - After fork() a store, its readers and its writers stay the parent's. In the child their calls
- *   return GOBLIN_EFORKED or do nothing, and the child does not hold the lock. It may open stores
- *   of its own. The library calls liburcu-bp's fork handlers, so the program must not.
- * - A value is visible at once, to every thread, when the call that stores it returns; how soon
- *   it is safe on disk is its durability.
+ *   <goblin/reader.h>    reading                   <goblin/stats.h>     statistics
+ *   <goblin/writer.h>    streaming large values    <goblin/eviction.h>  a callback for evictions
+ *   <goblin/batch.h>     atomic batches            <goblin/backup.h>    backup and restore
+ *   <goblin/scan.h>      keys in order             <goblin/check.h>     checking and repairing
  *
- * Admission. A cache may spare its drives: with `admit` a new value is written when it is asked for
- * after its put, and with a write budget nothing new is written while the budget is spent (it is
- * refilled all the time and holds ten minutes' worth at the most). Until then a value is in RAM
- * alone: served like any other, gone after a close or a crash, and the first to leave when RAM is
- * short. This is for puts of GOBLIN_DURABILITY_NONE up to an eighth of a block of RAM (16 KiB at 8
- * MiB of memory, 128 KiB at 256 MiB, 1 MiB at most). Larger ones are written, or refused (-EDQUOT)
- * while the budget is spent: what was there before then stays. A key that is on disk is written
- * again, but for a spent budget. Durable puts are always written, at the budget's debt.
+ * Visibility. A value is visible to every thread when the call that stores it returns. Its
+ * durability decides how soon it is safe on disk.
  *
- * Waiting. An event loop must never stand still, so a put, delete or amendment with `nowait` says
- * -EAGAIN, having changed nothing, where it would have to wait: for the device, for a free write
- * block or segment, for RAM that others must give back, for a thread that waits for one of these,
- * or, while the store makes room, for its turn. So does what needs the device at once: a new
- * segment of which no file is ready, the first write after a pause, a put too large for a write
- * block, and on the synchronous I/O path every write block that is full. It is done by calling
- * again without `nowait` in another thread, not by trying again: what is missing may be just that
- * call. It goes with GOBLIN_DURABILITY_NONE alone; any other, asked for or the store's own, is
- * -EINVAL.
+ * Processes. One process at a time may open a store for writing. A second open waits a second, in
+ * case the first process was killed and is still exiting, and then returns -EBUSY. After fork(), a
+ * store and its readers and writers belong to the parent. In the child their calls return
+ * GOBLIN_EFORKED or do nothing, and the child does not hold the lock; it may open stores of its
+ * own. The library calls liburcu-bp's fork handlers, so the program must not.
  *
- * Defaults of every call below, unless it says otherwise:
- *   Owns:    arguments are borrowed for the call.
- *   Threads: any thread, any number at once. Threads need no registration: readers are protected
- *            by liburcu's urcu-bp flavour, which registers a thread at its first use.
- *   Blocks:  on the device only when buffers are full or the durability asks for it.
- *   Errors:  GOBLIN_EKEY, GOBLIN_EMETA, GOBLIN_ETOOBIG, -EINVAL for arguments; -EIO when every
- *            drive has failed; -ENOSPC in store mode; -EDQUOT when the write budget of a cache
- *            is spent; -EROFS when read-only.
- *   Units:   bytes; expiry in milliseconds since 1970-01-01 UTC, 0 means never. Any expiry is
+ * Admission. A cache can reduce the wear on its drives. With `admit`, a new value is written only
+ * once it has been read. With a write budget, no new value is written while the budget is spent; it
+ * refills continuously, and holds at most ten minutes' worth. Until it is written, a value is in
+ * RAM only: it is served like any other, is lost at a close or a crash, and is evicted first when
+ * RAM is short. This applies to puts with GOBLIN_DURABILITY_NONE of up to an eighth of a RAM block
+ * (16 KiB with 8 MiB of memory, 128 KiB with 256 MiB, at most 1 MiB). A larger value is written, or
+ * refused with -EDQUOT while the budget is spent; the key then keeps its old value. A key that is
+ * already on disk is written again, unless the budget is spent. Durable puts are always written,
+ * and can overdraw the budget.
+ *
+ * Non-blocking writes. For event loops, a put, delete or metadata update with `nowait` returns
+ * -EAGAIN, and changes nothing, if it would have to wait for:
+ * - the device, a free write block, a free segment, or RAM that others must release;
+ * - a thread that is waiting for one of these, or its turn during garbage collection;
+ * - a step that needs the device at once: a new segment whose file is not ready, the first write
+ *   after a pause, a put larger than a write block, or, on the synchronous I/O path, any full
+ *   write block.
+ * After -EAGAIN, repeat the call without `nowait` on another thread. Retrying with `nowait` may
+ * never succeed. `nowait` requires GOBLIN_DURABILITY_NONE; any other durability, given or the
+ * store's default, is -EINVAL. In a cache such a call can still wait for a frozen file system,
+ * unless `defer_listing` is set.
+ *
+ * Unless a call says otherwise:
+ *   Returns: GOBLIN_OK, or a negative error (<goblin/error.h>).
+ *   Owns:    arguments are borrowed until the call returns.
+ *   Threads: any number of threads at once, without registration. Readers are protected by
+ *            liburcu's urcu-bp flavour, which registers a thread at its first use.
+ *   Blocks:  on the device, only when the buffers are full or the durability requires it.
+ *   Errors:  GOBLIN_EKEY, GOBLIN_EMETA, GOBLIN_ETOOBIG or -EINVAL for arguments; -EIO if every
+ *            drive has failed; -ENOSPC in store mode; -EDQUOT if a cache's write budget is spent;
+ *            -EROFS if the store is read-only.
+ *   Units:   bytes. An expiry is in milliseconds since 1970-01-01 UTC, and 0 means never. Any is
  *            accepted: a past one hides the object, and one after the year 2527 is clamped.
  */
 #ifndef GOBLIN_GOBLIN_H
@@ -72,71 +78,77 @@ struct goblin_slice {
     size_t len;
 };
 
-/* A string literal as a slice, its length taken by the compiler. */
+/* A string literal as a slice, without its terminator. The compiler computes the length. */
 #define GOBLIN_LITERAL(text) ((struct goblin_slice){(text), sizeof(text) - 1})
 
-/* Opens, and with options->create makes, a store. Every fault is explained in `error`.
- * Owns:   *out is the caller's until goblin_close. Options are copied.
- * Blocks: reads the checkpoint or the segments' summaries; heads warm in the background.
- * Errors: GOBLIN_ENOTSTORE (a directory that is neither empty nor a store is never touched),
- *         GOBLIN_EFORMAT, GOBLIN_EIDENTITY, GOBLIN_EDRIVE and GOBLIN_ESEGMENT (see `degraded`),
- *         GOBLIN_EOPTION, -EBUSY (open elsewhere), -ENOENT (no store and no `create`), -ENOMEM, any
- *         errno of the file system. */
+/* Opens a store, and with options->create creates it if there is none. Every error is explained in
+ * `error`, which may be NULL.
+ * Owns:    the caller owns *out until goblin_close. The options are copied.
+ * Blocks:  while it reads the checkpoint or the segments' summaries. Heads are read back into RAM
+ *          in the background.
+ * Errors:  GOBLIN_ENOTSTORE if a directory is neither empty nor a store; it is left untouched.
+ *          GOBLIN_EDRIVE or GOBLIN_ESEGMENT if part of the store is missing; see `degraded`.
+ *          -EBUSY if the store is open elsewhere; -ENOENT if there is none and `create` is not set.
+ *          GOBLIN_EFORMAT, GOBLIN_EIDENTITY, GOBLIN_EOPTION, -ENOMEM, or any errno of the file
+ *          system. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_open(struct goblin **out,
                                               const struct goblin_options *options,
                                               struct goblin_error *error);
 
-/* Writes everything, checkpoints and frees. Readers and writers must have been destroyed.
- * NULL is fine. Returns GOBLIN_OK, or the first fault; the store is gone either way. */
+/* Writes everything that is buffered, writes a checkpoint, and frees the store, which may be NULL.
+ * Its readers and writers must have been destroyed.
+ * Returns: GOBLIN_OK, or the first error. The store is freed either way. */
 int goblin_close(struct goblin *store);
 
 /* ---- one object ---------------------------------------------------------------------------- */
 
-/* The bits that an object's marks may have. They are the caller's own, for states that change while
- * the value stays: stale, being renewed, pinned. Any other bit is -EINVAL. */
+/* The bits that an object's marks may use; any other is -EINVAL. Marks belong to the caller, for
+ * states that change while the value stays the same, such as stale, being renewed or pinned. */
 #define GOBLIN_MARKS 0x7fu
 
 struct goblin_info {
-    uint64_t size;      /* value bytes, metadata not counted */
-    uint64_t version;   /* of this write; every later write's is greater, unless passed in */
+    uint64_t size;      /* of the value, without metadata */
+    uint64_t version;   /* of this write; a later write's is greater, unless the caller sets it */
     int64_t expires_ms; /* 0: never */
-    uint64_t resident;  /* value bytes in RAM now */
-    uint32_t flags;     /* the caller's own */
+    uint64_t resident;  /* bytes of the value that are in RAM now */
+    uint32_t flags;     /* for the caller's use */
     uint16_t meta_len;
-    uint8_t marks;    /* the caller's own */
-    uint8_t accesses; /* gets of late, before this one: up to 15, aging; 0: none, perhaps ever */
+    uint8_t marks;    /* for the caller's use */
+    uint8_t accesses; /* recent gets before this one, up to 15. It decays, so 0 need not be never */
 };
 
 enum goblin_condition {
     GOBLIN_ALWAYS = 0,
     GOBLIN_IF_ABSENT = 1,
-    GOBLIN_IF_PRESENT = 2, /* else GOBLIN_MISS */
-    GOBLIN_IF_VERSION = 3, /* `if_version` equals; else GOBLIN_MISS or GOBLIN_CHANGED */
+    GOBLIN_IF_PRESENT = 2, /* else the result is GOBLIN_MISS */
+    GOBLIN_IF_VERSION = 3, /* the version is `if_version`; else GOBLIN_MISS or GOBLIN_CHANGED */
 };
 
 struct goblin_put_options {
-    struct goblin_slice meta; /* up to GOBLIN_META_MAX bytes kept with the value */
-    int64_t expires_ms;       /* an absolute time; 0: never; a time past stores nothing visible */
+    struct goblin_slice meta; /* up to GOBLIN_META_MAX bytes, stored with the value */
+    int64_t expires_ms;       /* an absolute time; 0: never. With a past one the key is a miss */
     uint64_t if_version;
-    uint64_t version; /* 0: the store numbers its writes itself */
+    uint64_t version; /* 0: the store assigns one */
     uint32_t flags;
-    uint8_t marks; /* of GOBLIN_MARKS */
+    uint8_t marks; /* bits of GOBLIN_MARKS */
     enum goblin_condition condition;
     enum goblin_durability durability;
-    bool nowait; /* see Waiting, above */
+    bool nowait; /* see "Non-blocking writes" above */
 };
 
-/* Stores a value that lies in memory. `options` NULL: all zero. `version` NULL or out: the
- * version the object now has (also when the answer is GOBLIN_EXISTS or GOBLIN_CHANGED). Returns
- * GOBLIN_OK, GOBLIN_MISS, GOBLIN_EXISTS or GOBLIN_CHANGED. A fault after the value became visible
- * (a failed flush or sync) leaves it visible and says that its durability was not reached. */
+/* Stores a value that is in memory. `options` may be NULL, for all zero. Unless `version` is NULL,
+ * it receives the object's version afterwards, also with GOBLIN_EXISTS or GOBLIN_CHANGED.
+ * Returns: GOBLIN_OK; or GOBLIN_MISS, GOBLIN_EXISTS or GOBLIN_CHANGED if the condition fails.
+ * Errors:  the usual ones. If a flush or sync fails after the value has become visible, it stays
+ *          visible, and the error means only that its durability was not reached. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_put(struct goblin *store, struct goblin_slice key,
                                              struct goblin_slice value,
                                              const struct goblin_put_options *options,
                                              uint64_t *version);
 
-/* Returns GOBLIN_OK or GOBLIN_MISS; with condition GOBLIN_IF_VERSION also GOBLIN_CHANGED. Of the
- * options only condition, if_version, durability and nowait count; NULL: all zero. */
+/* Deletes an object. Of `options`, which may be NULL, only condition, if_version, durability and
+ * nowait apply.
+ * Returns: GOBLIN_OK or GOBLIN_MISS; with GOBLIN_IF_VERSION also GOBLIN_CHANGED. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_delete(struct goblin *store, struct goblin_slice key,
                                                 const struct goblin_put_options *options);
 
@@ -147,77 +159,91 @@ enum goblin_amend_what {
 };
 
 struct goblin_amendment {
-    unsigned what; /* enum goblin_amend_what: of the next three, those that count */
+    unsigned what; /* enum goblin_amend_what: which of the next three fields apply */
     uint32_t flags;
     int64_t expires_ms;
-    uint64_t version;                /* 0: a new one, as a put would give it */
-    uint8_t marks_set;               /* these marks are set then, */
-    uint8_t marks_clear;             /* these are not, but for those in marks_set */
-    enum goblin_condition condition; /* not GOBLIN_IF_ABSENT */
+    uint64_t version;                /* 0: the store assigns a new one, as for a put */
+    uint8_t marks_set;               /* marks to set */
+    uint8_t marks_clear;             /* marks to clear, unless they are in marks_set too */
+    enum goblin_condition condition; /* any but GOBLIN_IF_ABSENT */
     uint64_t if_version;
     enum goblin_durability durability;
-    bool nowait; /* see Waiting, above */
+    bool nowait; /* see "Non-blocking writes" above */
 };
 
-/* Changes what can change of an object while its value stays, atomically. A new version is what
- * GOBLIN_IF_VERSION is judged by from then on. `before`, which may be NULL, gets what the object
- * was like: read in the same step, so that of several callers who set a mark exactly one finds it
- * clear. It is filled for GOBLIN_OK and GOBLIN_CHANGED. What changes nothing costs no write.
- * Returns GOBLIN_OK, GOBLIN_MISS, or for GOBLIN_IF_VERSION GOBLIN_CHANGED. An object's first
- * expiry, flags or marks take some RAM, so where a put would fail with -ENOMEM, this can too. */
+/* Atomically changes an object's expiry, flags, version or marks, and keeps its value. From then on
+ * GOBLIN_IF_VERSION compares with the new version. An update that changes nothing writes nothing.
+ *
+ * `before` may be NULL. With GOBLIN_OK and GOBLIN_CHANGED it receives the object's previous state,
+ * read in the same atomic step: of several callers that set a mark, exactly one finds it clear.
+ * Returns: GOBLIN_OK or GOBLIN_MISS; with GOBLIN_IF_VERSION also GOBLIN_CHANGED.
+ * Errors:  the usual ones; -ENOMEM where a put would get it, because an object's first expiry,
+ *          flags or marks take some RAM. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_amend(struct goblin *store, struct goblin_slice key,
                                                const struct goblin_amendment *amendment,
                                                struct goblin_info *before);
 
-/* goblin_amend of the expiry alone. Returns GOBLIN_OK or GOBLIN_MISS. */
+/* Sets an object's expiry, like goblin_amend.
+ * Returns: GOBLIN_OK or GOBLIN_MISS. */
 GOBLIN_NODISCARD int goblin_touch(struct goblin *store, struct goblin_slice key, int64_t expires_ms,
                                   enum goblin_durability durability);
 
-/* Looks an object up without reading its bytes; does not count as an access.
- * Returns GOBLIN_OK or GOBLIN_MISS. */
+/* Describes an object in `info`, without reading its value. This does not count as an access.
+ * Returns: GOBLIN_OK or GOBLIN_MISS. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_stat(struct goblin *store, struct goblin_slice key,
                                               struct goblin_info *info);
 
-/* Says that these keys come next: in puts, stats or gets. Starts to fetch, for all of them at once,
- * the memory that each operation would otherwise wait for when its turn comes. For whoever knows
- * several keys ahead (a pipeline, a request of many keys): hint 8 to 32, then do them. Only advice:
- * it changes and counts nothing, and passes over what is no key. Never blocks. */
+/* Prefetches the memory that the next puts, stats or gets of these keys will need, for all of them
+ * at once. If you know several keys in advance, as in a pipeline or a multi-key request, hint 8 to
+ * 32 and then process them. A hint changes and counts nothing, and skips invalid keys.
+ * Blocks:  never. */
 void goblin_hint(const struct goblin *store, const struct goblin_slice *keys, size_t count);
 
 /* ---- the whole store ----------------------------------------------------------------------- */
 
-/* Raises every operation that returned before this call to GOBLIN_DURABILITY_SYNCED, but for values
- * in RAM alone (see Admission). Fails if one of them cannot be made safe; what was refused before
- * does not count. */
+/* Raises every operation that returned before this call to GOBLIN_DURABILITY_SYNCED, except for
+ * values that are in RAM only (see "Admission").
+ * Errors:  the usual ones, if any such operation cannot be made durable. Operations that were
+ *          refused earlier do not count. */
 GOBLIN_NODISCARD int goblin_sync(struct goblin *store);
 
-/* Empties the store, durably: everything stored before the call is gone, also after a crash.
- * Operations running beside it fall on one side or the other. */
+/* With the option `defer_listing`, records the `nowait` changes that returned before this call in
+ * the list of buffered changes. Until then a kill can bring back their keys' older values, so
+ * acknowledge them only afterwards. With `nowait` it records nothing. Since 0.3.
+ * Blocks:  only while the file system is frozen.
+ * Errors:  -EAGAIN with `nowait`, if there are changes to record. */
+GOBLIN_NODISCARD int goblin_list_changes(struct goblin *store, bool nowait);
+
+/* Durably deletes every object: whatever was stored before the call is gone, also after a crash. A
+ * concurrent operation takes effect either before the clear or after it. */
 GOBLIN_NODISCARD int goblin_clear(struct goblin *store);
 
-/* Writes the index to disk, so that the next open reads it instead of the summaries. */
+/* Writes the index to disk, so that the next open reads it instead of the segments' summaries. */
 GOBLIN_NODISCARD int goblin_checkpoint(struct goblin *store);
 
-/* Since 0.2. Lends the caller a part of the store's memory budget, so that both together stay
- * within one limit. The store frees as much in the background, by keeping fewer bytes of values in
- * RAM; it lends nothing that it needs for its keys. A loan counts in memory_other_bytes.
- * Blocks: never. Errors: -ENOMEM: the store cannot spare so much; -EROFS. */
+/* Lends part of the store's memory budget to the caller, so that both together stay within one
+ * limit. The store frees that much in the background, by keeping fewer bytes of values in RAM. It
+ * lends nothing that its keys need. A loan counts in memory_other_bytes. Since 0.2.
+ * Blocks:  never.
+ * Errors:  -ENOMEM if the store cannot spare so much; -EROFS. */
 GOBLIN_NODISCARD int goblin_borrow_memory(struct goblin *store, uint64_t bytes);
-/* Since 0.2. Gives back some or all of what was borrowed. */
+/* Returns some or all of the borrowed memory. Since 0.2. */
 void goblin_return_memory(struct goblin *store, uint64_t bytes);
 
-/* Called once per object. The key lives until the call returns. Nonzero stops the iteration.
- * May call into the store. */
+/* Called once for each object, and may call into the store. `key` and `info` are valid until it
+ * returns. A nonzero result ends the iteration. */
 typedef int (*goblin_iterate_fn)(void *arg, struct goblin_slice key,
                                  const struct goblin_info *info);
 
-/* Visits up to `limit` objects (0: no limit; whole index buckets are finished, so a few more may
- * come) from `*cursor`, which is 0 at first, is moved on, and is 0 again after the last object. No
- * order. An object that exists throughout a whole iteration is visited at least once, and exactly
- * once if no key is added or deleted meanwhile, however the store moves it; one that
- * comes or goes meanwhile may be visited or not. A cursor stays valid over any changes and
- * until the store is closed.
- * Returns GOBLIN_OK, or the callback's nonzero answer. */
+/* Visits objects in no particular order. Set *cursor to 0 to begin. The call advances it, and sets
+ * it to 0 after the last object. It stops after `limit` objects (0: no limit), or a few more,
+ * because it finishes each index bucket. A cursor stays valid through any changes, until the store
+ * is closed.
+ *
+ * An object that exists throughout an iteration is visited at least once, however the store moves
+ * it, and exactly once if no key is added or deleted meanwhile. One that is added or removed
+ * meanwhile may or may not be visited.
+ * Returns: GOBLIN_OK, or the callback's nonzero result. */
 GOBLIN_NODISCARD int goblin_iterate(struct goblin *store, uint64_t *cursor, size_t limit,
                                     goblin_iterate_fn visit, void *arg);
 

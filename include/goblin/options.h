@@ -1,10 +1,10 @@
 /*
- * How a store is created and opened.
+ * The options for creating and opening a store.
  *
- * Fill a struct with GOBLIN_OPTIONS_INIT (or goblin_options_init for bindings), set what differs,
- * and hand it to goblin_open. goblin_options_check says in words what is wrong with a set of
- * options without touching a disk. Settings marked "create" are fixed when the store is made and
- * read back from it afterwards: 0 then means "as it was made", another value must agree.
+ * Initialize a struct with GOBLIN_OPTIONS_INIT (bindings: goblin_options_init), set the fields that
+ * you need, and pass it to goblin_open. A zero field means the default. The size, segment size,
+ * lanes and mode are recorded when the store is created. At a later open, 0 means the recorded
+ * value, and any other value must agree with it.
  */
 #ifndef GOBLIN_OPTIONS_H
 #define GOBLIN_OPTIONS_H
@@ -21,143 +21,165 @@ extern "C" {
 #endif
 
 enum goblin_mode {
-    GOBLIN_MODE_CACHE = 0, /* when the disk is full the oldest objects leave */
-    GOBLIN_MODE_STORE = 1, /* nothing live is ever dropped; a full store refuses writes (-ENOSPC) */
+    GOBLIN_MODE_CACHE = 0, /* when the disk is full, the oldest objects are evicted */
+    GOBLIN_MODE_STORE = 1, /* nothing live is evicted; a full store refuses writes with -ENOSPC */
 };
 
 enum goblin_residency {
-    GOBLIN_RESIDENCY_ADAPTIVE = 0, /* a floor of head bytes; the rest goes where it saves most */
-    GOBLIN_RESIDENCY_FIXED = 1,    /* heads of head_bytes for everything, nothing else */
+    GOBLIN_RESIDENCY_ADAPTIVE = 0, /* a minimum head each; other RAM goes where it saves most */
+    GOBLIN_RESIDENCY_FIXED = 1,    /* a head of head_bytes each, and nothing more */
 };
 
 enum goblin_durability {
-    GOBLIN_DURABILITY_DEFAULT = 0, /* in a put: the store's; in the options: none */
-    GOBLIN_DURABILITY_NONE = 1,    /* written when a block fills or after flush_ms */
-    GOBLIN_DURABILITY_WRITTEN = 2, /* the device write has completed: survives the process */
-    GOBLIN_DURABILITY_SYNCED = 3,  /* fdatasync has returned: survives power loss */
+    GOBLIN_DURABILITY_DEFAULT = 0, /* in a write: the store's default; in the options: NONE */
+    GOBLIN_DURABILITY_NONE = 1,    /* written when a block fills, or after flush_ms */
+    GOBLIN_DURABILITY_WRITTEN = 2, /* the device write has completed: survives a process crash */
+    GOBLIN_DURABILITY_SYNCED = 3,  /* fdatasync has returned: survives a power loss */
 };
 
 enum goblin_io {
-    GOBLIN_IO_AUTO = 0,  /* io_uring if its self-test passes, else sync with one logged line */
-    GOBLIN_IO_URING = 1, /* io_uring or fail */
+    GOBLIN_IO_AUTO = 0,  /* io_uring if its self-test passes; otherwise SYNC, which is logged */
+    GOBLIN_IO_URING = 1, /* io_uring, or the open fails */
     GOBLIN_IO_SYNC = 2,  /* pread and pwrite in the calling thread */
 };
 
 enum goblin_caching {
-    GOBLIN_CACHING_DIRECT = 0,   /* O_DIRECT; buffered with a logged warning where refused */
-    GOBLIN_CACHING_BUFFERED = 1, /* through the page cache, which `memory_bytes` does not bound */
+    GOBLIN_CACHING_DIRECT = 0,   /* O_DIRECT; where that is refused, BUFFERED with a warning */
+    GOBLIN_CACHING_BUFFERED = 1, /* through the page cache, which `memory_bytes` does not limit */
 };
 
 enum goblin_ordered {
-    GOBLIN_ORDERED_AUTO = 0,   /* keys are kept in order from the first scan on; until then it costs
-                                  nothing */
-    GOBLIN_ORDERED_ALWAYS = 1, /* from open on: the first scan does not wait */
-    GOBLIN_ORDERED_OFF = 2,    /* never: scans are refused */
+    GOBLIN_ORDERED_AUTO = 0,   /* keep keys in order from the first scan on, at no cost before */
+    GOBLIN_ORDERED_ALWAYS = 1, /* from the open on, so that the first scan does not wait */
+    GOBLIN_ORDERED_OFF = 2,    /* never; scans are refused */
 };
 
 enum goblin_admit {
     GOBLIN_ADMIT_ALL = 0,    /* every value is written to disk */
-    GOBLIN_ADMIT_SECOND = 1, /* a new one only when asked for; until then it is in RAM alone */
+    GOBLIN_ADMIT_SECOND = 1, /* a new value stays in RAM only until it is read */
 };
 
 enum goblin_log_level { GOBLIN_LOG_ERROR = 0, GOBLIN_LOG_WARN = 1, GOBLIN_LOG_INFO = 2 };
 
-/* Called with one line without newline. Threads: any of the library's or the caller's own; must
- * not call into the same store. */
+/* Receives one line of the log, without a newline. It must not call into the same store.
+ * Threads: any of the library's or the caller's. */
 typedef void (*goblin_log_fn)(void *arg, enum goblin_log_level level, const char *line);
 
-/* Milliseconds since 1970-01-01 UTC; expiry is judged by it. Threads: any. Must not block. */
+/* Returns the time that expiries are compared with, in milliseconds since 1970-01-01 UTC.
+ * Threads: any. It must not block. */
 typedef int64_t (*goblin_clock_fn)(void *arg);
 
-/* An object cannot be read and is about to be dropped: no read misses it before this has returned.
- * Threads: any. Must be quick, and must not call into any store. */
+/* Reports an unreadable object that is about to be dropped. No read misses the object before this
+ * returns. It must be quick, and must not call into any store.
+ * Threads: any. */
 typedef void (*goblin_loss_fn)(void *arg, const void *key, size_t key_len);
 
 struct goblin_options {
-    /* Where. One directory per drive, each on a file system of its own for the most speed.
-     * Borrowed for the call. An empty or absent directory is made a store only with `create`. */
+    /* One directory per drive; each on its own file system is fastest. The names are borrowed for
+     * the call. An empty or absent directory becomes a store only with `create`. */
     const char *const *dirs;
     size_t dir_count;
-    const char *heads_dir; /* clean close also writes resident bytes here, and the next open reads
-                              them at once; NULL: heads are read back from the log */
+    const char *heads_dir; /* a clean close saves the resident bytes here, and the next open reads
+                              them in one pass; NULL: heads are read back from the log */
     bool create;
-    bool read_only; /* shared lock, no background work, no writes at all */
+    bool read_only; /* takes a shared lock, starts no background work, and writes nothing */
 
-    /* Drives that are missing: not there, unreadable, an empty directory, or one that cannot be
-     * written to. A cache opens without them, as long as one is there, with a logged line for each;
-     * what lay on them is missed. When one comes back after the store was opened without it, it is
-     * emptied and used again, for what it holds may have been replaced since; an empty directory in
-     * its place is used with `create`. A store in store mode does neither unasked (GOBLIN_EDRIVE).
-     * That an opening was missed is what the other drives know: bring one back together with one of
-     * those that were used without it, else what it holds is served as it was.
-     * The same goes for segments of which neither header can be read (GOBLIN_ESEGMENT); after a
-     * crash a cache also drops what they may have replaced. */
-    bool degraded;     /* store mode: open without missing drives, or such segments */
-    bool readd_drives; /* empty and use drives that missed an opening, use empty directories in the
-                          place of lost ones */
+    /* A drive is missing if it is absent, unreadable, an empty directory, or cannot be written.
+     *
+     * A cache opens without its missing drives, if at least one is present, and logs each. Their
+     * objects are misses. A drive that returns after the cache was opened without it is stale,
+     * because its objects may have been replaced: it is erased and used again. An empty directory
+     * in its place is used with `create`. Store mode does none of this unless asked to by the next
+     * two options, and otherwise returns GOBLIN_EDRIVE.
+     *
+     * A returning drive is recognized as stale only if it is opened together with a drive that
+     * stayed in use. Otherwise its old values are served.
+     *
+     * A segment with two unreadable headers is treated like a missing drive (GOBLIN_ESEGMENT).
+     * After a crash, a cache also drops the objects that such a segment may have replaced. */
+    bool degraded;     /* store mode: open without missing drives and unreadable segments */
+    bool readd_drives; /* erase and use stale drives, and use empty directories for lost ones */
 
-    /* Fixed at creation; <goblin/resize.h> changes all but the mode. */
-    uint64_t size_bytes;    /* disk used by the whole store, drives together; create: required */
-    uint64_t segment_bytes; /* 1 MiB to 1 GiB, a power of two; 0: chosen from size_bytes */
+    /* Recorded at creation; <goblin/resize.h> changes them. */
+    uint64_t size_bytes;    /* disk space of all drives together; required with `create` */
+    uint64_t segment_bytes; /* a power of two from 1 MiB to 1 GiB; 0: chosen from size_bytes */
     unsigned lanes;         /* independent append streams, 1 to 16, best a multiple of the drives;
                                0: chosen from the CPUs, the drives, the memory and the size */
+    /* GOBLIN_MODE_CACHE is 0, so it opens an existing store of either mode. */
     enum goblin_mode mode;
 
-    /* Memory: everything the library allocates for this store. 8 MiB to 1 TiB; 0: what the store
+    /* All memory that the library allocates for this store, from 8 MiB to 1 TiB. 0: what the store
      * last had, and at least 256 MiB unless `maintenance` is set. */
     uint64_t memory_bytes;
     enum goblin_residency residency;
-    enum goblin_ordered ordered; /* the set of keys in order that <goblin/scan.h> goes through */
-    uint32_t head_bytes; /* multiple of 4096; 0: 16 KiB when fixed, 8 KiB floor when adaptive */
+    enum goblin_ordered ordered; /* when to keep the ordered keys that <goblin/scan.h> needs */
+    uint32_t head_bytes; /* a multiple of 4096; 0: 16 KiB if fixed, at least 8 KiB if adaptive */
 
     /* Reading. */
-    uint32_t chunk_bytes;       /* tail chunk, multiple of 16 KiB up to 4 MiB; 0: 256 KiB */
-    uint32_t first_chunk_bytes; /* the first tail chunk; 0: 64 KiB */
-    unsigned depth;             /* chunks in flight per request, 1 to 64; 0: 4 */
+    uint32_t chunk_bytes;       /* of a tail chunk: a multiple of 16 KiB up to 4 MiB; 0: 256 KiB */
+    uint32_t first_chunk_bytes; /* of the first tail chunk; 0: 64 KiB */
+    unsigned depth;             /* chunks in flight for each request, 1 to 64; 0: 4 */
 
     /* Writing. */
-    enum goblin_durability durability; /* for operations that do not say; DEFAULT means NONE */
-    uint32_t write_block_bytes;        /* one device write, 64 KiB to 8 MiB, power of two; 0: 2 MiB
-                                          or less in little memory */
-    /* The loss window of GOBLIN_DURABILITY_NONE: what was acknowledged is on its way to the device
-     * within so many milliseconds, so the death of the process loses at most what is younger, and
-     * what the device had not finished. A cache then misses those keys rather than show their older
-     * values. Of power loss it says nothing. 0: 1000. */
+    enum goblin_durability durability; /* for writes that give none; DEFAULT means NONE */
+    uint32_t write_block_bytes;        /* of one device write: a power of two from 64 KiB to 8 MiB;
+                                          0: 2 MiB, or less with little memory */
+    /* The loss window of GOBLIN_DURABILITY_NONE. An acknowledged write is submitted to the device
+     * within this many milliseconds. A process crash therefore loses only younger writes, and those
+     * that the device had not completed. A cache then misses those keys instead of serving their
+     * older values. This gives no guarantee against power loss. 0: 1000. */
     uint32_t flush_ms;
-    /* Seconds between checkpoints; 0: 300; UINT32_MAX: only at close. One is skipped until the log
-     * has grown by ten times its size. */
+    /* Seconds between checkpoints; 0: 300; UINT32_MAX: only at close. A checkpoint is skipped until
+     * the log has grown by ten times the checkpoint's size. */
     uint32_t checkpoint_s;
 
-    /* Wear, of a cache only (<goblin/goblin.h>, "Admission"). */
+    /* Limiting a cache's writes; see "Admission" in <goblin/goblin.h>. */
     enum goblin_admit admit;
-    uint64_t write_budget_day_bytes; /* what may be written to the drives in a day, everything
-                                        included, 1 MiB to 32 TiB; 0: no limit */
+    uint64_t write_budget_day_bytes; /* the most to write to the drives in a day, internal writes
+                                        included: 1 MiB to 32 TiB; 0: no limit */
 
     enum goblin_io io;
     enum goblin_caching caching;
 
-    goblin_log_fn log; /* NULL: silent */
+    goblin_log_fn log; /* NULL: nothing is logged */
     void *log_arg;
     goblin_clock_fn clock; /* NULL: CLOCK_REALTIME */
     void *clock_arg;
 
-    /* Since 0.2, for stores that are copies of others. */
+    /* Since 0.2. The first four are for stores that are replicas of others. */
     goblin_loss_fn on_loss; /* NULL: losses are only logged and counted */
     void *on_loss_arg;
-    bool keep_expired; /* nothing expires: the caller judges `expires_ms` and deletes */
-    bool preallocate;  /* open makes every segment file, or fails with -ENOSPC */
-    /* A tool opens the store, not its usual program. With less memory than the store last had, a
-     * cache then answers -ENOMEM instead of evicting, and the recorded amount stays. */
+    bool keep_expired; /* nothing expires; the caller evaluates `expires_ms` and deletes */
+    bool preallocate;  /* the open creates every segment file, or fails with -ENOSPC */
+    /* Set by a tool that is not the store's usual program. With less memory than the store last
+     * had, a cache then returns -ENOMEM instead of evicting, and the recorded amount is kept. */
     bool maintenance;
-    /* Lets a cache install a handler for SIGBUS, which stays for the life of the process and passes
-     * on what is not its own. The list of buffered changes is then a mapping on any file system.
-     * Otherwise it is one on ext4 and tmpfs only, and elsewhere each such change costs a write. */
+    /* Lets a cache install a SIGBUS handler, which stays for the life of the process and passes on
+     * signals that are not its own. The list of buffered changes is then memory-mapped on any file
+     * system. Otherwise it is mapped only on ext4 and tmpfs, and elsewhere each such change costs a
+     * write. */
     bool catch_sigbus;
     uint8_t reserved[4];
-    /* A cache that was down for longer, or for an unknown time, opens empty. Opens with
+    /* A cache that was down for longer than this, or for an unknown time, opens empty. Opens with
      * `maintenance`, and those that end within a second without a change, do not interrupt the
      * downtime. 0: no limit; negative: it always opens empty. */
     int64_t max_downtime_ms;
+
+    /* Since 0.3. */
+    /* Store mode treats a kill as a cache does: a key whose buffered change was lost is a miss, and
+     * does not show its older value. */
+    bool never_stale;
+    /* Changes with `nowait` leave the list of buffered changes to goblin_list_changes, because
+     * writing to it waits while the file system is frozen. */
+    bool defer_listing;
+    /* When `clock` is stepped while the store is open, every expiry moves with it, so that objects
+     * keep the time that they had left. Later opens see the moved expiries too. */
+    bool steady_expiry;
+    uint8_t unused[5];
+    /* The bits per second at which one client receives, from 1 Mbit/s to 10 Tbit/s. Adaptive
+     * residency then prefers heads that keep such a link busy for the drive's measured latency to
+     * whole objects, at the price of more device reads. Fixed residency ignores it. 0: no link. */
+    uint64_t link_rate_bps;
 };
 
 #ifdef __cplusplus
@@ -171,9 +193,12 @@ struct goblin_options {
     }
 #endif
 
+/* Sets every option to its default, like GOBLIN_OPTIONS_INIT. */
 GOBLIN_SIZED void goblin_options_init(struct goblin_options *options);
 
-/* GOBLIN_OK, or GOBLIN_EOPTION with the field, the limit and the remedy in `error`. */
+/* Validates the options without touching a disk.
+ * Returns: GOBLIN_OK.
+ * Errors:  GOBLIN_EOPTION, with the field, its limit and the remedy in `error`. */
 GOBLIN_SIZED int goblin_options_check(const struct goblin_options *options,
                                       struct goblin_error *error);
 

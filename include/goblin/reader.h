@@ -1,17 +1,17 @@
 /*
- * Reading: ordered chunks, the head first.
+ * Reading objects as ordered chunks, the head first.
  *
- * A reader belongs to one thread at a time and owns an I/O ring and aligned chunk buffers out of
- * the store's memory budget. A request's chunks arrive in order: first, during goblin_submit
- * itself, the resident head straight from the store's RAM (before any I/O is submitted), then,
- * during goblin_poll, the tail chunks as the device delivers them. Every byte from the device has
- * been verified against its checksum before a callback sees it; a value that fails is a miss
- * (-> GOBLIN_ECORRUPT if chunks were already handed over) and is counted.
+ * A reader owns an I/O ring and aligned chunk buffers, which count against the store's memory
+ * budget. The chunks of a request arrive in order. goblin_submit delivers the resident head
+ * directly from the store's RAM, before it submits any I/O. goblin_poll delivers the tail as the
+ * device returns it. Every byte from the device is verified against its checksum before a callback
+ * sees it. A value that fails is counted, and the request ends as a miss, or with GOBLIN_ECORRUPT
+ * if some chunks were already delivered.
  *
- * Callbacks run on the reader's thread, outside any lock, and may call into the store, but not
- * into the same reader except goblin_submit, goblin_cancel and goblin_release.
+ * Callbacks run on the reader's thread without any lock. They may call into the store. On the same
+ * reader they may call only goblin_submit, goblin_cancel, goblin_release and goblin_pin.
  *
- * Threads: all calls on one reader from one thread at a time.
+ * Threads: one thread at a time for each reader.
  */
 #ifndef GOBLIN_READER_H
 #define GOBLIN_READER_H
@@ -25,136 +25,156 @@ extern "C" {
 struct goblin_reader;
 
 struct goblin_reader_options {
-    unsigned buffers;  /* chunk buffers; 0: the store's depth. More let more requests progress */
-    unsigned requests; /* requests in flight at once; 0: 64. Beyond it submit says -EAGAIN */
-    unsigned threads;  /* on the sync I/O path, threads of the reader's own, up to 16, that wait for
-                          the device; 0: none, then submit and poll wait for it themselves */
+    unsigned buffers;  /* chunk buffers; more let more requests progress. 0: the store's `depth` */
+    unsigned requests; /* the most in flight; beyond that goblin_submit returns -EAGAIN. 0: 64 */
+    unsigned threads;  /* on the synchronous I/O path, the reader's own threads that wait for the
+                          device, at most 16. 0: goblin_submit and goblin_poll wait themselves */
 };
 
-/* Errors: -ENOMEM (also when the buffers would take more than the memory budget allows). */
+/* Creates a reader of `store`. `options` may be NULL, for all zero.
+ * Returns: GOBLIN_OK.
+ * Owns:    the caller owns *out until goblin_reader_destroy, which must precede goblin_close.
+ * Errors:  -ENOMEM, also if the buffers would take more than the memory budget allows. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_reader_create(struct goblin_reader **out,
                                                        struct goblin *store,
                                                        const struct goblin_reader_options *options);
 
-/* Cancels what is in flight, waits for the device and frees. NULL is fine. */
+/* Cancels the requests in flight, waits for the device, and frees the reader. It may be NULL. */
 void goblin_reader_destroy(struct goblin_reader *reader);
 
+/* A piece of a value. The bytes are valid until the callback returns, unless it holds them. */
 struct goblin_chunk {
     const void *data;
     size_t len;
     uint64_t offset;                /* of data[0] in the value */
-    const struct goblin_info *info; /* of the object; lives as long as the callback runs */
-    struct goblin_slice meta;       /* on a request's first chunk, if GOBLIN_GET_META was asked */
-    bool resident;                  /* came from RAM */
-    bool last;                      /* nothing follows */
-    uint64_t hold;                  /* for goblin_release */
+    const struct goblin_info *info; /* of the object; valid until the callback returns */
+    struct goblin_slice meta;       /* in a request's first chunk, with GOBLIN_GET_META */
+    bool resident;                  /* it came from RAM */
+    bool last;                      /* no chunk of this request follows */
+    uint64_t hold;                  /* the handle for goblin_release */
 };
 
+/* What a goblin_chunk_fn returns. */
 enum goblin_chunk_answer {
-    GOBLIN_CHUNK_DONE = 0, /* the bytes are not needed after the callback returns */
-    GOBLIN_CHUNK_HOLD = 1, /* the caller will goblin_release(chunk->hold); until then the bytes stay
-                              and, for tail chunks, one buffer fewer is there for reading ahead */
+    GOBLIN_CHUNK_DONE = 0,  /* the bytes are no longer needed */
+    GOBLIN_CHUNK_HOLD = 1,  /* the bytes stay valid until goblin_release(chunk->hold). A held tail
+                               chunk keeps one buffer from being used for read-ahead */
     GOBLIN_CHUNK_STOP = -1, /* cancel the request; on_done gets GOBLIN_ECANCELED */
 };
 
-/* An object of size 0, or an empty range, gives one chunk of length 0. */
+/* Receives one chunk. An object of size 0, or an empty range, gives one chunk of length 0. */
 typedef int (*goblin_chunk_fn)(void *arg, const struct goblin_chunk *chunk);
 
-/* The request is over: result is GOBLIN_OK, GOBLIN_MISS, GOBLIN_ECANCELED, GOBLIN_ECORRUPT or a
- * negative errno. `info` is valid for GOBLIN_OK, during the call. The struct goblin_request
- * may be reused from here on. */
+/* Called once, when the request ends. `result` is GOBLIN_OK, GOBLIN_MISS, GOBLIN_ECANCELED,
+ * GOBLIN_ECORRUPT or a negative errno. `info` is valid only with GOBLIN_OK, until the callback
+ * returns. The struct goblin_request may be reused from this call on. */
 typedef void (*goblin_done_fn)(void *arg, int result, const struct goblin_info *info);
 
 enum goblin_get_flags {
-    GOBLIN_GET_META = 1u << 0,     /* hand over the user metadata with the first chunk */
-    GOBLIN_GET_RESIDENT = 1u << 1, /* what is in RAM only: never touches the device */
-    GOBLIN_GET_QUIET = 1u << 2,    /* counts neither as an access of the object nor as a get (scans,
-                                       backups) */
-    GOBLIN_GET_LATER = 1u << 3,    /* goblin_submit leaves the device to the next goblin_poll: for
-                                       who has the head to send first, which starting reads of
-                                       what follows would hold up, or submits many requests whose
-                                       reads should start with one system call */
-    GOBLIN_GET_PIN = 1u << 4,      /* goblin_pin works however small the result is */
+    GOBLIN_GET_META = 1u << 0,     /* deliver the user metadata with the first chunk */
+    GOBLIN_GET_RESIDENT = 1u << 1, /* deliver only what is in RAM; never read the device */
+    GOBLIN_GET_QUIET = 1u << 2,    /* count neither as an access of the object nor as a get; for
+                                      scans and backups */
+    GOBLIN_GET_LATER = 1u << 3,    /* start the device reads at the next goblin_poll, so that the
+                                      caller can send the head first, or start the reads of many
+                                      requests with one system call */
+    GOBLIN_GET_PIN = 1u << 4,      /* allow goblin_pin however small the result is */
 };
 
 struct goblin_request {
     struct goblin_slice key; /* borrowed until goblin_submit returns */
-    uint64_t offset;         /* of the range; at or past the end gives an empty chunk */
-    uint64_t length;         /* 0: to the end; cut off at the end */
+    uint64_t offset;         /* of the range; at or past the end it gives an empty chunk */
+    uint64_t length;         /* of the range, cut off at the end of the value; 0: to the end */
     unsigned flags;
-    unsigned ahead; /* tail chunks that may be on their way or held at once, so that one consumer
-                       who is slow leaves buffers to others; 0: as many as depth and buffers let */
+    unsigned ahead; /* the most tail chunks that are being read or held at once, so that one slow
+                       consumer leaves buffers for others; 0: as `depth` and the buffers allow */
     goblin_chunk_fn on_chunk;
     goblin_done_fn on_done; /* may be NULL for goblin_get */
     void *arg;
-    void *internal; /* the library's, until on_done */
+    void *internal; /* used by the library until on_done */
 };
 
-/* Starts a request. The head chunk is delivered before it returns, and on_done too if nothing is
- * left to read (misses included). Owns: *request is the library's until on_done.
- * Returns GOBLIN_OK when on_done has been or will be called; a fault moves nothing: -EAGAIN (too
- * many in flight), GOBLIN_EKEY, -EINVAL. */
+/* Starts a request. It delivers the head chunk before it returns. If nothing remains to be read,
+ * as for a miss, it calls on_done too.
+ * Returns: GOBLIN_OK: on_done has been called, or will be.
+ * Owns:    the library owns *request until on_done.
+ * Errors:  -EAGAIN if too many requests are in flight; GOBLIN_EKEY; -EINVAL. After an error the
+ *          request has not started, and no callback is called. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_submit(struct goblin_reader *reader,
                                                 struct goblin_request *request);
 
-/* Delivers what has become ready. timeout_ms 0 returns at once, < 0 waits for at least one event.
- * Returns the number of requests still in flight, or a fault of the ring itself. */
+/* Delivers the chunks and results that are ready, waiting up to `timeout_ms` for one. With 0 it
+ * returns at once, and with a negative value it waits for at least one event.
+ * Returns: the number of requests still in flight.
+ * Errors:  an error of the I/O ring itself. Errors of requests go to their on_done. */
 GOBLIN_NODISCARD int goblin_poll(struct goblin_reader *reader, int timeout_ms);
 
-/* An eventfd that becomes readable when goblin_poll has something to do; goblin_poll drains it.
- * Never close it. -ENOSYS on the sync I/O path without `threads`: the device work of a request is
- * done by then, and goblin_poll hands it over without waiting. */
+/* For event loops: an eventfd that is readable when goblin_poll has work. goblin_poll drains it.
+ * Returns: the descriptor.
+ * Owns:    the reader owns it; do not close it.
+ * Errors:  -ENOSYS on the synchronous I/O path without `threads`. There a request's device reads
+ *          are already done, and goblin_poll delivers them without waiting. */
 GOBLIN_NODISCARD int goblin_reader_eventfd(struct goblin_reader *reader);
 
-/* Asks a request to end; on_done gets GOBLIN_ECANCELED, perhaps during this call, unless it was
- * complete. Harmless for one that has ended. */
+/* Cancels a request. Unless it was already complete, on_done gets GOBLIN_ECANCELED, possibly during
+ * this call. Cancelling a request that has ended does nothing. */
 void goblin_cancel(struct goblin_reader *reader, struct goblin_request *request);
 
-/* Gives back a held chunk. Requests that waited for its buffer go on at the next goblin_poll. */
+/* Releases a held chunk. Requests that were waiting for its buffer continue at the next poll. */
 void goblin_release(struct goblin_reader *reader, uint64_t hold);
 
-/* Pins, since 0.2: reading one value in several requests although its key may be overwritten,
- * deleted or evicted in between, or expire. A pin holds no RAM blocks and no buffers. It keeps the
- * value's disk space from being reused, within a bound: when space is needed and pins hold more
- * than a quarter of the store, or all that could still be freed, they lose the oldest of it. A
- * value that is in RAM only is copied, up to a sixteenth of the memory for all pins. */
+/* A pin lets several requests read the same value, even if its key is overwritten, deleted or
+ * evicted in between, or expires. Since 0.2.
+ *
+ * A pin holds no RAM blocks and no buffers. It keeps the value's disk space from being reused,
+ * within a limit: if space is needed and pins hold more than a quarter of the store, or all that
+ * could still be freed, they lose their oldest space. A value that is in RAM only is copied; all
+ * such copies together may take a sixteenth of the memory. */
 struct goblin_pin;
 
-/* From a request's on_chunk: pins the value that it delivers. Owns: *out until goblin_unpin, which
- * comes before the reader's end. Errors: -ENOMEM; -EINVAL outside that callback, and for a result
- * of up to 2 KiB from RAM without GOBLIN_GET_PIN. */
+/* Pins the value that `request` is delivering. Call it from that request's on_chunk.
+ * Returns: GOBLIN_OK.
+ * Owns:    the caller owns *out until goblin_unpin, which must precede goblin_reader_destroy.
+ * Errors:  -ENOMEM;
+ *          -EINVAL outside that callback, or for a result of up to 2 KiB from RAM without
+ *          GOBLIN_GET_PIN. */
 GOBLIN_NODISCARD int goblin_pin(struct goblin_reader *reader, const struct goblin_request *request,
                                 struct goblin_pin **out);
 
-/* NULL is fine. Requests through the pin that have begun go on. */
+/* Frees a pin, which may be NULL. Requests that have already started through it continue. */
 void goblin_unpin(struct goblin_reader *reader, struct goblin_pin *pin);
 
-/* As goblin_submit, for a range of the pinned value; the key must be its key (-EINVAL). It is a
- * miss only if the pin has lost that range and the key no longer has the value. */
+/* Like goblin_submit, for a range of the pinned value. The result is a miss only if the pin has
+ * lost that range and the key no longer has the value.
+ * Errors:  those of goblin_submit; -EINVAL if the request's key is not the pinned one. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_submit_pinned(struct goblin_reader *reader,
                                                        struct goblin_request *request,
                                                        const struct goblin_pin *pin);
 
-/* Submit and poll until done, in one call. Other requests of the reader progress meanwhile.
- * Returns what on_done would have got. */
+/* Submits a request and polls until it ends. The reader's other requests progress meanwhile.
+ * Returns: the result that on_done gets, or an error of goblin_submit or goblin_poll.
+ * Blocks:  on the device. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_get(struct goblin_reader *reader,
                                              struct goblin_request *request);
 
-/* Many gets in one call: results[i] is what goblin_get would return for requests[i], and on_done,
- * where it is not NULL, is called as well. Memory is fetched for many keys at once, as by
- * goblin_hint, and what is not resident is read in parallel: at once as many pieces as the reader
- * has buffers and as many requests as it has room for; any more follow as these end. So chunks of
- * one request arrive in order, those of different requests as they come. A key that stands there
- * several times is answered as often.
- * Returns GOBLIN_OK when each request has its result. A fault of the arguments (GOBLIN_EKEY,
- * -EINVAL) starts none. Any other fault ends those that have no result yet with GOBLIN_ECANCELED:
- * that of the ring itself, or -EAGAIN, when the caller holds so many chunks that no request can go
- * on. Not to be called from a callback of the reader. Blocks. */
+/* Runs `count` gets in one call. results[i] is what goblin_get would return for requests[i], and
+ * on_done is called too unless it is NULL. A key that appears several times is read as often.
+ *
+ * It prefetches memory for many keys at once, like goblin_hint, and reads tails in parallel, up to
+ * the reader's limits on buffers and requests; the rest start as those finish. The chunks of one
+ * request arrive in order, but those of different requests may interleave.
+ * Returns: GOBLIN_OK when every request has its result.
+ * Threads: the reader's, but not from one of its callbacks.
+ * Blocks:  on the device.
+ * Errors:  GOBLIN_EKEY or -EINVAL for the arguments; no request is started.
+ *          -EAGAIN if the caller holds so many chunks that no request can continue, or an error of
+ *          the I/O ring; requests without a result then end with GOBLIN_ECANCELED. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_get_many(struct goblin_reader *reader,
                                                   struct goblin_request *requests, size_t count,
                                                   int *results);
 
-/* A grow-only buffer, page-aligned. Zero it first; free with goblin_buffer_free. */
+/* A page-aligned buffer that only grows. Zero it before its first use, reuse it for any number of
+ * loads, and free it with goblin_buffer_free. */
 struct goblin_buffer {
     unsigned char *data;
     size_t len;
@@ -162,10 +182,13 @@ struct goblin_buffer {
 };
 void goblin_buffer_free(struct goblin_buffer *buffer);
 
-/* Reads a whole value into `buffer`, tail reads landing at their final offsets where alignment
- * allows it. `info` and `meta` may be NULL. Returns GOBLIN_OK, GOBLIN_MISS or a fault. A value of
- * which any byte cannot be read, or fails its checksum, is a miss: it is never GOBLIN_ECORRUPT.
- * On a miss the buffer's len is 0. Blocks. */
+/* Reads the whole value of `key` into `buffer`, its description into `info`, and its metadata into
+ * `meta`. The last two may be NULL. Where alignment allows, the device writes the tail directly to
+ * its place in the buffer.
+ * Returns: GOBLIN_OK, or GOBLIN_MISS with buffer->len 0. A value with an unreadable or corrupt
+ *          byte is a miss, never GOBLIN_ECORRUPT.
+ * Blocks:  on the device.
+ * Errors:  those of goblin_get; -ENOMEM. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_load(struct goblin_reader *reader, struct goblin_slice key,
                                               struct goblin_buffer *buffer,
                                               struct goblin_info *info, struct goblin_buffer *meta);

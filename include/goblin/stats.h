@@ -2,9 +2,9 @@
  * What a store has done and what it holds. Counters only grow from open; gauges are as of now.
  * Both come from one list, so that a program can print them all without knowing them.
  *
- * Every object that was there at open or put since is either there now or counted once by why it
- * left: objects at open + puts = objects + the sum of left_*, but for left_drive, which counts what
- * opening did not find.
+ * Every object that was there at open or put since is either there now or counted once by the
+ * reason for its removal: objects at open + puts = objects + the sum of left_*, except left_drive,
+ * which counts what opening did not find.
  */
 #ifndef GOBLIN_STATS_H
 #define GOBLIN_STATS_H
@@ -23,7 +23,13 @@ extern "C" {
     COUNTER(values_reverted, "damaged records discarded at open, uncovering an older value")       \
     COUNTER(crash_dropped, "objects dropped at open because a crash lost a change to them")        \
     COUNTER(downtime_dropped, "objects dropped at open because the cache was down too long")       \
-    GAUGE(downtime_ms, "how long a cache was down before this open, at most; 0: unknown")
+    GAUGE(downtime_ms, "how long a cache was down before this open, at most; 0: unknown")          \
+    COUNTER(damage_at_open, "damage found at open that may have cost objects beyond left_drive")   \
+    GAUGE(restore_unfinished, "1 while the store holds part of a restore")                         \
+    GAUGE(store_mode, "1 in store mode, 0 for a cache")                                            \
+    GAUGE(disk_fill_permille, "disk space that puts cannot use; at 1000 store mode refuses them")  \
+    COUNTER(misses_expired, "first misses of keys that had recently expired")                      \
+    COUNTER(misses_cleared, "first misses of keys that had recently been cleared")
 
 /* Those of one kind, as X(name, help). */
 #define GOBLIN_COUNTERS(X) GOBLIN_STATS(X, GOBLIN_STATS_SKIP)

@@ -8,10 +8,10 @@
  * before filling it. If a program is newer than the library, output fields that the library does
  * not know are zero, and a nonzero input field that it does not know is -E2BIG.
  *
- * The library also exports each of these calls under its plain name, with the struct layouts of
- * release 0.1 for good. Bindings and dlsym users that need later fields call the _sized functions.
- * Defining GOBLIN_NO_INLINE makes the headers declare the exported plain functions instead of the
- * inline ones, for tools that generate bindings.
+ * The library also exports each of these calls under its plain name, with the struct layouts of the
+ * release that introduced the call. Bindings and dlsym users that need later fields call the _sized
+ * functions. Defining GOBLIN_NO_INLINE makes the headers declare the exported plain functions
+ * instead of the inline ones, for tools that generate bindings.
  *
  * struct goblin_slice, goblin_buffer, goblin_error and goblin_stats_field never change.
  */
@@ -24,9 +24,9 @@ extern "C" {
 
 /* Of these headers. */
 #define GOBLIN_VERSION_MAJOR  0
-#define GOBLIN_VERSION_MINOR  2
+#define GOBLIN_VERSION_MINOR  3
 #define GOBLIN_VERSION_PATCH  0
-#define GOBLIN_VERSION_STRING "0.2.0"
+#define GOBLIN_VERSION_STRING "0.3.0"
 
 /* For comparisons: #if GOBLIN_VERSION_NUMBER >= GOBLIN_MAKE_VERSION(0, 2, 0) */
 #define GOBLIN_MAKE_VERSION(major, minor, patch) ((major)*1000000 + (minor)*1000 + (patch))

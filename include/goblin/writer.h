@@ -1,13 +1,14 @@
 /*
- * Streaming a value in: begin, write as often as needed, then commit or abort.
+ * Storing a value as a stream: begin, write any number of times, then commit or abort.
  *
- * Bytes go to disk as they come, through two aligned blocks of the store's memory budget, so a
- * value may be far larger than RAM. Nothing is visible before goblin_writer_commit, which
- * publishes the whole value atomically: a reader sees the old object or the new one. Conditions
- * are judged, and version and order are taken, at commit. Abort, or a crash before commit,
- * leaves no trace.
+ * Bytes go to disk as they arrive, through two aligned blocks that count against the store's memory
+ * budget, so a value may be far larger than RAM. Nothing is visible before goblin_writer_commit,
+ * which publishes the whole value atomically: a reader sees the old object or the new one. The
+ * commit evaluates the conditions, assigns the version and fixes the order among other writes. An
+ * abort, or a crash before the commit, leaves the store unchanged.
  *
- * Threads: one thread at a time per writer. Blocks: on the device, when both blocks are in flight.
+ * Threads: one thread at a time for each writer.
+ * Blocks:  on the device, when both blocks are being written.
  */
 #ifndef GOBLIN_WRITER_H
 #define GOBLIN_WRITER_H
@@ -22,41 +23,55 @@ struct goblin_writer;
 
 #define GOBLIN_SIZE_UNKNOWN UINT64_MAX
 
-/* Starts a value of `size` bytes, or of GOBLIN_SIZE_UNKNOWN. Key, metadata and options are copied.
- * Blocks: never on the device or another call. What it needs of RAM it takes, or makes room for by
- *         itself; -ENOMEM comes at once.
- * Errors: as goblin_put; -ENOSPC also when uncommitted values would take more than half the
- *         store (seven eighths with `maintenance`); -ENOMEM when the memory budget has no block
- *         left for another writer; -EINVAL for `nowait`: later calls wait. */
+/* Starts a value for `key`. `size` is its length, or GOBLIN_SIZE_UNKNOWN. `options` is as for
+ * goblin_put. The key, the metadata and the options are copied.
+ * Returns: GOBLIN_OK.
+ * Owns:    the caller owns *out until goblin_writer_commit or goblin_writer_abort.
+ * Blocks:  never on the device or on another call. It frees the RAM that it needs itself, or
+ *          returns -ENOMEM at once.
+ * Errors:  those of goblin_put;
+ *          -ENOSPC also if uncommitted values would take more than half of the store (seven eighths
+ *          with `maintenance`);
+ *          -ENOMEM if the memory budget has no block left for another writer;
+ *          -EINVAL for `nowait`, because the later calls block. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_writer_begin(struct goblin_writer **out,
                                                       struct goblin *store, struct goblin_slice key,
                                                       uint64_t size,
                                                       const struct goblin_put_options *options);
 
-/* Appends. A device that refuses some of the bytes is no fault as long as another place takes them.
- * After a fault only abort is left.
- * Errors: GOBLIN_ESIZE: more bytes than announced; -ENOSPC: no room; -EIO: no drive takes any more,
- *         or one that failed does not give back what it had taken. */
+/* Appends `len` bytes to the value. A failed device write is not an error if the bytes can be
+ * written elsewhere. After an error, the only valid call is goblin_writer_abort.
+ * Returns: GOBLIN_OK.
+ * Errors:  GOBLIN_ESIZE for more bytes than the declared size;
+ *          -ENOSPC if the store has no free space;
+ *          -EIO if no drive accepts writes, or earlier bytes cannot be read from a failed one. */
 GOBLIN_NODISCARD int goblin_writer_write(struct goblin_writer *writer, const void *data,
                                          size_t len);
 
-/* Since 0.2. Copies `len` bytes that have been written, from `offset` of the value on, verified as
- * in any read. The writer goes on whatever it returns. Blocks: on the device.
- * Errors: -EINVAL for bytes not yet written; GOBLIN_ECORRUPT; the device's; the writer's own. */
+/* Copies `len` bytes that have already been written, starting at `offset` of the value, into
+ * `data`. They are verified as in any read. The writer stays usable whatever the result. Since 0.2.
+ * Returns: GOBLIN_OK.
+ * Blocks:  on the device.
+ * Errors:  -EINVAL for bytes that have not been written; GOBLIN_ECORRUPT; an error of the device;
+ *          an earlier error of the writer. */
 GOBLIN_NODISCARD int goblin_writer_read(struct goblin_writer *writer, uint64_t offset, void *data,
                                         size_t len);
 
-/* Since 0.2. Replaces these four of the options that the value was begun with, for callers that
- * learn them only at its end.
- * Errors: -EINVAL: the marks are out of range; the writer stays as it was. */
+/* Replaces these four of the options given to goblin_writer_begin, for callers that learn them only
+ * at the end of the value. Since 0.2.
+ * Returns: GOBLIN_OK.
+ * Errors:  -EINVAL if `marks` has a bit outside GOBLIN_MARKS; the writer is unchanged. */
 GOBLIN_NODISCARD int goblin_writer_amend(struct goblin_writer *writer, uint64_t version,
                                          int64_t expires_ms, uint32_t flags, uint8_t marks);
 
-/* Publishes and frees the writer, whatever the answer. Answers as goblin_put, errors as
- * goblin_writer_write too; GOBLIN_ESIZE: fewer bytes than announced, nothing was stored. */
+/* Publishes the value. `version` is as for goblin_put.
+ * Returns: as goblin_put.
+ * Owns:    frees the writer, whatever the result.
+ * Errors:  those of goblin_put and goblin_writer_write;
+ *          GOBLIN_ESIZE for fewer bytes than the declared size; nothing is stored. */
 GOBLIN_NODISCARD int goblin_writer_commit(struct goblin_writer *writer, uint64_t *version);
 
-/* Drops everything and frees the writer. NULL is fine. */
+/* Discards the value and frees the writer. `writer` may be NULL. */
 void goblin_writer_abort(struct goblin_writer *writer);
 
 /* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */

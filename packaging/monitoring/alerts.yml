@@ -64,6 +64,27 @@ groups:
           summary: '{{ $labels.instance }} delays {{ $value | humanizePercentage }} of its writes'
           description: Garbage collection is not keeping up. Enlarge the store or write less.
 
+      # A cache is normally full, and a cluster node has its quota.
+      - alert: GoblinStoreNearlyFull
+        expr: >-
+          goblin_disk_fill_permille / 1000 > 0.85 and goblin_store_mode == 1
+          unless goblin_cluster_ready
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has filled {{ $value | humanizePercentage }} of its store'
+          description: At 100%, writes are refused. Delete objects, or enlarge the store with goblin resize.
+
+      - alert: GoblinMemoryNearlyFull
+        expr: >-
+          (goblin_arena_live_bytes - goblin_resident_bytes) / goblin_arena_capacity_bytes > 0.7
+          and goblin_store_mode == 1 unless goblin_cluster_ready
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Keys take {{ $value | humanizePercentage }} of the object memory of {{ $labels.instance }}'
+          description: From about 85%, new keys are refused. Delete objects, or raise --memory.
+
       - alert: GoblinOriginFailing
         expr: >-
           rate(goblin_server_origin_failures_total[5m])
@@ -73,6 +94,13 @@ groups:
         annotations:
           summary: '{{ $value | humanizePercentage }} of the origin requests of {{ $labels.instance }} fail'
           description: Check the origin and the network path to it.
+
+      - alert: GoblinCertificateExpiring
+        expr: (goblin_server_certificate_expiry_seconds > 0) - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: 'A serving certificate of {{ $labels.instance }} has less than 14 days left'
+          description: Clients will refuse to connect. Renew the files of --certificate and send SIGHUP.
 
   - name: goblin-cluster
     rules:
@@ -91,6 +119,14 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} is not serving data'
           description: goblin cluster status shows whether it is catching up or receiving a full copy.
+
+      - alert: GoblinClusterDiskStalled
+        expr: goblin_cluster_stalled == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The disk of {{ $labels.instance }} does not answer'
+          description: Check the kernel log, the drive, and whether the file system is frozen.
 
       - alert: GoblinClusterPeerUnavailable
         expr: goblin_cluster_peer_ready == 0
@@ -126,6 +162,20 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} is failing requests'
           description: The node is overloaded or has no quorum. The dashboard shows the errors by reason.
+
+      - alert: GoblinClusterPeerCertificateExpiring
+        expr: (goblin_cluster_peer_certificate_expiry_seconds > 0) - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: 'The peer certificate of {{ $labels.instance }} has less than 14 days left'
+          description: Other nodes will refuse to connect. Renew --peer-cert and send SIGHUP.
+
+      - alert: GoblinClusterPeerCACertificateExpiring
+        expr: (goblin_cluster_peer_ca_certificate_expiry_seconds > 0) - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: 'A peer CA certificate of {{ $labels.instance }} has less than 14 days left'
+          description: Nodes will refuse to connect. Renew or remove it in --peer-ca and send SIGHUP.
 
       - alert: GoblinClusterQuotaNearlyUsed
         expr: >-

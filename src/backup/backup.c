@@ -19,6 +19,24 @@ static uint64_t checksum(const unsigned char *prefix, size_t len)
     return XXH3_64bits_withSeed(prefix + GB_BACKUP_PREFIX, len, prefix[VERSION_AT] - 1u);
 }
 
+static const struct goblin_slice offset_key = {GB_KV_INTERNAL_PREFIX "t",
+                                               sizeof(GB_KV_INTERNAL_PREFIX)};
+
+struct gb_effect gb_backup_offset_effect(int64_t offset_ms)
+{
+    return (struct gb_effect){.kind = GB_EFFECT_DELETE,
+                              .key = offset_key,
+                              .info = {.version = (uint64_t)(offset_ms + GB_TIME_MS_MAX + 1)}};
+}
+
+void gb_backup_find_offset(const struct gb_effect *effect, int64_t *offset_ms)
+{
+    if (effect->kind == GB_EFFECT_DELETE && gb_codec_equal(effect->key, offset_key) &&
+        effect->info.version <= 2 * (uint64_t)GB_TIME_MS_MAX + 1) {
+        *offset_ms = (int64_t)effect->info.version - GB_TIME_MS_MAX - 1;
+    }
+}
+
 void gb_backup_encode(struct gb_outbuf *out, const struct gb_backup_page *page)
 {
     size_t start = out->len;

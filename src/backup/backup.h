@@ -18,7 +18,15 @@ struct gb_backup_page {
     struct goblin_slice effects;
     bool of_store;       /* format 2, of a single store; else format 1, of a cluster */
     uint64_t unreadable; /* format 2: objects left out so far */
+    /* Of a last page, as gb_backup_file_read gives it: see gb_backup_offset_effect. */
+    int64_t clock_offset_ms;
 };
+
+/* A cluster whose time differs from the wall clock begins its backup with this effect, a delete of
+ * a reserved key that never exists. `offset_ms` turns the backup's times into wall-clock times. */
+struct gb_effect gb_backup_offset_effect(int64_t offset_ms);
+/* Sets *offset_ms if the effect is of that kind. */
+void gb_backup_find_offset(const struct gb_effect *effect, int64_t *offset_ms);
 
 void gb_backup_encode(struct gb_outbuf *out, const struct gb_backup_page *page);
 

@@ -3,19 +3,30 @@
 
 #include <errno.h>
 
+#include "backup/restore.h"
+
 #define WALK_OBJECTS 256u
+
+static void count(struct gb_data *data, struct goblin_slice key, const struct goblin_info *before,
+                  const struct goblin_info *after)
+{
+    gb_effect_count(&data->totals, key, before, after);
+    if (gb_restore_is_internal(key)) {
+        gb_effect_count(&data->internal, key, before, after);
+    }
+}
 
 static int count_object(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
-    gb_effect_count(arg, key, NULL, info);
+    count(arg, key, NULL, info);
     return 0;
 }
 
 int gb_data_recount(struct gb_data *data)
 {
     uint64_t cursor = 0;
-    data->totals = (struct gb_totals){.keys = 0};
-    int rc = goblin_iterate(data->store, &cursor, 0, count_object, &data->totals);
+    data->totals = data->internal = (struct gb_totals){.keys = 0};
+    int rc = goblin_iterate(data->store, &cursor, 0, count_object, data);
     return rc < 0 ? rc : 0;
 }
 
@@ -95,8 +106,8 @@ static int change(struct gb_data *data, const struct gb_effect *effect)
     if (!found && effect->kind != GB_EFFECT_PUT && !gb_effect_is_partial(effect)) {
         return 0;
     }
-    if (data->on_change != NULL && effect->kind != GB_EFFECT_AMEND) {
-        data->on_change(data->arg, effect, before.version);
+    if (data->on_change != NULL) {
+        data->on_change(data->arg, effect);
     }
     int rc = 0;
     if (effect->kind == GB_EFFECT_PUT) {
@@ -110,8 +121,8 @@ static int change(struct gb_data *data, const struct gb_effect *effect)
         after.meta_len = before.meta_len;
         rc = amend(data, effect);
     }
-    gb_effect_count(&data->totals, effect->key, found ? &before : NULL,
-                    effect->kind != GB_EFFECT_DELETE ? &after : NULL);
+    count(data, effect->key, found ? &before : NULL,
+          effect->kind != GB_EFFECT_DELETE ? &after : NULL);
     return rc < 0 ? rc : 0;
 }
 
@@ -159,7 +170,7 @@ int gb_data_clear(struct gb_data *data)
 {
     gb_data_abort(&data->parts);
     gb_data_abort(&data->pieces);
-    data->totals = (struct gb_totals){.keys = 0};
+    data->totals = data->internal = (struct gb_totals){.keys = 0};
     int rc = goblin_clear(data->store);
     return rc < 0 ? rc : 0;
 }

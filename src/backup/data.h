@@ -22,12 +22,12 @@ struct gb_data {
     struct goblin *store;
     struct goblin_reader *reader;
     struct gb_totals totals;
+    struct gb_totals internal; /* of them, the keys that a cluster reserves */
     struct gb_outbuf buffer;
     struct gb_data_run parts;
     struct gb_data_run pieces;
-    /* Told of a put, a last part or a delete before it is made; `removed` is the deleted version.
-     * May be NULL. */
-    void (*on_change)(void *arg, const struct gb_effect *effect, uint64_t removed);
+    /* Told of each change of an object before it is made. May be NULL. */
+    void (*on_change)(void *arg, const struct gb_effect *effect);
     void *arg;
 };
 

@@ -71,6 +71,11 @@ static uint64_t count_bad(struct goblin *store)
     return stats.left_bad;
 }
 
+uint64_t gb_dump_losses(const struct goblin_stats *stats)
+{
+    return stats->left_drive + stats->left_bad + stats->damage_at_open + stats->restore_unfinished;
+}
+
 static int estimate(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     gb_effect_count(arg, key, NULL, info);
@@ -85,8 +90,12 @@ int gb_dump_create(struct gb_dump **out, struct goblin *store, size_t page_bytes
     }
     dump->store = store;
     dump->page_bytes = page_bytes;
-    dump->left_bad = count_bad(store);
-    dump->page = (struct gb_backup_page){.id = gb_rng_mix(gb_clock_ns()) | 1, .of_store = true};
+    struct goblin_stats stats;
+    goblin_stats(store, &stats);
+    dump->left_bad = stats.left_bad;
+    dump->page = (struct gb_backup_page){.id = gb_rng_mix(gb_clock_ns()) | 1,
+                                         .of_store = true,
+                                         .unreadable = gb_dump_losses(&stats)};
     int rc = -ENOMEM;
     for (unsigned buffers = page_bytes < GB_MIB ? AHEAD : SMALL_AT_ONCE;
          rc == -ENOMEM && buffers > 0; buffers /= 2) {
@@ -353,6 +362,8 @@ int gb_dump_next(struct gb_dump *dump, struct goblin_slice *bytes, struct gb_bac
     page->effects = gb_codec_slice(&dump->effects);
     page->next = !has_ended(dump);
     if (page->next == 0) {
+        /* Dropped by other readers before the backup came to their keys. */
+        page->unreadable += count_bad(dump->store) - dump->left_bad;
         page->state.totals = dump->written;
     }
     dump->page.number++;

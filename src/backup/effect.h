@@ -1,12 +1,12 @@
 /*
  * Effects, the changes to objects that backups and a cluster's log consist of, and the state after
- * them. docs/cluster-format.md has the bytes.
+ * them. docs/internals/cluster-format.md has the bytes.
  */
 #ifndef GB_BACKUP_EFFECT_H
 #define GB_BACKUP_EFFECT_H
 
 #include "backup/codec.h"
-#include "proto/kv.h"
+#include "proto/kv/kv.h"
 
 #define GB_CLUSTER_FORMAT 1u
 #define GB_TIME_MS_MAX    ((INT64_C(1) << 44) - 1) /* the engine's latest expiry */
@@ -78,6 +78,15 @@ void gb_effect_decode_state(struct gb_inbuf *in, struct gb_state *state);
 static inline bool gb_effect_is_expired(const struct goblin_info *info, int64_t time_ms)
 {
     return info->expires_ms != 0 && info->expires_ms <= time_ms;
+}
+
+/* Moves an expiry from one clock to another. It stays an expiry that a store can hold. */
+static inline void gb_effect_shift_expiry(struct goblin_info *info, int64_t offset_ms)
+{
+    if (info->expires_ms != 0 && offset_ms != 0) {
+        int64_t at_ms = info->expires_ms + offset_ms;
+        info->expires_ms = at_ms < 1 ? 1 : at_ms > GB_TIME_MS_MAX ? GB_TIME_MS_MAX : at_ms;
+    }
 }
 
 #endif

@@ -21,6 +21,7 @@ struct gb_intake {
     struct gb_outbuf buffer;
     struct gb_totals counted; /* of a store's backup */
     uint64_t run_bytes;       /* of the value whose PIECEs are arriving */
+    int64_t clock_offset_ms;  /* see gb_backup_offset_effect */
 };
 
 /* 0 or an explained error, after which only gb_intake_fini is left. */

@@ -44,9 +44,15 @@ static int apply(void *arg, const struct gb_effect *effect, struct goblin_error 
     if (!page->of_store && gb_restore_is_internal(effect->key)) {
         return 0;
     }
-    int rc = skip_versions(restore, page->state.version);
+    int rc = restore->was_empty ? goblin_mark_restoring(restore->data.store, true) : 0;
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, "marking the store: %s", goblin_strerror(rc));
+    }
+    rc = skip_versions(restore, page->state.version);
     rc = rc < 0 ? rc : skip_versions(restore, effect->info.version);
-    rc = rc < 0 ? rc : gb_data_apply_one(&restore->data, effect);
+    struct gb_effect shifted = *effect;
+    gb_effect_shift_expiry(&shifted.info, restore->intake.clock_offset_ms);
+    rc = rc < 0 ? rc : gb_data_apply_one(&restore->data, &shifted);
     return rc >= 0 ? 0
                    : gb_explain_fail(error, rc, "storing an object of %" PRIu64 " bytes: %s",
                                      effect->info.size, goblin_strerror(rc));
@@ -69,8 +75,9 @@ int gb_restore_init(struct gb_restore *restore, struct goblin *store, bool overw
     restore->dropped = count_dropped(store);
     uint64_t cursor = 0;
     int64_t now_ms = (int64_t)time(NULL) * 1000;
-    int rc = overwrite ? 0 : goblin_iterate(store, &cursor, 0, find_object, &now_ms);
-    return rc >= 0
+    int rc = goblin_iterate(store, &cursor, 0, find_object, &now_ms);
+    restore->was_empty = rc >= 0;
+    return rc >= 0 || (rc == -EEXIST && overwrite)
                ? 0
                : gb_explain_fail(error, rc, "%s",
                                  rc == -EEXIST ? "the store is not empty" : goblin_strerror(rc));
@@ -89,11 +96,13 @@ int gb_restore_finish(struct gb_restore *restore, struct goblin_backup_result *r
         return gb_explain_fail(error, rc, "sync: %s", goblin_strerror(rc));
     }
     uint64_t dropped = count_dropped(store) - restore->dropped;
-    return dropped == 0 ? 0
-                        : gb_explain_fail(error, -ENOSPC,
-                                          "the cache evicted or did not write %" PRIu64
-                                          " objects during the restore",
-                                          dropped);
+    if (dropped > 0) {
+        return gb_explain_fail(
+            error, -ENOSPC,
+            "the cache evicted or did not write %" PRIu64 " objects during the restore", dropped);
+    }
+    rc = goblin_mark_restoring(store, false);
+    return rc < 0 ? gb_explain_fail(error, rc, "marking the store: %s", goblin_strerror(rc)) : 0;
 }
 
 void gb_restore_fini(struct gb_restore *restore)

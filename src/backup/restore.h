@@ -14,6 +14,7 @@ struct gb_restore {
     struct gb_data data;
     uint64_t dropped; /* by the store, before the restore */
     uint64_t skipped; /* the store's own versions are above this */
+    bool was_empty;   /* so that a part of the backup could pass for all of it */
 };
 
 /* With `store` NULL the backup is only checked. Fini also after a failure. */

@@ -1,4 +1,4 @@
-/* The clock that is never set back. */
+/* Reading the system's clocks. */
 #ifndef GB_BASE_CLOCK_H
 #define GB_BASE_CLOCK_H
 
@@ -17,6 +17,19 @@ static inline int64_t gb_now_ns(void)
 static inline uint64_t gb_clock_ns(void)
 {
     return (uint64_t)gb_now_ns();
+}
+
+static inline int64_t gb_clock_read_ms(clockid_t clock)
+{
+    struct timespec now;
+    (void)clock_gettime(clock, &now);
+    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+/* Milliseconds since 1970. This clock can be set back. */
+static inline int64_t gb_wall_ms(void)
+{
+    return gb_clock_read_ms(CLOCK_REALTIME);
 }
 
 #endif

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/utf8.h"
 
 void gb_json_init(struct gb_json *json, FILE *file)
 {
@@ -27,29 +28,6 @@ static void new_line(struct gb_json *json)
     for (int i = 0; i < json->depth; i++) {
         put(json, "  ");
     }
-}
-
-/* Length of the valid UTF-8 sequence at `text`, or 0. Refuses overlong forms and surrogates. */
-static size_t sequence_length(const unsigned char *text, size_t len)
-{
-    static const uint32_t least[] = {0, 0, 0x80, 0x800, 0x10000};
-    size_t need = text[0] < 0x80             ? 1
-                  : (text[0] & 0xe0) == 0xc0 ? 2
-                  : (text[0] & 0xf0) == 0xe0 ? 3
-                  : (text[0] & 0xf8) == 0xf0 ? 4
-                                             : 0;
-    if (need == 0 || need > len) {
-        return 0;
-    }
-    uint32_t point = need == 1 ? text[0] : text[0] & (0xffu >> (need + 1));
-    for (size_t i = 1; i < need; i++) {
-        if ((text[i] & 0xc0) != 0x80) {
-            return 0;
-        }
-        point = point << 6 | (text[i] & 0x3fu);
-    }
-    bool is_surrogate = point >= 0xd800 && point <= 0xdfff;
-    return point < least[need] || point > 0x10ffff || is_surrogate ? 0 : need;
 }
 
 size_t gb_json_escape(char out[GB_JSON_ESCAPE_BYTES], unsigned char c, enum gb_json_escaping how)
@@ -73,7 +51,7 @@ static void put_quoted(struct gb_json *json, const char *text, size_t len)
     const unsigned char *bytes = (const unsigned char *)text;
     (void)fputc('"', json->file);
     for (size_t i = 0; i < len;) {
-        size_t step = sequence_length(bytes + i, len - i);
+        size_t step = gb_utf8_length(bytes + i, len - i);
         if (step == 1) {
             char escaped[GB_JSON_ESCAPE_BYTES];
             (void)gb_json_escape(escaped, bytes[i], GB_JSON_ESCAPE_SHORT);

@@ -6,9 +6,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cli/config.h"
-#include "cli/memcached.h"
-#include "cli/verbs.h"
+#include "cli/access/verbs.h"
+#include "cli/config/config.h"
+#include "cli/memcached/memcached.h"
 
 static const struct gb_verb *const verbs[] = {
     &gb_verbs_init,   &gb_verbs_put,     &gb_verbs_get,     &gb_verbs_rm,    &gb_verbs_touch,

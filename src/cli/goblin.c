@@ -4,8 +4,8 @@
 
 #include "base/stdfds.h"
 #include "cli/command.h"
-#include "cli/memcached.h"
-#include "cli/say.h"
+#include "cli/memcached/memcached.h"
+#include "cli/util/say.h"
 
 int main(int argc, char **argv)
 {

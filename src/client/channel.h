@@ -1,6 +1,9 @@
 /*
- * A gRPC channel: one connection to one address, opened when a call needs it, for any service.
- * A call sends one request and gets any number of responses. There are no retries and no timers.
+ * A gRPC channel to one address, for any service. A call sends one request and gets any number of
+ * responses. There are no retries and no deadlines.
+ *
+ * Connections are opened when a call needs one. Usually there is one; another is added when the
+ * server has sent GOAWAY, or when lasting calls have filled their share of the streams.
  *
  * Threads: one at a time. Callbacks run in gb_channel_poll and gb_channel_drop; they may start and
  * cancel calls.
@@ -8,17 +11,17 @@
 #ifndef GB_CLIENT_CHANNEL_H
 #define GB_CLIENT_CHANNEL_H
 
-#include <nghttp2/nghttp2.h>
-
 #include "client/transport.h"
 #include "rpc/message.h"
 
-#define GB_CHANNEL_POLL_MAX     32u
-#define GB_CHANNEL_METADATA_MAX 6u
+#define GB_CHANNEL_POLL_MAX        32u
+#define GB_CHANNEL_METADATA_MAX    6u
+#define GB_CHANNEL_CONNECTIONS_MAX 48u
 
 struct gb_channel_call {
     const char *path;
     struct goblin_slice request; /* with its prefix; borrowed while the call is active */
+    bool lasting;                /* it may stay open for ever, as a watch does */
     /* The bytes live during the callback. */
     void (*on_message)(struct gb_channel_call *call, struct goblin_slice message);
     /* The call is no longer active; `status`, `text` and `unsent` say how it ended. */
@@ -28,7 +31,7 @@ struct gb_channel_call {
     bool unsent; /* the server certainly did not process it */
     char text[128];
 
-    struct gb_channel *channel; /* NULL unless it is active; the rest is the channel's */
+    struct gb_connection *connection; /* NULL unless it is active; it owns the rest */
     struct gb_channel_call *next;
     struct gb_channel_call *prev;
     int32_t stream_id;
@@ -39,21 +42,25 @@ struct gb_channel_call {
 };
 
 struct gb_channel {
-    struct gb_transport transport;
-    nghttp2_session *h2; /* NULL: not connected */
-    struct gb_channel_call *calls;
+    char address[GB_TRANSPORT_ADDRESS_MAX];
+    gnutls_certificate_credentials_t credentials;
+    /* A connection with calls is pinged after a second of silence, and closed if it stays silent
+     * for this long, plus 1 ms per KiB sent. 0, as after gb_channel_init: no pings. */
+    uint32_t patience_ms;
+
+    struct gb_connection *connections; /* oldest first */
+    unsigned connection_count;
+    unsigned failures; /* to connect; they choose among the host's addresses */
     uint64_t received_bytes;
+    uint64_t ended_calls;
     bool dropping;
-    unsigned char *output; /* frames that the socket has not taken */
-    size_t output_at;
-    size_t output_len;
 };
 
 /* `credentials` is borrowed; NULL: no TLS. */
 void gb_channel_init(struct gb_channel *channel, const char *address,
                      gnutls_certificate_credentials_t credentials);
-/* Closes the connection and ends its calls; `why` is static. The channel holds nothing afterwards,
- * and may be used again. Not from a callback. */
+/* Closes the connections and ends their calls; `why` is static. The channel holds nothing
+ * afterwards, and may be used again. Not from a callback. */
 void gb_channel_drop(struct gb_channel *channel, const char *why);
 
 /* `metadata` is pairs of name and value, ended by NULL, and is copied. False: it failed, as on_end
@@ -65,8 +72,5 @@ void gb_channel_cancel(struct gb_channel_call *call);
 
 /* Sends, waits up to `timeout_ms` (-1: without limit) for any of the channels, and receives. */
 void gb_channel_poll(struct gb_channel *channels, size_t count, int timeout_ms);
-
-/* Hands bytes from the server to a connected channel. False: they break the protocol. */
-bool gb_channel_feed(struct gb_channel *channel, const unsigned char *data, size_t len);
 
 #endif

@@ -23,6 +23,7 @@
 
 #define GB_CLIENT_SERVERS_MAX 16u
 #define GB_CLIENT_NODES_MAX   GB_CHANNEL_POLL_MAX
+#define GB_CLIENT_WATCHES_MAX 16384u /* they take 32 connections to a node */
 
 /* A decoded response and its memory. */
 struct gb_client_response {
@@ -89,6 +90,8 @@ struct goblin_client {
 
     struct gb_client_call *calls;
     struct goblin_client_watch *watches;
+    struct goblin_client_watch *unwatched; /* until the next poll */
+    unsigned watch_count;
     int64_t wake_ms; /* no call's is earlier */
     bool polling;
     bool closing;

@@ -1,19 +1,26 @@
 /*
  * Locks: a key that is put if absent, with a TTL, and renewed on condition of its version. The
  * value is the id of the lock's own client, by which it recognizes a renewal whose answer was lost.
+ *
+ * The cluster starts a TTL no earlier than the request was first sent, so the holder counts from
+ * then, however many attempts it took and however late the answer came.
  */
 #include <errno.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdlib.h>
 
+#include "base/explain.h"
 #include "client/client.h"
 
-#define RETRY_MS 50
+#define RETRY_MS         50
+#define LATE_ANSWERS_MAX 4   /* in a row, before taking the lock is given up */
+#define DRIFT_DIVISOR    100 /* the holder forgoes this part of the TTL: its clock may run slow */
 
 struct goblin_client_lock {
-    struct goblin_client *client; /* this and `version`: the renewing thread's while it runs */
+    struct goblin_client *client; /* this and the next two: the renewing thread's while it runs */
     uint64_t version;
+    int64_t sent_ms; /* by boot_ms, of the last put that succeeded */
     uint64_t token;
     uint32_t ttl_s;
     pthread_t thread;
@@ -47,7 +54,12 @@ static void hold_until(struct goblin_client_lock *lock, int64_t until_ms)
     (void)pthread_mutex_unlock(&lock->mutex);
 }
 
-/* Takes the lock if `version` is 0, else renews it. The TTL is counted from before the request. */
+static int64_t ttl_ms(const struct goblin_client_lock *lock)
+{
+    return (int64_t)lock->ttl_s * 1000;
+}
+
+/* Takes the lock if `version` is 0, else renews it. */
 static int put(struct goblin_client_lock *lock)
 {
     const struct goblin_client_condition condition = {
@@ -68,7 +80,8 @@ static int put(struct goblin_client_lock *lock)
     int rc = goblin_client_execute(lock->client, &request, &answer);
     if (rc == GOBLIN_OK) {
         lock->version = answer->results[0]->version;
-        hold_until(lock, sent_ms + (int64_t)lock->ttl_s * 1000);
+        lock->sent_ms = sent_ms;
+        hold_until(lock, sent_ms + ttl_ms(lock) - ttl_ms(lock) / DRIFT_DIVISOR);
     }
     goblin_client_answer_free(answer);
     return rc;
@@ -81,7 +94,8 @@ static int look_up(struct goblin_client_lock *lock)
     size_t len = 0;
     uint64_t version = 0;
     int rc = goblin_client_get(lock->client, key_of(lock), &value, &len, &version);
-    if (rc == GOBLIN_OK && strcmp(value, lock->client->id) != 0) {
+    if (rc == GOBLIN_OK &&
+        (len != strlen(lock->client->id) || strcmp(value, lock->client->id) != 0)) {
         rc = GOBLIN_MISS;
     }
     lock->version = rc == GOBLIN_OK ? version : lock->version;
@@ -103,11 +117,17 @@ static bool pause_for(struct goblin_client_lock *lock, int64_t pause_ms)
     return goes_on;
 }
 
+static int64_t until_renewal_ms(const struct goblin_client_lock *lock)
+{
+    int64_t left_ms = lock->sent_ms + ttl_ms(lock) / 3 - boot_ms();
+    return left_ms > 0 ? left_ms : 0;
+}
+
 static void *renew(void *arg)
 {
     struct goblin_client_lock *lock = arg;
     int rc = GOBLIN_OK;
-    while (pause_for(lock, rc == GOBLIN_OK ? (int64_t)lock->ttl_s * 1000 / 3 : RETRY_MS)) {
+    while (pause_for(lock, rc == GOBLIN_OK ? until_renewal_ms(lock) : RETRY_MS)) {
         rc = put(lock);
         if (rc == GOBLIN_CHANGED && look_up(lock) == GOBLIN_MISS) {
             hold_until(lock, 0);
@@ -153,18 +173,42 @@ static int start_thread(struct goblin_client_lock *lock)
     return rc == 0 ? GOBLIN_OK : -rc;
 }
 
+/* An answer that leaves less than a third of the TTL gives no lock to rely on: by now another may
+ * have it. A renewal tells. GOBLIN_OK, GOBLIN_CHANGED: another has it, or an error. */
+static int take(struct goblin_client_lock *lock)
+{
+    lock->version = 0;
+    for (int late = 0; late < LATE_ANSWERS_MAX;) {
+        bool renews = lock->version != 0;
+        int rc = put(lock);
+        if (rc == GOBLIN_CHANGED && renews) {
+            lock->version = 0;
+            continue;
+        }
+        if (rc != GOBLIN_OK) {
+            return renews ? GOBLIN_CLIENT_EUNKNOWN : rc;
+        }
+        lock->token = lock->version;
+        if (boot_ms() - lock->sent_ms < ttl_ms(lock) / 3 * 2) {
+            return GOBLIN_OK;
+        }
+        late++;
+    }
+    return gb_explain_fail(&lock->client->last_error, GOBLIN_CLIENT_EUNKNOWN,
+                           "the cluster answers too slowly for a lock with this TTL");
+}
+
 static int acquire(struct goblin_client_lock *lock, uint32_t wait_ms)
 {
     int64_t until_ms = gb_client_now_ms() + wait_ms;
-    int rc = put(lock);
+    int rc = take(lock);
     while (rc == GOBLIN_CHANGED && gb_client_now_ms() < until_ms) {
         (void)pause_for(lock, RETRY_MS);
-        rc = put(lock);
+        rc = take(lock);
     }
     if (rc != GOBLIN_OK) {
         return rc == GOBLIN_CHANGED ? GOBLIN_EXISTS : rc;
     }
-    lock->token = lock->version;
     rc = start_thread(lock);
     if (rc < 0) {
         (void)release(lock);

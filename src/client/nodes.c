@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "base/address.h"
 #include "base/explain.h"
 #include "client/client.h"
 #include "generated/goblin_kv.pb-c.h"
@@ -9,6 +10,12 @@
 #define AVOID_MS       500   /* after a failure, a hint that names the node is not followed */
 #define RETURN_MS      30000 /* until stale reads try the first server again */
 #define ROUTE_PAUSE_MS 1000  /* between two requests for the members */
+
+static void init_channel(struct goblin_client *client, size_t node, const char *address)
+{
+    gb_channel_init(&client->channels[node], address, client->credentials);
+    client->channels[node].patience_ms = client->options.attempt_ms;
+}
 
 int gb_nodes_init(struct goblin_client *client, struct goblin_error *error)
 {
@@ -19,15 +26,16 @@ int gb_nodes_init(struct goblin_client *client, struct goblin_error *error)
         size_t len = strcspn(at, ", \t");
         (void)snprintf(address, sizeof(address), "%.*s", (int)len, at);
         at += len + strspn(at + len, " \t");
-        const char *colon = strrchr(address, ':');
-        if (len >= sizeof(address) || colon == NULL || colon == address || colon[1] == '\0' ||
-            (*at != ',' && *at != '\0') || colon[1 + strspn(colon + 1, "0123456789")] != '\0' ||
+        struct gb_address parts;
+        if (len >= sizeof(address) || !gb_address_split(&parts, address, len) ||
+            parts.host_len == 0 || parts.port[0] == '\0' || (*at != ',' && *at != '\0') ||
+            parts.port[strspn(parts.port, "0123456789")] != '\0' ||
             client->node_count == GB_CLIENT_SERVERS_MAX) {
             return gb_explain_fail(error, -EINVAL,
                                    "servers: \"%s\": expected 1 to 16 of HOST:PORT, with commas",
                                    address);
         }
-        gb_channel_init(&client->channels[client->node_count++], address, client->credentials);
+        init_channel(client, client->node_count++, address);
     } while (*at++ == ',');
     client->server_count = client->node_count;
     return GOBLIN_OK;
@@ -36,7 +44,7 @@ int gb_nodes_init(struct goblin_client *client, struct goblin_error *error)
 void gb_nodes_copy(struct goblin_client *to, const struct goblin_client *from)
 {
     for (size_t i = 0; i < from->node_count; i++) {
-        gb_channel_init(&to->channels[i], from->channels[i].transport.address, to->credentials);
+        init_channel(to, i, from->channels[i].address);
         to->nodes[i] = from->nodes[i];
     }
     to->node_count = from->node_count;
@@ -63,16 +71,16 @@ static size_t find_node(struct goblin_client *client, const char *address)
 {
     size_t spare = client->node_count;
     for (size_t i = 0; i < client->node_count; i++) {
-        if (strcmp(client->channels[i].transport.address, address) == 0) {
+        if (strcmp(client->channels[i].address, address) == 0) {
             return i;
         }
         if (i >= client->server_count && client->nodes[i].id == 0 &&
-            client->channels[i].h2 == NULL && !client->channels[i].dropping) {
+            client->channels[i].connections == NULL) {
             spare = i;
         }
     }
     if (spare < GB_CLIENT_NODES_MAX) {
-        gb_channel_init(&client->channels[spare], address, client->credentials);
+        init_channel(client, spare, address);
         client->nodes[spare] = (struct gb_client_node){0};
         client->node_count += spare == client->node_count;
     }
@@ -94,8 +102,8 @@ static void add_member(struct goblin_client *client, ProtobufCBinaryData text, u
         return;
     }
     client->nodes[node].id = id;
-    client->members[client->member_count++] = (struct goblin_client_member){
-        id, client->channels[node].transport.address, id == leader_id};
+    client->members[client->member_count++] =
+        (struct goblin_client_member){id, client->channels[node].address, id == leader_id};
     if (id == leader_id && client->nodes[node].avoid_until_ms <= gb_client_now_ms()) {
         client->leader = node;
     }

@@ -34,7 +34,7 @@ static void drop_response(struct gb_client_call *call)
 void gb_retry_finish(struct gb_client_call *call, int status)
 {
     struct goblin_client *client = call->client;
-    call->may_be_applied |= call->writes && call->attempt.channel != NULL;
+    call->may_be_applied |= call->writes && call->attempt.connection != NULL;
     gb_channel_cancel(&call->attempt);
     if (client->calls == call) {
         client->calls = call->next;
@@ -50,7 +50,7 @@ void gb_retry_finish(struct gb_client_call *call, int status)
     if (status < 0) {
         status = call->may_be_applied ? GOBLIN_CLIENT_EUNKNOWN : status;
         gb_explain_set(&client->last_error, "%s: %s: %s", goblin_client_strerror(status),
-                       client->channels[call->node].transport.address, call->attempt.text);
+                       client->channels[call->node].address, call->attempt.text);
     }
     if (status != GOBLIN_OK) {
         drop_response(call);
@@ -236,6 +236,7 @@ int gb_retry_start(struct goblin_client *client, struct gb_client_call *call)
     call->client = client;
     call->attempt.on_message = on_message;
     call->attempt.on_end = on_end;
+    call->attempt.lasting = call->on_response != NULL;
     call->deadline_ms = call->on_response != NULL ? INT64_MAX : now_ms + client->options.timeout_ms;
     call->next = client->calls;
     if (call->next != NULL) {
@@ -252,7 +253,7 @@ int gb_retry_start(struct goblin_client *client, struct gb_client_call *call)
 static bool give_up_attempt(struct gb_client_call *call)
 {
     struct gb_channel_call *attempt = &call->attempt;
-    bool silent = attempt->channel->received_bytes == call->node_received_bytes;
+    bool silent = call->client->channels[call->node].received_bytes == call->node_received_bytes;
     gb_channel_cancel(attempt);
     attempt->unsent = attempt->sent_bytes < attempt->request.len;
     (void)snprintf(attempt->text, sizeof(attempt->text), "no answer in time");
@@ -274,7 +275,7 @@ void gb_retry_run_timers(struct goblin_client *client)
         next = call->next;
         if (now_ms < call->wake_ms) {
             wake_at(call, call->wake_ms);
-        } else if (call->attempt.channel != NULL) {
+        } else if (call->attempt.connection != NULL) {
             silent[call->node] |= give_up_attempt(call);
         } else if (now_ms >= call->deadline_ms) {
             gb_retry_finish(call, GOBLIN_CLIENT_EUNAVAILABLE);

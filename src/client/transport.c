@@ -11,6 +11,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/address.h"
 #include "base/explain.h"
 
 int gb_transport_credentials(gnutls_certificate_credentials_t *out, const char *ca_file,
@@ -44,7 +45,7 @@ int gb_transport_credentials(gnutls_certificate_credentials_t *out, const char *
 static int fail(struct gb_transport *transport, const char *why)
 {
     transport->why = why;
-    transport->failures += !transport->connected;
+    *transport->failures += !transport->connected;
     return -ECONNRESET;
 }
 
@@ -54,7 +55,7 @@ static int connect_to(struct gb_transport *transport, const struct addrinfo *lis
     for (const struct addrinfo *at = list->ai_next; at != NULL; at = at->ai_next) {
         count++;
     }
-    for (unsigned i = transport->failures % count; i > 0 && list->ai_next != NULL; i--) {
+    for (unsigned i = *transport->failures % count; i > 0 && list->ai_next != NULL; i--) {
         list = list->ai_next;
     }
     const int on = 1;
@@ -69,17 +70,15 @@ static int connect_to(struct gb_transport *transport, const struct addrinfo *lis
 
 int gb_transport_open(struct gb_transport *transport)
 {
-    const char *host = transport->address;
-    const char *colon = strrchr(host, ':');
-    if (colon == NULL || colon == host) {
+    struct gb_address parts;
+    if (!gb_address_split(&parts, transport->address, strlen(transport->address)) ||
+        parts.host_len == 0) {
         return fail(transport, "the address is not HOST:PORT");
     }
-    int brackets = host[0] == '[' && colon[-1] == ']';
-    (void)snprintf(transport->host, sizeof(transport->host), "%.*s",
-                   (int)(colon - host) - 2 * brackets, host + brackets);
+    (void)snprintf(transport->host, sizeof(transport->host), "%.*s", parts.host_len, parts.host);
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV};
     struct addrinfo *list = NULL;
-    int rc = getaddrinfo(transport->host, colon + 1, &hints, &list);
+    int rc = getaddrinfo(transport->host, parts.port, &hints, &list);
     if (rc != 0) {
         return fail(transport, gai_strerror(rc));
     }

@@ -15,13 +15,13 @@
 #define GB_TRANSPORT_ADDRESS_MAX 272u
 
 struct gb_transport {
-    char address[GB_TRANSPORT_ADDRESS_MAX];       /* HOST:PORT */
+    const char *address;                          /* borrowed; HOST:PORT */
     gnutls_certificate_credentials_t credentials; /* borrowed; NULL: no TLS */
+    unsigned *failures; /* borrowed; counts failures to connect, and chooses among addresses */
 
     int fd; /* -1: closed */
     bool connected;
-    bool ready;        /* also the handshake is done */
-    unsigned failures; /* chooses among the host's addresses */
+    bool ready; /* also the handshake is done */
     gnutls_session_t tls;
     char host[GB_TRANSPORT_ADDRESS_MAX];
     const char *why; /* static text about the last failure */

@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "base/explain.h"
 #include "client/client.h"
 #include "generated/goblin_kv.pb-c.h"
 
@@ -16,7 +17,8 @@ struct key {
 struct goblin_client_watch {
     struct gb_client_call call;
     struct goblin_client_watch *next;
-    goblin_client_event_fn on_event; /* NULL after goblin_client_unwatch */
+    struct goblin_client_watch **link; /* what points to it */
+    goblin_client_event_fn on_event;   /* NULL after goblin_client_unwatch */
     void *arg;
     bool active;
     struct key *keys; /* sorted */
@@ -132,6 +134,24 @@ static void destroy(struct goblin_client_watch *watch)
     free(watch);
 }
 
+static void push(struct goblin_client_watch **list, struct goblin_client_watch *watch)
+{
+    watch->link = list;
+    watch->next = *list;
+    if (watch->next != NULL) {
+        watch->next->link = &watch->next;
+    }
+    *list = watch;
+}
+
+static void unlist(struct goblin_client_watch *watch)
+{
+    *watch->link = watch->next;
+    if (watch->next != NULL) {
+        watch->next->link = watch->link;
+    }
+}
+
 int goblin_client_watch(struct goblin_client_watch **out, struct goblin_client *client,
                         const struct goblin_slice *keys, size_t key_count,
                         goblin_client_event_fn on_event, void *arg)
@@ -139,6 +159,10 @@ int goblin_client_watch(struct goblin_client_watch **out, struct goblin_client *
     *out = NULL;
     if (key_count == 0 || key_count > KEYS_MAX || on_event == NULL) {
         return gb_client_fail(client, -EINVAL);
+    }
+    if (client->watch_count == GB_CLIENT_WATCHES_MAX) {
+        return gb_explain_fail(&client->last_error, -ENOSPC,
+                               "a client has at most 16,384 watches; each can have 4,096 keys");
     }
     struct goblin_client_watch *watch = calloc(1, sizeof(*watch));
     if (watch == NULL) {
@@ -155,28 +179,33 @@ int goblin_client_watch(struct goblin_client_watch **out, struct goblin_client *
     watch->on_event = on_event;
     watch->arg = arg;
     watch->active = true;
-    watch->next = client->watches;
-    *out = client->watches = watch;
+    push(&client->watches, watch);
+    client->watch_count++;
+    *out = watch;
     return GOBLIN_OK;
 }
 
 /* It may be called from the watch's own callback, so the next poll does the work. */
 void goblin_client_unwatch(struct goblin_client_watch *watch)
 {
-    if (watch != NULL) {
+    if (watch != NULL && watch->on_event != NULL) {
         watch->on_event = NULL;
+        unlist(watch);
+        push(&watch->call.client->unwatched, watch);
+        watch->call.client->watch_count--;
     }
 }
 
 void gb_watch_collect(struct goblin_client *client, bool all)
 {
-    for (struct goblin_client_watch **at = &client->watches; *at != NULL;) {
-        struct goblin_client_watch *watch = *at;
-        if (!all && watch->on_event != NULL) {
-            at = &watch->next;
-            continue;
-        }
-        *at = watch->next;
+    while (all && client->watches != NULL) {
+        goblin_client_unwatch(client->watches);
+    }
+    struct goblin_client_watch *next = client->unwatched;
+    client->unwatched = NULL;
+    while (next != NULL) {
+        struct goblin_client_watch *watch = next;
+        next = watch->next;
         if (watch->active) {
             gb_retry_finish(&watch->call, GOBLIN_MISS);
         }

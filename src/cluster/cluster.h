@@ -9,9 +9,10 @@
 #ifndef GB_CLUSTER_CLUSTER_H
 #define GB_CLUSTER_CLUSTER_H
 
+#include <signal.h>
 #include <stdio.h>
 
-#include "proto/kv.h"
+#include "proto/kv/kv.h"
 
 struct gb_server_options;
 
@@ -26,19 +27,31 @@ struct gb_cluster_init_options {
     uint64_t join;
     /* Of a new cluster with one member: the file of a backup to start from, or NULL. */
     const char *backup;
+    uint64_t *lacking; /* gets the number of objects that the backup lacks; may be NULL */
 
-    uint64_t size_bytes;   /* of disk, for both stores; 0: 1 GiB */
-    uint64_t memory_bytes; /* that the node will be run with; 0: 256 MiB */
+    uint64_t size_bytes;                      /* of disk, for both stores; 0: 1 GiB */
+    uint64_t memory_bytes;                    /* that the node will be run with; 0: 256 MiB */
+    const volatile sig_atomic_t *interrupted; /* once not 0, it fails with -EINTR; may be NULL */
 };
 
-/* Refuses a directory that holds a node already. *cluster_id may be NULL. */
+/* Refuses a directory that holds a node already. A failure leaves nothing behind, and what a kill
+ * leaves is removed by the next attempt. *cluster_id may be NULL. */
 int gb_cluster_init(const struct gb_cluster_init_options *options, uint64_t *cluster_id,
                     struct goblin_error *error);
 
-/* Makes the stopped node in `dir` the only member of a new cluster, with all of its journal, and
- * raises the version by 2^40. What only other nodes had is lost. `member`: its id and addresses. */
-int gb_cluster_recover(const char *dir, const struct gb_kv_member *member, uint64_t *cluster_id,
-                       struct goblin_error *error);
+struct gb_cluster_recovery {
+    const char *dir;
+    struct gb_kv_member member; /* its id and addresses */
+    bool force;                 /* accepts a node that is known to lack data */
+
+    uint64_t cluster_id;  /* filled in, as the rest */
+    uint64_t keys;        /* that the store has */
+    uint64_t logged_keys; /* that the log says it should have */
+};
+
+/* Makes the stopped node the only member of a new cluster, with all of its journal, and raises the
+ * version. What only other nodes had is lost. */
+int gb_cluster_recover(struct gb_cluster_recovery *recovery, struct goblin_error *error);
 
 struct gb_cluster_options {
     const char *dir;
@@ -59,6 +72,11 @@ struct gb_cluster;
  * the server and is freed by gb_cluster_destroy. */
 int gb_cluster_attach(struct gb_cluster **out, const struct gb_cluster_options *options,
                       struct gb_server_options *server, struct goblin_error *error);
+/* For --check-config: refuses what starting the node would. Changes nothing, and works beside a
+ * running node. */
+int gb_cluster_check(const struct gb_cluster *cluster, struct goblin_error *error);
+/* Before the server starts: makes the directory of a data store that was deleted. */
+int gb_cluster_prepare(const struct gb_cluster *cluster, struct goblin_error *error);
 void gb_cluster_destroy(struct gb_cluster *cluster);
 
 #endif

@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/thread.h"
 
+#include "engine/disk/file_list.h"
 #include "engine/disk/segment_hold.h"
 #include "engine/gc/expire.h"
 #include "engine/gc/reclaim.h"
@@ -140,6 +141,7 @@ static void keep_disk(struct goblin *store)
     gb_trial_round(store);
     make_room(store);
     gb_checkpoint_keep_room(store);
+    gb_file_list_update(&store->segments);
     gb_mover_trim(store, IDLE_NS);
     gb_admission_round(store);
 }

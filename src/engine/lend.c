@@ -14,7 +14,10 @@ static bool can_spare(struct goblin *store, uint64_t bytes)
     gb_arena_count(&store->arena, &live, &resident);
     uint64_t headers = live > resident ? live - resident : 0;
     uint64_t capacity = (uint64_t)atomic_load(&store->arena.allowed) * store->arena.block_bytes;
-    uint64_t needed = 2 * headers + store->budget.total / 4;
+    uint64_t least = store->budget.total / 4;
+    /* Store mode cannot evict, so it also keeps room for the keys that arrive during the loan. */
+    uint64_t needed =
+        store->options.mode == GOBLIN_MODE_CACHE ? gb_max(2 * headers, least) : 2 * headers + least;
     return capacity > needed && capacity - needed >= bytes;
 }
 

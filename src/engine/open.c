@@ -65,9 +65,11 @@ static int build_memory(struct goblin *store, struct goblin_error *error)
     }
     gb_index_seed(store->index, store->io->seed);
     store->arena.floor_bytes = options->head_bytes;
+    gb_residency_init(&store->residency);
+    gb_cover_init(&store->residency.cover,
+                  options->residency == GOBLIN_RESIDENCY_ADAPTIVE ? options->link_rate_bps : 0);
     uint64_t entries = (uint64_t)store->arena.block_count + store->arena.span_slots;
     atomic_fetch_add(&store->budget.other, entries * sizeof(struct gb_block) + sizeof(*store));
-    gb_residency_init(&store->residency);
     return 0;
 }
 
@@ -156,6 +158,7 @@ static void destroy(struct goblin *store)
     gb_evict_fini(&store->evictions);
     (void)pthread_mutex_destroy(&store->footers.lock);
     (void)pthread_mutex_destroy(&store->rescue_lock);
+    (void)pthread_mutex_destroy(&store->uptime.state_lock);
     (void)pthread_mutex_destroy(&store->readers_lock);
     (void)pthread_mutex_destroy(&store->keeper_lock);
     (void)pthread_mutex_destroy(&store->checkpoint_lock);
@@ -342,8 +345,10 @@ static struct goblin *create_store(struct gb_io *io)
     gb_ordered_init(&store->ordered);
     gb_batches_init(&store->batches);
     gb_evict_init(&store->evictions);
+    gb_pending_file_init(&store->pending);
     (void)pthread_mutex_init(&store->footers.lock, NULL);
     (void)pthread_mutex_init(&store->rescue_lock, NULL);
+    (void)pthread_mutex_init(&store->uptime.state_lock, NULL);
     (void)pthread_mutex_init(&store->readers_lock, NULL);
     (void)pthread_mutex_init(&store->keeper_lock, NULL);
     (void)pthread_mutex_init(&store->checkpoint_lock, NULL);

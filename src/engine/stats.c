@@ -4,7 +4,10 @@
 #include <string.h>
 
 #include "engine/core/store.h"
+#include "engine/gc/victim.h"
+#include "engine/log/lane_internal.h"
 #include "engine/read/reader_internal.h"
+#include "engine/recovery/recover.h"
 #include "engine/write/admission.h"
 
 #define SNAPSHOT_TRIES 64u
@@ -87,6 +90,46 @@ static uint64_t permille(uint64_t part, uint64_t whole)
     return whole == 0 ? 0 : (uint64_t)(1000.0 * (double)part / (double)whole + 0.5);
 }
 
+/* Segments by what they offer to future puts. */
+struct supply {
+    const struct goblin *store;
+    uint64_t usable;
+    uint64_t empty; /* of those: free, or free as soon as a writer needs them */
+    uint64_t parked;
+};
+
+static bool count_supply(void *arg, struct gb_segment *segment)
+{
+    struct supply *supply = arg;
+    const struct gb_drive *drive = gb_store_drive(supply->store, segment);
+    bool cannot_be_made =
+        segment->status == GB_SEGMENT_FREE && segment->file == NULL && drive->full;
+    if (segment->status != GB_SEGMENT_LOST && !drive->retired && !cannot_be_made) {
+        supply->usable++;
+        supply->empty += !gb_segment_is_log(segment);
+        supply->parked += segment->status == GB_SEGMENT_PARKED;
+    }
+    return false;
+}
+
+/* A put is refused when its lane finds no free segment beyond the reserve and collecting gains
+ * none. Open segments count as full, because no lane can use the rest of another's. */
+static uint64_t disk_fill_permille(struct goblin *store)
+{
+    struct supply supply = {.store = store};
+    (void)gb_segments_visit(&store->segments, 0, count_supply, &supply);
+    uint64_t segment_bytes = store->segments.segment_bytes;
+    uint64_t set_aside = gb_lane_reserve_segments(store, GB_CLAIM_PLAIN) +
+                         gb_max(supply.parked, gb_checkpoint_last_slots(store));
+    if (supply.usable <= set_aside) {
+        return 1000;
+    }
+    uint64_t capacity = (supply.usable - set_aside) * segment_bytes;
+    uint64_t taken = (supply.usable - supply.empty) * segment_bytes;
+    taken -= gb_min(taken, gb_victim_gains_bytes(store));
+    return permille(gb_min(taken, capacity), capacity);
+}
+
 /* What the library holds, in bytes, by what for. */
 struct memory {
     uint64_t arena;
@@ -151,6 +194,8 @@ void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
         add(stats, &store->lanes[i].tally);
     }
     count_segments(store, stats);
+    stats->disk_fill_permille = disk_fill_permille(store);
+    stats->store_mode = store->options.mode == GOBLIN_MODE_STORE;
     stats->write_amplification_permille =
         permille(stats->device_write_bytes, stats->put_bytes + stats->put_key_bytes);
     stats->space_amplification_permille = permille(stats->disk_used_bytes, stats->live_user_bytes);
@@ -164,5 +209,6 @@ void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
     stats->arena_capacity_bytes = (uint64_t)atomic_load(&arena->allowed) * arena->block_bytes;
     stats->pinned_blocks = atomic_load(&arena->pinned);
     stats->downtime_ms = store->uptime.downtime_ms;
+    stats->restore_unfinished = atomic_load(&store->state.restoring);
     stats->warming = atomic_load(&store->warming);
 }

@@ -137,30 +137,3 @@ int64_t gb_rpc_parse_timeout_ms(struct goblin_slice text)
         return -1;
     }
 }
-
-bool gb_rpc_is_utf8(struct goblin_slice text)
-{
-    static const uint32_t least[] = {0, 0, 0x80, 0x800, 0x10000};
-    const unsigned char *bytes = text.data;
-    for (size_t at = 0; at < text.len;) {
-        unsigned len = (unsigned)__builtin_clz(~((unsigned)bytes[at] << 24));
-        if (len == 0) {
-            at++;
-            continue;
-        }
-        if (len == 1 || len > 4 || len > text.len - at) {
-            return false;
-        }
-        uint32_t point = bytes[at++] & (0x7fu >> len);
-        for (unsigned i = 1; i < len; i++) {
-            if ((bytes[at] & 0xc0) != 0x80) {
-                return false;
-            }
-            point = point << 6 | (bytes[at++] & 0x3fu);
-        }
-        if (point < least[len] || point > 0x10ffff || (point >= 0xd800 && point <= 0xdfff)) {
-            return false;
-        }
-    }
-    return true;
-}

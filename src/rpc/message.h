@@ -5,7 +5,7 @@
  * On a stream, each message follows a prefix:
  *
  *     0                1                        5
- *     compressed (0)   length (4, big-endian)   protobuf ...
+ *     compressed flag  length (4, big-endian)   protobuf ...
  *
  * The C code for the .proto files in this folder is generated with every `string` as `bytes`, so
  * that a zero byte cuts nothing short. No message that a peer sends contains itself, so the schema
@@ -68,8 +68,6 @@ uint32_t gb_rpc_prefix_length(const unsigned char prefix[GB_RPC_PREFIX_BYTES]);
 
 /* The value of grpc-timeout in milliseconds, rounded up; -1 if it is malformed. */
 int64_t gb_rpc_parse_timeout_ms(struct goblin_slice text);
-
-bool gb_rpc_is_utf8(struct goblin_slice text);
 
 static inline struct goblin_slice gb_rpc_slice(ProtobufCBinaryData bytes)
 {

@@ -19,6 +19,7 @@
 #include "server/loop/listen.h"
 #include "server/loop/loop.h"
 #include "server/loop/work.h"
+#include "server/origin/origin_source.h"
 #include "server/server_internal.h"
 
 #define DRAIN_STEP_NS 5000000
@@ -224,6 +225,9 @@ static int listen_on(struct gb_server *server, struct gb_loop *loop)
 static int create_loops(struct gb_server *server, struct goblin_error *error)
 {
     unsigned count = server->options.threads;
+    if (getentropy(server->context.ticket_key, sizeof(server->context.ticket_key)) != 0) {
+        return -errno;
+    }
     server->context.loops = calloc(count, sizeof(struct gb_loop *));
     if (server->context.loops == NULL) {
         return -ENOMEM;
@@ -326,7 +330,6 @@ static void ask_to_end(struct gb_server *server)
 static void fill_context(struct gb_server *server)
 {
     struct gb_context *context = &server->context;
-    context->mode = server->options.store.mode;
     context->backlog = server->options.backlog;
     context->started_ms = monotonic_ms();
     context->server = server;
@@ -388,6 +391,10 @@ static int build(struct gb_server *server, struct goblin_error *error)
     if (rc >= 0 && server->options.origin.url != NULL) {
         rc = gb_origin_create(&server->context.origin, &server->options.origin,
                               server->options.threads, error);
+    }
+    if (rc >= 0 && server->context.origin != NULL) {
+        rc = gb_origin_source_settle(server->context.origin, server->options.store.dirs,
+                                     server->options.store.dir_count, server->log);
     }
     if (rc >= 0) {
         rc = create_loops(server, error);

@@ -2,7 +2,7 @@
  * The life of a process: signals, systemd, the words at the start.
  *
  * Signals are blocked in every thread and taken by the main one, which does nothing else but ask
- * the loops, for the watchdog, whether they still turn.
+ * the loops, for the watchdog, whether they still turn. A node's disk must answer as well.
  */
 #include <errno.h>
 #include <malloc.h>
@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
 
 #include <systemd/sd-daemon.h>
@@ -20,6 +21,7 @@
 #include <goblin/stats.h>
 
 #include "base/explain.h"
+#include "server/backend/replicated.h"
 #include "server/server_internal.h"
 #include "server/util/patience.h"
 
@@ -36,8 +38,9 @@ struct pulse {
 struct process {
     struct gb_server *server;
     sigset_t signals;
-    struct pulse *pulses; /* one per loop */
-    int64_t wait_ms;      /* between two looks */
+    struct pulse *pulses;           /* one per loop */
+    int64_t wait_ms;                /* between two looks */
+    struct timespec config_changed; /* of options.config_file, at the start */
     bool watched;
     unsigned peak; /* of connections, since memory was given back to the system */
 };
@@ -100,9 +103,18 @@ static void beat(struct gb_post *post)
     atomic_store(&pulse->came, true);
 }
 
+static bool is_stalled(struct gb_backend *backend)
+{
+    struct gb_kv_status status = {.stalled = 0};
+    if (gb_backend_is_replicated(backend)) {
+        backend->ops->replicated->status(backend, &status);
+    }
+    return status.stalled != 0;
+}
+
 static void ask_pulse(struct process *process)
 {
-    bool all = true;
+    bool all = !is_stalled(process->server->backend);
     for (unsigned i = 0; i < process->server->loop_count; i++) {
         all = all && atomic_load(&process->pulses[i].came);
     }
@@ -153,11 +165,34 @@ static bool asks_to_end(int signal)
     return signal == SIGTERM || signal == SIGINT || signal == SIGUSR1;
 }
 
-static void reload(struct gb_server *server)
+/* When the file last changed; zero if there is none. */
+static struct timespec change_time(const char *path)
 {
+    struct stat status;
+    return path != NULL && stat(path, &status) == 0 ? status.st_ctim : (struct timespec){0};
+}
+
+/* Whoever edits the options and reloads must not believe that they apply. */
+static void warn_of_new_options(const struct process *process)
+{
+    const char *path = process->server->options.config_file;
+    const struct timespec changed = change_time(path);
+    if (changed.tv_sec != process->config_changed.tv_sec ||
+        changed.tv_nsec != process->config_changed.tv_nsec) {
+        const struct gb_log_field field[] = {GB_LOG_TEXT("file", path)};
+        gb_log_always(process->server->log, GOBLIN_LOG_WARN,
+                      "the configuration file has changed; restart the server to apply it", field,
+                      1);
+    }
+}
+
+static void reload(const struct process *process)
+{
+    struct gb_server *server = process->server;
     (void)sd_notifyf(0, "RELOADING=1\nMONOTONIC_USEC=%llu",
                      (unsigned long long)(gb_clock_ns() / 1000));
     gb_server_reload(server);
+    warn_of_new_options(process);
     (void)sd_notify(0, "READY=1");
 }
 
@@ -182,7 +217,7 @@ static void wait_for_the_end(struct process *process)
             return;
         }
         if (signal == SIGHUP) {
-            reload(process->server);
+            reload(process);
         }
         if (process->watched) {
             ask_pulse(process);
@@ -235,7 +270,7 @@ static void drain(struct process *process)
 
 int gb_server_run(const struct gb_server_options *options, struct goblin_error *error)
 {
-    struct process process = {0};
+    struct process process = {.config_changed = change_time(options->config_file)};
     sigset_t before;
     (void)sigemptyset(&process.signals);
     (void)sigaddset(&process.signals, SIGTERM);

@@ -55,6 +55,33 @@ static void log_capacity(struct gb_server *server, const struct goblin_stats *st
     gb_log_event(server->log, GOBLIN_LOG_INFO, "capacity", fields, 2);
 }
 
+/* Gives a cache the size, drives and mode that the options ask for. */
+static int adapt_store(struct gb_server *server, const struct goblin_options *options,
+                       struct goblin_error *error)
+{
+    struct resizing resizing = {.log = server->log};
+    struct goblin_resize_result result = {.dropped = 0};
+    struct goblin_resize_options resize = {.store = options,
+                                           .on_progress = log_progress,
+                                           .arg = &resizing,
+                                           .check_only = true,
+                                           .caches_only = true,
+                                           .mode = server->options.asked_mode,
+                                           .result = &result};
+    int rc = goblin_resize(&resize, error);
+    if (rc != GOBLIN_OK) {
+        /* Whatever else is wrong, opening explains. */
+        return rc == GOBLIN_EOPTION ? rc : GOBLIN_OK;
+    }
+    resize.check_only = false;
+    rc = goblin_resize(&resize, error);
+    if (rc == GOBLIN_OK || result.dropped > 0) {
+        const struct gb_log_field field[] = {GB_LOG_NUMBER("objects_dropped", result.dropped)};
+        gb_log_always(server->log, GOBLIN_LOG_INFO, "resized", field, 1);
+    }
+    return rc == -ENOENT ? GOBLIN_OK : rc;
+}
+
 int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
 {
     struct goblin_options options = server->options.store;
@@ -63,17 +90,15 @@ int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
         options.log_arg = server->log;
     }
     options.catch_sigbus = true;
-    struct resizing resizing = {.log = server->log};
-    const struct goblin_resize_options resize = {
-        .store = &options, .on_progress = log_progress, .arg = &resizing, .caches_only = true};
-    struct goblin_resize_options check = resize;
-    check.check_only = true;
-    /* Whatever else is wrong, opening explains. */
-    int rc = goblin_resize(&check, error) == GOBLIN_OK ? goblin_resize(&resize, error) : GOBLIN_OK;
-    rc = rc < 0 && rc != -ENOENT ? rc : goblin_open(&server->store, &options, error);
+    options.defer_listing = true;
+    /* A test turns its clock to make objects expire, and a cluster has a time of its own. */
+    options.steady_expiry = options.clock == NULL && !options.keep_expired;
+    int rc = adapt_store(server, &options, error);
+    rc = rc < 0 ? rc : goblin_open(&server->store, &options, error);
     if (rc >= 0) {
         struct goblin_stats stats;
         goblin_stats(server->store, &stats);
+        server->context.mode = stats.store_mode != 0 ? GOBLIN_MODE_STORE : GOBLIN_MODE_CACHE;
         log_start(server, &stats);
         log_capacity(server, &stats, options.memory_bytes);
     }
@@ -101,10 +126,11 @@ static int check_writable(const char *path, bool deep, struct goblin_error *erro
     return GOBLIN_OK;
 }
 
-static int check_store(const struct goblin_options *store, struct goblin_error *error)
+static int check_store(const struct gb_server_options *options, struct goblin_error *error)
 {
+    const struct goblin_options *store = &options->store;
     const struct goblin_resize_options check = {
-        .store = store, .check_only = true, .caches_only = true};
+        .store = store, .check_only = true, .caches_only = true, .mode = options->asked_mode};
     int rc = goblin_resize(&check, error);
     bool creates = rc == -ENOENT && store->create;
     rc = creates ? GOBLIN_OK : rc;
@@ -135,7 +161,7 @@ int gb_server_check_files(const struct gb_server_options *options, struct goblin
 {
     const char *const files[] = {options->pid_file, options->port_file, options->log.file,
                                  options->log.access_file, options->log.slow_file};
-    int rc = check_store(&options->store, error);
+    int rc = check_store(options, error);
     for (size_t i = 0; rc >= 0 && i < sizeof(files) / sizeof(files[0]); i++) {
         struct stat status;
         if (files[i] == NULL || strcmp(files[i], "-") == 0) {

@@ -46,6 +46,8 @@ forbids bench '<engine/item.h>'
 forbids bench '"server/backend.h"'
 forbids cli '"engine/item.h"'
 forbids cli '<a-library-nobody-named.h>'
+forbids cli '"bench/kv/kv.h"'
+forbids server '<openssl/ssl.h>'
 
 says engine '"../server/backend.h"'
 refuses 'a way round the rooms' 'name the room' "${check[@]}"

@@ -16,12 +16,13 @@ function_of() { # lines in all
 
 fresh src/base include/goblin tests/unit
 lines 800 >"$root/src/base/f.c"
-lines 300 >"$root/include/goblin/f.h"
+lines 300 >"$root/src/base/f.h"
+lines 800 >"$root/include/goblin/f.h"
 passes 'files at their limits' "${check[@]}"
 lines 801 >"$root/src/base/f.c"
 refuses 'a file of 801 lines' 'f.c:801: the file has 801 lines' "${check[@]}"
 lines 1 >"$root/src/base/f.c"
-lines 301 >"$root/include/goblin/f.h"
+lines 301 >"$root/src/base/f.h"
 refuses 'a header of 301 lines' 'f.h:301: the file has 301 lines' "${check[@]}"
 
 fresh src/base

@@ -12,8 +12,8 @@ done < <(grep -v '^#' "$house/scripts/lint-exempt.txt")
 
 # shellcheck disable=SC2016 # meant literally
 unquoted='#!/usr/bin/env bash\nrm $1\n'
-fresh tests/e2e scripts
-printf '%b' "$unquoted" >"$root/tests/e2e/cli.sh"
+fresh tests/e2e/cli scripts
+printf '%b' "$unquoted" >"$root/tests/e2e/cli/cli.sh"
 printf '#!/bin/sh\necho fine\n' >"$root/scripts/good"
 passes 'a good script and an exempt one' "$house/scripts/check-shell" "$root"
 for file in tests/e2e/new.sh scripts/new; do
@@ -23,7 +23,7 @@ for file in tests/e2e/new.sh scripts/new; do
 done
 
 unused='#!/usr/bin/env python3\nimport os\n'
-printf '%b' "$unused" >"$root/tests/e2e/restarts.py"
+printf '%b' "$unused" >"$root/tests/e2e/cli/restarts.py"
 printf 'print(1)\n' >"$root/tests/e2e/good.py"
 passes 'a good Python file and an exempt one' "$house/scripts/check-python" "$root"
 for file in tests/e2e/new.py scripts/new; do
@@ -56,23 +56,7 @@ for file in tests/lib/new.c tests/lib/new.h src/base/new.c src/base/base.h; do
     rm "$tree/$file"
 done
 
-# CI's analyzer skips a file only while neither it nor anything that it includes has changed.
-mkdir "$tree/scripts"
-echo '#include "base/inner.h"' >"$tree/src/base/base.h"
-echo 'int inner(void);' >"$tree/src/base/inner.h"
+echo 'int base(void);' >"$tree/src/base/base.h"
 printf 'int good(void);\nint good(void)\n{\n    int *none = 0;\n    return *none;\n}\n' \
     >>"$tree/tests/lib/good.c"
-git -C "$tree" init -q
-git -C "$tree" add .
-git -C "$tree" -c user.name=test -c user.email=test@example.com commit -qm test
-in_ci=(env CI=true "${tidy[@]}")
-echo 0123456789012345678901234567890123456789 >"$tree/scripts/analyzed-commit.txt"
-refuses 'a fault, if the analyzed commit is unknown' NullDereference "${in_ci[@]}"
-git -C "$tree" rev-parse HEAD >"$tree/scripts/analyzed-commit.txt"
-passes 'a file that has not changed' "${in_ci[@]}"
-refuses 'the same file outside CI' NullDereference env -u CI "${tidy[@]}"
-for file in tests/lib/good.c src/base/inner.h .clang-tidy; do
-    echo >>"$tree/$file"
-    refuses "a fault, after a change to $file" NullDereference "${in_ci[@]}"
-    git -C "$tree" checkout -q -- "$file"
-done
+refuses 'a fault that only the static analyzer sees' NullDereference env CI=true "${tidy[@]}"

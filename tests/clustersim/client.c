@@ -14,6 +14,7 @@
 #define BALANCE      1000u /* of all accounts together */
 #define PART_BYTES   3000u
 #define UPLOADS_MAX  3u
+#define DEADLINE_MS  WORLD_ELECTION_MS
 #define TIMEOUT_MS   (4 * WORLD_ELECTION_MS)
 
 static const struct goblin_slice accounts[ACCOUNTS] = {{"a0", 2}, {"a1", 2}, {"a2", 2}};
@@ -30,9 +31,14 @@ static void draw_key_job(struct world *world, struct client *client)
     GB_ASSERT(world->started[client->key] < OPS_PER_KEY);
     world->started[client->key]++;
     client->op = (struct history_op){
-        .kind = (enum history_kind)(world_one_in(world, 3) ? 0 : world_below(world, 4)),
+        .kind = (enum history_kind)(world_one_in(world, 3) ? 0 : world_below(world, 5)),
         .written = world_one_in(world, 8) ? 0 : ++world->last_value,
     };
+    if (client->op.kind == HISTORY_REPLACE) {
+        client->op.expected = world->last_seen[client->key].value;
+        client->op.kind = client->op.expected != 0 ? HISTORY_REPLACE : HISTORY_CREATE;
+        client->if_version = world->last_seen[client->key].version;
+    }
     client->job = client->op.kind == HISTORY_READ && !world_one_in(world, 3) ? JOB_FENCE : JOB_KEY;
     if (client->op.kind == HISTORY_WRITE && client->op.written != 0 && world_one_in(world, 6)) {
         client->part.size = 4 + world_below(world, UINT64_C(6) * PART_BYTES);
@@ -48,8 +54,10 @@ static void draw_job(struct world *world, struct client *client)
         client->job = JOB_KEY;
         client->key = world->read_back++;
         client->op = (struct history_op){.kind = HISTORY_READ};
-    } else if (roll < 75) {
+    } else if (roll < 55) {
         draw_key_job(world, client);
+    } else if (roll < 78) {
+        timed_draw(world, client);
     } else if (roll < 85) {
         client->job = JOB_TRANSFER;
     } else if (roll < 93) {
@@ -60,8 +68,10 @@ static void draw_job(struct world *world, struct client *client)
     client->busy = true;
     client->in_doubt = false;
     client->identified = world_one_in(world, 2) && client->part.size == 0;
+    client->identified &= world->options.quota_keys == 0 || client == world->clients;
     client->serial++;
     client->op.began = ++world->events;
+    client->began_ms = world_real_ms(world);
 }
 
 static void end_job(struct world *world, struct client *client, bool done)
@@ -126,7 +136,10 @@ static void draft_key(const struct client *client, struct draft *draft)
                          ? fill(draft, op->written, client->part.offset, client->part_len)
                          : fill(draft, op->written, 0, 4 + (size_t)op->written * 37 % 296),
             .flags = op->written,
-            .condition = op->kind == HISTORY_CREATE ? GOBLIN_IF_ABSENT : GOBLIN_ALWAYS,
+            .condition = op->kind == HISTORY_CREATE    ? GOBLIN_IF_ABSENT
+                         : op->kind == HISTORY_REPLACE ? GOBLIN_IF_VERSION
+                                                       : GOBLIN_ALWAYS,
+            .number = client->if_version,
         };
     }
     draft->request.op_count = (size_t)(ops - draft->ops);
@@ -176,7 +189,7 @@ static struct gb_kv_admin draw_admin(struct world *world)
         admin.kind = GB_KV_ADMIN_ADD;
     } else if (member != NULL && !member->voter && !world_one_in(world, 5)) {
         admin.kind = GB_KV_ADMIN_PROMOTE;
-    } else if (member != NULL && (!member->voter || voters > world->least_voters)) {
+    } else if (member != NULL && (!member->voter || voters > (world->least_voters > 1 ? 3 : 1))) {
         admin.kind = world_one_in(world, 3) ? GB_KV_ADMIN_REMOVE : GB_KV_ADMIN_DEMOTE;
     }
     return admin;
@@ -216,6 +229,8 @@ static void prepare_call(struct world *world, struct client *client)
     } else {
         if (client->job == JOB_KEY) {
             draft_key(client, &draft);
+        } else if (client->job >= JOB_LOCK) {
+            request->op_count = timed_draft(client, world, draft.ops, draft.key);
         } else {
             draft_other(world, client, &draft);
         }
@@ -281,10 +296,43 @@ static bool continues(struct world *world, struct client *client, int status)
     part->upload = status == GOBLIN_OK ? part->upload : 0;
     client->at = NULL;
     client->next_ms = world->now_ms + (int64_t)world_below(world, 3);
-    if ((status != GOBLIN_OK && client->uploads == UPLOADS_MAX) || world_one_in(world, 100)) {
+    if ((status != GOBLIN_OK && client->uploads == UPLOADS_MAX) ||
+        (world->rough && world_one_in(world, 100))) {
         end_job(world, client, false);
     }
     return true;
+}
+
+/* A majority is healthy, so a ready node that is not disturbed owes a success in time. */
+static void check_deadline(struct world *world, const struct client *client, int status)
+{
+    bool owed = world->calm && client->sent_ms > world->calm_since_ms && client->at != world->spare;
+    bool refused = status == GB_KV_ENOTLEADER || status == GOBLIN_ETOOBIG ||
+                   (status == -ENOTSUP && world->upgrades) ||
+                   (status == -EINVAL && client->job == JOB_TRANSFER) ||
+                   (status == -EAGAIN && client->part.size != 0) ||
+                   ((status == -ENOSPC || status == -EBUSY) && world->options.quota_keys != 0);
+    int64_t took_ms = world_real_ms(world) - client->sent_ms;
+    world->result->quota_refusals += status == -ENOSPC;
+    if (owed && ((status < 0 && !refused) || (took_ms > DEADLINE_MS && client->part.size == 0))) {
+        world_fail(world, "job %d got %d after %lld ms in calm times", client->job, status,
+                   (long long)took_ms);
+    }
+}
+
+static void take_results(struct world *world, struct client *client,
+                         const struct gb_kv_answer *answer)
+{
+    const struct gb_kv_result *result = answer->results;
+    if (client->job == JOB_AUDIT) {
+        audit(world, client, answer);
+    } else if (client->job >= JOB_LOCK) {
+        timed_take_answer(world, client, result);
+    } else if (client->job == JOB_KEY && client->op.kind != HISTORY_WRITE) {
+        client->op.seen = result->result == GOBLIN_OK ? value_of(world, result) : 0;
+        world->last_seen[client->key].value = client->op.seen;
+        world->last_seen[client->key].version = result->info.version;
+    }
 }
 
 static void take_answer(struct world *world, struct client *client)
@@ -292,21 +340,20 @@ static void take_answer(struct world *world, struct client *client)
     struct gb_kv_answer answer;
     GB_ASSERT(
         gb_call_decode_answer(&answer, gb_codec_slice(&client->call.answer), &world->scratch) == 0);
+    check_deadline(world, client, answer.status);
     if (client->part.size != 0 && continues(world, client, answer.status)) {
         return;
     }
     bool done = answer.status == GOBLIN_OK && (client->job != JOB_FENCE || read_store(client));
-    if (done && client->job == JOB_AUDIT) {
-        audit(world, client, &answer);
-    } else if (done && client->job == JOB_KEY && client->op.kind != HISTORY_WRITE) {
-        const struct gb_kv_result *result = &answer.results[0];
-        client->op.seen = result->result == GOBLIN_OK ? value_of(world, result) : 0;
+    if (done) {
+        take_results(world, client, &answer);
     }
     client->known_version = gb_max(client->known_version, answer.latest_version);
     client->in_doubt |= answer.status == GB_KV_EUNKNOWN;
     client->at = NULL;
     client->next_ms = world->now_ms + (int64_t)world_below(world, 12);
-    if (!done && client->in_doubt && client->identified && client->job == JOB_KEY) {
+    if (!done && client->in_doubt && client->identified &&
+        (client->job == JOB_KEY || client->job >= JOB_LOCK)) {
         world->result->retries++;
     } else {
         end_job(world, client, done);
@@ -320,7 +367,8 @@ void client_step(struct world *world, struct client *client)
     }
     struct machine *machine = &world->machines[world_below(world, WORLD_MACHINES)];
     if (client->at != NULL || world->now_ms < client->next_ms || machine->node == NULL ||
-        machine->up_at_ms > world->now_ms || !machine->member) {
+        machine->up_at_ms > world->now_ms || !machine->member ||
+        (!world->rough && !world_serves(world, machine))) {
         return;
     }
     if (!client->busy) {
@@ -334,6 +382,7 @@ void client_step(struct world *world, struct client *client)
     prepare_call(world, client);
     machine_set_time(machine);
     client->at = machine;
+    client->sent_ms = world_real_ms(world);
     client->answered = client->job == JOB_FENCE &&
                        gb_view_passes(&machine->view, &client->call, machine->node->now_ms);
     if (client->answered) {

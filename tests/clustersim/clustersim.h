@@ -1,11 +1,12 @@
 /*
  * A whole cluster in one thread: the product's nodes on simulated disks, with a network, clocks,
- * faults and clients drawn from one seed. After a rough time everything heals.
+ * faults and clients drawn from one seed. A rough time is followed by the healing, perhaps with a
+ * node left dead, then by a calm time under load, and last by a recovery or a restore.
  *
  * Checked throughout: one leader for each term, one entry and one state for each committed index,
  * no node ends or loses its data without a cause, transactions are atomic also for stale readers,
- * and one wrong clock does not move cluster time. Checked at the end: every member is ready and
- * equal, writes succeed, and each key's history is linearizable.
+ * no TTL ends early, counters count once, watches miss nothing, and a node that is cut off says so.
+ * Checked in the calm time: see calm.c. Checked at the end: each key's history is linearizable.
  */
 #ifndef GB_CLUSTERSIM_CLUSTERSIM_H
 #define GB_CLUSTERSIM_CLUSTERSIM_H
@@ -25,15 +26,17 @@ struct clustersim_options {
     uint64_t seed;
     enum clustersim_plant plant;
     bool trace;
+    uint64_t quota_keys; /* these two are for world_create; a run draws them. 0: plenty */
+    bool old_founders;   /* they are of format 1 until a restart */
 };
 
 /* X(name) */
-#define CLUSTERSIM_COUNTS(X)                                                                       \
-    X(writes)                                                                                      \
-    X(reads)                                                                                       \
-    X(lease_reads)                                                                                 \
-    X(unknown)                                                                                     \
-    X(retries) X(crashes) X(elections) X(copies) X(damages) X(changes) X(repairs) X(long_writes)
+/* clang-format off */
+#define CLUSTERSIM_COUNTS(X) \
+    X(writes) X(reads) X(lease_reads) X(unknown) X(retries) X(crashes) X(elections) X(copies) \
+    X(damages) X(changes) X(repairs) X(long_writes) X(locks) X(expiries) X(counts) X(events) \
+    X(idle_spells) X(wipes) X(rollbacks) X(quota_refusals) X(refusals) X(recoveries) X(restores)
+/* clang-format on */
 
 struct clustersim_result {
     char why[256]; /* empty: all checks held */

@@ -56,7 +56,7 @@ static bool take_effect(const struct history_op *op, uint32_t *value)
     if (op->kind != HISTORY_WRITE && op->ended != HISTORY_NEVER && op->seen != *value) {
         return false;
     }
-    if (op->kind != HISTORY_READ && (op->kind != HISTORY_CREATE || *value == 0)) {
+    if (op->kind != HISTORY_READ && (op->kind < HISTORY_CREATE || *value == op->expected)) {
         *value = op->written;
     }
     return true;

@@ -12,10 +12,11 @@
 #define HISTORY_NEVER   UINT64_MAX
 
 enum history_kind {
-    HISTORY_READ,   /* saw `seen` */
-    HISTORY_WRITE,  /* left `written`, which is 0 for a delete */
-    HISTORY_SWAP,   /* both, atomically */
-    HISTORY_CREATE, /* a swap that writes only if the key is absent */
+    HISTORY_READ,    /* saw `seen` */
+    HISTORY_WRITE,   /* left `written`, which is 0 for a delete */
+    HISTORY_SWAP,    /* both, atomically */
+    HISTORY_CREATE,  /* a swap that writes only if the key is absent */
+    HISTORY_REPLACE, /* a swap that writes only if the key has the version of `expected` */
 };
 
 struct history_op {
@@ -24,6 +25,7 @@ struct history_op {
     uint32_t seen;
     uint64_t began;
     uint64_t ended; /* HISTORY_NEVER: it took effect at any later time, or never; `seen` is void */
+    uint32_t expected;
 };
 
 struct history {

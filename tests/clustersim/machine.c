@@ -2,13 +2,14 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "cluster/store/found.h"
 #include "clustersim/world.h"
 #include "engine/log/lane.h"
-#include "sim/simshell.h"
+#include "sim/store/simshell.h"
 
 #define TURNS_MAX 4u /* in a millisecond */
 
-static int open_store(struct machine *machine, enum gb_node_store store)
+int machine_open(struct machine *machine, enum gb_node_store store)
 {
     const char *dir = store == GB_NODE_JOURNAL ? "/journal" : "/data";
     const struct goblin_options options = {
@@ -29,43 +30,67 @@ static int open_store(struct machine *machine, enum gb_node_store store)
         .on_loss_arg = &machine->view,
         .keep_expired = true,
     };
-    return gb_store_open(&machine->stores[store], &options, simshell_create(machine->disk), NULL);
+    struct goblin_error error;
+    int rc =
+        gb_store_open(&machine->stores[store], &options, simshell_create(machine->disk), &error);
+    if (rc < 0) {
+        world_trace(machine->world, "node %llu: %s", (unsigned long long)machine->id, error.text);
+    }
+    return rc;
+}
+
+void machine_replace_disk(struct machine *machine)
+{
+    if (machine->disk != NULL) {
+        machine_crash(machine, false);
+        machine->disk->ops->destroy(machine->disk);
+        network_drop(machine->world, machine->id);
+    }
+    machine->disk = simdisk_create(gb_rng_next(&machine->world->rng));
 }
 
 void machine_format(struct machine *machine, const struct gb_floor *floor)
 {
-    struct world *world = machine->world;
-    if (machine->disk != NULL) {
-        machine_crash(machine, false);
-        machine->disk->ops->destroy(machine->disk);
-    }
-    machine->disk = simdisk_create(gb_rng_next(&world->rng));
-    machine->id = ++world->next_id;
-    machine->member = machine->hurt = false;
+    machine->id = ++machine->world->next_id;
+    machine->format = floor != NULL ? machine->format : GB_MESSAGE_FORMAT;
+    machine->member = machine->hurt = machine->barred = false;
+    machine_create(machine, floor);
+}
+
+void machine_create(struct machine *machine, const struct gb_floor *floor)
+{
+    machine_replace_disk(machine);
+    machine->incarnation = machine->format == 1 ? 0 : gb_rng_next(&machine->world->rng) | 1;
     struct gb_journal_head head = {.cluster_id = 1, .id = machine->id, .data_is_empty = true};
     if (floor != NULL) {
         head = (struct gb_journal_head){1, machine->id, floor->term, 0, false, *floor};
     }
-    GB_ASSERT(open_store(machine, GB_NODE_JOURNAL) == GOBLIN_OK);
-    GB_ASSERT(gb_journal_create(machine->stores[GB_NODE_JOURNAL], &head) == 0);
+    GB_ASSERT(machine_open(machine, GB_NODE_JOURNAL) == GOBLIN_OK);
+    struct goblin *store = machine->stores[GB_NODE_JOURNAL];
+    GB_ASSERT((machine->format == 1
+                   ? gb_journal_create(store, &head)
+                   : gb_found_journal(store, &head, machine->incarnation, 0)) == 0);
     GB_ASSERT(goblin_close(machine->stores[GB_NODE_JOURNAL]) == GOBLIN_OK);
     machine->stores[GB_NODE_JOURNAL] = NULL;
 }
 
 /* ---- what the node asks for ---------------------------------------------------------------- */
 
+static bool is_connected(void *arg, uint64_t to)
+{
+    return network_is_connected(arg, to);
+}
+
 static bool can_send(void *arg, uint64_t to)
 {
-    (void)to;
     struct world *world = ((struct machine *)arg)->world;
-    return !world->rough || !world_one_in(world, 20);
+    return network_has_room(arg, to) && (!world->rough || !world_one_in(world, 20));
 }
 
 static void send_message(void *arg, uint64_t to, struct goblin_slice header,
                          struct goblin_slice body)
 {
-    const struct machine *machine = arg;
-    world_send(machine->world, machine, to, header, body);
+    network_send(arg, to, header, body);
 }
 
 static void begin_sync(void *arg, enum gb_node_store store)
@@ -91,21 +116,29 @@ static bool is_busy(void *arg)
     return false;
 }
 
-static void changed(void *arg, const struct gb_effect *effect, uint64_t removed)
+static void changed(void *arg, const struct gb_effect *effect)
 {
-    (void)arg;
-    (void)effect;
-    (void)removed;
+    gb_watchers_change(&((struct machine *)arg)->watchers, effect);
+}
+
+static void passed(void *arg, int64_t time_ms)
+{
+    gb_watchers_pass(&((struct machine *)arg)->watchers, time_ms);
 }
 
 static void set_members(void *arg, const struct gb_kv_members *members)
 {
     const struct machine *machine = arg;
     char text[3 * GB_KV_MEMBERS_MAX + 1] = "";
+    unsigned voters = 0;
     for (size_t i = 0; i < members->count; i++) {
+        voters += members->list[i].voter;
         text[3 * i] = (char)('0' + members->list[i].id % 10);
         text[3 * i + 1] = members->list[i].voter ? 'v' : 's';
         text[3 * i + 2] = ' ';
+    }
+    if (voters > 0 && voters < machine->world->least_voters) { /* two demotions have raced */
+        machine->world->least_voters = voters;
     }
     world_trace(machine->world, "node %llu: members %s", (unsigned long long)machine->id, text);
 }
@@ -115,6 +148,10 @@ static void log_line(void *arg, enum goblin_log_level level, const char *text, b
     struct machine *machine = arg;
     world_trace(machine->world, "node %llu: %s", (unsigned long long)machine->id, text);
     machine->ended |= fatal;
+    if (strstr(text, "new id") != NULL && machine->world->mistakes == 0) {
+        world_fail(machine->world, "node %llu, without a mistake: %s",
+                   (unsigned long long)machine->id, text);
+    }
     if (level == GOBLIN_LOG_ERROR && !machine->doomed && (fatal || !machine->hurt)) {
         world_fail(machine->world, "node %llu, without a cause: %s",
                    (unsigned long long)machine->id, text);
@@ -125,12 +162,12 @@ static void log_line(void *arg, enum goblin_log_level level, const char *text, b
 
 static int64_t now_ms(const struct machine *machine)
 {
-    return machine->world->now_ms * machine->rate_percent / 100;
+    return world_real_ms(machine->world) * machine->rate_percent / 100;
 }
 
 static int64_t wall_ms(const struct machine *machine)
 {
-    return WORLD_EPOCH_MS + machine->world->now_ms + machine->wall_ahead_ms;
+    return WORLD_EPOCH_MS + world_real_ms(machine->world) + machine->wall_ahead_ms;
 }
 
 void machine_set_time(struct machine *machine)
@@ -142,17 +179,19 @@ void machine_start(struct machine *machine)
 {
     struct world *world = machine->world;
     struct goblin_error error = {"a store does not open"};
-    int rc = open_store(machine, GB_NODE_JOURNAL);
-    rc = rc < 0 ? rc : open_store(machine, GB_NODE_DATA);
+    int rc = machine_open(machine, GB_NODE_JOURNAL);
+    rc = rc < 0 ? rc : machine_open(machine, GB_NODE_DATA);
     struct gb_node_options options = world->node;
-    options.host = (struct gb_node_host){machine, can_send, send_message, begin_sync, answer,
-                                         is_busy, changed,  set_members,  log_line};
+    options.host =
+        (struct gb_node_host){machine, is_connected, can_send, send_message, begin_sync, answer,
+                              is_busy, changed,      passed,   set_members,  log_line};
     options.journal = machine->stores[GB_NODE_JOURNAL];
     options.data = machine->stores[GB_NODE_DATA];
     options.view = memset(&machine->view, 0, sizeof(machine->view));
     options.seed = gb_rng_next(&world->rng);
     options.now_ms = now_ms(machine);
     options.wall_ms = wall_ms(machine);
+    watch_reset(machine);
     rc = rc < 0 ? rc : gb_node_create(&machine->node, &options, &error);
     world_trace(world, "node %llu starts: %d", (unsigned long long)machine->id, rc);
     machine->checked = machine->repairs = 0;
@@ -161,6 +200,9 @@ void machine_start(struct machine *machine)
     }
     if (rc < 0) {
         machine_crash(machine, true);
+    } else {
+        machine->heard_ms = world->now_ms;
+        network_greet(machine);
     }
 }
 
@@ -224,8 +266,10 @@ void machine_turn(struct machine *machine)
         (void)gb_lane_flush(&machine->stores[GB_NODE_DATA]->lanes[world_below(world, 2)], 0);
     }
     if (machine->node->counts.copies > copies) {
+        /* A leader that cannot get ready gives its store unverified, with any damage. */
+        const struct machine *source = world_machine(world, machine->node->copying.source);
         world->result->copies++;
-        machine->hurt = false;
+        machine->hurt = source != NULL && source->hurt;
     }
     if (machine->node->counts.repairs > machine->repairs && machine->node->ready &&
         !machine->view.lost && goblin_sync(machine->stores[GB_NODE_DATA]) == GOBLIN_OK) {

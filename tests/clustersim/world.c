@@ -1,4 +1,4 @@
-/* The simulated world: its machines, the network between them, and Raft's invariants. */
+/* The simulated world: its machines, and Raft's invariants. */
 #include "clustersim/world.h"
 
 #include <stdarg.h>
@@ -7,8 +7,10 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/bits.h"
 
-#define AHEAD_MS 60000 /* that cluster time may be: the honest clocks are less wrong */
+#define SILENT_MS (INT64_C(8) * WORLD_ELECTION_MS)
+#define AHEAD_MS  60000 /* that cluster time may be: the honest clocks are less wrong */
 
 void world_fail(struct world *world, const char *format, ...)
 {
@@ -63,13 +65,18 @@ struct world *world_create(const struct clustersim_options *options,
     struct gb_floor *floor = &world->latest;
     *floor = (struct gb_floor){.index = 1, .term = 1, .members_index = 1};
     floor->quota = world->node.capacity;
+    floor->quota.keys = options->quota_keys != 0 ? options->quota_keys : floor->quota.keys;
     for (; floor->members.count < voters; floor->members.count++) {
         struct gb_kv_member *member = &floor->members.list[floor->members.count];
         *member = (struct gb_kv_member){.id = floor->members.count + 1, .voter = true};
         (void)snprintf(member->peer, sizeof(member->peer), "node:%u", floor->members.count + 1);
     }
+    world->birth = *floor;
+    world->upgrades = options->old_founders;
     for (unsigned i = 0; i < WORLD_MACHINES; i++) {
-        world->machines[i] = (struct machine){.world = world, .rate_percent = 100};
+        bool old = i < voters && options->old_founders;
+        world->machines[i] = (struct machine){
+            .world = world, .rate_percent = 100, .format = old ? 1 : GB_MESSAGE_FORMAT};
         machine_format(&world->machines[i], i < voters ? floor : NULL);
     }
     return world;
@@ -84,78 +91,33 @@ void world_destroy(struct world *world)
     for (unsigned i = 0; i < WORLD_CLIENTS; i++) {
         gb_call_fini(&world->clients[i].call);
     }
-    while (world->packets != NULL) {
-        struct packet *packet = world->packets;
-        world->packets = packet->next;
-        free(packet);
-    }
+    network_drop(world, 0);
+    gb_call_fini(&world->backup.client.call);
+    gb_codec_free(&world->backup.bytes);
     gb_call_scratch_free(&world->scratch);
     free(world);
 }
 
-/* ---- the network --------------------------------------------------------------------------- */
-
-static int64_t draw_delay_ms(struct world *world)
+struct machine *world_leader(struct world *world)
 {
-    if (!world->rough) {
-        return 1;
+    struct machine *leader = NULL;
+    for (struct machine *at = world->machines; at < world->machines + WORLD_MACHINES; at++) {
+        if (at->node != NULL &&
+            at->node->leading.term > (leader != NULL ? leader->node->leading.term : 0)) {
+            leader = at;
+        }
     }
-    return 1 + (int64_t)world_below(world, world_one_in(world, 60) ? 3 * WORLD_ELECTION_MS : 4);
+    return leader;
 }
 
-void world_send(struct world *world, const struct machine *from, uint64_t to,
-                struct goblin_slice header, struct goblin_slice body)
+void world_forget_log(struct world *world)
 {
-    const struct machine *target = world_machine(world, to);
-    unsigned copies = 1;
-    if (world->rough && target != NULL) {
-        bool lost = world->cut[from - world->machines][target - world->machines] ||
-                    world_below(world, 1000) < world->loss_permille;
-        bool twice =
-            *(const unsigned char *)header.data != GB_MESSAGE_FORWARD && world_one_in(world, 30);
-        copies = lost ? 0 : 1 + twice;
-    }
-    for (; copies > 0; copies--) {
-        struct packet *packet = malloc(sizeof(*packet) + header.len + body.len);
-        GB_ASSERT(packet != NULL);
-        *packet = (struct packet){NULL, world->now_ms + draw_delay_ms(world), from->id, to,
-                                  header.len + body.len};
-        memcpy(packet->bytes, header.data, header.len);
-        if (body.len > 0) {
-            memcpy(packet->bytes + header.len, body.data, body.len);
-        }
-        struct packet **link = &world->packets;
-        while (*link != NULL && (*link)->at_ms <= packet->at_ms) {
-            link = &(*link)->next;
-        }
-        packet->next = *link;
-        *link = packet;
-    }
-}
-
-/* What is sent to a paused machine waits for it. */
-static void deliver(struct world *world)
-{
-    struct packet **link = &world->packets;
-    while (*link != NULL && (*link)->at_ms <= world->now_ms) {
-        struct packet *packet = *link;
-        struct machine *machine = world_machine(world, packet->to);
-        bool up = machine != NULL && machine->node != NULL;
-        if (up && machine->up_at_ms > world->now_ms) {
-            link = &packet->next;
-            continue;
-        }
-        *link = packet->next;
-        if (up) {
-            machine_set_time(machine);
-            machine->has_events = true;
-            if (!gb_node_receive(machine->node, packet->from,
-                                 (struct goblin_slice){packet->bytes, packet->len})) {
-                world_fail(world, "a message of type %u is malformed", packet->bytes[0]);
-            }
-        }
-        free(packet);
-    }
+    memset(world->leaders, 0, sizeof(world->leaders));
+    memset(world->terms, 0,
+           sizeof(world->terms[0]) * gb_min(2 * world->latest.index + 1024, WORLD_INDEXES));
+    memset(world->states, 0, sizeof(world->states[0]) * (world->latest.index + 1));
+    world->latest.index = 0;
+    world->least_voters = 1;
 }
 
 /* ---- invariants ---------------------------------------------------------------------------- */
@@ -166,6 +128,29 @@ static void agree(struct world *world, uint64_t *known, uint64_t value, const ch
         world_fail(world, "two nodes differ in %s", what);
     }
     *known = value;
+}
+
+static void check_serving(struct world *world, struct machine *machine)
+{
+    const struct gb_node *node = machine->node;
+    unsigned voters = 0;
+    for (unsigned i = 0; i < node->members.count; i++) {
+        voters += node->members.list[i].voter;
+    }
+    if (voters > 1 && machine->turned_ms - machine->heard_ms > SILENT_MS) {
+        struct gb_kv_status status;
+        gb_node_status(node, &status);
+        if (status.ready || status.role == GB_KV_LEADER) {
+            world_fail(world, "node %llu is cut off and does not say so",
+                       (unsigned long long)node->id);
+        }
+    }
+    if (node->applied.state.totals.keys * 10 > node->applied.quota.keys * 11) {
+        world_fail(world, "the keys exceed the quota");
+    }
+    if (machine->turned_ms == world->now_ms) {
+        watch_check(machine);
+    }
 }
 
 static void check_machine(struct world *world, struct machine *machine)
@@ -191,16 +176,17 @@ static void check_machine(struct world *world, struct machine *machine)
         world->latest = *applied;
     }
     if (world->least_voters >= 3 &&
-        applied->state.time_ms > WORLD_EPOCH_MS + world->now_ms + AHEAD_MS) {
+        applied->state.time_ms > WORLD_EPOCH_MS + world_real_ms(world) + AHEAD_MS) {
         world_fail(world, "one wrong clock has moved cluster time");
     }
+    machine->empty = node->damaged;
     machine->member |= gb_effect_find_member(&world->latest.members, machine->id) != NULL;
 }
 
 void world_step(struct world *world)
 {
     world->now_ms++;
-    deliver(world);
+    network_deliver(world);
     for (unsigned i = 0; i < WORLD_MACHINES; i++) {
         struct machine *machine = &world->machines[i];
         if (machine->node != NULL && machine->up_at_ms <= world->now_ms) {
@@ -208,6 +194,7 @@ void world_step(struct world *world)
         }
         if (machine->node != NULL && !machine->ended) {
             check_machine(world, machine);
+            check_serving(world, machine);
         }
     }
 }

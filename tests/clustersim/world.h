@@ -2,55 +2,53 @@
 #ifndef GB_CLUSTERSIM_WORLD_H
 #define GB_CLUSTERSIM_WORLD_H
 
+#include "backup/backup.h"
 #include "base/rng.h"
-#include "cluster/node_internal.h"
 #include "clustersim/clustersim.h"
 #include "clustersim/history.h"
-#include "sim/simdisk.h"
+#include "clustersim/machine.h"
 
 #define WORLD_MACHINES    6u
 #define WORLD_CLIENTS     8u
 #define WORLD_KEYS        512u
+#define WORLD_LEASES      1024u
+#define WORLD_COUNTS      16384u
+#define WORLD_COUNTER     GOBLIN_LITERAL("counter")
 #define WORLD_INDEXES     65536u
 #define WORLD_TERMS       4096u
 #define WORLD_ELECTION_MS 100
 #define WORLD_EPOCH_MS    INT64_C(1700000000000)
 
-struct machine {
-    struct world *world;
-    uint64_t id;
-    struct gb_io *disk;
-    struct goblin *stores[2]; /* by enum gb_node_store */
-    struct gb_node *node;     /* NULL: down */
-    struct gb_view view;
-    bool ended;  /* by itself */
-    bool doomed; /* its disk is to fail */
-    bool hurt;   /* its data was damaged, and it has not had a repair or a copy since */
-    bool member; /* at some time */
-    bool has_events;
-    int64_t up_at_ms; /* of one that is down or paused */
-    int64_t turned_ms;
-    int64_t rate_percent; /* of its monotonic clock */
-    int64_t wall_ahead_ms;
-    struct {
-        int64_t sync_at_ms; /* 0: none is due */
-        int64_t tell_at_ms;
-        int result;
-    } syncs[2];
-    uint64_t repairs; /* of this process, that have been counted */
-    uint64_t checked; /* committed entries up to here were compared with the others' */
+struct link {
+    bool cut;
+    int64_t bytes_per_ms; /* 0: no limit */
+    int64_t sent_until;   /* when it is free again, in bytes since the start of time */
+    uint64_t entry_bytes; /* that it has carried */
 };
 
 struct packet {
     struct packet *next;
     int64_t at_ms;
-    uint64_t from;
+    struct gb_sender from;
     uint64_t to;
     size_t len;
     unsigned char bytes[];
 };
 
-enum client_job { JOB_KEY, JOB_FENCE, JOB_TRANSFER, JOB_AUDIT, JOB_EXPIRING, JOB_ADMIN };
+enum client_job {
+    JOB_KEY,
+    JOB_FENCE,
+    JOB_TRANSFER,
+    JOB_AUDIT,
+    JOB_EXPIRING,
+    JOB_ADMIN,
+    JOB_LOCK, /* this and the rest are in timed.c */
+    JOB_TOUCH,
+    JOB_APPEND,
+    JOB_LEASE,
+    JOB_PEEK,
+    JOB_COUNT,
+};
 
 struct client {
     struct gb_call call; /* first */
@@ -58,6 +56,11 @@ struct client {
     bool answered;
     bool busy; /* with a job, perhaps between two tries */
     int64_t next_ms;
+    int64_t began_ms; /* real time: of the job, and of the call */
+    int64_t sent_ms;
+    int64_t leader_ms;    /* cluster time when the job began, */
+    uint64_t leader_term; /* in this term; 0: unknown */
+    uint64_t if_version;  /* of a HISTORY_REPLACE */
     enum client_job job;
     unsigned key;
     struct history_op op;
@@ -70,12 +73,58 @@ struct client {
     unsigned uploads; /* that the job has begun */
 };
 
+/* What timed.c knows. Times are real. */
+struct timed {
+    struct grant {
+        uint32_t holder;
+        uint64_t version;
+        int64_t granted_ms;
+        int64_t until_ms; /* at least */
+    } locks[WORLD_LOCKS];
+    struct lease {
+        int64_t ttl_ms;
+        uint64_t event; /* of its answer; 0: none yet */
+        int64_t stored_ms;
+        int64_t until_ms; /* at least */
+        bool calm;
+    } leases[WORLD_LEASES];
+    unsigned lease_count;
+    uint32_t counts_begun;
+    uint32_t counted; /* at least */
+    bool is_counted[WORLD_COUNTS];
+};
+
+struct backup {
+    struct client client;
+    struct gb_backup_page page;
+    struct gb_outbuf bytes;
+    uint32_t counted; /* when it began */
+    bool whole;
+};
+
+enum clocks {
+    CLOCKS_DRIFTING, /* monotonic clocks run at their own rates */
+    CLOCKS_STEADY,   /* wall clocks are wrong, one by a day, and stay so */
+    CLOCKS_STEPPING, /* that one steps */
+};
+
 struct world {
     struct clustersim_options options;
     struct clustersim_result *result;
     struct gb_rng rng;
     int64_t now_ms;
+    int64_t idled_ms; /* that clocks have run besides */
     bool rough;
+    bool calm;
+    int64_t calm_since_ms;
+    struct machine *spare; /* the one that the calm time disturbs */
+    struct machine *dead;  /* the one that stays down after the rough time */
+    struct machine *wrong; /* the one whose clock is far off */
+    enum clocks clocks;
+    bool wipes;
+    unsigned mistakes; /* nodes that were wiped or rolled back */
+    bool upgrades;     /* some founders are of format 1 until a restart */
+    struct gb_floor birth;
     struct gb_node_options node; /* what all have in common */
     unsigned least_voters;
     bool changes_members;
@@ -83,7 +132,7 @@ struct world {
     struct machine machines[WORLD_MACHINES];
 
     struct packet *packets;
-    bool cut[WORLD_MACHINES][WORLD_MACHINES];
+    struct link links[WORLD_MACHINES][WORLD_MACHINES];
     unsigned loss_permille;
 
     struct client clients[WORLD_CLIENTS];
@@ -94,6 +143,12 @@ struct world {
     int64_t last_write_ms; /* that succeeded */
     unsigned started[WORLD_KEYS];
     struct history histories[WORLD_KEYS];
+    struct {
+        uint32_t value;
+        uint64_t version;
+    } last_seen[WORLD_KEYS];
+    struct timed timed;
+    struct backup backup;
     struct gb_call_scratch scratch;
 
     uint64_t leaders[WORLD_TERMS];
@@ -112,6 +167,24 @@ static inline bool world_one_in(struct world *world, uint64_t count)
     return world_below(world, count) == 0;
 }
 
+static inline int64_t world_real_ms(const struct world *world)
+{
+    return world->now_ms + world->idled_ms;
+}
+
+static inline bool world_wants(const struct world *world, const struct machine *machine)
+{
+    return machine != world->dead &&
+           (world->changes_members || machine->id <= world->latest.members.count);
+}
+
+/* Whether it must be ready once the cluster has healed. */
+static inline bool world_serves(const struct world *world, const struct machine *machine)
+{
+    return machine != world->dead && !machine->barred &&
+           gb_effect_find_member(&world->latest.members, machine->id) != NULL;
+}
+
 /* ---- world.c ------------------------------------------------------------------------------- */
 
 /* A calm world whose first machines are the voters of a new cluster; none is started. */
@@ -124,22 +197,50 @@ struct machine *world_machine(struct world *world, uint64_t id);
 __attribute__((format(printf, 2, 3))) void world_fail(struct world *world, const char *format, ...);
 __attribute__((format(printf, 2, 3))) void world_trace(const struct world *world,
                                                        const char *format, ...);
-void world_send(struct world *world, const struct machine *from, uint64_t to,
-                struct goblin_slice header, struct goblin_slice body);
+/* The one of the latest term; NULL: none. */
+struct machine *world_leader(struct world *world);
+/* What follows is the log of another cluster. */
+void world_forget_log(struct world *world);
 
-/* ---- machine.c ----------------------------------------------------------------------------- */
+/* ---- network.c ----------------------------------------------------------------------------- */
 
-/* A new disk with a journal under the next id; `floor` NULL: it is to join. */
-void machine_format(struct machine *machine, const struct gb_floor *floor);
-void machine_start(struct machine *machine);
-void machine_crash(struct machine *machine, bool power);
-void machine_set_time(struct machine *machine);
-void machine_turn(struct machine *machine);
+bool network_is_connected(const struct machine *from, uint64_t to);
+bool network_has_room(const struct machine *from, uint64_t to);
+void network_draw(struct world *world);
+/* The machine has started. */
+void network_greet(struct machine *machine);
+void network_send(const struct machine *from, uint64_t to, struct goblin_slice header,
+                  struct goblin_slice body);
+/* What is on its way to a machine is lost; 0: to any. */
+void network_drop(struct world *world, uint64_t to);
+void network_deliver(struct world *world);
 
 /* ---- client.c ------------------------------------------------------------------------------ */
 
 void client_step(struct world *world, struct client *client);
 /* Ends its job; a write under way counts as unknown. */
 void client_give_up(struct world *world, struct client *client);
+
+/* ---- timed.c ------------------------------------------------------------------------------- */
+
+struct goblin_slice timed_lock_key(unsigned lock);
+void timed_draw(struct world *world, struct client *client);
+/* Returns the number of operations. */
+size_t timed_draft(const struct client *client, const struct world *world, struct gb_kv_op ops[3],
+                   char key[16]);
+void timed_take_answer(struct world *world, const struct client *client,
+                       const struct gb_kv_result *results);
+
+/* ---- faults.c, calm.c, ending.c ------------------------------------------------------------ */
+
+void faults_draw_world(struct world *world);
+/* One millisecond of machines and clients. */
+void faults_step(struct world *world);
+void calm_run(struct world *world);
+/* Asks for the backup's next page, if one is due. */
+void ending_back_up(struct world *world, const struct machine *from);
+/* The machine is down, in the middle of a copy. */
+void ending_expect_refusal(struct machine *machine);
+void ending_run(struct world *world);
 
 #endif

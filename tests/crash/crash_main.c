@@ -78,7 +78,7 @@ static bool make_root(struct run *run)
     if (run->rings) {
         io->ops->destroy(io);
     } else {
-        (void)printf("no io_uring here (%s): the sync path alone is tested\n", why);
+        (void)printf("SKIPPED: the io_uring path: %s\n", why);
     }
     return true;
 }

@@ -2,7 +2,7 @@
  * then come, parted by line ends, the response's directives, the request's, Age, and Vary, which
  * names fields whose value is the rest. */
 #include "fuzz/fuzz.h"
-#include "proto/cache_control.h"
+#include "proto/cache/cache_control.h"
 
 static struct gb_http_text take_line(struct gb_http_text *rest)
 {

@@ -4,9 +4,9 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "cli/client.h"
-#include "cli/config.h"
-#include "cli/verbs.h"
+#include "cli/access/client.h"
+#include "cli/access/verbs.h"
+#include "cli/config/config.h"
 #include "lib/memfile.h"
 #include "server/memcache/mc_auth.h"
 #include "server/util/tokens.h"

@@ -4,7 +4,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
-#include "cli/memcached.h"
+#include "cli/memcached/memcached.h"
 
 #define WORDS_MOST 64
 

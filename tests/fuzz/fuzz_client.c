@@ -6,7 +6,9 @@
 #include <stdio.h>
 #include <sys/socket.h>
 
+#include "base/utf8.h"
 #include "client/client.h"
+#include "client/connection.h"
 #include "fuzz/fuzz.h"
 
 /* A port of ours on which nothing listens: the bytes are fed in directly. */
@@ -29,14 +31,14 @@ static void on_answer(void *arg, const struct goblin_client_answer *answer)
 {
     (void)arg;
     for (size_t i = 0; i < answer->result_count; i++) {
-        (void)gb_rpc_is_utf8(answer->results[i]->value);
+        (void)gb_utf8_is_valid(answer->results[i]->value.data, answer->results[i]->value.len);
     }
 }
 
 static void on_event(void *arg, const struct goblin_client_event *event)
 {
     (void)arg;
-    (void)gb_rpc_is_utf8(event->value);
+    (void)gb_utf8_is_valid(event->value.data, event->value.len);
 }
 
 static void start_call(struct goblin_client *client, unsigned kind)
@@ -58,12 +60,13 @@ static void start_call(struct goblin_client *client, unsigned kind)
                          : goblin_client_submit(client, &request, on_answer, NULL)) == GOBLIN_OK);
 }
 
-static void feed_frame(struct gb_channel *channel, uint8_t type, uint8_t flags, const void *payload,
-                       size_t len)
+static void feed_frame(struct gb_connection *connection, uint8_t type, uint8_t flags,
+                       const void *payload, size_t len)
 {
     const unsigned char head[] = {0, (uint8_t)(len >> 8),     (uint8_t)len, type, flags, 0, 0,
                                   0, type != NGHTTP2_SETTINGS};
-    (void)(gb_channel_feed(channel, head, sizeof(head)) && gb_channel_feed(channel, payload, len));
+    (void)(gb_connection_feed(connection, head, sizeof(head)) &&
+           gb_connection_feed(connection, payload, len));
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -75,21 +78,21 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     GB_ASSERT(goblin_client_open(&client, &(struct goblin_client_options){.servers = address()},
                                  NULL) == GOBLIN_OK);
     start_call(client, (data[0] & 63u) % 6);
-    struct gb_channel *channel = &client->channels[0];
+    struct gb_connection *connection = client->channels[0].connections;
     const unsigned char prefix[] = {0, 0, 0, (uint8_t)((size - 1) >> 8), (uint8_t)(size - 1)};
     const uint8_t *unsent = NULL;
-    GB_ASSERT(channel->h2 != NULL);
-    while (nghttp2_session_mem_send(channel->h2, &unsent) > 0) {
+    GB_ASSERT(connection != NULL);
+    while (nghttp2_session_mem_send(connection->h2, &unsent) > 0) {
     }
-    feed_frame(channel, NGHTTP2_SETTINGS, 0, "", 0);
-    feed_frame(channel, NGHTTP2_HEADERS, NGHTTP2_FLAG_END_HEADERS, "\x88", 1); /* :status 200 */
+    feed_frame(connection, NGHTTP2_SETTINGS, 0, "", 0);
+    feed_frame(connection, NGHTTP2_HEADERS, NGHTTP2_FLAG_END_HEADERS, "\x88", 1); /* :status 200 */
     if (data[0] >> 6 < 2) {
-        feed_frame(channel, NGHTTP2_DATA, 0, prefix, sizeof(prefix));
+        feed_frame(connection, NGHTTP2_DATA, 0, prefix, sizeof(prefix));
     }
     if (data[0] >> 6 < 3) {
-        feed_frame(channel, NGHTTP2_DATA, NGHTTP2_FLAG_END_STREAM, data + 1, size - 1);
+        feed_frame(connection, NGHTTP2_DATA, NGHTTP2_FLAG_END_STREAM, data + 1, size - 1);
     } else {
-        (void)gb_channel_feed(channel, data + 1, size - 1);
+        (void)gb_connection_feed(connection, data + 1, size - 1);
     }
     goblin_client_close(client);
     return 0;

@@ -1,12 +1,12 @@
 /* Fuzz: backup files. The input is read as a file, and also as the effects of a well-formed page,
  * which no mutation would get past the checksum. */
-#include "cluster/backup_file.h"
+#include "cluster/store/backup_file.h"
 #include "fuzz/fuzz.h"
 
 static int read_file(struct goblin_slice bytes)
 {
     struct gb_outbuf copy = {.data = NULL};
-    struct gb_state state;
+    struct gb_backup_page state;
     gb_codec_put_raw(&copy, bytes);
     FILE *file = fmemopen(copy.data, copy.len, "r");
     GB_ASSERT(file != NULL);

@@ -1,9 +1,9 @@
 /* Fuzz: messages between nodes, requests, answers and members. The first byte chooses. A request
  * or floor that decodes must survive being encoded again. */
-#include "cluster/call.h"
-#include "cluster/message.h"
+#include "cluster/wire/call.h"
+#include "cluster/wire/message.h"
 #include "fuzz/fuzz.h"
-#include "proto/kv_meta.h"
+#include "proto/kv/kv_meta.h"
 
 static void check_request(struct goblin_slice bytes, struct gb_call_scratch *scratch)
 {

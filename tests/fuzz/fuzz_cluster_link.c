@@ -2,7 +2,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "cluster/link.h"
+#include "cluster/peer/link.h"
 #include "fuzz/fuzz.h"
 
 #define FRAME_MAX 1000u

@@ -9,6 +9,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/utf8.h"
 #include "fuzz/fuzz.h"
 #include "lib/kvmock.h"
 #include "rpc/message.h"
@@ -55,13 +56,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     const struct goblin_slice rest = {data + 1, size - 1};
     GB_ASSERT(gb_rpc_parse_timeout_ms(rest) >= -1);
-    (void)gb_rpc_is_utf8(rest);
+    (void)gb_utf8_is_valid(rest.data, rest.len);
 
     unsigned mode = data[0] >> 6;
     const unsigned char prefix[] = {0, 0, 0, (uint8_t)(rest.len >> 8), (uint8_t)rest.len};
     int fd = open_connection();
-    GB_ASSERT(gb_h2_greet(fd) &&
-              gb_h2_begin_call(fd, 1, paths[(data[0] & 63u) % (sizeof(paths) / sizeof(*paths))]));
+    const char *path = paths[(data[0] & 63u) % (sizeof(paths) / sizeof(*paths))];
+    GB_ASSERT(gb_h2_greet(fd) && gb_h2_begin_encoded_call(fd, 1, path, "gzip"));
     if (mode < 2) {
         (void)gb_h2_send(fd, &(struct gb_h2_frame){GB_H2_DATA, 0, 1, sizeof(prefix), prefix});
     }

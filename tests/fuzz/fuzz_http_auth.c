@@ -1,7 +1,7 @@
 /* Fuzz: credentials. Any password comes back from its Basic encoding. */
 #include "fuzz/fuzz.h"
 #include "proto/base64.h"
-#include "proto/http_auth.h"
+#include "proto/http/http_auth.h"
 
 enum { PASSWORD_MAX = 256 };
 

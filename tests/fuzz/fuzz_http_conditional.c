@@ -1,7 +1,7 @@
 /* Fuzz: conditional requests. The input is up to four fields parted by line ends; whether there is
  * an object, and whether it is read, is the first byte's. */
 #include "fuzz/fuzz.h"
-#include "proto/http_conditional.h"
+#include "proto/http/http_conditional.h"
 
 static struct gb_http_text take_line(struct gb_http_text *rest)
 {

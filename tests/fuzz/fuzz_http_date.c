@@ -1,7 +1,7 @@
 /* Fuzz: dates. What is read comes back from what is written. The first eight bytes are the present
  * time. */
 #include "fuzz/fuzz.h"
-#include "proto/http_date.h"
+#include "proto/http/http_date.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {

@@ -1,6 +1,6 @@
 /* Fuzz: HTTP's metadata. What is read and written again reads the same. */
 #include "fuzz/fuzz.h"
-#include "proto/http_meta.h"
+#include "proto/http/http_meta.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
@@ -12,7 +12,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     while (gb_http_meta_next(&rest, &entry)) {
         if (entry.kind == GB_HTTP_META_MODIFIED) {
             gb_http_meta_modified(&writer, (int64_t)gb_load_le64(entry.value.at));
-        } else if (entry.kind >= GB_HTTP_META_VARY && entry.kind <= GB_HTTP_META_VARIANT) {
+        } else if (entry.kind == GB_HTTP_META_VARY || entry.name.len == 0) {
             gb_http_meta_entry(&writer, entry.kind, entry.value); /* an origin's, not a PUT's */
         } else {
             GB_ASSERT(gb_http_meta_field(&writer, entry.name, entry.value));

@@ -1,6 +1,6 @@
 /* Fuzz: targets, keys and queries. What decodes comes back from its encoding. */
 #include "fuzz/fuzz.h"
-#include "proto/http_path.h"
+#include "proto/http/http_path.h"
 
 enum { KEY_MAX = 4096 };
 

@@ -1,7 +1,7 @@
 /* Fuzz: Range and If-Range. Whatever is asked for lies within the object, in ranges that do not
  * touch. The first eight bytes are the object's size. */
 #include "fuzz/fuzz.h"
-#include "proto/http_range.h"
+#include "proto/http/http_range.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {

@@ -6,7 +6,7 @@
 #include "base/assert.h"
 #include "base/rng.h"
 #include "lib/mcevents.h"
-#include "proto/mc_write.h"
+#include "proto/memcache/mc_write.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -6,8 +6,8 @@
 #include "base/assert.h"
 #include "base/rng.h"
 #include "lib/mcevents.h"
-#include "proto/mc_admin.h"
-#include "proto/mc_binary.h"
+#include "proto/memcache/mc_admin.h"
+#include "proto/memcache/mc_binary.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -1,11 +1,14 @@
 /* Fuzz: the head of an origin's answer, and what is kept of it. The first four bytes say when it
  * came and to what; then come, parted by zeros, the answer's lines, those of a later 304, and the
  * request's. What is kept must be used as the answer would be, however old it is; what a 304 has
- * made of it must be as young as the 304. Values are also taken for URLs. */
+ * made of it must be as young as the 304. Values are also taken for URLs, hosts and
+ * cookies. */
 #include "fuzz/fuzz.h"
-#include "proto/http_conditional.h"
-#include "proto/origin_kept.h"
-#include "proto/origin_url.h"
+#include "proto/cache/origin_client.h"
+#include "proto/cache/origin_kept.h"
+#include "proto/cache/origin_site.h"
+#include "proto/cache/origin_url.h"
+#include "proto/http/http_conditional.h"
 
 enum { META_MAX = 1 << 17, RECEIVED_S = 2000000000 };
 
@@ -101,7 +104,8 @@ static void keep(const struct gb_origin_head *head, const struct gb_origin_head 
     struct gb_http_meta_writer writer;
     gb_http_meta_begin(&writer, out,
                        head->lines.len + GB_ORIGIN_KEPT_MAX - GB_ORIGIN_HEAD_MAX + told.len);
-    if (!gb_origin_kept_write(head, told, true, &writer)) {
+    if (!gb_origin_kept_write(head, told, true, &writer) ||
+        !gb_origin_kept_write_source(7, &writer)) {
         GB_ASSERT(head->lines.len > GB_ORIGIN_HEAD_MAX);
         return;
     }
@@ -110,7 +114,7 @@ static void keep(const struct gb_origin_head *head, const struct gb_origin_head 
     struct gb_origin_kept kept;
     gb_origin_kept_read(&kept, out, writer.len, expires_ms);
     GB_ASSERT(kept.is_object && !kept.is_vary && !kept.is_old && kept.birth_s == birth_s);
-    GB_ASSERT(kept.cache.status == head->cache.status);
+    GB_ASSERT(kept.cache.status == head->cache.status && kept.source == 7);
     GB_ASSERT(gb_origin_head_find(kept.lines, GB_HTTP_TEXT("Set-Cookie")).at == NULL);
     GB_ASSERT(gb_origin_head_find(kept.lines, GB_HTTP_TEXT("Date")).at != NULL);
     check_text(kept.etag, head->etag);
@@ -124,7 +128,24 @@ static void check_url(struct gb_http_text url)
     GB_ASSERT(!gb_origin_url_climbs(url) || gb_origin_url_has_parent(url));
     struct gb_http_text rest = gb_origin_url_below(GB_HTTP_TEXT("http://o/b"), url);
     GB_ASSERT(rest.at == NULL || rest.at + rest.len == url.at + url.len);
-    GB_ASSERT(rest.len == 0 || strchr("/?#", rest.at[0]) != NULL);
+    GB_ASSERT(rest.len == 0 || (rest.at != NULL && strchr("/?#", rest.at[0]) != NULL));
+}
+
+static void check_client(struct gb_http_text name, struct gb_http_text value)
+{
+    char key[GB_ORIGIN_SITE_MAX + 2];
+    (void)gb_origin_client_signed_field(name, value);
+    (void)gb_origin_client_signed_query(value);
+    (void)gb_origin_client_has_cookie(value, name);
+    GB_ASSERT(gb_origin_client_has_cookie(name, name));
+    GB_ASSERT(gb_origin_site_len(value) <= value.len);
+    int64_t site = gb_origin_site_write(name.len % 2 == 0, value, key);
+    if (site >= 0) {
+        key[site] = '/';
+        size_t len = gb_origin_site_switch(key, (size_t)site + 1);
+        GB_ASSERT(gb_origin_site_len((struct gb_http_text){key, len}) == len - 1);
+        GB_ASSERT(gb_origin_site_switch(key, len) == (size_t)site + 1);
+    }
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -146,6 +167,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     gb_origin_head_read(&head, status, take_block(blocks[0], &data, &left), requested_s,
                         received_s);
     head.cache.authorized = (given[3] & 1) != 0;
+    head.cache.with_cookie = (given[3] & 4) != 0;
+    GB_ASSERT(!gb_origin_head_spans_whole(&head) || gb_origin_head_has_range(head.lines));
     if ((given[3] & 2) != 0) {
         gb_origin_head_for_gateway(&head);
     }
@@ -161,6 +184,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         bool passes = gb_origin_head_passes(head.lines, name);
         GB_ASSERT(!passes || !gb_http_text_same_name(name, GB_HTTP_TEXT("Connection")));
         check_url(value);
+        check_client(name, value);
+        (void)gb_origin_head_is_checksum(name);
         (void)gb_origin_head_asks(name);
         (void)gb_origin_head_names(value, GB_HTTP_TEXT("goblin"));
     }

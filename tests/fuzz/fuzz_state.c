@@ -1,4 +1,4 @@
-/* The block of the file STATE: as given, and again with a good sum. */
+/* The blocks of the file STATE: as given, and again with a good sum. */
 #include "engine/format/format_state.h"
 #include "fuzz/fuzz.h"
 
@@ -8,6 +8,12 @@ static void check(const unsigned char *block)
     if (gb_state_block_decode(&state, block) == 0) {
         unsigned char again[GB_BLOCK];
         gb_state_block_encode(&state, again);
+        GB_ASSERT(memcmp(again, block, GB_BLOCK) == 0);
+    }
+    struct gb_state_files files;
+    if (gb_state_files_decode(&files, block) == 0) {
+        unsigned char again[GB_BLOCK];
+        gb_state_files_encode(&files, again);
         GB_ASSERT(memcmp(again, block, GB_BLOCK) == 0);
     }
 }

@@ -235,6 +235,9 @@ static void make_state(void)
         .store_id = "sixteen bytes id", .open = true, .memory_bytes = 1u << 28, .inode = 12};
     gb_state_block_encode(&state, block);
     save("state", "unsealed", block, 56);
+    const struct gb_state_files files = {.store_id = "sixteen bytes id", .epoch = 3, .bits = {7}};
+    gb_state_files_encode(&files, block);
+    save("state", "files", block, 48);
 }
 
 static void make_heads(void)

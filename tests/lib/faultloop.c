@@ -15,7 +15,7 @@
 #include "engine/core/store.h"
 #include "lib/memfault.h"
 #include "lib/pattern.h"
-#include "sim/simshell.h"
+#include "sim/store/simshell.h"
 
 #define LOOP_MOST   5000u /* rounds; more would be a loop without end */
 #define PAGE        4096u
@@ -593,7 +593,7 @@ static void run_all(struct loop_case *at)
 {
     at->nth = tried.first;
     while (run_once(at)) {
-        at->nth += tried.step;
+        at->nth = gb_memfault_next(&tried, at->nth);
         assert_true(at->nth < LOOP_MOST);
     }
 }
@@ -659,8 +659,7 @@ int gb_loops_run(const char *group, const struct gb_loop *loops, size_t count)
     if (access("/dev/shm", W_OK) == 0) {
         (void)setenv("TMPDIR", "/dev/shm", 0); /* memory is what runs out: no disk need wait */
     }
-    unsigned share = getenv("CI") != NULL ? 2 : 1; /* CI's time is short */
-    tried = gb_memfault_steps(share, UINT64_C(3) * share);
+    tried = gb_memfault_steps(1, 3);
     gb_fixture_begin();
     int rc = _cmocka_run_group_tests(group, tests, made, NULL, NULL);
     free(cases);

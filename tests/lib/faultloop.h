@@ -13,7 +13,7 @@
 #define GB_TESTS_FAULTLOOP_H
 
 #include "lib/fixture.h"
-#include "sim/simdisk.h"
+#include "sim/disk/simdisk.h"
 
 #define GB_WORLD_OBJECTS 256u
 

@@ -275,7 +275,7 @@ static void run_case(void **state)
 {
     struct talk_case *at = *state;
     at->running = true;
-    for (at->nth = tried.first; run_once(at); at->nth += tried.step) {
+    for (at->nth = tried.first; run_once(at); at->nth = gb_memfault_next(&tried, at->nth)) {
         assert_true(at->nth < LOOP_MOST);
     }
     at->running = false;

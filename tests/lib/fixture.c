@@ -11,7 +11,6 @@
 
 #include "engine/io/io.h"
 #include "lib/pattern.h"
-#include "lib/sanitized.h"
 
 #define START_MS INT64_C(1700000000000)
 
@@ -29,15 +28,11 @@ void gb_fixture_begin(void)
     char why[256];
     struct gb_io *io = NULL;
     if (gb_io_uring_create(&io, parent_dir(), why, sizeof(why)) < 0) {
-        printf("no io_uring here (%s): the sync path alone is tested\n", why);
+        printf("SKIPPED: the io_uring path: %s\n", why);
         cmocka_set_skip_filter("*(io_uring)");
         return;
     }
     io->ops->destroy(io);
-    /* CI's time is short, and the build without sanitizers runs both paths. */
-    if (GB_SANITIZED && getenv("CI") != NULL) {
-        cmocka_set_skip_filter("* (sync)");
-    }
 }
 
 static int64_t read_clock(void *arg)

@@ -160,11 +160,19 @@ bool gb_h2_greet(int fd)
 
 bool gb_h2_begin_call(int fd, uint32_t stream, const char *path)
 {
-    const char *const texts[] = {":method", "POST",  ":scheme", "http",         ":authority",
-                                 "test",    ":path", path,      "content-type", "application/grpc"};
+    return gb_h2_begin_encoded_call(fd, stream, path, NULL);
+}
+
+bool gb_h2_begin_encoded_call(int fd, uint32_t stream, const char *path, const char *encoding)
+{
+    const char *const texts[] = {
+        ":method",       "POST",  ":scheme", "http",         ":authority",
+        "test",          ":path", path,      "content-type", "application/grpc",
+        "grpc-encoding", encoding};
+    size_t count = sizeof(texts) / sizeof(*texts) - (encoding == NULL ? 2 : 0);
     unsigned char block[512];
     size_t len = 0;
-    for (size_t i = 0; i < sizeof(texts) / sizeof(*texts); i++) { /* RFC 7541, 6.2.2 */
+    for (size_t i = 0; i < count; i++) { /* RFC 7541, 6.2.2 */
         size_t text_len = strlen(texts[i]);
         if (i % 2 == 0) {
             block[len++] = 0;

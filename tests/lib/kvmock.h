@@ -23,10 +23,12 @@ struct gb_h2_frame {
     const unsigned char *payload;
 };
 
-/* These three return false if the server has closed the connection. */
+/* These four return false if the server has closed the connection. */
 bool gb_h2_greet(int fd);
 bool gb_h2_send(int fd, const struct gb_h2_frame *frame);
 bool gb_h2_begin_call(int fd, uint32_t stream, const char *path);
+/* With grpc-encoding, unless that is NULL. */
+bool gb_h2_begin_encoded_call(int fd, uint32_t stream, const char *path, const char *encoding);
 
 /* The payload lives until the next call. False at the end of the connection. */
 bool gb_h2_receive(int fd, struct gb_h2_frame *frame);

@@ -7,7 +7,7 @@
 
 #include <stddef.h>
 
-#include "proto/mc_parse.h"
+#include "proto/memcache/mc_parse.h"
 
 enum { GB_MCEVENTS_MAX = 1 << 16 };
 

@@ -102,16 +102,19 @@ struct gb_memfault_steps gb_memfault_steps(uint64_t step, uint64_t sanitized_ste
     if (asked_step != NULL) {
         tried.step = gb_max(strtoull(asked_step, NULL, 10), 1);
     }
-    tried.first = 1 + gb_seed_get() % tried.step;
-    if (asked_first != NULL) {
-        tried.first = gb_max(strtoull(asked_first, NULL, 10), 1);
-    }
+    tried.first = asked_first != NULL ? gb_max(strtoull(asked_first, NULL, 10), 1) : 1;
+    tried.second = tried.first + 1 + gb_seed_get() % tried.step;
     if (tried.step > 1) {
-        (void)printf("faults from number %" PRIu64 " (GOBLIN_FAULT_FIRST) in steps of %" PRIu64
-                     " (GOBLIN_FAULT_STEP)\n",
-                     tried.first, tried.step);
+        (void)printf("fault number %" PRIu64 " (GOBLIN_FAULT_FIRST), then from %" PRIu64
+                     " in steps of %" PRIu64 " (GOBLIN_FAULT_STEP)\n",
+                     tried.first, tried.second, tried.step);
     }
     return tried;
+}
+
+uint64_t gb_memfault_next(const struct gb_memfault_steps *tried, uint64_t nth)
+{
+    return nth == tried->first ? tried->second : nth + tried->step;
 }
 
 void *gb_memfault_malloc(size_t bytes)

@@ -108,7 +108,8 @@ static void end_sending(struct gb_netclient *client)
         (void)close(client->fd);
         client->fd = -1;
         client->over = true;
-    } else if (client->cut == GB_CUT_HALF || (client->cut == GB_CUT_NOT && !client->stream->http)) {
+    } else if (client->cut == GB_CUT_HALF ||
+               (client->cut == GB_CUT_NOT && (!client->stream->http || client->stream->mutated))) {
         (void)shutdown(client->fd, SHUT_WR); /* may be closed by the server already */
     }
 }
@@ -164,12 +165,9 @@ static bool receive(struct gb_netclient *client)
 
 /* ---- all together ---------------------------------------------------------------------------- */
 
-/* A broken half of HTTP's is looked for at leisure: it is not waited for. */
 static bool is_waited_for(const struct gb_netclient *client)
 {
-    return !client->over && client->cut != GB_CUT_MUTE &&
-           !(client->stream->http && client->sent == client->end &&
-             (client->cut == GB_CUT_HALF || client->stream->mutated));
+    return !client->over && client->cut != GB_CUT_MUTE;
 }
 
 /* Until one of them can go on. False: none did for a long while. */

@@ -1,5 +1,5 @@
-/* Sums as docs/format.md defines them, written down a second time: for tests and fuzz targets that
- * change bytes on disk and want them believed. */
+/* Sums as docs/internals/format.md defines them, written down a second time: for tests and fuzz
+ * targets that change bytes on disk and want them believed. */
 #ifndef GB_TESTS_RESEAL_H
 #define GB_TESTS_RESEAL_H
 

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "lib/pattern.h"
-#include "sim/simshell.h"
+#include "sim/store/simshell.h"
 
 #define VALUE_MAX (2 * GB_MIB)
 

@@ -8,7 +8,7 @@
 
 #include "engine/core/store.h"
 #include "lib/fixture.h"
-#include "sim/simdisk.h"
+#include "sim/disk/simdisk.h"
 
 struct gb_simstore {
     struct gb_io *disk;

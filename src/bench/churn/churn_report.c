@@ -233,23 +233,23 @@ static void markdown_head(FILE *file, const struct gb_churn_report *report)
     fprintf(file, "    %s\n\n", options->command);
     fprintf(file,
             "A store of %s holds %s, %.0f %% of it: %s. %s of memory for each engine. Before the "
-            "first round %.2g of it all is overwritten flat out. ",
+            "first round %.2g of the data is overwritten at full speed. ",
             size, live, 100 * options->fill, report->corpus->description, memory, options->age);
     fprintf(file,
-            "One reader of random objects, %s%s, for %llu s alone, for %llu s beside a writer that "
+            "One reader of random objects, %s%s, for %llu s alone, for %llu s while a writer "
             "overwrites random ones %s%s%s, and for %llu s after it, in %llu rounds in which the "
             "engines take turns.\n\n",
             options->read_rate ? reads : "one after the other",
             options->read_rate ? " a second" : "", (unsigned long long)options->idle_s,
-            (unsigned long long)options->duration_s, options->write_rate ? "at " : "flat out",
+            (unsigned long long)options->duration_s, options->write_rate ? "at " : "at full speed",
             options->write_rate ? rate : "", options->write_rate ? " a second" : "",
             (unsigned long long)options->idle_s, (unsigned long long)options->rounds);
 }
 
 static void markdown_reads(FILE *file, const struct gb_churn_report *report)
 {
-    fprintf(file, "### The reader, µs, of reads that needed the device\n\n"
-                  "| engine | phase | reads | of these from the device | p50 | p99 | p99.9 | max | "
+    fprintf(file, "### Latency of reads from disk, µs\n\n"
+                  "| engine | phase | reads | from disk | p50 | p99 | p99.9 | max | "
                   "p99 / idle | longest gap ms | CPU s |\n"
                   "|---|---|---|---|---|---|---|---|---|---|---|\n");
     for (size_t i = 0; i < report->count; i++) {
@@ -273,8 +273,8 @@ static void markdown_reads(FILE *file, const struct gb_churn_report *report)
 static void markdown_writes(FILE *file, const struct gb_churn_report *report)
 {
     fprintf(file,
-            "\n### The writer\n\n"
-            "| engine | asked MiB/s | written MiB/s | refused | put p50 µs | p99 µs | longest "
+            "\n### Writes\n\n"
+            "| engine | target MiB/s | written MiB/s | refused | put p50 µs | p99 µs | longest "
             "put ms | longest gap ms | fill s | ageing MiB/s | settling s |\n"
             "|---|---|---|---|---|---|---|---|---|---|---|\n");
     for (size_t i = 0; i < report->count; i++) {
@@ -303,10 +303,10 @@ static void percent(char *text, size_t len, double off)
 static void markdown_bytes(FILE *file, const struct gb_churn_report *report)
 {
     fprintf(file,
-            "\n### Bytes\n\n"
-            "| engine | write amplification: process | engine | off | device%s | off | disk at the "
-            "most MiB | of the size | space amplification: at the most | settled | engine | its "
-            "files off | peak RSS MiB |\n"
+            "\n### Write and space amplification\n\n"
+            "| engine | write amplification: process | engine | deviation | device%s | deviation | "
+            "peak disk MiB | of the size | space amplification: peak | settled | engine | "
+            "deviation of its files | peak RSS MiB |\n"
             "|---|---|---|---|---|---|---|---|---|---|---|---|---|\n",
             report->device_shared ? " (shared)" : "");
     for (size_t i = 0; i < report->count; i++) {
@@ -341,8 +341,8 @@ static void markdown_notes(FILE *file, const struct gb_churn_report *report)
             "- Bytes written are counted from the first overwrite until nothing had been written "
             "for half a second after the engine's barrier, and divided by keys and values "
             "overwritten: by the engine itself, by the kernel for its process, and by the block "
-            "device for everybody%s.\n"
-            "- Disk is what the files take, looked at ten times a second, divided by live keys and "
+            "device for all processes%s.\n"
+            "- Disk is what the files take, sampled ten times a second, divided by live keys and "
             "values (%llu bytes).\n"
             "- RocksDB writes without a log of its own, as Goblin with durability `none`; half of "
             "its memory is memtables, the other half block and blob cache; levels are dynamic, and "
@@ -355,18 +355,19 @@ static void markdown_notes(FILE *file, const struct gb_churn_report *report)
         const struct gb_churn_store *store = result->store;
         bool is_void = gb_churn_result_is_void(result, !report->options->evicts);
         fprintf(file,
-                "- %s: %llu objects looked at in the end, %llu missing; %llu wrong and %llu stale "
+                "- %s: %llu objects checked at the end, %llu missing; %llu wrong and %llu stale "
                 "answers in all.%s\n",
                 result->name, (unsigned long long)store->checked, (unsigned long long)store->lost,
                 (unsigned long long)store->wrong, (unsigned long long)store->stale,
-                is_void ? " **This run is void.**" : "");
+                is_void ? " **This run is invalid.**" : "");
     }
 }
 
 static int write_markdown(const struct gb_churn_report *report, struct goblin_error *error)
 {
-    static const char *const plots[][2] = {{"churn_time", "Reads beside overwrites, over time"},
-                                           {"churn_cdf", "Read latencies, idle and overwritten"}};
+    static const char *const plots[][2] = {
+        {"churn_time", "Reads during overwrites, over time"},
+        {"churn_cdf", "Read latencies, idle and during overwrites"}};
     struct gb_report files = files_of(report);
     FILE *file = gb_report_create(&files, "churn.md", error);
     if (!file) {

@@ -1,6 +1,6 @@
 /*
  * goblin-bench cluster: replicated stores under one load generator, across simulated data centres.
- * docs/cluster-benchmarks.md describes the method.
+ * docs/benchmarks/cluster-benchmarks.md describes the method.
  *
  *     cluster.c, options.c             the command
  *     wan.c, router.c, ping.c          the network

@@ -96,7 +96,7 @@ static unsigned find_leader(const struct gb_cbench_nodes *nodes)
         int64_t until_ns = gb_now_ns() + STATUS_PATIENCE_NS;
         gb_channel_init(&channel, gb_cbench_address(address, id, GB_CBENCH_PORT), NULL);
         (void)gb_channel_start(&channel, &status.call, metadata);
-        while (status.call.channel != NULL && gb_now_ns() < until_ns) {
+        while (status.call.connection != NULL && gb_now_ns() < until_ns) {
             gb_channel_poll(&channel, 1, 100);
         }
         gb_channel_drop(&channel, "closed");

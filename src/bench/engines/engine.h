@@ -30,6 +30,7 @@ struct gb_engine_config {
     unsigned workers;           /* threads that will put */
     uint64_t floor_bytes;       /* head that adaptive residency keeps; 0: libgoblin's own */
     uint64_t first_chunk_bytes; /* of a tail; 0: libgoblin's own */
+    uint64_t link_rate_bps;     /* for goblin-link */
     uint64_t (*size_of)(void *arg, uint64_t number); /* of an object; for the controls */
     void *size_arg;
 };
@@ -152,6 +153,7 @@ enum {
 extern const struct gb_engine_ops gb_engine_null;
 extern const struct gb_engine_ops gb_engine_control;
 extern const struct gb_engine_ops gb_engine_goblin_fixed;
+extern const struct gb_engine_ops gb_engine_goblin_link;
 extern const struct gb_engine_ops gb_engine_goblin;
 extern const struct gb_engine_ops gb_engine_rocksdb;
 extern const struct gb_engine_ops gb_engine_rocksdb_bloom;

@@ -18,6 +18,7 @@
 
 enum {
     PUT_WHOLE_MAX_BYTES = 4 << 20, /* beyond this a value is streamed */
+    LINK_LEAST_BPS = 1000000,      /* any head covers a slower link */
     ROUNDING_BYTES = 4096,
     SPARE_BYTES = 512 << 20,
 };
@@ -69,6 +70,7 @@ static int goblin_engine_open(void **engine, const struct gb_engine_config *conf
     options.first_chunk_bytes = (uint32_t)config->first_chunk_bytes;
     if (residency == GOBLIN_RESIDENCY_ADAPTIVE) {
         options.head_bytes = (uint32_t)config->floor_bytes;
+        options.link_rate_bps = config->link_rate_bps < LINK_LEAST_BPS ? 0 : config->link_rate_bps;
     }
     int rc = gb_goblin_db_open(&goblin->store, config->dir, &options, error);
     if (rc >= 0 && phase != GB_ENGINE_POPULATE) {
@@ -91,10 +93,18 @@ static int goblin_fixed_open(void **engine, const struct gb_engine_config *confi
     return goblin_engine_open(engine, config, phase, GOBLIN_RESIDENCY_FIXED, error);
 }
 
+static int goblin_link_open(void **engine, const struct gb_engine_config *config,
+                            enum gb_engine_phase phase, struct goblin_error *error)
+{
+    return goblin_engine_open(engine, config, phase, GOBLIN_RESIDENCY_ADAPTIVE, error);
+}
+
 static int goblin_adaptive_open(void **engine, const struct gb_engine_config *config,
                                 enum gb_engine_phase phase, struct goblin_error *error)
 {
-    return goblin_engine_open(engine, config, phase, GOBLIN_RESIDENCY_ADAPTIVE, error);
+    struct gb_engine_config plain = *config;
+    plain.link_rate_bps = 0;
+    return goblin_link_open(engine, &plain, phase, error);
 }
 
 static int goblin_stream(struct goblin *store, struct goblin_slice key,
@@ -222,5 +232,11 @@ const struct gb_engine_ops gb_engine_goblin = {
     .name = "goblin",
     .describe = "libgoblin as it comes: adaptive residency in the same budget",
     .open = goblin_adaptive_open,
+    GOBLIN_OPERATIONS,
+};
+const struct gb_engine_ops gb_engine_goblin_link = {
+    .name = "goblin-link",
+    .describe = "adaptive residency that is told the study's --link-rate",
+    .open = goblin_link_open,
     GOBLIN_OPERATIONS,
 };

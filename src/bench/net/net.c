@@ -83,7 +83,8 @@ static int report(const struct gb_net *net, struct goblin_error *error)
         rc = rc < 0 ? rc : gb_net_report_markdown(net, error);
     }
     if (rc == 0 && gb_net_is_void(net)) {
-        gb_explain_set(error, "values were wrong, replies made no sense, or goblin lost objects: "
+        gb_explain_set(error, "values were wrong, replies made no sense, a proxy failed requests, "
+                              "or goblin lost objects: "
                               "this run is void");
         rc = -EBADMSG;
     }

@@ -6,6 +6,7 @@
  *     net.c           the command: cases one after the other, reports
  *     net_cases.c     the cases over memcached's protocol; net_cases_http.c, net_case_link.c those
  *                     over HTTP; net_case_flash.c small values on the drive, beside net_fio.c
+ *     net_case_proxy.c  caching proxies before net_origin.c
  *     net_bout.c      what cases are made of: start, fill, turns, check
  *     net_set.c       objects and orders of requests
  *     net_peers.c     how each server is started
@@ -26,6 +27,8 @@
 
 #include "bench/net/net_load.h"
 #include "bench/net/net_null.h"
+#include "bench/net/net_origin.h"
+#include "bench/net/net_set.h"
 #include "bench/net/net_wire.h"
 #include "bench/util/net_server.h"
 #include "goblin/error.h"
@@ -57,6 +60,10 @@ int gb_net_case_hot(struct gb_net *net, struct goblin_error *error);
 int gb_net_case_static(struct gb_net *net, struct goblin_error *error);
 int gb_net_case_large(struct gb_net *net, struct goblin_error *error);
 int gb_net_case_link(struct gb_net *net, struct goblin_error *error);
+int gb_net_case_link_model(struct gb_net *net, struct goblin_error *error);
+int gb_net_case_disk(struct gb_net *net, struct goblin_error *error);
+int gb_net_case_proxy(struct gb_net *net, struct goblin_error *error);
+int gb_net_case_ranges(struct gb_net *net, struct goblin_error *error);
 
 struct gb_net_options {
     const struct gb_net_case *cases[GB_NET_CASES_MAX];
@@ -76,6 +83,7 @@ struct gb_net_options {
     uint64_t depth; /* of pipelined works */
     uint64_t seed;
     bool pin;
+    bool uncapped;
     bool list;
     bool keep;
     char command[1024];
@@ -97,6 +105,11 @@ struct gb_net_row {
     double ops_least; /* of a turn */
     double ops_most;
     double server_cpu_s;
+    uint64_t device_read_bytes; /* by the server */
+    uint64_t device_write_bytes;
+    uint64_t origin_bytes;   /* of bodies */
+    bool has_origin;         /* the server is a proxy, so every request must get its value */
+    bool is_throttled;       /* to the study's operations per second */
     uint64_t rss_bytes;      /* of the server, after a turn, at the most */
     double per_object_bytes; /* its growth by one object; 0: not measured */
     uint64_t objects;        /* that were to be stored; 0: none were */
@@ -145,10 +158,15 @@ struct gb_net_plan {
     uint64_t value_bytes; /* the largest */
     uint64_t cap_bytes;   /* of a memory cgroup; 0: none */
     unsigned threads;
-    bool many_small;                /* extstore: set up for many small values */
-    bool corks;                     /* nginx: with tcp_nopush */
-    const char *files;              /* nginx: what it serves */
-    uint16_t origin_port;           /* varnish: where it fetches */
+    bool throttles;          /* the drive, to the study's operations per second; needs cap_bytes */
+    uint16_t proxied_port;   /* the origin's, for a caching proxy; 0: it is none */
+    const char *certificate; /* with its key, for a second port with TLS; NULL: none */
+    bool slices;             /* nginx: caches ranges of 1 MiB */
+    uint64_t link_rate_bps;  /* goblin: its --link-rate; 0: none */
+    bool many_small;         /* extstore: set up for many small values */
+    bool corks;              /* nginx: with tcp_nopush */
+    const char *files;       /* nginx: what it serves */
+    uint16_t origin_port;    /* varnish: where it fetches */
     const struct gb_net_null *null; /* null: what it answers */
 };
 
@@ -162,40 +180,13 @@ struct gb_net_peer {
     int (*own)(const struct gb_net_server *server, const void *arg);
 };
 
+/* Goblin's --memory in a cgroup, which must also hold the rest of the process. */
+uint64_t gb_net_memory_within(uint64_t cap_bytes);
+
 /* Is it among --peers? */
 bool gb_net_wants(const struct gb_net *net, const char *peer);
 
 const struct gb_net_peer *gb_net_peer_find(const char *name);
-
-/* ---- sets ---------------------------------------------------------------------------------- */
-
-/* `count` objects, sizes drawn evenly over the logarithm of [least, most]; `requests` of them by
- * Zipf's law. Owns: gb_net_set_fini. Errors: -ENOMEM, -EINVAL for none, errno of
- * the pool. */
-struct gb_net_set_options {
-    uint64_t count;       /* 0: as many as make total_bytes */
-    uint64_t total_bytes; /* 0: `count` says */
-    uint64_t least_bytes;
-    uint64_t most_bytes;
-    double zipf;
-    uint64_t requests; /* 0: 16 per object, at least 100,000 */
-    uint64_t seed;
-};
-int gb_net_set_init(struct gb_net_set *set, const struct gb_net_set_options *options,
-                    struct goblin_error *error);
-/* Replaces its order of requests by the one that `options` describes. Errors: -ENOMEM. */
-int gb_net_set_reorder(struct gb_net_set *set, const struct gb_net_set_options *options,
-                       struct goblin_error *error);
-/* The study's corpus and schedule. */
-int gb_net_set_study(struct gb_net_set *set, double scale, double zipf, uint64_t seed,
-                     struct goblin_error *error);
-void gb_net_set_fini(struct gb_net_set *set); /* harmless on a zeroed one */
-
-/* Every object as a file <dir>/<key>, synced and out of the page cache, so that who reads it first
- * is charged for its pages. */
-int gb_net_set_write(const struct gb_net_set *set, const char *dir, struct goblin_error *error);
-/* Takes such files out of the page cache again. */
-int gb_net_set_forget(const struct gb_net_set *set, const char *dir, struct goblin_error *error);
 
 /* ---- bouts --------------------------------------------------------------------------------- */
 
@@ -216,6 +207,7 @@ struct gb_net_bout {
     char dir[PATH_MAX];
     unsigned check_keys;            /* of a get that reads everything again; 0: 1 */
     const struct gb_net_wire *wire; /* between client and servers; NULL: the loopback */
+    struct gb_net_origin origin;    /* if the case starts it */
 };
 
 struct gb_net_work {
@@ -232,6 +224,8 @@ struct gb_net_work {
     unsigned timed; /* see gb_net_load */
     bool refills;   /* the same */
     bool prepares;  /* left out of the plot of latencies if the case has other works */
+    struct gb_net_http http;
+    uint64_t link_rate_bps; /* see gb_net_load */
 };
 
 /* Takes in those of `peers` (ended by NULL) that --peers wants and the machine has, with the plan
@@ -252,6 +246,10 @@ int gb_net_bout_start_all(struct gb_net_bout *bout, const struct gb_net_plan *pl
 int gb_net_bout_turn(struct gb_net_bout *bout, struct gb_net_contender *contender,
                      const struct gb_net_work *work, struct goblin_error *error);
 
+/* One turn of each. */
+int gb_net_bout_each(struct gb_net_bout *bout, const struct gb_net_work *work,
+                     struct goblin_error *error);
+
 /* --rounds rounds in which all contenders do all works in turns. */
 int gb_net_bout_rounds(struct gb_net_bout *bout, const struct gb_net_work *works, size_t count,
                        struct goblin_error *error);
@@ -271,7 +269,7 @@ int gb_net_report_markdown(const struct gb_net *net, struct goblin_error *error)
 /* 1 = drawn, 0 = only data files, because there is no gnuplot. */
 int gb_net_plots(const struct gb_net *net, struct goblin_error *error);
 
-/* Any row with wrong bytes, or of goblin with lost ones? */
+/* Any row with wrong bytes, of goblin with lost ones, or of a proxy with failed requests? */
 bool gb_net_is_void(const struct gb_net *net);
 
 /* The command; argv[0] is "net". Returns an exit code. */

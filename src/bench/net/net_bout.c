@@ -3,6 +3,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "bench/util/cgroup.h"
 #include "bench/util/scratch.h"
 
 #include <errno.h>
@@ -60,6 +61,7 @@ void gb_net_bout_close(struct gb_net_bout *bout)
                     bout->contenders[i].peer->name);
         }
     }
+    gb_net_origin_stop(&bout->origin);
     gb_net_set_fini(&bout->set);
     if (bout->dir[0] && !bout->net->options.keep) {
         gb_scratch_remove(bout->dir);
@@ -88,6 +90,10 @@ int gb_net_bout_start(struct gb_net_bout *bout, struct gb_net_contender *contend
     snprintf(server->dir, sizeof(server->dir), "%.*s/%s", PATH_MAX - 64, bout->dir, server->name);
     int rc = gb_scratch_make(server->dir, error);
     rc = rc < 0 ? rc : gb_net_server_port(&server->port, error);
+    server->tls_port = server->port;
+    while (rc == 0 && plan->certificate && server->tls_port == server->port) {
+        rc = gb_net_server_port(&server->tls_port, error);
+    }
     if (rc < 0) {
         return rc;
     }
@@ -95,7 +101,10 @@ int gb_net_bout_start(struct gb_net_bout *bout, struct gb_net_contender *contend
         snprintf(server->host, sizeof(server->host), "%s", GB_NET_WIRE_SERVER);
         server->netns = bout->wire->server;
     }
-    if (plan->cap_bytes > 0 && gb_net_server_cap(server, plan->cap_bytes, error) < 0) {
+    if (plan->cap_bytes > 0 && !options->uncapped &&
+        (gb_net_server_cap(server, plan->cap_bytes, error) < 0 ||
+         (plan->throttles &&
+          gb_cgroup_throttle(server->io_cgroup, server->cgroup, server->dir, error) < 0))) {
         fprintf(stderr, "%s: %s: %s; it runs without\n", bout->name, server->name, error->text);
     }
     server->own = contender->peer->own;
@@ -131,14 +140,34 @@ struct meter {
     const struct gb_net_server *server;
     struct gb_net_usage begun;
     struct gb_net_usage ended;
+    const struct gb_net_origin *origin;
+    uint64_t origin_bytes; /* its count at the beginning, and then what was added */
     int result;
 };
 
 static void on_mark(void *arg, bool begins)
 {
     struct meter *meter = arg;
+    if (!begins) {
+        gb_net_origin_settle(meter->origin);
+    }
     int rc = gb_net_server_usage(meter->server, begins ? &meter->begun : &meter->ended);
     meter->result = meter->result < 0 ? meter->result : rc;
+    meter->origin_bytes = gb_net_origin_bytes(meter->origin) - meter->origin_bytes;
+}
+
+static void add_turn(struct gb_net_row *row, const struct gb_net_tally *tally,
+                     const struct meter *meter)
+{
+    const struct gb_net_usage *begun = &meter->begun;
+    const struct gb_net_usage *ended = &meter->ended;
+    gb_net_row_add(row, tally, ended->cpu_s - begun->cpu_s, ended->rss_bytes);
+    row->device_read_bytes += ended->read_bytes - gb_min(begun->read_bytes, ended->read_bytes);
+    row->device_write_bytes += ended->write_bytes - gb_min(begun->write_bytes, ended->write_bytes);
+    row->origin_bytes += meter->origin_bytes;
+    row->has_origin = meter->origin->server.pid > 0;
+    row->is_capped = meter->server->cgroup[0] != '\0';
+    row->is_throttled = meter->server->io_cgroup[0] != '\0';
 }
 
 static void plan_load(const struct gb_net_bout *bout, const struct gb_net_contender *contender,
@@ -154,7 +183,9 @@ static void plan_load(const struct gb_net_bout *bout, const struct gb_net_conten
         .set = &bout->set,
         .protocol = work->binary ? GB_NET_BINARY : contender->plan.protocol,
         .host = gb_net_server_host(&contender->server),
-        .port = contender->server.port,
+        .port = work->http.tls ? contender->server.tls_port : contender->server.port,
+        .http = work->http,
+        .link_rate_bps = work->link_rate_bps,
         .threads = threads < connections ? threads : connections,
         .connections = connections,
         .depth = work->depth ? work->depth : 1,
@@ -179,7 +210,7 @@ static void tell(const struct gb_net_bout *bout, const struct gb_net_contender *
                  const struct gb_net_work *work, const struct gb_net_tally *tally)
 {
     double seconds = tally->seconds > 0 ? tally->seconds : 1;
-    fprintf(stderr, "%-9s %-28s %-10s %10.0f/s %8.0f MiB/s %s\n", bout->name, work->name,
+    fprintf(stderr, "%-10s %-28s %-10s %10.0f/s %8.0f MiB/s %s\n", bout->name, work->name,
             contender->peer->name, (double)(tally->asked + tally->sets) / seconds,
             (double)(tally->got_bytes + tally->set_bytes) / (double)GB_MIB / seconds,
             tally->wrong > 0 ? "WRONG BYTES" : "");
@@ -190,7 +221,7 @@ int gb_net_bout_turn(struct gb_net_bout *bout, struct gb_net_contender *contende
 {
     struct gb_net_row *row = gb_net_row(bout->net, bout->name, work->name, contender->peer->name);
     struct gb_net_tally *tally = malloc(sizeof(*tally));
-    struct meter meter = {.server = &contender->server};
+    struct meter meter = {.server = &contender->server, .origin = &bout->origin};
     struct gb_net_load load;
     if (!row || !tally) {
         free(tally);
@@ -214,13 +245,22 @@ int gb_net_bout_turn(struct gb_net_bout *bout, struct gb_net_contender *contende
         gb_explain_set(error, "%s: %s cannot be watched: %s", bout->name, contender->peer->name,
                        strerror(-rc));
     } else {
-        gb_net_row_add(row, tally, meter.ended.cpu_s - meter.begun.cpu_s, meter.ended.rss_bytes);
+        add_turn(row, tally, &meter);
         row->prepares = work->prepares;
-        row->is_capped = contender->server.cgroup[0] != '\0';
         contender->place = work->in_turn ? contender->place : tally->next;
         tell(bout, contender, work, tally);
     }
     free(tally);
+    return rc;
+}
+
+int gb_net_bout_each(struct gb_net_bout *bout, const struct gb_net_work *work,
+                     struct goblin_error *error)
+{
+    int rc = 0;
+    for (size_t i = 0; i < bout->count && rc == 0; i++) {
+        rc = gb_net_bout_turn(bout, &bout->contenders[i], work, error);
+    }
     return rc;
 }
 

@@ -1,4 +1,4 @@
-/* The case of one client behind a wire of 937 Mbit/s: what a server leaves of it. */
+/* The cases of one client behind a link of 937 Mbit/s, which is emulated or modelled. */
 #include "bench/net/net.h"
 
 #include "base/bits.h"
@@ -11,11 +11,21 @@ static const double study_scale = 1.0 / 48;
 static const double memory_share = 0.08;
 static const uint64_t rate_bps = 937000000;
 
-enum { MEMORY_LEAST = 16 << 20, STORAGE_TIMES = 2 };
+enum {
+    MEMORY_LEAST = 16 << 20,
+    STORAGE_TIMES = 2,
+};
 
 static uint64_t memory_of(const struct gb_net_bout *bout)
 {
     return gb_max((uint64_t)(memory_share * (double)bout->set.corpus.total_bytes), MEMORY_LEAST);
+}
+
+/* Both engines bypass the page cache and get memory_of() for their own. The cgroup adds what
+ * RocksDB needs besides, which holds several copies of a value while it loads. */
+static uint64_t cap_of(const struct gb_net_bout *bout)
+{
+    return 2 * memory_of(bout) + 8 * bout->set.corpus.max_bytes + 128 * GB_MIB;
 }
 
 static int start(struct gb_net_bout *bout, struct gb_net_contender *contender,
@@ -28,6 +38,9 @@ static int start(struct gb_net_bout *bout, struct gb_net_contender *contender,
         .store_bytes = gb_max(STORAGE_TIMES * bytes, 256 * GB_MIB),
         .value_bytes = bout->set.corpus.max_bytes,
         .threads = (unsigned)bout->net->options.server_threads,
+        .cap_bytes = bout->wire ? 0 : cap_of(bout),
+        .throttles = !bout->wire,
+        .link_rate_bps = rate_bps,
         .null = null,
     };
     return gb_net_bout_start(bout, contender, error);
@@ -70,12 +83,14 @@ static int start_all(struct gb_net_bout *bout, struct followers *followers,
 
 static int measure(struct gb_net_bout *bout, struct goblin_error *error)
 {
-    static const struct gb_net_work warm = {.name = "warm", .connections = 1, .prepares = true};
-    static const struct gb_net_work get = {.name = "get", .connections = 1};
-    int rc = 0;
-    for (size_t i = 0; i < bout->count && rc == 0; i++) {
-        rc = gb_net_bout_turn(bout, &bout->contenders[i], &warm, error);
+    struct gb_net_work warm = {.name = "warm", .connections = 1, .prepares = true};
+    struct gb_net_work get = {.name = "get", .connections = 1};
+    if (!bout->wire) { /* every peer gets the same requests: the schedule, once */
+        warm.requests = gb_max(bout->set.schedule.count / 2, 1);
+        get.requests = gb_max(warm.requests / bout->net->options.rounds, 1);
+        get.link_rate_bps = rate_bps;
     }
+    int rc = gb_net_bout_each(bout, &warm, error);
     return rc < 0 ? rc : gb_net_bout_rounds(bout, &get, 1, error);
 }
 
@@ -94,24 +109,36 @@ static bool has_rocksdb(struct gb_net *net)
     return true;
 }
 
-int gb_net_case_link(struct gb_net *net, struct goblin_error *error)
+static int run(struct gb_net *net, const char *name, const struct gb_net_wire *wire,
+               struct goblin_error *error)
 {
     const char *const peers[] = {"goblin", "null", has_rocksdb(net) ? "rocksdb" : NULL, NULL};
-    struct gb_net_wire wire;
     struct followers followers;
     struct gb_net_bout bout;
-    if (gb_net_wire_open(&wire, rate_bps, error) < 0) {
-        gb_net_leave_out(net, "link", error->text);
-        return 0;
-    }
-    int rc = gb_net_bout_open(&bout, net, "link", peers, error);
-    bout.wire = &wire;
+    int rc = gb_net_bout_open(&bout, net, name, peers, error);
+    bout.wire = wire;
     rc = rc < 0 ? rc
                 : gb_net_set_study(&bout.set, net->options.scale * study_scale, net->options.zipf,
                                    net->options.seed, error);
     rc = rc < 0 ? rc : start_all(&bout, &followers, error);
     rc = rc < 0 ? rc : measure(&bout, error);
     gb_net_bout_close(&bout);
+    return rc;
+}
+
+int gb_net_case_link(struct gb_net *net, struct goblin_error *error)
+{
+    struct gb_net_wire wire;
+    if (gb_net_wire_open(&wire, rate_bps, error) < 0) {
+        gb_net_leave_out(net, "link", error->text);
+        return 0;
+    }
+    int rc = run(net, "link", &wire, error);
     gb_net_wire_close(&wire);
     return rc;
+}
+
+int gb_net_case_link_model(struct gb_net *net, struct goblin_error *error)
+{
+    return run(net, "link-model", NULL, error);
 }

@@ -306,6 +306,12 @@ static const struct gb_net_case cases[] = {
     {"large", "the first byte of 512 MiB against that of 64 KiB", gb_net_case_large},
     {"link", "one client behind 937 Mbit/s, beside a server that answers from RAM alone",
      gb_net_case_link},
+    {"link-model", "the same on the loopback, with arrival times passed through an ideal link",
+     gb_net_case_link_model},
+    {"disk", "64 KiB from the drive over one connection, beside nginx's page cache",
+     gb_net_case_disk},
+    {"proxy", "hits, misses and uncacheable responses of a proxy, beside nginx", gb_net_case_proxy},
+    {"ranges", "ranges of 8 GiB through a proxy, beside nginx's slices", gb_net_case_ranges},
 };
 
 const struct gb_net_case *gb_net_cases(size_t *count)

@@ -15,6 +15,7 @@ enum {
     HOT_CONNECTIONS = 32,
     SMALL_BYTES = 64 << 10,
     SMALL_REQUESTS = 1000,
+    DISK_OBJECTS = 8192,
     LARGE_REQUESTS = 20,
     MIXED_REQUESTS = 40, /* of both by turns */
 };
@@ -25,12 +26,6 @@ static const uint64_t cap_least = 48 << 20; /* or some peer would not even start
 static const uint64_t large_bytes = 512 << 20;
 
 /* ---- static -------------------------------------------------------------------------------- */
-
-/* Inside a group, what a process needs besides --memory must fit, too. */
-static uint64_t memory_within(uint64_t cap_bytes)
-{
-    return cap_bytes - cap_bytes / 16 - 12 * GB_MIB;
-}
 
 /* The server that varnish fetches from, once; not measured and not in a group. */
 static int start_origin(struct gb_net_bout *bout, struct gb_net_server *origin, const char *files,
@@ -91,7 +86,7 @@ static int static_start(struct gb_net_bout *bout, struct gb_net_contender *conte
     uint64_t cap = gb_max((uint64_t)(memory_share * (double)corpus_bytes), cap_least);
     contender->plan = (struct gb_net_plan){
         .protocol = GB_NET_HTTP,
-        .memory_bytes = memory_within(cap),
+        .memory_bytes = gb_net_memory_within(cap),
         .store_bytes = gb_max(STORAGE_TIMES * corpus_bytes, 256 * GB_MIB),
         .value_bytes = bout->set.corpus.max_bytes,
         .cap_bytes = cap,
@@ -174,6 +169,39 @@ int gb_net_case_hot(struct gb_net *net, struct goblin_error *error)
         .files = files,
     };
     int rc = gb_net_bout_open(&bout, net, "hot", peers, error);
+    rc = rc < 0 ? rc : gb_net_set_init(&bout.set, &set, error);
+    rc = rc < 0 ? rc : write_files(&bout, files, error);
+    rc = rc < 0 ? rc : gb_net_bout_start_all(&bout, &plan, error);
+    rc = rc < 0 ? rc : supply_all(&bout, error);
+    rc = rc < 0 ? rc : gb_net_bout_rounds(&bout, &get, 1, error);
+    gb_net_bout_close(&bout);
+    return rc;
+}
+
+/* ---- disk ---------------------------------------------------------------------------------- */
+
+/* Goblin's memory holds little more than the heads; nginx has everything in the page cache. */
+int gb_net_case_disk(struct gb_net *net, struct goblin_error *error)
+{
+    static const char *const peers[] = {"goblin", "nginx", NULL};
+    static const struct gb_net_work get = {.name = "get, one connection", .connections = 1};
+    const struct gb_net_set_options set = {
+        .count = gb_max((uint64_t)(DISK_OBJECTS * net->options.scale), 1),
+        .least_bytes = SMALL_BYTES,
+        .most_bytes = SMALL_BYTES,
+        .seed = net->options.seed,
+    };
+    struct gb_net_bout bout;
+    char files[PATH_MAX];
+    const struct gb_net_plan plan = {
+        .protocol = GB_NET_HTTP,
+        .memory_bytes = gb_max(set.count * SMALL_BYTES / 5, 16 * GB_MIB),
+        .store_bytes = gb_max(STORAGE_TIMES * set.count * SMALL_BYTES, 256 * GB_MIB),
+        .value_bytes = SMALL_BYTES,
+        .threads = (unsigned)net->options.server_threads,
+        .files = files,
+    };
+    int rc = gb_net_bout_open(&bout, net, "disk", peers, error);
     rc = rc < 0 ? rc : gb_net_set_init(&bout.set, &set, error);
     rc = rc < 0 ? rc : write_files(&bout, files, error);
     rc = rc < 0 ? rc : gb_net_bout_start_all(&bout, &plan, error);

@@ -4,9 +4,11 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/clock.h"
+#include "bench/report/link.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
+#include <inttypes.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
@@ -64,7 +66,8 @@ static int attach(struct gb_net_conn *conn)
     }
     conn->fd = fd;
     gb_net_reply_init(&conn->reply, conn->thread->load->protocol);
-    return watch(conn, EPOLL_CTL_ADD, false);
+    int rc = conn->thread->load->http.tls ? gb_net_tls_open(&conn->tls, fd) : 0;
+    return rc < 0 ? rc : watch(conn, EPOLL_CTL_ADD, false);
 }
 
 int gb_net_conn_open(struct gb_net_conn *conn, struct gb_net_thread *thread)
@@ -79,6 +82,7 @@ int gb_net_conn_open(struct gb_net_conn *conn, struct gb_net_thread *thread)
 
 static void detach(struct gb_net_conn *conn)
 {
+    gb_net_tls_close(&conn->tls);
     if (conn->fd >= 0) {
         close(conn->fd); /* leaves the epoll set by itself */
         conn->fd = -1;
@@ -179,17 +183,60 @@ static void lay_packet(struct gb_net_conn *conn, uint64_t object, bool is_set, u
     lay(conn, key, key_len);
 }
 
+/* The bytes of an object that a get asks for. */
+struct value_of {
+    const struct gb_net_set *set;
+    uint64_t object;
+    uint64_t offset;
+    uint64_t bytes;
+};
+
+static struct value_of wanted(const struct gb_net_load *load, const struct gb_net_flight *flight,
+                              uint64_t object)
+{
+    uint64_t size = load->set->corpus.sizes[object];
+    uint64_t place = load->first + flight->at;
+    struct value_of value = {.set = load->set, .object = object, .bytes = size};
+    if (load->http.range_bytes > 0) {
+        value.bytes = load->http.range_bytes;
+        GB_ASSERT(value.bytes <= size);
+        value.offset = load->http.random ? gb_rng_mix(place) % (size - value.bytes + 1)
+                                         : place % (size / value.bytes) * value.bytes;
+    }
+    return value;
+}
+
+static void lay_http_get(struct gb_net_conn *conn, const struct gb_net_flight *flight)
+{
+    const struct gb_net_load *load = conn->thread->load;
+    uint64_t object = gb_net_thread_object(conn->thread, flight->at);
+    char text[HEAD_ROOM];
+    lay_text(conn, "GET /");
+    lay_text(conn, load->http.prefix ? load->http.prefix : "");
+    lay_key(conn, object);
+    if (load->http.unique) {
+        snprintf(text, sizeof(text), "?%" PRIu64, load->first + flight->at);
+        lay_text(conn, text);
+    }
+    lay_text(conn, " HTTP/1.1\r\nHost: 127.0.0.1\r\n");
+    if (load->http.range_bytes > 0) {
+        struct value_of value = wanted(load, flight, object);
+        snprintf(text, sizeof(text), "Range: bytes=%" PRIu64 "-%" PRIu64 "\r\n", value.offset,
+                 value.offset + value.bytes - 1);
+        lay_text(conn, text);
+    }
+    lay_text(conn, "\r\n");
+}
+
 static int lay_get(struct gb_net_conn *conn, const struct gb_net_flight *flight)
 {
     const struct gb_net_thread *thread = conn->thread;
-    int rc = reserve(conn, HEAD_ROOM + (size_t)flight->keys * KEY_ROOM);
+    int rc = reserve(conn, 2 * (size_t)HEAD_ROOM + (size_t)flight->keys * KEY_ROOM);
     if (rc < 0) {
         return rc;
     }
     if (thread->load->protocol == GB_NET_HTTP) {
-        lay_text(conn, "GET /");
-        lay_key(conn, gb_net_thread_object(thread, flight->at));
-        lay_text(conn, " HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n");
+        lay_http_get(conn, flight);
         return 0;
     }
     if (thread->load->protocol == GB_NET_BINARY) {
@@ -296,21 +343,27 @@ int gb_net_conn_ask(struct gb_net_conn *conn, uint64_t due_ns, uint64_t now_ns)
 
 /* ---- out ----------------------------------------------------------------------------------- */
 
+static ssize_t transmit(struct gb_net_conn *conn, const void *data, size_t len, int flags)
+{
+    return conn->tls.session ? gb_net_tls_send(&conn->tls, data, len)
+                             : send(conn->fd, data, len, MSG_NOSIGNAL | MSG_DONTWAIT | flags);
+}
+
 /* One send of a part of the large value, or of the line end behind it. */
 static ssize_t send_body(struct gb_net_conn *conn)
 {
     struct gb_net_thread *thread = conn->thread;
     if (conn->body_bytes == 0) {
         static const char line_end[] = {'\r', '\n'};
-        ssize_t sent = send(conn->fd, line_end + sizeof(line_end) - conn->tail_left,
-                            conn->tail_left, MSG_NOSIGNAL | MSG_DONTWAIT);
+        ssize_t sent =
+            transmit(conn, line_end + sizeof(line_end) - conn->tail_left, conn->tail_left, 0);
         conn->tail_left -= sent > 0 ? (size_t)sent : 0;
         return sent;
     }
     uint64_t len = gb_min(conn->body_bytes - conn->body_sent, BODY_CHUNK_BYTES);
     const void *data = gb_payload_window_prepare(&thread->window, conn->body_object,
                                                  conn->body_bytes, conn->body_sent, len);
-    ssize_t sent = send(conn->fd, data, (size_t)len, MSG_NOSIGNAL | MSG_DONTWAIT);
+    ssize_t sent = transmit(conn, data, (size_t)len, 0);
     conn->body_sent += sent > 0 ? (uint64_t)sent : 0;
     if (conn->body_sent == conn->body_bytes) {
         conn->body_bytes = 0;
@@ -326,8 +379,7 @@ int gb_net_conn_flush(struct gb_net_conn *conn)
         ssize_t sent;
         if (conn->out_sent < conn->out_len) {
             int more = conn->body_bytes > 0 ? MSG_MORE : 0;
-            sent = send(conn->fd, conn->out + conn->out_sent, conn->out_len - conn->out_sent,
-                        MSG_NOSIGNAL | MSG_DONTWAIT | more);
+            sent = transmit(conn, conn->out + conn->out_sent, conn->out_len - conn->out_sent, more);
             conn->out_sent += sent > 0 ? (size_t)sent : 0;
         } else if (conn->body_bytes > 0 || conn->tail_left > 0) {
             sent = send_body(conn);
@@ -346,16 +398,12 @@ int gb_net_conn_flush(struct gb_net_conn *conn)
 
 /* ---- in ------------------------------------------------------------------------------------ */
 
-struct value_of {
-    const struct gb_net_set *set;
-    uint64_t object;
-};
-
 static bool is_same(void *arg, uint64_t offset, const void *data, size_t len)
 {
     const struct value_of *value = arg;
     return gb_payload_verify(&value->set->payload, value->object,
-                             value->set->corpus.sizes[value->object], offset, data, len);
+                             value->set->corpus.sizes[value->object], value->offset + offset, data,
+                             len);
 }
 
 /* Which of the request's keys is this the value of? Values come in the order of the keys, those of
@@ -384,10 +432,11 @@ static void end_value(struct gb_net_conn *conn, struct gb_net_flight *flight)
         return;
     }
     const struct gb_net_load *load = conn->thread->load;
-    struct value_of value = {.set = load->set, .object = conn->value_object};
+    struct value_of value = wanted(load, flight, conn->value_object);
     uint64_t compared = 0;
     conn->in_value = false;
-    if (conn->samples.bytes != load->set->corpus.sizes[conn->value_object] ||
+    bool is_part = conn->reply.code == 206;
+    if (conn->samples.bytes != value.bytes || is_part != (load->http.range_bytes > 0) ||
         !gb_samples_match(&conn->samples, is_same, &value, &compared)) {
         flight->is_wrong = true;
     }
@@ -397,7 +446,7 @@ static void on_body(struct gb_net_conn *conn, struct gb_net_flight *flight,
                     const struct gb_net_event *event, uint64_t now_ns)
 {
     const struct gb_net_load *load = conn->thread->load;
-    struct value_of value = {.set = load->set, .object = conn->value_object};
+    struct value_of value = wanted(load, flight, conn->value_object);
     if (flight->first_ns == 0) {
         flight->first_ns = now_ns;
     }
@@ -469,8 +518,9 @@ static void on_reply(struct gb_net_conn *conn, struct gb_net_flight *flight,
     if (now_ns >= thread->counted_ns) {
         count_flight(thread, flight, status);
         if (status == GB_NET_DONE) {
-            count_times(thread, flight, now_ns);
+            count_times(thread, flight, gb_max(now_ns, flight->sent_ns + flight->link_ns));
         }
+        thread->link_total_ns += flight->link_ns;
         thread->last_ns = now_ns;
     }
     if (thread->load->refills && !flight->is_set && flight->keys == 1 && flight->hits == 0 &&
@@ -514,7 +564,8 @@ static int on_event(struct gb_net_conn *conn, const struct gb_net_event *event, 
     conn->in_value = true;
     flight->hits++;
     if (now_ns >= conn->thread->counted_ns) {
-        conn->thread->tally->got_bytes += conn->thread->load->set->corpus.sizes[conn->value_object];
+        conn->thread->tally->got_bytes +=
+            wanted(conn->thread->load, flight, conn->value_object).bytes;
     }
     return 0;
 }
@@ -522,7 +573,8 @@ static int on_event(struct gb_net_conn *conn, const struct gb_net_event *event, 
 int gb_net_conn_receive(struct gb_net_conn *conn)
 {
     struct gb_net_thread *thread = conn->thread;
-    ssize_t got = recv(conn->fd, thread->in, GB_NET_IN_BYTES, MSG_DONTWAIT);
+    ssize_t got = conn->tls.session ? gb_net_tls_receive(&conn->tls, thread->in, GB_NET_IN_BYTES)
+                                    : recv(conn->fd, thread->in, GB_NET_IN_BYTES, MSG_DONTWAIT);
     if (got < 0) {
         return errno == EAGAIN || errno == EINTR ? 0 : -errno;
     }
@@ -535,6 +587,11 @@ int gb_net_conn_receive(struct gb_net_conn *conn)
     struct gb_net_event event;
     int rc;
     thread->moved_ns = now_ns;
+    if (thread->load->link_rate_bps > 0) {
+        struct gb_net_flight *flight = &conn->flights[conn->head];
+        const struct gb_chunk chunk = {.bytes = len, .ready_ns = now_ns - flight->sent_ns};
+        flight->link_ns = gb_link_chunk_end_ns(thread->load->link_rate_bps, chunk, flight->link_ns);
+    }
     do {
         size_t used = gb_net_reply_next(&conn->reply, data, len, &event);
         data += used;

@@ -12,6 +12,7 @@
 
 #include "base/rng.h"
 #include "bench/net/net_load.h"
+#include "bench/net/net_tls.h"
 #include "bench/util/pace.h"
 #include "bench/workload/samples.h"
 
@@ -21,6 +22,7 @@ struct gb_net_flight {
     uint64_t due_ns;
     uint64_t sent_ns;
     uint64_t first_ns; /* 0: no value has begun */
+    uint64_t link_ns;  /* since sending, until the ideal link has passed what has come */
     uint32_t keys;
     uint32_t hits;
     bool is_set;
@@ -33,6 +35,7 @@ struct gb_net_thread;
 struct gb_net_conn {
     struct gb_net_thread *thread;
     int fd;
+    struct gb_net_tls tls;
     bool wants_out;                /* epoll waits for room, too */
     struct gb_net_flight *flights; /* a ring of [depth] */
     unsigned head;
@@ -71,11 +74,12 @@ struct gb_net_thread {
     unsigned missed_count;
     unsigned cursor; /* the next connection to be given a due request */
     uint64_t started_ns;
-    uint64_t counted_ns; /* counting begins */
-    uint64_t end_ns;     /* nothing is sent from here on */
-    uint64_t moved_ns;   /* something was received */
-    uint64_t last_ns;    /* the last counted answer */
-    uint64_t full_ns;    /* when no connection was free for what was due */
+    uint64_t counted_ns;    /* counting begins */
+    uint64_t end_ns;        /* nothing is sent from here on */
+    uint64_t moved_ns;      /* something was received */
+    uint64_t last_ns;       /* the last counted answer */
+    uint64_t full_ns;       /* when no connection was free for what was due */
+    uint64_t link_total_ns; /* of the counted requests */
     uint64_t flying;
     bool is_counting;
     double cpu_s;      /* of the thread, when counting began */

@@ -381,8 +381,10 @@ static void gather(const struct generator *generator, struct gb_net_tally *tally
     }
     uint64_t spent_ns = last_ns - generator->threads[0].counted_ns;
     spent_ns = gb_max(spent_ns, load->duration_ms * millisecond_ns);
+    spent_ns = load->link_rate_bps > 0 ? generator->threads[0].link_total_ns : spent_ns;
     tally->seconds = (double)spent_ns / 1e9;
-    tally->next = load->first + atomic_load_explicit(&generator->next, memory_order_relaxed);
+    uint64_t drawn = atomic_load_explicit(&generator->next, memory_order_relaxed);
+    tally->next = load->first + gb_min(drawn, generator->threads[0].limit);
 }
 
 static void explain(const struct gb_net_load *load, int rc, struct goblin_error *error)

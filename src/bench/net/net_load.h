@@ -40,11 +40,24 @@ enum {
     GB_NET_KEYS_MAX = 64,
 };
 
+/* How gets are made over HTTP. */
+struct gb_net_http {
+    const char *prefix;   /* of the path, before the key; NULL: none */
+    uint64_t range_bytes; /* ranges of this length, one after the other; 0: whole objects */
+    bool random;          /* the ranges begin anywhere instead */
+    bool unique;          /* each URL has a query of its own: its place in the order of requests */
+    bool tls;
+};
+
 struct gb_net_load {
     const struct gb_net_set *set;
     enum gb_net_protocol protocol;
     const char *host; /* an IPv4 address; NULL: 127.0.0.1 */
     uint16_t port;
+    struct gb_net_http http;
+    /* Received bytes pass through the ideal link of report/link.h at this rate, and the tally's
+     * seconds are the sum of the requests' times. For one connection of depth 1. 0: no link. */
+    uint64_t link_rate_bps;
     unsigned threads;
     unsigned connections; /* of all threads; at least one each */
     unsigned depth;       /* requests in flight per connection */

@@ -5,11 +5,9 @@
 #include "base/explain.h"
 #include "bench/net/net.h"
 #include "bench/net/net_engine.h"
+#include "bench/net/net_socket.h"
 
-#include <arpa/inet.h>
 #include <errno.h>
-#include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,53 +16,15 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { REQUEST_MAX = 8192, PIECE_BYTES = 256 << 10, BACKLOG = 16 };
+enum { PIECE_BYTES = 256 << 10 };
 
 /* ---- the header ---------------------------------------------------------------------------- */
-
-static int listen_or_connect(const struct gb_net_server *server, bool listens)
-{
-    struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(server->port)};
-    const int on = 1;
-    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (fd < 0) {
-        return -errno;
-    }
-    bool good = inet_pton(AF_INET, gb_net_server_host(server), &address.sin_addr) == 1;
-    if (listens) {
-        good = good && setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) == 0 &&
-               bind(fd, (const struct sockaddr *)&address, sizeof(address)) == 0 &&
-               listen(fd, BACKLOG) == 0;
-    } else {
-        good = good && connect(fd, (const struct sockaddr *)&address, sizeof(address)) == 0;
-    }
-    if (!good) {
-        int rc = -errno;
-        close(fd);
-        return rc;
-    }
-    return fd;
-}
-
-static bool send_all(int fd, const void *data, size_t len, int flags)
-{
-    const char *at = data;
-    while (len > 0) {
-        ssize_t sent = send(fd, at, len, MSG_NOSIGNAL | flags);
-        if (sent < 0 && errno != EINTR) {
-            return false;
-        }
-        at += sent > 0 ? sent : 0;
-        len -= sent > 0 ? (size_t)sent : 0;
-    }
-    return true;
-}
 
 /* Reads up to the empty line; `text` is terminated behind it. False: it did not come. */
 static bool read_header(int fd, const char *request, char text[GB_NET_NULL_HEADER_MAX])
 {
     size_t len = 0;
-    if (!send_all(fd, request, strlen(request), 0)) {
+    if (!gb_net_socket_send(fd, request, strlen(request), 0)) {
         return false;
     }
     while (len < GB_NET_NULL_HEADER_MAX - 1) {
@@ -113,7 +73,7 @@ int gb_net_null_init(struct gb_net_null *null, const struct gb_net_set *set,
     int len = (int)gb_corpus_key(&set->corpus, 0, key);
     snprintf(request, sizeof(request), "GET /%.*s HTTP/1.1\r\nHost: %s\r\n\r\n", len, key,
              gb_net_server_host(server));
-    int fd = listen_or_connect(server, false);
+    int fd = gb_net_socket_open(server, false);
     if (fd < 0) {
         gb_explain_set(error, "%s: %s", server->name, strerror(-fd));
         return fd;
@@ -167,8 +127,9 @@ static bool send_from_ram(struct table *table, int fd, uint64_t object, uint64_t
     bool good = true;
     for (uint64_t done = 0; done < size && good; done += gb_min(size - done, PIECE_BYTES)) {
         uint64_t piece = gb_min(size - done, PIECE_BYTES);
-        good = send_all(fd, gb_payload_window_prepare(&table->window, object, size, done, piece),
-                        (size_t)piece, done + piece < size ? MSG_MORE : 0);
+        good = gb_net_socket_send(
+            fd, gb_payload_window_prepare(&table->window, object, size, done, piece), (size_t)piece,
+            done + piece < size ? MSG_MORE : 0);
     }
     return good;
 }
@@ -184,7 +145,7 @@ static void send_chunk(void *arg, const void *data, size_t len)
 {
     struct sending *sending = arg;
     sending->good = sending->good && len <= sending->left &&
-                    send_all(sending->fd, data, len, len < sending->left ? MSG_MORE : 0);
+                    gb_net_socket_send(sending->fd, data, len, len < sending->left ? MSG_MORE : 0);
     sending->left -= gb_min(len, sending->left);
 }
 
@@ -202,13 +163,14 @@ static bool send_object(struct table *table, int fd, uint64_t object)
     char header[2 * GB_NET_NULL_HEADER_MAX + 32];
     int len = snprintf(header, sizeof(header), "%s%llu%s", null->before, (unsigned long long)size,
                        null->after);
-    return send_all(fd, header, (size_t)len, size > 0 ? MSG_MORE : 0) &&
+    return gb_net_socket_send(fd, header, (size_t)len, size > 0 ? MSG_MORE : 0) &&
            (null->engine ? send_from_engine(table, fd, object, size)
                          : send_from_ram(table, fd, object, size));
 }
 
-static bool answer(struct table *table, int fd, const char *request)
+static bool answer(void *arg, int fd, const char *request)
 {
+    struct table *table = arg;
     static const char missing[] = "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n";
     struct entry wanted = {.object = 0};
     if (strncmp(request, "GET /", 5) == 0) {
@@ -218,26 +180,7 @@ static bool answer(struct table *table, int fd, const char *request)
     const struct entry *found = bsearch(&wanted, table->entries, table->null->set->corpus.count,
                                         sizeof(wanted), compare_entries);
     return found ? send_object(table, fd, found->object)
-                 : send_all(fd, missing, sizeof(missing) - 1, 0);
-}
-
-/* Until the client has had enough. Requests without bodies, pipelined or not. */
-static void serve_connection(struct table *table, int fd)
-{
-    char text[REQUEST_MAX];
-    size_t len = 0;
-    bool good = true;
-    while (good && len < sizeof(text) - 1) {
-        ssize_t got = recv(fd, text + len, sizeof(text) - 1 - len, 0);
-        good = got > 0;
-        len += got > 0 ? (size_t)got : 0;
-        text[len] = '\0';
-        for (char *end = strstr(text, "\r\n\r\n"); end && good; end = strstr(text, "\r\n\r\n")) {
-            good = answer(table, fd, text);
-            len -= (size_t)(end + 4 - text);
-            memmove(text, end + 4, len + 1);
-        }
-    }
+                 : gb_net_socket_send(fd, missing, sizeof(missing) - 1, 0);
 }
 
 /* Before it listens: what an engine is to have is put into it. */
@@ -256,23 +199,20 @@ static int fill_engine(struct table *table, const struct gb_net_server *server)
 int gb_net_null_serve(const struct gb_net_server *server, const void *arg)
 {
     struct table table = {.entries = NULL};
-    const int on = 1;
     int rc = make_table(&table, arg);
     rc = rc < 0 || !table.null->engine ? rc : fill_engine(&table, server);
-    int listener = rc < 0 ? rc : listen_or_connect(server, true);
+    int listener = rc < 0 ? rc : gb_net_socket_open(server, true);
     if (listener < 0) {
         fprintf(stderr, "%s\n", strerror(-listener));
         return 1;
     }
     for (;;) {
-        int fd = accept(listener, NULL, NULL);
-        if (fd >= 0) {
-            setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
-            serve_connection(&table, fd);
-            close(fd);
-        } else if (errno != EINTR && errno != ECONNABORTED) {
-            fprintf(stderr, "accept: %s\n", strerror(errno));
+        int fd = gb_net_socket_accept(listener);
+        if (fd < 0) {
+            fprintf(stderr, "accept: %s\n", strerror(-fd));
             return 1;
         }
+        gb_net_socket_serve(fd, answer, &table);
+        close(fd);
     }
 }

@@ -13,6 +13,11 @@
 
 /* ---- goblin -------------------------------------------------------------------------------- */
 
+uint64_t gb_net_memory_within(uint64_t cap_bytes)
+{
+    return cap_bytes - cap_bytes / 16 - 12 * GB_MIB;
+}
+
 static int goblin_command(const struct gb_net_plan *plan, const struct gb_net_server *server,
                           struct gb_net_argv *argv, struct goblin_error *error)
 {
@@ -28,6 +33,20 @@ static int goblin_command(const struct gb_net_plan *plan, const struct gb_net_se
     gb_net_argv_add(argv, "%u", plan->threads);
     gb_net_argv_add(argv, plan->protocol == GB_NET_HTTP ? "--http" : "--memcache");
     gb_net_argv_add(argv, "%s:%u", gb_net_server_host(server), server->port);
+    if (plan->link_rate_bps) {
+        gb_net_argv_add(argv, "--link-rate");
+        gb_net_argv_add(argv, "%llumbit", (unsigned long long)(plan->link_rate_bps / 1000000));
+    }
+    if (plan->proxied_port) {
+        gb_net_argv_add(argv, "--proxy");
+        gb_net_argv_add(argv, "http://127.0.0.1:%u", plan->proxied_port);
+    }
+    if (plan->certificate) {
+        gb_net_argv_add(argv, "--https");
+        gb_net_argv_add(argv, "%s:%u", gb_net_server_host(server), server->tls_port);
+        gb_net_argv_add(argv, "--certificate");
+        gb_net_argv_add(argv, "%s:%s", plan->certificate, plan->certificate);
+    }
     return 0;
 }
 
@@ -93,6 +112,35 @@ static int extstore_command(const struct gb_net_plan *plan, const struct gb_net_
 
 /* ---- nginx --------------------------------------------------------------------------------- */
 
+static void nginx_proxy(FILE *file, const struct gb_net_plan *plan,
+                        const struct gb_net_server *server)
+{
+    const char *host = gb_net_server_host(server);
+    fprintf(file,
+            "  proxy_cache_path %s/cache keys_zone=cache:64m inactive=1d max_size=%llu;\n"
+            "  upstream origin {\n    server 127.0.0.1:%u;\n"
+            "    keepalive 64;\n    keepalive_requests 1000000000;\n  }\n"
+            "  server {\n    listen %s:%u;\n",
+            server->dir, (unsigned long long)plan->store_bytes, plan->proxied_port, host,
+            server->port);
+    if (plan->certificate) {
+        fprintf(file,
+                "    listen %s:%u ssl;\n    ssl_protocols TLSv1.3;\n"
+                "    ssl_certificate %s;\n    ssl_certificate_key %s;\n",
+                host, server->tls_port, plan->certificate, plan->certificate);
+    }
+    fputs("    location / {\n      proxy_pass http://origin;\n      proxy_cache cache;\n"
+          "      proxy_http_version 1.1;\n      proxy_set_header Connection '';\n",
+          file);
+    if (plan->slices) {
+        fputs("      slice 1m;\n      proxy_cache_lock on;\n      proxy_cache_valid 200 206 1d;\n"
+              "      proxy_cache_key $request_uri$slice_range;\n"
+              "      proxy_set_header Range $slice_range;\n",
+              file);
+    }
+    fputs("    }\n  }\n}\n", file);
+}
+
 /* tcp_nopush saves small files a packet. But it leaves Nagle's algorithm on, so that the end of a
  * longer file now and then waits 40 ms for a delayed acknowledgement. */
 static void nginx_config(FILE *file, const struct gb_net_plan *plan,
@@ -101,7 +149,7 @@ static void nginx_config(FILE *file, const struct gb_net_plan *plan,
     static const char *const temporary[] = {"client_body", "proxy", "fastcgi", "uwsgi", "scgi"};
     fprintf(file,
             "daemon off;\n%sworker_processes %u;\npid %s/pid;\nerror_log %s/log warn;\n"
-            "events { worker_connections 4096; }\n"
+            "worker_rlimit_nofile 16384;\nevents { worker_connections 4096; }\n"
             "http {\n"
             "  access_log off;\n  default_type application/octet-stream;\n"
             "  sendfile on;\n  tcp_nopush %s;\n  tcp_nodelay on;\n"
@@ -111,6 +159,10 @@ static void nginx_config(FILE *file, const struct gb_net_plan *plan,
             plan->corks ? "on" : "off");
     for (size_t i = 0; i < sizeof(temporary) / sizeof(temporary[0]); i++) {
         fprintf(file, "  %s_temp_path %s/%s;\n", temporary[i], server->dir, temporary[i]);
+    }
+    if (plan->proxied_port) {
+        nginx_proxy(file, plan, server);
+        return;
     }
     fprintf(file, "  server {\n    listen %s:%u;\n    root %s;\n  }\n}\n",
             gb_net_server_host(server), server->port, plan->files);

@@ -99,6 +99,12 @@ static void json_row(struct gb_json *json, const struct gb_net *net, const struc
     gb_json_rounded(json, "client_cpu_s", row->tally.client_cpu_s, 3);
     gb_json_unsigned(json, "rss_bytes", row->rss_bytes);
     gb_json_bool(json, "capped", row->is_capped);
+    gb_json_bool(json, "throttled", row->is_throttled);
+    gb_json_unsigned(json, "device_read_bytes", row->device_read_bytes);
+    gb_json_unsigned(json, "device_write_bytes", row->device_write_bytes);
+    if (row->has_origin) {
+        gb_json_unsigned(json, "origin_bytes", row->origin_bytes);
+    }
     json_counts(json, &row->tally);
     if (row->is_checked) {
         gb_json_unsigned(json, "objects", row->objects);
@@ -162,7 +168,7 @@ int gb_net_report_json(const struct gb_net *net, const char *path, struct goblin
 
 static void markdown_throughput(FILE *file, const struct gb_net *net, const char *name)
 {
-    fputs("| work | peer | per second | least and most of a turn | MiB/s | goblin is | "
+    fputs("| work | peer | per second | range over rounds | MiB/s | Goblin / peer | "
           "server CPU µs each | server CPU % | client CPU % | RSS MiB |\n"
           "|---|---|---|---|---|---|---|---|---|---|\n",
           file);
@@ -208,7 +214,7 @@ static void markdown_latency(FILE *file, const struct gb_net *net, const char *n
 
 static void markdown_counts(FILE *file, const struct gb_net *net, const char *name)
 {
-    fprintf(file, "\n| work | peer | keys asked for | hits | misses | sets | stored | set again | "
+    fprintf(file, "\n| work | peer | keys requested | hits | misses | sets | stored | set again | "
                   "refused | "
                   "errors | wrong | unanswered | broken | late | lost | RAM per object |\n"
                   "|---|---|---|---|---|---|---|---|---|---|---|---|---|---|---|---|\n");
@@ -239,6 +245,25 @@ static void markdown_counts(FILE *file, const struct gb_net *net, const char *na
     }
 }
 
+static void markdown_bytes(FILE *file, const struct gb_net *net, const char *name)
+{
+    fputs("\n| work | peer | MiB received | from the origin | read from disk | written to disk |\n"
+          "|---|---|---|---|---|---|\n",
+          file);
+    for (size_t i = 0; i < net->row_count; i++) {
+        const struct gb_net_row *row = net->rows[i];
+        char origin[32] = "";
+        if (row->has_origin) {
+            snprintf(origin, sizeof(origin), "%.1f", mib(row->origin_bytes));
+        }
+        if (strcmp(row->case_name, name) == 0) {
+            fprintf(file, "| %s | %s | %.1f | %s | %.1f | %.1f |\n", row->work, row->peer,
+                    mib(row->tally.got_bytes), origin, mib(row->device_read_bytes),
+                    mib(row->device_write_bytes));
+        }
+    }
+}
+
 static void markdown_plot(FILE *file, const char *out, const char *title, const char *name)
 {
     char path[PATH_MAX];
@@ -255,6 +280,7 @@ static void markdown_case(FILE *file, const struct gb_net *net, const struct gb_
     markdown_throughput(file, net, of->name);
     markdown_latency(file, net, of->name);
     markdown_counts(file, net, of->name);
+    markdown_bytes(file, net, of->name);
     snprintf(name, sizeof(name), "net_%s", of->name);
     markdown_plot(file, net->options.out, "Throughput", name);
     snprintf(name, sizeof(name), "net_%s_latency", of->name);
@@ -272,7 +298,7 @@ int gb_net_report_markdown(const struct gb_net *net, struct goblin_error *error)
     fprintf(file, "# Servers side by side\n\n    %s\n\n", options->command);
     fprintf(
         file,
-        "Every work is done by one peer after the other, in %llu rounds of %.1f s; servers have "
+        "Each workload runs on one peer after the other, in %llu rounds of %.1f s; servers have "
         "%llu threads, the load generator has %llu, over %llu connections on the loopback. An "
         "operation is a key got or set. A get's time ends with the last byte, and begins when "
         "it was due: in a closed loop that is when it was sent, in an open loop when its turn "
@@ -282,7 +308,7 @@ int gb_net_report_markdown(const struct gb_net *net, struct goblin_error *error)
         (unsigned long long)options->server_threads, (unsigned long long)options->threads,
         (unsigned long long)options->connections);
     if (net->left_out[0]) {
-        fprintf(file, "\nLeft out: %s.\n", net->left_out);
+        fprintf(file, "\nSkipped: %s.\n", net->left_out);
     }
     for (size_t i = 0; i < options->case_count; i++) {
         markdown_case(file, net, options->cases[i]);
@@ -301,7 +327,7 @@ static void print_row(const struct gb_net *net, const struct gb_net_row *row, FI
     if (ratio > 0) {
         snprintf(text, sizeof(text), "%.2f", ratio);
     }
-    fprintf(out, "%-9s %-20s %-10s %9.0f %8.1f %6s %8.0f %8.0f %8.0f %8.0f", row->case_name,
+    fprintf(out, "%-10s %-20s %-10s %9.0f %8.1f %6s %8.0f %8.0f %8.0f %8.0f", row->case_name,
             row->work, row->peer, gb_net_row_ops(row), gb_net_row_mib_s(row), text,
             us(gb_histogram_mean(&tally->first_ns)), quantile_us(&tally->first_ns, 0.99),
             quantile_us(last, 0.5), quantile_us(last, 0.99));
@@ -315,12 +341,15 @@ static void print_row(const struct gb_net *net, const struct gb_net_row *row, FI
     if (row->per_object_bytes > 0) {
         fprintf(out, ", %.0f B of RAM each", row->per_object_bytes);
     }
+    if (row->has_origin) {
+        fprintf(out, "  origin %.1f of %.1f MiB", mib(row->origin_bytes), mib(tally->got_bytes));
+    }
     fputc('\n', out);
 }
 
 void gb_net_report_print(const struct gb_net *net, FILE *out)
 {
-    fprintf(out, "%-9s %-20s %-10s %9s %8s %6s %8s %8s %8s %8s %8s %7s %7s %7s %5s\n", "case",
+    fprintf(out, "%-10s %-20s %-10s %9s %8s %6s %8s %8s %8s %8s %8s %7s %7s %7s %5s\n", "case",
             "work", "peer", "op/s", "MiB/s", "goblin", "first us", "p99", "last p50", "p99",
             "CPU us", "RSS MiB", "misses", "refused", "wrong");
     for (size_t i = 0; i < net->row_count; i++) {

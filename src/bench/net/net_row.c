@@ -117,7 +117,9 @@ bool gb_net_is_void(const struct gb_net *net)
     for (size_t i = 0; i < net->row_count; i++) {
         const struct gb_net_row *row = net->rows[i];
         bool is_ours = strcmp(row->peer, "goblin") == 0;
-        if (row->tally.wrong > 0 || row->tally.errors > 0 || (is_ours && row->lost > 0)) {
+        bool has_failed = row->tally.hits < row->tally.asked + row->tally.unanswered;
+        if ((row->has_origin && has_failed) || row->tally.wrong > 0 || row->tally.errors > 0 ||
+            (is_ours && row->lost > 0)) {
             return true;
         }
     }

@@ -1,5 +1,5 @@
 /* What is stored and asked for. */
-#include "bench/net/net.h"
+#include "bench/net/net_set.h"
 
 #include "base/bits.h"
 #include "base/explain.h"
@@ -9,6 +9,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -23,14 +23,18 @@ static uint64_t wire_ns(uint64_t bytes, uint64_t rate_bps)
     return (uint64_t)((scaled + rate_bps - 1) / rate_bps);
 }
 
+uint64_t gb_link_chunk_end_ns(uint64_t rate_bps, struct gb_chunk chunk, uint64_t previous_end_ns)
+{
+    return gb_max(chunk.ready_ns, previous_end_ns) + wire_ns(chunk.bytes, rate_bps);
+}
+
 void gb_link_add(struct gb_link *link, const struct gb_chunk *chunks, size_t count,
                  uint64_t storage_ns)
 {
     uint64_t end = count == 0 ? storage_ns : 0;
     for (size_t i = 0; i < count; i++) {
-        uint64_t duration = wire_ns(chunks[i].bytes, link->rate_bps);
-        end = gb_max(chunks[i].ready_ns, end) + duration;
-        link->wire_ns += duration;
+        end = gb_link_chunk_end_ns(link->rate_bps, chunks[i], end);
+        link->wire_ns += wire_ns(chunks[i].bytes, link->rate_bps);
         link->bytes += chunks[i].bytes;
     }
     link->requests++;

@@ -32,6 +32,9 @@ struct gb_link {
 /* `rate_bps` is not 0. */
 void gb_link_init(struct gb_link *link, uint64_t rate_bps);
 
+/* When a chunk has passed, after one that ended at `previous_end_ns`. */
+uint64_t gb_link_chunk_end_ns(uint64_t rate_bps, struct gb_chunk chunk, uint64_t previous_end_ns);
+
 /* Adds one request; `storage_ns` is its measured time to completion. A request without chunks
  * (empty value, miss) only spends its storage time. */
 void gb_link_add(struct gb_link *link, const struct gb_chunk *chunks, size_t count,

@@ -14,6 +14,7 @@
 
 #include "base/assert.h"
 #include "base/explain.h"
+#include "base/fd.h"
 #include "bench/util/csv.h"
 
 static const char header[] = "engine,slice,index,object,bytes,first_ns,last_ns,source,chunks";
@@ -32,26 +33,10 @@ struct gb_reads_writer {
     char buffer[BUFFER_BYTES];
 };
 
-static int write_all(int fd, const char *bytes, size_t len)
-{
-    while (len > 0) {
-        ssize_t step = write(fd, bytes, len);
-        if (step < 0 && errno == EINTR) {
-            continue;
-        }
-        if (step < 0) {
-            return -errno;
-        }
-        bytes += step;
-        len -= (size_t)step;
-    }
-    return 0;
-}
-
 int gb_reads_writer_flush(struct gb_reads_writer *writer)
 {
     if (writer->fault == 0) {
-        writer->fault = write_all(writer->fd, writer->buffer, writer->used);
+        writer->fault = gb_write_all(writer->fd, writer->buffer, writer->used);
     }
     writer->used = 0;
     return writer->fault;

@@ -61,8 +61,8 @@ static void write_throughput(FILE *file, const struct gb_report *report)
 {
     const struct gb_engine_result *first = find_base(report);
     (void)fprintf(file,
-                  "\n## Population and replay\n\n"
-                  "| engine | populate MiB/s | seconds | of these barrier | replay MiB/s | "
+                  "\n## Loading and replay\n\n"
+                  "| engine | populate MiB/s | seconds | of which flushing | replay MiB/s | "
                   "seconds | second half | against %s |\n|---|---|---|---|---|---|---|---|\n",
                   first->name);
     double base = gb_report_mib_s(first->replay_bytes, first->replay_seconds);
@@ -115,7 +115,7 @@ static void write_resources(FILE *file, const struct gb_report *report)
                       gb_units_format_count(reads, sizeof(reads), engine->device_reads),
                       mib(engine->device_read_bytes), mib(engine->device_write_bytes),
                       amplification, gb_units_format_count(misses, sizeof(misses), engine->misses),
-                      engine->verify_failures == 0 ? "none" : "**YES: this run is void**");
+                      engine->verify_failures == 0 ? "none" : "**YES: this run is invalid**");
     }
 }
 
@@ -151,7 +151,7 @@ static void write_row(FILE *file, const char *what, double value, const char *un
 
 static void write_yardsticks(FILE *file, const struct gb_yardsticks *yard)
 {
-    (void)fprintf(file, "\n## Yardsticks\n\n| what | figure |\n|---|---|\n");
+    (void)fprintf(file, "\n## Baselines\n\n| baseline | figure |\n|---|---|\n");
     write_row(file, "the harness alone, populating", yard->null_populate_mib_s, "MiB/s");
     write_row(file, "the harness alone, per request", yard->null_request_us, "µs");
     write_row(file, "fio, direct sequential writes", yard->fio_write_mib_s, "MiB/s");

@@ -27,8 +27,6 @@ enum {
 };
 
 static const uint64_t cap_memory_bytes = UINT64_C(8) << 30;
-static const uint64_t cap_read_iops = 33542;
-static const uint64_t cap_write_iops = 16771;
 static const uint64_t worker_overhead_bytes = UINT64_C(256) << 20;
 
 static uint64_t size_of_object(void *arg, uint64_t number)
@@ -178,6 +176,7 @@ static int study_start_worker(struct gb_study *study, size_t i, struct goblin_er
         .rocksdb_options = options->rocksdb_options,
         .memory_bytes = study->memory_bytes,
         .floor_bytes = study->options.floor_bytes,
+        .link_rate_bps = options->link_rate_bps,
         .first_chunk_bytes = study->options.first_chunk_bytes,
         .objects = study->corpus.count,
         .bytes = study->corpus.total_bytes,
@@ -474,8 +473,8 @@ static int study_enter_cap(const struct gb_study *study, struct gb_cgroup *group
                            struct goblin_error *error)
 {
     struct gb_cgroup_limits limits = {
-        .read_iops = cap_read_iops,
-        .write_iops = cap_write_iops,
+        .read_iops = GB_CGROUP_READ_IOPS,
+        .write_iops = GB_CGROUP_WRITE_IOPS,
         .memory_bytes = cap_memory_bytes,
     };
     if (!study->options.cap) {

@@ -9,8 +9,8 @@
 #include <string.h>
 
 static const char engines_default[] =
-    "goblin-fixed,goblin,rocksdb,rocksdb-bloom,rocksdb-blob,rocksdb-cached,rocksdb-blob-cached,"
-    "rocksdb-tuned,rocksdb-blob-tuned";
+    "goblin-fixed,goblin,goblin-link,rocksdb,rocksdb-bloom,rocksdb-blob,rocksdb-cached,"
+    "rocksdb-blob-cached,rocksdb-tuned,rocksdb-blob-tuned";
 
 static int take_corpus(void *target, const char *text, struct goblin_error *error)
 {

@@ -144,7 +144,7 @@ static void note_method(struct notes *notes, const struct gb_study *study)
     note(notes, "A request's time ends at its last chunk's callback. Resident sizes are those of "
                 "the engine's process less what the harness itself held in it.");
     note(notes, "`control` writes 1 MiB x 8 directly and answers a get by a bare copy of the head "
-                "and direct reads of the tail, 64 KiB first, then 256 KiB x 4: the yardstick for "
+                "and direct reads of the tail, 64 KiB first, then 256 KiB x 4: the baseline for "
                 "reads of the same sizes and for the bare copy.");
     note(notes, "RocksDB reads through get_pinned, so a value is not copied out. Its 5,220 MiB "
                 "(scaled) go through db_write_buffer_size, which makes the write buffer manager; "

@@ -309,6 +309,60 @@ int gb_cgroup_make(char path[PATH_MAX], const char *root, const char *name, uint
     return rc;
 }
 
+static int throttle_v1(char path[PATH_MAX], const char *name, const char *device)
+{
+    char home[PATH_MAX];
+    char value[96];
+    int rc = cgroup_home("/sys/fs/cgroup", "blkio", home, sizeof(home));
+    if (rc < 0) {
+        return rc;
+    }
+    if ((size_t)snprintf(path, PATH_MAX, "%s/%s", home, name) >= PATH_MAX) {
+        return -ENAMETOOLONG;
+    }
+    if (mkdir(path, 0755) < 0) {
+        return -errno;
+    }
+    snprintf(value, sizeof(value), "%s %d", device, GB_CGROUP_READ_IOPS);
+    rc = cgroup_write(path, "blkio.throttle.read_iops_device", value);
+    snprintf(value, sizeof(value), "%s %d", device, GB_CGROUP_WRITE_IOPS);
+    rc = rc < 0 ? rc : cgroup_write(path, "blkio.throttle.write_iops_device", value);
+    if (rc < 0) {
+        rmdir(path);
+    }
+    return rc;
+}
+
+static int throttle_v2(char path[PATH_MAX], const char *group, const char *device)
+{
+    char value[96];
+    snprintf(path, PATH_MAX, "%s", group);
+    snprintf(value, sizeof(value), "%s riops=%d wiops=%d", device, GB_CGROUP_READ_IOPS,
+             GB_CGROUP_WRITE_IOPS);
+    int rc = cgroup_write(path, "../cgroup.subtree_control", "+io");
+    return rc < 0 ? rc : cgroup_write(path, "io.max", value);
+}
+
+int gb_cgroup_throttle(char path[PATH_MAX], const char *memory_group, const char *dir,
+                       struct goblin_error *error)
+{
+    unsigned device_major = 0;
+    unsigned device_minor = 0;
+    int rc = gb_cgroup_device(dir, &device_major, &device_minor, error);
+    if (rc == 0) {
+        char device[32];
+        snprintf(device, sizeof(device), "%u:%u", device_major, device_minor);
+        rc = access("/sys/fs/cgroup/cgroup.controllers", F_OK) == 0
+                 ? throttle_v2(path, memory_group, device)
+                 : throttle_v1(path, strrchr(memory_group, '/') + 1, device);
+    }
+    if (rc < 0) {
+        gb_explain_set(error, "no cgroup that limits IOPS: %s", strerror(-rc));
+        path[0] = '\0';
+    }
+    return rc;
+}
+
 int gb_cgroup_join(const char *path)
 {
     return cgroup_write(path, "cgroup.procs", "0");

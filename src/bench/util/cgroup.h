@@ -15,6 +15,9 @@
 
 #include "goblin/error.h"
 
+/* The rating of the study's drive. */
+enum { GB_CGROUP_READ_IOPS = 33542, GB_CGROUP_WRITE_IOPS = 16771 };
+
 struct gb_cgroup_limits {
     unsigned device_major; /* of a whole drive; gb_cgroup_device finds it */
     unsigned device_minor;
@@ -44,13 +47,19 @@ int gb_cgroup_enter(struct gb_cgroup *group, const char *root,
 /* Harmless on a zeroed struct. Returns 0, or the first fault; it goes on after one. */
 int gb_cgroup_leave(struct gb_cgroup *group);
 
-/* ---- a group for one other process: memory alone -------------------------------------------- */
+/* ---- a group for one other process ---------------------------------------------------------- */
 
 /* Makes the group `name` below the one this process is in, limited to `memory_bytes`, page cache
  * included, under the mount `root` (NULL: /sys/fs/cgroup). Owns: gb_cgroup_remove. A fault leaves
  * path[0] '\0' and is explained. */
 int gb_cgroup_make(char path[PATH_MAX], const char *root, const char *name, uint64_t memory_bytes,
                    struct goblin_error *error);
+
+/* Limits the drive below `dir` to the study's rating, for a process in `memory_group`. `path` is
+ * that group under version 2, and a second one to join and remove under version 1. A failure leaves
+ * path[0] '\0' and is explained. */
+int gb_cgroup_throttle(char path[PATH_MAX], const char *memory_group, const char *dir,
+                       struct goblin_error *error);
 
 /* Moves this process into it; for a child before it becomes the program. */
 int gb_cgroup_join(const char *path);

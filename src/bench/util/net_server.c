@@ -136,6 +136,10 @@ static void become(const struct gb_net_server *server, unsigned cores, pid_t par
         perror(server->cgroup);
         _exit(127);
     }
+    if (server->io_cgroup[0] && gb_cgroup_join(server->io_cgroup) < 0) {
+        perror(server->io_cgroup);
+        _exit(127);
+    }
     if (cores > 0) {
         cpu_set_t set;
         CPU_ZERO(&set);
@@ -262,6 +266,8 @@ int gb_net_server_usage(const struct gb_net_server *server, struct gb_net_usage 
         struct gb_procfs_cost cost;
         if (gb_procfs_cost(pids[i], &cost) == 0) { /* one may have ended meanwhile */
             usage->cpu_s += cost.cpu_s;
+            usage->read_bytes += cost.read_bytes;
+            usage->write_bytes += cost.write_bytes;
             usage->rss_bytes += cost.private_bytes;
             shared_most = gb_max(shared_most, cost.shared_bytes);
         }
@@ -298,6 +304,11 @@ int gb_net_server_stop(struct gb_net_server *server)
         }
         server->pid = 0;
     }
+    if (server->io_cgroup[0] && strcmp(server->io_cgroup, server->cgroup) != 0) {
+        int removed = gb_cgroup_remove(server->io_cgroup);
+        rc = rc < 0 ? rc : removed;
+    }
+    server->io_cgroup[0] = '\0';
     if (server->cgroup[0]) {
         int removed = gb_cgroup_remove(server->cgroup);
         rc = rc < 0 ? rc : removed;

@@ -34,17 +34,21 @@ struct gb_net_server {
     pid_t pid;        /* 0: not running */
     char host[16];    /* where it listens: an IPv4 address; "": 127.0.0.1 */
     uint16_t port;
-    int netns; /* descriptor of the network namespace it runs in; 0: the bench's own */
+    uint16_t tls_port; /* if it has a certificate */
+    int netns;         /* descriptor of the network namespace it runs in; 0: the bench's own */
     /* What the process does if it is no program: returns its exit code. NULL: a program. */
     int (*own)(const struct gb_net_server *server, const void *arg);
     const void *own_arg;
-    char dir[PATH_MAX];    /* everything of it lies below */
-    char cgroup[PATH_MAX]; /* "": none */
+    char dir[PATH_MAX];       /* everything of it lies below */
+    char cgroup[PATH_MAX];    /* "": none */
+    char io_cgroup[PATH_MAX]; /* from gb_cgroup_throttle; "": none */
 };
 
 /* Of the process and all its descendants. */
 struct gb_net_usage {
     double cpu_s;
+    uint64_t read_bytes; /* from devices */
+    uint64_t write_bytes;
     uint64_t rss_bytes; /* what they share counts once: the resident shared pages of the largest */
 };
 

@@ -154,6 +154,10 @@ int gb_procfs_cost(pid_t pid, struct gb_procfs_cost *cost)
     rc = read_text(path, text);
     cost->private_bytes = field(text, "RssAnon:") * 1024;
     cost->shared_bytes = (field(text, "RssFile:") + field(text, "RssShmem:")) * 1024;
+    snprintf(path, sizeof(path), "/proc/%d/io", (int)pid);
+    bool has_io = read_text(path, text) == 0;
+    cost->read_bytes = has_io ? field(text, "read_bytes:") : 0;
+    cost->write_bytes = has_io ? field(text, "write_bytes:") : 0;
     return rc;
 }
 

@@ -29,6 +29,8 @@ struct gb_procfs_cost {
     double cpu_s; /* all its threads, ended ones too; in ticks of the kernel, mostly 10 ms */
     uint64_t private_bytes; /* resident and its own */
     uint64_t shared_bytes;  /* resident and of files or shared memory */
+    uint64_t read_bytes;    /* from devices; 0 if the kernel does not tell */
+    uint64_t write_bytes;
 };
 int gb_procfs_cost(pid_t pid, struct gb_procfs_cost *cost);
 

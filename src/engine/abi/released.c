@@ -1,5 +1,8 @@
-/* The symbols of release 0.1, which take that release's struct layouts for good. */
+/* The plain symbols. Each takes the struct layouts of the release that introduced it, for good. */
 #define GOBLIN_NO_INLINE
+
+#include <goblin/backup.h>
+#include <goblin/resize.h>
 
 #include "engine/abi/sizes.h"
 
@@ -116,4 +119,30 @@ int goblin_check(const struct goblin_check_options *options, struct goblin_check
 void goblin_watch_evictions(struct goblin *store, goblin_evicted_fn evicted, void *arg)
 {
     goblin_watch_evictions_sized(store, evicted, arg, GB_FIRST_INFO_SIZE);
+}
+
+int goblin_backup(struct goblin *store, const struct goblin_backup_options *options,
+                  struct goblin_backup_result *result, struct goblin_error *error)
+{
+    return goblin_backup_sized(store, options, result, error, GB_FIRST_BACKUP_OPTIONS_SIZE,
+                               GB_FIRST_BACKUP_RESULT_SIZE);
+}
+
+int goblin_restore(struct goblin *store, const struct goblin_restore_options *options,
+                   struct goblin_backup_result *result, struct goblin_error *error)
+{
+    return goblin_restore_sized(store, options, result, error, GB_FIRST_RESTORE_OPTIONS_SIZE,
+                                GB_FIRST_BACKUP_RESULT_SIZE);
+}
+
+int goblin_resize(const struct goblin_resize_options *options, struct goblin_error *error)
+{
+    return goblin_resize_sized(options, error, GB_FIRST_RESIZE_OPTIONS_SIZE,
+                               GB_SECOND_OPTIONS_SIZE);
+}
+
+int goblin_submit_pinned(struct goblin_reader *reader, struct goblin_request *request,
+                         const struct goblin_pin *pin)
+{
+    return goblin_submit_pinned_sized(reader, request, pin, GB_FIRST_REQUEST_SIZE);
 }

@@ -1,4 +1,4 @@
-/* The sizes that the extensible structs had in release 0.1. */
+/* The sizes that the extensible structs had when their calls were first released. */
 #ifndef GB_ENGINE_SIZES_H
 #define GB_ENGINE_SIZES_H
 
@@ -20,5 +20,12 @@
 #define GB_FIRST_STATS_SIZE          GB_SIZE_THROUGH(goblin_stats, warming, uint64_t)
 #define GB_FIRST_CHECK_OPTIONS_SIZE  GB_SIZE_THROUGH(goblin_check_options, arg, size_t)
 #define GB_FIRST_CHECK_RESULT_SIZE   GB_SIZE_THROUGH(goblin_check_result, read_errors, uint64_t)
+
+/* For the calls that are new in release 0.2. */
+#define GB_SECOND_OPTIONS_SIZE        GB_SIZE_THROUGH(goblin_options, max_downtime_ms, uint64_t)
+#define GB_FIRST_BACKUP_OPTIONS_SIZE  GB_SIZE_THROUGH(goblin_backup_options, rate_bytes_s, uint64_t)
+#define GB_FIRST_RESTORE_OPTIONS_SIZE GB_SIZE_THROUGH(goblin_restore_options, reserved, uint64_t)
+#define GB_FIRST_BACKUP_RESULT_SIZE   GB_SIZE_THROUGH(goblin_backup_result, unreadable, uint64_t)
+#define GB_FIRST_RESIZE_OPTIONS_SIZE  GB_SIZE_THROUGH(goblin_resize_options, reserved, size_t)
 
 #endif

@@ -53,7 +53,7 @@ static int visit_name(void *arg, const char *name)
 {
     static const char *const own[] = {"GOBLIN",      GB_CHECKPOINT_NAME, GB_BATCHES_NAME,
                                       GB_STATE_NAME, GB_PENDING_NAME,    "HEADS",
-                                      "lost+found"};
+                                      "ORIGIN",      "lost+found"};
     const struct listing *listing = arg;
     struct gb_case about = {.trouble = GB_TROUBLE_STRANGER};
     for (size_t i = 0; i < sizeof(own) / sizeof(own[0]); i++) {
@@ -117,7 +117,8 @@ static void check_identity(struct gb_check *check, const struct gb_drive *drive)
     }
 }
 
-static void check_checkpoint(struct gb_check *check, const struct gb_drive *drive)
+/* Returns whether the drive has one. */
+static bool check_checkpoint(struct gb_check *check, const struct gb_drive *drive)
 {
     struct gb_case about = {.trouble = GB_TROUBLE_CHECKPOINT};
     int rc = gb_checkpoint_verify(check->store, drive, &about.offset);
@@ -125,6 +126,7 @@ static void check_checkpoint(struct gb_check *check, const struct gb_drive *driv
         path_in(about.path, sizeof(about.path), drive->dir, GB_CHECKPOINT_NAME);
         gb_check_found(check, &about, no_key);
     }
+    return rc != -ENOENT;
 }
 
 /* ---- segments ------------------------------------------------------------------------------ */
@@ -321,14 +323,23 @@ static void check_segment(struct gb_check *check, const struct gb_segment *segme
     gb_tape_close(&census.tape);
 }
 
+static void found_in_store(struct gb_check *check, enum gb_trouble trouble)
+{
+    struct gb_case about = {.trouble = trouble};
+    (void)snprintf(about.path, sizeof(about.path), "%s", check->store->drives[0].dir);
+    gb_check_found(check, &about, no_key);
+}
+
 void gb_check_files(struct gb_check *check)
 {
     struct goblin *store = check->store;
     if (store->state.copied) {
-        struct gb_case about = {.trouble = GB_TROUBLE_COPIED};
-        (void)snprintf(about.path, sizeof(about.path), "%s", store->drives[0].dir);
-        gb_check_found(check, &about, no_key);
+        found_in_store(check, GB_TROUBLE_COPIED);
     }
+    if (store->state.restoring) {
+        found_in_store(check, GB_TROUBLE_RESTORING);
+    }
+    bool has_checkpoint = false;
     for (unsigned i = 0; i < store->drive_count && check->fault == 0; i++) {
         struct listing listing = {.check = check, .drive = &store->drives[i]};
         if (store->drives[i].missing) {
@@ -337,7 +348,11 @@ void gb_check_files(struct gb_check *check)
         }
         (void)store->io->ops->list(store->io, store->drives[i].dir, visit_name, &listing);
         check_identity(check, &store->drives[i]);
-        check_checkpoint(check, &store->drives[i]);
+        has_checkpoint |= check_checkpoint(check, &store->drives[i]);
+    }
+    if (check->fault == 0 && !has_checkpoint && store->drives[0].identity.floor != 0 &&
+        store->options.mode == GOBLIN_MODE_STORE) {
+        found_in_store(check, GB_TROUBLE_CHECKPOINT_LOST);
     }
     for (uint32_t i = 0; i < store->segments.count && check->fault == 0; i++) {
         const struct gb_segment *segment = &store->segments.table[i];

@@ -12,10 +12,12 @@ enum gb_trouble {
     GB_TROUBLE_DRIVE_GONE,      /* its directory cannot be used */
     GB_TROUBLE_DRIVE_OUTSIDE,   /* its directory could take its place again */
     GB_TROUBLE_COPIED,          /* while it was open */
+    GB_TROUBLE_RESTORING,       /* a restore did not finish */
     GB_TROUBLE_STRANGER,        /* a file that is none of the store's */
     GB_TROUBLE_IDENTITY,        /* one block of two */
     GB_TROUBLE_CHECKPOINT,      /* does not verify */
     GB_TROUBLE_CHECKPOINT_HALF, /* left by a crash */
+    GB_TROUBLE_CHECKPOINT_LOST, /* after an earlier loss, which only it recorded */
     GB_TROUBLE_UNREADABLE,      /* a segment file */
     GB_TROUBLE_SHORT,           /* a segment file with records */
     GB_TROUBLE_SHORT_FREE,      /* one without */

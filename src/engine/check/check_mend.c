@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <goblin/backup.h>
+
 #include "engine/check/check_internal.h"
 #include "engine/log/headers.h"
 
@@ -107,10 +109,12 @@ static int mend_segment(struct goblin *store, const struct gb_case *about)
     case GB_TROUBLE_DRIVE_GONE:
     case GB_TROUBLE_DRIVE_OUTSIDE:
     case GB_TROUBLE_COPIED:
+    case GB_TROUBLE_RESTORING:
     case GB_TROUBLE_STRANGER:
     case GB_TROUBLE_IDENTITY:
     case GB_TROUBLE_CHECKPOINT:
     case GB_TROUBLE_CHECKPOINT_HALF:
+    case GB_TROUBLE_CHECKPOINT_LOST:
     case GB_TROUBLE_UNREADABLE:
     case GB_TROUBLE_GONE: /* opening and closing do it */
     case GB_TROUBLE_OBJECT:
@@ -144,6 +148,7 @@ static bool has_remedy(const struct gb_check *check, const struct gb_case *about
     case GB_TROUBLE_IDENTITY:        /* two epochs, */
     case GB_TROUBLE_CHECKPOINT:      /* and a checkpoint, */
     case GB_TROUBLE_CHECKPOINT_HALF: /* under that name, come with opening and closing */
+    case GB_TROUBLE_CHECKPOINT_LOST:
     case GB_TROUBLE_SHORT:
     case GB_TROUBLE_SHORT_FREE:
     case GB_TROUBLE_LONG:
@@ -158,6 +163,7 @@ static bool has_remedy(const struct gb_check *check, const struct gb_case *about
     case GB_TROUBLE_DISCARDED:
     case GB_TROUBLE_TORN:
     case GB_TROUBLE_COPIED:
+    case GB_TROUBLE_RESTORING:
     case GB_TROUBLE_OBJECT:
     default:
         return true;
@@ -182,6 +188,8 @@ static void mend_one(struct gb_check *check, const struct gb_case *about)
     } else if (about->trouble == GB_TROUBLE_COPIED) {
         store->state.copied = false;
         rc = gb_state_write(store->drives, store->drive_count, &store->state, true, true);
+    } else if (about->trouble == GB_TROUBLE_RESTORING) {
+        rc = goblin_mark_restoring(store, false);
     } else if (about->trouble == GB_TROUBLE_OBJECT) {
         rc = remove_object(store, about);
         check->result->removed += rc >= 0;

@@ -1,12 +1,14 @@
 /* Evictions: counted, and told to whoever watches. */
 #include "engine/core/evict.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/assert.h"
 #include "engine/core/store.h"
 
 #define INFO_SIZE_MAX 1024u
+#define SAMPLES       64u
 
 void gb_evict_init(struct gb_evictions *evictions)
 {
@@ -61,6 +63,56 @@ static void tell(struct goblin *store, const struct goblin_eviction *eviction)
     (void)pthread_mutex_unlock(&evictions->lock);
 }
 
+static int compare_sequences(const void *a, const void *b)
+{
+    uint64_t x = *(const uint64_t *)a;
+    uint64_t y = *(const uint64_t *)b;
+    return (x > y) - (x < y);
+}
+
+/* A kill costs everything behind the horizon, so it does not follow the few objects in the block
+ * that are far newer than the rest, such as those that garbage collection has just moved. */
+uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t block)
+{
+    uint64_t base = (uint64_t)block << store->arena.block_shift;
+    uint32_t fill = store->arena.blocks[block].fill;
+    uint64_t samples[SAMPLES];
+    uint64_t newest = 0;
+    unsigned count = 0;
+    for (uint32_t at = store->residency.offset; at < fill;) {
+        const struct gb_item *item = gb_arena_item(&store->arena, base + at);
+        uint64_t sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
+        newest = gb_max(newest, sequence);
+        if (at >= (uint64_t)fill * count / SAMPLES) {
+            samples[count++] = sequence;
+        }
+        at += gb_item_footprint(item);
+    }
+    if (count == 0) {
+        return 0;
+    }
+    qsort(samples, count, sizeof(samples[0]), compare_sequences);
+    uint64_t upper = samples[count * 3 / 4];
+    return gb_min(newest, upper + 2 * (upper - samples[count / 2]));
+}
+
+bool gb_evict_is_allowed(const struct goblin *store, const struct gb_item *item)
+{
+    return atomic_load_explicit(&item->sequence, memory_order_relaxed) <=
+           atomic_load_explicit(&store->pending.horizons.of_all, memory_order_acquire);
+}
+
+bool gb_evict_spare(const struct goblin *store, struct gb_item *item)
+{
+    uint32_t epoch = atomic_load_explicit(&store->residency.epoch, memory_order_relaxed);
+    unsigned count = gb_heat_count(atomic_load_explicit(&item->heat, memory_order_relaxed), epoch);
+    if (count > 0) {
+        atomic_store_explicit(&item->heat, (uint8_t)((count / 2) << 4 | (epoch & 15u)),
+                              memory_order_relaxed);
+    }
+    return count > 0;
+}
+
 void gb_evict_locked(struct goblin *store, struct gb_locked *locked, const struct gb_item *item,
                      enum goblin_eviction_cause cause)
 {
@@ -75,10 +127,11 @@ void gb_evict_locked(struct goblin *store, struct gb_locked *locked, const struc
         /* Its block cannot have been walked to the end while the bucket is locked. */
         struct goblin_eviction eviction = {
             .key = {gb_item_key(item), gb_item_key_len(item)},
-            .now_ms = gb_store_now_ms(store),
+            .now_ms = gb_store_clock_ms(store),
             .cause = cause,
         };
         gb_item_describe(item, &eviction.info);
+        gb_store_export_info(store, &eviction.info);
         tell(store, &eviction);
     }
 }

@@ -14,6 +14,8 @@
 
 #include <goblin/eviction.h>
 
+#include "engine/core/departed.h"
+
 struct gb_item;
 struct gb_locked;
 
@@ -22,11 +24,23 @@ struct gb_evictions {
     pthread_mutex_t lock; /* for what follows, and while it is called */
     goblin_evicted_fn evicted;
     void *arg;
-    size_t info_size; /* of struct goblin_info as the embedder was built */
+    size_t info_size;            /* of struct goblin_info as the embedder was built */
+    struct gb_departed departed; /* needs no lock */
 };
 
 void gb_evict_init(struct gb_evictions *evictions);
 void gb_evict_fini(struct gb_evictions *evictions);
+
+/* How far the horizon (pending_file.h) should reach before the hand evicts from this arena block,
+ * which it has begun to walk. */
+uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t block);
+
+/* Whether the horizon has reached the item. */
+bool gb_evict_is_allowed(const struct goblin *store, const struct gb_item *item);
+
+/* Whether the item has been read, and the hand therefore leaves it as it is. That costs it half its
+ * heat, so it goes once the reads end. */
+bool gb_evict_spare(const struct goblin *store, struct gb_item *item);
 
 /* Takes the item out of the index as gb_store_forget_locked does, counts it and tells of it. The
  * bucket is locked and `locked` has found the item. */

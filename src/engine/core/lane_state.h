@@ -58,8 +58,31 @@ struct gb_sealing {
     bool whole; /* the summary is; without it there will be no footer, and recovery scans */
 };
 
+struct gb_deferred_entry {
+    uint64_t index; /* in the file PENDING */
+    uint64_t hash;
+    uint64_t sequence;
+};
+
+/* Entries that wait for goblin_list_changes: a ring, filled under the lane's lock. */
+struct gb_deferred {
+    struct gb_deferred_entry *entries; /* NULL: they go to the file at once */
+    uint32_t capacity;                 /* a power of two */
+    _Atomic uint32_t added;            /* release; pairs with the acquire of whoever writes them */
+    _Atomic uint32_t written;          /* release, under `lock` */
+    pthread_mutex_t lock;              /* held while they are written */
+};
+
+/* While the lane's holder waits for the file system, readers may copy from the write blocks under
+ * this lock instead. */
+struct gb_lane_stall {
+    pthread_mutex_t lock;
+    unsigned depth; /* of nested waits; 0: the holder may be changing the lane */
+};
+
 struct gb_lane {
     pthread_mutex_t lock;
+    struct gb_lane_stall stall;
     struct goblin *store;
     unsigned number;
 
@@ -93,6 +116,7 @@ struct gb_lane {
     uint64_t listed_written; /* of them, at least so many are of records on the device */
     uint32_t list_at;        /* where the next one goes */
     bool overflows;
+    struct gb_deferred deferred;
 
     struct gb_cursor cursor; /* where this lane's new items go in RAM */
     struct gb_tally tally;

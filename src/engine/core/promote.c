@@ -62,9 +62,9 @@ static void pause_small(struct gb_residency *residency, bool admitted)
     atomic_store_explicit(&residency->small_pause, residency->small_backoff, memory_order_relaxed);
 }
 
-static double worth_of(const struct candidate *candidate)
+static double worth_of(const struct goblin *store, const struct candidate *candidate)
 {
-    return gb_residency_worth(candidate->count, candidate->shape.size, candidate->had,
+    return gb_residency_worth(store, candidate->count, candidate->shape.size, candidate->had,
                               candidate->shape.resident);
 }
 
@@ -82,7 +82,7 @@ static bool win_credit(struct goblin *store, const struct candidate *candidate)
     int64_t bytes = gb_shape_footprint(&candidate->shape);
     bool for_floor = candidate->shape.resident <= store->options.head_bytes &&
                      candidate->count >= FLOOR_COUNT && gb_residency_within_hot_share(store, 0);
-    const struct gb_demand demand = {worth_of(candidate),
+    const struct gb_demand demand = {worth_of(store, candidate),
                                      for_floor ? GB_FLOORS_LESSER : GB_FLOORS_STAY, false};
     unsigned survivors = 0;
     bool large = candidate->shape.resident > store->options.head_bytes; /* small ones pause */
@@ -135,7 +135,7 @@ static void claim(struct goblin *store, const struct candidate *candidate)
         return;
     }
     bool outranks = outranks_floors(store, candidate);
-    const struct gb_demand demand = {worth_of(candidate),
+    const struct gb_demand demand = {worth_of(store, candidate),
                                      outranks ? GB_FLOORS_UNREAD : GB_FLOORS_STAY, false};
     uint32_t bytes = gb_shape_footprint(&candidate->shape);
     /* There must be something that it could cut, or it would only be in the way of other claims. */
@@ -224,6 +224,22 @@ static bool fits_span(const struct goblin *store, const struct gb_shape *shape)
            shape->size + gb_shape_fixed(shape) + 8 <= gb_arena_span_most(&store->arena);
 }
 
+/* Where memory is short, an object earns its cover first, and the rest by a later read. Returns
+ * that cover, or 0 if it has most of it, or if `part` bytes are the better use of memory. */
+static uint32_t cover_first(struct goblin *store, const struct candidate *candidate, uint32_t part)
+{
+    uint64_t size = candidate->shape.size;
+    uint32_t had = candidate->had;
+    uint32_t cover = gb_cover_bytes(&store->residency.cover, size);
+    if (cover <= store->options.head_bytes || cover >= part || had > cover - cover / 4 ||
+        has_slack(store)) {
+        return 0;
+    }
+    bool is_better = gb_residency_worth(store, 1, size, had, cover) >
+                     gb_residency_worth(store, 1, size, had, part);
+    return is_better ? cover : 0;
+}
+
 bool gb_residency_admit(struct goblin *store, const struct gb_item *item, unsigned count,
                         struct gb_promotion *promotion)
 {
@@ -234,8 +250,11 @@ bool gb_residency_admit(struct goblin *store, const struct gb_item *item, unsign
     uint32_t part = store->options.residency == GOBLIN_RESIDENCY_FIXED
                         ? gb_residency_initial(store, size)
                         : block_takes(store, &candidate.shape);
+    uint32_t cover = cover_first(store, &candidate, part);
+    part = cover > 0 ? cover : part;
     bool for_block = part > had && (part == size || part - had >= part / 4);
-    bool for_span = had < size && count >= SPAN_COUNT && fits_span(store, &candidate.shape);
+    bool for_span =
+        cover == 0 && had < size && count >= SPAN_COUNT && fits_span(store, &candidate.shape);
     if (!(for_block || for_span) || !may_ask(store, part, count) ||
         pthread_mutex_trylock(&store->residency.lock) != 0) {
         return false;

@@ -56,12 +56,14 @@ uint32_t gb_residency_initial(const struct goblin *store, uint64_t size)
     return floor_of(store, size);
 }
 
-double gb_residency_worth(unsigned count, uint64_t size, uint64_t from, uint64_t to)
+double gb_residency_worth(const struct goblin *store, unsigned count, uint64_t size, uint64_t from,
+                          uint64_t to)
 {
     if (to <= from) {
         return 0;
     }
     double saved = (double)(to - from) * BYTE_NS + (to >= size ? READ_NS : 0);
+    saved += gb_cover_saved_ns(&store->residency.cover, size, from, to);
     return count * saved / (double)(to - from);
 }
 
@@ -114,6 +116,7 @@ struct survey {
     double least_live;
     uint32_t oldest[2]; /* by enum gb_block_kind */
     uint32_t oldest_filled;
+    uint32_t oldest_held; /* by a reader; the others leave those out */
     uint32_t hot;
 };
 
@@ -132,6 +135,12 @@ static void survey_locked(const struct gb_arena *arena, uint32_t from, uint32_t 
         if (block->state != GB_BLOCK_SEALED || atomic_load(&block->fillers) > 0) {
             continue;
         }
+        survey->hot += block->kind == GB_BLOCK_HOT ? block->length : 0;
+        if (atomic_load_explicit(&block->pins, memory_order_relaxed) > 0 &&
+            gb_block_live(block) > 0) {
+            note_older(arena, &survey->oldest_held, i); /* its items would be in RAM twice */
+            continue;
+        }
         double live = weight_of(block) / arena->block_bytes;
         if (live < survey->least_live) {
             survey->least_live = live;
@@ -142,7 +151,6 @@ static void survey_locked(const struct gb_arena *arena, uint32_t from, uint32_t 
             arena->block_bytes / 2) {
             note_older(arena, &survey->oldest_filled, i);
         }
-        survey->hot += block->kind == GB_BLOCK_HOT ? block->length : 0;
     }
 }
 
@@ -150,12 +158,17 @@ static void survey_locked(const struct gb_arena *arena, uint32_t from, uint32_t 
 static uint32_t choose_block(struct goblin *store, enum aim aim)
 {
     struct gb_arena *arena = &store->arena;
-    struct survey survey = {GB_NO_BLOCK, GREEDY_LIVE, {GB_NO_BLOCK, GB_NO_BLOCK}, GB_NO_BLOCK, 0};
+    struct survey survey = {.emptiest = GB_NO_BLOCK,
+                            .least_live = GREEDY_LIVE,
+                            .oldest = {GB_NO_BLOCK, GB_NO_BLOCK},
+                            .oldest_filled = GB_NO_BLOCK,
+                            .oldest_held = GB_NO_BLOCK};
     (void)pthread_mutex_lock(&arena->lock);
     survey_locked(arena, 0, arena->never_used, &survey);
     survey_locked(arena, arena->block_count, atomic_load(&arena->span_end), &survey);
     uint32_t used = atomic_load(&arena->used);
     (void)pthread_mutex_unlock(&arena->lock);
+    store->residency.oldest_cold = survey.oldest[GB_BLOCK_COLD];
     if (survey.emptiest != GB_NO_BLOCK || aim == AIM_DEAD) {
         return survey.emptiest;
     }
@@ -165,6 +178,9 @@ static uint32_t choose_block(struct goblin *store, enum aim aim)
     /* Hot blocks are walked in turn; when few are left, what fills memory lies in cold ones. */
     uint32_t hot = survey.oldest[GB_BLOCK_HOT];
     uint32_t cold = survey.oldest[GB_BLOCK_COLD];
+    if (hot == GB_NO_BLOCK && cold == GB_NO_BLOCK) {
+        return survey.oldest_held;
+    }
     return hot != GB_NO_BLOCK && (survey.hot > used / 8 || cold == GB_NO_BLOCK) ? hot : cold;
 }
 
@@ -173,11 +189,13 @@ static uint32_t choose_block(struct goblin *store, enum aim aim)
 static bool may_walk(struct goblin *store)
 {
     const struct gb_arena *arena = &store->arena;
+    uint32_t used = atomic_load(&arena->used);
     uint32_t limbo = atomic_load(&arena->limbo);
-    uint32_t most = atomic_load(&store->residency.pressed)
-                        ? UINT32_MAX
-                        : atomic_load(&arena->allowed) + GB_RESIDENCY_HAND;
-    return limbo == 0 || (limbo < GB_RESIDENCY_SPARE / 2 && atomic_load(&arena->used) < most);
+    if (limbo > 0 && atomic_load(&store->residency.pressed) > 0) {
+        return used + GB_RESIDENCY_HAND <= arena->block_count;
+    }
+    return limbo == 0 || (limbo < GB_RESIDENCY_SPARE / 2 &&
+                          used < atomic_load(&arena->allowed) + GB_RESIDENCY_HAND);
 }
 
 static bool begin_walk(struct goblin *store, enum aim aim)
@@ -239,6 +257,28 @@ static uint64_t lay_copy(struct goblin *store, const struct gb_item *item, struc
     return gb_cursor_lay(&store->arena, cursor, bytes);
 }
 
+/* An item from a span may have a cover that no block holds. */
+static bool can_shorten(const struct goblin *store, const struct gb_item *item, uint32_t resident)
+{
+    const struct gb_shape shape = gb_shape_of(item, resident);
+    return !gb_item_ram_only(item) &&
+           gb_shape_footprint(&shape) <= gb_arena_item_max(&store->arena);
+}
+
+/* Of the bytes above the floor, the cover and the rest are judged apart. 0: neither stays. */
+static uint32_t keep_above_floor(const struct goblin *store, const struct gb_item *item,
+                                 unsigned count, double threshold)
+{
+    uint32_t resident = gb_item_resident(item);
+    uint64_t size = gb_item_size(item);
+    uint32_t floor = floor_of(store, size);
+    uint32_t cover = gb_cover_bytes(&store->residency.cover, size);
+    bool cuts = cover > floor && cover < resident && can_shorten(store, item, cover) &&
+                gb_residency_worth(store, count, size, cover, resident) <= threshold;
+    uint32_t keep = cuts ? cover : resident;
+    return gb_residency_worth(store, count, size, floor, keep) > threshold ? keep : 0;
+}
+
 /* How many bytes of a live item stay. */
 static uint32_t keep_of(const struct goblin *store, const struct gb_item *item,
                         const struct gb_demand *demand)
@@ -252,8 +292,9 @@ static uint32_t keep_of(const struct goblin *store, const struct gb_item *item,
         /* A saturated count understates the accesses by any amount. */
         bool spared = count == GB_HEAT_MAX && demand->threshold < THRESHOLD_MAX &&
                       gb_residency_within_hot_share(store, 0);
-        if (spared || gb_residency_worth(count, size, floor, resident) > demand->threshold) {
-            return resident;
+        uint32_t keep = spared ? resident : keep_above_floor(store, item, count, demand->threshold);
+        if (keep > 0) {
+            return keep;
         }
     }
     if (demand->floors == GB_FLOORS_STAY || floor == 0) {
@@ -262,7 +303,7 @@ static uint32_t keep_of(const struct goblin *store, const struct gb_item *item,
     if (demand->floors == GB_FLOORS_UNREAD) {
         return count > 0 ? floor : 0;
     }
-    double worth = FLOOR_BONUS * gb_residency_worth(count + 1, size, 0, floor);
+    double worth = FLOOR_BONUS * gb_residency_worth(store, count + 1, size, 0, floor);
     return worth > demand->threshold ? floor : 0;
 }
 
@@ -292,10 +333,17 @@ static uint32_t settle_item(struct goblin *store, struct gb_locked *locked, stru
         gb_evict_locked(store, locked, item, GOBLIN_EVICTION_ADMISSION);
         return 0;
     }
-    if (may_evict(store) && residency->evicting && gb_item_resident(item) == 0) {
-        atomic_store_explicit(&store->forgetful, true, memory_order_relaxed);
-        gb_evict_locked(store, locked, item, GOBLIN_EVICTION_RAM);
-        return 0;
+    /* Of a tiny item, the value costs less than the header and key that would stay. */
+    uint32_t resident = gb_item_resident(item);
+    bool tiny = resident <= gb_item_footprint(item) / 2;
+    if (may_evict(store) && tiny && (residency->evicting || keep < resident)) {
+        if (gb_evict_spare(store, item)) {
+            keep = resident;
+        } else if (residency->evicting && gb_evict_is_allowed(store, item)) {
+            atomic_store_explicit(&store->forgetful, true, memory_order_relaxed);
+            gb_evict_locked(store, locked, item, GOBLIN_EVICTION_RAM);
+            return 0;
+        }
     }
     if (gb_arena_is_span(&store->arena, residency->block) && keep == gb_item_resident(item)) {
         return gb_item_footprint(item);
@@ -400,6 +448,16 @@ bool gb_residency_is_crowded(struct goblin *store)
     return live > resident && live - resident > most;
 }
 
+/* Cutting values would free little. Eviction then goes on without a pause, in which the hand would
+ * carry the oldest keys past newer ones. */
+static bool holds_few_values(struct goblin *store)
+{
+    uint64_t live = 0;
+    uint64_t resident = 0;
+    gb_arena_count(&store->arena, &live, &resident);
+    return resident < live / 3;
+}
+
 /* After a block walked for new objects: too little freed raises the threshold. */
 static void adjust_threshold(struct goblin *store)
 {
@@ -412,8 +470,9 @@ static void adjust_threshold(struct goblin *store)
         residency->threshold *= 0.8;
     }
     /* Some blocks hold nothing but headers; that is no want of memory while others hold more. */
-    bool evict =
-        kept > KEPT_MUCH && residency->threshold >= THRESHOLD_MAX && gb_residency_is_crowded(store);
+    bool stuck = kept > KEPT_MUCH && residency->threshold >= THRESHOLD_MAX;
+    bool goes_on = residency->evicting && may_evict(store) && holds_few_values(store);
+    bool evict = (stuck || goes_on) && gb_residency_is_crowded(store);
     if (evict && !residency->told) {
         residency->told = true; /* it may be so, and not, with every block */
         gb_store_log(store, GOBLIN_LOG_WARN,
@@ -426,9 +485,25 @@ static void adjust_threshold(struct goblin *store)
     residency->evicting = evict;
 }
 
+/* Begins the next walk, and lets the horizon reach what it is to evict. The lock is released
+ * meanwhile, because recording the horizon may wait for the file system. */
+static void prepare_eviction(struct goblin *store)
+{
+    struct gb_residency *residency = &store->residency;
+    if (!may_evict(store) || !residency->evicting || residency->block != GB_NO_BLOCK ||
+        !begin_walk(store, AIM_BYTES) || residency->block != residency->oldest_cold) {
+        return;
+    }
+    uint64_t horizon = gb_evict_choose_horizon(store, residency->block);
+    (void)pthread_mutex_unlock(&residency->lock);
+    gb_pending_file_raise_all(store, horizon);
+    (void)pthread_mutex_lock(&residency->lock);
+}
+
 static bool walk_block(struct goblin *store)
 {
     struct gb_residency *residency = &store->residency;
+    prepare_eviction(store);
     const struct gb_demand demand = {residency->threshold, GB_FLOORS_LESSER, true};
     enum gb_step step = GB_STEP_DEAD;
     while (step != GB_STEP_BLOCK) {
@@ -470,11 +545,35 @@ bool gb_residency_reclaim(struct goblin *store, uint32_t blocks)
     return false;
 }
 
+/* Whether the arena would exceed its share even if readers released every block. */
+static bool exceeds_share(const struct gb_arena *arena)
+{
+    return atomic_load(&arena->used) > atomic_load(&arena->allowed) + atomic_load(&arena->limbo);
+}
+
+/* Frees other blocks in place of those that readers hold, so that only these exceed the share. */
+static void free_around_pins(struct goblin *store)
+{
+    struct gb_residency *residency = &store->residency;
+    atomic_fetch_add(&residency->pressed, 1);
+    uint32_t passes = 2 * atomic_load(&store->arena.used) + 64;
+    for (bool walked = true; walked && passes > 0 && exceeds_share(&store->arena); passes--) {
+        (void)pthread_mutex_lock(&residency->lock);
+        walked = walk_block(store);
+        gb_residency_release(store);
+        (void)pthread_mutex_unlock(&residency->lock);
+    }
+    atomic_fetch_sub(&residency->pressed, 1);
+}
+
 void gb_residency_give_way(struct goblin *store)
 {
     for (unsigned i = 0; i < GIVE_WAY_TRIES && beyond(store); i++) {
         (void)gb_residency_reclaim(store, GB_RESIDENCY_RESERVE);
         gb_residency_release(store);
+    }
+    if (exceeds_share(&store->arena)) {
+        free_around_pins(store);
     }
 }
 

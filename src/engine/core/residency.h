@@ -4,7 +4,8 @@
  * Fixed: every object keeps a head of head_bytes as long as memory lasts. Adaptive: every object
  * keeps a floor of head_bytes, and what is left goes where it saves most device time per byte. The
  * worth of bytes is accesses x device time saved / bytes, accesses being a four-bit count that
- * halves about once per six requests per object.
+ * halves about once per six requests per object. With a link rate, the link's idle time counts too,
+ * and there is a step between the floor and the whole object (cover.h).
  *
  * The hand walks the RAM log's blocks, oldest first. What it meets is dead (and gone), keeps its
  * bytes (laid again), or is cut down to its floor, under pressure to a bare header. It moves
@@ -26,6 +27,7 @@
 
 #include <goblin/goblin.h>
 
+#include "engine/core/cover.h"
 #include "engine/index/arena.h"
 
 struct goblin;
@@ -60,7 +62,8 @@ struct gb_residency {
     pthread_mutex_t lock;
     struct gb_cursor hot;
     struct gb_cursor cold;
-    uint32_t block; /* being walked; GB_NO_BLOCK: none */
+    uint32_t block;       /* being walked; GB_NO_BLOCK: none */
+    uint32_t oldest_cold; /* when it was chosen */
     uint32_t offset;
     uint32_t ahead_first; /* hashes of the items from there on */
     uint32_t ahead_end;
@@ -78,10 +81,11 @@ struct gb_residency {
     _Atomic bool
         clogged; /* memory is short, and the hand has met what only the cleaner may expire */
     _Atomic bool starved;         /* one found none since then */
-    _Atomic uint32_t pressed;     /* puts that would have the hand walk beyond the budget */
+    _Atomic uint32_t pressed;     /* callers that would have the hand walk beyond the budget */
     _Atomic uint32_t small_pause; /* reads of small objects that go by before one asks */
     uint32_t small_backoff;       /* the last such pause */
     struct gb_ram_claim claim;
+    struct gb_cover cover;
     uint32_t calm_rounds;            /* the keeper's: since `ahead` was too few or changed */
     _Atomic uint32_t epoch;          /* of the heat counters */
     _Atomic uint64_t epoch_requests; /* requests since it began */
@@ -165,8 +169,8 @@ void gb_residency_serve_claim(struct goblin *store);
 /* Walks one block that is mostly dead, if there is one, cutting nothing. True: it did. */
 bool gb_residency_tidy(struct goblin *store);
 
-/* After the arena's share of the budget became smaller: gives back what is beyond it, as far as
- * pins let it. May wait for a grace period. */
+/* After the arena's share of the budget became smaller: gives back what is beyond it, except for
+ * the blocks that readers hold. May wait for a grace period. */
 void gb_residency_give_way(struct goblin *store);
 
 /* Waits for a grace period and frees what was walked before. */

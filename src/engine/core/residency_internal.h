@@ -30,8 +30,10 @@ void gb_ram_claim_make(struct goblin *store, uint64_t hash, uint32_t blocks,
 bool gb_ram_claim_is_of(const struct goblin *store, uint64_t hash);
 void gb_ram_claim_end(struct goblin *store);
 
-/* Nanoseconds of device time saved per byte by having [0, to) in RAM instead of [0, from). Pure. */
-double gb_residency_worth(unsigned count, uint64_t size, uint64_t from, uint64_t to);
+/* Nanoseconds of device and link time saved per byte by having [0, to) in RAM instead of [0, from).
+ * */
+double gb_residency_worth(const struct goblin *store, unsigned count, uint64_t size, uint64_t from,
+                          uint64_t to);
 
 /* Shortens a shape that the cursor has no room for, if the rest of its block takes a good part of
  * it. Returns its footprint. */

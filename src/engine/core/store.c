@@ -247,6 +247,10 @@ void gb_store_disk_replaced(struct goblin *store, const struct gb_item *old,
 void gb_store_forget_locked(struct goblin *store, struct gb_locked *locked,
                             const struct gb_item *item)
 {
+    if (gb_store_expired(store, gb_item_expiry(item))) {
+        uint64_t hash = gb_index_hash(store->index, gb_item_key(item), gb_item_key_len(item));
+        gb_departed_note(&store->evictions.departed, hash, GB_DEPARTURE_EXPIRED);
+    }
     gb_index_remove_locked(locked);
     if (gb_ordered_kept(&store->ordered)) {
         gb_ordered_remove(&store->ordered,

@@ -20,29 +20,22 @@
 #include "engine/core/evict.h"
 #include "engine/core/lane_state.h"
 #include "engine/core/ordered.h"
+#include "engine/core/pending_file.h"
 #include "engine/core/pool.h"
 #include "engine/core/residency.h"
 #include "engine/core/slab.h"
+#include "engine/core/steady.h"
 #include "engine/core/workers_state.h"
 #include "engine/disk/segment.h"
 #include "engine/disk/state.h"
 #include "engine/index/arena.h"
 #include "engine/index/index.h"
 #include "engine/io/forks.h"
-#include "engine/io/io_map.h"
 #include "engine/util/counters.h"
 #include "engine/util/native.h"
 
 struct goblin_reader;
 struct gb_unwritten;
-
-/* See log/pending.h. */
-struct gb_pending_list {
-    struct gb_file *file; /* NULL: nothing is listed */
-    struct gb_mapping mapping;
-    uint32_t ring; /* entries for each lane */
-    _Atomic bool warned;
-};
 
 /* See recovery/tenancy.h. */
 struct gb_uptime {
@@ -50,6 +43,8 @@ struct gb_uptime {
     bool counts;          /* the store's usual program has it open, and may write */
     int64_t opened_ns;
     uint64_t sequence; /* when it was last recorded as running */
+    struct gb_steady steady;
+    pthread_mutex_t state_lock; /* for changing and writing the store's `state` while it is open */
 };
 
 struct goblin {
@@ -118,9 +113,32 @@ struct goblin {
 
 /* ---- shared pieces ------------------------------------------------------------------------- */
 
-static inline int64_t gb_store_now_ms(const struct goblin *store)
+/* The time as callers and later openings count it. */
+static inline int64_t gb_store_clock_ms(const struct goblin *store)
 {
     return store->options.clock(store->options.clock_arg);
+}
+
+/* The store's own time: see steady.h. */
+static inline int64_t gb_store_now_ms(const struct goblin *store)
+{
+    struct gb_steady *steady = (struct gb_steady *)(uintptr_t)&store->uptime.steady;
+    return store->options.steady_expiry ? gb_steady_now_ms(steady, &store->options)
+                                        : gb_store_clock_ms(store);
+}
+
+/* As of the last gb_store_now_ms. */
+static inline int64_t gb_store_skew_ms(const struct goblin *store)
+{
+    return atomic_load_explicit(&store->uptime.steady.skew_ms, memory_order_relaxed);
+}
+
+/* Turns the description of an item, once its expiry has been judged, into what callers get. */
+static inline void gb_store_export_info(const struct goblin *store, struct goblin_info *info)
+{
+    if (info->expires_ms != 0 && gb_store_skew_ms(store) != 0) {
+        info->expires_ms = gb_steady_shift(info->expires_ms, -gb_store_skew_ms(store));
+    }
 }
 
 /* The time by which expiry is judged. */

@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "base/bits.h"
+#include "base/clock.h"
 #include "base/explain.h"
 #include "base/units.h"
 #include "engine/util/native.h"
@@ -155,6 +156,11 @@ int gb_native_options_check(const struct goblin_options *options, struct goblin_
                        SEGMENTS_LEAST);
         return GOBLIN_EOPTION;
     }
+    if (options->link_rate_bps != 0 &&
+        (options->link_rate_bps < 1000000 || options->link_rate_bps > UINT64_C(10000000000000))) {
+        gb_explain_set(error, "link_rate_bps: must be 0, or from 1 Mbit/s to 10 Tbit/s");
+        return GOBLIN_EOPTION;
+    }
     int rc = check_enums(options, error);
     return rc < 0 ? rc : check_admission(options, options->mode, error);
 }
@@ -174,9 +180,7 @@ static uint64_t clamp(uint64_t value, uint64_t least, uint64_t most)
 static int64_t real_clock(void *arg)
 {
     (void)arg;
-    struct timespec now;
-    (void)clock_gettime(CLOCK_REALTIME, &now);
-    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+    return gb_wall_ms();
 }
 
 uint32_t gb_config_slots(uint64_t size_bytes, uint64_t segment_bytes, unsigned drives)
@@ -250,27 +254,33 @@ void gb_config_resolve(struct goblin_options *options)
     o->clock = o->clock != NULL ? o->clock : real_clock;
 }
 
-static int disagree(struct goblin_error *error, const char *name, uint64_t asked, uint64_t made)
+static int disagree(struct goblin_error *error, const char *name, const char *flag, uint64_t asked,
+                    uint64_t made)
 {
     char asked_text[GB_UNITS_TEXT];
     char made_text[GB_UNITS_TEXT];
-    gb_explain_set(
-        error, "%s %s: the store was created with %s; omit the option, or use goblin resize", name,
-        format_value(asked_text, name, asked), format_value(made_text, name, made));
-    return GOBLIN_EOPTION;
+    const char *value = format_value(asked_text, name, asked);
+    return gb_explain_option(
+        error, "%s %s: the store was created with %s; keep that, or use goblin resize --%s %s",
+        name, value, format_value(made_text, name, made), flag, value);
 }
 
 int gb_config_adopt(struct goblin_options *options, const struct gb_identity *identity,
                     struct goblin_error *error)
 {
     if (options->size_bytes != 0 && options->size_bytes != identity->size_bytes) {
-        return disagree(error, "size_bytes", options->size_bytes, identity->size_bytes);
+        return disagree(error, "size_bytes", "size", options->size_bytes, identity->size_bytes);
     }
     if (options->segment_bytes != 0 && options->segment_bytes != identity->segment_bytes) {
-        return disagree(error, "segment_bytes", options->segment_bytes, identity->segment_bytes);
+        return disagree(error, "segment_bytes", "segment", options->segment_bytes,
+                        identity->segment_bytes);
     }
     if (options->lanes != 0 && options->lanes != identity->lanes) {
-        return disagree(error, "lanes", options->lanes, identity->lanes);
+        return disagree(error, "lanes", "lanes", options->lanes, identity->lanes);
+    }
+    if (options->mode == GOBLIN_MODE_STORE && identity->mode == GOBLIN_MODE_CACHE) {
+        return gb_explain_option(error, "mode store: the store is a cache; omit the option, or "
+                                        "convert it with goblin resize --mode store");
     }
     int rc = check_admission(options, (enum goblin_mode)identity->mode, error);
     if (rc < 0) {

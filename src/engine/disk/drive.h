@@ -59,6 +59,10 @@ bool gb_drives_refused(const struct gb_drive *drives, unsigned count, int fault,
 /* Writes the identity of a drive once more, with all that has been noted. The same. */
 int gb_drives_note_again(struct gb_drive *drive);
 
+/* Records another mode on every drive. After a crash, the first drive with the newest epoch
+ * decides. The caller keeps others out. */
+int gb_drives_note_mode(struct gb_drive *drives, unsigned count, enum goblin_mode mode);
+
 /* Notes on every drive that the lane has a segment away from its own drive, before anything is
  * written to it. The caller keeps others out. 0 if one drive at least has it. */
 int gb_drives_note_stray(struct gb_drive *drives, unsigned count, unsigned lane);

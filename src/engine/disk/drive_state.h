@@ -69,7 +69,7 @@ struct gb_drive {
     bool refused; /* it did not take the identity of `identity.epoch` while being opened */
     bool missing; /* it is not there: its identity is deduced, its segments are lost */
     bool bereft;  /* what it held before this opening is lost, and was not lost before */
-    bool pierced; /* a segment of it is: no header of it could be read */
+    bool pierced; /* a segment of it is: its file or both headers */
 };
 
 #endif

@@ -9,6 +9,7 @@
 #include <time.h>
 
 #include "base/bits.h"
+#include "base/clock.h"
 #include "base/explain.h"
 #include "engine/disk/config.h"
 #include "engine/disk/drive_internal.h"
@@ -48,8 +49,6 @@ static void warn(const struct party *party, const char *format, ...)
 static int make_identities(struct party *party)
 {
     const struct goblin_options *options = party->options;
-    struct timespec now;
-    (void)clock_gettime(CLOCK_REALTIME, &now);
     struct gb_identity identity = {
         .version = GB_FORMAT_VERSION,
         .drive_count = party->count,
@@ -58,7 +57,7 @@ static int make_identities(struct party *party)
         .mode = (uint32_t)options->mode,
         .segment_bytes = options->segment_bytes,
         .size_bytes = options->size_bytes,
-        .created_ms = (int64_t)now.tv_sec * 1000,
+        .created_ms = gb_wall_ms() / 1000 * 1000,
     };
     if (getrandom(identity.store_id, sizeof(identity.store_id), 0) !=
         (ssize_t)sizeof(identity.store_id)) {
@@ -268,6 +267,7 @@ static int judge_drive(struct party *party, struct gb_drive *drive, int claim)
     }
     drive->identity.strayed = newest->strayed;
     drive->identity.floor = newest->floor;
+    drive->identity.mode = newest->mode; /* a crash may have interrupted gb_drives_note_mode */
     return rc;
 }
 
@@ -482,6 +482,21 @@ int gb_drives_note_stray(struct gb_drive *drives, unsigned count, unsigned lane)
         int written = gb_drive_write_identity(&drives[i]);
         written = written < 0 ? gb_drive_write_identity(&drives[i]) : written; /* told only once */
         rc = rc == 0 ? 0 : written;
+    }
+    return rc;
+}
+
+int gb_drives_note_mode(struct gb_drive *drives, unsigned count, enum goblin_mode mode)
+{
+    int rc = 0;
+    for (unsigned i = 0; rc >= 0 && i < count; i++) {
+        struct gb_drive *drive = &drives[i];
+        drive->identity.mode = (uint32_t)mode;
+        if (!drive->missing) {
+            /* Both blocks, so that damage to the newer one cannot restore the old mode. */
+            rc = back_up(drive, drive->identity.epoch - 1, NULL);
+            rc = rc < 0 ? rc : gb_drive_write_identity(drive);
+        }
     }
     return rc;
 }

@@ -18,6 +18,7 @@
 struct gb_packing {
     uint64_t overhead_bytes; /* summary entries and alignment */
     uint64_t largest_bytes;  /* key and payload of the largest record */
+    uint64_t doubtful_bytes; /* overhead that laid_bytes may include, if a checkpoint gave it */
 };
 
 static inline void gb_packing_add(struct gb_packing *packing, uint32_t key_len,

@@ -9,6 +9,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "engine/disk/file_list.h"
 #include "engine/io/io_many.h"
 #include "engine/util/faults.h"
 
@@ -370,6 +371,9 @@ void gb_segments_sync_many(struct gb_segments *segments, struct gb_queue **queue
         gb_tally_add_shared(segments->tally, GB_COUNT_device_syncs, asked);
     }
     for (unsigned i = 0; i < count; i++) {
+        if (results[i] == 0 && atomic_load(&some[i]->listing) == GB_FILE_UNLISTED) {
+            atomic_store(&some[i]->listing, GB_FILE_SYNCED);
+        }
         results[i] = results[i] == PARKED_SINCE ? 0 : results[i];
         bool doubtful = results[i] < 0 && !gb_fault_is_no_access(results[i]);
         if (doubtful && !atomic_exchange(&some[i]->unsafe, true)) {

@@ -64,20 +64,22 @@ struct gb_segment {
     uint8_t drive;
     uint8_t lane;
     uint8_t status;
-    bool guarded;   /* holds a CLEAR that older segments of its lane still need */
-    bool stuck;     /* it could not be emptied: left alone until the next open */
-    bool cramped;   /* emptying it failed for lack of a free segment; the cleaner's */
-    bool named;     /* the checkpoint that was loaded tells of it */
-    bool held;      /* and of objects in it */
-    bool has_rooms; /* of streams, or may have; under its lane's lock */
-    bool outlived;  /* what replaced all of its contents is safe; the cleaner's */
-    bool gone;      /* an exact one did, though it is free: they are lost */
-    bool unpaired;  /* its second header could not be written; under its lane's lock */
-    bool headless;  /* nor its first: no opening will find what is in it; the same */
-    bool landed;    /* a block of records has reached it; the same */
-    bool refused;   /* it is failing because it could not be written or synced, not for a read */
-    bool spare; /* of a lost one: it is empty all the same, its headers wiped or never written */
+    _Atomic uint8_t listing; /* enum gb_file_listing */
+    bool guarded;            /* holds a CLEAR that older segments of its lane still need */
+    bool stuck;              /* it could not be emptied: left alone until the next open */
+    bool cramped;            /* emptying it failed for lack of a free segment; the cleaner's */
+    bool named;              /* the checkpoint that was loaded tells of it */
+    bool held;               /* and of objects in it */
+    bool has_rooms;          /* of streams, or may have; under its lane's lock */
+    bool outlived;           /* what replaced all of its contents is safe; the cleaner's */
+    bool gone;               /* an exact one did, though it is free: they are lost */
+    bool unpaired;           /* its second header could not be written; under its lane's lock */
+    bool headless;           /* nor its first: no opening will find what is in it; the same */
+    bool landed;             /* a block of records has reached it; the same */
+    bool refused; /* it is failing because it could not be written or synced, not for a read */
+    bool spare;   /* of a lost one: it is empty all the same, its headers wiped or never written */
     uint32_t failed_in; /* its drive's `returns` when it failed */
+    uint32_t unfound;   /* while opening: objects that were to be in it and are not */
     uint8_t mend;       /* while opening: a bit for each header to be written, or wiped, anew */
     pthread_mutex_t sync_lock; /* one sync at a time; segments' lock comes after it */
     int doubt; /* negative: at opening neither header could be read, nothing is known of it */

@@ -1,7 +1,7 @@
 /* Parking: slots that are kept without a file, so that their space is left to checkpoints. */
 #include <limits.h>
 
-#include "engine/disk/segment.h"
+#include "engine/disk/file_list.h"
 
 /* One without a file if there is any. */
 static struct gb_segment *find_locked(struct gb_segments *segments, const struct gb_drive *drive,
@@ -29,6 +29,7 @@ static void remove_file(struct gb_segments *segments, struct gb_segment *segment
     (void)pthread_mutex_unlock(&segment->sync_lock);
     (void)pthread_mutex_unlock(&segments->streams_lock);
     segments->io->ops->file_close(file);
+    gb_file_list_remove(segments, segment);
     if (gb_segment_path(segments, segment->slot, path, sizeof(path)) == 0) {
         (void)segments->io->ops->unlink(segments->io, path);
     }

@@ -28,26 +28,47 @@ static int open_state(const struct gb_drive *drive, unsigned flags, struct gb_fi
     return rc < 0 ? rc : io->ops->file_open(io, path, flags, file);
 }
 
-static void read_one(const struct gb_drive *drive, struct gb_state_note *state)
+static bool read_block(const struct gb_drive *drive, uint64_t offset, unsigned char *block,
+                       struct gb_fingerprint *print)
 {
     struct gb_file *file = NULL;
-    struct gb_fingerprint print = {0};
-    if (open_state(drive, GB_OPEN_READ_ONLY, &file, &print) < 0) {
-        return;
+    if (open_state(drive, GB_OPEN_READ_ONLY, &file, print) < 0) {
+        return false;
     }
+    int64_t n = file->io->ops->file_read(file, block, GB_BLOCK, offset);
+    file->io->ops->file_close(file);
+    return n == GB_BLOCK;
+}
+
+/* Closes the file. */
+static int write_block(const struct gb_drive *drive, struct gb_file *file, uint64_t offset,
+                       const unsigned char *block, bool sync)
+{
+    struct gb_io *io = drive->io;
+    int64_t n = io->ops->file_write(file, block, GB_BLOCK, offset);
+    int rc = n < 0 ? (int)n : sync ? io->ops->file_sync(file) : 0;
+    io->ops->file_close(file);
+    return rc == 0 && sync ? io->ops->sync_dir(io, drive->dir) : rc;
+}
+
+static void read_one(const struct gb_drive *drive, struct gb_state_note *state)
+{
+    struct gb_fingerprint print = {0};
     unsigned char block[GB_BLOCK];
     struct gb_state_block found;
-    int64_t n = file->io->ops->file_read(file, block, sizeof(block), 0);
-    file->io->ops->file_close(file);
-    if (n != GB_BLOCK || gb_state_block_decode(&found, block) < 0 ||
+    if (!read_block(drive, 0, block, &print) || gb_state_block_decode(&found, block) < 0 ||
         memcmp(found.store_id, drive->identity.store_id, sizeof(found.store_id)) != 0) {
         return;
     }
     bool dated = found.born_ns != 0 && print.born_ns != 0;
     bool same = found.inode == print.inode && (!dated || found.born_ns == print.born_ns);
     state->copied |= found.copied || (found.open && !same);
+    state->restoring = state->restoring || found.restoring;
     state->memory_bytes = gb_max(state->memory_bytes, found.memory_bytes);
     state->running_ms = (int64_t)gb_max((uint64_t)state->running_ms, found.running_ms);
+    if (found.skews.count > state->skews.count) {
+        state->skews = found.skews;
+    }
 }
 
 void gb_state_read(const struct gb_drive *drives, unsigned count, struct gb_state_note *state)
@@ -73,11 +94,7 @@ static int write_one(const struct gb_drive *drive, struct gb_state_block *state,
     state->inode = print.inode;
     state->born_ns = print.born_ns;
     gb_state_block_encode(state, block);
-    struct gb_io *io = drive->io;
-    int64_t n = io->ops->file_write(file, block, sizeof(block), 0);
-    rc = n < 0 ? (int)n : sync ? io->ops->file_sync(file) : 0;
-    io->ops->file_close(file);
-    return rc == 0 && sync ? io->ops->sync_dir(io, drive->dir) : rc;
+    return write_block(drive, file, 0, block, sync);
 }
 
 int gb_state_write(const struct gb_drive *drives, unsigned count, const struct gb_state_note *state,
@@ -86,6 +103,8 @@ int gb_state_write(const struct gb_drive *drives, unsigned count, const struct g
     struct gb_state_block block = {
         .open = open,
         .copied = state->copied,
+        .restoring = state->restoring,
+        .skews = state->skews,
         .memory_bytes = state->memory_bytes,
         .running_ms =
             state->running_ms > 0 ? gb_min((uint64_t)state->running_ms, GB_STATE_TIME_MAX) : 0,
@@ -96,4 +115,30 @@ int gb_state_write(const struct gb_drive *drives, unsigned count, const struct g
         fault = rc < 0 ? rc : fault;
     }
     return fault;
+}
+
+bool gb_state_read_files(const struct gb_drive *drive, struct gb_state_files *files)
+{
+    struct gb_fingerprint print = {0};
+    unsigned char block[GB_BLOCK];
+    return has_state(drive) && read_block(drive, GB_BLOCK, block, &print) &&
+           gb_state_files_decode(files, block) == 0 && files->epoch == drive->identity.epoch &&
+           memcmp(files->store_id, drive->identity.store_id, sizeof(files->store_id)) == 0;
+}
+
+int gb_state_write_files(const struct gb_drive *drive, struct gb_state_files *files, bool sync)
+{
+    if (!has_state(drive)) {
+        return 0;
+    }
+    struct gb_file *file = NULL;
+    struct gb_fingerprint print = {0};
+    int rc = open_state(drive, GB_OPEN_CREATE, &file, &print);
+    if (rc < 0) {
+        return rc;
+    }
+    unsigned char block[GB_BLOCK];
+    memcpy(files->store_id, drive->identity.store_id, sizeof(files->store_id));
+    gb_state_files_encode(files, block);
+    return write_block(drive, file, GB_BLOCK, block, sync);
 }

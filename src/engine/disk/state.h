@@ -10,11 +10,14 @@
 #define GB_ENGINE_STATE_H
 
 #include "engine/disk/drive_state.h"
+#include "engine/format/format_state.h"
 
 struct gb_state_note {
-    uint64_t memory_bytes; /* 0: not known */
-    int64_t running_ms;    /* when a cache was last known to run; 0: not known */
-    bool copied;           /* while it was open; stays until a repair accepts it */
+    uint64_t memory_bytes;  /* 0: not known */
+    int64_t running_ms;     /* when a cache was last known to run; 0: not known */
+    bool copied;            /* while it was open; stays until a repair accepts it */
+    _Atomic bool restoring; /* see goblin_mark_restoring; orders nothing else */
+    struct gb_state_skews skews;
 };
 
 void gb_state_read(const struct gb_drive *drives, unsigned count, struct gb_state_note *state);
@@ -23,5 +26,10 @@ void gb_state_read(const struct gb_drive *drives, unsigned count, struct gb_stat
  * Returns 0 or the last fault. */
 int gb_state_write(const struct gb_drive *drives, unsigned count, const struct gb_state_note *state,
                    bool open, bool sync);
+
+/* The drive's list of segment files (file_list.h). False: it has none of its current epoch. */
+bool gb_state_read_files(const struct gb_drive *drive, struct gb_state_files *files);
+/* Fills in the store's id. */
+int gb_state_write_files(const struct gb_drive *drive, struct gb_state_files *files, bool sync);
 
 #endif

@@ -15,7 +15,7 @@
 #define HEADER_MAGIC "GOBLINSH"
 #define FOOTER_MAGIC "GOBLINSF"
 
-/* docs/format.md draws these. */
+/* docs/internals/format.md draws these. */
 enum identity_at {
     IDENTITY_DRIVE = 12,
     IDENTITY_STORE_ID = 16,

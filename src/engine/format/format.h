@@ -1,7 +1,7 @@
 /*
- * The bytes on disk: encoding, decoding and where things lie. docs/format.md is normative; this
- * module is its only reader and writer. It knows no files and allocates nothing: bytes in, structs
- * out, and every decoder survives any bytes.
+ * The bytes on disk: encoding, decoding and where things lie. docs/internals/format.md is
+ * normative; this module is its only reader and writer. It knows no files and allocates nothing:
+ * bytes in, structs out, and every decoder survives any bytes.
  *
  * All integers are little-endian. A segment is
  *

@@ -10,7 +10,7 @@
 #define HEAD_MAGIC  "GOBLINCP"
 #define CHUNK_MAGIC UINT32_C(0x4b4e4800) /* the low byte is the kind */
 
-/* docs/format.md draws these. */
+/* docs/internals/format.md draws these. */
 enum head_at {
     HEAD_MARKS = 12,
     HEAD_STORE_ID = 16,

@@ -20,7 +20,7 @@
 #define MARKS_MAX       ((1u << GB_MARKS_BITS) - 1)
 #define EXTENTS_MAX     (UINT32_MAX / GB_EXTENT_SIZE)
 #define HEADER_SUM_STEP UINT64_C(0x9e3779b97f4a7c15) /* odd, so offsets give different seeds */
-/* docs/format.md draws these. */
+/* docs/internals/format.md draws these. */
 enum record_at {
     RECORD_MAGIC_AT = 0,
     RECORD_TYPE = 4,

@@ -8,7 +8,7 @@
 
 #define MAGIC "GOBLINBT"
 
-/* docs/format.md draws these. */
+/* docs/internals/format.md draws these. */
 enum settled_at {
     SETTLED_RESERVED = 12,
     SETTLED_STORE_ID = 16,

@@ -1,4 +1,4 @@
-/* The block of the file STATE. */
+/* The blocks of the file STATE. */
 #include "engine/format/format_state.h"
 
 #include <goblin/error.h>
@@ -6,12 +6,14 @@
 #include "base/bits.h"
 #include "engine/format/format_seal.h"
 
-#define MAGIC       "GOBLINST"
-#define FLAG_OPEN   1u
-#define FLAG_COPIED 2u
-#define MEMORY_MAX  (UINT64_C(1) << 40)
+#define MAGIC          "GOBLINST"
+#define FILES_MAGIC    "GOBLINSF"
+#define FLAG_OPEN      1u
+#define FLAG_COPIED    2u
+#define FLAG_RESTORING 4u
+#define MEMORY_MAX     (UINT64_C(1) << 40)
 
-/* docs/format.md draws these. */
+/* docs/internals/format.md draws these. */
 enum state_at {
     STATE_FLAGS = 12,
     STATE_STORE_ID = 16,
@@ -19,19 +21,52 @@ enum state_at {
     STATE_INODE = 40,
     STATE_BORN = 48,
     STATE_RUNNING = 56,
-    STATE_END = 64,
+    STATE_SKEW_COUNT = 64,
+    STATE_SKEWS = 72,
+    SKEW_SIZE = 16,
+    FILES_RESERVED = 12,
+    FILES_STORE_ID = 16,
+    FILES_EPOCH = 32,
+    FILES_BITS = 40,
 };
+
+_Static_assert(FILES_BITS + GB_STATE_FILES_BYTES == GB_SEAL_SUM_AT, "the bits fill the block");
+
+static void encode_skews(const struct gb_state_skews *skews, unsigned char *block)
+{
+    gb_store_le64(block + STATE_SKEW_COUNT, skews->count);
+    for (size_t i = 0; i < skews->count; i++) {
+        unsigned char *at = block + STATE_SKEWS + i * SKEW_SIZE;
+        gb_store_le64(at, skews->runs[i].last);
+        gb_store_le64(at + 8, (uint64_t)skews->runs[i].skew_ms);
+    }
+}
+
+static bool decode_skews(struct gb_state_skews *skews, const unsigned char *block)
+{
+    uint64_t count = gb_load_le64(block + STATE_SKEW_COUNT);
+    bool valid = count <= GB_STATE_SKEWS;
+    for (; valid && skews->count < count; skews->count++) {
+        const unsigned char *at = block + STATE_SKEWS + (size_t)skews->count * SKEW_SIZE;
+        int64_t skew_ms = (int64_t)gb_load_le64(at + 8);
+        skews->runs[skews->count] = (struct gb_state_skew){gb_load_le64(at), skew_ms};
+        valid = skew_ms >= -(int64_t)GB_STATE_TIME_MAX && skew_ms <= (int64_t)GB_STATE_TIME_MAX;
+    }
+    return valid && gb_format_seal_is_zero(block, STATE_SKEWS + skews->count * SKEW_SIZE);
+}
 
 void gb_state_block_encode(const struct gb_state_block *state, unsigned char *block)
 {
     gb_format_seal_begin(block, MAGIC, GB_FORMAT_VERSION);
-    gb_store_le32(block + STATE_FLAGS,
-                  (state->open ? FLAG_OPEN : 0) | (state->copied ? FLAG_COPIED : 0));
+    gb_store_le32(block + STATE_FLAGS, (state->open ? FLAG_OPEN : 0) |
+                                           (state->copied ? FLAG_COPIED : 0) |
+                                           (state->restoring ? FLAG_RESTORING : 0));
     memcpy(block + STATE_STORE_ID, state->store_id, sizeof(state->store_id));
     gb_store_le64(block + STATE_MEMORY, state->memory_bytes);
     gb_store_le64(block + STATE_INODE, state->inode);
     gb_store_le64(block + STATE_BORN, state->born_ns);
     gb_store_le64(block + STATE_RUNNING, state->running_ms);
+    encode_skews(&state->skews, block);
     gb_format_seal_end(block, 0);
 }
 
@@ -45,14 +80,37 @@ int gb_state_block_decode(struct gb_state_block *state, const unsigned char *blo
     *state = (struct gb_state_block){
         .open = (flags & FLAG_OPEN) != 0,
         .copied = (flags & FLAG_COPIED) != 0,
+        .restoring = (flags & FLAG_RESTORING) != 0,
         .memory_bytes = gb_load_le64(block + STATE_MEMORY),
         .inode = gb_load_le64(block + STATE_INODE),
         .born_ns = gb_load_le64(block + STATE_BORN),
         .running_ms = gb_load_le64(block + STATE_RUNNING),
     };
     memcpy(state->store_id, block + STATE_STORE_ID, sizeof(state->store_id));
-    bool valid = flags <= (FLAG_OPEN | FLAG_COPIED) && state->memory_bytes <= MEMORY_MAX &&
+    bool valid = flags <= (FLAG_OPEN | FLAG_COPIED | FLAG_RESTORING) &&
+                 state->memory_bytes <= MEMORY_MAX &&
                  (state->memory_bytes == 0 || state->memory_bytes >= 8 * GB_MIB) &&
-                 state->running_ms <= GB_STATE_TIME_MAX && gb_format_seal_is_zero(block, STATE_END);
+                 state->running_ms <= GB_STATE_TIME_MAX && decode_skews(&state->skews, block);
     return valid ? 0 : GOBLIN_ECORRUPT;
+}
+
+void gb_state_files_encode(const struct gb_state_files *files, unsigned char *block)
+{
+    gb_format_seal_begin(block, FILES_MAGIC, GB_FORMAT_VERSION);
+    memcpy(block + FILES_STORE_ID, files->store_id, sizeof(files->store_id));
+    gb_store_le64(block + FILES_EPOCH, files->epoch);
+    memcpy(block + FILES_BITS, files->bits, sizeof(files->bits));
+    gb_format_seal_end(block, 0);
+}
+
+int gb_state_files_decode(struct gb_state_files *files, const unsigned char *block)
+{
+    int rc = gb_format_seal_check(block, FILES_MAGIC, 0);
+    if (rc != 0) {
+        return rc;
+    }
+    memcpy(files->store_id, block + FILES_STORE_ID, sizeof(files->store_id));
+    files->epoch = gb_load_le64(block + FILES_EPOCH);
+    memcpy(files->bits, block + FILES_BITS, sizeof(files->bits));
+    return gb_load_le32(block + FILES_RESERVED) == 0 ? 0 : GOBLIN_ECORRUPT;
 }

@@ -66,6 +66,23 @@ static void let_go(struct goblin *store, struct gb_locked *locked, const struct 
     }
 }
 
+/* Before the key's object in the victim is evicted: the log has it until the segment is wiped. */
+static void raise_horizon(struct reclaim *reclaim, struct goblin_slice key)
+{
+    struct goblin *store = reclaim->store;
+    const struct gb_segment *segment = reclaim->victim.segment;
+    uint64_t hash = gb_index_hash(store->index, key.data, key.len);
+    uint64_t sequence = 0;
+    gb_rcu_read_lock();
+    struct gb_glimpse glimpse;
+    const struct gb_item *item = gb_index_find(store->index, hash, key.data, key.len, &glimpse);
+    if (item != NULL && gb_relocate_is_in(item, segment->slot)) {
+        sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
+    }
+    gb_rcu_read_unlock();
+    gb_pending_file_raise(store, segment->lane, sequence);
+}
+
 enum fate {
     GONE,      /* nothing of it is here, and its key has something newer */
     FORGOTTEN, /* the key has nothing at all */
@@ -179,6 +196,9 @@ static int move(struct reclaim *reclaim, struct goblin_slice key, bool elsewhere
                      "segment %u: an object cannot be moved (%s) and is dropped",
                      reclaim->victim.segment->slot, goblin_strerror(rc));
     }
+    if (room) {
+        raise_horizon(reclaim, key);
+    }
     bool dropped = drop(reclaim, key, room ? GB_COUNT_left_disk : GB_COUNT_left_bad);
     return dropped ? bury(reclaim, key, elsewhere) : 0;
 }
@@ -187,6 +207,9 @@ static int take_object(struct reclaim *reclaim, const struct gb_entry *entry)
 {
     const struct goblin_slice key = {entry->key, entry->record.key_len};
     bool extent = entry->record.type == GB_RECORD_EXTENT;
+    if (reclaim->victim.evict) {
+        raise_horizon(reclaim, key);
+    }
     switch (judge(reclaim, entry)) {
     case MOVES:
         return move(reclaim, key, extent);
@@ -673,6 +696,19 @@ static int reclaim_group(struct goblin *store, enum gb_effort effort)
         rc = rc == 0 ? -ENOSPC : rc;
     }
     return group.count > 0 ? release(store, &group) : rc;
+}
+
+int gb_reclaim_segment(struct goblin *store, struct gb_segment *segment)
+{
+    struct group group = {.count = 0};
+    struct gb_victim victim;
+    int rc =
+        gb_victim_claim(store, segment, &victim) ? reclaim_victim(store, &victim, &group) : -EBUSY;
+    rc = rc < 0 ? rc : release(store, &group);
+    if (rc >= 0 && gb_segments_status(&store->segments, segment) != GB_SEGMENT_FREE) {
+        return -EIO;
+    }
+    return rc < 0 ? rc : 0;
 }
 
 int gb_reclaim_some(struct goblin *store, enum gb_effort effort)

@@ -9,6 +9,9 @@
  * be as soon as their readers are done; 0: nothing to empty now; negative: a fault. */
 int gb_reclaim_some(struct goblin *store, enum gb_effort effort);
 
+/* Moves what lives in a sealed segment, and frees it. For a store without threads or readers. */
+int gb_reclaim_segment(struct goblin *store, struct gb_segment *segment);
+
 /* Frees what was emptied and is not read any more. Returns how many segments. */
 uint32_t gb_reclaim_drained(struct goblin *store);
 

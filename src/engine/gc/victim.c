@@ -97,16 +97,37 @@ static uint64_t unused(const struct goblin *store, const struct survey *survey,
     return left >= whole / UNUSED_SHARE ? left : 0;
 }
 
+/* What collecting a sealed segment has to move, and what it gains. */
+struct yield {
+    uint64_t moves;
+    uint64_t unwritten; /* of `won` */
+    uint64_t won;
+    uint64_t surely_won; /* without padding that may have been taken for garbage */
+};
+
+static struct yield yield_of(const struct goblin *store, const struct survey *survey,
+                             const struct gb_segment *segment)
+{
+    uint64_t kept = is_oldest(survey, segment) ? 0 : atomic_load(&segment->kept_bytes);
+    uint64_t moves = atomic_load(&segment->live_bytes) + kept;
+    uint64_t laid = atomic_load(&segment->laid_bytes);
+    uint64_t garbage = laid > moves ? laid - moves : 0;
+    uint64_t unwritten = unused(store, survey, segment, segment->used_bytes);
+    uint64_t unpacked = unused(store, survey, segment, moves + segment->packing.overhead_bytes);
+    uint64_t sure_garbage = garbage - gb_min(garbage, segment->packing.doubtful_bytes);
+    return (struct yield){.moves = moves,
+                          .unwritten = unwritten,
+                          .won = gb_max(garbage + unwritten, unpacked),
+                          .surely_won = gb_max(sure_garbage + unwritten, unpacked)};
+}
+
 /* Room won × age ÷ bytes moved; negative: not worth it. */
 static double score(const struct goblin *store, const struct survey *survey,
                     const struct gb_segment *segment)
 {
     uint64_t whole = store->segments.segment_bytes;
-    uint64_t live = atomic_load(&segment->live_bytes);
-    uint64_t kept = is_oldest(survey, segment) ? 0 : atomic_load(&segment->kept_bytes);
-    uint64_t laid = atomic_load(&segment->laid_bytes);
-    uint64_t moves = live + kept;
-    uint64_t garbage = laid > moves ? laid - moves : 0;
+    const struct yield yield = yield_of(store, survey, segment);
+    uint64_t moves = yield.moves;
     double age = (double)(survey->newest - segment->generation + 1);
     if (moves == 0) {
         return DEAD_FIRST * age;
@@ -118,14 +139,12 @@ static double score(const struct goblin *store, const struct survey *survey,
     if (!wins_room(store, segment) || !has_target) {
         return -1;
     }
-    uint64_t unwritten = unused(store, survey, segment, segment->used_bytes);
-    uint64_t unpacked = unused(store, survey, segment, moves + segment->packing.overhead_bytes);
-    uint64_t won = gb_max(garbage + unwritten, unpacked);
+    uint64_t won = yield.won;
     bool worth = store->options.mode == GOBLIN_MODE_CACHE
                      ? moves <= whole / CACHE_LIVE_SHARE && won >= whole / CACHE_GARBAGE_SHARE
                      : won >= whole / STORE_GARBAGE_SHARE;
     /* A cache copies more for an unwritten end: each restart leaves only one for each lane. */
-    return worth || unwritten > 0 ? (double)won * age / (double)(whole + moves) : -1;
+    return worth || yield.unwritten > 0 ? (double)won * age / (double)(whole + moves) : -1;
 }
 
 struct choice {
@@ -166,6 +185,27 @@ static bool choose_oldest(void *arg, struct gb_segment *segment)
     return false;
 }
 
+/* A lane has no open segment after a restart, and may find none in the reserve. Copying its
+ * emptiest segment frees nothing, but leaves it one whose end can take deletes. */
+static bool choose_to_reopen(void *arg, struct gb_segment *segment)
+{
+    struct choice *choice = arg;
+    const struct survey *survey = choice->survey;
+    if (survey->lanes[segment->lane].open || !can_be_emptied(survey, segment) || segment->cramped ||
+        !wins_room(survey->store, segment)) {
+        return false;
+    }
+    uint64_t whole = survey->store->segments.segment_bytes;
+    uint64_t taken =
+        yield_of(survey->store, survey, segment).moves + segment->packing.overhead_bytes;
+    double left = (double)whole - (double)taken;
+    if (taken + whole / STORE_GARBAGE_SHARE <= whole && left > choice->most) {
+        choice->most = left;
+        choice->best = segment;
+    }
+    return false;
+}
+
 /* Of a lane that has gathered too many tombstones: they leave only as its oldest segments do. */
 static bool is_under_pile(void *arg, struct gb_segment *segment)
 {
@@ -201,6 +241,10 @@ bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_vic
     if (choice.best == NULL && effort != GB_EFFORT_EVICT) {
         (void)gb_segments_visit(segments, 0, choose_best, &choice);
     }
+    if (choice.best == NULL && !cache && effort == GB_EFFORT_ANY && survey.free_count == 1 &&
+        atomic_load(&store->cleaning.waiting) > 0) {
+        (void)gb_segments_visit(segments, 0, choose_to_reopen, &choice);
+    }
     if (choice.best == NULL && cache && effort >= GB_EFFORT_ANY) {
         (void)gb_segments_visit(segments, 0, choose_oldest, &choice);
         victim->evict = choice.best != NULL;
@@ -211,6 +255,46 @@ bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_vic
         gb_segments_claim(segments, choice.best);
     }
     return choice.best != NULL;
+}
+
+bool gb_victim_claim(struct goblin *store, struct gb_segment *segment, struct gb_victim *victim)
+{
+    struct survey survey;
+    take_survey(store, &survey);
+    if (!can_be_emptied(&survey, segment)) {
+        return false;
+    }
+    *victim = (struct gb_victim){.segment = segment, .oldest = is_oldest(&survey, segment)};
+    gb_segments_claim(&store->segments, segment);
+    return true;
+}
+
+struct gains {
+    const struct survey *survey;
+    uint64_t bytes;
+};
+
+static bool add_gain(void *arg, struct gb_segment *segment)
+{
+    struct gains *gains = arg;
+    const struct goblin *store = gains->survey->store;
+    uint64_t whole = store->segments.segment_bytes;
+    if (segment->status == GB_SEGMENT_SEALED && wins_room(store, segment) &&
+        !atomic_load(&segment->failing)) {
+        const struct yield yield = yield_of(store, gains->survey, segment);
+        uint64_t won = yield.moves == 0 ? whole : yield.surely_won;
+        gains->bytes += won >= whole / STORE_GARBAGE_SHARE ? won : 0;
+    }
+    return false;
+}
+
+uint64_t gb_victim_gains_bytes(struct goblin *store)
+{
+    struct survey survey;
+    struct gains gains = {.survey = &survey};
+    take_survey(store, &survey);
+    (void)gb_segments_visit(&store->segments, 0, add_gain, &gains);
+    return gains.bytes;
 }
 
 bool gb_victim_is_outdated(const struct goblin *store, const struct gb_victim *victim)

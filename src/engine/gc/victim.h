@@ -23,6 +23,12 @@ enum gb_effort {
 /* False: no segment is worth it, or none can be emptied now. */
 bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_victim *victim);
 
+/* Makes this segment the victim, whatever it gains. False: it cannot be emptied now. */
+bool gb_victim_claim(struct goblin *store, struct gb_segment *segment, struct gb_victim *victim);
+
+/* The space that store mode would gain from the segments worth collecting. Threads: any. */
+uint64_t gb_victim_gains_bytes(struct goblin *store);
+
 /* Segments marked `cramped` are passed over until this call. */
 void gb_victim_retry_all(struct goblin *store);
 

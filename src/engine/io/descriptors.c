@@ -103,17 +103,25 @@ static bool evict_locked(struct gb_descriptors *pool)
     return false;
 }
 
+/* Creating a file waits while the file system is frozen, so the lock is released meanwhile. */
 static int open_path_locked(struct gb_descriptors *pool, const char *path, int flags)
 {
+    bool creates = (flags & O_CREAT) != 0 || (flags & O_TMPFILE) == O_TMPFILE;
     int fd;
     do {
         int base = gb_descriptors_base(pool, path);
+        if (creates) {
+            (void)pthread_mutex_unlock(&pool->lock);
+        }
         bool acquired = gb_low_fds_acquire();
         fd = openat(base, path, flags | O_CLOEXEC, FILE_MODE);
+        fd = fd < 0 ? -errno : fd;
         gb_low_fds_release(acquired);
-    } while (fd < 0 &&
-             (errno == EINTR || ((errno == EMFILE || errno == ENFILE) && evict_locked(pool))));
-    return fd < 0 ? -errno : fd;
+        if (creates) {
+            (void)pthread_mutex_lock(&pool->lock);
+        }
+    } while (fd == -EINTR || ((fd == -EMFILE || fd == -ENFILE) && evict_locked(pool)));
+    return fd;
 }
 
 static int open_locked(struct gb_descriptors *pool, struct gb_descriptor *descriptor, int flags)

@@ -103,6 +103,8 @@ struct gb_io_ops {
     int (*list)(struct gb_io *io, const char *dir, gb_list_fn visit, void *arg); /* no . and .. */
     int (*sync_dir)(struct gb_io *io, const char *dir);
     int (*free_space)(struct gb_io *io, const char *dir, uint64_t *bytes);
+    /* Directories with the same *id share their free space. NULL: all of them do. */
+    int (*space_id)(struct gb_io *io, const char *dir, uint64_t *id);
 
     /* Queues. `depth`: operations in flight at once, up to GB_QUEUE_DEPTH_MAX (else -EINVAL). An
      * operation is in flight from prepare until its event is taken. Events come in any order. */

@@ -13,6 +13,7 @@
 #include <sys/mman.h>
 #include <sys/random.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -629,6 +630,28 @@ int gb_io_file_free_space(struct gb_io *io, const char *dir, uint64_t *bytes)
     close(fd);
     if (rc == 0) {
         *bytes = (uint64_t)status.f_bavail * status.f_frsize;
+    }
+    return rc;
+}
+
+/* Subvolumes of Btrfs and datasets of ZFS have device numbers of their own but draw on one pool.
+ * Only their free space shows that. */
+int gb_io_file_space_id(struct gb_io *io, const char *dir, uint64_t *id)
+{
+    const uint32_t btrfs = 0x9123683e;
+    const uint32_t zfs = 0x2fc12fc1;
+    int fd = open_plain(io, dir, O_PATH);
+    if (fd < 0) {
+        return fd;
+    }
+    struct stat status;
+    struct statfs fs;
+    bool known = fstat(fd, &status) == 0 && fstatfs(fd, &fs) == 0;
+    int rc = known ? 0 : -errno;
+    close(fd);
+    if (known) {
+        bool pooled = (uint32_t)fs.f_type == btrfs || (uint32_t)fs.f_type == zfs;
+        *id = pooled ? ~((uint64_t)fs.f_bavail * (uint64_t)fs.f_bsize >> 20) : status.st_dev;
     }
     return rc;
 }

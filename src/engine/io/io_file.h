@@ -64,6 +64,7 @@ int gb_io_file_make_dir(struct gb_io *io, const char *path);
 int gb_io_file_list(struct gb_io *io, const char *dir, gb_list_fn visit, void *arg);
 int gb_io_file_sync_dir(struct gb_io *io, const char *dir);
 int gb_io_file_free_space(struct gb_io *io, const char *dir, uint64_t *bytes);
+int gb_io_file_space_id(struct gb_io *io, const char *dir, uint64_t *id);
 
 /* The part of a struct gb_io_ops that is the same for both. */
 #define GB_IO_FILE_OPS                                                                             \
@@ -74,7 +75,7 @@ int gb_io_file_free_space(struct gb_io *io, const char *dir, uint64_t *bytes);
     .file_advise_away = gb_io_file_advise_away, .file_read = gb_io_file_read,                      \
     .file_write = gb_io_file_write, .rename = gb_io_file_rename, .unlink = gb_io_file_unlink,      \
     .make_dir = gb_io_file_make_dir, .list = gb_io_file_list, .sync_dir = gb_io_file_sync_dir,     \
-    .free_space = gb_io_file_free_space
+    .free_space = gb_io_file_free_space, .space_id = gb_io_file_space_id
 
 /* Opens a file of `dir` that has no name (or has lost it before this returns), or one in memory
  * if `dir` is NULL. Takes only

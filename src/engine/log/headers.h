@@ -1,7 +1,7 @@
 /*
  * Segment headers: each stands twice in its segment, at the front and before the footer, so that
- * what a segment holds, its deletes above all, is not forgotten with one block. docs/format.md
- * tells free segments from damaged ones, docs/adr/0012 says why.
+ * what a segment holds, its deletes above all, is not forgotten with one block.
+ * docs/internals/format.md tells free segments from damaged ones, docs/adr/0012 says why.
  *
  * Threads: opening is single-threaded; gb_headers_write and gb_headers_wipe by whoever has the
  * segment.

@@ -16,6 +16,7 @@
 #include "engine/log/footers.h"
 #include "engine/log/headers.h"
 #include "engine/log/lane_internal.h"
+#include "engine/log/pending.h"
 #include "engine/util/faults.h"
 
 #define LANE_UNITS_MAX 512u /* of a record: what fits into the largest write block */
@@ -40,6 +41,8 @@ int gb_lane_init(struct gb_lane *lane, struct goblin *store, unsigned number)
     *lane = (struct gb_lane){.store = store, .number = number, .next_serial = 1};
     gb_cursor_init(&lane->cursor, GB_BLOCK_HOT);
     (void)pthread_mutex_init(&lane->lock, NULL);
+    (void)pthread_mutex_init(&lane->stall.lock, NULL);
+    (void)pthread_mutex_init(&lane->deferred.lock, NULL);
     (void)pthread_mutex_init(&lane->sync_lock, NULL);
     (void)pthread_cond_init(&lane->sync_done, NULL);
     uint64_t share = store->options.memory_bytes / GB_SLABS_SHARE / store->lane_count;
@@ -78,7 +81,10 @@ void gb_lane_fini(struct gb_lane *lane)
         lane->sealing = next;
     }
     free(lane->summary);
+    free(lane->deferred.entries);
     (void)pthread_mutex_destroy(&lane->lock);
+    (void)pthread_mutex_destroy(&lane->stall.lock);
+    (void)pthread_mutex_destroy(&lane->deferred.lock);
     (void)pthread_mutex_destroy(&lane->sync_lock);
     (void)pthread_cond_destroy(&lane->sync_done);
     lane->store = NULL;
@@ -103,7 +109,10 @@ static void start_block(struct gb_lane *lane, struct gb_write_block *block)
 
 static int make_block(struct gb_lane *lane, struct gb_write_block *block)
 {
-    block->data = gb_slabs_take(lane->store);
+    gb_lane_stall_begin(lane);
+    unsigned char *data = gb_slabs_take(lane->store);
+    gb_lane_stall_end(lane);
+    block->data = data;
     return block->data != NULL ? 0 : -ENOMEM;
 }
 
@@ -158,10 +167,26 @@ static int next_block(struct gb_lane *lane)
     }
 }
 
+/* A stall only where it waits: write_early submits while some bytes are in no block. */
+static int submit_write(struct gb_lane *lane, const struct gb_operation *write)
+{
+    const struct gb_io_ops *ops = lane->queue->io->ops;
+    if (ops->submit_waits) {
+        gb_lane_stall_begin(lane);
+    }
+    int rc = ops->queue_prepare(lane->queue, write);
+    if (rc == 0) {
+        rc = ops->queue_submit(lane->queue);
+    }
+    if (ops->submit_waits) {
+        gb_lane_stall_end(lane);
+    }
+    return rc;
+}
+
 int gb_lane_submit(struct gb_lane *lane, struct gb_write_block *block)
 {
     GB_ASSERT(block->state == GB_WRITE_FILLING || block->state == GB_WRITE_HELD);
-    const struct gb_io_ops *ops = lane->queue->io->ops;
     uint32_t len = (uint32_t)gb_align_up(block->fill, GB_BLOCK);
     memset(block->data + block->fill, 0, len - block->fill);
     if (block == lane->current) {
@@ -181,10 +206,7 @@ int gb_lane_submit(struct gb_lane *lane, struct gb_write_block *block)
         .tag = block,
     };
     block->state = GB_WRITE_IN_FLIGHT;
-    int rc = ops->queue_prepare(lane->queue, &write);
-    if (rc == 0) {
-        rc = ops->queue_submit(lane->queue);
-    }
+    int rc = submit_write(lane, &write);
     gb_tally_add(&lane->tally, GB_COUNT_device_writes, 1);
     gb_tally_add(&lane->tally, GB_COUNT_device_write_bytes, len);
     gb_admission_charge(&lane->store->admission, len);
@@ -381,7 +403,10 @@ static void note_stray(struct gb_lane *lane, const struct gb_segment *segment)
 static int write_second_header(struct gb_lane *lane)
 {
     struct goblin *store = lane->store;
+    gb_lane_stall_begin(lane);
+    note_stray(lane, lane->segment);
     int rc = gb_headers_write(store, lane->segment, 1);
+    gb_lane_stall_end(lane);
     if (gb_fault_is_lack(rc)) {
         rc = gb_segments_give_back(&store->segments, lane->segment, rc);
         lane->segment = NULL;
@@ -432,9 +457,11 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
         .at_hand = nowait,
     };
     int rc = -EIO;
+    gb_lane_stall_begin(lane);
     for (unsigned tries = 0; rc == -EIO && tries < GB_DRIVE_FAILURES_MAX; tries++) {
         rc = gb_segments_take(&store->segments, &taking, &lane->segment);
     }
+    gb_lane_stall_end(lane);
     if (rc < 0) {
         lane->segment = NULL;
         return rc;
@@ -443,7 +470,6 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
     if (nowait) {
         submit_second_header(lane);
     } else {
-        note_stray(lane, lane->segment);
         rc = write_second_header(lane);
     }
     if (rc < 0) {
@@ -556,7 +582,7 @@ static int get_ready(struct gb_lane *lane, const struct gb_append *append)
 {
     uint64_t need = room_needed(append);
     if (append->nowait) {
-        return !gb_lane_rescue_pending(lane, UINT64_MAX) &&
+        return !gb_lane_rescue_pending(lane, UINT64_MAX) && gb_pending_has_room(lane) &&
                        (gb_lane_has_room(lane, need, append->claim) ||
                         gb_lane_turn_at_once(lane, append->claim)) &&
                        gb_lane_has_blocks(lane, append)

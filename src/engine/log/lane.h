@@ -42,6 +42,14 @@ static inline void gb_lane_unlock(struct gb_lane *lane)
     (void)pthread_mutex_unlock(&lane->lock);
 }
 
+/* The holder of the lock brackets what may wait for the file system with these, and leaves the
+ * write blocks as they are in between. Readers then need not wait with it. */
+void gb_lane_stall_begin(struct gb_lane *lane);
+void gb_lane_stall_end(struct gb_lane *lane);
+
+/* gb_residency_renew for the lane's cursor, as a stall. */
+bool gb_lane_renew_cursor(struct gb_lane *lane);
+
 /* ---- appending, all with the lane locked --------------------------------------------------- */
 
 /* How far an append may go into the last free segments. */
@@ -140,5 +148,15 @@ int gb_make_durable(struct goblin *store, struct gb_lane *lane, uint64_t serial,
  * 1: copied; 0: the device has everything up to `end` now; negative: the write failed. */
 int gb_lane_fetch(struct gb_lane *lane, struct gb_segment *segment, uint64_t offset, void *to,
                   uint32_t len, uint64_t end);
+
+enum gb_lane_peeked {
+    GB_PEEKED_NOTHING, /* the device has everything up to `end` */
+    GB_PEEKED_BLOCKS,  /* copied from write blocks */
+    GB_PEEKED_MIXED,   /* in part read from the device, and not verified */
+};
+
+/* gb_lane_fetch without waiting for any write. An enum gb_lane_peeked, or a fault. */
+int gb_lane_peek(struct gb_lane *lane, struct gb_segment *segment, uint64_t offset, void *to,
+                 uint32_t len, uint64_t end);
 
 #endif

@@ -77,4 +77,8 @@ int gb_lane_wait(struct gb_lane *lane, enum gb_claim claim);
 /* Free segments that such appends must leave. */
 uint32_t gb_lane_reserve_segments(const struct goblin *store, enum gb_claim claim);
 
+/* Copies bytes of the segment from write blocks. False: not all of them are there. */
+bool gb_lane_copy_blocks(const struct gb_lane *lane, const struct gb_segment *segment,
+                         uint64_t offset, unsigned char *to, uint32_t len);
+
 #endif

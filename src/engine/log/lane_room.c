@@ -110,9 +110,10 @@ bool gb_lane_may_turn(struct gb_lane *lane, enum gb_claim claim)
  * they would free nothing ever. */
 static bool may_fill(struct gb_lane *lane, enum gb_claim claim)
 {
-    if (claim < lane->kept_for && gb_segments_free_count(&lane->store->segments) >=
-                                      gb_lane_reserve_segments(lane->store, lane->kept_for - 1)) {
-        lane->kept_for = GB_CLAIM_PLAIN;
+    while (claim < lane->kept_for &&
+           gb_segments_free_count(&lane->store->segments) >=
+               gb_lane_reserve_segments(lane->store, lane->kept_for - 1)) {
+        lane->kept_for--;
     }
     return claim >= lane->kept_for;
 }

@@ -60,7 +60,9 @@ int gb_lane_reap(struct gb_lane *lane, int timeout_ms)
 {
     struct gb_event events[GB_LANE_WRITES_MAX];
     const struct gb_io_ops *ops = lane->queue->io->ops;
+    gb_lane_stall_begin(lane);
     int count = ops->queue_reap(lane->queue, events, GB_LANE_WRITES_MAX, timeout_ms);
+    gb_lane_stall_end(lane);
     for (int i = 0; i < count; i++) {
         struct gb_write_block *block = events[i].tag;
         struct gb_segment *segment = block->segment;
@@ -322,8 +324,8 @@ struct gb_sealing *gb_lane_take_settled(struct gb_lane *lane)
 
 /* ---- reading back -------------------------------------------------------------------------- */
 
-static bool copy_from_blocks(const struct gb_lane *lane, const struct gb_segment *segment,
-                             uint64_t offset, unsigned char *to, uint32_t len)
+bool gb_lane_copy_blocks(const struct gb_lane *lane, const struct gb_segment *segment,
+                         uint64_t offset, unsigned char *to, uint32_t len)
 {
     while (len > 0) {
         uint32_t n = 0;
@@ -366,7 +368,7 @@ int gb_lane_fetch(struct gb_lane *lane, struct gb_segment *segment, uint64_t off
     gb_lane_lock(lane);
     (void)gb_lane_reap(lane, 0);
     if (atomic_load(&segment->written) < end) {
-        if (copy_from_blocks(lane, segment, offset, to, len)) {
+        if (gb_lane_copy_blocks(lane, segment, offset, to, len)) {
             rc = 1;
         } else {
             /* Partly on the device: let it have the rest, if it takes it. If not, what it has and

@@ -1,46 +1,91 @@
 /* Writing the list of pending changes. */
 #include "engine/log/pending.h"
 
-#include <endian.h>
 #include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "engine/format/format_pending.h"
 
 #define SMALLEST_RECORD (GB_RECORD_HEADER + 8u)
+#define DEFERRED_MAX    4096u /* entries of a lane */
+#define NOTE_ENTRIES    2u    /* that one change adds at most: its own and a mark */
 
 _Static_assert(GB_LANES_MAX <= GB_PENDING_MARKS, "every lane has a mark");
 
-static void warn_once(struct goblin *store, int fault)
+/* ---- deferred entries ---------------------------------------------------------------------- */
+
+static uint32_t count_deferred(const struct gb_deferred *deferred)
 {
-    if (!atomic_exchange(&store->pending.warned, true)) {
-        gb_store_log(store, GOBLIN_LOG_WARN,
-                     "the file " GB_PENDING_NAME " cannot be written (%s): if the process is "
-                     "killed, keys changed in its last moments may show their older values",
-                     goblin_strerror(fault));
+    uint32_t written = atomic_load_explicit(&deferred->written, memory_order_acquire);
+    return atomic_load_explicit(&deferred->added, memory_order_acquire) - written;
+}
+
+static void write_deferred(struct gb_lane *lane)
+{
+    struct gb_deferred *deferred = &lane->deferred;
+    if (count_deferred(deferred) == 0) {
+        return;
+    }
+    (void)pthread_mutex_lock(&deferred->lock);
+    uint32_t end = atomic_load_explicit(&deferred->added, memory_order_acquire);
+    for (uint32_t i = atomic_load(&deferred->written); i != end; i++) {
+        const struct gb_deferred_entry *entry = &deferred->entries[i & (deferred->capacity - 1)];
+        gb_pending_file_put(lane->store, entry->index, entry->hash, entry->sequence);
+    }
+    atomic_store_explicit(&deferred->written, end, memory_order_release);
+    (void)pthread_mutex_unlock(&deferred->lock);
+}
+
+static void write_deferred_locked(struct gb_lane *lane)
+{
+    if (count_deferred(&lane->deferred) > 0) {
+        gb_lane_stall_begin(lane);
+        write_deferred(lane);
+        gb_lane_stall_end(lane);
     }
 }
 
-/* The hash goes first: beside the old sequence it can only cost the key that is being changed. */
-static void put_entry(struct goblin *store, uint64_t index, uint64_t hash, uint64_t sequence)
+/* With deferred listing every entry takes this way, so that the file gets them in order. */
+static void add_entry(struct gb_lane *lane, uint64_t index, uint64_t hash, uint64_t sequence)
 {
-    struct gb_pending_list *pending = &store->pending;
-    const uint64_t entry[2] = {htole64(hash), htole64(sequence)};
-    if (pending->mapping.bytes != NULL) {
-        volatile uint64_t *at = (uint64_t *)(void *)pending->mapping.bytes + 2 * index;
-        at[0] = entry[0];
-        at[1] = entry[1];
-        atomic_signal_fence(memory_order_seq_cst);
-        if (!atomic_load_explicit(&pending->mapping.failed, memory_order_relaxed)) {
-            return;
+    struct gb_deferred *deferred = &lane->deferred;
+    if (deferred->entries == NULL) {
+        gb_pending_file_put(lane->store, index, hash, sequence);
+        return;
+    }
+    if (count_deferred(deferred) == deferred->capacity) {
+        write_deferred_locked(lane);
+    }
+    uint32_t at = atomic_load_explicit(&deferred->added, memory_order_relaxed);
+    deferred->entries[at & (deferred->capacity - 1)] =
+        (struct gb_deferred_entry){index, hash, sequence};
+    atomic_store_explicit(&deferred->added, at + 1, memory_order_release);
+}
+
+bool gb_pending_has_room(const struct gb_lane *lane)
+{
+    const struct gb_deferred *deferred = &lane->deferred;
+    return deferred->entries == NULL ||
+           count_deferred(deferred) + NOTE_ENTRIES <= deferred->capacity;
+}
+
+int goblin_list_changes(struct goblin *store, bool nowait)
+{
+    if (gb_store_is_inherited(store)) {
+        return GOBLIN_EFORKED;
+    }
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        if (!nowait) {
+            write_deferred(&store->lanes[i]);
+        } else if (count_deferred(&store->lanes[i].deferred) > 0) {
+            return -EAGAIN;
         }
     }
-    int64_t n =
-        store->io->ops->file_write(pending->file, entry, sizeof(entry), index * sizeof(entry));
-    if (n < 0) {
-        warn_once(store, (int)n);
-    }
+    return GOBLIN_OK;
 }
+
+/* ---- the rings ----------------------------------------------------------------------------- */
 
 /* How many of the lane's entries, from the first on, are of records that the device has. */
 static uint64_t count_written(const struct gb_lane *lane)
@@ -65,37 +110,42 @@ static void judge_overflow(struct gb_lane *lane, uint64_t listed)
     bool overflows = listed - lane->listed_written > store->pending.ring;
     if (overflows != lane->overflows) {
         lane->overflows = overflows;
-        put_entry(store, lane->number, gb_pending_hash(store->segments.store_id, "", 0),
+        add_entry(lane, lane->number, gb_pending_hash(store->segments.store_id, "", 0),
                   overflows ? UINT64_MAX : 0);
     }
 }
 
-void gb_pending_note(struct gb_lane *lane, const void *key, size_t key_len, uint64_t sequence)
+void gb_pending_note(struct gb_lane *lane, const void *key, size_t key_len, uint64_t sequence,
+                     bool nowait)
 {
     struct goblin *store = lane->store;
     uint32_t ring = store->pending.ring;
     if (lane->listed - lane->listed_written >= ring) {
         judge_overflow(lane, lane->listed + 1);
     }
-    put_entry(store, GB_PENDING_MARKS + (uint64_t)lane->number * ring + lane->list_at,
+    add_entry(lane, GB_PENDING_RINGS + (uint64_t)lane->number * ring + lane->list_at,
               gb_pending_hash(store->segments.store_id, key, key_len), sequence);
     lane->list_at = lane->list_at + 1 == ring ? 0 : lane->list_at + 1;
     lane->listed++;
+    if (!nowait) {
+        write_deferred_locked(lane);
+    }
 }
 
 void gb_pending_keep(struct gb_lane *lane)
 {
     if (lane->store->pending.file != NULL) {
         judge_overflow(lane, lane->listed);
+        write_deferred_locked(lane);
     }
 }
 
 /* ---- the file ------------------------------------------------------------------------------ */
 
-static int write_zeros(struct gb_file *file, uint64_t len)
+static int write_zeros(struct gb_file *file, uint64_t from, uint64_t len)
 {
     static const unsigned char zeros[16 * GB_BLOCK];
-    for (uint64_t at = 0; at < len; at += sizeof(zeros)) {
+    for (uint64_t at = from; at < len; at += sizeof(zeros)) {
         int64_t n = file->io->ops->file_write(file, zeros, gb_min(sizeof(zeros), len - at), at);
         if (n < 0) {
             return (int)n;
@@ -109,12 +159,13 @@ static int map(struct goblin *store, uint64_t size)
 {
     struct gb_pending_list *pending = &store->pending;
     const struct gb_io_ops *ops = store->io->ops;
-    uint64_t entries = GB_PENDING_MARKS + (uint64_t)store->lane_count * pending->ring;
+    uint64_t entries = GB_PENDING_RINGS + (uint64_t)store->lane_count * pending->ring;
     uint64_t len = gb_align_up(entries * GB_PENDING_ENTRY, GB_BLOCK);
     int rc = 0;
     if (size != len) {
-        rc = ops->file_truncate(pending->file, 0);
-        rc = rc < 0 ? rc : write_zeros(pending->file, len);
+        uint64_t kept = gb_min(size, GB_BLOCK); /* with the horizons */
+        rc = ops->file_truncate(pending->file, kept);
+        rc = rc < 0 ? rc : write_zeros(pending->file, kept, len);
         rc = rc < 0 ? rc : ops->file_sync(pending->file);
     }
     rc = rc < 0 ? rc : ops->file_allocate(pending->file, len); /* a sparse copy has holes */
@@ -139,10 +190,26 @@ static int open_file(struct goblin *store)
     return store->io->ops->file_open(store->io, path, GB_OPEN_CREATE, &store->pending.file);
 }
 
+/* A lane that gets no memory for it lists its changes at once. */
+static void begin_deferring(struct goblin *store)
+{
+    uint32_t capacity = DEFERRED_MAX;
+    while (capacity > store->pending.ring / 4) {
+        capacity /= 2;
+    }
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        struct gb_deferred *deferred = &store->lanes[i].deferred;
+        deferred->capacity = capacity;
+        deferred->entries = calloc(capacity, sizeof(*deferred->entries));
+    }
+    uint64_t bytes = (uint64_t)store->lane_count * capacity * sizeof(struct gb_deferred_entry);
+    (void)gb_store_take_memory(store, &store->budget.other, bytes, UINT64_MAX);
+}
+
 void gb_pending_open(struct goblin *store)
 {
     struct gb_pending_list *pending = &store->pending;
-    if (store->options.mode != GOBLIN_MODE_CACHE) {
+    if (!gb_pending_is_kept(store)) {
         return;
     }
     uint64_t buffered = (uint64_t)store->lanes[0].block_count * store->options.write_block_bytes;
@@ -151,9 +218,13 @@ void gb_pending_open(struct goblin *store)
     int rc = open_file(store);
     rc = rc < 0 ? rc : store->io->ops->file_size(pending->file, &size);
     if (rc < 0) {
-        warn_once(store, rc);
+        gb_pending_file_warn(store, rc);
     } else if (!store->options.maintenance) {
         (void)map(store, size); /* without it, each entry is a write */
+    }
+    gb_pending_file_put_horizons(store);
+    if (pending->file != NULL && store->options.defer_listing) {
+        begin_deferring(store);
     }
 }
 
@@ -164,4 +235,5 @@ void gb_pending_close(struct goblin *store)
         store->io->ops->file_close(store->pending.file);
         store->pending.file = NULL;
     }
+    gb_pending_file_fini(&store->pending);
 }

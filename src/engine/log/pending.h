@@ -11,6 +11,11 @@
 
 #include "engine/log/lane.h"
 
+static inline bool gb_pending_is_kept(const struct goblin *store)
+{
+    return store->options.mode == GOBLIN_MODE_CACHE || store->options.never_stale;
+}
+
 /* Begins the list, once recovery has made use of the old one. A failure is logged. */
 void gb_pending_open(struct goblin *store);
 void gb_pending_close(struct goblin *store);
@@ -22,8 +27,13 @@ static inline bool gb_pending_wants(const struct goblin *store, enum goblin_dura
            gb_put_durability(store, durability) <= GOBLIN_DURABILITY_NONE;
 }
 
-/* After the change's record has been committed, with the lane still locked. */
-void gb_pending_note(struct gb_lane *lane, const void *key, size_t key_len, uint64_t sequence);
+/* Whether gb_pending_note can return without waiting. The lane is locked. */
+bool gb_pending_has_room(const struct gb_lane *lane);
+
+/* After the change's record has been committed, with the lane still locked. With `nowait` and the
+ * option `defer_listing`, the entry stays in memory until goblin_list_changes. */
+void gb_pending_note(struct gb_lane *lane, const void *key, size_t key_len, uint64_t sequence,
+                     bool nowait);
 
 /* Removes the lane's overflow mark if it no longer holds. The lane is locked. */
 void gb_pending_keep(struct gb_lane *lane);

@@ -369,6 +369,17 @@ static int take_item(struct gb_get *get, const struct gb_item *item,
     return rc;
 }
 
+/* A lookup has found nothing, or an expired object. `by_key`: it was not for a pin. */
+static void count_absent(struct gb_get *get, uint64_t hash, bool by_key, bool expired)
+{
+    if (by_key) {
+        struct gb_departed *departed = &get->reader->store->evictions.departed;
+        enum gb_departure why = gb_departed_ask(departed, hash, expired);
+        gb_tally_add(&get->reader->tally, GB_COUNT_misses_expired, why == GB_DEPARTURE_EXPIRED);
+        gb_tally_add(&get->reader->tally, GB_COUNT_misses_cleared, why == GB_DEPARTURE_CLEARED);
+    }
+}
+
 /* What a request through a pin accepts of the index; see gb_pin_matches. */
 struct wanted {
     const struct goblin_pin *pin;
@@ -388,6 +399,7 @@ static int look_up(struct gb_get *get, const struct goblin_request *request, uin
         struct gb_glimpse glimpse;
         const struct gb_item *item = gb_index_find(store->index, hash, key.data, key.len, &glimpse);
         if (item == NULL) {
+            count_absent(get, hash, wanted == NULL, false);
             break;
         }
         get->place = atomic_load_explicit(&item->place, memory_order_relaxed);
@@ -398,8 +410,10 @@ static int look_up(struct gb_get *get, const struct goblin_request *request, uin
         }
         if (wanted != NULL ? !gb_pin_matches(wanted->pin, get, wanted->exactly)
                            : gb_store_expired(store, get->info.expires_ms)) {
+            count_absent(get, hash, wanted == NULL, true);
             break;
         }
+        gb_store_export_info(store, &get->info);
         get->size = gb_item_size(item);
         get->meta_len = get->info.meta_len;
         get->resident = gb_item_resident(item);

@@ -58,6 +58,7 @@ static GB_ALWAYS_INLINE struct gb_item *find(const struct goblin_reader *reader,
     if (gb_store_expired(store, info->expires_ms)) {
         return NULL;
     }
+    gb_store_export_info(store, info);
     return (struct gb_item *)(uintptr_t)item;
 }
 

@@ -4,8 +4,10 @@
 #include <string.h>
 #include <time.h>
 
+#include <goblin/backup.h>
+
 #include "engine/core/store.h"
-#include "engine/log/lane.h"
+#include "engine/log/lane_internal.h"
 
 #define CLEAR_PATIENCE 50u /* looks for room for a clear, 20 ms apart */
 
@@ -33,6 +35,7 @@ static void catch_item(void *arg, struct gb_locked *locked, struct gb_item *item
     if (gb_expired(entry.info.expires_ms, gb_store_expiry_now_ms(catch->store))) {
         return;
     }
+    gb_store_export_info(catch->store, &entry.info);
     size_t need = sizeof(entry) + entry.key_len;
     if (catch->len + need > catch->capacity) {
         size_t capacity = 2 * catch->capacity + need;
@@ -101,6 +104,9 @@ static void sweep_item(void *arg, struct gb_locked *locked, struct gb_item *item
 {
     struct sweep *sweep = arg;
     if (atomic_load_explicit(&item->sequence, memory_order_relaxed) < sweep->before) {
+        uint64_t hash =
+            gb_index_hash(sweep->store->index, gb_item_key(item), gb_item_key_len(item));
+        gb_departed_note(&sweep->store->evictions.departed, hash, GB_DEPARTURE_CLEARED);
         gb_store_forget_locked(sweep->store, locked, item);
         sweep->count++;
     }
@@ -116,31 +122,56 @@ static int append_clears(struct goblin *store, uint64_t serials[GB_LANES_MAX])
     while (rc == 0 && begun < store->lane_count) {
         appends[begun] =
             (struct gb_append){.record = {.type = GB_RECORD_CLEAR}, .claim = GB_CLAIM_MOVE};
+        gb_lane_stall_end(&store->lanes[begun]);
         rc = gb_lane_begin(&store->lanes[begun], &appends[begun]);
+        gb_lane_stall_begin(&store->lanes[begun]);
         begun += rc == 0;
     }
     for (unsigned i = 0; i < begun; i++) {
+        gb_lane_stall_end(&store->lanes[i]);
         if (rc == 0) {
             serials[i] =
                 gb_lane_commit(&store->lanes[i], &appends[i], gb_store_next_sequence(store));
         } else {
             gb_lane_cancel(&store->lanes[i], &appends[i]);
         }
+        gb_lane_stall_begin(&store->lanes[i]);
     }
     return rc;
 }
 
+/* A lane counts as stalled except while it is appended to: another may make all of them wait. */
 static void lock_lanes(struct goblin *store)
 {
     for (unsigned i = 0; i < store->lane_count; i++) {
         gb_lane_lock(&store->lanes[i]);
+        gb_lane_stall_begin(&store->lanes[i]);
     }
 }
 
 static void unlock_lanes(struct goblin *store)
 {
     for (unsigned i = store->lane_count; i > 0; i--) {
+        gb_lane_stall_end(&store->lanes[i - 1]);
         gb_lane_unlock(&store->lanes[i - 1]);
+    }
+}
+
+/* A full store may have fewer free segments than lanes. Each lane then gets room as for a delete,
+ * which leaves the cleaner the segment that it needs to serve the next one. */
+static void prepare_lanes(struct goblin *store)
+{
+    const struct gb_load nothing = {.record_bytes = 0};
+    for (unsigned i = 0; i < store->lane_count && store->options.mode == GOBLIN_MODE_STORE &&
+                         gb_segments_free_count(&store->segments) < store->lane_count;
+         i++) {
+        struct gb_lane *lane = &store->lanes[i];
+        gb_lane_lock(lane);
+        if (lane->segment == NULL &&
+            gb_lane_make_room(lane, &nothing, GB_CLAIM_DELETE) == -ENOSPC) {
+            (void)gb_lane_wait(lane, GB_CLAIM_DELETE);
+        }
+        gb_lane_unlock(lane);
     }
 }
 
@@ -154,6 +185,7 @@ int goblin_clear(struct goblin *store)
     }
     uint64_t serials[GB_LANES_MAX] = {0};
     struct sweep sweep = {.store = store};
+    prepare_lanes(store);
     /* With the lanes held nothing is published between the records and the sweep. */
     lock_lanes(store);
     int rc = append_clears(store, serials);
@@ -179,5 +211,5 @@ int goblin_clear(struct goblin *store)
     for (unsigned i = 0; rc == 0 && i < store->lane_count; i++) {
         rc = gb_lane_synced(&store->lanes[i], serials[i]);
     }
-    return rc < 0 ? rc : GOBLIN_OK;
+    return rc < 0 ? rc : goblin_mark_restoring(store, false);
 }

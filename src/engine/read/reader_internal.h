@@ -56,6 +56,7 @@ struct gb_piece {
     uint64_t from; /* payload positions; from the first byte read to one behind the last */
     uint64_t to;
     uint64_t at;         /* offset of `from` in the segment */
+    uint64_t queued_ns;  /* if the read is timed for the cover; else 0 */
     uint32_t skew;       /* where `from` lies in the buffer */
     uint32_t sums;       /* where its sums lie in the buffer, if window is NULL */
     uint32_t len;        /* bytes read */

@@ -6,8 +6,10 @@
 #include "engine/read/reader_internal.h"
 
 #define NEAR      16u            /* runs, the last ones planned, that may grow */
-#define GAP_BYTES (16 * GB_KIB)  /* between two values: cheaper to read than another read */
 #define RUN_BYTES (128 * GB_KIB) /* more come in several reads at once */
+/* The widest gap between two values that is read rather than skipped. It is less than a SUMMARY
+ * record of 16 KiB, which would more than double the bytes that a short scan reads. */
+#define GAP_BYTES (12 * GB_KIB)
 
 void gb_runs_init(struct gb_runs *runs)
 {

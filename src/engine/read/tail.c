@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "base/clock.h"
 #include "engine/log/drive_cache.h"
 #include "engine/log/lane.h"
 #include "engine/read/reader_internal.h"
@@ -169,6 +170,56 @@ static uint64_t choose_end(const struct gb_get *get, const struct extent_view *v
     return gb_align_down(from + chunk, GB_UNIT);
 }
 
+static int verify_units(const struct gb_get *get, const struct gb_piece *piece,
+                        const struct extent_view *view, const unsigned char *sums)
+{
+    const unsigned char *bytes = piece->data + piece->skew;
+    for (uint64_t at = piece->from; at < piece->to; sums += GB_SUM_SIZE) {
+        uint64_t unit = gb_align_down(at, GB_UNIT);
+        uint64_t end = gb_min(unit + GB_UNIT, piece->to);
+        uint64_t offset = view->offset + (unit - view->start);
+        size_t len = (size_t)(end - at);
+        uint64_t sum = 0;
+        if (at == unit) {
+            sum = gb_unit_sum(bytes, len, piece->segment->salt, offset);
+        } else {
+            /* The unit's first bytes are resident. */
+            sum = gb_unit_sum2(gb_item_bytes(get->item) + unit, (size_t)(at - unit), bytes, len,
+                               piece->segment->salt, offset);
+        }
+        if (sum != gb_load_le64(sums)) {
+            return GOBLIN_ECORRUPT;
+        }
+        bytes += len;
+        at = end;
+    }
+    return 0;
+}
+
+/* gb_lane_fetch for a request that was submitted, whose thread has others to serve. */
+static int peek_unwritten(struct gb_get *get, struct gb_piece *piece,
+                          const struct extent_view *view, uint64_t need)
+{
+    struct gb_lane *lane = &get->reader->store->lanes[view->segment->lane];
+    int rc = gb_lane_peek(lane, view->segment, piece->at, piece->data + piece->skew,
+                          (uint32_t)(piece->to - piece->from), need);
+    if (rc != GB_PEEKED_MIXED) {
+        return rc < 0 ? rc : rc == GB_PEEKED_BLOCKS;
+    }
+    unsigned char sums[GB_WINDOW_BYTES];
+    uint64_t first = (piece->from - view->start) / GB_UNIT;
+    uint64_t len = (gb_units(piece->to - view->start) - first) * GB_SUM_SIZE;
+    GB_ASSERT(len <= sizeof(sums));
+    rc = gb_lane_peek(lane, view->segment,
+                      gb_table_offset(view->offset, view->len) + first * GB_SUM_SIZE, sums,
+                      (uint32_t)len, need);
+    if (rc < 0 || rc == GB_PEEKED_NOTHING) {
+        return rc;
+    }
+    rc = verify_units(get, piece, view, sums);
+    return rc < 0 ? rc : 1;
+}
+
 /* Bytes that the device does not have yet come from the lane's blocks. 1: done. */
 static int fetch_unwritten(struct gb_get *get, struct gb_piece *piece,
                            const struct extent_view *view, uint64_t need)
@@ -178,8 +229,10 @@ static int fetch_unwritten(struct gb_get *get, struct gb_piece *piece,
         atomic_load_explicit(&view->segment->written, memory_order_acquire) >= need) {
         return 0;
     }
-    int rc = gb_lane_fetch(&store->lanes[view->segment->lane], view->segment, piece->at,
-                           piece->data + piece->skew, (uint32_t)(piece->to - piece->from), need);
+    int rc = get->answer == NULL ? peek_unwritten(get, piece, view, need)
+                                 : gb_lane_fetch(&store->lanes[view->segment->lane], view->segment,
+                                                 piece->at, piece->data + piece->skew,
+                                                 (uint32_t)(piece->to - piece->from), need);
     if (rc == 1) {
         piece->trusted = true;
         piece->state = GB_PIECE_READY;
@@ -243,6 +296,9 @@ static int read_piece(struct gb_get *get, const struct extent_view *view, struct
             .offset = read_from,
             .tag = gb_tail_tag(piece, GB_TAG_PIECE),
         };
+        if (!get->first_planned && gb_cover_has_link(&reader->store->residency.cover)) {
+            piece->queued_ns = gb_clock_ns();
+        }
         gb_drive_cache_read(&get->reader->store->drives[view->segment->drive].cache);
         rc = queue_read(get, &read);
     }
@@ -341,6 +397,10 @@ void gb_tail_complete(void *tag, int32_t result)
         struct gb_piece *piece = (struct gb_piece *)(void *)what;
         piece->state = GB_PIECE_READY;
         piece->result = result;
+        if (piece->queued_ns != 0) {
+            gb_cover_observe(&piece->get->reader->store->residency.cover,
+                             gb_clock_ns() - piece->queued_ns);
+        }
         piece->get->in_flight--;
         piece->get->dormant = false;
         break;
@@ -379,7 +439,6 @@ int gb_tail_verify(const struct gb_get *get, const struct gb_piece *piece)
     if (rc < 0) {
         return rc;
     }
-    const unsigned char *bytes = piece->data + piece->skew;
     const unsigned char *sums = find_sums(piece, &view);
     int32_t result = result_of(piece);
     int32_t sums_result = piece->window != NULL ? piece->window->result : 0;
@@ -389,26 +448,7 @@ int gb_tail_verify(const struct gb_get *get, const struct gb_piece *piece)
     if (sums == NULL || result < 0 || (uint64_t)result < piece->skew + (piece->to - piece->from)) {
         return -EIO; /* the file ends where it should not */
     }
-    for (uint64_t at = piece->from; at < piece->to; sums += GB_SUM_SIZE) {
-        uint64_t unit = gb_align_down(at, GB_UNIT);
-        uint64_t end = gb_min(unit + GB_UNIT, piece->to);
-        uint64_t offset = view.offset + (unit - view.start);
-        size_t len = (size_t)(end - at);
-        uint64_t sum = 0;
-        if (at == unit) {
-            sum = gb_unit_sum(bytes, len, piece->segment->salt, offset);
-        } else {
-            /* The unit's first bytes are resident. */
-            sum = gb_unit_sum2(gb_item_bytes(get->item) + unit, (size_t)(at - unit), bytes, len,
-                               piece->segment->salt, offset);
-        }
-        if (sum != gb_load_le64(sums)) {
-            return GOBLIN_ECORRUPT;
-        }
-        bytes += len;
-        at = end;
-    }
-    return 0;
+    return verify_units(get, piece, &view, sums);
 }
 
 void gb_tail_release(struct gb_get *get, struct gb_piece *piece, bool keep_buffer)

@@ -11,6 +11,7 @@
 #include "engine/log/batches.h"
 #include "engine/recovery/heads.h"
 #include "engine/recovery/recover.h"
+#include "engine/recovery/tenancy.h"
 #include "engine/util/faults.h"
 
 #define CHUNK_TARGET (256 * GB_KIB)
@@ -443,19 +444,27 @@ static int take_segments(struct input *input, const struct gb_chunk_header *head
     return 0;
 }
 
+static void add_packing(struct gb_segment *segment, uint32_t key_len, uint64_t len, bool extent)
+{
+    struct gb_packing *packing = &segment->packing;
+    uint64_t before = packing->overhead_bytes;
+    gb_packing_add(packing, key_len, len, extent);
+    /* An extent's margin is for cutting it again; it is not on the disk now. */
+    packing->doubtful_bytes += packing->overhead_bytes - before - (extent ? GB_EXTENT_LEAST : 0);
+}
+
 /* A checkpoint lists live objects only, so these stand for all records of their segments. */
 static void count_packing(struct gb_segments *segments, const struct gb_entry *entry,
                           const unsigned char *extents)
 {
     const struct gb_record *record = &entry->record;
-    gb_packing_add(&gb_segment_at(segments, entry->place)->packing, record->key_len,
-                   gb_record_inline_len(record), false);
+    add_packing(gb_segment_at(segments, entry->place), record->key_len,
+                gb_record_inline_len(record), false);
     for (uint32_t i = 0; extents != NULL && i < record->extent_count; i++) {
         struct gb_extent extent;
         if (gb_extent_decode(&extent, extents + (size_t)i * GB_EXTENT_SIZE) == 0 &&
             gb_place_slot(extent.place) < segments->count) {
-            gb_packing_add(&gb_segment_at(segments, extent.place)->packing, record->key_len,
-                           extent.len, true);
+            add_packing(gb_segment_at(segments, extent.place), record->key_len, extent.len, true);
         }
     }
 }
@@ -484,6 +493,8 @@ static int take_objects(struct input *input, const struct gb_chunk_header *heade
             continue; /* its segment is gone, or is replayed */
         }
         count_packing(&input->store->segments, &entry, extents);
+        entry.record.expires_ms =
+            gb_tenancy_expiry(input->store, input->head.sequence, entry.record.expires_ms);
         int rc = gb_recover_object(input->store, &entry, extents);
         if (rc < 0) {
             return rc;

@@ -61,6 +61,27 @@ static bool is_bounded(const struct goblin *store)
            !store->options.preallocate;
 }
 
+/* For a checkpoint of `one` bytes. */
+static uint64_t slots_for(const struct goblin *store, const struct gb_drive *drive, uint64_t one)
+{
+    uint64_t bytes = (2 * one <= drive_bytes(store) / CHEAP_SHARE ? 2 * one : one) +
+                     UINT64_C(8) * GB_BLOCK; /* the small files */
+    uint64_t short_bytes = bytes - gb_min(bytes, slack_bytes(store, drive));
+    return (short_bytes + store->segments.segment_bytes - 1) / store->segments.segment_bytes;
+}
+
+uint64_t gb_checkpoint_slots(struct goblin *store, const struct gb_drive *drive)
+{
+    return is_bounded(store) ? slots_for(store, drive, estimate_bytes(store)) : 0;
+}
+
+uint64_t gb_checkpoint_last_slots(const struct goblin *store)
+{
+    uint64_t copies = gb_min(store->drive_count, GB_CHECKPOINT_COPIES);
+    uint64_t one = atomic_load(&store->checkpoint_bytes) / copies / 16 * 17;
+    return is_bounded(store) ? copies * slots_for(store, &store->drives[0], one) : 0;
+}
+
 void gb_checkpoint_keep_room(struct goblin *store)
 {
     struct gb_segments *segments = &store->segments;
@@ -73,15 +94,11 @@ void gb_checkpoint_keep_room(struct goblin *store)
         store->cleaning.room_objects = objects;
         store->cleaning.room_bytes = estimate_bytes(store);
     }
-    uint64_t one = store->cleaning.room_bytes;
-    uint64_t bytes = (2 * one <= drive_bytes(store) / CHEAP_SHARE ? 2 * one : one) +
-                     UINT64_C(8) * GB_BLOCK; /* the small files */
     unsigned copies = 0;
     for (unsigned i = 0; i < store->drive_count; i++) {
         const struct gb_drive *drive = &store->drives[i];
         copies += !drive->missing;
-        uint64_t short_bytes = bytes - gb_min(bytes, slack_bytes(store, drive));
-        uint64_t slots = (short_bytes + segments->segment_bytes - 1) / segments->segment_bytes;
+        uint64_t slots = slots_for(store, drive, store->cleaning.room_bytes);
         if (!drive->missing && copies <= GB_CHECKPOINT_COPIES) {
             gb_segments_park(segments, i, (uint32_t)gb_min(slots, drive->identity.slot_count / 2),
                              gb_lane_reserve_segments(store, GB_CLAIM_PLAIN));

@@ -54,7 +54,10 @@ void gb_discards_report(struct goblin *store, const struct gb_discards *list)
     uint64_t count = 0;
     for (; list != NULL; list = list->next) {
         const struct gb_discard *discard = &list->discard;
-        if (gb_discards_matters(store, discard) && count++ < LINES_MAX) {
+        bool matters = gb_discards_matters(store, discard);
+        /* A crash can tear a record that was never acknowledged. */
+        gb_tally_add_shared(&store->tally, GB_COUNT_damage_at_open, matters && !discard->torn);
+        if (matters && count++ < LINES_MAX) {
             gb_store_log(store, GOBLIN_LOG_WARN,
                          "segment %u, offset %llu: a %s record is discarded, so an older value of "
                          "its key %s served; goblin check lists such keys",

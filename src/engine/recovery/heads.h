@@ -1,7 +1,7 @@
 /*
  * The heads file: resident bytes as a clean close left them, so that a reopened store is warm after
- * one sequential read. docs/format.md draws it. It is a cache of the log: lost or damaged, the same
- * bytes come from the log.
+ * one sequential read. docs/internals/format.md draws it. It is a cache of the log: lost or
+ * damaged, the same bytes come from the log.
  */
 #ifndef GB_ENGINE_HEADS_H
 #define GB_ENGINE_HEADS_H

@@ -11,6 +11,7 @@
 #include "engine/log/batches.h"
 #include "engine/log/headers.h"
 #include "engine/recovery/discards.h"
+#include "engine/recovery/tenancy.h"
 #include "engine/recovery/unwritten.h"
 #include "engine/util/faults.h"
 
@@ -71,6 +72,9 @@ int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
                       const unsigned char *extents)
 {
     const struct gb_record *record = &entry->record;
+    if (gb_unwritten_is_behind(store, entry->key, record->key_len, record->sequence)) {
+        return 0;
+    }
     if (extents != NULL && !extents_hold(store, extents, record->extent_count)) {
         /* It replaces what is there all the same. */
         struct gb_locked locked;
@@ -263,9 +267,13 @@ static void replay_clear(struct replay *replay, const struct gb_entry *entry)
     } while (cursor != 0);
 }
 
-static int replay_entry(void *arg, const struct gb_entry *entry)
+static int replay_entry(void *arg, const struct gb_entry *written)
 {
     struct replay *replay = arg;
+    struct gb_entry by_clock = *written;
+    by_clock.record.expires_ms =
+        gb_tenancy_expiry(replay->store, written->record.sequence, written->record.expires_ms);
+    const struct gb_entry *entry = &by_clock;
     replay->max_sequence = gb_max(replay->max_sequence, entry->record.sequence);
     gb_segment_count_laid(replay->segment, &entry->record);
     int rc = 0;
@@ -421,6 +429,7 @@ static int judge_floor(struct goblin *store, uint64_t *floor, struct goblin_erro
     gb_store_log(store, GOBLIN_LOG_WARN,
                  "a drive or segment and the following checkpoint are lost: replaced or deleted "
                  "values may reappear");
+    gb_tally_add_shared(&store->tally, GB_COUNT_damage_at_open, 1);
     *floor = 0;
     return 0;
 }
@@ -457,6 +466,7 @@ static int recover_all(struct goblin *store, bool *covered, struct goblin_error 
     rc = rc < 0 ? rc : replay_uncovered(store, covered, floor, exact, &discards);
     rc = rc < 0 ? rc : gb_batches_judge(store, exact);
     if (rc == 0) {
+        gb_absent_count(store, exact);
         gb_absent_settle(store, exact);
         rc = gb_unwritten_drop(store);
         gb_discards_report(store, discards);

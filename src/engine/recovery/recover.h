@@ -30,8 +30,12 @@ size_t gb_checkpoint_entry_bytes(const struct gb_item *item);
 
 /* checkpoint_policy.c: by what has been written and drawn since the last one. */
 bool gb_checkpoint_is_due(struct goblin *store, uint64_t log_bytes, uint64_t sequences);
+/* How many slots of the drive a checkpoint needs now. */
+uint64_t gb_checkpoint_slots(struct goblin *store, const struct gb_drive *drive);
 /* Keeps as many slots without a file as the checkpoint needs. Threads: the cleaner. */
 void gb_checkpoint_keep_room(struct goblin *store);
+/* The slots of all drives that a checkpoint as large as the last one needs. Threads: any. */
+uint64_t gb_checkpoint_last_slots(const struct goblin *store);
 /* Whether the drive's checkpoint has to go before the next one fits within the store's size. */
 bool gb_checkpoint_must_replace(struct goblin *store, const struct gb_drive *drive);
 
@@ -58,6 +62,9 @@ void gb_resume_if_stalled(struct goblin *store);
 /* An object, or a part of it, lay in this slot and is not found: counts it if that is because of a
  * drive. Returns whether it is. */
 bool gb_absent_note(struct goblin *store, uint32_t slot);
+
+/* After the log has been read: counts what was lost with segments that are empty or missing. */
+void gb_absent_count(struct goblin *store, bool exact);
 
 /* Whether the lane may have written to a drive or segment that has been lost. */
 bool gb_absent_touches(const struct goblin *store, unsigned lane);

@@ -53,25 +53,25 @@ static uint64_t find_end(struct gb_segments *segments, const struct gb_segment *
     return rc == 0 && !sealed ? gb_align_up(gb_max(used, segment->used_bytes), GB_BLOCK) : 0;
 }
 
-static void resume_lane(struct goblin *store, struct gb_lane *lane)
+/* A lane's newest segment, and where appending can continue in it. */
+struct resumption {
+    struct gb_segment *segment;
+    uint64_t end; /* 0: nowhere */
+};
+
+static struct resumption reopen_newest(struct goblin *store, unsigned lane)
 {
     struct gb_segments *segments = &store->segments;
-    struct gb_segment *segment = newest_of(segments, lane->number);
+    struct gb_segment *segment = newest_of(segments, lane);
     if (segment == NULL || segment->generation < store->drives[0].identity.floor ||
         atomic_load(&segment->failing)) {
-        return;
+        return (struct resumption){.end = 0};
     }
     uint64_t end = find_end(segments, segment);
-    if (end == 0) {
-        return;
+    if (end > 0) {
+        gb_segments_reopen(segments, segment);
     }
-    gb_segments_reopen(segments, segment);
-    /* Recovery would not replay a segment that a checkpoint lists as complete. */
-    if (segment->named && gb_checkpoint_write(store, GB_CHECKPOINT_RUNNING) < 0) {
-        gb_segments_seal(segments, segment);
-        return;
-    }
-    gb_lane_resume(lane, segment, end);
+    return (struct resumption){segment, end};
 }
 
 void gb_resume_if_stalled(struct goblin *store)
@@ -79,7 +79,22 @@ void gb_resume_if_stalled(struct goblin *store)
     if (!is_stalled(&store->segments)) {
         return;
     }
-    for (unsigned i = 0; i < store->lane_count; i++) {
-        resume_lane(store, &store->lanes[i]);
+    /* Recovery would not replay a segment that a checkpoint lists as complete. So all are reopened
+     * before a new checkpoint is written, which then lists none of them. */
+    struct resumption resumptions[GB_LANES_MAX];
+    unsigned lanes = store->lane_count;
+    bool listed = false;
+    for (unsigned i = 0; i < lanes; i++) {
+        resumptions[i] = reopen_newest(store, i);
+        listed |= resumptions[i].end > 0 && resumptions[i].segment->named;
+    }
+    bool stays_listed = listed && gb_checkpoint_write(store, GB_CHECKPOINT_RUNNING) < 0;
+    for (unsigned i = 0; i < lanes; i++) {
+        const struct resumption *at = &resumptions[i];
+        if (at->end > 0 && stays_listed && at->segment->named) {
+            gb_segments_seal(&store->segments, at->segment);
+        } else if (at->end > 0) {
+            gb_lane_resume(&store->lanes[i], at->segment, at->end);
+        }
     }
 }

@@ -17,6 +17,9 @@ void gb_tenancy_succeed(struct goblin *store, const struct goblin *old);
 /* After the last write of a close: takes the mark away. */
 void gb_tenancy_end(struct goblin *store);
 
+/* The expiry by the clock of one that was written at this sequence: see core/steady.h. */
+int64_t gb_tenancy_expiry(const struct goblin *store, uint64_t sequence, int64_t expires_ms);
+
 /* ---- the downtime of a cache --------------------------------------------------------------- */
 
 /* After recovery: notes how long it was down. Returns whether that exceeds the options' limit. */
@@ -26,7 +29,7 @@ bool gb_tenancy_judge_downtime(struct goblin *store);
 void gb_tenancy_serve(struct goblin *store);
 
 /* Records the time, for the open after a kill: regularly under a limit, else only after changes,
- * so that an idle store writes nothing. Threads: the sealer. */
+ * so that an idle store writes nothing. Records a step of the clock too. Threads: the sealer. */
 void gb_tenancy_round(struct goblin *store);
 
 /* At the beginning of a close. */

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "engine/format/format_pending.h"
+#include "engine/log/pending.h"
 #include "engine/recovery/tenancy.h"
 #include "engine/util/faults.h"
 
@@ -28,10 +29,12 @@ struct gb_unwritten {
     struct change *table; /* open addressing, at most three quarters full */
     size_t slots;
     size_t count;
-    struct bytes sequences; /* of all entries, as sorted uint64_t */
-    struct bytes keys;      /* that were dropped, each after its length as a uint16_t */
+    struct bytes sequences;          /* of all entries, as sorted uint64_t */
+    struct bytes keys;               /* that were dropped, each after its length as a uint16_t */
+    uint64_t horizons[GB_LANES_MAX]; /* as they were found */
     uint64_t dropped;
-    bool all; /* everything goes */
+    bool found; /* a drive has the file */
+    bool all;   /* everything goes */
     int fault;
 };
 
@@ -109,11 +112,18 @@ static int take_entries(struct goblin *store, const unsigned char *bytes, size_t
 {
     struct gb_unwritten *list = store->unwritten;
     uint64_t mark = gb_pending_hash(store->segments.store_id, "", 0);
+    uint64_t first_horizon = gb_pending_horizon_hash(store->segments.store_id, 0);
     int rc = 0;
     for (size_t at = 0; rc == 0 && at + GB_PENDING_ENTRY <= len; at += GB_PENDING_ENTRY) {
         uint64_t hash = gb_load_le64(bytes + at);
         uint64_t sequence = gb_load_le64(bytes + at + 8);
-        if (sequence > store->checkpoint_sequence) {
+        uint64_t lane = hash - first_horizon;
+        if (lane < store->lane_count) {
+            if (store->options.mode == GOBLIN_MODE_CACHE) {
+                list->horizons[lane] = gb_max(list->horizons[lane], sequence);
+                gb_pending_file_raise(store, (unsigned)lane, sequence);
+            }
+        } else if (!store->closed_cleanly && sequence > store->checkpoint_sequence) {
             list->all |= hash == mark;
             rc = add(list, hash, sequence);
             rc = rc < 0 ? rc : append(&list->sequences, &sequence, sizeof(sequence));
@@ -134,8 +144,10 @@ static int read_file(struct goblin *store, const struct gb_drive *drive)
     if (rc < 0) {
         return rc;
     }
+    store->unwritten->found = true;
     int64_t n = READ_STEP;
-    for (uint64_t at = 0; rc == 0 && n == READ_STEP && at < FILE_MAX; at += READ_STEP) {
+    uint64_t end = store->closed_cleanly ? READ_STEP : FILE_MAX; /* the horizons come first */
+    for (uint64_t at = 0; rc == 0 && n == READ_STEP && at < end; at += READ_STEP) {
         unsigned char bytes[READ_STEP];
         n = io->ops->file_read(file, bytes, sizeof(bytes), at);
         rc = n < 0 ? (int)n : take_entries(store, bytes, (size_t)n);
@@ -153,7 +165,7 @@ static int by_value(const void *a, const void *b)
 
 int gb_unwritten_load(struct goblin *store)
 {
-    if (store->options.mode != GOBLIN_MODE_CACHE || store->io->ops->file_fingerprint == NULL) {
+    if (store->io->ops->file_fingerprint == NULL) {
         return 0;
     }
     struct gb_unwritten *list = calloc(1, sizeof(*list));
@@ -161,7 +173,7 @@ int gb_unwritten_load(struct goblin *store)
         return -ENOMEM;
     }
     store->unwritten = list;
-    for (unsigned i = 0; !store->closed_cleanly && i < store->drive_count; i++) {
+    for (unsigned i = 0; i < store->drive_count; i++) {
         int rc = store->drives[i].missing ? 0 : read_file(store, &store->drives[i]);
         if (rc == -ENOMEM || (rc != -ENOENT && gb_fault_is_lack(rc))) {
             return rc;
@@ -180,6 +192,14 @@ int gb_unwritten_load(struct goblin *store)
 }
 
 /* ---- replay -------------------------------------------------------------------------------- */
+
+bool gb_unwritten_is_behind(struct goblin *store, const void *key, size_t key_len,
+                            uint64_t sequence)
+{
+    const struct gb_unwritten *list = store->unwritten;
+    return list != NULL && list->found &&
+           sequence <= list->horizons[gb_store_lane(store, key, key_len)->number];
+}
 
 /* An item keeps the sequence of its PUT, so it cannot tell that it has been amended. */
 void gb_unwritten_amended(struct goblin *store, const struct gb_record *record, const void *key)
@@ -216,8 +236,13 @@ static void drop_if_outdated(void *arg, struct gb_locked *locked, struct gb_item
 {
     struct goblin *store = arg;
     struct gb_unwritten *list = store->unwritten;
+    uint16_t len = (uint16_t)gb_item_key_len(item);
+    if (!store->closed_cleanly &&
+        gb_unwritten_is_behind(store, gb_item_key(item), len, atomic_load(&item->sequence))) {
+        gb_store_forget_locked(store, locked, item);
+        return;
+    }
     if (!list->all) {
-        uint16_t len = (uint16_t)gb_item_key_len(item);
         const struct change *change = find(store, gb_item_key(item), len);
         if (change == NULL || change->sequence <= atomic_load(&item->sequence)) {
             return;
@@ -237,10 +262,10 @@ int gb_unwritten_drop(struct goblin *store)
     if (list == NULL) {
         return 0;
     }
-    bool overdue = gb_tenancy_judge_downtime(store);
+    bool overdue = store->options.mode == GOBLIN_MODE_CACHE && gb_tenancy_judge_downtime(store);
     list->all |= overdue;
     uint64_t cursor = 0;
-    if (list->all || list->count > 0) {
+    if (list->all || (list->found && !store->closed_cleanly)) {
         do {
             gb_index_scan_bucket(store->index, &cursor, drop_if_outdated, store);
         } while (cursor != 0);
@@ -256,7 +281,7 @@ int gb_unwritten_drop(struct goblin *store)
     return list->fault;
 }
 
-/* Takes the overflow marks away, once they have had their effect. */
+/* Takes away overflow marks that have had their effect, or a list that is not continued. */
 static void remove_files(struct goblin *store)
 {
     for (unsigned i = 0; i < store->drive_count; i++) {
@@ -286,14 +311,23 @@ static int bury_keys(struct goblin *store, const struct bytes *keys)
 void gb_unwritten_settle(struct goblin *store)
 {
     const struct gb_unwritten *list = store->unwritten;
+    if (list == NULL) {
+        return;
+    }
+    bool forgetful = atomic_load(&store->forgetful);
+    atomic_store(&store->forgetful, forgetful || list->dropped > 0);
     int rc = 0;
-    if (list != NULL && list->all) {
+    if (list->all) {
         rc = atomic_load(&store->forgetful) ? goblin_clear(store) : 0;
-        if (rc >= 0 && list->count > 0) {
-            remove_files(store);
-        }
-    } else if (list != NULL && list->keys.len > 0) {
+    } else if (list->keys.len > 0) {
         rc = bury_keys(store, &list->keys);
+    }
+    if (rc >= 0 && store->options.mode == GOBLIN_MODE_STORE) {
+        atomic_store(&store->forgetful, forgetful); /* the log says what was dropped */
+    }
+    bool marked = list->all && list->count > 0;
+    if (rc >= 0 && (marked || (list->found && !gb_pending_is_kept(store)))) {
+        remove_files(store);
     }
     if (rc < 0) {
         gb_store_log(store, GOBLIN_LOG_WARN,

@@ -16,6 +16,7 @@ struct job {
     struct gb_plan plan;
     struct gb_copy copy;
     struct goblin_options target;
+    struct goblin_resize_result result;
     uint64_t sure_bytes; /* a size that surely holds the objects */
     bool threads;
     struct goblin_error *error;
@@ -30,24 +31,29 @@ static int open_store(struct job *job, struct goblin **out, const struct goblin_
     return view != NULL ? gb_store_open(out, options, view, job->error) : -ENOMEM;
 }
 
-/* What the caller has chosen for serving does not apply to the copy. */
-static struct goblin_options plain_options(const struct job *job, const char *dirs[], bool old)
+struct goblin_options gb_resize_plain_options(const struct goblin_options *options)
 {
     return (struct goblin_options){
-        .dirs = dirs,
-        .dir_count = gb_plan_list(&job->plan, old, dirs),
-        .degraded = old && job->target.degraded,
-        .memory_bytes = job->target.memory_bytes,
+        .memory_bytes = options->memory_bytes,
         .ordered = GOBLIN_ORDERED_OFF,
         .checkpoint_s = UINT32_MAX,
-        .caching = job->target.caching,
-        .log = job->target.log,
-        .log_arg = job->target.log_arg,
-        .clock = job->target.clock,
-        .clock_arg = job->target.clock_arg,
-        .keep_expired = job->target.keep_expired,
-        .maintenance = job->target.maintenance,
+        .caching = options->caching,
+        .log = options->log,
+        .log_arg = options->log_arg,
+        .clock = options->clock,
+        .clock_arg = options->clock_arg,
+        .keep_expired = options->keep_expired,
+        .maintenance = options->maintenance,
     };
+}
+
+static struct goblin_options plain_options(const struct job *job, const char *dirs[], bool old)
+{
+    struct goblin_options options = gb_resize_plain_options(&job->target);
+    options.dirs = dirs;
+    options.dir_count = gb_plan_list(&job->plan, old, dirs);
+    options.degraded = old && job->target.degraded;
+    return options;
 }
 
 /* Segments that have been consumed count as lost, which is no news. */
@@ -99,35 +105,71 @@ static int close_store(struct goblin **store, int rc)
     return rc;
 }
 
+/* ---- losses -------------------------------------------------------------------------------- */
+
+void gb_resize_count_losses(struct goblin_resize_result *result, struct goblin *store)
+{
+    struct goblin_stats stats;
+    gb_native_stats(store, &stats);
+    /* Whoever opens a store without one of its drives has accepted that loss. */
+    bool accepted = store->options.degraded;
+    for (unsigned i = 0; i < store->drive_count; i++) {
+        accepted |= store->drives[i].missing || store->drives[i].bereft;
+    }
+    uint64_t unknown =
+        accepted ? 0 : stats.damage_at_open - gb_min(stats.damage_at_open, store->state.copied);
+    result->dropped +=
+        stats.left_disk + stats.left_ram + stats.left_drive + stats.left_bad + unknown;
+    result->damaged += stats.left_bad + unknown + (accepted ? 0 : stats.left_drive);
+}
+
+void gb_resize_report(const struct goblin_resize_result *result, const struct goblin *store,
+                      const struct goblin_resize_options *options)
+{
+    if (options->result != NULL) {
+        options->result->dropped += result->dropped;
+        options->result->damaged += result->damaged;
+    } else if (result->dropped > 0) {
+        gb_store_log(store, GOBLIN_LOG_WARN, "the resize dropped %llu objects",
+                     (unsigned long long)result->dropped);
+    }
+}
+
 /* ---- room ---------------------------------------------------------------------------------- */
 
+/* The free space of a new drive, divided among the new drives on its file system. */
+static uint64_t free_share(const struct gb_plan *plan, const uint64_t ids[], unsigned dir)
+{
+    uint64_t bytes = 0;
+    uint64_t sharers = 1;
+    (void)plan->io->ops->free_space(plan->io, plan->dirs[dir].path, &bytes);
+    for (unsigned i = 0; i < plan->count; i++) {
+        sharers += i != dir && ids[i] == ids[dir] && plan->dirs[i].to != 0;
+    }
+    return bytes / sharers;
+}
+
 /* What the new store can take of its directories; with `consumes`, also what the old one has
- * there. Directories with the same free space are taken to share it. */
+ * there. */
 static uint64_t room_bytes(const struct job *job, bool consumes)
 {
     const struct gb_plan *plan = &job->plan;
     const struct gb_segments *old = &job->copy.from->segments;
-    uint64_t free_bytes[GB_PLAN_DIRS_MAX] = {0};
+    uint64_t ids[GB_PLAN_DIRS_MAX] = {0};
     uint64_t room = 0;
-    for (unsigned i = 0; i < plan->count; i++) {
-        if (plan->dirs[i].to != 0) {
-            (void)plan->io->ops->free_space(plan->io, plan->dirs[i].path, &free_bytes[i]);
-        }
+    for (unsigned i = 0; plan->io->ops->space_id != NULL && i < plan->count; i++) {
+        (void)plan->io->ops->space_id(plan->io, plan->dirs[i].path, &ids[i]);
     }
     for (unsigned i = 0; i < plan->count; i++) {
-        uint64_t sharers = 0;
-        for (unsigned j = 0; j < plan->count; j++) {
-            sharers += free_bytes[j] / GB_MIB == free_bytes[i] / GB_MIB && plan->dirs[j].to != 0;
-        }
-        uint64_t bytes = free_bytes[i] / gb_max(sharers, 1);
+        uint64_t bytes = plan->dirs[i].to != 0 ? free_share(plan, ids, i) : 0;
         for (uint32_t slot = 0; consumes && slot < old->count; slot++) {
             const struct gb_segment *segment = &old->table[slot];
             bool here = segment->drive + 1u == plan->dirs[i].from && segment->file != NULL;
             bytes += here ? old->segment_bytes : 0;
         }
-        room += plan->dirs[i].to != 0
-                    ? gb_min(bytes, job->target.size_bytes / job->target.dir_count)
-                    : 0;
+        uint64_t share = job->target.size_bytes / job->target.dir_count;
+        bool usable = plan->dirs[i].to != 0 && bytes >= job->target.segment_bytes;
+        room += usable ? gb_min(bytes, share) : 0;
     }
     return room;
 }
@@ -139,7 +181,7 @@ static int refuse(const struct job *job, const char *what, uint64_t bytes)
     return gb_explain_fail(job->error, -ENOSPC, "%s about %s; nothing was changed", what, text);
 }
 
-/* Consuming cannot be undone, so in store mode it begins only if the objects surely fit. */
+/* Consuming cannot be undone, so it begins only if the objects that are to stay surely fit. */
 static int choose_way(struct job *job)
 {
     struct goblin *old = job->copy.from;
@@ -148,25 +190,30 @@ static int choose_way(struct job *job)
     uint64_t sure = need.bytes / SURE_PERCENT * 100;
     job->sure_bytes = sure;
     uint64_t working = (2 * (uint64_t)target->lanes + 2) * target->segment_bytes;
+    uint64_t live = gb_segments_live_bytes(&old->segments);
     bool cache = target->mode == GOBLIN_MODE_CACHE;
-    if (!cache && gb_segments_live_bytes(&old->segments) > target->size_bytes) {
+    if (!cache && live > target->size_bytes) {
         return refuse(job, "the objects do not fit: they need a size of", sure);
     }
     uint64_t whole = target->size_bytes / target->dir_count * target->dir_count;
-    job->copy.consumes = room_bytes(job, false) < gb_min(sure + working, whole);
-    if (cache || !job->copy.consumes) {
+    uint64_t room = room_bytes(job, false);
+    job->copy.consumes = room < gb_min(sure + working, whole);
+    if (!job->copy.consumes) {
         return 0;
     }
     working += (old->segments.count / GB_RESIZE_STEPS + 1) * old->segments.segment_bytes +
                need.largest_bytes;
-    if (room_bytes(job, false) < gb_min(working, whole)) {
+    /* A cache that shrinks removes its oldest segments before it copies anything. */
+    uint64_t skipped = live - gb_min(live, target->size_bytes + old->segments.segment_bytes);
+    if (room + skipped < gb_min(working, whole)) {
         return refuse(job, "the file system is too full: resizing needs free space of", working);
     }
-    return room_bytes(job, true) < sure
+    uint64_t kept = cache ? gb_min(sure, whole) : sure;
+    return room_bytes(job, true) < kept
                ? refuse(job,
                         "without room for a second copy, resizing needs a size, and space on the "
                         "file system, of",
-                        sure)
+                        kept)
                : 0;
 }
 
@@ -186,13 +233,21 @@ static int copy_objects(struct job *job)
     bool resumes = job->plan.phase == GB_RESIZE_CONSUMING;
     job->copy.consumes = resumes;
     int rc = open_old(job, true);
-    rc = rc < 0 || resumes ? rc : choose_way(job);
+    if (rc >= 0 && !resumes) {
+        gb_resize_count_losses(&job->result, job->copy.from);
+        rc = choose_way(job);
+    }
     rc = rc < 0 || resumes || !job->copy.consumes ? rc : prepare_to_consume(job);
     rc = rc < 0 ? rc : open_new(job);
     rc = rc < 0 || !job->copy.consumes ? rc : gb_plan_enter(&job->plan, GB_RESIZE_CONSUMING);
     if (rc >= 0) {
         rc = gb_resize_copy(&job->copy);
-        if ((rc == -ENOSPC || rc == GOBLIN_ETOOBIG) && !job->copy.consumes) {
+        bool cache = job->copy.to->options.mode == GOBLIN_MODE_CACHE;
+        if (rc >= 0) {
+            gb_keeper_stop(job->copy.to); /* so that nothing is evicted after the count */
+            gb_resize_count_losses(&job->result, job->copy.to);
+            gb_resize_report(&job->result, job->copy.to, job->copy.options);
+        } else if ((rc == -ENOSPC || rc == GOBLIN_ETOOBIG) && !job->copy.consumes && !cache) {
             rc = refuse(job, "the objects do not fit: they need a size of",
                         gb_max(job->sure_bytes, job->target.size_bytes / 8 * 9));
         } else if (rc == GOBLIN_ECORRUPT) {
@@ -229,6 +284,7 @@ static struct job *create_job(struct gb_io *io, const struct goblin_resize_optio
     if (job != NULL) {
         job->plan.io = io;
         job->copy.options = options;
+        job->copy.result = &job->result;
         job->target = *options->store;
         job->threads = threads;
         job->error = error;
@@ -273,7 +329,8 @@ int gb_resize_on(struct gb_io *io, const struct goblin_resize_options *options, 
     struct gb_survey survey;
     int rc = gb_resize_settle_on(io, options, threads, error);
     if (rc >= 0 && options->from_dirs != NULL) { /* an earlier attempt may have come through */
-        const struct goblin_resize_options done = {.store = options->store};
+        const struct goblin_resize_options done = {
+            .store = options->store, .mode = options->mode, .result = options->result};
         rc = gb_resize_settle_on(io, &done, threads, error);
         if (rc >= 0 && gb_resize_survey(&survey, io, &done, NULL) == GOBLIN_EXISTS &&
             survey.identity.drive_count != options->from_dir_count) {
@@ -281,6 +338,9 @@ int gb_resize_on(struct gb_io *io, const struct goblin_resize_options *options, 
         }
     }
     rc = rc < 0 ? rc : gb_resize_survey(&survey, io, options, error);
+    if (rc == GOBLIN_OK && survey.work == GB_RESIZE_MODE_ONLY) {
+        return gb_resize_mode(io, &survey, options, error);
+    }
     struct job *job = rc == GOBLIN_OK ? create_job(io, options, threads, error) : NULL;
     if (job == NULL) {
         return rc == GOBLIN_OK ? -ENOMEM : rc;

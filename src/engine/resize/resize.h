@@ -24,18 +24,34 @@ int gb_resize_on(struct gb_io *io, const struct goblin_resize_options *options, 
 int gb_resize_settle_on(struct gb_io *io, const struct goblin_resize_options *options, bool threads,
                         struct goblin_error *error);
 
+/* Those of the caller's options that apply to the stores which a resize opens; no directories. */
+struct goblin_options gb_resize_plain_options(const struct goblin_options *options);
+/* Adds the objects that a store has evicted or lost since it was opened. */
+void gb_resize_count_losses(struct goblin_resize_result *result, struct goblin *store);
+/* Gives the result to the caller, or else to the store's log. */
+void gb_resize_report(const struct goblin_resize_result *result, const struct goblin *store,
+                      const struct goblin_resize_options *options);
+
 /* ---- resize_survey.c ----------------------------------------------------------------------- */
 
+enum gb_resize_work { GB_RESIZE_COPY, GB_RESIZE_MODE_ONLY };
+
 struct gb_survey {
+    enum gb_resize_work work;
     const char *from[GB_DRIVES_MAX];
     size_t from_count;
-    struct gb_identity identity;  /* of one of its drives */
+    struct gb_identity identity;  /* the newest of its drives */
     struct goblin_options target; /* with its size, segment size, lanes and mode */
 };
 
 /* Reads the superblocks without a lock. GOBLIN_OK: a change is needed; GOBLIN_EXISTS; an error. */
 int gb_resize_survey(struct gb_survey *survey, struct gb_io *io,
                      const struct goblin_resize_options *options, struct goblin_error *error);
+
+/* ---- resize_mode.c ------------------------------------------------------------------------- */
+
+int gb_resize_mode(struct gb_io *io, const struct gb_survey *survey,
+                   const struct goblin_resize_options *options, struct goblin_error *error);
 
 /* ---- resize_plan.c ------------------------------------------------------------------------- */
 
@@ -95,6 +111,7 @@ struct gb_copy {
     struct goblin *to;
     bool consumes;
     const struct goblin_resize_options *options;
+    struct goblin_resize_result *result; /* counts the objects that are not copied */
 };
 
 struct gb_need {

@@ -102,19 +102,25 @@ static int copy_small(struct copying *copying, const struct goblin_info *info, u
     return rc;
 }
 
-/* A cache goes on without an object. So does a store that can no longer go back. */
-static int judge(const struct copying *copying, int read)
+/* A cache goes on without an object that is damaged or too large for it. A store that can no longer
+ * go back does so without a damaged one. A full file system stops both. */
+static int judge(const struct copying *copying, const struct goblin_info *info, int read)
 {
     const struct gb_copy *copy = copying->copy;
     int written = copying->write_fault;
-    bool cache = copy->from->options.mode == GOBLIN_MODE_CACHE;
+    bool cache = copy->to->options.mode == GOBLIN_MODE_CACHE;
     if (written < 0) {
-        return cache && (written == -ENOSPC || written == GOBLIN_ETOOBIG) ? 0 : written;
+        bool too_large = written == GOBLIN_ETOOBIG ||
+                         (written == -ENOSPC && info->size > copy->to->options.size_bytes / 4);
+        copy->result->dropped += cache && too_large;
+        return cache && too_large ? 0 : written;
     }
     bool lost = read == GOBLIN_ECORRUPT || (cache && read == -EIO);
     if (lost && (cache || copy->consumes)) {
         gb_store_log(copy->to, GOBLIN_LOG_ERROR, "an object cannot be read (%s) and is dropped",
                      goblin_strerror(read));
+        copy->result->dropped++;
+        copy->result->damaged++;
         return 0;
     }
     return read < 0 ? read : 0;
@@ -145,12 +151,15 @@ static int copy_object(struct copying *copying, struct goblin_slice key)
     int rc = 0;
     copying->key = key;
     copying->write_fault = 0;
-    if (gb_native_stat(from, key, &info) == GOBLIN_OK && !copying->skips) {
+    bool current = gb_native_stat(from, key, &info) == GOBLIN_OK;
+    if (current && copying->skips) {
+        copying->copy->result->dropped++;
+    } else if (current) {
         rc = gb_item_form(item) != GB_FORM_EXTENTS && gb_item_size(item) <= SMALL_BYTES
                  ? copy_small(copying, &info, gb_place_offset(atomic_load(&item->place)))
                  : copy_large(copying);
+        rc = judge(copying, &info, rc);
     }
-    rc = judge(copying, rc);
     if (rc == 0) {
         (void)find(from, key, true);
     }
@@ -269,7 +278,7 @@ static int copy_in_order(struct copying *copying, struct gb_segment **order)
             continue;
         }
         uint64_t left = gb_segments_live_bytes(segments);
-        copying->skips = copy->from->options.mode == GOBLIN_MODE_CACHE &&
+        copying->skips = copy->to->options.mode == GOBLIN_MODE_CACHE &&
                          left > copy->to->options.size_bytes + segments->segment_bytes;
         if (copy->options->on_progress != NULL) {
             copy->options->on_progress(copy->options->arg, total - left, total);

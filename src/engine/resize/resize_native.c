@@ -92,6 +92,10 @@ int gb_native_resize(const struct goblin_resize_options *options, struct goblin_
     struct goblin_resize_options resolved = *options;
     size_t from_count = options->from_dirs != NULL ? options->from_dir_count : 0;
     store.create = false;
+    store.mode = options->mode != NULL ? *options->mode : store.mode;
+    if (options->result != NULL) {
+        *options->result = (struct goblin_resize_result){.dropped = 0};
+    }
     int rc = gb_native_options_check(&store, error);
     if (rc >= 0 && options->from_dirs != NULL && (from_count == 0 || from_count > GB_DRIVES_MAX)) {
         rc = gb_explain_option(error, "from_dirs: 1 to 255 directories are needed, one per drive");

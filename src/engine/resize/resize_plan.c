@@ -1,5 +1,5 @@
 /* The file RESIZE in every directory of a resize: its lock, the drives before and after, and the
- * phase. docs/format.md has the bytes. */
+ * phase. docs/internals/format.md has the bytes. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

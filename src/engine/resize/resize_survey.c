@@ -33,7 +33,12 @@ static int read_superblock(struct gb_io *io, const char *dir, struct gb_identity
     rc = io->ops->file_read(file, blocks, sizeof(blocks), 0);
     io->ops->file_close(file);
     rc = rc < 0 ? rc : gb_identity_decode(identity, blocks[0]);
-    return rc < 0 && gb_identity_decode(identity, blocks[1]) == 0 ? 0 : (int)rc;
+    struct gb_identity second;
+    if (gb_identity_decode(&second, blocks[1]) == 0 && (rc < 0 || second.epoch > identity->epoch)) {
+        *identity = second;
+        return 0;
+    }
+    return (int)rc;
 }
 
 /* GOBLIN_OK; GOBLIN_MISS: the directory is absent, or no store was ever opened in it. */
@@ -61,10 +66,11 @@ static int find_drives(const struct surveying *at, const char *const *dirs, size
 {
     struct gb_survey *survey = at->survey;
     for (size_t i = 0; i < count; i++) {
-        struct gb_identity identity;
+        struct gb_identity identity = {.epoch = 0};
         int rc = peek(at->io, dirs[i], &identity, at->error);
         if (rc == GOBLIN_OK) {
-            survey->identity = survey->from_count == 0 ? identity : survey->identity;
+            bool newest = survey->from_count == 0 || identity.epoch > survey->identity.epoch;
+            survey->identity = newest ? identity : survey->identity;
             survey->from[survey->from_count++] = dirs[i];
         } else if (rc < 0 && (count == 1 || rc == GOBLIN_ENOTSTORE || rc == GOBLIN_EFORMAT)) {
             return rc;
@@ -80,6 +86,16 @@ static int find_drives(const struct surveying *at, const char *const *dirs, size
     return 0;
 }
 
+static enum goblin_mode wanted_mode(const struct surveying *at)
+{
+    if (at->options->mode != NULL) {
+        return *at->options->mode;
+    }
+    return at->options->store->mode == GOBLIN_MODE_STORE
+               ? GOBLIN_MODE_STORE
+               : (enum goblin_mode)at->survey->identity.mode;
+}
+
 static int check_drive(const struct surveying *at, size_t place)
 {
     const struct gb_survey *survey = at->survey;
@@ -87,6 +103,14 @@ static int check_drive(const struct surveying *at, size_t place)
     struct gb_identity identity = {.drive = 0};
     if (peek(at->io, dir, &identity, NULL) != GOBLIN_OK) {
         bool needed = survey->identity.mode == GOBLIN_MODE_STORE && !at->options->store->degraded;
+        if (survey->identity.mode != wanted_mode(at) && !at->options->store->degraded &&
+            survey->from_count == survey->identity.drive_count) {
+            return gb_explain_option(
+                at->error,
+                "%s: drive %zu of %zu is missing; restore it before changing the "
+                "mode, or continue without it using `degraded` (--degraded)",
+                dir, place + 1, survey->from_count);
+        }
         return needed && survey->from_count == survey->identity.drive_count
                    ? gb_explain_fail(at->error, GOBLIN_EDRIVE,
                                      "%s: drive %zu of %zu is missing; restore it, or continue "
@@ -148,6 +172,16 @@ static bool has_other_drives(const struct gb_survey *survey)
     return other;
 }
 
+/* For a store whose layout stays. */
+static int compare_modes(const struct surveying *at)
+{
+    struct gb_identity changed = at->survey->identity;
+    changed.mode = (uint32_t)at->survey->target.mode;
+    int rc = gb_config_adopt(&at->survey->target, &changed, at->error);
+    at->survey->work = GB_RESIZE_MODE_ONLY;
+    return rc < 0 ? rc : changed.mode == at->survey->identity.mode ? GOBLIN_EXISTS : GOBLIN_OK;
+}
+
 static int compare(const struct surveying *at)
 {
     const struct gb_identity *identity = &at->survey->identity;
@@ -155,6 +189,7 @@ static int compare(const struct surveying *at)
     bool other_drives = has_other_drives(at->survey);
     bool changes =
         other_drives || (target->size_bytes != 0 && target->size_bytes != identity->size_bytes);
+    target->mode = wanted_mode(at);
     if (!at->options->caches_only) {
         changes |= target->segment_bytes != 0 && target->segment_bytes != identity->segment_bytes;
         changes |= target->lanes != 0 && target->lanes != identity->lanes;
@@ -163,14 +198,16 @@ static int compare(const struct surveying *at)
                                "%s: the store has %u drive(s), but %zu were given; goblin resize "
                                "adds drives",
                                at->survey->from[0], identity->drive_count, target->dir_count);
+    } else if (identity->mode == GOBLIN_MODE_STORE && target->mode == GOBLIN_MODE_CACHE) {
+        return gb_explain_option(at->error,
+                                 "mode cache: the store is in store mode; omit the option, or let "
+                                 "it evict objects with goblin resize --mode cache");
     }
     if (!changes || (at->options->caches_only && identity->mode == GOBLIN_MODE_STORE)) {
-        int rc = gb_config_adopt(target, identity, at->error);
-        return rc < 0 ? rc : GOBLIN_EXISTS;
+        return compare_modes(at);
     }
     target->create = true;
     target->read_only = false;
-    target->mode = (enum goblin_mode)identity->mode;
     target->size_bytes = target->size_bytes != 0 ? target->size_bytes : identity->size_bytes;
     struct goblin_options resolved = *target;
     gb_config_resolve(&resolved);

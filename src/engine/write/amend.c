@@ -50,7 +50,7 @@ static int apply(struct goblin *store, struct gb_locked *locked, struct gb_item 
     gb_item_tell(item, record);
     const struct gb_record was = *record;
     if ((amendment->what & GOBLIN_AMEND_EXPIRES) != 0) {
-        record->expires_ms = gb_put_expiry(amendment->expires_ms);
+        record->expires_ms = gb_put_expiry(store, amendment->expires_ms);
     }
     if ((amendment->what & GOBLIN_AMEND_FLAGS) != 0) {
         record->flags = amendment->flags;
@@ -103,6 +103,7 @@ static int change_locked(struct goblin *store, struct gb_locked *locked, struct 
     }
     if (change->before != NULL) {
         *change->before = info;
+        gb_store_export_info(store, change->before);
     }
     int answer = gb_check_condition(change->options, item);
     if (answer == GOBLIN_OK && erase) {
@@ -125,13 +126,12 @@ static int begin(struct gb_lane *lane, struct gb_append *append)
     return rc;
 }
 
-static bool renew(struct goblin *store, const struct change *change)
+static bool renew(struct goblin *store, struct gb_lane *lane, const struct change *change)
 {
     if (change->append.nowait) {
         return gb_residency_try_renew(store, change->cursor);
     }
-    return gb_residency_renew(store, change->cursor) ||
-           (gb_ordered_give_up(store) && gb_residency_renew(store, change->cursor));
+    return gb_lane_renew_cursor(lane) || (gb_ordered_give_up(store) && gb_lane_renew_cursor(lane));
 }
 
 /* Appends, judges and changes; *serial is then what to wait for. */
@@ -151,12 +151,13 @@ static int append_change(struct goblin *store, struct gb_lane *lane, uint64_t ha
         gb_index_lock(store->index, hash, &locked);
         answer = change_locked(store, &locked, change);
         gb_index_unlock(&locked);
-    } while (answer == -ENOMEM && renew(store, change));
+    } while (answer == -ENOMEM && renew(store, lane, change));
     answer = answer == -ENOMEM && append->nowait ? -EAGAIN : answer;
     if (change->sequence != 0) {
         *serial = gb_lane_commit(lane, append, change->sequence);
         if (gb_pending_wants(store, change->options->durability)) {
-            gb_pending_note(lane, append->key, append->record.key_len, change->sequence);
+            gb_pending_note(lane, append->key, append->record.key_len, change->sequence,
+                            append->nowait);
         }
     } else {
         gb_lane_cancel(lane, append);

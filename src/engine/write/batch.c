@@ -200,7 +200,7 @@ static void fill_record(struct member *member)
             .flags = options->flags,
             .version = options->version,
             .size = payload_len(member),
-            .expires_ms = gb_put_expiry(options->expires_ms),
+            .expires_ms = gb_put_expiry(member->lane->store, options->expires_ms),
         };
     }
 }
@@ -491,6 +491,7 @@ static void publish_put(struct batch *batch, struct member *member)
     struct gb_item *item = member->item;
     struct gb_tally *tally = &member->lane->tally;
     gb_arena_born(&store->arena, item);
+    gb_departed_forget(&store->evictions.departed, member->locked.hash);
     if (member->inserted) {
         gb_store_disk_born(store, item);
         if (gb_ordered_kept(&store->ordered)) {
@@ -570,7 +571,7 @@ static int commit_locked(struct batch *batch)
     gb_batches_laid(store, first, batch->count);
     for (uint32_t i = 0; batch->buffered && i < batch->count; i++) {
         const struct member *member = &batch->members[i];
-        gb_pending_note(member->lane, member->change->key.data, key_len(member), first + i);
+        gb_pending_note(member->lane, member->change->key.data, key_len(member), first + i, false);
     }
     gb_tally_add_shared(&store->tally, GB_COUNT_batches, 1);
     return GOBLIN_OK;

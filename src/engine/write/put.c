@@ -92,7 +92,7 @@ struct gb_item *gb_publish_lay(struct goblin *store, struct gb_publication *publ
     }
     if (!gb_cursor_fits(&store->arena, cursor, *footprint) &&
         !(publication->options->nowait ? gb_residency_try_renew(store, cursor)
-                                       : gb_residency_renew(store, cursor))) {
+                                       : gb_lane_renew_cursor(publication->lane))) {
         return NULL;
     }
     uint64_t place = gb_cursor_lay(&store->arena, cursor, *footprint);
@@ -137,6 +137,7 @@ static void replace_old(struct goblin *store, const struct gb_publication *publi
 {
     struct gb_tally *tally = &publication->lane->tally;
     gb_arena_born(&store->arena, item);
+    gb_departed_forget(&store->evictions.departed, publication->hash);
     if (old == NULL) {
         gb_store_disk_born(store, item); /* inserted already */
         return;
@@ -235,7 +236,7 @@ int gb_publish(struct goblin *store, struct gb_publication *publication)
     }
     publication->serial = gb_lane_commit(lane, append, sequence);
     if (publication->relocates == 0 && gb_pending_wants(store, publication->options->durability)) {
-        gb_pending_note(lane, append->key, append->record.key_len, sequence);
+        gb_pending_note(lane, append->key, append->record.key_len, sequence, nowait);
     }
     return GOBLIN_OK;
 }
@@ -325,7 +326,7 @@ int gb_native_put(struct goblin *store, struct goblin_slice key, struct goblin_s
                            .flags = options->flags,
                            .version = options->version,
                            .size = size,
-                           .expires_ms = gb_put_expiry(options->expires_ms)},
+                           .expires_ms = gb_put_expiry(store, options->expires_ms)},
                 .key = key.data,
                 .parts = {options->meta.data, value.data},
                 .part_len = {options->meta.len, value.len},
@@ -361,6 +362,7 @@ int gb_native_stat(struct goblin *store, struct goblin_slice key, struct goblin_
     if (item != NULL) {
         gb_item_describe(item, info);
         answer = gb_expired(info->expires_ms, now) ? GOBLIN_MISS : GOBLIN_OK;
+        gb_store_export_info(store, info);
     }
     gb_rcu_read_unlock();
     return answer;

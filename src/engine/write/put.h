@@ -50,9 +50,14 @@ int gb_would_wait(struct goblin *store);
 
 /* A caller's expiry as a record holds it: before 1970 is as past as any, and the year 2527 is the
  * latest. */
-static inline int64_t gb_put_expiry(int64_t expires_ms)
+static inline int64_t gb_put_expiry(const struct goblin *store, int64_t expires_ms)
 {
-    return expires_ms < 0 ? 1 : (int64_t)gb_min((uint64_t)expires_ms, GB_SIZE_MASK);
+    expires_ms = expires_ms < 0 ? 1 : (int64_t)gb_min((uint64_t)expires_ms, GB_SIZE_MASK);
+    if (expires_ms == 0 || !store->options.steady_expiry) {
+        return expires_ms;
+    }
+    (void)gb_store_now_ms(store);
+    return gb_steady_shift(expires_ms, gb_store_skew_ms(store));
 }
 
 /* The options of a put, checked. */

@@ -224,7 +224,7 @@ static int publish(struct goblin_writer *writer, bool extents, uint64_t *version
                            .flags = writer->options.flags,
                            .version = writer->options.version,
                            .size = writer->taken,
-                           .expires_ms = gb_put_expiry(writer->options.expires_ms),
+                           .expires_ms = gb_put_expiry(store, writer->options.expires_ms),
                            .extent_count = writer->extent_count},
                 .key = writer->key,
                 .parts = {extents ? writer->extents : inline_data},

@@ -55,6 +55,16 @@ static void run_change(struct gb_job *job)
 {
     struct gb_change *change = change_of(job);
     change->result = make(change->loop->store, change, false);
+    /* Its answer may rest on another change that is not listed yet. */
+    int rc = goblin_list_changes(change->loop->store, false);
+    change->result = rc < 0 ? rc : change->result;
+}
+
+static void end_listed(struct gb_waiter *waiter)
+{
+    struct gb_change *change =
+        (struct gb_change *)(void *)((char *)waiter - offsetof(struct gb_change, listed));
+    change->done(change);
 }
 
 static void end_change(struct gb_job *job)
@@ -83,7 +93,9 @@ static int change(struct gb_backend *backend, struct gb_loop *loop, struct gb_ch
     if (!waits(local, change)) {
         change->result = make(local->store, change, true);
         if (change->result != -EAGAIN) {
-            return change->result;
+            change->listed = (struct gb_waiter){.wake = end_listed};
+            bool unlisted = !change->holds_output && gb_loop_await_listing(loop, &change->listed);
+            return unlisted ? GB_PENDING : change->result;
         }
     }
     gb_metrics_add(loop->metrics, GB_METRICS_to_workers, 1);
@@ -251,7 +263,7 @@ bool gb_backend_is_unavailable(int code)
 }
 
 bool gb_backend_is_visible(struct gb_backend *backend, struct goblin_slice key,
-                           const struct goblin_info *info)
+                           struct goblin_info *info)
 {
     return gb_backend_is_replicated(backend) ? backend->ops->replicated->visible(backend, key, info)
                                              : !gb_clear_note_is(key.data, key.len, info->marks);

@@ -46,6 +46,8 @@ struct gb_change {
     struct goblin_slice value;
     struct goblin_put_options options;
     struct goblin_amendment amendment;
+    bool keeps_expiry; /* options.expires_ms was read from the object; a cluster keeps its own */
+    bool holds_output; /* the caller awaits the listing itself: see gb_conn_hold_output */
     /* Not called when gb_backend_change answered at once. */
     void (*done)(struct gb_change *change);
     void *arg;
@@ -56,6 +58,7 @@ struct gb_change {
 
     struct gb_loop *loop; /* the backend's from here on */
     struct gb_job job;
+    struct gb_waiter listed;
 };
 
 /* Returns the answer or fault (also in change->result) if the change could be made at once, and
@@ -75,11 +78,30 @@ enum gb_edit_answer {
                           is never in memory as a whole if it is long */
 };
 
+enum gb_edit_kind { GB_EDIT_INCREASE, GB_EDIT_DECREASE, GB_EDIT_APPEND, GB_EDIT_PREPEND };
+
+/* What `decide` does in the usual cases, as data, so that a cluster's leader can do it. */
+struct gb_edit_rule {
+    enum gb_edit_kind kind;
+    uint64_t amount;
+    struct goblin_slice piece; /* to be joined, and the value of an object that is created */
+    uint64_t if_version;       /* 0: any */
+    uint64_t old_bytes_most;   /* a longer value is left to `decide` */
+    bool sets_expiry;
+    int64_t expires_ms;
+    bool creates;
+    uint32_t created_flags;
+    int64_t created_expires_ms;
+};
+
 struct gb_edit {
     struct goblin_slice key;
     unsigned flags;       /* GOBLIN_GET_META: metadata is handed to decide */
     uint64_t value_bytes; /* decide is handed the value if it is not longer (at most 64 KiB or a
                              quarter of the network budget; 0: it decides by info alone) */
+
+    bool holds_output;               /* as of a change */
+    const struct gb_edit_rule *rule; /* or NULL; it lives until done */
 
     /* Called once per try. `info` NULL: there is no object. `value` is empty with a NULL pointer if
      * it is longer than value_bytes. Fills in options (expiry, flags, meta, durability) and value,
@@ -115,6 +137,7 @@ struct gb_stream {
     struct goblin_slice key;
     uint64_t size; /* or GOBLIN_SIZE_UNKNOWN */
     struct goblin_put_options options;
+    bool keeps_expiry; /* as of a change */
     /* A call is done: stream->result. Never during the call itself. */
     void (*done)(struct gb_stream *stream);
     /* After an abort, when nothing of the stream is in use any more: it may be freed. Perhaps

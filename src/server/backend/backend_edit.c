@@ -214,6 +214,11 @@ static void set_condition(const struct gb_edit_work *work, struct goblin_put_opt
     options->if_version = work->found ? work->info.version : 0;
 }
 
+static bool keeps_expiry(const struct gb_edit_work *work)
+{
+    return work->found && work->edit->rule != NULL && !work->edit->rule->sets_expiry;
+}
+
 static void stored(struct gb_edit_work *work, int result, uint64_t version)
 {
     if (result == GOBLIN_MISS || result == GOBLIN_EXISTS || result == GOBLIN_CHANGED) {
@@ -236,6 +241,8 @@ static void store(struct gb_edit_work *work, struct goblin_slice value)
         .key = work->edit->key,
         .value = value,
         .options = work->edit->options,
+        .keeps_expiry = keeps_expiry(work),
+        .holds_output = work->edit->holds_output,
         .done = change_done,
         .arg = work,
     };
@@ -361,6 +368,7 @@ static void begin_stream(struct gb_edit_work *work)
         .key = edit->key,
         .size = edit->front.len + work->info.size + edit->back.len,
         .options = edit->options,
+        .keeps_expiry = keeps_expiry(work),
         .done = stream_done,
         .gone = stream_gone,
         .arg = work,

@@ -9,7 +9,7 @@
 #ifndef GB_SERVER_REPLICATED_H
 #define GB_SERVER_REPLICATED_H
 
-#include "proto/kv.h"
+#include "proto/kv/kv.h"
 #include "server/backend/backend.h"
 
 #define GB_REPLICATED_TIMEOUT_MS 10000u /* where a timeout is 0; also the longest wait */
@@ -27,9 +27,10 @@ const char *gb_backend_explain(const struct gb_backend *backend, int code);
 /* Whether an error of a replicated backend is likely to pass by itself. */
 bool gb_backend_is_unavailable(int code);
 
-/* Whether a listing may show the object. Threads: any. */
+/* Whether a listing may show the object; its expiry is put on this server's clock.
+ * Threads: any. */
 bool gb_backend_is_visible(struct gb_backend *backend, struct goblin_slice key,
-                           const struct goblin_info *info);
+                           struct goblin_info *info);
 
 /* ---- watches ------------------------------------------------------------------------------- */
 
@@ -88,9 +89,8 @@ struct gb_replicated_ops {
     int (*fence)(struct gb_loop *loop, struct gb_fence *fence);
     /* As `transact`. A follower forwards it to the leader, except a floor or a backup. */
     int (*admin)(struct gb_loop *loop, struct gb_admin *admin);
-    /* Whether a listing may show the object: it is neither internal nor expired. Threads: any. */
-    bool (*visible)(struct gb_backend *backend, struct goblin_slice key,
-                    const struct goblin_info *info);
+    /* As gb_backend_is_visible: the object is neither internal nor expired. */
+    bool (*visible)(struct gb_backend *backend, struct goblin_slice key, struct goblin_info *info);
     /* Threads: any. Cheap enough for every request. */
     uint64_t (*route_version)(struct gb_backend *backend);
     /* Threads: any. At most a few milliseconds old. */

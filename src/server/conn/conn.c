@@ -1,13 +1,11 @@
-/* A connection's life: opening, what the socket and the deadlines say, closing. */
+/* A connection's life: opening, what the socket says, closing. */
 #include "server/conn/conn_internal.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
-#include <linux/sockios.h>
 #include <netinet/in.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -18,8 +16,7 @@
 
 _Static_assert(GB_CONN_END_COUNT <= GB_METRICS_ENDS, "every way to end is counted");
 
-#define FROM_DEADLINE(deadline, member)                                                            \
-    ((struct gb_conn *)(void *)((char *)(deadline)-offsetof(struct gb_conn, member)))
+#define UNREAD_LINGER_MS 5000 /* for the rest of a request that has its response already */
 
 /* ---- pools --------------------------------------------------------------------------------- */
 
@@ -40,12 +37,14 @@ static int create_pools(struct gb_loop *loop)
     return 0;
 }
 
-static void destroy_pools(struct gb_loop *loop)
+/* Returns the bytes that are to be given back to the budget. */
+static uint64_t empty_pools(struct gb_loop *loop)
 {
+    uint64_t bytes = 0;
     struct gb_conn_pools *pools = loop->pools;
     while (pools->blocks != NULL) {
         struct gb_piece_out *next = pools->blocks->next;
-        gb_limits_give(loop->limits, pools->blocks->charge);
+        bytes += pools->blocks->charge;
         free(pools->blocks);
         pools->blocks = next;
     }
@@ -56,15 +55,23 @@ static void destroy_pools(struct gb_loop *loop)
     }
     while (pools->sends != NULL) {
         struct gb_send *next = pools->sends->next;
-        gb_limits_give(loop->limits, GB_CONN_SEND_CHARGE);
+        bytes += GB_CONN_SEND_CHARGE;
         free(pools->sends);
         pools->sends = next;
     }
     if (pools->scratch != NULL) {
-        gb_limits_give(loop->limits, pools->scratch_bytes);
+        bytes += pools->scratch_bytes;
         free(pools->scratch);
     }
-    free(pools);
+    pools->scratch = NULL;
+    pools->block_count = pools->send_count = 0;
+    return bytes;
+}
+
+static void destroy_pools(struct gb_loop *loop)
+{
+    gb_limits_give(loop->limits, empty_pools(loop));
+    free(loop->pools);
     loop->pools = NULL;
 }
 
@@ -72,6 +79,7 @@ static void destroy_pools(struct gb_loop *loop)
 
 static void go_on(struct gb_conn *conn, bool readable)
 {
+    gb_loop_idle_end(conn->loop, &conn->idler);
     if (conn->shaking) {
         gb_conn_tls_shake(conn);
     } else if ((readable || gb_conn_tls_has_more(conn)) && gb_conn_wants_input(conn)) {
@@ -184,11 +192,21 @@ static void describe_peer(struct gb_conn *conn)
     }
 }
 
+static void note_while_working(struct gb_conn *conn, int events)
+{
+    if ((events & UV_DISCONNECT) != 0) {
+        conn->seen = GB_CONN_SEEN_HANGUP;
+        conn->ops->on_hangup(conn);
+    } else if ((events & UV_READABLE) != 0) {
+        conn->seen = GB_CONN_SEEN_INPUT;
+    }
+}
+
 static void happened(uv_poll_t *poll, int status, int events)
 {
     struct gb_conn *conn = poll->data;
     gb_loop_refresh(conn->loop);
-    if (status < 0) {
+    if (status < 0 || (events & UV_PRIORITIZED) != 0) {
         gb_conn_cut(conn, GB_CONN_END_client);
         return;
     }
@@ -197,14 +215,17 @@ static void happened(uv_poll_t *poll, int status, int events)
         conn->blocked = false;
         gb_conn_flush(conn);
     }
+    if (!conn->closed && conn->stage == GB_CONN_WORKING) {
+        note_while_working(conn, events);
+        gb_conn_mark_dirty(conn); /* for on_flush, and to settle */
+        gb_conn_unref(conn);
+        return;
+    }
     if (!conn->closed) {
         go_on(conn, (events & UV_READABLE) != 0);
     }
     gb_conn_unref(conn);
 }
-
-static void input_fired(struct gb_deadline *deadline);
-static void stall_fired(struct gb_deadline *deadline);
 
 /* NULL without memory. */
 static struct gb_conn *create(struct gb_loop *loop, int fd, const struct gb_conn_ops *ops,
@@ -232,19 +253,31 @@ static struct gb_conn *create(struct gb_loop *loop, int fd, const struct gb_conn
     return conn;
 }
 
-static void begin_waiting(struct gb_conn *conn)
+static void start(struct gb_conn *conn, const struct gb_listener *listener)
 {
-    const struct gb_limits_options *set = &conn->loop->limits->set;
-    int64_t most_ms = conn->shaking ? set->request_ms : conn->listener->idle_ms;
-    if (most_ms > 0) {
-        gb_loop_arm(conn->loop, &conn->input_deadline, conn->loop->now_ms + most_ms);
+    struct gb_loop *loop = conn->loop;
+    conn->listener = listener;
+    conn->refs = 2; /* the socket's, and its handle's */
+    conn->poll.data = conn;
+    gb_conn_deadline_start(conn);
+    describe_peer(conn);
+    loop->internal->handles++;
+    atomic_fetch_add_explicit(&loop->internal->load, 1, memory_order_relaxed);
+    conn->next = loop->conns;
+    if (conn->next != NULL) {
+        conn->next->prev = conn;
     }
+    loop->conns = conn;
+    if (conn->ops->on_open != NULL && conn->ops->on_open(conn) < 0) {
+        gb_conn_cut(conn, GB_CONN_END_session);
+        return;
+    }
+    gb_conn_mark_ready(conn); /* polls; often the first command is there already */
 }
 
 int gb_conn_open(struct gb_loop *loop, const struct gb_listener *listener, int fd,
                  const struct gb_conn_ops *ops, struct gb_tls *tls)
 {
-    static _Atomic uint64_t numbers = 0; /* unique is all they are */
     struct gb_conn *conn = create(loop, fd, ops, tls);
     if (conn == NULL) {
         (void)close(fd);
@@ -255,28 +288,39 @@ int gb_conn_open(struct gb_loop *loop, const struct gb_listener *listener, int f
         conn->charge = 0;
     }
     gb_limits_take_fixed(loop->limits, conn->charge);
-    conn->listener = listener;
-    conn->number = atomic_fetch_add_explicit(&numbers, 1, memory_order_relaxed) + 1;
-    conn->refs = 2; /* the socket's, and its handle's */
-    conn->poll.data = conn;
-    conn->input_deadline.fire = input_fired;
-    conn->stall_deadline.fire = stall_fired;
-    conn->hold_deadline.fire = gb_conn_hold_fired;
-    describe_peer(conn);
-    loop->internal->handles++;
-    atomic_fetch_add_explicit(&loop->internal->load, 1, memory_order_relaxed);
-    conn->next = loop->conns;
-    if (conn->next != NULL) {
-        conn->next->prev = conn;
-    }
-    loop->conns = conn;
-    if (ops->on_open != NULL && ops->on_open(conn) < 0) {
-        gb_conn_cut(conn, GB_CONN_END_session);
-        return GOBLIN_OK;
-    }
-    begin_waiting(conn);
-    gb_conn_mark_ready(conn); /* polls; often the first command is there already */
+    start(conn, listener);
     return GOBLIN_OK;
+}
+
+static void give_charge(struct gb_loop *loop, uint64_t charge)
+{
+    gb_limits_unfix(loop->limits, charge);
+    gb_loop_give_bytes(loop, charge);
+}
+
+bool gb_conn_open_refused(struct gb_loop *loop, const struct gb_listener *listener, int fd,
+                          const struct gb_conn_ops *ops, struct gb_tls *tls)
+{
+    uint64_t charge =
+        sizeof(struct gb_conn) + ops->state_bytes + (tls != NULL ? GB_TLS_SESSION_BYTES : 0);
+    if (!gb_limits_begin_refusal(loop->limits, charge)) {
+        return false;
+    }
+    struct gb_conn *conn = create(loop, fd, ops, tls);
+    if (conn == NULL) {
+        give_charge(loop, charge);
+        gb_limits_end_refusal(loop->limits);
+        return false;
+    }
+    GB_ASSERT(conn->charge == charge);
+    conn->place = GB_CONN_PLACE_REFUSED;
+    start(conn, listener);
+    return true;
+}
+
+bool gb_conn_is_refused(const struct gb_conn *conn)
+{
+    return conn->place == GB_CONN_PLACE_REFUSED;
 }
 
 void gb_conn_ref(struct gb_conn *conn)
@@ -299,19 +343,34 @@ void gb_conn_unref(struct gb_conn *conn)
     struct gb_loop *loop = conn->loop;
     uint64_t charge = conn->charge;
     free(conn);
-    gb_limits_unfix(loop->limits, charge);
-    gb_loop_give_bytes(loop, charge);
+    give_charge(loop, charge);
+}
+
+static void release_place(struct gb_conn *conn)
+{
+    if (conn->place == GB_CONN_PLACE_RELEASED) {
+        return;
+    }
+    (void)close(conn->fd);
+    if (conn->place == GB_CONN_PLACE_REFUSED) {
+        gb_limits_end_refusal(conn->loop->limits);
+    } else {
+        gb_limits_end(conn->loop->limits, conn->listener->number);
+    }
+    conn->place = GB_CONN_PLACE_RELEASED;
 }
 
 static void handle_closed(uv_handle_t *handle)
 {
     struct gb_conn *conn = handle->data;
     struct gb_loop *loop = conn->loop;
-    (void)close(conn->fd);
     conn->handle_closed = true;
     loop->internal->handles--;
     atomic_fetch_sub_explicit(&loop->internal->load, 1, memory_order_relaxed);
-    gb_limits_end(loop->limits, conn->listener->number);
+    if (loop->conns == NULL) {
+        gb_loop_give_bytes(loop, empty_pools(loop));
+    }
+    release_place(conn);
     gb_conn_unref(conn);
 }
 
@@ -351,11 +410,14 @@ void gb_conn_cut(struct gb_conn *conn, enum gb_conn_end why)
     gb_wheel_drop(&loop->wheel, &conn->hold_deadline);
     gb_wheel_drop(&loop->wheel, &conn->gather_deadline);
     gb_loop_leave(&loop->bytes_line, &conn->waiter);
+    gb_loop_leave_listing(loop, &conn->listed);
+    gb_loop_idle_end(loop, &conn->idler);
     leave_list(conn);
     gb_conn_send_close(conn);
     (void)gb_conn_drop_pieces(conn, &conn->main);
     gb_conn_upload_close(conn);
-    if (conn->tls != NULL && !conn->shaking && !conn->lingering) {
+    /* A response that is cut off must not look complete. */
+    if (conn->tls != NULL && !conn->shaking && !conn->lingering && conn->stage != GB_CONN_WORKING) {
         gb_tls_finish(conn->tls);
     }
     uv_close((uv_handle_t *)&conn->poll, handle_closed);
@@ -379,6 +441,16 @@ bool gb_conn_is_finishing(const struct gb_conn *conn)
     return conn->finishing;
 }
 
+void gb_conn_set_stage(struct gb_conn *conn, enum gb_conn_stage stage)
+{
+    if (conn->stage != stage && !conn->closed) {
+        conn->stage = stage;
+        conn->seen = GB_CONN_SEEN_NOTHING;
+        conn->command_ms = conn->loop->now_ms;
+        gb_conn_note_partial(conn);
+    }
+}
+
 void gb_conn_listen(struct gb_conn *conn)
 {
     conn->listens = true;
@@ -390,10 +462,11 @@ void gb_conn_listen(struct gb_conn *conn)
 static bool is_quiet(const struct gb_conn *conn)
 {
     return conn->sends == NULL && conn->main.first == NULL && conn->pauses == 0 &&
-           conn->upload == NULL && !gb_conn_tls_is_unsent(conn);
+           conn->stage != GB_CONN_WORKING && conn->upload == NULL && !gb_conn_tls_is_unsent(conn) &&
+           !gb_conn_is_held(conn);
 }
 
-static bool is_busy(const struct gb_conn *conn)
+bool gb_conn_is_busy(const struct gb_conn *conn)
 {
     return conn->ops->is_busy != NULL && conn->ops->is_busy(conn);
 }
@@ -408,24 +481,20 @@ static bool is_through(const struct gb_conn *conn)
     }
     /* What is left of the input is not a whole command, or it would have been taken. */
     bool stuck = !conn->is_ready && !conn->waiting && !gb_conn_can_take(conn);
-    return (conn->ended && stuck) || (conn->loop->draining && stuck && conn->len == 0 &&
-                                      conn->swallow == 0 && !is_busy(conn));
+    return (conn->ended && stuck) ||
+           (conn->loop->draining && stuck && conn->len == 0 && conn->swallow == 0 &&
+            conn->stage == GB_CONN_BETWEEN && !gb_conn_is_busy(conn));
 }
 
 static void discard(uv_poll_t *poll, int status, int events)
 {
     (void)events;
     struct gb_conn *conn = poll->data;
-    char bytes[4096];
+    char bytes[GB_CONN_SCRATCH_LEAST];
     ssize_t n = status < 0 ? 0 : recv(conn->fd, bytes, sizeof(bytes), 0);
     if (n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR)) {
         gb_conn_cut(conn, GB_CONN_END_session);
     }
-}
-
-static void linger_fired(struct gb_deadline *deadline)
-{
-    gb_conn_cut(FROM_DEADLINE(deadline, stall_deadline), GB_CONN_END_session);
 }
 
 /* TCP answers what is said to a closed socket with a reset, and forgets what it had still to send.
@@ -434,22 +503,62 @@ static void linger_fired(struct gb_deadline *deadline)
 static bool linger(struct gb_conn *conn)
 {
     struct gb_loop *loop = conn->loop;
-    int unacknowledged = 0;
-    if (conn->lingering || loop->draining) {
-        return !loop->draining;
+    bool unread = conn->stage == GB_CONN_RECEIVING;
+    bool unsent = conn->ops->lingers && gb_conn_deadline_has_unsent(conn);
+    if (conn->ended || (loop->draining && !unsent)) {
+        return false;
     }
-    if (conn->ended || conn->len == 0 || conn->listener->is_unix ||
-        ioctl(conn->fd, SIOCOUTQ, &unacknowledged) != 0 || unacknowledged == 0) {
+    if (conn->lingering) {
+        return true;
+    }
+    if (!unread && !unsent &&
+        (conn->len == 0 || gb_conn_delivered(conn) >= (int64_t)conn->bytes_out)) {
         return false;
     }
     conn->lingering = true;
     if (conn->tls != NULL) {
         gb_tls_finish(conn->tls);
     }
-    conn->stall_deadline.fire = linger_fired;
-    gb_loop_arm(loop, &conn->stall_deadline, loop->now_ms + loop->limits->set.stall_ms);
+    gb_conn_deadline_close_after(conn, unread ? UNREAD_LINGER_MS : loop->limits->set.stall_ms);
     return shutdown(conn->fd, SHUT_WR) == 0 &&
            uv_poll_start(&conn->poll, UV_READABLE, discard) == 0;
+}
+
+/* The acceptor checks the limits again before libuv has closed the handle. */
+static bool evict(struct gb_idler *idler)
+{
+    struct gb_conn *conn = (void *)((char *)idler - offsetof(struct gb_conn, idler));
+    char byte = 0;
+    if (gb_conn_tls_has_more(conn) || recv(conn->fd, &byte, 1, MSG_PEEK) > 0) {
+        return false;
+    }
+    gb_conn_cut(conn, GB_CONN_END_evicted);
+    release_place(conn);
+    give_charge(conn->loop, conn->charge);
+    conn->charge = 0;
+    return true;
+}
+
+static void note_idle(struct gb_conn *conn)
+{
+    if (conn->ops->evictable && conn->idler.next == NULL && conn->stage == GB_CONN_BETWEEN &&
+        conn->place == GB_CONN_PLACE_ADMITTED && conn->len == 0 && is_quiet(conn)) {
+        conn->idler.close = evict;
+        gb_loop_idle_begin(conn->loop, &conn->idler);
+    }
+}
+
+/* Changing the events costs a system call, so a working session keeps them until one occurs. libuv
+ * needs some event to report a reset with, and nothing else raises UV_PRIORITIZED. */
+static int input_events(const struct gb_conn *conn)
+{
+    int readable = UV_READABLE | (conn->ops->on_hangup != NULL ? UV_DISCONNECT : 0);
+    if (conn->stage != GB_CONN_WORKING) {
+        return gb_conn_wants_input(conn) || conn->is_ready ? readable : 0;
+    }
+    return conn->seen == GB_CONN_SEEN_NOTHING ? readable
+           : conn->seen == GB_CONN_SEEN_INPUT ? UV_DISCONNECT
+                                              : UV_PRIORITIZED;
 }
 
 void gb_conn_settle(struct gb_conn *conn)
@@ -469,10 +578,8 @@ void gb_conn_settle(struct gb_conn *conn)
     if (gb_conn_can_take(conn) || (gb_conn_tls_has_more(conn) && gb_conn_wants_input(conn))) {
         gb_conn_mark_ready(conn);
     }
-    int events = 0;
-    if (gb_conn_wants_input(conn) || conn->is_ready) {
-        events |= UV_READABLE; /* also if it is about to be taken up again: that is cheaper */
-    }
+    note_idle(conn);
+    int events = input_events(conn);
     if (conn->blocked) {
         events |= UV_WRITABLE;
     }
@@ -484,61 +591,6 @@ void gb_conn_settle(struct gb_conn *conn)
     if (rc < 0) {
         gb_conn_cut(conn, GB_CONN_END_client);
     }
-}
-
-/* ---- deadlines ----------------------------------------------------------------------------- */
-
-/* The server's own doing is not held against the client. */
-static bool is_ours_to_move(const struct gb_conn *conn)
-{
-    bool upload_waits = conn->upload != NULL && !gb_conn_wants_input(conn);
-    return !conn->shaking && (conn->sends != NULL || conn->main.first != NULL || conn->waiting ||
-                              upload_waits || (conn->pauses > 0 && conn->upload == NULL) ||
-                              conn->is_ready || conn->listens || is_busy(conn));
-}
-
-static void input_fired(struct gb_deadline *deadline)
-{
-    struct gb_conn *conn = FROM_DEADLINE(deadline, input_deadline);
-    struct gb_loop *loop = conn->loop;
-    const struct gb_limits_options *set = &loop->limits->set;
-    if (is_ours_to_move(conn)) {
-        conn->command_ms = conn->begun_ms = loop->now_ms;
-        conn->begun_bytes = conn->bytes_in;
-    } else if (conn->partial && conn->bytes_in - conn->begun_bytes >= GB_LIMITS_PROGRESS_BYTES) {
-        conn->begun_ms = loop->now_ms;
-        conn->begun_bytes = conn->bytes_in;
-    }
-    int64_t idle_ms = conn->listener->idle_ms;
-    bool limited = conn->partial ? set->request_ms > 0 : idle_ms > 0;
-    int64_t due_ms = conn->partial ? conn->begun_ms + set->request_ms : conn->command_ms + idle_ms;
-    if (!limited) {
-        return; /* armed anew with the next command that begins */
-    }
-    if (due_ms > loop->now_ms) {
-        gb_loop_arm(loop, deadline, due_ms);
-        return;
-    }
-    gb_conn_cut(conn, conn->partial ? GB_CONN_END_request : GB_CONN_END_idle);
-}
-
-static void stall_fired(struct gb_deadline *deadline)
-{
-    struct gb_conn *conn = FROM_DEADLINE(deadline, stall_deadline);
-    struct gb_loop *loop = conn->loop;
-    if (!conn->blocked) {
-        return; /* armed again when the socket takes no more */
-    }
-    if (conn->bytes_out - conn->stall_bytes >= GB_LIMITS_PROGRESS_BYTES) {
-        conn->stall_ms = loop->now_ms;
-        conn->stall_bytes = conn->bytes_out;
-    }
-    int64_t due_ms = conn->stall_ms + loop->limits->set.stall_ms;
-    if (due_ms > loop->now_ms) {
-        gb_loop_arm(loop, deadline, due_ms);
-        return;
-    }
-    gb_conn_cut(conn, GB_CONN_END_stalled);
 }
 
 /* ---- all of a loop ------------------------------------------------------------------------- */
@@ -601,11 +653,6 @@ const char *gb_conn_peer(const struct gb_conn *conn)
     return conn->peer;
 }
 
-uint64_t gb_conn_number(const struct gb_conn *conn)
-{
-    return conn->number;
-}
-
 int gb_conn_fd(const struct gb_conn *conn)
 {
     return conn->fd;
@@ -619,11 +666,6 @@ int64_t gb_conn_idle_ms(const struct gb_conn *conn)
 uint64_t gb_conn_bytes_in(const struct gb_conn *conn)
 {
     return conn->bytes_in;
-}
-
-uint64_t gb_conn_bytes_out(const struct gb_conn *conn)
-{
-    return conn->bytes_out;
 }
 
 struct gb_conn *gb_conn_next(const struct gb_loop *loop, const struct gb_conn *conn)

@@ -30,6 +30,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/uio.h>
 
 #include <goblin/reader.h>
 
@@ -61,8 +62,18 @@ enum gb_conn_end {
 
 #define GB_CONN_CLOSE (-1)
 
+/* The progress of a session that consumes one request in many calls, and borrows no input. */
+enum gb_conn_stage {
+    GB_CONN_BETWEEN,   /* no request is in progress; other sessions stay in this stage */
+    GB_CONN_RECEIVING, /* the client owes more of a request, within request_ms */
+    GB_CONN_WORKING,   /* nothing is read, and on_bytes is not called */
+};
+
 struct gb_conn_ops {
-    size_t state_bytes; /* zeroed memory behind every connection, for gb_conn_state */
+    size_t state_bytes;     /* zeroed memory behind every connection, for gb_conn_state */
+    unsigned turn_commands; /* 0: as in the limits */
+    bool lingers;   /* output that the kernel has yet to send is protected from late input */
+    bool evictable; /* an idle connection may be closed to admit another */
 
     /* May append a greeting. Returns GOBLIN_OK, or a fault: the connection is closed. May be
      * NULL. */
@@ -90,6 +101,10 @@ struct gb_conn_ops {
      * not idle, and a draining server waits for gb_conn_finish. May be NULL. */
     bool (*is_busy)(const struct gb_conn *conn);
 
+    /* The peer has closed its half during GB_CONN_WORKING, and may or may not still read. Called
+     * once for each time that the stage is entered. May be NULL if it never is. */
+    void (*on_hangup)(struct gb_conn *conn);
+
     /* The socket is closed. Nothing but gb_conn_resume and what only tells of the connection
      * (gb_conn_state, gb_conn_why_closed …) may be called from here on. The state lives until
      * pauses and references are over. May be NULL. */
@@ -106,6 +121,16 @@ struct gb_conn_ops {
 int gb_conn_open(struct gb_loop *loop, const struct gb_listener *listener, int fd,
                  const struct gb_conn_ops *ops, struct gb_tls *tls);
 
+/* The same for a socket that was not admitted, so that its session can respond with a refusal. It
+ * is closed after two seconds at most. False: too many are being refused; the caller keeps fd. */
+bool gb_conn_open_refused(struct gb_loop *loop, const struct gb_listener *listener, int fd,
+                          const struct gb_conn_ops *ops, struct gb_tls *tls);
+bool gb_conn_is_refused(const struct gb_conn *conn);
+
+/* From on_bytes or on_flush. A connection that finishes in GB_CONN_RECEIVING discards input for a
+ * few seconds, so that a reset does not destroy its response. */
+void gb_conn_set_stage(struct gb_conn *conn, enum gb_conn_stage stage);
+
 void *gb_conn_state(struct gb_conn *conn);
 struct gb_loop *gb_conn_loop(const struct gb_conn *conn);
 const struct gb_listener *gb_conn_listener(const struct gb_conn *conn);
@@ -115,11 +140,9 @@ enum gb_conn_end gb_conn_why_closed(const struct gb_conn *conn);
 
 /* The peer as text: "127.0.0.1:51234", "unix". Lives as long as the connection. */
 const char *gb_conn_peer(const struct gb_conn *conn);
-uint64_t gb_conn_number(const struct gb_conn *conn); /* unique in the server's life */
 int gb_conn_fd(const struct gb_conn *conn);
 int64_t gb_conn_idle_ms(const struct gb_conn *conn); /* since its last command */
 uint64_t gb_conn_bytes_in(const struct gb_conn *conn);
-uint64_t gb_conn_bytes_out(const struct gb_conn *conn);
 
 /* The next connection of the loop, the first for NULL: for lists of connections. */
 struct gb_conn *gb_conn_next(const struct gb_loop *loop, const struct gb_conn *conn);
@@ -146,6 +169,11 @@ void gb_conn_unref(struct gb_conn *conn);
  * until the budget has it the connection waits in line. `len` is at most limits.whole_bytes and 64
  * KiB for the command around it; longer things stream. */
 void gb_conn_want(struct gb_conn *conn, size_t len);
+
+/* From within on_bytes, about a line that begins at `data`. True: its end has not arrived and there
+ * is room for more of it; on_bytes must return 0 without using `data` again. False: the line is
+ * whole, or is longer than `most` or than the budget can spare. */
+bool gb_conn_await_line(struct gb_conn *conn, size_t most);
 
 /* From within on_bytes: the client is slow, or memory is short. A value that has not arrived whole
  * should be streamed if it can be, however short it is. */
@@ -186,13 +214,28 @@ void gb_conn_append(struct gb_conn *conn, const void *data, size_t len);
 unsigned char *gb_conn_reserve(struct gb_conn *conn, size_t len);
 void gb_conn_commit(struct gb_conn *conn, size_t len);
 
+/* From on_bytes or on_flush, for sessions without gb_conn_send: writes the appended output and then
+ * up to GB_CONN_WRITE_PARTS buffers, without copying them. Returns how many bytes of the buffers
+ * the socket took. If that is not all, the connection is closed, or blocked until on_flush. */
+#define GB_CONN_WRITE_PARTS 8u
+size_t gb_conn_write(struct gb_conn *conn, const struct iovec *parts, size_t count);
+/* The same with sendfile. Not over TLS. */
+size_t gb_conn_write_file(struct gb_conn *conn, int file, uint64_t offset, size_t len);
+/* Whether a write would take nothing. */
+bool gb_conn_is_blocked(const struct gb_conn *conn);
+/* Grows by the bytes that reach the peer. It costs a system call. */
+int64_t gb_conn_delivered(const struct gb_conn *conn);
+
 /* Has on_flush called before the loop sleeps. */
 void gb_conn_flush_soon(struct gb_conn *conn);
+
+/* After a change, before its answer: sends nothing until the store has listed it. Commands are
+ * taken meanwhile, so that those of a pipeline wait together. */
+void gb_conn_hold_output(struct gb_conn *conn);
 
 /* Too much is unsent: whoever produces output by himself (listings, events) stops until
  * on_drained. */
 bool gb_conn_full(struct gb_conn *conn);
-size_t gb_conn_unsent(const struct gb_conn *conn);
 
 /* ---- objects on their way out -------------------------------------------------------------- */
 

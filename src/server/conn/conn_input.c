@@ -41,7 +41,8 @@ static bool is_full(const struct gb_conn *conn)
 
 static bool is_open_for_commands(const struct gb_conn *conn)
 {
-    return !conn->closed && !conn->finishing && conn->pauses == 0 && conn->upload == NULL;
+    return !conn->closed && !conn->finishing && conn->pauses == 0 && conn->upload == NULL &&
+           conn->stage != GB_CONN_WORKING;
 }
 
 bool gb_conn_can_take(const struct gb_conn *conn)
@@ -97,7 +98,8 @@ void gb_conn_free_input(struct gb_conn *conn)
         conn->overdrawn = false;
         atomic_store(&conn->loop->limits->overdrawn, false);
     }
-    if (conn->in != NULL && !is_scratch(conn)) {
+    /* A closed connection may still point to a scratch buffer that the loop no longer has. */
+    if (conn->in_charge > 0) {
         free(conn->in);
         gb_loop_give_bytes(conn->loop, conn->in_charge);
     }
@@ -299,9 +301,11 @@ static bool begin_input(struct gb_conn *conn)
         if (conn->in == NULL) {
             gb_conn_cut(conn, GB_CONN_END_session);
         }
-    } else if (!gb_limits_overrun(limits, conn->listener->number)) {
-        gb_limits_take_anyway(limits, SHORT_READ_BYTES);
-        move_to(conn, SHORT_READ_BYTES);
+    } else if (conn->stage == GB_CONN_RECEIVING ||
+               !gb_limits_overrun(limits, conn->listener->number)) {
+        size_t bytes = conn->stage == GB_CONN_RECEIVING ? GB_LIMITS_LEAST_BYTES : SHORT_READ_BYTES;
+        gb_limits_take_anyway(limits, bytes);
+        move_to(conn, bytes);
     } else {
         wait_for_bytes(conn);
         gb_conn_settle(conn);
@@ -331,7 +335,13 @@ void gb_conn_read(struct gb_conn *conn)
         gb_conn_turn(conn);
         return;
     }
-    conn->len += receive(conn, conn->in + used, conn->in_capacity - used);
+    size_t room = conn->in_capacity - used;
+    /* What the session cannot take yet stays with the connection. */
+    if (conn->ops->on_hangup != NULL &&
+        gb_limits_spare(conn->loop->limits, GB_LIMITS_FOR_SPEED) == 0) {
+        room = gb_min(room, GB_LIMITS_LEAST_BYTES);
+    }
+    conn->len += receive(conn, conn->in + used, room);
     if (!conn->closed) {
         gb_conn_turn(conn);
     }
@@ -344,6 +354,7 @@ static void consume(struct gb_conn *conn, size_t n)
     GB_ASSERT(n <= conn->len);
     conn->start += n;
     conn->len -= n;
+    conn->searched = 0;
 }
 
 /* One command. False: the turn is over. */
@@ -353,19 +364,24 @@ static bool take_command(struct gb_conn *conn)
     if (conn->closed) {
         return false;
     }
+    if (n < 0 && gb_conn_is_held(conn)) {
+        gb_conn_finish(conn);
+        return false;
+    }
     if (n < 0) {
         gb_conn_flush(conn);
         gb_conn_cut(conn, GB_CONN_END_session);
         return false;
     }
     if (n == 0) {
-        bool again = conn->awaited != NULL || conn->pauses > 0;
+        bool again = conn->awaited != NULL || conn->pauses > 0 || conn->stage == GB_CONN_WORKING;
         conn->want = again ? 0 : (size_t)gb_max(conn->want, conn->len + 1);
         return false;
     }
     consume(conn, (size_t)n);
     conn->want = 0;
-    conn->partial = conn->cramped = false;
+    conn->partial = conn->partial && conn->stage == GB_CONN_RECEIVING;
+    conn->cramped = false;
     conn->in_row = true;
     conn->command_ms = conn->loop->now_ms;
     return true;
@@ -373,7 +389,8 @@ static bool take_command(struct gb_conn *conn)
 
 static void take_commands(struct gb_conn *conn)
 {
-    unsigned left = conn->loop->limits->set.turn_commands;
+    unsigned left = conn->ops->turn_commands > 0 ? conn->ops->turn_commands
+                                                 : conn->loop->limits->set.turn_commands;
     conn->in_row = false;
     while (gb_conn_can_take(conn)) {
         if (conn->swallow > 0) {
@@ -398,8 +415,8 @@ static void take_commands(struct gb_conn *conn)
 
 void gb_conn_note_partial(struct gb_conn *conn)
 {
-    bool partial =
-        conn->upload != NULL || conn->swallow > 0 || (conn->len > 0 && conn->len < conn->want);
+    bool partial = conn->stage == GB_CONN_RECEIVING || conn->upload != NULL || conn->swallow > 0 ||
+                   (conn->len > 0 && conn->len < conn->want);
     if (!partial || conn->partial) {
         conn->partial = partial;
         return;
@@ -448,6 +465,46 @@ void gb_conn_want(struct gb_conn *conn, size_t len)
 {
     GB_ASSERT(conn->in_turn && len <= conn->loop->limits->set.whole_bytes + 64 * GB_KIB);
     conn->want = len;
+}
+
+/* Gives the input a buffer of its own of `bytes`. False: nothing has changed. */
+static bool enlarge(struct gb_conn *conn, size_t bytes)
+{
+    bool own = !is_scratch(conn);
+    size_t more = bytes - (own ? conn->in_capacity : 0);
+    if (!gb_loop_take_or_borrow(conn->loop, more)) {
+        return false;
+    }
+    if (!own) {
+        move_to(conn, bytes);
+        return true;
+    }
+    unsigned char *in = realloc(conn->in, bytes);
+    if (in == NULL) {
+        gb_loop_give_bytes(conn->loop, more);
+        return false;
+    }
+    conn->in = in;
+    conn->in_capacity = bytes;
+    conn->in_charge += more;
+    return true;
+}
+
+bool gb_conn_await_line(struct gb_conn *conn, size_t most)
+{
+    GB_ASSERT(conn->in_turn);
+    const unsigned char *fresh = conn->in + conn->start + conn->searched;
+    if (memchr(fresh, '\n', conn->len - conn->searched) != NULL || conn->len >= most) {
+        return false;
+    }
+    conn->searched = conn->len;
+    size_t need = (size_t)gb_align_up(conn->len + 1, LEAST_BUFFER_BYTES);
+    if (!is_scratch(conn) && need <= conn->in_capacity) {
+        return true;
+    }
+    /* By a quarter, so that a line is not charged for much more than it takes. */
+    size_t wanted = (size_t)gb_min(need + gb_max(need / 4, GB_LIMITS_LEAST_BYTES), most);
+    return enlarge(conn, (size_t)gb_align_up(wanted, LEAST_BUFFER_BYTES));
 }
 
 bool gb_conn_is_cramped(const struct gb_conn *conn)

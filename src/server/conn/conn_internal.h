@@ -1,5 +1,5 @@
 /*
- * What the parts of a connection know of each other: conn.c (life, events, deadlines),
+ * What the parts of a connection know of each other: conn.c (life, events), conn_deadline.c,
  * conn_input.c (turns and buffers), conn_upload.c, conn_output.c (the list of what is to be sent),
  * conn_send.c (objects) and conn_tls.c.
  *
@@ -17,6 +17,7 @@
 
 #include "server/backend/feed.h"
 #include "server/conn/conn.h"
+#include "server/conn/conn_pieces.h"
 #include "server/tls/tls.h"
 
 /* Read at once, and borrowed by who waits: a 512th of the network budget within these bounds. */
@@ -34,30 +35,6 @@
 #define GB_CONN_SEND_CHARGE   (sizeof(struct gb_send) + 256u)
 
 _Static_assert(GB_CONN_BLOCK_BYTES >= GB_CONN_RESERVE_MAX, "a reserved reply lies in one block");
-
-enum gb_piece_kind {
-    GB_PIECE_OWNED, /* block or copy: `bytes`, charged with `charge` */
-    GB_PIECE_HELD,  /* the reader's: `hold` */
-};
-
-/* A stretch of output. */
-struct gb_piece_out {
-    struct gb_piece_out *next;
-    const unsigned char *data; /* of what is unsent */
-    size_t len;
-    uint64_t hold;
-    uint64_t offset; /* of `data` in the value; of held ones */
-    size_t room;     /* behind the data; of blocks */
-    uint64_t charge; /* taken of the budget */
-    uint8_t kind;
-    bool pending; /* the reader does not know yet that it is held */
-    unsigned char bytes[];
-};
-
-struct gb_pieces {
-    struct gb_piece_out *first;
-    struct gb_piece_out *last;
-};
 
 struct gb_send {
     struct gb_send *next;
@@ -102,6 +79,20 @@ struct gb_upload {
     int result;
 };
 
+/* What a connection counts as in the limits. */
+enum gb_conn_place {
+    GB_CONN_PLACE_ADMITTED,
+    GB_CONN_PLACE_REFUSED,
+    GB_CONN_PLACE_RELEASED,
+};
+
+/* What the socket has reported during GB_CONN_WORKING, and is therefore no longer polled for. */
+enum gb_conn_seen {
+    GB_CONN_SEEN_NOTHING,
+    GB_CONN_SEEN_INPUT,
+    GB_CONN_SEEN_HANGUP,
+};
+
 struct gb_conn {
     struct gb_loop *loop;
     const struct gb_listener *listener;
@@ -110,8 +101,7 @@ struct gb_conn {
     struct gb_conn *prev;
     struct gb_conn *next_ready; /* in the loop's list of those with more to do */
     struct gb_conn *next_dirty; /* in the loop's list of those with output to write */
-    uint64_t number;
-    uint64_t charge; /* of the fixed part */
+    uint64_t charge;            /* of the fixed part */
     uv_poll_t poll;
     int fd;
     int events;                 /* polled for */
@@ -120,6 +110,10 @@ struct gb_conn {
 
     unsigned refs; /* 1 for being open */
     unsigned pauses;
+    enum gb_conn_place place;
+    enum gb_conn_stage stage;
+    enum gb_conn_seen seen;
+    struct gb_idler idler;
     enum gb_conn_end why; /* once it is closed */
     bool closed;
     bool listens;   /* all that is expected of the client: it is never idle */
@@ -143,7 +137,8 @@ struct gb_conn {
     size_t in_capacity;
     size_t start;
     size_t len;
-    size_t want; /* do not call before so many are there */
+    size_t want;     /* do not call before so many are there */
+    size_t searched; /* bytes from `start` that are known to hold no newline */
     uint64_t in_charge;
     uint64_t swallow;
     struct gb_upload *upload;
@@ -158,6 +153,7 @@ struct gb_conn {
     size_t unsent; /* bytes in all lists */
     bool blocked;  /* the socket took no more */
     bool flushing;
+    struct gb_waiter listed; /* while it is in line, nothing is sent */
 
     /* Deadlines are armed late and looked at when they fire, so that a command costs nothing. */
     struct gb_deadline input_deadline;
@@ -168,8 +164,8 @@ struct gb_conn {
     int64_t command_ms;                 /* of the last command */
     int64_t begun_ms;     /* since when the present one has made no progress worth the name */
     uint64_t begun_bytes; /* bytes_in then */
-    int64_t stall_ms;     /* since when output has made none */
-    uint64_t stall_bytes; /* bytes_out then */
+    int64_t stall_ms;     /* since when output has made none; or when to close */
+    int64_t stall_bytes;  /* gb_conn_delivered then */
     uint64_t hold_bytes;  /* bytes_out when the hold deadline was armed */
 
     uint64_t bytes_in;
@@ -201,6 +197,19 @@ void gb_conn_mark_dirty(struct gb_conn *conn);
 
 /* Polls for what the connection now waits for, and closes it when it is through. */
 void gb_conn_settle(struct gb_conn *conn);
+
+/* Whether the session says that requests are under way. */
+bool gb_conn_is_busy(const struct gb_conn *conn);
+
+/* ---- conn_deadline.c ----------------------------------------------------------------------- */
+
+void gb_conn_deadline_start(struct gb_conn *conn);
+/* The socket is full: output must progress within stall_ms. */
+void gb_conn_deadline_watch_output(struct gb_conn *conn);
+/* Whether the kernel holds output that it has not sent even once. */
+bool gb_conn_deadline_has_unsent(const struct gb_conn *conn);
+/* Closes the connection after `ms` at the latest. */
+void gb_conn_deadline_close_after(struct gb_conn *conn, int64_t ms);
 
 /* ---- conn_input.c -------------------------------------------------------------------------- */
 
@@ -249,6 +258,11 @@ static inline bool gb_conn_tls_is_unsent(const struct gb_conn *conn)
 }
 
 /* ---- conn_output.c ------------------------------------------------------------------------- */
+
+static inline bool gb_conn_is_held(const struct gb_conn *conn)
+{
+    return conn->listed.next != NULL;
+}
 
 void gb_conn_flush(struct gb_conn *conn);
 void gb_conn_put(struct gb_conn *conn, struct gb_pieces *pieces, const void *data, size_t len);

@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/sendfile.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
 
@@ -248,11 +249,6 @@ bool gb_conn_full(struct gb_conn *conn)
     return conn->full;
 }
 
-size_t gb_conn_unsent(const struct gb_conn *conn)
-{
-    return conn->unsent;
-}
-
 /* ---- sending ------------------------------------------------------------------------------- */
 
 /* The socket has taken `n` bytes of main. */
@@ -335,11 +331,7 @@ static void arm_hold(struct gb_conn *conn)
 static void watch_blocked(struct gb_conn *conn)
 {
     struct gb_loop *loop = conn->loop;
-    if (!gb_wheel_is_armed(&conn->stall_deadline)) {
-        conn->stall_ms = loop->now_ms;
-        conn->stall_bytes = conn->bytes_out;
-        gb_loop_arm(loop, &conn->stall_deadline, loop->now_ms + loop->limits->set.stall_ms);
-    }
+    gb_conn_deadline_watch_output(conn);
     arm_hold(conn);
     if (has_held(conn) && gb_loop_is_wary(loop)) {
         gb_conn_mark_dirty(conn); /* to give them up, outside the reader's callbacks */
@@ -353,7 +345,7 @@ void gb_conn_flush(struct gb_conn *conn)
     }
     conn->flushing = true;
     gb_conn_ref(conn);
-    while (!conn->closed && !conn->blocked) {
+    while (!conn->closed && !conn->blocked && !gb_conn_is_held(conn)) {
         if (conn->main.first == NULL) {
             gb_conn_send_advance(conn); /* may bring more */
         }
@@ -365,6 +357,8 @@ void gb_conn_flush(struct gb_conn *conn)
     conn->flushing = false;
     if (!conn->closed && conn->blocked) {
         watch_blocked(conn);
+    } else if (!conn->closed && gb_conn_is_held(conn)) {
+        arm_hold(conn);
     }
     if (!conn->closed && conn->full && conn->unsent < conn->loop->limits->set.output_bytes / 2) {
         conn->full = false;
@@ -373,6 +367,75 @@ void gb_conn_flush(struct gb_conn *conn)
         }
     }
     gb_conn_unref(conn);
+}
+
+/* ---- writing without a copy ---------------------------------------------------------------- */
+
+bool gb_conn_is_blocked(const struct gb_conn *conn)
+{
+    return conn->closed || conn->blocked;
+}
+
+/* Sets `part` to the appended output, after writing what does not lie in one piece. False: the
+ * socket takes nothing now. */
+static bool begin_write(struct gb_conn *conn, struct iovec *part)
+{
+    GB_ASSERT(conn->sends == NULL && !gb_conn_is_held(conn));
+    if (conn->main.first != conn->main.last) {
+        gb_conn_flush(conn);
+    }
+    const struct gb_piece_out *piece = conn->main.first;
+    *part = piece != NULL ? (struct iovec){(void *)(uintptr_t)piece->data, piece->len}
+                          : (struct iovec){conn, 0};
+    return !gb_conn_is_blocked(conn);
+}
+
+/* Accounts for a write of `appended` bytes and `direct` more, which returned `n`. Returns how many
+ * of the latter were taken. */
+static size_t end_write(struct gb_conn *conn, ssize_t n, size_t appended, size_t direct)
+{
+    if (n < 0 && errno != EAGAIN && errno != EINTR) {
+        gb_conn_cut(conn, GB_CONN_END_client);
+        return 0;
+    }
+    size_t taken = n < 0 ? 0 : (size_t)n;
+    size_t beyond = taken - gb_min(taken, appended);
+    sent(conn, taken - beyond);
+    conn->bytes_out += beyond;
+    gb_metrics_add(conn->loop->metrics, GB_METRICS_bytes_out, beyond);
+    conn->blocked = taken < appended + direct || gb_conn_tls_is_unsent(conn);
+    return beyond;
+}
+
+size_t gb_conn_write(struct gb_conn *conn, const struct iovec *parts, size_t count)
+{
+    struct iovec iov[1 + GB_CONN_WRITE_PARTS];
+    size_t len = 0;
+    GB_ASSERT(count <= GB_CONN_WRITE_PARTS);
+    if (!begin_write(conn, &iov[0])) {
+        return 0;
+    }
+    for (size_t i = 0; i < count; i++) {
+        iov[1 + i] = parts[i];
+        len += parts[i].iov_len;
+    }
+    ssize_t n = write_out(conn, iov, 1 + count, iov[0].iov_len + len);
+    return end_write(conn, n, iov[0].iov_len, len);
+}
+
+size_t gb_conn_write_file(struct gb_conn *conn, int file, uint64_t offset, size_t len)
+{
+    struct iovec head;
+    GB_ASSERT(conn->tls == NULL && len > 0);
+    if (begin_write(conn, &head) && head.iov_len > 0) {
+        ssize_t n = send(conn->fd, head.iov_base, head.iov_len, MSG_NOSIGNAL | MSG_MORE);
+        (void)end_write(conn, n, head.iov_len, 0);
+    }
+    if (gb_conn_is_blocked(conn)) {
+        return 0;
+    }
+    off64_t from = (off64_t)offset;
+    return end_write(conn, sendfile64(conn->fd, file, &from, len), 0, len);
 }
 
 /* ---- who is too slow ----------------------------------------------------------------------- */
@@ -397,7 +460,7 @@ void gb_conn_hold_fired(struct gb_deadline *deadline)
 {
     struct gb_conn *conn =
         (struct gb_conn *)(void *)((char *)deadline - offsetof(struct gb_conn, hold_deadline));
-    if (!conn->blocked) {
+    if (!conn->blocked && !gb_conn_is_held(conn)) {
         return;
     }
     if (conn->bytes_out - conn->hold_bytes >= HOLD_PROGRESS_BYTES) {
@@ -411,7 +474,7 @@ void gb_conn_hold_fired(struct gb_deadline *deadline)
 
 void gb_conn_give_up_holds(struct gb_conn *conn)
 {
-    if (!conn->blocked || !has_held(conn)) {
+    if ((!conn->blocked && !gb_conn_is_held(conn)) || !has_held(conn)) {
         return;
     }
     struct gb_pieces rest = conn->main;
@@ -439,4 +502,22 @@ void gb_conn_give_up_holds(struct gb_conn *conn)
         (void)gb_conn_drop_pieces(conn, &rest);
     }
     gb_conn_send_dropped(conn, offset);
+}
+
+static void release_output(struct gb_waiter *waiter)
+{
+    struct gb_conn *conn =
+        (struct gb_conn *)(void *)((char *)waiter - offsetof(struct gb_conn, listed));
+    gb_conn_ref(conn);
+    gb_conn_flush(conn);
+    gb_conn_settle(conn);
+    gb_conn_unref(conn);
+}
+
+void gb_conn_hold_output(struct gb_conn *conn)
+{
+    if (!conn->closed) {
+        conn->listed.wake = release_output;
+        (void)gb_loop_await_listing(conn->loop, &conn->listed);
+    }
 }

@@ -27,7 +27,7 @@ static void member_offsets(struct gb_grpc_call *call, const void *arg, struct gb
     char texts[GB_KV_MEMBERS_MAX][GB_GRPC_MEMBER_TEXT];
     char leader[GB_GRPC_ID_TEXT];
     read_status(call, &status);
-    bool leads = status.role == GB_KV_LEADER;
+    bool leads = status.role == GB_KV_LEADER && status.leader == status.id;
     header.code = leads ? 200 : 301;
     if (!leads) {
         header.message = gb_rpc_text("this node is not the leader");

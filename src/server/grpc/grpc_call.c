@@ -5,8 +5,7 @@
 #include "base/clock.h"
 #include "server/grpc/grpc_session.h"
 
-#define CALL_BYTES    (sizeof(struct gb_grpc_call) + 768) /* with nghttp2's stream and frames */
-#define SHORT_BYTES   256u         /* a first response so short is paid for by CALL_BYTES */
+#define SHORT_BYTES   256u         /* a first response so short is paid for with the call */
 #define BACKLOG_BYTES (8 * GB_MIB) /* of responses that the client has not taken */
 
 /* ---- buffers ------------------------------------------------------------------------------- */
@@ -121,12 +120,12 @@ static void timer_fired(struct gb_deadline *timer)
 struct gb_grpc_call *gb_grpc_call_create(struct gb_grpc_session *session, int32_t stream_id)
 {
     struct gb_loop *loop = session->home->loop;
-    if (!gb_limits_take(loop->limits, CALL_BYTES)) {
+    if (!gb_limits_take(loop->limits, GB_GRPC_CALL_BYTES)) {
         return NULL;
     }
     struct gb_grpc_call *call = malloc(sizeof(*call));
     if (call == NULL) {
-        gb_loop_give_bytes(loop, CALL_BYTES);
+        gb_loop_give_bytes(loop, GB_GRPC_CALL_BYTES);
         return NULL;
     }
     *call = (struct gb_grpc_call){
@@ -164,7 +163,7 @@ void gb_grpc_release(struct gb_grpc_call *call)
     if (call->on_free != NULL) {
         call->on_free(call);
     }
-    gb_loop_give_bytes(call->loop, CALL_BYTES);
+    gb_loop_give_bytes(call->loop, GB_GRPC_CALL_BYTES);
     free(call);
     session->call_count--;
     gb_conn_unref(session->conn);
@@ -259,10 +258,11 @@ static void wake(struct gb_grpc_call *call)
         (void)nghttp2_session_resume_data(h2, call->stream_id); /* fails if it is not deferred */
         return;
     }
-    nghttp2_nv fields[4] = {field(":status", "200"), field("content-type", "application/grpc")};
+    nghttp2_nv fields[5] = {field(":status", "200"), field("content-type", "application/grpc"),
+                            field("grpc-accept-encoding", "identity,gzip")};
     const nghttp2_data_provider body = {.source.ptr = call, .read_callback = read_output};
     bool has_body = call->output != NULL;
-    size_t count = has_body ? 2 : 2 + status_fields(call, fields + 2);
+    size_t count = has_body ? 3 : 3 + status_fields(call, fields + 3);
     call->responding = true;
     if (nghttp2_submit_response(h2, call->stream_id, fields, count, has_body ? &body : NULL) != 0) {
         reset(call, NGHTTP2_INTERNAL_ERROR);

@@ -8,8 +8,10 @@
  *
  *     grpc.c             the protocol; the state of each loop
  *     grpc_session.c     a connection: nghttp2, limits on streams and resets
- *     grpc_headers.c     request headers: method, deadline, token, retry identity
+ *     grpc_frames.c      resets that must not reach nghttp2
+ *     grpc_headers.c     request headers: method, deadline, encoding, token, retry identity
  *     grpc_input.c       request messages, and flow control by the network budget
+ *     grpc_gzip.c        inflating them
  *     grpc_call.c        responses, deadlines, the life of a call
  *     grpc_kv.c          KVStore's unary calls, with grpc_translate.c
  *     grpc_watch.c       KVStore.Watch
@@ -55,6 +57,9 @@ struct gb_grpc_buffer {
     unsigned char bytes[];
 };
 
+/* What grpc-encoding names; it applies to the messages that are flagged as compressed. */
+enum gb_grpc_encoding { GB_GRPC_IDENTITY, GB_GRPC_GZIP, GB_GRPC_UNKNOWN_ENCODING };
+
 struct gb_grpc_call {
     struct gb_loop *loop;
     struct gb_grpc_session *session;
@@ -62,6 +67,7 @@ struct gb_grpc_call {
 
     /* From the request headers. */
     int64_t deadline_ms; /* INT64_MAX: none */
+    enum gb_grpc_encoding encoding;
     bool may_write;
     bool any_node;
     uint8_t client_len;
@@ -105,6 +111,9 @@ struct gb_grpc_call {
     enum gb_rpc_status status;
     const char *status_text;
 };
+
+/* What a call takes of the network budget, with nghttp2's stream and frames. */
+#define GB_GRPC_CALL_BYTES (sizeof(struct gb_grpc_call) + 768)
 
 #define GB_GRPC_CALL_OF(pointer, member)                                                           \
     ((struct gb_grpc_call *)(void *)((char *)(pointer)-offsetof(struct gb_grpc_call, member)))

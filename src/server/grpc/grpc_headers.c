@@ -1,4 +1,4 @@
-/* The headers of a gRPC request: its method, deadline, token and retry identity. */
+/* The headers of a gRPC request: its method, deadline, encoding, token and retry identity. */
 #include "server/grpc/grpc_session.h"
 
 #define IS(text, literal) gb_http_text_equal(text, GB_HTTP_TEXT(literal))
@@ -61,6 +61,8 @@ static const char *add_metadata(struct gb_grpc_call *call, struct gb_http_text n
             return "grpc-timeout is malformed";
         }
         call->deadline_ms = call->loop->now_ms + timeout_ms;
+    } else if (IS(name, "grpc-encoding") && !IS(value, "identity")) {
+        call->encoding = IS(value, "gzip") ? GB_GRPC_GZIP : GB_GRPC_UNKNOWN_ENCODING;
     } else if (IS(name, "goblin-client-id")) {
         if (value.len == 0 || value.len > GB_KV_CLIENT_MAX) {
             return "goblin-client-id must be 1 to 64 bytes";

@@ -3,10 +3,18 @@
  *
  * A message gets its whole buffer from the network budget when its prefix arrives. If a long one
  * cannot have it, it gets a buffer of one stream window and waits in the loop's line; the window
- * stays shut meanwhile, so the client sends no more of it while other calls go on.
+ * stays shut meanwhile, so the client sends no more of it while other calls go on. A compressed
+ * message trades its buffer for one of the inflated size once it is complete.
  */
+#include <errno.h>
+#include <stdlib.h>
+
 #include "base/bits.h"
+#include "server/grpc/grpc_gzip.h"
 #include "server/grpc/grpc_session.h"
+
+/* Compression makes random bytes slightly longer. */
+#define PACKED_MAX (GB_RPC_REQUEST_MAX + GB_RPC_REQUEST_MAX / 64)
 
 void gb_grpc_input_drop(struct gb_grpc_call *call)
 {
@@ -63,15 +71,44 @@ static void woken(struct gb_waiter *waiter)
     admit(call);
 }
 
+static void refuse_too_large(struct gb_grpc_call *call)
+{
+    gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED, "the request is larger than 4 MiB");
+}
+
+/* For a message that has found no room. */
+static void refuse_if_it_never_fits(struct gb_grpc_call *call, size_t len)
+{
+    if (len > call->loop->limits->set.network_bytes / 2) {
+        gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED,
+                       "the request is too large for this node's network memory");
+    }
+}
+
+static bool is_compressed(const struct gb_grpc_call *call)
+{
+    return call->prefix[0] != 0;
+}
+
+static bool accept_prefix(struct gb_grpc_call *call)
+{
+    if (call->prefix[0] > 1) {
+        gb_grpc_finish(call, GB_RPC_INTERNAL, "the compressed flag is neither 0 nor 1");
+    } else if (is_compressed(call) && call->encoding == GB_GRPC_IDENTITY) {
+        gb_grpc_finish(call, GB_RPC_INTERNAL, "a compressed message needs a grpc-encoding");
+    } else if (is_compressed(call) && call->encoding != GB_GRPC_GZIP) {
+        gb_grpc_finish(call, GB_RPC_UNIMPLEMENTED, "the only supported compression is gzip");
+    } else if (gb_rpc_prefix_length(call->prefix) >
+               (is_compressed(call) ? PACKED_MAX : GB_RPC_REQUEST_MAX)) {
+        refuse_too_large(call);
+    }
+    return !call->finished;
+}
+
 static void begin_message(struct gb_grpc_call *call)
 {
     uint32_t len = gb_rpc_prefix_length(call->prefix);
-    if (call->prefix[0] != 0) {
-        gb_grpc_finish(call, GB_RPC_UNIMPLEMENTED, "compressed messages are not supported");
-        return;
-    }
-    if (len > GB_RPC_REQUEST_MAX) {
-        gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED, "the request is larger than 4 MiB");
+    if (!accept_prefix(call)) {
         return;
     }
     call->input = gb_grpc_buffer_create(call->loop, len);
@@ -79,13 +116,12 @@ static void begin_message(struct gb_grpc_call *call)
         admit(call);
         return;
     }
-    uint64_t budget_bytes = call->loop->limits->set.network_bytes;
-    if (len > budget_bytes / 2) {
-        gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED,
-                       "the request is too large for this node's network memory");
+    refuse_if_it_never_fits(call, len);
+    if (call->finished) {
         return;
     }
     /* Those who wait must not hold the memory that they wait for. */
+    uint64_t budget_bytes = call->loop->limits->set.network_bytes;
     uint64_t most = budget_bytes / 8 / GB_GRPC_WINDOW_BYTES / call->loop->context->loop_count;
     if (len > GB_GRPC_WINDOW_BYTES && call->session->home->waiting < most) {
         call->input = gb_grpc_buffer_create(call->loop, GB_GRPC_WINDOW_BYTES);
@@ -106,8 +142,44 @@ static bool is_complete(const struct gb_grpc_call *call)
     return call->input != NULL && !call->waiting && call->input->len == call->input->size;
 }
 
+static void replace_input(struct gb_grpc_call *call, const unsigned char *data, size_t len)
+{
+    gb_grpc_input_drop(call);
+    call->input = gb_grpc_buffer_create(call->loop, len);
+    if (call->input == NULL) {
+        refuse_if_it_never_fits(call, len);
+        gb_grpc_finish_no_memory(call);
+        return;
+    }
+    memcpy(call->input->bytes, data, len);
+    call->input->len = len;
+}
+
+/* False: the call is finished. The scratch space is outside the budget, like that of decoding. */
+static bool inflate_input(struct gb_grpc_call *call)
+{
+    const struct goblin_slice packed = {call->input->bytes, call->input->len};
+    unsigned char *scratch = malloc(GB_RPC_REQUEST_MAX);
+    ssize_t len =
+        scratch != NULL ? gb_grpc_gzip_inflate(scratch, GB_RPC_REQUEST_MAX, packed) : -ENOMEM;
+    if (len >= 0) {
+        replace_input(call, scratch, (size_t)len);
+    } else if (len == -EMSGSIZE) {
+        refuse_too_large(call);
+    } else if (len == -EBADMSG) {
+        gb_grpc_finish(call, GB_RPC_INTERNAL, "the request is not valid gzip");
+    } else {
+        gb_grpc_finish_no_memory(call);
+    }
+    free(scratch);
+    return !call->finished;
+}
+
 static void dispatch(struct gb_grpc_call *call)
 {
+    if (is_compressed(call) && !inflate_input(call)) {
+        return;
+    }
     struct gb_rpc_arena arena;
     gb_rpc_arena_init(&arena, call->input->len);
     const void *request = gb_rpc_decode(

@@ -9,6 +9,8 @@
 
 #define SHARDS (1u << GOBLIN__PROTO__SHARD__SHARD_FACTOR__DEFAULT)
 
+#define ROUTER_WAIT_MS 1500 /* enough for most elections; then another node is a better bet */
+
 ProtobufCBinaryData gb_grpc_member_text(char text[GB_GRPC_MEMBER_TEXT],
                                         const struct gb_kv_member *member)
 {
@@ -139,7 +141,7 @@ static bool check_route(struct gb_grpc_call *call, uint64_t claimed)
                                     : GOBLIN__PROTO__RESPONSE_CODE__SERVER_ROUTE_OUT_OF_DATE;
     header.message = gb_rpc_text("routeVersion differs from this node's");
     header.latestversion = addresses.status.version;
-    header.routehint = &addresses.cluster;
+    header.routehint = addresses.status.ready ? &addresses.cluster : NULL;
     reply_header(call, &header);
     return false;
 }
@@ -227,12 +229,29 @@ static void reply_route(struct gb_grpc_call *call, Goblin__Proto__ResponseHeader
     gb_grpc_reply(call, &response.base);
 }
 
-static void router(struct gb_grpc_call *call, const void *request, struct gb_rpc_arena *arena)
+static void refuse_route(struct gb_grpc_call *call)
 {
-    (void)request;
+    Goblin__Proto__ResponseHeader header = GOBLIN__PROTO__RESPONSE_HEADER__INIT;
+    header.code = GOBLIN__PROTO__RESPONSE_CODE__GENERAL_ERROR;
+    header.message = gb_rpc_text("this node cannot confirm the route; ask another");
+    call->on_tick = NULL;
+    reply_header(call, &header);
+}
+
+/* After the read. The backend's status may trail it by a moment; call->tag is when to give up. */
+static void send_route(struct gb_grpc_call *call)
+{
     struct addresses addresses;
+    uint64_t version = gb_grpc_backend(call)->route_version(call->loop->backend);
     list_members(&addresses, call);
-    Goblin__Proto__Shard__ShardInfo **shards = list_shards(arena);
+    if (!addresses.status.ready || addresses.status.route_version < version) {
+        call->on_tick = call->loop->now_ms < (int64_t)call->tag ? send_route : refuse_route;
+        gb_grpc_tick_in(call, 1);
+        return;
+    }
+    struct gb_rpc_arena arena;
+    gb_rpc_arena_init(&arena, 0);
+    Goblin__Proto__Shard__ShardInfo **shards = list_shards(&arena);
     const struct gb_kv_answer answer = {
         .status = addresses.cluster.n_servers > 0 ? GOBLIN_OK : GB_KV_EUNAVAILABLE,
         .latest_version = addresses.status.version,
@@ -240,10 +259,37 @@ static void router(struct gb_grpc_call *call, const void *request, struct gb_rpc
     };
     Goblin__Proto__ResponseHeader header;
     char leader[GB_GRPC_ID_TEXT];
+    call->on_tick = NULL;
     if (shards == NULL) {
         gb_grpc_finish_no_memory(call);
     } else if (gb_grpc_accept_answer(call, &answer, &header, leader)) {
         reply_route(call, &header, &addresses, shards);
+    }
+    gb_rpc_arena_fini(&arena);
+}
+
+static void route_confirmed(struct gb_transaction *transaction, const struct gb_kv_answer *answer)
+{
+    struct gb_grpc_call *call = transaction->arg;
+    if (answer->status != GOBLIN_OK) {
+        refuse_route(call);
+    } else if (!call->finished) {
+        send_route(call);
+    }
+    gb_grpc_release(call);
+}
+
+/* A linearizable read of nothing shows that this node has every change of the members. */
+static void router(struct gb_grpc_call *call, const void *request, struct gb_rpc_arena *arena)
+{
+    (void)request;
+    (void)arena;
+    call->any_node = true;
+    call->transaction = (struct gb_transaction){.done = route_confirmed};
+    if (gb_grpc_submit(call, NULL)) {
+        call->tag = (uint64_t)(call->loop->now_ms + ROUTER_WAIT_MS);
+        call->on_tick = refuse_route;
+        gb_grpc_tick_in(call, ROUTER_WAIT_MS);
     }
 }
 

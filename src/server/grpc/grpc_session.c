@@ -4,11 +4,19 @@
 #include <errno.h>
 
 #include "base/bits.h"
+#include "base/clock.h"
 
 #define SESSION_BYTES     (40 * GB_KIB) /* nghttp2's frame buffer and header tables */
 #define CONNECTION_WINDOW (8 << 20) /* streams are what limits memory; this only must not slow */
-#define RESETS_PER_SECOND (GB_GRPC_STREAMS_MAX + 100)
 #define INPUT_SLICE_BYTES (16 * GB_KIB) /* between two looks at how much output is unsent */
+
+/* The limit on open streams does not hold back a client that resets them at once, so such resets
+ * are rationed. All others are as cheap as a finished call, and get only nghttp2's wide limit. */
+#define HASTY_NS           10000000u
+#define HASTY_BURST        (UINT64_C(16) * GB_GRPC_STREAMS_MAX)
+#define HASTY_PER_MS       8u
+#define RESET_FRAMES_BURST 200000u
+#define RESET_FRAMES_PER_S 100000u
 
 /* ---- output -------------------------------------------------------------------------------- */
 
@@ -148,23 +156,23 @@ static int on_frame_sent(nghttp2_session *h2, const nghttp2_frame *frame, void *
     return 0;
 }
 
-static void count_reset(struct gb_grpc_session *session)
+static void count_hasty_reset(struct gb_grpc_session *session)
 {
+    struct gb_grpc_resets *resets = &session->hasty;
     int64_t now_ms = session->home->loop->now_ms;
-    if (now_ms - session->resets_since_ms >= 1000) {
-        session->resets_since_ms = now_ms;
-        session->resets = 0;
-    }
-    if (++session->resets > RESETS_PER_SECOND) {
+    resets->count -= gb_min(resets->count, (uint64_t)(now_ms - resets->last_ms) * HASTY_PER_MS);
+    resets->last_ms = now_ms;
+    if (++resets->count > HASTY_BURST) {
         (void)nghttp2_session_terminate_session(session->h2, NGHTTP2_ENHANCE_YOUR_CALM);
     }
 }
 
 static int on_stream_closed(nghttp2_session *h2, int32_t stream_id, uint32_t code, void *arg)
 {
+    (void)code;
     struct gb_grpc_call *call = call_of(h2, stream_id);
-    if (code != NGHTTP2_NO_ERROR || call == NULL || !call->finished) {
-        count_reset(arg);
+    if (call == NULL || (!call->responding && gb_clock_ns() - call->begun_ns < HASTY_NS)) {
+        count_hasty_reset(arg);
     }
     if (call != NULL) {
         gb_grpc_call_close(call);
@@ -192,6 +200,7 @@ static int create_h2(struct gb_grpc_session *session)
         nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_stream_closed);
         nghttp2_option_set_no_auto_window_update(options, 1);
         nghttp2_option_set_no_closed_streams(options, 1);
+        nghttp2_option_set_stream_reset_rate_limit(options, RESET_FRAMES_BURST, RESET_FRAMES_PER_S);
         rc = nghttp2_session_server_new2(&h2, callbacks, session, options);
     }
     nghttp2_option_del(options);
@@ -209,6 +218,7 @@ static int on_open(struct gb_conn *conn)
     struct gb_grpc_session *session = gb_conn_state(conn);
     struct gb_loop *loop = gb_conn_loop(conn);
     session->conn = conn;
+    gb_grpc_frames_init(&session->frames);
     session->home = gb_loop_protocol_state(loop, gb_conn_listener(conn)->protocol);
     gb_limits_take_fixed(loop->limits, SESSION_BYTES);
     /* The settings go out with the answer to the client's preface, so after a TLS handshake. */
@@ -228,7 +238,11 @@ static ptrdiff_t on_bytes(struct gb_conn *conn, const unsigned char *data, size_
     struct gb_grpc_session *session = gb_conn_state(conn);
     session->greeted = true;
     len = gb_min(len, INPUT_SLICE_BYTES);
-    if (nghttp2_session_mem_recv(session->h2, data, len) < 0) {
+    enum gb_grpc_frames_step step = gb_grpc_frames_next(&session->frames, data, &len);
+    if (step == GB_GRPC_FRAMES_DROP) {
+        count_hasty_reset(session);
+    } else if (step == GB_GRPC_FRAMES_PASS &&
+               nghttp2_session_mem_recv(session->h2, data, len) < 0) {
         gb_metrics_add(gb_conn_loop(conn)->metrics, GB_METRICS_bad_requests, 1);
         return GB_CONN_CLOSE;
     }

@@ -11,6 +11,7 @@
 #include "server/conn/conn.h"
 #include "server/grpc/grpc.h"
 #include "server/grpc/grpc_call.h"
+#include "server/grpc/grpc_frames.h"
 
 #define GB_GRPC_STREAMS_MAX  1024u  /* open on one connection */
 #define GB_GRPC_HEADERS_MAX  16384u /* bytes of a request's headers, as HTTP/2 counts them */
@@ -36,15 +37,21 @@ struct gb_grpc_headers {
     const char *malformed; /* what is wrong with the metadata, or NULL */
 };
 
+/* A leaky bucket of streams that were refused, or reset right after they began. */
+struct gb_grpc_resets {
+    uint64_t count;
+    int64_t last_ms;
+};
+
 struct gb_grpc_session {
     struct gb_conn *conn;
     struct gb_grpc_loop *home; /* not to be used once the connection is closed */
     nghttp2_session *h2;       /* NULL once it is */
     struct gb_grpc_call *calls;
     unsigned call_count; /* also those that are closed but still held */
+    struct gb_grpc_frames frames;
     struct gb_grpc_headers headers;
-    int64_t resets_since_ms;
-    unsigned resets;
+    struct gb_grpc_resets hasty;
     bool has_events;
     bool greeted; /* the client has sent something, so a TLS handshake is over */
 };

@@ -1,7 +1,8 @@
 /* Operations, conditions and results of goblin.proto, to and from those of proto/kv.h. */
 #include "base/bits.h"
+#include "base/utf8.h"
 #include "generated/goblin_kv.pb-c.h"
-#include "proto/kv_meta.h"
+#include "proto/kv/kv_meta.h"
 #include "server/grpc/grpc_kv.h"
 
 #define TOO_COMPLEX "the request has too many fields"
@@ -15,7 +16,7 @@ static const char *to_meta(struct goblin_slice *out, const Goblin__Proto__UserDe
     }
     size_t size = 2 + 11 * meta->n_uintfield + 3 * meta->n_strfield; /* see http_meta.h */
     for (size_t i = 0; i < meta->n_strfield; i++) {
-        if (!gb_rpc_is_utf8(gb_rpc_slice(meta->strfield[i]))) {
+        if (!gb_utf8_is_valid(meta->strfield[i].data, meta->strfield[i].len)) {
             return "udfMeta.strField is not UTF-8";
         }
         size += meta->strfield[i].len;

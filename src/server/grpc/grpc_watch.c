@@ -55,17 +55,20 @@ static void send_heartbeat(struct gb_grpc_call *call)
     send_changes(call, (Goblin__Proto__Watch__Change *[]){&change}, 1);
 }
 
-/* Whether the client said that it has this change already. A delete follows the version that it
- * carries. */
+/* Whether the client said that it has this change already. It cannot have a delete: that carries
+ * the version that it removed, which says nothing of when it happened. */
 static bool is_known(const struct watch *watch, const struct gb_watch_event *event)
 {
-    uint64_t version = event->version + event->deleted;
-    for (size_t i = 0; version <= watch->newest_known && i < watch->key_count; i++) {
-        if (gb_rpc_equal(gb_rpc_bytes(watch->keys[i].key), gb_rpc_bytes(event->key))) {
-            return version <= watch->keys[i].version;
+    if (event->deleted || event->version > watch->newest_known) {
+        return false;
+    }
+    for (size_t i = 0; i < watch->key_count; i++) {
+        if (event->version > watch->keys[i].version &&
+            gb_rpc_equal(gb_rpc_bytes(watch->keys[i].key), gb_rpc_bytes(event->key))) {
+            return false;
         }
     }
-    return false;
+    return true;
 }
 
 static void on_event(struct gb_watch *backend_watch, const struct gb_watch_event *event)
@@ -73,7 +76,7 @@ static void on_event(struct gb_watch *backend_watch, const struct gb_watch_event
     struct gb_grpc_call *call = backend_watch->arg;
     struct watch *watch = watch_of(call);
     if (event == NULL) {
-        gb_grpc_finish(call, GB_RPC_UNAVAILABLE, "the watch has lost events");
+        gb_grpc_finish(call, GB_RPC_UNAVAILABLE, "this node cannot continue the watch");
         return;
     }
     if (call->finished || is_known(watch, event)) {
@@ -145,10 +148,28 @@ static void on_free(struct gb_grpc_call *call)
     if (watch->active) {
         gb_grpc_backend(call)->unwatch(call->loop, &watch->watch);
     }
+    const struct gb_grpc_buffer *buffer = call->state;
+    gb_limits_end_watch(call->loop->limits, GB_GRPC_CALL_BYTES + buffer->size);
     gb_grpc_buffer_destroy(call->loop, call->state);
 }
 
-/* NULL without memory. */
+/* Sets call->state, or finishes the call. */
+static bool take_room(struct gb_grpc_call *call, size_t size)
+{
+    if (!gb_limits_begin_watch(call->loop->limits, GB_GRPC_CALL_BYTES + size)) {
+        gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED,
+                       "watches have used up their half of this node's network memory");
+        return false;
+    }
+    call->state = gb_grpc_buffer_create(call->loop, size);
+    if (call->state == NULL) {
+        gb_limits_end_watch(call->loop->limits, GB_GRPC_CALL_BYTES + size);
+        gb_grpc_finish_no_memory(call);
+    }
+    return call->state != NULL;
+}
+
+/* NULL: there is no room, and the call is finished. */
 static struct watch *create(struct gb_grpc_call *call,
                             const Goblin__Proto__Watch__CreateRequest *request)
 {
@@ -156,8 +177,7 @@ static struct watch *create(struct gb_grpc_call *call,
     for (size_t i = 0; i < request->n_entries; i++) {
         size += request->entries[i]->key.len;
     }
-    call->state = gb_grpc_buffer_create(call->loop, size);
-    if (call->state == NULL) {
+    if (!take_room(call, size)) {
         return NULL;
     }
     struct watch *watch = watch_of(call);
@@ -196,9 +216,12 @@ static void handle_watch(struct gb_grpc_call *call, const void *arg, struct gb_r
         return;
     }
     struct gb_kv_op *ops = gb_rpc_alloc(arena, message->createreq->n_entries, sizeof(*ops));
-    struct watch *watch = ops != NULL ? create(call, message->createreq) : NULL;
-    if (watch == NULL) {
+    if (ops == NULL) {
         gb_grpc_finish_no_memory(call);
+        return;
+    }
+    struct watch *watch = create(call, message->createreq);
+    if (watch == NULL) {
         return;
     }
     for (size_t i = 0; i < watch->key_count; i++) {

@@ -1,12 +1,5 @@
-/*
- * HTTP/1.1: objects by path, over libmicrohttpd. docs/protocol.md says what a client sees.
- *
- * Each loop has a libmicrohttpd daemon of its own, one for plain connections and one for TLS, in
- * its mode of external polling: the loop polls the daemon's epoll descriptor, and runs it also when
- * it asks for that by its timeout. The daemon owns the sockets, reads requests and writes
- * responses; what a request does is ours (http_*.c). Whatever must wait (for the device, a worker,
- * bytes of the network budget) suspends the connection and resumes it when it is there.
- */
+/* HTTP/1.1: objects by path, and the cache of an origin. docs/protocol.md says what a client
+ * sees. */
 #ifndef GB_SERVER_HTTP_H
 #define GB_SERVER_HTTP_H
 

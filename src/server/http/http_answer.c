@@ -1,56 +1,16 @@
 /* Responses: the fields that all have, those of an object, and what faults mean. */
 #include <errno.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
-#include "proto/http_date.h"
-#include "proto/http_meta.h"
+#include "proto/http/http_date.h"
+#include "proto/http/http_meta.h"
 #include "server/http/http_internal.h"
 #include "server/loop/context.h"
 
 #define EXPOSED                                                                                    \
     "ETag, Content-Range, Accept-Ranges, Age, Content-Encoding, Content-Disposition, "             \
     "Goblin-Version"
-
-void gb_http_drop_response(struct MHD_Response **response)
-{
-    if (*response != NULL) {
-        MHD_destroy_response(*response);
-        *response = NULL;
-    }
-}
-
-/* What is no field, an empty one of an origin's for example, is left out. */
-void gb_http_add_field(struct MHD_Response **response, const char *name, const char *value)
-{
-    if (*response == NULL) {
-        return;
-    }
-    errno = 0;
-    if (MHD_add_response_header(*response, name, value) != MHD_YES && errno == ENOMEM) {
-        gb_http_drop_response(response);
-    }
-}
-
-void gb_http_add_number(struct MHD_Response **response, const char *name, uint64_t value)
-{
-    char text[24];
-    (void)snprintf(text, sizeof(text), "%" PRIu64, value);
-    gb_http_add_field(response, name, text);
-}
-
-void gb_http_add_date(struct MHD_Response **response, const char *name, int64_t time_ms)
-{
-    char text[GB_HTTP_DATE_LEN + 1];
-    gb_http_add_field(response, name, gb_http_date_write(time_ms / 1000, text));
-}
-
-struct MHD_Response *gb_http_empty_response(void)
-{
-    static char nothing[1];
-    return MHD_create_response_from_buffer(0, nothing, MHD_RESPMEM_PERSISTENT);
-}
 
 /* ---- CORS ---------------------------------------------------------------------------------- */
 
@@ -67,13 +27,12 @@ static bool is_listed(const char *origins, struct gb_http_text origin)
     return false;
 }
 
-static void add_cors(struct gb_http_conn *conn, struct MHD_Response **response)
+static void add_cors(struct gb_http_conn *conn, struct gb_http_response *response)
 {
     const char *origins = conn->http->options->origins;
     const struct gb_http_request *request = &conn->request;
     char origin[512];
-    if (origins == NULL || conn->listener->admin || *response == NULL ||
-        MHD_get_response_header(*response, "Access-Control-Allow-Origin") != NULL) {
+    if (origins == NULL || conn->listener->admin || response->has_cors) {
         return;
     }
     bool any = strcmp(origins, "*") == 0;
@@ -122,7 +81,7 @@ static const char *allowed(const struct gb_http_conn *conn)
 }
 
 /* What belongs to a status of this server's own. */
-static void explain_status(struct gb_http_conn *conn, int status, struct MHD_Response **response)
+static void explain_status(struct gb_http_conn *conn, int status, struct gb_http_response *response)
 {
     const struct gb_http_request *request = &conn->request;
     if (status == 405 || request->method == GB_HTTP_OPTIONS) {
@@ -134,7 +93,7 @@ static void explain_status(struct gb_http_conn *conn, int status, struct MHD_Res
     if (status == 401) {
         gb_http_add_field(response, "WWW-Authenticate", "Bearer realm=\"goblin\"");
         /* A script that asks for the token itself, as /status does, wants no login dialog. */
-        if (MHD_lookup_connection_value(conn->mhd, MHD_HEADER_KIND, "X-Requested-With") == NULL) {
+        if (gb_http_parse_find(request->head, GB_HTTP_TEXT("X-Requested-With")).at == NULL) {
             gb_http_add_field(response, "WWW-Authenticate", "Basic realm=\"goblin\"");
         }
     }
@@ -143,59 +102,59 @@ static void explain_status(struct gb_http_conn *conn, int status, struct MHD_Res
     }
 }
 
-enum MHD_Result gb_http_answer(struct gb_http_conn *conn, int status, struct MHD_Response *response)
+enum gb_http_outcome gb_http_answer(struct gb_http_conn *conn, int status,
+                                    struct gb_http_response *response)
 {
     struct gb_http_request *request = &conn->request;
     bool own = request->origin == NULL || !request->origin->relayed;
-    if (!own && !gb_http_origin_fits(conn)) {
-        gb_http_drop_response(&response);
-        request->origin->relayed = false;
-        return gb_http_answer_text(conn, 502, "the origin's response headers are too large");
-    }
-    add_cors(conn, &response);
+    add_cors(conn, response);
     if (own) {
-        explain_status(conn, status, &response);
+        explain_status(conn, status, response);
     }
     if (request->origin != NULL) {
-        gb_http_origin_add_status(conn, &response);
+        gb_http_origin_add_status(conn, response);
+    }
+    if (response->overflow) {
+        if (request->origin != NULL) {
+            request->origin->relayed = false;
+        }
+        return gb_http_answer_text(conn, 502, "the origin's response headers are too large");
     }
     /* During the drain delay too: no request then meets a connection that is being closed. */
     const struct gb_loop *loop = conn->http->loop;
     bool leaving =
         loop->draining || atomic_load_explicit(&loop->context->leaving, memory_order_relaxed);
     /* After a request that is no proper one nobody knows where the next begins. */
-    if (leaving || (own && (status == 400 || status == 501 || status == 413))) {
-        gb_http_add_field(&response, "Connection", "close");
-    }
-    if (response == NULL) {
-        return MHD_NO; /* no memory, not even for saying so */
+    if (leaving || conn->session.unread.bytes > 0 ||
+        (own && (status == 400 || status == 411 || status == 413 || status == 501))) {
+        request->output.closes = true;
     }
     request->status = status;
     request->answered = true;
-    enum MHD_Result result = MHD_queue_response(conn->mhd, (unsigned)status, response);
-    MHD_destroy_response(response);
-    return result;
+    gb_http_response_send(conn, status, response);
+    return GB_HTTP_ANSWERED;
 }
 
-enum MHD_Result gb_http_answer_copy(struct gb_http_conn *conn, int status, const char *type,
-                                    struct gb_http_text body)
+enum gb_http_outcome gb_http_answer_copy(struct gb_http_conn *conn, int status, const char *type,
+                                         struct gb_http_text body)
 {
-    struct MHD_Response *response = MHD_create_response_from_buffer(
-        body.len, (void *)(uintptr_t)body.at, MHD_RESPMEM_MUST_COPY);
-    gb_http_add_field(&response, "Content-Type", type);
-    gb_http_add_field(&response, "Cache-Control", "no-store");
-    conn->request.bytes_out = body.len;
+    struct gb_http_response *response = gb_http_response_copied(conn, body);
+    gb_http_add_field(response, "Content-Type", type);
+    gb_http_add_field(response, "Cache-Control", "no-store");
     return gb_http_answer(conn, status, response);
 }
 
-enum MHD_Result gb_http_answer_text(struct gb_http_conn *conn, int status, const char *text)
+enum gb_http_outcome gb_http_answer_text(struct gb_http_conn *conn, int status, const char *text)
 {
     char line[256];
+    if (gb_http_is_s3(conn)) {
+        return gb_http_s3_answer(conn, status, NULL, text);
+    }
     (void)snprintf(line, sizeof(line), "%s\n", text);
     return gb_http_answer_copy(conn, status, "text/plain; charset=utf-8", gb_http_text_of(line));
 }
 
-enum MHD_Result gb_http_answer_fault(struct gb_http_conn *conn, int fault)
+enum gb_http_outcome gb_http_answer_fault(struct gb_http_conn *conn, int fault)
 {
     const struct gb_backend *backend = conn->http->loop->backend;
     if (gb_backend_is_replicated(backend) && gb_backend_is_unavailable(fault)) {
@@ -231,15 +190,13 @@ enum MHD_Result gb_http_answer_fault(struct gb_http_conn *conn, int fault)
 /* ---- objects ------------------------------------------------------------------------------- */
 
 /* The fields that were kept, but those about a body if there is none. */
-static void add_meta(struct MHD_Response **response, const struct gb_http_object *object,
+static void add_meta(struct gb_http_response *response, const struct gb_http_object *object,
                      const char *type)
 {
     struct gb_http_text rest = gb_http_meta_entries(object->meta, object->info.meta_len);
     struct gb_http_meta_entry entry;
     bool typed = false;
     while (gb_http_meta_next(&rest, &entry)) {
-        char name[256];
-        char value[GOBLIN_META_MAX];
         bool about_body = entry.kind == GB_HTTP_META_CONTENT_TYPE ||
                           entry.kind == GB_HTTP_META_CONTENT_ENCODING ||
                           entry.kind == GB_HTTP_META_CONTENT_LANGUAGE ||
@@ -248,9 +205,9 @@ static void add_meta(struct MHD_Response **response, const struct gb_http_object
         if (entry.name.len == 0 || (about_body && type == NULL) || replaced) {
             continue;
         }
-        (void)snprintf(name, sizeof(name), "%.*s", (int)entry.name.len, entry.name.at);
-        (void)snprintf(value, sizeof(value), "%.*s", (int)entry.value.len, entry.value.at);
-        gb_http_add_field(response, name, value);
+        if (entry.value.len > 0) {
+            gb_http_add_line(response, entry.name, entry.value);
+        }
         typed = typed || entry.kind == GB_HTTP_META_CONTENT_TYPE;
     }
     if (type != NULL && !typed) {
@@ -259,7 +216,7 @@ static void add_meta(struct MHD_Response **response, const struct gb_http_object
     }
 }
 
-void gb_http_add_object(struct gb_http_conn *conn, struct MHD_Response **response,
+void gb_http_add_object(struct gb_http_conn *conn, struct gb_http_response *response,
                         const struct gb_http_object *object, const char *type)
 {
     int64_t now_ms = conn->http->loop->wall_ms;

@@ -105,44 +105,43 @@ static void make_page(struct gb_job *job)
     backup->ended = page.next == 0;
 }
 
-static ssize_t produce(void *arg, uint64_t position, char *out, size_t size)
+static bool produce(struct gb_http_conn *conn)
 {
-    struct gb_http_backup *backup = arg;
-    (void)position;
+    struct gb_http_backup *backup = conn->request.backup;
     if (backup->running) {
-        gb_http_suspend(backup->conn);
-        return 0;
+        return false;
     }
     if (backup->result < 0) {
-        return MHD_CONTENT_READER_END_WITH_ERROR;
+        gb_http_cut(conn, GB_CONN_END_broken);
+        return false;
     }
-    if (backup->unsent.left == 0 && backup->ended) {
-        return MHD_CONTENT_READER_END_OF_STREAM;
+    while (backup->unsent.left > 0) {
+        size_t len = gb_http_response_room(conn, gb_min(BLOCK_BYTES, backup->unsent.left));
+        if (len == 0) {
+            return false;
+        }
+        gb_http_response_write(conn, gb_codec_get_raw(&backup->unsent, len).data, len);
     }
-    if (backup->unsent.left == 0) {
-        submit(backup, make_page);
-        return 0;
+    if (backup->ended) {
+        return true;
     }
-    const struct goblin_slice part =
-        gb_codec_get_raw(&backup->unsent, gb_min(size, backup->unsent.left));
-    memcpy(out, part.data, part.len);
-    backup->conn->request.bytes_out += part.len;
-    return (ssize_t)part.len;
+    submit(backup, make_page);
+    return false;
 }
 
-static enum MHD_Result answer_backup(struct gb_http_backup *backup)
+static enum gb_http_outcome answer_backup(struct gb_http_backup *backup)
 {
     if (backup->result < 0) {
         return gb_http_answer_fault(backup->conn, backup->result);
     }
     if (backup->dump == NULL) {
         submit(backup, make_page);
-        return MHD_YES;
+        return GB_HTTP_PENDING;
     }
-    struct MHD_Response *response =
-        MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, BLOCK_BYTES, produce, backup, NULL);
-    gb_http_add_field(&response, "Content-Type", "application/octet-stream");
-    gb_http_add_field(&response, "Cache-Control", "no-store");
+    struct gb_http_response *response =
+        gb_http_response_produced(backup->conn, GB_HTTP_LENGTH_UNKNOWN, produce);
+    gb_http_add_field(response, "Content-Type", "application/octet-stream");
+    gb_http_add_field(response, "Cache-Control", "no-store");
     return gb_http_answer(backup->conn, 200, response);
 }
 
@@ -165,11 +164,11 @@ static void apply_received(struct gb_job *job)
         rc == 0 && backup->ended ? gb_restore_finish(&backup->restore, NULL, &backup->error) : rc;
 }
 
-static enum MHD_Result answer_restore(struct gb_http_backup *backup)
+static enum gb_http_outcome answer_restore(struct gb_http_backup *backup)
 {
     int rc = backup->result;
     if (rc >= 0) {
-        return gb_http_answer(backup->conn, 204, gb_http_empty_response());
+        return gb_http_answer(backup->conn, 204, gb_http_response_empty(backup->conn));
     }
     bool is_bad =
         rc == GOBLIN_ENOTSTORE || rc == GOBLIN_EFORMAT || rc == GOBLIN_ECORRUPT || rc == -ENODATA;
@@ -180,9 +179,9 @@ static enum MHD_Result answer_restore(struct gb_http_backup *backup)
                                                              : goblin_strerror(rc));
 }
 
-/* The first call has only the head; after the last bytes of the body comes one without any. An
- * answer can be given only in those two, so the rest of a body that has failed is dropped. */
-static enum MHD_Result take_body(struct gb_http_backup *backup, struct gb_http_input *input)
+/* The first call has only the head; after the last bytes of the body comes one without any. The
+ * rest of a body that has failed is dropped, because many clients read only after sending it. */
+static enum gb_http_outcome take_body(struct gb_http_backup *backup, struct gb_http_input *input)
 {
     if (backup->job.run == NULL) {
         submit(backup, begin_restore);
@@ -190,7 +189,6 @@ static enum MHD_Result take_body(struct gb_http_backup *backup, struct gb_http_i
         return answer_restore(backup);
     } else if (!backup->begun) {
         backup->begun = true;
-        gb_http_watch(backup->conn);
     } else if (backup->result < 0) {
         input->len = 0;
     } else if (input->len == 0 || backup->received.len >= backup->page_bytes) {
@@ -201,7 +199,7 @@ static enum MHD_Result take_body(struct gb_http_backup *backup, struct gb_http_i
         backup->result = backup->received.failed ? -ENOMEM : 0;
         input->len = 0;
     }
-    return MHD_YES;
+    return GB_HTTP_PENDING;
 }
 
 /* ---- the route ----------------------------------------------------------------------------- */
@@ -210,7 +208,7 @@ static int create(struct gb_http_conn *conn)
 {
     struct gb_limits *limits = conn->http->loop->limits;
     size_t page_bytes = gb_min(GB_MIB, limits->set.network_bytes / 32);
-    uint64_t charge = PAGES_HELD * page_bytes + BLOCK_BYTES;
+    uint64_t charge = PAGES_HELD * page_bytes;
     struct gb_http_backup *backup = calloc(1, sizeof(*backup));
     if (backup == NULL || !gb_limits_take_spare(limits, charge, GB_LIMITS_FOR_COPY)) {
         free(backup);
@@ -223,7 +221,7 @@ static int create(struct gb_http_conn *conn)
     return 0;
 }
 
-enum MHD_Result gb_http_backup_route(struct gb_http_conn *conn, struct gb_http_input *input)
+enum gb_http_outcome gb_http_backup_route(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     if (gb_backend_is_replicated(conn->http->loop->backend)) {
         return gb_http_answer_text(conn, 400,
@@ -235,7 +233,7 @@ enum MHD_Result gb_http_backup_route(struct gb_http_conn *conn, struct gb_http_i
     struct gb_http_backup *backup = conn->request.backup;
     if (backup->running) {
         gb_http_suspend(conn);
-        return MHD_YES;
+        return GB_HTTP_PENDING;
     }
     return conn->request.method == GB_HTTP_PUT ? take_body(backup, input) : answer_backup(backup);
 }

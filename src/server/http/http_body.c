@@ -1,8 +1,8 @@
 /*
  * An object's bytes, or parts of it, as the client takes them.
  *
- * The reader brings chunks, which are held where they are until libmicrohttpd has copied them to
- * its block and the socket. A client that takes nothing for limits.hold_ms must not keep them: what
+ * The reader brings chunks, which are held where they are until the socket has taken them.
+ * A client that takes nothing for limits.hold_ms must not keep them: what
  * it has not taken is dropped, unless it is short, and read again in small windows when it takes
  * more. On a wary loop (loop.h) that happens as soon as its socket is full. A pin keeps the value
  * readable whatever becomes of its key; if the pin has lost it, the connection is closed: half of
@@ -18,10 +18,9 @@
 #include "base/bits.h"
 #include "base/clock.h"
 #include "base/rng.h"
-#include "proto/http_meta.h"
+#include "proto/http/http_meta.h"
 #include "server/conn/conn.h"
 #include "server/http/http_internal.h"
-#include "server/http/http_socket.h"
 
 #define WINDOW_LEAST (64 * GB_KIB)
 #define WINDOW_MOST  (8 * GB_MIB)
@@ -51,15 +50,12 @@ static void put_part_head(struct gb_http_body *body)
                        body->size);
     GB_ASSERT(len > 0 && (size_t)len < sizeof(body->text));
     body->text_len = (size_t)len;
-    body->text_gone = 0;
 }
 
 static void put_end(struct gb_http_body *body)
 {
     int len = snprintf(body->text, sizeof(body->text), "\r\n--%s--\r\n", body->boundary);
     body->text_len = (size_t)len;
-    body->text_gone = 0;
-    body->ended = true;
 }
 
 static void begin_range(struct gb_http_body *body)
@@ -84,7 +80,6 @@ uint64_t gb_http_body_length(struct gb_http_conn *conn)
     if (body->multipart) {
         put_end(body);
         sum += body->text_len;
-        body->ended = false;
     }
     body->range = 0;
     if (body->multipart) {
@@ -113,29 +108,6 @@ static void free_chunk(struct gb_http_conn *conn, struct gb_http_chunk *chunk)
     } else {
         goblin_release(loop->reader, chunk->hold);
         gb_loop_touch_reader(loop);
-    }
-}
-
-static void leave_holders(struct gb_http_body *body)
-{
-    if (body->holder_link != NULL) {
-        *body->holder_link = body->next_holder;
-        if (body->next_holder != NULL) {
-            body->next_holder->holder_link = body->holder_link;
-        }
-        body->holder_link = NULL;
-    }
-}
-
-static void join_holders(struct gb_http *http, struct gb_http_body *body)
-{
-    if (body->holder_link == NULL) {
-        body->next_holder = http->holders;
-        if (body->next_holder != NULL) {
-            body->next_holder->holder_link = &body->next_holder;
-        }
-        body->holder_link = &http->holders;
-        http->holders = body;
     }
 }
 
@@ -174,7 +146,7 @@ static bool copy_chunk(struct gb_loop *loop, struct gb_http_chunk *chunk, size_t
     return true;
 }
 
-bool gb_http_body_copy_first(struct gb_http_conn *conn)
+static bool copy_first(struct gb_http_conn *conn)
 {
     struct gb_http_chunk *first = &conn->request.body.chunks[conn->request.body.first];
     struct gb_loop *loop = conn->http->loop;
@@ -197,7 +169,7 @@ static void park(struct gb_http_conn *conn)
     uint64_t kept = body->gone;
     struct gb_http_chunk *first = &body->chunks[body->first];
     if (first->copy == NULL && first->len <= GB_LIMITS_LEAST_BYTES) {
-        (void)gb_http_body_copy_first(conn);
+        (void)copy_first(conn);
         gb_metrics_add(loop->metrics, GB_METRICS_holds_copied, first->copy != NULL);
     }
     size_t keep = first->copy != NULL ? 1 : 0;
@@ -214,7 +186,6 @@ static void park(struct gb_http_conn *conn)
     body->window = WINDOW_LEAST;
 }
 
-/* Within hold_ms a client that keeps up takes a short block, of which long ones are several. */
 static bool keeps_up(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
@@ -222,7 +193,7 @@ static bool keeps_up(struct gb_http_conn *conn)
         body->seen_gone = body->gone;
         return true;
     }
-    uint64_t acked = gb_http_socket_acknowledged(conn->fd);
+    int64_t acked = gb_conn_delivered(conn->socket);
     bool moves = acked - body->seen_acked >= GB_HTTP_BLOCK_BYTES;
     body->seen_acked = acked;
     return moves;
@@ -238,7 +209,7 @@ static void hold_fired(struct gb_deadline *deadline)
         return;
     }
     if (body->count == 0) {
-        if (body->window > 0 && gb_http_socket_full(conn->fd)) {
+        if (body->window > 0 && gb_conn_is_blocked(conn->socket)) {
             gb_loop_note_slow(loop);
         }
     } else if (keeps_up(conn)) {
@@ -246,24 +217,6 @@ static void hold_fired(struct gb_deadline *deadline)
     } else {
         gb_loop_note_slow(loop);
         park(conn);
-    }
-}
-
-void gb_http_body_park_blocked(struct gb_http *http, bool settled)
-{
-    struct gb_http_body *next = gb_loop_is_wary(http->loop) ? http->holders : NULL;
-    while (next != NULL) {
-        struct gb_http_body *body = next;
-        next = body->next_holder;
-        bool moving = !settled && body->gone != body->run_gone;
-        body->run_gone = body->gone;
-        if (body->count == 0 || body->fixed) {
-            leave_holders(body);
-        } else if (!moving && conn_of(body)->request.answered &&
-                   gb_http_socket_full(conn_of(body)->fd)) {
-            leave_holders(body);
-            park(conn_of(body));
-        }
     }
 }
 
@@ -281,7 +234,9 @@ int gb_http_body_chunk(void *arg, const struct goblin_chunk *chunk)
         body->fault = -ESTALE;
         return GOBLIN_CHUNK_STOP;
     }
-    bool all = chunk->last && chunk->len <= GB_HTTP_COPY_BYTES && !body->multipart;
+    bool only = chunk->last && !body->multipart;
+    body->fixed = only && chunk->resident && body->pin == NULL && body->count == 0;
+    bool all = body->fixed || (only && chunk->len <= GB_HTTP_COPY_BYTES);
     if (body->pin == NULL && !all && goblin_pin(loop->reader, body->active, &body->pin) < 0) {
         body->pin = NULL; /* read again by key, which does unless the value changes */
     }
@@ -299,8 +254,7 @@ int gb_http_body_chunk(void *arg, const struct goblin_chunk *chunk)
     if (chunk->len <= GB_HTTP_COPY_BYTES && copy_chunk(loop, at, chunk->len)) {
         return GOBLIN_CHUNK_DONE;
     }
-    join_holders(conn->http, body);
-    if (!gb_wheel_is_armed(&body->hold)) {
+    if (!body->fixed && !gb_wheel_is_armed(&body->hold)) {
         body->hold.fire = hold_fired;
         body->seen_gone = body->gone;
         gb_loop_arm(loop, &body->hold, loop->now_ms + loop->limits->set.hold_ms);
@@ -360,7 +314,7 @@ static void submit(struct gb_http_conn *conn)
         body->window = gb_min(body->window * 2, WINDOW_MOST);
     }
     body->request = (struct goblin_request){
-        .key = {conn->request.key, conn->request.key_len},
+        .key = body->key,
         .offset = body->at,
         .length = len,
         .flags = GOBLIN_GET_LATER | (body->multipart ? (unsigned)GOBLIN_GET_PIN : 0),
@@ -420,13 +374,14 @@ int gb_http_body_init(struct gb_http_conn *conn, const struct gb_http_range *ran
         return -ENOMEM;
     }
     memcpy(body->ranges, ranges, count * sizeof(*ranges));
+    body->key = (struct goblin_slice){conn->request.key, conn->request.key_len};
     body->range_count = count;
     body->version = object->info.version;
     body->size = object->info.size;
     body->waiter.wake = woken;
     body->multipart = count > 1;
-    (void)snprintf(body->type, sizeof(body->type), "%s", type);
     if (body->multipart) {
+        (void)snprintf(body->type, sizeof(body->type), "%s", type);
         name_boundary(conn);
     }
     if (body->at == 0) { /* else the look has brought bytes of the only range already */
@@ -437,88 +392,125 @@ int gb_http_body_init(struct gb_http_conn *conn, const struct gb_http_range *ran
 
 /* ---- going out ----------------------------------------------------------------------------- */
 
-static size_t take_text(struct gb_http_body *body, char *to, size_t most)
-{
-    size_t len = gb_min(most, body->text_len - body->text_gone);
-    memcpy(to, body->text + body->text_gone, len);
-    body->text_gone += len;
-    return len;
-}
-
-static size_t take_bytes(struct gb_http_conn *conn, char *to, size_t most)
+void gb_http_body_use_hot_copy(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
-    struct gb_http_chunk *chunk = &body->chunks[body->first];
-    size_t len = gb_min(most, chunk->len);
-    memcpy(to, chunk->data, len);
-    chunk->data += len;
-    chunk->len -= len;
-    body->gone += len;
-    if (chunk->len == 0) {
+    const struct gb_http_hot_value value = {
+        .key = body->key,
+        .version = body->version,
+        .size = body->size,
+    };
+    if (body->fixed && !conn->listener->tls && body->ranges[0].len >= GB_HTTP_HOT_LEAST_BYTES) {
+        body->hot = gb_http_hot_acquire(&conn->http->hot, &value);
+    }
+    if (body->hot != NULL) {
         drop_first(conn);
     }
-    return len;
 }
 
-/* What comes next, or 0 if it has not come yet. */
-static size_t take(struct gb_http_conn *conn, char *to, size_t most)
+static bool send_hot_copy(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
-    for (;;) {
-        if (body->text_gone < body->text_len) {
-            return take_text(body, to, most);
-        }
-        if (body->range == body->range_count) {
-            if (!body->multipart || body->ended) {
-                return 0;
-            }
-            put_end(body);
-        } else if (body->gone == range_end(body)) {
-            if (++body->range < body->range_count) {
-                begin_range(body);
-            }
-        } else if (body->count > 0) {
-            return take_bytes(conn, to, most);
-        } else {
-            return 0;
+    size_t taken =
+        gb_conn_write_file(conn->socket, body->hot->fd, body->gone, range_end(body) - body->gone);
+    body->gone += taken;
+    conn->request.bytes_out += taken;
+    return body->gone == range_end(body);
+}
+
+/* Returns how many bytes were taken. A short end is queued, so that a pipeline shares a write. */
+static size_t write_chunks(struct gb_http_conn *conn)
+{
+    struct gb_http_body *body = &conn->request.body;
+    const struct gb_http_chunk *first = &body->chunks[body->first];
+    if (conn->request.output.framing == GB_HTTP_FRAMING_CHUNKS ||
+        (!body->multipart && range_end(body) - body->gone <= GB_HTTP_COPY_BYTES)) {
+        size_t len = gb_http_response_room(conn, first->len);
+        gb_http_response_write(conn, first->data, len);
+        return len;
+    }
+    struct iovec parts[GB_HTTP_HELD_MAX];
+    for (size_t i = 0; i < body->count; i++) {
+        const struct gb_http_chunk *chunk = &body->chunks[(body->first + i) % GB_HTTP_HELD_MAX];
+        parts[i] = (struct iovec){(void *)(uintptr_t)chunk->data, chunk->len};
+    }
+    size_t taken = gb_conn_write(conn->socket, parts, body->count);
+    conn->request.bytes_out += taken;
+    return taken;
+}
+
+static void consume(struct gb_http_conn *conn, size_t len)
+{
+    struct gb_http_body *body = &conn->request.body;
+    body->gone += len;
+    while (len > 0) {
+        struct gb_http_chunk *chunk = &body->chunks[body->first];
+        size_t part = gb_min(len, chunk->len);
+        chunk->data += part;
+        chunk->len -= part;
+        len -= part;
+        if (chunk->len == 0) {
+            drop_first(conn);
         }
     }
 }
 
-static bool is_through(const struct gb_http_body *body)
+/* False: it waits for the socket or the reader, or has failed. */
+static bool send_range(struct gb_http_conn *conn)
 {
-    return body->range == body->range_count && (!body->multipart || body->ended) &&
-           body->text_gone == body->text_len;
-}
-
-ssize_t gb_http_body_produce(void *arg, uint64_t position, char *to, size_t most)
-{
-    struct gb_http_conn *conn = arg;
     struct gb_http_body *body = &conn->request.body;
-    (void)position;
-    for (;;) {
-        size_t len = take(conn, to, most);
-        if (len > 0) {
-            conn->request.bytes_out += len;
-            if (body->window == 0 || !gb_loop_is_wary(conn->http->loop)) {
-                gb_http_body_read(conn); /* so that it is there when it is asked for */
+    while (body->gone < range_end(body)) {
+        if (gb_conn_is_blocked(conn->socket)) {
+            if (body->count > 0 && !body->fixed && gb_loop_is_wary(conn->http->loop)) {
+                park(conn);
             }
-            return (ssize_t)len;
-        }
-        if (is_through(body)) {
-            return MHD_CONTENT_READER_END_OF_STREAM;
+            return false;
         }
         gb_http_body_read(conn);
-        if (body->count > 0) {
-            continue;
+        if (body->count == 0) {
+            return false;
         }
-        if (body->fault != 0) {
-            gb_http_cut(conn, body->fault == -ESTALE ? GB_CONN_END_changed : GB_CONN_END_broken);
-            return MHD_CONTENT_READER_END_WITH_ERROR;
-        }
-        gb_http_suspend(conn);
-        return 0;
+        consume(conn, write_chunks(conn));
     }
+    return true;
+}
+
+static void send_text(struct gb_http_conn *conn)
+{
+    struct gb_http_body *body = &conn->request.body;
+    gb_http_response_write(conn, body->text, body->text_len);
+    body->text_len = 0;
+}
+
+bool gb_http_body_send(struct gb_http_conn *conn)
+{
+    struct gb_http_body *body = &conn->request.body;
+    if (body->hot != NULL) {
+        return send_hot_copy(conn);
+    }
+    while (body->range < body->range_count) {
+        send_text(conn);
+        if (!send_range(conn)) {
+            return false;
+        }
+        if (++body->range < body->range_count) {
+            begin_range(body);
+        } else if (body->multipart) {
+            put_end(body);
+            send_text(conn);
+        }
+    }
+    return true;
+}
+
+bool gb_http_body_produce(struct gb_http_conn *conn)
+{
+    const struct gb_http_body *body = &conn->request.body;
+    bool complete = gb_http_body_send(conn);
+    if (!complete && body->count == 0 && body->fault != 0) {
+        gb_http_cut(conn, body->fault == -ESTALE ? GB_CONN_END_changed : GB_CONN_END_broken);
+    }
+    return complete;
 }
 
 void gb_http_body_drop(struct gb_http_conn *conn)
@@ -534,7 +526,8 @@ void gb_http_body_drop(struct gb_http_conn *conn)
     body->range_count = body->range = 0;
     body->at = body->gone = 0;
     body->fault = 0;
-    body->text_len = body->text_gone = 0;
+    body->text_len = 0;
+    body->fixed = false;
 }
 
 void gb_http_body_clean(struct gb_http_conn *conn)
@@ -544,12 +537,7 @@ void gb_http_body_clean(struct gb_http_conn *conn)
     gb_wheel_drop(&loop->wheel, &body->hold);
     gb_loop_leave(&loop->request_line, &body->waiter);
     gb_loop_leave(&loop->reread_line, &body->waiter);
-    leave_holders(body);
-    gb_http_hot_leave(&conn->http->hot, conn->fd, &body->hot);
-    if (body->charge > 0) {
-        gb_loop_give_buffer(loop, body->charge);
-    }
-    body->charge = 0;
+    gb_http_hot_release(&body->hot);
     body->waiting = false;
     while (body->count > 0) {
         drop_first(conn);

@@ -4,7 +4,7 @@
 
 #include <sys/types.h>
 
-#include "proto/http_range.h"
+#include "proto/http/http_range.h"
 #include "server/backend/backend.h"
 
 #define GB_HTTP_BLOCK_BYTES 65536u /* what a client that keeps up takes within hold_ms */
@@ -12,7 +12,6 @@
 #define GB_HTTP_AHEAD       3u     /* tail chunks of one body in the reader's buffers */
 #define GB_HTTP_HELD_MAX    6u     /* chunks of one body in all */
 
-struct gb_http;
 struct gb_http_conn;
 struct gb_http_hot_slot;
 
@@ -28,6 +27,7 @@ struct gb_http_chunk {
 
 /* The bytes of an object on their way out, one range after another. */
 struct gb_http_body {
+    struct goblin_slice key;      /* the request's, or a page's */
     struct gb_http_range *ranges; /* owned */
     size_t range_count;
     size_t range;     /* which one is being sent */
@@ -37,27 +37,21 @@ struct gb_http_body {
     uint64_t size;
     uint64_t window; /* read per request, for a client that was slow; 0: all */
     bool multipart;
-    bool ended;     /* the last text has been put */
     char type[256]; /* of every part */
     char boundary[40];
     char text[512]; /* a part's head, or the end */
     size_t text_len;
-    size_t text_gone;
 
     struct gb_http_chunk chunks[GB_HTTP_HELD_MAX]; /* a ring */
     size_t first;
     size_t count;
     struct goblin_request request;
-    struct goblin_request *active;     /* what brings bytes: this one, the look's, or none */
-    struct goblin_pin *pin;            /* of the value, from its first chunk on */
-    struct gb_waiter waiter;           /* in the request line */
-    struct gb_http_body *next_holder;  /* among the loop's that may hold chunks */
-    struct gb_http_body **holder_link; /* what points to it there; NULL: it is not listed */
-    uint64_t run_gone;                 /* `gone` after libmicrohttpd's last run */
+    struct goblin_request *active; /* what brings bytes: this one, the look's, or none */
+    struct goblin_pin *pin;        /* of the value, from its first chunk on */
+    struct gb_waiter waiter;       /* in the request line */
     struct gb_deadline hold;
-    uint64_t seen_gone;  /* when `hold` was armed */
-    uint64_t seen_acked; /* when the client was last asked whether it keeps up */
-    size_t charge;       /* of the block that libmicrohttpd takes */
+    uint64_t seen_gone; /* when `hold` was armed */
+    int64_t seen_acked; /* when the client was last asked whether it keeps up */
 
     struct gb_http_hot_slot *hot; /* whose copy is being sent; NULL: none */
     int fault;
@@ -66,7 +60,7 @@ struct gb_http_body {
     bool waiting;   /* in the request line */
     bool rereading; /* `request` counts among the loop's reads for slow clients */
     bool from_disk;
-    bool fixed; /* answered with the chunk itself: it stays where it is until the end */
+    bool fixed; /* all of it is one chunk in RAM, which stays where it is until the end */
 };
 
 /* Prepares a body of these ranges of the object that was looked at. Errors: -ENOMEM. */
@@ -79,13 +73,12 @@ void gb_http_body_read(struct gb_http_conn *conn);
 /* The reader's callbacks, also for a read that the look begins: `arg` is the connection. */
 int gb_http_body_chunk(void *arg, const struct goblin_chunk *chunk);
 void gb_http_body_done(void *arg, int result, const struct goblin_info *info);
-/* For MHD_create_response_from_callback; `arg` is the connection. */
-ssize_t gb_http_body_produce(void *arg, uint64_t position, char *to, size_t most);
-/* Moves the first chunk out of the reader's buffers; false: the budget has no room for that. */
-bool gb_http_body_copy_first(struct gb_http_conn *conn);
-/* After a run of libmicrohttpd: on a wary loop, bodies whose sockets are full give up their chunks.
- * Those that have just moved are spared unless it has `settled`, with nothing to do at once. */
-void gb_http_body_park_blocked(struct gb_http *http, bool settled);
+/* Before the first byte goes out: sends from the object's copy, if it is hot (http_hot.h). */
+void gb_http_body_use_hot_copy(struct gb_http_conn *conn);
+/* Writes what has been read and the socket takes. True: that was all. */
+bool gb_http_body_send(struct gb_http_conn *conn);
+/* The same as a gb_http_producer_fn, which closes the connection if a read fails. */
+bool gb_http_body_produce(struct gb_http_conn *conn);
 void gb_http_body_clean(struct gb_http_conn *conn);
 /* Forgets what was read, to begin anew. */
 void gb_http_body_drop(struct gb_http_conn *conn);

@@ -136,21 +136,18 @@ static int write_status(FILE *out, struct gb_backend *backend)
 }
 
 /* Takes `bytes` over. */
-static enum MHD_Result answer_owned(struct gb_http_conn *conn, char *bytes, size_t len,
-                                    const char *type)
+static enum gb_http_outcome answer_owned(struct gb_http_conn *conn, char *bytes, size_t len,
+                                         const char *type)
 {
-    struct MHD_Response *response =
-        MHD_create_response_from_buffer(len, bytes, MHD_RESPMEM_MUST_FREE);
-    if (response == NULL) {
-        free(bytes);
-    }
-    gb_http_add_field(&response, "Content-Type", type);
-    gb_http_add_field(&response, "Cache-Control", "no-store");
-    conn->request.bytes_out = len;
+    conn->request.cluster->text = bytes;
+    struct gb_http_response *response =
+        gb_http_response_borrowed(conn, (struct gb_http_text){bytes, len});
+    gb_http_add_field(response, "Content-Type", type);
+    gb_http_add_field(response, "Cache-Control", "no-store");
     return gb_http_answer(conn, 200, response);
 }
 
-static enum MHD_Result answer_status(struct gb_http_conn *conn)
+static enum gb_http_outcome answer_status(struct gb_http_conn *conn)
 {
     char *text = NULL;
     size_t len = 0;
@@ -223,16 +220,14 @@ static void administered(struct gb_admin *admin, int result, const char *why)
     gb_http_fence_call_ended(conn, result);
 }
 
-static enum MHD_Result answer_action(struct gb_http_conn *conn)
+static enum gb_http_outcome answer_action(struct gb_http_conn *conn)
 {
     struct gb_http_cluster_call *call = conn->request.cluster;
     if (call->result == GOBLIN_OK && call->text != NULL) {
-        char *page = call->text;
-        call->text = NULL;
-        return answer_owned(conn, page, call->admin.page.len, "application/octet-stream");
+        return answer_owned(conn, call->text, call->admin.page.len, "application/octet-stream");
     }
     if (call->result == GOBLIN_OK) {
-        return gb_http_answer(conn, 204, gb_http_empty_response());
+        return gb_http_answer(conn, 204, gb_http_response_empty(conn));
     }
     bool passing = gb_backend_is_unavailable(call->result) || call->result == -ENOMEM;
     const char *why = call->text != NULL
@@ -241,7 +236,7 @@ static enum MHD_Result answer_action(struct gb_http_conn *conn)
     return gb_http_answer_text(conn, passing ? 503 : 409, why);
 }
 
-static enum MHD_Result administer(struct gb_http_conn *conn, enum gb_kv_admin_kind kind)
+static enum gb_http_outcome administer(struct gb_http_conn *conn, enum gb_kv_admin_kind kind)
 {
     struct gb_http_cluster_call *call = conn->request.cluster;
     struct gb_loop *loop = conn->http->loop;
@@ -257,7 +252,7 @@ static enum MHD_Result administer(struct gb_http_conn *conn, enum gb_kv_admin_ki
     }
     if (call->busy) {
         gb_http_suspend(conn);
-        return MHD_YES;
+        return GB_HTTP_PENDING;
     }
     return answer_action(conn);
 }
@@ -272,7 +267,7 @@ bool gb_http_cluster_is_route(const struct gb_http_conn *conn)
            memcmp(path.at, ROUTE, len) == 0 && (path.len == len || path.at[len] == '/');
 }
 
-enum MHD_Result gb_http_cluster_route(struct gb_http_conn *conn, struct gb_http_input *input)
+enum gb_http_outcome gb_http_cluster_route(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     const struct gb_http_request *request = &conn->request;
     enum gb_kv_admin_kind kind = GB_KV_ADMIN_ADD;

@@ -6,9 +6,8 @@
 #include <stdio.h>
 #include <sys/types.h>
 
-#include <microhttpd.h>
-
 #include "server/backend/replicated.h"
+#include "server/http/http_response.h"
 
 struct gb_http_conn;
 struct gb_http_input;
@@ -20,7 +19,7 @@ struct gb_http_cluster_call {
         struct gb_admin admin;
     };
     /* The step that follows a fence. */
-    enum MHD_Result (*step)(struct gb_http_conn *conn, struct gb_http_input *input);
+    enum gb_http_outcome (*step)(struct gb_http_conn *conn, struct gb_http_input *input);
     char *text; /* owned; why an administrative call failed, a page of a backup, or NULL */
     int result;
     bool begun;
@@ -28,7 +27,7 @@ struct gb_http_cluster_call {
 };
 
 /* Allocates the request's call, and puts a fence in front of its step if that reads the store. */
-enum MHD_Result gb_http_fence_prepare(struct gb_http_conn *conn);
+enum gb_http_outcome gb_http_fence_prepare(struct gb_http_conn *conn);
 /* Frees the call unless the backend still has it. */
 void gb_http_fence_clean(struct gb_http_conn *conn);
 
@@ -39,7 +38,7 @@ void gb_http_fence_call_ended(struct gb_http_conn *conn, int result);
 
 /* Whether the request is for /_cluster or below. On a standalone server those are keys. */
 bool gb_http_cluster_is_route(const struct gb_http_conn *conn);
-enum MHD_Result gb_http_cluster_route(struct gb_http_conn *conn, struct gb_http_input *input);
+enum gb_http_outcome gb_http_cluster_route(struct gb_http_conn *conn, struct gb_http_input *input);
 void gb_http_cluster_write_metrics(FILE *out, struct gb_backend *backend);
 
 #endif

@@ -11,11 +11,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "proto/http_date.h"
+#include "proto/http/http_date.h"
 #include "server/conn/conn.h"
 #include "server/http/http_internal.h"
 
-#define BODY_MAX 65536u
+#define BODY_MAX       65536u
+#define BODY_TOO_LARGE "the body of a PROPFIND is at most 64 KiB"
 
 static bool is_collection(const struct gb_http_request *request)
 {
@@ -36,7 +37,7 @@ static void write_href(FILE *out, struct gb_http_text path)
 }
 
 /* `object` NULL: a collection. */
-static enum MHD_Result describe(struct gb_http_conn *conn, const struct gb_http_object *object)
+static enum gb_http_outcome describe(struct gb_http_conn *conn, const struct gb_http_object *object)
 {
     char *text = NULL;
     size_t len = 0;
@@ -66,34 +67,33 @@ static enum MHD_Result describe(struct gb_http_conn *conn, const struct gb_http_
                 out);
     bool failed = ferror(out) != 0;
     failed = fclose(out) != 0 || failed || text == NULL;
-    enum MHD_Result result = failed
-                                 ? gb_http_answer_fault(conn, -ENOMEM)
-                                 : gb_http_answer_copy(conn, 207, "application/xml; charset=utf-8",
-                                                       (struct gb_http_text){text, len});
+    enum gb_http_outcome result =
+        failed ? gb_http_answer_fault(conn, -ENOMEM)
+               : gb_http_answer_copy(conn, 207, "application/xml; charset=utf-8",
+                                     (struct gb_http_text){text, len});
     free(text);
     return result;
 }
 
-enum MHD_Result gb_http_dav_find(struct gb_http_conn *conn, struct gb_http_input *input)
+enum gb_http_outcome gb_http_dav_find(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     const struct gb_http_request *request = &conn->request;
     if (input->len > 0) {
         if (request->bytes_in + input->len > BODY_MAX) {
-            gb_http_cut(conn, GB_CONN_END_request); /* no answer can be given within a body */
+            return gb_http_answer_text(conn, 413, BODY_TOO_LARGE);
         }
         input->len = 0;
-        return MHD_YES;
+        return GB_HTTP_PENDING;
     }
     if (is_collection(request)) {
-        const char *depth = MHD_lookup_connection_value(conn->mhd, MHD_HEADER_KIND, "Depth");
-        return gb_http_text_equal(gb_http_text_trim(gb_http_text_of(depth != NULL ? depth : "")),
+        return gb_http_text_equal(gb_http_parse_find(request->head, GB_HTTP_TEXT("Depth")),
                                   GB_HTTP_TEXT("0"))
                    ? describe(conn, NULL)
                    : gb_http_answer_text(conn, 403, "PROPFIND of a collection needs Depth: 0");
     }
     if (!gb_http_look(conn, false)) {
         gb_http_suspend(conn);
-        return MHD_YES;
+        return GB_HTTP_PENDING;
     }
     if (request->look.result != GOBLIN_OK) {
         return gb_http_answer_fault(conn, request->look.result);
@@ -102,21 +102,20 @@ enum MHD_Result gb_http_dav_find(struct gb_http_conn *conn, struct gb_http_input
                                               : gb_http_answer_fault(conn, GOBLIN_MISS);
 }
 
-static enum MHD_Result make_collection(struct gb_http_conn *conn, struct gb_http_input *input)
+static enum gb_http_outcome make_collection(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     (void)input;
-    return gb_http_answer(conn, 201, gb_http_empty_response());
+    return gb_http_answer(conn, 201, gb_http_response_empty(conn));
 }
 
-enum MHD_Result gb_http_dav_begin(struct gb_http_conn *conn)
+enum gb_http_outcome gb_http_dav_begin(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     uint64_t length = 0;
     if (request->fields.content_length.at != NULL &&
         gb_http_text_number(request->fields.content_length, &length) == 0 && length > BODY_MAX) {
-        return gb_http_answer_text(conn, 413, "the body of a PROPFIND is at most 64 KiB");
+        return gb_http_answer_text(conn, 413, BODY_TOO_LARGE);
     }
     request->step = request->method == GB_HTTP_MKCOL ? make_collection : gb_http_dav_find;
-    gb_http_watch(conn);
-    return MHD_YES;
+    return GB_HTTP_PENDING;
 }

@@ -32,7 +32,7 @@ static void fenced(struct gb_fence *fence, int result)
     gb_http_fence_call_ended(fence->arg, result);
 }
 
-static enum MHD_Result await_fence(struct gb_http_conn *conn, struct gb_http_input *input)
+static enum gb_http_outcome await_fence(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     struct gb_http_cluster_call *call = conn->request.cluster;
     struct gb_loop *loop = conn->http->loop;
@@ -42,7 +42,7 @@ static enum MHD_Result await_fence(struct gb_http_conn *conn, struct gb_http_inp
     }
     if (call->busy) {
         gb_http_suspend(conn);
-        return MHD_YES;
+        return GB_HTTP_PENDING;
     }
     if (call->result < 0) {
         return gb_http_answer_fault(conn, call->result);
@@ -52,7 +52,7 @@ static enum MHD_Result await_fence(struct gb_http_conn *conn, struct gb_http_inp
 }
 
 /* Every PUT reads: it answers 201 or 204 by whether the key exists. */
-enum MHD_Result gb_http_fence_prepare(struct gb_http_conn *conn)
+enum gb_http_outcome gb_http_fence_prepare(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     request->cluster = calloc(1, sizeof(*request->cluster));
@@ -66,7 +66,7 @@ enum MHD_Result gb_http_fence_prepare(struct gb_http_conn *conn)
         request->cluster->step = request->step;
         request->step = await_fence;
     }
-    return MHD_YES;
+    return GB_HTTP_PENDING;
 }
 
 void gb_http_fence_clean(struct gb_http_conn *conn)

@@ -1,7 +1,6 @@
 /* Copies of hot objects: see http_hot.h. */
 #include "server/http/http_hot.h"
 
-#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -10,7 +9,6 @@
 
 #include "base/assert.h"
 #include "base/rng.h"
-#include "server/http/http_socket.h"
 #include "server/util/metrics.h"
 
 /* ---- copies -------------------------------------------------------------------------------- */
@@ -28,6 +26,33 @@ static int make_file(const unsigned char *data, size_t size)
         return -1;
     }
     return fd;
+}
+
+struct copying {
+    const struct gb_http_hot_value *value;
+    int fd;
+};
+
+static int copy_if_whole(void *arg, const struct goblin_chunk *chunk)
+{
+    struct copying *copying = arg;
+    if (chunk->info->version == copying->value->version && chunk->len == copying->value->size) {
+        copying->fd = make_file(chunk->data, chunk->len);
+    }
+    return GOBLIN_CHUNK_DONE;
+}
+
+/* A memory file with the value if all of it is in RAM, or -1. */
+static int copy_value(struct gb_loop *loop, const struct gb_http_hot_value *value)
+{
+    struct copying copying = {.value = value, .fd = -1};
+    struct goblin_request request = {
+        .key = value->key,
+        .flags = GOBLIN_GET_RESIDENT | GOBLIN_GET_QUIET,
+        .on_chunk = copy_if_whole,
+        .arg = &copying,
+    };
+    return goblin_submit(loop->reader, &request) < 0 ? -1 : copying.fd;
 }
 
 /* A copy takes at most half of what is spare, which also pays for other responses' blocks. */
@@ -54,7 +79,7 @@ static bool make_copy(struct gb_loop *loop, struct gb_http_hot_slot *slot,
         return false;
     }
     unsigned char *key = malloc(value->key.len);
-    slot->fd = key != NULL ? make_file(value->data, value->size) : -1;
+    slot->fd = key != NULL ? copy_value(loop, value) : -1;
     if (slot->fd < 0) {
         free(key);
         give_room(loop, value->size);
@@ -135,59 +160,28 @@ static struct gb_http_hot_slot *count_hit(struct gb_http_hot *hot,
 
 /* ---- responses ----------------------------------------------------------------------------- */
 
-int gb_http_hot_open(struct gb_http_hot *hot, const struct gb_http_hot_value *value, int socket,
-                     struct gb_http_hot_slot **slot)
+struct gb_http_hot_slot *gb_http_hot_acquire(struct gb_http_hot *hot,
+                                             const struct gb_http_hot_value *value)
 {
-    if (value->size < GB_HTTP_HOT_LEAST_BYTES || value->size > GB_HTTP_HOT_MOST_BYTES) {
-        return -1;
+    struct gb_http_hot_slot *slot =
+        value->size <= GB_HTTP_HOT_MOST_BYTES ? count_hit(hot, value) : NULL;
+    if (slot == NULL || (slot->key == NULL && slot->hits < GB_HTTP_HOT_HITS)) {
+        return NULL;
     }
-    struct gb_http_hot_slot *found = count_hit(hot, value);
-    if (found == NULL || (found->key == NULL && found->hits < GB_HTTP_HOT_HITS)) {
-        return -1;
+    if (slot->key == NULL && !make_copy(hot->loop, slot, value)) {
+        slot->hits = 0; /* not again with every request */
+        return NULL;
     }
-    if (found->key == NULL && !make_copy(hot->loop, found, value)) {
-        found->hits = 0; /* not again with every request */
-        return -1;
-    }
-    if (hot->sender_count == GB_HTTP_HOT_SENDERS || !gb_limits_take_descriptor(hot->loop->limits)) {
-        return -1;
-    }
-    int fd = fcntl(found->fd, F_DUPFD_CLOEXEC, 0);
-    if (fd < 0) {
-        gb_limits_give_descriptor(hot->loop->limits);
-        return -1;
-    }
-    found->users++;
-    hot->senders[hot->sender_count++] = (struct pollfd){.fd = socket, .events = POLLOUT};
-    *slot = found;
+    slot->users++;
     gb_metrics_add(hot->loop->metrics, GB_METRICS_hot_sends, 1);
-    return fd;
+    return slot;
 }
 
-void gb_http_hot_leave(struct gb_http_hot *hot, int socket, struct gb_http_hot_slot **slot)
+void gb_http_hot_release(struct gb_http_hot_slot **slot)
 {
-    if (*slot == NULL) {
-        return;
-    }
-    (*slot)->users--;
-    *slot = NULL;
-    gb_limits_give_descriptor(hot->loop->limits);
-    for (unsigned i = 0; i < hot->sender_count; i++) {
-        if (hot->senders[i].fd == socket) {
-            hot->senders[i] = hot->senders[--hot->sender_count];
-            break;
-        }
-    }
-}
-
-/* Polling a socket without room makes the kernel report when it has some again. */
-void gb_http_hot_wake(struct gb_http_hot *hot)
-{
-    int ready = hot->sender_count > 0 ? poll(hot->senders, hot->sender_count, 0) : 0;
-    for (unsigned i = 0; ready != 0 && i < hot->sender_count; i++) {
-        if (ready < 0 || (hot->senders[i].revents & POLLOUT) != 0) {
-            gb_http_socket_report_room(hot->senders[i].fd);
-        }
+    if (*slot != NULL) {
+        (*slot)->users--;
+        *slot = NULL;
     }
 }
 

@@ -9,22 +9,17 @@
 #ifndef GB_SERVER_HTTP_HOT_H
 #define GB_SERVER_HTTP_HOT_H
 
-#include <poll.h>
-
 #include "server/loop/loop.h"
 
-#define GB_HTTP_HOT_SLOTS       16u
-#define GB_HTTP_HOT_SENDERS     64u /* responses at once; gb_http_hot_wake polls them all */
-#define GB_HTTP_HOT_HITS        8u  /* within a period, for an object to get and keep a copy */
+#define GB_HTTP_HOT_SLOTS       64u
+#define GB_HTTP_HOT_HITS        8u /* within a period, for an object to get and keep a copy */
 #define GB_HTTP_HOT_PERIOD_MS   1000
-#define GB_HTTP_HOT_LEAST_BYTES (256u << 10) /* below, the extra system calls cost more */
-#define GB_HTTP_HOT_MOST_BYTES  (8u << 20)   /* the loop serves nobody while it makes a copy */
+#define GB_HTTP_HOT_LEAST_BYTES (64u << 10) /* below, the extra system calls cost more */
+#define GB_HTTP_HOT_MOST_BYTES  (8u << 20)  /* the loop serves nobody while it makes a copy */
 
-/* A whole value in RAM. */
 struct gb_http_hot_value {
     struct goblin_slice key;
     uint64_t version;
-    const unsigned char *data;
     size_t size;
 };
 
@@ -43,19 +38,14 @@ struct gb_http_hot {
     struct gb_loop *loop;
     struct gb_deadline period;
     struct gb_http_hot_slot slots[GB_HTTP_HOT_SLOTS];
-    struct pollfd senders[GB_HTTP_HOT_SENDERS];
-    unsigned sender_count;
 };
 
-/* Counts a request. Returns a new descriptor of the value's copy for the caller to close, and sets
- * *slot for gb_http_hot_leave; or -1 if the value is to be sent from where it is. */
-int gb_http_hot_open(struct gb_http_hot *hot, const struct gb_http_hot_value *value, int socket,
-                     struct gb_http_hot_slot **slot);
+/* Counts a request that RAM could serve. Returns the slot of the value's copy, or NULL if the value
+ * is to be sent from where it is. Not from a callback of the reader. */
+struct gb_http_hot_slot *gb_http_hot_acquire(struct gb_http_hot *hot,
+                                             const struct gb_http_hot_value *value);
 /* The response is over. Sets *slot to NULL, which it may already be. */
-void gb_http_hot_leave(struct gb_http_hot *hot, int socket, struct gb_http_hot_slot **slot);
-/* Call when libmicrohttpd has nothing left to do. It takes a short `sendfile` for a full socket and
- * waits for an event, but a signal or an io_uring completion shortens the call too. */
-void gb_http_hot_wake(struct gb_http_hot *hot);
+void gb_http_hot_release(struct gb_http_hot_slot **slot);
 /* Drops all copies, which no response may still use. */
 void gb_http_hot_clear(struct gb_http_hot *hot);
 

@@ -1,11 +1,13 @@
 /*
  * What the parts of HTTP know of each other.
  *
- *     http.c           daemons and sockets: the life of connections
- *     http_deadline.c  their timeouts
- *     http_request.c   a request's life: its head, its steps, its line in the log
+ *     http.c           tokens, certificates and new connections
+ *     http_session.c   the phases of a request on its connection
+ *     http_parse.c     heads and chunks, by llhttp
+ *     http_response.c  status line, fields and framing
+ *     http_request.c   a request's life: its head, its line in the log
  *     http_route.c     which step serves it, and whether it is permitted
- *     http_answer.c    responses
+ *     http_answer.c    what responses say
  *     http_look.c      an object's metadata and validators, before anything is decided by them
  *     http_get.c       GET and HEAD of an object
  *     http_body.c      an object's bytes, or parts of it, as the client takes them
@@ -20,12 +22,8 @@
  *     http_fence.c     the fence before a read of a replicated store
  *     http_cluster.c   the status, metrics and administration of a cluster
  *     http_status.c    health, metrics, and the page that draws them (status.html)
- *     http_tls.c       how connections come by a certificate (certs.h)
  *
- * A connection has one request at a time, and lives as long as libmicrohttpd or anything that was
- * begun for it needs it. `step` is what goes on with the request when libmicrohttpd calls: it
- * answers, or suspends, or takes bytes of the body. Whoever finishes what was waited for calls
- * gb_http_resume.
+ * A connection's state lives as long as anything that was begun for it holds a reference.
  *
  * Threads: the loop's.
  */
@@ -34,35 +32,35 @@
 
 #include <sys/types.h>
 
-#include <microhttpd.h>
-
-#include "proto/cache_control.h"
-#include "proto/http_conditional.h"
-#include "proto/http_path.h"
+#include "proto/cache/cache_control.h"
+#include "proto/http/http_conditional.h"
+#include "proto/http/http_path.h"
 #include "server/backend/backend.h"
 #include "server/http/http.h"
-#include "server/http/http_access.h"
 #include "server/http/http_body.h"
 #include "server/http/http_cluster.h"
 #include "server/http/http_hot.h"
 #include "server/http/http_origin.h"
 #include "server/http/http_route.h"
+#include "server/http/http_s3.h"
+#include "server/http/http_session.h"
 #include "server/http/http_upload.h"
-#include "server/tls/certs.h"
+#include "server/s3/s3_keys.h"
+#include "server/tls/tls.h"
 #include "server/util/metrics.h"
+#include "server/util/tokens.h"
 
-#define GB_HTTP_POOL_BYTES 32768u /* a connection's memory within libmicrohttpd */
-#define GB_HTTP_MHD_BYTES  1024u  /* beside that pool */
-#define GB_HTTP_TLS_BYTES  28672u /* and within GnuTLS, with a record on its way */
-#define GB_HTTP_ETAG_BYTES 208u   /* an origin may have long ones */
+#define GB_HTTP_BUSY_TEXT  "the server is at its capacity"
+#define GB_HTTP_ETAG_BYTES 208u /* an origin may have long ones */
 
 struct gb_http;
 struct gb_http_conn;
 
 /* The fields of a request that anything depends on; absent ones have `at` NULL. They lie in
- * libmicrohttpd's memory until the request is over. */
+ * its head until the request is over. */
 struct gb_http_fields {
     struct gb_http_text host;
+    struct gb_http_text connection;
     struct gb_http_text range;
     struct gb_http_text if_range;
     struct gb_http_conditions conditions;
@@ -101,6 +99,7 @@ struct gb_http_object {
     int64_t modified_ms; /* -1: unknown */
     unsigned char *meta; /* meta_len of info */
     int status;          /* 200, unless an origin said otherwise */
+    struct gb_origin_record record;
     bool is_origins;
 };
 
@@ -124,9 +123,8 @@ struct gb_http_input {
 };
 
 struct gb_http_request {
-    enum MHD_Result (*step)(struct gb_http_conn *conn, struct gb_http_input *input);
-    char *target; /* owned, as it came */
-    size_t target_len;
+    enum gb_http_outcome (*step)(struct gb_http_conn *conn, struct gb_http_input *input);
+    struct gb_http_head *head; /* owned and charged; NULL: it could not be parsed */
     struct gb_http_target parts;
     const struct gb_http_rule *rule; /* that made the key; NULL: none */
     unsigned char *key;              /* owned */
@@ -140,10 +138,11 @@ struct gb_http_request {
     int status;
     uint64_t begun_ns;
     uint64_t bytes_in;
-    uint64_t bytes_out; /* that libmicrohttpd asked for, or the whole of what it has */
+    uint64_t bytes_out; /* of the body, passed to the connection */
     enum gb_metrics_op op;
     enum gb_metrics_tier tier;
 
+    struct gb_http_output output;
     struct gb_http_look look;
     struct gb_http_body body;
     struct gb_http_upload upload;
@@ -151,83 +150,43 @@ struct gb_http_request {
     struct gb_http_backup *backup;
     struct gb_http_purge *purge;
     struct gb_http_origin *origin;
+    struct gb_http_s3 *s3;
     struct gb_http_cluster_call *cluster; /* owned; NULL: there was none */
 };
 
 struct gb_http_conn {
     struct gb_http *http;
-    struct MHD_Connection *mhd;
+    struct gb_conn *socket;
     const struct gb_listener *listener;
-    struct gb_http_conn *next;
-    struct gb_http_conn *prev;
-    unsigned refs; /* 1 for libmicrohttpd's */
-    int fd;
-    bool tls;
-    bool closed; /* libmicrohttpd has let go of it */
-    bool suspended;
-    bool refused; /* there is no room for it: it gets 503 and is closed */
-    bool cut;     /* shut down for a reason of ours, which was counted */
-    uint64_t charge;
-    struct gb_certs *certs; /* of its handshake */
-
-    struct gb_idler idler;
-    struct gb_deadline deadline;
-    int64_t since_ms; /* when it last made progress, or fell idle */
-    uint64_t seen;    /* bytes then */
-    bool arriving;    /* bytes of a head have come, and no request yet */
-    bool known;       /* it has had a request */
-    bool was_busy;    /* there was a request since the deadline last fired */
-
-    char peer[GB_LOOP_ADDRESS_TEXT];
+    struct gb_http_session session;
     struct gb_http_request request;
 };
 
 /* HTTP on one loop. */
-struct gb_http_daemon;
 struct gb_http {
     struct gb_loop *loop;
     const struct gb_http_options *options;
-    struct gb_http_daemon *plain;
-    struct gb_http_daemon *secure;
-    struct gb_origin *origin; /* NULL: there is none */
-    struct gb_tokens *tokens; /* NULL: everybody may do everything */
-    struct gb_certs *certs;   /* NULL: no TLS */
-    struct gb_http_conn *conns;
+    struct gb_origin *origin;   /* NULL: there is none */
+    struct gb_tokens *tokens;   /* NULL: everybody may do everything */
+    struct gb_s3_keys *s3_keys; /* NULL: the origin is not S3 */
+    struct gb_tls *tls;         /* NULL: no certificates */
+    unsigned refs;              /* connections, and being open */
     struct gb_http_hot hot;
-    struct gb_http_body *holders; /* see gb_http_body_park_blocked */
-    const struct gb_listener *accepting;
-    struct gb_http_conn *accepted; /* the connection that is being accepted, if it is still there */
-    bool was_accepted;             /* it has a gb_http_conn */
-    bool refusing;                 /* only to be refused */
-    unsigned refs;                 /* connections, daemons, and being open */
+    struct gb_http_response response; /* the one that is being built */
 };
 
 /* ---- http.c -------------------------------------------------------------------------------- */
 
-/* From within a step or the production of a body: it is called again after gb_http_resume. */
-void gb_http_suspend(struct gb_http_conn *conn);
-void gb_http_resume(struct gb_http_conn *conn);
-void gb_http_ref(struct gb_http_conn *conn);
-void gb_http_unref(struct gb_http_conn *conn);
-/* It has no request, and may be closed to admit another connection. */
-void gb_http_note_idle(struct gb_http_conn *conn);
-/* Ends it, counting why. */
-void gb_http_cut(struct gb_http_conn *conn, unsigned why);
-
-/* ---- http_deadline.c ----------------------------------------------------------------------- */
-
-/* Looks at its deadlines after a while, from now on more often if a body is to come. */
-void gb_http_watch(struct gb_http_conn *conn);
-bool gb_http_has_left(const struct gb_http_conn *conn);
+/* Drops one of http->refs. */
+void gb_http_release(struct gb_http *http);
 
 /* ---- http_request.c ------------------------------------------------------------------------ */
 
-enum MHD_Result gb_http_handle(void *arg, struct MHD_Connection *mhd, const char *url,
-                               const char *method, const char *version, const char *data,
-                               size_t *len, void **request);
-void *gb_http_see_target(void *arg, const char *target, struct MHD_Connection *mhd);
-void gb_http_complete(void *arg, struct MHD_Connection *mhd, void **request,
-                      enum MHD_RequestTerminationCode why);
+/* Parses a head, and gives the request its step or responds. With a status in `refusal` it only
+ * responds. */
+void gb_http_begin(struct gb_http_conn *conn, struct gb_http_text head, int refusal);
+/* Counts and logs the request, and cleans it up. */
+void gb_http_complete(struct gb_http_conn *conn);
 bool gb_http_has_body(const struct gb_http_conn *conn);
 /* Frees what the request holds, unless something of it is still in use: then once more later. */
 void gb_http_clean(struct gb_http_conn *conn);
@@ -235,28 +194,19 @@ void gb_http_clean(struct gb_http_conn *conn);
 /* ---- http_answer.c ------------------------------------------------------------------------- */
 
 /* Answers with a line of text. */
-enum MHD_Result gb_http_answer_text(struct gb_http_conn *conn, int status, const char *text);
+enum gb_http_outcome gb_http_answer_text(struct gb_http_conn *conn, int status, const char *text);
 /* With a copy of `body`, which no cache may keep. */
-enum MHD_Result gb_http_answer_copy(struct gb_http_conn *conn, int status, const char *type,
-                                    struct gb_http_text body);
+enum gb_http_outcome gb_http_answer_copy(struct gb_http_conn *conn, int status, const char *type,
+                                         struct gb_http_text body);
 /* With what a fault of the store means. */
-enum MHD_Result gb_http_answer_fault(struct gb_http_conn *conn, int fault);
-/* Adds the fields that every answer has, and queues. Owns: response. */
-enum MHD_Result gb_http_answer(struct gb_http_conn *conn, int status,
-                               struct MHD_Response *response);
-/* Without memory for a field there is no response at all, as one that lacks it may say something
- * else: a part would pass for the whole. *response is NULL then, for which all these do nothing. */
-void gb_http_drop_response(struct MHD_Response **response);
-void gb_http_add_field(struct MHD_Response **response, const char *name, const char *value);
-void gb_http_add_number(struct MHD_Response **response, const char *name, uint64_t value);
-void gb_http_add_date(struct MHD_Response **response, const char *name, int64_t time_ms);
+enum gb_http_outcome gb_http_answer_fault(struct gb_http_conn *conn, int fault);
+/* Adds the fields that every answer has, and queues. */
+enum gb_http_outcome gb_http_answer(struct gb_http_conn *conn, int status,
+                                    struct gb_http_response *response);
 /* What tells of an object: validators, age, expiry, and its metadata. `type`: Content-Type, "" for
  * the object's own, NULL for an answer that has no body of it. */
-void gb_http_add_object(struct gb_http_conn *conn, struct MHD_Response **response,
+void gb_http_add_object(struct gb_http_conn *conn, struct gb_http_response *response,
                         const struct gb_http_object *object, const char *type);
-struct MHD_Response *gb_http_empty_response(void);
-/* An answer that tells of a body of so many bytes and has none: to HEAD, and of status 304. */
-struct MHD_Response *gb_http_bodiless(uint64_t size);
 
 /* ---- http_look.c --------------------------------------------------------------------------- */
 
@@ -277,20 +227,23 @@ bool gb_http_has_conditions(const struct gb_http_conn *conn);
 
 /* The largest value that a PUT may bring. */
 uint64_t gb_http_value_bytes(const struct gb_http_conn *conn);
-enum MHD_Result gb_http_get(struct gb_http_conn *conn, struct gb_http_input *input);
+enum gb_http_outcome gb_http_get(struct gb_http_conn *conn, struct gb_http_input *input);
+/* Evaluates the conditions and ranges for look.object, and responds if none of its bytes are
+ * needed. Otherwise it sets the request's status and `ranges`. */
+enum gb_http_outcome gb_http_get_select(struct gb_http_conn *conn, struct gb_http_ranges *ranges);
+/* Adds the fields of a response with one such range. */
+void gb_http_get_describe(struct gb_http_conn *conn, struct gb_http_response *response,
+                          const struct gb_http_range *range);
 /* Whether a look may bring the first bytes along: all of the object is asked for. */
 bool gb_http_wants_body(const struct gb_http_conn *conn);
-/* Takes the block that libmicrohttpd needs for a response of `length` (or MHD_SIZE_UNKNOWN) that is
- * produced as it goes out, and returns its size. */
-size_t gb_http_take_block(struct gb_http_conn *conn, uint64_t length);
-enum MHD_Result gb_http_put(struct gb_http_conn *conn, struct gb_http_input *input);
-enum MHD_Result gb_http_delete(struct gb_http_conn *conn, struct gb_http_input *input);
-enum MHD_Result gb_http_list(struct gb_http_conn *conn, struct gb_http_input *input);
+enum gb_http_outcome gb_http_put(struct gb_http_conn *conn, struct gb_http_input *input);
+enum gb_http_outcome gb_http_delete(struct gb_http_conn *conn, struct gb_http_input *input);
+enum gb_http_outcome gb_http_list(struct gb_http_conn *conn, struct gb_http_input *input);
 void gb_http_list_clean(struct gb_http_conn *conn);
-enum MHD_Result gb_http_health(struct gb_http_conn *conn, struct gb_http_input *input);
-enum MHD_Result gb_http_readiness(struct gb_http_conn *conn, struct gb_http_input *input);
-enum MHD_Result gb_http_metrics(struct gb_http_conn *conn, struct gb_http_input *input);
-enum MHD_Result gb_http_status(struct gb_http_conn *conn, struct gb_http_input *input);
+enum gb_http_outcome gb_http_health(struct gb_http_conn *conn, struct gb_http_input *input);
+enum gb_http_outcome gb_http_readiness(struct gb_http_conn *conn, struct gb_http_input *input);
+enum gb_http_outcome gb_http_metrics(struct gb_http_conn *conn, struct gb_http_input *input);
+enum gb_http_outcome gb_http_status(struct gb_http_conn *conn, struct gb_http_input *input);
 
 /* status.html, from the build. */
 extern const unsigned char gb_http_page[];

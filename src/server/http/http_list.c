@@ -69,7 +69,8 @@ static int write_entry(void *arg, struct goblin_slice key, const struct goblin_i
 {
     struct gb_http_list *list = arg;
     char etag[GB_HTTP_ETAG_BYTES];
-    if (!gb_backend_is_visible(list->conn->http->loop->backend, key, info) ||
+    struct goblin_info shown = *info;
+    if (!gb_backend_is_visible(list->conn->http->loop->backend, key, &shown) ||
         (list->hides_queries && may_be_fetched_query(key, info))) {
         return 0;
     }
@@ -85,7 +86,7 @@ static int write_entry(void *arg, struct goblin_slice key, const struct goblin_i
     gb_http_etag(etag, info->version, info->size);
     gb_json_string(&list->json, "etag", etag);
     if (info->expires_ms != 0) {
-        gb_json_signed(&list->json, "expires_ms", info->expires_ms);
+        gb_json_signed(&list->json, "expires_ms", shown.expires_ms);
     }
     if (list->details) {
         gb_json_unsigned(&list->json, "resident", info->resident);
@@ -229,21 +230,20 @@ static int read_parameters(struct gb_http_conn *conn, struct gb_http_list *list)
     return 0;
 }
 
-static enum MHD_Result answer(struct gb_http_conn *conn)
+static enum gb_http_outcome answer(struct gb_http_conn *conn)
 {
     struct gb_http_list *list = conn->request.list;
     if (list->result < 0) {
         return gb_http_answer_fault(conn, list->result);
     }
-    struct MHD_Response *response =
-        MHD_create_response_from_buffer(list->len, list->text, MHD_RESPMEM_PERSISTENT);
-    gb_http_add_field(&response, "Content-Type", "application/json");
-    gb_http_add_field(&response, "Cache-Control", "no-store");
-    conn->request.bytes_out = list->len;
+    struct gb_http_response *response =
+        gb_http_response_borrowed(conn, (struct gb_http_text){list->text, list->len});
+    gb_http_add_field(response, "Content-Type", "application/json");
+    gb_http_add_field(response, "Cache-Control", "no-store");
     return gb_http_answer(conn, 200, response);
 }
 
-enum MHD_Result gb_http_list(struct gb_http_conn *conn, struct gb_http_input *input)
+enum gb_http_outcome gb_http_list(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     struct gb_http_list *list = conn->request.list;
     (void)input;
@@ -271,5 +271,5 @@ enum MHD_Result gb_http_list(struct gb_http_conn *conn, struct gb_http_input *in
         return answer(conn);
     }
     gb_http_suspend(conn);
-    return MHD_YES;
+    return GB_HTTP_PENDING;
 }

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "proto/http_meta.h"
+#include "proto/http/http_meta.h"
 #include "server/http/http_internal.h"
 
 /* The version tells two values of a key apart, also across stores: their bases are random. */
@@ -106,11 +106,15 @@ static void submit(struct gb_http_conn *conn)
 {
     struct gb_http_look *look = &conn->request.look;
     struct gb_loop *loop = conn->http->loop;
+    /* Pages are lost with their record, so reading them must count as an access of it. */
+    bool counts =
+        look->body || (conn->request.origin != NULL && conn->request.method == GB_HTTP_GET &&
+                       gb_http_pages_are_usable(conn));
     look->request = (struct goblin_request){
         .key = {conn->request.key, conn->request.key_len},
         /* Behind the end of anything: metadata alone. */
         .offset = look->body ? 0 : UINT64_MAX,
-        .flags = GOBLIN_GET_META | GOBLIN_GET_LATER | (look->body ? 0 : (unsigned)GOBLIN_GET_QUIET),
+        .flags = GOBLIN_GET_META | GOBLIN_GET_LATER | (counts ? 0 : (unsigned)GOBLIN_GET_QUIET),
         .ahead = gb_loop_is_wary(loop) ? 1 : GB_HTTP_AHEAD,
         .on_chunk = on_chunk,
         .on_done = on_done,

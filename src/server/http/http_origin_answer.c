@@ -13,6 +13,8 @@
 #include "server/conn/conn.h"
 #include "server/http/http_internal.h"
 
+#define BLOCK_BYTES 131072u /* copied out of a fill at once, at most */
+
 /* ---- going out ----------------------------------------------------------------------------- */
 
 /* It fell behind what the window holds, and all is stored now. */
@@ -38,15 +40,15 @@ static int go_to_store(struct gb_http_conn *conn)
     return gb_http_body_init(conn, &rest, 1, "");
 }
 
-static ssize_t cut(struct gb_http_conn *conn)
+static bool cut(struct gb_http_conn *conn)
 {
     gb_http_cut(conn, GB_CONN_END_broken);
-    return MHD_CONTENT_READER_END_WITH_ERROR;
+    return false;
 }
 
 /* The store has failed, and what this client lacks has gone by: it is fetched once more, for it
  * alone, if the origin's tag says that it is the same. */
-static ssize_t fetch_again(struct gb_http_conn *conn)
+static bool fetch_again(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     const char *etag = conn->request.look.object.etag;
@@ -59,65 +61,66 @@ static ssize_t fetch_again(struct gb_http_conn *conn)
     if (gb_http_origin_ask(conn) < 0) {
         return cut(conn);
     }
-    return 1;
+    return true;
 }
 
 static bool is_same(const struct gb_http_conn *conn)
 {
     const struct gb_http_object *object = &conn->request.look.object;
     const struct gb_origin_head *head = gb_origin_head(conn->request.origin->follower);
-    return head->cache.status == 200 && head->length == object->info.size &&
+    return head->cache.status == 200 && !head->partial && head->length == object->info.size &&
            gb_http_text_equal(head->etag, gb_http_text_of(object->etag));
 }
 
-/* Whether the second answer has come and is the first one's: 1; 0: not yet. */
-static ssize_t look_at_second(struct gb_http_conn *conn)
+/* Whether the second answer has come and is the first one's. */
+static bool look_at_second(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     switch (gb_origin_state(origin->follower)) {
     case GB_ORIGIN_ASKING:
-        gb_http_suspend(conn);
-        return 0;
+        return false;
     case GB_ORIGIN_ANSWERED:
         origin->resumes = false;
-        return is_same(conn) ? 1 : cut(conn);
+        return is_same(conn) || cut(conn);
     default:
         return cut(conn);
     }
 }
 
-static ssize_t produce(void *arg, uint64_t position, char *to, size_t most)
+ssize_t gb_http_origin_relay(struct gb_http_conn *conn, struct gb_origin_follower *follower,
+                             uint64_t *at, uint64_t end)
 {
-    struct gb_http_conn *conn = arg;
+    char block[BLOCK_BYTES];
+    while (*at < end) {
+        size_t most = gb_http_response_room(conn, gb_min(sizeof(block), end - *at));
+        ssize_t len = most > 0 ? gb_origin_read(follower, *at, block, most) : GB_ORIGIN_WAIT;
+        if (len <= 0) {
+            return len == GB_ORIGIN_END && end != UINT64_MAX ? -EPIPE : len;
+        }
+        *at += (uint64_t)len;
+        gb_http_response_write(conn, block, (size_t)len);
+    }
+    return GB_ORIGIN_END;
+}
+
+static bool produce(struct gb_http_conn *conn)
+{
     struct gb_http_origin *origin = conn->request.origin;
     if (origin->from_store) {
-        return gb_http_body_produce(conn, position, to, most);
+        return gb_http_body_produce(conn);
     }
-    if (origin->at == origin->end) {
-        return MHD_CONTENT_READER_END_OF_STREAM;
+    if (origin->resumes && !look_at_second(conn)) {
+        return false;
     }
-    ssize_t goes = origin->resumes ? look_at_second(conn) : 1;
-    if (goes != 1) {
-        return goes;
-    }
-    most = (size_t)gb_min(most, origin->end - origin->at);
-    ssize_t len = gb_origin_read(origin->follower, origin->at, to, most);
-    if (len > 0) {
-        origin->at += (uint64_t)len;
-        conn->request.bytes_out += (uint64_t)len;
-        return len;
-    }
-    switch (len) {
+    switch (gb_http_origin_relay(conn, origin->follower, &origin->at, origin->end)) {
     case GB_ORIGIN_END:
-        return origin->end == UINT64_MAX ? MHD_CONTENT_READER_END_OF_STREAM : cut(conn);
+        return true;
     case GB_ORIGIN_WAIT:
-        gb_http_suspend(conn);
-        return 0;
+        return false;
     case GB_ORIGIN_LOST:
-        goes = fetch_again(conn);
-        return goes == 1 ? produce(conn, position, to, most) : goes;
+        return fetch_again(conn) && produce(conn);
     case GB_ORIGIN_STORED:
-        return go_to_store(conn) < 0 ? cut(conn) : gb_http_body_produce(conn, position, to, most);
+        return go_to_store(conn) < 0 ? cut(conn) : gb_http_body_produce(conn);
     default:
         return cut(conn);
     }
@@ -135,8 +138,9 @@ static int choose_range(struct gb_http_conn *conn)
     struct gb_http_ranges ranges = {.count = 0};
     origin->at = 0;
     origin->end = head->length;
-    if (head->cache.status != 200 || head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN ||
-        request->method != GB_HTTP_GET || origin->passes ||
+    if (head->cache.status != 200 || head->partial ||
+        head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN || request->method != GB_HTTP_GET ||
+        origin->passes ||
         !gb_http_range_if(request->fields.if_range, gb_http_text_of(object->etag),
                           object->modified_ms / 1000, conn->http->loop->wall_ms / 1000)) {
         return head->cache.status;
@@ -157,7 +161,7 @@ static int choose_range(struct gb_http_conn *conn)
     return 206;
 }
 
-static void add_range(struct gb_http_conn *conn, struct MHD_Response **response, int status)
+static void add_range(struct gb_http_conn *conn, struct gb_http_response *response, int status)
 {
     const struct gb_http_origin *origin = conn->request.origin;
     uint64_t length = gb_origin_head(origin->follower)->length;
@@ -188,7 +192,8 @@ static void fill_object(struct gb_http_conn *conn)
 }
 
 /* What is stored has an Age, as it will have from the store; otherwise only what came with one. */
-static void add_fields(struct gb_http_conn *conn, struct MHD_Response **response, const char *type)
+static void add_fields(struct gb_http_conn *conn, struct gb_http_response *response,
+                       const char *type)
 {
     const struct gb_http_origin *origin = conn->request.origin;
     const struct gb_origin_head *head = gb_origin_head(origin->follower);
@@ -206,38 +211,39 @@ static void add_fields(struct gb_http_conn *conn, struct MHD_Response **response
 static enum gb_http_verdict judge(struct gb_http_conn *conn)
 {
     const struct gb_http_origin *origin = conn->request.origin;
-    bool seen =
-        origin->passes || (!origin->collapsed && !origin->has_kept && origin->conditions.len > 0);
+    bool seen = origin->passes || (!origin->collapsed && !origin->whole && !origin->has_kept &&
+                                   origin->conditions.len > 0);
     int status = gb_origin_head(origin->follower)->cache.status;
     return seen || status >= 300 ? GB_HTTP_PROCEED
                                  : gb_http_judge(conn, &conn->request.look.object, true);
 }
 
-static enum MHD_Result answer_body(struct gb_http_conn *conn)
+static enum gb_http_outcome answer_body(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     int given = gb_origin_head(origin->follower)->cache.status;
     int status = choose_range(conn);
     bool cuts = status != given;
-    struct MHD_Response *response = NULL;
+    struct gb_http_response *response = NULL;
+    if (cuts && status == 416 && gb_http_is_s3(conn)) {
+        return gb_http_answer_text(conn, 416, "the range is outside the object");
+    }
     if (status == 204 || status == 205 || (cuts && status == 416) || origin->at == origin->end) {
-        response = gb_http_empty_response();
+        response = gb_http_response_empty(conn);
     } else {
-        uint64_t size = origin->end == UINT64_MAX ? MHD_SIZE_UNKNOWN : origin->end - origin->at;
-        response = conn->request.method == GB_HTTP_HEAD || status == 304
-                       ? gb_http_bodiless(size)
-                       : MHD_create_response_from_callback(size, gb_http_take_block(conn, size),
-                                                           produce, conn, NULL);
+        uint64_t size =
+            origin->end == UINT64_MAX ? GB_HTTP_LENGTH_UNKNOWN : origin->end - origin->at;
+        response = gb_http_response_produced(conn, size, produce);
     }
     conn->request.status = cuts ? status : 0;
-    add_fields(conn, &response, cuts && status == 416 ? NULL : "");
+    add_fields(conn, response, cuts && status == 416 ? NULL : "");
     if (cuts) {
-        add_range(conn, &response, status);
+        add_range(conn, response, status);
     }
     return gb_http_answer(conn, status, response);
 }
 
-enum MHD_Result gb_http_origin_answer(struct gb_http_conn *conn)
+enum gb_http_outcome gb_http_origin_answer(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
@@ -248,10 +254,10 @@ enum MHD_Result gb_http_origin_answer(struct gb_http_conn *conn)
     conn->request.tier = origin->passes ? GB_METRICS_TIER_none : GB_METRICS_TIER_miss;
     switch (judge(conn)) {
     case GB_HTTP_NOT_MODIFIED: {
-        uint64_t size =
-            origin->forward_status == 200 ? conn->request.look.object.info.size : MHD_SIZE_UNKNOWN;
-        struct MHD_Response *response = gb_http_bodiless(size);
-        add_fields(conn, &response, NULL);
+        uint64_t size = origin->forward_status == 200 ? conn->request.look.object.info.size
+                                                      : GB_HTTP_LENGTH_UNKNOWN;
+        struct gb_http_response *response = gb_http_response_bodiless(conn, size);
+        add_fields(conn, response, NULL);
         return gb_http_answer(conn, 304, response);
     }
     case GB_HTTP_PRECONDITION_FAILED:
@@ -263,7 +269,7 @@ enum MHD_Result gb_http_origin_answer(struct gb_http_conn *conn)
     return answer_body(conn);
 }
 
-enum MHD_Result gb_http_origin_answer_failure(struct gb_http_conn *conn)
+enum gb_http_outcome gb_http_origin_answer_failure(struct gb_http_conn *conn)
 {
     int status = gb_origin_failure(conn->request.origin->follower);
     gb_http_origin_leave(conn->request.origin);

@@ -3,11 +3,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "proto/origin_url.h"
+#include "proto/cache/origin_url.h"
 #include "server/http/http_internal.h"
-
-#define POOL_FIELD_BYTES 64u   /* that libmicrohttpd takes for each field of a request */
-#define POOL_OWN_BYTES   1024u /* of the status line and this server's own fields */
 
 static bool is(struct gb_http_text name, struct gb_http_text other)
 {
@@ -31,6 +28,7 @@ bool gb_http_origin_describe(struct gb_http_object *object)
         memcpy(object->etag, kept.etag.at, len);
     }
     object->etag[len] = '\0';
+    object->record = kept.record;
     object->status = kept.cache.status;
     return true;
 }
@@ -59,7 +57,7 @@ static const char *map_back(const struct gb_http_conn *conn, struct gb_http_text
 }
 
 /* A location at the origin becomes a path at the cache. False: it is elsewhere. */
-static bool add_location(struct gb_http_conn *conn, struct MHD_Response **response,
+static bool add_location(struct gb_http_conn *conn, struct gb_http_response *response,
                          struct gb_http_text value)
 {
     if (conn->request.origin == NULL) {
@@ -77,7 +75,7 @@ static bool add_location(struct gb_http_conn *conn, struct MHD_Response **respon
     bool guard = front[1] == '\0' && (begins_with(path, "/") || begins_with(path, "\\"));
     char *text = NULL;
     if (asprintf(&text, "%s%s%.*s", guard ? "/." : "", front, (int)path.len, path.at) < 0) {
-        gb_http_drop_response(response);
+        gb_http_cut(conn, GB_CONN_END_session);
         return true;
     }
     gb_http_add_field(response, "Location", text);
@@ -87,25 +85,14 @@ static bool add_location(struct gb_http_conn *conn, struct MHD_Response **respon
 
 /* ---- lines --------------------------------------------------------------------------------- */
 
-/* libmicrohttpd refuses an empty value, but takes a blank. */
-static void add_line(struct MHD_Response **response, struct gb_http_text name,
-                     struct gb_http_text value)
-{
-    char line[GB_ORIGIN_HEAD_MAX + 4];
-    value = value.len > 0 ? value : GB_HTTP_TEXT(" ");
-    if (name.len + value.len + 2 <= sizeof(line)) {
-        char *second = line + name.len + 1;
-        memcpy(line, name.at, name.len);
-        memcpy(second, value.at, value.len);
-        line[name.len] = second[value.len] = '\0';
-        gb_http_add_field(response, line, second);
-    }
-}
-
 /* Whether the answer that is being made has no use for the field, or says something else. */
 static bool is_superseded(const struct gb_http_conn *conn, struct gb_http_text name,
                           const char *type)
 {
+    int status = conn->request.status; /* only of what is cut here */
+    if ((status == 206 || status == 416) && gb_origin_head_is_checksum(name)) {
+        return true;
+    }
     if (name.len < 8 ||
         !gb_http_text_same_name((struct gb_http_text){name.at, 8}, GB_HTTP_TEXT("Content-"))) {
         return is(name, GB_HTTP_TEXT("Age"));
@@ -121,33 +108,30 @@ static bool is_superseded(const struct gb_http_conn *conn, struct gb_http_text n
 }
 
 /* With `stored`, all lines are known to pass. Returns whether they have Accept-Ranges. */
-static bool add_all(struct gb_http_conn *conn, struct MHD_Response **response,
+static bool add_all(struct gb_http_conn *conn, struct gb_http_response *response,
                     struct gb_http_text lines, const char *type, bool stored)
 {
     struct gb_http_text name;
     struct gb_http_text value;
     bool ranges = false;
-    size_t bytes = 0;
     for (struct gb_http_text rest = lines; gb_origin_head_next(&rest, &name, &value);) {
         if (is_superseded(conn, name, type) || (!stored && !gb_origin_head_passes(lines, name)) ||
             (is(name, GB_HTTP_TEXT("Location")) && add_location(conn, response, value))) {
             continue;
         }
         ranges = ranges || is(name, GB_HTTP_TEXT("Accept-Ranges"));
-        add_line(response, name, value);
-        bytes += name.len + value.len + 4;
+        gb_http_add_line(response, name, value);
     }
     if (type != NULL && type[0] != '\0') {
         gb_http_add_field(response, "Content-Type", type);
     }
     if (conn->request.origin != NULL) {
         conn->request.origin->relayed = true;
-        conn->request.origin->relayed_bytes = bytes;
     }
     return ranges;
 }
 
-void gb_http_origin_add_lines(struct gb_http_conn *conn, struct MHD_Response **response,
+void gb_http_origin_add_lines(struct gb_http_conn *conn, struct gb_http_response *response,
                               struct gb_http_text lines, const char *type, int64_t age_s)
 {
     (void)add_all(conn, response, lines, type, false);
@@ -156,19 +140,19 @@ void gb_http_origin_add_lines(struct gb_http_conn *conn, struct MHD_Response **r
     }
 }
 
-static void add_cookies(const struct gb_http_origin *origin, struct MHD_Response **response)
+static void add_cookies(const struct gb_http_origin *origin, struct gb_http_response *response)
 {
     struct gb_http_text lines = gb_http_text_of(origin != NULL ? origin->cookies : NULL);
     struct gb_http_text name;
     struct gb_http_text value;
     while (gb_origin_head_next(&lines, &name, &value)) {
         if (is(name, GB_HTTP_TEXT("Set-Cookie"))) {
-            add_line(response, name, value);
+            gb_http_add_line(response, name, value);
         }
     }
 }
 
-static void add_age(struct gb_http_conn *conn, struct MHD_Response **response,
+static void add_age(struct gb_http_conn *conn, struct gb_http_response *response,
                     const struct gb_origin_kept *kept)
 {
     int64_t age_s = gb_cache_control_age(&kept->cache, conn->http->loop->wall_ms / 1000);
@@ -177,7 +161,7 @@ static void add_age(struct gb_http_conn *conn, struct MHD_Response **response,
         (uint64_t)(age_s < GB_CACHE_CONTROL_AGE_MAX ? age_s : GB_CACHE_CONTROL_AGE_MAX));
 }
 
-bool gb_http_origin_add_object(struct gb_http_conn *conn, struct MHD_Response **response,
+bool gb_http_origin_add_object(struct gb_http_conn *conn, struct gb_http_response *response,
                                const struct gb_http_object *object, const char *type)
 {
     struct gb_origin_kept kept;
@@ -193,7 +177,7 @@ bool gb_http_origin_add_object(struct gb_http_conn *conn, struct MHD_Response **
     return true;
 }
 
-bool gb_http_origin_add_age(struct gb_http_conn *conn, struct MHD_Response **response,
+bool gb_http_origin_add_age(struct gb_http_conn *conn, struct gb_http_response *response,
                             const struct gb_http_object *object)
 {
     struct gb_origin_kept kept;
@@ -210,23 +194,8 @@ bool gb_http_origin_add_age(struct gb_http_conn *conn, struct MHD_Response **res
 
 /* ---- this cache's own ---------------------------------------------------------------------- */
 
-/* libmicrohttpd builds the head beside the request's, and closes the connection if it cannot. */
-bool gb_http_origin_fits(const struct gb_http_conn *conn)
-{
-    const struct gb_http_origin *origin = conn->request.origin;
-    const union MHD_ConnectionInfo *info =
-        MHD_get_connection_info(conn->mhd, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE);
-    size_t fields = (size_t)MHD_get_connection_values_n(
-        conn->mhd, MHD_HEADER_KIND | MHD_COOKIE_KIND | MHD_GET_ARGUMENT_KIND, NULL, NULL);
-    size_t request = (info != NULL ? info->header_size : 0) + fields * POOL_FIELD_BYTES;
-    /* It keeps a copy of the cookies. */
-    request +=
-        gb_http_text_of(MHD_lookup_connection_value(conn->mhd, MHD_HEADER_KIND, "Cookie")).len;
-    return request + origin->relayed_bytes + POOL_OWN_BYTES <= GB_HTTP_POOL_BYTES;
-}
-
 /* RFC 9211. */
-void gb_http_origin_add_status(struct gb_http_conn *conn, struct MHD_Response **response)
+void gb_http_origin_add_status(struct gb_http_conn *conn, struct gb_http_response *response)
 {
     const struct gb_http_origin *origin = conn->request.origin;
     char text[128] = "1.1 ";

@@ -5,7 +5,9 @@
 #include <string.h>
 
 #include "base/bits.h"
+#include "proto/cache/origin_site.h"
 #include "server/http/http_internal.h"
+#include "server/origin/origin_s3.h"
 
 /* ---- fields -------------------------------------------------------------------------------- */
 
@@ -42,16 +44,7 @@ static struct gb_http_text text_of(const struct block *block)
     return (struct gb_http_text){block->text, block->len};
 }
 
-static enum MHD_Result collect(void *arg, enum MHD_ValueKind kind, const char *key, size_t key_len,
-                               const char *value, size_t value_len)
-{
-    (void)kind;
-    add_line(arg, (struct gb_http_text){key, key_len},
-             (struct gb_http_text){value, value == NULL ? 0 : value_len});
-    return MHD_YES;
-}
-
-static bool is(struct gb_http_text name, const char *other)
+static inline bool is(struct gb_http_text name, const char *other)
 {
     return gb_http_text_same_name(name, gb_http_text_of(other));
 }
@@ -61,7 +54,12 @@ static unsigned place_of(const struct gb_http_conn *conn, struct gb_http_text na
                          struct gb_http_text all)
 {
     const struct gb_http_origin *origin = conn->request.origin;
-    if (!origin->passes && (is(name, "Range") || is(name, "If-Range"))) {
+    const struct gb_http_fields *fields = &conn->request.fields;
+    if (conn->request.s3 != NULL && gb_http_s3_withholds(conn->request.s3, name)) {
+        return ALL;
+    }
+    if (!origin->passes && fields->range.at != NULL &&
+        (is(name, "Range") || is(name, "If-Range"))) {
         return RANGE;
     }
     if (!gb_origin_is_proxy(conn->http->origin)) {
@@ -69,7 +67,13 @@ static unsigned place_of(const struct gb_http_conn *conn, struct gb_http_text na
                    ? LINES
                    : ALL;
     }
-    if (is(name, "Host") || is(name, "Expect") || is(name, "Via") || is(name, "X-Forwarded-For") ||
+    if (is(name, "Expect") || is(name, "Content-Length")) { /* libcurl frames a body itself */
+        bool framed =
+            is(name, "Content-Length") && origin->passes && conn->request.method != GB_HTTP_HEAD;
+        return origin->client.signs >= GB_ORIGIN_SIGNED_FIELDS && !framed ? LINES : ALL;
+    }
+    if (is(name, "Host") || is(name, "Via") || is(name, "X-Forwarded-For") ||
+        (is(name, "X-Forwarded-Proto") && gb_origin_options(conn->http->origin)->preserve_host) ||
         !gb_origin_head_passes(all, name)) {
         return ALL;
     }
@@ -102,6 +106,15 @@ static struct gb_http_text address_of(const char *peer)
     return (struct gb_http_text){peer + bracket, (size_t)(colon - peer) - 2 * bracket};
 }
 
+static void add_site(const struct gb_http_conn *conn, struct block *lines)
+{
+    if (conn->request.fields.host.len > 0) {
+        add_line(lines, GB_HTTP_TEXT("Host"), conn->request.fields.host);
+    }
+    add_line(lines, GB_HTTP_TEXT("X-Forwarded-Proto"),
+             conn->listener->tls ? GB_HTTP_TEXT("https") : GB_HTTP_TEXT("http"));
+}
+
 static void sort_fields(struct gb_http_conn *conn, struct block *blocks)
 {
     struct gb_http_origin *origin = conn->request.origin;
@@ -121,13 +134,21 @@ static void sort_fields(struct gb_http_conn *conn, struct block *blocks)
     (void)snprintf(via, sizeof(via), "1.1 %s", own);
     add_to_list(blocks, proxy ? LINES : EXTRA, GB_HTTP_TEXT("Via"), gb_http_text_of(via));
     if (proxy) {
-        add_to_list(blocks, LINES, GB_HTTP_TEXT("X-Forwarded-For"), address_of(conn->peer));
+        add_to_list(blocks, LINES, GB_HTTP_TEXT("X-Forwarded-For"),
+                    address_of(gb_conn_peer(conn->socket)));
     } else if (conn->request.fields.cache_control.no_cache) {
         add_line(&blocks[EXTRA], GB_HTTP_TEXT("Cache-Control"), GB_HTTP_TEXT("no-cache"));
     }
+    if (gb_origin_options(conn->http->origin)->preserve_host) {
+        add_site(conn, &blocks[LINES]);
+    }
+    if (conn->request.s3 != NULL) {
+        add_line(&blocks[LINES], GB_HTTP_TEXT(GB_ORIGIN_S3_IDENTITY),
+                 gb_http_s3_identity(conn->request.s3));
+    }
     /* The whole object is that range, and can be stored. */
-    const struct gb_http_text range = conn->request.fields.range;
-    if (range.at == NULL || is(range, "bytes=0-") || conn->request.method != GB_HTTP_GET) {
+    if (!proxy && origin->client.signs < GB_ORIGIN_SIGNED_FIELDS &&
+        is(conn->request.fields.range, "bytes=0-")) {
         blocks[RANGE].len = 0;
     }
 }
@@ -143,7 +164,10 @@ int gb_http_origin_read_fields(struct gb_http_conn *conn)
     for (unsigned i = 0; i < BLOCKS; i++) {
         blocks[i] = (struct block){.text = text[i]};
     }
-    (void)MHD_get_connection_values_n(conn->mhd, MHD_HEADER_KIND, collect, &blocks[ALL]);
+    const struct gb_http_head *head = conn->request.head;
+    for (size_t i = 0; i < head->count; i++) {
+        add_line(&blocks[ALL], head->headers[i].name, head->headers[i].value);
+    }
     sort_fields(conn, blocks);
     size_t len = 0;
     for (unsigned i = 0; i < BLOCKS; i++) {
@@ -160,6 +184,41 @@ int gb_http_origin_read_fields(struct gb_http_conn *conn)
         to += blocks[i].len;
     }
     return to != NULL ? GOBLIN_OK : -ENOMEM;
+}
+
+/* ---- the client ---------------------------------------------------------------------------- */
+
+static void see_field(const struct gb_http_conn *conn, struct gb_http_text name,
+                      struct gb_http_text value)
+{
+    const struct gb_origin_options *options = gb_origin_options(conn->http->origin);
+    struct gb_http_origin *origin = conn->request.origin;
+    struct gb_http_origin_client *client = &origin->client;
+    if (!options->proxy && !(origin->authorized && is(name, "Authorization"))) {
+        return;
+    }
+    const enum gb_origin_signed signs = gb_origin_client_signed_field(name, value);
+    client->signs = signs > client->signs ? signs : client->signs;
+    if (is(name, "Cookie")) {
+        client->has_cookie = true;
+        for (unsigned i = 0; i < options->bypass_cookie_count; i++) {
+            client->bypasses |=
+                gb_origin_client_has_cookie(value, gb_http_text_of(options->bypass_cookies[i]));
+        }
+    }
+}
+
+static bool is_particular(const struct gb_http_conn *conn)
+{
+    const struct gb_http_fields *fields = &conn->request.fields;
+    return fields->range.at != NULL || fields->if_range.at != NULL || gb_http_has_conditions(conn);
+}
+
+bool gb_http_origin_may_widen(const struct gb_http_conn *conn)
+{
+    const enum gb_origin_signed signs = conn->request.origin->client.signs;
+    return (signs < GB_ORIGIN_SIGNED_METHOD || conn->request.method == GB_HTTP_GET) &&
+           (signs < GB_ORIGIN_SIGNED_FIELDS || !is_particular(conn));
 }
 
 /* ---- key and path -------------------------------------------------------------------------- */
@@ -213,12 +272,18 @@ int gb_http_origin_create(struct gb_http_conn *conn)
     memset(origin, 0, offsetof(struct gb_http_origin, variant.bytes));
     bool proxy = gb_origin_is_proxy(conn->http->origin);
     origin->base_len = request->key_len;
-    /* With tokens of our own the field is for us. */
-    origin->authorized =
-        request->fields.authorization.at != NULL && (proxy || conn->http->tokens == NULL);
+    if (request->s3 == NULL) { /* there the cache signs, and the key selects a variant */
+        /* With tokens of our own the field is for us. */
+        origin->authorized =
+            request->fields.authorization.at != NULL && (proxy || conn->http->tokens == NULL);
+        origin->client.signs = gb_origin_client_signed_query(request->parts.query);
+        for (size_t i = 0; i < request->head->count; i++) {
+            see_field(conn, request->head->headers[i].name, request->head->headers[i].value);
+        }
+    }
     /* Decoded, a path may look like one with a query, or like a variant's key. */
     origin->unkept =
-        proxy ? request->key_len > GOBLIN_KEY_MAX
+        proxy ? request->key_len > GOBLIN_KEY_MAX || origin->client.bypasses
               : memchr(request->key, '?', path_len(request)) != NULL ||
                     gb_origin_is_own_key((struct goblin_slice){request->key, request->key_len});
     origin->unstored = origin->unkept || request->fields.cache_control.no_store;
@@ -230,7 +295,9 @@ static char *make_path(const struct gb_http_conn *conn)
 {
     const struct gb_http_request *request = &conn->request;
     if (gb_origin_is_proxy(conn->http->origin)) {
-        return strndup((const char *)request->key, request->origin->base_len);
+        const struct gb_http_text key = {(const char *)request->key, request->origin->base_len};
+        size_t site = gb_origin_site_len(key);
+        return strndup(key.at + site, key.len - site);
     }
     const struct gb_http_text plain = {(const char *)request->key, path_len(request)};
     size_t tail = request->origin->base_len - plain.len;
@@ -252,6 +319,19 @@ static void wake(void *arg)
     gb_http_resume(arg);
 }
 
+static void forward_interim(void *arg, int status, struct gb_http_text lines)
+{
+    struct gb_http_response *response = gb_http_response_empty(arg);
+    struct gb_http_text name;
+    struct gb_http_text value;
+    for (struct gb_http_text rest = lines; gb_origin_head_next(&rest, &name, &value);) {
+        if (gb_origin_head_passes(lines, name)) {
+            gb_http_add_line(response, name, value);
+        }
+    }
+    gb_http_response_send_interim(arg, status, response);
+}
+
 static void describe_passing(const struct gb_http_request *request, struct gb_origin_ask *ask)
 {
     const struct gb_http_fields *fields = &request->fields;
@@ -266,23 +346,44 @@ static void describe_passing(const struct gb_http_request *request, struct gb_or
     }
 }
 
-int gb_http_origin_ask(struct gb_http_conn *conn)
+int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_ask *ask,
+                         struct gb_origin_follower **out)
 {
-    struct gb_http_request *request = &conn->request;
-    struct gb_http_origin *origin = request->origin;
+    struct gb_http_origin *origin = conn->request.origin;
     int rc = gb_http_origin_read_fields(conn);
     origin->path = origin->path != NULL ? origin->path : make_path(conn);
     if (rc < 0 || origin->loops || origin->path == NULL) {
         return rc < 0 ? rc : origin->loops ? -ELOOP : -ENOMEM;
     }
+    ask->path = origin->path;
+    ask->lines = origin->lines;
+    ask->extra = origin->extra;
+    rc = conn->request.s3 != NULL ? gb_http_s3_sign(conn, ask) : GOBLIN_OK;
+    rc = rc < 0 ? rc : gb_origin_follow(conn->http->origin, conn->http->loop, ask, out);
+    if (rc >= 0) {
+        gb_origin_set_wake(*out, wake, conn);
+        gb_origin_set_interim(*out,
+                              gb_origin_is_proxy(conn->http->origin) ? forward_interim : NULL);
+    }
+    return rc;
+}
+
+int gb_http_origin_ask(struct gb_http_conn *conn)
+{
+    struct gb_http_request *request = &conn->request;
+    struct gb_http_origin *origin = request->origin;
+    char range[GB_HTTP_PAGES_RANGE_MAX];
+    int rc = gb_http_origin_read_fields(conn);
+    if (rc < 0) {
+        return rc;
+    }
     const struct gb_http_text none = {NULL, 0};
+    const enum gb_origin_signed signs = origin->client.signs;
+    bool becomes_get = request->method != GB_HTTP_GET && !origin->passes;
     struct gb_origin_ask ask = {
         .key = {request->key, request->key_len},
         .base = {request->key, origin->base_len},
-        .path = origin->path,
-        .lines = origin->lines,
-        .extra = origin->extra,
-        .range = origin->whole ? none : origin->range,
+        .range = origin->whole || becomes_get ? none : origin->range,
         .conditions = origin->whole ? none : origin->conditions,
         .meta = {origin->meta, origin->has_kept ? origin->meta_len : 0},
         .version = origin->version,
@@ -290,18 +391,18 @@ int gb_http_origin_ask(struct gb_http_conn *conn)
         .alone = origin->alone,
         .unstored = origin->unstored,
         .authorized = origin->authorized,
+        .with_cookie = origin->client.has_cookie,
+        .verbatim = signs == GB_ORIGIN_SIGNED_ABSENCE ||
+                    (signs == GB_ORIGIN_SIGNED_FIELDS && origin->conditions.len > 0),
     };
     if (origin->passes) {
         describe_passing(request, &ask);
     }
-    rc = gb_origin_follow(conn->http->origin, conn->http->loop, &ask, &origin->follower);
-    if (rc >= 0) {
-        gb_origin_set_wake(origin->follower, wake, conn);
-    }
-    return rc;
+    gb_http_pages_plan(conn, &ask, range);
+    return gb_http_origin_fetch(conn, &ask, &origin->follower);
 }
 
-enum MHD_Result gb_http_origin_refuse(struct gb_http_conn *conn, int fault)
+enum gb_http_outcome gb_http_origin_refuse(struct gb_http_conn *conn, int fault)
 {
     return fault == -ELOOP ? gb_http_answer_text(conn, 508, "request loop detected")
                            : gb_http_answer_fault(conn, fault);
@@ -320,6 +421,7 @@ void gb_http_origin_clean(struct gb_http_conn *conn)
         return;
     }
     gb_http_origin_leave(origin);
+    gb_http_pages_clean(conn);
     gb_http_origin_drop_head(origin);
     free(origin->path);
     free(origin->fields);

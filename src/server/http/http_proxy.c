@@ -4,7 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "proto/origin_url.h"
+#include "proto/cache/origin_site.h"
+#include "proto/cache/origin_url.h"
 #include "server/http/http_internal.h"
 
 bool gb_http_is_proxied(const struct gb_http_conn *conn)
@@ -12,12 +13,16 @@ bool gb_http_is_proxied(const struct gb_http_conn *conn)
     return !conn->listener->admin && gb_origin_is_proxy(conn->http->origin);
 }
 
-/* libmicrohttpd takes an answer only once the body is over, so what the origin does not want of it
- * is dropped. */
-static enum MHD_Result pass(struct gb_http_conn *conn, struct gb_http_input *input)
+/* Many clients read a response only once they have sent the body, so what the origin does not want
+ * of it is dropped. */
+static enum gb_http_outcome pass(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     struct gb_origin_follower *follower = conn->request.origin->follower;
-    if (input->len > 0) {
+    const bool ended = input->len == 0;
+    if (gb_http_s3_has_chunks(conn->request.s3) && !gb_http_s3_send(conn, input)) {
+        return conn->request.answered ? GB_HTTP_ANSWERED : GB_HTTP_PENDING;
+    }
+    if (!ended) {
         for (size_t taken = 1; taken > 0 && input->len > 0;) {
             taken = gb_origin_send(follower, input->data, input->len);
             input->data += taken;
@@ -26,13 +31,13 @@ static enum MHD_Result pass(struct gb_http_conn *conn, struct gb_http_input *inp
         if (input->len > 0) {
             gb_http_suspend(conn);
         }
-        return MHD_YES;
+        return GB_HTTP_PENDING;
     }
     gb_origin_send_end(follower);
     switch (gb_origin_state(follower)) {
     case GB_ORIGIN_ASKING:
         gb_http_suspend(conn);
-        return MHD_YES;
+        return GB_HTTP_PENDING;
     case GB_ORIGIN_ANSWERED:
         return gb_http_origin_answer(conn);
     default:
@@ -40,7 +45,7 @@ static enum MHD_Result pass(struct gb_http_conn *conn, struct gb_http_input *inp
     }
 }
 
-static enum MHD_Result begin_passing(struct gb_http_conn *conn)
+static enum gb_http_outcome begin_passing(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     int rc = gb_http_origin_create(conn);
@@ -53,8 +58,7 @@ static enum MHD_Result begin_passing(struct gb_http_conn *conn)
         return gb_http_origin_refuse(conn, rc);
     }
     request->step = pass;
-    gb_http_watch(conn);
-    return MHD_YES;
+    return GB_HTTP_PENDING;
 }
 
 static bool is_visible(struct gb_http_text path)
@@ -76,35 +80,47 @@ static int make_key(struct gb_http_conn *conn)
         (path.at[0] == '*' && request->method != GB_HTTP_OPTIONS)) {
         return -EINVAL;
     }
-    request->key = malloc(path.len + 1 + request->parts.query.len + GB_ORIGIN_KEY_MORE);
+    char site[GB_ORIGIN_SITE_MAX];
+    int64_t site_len = gb_origin_options(conn->http->origin)->preserve_host
+                           ? gb_origin_site_write(conn->listener->tls, request->fields.host, site)
+                           : 0;
+    if (site_len < 0) {
+        return -EINVAL;
+    }
+    request->key_len = (size_t)site_len + path.len;
+    request->key = malloc(request->key_len + 1 + request->parts.query.len + GB_ORIGIN_KEY_MORE);
     if (request->key == NULL) {
+        request->key_len = 0;
         return -ENOMEM;
     }
-    memcpy(request->key, path.at, path.len);
-    request->key_len = path.len;
+    memcpy(request->key, site, (size_t)site_len);
+    memcpy(request->key + site_len, path.at, path.len);
     return gb_http_origin_key(conn);
 }
 
-enum MHD_Result gb_http_proxy_begin(struct gb_http_conn *conn)
+enum gb_http_outcome gb_http_proxy_begin(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     const bool reading = request->method == GB_HTTP_GET || request->method == GB_HTTP_HEAD;
     request->op = reading ? GB_METRICS_OP_get : GB_METRICS_OP_other;
-    request->tier = GB_METRICS_TIER_none;
-    if (strcmp(request->method_name, "CONNECT") == 0 ||
-        !gb_http_text_is_token(gb_http_text_of(request->method_name))) {
+    if (strcmp(request->method_name, "CONNECT") == 0) {
         return gb_http_answer_text(conn, 501, "method not implemented");
     }
     if (conn->http->options->read_only && !reading && request->method != GB_HTTP_OPTIONS) {
         return gb_http_answer_text(conn, 405, "method not allowed; see the Allow header");
     }
-    int rc = make_key(conn);
+    if (gb_http_is_s3(conn) && gb_http_s3_begin(conn) == GB_HTTP_ANSWERED) {
+        return GB_HTTP_ANSWERED;
+    }
+    int rc = request->s3 != NULL ? GOBLIN_OK : make_key(conn);
     if (rc < 0) {
         return rc == -ENOMEM ? gb_http_answer_fault(conn, rc)
-                             : gb_http_answer_text(conn, 400, "malformed request target");
+                             : gb_http_answer_text(conn, 400, "malformed request target or host");
     }
     if (request->method == GB_HTTP_HEAD && gb_http_has_body(conn)) {
         return gb_http_answer_text(conn, 400, "HEAD may not have a body");
     }
-    return reading && !gb_http_has_body(conn) ? gb_http_origin_begin(conn) : begin_passing(conn);
+    bool cacheable = request->s3 != NULL ? gb_http_s3_is_cacheable(request->s3)
+                                         : reading && !gb_http_has_body(conn);
+    return cacheable ? gb_http_origin_begin(conn) : begin_passing(conn);
 }

@@ -3,7 +3,8 @@
  *
  * For a prefix, a worker collects a batch of keys and the loop deletes them through the backend,
  * until a batch is the last. Variants and heads begin with their URL's key, so they go with it, but
- * are not counted.
+ * are not counted. Where keys begin with a site (origin_site.h), a URL is purged under both
+ * schemes, and a path is searched for among the keys of all sites.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -13,16 +14,31 @@
 
 #include <goblin/scan.h>
 
+#include "proto/cache/origin_site.h"
 #include "server/http/http_internal.h"
 #include "server/loop/work.h"
+#include "server/s3/s3_target.h"
 
 #define BATCH_KEYS  256u
 #define BATCH_BYTES (4u * GOBLIN_KEY_MAX)
+
+enum sites {
+    SITES_ONE,  /* the key as it stands */
+    SITES_BOTH, /* then once more with the other scheme */
+    SITES_ALL,  /* the key is a target, behind any site */
+};
+
+/* What is to go, besides the request's key. */
+struct scope {
+    bool by_prefix;
+    enum sites sites;
+};
 
 /* The worker's while `job` runs, else the loop's. */
 struct gb_http_purge {
     struct gb_job job;
     struct gb_http_conn *conn;
+    struct scope scope;
     struct gb_change change;
     uint64_t removed;
     int result;
@@ -43,10 +59,28 @@ static struct goblin_slice key_of(const struct gb_http_purge *purge)
 
 /* ---- on the worker ------------------------------------------------------------------------- */
 
+/* What the keys to look at begin with. */
+static struct goblin_slice prefix_of(const struct gb_http_purge *purge)
+{
+    return purge->scope.sites == SITES_ALL ? GOBLIN_LITERAL("") : key_of(purge);
+}
+
+static bool has_target(const struct gb_http_purge *purge, struct goblin_slice key)
+{
+    const struct goblin_slice target = key_of(purge);
+    const char *text = key.data;
+    size_t site = gb_origin_site_len((struct gb_http_text){text, key.len});
+    size_t end = site + target.len;
+    return end <= key.len && memcmp(text + site, target.data, target.len) == 0 &&
+           (purge->scope.by_prefix || end == key.len || text[end] == '\n');
+}
+
 static int collect_key(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     struct gb_http_purge *purge = arg;
-    if (!gb_backend_is_visible(purge->conn->http->loop->backend, key, info)) {
+    struct goblin_info shown = *info;
+    if (!gb_backend_is_visible(purge->conn->http->loop->backend, key, &shown) ||
+        (purge->scope.sites == SITES_ALL && !has_target(purge, key))) {
         return 0;
     }
     if (purge->count == BATCH_KEYS || key.len > sizeof(purge->bytes) - purge->used_bytes) {
@@ -63,7 +97,7 @@ static int collect_key(void *arg, struct goblin_slice key, const struct goblin_i
 static void collect(struct gb_job *job)
 {
     struct gb_http_purge *purge = (struct gb_http_purge *)(void *)job;
-    struct goblin_range range = {.prefix = key_of(purge)};
+    struct goblin_range range = {.prefix = prefix_of(purge)};
     if (purge->count > 0) {
         const struct goblin_slice last = purge->keys[purge->count - 1];
         memcpy(purge->after, last.data, last.len);
@@ -77,6 +111,7 @@ static void collect(struct gb_job *job)
 /* ---- on the loop --------------------------------------------------------------------------- */
 
 static void go_on(struct gb_http_purge *purge);
+static void start(struct gb_http_purge *purge);
 
 static void collected(struct gb_job *job)
 {
@@ -122,6 +157,14 @@ static void go_on(struct gb_http_purge *purge)
         gb_work_submit(loop->work, loop, &purge->job);
         return;
     }
+    if (purge->result >= 0 && !conn->request.abandoned && purge->scope.sites == SITES_BOTH) {
+        purge->scope.sites = SITES_ONE;
+        purge->count = purge->next = 0;
+        conn->request.key_len =
+            gb_origin_site_switch((char *)conn->request.key, conn->request.key_len);
+        start(purge);
+        return;
+    }
     purge->running = false;
     if (conn->request.abandoned) {
         gb_http_clean(conn);
@@ -131,20 +174,24 @@ static void go_on(struct gb_http_purge *purge)
     gb_http_unref(conn);
 }
 
-static void start(struct gb_http_purge *purge, bool by_prefix)
+static void paused(struct gb_job *job)
+{
+    start((struct gb_http_purge *)(void *)job);
+}
+
+static void start(struct gb_http_purge *purge)
 {
     struct gb_http *http = purge->conn->http;
     const struct goblin_slice key = key_of(purge);
-    if (key.len > GOBLIN_KEY_MAX || (key.len == 0 && !by_prefix)) {
-        return; /* no object has such a key */
-    }
-    purge->running = true;
-    gb_http_ref(purge->conn);
-    if (by_prefix) {
-        purge->more = true;
-        if (http->origin != NULL) {
-            gb_origin_purge_fills(http->origin, key);
+    if (key.len > GOBLIN_KEY_MAX || (key.len == 0 && !purge->scope.by_prefix)) {
+        purge->more = false; /* no object has such a key */
+    } else if (purge->scope.by_prefix || purge->scope.sites == SITES_ALL) {
+        if (http->origin != NULL && !gb_origin_purge_fills(http->origin, prefix_of(purge))) {
+            purge->job = (struct gb_job){.run = gb_origin_purge_pause, .done = paused};
+            gb_work_submit(http->loop->work, http->loop, &purge->job);
+            return;
         }
+        purge->more = true;
     } else if (http->origin == NULL) {
         purge->keys[purge->count++] = key;
     } else {
@@ -172,28 +219,53 @@ static int append(struct gb_http_request *request, struct gb_http_text text)
     return GOBLIN_OK;
 }
 
+static int append_site(struct gb_http_request *request, struct gb_http_text url,
+                       struct gb_http_text host, struct scope *scope)
+{
+    char site[GB_ORIGIN_SITE_MAX];
+    scope->sites = host.at == NULL ? SITES_ALL : SITES_BOTH;
+    if (host.at == NULL) {
+        return GOBLIN_OK;
+    }
+    bool secure = gb_http_text_lower(url.at[strlen("http")]) == 's';
+    int64_t len = gb_origin_site_write(secure, host, site);
+    return len < 0 ? -EINVAL : append(request, (struct gb_http_text){site, (size_t)len});
+}
+
 /* Gives the request the key that a GET of the URL would have. */
-static int make_key(struct gb_http_conn *conn, struct gb_http_text url, bool by_prefix)
+static int make_key(struct gb_http_conn *conn, struct gb_http_text url, struct scope *scope)
 {
     struct gb_origin *origin = conn->http->origin;
     struct gb_http_target target;
     if (gb_http_path_split(url, &target) != 0 || target.path.at[0] != '/') {
         return -EINVAL;
     }
-    int rc = gb_origin_is_proxy(origin)
-                 ? append(&conn->request, target.path)
-                 : (int)gb_http_route_key(conn, target.authority, target.path);
+    if (conn->http->s3_keys != NULL) {
+        struct gb_s3_target canonical;
+        int rc = gb_s3_target_parse(&canonical, target.path, target.query);
+        rc = rc < 0 ? rc : append(&conn->request, canonical.path);
+        free(canonical.memory);
+        return rc;
+    }
+    int rc = origin != NULL && gb_origin_options(origin)->preserve_host
+                 ? append_site(&conn->request, url, target.authority, scope)
+                 : GOBLIN_OK;
+    if (rc < 0) {
+        return rc;
+    }
+    rc = gb_origin_is_proxy(origin) ? append(&conn->request, target.path)
+                                    : (int)gb_http_route_key(conn, target.authority, target.path);
     if (rc < 0 || target.query.at == NULL) {
         return rc;
     }
     if (origin == NULL) { /* the query is no part of a key, and dropping it would widen a prefix */
-        return by_prefix ? -EINVAL : GOBLIN_OK;
+        return scope->by_prefix ? -EINVAL : GOBLIN_OK;
     }
     rc = append(&conn->request, GB_HTTP_TEXT("?"));
     return rc < 0 ? rc : append(&conn->request, target.query);
 }
 
-static int read_parameter(struct gb_http_conn *conn, bool *by_prefix)
+static int read_parameter(struct gb_http_conn *conn, struct scope *scope)
 {
     struct gb_http_text query = conn->request.parts.query;
     struct gb_http_text name;
@@ -201,8 +273,8 @@ static int read_parameter(struct gb_http_conn *conn, bool *by_prefix)
     if (!gb_http_path_next_parameter(&query, &name, &value) || query.len > 0 || value.len == 0) {
         return -EINVAL;
     }
-    *by_prefix = gb_http_text_equal(name, GB_HTTP_TEXT("prefix"));
-    if (!*by_prefix && !gb_http_text_equal(name, GB_HTTP_TEXT("url"))) {
+    scope->by_prefix = gb_http_text_equal(name, GB_HTTP_TEXT("prefix"));
+    if (!scope->by_prefix && !gb_http_text_equal(name, GB_HTTP_TEXT("url"))) {
         return -EINVAL;
     }
     char *url = malloc(value.len);
@@ -210,13 +282,12 @@ static int read_parameter(struct gb_http_conn *conn, bool *by_prefix)
         return -ENOMEM;
     }
     int64_t len = gb_http_path_decode(value, url, value.len);
-    int rc =
-        len < 0 ? -EINVAL : make_key(conn, (struct gb_http_text){url, (size_t)len}, *by_prefix);
+    int rc = len < 0 ? -EINVAL : make_key(conn, (struct gb_http_text){url, (size_t)len}, scope);
     free(url);
     return rc;
 }
 
-static enum MHD_Result refuse(struct gb_http_conn *conn, int fault)
+static enum gb_http_outcome refuse(struct gb_http_conn *conn, int fault)
 {
     return fault == -ENOMEM ? gb_http_answer_fault(conn, fault)
            : fault == -ENOENT
@@ -226,13 +297,13 @@ static enum MHD_Result refuse(struct gb_http_conn *conn, int fault)
                                      "with a percent-encoded URL or path");
 }
 
-enum MHD_Result gb_http_purge(struct gb_http_conn *conn, struct gb_http_input *input)
+enum gb_http_outcome gb_http_purge(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     struct gb_http_purge *purge = conn->request.purge;
     (void)input;
     if (purge == NULL) {
-        bool by_prefix = false;
-        int rc = read_parameter(conn, &by_prefix);
+        struct scope scope = {.sites = SITES_ONE};
+        int rc = read_parameter(conn, &scope);
         purge = rc < 0 ? NULL : calloc(1, sizeof(*purge));
         if (purge == NULL) {
             return refuse(conn, rc < 0 ? rc : -ENOMEM);
@@ -240,11 +311,14 @@ enum MHD_Result gb_http_purge(struct gb_http_conn *conn, struct gb_http_input *i
         gb_limits_take_anyway(conn->http->loop->limits, sizeof(*purge));
         conn->request.purge = purge;
         purge->conn = conn;
-        start(purge, by_prefix);
+        purge->scope = scope;
+        purge->running = true;
+        gb_http_ref(conn);
+        start(purge);
     }
     if (purge->running) {
         gb_http_suspend(conn);
-        return MHD_YES;
+        return GB_HTTP_PENDING;
     }
     if (purge->result < 0) {
         return gb_http_answer_fault(conn, purge->result);

@@ -6,7 +6,7 @@
 
 #include "base/bits.h"
 #include "base/units.h"
-#include "proto/http_meta.h"
+#include "proto/http/http_meta.h"
 #include "server/http/http_internal.h"
 
 uint64_t gb_http_value_bytes(const struct gb_http_conn *conn)
@@ -77,16 +77,6 @@ static int read_durability(struct gb_http_conn *conn, enum goblin_durability *du
     return 400;
 }
 
-static enum MHD_Result keep_field(void *arg, enum MHD_ValueKind kind, const char *name,
-                                  size_t name_len, const char *value, size_t value_len)
-{
-    (void)kind;
-    (void)gb_http_meta_field(
-        arg, (struct gb_http_text){name, name_len},
-        gb_http_text_trim((struct gb_http_text){value, value != NULL ? value_len : 0}));
-    return MHD_YES;
-}
-
 static int keep_fields(struct gb_http_conn *conn)
 {
     struct gb_http_upload *upload = &conn->request.upload;
@@ -97,7 +87,10 @@ static int keep_fields(struct gb_http_conn *conn)
     }
     gb_http_meta_begin(&writer, upload->meta, GOBLIN_META_MAX);
     gb_http_meta_modified(&writer, conn->http->loop->wall_ms);
-    (void)MHD_get_connection_values_n(conn->mhd, MHD_HEADER_KIND, keep_field, &writer);
+    const struct gb_http_head *head = conn->request.head;
+    for (size_t i = 0; i < head->count; i++) {
+        (void)gb_http_meta_field(&writer, head->headers[i].name, head->headers[i].value);
+    }
     unsigned char *fitted = realloc(upload->meta, gb_max(writer.len, 1)); /* it may wait long */
     upload->meta = fitted != NULL ? fitted : upload->meta;
     upload->options.meta = (struct goblin_slice){upload->meta, writer.len};
@@ -154,7 +147,7 @@ static int prepare(struct gb_http_conn *conn)
 
 /* What was judged must still hold when it is done: the object must be the one that was seen, or
  * still be none. */
-static enum MHD_Result judge(struct gb_http_conn *conn)
+static enum gb_http_outcome judge(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     struct goblin_put_options *options = &request->upload.options;
@@ -176,14 +169,14 @@ static enum MHD_Result judge(struct gb_http_conn *conn)
     }
     options->condition = exists ? GOBLIN_IF_VERSION : GOBLIN_IF_ABSENT;
     options->if_version = exists ? request->look.object.info.version : 0;
-    return MHD_YES;
+    return GB_HTTP_PENDING;
 }
 
 /* False: it was answered, or waits. */
-static bool conditions_hold(struct gb_http_conn *conn, enum MHD_Result *result)
+static bool conditions_hold(struct gb_http_conn *conn, enum gb_http_outcome *result)
 {
     struct gb_http_upload *upload = &conn->request.upload;
-    *result = MHD_YES;
+    *result = GB_HTTP_PENDING;
     if (upload->judged || !gb_http_has_conditions(conn)) {
         return true;
     }
@@ -193,12 +186,12 @@ static bool conditions_hold(struct gb_http_conn *conn, enum MHD_Result *result)
     }
     *result = judge(conn);
     upload->judged = true;
-    return *result == MHD_YES && !conn->request.answered;
+    return *result == GB_HTTP_PENDING;
 }
 
 /* ---- PUT ----------------------------------------------------------------------------------- */
 
-static enum MHD_Result answer_put(struct gb_http_conn *conn)
+static enum gb_http_outcome answer_put(struct gb_http_conn *conn)
 {
     const struct gb_http_upload *upload = &conn->request.upload;
     char etag[GB_HTTP_ETAG_BYTES];
@@ -208,40 +201,26 @@ static enum MHD_Result answer_put(struct gb_http_conn *conn)
     if (upload->result != GOBLIN_OK) {
         return gb_http_answer_fault(conn, upload->result);
     }
-    struct MHD_Response *response = gb_http_empty_response();
+    struct gb_http_response *response = gb_http_response_empty(conn);
     gb_http_etag(etag, upload->version, upload->received);
-    gb_http_add_field(&response, "ETag", etag);
+    gb_http_add_field(response, "ETag", etag);
     return gb_http_answer(conn, upload->existed ? 204 : 201, response);
 }
 
-/* libmicrohttpd 0.9.75 calls for an empty body that it has invited (100 Continue) as soon as the
- * next request is there, when it takes no answer yet, and once more at the end. */
-static enum MHD_Result answer_at_end(struct gb_http_conn *conn)
+enum gb_http_outcome gb_http_put(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     struct gb_http_upload *upload = &conn->request.upload;
-    enum MHD_Result result = answer_put(conn);
-    if (result != MHD_YES && upload->length == 0 && !upload->answered_early) {
-        upload->answered_early = true;
-        conn->request.answered = false;
-        return MHD_YES;
-    }
-    return result;
-}
-
-enum MHD_Result gb_http_put(struct gb_http_conn *conn, struct gb_http_input *input)
-{
-    struct gb_http_upload *upload = &conn->request.upload;
-    enum MHD_Result result = MHD_YES;
+    enum gb_http_outcome result = GB_HTTP_PENDING;
     if (upload->ready) {
         if (input->len > 0) {
             gb_http_upload_take(conn, input);
-            return MHD_YES;
+            return GB_HTTP_PENDING;
         }
         if (gb_http_upload_finish(conn)) {
-            return answer_at_end(conn);
+            return answer_put(conn);
         }
         gb_http_suspend(conn);
-        return MHD_YES;
+        return GB_HTTP_PENDING;
     }
     if (!upload->prepared) {
         upload->prepared = true;
@@ -256,22 +235,21 @@ enum MHD_Result gb_http_put(struct gb_http_conn *conn, struct gb_http_input *inp
     gb_http_upload_begin(conn);
     if (upload->busy) {
         gb_http_suspend(conn); /* the client that expects 100 Continue waits too */
-        return MHD_YES;
+        return GB_HTTP_PENDING;
     }
     if (upload->decided) {
         return answer_put(conn);
     }
     upload->ready = true;
-    gb_http_watch(conn);
-    return MHD_YES;
+    return GB_HTTP_PENDING;
 }
 
 /* ---- DELETE -------------------------------------------------------------------------------- */
 
-enum MHD_Result gb_http_delete(struct gb_http_conn *conn, struct gb_http_input *input)
+enum gb_http_outcome gb_http_delete(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     struct gb_http_upload *upload = &conn->request.upload;
-    enum MHD_Result result = MHD_YES;
+    enum gb_http_outcome result = GB_HTTP_PENDING;
     (void)input;
     if (!upload->prepared) {
         upload->prepared = true;
@@ -288,10 +266,10 @@ enum MHD_Result gb_http_delete(struct gb_http_conn *conn, struct gb_http_input *
     }
     if (upload->busy) {
         gb_http_suspend(conn);
-        return MHD_YES;
+        return GB_HTTP_PENDING;
     }
     if (upload->result != GOBLIN_OK) {
         return gb_http_answer_fault(conn, upload->result);
     }
-    return gb_http_answer(conn, 204, gb_http_empty_response());
+    return gb_http_answer(conn, 204, gb_http_response_empty(conn));
 }

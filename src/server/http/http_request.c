@@ -1,4 +1,4 @@
-/* A request's life: reading its head, running its steps, and logging it. */
+/* A request's life: reading its head and logging it. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,10 +14,6 @@
 #define FORWARDED_LOGGED 1024u /* bytes */
 
 /* ---- fields -------------------------------------------------------------------------------- */
-
-struct collector {
-    struct gb_http_fields *fields;
-};
 
 /* Adds another line to a list. */
 static void join(struct gb_http_fields *fields, struct gb_http_text *list,
@@ -56,75 +52,53 @@ static void free_joined(struct gb_http_fields *fields)
     }
 }
 
-static bool is_field_value(struct gb_http_text value)
-{
-    for (size_t i = 0; i < value.len; i++) {
-        unsigned char c = (unsigned char)value.at[i];
-        if ((c < ' ' && c != '\t') || c == 0x7f) {
-            return false;
-        }
-    }
-    return true;
-}
+#define FIELD(name, member) {name, sizeof(name) - 1}, offsetof(struct gb_http_fields, member)
 
 /* Fields that may come once only; the others in the table are lists. */
 static void keep_field(struct gb_http_fields *fields, struct gb_http_text name,
                        struct gb_http_text value)
 {
-    const struct {
+    static const struct {
         struct gb_http_text name;
-        struct gb_http_text *field;
+        size_t offset;
         bool list;
     } known[] = {
-        {GB_HTTP_TEXT("Host"), &fields->host, false},
-        {GB_HTTP_TEXT("Range"), &fields->range, false},
-        {GB_HTTP_TEXT("If-Range"), &fields->if_range, false},
-        {GB_HTTP_TEXT("If-Match"), &fields->conditions.if_match, true},
-        {GB_HTTP_TEXT("If-None-Match"), &fields->conditions.if_none_match, true},
-        {GB_HTTP_TEXT("If-Modified-Since"), &fields->conditions.if_modified_since, true},
-        {GB_HTTP_TEXT("If-Unmodified-Since"), &fields->conditions.if_unmodified_since, true},
-        {GB_HTTP_TEXT("Content-Length"), &fields->content_length, false},
-        {GB_HTTP_TEXT("Transfer-Encoding"), &fields->transfer_encoding, true},
-        {GB_HTTP_TEXT("Content-Range"), &fields->content_range, false},
-        {GB_HTTP_TEXT("Content-Type"), &fields->content_type, false},
-        {GB_HTTP_TEXT("Expect"), &fields->expect, true},
-        {GB_HTTP_TEXT("Authorization"), &fields->authorization, false},
-        {GB_HTTP_TEXT("Origin"), &fields->origin, false},
-        {GB_HTTP_TEXT("X-Forwarded-For"), &fields->forwarded_for, true},
-        {GB_HTTP_TEXT("Goblin-TTL"), &fields->ttl, false},
-        {GB_HTTP_TEXT("Goblin-Durability"), &fields->durability, false},
+        {FIELD("Host", host), false},
+        {FIELD("Connection", connection), true},
+        {FIELD("Range", range), false},
+        {FIELD("If-Range", if_range), false},
+        {FIELD("If-Match", conditions.if_match), true},
+        {FIELD("If-None-Match", conditions.if_none_match), true},
+        {FIELD("If-Modified-Since", conditions.if_modified_since), true},
+        {FIELD("If-Unmodified-Since", conditions.if_unmodified_since), true},
+        {FIELD("Content-Length", content_length), false},
+        {FIELD("Transfer-Encoding", transfer_encoding), true},
+        {FIELD("Content-Range", content_range), false},
+        {FIELD("Content-Type", content_type), false},
+        {FIELD("Expect", expect), true},
+        {FIELD("Authorization", authorization), false},
+        {FIELD("Origin", origin), false},
+        {FIELD("X-Forwarded-For", forwarded_for), true},
+        {FIELD("Goblin-TTL", ttl), false},
+        {FIELD("Goblin-Durability", durability), false},
     };
     for (size_t i = 0; i < sizeof(known) / sizeof(known[0]); i++) {
         if (!gb_http_text_same_name(name, known[i].name)) {
             continue;
         }
+        struct gb_http_text *field = (void *)((char *)fields + known[i].offset);
         if (known[i].list) {
-            join(fields, known[i].field, value);
-        } else if (known[i].field->at != NULL) {
+            join(fields, field, value);
+        } else if (field->at != NULL) {
             fields->bad = true;
         } else {
-            *known[i].field = value;
+            *field = value;
         }
         return;
     }
     if (gb_http_text_same_name(name, GB_HTTP_TEXT("Cache-Control"))) {
         gb_cache_control_add(&fields->cache_control, value);
     }
-}
-
-static enum MHD_Result collect_field(void *arg, enum MHD_ValueKind kind, const char *key,
-                                     size_t key_len, const char *value, size_t value_len)
-{
-    struct collector *collector = arg;
-    (void)kind;
-    const struct gb_http_text name = {key, key_len};
-    const struct gb_http_text text = {value != NULL ? value : "", value != NULL ? value_len : 0};
-    if (!gb_http_text_is_token(name) || !is_field_value(text)) {
-        collector->fields->bad = true;
-        return MHD_NO;
-    }
-    keep_field(collector->fields, name, gb_http_text_trim(text));
-    return MHD_YES;
 }
 
 /* Where a request ends must be beyond doubt: else what follows could be taken for another one. */
@@ -172,25 +146,65 @@ bool gb_http_has_body(const struct gb_http_conn *conn)
             !gb_http_text_equal(fields->content_length, GB_HTTP_TEXT("0")));
 }
 
+static bool keeps_alive(const struct gb_http_request *request)
+{
+    bool keeps = !request->head->is_1_0;
+    struct gb_http_text option;
+    for (struct gb_http_text rest = request->fields.connection;
+         gb_http_text_next(&rest, &option);) {
+        if (gb_http_text_same_name(option, GB_HTTP_TEXT("close"))) {
+            return false;
+        }
+        keeps = keeps || gb_http_text_same_name(option, GB_HTTP_TEXT("keep-alive"));
+    }
+    return keeps;
+}
+
+static enum gb_http_outcome refuse_head(struct gb_http_conn *conn, int status)
+{
+    switch (status) {
+    case 413:
+        return gb_http_answer_text(conn, status, "too large");
+    case 414:
+        return gb_http_answer_text(conn, status, "the request line exceeds 32 KiB");
+    case 431:
+        return gb_http_answer_text(conn, status, "the headers exceed 32 KiB or 1024 lines");
+    case 501:
+        return gb_http_answer_text(conn, status, "unsupported transfer encoding");
+    case 503:
+        return gb_http_answer_text(conn, status, GB_HTTP_BUSY_TEXT);
+    case 505:
+        return gb_http_answer_text(conn, status, "only HTTP/1.0 and HTTP/1.1 are supported");
+    default:
+        return gb_http_answer_text(conn, status, "malformed request");
+    }
+}
+
 /* The first answer that its head alone gives rise to; or none, and the request has a step. */
-static enum MHD_Result judge_head(struct gb_http_conn *conn, const char *version)
+static enum gb_http_outcome judge_head(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     struct gb_http_fields *fields = &request->fields;
-    bool is_1_0 = strcmp(version, "HTTP/1.0") == 0;
+    bool is_1_0 = request->head->is_1_0;
     int status = judge_framing(fields, is_1_0);
     if (fields->no_memory) {
         return gb_http_answer_fault(conn, -ENOMEM);
     }
-    if (fields->bad || status == 400 || (!is_1_0 && fields->host.at == NULL)) {
-        return gb_http_answer_text(conn, 400, "malformed request");
+    if (fields->bad || (!is_1_0 && fields->host.at == NULL)) {
+        return refuse_head(conn, 400);
     }
     if (status != 0) {
-        return gb_http_answer_text(conn, status,
-                                   status == 413 ? "too large" : "unsupported transfer encoding");
+        return refuse_head(conn, status);
     }
-    if (gb_http_path_split((struct gb_http_text){request->target, request->target_len},
-                           &request->parts) != 0) {
+    if (fields->transfer_encoding.at == NULL) {
+        conn->session.unread.bytes = 0;
+        (void)gb_http_text_number(fields->content_length, &conn->session.unread.bytes);
+    }
+    request->output.closes = !keeps_alive(request) || gb_conn_is_refused(conn->socket);
+    if (gb_conn_is_refused(conn->socket)) {
+        return refuse_head(conn, 503);
+    }
+    if (gb_http_path_split(request->head->target, &request->parts) != 0) {
         return gb_http_answer_text(conn, 400, "malformed request target");
     }
     if (request->parts.authority.at != NULL) {
@@ -202,62 +216,33 @@ static enum MHD_Result judge_head(struct gb_http_conn *conn, const char *version
     return gb_http_route(conn);
 }
 
-static enum MHD_Result begin(struct gb_http_conn *conn, const char *method, const char *version)
+void gb_http_begin(struct gb_http_conn *conn, struct gb_http_text head, int refusal)
 {
     struct gb_http_request *request = &conn->request;
-    struct collector collector = {.fields = &request->fields};
-    request->method_name = method;
-    request->method = method_of(method);
+    request->begun = true;
+    request->begun_ns = gb_clock_ns();
+    request->op = GB_METRICS_OP_other;
+    request->tier = GB_METRICS_TIER_none;
+    refusal = refusal != 0 ? refusal : gb_http_parse_head(&request->head, head);
+    if (refusal != 0) {
+        request->method_name = "-";
+        request->method =
+            head.len > 5 && memcmp(head.at, "HEAD ", 5) == 0 ? GB_HTTP_HEAD : GB_HTTP_OTHER;
+        (void)refuse_head(conn, refusal);
+        return;
+    }
+    gb_limits_take_anyway(conn->http->loop->limits, request->head->allocated_bytes);
+    request->method_name = request->head->method;
+    request->method = method_of(request->method_name);
     gb_cache_control_init(&request->fields.cache_control);
-    (void)MHD_get_connection_values_n(conn->mhd, MHD_HEADER_KIND, collect_field, &collector);
-    enum MHD_Result result = judge_head(conn, version);
-    if (result == MHD_YES && !request->answered &&
+    for (size_t i = 0; i < request->head->count; i++) {
+        keep_field(&request->fields, request->head->headers[i].name,
+                   request->head->headers[i].value);
+    }
+    if (judge_head(conn) == GB_HTTP_PENDING &&
         gb_backend_is_replicated(conn->http->loop->backend)) {
-        result = gb_http_fence_prepare(conn);
+        (void)gb_http_fence_prepare(conn);
     }
-    return result;
-}
-
-void *gb_http_see_target(void *arg, const char *target, struct MHD_Connection *mhd)
-{
-    (void)arg;
-    struct gb_http_conn *conn =
-        MHD_get_connection_info(mhd, MHD_CONNECTION_INFO_SOCKET_CONTEXT)->socket_context;
-    if (conn == NULL || conn->request.begun) {
-        return NULL; /* the handler closes it */
-    }
-    conn->request.begun = true;
-    conn->request.begun_ns = gb_clock_ns();
-    conn->request.target_len = strlen(target);
-    conn->request.target = strdup(target);
-    return conn;
-}
-
-/* NOLINTNEXTLINE(readability-function-size): the signature is libmicrohttpd's */
-enum MHD_Result gb_http_handle(void *arg, struct MHD_Connection *mhd, const char *url,
-                               const char *method, const char *version, const char *data,
-                               size_t *len, void **request)
-{
-    (void)arg;
-    (void)mhd;
-    (void)url;
-    struct gb_http_conn *conn = *request;
-    if (conn == NULL || conn->cut || conn->request.target == NULL) {
-        return MHD_NO;
-    }
-    if (conn->request.method_name == NULL) {
-        enum MHD_Result result = begin(conn, method, version);
-        /* Who answers before the request has come as a whole ends the connection with it. */
-        if (result != MHD_YES || conn->request.answered || conn->request.method != GB_HTTP_PUT ||
-            conn->request.origin != NULL) {
-            return result;
-        }
-    }
-    struct gb_http_input input = {data, *len};
-    enum MHD_Result result = conn->request.step(conn, &input);
-    conn->request.bytes_in += *len - input.len;
-    *len = input.len;
-    return result;
 }
 
 /* ---- the end ------------------------------------------------------------------------------- */
@@ -278,8 +263,9 @@ static void account(struct gb_http_conn *conn)
     struct gb_loop *loop = conn->http->loop;
     uint64_t duration_ns = gb_clock_ns() - request->begun_ns;
     gb_metrics_add(loop->metrics, GB_METRICS_requests, 1);
-    gb_metrics_add(loop->metrics, GB_METRICS_bytes_in, request->bytes_in);
-    gb_metrics_add(loop->metrics, GB_METRICS_bytes_out, request->bytes_out);
+    if (request->origin != NULL) {
+        gb_metrics_add(loop->metrics, GB_METRICS_served_bytes, request->bytes_out);
+    }
     if (request->status >= 400 && request->status < 500 && request->status != 404 &&
         request->status != 412 && request->status != 416) {
         gb_metrics_add(loop->metrics, GB_METRICS_bad_requests, 1);
@@ -288,11 +274,15 @@ static void account(struct gb_http_conn *conn)
     if (!gb_log_wants_access(loop->log, duration_ns)) {
         return;
     }
+    struct gb_http_text target = request->head != NULL ? request->head->target : GB_HTTP_TEXT("");
+    if (gb_http_is_s3(conn)) { /* the query may hold a signature and a token */
+        target = request->parts.path;
+    }
     char status[16];
     (void)snprintf(status, sizeof(status), "%d", request->status);
     const struct gb_log_access access = {
         .protocol = "http",
-        .peer = conn->peer,
+        .peer = gb_conn_peer(conn->socket),
         .command = request->method_name,
         .status = status,
         .key = {request->key, request->key_len},
@@ -301,7 +291,7 @@ static void account(struct gb_http_conn *conn)
         .tier = request->tier,
         .duration_ns = duration_ns,
         .forwarded_for = forwarded_for(request),
-        .target = {request->target, request->target_len},
+        .target = {target.at, target.len},
     };
     gb_log_access(loop, &access);
 }
@@ -319,6 +309,7 @@ void gb_http_clean(struct gb_http_conn *conn)
     gb_http_backup_clean(conn);
     gb_http_purge_clean(conn);
     gb_http_origin_clean(conn);
+    gb_http_s3_clean(conn);
     gb_http_fence_clean(conn);
     if (request->look.reading || request->body.active != NULL || request->upload.busy ||
         request->list != NULL || request->backup != NULL || request->cluster != NULL ||
@@ -329,29 +320,18 @@ void gb_http_clean(struct gb_http_conn *conn)
     gb_http_object_clear(&request->look.object);
     free_joined(&request->fields);
     free(request->body.ranges);
-    free(request->target);
+    gb_loop_give_bytes(conn->http->loop,
+                       request->head != NULL ? request->head->allocated_bytes : 0);
+    free(request->head);
     free(request->key);
     memset(request, 0, sizeof(*request));
+    gb_http_resume(conn); /* the next request may be waiting */
 }
 
-void gb_http_complete(void *arg, struct MHD_Connection *mhd, void **request,
-                      enum MHD_RequestTerminationCode why)
+void gb_http_complete(struct gb_http_conn *conn)
 {
-    (void)arg;
-    (void)mhd;
-    (void)why;
-    struct gb_http_conn *conn = *request;
-    if (conn == NULL || !conn->request.begun) {
-        return;
-    }
-    *request = NULL;
-    if (conn->request.method_name != NULL) {
+    if (!gb_conn_is_refused(conn->socket)) {
         account(conn);
     }
     gb_http_clean(conn);
-    conn->was_busy = true;
-    conn->known = true;
-    if (conn->http->loop->draining) {
-        gb_http_cut(conn, GB_CONN_END_drained);
-    }
 }

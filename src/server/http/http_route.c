@@ -3,18 +3,15 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "proto/http_auth.h"
+#include "proto/http/http_auth.h"
 #include "server/http/http_internal.h"
 
 /* ---- refusals ------------------------------------------------------------------------------ */
 
 /* An S3 client would take the store's answers for success: a listing for an empty bucket, say. */
-static enum MHD_Result refuse_s3(struct gb_http_conn *conn)
+static enum gb_http_outcome refuse_s3(struct gb_http_conn *conn)
 {
-    static const char body[] =
-        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<Error><Code>NotImplemented</Code>"
-        "<Message>Goblin does not implement the S3 API.</Message></Error>\n";
-    return gb_http_answer_copy(conn, 501, "application/xml", GB_HTTP_TEXT(body));
+    return gb_http_s3_answer(conn, 501, NULL, "Goblin does not implement the S3 API.");
 }
 
 static bool is_s3(const struct gb_http_request *request)
@@ -22,7 +19,7 @@ static bool is_s3(const struct gb_http_request *request)
     return gb_http_auth_is_aws(request->fields.authorization, request->parts.query);
 }
 
-static enum MHD_Result refuse_method(struct gb_http_conn *conn)
+static enum gb_http_outcome refuse_method(struct gb_http_conn *conn)
 {
     static const char *const known[] = {"POST", "PATCH", "TRACE", "CONNECT"};
     bool is_known = conn->request.method != GB_HTTP_OTHER;
@@ -95,15 +92,15 @@ static bool path_is(const struct gb_http_request *request, const char *path)
     return gb_http_text_equal(request->parts.path, gb_http_text_of(path));
 }
 
-static enum MHD_Result answer_options(struct gb_http_conn *conn, struct gb_http_input *input)
+static enum gb_http_outcome answer_options(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     (void)input;
-    return gb_http_answer(conn, 204, gb_http_empty_response());
+    return gb_http_answer(conn, 204, gb_http_response_empty(conn));
 }
 
 static const struct endpoint {
     const char *path;
-    enum MHD_Result (*step)(struct gb_http_conn *conn, struct gb_http_input *input);
+    enum gb_http_outcome (*step)(struct gb_http_conn *conn, struct gb_http_input *input);
     bool open; /* no token is asked for */
 } endpoints[] = {
     {"/healthz", gb_http_health, true},
@@ -136,16 +133,16 @@ static bool is_writing(const struct gb_http_request *request)
 /* ---- rights -------------------------------------------------------------------------------- */
 
 /* Answers if the request's token lacks the role. */
-static enum MHD_Result demand(struct gb_http_conn *conn, enum gb_role role)
+static enum gb_http_outcome demand(struct gb_http_conn *conn, enum gb_role role)
 {
     const struct gb_tokens *tokens = conn->http->tokens;
     const struct endpoint *endpoint = find_endpoint(&conn->request);
     if (tokens == NULL || (endpoint != NULL && endpoint->open)) {
-        return MHD_YES;
+        return GB_HTTP_PENDING;
     }
     switch (gb_tokens_judge(tokens, conn->request.fields.authorization, role)) {
     case GB_TOKENS_ALLOWED:
-        return MHD_YES;
+        return GB_HTTP_PENDING;
     case GB_TOKENS_FORBIDDEN:
         return gb_http_answer_text(conn, 403, "this token does not permit the request");
     default:
@@ -153,7 +150,7 @@ static enum MHD_Result demand(struct gb_http_conn *conn, enum gb_role role)
     }
 }
 
-static enum MHD_Result judge_rights(struct gb_http_conn *conn)
+static enum gb_http_outcome judge_rights(struct gb_http_conn *conn)
 {
     const struct gb_http_request *request = &conn->request;
     if (request->method == GB_HTTP_OTHER) {
@@ -169,17 +166,18 @@ static enum MHD_Result judge_rights(struct gb_http_conn *conn)
     enum gb_role role = gb_http_cluster_is_route(conn) || beyond_rules ? GB_ROLE_ADMIN
                         : is_writing(request) || whole                 ? GB_ROLE_WRITE
                                                                        : GB_ROLE_READ;
-    enum MHD_Result result = demand(conn, role);
-    if (result != MHD_YES || request->answered) {
+    enum gb_http_outcome result = demand(conn, role);
+    if (result == GB_HTTP_ANSWERED) {
         return result;
     }
-    return is_writing(request) && conn->http->options->read_only ? refuse_method(conn) : MHD_YES;
+    return is_writing(request) && conn->http->options->read_only ? refuse_method(conn)
+                                                                 : GB_HTTP_PENDING;
 }
 
 /* ---- routes -------------------------------------------------------------------------------- */
 
 /* `is_root`: the path is exactly a rule's, and names no object. */
-static enum MHD_Result route_key(struct gb_http_conn *conn, bool is_root)
+static enum gb_http_outcome route_key(struct gb_http_conn *conn, bool is_root)
 {
     struct gb_http_request *request = &conn->request;
     if (request->key_len > GOBLIN_KEY_MAX && !is_root) {
@@ -191,31 +189,31 @@ static enum MHD_Result route_key(struct gb_http_conn *conn, bool is_root)
     if (is_root) {
         request->step = gb_http_list;
         return is_s3(request)        ? refuse_s3(conn)
-               : is_reading(request) ? MHD_YES
+               : is_reading(request) ? GB_HTTP_PENDING
                                      : refuse_method(conn);
     }
     if (is_reading(request)) {
         request->step = gb_http_get;
         request->op = GB_METRICS_OP_get;
-        return conn->http->origin != NULL ? gb_http_origin_begin(conn) : MHD_YES;
+        return conn->http->origin != NULL ? gb_http_origin_begin(conn) : GB_HTTP_PENDING;
     }
     request->step = request->method == GB_HTTP_PUT ? gb_http_put : gb_http_delete;
     request->op = request->method == GB_HTTP_PUT ? GB_METRICS_OP_put : GB_METRICS_OP_delete;
-    return MHD_YES;
+    return GB_HTTP_PENDING;
 }
 
-static enum MHD_Result route_store(struct gb_http_conn *conn)
+static enum gb_http_outcome route_store(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     const struct endpoint *endpoint = find_endpoint(request);
     if (endpoint != NULL) {
         request->step = endpoint->step;
-        return is_reading(request) ? MHD_YES : refuse_method(conn);
+        return is_reading(request) ? GB_HTTP_PENDING : refuse_method(conn);
     }
     if (gb_http_cluster_is_route(conn) || gb_http_backup_is_route(request)) {
         request->step =
             gb_http_backup_is_route(request) ? gb_http_backup_route : gb_http_cluster_route;
-        return MHD_YES;
+        return GB_HTTP_PENDING;
     }
     int64_t len = gb_http_route_key(conn, request->fields.host, request->parts.path);
     if (len < 0) {
@@ -231,7 +229,7 @@ static enum MHD_Result route_store(struct gb_http_conn *conn)
     return route_key(conn, len == 0);
 }
 
-static enum MHD_Result route_purge(struct gb_http_conn *conn)
+static enum gb_http_outcome route_purge(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     if (request->method != GB_HTTP_DELETE && strcmp(request->method_name, "POST") != 0 &&
@@ -247,7 +245,7 @@ static enum MHD_Result route_purge(struct gb_http_conn *conn)
     return demand(conn, GB_ROLE_WRITE);
 }
 
-static enum MHD_Result route_admin(struct gb_http_conn *conn)
+static enum gb_http_outcome route_admin(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     const struct endpoint *endpoint = find_endpoint(request);
@@ -269,19 +267,17 @@ static enum MHD_Result route_admin(struct gb_http_conn *conn)
     return is_reading(request) ? demand(conn, role) : refuse_method(conn);
 }
 
-enum MHD_Result gb_http_route(struct gb_http_conn *conn)
+enum gb_http_outcome gb_http_route(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     const struct gb_http_fields *fields = &request->fields;
-    request->op = GB_METRICS_OP_other;
-    request->tier = GB_METRICS_TIER_none;
     /* An origin may well be S3, and reads are its to answer. */
     if (is_s3(request) && (conn->http->origin == NULL || !is_reading(request))) {
         return refuse_s3(conn);
     }
     if (request->method == GB_HTTP_OPTIONS) {
         request->step = answer_options;
-        return MHD_YES;
+        return GB_HTTP_PENDING;
     }
     if (path_is(request, "*")) {
         return gb_http_answer_text(conn, 400, "malformed request target");
@@ -297,6 +293,6 @@ enum MHD_Result gb_http_route(struct gb_http_conn *conn)
     if (conn->listener->admin) {
         return route_admin(conn);
     }
-    enum MHD_Result result = judge_rights(conn);
-    return result != MHD_YES || request->answered ? result : route_store(conn);
+    enum gb_http_outcome result = judge_rights(conn);
+    return result == GB_HTTP_ANSWERED ? result : route_store(conn);
 }

@@ -12,13 +12,13 @@
 
 /* ---- health -------------------------------------------------------------------------------- */
 
-enum MHD_Result gb_http_health(struct gb_http_conn *conn, struct gb_http_input *input)
+enum gb_http_outcome gb_http_health(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     (void)input;
     return gb_http_answer_text(conn, 200, "ok");
 }
 
-enum MHD_Result gb_http_readiness(struct gb_http_conn *conn, struct gb_http_input *input)
+enum gb_http_outcome gb_http_readiness(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     (void)input;
     bool ready = atomic_load(&conn->http->loop->context->ready) && !conn->http->loop->draining;
@@ -71,6 +71,15 @@ static void put_gauges(FILE *out, const struct gb_context *context)
     put_head(out, "goblin_server_", "uptime_seconds", "seconds since the server started", "gauge");
     (void)fprintf(out, "goblin_server_uptime_seconds %.3f\n",
                   (double)gb_context_uptime_ms(context) / 1000);
+}
+
+/* Every protocol serves the same --certificate files. */
+static void put_expiry(FILE *out, const struct gb_certs *certs)
+{
+    put_head(out, "goblin_server_", "certificate_expiry_seconds",
+             "the Unix time when the first --certificate expires; 0: none", "gauge");
+    (void)fprintf(out, "goblin_server_certificate_expiry_seconds %" PRIu64 "\n",
+                  gb_certs_expiry_s(certs));
 }
 
 static void put_counters(FILE *out, const struct gb_metrics_snapshot *snapshot)
@@ -128,8 +137,9 @@ static void put_latencies(FILE *out, const struct gb_metrics_snapshot *snapshot)
     }
 }
 
-static int write_metrics(const struct gb_loop *loop, char **text, size_t *len)
+static int write_metrics(const struct gb_http *http, char **text, size_t *len)
 {
+    const struct gb_loop *loop = http->loop;
     struct gb_metrics_snapshot *snapshot = calloc(1, sizeof(*snapshot));
     FILE *out = snapshot != NULL ? open_memstream(text, len) : NULL;
     if (out == NULL) {
@@ -139,6 +149,7 @@ static int write_metrics(const struct gb_loop *loop, char **text, size_t *len)
     gb_context_sum_metrics(loop->context, snapshot);
     put_store(out, loop->store);
     put_gauges(out, loop->context);
+    put_expiry(out, gb_tls_certs(http->tls));
     put_counters(out, snapshot);
     put_latencies(out, snapshot);
     if (gb_backend_is_replicated(loop->backend)) {
@@ -148,43 +159,35 @@ static int write_metrics(const struct gb_loop *loop, char **text, size_t *len)
     return fclose(out);
 }
 
-enum MHD_Result gb_http_metrics(struct gb_http_conn *conn, struct gb_http_input *input)
+enum gb_http_outcome gb_http_metrics(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     (void)input;
     char *text = NULL;
     size_t len = 0;
-    if (write_metrics(conn->http->loop, &text, &len) != 0) {
+    if (write_metrics(conn->http, &text, &len) != 0) {
         free(text);
         return gb_http_answer_text(conn, 503, "no memory");
     }
-    struct MHD_Response *response =
-        MHD_create_response_from_buffer(len, text, MHD_RESPMEM_MUST_FREE);
-    if (response == NULL) {
-        free(text);
-    }
-    gb_http_add_field(&response, "Content-Type", "text/plain; version=0.0.4; charset=utf-8");
-    gb_http_add_field(&response, "Cache-Control", "no-store");
-    conn->request.bytes_out = len;
-    return gb_http_answer(conn, 200, response);
+    enum gb_http_outcome outcome = gb_http_answer_copy(
+        conn, 200, "text/plain; version=0.0.4; charset=utf-8", (struct gb_http_text){text, len});
+    free(text);
+    return outcome;
 }
 
 /* ---- the page ------------------------------------------------------------------------------ */
 
 /* It holds no data: those it asks /metrics for, which may want a token. */
-enum MHD_Result gb_http_status(struct gb_http_conn *conn, struct gb_http_input *input)
+enum gb_http_outcome gb_http_status(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     (void)input;
-    /* MHD does not write to persistent memory. */
-    void *page = (void *)(uintptr_t)gb_http_page;
-    struct MHD_Response *response =
-        MHD_create_response_from_buffer(gb_http_page_len, page, MHD_RESPMEM_PERSISTENT);
-    gb_http_add_field(&response, "Content-Type", "text/html; charset=utf-8");
-    gb_http_add_field(&response, "Cache-Control", "no-cache");
-    gb_http_add_field(&response, "Content-Security-Policy",
+    struct gb_http_response *response = gb_http_response_borrowed(
+        conn, (struct gb_http_text){(const char *)gb_http_page, gb_http_page_len});
+    gb_http_add_field(response, "Content-Type", "text/html; charset=utf-8");
+    gb_http_add_field(response, "Cache-Control", "no-cache");
+    gb_http_add_field(response, "Content-Security-Policy",
                       "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; "
                       "connect-src 'self'; frame-ancestors 'none'; base-uri 'none'; "
                       "form-action 'none'");
-    gb_http_add_field(&response, "X-Content-Type-Options", "nosniff");
-    conn->request.bytes_out = gb_http_page_len;
+    gb_http_add_field(response, "X-Content-Type-Options", "nosniff");
     return gb_http_answer(conn, 200, response);
 }

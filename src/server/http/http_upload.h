@@ -34,7 +34,6 @@ struct gb_http_upload {
     bool opened;   /* the stream's begin has come back */
     bool committing;
     bool existed;
-    bool answered_early; /* and not heard: once more at the end */
 };
 
 /* Prepares for what comes; may be repeated. The body must wait while upload.busy. */

@@ -15,6 +15,7 @@
 
 #include <goblin/goblin.h>
 
+#include "server/tls/tls.h"
 #include "server/util/metrics.h"
 
 struct gb_loop;
@@ -50,6 +51,7 @@ struct gb_context {
     enum goblin_mode mode;    /* of the store */
     int backlog;
     int64_t started_ms;
+    unsigned char ticket_key[GB_TLS_TICKET_KEY_BYTES]; /* so that any loop resumes a TLS session */
     _Atomic bool
         ready; /* the store is open, all listeners accept, and the server is not draining */
     _Atomic bool leaving; /* the end has been announced; it may still accept for a while */

@@ -12,6 +12,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "base/address.h"
 #include "base/assert.h"
 #include "base/explain.h"
 
@@ -50,24 +51,21 @@ static int parse(struct parsed *out, const char *address, struct goblin_error *e
         (void)snprintf(out->host, sizeof(out->host), "%s", path);
         return GOBLIN_OK;
     }
-    const char *colon = strrchr(address, ':');
-    if (colon == NULL || parse_port(out, colon + 1) != 0) {
+    struct gb_address parts;
+    if (!gb_address_split(&parts, address, strlen(address)) || parse_port(out, parts.port) != 0) {
         return gb_explain_fail(error, GOBLIN_EOPTION, "listen at %s: %s", address,
                                "expected HOST:PORT, [IPV6]:PORT, :PORT or /PATH");
     }
-    size_t len = (size_t)(colon - address);
-    bool bracketed = len >= 2 && address[0] == '[' && address[len - 1] == ']';
-    if (!bracketed && memchr(address, ':', len) != NULL) {
+    if (gb_address_is_bare_ipv6(&parts)) {
         return gb_explain_fail(error, GOBLIN_EOPTION, "listen at %s: %s", address,
                                strstr(address, "://") != NULL
                                    ? "write HOST:PORT without the scheme"
                                    : "put an IPv6 address in [brackets]");
     }
-    if (len >= sizeof(out->host)) {
+    if ((size_t)parts.host_len >= sizeof(out->host)) {
         return gb_explain_fail(error, GOBLIN_EOPTION, "listen at %s: %s", address, "too long");
     }
-    (void)snprintf(out->host, sizeof(out->host), "%.*s", (int)(bracketed ? len - 2 : len),
-                   bracketed ? address + 1 : address);
+    (void)snprintf(out->host, sizeof(out->host), "%.*s", parts.host_len, parts.host);
     return GOBLIN_OK;
 }
 

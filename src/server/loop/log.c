@@ -14,6 +14,7 @@
 #include "base/bits.h"
 #include "base/explain.h"
 #include "base/json.h"
+#include "server/loop/log_queue.h"
 #include "server/loop/loop.h"
 
 #define LINE_BYTES     32768u
@@ -26,6 +27,7 @@ struct log_file {
     const char *name; /* NULL: a descriptor of the process */
     int fd;           /* -1: none */
     _Atomic uint64_t lost;
+    struct gb_log_queue queue;
 };
 
 struct gb_log {
@@ -44,6 +46,8 @@ struct line {
 };
 
 static const char *const level_names[] = {"error", "warning", "info"};
+
+static _Thread_local bool never_waits;
 
 /* ---- lines --------------------------------------------------------------------------------- */
 
@@ -143,17 +147,40 @@ static void end(struct line *line)
 
 /* ---- files --------------------------------------------------------------------------------- */
 
+static void count_lost(struct log_file *file, const char *bytes, size_t len)
+{
+    uint64_t lines = 0;
+    for (size_t i = 0; i < len; i++) {
+        lines += bytes[i] == '\n';
+    }
+    atomic_fetch_add_explicit(&file->lost, lines, memory_order_relaxed);
+}
+
+static void write_now(void *arg, const char *bytes, size_t len)
+{
+    struct log_file *file = arg;
+    ssize_t n = 0;
+    do {
+        n = write(file->fd, bytes, len);
+    } while (n < 0 && errno == EINTR);
+    size_t written = n > 0 ? (size_t)n : 0;
+    count_lost(file, bytes + written, len - written);
+}
+
+void gb_log_never_wait(void)
+{
+    never_waits = true;
+}
+
 static void write_all(struct log_file *file, const char *bytes, size_t len)
 {
     if (file->fd < 0) {
         return;
     }
-    ssize_t n = 0;
-    do {
-        n = write(file->fd, bytes, len);
-    } while (n < 0 && errno == EINTR);
-    if (n != (ssize_t)len) {
-        atomic_fetch_add_explicit(&file->lost, 1, memory_order_relaxed);
+    if (!never_waits) {
+        write_now(file, bytes, len);
+    } else if (!gb_log_queue_add(&file->queue, file, bytes, len)) {
+        count_lost(file, bytes, len);
     }
 }
 
@@ -193,6 +220,9 @@ int gb_log_open(struct gb_log **out, const struct gb_log_options *options,
     log->options = *options;
     log->access.fd = log->slow.fd = -1;
     (void)pthread_mutex_init(&log->reopen_lock, NULL);
+    gb_log_queue_init(&log->events.queue, write_now);
+    gb_log_queue_init(&log->access.queue, write_now);
+    gb_log_queue_init(&log->slow.queue, write_now);
     int rc = open_file(&log->events, &log->names[0], options->file, STDERR_FILENO, error);
     if (rc == GOBLIN_OK) {
         rc = open_file(&log->access, &log->names[1], options->access_file, -1, error);
@@ -210,6 +240,7 @@ int gb_log_open(struct gb_log **out, const struct gb_log_options *options,
 
 static void close_file(struct log_file *file)
 {
+    gb_log_queue_fini(&file->queue);
     if (file->name != NULL && file->fd >= 0) {
         (void)close(file->fd);
     }

@@ -4,7 +4,8 @@
  * A line is put together on the caller's stack and written by one write() to a descriptor opened
  * with O_APPEND, so lines of different threads never mix and no lock is held. Reopening puts the
  * new file under the same descriptor (dup3). Access lines are gathered per loop and written when
- * the loop is about to sleep, or the buffer is full.
+ * the loop is about to sleep, or the buffer is full. A loop does not write itself: its lines go
+ * through a queue for each file (log_queue.h), and are counted as lost when that is full.
  *
  * Text:  2026-01-31T12:00:00.123Z info listening protocol=memcache address=127.0.0.1:11211
  * JSON:  {"time":"2026-01-31T12:00:00.123Z","level":"info","event":"listening","protocol":…}
@@ -84,6 +85,9 @@ void gb_log_close(struct gb_log *log);
 
 /* Opens the files anew; what cannot be opened stays as it was, and is said there. */
 void gb_log_reopen(struct gb_log *log);
+
+/* The calling thread's lines are queued from now on. */
+void gb_log_never_wait(void);
 
 bool gb_log_wants(const struct gb_log *log, enum goblin_log_level level);
 

@@ -22,13 +22,6 @@
 #define REREADS_MOST     4u
 #define WARY_MS          1000
 
-static int64_t wall_ms(void)
-{
-    struct timespec now;
-    (void)clock_gettime(CLOCK_REALTIME, &now);
-    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
-}
-
 void gb_loop_refresh(struct gb_loop *loop)
 {
     const struct gb_loop_options *options = &loop->internal->options;
@@ -41,7 +34,7 @@ void gb_loop_refresh(struct gb_loop *loop)
     loop->internal->turned_ms = turned_ms;
     loop->now_ms = now_ms;
     loop->wall_ms =
-        options->wall_clock != NULL ? options->wall_clock(options->wall_clock_arg) : wall_ms();
+        options->wall_clock != NULL ? options->wall_clock(options->wall_clock_arg) : gb_wall_ms();
 }
 
 /* ---- lines --------------------------------------------------------------------------------- */
@@ -211,6 +204,22 @@ void gb_loop_post(struct gb_loop *loop, struct gb_post *post)
     (void)pthread_mutex_unlock(&internal->posts_lock);
 }
 
+void gb_loop_defer(struct gb_loop *loop, struct gb_post *post)
+{
+    post->next = loop->internal->deferred;
+    loop->internal->deferred = post;
+}
+
+static void run_deferred(struct gb_loop *loop)
+{
+    while (loop->internal->deferred != NULL) {
+        struct gb_post *post = loop->internal->deferred;
+        loop->internal->deferred = post->next;
+        post->next = NULL;
+        post->run(post);
+    }
+}
+
 static void run_posts(struct gb_loop *loop)
 {
     struct gb_loop_internal *internal = loop->internal;
@@ -233,28 +242,11 @@ void gb_loop_add_hook(struct gb_loop *loop, struct gb_hook *hook)
     loop->internal->hooks = hook;
 }
 
-void gb_loop_remove_hook(struct gb_loop *loop, struct gb_hook *hook)
-{
-    struct gb_loop_internal *internal = loop->internal;
-    if (internal->next_hook == hook) {
-        internal->next_hook = hook->next;
-    }
-    for (struct gb_hook **at = &internal->hooks; *at != NULL; at = &(*at)->next) {
-        if (*at == hook) {
-            *at = hook->next;
-            return;
-        }
-    }
-}
-
 static void run_hooks(struct gb_loop *loop)
 {
-    struct gb_loop_internal *internal = loop->internal;
-    for (struct gb_hook *hook = internal->hooks; hook != NULL; hook = internal->next_hook) {
-        internal->next_hook = hook->next;
+    for (struct gb_hook *hook = loop->internal->hooks; hook != NULL; hook = hook->next) {
         hook->run(hook);
     }
-    internal->next_hook = NULL;
 }
 
 /* ---- deadlines ----------------------------------------------------------------------------- */
@@ -317,6 +309,7 @@ static void poll_reader(struct gb_loop *loop)
 static void settle_round(struct gb_loop *loop)
 {
     struct gb_loop_internal *internal = loop->internal;
+    run_deferred(loop);
     run_hooks(loop);
     if (atomic_exchange(&internal->wake_bytes, false)) {
         wake_line(&loop->bytes_line);
@@ -385,7 +378,7 @@ static void close_handles(struct gb_loop *loop)
 static bool has_posts(struct gb_loop_internal *internal)
 {
     (void)pthread_mutex_lock(&internal->posts_lock);
-    bool some = internal->posts != NULL;
+    bool some = internal->posts != NULL || internal->deferred != NULL;
     (void)pthread_mutex_unlock(&internal->posts_lock);
     return some;
 }
@@ -399,12 +392,13 @@ static void before_sleep(uv_prepare_t *prepare)
     gb_loop_balance(loop);
     give_memory_back(loop);
     if (internal->stopping && internal->handles == 0 && atomic_load(&internal->jobs) == 0 &&
-        !has_posts(internal)) {
+        !has_posts(internal) && !internal->listing.due && !internal->listing.under_way) {
         close_handles(loop);
         return;
     }
     bool asleep = internal->options.conns->is_idle(loop) && !internal->touched &&
-                  !atomic_load(&internal->wake_bytes);
+                  internal->deferred == NULL && !atomic_load(&internal->wake_bytes) &&
+                  (!internal->listing.due || internal->listing.under_way);
     if (asleep) {
         (void)uv_idle_stop(&internal->busy);
     } else {
@@ -474,6 +468,8 @@ static void fill_in(struct gb_loop *loop, const struct gb_loop_options *options)
     line_init(&loop->bytes_line, loop, &options->limits->waiters);
     line_init(&loop->request_line, loop, NULL);
     line_init(&loop->reread_line, loop, NULL);
+    line_init(&internal->listing.current, loop, NULL);
+    line_init(&internal->listing.next, loop, NULL);
     gb_loop_room_init(loop);
     (void)pthread_mutex_init(&internal->posts_lock, NULL);
 }
@@ -543,8 +539,7 @@ void gb_loop_serve(struct gb_loop *loop, const struct gb_protocol *protocol, voi
 
 static void *run(void *arg)
 {
-    struct gb_loop *loop = arg;
-    (void)uv_run(&loop->uv, UV_RUN_DEFAULT);
+    gb_loop_run(arg);
     return NULL;
 }
 

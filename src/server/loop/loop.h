@@ -60,7 +60,7 @@ struct gb_post {
 /* Called in every round, before the loop sleeps. Embedded. */
 struct gb_hook {
     struct gb_hook *next;
-    void (*run)(struct gb_hook *hook); /* may remove itself and others */
+    void (*run)(struct gb_hook *hook);
 };
 
 /* Stands in a line for something that is short: bytes of the network budget, room for a request in
@@ -125,11 +125,13 @@ struct gb_loop {
  * before it returns. */
 void gb_loop_post(struct gb_loop *loop, struct gb_post *post);
 
+/* The same from the loop's own thread, without a system call and in no particular order. */
+void gb_loop_defer(struct gb_loop *loop, struct gb_post *post);
+
 /* What the start of a protocol gave for this loop; NULL if it is not served. */
 void *gb_loop_protocol_state(const struct gb_loop *loop, const struct gb_protocol *protocol);
 
 void gb_loop_add_hook(struct gb_loop *loop, struct gb_hook *hook);
-void gb_loop_remove_hook(struct gb_loop *loop, struct gb_hook *hook);
 
 /* Arms a deadline in the loop's wheel. Drop it with gb_wheel_drop(&loop->wheel, …). */
 void gb_loop_arm(struct gb_loop *loop, struct gb_deadline *deadline, int64_t at_ms);
@@ -143,6 +145,9 @@ void gb_loop_request_ended(struct gb_loop *loop);
 
 /* Gives bytes back to the budget and wakes who waits for them, here and on other loops. */
 void gb_loop_give_bytes(struct gb_loop *loop, uint64_t bytes);
+
+/* Takes bytes as gb_limits_take_spare does for a line, borrowing from the store if it must. */
+bool gb_loop_take_or_borrow(struct gb_loop *loop, uint64_t bytes);
 
 /* Gives back what gb_limits_take_buffer returned. */
 void gb_loop_give_buffer(struct gb_loop *loop, size_t bytes);
@@ -169,6 +174,11 @@ void gb_loop_report_limit(struct gb_loop *loop, enum gb_limits_kind kind);
 void gb_loop_wait(struct gb_line *line, struct gb_waiter *waiter);
 /* Leaves it; harmless for who is in none. */
 void gb_loop_leave(struct gb_line *line, struct gb_waiter *waiter);
+
+/* After a change on this loop, before it is acknowledged. False: the store has listed it, or need
+ * not. True: the waiter is woken once it has, unless it leaves. May be repeated while it waits. */
+bool gb_loop_await_listing(struct gb_loop *loop, struct gb_waiter *waiter);
+void gb_loop_leave_listing(struct gb_loop *loop, struct gb_waiter *waiter);
 
 /* ---- for the server ------------------------------------------------------------------------ */
 

@@ -177,7 +177,9 @@ static enum gb_room press(struct gb_acceptor *acceptor, enum gb_limits_kind lack
 {
     int64_t now_ms = (int64_t)uv_now(&acceptor->loop->uv);
     enum gb_room room = gb_loop_make_room(acceptor->loop, lack);
-    if (room == GB_ROOM_AGING) {
+    /* Before an HTTP client is refused, the loops get time to notice clients that have left. */
+    if (room == GB_ROOM_AGING ||
+        (room == GB_ROOM_NONE && acceptor->listener->protocol->refuse != NULL)) {
         acceptor->pressed_ms = acceptor->pressed_ms != 0 ? acceptor->pressed_ms : now_ms;
         room = now_ms - acceptor->pressed_ms < PATIENCE_MS ? GB_ROOM_COMING : GB_ROOM_NONE;
     }
@@ -286,6 +288,7 @@ static bool accept_one(struct gb_acceptor *acceptor, bool first)
     int fault = errno;
     set_stopped(acceptor, acceptor->stopped && lack_of(acceptor) != GB_LIMITS_KINDS);
     if (fault == EAGAIN || fault == EWOULDBLOCK) {
+        acceptor->pressed_ms = 0;
         return false;
     }
     if (fault == EINTR || fault == ECONNABORTED) {

@@ -29,10 +29,44 @@ struct gb_acceptor {
     int64_t pressed_ms; /* libuv's time since when it has been short of room; 0: it is not */
 };
 
+/* Who waits for changes to be listed. */
+struct gb_listing {
+    struct gb_line current; /* for the call that is under way */
+    struct gb_line next;
+    bool due; /* changes were made since the last call began */
+    bool under_way;
+};
+
+/* Which thread may run the loop. */
+enum gb_turn {
+    GB_TURN_OWN,
+    GB_TURN_VACANT, /* the loop's thread is listing changes */
+    GB_TURN_RELIEF,
+    GB_TURN_RECLAIMED, /* the relief thread's, until its iteration ends */
+};
+
+enum gb_relief_state {
+    GB_RELIEF_NONE,
+    GB_RELIEF_WATCHING,
+    GB_RELIEF_ASLEEP,
+    GB_RELIEF_ENDING,
+};
+
+struct gb_relief {
+    pthread_mutex_t lock; /* of the rest; a leaf */
+    pthread_cond_t changed;
+    pthread_t thread;
+    enum gb_relief_state state;
+    enum gb_turn turn;
+    uint64_t absences; /* of the loop's thread, so far */
+};
+
 struct gb_loop_internal {
     struct gb_loop_options options;
     pthread_t thread;
     bool started;
+    struct gb_listing listing;
+    struct gb_relief relief;
 
     uv_async_t async;
     bool has_async;
@@ -55,8 +89,8 @@ struct gb_loop_internal {
     _Atomic unsigned jobs; /* given to workers, not come back */
     struct gb_job trim;    /* gives memory to the system */
     bool trimming;
+    struct gb_post *deferred;
     struct gb_hook *hooks;
-    struct gb_hook *next_hook; /* of the walk; moved on when it is removed */
 
     struct gb_loop_service services[GB_LOOP_SERVICES_MAX];
     unsigned service_count;
@@ -89,6 +123,11 @@ struct gb_loop_internal {
 int gb_loop_accept_start(struct gb_loop *loop);
 /* Closes the sockets: what waits in their backlog is refused. */
 void gb_loop_accept_end(struct gb_loop *loop);
+
+/* ---- loop_listing.c ------------------------------------------------------------------------ */
+
+/* Runs the loop until it has ended. */
+void gb_loop_run(struct gb_loop *loop);
 
 /* ---- loop_room.c --------------------------------------------------------------------------- */
 

@@ -117,6 +117,20 @@ static bool borrow(struct gb_loop *loop)
     return true;
 }
 
+bool gb_loop_take_or_borrow(struct gb_loop *loop, uint64_t bytes)
+{
+    /* Bounded, because other loops return what is borrowed and not yet in use. */
+    for (unsigned i = 0; i < LOAN_STEPS * LOAN_STEPS; i++) {
+        if (gb_limits_take_spare(loop->limits, bytes, GB_LIMITS_FOR_LINE)) {
+            return true;
+        }
+        if (!borrow(loop)) {
+            break;
+        }
+    }
+    return false;
+}
+
 void gb_loop_balance(struct gb_loop *loop)
 {
     struct gb_limits *limits = loop->limits;

@@ -2,9 +2,8 @@
  * What a protocol is to the server: a name, state of its own per loop, and what becomes of a socket
  * that was accepted for it.
  *
- * A protocol over connections of ours (conn/conn.h) hands the socket to gb_conn_open; one that
- * owns its sockets (libmicrohttpd) gives it to its library, and tells gb_limits_end when it is
- * closed. protocols.c lists the protocols of the program; tests bring their own.
+ * A protocol hands the socket to gb_conn_open (conn/conn.h). protocols.c lists the protocols of the
+ * program; tests bring their own.
  *
  * Threads: those of a loop run on its thread; `start` before that begins, `stop` at its end.
  */

@@ -2,9 +2,11 @@
 #include "server/memcache/mc_auth.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/explain.h"
 #include "base/textfile.h"
@@ -13,6 +15,7 @@
 enum { TABLE_MAX = 65536, TOKEN_MAX = 1024 };
 
 struct gb_mc_auth {
+    int reload_fault; /* of the last attempt to replace this table */
     size_t len;
     char text[TABLE_MAX + 1]; /* NAME:PASSWORD, each with a NUL behind it */
 };
@@ -89,6 +92,26 @@ void gb_mc_auth_free(struct gb_mc_auth *auth)
     }
 }
 
+void gb_mc_auth_reload(struct gb_mc_loop *home, enum gb_mc_auth_occasion occasion)
+{
+    struct gb_mc_auth *auth = NULL;
+    struct goblin_error error = {{0}};
+    if (home->auth == NULL) {
+        return;
+    }
+    int result = gb_mc_auth_load(&auth, home->memcache->options.auth_file, &error);
+    if (result >= 0) {
+        gb_mc_auth_free(home->auth);
+        home->auth = auth;
+        return;
+    }
+    if (occasion == GB_MC_AUTH_AT_SIGNAL || result != home->auth->reload_fault) {
+        const struct gb_log_field fields[] = {GB_LOG_TEXT("error", error.text)};
+        gb_log_event(home->loop->log, GOBLIN_LOG_ERROR, "passwords kept as they were", fields, 1);
+    }
+    home->auth->reload_fault = result;
+}
+
 /* Bytes that differ are counted to the end, so that how long it took says nothing. */
 static bool same(struct gb_mc_text line, const char *given, size_t len)
 {
@@ -119,12 +142,37 @@ bool gb_mc_auth_check(const struct gb_mc_auth *auth, struct gb_mc_text name,
     return found;
 }
 
+/* memcached's SASL library looks up a name without "@" as NAME@HOST. */
+static bool check_with_host(const struct gb_mc_auth *auth, struct gb_mc_text name,
+                            struct gb_mc_text password)
+{
+    char full[TOKEN_MAX + HOST_NAME_MAX + 2] = "";
+    if (name.len > TOKEN_MAX || memchr(name.data, '@', name.len) != NULL ||
+        gethostname(full + name.len + 1, HOST_NAME_MAX + 1) != 0) {
+        return false;
+    }
+    memcpy(full, name.data, name.len);
+    full[name.len] = '@';
+    size_t len = name.len + strlen(full + name.len);
+    return gb_mc_auth_check(auth, (struct gb_mc_text){full, len}, password);
+}
+
+static bool admits(const struct gb_mc_session *session, struct gb_mc_text name,
+                   struct gb_mc_text password)
+{
+    const struct gb_mc_auth *auth = session->home->auth;
+    bool as_given = gb_mc_auth_check(auth, name, password);
+    bool with_host = session->event.request.binary && check_with_host(auth, name, password);
+    return as_given || with_host;
+}
+
 static bool log_in(struct gb_mc_session *session, struct gb_mc_text name,
                    struct gb_mc_text password)
 {
+    gb_mc_auth_reload(session->home, GB_MC_AUTH_AT_LOGIN);
     /* The colon would move the boundary between name and password. */
-    session->authenticated = name.len > 0 && memchr(name.data, ':', name.len) == NULL &&
-                             gb_mc_auth_check(session->home->auth, name, password);
+    session->authenticated =
+        name.len > 0 && memchr(name.data, ':', name.len) == NULL && admits(session, name, password);
     gb_mc_session_count(session, GB_MC_COUNT_auth_cmds);
     if (!session->authenticated) {
         gb_mc_session_count(session, GB_MC_COUNT_auth_errors);

@@ -18,6 +18,12 @@
 int gb_mc_auth_load(struct gb_mc_auth **out, const char *path, struct goblin_error *error);
 void gb_mc_auth_free(struct gb_mc_auth *auth);
 
+enum gb_mc_auth_occasion { GB_MC_AUTH_AT_SIGNAL, GB_MC_AUTH_AT_LOGIN };
+
+/* Reads the loop's file again, if it has one. If that fails, the table stays and the error is
+ * logged; logins do not repeat it. */
+void gb_mc_auth_reload(struct gb_mc_loop *home, enum gb_mc_auth_occasion occasion);
+
 /* Whether the table has them; takes as long for the wrong as for the right. */
 bool gb_mc_auth_check(const struct gb_mc_auth *auth, struct gb_mc_text name,
                       struct gb_mc_text password);

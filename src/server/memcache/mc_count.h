@@ -51,6 +51,9 @@ enum gb_mc_counter {
     X(bytes_written)                                                                               \
     X(listen_disabled_num)                                                                         \
     X(conn_yields)                                                                                 \
+    X(idle_kicks)                                                                                  \
+    X(get_expired)                                                                                 \
+    X(get_flushed)                                                                                 \
     X(total_items)                                                                                 \
     X(evictions)                                                                                   \
     X(reclaimed)                                                                                   \

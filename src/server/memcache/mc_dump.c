@@ -53,14 +53,15 @@ static char *write_line(const struct gb_mc_dump *dump, struct gb_mc_text key,
 static int visit(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     struct gb_mc_dump *dump = arg;
-    bool expired = info->expires_ms != 0 && info->expires_ms <= dump->now_ms;
-    if (key.len > GB_MC_KEY_MAX || expired || dump->left == 0 ||
+    struct goblin_info shown = *info;
+    if (key.len > GB_MC_KEY_MAX || dump->left == 0 ||
         dump->len + GB_MC_DUMP_MAX > sizeof(dump->text) ||
-        !gb_backend_is_visible(dump->session->home->loop->backend, key, info)) {
+        !gb_backend_is_visible(dump->session->home->loop->backend, key, &shown) ||
+        (shown.expires_ms != 0 && shown.expires_ms <= dump->now_ms)) {
         return 0;
     }
     char *to = dump->text + dump->len;
-    const char *end = write_line(dump, (struct gb_mc_text){key.data, key.len}, info, to);
+    const char *end = write_line(dump, (struct gb_mc_text){key.data, key.len}, &shown, to);
     dump->len += (size_t)(end - to);
     dump->left--;
     return 0;

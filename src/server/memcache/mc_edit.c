@@ -35,6 +35,7 @@ static void edit_done(struct gb_edit *edit)
     struct gb_mc_session *session = edit->arg;
     struct gb_conn *conn = session->conn;
     if (!gb_conn_is_closed(conn)) {
+        gb_conn_hold_output(conn);
         session->next_step(session, edit->result);
     }
     gb_conn_resume(conn);
@@ -42,12 +43,14 @@ static void edit_done(struct gb_edit *edit)
 
 static void run_edit(struct gb_mc_session *session, gb_mc_step *step)
 {
+    session->edit.holds_output = true;
     session->edit.done = edit_done;
     session->next_step = step;
     int result = gb_backend_edit(session->home->loop, &session->edit);
     if (result == GB_PENDING) {
         gb_conn_pause(session->conn);
     } else {
+        gb_conn_hold_output(session->conn);
         step(session, result);
     }
 }
@@ -135,10 +138,30 @@ static void joined(struct gb_mc_session *session, int result)
     gb_mc_session_done(session, GB_METRICS_OP_edit, status);
 }
 
+static void describe_join(struct gb_mc_session *session, struct goblin_slice value)
+{
+    const struct gb_mc_request *request = &session->event.request;
+    uint64_t most = session->home->memcache->options.value_max_bytes;
+    uint64_t added = gb_mc_item_bytes(request->key.len, UINT32_MAX, value.len);
+    session->edit.rule = &session->rule;
+    session->rule = (struct gb_edit_rule){
+        .kind = goes_in_front(request) ? GB_EDIT_PREPEND : GB_EDIT_APPEND,
+        .piece = value,
+        .if_version = request->cas,
+        .old_bytes_most = most - gb_min(most, added),
+        .creates = gb_mc_has(request, 'N'),
+        .created_flags = request->client_flags,
+        .created_expires_ms = gb_mc_session_expiry(session, request->vivify_s),
+    };
+}
+
 void gb_mc_edit_join(struct gb_mc_session *session, struct goblin_slice value)
 {
     struct gb_edit *edit = new_edit(session);
     edit->decide = decide_join;
+    if (session->replicated != NULL) {
+        describe_join(session, value);
+    }
     session->piece = value;
     session->info.size = session->event.request.size;
     run_edit(session, joined);
@@ -307,11 +330,32 @@ static void counted(struct gb_mc_session *session, int result)
     gb_mc_session_done(session, GB_METRICS_OP_edit, status);
 }
 
+static void describe_delta(struct gb_mc_session *session, uint64_t value_bytes)
+{
+    const struct gb_mc_request *request = &session->event.request;
+    const char *end = gb_mc_write_unsigned(session->number, request->initial);
+    session->edit.rule = &session->rule;
+    session->rule = (struct gb_edit_rule){
+        .kind = adds(request) ? GB_EDIT_INCREASE : GB_EDIT_DECREASE,
+        .amount = request->delta,
+        .piece = {session->number, (size_t)(end - session->number)},
+        .if_version = request->cas,
+        .old_bytes_most = value_bytes,
+        .sets_expiry = gb_mc_has(request, 'T'),
+        .expires_ms = gb_mc_session_expiry_at(session, 0, false, 0),
+        .creates = gb_mc_has(request, 'N'),
+        .created_expires_ms = gb_mc_session_expiry_at(session, 0, true, 0),
+    };
+}
+
 static void begin_delta(struct gb_mc_session *session, uint64_t value_bytes)
 {
     struct gb_edit *edit = new_edit(session);
     edit->value_bytes = value_bytes;
     edit->decide = decide_delta;
+    if (session->replicated != NULL) {
+        describe_delta(session, value_bytes);
+    }
     run_edit(session, counted);
 }
 

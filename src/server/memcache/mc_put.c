@@ -168,6 +168,7 @@ static bool puts_stale(struct gb_mc_session *session, int result)
     }
     options->if_version = session->info.version;
     options->expires_ms = session->info.expires_ms;
+    session->change.keeps_expiry = true;
     options->marks = GB_MC_STALE | (session->info.marks & GB_MC_SENT);
     return true;
 }

@@ -10,6 +10,7 @@
 #include "server/memcache/mc_watch.h"
 
 enum { HINTS = 16 };
+enum { KEYS_LINE_BYTES = 10 << 20 }; /* read whole: 200,000 keys of 50 bytes */
 
 /* ---- helpers ------------------------------------------------------------------------------- */
 
@@ -109,6 +110,7 @@ static void changed(struct gb_mc_session *session, int result)
     if (session->replicated != NULL) {
         gb_mc_cluster_changed(session, result);
     } else {
+        gb_conn_hold_output(session->conn);
         session->next_step(session, result);
     }
 }
@@ -125,6 +127,7 @@ static void change_done(struct gb_change *change)
 
 void gb_mc_session_change(struct gb_mc_session *session, gb_mc_step *step)
 {
+    session->change.holds_output = true;
     session->change.done = change_done;
     session->change.arg = session;
     session->next_step = step;
@@ -442,6 +445,14 @@ static void give_up(struct gb_mc_session *session)
     gb_conn_finish(session->conn);
 }
 
+/* A blocking client reads nothing until it has written its whole line of keys, so answering sooner
+ * could leave both sides waiting for each other. */
+static bool awaits_keys(struct gb_mc_session *session, const struct gb_mc_parser *before)
+{
+    return gb_mc_parser_in_keys(&session->parser) && gb_mc_parser_idle(before) &&
+           session->authenticated && gb_conn_await_line(session->conn, KEYS_LINE_BYTES);
+}
+
 static ptrdiff_t take_one(struct gb_conn *conn, const unsigned char *bytes, size_t len)
 {
     struct gb_mc_session *session = gb_conn_state(conn);
@@ -452,7 +463,7 @@ static ptrdiff_t take_one(struct gb_conn *conn, const unsigned char *bytes, size
     const struct gb_mc_parser before = session->parser;
     size_t used = gb_mc_parse(&session->parser, data, len, &session->event);
     bool ends_keys = session->event.kind == GB_MC_KEYS_END || session->event.kind == GB_MC_REFUSED;
-    if (ends_keys && gb_mc_cluster_await_keys(session)) {
+    if (awaits_keys(session, &before) || (ends_keys && gb_mc_cluster_await_keys(session))) {
         session->parser = before;
         return 0;
     }

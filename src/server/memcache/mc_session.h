@@ -17,10 +17,10 @@
 
 #include <pthread.h>
 
-#include "proto/mc_admin.h"
-#include "proto/mc_binary.h"
-#include "proto/mc_parse.h"
-#include "proto/mc_write.h"
+#include "proto/memcache/mc_admin.h"
+#include "proto/memcache/mc_binary.h"
+#include "proto/memcache/mc_parse.h"
+#include "proto/memcache/mc_write.h"
 #include "server/backend/replicated.h"
 #include "server/conn/conn.h"
 #include "server/loop/context.h"
@@ -124,6 +124,7 @@ struct gb_mc_session {
     bool keys_sent; /* a reply to a line of keys has begun */
 
     const struct gb_replicated_ops *replicated; /* NULL: standalone, and the rest is unused */
+    struct gb_edit_rule rule;
     struct gb_fence fence;
     uint64_t fenced_bytes; /* of the input, that had arrived when the last fence began */
     int fence_result;

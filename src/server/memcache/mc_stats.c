@@ -102,6 +102,9 @@ static void add_totals(struct figures *figures)
     counts[GB_MC_TOTAL_bytes_written] = server[GB_METRICS_bytes_out];
     counts[GB_MC_TOTAL_listen_disabled_num] = server[GB_METRICS_accept_stops];
     counts[GB_MC_TOTAL_conn_yields] = server[GB_METRICS_turns_ended];
+    counts[GB_MC_TOTAL_idle_kicks] = figures->metrics.ends[GB_CONN_END_idle];
+    counts[GB_MC_TOTAL_get_expired] = store->misses_expired;
+    counts[GB_MC_TOTAL_get_flushed] = store->misses_cleared;
     counts[GB_MC_TOTAL_total_items] =
         store->puts - gb_min(store->puts, counts[GB_MC_COUNT_rewrites]);
     counts[GB_MC_TOTAL_evictions] = store->left_disk + store->left_ram + store->left_admission;
@@ -380,7 +383,9 @@ static void walk_on(struct gb_post *post)
     const struct gb_loop *here = home->context->loops[walk->next];
     for (struct gb_conn *conn = gb_conn_next(here, NULL); conn != NULL;
          conn = gb_conn_next(here, conn)) {
-        add_conn(walk, conn);
+        if (strcmp(gb_conn_listener(conn)->protocol->name, "http") != 0) {
+            add_conn(walk, conn);
+        }
     }
     walk->next++;
     if (walk->next < home->context->loop_count) {

@@ -152,15 +152,9 @@ static void say_kept(struct gb_loop *loop, const char *event, const struct gobli
 static void reload(struct gb_loop *loop, void *state)
 {
     struct gb_mc_loop *home = state;
-    struct gb_mc_auth *auth = NULL;
     struct gb_tls *tls = NULL;
     struct goblin_error error = {{0}};
-    if (load_auth(&auth, &home->memcache->options, &error) < 0) {
-        say_kept(loop, "passwords kept as they were", &error);
-    } else {
-        gb_mc_auth_free(home->auth);
-        home->auth = auth;
-    }
+    gb_mc_auth_reload(home, GB_MC_AUTH_AT_SIGNAL);
     if (load_tls(&tls, &home->memcache->options, &error) < 0) {
         say_kept(loop, "certificates kept as they were", &error);
     } else {

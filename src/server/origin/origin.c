@@ -2,6 +2,7 @@
 #include "server/origin/origin.h"
 
 #include <inttypes.h>
+#include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,16 +16,19 @@
 #include "base/rng.h"
 #include "server/loop/loop_internal.h"
 #include "server/origin/origin_internal.h"
+#include "server/s3/s3_keys.h"
 
 #define TIMEOUT_MS        30000
 #define CONNECTIONS       64u
 #define PROXY_CONNECTIONS 256u
+#define PAGES_AHEAD       8u
 
 /* A socket of libcurl's that the loop polls. */
 struct socket_poll {
     uv_poll_t poll;
     struct gb_origin_loop *at;
     curl_socket_t fd;
+    int events;
 };
 
 /* ---- options ------------------------------------------------------------------------------- */
@@ -46,32 +50,78 @@ static bool is_web(CURLU *url)
     return web;
 }
 
-int gb_origin_check(const struct gb_origin_options *options, struct goblin_error *error)
+static int check_url(const char *flag, const char *text, struct goblin_error *error)
 {
     int rc = GOBLIN_OK;
-    if (options->url == NULL) {
-        return GOBLIN_OK;
-    }
-    const char *flag = options->proxy ? "--proxy" : "--origin";
-    if (options->proxy && options->redirects > 0) {
-        return gb_explain_option(error, "--origin-redirects: --proxy passes redirects on");
-    }
     CURLU *url = curl_url();
     if (url == NULL) {
         return -ENOMEM;
     }
-    if (curl_url_set(url, CURLUPART_URL, options->url, 0) != CURLUE_OK || !is_web(url)) {
+    if (curl_url_set(url, CURLUPART_URL, text, 0) != CURLUE_OK || !is_web(url)) {
         rc = gb_explain_option(error, "%s %.200s: expected http://HOST[:PORT][/PATH] or https://…",
-                               flag, options->url);
+                               flag, text);
     } else if (has_part(url, CURLUPART_QUERY) || has_part(url, CURLUPART_FRAGMENT)) {
-        rc =
-            gb_explain_option(error, "%s %.200s: the URL may have a path, but no query or fragment",
-                              flag, options->url);
-    } else if (options->ca_file != NULL && access(options->ca_file, R_OK) != 0) {
+        rc = gb_explain_option(
+            error, "%s %.200s: the URL may have a path, but no query or fragment", flag, text);
+    }
+    curl_url_cleanup(url);
+    return rc;
+}
+
+static int check_proxy(const struct gb_origin_options *options, struct goblin_error *error)
+{
+    if (!options->proxy && (options->preserve_host || options->bypass_cookie_count > 0)) {
+        return gb_explain_option(error, "%s needs --proxy",
+                                 options->preserve_host ? "--preserve-host" : "--bypass-cookie");
+    }
+    if (options->proxy && options->redirects > 0) {
+        return gb_explain_option(error, "--origin-redirects: --proxy passes redirects on");
+    }
+    for (unsigned i = 0; i < options->bypass_cookie_count; i++) {
+        const char *name = options->bypass_cookies[i];
+        if (name[0] == '\0' || strpbrk(name, "=;, \t\"") != NULL) {
+            return gb_explain_option(error, "--bypass-cookie %.200s: expected one cookie's name",
+                                     name);
+        }
+    }
+    return GOBLIN_OK;
+}
+
+static int check_s3(const struct gb_origin_options *options, struct goblin_error *error)
+{
+    const char *host = strstr(options->url, "://");
+    const char *rest = host != NULL ? host + 3 + strcspn(host + 3, "/@") : options->url;
+    if (rest[strspn(rest, "/")] != '\0') {
+        return gb_explain_option(
+            error, "--s3: expected http[s]://HOST[:PORT], without a user or a bucket");
+    }
+    if (options->preserve_host || options->bypass_cookie_count > 0) {
+        return gb_explain_option(error, "%s cannot be used with --s3",
+                                 options->preserve_host ? "--preserve-host" : "--bypass-cookie");
+    }
+    struct gb_s3_keys *keys = NULL;
+    int rc = gb_s3_keys_load(&keys, error);
+    gb_s3_keys_unref(keys);
+    return rc < 0 ? GOBLIN_EOPTION : check_url("--s3", options->url, error);
+}
+
+int gb_origin_check(const struct gb_origin_options *options, struct goblin_error *error)
+{
+    int rc = check_proxy(options, error);
+    if (rc >= 0 && options->moved_from != NULL) {
+        rc = options->url == NULL
+                 ? gb_explain_option(error, "--origin-moved-from needs --proxy or --origin")
+                 : check_url("--origin-moved-from", options->moved_from, error);
+    }
+    if (rc < 0 || options->url == NULL) {
+        return rc;
+    }
+    rc = options->s3 ? check_s3(options, error)
+                     : check_url(options->proxy ? "--proxy" : "--origin", options->url, error);
+    if (rc >= 0 && options->ca_file != NULL && access(options->ca_file, R_OK) != 0) {
         rc = gb_explain_option(error, "--origin-ca %.200s: the file cannot be read",
                                options->ca_file);
     }
-    curl_url_cleanup(url);
     return rc;
 }
 
@@ -86,6 +136,12 @@ static int choose(struct gb_origin *origin, const struct gb_origin_options *opti
     }
     if (options->object_bytes == 0) {
         origin->options.object_bytes = GB_GIB;
+    }
+    if (options->paged_object_bytes == 0 || options->paged_object_bytes > INT64_MAX) {
+        origin->options.paged_object_bytes = INT64_MAX;
+    }
+    if (options->pages_ahead == 0) {
+        origin->options.pages_ahead = PAGES_AHEAD;
     }
     origin->base = strdup(options->url);
     if (origin->base == NULL) {
@@ -126,6 +182,10 @@ int gb_origin_create(struct gb_origin **out, const struct gb_origin_options *opt
         gb_origin_destroy(origin);
         return rc;
     }
+    /* Otherwise every worker that has stored a page keeps a heap of its own, outside the budget. */
+    if (origin->options.page_bytes > 0) {
+        (void)mallopt(M_ARENA_MAX, (int)loops + 1);
+    }
     *out = origin;
     return GOBLIN_OK;
 }
@@ -149,6 +209,11 @@ const char *gb_origin_name(const struct gb_origin *origin)
 bool gb_origin_is_proxy(const struct gb_origin *origin)
 {
     return origin != NULL && origin->options.proxy;
+}
+
+const struct gb_origin_options *gb_origin_options(const struct gb_origin *origin)
+{
+    return &origin->options;
 }
 
 struct gb_http_text gb_origin_base(const struct gb_origin *origin)
@@ -186,8 +251,13 @@ static void timed(uv_timer_t *timer)
 static void polled(uv_poll_t *poll, int status, int events)
 {
     const struct socket_poll *socket = poll->data;
-    int what = status < 0 ? CURL_CSELECT_ERR : 0;
-    what |= (events & UV_READABLE) != 0 ? CURL_CSELECT_IN : 0;
+    /* Told of an error, libcurl would not read a response that came before the reset. libuv has
+     * stopped polling. */
+    if (status < 0) {
+        events = (socket->events & UV_READABLE) != 0 ? UV_READABLE : UV_WRITABLE;
+        (void)uv_poll_start(poll, socket->events, polled);
+    }
+    int what = (events & UV_READABLE) != 0 ? CURL_CSELECT_IN : 0;
     what |= (events & UV_WRITABLE) != 0 ? CURL_CSELECT_OUT : 0;
     act(socket->at, socket->fd, what);
 }
@@ -235,6 +305,7 @@ static int watch(CURL *easy, curl_socket_t fd, int what, void *arg, void *socket
     }
     int events = (what & CURL_POLL_IN) != 0 ? UV_READABLE : 0;
     events |= (what & CURL_POLL_OUT) != 0 ? UV_WRITABLE : 0;
+    socket->events = events;
     (void)uv_poll_start(&socket->poll, events, polled);
     return 0;
 }
@@ -327,26 +398,39 @@ uint64_t gb_origin_hash(struct goblin_slice key)
     return hash;
 }
 
-/* By the base, so that a purge finds the fills of all variants. */
-static struct gb_origin_fill **bucket_of(struct gb_origin *origin, struct goblin_slice base)
+struct gb_origin_fill **gb_origin_bucket(struct gb_origin *origin, struct goblin_slice base)
 {
     return &origin->buckets[gb_origin_hash(base) % GB_ORIGIN_BUCKETS];
 }
 
+static bool has_answered(struct gb_origin_fill *fill)
+{
+    (void)pthread_mutex_lock(&fill->lock);
+    bool answered = fill->state == GB_ORIGIN_ANSWERED;
+    (void)pthread_mutex_unlock(&fill->lock);
+    return answered;
+}
+
+/* Nobody waits for an answer that is unlikely to do. One that has come costs no wait, and may be
+ * worth validating once it is stored. */
 static struct gb_origin_fill *find_locked(struct gb_origin *origin, const struct gb_origin_ask *ask)
 {
-    struct gb_origin_fill *fill = *bucket_of(origin, ask->base);
+    bool waits =
+        !ask->control.no_cache && !gb_origin_is_unshared(origin, ask->key, ask->with_cookie);
+    struct gb_origin_fill *fill = *gb_origin_bucket(origin, ask->base);
     while (fill != NULL && (!fill->shared || fill->key_len != ask->key.len ||
-                            memcmp(fill->key, ask->key.data, ask->key.len) != 0)) {
+                            memcmp(fill->key, ask->key.data, ask->key.len) != 0 ||
+                            !(waits || has_answered(fill)))) {
         fill = fill->chain;
     }
     return fill;
 }
 
-void gb_origin_doom(struct gb_origin *origin, struct goblin_slice key, bool whole)
+bool gb_origin_doom(struct gb_origin *origin, struct goblin_slice key, bool whole)
 {
-    struct gb_origin_fill **bucket = whole ? bucket_of(origin, key) : origin->buckets;
+    struct gb_origin_fill **bucket = whole ? gb_origin_bucket(origin, key) : origin->buckets;
     struct gb_origin_fill **end = whole ? bucket + 1 : bucket + GB_ORIGIN_BUCKETS;
+    bool committing = false;
     (void)pthread_mutex_lock(&origin->lock);
     for (; bucket < end; bucket++) {
         for (struct gb_origin_fill *fill = *bucket; fill != NULL; fill = fill->chain) {
@@ -354,25 +438,51 @@ void gb_origin_doom(struct gb_origin *origin, struct goblin_slice key, bool whol
                 (key.len == 0 || memcmp(fill->base, key.data, key.len) == 0)) {
                 fill->shared = false;
                 atomic_store(&fill->doomed, true);
+                committing = committing || fill->claim == GB_ORIGIN_CLAIM_COMMIT;
             }
         }
     }
     (void)pthread_mutex_unlock(&origin->lock);
+    return committing;
+}
+
+/* Requests with cookies may get other answers than those without. */
+static uint64_t note_of(struct goblin_slice key, bool with_cookie)
+{
+    return gb_origin_hash(key) ^ with_cookie;
 }
 
 void gb_origin_note_sharing(struct gb_origin_fill *fill, bool shared)
 {
-    uint64_t hash = gb_origin_hash((struct goblin_slice){fill->key, fill->key_len});
+    uint64_t hash = note_of((struct goblin_slice){fill->key, fill->key_len}, fill->with_cookie);
     _Atomic uint64_t *note = &fill->origin->unshared[hash % GB_ORIGIN_BUCKETS];
     if (!shared || atomic_load(note) == hash) {
         atomic_store(note, shared ? 0 : hash);
     }
 }
 
-static bool is_unshared(struct gb_origin *origin, struct goblin_slice key)
+bool gb_origin_is_unshared(struct gb_origin *origin, struct goblin_slice key, bool with_cookie)
 {
-    uint64_t hash = gb_origin_hash(key);
+    uint64_t hash = note_of(key, with_cookie);
     return atomic_load(&origin->unshared[hash % GB_ORIGIN_BUCKETS]) == hash;
+}
+
+static void enter_locked(struct gb_origin_fill *fill, bool shared)
+{
+    struct gb_origin_fill **bucket =
+        gb_origin_bucket(fill->origin, (struct goblin_slice){fill->base, fill->base_len});
+    fill->shared = shared;
+    fill->chain = *bucket;
+    *bucket = fill;
+    fill->in_table = true;
+    gb_origin_ref(fill);
+}
+
+void gb_origin_enter_table(struct gb_origin_fill *fill)
+{
+    (void)pthread_mutex_lock(&fill->origin->lock);
+    enter_locked(fill, true);
+    (void)pthread_mutex_unlock(&fill->origin->lock);
 }
 
 void gb_origin_leave_table(struct gb_origin_fill *fill)
@@ -382,7 +492,7 @@ void gb_origin_leave_table(struct gb_origin_fill *fill)
     bool was_in = fill->in_table;
     if (was_in) {
         const struct goblin_slice base = {fill->base, fill->base_len};
-        struct gb_origin_fill **way = bucket_of(origin, base);
+        struct gb_origin_fill **way = gb_origin_bucket(origin, base);
         while (*way != fill) {
             way = &(*way)->chain;
         }
@@ -404,11 +514,20 @@ void gb_origin_unref(struct gb_origin_fill *fill, struct gb_loop *loop)
 {
     /* Release and acquire: what others wrote is seen by whoever frees. */
     if (atomic_fetch_sub_explicit(&fill->refs, 1, memory_order_acq_rel) == 1) {
-        uint64_t bytes = fill->window_bytes + fill->body.capacity;
+        uint64_t bytes = fill->window_bytes + fill->body.capacity + fill->s3.batch_capacity;
         goblin_unpin(loop->reader, fill->pin);
         gb_origin_fill_free(fill);
         gb_loop_give_bytes(loop, bytes);
     }
+}
+
+/* A fill leaves the table after its put, so under the table's lock a page is in one or the
+ * other. */
+static bool is_stored_page(struct gb_loop *loop, const struct gb_origin_ask *ask)
+{
+    struct goblin_info info;
+    return ask->role == GB_ORIGIN_ROLE_PAGE && ask->page.need != GB_ORIGIN_NEED_AGAIN &&
+           gb_backend_stat(loop, ask->key, &info) == GOBLIN_OK;
 }
 
 /* A new fill, or the one that there is, and a follower: under the table's lock, so that whoever
@@ -420,18 +539,12 @@ static int find_or_create(struct gb_origin_loop *at, const struct gb_origin_ask 
     struct gb_origin *origin = at->origin;
     int rc = GOBLIN_OK;
     (void)pthread_mutex_lock(&origin->lock);
-    bool alone = ask->alone || is_unshared(origin, ask->key);
-    struct gb_origin_fill *fill = alone ? NULL : find_locked(origin, ask);
+    struct gb_origin_fill *fill = ask->alone ? NULL : find_locked(origin, ask);
     *is_new = fill == NULL;
     if (fill == NULL) {
-        rc = gb_origin_fill_create(&fill, at, ask);
+        rc = is_stored_page(at->loop, ask) ? -EEXIST : gb_origin_fill_create(&fill, at, ask);
         if (rc >= 0 && ask->method == NULL) {
-            struct gb_origin_fill **bucket = bucket_of(origin, ask->base);
-            fill->shared = !ask->alone;
-            fill->chain = *bucket;
-            *bucket = fill;
-            fill->in_table = true;
-            gb_origin_ref(fill);
+            enter_locked(fill, !ask->alone);
         }
     }
     *follower = rc >= 0 ? gb_origin_follower_create(fill, at->loop) : NULL;
@@ -462,7 +575,7 @@ int gb_origin_follow(struct gb_origin *origin, struct gb_loop *loop,
         if (rc < 0) {
             gb_origin_fill_end(fill, rc);
         }
-    } else {
+    } else if (ask->role != GB_ORIGIN_ROLE_PAGE) {
         gb_metrics_add(loop->metrics, GB_METRICS_origin_collapsed, 1);
     }
     if (follower == NULL) {

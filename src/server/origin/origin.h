@@ -3,8 +3,8 @@
  *
  * A *fill* is one request to the origin, on the loop of whoever asked first. Its bytes go through a
  * window of bounded size: from the origin, to the store (backend.h's streams), and to all who
- * *follow* it, on whichever loop they are. There is one fill per key in the process; who asks for a
- * key that is being filled follows that fill.
+ * *follow* it, on whichever loop they are. Who asks for a key that is being filled follows that
+ * fill, unless its answer cannot be shared.
  *
  *     origin -> [ window ] -> store
  *                   |
@@ -12,8 +12,8 @@
  *
  * While the answer is being stored the window moves on with the store: a follower that is slower
  * falls behind, and has bytes read back from the stream until it reads on from the store. Nobody
- * holds up a fill, and a fill goes on when nobody follows any more. What is not stored moves with
- * the slowest follower, and ends with the last.
+ * holds up a fill, and a fill goes on when nobody follows any more (origin_orphan.h). What is not
+ * stored moves with the slowest follower, and ends with the last.
  *
  * A store that fails turns a fill into one that is not stored. An origin that fails in the middle
  * fails the followers, and nothing is stored.
@@ -25,7 +25,7 @@
 
 #include <sys/types.h>
 
-#include "proto/origin_kept.h"
+#include "proto/cache/origin_kept.h"
 #include "server/loop/loop.h"
 
 struct gb_origin;
@@ -35,11 +35,21 @@ struct gb_origin_follower;
 struct gb_origin_options {
     const char *url;       /* "http://host:port/base"; NULL: no origin */
     bool proxy;            /* every request is the origin's, and a key is a request's target */
+    bool s3;               /* a proxy that verifies signatures and signs (origin_s3.h) */
+    int64_t s3_ttl_ms;     /* for how long its responses are fresh, at most */
     int64_t timeout_ms;    /* without a byte; (30 s) */
     unsigned connections;  /* of all loops; (64, or 256 for a proxy) */
     uint64_t object_bytes; /* what is larger is not stored; (1 GiB) */
-    unsigned redirects;    /* how many are followed; (none) */
-    const char *ca_file;   /* certificates to trust, PEM; (the system's) */
+    uint64_t page_bytes;   /* a proxy caches ranges and larger objects in pages; (it does not) */
+    uint64_t paged_object_bytes; /* what is larger is not paged either; (no limit) */
+    unsigned pages_ahead;        /* in flight for one response; (8) */
+    unsigned redirects;          /* how many are followed; (none) */
+    const char *ca_file;         /* certificates to trust, PEM; (the system's) */
+    const char *moved_from;      /* the URL that the same origin had before; (none) */
+    bool drop_1xx;               /* a proxy does not forward interim responses */
+    bool preserve_host;          /* a proxy sends the client's Host, and keys begin with a site */
+    const char *const *bypass_cookies; /* a proxy does not cache requests with one of these */
+    unsigned bypass_cookie_count;
 };
 
 /* Looks at the options. */
@@ -59,8 +69,37 @@ void gb_origin_stop(struct gb_origin *origin, struct gb_loop *loop);
 const char *gb_origin_name(const struct gb_origin *origin);
 
 bool gb_origin_is_proxy(const struct gb_origin *origin);
+const struct gb_origin_options *gb_origin_options(const struct gb_origin *origin);
 /* Its URL, without a last slash. */
 struct gb_http_text gb_origin_base(const struct gb_origin *origin);
+
+/* What a fill has to do with pages (origin_paging.h). */
+enum gb_origin_role {
+    GB_ORIGIN_ROLE_UNPAGED,
+    GB_ORIGIN_ROLE_GET,    /* a 206 leaves a record, and a 200 beyond object_bytes is paged */
+    GB_ORIGIN_ROLE_PROBE,  /* asks for a page of an object that has no record yet */
+    GB_ORIGIN_ROLE_HEAD,   /* makes or revalidates a record */
+    GB_ORIGIN_ROLE_PAGE,   /* any other response than this page is GB_ORIGIN_GONE, or fails */
+    GB_ORIGIN_ROLE_RECORD, /* what a GET, PROBE or HEAD becomes if its object is paged */
+};
+
+enum gb_origin_need {
+    GB_ORIGIN_NEED_NOW,
+    GB_ORIGIN_NEED_LATER, /* only if there is memory to spare */
+    GB_ORIGIN_NEED_AGAIN, /* even if the store has it */
+};
+
+struct gb_origin_page {
+    uint64_t number; /* also of a probe */
+    struct gb_origin_record record;
+    const char *etag;
+    enum gb_origin_need need;
+};
+
+/* Whether a probe has lately found that this key cannot be paged, or it has been doubted twice. */
+bool gb_origin_is_unpaged(struct gb_origin *origin, struct goblin_slice base, int64_t now_ms);
+/* A page did not match a record that was just made, as with servers whose ETags differ. */
+void gb_origin_doubt_pages(struct gb_origin *origin, struct goblin_slice base, int64_t now_ms);
 
 /* What is asked for. All of it is copied. */
 struct gb_origin_ask {
@@ -70,13 +109,17 @@ struct gb_origin_ask {
     struct gb_http_text lines;       /* fields that the answer may depend on */
     struct gb_http_text extra;       /* fields that it may not depend on */
     struct gb_http_text range;       /* Range and If-Range */
-    struct gb_http_text conditions;  /* the client's; sent unless `meta` has validators */
+    struct gb_http_text conditions;  /* the client's; sent unless those of `meta` are */
     struct goblin_slice meta;        /* of the stale answer at `key`; empty: there is none */
     uint64_t version;                /* of what stands at `key`; 0: nothing */
     struct gb_cache_control control; /* of the request */
     bool alone;                      /* not to be shared */
     bool unstored;
     bool authorized; /* `lines` say who asks */
+    bool with_cookie;
+    bool verbatim; /* no validators of `meta` may be sent */
+    enum gb_origin_role role;
+    struct gb_origin_page page;
 
     /* A request that is only passed on; it is `alone` and `unstored`. */
     const char *method;  /* NULL: GET */
@@ -84,6 +127,9 @@ struct gb_origin_ask {
     bool has_body;       /* which follows through gb_origin_send */
     uint64_t body_bytes; /* or GB_ORIGIN_HEAD_LENGTH_UNKNOWN */
 };
+
+/* The method that is sent. */
+const char *gb_origin_method(const struct gb_origin_ask *ask);
 
 enum gb_origin_state {
     GB_ORIGIN_ASKING,   /* nothing has come yet */
@@ -96,14 +142,23 @@ enum gb_origin_state {
 
 /* Follows the fill of the key, or begins it. `wake` is called on the loop when the state has
  * changed, or bytes have come, after somebody was told to wait; never during a call.
- * Errors: -ENOMEM, -EINVAL, GOBLIN_ECLOSED. */
+ * Errors: -ENOMEM, -EINVAL, GOBLIN_ECLOSED; for a page, -EEXIST if it is stored and -EAGAIN if it
+ * has to wait for memory, as may a probe. */
 int gb_origin_follow(struct gb_origin *origin, struct gb_loop *loop,
                      const struct gb_origin_ask *ask, struct gb_origin_follower **out);
 void gb_origin_set_wake(struct gb_origin_follower *follower, void (*wake)(void *arg), void *arg);
+/* Receives the 1xx responses to the follower's own request, except 100, with the `arg` of
+ * `wake`. */
+typedef void (*gb_origin_interim_fn)(void *arg, int status, struct gb_http_text lines);
+void gb_origin_set_interim(struct gb_origin_follower *follower, gb_origin_interim_fn interim);
+/* The follower began its fill only for the store, and is about to leave. */
+void gb_origin_set_background(struct gb_origin_follower *follower);
 /* NULL is fine. */
 void gb_origin_leave(struct gb_origin_follower *follower);
 
 enum gb_origin_state gb_origin_state(struct gb_origin_follower *follower);
+/* Whether the follower's own request was sent. */
+bool gb_origin_is_first(const struct gb_origin_follower *follower);
 /* Of one that has answered; lives as long as the follower. */
 const struct gb_origin_head *gb_origin_head(const struct gb_origin_follower *follower);
 
@@ -114,10 +169,11 @@ struct gb_origin_facts {
     bool keeps;    /* the answer is being stored */
     bool whole;    /* all of it has come */
     bool unranged; /* the origin has ignored a Range */
+    enum gb_origin_role role;
     uint64_t come;
     struct gb_http_text vary;    /* as one list */
     struct gb_http_text variant; /* see origin_keys.h */
-    /* After a 304: the updated metadata, with the version and the expiry of its object. */
+    /* After a 304, or of a record: the metadata, with the version and the expiry of its object. */
     struct goblin_slice meta;
     uint64_t version;
     int64_t expires_ms;
@@ -127,14 +183,15 @@ struct gb_origin_facts {
 struct gb_origin_facts gb_origin_facts(const struct gb_origin_follower *follower);
 /* Whether the store has what it will have of the fill; false: `wake` will be called. */
 bool gb_origin_is_over(struct gb_origin_follower *follower);
-/* Of a 206: whether the whole would be stored. */
+/* Of an answer to a range or a condition: whether the whole would be stored. */
 bool gb_origin_would_keep(const struct gb_origin_follower *follower);
+/* Of one that was refused: whether that was only for the first one's range, conditions or cookies,
+ * so that the others may still share a request for the whole. */
+bool gb_origin_may_regroup(const struct gb_origin_follower *follower, bool with_cookie);
+/* Of one that was refused: whether the response has left a record that it can use. */
+bool gb_origin_has_left_record(const struct gb_origin_follower *follower);
 /* The status to tell of one that has failed: 502 or 504. */
 int gb_origin_failure(const struct gb_origin_follower *follower);
-
-/* The follower waits for bytes of the network budget: what is held for him is given back if the
- * store has it. */
-void gb_origin_wait(struct gb_origin_follower *follower);
 
 #define GB_ORIGIN_END    0          /* all bytes were read */
 #define GB_ORIGIN_WAIT   (-EAGAIN)  /* `wake` will be called */

@@ -42,15 +42,17 @@ static int copy_ask(struct gb_origin_fill *fill, const struct gb_origin_ask *ask
     }
     /* An old object lacks fields that a 304 would not bring back. */
     gb_origin_kept_read(&fill->old, fill->old_meta, fill->old_meta_len, 0);
-    fill->validates =
-        fill->old.lines.at != NULL && (fill->old.etag.at != NULL || fill->old.modified_ms >= 0);
+    fill->validates = !ask->verbatim && fill->old.lines.at != NULL &&
+                      (fill->old.etag.at != NULL || fill->old.modified_ms >= 0);
     fill->ranged = ask->range.len > 0;
+    fill->if_ranged = gb_origin_head_find(ask->range, GB_HTTP_TEXT("If-Range")).at != NULL;
     fill->particular = fill->ranged || (!fill->validates && ask->conditions.len > 0);
     fill->unsafe = ask->unsafe;
     fill->old_version = ask->version;
     fill->control = ask->control;
     fill->unstored = ask->unstored;
     fill->authorized = ask->authorized;
+    fill->with_cookie = ask->with_cookie;
     return rc;
 }
 
@@ -69,6 +71,7 @@ int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *at
     atomic_init(&fill->refs, 1);
     fill->head_bytes = malloc(GB_ORIGIN_HEAD_MAX);
     int rc = fill->head_bytes == NULL ? -ENOMEM : copy_ask(fill, ask);
+    rc = rc < 0 ? rc : gb_origin_paging_init(fill, ask);
     if (rc < 0) {
         gb_origin_fill_free(fill);
         return rc;
@@ -96,6 +99,7 @@ void gb_origin_fill_free(struct gb_origin_fill *fill)
     free(fill->kept);
     free(fill->vary);
     free(fill->body.bytes);
+    free(fill->s3.batch);
     free(fill->window);
     free(fill);
 }
@@ -106,6 +110,7 @@ static void timed_out(struct gb_deadline *deadline)
 {
     struct gb_origin_fill *fill = fill_of(deadline, offsetof(struct gb_origin_fill, deadline));
     fill->timed_out = true;
+    gb_origin_report(fill, CURLE_OPERATION_TIMEDOUT);
     gb_origin_fill_end(fill, -ETIMEDOUT);
 }
 
@@ -116,17 +121,8 @@ void gb_origin_fill_progress(struct gb_origin_fill *fill)
     gb_loop_arm(loop, &fill->deadline, loop->now_ms + fill->origin->options.timeout_ms);
 }
 
-/* Before anybody hears of the head: who follows takes bytes of the budget too, and waits for this.
- * So a fill never waits for its window, but has a small one when bytes are short. */
-static bool make_window(struct gb_origin_fill *fill)
+bool gb_origin_fill_allocate_window(struct gb_origin_fill *fill, size_t bytes)
 {
-    struct gb_limits *limits = fill->loop->limits;
-    size_t bytes = (size_t)gb_max(1, gb_min(fill->head.length, GB_ORIGIN_WINDOW_BYTES));
-    if (!gb_limits_take_spare(limits, bytes, GB_LIMITS_FOR_COPY)) {
-        bytes = gb_min(bytes, GB_ORIGIN_WINDOW_LEAST);
-        gb_limits_take_anyway(limits, bytes);
-        gb_metrics_add(fill->loop->metrics, GB_METRICS_waits_bytes, 1);
-    }
     fill->window = malloc(bytes);
     if (fill->window == NULL) {
         gb_loop_give_bytes(fill->loop, bytes);
@@ -136,12 +132,27 @@ static bool make_window(struct gb_origin_fill *fill)
     return true;
 }
 
+/* Before anybody hears of the head: who follows takes bytes of the budget too, and waits for this.
+ * So a fill never waits for its window, but has a small one when bytes are short. */
+bool gb_origin_fill_make_window(struct gb_origin_fill *fill)
+{
+    struct gb_limits *limits = fill->loop->limits;
+    size_t bytes = (size_t)gb_max(1, gb_min(fill->head.length, GB_ORIGIN_WINDOW_BYTES));
+    if (!gb_limits_take_spare(limits, bytes, GB_LIMITS_FOR_COPY)) {
+        bytes = gb_min(bytes, GB_ORIGIN_WINDOW_LEAST);
+        gb_limits_take_anyway(limits, bytes);
+        gb_metrics_add(fill->loop->metrics, GB_METRICS_waits_bytes, 1);
+    }
+    return gb_origin_fill_allocate_window(fill, bytes);
+}
+
 /* Puts bytes into the window. 0: there is no room yet; -1: nobody wants them. */
 static int put_bytes(struct gb_origin_fill *fill, const char *bytes, size_t len)
 {
     int result = 1;
     (void)pthread_mutex_lock(&fill->lock);
-    if (fill->mode == GB_ORIGIN_MODE_PASS && fill->followers == NULL) {
+    if (fill->mode == GB_ORIGIN_MODE_PASS && fill->followers == NULL &&
+        !gb_origin_s3_is_pending(fill)) {
         result = -1;
     } else if (gb_origin_room_locked(fill) < len) {
         fill->stopped = true;
@@ -166,6 +177,9 @@ static size_t on_bytes(char *bytes, size_t size, size_t count, void *arg)
     if (!fill->head_over) {
         return len; /* of an answer that is not the last */
     }
+    if (fill->paging.role == GB_ORIGIN_ROLE_PAGE) {
+        len = gb_min(len, fill->head.length - fill->come); /* taking less ends the transfer */
+    }
     switch (put_bytes(fill, bytes, len)) {
     case 1:
         gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_bytes, len);
@@ -180,8 +194,16 @@ static size_t on_bytes(char *bytes, size_t size, size_t count, void *arg)
         gb_origin_store_pump(fill);
         return CURL_WRITEFUNC_PAUSE;
     default:
-        return len + 1; /* ends the transfer */
+        return size * count + 1; /* ends the transfer */
     }
+}
+
+/* An unsafe request that was sent whole is heard out: its answer tells when to invalidate. */
+static bool is_forsaken_locked(const struct gb_origin_fill *fill)
+{
+    bool awaited = fill->unsafe && (!fill->head_over || gb_origin_s3_is_pending(fill)) &&
+                   fill->attempt.sent && (fill->body.bytes == NULL || fill->body.ended);
+    return fill->mode == GB_ORIGIN_MODE_PASS && fill->followers == NULL && !awaited;
 }
 
 void gb_origin_fill_go_on(struct gb_origin_fill *fill)
@@ -190,7 +212,7 @@ void gb_origin_fill_go_on(struct gb_origin_fill *fill)
         return;
     }
     (void)pthread_mutex_lock(&fill->lock);
-    bool forsaken = fill->mode == GB_ORIGIN_MODE_PASS && fill->followers == NULL;
+    bool forsaken = is_forsaken_locked(fill);
     bool goes = fill->stopped && gb_origin_room_locked(fill) >= fill->window_bytes / 4;
     fill->stopped = fill->stopped && !goes;
     (void)pthread_mutex_unlock(&fill->lock);
@@ -209,10 +231,14 @@ static void poked(struct gb_post *post)
     (void)pthread_mutex_lock(&fill->lock);
     fill->posted = false;
     bool over = fill->over;
+    bool orphaned = fill->followers == NULL && fill->mode != GB_ORIGIN_MODE_PASS;
     (void)pthread_mutex_unlock(&fill->lock);
     if (!over) {
         gb_origin_store_attend(fill);
         gb_origin_fill_go_on(fill);
+    }
+    if (orphaned && fill->easy != NULL) {
+        gb_origin_orphan_watch(fill);
     }
     gb_origin_unref(fill, loop);
 }
@@ -239,15 +265,37 @@ void gb_origin_fill_tell(struct gb_origin_fill *fill)
     (void)pthread_mutex_unlock(&fill->lock);
 }
 
-/* Nobody hears of an answer while what it makes invalid can still be served. */
-static void tell_head(struct gb_origin_fill *fill)
+void gb_origin_fill_note_use(struct gb_origin_fill *fill, const struct gb_origin_head *head)
+{
+    struct gb_cache_control plain;
+    gb_cache_control_init(&plain);
+    enum gb_cache_use use = gb_cache_control_use(&head->cache, &plain, head->cache.received_s);
+    /* One that comes stale may yet be made fresh by its first validation. */
+    gb_origin_note_sharing(fill, use != GB_CACHE_VALIDATE || !fill->old.is_object ||
+                                     (head->cache.status >= 400 && !head->gateway));
+}
+
+/* Whether other clients may get the response. The next requests for the key go by that too. */
+static bool judge_sharing(struct gb_origin_fill *fill)
 {
     bool shared = gb_origin_head_may_share(&fill->head, &fill->control) &&
+                  fill->paging.role != GB_ORIGIN_ROLE_HEAD &&
                   (!fill->head.varies || fill->variant.len > 0);
-    if (shared ||
-        (!fill->particular && !fill->unstored && !fill->authorized && fill->status < 500)) {
-        gb_origin_note_sharing(fill, shared);
+    /* What is not stored moves at the pace of its slowest client. */
+    shared =
+        shared && (fill->keeps || fill->head.length <= fill->window_bytes || fill->status >= 400);
+    if (shared) {
+        gb_origin_fill_note_use(fill, &fill->head);
+    } else if (!fill->particular && !fill->unstored && !fill->authorized && fill->status < 500) {
+        gb_origin_note_sharing(fill, false);
     }
+    return shared;
+}
+
+/* Nobody hears of an answer while what it makes invalid can still be served. */
+void gb_origin_fill_tell_head(struct gb_origin_fill *fill)
+{
+    bool shared = fill->paging.role == GB_ORIGIN_ROLE_PAGE || judge_sharing(fill);
     if (!fill->keeps) {
         gb_origin_leave_table(fill);
         gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_unstored, 1);
@@ -274,22 +322,58 @@ void gb_origin_fill_read(const struct gb_origin_fill *fill, struct gb_origin_hea
 {
     gb_origin_head_read(head, status, lines, fill->requested_s, fill->loop->wall_ms / 1000);
     head->cache.authorized = fill->authorized;
-    if (fill->origin->options.proxy) {
+    head->cache.with_cookie = fill->with_cookie;
+    if (fill->origin->options.s3) {
+        gb_origin_s3_adjust(&fill->origin->options, head);
+    } else if (fill->origin->options.proxy) {
         gb_origin_head_for_gateway(head);
     }
+}
+
+int64_t gb_origin_fill_vary(const struct gb_origin_fill *fill, struct gb_http_text lines, char *out)
+{
+    int64_t own = stpcpy(out, fill->origin->options.s3 ? GB_ORIGIN_S3_VARY : "") - out;
+    int64_t len = gb_origin_head_join(lines, GB_HTTP_TEXT("Vary"), out + own,
+                                      GB_ORIGIN_VARY_MAX - (size_t)own);
+    return len < 0 ? len : own + len;
 }
 
 bool gb_origin_fill_select(struct gb_origin_fill *fill, const struct gb_origin_head *head)
 {
     fill->vary = malloc(GB_ORIGIN_VARY_MAX);
-    int64_t len = fill->vary == NULL ? -ENOMEM
-                                     : gb_origin_head_join(head->lines, GB_HTTP_TEXT("Vary"),
-                                                           fill->vary, GB_ORIGIN_VARY_MAX);
+    int64_t len = fill->vary == NULL ? -ENOMEM : gb_origin_fill_vary(fill, head->lines, fill->vary);
     fill->vary_len = len < 0 ? 0 : (size_t)len;
     return len >= 0 &&
            (!head->varies || gb_origin_select((struct gb_http_text){fill->vary, fill->vary_len},
                                               (struct gb_http_text){fill->lines, fill->lines_len},
                                               false, &fill->variant));
+}
+
+/* A line whose name begins with a blank is passed over. */
+void gb_origin_fill_omit_lines(struct gb_origin_fill *fill, bool (*omits)(struct gb_http_text name))
+{
+    struct gb_http_text rest = fill->head.lines;
+    struct gb_http_text name;
+    struct gb_http_text value;
+    while (gb_origin_head_next(&rest, &name, &value)) {
+        if (omits(name)) {
+            fill->head_bytes[name.at - fill->head_bytes] = ' ';
+        }
+    }
+}
+
+static bool is_content_range(struct gb_http_text name)
+{
+    return gb_http_text_same_name(name, GB_HTTP_TEXT("Content-Range"));
+}
+
+/* A range that is all of the object is stored like a 200, unless If-Range has let the origin leave
+ * fields out (RFC 9110, 15.3.7). */
+void gb_origin_fill_take_as_whole(struct gb_origin_fill *fill)
+{
+    gb_origin_fill_omit_lines(fill, is_content_range);
+    fill->status = fill->head.cache.status = 200;
+    fill->head.partial = fill->ranged = false;
 }
 
 /* False: there is no use in going on. */
@@ -302,15 +386,24 @@ static bool take_head(struct gb_origin_fill *fill)
     if (fill->status == 304 && fill->validates) {
         return true;
     }
-    bool invited = fill->particular || fill->unstored;
-    if (head->bad || (fill->status == 304 && !invited) || !make_window(fill)) {
-        return false;
+    if (!fill->unstored && gb_origin_head_spans_whole(head) &&
+        (head->partial || (fill->status == 206 && fill->ranged && !fill->if_ranged))) {
+        gb_origin_fill_take_as_whole(fill);
     }
-    if (head->varies && !gb_origin_fill_select(fill, head)) {
+    if (head->varies && fill->paging.role != GB_ORIGIN_ROLE_PAGE &&
+        !gb_origin_fill_select(fill, head)) {
         fill->unstored = true;
     }
+    enum gb_origin_paging_verdict verdict = gb_origin_paging_take_head(fill);
+    if (verdict != GB_ORIGIN_PAGING_PLAIN) {
+        return verdict == GB_ORIGIN_PAGING_TAKEN;
+    }
+    bool invited = fill->particular || fill->unstored;
+    if (head->bad || (fill->status == 304 && !invited) || !gb_origin_fill_make_window(fill)) {
+        return false;
+    }
     gb_origin_store_begin(fill);
-    tell_head(fill);
+    gb_origin_fill_tell_head(fill);
     return true;
 }
 
@@ -357,13 +450,32 @@ static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
     long status = 0;
     (void)curl_easy_getinfo(fill->easy, CURLINFO_RESPONSE_CODE, &status);
     fill->status = (int)status;
+    if (status > 101 && status < 200 && !fill->origin->options.drop_1xx) {
+        gb_origin_pass_interim(fill, fill->status,
+                               (struct gb_http_text){fill->head_bytes, fill->head_len});
+    }
     if (status < 200 || will_be_followed(fill)) {
         return len;
     }
-    return take_head(fill) ? len : 0;
+    gb_origin_ref(fill);
+    bool goes_on = take_head(fill);
+    gb_origin_unref(fill, fill->loop);
+    return goes_on ? len : 0;
 }
 
 /* ---- asking -------------------------------------------------------------------------------- */
+
+void gb_origin_fill_attach(struct gb_origin_fill *fill)
+{
+    (void)curl_easy_setopt(fill->easy, CURLOPT_PRIVATE, fill);
+    (void)curl_easy_setopt(fill->easy, CURLOPT_ERRORBUFFER, fill->attempt.error);
+    (void)curl_easy_setopt(fill->easy, CURLOPT_PREREQDATA, fill);
+    (void)curl_easy_setopt(fill->easy, CURLOPT_HEADERFUNCTION, on_header);
+    (void)curl_easy_setopt(fill->easy, CURLOPT_HEADERDATA, fill);
+    (void)curl_easy_setopt(fill->easy, CURLOPT_WRITEFUNCTION, on_bytes);
+    (void)curl_easy_setopt(fill->easy, CURLOPT_WRITEDATA, fill);
+    gb_origin_fill_progress(fill);
+}
 
 int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_ask *ask)
 {
@@ -372,13 +484,12 @@ int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_ask
     if (rc < 0) {
         return rc;
     }
-    (void)curl_easy_setopt(fill->easy, CURLOPT_HEADERFUNCTION, on_header);
-    (void)curl_easy_setopt(fill->easy, CURLOPT_HEADERDATA, fill);
-    (void)curl_easy_setopt(fill->easy, CURLOPT_WRITEFUNCTION, on_bytes);
-    (void)curl_easy_setopt(fill->easy, CURLOPT_WRITEDATA, fill);
+    gb_origin_fill_attach(fill);
+    if (ask->unsafe && fill->origin->options.s3) {
+        gb_origin_s3_begin_write(fill, ask);
+    }
     fill->requested_s = loop->wall_ms / 1000;
     gb_metrics_add(loop->metrics, GB_METRICS_origin_requests, 1);
-    gb_origin_fill_progress(fill);
     return curl_multi_add_handle(fill->at->multi, fill->easy) == CURLM_OK ? GOBLIN_OK : -ENOMEM;
 }
 
@@ -388,6 +499,8 @@ static void close_transfer(struct gb_origin_fill *fill)
 {
     struct gb_loop *loop = fill->loop;
     gb_wheel_drop(&loop->wheel, &fill->deadline);
+    gb_wheel_drop(&loop->wheel, &fill->orphan.deadline);
+    gb_origin_paging_release(fill);
     if (fill->easy != NULL) {
         (void)curl_multi_remove_handle(fill->at->multi, fill->easy);
         curl_easy_cleanup(fill->easy);
@@ -447,19 +560,30 @@ void gb_origin_fill_end(struct gb_origin_fill *fill, int fault)
 
 void gb_origin_fill_done(struct gb_origin_fill *fill, CURLcode code)
 {
+    if (fill->paging.role == GB_ORIGIN_ROLE_PAGE && fill->outcome == GB_ORIGIN_ANSWERED) {
+        bool full = fill->come == fill->head.length;
+        code = full && fill->paging.truncates ? CURLE_OK
+               : !full && code == CURLE_OK    ? CURLE_PARTIAL_FILE
+                                              : code;
+    }
     fill->timed_out = code == CURLE_OPERATION_TIMEDOUT;
     bool renews = fill->status == 304 && fill->head_over && fill->validates;
     (void)pthread_mutex_lock(&fill->lock);
     bool whole = code == CURLE_OK && (renews || fill->outcome == GB_ORIGIN_ANSWERED);
-    bool forsaken = fill->mode == GB_ORIGIN_MODE_PASS && fill->followers == NULL;
+    bool forsaken = (fill->mode == GB_ORIGIN_MODE_PASS && fill->followers == NULL) ||
+                    fill->outcome == GB_ORIGIN_GONE;
     fill->complete = whole && !renews;
     (void)pthread_mutex_unlock(&fill->lock);
     if (!whole) {
+        if (!forsaken) {
+            gb_origin_report(fill, code);
+        }
         gb_origin_fill_end(fill, forsaken ? -ECANCELED : -EPIPE);
         return;
     }
     fill->ending = true;
     close_transfer(fill);
+    gb_origin_invalidate(fill);
     if (renews) {
         gb_origin_renew(fill);
         return;

@@ -33,7 +33,8 @@ static void wake_one_locked(struct gb_origin_follower *follower)
         follower->waits = false;
         follower->queued = true;
         follower->post.run = woken;
-        gb_loop_post(follower->loop, &follower->post);
+        (follower->loop == follower->fill->loop ? gb_loop_defer : gb_loop_post)(follower->loop,
+                                                                                &follower->post);
     }
 }
 
@@ -83,6 +84,24 @@ void gb_origin_set_wake(struct gb_origin_follower *follower, void (*wake)(void *
     follower->arg = arg;
 }
 
+void gb_origin_set_interim(struct gb_origin_follower *follower, gb_origin_interim_fn interim)
+{
+    follower->interim = interim;
+}
+
+void gb_origin_pass_interim(struct gb_origin_fill *fill, int status, struct gb_http_text lines)
+{
+    (void)pthread_mutex_lock(&fill->lock);
+    struct gb_origin_follower *first = fill->followers;
+    while (first != NULL && !first->first) {
+        first = first->next;
+    }
+    (void)pthread_mutex_unlock(&fill->lock);
+    if (first != NULL && first->interim != NULL) {
+        first->interim(first->arg, status, lines);
+    }
+}
+
 static void unlink_locked(struct gb_origin_follower *follower)
 {
     struct gb_origin_fill *fill = follower->fill;
@@ -108,7 +127,8 @@ void gb_origin_leave(struct gb_origin_follower *follower)
     follower->left = true;
     bool queued = follower->queued;
     struct gb_origin_backlog *backlog = follower->backlog;
-    if (fill->mode == GB_ORIGIN_MODE_PASS || atomic_load(&fill->doomed)) {
+    if (fill->mode == GB_ORIGIN_MODE_PASS || atomic_load(&fill->doomed) ||
+        (fill->followers == NULL && !fill->complete)) {
         gb_origin_fill_poke_locked(fill); /* it was the slowest, or the last */
     }
     (void)pthread_mutex_unlock(&fill->lock);
@@ -131,6 +151,11 @@ enum gb_origin_state gb_origin_state(struct gb_origin_follower *follower)
     return state;
 }
 
+bool gb_origin_is_first(const struct gb_origin_follower *follower)
+{
+    return follower->first;
+}
+
 const struct gb_origin_head *gb_origin_head(const struct gb_origin_follower *follower)
 {
     return &follower->fill->head;
@@ -146,6 +171,7 @@ struct gb_origin_facts gb_origin_facts(const struct gb_origin_follower *follower
         .keeps = fill->keeps,
         .whole = fill->complete || fill->come == fill->head.length,
         .unranged = fill->ranged && fill->status == 200,
+        .role = fill->paging.role,
         .come = fill->come,
         .vary = {fill->vary, fill->vary_len},
         .variant = {fill->variant.bytes, fill->variant.len},
@@ -167,14 +193,37 @@ bool gb_origin_is_over(struct gb_origin_follower *follower)
     return over;
 }
 
+/* Whether the answer to a plain request would be stored, as far as this one tells. */
+static bool whole_is_kept(const struct gb_origin_fill *fill, bool with_cookie)
+{
+    struct gb_origin_head whole = fill->head;
+    bool part = fill->status == 206 || whole.partial;
+    whole.cache.with_cookie = with_cookie;
+    whole.cache.status = part || fill->status == 304 ? 200 : fill->status;
+    whole.partial = false;
+    if (fill->status == 304) { /* it need not repeat the validators that make it worth keeping */
+        const struct goblin_slice key = {fill->key, fill->key_len};
+        return !whole.sets_cookie && gb_cache_control_may_store(&whole.cache, &fill->control) &&
+               !gb_origin_is_unshared(fill->origin, key, with_cookie);
+    }
+    return (!part || gb_origin_head_whole_length(&whole) <= fill->origin->options.object_bytes) &&
+           gb_origin_head_may_keep(&whole, &fill->control);
+}
+
 bool gb_origin_would_keep(const struct gb_origin_follower *follower)
 {
     const struct gb_origin_fill *fill = follower->fill;
-    struct gb_origin_head whole = fill->head;
-    whole.cache.status = 200;
-    uint64_t length = gb_origin_head_whole_length(&whole);
-    return !fill->unstored && length <= fill->origin->options.object_bytes &&
-           gb_origin_head_may_keep(&whole, &fill->control);
+    return fill->particular && !fill->unstored && whole_is_kept(fill, fill->with_cookie);
+}
+
+bool gb_origin_may_regroup(const struct gb_origin_follower *follower, bool with_cookie)
+{
+    const struct gb_origin_fill *fill = follower->fill;
+    if (fill->particular && (fill->status == 412 || fill->status == 416)) {
+        return true;
+    }
+    return (fill->particular || fill->with_cookie != with_cookie) && !fill->unstored &&
+           !fill->head.cache.control.no_cache && whole_is_kept(fill, with_cookie);
 }
 
 int gb_origin_failure(const struct gb_origin_follower *follower)
@@ -195,21 +244,20 @@ static uint64_t tail_of(const struct gb_origin_fill *fill)
 
 void gb_origin_yield(struct gb_origin_fill *fill, struct gb_loop *loop)
 {
-    size_t bytes = 0;
-    (void)pthread_mutex_lock(&fill->lock);
-    if (fill->committed) {
-        bytes = fill->window_bytes;
-        free(fill->window);
-        fill->window = NULL;
-        fill->window_bytes = 0;
+    /* Nobody else looks at the pin while the window holds all of the object. */
+    if (fill->committed && fill->come <= fill->window_bytes) {
+        fill->pin = gb_origin_pin(fill, loop, NULL);
     }
+    if (fill->pin == NULL) {
+        return;
+    }
+    (void)pthread_mutex_lock(&fill->lock);
+    size_t bytes = fill->window_bytes;
+    free(fill->window);
+    fill->window = NULL;
+    fill->window_bytes = 0;
     (void)pthread_mutex_unlock(&fill->lock);
     gb_loop_give_bytes(loop, bytes);
-}
-
-void gb_origin_wait(struct gb_origin_follower *follower)
-{
-    gb_origin_yield(follower->fill, follower->loop);
 }
 
 size_t gb_origin_room_locked(const struct gb_origin_fill *fill)
@@ -277,6 +325,13 @@ static ssize_t read_locked(struct gb_origin_follower *follower, uint64_t positio
     if (position < tail_of(fill)) {
         return read_behind_locked(follower);
     }
+    if (gb_origin_s3_is_pending(fill)) { /* the last byte waits for the purge */
+        if (position >= fill->come || position + 1 >= fill->head.length) {
+            follower->waits = true;
+            return GB_ORIGIN_WAIT;
+        }
+        most = gb_min(most, fill->head.length - 1 - position);
+    }
     if (position < fill->come) {
         size_t len = copy_locked(fill, position, to, most);
         follower->position = position + len;
@@ -309,6 +364,9 @@ ssize_t gb_origin_read(struct gb_origin_follower *follower, uint64_t position, v
         spent = NULL;
     }
     follower->backlog = spent != NULL ? NULL : follower->backlog;
+    if (spent != NULL && atomic_load(&fill->doomed)) {
+        gb_origin_fill_poke_locked(fill); /* the stream may have been kept for this follower */
+    }
     (void)pthread_mutex_unlock(&fill->lock);
     gb_origin_free_backlog(follower->loop, spent);
     return result;
@@ -361,6 +419,17 @@ struct goblin_pin *gb_origin_stored(struct gb_origin_follower *follower, struct 
 }
 
 /* ---- backlogs ------------------------------------------------------------------------------ */
+
+bool gb_origin_has_laggard(struct gb_origin_fill *fill)
+{
+    (void)pthread_mutex_lock(&fill->lock);
+    const struct gb_origin_follower *at = fill->followers;
+    while (at != NULL && at->position >= tail_of(fill)) {
+        at = at->next;
+    }
+    (void)pthread_mutex_unlock(&fill->lock);
+    return at != NULL;
+}
 
 bool gb_origin_next_laggard(struct gb_origin_fill *fill, uint64_t *position)
 {

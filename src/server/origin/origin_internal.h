@@ -9,6 +9,12 @@
  *     origin_keys.c    variants and their keys
  *     origin_purge.c   deleting a key with all that belongs to it
  *     origin_follow.c  who reads along
+ *     origin_orphan.c  fills that nobody follows any more
+ *     origin_paging.c  records and pages
+ *     origin_s3.c      what differs for S3
+ *     origin_claim.c   which of several fills of a key may store it
+ *     origin_source.c  which origin the stored answers belong to
+ *     origin_report.c  why the origin failed, for the log
  *
  * Locks: the table's, then a fill's, then a loop's of its posts. A fill is in the table until its
  * answer is stored, or is known to be for nobody else. References: the home loop's until it is
@@ -25,8 +31,15 @@
 
 #include "server/backend/backend.h"
 #include "server/origin/origin.h"
+#include "server/origin/origin_claim.h"
 #include "server/origin/origin_follow.h"
 #include "server/origin/origin_keys.h"
+#include "server/origin/origin_orphan.h"
+#include "server/origin/origin_paging.h"
+#include "server/origin/origin_report.h"
+#include "server/origin/origin_s3.h"
+#include "server/origin/origin_source.h"
+#include "server/origin/origin_update.h"
 #include "server/util/metrics.h"
 
 #define GB_ORIGIN_WINDOW_BYTES 262144u /* what a fill holds at the most */
@@ -53,11 +66,16 @@ struct gb_origin {
     char name[32];
     struct gb_origin_loop **loops;
     unsigned loop_count;
+    struct gb_origin_source source;
+    struct gb_origin_reports reports;
 
     pthread_mutex_t lock; /* of the table */
     struct gb_origin_fill *buckets[GB_ORIGIN_BUCKETS];
     /* Hashes of keys whose last answer was for one client alone: nobody waits for another's. */
     _Atomic uint64_t unshared[GB_ORIGIN_BUCKETS];
+    struct gb_origin_paging_note unpaged[GB_ORIGIN_BUCKETS]; /* see gb_origin_is_unpaged */
+    _Atomic unsigned page_transfers;
+    _Atomic int64_t ahead_from_ms; /* no page is read ahead before */
 };
 
 /* Bytes of a request's body on their way to libcurl. */
@@ -96,15 +114,18 @@ struct gb_origin_fill {
     bool validates;
     bool unstored;
     bool authorized;
+    bool with_cookie;
     bool particular; /* the request had a range or conditions of the client's */
-    bool ranged;
+    bool if_ranged;
+    bool ranged; /* and the answer is not the whole as a range */
 
     _Atomic unsigned refs;
     _Atomic bool doomed; /* its key was purged meanwhile: it stores nothing */
     /* Under the table's lock. */
     struct gb_origin_fill *chain;
     bool in_table;
-    bool shared; /* others may follow it */
+    bool shared;                /* others may follow it */
+    enum gb_origin_claim claim; /* written by the home loop alone */
 
     /* The home loop's. */
     struct gb_origin_fill *next;
@@ -112,6 +133,9 @@ struct gb_origin_fill {
     CURL *easy;
     struct curl_slist *fields;
     struct gb_origin_body body;
+    struct gb_origin_attempt attempt;
+    struct gb_origin_s3_write s3;
+    struct gb_origin_orphan orphan;
     struct gb_deadline deadline;
     struct gb_deadline line_deadline; /* for getting a stream */
     bool unsafe;                      /* what it invalidates is still there */
@@ -154,6 +178,7 @@ struct gb_origin_fill {
     char *vary; /* owned */
     size_t vary_len;
     struct gb_origin_variant variant;
+    struct gb_origin_paging paging;
     bool keeps;
 
     pthread_mutex_t lock; /* of the rest */
@@ -184,9 +209,14 @@ struct gb_origin_fill {
 
 /* ---- origin.c ------------------------------------------------------------------------------ */
 
+void gb_origin_enter_table(struct gb_origin_fill *fill);
 void gb_origin_leave_table(struct gb_origin_fill *fill);
-/* Fills whose base is `key`, or with `whole` false begins with it, are doomed and not shared. */
-void gb_origin_doom(struct gb_origin *origin, struct goblin_slice key, bool whole);
+/* Fills whose base is `key`, or with `whole` false begins with it, are doomed and not shared.
+ * True: one of them is being committed (origin_claim.h). */
+bool gb_origin_doom(struct gb_origin *origin, struct goblin_slice key, bool whole);
+/* Where the table has the fills of all variants of `base`. */
+struct gb_origin_fill **gb_origin_bucket(struct gb_origin *origin, struct goblin_slice base);
+bool gb_origin_is_unshared(struct gb_origin *origin, struct goblin_slice key, bool with_cookie);
 /* Notes whether the next requests for the fill's key should wait for each other. */
 void gb_origin_note_sharing(struct gb_origin_fill *fill, bool shared);
 /* Takes `loop`, the caller's. */
@@ -207,8 +237,22 @@ void gb_origin_fill_progress(struct gb_origin_fill *fill);
 /* Reads the head of an answer to the fill's request. */
 void gb_origin_fill_read(const struct gb_origin_fill *fill, struct gb_origin_head *head, int status,
                          struct gb_http_text lines);
+/* Notes for the next requests whether the store could serve such an answer as it is. */
+void gb_origin_fill_note_use(struct gb_origin_fill *fill, const struct gb_origin_head *head);
+/* Writes the names that a response varies by, in GB_ORIGIN_VARY_MAX bytes. Negative: too long. */
+int64_t gb_origin_fill_vary(const struct gb_origin_fill *fill, struct gb_http_text lines,
+                            char *out);
 /* Sets `vary` and `variant` by such a head. False: no variant can be told. */
 bool gb_origin_fill_select(struct gb_origin_fill *fill, const struct gb_origin_head *head);
+/* Points the transfer's callbacks for the response at the fill. */
+void gb_origin_fill_attach(struct gb_origin_fill *fill);
+/* Makes the window, of `bytes` that were taken from the budget, or of the usual size. */
+bool gb_origin_fill_allocate_window(struct gb_origin_fill *fill, size_t bytes);
+bool gb_origin_fill_make_window(struct gb_origin_fill *fill);
+void gb_origin_fill_omit_lines(struct gb_origin_fill *fill,
+                               bool (*omits)(struct gb_http_text name));
+void gb_origin_fill_take_as_whole(struct gb_origin_fill *fill);
+void gb_origin_fill_tell_head(struct gb_origin_fill *fill);
 /* Tells followers of `outcome`, if there is one and no purge is under way. */
 void gb_origin_fill_tell(struct gb_origin_fill *fill);
 /* libcurl is through with it. */
@@ -237,18 +281,7 @@ void gb_origin_store_maybe_finish(struct gb_origin_fill *fill);
 
 /* Makes `easy`, but for its callbacks for the answer. */
 int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origin_ask *ask);
-
-/* ---- origin_update.c ----------------------------------------------------------------------- */
-
-/* Makes the metadata and the expiry of an answer. False: it cannot be stored. */
-bool gb_origin_describe(struct gb_origin_fill *fill, const struct gb_origin_head *head);
-/* The answer has been put, as `version`. */
-void gb_origin_update(struct gb_origin_fill *fill);
-/* The origin said 304. */
-void gb_origin_renew(struct gb_origin_fill *fill);
-/* The answer is not stored: unless it is a server error, the stale one goes all the same. */
-void gb_origin_drop_old(struct gb_origin_fill *fill);
-/* An unsafe request has been answered, or may have been carried out without an answer. */
-void gb_origin_invalidate(struct gb_origin_fill *fill);
+/* Hands a running transfer over to a fill that has none. */
+void gb_origin_request_move(struct gb_origin_fill *to, struct gb_origin_fill *from);
 
 #endif

@@ -46,6 +46,14 @@ size_t gb_origin_head_key(unsigned char *key, size_t len)
     return len + (size_t)snprintf((char *)key + len, sizeof(MARK "h"), MARK "h");
 }
 
+struct goblin_slice gb_origin_page_key(char key[GB_ORIGIN_PAGE_KEY_MAX],
+                                       const struct gb_origin_record *record, uint64_t page)
+{
+    int len =
+        snprintf(key, GB_ORIGIN_PAGE_KEY_MAX, MARK "p%016" PRIx64 "%" PRIx64, record->id, page);
+    return (struct goblin_slice){key, (size_t)len};
+}
+
 bool gb_origin_is_own_key(struct goblin_slice key)
 {
     return memmem(key.data, key.len, MARK, sizeof(MARK) - 1) != NULL;

@@ -4,6 +4,7 @@
  *     KEY               the answer or, if it varies, a marker that lists its variants
  *     KEY \n# ID        a variant; it counts only while the marker lists it
  *     either, \n#h      the head of that object, if the object has the flag GB_ORIGIN_HEAD_APART
+ *     \n#p ID NUMBER    a page of the object whose record has this id (origin_paging.h)
  *
  * A head lies apart when it does not fit the object's metadata, or when a 304 has updated it: then
  * the body need not be written again. Its value is what the metadata would be (origin_kept.h), and
@@ -12,13 +13,15 @@
 #ifndef GB_SERVER_ORIGIN_KEYS_H
 #define GB_SERVER_ORIGIN_KEYS_H
 
-#include "proto/origin_kept.h"
+#include "proto/cache/origin_kept.h"
+#include "server/loop/work.h"
 #include "server/origin/origin.h"
 
-#define GB_ORIGIN_HEAD_APART  1u
-#define GB_ORIGIN_KEY_MORE    24u   /* bytes that those keys have beyond KEY, at most */
-#define GB_ORIGIN_VARY_MAX    3072u /* of the list of names in Vary */
-#define GB_ORIGIN_VARIANT_MAX 1024u
+#define GB_ORIGIN_HEAD_APART   1u
+#define GB_ORIGIN_KEY_MORE     24u /* bytes that those keys have beyond KEY, at most */
+#define GB_ORIGIN_PAGE_KEY_MAX 40u
+#define GB_ORIGIN_VARY_MAX     3072u /* of the list of names in Vary */
+#define GB_ORIGIN_VARIANT_MAX  1024u
 
 /* What tells a variant from the others: a SHA-256 of the request's fields that Vary names, which
  * begins with its id. Under an old marker, the fields themselves. */
@@ -37,7 +40,10 @@ size_t gb_origin_old_variant_key(unsigned char *key, size_t len,
                                  const struct gb_origin_variant *variant);
 size_t gb_origin_head_key(unsigned char *key, size_t len);
 
-/* Whether it has the form of a variant's or a head's key. */
+struct goblin_slice gb_origin_page_key(char key[GB_ORIGIN_PAGE_KEY_MAX],
+                                       const struct gb_origin_record *record, uint64_t page);
+
+/* Whether it has the form of a variant's, a page's or a head's key. */
 bool gb_origin_is_own_key(struct goblin_slice key);
 
 struct gb_origin_purge {
@@ -55,7 +61,11 @@ int gb_origin_purge(struct gb_origin *origin, struct gb_loop *loop,
                     const struct gb_origin_purge *purge);
 
 /* Fills under way whose key begins with `prefix` store nothing: for whoever is about to delete all
- * such keys. Threads: any. */
-void gb_origin_purge_fills(struct gb_origin *origin, struct goblin_slice prefix);
+ * such keys. False: one is being committed, and deleting it now would cut its clients off; call
+ * again after a job of gb_origin_purge_pause. Threads: any. */
+bool gb_origin_purge_fills(struct gb_origin *origin, struct goblin_slice prefix);
+/* A job's `run` that gives a commit a moment. The commit needs a worker too, so none may wait for
+ * it. */
+void gb_origin_purge_pause(struct gb_job *job);
 
 #endif

@@ -1,10 +1,14 @@
 /* Deleting a key with its variants and heads: see origin_keys.h. */
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "server/origin/origin_internal.h"
 
+#define PAUSE_NS 1000000
+
 struct purging {
+    struct gb_job job;
     struct gb_origin_loop *at;
     struct gb_origin_purge ask;
     struct gb_edit edit;
@@ -66,16 +70,20 @@ static bool go_on(struct purging *purging)
     return true;
 }
 
-static void resume(struct purging *purging)
+static void finish(struct purging *purging)
 {
-    if (!go_on(purging)) {
-        return;
-    }
     if (purging->ask.done != NULL) {
         purging->ask.done(purging->ask.arg, purging->result);
     }
     gb_origin_loop_unref(purging->at);
     free(purging);
+}
+
+static void resume(struct purging *purging)
+{
+    if (go_on(purging)) {
+        finish(purging);
+    }
 }
 
 static void deleted(struct gb_change *change)
@@ -103,15 +111,35 @@ static void listed(struct gb_edit *edit)
     resume(edit->arg);
 }
 
+static void paused(struct gb_job *job);
+
+/* As go_on. Whoever deletes the key itself cannot wait for a commit. */
+static bool begin(struct purging *purging)
+{
+    struct gb_loop *loop = purging->at->loop;
+    if (purging->ask.version == 0 && gb_origin_doom(purging->at->origin, purging->ask.key, true) &&
+        !purging->ask.keeps_key) {
+        purging->job = (struct gb_job){.run = gb_origin_purge_pause, .done = paused};
+        gb_work_submit(loop->work, loop, &purging->job);
+        return false;
+    }
+    return gb_backend_edit(loop, &purging->edit) != GB_PENDING && go_on(purging);
+}
+
+static void paused(struct gb_job *job)
+{
+    struct purging *purging = (struct purging *)(void *)job;
+    if (begin(purging)) {
+        finish(purging);
+    }
+}
+
 int gb_origin_purge(struct gb_origin *origin, struct gb_loop *loop,
                     const struct gb_origin_purge *purge)
 {
     struct gb_origin_loop *at = origin->loops[loop->number];
     if (at == NULL) {
         return GOBLIN_ECLOSED;
-    }
-    if (purge->version == 0) {
-        gb_origin_doom(origin, purge->key, true);
     }
     struct purging *purging = malloc(sizeof(*purging) + purge->key.len + GB_ORIGIN_KEY_MORE);
     if (purging == NULL) {
@@ -125,7 +153,7 @@ int gb_origin_purge(struct gb_origin *origin, struct gb_loop *loop,
                                      .decide = list_variants,
                                      .done = listed,
                                      .arg = purging};
-    if (gb_backend_edit(loop, &purging->edit) == GB_PENDING || !go_on(purging)) {
+    if (!begin(purging)) {
         at->refs++;
         return GB_PENDING;
     }
@@ -134,7 +162,13 @@ int gb_origin_purge(struct gb_origin *origin, struct gb_loop *loop,
     return result;
 }
 
-void gb_origin_purge_fills(struct gb_origin *origin, struct goblin_slice prefix)
+bool gb_origin_purge_fills(struct gb_origin *origin, struct goblin_slice prefix)
 {
-    gb_origin_doom(origin, prefix, false);
+    return !gb_origin_doom(origin, prefix, false);
+}
+
+void gb_origin_purge_pause(struct gb_job *job)
+{
+    (void)job;
+    (void)nanosleep(&(struct timespec){.tv_nsec = PAUSE_NS}, NULL);
 }

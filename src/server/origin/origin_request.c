@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "base/bits.h"
-#include "proto/http_date.h"
-#include "proto/origin_url.h"
+#include "proto/cache/origin_url.h"
+#include "proto/http/http_date.h"
 #include "server/origin/origin_internal.h"
 
 #define BODY_BYTES 65536u /* on their way from the client */
@@ -43,12 +43,16 @@ static int add_lines(struct gb_origin_fill *fill, struct gb_http_text lines)
     struct gb_http_text value;
     int rc = GOBLIN_OK;
     while (rc >= 0 && gb_origin_head_next(&lines, &name, &value)) {
-        rc = add_field(fill, name, value);
+        if (!fill->origin->options.s3 ||
+            !gb_http_text_equal(name, GB_HTTP_TEXT(GB_ORIGIN_S3_IDENTITY))) {
+            rc = add_field(fill, name, value);
+        }
     }
     return rc;
 }
 
-/* The date goes back as it came: some origins compare the text. */
+/* The date goes back as it came: some origins compare the text. S3 and pages go by the ETag alone,
+ * since a date misses a second change within its second. */
 static int add_validators(struct gb_origin_fill *fill)
 {
     const struct gb_http_text date =
@@ -57,7 +61,9 @@ static int add_validators(struct gb_origin_fill *fill)
     if (fill->old.etag.at != NULL) {
         rc = add_field(fill, GB_HTTP_TEXT("If-None-Match"), fill->old.etag);
     }
-    if (rc >= 0 && fill->old.modified_ms >= 0 && date.len > 0) {
+    bool by_etag =
+        fill->old.etag.at != NULL && (fill->origin->options.s3 || fill->old.record.id != 0);
+    if (rc >= 0 && !by_etag && fill->old.modified_ms >= 0 && date.len > 0) {
         rc = add_field(fill, GB_HTTP_TEXT("If-Modified-Since"), date);
     }
     return rc;
@@ -75,7 +81,8 @@ static int add_fields(struct gb_origin_fill *fill, const struct gb_origin_ask *a
         gb_origin_head_find(ask->lines, GB_HTTP_TEXT("Accept")).at == NULL) {
         rc = add_text(fill, "Accept:");
     }
-    return rc < 0 ? rc : add_text(fill, "Expect:");
+    bool expects = gb_origin_head_find(ask->lines, GB_HTTP_TEXT("Expect")).at != NULL;
+    return rc < 0 || expects ? rc : add_text(fill, "Expect:");
 }
 
 /* ---- the body ------------------------------------------------------------------------------ */
@@ -142,6 +149,7 @@ size_t gb_origin_send(struct gb_origin_follower *follower, const void *data, siz
     len = gb_min(len, body->capacity - body->len);
     memcpy(body->bytes + body->len, data, len);
     body->len += len;
+    gb_origin_s3_note_body(fill, data, len);
     if (len == 0) {
         (void)pthread_mutex_lock(&fill->lock);
         follower->waits = true;
@@ -159,11 +167,38 @@ void gb_origin_send_end(struct gb_origin_follower *follower)
 
 /* ---- options ------------------------------------------------------------------------------- */
 
+/* CURLOPT_PREREQFUNCTION: the request is about to be sent. When a kept connection closes without an
+ * answer libcurl sends it again, whatever its method, though the origin may have carried it out. */
+/* NOLINTNEXTLINE(readability-non-const-parameter): the signature is libcurl's */
+static int before_sending(void *arg, char *peer, char *local, int peer_port, int local_port)
+{
+    struct gb_origin_fill *fill = arg;
+    (void)peer;
+    (void)local;
+    (void)peer_port;
+    (void)local_port;
+    bool again = fill->attempt.sent;
+    fill->attempt.sent = true;
+    return again && fill->attempt.once ? CURL_PREREQFUNC_ABORT : CURL_PREREQFUNC_OK;
+}
+
+/* libcurl keeps the certificates of a file for a loop's later connections, but only if it is given
+ * no directory beside the file. */
+static void set_authorities(CURL *easy, const char *file)
+{
+    char *bundle = NULL;
+    if (file != NULL) {
+        (void)curl_easy_setopt(easy, CURLOPT_CAINFO, file);
+    } else if (curl_easy_getinfo(easy, CURLINFO_CAINFO, &bundle) != CURLE_OK || bundle == NULL) {
+        return;
+    }
+    (void)curl_easy_setopt(easy, CURLOPT_CAPATH, NULL);
+}
+
 static void set_options(struct gb_origin_fill *fill)
 {
     const struct gb_origin_options *options = &fill->origin->options;
     CURL *easy = fill->easy;
-    (void)curl_easy_setopt(easy, CURLOPT_PRIVATE, fill);
     (void)curl_easy_setopt(easy, CURLOPT_HTTPHEADER, fill->fields);
     (void)curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L);
     (void)curl_easy_setopt(easy, CURLOPT_PATH_AS_IS, 1L);
@@ -178,10 +213,9 @@ static void set_options(struct gb_origin_fill *fill)
     /* Without it, ending a transfer waits for the thread that resolves its name. */
     (void)curl_easy_setopt(easy, CURLOPT_QUICK_EXIT, 1L);
 #endif
-    if (options->ca_file != NULL) {
-        (void)curl_easy_setopt(easy, CURLOPT_CAINFO, options->ca_file);
-        (void)curl_easy_setopt(easy, CURLOPT_CAPATH, NULL);
-    }
+    (void)curl_easy_setopt(easy, CURLOPT_EXPECT_100_TIMEOUT_MS, 1L); /* the body is coming anyway */
+    (void)curl_easy_setopt(easy, CURLOPT_PREREQFUNCTION, before_sending);
+    set_authorities(easy, options->ca_file);
 }
 
 /* libcurl would escape or refuse some targets that a proxy has to pass on as they came. */
@@ -206,6 +240,11 @@ static int set_target(struct gb_origin_fill *fill, const char *path)
     return code == CURLE_OK ? GOBLIN_OK : -ENOMEM;
 }
 
+const char *gb_origin_method(const struct gb_origin_ask *ask)
+{
+    return ask->method != NULL ? ask->method : ask->role == GB_ORIGIN_ROLE_HEAD ? "HEAD" : "GET";
+}
+
 int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origin_ask *ask)
 {
     fill->easy = curl_easy_init();
@@ -217,12 +256,22 @@ int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origi
     if (rc < 0) {
         return rc;
     }
+    fill->attempt.once = ask->unsafe;
     set_options(fill);
-    if (ask->method != NULL && strcmp(ask->method, "HEAD") == 0) {
+    if (strcmp(gb_origin_method(ask), "HEAD") == 0) {
         (void)curl_easy_setopt(fill->easy, CURLOPT_NOBODY, 1L);
     } else if (ask->method != NULL &&
                curl_easy_setopt(fill->easy, CURLOPT_CUSTOMREQUEST, ask->method) != CURLE_OK) {
         return -ENOMEM;
     }
     return GOBLIN_OK;
+}
+
+void gb_origin_request_move(struct gb_origin_fill *to, struct gb_origin_fill *from)
+{
+    to->easy = from->easy;
+    to->fields = from->fields;
+    from->easy = NULL;
+    from->fields = NULL;
+    gb_origin_fill_attach(to);
 }

@@ -30,6 +30,7 @@ static void give_up(struct gb_origin_fill *fill)
 {
     gb_origin_leave_table(fill);
     gb_origin_drop_old(fill);
+    gb_origin_paging_note_unstored(fill);
     gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_unstored, 1);
     (void)pthread_mutex_lock(&fill->lock);
     fill->mode = GB_ORIGIN_MODE_PASS;
@@ -46,6 +47,14 @@ static bool is_at(const struct gb_origin_fill *fill, const unsigned char *key, s
     return fill->put_key_len == len && memcmp(fill->put_key, key, len) == 0;
 }
 
+/* Of what stands at its place now; 0: nothing. */
+static uint64_t stored_version(const struct gb_origin_fill *fill)
+{
+    const struct goblin_slice key = {fill->put_key, fill->put_key_len};
+    struct goblin_info info;
+    return gb_backend_stat(fill->loop, key, &info) == GOBLIN_OK ? info.version : 0;
+}
+
 /* The store has taken it, or not. */
 static void settle(struct gb_origin_fill *fill, int result, uint64_t version)
 {
@@ -55,9 +64,12 @@ static void settle(struct gb_origin_fill *fill, int result, uint64_t version)
         return;
     }
     fill->version = version;
-    fill->pin = fill->come > fill->window_bytes ? gb_origin_pin(fill, fill->loop, NULL) : NULL;
+    bool outgrown = fill->come > fill->window_bytes;
+    fill->pin = outgrown ? gb_origin_pin(fill, fill->loop, NULL) : NULL;
+    bool readable = !outgrown || fill->pin != NULL || stored_version(fill) == version;
+    gb_origin_claim_release(fill);
     (void)pthread_mutex_lock(&fill->lock);
-    fill->committed = true;
+    fill->committed = readable;
     fill->settled = true;
     gb_origin_wake_locked(fill);
     (void)pthread_mutex_unlock(&fill->lock);
@@ -91,14 +103,14 @@ static void put_over(struct gb_change *change)
 
 static void put_whole(struct gb_origin_fill *fill)
 {
-    if (atomic_load(&fill->doomed)) {
+    if (!gb_origin_claim_take(fill, GB_ORIGIN_CLAIM_NONE)) {
         settle(fill, GOBLIN_CHANGED, 0);
         return;
     }
     fill->change = (struct gb_change){
         .kind = GB_CHANGE_PUT,
         .key = {fill->put_key, fill->put_key_len},
-        .value = {fill->window, fill->come},
+        .value = {fill->window != NULL ? fill->window : fill->meta, fill->come},
         .options = put_options(fill),
         .done = put_over,
         .arg = fill,
@@ -243,10 +255,21 @@ static bool read_stream(struct gb_origin_fill *fill)
     return true;
 }
 
+static void doom(struct gb_origin_fill *fill)
+{
+    atomic_store(&fill->doomed, true);
+    gb_origin_leave_table(fill);
+}
+
 /* A doomed stream is never committed, but stays for as long as followers may need it. */
 static void end_stream(struct gb_origin_fill *fill)
 {
-    if (!atomic_load(&fill->doomed)) {
+    /* A commit that fails its condition would take the bytes away from them. */
+    if (fill->stream.options.condition != GOBLIN_ALWAYS &&
+        stored_version(fill) != fill->old_version) {
+        doom(fill);
+    }
+    if (gb_origin_claim_take(fill, GB_ORIGIN_CLAIM_COMMIT)) {
         fill->committing = fill->stream_busy = true;
         gb_backend_stream_commit(&fill->stream);
         return;
@@ -283,13 +306,22 @@ static void pump_stream(struct gb_origin_fill *fill)
 void gb_origin_store_attend(struct gb_origin_fill *fill)
 {
     if (fill->mode == GB_ORIGIN_MODE_STREAM && fill->stream_used) {
-        pump_stream(fill);
+        gb_origin_store_pump(fill);
     }
 }
 
 void gb_origin_store_pump(struct gb_origin_fill *fill)
 {
-    if (fill->mode != GB_ORIGIN_MODE_PASS && fill->come > fill->origin->options.object_bytes) {
+    if (fill->mode != GB_ORIGIN_MODE_PASS && fill->paging.role != GB_ORIGIN_ROLE_PAGE &&
+        fill->come > fill->origin->options.object_bytes) {
+        doom(fill);
+        /* Nothing more is written, so the origin waits until all followers are in the window. */
+        if (fill->stream_used && gb_origin_has_laggard(fill)) {
+            if (!fill->stream_busy) {
+                (void)read_stream(fill);
+            }
+            return;
+        }
         give_up(fill);
         if (fill->stream_used) {
             drop_stream(fill);
@@ -303,8 +335,10 @@ void gb_origin_store_pump(struct gb_origin_fill *fill)
     case GB_ORIGIN_MODE_GATHER:
         if (fill->complete) {
             put_whole(fill);
-        } else if (fill->stopped) {
+        } else if (fill->stopped && gb_origin_claim_take(fill, GB_ORIGIN_CLAIM_STREAM)) {
             begin_stream(fill);
+        } else if (fill->stopped) {
+            give_up(fill);
         }
         break;
     case GB_ORIGIN_MODE_STREAM:
@@ -344,12 +378,24 @@ static bool choose_place(struct gb_origin_fill *fill)
     return fill->put_key_len <= GOBLIN_KEY_MAX;
 }
 
+static bool is_event_stream(const struct gb_origin_head *head)
+{
+    const struct gb_http_text events = GB_HTTP_TEXT("text/event-stream");
+    struct gb_http_text type = gb_origin_head_find(head->lines, GB_HTTP_TEXT("Content-Type"));
+    type.len = gb_min(type.len, events.len);
+    return gb_http_text_same_name(type, events);
+}
+
 /* A server error never replaces what is stored. */
 static bool is_kept(struct gb_origin_fill *fill)
 {
     const struct gb_origin_head *head = &fill->head;
-    bool fits = head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN ||
-                head->length <= fill->origin->options.object_bytes;
+    if (fill->paging.role == GB_ORIGIN_ROLE_PAGE) {
+        return !fill->unstored && choose_place(fill);
+    }
+    bool fits = head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN
+                    ? !is_event_stream(head)
+                    : head->length <= fill->origin->options.object_bytes;
     bool displaces = fill->status >= 500 && fill->old.is_object && fill->old.cache.status < 500;
     return !fill->unstored && fits && !displaces && gb_origin_head_may_keep(head, &fill->control) &&
            choose_place(fill) && gb_origin_describe(fill, head);
@@ -357,9 +403,10 @@ static bool is_kept(struct gb_origin_fill *fill)
 
 void gb_origin_store_begin(struct gb_origin_fill *fill)
 {
-    fill->keeps = is_kept(fill);
-    if (fill->keeps && fill->head.length != GB_ORIGIN_HEAD_LENGTH_UNKNOWN &&
-        fill->head.length > fill->window_bytes) {
+    bool streams = fill->head.length != GB_ORIGIN_HEAD_LENGTH_UNKNOWN &&
+                   fill->head.length > fill->window_bytes;
+    fill->keeps = is_kept(fill) && (!streams || gb_origin_claim_take(fill, GB_ORIGIN_CLAIM_STREAM));
+    if (fill->keeps && streams) {
         begin_stream(fill);
     }
 }

@@ -1,10 +1,12 @@
 /* What a fill changes in the store besides putting its answer: heads that lie apart, markers, and
  * what the answer makes invalid. origin_keys.h draws the keys. */
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/bits.h"
-#include "proto/origin_url.h"
+#include "proto/cache/origin_site.h"
+#include "proto/cache/origin_url.h"
 #include "server/origin/origin_internal.h"
 
 /* A marker outlives its variants by so much, so that revalidating them need not rewrite it. */
@@ -25,19 +27,24 @@ bool gb_origin_describe(struct gb_origin_fill *fill, const struct gb_origin_head
         return false;
     }
     gb_http_meta_begin(&writer, fill->kept, size);
-    bool fits = gb_origin_kept_write(head, variant_of(fill), true, &writer);
+    const uint64_t source = fill->origin->source.number;
+    bool fits = gb_origin_kept_write(head, variant_of(fill), true, &writer) &&
+                gb_origin_kept_write_source(source, &writer) &&
+                gb_origin_kept_write_pages(&fill->paging.record, &writer);
     fill->kept_len = writer.len;
     fill->expires_ms = (gb_origin_head_birth_s(head) + gb_origin_head_kept_s(head)) * 1000;
     gb_http_meta_begin(&writer, fill->meta, sizeof(fill->meta));
     fill->apart = fill->kept_len > sizeof(fill->meta);
-    fits = fits && gb_origin_kept_write(head, variant_of(fill), !fill->apart, &writer);
+    fits = fits && gb_origin_kept_write(head, variant_of(fill), !fill->apart, &writer) &&
+           gb_origin_kept_write_source(source, &writer) &&
+           gb_origin_kept_write_pages(&fill->paging.record, &writer);
     fill->meta_len = writer.len;
     return fits && fill->expires_ms > fill->loop->wall_ms;
 }
 
 /* ---- purging ------------------------------------------------------------------------------- */
 
-static void purged(void *arg, int result)
+void gb_origin_update_purged(void *arg, int result)
 {
     struct gb_origin_fill *fill = arg;
     (void)result;
@@ -47,10 +54,10 @@ static void purged(void *arg, int result)
     gb_origin_unref(fill, fill->loop);
 }
 
-static void purge(struct gb_origin_fill *fill, struct goblin_slice key, uint64_t version)
+void gb_origin_update_purge(struct gb_origin_fill *fill, struct goblin_slice key, uint64_t version)
 {
     const struct gb_origin_purge request = {
-        .key = key, .version = version, .done = purged, .arg = fill};
+        .key = key, .version = version, .done = gb_origin_update_purged, .arg = fill};
     if (key.len <= GOBLIN_KEY_MAX &&
         gb_origin_purge(fill->origin, fill->loop, &request) == GB_PENDING) {
         fill->purges++;
@@ -60,13 +67,59 @@ static void purge(struct gb_origin_fill *fill, struct goblin_slice key, uint64_t
 
 void gb_origin_drop_old(struct gb_origin_fill *fill)
 {
-    if (fill->old.is_object && fill->status < 500 && fill->status != 416) {
-        purge(fill, (struct goblin_slice){fill->key, fill->key_len}, fill->old_version);
+    if (fill->paging.role == GB_ORIGIN_ROLE_HEAD && fill->status >= 400 &&
+        fill->old.record.id != 0) {
+        return; /* the origin may only refuse the method */
+    }
+    /* A failed range or condition says nothing about it, and a rival fill will replace it. */
+    if (fill->old.is_object && fill->status < 500 && fill->status != 416 && fill->status != 412 &&
+        fill->claim != GB_ORIGIN_CLAIM_YIELDED) {
+        gb_origin_update_purge(fill, (struct goblin_slice){fill->key, fill->key_len},
+                               fill->old_version);
     }
 }
 
-/* The key of a proxy's object is its target. A reference that is neither absolute nor begins with
- * a slash is taken to name a neighbour. */
+static size_t site_len(const struct gb_origin_fill *fill)
+{
+    return gb_origin_site_len((struct gb_http_text){(const char *)fill->base, fill->base_len});
+}
+
+/* Purges the first `front` bytes of the fill's key with `rest` behind them, under both schemes. */
+static void purge_target(struct gb_origin_fill *fill, size_t front, struct gb_http_text rest)
+{
+    char key[GOBLIN_KEY_MAX + 1];
+    size_t len = front + rest.len;
+    if (len > GOBLIN_KEY_MAX) {
+        return;
+    }
+    memcpy(key, fill->base, front);
+    memcpy(key + front, rest.at, rest.len);
+    gb_origin_update_purge(fill, (struct goblin_slice){key, len}, 0);
+    if (site_len(fill) > 0) {
+        gb_origin_update_purge(fill, (struct goblin_slice){key, gb_origin_site_switch(key, len)},
+                               0);
+    }
+}
+
+/* As gb_origin_url_below, for the origin's own name or the one that the client used. */
+static struct gb_http_text below(const struct gb_origin_fill *fill, struct gb_http_text url)
+{
+    const struct gb_http_text base = gb_origin_base(fill->origin);
+    struct gb_http_text rest = gb_origin_url_below(base, url);
+    char public[GOBLIN_KEY_MAX];
+    int len = snprintf(public, sizeof(public), "%.*s%s", (int)site_len(fill),
+                       (const char *)fill->base, gb_origin_url_path(base).at);
+    if (rest.at == NULL && site_len(fill) > 0 && (size_t)len < sizeof(public) - 1) {
+        rest = gb_origin_url_below((struct gb_http_text){public, (size_t)len}, url);
+        size_t other = gb_origin_site_switch(public, (size_t)len);
+        rest =
+            rest.at != NULL ? rest : gb_origin_url_below((struct gb_http_text){public, other}, url);
+    }
+    return rest;
+}
+
+/* The key of a proxy's object is its target, after its site if it has one. A reference that is
+ * neither absolute nor begins with a slash is taken to name a neighbour. */
 static void purge_named(struct gb_origin_fill *fill, const char *name)
 {
     struct gb_http_text named = gb_origin_head_find(fill->head.lines, gb_http_text_of(name));
@@ -75,34 +128,31 @@ static void purge_named(struct gb_origin_fill *fill, const char *name)
     if (named.len == 0) {
         return;
     }
-    struct gb_http_text rest = gb_origin_url_below(gb_origin_base(fill->origin), named);
-    size_t front = rest.len == 0 || rest.at[0] != '/'; /* the key's own first slash */
-    if (rest.at == NULL) {
-        if (named.at[0] == '/' || memchr(named.at, ':', named.len) != NULL) {
-            return;
-        }
+    const size_t site = site_len(fill);
+    const struct gb_http_text rest = below(fill, named);
+    if (rest.at != NULL) {
+        purge_target(fill, site + (rest.len == 0 || rest.at[0] != '/'), rest);
+    } else if (named.at[0] != '/' && memchr(named.at, ':', named.len) == NULL) {
         const unsigned char *query = memchr(fill->base, '?', fill->base_len);
-        front = query != NULL ? (size_t)(query - fill->base) : fill->base_len;
-        while (front > 1 && named.at[0] != '?' && fill->base[front - 1] != '/') {
+        size_t front = query != NULL ? (size_t)(query - fill->base) : fill->base_len;
+        while (front > site + 1 && named.at[0] != '?' && fill->base[front - 1] != '/') {
             front--;
         }
-        rest = named;
-    }
-    unsigned char key[GOBLIN_KEY_MAX];
-    if (front + rest.len <= sizeof(key)) {
-        memcpy(key, fill->base, front);
-        memcpy(key + front, rest.at, rest.len);
-        purge(fill, (struct goblin_slice){key, front + rest.len}, 0);
+        purge_target(fill, front, named);
     }
 }
 
 void gb_origin_invalidate(struct gb_origin_fill *fill)
 {
-    if (!fill->unsafe || (fill->head_over && fill->status >= 400)) {
+    if (fill->origin->options.s3) {
+        gb_origin_s3_invalidate(fill);
+        return;
+    }
+    if (!fill->unsafe || !fill->attempt.sent || (fill->head_over && fill->status >= 400)) {
         return;
     }
     fill->unsafe = false;
-    purge(fill, (struct goblin_slice){fill->base, fill->base_len}, 0);
+    purge_target(fill, fill->base_len, GB_HTTP_TEXT(""));
     if (fill->head_over) {
         purge_named(fill, "Location");
         purge_named(fill, "Content-Location");
@@ -214,10 +264,11 @@ static void tidy_up(struct gb_origin_fill *fill)
         unsigned char key[GOBLIN_KEY_MAX + GB_ORIGIN_KEY_MORE];
         memcpy(key, fill->base, fill->base_len);
         size_t len = gb_origin_variant_key(key, fill->base_len, fill->displaced);
-        purge(fill, (struct goblin_slice){key, len}, 0);
+        gb_origin_update_purge(fill, (struct goblin_slice){key, len}, 0);
     }
     if (atomic_load(&fill->doomed)) { /* a purge has overtaken the put */
-        purge(fill, (struct goblin_slice){fill->put_key, fill->put_key_len}, fill->version);
+        gb_origin_update_purge(fill, (struct goblin_slice){fill->put_key, fill->put_key_len},
+                               fill->version);
     }
 }
 
@@ -265,11 +316,26 @@ void gb_origin_update(struct gb_origin_fill *fill)
 static bool varies_as_before(struct gb_origin_fill *fill, const struct gb_origin_head *head)
 {
     char before[GB_ORIGIN_VARY_MAX];
-    int64_t len =
-        gb_origin_head_join(fill->old.lines, GB_HTTP_TEXT("Vary"), before, sizeof(before));
+    int64_t len = gb_origin_fill_vary(fill, fill->old.lines, before);
     return gb_origin_fill_select(fill, head) && len == (int64_t)fill->vary_len &&
            gb_http_text_same_name((struct gb_http_text){before, fill->vary_len},
                                   (struct gb_http_text){fill->vary, fill->vary_len});
+}
+
+static bool is_strong(struct gb_http_text etag)
+{
+    return etag.len > 0 && etag.at[0] == '"';
+}
+
+/* MinIO sends 304 when the date matches, even if the ETag does not. In S3 an object keeps its ETag
+ * when only its metadata is replaced. */
+static bool is_of_another_version(const struct gb_origin_fill *fill)
+{
+    int64_t modified_s = fill->head.cache.modified_s;
+    return (is_strong(fill->old.etag) && is_strong(fill->head.etag) &&
+            !gb_http_text_equal(fill->old.etag, fill->head.etag)) ||
+           (fill->origin->options.s3 && modified_s != GB_CACHE_CONTROL_ABSENT &&
+            modified_s * 1000 != fill->old.modified_ms);
 }
 
 /* False: as the 304 has updated it, the answer may not be stored. */
@@ -277,7 +343,7 @@ static bool merge(struct gb_origin_fill *fill)
 {
     char lines[GB_ORIGIN_HEAD_MAX];
     int64_t len = gb_origin_head_update(fill->old.lines, fill->head.lines, lines, sizeof(lines));
-    if (len < 0) {
+    if (len < 0 || is_of_another_version(fill)) {
         return false;
     }
     struct gb_origin_head head;
@@ -291,6 +357,8 @@ static bool merge(struct gb_origin_fill *fill)
     }
     memcpy(fill->put_key, fill->key, fill->key_len);
     fill->put_key_len = fill->key_len;
+    fill->paging.record = fill->old.record;
+    gb_origin_fill_note_use(fill, &head);
     return gb_origin_head_may_keep(&head, &request) && varies_as_before(fill, &head) &&
            gb_origin_describe(fill, &head);
 }

@@ -19,6 +19,7 @@ struct certificate {
     unsigned chain_len;
     gnutls_x509_crt_t leaf; /* for matching names */
     gnutls_privkey_t key;
+    time_t expiry; /* the earliest in the chain */
 };
 
 struct gb_certs {
@@ -59,6 +60,10 @@ static int read_chain(struct certificate *certificate, const char *file, struct 
     gnutls_free(text.data);
     if (rc < 0) {
         return gb_explain_fail(error, -EINVAL, "%s: %s", file, gnutls_strerror(rc));
+    }
+    for (unsigned i = 0; i < count; i++) {
+        time_t expiry = gnutls_x509_crt_get_expiration_time(chain[i]);
+        certificate->expiry = i == 0 || expiry < certificate->expiry ? expiry : certificate->expiry;
     }
     rc = gnutls_pcert_import_x509_list(certificate->chain, chain, &count, 0);
     if (rc >= 0) {
@@ -148,6 +153,15 @@ int gb_certs_load(struct gb_certs **out, const struct gb_certs_files *files, siz
     }
     *out = certs;
     return GOBLIN_OK;
+}
+
+uint64_t gb_certs_expiry_s(const struct gb_certs *certs)
+{
+    time_t first = 0;
+    for (size_t i = 0; certs != NULL && i < certs->count; i++) {
+        first = i == 0 || certs->list[i].expiry < first ? certs->list[i].expiry : first;
+    }
+    return first > 0 ? (uint64_t)first : 0;
 }
 
 /* ---- life ---------------------------------------------------------------------------------- */

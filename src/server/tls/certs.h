@@ -10,6 +10,7 @@
 #define GB_SERVER_CERTS_H
 
 #include <stddef.h>
+#include <stdint.h>
 
 #include <gnutls/abstract.h>
 #include <gnutls/gnutls.h>
@@ -36,6 +37,9 @@ int gb_certs_load(struct gb_certs **out, const struct gb_certs_files *files, siz
                   struct goblin_error *error);
 struct gb_certs *gb_certs_ref(struct gb_certs *certs);
 void gb_certs_unref(struct gb_certs *certs); /* NULL is nothing */
+
+/* When the first certificate of any chain expires, in seconds since 1970. 0 for NULL. */
+uint64_t gb_certs_expiry_s(const struct gb_certs *certs);
 
 /* What a gnutls_certificate_retrieve_function2 answers. */
 void gb_certs_choose(struct gb_certs *certs, gnutls_session_t session, gnutls_pcert_st **chain,

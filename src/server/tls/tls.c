@@ -18,6 +18,8 @@ struct gb_tls {
     unsigned refs;
     enum gb_tls_clients clients;
     const char *alpn;
+    unsigned alpn_flags;
+    gnutls_datum_t ticket_key;
     struct gb_certs *certs;
     gnutls_certificate_credentials_t credentials;
     gnutls_priority_t priorities;
@@ -27,7 +29,8 @@ struct gb_tls_session {
     struct gb_tls *tls;
     gnutls_session_t gnutls;
     int fd;
-    bool over; /* the end, or a fault, stood behind what was received last */
+    int send_flags; /* MSG_MORE while another record follows at once */
+    bool over;      /* the end, or a fault, stood behind what was received last */
     size_t unsent_at;
     size_t unsent_len;
     unsigned char *unsent; /* NULL while the socket takes everything */
@@ -97,6 +100,9 @@ int gb_tls_load(struct gb_tls **out, const struct gb_tls_options *options,
     tls->refs = 1;
     tls->clients = options->clients;
     tls->alpn = options->alpn;
+    tls->alpn_flags = options->alpn_optional ? 0 : GNUTLS_ALPN_MANDATORY;
+    tls->ticket_key =
+        (gnutls_datum_t){(unsigned char *)(uintptr_t)options->ticket_key, GB_TLS_TICKET_KEY_BYTES};
     int rc = gnutls_certificate_allocate_credentials(&tls->credentials);
     if (rc >= 0) {
         rc = gnutls_priority_init(
@@ -133,6 +139,11 @@ void gb_tls_unref(struct gb_tls *tls)
         gnutls_certificate_free_credentials(tls->credentials);
     }
     free(tls);
+}
+
+const struct gb_certs *gb_tls_certs(const struct gb_tls *tls)
+{
+    return tls != NULL ? tls->certs : NULL;
 }
 
 /* ---- the socket ---------------------------------------------------------------------------- */
@@ -198,7 +209,7 @@ static ssize_t push(gnutls_transport_ptr_t arg, const giovec_t *iov, int count)
     if (session->unsent_len == 0) {
         const struct msghdr message = {.msg_iov = (struct iovec *)(uintptr_t)iov,
                                        .msg_iovlen = (size_t)count};
-        n = sendmsg(session->fd, &message, MSG_NOSIGNAL);
+        n = sendmsg(session->fd, &message, MSG_NOSIGNAL | session->send_flags);
         if (n < 0 && errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR) {
             gnutls_transport_set_errno(session->gnutls, errno);
             return -1;
@@ -239,10 +250,13 @@ int gb_tls_open(struct gb_tls_session **out, struct gb_tls *tls, int fd)
     if (rc >= 0) {
         rc = gnutls_credentials_set(session->gnutls, GNUTLS_CRD_CERTIFICATE, tls->credentials);
     }
+    if (rc >= 0 && tls->ticket_key.data != NULL) {
+        rc = gnutls_session_ticket_enable_server(session->gnutls, &tls->ticket_key);
+    }
     if (rc >= 0 && tls->alpn != NULL) {
         const gnutls_datum_t name = {(unsigned char *)(uintptr_t)tls->alpn,
                                      (unsigned)strlen(tls->alpn)};
-        rc = gnutls_alpn_set_protocols(session->gnutls, &name, 1, GNUTLS_ALPN_MANDATORY);
+        rc = gnutls_alpn_set_protocols(session->gnutls, &name, 1, tls->alpn_flags);
     }
     if (rc < 0) {
         gb_tls_close(session);
@@ -292,7 +306,11 @@ int gb_tls_shake(struct gb_tls_session *session, const char **why)
         rc == GNUTLS_E_PUSH_ERROR) {
         return -ECONNRESET;
     }
-    (void)gnutls_alert_send_appropriate(session->gnutls, rc);
+    if (rc != GNUTLS_E_UNEXPECTED_PACKET) { /* a client that speaks no TLS would print the alert */
+        (void)gnutls_alert_send_appropriate(session->gnutls, rc);
+    }
+    char unread[4096]; /* it would turn the close into a reset */
+    (void)!recv(session->fd, unread, sizeof(unread), MSG_DONTWAIT);
     *why = gnutls_strerror(rc);
     return -EPROTO;
 }
@@ -382,7 +400,9 @@ ssize_t gb_tls_send(struct gb_tls_session *session, const struct iovec *iov, siz
         if (len == 0) {
             return (ssize_t)taken;
         }
+        session->send_flags = at.left > 0 && at.iov->iov_len > 0 ? MSG_MORE : 0;
         ssize_t n = gnutls_record_send(session->gnutls, text, len);
+        session->send_flags = 0;
         if (n < 0) {
             errno = EPIPE;
             return -1;

@@ -24,6 +24,9 @@
  * some more during the handshake. */
 #define GB_TLS_SESSION_BYTES 20480u
 
+/* The secret from which GnuTLS derives its rotating keys for session tickets. */
+#define GB_TLS_TICKET_KEY_BYTES 64u
+
 enum gb_tls_clients {
     GB_TLS_CLIENTS_ANY,      /* are asked for no certificate */
     GB_TLS_CLIENTS_ASKED,    /* may have none, but no bad one */
@@ -36,7 +39,10 @@ struct gb_tls_options {
     enum gb_tls_clients clients;
     const char *ca_file; /* authorities for clients' certificates, PEM */
     const char *alpn;    /* the protocol offered by ALPN, static; NULL: none */
+    bool alpn_optional;  /* a client that offers only others is served too */
     bool newest_only;    /* TLS 1.3; else 1.2 too */
+    /* GB_TLS_TICKET_KEY_BYTES that outlive the context; NULL: sessions cannot be resumed. */
+    const unsigned char *ticket_key;
 };
 
 struct gb_tls;
@@ -47,7 +53,8 @@ struct gb_tls_session;
 /* Owns: options are borrowed for the call. Errors: those of the files, explained; -ENOMEM. */
 int gb_tls_load(struct gb_tls **out, const struct gb_tls_options *options,
                 struct goblin_error *error);
-void gb_tls_unref(struct gb_tls *tls); /* NULL is nothing */
+void gb_tls_unref(struct gb_tls *tls);                         /* NULL is nothing */
+const struct gb_certs *gb_tls_certs(const struct gb_tls *tls); /* NULL for NULL */
 
 /* ---- sessions ------------------------------------------------------------------------------ */
 

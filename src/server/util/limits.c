@@ -269,6 +269,21 @@ void gb_limits_give_descriptor(struct gb_limits *limits)
     count_down(&limits->descriptors);
 }
 
+bool gb_limits_begin_watch(struct gb_limits *limits, uint64_t bytes)
+{
+    uint64_t before = atomic_fetch_add_explicit(&limits->watch_bytes, bytes, memory_order_relaxed);
+    if (before + bytes > limits->set.network_bytes / 2) {
+        gb_limits_end_watch(limits, bytes);
+        return false;
+    }
+    return true;
+}
+
+void gb_limits_end_watch(struct gb_limits *limits, uint64_t bytes)
+{
+    atomic_fetch_sub_explicit(&limits->watch_bytes, bytes, memory_order_relaxed);
+}
+
 bool gb_limits_begin_refusal(struct gb_limits *limits, uint64_t bytes)
 {
     if (!count_up_to(&limits->refusals, GB_LIMITS_REFUSALS_MAX)) {

@@ -69,6 +69,7 @@ struct gb_limits {
     _Atomic uint64_t budget_bytes; /* set.network_bytes and what is borrowed */
     _Atomic uint64_t used_bytes;
     _Atomic uint64_t fixed_bytes; /* of these: what connections cost by being there */
+    _Atomic uint64_t watch_bytes; /* and what watches do */
     _Atomic unsigned connections;
     _Atomic unsigned of_listener[GB_LIMITS_LISTENERS_MAX];
     unsigned listeners; /* these two are constant once the loops run */
@@ -86,6 +87,7 @@ struct gb_limits {
 enum gb_limits_need {
     GB_LIMITS_FOR_SPEED = 1, /* a large buffer where a small one would do */
     GB_LIMITS_FOR_COPY = 2,  /* of what would else be read again, and may have changed by then */
+    GB_LIMITS_FOR_LINE = 3,  /* the rest of a command whose client reads nothing before it */
 };
 
 /* Fills in the defaults for a server of `memory_bytes` in all. */
@@ -144,6 +146,11 @@ void gb_limits_give_descriptor(struct gb_limits *limits);
  * there are enough of those, too. Its end does not give the bytes back. */
 bool gb_limits_begin_refusal(struct gb_limits *limits, uint64_t bytes);
 void gb_limits_end_refusal(struct gb_limits *limits);
+
+/* Counts the bytes that a watch keeps, which it takes by the calls above; false: watches would hold
+ * more than half of network_bytes, and leave too little to requests. */
+bool gb_limits_begin_watch(struct gb_limits *limits, uint64_t bytes);
+void gb_limits_end_watch(struct gb_limits *limits, uint64_t bytes);
 
 /* Whether a crowd has left: true once for each, for who then gives what it has freed back to the
  * system. */

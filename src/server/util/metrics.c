@@ -88,16 +88,3 @@ void gb_metrics_sum(struct gb_metrics_snapshot *snapshot, const struct gb_metric
         }
     }
 }
-
-uint64_t gb_metrics_quantile_ns(const struct gb_metrics_times *times, double share)
-{
-    uint64_t seen = 0;
-    double wanted = share * (double)times->count;
-    for (unsigned i = 0; i < GB_METRICS_BUCKETS && times->count > 0; i++) {
-        seen += times->buckets[i];
-        if (seen > 0 && (double)seen >= wanted) {
-            return gb_metrics_bound_ns(i);
-        }
-    }
-    return 0;
-}

@@ -60,6 +60,7 @@
     X(origin_stale, "stale objects served")                                                        \
     X(origin_unstored, "origin responses passed through without being stored")                     \
     X(origin_failures, "requests to the origin that failed or were cut off")                       \
+    X(served_bytes, "body bytes sent to clients for the origin, cached or not")                    \
     X(origin_bytes, "body bytes received from the origin")
 
 enum gb_metrics_op {
@@ -134,10 +135,6 @@ void gb_metrics_sum(struct gb_metrics_snapshot *snapshot, const struct gb_metric
 
 /* The upper bound of a bucket in nanoseconds; UINT64_MAX for the last. */
 uint64_t gb_metrics_bound_ns(unsigned bucket);
-
-/* The smallest bound that at least this share (0 to 1) of the times does not exceed; 0 without
- * times. */
-uint64_t gb_metrics_quantile_ns(const struct gb_metrics_times *times, double share);
 
 /* Static tables: names and helps in order. */
 struct gb_metrics_name {

@@ -9,7 +9,7 @@
 #include "base/explain.h"
 #include "base/textfile.h"
 #include "base/words.h"
-#include "proto/http_auth.h"
+#include "proto/http/http_auth.h"
 
 #define TOKEN_LEAST 16u
 #define TOKEN_MOST  256u

@@ -19,7 +19,7 @@
 
 #include <goblin/goblin.h>
 
-#include "proto/http_text.h"
+#include "proto/http/http_text.h"
 
 enum gb_role { GB_ROLE_NONE, GB_ROLE_READ, GB_ROLE_WRITE, GB_ROLE_ADMIN };
 

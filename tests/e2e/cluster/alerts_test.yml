@@ -317,3 +317,103 @@ tests:
             exp_annotations:
               summary: goblin-bad has used 90% of its quota
               description: At the quota, writes are refused. Delete keys, or restore a backup into a larger cluster.
+
+  - interval: 1m
+    input_series:
+      - {series: 'goblin_disk_fill_permille{job="goblin",instance="bad"}', values: '900x30'}
+      - {series: 'goblin_store_mode{job="goblin",instance="bad"}', values: '1x30'}
+      - {series: 'goblin_disk_fill_permille{job="goblin",instance="good"}', values: '800x30'}
+      - {series: 'goblin_store_mode{job="goblin",instance="good"}', values: '1x30'}
+      - {series: 'goblin_disk_fill_permille{job="goblin-cache",instance="good"}', values: '1000x30'}
+      - {series: 'goblin_store_mode{job="goblin-cache",instance="good"}', values: '0x30'}
+      - {series: 'goblin_disk_fill_permille{job="goblin-cluster",instance="good"}', values: '900x30'}
+      - {series: 'goblin_store_mode{job="goblin-cluster",instance="good"}', values: '1x30'}
+      - {series: 'goblin_cluster_ready{job="goblin-cluster",instance="good"}', values: '1x30'}
+    alert_rule_test:
+      - alertname: GoblinStoreNearlyFull
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: goblin, instance: bad}
+            exp_annotations:
+              summary: bad has filled 90% of its store
+              description: At 100%, writes are refused. Delete objects, or enlarge the store with goblin resize.
+
+  - interval: 1m
+    input_series:
+      - {series: 'goblin_arena_live_bytes{job="goblin",instance="bad"}', values: '90x30'}
+      - {series: 'goblin_resident_bytes{job="goblin",instance="bad"}', values: '10x30'}
+      - {series: 'goblin_arena_capacity_bytes{job="goblin",instance="bad"}', values: '100x30'}
+      - {series: 'goblin_store_mode{job="goblin",instance="bad"}', values: '1x30'}
+      - {series: 'goblin_arena_live_bytes{job="goblin",instance="good"}', values: '70x30'}
+      - {series: 'goblin_resident_bytes{job="goblin",instance="good"}', values: '10x30'}
+      - {series: 'goblin_arena_capacity_bytes{job="goblin",instance="good"}', values: '100x30'}
+      - {series: 'goblin_store_mode{job="goblin",instance="good"}', values: '1x30'}
+      - {series: 'goblin_arena_live_bytes{job="goblin-cache",instance="good"}', values: '90x30'}
+      - {series: 'goblin_resident_bytes{job="goblin-cache",instance="good"}', values: '10x30'}
+      - {series: 'goblin_arena_capacity_bytes{job="goblin-cache",instance="good"}', values: '100x30'}
+      - {series: 'goblin_store_mode{job="goblin-cache",instance="good"}', values: '0x30'}
+    alert_rule_test:
+      - alertname: GoblinMemoryNearlyFull
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: goblin, instance: bad}
+            exp_annotations:
+              summary: Keys take 80% of the object memory of bad
+              description: From about 85%, new keys are refused. Delete objects, or raise --memory.
+
+  # The clock starts at 0, and 14 days are 1209600 s.
+  - interval: 1m
+    input_series:
+      - {series: 'goblin_server_certificate_expiry_seconds{job="goblin",instance="bad"}', values: '1209900x30'}
+      - {series: 'goblin_server_certificate_expiry_seconds{job="goblin",instance="good"}', values: '2000000x30'}
+      - {series: 'goblin_server_certificate_expiry_seconds{job="goblin",instance="plain"}', values: '0x30'}
+      - {series: 'goblin_server_certificate_expiry_seconds{job="goblin",instance="renewed"}', values: '1209900x7 9000000x22'}
+      - {series: 'goblin_cluster_peer_certificate_expiry_seconds{job="goblin",instance="bad"}', values: '1209900x30'}
+      - {series: 'goblin_cluster_peer_certificate_expiry_seconds{job="goblin",instance="good"}', values: '2000000x30'}
+      - {series: 'goblin_cluster_peer_certificate_expiry_seconds{job="goblin",instance="plain"}', values: '0x30'}
+      - {series: 'goblin_cluster_peer_certificate_expiry_seconds{job="goblin",instance="renewed"}', values: '1209900x7 9000000x22'}
+      - {series: 'goblin_cluster_peer_ca_certificate_expiry_seconds{job="goblin",instance="bad"}', values: '1209900x30'}
+      - {series: 'goblin_cluster_peer_ca_certificate_expiry_seconds{job="goblin",instance="good"}', values: '2000000x30'}
+      - {series: 'goblin_cluster_peer_ca_certificate_expiry_seconds{job="goblin",instance="plain"}', values: '0x30'}
+      - {series: 'goblin_cluster_peer_ca_certificate_expiry_seconds{job="goblin",instance="renewed"}', values: '1209900x7 9000000x22'}
+    alert_rule_test:
+      - alertname: GoblinCertificateExpiring
+        eval_time: 4m
+      - alertname: GoblinCertificateExpiring
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: goblin, instance: bad}
+            exp_annotations:
+              summary: A serving certificate of bad has less than 14 days left
+              description: Clients will refuse to connect. Renew the files of --certificate and send SIGHUP.
+      - alertname: GoblinClusterPeerCertificateExpiring
+        eval_time: 4m
+      - alertname: GoblinClusterPeerCertificateExpiring
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: goblin, instance: bad}
+            exp_annotations:
+              summary: The peer certificate of bad has less than 14 days left
+              description: Other nodes will refuse to connect. Renew --peer-cert and send SIGHUP.
+      - alertname: GoblinClusterPeerCACertificateExpiring
+        eval_time: 4m
+      - alertname: GoblinClusterPeerCACertificateExpiring
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: goblin, instance: bad}
+            exp_annotations:
+              summary: A peer CA certificate of bad has less than 14 days left
+              description: Nodes will refuse to connect. Renew or remove it in --peer-ca and send SIGHUP.
+
+  - interval: 1m
+    input_series:
+      - {series: 'goblin_cluster_stalled{job="goblin",instance="bad"}', values: '1x30'}
+      - {series: 'goblin_cluster_stalled{job="goblin",instance="good"}', values: '0x4 1 0x24'}
+    alert_rule_test:
+      - alertname: GoblinClusterDiskStalled
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: goblin, instance: bad}
+            exp_annotations:
+              summary: The disk of bad does not answer
+              description: Check the kernel log, the drive, and whether the file system is frozen.

@@ -3,7 +3,7 @@ import json
 import subprocess
 import sys
 
-from nodes import PATIENCE_S, Program, expect
+from nodes import PATIENCE_S, Program, expect, until
 from setups import dev_cluster, secure_node
 
 
@@ -11,7 +11,8 @@ def stored_answers_are_hidden(node):
     """The example has written one key, and its clients have left stored answers."""
     listed = json.loads(node.request('GET', '/')[1])['objects']
     expect([entry['path'] for entry in listed], ['counter'])
-    assert node.status()['keys'] > 1
+    until('one key in the status', lambda: node.status()['keys'] == 1)
+    assert node.status()['stored_answers'] > 0
     with node.memcache() as connection:
         connection.socket.sendall(b'lru_crawler metadump all\r\n')
         expect(connection.file.readline().split()[0], b'key=counter')

@@ -3,10 +3,13 @@
  * certificates: client_test FOLLOWER SECURE_NODE PID1 PID2 PID3
  */
 #include <errno.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
+#include <unistd.h>
 
 #include <goblin-client.h>
 
@@ -287,6 +290,65 @@ static void lock__excludes_renews_and_notices_its_loss(void **state)
     assert_int_equal(goblin_client_delete(*state, KEY("lock")), GOBLIN_MISS);
 }
 
+static void signal_nodes(int signal_number)
+{
+    for (int i = 3; i < 6; i++) {
+        (void)kill((pid_t)strtol(arguments[i], NULL, 10), signal_number);
+    }
+}
+
+static void *thaw_later(void *arg)
+{
+    (void)usleep(2100000);
+    signal_nodes(SIGCONT);
+    return arg;
+}
+
+static void lock__is_held_when_its_answer_took_longer_than_the_ttl(void **state)
+{
+    struct goblin_client_lock *lock = NULL;
+    pthread_t thread;
+    signal_nodes(SIGSTOP);
+    assert_int_equal(pthread_create(&thread, NULL, thaw_later, NULL), 0);
+    assert_int_equal(goblin_client_lock(&lock, *state, KEY("late"), 2, 0), GOBLIN_OK);
+    assert_true(goblin_client_lock_is_held(lock));
+    assert_true(goblin_client_unlock(lock) >= 0);
+    assert_int_equal(pthread_join(thread, NULL), 0);
+}
+
+static void note_version(void *arg, const struct goblin_client_event *event)
+{
+    assert_true(event->status >= 0);
+    *(uint64_t *)arg = event->version;
+}
+
+/* Missing heartbeats alone would tell after 45 s. */
+static void watch__leaves_a_frozen_node_without_other_calls(void **state)
+{
+    struct goblin_client *writer = NULL;
+    struct goblin_client_watch *watch = NULL;
+    uint64_t seen = UINT64_MAX;
+    uint64_t written = 0;
+    (void)set_up((void **)&writer);
+    pid_t leader = leader_pid(writer);
+    assert_int_equal(goblin_client_members(*state), 3);
+    assert_int_equal(goblin_client_watch(&watch, *state, &KEY("frozen"), 1, note_version, &seen),
+                     GOBLIN_OK);
+    while (seen != 0) {
+        (void)goblin_client_poll(*state, -1);
+    }
+    time_t until = time(NULL) + 40;
+    assert_int_equal(kill(leader, SIGSTOP), 0);
+    assert_int_equal(goblin_client_put(writer, KEY("frozen"), KEY("v"), 0, &written), GOBLIN_OK);
+    while (seen != written) {
+        (void)goblin_client_poll(*state, -1);
+    }
+    assert_int_equal(kill(leader, SIGCONT), 0);
+    assert_true(time(NULL) < until);
+    goblin_client_unwatch(watch);
+    goblin_client_close(writer);
+}
+
 /* Puts of fresh keys on condition that they are absent: one that is applied twice fails. */
 struct load {
     struct goblin_client *client;
@@ -401,6 +463,8 @@ int main(int argc, char **argv)
         TEST(open__checks_options_of_any_size),
         TEST(tls__needs_both_certificates_and_a_token),
         TEST(lock__excludes_renews_and_notices_its_loss),
+        TEST(lock__is_held_when_its_answer_took_longer_than_the_ttl),
+        TEST(watch__leaves_a_frozen_node_without_other_calls),
         TEST(close__ends_what_is_pending),
         TEST(failover__applies_each_write_once_and_keeps_watches),
     };

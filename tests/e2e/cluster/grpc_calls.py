@@ -250,6 +250,51 @@ def watches(client):
           client.watch({'createReq': {'entries': [{'key': b'w'}]}}, timeout=0.1)[1])
 
 
+def deletes_reach_watches_from_any_version(client):
+    own = client.put(b'holder', b'a')
+    latest = client.put(b'unrelated', b'b')
+    streams = [client.watch({'createReq': {'entries': [{'key': b'holder', 'version': version}]}})[1]
+               for version in (0, own, latest, 2**64 - 1)]
+    for responses in streams:
+        ok(next(responses))
+    ok(client.Delete(entry={'key': b'holder'}))
+    for responses in streams:
+        change, = ok(next(responses)).changes
+        expect((change.eventType, change.version), (kv.Watch.DELETED, own))
+        responses.cancel()
+
+
+def compression(client):
+    def call(name, algorithm=grpc.Compression.Gzip, **fields):
+        types = SERVICES[name][1]
+        return types.Response.FromString(client.raw(
+            f'/goblin.proto.KVStore/{name}', types.Request(**fields).SerializeToString(),
+            compression=algorithm))
+    for value in (b'a' * 1000, bytes(4 * MIB - 100), os.urandom(MIB) + bytes(MIB)):
+        ok(call('Put', entry={'key': b'z', 'value': value}))
+        assert client.get(b'z').value == value
+    results = ok(call('Transaction', entries=[write(b'z', b'b' * 1000), read(b'z')])).results
+    expect(results[1].readResult.value, b'b' * 1000)
+    for size in (4 * MIB, 64 * MIB):
+        fails(Status.RESOURCE_EXHAUSTED, call, 'Put', entry={'key': b'z', 'value': bytes(size)})
+    fails(Status.UNIMPLEMENTED, call, 'Put', grpc.Compression.Deflate,
+          entry={'key': b'z', 'value': bytes(1000)})
+
+
+def cancellations_spare_other_calls(client):
+    _, responses = client.watch({'createReq': {'entries': [{'key': b'bystander'}]}})
+    ok(next(responses))
+    get = client.channel.unary_unary('/goblin.proto.KVStore/Get')
+    request = kv.Get.Request(entry={'key': b'k'}).SerializeToString()
+    for _ in range(2000):
+        get.future(request).cancel()
+    for future in [get.future(request, timeout=0.002) for _ in range(2000)]:
+        future.exception()
+    version = client.put(b'bystander', b'')
+    expect(ok(next(responses)).changes[0].version, version)
+    responses.cancel()
+
+
 def slow_watcher(client, node):
     channel = grpc.insecure_channel(node.at('grpc'), [('grpc.http2.bdp_probe', 0),
                                                       ('grpc.enable_http_proxy', 0)])
@@ -362,7 +407,7 @@ def bad_input(client, node):
     fails(Status.RESOURCE_EXHAUSTED, client.raw, '/goblin.proto.KVStore/ExeBatch', b'\x12\0' * MIB)
     fails(Status.INTERNAL, client.raw, put, b'\x12\x7f')
     fails(Status.INTERNAL, client.raw, put, b'\x7b' * 100000)  # groups in groups
-    fails(Status.UNIMPLEMENTED, client.raw, put, bytes(1000), compression=grpc.Compression.Gzip)
+    fails(Status.INTERNAL, client.raw, put, b'\x7b' * 1000, compression=grpc.Compression.Gzip)
     fails(Status.UNIMPLEMENTED, client.raw, '/no.Such/Method', b'')
     for messages in ([], [b'', b'']):
         fails(Status.INTERNAL, client.channel.stream_unary(put), iter(messages))
@@ -372,6 +417,18 @@ def bad_input(client, node):
     expect(client.Connect().header.latestVersion, before)
 
 
+def gives_no_route(client):
+    response = client.Router()
+    expect((response.header.code, response.HasField('routeInfo')), (kv.GENERAL_ERROR, False))
+
+
+def removed_node(client, nodes):
+    old = ok(client.Router()).routeInfo.version
+    nodes[0].program.insist('cluster', 'remove', '--server', nodes[0].at('http'), nodes[2].id)
+    assert ok(Client(nodes[1]).Router()).routeInfo.version > old
+    gives_no_route(Client(nodes[2]))
+
+
 def without_quorum(client, nodes):
     nodes[1].end(signal.SIGKILL)  # the only other voter
     try:
@@ -379,6 +436,7 @@ def without_quorum(client, nodes):
         expect(code, kv.GENERAL_ERROR)
     except grpc.RpcError as error:
         expect(error.code(), Status.DEADLINE_EXCEEDED)
+    gives_no_route(client)
 
 
 def access(node, work):
@@ -429,9 +487,11 @@ def main():
         client = Client(nodes[0])
         for test, *arguments in (
                 (single_keys,), (conditions,), (metadata_conditions,), (transfers,), (retries,),
+                (deletes_reach_watches_from_any_version,), (compression,),
+                (cancellations_spare_other_calls,),
                 (watches,), (standard_services,), (bad_input, nodes[0]), (long_values,),
                 (too_long_for_grpc, nodes[0]), (slow_watcher, nodes[0]), (administration, nodes),
-                (followers_and_routes, nodes), (without_quorum, nodes)):
+                (followers_and_routes, nodes), (removed_node, nodes), (without_quorum, nodes)):
             begun = time.monotonic()
             test(client, *arguments)
             print(f'ok {test.__name__} ({time.monotonic() - begun:.1f} s)', flush=True)

@@ -148,11 +148,11 @@ class Node:
     def at(self, name):
         return f'127.0.0.1:{self.ports[name]}'
 
-    def start(self, *options):
+    def start(self, *options, environment=None):
         with open(self.dir + '.log', 'ab') as log:
             self.process = subprocess.Popen(
                 [self.program.path, 'serve', '--quiet', '--config', self.dir + '.ini', *options],
-                stdout=log, stderr=log)
+                stdout=log, stderr=log, env={**os.environ, **(environment or {})})
         self.pid = self.process.pid
 
     def send(self, number):

@@ -1,5 +1,6 @@
 """What the cluster's command line refuses, and mutual TLS between peers: options.py GOBLIN SCRATCH"""
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -40,6 +41,17 @@ def bad_commands():
     assert not os.path.exists(f'{work}/bad')
 
 
+def likely_mistakes_get_a_warning():
+    path = f'{work}/doubtful'
+    done = program.attempt('cluster', 'init', path, '--id', 1, '--size', '128M',
+                           '--member', '1=0.0.0.0:1,127.0.0.1:2', '--member', '2=[::1]:3,[::]:4')
+    expect(done.returncode, 0)
+    expect(re.findall(r'warning: (\S+) is a wildcard', done.stderr), ['0.0.0.0:1', '[::]:4'])
+    done = program.attempt('cluster', 'recover', path, '1=127.0.0.1:1', '--yes')
+    assert done.returncode == 0 and 'has no keys' in done.stderr, done
+    assert 'wildcard' not in done.stderr, done
+
+
 def bad_options(node):
     check = ('serve', '--config', node.dir + '.ini', '--check-config')
     program.run(*check)
@@ -67,6 +79,7 @@ def standalone_is_no_node():
 
 def main():
     bad_commands()
+    likely_mistakes_get_a_warning()
     standalone_is_no_node()
     tls = certificates()
     nodes = [Node(program, i, f'{work}/node-{i}').configure(ports, **tls) for i in (1, 2)]

@@ -13,7 +13,7 @@
 
 #include <cmocka.h>
 
-#include "cli/client.h"
+#include "cli/access/client.h"
 #include "lib/memfile.h"
 
 /* A server of one request. */

@@ -11,8 +11,8 @@
 #include <cmocka.h>
 
 #include "base/explain.h"
-#include "cli/blame.h"
-#include "cli/config.h"
+#include "cli/config/config.h"
+#include "cli/serve/blame.h"
 
 struct settings {
     bool quick;

@@ -11,8 +11,8 @@
 
 #include <unistd.h>
 
-#include "cli/config_ini.h"
-#include "cli/verbs.h"
+#include "cli/access/verbs.h"
+#include "cli/config/config_ini.h"
 #include "lib/memfile.h"
 
 struct sample {

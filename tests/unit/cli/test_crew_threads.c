@@ -1,4 +1,4 @@
-/* The crew: every job is done once, calling off ends everybody, nobody waits for ever. */
+/* The crew: every job is done once, nobody waits for ever. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdatomic.h>
@@ -9,13 +9,12 @@
 
 #include <cmocka.h>
 
-#include "cli/crew.h"
+#include "cli/commands/crew.h"
 
 enum { JOBS = 5000 };
 
 struct site {
     struct gb_crew crew;
-    unsigned quit_after; /* 0: never; else a worker calls the work off at this job */
     _Atomic unsigned done;
     _Atomic uint64_t sum;
 };
@@ -30,9 +29,7 @@ static void *work(void *arg)
         memcpy(&number, job.bytes, sizeof(number));
         free(job.bytes);
         atomic_fetch_add(&site->sum, number);
-        if (atomic_fetch_add(&site->done, 1) + 1 == site->quit_after) {
-            gb_crew_call_off(&site->crew);
-        }
+        atomic_fetch_add(&site->done, 1);
     }
     return NULL;
 }
@@ -63,18 +60,6 @@ static void crew__does_every_job_once(void **state)
     }
 }
 
-static void crew__stops_giving_and_taking_when_called_off(void **state)
-{
-    (void)state;
-    struct site *site = calloc(1, sizeof(*site));
-    assert_non_null(site);
-    site->quit_after = 10;
-    uint32_t given = give_all(site, 2);
-    assert_true(given <= 10 + GB_CREW_QUEUE + 2);
-    assert_true(site->done >= 10 && site->done <= 12);
-    free(site);
-}
-
 static void crew__ends_without_jobs(void **state)
 {
     (void)state;
@@ -90,7 +75,6 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(crew__does_every_job_once),
-        cmocka_unit_test(crew__stops_giving_and_taking_when_called_off),
         cmocka_unit_test(crew__ends_without_jobs),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "base/bits.h"
-#include "cli/memcached.h"
+#include "cli/memcached/memcached.h"
 
 static struct gb_memcached_settings got;
 static char warnings[1024];

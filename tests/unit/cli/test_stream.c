@@ -13,7 +13,8 @@
 
 #include <cmocka.h>
 
-#include "cli/stream.h"
+#include "base/fd.h"
+#include "cli/util/stream.h"
 
 enum { BYTES = 1 << 20 }; /* many times what a pipe holds */
 
@@ -29,7 +30,7 @@ static void *write_pattern(void *arg)
     for (size_t i = 0; bytes != NULL && i < BYTES; i++) {
         bytes[i] = pattern(i);
     }
-    int result = bytes != NULL ? gb_stream_write(fd, bytes, BYTES) : -ENOMEM;
+    int result = bytes != NULL ? gb_write_all(fd, bytes, BYTES) : -ENOMEM;
     free(bytes);
     (void)close(fd);
     return result == 0 ? arg : NULL;
@@ -45,7 +46,7 @@ static void check_pipe(int flags)
     unsigned char *bytes = malloc(BYTES + 1);
     assert_non_null(bytes);
     size_t got = 0;
-    assert_int_equal(gb_stream_read(ends[0], bytes, BYTES + 1, &got), 0);
+    assert_int_equal(gb_read_all(ends[0], bytes, BYTES + 1, &got), 0);
     assert_int_equal(pthread_join(writer, &written), 0);
     assert_ptr_equal(written, &ends[1]);
     assert_int_equal(got, BYTES);
@@ -77,7 +78,7 @@ static void write__says_when_the_reader_has_gone(void **state)
     (void)signal(SIGPIPE, SIG_IGN);
     assert_int_equal(pipe(ends), 0);
     (void)close(ends[0]);
-    assert_int_equal(gb_stream_write(ends[1], "x", 1), -EPIPE);
+    assert_int_equal(gb_write_all(ends[1], "x", 1), -EPIPE);
     (void)close(ends[1]);
 }
 
@@ -88,7 +89,7 @@ static void read__reports_faults(void **state)
     size_t got = 1;
     int fd = open("/", O_RDONLY);
     assert_true(fd >= 0);
-    assert_int_equal(gb_stream_read(fd, &byte, 1, &got), -EISDIR);
+    assert_int_equal(gb_read_all(fd, &byte, 1, &got), -EISDIR);
     assert_int_equal(got, 0);
     (void)close(fd);
 }
@@ -101,7 +102,7 @@ static void size__is_known_for_files_with_bytes_left(void **state)
     assert_true(fd >= 0);
     assert_int_equal(unlink(path), 0);
     assert_true(gb_stream_size(fd) == GOBLIN_SIZE_UNKNOWN);
-    assert_int_equal(gb_stream_write(fd, "0123456789", 10), 0);
+    assert_int_equal(gb_write_all(fd, "0123456789", 10), 0);
     assert_int_equal(lseek(fd, 0, SEEK_SET), 0);
     assert_int_equal(gb_stream_size(fd), 10);
     assert_int_equal(lseek(fd, 4, SEEK_SET), 4);

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "cli/text.h"
+#include "cli/util/text.h"
 
 static struct goblin_slice slice(const char *text)
 {

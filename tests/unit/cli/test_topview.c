@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "cli/topview.h"
+#include "cli/commands/topview.h"
 
 static const char early[] =
     "# HELP goblin_gets_total gets\n"

@@ -13,8 +13,8 @@
 
 #include <cmocka.h>
 
-#include "cli/sink.h"
-#include "cli/walk.h"
+#include "cli/commands/walk.h"
+#include "cli/util/sink.h"
 
 static char root[64];
 

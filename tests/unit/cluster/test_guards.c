@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "cluster/consensus.h"
+#include "cluster/node/consensus.h"
 #include "clustersim/world.h"
 
 #define LEADER 2u
@@ -15,6 +15,9 @@
 /* Node 1 of five voters, or of fewer; the others exist only in the script. */
 static struct gb_node *start(struct world *world)
 {
+    for (unsigned i = 1; i < WORLD_MACHINES; i++) {
+        world->machines[i].scripted = true;
+    }
     machine_start(&world->machines[0]);
     assert_non_null(world->machines[0].node);
     return world->machines[0].node;
@@ -33,7 +36,9 @@ static void tell(struct world *world, const struct gb_message *message)
     struct gb_outbuf out = {.data = NULL};
     gb_message_encode_header(gb_codec_extend(&out, GB_MESSAGE_HEADER), message);
     gb_codec_put_raw(&out, message->body);
-    assert_true(gb_node_receive(world->machines[0].node, LEADER, gb_codec_slice(&out)));
+    assert_true(gb_node_receive(world->machines[0].node,
+                                &(struct gb_sender){.id = LEADER, .format = 1},
+                                gb_codec_slice(&out)));
     gb_codec_free(&out);
     pass_time(world, 10);
 }
@@ -179,6 +184,8 @@ static bool node_joins_before_the_first_floor_is_raised(struct world *world)
     struct gb_kv_members members = world->latest.members;
     struct gb_outbuf payload = {.data = NULL};
     machine_start(&world->machines[1]);
+    world->machines[1].node->damaged = false; /* as after a restart right behind its copy */
+    world->machines[1].node->journal.head.data_is_empty = false;
     step_all(world, WORLD_ELECTION_MS);
     members.list[members.count++] = (struct gb_kv_member){.id = 2, .peer = "node:2"};
     gb_effect_encode_members(&payload, &members);

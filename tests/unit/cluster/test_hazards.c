@@ -1,219 +1,5 @@
 /* One script for each rule of the replication that a calm cluster never needs. */
-#include <errno.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <stdlib.h>
-
-#include <cmocka.h>
-
-#include "clustersim/world.h"
-
-#define KEY        GOBLIN_LITERAL("key")
-#define OLD        GOBLIN_LITERAL("old")
-#define NEW        GOBLIN_LITERAL("new")
-#define TIMEOUT_MS (40 * WORLD_ELECTION_MS)
-#define ALL        UINT32_MAX
-#define ONLY(type) (1u << GB_MESSAGE_##type)
-
-/* A cluster in which KEY is OLD, and the faults that a script has set. */
-struct scene {
-    struct world *world;
-    struct clustersim_result result;
-    struct machine *leader; /* at the start, as the next two */
-    struct machine *follower;
-    struct machine *other;
-    uint32_t lost[WORLD_MACHINES + 1][WORLD_MACHINES + 1]; /* types of messages, by ids */
-    unsigned sent[WORLD_MACHINES + 1][32];                 /* by id and type */
-    struct machine *stalled;                               /* its journal's sync does not end */
-    unsigned calls;
-};
-
-static void step(struct scene *scene)
-{
-    struct world *world = scene->world;
-    for (struct packet **link = &world->packets; *link != NULL;) {
-        struct packet *packet = *link;
-        scene->sent[packet->from][packet->bytes[0]] += packet->at_ms > world->now_ms;
-        if ((scene->lost[packet->from][packet->to] >> packet->bytes[0] & 1u) != 0) {
-            *link = packet->next;
-            free(packet);
-        } else {
-            link = &packet->next;
-        }
-    }
-    if (scene->stalled != NULL && scene->stalled->syncs[GB_NODE_JOURNAL].sync_at_ms != 0) {
-        scene->stalled->syncs[GB_NODE_JOURNAL].sync_at_ms = world->now_ms + 2;
-        scene->stalled->syncs[GB_NODE_JOURNAL].tell_at_ms = world->now_ms + 2;
-    }
-    world_step(world);
-}
-
-static void pass_time(struct scene *scene, unsigned ms)
-{
-    for (unsigned i = 0; i < ms; i++) {
-        step(scene);
-    }
-}
-
-/* From now on these types of messages, and no others, are lost to and from the machine. */
-static void lose(struct scene *scene, const struct machine *machine, uint32_t types)
-{
-    for (unsigned id = 1; id <= WORLD_MACHINES; id++) {
-        scene->lost[machine->id][id] = scene->lost[id][machine->id] = types;
-    }
-}
-
-static void tell(struct scene *scene, struct machine *to, const struct machine *from,
-                 struct gb_message message)
-{
-    unsigned char bytes[GB_MESSAGE_HEADER];
-    gb_message_encode_header(bytes, &message);
-    assert_true(gb_node_receive(to->node, from->id, (struct goblin_slice){bytes, sizeof(bytes)}));
-    to->has_events = true;
-    step(scene);
-}
-
-static void restart(struct machine *machine)
-{
-    machine_crash(machine, true);
-    machine_start(machine);
-}
-
-/* ---- calls --------------------------------------------------------------------------------- */
-
-/* The slots are used in turn, so a script can have a few calls under way. */
-static struct client *next_client(struct scene *scene)
-{
-    struct client *client = &scene->world->clients[scene->calls++ % WORLD_CLIENTS];
-    gb_call_fini(&client->call);
-    *client = (struct client){.answered = false};
-    return client;
-}
-
-static struct client *hand_in(struct machine *at, struct client *client)
-{
-    client->call.timeout_ms = TIMEOUT_MS;
-    machine_set_time(at);
-    gb_node_call(at->node, &client->call);
-    at->has_events = true;
-    return client;
-}
-
-static struct client *begin(struct scene *scene, struct machine *at, struct gb_kv_request request)
-{
-    struct client *client = next_client(scene);
-    assert_int_equal(gb_call_init(&client->call, &request), 0);
-    return hand_in(at, client);
-}
-
-static struct client *begin_admin(struct scene *scene, struct machine *at,
-                                  enum gb_kv_admin_kind kind, const struct machine *member)
-{
-    struct client *client = next_client(scene);
-    const struct gb_kv_admin admin = {kind, {.id = member->id}};
-    assert_int_equal(gb_call_init_admin(&client->call, &admin), 0);
-    return hand_in(at, client);
-}
-
-static struct client *begin_put(struct scene *scene, struct machine *at, struct goblin_slice value)
-{
-    const struct gb_kv_op op = {.kind = GB_KV_PUT, .key = KEY, .value = value};
-    return begin(scene, at, (struct gb_kv_request){.ops = &op, .op_count = 1});
-}
-
-static const struct gb_kv_op get = {
-    .kind = GB_KV_GET, .key = {"key", 3}, .options = GB_KV_WANT_VALUE};
-
-static struct client *begin_get(struct scene *scene, struct machine *at)
-{
-    return begin(scene, at, (struct gb_kv_request){.ops = &get, .op_count = 1});
-}
-
-/* Deletes KEY if it has this version. */
-static struct client *begin_delete(struct scene *scene, struct machine *at, uint64_t version)
-{
-    const struct gb_kv_condition condition = {
-        .kind = GB_KV_IF_VERSION, .key = KEY, .number = version};
-    const struct gb_kv_op op = {.kind = GB_KV_DELETE, .key = KEY};
-    return begin(scene, at,
-                 (struct gb_kv_request){
-                     .conditions = &condition, .condition_count = 1, .ops = &op, .op_count = 1});
-}
-
-static struct gb_kv_answer await(struct scene *scene, const struct client *client)
-{
-    struct gb_kv_answer answer;
-    for (unsigned ms = 0; !client->answered; ms++) {
-        assert_true(ms < 2 * TIMEOUT_MS);
-        step(scene);
-    }
-    assert_int_equal(gb_call_decode_answer(&answer, gb_codec_slice(&client->call.answer),
-                                           &scene->world->scratch),
-                     0);
-    return answer;
-}
-
-/* Returns the cluster's version after the call. */
-static uint64_t expect_ok(struct scene *scene, const struct client *client)
-{
-    const struct gb_kv_answer answer = await(scene, client);
-    assert_int_equal(answer.status, GOBLIN_OK);
-    return answer.latest_version;
-}
-
-static void expect_read(struct scene *scene, const struct client *client, struct goblin_slice value)
-{
-    const struct gb_kv_answer answer = await(scene, client);
-    assert_int_equal(answer.status, GOBLIN_OK);
-    assert_true(gb_codec_equal(answer.results[0].value, value));
-}
-
-/* ---- scenes -------------------------------------------------------------------------------- */
-
-static int create(void **state, unsigned voters, bool lease_reads)
-{
-    struct scene *scene = *state = calloc(1, sizeof(*scene));
-    assert_non_null(scene);
-    scene->world = world_create(&(struct clustersim_options){.seed = 1}, &scene->result, voters);
-    scene->world->node.lease_reads = lease_reads;
-    struct machine *machines = scene->world->machines;
-    for (unsigned i = 0; i < voters; i++) {
-        machine_start(&machines[i]);
-    }
-    (void)expect_ok(scene, begin_put(scene, &machines[0], OLD));
-    pass_time(scene, WORLD_ELECTION_MS);
-    uint64_t leader = machines[0].node->leader;
-    scene->leader = &machines[leader - 1];
-    scene->follower = &machines[leader % voters];
-    scene->other = &machines[(leader + 1) % voters];
-    return 0;
-}
-
-static int of_two(void **state)
-{
-    return create(state, 2, false);
-}
-
-static int of_three(void **state)
-{
-    return create(state, 3, false);
-}
-
-static int with_leases(void **state)
-{
-    return create(state, 3, true);
-}
-
-static int destroy(void **state)
-{
-    struct scene *scene = *state;
-    assert_string_equal(scene->result.why, "");
-    world_destroy(scene->world);
-    free(scene);
-    return 0;
-}
+#include "clustersim/scene.h"
 
 /* ---- leaders that are new or deposed ------------------------------------------------------- */
 
@@ -464,26 +250,7 @@ static void lease__is_not_used_again_after_a_failed_transfer(void **state)
     assert_int_equal(await(scene, begin_get(scene, leader)).status, GB_KV_EUNAVAILABLE);
 }
 
-/* ---- time and data ------------------------------------------------------------------------- */
-
-static void ttl__is_ended_by_two_clocks_of_three_but_not_by_one(void **state)
-{
-    struct scene *scene = *state;
-    const struct gb_kv_op op = {
-        .kind = GB_KV_PUT, .options = GB_KV_SET_TTL, .key = KEY, .value = NEW, .ttl_ms = 60000};
-    (void)expect_ok(scene,
-                    begin(scene, scene->leader, (struct gb_kv_request){.ops = &op, .op_count = 1}));
-    for (unsigned i = 0; i < 3; i++) {
-        scene->world->machines[i].wall_ahead_ms = 2 * op.ttl_ms;
-        pass_time(scene, WORLD_ELECTION_MS);
-        expect_read(scene, begin_get(scene, scene->leader), NEW);
-        scene->world->machines[i].wall_ahead_ms = 0;
-        pass_time(scene, WORLD_ELECTION_MS);
-    }
-    scene->follower->wall_ahead_ms = scene->other->wall_ahead_ms = 2 * op.ttl_ms;
-    pass_time(scene, WORLD_ELECTION_MS);
-    assert_int_equal(await(scene, begin_get(scene, scene->leader)).results[0].result, GOBLIN_MISS);
-}
+/* ---- data ---------------------------------------------------------------------------------- */
 
 /* The machine applies all that is committed, and will not replay it. */
 static void raise_floor(struct scene *scene, struct machine *machine)
@@ -587,8 +354,6 @@ static void shrinking_to_one__is_left_to_the_voter_that_stays(void **state)
     (void)expect_ok(scene, begin_put(scene, scene->follower, NEW));
 }
 
-#define TEST(name, setup) cmocka_unit_test_setup_teardown(name, setup, destroy)
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -609,7 +374,6 @@ int main(void)
         TEST(lease__ends_a_campaign_that_began_before_it, with_leases),
         TEST(lease__yields_to_a_successor_only_in_the_next_term, with_leases),
         TEST(lease__is_not_used_again_after_a_failed_transfer, with_leases),
-        TEST(ttl__is_ended_by_two_clocks_of_three_but_not_by_one, of_three),
         TEST(floor__is_recorded_only_over_synced_data, of_three),
         TEST(totals__catch_a_store_that_fell_back_to_an_older_value, of_three),
         TEST(damaged_node__with_the_only_complete_log_passes_it_on, of_three),

@@ -1,5 +1,5 @@
 /* The journal through crashes and damage. */
-#include "cluster/journal.h"
+#include "cluster/store/journal.h"
 #include "lib/simstore.h"
 
 static const struct gb_journal_head birth = {

@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "proto/cache_control.h"
+#include "proto/cache/cache_control.h"
 
 #define NOW_S   INT64_C(1000000)
 #define ABSENT  GB_CACHE_CONTROL_ABSENT

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "proto/http_conditional.h"
+#include "proto/http/http_conditional.h"
 
 #define MODIFIED_S INT64_C(784111777)
 #define BEFORE     "Sun, 06 Nov 1994 08:49:36 GMT"

@@ -12,7 +12,7 @@
 
 #include "base/rng.h"
 #include "lib/seed.h"
-#include "proto/http_date.h"
+#include "proto/http/http_date.h"
 
 #define NOVEMBER_1994 INT64_C(784111777)
 #define JANUARY_2026  INT64_C(1767225600)

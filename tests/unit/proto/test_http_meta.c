@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "proto/http_meta.h"
+#include "proto/http/http_meta.h"
 
 static void expect_entry(struct gb_http_text *rest, const char *name, const char *value)
 {

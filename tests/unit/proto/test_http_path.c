@@ -12,7 +12,7 @@
 
 #include "base/rng.h"
 #include "lib/seed.h"
-#include "proto/http_path.h"
+#include "proto/http/http_path.h"
 
 static void expect_parts(const char *text, const char *authority, const char *path,
                          const char *query)

@@ -12,7 +12,7 @@
 #include "base/bits.h"
 #include "base/rng.h"
 #include "lib/seed.h"
-#include "proto/http_range.h"
+#include "proto/http/http_range.h"
 
 /* "first+len first+len ..." of what a field asks for; "whole" or "none". */
 static const char *resolved(const char *field, uint64_t size)

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "proto/http_text.h"
+#include "proto/http/http_text.h"
 
 static void expect_elements(const char *list, const char *const *elements)
 {

@@ -9,8 +9,8 @@
 #include <errno.h>
 #include <string.h>
 
-#include "proto/mc_admin.h"
-#include "proto/mc_parse.h"
+#include "proto/memcache/mc_admin.h"
+#include "proto/memcache/mc_parse.h"
 
 static void read_request(const char *line, struct gb_mc_event *event)
 {

@@ -8,7 +8,7 @@
 
 #include <string.h>
 
-#include "proto/mc_parse.h"
+#include "proto/memcache/mc_parse.h"
 
 enum { MOST = 4 };
 

@@ -8,8 +8,8 @@
 
 #include <string.h>
 
-#include "proto/mc_parse.h"
-#include "proto/mc_write.h"
+#include "proto/memcache/mc_parse.h"
+#include "proto/memcache/mc_write.h"
 
 #define CHECK(end, expected)                                                                       \
     do {                                                                                           \
@@ -43,7 +43,6 @@ static void write_number__writes_every_length(void **state)
     CHECK(gb_mc_write_unsigned(out, UINT64_MAX), "18446744073709551615");
     CHECK(gb_mc_write_signed(out, -1), "-1");
     CHECK(gb_mc_write_signed(out, INT64_MIN), "-9223372036854775808");
-    CHECK(gb_mc_write_stat_unsigned(out, GB_MC_LITERAL("pid"), 17), "STAT pid 17\r\n");
     CHECK(gb_mc_write_stat(out, GB_MC_LITERAL("version"), GB_MC_LITERAL("1")),
           "STAT version 1\r\n");
     CHECK(gb_mc_write_line(out, GB_MC_LITERAL("STORED")), "STORED\r\n");

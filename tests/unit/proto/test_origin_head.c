@@ -6,8 +6,8 @@
 
 #include "lib/fixture.h"
 
-#include "proto/origin_kept.h"
-#include "proto/origin_url.h"
+#include "proto/cache/origin_kept.h"
+#include "proto/cache/origin_url.h"
 
 enum { NOW_S = 1700000000 };
 #define DATE "Date: Tue, 14 Nov 2023 22:13:20 GMT\n" /* NOW_S */

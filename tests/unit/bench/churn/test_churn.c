@@ -306,7 +306,7 @@ static void churn_report__says_when_a_run_is_void(void **state)
     const struct gb_churn_report report = {
         .options = &options, .corpus = &corpus, .results = &result, .count = 1};
     assert_int_equal(gb_churn_report_write(&report, &error), 0);
-    assert_holds(directory, "churn.md", "2 stale answers in all. **This run is void.**");
+    assert_holds(directory, "churn.md", "2 stale answers in all. **This run is invalid.**");
     assert_holds(directory, "churn.md", "| +3.0 % | – | – |");
     assert_holds(directory, "churn.json", "\"device_bytes\": null");
     assert_int_equal(gb_scratch_remove(directory), 0);

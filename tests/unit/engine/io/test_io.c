@@ -17,7 +17,7 @@
 #include "base/bits.h"
 #include "engine/io/io.h"
 #include "lib/seed.h"
-#include "sim/simdisk.h"
+#include "sim/disk/simdisk.h"
 
 #define BIG_DEPTH 600u
 

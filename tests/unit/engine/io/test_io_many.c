@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "sim/simdisk.h"
+#include "sim/disk/simdisk.h"
 
 enum { COUNT = 5, BYTES = 4096, BAD = 3 };
 

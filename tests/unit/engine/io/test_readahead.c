@@ -10,7 +10,7 @@
 #include "base/rng.h"
 #include "engine/util/counters.h"
 #include "lib/pattern.h"
-#include "sim/simdisk.h"
+#include "sim/disk/simdisk.h"
 
 #define CHUNK GB_READAHEAD_CHUNK
 #define COUNT 4u

@@ -13,9 +13,9 @@
 #include <cmocka.h>
 
 #include "lib/seed.h"
-#include "sim/simdisk.h"
-#include "sim/siminode.h"
-#include "sim/simnames.h"
+#include "sim/disk/simdisk.h"
+#include "sim/disk/siminode.h"
+#include "sim/disk/simnames.h"
 
 #define SEEDS 200u
 

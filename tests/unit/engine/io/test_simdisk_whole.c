@@ -7,8 +7,8 @@
 
 #include <cmocka.h>
 
-#include "sim/simdisk.h"
-#include "sim/siminode.h"
+#include "sim/disk/simdisk.h"
+#include "sim/disk/siminode.h"
 
 static struct gb_file *make_file(struct gb_io *io, const char *path)
 {

@@ -67,7 +67,7 @@ static void times__fall_within_their_bounds(void **state)
     assert_int_equal(bucket_of(UINT64_MAX), GB_METRICS_BUCKETS - 1);
 }
 
-static void quantiles__of_known_times(void **state)
+static void sum__keeps_known_times_in_their_buckets(void **state)
 {
     (void)state;
     for (uint64_t i = 1; i <= 1000; i++) {
@@ -79,17 +79,12 @@ static void quantiles__of_known_times(void **state)
         &snapshot.latency[GB_METRICS_OP_put][GB_METRICS_TIER_none];
     assert_int_equal(times->count, 2000);
     assert_int_equal(snapshot.counters[GB_METRICS_requests], 0); /* whoever answers counts them */
-    uint64_t median = gb_metrics_quantile_ns(times, 0.5);
-    uint64_t most = gb_metrics_quantile_ns(times, 1);
-    assert_true(median >= 5000000 && median <= 5000000 / 8 * 9);
-    assert_true(most >= 10000000 && most <= 10000000 / 8 * 9);
-    assert_true(gb_metrics_quantile_ns(times, 0) >= 10000);
-}
-
-static void quantile__of_nothing_is_nothing(void **state)
-{
-    (void)state;
-    assert_int_equal(gb_metrics_quantile_ns(&snapshot.latency[0][0], 0.99), 0);
+    uint64_t below = 0;
+    for (unsigned i = 0; gb_metrics_bound_ns(i) <= 10000000; i++) {
+        below += times->buckets[i];
+        assert_int_equal(below, (gb_metrics_bound_ns(i) - 1) / 10000 * 2);
+    }
+    assert_true(below >= 2000 / 9 * 8);
 }
 
 int main(void)
@@ -97,8 +92,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(bounds__rise_by_an_eighth_at_most, clear),
         cmocka_unit_test_setup(times__fall_within_their_bounds, clear),
-        cmocka_unit_test_setup(quantiles__of_known_times, clear),
-        cmocka_unit_test_setup(quantile__of_nothing_is_nothing, clear),
+        cmocka_unit_test_setup(sum__keeps_known_times_in_their_buckets, clear),
     };
     return cmocka_run_group_tests_name("metrics", tests, NULL, NULL);
 }

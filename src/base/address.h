@@ -1,0 +1,35 @@
+/* Splitting HOST:PORT and [IPV6]:PORT. Callers decide which hosts and ports they accept. */
+#ifndef GB_BASE_ADDRESS_H
+#define GB_BASE_ADDRESS_H
+
+#include <stdbool.h>
+#include <string.h>
+
+struct gb_address {
+    const char *host; /* without brackets; not terminated */
+    int host_len;
+    bool bracketed;
+    const char *port; /* the rest of the text */
+};
+
+/* Splits at the last colon of the first `len` bytes. False if there is none. */
+static inline bool gb_address_split(struct gb_address *out, const char *text, size_t len)
+{
+    const char *colon = memrchr(text, ':', len);
+    if (colon == NULL) {
+        return false;
+    }
+    out->bracketed = colon - text >= 2 && text[0] == '[' && colon[-1] == ']';
+    out->host = text + out->bracketed;
+    out->host_len = (int)(colon - text) - 2 * out->bracketed;
+    out->port = colon + 1;
+    return true;
+}
+
+/* Whether the host is an IPv6 address that lacks its brackets. */
+static inline bool gb_address_is_bare_ipv6(const struct gb_address *address)
+{
+    return !address->bracketed && memchr(address->host, ':', (size_t)address->host_len) != NULL;
+}
+
+#endif

@@ -1,0 +1,39 @@
+/* UTF-8 validation: see utf8.h. */
+#include "base/utf8.h"
+
+#include <stdint.h>
+
+size_t gb_utf8_length(const unsigned char *bytes, size_t len)
+{
+    static const uint32_t least[] = {0, 0, 0x80, 0x800, 0x10000};
+    size_t need = bytes[0] < 0x80             ? 1
+                  : (bytes[0] & 0xe0) == 0xc0 ? 2
+                  : (bytes[0] & 0xf0) == 0xe0 ? 3
+                  : (bytes[0] & 0xf8) == 0xf0 ? 4
+                                              : 0;
+    if (need == 0 || need > len) {
+        return 0;
+    }
+    uint32_t point = need == 1 ? bytes[0] : bytes[0] & (0xffu >> (need + 1));
+    for (size_t i = 1; i < need; i++) {
+        if ((bytes[i] & 0xc0) != 0x80) {
+            return 0;
+        }
+        point = point << 6 | (bytes[i] & 0x3fu);
+    }
+    bool is_surrogate = point >= 0xd800 && point <= 0xdfff;
+    return point < least[need] || point > 0x10ffff || is_surrogate ? 0 : need;
+}
+
+bool gb_utf8_is_valid(const void *text, size_t len)
+{
+    const unsigned char *bytes = text;
+    for (size_t at = 0; at < len;) {
+        size_t step = gb_utf8_length(bytes + at, len - at);
+        if (step == 0) {
+            return false;
+        }
+        at += step;
+    }
+    return true;
+}

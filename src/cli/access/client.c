@@ -1,0 +1,449 @@
+/* The HTTP client: see client.h. */
+#include "cli/access/client.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <netdb.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include "base/address.h"
+#include "base/clock.h"
+#include "base/explain.h"
+#include "base/textfile.h"
+#include "base/words.h"
+
+#define SILENCE_S    30L
+#define BUFFER_BYTES 65536L
+
+static int fail(struct goblin_error *error, int fault, const char *what)
+{
+    return gb_explain_fail(error, fault, "%s: %s", what,
+                           fault == -EAGAIN ? "the server did not respond in time"
+                                            : goblin_strerror(fault));
+}
+
+/* ---- the server ---------------------------------------------------------------------------- */
+
+/* The first line that is neither blank nor a comment. A token may start with # too, so a first line
+ * that is one word counts if nothing follows. */
+static char *find_token_line(struct gb_textfile *file)
+{
+    char *first = gb_textfile_next(file);
+    for (char *line = first; line != NULL; line = gb_textfile_next(file)) {
+        if (!gb_words_at_end(line)) {
+            return line;
+        }
+    }
+    file->line = 1;
+    first = first != NULL ? gb_words_trim(first) : NULL;
+    return first != NULL && first[gb_words_word_len(first)] == '\0' ? first : NULL;
+}
+
+static int take_token(struct gb_client *client, char *line, struct goblin_error *error)
+{
+    if (line == NULL) {
+        return gb_explain_fail(error, -ENODATA, "the file has no token");
+    }
+    const char *token = line[0] == '\0' ? line : gb_words_cut_token(line, error);
+    if (token == NULL) {
+        return -EINVAL;
+    }
+    if (strlen(token) >= sizeof(client->token)) {
+        return gb_explain_fail(error, -EINVAL, "the token is longer than %zu characters",
+                               sizeof(client->token) - 1);
+    }
+    (void)snprintf(client->token, sizeof(client->token), "%s", token);
+    return GOBLIN_OK;
+}
+
+static int read_token(struct gb_client *client, const char *path, struct goblin_error *error)
+{
+    struct gb_textfile file;
+    int result = gb_textfile_open(&file, path, error);
+    if (result == 0) {
+        result = take_token(client, find_token_line(&file), error);
+        result = result < 0 ? gb_textfile_blame(&file, result, error) : result;
+        gb_textfile_close(&file);
+    }
+    if (result < 0) {
+        gb_explain_set(error, "--token-file %s", error->text);
+    }
+    return result;
+}
+
+/* What follows `scheme` if the address begins with it, else NULL. */
+static const char *behind(const char *address, const char *scheme)
+{
+    size_t len = strlen(scheme);
+    return strncmp(address, scheme, len) == 0 ? address + len : NULL;
+}
+
+/* client->host is HOST:PORT. An IPv6 address may lack brackets; PORT may be a service name. */
+static int set_host(struct gb_client *client, struct goblin_error *error)
+{
+    const char *place = client->host;
+    struct gb_address parts;
+    if (!gb_address_split(&parts, place, strlen(place)) || parts.host_len == 0 ||
+        parts.port[0] == '\0') {
+        return gb_explain_option(error, "'%.200s': expected HOST:PORT or the path of a socket",
+                                 place);
+    }
+    char host[GB_CLIENT_HOST + 2];
+    bool is_ipv6 = parts.bracketed || gb_address_is_bare_ipv6(&parts);
+    (void)snprintf(host, sizeof(host), is_ipv6 ? "[%.*s]" : "%.*s", parts.host_len, parts.host);
+    char number[8];
+    const char *port = parts.port;
+    const struct servent *service = port[0] > '9' ? getservbyname(port, "tcp") : NULL;
+    if (service != NULL) {
+        (void)snprintf(number, sizeof(number), "%u", ntohs((uint16_t)service->s_port));
+        port = number;
+    }
+    CURLUcode code = curl_url_set(client->url, CURLUPART_HOST, host, 0);
+    if (code == CURLUE_OK) {
+        code = curl_url_set(client->url, CURLUPART_PORT, port, 0);
+    }
+    return code == CURLUE_OK
+               ? GOBLIN_OK
+               : gb_explain_option(error, "%.200s: %s", place, curl_url_strerror(code));
+}
+
+static int set_trust(struct gb_client *client, struct goblin_error *error)
+{
+    const char *ca_file = client->server->ca_file;
+    (void)curl_easy_setopt(client->curl, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
+    if (client->server->insecure) {
+        (void)curl_easy_setopt(client->curl, CURLOPT_SSL_VERIFYPEER, 0L);
+        (void)curl_easy_setopt(client->curl, CURLOPT_SSL_VERIFYHOST, 0L);
+    } else if (ca_file != NULL) {
+        if (access(ca_file, R_OK) != 0) {
+            return fail(error, -errno, ca_file);
+        }
+        (void)curl_easy_setopt(client->curl, CURLOPT_CAPATH, NULL); /* the file alone counts */
+        if (curl_easy_setopt(client->curl, CURLOPT_CAINFO, ca_file) != CURLE_OK) {
+            return fail(error, -ENOMEM, ca_file);
+        }
+    }
+    return GOBLIN_OK;
+}
+
+static int set_address(struct gb_client *client, struct goblin_error *error)
+{
+    const char *address = client->server->address;
+    const char *secure = behind(address, "https://");
+    const char *plain = behind(address, "http://");
+    const char *path = address[0] == '/' ? address : behind(address, "unix:");
+    if (curl_url_set(client->url, CURLUPART_URL,
+                     secure != NULL ? "https://localhost" : "http://localhost", 0) != CURLUE_OK) {
+        return fail(error, -ENOMEM, address);
+    }
+    if (path != NULL) {
+        client->socket_path = path;
+        (void)snprintf(client->host, sizeof(client->host), "localhost");
+        if (strlen(path) >= sizeof(((struct sockaddr_un){0}).sun_path)) {
+            return fail(error, -ENAMETOOLONG, path);
+        }
+        CURLcode code = curl_easy_setopt(client->curl, CURLOPT_UNIX_SOCKET_PATH, path);
+        return code == CURLE_OK ? GOBLIN_OK : fail(error, -ENOMEM, path);
+    }
+    const char *place = secure != NULL ? secure : plain != NULL ? plain : address;
+    (void)snprintf(client->host, sizeof(client->host), "%.*s", (int)strcspn(place, "/"), place);
+    int result = set_host(client, error);
+    return result < 0 || secure == NULL ? result : set_trust(client, error);
+}
+
+int gb_client_init(struct gb_client *client, const struct gb_client_server *server,
+                   struct goblin_error *error)
+{
+    *client = (struct gb_client){.server = server};
+    if (curl_global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK) {
+        return fail(error, -ENOMEM, "libcurl");
+    }
+    client->curl = curl_easy_init();
+    client->url = curl_url();
+    int result = GOBLIN_OK;
+    if (client->curl == NULL || client->url == NULL ||
+        curl_easy_setopt(client->curl, CURLOPT_PROXY, "") != CURLE_OK) {
+        result = fail(error, -ENOMEM, "libcurl");
+    }
+    if (result >= 0 && server->token_file != NULL) {
+        result = read_token(client, server->token_file, error);
+    }
+    if (result >= 0) {
+        result = set_address(client, error);
+    }
+    if (result < 0) {
+        gb_client_fini(client);
+        return result;
+    }
+    (void)curl_easy_setopt(client->curl, CURLOPT_CURLU, client->url);
+    (void)curl_easy_setopt(client->curl, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
+    (void)curl_easy_setopt(client->curl, CURLOPT_CONNECTTIMEOUT, SILENCE_S);
+    (void)curl_easy_setopt(client->curl, CURLOPT_BUFFERSIZE, BUFFER_BYTES);
+    (void)curl_easy_setopt(client->curl, CURLOPT_NOSIGNAL, 1L);
+    (void)curl_easy_setopt(client->curl, CURLOPT_ERRORBUFFER, client->detail);
+    return GOBLIN_OK;
+}
+
+void gb_client_fini(struct gb_client *client)
+{
+    curl_easy_cleanup(client->curl);
+    curl_url_cleanup(client->url);
+    curl_global_cleanup();
+}
+
+/* ---- a transfer ---------------------------------------------------------------------------- */
+
+struct transfer {
+    struct gb_client *client;
+    const struct gb_client_request *request;
+    int status;         /* of the final response, once all its headers have arrived; else 0 */
+    bool canceled;      /* by a callback of the caller's */
+    uint64_t active_ns; /* when bytes last moved or a callback returned */
+    curl_off_t moved_bytes;
+};
+
+/* libcurl reports success for a response that ends within its headers, so their end is noted. */
+/* NOLINTNEXTLINE(readability-non-const-parameter): the signature is libcurl's */
+static size_t on_header(char *line, size_t size, size_t count, void *arg)
+{
+    struct transfer *transfer = arg;
+    long status = 0;
+    (void)curl_easy_getinfo(transfer->client->curl, CURLINFO_RESPONSE_CODE, &status);
+    if (status >= 200 && count > 0 && (line[0] == '\r' || line[0] == '\n')) {
+        transfer->status = (int)status;
+    }
+    transfer->active_ns = gb_clock_ns();
+    return size * count;
+}
+
+static bool wants_body(const struct transfer *transfer)
+{
+    int wanted = transfer->request->wanted_status;
+    return transfer->request->write != NULL &&
+           (transfer->status == wanted || wanted == GB_CLIENT_ANY_STATUS);
+}
+
+static size_t on_write(char *data, size_t size, size_t count, void *arg)
+{
+    struct transfer *transfer = arg;
+    if (!wants_body(transfer)) {
+        return 0;
+    }
+    transfer->canceled = transfer->request->write(transfer->request->arg, data, size * count) < 0;
+    transfer->active_ns = gb_clock_ns();
+    return transfer->canceled ? 0 : size * count;
+}
+
+static size_t on_read(char *buffer, size_t size, size_t count, void *arg)
+{
+    struct transfer *transfer = arg;
+    size_t got = 0;
+    transfer->canceled =
+        transfer->request->read(transfer->request->arg, buffer, size * count, &got) < 0;
+    transfer->active_ns = gb_clock_ns();
+    return transfer->canceled ? CURL_READFUNC_ABORT : got;
+}
+
+/* CURLOPT_LOW_SPEED_TIME would blame the server for a slow pipe on our side. */
+static int on_progress(void *arg, curl_off_t down_total, curl_off_t down, curl_off_t up_total,
+                       curl_off_t up)
+{
+    struct transfer *transfer = arg;
+    (void)down_total;
+    (void)up_total;
+    if (down + up != transfer->moved_bytes) {
+        transfer->moved_bytes = down + up;
+        transfer->active_ns = gb_clock_ns();
+    }
+    return gb_clock_ns() - transfer->active_ns > (uint64_t)SILENCE_S * 1000000000;
+}
+
+static bool add_header(struct curl_slist **list, const char *name, const char *text, size_t len)
+{
+    char line[GB_CLIENT_TOKEN + 32];
+    (void)snprintf(line, sizeof(line), "%s%.*s", name, (int)len, text);
+    struct curl_slist *longer = curl_slist_append(*list, line);
+    *list = longer != NULL ? longer : *list;
+    return longer != NULL;
+}
+
+/* False: out of memory. *list is the caller's to free either way. */
+static bool make_headers(struct curl_slist **list, const char *token, const char *lines)
+{
+    bool ok = add_header(list, "Accept:", "", 0) && add_header(list, "Connection: close", "", 0);
+    if (ok && token[0] != '\0') {
+        ok = add_header(list, "Authorization: Bearer ", token, strlen(token));
+    }
+    for (const char *end = NULL; ok && (end = strstr(lines, "\r\n")) != NULL; lines = end + 2) {
+        ok = add_header(list, "", lines, (size_t)(end - lines));
+    }
+    return ok;
+}
+
+static CURLcode run_transfer(struct transfer *transfer, struct curl_slist *headers)
+{
+    CURL *curl = transfer->client->curl;
+    const struct gb_client_request *request = transfer->request;
+    if (curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, request->method) != CURLE_OK ||
+        curl_easy_setopt(curl, CURLOPT_REQUEST_TARGET, request->target) != CURLE_OK) {
+        return CURLE_OUT_OF_MEMORY;
+    }
+    (void)curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers);
+    (void)curl_easy_setopt(curl, CURLOPT_NOBODY, (long)(strcmp(request->method, "HEAD") == 0));
+    (void)curl_easy_setopt(curl, CURLOPT_HEADERFUNCTION, on_header);
+    (void)curl_easy_setopt(curl, CURLOPT_HEADERDATA, transfer);
+    (void)curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, on_write);
+    (void)curl_easy_setopt(curl, CURLOPT_WRITEDATA, transfer);
+    (void)curl_easy_setopt(curl, CURLOPT_XFERINFOFUNCTION, on_progress);
+    (void)curl_easy_setopt(curl, CURLOPT_XFERINFODATA, transfer);
+    (void)curl_easy_setopt(curl, CURLOPT_NOPROGRESS, 0L);
+    if (request->read != NULL) {
+        curl_off_t size =
+            request->size_bytes == GB_CLIENT_CHUNKED ? -1 : (curl_off_t)request->size_bytes;
+        (void)curl_easy_setopt(curl, CURLOPT_UPLOAD, 1L);
+        (void)curl_easy_setopt(curl, CURLOPT_INFILESIZE_LARGE, size);
+        (void)curl_easy_setopt(curl, CURLOPT_READFUNCTION, on_read);
+        (void)curl_easy_setopt(curl, CURLOPT_READDATA, transfer);
+    }
+    return curl_easy_perform(curl);
+}
+
+static int explain_failure(const struct gb_client *client, CURLcode code,
+                           struct goblin_error *error)
+{
+    long os_errno = 0;
+    (void)curl_easy_getinfo(client->curl, CURLINFO_OS_ERRNO, &os_errno);
+    const char *host = client->host;
+    int name_len = (int)strlen(host);
+    if (strrchr(host, ':') != NULL) {
+        name_len = (int)(strrchr(host, ':') - host); /* TLS messages leave the port out */
+    }
+    switch (code) {
+    case CURLE_COULDNT_RESOLVE_HOST:
+        return gb_explain_option(error, "%s: %s", host, gai_strerror(EAI_NONAME));
+    case CURLE_COULDNT_CONNECT:
+        return fail(error, os_errno != 0 ? (int)-os_errno : -ECONNREFUSED,
+                    client->socket_path != NULL ? client->socket_path : host);
+    case CURLE_OPERATION_TIMEDOUT:
+    case CURLE_ABORTED_BY_CALLBACK:
+        return fail(error, -EAGAIN, host);
+    case CURLE_UNSUPPORTED_PROTOCOL:
+    case CURLE_WEIRD_SERVER_REPLY:
+        return gb_explain_fail(error, -EPROTONOSUPPORT, "%s: not an HTTP server", host);
+    case CURLE_GOT_NOTHING: /* as from a memcached port */
+        return gb_explain_fail(error, -EPROTO,
+                               "%s: %s: no response; stopped, or not an HTTP server", host,
+                               goblin_strerror(-EPROTO));
+    case CURLE_SSL_CACERT_BADFILE:
+        return gb_explain_fail(error, -EINVAL, "%s: contains no certificate",
+                               client->server->ca_file != NULL ? client->server->ca_file
+                                                               : "the system's CA file");
+    case CURLE_PEER_FAILED_VERIFICATION:
+        return gb_explain_fail(
+            error, -EKEYREJECTED,
+            "%.*s: The certificate is NOT trusted. %s (use --ca-file to trust its CA)", name_len,
+            host,
+            strstr(client->detail, "subject name") != NULL
+                ? "The name in the certificate does not match the expected"
+                : client->detail);
+    case CURLE_SSL_CONNECT_ERROR:
+        return gb_explain_fail(error, -EPROTO, "%.*s: %s", name_len, host, client->detail);
+    case CURLE_OUT_OF_MEMORY:
+        return fail(error, -ENOMEM, host);
+    default:
+        return fail(error, os_errno != 0 ? (int)-os_errno : -EPROTO, host);
+    }
+}
+
+int gb_client_perform(struct gb_client *client, const struct gb_client_request *request,
+                      struct goblin_error *error)
+{
+    struct transfer transfer = {.client = client, .request = request, .active_ns = gb_clock_ns()};
+    struct curl_slist *headers = NULL;
+    CURLcode code =
+        make_headers(&headers, client->token, request->headers != NULL ? request->headers : "")
+            ? run_transfer(&transfer, headers)
+            : CURLE_OUT_OF_MEMORY;
+    curl_slist_free_all(headers);
+    if (transfer.canceled) {
+        return fail(error, -ECANCELED, client->host);
+    }
+    /* A server may refuse an upload and close before it has all of it. */
+    if (transfer.status != 0 && (code == CURLE_OK || !wants_body(&transfer))) {
+        return transfer.status;
+    }
+    return explain_failure(client, code, error);
+}
+
+const char *gb_client_header(const struct gb_client *client, const char *name)
+{
+    struct curl_header *header = NULL;
+    CURLHcode code = curl_easy_header(client->curl, name, 0, CURLH_HEADER, -1, &header);
+    return code == CURLHE_OK ? header->value : NULL;
+}
+
+/* ---- a whole body -------------------------------------------------------------------------- */
+
+struct text {
+    char *bytes;
+    size_t len;
+    size_t most;
+};
+
+static int append(void *arg, const void *data, size_t len)
+{
+    struct text *text = arg;
+    if (len >= text->most - text->len) {
+        return -EMSGSIZE;
+    }
+    memcpy(text->bytes + text->len, data, len);
+    text->len += len;
+    return 0;
+}
+
+static int fetch_into(struct text *text, struct gb_client *client, const char *target,
+                      struct goblin_error *error)
+{
+    const struct gb_client_request request = {
+        .method = "GET", .target = target, .write = append, .wanted_status = 200, .arg = text};
+    int result = gb_client_perform(client, &request, error);
+    text->bytes[text->len] = '\0';
+    switch (result) {
+    case 200:
+        return GOBLIN_OK;
+    case -ECANCELED:
+        return gb_explain_option(error, "%s: the response is too long", client->host);
+    case -EPROTONOSUPPORT:
+        return GOBLIN_EOPTION;
+    default:
+        return result < 0 ? result
+                          : gb_explain_option(error, "%s: %s: the server returned %d", client->host,
+                                              target, result);
+    }
+}
+
+int gb_client_fetch(char **text, const struct gb_client_server *server, const char *target,
+                    size_t most, struct goblin_error *error)
+{
+    struct gb_client client;
+    struct text body = {.bytes = malloc(most + 1), .most = most};
+    *text = NULL;
+    if (body.bytes == NULL) {
+        return fail(error, -ENOMEM, server->address);
+    }
+    int result = gb_client_init(&client, server, error);
+    if (result >= 0) {
+        result = fetch_into(&body, &client, target, error);
+        gb_client_fini(&client);
+    }
+    if (result < 0) {
+        free(body.bytes);
+        return result;
+    }
+    *text = body.bytes;
+    return GOBLIN_OK;
+}

@@ -1,0 +1,544 @@
+/* The verbs' questions to a server. */
+#include "cli/access/remote.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/explain.h"
+#include "base/fd.h"
+#include "cli/util/sink.h"
+#include "cli/util/stream.h"
+
+#define TARGET_BYTES (3u * GOBLIN_KEY_MAX + 2u)
+#define FIELDS_BYTES 512u
+#define PAGE_MOST    (16u << 20) /* a page of a list is about a megabyte */
+
+const struct gb_option gb_remote_options[] = {
+    {.name = "server",
+     .kind = GB_OPTION_TEXT,
+     .offset = offsetof(struct gb_client_server, address),
+     .value = "ADDRESS",
+     .help = "use the server at HOST:PORT (HTTP), https://HOST:PORT or /SOCKET"},
+    GB_CLIENT_OPTIONS(0),
+    {0},
+};
+
+enum gb_exit gb_remote_refuse(const char *verb, const char *option)
+{
+    return gb_say(GB_EXIT_USAGE, "%s: --%s cannot be used with --server", verb, option);
+}
+
+/* ---- one exchange -------------------------------------------------------------------------- */
+
+struct exchange {
+    struct gb_client client;
+    struct goblin_slice key;
+    char target[TARGET_BYTES];
+};
+
+/* Writes bytes as they stand in a path or a query, the first `escaped` of them as %HH in any case,
+ * and a NUL. Returns the end. */
+static char *write_escaped(char *out, struct goblin_slice key, size_t escaped)
+{
+    static const char plain[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_~/";
+    static const char digits[] = "0123456789ABCDEF";
+    const unsigned char *bytes = key.data;
+    for (size_t i = 0; i < key.len; i++) {
+        if (i >= escaped && bytes[i] != '\0' && strchr(plain, bytes[i]) != NULL) {
+            *out++ = (char)bytes[i];
+        } else {
+            *out++ = '%';
+            *out++ = digits[bytes[i] >> 4];
+            *out++ = digits[bytes[i] & 15];
+        }
+    }
+    *out = '\0';
+    return out;
+}
+
+static enum gb_exit say_fault(const struct goblin_error *error, int fault)
+{
+    return gb_say(fault == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "%s", error->text);
+}
+
+static int init_exchange(struct exchange *exchange, const struct gb_client_server *remote,
+                         struct goblin_slice key, struct goblin_error *error)
+{
+    if (key.len > GOBLIN_KEY_MAX) {
+        (void)gb_explain_fail(error, GOBLIN_EKEY, "%s", goblin_strerror(GOBLIN_EKEY));
+        return GOBLIN_EKEY;
+    }
+    exchange->key = key;
+    exchange->target[0] = '/';
+    /* So that it is none of the server's own paths. */
+    (void)write_escaped(exchange->target + 1, key, 1);
+    return gb_client_init(&exchange->client, remote, error);
+}
+
+/* NULL when a fault has been said, with its code. */
+static struct exchange *open_exchange(const struct gb_client_server *remote,
+                                      struct goblin_slice key, enum gb_exit *code)
+{
+    struct goblin_error error;
+    struct exchange *exchange = malloc(sizeof(*exchange));
+    if (exchange == NULL) {
+        *code = gb_say(GB_EXIT_FAULT, "%s", goblin_strerror(-ENOMEM));
+        return NULL;
+    }
+    int result = init_exchange(exchange, remote, key, &error);
+    if (result < 0) {
+        free(exchange);
+        *code = say_fault(&error, result);
+        return NULL;
+    }
+    return exchange;
+}
+
+static void close_exchange(struct exchange *exchange)
+{
+    gb_client_fini(&exchange->client);
+    free(exchange);
+}
+
+static enum gb_exit say_status(const struct exchange *exchange, int status)
+{
+    char text[GB_TEXT_KEY];
+    (void)gb_text_format_key(text, exchange->key, false);
+    switch (status) {
+    case 404:
+        return gb_say(GB_EXIT_MISS, "'%s': no such object", text);
+    case 412:
+        return gb_say(GB_EXIT_MISS, "'%s': not stored: the condition was not met", text);
+    case 416:
+        return gb_say(GB_EXIT_MISS, "'%s': the range is outside the object", text);
+    default:
+        return gb_say(
+            GB_EXIT_FAULT, "'%s': the server returned %d%s", text, status,
+            status == 401 || status == 403 ? ": pass an authorized token with --token-file" : "");
+    }
+}
+
+/* The status, or -1 with *code set. An error is reported, unless a callback caused it. */
+static int ask(struct exchange *exchange, struct gb_client_request request, enum gb_exit *code)
+{
+    struct goblin_error error;
+    request.target = exchange->target;
+    int result = gb_client_perform(&exchange->client, &request, &error);
+    if (result < 0) {
+        *code = result == -ECANCELED ? GB_EXIT_FAULT : say_fault(&error, result);
+        return -1;
+    }
+    return result;
+}
+
+/* ---- get ----------------------------------------------------------------------------------- */
+
+static void write_range(char out[FIELDS_BYTES], const struct gb_text_range *range)
+{
+    out[0] = '\0';
+    if (range == NULL) {
+        return;
+    }
+    if (range->suffix) {
+        (void)snprintf(out, FIELDS_BYTES, "Range: bytes=-%" PRIu64 "\r\n", range->last);
+    } else if (range->last == UINT64_MAX) {
+        (void)snprintf(out, FIELDS_BYTES, "Range: bytes=%" PRIu64 "-\r\n", range->first);
+    } else {
+        (void)snprintf(out, FIELDS_BYTES, "Range: bytes=%" PRIu64 "-%" PRIu64 "\r\n", range->first,
+                       range->last);
+    }
+}
+
+struct download {
+    struct gb_sink sink; /* opened only once the server has accepted the request */
+    bool is_open;
+    int fault;
+};
+
+static void open_download(struct download *download)
+{
+    if (!download->is_open) {
+        download->is_open = true;
+        download->fault = gb_sink_open(&download->sink);
+    }
+}
+
+static int write_download(void *arg, const void *data, size_t len)
+{
+    struct download *download = arg;
+    open_download(download);
+    if (download->fault == 0) {
+        download->fault = gb_sink_write(&download->sink, data, len);
+    }
+    return download->fault;
+}
+
+/* `code` is the outcome of the transfer. */
+static enum gb_exit finish_download(struct download *download, enum gb_exit code)
+{
+    if (code == GB_EXIT_OK) {
+        open_download(download); /* an empty value */
+    }
+    int close_fault = gb_sink_close(&download->sink, code == GB_EXIT_OK && download->fault == 0);
+    int fault = download->fault != 0 ? download->fault : close_fault;
+    if (fault == -EPIPE) {
+        return GB_EXIT_OK; /* the reader of the pipe has seen enough */
+    }
+    if (fault != 0) {
+        return gb_say(GB_EXIT_FAULT, "%s: %s", gb_sink_name(&download->sink), strerror(-fault));
+    }
+    return code;
+}
+
+enum gb_exit gb_remote_get(const struct gb_client_server *remote, struct goblin_slice key,
+                           const struct gb_text_range *range, const char *output)
+{
+    char fields[FIELDS_BYTES];
+    enum gb_exit code = GB_EXIT_OK;
+    struct exchange *exchange = open_exchange(remote, key, &code);
+    if (exchange == NULL) {
+        return code;
+    }
+    write_range(fields, range);
+    struct download download = {0};
+    gb_sink_init(&download.sink, output);
+    const struct gb_client_request request = {
+        .method = "GET",
+        .headers = fields,
+        .write = write_download,
+        .wanted_status = range == NULL ? 200 : 206,
+        .arg = &download,
+    };
+    int status = ask(exchange, request, &code);
+    if (status >= 0 && status != request.wanted_status) {
+        code = say_status(exchange, status);
+    }
+    code = finish_download(&download, code);
+    close_exchange(exchange);
+    return code;
+}
+
+/* ---- put ----------------------------------------------------------------------------------- */
+
+static void write_put_fields(char out[FIELDS_BYTES], const struct gb_remote_put *put)
+{
+    static const char *const durabilities[] = {"", "Goblin-Durability: written\r\n",
+                                               "Goblin-Durability: synced\r\n"};
+    char ttl[64] = "";
+    if (put->ttl_ms != 0) {
+        (void)snprintf(ttl, sizeof(ttl), "Goblin-TTL: %" PRId64 "\r\n", (put->ttl_ms + 999) / 1000);
+    }
+    (void)snprintf(out, FIELDS_BYTES, "%s%s%s%s", ttl, durabilities[put->durability],
+                   put->if_absent ? "If-None-Match: *\r\n" : "",
+                   put->if_present ? "If-Match: *\r\n" : "");
+}
+
+struct upload {
+    int fd;
+    uint64_t left_bytes; /* or GB_CLIENT_CHUNKED */
+    int fault;
+};
+
+static int read_upload(void *arg, void *buffer, size_t len, size_t *got)
+{
+    struct upload *upload = arg;
+    len = upload->left_bytes < len ? (size_t)upload->left_bytes : len;
+    upload->fault = gb_read_all(upload->fd, buffer, len, got);
+    if (upload->fault == 0 && upload->left_bytes != GB_CLIENT_CHUNKED) {
+        upload->left_bytes -= *got;
+        upload->fault = *got < len ? GOBLIN_ESIZE : 0; /* the file has become shorter */
+    }
+    return upload->fault;
+}
+
+/* The status, or an explained error: -ECANCELED if the file could not be read. */
+static int send_file(struct exchange *exchange, const struct gb_remote_put *put,
+                     struct goblin_error *error)
+{
+    char fields[FIELDS_BYTES];
+    const uint64_t size = gb_stream_size(put->fd);
+    struct upload upload = {
+        .fd = put->fd,
+        .left_bytes = size == GOBLIN_SIZE_UNKNOWN ? GB_CLIENT_CHUNKED : size,
+    };
+    write_put_fields(fields, put);
+    const struct gb_client_request request = {
+        .method = "PUT",
+        .target = exchange->target,
+        .headers = fields,
+        .read = read_upload,
+        .size_bytes = upload.left_bytes,
+        .arg = &upload,
+    };
+    int result = gb_client_perform(&exchange->client, &request, error);
+    return upload.fault == 0 ? result
+                             : gb_explain_fail(error, -ECANCELED, "%s: %s", put->path,
+                                               goblin_strerror(upload.fault));
+}
+
+enum gb_exit gb_remote_put(const struct gb_client_server *remote, struct goblin_slice key,
+                           const struct gb_remote_put *put)
+{
+    struct goblin_error error;
+    enum gb_exit code = GB_EXIT_OK;
+    struct exchange *exchange = open_exchange(remote, key, &code);
+    if (exchange == NULL) {
+        return code;
+    }
+    int result = send_file(exchange, put, &error);
+    if (result < 0) {
+        code = say_fault(&error, result);
+    } else if (result != 201 && result != 204) {
+        code = say_status(exchange, result);
+    }
+    close_exchange(exchange);
+    return code;
+}
+
+int gb_remote_store(const struct gb_client_server *remote, struct goblin_slice key,
+                    const struct gb_remote_put *put, struct goblin_error *error)
+{
+    struct exchange exchange;
+    int result = init_exchange(&exchange, remote, key, error);
+    if (result < 0) {
+        return result;
+    }
+    result = send_file(&exchange, put, error);
+    gb_client_fini(&exchange.client);
+    switch (result) {
+    case 201:
+    case 204:
+        return GOBLIN_OK;
+    case 412:
+        return GOBLIN_EXISTS;
+    case 401:
+    case 403:
+    case 405:
+        return gb_explain_fail(error, -EACCES, "the server returned %d: %s", result,
+                               result == 405 ? "it is read-only"
+                                             : "pass an authorized token with --token-file");
+    case 503:
+    case 507:
+        return gb_explain_fail(error, -ENOSPC, "the server returned %d: %s", result,
+                               result == 503 ? "it is busy" : "it has no room");
+    case -ECONNREFUSED:
+    case -ENOENT:
+    case -EAGAIN:
+    case -EKEYREJECTED:
+    case GOBLIN_EOPTION:
+        return -ENOTCONN;
+    default:
+        return result < 0 ? result : gb_explain_fail(error, -EIO, "the server returned %d", result);
+    }
+}
+
+int gb_remote_find(const struct gb_client_server *remote, struct goblin_slice key)
+{
+    struct exchange exchange;
+    int result = init_exchange(&exchange, remote, key, NULL);
+    if (result < 0) {
+        return result;
+    }
+    const struct gb_client_request request = {.method = "HEAD",
+                                              .target = exchange.target,
+                                              .headers = "Cache-Control: only-if-cached\r\n"};
+    result = gb_client_perform(&exchange.client, &request, NULL);
+    gb_client_fini(&exchange.client);
+    return result == 200 ? GOBLIN_OK : result == 404 || result == 504 ? GOBLIN_MISS : -EIO;
+}
+
+/* ---- stats --------------------------------------------------------------------------------- */
+
+bool gb_remote_read_metrics(const char *text, struct goblin_stats *stats)
+{
+    size_t count;
+    const struct goblin_stats_field *fields = goblin_stats_fields(&count);
+    for (size_t i = 0; i < count; i++) {
+        char name[128];
+        int len = snprintf(name, sizeof(name), "\ngoblin_%s%s ", fields[i].name,
+                           fields[i].counter ? "_total" : "");
+        const char *at = strstr(text, name);
+        uint64_t value = at != NULL ? strtoull(at + len, NULL, 10) : 0;
+        memcpy((char *)stats + fields[i].offset, &value, sizeof(value));
+    }
+    return strstr(text, "\ngoblin_objects ") != NULL;
+}
+
+enum gb_exit gb_remote_stats(const struct gb_client_server *remote, struct goblin_stats *stats)
+{
+    struct goblin_error error;
+    char *text;
+    if (gb_client_fetch(&text, remote, "/metrics", PAGE_MOST, &error) < 0) {
+        return say_fault(&error, GOBLIN_OK);
+    }
+    bool is_goblin = gb_remote_read_metrics(text, stats);
+    free(text);
+    return is_goblin ? GB_EXIT_OK
+                     : gb_say(GB_EXIT_FAULT, "%s: not a Goblin server", remote->address);
+}
+
+/* ---- rm, stat ------------------------------------------------------------------------------ */
+
+enum gb_exit gb_remote_rm(const struct gb_client_server *remote, struct goblin_slice key)
+{
+    enum gb_exit code = GB_EXIT_OK;
+    struct exchange *exchange = open_exchange(remote, key, &code);
+    if (exchange == NULL) {
+        return code;
+    }
+    int status = ask(exchange, (struct gb_client_request){.method = "DELETE"}, &code);
+    if (status >= 0 && status != 204) {
+        code = say_status(exchange, status);
+    }
+    close_exchange(exchange);
+    return code;
+}
+
+enum gb_exit gb_remote_stat(const struct gb_client_server *remote, struct goblin_slice key)
+{
+    static const struct {
+        const char *name;
+        const char *label;
+        const char *otherwise; /* NULL: the line is left out */
+    } fields[] = {
+        {"Content-Length", "size", "unknown"}, {"ETag", "tag", NULL},
+        {"Last-Modified", "modified", NULL},   {"Expires", "expires", "never"},
+        {"Content-Type", "type", NULL},
+    };
+    char text[GB_TEXT_KEY];
+    enum gb_exit code = GB_EXIT_OK;
+    struct exchange *exchange = open_exchange(remote, key, &code);
+    if (exchange == NULL) {
+        return code;
+    }
+    int status = ask(exchange, (struct gb_client_request){.method = "HEAD"}, &code);
+    if (status >= 0 && status != 200) {
+        code = say_status(exchange, status);
+    } else if (status == 200) {
+        (void)printf("key       %s\n", gb_text_format_key(text, key, false));
+        for (size_t i = 0; i < sizeof(fields) / sizeof(fields[0]); i++) {
+            const char *value = gb_client_header(&exchange->client, fields[i].name);
+            value = value != NULL ? value : fields[i].otherwise;
+            if (value != NULL) {
+                (void)printf("%-9s %s\n", fields[i].label, value);
+            }
+        }
+    }
+    close_exchange(exchange);
+    return code;
+}
+
+/* ---- ls ------------------------------------------------------------------------------------ */
+
+static int nibble(char digit)
+{
+    return digit >= '0' && digit <= '9'   ? digit - '0'
+           : digit >= 'A' && digit <= 'F' ? digit - 'A' + 10
+           : digit >= 'a' && digit <= 'f' ? digit - 'a' + 10
+                                          : -1;
+}
+
+/* The escaped key from behind its opening quote to its closing one. Returns its length; -EPROTO. */
+static int read_escaped(const char *text, unsigned char out[GOBLIN_KEY_MAX])
+{
+    int len = 0;
+    while (*text != '"') {
+        int high = *text == '%' ? nibble(text[1]) : 0;
+        int low = *text == '%' && high >= 0 ? nibble(text[2]) : 0;
+        if (*text == '\0' || high < 0 || low < 0 || len == GOBLIN_KEY_MAX) {
+            return -EPROTO;
+        }
+        out[len++] = *text == '%' ? (unsigned char)(high << 4 | low) : (unsigned char)*text;
+        text += *text == '%' ? 3 : 1;
+    }
+    return len;
+}
+
+/* A member of the entry in which `at` lies, behind its key; 0 if it has none. */
+static uint64_t read_member(const char *at, const char *name)
+{
+    const char *found = memmem(at, strcspn(at, "}"), name, strlen(name));
+    return found != NULL ? strtoull(found + strlen(name), NULL, 10) : 0;
+}
+
+static struct goblin_info read_info(const char *at)
+{
+    return (struct goblin_info){
+        .size = read_member(at, "\"size\":"),
+        .version = read_member(at, "\"version\":"),
+        .expires_ms = (int64_t)read_member(at, "\"expires_ms\":"),
+        .resident = read_member(at, "\"resident\":"),
+        .flags = (uint32_t)read_member(at, "\"flags\":"),
+        .meta_len = (uint16_t)read_member(at, "\"metadata\":"),
+        .marks = (uint8_t)read_member(at, "\"marks\":"),
+    };
+}
+
+/* In JSON a quote within a text is escaped, so that "path":" is nothing else. */
+int gb_remote_read_page(struct gb_remote_list *list, const char *page)
+{
+    static const char path[] = "\"path\":\"";
+    static const char next[] = "\"next\":\"";
+    unsigned char key[GOBLIN_KEY_MAX];
+    int len;
+    for (const char *at = page; (at = strstr(at, path)) != NULL;) {
+        at += sizeof(path) - 1;
+        len = read_escaped(at, key);
+        if (len <= 0) {
+            return -EPROTO;
+        }
+        const struct goblin_info info = read_info(at);
+        if (list->visit(list->arg, (struct goblin_slice){key, (size_t)len}, &info) != 0) {
+            return 0;
+        }
+    }
+    const char *follows = strstr(page, next);
+    if (follows == NULL) {
+        return strncmp(page, "{\"objects\":[", 12) == 0 ? 0 : -EPROTO;
+    }
+    len = read_escaped(follows + sizeof(next) - 1, list->after);
+    if (len <= 0) {
+        return -EPROTO;
+    }
+    list->after_len = (size_t)len;
+    return 1;
+}
+
+static enum gb_exit ask_page(struct gb_remote_list *list, int *more)
+{
+    struct goblin_error error;
+    char target[2 * TARGET_BYTES + 32];
+    char *page;
+    char *end = write_escaped(stpcpy(target, list->details ? "/?details&prefix=" : "/?prefix="),
+                              list->prefix, 0);
+    if (list->after_len > 0) {
+        end = stpcpy(end, "&after=");
+        (void)write_escaped(end, (struct goblin_slice){list->after, list->after_len}, 0);
+    }
+    int result = gb_client_fetch(&page, list->remote, target, PAGE_MOST, &error);
+    if (result < 0) {
+        return say_fault(&error, GOBLIN_OK);
+    }
+    *more = gb_remote_read_page(list, page);
+    free(page);
+    return *more < 0 ? gb_say(GB_EXIT_FAULT, "%s: the response is not a list of keys",
+                              list->remote->address)
+                     : GB_EXIT_OK;
+}
+
+enum gb_exit gb_remote_ls(const struct gb_client_server *remote, struct goblin_slice prefix,
+                          bool details, goblin_iterate_fn visit, void *arg)
+{
+    struct gb_remote_list list = {
+        .remote = remote, .prefix = prefix, .details = details, .visit = visit, .arg = arg};
+    enum gb_exit code = GB_EXIT_OK;
+    int more = 1;
+    while (code == GB_EXIT_OK && more > 0) {
+        code = ask_page(&list, &more);
+    }
+    return code;
+}

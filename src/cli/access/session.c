@@ -1,0 +1,306 @@
+/* Opening and closing the store of a verb, and its faults in words. */
+#include "cli/access/session.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <goblin/resize.h>
+
+#include "base/bits.h"
+#include "base/clear_note.h"
+#include "base/clock.h"
+#include "base/explain.h"
+#include "cli/util/text.h"
+
+const struct gb_option gb_session_options[] = {
+    {.name = "memory",
+     .kind = GB_OPTION_SIZE,
+     .offset = offsetof(struct gb_session_settings, memory_bytes),
+     .value = "SIZE",
+     .least = 8 * GB_MIB,
+     .help = "total memory limit (default: 256M; except in serve, what the store last had)"},
+    {.name = "io",
+     .kind = GB_OPTION_CHOICE,
+     .offset = offsetof(struct gb_session_settings, io),
+     .value = "auto|uring|sync",
+     .help = "I/O interface (default: auto)"},
+    {.name = "caching",
+     .kind = GB_OPTION_CHOICE,
+     .offset = offsetof(struct gb_session_settings, caching),
+     .value = "direct|buffered",
+     .help = "bypass the page cache or use it (default: direct)"},
+    {.name = "heads-dir",
+     .kind = GB_OPTION_TEXT,
+     .offset = offsetof(struct gb_session_settings, heads_dir),
+     .value = "DIR",
+     .help = "save resident bytes here at close, for a faster warm-up"},
+    {.name = "residency",
+     .kind = GB_OPTION_CHOICE,
+     .offset = offsetof(struct gb_session_settings, residency),
+     .value = "adaptive|fixed",
+     .help =
+         "keep the most useful bytes in RAM, or equal heads of all objects (default: adaptive)"},
+    {.name = "link-rate",
+     .kind = GB_OPTION_RATE,
+     .offset = offsetof(struct gb_session_settings, link_rate_bps),
+     .value = "RATE",
+     .least = 1000000,
+     .most = UINT64_C(10000000000000),
+     .help = "size heads to keep a client's link busy, such as 1gbit (default: none)"},
+    {.name = "degraded",
+     .kind = GB_OPTION_FLAG,
+     .offset = offsetof(struct gb_session_settings, degraded),
+     .help = "in store mode, open even if drives or segments are missing"},
+    {.name = "admit",
+     .kind = GB_OPTION_CHOICE,
+     .offset = offsetof(struct gb_session_settings, admit),
+     .value = "all|second",
+     .help = "a cache writes all values, or only those read after their put (default: all)"},
+    {.name = "write-budget",
+     .kind = GB_OPTION_SIZE,
+     .offset = offsetof(struct gb_session_settings, write_budget_day_bytes),
+     .value = "SIZE",
+     .least = GB_MIB,
+     .help = "most bytes a cache writes to its drives per day (default: no limit)"},
+    {.name = "log",
+     .kind = GB_OPTION_CHOICE,
+     .offset = offsetof(struct gb_session_settings, log),
+     .value = "error|warn|info",
+     .help = "log level (default: warn)"},
+    {0},
+};
+
+const struct gb_session_settings gb_session_defaults = {
+    .log = GOBLIN_LOG_WARN,
+};
+
+static void show_log(void *arg, enum goblin_log_level level, const char *line)
+{
+    static const char *const names[] = {"error: ", "warning: ", ""};
+    const struct gb_session *session = arg;
+    if (level <= session->log) {
+        (void)gb_say(GB_EXIT_OK, "%s%s", names[level], line);
+    }
+}
+
+/* Cuts the operand at its commas. */
+static int split_dirs(struct gb_session *session, struct goblin_error *error)
+{
+    session->dirs_text = strdup(session->name);
+    if (session->dirs_text == NULL) {
+        gb_explain_set(error, "%s: %s", session->name, goblin_strerror(-ENOMEM));
+        return -ENOMEM;
+    }
+    for (char *rest = session->dirs_text, *dir; (dir = strsep(&rest, ",")) != NULL;) {
+        if (dir[0] == '\0') {
+            return gb_explain_option(error, "'%s': a directory name is empty", session->name);
+        }
+        if (session->dir_count == GB_SESSION_DIRS_MAX) {
+            return gb_explain_option(error, "'%s': at most %u directories", session->name,
+                                     GB_SESSION_DIRS_MAX);
+        }
+        session->dirs[session->dir_count++] = dir;
+    }
+    return GOBLIN_OK;
+}
+
+void gb_session_forget(struct gb_session *session)
+{
+    free(session->dirs_text);
+    session->dirs_text = NULL;
+    session->dir_count = 0;
+}
+
+int gb_session_prepare(struct gb_session *session, const char *name,
+                       const struct gb_session_settings *settings, struct goblin_options *options,
+                       struct goblin_error *error)
+{
+    *session = (struct gb_session){.name = name, .log = (enum goblin_log_level)settings->log};
+    int result = split_dirs(session, error);
+    if (result != GOBLIN_OK) {
+        gb_session_forget(session);
+        return result;
+    }
+    options->dirs = session->dirs;
+    options->dir_count = session->dir_count;
+    options->heads_dir = settings->heads_dir;
+    options->degraded = settings->degraded;
+    options->memory_bytes = settings->memory_bytes;
+    options->io = (enum goblin_io)settings->io;
+    options->caching = (enum goblin_caching)settings->caching;
+    options->residency = (enum goblin_residency)settings->residency;
+    options->admit = (enum goblin_admit)settings->admit;
+    options->write_budget_day_bytes = settings->write_budget_day_bytes;
+    options->link_rate_bps = settings->link_rate_bps;
+    options->log = show_log;
+    options->log_arg = session;
+    return GOBLIN_OK;
+}
+
+int gb_session_settle_resize(const struct goblin_options *options, struct goblin_error *error)
+{
+    const struct goblin_resize_options unchanged = {
+        .store = options, .from_dirs = options->dirs, .from_dir_count = options->dir_count};
+    int result = goblin_resize(&unchanged, error);
+    return result < 0 ? result : GOBLIN_OK;
+}
+
+/* Otherwise the next server would also remove what is written now. Closes the store on failure. */
+static int settle_flush(struct gb_session *session, bool read_only, struct goblin_error *error)
+{
+    struct goblin_info note;
+    if (goblin_stat(session->store, GOBLIN_LITERAL(GB_CLEAR_NOTE_KEY), &note) != GOBLIN_OK ||
+        (note.marks & GB_CLEAR_NOTE_MARK) == 0) {
+        return GOBLIN_OK;
+    }
+    bool due = note.flags <= gb_wall_ms() / 1000;
+    if (read_only) {
+        show_log(session, GOBLIN_LOG_WARN,
+                 due ? "a delayed flush_all is due: these objects are no longer served"
+                     : "a delayed flush_all is pending");
+        return GOBLIN_OK;
+    }
+    show_log(session, GOBLIN_LOG_WARN,
+             due ? "a delayed flush_all is due, so the store is emptied first"
+                 : "a delayed flush_all is pending; unless the store is cleared, it will also "
+                   "remove what is written now");
+    int result = due ? goblin_clear(session->store) : GOBLIN_OK;
+    if (result < 0) {
+        gb_explain_set(error, "a delayed flush_all: %s", goblin_strerror(result));
+        (void)goblin_close(session->store);
+    }
+    return result;
+}
+
+int gb_session_try_open(struct gb_session *session, const char *name,
+                        const struct gb_session_settings *settings,
+                        const struct goblin_options *options, struct goblin_error *error)
+{
+    struct goblin_options all = *options;
+    all.maintenance = true;
+    int result = gb_session_prepare(session, name, settings, &all, error);
+    if (result == GOBLIN_OK) {
+        result = goblin_open(&session->store, &all, error);
+    }
+    if (result == -EINPROGRESS) {
+        result = gb_session_settle_resize(&all, error);
+        result = result < 0 ? result : goblin_open(&session->store, &all, error);
+    }
+    if (result == GOBLIN_OK) {
+        result = settle_flush(session, all.read_only, error);
+    }
+    if (result != GOBLIN_OK) {
+        session->store = NULL;
+        gb_session_forget(session);
+    }
+    return result;
+}
+
+/* What the library's own words leave out. */
+static const char *open_remedy(int fault)
+{
+    switch (fault) {
+    case -ENOENT:
+        return " with goblin init DIR --size SIZE";
+    case GOBLIN_ENOTSTORE:
+        return ". Check the path, or run goblin init on an empty directory";
+    default:
+        return "";
+    }
+}
+
+struct goblin_error gb_session_name_flag(int fault, const struct goblin_error *error,
+                                         const char *size_flag)
+{
+    static const char opening[] = "open store: ";
+    const struct {
+        const char *field;
+        const char *flag;
+    } names[] = {
+        {"size_bytes", size_flag},
+        {"segment_bytes", "--segment"},
+        {"lanes", "--lanes"},
+        {"mode", strcmp(size_flag, "--store-size") == 0 ? "--store-mode" : "--mode"},
+        {"memory_bytes", "--memory"},
+        {"memory", "--memory"},
+        {"admit", "--admit"},
+        {"write_budget_day_bytes", "--write-budget"},
+        {"max_downtime_ms", "--max-downtime"},
+    };
+    struct goblin_error named = *error;
+    const char *text = error->text;
+    if (strncmp(text, opening, strlen(opening)) == 0) {
+        text += strlen(opening);
+    }
+    size_t len = strcspn(text, " :");
+    for (size_t i = 0; fault == GOBLIN_EOPTION && i < sizeof(names) / sizeof(names[0]); i++) {
+        if (strlen(names[i].field) == len && strncmp(text, names[i].field, len) == 0) {
+            gb_explain_set(&named, "%s%s", names[i].flag, text + len);
+        }
+    }
+    return named;
+}
+
+enum gb_exit gb_session_say_open(int fault, const struct goblin_error *error)
+{
+    const struct goblin_error named = gb_session_name_flag(fault, error, "--size");
+    return gb_say(fault == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "%s%s", named.text,
+                  open_remedy(fault));
+}
+
+enum gb_exit gb_session_open(struct gb_session *session, const char *name,
+                             const struct gb_session_settings *settings,
+                             const struct goblin_options *options)
+{
+    struct goblin_error error = {{0}};
+    int result = gb_session_try_open(session, name, settings, options, &error);
+    return result == GOBLIN_OK ? GB_EXIT_OK : gb_session_say_open(result, &error);
+}
+
+enum gb_exit gb_session_close(struct gb_session *session, enum gb_exit code)
+{
+    if (session->store == NULL) {
+        return code;
+    }
+    int result = goblin_close(session->store);
+    session->store = NULL;
+    if (result < 0) {
+        code = gb_session_say(session, "close", NULL, result);
+    }
+    gb_session_forget(session);
+    return code;
+}
+
+static const char *remedy(int fault)
+{
+    switch (fault) {
+    case -ENOSPC:
+        return "; the store is full, or its file system, or unfinished uploads take half of it: "
+               "free some space, or enlarge the store with goblin resize";
+    case -EDQUOT:
+        return "; the daily write budget is used up: try later or increase --write-budget";
+    case -ENOMEM:
+        return "; increase --memory";
+    case GOBLIN_ETOOBIG:
+        return "; create a larger store with goblin init --size";
+    case GOBLIN_ECORRUPT:
+        return "; run goblin check to find the damage";
+    case GOBLIN_ESIZE:
+        return "; the source changed while it was being read";
+    default:
+        return "";
+    }
+}
+
+enum gb_exit gb_session_say(const struct gb_session *session, const char *doing,
+                            const struct goblin_slice *key, int fault)
+{
+    if (key == NULL) {
+        return gb_say(GB_EXIT_FAULT, "%s: %s: %s%s", session->name, doing, goblin_strerror(fault),
+                      remedy(fault));
+    }
+    char text[GB_TEXT_KEY];
+    return gb_say(GB_EXIT_FAULT, "%s: %s '%s': %s%s", session->name, doing,
+                  gb_text_format_key(text, *key, false), goblin_strerror(fault), remedy(fault));
+}

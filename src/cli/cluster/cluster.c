@@ -1,0 +1,258 @@
+/* The verb `cluster`, and its subcommands that work on a node's directory: init and recover. */
+#include "cli/cluster/cluster.h"
+
+#include <inttypes.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/bits.h"
+#include "base/explain.h"
+#include "cli/serve/cluster_support.h"
+#include "cluster/cluster.h"
+
+/* Not an error, because such an address works while everything runs on one host. */
+static void warn_of_wildcard(const char *address)
+{
+    if (strncmp(address, "0.0.0.0:", strlen("0.0.0.0:")) == 0 ||
+        strncmp(address, "[::]:", strlen("[::]:")) == 0) {
+        (void)gb_say(GB_EXIT_OK,
+                     "warning: %s is a wildcard address, at which other hosts cannot reach the "
+                     "member; use the name or address of its host",
+                     address);
+    }
+}
+
+int gb_cluster_parse_member(struct gb_kv_member *member, const char *text,
+                            struct goblin_error *error)
+{
+    if (gb_kv_member_parse(member, text) != GOBLIN_OK) {
+        return gb_explain_option(error,
+                                 "%s: expected " GB_CLUSTER_MEMBER_SYNTAX
+                                 ", such as 1=10.0.0.1:5254,10.0.0.1:50055",
+                                 text);
+    }
+    warn_of_wildcard(member->peer);
+    warn_of_wildcard(member->grpc);
+    return GOBLIN_OK;
+}
+
+enum gb_exit gb_cluster_say(const char *subcommand, int fault, const struct goblin_error *error)
+{
+    return gb_say(fault == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "cluster %s: %s",
+                  subcommand, error->text);
+}
+
+/* ---- init ---------------------------------------------------------------------------------- */
+
+static volatile sig_atomic_t caught;
+
+static void note_signal(int number)
+{
+    caught = number;
+}
+
+int gb_cluster_create(struct gb_cluster_init_options *options, uint64_t *cluster_id,
+                      struct goblin_error *error)
+{
+    static const int signals[] = {SIGINT, SIGTERM, SIGHUP};
+    const struct sigaction once = {.sa_handler = note_signal,
+                                   .sa_flags = (int)(SA_RESETHAND | SA_RESTART)};
+    for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]); i++) {
+        struct sigaction before;
+        if (sigaction(signals[i], NULL, &before) == 0 && before.sa_handler != SIG_IGN) {
+            (void)sigaction(signals[i], &once, NULL);
+        }
+    }
+    options->interrupted = &caught;
+    int result = gb_cluster_init(options, cluster_id, error);
+    if (result < 0 && caught != 0) {
+        (void)raise(caught);
+    }
+    return result;
+}
+
+struct init_settings {
+    uint64_t id;
+    struct gb_option_list members;
+    const char *name;
+    const char *join;
+    uint64_t size_bytes;
+    uint64_t memory_bytes;
+};
+
+static const struct gb_option init_options[] = {
+    GB_OPTION_LIMITED(COUNT, "id", init_settings, id, 1, INT32_MAX, "ID", "this node's id"),
+    GB_OPTION_ROW(LIST, "member", init_settings, members, GB_CLUSTER_MEMBER_SYNTAX,
+                  "a member of a new cluster; once for each, this node too"),
+    GB_OPTION_ROW(NAME, "name", init_settings, name, "NAME",
+                  "the new cluster's name (default: goblin)"),
+    GB_OPTION_ROW(NAME, "join", init_settings, join, "CLUSTER_ID",
+                  "prepare a node to be added to that running cluster instead"),
+    GB_CLUSTER_SIZE_OPTIONS(init_settings),
+    {0},
+};
+
+static int read_join(uint64_t *out, const struct init_settings *settings,
+                     struct goblin_error *error)
+{
+    size_t len = strlen(settings->join);
+    if (settings->members.count > 0 || settings->name != NULL) {
+        return gb_explain_option(error, "--member and --name are for a new cluster, not --join");
+    }
+    *out = strtoull(settings->join, NULL, 16);
+    if (len > 16 || strspn(settings->join, "0123456789abcdefABCDEF") != len || *out == 0) {
+        return gb_explain_option(
+            error, "--join %s: expected the hexadecimal id that goblin cluster status prints",
+            settings->join);
+    }
+    return GOBLIN_OK;
+}
+
+static int read_members(struct gb_kv_members *out, const struct init_settings *settings,
+                        struct goblin_error *error)
+{
+    if (settings->members.count == 0) {
+        return gb_explain_option(error, "give every --member of a new cluster, or --join");
+    }
+    if (settings->members.count > GB_KV_MEMBERS_MAX) {
+        return gb_explain_option(error, "a cluster has at most %u members", GB_KV_MEMBERS_MAX);
+    }
+    int result = GOBLIN_OK;
+    for (; result >= 0 && out->count < settings->members.count; out->count++) {
+        result = gb_cluster_parse_member(&out->list[out->count],
+                                         settings->members.items[out->count], error);
+    }
+    return result;
+}
+
+static enum gb_exit run_init(const struct gb_verb_call *call)
+{
+    const struct init_settings *settings = call->settings;
+    struct goblin_error error = {{0}};
+    struct gb_cluster_init_options options = {
+        .dir = call->operands[0],
+        .id = settings->id,
+        .name = settings->name != NULL ? settings->name : "goblin",
+        .size_bytes = settings->size_bytes,
+        .memory_bytes = settings->memory_bytes,
+    };
+    if (settings->id == 0) {
+        return gb_say(GB_EXIT_USAGE, "cluster init: --id is required");
+    }
+    uint64_t cluster_id = 0;
+    int result = settings->join != NULL ? read_join(&options.join, settings, &error)
+                                        : read_members(&options.members, settings, &error);
+    if (result >= 0) {
+        result = gb_cluster_create(&options, &cluster_id, &error);
+    }
+    if (result < 0) {
+        return gb_cluster_say("init", result, &error);
+    }
+    (void)printf("%s: node %" PRIu64 " of cluster %016" PRIx64 "\n", options.dir, options.id,
+                 cluster_id);
+    return GB_EXIT_OK;
+}
+
+static const struct gb_verb init_verb = {
+    .name = "cluster init",
+    .operands = "DIR",
+    .summary = "Creates a node's directory",
+    .details = "Give every founding member the same --member list, --name, --size and --memory.\n"
+               "PEER is the HOST:PORT at which other nodes reach a member, GRPC the one at which\n"
+               "clients do. Run the node with goblin serve --cluster DIR.",
+    .options = init_options,
+    .settings_bytes = sizeof(struct init_settings),
+    .operands_least = 1,
+    .operands_most = 1,
+    .run = run_init,
+};
+
+/* ---- recover ------------------------------------------------------------------------------- */
+
+struct recover_settings {
+    bool yes;
+    bool force;
+};
+
+static const struct gb_option recover_options[] = {
+    GB_OPTION_ROW(FLAG, "yes", recover_settings, yes, NULL, "accept that writes may be lost"),
+    GB_OPTION_ROW(FLAG, "force", recover_settings, force, NULL,
+                  "accept a node whose data is incomplete"),
+    {0},
+};
+
+static enum gb_exit run_recover(const struct gb_verb_call *call)
+{
+    const struct recover_settings *settings = call->settings;
+    const char *dir = call->operands[0];
+    struct goblin_error error = {{0}};
+    struct gb_cluster_recovery recovery = {.dir = dir, .force = settings->force};
+    int result = gb_cluster_parse_member(&recovery.member, call->operands[1], &error);
+    if (result < 0) {
+        return gb_cluster_say("recover", result, &error);
+    }
+    (void)gb_say(GB_EXIT_OK,
+                 "warning: acknowledged writes that never reached %s will be missing, and writes "
+                 "that it received but that were never acknowledged will take effect. The other "
+                 "nodes of the old cluster must stay stopped.",
+                 dir);
+    if (!settings->yes) {
+        return gb_say(GB_EXIT_USAGE, "cluster recover: nothing was changed; confirm with --yes");
+    }
+    result = gb_cluster_recover(&recovery, &error);
+    if (result < 0) {
+        return gb_cluster_say("recover", result, &error);
+    }
+    if (recovery.keys != recovery.logged_keys) {
+        (void)gb_say(GB_EXIT_OK,
+                     "warning: the data is incomplete: it has %" PRIu64 " of %" PRIu64 " keys",
+                     recovery.keys, recovery.logged_keys);
+    } else if (recovery.keys == 0) {
+        (void)gb_say(GB_EXIT_OK,
+                     "warning: %s has no keys; if the old cluster had any, recover another "
+                     "survivor or restore a backup",
+                     dir);
+    }
+    (void)printf("%s: node %" PRIu64 ", the only member of the new cluster %016" PRIx64 "\n", dir,
+                 recovery.member.id, recovery.cluster_id);
+    return GB_EXIT_OK;
+}
+
+static const struct gb_verb recover_verb = {
+    .name = "cluster recover",
+    .operands = "DIR " GB_CLUSTER_MEMBER_SYNTAX,
+    .summary = "Makes a new cluster from one stopped node",
+    .details = "Only for when a majority of the voters is lost for good. Writes that only the\n"
+               "lost nodes had are missing afterwards. Of the survivors whose status shows\n"
+               "complete data, pick the one with the highest last_term, then last_index.",
+    .options = recover_options,
+    .settings_bytes = sizeof(struct recover_settings),
+    .operands_least = 2,
+    .operands_most = 2,
+    .run = run_recover,
+};
+
+/* ---- the verb ------------------------------------------------------------------------------ */
+
+static const struct gb_verb *const subcommands[] = {
+    &init_verb,
+    &gb_cluster_admin_status,
+    &gb_cluster_admin_add,
+    &gb_cluster_admin_promote,
+    &gb_cluster_admin_demote,
+    &gb_cluster_admin_remove,
+    &gb_cluster_admin_transfer,
+    &gb_cluster_backup_verb,
+    &gb_cluster_backup_restore_verb,
+    &recover_verb,
+    &gb_cluster_dev_verb,
+    NULL,
+};
+
+const struct gb_verb gb_verbs_cluster = {
+    .name = "cluster",
+    .summary = "Sets up and manages a replicated cluster",
+    .subcommands = subcommands,
+    .check_support = gb_cluster_support_check,
+};

@@ -1,0 +1,225 @@
+/* The subcommands of `cluster` that ask a running node over HTTP: status and membership changes. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <jansson.h>
+
+#include "base/explain.h"
+#include "base/units.h"
+#include "cli/cluster/cluster.h"
+#include "proto/http/http_path.h"
+
+#define MEMBER_TEXT_MAX (2 * GB_KV_ADDRESS_MAX + 16)
+
+struct admin_settings {
+    struct gb_client_server server;
+    bool json;
+};
+
+#define SERVER_OPTIONS                                                                             \
+    GB_OPTION_ROW(TEXT, "server", admin_settings, server.address, "ADDRESS",                       \
+                  GB_CLUSTER_SERVER_HELP),                                                         \
+        GB_CLIENT_OPTIONS(offsetof(struct admin_settings, server))
+
+static const struct gb_option change_options[] = {SERVER_OPTIONS, {0}};
+static const struct gb_option status_options[] = {
+    SERVER_OPTIONS,
+    GB_OPTION_ROW(FLAG, "json", admin_settings, json, NULL, "print it as JSON"),
+    {0},
+};
+
+/* ---- status -------------------------------------------------------------------------------- */
+
+static const char *text_of(const json_t *object, const char *name)
+{
+    const char *text = json_string_value(json_object_get(object, name));
+    return text != NULL && text[0] != '\0' ? text : "-";
+}
+
+static uint64_t number_of(const json_t *object, const char *name)
+{
+    return (uint64_t)json_integer_value(json_object_get(object, name));
+}
+
+static void print_member(const json_t *member, uint64_t leader)
+{
+    uint64_t id = number_of(member, "id");
+    const char *role = id == leader                                     ? "leader"
+                       : json_is_true(json_object_get(member, "voter")) ? "voter"
+                                                                        : "standby";
+    const json_t *ready = json_object_get(member, "ready"); /* only the leader knows */
+    char lag[24] = "-";
+    if (ready != NULL) {
+        (void)snprintf(lag, sizeof(lag), "%" PRIu64, number_of(member, "lag"));
+    }
+    (void)printf("%-4" PRIu64 " %-8s %-6s %-8s %-22s %s\n", id, role,
+                 ready == NULL         ? "-"
+                 : json_is_true(ready) ? "yes"
+                                       : "no",
+                 lag, text_of(member, "peer"), text_of(member, "grpc"));
+}
+
+/* What an operator compares to pick the survivor for `recover`. */
+static void print_holdings(const json_t *status)
+{
+    bool complete = json_object_get(status, "complete") != NULL /* not in older releases */
+                        ? number_of(status, "complete") != 0
+                        : number_of(status, "copying") == 0;
+    (void)printf("data: %s, last_term %" PRIu64 ", last_index %" PRIu64 "%s\n",
+                 complete ? "complete" : "incomplete", number_of(status, "last_term"),
+                 number_of(status, "last_index"),
+                 number_of(status, "stalled") != 0 ? "; the disk does not answer" : "");
+}
+
+static void print_status(const json_t *status)
+{
+    char used[GB_UNITS_TEXT];
+    char quota[GB_UNITS_TEXT];
+    uint64_t leader = number_of(status, "leader");
+    (void)printf("cluster %s, term %" PRIu64 "%s\n", text_of(status, "cluster"),
+                 number_of(status, "term"), leader == 0 ? ", no leader" : "");
+    (void)printf("node %" PRIu64 ": %s, %s, applied %" PRIu64 " of %" PRIu64 " entries\n",
+                 number_of(status, "id"), text_of(status, "role"),
+                 json_is_true(json_object_get(status, "ready")) ? "ready" : "not ready",
+                 number_of(status, "applied_index"), number_of(status, "commit_index"));
+    print_holdings(status);
+    (void)printf("quota: %" PRIu64 " of %" PRIu64 " keys, %s of %s\n\n", number_of(status, "keys"),
+                 number_of(status, "quota_keys"),
+                 gb_units_format_size(used, sizeof(used), number_of(status, "bytes")),
+                 gb_units_format_size(quota, sizeof(quota), number_of(status, "quota_bytes")));
+    (void)printf("%-4s %-8s %-6s %-8s %-22s %s\n", "ID", "ROLE", "READY", "LAG", "PEER", "GRPC");
+    const json_t *members = json_object_get(status, "members");
+    for (size_t i = 0; i < json_array_size(members); i++) {
+        print_member(json_array_get(members, i), leader);
+    }
+    if (number_of(status, "withdrawn") != 0) {
+        (void)puts("\nThis node takes no part: it was removed, created again or rolled back.\n"
+                   "Its log has the remedy.");
+    } else if (json_array_size(members) == 0) {
+        (void)puts("\nThis node has not been added to the cluster yet.");
+    } else if (leader == 0) {
+        (void)puts("\nIf a majority is lost for good, recover from a survivor with complete data:\n"
+                   "the one with the highest last_term, then last_index.");
+    }
+}
+
+static enum gb_exit run_status(const struct gb_verb_call *call)
+{
+    const struct admin_settings *settings = call->settings;
+    struct goblin_error error = {{0}};
+    struct gb_cluster_reply body = {0};
+    int result = gb_cluster_admin_ask(&settings->server, "GET", "/_cluster", &body, &error);
+    json_t *status = result < 0 ? NULL : json_loads(body.text, 0, NULL);
+    if (status != NULL && settings->json) {
+        (void)fputs(body.text, stdout);
+    } else if (status != NULL) {
+        print_status(status);
+    }
+    free(body.text);
+    if (result < 0) {
+        return gb_cluster_say("status", result, &error);
+    }
+    if (status == NULL) {
+        return gb_say(GB_EXIT_FAULT, "cluster status: %s: the answer is not JSON",
+                      settings->server.address);
+    }
+    json_decref(status);
+    return GB_EXIT_OK;
+}
+
+const struct gb_verb gb_cluster_admin_status = {
+    .name = "cluster status",
+    .operands = "",
+    .summary = "Shows the leader, the term and the members",
+    .details = "Only the leader knows the readiness and lag of the other members.",
+    .options = status_options,
+    .settings_bytes = sizeof(struct admin_settings),
+    .run = run_status,
+};
+
+/* ---- changes ------------------------------------------------------------------------------- */
+
+static enum gb_exit change(const struct gb_verb_call *call, const char *action, const char *query)
+{
+    const struct admin_settings *settings = call->settings;
+    struct goblin_error error = {{0}};
+    struct gb_cluster_reply body = {0};
+    char target[3 * MEMBER_TEXT_MAX + 64];
+    (void)snprintf(target, sizeof(target), "/_cluster/%s%s", action, query);
+    /* A standalone server would take the change for a write of a key. */
+    int result = gb_cluster_admin_ask(&settings->server, "GET", "/_cluster", &body, &error);
+    if (result >= 0) {
+        result = gb_cluster_admin_ask(&settings->server, "PUT", target, &body, &error);
+    }
+    free(body.text);
+    return result < 0 ? gb_cluster_say(action, result, &error) : GB_EXIT_OK;
+}
+
+static enum gb_exit run_add(const struct gb_verb_call *call)
+{
+    struct goblin_error error = {{0}};
+    struct gb_kv_member member;
+    int result = gb_cluster_parse_member(&member, call->operands[0], &error);
+    if (result < 0) {
+        return gb_cluster_say("add", result, &error);
+    }
+    char query[3 * MEMBER_TEXT_MAX + 16] = "?member=";
+    size_t len = strlen(query);
+    (void)gb_http_path_encode(gb_http_text_of(call->operands[0]), query + len,
+                              sizeof(query) - len - 1);
+    return change(call, "add", query);
+}
+
+static enum gb_exit change_member(const struct gb_verb_call *call, const char *action)
+{
+    char query[32] = "";
+    uint64_t id = 0;
+    if (call->operand_count > 0) {
+        if (gb_http_text_number(gb_http_text_of(call->operands[0]), &id) != 0 || id == 0 ||
+            id > INT32_MAX) {
+            return gb_say(GB_EXIT_USAGE, "cluster %s: %s: expected a node id from 1 to %d", action,
+                          call->operands[0], INT32_MAX);
+        }
+        (void)snprintf(query, sizeof(query), "?id=%" PRIu64, id);
+    }
+    return change(call, action, query);
+}
+
+static enum gb_exit run_promote(const struct gb_verb_call *call)
+{
+    return change_member(call, "promote");
+}
+
+static enum gb_exit run_demote(const struct gb_verb_call *call)
+{
+    return change_member(call, "demote");
+}
+
+static enum gb_exit run_remove(const struct gb_verb_call *call)
+{
+    return change_member(call, "remove");
+}
+
+static enum gb_exit run_transfer(const struct gb_verb_call *call)
+{
+    return change_member(call, "transfer");
+}
+
+#define CHANGE_VERB(action_, operands_, least_, summary_)                                          \
+    {                                                                                              \
+        .name = "cluster " #action_, .operands = (operands_), .summary = (summary_),               \
+        .options = change_options, .settings_bytes = sizeof(struct admin_settings),                \
+        .operands_least = (least_), .operands_most = 1, .run = run_##action_                       \
+    }
+
+const struct gb_verb gb_cluster_admin_add =
+    CHANGE_VERB(add, GB_CLUSTER_MEMBER_SYNTAX, 1, "Adds a node as a standby, which does not vote");
+const struct gb_verb gb_cluster_admin_promote =
+    CHANGE_VERB(promote, "ID", 1, "Makes a ready standby a voter");
+const struct gb_verb gb_cluster_admin_demote =
+    CHANGE_VERB(demote, "ID", 1, "Makes a voter a standby");
+const struct gb_verb gb_cluster_admin_remove = CHANGE_VERB(remove, "ID", 1, "Removes a member");
+const struct gb_verb gb_cluster_admin_transfer =
+    CHANGE_VERB(transfer, "[ID]", 0, "Hands leadership to that voter, or to any ready one");

@@ -1,0 +1,212 @@
+/* The verb export: every object as a file below a directory, and never outside it. */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <goblin/reader.h>
+#include <goblin/stats.h>
+
+#include "backup/dump.h"
+#include "base/clear_note.h"
+#include "base/clock.h"
+#include "base/progress.h"
+#include "base/units.h"
+#include "cli/access/verbs.h"
+#include "cli/util/sink.h"
+
+struct export_settings {
+    const char *prefix;
+};
+
+static const struct gb_option export_options[] = {
+    {.name = "prefix",
+     .kind = GB_OPTION_TEXT,
+     .offset = offsetof(struct export_settings, prefix),
+     .value = "TEXT",
+     .help = "only keys with this prefix, which is left out of the file names"},
+    {0},
+};
+
+struct export_run {
+    struct gb_session session;
+    struct goblin_reader *reader;
+    struct gb_progress progress;
+    const char *prefix;
+    int out_fd;
+    uint64_t objects;
+    uint64_t bytes;
+    uint64_t failed;
+
+    /* The object that is being written. */
+    int dir_fd;
+    const char *name;
+    struct gb_sink sink; /* opened by the first bytes */
+    int fault;
+};
+
+static bool is_plain_path(const char *path, size_t len)
+{
+    for (const char *at = path; strlen(path) == len; at++) {
+        size_t part = strcspn(at, "/");
+        if (part <= 2 && strspn(at, ".") >= part) {
+            return false;
+        }
+        at += part;
+        if (*at == '\0') {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_of_store(const struct gb_session *session, int dir_fd)
+{
+    struct stat dir;
+    struct stat st;
+    for (size_t i = 0; i < session->dir_count && fstat(dir_fd, &dir) == 0; i++) {
+        if (stat(session->dirs[i], &st) == 0 && st.st_dev == dir.st_dev &&
+            st.st_ino == dir.st_ino) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Makes and opens the directories of `path`, following no link. Sets dir_fd and name. */
+static int descend(struct export_run *run, char *path)
+{
+    run->dir_fd = fcntl(run->out_fd, F_DUPFD_CLOEXEC, 0);
+    int fault = run->dir_fd < 0 ? -errno : 0;
+    for (run->name = strsep(&path, "/"); fault == 0 && path != NULL;
+         run->name = strsep(&path, "/")) {
+        int fd = mkdirat(run->dir_fd, run->name, 0777) == 0 || errno == EEXIST
+                     ? openat(run->dir_fd, run->name, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+                     : -1;
+        fault = fd < 0 ? -errno : is_of_store(&run->session, fd) ? -EBUSY : 0;
+        (void)close(run->dir_fd);
+        run->dir_fd = fd;
+    }
+    return fault;
+}
+
+static int take_chunk(void *arg, const struct goblin_chunk *chunk)
+{
+    struct export_run *run = arg;
+    run->fault = run->sink.fd < 0 ? gb_sink_open_in(&run->sink, run->dir_fd) : 0;
+    run->fault = run->fault < 0 ? run->fault : gb_sink_write(&run->sink, chunk->data, chunk->len);
+    gb_progress_add(&run->progress, chunk->len);
+    return run->fault < 0 ? GOBLIN_CHUNK_STOP : GOBLIN_CHUNK_DONE;
+}
+
+static int write_file(struct export_run *run, struct goblin_slice key, char *path)
+{
+    struct goblin_request request = {
+        .key = key, .flags = GOBLIN_GET_QUIET, .on_chunk = take_chunk, .arg = run};
+    run->fault = descend(run, path);
+    gb_sink_init(&run->sink, NULL);
+    run->sink.path = run->name; /* "-" is a name like any other here */
+    int result = run->fault < 0 ? run->fault : goblin_get(run->reader, &request);
+    result = run->fault < 0 ? run->fault : result;
+    int closed = gb_sink_close(&run->sink, result == GOBLIN_OK);
+    result = closed < 0 ? closed : result;
+    if (run->dir_fd >= 0) {
+        (void)close(run->dir_fd);
+    }
+    return result;
+}
+
+static int export_object(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    struct export_run *run = arg;
+    size_t skip = strlen(run->prefix);
+    if (key.len < skip || memcmp(key.data, run->prefix, skip) != 0 ||
+        gb_clear_note_is(key.data, key.len, info->marks)) {
+        return 0;
+    }
+    char path[GOBLIN_KEY_MAX + 1];
+    memcpy(path, (const char *)key.data + skip, key.len - skip);
+    path[key.len - skip] = '\0';
+    bool is_plain = is_plain_path(path, key.len - skip);
+    int result = is_plain ? write_file(run, key, path) : GOBLIN_EKEY;
+    if (result == GOBLIN_OK) {
+        run->objects++;
+        run->bytes += info->size;
+    } else if (result != GOBLIN_MISS || info->expires_ms == 0 || info->expires_ms > gb_wall_ms()) {
+        char text[GB_TEXT_KEY];
+        run->failed++;
+        gb_progress_clear(&run->progress);
+        (void)gb_say(GB_EXIT_FAULT, "'%s': not exported: %s", gb_text_format_key(text, key, false),
+                     !is_plain               ? "the key is not a plain relative path"
+                     : result == -ELOOP      ? "a symbolic link is in its place"
+                     : result == GOBLIN_MISS ? "it cannot be read"
+                                             : goblin_strerror(result));
+    }
+    return 0;
+}
+
+static enum gb_exit export_all(struct export_run *run, const char *out)
+{
+    if (is_of_store(&run->session, run->out_fd)) {
+        return gb_say(GB_EXIT_USAGE, "export: %s is the store's own directory", out);
+    }
+    struct goblin_stats stats;
+    uint64_t cursor = 0;
+    char bytes[GB_UNITS_TEXT];
+    goblin_stats(run->session.store, &stats);
+    gb_progress_init(&run->progress, "export", run->prefix[0] == '\0' ? stats.live_user_bytes : 0);
+    int result = goblin_reader_create(&run->reader, run->session.store, NULL);
+    result =
+        result < 0 ? result : goblin_iterate(run->session.store, &cursor, 0, export_object, run);
+    goblin_reader_destroy(run->reader);
+    gb_progress_clear(&run->progress);
+    if (result < 0) {
+        return gb_session_say(&run->session, "export", NULL, result);
+    }
+    (void)printf("exported %" PRIu64 " objects, %s; %" PRIu64 " failed\n", run->objects,
+                 gb_units_format_size(bytes, sizeof(bytes), run->bytes), run->failed);
+    if (gb_dump_losses(&stats) > 0) {
+        return gb_say(GB_EXIT_FAULT,
+                      "the export lacks %" PRIu64 " objects, or more, that its store has lost",
+                      gb_dump_losses(&stats));
+    }
+    return run->failed == 0 ? GB_EXIT_OK : GB_EXIT_FAULT;
+}
+
+static enum gb_exit run_export(const struct gb_verb_call *call)
+{
+    const struct export_settings *settings = call->settings;
+    const char *out = call->operands[1];
+    struct export_run run = {.prefix = settings->prefix != NULL ? settings->prefix : ""};
+    enum gb_exit code = gb_session_open(&run.session, call->operands[0], call->store,
+                                        &(struct goblin_options){.read_only = true});
+    if (code != GB_EXIT_OK) {
+        return code;
+    }
+    run.out_fd =
+        mkdir(out, 0777) == 0 || errno == EEXIST ? open(out, O_PATH | O_DIRECTORY | O_CLOEXEC) : -1;
+    if (run.out_fd < 0) {
+        code = gb_say(GB_EXIT_FAULT, "%s: %s", out, strerror(errno));
+    } else {
+        code = export_all(&run, out);
+        (void)close(run.out_fd);
+    }
+    return gb_session_close(&run.session, code);
+}
+
+const struct gb_verb gb_verbs_export = {
+    .name = "export",
+    .operands = "DIR OUT",
+    .summary = "Writes every object as a file below a directory",
+    .details = "A file's path below OUT is its key. Keys that are not plain relative paths are\n"
+               "reported, and links below OUT are not followed. Exit code 3 means that some\n"
+               "objects were not written, or that the store has lost some.",
+    .options = export_options,
+    .settings_bytes = sizeof(struct export_settings),
+    .operands_least = 2,
+    .operands_most = 2,
+    .opens_store = true,
+    .run = run_export,
+};

@@ -1,0 +1,160 @@
+/* The verb resize. */
+#include <errno.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include <goblin/resize.h>
+
+#include "base/bits.h"
+#include "base/explain.h"
+#include "base/progress.h"
+#include "cli/access/verbs.h"
+
+struct resize_settings {
+    uint64_t size_bytes;
+    struct gb_option_list added;
+    struct gb_option_list removed;
+    uint64_t segment_bytes;
+    uint64_t lanes;
+    int mode; /* negative: as it is */
+};
+
+static const struct gb_option resize_options[] = {
+    GB_OPTION_LIMITED(SIZE, "size", resize_settings, size_bytes, 1, 0, "SIZE",
+                      "total disk space over all drives (default: as it is)"),
+    GB_OPTION_ROW(LIST, "add", resize_settings, added, "DIR",
+                  "add this empty directory as the last drive; may be repeated"),
+    GB_OPTION_ROW(LIST, "remove", resize_settings, removed, "DIR",
+                  "move this drive's objects to the others; may be repeated"),
+    GB_OPTION_LIMITED(SIZE, "segment", resize_settings, segment_bytes, GB_MIB, GB_GIB, "SIZE",
+                      "segment size, a power of two (default: chosen from the size)"),
+    GB_OPTION_LIMITED(COUNT, "lanes", resize_settings, lanes, 1, 16, "N",
+                      "independent append streams (default: as for a new store)"),
+    GB_OPTION_ROW(CHOICE, "mode", resize_settings, mode, "cache|store",
+                  "when full, a cache evicts and a store refuses writes (default: as it is)"),
+    {0},
+};
+
+static void set_defaults(void *arg)
+{
+    struct resize_settings *settings = arg;
+    settings->mode = -1;
+}
+
+static bool is_same_dir(const char *a, const char *b)
+{
+    struct stat x;
+    struct stat y;
+    return strcmp(a, b) == 0 ||
+           (stat(a, &x) == 0 && stat(b, &y) == 0 && x.st_dev == y.st_dev && x.st_ino == y.st_ino);
+}
+
+/* Sets the directories of `store`, in `dirs`, from those it has. */
+static int choose_drives(struct goblin_options *store, const char **dirs,
+                         const struct resize_settings *settings, struct goblin_error *error)
+{
+    size_t count = store->dir_count;
+    memcpy(dirs, store->dirs, count * sizeof(*dirs));
+    for (unsigned i = 0; i < settings->removed.count; i++) {
+        size_t at = 0;
+        while (at < count && !is_same_dir(dirs[at], settings->removed.items[i])) {
+            at++;
+        }
+        if (at == count) {
+            return gb_explain_option(error, "--remove %s: not one of the store's directories",
+                                     settings->removed.items[i]);
+        }
+        memmove(dirs + at, dirs + at + 1, (--count - at) * sizeof(*dirs));
+    }
+    for (unsigned i = 0; i < settings->added.count; i++) {
+        if (strchr(settings->added.items[i], ',') != NULL) {
+            return gb_explain_option(error, "--add %s: give one directory to each --add",
+                                     settings->added.items[i]);
+        }
+        dirs[count++] = settings->added.items[i];
+    }
+    store->dirs = dirs;
+    store->dir_count = count;
+    return count == 0 || count > GB_SESSION_DIRS_MAX
+               ? gb_explain_option(error, "a store needs 1 to %u drives", GB_SESSION_DIRS_MAX)
+               : GOBLIN_OK;
+}
+
+static void take_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)
+{
+    struct gb_progress *progress = arg;
+    progress->total_bytes = total_bytes;
+    gb_progress_add(progress, done_bytes - progress->done_bytes);
+}
+
+static void print_drives(const struct goblin_options *store, int result)
+{
+    (void)fputs(result == GOBLIN_OK ? "resized " : "nothing to change in ", stdout);
+    for (size_t i = 0; i < store->dir_count; i++) {
+        (void)printf("%s%c", store->dirs[i], i + 1 < store->dir_count ? ',' : '\n');
+    }
+}
+
+/* A cache that shrinks is asked to drop objects; damage is a failure. */
+static enum gb_exit say_losses(const struct goblin_resize_result *losses)
+{
+    if (losses->damaged > 0) {
+        return gb_say(GB_EXIT_FAULT, "resize: dropped %llu objects, %llu of them unreadable",
+                      (unsigned long long)losses->dropped, (unsigned long long)losses->damaged);
+    }
+    return losses->dropped > 0 ? gb_say(GB_EXIT_OK, "resize: dropped %llu objects",
+                                        (unsigned long long)losses->dropped)
+                               : GB_EXIT_OK;
+}
+
+static enum gb_exit run_resize(const struct gb_verb_call *call)
+{
+    const struct resize_settings *settings = call->settings;
+    const char *dirs[GB_SESSION_DIRS_MAX + GB_OPTION_LIST_MAX];
+    struct goblin_error error = {{0}};
+    struct gb_session session;
+    struct gb_progress progress;
+    struct goblin_resize_result losses = {.dropped = 0};
+    const enum goblin_mode mode = (enum goblin_mode)settings->mode;
+    struct goblin_options store = {.size_bytes = settings->size_bytes,
+                                   .segment_bytes = settings->segment_bytes,
+                                   .lanes = (unsigned)settings->lanes};
+    store.maintenance = true;
+    int result = gb_session_prepare(&session, call->operands[0], call->store, &store, &error);
+    const struct goblin_resize_options options = {
+        .store = &store,
+        .from_dirs = store.dirs,
+        .from_dir_count = store.dir_count,
+        .on_progress = gb_progress_visible() ? take_progress : NULL,
+        .arg = &progress,
+        .mode = settings->mode >= 0 ? &mode : NULL,
+        .result = &losses,
+    };
+    gb_progress_init(&progress, "resize", 0);
+    result = result < 0 ? result : choose_drives(&store, dirs, settings, &error);
+    result = result < 0 ? result : goblin_resize(&options, &error);
+    gb_progress_clear(&progress);
+    if (result >= 0) {
+        print_drives(&store, result);
+    }
+    gb_session_forget(&session);
+    return result < 0 ? gb_session_say_open(result, &error) : say_losses(&losses);
+}
+
+const struct gb_verb gb_verbs_resize = {
+    .name = "resize",
+    .operands = "DIR[,DIR2...]",
+    .summary = "Changes the size, drives or mode of a closed store",
+    .details =
+        "Copies every object, and prints the directories to use from now on. A cache that\n"
+        "shrinks keeps its newest objects and reports how many it dropped; store mode refuses\n"
+        "to lose any. --mode alone needs no copy. After a kill, the next command on the\n"
+        "store finishes the change or undoes it.",
+    .options = resize_options,
+    .settings_bytes = sizeof(struct resize_settings),
+    .set_defaults = set_defaults,
+    .operands_least = 1,
+    .operands_most = 1,
+    .opens_store = true,
+    .run = run_resize,
+};

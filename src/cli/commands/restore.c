@@ -1,0 +1,343 @@
+/* The verb restore: a backup into a new store, a closed one or a server; or only a check. */
+#include <errno.h>
+#include <fcntl.h>
+#include <ftw.h>
+#include <limits.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <goblin/resize.h>
+
+#include "backup/intake.h"
+#include "base/bits.h"
+#include "base/explain.h"
+#include "base/fd.h"
+#include "cli/access/remote_backup.h"
+#include "cli/access/verbs.h"
+#include "cli/commands/backup.h"
+#include "cli/util/stream.h"
+
+struct restore_settings {
+    uint64_t size_bytes;
+    uint64_t rate_bytes_s;
+    int mode; /* store, cache; negative: not given */
+    bool verify;
+    bool overwrite;
+};
+
+static const struct gb_option restore_options[] = {
+    {.name = "verify",
+     .kind = GB_OPTION_FLAG,
+     .offset = offsetof(struct restore_settings, verify),
+     .help = "only check the backup; DIR is not needed"},
+    {.name = "overwrite",
+     .kind = GB_OPTION_FLAG,
+     .offset = offsetof(struct restore_settings, overwrite),
+     .help = "accept a store that has objects; the backup's keys replace theirs"},
+    {.name = "size",
+     .kind = GB_OPTION_SIZE,
+     .offset = offsetof(struct restore_settings, size_bytes),
+     .value = "SIZE",
+     .least = 1,
+     .help = "size of a new store (default: a little over twice the backup's)"},
+    {.name = "mode",
+     .kind = GB_OPTION_CHOICE,
+     .offset = offsetof(struct restore_settings, mode),
+     .value = "store|cache",
+     .help = "mode of a new store (default: store)"},
+    {.name = "rate",
+     .kind = GB_OPTION_SIZE,
+     .offset = offsetof(struct restore_settings, rate_bytes_s),
+     .value = "SIZE",
+     .help = GB_BACKUP_RATE_HELP},
+    {0},
+};
+
+static void set_defaults(void *arg)
+{
+    struct restore_settings *settings = arg;
+    settings->mode = -1;
+}
+
+struct restoring {
+    const struct gb_verb_call *call;
+    const struct restore_settings *settings;
+    const char *name;
+    int fd;
+    struct gb_outbuf start; /* read ahead, */
+    struct gb_inbuf unread; /* and what of it is still to be given */
+    struct gb_totals totals;
+    struct gb_progress progress;
+    struct goblin_restore_options options;
+    struct goblin_backup_result result;
+    struct goblin_error error;
+};
+
+/* ---- the backup ---------------------------------------------------------------------------- */
+
+static int read_bytes(void *arg, void *buffer, size_t len, size_t *got)
+{
+    struct restoring *restoring = arg;
+    if (restoring->unread.left == 0) {
+        return gb_read_all(restoring->fd, buffer, len, got);
+    }
+    *got = gb_min(len, restoring->unread.left);
+    memcpy(buffer, gb_codec_get_raw(&restoring->unread, *got).data, *got);
+    return 0;
+}
+
+static void show_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)
+{
+    struct restoring *restoring = arg;
+    restoring->progress.total_bytes = total_bytes;
+    gb_progress_show(&restoring->progress, done_bytes);
+}
+
+static enum gb_exit say_failure(const struct restoring *restoring, int fault, const char *outcome)
+{
+    bool is_bad = fault == GOBLIN_ECORRUPT || fault == -ENODATA || fault == GOBLIN_ENOTSTORE;
+    gb_progress_clear(&restoring->progress);
+    return gb_say(is_bad && restoring->settings->verify ? GB_EXIT_MISS : GB_EXIT_FAULT, "%s: %s%s",
+                  restoring->name, restoring->error.text,
+                  fault == -EEXIST ? "; --overwrite lets the backup's keys replace its own"
+                                   : outcome);
+}
+
+/* With `store` NULL it only checks. */
+static int read_all(struct restoring *restoring, struct goblin *store)
+{
+    gb_progress_init(&restoring->progress, store != NULL ? "restore" : "verify", 0);
+    int rc = goblin_restore(store, &restoring->options, &restoring->result, &restoring->error);
+    gb_progress_clear(&restoring->progress);
+    return rc;
+}
+
+/* Where a restore cannot be undone, a file is checked before it. A pipe can be read only once. */
+static int check_file(struct restoring *restoring)
+{
+    off_t at = lseek(restoring->fd, 0, SEEK_CUR);
+    if (gb_stream_size(restoring->fd) == GOBLIN_SIZE_UNKNOWN) {
+        return 0;
+    }
+    int rc = read_all(restoring, NULL);
+    return rc >= 0 && lseek(restoring->fd, at, SEEK_SET) < 0
+               ? gb_explain_fail(&restoring->error, -errno, "%s", strerror(errno))
+               : rc;
+}
+
+/* The first page tells how much is to come. */
+static int read_totals(struct restoring *restoring)
+{
+    struct gb_intake intake = {.pages = 0};
+    int rc = 0;
+    while (rc == 0 && intake.pages == 0) {
+        size_t got = 0;
+        unsigned char buffer[16384];
+        rc = gb_read_all(restoring->fd, buffer, sizeof(buffer), &got);
+        const struct goblin_slice bytes = {buffer, got};
+        gb_codec_put_raw(&restoring->start, bytes);
+        rc = restoring->start.failed ? -ENOMEM : rc;
+        rc = rc < 0     ? gb_explain_fail(&restoring->error, rc, "%s", strerror(-rc))
+             : got == 0 ? gb_intake_finish(&intake, NULL, &restoring->error)
+                        : gb_intake_feed(&intake, bytes, &restoring->error);
+    }
+    restoring->unread = gb_codec_reader(gb_codec_slice(&restoring->start));
+    restoring->totals = intake.page.state.totals;
+    gb_intake_fini(&intake);
+    return rc;
+}
+
+/* ---- the store ----------------------------------------------------------------------------- */
+
+static enum goblin_mode mode_of(const struct restore_settings *settings)
+{
+    return settings->mode == 1 ? GOBLIN_MODE_CACHE : GOBLIN_MODE_STORE;
+}
+
+/* The options of goblin_open cannot ask for a cache, so the superblocks are compared. */
+static enum gb_exit check_mode(struct gb_session *session, const struct restore_settings *settings)
+{
+    const enum goblin_mode mode = mode_of(settings);
+    const struct goblin_options store = {.dirs = session->dirs, .dir_count = session->dir_count};
+    const struct goblin_resize_options options = {
+        .store = &store, .check_only = true, .mode = &mode};
+    if (settings->mode < 0 || goblin_resize(&options, NULL) != GOBLIN_OK) {
+        return GB_EXIT_OK;
+    }
+    const char *name = mode == GOBLIN_MODE_CACHE ? "cache" : "store";
+    return gb_session_close(session, gb_say(GB_EXIT_USAGE,
+                                            "--mode %s: %s has the other mode; omit the option, or "
+                                            "convert it with goblin resize --mode %s",
+                                            name, session->name, name));
+}
+
+static enum gb_exit open_store(struct restoring *restoring, struct gb_session *session,
+                               const char *name)
+{
+    const struct restore_settings *settings = restoring->settings;
+    const struct gb_totals *totals = &restoring->totals;
+    struct gb_session_settings store = *restoring->call->store;
+    struct goblin_error error = {{0}};
+    /* A cluster's backup may extend an expiry in a later page. */
+    struct goblin_options options = {.keep_expired = true, .size_bytes = settings->size_bytes};
+    int rc = gb_session_try_open(session, name, &store, &options, &error);
+    if (rc != -ENOENT) {
+        return rc < 0 ? gb_session_say_open(rc, &error) : check_mode(session, settings);
+    }
+    uint64_t index_bytes = 160 * totals->keys + 2 * totals->key_bytes;
+    if (store.memory_bytes == 0 && index_bytes > 256 * GB_MIB) {
+        store.memory_bytes = gb_align_up(index_bytes, GB_MIB);
+    }
+    options.create = true;
+    options.mode = mode_of(settings);
+    /* So that there is room to replace any object. */
+    options.size_bytes = settings->size_bytes != 0
+                             ? settings->size_bytes
+                             : gb_align_up(totals->bytes / 4 * 9 + 64 * GB_MIB, 64 * GB_MIB);
+    return gb_session_open(session, name, &store, &options);
+}
+
+static enum gb_exit fill_store(struct restoring *restoring, const char *name)
+{
+    struct gb_session session;
+    enum gb_exit code = open_store(restoring, &session, name);
+    if (code != GB_EXIT_OK) {
+        return code;
+    }
+    int rc = read_all(restoring, session.store);
+    if (rc < 0) {
+        /* Without --overwrite the store was empty. */
+        bool undone =
+            rc != -EEXIST && !restoring->settings->overwrite && goblin_clear(session.store) >= 0;
+        bool is_full = rc == -ENOSPC || rc == GOBLIN_ETOOBIG;
+        code = say_failure(restoring, rc,
+                           !undone   ? "; the store may hold a part of the backup"
+                           : is_full ? "; nothing was restored: it needs a larger store (--size), "
+                                       "more free space on the file system, or --admit all"
+                                     : "; nothing was restored");
+    }
+    return gb_session_close(&session, code);
+}
+
+static int remove_entry(const char *path, const struct stat *st, int kind, struct FTW *place)
+{
+    (void)st;
+    (void)kind;
+    (void)place;
+    return remove(path);
+}
+
+/* A new directory gets its name only when it is complete, so not even a kill leaves a part. */
+static enum gb_exit fill_new_directory(struct restoring *restoring, const char *dir)
+{
+    char partial[PATH_MAX];
+    size_t len = strlen(dir);
+    while (len > 1 && dir[len - 1] == '/') {
+        len--;
+    }
+    if (snprintf(partial, sizeof(partial), "%.*s.partial-%ld", (int)len, dir, (long)getpid()) >=
+        PATH_MAX) {
+        return gb_say(GB_EXIT_FAULT, "%s: %s", dir, strerror(ENAMETOOLONG));
+    }
+    if (access(partial, F_OK) == 0) {
+        return gb_say(GB_EXIT_FAULT, "%s: left by an interrupted restore; remove it", partial);
+    }
+    enum gb_exit code = fill_store(restoring, partial);
+    if (code == GB_EXIT_OK && rename(partial, dir) != 0) {
+        code = gb_say(GB_EXIT_FAULT, "%s: %s", dir, strerror(errno));
+    }
+    if (code != GB_EXIT_OK) {
+        (void)nftw(partial, remove_entry, 8, FTW_DEPTH | FTW_PHYS);
+        return code;
+    }
+    (void)snprintf(partial, sizeof(partial), "%s/..", dir);
+    int fd = open(partial, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd >= 0) {
+        (void)fsync(fd); /* some file systems cannot */
+        (void)close(fd);
+    }
+    return code;
+}
+
+static enum gb_exit restore(struct restoring *restoring)
+{
+    const struct gb_verb_call *call = restoring->call;
+    bool remote = call->remote->address != NULL;
+    if (restoring->settings->verify) {
+        int rc = read_all(restoring, NULL);
+        return rc < 0 ? say_failure(restoring, rc, "") : GB_EXIT_OK;
+    }
+    int rc = remote || restoring->settings->overwrite ? check_file(restoring) : 0;
+    rc = rc < 0 ? rc : read_totals(restoring);
+    if (rc < 0) {
+        return say_failure(restoring, rc, "; nothing was restored");
+    }
+    if (remote) {
+        gb_progress_init(&restoring->progress, "restore", 0);
+        rc = gb_remote_backup_restore(call->remote, &restoring->options, &restoring->result,
+                                      &restoring->error);
+        gb_progress_clear(&restoring->progress);
+        return rc < 0 ? say_failure(restoring, rc, "; the restore is not complete") : GB_EXIT_OK;
+    }
+    const char *dir = call->operands[1];
+    struct stat st;
+    bool is_new = dir[0] != '\0' && strchr(dir, ',') == NULL && lstat(dir, &st) != 0;
+    return is_new ? fill_new_directory(restoring, dir) : fill_store(restoring, dir);
+}
+
+static enum gb_exit run_restore(const struct gb_verb_call *call)
+{
+    const struct restore_settings *settings = call->settings;
+    bool remote = call->remote->address != NULL;
+    if (call->operand_count < 2 && (remote || !settings->verify)) {
+        return gb_say(GB_EXIT_USAGE, "restore: too few operands; usage: goblin restore FILE|- DIR");
+    }
+    if (remote && (settings->size_bytes != 0 || settings->mode >= 0)) {
+        return gb_remote_refuse("restore", settings->mode >= 0 ? "mode" : "size");
+    }
+    if (settings->verify && (call->operand_count > 1 || settings->size_bytes != 0 ||
+                             settings->mode >= 0 || settings->overwrite)) {
+        (void)gb_say(GB_EXIT_OK, "restore: --verify checks the backup and restores nothing");
+    }
+    const char *path = call->operands[remote ? 1 : 0];
+    bool piped = strcmp(path, "-") == 0;
+    struct restoring restoring = {
+        .call = call,
+        .settings = settings,
+        .name = piped ? "standard input" : path,
+        .fd = piped ? STDIN_FILENO : open(path, O_RDONLY | O_CLOEXEC),
+        .options = {.read = read_bytes,
+                    .on_progress = show_progress,
+                    .arg = &restoring,
+                    .rate_bytes_s = settings->rate_bytes_s,
+                    .overwrite = settings->overwrite},
+    };
+    if (restoring.fd < 0) {
+        return gb_say(GB_EXIT_FAULT, "%s: %s", path, strerror(errno));
+    }
+    enum gb_exit code = restore(&restoring);
+    gb_codec_free(&restoring.start);
+    if (!piped) {
+        (void)close(restoring.fd);
+    }
+    return code != GB_EXIT_OK ? code
+                              : gb_backup_report(stdout, settings->verify ? "verified" : "restored",
+                                                 &restoring.result);
+}
+
+const struct gb_verb gb_verbs_restore = {
+    .name = "restore",
+    .operands = "FILE|- DIR",
+    .summary = "Restores a backup into a new store, an empty one or a running server",
+    .details = "A store is created if DIR has none. The backup may be a cluster's. With --verify,\n"
+               "exit code 1 means that the backup is truncated or damaged.",
+    .options = restore_options,
+    .settings_bytes = sizeof(struct restore_settings),
+    .set_defaults = set_defaults,
+    .operands_least = 1,
+    .operands_most = 2,
+    .opens_store = true,
+    .asks_server = true,
+    .run = run_restore,
+};

@@ -1,0 +1,193 @@
+/* Options from a file and from the environment: see config.h. */
+#include "cli/config/config.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/explain.h"
+#include "base/units.h"
+#include "cli/config/config_ini.h"
+#include "cli/config/config_value.h"
+
+#define NAME_BYTES 96u
+#define PREFIX     "GOBLIN_"
+
+const struct gb_option gb_config_options[] = {
+    {.name = "config",
+     .kind = GB_OPTION_TEXT,
+     .offset = offsetof(struct gb_config, file),
+     .value = "FILE",
+     .help = "read options from an INI file; the environment and command line override it"},
+    {.name = "check-config",
+     .kind = GB_OPTION_FLAG,
+     .offset = offsetof(struct gb_config, check),
+     .help = "validate the options and exit"},
+    {0},
+};
+
+struct gb_config_entry {
+    const struct gb_option *row;
+    char *text;    /* the settings point to it */
+    unsigned line; /* 0: from the environment */
+};
+
+struct reading {
+    struct gb_config *config;
+    const struct gb_option_group *groups;
+    size_t group_count;
+};
+
+static void warn_of_repetition(const struct gb_config *config, const struct gb_config_entry *entry)
+{
+    for (size_t i = config->entry_count; i-- > 0;) {
+        const struct gb_config_entry *earlier = &config->entries[i];
+        if (earlier->row != entry->row) {
+            continue;
+        }
+        if (strcmp(earlier->text, entry->text) != 0) {
+            struct goblin_error warning;
+            gb_explain_set(&warning,
+                           "%.300s:%u: %s overrides the value on line %u; remove one of them",
+                           config->path, entry->line, entry->row->name, earlier->line);
+            config->warn(warning.text);
+        }
+        return;
+    }
+}
+
+static int set(void *arg, const struct gb_option *row, const char *text, unsigned line,
+               struct goblin_error *error)
+{
+    struct reading *reading = arg;
+    struct gb_config *config = reading->config;
+    struct gb_config_entry entry = {.row = row, .text = strdup(text), .line = line};
+    struct gb_config_entry *entries =
+        entry.text == NULL ? NULL
+                           : realloc(config->entries, (config->entry_count + 1) * sizeof(*entries));
+    if (entries == NULL) {
+        free(entry.text);
+        return -ENOMEM;
+    }
+    config->entries = entries;
+    if (line != 0 && row->kind != GB_OPTION_LIST && config->warn != NULL) {
+        warn_of_repetition(config, &entry);
+    }
+    entries[config->entry_count++] = entry;
+    return gb_options_set(reading->groups, reading->group_count, row->name, entry.text,
+                          line != 0 ? GB_SOURCE_FILE : GB_SOURCE_ENVIRONMENT, error);
+}
+
+/* ---- the environment ----------------------------------------------------------------------- */
+
+static void format_variable(char out[NAME_BYTES], const char *name)
+{
+    size_t len = (size_t)snprintf(out, NAME_BYTES, PREFIX "%s", name);
+    for (size_t i = strlen(PREFIX); i < len && i < NAME_BYTES; i++) {
+        if (out[i] == '-') {
+            out[i] = '_';
+        } else {
+            out[i] = (char)toupper((unsigned char)out[i]);
+        }
+    }
+}
+
+static int set_from_variable(struct reading *reading, const struct gb_option *row, const char *text,
+                             struct goblin_error *error)
+{
+    struct gb_config_items items = {0};
+    char *copy = strdup(text);
+    int result = copy == NULL ? -ENOMEM : gb_config_value_from_variable(&items, row, copy, error);
+    if (result >= 0 && items.count == 0 && row->kind != GB_OPTION_LIST) {
+        result = set(reading, row, "", 0, error);
+    }
+    for (size_t i = 0; result >= 0 && i < items.count; i++) {
+        result = set(reading, row, items.texts[i], 0, error);
+    }
+    gb_config_value_free(&items);
+    free(copy);
+    return result == -ENOMEM ? gb_explain_fail(error, result, "%s", strerror(ENOMEM)) : result;
+}
+
+static int load_environment(struct reading *reading, struct goblin_error *error)
+{
+    for (size_t i = 0; i < reading->group_count; i++) {
+        for (const struct gb_option *row = reading->groups[i].options; row->name != NULL; row++) {
+            char variable[NAME_BYTES];
+            format_variable(variable, row->name);
+            const char *text = getenv(variable);
+            if (text != NULL && set_from_variable(reading, row, text, error) < 0) {
+                gb_explain_wrap(error, "%s", variable);
+                return GOBLIN_EOPTION;
+            }
+        }
+    }
+    return GOBLIN_OK;
+}
+
+/* ---- both ---------------------------------------------------------------------------------- */
+
+int gb_config_load(struct gb_config *config, const struct gb_option_group *groups,
+                   size_t group_count, struct goblin_error *error)
+{
+    struct reading reading = {.config = config, .groups = groups, .group_count = group_count};
+    const struct gb_config_ini ini = {groups, group_count, set, &reading};
+    config->path = config->file != NULL ? config->file : getenv(PREFIX "CONFIG");
+    int result = config->path == NULL ? GOBLIN_OK : gb_config_ini_read(&ini, config->path, error);
+    return result < 0 ? result : load_environment(&reading, error);
+}
+
+/* What follows "--NAME TEXT" at the start of the message, or NULL. */
+static const char *behind(const char *message, const char *name, const char *text)
+{
+    struct goblin_error start;
+    gb_explain_set(&start, "--%s %s", name, text);
+    size_t len = strlen(start.text);
+    bool matches = strncmp(message, start.text, len) == 0 && strchr(": ", message[len]) != NULL;
+    return matches ? message + len : NULL;
+}
+
+/* The server prints sizes in their shortest form; this puts back the one that was written. */
+static bool claim(const struct gb_config_entry *entry, struct goblin_error *error)
+{
+    const char *name = entry->row->name;
+    const char *rest = behind(error->text, name, entry->text);
+    char size[GB_UNITS_TEXT];
+    uint64_t bytes = 0;
+    if (rest == NULL && entry->row->kind == GB_OPTION_SIZE &&
+        gb_units_parse_size(entry->text, &bytes) == 0) {
+        rest = behind(error->text, name, gb_units_format_size_exact(size, sizeof(size), bytes));
+    }
+    if (rest != NULL) {
+        gb_explain_set(error, "--%s %s%s", name, entry->text, rest);
+    }
+    return rest != NULL;
+}
+
+void gb_config_locate(const struct gb_config *config, struct goblin_error *error)
+{
+    for (size_t i = config->entry_count; i-- > 0;) {
+        const struct gb_config_entry *entry = &config->entries[i];
+        if (!claim(entry, error)) {
+            continue;
+        }
+        char variable[NAME_BYTES];
+        format_variable(variable, entry->row->name);
+        if (entry->line == 0) {
+            gb_explain_wrap(error, "%s", variable);
+        } else {
+            gb_explain_wrap(error, "%.200s:%u", config->path, entry->line);
+        }
+        return;
+    }
+}
+
+void gb_config_free(struct gb_config *config)
+{
+    for (size_t i = 0; i < config->entry_count; i++) {
+        free(config->entries[i].text);
+    }
+    free(config->entries);
+    *config = (struct gb_config){0};
+}

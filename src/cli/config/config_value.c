@@ -1,0 +1,368 @@
+/* Values of options as people write them: see config_value.h. */
+#include "cli/config/config_value.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <pwd.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/bits.h"
+#include "base/explain.h"
+#include "base/words.h"
+
+/* How far an item is searched for its mark; it bounds the time that a line takes. */
+enum { LOOKAHEAD_BYTES = PATH_MAX };
+
+/* Where an item without quotes ends. Paths and keys may contain commas and blanks. */
+enum split {
+    SPLIT_NEVER,
+    SPLIT_COMMAS,
+    SPLIT_WORDS,     /* at commas and blanks */
+    SPLIT_ADDRESSES, /* as words, but a socket's path ends only before another address */
+    SPLIT_PAIRS,     /* as words, but only between two items that both have their mark */
+};
+
+struct shape {
+    const char *value; /* as in struct gb_option */
+    enum split split;
+    char mark;    /* between the halves of a pair */
+    char joiner;  /* between the items of an option that is not a list */
+    bool is_path; /* may start with ~ */
+};
+
+static const struct shape *shape_of(const struct gb_option *row)
+{
+    static const struct shape shapes[] = {
+        {"FILE", SPLIT_NEVER, .is_path = true},
+        {"DIR", SPLIT_NEVER, .is_path = true},
+        {"DIR[,DIR]", SPLIT_COMMAS, .joiner = ',', .is_path = true},
+        {"ADDRESS", SPLIT_ADDRESSES, .is_path = true},
+        {"CHAIN:KEY", SPLIT_PAIRS, .mark = ':', .is_path = true},
+        {"[HOST]/PATH=KEY", SPLIT_PAIRS, .mark = '='},
+        {"ORIGINS", SPLIT_WORDS, .joiner = ' '},
+    };
+    static const struct shape single = {.split = SPLIT_NEVER};
+    static const struct shape list = {.split = SPLIT_COMMAS};
+    for (size_t i = 0; row->value != NULL && i < sizeof(shapes) / sizeof(shapes[0]); i++) {
+        if (strcmp(shapes[i].value, row->value) == 0) {
+            return &shapes[i];
+        }
+    }
+    return row->kind == GB_OPTION_LIST ? &list : &single;
+}
+
+static bool takes_several(const struct gb_option *row)
+{
+    return row->kind == GB_OPTION_LIST || shape_of(row)->joiner != 0;
+}
+
+/* ---- one item ------------------------------------------------------------------------------ */
+
+/* Replaces a leading ~ or ~USER in a path. Without such a user, ~NAME alone is a file's name. */
+static int put_part(FILE *out, const struct shape *shape, const char *path,
+                    struct goblin_error *error)
+{
+    size_t len = strcspn(path, "/");
+    char user[LOGIN_NAME_MAX];
+    const char *home = NULL;
+    if (shape->is_path && path[0] == '~' && len <= sizeof(user)) {
+        (void)snprintf(user, sizeof(user), "%.*s", (int)len - 1, path + 1);
+        home = len == 1 ? getenv("HOME") : NULL;
+        if (home == NULL || home[0] == '\0') {
+            const struct passwd *entry = len == 1 ? getpwuid(geteuid()) : getpwnam(user);
+            home = entry != NULL ? entry->pw_dir : NULL;
+        }
+        if (home == NULL && (len == 1 || path[len] == '/')) {
+            return gb_explain_option(
+                error, "no home directory is known for %.*s; write the full path", (int)len, path);
+        }
+    }
+    (void)fprintf(out, "%s%s", home != NULL ? home : "", home != NULL ? path + len : path);
+    return GOBLIN_OK;
+}
+
+static int put_item(FILE *out, const struct shape *shape, char *text, bool quoted,
+                    struct goblin_error *error)
+{
+    bool is_socket = shape->split == SPLIT_ADDRESSES && strncmp(text, "unix:", 5) == 0;
+    int mark = is_socket ? ':' : shape->mark != 0 ? shape->mark : shape->joiner;
+    for (;;) {
+        /* Only the first mark of a pair counts, but every comma between directories. */
+        char *end = mark == 0 ? NULL : strchr(text, mark);
+        if (end != NULL) {
+            *end = '\0';
+        }
+        const char *part = quoted && shape->joiner == 0 ? text : gb_words_trim(text);
+        int result = put_part(out, shape, part, error);
+        if (result < 0 || end == NULL) {
+            return result;
+        }
+        (void)fputc(mark, out);
+        mark = (unsigned char)shape->joiner;
+        text = end + 1;
+    }
+}
+
+/* Owns: `text`, which may be NULL for lack of memory. */
+static int append(struct gb_config_items *items, char *text)
+{
+    char **texts = text == NULL ? NULL : realloc(items->texts, (items->count + 1) * sizeof(*texts));
+    if (texts == NULL) {
+        free(text);
+        return -ENOMEM;
+    }
+    items->texts = texts;
+    texts[items->count++] = text;
+    return GOBLIN_OK;
+}
+
+static int add_item(struct gb_config_items *items, const struct shape *shape, char *text,
+                    bool quoted, struct goblin_error *error)
+{
+    char *item = NULL;
+    size_t len = 0;
+    FILE *out = open_memstream(&item, &len);
+    if (out == NULL) {
+        return -ENOMEM;
+    }
+    int result = put_item(out, shape, text, quoted, error);
+    bool failed = ferror(out) != 0;
+    if (fclose(out) != 0 || failed || result < 0) {
+        free(item);
+        return result < 0 ? result : -ENOMEM;
+    }
+    return append(items, item);
+}
+
+/* ---- several items ------------------------------------------------------------------------- */
+
+static size_t separator_len(const char *text)
+{
+    size_t len = gb_words_blanks_len(text);
+    return text[len] == ',' ? len + 1 + gb_words_blanks_len(text + len + 1) : len;
+}
+
+static bool is_socket_path(const char *text)
+{
+    return text[0] == '/' || text[0] == '~' || strncmp(text, "unix:", 5) == 0;
+}
+
+/* Whether the item at `text` has the mark: after a comma anywhere, else by its first word's end. */
+static bool has_mark(const char *text, char mark, bool after_comma)
+{
+    size_t len = strnlen(text, LOOKAHEAD_BYTES);
+    const char *found = memchr(text, mark, len);
+    if (found == NULL || memchr(text, ',', (size_t)(found - text)) != NULL) {
+        return false;
+    }
+    const char *end = after_comma ? found : text + gb_words_word_len(text);
+    return found <= end + gb_words_blanks_len(end);
+}
+
+/* Whether the separator from `at` to `next` ends the item that starts at `item`. */
+static bool ends_item(const struct shape *shape, const char *item, const char *at, const char *next)
+{
+    bool has_comma = memchr(at, ',', (size_t)(next - at)) != NULL;
+    bool is_last = has_comma && (*next == '\0' || (next[-1] != ',' && gb_words_at_end(next)));
+    switch (shape->split) {
+    case SPLIT_NEVER:
+        return false;
+    case SPLIT_COMMAS:
+        return has_comma;
+    case SPLIT_WORDS:
+        return true;
+    case SPLIT_ADDRESSES:
+        return !is_socket_path(item) || is_last || is_socket_path(next) ||
+               has_mark(next, ':', has_comma);
+    case SPLIT_PAIRS:
+        return memchr(item, shape->mark, gb_min((size_t)(at - item), LOOKAHEAD_BYTES)) != NULL &&
+               (has_mark(next, shape->mark, has_comma) || (is_last && shape->is_path));
+    }
+    return false;
+}
+
+/* Cuts the item without quotes that *rest starts with. */
+static char *cut_bare(const struct shape *shape, char **rest)
+{
+    char *item = *rest;
+    char *at = item;
+    while (*at != '\0') {
+        char *next = at + separator_len(at);
+        if (next != at && ends_item(shape, item, at, next)) {
+            *at = '\0';
+            *rest = next;
+            return item;
+        }
+        at = next != at ? next : at + gb_words_char_len(at);
+    }
+    *rest = at;
+    return item;
+}
+
+/* The blanks before the first word that starts with a marker, or those at the end. */
+static char *find_comment(char *text, const char *markers)
+{
+    char *at = text;
+    for (;;) {
+        char *word = at + gb_words_blanks_len(at);
+        if (*word == '\0' || (word != at && strchr(markers, *word) != NULL)) {
+            return at;
+        }
+        at = word + gb_words_word_len(word);
+    }
+}
+
+/* Removes the comment behind the unquoted text. In a path, "disk #2" may well be a name. */
+static int drop_comment(const struct shape *shape, char *text, struct goblin_error *error)
+{
+    char *end = find_comment(text, "#;");
+    const char *comment = end + gb_words_blanks_len(end);
+    bool may_be_name = shape->is_path && (shape->split != SPLIT_ADDRESSES || is_socket_path(text));
+    if (may_be_name && *comment == '#' && gb_words_word_len(comment + strspn(comment, "#")) != 0) {
+        return gb_explain_option(error,
+                                 "'%.40s' may be a comment or part of the path; put a space after "
+                                 "the #, or the path in quotes",
+                                 comment);
+    }
+    *end = '\0';
+    return GOBLIN_OK;
+}
+
+static int add_quoted(struct gb_config_items *items, const struct gb_option *row, char **rest,
+                      struct goblin_error *error)
+{
+    char *item = gb_words_cut_quoted(rest);
+    if (item == NULL) {
+        return gb_explain_option(error, "the closing quote is missing; quote the whole value");
+    }
+    if (!takes_several(row) && !gb_words_at_end(*rest)) {
+        return gb_explain_option(error, "text follows the closing quote; give one value");
+    }
+    *rest += separator_len(*rest);
+    *rest += gb_words_at_end(*rest) ? strlen(*rest) : 0;
+    return add_item(items, shape_of(row), item, true, error);
+}
+
+/* `text` starts with the blanks before it, which a comment needs. */
+static int add_items(struct gb_config_items *items, const struct gb_option *row, char *text,
+                     struct goblin_error *error)
+{
+    struct shape shape = *shape_of(row);
+    shape.split = takes_several(row) ? shape.split : SPLIT_NEVER;
+    bool comment_dropped = false;
+    int result = GOBLIN_OK;
+    while (result >= 0) {
+        char *rest = text + gb_words_blanks_len(text);
+        if (gb_words_quote_len(rest) != 0) {
+            result = add_quoted(items, row, &rest, error);
+        } else if (takes_several(row) && rest[0] == '[' && gb_words_quote_len(rest + 1) != 0) {
+            return gb_explain_option(error, "write the list without brackets");
+        } else if (!comment_dropped) {
+            comment_dropped = true;
+            result = drop_comment(&shape, gb_words_at_end(rest) ? text : rest, error);
+            continue;
+        } else if (*rest == '\0') {
+            break;
+        } else {
+            char *item = cut_bare(&shape, &rest);
+            result = *item == '\0' ? GOBLIN_OK : add_item(items, &shape, item, false, error);
+        }
+        text = rest;
+    }
+    return result;
+}
+
+/* Any character may be part of a name, so a path that exists is taken as it stands. Reading it in
+ * another way would abandon a store. */
+static bool exists_as_written(const struct gb_option *row, const char *text)
+{
+    const struct shape *shape = shape_of(row);
+    struct stat status;
+    if (!shape->is_path || shape->split > SPLIT_COMMAS) {
+        return false;
+    }
+    char *copy = strdup(text);
+    bool exists = copy != NULL;
+    for (char *rest = copy; exists && rest != NULL;) {
+        exists = lstat(strsep(&rest, shape->joiner != 0 ? "," : ""), &status) == 0;
+    }
+    free(copy);
+    return exists;
+}
+
+int gb_config_value_from_line(struct gb_config_items *items, const struct gb_option *row,
+                              char *text, struct goblin_error *error)
+{
+    char *end = find_comment(text, ";");
+    char *start = text + strspn(text, " \t");
+    char *literal = strndup(start, end > start ? (size_t)(end - start) : 0);
+    if (literal == NULL || exists_as_written(row, literal)) {
+        return append(items, literal);
+    }
+    free(literal);
+    return add_items(items, row, text, error);
+}
+
+int gb_config_value_from_variable(struct gb_config_items *items, const struct gb_option *row,
+                                  char *text, struct goblin_error *error)
+{
+    if (exists_as_written(row, text)) {
+        return append(items, strdup(text));
+    }
+    /* Not every reader of an environment file removes quotes and CR. */
+    char *rest = gb_words_trim(text);
+    char *after = rest;
+    char *quoted = gb_words_cut_quoted(&after);
+    if (quoted != NULL && *after != '\0') {
+        return gb_explain_option(error, "text follows the closing quote; quote the whole value");
+    }
+    rest = quoted != NULL ? quoted : rest;
+    int result = GOBLIN_OK;
+    while (result >= 0 && rest != NULL) {
+        char *item = gb_words_trim(strsep(&rest, row->kind == GB_OPTION_LIST ? "," : ""));
+        result = *item == '\0' ? GOBLIN_OK : add_item(items, shape_of(row), item, false, error);
+    }
+    return result;
+}
+
+bool gb_config_value_continues(const struct gb_config_items *items, const struct gb_option *row)
+{
+    return items->count == 0 || row->kind == GB_OPTION_LIST || shape_of(row)->joiner == ' ';
+}
+
+bool gb_config_value_is_missing(const struct gb_config_items *items, const struct gb_option *row)
+{
+    bool is_empty = items->count == 0 || (items->count == 1 && items->texts[0][0] == '\0');
+    bool server_accepts =
+        strcmp(row->name, "origin-ca") == 0 || strcmp(row->name, "heads-dir") == 0;
+    return is_empty && (row->kind != GB_OPTION_TEXT || (shape_of(row)->is_path && !server_accepts));
+}
+
+char *gb_config_value_join(const struct gb_config_items *items, const struct gb_option *row)
+{
+    size_t len = 1;
+    for (size_t i = 0; i < items->count; i++) {
+        len += strlen(items->texts[i]) + 1;
+    }
+    char *text = calloc(1, len);
+    char *at = text;
+    for (size_t i = 0; text != NULL && i < items->count; i++) {
+        if (i > 0) {
+            *at++ = shape_of(row)->joiner;
+        }
+        at = stpcpy(at, items->texts[i]);
+    }
+    return text;
+}
+
+void gb_config_value_free(struct gb_config_items *items)
+{
+    for (size_t i = 0; i < items->count; i++) {
+        free(items->texts[i]);
+    }
+    free(items->texts);
+    *items = (struct gb_config_items){0};
+}

@@ -1,0 +1,228 @@
+/* The addresses of memcached's -l, with their prefixes: see memcached_parse.h. */
+#include <string.h>
+#include <sysexits.h>
+
+#include "base/explain.h"
+#include "cli/memcached/memcached_parse.h"
+
+/* ---- reading ------------------------------------------------------------------------------- */
+
+static const struct {
+    const char *text;
+    enum gb_memcached_tls tls;
+    enum gb_memcache_binding binding;
+} prefixes[] = {
+    {"notls:", .tls = GB_MEMCACHED_TLS_OFF},
+    {"btls:", .tls = GB_MEMCACHED_TLS_BASIC},
+    {"mtls:", .tls = GB_MEMCACHED_TLS_MUTUAL},
+    {"proto[negotiating]:", .binding = GB_MEMCACHE_AUTO},
+    {"proto[ascii]:", .binding = GB_MEMCACHE_ASCII},
+    {"proto[binary]:", .binding = GB_MEMCACHE_BINARY},
+};
+
+static bool begins_with(const char *text, const char *prefix)
+{
+    return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
+/* Moves listen->text behind one prefix; false: it has none. */
+static bool take_prefix(const struct gb_memcached_settings *settings,
+                        struct gb_memcached_listen *listen)
+{
+    for (size_t i = 0; i < sizeof(prefixes) / sizeof(prefixes[0]); i++) {
+        if (!begins_with(listen->text, prefixes[i].text)) {
+            continue;
+        }
+        if (prefixes[i].tls != GB_MEMCACHED_TLS_UNSET) {
+            listen->tls = prefixes[i].tls;
+        } else {
+            listen->binding = prefixes[i].binding;
+            listen->binding_given = true;
+        }
+        listen->text += strlen(prefixes[i].text);
+        return true;
+    }
+    const char *end = begins_with(listen->text, "tag[") ? strstr(listen->text, "]:") : NULL;
+    if (end != NULL) {
+        gb_memcached_warn(settings, "-l %.*s is ignored: only memcached's proxy uses tags",
+                          (int)(end + 1 - listen->text), listen->text);
+        listen->text = end + 2;
+    }
+    return end != NULL;
+}
+
+int gb_memcached_listen_parse(struct gb_memcached_settings *settings, char *text,
+                              struct goblin_error *error)
+{
+    for (char *rest = text, *item = NULL; (item = strsep(&rest, ",; ")) != NULL;) {
+        struct gb_memcached_listen listen = {.text = item};
+        if (item[0] == '\0') {
+            continue;
+        }
+        while (take_prefix(settings, &listen)) {
+        }
+        settings->refusal = EX_OSERR;
+        if (listen.text[0] == '\0' || begins_with(listen.text, "proto[")) {
+            return gb_explain_option(
+                error, "-l %s: expected an address, after any of %s", item,
+                "notls: btls: mtls: tag[NAME]: proto[ascii|binary|negotiating]:");
+        }
+        if (settings->listen_count == GB_MEMCACHED_LISTEN_MAX) {
+            return gb_explain_option(error, "-l: at most %u addresses", GB_MEMCACHED_LISTEN_MAX);
+        }
+        settings->listen[settings->listen_count++] = listen;
+    }
+    return GOBLIN_OK;
+}
+
+/* ---- addresses ----------------------------------------------------------------------------- */
+
+/* From "HOST", "HOST:PORT", "::1", "[::1]" or "[::1]:PORT". False: it is too long. */
+static bool format_address(struct gb_memcached_listen *listen, int default_port)
+{
+    const char *text = listen->text;
+    const char *colon = strrchr(text, ':');
+    bool bare_ipv6 = text[0] != '[' && strchr(text, ':') != colon;
+    bool has_port = colon != NULL && (text[0] == '[' ? colon[-1] == ']' : !bare_ipv6);
+    int host_len = (int)(has_port ? (size_t)(colon - text) : strlen(text));
+    if ((host_len == 1 && text[0] == '*') || (host_len == 10 && begins_with(text, "INADDR_ANY"))) {
+        host_len = 0;
+    }
+    char number[16];
+    (void)snprintf(number, sizeof(number), "%d", default_port);
+    const char *port = has_port ? colon + 1 : number;
+    return snprintf(listen->address, sizeof(listen->address), "%s%.*s%s:%s", bare_ipv6 ? "[" : "",
+                    host_len, text, bare_ipv6 ? "]" : "",
+                    strcmp(port, "-1") == 0 ? "0" : port) < (int)sizeof(listen->address);
+}
+
+/* An address with port 0 is another one each time. */
+static bool is_repeated(const struct gb_memcached_listen *list, unsigned count,
+                        const struct gb_memcached_listen *listen)
+{
+    for (unsigned i = 0; i < count; i++) {
+        if (strcmp(list[i].address, listen->address) == 0 && list[i].tls == listen->tls &&
+            list[i].binding == listen->binding) {
+            return strcmp(strrchr(listen->address, ':'), ":0") != 0;
+        }
+    }
+    return false;
+}
+
+static int finish_tcp(struct gb_memcached_settings *settings, struct goblin_error *error)
+{
+    if (settings->listen_count == 0) {
+        settings->listen[settings->listen_count++] = (struct gb_memcached_listen){.text = "*"};
+    }
+    unsigned kept = 0;
+    for (unsigned i = 0; i < settings->listen_count; i++) {
+        struct gb_memcached_listen listen = settings->listen[i];
+        if (!format_address(&listen, settings->port)) {
+            return gb_explain_option(error, "-l %.100s: too long", listen.text);
+        }
+        if (!is_repeated(settings->listen, kept, &listen)) {
+            settings->listen[kept++] = listen;
+        }
+    }
+    settings->listen_count = kept;
+    return GOBLIN_OK;
+}
+
+static int finish_unix(struct gb_memcached_settings *settings, struct goblin_error *error)
+{
+    struct gb_memcached_listen *listen = &settings->listen[0];
+    *listen = (struct gb_memcached_listen){.text = settings->unix_path};
+    settings->listen_count = 1;
+    int len = snprintf(listen->address, sizeof(listen->address), "unix:%s", listen->text);
+    return len < (int)sizeof(listen->address)
+               ? GOBLIN_OK
+               : gb_explain_option(error, "-s %.100s: too long", listen->text);
+}
+
+/* All addresses share one choice of protocols, and every protocol asks for the same login. */
+static void settle_binding(struct gb_memcached_settings *settings)
+{
+    const enum gb_memcache_binding usual = settings->binding;
+    bool differs = false;
+    for (unsigned i = 0; i < settings->listen_count; i++) {
+        const struct gb_memcached_listen *listen = &settings->listen[i];
+        enum gb_memcache_binding wanted = listen->binding_given ? listen->binding : usual;
+        differs |= (i > 0 || settings->sasl) && wanted != settings->binding;
+        settings->binding = settings->sasl ? usual : differs ? GB_MEMCACHE_AUTO : wanted;
+    }
+    if (differs) {
+        gb_memcached_warn(settings, "-l proto[...] is ignored: every address speaks %s",
+                          settings->sasl ? "only the binary protocol" : "all protocols");
+    }
+}
+
+/* ---- TLS ----------------------------------------------------------------------------------- */
+
+/* All TLS addresses share one rule for client certificates, so the strictest one holds. */
+static void settle_clients(struct gb_memcached_settings *settings)
+{
+    const enum gb_tls_clients wanted[] = {
+        [GB_MEMCACHED_TLS_UNSET] = settings->tls_options.clients,
+        [GB_MEMCACHED_TLS_BASIC] = GB_TLS_CLIENTS_ANY,
+        [GB_MEMCACHED_TLS_MUTUAL] = GB_TLS_CLIENTS_REQUIRED,
+    };
+    enum gb_tls_clients strictest = GB_TLS_CLIENTS_ANY;
+    for (unsigned i = 0; i < settings->listen_count; i++) {
+        enum gb_memcached_tls tls = settings->listen[i].tls;
+        if (tls != GB_MEMCACHED_TLS_OFF && wanted[tls] > strictest) {
+            strictest = wanted[tls];
+        }
+    }
+    for (unsigned i = 0; i < settings->listen_count; i++) {
+        enum gb_memcached_tls tls = settings->listen[i].tls;
+        if (tls != GB_MEMCACHED_TLS_OFF && wanted[tls] != strictest) {
+            gb_memcached_warn(
+                settings, "-l %s: checks client certificates as strictly as the other addresses",
+                settings->listen[i].text);
+        }
+    }
+    settings->tls_options.clients = strictest;
+}
+
+static int finish_tls(struct gb_memcached_settings *settings, struct goblin_error *error)
+{
+    if (settings->port == 0 || settings->unix_path != NULL) {
+        return gb_explain_option(error, "-Z: needs a TCP port");
+    }
+    if (settings->tls_files.chain == NULL) {
+        return gb_explain_option(error, "-Z: needs -o ssl_chain_cert=FILE");
+    }
+    settle_clients(settings);
+    if (settings->tls_options.clients != GB_TLS_CLIENTS_ANY &&
+        settings->tls_options.ca_file == NULL) {
+        return gb_explain_option(error, "checking client certificates needs -o ssl_ca_cert=FILE");
+    }
+    if (settings->tls_files.key == NULL) {
+        settings->tls_files.key = settings->tls_files.chain;
+    }
+    settings->tls_options.certificates = &settings->tls_files;
+    settings->tls_options.certificate_count = 1;
+    return GOBLIN_OK;
+}
+
+int gb_memcached_listen_finish(struct gb_memcached_settings *settings, struct goblin_error *error)
+{
+    settings->refusal = EX_USAGE;
+    int result = GOBLIN_OK;
+    if (settings->unix_path != NULL) {
+        result = finish_unix(settings, error);
+    } else if (settings->port != 0) {
+        result = finish_tcp(settings, error);
+    } else {
+        gb_memcached_warn(settings, "-p 0 without -s: no client can connect");
+        settings->listen_count = 0;
+    }
+    settle_binding(settings);
+    for (unsigned i = 0; result >= 0 && !settings->tls && i < settings->listen_count; i++) {
+        if (settings->listen[i].tls != GB_MEMCACHED_TLS_UNSET) {
+            result = gb_explain_option(error, "-l %s: notls:, btls: and mtls: need -Z",
+                                       settings->listen[i].text);
+        }
+    }
+    return result < 0 || !settings->tls ? result : finish_tls(settings, error);
+}

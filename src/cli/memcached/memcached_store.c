@@ -1,0 +1,153 @@
+/* The place of the store: see memcached_store.h. */
+#include "cli/memcached/memcached_store.h"
+
+#include <errno.h>
+#include <linux/magic.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/vfs.h>
+#include <sysexits.h>
+#include <unistd.h>
+
+#include "base/bits.h"
+#include "base/units.h"
+#include "cli/util/say.h"
+
+#define SUFFIX           ".goblin"
+#define SCRATCH_PER_BYTE 16u /* of memory, on a disk */
+
+/* ---- a store that stays -------------------------------------------------------------------- */
+
+static size_t count_drives(const struct gb_memcached_settings *settings)
+{
+    return settings->store_count > 0 ? settings->store_count : settings->memory_file != NULL;
+}
+
+/* The directory of one drive. It lies beside a file of memcached's, and stays there when that file
+ * is removed; then the result is true. A name that is too long is left for mkdir to refuse. */
+static bool name_drive(char out[PATH_MAX], const struct gb_memcached_settings *settings,
+                       size_t drive)
+{
+    const char *given = settings->store_count > 0 ? settings->stores[drive] : settings->memory_file;
+    struct stat status;
+    (void)snprintf(out, PATH_MAX, "%s" SUFFIX, given);
+    bool beside = settings->store_count == 0 ||
+                  (stat(given, &status) == 0 ? !S_ISDIR(status.st_mode) : access(out, F_OK) == 0);
+    if (!beside) {
+        (void)snprintf(out, PATH_MAX, "%s", given);
+    }
+    return beside;
+}
+
+void gb_memcached_store_prepare(const struct gb_memcached_settings *settings,
+                                const struct gb_daemon_user *user)
+{
+    for (size_t i = 0; user->changes && i < count_drives(settings); i++) {
+        char dir[PATH_MAX];
+        (void)name_drive(dir, settings, i);
+        /* A root without CAP_CHOWN or CAP_DAC_OVERRIDE leaves it to the user. */
+        if (mkdir(dir, 0700) == 0 && lchown(dir, user->uid, user->gid) != 0) {
+            (void)rmdir(dir);
+        }
+    }
+}
+
+/* Returns how many drives there are, or -1. memcached needs no right to the directory that holds
+ * its file, so a drive that cannot be made beside that file is only left out. */
+static int make_drives(struct gb_memcached_store *store,
+                       const struct gb_memcached_settings *settings)
+{
+    int count = 0;
+    for (size_t i = 0; i < count_drives(settings); i++) {
+        char *dir = store->paths[count];
+        bool beside = name_drive(dir, settings, i);
+        if (mkdir(dir, 0700) == 0 || errno == EEXIST) {
+            store->dirs[count++] = dir;
+            continue;
+        }
+        (void)gb_say(GB_EXIT_FAULT, "memcached: %s: %s%s", dir, strerror(errno),
+                     beside ? "; continuing without it" : "");
+        if (!beside) {
+            return -1;
+        }
+    }
+    return count;
+}
+
+/* ---- a temporary store --------------------------------------------------------------------- */
+
+/* Returns the size of the store that it made in `parent`, or 0. */
+static uint64_t try_scratch(struct gb_scratch *scratch, const char *parent, uint64_t memory_bytes)
+{
+    struct statfs fs;
+    gb_scratch_sweep(parent);
+    int result = statfs(parent, &fs) == 0 ? 0 : -errno;
+    bool in_ram = result == 0 && fs.f_type == TMPFS_MAGIC;
+    uint64_t bytes = in_ram ? memory_bytes : memory_bytes * SCRATCH_PER_BYTE;
+    if (result == 0 && fs.f_blocks > 0) { /* a file system without a limit has no blocks */
+        uint64_t free_bytes = (uint64_t)fs.f_bavail * (uint64_t)fs.f_bsize;
+        bytes = gb_min(bytes, gb_align_down(free_bytes / 4 * 3, GB_MIB));
+    }
+    if (result == 0) {
+        result = bytes < GB_MEMCACHED_STORE_LEAST ? -ENOSPC : gb_scratch_open(scratch, parent);
+    }
+    if (result < 0) {
+        (void)gb_say(GB_EXIT_OK, "memcached: no temporary store in %s: %s", parent,
+                     strerror(-result));
+        return 0;
+    }
+    char size[GB_UNITS_TEXT];
+    (void)gb_say(GB_EXIT_OK, "memcached: no ext_path: using the temporary store %s (%s%s)",
+                 scratch->path, gb_units_format_size(size, sizeof(size), bytes),
+                 in_ram ? " of RAM, in addition to -m" : "");
+    return bytes;
+}
+
+static uint64_t make_scratch(struct gb_scratch *scratch, uint64_t memory_bytes)
+{
+    const char *const parents[] = {getenv("TMPDIR"), "/var/tmp", "/tmp", "/dev/shm"};
+    uint64_t bytes = 0;
+    for (size_t i = 0; bytes == 0 && i < sizeof(parents) / sizeof(parents[0]); i++) {
+        if (parents[i] != NULL && parents[i][0] != '\0') {
+            bytes = try_scratch(scratch, parents[i], memory_bytes);
+        }
+    }
+    if (bytes == 0) {
+        (void)gb_say(GB_EXIT_FAULT, "memcached: the store needs a writable directory: set TMPDIR "
+                                    "or give -o ext_path=DIR:SIZE");
+    }
+    return bytes;
+}
+
+/* ---- both ---------------------------------------------------------------------------------- */
+
+int gb_memcached_store_open(struct gb_memcached_store *store,
+                            const struct gb_memcached_settings *settings,
+                            struct goblin_options *options)
+{
+    int count = make_drives(store, settings);
+    if (count < 0) {
+        return EX_OSERR;
+    }
+    options->dirs = store->dirs;
+    options->dir_count = count > 0 ? (size_t)count : 1;
+    if (count == 0) {
+        store->dirs[0] = store->scratch.path;
+        options->size_bytes = make_scratch(&store->scratch, settings->memory_bytes);
+    } else if (settings->store_count > 0) {
+        options->size_bytes = settings->store_bytes * options->dir_count / settings->store_count;
+    } else {
+        options->size_bytes = settings->memory_bytes; /* as memcached's file has */
+    }
+    return options->size_bytes > 0 ? GB_DAEMON_CONTINUE : EX_OSERR;
+}
+
+void gb_memcached_store_close(struct gb_memcached_store *store)
+{
+    int result = gb_scratch_close(&store->scratch);
+    if (result < 0) {
+        (void)gb_say(GB_EXIT_OK, "memcached: the temporary store was not removed: %s",
+                     strerror(-result));
+    }
+}

@@ -1,0 +1,68 @@
+/* The option behind an error: see blame.h. */
+#include "cli/serve/blame.h"
+
+#include <string.h>
+
+#include "base/explain.h"
+
+/* The message without the words that the server puts before a path or an address. */
+static const char *subject_of(const char *message)
+{
+    static const char *const openings[] = {"listen at ",
+                                           "authentication file: ", "open store: ", "log "};
+    for (size_t i = 0; i < sizeof(openings) / sizeof(openings[0]); i++) {
+        if (strncmp(message, openings[i], strlen(openings[i])) == 0) {
+            return message + strlen(openings[i]);
+        }
+    }
+    return message;
+}
+
+static bool starts_with(const char *subject, const char *text, size_t len)
+{
+    return len > 0 && strncmp(subject, text, len) == 0 && subject[len] == ':';
+}
+
+static bool blame_text(const struct gb_option *row, const char *text, struct goblin_error *error)
+{
+    const char *subject = subject_of(error->text);
+    if (starts_with(subject, text, strlen(text))) {
+        gb_explain_set(error, "--%s %s", row->name, subject);
+        return true;
+    }
+    const char *part = text;
+    do {
+        size_t len = strcspn(part, strcmp(row->value, "CHAIN:KEY") == 0 ? ":" : ",");
+        if (starts_with(subject, part, len)) {
+            gb_explain_set(error, "--%s %.200s: %s", row->name, text, subject);
+            return true;
+        }
+        part += len;
+    } while (*part++ != '\0');
+    return false;
+}
+
+void gb_blame_option(const struct gb_option *options, const void *settings,
+                     struct goblin_error *error)
+{
+    /* The longest text wins: the address "a" also starts a message about "a:80". */
+    const struct goblin_error original = *error;
+    size_t best_len = 0;
+    for (const struct gb_option *row = options; row->name != NULL; row++) {
+        const void *member = (const char *)settings + row->offset;
+        struct gb_option_list list = {.count = 0};
+        if (row->kind == GB_OPTION_LIST) {
+            memcpy(&list, member, sizeof(list));
+        } else if (row->kind == GB_OPTION_TEXT || row->kind == GB_OPTION_NAME) {
+            memcpy(&list.items[0], member, sizeof(list.items[0]));
+            list.count = list.items[0] != NULL;
+        }
+        for (unsigned i = 0; i < list.count; i++) {
+            struct goblin_error named = original;
+            if (strlen(list.items[i]) >= best_len && blame_text(row, list.items[i], &named)) {
+                best_len = strlen(list.items[i]);
+                *error = named;
+            }
+        }
+    }
+}

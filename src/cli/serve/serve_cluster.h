@@ -1,0 +1,69 @@
+/* The options of `serve` that make it a cluster node, and what they become. */
+#ifndef GB_CLI_SERVE_CLUSTER_H
+#define GB_CLI_SERVE_CLUSTER_H
+
+#include "base/options.h"
+#include "cluster/cluster.h"
+#include "server/grpc/grpc.h"
+#include "server/http/http.h"
+
+struct gb_serve_cluster_settings {
+    struct gb_cluster_options node; /* without the two fields below */
+    int leader_reads;               /* 0: quorum, 1: lease */
+    int64_t election_ms;
+    struct gb_option_list grpc;
+    struct gb_option_list grpc_tls;
+    const char *grpc_ca_file;
+    const char *grpc_tokens_file;
+};
+
+/* The rows of an option table; the settings `type_` has them as its member `cluster`. */
+#define GB_SERVE_CLUSTER_OPTIONS(type_)                                                            \
+    {.name = "cluster",                                                                            \
+     .kind = GB_OPTION_NAME,                                                                       \
+     .offset = offsetof(struct type_, cluster.node.dir),                                           \
+     .value = "DIR",                                                                               \
+     .topic = "Cluster",                                                                           \
+     .help = "run the node that goblin cluster init created in DIR"},                              \
+        GB_OPTION_ROW(LIST, "grpc", type_, cluster.grpc, "ADDRESS", "serve gRPC at this address"), \
+        GB_OPTION_ROW(LIST, "grpc-tls", type_, cluster.grpc_tls, "ADDRESS",                        \
+                      "serve gRPC over TLS; needs --certificate"),                                 \
+        GB_OPTION_ROW(NAME, "grpc-client-ca", type_, cluster.grpc_ca_file, "FILE",                 \
+                      "require TLS client certificates from this CA (default: off)"),              \
+        GB_OPTION_ROW(NAME, "grpc-tokens", type_, cluster.grpc_tokens_file, "FILE",                \
+                      "require bearer tokens listed in FILE (default: open access)"),              \
+        GB_OPTION_ROW(NAME, "peer-listen", type_, cluster.node.peer_listen, "ADDRESS",             \
+                      "accept other nodes here (default: this member's peer address)"),            \
+        GB_OPTION_ROW(NAME, "peer-cert", type_, cluster.node.peer_cert, "FILE",                    \
+                      "this node's certificate for mutual TLS between nodes"),                     \
+        GB_OPTION_ROW(NAME, "peer-key", type_, cluster.node.peer_key, "FILE",                      \
+                      "this node's private key"),                                                  \
+        GB_OPTION_ROW(NAME, "peer-ca", type_, cluster.node.peer_ca, "FILE",                        \
+                      "the CA of all nodes' certificates"),                                        \
+        GB_OPTION_ROW(FLAG, "peer-plain", type_, cluster.node.peer_plain, NULL,                    \
+                      "allow peer traffic without TLS beyond loopback"),                           \
+        GB_OPTION_ROW(CHOICE, "leader-reads", type_, cluster.leader_reads, "quorum|lease",         \
+                      "confirm each read with a majority, or rely on clocks (default: quorum)"),   \
+        GB_OPTION_LIMITED(DURATION, "election-timeout", type_, cluster.election_ms, 100, 60000,    \
+                          "TIME",                                                                  \
+                          "start an election after this long without a leader (default: 1s)")
+
+/* Refuses options of a node without --cluster, and --cluster in a build without support. */
+int gb_serve_cluster_check(const struct gb_serve_cluster_settings *settings,
+                           struct goblin_error *error);
+
+/* Fills *out and reads the files it names. It borrows the certificates of `http`. */
+int gb_serve_cluster_fill_grpc(struct gb_grpc_options *out,
+                               const struct gb_serve_cluster_settings *settings,
+                               const struct gb_http_options *http, struct goblin_error *error);
+
+/* As gb_cluster_attach. */
+int gb_serve_cluster_attach(struct gb_cluster **out,
+                            const struct gb_serve_cluster_settings *settings,
+                            struct gb_server_options *server, struct goblin_error *error);
+
+/* Runs the attached node until its end, or does what --check-config asks for. */
+int gb_serve_cluster_run(const struct gb_cluster *cluster, const struct gb_server_options *server,
+                         bool only_check, struct goblin_error *error);
+
+#endif

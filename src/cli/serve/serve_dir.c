@@ -1,0 +1,90 @@
+/* The directory of a server's store: see serve_dir.h. */
+#include "cli/serve/serve_dir.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include "base/bits.h"
+#include "base/explain.h"
+
+#define DEFAULT_SIZE_MOST  (8 * GB_GIB)
+#define DEFAULT_SIZE_LEAST (64 * GB_MIB)
+
+int gb_serve_dir_choose(char out[PATH_MAX], struct goblin_error *error)
+{
+    const char *given = getenv("CACHE_DIRECTORY"); /* systemd's; the first of them */
+    const char *cache = getenv("XDG_CACHE_HOME");
+    const char *home = getenv("HOME");
+    int n = 0;
+    if (given != NULL && given[0] == '/') {
+        n = snprintf(out, PATH_MAX, "%.*s", (int)strcspn(given, ":"), given);
+    } else if (geteuid() == 0) {
+        n = snprintf(out, PATH_MAX, "/var/cache/goblin");
+    } else if (cache != NULL && cache[0] == '/') {
+        n = snprintf(out, PATH_MAX, "%s/goblin", cache);
+    } else if (home != NULL && home[0] == '/') {
+        n = snprintf(out, PATH_MAX, "%s/.cache/goblin", home);
+    } else {
+        return gb_explain_option(error, "HOME is not set: choose a directory with --store DIR");
+    }
+    return n < (int)PATH_MAX
+               ? GOBLIN_OK
+               : gb_explain_option(error, "HOME is too long: choose a directory with --store DIR");
+}
+
+int gb_serve_dir_make(const char *dir, struct goblin_error *error)
+{
+    char parent[PATH_MAX];
+    (void)snprintf(parent, sizeof(parent), "%s", dir);
+    char *slash = strrchr(parent, '/');
+    if (slash != NULL && slash != parent) {
+        *slash = '\0';
+        (void)mkdir(parent, 0700); /* if it cannot be made, the next one says why */
+    }
+    if (mkdir(dir, 0700) != 0 && errno != EEXIST) {
+        gb_explain_set(error, "%s: %s", dir, strerror(errno));
+        return -errno;
+    }
+    return GOBLIN_OK;
+}
+
+bool gb_serve_dir_is_unused(const char *name)
+{
+    DIR *dir = opendir(name);
+    if (dir == NULL) {
+        return errno == ENOENT;
+    }
+    bool empty = true;
+    for (const struct dirent *entry = NULL; empty && (entry = readdir(dir)) != NULL;) {
+        empty = strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0 ||
+                strcmp(entry->d_name, "lost+found") == 0;
+    }
+    (void)closedir(dir);
+    return empty;
+}
+
+uint64_t gb_serve_dir_default_size(const char *dir)
+{
+    struct statvfs fs;
+    char path[PATH_MAX];
+    (void)snprintf(path, sizeof(path), "%s", dir);
+    while (statvfs(path, &fs) != 0) {
+        char *slash = strrchr(path, '/');
+        if (strcmp(path, ".") == 0 || strcmp(path, "/") == 0) {
+            return DEFAULT_SIZE_LEAST;
+        }
+        if (slash == NULL) {
+            (void)snprintf(path, sizeof(path), ".");
+        } else {
+            slash[slash == path] = '\0';
+        }
+    }
+    uint64_t quarter = (uint64_t)fs.f_bavail * fs.f_frsize / 4;
+    return gb_max(DEFAULT_SIZE_LEAST, gb_min(DEFAULT_SIZE_MOST, gb_align_down(quarter, GB_MIB)));
+}

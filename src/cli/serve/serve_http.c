@@ -1,0 +1,107 @@
+/* What the options of `serve` that are about HTTP become: see serve_http.h. */
+#include "cli/serve/serve_http.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/explain.h"
+#include "cli/util/say.h"
+#include "server/util/tokens.h"
+
+/* A piece of an option's text, with an end of its own. NULL without memory. */
+static const char *keep(struct gb_serve_http *http, const char *text, size_t len)
+{
+    char *copy = strndup(text, len);
+    if (copy != NULL) {
+        http->texts[http->text_count++] = copy;
+    }
+    return copy;
+}
+
+static int add_certificate(struct gb_serve_http *http, const char *text, struct goblin_error *error)
+{
+    const char *colon = strchr(text, ':');
+    if (colon == NULL || colon == text || colon[1] == '\0' || strchr(colon + 1, ':') != NULL) {
+        return gb_explain_option(error, "--certificate %s: expected two files, as CHAIN:KEY", text);
+    }
+    struct gb_certs_files *files = &http->certificates[http->options.certificate_count++];
+    files->chain = keep(http, text, (size_t)(colon - text));
+    files->key = colon + 1;
+    return files->chain == NULL ? -ENOMEM : GOBLIN_OK;
+}
+
+static int add_rule(struct gb_serve_http *http, const char *text, struct goblin_error *error)
+{
+    const char *slash = strchr(text, '/');
+    const char *sign = slash == NULL ? NULL : strchr(slash, '=');
+    if (sign == NULL) {
+        return gb_explain_option(error, "--http-map %s: expected [HOST]/PATH=KEY", text);
+    }
+    struct gb_http_rule *rule = &http->rules[http->options.rule_count++];
+    rule->host = slash == text ? NULL : keep(http, text, (size_t)(slash - text));
+    rule->path = keep(http, slash, (size_t)(sign - slash));
+    rule->key = sign + 1;
+    return rule->path == NULL || (slash != text && rule->host == NULL) ? -ENOMEM : GOBLIN_OK;
+}
+
+static int add_admin(struct gb_serve_http *http, const char *address)
+{
+    char local[32];
+    size_t digits = strspn(address, "0123456789");
+    if (digits > 0 && digits <= 5 && address[digits] == '\0') {
+        address =
+            keep(http, local, (size_t)snprintf(local, sizeof(local), "127.0.0.1:%s", address));
+    }
+    http->admin.items[http->admin.count++] = address;
+    return address == NULL ? -ENOMEM : GOBLIN_OK;
+}
+
+static int judge_openness(struct gb_serve_http *http, struct goblin_error *error)
+{
+    struct gb_tokens *tokens = NULL;
+    int result = gb_tokens_load(&tokens, http->options.tokens_file, error);
+    http->open_to_writes = tokens == NULL || gb_tokens_judge(tokens, gb_http_text_of(NULL),
+                                                             GB_ROLE_WRITE) == GB_TOKENS_ALLOWED;
+    gb_tokens_free(tokens);
+    return result;
+}
+
+int gb_serve_http_fill(struct gb_serve_http *out, const struct gb_serve_http_settings *settings,
+                       bool secure, struct goblin_error *error)
+{
+    int result = GOBLIN_OK;
+    out->options = (struct gb_http_options){
+        .read_only = settings->read_only,
+        .tokens_file = settings->tokens_file,
+        .origins = settings->origins,
+        .certificates = out->certificates,
+        .rules = out->rules,
+    };
+    for (unsigned i = 0; result >= 0 && i < settings->certificates.count; i++) {
+        result = add_certificate(out, settings->certificates.items[i], error);
+    }
+    for (unsigned i = 0; result >= 0 && i < settings->rules.count; i++) {
+        result = add_rule(out, settings->rules.items[i], error);
+    }
+    for (unsigned i = 0; result >= 0 && i < settings->admin.count; i++) {
+        result = add_admin(out, settings->admin.items[i]);
+    }
+    if (result >= 0 && secure && settings->certificates.count == 0) {
+        return gb_explain_option(error, "--https needs a --certificate CHAIN:KEY");
+    }
+    if (result == -ENOMEM) {
+        gb_explain_set(error, "no memory");
+    }
+    result = result < 0 ? result : judge_openness(out, error);
+    return result < 0 ? result : gb_http_check(&out->options, error);
+}
+
+void gb_serve_http_free(struct gb_serve_http *http)
+{
+    for (size_t i = 0; i < http->text_count; i++) {
+        free(http->texts[i]);
+    }
+    http->text_count = 0;
+}

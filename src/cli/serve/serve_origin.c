@@ -1,0 +1,69 @@
+/* What the options of `serve` that are about an origin become: see serve_origin.h. */
+#include "cli/serve/serve_origin.h"
+
+#include "base/bits.h"
+#include "base/explain.h"
+
+#define PAGE_LEAST_BYTES (16 * GB_KIB)
+
+static int check_proxy(const struct gb_serve_origin_settings *settings,
+                       const struct gb_serve_http_settings *http, struct goblin_error *error)
+{
+    bool guards_nothing = http->tokens_file != NULL && http->admin.count == 0;
+    const char *other = settings->s3 != NULL && settings->proxy != NULL ? "--proxy"
+                        : settings->url != NULL                         ? "--origin"
+                        : http->rules.count > 0                         ? "--http-map"
+                        : guards_nothing ? "without --admin, --http-tokens"
+                                         : NULL;
+    return other == NULL ? GOBLIN_OK
+                         : gb_explain_option(error,
+                                             "%s cannot be used with --%s, which leaves every "
+                                             "request to the origin",
+                                             other, settings->s3 != NULL ? "s3" : "proxy");
+}
+
+static int fill_pages(struct gb_origin_options *out,
+                      const struct gb_serve_origin_settings *settings, struct goblin_error *error)
+{
+    bool given = settings->page_bytes != GB_SERVE_ORIGIN_NOT_GIVEN;
+    out->page_bytes = given ? settings->page_bytes : out->proxy ? GB_MIB : 0;
+    out->paged_object_bytes = given ? 0 : settings->object_bytes;
+    out->pages_ahead = (unsigned)settings->pages_ahead;
+    if (!out->proxy && (out->page_bytes > 0 || out->pages_ahead > 0)) {
+        return gb_explain_option(error, "--origin-%s needs --proxy",
+                                 out->page_bytes > 0 ? "page" : "ahead");
+    }
+    if (out->page_bytes > 0 && out->page_bytes < PAGE_LEAST_BYTES) {
+        return gb_explain_option(error, "--origin-page must be 0 or at least 16K");
+    }
+    return GOBLIN_OK;
+}
+
+int gb_serve_origin_fill(struct gb_origin_options *out,
+                         const struct gb_serve_origin_settings *settings,
+                         const struct gb_serve_http_settings *http, struct goblin_error *error)
+{
+    *out = (struct gb_origin_options){
+        .url = settings->s3 != NULL      ? settings->s3
+               : settings->proxy != NULL ? settings->proxy
+                                         : settings->url,
+        .proxy = settings->proxy != NULL || settings->s3 != NULL,
+        .s3 = settings->s3 != NULL,
+        .s3_ttl_ms = settings->s3_ttl_ms,
+        .moved_from = settings->moved_from,
+        .ca_file = settings->ca_file,
+        .timeout_ms = settings->timeout_ms,
+        .connections = (unsigned)settings->connections,
+        .object_bytes = settings->object_bytes,
+        .redirects = (unsigned)settings->redirects,
+        .drop_1xx = settings->drop_1xx,
+        .preserve_host = settings->preserve_host,
+        .bypass_cookies = settings->bypass_cookies.items,
+        .bypass_cookie_count = settings->bypass_cookies.count,
+    };
+    if (settings->s3_ttl_ms != 0 && !out->s3) {
+        return gb_explain_option(error, "--s3-ttl needs --s3");
+    }
+    int rc = fill_pages(out, settings, error);
+    return rc >= 0 && out->proxy ? check_proxy(settings, http, error) : rc;
+}

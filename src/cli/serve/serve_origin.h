@@ -1,0 +1,34 @@
+/* What the options of `serve` that are about an origin become. */
+#ifndef GB_CLI_SERVE_ORIGIN_H
+#define GB_CLI_SERVE_ORIGIN_H
+
+#include "cli/serve/serve_http.h"
+#include "server/origin/origin.h"
+
+#define GB_SERVE_ORIGIN_NOT_GIVEN UINT64_MAX
+
+/* As the command line has them. */
+struct gb_serve_origin_settings {
+    const char *url;
+    const char *proxy;
+    const char *s3;
+    int64_t s3_ttl_ms;
+    const char *moved_from;
+    const char *ca_file;
+    int64_t timeout_ms;
+    uint64_t connections;
+    uint64_t object_bytes;
+    uint64_t page_bytes; /* or GB_SERVE_ORIGIN_NOT_GIVEN */
+    uint64_t pages_ahead;
+    uint64_t redirects;
+    struct gb_option_list bypass_cookies;
+    bool drop_1xx;
+    bool preserve_host;
+};
+
+/* *out points into the settings. Errors: GOBLIN_EOPTION. */
+int gb_serve_origin_fill(struct gb_origin_options *out,
+                         const struct gb_serve_origin_settings *settings,
+                         const struct gb_serve_http_settings *http, struct goblin_error *error);
+
+#endif

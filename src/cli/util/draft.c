@@ -1,0 +1,182 @@
+/* The new contents of a file, while they are incomplete. */
+#include "cli/util/draft.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <linux/limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/random.h>
+#include <sys/stat.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include "base/fd.h"
+#include "cli/util/stream.h"
+
+/* Not by pid: every run of a container has the same. */
+static int choose_name(char *name, size_t size)
+{
+    uint64_t number = 0;
+    if (getrandom(&number, sizeof(number), 0) != (ssize_t)sizeof(number)) {
+        return -EIO;
+    }
+    (void)snprintf(name, size, ".goblin-%016" PRIx64 ".partial", number);
+    return 0;
+}
+
+int gb_draft_open(struct gb_draft *draft, int at_fd, const char *dir, mode_t mode)
+{
+    *draft =
+        (struct gb_draft){.fd = -1, .dir_fd = openat(at_fd, dir, O_PATH | O_DIRECTORY | O_CLOEXEC)};
+    if (draft->dir_fd < 0) {
+        return -errno;
+    }
+    if (access("/proc/self/fd", X_OK) == 0) { /* gb_draft_link needs it */
+        draft->fd = openat(draft->dir_fd, ".", O_TMPFILE | O_RDWR | O_CLOEXEC, mode);
+    }
+    if (draft->fd >= 0) {
+        return 0;
+    }
+    int rc = choose_name(draft->name, sizeof(draft->name));
+    if (rc == 0) {
+        draft->fd = openat(draft->dir_fd, draft->name, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, mode);
+        rc = draft->fd >= 0 ? 0 : -errno;
+    }
+    if (rc < 0) {
+        (void)close(draft->dir_fd);
+    }
+    return rc;
+}
+
+/* ---- attributes ---------------------------------------------------------------------------- */
+
+struct attributes {
+    char names[XATTR_LIST_MAX];
+    char value[XATTR_SIZE_MAX];
+    char present[XATTR_SIZE_MAX];
+};
+
+static ssize_t list_attributes(int fd, struct attributes *buffers)
+{
+    ssize_t len = flistxattr(fd, buffers->names, sizeof(buffers->names));
+    return len < 0 && errno == ENOTSUP ? 0 : len;
+}
+
+/* Those that the directory passed on, such as its default ACL. */
+static bool remove_inherited(int fd, int old_fd, struct attributes *buffers)
+{
+    ssize_t len = list_attributes(fd, buffers);
+    for (ssize_t at = 0; at < len; at += (ssize_t)strlen(buffers->names + at) + 1) {
+        const char *name = buffers->names + at;
+        if (fgetxattr(old_fd, name, NULL, 0) < 0 && fremovexattr(fd, name) != 0) {
+            return false;
+        }
+    }
+    return len >= 0;
+}
+
+static bool copy_attribute(int fd, int old_fd, const char *name, struct attributes *buffers)
+{
+    if (strcmp(name, "security.capability") == 0) {
+        return true; /* like the set-user-ID bit, it does not pass to other contents */
+    }
+    ssize_t len = fgetxattr(old_fd, name, buffers->value, sizeof(buffers->value));
+    if (len < 0) {
+        return false;
+    }
+    /* A security label may be right already, and yet not ours to set. */
+    bool equal = fgetxattr(fd, name, buffers->present, sizeof(buffers->present)) == len &&
+                 memcmp(buffers->present, buffers->value, (size_t)len) == 0;
+    return equal || fsetxattr(fd, name, buffers->value, (size_t)len, 0) == 0;
+}
+
+static bool copy_attributes(int fd, int old_fd)
+{
+    struct attributes *buffers = malloc(sizeof(*buffers));
+    bool copied = buffers != NULL && remove_inherited(fd, old_fd, buffers);
+    ssize_t len = copied ? list_attributes(old_fd, buffers) : -1;
+    for (ssize_t at = 0; copied && at < len; at += (ssize_t)strlen(buffers->names + at) + 1) {
+        copied = copy_attribute(fd, old_fd, buffers->names + at, buffers);
+    }
+    free(buffers);
+    return copied && len >= 0;
+}
+
+bool gb_draft_imitate(const struct gb_draft *draft, int old_fd)
+{
+    struct stat old;
+    bool alike = fstat(old_fd, &old) == 0 && fchown(draft->fd, old.st_uid, old.st_gid) == 0 &&
+                 copy_attributes(draft->fd, old_fd) && fchmod(draft->fd, old.st_mode & 0777) == 0;
+    if (!alike) {
+        (void)fchmod(draft->fd, 0600);
+    }
+    return alike;
+}
+
+/* ---- completing ---------------------------------------------------------------------------- */
+
+int gb_draft_link(struct gb_draft *draft)
+{
+    if (draft->name[0] != '\0') {
+        return 0;
+    }
+    char self[32];
+    (void)snprintf(self, sizeof(self), "/proc/self/fd/%d", draft->fd);
+    int rc = choose_name(draft->name, sizeof(draft->name));
+    if (rc == 0 && linkat(AT_FDCWD, self, draft->dir_fd, draft->name, AT_SYMLINK_FOLLOW) != 0) {
+        rc = -errno;
+        draft->name[0] = '\0';
+    }
+    return rc;
+}
+
+int gb_draft_rename(struct gb_draft *draft, const char *name)
+{
+    if (renameat(draft->dir_fd, draft->name, draft->dir_fd, name) != 0) {
+        return -errno;
+    }
+    draft->name[0] = '\0';
+    return 0;
+}
+
+int gb_draft_copy(const struct gb_draft *draft, int fd, bool *begun)
+{
+    struct stat st;
+    *begun = false;
+    if (fstat(draft->fd, &st) != 0 || lseek(draft->fd, 0, SEEK_SET) < 0) {
+        return -errno;
+    }
+    /* A lack of space shows now, while the older contents are whole. */
+    if (st.st_size > 0 && fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, st.st_size) != 0 &&
+        (errno == ENOSPC || errno == EDQUOT || errno == EFBIG)) {
+        return -errno;
+    }
+    void *buffer = malloc(GB_STREAM_BUFFER);
+    if (buffer == NULL) {
+        return -ENOMEM;
+    }
+    *begun = true;
+    int rc = 0;
+    for (size_t got = 1; rc == 0 && got > 0;) {
+        rc = gb_read_all(draft->fd, buffer, GB_STREAM_BUFFER, &got);
+        rc = rc < 0 ? rc : gb_write_all(fd, buffer, got);
+    }
+    free(buffer);
+    return rc == 0 && ftruncate(fd, st.st_size) != 0 ? -errno : rc;
+}
+
+void gb_draft_close(struct gb_draft *draft, bool keep)
+{
+    if (draft->fd < 0) {
+        return;
+    }
+    (void)close(draft->fd);
+    if (!keep && draft->name[0] != '\0') {
+        (void)unlinkat(draft->dir_fd, draft->name, 0);
+    }
+    (void)close(draft->dir_fd);
+    draft->fd = -1;
+}

@@ -1,0 +1,431 @@
+/* An HTTP/2 connection over nghttp2: see connection.h. */
+#include "client/connection.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/assert.h"
+#include "base/bits.h"
+#include "base/clock.h"
+
+#define OUTPUT_BYTES   (128 * GB_KIB)
+#define FRAME_BYTES    (32 * GB_KIB) /* more than nghttp2 hands out at once */
+#define WINDOW_BYTES   (8 << 20)
+#define READS_PER_POLL 16
+#define NO_STATUS      (-1)
+#define STREAMS_MAX    1024u /* that a node allows; assumed until the server has spoken */
+#define QUIET_MS       1000  /* before a ping */
+
+/* ---- calls --------------------------------------------------------------------------------- */
+
+static void set_status(struct gb_channel_call *call, int status, const char *text)
+{
+    call->status = status;
+    (void)snprintf(call->text, sizeof(call->text), "%s", text);
+}
+
+static void attach(struct gb_connection *connection, struct gb_channel_call *call)
+{
+    call->status = NO_STATUS;
+    call->text[0] = '\0';
+    call->sent_bytes = call->received_bytes = 0;
+    call->connection = connection;
+    call->prev = NULL;
+    call->next = connection->calls;
+    if (call->next != NULL) {
+        call->next->prev = call;
+    }
+    connection->calls = call;
+    connection->lasting_calls += call->lasting;
+}
+
+static void detach(struct gb_connection *connection, struct gb_channel_call *call)
+{
+    if (connection->calls == call) {
+        connection->calls = call->next;
+    } else {
+        call->prev->next = call->next;
+    }
+    if (call->next != NULL) {
+        call->next->prev = call->prev;
+    }
+    connection->lasting_calls -= call->lasting;
+    connection->channel->ended_calls++;
+    free(call->message);
+    call->message = NULL;
+    call->connection = NULL;
+}
+
+void gb_connection_cancel(struct gb_channel_call *call)
+{
+    struct gb_connection *connection = call->connection;
+    if (connection->h2 != NULL) {
+        (void)nghttp2_session_set_stream_user_data(connection->h2, call->stream_id, NULL);
+        (void)nghttp2_submit_rst_stream(connection->h2, NGHTTP2_FLAG_NONE, call->stream_id,
+                                        NGHTTP2_CANCEL);
+    }
+    detach(connection, call);
+}
+
+/* ---- nghttp2's callbacks ------------------------------------------------------------------- */
+
+static struct gb_channel_call *call_of(nghttp2_session *h2, int32_t stream_id)
+{
+    return nghttp2_session_get_stream_user_data(h2, stream_id);
+}
+
+/* NOLINTNEXTLINE(readability-function-size): the signature is nghttp2's */
+static ssize_t read_request(nghttp2_session *h2, int32_t stream_id, uint8_t *to, size_t room,
+                            uint32_t *flags, nghttp2_data_source *source, void *arg)
+{
+    (void)source;
+    (void)arg;
+    struct gb_channel_call *call = call_of(h2, stream_id);
+    if (call == NULL) {
+        return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
+    }
+    size_t len = gb_min(room, call->request.len - call->sent_bytes);
+    memcpy(to, (const unsigned char *)call->request.data + call->sent_bytes, len);
+    call->sent_bytes += len;
+    if (call->sent_bytes == call->request.len) {
+        *flags |= NGHTTP2_DATA_FLAG_EOF;
+    }
+    return (ssize_t)len;
+}
+
+static bool is_name(nghttp2_vec name, const char *text)
+{
+    return name.len == strlen(text) && memcmp(name.base, text, name.len) == 0;
+}
+
+static int on_header(nghttp2_session *h2, const nghttp2_frame *frame, nghttp2_rcbuf *name_buffer,
+                     nghttp2_rcbuf *value_buffer, uint8_t flags, void *arg)
+{
+    (void)flags;
+    (void)arg;
+    struct gb_channel_call *call = call_of(h2, frame->hd.stream_id);
+    nghttp2_vec name = nghttp2_rcbuf_get_buf(name_buffer);
+    const char *value = (const char *)nghttp2_rcbuf_get_buf(value_buffer).base; /* terminated */
+    if (call != NULL && is_name(name, "grpc-status")) {
+        char *end = NULL;
+        unsigned long status = strtoul(value, &end, 10);
+        call->status = end != value && status < 100 ? (int)status : GB_RPC_INTERNAL;
+    } else if (call != NULL && is_name(name, "grpc-message")) {
+        set_status(call, call->status, value);
+    }
+    return 0;
+}
+
+static void abort_call(struct gb_channel_call *call, const char *why)
+{
+    gb_connection_cancel(call);
+    set_status(call, GB_RPC_INTERNAL, why);
+    call->on_end(call);
+}
+
+/* Returns how many bytes it took. The call may be gone afterwards. */
+static size_t take(struct gb_channel_call *call, const unsigned char *data, size_t len)
+{
+    size_t taken = 0;
+    while (call->received_bytes < GB_RPC_PREFIX_BYTES && taken < len) {
+        call->prefix[call->received_bytes++] = data[taken++];
+    }
+    if (call->received_bytes < GB_RPC_PREFIX_BYTES) {
+        return taken;
+    }
+    size_t size = gb_rpc_prefix_length(call->prefix);
+    size_t have = call->received_bytes - GB_RPC_PREFIX_BYTES;
+    size_t part = gb_min(len - taken, size - have);
+    if (call->prefix[0] != 0 || size > GB_RPC_RESPONSE_MAX) {
+        abort_call(call, "the response is compressed or too large");
+        return len;
+    }
+    if (part < size && call->message == NULL && (call->message = malloc(size)) == NULL) {
+        abort_call(call, "out of memory");
+        return len;
+    }
+    unsigned char *message = call->message;
+    if (message != NULL) {
+        memcpy(message + have, data + taken, part);
+    }
+    call->received_bytes += part;
+    if (have + part == size) {
+        call->received_bytes = 0;
+        call->message = NULL;
+        call->on_message(call,
+                         (struct goblin_slice){message != NULL ? message : data + taken, size});
+        free(message);
+    }
+    return taken + part;
+}
+
+static int on_data(nghttp2_session *h2, uint8_t flags, int32_t stream_id, const uint8_t *data,
+                   size_t len, void *arg)
+{
+    (void)flags;
+    (void)arg;
+    struct gb_channel_call *call = NULL;
+    for (size_t at = 0; at < len && (call = call_of(h2, stream_id)) != NULL;) {
+        at += take(call, data + at, len - at);
+    }
+    return 0;
+}
+
+static int on_stream_closed(nghttp2_session *h2, int32_t stream_id, uint32_t code, void *arg)
+{
+    struct gb_channel_call *call = call_of(h2, stream_id);
+    if (call == NULL) {
+        return 0;
+    }
+    detach(arg, call);
+    if (call->status == NO_STATUS) {
+        set_status(call, GB_RPC_UNAVAILABLE, "the stream ended without a gRPC status");
+    }
+    call->unsent = code == NGHTTP2_REFUSED_STREAM || call->sent_bytes < call->request.len;
+    call->on_end(call);
+    return 0;
+}
+
+/* ---- opening and closing ------------------------------------------------------------------- */
+
+static bool create_h2(struct gb_connection *connection)
+{
+    static const nghttp2_settings_entry settings[] = {
+        {NGHTTP2_SETTINGS_ENABLE_PUSH, 0},
+        {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, WINDOW_BYTES},
+    };
+    nghttp2_session_callbacks *callbacks = NULL;
+    nghttp2_session *h2 = NULL;
+    if (nghttp2_session_callbacks_new(&callbacks) != 0) {
+        return false;
+    }
+    nghttp2_session_callbacks_set_on_header_callback2(callbacks, on_header);
+    nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_data);
+    nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_stream_closed);
+    int rc = nghttp2_session_client_new(&h2, callbacks, connection);
+    nghttp2_session_callbacks_del(callbacks);
+    connection->h2 = rc == 0 ? h2 : NULL;
+    connection->output = malloc(OUTPUT_BYTES);
+    return rc == 0 && connection->output != NULL &&
+           nghttp2_submit_settings(h2, NGHTTP2_FLAG_NONE, settings, 2) == 0 &&
+           nghttp2_session_set_local_window_size(h2, NGHTTP2_FLAG_NONE, 0, WINDOW_BYTES) == 0;
+}
+
+const char *gb_connection_create(struct gb_connection **out, struct gb_channel *channel)
+{
+    struct gb_connection *connection = malloc(sizeof(*connection));
+    if (connection == NULL) {
+        return "out of memory";
+    }
+    *connection = (struct gb_connection){
+        .channel = channel,
+        .transport = {.address = channel->address,
+                      .credentials = channel->credentials,
+                      .fd = -1,
+                      .failures = &channel->failures},
+    };
+    const char *why = NULL;
+    if (gb_transport_open(&connection->transport) < 0) {
+        why = connection->transport.why;
+    } else if (!create_h2(connection)) {
+        why = "out of memory";
+    } else {
+        connection->liveness.heard_ms = gb_now_ns() / 1000000;
+        *out = connection;
+        return NULL;
+    }
+    gb_connection_close(connection, why);
+    gb_connection_destroy(connection);
+    return why;
+}
+
+void gb_connection_close(struct gb_connection *connection, const char *why)
+{
+    nghttp2_session_del(connection->h2);
+    connection->h2 = NULL;
+    gb_transport_close(&connection->transport);
+    while (connection->calls != NULL) {
+        struct gb_channel_call *call = connection->calls;
+        detach(connection, call);
+        set_status(call, GB_RPC_UNAVAILABLE, why);
+        call->unsent = call->sent_bytes < call->request.len;
+        call->on_end(call);
+    }
+}
+
+void gb_connection_destroy(struct gb_connection *connection)
+{
+    GB_ASSERT(connection->h2 == NULL && connection->calls == NULL);
+    free(connection->output);
+    free(connection);
+}
+
+/* ---- starting a call ----------------------------------------------------------------------- */
+
+bool gb_connection_is_open(const struct gb_connection *connection)
+{
+    return connection->h2 != NULL && nghttp2_session_check_request_allowed(connection->h2) != 0;
+}
+
+bool gb_connection_has_room(const struct gb_connection *connection, bool lasting)
+{
+    if (!gb_connection_is_open(connection)) {
+        return false;
+    }
+    uint64_t streams =
+        gb_min(STREAMS_MAX, nghttp2_session_get_remote_settings(
+                                connection->h2, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS));
+    streams = connection->greeted ? streams : STREAMS_MAX;
+    return connection->lasting_calls == 0 || connection->lasting_calls + lasting <= streams / 2;
+}
+
+static nghttp2_nv field(const char *name, const char *value)
+{
+    return (nghttp2_nv){(uint8_t *)(uintptr_t)name, (uint8_t *)(uintptr_t)value, strlen(name),
+                        strlen(value), NGHTTP2_NV_FLAG_NONE};
+}
+
+const char *gb_connection_start(struct gb_connection *connection, struct gb_channel_call *call,
+                                const char *const *metadata)
+{
+    static const nghttp2_data_provider body = {.read_callback = read_request};
+    nghttp2_nv fields[6 + GB_CHANNEL_METADATA_MAX] = {
+        field(":method", "POST"),
+        field(":scheme", connection->transport.credentials != NULL ? "https" : "http"),
+        field(":path", call->path),
+        field(":authority", connection->transport.address),
+        field("content-type", "application/grpc"),
+        field("te", "trailers"),
+    };
+    size_t count = 6;
+    for (; metadata[0] != NULL; metadata += 2) {
+        GB_ASSERT(count < 6 + GB_CHANNEL_METADATA_MAX);
+        fields[count++] = field(metadata[0], metadata[1]);
+    }
+    call->stream_id = nghttp2_submit_request(connection->h2, NULL, fields, count, &body, call);
+    if (call->stream_id < 0) {
+        return nghttp2_strerror(call->stream_id);
+    }
+    attach(connection, call);
+    return NULL;
+}
+
+/* ---- pings --------------------------------------------------------------------------------- */
+
+int64_t gb_connection_wake_ms(const struct gb_connection *connection)
+{
+    const struct gb_liveness *liveness = &connection->liveness;
+    uint32_t patience_ms = connection->channel->patience_ms;
+    if (liveness->pinged_ms != 0) {
+        return liveness->pinged_ms + patience_ms + (int64_t)(liveness->sent_bytes / GB_KIB);
+    }
+    return patience_ms != 0 && connection->calls != NULL ? liveness->heard_ms + QUIET_MS
+                                                         : INT64_MAX;
+}
+
+static void ping_if_quiet(struct gb_connection *connection, int64_t now_ms)
+{
+    if (connection->liveness.pinged_ms == 0 && now_ms >= gb_connection_wake_ms(connection)) {
+        (void)nghttp2_submit_ping(connection->h2, NGHTTP2_FLAG_NONE, NULL);
+        connection->liveness.pinged_ms = now_ms;
+    }
+}
+
+/* ---- I/O ----------------------------------------------------------------------------------- */
+
+static const char *gather(struct gb_connection *connection)
+{
+    connection->output_at = connection->output_len = 0;
+    while (connection->output_len <= OUTPUT_BYTES - FRAME_BYTES) {
+        const uint8_t *data = NULL;
+        ssize_t len = nghttp2_session_mem_send(connection->h2, &data);
+        if (len <= 0 || (size_t)len > FRAME_BYTES) {
+            return len == 0 ? NULL : "HTTP/2 failed";
+        }
+        memcpy(connection->output + connection->output_len, data, (size_t)len);
+        connection->output_len += (size_t)len;
+    }
+    return NULL;
+}
+
+static const char *flush(struct gb_connection *connection)
+{
+    for (;;) {
+        const char *why =
+            connection->output_at == connection->output_len ? gather(connection) : NULL;
+        if (why != NULL) {
+            return why;
+        }
+        if (connection->output_len == 0) {
+            return nghttp2_session_want_read(connection->h2) == 0 ? "the node closed the connection"
+                                                                  : NULL;
+        }
+        ssize_t sent =
+            gb_transport_send(&connection->transport, connection->output + connection->output_at,
+                              connection->output_len - connection->output_at);
+        if (sent <= 0) {
+            return sent < 0 ? connection->transport.why : NULL;
+        }
+        connection->output_at += (size_t)sent;
+        connection->liveness.sent_bytes += (size_t)sent;
+    }
+}
+
+const char *gb_connection_send(struct gb_connection *connection, int64_t now_ms)
+{
+    ping_if_quiet(connection, now_ms);
+    return connection->transport.ready ? flush(connection) : NULL;
+}
+
+struct pollfd gb_connection_events(const struct gb_connection *connection)
+{
+    struct pollfd fd = {.fd = connection->transport.fd, .events = POLLIN};
+    if (!connection->transport.ready) {
+        fd.events = gb_transport_events(&connection->transport);
+    } else if (connection->output_at < connection->output_len) {
+        fd.events |= POLLOUT;
+    }
+    return fd;
+}
+
+bool gb_connection_feed(struct gb_connection *connection, const unsigned char *data, size_t len)
+{
+    connection->channel->received_bytes += len;
+    connection->greeted = true;
+    return nghttp2_session_mem_recv(connection->h2, data, len) >= 0;
+}
+
+/* The buffer holds a whole TLS record, so none is left half read where poll cannot see it. */
+static const char *receive(struct gb_connection *connection)
+{
+    unsigned char buffer[32 * GB_KIB];
+    for (int i = 0; i < READS_PER_POLL; i++) {
+        ssize_t len = gb_transport_receive(&connection->transport, buffer, sizeof(buffer));
+        if (len <= 0) {
+            return len < 0 ? connection->transport.why : NULL;
+        }
+        if (!gb_connection_feed(connection, buffer, (size_t)len)) {
+            return "the node does not speak HTTP/2";
+        }
+        if (connection->transport.tls == NULL && (size_t)len < sizeof(buffer)) {
+            break;
+        }
+    }
+    return NULL;
+}
+
+/* Silence is judged only right after a poll, so an application that was busy is not misled. */
+const char *gb_connection_receive(struct gb_connection *connection, short events, int64_t now_ms)
+{
+    struct gb_transport *transport = &connection->transport;
+    if (transport->ready ? (events & ~POLLOUT) == 0 : events == 0) {
+        bool silent =
+            connection->liveness.pinged_ms != 0 && now_ms >= gb_connection_wake_ms(connection);
+        return silent ? "the node does not answer" : NULL;
+    }
+    connection->liveness = (struct gb_liveness){.heard_ms = now_ms};
+    if (!transport->ready) {
+        return gb_transport_advance(transport) < 0 ? transport->why : NULL;
+    }
+    return receive(connection);
+}

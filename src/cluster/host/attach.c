@@ -1,0 +1,149 @@
+/* Puts a node under a server. */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/explain.h"
+#include "cluster/host/directory.h"
+#include "cluster/host/run.h"
+#include "cluster/peer/peers.h"
+#include "server/server.h"
+
+#define ELECTION_MS_LEAST 100u
+#define ELECTION_MS_MOST  60000u
+
+static int create_backend(struct gb_backend **out, void *arg, struct goblin *store,
+                          struct gb_log *log, struct goblin_error *error)
+{
+    struct gb_cluster *cluster = arg;
+    cluster->data = store;
+    cluster->log = log;
+    cluster->plan.journal.log = gb_log_engine;
+    cluster->plan.journal.log_arg = log;
+    int rc = gb_run_start(cluster, error);
+    if (rc < 0) {
+        gb_run_stop(cluster);
+        return rc;
+    }
+    *out = &cluster->backend;
+    return GOBLIN_OK;
+}
+
+static int check_options(const struct gb_cluster_options *options, struct goblin_error *error)
+{
+    int files =
+        (options->peer_cert != NULL) + (options->peer_key != NULL) + (options->peer_ca != NULL);
+    if (options->election_ms < ELECTION_MS_LEAST || options->election_ms > ELECTION_MS_MOST) {
+        return gb_explain_option(error, "--election-timeout must be between 100 ms and 60 s");
+    }
+    if (files != 3) {
+        return files == 0 ? GOBLIN_OK
+                          : gb_explain_option(
+                                error, "give --peer-cert, --peer-key and --peer-ca together");
+    }
+    struct gb_link_identity *identity = NULL;
+    int rc = gb_link_load_identity(&identity, options->peer_cert, options->peer_key,
+                                   options->peer_ca, error);
+    gb_link_release_identity(identity);
+    return rc;
+}
+
+/* What the operator chose for reading and for the device stays. */
+static void take_store(struct gb_cluster *cluster, struct gb_server_options *server)
+{
+    const struct goblin_options *data = &cluster->plan.data;
+    struct goblin_options *store = &server->store;
+    server->memory_bytes = data->memory_bytes;
+    server->create_backend = create_backend;
+    server->create_backend_arg = cluster;
+    store->dirs = data->dirs;
+    store->dir_count = data->dir_count;
+    store->create = data->create;
+    store->size_bytes = data->size_bytes;
+    store->mode = data->mode;
+    store->durability = GOBLIN_DURABILITY_NONE;
+    store->keep_expired = data->keep_expired;
+    store->preallocate = data->preallocate;
+    store->on_loss = gb_repair_note_loss;
+    store->on_loss_arg = &cluster->view;
+    cluster->plan.journal.io = store->io;
+    cluster->plan.journal.caching = store->caching;
+}
+
+int gb_cluster_attach(struct gb_cluster **out, const struct gb_cluster_options *options,
+                      struct gb_server_options *server, struct goblin_error *error)
+{
+    struct gb_cluster *cluster = calloc(1, sizeof(*cluster));
+    if (cluster == NULL) {
+        return gb_explain_fail(error, -ENOMEM, "%s", goblin_strerror(-ENOMEM));
+    }
+    cluster->backend.ops = &gb_backend_cluster_ops;
+    cluster->options = *options;
+    cluster->options.election_ms = options->election_ms != 0 ? options->election_ms : 1000;
+    cluster->wake_fd = -1;
+    (void)pthread_mutex_init(&cluster->lock, NULL);
+    (void)pthread_mutex_init(&cluster->watch_lock, NULL);
+    TAILQ_INIT(&cluster->orders);
+    gb_stall_init(&cluster->stall);
+    int rc = check_options(&cluster->options, error);
+    rc = rc < 0 ? rc : gb_layout_load(&cluster->plan, options->dir, server->memory_bytes, error);
+    rc = rc < 0 ? rc : gb_survey_find_journal(&cluster->plan, error);
+    if (rc < 0) {
+        gb_cluster_destroy(cluster);
+        return rc;
+    }
+    take_store(cluster, server);
+    *out = cluster;
+    return GOBLIN_OK;
+}
+
+static int check_quota(const struct gb_quota *quota, const struct gb_quota *capacity,
+                       struct goblin_error *error)
+{
+    if (quota->keys <= capacity->keys && quota->bytes <= capacity->bytes) {
+        return GOBLIN_OK;
+    }
+    return gb_explain_option(error,
+                             "the cluster's quota is %" PRIu64 " keys and %" PRIu64
+                             " bytes, but this node's memory and disk hold only %" PRIu64
+                             " keys and %" PRIu64 " bytes",
+                             quota->keys, quota->bytes, capacity->keys, capacity->bytes);
+}
+
+int gb_cluster_check(const struct gb_cluster *cluster, struct goblin_error *error)
+{
+    const struct gb_layout_plan *plan = &cluster->plan;
+    const char *listen = cluster->options.peer_listen;
+    struct gb_survey survey;
+    if (faccessat(AT_FDCWD, plan->journal_dir, W_OK, AT_EACCESS) != 0) {
+        return gb_explain_fail(error, -errno, "%s: %s", plan->journal_dir, strerror(errno));
+    }
+    int rc = gb_survey_take(&survey, plan, cluster->options.dir, error);
+    if (rc == GOBLIN_OK) {
+        rc = check_quota(&survey.quota, &plan->capacity, error);
+        rc = rc < 0 ? rc : gb_survey_listen_address(&listen, &survey, &cluster->options, error);
+    }
+    return rc < 0 || listen == NULL ? rc : gb_peers_check_address(&cluster->options, listen, error);
+}
+
+int gb_cluster_prepare(const struct gb_cluster *cluster, struct goblin_error *error)
+{
+    return gb_directory_renew_data(cluster->options.dir, error);
+}
+
+void gb_cluster_destroy(struct gb_cluster *cluster)
+{
+    if (cluster == NULL) {
+        return;
+    }
+    if (cluster->wake_fd >= 0) {
+        (void)close(cluster->wake_fd);
+    }
+    (void)pthread_mutex_destroy(&cluster->lock);
+    (void)pthread_mutex_destroy(&cluster->watch_lock);
+    gb_stall_fini(&cluster->stall);
+    free(cluster);
+}

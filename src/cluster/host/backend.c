@@ -1,0 +1,170 @@
+/* The server's table on a node: look-ups in the local store, administration and status. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "cluster/host/run.h"
+
+#define HANDOVER_STEP_NS 5000000
+
+/* ---- reads --------------------------------------------------------------------------------- */
+
+static bool is_visible(struct goblin_slice key, const struct goblin_info *info, int64_t time_ms)
+{
+    return !gb_kv_is_internal(key) && !gb_effect_is_expired(info, time_ms);
+}
+
+static bool visible(struct gb_backend *backend, struct goblin_slice key, struct goblin_info *info)
+{
+    const struct gb_view *view = &gb_run_cluster_of(backend)->view;
+    bool shown = is_visible(key, info, view->time_ms);
+    gb_effect_shift_expiry(info, view->clock_offset_ms);
+    return shown;
+}
+
+static int look(struct gb_backend *backend, struct gb_loop *loop, struct goblin_slice key,
+                struct goblin_info *info)
+{
+    const struct gb_view *view = &gb_run_cluster_of(backend)->view;
+    const struct gb_view_mark mark = gb_view_mark(view);
+    int rc = goblin_stat(loop->store, key, info);
+    if (!gb_view_holds(view, mark)) {
+        return GB_KV_EUNAVAILABLE;
+    }
+    if (rc != GOBLIN_OK || !is_visible(key, info, mark.time_ms)) {
+        return rc == GOBLIN_OK ? GOBLIN_MISS : rc;
+    }
+    gb_effect_shift_expiry(info, view->clock_offset_ms);
+    return rc;
+}
+
+/* ---- administration ------------------------------------------------------------------------ */
+
+static void end_admin(struct gb_order *order)
+{
+    struct gb_admin *admin = order->owner;
+    struct gb_call_scratch scratch = {.items = {.data = NULL}};
+    struct gb_kv_answer answer;
+    char why[256];
+    int rc = gb_call_decode_answer(&answer, gb_codec_slice(&order->call.answer), &scratch);
+    rc = rc < 0 ? GB_KV_EUNKNOWN : answer.status;
+    (void)snprintf(why, sizeof(why), "%s", gb_backend_strerror(rc));
+    if (rc == answer.status && answer.result_count > 0) {
+        const struct goblin_slice text = answer.results[0].value;
+        if (rc == GOBLIN_OK) {
+            admin->page = text;
+        } else {
+            (void)snprintf(why, sizeof(why), "%.*s", (int)text.len, (const char *)text.data);
+        }
+    }
+    admin->done(admin, rc, why);
+    gb_call_scratch_free(&scratch);
+    gb_run_destroy_order(order);
+}
+
+static int begin_admin(struct gb_loop *loop, struct gb_admin *admin)
+{
+    struct gb_order *order = gb_run_create_order(loop, end_admin, admin);
+    if (order == NULL) {
+        return -ENOMEM;
+    }
+    int rc = gb_call_init_admin(&order->call, &admin->request);
+    rc = rc < 0 ? rc : gb_run_send(order);
+    if (rc != GB_PENDING) {
+        gb_run_destroy_order(order);
+    }
+    return rc;
+}
+
+static void unwatch(struct gb_loop *loop, struct gb_watch *watch)
+{
+    (void)loop;
+    gb_watch_destroy(watch->internal);
+}
+
+static uint64_t route_version(struct gb_backend *backend)
+{
+    return gb_run_cluster_of(backend)->view.route_version;
+}
+
+static void read_status(struct gb_backend *backend, struct gb_kv_status *status)
+{
+    gb_run_status(gb_run_cluster_of(backend), status);
+}
+
+static void count_streams(struct gb_backend *backend, unsigned *active, unsigned *waiting)
+{
+    *active = gb_run_cluster_of(backend)->streams;
+    *waiting = 0;
+}
+
+/* ---- the end ------------------------------------------------------------------------------- */
+
+static void reload(struct gb_backend *backend)
+{
+    gb_run_cluster_of(backend)->reload = true;
+}
+
+static void drain(struct gb_backend *backend)
+{
+    gb_run_cluster_of(backend)->retire = true;
+    gb_run_wake(gb_run_cluster_of(backend));
+}
+
+static bool has_successor(const struct gb_kv_status *status)
+{
+    bool found = false;
+    for (unsigned i = 0; i < status->members.count; i++) {
+        const struct gb_kv_member *member = &status->members.list[i];
+        found |= member->voter && member->id != status->id && status->member_ready[i];
+    }
+    return found;
+}
+
+/* A leader stays until its successor has its vote, for two election timeouts at most. */
+static void stop(struct gb_backend *backend)
+{
+    struct gb_cluster *cluster = gb_run_cluster_of(backend);
+    struct gb_kv_status status;
+    int64_t until_ms = gb_run_now_ms() + 2 * (int64_t)cluster->options.election_ms;
+    gb_run_status(cluster, &status);
+    while (cluster->retire && status.role == GB_KV_LEADER && has_successor(&status) &&
+           gb_run_now_ms() < until_ms) {
+        (void)nanosleep(&(struct timespec){.tv_nsec = HANDOVER_STEP_NS}, NULL);
+        gb_run_status(cluster, &status);
+    }
+    gb_run_stop(cluster);
+}
+
+static void destroy(struct gb_backend *backend)
+{
+    gb_run_stop(gb_run_cluster_of(backend));
+}
+
+static const struct gb_replicated_ops replicated_ops = {
+    .transact = gb_backend_transact,
+    .unwatch = unwatch,
+    .fence = gb_backend_cluster_fence,
+    .admin = begin_admin,
+    .visible = visible,
+    .route_version = route_version,
+    .status = read_status,
+    .drain = drain,
+    .stop = stop,
+    .reload = reload,
+};
+
+const struct gb_backend_ops gb_backend_cluster_ops = {
+    .change = gb_backend_cluster_change,
+    .edit = gb_backend_cluster_edit,
+    .stream_begin = gb_backend_spool_begin,
+    .stream_write = gb_backend_spool_write,
+    .stream_commit = gb_backend_spool_commit,
+    .stream_abort = gb_backend_spool_abort,
+    .read = gb_backend_cluster_read,
+    .stat = look,
+    .count_streams = count_streams,
+    .destroy = destroy,
+    .replicated = &replicated_ops,
+};

@@ -1,0 +1,142 @@
+/* Reads of the local store on a loop: what they must not show, and how long they may take. */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/bits.h"
+#include "cluster/host/run.h"
+
+#define CHECK_MS_MOST 1000u
+
+/* Stands between the engine and the callbacks of a request, which keeps its address. */
+struct filter {
+    struct goblin_request *request;
+    struct goblin_request original;
+    const struct gb_view *view;
+    struct gb_view_mark mark;
+    bool internal;
+    int verdict; /* GOBLIN_OK: the object is passed on */
+    bool judged;
+    struct goblin_info info; /* with the expiry on this node's clock */
+
+    struct gb_loop *loop;
+    struct gb_deadline check;
+    int64_t moved_ms; /* when it began, or delivered its last chunk */
+    uint64_t offset;  /* of the next chunk */
+    size_t key_len;
+    unsigned char key[];
+};
+
+static void arm_check(struct filter *filter)
+{
+    struct gb_loop *loop = filter->loop;
+    uint64_t gap_ms = gb_min(gb_run_cluster_of(loop->backend)->options.election_ms, CHECK_MS_MOST);
+    gb_loop_arm(loop, &filter->check, loop->now_ms + (int64_t)gap_ms);
+}
+
+/* The read has made no progress since the deadline was armed. */
+static void check_progress(struct gb_deadline *deadline)
+{
+    struct filter *filter = (void *)((char *)deadline - offsetof(struct filter, check));
+    struct gb_loop *loop = filter->loop;
+    struct gb_stall *stall = &gb_run_cluster_of(loop->backend)->stall;
+    /* After its first chunk a read may be waiting for its client, so the probe must tell. */
+    if (loop->now_ms - filter->moved_ms >= GB_REPLICATED_TIMEOUT_MS &&
+        (!filter->judged || gb_stall_is_on(stall))) {
+        filter->judged = true;
+        filter->verdict = GB_KV_EUNAVAILABLE;
+        goblin_cancel(loop->reader, filter->request);
+        gb_loop_touch_reader(loop);
+        return;
+    }
+    gb_stall_probe(stall, (struct goblin_slice){filter->key, filter->key_len}, filter->offset);
+    arm_check(filter);
+}
+
+static int filter_chunk(void *arg, const struct goblin_chunk *chunk)
+{
+    struct filter *filter = arg;
+    if (!filter->judged) {
+        bool hidden = filter->internal || gb_effect_is_expired(chunk->info, filter->mark.time_ms);
+        filter->verdict = hidden ? GOBLIN_MISS : GOBLIN_OK;
+        if (!gb_view_holds(filter->view, filter->mark)) {
+            filter->verdict = GB_KV_EUNAVAILABLE;
+        }
+        filter->judged = true;
+        filter->info = *chunk->info;
+        gb_effect_shift_expiry(&filter->info, filter->view->clock_offset_ms);
+    }
+    if (filter->verdict != GOBLIN_OK) {
+        return GOBLIN_CHUNK_STOP;
+    }
+    filter->moved_ms = filter->loop->now_ms;
+    filter->offset = chunk->offset + chunk->len;
+    if (!chunk->last) {
+        arm_check(filter);
+    }
+    struct goblin_chunk shown = *chunk;
+    shown.info = &filter->info;
+    return filter->original.on_chunk(filter->original.arg, &shown);
+}
+
+static void remove_filter(struct filter *filter)
+{
+    filter->request->on_chunk = filter->original.on_chunk;
+    filter->request->on_done = filter->original.on_done;
+    filter->request->arg = filter->original.arg;
+    gb_wheel_drop(&filter->loop->wheel, &filter->check);
+    free(filter);
+}
+
+static void filter_done(void *arg, int result, const struct goblin_info *info)
+{
+    struct filter *filter = arg;
+    const struct goblin_request original = filter->original;
+    if (filter->judged && filter->verdict != GOBLIN_OK) {
+        result = filter->verdict;
+    } else if (result == GOBLIN_MISS && !gb_view_holds(filter->view, filter->mark)) {
+        result = GB_KV_EUNAVAILABLE;
+    }
+    struct goblin_info shown = {.size = 0};
+    if (result == GOBLIN_OK) {
+        shown = *info;
+        gb_effect_shift_expiry(&shown, filter->view->clock_offset_ms);
+    }
+    remove_filter(filter);
+    original.on_done(original.arg, result, result == GOBLIN_OK ? &shown : NULL);
+}
+
+int gb_backend_cluster_read(struct gb_backend *backend, struct gb_loop *loop,
+                            struct goblin_request *request)
+{
+    const struct gb_view *view = &gb_run_cluster_of(backend)->view;
+    if (gb_stall_is_on(&gb_run_cluster_of(backend)->stall)) {
+        return GB_KV_EUNAVAILABLE;
+    }
+    struct filter *filter = malloc(sizeof(*filter) + request->key.len);
+    if (filter == NULL) {
+        return -ENOMEM;
+    }
+    *filter = (struct filter){.request = request,
+                              .original = *request,
+                              .view = view,
+                              .mark = gb_view_mark(view),
+                              .internal = gb_kv_is_internal(request->key),
+                              .loop = loop,
+                              .check.fire = check_progress,
+                              .moved_ms = loop->now_ms,
+                              .offset = request->offset,
+                              .key_len = request->key.len};
+    if (request->key.len > 0) {
+        memcpy(filter->key, request->key.data, request->key.len);
+    }
+    arm_check(filter);
+    request->on_chunk = filter_chunk;
+    request->on_done = filter_done;
+    request->arg = filter;
+    int rc = goblin_submit(loop->reader, request);
+    if (rc < 0) {
+        remove_filter(filter);
+    }
+    return rc;
+}

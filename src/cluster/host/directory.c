@@ -1,0 +1,242 @@
+/* Creating a node's directory. Root may work in another user's, so no link in it is followed. */
+#include "cluster/host/directory.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/explain.h"
+
+#define UNFINISHED   GB_LAYOUT_SIZE ".unfinished"
+#define DIR_FLAGS    (O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+#define DIR_MODE     0750
+#define LOCK_TRIES   200u /* a killed creation may still be exiting */
+#define LOCK_STEP_NS 10000000
+
+static int fail(struct goblin_error *error, int rc, const char *path)
+{
+    return gb_explain_fail(error, rc, "%s: %s", path, strerror(-rc));
+}
+
+static bool has(int dir_fd, const char *name)
+{
+    struct stat status;
+    return fstatat(dir_fd, name, &status, AT_SYMLINK_NOFOLLOW) == 0;
+}
+
+/* ---- owners -------------------------------------------------------------------------------- */
+
+static void give_like(int at_fd, const char *model, int fd)
+{
+    struct stat status;
+    if (geteuid() == 0 && fstatat(at_fd, model, &status, 0) == 0) {
+        (void)!fchown(fd, status.st_uid, status.st_gid);
+    }
+}
+
+void gb_directory_give(const char *path, int fd)
+{
+    give_like(AT_FDCWD, path, fd);
+}
+
+/* Makes it durably, with the owner of its parent. 0 or an errno. */
+static int make_directory(int at_fd, const char *name)
+{
+    int fd = mkdirat(at_fd, name, DIR_MODE) == 0 ? openat(at_fd, name, DIR_FLAGS | O_NOFOLLOW) : -1;
+    if (fd < 0) {
+        return -errno;
+    }
+    give_like(fd, "..", fd);
+    int parent_fd = openat(fd, "..", DIR_FLAGS);
+    if (parent_fd >= 0) { /* it need not be readable */
+        (void)fsync(parent_fd);
+        (void)close(parent_fd);
+    }
+    (void)close(fd);
+    return 0;
+}
+
+int gb_directory_renew_data(const char *path, struct goblin_error *error)
+{
+    char data[PATH_MAX];
+    (void)snprintf(data, sizeof(data), "%s/" GB_LAYOUT_DATA, path);
+    int rc = make_directory(AT_FDCWD, data);
+    return rc < 0 && rc != -EEXIST ? fail(error, rc, data) : GOBLIN_OK;
+}
+
+/* ---- removing ------------------------------------------------------------------------------ */
+
+/* docs/internals/format.md lists them. */
+static bool is_of_a_store(const char *name)
+{
+    static const char *const names[] = {"GOBLIN",  "STATE",      "PENDING",
+                                        "BATCHES", "CHECKPOINT", "CHECKPOINT.new"};
+    bool known = strspn(name, "0123456789") == 8 && strcmp(name + 8, ".seg") == 0;
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+        known |= strcmp(name, names[i]) == 0;
+    }
+    return known;
+}
+
+/* Any other file stays, and with it the directory. */
+static int remove_store(int dir_fd, const char *name)
+{
+    int fd = openat(dir_fd, name, DIR_FLAGS | O_NOFOLLOW);
+    if (fd < 0) {
+        return errno == ENOENT ? 0 : -errno;
+    }
+    DIR *listing = fdopendir(fd);
+    if (listing == NULL) {
+        (void)close(fd);
+        return -ENOMEM;
+    }
+    for (const struct dirent *entry = NULL; (entry = readdir(listing)) != NULL;) {
+        if (is_of_a_store(entry->d_name)) {
+            (void)unlinkat(fd, entry->d_name, 0);
+        }
+    }
+    (void)closedir(listing);
+    return unlinkat(dir_fd, name, AT_REMOVEDIR) == 0 ? 0 : -errno;
+}
+
+/* The mark goes last, so that this can be interrupted too. */
+static int remove_remains(int dir_fd)
+{
+    if (!has(dir_fd, UNFINISHED)) {
+        return 0;
+    }
+    int journal = remove_store(dir_fd, GB_LAYOUT_JOURNAL);
+    int data = remove_store(dir_fd, GB_LAYOUT_DATA);
+    if (journal < 0 || data < 0) {
+        return journal < 0 ? journal : data;
+    }
+    return fsync(dir_fd) == 0 && unlinkat(dir_fd, UNFINISHED, 0) == 0 ? 0 : -errno;
+}
+
+/* ---- creating ------------------------------------------------------------------------------ */
+
+static int check_vacant(int dir_fd, const char *path, struct goblin_error *error)
+{
+    bool has_size = has(dir_fd, GB_LAYOUT_SIZE);
+    bool has_journal = has(dir_fd, GB_LAYOUT_JOURNAL);
+    if (!has_size && has(dir_fd, UNFINISHED)) {
+        return GOBLIN_OK;
+    }
+    if (has_journal) {
+        return gb_explain_fail(error, -EEXIST, "%s holds a node already", path);
+    }
+    if (has_size) {
+        return gb_explain_fail(
+            error, -EEXIST,
+            "%s holds other data, or a node that has lost its journal: " GB_LAYOUT_NEW_ID, path);
+    }
+    return has(dir_fd, GB_LAYOUT_DATA)
+               ? gb_explain_fail(error, -EEXIST, "%s holds other data: use an empty directory",
+                                 path)
+               : GOBLIN_OK;
+}
+
+int gb_directory_check_vacant(const char *path, struct goblin_error *error)
+{
+    int fd = open(path, DIR_FLAGS);
+    if (fd < 0) {
+        return errno == ENOENT ? GOBLIN_OK : fail(error, -errno, path);
+    }
+    int rc = check_vacant(fd, path, error);
+    (void)close(fd);
+    return rc;
+}
+
+static int lock(const struct gb_directory *directory, struct goblin_error *error)
+{
+    for (unsigned i = 0; i < LOCK_TRIES; i++) {
+        if (flock(directory->fd, LOCK_EX | LOCK_NB) == 0) {
+            return GOBLIN_OK;
+        }
+        if (errno != EWOULDBLOCK) {
+            return fail(error, -errno, directory->path);
+        }
+        (void)nanosleep(&(struct timespec){.tv_nsec = LOCK_STEP_NS}, NULL);
+    }
+    return gb_explain_fail(error, -EBUSY, "%s is in use by another command", directory->path);
+}
+
+static int lay_out(int dir_fd)
+{
+    int fd = openat(dir_fd, UNFINISHED, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0640);
+    if (fd < 0) {
+        return -errno;
+    }
+    give_like(dir_fd, ".", fd);
+    (void)close(fd);
+    int rc = fsync(dir_fd) == 0 ? make_directory(dir_fd, GB_LAYOUT_DATA) : -errno;
+    return rc < 0 ? rc : make_directory(dir_fd, GB_LAYOUT_JOURNAL);
+}
+
+int gb_directory_begin(struct gb_directory *directory, const char *path, struct goblin_error *error)
+{
+    int rc = make_directory(AT_FDCWD, path);
+    if (rc < 0 && rc != -EEXIST) {
+        return fail(error, rc, path);
+    }
+    *directory =
+        (struct gb_directory){.path = path, .fd = open(path, DIR_FLAGS), .is_new = rc == 0};
+    if (directory->fd < 0) {
+        return fail(error, -errno, path);
+    }
+    rc = lock(directory, error);
+    rc = rc < 0 ? rc : check_vacant(directory->fd, path, error);
+    if (rc < 0) {
+        (void)close(directory->fd);
+        return rc;
+    }
+    rc = remove_remains(directory->fd);
+    if (rc < 0) {
+        (void)close(directory->fd);
+        return gb_explain_fail(error, rc, "%s holds an unfinished node that cannot be removed: %s",
+                               path, strerror(-rc));
+    }
+    rc = lay_out(directory->fd);
+    if (rc < 0) {
+        gb_directory_abort(directory);
+        return fail(error, rc, path);
+    }
+    return GOBLIN_OK;
+}
+
+int gb_directory_commit(struct gb_directory *directory, const struct gb_layout_plan *plan,
+                        struct goblin_error *error)
+{
+    int dir_fd = directory->fd;
+    int fd = openat(dir_fd, UNFINISHED, O_WRONLY | O_NOFOLLOW | O_CLOEXEC);
+    int rc = fd < 0 ? -errno : gb_layout_write(plan, fd);
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    if (rc >= 0 && renameat(dir_fd, UNFINISHED, dir_fd, GB_LAYOUT_SIZE) != 0) {
+        rc = -errno;
+    } else if (rc >= 0 && fsync(dir_fd) != 0) {
+        rc = -errno;
+        (void)renameat(dir_fd, GB_LAYOUT_SIZE, dir_fd, UNFINISHED);
+    }
+    if (rc < 0) {
+        gb_directory_abort(directory);
+        return fail(error, rc, directory->path);
+    }
+    (void)close(dir_fd);
+    return GOBLIN_OK;
+}
+
+void gb_directory_abort(struct gb_directory *directory)
+{
+    if (remove_remains(directory->fd) == 0 && directory->is_new) {
+        (void)rmdir(directory->path);
+    }
+    (void)close(directory->fd);
+}

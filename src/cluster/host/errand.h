@@ -1,0 +1,37 @@
+/*
+ * A thread that runs one blocking function on request, so that the node's thread never waits for a
+ * sync.
+ *
+ * Threads: all calls are the owner's. Between begin and take, `arg` belongs to the function.
+ */
+#ifndef GB_CLUSTER_ERRAND_H
+#define GB_CLUSTER_ERRAND_H
+
+#include <pthread.h>
+#include <semaphore.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+
+struct gb_errand {
+    int (*run)(void *arg); /* the owner sets these three */
+    void *arg;
+    int wake_fd; /* an eventfd, written when the function has returned */
+
+    pthread_t thread;
+    sem_t asked;
+    bool started;
+    bool busy;
+    int result;
+    _Atomic bool done; /* publishes `result` */
+    _Atomic bool stop;
+};
+
+int gb_errand_start(struct gb_errand *errand, const char *name);
+/* Waits for the function. Harmless for one that is zeroed and was not started. */
+void gb_errand_stop(struct gb_errand *errand);
+/* Not while it is busy. */
+void gb_errand_begin(struct gb_errand *errand);
+/* True once after each run. */
+bool gb_errand_take(struct gb_errand *errand, int *result);
+
+#endif

@@ -1,0 +1,339 @@
+/* The host of a real node: its thread, its clocks and its status. */
+#include "cluster/host/run.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/eventfd.h>
+#include <sys/random.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/bits.h"
+#include "base/clock.h"
+#include "base/explain.h"
+#include "base/thread.h"
+#include "cluster/peer/peers.h"
+
+#define BATCH_BYTES (64 * GB_KIB)
+#define EXIT_FAILED 3 /* as for any other error of a store */
+
+int64_t gb_run_now_ms(void)
+{
+    return gb_clock_read_ms(CLOCK_BOOTTIME);
+}
+
+void gb_run_wake(struct gb_cluster *cluster)
+{
+    (void)eventfd_write(cluster->wake_fd, 1);
+}
+
+void gb_run_log(const struct gb_cluster *cluster, enum goblin_log_level level, const char *text)
+{
+    const struct gb_log_field field[] = {GB_LOG_TEXT("text", text)};
+    if (gb_log_wants(cluster->log, level == GOBLIN_LOG_INFO ? GOBLIN_LOG_WARN : level)) {
+        gb_log_always(cluster->log, level, "cluster", field, 1);
+    }
+}
+
+void gb_run_status(struct gb_cluster *cluster, struct gb_kv_status *status)
+{
+    (void)pthread_mutex_lock(&cluster->lock);
+    *status = cluster->status;
+    status->refused_overload += cluster->refusals.overload;
+    status->refused_unavailable += cluster->refusals.unavailable;
+    status->unknown_outcomes += cluster->refusals.unknown;
+    (void)pthread_mutex_unlock(&cluster->lock);
+    if (status->stalled != 0 || gb_stall_is_on(&cluster->stall)) {
+        status->stalled = 1;
+        status->ready = false;
+        status->leader = 0;
+        status->role = GB_KV_FOLLOWER;
+    }
+}
+
+bool gb_run_passes(const struct gb_cluster *cluster, const struct gb_call *fence)
+{
+    return !gb_stall_is_on(&cluster->stall) &&
+           gb_view_passes(&cluster->view, fence, gb_run_now_ms());
+}
+
+bool gb_run_is_busy(void *arg)
+{
+    const struct gb_cluster *cluster = arg;
+    return cluster->call_bytes >= cluster->plan.call_bytes;
+}
+
+bool gb_run_take_bytes(struct gb_cluster *cluster, uint64_t bytes)
+{
+    if (gb_run_is_busy(cluster)) {
+        return false;
+    }
+    cluster->call_bytes += bytes;
+    return true;
+}
+
+/* ---- what the node asks for ---------------------------------------------------------------- */
+
+static bool is_connected(void *arg, uint64_t to)
+{
+    const struct gb_cluster *cluster = arg;
+    return cluster->peers != NULL && gb_peers_is_connected(cluster->peers, to);
+}
+
+static bool can_send(void *arg, uint64_t to)
+{
+    const struct gb_cluster *cluster = arg;
+    return cluster->peers != NULL && gb_peers_can_send(cluster->peers, to);
+}
+
+static void send_message(void *arg, uint64_t to, struct goblin_slice header,
+                         struct goblin_slice body)
+{
+    const struct gb_cluster *cluster = arg;
+    if (cluster->peers != NULL) {
+        gb_peers_send(cluster->peers, to, header, body);
+    }
+}
+
+static void begin_sync(void *arg, enum gb_node_store store)
+{
+    gb_errand_begin(&((struct gb_cluster *)arg)->syncs[store]);
+}
+
+static void changed(void *arg, const struct gb_effect *effect)
+{
+    gb_watch_tell(arg, effect);
+}
+
+static void passed(void *arg, int64_t time_ms)
+{
+    gb_watch_pass(arg, time_ms);
+}
+
+static void set_members(void *arg, const struct gb_kv_members *members)
+{
+    struct gb_cluster *cluster = arg;
+    cluster->members = *members;
+    if (cluster->peers != NULL) {
+        gb_peers_set_members(cluster->peers, members);
+    }
+}
+
+static void log_line(void *arg, enum goblin_log_level level, const char *text)
+{
+    gb_run_log(arg, level, text);
+}
+
+/* A node whose stores fail must not go on; what it had acknowledged is in its journal. */
+static void log_node(void *arg, enum goblin_log_level level, const char *text, bool fatal)
+{
+    const struct gb_cluster *cluster = arg;
+    gb_run_log(cluster, level, text);
+    if (fatal && cluster->node != NULL) {
+        _exit(EXIT_FAILED);
+    }
+}
+
+static bool greeted(void *arg, const struct gb_sender *from)
+{
+    return gb_node_greet(((struct gb_cluster *)arg)->node, from);
+}
+
+static void expect(void *arg, const struct gb_sender *from)
+{
+    gb_node_expect(((struct gb_cluster *)arg)->node, from);
+}
+
+static bool receive(void *arg, const struct gb_sender *from, struct goblin_slice message)
+{
+    return gb_node_receive(((struct gb_cluster *)arg)->node, from, message);
+}
+
+/* ---- the thread ---------------------------------------------------------------------------- */
+
+static struct gb_survey survey_of(const struct gb_cluster *cluster)
+{
+    const struct gb_kv_member *self = gb_effect_find_member(&cluster->members, cluster->status.id);
+    struct gb_survey survey = {.quota = {cluster->status.quota_keys, cluster->status.quota_bytes}};
+    if (self != NULL) {
+        memcpy(survey.peer, self->peer, sizeof(survey.peer));
+    }
+    return survey;
+}
+
+static void publish_status(struct gb_cluster *cluster)
+{
+    const struct gb_link_expiry expiry =
+        cluster->peers != NULL ? gb_peers_expiry(cluster->peers) : (struct gb_link_expiry){0};
+    (void)pthread_mutex_lock(&cluster->lock);
+    gb_node_status(cluster->node, &cluster->status);
+    cluster->status.peer_certificate_expiry_seconds = expiry.own_s;
+    cluster->status.peer_ca_certificate_expiry_seconds = expiry.authority_s;
+    cluster->lacks_keys &= !cluster->status.ready;
+    cluster->status.complete &= !cluster->lacks_keys && !cluster->view.lost;
+    (void)pthread_mutex_unlock(&cluster->lock);
+    const struct gb_survey survey = survey_of(cluster);
+    gb_survey_publish(&cluster->summary, &survey, cluster->options.dir);
+}
+
+/* The clock is read after all that this round handles has arrived: leases rest on that. */
+static void hand_over_events(struct gb_cluster *cluster, bool last)
+{
+    struct gb_call *calls = gb_order_take_all(cluster, last);
+    gb_node_set_time(cluster->node, gb_run_now_ms(), gb_wall_ms());
+    for (unsigned store = GB_NODE_JOURNAL; store <= GB_NODE_DATA; store++) {
+        int result = 0;
+        if (gb_errand_take(&cluster->syncs[store], &result)) {
+            gb_node_synced(cluster->node, (enum gb_node_store)store, result);
+        }
+    }
+    gb_peers_deliver(cluster->peers);
+    while (calls != NULL) {
+        struct gb_call *call = calls;
+        calls = call->next;
+        gb_node_call(cluster->node, call);
+    }
+    if (cluster->retire) {
+        gb_node_retire(cluster->node);
+    }
+    if (cluster->reload && atomic_exchange(&cluster->reload, false)) {
+        gb_peers_reload(cluster->peers);
+    }
+}
+
+static void *run(void *arg)
+{
+    struct gb_cluster *cluster = arg;
+    struct pollfd fds[GB_PEERS_FDS + 1];
+    struct pollfd *wake = &fds[GB_PEERS_FDS];
+    int64_t published_ms = 0;
+    bool more = true;
+    bool stale = false; /* the status lacks the last round */
+    for (bool last = false; !last;) {
+        eventfd_t count = 0;
+        gb_peers_watch(cluster->peers, fds);
+        *wake = (struct pollfd){.fd = cluster->wake_fd, .events = POLLIN};
+        (void)poll(fds, GB_PEERS_FDS + 1, more ? 0 : stale ? 1 : GB_NODE_TICK_MS);
+        if (wake->revents != 0) {
+            (void)eventfd_read(cluster->wake_fd, &count);
+        }
+        int64_t now_ms = gb_run_now_ms();
+        last = cluster->stop;
+        gb_peers_read(cluster->peers, fds, now_ms);
+        hand_over_events(cluster, last);
+        more = gb_node_turn(cluster->node);
+        more |= gb_peers_flush(cluster->peers);
+        stale = now_ms == published_ms;
+        if (!stale) {
+            published_ms = now_ms;
+            publish_status(cluster);
+        }
+        cluster->stall.round++;
+    }
+    return NULL;
+}
+
+/* ---- life ---------------------------------------------------------------------------------- */
+
+static int sync_store(void *arg)
+{
+    return goblin_sync(arg);
+}
+
+static int create_node(struct gb_cluster *cluster, struct goblin_error *error)
+{
+    const struct gb_layout_plan *plan = &cluster->plan;
+    struct gb_node_options options = {
+        .host = {cluster, is_connected, can_send, send_message, begin_sync, gb_order_answer,
+                 gb_run_is_busy, changed, passed, set_members, log_node},
+        .journal = cluster->journal,
+        .data = cluster->data,
+        .view = &cluster->view,
+        .now_ms = gb_run_now_ms(),
+        .wall_ms = gb_wall_ms(),
+        .election_ms = cluster->options.election_ms,
+        .lease_reads = cluster->options.lease_reads,
+        .capacity = plan->capacity,
+        .journal_bytes = plan->journal_bytes,
+        .journal_entries = plan->journal_entries,
+        .window_bytes = plan->window_bytes,
+        .batch_bytes = BATCH_BYTES,
+    };
+    if (getrandom(&options.seed, sizeof(options.seed), 0) != (ssize_t)sizeof(options.seed)) {
+        return -errno;
+    }
+    options.version_base = options.seed >> 12; /* versions stay exact as doubles */
+    return gb_node_create(&cluster->node, &options, error);
+}
+
+static int create_peers(struct gb_cluster *cluster, struct goblin_error *error)
+{
+    const struct gb_survey survey = survey_of(cluster);
+    struct gb_peers_options options = {
+        .settings = &cluster->options,
+        .cluster_id = cluster->status.cluster_id,
+        .id = cluster->status.id,
+        .incarnation = gb_node_incarnation(cluster->node),
+        .arg = cluster,
+        .greeted = greeted,
+        .expect = expect,
+        .receive = receive,
+        .log = log_line,
+    };
+    int rc = gb_survey_listen_address(&options.listen, &survey, &cluster->options, error);
+    rc = rc < 0 ? rc : gb_peers_create(&cluster->peers, &options, error);
+    if (rc >= 0) {
+        gb_peers_set_members(cluster->peers, &cluster->members);
+        publish_status(cluster);
+    }
+    return rc;
+}
+
+int gb_run_start(struct gb_cluster *cluster, struct goblin_error *error)
+{
+    static const char *const names[] = {"goblin-journal", "goblin-floor"};
+    cluster->wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
+    int rc = cluster->wake_fd < 0
+                 ? -errno
+                 : gb_survey_open_journal(&cluster->journal, &cluster->plan.journal, error);
+    cluster->summary.quota.keys = UINT64_MAX; /* so that the first one is written */
+    cluster->lacks_keys = rc >= 0 && gb_survey_lacks_keys(cluster->journal, cluster->data);
+    for (unsigned store = GB_NODE_JOURNAL; rc >= 0 && store <= GB_NODE_DATA; store++) {
+        struct gb_errand *errand = &cluster->syncs[store];
+        errand->run = sync_store;
+        errand->arg = store == GB_NODE_JOURNAL ? cluster->journal : cluster->data;
+        errand->wake_fd = cluster->wake_fd;
+        rc = gb_errand_start(errand, names[store]);
+    }
+    rc = rc < 0 ? rc : create_node(cluster, error);
+    if (rc >= 0) {
+        publish_status(cluster);
+        rc = create_peers(cluster, error);
+    }
+    rc = rc < 0 ? rc : gb_thread_start(&cluster->thread, "goblin-node", run, cluster);
+    cluster->running = rc >= 0;
+    return rc < 0 ? rc : gb_stall_start(cluster);
+}
+
+void gb_run_stop(struct gb_cluster *cluster)
+{
+    if (cluster->running) {
+        cluster->stop = true;
+        gb_run_wake(cluster);
+        (void)pthread_join(cluster->thread, NULL);
+        cluster->running = false;
+    }
+    gb_stall_stop(&cluster->stall);
+    gb_errand_stop(&cluster->syncs[GB_NODE_JOURNAL]);
+    gb_errand_stop(&cluster->syncs[GB_NODE_DATA]);
+    gb_node_destroy(cluster->node);
+    cluster->node = NULL;
+    if (cluster->peers != NULL) {
+        (void)gb_peers_flush(cluster->peers); /* the answers to other nodes */
+    }
+    gb_peers_destroy(cluster->peers);
+    cluster->peers = NULL;
+    (void)goblin_close(cluster->journal); /* all that counts was synced before */
+    cluster->journal = NULL;
+}

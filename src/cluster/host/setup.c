@@ -1,0 +1,255 @@
+/* Creating a node, empty or from a backup, and making a new cluster of one that is left. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/random.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <xxhash.h>
+
+#include "base/bits.h"
+#include "base/clock.h"
+#include "base/explain.h"
+#include "cluster/cluster.h"
+#include "cluster/host/directory.h"
+#include "cluster/host/survey.h"
+#include "cluster/store/backup_file.h"
+#include "cluster/store/found.h"
+#include "cluster/store/layout.h"
+
+#define BACKUP_PERCENT 110u /* of the quota: stored answers may go beyond it */
+
+static int by_id(const void *a, const void *b)
+{
+    uint64_t x = ((const struct gb_kv_member *)a)->id;
+    uint64_t y = ((const struct gb_kv_member *)b)->id;
+    return (x > y) - (x < y);
+}
+
+/* Every cluster is born from a floor at index 1: libraft mishandles a log that starts with an
+ * entry. The id is a hash of that floor, so founders that were set up differently stay apart. */
+static int found(struct gb_journal_head *head, const struct gb_cluster_init_options *options,
+                 const struct gb_quota *quota, struct goblin_error *error)
+{
+    struct gb_floor *floor = &head->floor;
+    const char *name = options->name != NULL ? options->name : "";
+    head->term = 1;
+    *floor = (struct gb_floor){
+        .index = 1, .term = 1, .members_index = 1, .members = options->members, .quota = *quota};
+    qsort(floor->members.list, floor->members.count, sizeof(floor->members.list[0]), by_id);
+    if (gb_effect_find_member(&floor->members, options->id) == NULL) {
+        return gb_explain_option(error, "id %llu is not among the members",
+                                 (unsigned long long)options->id);
+    }
+    struct gb_outbuf out = {.data = NULL};
+    struct gb_floor decoded;
+    gb_effect_encode_floor(&out, floor);
+    struct gb_inbuf in = gb_codec_reader(gb_codec_slice(&out));
+    gb_effect_decode_floor(&in, &decoded);
+    head->cluster_id = XXH3_64bits_withSeed(out.data, out.len, XXH3_64bits(name, strlen(name))) | 1;
+    gb_codec_free(&out);
+    return in.failed ? gb_explain_option(error, "members need distinct ids and peer addresses") : 0;
+}
+
+static int draw_id(uint64_t *id)
+{
+    int rc = getrandom(id, sizeof(*id), 0) == (ssize_t)sizeof(*id) ? 0 : -errno;
+    *id |= 1;
+    return rc;
+}
+
+static bool is_interrupted(const struct gb_cluster_init_options *options)
+{
+    return options->interrupted != NULL && *options->interrupted != 0;
+}
+
+struct backup_source {
+    const struct gb_cluster_init_options *options;
+    int fd;
+};
+
+static ssize_t read_unless_interrupted(void *arg, char *to, size_t len)
+{
+    const struct backup_source *source = arg;
+    errno = EINTR;
+    return is_interrupted(source->options) ? -1 : read(source->fd, to, len);
+}
+
+static int read_backup(const struct gb_cluster_init_options *options, struct gb_data *data,
+                       struct gb_backup_page *last, struct goblin_error *error)
+{
+    const char *path = options->backup;
+    struct stat status;
+    if (stat(path, &status) == 0 && !S_ISREG(status.st_mode)) {
+        return gb_explain_option(error, "%s is not a regular file", path);
+    }
+    struct backup_source source = {options, open(path, O_RDONLY | O_CLOEXEC)};
+    if (source.fd < 0) {
+        return gb_explain_fail(error, -errno, "%s: %s", path, strerror(errno));
+    }
+    FILE *file =
+        fopencookie(&source, "r", (cookie_io_functions_t){.read = read_unless_interrupted});
+    int rc = file != NULL ? gb_backup_file_read(file, path, data, last, error)
+                          : gb_explain_fail(error, -ENOMEM, "%s", goblin_strerror(-ENOMEM));
+    if (file != NULL) {
+        (void)fclose(file);
+    }
+    (void)close(source.fd);
+    return rc;
+}
+
+/* Checks the backup before anything is created, and lets the floor continue from it. */
+static int adopt_backup(struct gb_journal_head *head, const struct gb_cluster_init_options *options,
+                        struct goblin_error *error)
+{
+    struct gb_floor *floor = &head->floor;
+    const struct gb_totals *totals = &floor->state.totals;
+    struct gb_backup_page last = {.id = 0};
+    int rc = read_backup(options, NULL, &last, error);
+    floor->state = last.state;
+    if (options->lacking != NULL) {
+        *options->lacking = last.unreadable;
+    }
+    uint64_t keys = gb_max(totals->keys, totals->key_bytes / GB_QUOTA_KEY_BYTES);
+    if (rc == 0 && (keys > floor->quota.keys * BACKUP_PERCENT / 100 ||
+                    totals->bytes > floor->quota.bytes * BACKUP_PERCENT / 100)) {
+        return gb_explain_option(error,
+                                 "the backup needs a quota of %llu keys and %llu bytes, but "
+                                 "--memory and --size give %llu keys and %llu bytes",
+                                 (unsigned long long)keys, (unsigned long long)totals->bytes,
+                                 (unsigned long long)floor->quota.keys,
+                                 (unsigned long long)floor->quota.bytes);
+    }
+    rc = rc < 0 ? rc : draw_id(&head->cluster_id);
+    floor->state.version = gb_found_version(&floor->state, gb_wall_ms());
+    return rc;
+}
+
+static int fill(struct goblin *store, const struct gb_cluster_init_options *options,
+                struct gb_backup_page *last, struct goblin_error *error)
+{
+    struct gb_data data;
+    int rc = gb_data_init(&data, store);
+    rc = rc < 0 ? gb_explain_fail(error, rc, "%s", goblin_strerror(rc))
+                : read_backup(options, &data, last, error);
+    gb_data_fini(&data);
+    return rc;
+}
+
+static int create_stores(struct gb_layout_plan *plan, struct gb_journal_head *head,
+                         const struct gb_cluster_init_options *options, struct goblin_error *error)
+{
+    struct goblin *store = NULL;
+    int rc = goblin_open(&store, &plan->data, error);
+    if (rc < 0) {
+        return rc;
+    }
+    struct gb_backup_page last = {.id = 0};
+    rc = options->backup != NULL ? fill(store, options, &last, error) : 0;
+    head->floor.state.totals = last.state.totals;
+    int closed = goblin_close(store);
+    if (rc == 0 && closed < 0) {
+        return gb_explain_fail(error, closed, "%s: %s", plan->data_dir, goblin_strerror(closed));
+    }
+    plan->journal.create = true;
+    rc = rc < 0 ? rc : goblin_open(&store, &plan->journal, error);
+    if (rc < 0) {
+        return rc;
+    }
+    uint64_t incarnation = 0;
+    rc = draw_id(&incarnation);
+    rc = rc < 0 ? rc : gb_found_journal(store, head, incarnation, last.clock_offset_ms);
+    closed = goblin_close(store);
+    rc = rc < 0 ? rc : closed;
+    return rc < 0 ? gb_explain_fail(error, rc, "%s: %s", plan->journal_dir, goblin_strerror(rc))
+                  : 0;
+}
+
+static int create(struct gb_layout_plan *plan, struct gb_journal_head *head,
+                  const struct gb_cluster_init_options *options, struct goblin_error *error)
+{
+    struct gb_directory directory;
+    int rc = gb_directory_begin(&directory, options->dir, error);
+    if (rc < 0) {
+        return rc;
+    }
+    rc = create_stores(plan, head, options, error);
+    if (is_interrupted(options)) {
+        rc = gb_explain_fail(error, -EINTR, "interrupted");
+    }
+    if (rc < 0) {
+        gb_directory_abort(&directory);
+        return rc;
+    }
+    return gb_directory_commit(&directory, plan, error);
+}
+
+int gb_cluster_init(const struct gb_cluster_init_options *options, uint64_t *cluster_id,
+                    struct goblin_error *error)
+{
+    struct gb_layout_plan plan;
+    struct gb_journal_head head = {
+        .cluster_id = options->join, .id = options->id, .data_is_empty = options->join != 0};
+    int rc = gb_layout_make(&plan, options->dir, options->size_bytes, options->memory_bytes, error);
+    if (rc >= 0 && (options->id == 0 || options->id > INT32_MAX)) {
+        rc = gb_explain_option(error, "a node's id must be between 1 and %d", INT32_MAX);
+    }
+    rc = rc < 0 || options->join != 0 ? rc : found(&head, options, &plan.capacity, error);
+    rc = rc < 0 ? rc : gb_directory_check_vacant(options->dir, error);
+    rc = rc < 0 || options->backup == NULL ? rc : adopt_backup(&head, options, error);
+    rc = rc < 0 ? rc : create(&plan, &head, options, error);
+    if (cluster_id != NULL) {
+        *cluster_id = head.cluster_id;
+    }
+    return rc;
+}
+
+/* ---- recovering ---------------------------------------------------------------------------- */
+
+static int recover_stores(struct goblin *journal, struct goblin *data,
+                          struct gb_cluster_recovery *recovery, struct goblin_error *error)
+{
+    struct gb_found_recovery found = {
+        .member = recovery->member, .wall_ms = gb_wall_ms(), .force = recovery->force};
+    int rc = draw_id(&found.cluster_id);
+    rc = rc < 0 ? rc : draw_id(&found.incarnation);
+    rc = rc < 0 ? rc : gb_found_recover(journal, data, &found);
+    recovery->cluster_id = found.cluster_id;
+    recovery->keys = found.keys;
+    recovery->logged_keys = found.logged_keys;
+    if (rc == GB_FOUND_EINCOMPLETE) {
+        return gb_explain_fail(
+            error, -ENODATA,
+            "%s: the data is incomplete: it has %llu of %llu keys%s. Recover "
+            "another survivor, or accept the loss with --force",
+            recovery->dir, (unsigned long long)found.keys, (unsigned long long)found.logged_keys,
+            found.keys < found.logged_keys ? "" : ", but not as the log has them");
+    }
+    if (rc == GB_FOUND_EFORGOTTEN) {
+        return gb_explain_fail(
+            error, -ENODATA,
+            "%s: the data is incomplete: the node was created again or started from an old "
+            "copy. Recover another survivor, or accept the loss with --force",
+            recovery->dir);
+    }
+    const char *why = rc == -ENODATA ? "the node has never received data" : goblin_strerror(rc);
+    return rc < 0 ? gb_explain_fail(error, rc, "%s: %s", recovery->dir, why) : GOBLIN_OK;
+}
+
+int gb_cluster_recover(struct gb_cluster_recovery *recovery, struct goblin_error *error)
+{
+    struct gb_layout_plan plan = {.size_bytes = 0};
+    struct goblin *journal = NULL;
+    struct goblin *data = NULL;
+    int rc = gb_layout_load(&plan, recovery->dir, 0, error);
+    plan.data.memory_bytes = gb_max(plan.data.memory_bytes, gb_min(plan.size_bytes, 256 * GB_GIB));
+    rc = rc < 0 ? rc : gb_survey_open_journal(&journal, &plan.journal, error);
+    rc = rc < 0 ? rc : gb_directory_renew_data(recovery->dir, error);
+    rc = rc < 0 ? rc : goblin_open(&data, &plan.data, error);
+    rc = rc < 0 ? rc : recover_stores(journal, data, recovery, error);
+    (void)goblin_close(data); /* both were synced */
+    (void)goblin_close(journal);
+    return rc;
+}

@@ -1,0 +1,210 @@
+/* An upload's file, and the deadlines of its jobs. */
+#include "cluster/host/spool_file.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "base/assert.h"
+#include "base/bits.h"
+#include "base/fd.h"
+#include "cluster/host/run.h"
+
+#define FILES_MAX   128u
+#define PIECE_BYTES (32 * GB_KIB) /* of an append, copied for one job */
+
+enum file_state {
+    FILE_IDLE,
+    FILE_WORKING,
+    FILE_OVERDUE,  /* from here on the job counts as a stall */
+    FILE_LAPSED,   /* the owner has its error */
+    FILE_ORPHANED, /* and has destroyed the file */
+};
+
+struct gb_spool_file {
+    struct gb_job job; /* first */
+    struct gb_deadline deadline;
+    struct gb_cluster *cluster;
+    struct gb_loop *loop;
+    enum file_state state;
+    int64_t began_ms;
+    struct goblin_slice rest[2]; /* of an append */
+    gb_spool_file_fn done;
+    void *arg;
+
+    /* The worker's, during a job. */
+    int fd;
+    uint64_t offset;
+    struct gb_outbuf bytes;
+    int result;
+};
+
+static struct gb_spool_file *file_of(struct gb_job *job)
+{
+    return (struct gb_spool_file *)(void *)job;
+}
+
+/* ---- on a worker --------------------------------------------------------------------------- */
+
+static int create_nameless(const char *dir)
+{
+    char path[PATH_MAX];
+    (void)snprintf(path, sizeof(path), "%s/.XXXXXX", dir);
+    int fd = mkostemp(path, O_CLOEXEC);
+    if (fd < 0) {
+        return -errno;
+    }
+    (void)unlink(path);
+    return fd;
+}
+
+static void write_bytes(struct gb_job *job)
+{
+    struct gb_spool_file *file = file_of(job);
+    if (file->fd < 0) {
+        file->fd = create_nameless(file->cluster->options.dir);
+    }
+    file->result = file->bytes.failed ? -ENOMEM
+                   : file->fd < 0     ? file->fd
+                                      : gb_write_all(file->fd, file->bytes.data, file->bytes.len);
+}
+
+static void read_bytes(struct gb_job *job)
+{
+    struct gb_spool_file *file = file_of(job);
+    size_t len = file->bytes.len;
+    ssize_t got = pread(file->fd, file->bytes.data, len, (off_t)file->offset);
+    file->result = file->bytes.failed ? -ENOMEM : got != (ssize_t)len ? -EIO : 0;
+}
+
+static void close_file(struct gb_job *job)
+{
+    if (file_of(job)->fd >= 0) {
+        (void)close(file_of(job)->fd);
+    }
+}
+
+/* ---- jobs ---------------------------------------------------------------------------------- */
+
+static void check_job(struct gb_deadline *deadline)
+{
+    struct gb_spool_file *file =
+        (void *)((char *)deadline - offsetof(struct gb_spool_file, deadline));
+    if (file->state == FILE_WORKING) {
+        file->state = FILE_OVERDUE;
+        file->cluster->stall.overdue_jobs++;
+        gb_loop_arm(file->loop, deadline, file->began_ms + GB_REPLICATED_TIMEOUT_MS);
+    } else {
+        file->state = FILE_LAPSED;
+        file->done(file->arg, GB_KV_EUNAVAILABLE, (struct goblin_slice){NULL, 0});
+    }
+}
+
+static void append_piece(struct gb_spool_file *file);
+
+static void end_job(struct gb_job *job)
+{
+    struct gb_spool_file *file = file_of(job);
+    enum file_state state = file->state;
+    struct gb_outbuf bytes = file->bytes;
+    gb_wheel_drop(&file->loop->wheel, &file->deadline);
+    file->cluster->stall.overdue_jobs -= state != FILE_WORKING;
+    file->cluster->call_bytes -= bytes.len;
+    file->bytes = (struct gb_outbuf){.data = NULL};
+    file->state = FILE_IDLE;
+    if (state == FILE_ORPHANED) {
+        gb_spool_file_destroy(file);
+    } else if (state != FILE_LAPSED && file->result >= 0 &&
+               file->rest[0].len + file->rest[1].len > 0) {
+        append_piece(file);
+    } else if (state != FILE_LAPSED) {
+        file->done(file->arg, file->result, gb_codec_slice(&bytes));
+    }
+    gb_codec_free(&bytes);
+}
+
+static void begin_job(struct gb_spool_file *file, void (*run)(struct gb_job *job))
+{
+    uint64_t patience_ms = gb_min(GB_STALL_ELECTIONS * (uint64_t)file->cluster->options.election_ms,
+                                  GB_REPLICATED_TIMEOUT_MS);
+    file->state = FILE_WORKING;
+    file->began_ms = file->loop->now_ms;
+    file->cluster->call_bytes += file->bytes.len;
+    file->job.run = run;
+    file->job.done = end_job;
+    file->deadline.fire = check_job;
+    gb_loop_arm(file->loop, &file->deadline, file->began_ms + (int64_t)patience_ms);
+    gb_work_submit(file->loop->work, file->loop, &file->job);
+}
+
+static void append_piece(struct gb_spool_file *file)
+{
+    struct goblin_slice *rest = &file->rest[file->rest[0].len == 0];
+    const struct goblin_slice piece = {rest->data, gb_min(rest->len, PIECE_BYTES)};
+    if (piece.len > 0) {
+        gb_codec_put_raw(&file->bytes, piece);
+        *rest = (struct goblin_slice){(const char *)rest->data + piece.len, rest->len - piece.len};
+    }
+    begin_job(file, write_bytes);
+}
+
+void gb_spool_file_append(struct gb_spool_file *file, const struct goblin_slice parts[2],
+                          gb_spool_file_fn done, void *arg)
+{
+    GB_ASSERT(file->state == FILE_IDLE);
+    file->rest[0] = parts[0];
+    file->rest[1] = parts[1];
+    file->done = done;
+    file->arg = arg;
+    append_piece(file);
+}
+
+void gb_spool_file_read(struct gb_spool_file *file, uint64_t offset, size_t len,
+                        gb_spool_file_fn done, void *arg)
+{
+    GB_ASSERT(file->state == FILE_IDLE);
+    (void)gb_codec_extend(&file->bytes, len);
+    file->offset = offset;
+    file->done = done;
+    file->arg = arg;
+    begin_job(file, read_bytes);
+}
+
+/* ---- life ---------------------------------------------------------------------------------- */
+
+int gb_spool_file_create(struct gb_spool_file **out, struct gb_loop *loop)
+{
+    struct gb_cluster *cluster = gb_run_cluster_of(loop->backend);
+    bool has_room = ++cluster->spool_files <= FILES_MAX;
+    struct gb_spool_file *file = has_room ? malloc(sizeof(*file)) : NULL;
+    if (file == NULL) {
+        cluster->spool_files--;
+        return has_room ? -ENOMEM : -EBUSY;
+    }
+    *file = (struct gb_spool_file){.cluster = cluster, .loop = loop, .fd = -1};
+    *out = file;
+    return GOBLIN_OK;
+}
+
+static void free_file(struct gb_job *job)
+{
+    file_of(job)->cluster->spool_files--;
+    free(file_of(job));
+}
+
+void gb_spool_file_destroy(struct gb_spool_file *file)
+{
+    if (file == NULL) {
+        return;
+    }
+    if (file->state == FILE_LAPSED) {
+        file->state = FILE_ORPHANED;
+        return;
+    }
+    GB_ASSERT(file->state == FILE_IDLE);
+    file->job.run = close_file;
+    file->job.done = free_file;
+    gb_work_submit(file->loop->work, file->loop, &file->job);
+}

@@ -1,0 +1,182 @@
+/* The monitor of a node's disk. */
+#include "cluster/host/stall.h"
+
+#include <errno.h>
+#include <string.h>
+#include <time.h>
+
+#include "base/assert.h"
+#include "base/bits.h"
+#include "base/clock.h"
+#include "base/thread.h"
+#include "cluster/host/run.h"
+
+#define TICK_MS     25
+#define PROBE_BYTES (64 * GB_KIB)
+
+static const char *const complaints[] = {
+    [GB_STALL_ROUND] = "the disk does not answer and blocks the node: it serves nothing",
+    [GB_STALL_SYNC] = "the disk does not answer a sync: the node serves no reads",
+    [GB_STALL_READ] = "the disk does not answer a read: the node serves no reads",
+    [GB_STALL_SPOOL] = "the disk does not answer an upload: the node serves no reads",
+};
+
+/* ---- the probe ----------------------------------------------------------------------------- */
+
+void gb_stall_probe(struct gb_stall *stall, struct goblin_slice key, uint64_t offset)
+{
+    struct gb_probe *probe = &stall->probe;
+    GB_ASSERT(key.len <= sizeof(probe->key));
+    (void)pthread_mutex_lock(&stall->lock);
+    if (probe->state == GB_PROBE_IDLE) {
+        probe->state = GB_PROBE_ASKED;
+        probe->offset = offset;
+        probe->key_len = key.len;
+        memcpy(probe->key, key.data, key.len);
+    }
+    (void)pthread_mutex_unlock(&stall->lock);
+}
+
+static int ignore_chunk(void *arg, const struct goblin_chunk *chunk)
+{
+    (void)arg;
+    (void)chunk;
+    return GOBLIN_CHUNK_DONE;
+}
+
+/* Any result shows that the disk answers. */
+static int run_probe(void *arg)
+{
+    struct gb_cluster *cluster = arg;
+    const struct gb_probe *probe = &cluster->stall.probe;
+    const struct goblin_reader_options small = {.buffers = 1, .requests = 1};
+    struct goblin_request request = {.key = {probe->key, probe->key_len},
+                                     .offset = probe->offset,
+                                     .length = PROBE_BYTES,
+                                     .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET,
+                                     .on_chunk = ignore_chunk};
+    struct goblin_reader *reader = NULL;
+    int rc = goblin_reader_create(&reader, cluster->data, &small);
+    rc = rc < 0 ? rc : goblin_get(reader, &request);
+    goblin_reader_destroy(reader);
+    return rc;
+}
+
+/* True: the probe of the last tick is still running. */
+static bool turn_probe_locked(struct gb_probe *probe)
+{
+    int result = 0;
+    if (probe->state == GB_PROBE_ASKED) {
+        probe->state = GB_PROBE_RUNNING;
+        gb_errand_begin(&probe->errand);
+        return false;
+    }
+    if (probe->state == GB_PROBE_RUNNING && gb_errand_take(&probe->errand, &result)) {
+        probe->state = GB_PROBE_IDLE;
+    }
+    return probe->state == GB_PROBE_RUNNING;
+}
+
+/* ---- the monitor --------------------------------------------------------------------------- */
+
+/* For how long each sign has shown. */
+struct signs {
+    int64_t round_ms;
+    int64_t probe_ms;
+};
+
+static enum gb_stall_cause judge_locked(struct gb_cluster *cluster, struct signs *signs)
+{
+    struct gb_stall *stall = &cluster->stall;
+    int64_t limit_ms = GB_STALL_ELECTIONS * (int64_t)cluster->options.election_ms;
+    uint64_t round = stall->round;
+    signs->round_ms = round == stall->stuck_round ? signs->round_ms + TICK_MS : 0;
+    signs->probe_ms = turn_probe_locked(&stall->probe) ? signs->probe_ms + TICK_MS : 0;
+    if (signs->round_ms >= limit_ms) {
+        return GB_STALL_ROUND;
+    }
+    if (stall->cause == GB_STALL_ROUND) {
+        stall->cause = GB_STALL_NONE; /* or the new round would seem stuck for a moment */
+    }
+    stall->stuck_round = round;
+    if (signs->probe_ms >= limit_ms) {
+        return GB_STALL_READ;
+    }
+    (void)pthread_mutex_lock(&cluster->lock);
+    bool syncing = cluster->status.stalled != 0;
+    (void)pthread_mutex_unlock(&cluster->lock);
+    return syncing ? GB_STALL_SYNC : stall->overdue_jobs > 0 ? GB_STALL_SPOOL : GB_STALL_NONE;
+}
+
+static void tick_locked(struct gb_cluster *cluster, struct signs *signs)
+{
+    bool was_on = cluster->stall.cause != GB_STALL_NONE;
+    enum gb_stall_cause cause = judge_locked(cluster, signs);
+    cluster->stall.cause = cause;
+    if (cause != GB_STALL_NONE) {
+        gb_watch_tell(cluster, NULL);
+    }
+    if (cause != GB_STALL_NONE && !was_on) {
+        gb_run_log(cluster, GOBLIN_LOG_ERROR, complaints[cause]);
+    } else if (cause == GB_STALL_NONE && was_on) {
+        gb_run_log(cluster, GOBLIN_LOG_INFO, "the disk answers again");
+    }
+}
+
+static void *monitor(void *arg)
+{
+    struct gb_cluster *cluster = arg;
+    struct gb_stall *stall = &cluster->stall;
+    struct signs signs = {0};
+    gb_log_never_wait(); /* the log may be on that disk */
+    (void)pthread_mutex_lock(&stall->lock);
+    while (!stall->ending) {
+        int64_t until_ns = gb_now_ns() + TICK_MS * INT64_C(1000000);
+        const struct timespec until = {until_ns / 1000000000, until_ns % 1000000000};
+        if (pthread_cond_clockwait(&stall->changed, &stall->lock, CLOCK_MONOTONIC, &until) ==
+            ETIMEDOUT) {
+            tick_locked(cluster, &signs);
+        }
+    }
+    (void)pthread_mutex_unlock(&stall->lock);
+    return NULL;
+}
+
+/* ---- life ---------------------------------------------------------------------------------- */
+
+void gb_stall_init(struct gb_stall *stall)
+{
+    (void)pthread_mutex_init(&stall->lock, NULL);
+    (void)pthread_cond_init(&stall->changed, NULL);
+}
+
+void gb_stall_fini(struct gb_stall *stall)
+{
+    GB_ASSERT(!stall->started && stall->overdue_jobs == 0);
+    (void)pthread_cond_destroy(&stall->changed);
+    (void)pthread_mutex_destroy(&stall->lock);
+}
+
+int gb_stall_start(struct gb_cluster *cluster)
+{
+    struct gb_stall *stall = &cluster->stall;
+    stall->probe.errand =
+        (struct gb_errand){.run = run_probe, .arg = cluster, .wake_fd = cluster->wake_fd};
+    int rc = gb_errand_start(&stall->probe.errand, "goblin-probe");
+    rc = rc < 0 ? rc : gb_thread_start(&stall->thread, "goblin-monitor", monitor, cluster);
+    stall->started = rc >= 0;
+    return rc;
+}
+
+void gb_stall_stop(struct gb_stall *stall)
+{
+    if (stall->started) {
+        (void)pthread_mutex_lock(&stall->lock);
+        stall->ending = true;
+        (void)pthread_cond_signal(&stall->changed);
+        (void)pthread_mutex_unlock(&stall->lock);
+        (void)pthread_join(stall->thread, NULL);
+        stall->started = false;
+    }
+    gb_errand_stop(&stall->probe.errand);
+}

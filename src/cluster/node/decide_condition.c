@@ -1,0 +1,122 @@
+/* The conditions of a transaction. */
+#include <errno.h>
+#include <string.h>
+
+#include "base/bits.h"
+#include "cluster/node/decide.h"
+#include "proto/kv/kv_meta.h"
+
+static bool holds(enum gb_kv_compare compare, int order)
+{
+    switch (compare) {
+    case GB_KV_EQUAL:
+        return order == 0;
+    case GB_KV_GREATER:
+        return order > 0;
+    case GB_KV_LESS:
+        return order < 0;
+    default:
+        return order != 0;
+    }
+}
+
+static int order_of(uint64_t a, uint64_t b)
+{
+    return (a > b) - (a < b);
+}
+
+static int order_of_items(const struct gb_kv_meta_item *a, const struct gb_kv_meta_item *b)
+{
+    if (!a->is_text) {
+        return order_of(a->number, b->number);
+    }
+    int order = memcmp(a->text.data, b->text.data, gb_min(a->text.len, b->text.len));
+    return order != 0 ? order : order_of(a->text.len, b->text.len);
+}
+
+/* The item that the condition names, in any metadata. */
+static bool find_item(const struct gb_kv_condition *condition, struct goblin_slice meta,
+                      struct gb_kv_meta_item *item)
+{
+    uint64_t position = 0;
+    for (size_t at = 0; gb_kv_meta_next(meta, &at, item);) {
+        if (item->is_text == (condition->kind == GB_KV_IF_META_TEXT) &&
+            position++ == condition->number) {
+            return true;
+        }
+    }
+    return false;
+}
+
+enum verdict { VERDICT_FAILS, VERDICT_HOLDS, VERDICT_NOTHING_STORED };
+
+/* An enum verdict, or an error. */
+static int compare_meta(struct gb_decision *decision, const struct gb_kv_condition *condition)
+{
+    struct gb_kv_meta_item theirs;
+    struct gb_kv_meta_item stored;
+    struct gb_overlay_object object;
+    struct gb_effect put;
+    size_t at = 0;
+    if (!find_item(condition, condition->meta, &theirs)) {
+        return -EINVAL;
+    }
+    if (!gb_decide_find(decision, condition->key, &object)) {
+        return VERDICT_NOTHING_STORED;
+    }
+    int rc = gb_decide_fetch(decision, condition->key, &object, false, &put);
+    if (rc < 0 || !gb_kv_meta_next(put.meta, &at, &stored)) {
+        return rc < 0 ? rc : VERDICT_NOTHING_STORED;
+    }
+    if (!find_item(condition, put.meta, &stored)) {
+        return -EINVAL;
+    }
+    return holds(condition->compare, order_of_items(&theirs, &stored)) ? VERDICT_HOLDS
+                                                                       : VERDICT_FAILS;
+}
+
+static int judge_meta(struct gb_decision *decision, size_t number)
+{
+    const struct gb_kv_request *request = decision->request;
+    const struct gb_kv_condition *condition = &request->conditions[number];
+    for (size_t i = 0; i < number; i++) {
+        if (request->conditions[i].kind >= GB_KV_IF_META_NUMBER &&
+            gb_codec_equal(request->conditions[i].key, condition->key)) {
+            return -EINVAL;
+        }
+    }
+    int verdict = compare_meta(decision, condition);
+    for (size_t i = 0; verdict >= 0 && i < request->op_count; i++) {
+        const struct gb_kv_op *op = &request->ops[i];
+        if (op->kind != GB_KV_PUT || !gb_codec_equal(op->key, condition->key)) {
+            continue;
+        }
+        if (verdict == VERDICT_HOLDS && !gb_codec_equal(op->meta, condition->meta)) {
+            return -EINVAL;
+        }
+        decision->skips[i / 8] |= (unsigned char)((verdict == VERDICT_FAILS) << i % 8);
+    }
+    return verdict < 0 ? verdict : GOBLIN_OK;
+}
+
+static int judge_plain(struct gb_decision *decision, const struct gb_kv_condition *condition)
+{
+    struct gb_overlay_object object;
+    bool found = gb_decide_find(decision, condition->key, &object);
+    bool met = condition->kind == GB_KV_IF_ABSENT ? !found : found;
+    if (met && condition->kind == GB_KV_IF_VERSION) {
+        met = holds(condition->compare, order_of(object.info.version, condition->number));
+    }
+    return met ? GOBLIN_OK : GOBLIN_CHANGED;
+}
+
+int gb_decide_conditions(struct gb_decision *decision)
+{
+    int status = GOBLIN_OK;
+    for (size_t i = 0; status == GOBLIN_OK && i < decision->request->condition_count; i++) {
+        const struct gb_kv_condition *condition = &decision->request->conditions[i];
+        status = condition->kind >= GB_KV_IF_META_NUMBER ? judge_meta(decision, i)
+                                                         : judge_plain(decision, condition);
+    }
+    return status;
+}

@@ -1,0 +1,119 @@
+/* Whether a node can serve, and the log lines that tell an operator of each change. */
+#include "cluster/node/consensus.h"
+
+#define PATIENCE_ELECTIONS 3
+
+static int64_t patience_ms(const struct gb_node *node)
+{
+    return PATIENCE_ELECTIONS * (int64_t)node->options.election_ms;
+}
+
+/* A sync of the data may take long, and does no harm until the journal is full. */
+int64_t gb_health_stalled_ms(const struct gb_node *node)
+{
+    if (node->journal_syncing) {
+        return node->now_ms - node->journal_sync_ms;
+    }
+    bool blocks = node->data_sync != GB_DATA_SYNC_NONE && gb_apply_journal_is_at(node, 100);
+    return blocks ? node->now_ms - node->data_sync_ms : 0;
+}
+
+static bool has_quorum(struct gb_node *node)
+{
+    return gb_node_leads(node) ? gb_read_has_majority(node, 0) : gb_route_has_leader(node);
+}
+
+static enum gb_health_state find_state(struct gb_node *node)
+{
+    struct gb_health *health = &node->health;
+    if (gb_contacts_exclusion(node) != NULL) {
+        return GB_HEALTH_EXCLUDED;
+    }
+    if (gb_contacts_is_removed(node)) {
+        return GB_HEALTH_REMOVED;
+    }
+    health->quorum_ms = has_quorum(node) ? node->now_ms : health->quorum_ms;
+    if (gb_health_stalled_ms(node) >= patience_ms(node)) {
+        return GB_HEALTH_STALLED;
+    }
+    return node->now_ms - health->quorum_ms >= patience_ms(node) ? GB_HEALTH_CUT_OFF
+                                                                 : GB_HEALTH_GOOD;
+}
+
+static void log_state(struct gb_node *node, enum gb_health_state state)
+{
+    switch (state) {
+    case GB_HEALTH_GOOD:
+        if (node->health.state != GB_HEALTH_STALLED) {
+            gb_node_log(node, GOBLIN_LOG_INFO, "quorum regained");
+        }
+        break;
+    case GB_HEALTH_CUT_OFF:
+        gb_node_log(node, GOBLIN_LOG_WARN, "%s",
+                    node->members.count == 0
+                        ? "no leader has contacted this node: add it with 'goblin cluster add'"
+                        : "quorum lost: this node reaches no leader or majority, and cannot serve");
+        break;
+    case GB_HEALTH_STALLED: /* the host logs it, with the stalls that only it can see */
+        break;
+    case GB_HEALTH_REMOVED:
+        gb_node_log(node, GOBLIN_LOG_WARN,
+                    "this node was removed from the cluster and serves nothing: stop it");
+        break;
+    case GB_HEALTH_EXCLUDED:
+        gb_node_log(node, GOBLIN_LOG_WARN, "%s", gb_contacts_exclusion(node));
+        break;
+    }
+}
+
+void gb_health_turn(struct gb_node *node)
+{
+    struct gb_health *health = &node->health;
+    enum gb_health_state state = find_state(node);
+    if (gb_route_has_leader(node) && health->term != node->journal.head.term) {
+        health->term = node->journal.head.term;
+        gb_node_log(node, GOBLIN_LOG_INFO, "node %llu is the leader of term %llu",
+                    (unsigned long long)node->leader, (unsigned long long)health->term);
+    }
+    if (state != health->state) {
+        log_state(node, state);
+        health->state = state;
+        if (gb_health_is_out(node)) {
+            gb_apply_doubt(node);
+        }
+    }
+    if (state != GB_HEALTH_GOOD && node->ready) { /* a stale read may have begun another watch */
+        node->options.host.changed(node->options.host.arg, NULL);
+    }
+}
+
+/* ---- changes of the members ---------------------------------------------------------------- */
+
+static void log_member(struct gb_node *node, const struct gb_kv_member *member, const char *what)
+{
+    if (node->ready) { /* else the entry is being replayed */
+        gb_node_log(node, GOBLIN_LOG_INFO, "member %llu (%s) %s", (unsigned long long)member->id,
+                    member->peer, what);
+    }
+}
+
+void gb_health_members_applied(struct gb_node *node, const struct gb_kv_members *before)
+{
+    const struct gb_kv_members *after = &node->applied.members;
+    for (unsigned i = 0; i < before->count; i++) {
+        if (gb_effect_find_member(after, before->list[i].id) == NULL) {
+            log_member(node, &before->list[i], "was removed");
+            gb_contacts_forget(node, before->list[i].id, node->applied.index);
+        }
+    }
+    for (unsigned i = 0; i < after->count; i++) {
+        const struct gb_kv_member *member = &after->list[i];
+        const struct gb_kv_member *old = gb_effect_find_member(before, member->id);
+        if (old == NULL) {
+            log_member(node, member, "was added as a standby");
+        } else if (old->voter != member->voter) {
+            log_member(node, member,
+                       member->voter ? "was promoted to a voter" : "was demoted to a standby");
+        }
+    }
+}

@@ -1,0 +1,247 @@
+/* Administration: changes of the members, one at a time, and handing leadership over. */
+#include <errno.h>
+#include <string.h>
+
+#include "cluster/node/consensus.h"
+
+static const char not_ready[] = "the member is not ready: it is down, or still receiving data";
+static const char no_majority[] = "the change would leave no majority of ready voters";
+static const char no_successor[] = "no other voter is ready to take over";
+static const char no_such_successor[] = "no such voter is ready to take over";
+
+/* What the leader knows of its peers is a heartbeat old, so a member gets time to say that it is
+ * ready. */
+static void refuse(struct gb_node *node, struct gb_call *call, const char *why)
+{
+    bool may_pass =
+        why == not_ready || why == no_majority || why == no_successor || why == no_such_successor;
+    if (call->refuse_at_ms == 0) {
+        call->refuse_at_ms = node->now_ms + node->options.election_ms / 2;
+        (void)gb_read_ticket(node);
+    }
+    if (may_pass && node->now_ms < call->refuse_at_ms) {
+        gb_route_wait(node, call);
+    } else {
+        gb_route_explain(node, call, -EINVAL, why);
+    }
+}
+
+static bool is_ready(struct gb_node *node, uint64_t id)
+{
+    const struct gb_peer *peer = gb_node_peer(node, id);
+    return peer != NULL ? peer->ready && gb_read_is_live(node, peer) : node->ready;
+}
+
+/* ---- changes ------------------------------------------------------------------------------- */
+
+static bool has_live_majority(struct gb_node *node, const struct gb_kv_members *members)
+{
+    unsigned voters = 0;
+    unsigned live = 0;
+    for (unsigned i = 0; i < members->count; i++) {
+        voters += members->list[i].voter;
+        live += members->list[i].voter && is_ready(node, members->list[i].id);
+    }
+    return live > voters / 2;
+}
+
+static const char *add(struct gb_kv_members *members, const struct gb_kv_member *member)
+{
+    for (unsigned i = 0; i < members->count; i++) {
+        if (members->list[i].id == member->id || strcmp(members->list[i].peer, member->peer) == 0) {
+            return "a member has this id or peer address already";
+        }
+    }
+    if (members->count == GB_KV_MEMBERS_MAX) {
+        return "the cluster has the most members it can have";
+    }
+    members->list[members->count] = *member;
+    members->list[members->count++].voter = false;
+    return NULL;
+}
+
+/* The core lets only a node vote that finds itself among the members. A standby can be ready before
+ * it has synced the entry that added it, and a power cut could then make it forget that. */
+static bool can_vote(struct gb_node *node, uint64_t id)
+{
+    return is_ready(node, id) && gb_effect_find_member(&node->applied.members, id) != NULL &&
+           gb_consensus_match(node, id) >= node->applied.members_index;
+}
+
+/* Returns why the change is refused, or NULL. */
+static const char *change(struct gb_node *node, struct gb_kv_members *members,
+                          const struct gb_kv_admin *admin)
+{
+    if (admin->kind == GB_KV_ADMIN_ADD) {
+        return add(members, &admin->member);
+    }
+    const struct gb_kv_member *found = gb_effect_find_member(members, admin->member.id);
+    if (found == NULL) {
+        return "no member has this id";
+    }
+    size_t at = (size_t)(found - members->list);
+    bool was_voter = found->voter;
+    if (admin->kind == GB_KV_ADMIN_PROMOTE && !was_voter && !can_vote(node, found->id)) {
+        return not_ready;
+    }
+    members->list[at].voter = admin->kind == GB_KV_ADMIN_PROMOTE;
+    if (admin->kind == GB_KV_ADMIN_REMOVE) {
+        members->count--;
+        memmove(&members->list[at], &members->list[at + 1], (members->count - at) * sizeof(*found));
+    }
+    return !was_voter || has_live_majority(node, members) ? NULL : no_majority;
+}
+
+static void submit_members(struct gb_node *node, struct gb_call *call,
+                           const struct gb_kv_members *members)
+{
+    struct gb_outbuf payload = {.data = NULL};
+    gb_effect_encode_members(&payload, members);
+    if (payload.failed) {
+        gb_route_refuse(node, call, -ENOMEM);
+    } else {
+        gb_propose_close(node);
+        gb_call_set_status(call, GOBLIN_OK);
+        call->index = node->journal.last + 1;
+        call->term = node->leading.term;
+        gb_route_push(&node->decided, call);
+        gb_consensus_submit(node, GB_ENTRY_MEMBERS, gb_codec_slice(&payload));
+    }
+    gb_codec_free(&payload);
+}
+
+/* ---- handing over -------------------------------------------------------------------------- */
+
+/* The ready voter with the longest log, of all or only `wanted`; 0: none. */
+static uint64_t choose_successor(struct gb_node *node, uint64_t wanted)
+{
+    uint64_t best = 0;
+    for (unsigned i = 0; i < node->members.count; i++) {
+        uint64_t id = node->members.list[i].id;
+        if (node->members.list[i].voter && id != node->id && (wanted == 0 || id == wanted) &&
+            is_ready(node, id) &&
+            (best == 0 || gb_consensus_match(node, id) > gb_consensus_match(node, best))) {
+            best = id;
+        }
+    }
+    return best;
+}
+
+static bool begin_handing(struct gb_node *node, uint64_t wanted)
+{
+    uint64_t successor = choose_successor(node, wanted);
+    if (successor != 0) {
+        gb_propose_close(node);
+        node->leading.handing_to = successor;
+        node->leading.handing_until_ms = node->now_ms + node->options.election_ms;
+    }
+    return successor != 0;
+}
+
+/* The core is asked only when the successor has every entry and all calls are answered. */
+static void hand_over(struct gb_node *node)
+{
+    struct gb_leading *leading = &node->leading;
+    bool stalled = gb_health_stalled_ms(node) >= node->options.election_ms;
+    if (leading->handing_to == 0 && !gb_consensus_is_transferring(node) &&
+        (node->retiring || node->damaged || stalled) && leading->barrier != 0) {
+        (void)begin_handing(node, 0);
+    }
+    uint64_t to = leading->handing_to;
+    if (to == 0) {
+        return;
+    }
+    if (node->now_ms >= leading->handing_until_ms || choose_successor(node, to) == 0) {
+        leading->handing_to = 0;
+    } else if (gb_consensus_match(node, to) == node->journal.last &&
+               node->commit == node->journal.last) {
+        leading->handing_to = 0;
+        leading->transferred = true;
+        gb_read_revoke_lease(node);
+        gb_consensus_transfer(node, to);
+    }
+}
+
+/* ---- calls --------------------------------------------------------------------------------- */
+
+/* A leader does not give up its own vote: until that is committed, the others may need it to
+ * stand for election, which the core allows only to voters. */
+static void leave_to_successor(struct gb_node *node, struct gb_call *call)
+{
+    if (begin_handing(node, 0)) {
+        gb_route_wait(node, call);
+    } else {
+        refuse(node, call, no_successor);
+    }
+}
+
+bool gb_members_call_locally(struct gb_node *node, struct gb_call *call)
+{
+    struct gb_kv_admin admin;
+    if (gb_call_decode_admin(&admin, gb_codec_slice(&call->request)) < 0 ||
+        (admin.kind == GB_KV_ADMIN_BACKUP && call->from != 0)) {
+        gb_route_refuse(node, call, -EINVAL);
+        return true;
+    }
+    if (admin.kind == GB_KV_ADMIN_BACKUP) {
+        call->allow_stale = admin.member.id != 0; /* its first page is a linearizable read */
+        gb_read_call(node, call);
+        return true;
+    }
+    if (admin.kind != GB_KV_ADMIN_FLOOR) {
+        return false;
+    }
+    call->index = node->applied.index;
+    call->term = 0;
+    node->floor_asked = true;
+    gb_route_push(&node->pending, call);
+    return true;
+}
+
+void gb_members_call(struct gb_node *node, struct gb_call *call)
+{
+    struct gb_kv_admin admin;
+    struct gb_kv_members members = node->members;
+    const char *why = NULL;
+    (void)gb_call_decode_admin(&admin, gb_codec_slice(&call->request));
+    if (admin.kind == GB_KV_ADMIN_TRANSFER && admin.member.id == node->id) {
+        gb_route_refuse(node, call, GOBLIN_OK);
+    } else if (admin.kind == GB_KV_ADMIN_TRANSFER && !begin_handing(node, admin.member.id)) {
+        refuse(node, call, no_such_successor);
+    } else if (admin.kind == GB_KV_ADMIN_TRANSFER) {
+        call->term = node->leading.term;
+        gb_route_push(&node->pending, call);
+    } else if (gb_consensus_is_changing(node)) {
+        gb_route_explain(node, call, -EBUSY, "another change of the members is not committed yet");
+    } else if ((why = change(node, &members, &admin)) != NULL) {
+        refuse(node, call, why);
+    } else if (admin.member.id == node->id && admin.kind != GB_KV_ADMIN_PROMOTE) {
+        leave_to_successor(node, call);
+    } else {
+        submit_members(node, call, &members);
+    }
+}
+
+/* A pending call waits for a floor if its term is 0, else for the leader after that term. */
+void gb_members_turn(struct gb_node *node)
+{
+    if (gb_node_leads(node)) {
+        hand_over(node);
+    }
+    bool handing = node->leading.handing_to != 0 || gb_consensus_is_transferring(node);
+    struct gb_calls all = node->pending;
+    node->pending = (struct gb_calls){.first = NULL};
+    for (struct gb_call *call = NULL; (call = gb_route_pop(&all)) != NULL;) {
+        bool done = call->term == 0
+                        ? node->journal.head.floor.index >= call->index
+                        : node->journal.head.term > call->term && gb_route_has_leader(node);
+        if (done) {
+            gb_route_refuse(node, call, GOBLIN_OK);
+        } else if (call->term != 0 && gb_node_leads(node) && !handing) {
+            gb_route_explain(node, call, GB_KV_EUNAVAILABLE,
+                             "the other node did not take over in time");
+        } else {
+            gb_route_push(&node->pending, call);
+        }
+    }
+}

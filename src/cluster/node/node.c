@@ -1,0 +1,406 @@
+/* A node's life and turns, and what it notices of its role. */
+#include <errno.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/assert.h"
+#include "base/bits.h"
+#include "base/explain.h"
+#include "base/rng.h"
+#include "cluster/node/consensus.h"
+
+void gb_node_log(struct gb_node *node, enum goblin_log_level level, const char *format, ...)
+{
+    char text[384];
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(text, sizeof(text), format, arguments);
+    va_end(arguments);
+    node->options.host.log(node->options.host.arg, level, text, false);
+}
+
+bool gb_node_check(struct gb_node *node, int rc, const char *what)
+{
+    if (rc < 0 && !node->failed) {
+        char text[256];
+        (void)snprintf(text, sizeof(text), "%s failed: %s", what, goblin_strerror(rc));
+        node->failed = true;
+        gb_apply_set_ready(node, false);
+        node->options.host.log(node->options.host.arg, GOBLIN_LOG_ERROR, text, true);
+    }
+    return !node->failed;
+}
+
+void gb_node_send(struct gb_node *node, uint64_t to, const struct gb_message *message)
+{
+    unsigned char header[GB_MESSAGE_HEADER];
+    GB_ASSERT(to != node->id);
+    gb_message_encode_header(header, message);
+    if (!node->failed) {
+        node->options.host.send(node->options.host.arg, to,
+                                (struct goblin_slice){header, sizeof(header)}, message->body);
+    }
+}
+
+/* ---- the role ------------------------------------------------------------------------------ */
+
+struct gb_peer *gb_node_peer(struct gb_node *node, uint64_t id)
+{
+    for (unsigned i = 0; i < node->leading.peer_count; i++) {
+        if (node->leading.peers[i].id == id) {
+            return &node->leading.peers[i];
+        }
+    }
+    return NULL;
+}
+
+static void match_peers(struct gb_node *node)
+{
+    struct gb_leading *leading = &node->leading;
+    for (unsigned i = leading->peer_count; i > 0; i--) {
+        if (gb_effect_find_member(&node->members, leading->peers[i - 1].id) == NULL) {
+            leading->peers[i - 1] = leading->peers[--leading->peer_count];
+        }
+    }
+    for (unsigned i = 0; i < node->members.count; i++) {
+        uint64_t id = node->members.list[i].id;
+        if (id != node->id && gb_node_peer(node, id) == NULL) {
+            leading->peers[leading->peer_count++] = (struct gb_peer){.id = id};
+        }
+    }
+}
+
+/* Calls in the open entry are told apart from the others by gb_route_settle. */
+static void stop_leading(struct gb_node *node)
+{
+    gb_node_log(node, GOBLIN_LOG_INFO, "no longer the leader of term %llu",
+                (unsigned long long)node->leading.term);
+    gb_read_revoke_lease(node);
+    gb_overlay_drop(&node->overlay, UINT64_MAX);
+    gb_codec_free(&node->leading.open);
+    node->leading = (struct gb_leading){.term = 0};
+    node->reads.confirmed = 0;
+    node->leader_heard_ms = node->now_ms;
+}
+
+void gb_node_observe(struct gb_node *node)
+{
+    uint64_t term = gb_consensus_role(node) == GB_KV_LEADER ? node->journal.head.term : 0;
+    if (gb_node_leads(node) && node->leading.term != term) {
+        stop_leading(node);
+    }
+    if (term != 0 && !gb_node_leads(node)) {
+        node->leading.term = term;
+        node->leading.since_ms = node->now_ms;
+        node->leading.time_term = gb_clock_last_term(node);
+        node->counts.elections++;
+        node->leading.first_ticket = gb_read_ticket(node);
+        gb_node_log(node, GOBLIN_LOG_INFO, "elected leader of term %llu", (unsigned long long)term);
+    }
+    if (term != 0) {
+        match_peers(node);
+    }
+    if (node->view->leader != node->leader) {
+        node->view->leader_format = gb_contacts_format(node, node->leader);
+        node->view->leader = node->leader;
+    }
+}
+
+/* ---- life ---------------------------------------------------------------------------------- */
+
+static void tell_change(void *arg, const struct gb_effect *effect)
+{
+    struct gb_node *node = arg;
+    if (node->ready) {
+        node->options.host.changed(node->options.host.arg, effect);
+    }
+}
+
+static int open_stores(struct gb_node *node, struct goblin_error *error)
+{
+    const struct gb_node_options *options = &node->options;
+    int rc = gb_journal_init(&node->journal, options->journal, options->window_bytes);
+    rc = rc < 0 ? rc : gb_roster_load(&node->roster, &node->journal);
+    if (rc == GOBLIN_ECORRUPT || rc == -ENOENT) {
+        return gb_explain_fail(error, rc,
+                               "the journal is damaged: remove this member from the cluster and "
+                               "add the node again under a new id");
+    }
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, "opening the journal: %s", goblin_strerror(rc));
+    }
+    const struct gb_quota *quota = &node->journal.head.floor.quota;
+    if (quota->keys > options->capacity.keys || quota->bytes > options->capacity.bytes) {
+        return gb_explain_fail(error, GOBLIN_EOPTION,
+                               "the cluster's quota is %llu keys and %llu bytes, but this node's "
+                               "memory and disk hold only %llu keys and %llu bytes",
+                               (unsigned long long)quota->keys, (unsigned long long)quota->bytes,
+                               (unsigned long long)options->capacity.keys,
+                               (unsigned long long)options->capacity.bytes);
+    }
+    rc = gb_data_init(&node->data, options->data);
+    node->data.on_change = tell_change;
+    node->data.arg = node;
+    return rc < 0 ? gb_explain_fail(error, rc, "reading the data: %s", goblin_strerror(rc)) : 0;
+}
+
+int gb_node_create(struct gb_node **out, const struct gb_node_options *options,
+                   struct goblin_error *error)
+{
+    struct gb_node *node = calloc(1, sizeof(*node));
+    if (node == NULL) {
+        return gb_explain_fail(error, -ENOMEM, "%s", goblin_strerror(-ENOMEM));
+    }
+    node->options = *options;
+    node->view = options->view;
+    gb_node_set_time(node, options->now_ms, options->wall_ms);
+    int rc = open_stores(node, error);
+    if (rc == 0) {
+        node->id = node->journal.head.id;
+        node->next_id = (gb_rng_mix(options->seed + 1) >> 2) + 1;
+        node->leader_heard_ms = node->now_ms - options->election_ms;
+        node->damaged = node->journal.head.data_is_empty;
+        node->health.quorum_ms = node->now_ms;
+        gb_read_init(node);
+        gb_clock_init(node);
+        gb_apply_rewind(node);
+        gb_consensus_start(node);
+        gb_contacts_init(node);
+        rc = node->failed ? gb_explain_fail(error, -EIO, "the node cannot start: see its log") : 0;
+    }
+    if (rc < 0) {
+        gb_node_destroy(node);
+        return rc;
+    }
+    *out = node;
+    return GOBLIN_OK;
+}
+
+void gb_node_destroy(struct gb_node *node)
+{
+    if (node == NULL) {
+        return;
+    }
+    gb_apply_set_ready(node, false);
+    gb_read_revoke_lease(node);
+    gb_route_expire(node, INT64_MAX);
+    gb_consensus_stop(node);
+    gb_overlay_fini(&node->overlay);
+    gb_data_fini(&node->data);
+    gb_journal_fini(&node->journal);
+    gb_call_scratch_free(&node->scratch);
+    gb_codec_free(&node->leading.open);
+    gb_codec_free(&node->copy_out.walk.keys);
+    gb_codec_free(&node->backing.walk.keys);
+    gb_codec_free(&node->body);
+    free(node);
+}
+
+/* ---- events -------------------------------------------------------------------------------- */
+
+void gb_node_set_time(struct gb_node *node, int64_t now_ms, int64_t wall_ms)
+{
+    node->now_ms = now_ms;
+    /* Far enough from the end of time for any TTL. */
+    node->wall_ms = wall_ms < 0 ? 0 : (int64_t)gb_min((uint64_t)wall_ms, GB_TIME_MS_MAX / 2);
+}
+
+bool gb_node_greet(struct gb_node *node, const struct gb_sender *from)
+{
+    if (from->id == node->id || from->id == 0 || node->failed) {
+        return false;
+    }
+    bool known = gb_contacts_admit(node, from);
+    node->contacts.tell_at_ms = 0;
+    node->view->leader_format = gb_contacts_format(node, node->leader);
+    return known;
+}
+
+void gb_node_expect(struct gb_node *node, const struct gb_sender *from)
+{
+    if (!node->failed && gb_contacts_admit(node, from) && gb_contacts_exclusion(node) == NULL) {
+        gb_consensus_expect(node, from->id);
+    }
+}
+
+bool gb_node_receive(struct gb_node *node, const struct gb_sender *sender,
+                     struct goblin_slice bytes)
+{
+    uint64_t from = sender->id;
+    struct gb_message message;
+    if (!gb_message_decode(&message, bytes) || from == node->id || from == 0) {
+        return false;
+    }
+    if (node->failed) {
+        return true;
+    }
+    bool known = gb_contacts_admit(node, sender);
+    if (message.type == GB_MESSAGE_ROSTER) {
+        gb_contacts_receive(node, sender, &message);
+    } else if (!known || gb_contacts_exclusion(node) != NULL) {
+        return true;
+    } else if (message.type <= GB_MESSAGE_TAKE_OVER) {
+        gb_consensus_receive(node, from, &message);
+    } else if (message.type <= GB_MESSAGE_READ_INDEX) {
+        gb_read_receive(node, from, &message);
+    } else if (message.type <= GB_MESSAGE_FORWARDED) {
+        gb_route_receive(node, from, &message);
+    } else if (message.type == GB_MESSAGE_COPY) {
+        gb_copy_take_chunk(node, from, &message);
+    } else if (message.type <= GB_MESSAGE_COPIED) {
+        gb_copy_send_receive(node, from, &message);
+    } else {
+        gb_repair_receive(node, from, &message);
+    }
+    return true;
+}
+
+void gb_node_call(struct gb_node *node, struct gb_call *call)
+{
+    call->deadline_ms = node->now_ms + call->timeout_ms;
+    if (gb_health_is_out(node)) {
+        gb_route_refuse(node, call, GB_KV_EUNAVAILABLE);
+    } else if (call->kind == GB_CALL_FENCE || call->kind == GB_CALL_READ) {
+        gb_read_call(node, call);
+    } else if (call->kind != GB_CALL_ADMIN || !gb_members_call_locally(node, call)) {
+        gb_route_wait(node, call);
+    }
+}
+
+void gb_node_synced(struct gb_node *node, enum gb_node_store store, int result)
+{
+    if (store == GB_NODE_DATA) {
+        if (gb_node_check(node, result, "syncing the data")) {
+            gb_apply_synced(node);
+        }
+        return;
+    }
+    GB_ASSERT(node->journal_syncing);
+    node->journal_syncing = false;
+    if (gb_node_check(node, result, "syncing the journal") &&
+        node->journal_sync_to > node->journal.synced) {
+        node->journal.synced = node->journal_sync_to;
+        gb_consensus_persisted(node, node->journal.synced);
+    }
+}
+
+static void sync_journal(struct gb_node *node)
+{
+    bool due = node->journal.synced < node->journal.last || gb_clock_has_stepped(node);
+    if (due && !node->journal_syncing && !node->failed) {
+        gb_clock_save(node);
+        node->journal_syncing = true;
+        node->journal_sync_to = node->journal.last;
+        node->journal_sync_ms = node->now_ms;
+        node->counts.journal_syncs++;
+        node->options.host.sync(node->options.host.arg, GB_NODE_JOURNAL);
+    }
+}
+
+bool gb_node_turn(struct gb_node *node)
+{
+    if (node->now_ms - node->expired_ms >= GB_NODE_TICK_MS) {
+        node->expired_ms = node->now_ms;
+        gb_route_expire(node, node->now_ms);
+    }
+    if (node->failed) {
+        return false;
+    }
+    sync_journal(node); /* of what has just been received, while this turn applies */
+    gb_consensus_tick(node);
+    gb_contacts_turn(node);
+    gb_health_turn(node);
+    gb_clock_compare(node);
+    gb_clock_publish(node);
+    bool more = gb_apply_turn(node);
+    gb_repair_turn(node);
+    gb_route_settle(node);
+    gb_members_turn(node);
+    gb_parts_admit(node);
+    gb_route_turn(node);
+    gb_propose_turn(node);
+    sync_journal(node);
+    more |= gb_replicate_turn(node);
+    gb_read_turn(node);
+    gb_copy_receive_turn(node);
+    more |= gb_copy_send_turn(node);
+    GB_ASSERT(node->failed || (node->journal.head.floor.index <= node->applied.index &&
+                               node->applied.index <= node->journal.last &&
+                               node->journal.synced <= node->journal.last));
+    return more && !node->failed;
+}
+
+void gb_node_retire(struct gb_node *node)
+{
+    node->retiring = true;
+}
+
+uint64_t gb_node_incarnation(const struct gb_node *node)
+{
+    return node->roster.own;
+}
+
+static void describe_members(const struct gb_node *node, struct gb_kv_status *status)
+{
+    const struct gb_kv_members *members = node->damaged ? &node->members : &node->applied.members;
+    status->members.count = 0;
+    for (unsigned i = 0; i < members->count; i++) {
+        if (members->list[i].id != node->id || node->health.state != GB_HEALTH_REMOVED) {
+            status->members.list[status->members.count++] = members->list[i];
+        }
+    }
+    for (unsigned i = 0; i < status->members.count && gb_node_leads(node); i++) {
+        uint64_t id = status->members.list[i].id;
+        status->match_index[i] =
+            gb_contacts_is_excluded(node, id) ? 0 : gb_consensus_match(node, id);
+        status->member_ready[i] = id == node->id && node->ready;
+        for (unsigned j = 0; j < node->leading.peer_count; j++) {
+            const struct gb_peer *peer = &node->leading.peers[j];
+            status->member_ready[i] |= peer->id == id && peer->ready && gb_read_is_live(node, peer);
+        }
+    }
+}
+
+static bool is_led(const struct gb_node *node)
+{
+    const struct gb_node_host *host = &node->options.host;
+    return node->health.state == GB_HEALTH_GOOD &&
+           (gb_node_leads(node) ||
+            (node->now_ms - node->leader_heard_ms < (int64_t)node->options.election_ms &&
+             host->is_connected(host->arg, node->leader)));
+}
+
+void gb_node_status(const struct gb_node *node, struct gb_kv_status *status)
+{
+    bool led = is_led(node);
+    *status = node->counts;
+    status->cluster_id = node->journal.head.cluster_id;
+    status->id = node->id;
+    status->leader = led ? node->leader : 0;
+    status->role = (gb_node_leads(node) && !led) || gb_health_is_out(node)
+                       ? GB_KV_FOLLOWER
+                       : gb_consensus_role(node);
+    status->ready = node->ready && status->leader != 0;
+    status->withdrawn = gb_health_is_out(node);
+    status->stalled = node->health.state == GB_HEALTH_STALLED;
+    status->route_version = node->view->route_version;
+    describe_members(node, status);
+    status->term = node->journal.head.term;
+    status->commit_index = node->commit;
+    status->applied_index = node->applied.index;
+    status->floor_index = node->journal.head.floor.index;
+    status->first_index = node->journal.first;
+    status->last_index = node->journal.last;
+    status->last_term = gb_journal_term(&node->journal, node->journal.last);
+    status->version = node->applied.state.version;
+    status->journal_bytes = node->journal.bytes;
+    status->keys = node->data.totals.keys - node->data.internal.keys;
+    status->bytes = node->data.totals.bytes - node->data.internal.bytes;
+    status->stored_answers = node->data.internal.keys;
+    status->quota_keys = node->applied.quota.keys;
+    status->quota_bytes = node->applied.quota.bytes;
+    status->max_value_bytes = gb_parts_max_value(node);
+    status->copying = node->damaged || node->copying.id != 0;
+    status->complete = !status->copying && gb_contacts_exclusion(node) == NULL;
+}

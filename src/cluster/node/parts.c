@@ -1,0 +1,166 @@
+/*
+ * A leader logs a long value in parts between other entries, one value at a time.
+ *
+ * No floor lies inside a long value, so every member's journal must hold all entries from the
+ * first part to the last. Members may differ in size; the limits here follow from the quota, which
+ * the smallest of them can hold.
+ */
+#include <errno.h>
+
+#include "base/bits.h"
+#include "cluster/node/node_internal.h"
+
+#define JOURNAL_BYTES   (112 * GB_MIB) /* that a node has at least, */
+#define QUOTA_PERCENT   30u            /* or this much of the byte quota */
+#define JOURNAL_ENTRIES 16384u         /* that a node has at least */
+#define SPAN_PERCENT    90u            /* of the journal */
+#define VALUE_PERCENT   70u            /* of the span; the rest is for the writes in between */
+#define IDLE_ELECTIONS                                                                             \
+    2 /* that an upload waits for its turn; its next part may take three times as long */
+
+static uint64_t span_bytes(const struct gb_node *node)
+{
+    uint64_t assured = gb_min(node->applied.quota.bytes / 100 * QUOTA_PERCENT, JOURNAL_BYTES);
+    return gb_min(assured, node->options.journal_bytes) / 100 * SPAN_PERCENT;
+}
+
+static uint64_t span_entries(const struct gb_node *node)
+{
+    return gb_min(node->options.journal_entries, JOURNAL_ENTRIES) * SPAN_PERCENT / 100;
+}
+
+static int64_t patience_ms(const struct gb_node *node)
+{
+    return IDLE_ELECTIONS * (int64_t)node->options.election_ms;
+}
+
+uint64_t gb_parts_max_value(const struct gb_node *node)
+{
+    uint64_t bytes = span_bytes(node) / 100 * VALUE_PERCENT / GB_MIB * GB_MIB;
+    return gb_min(gb_max(bytes, GB_KV_BYTES_MAX), GB_KV_LONG_MAX);
+}
+
+/* The other writes get their part of the span as the value advances, and an eighth at once.
+ * They do not wait for a part that is late: the value may then lose its room instead. */
+bool gb_parts_has_room(const struct gb_node *node, uint64_t bytes)
+{
+    const struct gb_parts *parts = &node->leading.parts;
+    bool late = node->urgent.first == NULL &&
+                node->now_ms - parts->heard_ms > (int64_t)node->options.election_ms / 2;
+    if (parts->upload == 0 || parts->first_index == 0 || late) {
+        return true;
+    }
+    uint64_t per_mille = 125 + 750 * parts->offset / parts->size;
+    uint64_t spare = span_bytes(node) - gb_min(span_bytes(node), gb_journal_cost(parts->size));
+    uint64_t taken = parts->log_bytes - gb_min(parts->log_bytes, gb_journal_cost(parts->offset)) +
+                     gb_journal_cost(node->leading.open.len + bytes);
+    return taken * 1000 <= spare * per_mille &&
+           (node->journal.last + 1 - parts->first_index) * 1000 <= span_entries(node) * per_mille;
+}
+
+/* Other writes queue behind the parts in flight, so those are two at most. */
+bool gb_parts_can_go_on(const struct gb_node *node)
+{
+    return node->commit >= node->leading.parts.indexes[0];
+}
+
+static bool is_free(const struct gb_parts *parts)
+{
+    return parts->upload == 0 && parts->first_index == 0;
+}
+
+/* After the last part has been put, the abort does nothing. */
+static void end_value(struct gb_node *node)
+{
+    if (node->leading.parts.first_index != 0) {
+        gb_propose_effect(node, &(struct gb_effect){.kind = GB_EFFECT_ABORT});
+    }
+    node->leading.parts = (struct gb_parts){.upload = 0};
+}
+
+void gb_parts_watch(struct gb_node *node)
+{
+    const struct gb_parts *parts = &node->leading.parts;
+    bool too_long =
+        parts->first_index != 0 && (parts->log_bytes > span_bytes(node) ||
+                                    node->journal.last >= parts->first_index + span_entries(node));
+    const struct gb_node_host *host = &node->options.host;
+    bool idle =
+        node->urgent.first == NULL && node->now_ms - parts->heard_ms > 3 * patience_ms(node);
+    bool gone = parts->from != 0 && !host->is_connected(host->arg, parts->from);
+    if (parts->upload == 0 || too_long || idle || gone) {
+        end_value(node);
+    }
+}
+
+void gb_parts_admit(struct gb_node *node)
+{
+    if (node->uploads.first != NULL && is_free(&node->leading.parts)) {
+        gb_route_push(&node->waiting, gb_route_pop(&node->uploads)); /* behind the other writes */
+    }
+}
+
+static void begin(struct gb_node *node, struct gb_call *call, const struct gb_call_part *part)
+{
+    if (part->size > gb_parts_max_value(node)) {
+        gb_route_refuse(node, call, GOBLIN_ETOOBIG);
+    } else if (is_free(&node->leading.parts)) {
+        node->leading.parts = (struct gb_parts){.upload = part->upload,
+                                                .size = part->size,
+                                                .from = call->from,
+                                                .heard_ms = node->now_ms};
+        gb_route_refuse(node, call, GOBLIN_OK);
+    } else {
+        int64_t soon_ms = node->now_ms + patience_ms(node);
+        call->deadline_ms = soon_ms < call->deadline_ms ? soon_ms : call->deadline_ms;
+        gb_route_push(&node->uploads, call);
+    }
+}
+
+/* A part before the last promises nothing, so its answer need not wait for a commit. */
+static void log_part(struct gb_node *node, struct gb_call *call, const struct gb_call_part *part,
+                     const struct gb_kv_op *op)
+{
+    struct gb_parts *parts = &node->leading.parts;
+    const struct gb_effect effect = {
+        .kind = GB_EFFECT_PART,
+        .key = op->key,
+        .meta = op->meta,
+        .value = op->value,
+        .info = {.version = 1, .size = part->size},
+        .offset = part->offset,
+    };
+    if (part->offset == 0) {
+        parts->first_index = node->journal.last + 1;
+        parts->log_bytes = 0;
+    }
+    parts->indexes[0] = parts->indexes[1];
+    parts->indexes[1] = node->journal.last + 1;
+    parts->offset += op->value.len;
+    parts->heard_ms = node->now_ms;
+    if (gb_effect_ends_value(&effect)) {
+        gb_propose_call(node, call);
+        end_value(node);
+    } else {
+        gb_propose_effect(node, &effect);
+        gb_route_refuse(node, call, GOBLIN_OK);
+    }
+}
+
+void gb_parts_call(struct gb_node *node, struct gb_call *call)
+{
+    const struct gb_parts *parts = &node->leading.parts;
+    struct gb_call_part part;
+    struct gb_kv_request request;
+    int rc = gb_call_decode_part(&part, &request, gb_codec_slice(&call->request), &node->scratch);
+    if (rc < 0) {
+        gb_route_refuse(node, call, rc);
+    } else if (request.ops[0].value.len == 0) {
+        begin(node, call, &part);
+    } else if (part.upload != parts->upload || part.offset != parts->offset ||
+               part.size != parts->size) {
+        gb_route_refuse(node, call, -EAGAIN);
+    } else {
+        log_part(node, call, &part, request.ops);
+    }
+}

@@ -1,0 +1,271 @@
+/* The way of a write: it waits, is decided here or forwarded to the leader, and is answered. */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/bits.h"
+#include "cluster/node/consensus.h"
+
+#define LIVE_HEARTBEATS 3
+#define CALL_BYTES      512u /* that a call from another node counts for, besides its request */
+
+void gb_route_push(struct gb_calls *calls, struct gb_call *call)
+{
+    call->next = NULL;
+    *(calls->last != NULL ? &calls->last->next : &calls->first) = call;
+    calls->last = call;
+}
+
+/* `before` is the call's predecessor; NULL: it is the first. */
+static void unlink_call(struct gb_calls *calls, struct gb_call *before, const struct gb_call *call)
+{
+    *(before != NULL ? &before->next : &calls->first) = call->next;
+    calls->last = calls->last == call ? before : calls->last;
+}
+
+struct gb_call *gb_route_pop(struct gb_calls *calls)
+{
+    struct gb_call *call = calls->first;
+    if (call != NULL) {
+        unlink_call(calls, NULL, call);
+    }
+    return call;
+}
+
+void gb_route_wait(struct gb_node *node, struct gb_call *call)
+{
+    gb_route_push(call->kind == GB_CALL_WRITE ? &node->waiting : &node->urgent, call);
+}
+
+/* ---- answers ------------------------------------------------------------------------------- */
+
+static void answer_guest(struct gb_node *node, struct gb_call *call)
+{
+    const struct gb_message message = {
+        .type = GB_MESSAGE_FORWARDED, .id = call->ticket, .body = gb_codec_slice(&call->answer)};
+    if (!call->answer.failed) {
+        gb_node_send(node, call->from, &message);
+    }
+    GB_ASSERT(node->guest_bytes >= CALL_BYTES + call->request.len);
+    node->guest_bytes -= CALL_BYTES + call->request.len;
+    gb_call_fini(call);
+    free(call);
+}
+
+void gb_route_answer(struct gb_node *node, struct gb_call *call)
+{
+    gb_call_stamp(call, node->applied.state.version, node->leader);
+    if (call->from != 0) {
+        answer_guest(node, call);
+        return;
+    }
+    int status = gb_call_status(call);
+    node->counts.refused_not_leader += status == GB_KV_ENOTLEADER;
+    node->counts.refused_unavailable += status == GB_KV_EUNAVAILABLE;
+    node->counts.refused_quota += status == -ENOSPC;
+    node->counts.refused_overload += status == -EBUSY;
+    node->counts.unknown_outcomes += status == GB_KV_EUNKNOWN;
+    node->options.host.answer(node->options.host.arg, call);
+}
+
+void gb_route_refuse(struct gb_node *node, struct gb_call *call, int status)
+{
+    gb_call_set_status(call, status);
+    gb_route_answer(node, call);
+}
+
+/* The explanation travels as the value of a result. */
+void gb_route_explain(struct gb_node *node, struct gb_call *call, int status, const char *why)
+{
+    const struct gb_kv_result result = {.value = {why, strlen(why)}};
+    gb_call_set_status(call, status);
+    gb_call_add_result(call, &result);
+    gb_route_answer(node, call);
+}
+
+static void expire(struct gb_node *node, struct gb_calls *calls, int64_t now_ms, int status)
+{
+    struct gb_calls all = *calls;
+    *calls = (struct gb_calls){.first = NULL};
+    for (struct gb_call *call = NULL; (call = gb_route_pop(&all)) != NULL;) {
+        if (call->deadline_ms <= now_ms) {
+            gb_route_refuse(node, call, status);
+        } else {
+            gb_route_push(calls, call);
+        }
+    }
+}
+
+void gb_route_expire(struct gb_node *node, int64_t now_ms)
+{
+    /* The answer of a leader that has been replaced comes at once, if it can be reached, or
+     * never. */
+    const struct gb_node_host *host = &node->options.host;
+    for (struct gb_call *call = node->forwarded.first; call != NULL; call = call->next) {
+        int64_t soon_ms = node->now_ms + LIVE_HEARTBEATS * gb_node_heartbeat_ms(node);
+        if (call->term < node->journal.head.term && call->deadline_ms > soon_ms) {
+            call->deadline_ms = host->can_send(host->arg, call->to) ? soon_ms : node->now_ms;
+        }
+    }
+    expire(node, &node->waiting, now_ms, GB_KV_EUNAVAILABLE);
+    expire(node, &node->urgent, now_ms, GB_KV_EUNAVAILABLE);
+    expire(node, &node->uploads, now_ms, -EAGAIN);
+    expire(node, &node->reads.unconfirmed, now_ms, GB_KV_EUNAVAILABLE);
+    expire(node, &node->reads.unapplied, now_ms, GB_KV_EUNAVAILABLE);
+    expire(node, &node->pending, now_ms, GB_KV_EUNAVAILABLE);
+    expire(node, &node->decided, now_ms, GB_KV_EUNKNOWN);
+    expire(node, &node->forwarded, now_ms, GB_KV_EUNKNOWN);
+}
+
+/* A call is written if the committed entry at its index is of its term. It never will be if that
+ * entry, or one before it, is of a later term. A node without data answers at the commit. */
+void gb_route_settle(struct gb_node *node)
+{
+    uint64_t settled = node->damaged ? node->commit : node->applied.index;
+    while (node->decided.first != NULL && !node->failed) {
+        struct gb_call *call = node->decided.first;
+        uint64_t index = gb_min(call->index, settled);
+        uint64_t term = gb_journal_term(&node->journal, index);
+        if (index < call->index && term <= call->term) {
+            return;
+        }
+        (void)gb_route_pop(&node->decided);
+        if (term == call->term) {
+            gb_route_answer(node, call);
+        } else if (term == 0) {
+            gb_route_refuse(node, call, GB_KV_EUNKNOWN); /* a copy has skipped it */
+        } else {
+            gb_route_wait(node, call);
+        }
+    }
+}
+
+/* ---- forwarding ---------------------------------------------------------------------------- */
+
+bool gb_route_has_leader(struct gb_node *node)
+{
+    const struct gb_node_host *host = &node->options.host;
+    return node->leader != 0 && node->leader != node->id &&
+           node->now_ms - node->leader_heard_ms < LIVE_HEARTBEATS * gb_node_heartbeat_ms(node) &&
+           host->is_connected(host->arg, node->leader);
+}
+
+static void forward(struct gb_node *node, struct gb_call *call)
+{
+    call->ticket = node->next_id++;
+    call->to = node->leader;
+    call->term = node->journal.head.term;
+    const struct gb_message message = {
+        .type = GB_MESSAGE_FORWARD, .id = call->ticket, .body = gb_codec_slice(&call->request)};
+    gb_node_send(node, node->leader, &message);
+    gb_route_push(&node->forwarded, call);
+}
+
+static void pass_on(struct gb_node *node, struct gb_calls *calls)
+{
+    const struct gb_node_host *host = &node->options.host;
+    struct gb_calls all = *calls;
+    bool led = all.first != NULL && gb_route_has_leader(node);
+    *calls = (struct gb_calls){.first = NULL};
+    for (struct gb_call *call = NULL; (call = gb_route_pop(&all)) != NULL;) {
+        if (call->from != 0 || (call->leader_only && led)) {
+            gb_route_refuse(node, call, GB_KV_ENOTLEADER);
+        } else if (led && call->format > node->view->leader_format) {
+            gb_route_refuse(node, call, -ENOTSUP);
+        } else if (led && node->now_ms >= call->not_before_ms &&
+                   host->can_send(host->arg, node->leader)) {
+            forward(node, call);
+        } else {
+            gb_route_push(calls, call);
+        }
+    }
+}
+
+/* Administration needs no room: it may be what relieves a full journal. */
+static void decide_urgent(struct gb_node *node)
+{
+    struct gb_calls all = node->urgent;
+    node->urgent = (struct gb_calls){.first = NULL};
+    for (struct gb_call *call = NULL; (call = gb_route_pop(&all)) != NULL;) {
+        if (call->kind == GB_CALL_ADMIN && gb_propose_is_deciding(node)) {
+            gb_members_call(node, call);
+        } else if (call->kind == GB_CALL_PART && gb_parts_can_go_on(node) &&
+                   gb_propose_can_decide(node)) {
+            gb_parts_call(node, call);
+        } else {
+            gb_route_push(&node->urgent, call);
+        }
+    }
+}
+
+void gb_route_turn(struct gb_node *node)
+{
+    if (!gb_node_leads(node)) {
+        pass_on(node, &node->urgent);
+        pass_on(node, &node->waiting);
+        return;
+    }
+    decide_urgent(node);
+    while (node->waiting.first != NULL && gb_propose_can_decide(node) &&
+           gb_parts_has_room(node, node->waiting.first->request.len)) {
+        struct gb_call *call = gb_route_pop(&node->waiting);
+        if (call->kind == GB_CALL_PART) {
+            gb_parts_call(node, call);
+        } else {
+            gb_propose_call(node, call);
+        }
+    }
+}
+
+static void take_guest(struct gb_node *node, uint64_t from, const struct gb_message *message)
+{
+    struct gb_call *call = calloc(1, sizeof(*call));
+    if (call == NULL) {
+        return;
+    }
+    bool is_write = message->body.len > 0 && *(const char *)message->body.data == GB_CALL_WRITE;
+    int rc = node->guest_bytes < (is_write ? 1 : 2) * node->options.window_bytes
+                 ? gb_call_init_forwarded(call, message->body)
+                 : -EBUSY;
+    call->from = from;
+    call->ticket = message->id;
+    node->guest_bytes += CALL_BYTES + call->request.len;
+    if (rc < 0) {
+        gb_route_refuse(node, call, rc == -EBUSY ? GB_KV_ENOTLEADER : rc); /* that is retried */
+    } else {
+        gb_node_call(node, call);
+    }
+}
+
+static void take_answer(struct gb_node *node, const struct gb_message *message)
+{
+    struct gb_call *before = NULL;
+    struct gb_call *call = node->forwarded.first;
+    for (; call != NULL && call->ticket != message->id; call = call->next) {
+        before = call;
+    }
+    if (call == NULL) {
+        return;
+    }
+    unlink_call(&node->forwarded, before, call);
+    gb_codec_reset(&call->answer);
+    gb_codec_put_raw(&call->answer, message->body);
+    if (gb_call_status(call) == GB_KV_ENOTLEADER) {
+        call->not_before_ms = node->now_ms + GB_NODE_TICK_MS;
+        gb_route_wait(node, call);
+    } else if (call->answer.failed) {
+        gb_route_refuse(node, call, GB_KV_EUNKNOWN);
+    } else {
+        gb_route_answer(node, call);
+    }
+}
+
+void gb_route_receive(struct gb_node *node, uint64_t from, const struct gb_message *message)
+{
+    if (message->type == GB_MESSAGE_FORWARD) {
+        take_guest(node, from, message);
+    } else {
+        take_answer(node, message);
+    }
+}

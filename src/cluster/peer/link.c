@@ -1,0 +1,307 @@
+/* One connection between two nodes. */
+#include "cluster/peer/link.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <gnutls/x509.h>
+#include <xxhash.h>
+
+#include "base/bits.h"
+#include "base/explain.h"
+
+#define FRAME_HEADER 12u
+#define READ_BYTES   (256 * GB_KIB)
+#define RECORD_BYTES (16 * GB_KIB) /* of TLS */
+#define PRIORITIES   "NORMAL:-VERS-ALL:+VERS-TLS1.3"
+
+struct gb_link_identity {
+    gnutls_certificate_credentials_t credentials;
+    struct gb_link_expiry expiry;
+    unsigned users;
+};
+
+static uint64_t earlier_expiry(uint64_t so_far_s, gnutls_x509_crt_t certificate)
+{
+    time_t end = gnutls_x509_crt_get_expiration_time(certificate);
+    return end <= 0 || (so_far_s != 0 && so_far_s < (uint64_t)end) ? so_far_s : (uint64_t)end;
+}
+
+/* From what was loaded: the files may have changed since. */
+static struct gb_link_expiry find_expiry(gnutls_certificate_credentials_t credentials)
+{
+    struct gb_link_expiry expiry = {0};
+    gnutls_x509_crt_t *chain = NULL;
+    unsigned count = 0;
+    if (gnutls_certificate_get_x509_crt(credentials, 0, &chain, &count) >= 0) {
+        for (unsigned i = 0; i < count; i++) {
+            expiry.own_s = earlier_expiry(expiry.own_s, chain[i]);
+            gnutls_x509_crt_deinit(chain[i]);
+        }
+        gnutls_free(chain);
+    }
+    gnutls_x509_trust_list_t trusted = NULL;
+    gnutls_x509_trust_list_iter_t at = NULL;
+    gnutls_x509_crt_t authority = NULL;
+    gnutls_certificate_get_trust_list(credentials, &trusted);
+    while (gnutls_x509_trust_list_iter_get_ca(trusted, &at, &authority) >= 0) {
+        expiry.authority_s = earlier_expiry(expiry.authority_s, authority);
+        gnutls_x509_crt_deinit(authority);
+    }
+    gnutls_x509_trust_list_iter_deinit(at);
+    return expiry;
+}
+
+struct gb_link_expiry gb_link_expiry(const struct gb_link_identity *identity)
+{
+    return identity->expiry;
+}
+
+int gb_link_load_identity(struct gb_link_identity **out, const char *cert, const char *key,
+                          const char *ca, struct goblin_error *error)
+{
+    struct gb_link_identity *identity = calloc(1, sizeof(*identity));
+    if (identity == NULL || gnutls_certificate_allocate_credentials(&identity->credentials) < 0) {
+        free(identity);
+        return gb_explain_fail(error, -ENOMEM, "%s", goblin_strerror(-ENOMEM));
+    }
+    identity->users = 1;
+    int own =
+        gnutls_certificate_set_x509_key_file(identity->credentials, cert, key, GNUTLS_X509_FMT_PEM);
+    int trusted =
+        gnutls_certificate_set_x509_trust_file(identity->credentials, ca, GNUTLS_X509_FMT_PEM);
+    if (own >= 0 && trusted > 0) {
+        identity->expiry = find_expiry(identity->credentials);
+        *out = identity;
+        return GOBLIN_OK;
+    }
+    gb_link_release_identity(identity);
+    return own < 0 ? gb_explain_option(error, "peer certificate %s with key %s: %s", cert, key,
+                                       gnutls_strerror(own))
+                   : gb_explain_option(error, "peer authority %s: %s", ca,
+                                       trusted < 0 ? gnutls_strerror(trusted) : "no certificate");
+}
+
+void gb_link_release_identity(struct gb_link_identity *identity)
+{
+    if (identity != NULL && --identity->users == 0) {
+        gnutls_certificate_free_credentials(identity->credentials);
+        free(identity);
+    }
+}
+
+void gb_link_open(struct gb_link *link, int fd, struct gb_link_identity *identity, const char *host)
+{
+    *link = (struct gb_link){.fd = fd, .identity = identity, .shaking = identity != NULL};
+    if (identity == NULL) {
+        return;
+    }
+    identity->users++;
+    unsigned flags = (host != NULL ? GNUTLS_CLIENT : GNUTLS_SERVER) | GNUTLS_NONBLOCK |
+                     GNUTLS_NO_SIGNAL | GNUTLS_NO_TICKETS;
+    link->broken =
+        gnutls_init(&link->session, flags) < 0 ||
+        gnutls_priority_set_direct(link->session, PRIORITIES, NULL) < 0 ||
+        gnutls_credentials_set(link->session, GNUTLS_CRD_CERTIFICATE, identity->credentials) < 0;
+    if (link->broken) {
+        return;
+    }
+    if (host == NULL) {
+        gnutls_certificate_server_set_request(link->session, GNUTLS_CERT_REQUIRE);
+    }
+    gnutls_session_set_verify_cert(link->session, host, 0);
+    gnutls_transport_set_int(link->session, fd);
+}
+
+void gb_link_close(struct gb_link *link)
+{
+    if (link->session != NULL) {
+        gnutls_deinit(link->session);
+    }
+    gb_link_release_identity(link->identity);
+    (void)close(link->fd);
+    gb_codec_free(&link->in);
+    gb_codec_free(&link->out);
+    *link = (struct gb_link){.fd = -1};
+}
+
+short gb_link_events(const struct gb_link *link)
+{
+    bool writes =
+        link->shaking ? gnutls_record_get_direction(link->session) == 1 : gb_link_unsent(link) > 0;
+    return (short)(POLLIN | (writes ? POLLOUT : 0));
+}
+
+/* What can be wrong with a certificate, in the words of the side that checks it and of its owner,
+ * who learns of it by the alert. The last row takes whatever is left. */
+static const struct flaw {
+    unsigned status;
+    gnutls_alert_description_t alert;
+    const char *theirs;
+    const char *ours;
+} flaws[] = {
+    {GNUTLS_CERT_SIGNER_NOT_FOUND | GNUTLS_CERT_SIGNATURE_FAILURE, GNUTLS_A_UNKNOWN_CA,
+     "it has a foreign certificate, which is not from the authority in --peer-ca",
+     "it takes this node's certificate for a foreign one, which is not from its authority"},
+    {GNUTLS_CERT_EXPIRED, GNUTLS_A_CERTIFICATE_EXPIRED,
+     "its certificate, or that of the authority, has expired",
+     "it says that this node's certificate, or that of the authority, has expired"},
+    {GNUTLS_CERT_NOT_ACTIVATED, GNUTLS_A_CERTIFICATE_UNKNOWN,
+     "its certificate is not valid yet: check the clocks",
+     "it says that this node's certificate is not valid yet: check the clocks"},
+    {GNUTLS_CERT_UNEXPECTED_OWNER, GNUTLS_A_ACCESS_DENIED,
+     "its certificate does not name the host of its peer address",
+     "it says that this node's certificate does not name the host of its peer address"},
+    {~0u, GNUTLS_A_BAD_CERTIFICATE, "its certificate is not valid",
+     "it does not accept this node's certificate"},
+};
+
+static const char *explain_tls(gnutls_session_t session, int error)
+{
+    for (const struct flaw *flaw = flaws; flaw < flaws + sizeof(flaws) / sizeof(flaws[0]); flaw++) {
+        if (error == GNUTLS_E_CERTIFICATE_VERIFICATION_ERROR &&
+            (gnutls_session_get_verify_cert_status(session) & flaw->status) != 0) {
+            (void)gnutls_alert_send(session, GNUTLS_AL_FATAL, flaw->alert);
+            return flaw->theirs;
+        }
+        if (error == GNUTLS_E_FATAL_ALERT_RECEIVED && gnutls_alert_get(session) == flaw->alert) {
+            return flaw->ours;
+        }
+    }
+    if (error == GNUTLS_E_CERTIFICATE_REQUIRED || error == GNUTLS_E_NO_CERTIFICATE_FOUND) {
+        (void)gnutls_alert_send(session, GNUTLS_AL_FATAL, flaws[0].alert);
+        return "it has a foreign certificate, or none";
+    }
+    bool is_plain = error == GNUTLS_E_UNEXPECTED_PACKET ||
+                    error == GNUTLS_E_UNSUPPORTED_VERSION_PACKET ||
+                    error == GNUTLS_E_UNEXPECTED_PACKET_LENGTH || error == GNUTLS_E_RECORD_OVERFLOW;
+    return is_plain ? "it does not use TLS" : gnutls_strerror(error);
+}
+
+/* Bytes moved; 0: none now, or the link has broken. */
+static size_t settle(struct gb_link *link, ssize_t moved)
+{
+    if (moved > 0) {
+        return (size_t)moved;
+    }
+    bool plain = link->session == NULL;
+    if (moved < 0 &&
+        (plain ? errno == EAGAIN || errno == EINTR : !gnutls_error_is_fatal((int)moved))) {
+        return 0;
+    }
+    link->broken = true;
+    if (moved == 0 || (!plain && moved == GNUTLS_E_PREMATURE_TERMINATION)) {
+        return 0;
+    }
+    if (plain || moved == GNUTLS_E_PUSH_ERROR || moved == GNUTLS_E_PULL_ERROR) {
+        link->error = errno;
+    } else {
+        link->why = explain_tls(link->session, (int)moved);
+    }
+    return 0;
+}
+
+static bool is_usable(struct gb_link *link)
+{
+    if (link->shaking && !link->broken) {
+        int rc = gnutls_handshake(link->session);
+        link->shaking = rc < 0;
+        if (rc < 0) {
+            (void)settle(link, rc);
+        }
+    }
+    return !link->shaking && !link->broken;
+}
+
+/* Drops what lies before `*at`. */
+static void compact(struct gb_outbuf *buffer, size_t *at)
+{
+    if (*at == buffer->len) {
+        gb_codec_reset(buffer);
+        *at = 0;
+    } else if (*at >= buffer->len - *at) {
+        memmove(buffer->data, buffer->data + *at, buffer->len - *at);
+        buffer->len -= *at;
+        *at = 0;
+    }
+}
+
+void gb_link_read(struct gb_link *link)
+{
+    compact(&link->in, &link->in_at);
+    size_t len = link->in.len;
+    if (!is_usable(link)) {
+        return;
+    }
+    unsigned char *to = gb_codec_extend(&link->in, READ_BYTES);
+    size_t got = 0;
+    link->broken = to == NULL;
+    if (to != NULL && link->session == NULL) {
+        got = settle(link, recv(link->fd, to, READ_BYTES, 0));
+    }
+    /* Whole records, so that GnuTLS keeps nothing that poll(2) would not tell of. */
+    for (size_t more = 1;
+         to != NULL && link->session != NULL && more > 0 && got + RECORD_BYTES <= READ_BYTES;
+         got += more) {
+        more = settle(link, gnutls_record_recv(link->session, to + got, RECORD_BYTES));
+    }
+    link->in.len = len + got;
+}
+
+bool gb_link_next(struct gb_link *link, size_t most, struct goblin_slice *frame)
+{
+    size_t left = link->in.len - link->in_at;
+    if (left < FRAME_HEADER) {
+        return false;
+    }
+    const unsigned char *at = link->in.data + link->in_at;
+    size_t len = gb_load_le32(at);
+    if (len <= most && left - FRAME_HEADER < len) {
+        return false;
+    }
+    if (len > most || XXH3_64bits(at + FRAME_HEADER, len) != gb_load_le64(at + 4)) {
+        link->broken = true;
+        link->why = "it does not speak the peer protocol, or only one side uses TLS";
+        return false;
+    }
+    *frame = (struct goblin_slice){at + FRAME_HEADER, len};
+    link->in_at += FRAME_HEADER + len;
+    return true;
+}
+
+void gb_link_queue(struct gb_link *link, struct goblin_slice header, struct goblin_slice body)
+{
+    size_t start = link->out.len;
+    size_t len = header.len + body.len;
+    gb_codec_put(&link->out, len, 4);
+    gb_codec_put(&link->out, 0, 8);
+    gb_codec_put_raw(&link->out, header);
+    gb_codec_put_raw(&link->out, body);
+    link->broken |= link->out.failed;
+    if (!link->out.failed) {
+        unsigned char *frame = link->out.data + start;
+        gb_store_le64(frame + 4, XXH3_64bits(frame + FRAME_HEADER, len));
+    }
+}
+
+void gb_link_flush(struct gb_link *link)
+{
+    size_t moved = 1;
+    while (moved > 0 && is_usable(link) && gb_link_unsent(link) > 0) {
+        const unsigned char *from = link->out.data + link->out_at;
+        size_t len = gb_link_unsent(link);
+        if (link->session == NULL) {
+            moved = settle(link, send(link->fd, from, len, MSG_NOSIGNAL));
+        } else {
+            moved = settle(link, link->interrupted ? gnutls_record_send(link->session, NULL, 0)
+                                                   : gnutls_record_send(link->session, from, len));
+            link->interrupted = moved == 0;
+        }
+        link->out_at += moved;
+    }
+    compact(&link->out, &link->out_at);
+}

@@ -1,0 +1,83 @@
+/* Resolving peer addresses. */
+#include "cluster/peer/lookup.h"
+
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/address.h"
+#include "base/thread.h"
+
+struct gb_lookup {
+    struct gb_lookup_result result;
+    _Atomic unsigned references; /* the thread drops its own when it has written the result */
+};
+
+static void split_address(struct gb_lookup_result *result, const char *address)
+{
+    struct gb_address parts = {.host = "", .port = "-"}; /* which resolves to nothing */
+    (void)gb_address_split(&parts, address, strlen(address));
+    (void)snprintf(result->host, sizeof(result->host), "%.*s", parts.host_len, parts.host);
+    (void)snprintf(result->port, sizeof(result->port), "%s", parts.port);
+}
+
+static void resolve(struct gb_lookup_result *result, int flags)
+{
+    const struct addrinfo hints = {.ai_flags = AI_NUMERICSERV | AI_PASSIVE | flags,
+                                   .ai_socktype = SOCK_STREAM};
+    const char *host = result->host[0] != '\0' ? result->host : NULL;
+    result->found = NULL;
+    result->error = getaddrinfo(host, result->port, &hints, &result->found);
+}
+
+void gb_lookup_wait(struct gb_lookup_result *result, const char *address)
+{
+    split_address(result, address);
+    resolve(result, 0);
+}
+
+static void *resolve_name(void *arg)
+{
+    struct gb_lookup *lookup = arg;
+    resolve(&lookup->result, 0);
+    gb_lookup_destroy(lookup);
+    return NULL;
+}
+
+struct gb_lookup *gb_lookup_create(const char *address)
+{
+    struct gb_lookup *lookup = calloc(1, sizeof(*lookup));
+    if (lookup == NULL) {
+        return NULL;
+    }
+    split_address(&lookup->result, address);
+    resolve(&lookup->result, AI_NUMERICHOST);
+    if (lookup->result.error == 0) {
+        lookup->references = 1;
+        return lookup;
+    }
+    pthread_t thread;
+    lookup->references = 2;
+    if (gb_thread_start(&thread, "goblin-name", resolve_name, lookup) < 0) {
+        free(lookup);
+        return NULL;
+    }
+    (void)pthread_detach(thread);
+    return lookup;
+}
+
+const struct gb_lookup_result *gb_lookup_poll(const struct gb_lookup *lookup)
+{
+    return lookup->references == 1 ? &lookup->result : NULL;
+}
+
+void gb_lookup_destroy(struct gb_lookup *lookup)
+{
+    if (lookup == NULL || --lookup->references > 0) {
+        return;
+    }
+    if (lookup->result.found != NULL) {
+        freeaddrinfo(lookup->result.found);
+    }
+    free(lookup);
+}

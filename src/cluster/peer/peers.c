@@ -1,0 +1,595 @@
+/* The connections to other nodes: listening, dialling, and the greeting that opens each. */
+#include "cluster/peer/peers.h"
+
+#include <errno.h>
+#include <netdb.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/assert.h"
+#include "base/bits.h"
+#include "base/explain.h"
+#include "cluster/peer/complaint.h"
+#include "cluster/peer/link.h"
+#include "cluster/peer/lookup.h"
+
+#define MAGIC          UINT64_C(0x5245455042474F47)
+#define GREETING_MAX   256u
+#define ROOM_BYTES     (512 * GB_KIB) /* unsent, up to which a peer is given bulk */
+#define UNSENT_MAX     (8 * GB_MIB)   /* beyond it every message is dropped */
+#define DEAD_ELECTIONS 3              /* without an acknowledgement, or without a greeting */
+#define LINE_BYTES     1024u
+
+struct connection {
+    struct gb_link link; /* fd -1: unused */
+    uint64_t id;         /* 0: accepted, and not greeted yet */
+    bool dialled;
+    bool greeted;
+    struct gb_sender sender; /* once it has greeted, as the next one */
+    bool trusted;
+    size_t partial_bytes; /* of the message that is arriving */
+    int64_t since_ms;
+    char host[GB_KV_ADDRESS_MAX];
+};
+
+/* Another member, which this node dials. */
+struct target {
+    struct gb_kv_member member;
+    int64_t dialled_ms; /* when the last attempt began */
+    unsigned attempts;
+    struct gb_lookup *lookup;        /* NULL: none is under way */
+    char resolved[INET6_ADDRSTRLEN]; /* what its name led to; empty if it has none */
+    struct gb_complaint complaint;
+};
+
+struct gb_peers {
+    struct gb_peers_options options;
+    struct gb_link_identity *identity;
+    int listen_fd;
+    int64_t now_ms;
+    unsigned target_count;
+    struct target targets[GB_KV_MEMBERS_MAX];
+    struct gb_complaint strangers[GB_COMPLAINT_STRANGERS];
+    struct connection connections[GB_PEERS_LINKS];
+};
+
+static int64_t patience_ms(const struct gb_peers *peers)
+{
+    return DEAD_ELECTIONS * (int64_t)peers->options.settings->election_ms;
+}
+
+static int64_t redial_ms(const struct gb_peers *peers)
+{
+    return peers->options.settings->election_ms / 10;
+}
+
+static struct target *find_target(struct gb_peers *peers, uint64_t id)
+{
+    for (unsigned i = 0; i < peers->target_count; i++) {
+        if (peers->targets[i].member.id == id) {
+            return &peers->targets[i];
+        }
+    }
+    return NULL;
+}
+
+/* ---- the log ------------------------------------------------------------------------------- */
+
+static void report_unreachable(struct gb_peers *peers, struct target *target, const char *why)
+{
+    char text[LINE_BYTES];
+    bool named = target->resolved[0] != '\0';
+    if (gb_complaint_raise(&target->complaint, why, peers->now_ms)) {
+        (void)snprintf(text, sizeof(text), "cannot reach node %llu at %s%s%s%s: %s",
+                       (unsigned long long)target->member.id, target->member.peer,
+                       named ? " (" : "", target->resolved, named ? ")" : "", why);
+        peers->options.log(peers->options.arg, GOBLIN_LOG_WARN, text);
+    }
+}
+
+static void report_reached(struct gb_peers *peers, struct target *target)
+{
+    char text[LINE_BYTES];
+    if (target != NULL && gb_complaint_withdraw(&target->complaint)) {
+        (void)snprintf(text, sizeof(text), "node %llu at %s is reachable again",
+                       (unsigned long long)target->member.id, target->member.peer);
+        peers->options.log(peers->options.arg, GOBLIN_LOG_INFO, text);
+    }
+}
+
+/* A connection that simply ends is not reported: the next attempt tells why, if it fails. */
+static void report_broken(struct gb_peers *peers, const struct connection *connection)
+{
+    const struct gb_link *link = &connection->link;
+    struct target *target = connection->dialled ? find_target(peers, connection->id) : NULL;
+    bool ended = link->error == 0 || link->error == ECONNRESET || link->error == EPIPE;
+    char text[LINE_BYTES];
+    if (target == NULL && link->why != NULL) {
+        (void)snprintf(text, sizeof(text), "no connection with %s: %s", connection->host,
+                       link->why);
+        if (gb_complaint_raise_among(peers->strangers, text, peers->now_ms)) {
+            peers->options.log(peers->options.arg, GOBLIN_LOG_WARN, text);
+        }
+    } else if (target != NULL && (link->why != NULL || !ended)) {
+        report_unreachable(peers, target, link->why != NULL ? link->why : strerror(link->error));
+    } else if (target != NULL && !connection->greeted) {
+        report_unreachable(peers, target,
+                           "it closed the connection without a greeting: it is stopping, or "
+                           "refuses this node's certificate, or only one side uses TLS");
+    }
+}
+
+/* ---- addresses ----------------------------------------------------------------------------- */
+
+static bool is_allowed(const struct gb_cluster_options *settings, const struct addrinfo *address)
+{
+    const struct sockaddr_in *v4 = (const void *)address->ai_addr;
+    const struct sockaddr_in6 *v6 = (const void *)address->ai_addr;
+    return settings->peer_cert != NULL || settings->peer_plain ||
+           (address->ai_family == AF_INET ? ntohl(v4->sin_addr.s_addr) >> 24 == 127
+                                          : IN6_IS_ADDR_LOOPBACK(&v6->sin6_addr));
+}
+
+static const char needs_tls[] = "peer traffic off loopback needs --peer-cert, --peer-key and "
+                                "--peer-ca, or --peer-plain";
+
+static int open_socket(const struct addrinfo *address)
+{
+    return socket(address->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+}
+
+static void set_option(int fd, int level, int name, int value)
+{
+    (void)setsockopt(fd, level, name, &value, sizeof(value));
+}
+
+/* A socket that is bound to `address`, or an explained error. */
+static int bind_address(const struct gb_cluster_options *settings, const char *address,
+                        struct goblin_error *error)
+{
+    struct gb_lookup_result lookup;
+    gb_lookup_wait(&lookup, address);
+    if (lookup.error != 0) {
+        return gb_explain_option(error, "peer address %s: %s", address, gai_strerror(lookup.error));
+    }
+    int rc = 0;
+    if (!is_allowed(settings, lookup.found)) {
+        rc = gb_explain_option(error, "peer address %s: %s", address, needs_tls);
+    } else {
+        int fd = rc = open_socket(lookup.found);
+        set_option(fd, SOL_SOCKET, SO_REUSEADDR, 1);
+        if (fd < 0 || bind(fd, lookup.found->ai_addr, lookup.found->ai_addrlen) != 0) {
+            rc = gb_explain_fail(error, -errno, "peer address %s: %s", address, strerror(errno));
+        }
+        if (fd >= 0 && rc < 0) {
+            (void)close(fd);
+        }
+    }
+    freeaddrinfo(lookup.found);
+    return rc;
+}
+
+int gb_peers_check_address(const struct gb_cluster_options *settings, const char *address,
+                           struct goblin_error *error)
+{
+    int fd = bind_address(settings, address, error);
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    return fd >= 0 || fd == -EADDRINUSE ? GOBLIN_OK : fd;
+}
+
+static int open_listener(struct gb_peers *peers, struct goblin_error *error)
+{
+    const char *address = peers->options.listen;
+    int fd = peers->listen_fd = bind_address(peers->options.settings, address, error);
+    if (fd >= 0 && listen(fd, GB_PEERS_LINKS) != 0) {
+        return gb_explain_fail(error, -errno, "peer address %s: %s", address, strerror(errno));
+    }
+    return fd;
+}
+
+/* ---- connections --------------------------------------------------------------------------- */
+
+/* A free one, else the oldest of a stranger: they cannot keep members out. */
+static struct connection *take_connection(struct gb_peers *peers)
+{
+    struct connection *oldest = NULL;
+    for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
+        struct connection *connection = &peers->connections[i];
+        if (connection->link.fd < 0) {
+            return connection;
+        }
+        if (connection->id == 0 && (oldest == NULL || connection->since_ms < oldest->since_ms)) {
+            oldest = connection;
+        }
+    }
+    if (oldest != NULL) {
+        gb_link_close(&oldest->link);
+    }
+    return oldest;
+}
+
+static void greet(struct gb_peers *peers, struct gb_link *link)
+{
+    unsigned char greeting[38];
+    gb_store_le64(greeting, MAGIC);
+    greeting[8] = GB_MESSAGE_FORMAT;
+    greeting[9] = peers->options.settings->lease_reads;
+    gb_store_le32(greeting + 10, peers->options.settings->election_ms);
+    gb_store_le64(greeting + 14, peers->options.cluster_id);
+    gb_store_le64(greeting + 22, peers->options.id);
+    gb_store_le64(greeting + 30, peers->options.incarnation);
+    gb_link_queue(link, (struct goblin_slice){greeting, sizeof(greeting)},
+                  (struct goblin_slice){NULL, 0});
+}
+
+/* `id` 0: it was accepted. */
+static void add_connection(struct gb_peers *peers, int fd, uint64_t id, const char *host)
+{
+    struct connection *connection = take_connection(peers);
+    if (connection == NULL) {
+        (void)close(fd);
+        return;
+    }
+    set_option(fd, IPPROTO_TCP, TCP_NODELAY, 1);
+    set_option(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, (int)patience_ms(peers));
+    set_option(fd, SOL_SOCKET, SO_KEEPALIVE, 1);
+    set_option(fd, IPPROTO_TCP, TCP_KEEPIDLE, 2);
+    set_option(fd, IPPROTO_TCP, TCP_KEEPINTVL, 1);
+    *connection = (struct connection){.id = id, .dialled = id != 0, .since_ms = peers->now_ms};
+    (void)snprintf(connection->host, sizeof(connection->host), "%s", host);
+    gb_link_open(&connection->link, fd, peers->identity, id != 0 ? connection->host : NULL);
+    greet(peers, &connection->link);
+}
+
+/* Returns why the other side is refused, or NULL. */
+static const char *take_greeting(struct gb_peers *peers, struct connection *connection,
+                                 struct goblin_slice frame)
+{
+    const struct gb_cluster_options *settings = peers->options.settings;
+    struct gb_inbuf in = gb_codec_reader(frame);
+    bool is_peer = gb_codec_get(&in, 8) == MAGIC;
+    unsigned format = (unsigned)gb_codec_get(&in, 1);
+    if (!is_peer || format == 0) {
+        return "it does not speak the peer protocol";
+    }
+    bool lease_reads = gb_codec_get(&in, 1) != 0;
+    uint64_t election_ms = gb_codec_get(&in, 4);
+    if (gb_codec_get(&in, 8) != peers->options.cluster_id) {
+        return "it belongs to another cluster";
+    }
+    uint64_t id = gb_codec_get_to(&in, 8, INT32_MAX);
+    if (id == 0 || id == peers->options.id || (connection->dialled && id != connection->id)) {
+        return "it has another id than expected";
+    }
+    if (lease_reads != settings->lease_reads ||
+        (lease_reads && election_ms != settings->election_ms)) {
+        return "with leases, --leader-reads and --election-timeout must be the same on all nodes";
+    }
+    connection->sender = (struct gb_sender){id, format > 1 ? gb_codec_get(&in, 8) : 0, format};
+    if (in.failed) {
+        return "its greeting is too short";
+    }
+    for (unsigned i = 0; i < GB_PEERS_LINKS && !connection->dialled; i++) {
+        struct connection *older = &peers->connections[i];
+        older->link.broken |= older->link.fd >= 0 && older->id == id && !older->dialled &&
+                              older->sender.incarnation == connection->sender.incarnation;
+    }
+    connection->id = id;
+    connection->greeted = true;
+    connection->trusted = peers->options.greeted(peers->options.arg, &connection->sender);
+    report_reached(peers, connection->dialled ? find_target(peers, id) : NULL);
+    return NULL;
+}
+
+static void accept_some(struct gb_peers *peers)
+{
+    for (unsigned i = 0; i < GB_KV_MEMBERS_MAX; i++) {
+        struct sockaddr_storage from;
+        socklen_t len = sizeof(from);
+        char host[GB_KV_ADDRESS_MAX] = "a client";
+        int fd = accept4(peers->listen_fd, (void *)&from, &len, SOCK_NONBLOCK | SOCK_CLOEXEC);
+        if (fd < 0) {
+            return;
+        }
+        (void)getnameinfo((void *)&from, len, host, sizeof(host), NULL, 0, NI_NUMERICHOST);
+        add_connection(peers, fd, 0, host);
+    }
+}
+
+/* ---- dialling ------------------------------------------------------------------------------ */
+
+/* Of several addresses of a name, each attempt takes another. */
+static const struct addrinfo *choose_address(struct target *target,
+                                             const struct gb_lookup_result *lookup)
+{
+    const struct addrinfo *address = lookup->found;
+    unsigned count = 1;
+    GB_ASSERT(address != NULL);
+    for (const struct addrinfo *each = address->ai_next; each != NULL; each = each->ai_next) {
+        count++;
+    }
+    for (unsigned skip = target->attempts++ % count; skip > 0 && address->ai_next != NULL; skip--) {
+        address = address->ai_next;
+    }
+    if (getnameinfo(address->ai_addr, address->ai_addrlen, target->resolved,
+                    sizeof(target->resolved), NULL, 0, NI_NUMERICHOST) != 0 ||
+        strcmp(target->resolved, lookup->host) == 0) {
+        target->resolved[0] = '\0';
+    }
+    return address;
+}
+
+static void connect_found(struct gb_peers *peers, struct target *target,
+                          const struct gb_lookup_result *lookup)
+{
+    if (lookup->error != 0) {
+        char why[128];
+        (void)snprintf(why, sizeof(why), "unknown name (%s)", gai_strerror(lookup->error));
+        target->resolved[0] = '\0';
+        report_unreachable(peers, target, why);
+        return;
+    }
+    const struct addrinfo *address = choose_address(target, lookup);
+    if (!is_allowed(peers->options.settings, address)) {
+        report_unreachable(peers, target, needs_tls);
+        return;
+    }
+    int fd = open_socket(address);
+    if (fd >= 0 &&
+        (connect(fd, address->ai_addr, address->ai_addrlen) == 0 || errno == EINPROGRESS)) {
+        add_connection(peers, fd, target->member.id, lookup->host);
+        return;
+    }
+    report_unreachable(peers, target, strerror(errno));
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+}
+
+static bool is_dialled(const struct gb_peers *peers, uint64_t id)
+{
+    for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
+        const struct connection *connection = &peers->connections[i];
+        if (connection->link.fd >= 0 && connection->dialled && connection->id == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void dial(struct gb_peers *peers, struct target *target)
+{
+    if (target->lookup == NULL) {
+        if (peers->now_ms - target->dialled_ms < redial_ms(peers) ||
+            is_dialled(peers, target->member.id)) {
+            return;
+        }
+        target->dialled_ms = peers->now_ms;
+        target->lookup = gb_lookup_create(target->member.peer);
+    }
+    if (target->lookup == NULL) {
+        report_unreachable(peers, target, strerror(ENOMEM));
+        return;
+    }
+    const struct gb_lookup_result *result = gb_lookup_poll(target->lookup);
+    if (result != NULL) {
+        connect_found(peers, target, result);
+        gb_lookup_destroy(target->lookup);
+        target->lookup = NULL;
+    } else if (peers->now_ms - target->dialled_ms >= patience_ms(peers) &&
+               target->complaint.state != GB_COMPLAINT_STANDING) {
+        report_unreachable(peers, target, "unknown name (the look-up timed out)");
+    }
+}
+
+/* ---- life ---------------------------------------------------------------------------------- */
+
+static int load_identity(struct gb_peers *peers, struct goblin_error *error)
+{
+    const struct gb_cluster_options *settings = peers->options.settings;
+    struct gb_link_identity *old = peers->identity;
+    if (settings->peer_cert == NULL) {
+        return 0;
+    }
+    int rc = gb_link_load_identity(&peers->identity, settings->peer_cert, settings->peer_key,
+                                   settings->peer_ca, error);
+    gb_link_release_identity(rc < 0 ? NULL : old);
+    return rc;
+}
+
+int gb_peers_create(struct gb_peers **out, const struct gb_peers_options *options,
+                    struct goblin_error *error)
+{
+    struct gb_peers *peers = calloc(1, sizeof(*peers));
+    if (peers == NULL) {
+        return gb_explain_fail(error, -ENOMEM, "%s", goblin_strerror(-ENOMEM));
+    }
+    peers->options = *options;
+    peers->listen_fd = -1;
+    for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
+        peers->connections[i].link.fd = -1;
+    }
+    int rc = load_identity(peers, error);
+    rc = rc < 0 ? rc : open_listener(peers, error);
+    if (rc < 0) {
+        gb_peers_destroy(peers);
+        return rc;
+    }
+    *out = peers;
+    return GOBLIN_OK;
+}
+
+void gb_peers_destroy(struct gb_peers *peers)
+{
+    if (peers == NULL) {
+        return;
+    }
+    for (unsigned i = 0; i < peers->target_count; i++) {
+        gb_lookup_destroy(peers->targets[i].lookup);
+    }
+    for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
+        if (peers->connections[i].link.fd >= 0) {
+            gb_link_close(&peers->connections[i].link);
+        }
+    }
+    if (peers->listen_fd >= 0) {
+        (void)close(peers->listen_fd);
+    }
+    gb_link_release_identity(peers->identity);
+    free(peers);
+}
+
+void gb_peers_reload(struct gb_peers *peers)
+{
+    struct goblin_error error;
+    if (load_identity(peers, &error) < 0) {
+        gb_explain_wrap(&error, "the peer certificates are kept as they were");
+        peers->options.log(peers->options.arg, GOBLIN_LOG_ERROR, error.text);
+    }
+}
+
+struct gb_link_expiry gb_peers_expiry(const struct gb_peers *peers)
+{
+    return peers->identity != NULL ? gb_link_expiry(peers->identity) : (struct gb_link_expiry){0};
+}
+
+/* A member that keeps its address keeps its look-up and its complaint. */
+void gb_peers_set_members(struct gb_peers *peers, const struct gb_kv_members *members)
+{
+    for (unsigned i = peers->target_count; i > 0; i--) {
+        struct target *target = &peers->targets[i - 1];
+        const struct gb_kv_member *member = gb_effect_find_member(members, target->member.id);
+        if (member == NULL || strcmp(member->peer, target->member.peer) != 0) {
+            gb_lookup_destroy(target->lookup);
+            *target = peers->targets[--peers->target_count];
+        }
+    }
+    for (unsigned i = 0; i < members->count; i++) {
+        const struct gb_kv_member *member = &members->list[i];
+        if (member->id != peers->options.id && find_target(peers, member->id) == NULL) {
+            GB_ASSERT(peers->target_count < GB_KV_MEMBERS_MAX);
+            peers->targets[peers->target_count++] = (struct target){.member = *member};
+        }
+    }
+}
+
+/* ---- a round ------------------------------------------------------------------------------- */
+
+void gb_peers_watch(struct gb_peers *peers, struct pollfd fds[GB_PEERS_FDS])
+{
+    for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
+        const struct gb_link *link = &peers->connections[i].link;
+        fds[i] = (struct pollfd){.fd = link->fd, .events = gb_link_events(link)};
+    }
+    fds[GB_PEERS_LINKS] = (struct pollfd){.fd = peers->listen_fd, .events = POLLIN};
+}
+
+void gb_peers_read(struct gb_peers *peers, const struct pollfd fds[GB_PEERS_FDS], int64_t now_ms)
+{
+    peers->now_ms = now_ms;
+    for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
+        struct connection *connection = &peers->connections[i];
+        if ((fds[i].revents & ~POLLOUT) != 0) {
+            gb_link_read(&connection->link);
+        } else if (connection->link.fd >= 0 && !connection->greeted &&
+                   now_ms - connection->since_ms >= patience_ms(peers)) {
+            connection->link.broken = true;
+            connection->link.error = ETIMEDOUT;
+        }
+    }
+    if (fds[GB_PEERS_LINKS].revents != 0) {
+        accept_some(peers);
+    }
+    for (unsigned i = 0; i < peers->target_count; i++) {
+        dial(peers, &peers->targets[i]);
+    }
+}
+
+void gb_peers_deliver(struct gb_peers *peers)
+{
+    for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
+        struct connection *connection = &peers->connections[i];
+        struct gb_link *link = &connection->link;
+        struct goblin_slice frame;
+        while (
+            link->why == NULL &&
+            gb_link_next(link, connection->greeted ? GB_MESSAGE_BYTES_MAX : GREETING_MAX, &frame)) {
+            if (!connection->greeted) {
+                link->why = take_greeting(peers, connection, frame);
+            } else if (!peers->options.receive(peers->options.arg, &connection->sender, frame)) {
+                link->why = "it sent a malformed message";
+            }
+        }
+        size_t partial_bytes = link->fd >= 0 ? link->in.len - link->in_at : 0;
+        if (connection->greeted && partial_bytes > 0 &&
+            partial_bytes != connection->partial_bytes) {
+            peers->options.expect(peers->options.arg, &connection->sender);
+        }
+        connection->partial_bytes = partial_bytes;
+    }
+}
+
+bool gb_peers_flush(struct gb_peers *peers)
+{
+    bool relieved = false;
+    for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
+        struct gb_link *link = &peers->connections[i].link;
+        if (link->fd < 0) {
+            continue;
+        }
+        bool full = gb_link_unsent(link) >= ROOM_BYTES;
+        gb_link_flush(link);
+        relieved |= full && gb_link_unsent(link) < ROOM_BYTES;
+        if (link->broken || link->why != NULL) {
+            report_broken(peers, &peers->connections[i]);
+            gb_link_close(link);
+        }
+    }
+    return relieved;
+}
+
+/* Both sides prefer the connection that the lower id dialled, so acknowledgements ride on data.
+ * The other waits a moment for it, because a change of connection lets messages overtake. */
+static struct gb_link *find_link(struct gb_peers *peers, uint64_t to)
+{
+    struct gb_link *found = NULL;
+    unsigned best = 0;
+    for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
+        struct connection *connection = &peers->connections[i];
+        bool preferred = connection->dialled == (peers->options.id < to);
+        bool waits = !preferred && peers->now_ms - connection->since_ms < redial_ms(peers) * 3 / 2;
+        unsigned rank = waits ? 0 : 1u + 2u * connection->trusted + preferred;
+        if (connection->id == to && connection->link.fd >= 0 && connection->greeted &&
+            !connection->link.broken && rank > best) {
+            found = &connection->link;
+            best = rank;
+        }
+    }
+    return found;
+}
+
+bool gb_peers_is_connected(struct gb_peers *peers, uint64_t id)
+{
+    return find_link(peers, id) != NULL;
+}
+
+bool gb_peers_can_send(struct gb_peers *peers, uint64_t to)
+{
+    const struct gb_link *link = find_link(peers, to);
+    return link != NULL && gb_link_unsent(link) < ROOM_BYTES;
+}
+
+void gb_peers_send(struct gb_peers *peers, uint64_t to, struct goblin_slice header,
+                   struct goblin_slice body)
+{
+    struct gb_link *link = find_link(peers, to);
+    if (link != NULL && gb_link_unsent(link) < UNSENT_MAX) {
+        gb_link_queue(link, header, body);
+    }
+}

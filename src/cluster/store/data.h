@@ -1,0 +1,12 @@
+/* Entries of the log, applied to the data store. */
+#ifndef GB_CLUSTER_DATA_H
+#define GB_CLUSTER_DATA_H
+
+#include "backup/data.h"
+#include "cluster/wire/effect.h"
+
+/* Applies an entry unless `data` is NULL, and moves `at` on to it. */
+int gb_data_apply_entry(struct gb_data *data, enum gb_entry_type type, uint64_t term,
+                        struct goblin_slice payload, struct gb_floor *at);
+
+#endif

@@ -1,0 +1,133 @@
+/* How a node divides its disk and memory. */
+#include "cluster/store/layout.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/bits.h"
+#include "base/explain.h"
+
+#define SIZE_LEAST      (128 * GB_MIB)
+#define MEMORY_LEAST    (64 * GB_MIB)
+#define JOURNAL_PERCENT 35u /* of its store; followers go half beyond, and one entry beyond that */
+#define DATA_PERCENT    70u /* the rest is left to garbage collection */
+#define INDEX_PERCENT   45u /* of the server's memory */
+#define KEY_MEMORY      (96u + GB_QUOTA_KEY_BYTES)
+
+static uint64_t clamp(uint64_t value, uint64_t least, uint64_t most)
+{
+    return gb_min(gb_max(value, least), most);
+}
+
+static void plan_stores(struct gb_layout_plan *plan, uint64_t memory_bytes)
+{
+    uint64_t journal_size = plan->journal_size_bytes;
+    plan->journal = (struct goblin_options){
+        .dirs = &plan->dirs[0],
+        .dir_count = 1,
+        .size_bytes = journal_size,
+        .segment_bytes = journal_size >= 128 * GB_MIB ? 4 * GB_MIB : GB_MIB,
+        .lanes = 1,
+        .mode = GOBLIN_MODE_STORE,
+        .memory_bytes = clamp(memory_bytes / 16, 8 * GB_MIB, 16 * GB_MIB),
+        .residency = GOBLIN_RESIDENCY_FIXED,
+        .head_bytes = 4096,
+        .ordered = GOBLIN_ORDERED_OFF,
+        .write_block_bytes = 256 * GB_KIB,
+        .preallocate = true,
+    };
+    plan->journal_bytes = journal_size * JOURNAL_PERCENT / 100;
+    plan->journal_entries = plan->journal.memory_bytes / 512;
+    plan->window_bytes = clamp(memory_bytes / 64, GB_MIB, 4 * GB_MIB);
+    plan->call_bytes = clamp(memory_bytes / 16, 2 * (uint64_t)GB_KV_BYTES_MAX, 64 * GB_MIB);
+    /* The window counts three times: the journal's cache, guests' calls, and peers' buffers. */
+    uint64_t own = plan->journal.memory_bytes + 3 * plan->window_bytes + plan->call_bytes;
+    plan->data = (struct goblin_options){
+        .dirs = &plan->dirs[1],
+        .dir_count = 1,
+        .create = true,
+        .size_bytes = plan->size_bytes - journal_size,
+        .mode = GOBLIN_MODE_STORE,
+        .memory_bytes = memory_bytes - own,
+        .keep_expired = true,
+        .preallocate = true,
+    };
+    /* While the journal is replayed, the store may hold that much more than the quota. */
+    uint64_t reserved =
+        plan->journal_bytes * 3 / 2 + gb_max(16 * GB_MIB, plan->data.size_bytes / 16);
+    plan->capacity.bytes = (plan->data.size_bytes - reserved) / 100 * DATA_PERCENT;
+    plan->capacity.keys = plan->data.memory_bytes / 100 * INDEX_PERCENT / KEY_MEMORY;
+}
+
+/* With the plan's two sizes. */
+static int make(struct gb_layout_plan *plan, const char *dir, uint64_t memory_bytes,
+                struct goblin_error *error)
+{
+    memory_bytes = memory_bytes != 0 ? memory_bytes : 256 * GB_MIB;
+    if (plan->size_bytes < SIZE_LEAST || plan->size_bytes > UINT64_C(1) << 50) {
+        return gb_explain_option(error, "a node's size must be between 128 MiB and 1 PiB");
+    }
+    if (memory_bytes < MEMORY_LEAST || memory_bytes > UINT64_C(1) << 40) {
+        return gb_explain_option(error, "a node's memory must be between 64 MiB and 1 TiB");
+    }
+    if (dir[0] == '\0' ||
+        snprintf(plan->journal_dir, PATH_MAX, "%s/" GB_LAYOUT_JOURNAL, dir) >= PATH_MAX) {
+        return gb_explain_option(error, "the name of the node's directory is empty or too long");
+    }
+    (void)snprintf(plan->data_dir, PATH_MAX, "%s/" GB_LAYOUT_DATA, dir);
+    plan->dirs[0] = plan->journal_dir;
+    plan->dirs[1] = plan->data_dir;
+    plan_stores(plan, memory_bytes);
+    return GOBLIN_OK;
+}
+
+/* The journal holds a long value whole. parts.c relies on its limit being at least 30 % of the
+ * byte quota, or 112 MiB. */
+int gb_layout_make(struct gb_layout_plan *plan, const char *dir, uint64_t size_bytes,
+                   uint64_t memory_bytes, struct goblin_error *error)
+{
+    plan->size_bytes = size_bytes != 0 ? size_bytes : GB_GIB;
+    uint64_t least = clamp(plan->size_bytes / 16 * 5, 48 * GB_MIB, 320 * GB_MIB);
+    plan->journal_size_bytes = clamp(plan->size_bytes / 8, least, 4 * GB_GIB);
+    return make(plan, dir, memory_bytes, error);
+}
+
+int gb_layout_load(struct gb_layout_plan *plan, const char *dir, uint64_t memory_bytes,
+                   struct goblin_error *error)
+{
+    char path[PATH_MAX];
+    char text[64] = "";
+    (void)snprintf(path, sizeof(path), "%s/" GB_LAYOUT_SIZE, dir);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0 && errno == ENOENT) {
+        return gb_explain_fail(error, -ENOENT,
+                               "%.180s holds no node. If it never held one that ran, create one "
+                               "with 'goblin cluster init'. If its contents were lost, do not "
+                               "repeat that command, because " GB_LAYOUT_NEW_ID,
+                               dir);
+    }
+    if (fd < 0) {
+        return gb_explain_fail(error, -errno, "%s: %s", path, strerror(errno));
+    }
+    ssize_t len = read(fd, text, sizeof(text) - 1);
+    (void)close(fd);
+    char *end = NULL;
+    plan->size_bytes = strtoull(text, &end, 10);
+    plan->journal_size_bytes = *end == ' ' ? strtoull(end, &end, 10)
+                                           : clamp(plan->size_bytes / 8, 48 * GB_MIB, 4 * GB_GIB);
+    if (len <= 0 || *end != '\n' || plan->journal_size_bytes > plan->size_bytes / 2) {
+        return gb_explain_fail(error, GOBLIN_ECORRUPT, "%s does not hold the node's size", path);
+    }
+    return make(plan, dir, memory_bytes, error);
+}
+
+int gb_layout_write(const struct gb_layout_plan *plan, int fd)
+{
+    bool written = dprintf(fd, "%llu %llu\n", (unsigned long long)plan->size_bytes,
+                           (unsigned long long)plan->journal_size_bytes) >= 0;
+    return written && fsync(fd) == 0 ? 0 : -errno;
+}

@@ -1,0 +1,106 @@
+/* The keys changed by entries that are not applied yet. */
+#include "cluster/store/overlay.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <xxhash.h>
+
+#include "backup/codec.h"
+#include "base/bits.h"
+
+struct gb_overlay_record {
+    uint64_t older; /* in its chain */
+    uint64_t hash;
+    uint64_t index;
+    struct gb_overlay_object object;
+    size_t key_len;
+    unsigned char key[];
+};
+
+static struct gb_overlay_record **slot(const struct gb_overlay *overlay, uint64_t number)
+{
+    return &overlay->ring[number & (overlay->capacity - 1)];
+}
+
+static int grow(struct gb_overlay *overlay)
+{
+    uint64_t capacity = gb_max(2 * overlay->capacity, 64);
+    struct gb_overlay_record **ring = calloc(capacity, sizeof(struct gb_overlay_record *));
+    if (ring == NULL) {
+        return -ENOMEM;
+    }
+    for (uint64_t number = overlay->dropped + 1; number <= overlay->last; number++) {
+        ring[number & (capacity - 1)] = *slot(overlay, number);
+    }
+    free(overlay->ring);
+    overlay->ring = ring;
+    overlay->capacity = capacity;
+    return 0;
+}
+
+int gb_overlay_add(struct gb_overlay *overlay, struct goblin_slice key, uint64_t index,
+                   const struct gb_overlay_object *object)
+{
+    if (overlay->last - overlay->dropped == overlay->capacity && grow(overlay) < 0) {
+        return -ENOMEM;
+    }
+    struct gb_overlay_record *record = malloc(sizeof(*record) + key.len);
+    if (record == NULL) {
+        return -ENOMEM;
+    }
+    uint64_t hash = XXH3_64bits(key.data, key.len);
+    uint64_t *bucket = &overlay->buckets[hash % GB_OVERLAY_BUCKETS];
+    record->older = *bucket;
+    record->hash = hash;
+    record->index = index;
+    record->object = *object;
+    record->key_len = key.len;
+    memcpy(record->key, key.data, key.len);
+    *bucket = ++overlay->last;
+    *slot(overlay, overlay->last) = record;
+    return 0;
+}
+
+bool gb_overlay_find(const struct gb_overlay *overlay, struct goblin_slice key,
+                     struct gb_overlay_object *object)
+{
+    uint64_t hash = XXH3_64bits(key.data, key.len);
+    uint64_t number = overlay->buckets[hash % GB_OVERLAY_BUCKETS];
+    while (number > overlay->dropped) {
+        const struct gb_overlay_record *record = *slot(overlay, number);
+        if (record->hash == hash &&
+            gb_codec_equal(key, (struct goblin_slice){record->key, record->key_len})) {
+            *object = record->object;
+            return true;
+        }
+        number = record->older;
+    }
+    return false;
+}
+
+void gb_overlay_undo(struct gb_overlay *overlay, uint64_t last)
+{
+    for (; overlay->last > last; overlay->last--) {
+        struct gb_overlay_record *record = *slot(overlay, overlay->last);
+        overlay->buckets[record->hash % GB_OVERLAY_BUCKETS] = record->older;
+        free(record);
+    }
+}
+
+void gb_overlay_drop(struct gb_overlay *overlay, uint64_t index)
+{
+    while (overlay->dropped < overlay->last &&
+           (*slot(overlay, overlay->dropped + 1))->index <= index) {
+        free(*slot(overlay, ++overlay->dropped));
+    }
+}
+
+void gb_overlay_fini(struct gb_overlay *overlay)
+{
+    gb_overlay_drop(overlay, UINT64_MAX);
+    free(overlay->ring);
+    overlay->ring = NULL;
+    overlay->capacity = 0;
+}

@@ -1,0 +1,100 @@
+/* The keys that are watched on a node. */
+#include "cluster/store/watchers.h"
+
+#include <xxhash.h>
+
+static struct gb_watched **bucket_of(struct gb_watchers *watchers, struct goblin_slice key)
+{
+    return &watchers->buckets[XXH3_64bits(key.data, key.len) % GB_WATCHERS_BUCKETS];
+}
+
+static void note_expiry(struct gb_watchers *watchers, int64_t expires_ms)
+{
+    if (expires_ms != 0 &&
+        (watchers->next_expiry_ms == 0 || expires_ms < watchers->next_expiry_ms)) {
+        watchers->next_expiry_ms = expires_ms;
+    }
+}
+
+/* `info` NULL: the key is absent. */
+static void set_state(struct gb_watchers *watchers, struct gb_watched *watched,
+                      const struct goblin_info *info)
+{
+    watched->version = info != NULL ? info->version : 0;
+    watched->expires_ms = info != NULL ? info->expires_ms : 0;
+    note_expiry(watchers, watched->expires_ms);
+}
+
+void gb_watchers_add(struct gb_watchers *watchers, struct gb_watched *watched, struct goblin *store,
+                     int64_t time_ms)
+{
+    struct goblin_info info;
+    bool found = goblin_stat(store, watched->key, &info) == GOBLIN_OK &&
+                 !gb_effect_is_expired(&info, time_ms);
+    set_state(watchers, watched, found ? &info : NULL);
+    watched->link = bucket_of(watchers, watched->key);
+    watched->next = *watched->link;
+    if (watched->next != NULL) {
+        watched->next->link = &watched->next;
+    }
+    *watched->link = watched;
+    watchers->count++;
+}
+
+void gb_watchers_remove(struct gb_watchers *watchers, struct gb_watched *watched)
+{
+    if (watched->link == NULL) {
+        return;
+    }
+    *watched->link = watched->next;
+    if (watched->next != NULL) {
+        watched->next->link = watched->link;
+    }
+    watched->link = NULL;
+    watchers->count--;
+}
+
+static void tell_key(struct gb_watchers *watchers, const struct gb_effect *effect)
+{
+    bool deletes = effect->kind == GB_EFFECT_DELETE;
+    watchers->changes++;
+    for (struct gb_watched *at = *bucket_of(watchers, effect->key); at != NULL; at = at->next) {
+        if (!gb_codec_equal(at->key, effect->key) || (deletes && at->version == 0)) {
+            continue;
+        }
+        set_state(watchers, at, deletes ? NULL : &effect->info);
+        if (effect->kind != GB_EFFECT_AMEND) {
+            watchers->tell(watchers->arg, at, effect);
+        }
+    }
+}
+
+void gb_watchers_change(struct gb_watchers *watchers, const struct gb_effect *effect)
+{
+    if (watchers->count > 0 && effect != NULL) {
+        tell_key(watchers, effect);
+    }
+    for (unsigned i = 0; watchers->count > 0 && effect == NULL && i < GB_WATCHERS_BUCKETS; i++) {
+        for (struct gb_watched *at = watchers->buckets[i]; at != NULL; at = at->next) {
+            watchers->tell(watchers->arg, at, NULL);
+        }
+    }
+}
+
+void gb_watchers_pass(struct gb_watchers *watchers, int64_t time_ms)
+{
+    if (watchers->next_expiry_ms == 0 || time_ms < watchers->next_expiry_ms) {
+        return;
+    }
+    watchers->next_expiry_ms = 0;
+    for (unsigned i = 0; i < GB_WATCHERS_BUCKETS; i++) {
+        for (struct gb_watched *at = watchers->buckets[i]; at != NULL; at = at->next) {
+            if (at->expires_ms != 0 && at->expires_ms <= time_ms) {
+                const struct gb_effect removal = {
+                    .kind = GB_EFFECT_DELETE, .key = at->key, .info = {.version = at->version}};
+                tell_key(watchers, &removal);
+            }
+            note_expiry(watchers, at->expires_ms);
+        }
+    }
+}

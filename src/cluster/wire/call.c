@@ -1,0 +1,283 @@
+/* Encodings of requests and answers. */
+#include "cluster/wire/call.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "base/bits.h"
+
+#define TIMEOUT_MS_MAX 10000u
+#define ANSWER_HEADER  20u /* status, latest version, leader */
+
+void gb_call_init_fence(struct gb_call *call, const struct gb_kv_request *request)
+{
+    call->kind = GB_CALL_FENCE;
+    call->allow_stale = request->allow_stale;
+    call->leader_only = request->leader_only;
+    call->known_version = request->known_version;
+    call->timeout_ms = request->timeout_ms == 0
+                           ? TIMEOUT_MS_MAX
+                           : (uint32_t)gb_min(request->timeout_ms, TIMEOUT_MS_MAX);
+}
+
+void gb_call_fini(struct gb_call *call)
+{
+    gb_codec_free(&call->request);
+    gb_codec_free(&call->answer);
+}
+
+void gb_call_scratch_free(struct gb_call_scratch *scratch)
+{
+    gb_codec_free(&scratch->conditions);
+    gb_codec_free(&scratch->items);
+}
+
+/* ---- requests ------------------------------------------------------------------------------ */
+
+static void encode_op(struct gb_outbuf *out, const struct gb_kv_op *op)
+{
+    gb_codec_put(out, op->kind, 1);
+    gb_codec_put(out, op->condition, 1);
+    gb_codec_put(out, op->marks, 1);
+    gb_codec_put(out, op->marks_clear, 1);
+    gb_codec_put(out, op->options, 2);
+    gb_codec_put(out, op->flags, 4);
+    gb_codec_put(out, op->number, 8);
+    gb_codec_put(out, (uint64_t)op->ttl_ms, 8);
+    gb_codec_put_sized(out, op->key);
+    gb_codec_put_sized(out, op->meta);
+    gb_codec_put_sized(out, op->value);
+}
+
+static void decode_op(struct gb_inbuf *in, struct gb_kv_op *op)
+{
+    op->kind = (enum gb_kv_op_kind)gb_codec_get_to(in, 1, GB_KV_PREPEND);
+    op->condition = (enum goblin_condition)gb_codec_get_to(in, 1, GOBLIN_IF_VERSION);
+    op->marks = (uint8_t)gb_codec_get(in, 1);
+    op->marks_clear = (uint8_t)gb_codec_get(in, 1);
+    op->options = (unsigned)gb_codec_get(in, 2);
+    op->flags = (uint32_t)gb_codec_get(in, 4);
+    op->number = gb_codec_get(in, 8);
+    op->ttl_ms = (int64_t)gb_codec_get(in, 8);
+    op->key = gb_codec_get_sized(in);
+    op->meta = gb_codec_get_sized(in);
+    op->value = gb_codec_get_sized(in);
+}
+
+int gb_call_init(struct gb_call *call, const struct gb_kv_request *request)
+{
+    struct gb_outbuf *out = &call->request;
+    gb_call_init_fence(call, request);
+    call->kind = gb_kv_is_read_only(request) ? GB_CALL_READ : GB_CALL_WRITE;
+    call->allow_stale &= call->kind == GB_CALL_READ;
+    gb_codec_put(out, call->kind, 1);
+    gb_codec_put(out, request->condition_count, 2);
+    gb_codec_put(out, request->op_count, 2);
+    gb_codec_put(out, request->slot, 4);
+    gb_codec_put(out, request->serial, 8);
+    gb_codec_put_sized(out, request->client);
+    for (size_t i = 0; i < request->condition_count; i++) {
+        const struct gb_kv_condition *condition = &request->conditions[i];
+        gb_codec_put(out, condition->kind, 1);
+        gb_codec_put(out, condition->compare, 1);
+        gb_codec_put(out, condition->number, 8);
+        gb_codec_put_sized(out, condition->key);
+        gb_codec_put_sized(out, condition->meta);
+    }
+    for (size_t i = 0; i < request->op_count; i++) {
+        encode_op(out, &request->ops[i]);
+        call->format = request->ops[i].kind > GB_KV_TRANSFER ? 2 : call->format;
+    }
+    return out->failed ? -ENOMEM : 0;
+}
+
+static void *array_of(struct gb_outbuf *array, size_t count, size_t size)
+{
+    gb_codec_reset(array);
+    return gb_codec_extend(array, count * size);
+}
+
+int gb_call_decode(struct gb_kv_request *request, struct goblin_slice bytes,
+                   struct gb_call_scratch *scratch)
+{
+    struct gb_inbuf in = gb_codec_reader(bytes);
+    *request = (struct gb_kv_request){.op_count = 0};
+    (void)gb_codec_get_to(&in, 1, GB_CALL_WRITE);
+    request->condition_count = gb_codec_get_to(&in, 2, GB_KV_ITEMS_MAX);
+    request->op_count = gb_codec_get_to(&in, 2, GB_KV_ITEMS_MAX);
+    request->slot = (uint32_t)gb_codec_get(&in, 4);
+    request->serial = gb_codec_get(&in, 8);
+    request->client = gb_codec_get_sized(&in);
+    struct gb_kv_condition *conditions =
+        array_of(&scratch->conditions, request->condition_count, sizeof(*conditions));
+    struct gb_kv_op *ops = array_of(&scratch->items, request->op_count, sizeof(*ops));
+    if (conditions == NULL || ops == NULL) {
+        return -ENOMEM;
+    }
+    for (size_t i = 0; i < request->condition_count; i++) {
+        conditions[i].kind = (enum gb_kv_condition_kind)gb_codec_get_to(&in, 1, GB_KV_IF_META_TEXT);
+        conditions[i].compare = (enum gb_kv_compare)gb_codec_get_to(&in, 1, GB_KV_NOT_EQUAL);
+        conditions[i].number = gb_codec_get(&in, 8);
+        conditions[i].key = gb_codec_get_sized(&in);
+        conditions[i].meta = gb_codec_get_sized(&in);
+    }
+    for (size_t i = 0; i < request->op_count; i++) {
+        decode_op(&in, &ops[i]);
+    }
+    request->conditions = conditions;
+    request->ops = ops;
+    return gb_codec_is_done(&in) && gb_kv_check(request) == GOBLIN_OK ? 0 : -EINVAL;
+}
+
+int gb_call_init_part(struct gb_call *call, const struct gb_call_part *part,
+                      const struct gb_kv_request *request)
+{
+    gb_codec_put(&call->request, GB_CALL_PART, 1);
+    gb_codec_put(&call->request, part->upload, 8);
+    gb_codec_put(&call->request, part->offset, 8);
+    gb_codec_put(&call->request, part->size, 8);
+    int rc = gb_call_init(call, request);
+    call->kind = GB_CALL_PART;
+    return rc;
+}
+
+int gb_call_decode_part(struct gb_call_part *part, struct gb_kv_request *request,
+                        struct goblin_slice bytes, struct gb_call_scratch *scratch)
+{
+    struct gb_inbuf in = gb_codec_reader(bytes);
+    bool known = gb_codec_get(&in, 1) == GB_CALL_PART;
+    part->upload = gb_codec_get(&in, 8);
+    part->offset = gb_codec_get_to(&in, 8, GB_KV_LONG_MAX);
+    part->size = gb_codec_get_to(&in, 8, GB_KV_LONG_MAX);
+    if (!known || in.failed || part->upload == 0 || part->size == 0) {
+        return -EINVAL;
+    }
+    int rc = gb_call_decode(request, (struct goblin_slice){in.at, in.left}, scratch);
+    if (rc < 0 || request->op_count != 1 || request->condition_count + request->client.len > 0) {
+        return rc < 0 ? rc : -EINVAL;
+    }
+    const struct gb_kv_op *op = request->ops;
+    bool is_plain_put =
+        op->kind == GB_KV_PUT && (op->options & ~(unsigned)(GB_KV_SET_TTL | GB_KV_KEEP_TTL)) == 0;
+    return is_plain_put && part->offset + op->value.len <= part->size ? 0 : -EINVAL;
+}
+
+int gb_call_init_admin(struct gb_call *call, const struct gb_kv_admin *admin)
+{
+    struct gb_outbuf *out = &call->request;
+    const struct gb_kv_members added = {.count = admin->kind == GB_KV_ADMIN_ADD,
+                                        .list = {admin->member}};
+    call->kind = GB_CALL_ADMIN;
+    call->timeout_ms = TIMEOUT_MS_MAX;
+    gb_codec_put(out, call->kind, 1);
+    gb_codec_put(out, admin->kind, 1);
+    gb_codec_put(out, admin->member.id, 8);
+    gb_effect_encode_members(out, &added);
+    return out->failed ? -ENOMEM : 0;
+}
+
+int gb_call_decode_admin(struct gb_kv_admin *admin, struct goblin_slice bytes)
+{
+    struct gb_inbuf in = gb_codec_reader(bytes);
+    struct gb_kv_members added;
+    bool known = gb_codec_get(&in, 1) == GB_CALL_ADMIN;
+    admin->kind = (enum gb_kv_admin_kind)gb_codec_get_to(&in, 1, GB_KV_ADMIN_BACKUP);
+    admin->member = (struct gb_kv_member){.id = gb_codec_get(&in, 8)};
+    gb_effect_decode_members(&in, &added);
+    if (!known || !gb_codec_is_done(&in) || added.count != (admin->kind == GB_KV_ADMIN_ADD)) {
+        return -EINVAL;
+    }
+    admin->member = added.count > 0 ? added.list[0] : admin->member;
+    return 0;
+}
+
+int gb_call_init_forwarded(struct gb_call *call, struct goblin_slice request)
+{
+    struct gb_inbuf in = gb_codec_reader(request);
+    call->kind = (enum gb_call_kind)gb_codec_get_to(&in, 1, GB_CALL_PART);
+    call->leader_only = true;
+    call->timeout_ms = TIMEOUT_MS_MAX;
+    if (call->kind < GB_CALL_WRITE) {
+        return -EINVAL;
+    }
+    gb_codec_put_raw(&call->request, request);
+    return call->request.failed ? -ENOMEM : 0;
+}
+
+/* ---- answers ------------------------------------------------------------------------------- */
+
+void gb_call_set_status(struct gb_call *call, int status)
+{
+    gb_codec_reset(&call->answer);
+    gb_codec_put(&call->answer, (uint32_t)status, 4);
+    gb_codec_put(&call->answer, 0, 8);
+    gb_codec_put(&call->answer, 0, 8);
+}
+
+void gb_call_add_result(struct gb_call *call, const struct gb_kv_result *result)
+{
+    struct gb_outbuf *out = &call->answer;
+    gb_codec_put(out, (uint64_t)result->result, 1);
+    gb_codec_put(out, result->skipped, 1);
+    gb_codec_put(out, result->info.marks, 1);
+    gb_codec_put(out, result->info.meta_len, 2);
+    gb_codec_put(out, result->info.flags, 4);
+    gb_codec_put(out, result->info.size, 4);
+    gb_codec_put(out, result->info.version, 8);
+    gb_codec_put(out, (uint64_t)result->info.expires_ms, 8);
+    gb_codec_put_sized(out, result->meta);
+    gb_codec_put_sized(out, result->value);
+}
+
+static void decode_result(struct gb_inbuf *in, struct gb_kv_result *result)
+{
+    *result = (struct gb_kv_result){.result = (int)gb_codec_get_to(in, 1, GOBLIN_CHANGED)};
+    result->skipped = gb_codec_get(in, 1) != 0;
+    result->info.marks = (uint8_t)gb_codec_get(in, 1);
+    result->info.meta_len = (uint16_t)gb_codec_get(in, 2);
+    result->info.flags = (uint32_t)gb_codec_get(in, 4);
+    result->info.size = gb_codec_get(in, 4);
+    result->info.version = gb_codec_get(in, 8);
+    result->info.expires_ms = (int64_t)gb_codec_get(in, 8);
+    result->meta = gb_codec_get_sized(in);
+    result->value = gb_codec_get_sized(in);
+}
+
+static bool is_whole(const struct gb_call *call)
+{
+    return !call->answer.failed && call->answer.len >= ANSWER_HEADER;
+}
+
+void gb_call_stamp(struct gb_call *call, uint64_t version, uint64_t leader)
+{
+    if (is_whole(call)) {
+        unsigned char *header = call->answer.data;
+        gb_store_le64(header + 4, gb_max(version, gb_load_le64(header + 4)));
+        gb_store_le64(header + 12, leader);
+    }
+}
+
+int gb_call_status(const struct gb_call *call)
+{
+    return is_whole(call) ? (int)(int32_t)gb_load_le32(call->answer.data) : -ENOMEM;
+}
+
+int gb_call_decode_answer(struct gb_kv_answer *answer, struct goblin_slice bytes,
+                          struct gb_call_scratch *scratch)
+{
+    struct gb_inbuf in = gb_codec_reader(bytes);
+    *answer = (struct gb_kv_answer){.status = (int)(int32_t)gb_codec_get(&in, 4)};
+    answer->latest_version = gb_codec_get(&in, 8);
+    answer->leader = gb_codec_get(&in, 8);
+    gb_codec_reset(&scratch->items);
+    for (; !in.failed && in.left > 0 && answer->result_count < GB_KV_ITEMS_MAX;
+         answer->result_count++) {
+        struct gb_kv_result *result = (void *)gb_codec_extend(&scratch->items, sizeof(*result));
+        if (result == NULL) {
+            return -ENOMEM;
+        }
+        decode_result(&in, result);
+    }
+    answer->results = (const void *)scratch->items.data;
+    return gb_codec_is_done(&in) ? 0 : -EINVAL;
+}

@@ -1,0 +1,92 @@
+/* Encodings of what the log holds. */
+#include "cluster/wire/effect.h"
+
+#include <string.h>
+
+/* ---- members ------------------------------------------------------------------------------- */
+
+void gb_effect_encode_members(struct gb_outbuf *out, const struct gb_kv_members *members)
+{
+    gb_codec_put(out, members->count, 1);
+    for (unsigned i = 0; i < members->count; i++) {
+        const struct gb_kv_member *member = &members->list[i];
+        char text[GB_KV_MEMBER_TEXT];
+        gb_kv_member_format(text, member);
+        gb_codec_put(out, member->voter, 1);
+        gb_codec_put_sized(out, (struct goblin_slice){text, strlen(text)});
+    }
+}
+
+void gb_effect_decode_members(struct gb_inbuf *in, struct gb_kv_members *members)
+{
+    unsigned count = (unsigned)gb_codec_get_to(in, 1, GB_KV_MEMBERS_MAX);
+    members->count = 0;
+    while (!in->failed && members->count < count) {
+        struct gb_kv_member member = {.id = 0};
+        char text[GB_KV_MEMBER_TEXT] = "";
+        bool voter = gb_codec_get_to(in, 1, 1) != 0;
+        const struct goblin_slice raw = gb_codec_get_sized(in);
+        memcpy(text, raw.data, raw.len < sizeof(text) ? raw.len : 0);
+        in->failed |= gb_kv_member_parse(&member, text) < 0;
+        for (unsigned i = 0; i < members->count; i++) {
+            in->failed |=
+                members->list[i].id == member.id || strcmp(members->list[i].peer, member.peer) == 0;
+        }
+        member.voter = voter;
+        members->list[members->count++] = member;
+    }
+}
+
+const struct gb_kv_member *gb_effect_find_member(const struct gb_kv_members *members, uint64_t id)
+{
+    for (unsigned i = 0; i < members->count; i++) {
+        if (members->list[i].id == id) {
+            return &members->list[i];
+        }
+    }
+    return NULL;
+}
+
+bool gb_effect_is_valid_entry(enum gb_entry_type type, struct goblin_slice payload)
+{
+    struct gb_inbuf in = gb_codec_reader(payload);
+    if (type == GB_ENTRY_EFFECTS) {
+        struct gb_state state;
+        struct gb_effect effect;
+        gb_effect_decode_state(&in, &state);
+        while (gb_effect_next(&in, &effect)) {
+            in.failed |= effect.kind == GB_EFFECT_PIECE;
+        }
+    } else if (type == GB_ENTRY_MEMBERS) {
+        struct gb_kv_members members;
+        gb_effect_decode_members(&in, &members);
+        in.failed |= members.count == 0;
+    } else if (type != GB_ENTRY_BARRIER) {
+        return false;
+    }
+    return gb_codec_is_done(&in);
+}
+
+/* ---- the floor ----------------------------------------------------------------------------- */
+
+void gb_effect_encode_floor(struct gb_outbuf *out, const struct gb_floor *floor)
+{
+    gb_codec_put(out, floor->index, 8);
+    gb_codec_put(out, floor->term, 8);
+    gb_codec_put(out, floor->members_index, 8);
+    gb_codec_put(out, floor->quota.keys, 8);
+    gb_codec_put(out, floor->quota.bytes, 8);
+    gb_effect_encode_state(out, &floor->state);
+    gb_effect_encode_members(out, &floor->members);
+}
+
+void gb_effect_decode_floor(struct gb_inbuf *in, struct gb_floor *floor)
+{
+    floor->index = gb_codec_get_to(in, 8, INT64_MAX);
+    floor->term = gb_codec_get_to(in, 8, INT64_MAX);
+    floor->members_index = gb_codec_get_to(in, 8, floor->index);
+    floor->quota.keys = gb_codec_get(in, 8);
+    floor->quota.bytes = gb_codec_get(in, 8);
+    gb_effect_decode_state(in, &floor->state);
+    gb_effect_decode_members(in, &floor->members);
+}

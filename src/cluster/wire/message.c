@@ -1,0 +1,103 @@
+/* Encodings of the messages between nodes. */
+#include "cluster/wire/message.h"
+
+#include "base/bits.h"
+
+void gb_message_encode_header(unsigned char out[GB_MESSAGE_HEADER],
+                              const struct gb_message *message)
+{
+    out[0] = (unsigned char)message->type;
+    out[1] = (unsigned char)message->flags;
+    gb_store_le64(out + 2, message->term);
+    gb_store_le64(out + 10, message->index);
+    gb_store_le64(out + 18, message->log_term);
+    gb_store_le64(out + 26, message->commit);
+}
+
+void gb_message_put_entry(struct gb_outbuf *out, const struct gb_message_entry *entry)
+{
+    gb_codec_put(out, entry->type, 1);
+    gb_codec_put(out, entry->term, 8);
+    gb_codec_put_sized(out, entry->payload);
+}
+
+bool gb_message_next_entry(struct gb_inbuf *in, struct gb_message_entry *entry)
+{
+    if (in->left == 0) {
+        return false;
+    }
+    entry->type = (enum gb_entry_type)gb_codec_get_to(in, 1, GB_ENTRY_MEMBERS);
+    entry->term = gb_codec_get(in, 8);
+    entry->payload = gb_codec_get_sized(in);
+    return !in->failed;
+}
+
+void gb_roster_put_entry(struct gb_outbuf *out, const struct gb_roster_entry *entry)
+{
+    gb_codec_put(out, entry->id, 8);
+    gb_codec_put(out, entry->since, 8);
+    gb_codec_put(out, entry->known, 1);
+    gb_codec_put(out, entry->met_old, 1);
+    gb_codec_put(out, entry->incarnation, 8);
+}
+
+bool gb_roster_next_entry(struct gb_inbuf *in, struct gb_roster_entry *entry)
+{
+    if (in->left == 0) {
+        return false;
+    }
+    entry->id = gb_codec_get_to(in, 8, INT32_MAX);
+    entry->since = gb_codec_get_to(in, 8, INT64_MAX);
+    entry->known = gb_codec_get_to(in, 1, 1) != 0;
+    entry->met_old = gb_codec_get_to(in, 1, 1) != 0;
+    entry->incarnation = gb_codec_get(in, 8);
+    return !in->failed;
+}
+
+/* Terms never fall along a log, and none is above its leader's. */
+static void check_entries(struct gb_inbuf *in, const struct gb_message *message)
+{
+    struct gb_message_entry entry;
+    uint64_t term = gb_max(message->log_term, 1);
+    while (gb_message_next_entry(in, &entry)) {
+        in->failed |= entry.term < term || entry.term > message->term ||
+                      !gb_effect_is_valid_entry(entry.type, entry.payload);
+        term = entry.term;
+    }
+}
+
+bool gb_message_decode(struct gb_message *message, struct goblin_slice bytes)
+{
+    struct gb_inbuf in = gb_codec_reader(bytes);
+    message->type = (enum gb_message_type)gb_codec_get_to(&in, 1, GB_MESSAGE_ROSTER);
+    message->flags = (unsigned)gb_codec_get(&in, 1);
+    message->term = gb_codec_get_to(&in, 8, INT64_MAX);
+    message->index = gb_codec_get_to(&in, 8, INT64_MAX);
+    message->log_term = gb_codec_get_to(&in, 8, INT64_MAX);
+    message->commit = gb_codec_get_to(&in, 8, INT64_MAX);
+    message->body = (struct goblin_slice){in.at, in.left};
+    if (message->type == GB_MESSAGE_APPEND) {
+        check_entries(&in, message);
+    } else if (message->type == GB_MESSAGE_OFFER) {
+        struct gb_floor floor;
+        gb_effect_decode_floor(&in, &floor);
+        in.failed |= floor.members_index == 0 || floor.term == 0 || floor.members.count == 0;
+    } else if (message->type == GB_MESSAGE_COPY || message->type == GB_MESSAGE_FETCHED) {
+        struct gb_effect effect;
+        bool logged = message->type == GB_MESSAGE_COPY && (message->flags & GB_MESSAGE_LOGGED) != 0;
+        while (gb_effect_next(&in, &effect)) {
+            in.failed |= !logged && effect.kind != GB_EFFECT_PUT && effect.kind != GB_EFFECT_PIECE;
+        }
+    } else if (message->type == GB_MESSAGE_ROSTER) {
+        struct gb_roster_entry entry;
+        while (gb_roster_next_entry(&in, &entry)) {
+            in.failed |= entry.id == 0;
+        }
+    } else if (message->type == GB_MESSAGE_FETCH) {
+        in.failed |= in.left == 0 || in.left > GOBLIN_KEY_MAX;
+        in.left = 0;
+    } else if (message->type == GB_MESSAGE_FORWARD || message->type == GB_MESSAGE_FORWARDED) {
+        in.left = 0;
+    }
+    return message->type >= GB_MESSAGE_APPEND && gb_codec_is_done(&in);
+}

@@ -1,0 +1,101 @@
+/* Writing entries of the file PENDING, and the horizons among them. */
+#include "engine/core/pending_file.h"
+
+#include <endian.h>
+
+#include "engine/core/store.h"
+#include "engine/format/format_pending.h"
+
+void gb_pending_file_init(struct gb_pending_list *pending)
+{
+    (void)pthread_mutex_init(&pending->horizons.lock, NULL);
+}
+
+void gb_pending_file_fini(struct gb_pending_list *pending)
+{
+    (void)pthread_mutex_destroy(&pending->horizons.lock);
+}
+
+void gb_pending_file_warn(struct goblin *store, int fault)
+{
+    if (!atomic_exchange(&store->pending.warned, true)) {
+        gb_store_log(store, GOBLIN_LOG_WARN,
+                     "the file " GB_PENDING_NAME " cannot be written (%s): if the process is "
+                     "killed, keys changed in its last moments may show their older values",
+                     goblin_strerror(fault));
+    }
+}
+
+/* The hash goes first: beside the old sequence it can only cost the key that is being changed. */
+void gb_pending_file_put(struct goblin *store, uint64_t index, uint64_t hash, uint64_t sequence)
+{
+    struct gb_pending_list *pending = &store->pending;
+    const uint64_t entry[2] = {htole64(hash), htole64(sequence)};
+    if (pending->mapping.bytes != NULL) {
+        volatile uint64_t *at = (uint64_t *)(void *)pending->mapping.bytes + 2 * index;
+        at[0] = entry[0];
+        at[1] = entry[1];
+        atomic_signal_fence(memory_order_seq_cst);
+        if (!atomic_load_explicit(&pending->mapping.failed, memory_order_relaxed)) {
+            return;
+        }
+    }
+    int64_t n =
+        store->io->ops->file_write(pending->file, entry, sizeof(entry), index * sizeof(entry));
+    if (n < 0) {
+        gb_pending_file_warn(store, (int)n);
+    }
+}
+
+/* ---- horizons ------------------------------------------------------------------------------ */
+
+static void put_horizon(struct goblin *store, unsigned lane, uint64_t sequence)
+{
+    if (store->pending.file != NULL) {
+        gb_pending_file_put(store, GB_PENDING_MARKS + lane,
+                            gb_pending_horizon_hash(store->segments.store_id, lane), sequence);
+    }
+}
+
+static void raise_locked(struct goblin *store, unsigned lane, uint64_t sequence)
+{
+    _Atomic uint64_t *horizon = &store->pending.horizons.of_lane[lane];
+    if (sequence > atomic_load_explicit(horizon, memory_order_relaxed)) {
+        put_horizon(store, lane, sequence);
+        atomic_store_explicit(horizon, sequence, memory_order_release);
+    }
+}
+
+void gb_pending_file_raise(struct goblin *store, unsigned lane, uint64_t sequence)
+{
+    struct gb_horizons *horizons = &store->pending.horizons;
+    if (sequence > atomic_load_explicit(&horizons->of_lane[lane], memory_order_acquire)) {
+        (void)pthread_mutex_lock(&horizons->lock);
+        raise_locked(store, lane, sequence);
+        (void)pthread_mutex_unlock(&horizons->lock);
+    }
+}
+
+void gb_pending_file_raise_all(struct goblin *store, uint64_t sequence)
+{
+    struct gb_horizons *horizons = &store->pending.horizons;
+    (void)pthread_mutex_lock(&horizons->lock);
+    if (sequence > atomic_load_explicit(&horizons->of_all, memory_order_relaxed)) {
+        for (unsigned lane = 0; lane < store->lane_count; lane++) {
+            raise_locked(store, lane, sequence);
+        }
+        atomic_store_explicit(&horizons->of_all, sequence, memory_order_release);
+    }
+    (void)pthread_mutex_unlock(&horizons->lock);
+}
+
+void gb_pending_file_put_horizons(struct goblin *store)
+{
+    /* A file from a later state of the store must not cover what is stored from now on. */
+    uint64_t most = atomic_load(&store->sequence);
+    for (unsigned lane = 0; lane < store->lane_count; lane++) {
+        _Atomic uint64_t *horizon = &store->pending.horizons.of_lane[lane];
+        atomic_store(horizon, gb_min(atomic_load(horizon), most));
+        put_horizon(store, lane, atomic_load(horizon));
+    }
+}

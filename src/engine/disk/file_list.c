@@ -1,0 +1,83 @@
+/* The list of segment files that must exist: see file_list.h. */
+#include "engine/disk/file_list.h"
+
+#include "base/bits.h"
+#include "engine/disk/state.h"
+
+static uint32_t listable_count(const struct gb_drive *drive)
+{
+    return (uint32_t)gb_min(drive->identity.slot_count, GB_STATE_FILES_MAX);
+}
+
+static struct gb_segment *first_of(struct gb_segments *segments, const struct gb_drive *drive)
+{
+    return &segments->table[drive->identity.first_slot];
+}
+
+void gb_file_list_read(struct gb_segments *segments)
+{
+    for (unsigned d = 0; d < segments->drive_count; d++) {
+        const struct gb_drive *drive = &segments->drives[d];
+        struct gb_segment *own = first_of(segments, drive);
+        struct gb_state_files files;
+        bool found = !drive->bereft && gb_state_read_files(drive, &files);
+        for (uint32_t i = 0; found && i < listable_count(drive); i++) {
+            if ((files.bits[i / 8] >> i % 8 & 1) != 0) {
+                atomic_store(&own[i].listing, GB_FILE_LISTED);
+            }
+        }
+    }
+}
+
+static void write_list(struct gb_segments *segments, const struct gb_drive *drive, bool sync)
+{
+    struct gb_segment *own = first_of(segments, drive);
+    struct gb_state_files files = {.epoch = drive->identity.epoch};
+    for (uint32_t i = 0; i < listable_count(drive); i++) {
+        bool lasts = atomic_load(&own[i].listing) != GB_FILE_UNLISTED;
+        files.bits[i / 8] |= (unsigned char)(lasts << i % 8);
+    }
+    int rc = gb_state_write_files(drive, &files, sync);
+    for (uint32_t i = 0; rc >= 0 && i < listable_count(drive); i++) {
+        if ((files.bits[i / 8] >> i % 8 & 1) != 0) {
+            atomic_store(&own[i].listing, GB_FILE_LISTED);
+        }
+    }
+}
+
+void gb_file_list_begin(struct gb_segments *segments)
+{
+    for (uint32_t i = 0; i < segments->count; i++) {
+        struct gb_segment *segment = &segments->table[i];
+        if (segment->file == NULL) {
+            atomic_store(&segment->listing, GB_FILE_UNLISTED);
+        } else if (segment->named && gb_segment_is_log(segment)) {
+            atomic_store(&segment->listing, GB_FILE_SYNCED); /* before its checkpoint */
+        }
+    }
+    for (unsigned d = 0; d < segments->drive_count; d++) {
+        write_list(segments, &segments->drives[d], false);
+    }
+}
+
+void gb_file_list_update(struct gb_segments *segments)
+{
+    for (unsigned d = 0; d < segments->drive_count; d++) {
+        const struct gb_drive *drive = &segments->drives[d];
+        const struct gb_segment *own = first_of(segments, drive);
+        bool changed = false;
+        for (uint32_t i = 0; !changed && i < listable_count(drive); i++) {
+            changed = atomic_load(&own[i].listing) == GB_FILE_SYNCED;
+        }
+        if (changed) {
+            write_list(segments, drive, false);
+        }
+    }
+}
+
+void gb_file_list_remove(struct gb_segments *segments, struct gb_segment *segment)
+{
+    if (atomic_exchange(&segment->listing, GB_FILE_UNLISTED) != GB_FILE_UNLISTED) {
+        write_list(segments, &segments->drives[segment->drive], true);
+    }
+}

@@ -1,0 +1,158 @@
+/*
+ * Changing the mode of a store in place.
+ *
+ * The log of a store is a valid log of a cache, but not the reverse: a cache drops keys without a
+ * tombstone, and in store mode they could return. Those records are collected first. Every step
+ * before the superblocks are rewritten is ordinary garbage collection, so a crash loses nothing.
+ */
+#include <stdlib.h>
+
+#include "base/explain.h"
+#include "engine/disk/drive.h"
+#include "engine/disk/tape.h"
+#include "engine/gc/reclaim.h"
+#include "engine/log/footers.h"
+#include "engine/log/lane.h"
+#include "engine/resize/resize.h"
+
+/* A segment to collect. Its slot may be freed and reused before its turn. */
+struct stale {
+    struct gb_segment *segment;
+    uint64_t generation;
+    unsigned lane;
+};
+
+static int stop_at_absent_key(void *arg, const struct gb_entry *entry)
+{
+    struct goblin *store = arg;
+    const struct gb_record *record = &entry->record;
+    if (record->type != GB_RECORD_PUT && record->type != GB_RECORD_EXTENT) {
+        return 0;
+    }
+    struct gb_locked locked;
+    gb_index_lock(store->index, gb_index_hash(store->index, entry->key, record->key_len), &locked);
+    bool absent = gb_index_find_locked(&locked, entry->key, record->key_len) == NULL;
+    gb_index_unlock(&locked);
+    return absent ? -ECANCELED : 0;
+}
+
+/* A segment that cannot be listed may hold anything. One without live data goes too: until it
+ * does, a later one with a CLEAR record cannot. */
+static bool is_stale(struct goblin *store, struct gb_segment *segment)
+{
+    struct gb_tape records;
+    if (atomic_load(&segment->live_bytes) == 0 ||
+        gb_tape_open_narrow(&records, &store->segments, segment) < 0) {
+        return true;
+    }
+    uint64_t used = 0;
+    bool sealed = false;
+    int rc = gb_tape_records(&records, stop_at_absent_key, store, &used, &sealed);
+    gb_tape_close(&records);
+    return rc < 0;
+}
+
+/* One lane at a time, so that few free segments are enough; oldest first, which needs the fewest
+ * tombstones. */
+static int by_lane_and_age(const void *a, const void *b)
+{
+    const struct stale *x = a;
+    const struct stale *y = b;
+    if (x->lane != y->lane) {
+        return x->lane < y->lane ? -1 : 1;
+    }
+    return (x->generation > y->generation) - (x->generation < y->generation);
+}
+
+static int collect(struct goblin *store, const struct stale *list, uint32_t count,
+                   const struct goblin_resize_options *options)
+{
+    uint64_t segment_bytes = store->segments.segment_bytes;
+    int rc = 0;
+    for (uint32_t i = 0; rc >= 0 && i < count; i++) {
+        struct gb_segment *segment = list[i].segment;
+        if (options->on_progress != NULL) {
+            options->on_progress(options->arg, i * segment_bytes, count * segment_bytes);
+        }
+        if (segment->status == GB_SEGMENT_SEALED && segment->generation == list[i].generation) {
+            rc = gb_reclaim_segment(store, segment);
+        }
+        rc = rc < 0 ? rc : gb_footers_settle(store, true);
+    }
+    return rc;
+}
+
+/* The store has no threads, so its segments can be inspected without their lock. */
+static int remove_dropped_keys(struct goblin *store, const struct goblin_resize_options *options)
+{
+    struct gb_segments *segments = &store->segments;
+    struct stale *list = calloc(segments->count, sizeof(*list));
+    uint32_t count = 0;
+    int rc = list != NULL ? 0 : -ENOMEM;
+    /* Recovery may have continued in an unfinished segment. */
+    for (unsigned i = 0; rc >= 0 && i < store->lane_count; i++) {
+        rc = gb_lane_roll(&store->lanes[i]);
+    }
+    rc = rc < 0 ? rc : gb_footers_settle(store, true);
+    for (uint32_t i = 0; rc >= 0 && i < segments->count; i++) {
+        struct gb_segment *segment = &segments->table[i];
+        if (segment->status == GB_SEGMENT_SEALED && is_stale(store, segment)) {
+            list[count++] = (struct stale){segment, segment->generation, segment->lane};
+        }
+    }
+    if (rc >= 0) {
+        qsort(list, count, sizeof(*list), by_lane_and_age);
+        rc = collect(store, list, count, options);
+    }
+    free(list);
+    return rc < 0 ? rc : goblin_sync(store);
+}
+
+static int open_store(struct goblin **out, struct gb_io *io, const struct goblin_options *target,
+                      struct goblin_error *error)
+{
+    struct goblin_options options = gb_resize_plain_options(target);
+    options.dirs = target->dirs;
+    options.dir_count = target->dir_count;
+    options.degraded = target->degraded;
+    options.maintenance = true;
+    struct gb_io *view = gb_resize_view(io, "");
+    if (view == NULL) {
+        gb_explain_set(error, "%s", goblin_strerror(-ENOMEM));
+        return -ENOMEM;
+    }
+    return gb_store_open(out, &options, view, error);
+}
+
+static int explain(int rc, struct goblin_error *error)
+{
+    return gb_explain_fail(error, rc, "changing the mode: %s%s", goblin_strerror(rc),
+                           rc == -ENOSPC ? "; free space on the file system, or give a larger size"
+                           : rc == -ENOMEM ? "; increase the memory limit"
+                                           : "");
+}
+
+int gb_resize_mode(struct gb_io *io, const struct gb_survey *survey,
+                   const struct goblin_resize_options *options, struct goblin_error *error)
+{
+    enum goblin_mode mode = survey->target.mode;
+    struct goblin *store = NULL;
+    int rc = open_store(&store, io, &survey->target, error);
+    if (rc < 0) {
+        return rc;
+    }
+    if (mode == GOBLIN_MODE_STORE) {
+        store->options.mode = mode; /* from here on nothing is evicted */
+        rc = remove_dropped_keys(store, options);
+    }
+    rc = rc < 0 ? rc : gb_drives_note_mode(store->drives, store->drive_count, mode);
+    if (rc < 0) {
+        gb_store_abandon(store);
+        return explain(rc, error);
+    }
+    struct goblin_resize_result result = {.dropped = 0};
+    gb_resize_count_losses(&result, store);
+    gb_resize_report(&result, store, options);
+    rc = goblin_close(store);
+    return rc < 0 ? explain(rc, error) : GOBLIN_OK;
+}

@@ -1,0 +1,66 @@
+/* What a request says about its client: see origin_client.h. */
+#include "proto/cache/origin_client.h"
+
+#include "proto/http/http_auth.h"
+#include "proto/http/http_path.h"
+
+static bool begins_with(struct gb_http_text text, struct gb_http_text front)
+{
+    return text.len >= front.len &&
+           gb_http_text_same_name((struct gb_http_text){text.at, front.len}, front);
+}
+
+static bool ends_with(struct gb_http_text text, struct gb_http_text end)
+{
+    return text.len >= end.len &&
+           gb_http_text_same_name((struct gb_http_text){text.at + text.len - end.len, end.len},
+                                  end);
+}
+
+enum gb_origin_signed gb_origin_client_signed_field(struct gb_http_text name,
+                                                    struct gb_http_text value)
+{
+    if (!gb_http_text_same_name(name, GB_HTTP_TEXT("Authorization"))) {
+        return ends_with(name, GB_HTTP_TEXT("Signature")) ? GB_ORIGIN_SIGNED_FIELDS
+                                                          : GB_ORIGIN_SIGNED_NOTHING;
+    }
+    if (begins_with(value, GB_HTTP_TEXT("Basic ")) || begins_with(value, GB_HTTP_TEXT("Bearer "))) {
+        return GB_ORIGIN_SIGNED_NOTHING;
+    }
+    return gb_http_auth_is_aws(value, (struct gb_http_text){NULL, 0}) ? GB_ORIGIN_SIGNED_FIELDS
+                                                                      : GB_ORIGIN_SIGNED_ABSENCE;
+}
+
+enum gb_origin_signed gb_origin_client_signed_query(struct gb_http_text query)
+{
+    enum gb_origin_signed found = GB_ORIGIN_SIGNED_NOTHING;
+    struct gb_http_text name;
+    struct gb_http_text value;
+    while (gb_http_path_next_parameter(&query, &name, &value)) {
+        if (ends_with(name, GB_HTTP_TEXT("SignedHeaders"))) {
+            return gb_http_text_same_name(value, GB_HTTP_TEXT("host")) ? GB_ORIGIN_SIGNED_METHOD
+                                                                       : GB_ORIGIN_SIGNED_FIELDS;
+        }
+        if (ends_with(name, GB_HTTP_TEXT("Signature")) ||
+            gb_http_text_same_name(name, GB_HTTP_TEXT("sig"))) {
+            found = GB_ORIGIN_SIGNED_FIELDS;
+        }
+    }
+    return found;
+}
+
+/* Some servers also part cookies at commas or blanks, so a name counts after any of them. */
+bool gb_origin_client_has_cookie(struct gb_http_text cookies, struct gb_http_text name)
+{
+    bool any_rest = name.len > 0 && name.at[name.len - 1] == '*';
+    name.len -= any_rest;
+    for (size_t at = 0; at + name.len <= cookies.len && at < cookies.len; at++) {
+        size_t end = at + name.len;
+        if ((at == 0 || strchr(";, \t", cookies.at[at - 1]) != NULL) &&
+            gb_http_text_equal((struct gb_http_text){cookies.at + at, name.len}, name) &&
+            (any_rest || end == cookies.len || strchr("=; \t", cookies.at[end]) != NULL)) {
+            return true;
+        }
+    }
+    return false;
+}

@@ -1,0 +1,427 @@
+/* The head of an origin's answer: see origin_head.h. */
+#include "proto/cache/origin_head.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/bits.h"
+#include "proto/http/http_conditional.h"
+#include "proto/http/http_date.h"
+
+void gb_origin_head_add(char *out, const char *line, size_t len)
+{
+    for (size_t i = 0; i < len; i++) {
+        unsigned char c = (unsigned char)line[i];
+        bool is_end = c == '\n' ? i + 1 == len : c == '\r' && i + 2 == len && line[i + 1] == '\n';
+        bool is_control = (c < ' ' && c != '\t') || c == 0x7f;
+        out[i] = line[i];
+        if (is_control && !is_end) {
+            out[i] = ' ';
+        }
+    }
+}
+
+bool gb_origin_head_next(struct gb_http_text *lines, struct gb_http_text *name,
+                         struct gb_http_text *value)
+{
+    while (lines->len > 0) {
+        const char *end = memchr(lines->at, '\n', lines->len);
+        size_t len = end == NULL ? lines->len : (size_t)(end - lines->at);
+        struct gb_http_text line = {lines->at, len};
+        size_t skip = end == NULL ? len : len + 1;
+        *lines = (struct gb_http_text){lines->at + skip, lines->len - skip};
+        if (line.len > 0 && line.at[line.len - 1] == '\r') {
+            line.len--;
+        }
+        const char *colon = line.len == 0 ? NULL : memchr(line.at, ':', line.len);
+        if (colon == NULL) {
+            continue;
+        }
+        *name = (struct gb_http_text){line.at, (size_t)(colon - line.at)};
+        *value = gb_http_text_trim((struct gb_http_text){colon + 1, line.len - name->len - 1});
+        if (gb_http_text_is_token(*name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static inline bool is(struct gb_http_text name, const char *other)
+{
+    return gb_http_text_same_name(name, gb_http_text_of(other));
+}
+
+/* As gb_origin_head_next, but skips the lines of other names without parsing them. */
+static bool next_named(struct gb_http_text *lines, struct gb_http_text name,
+                       struct gb_http_text *value)
+{
+    while (lines->len > name.len) {
+        const char *end = memchr(lines->at, '\n', lines->len);
+        struct gb_http_text line = {lines->at,
+                                    end == NULL ? lines->len : (size_t)(end + 1 - lines->at)};
+        struct gb_http_text found;
+        *lines = (struct gb_http_text){line.at + line.len, lines->len - line.len};
+        if (line.at[name.len] == ':' && gb_origin_head_next(&line, &found, value) &&
+            gb_http_text_same_name(found, name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static struct gb_http_text find_line(void *arg, struct gb_http_text name, size_t number)
+{
+    struct gb_http_text lines = *(const struct gb_http_text *)arg;
+    struct gb_http_text value;
+    while (next_named(&lines, name, &value)) {
+        if (number-- == 0) {
+            return value;
+        }
+    }
+    return (struct gb_http_text){NULL, 0};
+}
+
+struct gb_http_text gb_origin_head_find(struct gb_http_text lines, struct gb_http_text name)
+{
+    return find_line(&lines, name, 0);
+}
+
+/* Appends to `out` as far as `size` goes; *len counts on beyond it. */
+static void put(char *out, size_t size, size_t *len, struct gb_http_text text)
+{
+    if (text.len > 0 && *len <= size && text.len <= size - *len) {
+        memcpy(out + *len, text.at, text.len);
+    }
+    *len += text.len;
+}
+
+int64_t gb_origin_head_join(struct gb_http_text lines, struct gb_http_text name, char *out,
+                            size_t size)
+{
+    struct gb_http_text other;
+    struct gb_http_text value;
+    size_t len = 0;
+    while (gb_origin_head_next(&lines, &other, &value)) {
+        if (value.len > 0 && gb_http_text_same_name(name, other)) {
+            put(out, size, &len, len > 0 ? GB_HTTP_TEXT(", ") : GB_HTTP_TEXT(""));
+            put(out, size, &len, value);
+        }
+    }
+    return len <= size ? (int64_t)len : -ENAMETOOLONG;
+}
+
+static void read_vary(struct gb_origin_head *head, struct gb_http_text list)
+{
+    struct gb_http_text element;
+    while (gb_http_text_next(&list, &element)) {
+        head->varies = true;
+        head->cache.vary_all |= is(element, "*") || !gb_http_text_is_token(element);
+    }
+}
+
+static void read_length(struct gb_origin_head *head, struct gb_http_text value)
+{
+    uint64_t length = 0;
+    if (gb_http_text_number(value, &length) != 0 ||
+        (head->length != GB_ORIGIN_HEAD_LENGTH_UNKNOWN && head->length != length)) {
+        head->bad = true;
+        return;
+    }
+    head->length = length;
+}
+
+/* A cache reads dates in either case (RFC 9111, 4.2), so the letters are put right first. */
+static int64_t read_date(struct gb_http_text value, int64_t now_s, int64_t otherwise)
+{
+    char text[40];
+    if (value.len > sizeof(text)) {
+        return otherwise;
+    }
+    for (size_t i = 0; i < value.len; i++) {
+        bool capital =
+            i == 0 || value.at[i - 1] == ' ' || value.at[i - 1] == '-' || i + 3 >= value.len;
+        text[i] = gb_http_text_lower(value.at[i]);
+        if (capital && text[i] >= 'a' && text[i] <= 'z') {
+            text[i] = (char)(text[i] - 'a' + 'A');
+        }
+    }
+    int64_t time_s = 0;
+    value.at = text;
+    return gb_http_date_parse(value, now_s, &time_s) == 0 ? time_s : otherwise;
+}
+
+static void read_field(struct gb_origin_head *head, struct gb_http_text name,
+                       struct gb_http_text value)
+{
+    struct gb_cache_response *cache = &head->cache;
+    int64_t now_s = cache->received_s;
+    if (is(name, "Cache-Control")) {
+        gb_cache_control_add(&cache->control, value);
+    } else if (is(name, "Date")) {
+        cache->date_s = read_date(value, now_s, GB_CACHE_CONTROL_ABSENT);
+    } else if (is(name, "Expires")) {
+        bool again = cache->expires_s != GB_CACHE_CONTROL_ABSENT;
+        cache->expires_s = again ? 0 : read_date(value, now_s, 0);
+    } else if (is(name, "Last-Modified")) {
+        cache->modified_s = read_date(value, now_s, GB_CACHE_CONTROL_ABSENT);
+    } else if (is(name, "Content-Length")) {
+        read_length(head, value);
+    } else if (is(name, "Set-Cookie")) {
+        head->sets_cookie = true;
+    } else if (is(name, "ETag")) {
+        bool usable = value.len <= GB_ORIGIN_HEAD_ETAG_MAX && gb_http_conditional_is_etag(value);
+        head->etag = usable ? value : (struct gb_http_text){NULL, 0};
+    } else if (is(name, "Vary")) {
+        read_vary(head, value);
+    }
+}
+
+void gb_origin_head_read(struct gb_origin_head *head, int status, struct gb_http_text lines,
+                         int64_t requested_s, int64_t received_s)
+{
+    struct gb_http_text name;
+    struct gb_http_text value;
+    *head = (struct gb_origin_head){.lines = lines, .length = GB_ORIGIN_HEAD_LENGTH_UNKNOWN};
+    head->cache = (struct gb_cache_response){
+        .status = status,
+        .date_s = GB_CACHE_CONTROL_ABSENT,
+        .expires_s = GB_CACHE_CONTROL_ABSENT,
+        .modified_s = GB_CACHE_CONTROL_ABSENT,
+        .age_s = gb_cache_control_age_field(gb_origin_head_find(lines, GB_HTTP_TEXT("Age"))),
+        .requested_s = requested_s,
+        .received_s = received_s,
+    };
+    gb_cache_control_init(&head->cache.control);
+    bool coded = false;
+    while (gb_origin_head_next(&lines, &name, &value)) {
+        read_field(head, name, value);
+        coded = coded || is(name, "Transfer-Encoding");
+    }
+    if (coded) {
+        head->length = GB_ORIGIN_HEAD_LENGTH_UNKNOWN;
+    }
+    head->partial = status == 200 && gb_origin_head_has_range(head->lines);
+}
+
+void gb_origin_head_for_gateway(struct gb_origin_head *head)
+{
+    struct gb_http_text lines = head->lines;
+    struct gb_http_text name;
+    struct gb_http_text value;
+    struct gb_cache_control control;
+    bool targeted = false;
+    head->gateway = true;
+    gb_cache_control_init(&control);
+    while (gb_origin_head_next(&lines, &name, &value)) {
+        if (is(name, "CDN-Cache-Control")) {
+            targeted = true;
+            if (!gb_cache_control_add_targeted(&control, value)) {
+                return;
+            }
+        }
+    }
+    if (targeted) {
+        head->cache.control = control;
+        head->cache.expires_s = GB_CACHE_CONTROL_ABSENT;
+    }
+}
+
+uint64_t gb_origin_head_whole_length(const struct gb_origin_head *head)
+{
+    struct gb_http_text range = gb_origin_head_find(head->lines, GB_HTTP_TEXT("Content-Range"));
+    const char *slash = range.len == 0 ? NULL : memchr(range.at, '/', range.len);
+    if (slash == NULL) {
+        return GB_ORIGIN_HEAD_LENGTH_UNKNOWN;
+    }
+    const struct gb_http_text digits = {slash + 1, range.len - (size_t)(slash + 1 - range.at)};
+    uint64_t length = 0;
+    return gb_http_text_number(digits, &length) == 0 ? length : GB_ORIGIN_HEAD_LENGTH_UNKNOWN;
+}
+
+static bool begins_with(struct gb_http_text text, struct gb_http_text front)
+{
+    return text.len >= front.len &&
+           gb_http_text_same_name((struct gb_http_text){text.at, front.len}, front);
+}
+
+bool gb_origin_head_has_range(struct gb_http_text lines)
+{
+    const struct gb_http_text range = gb_origin_head_find(lines, GB_HTTP_TEXT("Content-Range"));
+    return range.len > 0 &&
+           (begins_with(range, GB_HTTP_TEXT("bytes")) || memchr(range.at, '/', range.len) != NULL);
+}
+
+bool gb_origin_head_spans_whole(const struct gb_origin_head *head)
+{
+    char whole[64];
+    if (head->length == 0 || head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN) {
+        return false;
+    }
+    (void)snprintf(whole, sizeof(whole), "bytes 0-%" PRIu64 "/%" PRIu64, head->length - 1,
+                   head->length);
+    return is(gb_origin_head_find(head->lines, GB_HTTP_TEXT("Content-Range")), whole);
+}
+
+/* Repr-Digest and Digest are of the whole in a 206 too (RFC 9530, 3). */
+bool gb_origin_head_is_checksum(struct gb_http_text name)
+{
+    return is(name, "Content-Digest") || is(name, "Content-MD5") || is(name, "x-goog-hash") ||
+           is(name, "x-ms-content-crc64") || begins_with(name, GB_HTTP_TEXT("x-amz-checksum-"));
+}
+
+/* ---- keeping --------------------------------------------------------------------------------- */
+
+int64_t gb_origin_head_birth_s(const struct gb_origin_head *head)
+{
+    return head->cache.received_s - gb_cache_control_age(&head->cache, head->cache.received_s);
+}
+
+static int64_t longer(int64_t a, int64_t b)
+{
+    return a > b ? a : b;
+}
+
+int64_t gb_origin_head_kept_s(const struct gb_origin_head *head)
+{
+    const struct gb_cache_control *control = &head->cache.control;
+    int64_t lifetime_s = gb_cache_control_lifetime(&head->cache);
+    int64_t grace_s = longer(control->stale_if_error_s, control->stale_while_revalidate_s);
+    grace_s = longer(grace_s, head->gateway && lifetime_s > 0 ? GB_CACHE_CONTROL_OFFLINE_MAX : 0);
+    if (head->etag.at != NULL || head->cache.modified_s != GB_CACHE_CONTROL_ABSENT) {
+        grace_s = longer(grace_s, GB_ORIGIN_HEAD_KEEP_S);
+    }
+    return lifetime_s + grace_s;
+}
+
+/* These are about the request's own conditions, range or credentials. */
+static bool is_about_the_request(int status)
+{
+    return status == 401 || status == 407 || status == 412 || status == 416;
+}
+
+/* So old that it has been of no use since before it came: nothing to be kept. */
+static bool is_past(const struct gb_origin_head *head)
+{
+    return gb_origin_head_birth_s(head) + gb_origin_head_kept_s(head) <= head->cache.received_s;
+}
+
+bool gb_origin_head_may_keep(const struct gb_origin_head *head,
+                             const struct gb_cache_control *request)
+{
+    return !is_about_the_request(head->cache.status) && !head->sets_cookie && !head->partial &&
+           gb_cache_control_may_store(&head->cache, request) && !is_past(head);
+}
+
+bool gb_origin_head_may_share(const struct gb_origin_head *head,
+                              const struct gb_cache_control *request)
+{
+    const struct gb_cache_response *cache = &head->cache;
+    if (gb_origin_head_may_keep(head, request)) {
+        return true;
+    }
+    return cache->status >= 400 && !head->sets_cookie && !cache->control.is_private &&
+           !cache->control.no_store && !request->no_store && !cache->authorized &&
+           !is_about_the_request(cache->status) && !head->varies && !head->gateway;
+}
+
+bool gb_origin_head_passes(struct gb_http_text lines, struct gb_http_text name)
+{
+    struct gb_http_text value;
+    if (is(name, "Connection") || is(name, "Keep-Alive") || is(name, "Proxy-Connection") ||
+        is(name, "Proxy-Authenticate") || is(name, "Transfer-Encoding") || is(name, "TE") ||
+        is(name, "Trailer") || is(name, "Upgrade") || is(name, "Content-Length") ||
+        is(name, "Proxy-Authentication-Info") || is(name, "Proxy-Authorization")) {
+        return false;
+    }
+    while (next_named(&lines, GB_HTTP_TEXT("Connection"), &value)) {
+        struct gb_http_text element;
+        while (gb_http_text_next(&value, &element)) {
+            if (gb_http_text_same_name(element, name)) {
+                return false;
+            }
+        }
+    }
+    return true;
+}
+
+/* Not what describes the stored bytes themselves. */
+static bool updates(struct gb_http_text update, struct gb_http_text name)
+{
+    static const char *const fixed[] = {"Content-Encoding", "Content-Range", "Content-MD5",
+                                        "Content-Digest", "ETag"};
+    for (size_t i = 0; i < sizeof(fixed) / sizeof(fixed[0]); i++) {
+        if (is(name, fixed[i])) {
+            return false;
+        }
+    }
+    return !is(name, "Set-Cookie") && gb_origin_head_passes(update, name);
+}
+
+static void put_line(char *out, size_t size, size_t *len, const struct gb_http_text field[2])
+{
+    put(out, size, len, field[0]);
+    put(out, size, len, GB_HTTP_TEXT(":"));
+    put(out, size, len, field[1]);
+    put(out, size, len, GB_HTTP_TEXT("\n"));
+}
+
+int64_t gb_origin_head_update(struct gb_http_text stored, struct gb_http_text update, char *out,
+                              size_t size)
+{
+    struct gb_http_text field[2];
+    size_t len = 0;
+    while (gb_origin_head_next(&stored, &field[0], &field[1])) {
+        bool replaced =
+            gb_origin_head_find(update, field[0]).at != NULL && updates(update, field[0]);
+        if (!replaced && !is(field[0], "Date")) {
+            put_line(out, size, &len, field);
+        }
+    }
+    for (struct gb_http_text rest = update; gb_origin_head_next(&rest, &field[0], &field[1]);) {
+        if (updates(update, field[0])) {
+            put_line(out, size, &len, field);
+        }
+    }
+    return len <= size ? (int64_t)len : -ENAMETOOLONG;
+}
+
+/* ---- what is asked --------------------------------------------------------------------------- */
+
+bool gb_origin_head_asks(struct gb_http_text name)
+{
+    static const char *const names[] = {"Accept", "Accept-Charset", "Accept-Encoding",
+                                        "Accept-Language", "User-Agent"};
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+        if (is(name, names[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool gb_origin_head_names(struct gb_http_text via, struct gb_http_text name)
+{
+    struct gb_http_text element;
+    while (gb_http_text_next(&via, &element)) {
+        const char *blank = memchr(element.at, ' ', element.len);
+        if (blank == NULL) {
+            continue;
+        }
+        size_t front = (size_t)(blank - element.at);
+        struct gb_http_text by =
+            gb_http_text_trim((struct gb_http_text){blank, element.len - front});
+        const char *end = by.len == 0 ? NULL : memchr(by.at, ' ', by.len);
+        by.len = end == NULL ? by.len : (size_t)(end - by.at);
+        if (gb_http_text_same_name(by, name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+int64_t gb_origin_head_variant(struct gb_http_text vary, struct gb_http_text lines, char *out,
+                               size_t size)
+{
+    return gb_cache_control_vary_key(vary, find_line, &lines, out, size);
+}

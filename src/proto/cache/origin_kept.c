@@ -1,0 +1,259 @@
+/* What is stored of an origin's answer: see origin_kept.h. */
+#include "proto/cache/origin_kept.h"
+
+#include "base/bits.h"
+#include "proto/http/http_date.h"
+
+/* The entry GB_HTTP_META_ORIGIN: how long it is kept and fresh from its birth on (8 each,
+ * little-endian), and for an old object 1 if the origin gave an Expires field, else 0. */
+#define RECORD_BYTES 17u
+
+/* The entry GB_HTTP_META_RESPONSE: the status (2), these flags (1), and the seconds of
+ * stale-while-revalidate and stale-if-error (4 each; all ones: none). */
+#define RESPONSE_BYTES  11u
+#define NO_CACHE        1u
+#define MUST_REVALIDATE 2u
+#define HAS_S_MAXAGE    4u
+
+/* The entry GB_HTTP_META_PAGES: the id, the size (8 each) and the size of a page (4). */
+#define PAGES_BYTES 20u
+
+/* The greatest number of seconds that is counted with. */
+#define SECONDS_MAX (INT64_C(1) << 40)
+
+static int64_t clamp(int64_t seconds)
+{
+    return seconds < 0 ? 0 : seconds > SECONDS_MAX ? SECONDS_MAX : seconds;
+}
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+static void put_records(const struct gb_origin_head *head, struct gb_http_meta_writer *writer)
+{
+    const struct gb_cache_control *control = &head->cache.control;
+    unsigned char record[RECORD_BYTES] = {0};
+    gb_store_le64(record, (uint64_t)gb_origin_head_kept_s(head));
+    gb_store_le64(record + 8, (uint64_t)gb_cache_control_lifetime(&head->cache));
+    gb_http_meta_entry(writer, GB_HTTP_META_ORIGIN,
+                       (struct gb_http_text){(const char *)record, RECORD_BYTES});
+    gb_store_le16(record, (uint16_t)head->cache.status);
+    record[2] =
+        (unsigned char)((control->no_cache ? NO_CACHE : 0) |
+                        (control->must_revalidate || control->proxy_revalidate ? MUST_REVALIDATE
+                                                                               : 0) |
+                        (control->s_maxage_s != GB_CACHE_CONTROL_ABSENT ? HAS_S_MAXAGE : 0));
+    gb_store_le32(record + 3, (uint32_t)control->stale_while_revalidate_s);
+    gb_store_le32(record + 7, (uint32_t)control->stale_if_error_s);
+    gb_http_meta_entry(writer, GB_HTTP_META_RESPONSE,
+                       (struct gb_http_text){(const char *)record, RESPONSE_BYTES});
+}
+
+static void put_text(struct gb_http_meta_writer *writer, enum gb_http_meta_kind kind,
+                     struct gb_http_text text)
+{
+    if (text.at != NULL) {
+        gb_http_meta_entry(writer, kind, text);
+    }
+}
+
+static void put_line(struct gb_http_meta_writer *writer, size_t entry, struct gb_http_text name,
+                     struct gb_http_text value)
+{
+    gb_http_meta_extend(writer, entry, name);
+    gb_http_meta_extend(writer, entry, GB_HTTP_TEXT(":"));
+    gb_http_meta_extend(writer, entry, value);
+    gb_http_meta_extend(writer, entry, GB_HTTP_TEXT("\n"));
+}
+
+static void put_lines(const struct gb_origin_head *head, struct gb_http_meta_writer *writer)
+{
+    struct gb_http_text lines = head->lines;
+    struct gb_http_text name;
+    struct gb_http_text value;
+    bool dated = false;
+    size_t entry = writer->len;
+    gb_http_meta_entry(writer, GB_HTTP_META_LINES, GB_HTTP_TEXT(""));
+    while (gb_origin_head_next(&lines, &name, &value)) {
+        if (!gb_http_text_same_name(name, GB_HTTP_TEXT("Age")) &&
+            !gb_http_text_same_name(name, GB_HTTP_TEXT("Set-Cookie")) &&
+            gb_origin_head_passes(head->lines, name)) {
+            put_line(writer, entry, name, value);
+            dated = dated || gb_http_text_same_name(name, GB_HTTP_TEXT("Date"));
+        }
+    }
+    if (!dated) {
+        char date[GB_HTTP_DATE_LEN + 1];
+        put_line(writer, entry, GB_HTTP_TEXT("Date"),
+                 gb_http_text_of(gb_http_date_write(head->cache.received_s, date)));
+    }
+}
+
+bool gb_origin_kept_write(const struct gb_origin_head *head, struct gb_http_text variant,
+                          bool lines, struct gb_http_meta_writer *writer)
+{
+    put_records(head, writer);
+    if (head->cache.modified_s != GB_CACHE_CONTROL_ABSENT) {
+        gb_http_meta_modified(writer, head->cache.modified_s * 1000);
+    }
+    put_text(writer, GB_HTTP_META_ETAG, head->etag);
+    put_text(writer, GB_HTTP_META_VARIANT, variant);
+    if (lines) {
+        put_lines(head, writer);
+    }
+    return !writer->full;
+}
+
+bool gb_origin_kept_write_source(uint64_t source, struct gb_http_meta_writer *writer)
+{
+    char bytes[8];
+    gb_store_le64(bytes, source);
+    gb_http_meta_entry(writer, GB_HTTP_META_SOURCE, (struct gb_http_text){bytes, sizeof(bytes)});
+    return !writer->full;
+}
+
+bool gb_origin_kept_write_pages(const struct gb_origin_record *record,
+                                struct gb_http_meta_writer *writer)
+{
+    char bytes[PAGES_BYTES];
+    gb_store_le64(bytes, record->id);
+    gb_store_le64(bytes + 8, record->size);
+    gb_store_le32(bytes + 16, (uint32_t)record->page_bytes);
+    if (record->id != 0) {
+        gb_http_meta_entry(writer, GB_HTTP_META_PAGES, (struct gb_http_text){bytes, sizeof(bytes)});
+    }
+    return !writer->full;
+}
+
+bool gb_origin_kept_write_marker(struct gb_http_text vary, struct gb_http_text variants,
+                                 struct gb_http_meta_writer *writer)
+{
+    gb_http_meta_entry(writer, GB_HTTP_META_VARY, vary);
+    gb_http_meta_entry(writer, GB_HTTP_META_VARIANTS, variants);
+    return !writer->full;
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+static void read_record(struct gb_origin_kept *kept, struct gb_http_text record, int64_t expires_ms)
+{
+    if (record.len != RECORD_BYTES) {
+        return;
+    }
+    kept->is_object = true;
+    kept->kept_s = clamp((int64_t)gb_load_le64(record.at));
+    kept->lifetime_s = clamp((int64_t)gb_load_le64(record.at + 8));
+    kept->has_expires = record.at[16] != 0;
+    /* One without expiry: older than anything. */
+    kept->birth_s = expires_ms == 0 ? -SECONDS_MAX : expires_ms / 1000 - kept->kept_s;
+}
+
+static int64_t read_seconds(const char *at)
+{
+    uint32_t seconds = gb_load_le32(at);
+    return seconds == UINT32_MAX ? GB_CACHE_CONTROL_ABSENT : seconds;
+}
+
+static void read_response(struct gb_origin_kept *kept, struct gb_http_text record)
+{
+    int status = record.len == RESPONSE_BYTES ? gb_load_le16(record.at) : 0;
+    if (status < 200 || status > 999) {
+        return;
+    }
+    struct gb_cache_control *control = &kept->cache.control;
+    unsigned flags = (unsigned char)record.at[2];
+    kept->is_old = false;
+    kept->cache.status = status;
+    control->no_cache = (flags & NO_CACHE) != 0;
+    control->must_revalidate = (flags & MUST_REVALIDATE) != 0;
+    control->max_age_s = kept->lifetime_s;
+    control->s_maxage_s = (flags & HAS_S_MAXAGE) != 0 ? kept->lifetime_s : GB_CACHE_CONTROL_ABSENT;
+    control->stale_while_revalidate_s = read_seconds(record.at + 3);
+    control->stale_if_error_s = read_seconds(record.at + 7);
+}
+
+static void read_pages(struct gb_origin_kept *kept, struct gb_http_text entry)
+{
+    if (entry.len != PAGES_BYTES) {
+        return;
+    }
+    const struct gb_origin_record record = {gb_load_le64(entry.at), gb_load_le64(entry.at + 8),
+                                            gb_load_le32(entry.at + 16)};
+    if (record.page_bytes > 0 && record.size > 0 && record.size <= INT64_MAX) {
+        kept->record = record;
+    }
+}
+
+static void read_entry(struct gb_origin_kept *kept, const struct gb_http_meta_entry *entry,
+                       int64_t expires_ms)
+{
+    switch (entry->kind) {
+    case GB_HTTP_META_MODIFIED: {
+        int64_t modified_ms = (int64_t)gb_load_le64(entry->value.at);
+        kept->modified_ms = modified_ms < 0 ? -1 : modified_ms;
+        break;
+    }
+    case GB_HTTP_META_ORIGIN:
+        read_record(kept, entry->value, expires_ms);
+        break;
+    case GB_HTTP_META_RESPONSE:
+        read_response(kept, entry->value);
+        break;
+    case GB_HTTP_META_SOURCE:
+        kept->source = entry->value.len == 8 ? gb_load_le64(entry->value.at) : 0;
+        break;
+    case GB_HTTP_META_PAGES:
+        read_pages(kept, entry->value);
+        break;
+    case GB_HTTP_META_ETAG:
+        kept->etag = entry->value;
+        break;
+    case GB_HTTP_META_LINES:
+        kept->lines = entry->value;
+        break;
+    case GB_HTTP_META_VARY:
+        kept->vary = entry->value;
+        break;
+    case GB_HTTP_META_VARIANT:
+        kept->variant = entry->value;
+        break;
+    case GB_HTTP_META_VARIANTS:
+        kept->is_old = false;
+        kept->variants = entry->value;
+        kept->variants.len = gb_min(gb_align_down(entry->value.len, GB_ORIGIN_KEPT_ID_BYTES),
+                                    (size_t)GB_ORIGIN_KEPT_VARIANTS * GB_ORIGIN_KEPT_ID_BYTES);
+        break;
+    case GB_HTTP_META_CACHE_CONTROL:
+        if (kept->is_object) {
+            gb_cache_control_add(&kept->cache.control, entry->value);
+        }
+        break;
+    default:
+        break;
+    }
+}
+
+void gb_origin_kept_read(struct gb_origin_kept *kept, const void *meta, size_t len,
+                         int64_t expires_ms)
+{
+    struct gb_http_text rest = gb_http_meta_entries(meta, len);
+    struct gb_http_meta_entry entry;
+    *kept = (struct gb_origin_kept){.is_old = true, .modified_ms = -1, .cache.status = 200};
+    gb_cache_control_init(&kept->cache.control);
+    while (gb_http_meta_next(&rest, &entry)) {
+        read_entry(kept, &entry, expires_ms);
+    }
+    kept->is_vary = !kept->is_object && kept->vary.at != NULL;
+    kept->cache.date_s = kept->cache.requested_s = kept->cache.received_s = kept->birth_s;
+    kept->cache.expires_s = kept->birth_s + kept->lifetime_s;
+    kept->cache.modified_s = kept->cache.age_s = GB_CACHE_CONTROL_ABSENT;
+}
+
+bool gb_origin_kept_lists(const struct gb_origin_kept *marker, const void *id)
+{
+    for (size_t at = 0; at < marker->variants.len; at += GB_ORIGIN_KEPT_ID_BYTES) {
+        if (memcmp(marker->variants.at + at, id, GB_ORIGIN_KEPT_ID_BYTES) == 0) {
+            return true;
+        }
+    }
+    return false;
+}

@@ -1,0 +1,59 @@
+/* The site in front of a key: see origin_site.h. */
+#include "proto/cache/origin_site.h"
+
+#include <errno.h>
+
+#define SCHEME_BYTES 4u /* of "http" */
+
+static struct gb_http_text scheme_of(bool secure)
+{
+    return secure ? GB_HTTP_TEXT("https://") : GB_HTTP_TEXT("http://");
+}
+
+int64_t gb_origin_site_write(bool secure, struct gb_http_text host, char out[GB_ORIGIN_SITE_MAX])
+{
+    const struct gb_http_text scheme = scheme_of(secure);
+    const struct gb_http_text port = secure ? GB_HTTP_TEXT(":443") : GB_HTTP_TEXT(":80");
+    if (host.len > port.len && memcmp(host.at + host.len - port.len, port.at, port.len) == 0) {
+        host.len -= port.len;
+    }
+    if (host.len > GB_ORIGIN_SITE_MAX - scheme.len) {
+        return -EINVAL;
+    }
+    memcpy(out, scheme.at, scheme.len);
+    for (size_t i = 0; i < host.len; i++) {
+        char c = gb_http_text_lower(host.at[i]);
+        if ((c < 'a' || c > 'z') && (c < '0' || c > '9') &&
+            (c == '\0' || strchr("-._~%:[]", c) == NULL)) {
+            return -EINVAL;
+        }
+        out[scheme.len + i] = c;
+    }
+    return (int64_t)(scheme.len + host.len);
+}
+
+size_t gb_origin_site_len(struct gb_http_text key)
+{
+    const struct gb_http_text scheme =
+        scheme_of(key.len > SCHEME_BYTES && key.at[SCHEME_BYTES] == 's');
+    if (key.len < scheme.len || memcmp(key.at, scheme.at, scheme.len) != 0) {
+        return 0;
+    }
+    size_t len = scheme.len;
+    while (len < key.len && key.at[len] != '/' && key.at[len] != '*') {
+        len++;
+    }
+    return len;
+}
+
+size_t gb_origin_site_switch(char *key, size_t len)
+{
+    char *mark = key + SCHEME_BYTES;
+    if (*mark == 's') {
+        memmove(mark, mark + 1, len - SCHEME_BYTES - 1);
+        return len - 1;
+    }
+    memmove(mark + 1, mark, len - SCHEME_BYTES);
+    *mark = 's';
+    return len + 1;
+}

@@ -1,0 +1,131 @@
+/* Limits and small parsers of the replicated key-value service. */
+#include "proto/kv/kv.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "proto/kv/kv_meta.h"
+
+bool gb_kv_is_internal(struct goblin_slice key)
+{
+    const size_t len = sizeof(GB_KV_INTERNAL_PREFIX) - 1;
+    return key.len >= len && memcmp(key.data, GB_KV_INTERNAL_PREFIX, len) == 0;
+}
+
+static bool is_key(struct goblin_slice key)
+{
+    return key.len >= 1 && key.len <= GOBLIN_KEY_MAX && !gb_kv_is_internal(key);
+}
+
+static int check_op(const struct gb_kv_op *op)
+{
+    bool stamped = (op->options & GB_KV_STAMP) != 0;
+    if (!is_key(op->key) || (op->kind == GB_KV_TRANSFER && !is_key(op->value))) {
+        return GOBLIN_EKEY;
+    }
+    if (op->meta.len > (stamped ? GB_KV_META_USER_MAX : GOBLIN_META_MAX)) {
+        return GOBLIN_EMETA;
+    }
+    bool counts = op->kind == GB_KV_INCREASE || op->kind == GB_KV_DECREASE;
+    bool valid = (unsigned)op->kind <= GB_KV_PREPEND && (!counts || op->value.len == 8) &&
+                 (unsigned)op->condition <= GOBLIN_IF_VERSION &&
+                 ((op->marks | op->marks_clear) & ~GOBLIN_MARKS) == 0 &&
+                 op->ttl_ms <= (int64_t)GB_KV_TTL_MS_MAX;
+    return valid ? GOBLIN_OK : -EINVAL;
+}
+
+static int check_condition(const struct gb_kv_condition *condition)
+{
+    if (!is_key(condition->key)) {
+        return GOBLIN_EKEY;
+    }
+    if (condition->meta.len > GB_KV_META_USER_MAX) {
+        return GOBLIN_EMETA;
+    }
+    bool valid = (unsigned)condition->kind <= GB_KV_IF_META_TEXT &&
+                 (unsigned)condition->compare <= GB_KV_NOT_EQUAL;
+    return valid ? GOBLIN_OK : -EINVAL;
+}
+
+int gb_kv_check(const struct gb_kv_request *request)
+{
+    if (request->op_count > GB_KV_ITEMS_MAX || request->condition_count > GB_KV_ITEMS_MAX) {
+        return GOBLIN_ETOOBIG;
+    }
+    int rc = request->client.len <= GB_KV_CLIENT_MAX ? GOBLIN_OK : -EINVAL;
+    uint64_t bytes = 0;
+    for (size_t i = 0; rc == GOBLIN_OK && i < request->condition_count; i++) {
+        const struct gb_kv_condition *condition = &request->conditions[i];
+        rc = check_condition(condition);
+        bytes += condition->key.len + condition->meta.len;
+    }
+    for (size_t i = 0; rc == GOBLIN_OK && i < request->op_count; i++) {
+        const struct gb_kv_op *op = &request->ops[i];
+        rc = check_op(op);
+        bytes += op->key.len + op->value.len + op->meta.len;
+    }
+    return rc == GOBLIN_OK && bytes > GB_KV_BYTES_MAX ? GOBLIN_ETOOBIG : rc;
+}
+
+bool gb_kv_is_read_only(const struct gb_kv_request *request)
+{
+    for (size_t i = 0; i < request->op_count; i++) {
+        if (request->ops[i].kind != GB_KV_GET) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* ---- members ------------------------------------------------------------------------------- */
+
+/* A number from 1 to `most` that fills the text; else 0. */
+static uint64_t parse_number(const char *text, size_t len, uint64_t most)
+{
+    uint64_t number = 0;
+    for (size_t i = 0; i < len; i++) {
+        if (text[i] < '0' || text[i] > '9' || number > most) {
+            return 0;
+        }
+        number = number * 10 + (uint64_t)(text[i] - '0');
+    }
+    return number <= most ? number : 0;
+}
+
+static bool parse_address(char to[GB_KV_ADDRESS_MAX], const char *text, size_t len)
+{
+    static const char allowed[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
+                                  "0123456789-_.:[]";
+    const char *colon = memrchr(text, ':', len);
+    if (len >= GB_KV_ADDRESS_MAX || colon == NULL || colon == text || strspn(text, allowed) < len ||
+        parse_number(colon + 1, len - (size_t)(colon + 1 - text), UINT16_MAX) == 0) {
+        return false;
+    }
+    memcpy(to, text, len);
+    to[len] = '\0';
+    return true;
+}
+
+int gb_kv_member_parse(struct gb_kv_member *member, const char *text)
+{
+    size_t id_len = strcspn(text, "=");
+    *member = (struct gb_kv_member){.id = parse_number(text, id_len, INT32_MAX), .voter = true};
+    if (member->id == 0 || text[id_len] != '=') {
+        return -EINVAL;
+    }
+    const char *peer = text + id_len + 1;
+    size_t peer_len = strcspn(peer, ",");
+    bool valid = parse_address(member->peer, peer, peer_len);
+    if (valid && peer[peer_len] == ',') {
+        const char *grpc = peer + peer_len + 1;
+        valid = parse_address(member->grpc, grpc, strlen(grpc));
+    }
+    return valid ? GOBLIN_OK : -EINVAL;
+}
+
+void gb_kv_member_format(char text[GB_KV_MEMBER_TEXT], const struct gb_kv_member *member)
+{
+    (void)snprintf(text, GB_KV_MEMBER_TEXT, "%llu=%s%s%s", (unsigned long long)member->id,
+                   member->peer, member->grpc[0] != '\0' ? "," : "", member->grpc);
+}

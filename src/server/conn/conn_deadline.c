@@ -1,0 +1,134 @@
+/* The timeouts of a connection: see conn.h. */
+#include <linux/sockios.h>
+#include <sys/ioctl.h>
+
+#include "server/conn/conn_internal.h"
+
+#define REFUSED_MS      2000 /* for the request that is to be refused, with its handshake */
+#define LINGER_CHECK_MS 250  /* a draining server waits only until the output is sent */
+#define STALL_CHECKS    4    /* within stall_ms */
+
+#define FROM_DEADLINE(deadline, member)                                                            \
+    ((struct gb_conn *)(void *)((char *)(deadline)-offsetof(struct gb_conn, member)))
+
+/* The server's own doing is not held against the client. */
+static bool is_ours_to_move(const struct gb_conn *conn)
+{
+    bool upload_waits = conn->upload != NULL && !gb_conn_wants_input(conn);
+    return !conn->shaking &&
+           (conn->sends != NULL || conn->main.first != NULL || conn->waiting || upload_waits ||
+            (conn->pauses > 0 && conn->upload == NULL) || conn->is_ready || conn->listens ||
+            conn->stage == GB_CONN_WORKING || gb_conn_is_busy(conn));
+}
+
+static void input_fired(struct gb_deadline *deadline)
+{
+    struct gb_conn *conn = FROM_DEADLINE(deadline, input_deadline);
+    struct gb_loop *loop = conn->loop;
+    const struct gb_limits_options *set = &loop->limits->set;
+    if (is_ours_to_move(conn)) {
+        conn->command_ms = conn->begun_ms = loop->now_ms;
+        conn->begun_bytes = conn->bytes_in;
+    } else if (conn->partial && conn->bytes_in - conn->begun_bytes >= GB_LIMITS_PROGRESS_BYTES) {
+        conn->begun_ms = loop->now_ms;
+        conn->begun_bytes = conn->bytes_in;
+    }
+    int64_t idle_ms = conn->listener->idle_ms;
+    bool limited = conn->partial ? set->request_ms > 0 : idle_ms > 0;
+    int64_t due_ms = conn->partial ? conn->begun_ms + set->request_ms : conn->command_ms + idle_ms;
+    if (!limited) {
+        return; /* armed anew with the next command that begins */
+    }
+    if (due_ms > loop->now_ms) {
+        gb_loop_arm(loop, deadline, due_ms);
+        return;
+    }
+    gb_conn_cut(conn, conn->partial ? GB_CONN_END_request : GB_CONN_END_idle);
+}
+
+/* A socket with a large buffer reports room only rarely, however steadily its peer reads. */
+int64_t gb_conn_delivered(const struct gb_conn *conn)
+{
+    int queued = 0;
+    if (conn->listener->is_unix || ioctl(conn->fd, SIOCOUTQ, &queued) != 0) {
+        queued = 0;
+    }
+    return (int64_t)conn->bytes_out - queued;
+}
+
+bool gb_conn_deadline_has_unsent(const struct gb_conn *conn)
+{
+    int unsent = 0;
+    return !conn->listener->is_unix && ioctl(conn->fd, SIOCOUTQNSD, &unsent) == 0 && unsent > 0;
+}
+
+static void arm_stall(struct gb_conn *conn)
+{
+    struct gb_loop *loop = conn->loop;
+    int64_t due_ms = conn->stall_ms + loop->limits->set.stall_ms;
+    int64_t check_ms = loop->now_ms + 1 + loop->limits->set.stall_ms / STALL_CHECKS;
+    gb_loop_arm(loop, &conn->stall_deadline, check_ms < due_ms ? check_ms : due_ms);
+}
+
+static void stall_fired(struct gb_deadline *deadline)
+{
+    struct gb_conn *conn = FROM_DEADLINE(deadline, stall_deadline);
+    struct gb_loop *loop = conn->loop;
+    if (!conn->blocked) {
+        return; /* armed again when the socket takes no more */
+    }
+    int64_t delivered = gb_conn_delivered(conn);
+    if (delivered - conn->stall_bytes >= GB_LIMITS_PROGRESS_BYTES) {
+        conn->stall_ms = loop->now_ms;
+        conn->stall_bytes = delivered;
+    }
+    if (loop->now_ms - conn->stall_ms < loop->limits->set.stall_ms) {
+        arm_stall(conn);
+    } else {
+        gb_conn_cut(conn, GB_CONN_END_stalled);
+    }
+}
+
+void gb_conn_deadline_watch_output(struct gb_conn *conn)
+{
+    if (!gb_wheel_is_armed(&conn->stall_deadline)) {
+        conn->stall_ms = conn->loop->now_ms;
+        conn->stall_bytes = gb_conn_delivered(conn);
+        arm_stall(conn);
+    }
+}
+
+static void close_fired(struct gb_deadline *deadline)
+{
+    struct gb_conn *conn = FROM_DEADLINE(deadline, stall_deadline);
+    if (conn->loop->now_ms < conn->stall_ms) {
+        gb_loop_arm(conn->loop, deadline, conn->loop->now_ms + LINGER_CHECK_MS);
+        gb_conn_settle(conn);
+        return;
+    }
+    gb_conn_cut(conn, conn->finishing ? GB_CONN_END_session : GB_CONN_END_request);
+}
+
+void gb_conn_deadline_close_after(struct gb_conn *conn, int64_t ms)
+{
+    if (conn->stall_deadline.fire != close_fired) {
+        conn->stall_deadline.fire = close_fired;
+        conn->stall_ms = conn->loop->now_ms + ms;
+        gb_loop_arm(conn->loop, &conn->stall_deadline, conn->loop->now_ms + LINGER_CHECK_MS);
+    }
+}
+
+void gb_conn_deadline_start(struct gb_conn *conn)
+{
+    const struct gb_limits_options *set = &conn->loop->limits->set;
+    int64_t most_ms = conn->shaking ? set->request_ms : conn->listener->idle_ms;
+    conn->input_deadline.fire = input_fired;
+    conn->stall_deadline.fire = stall_fired;
+    conn->hold_deadline.fire = gb_conn_hold_fired;
+    if (most_ms > 0) {
+        gb_loop_arm(conn->loop, &conn->input_deadline, conn->loop->now_ms + most_ms);
+    }
+    if (conn->place == GB_CONN_PLACE_REFUSED) {
+        gb_conn_deadline_close_after(conn, REFUSED_MS);
+    }
+}

@@ -1,0 +1,86 @@
+/* The queue of log lines, and the thread that writes them. */
+#include "server/loop/log_queue.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/bits.h"
+#include "base/thread.h"
+
+#define QUEUE_BYTES (4 * GB_MIB)
+
+struct gb_log_chunk {
+    struct gb_log_chunk *next;
+    void *file;
+    size_t len;
+    char bytes[];
+};
+
+void gb_log_queue_init(struct gb_log_queue *queue, gb_log_write_fn write)
+{
+    *queue = (struct gb_log_queue){.write = write, .last = &queue->first};
+    (void)pthread_mutex_init(&queue->lock, NULL);
+    (void)pthread_cond_init(&queue->filled, NULL);
+}
+
+static void *write_chunks(void *arg)
+{
+    struct gb_log_queue *queue = arg;
+    (void)pthread_mutex_lock(&queue->lock);
+    while (queue->first != NULL || queue->state != GB_LOG_QUEUE_ENDING) {
+        struct gb_log_chunk *chunk = queue->first;
+        if (chunk == NULL) {
+            (void)pthread_cond_wait(&queue->filled, &queue->lock);
+            continue;
+        }
+        queue->first = chunk->next;
+        queue->last = queue->first == NULL ? &queue->first : queue->last;
+        queue->bytes -= chunk->len;
+        (void)pthread_mutex_unlock(&queue->lock);
+        queue->write(chunk->file, chunk->bytes, chunk->len);
+        free(chunk);
+        (void)pthread_mutex_lock(&queue->lock);
+    }
+    (void)pthread_mutex_unlock(&queue->lock);
+    return NULL;
+}
+
+void gb_log_queue_fini(struct gb_log_queue *queue)
+{
+    (void)pthread_mutex_lock(&queue->lock);
+    bool runs = queue->state == GB_LOG_QUEUE_RUNNING;
+    queue->state = GB_LOG_QUEUE_ENDING;
+    (void)pthread_cond_signal(&queue->filled);
+    (void)pthread_mutex_unlock(&queue->lock);
+    if (runs) {
+        (void)pthread_join(queue->thread, NULL);
+    }
+    (void)pthread_cond_destroy(&queue->filled);
+    (void)pthread_mutex_destroy(&queue->lock);
+}
+
+bool gb_log_queue_add(struct gb_log_queue *queue, void *file, const char *bytes, size_t len)
+{
+    struct gb_log_chunk *chunk = malloc(sizeof(*chunk) + len);
+    if (chunk == NULL) {
+        return false;
+    }
+    *chunk = (struct gb_log_chunk){.file = file, .len = len};
+    memcpy(chunk->bytes, bytes, len);
+    (void)pthread_mutex_lock(&queue->lock);
+    if (queue->state == GB_LOG_QUEUE_UNUSED &&
+        gb_thread_start(&queue->thread, "goblin-log", write_chunks, queue) == 0) {
+        queue->state = GB_LOG_QUEUE_RUNNING;
+    }
+    bool added = queue->state == GB_LOG_QUEUE_RUNNING && queue->bytes + len <= QUEUE_BYTES;
+    if (added) {
+        *queue->last = chunk;
+        queue->last = &chunk->next;
+        queue->bytes += len;
+        (void)pthread_cond_signal(&queue->filled);
+    } else {
+        free(chunk);
+    }
+    (void)pthread_mutex_unlock(&queue->lock);
+    return added;
+}

@@ -1,0 +1,39 @@
+/*
+ * Log lines of threads that must not wait for a file. A thread of the queue's own, started with the
+ * first line, writes them in order.
+ *
+ * Threads: any.
+ */
+#ifndef GB_SERVER_LOG_QUEUE_H
+#define GB_SERVER_LOG_QUEUE_H
+
+#include <pthread.h>
+#include <stdbool.h>
+#include <stddef.h>
+
+struct gb_log_chunk;
+
+typedef void (*gb_log_write_fn)(void *file, const char *bytes, size_t len);
+
+enum gb_log_queue_state { GB_LOG_QUEUE_UNUSED, GB_LOG_QUEUE_RUNNING, GB_LOG_QUEUE_ENDING };
+
+struct gb_log_queue {
+    gb_log_write_fn write;
+    pthread_mutex_t lock; /* of the rest; a leaf */
+    pthread_cond_t filled;
+    pthread_t thread;
+    enum gb_log_queue_state state;
+    struct gb_log_chunk *first;
+    struct gb_log_chunk **last;
+    size_t bytes;
+};
+
+void gb_log_queue_init(struct gb_log_queue *queue, gb_log_write_fn write);
+
+/* Writes what is left first. */
+void gb_log_queue_fini(struct gb_log_queue *queue);
+
+/* Copies the bytes. False: they are lost, because the queue is full or memory is short. */
+bool gb_log_queue_add(struct gb_log_queue *queue, void *file, const char *bytes, size_t len);
+
+#endif

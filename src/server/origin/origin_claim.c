@@ -1,0 +1,60 @@
+/* Which of several fills of one key may store it: see origin_claim.h. */
+#include "server/origin/origin_claim.h"
+
+#include <string.h>
+
+#include "server/origin/origin_internal.h"
+
+static bool is_rival_locked(const struct gb_origin_fill *fill, const struct gb_origin_fill *other)
+{
+    return other != fill && other->claim >= GB_ORIGIN_CLAIM_STREAM &&
+           other->put_key_len == fill->put_key_len &&
+           memcmp(other->put_key, fill->put_key, fill->put_key_len) == 0;
+}
+
+static bool differs(const struct gb_origin_fill *fill, const struct gb_origin_head *b)
+{
+    const struct gb_origin_head *a = &fill->head;
+    uint64_t length =
+        fill->paging.role == GB_ORIGIN_ROLE_RECORD ? fill->paging.record.size : a->length;
+    return a->cache.status != b->cache.status || length != b->length ||
+           a->cache.modified_s != b->cache.modified_s || !gb_http_text_equal(a->etag, b->etag);
+}
+
+static bool outranks_rivals_locked(const struct gb_origin_fill *fill)
+{
+    const struct goblin_slice base = {fill->base, fill->base_len};
+    bool outranks = true;
+    for (struct gb_origin_fill *other = *gb_origin_bucket(fill->origin, base); other != NULL;
+         other = other->chain) {
+        if (!is_rival_locked(fill, other)) {
+            continue;
+        }
+        if (fill->control.no_cache || differs(fill, &other->head)) {
+            other->shared = false;
+            atomic_store(&other->doomed, true);
+        }
+        outranks =
+            outranks && atomic_load(&other->doomed) && other->claim != GB_ORIGIN_CLAIM_COMMIT;
+    }
+    return outranks;
+}
+
+bool gb_origin_claim_take(struct gb_origin_fill *fill, enum gb_origin_claim wanted)
+{
+    (void)pthread_mutex_lock(&fill->origin->lock);
+    bool granted = !atomic_load(&fill->doomed);
+    if (granted) {
+        granted = fill->claim == GB_ORIGIN_CLAIM_STREAM || outranks_rivals_locked(fill);
+        fill->claim = granted ? wanted : GB_ORIGIN_CLAIM_YIELDED;
+    }
+    (void)pthread_mutex_unlock(&fill->origin->lock);
+    return granted;
+}
+
+void gb_origin_claim_release(struct gb_origin_fill *fill)
+{
+    (void)pthread_mutex_lock(&fill->origin->lock);
+    fill->claim = GB_ORIGIN_CLAIM_NONE;
+    (void)pthread_mutex_unlock(&fill->origin->lock);
+}

@@ -1,0 +1,84 @@
+/* Why the origin failed: see origin_report.h. */
+#include "server/origin/origin_report.h"
+
+#include <string.h>
+
+#include "server/loop/log.h"
+#include "server/origin/origin_internal.h"
+
+#define PAUSE_MS 10000
+
+static const char *const names[GB_ORIGIN_REASONS] = {
+    [GB_ORIGIN_REASON_REFUSED] = "refused",
+    [GB_ORIGIN_REASON_UNREACHABLE] = "unreachable",
+    [GB_ORIGIN_REASON_NAME] = "unknown_name",
+    [GB_ORIGIN_REASON_CERTIFICATE] = "bad_certificate",
+    [GB_ORIGIN_REASON_TLS] = "tls",
+    [GB_ORIGIN_REASON_TIMEOUT] = "timeout",
+    [GB_ORIGIN_REASON_DISCONNECTED] = "disconnected",
+    [GB_ORIGIN_REASON_INVALID] = "invalid_response",
+};
+
+static enum gb_origin_reason reason_of(CURL *easy, CURLcode code)
+{
+    long fault = 0;
+    switch (code) {
+    case CURLE_COULDNT_CONNECT:
+        (void)curl_easy_getinfo(easy, CURLINFO_OS_ERRNO, &fault);
+        return fault == ECONNREFUSED ? GB_ORIGIN_REASON_REFUSED : GB_ORIGIN_REASON_UNREACHABLE;
+    case CURLE_COULDNT_RESOLVE_HOST:
+        return GB_ORIGIN_REASON_NAME;
+    case CURLE_PEER_FAILED_VERIFICATION:
+    case CURLE_SSL_CACERT_BADFILE:
+        return GB_ORIGIN_REASON_CERTIFICATE;
+    case CURLE_SSL_CONNECT_ERROR:
+        return GB_ORIGIN_REASON_TLS;
+    case CURLE_OPERATION_TIMEDOUT:
+        return GB_ORIGIN_REASON_TIMEOUT;
+    case CURLE_GOT_NOTHING:
+    case CURLE_SEND_ERROR:
+    case CURLE_RECV_ERROR:
+    case CURLE_PARTIAL_FILE:
+    case CURLE_SEND_FAIL_REWIND:
+    case CURLE_ABORTED_BY_CALLBACK:
+        return GB_ORIGIN_REASON_DISCONNECTED;
+    default:
+        return GB_ORIGIN_REASON_INVALID;
+    }
+}
+
+/* libcurl's words, unless they are about a callback of ours. */
+static const char *explain(const struct gb_origin_fill *fill, CURLcode code)
+{
+    switch (code) {
+    case CURLE_ABORTED_BY_CALLBACK:
+    case CURLE_SEND_FAIL_REWIND:
+        return "the connection closed before a response, and the request cannot be repeated";
+    case CURLE_OK:
+    case CURLE_WRITE_ERROR:
+        return "the response's headers are malformed, too large or unexpected";
+    default:
+        return fill->attempt.error[0] != '\0' ? fill->attempt.error : curl_easy_strerror(code);
+    }
+}
+
+/* The target is left out: it may hold a signature or a session. */
+void gb_origin_report(struct gb_origin_fill *fill, CURLcode code)
+{
+    struct gb_origin_reports *reports = &fill->origin->reports;
+    const enum gb_origin_reason reason = reason_of(fill->easy, code);
+    int64_t now_ms = fill->loop->now_ms;
+    int64_t next_ms = atomic_load(&reports->next_ms[reason]);
+    (void)atomic_fetch_add(&reports->unreported[reason], 1);
+    if (now_ms < next_ms ||
+        !atomic_compare_exchange_strong(&reports->next_ms[reason], &next_ms, now_ms + PAUSE_MS)) {
+        return;
+    }
+    const char *error = explain(fill, code);
+    const struct gb_log_field fields[] = {
+        GB_LOG_TEXT("reason", names[reason]),
+        GB_LOG_TEXT("error", error),
+        GB_LOG_NUMBER("requests", atomic_exchange(&reports->unreported[reason], 0)),
+    };
+    gb_log_event(fill->loop->log, GOBLIN_LOG_WARN, "origin_failed", fields, 3);
+}

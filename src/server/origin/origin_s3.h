@@ -1,0 +1,52 @@
+/*
+ * What differs for an S3 origin: freshness, variants, and when a write invalidates.
+ *
+ * S3 may send a write's status long before the write takes effect. So the cache is purged when the
+ * response ends, whether or not its client is still there, and the client gets the end only then.
+ *
+ * Threads: the fill's home loop, which is also that of a write's only follower.
+ */
+#ifndef GB_SERVER_ORIGIN_S3_H
+#define GB_SERVER_ORIGIN_S3_H
+
+#include "server/loop/work.h"
+#include "server/origin/origin.h"
+
+/* A request line with the verified access key id. It selects the variant, and is not sent. */
+#define GB_ORIGIN_S3_IDENTITY "Goblin-Access-Key"
+
+/* What every response varies by: whatever the origin's permission or its response depends on. */
+#define GB_ORIGIN_S3_VARY                                                                          \
+    GB_ORIGIN_S3_IDENTITY ",Cookie,Origin,Referer,x-amz-checksum-mode,"                            \
+                          "x-amz-expected-bucket-owner,x-amz-request-payer,"
+
+struct gb_origin_fill;
+
+enum gb_origin_s3_scope {
+    GB_ORIGIN_S3_NOTHING,
+    GB_ORIGIN_S3_OBJECT,
+    GB_ORIGIN_S3_BUCKET, /* or only the keys in `batch` */
+};
+
+struct gb_origin_s3_write {
+    enum gb_origin_s3_scope scope;
+    char *batch; /* owned: the body of a batch delete */
+    size_t batch_len;
+    size_t batch_capacity; /* charged */
+    struct gb_job job;
+};
+
+/* Replaces a response's freshness by what --s3-ttl allows, and forbids storing errors. */
+void gb_origin_s3_adjust(const struct gb_origin_options *options, struct gb_origin_head *head);
+
+/* Applies --s3-ttl to a stored response, which an earlier run may have given a longer one. */
+void gb_origin_s3_limit(const struct gb_origin_options *options, struct gb_cache_response *cache);
+
+void gb_origin_s3_begin_write(struct gb_origin_fill *fill, const struct gb_origin_ask *ask);
+void gb_origin_s3_note_body(struct gb_origin_fill *fill, const void *data, size_t len);
+/* Whether the fill is a write that has yet to invalidate. */
+bool gb_origin_s3_is_pending(const struct gb_origin_fill *fill);
+/* As gb_origin_invalidate. It acts only once the response has ended or failed. */
+void gb_origin_s3_invalidate(struct gb_origin_fill *fill);
+
+#endif

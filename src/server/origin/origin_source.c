@@ -1,0 +1,157 @@
+/* Which origin the stored answers belong to: see origin_source.h. */
+#include "server/origin/origin_source.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/bits.h"
+#include "server/origin/origin_internal.h"
+
+#define NAME       "ORIGIN"
+#define DRAFT      "ORIGIN.new"
+#define MAGIC      UINT64_C(0x524f4e494c424f47) /* "GOBLINOR" */
+#define BODY_BYTES 32u
+#define FILE_BYTES 40u
+
+struct record {
+    uint64_t url; /* its hash; 0: the file is damaged */
+    struct gb_origin_source source;
+};
+
+/* The same for every spelling of a URL, and whatever its password. Never 0. */
+static int hash_url(const char *text, uint64_t *out)
+{
+    static const CURLUPart parts[] = {CURLUPART_SCHEME, CURLUPART_USER, CURLUPART_HOST,
+                                      CURLUPART_PORT, CURLUPART_PATH};
+    CURLU *url = curl_url();
+    bool good = url != NULL && curl_url_set(url, CURLUPART_URL, text, 0) == CURLUE_OK;
+    uint64_t hashes[sizeof(parts) / sizeof(parts[0])] = {0};
+    for (size_t i = 0; good && i < sizeof(parts) / sizeof(parts[0]); i++) {
+        char *part = NULL;
+        good = curl_url_get(url, parts[i], &part, CURLU_DEFAULT_PORT) != CURLUE_OUT_OF_MEMORY;
+        size_t len = part != NULL ? strlen(part) : 0;
+        while (len > 0 && part[len - 1] == '/') {
+            len--;
+        }
+        for (size_t at = 0; parts[i] == CURLUPART_HOST && at < len; at++) {
+            part[at] = gb_http_text_lower(part[at]);
+        }
+        hashes[i] = gb_origin_hash((struct goblin_slice){part, len});
+        curl_free(part);
+    }
+    curl_url_cleanup(url);
+    *out = gb_origin_hash((struct goblin_slice){hashes, sizeof(hashes)}) | 1;
+    return good ? GOBLIN_OK : -ENOMEM;
+}
+
+static void encode(const struct record *record, unsigned char bytes[FILE_BYTES])
+{
+    gb_store_le64(bytes, MAGIC);
+    gb_store_le64(bytes + 8, record->url);
+    gb_store_le64(bytes + 16, record->source.number);
+    gb_store_le64(bytes + 24, record->source.adopts);
+    gb_store_le64(bytes + BODY_BYTES, gb_origin_hash((struct goblin_slice){bytes, BODY_BYTES}));
+}
+
+/* False: the directory has no such file. */
+static bool read_record(const char *dir, struct record *out)
+{
+    char path[PATH_MAX];
+    unsigned char bytes[FILE_BYTES] = {0};
+    unsigned char expected[FILE_BYTES];
+    (void)snprintf(path, sizeof(path), "%s/" NAME, dir);
+    *out = (struct record){.url = 0};
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return errno != ENOENT;
+    }
+    bool whole = read(fd, bytes, sizeof(bytes)) == (ssize_t)sizeof(bytes);
+    (void)close(fd);
+    const struct record record = {gb_load_le64(bytes + 8),
+                                  {gb_load_le64(bytes + 16), bytes[24] != 0}};
+    encode(&record, expected);
+    if (whole && memcmp(bytes, expected, sizeof(bytes)) == 0) {
+        *out = record;
+    }
+    return true;
+}
+
+static int write_record(const char *dir, const struct record *record)
+{
+    unsigned char bytes[FILE_BYTES];
+    encode(record, bytes);
+    int at = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (at < 0) {
+        return -errno;
+    }
+    errno = ENOSPC; /* what a short write means */
+    int fd = openat(at, DRAFT, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
+    bool done = fd >= 0 && write(fd, bytes, sizeof(bytes)) == (ssize_t)sizeof(bytes) &&
+                fsync(fd) == 0 && renameat(at, DRAFT, at, NAME) == 0 && fsync(at) == 0;
+    int rc = done ? GOBLIN_OK : -errno;
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    (void)close(at);
+    return rc;
+}
+
+static void keep_record(const char *dir, const struct record *record, struct gb_log *log)
+{
+    struct record there;
+    (void)read_record(dir, &there);
+    bool same = there.url == record->url && there.source.number == record->source.number;
+    int rc = same ? GOBLIN_OK : write_record(dir, record);
+    if (rc < 0) {
+        const struct gb_log_field fields[] = {GB_LOG_TEXT("directory", dir),
+                                              GB_LOG_TEXT("error", goblin_strerror(rc))};
+        gb_log_event(log, GOBLIN_LOG_WARN, "origin_not_recorded", fields, 2);
+    }
+}
+
+int gb_origin_source_settle(struct gb_origin *origin, const char *const *dirs, size_t dir_count,
+                            struct gb_log *log)
+{
+    const char *moved_from = origin->options.moved_from;
+    uint64_t url = 0;
+    uint64_t former = 0;
+    if (hash_url(origin->base, &url) < 0 ||
+        hash_url(moved_from != NULL ? moved_from : origin->base, &former) < 0) {
+        return -ENOMEM;
+    }
+    if (origin->options.s3) { /* what one mode has stored must not reach the clients of the other */
+        url = ~url | 1;
+        former = ~former | 1;
+    }
+    /* The first source follows from the URL, so that a restored backup's answers are known. */
+    struct record record = {url, {former, !origin->options.s3}};
+    for (size_t i = 0; i < dir_count; i++) {
+        struct record found;
+        if (read_record(dirs[i], &found)) {
+            record = found;
+            if (found.url != 0) {
+                break;
+            }
+        }
+    }
+    if (record.url != url && record.url != former) {
+        const struct goblin_slice random = {origin->name, strlen(origin->name)};
+        const struct gb_log_field text[] = {GB_LOG_TEXT(
+            "text", "the former origin's responses will not be served; see --origin-moved-from")};
+        record.source = (struct gb_origin_source){gb_origin_hash(random) | 1, false};
+        gb_log_event(log, GOBLIN_LOG_WARN, "origin_changed", text, 1);
+    }
+    record.url = url;
+    for (size_t i = 0; i < dir_count; i++) {
+        keep_record(dirs[i], &record, log);
+    }
+    origin->source = record.source;
+    return GOBLIN_OK;
+}
+
+bool gb_origin_source_owns(const struct gb_origin *origin, const struct gb_origin_kept *kept)
+{
+    return kept->source == 0 ? origin->source.adopts : kept->source == origin->source.number;
+}

@@ -1,0 +1,309 @@
+/* Verifying and signing requests: see s3_auth.h. */
+#include "server/s3/s3_auth.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <strings.h>
+#include <time.h>
+
+#include "base/bits.h"
+#include "proto/cache/origin_head.h"
+
+#define SKEW_S        900
+#define EXPIRES_MAX_S 604800u
+#define UNSIGNED      "UNSIGNED-PAYLOAD"
+
+/* What a request says about its signature, in its headers or its query. */
+struct claim {
+    struct gb_http_text parts[GB_S3_PRESIGNED_COUNT];
+    bool presigned;
+    struct gb_http_text id;
+    struct gb_http_text scope;
+    int64_t time_s;
+};
+
+static bool is(struct gb_http_text name, const char *other)
+{
+    return gb_http_text_same_name(name, gb_http_text_of(other));
+}
+
+static struct gb_s3_error denied(const char *message)
+{
+    return (struct gb_s3_error){403, "AccessDenied", message};
+}
+
+static struct gb_s3_error malformed(const struct claim *claim, const char *message)
+{
+    return (struct gb_s3_error){400,
+                                claim->presigned ? "AuthorizationQueryParametersError"
+                                                 : "AuthorizationHeaderMalformed",
+                                message};
+}
+
+/* ---- reading the claim --------------------------------------------------------------------- */
+
+static void read_headers(struct claim *claim, struct gb_http_text authorization,
+                         struct gb_http_text lines)
+{
+    struct gb_http_text *parts = claim->parts;
+    struct gb_http_text value;
+    parts[GB_S3_ALGORITHM] = gb_s3_sign_split(&authorization, ' ');
+    while (gb_http_text_next(&authorization, &value)) {
+        const struct gb_http_text name = gb_s3_sign_split(&value, '=');
+        if (is(name, "Credential")) {
+            parts[GB_S3_CREDENTIAL] = value;
+        } else if (is(name, "SignedHeaders")) {
+            parts[GB_S3_SIGNED_HEADERS] = value;
+        } else if (is(name, "Signature")) {
+            parts[GB_S3_SIGNATURE] = value;
+        }
+    }
+    parts[GB_S3_DATE] = gb_origin_head_find(lines, GB_HTTP_TEXT("x-amz-date"));
+    parts[GB_S3_TOKEN] = gb_origin_head_find(lines, GB_HTTP_TEXT("x-amz-security-token"));
+    parts[GB_S3_PAYLOAD] = gb_origin_head_find(lines, GB_HTTP_TEXT("x-amz-content-sha256"));
+}
+
+/* False: the text is too long, or would not be safe in a header. */
+static bool copy_token(char *out, size_t size, struct gb_http_text text)
+{
+    if (text.len >= size || (text.len > 0 && !gb_http_text_is_token(text))) {
+        return false;
+    }
+    *(text.len > 0 ? (char *)mempcpy(out, text.at, text.len) : out) = '\0';
+    return true;
+}
+
+static struct gb_s3_error check_time(struct claim *claim, int64_t now_s)
+{
+    char date[GB_S3_DATE_LEN + 1];
+    struct tm utc = {0};
+    uint64_t expires_s = 0;
+    if (!copy_token(date, sizeof(date), claim->parts[GB_S3_DATE]) ||
+        strptime(date, "%Y%m%dT%H%M%SZ", &utc) != date + GB_S3_DATE_LEN) {
+        return denied("a signed request needs a valid x-amz-date");
+    }
+    claim->time_s = timegm(&utc);
+    if (!claim->presigned) {
+        return llabs(claim->time_s - now_s) <= SKEW_S
+                   ? GB_S3_OK
+                   : (struct gb_s3_error){
+                         403, "RequestTimeTooSkewed",
+                         "the request's time is more than 15 minutes off the cache's"};
+    }
+    if (gb_http_text_number(claim->parts[GB_S3_EXPIRES], &expires_s) != 0 ||
+        expires_s > EXPIRES_MAX_S) {
+        return malformed(claim, "X-Amz-Expires must be at most 604800 seconds");
+    }
+    return claim->time_s > now_s + SKEW_S                ? denied("Request is not valid yet")
+           : now_s >= claim->time_s + (int64_t)expires_s ? denied("Request has expired")
+                                                         : GB_S3_OK;
+}
+
+static struct gb_s3_error check_form(struct claim *claim, struct gb_s3_client *client,
+                                     struct gb_http_text lines)
+{
+    struct gb_http_text *parts = claim->parts;
+    if (!gb_http_text_equal(parts[GB_S3_ALGORITHM], GB_HTTP_TEXT(GB_S3_ALGORITHM_NAME))) {
+        return (struct gb_s3_error){
+            400, "InvalidRequest",
+            "only Signature Version 4 is supported; use " GB_S3_ALGORITHM_NAME};
+    }
+    claim->scope = parts[GB_S3_CREDENTIAL];
+    claim->id = gb_s3_sign_split(&claim->scope, '/');
+    struct gb_http_text rest = claim->scope;
+    (void)gb_s3_sign_split(&rest, '/');
+    if (!copy_token(client->region, sizeof(client->region), gb_s3_sign_split(&rest, '/')) ||
+        !is(rest, "s3/aws4_request") || parts[GB_S3_SIGNED_HEADERS].len == 0 ||
+        parts[GB_S3_SIGNATURE].len == 0) {
+        return malformed(claim, "expected a credential for s3, signed headers and a signature");
+    }
+    if (claim->presigned && parts[GB_S3_PAYLOAD].at == NULL) {
+        parts[GB_S3_PAYLOAD] = GB_HTTP_TEXT(UNSIGNED);
+    }
+    /* A presigned URL can also bind the body by signing this header. */
+    struct gb_http_text payload = gb_origin_head_find(lines, GB_HTTP_TEXT("x-amz-content-sha256"));
+    payload =
+        payload.at != NULL && is(parts[GB_S3_PAYLOAD], UNSIGNED) ? payload : parts[GB_S3_PAYLOAD];
+    return payload.len > 0 && copy_token(client->payload, sizeof(client->payload), payload)
+               ? GB_S3_OK
+               : (struct gb_s3_error){400, "InvalidRequest",
+                                      "x-amz-content-sha256 is missing or malformed"};
+}
+
+/* ---- verifying ----------------------------------------------------------------------------- */
+
+static bool is_signed(const struct claim *claim, struct gb_http_text name)
+{
+    for (struct gb_http_text rest = claim->parts[GB_S3_SIGNED_HEADERS]; rest.len > 0;) {
+        if (gb_http_text_same_name(gb_s3_sign_split(&rest, ';'), name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The cache signs every x-amz header, and drops those that Connection names. Neither may change
+ * what the client's signature permits. */
+static struct gb_s3_error check_coverage(const struct claim *claim, struct gb_http_text lines)
+{
+    struct gb_http_text name;
+    struct gb_http_text value;
+    size_t count = 0;
+    for (struct gb_http_text rest = claim->parts[GB_S3_SIGNED_HEADERS]; rest.len > 0; count++) {
+        (void)gb_s3_sign_split(&rest, ';');
+    }
+    if (count > GB_S3_SIGNED_NAMES_MAX || !is_signed(claim, GB_HTTP_TEXT("host"))) {
+        return denied("the signature must cover Host, and at most 256 headers");
+    }
+    while (gb_origin_head_next(&lines, &name, &value)) {
+        bool implied = !claim->presigned && is(name, "x-amz-content-sha256");
+        if (gb_s3_sign_is_amz(name) && !implied && !is_signed(claim, name)) {
+            return denied("the request has x-amz headers that are not signed");
+        }
+        for (struct gb_http_text option;
+             is(name, "Connection") && gb_http_text_next(&value, &option);) {
+            if (is_signed(claim, option)) {
+                return denied("Connection names a signed header");
+            }
+        }
+    }
+    return GB_S3_OK;
+}
+
+static struct gb_s3_error check_key(struct gb_s3_client *client, const struct gb_s3_key *key,
+                                    const struct claim *claim, const struct gb_s3_request *request)
+{
+    const struct gb_s3_message message = {
+        .method = request->method,
+        .path = request->target->path,
+        .query = request->target->signed_query,
+        .lines = request->lines,
+        .names = claim->parts[GB_S3_SIGNED_HEADERS],
+        .payload = claim->parts[GB_S3_PAYLOAD],
+    };
+    if (!gb_s3_sign_init(&client->signer, key->secret, claim->time_s, client->region) ||
+        !gb_s3_sign_request(&client->signer, &message)) {
+        return GB_S3_BUSY;
+    }
+    if (!gb_http_text_equal(claim->scope, gb_http_text_of(client->signer.scope))) {
+        return malformed(claim, "the credential's date is not the request's");
+    }
+    if (!gb_s3_sign_equal(client->signer.signature, claim->parts[GB_S3_SIGNATURE])) {
+        return GB_S3_MISMATCH;
+    }
+    if (!gb_s3_sign_equal(key->token, claim->parts[GB_S3_TOKEN])) {
+        return (struct gb_s3_error){403, "InvalidToken", "the session token is not this key's"};
+    }
+    client->key = key;
+    return GB_S3_OK;
+}
+
+struct gb_s3_error gb_s3_auth_verify(struct gb_s3_client *client, const struct gb_s3_keys *keys,
+                                     const struct gb_s3_request *request)
+{
+    const struct gb_http_text authorization =
+        gb_origin_head_find(request->lines, GB_HTTP_TEXT("Authorization"));
+    struct claim claim = {0};
+    *client = (struct gb_s3_client){0};
+    for (size_t i = 0; i < GB_S3_PRESIGNED_COUNT; i++) {
+        claim.parts[i] = request->target->presigned[i];
+        claim.presigned |= claim.parts[i].at != NULL;
+    }
+    if (claim.presigned == (authorization.at != NULL)) {
+        return !claim.presigned ? GB_S3_OK
+                                : (struct gb_s3_error){
+                                      400, "InvalidArgument",
+                                      "the request is signed in both its headers and its query"};
+    }
+    if (!claim.presigned) {
+        read_headers(&claim, authorization, request->lines);
+    }
+    struct gb_s3_error error = check_form(&claim, client, request->lines);
+    error = error.status != 0 ? error : check_time(&claim, request->now_s);
+    error = error.status != 0 ? error : check_coverage(&claim, request->lines);
+    if (error.status != 0) {
+        return error;
+    }
+    error = (struct gb_s3_error){403, "InvalidAccessKeyId", "the cache does not have this key"};
+    for (const struct gb_s3_key *key = NULL;
+         error.status != 0 && (key = gb_s3_keys_find(keys, claim.id, key)) != NULL;) {
+        error = check_key(client, key, &claim, request);
+    }
+    return error;
+}
+
+/* ---- signing ------------------------------------------------------------------------------- */
+
+bool gb_s3_auth_replaces(struct gb_http_text name)
+{
+    return is(name, "Authorization") || is(name, "x-amz-date") ||
+           is(name, "x-amz-content-sha256") || is(name, "x-amz-security-token");
+}
+
+static int compare_names(struct gb_http_text a, struct gb_http_text b)
+{
+    int order = strncasecmp(a.at, b.at, gb_min(a.len, b.len));
+    return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
+}
+
+/* The first name after `last`, in alphabetical order, that S3 wants signed; or an absent text. */
+static struct gb_http_text next_to_sign(struct gb_http_text lines, struct gb_http_text last)
+{
+    struct gb_http_text next = {NULL, 0};
+    struct gb_http_text name;
+    struct gb_http_text value;
+    while (gb_origin_head_next(&lines, &name, &value)) {
+        if ((gb_s3_sign_is_amz(name) || is(name, "Host") || is(name, "Content-MD5") ||
+             is(name, "Content-Type")) &&
+            compare_names(name, last) > 0 && (next.at == NULL || compare_names(name, next) < 0)) {
+            next = name;
+        }
+    }
+    return next;
+}
+
+/* The caller frees the list. */
+static char *list_names(struct gb_http_text lines)
+{
+    char *names = calloc(lines.len + 1, 1);
+    size_t len = 0;
+    for (struct gb_http_text name = GB_HTTP_TEXT("");
+         names != NULL && (name = next_to_sign(lines, name)).at != NULL;) {
+        if (len > 0) {
+            names[len++] = ';';
+        }
+        for (size_t i = 0; i < name.len; i++) {
+            names[len++] = gb_http_text_lower(name.at[i]);
+        }
+    }
+    return names;
+}
+
+char *gb_s3_auth_sign(const struct gb_s3_client *client, struct gb_s3_message message,
+                      struct gb_http_text host, int64_t now_s, struct gb_s3_signer *signer)
+{
+    const struct gb_s3_key *key = client->key;
+    char *all = NULL;
+    char *added = NULL;
+    if (!gb_s3_sign_init(signer, key->secret, now_s, client->region) ||
+        asprintf(&all, "%.*sHost:%.*s\nx-amz-date:%s\nx-amz-content-sha256:%.*s%s%s\n",
+                 (int)message.lines.len, message.lines.at, (int)host.len, host.at, signer->date,
+                 (int)message.payload.len, message.payload.at,
+                 key->token[0] != '\0' ? "\nx-amz-security-token:" : "", key->token) < 0) {
+        return NULL;
+    }
+    const char *own = all + message.lines.len;
+    message.lines = gb_http_text_of(all);
+    char *names = list_names(message.lines);
+    message.names = gb_http_text_of(names);
+    if (names == NULL || !gb_s3_sign_request(signer, &message) ||
+        asprintf(&added,
+                 "%sAuthorization:" GB_S3_ALGORITHM_NAME
+                 " Credential=%s/%s, SignedHeaders=%s, Signature=%s\n",
+                 own, key->id, signer->scope, names, signer->signature) < 0) {
+        added = NULL;
+    }
+    free(names);
+    free(all);
+    return added;
+}

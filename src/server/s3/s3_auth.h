@@ -1,0 +1,50 @@
+/*
+ * Verifying a client's request, and signing the cache's own with the same key and region.
+ *
+ * Threads: any.
+ */
+#ifndef GB_SERVER_S3_AUTH_H
+#define GB_SERVER_S3_AUTH_H
+
+#include "server/s3/s3_keys.h"
+#include "server/s3/s3_sign.h"
+#include "server/s3/s3_target.h"
+
+/* An error response as S3 gives it. The texts are static. */
+struct gb_s3_error {
+    int status; /* 0: no error */
+    const char *code;
+    const char *message;
+};
+
+#define GB_S3_OK   ((struct gb_s3_error){0})
+#define GB_S3_BUSY ((struct gb_s3_error){503, "SlowDown", "the cache is short of memory"})
+#define GB_S3_MISMATCH                                                                             \
+    ((struct gb_s3_error){403, "SignatureDoesNotMatch", "the signature is wrong"})
+
+struct gb_s3_request {
+    const char *method;
+    const struct gb_s3_target *target;
+    struct gb_http_text lines; /* all its headers */
+    int64_t now_s;
+};
+
+struct gb_s3_client {
+    const struct gb_s3_key *key; /* NULL: the request is unsigned, and the rest is zero */
+    char region[GB_S3_REGION_MAX + 1];
+    char payload[GB_S3_HEX_LEN + 1];
+    struct gb_s3_signer signer;
+};
+
+struct gb_s3_error gb_s3_auth_verify(struct gb_s3_client *client, const struct gb_s3_keys *keys,
+                                     const struct gb_s3_request *request);
+
+/* Whether gb_s3_auth_sign writes this header, so that the client's must be left out. */
+bool gb_s3_auth_replaces(struct gb_http_text name);
+
+/* Signs a message to `host`, whose `names` are ignored. Returns the header lines to add to it, for
+ * the caller to free, or NULL if memory is short. */
+char *gb_s3_auth_sign(const struct gb_s3_client *client, struct gb_s3_message message,
+                      struct gb_http_text host, int64_t now_s, struct gb_s3_signer *signer);
+
+#endif

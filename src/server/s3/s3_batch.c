@@ -1,0 +1,85 @@
+/* The keys of a batch delete: see s3_batch.h. */
+#include "server/s3/s3_batch.h"
+
+#include <expat.h>
+
+#define DEPTH_MAX 8u
+
+struct batch {
+    XML_Parser parser;
+    void (*visit)(void *arg, struct gb_http_text key);
+    void *arg;
+    unsigned depth;
+    unsigned count;
+    bool in_key;
+    size_t len;
+    char key[GB_S3_OBJECT_KEY_MAX];
+};
+
+static void give_up(struct batch *batch)
+{
+    (void)XML_StopParser(batch->parser, XML_FALSE);
+}
+
+static void on_start(void *arg, const XML_Char *name, const XML_Char **attributes)
+{
+    struct batch *batch = arg;
+    const char *colon = strchr(name, ':');
+    (void)attributes;
+    if (batch->in_key || ++batch->depth > DEPTH_MAX) {
+        give_up(batch);
+    }
+    batch->in_key = strcmp(colon != NULL ? colon + 1 : name, "Key") == 0;
+    batch->len = 0;
+}
+
+static void on_text(void *arg, const XML_Char *text, int len)
+{
+    struct batch *batch = arg;
+    if (batch->in_key && (size_t)len > sizeof(batch->key) - batch->len) {
+        give_up(batch);
+    } else if (batch->in_key) {
+        memcpy(batch->key + batch->len, text, (size_t)len);
+        batch->len += (size_t)len;
+    }
+}
+
+static void on_end(void *arg, const XML_Char *name)
+{
+    struct batch *batch = arg;
+    (void)name;
+    if (batch->in_key && ++batch->count > GB_S3_BATCH_KEYS_MAX) {
+        give_up(batch);
+    } else if (batch->in_key) {
+        batch->visit(batch->arg, (struct gb_http_text){batch->key, batch->len});
+    }
+    batch->in_key = false;
+    batch->depth--;
+}
+
+static void on_doctype(void *arg, const XML_Char *name, const XML_Char *system_id,
+                       const XML_Char *public_id, int has_subset)
+{
+    (void)name;
+    (void)system_id;
+    (void)public_id;
+    (void)has_subset;
+    give_up(arg);
+}
+
+bool gb_s3_batch_parse(struct gb_http_text body, void (*visit)(void *arg, struct gb_http_text key),
+                       void *arg)
+{
+    struct batch batch = {.visit = visit, .arg = arg};
+    batch.parser = body.len > 0 && body.len <= GB_S3_BATCH_BODY_MAX ? XML_ParserCreate(NULL) : NULL;
+    if (batch.parser == NULL) {
+        return false;
+    }
+    XML_SetUserData(batch.parser, &batch);
+    XML_SetElementHandler(batch.parser, on_start, on_end);
+    XML_SetCharacterDataHandler(batch.parser, on_text);
+    XML_SetStartDoctypeDeclHandler(batch.parser, on_doctype);
+    bool parsed = XML_Parse(batch.parser, body.at, (int)body.len, XML_TRUE) == XML_STATUS_OK;
+    XML_ParserFree(batch.parser);
+    return parsed && batch.count > 0;
+}

@@ -1,0 +1,64 @@
+/* One simulated machine, and the watches on it. */
+#ifndef GB_CLUSTERSIM_MACHINE_H
+#define GB_CLUSTERSIM_MACHINE_H
+
+#include "cluster/node/consensus.h"
+#include "cluster/store/watchers.h"
+#include "sim/disk/simdisk.h"
+
+#define WORLD_LOCKS 2u
+
+struct watch {
+    struct gb_watched watched;
+    uint64_t version; /* as it was told; 0: absent */
+    bool lost;
+};
+
+struct machine {
+    struct world *world;
+    uint64_t id;
+    uint64_t incarnation;
+    unsigned format; /* that its greeting names */
+    struct gb_io *disk;
+    struct goblin *stores[2]; /* by enum gb_node_store */
+    struct gb_node *node;     /* NULL: down */
+    struct gb_view view;
+    bool ended;    /* by itself */
+    bool doomed;   /* its disk is to fail */
+    bool hurt;     /* its data was damaged, and it has not had a repair or a copy since */
+    bool member;   /* at some time */
+    bool barred;   /* it was wiped or rolled back, and must not serve again */
+    bool scripted; /* a test speaks for it, so it counts as connected */
+    bool empty;    /* when it last ran, it was in the middle of a copy */
+    bool has_events;
+    int64_t heard_ms; /* its last message */
+    int64_t up_at_ms; /* of one that is down or paused */
+    int64_t turned_ms;
+    int64_t rate_percent; /* of its monotonic clock */
+    int64_t wall_ahead_ms;
+    struct {
+        int64_t sync_at_ms; /* 0: none is due */
+        int64_t tell_at_ms;
+        int result;
+    } syncs[2];
+    uint64_t repairs; /* of this process, that have been counted */
+    uint64_t checked; /* committed entries up to here were compared with the others' */
+    struct gb_watchers watchers;
+    struct watch watches[WORLD_LOCKS];
+};
+
+/* A new disk with a journal under the next id; `floor` NULL: it is to join. */
+void machine_format(struct machine *machine, const struct gb_floor *floor);
+/* The same under its present id. */
+void machine_create(struct machine *machine, const struct gb_floor *floor);
+void machine_replace_disk(struct machine *machine);
+int machine_open(struct machine *machine, enum gb_node_store store);
+void machine_start(struct machine *machine);
+void machine_crash(struct machine *machine, bool power);
+void machine_set_time(struct machine *machine);
+void machine_turn(struct machine *machine);
+
+void watch_reset(struct machine *machine);
+void watch_check(struct machine *machine);
+
+#endif

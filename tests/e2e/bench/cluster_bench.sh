@@ -1,0 +1,77 @@
+#!/usr/bin/env bash
+# goblin-bench cluster runs every case on both systems, briefly, and writes its reports.
+set -euo pipefail
+# shellcheck source=tests/lib/skip.sh
+. "$(dirname "$0")/../../lib/skip.sh"
+work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-cluster-bench.XXXXXX")
+trap 'rm -rf "$work"' EXIT
+
+ends_with() { # exit code, part of the message, flags...
+    local wanted=$1 message=$2 code=0
+    shift 2
+    "$GOBLIN_BENCH" cluster "$@" 2>"$work/said" || code=$?
+    [ "$code" -eq "$wanted" ] && grep -q -- "$message" "$work/said" && return
+    echo "FAILED: $* ended with $code: $(<"$work/said")"
+    exit 1
+}
+ends_with 2 '--dir is missing'
+ends_with 2 '"moon" is unknown' --dir "$work" --topology cross-dc,moon
+ends_with 2 'rising numbers' --dir "$work" --clients 8,4
+ends_with 2 'need the system goblin' --dir "$work" --systems etcd --cases stall
+ends_with 1 'is not installed' --dir "$work" --etcd "$work/none"
+
+{ [ -w /dev/net/tun ] && unshare -rn true; } || skip 'no network namespaces or TUN devices'
+command -v etcd >/dev/null || skip 'etcd is not installed'
+small=(--dir "$work/scratch" --out "$work" --nodes 3 --keys 300 --size 256M --memory 128M)
+ends_with 1 'ended before it listened' "${small[@]}" --systems etcd --etcd /bin/false
+"$GOBLIN_BENCH" cluster "${small[@]}" --topology cross-dc --clients 16 --duration 0.05 \
+    --json "$work/rows.json" | tee "$work/printed"
+
+cmp "$work/printed" "$work/cluster.md"
+[ "$(grep -c '^|---' "$work/printed")" -eq 3 ]
+[ -z "$(ls -A "$work/scratch")" ]
+if have gnuplot 'the plots'; then
+    grep -q 'etcd *p99' "$work/cluster_cross-dc_writes.svg"
+    grep -q 'goblin stale p50' "$work/cluster_cross-dc_reads.svg"
+fi
+/usr/bin/python3 - "$work/rows.json" <<'PYTHON'
+import json
+import sys
+
+with open(sys.argv[1], encoding='utf-8') as file:
+    rows = json.load(file)
+# Eight rows at two pressures for each system, and Goblin's reads without a lease.
+keys = {tuple(row[key] for key in ('system', 'pressure', 'case', 'operation', 'read_mode'))
+        for row in rows}
+assert len(rows) == len(keys) == 34, len(rows)
+for row in rows:
+    assert row['qps'] > 0 and row['p99_ms'] >= row['p50_ms'] > 0, row
+    assert row['cpu_us_per_op'] > 0 and row['rss_peak_bytes'] > 0, row
+    assert row['round_trip_ms'] > 9.9, row  # the router cannot deliver early
+PYTHON
+
+events=("${small[@]}" --topology same-dc --duration 0.05)
+"$GOBLIN_BENCH" cluster "${events[@]}" --cases failover,memory --kills 1 --overfill 0.05 \
+    --json "$work/events.json" | tee "$work/printed"
+# The smallest node that takes 64 MiB, and more keys than it would replay from its own journal.
+"$GOBLIN_BENCH" cluster "${events[@]}" --cases stall --size 1G --keys 40000 \
+    --json "$work/stalls.json" | tee -a "$work/printed"
+[ "$(grep -c '| same-dc |' "$work/printed")" -eq 5 ]
+[ -z "$(ls -A "$work/scratch")" ]
+/usr/bin/python3 - "$work"/{rows,events,stalls}.json <<'PYTHON'
+import json
+import pathlib
+import sys
+
+steady, rows, stalls = (json.loads(pathlib.Path(path).read_bytes()) for path in sys.argv[1:])
+rows += stalls
+assert [(row['system'], row['case'], row['event']) for row in rows] == [
+    ('goblin', 'failover', 'leader-killed'), ('etcd', 'failover', 'leader-killed'),
+    ('goblin', 'memory', 'stopped-follower'),
+    ('goblin', 'stall', 'copy'), ('goblin', 'stall', 'large-value')], rows
+for row in rows:
+    assert row.keys() == steady[0].keys(), row
+    assert row['max_ms'] >= row['p50_ms'] > 0 and row['rss_peak_bytes'] > 0, row
+    # No follower stands for election this early, so a shorter time means that no leader died.
+    assert row['max_ms'] > 300 if row['case'] == 'failover' else row['qps'] > 0, row
+PYTHON

@@ -1,0 +1,257 @@
+#!/usr/bin/env bash
+# goblin-bench net against the servers that are installed: values come back right, figures are there
+# and make sense, and neither data nor processes are left behind. Skipped without memcached.
+set -uo pipefail
+# shellcheck source=tests/lib/skip.sh
+. "$(dirname "$0")/../../lib/skip.sh"
+PATH=$PATH:/usr/sbin command -v memcached >/dev/null || skip 'memcached is not installed'
+work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-net-test.XXXXXX")
+trap 'rm -rf "$work"' EXIT
+cd "$work" || exit 1
+failures=0
+
+fail() {
+    failures=$((failures + 1))
+    echo "FAILED: $*"
+}
+
+net() {
+    "$GOBLIN_BENCH" net --dir scratch --rounds 1 --duration 0.1 --scale 0.02 "$@"
+}
+
+holds() { # file, fixed text
+    grep -qF -- "$2" "$1" || fail "$1 does not hold '$2'"
+}
+
+# Servers begin in this directory.
+nothing_left() {
+    local place
+    [ ! -d scratch ] || [ -z "$(ls scratch)" ] || fail "scratch still holds $(ls scratch)"
+    for place in $(find /proc -maxdepth 2 -name cwd -lname "$work*" 2>/dev/null); do
+        case $(cat "${place%cwd}comm" 2>/dev/null) in
+        memcached | nginx | varnishd | cache-main | goblin*) fail "a server is left: $place" ;;
+        esac
+    done
+}
+
+# The figures of a name in net.json, one a line.
+figures() {
+    sed -n "s/^ *\"$1\": \([-0-9.e]*\),\{0,1\}\$/\1/p" net.json
+}
+
+# Of one row: case, work, peer, name.
+figure() {
+    awk -v case_name="\"case\": \"$1\"" -v work="\"work\": \"$2\"" -v peer="\"peer\": \"$3\"" \
+        -v name="\"$4\":" '
+        /"case":/ { here = index($0, case_name) }
+        /"work":/ { here = here && index($0, work) }
+        /"peer":/ { here = here && index($0, peer) }
+        here && $1 == name { sub(/,$/, "", $2); print $2; exit }' net.json
+}
+
+all_zero() { # names: each is reported, and is 0 everywhere
+    local name
+    for name in "$@"; do
+        [ "$(figures "$name" | sort -u)" = 0 ] || fail "$name is not 0: '$(figures "$name" | xargs)'"
+    done
+}
+
+# How much is done in a tenth of a second is the machine's affair: of that, any amount will do.
+above() { # case, work, peer, name, least
+    figure "$1" "$2" "$3" "$4" | awk -v least="$5" '{ n++; if (!($1 > least)) exit 1 }
+        END { if (n != 1) exit 1 }' || fail "$1, $2, $3: $4 is '$(figure "$1" "$2" "$3" "$4")'"
+}
+
+# ---- memcached -----------------------------------------------------------------------------------
+net --cases small,ram,burst,mixed --peers memcached,extstore --rounds 2 --json net.json \
+    --out results >out 2>err || fail "the run ended with $?: $(cat err)"
+nothing_left
+all_zero wrong errors unanswered broken
+for name in get set 'get, pipelined' 'set, pipelined' 'get of 16 keys' 'get, open loop'; do
+    above small "$name" memcached ops_s 0
+    above small "$name" memcached requests 0
+    holds results/net.md "| $name | memcached |"
+done
+above small get memcached mean 0
+above small get memcached rss_bytes 1000000
+above ram check memcached ram_per_object_bytes 1000
+[ "$(figure ram check memcached objects)" = 10000 ] || fail 'ram did not check 10,000 objects'
+[ "$(figure ram check memcached lost)" = 0 ] || fail 'memcached lost what fits its memory'
+[ "$(figure burst fill extstore sets)" = 800 ] || fail 'the burst was not of 800 sets'
+above mixed get memcached got_bytes 0
+for file in net.md net_small.dat net_small_latency.dat net_burst.dat; do
+    [ -s "results/$file" ] || fail "there is no $file"
+done
+if have gnuplot 'the plots'; then
+    for plot in net_small net_small_latency net_mixed; do
+        [ -s "results/$plot.svg" ] || fail "there is no $plot.svg"
+        holds results/net.md "($plot.svg)"
+    done
+fi
+holds out 'lost 0 of 10000'
+
+# ---- a wire --------------------------------------------------------------------------------------
+net --cases link --peers rocksdb,null --json net.json >out 2>err || fail "the wire ended with $?: $(cat err)"
+nothing_left
+if grep -q 'left out: link' err; then
+    skip_part "$(grep 'left out' err)"
+else
+    all_zero wrong errors unanswered misses
+    above link get null got_bytes 0
+    above link get rocksdb got_bytes 0
+fi
+
+# ---- files ---------------------------------------------------------------------------------------
+if have nginx 'the HTTP peers'; then
+    net --cases static,large,hot --peers nginx,varnish --json net.json >out 2>err ||
+        fail "the run over HTTP ended with $?: $(cat err)"
+    nothing_left
+    all_zero wrong errors unanswered
+    above static get nginx got_bytes 0
+    above large large nginx hits 10
+    above hot get nginx got_bytes 0
+    if have varnishd 'the varnish peer'; then
+        above static get varnish got_bytes 0
+    fi
+fi
+
+# ---- goblin --------------------------------------------------------------------------------------
+serves() { # protocol
+    "$GOBLIN" serve --check-config --store "$work/none" "--$1" 127.0.0.1:0 >/dev/null 2>&1
+}
+if serves memcache; then
+    net --cases small,binary,ram,burst,mixed --peers goblin --json net.json >out 2>err ||
+        fail "goblin's run ended with $?: $(cat err)"
+    nothing_left
+    all_zero wrong errors unanswered broken lost refused
+    above small get goblin ops_s 0
+    above binary 'get, pipelined, binary' goblin ops_s 0
+    above binary 'set, binary' goblin ops_s 0
+    above mixed get goblin got_bytes 0
+    above ram check goblin ram_per_object_bytes 500
+else
+    fail 'goblin serve refuses --memcache'
+fi
+if serves memcache && serves http; then
+    # A sanitizer's own memory does not fit into the cgroup that `static` makes.
+    static=static,
+    ! grep -q __asan_init "$GOBLIN_BENCH" || static=
+    net --cases ${static}large,hot,link --peers goblin,null --json net.json >out 2>err ||
+        fail "goblin's run over HTTP ended with $?: $(cat err)"
+    nothing_left
+    all_zero wrong errors unanswered broken lost refused
+    [ -z "$static" ] || above static get goblin got_bytes 0
+    above large large goblin hits 10
+    above hot get goblin got_bytes 0
+    above large "large, memcached's" goblin hits 10
+else
+    fail 'goblin serve refuses --memcache or --http'
+fi
+
+# ---- the modelled link and the proxies -----------------------------------------------------------
+uncapped=()
+! grep -q __asan_init "$GOBLIN_BENCH" || uncapped=(--uncapped)
+net --cases link-model --json net.json "${uncapped[@]}" >out 2>err ||
+    fail "the modelled link ended with $?: $(cat err)"
+nothing_left
+all_zero wrong errors unanswered broken misses refused
+above link-model get null got_bytes 0
+for peer in goblin null rocksdb; do
+    [ "$(figure link-model get $peer got_bytes)" = "$(figure link-model get null got_bytes)" ] ||
+        fail "$peer got other requests than the null server"
+    figure link-model get $peer mib_s | awk '{ exit !($1 <= 111.7) }' ||
+        fail "$peer is faster than the link"
+done
+
+proxies=goblin
+! have nginx 'the HTTP peers' || proxies+=,nginx
+net --cases disk,proxy,ranges --peers "$proxies" --scale 0.001 --json net.json --out results \
+    "${uncapped[@]}" >out 2>err || fail "the proxies' run ended with $?: $(cat err)"
+nothing_left
+all_zero wrong errors unanswered broken misses refused
+holds results/net.md '| from the origin |'
+for peer in ${proxies/,/ }; do
+    above disk 'get, one connection' "$peer" hits 0
+    for name in 'hit, '{{1,16,128}' KiB','1 MiB'} 'TLS hit, '{1,128}' KiB' \
+        {uncacheable,'stored miss'}', 16 KiB' 'last misses again'; do
+        above proxy "$name" "$peer" hits 0
+    done
+    [ "$(figure proxy 'hit, 1 MiB' "$peer" origin_bytes)" = 0 ] || fail "$peer fetched its hits"
+    above proxy fetch "$peer" origin_bytes $(((1 + 16 + 128 + 1024) * 1024 - 1))
+    above ranges 'cold, sequential' "$peer" origin_bytes $(((2 << 20) - 1))
+    above ranges 'warm, random 64 KiB' "$peer" hits 0
+    [ "$(figure ranges 'warm, sequential' "$peer" origin_bytes)" = 0 ] ||
+        fail "$peer fetched warm pages"
+    [ "$(figure ranges 'warm, sequential' "$peer" got_bytes)" = $((8 << 20)) ] ||
+        fail "$peer did not send the object once"
+done
+
+# ---- flash, which has a cgroup too ---------------------------------------------------------------
+if ! grep -q __asan_init "$GOBLIN_BENCH"; then
+    net --cases flash --scale 0.04 --json net.json >out 2>err ||
+        fail "the flash case ended with $?: $(cat err)"
+    nothing_left
+    all_zero wrong errors unanswered broken
+    above flash 'get, uniform' goblin values_s 0
+    above flash 'get, Zipf' extstore values_s 0
+    if grep -q 'left out: fio' err; then
+        skip_part "$(grep 'left out' err)"
+    else
+        above flash 'get, uniform' fio values_s 0
+    fi
+fi
+for fio in ./nosuch "$(command -v false)"; do
+    net --cases flash --scale 0.001 --peers extstore,fio --fio "$fio" >out 2>err ||
+        fail "the flash case with $fio ended with $?: $(cat err)"
+    holds err 'left out: fio ('
+done
+
+# ---- what goes wrong is explained ----------------------------------------------------------------
+refuses() { # exit code, text, flags...
+    local code=$1 text=$2 got
+    shift 2
+    net "$@" >out 2>err
+    got=$?
+    [ "$got" -eq "$code" ] || fail "'$*' ended with $got, not $code"
+    holds err "$text"
+    nothing_left
+}
+refuses 2 '"nosuch" is not a valid case' --cases small,nosuch
+refuses 2 'ram is named twice' --cases ram,ram
+refuses 2 '"squid" is not a valid peer' --peers squid
+refuses 2 'must not exceed --connections' --threads 3 --connections 2
+refuses 2 '--scale' --scale 0
+refuses 1 'none of its peers' --cases small --peers memcached --memcached ./nosuch
+if [ "$(df -k --output=avail . | tail -n 1)" -lt 1000000000 ]; then
+    refuses 1 'give less data' --cases ram --scale 100 --peers memcached
+fi
+refuses 1 'memcached ended before it listened' --cases small --peers memcached \
+    --memcached "$(command -v false)"
+# One case that fails does not keep the next from being measured.
+net --cases small,link --peers memcached,null --memcached "$(command -v false)" --duration 0.1 \
+    >out 2>err
+[ $? -eq 1 ] || fail 'a case that failed is forgotten'
+holds err 'memcached ended before it listened'
+grep -q 'left out: link' err || grep -q '^link  *get  *null' out || fail 'the second case was not run'
+nothing_left
+"$GOBLIN_BENCH" net --duration 1 >out 2>err
+[ $? -eq 2 ] || fail 'no --dir is not refused'
+holds err '--dir is missing'
+"$GOBLIN_BENCH" net --list >out 2>err || fail "--list ended with $?"
+[ "$(wc -l <out)" -eq 15 ] || fail "--list does not name fifteen cases: $(cat out)"
+
+# ---- ended from outside --------------------------------------------------------------------------
+"$GOBLIN_BENCH" net --dir scratch --scale 0.02 --cases small --peers memcached --duration 100 \
+    >out 2>err &
+pid=$!
+for _ in $(seq 200); do
+    ! grep -q 'small *fill' err || break
+    sleep 0.05
+done
+kill -TERM "$pid"
+wait "$pid"
+[ $? -eq 1 ] || fail 'an interrupted run does not end with 1'
+holds err interrupted
+nothing_left
+
+[ "$failures" -eq 0 ] || exit 1

@@ -1,0 +1,48 @@
+#!/usr/bin/env bash
+# Runs the README's server and cluster examples. tests/e2e/packaging/install.sh runs its C example.
+# The name begins with "cluster" so that a build without cluster support leaves it out.
+set -euo pipefail
+work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-readme-test.XXXXXX")
+pid=
+stop() {
+    if [ -n "$pid" ]; then
+        kill "$pid" 2>/dev/null && wait "$pid"
+    fi
+    pid=
+}
+trap 'stop || true; rm -rf "$work"' EXIT
+cd "$work"
+PATH=$(dirname "$GOBLIN"):$PATH
+
+example() { # section, number of the shell block in it
+    awk -v section="## $1" -v wanted="$2" '
+        /^## / { inside = $0 == section }
+        /^```$/ { printing = 0 }
+        printing { print }
+        inside && /^```sh$/ { printing = ++count == wanted }' "$GOBLIN_SOURCE/README.md"
+}
+
+start() { # a command that writes the file `ports` when it is ready
+    rm -f ports
+    bash -c "exec $1" >log 2>&1 &
+    pid=$!
+    until [ -s ports ]; do
+        kill -0 "$pid" 2>/dev/null || { cat log && exit 1; }
+        sleep 0.05
+    done
+}
+
+prints_hello() { # commands
+    local got
+    got=$(bash -eo pipefail -c "$1")
+    [ "$got" = hello ] || { echo "FAILED: '$1' printed '$got'" && exit 1; }
+}
+
+# The example's fixed ports may be in use, so the system chooses them.
+start "$(example Server 1 | sed -E 's/:(8080|11211)/:0/g') --port-file ports"
+prints_hello "$(example Server 2 | sed "s/127.0.0.1:8080/$(sed -n 's/^http //p' ports)/")"
+stop
+
+start "$(example Cluster 1)"
+prints_hello "$(example Cluster 2)"
+stop

@@ -1,0 +1,34 @@
+# shellcheck shell=bash
+# Runs a program of tests/e2e/cluster in a scratch directory. To be sourced.
+# shellcheck source=tests/lib/skip.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../../lib/skip.sh"
+[ -x "${GOBLIN:-}" ] || { echo "GOBLIN must name the program" >&2; exit 1; }
+[ -x /usr/bin/python3 ] || skip 'there is no /usr/bin/python3'
+programs=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-cluster.XXXXXX")
+group=
+launcher=() # a command that the program is run under
+trap '[ -z "$group" ] || kill -KILL -- "-$group" 2>/dev/null; rm -rf "$work"' EXIT
+
+# Makes the Python modules of these .proto files, or skips the test.
+need_grpc() { # files of src/rpc...
+    /usr/bin/python3 -c 'import grpc, google.protobuf' || skip 'there is no python3-grpcio'
+    protoc -I"$programs/../../../src/rpc" --python_out="$work" "$@" || exit 1
+    export PYTHONPATH=$work
+}
+
+# The program gets a process group of its own, so that what a failure leaves running ends with it.
+run_cluster_test() { # program, its arguments...
+    local program=$1 status
+    shift
+    setsid "${launcher[@]}" /usr/bin/python3 -B "$programs/$program" "$GOBLIN" "$work" "$@" &
+    group=$!
+    wait "$group"
+    status=$?
+    # These tests expect nodes to die, so one that a sanitizer has stopped could go unnoticed.
+    if grep -rhE -A 80 --include='*.log' '^(==[0-9]+==)?(ERROR|WARNING): [A-Za-z]+Sanitizer|: runtime error: ' "$work"; then
+        return 1
+    fi
+    [ "$status" -eq 0 ] || find "$work" -name '*.log' -exec tail -v -n 25 {} +
+    return "$status"
+}

@@ -1,0 +1,100 @@
+"""--s3 with stock clients in front of MinIO, set up by the commands of docs/s3.md."""
+import os
+import pathlib
+import random
+import re
+import shlex
+import socket
+import subprocess
+import time
+import unittest
+import urllib.request
+
+from s3_origin import KEYS, REGION, Signer, client, isolate
+from servers import Servers, ask, until
+
+DOCS = pathlib.Path(__file__).resolve().parents[4] / "docs" / "s3.md"
+DATA = random.Random(1).randbytes(20_000_000)
+
+
+def is_ready(port):
+    try:
+        return ask(port, "/minio/health/cluster").status == 200
+    except OSError:
+        return False
+
+
+class Clients(Servers):
+    def start_minio(self):
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            port = free.getsockname()[1]
+        minio = subprocess.Popen(
+            ["minio", "server", "--quiet", "--address", f"127.0.0.1:{port}", self.work + "/minio"],
+            env={**os.environ, "MINIO_ROOT_USER": "ann", "MINIO_ROOT_PASSWORD": KEYS["ann"].secret_key,
+                 "MINIO_SITE_REGION": REGION, "MINIO_BROWSER": "off", "MINIO_UPDATE": "off"})
+        self.addCleanup(minio.wait)
+        self.addCleanup(minio.kill)
+        until(lambda: is_ready(port))
+        return port
+
+    def setUp(self):
+        super().setUp()
+        isolate(self.work)
+        serve, self.recipe = re.findall(r"```sh\n(.*?)```", DOCS.read_text(), re.S)
+        serve, count = re.subn(r"https://\S+", f"http://127.0.0.1:{self.start_minio()}", serve)
+        self.assertEqual(count, 1)
+        self.ports = self.launch(*shlex.split(serve.replace(":9000", ":0"))[2:], "--admin", "0").ports
+        self.host = f"127.0.0.1:{self.ports['http']}"
+        self.s3 = client(self.ports["http"], KEYS["ann"])
+        self.s3.create_bucket(Bucket="bucket")
+        pathlib.Path(self.work, "data.parquet").write_bytes(DATA)
+
+    def shell(self, commands):
+        return subprocess.run(["bash", "-ec", commands], cwd=self.work, check=True, text=True,
+                              stdout=subprocess.PIPE).stdout
+
+    def fetched(self):
+        return int(re.search(rb"^goblin_server_origin_bytes_total (\d+)", ask(self.ports["admin"], "/metrics").body, re.M)[1])
+
+    def exercise(self, tool, remote, put, get, copy, listing, remove):
+        first, second = shlex.quote(f"{remote}/a=1/é +&.bin"), f"{remote}/second"
+        self.shell(f"{tool} {put} data.parquet {first}; {tool} {copy} {first} {second}")
+        for _ in range(2):
+            before = self.fetched()
+            self.shell(f"{tool} {get} {first} got; cmp data.parquet got; rm got")
+        self.assertLess(self.fetched() - before, 10000, "the second read was not cached")
+        self.shell(f"echo new >small; {tool} {put} small {first}; {tool} {get} {first} got; cmp small got")
+        self.assertIn("second", self.shell(f"{tool} {listing} {remote}"))
+        self.shell(f"{tool} {remove} {remote}")
+        self.assertEqual(self.s3.list_objects_v2(Bucket="bucket")["KeyCount"], 0)
+
+    def test_aws_cli(self):
+        self.shell(self.recipe.replace("127.0.0.1:9000", self.host) + "cmp data.parquet copy.parquet")
+        self.exercise(f"aws --endpoint-url http://{self.host} s3", "s3://bucket", "cp", "cp", "cp", "ls", "rm --recursive")
+
+    def test_s3cmd(self):
+        self.exercise(f"s3cmd -c /dev/null --host {self.host} --host-bucket {self.host} --no-ssl --region {REGION}",
+                      "s3://bucket", "put", "get", "cp", "ls", "del --recursive --force")
+
+    def test_rclone(self):
+        self.exercise(f"rclone -q --s3-provider Other --s3-endpoint http://{self.host} --s3-region {REGION} "
+                      f"--s3-access-key-id ann --s3-secret-access-key {KEYS['ann'].secret_key} --s3-upload-cutoff 5M",
+                      ":s3:bucket", "copyto", "copyto", "copyto", "ls", "delete")
+
+    def test_boto3_presigned_urls_and_signed_chunks(self):
+        where = {"Bucket": "bucket", "Key": "k"}
+        self.s3.upload_file(self.work + "/data.parquet", **where)
+        self.assertTrue(self.s3.get_object(**where, Range="bytes=5-3000000")["Body"].read() == DATA[5:3000001])
+        put = urllib.request.Request(self.s3.generate_presigned_url("put_object", where), b"new", method="PUT")
+        with urllib.request.urlopen(put), urllib.request.urlopen(self.s3.generate_presigned_url("get_object", where)) as got:
+            self.assertEqual(got.read(), b"new")
+        fields = {"host": self.host, "x-amz-content-sha256": "STREAMING-AWS4-HMAC-SHA256-PAYLOAD",
+                  "x-amz-date": time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()), "x-amz-decoded-content-length": "70000"}
+        signer = Signer("ann", "PUT", "/bucket/k", fields)
+        ask(self.ports["http"], "/bucket/k", {**fields, "Authorization": signer.authorization}, "PUT",
+            signer.encode([DATA[:65536], DATA[65536:70000]], b""))
+        self.assertTrue(self.s3.get_object(**where)["Body"].read() == DATA[:70000])
+
+
+if __name__ == "__main__":
+    unittest.main(warnings="ignore")

@@ -1,0 +1,275 @@
+"""Dozens of concurrent clients through --proxy, with every response checked.
+
+GOBLIN_SEED picks each client's requests, GOBLIN_ROUNDS how many rounds they make. In a round all
+clients begin on the same few paths, so that they meet in the same fetches. Only the paths below
+/flaky/ may fail, and a response from pages may be cut once its object has changed. The test runs
+without pages, where that excuse does not hold, and with them.
+"""
+import collections
+import os
+import random
+import re
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import urllib.request
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+
+from traffic_origin import (KINDS, SigningOrigin, body_of, kind_of, page_for, page_of,
+                            signature_of)
+
+SEED = int(os.environ.get("GOBLIN_SEED", "1"))
+ROUNDS = int(os.environ.get("GOBLIN_ROUNDS", "42"))
+CLIENTS = 36
+USERS = ("", "", "ann", "bob", "cy", "di")
+PATHS_OF_A_KIND = 36
+PATIENCE_S = 120  # only ends a test that hangs
+
+Response = collections.namedtuple("Response", "status headers body")
+
+
+class Cut(Exception):
+    """The connection ended before the response did."""
+
+
+class Connection:
+    def __init__(self, port):
+        self.socket = socket.create_connection(("127.0.0.1", port), PATIENCE_S)
+        self.file = self.socket.makefile("rb")
+        self.begun = {}  # the headers of the response in progress
+
+    def close(self):
+        self.file.close()
+        self.socket.close()
+
+    def take(self, size, pause_s=0.0):
+        parts = []
+        while size > 0:
+            parts.append(self.file.read(min(size, 100_000)))
+            if not parts[-1]:
+                raise Cut
+            size -= len(parts[-1])
+            time.sleep(pause_s)
+        return b"".join(parts)
+
+    def line(self):
+        line = self.file.readline()
+        if not line.endswith(b"\r\n"):
+            raise Cut
+        return line[:-2].decode("latin-1")
+
+    def send(self, method, path, fields, body=b""):
+        lines = [f"{method} {path} HTTP/1.1", "Host: site", *map(": ".join, fields.items())]
+        self.begun = {}
+        self.socket.sendall("\r\n".join([*lines, "", ""]).encode() + body)
+
+    def receive(self, method, pause_s):
+        first = self.line()
+        assert re.match(r"HTTP/1\.1 \d{3} ", first), f"the connection is out of step: {first!r}"
+        status = int(first[9:12])
+        headers = {name.lower(): value.strip()
+                   for name, value in (line.split(":", 1) for line in iter(self.line, ""))}
+        self.begun, body = headers, b""
+        if method == "HEAD" or status in (204, 304):
+            pass
+        elif "transfer-encoding" in headers:
+            while size := int(self.line(), 16):
+                body += self.take(size + 2, pause_s)[:-2]
+            self.line()
+        else:
+            body = self.take(int(headers["content-length"]), pause_s)
+        return Response(status, headers, body)
+
+
+class Client:
+    def __init__(self, site, number):
+        self.site, self.random = site, random.Random(f"{SEED}/{number}")
+        self.user = USERS[number % len(USERS)]
+        self.connection = None
+
+    def drop_connection(self):
+        if self.connection is not None:
+            self.connection.close()
+        self.connection = None
+
+    def exchange(self, method, path, fields, body=b""):
+        """The response; None if the client hung up, or if the origin may have broken it off."""
+        self.connection = self.connection or Connection(self.site.port)
+        roll = self.random.random()
+        try:
+            self.connection.send(method, path, fields, body)
+            if roll < 0.06:
+                time.sleep(roll / 4)
+                self.drop_connection()
+                self.site.count("hung up")
+                return None
+            response = self.connection.receive(method, 0.01 if roll > 0.9 else 0)
+        except (Cut, ConnectionError):
+            signed = self.site.paged and self.connection.begun.get("x-signed")
+            changed = signed and page_of(signed).version < self.site.origin.versions[path]
+            assert kind_of(path) == "flaky" or changed, "the response was cut while the origin was healthy"
+            self.drop_connection()
+            self.site.count("cut")
+            return None
+        if response.headers.get("connection", "").lower() == "close":
+            self.drop_connection()
+        self.site.count(response.status)
+        self.site.count("hit" if "; hit" in response.headers.get("cache-status", "") else "other")
+        if response.status in (502, 503) and kind_of(path) == "flaky":
+            return None
+        return response
+
+    def write(self, path):
+        body = self.random.randbytes(self.random.choice((0, 10, 5000)))
+        fields = {"X-Id": uuid.uuid4().hex, "Content-Length": str(len(body))}
+        response = self.exchange(self.random.choice(("POST", "PUT", "DELETE")), path, fields, body)
+        if response is not None:
+            assert response.status == 204, response
+            with self.site.lock:
+                written = self.site.written
+                written[path] = max(written[path], int(response.headers["x-version"]))
+
+    def draw_fields(self, path):
+        fields = {"Accept-Language": self.random.choice(("en", "de"))}
+        if self.user:
+            fields["Cookie"] = f"user={self.user}"
+        version = max(0, self.site.origin.versions[path] - self.random.randrange(2))
+        etag = f'"{signature_of(page_for(path, version, self.user, fields["Accept-Language"]))}"'
+        if self.random.random() < 0.2:
+            first = self.random.choice((0, 0, 500, 250_000, 1_400_000))
+            fields["Range"] = f"bytes={first}-{first + self.random.choice((0, 999, 400_000))}"
+            if self.random.random() < 0.3:
+                fields["If-Range"] = etag
+        elif self.random.random() < 0.2:
+            fields["If-None-Match"] = etag
+        if self.random.random() < 0.15:
+            fields["Cache-Control"] = self.random.choice(("no-cache", "no-cache", "max-age=0"))
+        return fields
+
+    def read(self, path):
+        method = "HEAD" if self.random.random() < 0.1 else "GET"
+        fields, least_version = self.draw_fields(path), self.site.written[path]
+        response = self.exchange(method, path, fields)
+        if response is None:
+            return
+        if response.status == 416:
+            size = len(body_of(page_for(path, 0, "", "")))
+            assert int(fields["Range"][6:].split("-")[0]) >= size, response
+            return
+        assert response.status in (200, 206, 304), response.status
+        if response.status == 304:
+            assert response.headers["etag"] == fields["If-None-Match"], response
+        page = page_of(response.headers.get("x-signed") or response.headers["etag"].strip('"'))
+        allowed = page_for(path, page.version, self.user, fields["Accept-Language"])
+        assert page == allowed, "the page is another user's, or another variant"
+        assert page.version >= least_version, "the page is older than an answered write"
+        if method == "GET" and response.status != 304:
+            check_body(response, fields, page)
+
+    def run(self, paths):
+        flaky = f"/flaky/{self.random.randrange(PATHS_OF_A_KIND)}"
+        for path in paths + self.random.sample(self.site.paths, 2) + [flaky] * (self.random.random() < 0.2):
+            try:
+                (self.write if self.random.random() < (0.3 if path is flaky else 0.03) else self.read)(path)
+            except AssertionError as error:
+                self.site.failures[f"/{kind_of(path)}/: {error}"[:200]] += 1
+                self.drop_connection()
+            if self.random.random() < 0.02:
+                self.site.origin.change(path)
+
+
+def check_body(response, fields, page):
+    body = body_of(page)
+    if response.status == 206:
+        first, last = map(int, fields["Range"][6:].split("-"))
+        last = min(last, len(body) - 1)
+        assert response.headers["content-range"] == f"bytes {first}-{last}/{len(body)}", "the range"
+        assert fields.get("If-Range") in (None, response.headers.get("etag")), "another version's range"
+        body = body[first:last + 1]
+    assert response.body == body, "the body is not the one that its headers name"
+
+
+class Site:
+    def __init__(self, origin, port, paged):
+        self.origin, self.port, self.paged = origin, port, paged
+        self.paths = [f"/{kind}/{i}" for kind in KINDS for i in range(PATHS_OF_A_KIND)]
+        self.lock = threading.Lock()
+        self.written = collections.Counter()  # by path: the version of the last answered write
+        self.counts = collections.Counter()
+        self.failures = collections.Counter()
+
+    def count(self, what):
+        with self.lock:
+            self.counts[what] += 1
+
+
+def until(what, holds):
+    end = time.monotonic() + PATIENCE_S
+    while not holds():
+        assert time.monotonic() < end, f"gave up waiting for {what}"
+        time.sleep(0.02)
+
+
+def metric(port, name):
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(f"http://127.0.0.1:{port}/metrics") as response:
+        return float(re.search(rf"^goblin_{name} (\S+)$", response.read().decode(), re.M)[1])
+
+
+def run_rounds(site):
+    chance = random.Random(SEED)
+    clients = [Client(site, number) for number in range(CLIENTS)]
+    kinds = list(KINDS)
+    with ThreadPoolExecutor(CLIENTS) as pool:
+        for number in range(ROUNDS):
+            shared = f"/{kinds[number % len(kinds)]}/{chance.randrange(PATHS_OF_A_KIND)}"
+            longest = f"/{chance.choice(kinds[:6])}/{6 * chance.randrange(6) + 5}"
+            list(pool.map(lambda client, paths=(shared, shared, longest): client.run(list(paths)),
+                          clients))
+    for client in clients:
+        client.drop_connection()
+
+
+def check_end(site, admin_port):
+    site.failures.update("an unsafe request arrived more than once"
+                         for arrivals in site.origin.arrivals.values() if arrivals > 1)
+    print(dict(site.counts))
+    for failure, count in site.failures.most_common():
+        print(f"FAILED: {count} times: {failure}")
+    assert not site.failures, f"seed {SEED}"
+    assert all(site.counts[what] for what in (200, 204, 206, 304, 502, "hit", "hung up"))
+    assert metric(admin_port, "left_disk_total") > 0, "the store has not evicted"
+    until("the origin's requests to end", lambda: site.origin.busy == 0)
+    until("the connections to close", lambda: metric(admin_port, "server_connections") <= 1)
+    until("the fills to end", lambda: metric(admin_port, "server_streams") == 0)
+    until("the blocks to be released", lambda: metric(admin_port, "pinned_blocks") == 0)
+
+
+def main(page):
+    origin = SigningOrigin(SEED)
+    threading.Thread(target=origin.serve_forever, daemon=True).start()
+    with tempfile.TemporaryDirectory(prefix="goblin-traffic.",
+                                     dir=os.environ.get("TMPDIR", "/var/tmp")) as work:
+        with subprocess.Popen(
+                [os.environ["GOBLIN"], "serve", "--quiet", "--store", f"{work}/store",
+                 "--store-size", "64M", "--memory", "128M", "--threads", "2",
+                 "--origin-page", page, *["--origin-object", "1M"] * (page != "0"),
+                 "--http", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--port-file", f"{work}/ports",
+                 "--proxy", f"http://127.0.0.1:{origin.server_port}"]) as server:
+            try:
+                until("the server", lambda: os.path.exists(f"{work}/ports") or server.poll())
+                with open(f"{work}/ports", encoding="ascii") as file:
+                    ports = {line.split()[0]: int(line.rsplit(":", 1)[1]) for line in file}
+                site = Site(origin, ports["http"], page != "0")
+                run_rounds(site)
+                check_end(site, ports["admin"])
+            finally:
+                server.terminate()
+    return server.returncode
+
+
+sys.exit(main("0") or main("128K"))

@@ -1,0 +1,110 @@
+/* Bindings call the plain symbols with the struct layouts of the release that introduced them. Each
+ * struct here ends at an inaccessible page, so the library cannot touch a later field. */
+#define GOBLIN_NO_INLINE
+
+#include <errno.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include <goblin/backup.h>
+#include <goblin/resize.h>
+
+#include "lib/fixture.h"
+
+/* The sizes in release 0.2, on 64-bit systems. */
+enum {
+    OPTIONS_BYTES = 192,
+    RESIZE_OPTIONS_BYTES = 48,
+    BACKUP_OPTIONS_BYTES = 32,
+    RESTORE_OPTIONS_BYTES = 40,
+    BACKUP_RESULT_BYTES = 24,
+};
+
+struct stream {
+    unsigned char bytes[4096];
+    size_t written;
+    size_t read;
+};
+
+/* The mapping lasts until the test program ends. */
+static void *copy_to_page_end(const void *from, size_t size)
+{
+    if (sizeof(void *) != 8) {
+        skip();
+    }
+    size_t page = (size_t)sysconf(_SC_PAGESIZE);
+    char *pages = mmap(NULL, 2 * page, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    assert_true(pages != MAP_FAILED);
+    assert_int_equal(mprotect(pages + page, page, PROT_NONE), 0);
+    return memcpy(pages + page - size, from, size);
+}
+
+static int write_stream(void *arg, const void *data, size_t len)
+{
+    struct stream *stream = arg;
+    if (len > sizeof(stream->bytes) - stream->written) {
+        return -ENOSPC;
+    }
+    memcpy(stream->bytes + stream->written, data, len);
+    stream->written += len;
+    return 0;
+}
+
+static int read_stream(void *arg, void *buffer, size_t len, size_t *got)
+{
+    struct stream *stream = arg;
+    *got = (size_t)gb_min(len, stream->written - stream->read);
+    memcpy(buffer, stream->bytes + stream->read, *got);
+    stream->read += *got;
+    return 0;
+}
+
+static void resize__reads_only_the_fields_of_its_release(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    gb_fixture_open(fixture);
+    gb_fixture_close(fixture);
+    fixture->options.size_bytes *= 2;
+    const struct goblin_resize_options options = {
+        .store = copy_to_page_end(&fixture->options, OPTIONS_BYTES)};
+    assert_int_equal(goblin_resize(copy_to_page_end(&options, RESIZE_OPTIONS_BYTES), NULL),
+                     GOBLIN_OK);
+}
+
+static void backup_and_restore__use_only_the_fields_of_their_release(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    struct stream stream = {.written = 0};
+    const struct goblin_backup_options backup = {.write = write_stream, .arg = &stream};
+    const struct goblin_restore_options restore = {
+        .read = read_stream, .arg = &stream, .overwrite = true};
+    const struct goblin_backup_result none = {.objects = 0};
+    struct goblin_backup_result *saved = copy_to_page_end(&none, BACKUP_RESULT_BYTES);
+    struct goblin_backup_result *restored = copy_to_page_end(&none, BACKUP_RESULT_BYTES);
+    gb_fixture_open(fixture);
+    assert_int_equal(
+        goblin_put(fixture->store, GOBLIN_LITERAL("key"), GOBLIN_LITERAL("value"), NULL, NULL),
+        GOBLIN_OK);
+    assert_int_equal(
+        goblin_backup(fixture->store, copy_to_page_end(&backup, BACKUP_OPTIONS_BYTES), saved, NULL),
+        GOBLIN_OK);
+    assert_int_equal(goblin_restore(fixture->store,
+                                    copy_to_page_end(&restore, RESTORE_OPTIONS_BYTES), restored,
+                                    NULL),
+                     GOBLIN_OK);
+    assert_int_equal(saved->objects, 1);
+    assert_int_equal(restored->objects, 1);
+}
+
+#define ON_A_STORE(test)                                                                           \
+    cmocka_unit_test_setup_teardown(test, gb_fixture_setup_sync, gb_fixture_teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        ON_A_STORE(resize__reads_only_the_fields_of_its_release),
+        ON_A_STORE(backup_and_restore__use_only_the_fields_of_their_release),
+    };
+    return cmocka_run_group_tests_name("plain_symbols", tests, NULL, NULL);
+}

@@ -1,0 +1,293 @@
+/* The gRPC transport, frame by frame on the test clock: deadlines, floods, memory, draining. */
+#include <netinet/tcp.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include <nghttp2/nghttp2.h>
+
+#include "base/bits.h"
+#include "lib/kvmock.h"
+
+#define GET   "/goblin.proto.KVStore/Get"
+#define PUT   "/goblin.proto.KVStore/Put"
+#define WATCH "/goblin.proto.KVStore/Watch"
+
+enum { WINDOW_UPDATE = 8, PING = 6, CANCEL = 8 };
+
+/* Messages with their prefix, for the key "k". */
+static const unsigned char get_k[] = {0, 0, 0, 0, 5, 0x12, 3, 0x0a, 1, 'k'};
+static const unsigned char watch_k[] = {0, 0, 0, 0, 7, 0x12, 5, 0x0a, 3, 0x0a, 1, 'k'};
+
+static int start(struct gb_serve *serve)
+{
+    gb_kvmock_use(serve);
+    gb_serve_start(serve);
+    int fd = gb_client_open(serve);
+    assert_true(gb_h2_greet(fd));
+    return fd;
+}
+
+static void send_data(int fd, uint32_t stream, const unsigned char *data, size_t len, uint8_t flags)
+{
+    assert_true(gb_h2_send(fd, &(struct gb_h2_frame){GB_H2_DATA, flags, stream, len, data}));
+}
+
+static bool send_reset(int fd, uint32_t stream)
+{
+    static const unsigned char code[] = {0, 0, 0, CANCEL};
+    return gb_h2_send(fd, &(struct gb_h2_frame){GB_H2_RESET, 0, stream, sizeof(code), code});
+}
+
+static struct gb_h2_frame expect(int fd, uint8_t type, uint32_t stream)
+{
+    struct gb_h2_frame frame;
+    do {
+        assert_true(gb_h2_receive(fd, &frame));
+    } while (frame.type != type || frame.stream != stream);
+    return frame;
+}
+
+/* Returns when the server has read all that was sent. */
+static void ping(int fd)
+{
+    static const unsigned char payload[8];
+    assert_true(gb_h2_send(fd, &(struct gb_h2_frame){PING, 0, 0, sizeof(payload), payload}));
+    (void)expect(fd, PING, 0);
+}
+
+static void expect_served(int fd, uint32_t stream)
+{
+    assert_true(gb_h2_begin_call(fd, stream, GET));
+    send_data(fd, stream, get_k, sizeof(get_k), GB_H2_END_STREAM);
+    struct gb_h2_frame frame = expect(fd, GB_H2_DATA, stream);
+    assert_int_equal(frame.payload[frame.len - 1], 'k');
+}
+
+static void start_watch(int fd, uint32_t stream)
+{
+    assert_true(gb_h2_begin_call(fd, stream, WATCH));
+    send_data(fd, stream, watch_k, sizeof(watch_k), 0);
+    (void)expect(fd, GB_H2_DATA, stream);
+}
+
+static void expect_memory_returned(struct gb_serve *serve, int fd)
+{
+    (void)close(fd);
+    gb_await(gb_serve_gauges(serve).connections == 0 &&
+             gb_serve_gauges(serve).network_bytes == gb_serve_pooled_bytes(serve));
+}
+
+static void watch__sends_heartbeats_and_is_not_idle(void **state)
+{
+    struct gb_serve *serve = *state;
+    serve->options.limits.idle_ms = 40000;
+    int fd = start(serve);
+    start_watch(fd, 1);
+    for (int i = 0; i < 3; i++) {
+        ping(fd);
+        gb_serve_advance(serve, i == 0 ? 30100 : 50000);
+        struct gb_h2_frame frame = expect(fd, GB_H2_DATA, 1);
+        assert_memory_equal(frame.payload + frame.len - 2, "\x20\x05", 2); /* eventType HEARTBEAT */
+    }
+    expect_memory_returned(serve, fd);
+}
+
+static void call__ends_when_its_request_does_not_arrive(void **state)
+{
+    struct gb_serve *serve = *state;
+    int fd = start(serve);
+    assert_true(gb_h2_begin_call(fd, 1, GET));
+    send_data(fd, 1, get_k, sizeof(get_k) - 1, 0);
+    ping(fd);
+    gb_serve_advance(serve, 60100);
+    assert_true((expect(fd, GB_H2_HEADERS, 1).flags & GB_H2_END_STREAM) != 0);
+    (void)expect(fd, GB_H2_RESET, 1);
+    expect_served(fd, 3);
+    expect_memory_returned(serve, fd);
+}
+
+static void call__is_reset_when_its_response_is_not_taken(void **state)
+{
+    static const unsigned char no_window[] = {0, 4, 0, 0, 0, 0};
+    struct gb_serve *serve = *state;
+    int fd = start(serve);
+    assert_true(gb_h2_send(fd, &(struct gb_h2_frame){GB_H2_SETTINGS, 0, 0, 6, no_window}));
+    assert_true(gb_h2_begin_call(fd, 1, GET));
+    send_data(fd, 1, get_k, sizeof(get_k), GB_H2_END_STREAM);
+    (void)expect(fd, GB_H2_HEADERS, 1);
+    gb_serve_advance(serve, 60100);
+    assert_int_equal(expect(fd, GB_H2_RESET, 1).payload[3], CANCEL);
+    expect_memory_returned(serve, fd);
+}
+
+static void long_request__waits_for_memory_while_short_ones_pass(void **state)
+{
+    static const unsigned char four_mib[] = {0, 0, 0x40, 0, 0};
+    struct gb_serve *serve = *state;
+    int fd = start(serve); /* with a budget of 8 MiB */
+    for (uint32_t stream = 1; stream <= 3; stream += 2) {
+        assert_true(gb_h2_begin_call(fd, stream, PUT));
+        send_data(fd, stream, four_mib, sizeof(four_mib), 0);
+    }
+    (void)expect(fd, WINDOW_UPDATE, 1);
+    expect_served(fd, 5);
+    assert_int_equal(gb_serve_counter(serve, GB_METRICS_waits_bytes), 1);
+    assert_true(send_reset(fd, 1));
+    (void)expect(fd, WINDOW_UPDATE, 3);
+    expect_memory_returned(serve, fd);
+}
+
+static void session__ends_a_flood_of_resets(void **state)
+{
+    const int on = 1;
+    struct gb_serve *serve = *state;
+    struct gb_h2_frame frame;
+    int fd = start(serve);
+    assert_int_equal(setsockopt(fd, IPPROTO_TCP, TCP_CORK, &on, sizeof(on)), 0);
+    for (uint32_t i = 0; i < 50000 && gb_h2_begin_call(fd, 2 * i + 1, GET); i++) {
+        (void)gb_h2_send(fd, &(struct gb_h2_frame){GB_H2_DATA, GB_H2_END_STREAM, 2 * i + 1,
+                                                   sizeof(get_k), get_k});
+        (void)send_reset(fd, 2 * i + 1);
+    }
+    gb_await(gb_serve_gauges(serve).connections == 0 ||
+             (gb_h2_receive(fd, &frame) && frame.type == GB_H2_GOAWAY));
+    expect_memory_returned(serve, fd);
+}
+
+static void session__outlives_bursts_of_cancellations(void **state)
+{
+    struct gb_serve *serve = *state;
+    int fd = start(serve);
+    uint32_t stream = 1;
+    for (int burst = 0; burst < 24; burst++, stream += 2000) {
+        for (uint32_t i = 0; i < 1000; i++) {
+            assert_true(gb_h2_begin_call(fd, stream + 2 * i, GET));
+        }
+        for (uint32_t i = 0; i < 1000; i++) {
+            assert_true(send_reset(fd, stream + 2 * i));
+        }
+        ping(fd);
+        if (burst == 11) {
+            gb_serve_advance(serve, 5000);
+        }
+    }
+    expect_served(fd, stream);
+    expect_memory_returned(serve, fd);
+}
+
+static void session__ignores_the_reset_of_a_call_that_was_never_sent(void **state)
+{
+    static const unsigned char reset[] = {0, 0, 4, GB_H2_RESET, 0, 0, 0, 0, 5, 0, 0, 0, CANCEL};
+    struct gb_serve *serve = *state;
+    int fd = start(serve);
+    start_watch(fd, 1);
+    assert_true(send_reset(fd, 3));
+    for (size_t i = 0; i < sizeof(reset); i++) {
+        gb_client_send(fd, reset + i, 1);
+        (void)usleep(1000); /* so that they tend to arrive one by one */
+    }
+    expect_served(fd, 7);
+    expect_memory_returned(serve, fd);
+}
+
+/* The fields of the first response on a new connection, as lines. */
+static const char *answer_to(struct gb_serve *serve, const char *encoding,
+                             const unsigned char *message, size_t len)
+{
+    static char text[512];
+    nghttp2_hd_inflater *inflater = NULL;
+    int fd = gb_client_open(serve);
+    assert_true(gb_h2_greet(fd) && gb_h2_begin_encoded_call(fd, 1, GET, encoding));
+    send_data(fd, 1, message, len, GB_H2_END_STREAM);
+    assert_int_equal(nghttp2_hd_inflate_new(&inflater), 0);
+    struct gb_h2_frame frame = expect(fd, GB_H2_HEADERS, 1);
+    for (size_t at = 0, filled = 0; at < frame.len;) {
+        nghttp2_nv field;
+        int flags = 0;
+        ssize_t used =
+            nghttp2_hd_inflate_hd2(inflater, &field, &flags, frame.payload + at, frame.len - at, 1);
+        assert_true(used > 0 && (flags & NGHTTP2_HD_INFLATE_EMIT) != 0);
+        at += (size_t)used;
+        filled += (size_t)snprintf(text + filled, sizeof(text) - filled, "%s: %s\n", field.name,
+                                   field.value);
+    }
+    nghttp2_hd_inflate_del(inflater);
+    (void)close(fd);
+    return text;
+}
+
+static void request__is_inflated_or_refused_with_the_right_status(void **state)
+{
+    /* get_k in two gzip members, and a byte that belongs to neither. */
+    unsigned char packed[] = {0x1,  0x0,  0x0, 0x0, 0x2d, 0x1f, 0x8b, 0x8, 0x0,  0x0,  0x0,
+                              0x0,  0x0,  0x2, 0x3, 0x13, 0x62, 0x6,  0x0, 0x96, 0x33, 0x24,
+                              0xa0, 0x2,  0x0, 0x0, 0x0,  0x1f, 0x8b, 0x8, 0x0,  0x0,  0x0,
+                              0x0,  0x0,  0x2, 0x3, 0xe3, 0x62, 0xcc, 0x6, 0x0,  0x55, 0xd5,
+                              0xad, 0x31, 0x3, 0x0, 0x0,  0x0,  0x0};
+    const size_t len = sizeof(packed) - 1;
+    struct gb_serve *serve = *state;
+    int fd = start(serve);
+    assert_null(strstr(answer_to(serve, "gzip", packed, len), "grpc-status"));
+    assert_null(strstr(answer_to(serve, "gzip", get_k, sizeof(get_k)), "grpc-status"));
+    assert_null(strstr(answer_to(serve, "snappy", get_k, sizeof(get_k)), "grpc-status"));
+    assert_non_null(strstr(answer_to(serve, "snappy", packed, len),
+                           "grpc-accept-encoding: identity,gzip\ngrpc-status: 12\n"));
+    assert_non_null(strstr(answer_to(serve, NULL, packed, len), "grpc-status: 13\n"));
+    assert_non_null(strstr(answer_to(serve, "identity", packed, len), "grpc-status: 13\n"));
+    const size_t wrong_lens[] = {5, len - 1, len + 1};
+    for (size_t i = 0; i < 3; i++) {
+        packed[4] = (unsigned char)(wrong_lens[i] - 5);
+        assert_non_null(
+            strstr(answer_to(serve, "gzip", packed, wrong_lens[i]), "grpc-status: 13\n"));
+    }
+    packed[4] = (unsigned char)(len - 5);
+    packed[0] = 2;
+    assert_non_null(strstr(answer_to(serve, "gzip", packed, len), "grpc-status: 13\n"));
+    expect_memory_returned(serve, fd);
+}
+
+static void session__refuses_more_streams_than_it_allows(void **state)
+{
+    struct gb_serve *serve = *state;
+    int fd = start(serve);
+    for (uint32_t i = 0; i <= 1024; i++) {
+        assert_true(gb_h2_begin_call(fd, 2 * i + 1, GET));
+    }
+    assert_int_equal(expect(fd, GB_H2_RESET, 2049).payload[3], 7); /* REFUSED_STREAM */
+    expect_memory_returned(serve, fd);
+}
+
+static void drain__ends_watches_and_answers_calls_that_have_begun(void **state)
+{
+    struct gb_serve *serve = *state;
+    int fd = start(serve);
+    start_watch(fd, 1);
+    assert_true(gb_h2_begin_call(fd, 3, GET));
+    ping(fd);
+    gb_server_drain(serve->server);
+    assert_true((expect(fd, GB_H2_HEADERS, 1).flags & GB_H2_END_STREAM) != 0);
+    send_data(fd, 3, get_k, sizeof(get_k), GB_H2_END_STREAM);
+    (void)expect(fd, GB_H2_DATA, 3);
+    gb_await(gb_serve_gauges(serve).connections == 0);
+    (void)close(fd);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, gb_serve_setup, gb_serve_teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(watch__sends_heartbeats_and_is_not_idle),
+        TEST(call__ends_when_its_request_does_not_arrive),
+        TEST(call__is_reset_when_its_response_is_not_taken),
+        TEST(long_request__waits_for_memory_while_short_ones_pass),
+        TEST(session__ends_a_flood_of_resets),
+        TEST(session__outlives_bursts_of_cancellations),
+        TEST(session__ignores_the_reset_of_a_call_that_was_never_sent),
+        TEST(request__is_inflated_or_refused_with_the_right_status),
+        TEST(session__refuses_more_streams_than_it_allows),
+        TEST(drain__ends_watches_and_answers_calls_that_have_begun),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

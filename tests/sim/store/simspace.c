@@ -1,0 +1,63 @@
+/* The invariant on space: no refusal and no eviction while live data is far below capacity. */
+#include "engine/gc/reclaim.h"
+#include "sim/store/simrun_internal.h"
+
+/* An unfinished stream holds its bytes and the rest of its first and last segments. */
+static uint64_t held_by_streams(const struct simrun *run)
+{
+    uint64_t bytes = 0;
+    for (unsigned i = 0; i < SIMRUN_STREAMS; i++) {
+        if (run->streams[i].writer != NULL) {
+            bytes += run->streams[i].state.size + 2 * run->options.segment_bytes;
+        }
+    }
+    return bytes;
+}
+
+void simspace_step(struct simrun *run)
+{
+    struct goblin_stats stats;
+    goblin_stats(run->store, &stats);
+    run->space = (struct simspace){
+        .needed_bytes = stats.live_bytes + held_by_streams(run),
+        .evicted = stats.left_disk,
+    };
+}
+
+/* All but the segments that are lost, that the cleaner keeps free, and that the lanes have open. */
+static uint64_t capacity(const struct simrun *run)
+{
+    struct goblin_stats stats;
+    goblin_stats(run->store, &stats);
+    uint64_t kept = stats.segments_lost + gb_reclaim_target(run->store) + run->options.lanes;
+    return (stats.segments - gb_min(stats.segments, kept)) * run->options.segment_bytes;
+}
+
+bool simspace_ran_out(struct simrun *run, const char *how)
+{
+    struct goblin_stats stats;
+    goblin_stats(run->store, &stats);
+    /* Free segments are not kept on each drive: a missing one may have had them all. */
+    bool stranded = stats.drives_missing > 0 && stats.segments_free == 0;
+    bool excused = simrun_dark(run) || simrun_hurt(run) || run->faults.was_full || stranded;
+    if (excused || run->space.needed_bytes > capacity(run) / 2) {
+        return true;
+    }
+    for (uint32_t i = 0; run->trace && i < run->store->segments.count; i++) {
+        const struct gb_segment *segment = &run->store->segments.table[i];
+        simrun_trace(run, "segment %u: status %u lane %u generation %llu used %llu live %llu", i,
+                     segment->status, segment->lane, (unsigned long long)segment->generation,
+                     (unsigned long long)segment->used_bytes,
+                     (unsigned long long)atomic_load(&segment->live_bytes));
+    }
+    return simrun_fail(run, "%s for lack of space, with %llu bytes needed of %llu", how,
+                       (unsigned long long)run->space.needed_bytes,
+                       (unsigned long long)capacity(run));
+}
+
+bool simspace_check(struct simrun *run)
+{
+    struct goblin_stats stats;
+    goblin_stats(run->store, &stats);
+    return stats.left_disk == run->space.evicted || simspace_ran_out(run, "objects were evicted");
+}
