@@ -94,8 +94,9 @@ int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_ask *ask,
 enum gb_http_outcome gb_http_origin_refuse(struct gb_http_conn *conn, int fault);
 void gb_http_origin_leave(struct gb_http_origin *origin);
 void gb_http_origin_clean(struct gb_http_conn *conn);
-/* Right before a DELETE of the request's key: its variants go too, and its fills store nothing. */
-void gb_http_origin_purge(struct gb_http_conn *conn);
+/* Right before a DELETE of the request's key: its variants go too, and its fills store nothing.
+ * False: a fill is writing; the connection is suspended for a moment, and must call again. */
+bool gb_http_origin_purge(struct gb_http_conn *conn);
 
 /* ---- http_origin.c -------------------------------------------------------------------------- */
 

@@ -431,11 +431,19 @@ void gb_http_origin_clean(struct gb_http_conn *conn)
     conn->request.origin = NULL;
 }
 
-void gb_http_origin_purge(struct gb_http_conn *conn)
+bool gb_http_origin_purge(struct gb_http_conn *conn)
 {
     const struct gb_origin_purge purge = {.key = {conn->request.key, conn->request.key_len},
                                           .keeps_key = true};
-    if (conn->http->origin != NULL) {
-        (void)gb_origin_purge(conn->http->origin, conn->http->loop, &purge);
+    struct gb_origin *origin = conn->http->origin;
+    if (origin == NULL) {
+        return true;
     }
+    if (!gb_origin_purge_fills(origin, purge.key, true, &conn->request.upload.cutoff)) {
+        gb_http_suspend(conn);
+        gb_http_resume_after(conn, 1);
+        return false;
+    }
+    (void)gb_origin_purge(origin, conn->http->loop, &purge);
+    return true;
 }

@@ -39,6 +39,7 @@ struct gb_http_purge {
     struct gb_job job;
     struct gb_http_conn *conn;
     struct scope scope;
+    struct gb_origin_cutoff cutoff;
     struct gb_change change;
     uint64_t removed;
     int result;
@@ -186,7 +187,8 @@ static void start(struct gb_http_purge *purge)
     if (key.len > GOBLIN_KEY_MAX || (key.len == 0 && !purge->scope.by_prefix)) {
         purge->more = false; /* no object has such a key */
     } else if (purge->scope.by_prefix || purge->scope.sites == SITES_ALL) {
-        if (http->origin != NULL && !gb_origin_purge_fills(http->origin, prefix_of(purge))) {
+        if (http->origin != NULL &&
+            !gb_origin_purge_fills(http->origin, prefix_of(purge), false, &purge->cutoff)) {
             purge->job = (struct gb_job){.run = gb_origin_purge_pause, .done = paused};
             gb_work_submit(http->loop->work, http->loop, &purge->job);
             return;

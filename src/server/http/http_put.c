@@ -261,7 +261,9 @@ enum gb_http_outcome gb_http_delete(struct gb_http_conn *conn, struct gb_http_in
         if (!conditions_hold(conn, &result)) {
             return result;
         }
-        gb_http_origin_purge(conn);
+        if (!gb_http_origin_purge(conn)) {
+            return GB_HTTP_PENDING;
+        }
         gb_http_upload_change(conn, GB_CHANGE_DELETE);
     }
     if (upload->busy) {

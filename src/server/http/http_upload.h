@@ -3,6 +3,7 @@
 #define GB_SERVER_HTTP_UPLOAD_H
 
 #include "server/backend/feed.h"
+#include "server/origin/origin_keys.h"
 
 struct gb_http_conn;
 struct gb_http_input;
@@ -17,6 +18,7 @@ enum gb_http_stream {
 struct gb_http_upload {
     struct goblin_put_options options;
     struct gb_change change;
+    struct gb_origin_cutoff cutoff; /* of a DELETE */
     struct gb_stream stream;
     struct gb_feed feed;
     unsigned char *meta; /* owned; options.meta */

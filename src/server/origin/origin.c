@@ -426,24 +426,30 @@ static struct gb_origin_fill *find_locked(struct gb_origin *origin, const struct
     return fill;
 }
 
-bool gb_origin_doom(struct gb_origin *origin, struct goblin_slice key, bool whole)
+bool gb_origin_doom(struct gb_origin *origin, struct goblin_slice key, bool whole,
+                    struct gb_origin_cutoff *cutoff)
 {
     struct gb_origin_fill **bucket = whole ? gb_origin_bucket(origin, key) : origin->buckets;
     struct gb_origin_fill **end = whole ? bucket + 1 : bucket + GB_ORIGIN_BUCKETS;
-    bool committing = false;
+    bool waits = false;
     (void)pthread_mutex_lock(&origin->lock);
+    if (cutoff->first_later == 0) {
+        cutoff->first_later = origin->entered + 1;
+    }
     for (; bucket < end; bucket++) {
         for (struct gb_origin_fill *fill = *bucket; fill != NULL; fill = fill->chain) {
             if ((whole ? fill->base_len == key.len : fill->base_len >= key.len) &&
                 (key.len == 0 || memcmp(fill->base, key.data, key.len) == 0)) {
                 fill->shared = false;
                 atomic_store(&fill->doomed, true);
-                committing = committing || fill->claim == GB_ORIGIN_CLAIM_COMMIT;
+                waits =
+                    waits || fill->claim == GB_ORIGIN_CLAIM_COMMIT ||
+                    (fill->claim == GB_ORIGIN_CLAIM_WRITE && fill->number < cutoff->first_later);
             }
         }
     }
     (void)pthread_mutex_unlock(&origin->lock);
-    return committing;
+    return waits;
 }
 
 /* Requests with cookies may get other answers than those without. */
@@ -472,6 +478,7 @@ static void enter_locked(struct gb_origin_fill *fill, bool shared)
     struct gb_origin_fill **bucket =
         gb_origin_bucket(fill->origin, (struct goblin_slice){fill->base, fill->base_len});
     fill->shared = shared;
+    fill->number = ++fill->origin->entered;
     fill->chain = *bucket;
     *bucket = fill;
     fill->in_table = true;

@@ -52,9 +52,9 @@ bool gb_origin_claim_take(struct gb_origin_fill *fill, enum gb_origin_claim want
     return granted;
 }
 
-void gb_origin_claim_release(struct gb_origin_fill *fill)
+void gb_origin_claim_update(struct gb_origin_fill *fill)
 {
     (void)pthread_mutex_lock(&fill->origin->lock);
-    fill->claim = GB_ORIGIN_CLAIM_NONE;
+    fill->claim = GB_ORIGIN_CLAIM_WRITE;
     (void)pthread_mutex_unlock(&fill->origin->lock);
 }

@@ -71,6 +71,7 @@ struct gb_origin {
 
     pthread_mutex_t lock; /* of the table */
     struct gb_origin_fill *buckets[GB_ORIGIN_BUCKETS];
+    uint64_t entered; /* fills so far */
     /* Hashes of keys whose last answer was for one client alone: nobody waits for another's. */
     _Atomic uint64_t unshared[GB_ORIGIN_BUCKETS];
     struct gb_origin_paging_note unpaged[GB_ORIGIN_BUCKETS]; /* see gb_origin_is_unpaged */
@@ -123,6 +124,7 @@ struct gb_origin_fill {
     _Atomic bool doomed; /* its key was purged meanwhile: it stores nothing */
     /* Under the table's lock. */
     struct gb_origin_fill *chain;
+    uint64_t number; /* in the order of entering, from 1 */
     bool in_table;
     bool shared;                /* others may follow it */
     enum gb_origin_claim claim; /* written by the home loop alone */
@@ -212,8 +214,9 @@ struct gb_origin_fill {
 void gb_origin_enter_table(struct gb_origin_fill *fill);
 void gb_origin_leave_table(struct gb_origin_fill *fill);
 /* Fills whose base is `key`, or with `whole` false begins with it, are doomed and not shared.
- * True: one of them is being committed (origin_claim.h). */
-bool gb_origin_doom(struct gb_origin *origin, struct goblin_slice key, bool whole);
+ * True: the purge has to wait for one of them (origin_claim.h). */
+bool gb_origin_doom(struct gb_origin *origin, struct goblin_slice key, bool whole,
+                    struct gb_origin_cutoff *cutoff);
 /* Where the table has the fills of all variants of `base`. */
 struct gb_origin_fill **gb_origin_bucket(struct gb_origin *origin, struct goblin_slice base);
 bool gb_origin_is_unshared(struct gb_origin *origin, struct goblin_slice key, bool with_cookie);

@@ -46,10 +46,17 @@ struct goblin_slice gb_origin_page_key(char key[GB_ORIGIN_PAGE_KEY_MAX],
 /* Whether it has the form of a variant's, a page's or a head's key. */
 bool gb_origin_is_own_key(struct goblin_slice key);
 
+/* Where a purge began among the fills, so that later ones cannot keep it waiting. Zeroed before its
+ * first try, and kept for the others. */
+struct gb_origin_cutoff {
+    uint64_t first_later;
+};
+
 struct gb_origin_purge {
     struct goblin_slice key; /* copied */
     uint64_t version;        /* only if the key still has this one; 0: whatever it has */
-    bool keeps_key;          /* the caller deletes the key itself, right after this call */
+    bool
+        keeps_key; /* the caller has stopped the fills, and deletes the key right after this call */
     /* May be NULL. Not called when gb_origin_purge answered at once. */
     void (*done)(void *arg, int result);
     void *arg;
@@ -60,12 +67,12 @@ struct gb_origin_purge {
 int gb_origin_purge(struct gb_origin *origin, struct gb_loop *loop,
                     const struct gb_origin_purge *purge);
 
-/* Fills under way whose key begins with `prefix` store nothing: for whoever is about to delete all
- * such keys. False: one is being committed, and deleting it now would cut its clients off; call
- * again after a job of gb_origin_purge_pause. Threads: any. */
-bool gb_origin_purge_fills(struct gb_origin *origin, struct goblin_slice prefix);
-/* A job's `run` that gives a commit a moment. The commit needs a worker too, so none may wait for
- * it. */
+/* Makes the fills of `key`, or with `whole` false of all keys that begin with it, store nothing,
+ * before the caller deletes those keys. False: one is writing already (origin_claim.h); call again
+ * after a pause. Threads: any. */
+bool gb_origin_purge_fills(struct gb_origin *origin, struct goblin_slice key, bool whole,
+                           struct gb_origin_cutoff *cutoff);
+/* A job's `run` that makes such a pause. The write needs a worker too, so none may wait for it. */
 void gb_origin_purge_pause(struct gb_job *job);
 
 #endif

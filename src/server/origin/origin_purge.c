@@ -11,6 +11,7 @@ struct purging {
     struct gb_job job;
     struct gb_origin_loop *at;
     struct gb_origin_purge ask;
+    struct gb_origin_cutoff cutoff;
     struct gb_edit edit;
     struct gb_change change;
     int result;
@@ -113,12 +114,12 @@ static void listed(struct gb_edit *edit)
 
 static void paused(struct gb_job *job);
 
-/* As go_on. Whoever deletes the key itself cannot wait for a commit. */
+/* As go_on. */
 static bool begin(struct purging *purging)
 {
     struct gb_loop *loop = purging->at->loop;
-    if (purging->ask.version == 0 && gb_origin_doom(purging->at->origin, purging->ask.key, true) &&
-        !purging->ask.keeps_key) {
+    if (purging->ask.version == 0 && !purging->ask.keeps_key &&
+        gb_origin_doom(purging->at->origin, purging->ask.key, true, &purging->cutoff)) {
         purging->job = (struct gb_job){.run = gb_origin_purge_pause, .done = paused};
         gb_work_submit(loop->work, loop, &purging->job);
         return false;
@@ -162,9 +163,10 @@ int gb_origin_purge(struct gb_origin *origin, struct gb_loop *loop,
     return result;
 }
 
-bool gb_origin_purge_fills(struct gb_origin *origin, struct goblin_slice prefix)
+bool gb_origin_purge_fills(struct gb_origin *origin, struct goblin_slice key, bool whole,
+                           struct gb_origin_cutoff *cutoff)
 {
-    return !gb_origin_doom(origin, prefix, false);
+    return !gb_origin_doom(origin, key, whole, cutoff);
 }
 
 void gb_origin_purge_pause(struct gb_job *job)

@@ -114,7 +114,6 @@ static void purge_bucket(struct gb_job *job)
     struct goblin *store = fill->loop->store;
     char prefix[GOBLIN_KEY_MAX];
     const struct goblin_range range = {.prefix = {prefix, write_prefix(fill, prefix)}};
-    (void)gb_origin_purge_fills(fill->origin, range.prefix);
     if (goblin_scan(store, &range, delete_key, store) < 0 && goblin_clear(store) < 0) {
         gb_log_event(fill->loop->log, GOBLIN_LOG_ERROR, "bucket_not_purged", NULL, 0);
     }
@@ -123,6 +122,17 @@ static void purge_bucket(struct gb_job *job)
 static void bucket_purged(struct gb_job *job)
 {
     gb_origin_update_purged(fill_of(job), GOBLIN_OK);
+}
+
+static void begin_bucket_purge(struct gb_job *job)
+{
+    struct gb_origin_fill *fill = fill_of(job);
+    char key[GOBLIN_KEY_MAX];
+    const struct goblin_slice prefix = {key, write_prefix(fill, key)};
+    *job = gb_origin_purge_fills(fill->origin, prefix, false, &fill->s3.cutoff)
+               ? (struct gb_job){.run = purge_bucket, .done = bucket_purged}
+               : (struct gb_job){.run = gb_origin_purge_pause, .done = begin_bucket_purge};
+    gb_work_submit(fill->loop->work, fill->loop, job);
 }
 
 void gb_origin_s3_invalidate(struct gb_origin_fill *fill)
@@ -145,7 +155,6 @@ void gb_origin_s3_invalidate(struct gb_origin_fill *fill)
                                   fill)) {
         fill->purges++;
         gb_origin_ref(fill);
-        write->job = (struct gb_job){.run = purge_bucket, .done = bucket_purged};
-        gb_work_submit(fill->loop->work, fill->loop, &write->job);
+        begin_bucket_purge(&write->job);
     }
 }

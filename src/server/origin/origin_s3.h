@@ -11,6 +11,7 @@
 
 #include "server/loop/work.h"
 #include "server/origin/origin.h"
+#include "server/origin/origin_keys.h"
 
 /* A request line with the verified access key id. It selects the variant, and is not sent. */
 #define GB_ORIGIN_S3_IDENTITY "Goblin-Access-Key"
@@ -33,6 +34,7 @@ struct gb_origin_s3_write {
     char *batch; /* owned: the body of a batch delete */
     size_t batch_len;
     size_t batch_capacity; /* charged */
+    struct gb_origin_cutoff cutoff;
     struct gb_job job;
 };
 

@@ -67,7 +67,6 @@ static void settle(struct gb_origin_fill *fill, int result, uint64_t version)
     bool outgrown = fill->come > fill->window_bytes;
     fill->pin = outgrown ? gb_origin_pin(fill, fill->loop, NULL) : NULL;
     bool readable = !outgrown || fill->pin != NULL || stored_version(fill) == version;
-    gb_origin_claim_release(fill);
     (void)pthread_mutex_lock(&fill->lock);
     fill->committed = readable;
     fill->settled = true;
@@ -103,7 +102,7 @@ static void put_over(struct gb_change *change)
 
 static void put_whole(struct gb_origin_fill *fill)
 {
-    if (!gb_origin_claim_take(fill, GB_ORIGIN_CLAIM_NONE)) {
+    if (!gb_origin_claim_take(fill, GB_ORIGIN_CLAIM_WRITE)) {
         settle(fill, GOBLIN_CHANGED, 0);
         return;
     }

@@ -266,7 +266,7 @@ static void tidy_up(struct gb_origin_fill *fill)
         size_t len = gb_origin_variant_key(key, fill->base_len, fill->displaced);
         gb_origin_update_purge(fill, (struct goblin_slice){key, len}, 0);
     }
-    if (atomic_load(&fill->doomed)) { /* a purge has overtaken the put */
+    if (atomic_load(&fill->doomed)) { /* by a purge or a rival, during the put */
         gb_origin_update_purge(fill, (struct goblin_slice){fill->put_key, fill->put_key_len},
                                fill->version);
     }
@@ -307,6 +307,7 @@ static void step(struct gb_origin_fill *fill)
 
 void gb_origin_update(struct gb_origin_fill *fill)
 {
+    gb_origin_claim_update(fill);
     fill->change_busy = true;
     step(fill);
 }

@@ -3,6 +3,7 @@
  * tests/e2e/http/http_origin.sh. */
 #include <arpa/inet.h>
 #include <errno.h>
+#include <poll.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,6 +11,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "lib/heldbackend.h"
 #include "lib/pattern.h"
 #include "lib/serve.h"
 #include "server/http/http.h"
@@ -73,7 +75,8 @@ static bool send_head(int fd, const char *status, const char *fields, size_t len
 }
 
 /* /small…: ten bytes; /big…: BIG bytes; /pass…: they may not be stored; /cut…: half of them;
- * /stop…: the other half not before it is let go; /tag…: ten bytes, stale at first. */
+ * /stop…: the other half not before it is let go; /tag…: ten bytes, stale at first;
+ * /vary…: ten bytes that vary. Any POST gets 204. */
 static bool answer(int fd, const char *head)
 {
     const char *path = head + strlen("GET /");
@@ -83,7 +86,12 @@ static bool answer(int fd, const char *head)
         return false;
     }
     gb_pattern_fill(bytes, BIG, 7, 0);
-    if (strncmp(path, "tag", 3) == 0) {
+    if (strncmp(head, "POST", 4) == 0) {
+        good = send_head(fd, "204 x", "", 0);
+    } else if (strncmp(path, "vary", 4) == 0) {
+        good = send_head(fd, "200 x", "Cache-Control: max-age=100\r\nVary: Accept\r\n", 10) &&
+               send_all(fd, bytes, 10);
+    } else if (strncmp(path, "tag", 3) == 0) {
         const char *fields = "Cache-Control: max-age=0\r\nETag: \"a\"\r\n";
         const char *same = "HTTP/1.1 304 x\r\nCache-Control: max-age=600\r\nETag: \"a\"\r\n\r\n";
         good = strstr(head, "If-None-Match") != NULL
@@ -197,6 +205,7 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     hold(false);
+    gb_held_release();
     int rc = gb_serve_teardown(state);
     stop_origin();
     return rc;
@@ -471,6 +480,61 @@ static void a_network__short_of_bytes_makes_all_wait_and_nobody_for_ever(void **
     gb_await(gb_serve_gauges(serve).network_bytes == 0);
 }
 
+/* Whether a response comes within a tenth of a second, while the server's clock runs too. */
+static bool is_answered(struct gb_serve *serve, int fd)
+{
+    struct pollfd readable = {.fd = fd, .events = POLLIN};
+    gb_serve_advance(serve, 100);
+    return TEMP_FAILURE_RETRY(poll(&readable, 1, 100)) == 1;
+}
+
+/* If the invalidation were answered first, the write would bring the old response back. */
+static void invalidation__waits_for_a_write_that_is_under_way(void **state)
+{
+    static const struct {
+        bool proxy;
+        unsigned listener;
+        const char *line;
+        const char *path;
+        enum gb_held_write write;
+    } cases[] = {
+        {true, 0, "POST /small0", "/small0", GB_HELD_PUT},
+        {true, 0, "POST /vary1", "/vary1", GB_HELD_EDIT},
+        {true, 1, "POST /purge?url=/small2", "/small2", GB_HELD_PUT},
+        {true, 1, "POST /purge?prefix=/", "/small3", GB_HELD_PUT},
+        {true, 1, "POST /purge?prefix=/v", "/vary4", GB_HELD_EDIT},
+        {false, 0, "DELETE /small5", "/small5", GB_HELD_PUT},
+        {false, 0, "DELETE /vary6", "/vary6", GB_HELD_EDIT},
+    };
+    struct gb_serve *serve = *state;
+    serve->options.listen[1] = serve->options.listen[0];
+    serve->options.listen[1].admin = true;
+    serve->options.listen_count = 2;
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        serve->options.origin.proxy = cases[i].proxy;
+        gb_held_install(serve, cases[i].write);
+        gb_serve_start(serve);
+        expect_all(ask(serve, cases[i].path), 10);
+        gb_await(gb_held_is_waiting());
+
+        int fd = gb_client_open_at(gb_server_listener(serve->server, cases[i].listener)->address);
+        gb_client_say(fd, cases[i].line);
+        gb_client_say(fd, " HTTP/1.1\r\nHost: test\r\nContent-Length: 0\r\n\r\n");
+        if (is_answered(serve, fd)) {
+            fail_msg("%s was answered before the write", cases[i].line);
+        }
+        gb_held_release();
+        gb_await(is_answered(serve, fd));
+        assert_in_range(read_head(fd), 200, 404);
+        (void)close(fd);
+
+        unsigned asked = atomic_load(&the_origin.asked);
+        expect_all(ask(serve, cases[i].path), 10);
+        assert_int_equal(atomic_load(&the_origin.asked), asked + 1);
+        gb_serve_stop(serve);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -490,6 +554,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_server__ends_in_the_middle_of_fills, setup, teardown),
         cmocka_unit_test_setup_teardown(
             a_network__short_of_bytes_makes_all_wait_and_nobody_for_ever, setup, teardown),
+        cmocka_unit_test_setup_teardown(invalidation__waits_for_a_write_that_is_under_way, setup,
+                                        teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
