@@ -168,7 +168,9 @@ void gb_origin_send_end(struct gb_origin_follower *follower)
 /* ---- options ------------------------------------------------------------------------------- */
 
 /* CURLOPT_PREREQFUNCTION: the request is about to be sent. When a kept connection closes without an
- * answer libcurl sends it again, whatever its method, though the origin may have carried it out. */
+ * answer libcurl sends it again, whatever its method, though the origin may have carried it out.
+ * libcurl 7.88 also picks idle connections that were reset, and gives up after five. Those take no
+ * byte, so any request may go on, and a third try gets a new connection. */
 /* NOLINTNEXTLINE(readability-non-const-parameter): the signature is libcurl's */
 static int before_sending(void *arg, char *peer, char *local, int peer_port, int local_port)
 {
@@ -177,9 +179,16 @@ static int before_sending(void *arg, char *peer, char *local, int peer_port, int
     (void)local;
     (void)peer_port;
     (void)local_port;
-    bool again = fill->attempt.sent;
-    fill->attempt.sent = true;
-    return again && fill->attempt.once ? CURL_PREREQFUNC_ABORT : CURL_PREREQFUNC_OK;
+    if (!fill->attempt.sent) {
+        fill->attempt.sent = true;
+        return CURL_PREREQFUNC_OK;
+    }
+    long sent_bytes = 1;
+    (void)curl_easy_getinfo(fill->easy, CURLINFO_REQUEST_SIZE, &sent_bytes);
+    if (sent_bytes == 0) {
+        (void)curl_easy_setopt(fill->easy, CURLOPT_FRESH_CONNECT, 1L);
+    }
+    return sent_bytes > 0 && fill->attempt.once ? CURL_PREREQFUNC_ABORT : CURL_PREREQFUNC_OK;
 }
 
 /* libcurl keeps the certificates of a file for a loop's later connections, but only if it is given

@@ -3,6 +3,7 @@ import json
 import os
 import socket
 import ssl
+import struct
 import subprocess
 import threading
 import unittest
@@ -32,6 +33,29 @@ class Requests(Rig):
                 list(pool.map(self.ask, [f"/idle{i}" for i in range(4)]))
             self.assertEqual(self.ask("/once", method=method, body=body).status, 502)
             self.assertEqual([m for m, *_ in self.seen if m != "GET"], [method])
+
+    def test_idle_connections_that_the_origin_has_reset_fail_no_request(self):
+        count = 12
+        for method, body in ("POST", b"x"), ("DELETE", None), ("GET", None):
+            together, reset = threading.Barrier(count), threading.Barrier(count + 1)
+            def answer(o):
+                if o.target == "/after":
+                    return o.reply(o.body(), control="no-store")
+                together.wait(60)
+                o.reply(b"", control="no-store")
+                reset.wait(60)
+                o.connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+                o.close_connection = True
+                os.close(o.connection.detach())
+                reset.wait(60)
+            self.script(answer)
+            with ThreadPoolExecutor(count) as pool:
+                list(pool.map(self.ask, [f"/reset{i}" for i in range(count)]))
+            reset.wait(60)
+            reset.wait(60)
+            response = self.ask("/after", method=method, body=body)
+            self.assertEqual((response.status, response.body), (200, body or b""), method)
+            self.assertEqual([m for m, target, _ in self.seen if target == "/after"], [method])
 
     def test_a_client_that_hangs_up_still_invalidates_when_the_origin_answers(self):
         go = threading.Event()
