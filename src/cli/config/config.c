@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/explain.h"
 #include "base/units.h"
@@ -110,8 +111,36 @@ static int set_from_variable(struct reading *reading, const struct gb_option *ro
     return result == -ENOMEM ? gb_explain_fail(error, result, "%s", strerror(ENOMEM)) : result;
 }
 
+/* Other programs use the prefix too, so only a name that is close to an option's is reported. */
+static void warn_if_misspelt(const struct reading *reading, const char *setting)
+{
+    char name[NAME_BYTES];
+    char variable[NAME_BYTES];
+    size_t len = strcspn(setting, "=");
+    if (strncmp(setting, PREFIX, strlen(PREFIX)) != 0 || len >= NAME_BYTES) {
+        return;
+    }
+    (void)snprintf(name, sizeof(name), "%s", setting + strlen(PREFIX));
+    for (char *at = name; *at != '\0'; at++) {
+        *at = (char)(*at == '_' ? '-' : tolower((unsigned char)*at));
+    }
+    const char *similar = gb_options_suggest(reading->groups, reading->group_count, name);
+    if (similar == NULL) {
+        return;
+    }
+    format_variable(variable, similar);
+    if (strlen(variable) != len || memcmp(variable, setting, len) != 0) {
+        struct goblin_error warning;
+        gb_explain_set(&warning, "%.*s is ignored; did you mean %s?", (int)len, setting, variable);
+        reading->config->warn(warning.text);
+    }
+}
+
 static int load_environment(struct reading *reading, struct goblin_error *error)
 {
+    for (char **setting = environ; reading->config->warn != NULL && *setting != NULL; setting++) {
+        warn_if_misspelt(reading, *setting);
+    }
     for (size_t i = 0; i < reading->group_count; i++) {
         for (const struct gb_option *row = reading->groups[i].options; row->name != NULL; row++) {
             char variable[NAME_BYTES];

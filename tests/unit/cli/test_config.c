@@ -71,6 +71,8 @@ static int teardown(void **state)
     (void)unsetenv("GOBLIN_SIZE");
     (void)unsetenv("GOBLIN_LIST");
     (void)unsetenv("GOBLIN_QUICK");
+    (void)unsetenv("GOBLIN_PARTNAME");
+    (void)unsetenv("GOBLIN_SERVICE_HOST");
     gb_config_free(&fixture->config);
     free(fixture);
     return 0;
@@ -197,6 +199,24 @@ static void a_repeated_option__takes_its_last_value_with_a_warning(void **state)
     assert_int_equal(fixture->settings.size_bytes, 2048);
 }
 
+static void check_advice(const char *text)
+{
+    assert_string_equal(text, "GOBLIN_PARTNAME is ignored; did you mean GOBLIN_PART_NAME?");
+    function_called();
+}
+
+static void a_misspelt_variable__gets_a_warning(void **state)
+{
+    struct fixture *fixture = *state;
+    assert_int_equal(setenv("GOBLIN_PARTNAME", "secret", 1), 0);
+    assert_int_equal(setenv("GOBLIN_SIZE", "1K", 1), 0);
+    assert_int_equal(setenv("GOBLIN_SERVICE_HOST", "of another program", 1), 0);
+    fixture->config.warn = check_advice;
+    expect_function_call(check_advice);
+    assert_int_equal(load(fixture), GOBLIN_OK);
+    assert_null(fixture->settings.name);
+}
+
 static void a_later_error__gets_the_option_and_its_line(void **state)
 {
     struct fixture *fixture = *state;
@@ -253,6 +273,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(environment__may_have_blanks_and_quotes, setup, teardown),
         cmocka_unit_test_setup_teardown(a_repeated_option__takes_its_last_value_with_a_warning,
                                         setup, teardown),
+        cmocka_unit_test_setup_teardown(a_misspelt_variable__gets_a_warning, setup, teardown),
         cmocka_unit_test_setup_teardown(a_later_error__gets_the_option_and_its_line, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(list__has_an_end, setup, teardown),
