@@ -1,4 +1,4 @@
-/* The origin: options, the table of fills, and libcurl on a loop. See origin.h. */
+/* The origin: its options, and the table of fills. See origin.h. */
 #include "server/origin/origin.h"
 
 #include <inttypes.h>
@@ -10,11 +10,9 @@
 
 #include <sys/random.h>
 
-#include "base/assert.h"
 #include "base/bits.h"
 #include "base/explain.h"
 #include "base/rng.h"
-#include "server/loop/loop_internal.h"
 #include "server/origin/origin_internal.h"
 #include "server/s3/s3_keys.h"
 
@@ -22,14 +20,6 @@
 #define CONNECTIONS       64u
 #define PROXY_CONNECTIONS 256u
 #define PAGES_AHEAD       8u
-
-/* A socket of libcurl's that the loop polls. */
-struct socket_poll {
-    uv_poll_t poll;
-    struct gb_origin_loop *at;
-    curl_socket_t fd;
-    int events;
-};
 
 /* ---- options ------------------------------------------------------------------------------- */
 
@@ -219,169 +209,6 @@ const struct gb_origin_options *gb_origin_options(const struct gb_origin *origin
 struct gb_http_text gb_origin_base(const struct gb_origin *origin)
 {
     return gb_http_text_of(origin->base);
-}
-
-/* ---- libcurl on a loop --------------------------------------------------------------------- */
-
-static void take_messages(struct gb_origin_loop *at)
-{
-    int left = 0;
-    for (CURLMsg *message = NULL; (message = curl_multi_info_read(at->multi, &left)) != NULL;) {
-        char *fill = NULL;
-        if (message->msg == CURLMSG_DONE &&
-            curl_easy_getinfo(message->easy_handle, CURLINFO_PRIVATE, &fill) == CURLE_OK) {
-            gb_origin_fill_done((struct gb_origin_fill *)(void *)fill, message->data.result);
-        }
-    }
-}
-
-static void act(struct gb_origin_loop *at, curl_socket_t fd, int events)
-{
-    int running = 0;
-    gb_loop_refresh(at->loop);
-    (void)curl_multi_socket_action(at->multi, fd, events, &running);
-    take_messages(at);
-}
-
-static void timed(uv_timer_t *timer)
-{
-    act(timer->data, CURL_SOCKET_TIMEOUT, 0);
-}
-
-static void polled(uv_poll_t *poll, int status, int events)
-{
-    const struct socket_poll *socket = poll->data;
-    /* Told of an error, libcurl would not read a response that came before the reset. libuv has
-     * stopped polling. */
-    if (status < 0) {
-        events = (socket->events & UV_READABLE) != 0 ? UV_READABLE : UV_WRITABLE;
-        (void)uv_poll_start(poll, socket->events, polled);
-    }
-    int what = (events & UV_READABLE) != 0 ? CURL_CSELECT_IN : 0;
-    what |= (events & UV_WRITABLE) != 0 ? CURL_CSELECT_OUT : 0;
-    act(socket->at, socket->fd, what);
-}
-
-static void socket_closed(uv_handle_t *handle)
-{
-    free(handle->data);
-}
-
-static struct socket_poll *open_socket(struct gb_origin_loop *at, curl_socket_t fd)
-{
-    struct socket_poll *socket = calloc(1, sizeof(*socket));
-    if (socket == NULL) {
-        return NULL;
-    }
-    if (uv_poll_init_socket(&at->loop->uv, &socket->poll, fd) != 0) {
-        free(socket);
-        return NULL;
-    }
-    socket->at = at;
-    socket->fd = fd;
-    socket->poll.data = socket;
-    (void)curl_multi_assign(at->multi, fd, socket);
-    return socket;
-}
-
-/* CURLMOPT_SOCKETFUNCTION. A socket that cannot be polled is one that never moves: its transfer
- * ends by its deadline. */
-static int watch(CURL *easy, curl_socket_t fd, int what, void *arg, void *socket_arg)
-{
-    struct gb_origin_loop *at = arg;
-    struct socket_poll *socket = socket_arg;
-    (void)easy;
-    if (what == CURL_POLL_REMOVE) {
-        if (socket != NULL) {
-            (void)uv_poll_stop(&socket->poll);
-            (void)curl_multi_assign(at->multi, fd, NULL);
-            uv_close((uv_handle_t *)&socket->poll, socket_closed);
-        }
-        return 0;
-    }
-    socket = socket != NULL ? socket : open_socket(at, fd);
-    if (socket == NULL) {
-        return 0;
-    }
-    int events = (what & CURL_POLL_IN) != 0 ? UV_READABLE : 0;
-    events |= (what & CURL_POLL_OUT) != 0 ? UV_WRITABLE : 0;
-    socket->events = events;
-    (void)uv_poll_start(&socket->poll, events, polled);
-    return 0;
-}
-
-/* CURLMOPT_TIMERFUNCTION */
-static int set_timer(CURLM *multi, long timeout_ms, void *arg)
-{
-    struct gb_origin_loop *at = arg;
-    (void)multi;
-    if (at->stopped) {
-        return 0;
-    }
-    if (timeout_ms < 0) {
-        (void)uv_timer_stop(&at->timer);
-    } else {
-        (void)uv_timer_start(&at->timer, timed, (uint64_t)timeout_ms, 0);
-    }
-    return 0;
-}
-
-int gb_origin_start(struct gb_origin *origin, struct gb_loop *loop)
-{
-    struct gb_origin_loop *at = calloc(1, sizeof(*at));
-    if (at == NULL) {
-        return -ENOMEM;
-    }
-    at->origin = origin;
-    at->loop = loop;
-    at->multi = curl_multi_init();
-    if (at->multi == NULL) {
-        free(at);
-        return -ENOMEM;
-    }
-    unsigned share = (origin->options.connections + origin->loop_count - 1) / origin->loop_count;
-    (void)curl_multi_setopt(at->multi, CURLMOPT_MAX_TOTAL_CONNECTIONS, (long)share);
-    (void)curl_multi_setopt(at->multi, CURLMOPT_MAXCONNECTS, (long)share);
-    (void)curl_multi_setopt(at->multi, CURLMOPT_SOCKETFUNCTION, watch);
-    (void)curl_multi_setopt(at->multi, CURLMOPT_SOCKETDATA, at);
-    (void)curl_multi_setopt(at->multi, CURLMOPT_TIMERFUNCTION, set_timer);
-    (void)curl_multi_setopt(at->multi, CURLMOPT_TIMERDATA, at);
-    (void)uv_timer_init(&loop->uv, &at->timer);
-    at->timer.data = at;
-    at->refs = 1;
-    origin->loops[loop->number] = at;
-    return GOBLIN_OK;
-}
-
-void gb_origin_loop_unref(struct gb_origin_loop *at)
-{
-    GB_ASSERT(at->refs > 0);
-    if (--at->refs == 0) {
-        free(at);
-    }
-}
-
-static void timer_closed(uv_handle_t *handle)
-{
-    gb_origin_loop_unref(handle->data);
-}
-
-void gb_origin_stop(struct gb_origin *origin, struct gb_loop *loop)
-{
-    struct gb_origin_loop *at = origin->loops[loop->number];
-    if (at == NULL) {
-        return;
-    }
-    origin->loops[loop->number] = NULL;
-    at->stopped = true;
-    for (struct gb_origin_fill *fill = at->fills; fill != NULL;) {
-        struct gb_origin_fill *next = fill->next;
-        gb_origin_fill_end(fill, GOBLIN_ECLOSED);
-        fill = next;
-    }
-    (void)uv_timer_stop(&at->timer);
-    (void)curl_multi_cleanup(at->multi);
-    uv_close((uv_handle_t *)&at->timer, timer_closed);
 }
 
 /* ---- the table ----------------------------------------------------------------------------- */

@@ -1,7 +1,8 @@
 /*
  * The origin from the inside.
  *
- *     origin.c         options, the table of fills, the loop's sockets and timer for libcurl
+ *     origin.c         options, the table of fills
+ *     origin_loop.c    the loop's sockets and timer for libcurl
  *     origin_fill.c    one request to the origin: its head, its bytes, its end
  *     origin_request.c what is sent: fields and body
  *     origin_store.c   what becomes of the bytes: one put, or a stream
@@ -34,6 +35,7 @@
 #include "server/origin/origin_claim.h"
 #include "server/origin/origin_follow.h"
 #include "server/origin/origin_keys.h"
+#include "server/origin/origin_loop.h"
 #include "server/origin/origin_orphan.h"
 #include "server/origin/origin_paging.h"
 #include "server/origin/origin_report.h"
@@ -48,17 +50,6 @@
 #define GB_ORIGIN_BUCKETS      1024u
 
 struct gb_origin_fill;
-
-/* The origin on one loop; its thread's. */
-struct gb_origin_loop {
-    struct gb_origin *origin;
-    struct gb_loop *loop;
-    CURLM *multi;
-    uv_timer_t timer;
-    struct gb_origin_fill *fills;
-    unsigned refs; /* the timer's, and one per fill */
-    bool stopped;
-};
 
 struct gb_origin {
     struct gb_origin_options options;
@@ -225,7 +216,6 @@ void gb_origin_note_sharing(struct gb_origin_fill *fill, bool shared);
 /* Takes `loop`, the caller's. */
 void gb_origin_unref(struct gb_origin_fill *fill, struct gb_loop *loop);
 void gb_origin_ref(struct gb_origin_fill *fill);
-void gb_origin_loop_unref(struct gb_origin_loop *at);
 uint64_t gb_origin_hash(struct goblin_slice key);
 
 /* ---- origin_fill.c ------------------------------------------------------------------------- */

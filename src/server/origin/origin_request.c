@@ -11,6 +11,11 @@
 #define BODY_BYTES 65536u /* on their way from the client */
 #define BODY_LEAST 4096u
 
+/* What libcurl receives at once. It copies as much when a full window pauses it, which never happens
+ * to a page whose window was reserved. */
+#define RECEIVE_BYTES      32768L
+#define PAGE_RECEIVE_BYTES 65536L
+
 /* ---- fields -------------------------------------------------------------------------------- */
 
 static int add_text(struct gb_origin_fill *fill, const char *text)
@@ -213,10 +218,13 @@ static void set_options(struct gb_origin_fill *fill)
     (void)curl_easy_setopt(easy, CURLOPT_PATH_AS_IS, 1L);
     (void)curl_easy_setopt(easy, CURLOPT_PROXY, ""); /* whatever the environment says */
     (void)curl_easy_setopt(easy, CURLOPT_HTTP_VERSION, CURL_HTTP_VERSION_1_1);
-    (void)curl_easy_setopt(easy, CURLOPT_PROTOCOLS_STR, "http,https");
-    (void)curl_easy_setopt(easy, CURLOPT_REDIR_PROTOCOLS_STR, "http,https");
-    (void)curl_easy_setopt(easy, CURLOPT_FOLLOWLOCATION, options->redirects > 0 ? 1L : 0L);
-    (void)curl_easy_setopt(easy, CURLOPT_MAXREDIRS, (long)options->redirects);
+    if (options->redirects > 0) { /* otherwise the scheme is the origin's, which was checked */
+        (void)curl_easy_setopt(easy, CURLOPT_REDIR_PROTOCOLS_STR, "http,https");
+        (void)curl_easy_setopt(easy, CURLOPT_FOLLOWLOCATION, 1L);
+        (void)curl_easy_setopt(easy, CURLOPT_MAXREDIRS, (long)options->redirects);
+    }
+    (void)curl_easy_setopt(easy, CURLOPT_BUFFERSIZE,
+                           fill->window != NULL ? PAGE_RECEIVE_BYTES : RECEIVE_BYTES);
     (void)curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, (long)options->timeout_ms);
 #if LIBCURL_VERSION_NUM >= 0x075700
     /* Without it, ending a transfer waits for the thread that resolves its name. */
@@ -225,6 +233,7 @@ static void set_options(struct gb_origin_fill *fill)
     (void)curl_easy_setopt(easy, CURLOPT_EXPECT_100_TIMEOUT_MS, 1L); /* the body is coming anyway */
     (void)curl_easy_setopt(easy, CURLOPT_PREREQFUNCTION, before_sending);
     set_authorities(easy, options->ca_file);
+    gb_origin_loop_attach(fill->at, easy);
 }
 
 /* libcurl would escape or refuse some targets that a proxy has to pass on as they came. */

@@ -211,6 +211,20 @@ class Operating(Servers):
         self.assertEqual(ask(port, "/page", method="POST").status, 502)
         self.assertEqual(ask(port, "/page", ONLY).status, 200)
 
+    def test_connections_that_time_out_while_connecting_leave_nothing_behind(self):
+        full, address = self.listener()
+        full.listen(0)
+        self.addCleanup(socket.create_connection(full.getsockname()).close)
+        _, port = self.start("--proxy", "http://" + address, "--origin-timeout", "2s", "--threads", "1")
+        self.assertEqual(ask(port, "/").status, 504)
+        full.accept()[0].close()
+        with ThreadPoolExecutor(1) as pool:
+            response = pool.submit(ask, port, "/")
+            with full.accept()[0] as connection:
+                connection.recv(4096)
+                connection.sendall(b"HTTP/1.1 204 X\r\n\r\n")
+                self.assertEqual(response.result().status, 204)
+
     def certified(self):
         subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt",
                         "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=o", "-addext",

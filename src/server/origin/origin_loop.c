@@ -1,0 +1,243 @@
+/* libcurl on an event loop: see origin_loop.h. */
+#include "server/origin/origin_loop.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/assert.h"
+#include "server/loop/loop_internal.h"
+#include "server/origin/origin_internal.h"
+
+struct gb_origin_socket {
+    uv_poll_t poll;
+    struct gb_origin_loop *at;
+    curl_socket_t fd;
+    int wanted; /* events, by libcurl */
+    int polled;
+};
+
+static void take_messages(struct gb_origin_loop *at)
+{
+    int left = 0;
+    for (CURLMsg *message = NULL; (message = curl_multi_info_read(at->multi, &left)) != NULL;) {
+        char *fill = NULL;
+        if (message->msg == CURLMSG_DONE &&
+            curl_easy_getinfo(message->easy_handle, CURLINFO_PRIVATE, &fill) == CURLE_OK) {
+            gb_origin_fill_done((struct gb_origin_fill *)(void *)fill, message->data.result);
+        }
+    }
+}
+
+static void act(struct gb_origin_loop *at, curl_socket_t fd, int events)
+{
+    int running = 0;
+    gb_loop_refresh(at->loop);
+    (void)curl_multi_socket_action(at->multi, fd, events, &running);
+    take_messages(at);
+}
+
+static void timed(uv_timer_t *timer)
+{
+    act(timer->data, CURL_SOCKET_TIMEOUT, 0);
+}
+
+static void on_events(uv_poll_t *poll, int status, int events);
+
+static void poll_for(struct gb_origin_socket *socket, int events)
+{
+    if (events != socket->polled) {
+        socket->polled = events;
+        (void)uv_poll_start(&socket->poll, events, on_events); /* no events: it stops */
+    }
+}
+
+static void on_events(uv_poll_t *poll, int status, int events)
+{
+    struct gb_origin_socket *socket = poll->data;
+    /* Told of an error, libcurl would not read a response that came before the reset. libuv has
+     * stopped polling. */
+    if (status < 0) {
+        events = (socket->wanted & UV_READABLE) != 0 ? UV_READABLE : UV_WRITABLE;
+        socket->polled = 0;
+    }
+    poll_for(socket, socket->wanted);
+    if (socket->wanted != 0) {
+        int what = (events & UV_READABLE) != 0 ? CURL_CSELECT_IN : 0;
+        what |= (events & UV_WRITABLE) != 0 ? CURL_CSELECT_OUT : 0;
+        act(socket->at, socket->fd, what);
+    }
+}
+
+static struct gb_origin_socket *open_socket(struct gb_origin_loop *at, curl_socket_t fd)
+{
+    struct gb_origin_socket *socket = calloc(1, sizeof(*socket));
+    if (socket == NULL) {
+        return NULL;
+    }
+    if (uv_poll_init_socket(&at->loop->uv, &socket->poll, fd) != 0) {
+        free(socket);
+        return NULL;
+    }
+    socket->at = at;
+    socket->fd = fd;
+    socket->poll.data = socket;
+    return socket;
+}
+
+static void socket_closed(uv_handle_t *handle)
+{
+    free(handle->data);
+}
+
+static struct gb_origin_socket *find_kept(const struct gb_origin_loop *at, curl_socket_t fd)
+{
+    return (size_t)fd < at->kept.count ? at->kept.by_fd[fd] : NULL;
+}
+
+/* libcurl 7.88 closes a socket that has not connected without its callback, and the resolver's too. */
+static bool has_responded(CURL *easy)
+{
+    char *fill = NULL;
+    return curl_easy_getinfo(easy, CURLINFO_PRIVATE, &fill) == CURLE_OK && fill != NULL &&
+           ((const struct gb_origin_fill *)(void *)fill)->head_over;
+}
+
+static bool keep(struct gb_origin_socket *socket)
+{
+    struct gb_origin_kept_sockets *kept = &socket->at->kept;
+    if ((size_t)socket->fd >= kept->count) {
+        const size_t count = 2 * (size_t)socket->fd + 1;
+        const size_t each = sizeof(struct gb_origin_socket *);
+        struct gb_origin_socket **by_fd = realloc(kept->by_fd, count * each);
+        if (by_fd == NULL) {
+            return false;
+        }
+        memset(by_fd + kept->count, 0, (count - kept->count) * each);
+        *kept = (struct gb_origin_kept_sockets){by_fd, count};
+    }
+    kept->by_fd[socket->fd] = socket;
+    return true;
+}
+
+/* CURLOPT_CLOSESOCKETFUNCTION */
+static int close_connection(void *arg, curl_socket_t fd)
+{
+    struct gb_origin_loop *at = arg;
+    struct gb_origin_socket *socket = find_kept(at, fd);
+    if (socket != NULL) {
+        at->kept.by_fd[fd] = NULL;
+        uv_close((uv_handle_t *)&socket->poll, socket_closed);
+    }
+    return close(fd);
+}
+
+void gb_origin_loop_attach(struct gb_origin_loop *at, CURL *easy)
+{
+    (void)curl_easy_setopt(easy, CURLOPT_CLOSESOCKETFUNCTION, close_connection);
+    (void)curl_easy_setopt(easy, CURLOPT_CLOSESOCKETDATA, at);
+}
+
+/* CURLMOPT_SOCKETFUNCTION. `other` is a socket that is not kept. One that cannot be polled never
+ * moves: its transfer ends by its deadline. */
+static int watch(CURL *easy, curl_socket_t fd, int what, void *arg, void *other)
+{
+    struct gb_origin_loop *at = arg;
+    struct gb_origin_socket *socket = other != NULL ? other : find_kept(at, fd);
+    if (what == CURL_POLL_REMOVE) {
+        if (other != NULL) {
+            (void)curl_multi_assign(at->multi, fd, NULL);
+        }
+        if (other != NULL && !(has_responded(easy) && keep(socket))) {
+            uv_close((uv_handle_t *)&socket->poll, socket_closed);
+        } else if (socket != NULL) {
+            socket->wanted = 0;
+        }
+        return 0;
+    }
+    if (socket == NULL) {
+        socket = open_socket(at, fd);
+        (void)curl_multi_assign(at->multi, fd, socket);
+    }
+    if (socket != NULL) {
+        socket->wanted = (what & CURL_POLL_IN) != 0 ? UV_READABLE : 0;
+        socket->wanted |= (what & CURL_POLL_OUT) != 0 ? UV_WRITABLE : 0;
+        poll_for(socket, socket->wanted);
+    }
+    return 0;
+}
+
+/* CURLMOPT_TIMERFUNCTION */
+static int set_timer(CURLM *multi, long timeout_ms, void *arg)
+{
+    struct gb_origin_loop *at = arg;
+    (void)multi;
+    if (at->stopped) {
+        return 0;
+    }
+    if (timeout_ms < 0) {
+        (void)uv_timer_stop(&at->timer);
+    } else {
+        (void)uv_timer_start(&at->timer, timed, (uint64_t)timeout_ms, 0);
+    }
+    return 0;
+}
+
+int gb_origin_start(struct gb_origin *origin, struct gb_loop *loop)
+{
+    struct gb_origin_loop *at = calloc(1, sizeof(*at));
+    if (at == NULL) {
+        return -ENOMEM;
+    }
+    at->origin = origin;
+    at->loop = loop;
+    at->multi = curl_multi_init();
+    if (at->multi == NULL) {
+        free(at);
+        return -ENOMEM;
+    }
+    unsigned share = (origin->options.connections + origin->loop_count - 1) / origin->loop_count;
+    (void)curl_multi_setopt(at->multi, CURLMOPT_MAX_TOTAL_CONNECTIONS, (long)share);
+    (void)curl_multi_setopt(at->multi, CURLMOPT_MAXCONNECTS, (long)share);
+    (void)curl_multi_setopt(at->multi, CURLMOPT_SOCKETFUNCTION, watch);
+    (void)curl_multi_setopt(at->multi, CURLMOPT_SOCKETDATA, at);
+    (void)curl_multi_setopt(at->multi, CURLMOPT_TIMERFUNCTION, set_timer);
+    (void)curl_multi_setopt(at->multi, CURLMOPT_TIMERDATA, at);
+    (void)uv_timer_init(&loop->uv, &at->timer);
+    at->timer.data = at;
+    at->refs = 1;
+    origin->loops[loop->number] = at;
+    return GOBLIN_OK;
+}
+
+void gb_origin_loop_unref(struct gb_origin_loop *at)
+{
+    GB_ASSERT(at->refs > 0);
+    if (--at->refs == 0) {
+        free(at->kept.by_fd);
+        free(at);
+    }
+}
+
+static void timer_closed(uv_handle_t *handle)
+{
+    gb_origin_loop_unref(handle->data);
+}
+
+void gb_origin_stop(struct gb_origin *origin, struct gb_loop *loop)
+{
+    struct gb_origin_loop *at = origin->loops[loop->number];
+    if (at == NULL) {
+        return;
+    }
+    origin->loops[loop->number] = NULL;
+    at->stopped = true;
+    for (struct gb_origin_fill *fill = at->fills; fill != NULL;) {
+        struct gb_origin_fill *next = fill->next;
+        gb_origin_fill_end(fill, GOBLIN_ECLOSED);
+        fill = next;
+    }
+    (void)uv_timer_stop(&at->timer);
+    (void)curl_multi_cleanup(at->multi);
+    uv_close((uv_handle_t *)&at->timer, timer_closed);
+}

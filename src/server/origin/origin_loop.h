@@ -1,0 +1,36 @@
+/*
+ * libcurl on an event loop: its timer and its sockets.
+ *
+ * libcurl gives up a socket after every request. One that has carried a response is *kept* in the
+ * loop's poll set until libcurl closes it, which saves five system calls a request.
+ *
+ * Threads: the loop's.
+ */
+#ifndef GB_SERVER_ORIGIN_LOOP_H
+#define GB_SERVER_ORIGIN_LOOP_H
+
+#include <curl/curl.h>
+
+#include "server/loop/loop.h"
+
+struct gb_origin_kept_sockets {
+    struct gb_origin_socket **by_fd; /* owned */
+    size_t count;
+};
+
+struct gb_origin_loop {
+    struct gb_origin *origin;
+    struct gb_loop *loop;
+    CURLM *multi;
+    uv_timer_t timer;
+    struct gb_origin_kept_sockets kept;
+    struct gb_origin_fill *fills;
+    unsigned refs; /* the timer's, and one per fill */
+    bool stopped;
+};
+
+/* Lets the loop know when libcurl closes a connection that this transfer opens. */
+void gb_origin_loop_attach(struct gb_origin_loop *at, CURL *easy);
+void gb_origin_loop_unref(struct gb_origin_loop *at);
+
+#endif
