@@ -129,6 +129,11 @@ static void check_url(struct gb_http_text url)
     struct gb_http_text rest = gb_origin_url_below(GB_HTTP_TEXT("http://o/b"), url);
     GB_ASSERT(rest.at == NULL || rest.at + rest.len == url.at + url.len);
     GB_ASSERT(rest.len == 0 || (rest.at != NULL && strchr("/?#", rest.at[0]) != NULL));
+    char path[256];
+    if (url.len > 0 && url.len <= sizeof(path)) {
+        size_t len = gb_origin_url_remove_dots(memcpy(path, url.at, url.len), url.len);
+        GB_ASSERT(len <= url.len && gb_origin_url_remove_dots(path, len) == len);
+    }
 }
 
 static void check_client(struct gb_http_text name, struct gb_http_text value)

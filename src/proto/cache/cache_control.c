@@ -79,6 +79,21 @@ static void add_directive(struct gb_cache_control *control, struct gb_http_text 
     }
 }
 
+/* Some origins separate directives by semicolons. Only those that restrict storing count then. */
+static void add_restrictions(struct gb_cache_control *control, struct gb_http_text element)
+{
+    const char *end = element.at + element.len;
+    for (const char *at = element.at; at < end && memchr(at, '"', (size_t)(end - at)) == NULL;) {
+        const char *stop = memchr(at, ';', (size_t)(end - at));
+        const struct gb_http_text name = gb_http_text_trim(
+            (struct gb_http_text){at, (size_t)((stop != NULL ? stop : end) - at)});
+        control->is_private |= gb_http_text_same_name(name, GB_HTTP_TEXT("private"));
+        control->no_store |= gb_http_text_same_name(name, GB_HTTP_TEXT("no-store"));
+        control->no_cache |= gb_http_text_same_name(name, GB_HTTP_TEXT("no-cache"));
+        at = stop != NULL ? stop + 1 : end;
+    }
+}
+
 void gb_cache_control_add(struct gb_cache_control *control, struct gb_http_text field)
 {
     struct gb_http_text element;
@@ -91,6 +106,7 @@ void gb_cache_control_add(struct gb_cache_control *control, struct gb_http_text 
             value = (struct gb_http_text){sign + 1, element.len - name.len - 1};
         }
         add_directive(control, gb_http_text_trim(name), value);
+        add_restrictions(control, element);
     }
 }
 

@@ -9,6 +9,27 @@
 #include "proto/http/http_conditional.h"
 #include "proto/http/http_date.h"
 
+static inline bool is(struct gb_http_text name, const char *other)
+{
+    return gb_http_text_same_name(name, gb_http_text_of(other));
+}
+
+/* A framing field stays malformed, and so is skipped: libcurl has ignored it too. */
+static void close_up_name(char *line, size_t len)
+{
+    char *colon = len == 0 ? NULL : memchr(line, ':', len);
+    struct gb_http_text name = {line, colon == NULL ? 0 : (size_t)(colon - line)};
+    size_t blanks = 0;
+    for (; name.len > 0 && (line[name.len - 1] == ' ' || line[name.len - 1] == '\t'); blanks++) {
+        name.len--;
+    }
+    if (blanks > 0 && gb_http_text_is_token(name) && !is(name, "Content-Length") &&
+        !is(name, "Transfer-Encoding")) {
+        line[name.len] = ':';
+        memset(line + name.len + 1, ' ', blanks);
+    }
+}
+
 void gb_origin_head_add(char *out, const char *line, size_t len)
 {
     for (size_t i = 0; i < len; i++) {
@@ -20,6 +41,7 @@ void gb_origin_head_add(char *out, const char *line, size_t len)
             out[i] = ' ';
         }
     }
+    close_up_name(out, len);
 }
 
 bool gb_origin_head_next(struct gb_http_text *lines, struct gb_http_text *name,
@@ -45,11 +67,6 @@ bool gb_origin_head_next(struct gb_http_text *lines, struct gb_http_text *name,
         }
     }
     return false;
-}
-
-static inline bool is(struct gb_http_text name, const char *other)
-{
-    return gb_http_text_same_name(name, gb_http_text_of(other));
 }
 
 /* As gb_origin_head_next, but skips the lines of other names without parsing them. */
@@ -310,6 +327,7 @@ bool gb_origin_head_may_keep(const struct gb_origin_head *head,
                              const struct gb_cache_control *request)
 {
     return !is_about_the_request(head->cache.status) && !head->sets_cookie && !head->partial &&
+           (head->cache.status != 205 || head->length == 0) &&
            gb_cache_control_may_store(&head->cache, request) && !is_past(head);
 }
 

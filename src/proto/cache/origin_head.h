@@ -37,7 +37,8 @@ struct gb_origin_head {
 };
 
 /* Appends a line, with its end, to a block: what is to stand at `out`. Control characters become
- * blanks (RFC 9110, 5.5), or metadata would not give back what was read of the line. */
+ * blanks (RFC 9110, 5.5), or metadata would not give back what was read of the line. Blanks
+ * before the colon move behind it (RFC 9112, 5.1). */
 void gb_origin_head_add(char *out, const char *line, size_t len);
 
 /* The next line of a block. Lines without a colon, and folded ones, are passed over. */

@@ -77,6 +77,31 @@ bool gb_origin_url_climbs(struct gb_http_text path)
     return falls(path, true);
 }
 
+size_t gb_origin_url_remove_dots(char *path, size_t len)
+{
+    const size_t end = span((struct gb_http_text){path, len}, "?");
+    size_t kept = 0;
+    for (size_t at = 0; at < end;) {
+        const size_t next = at + 1 + span((struct gb_http_text){path + at + 1, end - at - 1}, "/");
+        const struct gb_http_text segment = {path + at, next - at};
+        bool is_parent = gb_http_text_equal(segment, GB_HTTP_TEXT("/.."));
+        if (is_parent || gb_http_text_equal(segment, GB_HTTP_TEXT("/."))) {
+            while (is_parent && kept > 0) {
+                is_parent = path[--kept] != '/';
+            }
+            if (next == end) {
+                path[kept++] = '/';
+            }
+        } else {
+            memmove(path + kept, segment.at, segment.len);
+            kept += segment.len;
+        }
+        at = next;
+    }
+    memmove(path + kept, path + end, len - end);
+    return kept + len - end;
+}
+
 /* ---- locations ----------------------------------------------------------------------------- */
 
 struct url {

@@ -15,6 +15,10 @@ bool gb_origin_url_has_parent(struct gb_http_text path);
 /* Whether some server could resolve the path to one above its root. */
 bool gb_origin_url_climbs(struct gb_http_text path);
 
+/* Resolves `.` and `..` in a path that begins with a slash and may have a query, in place, as a
+ * client would (RFC 3986, 5.2.4). Returns the new length. */
+size_t gb_origin_url_remove_dots(char *path, size_t len);
+
 /* `base` is an origin's URL without a last slash. If `location`, an absolute URL or one that begins
  * with a slash, lies below it: the rest, which is empty or begins with `/`, `?` or `#`. Otherwise
  * an absent text. */

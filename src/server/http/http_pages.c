@@ -131,6 +131,7 @@ static int fetch(struct gb_http_pages *pages, uint64_t page, struct gb_origin_fo
         .range = write_range(range, page_start(pages, page), page_start(pages, page + 1)),
         .conditions = gb_http_text_of(condition),
         .unstored = current && pages->store_failures > 1,
+        .authorized = pages->conn->request.origin->authorized,
         .role = GB_ORIGIN_ROLE_PAGE,
         .page = {.record = pages->record,
                  .number = page,
@@ -275,6 +276,11 @@ static bool await_page(struct gb_http_pages *pages)
             enum gb_origin_state state = gb_origin_state(request->origin->follower);
             if (state == GB_ORIGIN_ASKING || state == GB_ORIGIN_ANSWERED) {
                 return state == GB_ORIGIN_ANSWERED;
+            }
+            if (state == GB_ORIGIN_REFUSED) { /* it is for another client alone */
+                pages->store_failures += 2;
+                pages->source = SOURCE_NONE;
+                continue;
             }
             pages->source = state == GB_ORIGIN_GONE
                                 ? handle_mismatch(pages)

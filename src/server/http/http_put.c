@@ -198,6 +198,9 @@ static enum gb_http_outcome answer_put(struct gb_http_conn *conn)
     if (upload->result == GOBLIN_MISS) {
         return gb_http_answer_text(conn, 412, "precondition failed");
     }
+    if (upload->result == -EMSGSIZE) {
+        return gb_http_answer_text(conn, 413, words(413));
+    }
     if (upload->result != GOBLIN_OK) {
         return gb_http_answer_fault(conn, upload->result);
     }

@@ -176,7 +176,7 @@ void gb_http_upload_take(struct gb_http_conn *conn, struct gb_http_input *input)
     struct gb_http_upload *upload = upload_of(conn);
     while (input->len > 0) {
         if (!upload->decided && input->len > gb_http_value_bytes(conn) - upload->received) {
-            decide(upload, GOBLIN_ETOOBIG, 0);
+            decide(upload, -EMSGSIZE, 0);
         }
         if (!upload->decided && !make_room(conn)) {
             gb_http_suspend(conn);

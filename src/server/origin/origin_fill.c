@@ -191,6 +191,7 @@ static size_t on_bytes(char *bytes, size_t size, size_t count, void *arg)
         if (fill->body.bytes == NULL || fill->body.ended || fill->status >= 300) {
             gb_wheel_drop(&fill->loop->wheel, &fill->deadline);
         }
+        gb_origin_pace_watch(fill);
         gb_origin_store_pump(fill);
         return CURL_WRITEFUNC_PAUSE;
     default:
@@ -295,7 +296,7 @@ static bool judge_sharing(struct gb_origin_fill *fill)
 /* Nobody hears of an answer while what it makes invalid can still be served. */
 void gb_origin_fill_tell_head(struct gb_origin_fill *fill)
 {
-    bool shared = fill->paging.role == GB_ORIGIN_ROLE_PAGE || judge_sharing(fill);
+    bool shared = fill->paging.role == GB_ORIGIN_ROLE_PAGE ? !fill->unstored : judge_sharing(fill);
     if (!fill->keeps) {
         gb_origin_leave_table(fill);
         gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_unstored, 1);
@@ -376,6 +377,13 @@ void gb_origin_fill_take_as_whole(struct gb_origin_fill *fill)
     fill->head.partial = fill->ranged = false;
 }
 
+/* libcurl would drop such a response's body, and pool the connection in the middle of the request.
+ * So the transfer is ended at the head. */
+static bool is_expectation_refused(const struct gb_origin_fill *fill)
+{
+    return fill->head_over && fill->status == 417 && fill->body.expects;
+}
+
 /* False: there is no use in going on. */
 static bool take_head(struct gb_origin_fill *fill)
 {
@@ -383,6 +391,7 @@ static bool take_head(struct gb_origin_fill *fill)
     gb_origin_fill_read(fill, head, fill->status,
                         (struct gb_http_text){fill->head_bytes, fill->head_len});
     fill->head_over = true;
+    head->length = is_expectation_refused(fill) ? 0 : head->length;
     if (fill->status == 304 && fill->validates) {
         return true;
     }
@@ -458,7 +467,7 @@ static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
         return len;
     }
     gb_origin_ref(fill);
-    bool goes_on = take_head(fill);
+    bool goes_on = take_head(fill) && !is_expectation_refused(fill);
     gb_origin_unref(fill, fill->loop);
     return goes_on ? len : 0;
 }
@@ -500,11 +509,13 @@ static void close_transfer(struct gb_origin_fill *fill)
     struct gb_loop *loop = fill->loop;
     gb_wheel_drop(&loop->wheel, &fill->deadline);
     gb_wheel_drop(&loop->wheel, &fill->orphan.deadline);
+    gb_wheel_drop(&loop->wheel, &fill->pace_deadline);
     gb_origin_paging_release(fill);
     if (fill->easy != NULL) {
         (void)curl_multi_remove_handle(fill->at->multi, fill->easy);
         curl_easy_cleanup(fill->easy);
         fill->easy = NULL;
+        gb_origin_loop_watch_idle(fill->at, fill->attempt.socket);
     }
 }
 
@@ -566,6 +577,7 @@ void gb_origin_fill_done(struct gb_origin_fill *fill, CURLcode code)
                : !full && code == CURLE_OK    ? CURLE_PARTIAL_FILE
                                               : code;
     }
+    code = is_expectation_refused(fill) ? CURLE_OK : code;
     fill->timed_out = code == CURLE_OPERATION_TIMEDOUT;
     bool renews = fill->status == 304 && fill->head_over && fill->validates;
     (void)pthread_mutex_lock(&fill->lock);

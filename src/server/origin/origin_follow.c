@@ -269,7 +269,7 @@ size_t gb_origin_room_locked(const struct gb_origin_fill *fill)
         floor = fill->come;
         for (const struct gb_origin_follower *at = fill->followers; at != NULL; at = at->next) {
             /* Who has fallen behind before the store failed cannot be helped. */
-            if (!at->refused && at->position >= tail_of(fill)) {
+            if (!at->refused && !at->dropped && at->position >= tail_of(fill)) {
                 floor = gb_min(floor, at->position);
             }
         }
@@ -424,7 +424,7 @@ bool gb_origin_has_laggard(struct gb_origin_fill *fill)
 {
     (void)pthread_mutex_lock(&fill->lock);
     const struct gb_origin_follower *at = fill->followers;
-    while (at != NULL && at->position >= tail_of(fill)) {
+    while (at != NULL && (at->dropped || at->position >= tail_of(fill))) {
         at = at->next;
     }
     (void)pthread_mutex_unlock(&fill->lock);

@@ -31,8 +31,9 @@ struct gb_origin_follower {
     bool first;      /* who began the fill */
     bool late;
     bool refused;
-    bool waits;  /* wants to be woken */
-    bool queued; /* its post is on its way */
+    bool dropped; /* the fill does not wait for it (origin_pace.h) */
+    bool waits;   /* wants to be woken */
+    bool queued;  /* its post is on its way */
     bool left;
 };
 

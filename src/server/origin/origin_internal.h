@@ -11,6 +11,7 @@
  *     origin_purge.c   deleting a key with all that belongs to it
  *     origin_follow.c  who reads along
  *     origin_orphan.c  fills that nobody follows any more
+ *     origin_pace.c    slow followers that hold up others
  *     origin_paging.c  records and pages
  *     origin_s3.c      what differs for S3
  *     origin_claim.c   which of several fills of a key may store it
@@ -37,6 +38,7 @@
 #include "server/origin/origin_keys.h"
 #include "server/origin/origin_loop.h"
 #include "server/origin/origin_orphan.h"
+#include "server/origin/origin_pace.h"
 #include "server/origin/origin_paging.h"
 #include "server/origin/origin_report.h"
 #include "server/origin/origin_s3.h"
@@ -78,6 +80,7 @@ struct gb_origin_body {
     size_t len;
     bool starved; /* libcurl waits for more */
     bool ended;
+    bool expects; /* 100-continue */
 };
 
 /* Who takes the bytes out of the window. */
@@ -129,6 +132,7 @@ struct gb_origin_fill {
     struct gb_origin_attempt attempt;
     struct gb_origin_s3_write s3;
     struct gb_origin_orphan orphan;
+    struct gb_deadline pace_deadline;
     struct gb_deadline deadline;
     struct gb_deadline line_deadline; /* for getting a stream */
     bool unsafe;                      /* what it invalidates is still there */

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include "base/assert.h"
@@ -52,6 +53,32 @@ static void poll_for(struct gb_origin_socket *socket, int events)
     }
 }
 
+/* A transfer can be paused before libcurl has named its socket. */
+static bool is_paused(const struct gb_origin_socket *socket)
+{
+    for (const struct gb_origin_fill *fill = socket->at->fills; fill != NULL; fill = fill->next) {
+        if (fill->easy != NULL && (fill->attempt.socket == socket->fd ||
+                                   (fill->attempt.socket == CURL_SOCKET_BAD && fill->stopped))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The event may be for bytes that the last transfer has read since. */
+static void on_unwanted_event(struct gb_origin_socket *socket)
+{
+    char byte = 0;
+    if (is_paused(socket)) {
+        poll_for(socket, 0);
+    } else if (recv(socket->fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT) < 0 && errno == EAGAIN) {
+        poll_for(socket, UV_READABLE);
+    } else {
+        poll_for(socket, 0);
+        (void)shutdown(socket->fd, SHUT_RDWR); /* no request can be sent on it now */
+    }
+}
+
 static void on_events(uv_poll_t *poll, int status, int events)
 {
     struct gb_origin_socket *socket = poll->data;
@@ -61,12 +88,14 @@ static void on_events(uv_poll_t *poll, int status, int events)
         events = (socket->wanted & UV_READABLE) != 0 ? UV_READABLE : UV_WRITABLE;
         socket->polled = 0;
     }
-    poll_for(socket, socket->wanted);
-    if (socket->wanted != 0) {
-        int what = (events & UV_READABLE) != 0 ? CURL_CSELECT_IN : 0;
-        what |= (events & UV_WRITABLE) != 0 ? CURL_CSELECT_OUT : 0;
-        act(socket->at, socket->fd, what);
+    if (socket->wanted == 0) {
+        on_unwanted_event(socket);
+        return;
     }
+    poll_for(socket, socket->wanted);
+    int what = (events & UV_READABLE) != 0 ? CURL_CSELECT_IN : 0;
+    what |= (events & UV_WRITABLE) != 0 ? CURL_CSELECT_OUT : 0;
+    act(socket->at, socket->fd, what);
 }
 
 static struct gb_origin_socket *open_socket(struct gb_origin_loop *at, curl_socket_t fd)
@@ -95,12 +124,12 @@ static struct gb_origin_socket *find_kept(const struct gb_origin_loop *at, curl_
     return (size_t)fd < at->kept.count ? at->kept.by_fd[fd] : NULL;
 }
 
-/* libcurl 7.88 closes a socket that has not connected without its callback, and the resolver's too. */
-static bool has_responded(CURL *easy)
+void gb_origin_loop_watch_idle(struct gb_origin_loop *at, curl_socket_t fd)
 {
-    char *fill = NULL;
-    return curl_easy_getinfo(easy, CURLINFO_PRIVATE, &fill) == CURLE_OK && fill != NULL &&
-           ((const struct gb_origin_fill *)(void *)fill)->head_over;
+    struct gb_origin_socket *socket = find_kept(at, fd);
+    if (socket != NULL && socket->wanted == 0) {
+        poll_for(socket, UV_READABLE);
+    }
 }
 
 static bool keep(struct gb_origin_socket *socket)
@@ -138,6 +167,24 @@ void gb_origin_loop_attach(struct gb_origin_loop *at, CURL *easy)
     (void)curl_easy_setopt(easy, CURLOPT_CLOSESOCKETDATA, at);
 }
 
+/* Only a socket with a response is kept: libcurl 7.88 closes one that has not connected without
+ * its callback. */
+static void unwatch(struct gb_origin_socket *socket, CURL *easy)
+{
+    char *owner = NULL; /* none for a handle of libcurl's own */
+    (void)curl_easy_getinfo(easy, CURLINFO_PRIVATE, &owner);
+    struct gb_origin_fill *fill = (struct gb_origin_fill *)(void *)owner;
+    bool has_response = fill != NULL && fill->head_over;
+    if (has_response) {
+        fill->attempt.socket = socket->fd;
+    }
+    socket->wanted = 0;
+    (void)curl_multi_assign(socket->at->multi, socket->fd, NULL);
+    if (find_kept(socket->at, socket->fd) == NULL && !(has_response && keep(socket))) {
+        uv_close((uv_handle_t *)&socket->poll, socket_closed);
+    }
+}
+
 /* CURLMOPT_SOCKETFUNCTION. `other` is a socket that is not kept. One that cannot be polled never
  * moves: its transfer ends by its deadline. */
 static int watch(CURL *easy, curl_socket_t fd, int what, void *arg, void *other)
@@ -145,13 +192,8 @@ static int watch(CURL *easy, curl_socket_t fd, int what, void *arg, void *other)
     struct gb_origin_loop *at = arg;
     struct gb_origin_socket *socket = other != NULL ? other : find_kept(at, fd);
     if (what == CURL_POLL_REMOVE) {
-        if (other != NULL) {
-            (void)curl_multi_assign(at->multi, fd, NULL);
-        }
-        if (other != NULL && !(has_responded(easy) && keep(socket))) {
-            uv_close((uv_handle_t *)&socket->poll, socket_closed);
-        } else if (socket != NULL) {
-            socket->wanted = 0;
+        if (socket != NULL) {
+            unwatch(socket, easy);
         }
         return 0;
     }

@@ -2,7 +2,8 @@
  * libcurl on an event loop: its timer and its sockets.
  *
  * libcurl gives up a socket after every request. One that has carried a response is *kept* in the
- * loop's poll set until libcurl closes it, which saves five system calls a request.
+ * loop's poll set until libcurl closes it, which saves five system calls a request. If bytes arrive
+ * on it while it is idle, it is shut down: libcurl 7.88 would take them for the next response.
  *
  * Threads: the loop's.
  */
@@ -31,6 +32,8 @@ struct gb_origin_loop {
 
 /* Lets the loop know when libcurl closes a connection that this transfer opens. */
 void gb_origin_loop_attach(struct gb_origin_loop *at, CURL *easy);
+/* A transfer has ended whose socket this was, or CURL_SOCKET_BAD. */
+void gb_origin_loop_watch_idle(struct gb_origin_loop *at, curl_socket_t fd);
 void gb_origin_loop_unref(struct gb_origin_loop *at);
 
 #endif

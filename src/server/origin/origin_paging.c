@@ -136,10 +136,19 @@ static bool begin_page(struct gb_origin_fill *fill)
     return true;
 }
 
+static bool may_keep_whole(const struct gb_origin_fill *fill)
+{
+    struct gb_origin_head whole = fill->head;
+    whole.cache.status = 200;
+    return gb_origin_head_may_keep(&whole, &fill->control);
+}
+
+/* The record may be everybody's, and this page still for one client alone. */
 static enum gb_origin_paging_verdict take_page(struct gb_origin_fill *fill)
 {
     if (is_page(&fill->head, &fill->paging) &&
         gb_http_text_equal(fill->head.etag, gb_http_text_of(fill->paging.etag))) {
+        fill->unstored = fill->unstored || !may_keep_whole(fill);
         return begin_page(fill) ? GB_ORIGIN_PAGING_TAKEN : GB_ORIGIN_PAGING_ABORT;
     }
     if (fill->status < 500 && fill->status != 429) {
@@ -154,7 +163,7 @@ static enum gb_origin_paging_verdict take_page(struct gb_origin_fill *fill)
 static uint64_t paged_size(const struct gb_origin_fill *fill)
 {
     const struct gb_origin_options *options = &fill->origin->options;
-    struct gb_origin_head whole = fill->head;
+    const struct gb_origin_head whole = fill->head;
     const struct gb_http_text units =
         gb_origin_head_find(whole.lines, GB_HTTP_TEXT("Accept-Ranges"));
     uint64_t size = fill->status == 206 ? gb_origin_head_whole_length(&whole) : whole.length;
@@ -163,12 +172,10 @@ static uint64_t paged_size(const struct gb_origin_fill *fill)
                           : fill->status == 200 && !fill->ranged &&
                                 (fill->old.record.id != 0 ||
                                  gb_http_text_same_name(units, GB_HTTP_TEXT("bytes")));
-    whole.cache.status = 200;
     return has_ranges && !fill->unstored && !whole.bad && whole.etag.len > 0 &&
                    whole.etag.at[0] == '"' && size > options->page_bytes &&
                    size <= options->paged_object_bytes &&
-                   fill->base_len + GB_ORIGIN_KEY_MORE <= GOBLIN_KEY_MAX &&
-                   gb_origin_head_may_keep(&whole, &fill->control) &&
+                   fill->base_len + GB_ORIGIN_KEY_MORE <= GOBLIN_KEY_MAX && may_keep_whole(fill) &&
                    (!whole.varies || fill->variant.len > 0)
                ? size
                : 0;

@@ -33,8 +33,9 @@ struct gb_origin_reports {
 
 /* How a fill's request has fared. */
 struct gb_origin_attempt {
-    bool once; /* it may not be repeated */
-    bool sent; /* it may have reached the origin */
+    bool once;            /* it may not be repeated */
+    bool sent;            /* it may have reached the origin */
+    curl_socket_t socket; /* of the response, once libcurl has given it up; or CURL_SOCKET_BAD */
     char error[CURL_ERROR_SIZE];
 };
 

@@ -87,6 +87,7 @@ static int add_fields(struct gb_origin_fill *fill, const struct gb_origin_ask *a
         rc = add_text(fill, "Accept:");
     }
     bool expects = gb_origin_head_find(ask->lines, GB_HTTP_TEXT("Expect")).at != NULL;
+    fill->body.expects = expects && ask->has_body;
     return rc < 0 || expects ? rc : add_text(fill, "Expect:");
 }
 
@@ -123,7 +124,8 @@ static int prepare_body(struct gb_origin_fill *fill, uint64_t length)
         bytes = gb_min(bytes, BODY_LEAST);
         gb_limits_take_anyway(limits, bytes);
     }
-    fill->body = (struct gb_origin_body){.bytes = malloc(bytes), .capacity = bytes};
+    fill->body.bytes = malloc(bytes);
+    fill->body.capacity = bytes;
     (void)curl_easy_setopt(fill->easy, CURLOPT_UPLOAD, 1L);
     (void)curl_easy_setopt(fill->easy, CURLOPT_UPLOAD_BUFFERSIZE, (long)bytes);
     (void)curl_easy_setopt(fill->easy, CURLOPT_INFILESIZE_LARGE,
@@ -221,8 +223,8 @@ static void set_options(struct gb_origin_fill *fill)
     if (options->redirects > 0) { /* otherwise the scheme is the origin's, which was checked */
         (void)curl_easy_setopt(easy, CURLOPT_REDIR_PROTOCOLS_STR, "http,https");
         (void)curl_easy_setopt(easy, CURLOPT_FOLLOWLOCATION, 1L);
-        (void)curl_easy_setopt(easy, CURLOPT_MAXREDIRS, (long)options->redirects);
     }
+    (void)curl_easy_setopt(easy, CURLOPT_MAXREDIRS, (long)options->redirects);
     (void)curl_easy_setopt(easy, CURLOPT_BUFFERSIZE,
                            fill->window != NULL ? PAGE_RECEIVE_BYTES : RECEIVE_BYTES);
     (void)curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, (long)options->timeout_ms);
@@ -275,6 +277,7 @@ int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origi
         return rc;
     }
     fill->attempt.once = ask->unsafe;
+    fill->attempt.socket = CURL_SOCKET_BAD;
     set_options(fill);
     if (strcmp(gb_origin_method(ask), "HEAD") == 0) {
         (void)curl_easy_setopt(fill->easy, CURLOPT_NOBODY, 1L);
@@ -289,6 +292,7 @@ void gb_origin_request_move(struct gb_origin_fill *to, struct gb_origin_fill *fr
 {
     to->easy = from->easy;
     to->fields = from->fields;
+    to->attempt.socket = from->attempt.socket;
     from->easy = NULL;
     from->fields = NULL;
     gb_origin_fill_attach(to);

@@ -94,6 +94,10 @@ static void purge_target(struct gb_origin_fill *fill, size_t front, struct gb_ht
     }
     memcpy(key, fill->base, front);
     memcpy(key + front, rest.at, rest.len);
+    if (rest.len > 0) {
+        len =
+            site_len(fill) + gb_origin_url_remove_dots(key + site_len(fill), len - site_len(fill));
+    }
     gb_origin_update_purge(fill, (struct goblin_slice){key, len}, 0);
     if (site_len(fill) > 0) {
         gb_origin_update_purge(fill, (struct goblin_slice){key, gb_origin_site_switch(key, len)},

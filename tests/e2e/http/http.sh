@@ -192,6 +192,8 @@ has Allow 'GET, HEAD, OPTIONS'
 expect 405 -X DELETE "$url/dir/large"
 serve --max-value 1M
 expect 413 -T large "http://$http/dir/large"
+expect 413 -T large -H 'Transfer-Encoding: chunked' "http://$http/dir/large"
+grep -q 'size limit' body || fail "a chunked upload above --max-value: $(cat body)"
 expect 201 -T small "http://$http/dir/other"
 serve --http-map 'pics.example/=pictures/' --http-map '/files/=f:'
 expect 201 -T tiny -H 'Host: pics.example:8080' "http://$http/cat"

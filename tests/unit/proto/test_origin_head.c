@@ -67,11 +67,18 @@ static void a_line__has_blanks_for_what_no_line_may_have(void **state)
 {
     (void)state;
     static const char *const lines[][2] = {
-        {"A: b\r\n", "A: b\r\n"},       {"A:\tb\n", "A:\tb\n"}, {"A: \001b\177\r\n", "A:  b \r\n"},
-        {"A: b\rc\nd\n", "A: b c d\n"}, {"A: b\r", "A: b "},    {"", ""},
+        {"A: b\r\n", "A: b\r\n"},
+        {"A:\tb\n", "A:\tb\n"},
+        {"A: \001b\177\r\n", "A:  b \r\n"},
+        {"A: b\rc\nd\n", "A: b c d\n"},
+        {"A: b\r", "A: b "},
+        {"", ""},
+        {"A \t: b\n", "A:   b\n"},
+        {" A : b\n", " A : b\n"},
+        {"Content-Length : 1", "Content-Length : 1"},
     };
     for (size_t i = 0; i < sizeof(lines) / sizeof(lines[0]); i++) {
-        char out[16];
+        char out[32];
         size_t len = strlen(lines[i][0]);
         gb_origin_head_add(out, lines[i][0], len);
         assert_memory_equal(out, lines[i][1], len);
@@ -407,11 +414,37 @@ static void locations__are_below_the_base_or_elsewhere(void **state)
     }
 }
 
+static void dot_segments__are_removed_from_a_path(void **state)
+{
+    (void)state;
+    const char *const cases[][2] = {
+        {"/a/./b", "/a/b"},
+        {"/a/b/../c", "/a/c"},
+        {"/../../a", "/a"},
+        {"/a/..", "/"},
+        {"/a/.", "/a/"},
+        {"/a//../b", "/a/b"},
+        {"/a/..b/...", "/a/..b/..."},
+        {"/", "/"},
+        {"/a/../b?c/../d", "/b?c/../d"},
+        {"/a/..?q", "/?q"},
+        {"", ""},
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        char path[32];
+        size_t len = strlen(cases[i][0]);
+        memcpy(path, cases[i][0], len);
+        path[gb_origin_url_remove_dots(path, len)] = '\0';
+        assert_string_equal(path, cases[i][1]);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_block__is_read_line_by_line),
         cmocka_unit_test(a_line__has_blanks_for_what_no_line_may_have),
+        cmocka_unit_test(dot_segments__are_removed_from_a_path),
         cmocka_unit_test(lengths__that_differ_are_an_error),
         cmocka_unit_test(an_entity_tag__that_is_none_is_left_out),
         cmocka_unit_test(answers__are_kept_only_if_a_shared_cache_may),

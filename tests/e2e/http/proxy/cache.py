@@ -246,6 +246,26 @@ class Proxy(Shared, Rig):
             only = {"Cache-Control": "only-if-cached"}
             self.assertEqual([t for t in targets if self.ask(t, only).status == 200], kept)
 
+    def test_a_location_with_dot_segments_invalidates_what_it_resolves_to(self):
+        for location in "./item?a/../b", "../dots/item?a/../b", f"{self.there}/base/x/../dots/item?a/../b":
+            self.script(lambda o: o.reply(b"", f"Location: {location}"))
+            self.ask("/dots/item?a/../b")
+            self.stored("/dots/item?a/../b")
+            self.ask("/dots/edit", method="POST")
+            self.assertEqual(self.ask("/dots/item?a/../b", {"Cache-Control": "only-if-cached"}).status, 504)
+
+    def test_a_restriction_counts_although_it_is_malformed(self):
+        for number, line in enumerate(["Cache-Control : private", "Set-Cookie\t: a=1",
+                                       "Cache-Control: private; max-age=0",
+                                       "Cache-Control: max-age=600;no-store"]):
+            self.script(lambda o: o.reply(o.headers["X-User"].encode(), line))
+            self.assertEqual([self.ask(f"/malformed{number}", {"X-User": who}).body for who in "abc"],
+                             [b"a", b"b", b"c"], line)
+
+    def test_a_205_never_has_a_body(self):
+        self.script(lambda o: o.reply(b"abc", status=205))
+        self.assertEqual([self.ask("/reset").body for _ in range(3)], [b""] * 3)
+
     def test_what_is_for_one_client_reaches_no_other(self):
         for number, (line, status, control) in enumerate(
                 [("Set-Cookie: s=1", 200, "max-age=600"), ("X: 1", 403, None)]):

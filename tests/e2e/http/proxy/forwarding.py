@@ -57,6 +57,44 @@ class Requests(Rig):
             self.assertEqual((response.status, response.body), (200, body or b""), method)
             self.assertEqual([m for m, target, _ in self.seen if target == "/after"], [method])
 
+    def test_what_arrives_on_an_idle_connection_is_nobodys_response(self):
+        second = b"HTTP/1.1 200 X\r\nContent-Length: 5\r\n\r\nstray"
+        for method, size, stray in ("GET", 1, second), ("POST", 1, second), ("GET", 1, b"rest"), \
+                ("GET", 8 << 20, second):
+            idle, sent = threading.Event(), threading.Event()
+            def answer(o):
+                o.reply(b"x" * size if o.target == "/first" else b"own", control="no-store")
+                if o.target == "/first":
+                    idle.wait(60)
+                    o.wfile.write(stray)
+                    sent.set()
+            self.script(answer)
+            self.ask("/first")
+            idle.set()
+            sent.wait(60)
+            self.assertEqual([self.ask("/next", method=method).body for _ in range(5)], [b"own"] * 5)
+
+    def test_a_refused_expectation_leaves_no_half_sent_request_in_the_pool(self):
+        Handler.handle_expect_100 = lambda _: True  # sends no 100
+        self.addCleanup(delattr, Handler, "handle_expect_100")
+        ended = threading.Event()
+        def answer(o):
+            try:
+                o.reply(b"no", status=417)
+                o.body()
+            finally:
+                ended.set()
+        self.script(answer)
+        with socket.create_connection(("127.0.0.1", self.ports[0]), 60) as client:
+            client.sendall(b"PUT /refused HTTP/1.1\r\nHost: h\r\nAuthorization: AWS4 x\r\n"
+                           b"Expect: 100-continue\r\nContent-Length: 9\r\nConnection: close\r\n\r\n")
+            self.assertTrue(ended.wait(20), "the origin still waits for the body")
+            client.sendall(b"123456789")
+            with client.makefile("rb") as file:
+                head, body = file.read().split(b"\r\n\r\n")[1:]
+        self.assertEqual(head[:12], b"HTTP/1.1 417")
+        self.assertIn(b"Content-Length: %d" % len(body), head)
+
     def test_a_client_that_hangs_up_still_invalidates_when_the_origin_answers(self):
         go = threading.Event()
         self.script(lambda o: (o.command == "GET" or go.wait(60)) and o.reply(b"x"))

@@ -89,6 +89,19 @@ class Pages(Paged):
             self.assertCountEqual(self.fetched(), expected)
         self.until(lambda: self.metric("server_served_bytes_total") >= before + 2 * 70003)
 
+    def test_a_page_for_one_client_is_not_stored(self):
+        public, self.size = self.lines, 3 * MIB
+        for number, (line, fields) in enumerate([("Cache-Control: private", {}), ("Set-Cookie: a=1", {}),
+                                                 ("Cache-Control: no-store", {}),
+                                                 ("X: 1", {"Authorization": "Bearer a"})]):
+            self.lines = public
+            self.read(0, 10, str(number))
+            self.lines = [*public, line]
+            self.read(0, self.size, str(number), **fields)
+            for page in 1, 2:
+                only = {"Range": f"bytes={page * MIB}-{page * MIB}", "Cache-Control": "only-if-cached"}
+                self.assertEqual(self.ask(self.path + str(number), only).status, 504, line)
+
     def test_a_304_of_another_version_renews_nothing(self):
         self.intercept = lambda o, _: o.headers["If-None-Match"] and [o.head(304, None, f'ETag: "{self.version}"')]
         for self.size in 100, 100 * MIB:

@@ -114,6 +114,20 @@ class Shared:
         self.assertTrue(paused.read() == LARGE * 2)
         self.assertEqual((len(self.seen), self.collapsed()), (1, before))
 
+    def test_a_client_that_stalls_holds_up_no_other_once_nothing_is_stored(self):
+        go = threading.Event()
+        def answer(o):
+            o.head(200, None, "Cache-Control: max-age=600", 'ETag: "a"', "Transfer-Encoding: chunked")
+            go.wait(60)
+            for piece in LARGE, LARGE, LARGE, b"":
+                o.wfile.write(b"%x\r\n%s\r\n" % (len(piece), piece))
+        self.script(answer)
+        stalled, eager = self.begin("/stalled"), self.begin("/stalled")
+        go.set()
+        self.assertIn("collapsed", eager.getheader("Cache-Status"))
+        self.assertTrue(eager.read() == LARGE * 3)
+        self.assertTrue(stalled.read() == LARGE * 3)
+
     def fetched(self):
         text = self.ask("/metrics", port=1).body.decode()
         return int(re.search(r"^goblin_\w*origin_\w*bytes\w* (\d+)", text, re.M)[1])
