@@ -231,7 +231,8 @@ static int recover_stores(struct goblin *journal, struct goblin *data,
         return gb_explain_fail(
             error, -ENODATA,
             "%s: the data is incomplete: the node was created again or started from an old "
-            "copy. Recover another survivor, or accept the loss with --force",
+            "copy, or its journal is damaged. Recover another survivor, or accept the loss with "
+            "--force",
             recovery->dir);
     }
     const char *why = rc == -ENODATA ? "the node has never received data" : goblin_strerror(rc);

@@ -109,7 +109,9 @@ static void write_entries(struct gb_node *node, const struct gb_step *step,
         rc = gb_journal_append(journal, entry);
         take_time(node, entry);
     }
-    (void)gb_node_check(node, rc, "writing the journal");
+    if (gb_node_check(node, rc, "writing the journal")) {
+        gb_evidence_follow_log(node);
+    }
 }
 
 static void send_offer(struct gb_node *node, uint64_t to, uint64_t term)
@@ -180,6 +182,7 @@ static void send_message(struct gb_node *node, const struct gb_step *step,
         message.term = vote->term;
         message.index = vote->last_log_index;
         message.log_term = vote->last_log_term;
+        message.hint = gb_min(gb_evidence_logged_version(node), INT64_MAX);
         break;
     case RAFT_TIMEOUT_NOW:
         message.term = from->timeout_now.term;
@@ -226,6 +229,7 @@ static void install(struct gb_node *node, const struct gb_floor *floor,
     node->journal_sync_to = 0;
     if (gb_node_check(node, gb_journal_restart(&node->journal, floor), "installing a floor")) {
         gb_apply_rewind(node);
+        gb_evidence_follow_log(node);
     }
     gb_consensus_step(node, &step);
 }
@@ -349,7 +353,8 @@ void gb_consensus_stop(struct gb_node *node)
 static bool may_campaign(const struct gb_node *node)
 {
     int64_t patience_ms = node->damaged || node->retiring ? 4 * node->options.election_ms : 0;
-    return gb_contacts_exclusion(node) == NULL && node->now_ms >= node->reads.promised_until_ms &&
+    return gb_contacts_exclusion(node) == NULL && !gb_evidence_lacks_entries(node) &&
+           node->now_ms >= node->reads.promised_until_ms &&
            node->now_ms - node->leader_heard_ms >= patience_ms;
 }
 

@@ -173,6 +173,9 @@ static void receive_vote(struct gb_node *node, uint64_t from, const struct gb_me
     if (is_behind(node, vote) && gb_effect_find_member(&node->members, from) == NULL) {
         return;
     }
+    if (!is_behind(node, vote) && !gb_evidence_allows(node, vote)) {
+        return;
+    }
     /* A standby may have been promoted without knowing it, and must then vote. The core forgets a
      * silent leader only when it campaigns, which a standby never does. */
     struct raft_server *self = NULL;

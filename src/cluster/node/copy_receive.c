@@ -81,6 +81,7 @@ static int clear(struct gb_node *node)
     node->damaged = true;
     gb_apply_damaged(node, "a copy has begun");
     node->copying.valid_through = 0;
+    node->evidence.stored_version = 0;
     node->journal.head.data_is_empty = true;
     int rc = gb_journal_save(&node->journal);
     rc = rc < 0 ? rc : gb_data_clear(&node->data);

@@ -167,6 +167,7 @@ int gb_node_create(struct gb_node **out, const struct gb_node_options *options,
         gb_apply_rewind(node);
         gb_consensus_start(node);
         gb_contacts_init(node);
+        gb_evidence_init(node);
         rc = node->failed ? gb_explain_fail(error, -EIO, "the node cannot start: see its log") : 0;
     }
     if (rc < 0) {
@@ -278,6 +279,7 @@ void gb_node_synced(struct gb_node *node, enum gb_node_store store, int result)
     }
     GB_ASSERT(node->journal_syncing);
     node->journal_syncing = false;
+    node->journal_sync_ms = node->now_ms;
     if (gb_node_check(node, result, "syncing the journal") &&
         node->journal_sync_to > node->journal.synced) {
         node->journal.synced = node->journal_sync_to;
@@ -287,8 +289,16 @@ void gb_node_synced(struct gb_node *node, enum gb_node_store store, int result)
 
 static void sync_journal(struct gb_node *node)
 {
-    bool due = node->journal.synced < node->journal.last || gb_clock_has_stepped(node);
-    if (due && !node->journal_syncing && !node->failed) {
+    struct gb_journal *journal = &node->journal;
+    if (node->journal_syncing || node->failed) {
+        return;
+    }
+    bool due = journal->synced < journal->last || gb_clock_has_stepped(node);
+    if (!due && journal->marked < journal->synced &&
+        node->now_ms - node->journal_sync_ms >= gb_node_heartbeat_ms(node)) {
+        due = gb_node_check(node, gb_journal_mark(journal), "writing the journal");
+    }
+    if (due) {
         gb_clock_save(node);
         node->journal_syncing = true;
         node->journal_sync_to = node->journal.last;
@@ -402,5 +412,6 @@ void gb_node_status(const struct gb_node *node, struct gb_kv_status *status)
     status->quota_bytes = node->applied.quota.bytes;
     status->max_value_bytes = gb_parts_max_value(node);
     status->copying = node->damaged || node->copying.id != 0;
-    status->complete = !status->copying && gb_contacts_exclusion(node) == NULL;
+    status->complete =
+        !status->copying && gb_contacts_exclusion(node) == NULL && !gb_evidence_lacks_entries(node);
 }

@@ -49,7 +49,7 @@ bool gb_clock_is_leading(const struct gb_node *node);
 /* A leader compares cluster time with the wall clocks. */
 void gb_clock_compare(struct gb_node *node);
 
-/* ---- contacts.c, health.c ------------------------------------------------------------------ */
+/* ---- contacts.c, evidence.c, health.c ------------------------------------------------------ */
 
 void gb_contacts_init(struct gb_node *node);
 /* For every greeting and message. False: the sender is not the node known under its id. */
@@ -64,6 +64,16 @@ bool gb_contacts_is_excluded(const struct gb_node *node, uint64_t id);
 /* Why this node must take no part, with the remedy; or NULL. */
 const char *gb_contacts_exclusion(const struct gb_node *node);
 bool gb_contacts_is_removed(const struct gb_node *node);
+
+void gb_evidence_init(struct gb_node *node);
+/* The end of the journal has changed. */
+void gb_evidence_follow_log(struct gb_node *node);
+/* The latest version as of the journal's last entry. */
+uint64_t gb_evidence_logged_version(struct gb_node *node);
+/* Whether the store has committed writes that the journal lacks. */
+bool gb_evidence_lacks_entries(const struct gb_node *node);
+/* False: the candidate lacks them too. */
+bool gb_evidence_allows(const struct gb_node *node, const struct gb_message *vote);
 
 void gb_health_turn(struct gb_node *node);
 /* How long the disk has kept the node waiting. */

@@ -171,6 +171,12 @@ struct gb_health {
     uint64_t term;     /* whose leader has been logged */
 };
 
+struct gb_evidence {
+    uint64_t
+        stored_version; /* the highest in the store at the start; 0: applied or cleared since */
+    uint64_t logged_version; /* at the end of the journal, while the former is not 0 */
+};
+
 /* The backup that is being served; a new one replaces it. */
 struct gb_backing {
     uint64_t id;    /* 0: none */
@@ -209,7 +215,7 @@ struct gb_node {
     struct gb_journal journal;
     bool journal_syncing;
     uint64_t journal_sync_to;
-    int64_t journal_sync_ms; /* when it began */
+    int64_t journal_sync_ms; /* when it began; between two, when the last one ended */
 
     struct gb_roster roster;
     struct gb_contacts contacts;
@@ -224,6 +230,7 @@ struct gb_node {
     int64_t leader_assured_ms; /* when it was last told that a long message is arriving */
 
     struct gb_data data;
+    struct gb_evidence evidence;
     struct gb_floor applied;
     struct gb_floor before_parts; /* while data.parts has a writer */
     uint64_t unfloored_bytes;

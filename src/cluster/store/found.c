@@ -102,6 +102,9 @@ int gb_found_recover(struct goblin *journal_store, struct goblin *data_store,
     struct gb_journal journal;
     struct gb_data data = {.store = NULL};
     int rc = gb_journal_init(&journal, journal_store, 0);
+    if (rc == GOBLIN_ECORRUPT && gb_journal_lacks_synced(&journal)) {
+        rc = recovery->force ? gb_journal_drop_tail(&journal) : GB_FOUND_EFORGOTTEN;
+    }
     rc = rc >= 0 && journal.head.floor.index == 0 ? -ENODATA : rc;
     rc = rc < 0 ? rc : gb_data_init(&data, data_store);
     rc = rc < 0 ? rc : refound(&journal, &data, recovery);

@@ -30,7 +30,7 @@ struct gb_found_recovery {
 
 /* Makes the node the only member of a new cluster, with all of its journal applied.
  * Errors: -ENODATA: it has never received data; GB_FOUND_EINCOMPLETE: the data does not match the
- * log; GB_FOUND_EFORGOTTEN: it was created again or rolled back; those of the stores. */
+ * log; GB_FOUND_EFORGOTTEN: it was created again or has lost entries; those of the stores. */
 #define GB_FOUND_EINCOMPLETE (-3100)
 #define GB_FOUND_EFORGOTTEN  (-3101)
 int gb_found_recover(struct goblin *journal_store, struct goblin *data_store,

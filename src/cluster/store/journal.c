@@ -16,6 +16,7 @@
 
 static const struct goblin_slice head_keys[2] = {{"head0", 5}, {"head1", 5}};
 static const struct goblin_slice clock_key = {"clock", 5};
+static const struct goblin_slice mark_key = {"synced", 6};
 
 static struct goblin_slice key_of(unsigned char key[KEY_BYTES], uint64_t index)
 {
@@ -46,6 +47,7 @@ static int save(struct gb_journal *journal, uint64_t cut_from)
     gb_codec_put(&out, head->vote, 8);
     gb_codec_put(&out, journal->first, 8);
     gb_codec_put(&out, journal->synced, 8);
+    journal->marked = journal->synced;
     gb_codec_put(&out, cut_from, 8);
     gb_codec_put(&out, head->data_is_empty, 1);
     gb_effect_encode_floor(&out, &head->floor);
@@ -122,6 +124,32 @@ struct gb_journal_clock gb_journal_get_clock(struct gb_journal *journal)
         clock = (struct gb_journal_clock){valid ? offset_ms : 0, gb_codec_get(&in, 8)};
     }
     return clock;
+}
+
+/* A mark counts only with the head that it follows: a later one may have cut entries off. */
+int gb_journal_mark(struct gb_journal *journal)
+{
+    const struct goblin_put_options options = {.durability = GOBLIN_DURABILITY_NONE};
+    unsigned char bytes[16];
+    gb_store_le64(bytes, journal->serial);
+    gb_store_le64(bytes + 8, journal->synced);
+    journal->marked = journal->synced;
+    int rc = goblin_put(journal->store, mark_key, (struct goblin_slice){bytes, 16}, &options, NULL);
+    return rc < 0 ? rc : 0;
+}
+
+static int load_mark(struct gb_journal *journal)
+{
+    struct gb_effect object;
+    int rc = gb_data_read_into(journal->reader, &journal->buffer, mark_key, true, &object);
+    if (rc != GOBLIN_OK) {
+        return rc == GOBLIN_ECORRUPT ? 0 : rc;
+    }
+    struct gb_inbuf in = gb_codec_reader(object.value);
+    if (gb_codec_get(&in, 8) == journal->serial) {
+        journal->synced = gb_max(journal->synced, gb_codec_get(&in, 8));
+    }
+    return 0;
 }
 
 /* ---- slots --------------------------------------------------------------------------------- */
@@ -225,6 +253,17 @@ static int visit_stray(void *arg, struct goblin_slice key, const struct goblin_i
     return 0;
 }
 
+int gb_journal_drop_tail(struct gb_journal *journal)
+{
+    struct strays strays = {.journal = journal, .remove = true};
+    uint64_t cursor = 0;
+    int rc = goblin_iterate(journal->store, &cursor, 0, visit_stray, &strays);
+    rc = rc < 0 ? rc : sync_store(journal);
+    journal->synced = journal->last;
+    journal->cached_from = journal->last + 1;
+    return rc < 0 ? rc : save(journal, 0);
+}
+
 int gb_journal_init(struct gb_journal *journal, struct goblin *store, uint64_t cache_limit_bytes)
 {
     const struct goblin_reader_options options = {.buffers = 2, .requests = 2};
@@ -235,15 +274,11 @@ int gb_journal_init(struct gb_journal *journal, struct goblin *store, uint64_t c
     rc = rc < 0 ? rc : load_head(journal, 0, &strays.cut_from);
     rc = rc < 0 ? rc : load_head(journal, 1, &strays.cut_from);
     rc = rc >= 0 && journal->serial == 0 ? -ENOENT : rc;
+    rc = rc < 0 ? rc : load_mark(journal);
     rc = rc < 0 ? rc : load_entries(journal, strays.cut_from);
     rc = rc < 0 ? rc : goblin_iterate(store, &cursor, 0, visit_stray, &strays);
     rc = rc >= 0 && journal->synced > journal->last ? GOBLIN_ECORRUPT : rc;
-    strays.remove = true;
-    rc = rc < 0 ? rc : goblin_iterate(store, &cursor, 0, visit_stray, &strays);
-    rc = rc < 0 ? rc : sync_store(journal);
-    journal->synced = journal->last;
-    journal->cached_from = journal->last + 1;
-    return rc < 0 ? rc : save(journal, 0);
+    return rc < 0 ? rc : gb_journal_drop_tail(journal);
 }
 
 void gb_journal_fini(struct gb_journal *journal)

@@ -39,7 +39,8 @@ struct gb_journal {
     uint64_t first; /* entries first to last are there; first is at most the floor + 1 */
     uint64_t last;
     uint64_t synced;
-    uint64_t bytes; /* of disk that they may take */
+    uint64_t marked; /* `synced` as the head or the mark has it */
+    uint64_t bytes;  /* of disk that they may take */
 
     struct gb_journal_slot *slots; /* a ring, by index */
     uint64_t slot_count;           /* a power of two */
@@ -57,7 +58,19 @@ int gb_journal_create(struct goblin *store, const struct gb_journal_head *head);
 int gb_journal_init(struct gb_journal *journal, struct goblin *store, uint64_t cache_limit_bytes);
 void gb_journal_fini(struct gb_journal *journal);
 
+/* After GOBLIN_ECORRUPT from gb_journal_init: whether a synced entry is missing. */
+static inline bool gb_journal_lacks_synced(const struct gb_journal *journal)
+{
+    return journal->last > 0 && journal->synced > journal->last;
+}
+
+/* Makes such a journal usable, without the missing entry and those behind it. */
+int gb_journal_drop_tail(struct gb_journal *journal);
+
 int gb_journal_save(struct gb_journal *journal);
+/* Records `synced`. Without this or a later entry, damage to the last entries would pass for a torn
+ * write. Durable with the next sync. 0 or an error. */
+int gb_journal_mark(struct gb_journal *journal);
 
 /* From this a restarted node estimates cluster time. */
 struct gb_journal_clock {

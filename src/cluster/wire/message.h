@@ -5,7 +5,7 @@
  *   type        index / id    log_term / step  commit / hint    body
  *   APPEND      previous      its term         commit index     entries
  *   APPENDED    rejected      -                last index       -
- *   VOTE        last index    its term         -                -
+ *   VOTE        last index    its term         its version      -
  *   VOTED       -             -                -                -
  *   OFFER       -             -                -                a floor
  *   TAKE_OVER   last index    its term         -                -
@@ -21,6 +21,8 @@
  *   FETCH       repair        offset           least applied    a key
  *   FETCHED     repair        offset           -                an effect; none: it is absent
  *   ROSTER      acknowledged  its term         applied index    entries of a roster
+ *
+ * The version of a VOTE is the latest as of that entry, or 0 if the candidate does not tell.
  *
  * A leader that has no cluster time yet sends 0, and as the step the oldest term from which an
  * estimate of it counts.

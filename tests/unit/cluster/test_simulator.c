@@ -77,8 +77,11 @@ static void expect_found(enum clustersim_plant plant)
 {
     struct clustersim_options options = {.seed = 1, .plant = plant};
     struct clustersim_result result = {.why = ""};
-    while (options.seed <= SEEDS && clustersim_run(&options, &result)) {
-        options.seed++;
+    /* In some runs another check finds the error first. */
+    for (; options.seed <= SEEDS && strstr(result.why, "not linearizable") == NULL;
+         options.seed++) {
+        result = (struct clustersim_result){.why = ""};
+        (void)clustersim_run(&options, &result);
     }
     assert_non_null(strstr(result.why, "not linearizable"));
 }

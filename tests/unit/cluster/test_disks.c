@@ -1,0 +1,137 @@
+/* Disks that damage what they have synced, or stop answering. */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/bits.h"
+#include "cluster/store/found.h"
+#include "clustersim/scene.h"
+
+/* ---- the end of the journal ---------------------------------------------------------------- */
+
+/* The machine stops, and the last entries of its journal are gone as if they were damaged. */
+static void lose_entries(struct machine *machine, unsigned count)
+{
+    struct goblin *journal = machine->stores[GB_NODE_JOURNAL];
+    for (unsigned i = 0; i < count; i++) {
+        unsigned char key[9] = {'e'};
+        gb_store_le64(key + 1, machine->node->journal.last - i);
+        assert_int_equal(goblin_delete(journal, (struct goblin_slice){key, 9}, NULL), GOBLIN_OK);
+    }
+    assert_int_equal(goblin_sync(journal), GOBLIN_OK);
+    assert_int_equal(goblin_sync(machine->stores[GB_NODE_DATA]), GOBLIN_OK);
+    machine_crash(machine, false);
+}
+
+static void put_until_applied(struct scene *scene, struct goblin_slice value)
+{
+    uint64_t version = expect_ok(scene, begin_put(scene, scene->leader, value));
+    while (scene->follower->node->applied.state.version < version) {
+        step(scene);
+    }
+}
+
+static int recover(struct machine *machine, bool force)
+{
+    struct gb_found_recovery recovery = {.member = {.id = machine->id, .peer = "node:1"},
+                                         .cluster_id = 2,
+                                         .incarnation = 2,
+                                         .wall_ms = WORLD_EPOCH_MS,
+                                         .force = force};
+    assert_int_equal(machine_open(machine, GB_NODE_JOURNAL), GOBLIN_OK);
+    assert_int_equal(machine_open(machine, GB_NODE_DATA), GOBLIN_OK);
+    int rc = gb_found_recover(machine->stores[GB_NODE_JOURNAL], machine->stores[GB_NODE_DATA],
+                              &recovery);
+    machine_crash(machine, false);
+    return rc;
+}
+
+static void start_alone(struct scene *scene, struct machine *survivor)
+{
+    for (unsigned i = 0; i < WORLD_MACHINES; i++) {
+        machine_crash(&scene->world->machines[i], false);
+    }
+    network_drop(scene->world, 0);
+    world_forget_log(scene->world);
+    machine_start(survivor);
+}
+
+/* A delete leaves no trace in the data. */
+static void last_entry__is_missed_once_the_node_has_been_idle(void **state)
+{
+    struct scene *scene = *state;
+    struct machine *machine = scene->follower;
+    uint64_t version = expect_ok(scene, begin_put(scene, scene->leader, NEW));
+    (void)expect_ok(scene, begin_delete(scene, scene->leader, version));
+    pass_time(scene, WORLD_ELECTION_MS / 2);
+    lose_entries(machine, 1);
+    machine->doomed = true;
+    machine_start(machine);
+    assert_null(machine->node);
+    assert_int_equal(recover(machine, false), GB_FOUND_EFORGOTTEN);
+    assert_int_equal(recover(machine, true), 0);
+    start_alone(scene, machine);
+    expect_read(scene, begin_get(scene, machine), NEW);
+}
+
+static void expect_no_leader_without_new(struct scene *scene)
+{
+    struct gb_kv_status status;
+    machine_crash(scene->leader, true);
+    network_drop(scene->world, 0);
+    machine_start(scene->follower);
+    machine_start(scene->other);
+    assert_int_equal(await(scene, begin_get(scene, scene->other)).status, GB_KV_EUNAVAILABLE);
+    gb_node_status(scene->follower->node, &status);
+    assert_false(status.complete);
+    machine_start(scene->leader);
+    expect_read(scene, begin_get(scene, scene->other), NEW);
+    expect_read(scene, begin_get(scene, scene->follower), NEW);
+}
+
+static void data_ahead_of_the_journal__elects_no_node_that_lacks_it(void **state)
+{
+    struct scene *scene = *state;
+    machine_crash(scene->other, true);
+    put_until_applied(scene, NEW);
+    lose_entries(scene->follower, 1);
+    expect_no_leader_without_new(scene);
+}
+
+static void data_ahead_of_the_journal__elects_no_node_that_has_only_some_of_it(void **state)
+{
+    struct scene *scene = *state;
+    put_until_applied(scene, OLD);
+    while (scene->other->node->journal.synced < scene->leader->node->journal.last) {
+        step(scene);
+    }
+    machine_crash(scene->other, true);
+    put_until_applied(scene, NEW);
+    lose_entries(scene->follower, 2);
+    expect_no_leader_without_new(scene);
+}
+
+/* A node applies what the others have committed, also before its own sync. */
+static void data_ahead_of_the_journal__elects_a_node_that_has_it(void **state)
+{
+    struct scene *scene = *state;
+    scene->stalled = scene->follower;
+    put_until_applied(scene, NEW);
+    scene->stalled = NULL;
+    lose_entries(scene->follower, 1);
+    machine_crash(scene->leader, true);
+    network_drop(scene->world, 0);
+    machine_start(scene->follower);
+    expect_read(scene, begin_get(scene, scene->follower), NEW);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(last_entry__is_missed_once_the_node_has_been_idle, of_three),
+        TEST(data_ahead_of_the_journal__elects_no_node_that_lacks_it, of_three),
+        TEST(data_ahead_of_the_journal__elects_no_node_that_lacks_it, of_three_in_format_1),
+        TEST(data_ahead_of_the_journal__elects_no_node_that_has_only_some_of_it, of_three),
+        TEST(data_ahead_of_the_journal__elects_a_node_that_has_it, of_three),
+    };
+    return cmocka_run_group_tests_name("disks", tests, NULL, NULL);
+}
