@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/bits.h"
 #include "cluster/node/consensus.h"
 
 static const char not_ready[] = "the member is not ready: it is down, or still receiving data";
@@ -10,13 +11,14 @@ static const char no_successor[] = "no other voter is ready to take over";
 static const char no_such_successor[] = "no such voter is ready to take over";
 
 /* What the leader knows of its peers is a heartbeat old, so a member gets time to say that it is
- * ready. */
+ * ready, and to sync a probe. */
 static void refuse(struct gb_node *node, struct gb_call *call, const char *why)
 {
     bool may_pass =
         why == not_ready || why == no_majority || why == no_successor || why == no_such_successor;
     if (call->refuse_at_ms == 0) {
-        call->refuse_at_ms = node->now_ms + node->options.election_ms / 2;
+        call->refuse_at_ms =
+            node->now_ms + (int64_t)gb_min(node->options.election_ms, call->timeout_ms / 2);
         (void)gb_read_ticket(node);
     }
     if (may_pass && node->now_ms < call->refuse_at_ms) {
@@ -34,15 +36,36 @@ static bool is_ready(struct gb_node *node, uint64_t id)
 
 /* ---- changes ------------------------------------------------------------------------------- */
 
-static bool has_live_majority(struct gb_node *node, const struct gb_kv_members *members)
+/* Whether most voters are ready, and have synced the log up to `index`. */
+static bool has_live_majority(struct gb_node *node, const struct gb_kv_members *members,
+                              uint64_t index)
 {
     unsigned voters = 0;
     unsigned live = 0;
     for (unsigned i = 0; i < members->count; i++) {
+        uint64_t id = members->list[i].id;
+        uint64_t synced = id == node->id ? node->journal.synced : gb_consensus_match(node, id);
         voters += members->list[i].voter;
-        live += members->list[i].voter && is_ready(node, members->list[i].id);
+        live += members->list[i].voter && is_ready(node, id) && synced >= index;
     }
     return live > voters / 2;
+}
+
+/* A voter that has just died, or whose disk hangs, still seems ready. So a majority of the new
+ * voters must sync a probe: an empty entry that is logged after the call has arrived. */
+static bool passes_probe(struct gb_node *node, struct gb_call *call,
+                         const struct gb_kv_members *members)
+{
+    if (call->probe.term != node->leading.term) {
+        if (!has_live_majority(node, members, 0)) {
+            return false;
+        }
+        gb_propose_close(node);
+        call->probe = (struct gb_call_probe){node->leading.term, node->journal.last + 1};
+        call->refuse_at_ms = 0;
+        gb_consensus_submit(node, GB_ENTRY_BARRIER, (struct goblin_slice){"", 0});
+    }
+    return has_live_majority(node, members, call->probe.index);
 }
 
 static const char *add(struct gb_kv_members *members, const struct gb_kv_member *member)
@@ -69,7 +92,7 @@ static bool can_vote(struct gb_node *node, uint64_t id)
 }
 
 /* Returns why the change is refused, or NULL. */
-static const char *change(struct gb_node *node, struct gb_kv_members *members,
+static const char *change(struct gb_node *node, struct gb_call *call, struct gb_kv_members *members,
                           const struct gb_kv_admin *admin)
 {
     if (admin->kind == GB_KV_ADMIN_ADD) {
@@ -89,7 +112,8 @@ static const char *change(struct gb_node *node, struct gb_kv_members *members,
         members->count--;
         memmove(&members->list[at], &members->list[at + 1], (members->count - at) * sizeof(*found));
     }
-    return !was_voter || has_live_majority(node, members) ? NULL : no_majority;
+    bool concerns_voter = was_voter || admin->kind == GB_KV_ADMIN_PROMOTE;
+    return !concerns_voter || passes_probe(node, call, members) ? NULL : no_majority;
 }
 
 static void submit_members(struct gb_node *node, struct gb_call *call,
@@ -213,7 +237,7 @@ void gb_members_call(struct gb_node *node, struct gb_call *call)
         gb_route_push(&node->pending, call);
     } else if (gb_consensus_is_changing(node)) {
         gb_route_explain(node, call, -EBUSY, "another change of the members is not committed yet");
-    } else if ((why = change(node, &members, &admin)) != NULL) {
+    } else if ((why = change(node, call, &members, &admin)) != NULL) {
         refuse(node, call, why);
     } else if (admin.member.id == node->id && admin.kind != GB_KV_ADMIN_PROMOTE) {
         leave_to_successor(node, call);

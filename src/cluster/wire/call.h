@@ -17,6 +17,12 @@ enum gb_call_kind {
     GB_CALL_PART,
 };
 
+/* The entry by which a leader tests the voters before it changes them. */
+struct gb_call_probe {
+    uint64_t term; /* 0: none yet */
+    uint64_t index;
+};
+
 struct gb_call {
     enum gb_call_kind kind;
     bool allow_stale;
@@ -37,6 +43,7 @@ struct gb_call {
     uint64_t ticket;      /* of a read; of a forwarded call, its id */
     uint64_t index;       /* that must be applied first */
     uint64_t term;        /* in which it was decided or forwarded */
+    struct gb_call_probe probe;
 };
 
 /* A long value is put by a series of calls, each sent when the one before has succeeded. All have

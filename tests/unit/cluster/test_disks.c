@@ -124,6 +124,38 @@ static void data_ahead_of_the_journal__elects_a_node_that_has_it(void **state)
     expect_read(scene, begin_get(scene, scene->follower), NEW);
 }
 
+/* ---- changes of the members ---------------------------------------------------------------- */
+
+static void expect_refusal(struct scene *scene, enum gb_kv_admin_kind kind, struct machine *member)
+{
+    assert_int_equal(await(scene, begin_admin(scene, scene->leader, kind, member)).status, -EINVAL);
+    (void)expect_ok(scene, begin_put(scene, scene->leader, NEW));
+}
+
+static void removal__is_refused_just_after_another_voter_has_died(void **state)
+{
+    struct scene *scene = *state;
+    machine_crash(scene->other, true);
+    expect_refusal(scene, GB_KV_ADMIN_REMOVE, scene->follower);
+    (void)expect_ok(scene, begin_admin(scene, scene->leader, GB_KV_ADMIN_REMOVE, scene->other));
+}
+
+static void demotion__is_refused_while_another_voter_cannot_sync(void **state)
+{
+    struct scene *scene = *state;
+    scene->stalled = scene->other;
+    expect_refusal(scene, GB_KV_ADMIN_DEMOTE, scene->follower);
+}
+
+static void promotion__is_refused_just_after_the_standby_has_died(void **state)
+{
+    struct scene *scene = *state;
+    (void)expect_ok(scene, begin_admin(scene, scene->leader, GB_KV_ADMIN_DEMOTE, scene->follower));
+    pass_time(scene, WORLD_ELECTION_MS);
+    machine_crash(scene->follower, true);
+    expect_refusal(scene, GB_KV_ADMIN_PROMOTE, scene->follower);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -132,6 +164,9 @@ int main(void)
         TEST(data_ahead_of_the_journal__elects_no_node_that_lacks_it, of_three_in_format_1),
         TEST(data_ahead_of_the_journal__elects_no_node_that_has_only_some_of_it, of_three),
         TEST(data_ahead_of_the_journal__elects_a_node_that_has_it, of_three),
+        TEST(removal__is_refused_just_after_another_voter_has_died, of_three),
+        TEST(demotion__is_refused_while_another_voter_cannot_sync, of_three),
+        TEST(promotion__is_refused_just_after_the_standby_has_died, of_two),
     };
     return cmocka_run_group_tests_name("disks", tests, NULL, NULL);
 }

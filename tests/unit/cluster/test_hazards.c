@@ -318,12 +318,22 @@ static void change__that_counts_on_a_dead_node_is_refused(void **state)
     assert_int_equal(change(scene, GB_KV_ADMIN_PROMOTE, scene->other), -EINVAL);
 }
 
+/* Until the voters have synced the probe, and the leader has logged the change. */
+static void await_change(struct scene *scene)
+{
+    for (unsigned ms = 0; !gb_consensus_is_changing(scene->leader->node); ms++) {
+        assert_true(ms < TIMEOUT_MS);
+        step(scene);
+    }
+}
+
 static void change__waits_for_the_one_before(void **state)
 {
     struct scene *scene = *state;
-    lose(scene, scene->leader, ONLY(APPENDED));
     const struct client *first =
         begin_admin(scene, scene->leader, GB_KV_ADMIN_DEMOTE, scene->other);
+    await_change(scene);
+    lose(scene, scene->leader, ONLY(APPENDED));
     assert_int_equal(change(scene, GB_KV_ADMIN_DEMOTE, scene->follower), -EBUSY);
     lose(scene, scene->leader, 0);
     (void)expect_ok(scene, first);
@@ -333,8 +343,9 @@ static void change__waits_for_the_one_before(void **state)
 static void shrinking_to_one__is_synced_by_the_leader_before_it_is_sent(void **state)
 {
     struct scene *scene = *state;
-    scene->stalled = scene->leader;
     (void)begin_admin(scene, scene->leader, GB_KV_ADMIN_DEMOTE, scene->follower);
+    await_change(scene);
+    scene->stalled = scene->leader;
     pass_time(scene, WORLD_ELECTION_MS / 2);
     scene->stalled = NULL;
     restart(scene->leader);
@@ -345,8 +356,12 @@ static void shrinking_to_one__is_synced_by_the_leader_before_it_is_sent(void **s
 static void shrinking_to_one__is_left_to_the_voter_that_stays(void **state)
 {
     struct scene *scene = *state;
-    scene->lost[scene->leader->id][scene->follower->id] = ONLY(APPEND);
+    uint64_t probe = scene->leader->node->journal.last + 1;
     (void)begin_admin(scene, scene->leader, GB_KV_ADMIN_DEMOTE, scene->leader);
+    while (scene->follower->node->journal.last < probe) {
+        step(scene);
+    }
+    scene->lost[scene->leader->id][scene->follower->id] = ONLY(APPEND);
     pass_time(scene, WORLD_ELECTION_MS / 2);
     restart(scene->leader);
     step(scene);
