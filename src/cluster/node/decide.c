@@ -38,8 +38,8 @@ int gb_decide_fetch(struct gb_decision *decision, struct goblin_slice key,
     return with_value && gb_effect_is_partial(put) ? GOBLIN_ETOOBIG : 0;
 }
 
-int gb_decide_emit(struct gb_decision *decision, struct gb_effect *effect,
-                   const struct gb_overlay_object *before)
+static int emit(struct gb_decision *decision, struct gb_effect *effect,
+                const struct gb_overlay_object *before)
 {
     struct gb_node *node = decision->node;
     struct gb_leading *leading = &node->leading;
@@ -51,7 +51,7 @@ int gb_decide_emit(struct gb_decision *decision, struct gb_effect *effect,
         after.put_index = node->journal.last + 1;
         after.put_offset = (uint32_t)leading->open.len;
     }
-    if (decision->part.upload != 0) {
+    if (decision->part.upload != 0 && effect->kind == GB_EFFECT_PUT) {
         effect->kind = GB_EFFECT_PART;
         effect->offset = decision->part.offset;
         effect->info.size = decision->part.size;
@@ -68,6 +68,21 @@ int gb_decide_emit(struct gb_decision *decision, struct gb_effect *effect,
     return leading->open.failed
                ? -ENOMEM
                : gb_overlay_add(&node->overlay, effect->key, node->journal.last + 1, &after);
+}
+
+/* Watchers must hear of an expiry before the key's next put. Only the leader can tell that order:
+ * an entry has the time of its last decision alone. */
+int gb_decide_emit(struct gb_decision *decision, struct gb_effect *effect,
+                   const struct gb_overlay_object *before)
+{
+    if (effect->kind != GB_EFFECT_PUT || !before->stored || gb_kv_is_internal(effect->key) ||
+        !gb_effect_is_expired(&before->info, decision->time_ms)) {
+        return emit(decision, effect, before);
+    }
+    struct gb_effect removal = {.kind = GB_EFFECT_DELETE, .key = effect->key, .info = before->info};
+    decision->expiries++;
+    int rc = emit(decision, &removal, before);
+    return rc < 0 ? rc : emit(decision, effect, &(struct gb_overlay_object){.stored = false});
 }
 
 /* ---- a request ----------------------------------------------------------------------------- */
@@ -144,6 +159,9 @@ bool gb_decide_write(struct gb_node *node, struct gb_call *call)
                  ? gb_call_decode_part(&decision.part, &request, bytes, &node->scratch)
                  : gb_call_decode(&request, bytes, &node->scratch);
     rc = unless_lost(node, rc < 0 ? rc : decide_once(&decision, &usage));
+    if (rc >= 0 && decision.expiries > 0 && leading->open.len - len > 2 * (size_t)GB_KV_BYTES_MAX) {
+        rc = -EBUSY; /* the entry would fit no message until the sweep has made those deletes */
+    }
     if (rc < 0) {
         leading->state.totals = usage.all;
         leading->answers = usage.answers;

@@ -13,6 +13,7 @@ struct gb_decision {
     int64_t time_ms;
     uint64_t version; /* that its writes take */
     bool wrote;
+    unsigned expiries;                        /* deletes of expired objects that it puts again */
     uint64_t read_bytes;                      /* in its answer */
     unsigned char skips[GB_KV_ITEMS_MAX / 8]; /* a bit for each operation */
 };

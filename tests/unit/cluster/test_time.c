@@ -195,6 +195,25 @@ static void expiry__reaches_a_watcher_before_the_sweep_does(void **state)
     assert_int_equal(scene->result.events, events);
 }
 
+static void expiry__reaches_every_watcher_before_the_next_put_does(void **state)
+{
+    struct scene *scene = *state;
+    const struct gb_kv_op op = {.kind = GB_KV_PUT,
+                                .condition = GOBLIN_IF_ABSENT,
+                                .options = GB_KV_SET_TTL,
+                                .key = timed_lock_key(0),
+                                .value = NEW,
+                                .ttl_ms = INT64_C(2) * WORLD_ELECTION_MS};
+    const struct gb_kv_request request = {.ops = &op, .op_count = 1};
+    uint64_t events = scene->result.events;
+    scene->leader->node->leading.sweep_at_ms = INT64_MAX;
+    for (unsigned taken = 0; taken < 2;) {
+        taken += await(scene, begin(scene, scene->leader, request)).results[0].result == GOBLIN_OK;
+    }
+    pass_time(scene, WORLD_ELECTION_MS / 2);
+    assert_int_equal(scene->result.events - events, 3 * 3); /* put, delete and put, on each node */
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -207,6 +226,7 @@ int main(void)
         TEST(ttl__is_whole_after_a_clock_fell_back_while_all_were_down, of_three),
         TEST(expiry__is_reported_by_the_corrected_clock, of_three),
         TEST(expiry__reaches_a_watcher_before_the_sweep_does, of_three),
+        TEST(expiry__reaches_every_watcher_before_the_next_put_does, of_three),
     };
     return cmocka_run_group_tests_name("time", tests, NULL, NULL);
 }
