@@ -23,6 +23,15 @@ static bool has_quorum(struct gb_node *node)
     return gb_node_leads(node) ? gb_read_has_majority(node, 0) : gb_route_has_leader(node);
 }
 
+/* A majority may answer and yet be unable to sync. Only entries of the present term tell, and only
+ * at a node that follows the log. */
+static bool awaits_commit(const struct gb_node *node)
+{
+    const struct gb_journal *journal = &node->journal;
+    return node->commit < journal->last && (node->ready || gb_node_leads(node)) &&
+           gb_journal_term(journal, journal->last) == journal->head.term;
+}
+
 static enum gb_health_state find_state(struct gb_node *node)
 {
     struct gb_health *health = &node->health;
@@ -33,11 +42,17 @@ static enum gb_health_state find_state(struct gb_node *node)
         return GB_HEALTH_REMOVED;
     }
     health->quorum_ms = has_quorum(node) ? node->now_ms : health->quorum_ms;
+    if (node->commit != health->commit || !awaits_commit(node)) {
+        health->commit = node->commit;
+        health->commit_ms = node->now_ms;
+    }
     if (gb_health_stalled_ms(node) >= patience_ms(node)) {
         return GB_HEALTH_STALLED;
     }
-    return node->now_ms - health->quorum_ms >= patience_ms(node) ? GB_HEALTH_CUT_OFF
-                                                                 : GB_HEALTH_GOOD;
+    if (node->now_ms - health->quorum_ms >= patience_ms(node)) {
+        return GB_HEALTH_CUT_OFF;
+    }
+    return node->now_ms - health->commit_ms >= patience_ms(node) ? GB_HEALTH_STUCK : GB_HEALTH_GOOD;
 }
 
 static void log_state(struct gb_node *node, enum gb_health_state state)
@@ -53,6 +68,13 @@ static void log_state(struct gb_node *node, enum gb_health_state state)
                     node->members.count == 0
                         ? "no leader has contacted this node: add it with 'goblin cluster add'"
                         : "quorum lost: this node reaches no leader or majority, and cannot serve");
+        break;
+    case GB_HEALTH_STUCK:
+        if (node->health.state != GB_HEALTH_CUT_OFF) {
+            gb_node_log(node, GOBLIN_LOG_WARN,
+                        "quorum lost: no majority has synced a write for three election timeouts; "
+                        "check the other voters and their disks");
+        }
         break;
     case GB_HEALTH_STALLED: /* the host logs it, with the stalls that only it can see */
         break;

@@ -160,6 +160,7 @@ struct gb_contacts {
 enum gb_health_state {
     GB_HEALTH_GOOD,
     GB_HEALTH_CUT_OFF,
+    GB_HEALTH_STUCK, /* entries wait, and none commits */
     GB_HEALTH_STALLED,
     GB_HEALTH_REMOVED,
     GB_HEALTH_EXCLUDED, /* it has forgotten votes or entries */
@@ -168,6 +169,8 @@ enum gb_health_state {
 struct gb_health {
     enum gb_health_state state;
     int64_t quorum_ms; /* when it last had a leader, or led a majority */
+    uint64_t commit;
+    int64_t commit_ms; /* when that last rose, or no entry waited */
     uint64_t term;     /* whose leader has been logged */
 };
 

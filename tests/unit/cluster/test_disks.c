@@ -156,6 +156,33 @@ static void promotion__is_refused_just_after_the_standby_has_died(void **state)
     expect_refusal(scene, GB_KV_ADMIN_PROMOTE, scene->follower);
 }
 
+/* ---- a majority that cannot sync ----------------------------------------------------------- */
+
+static bool is_ready(const struct machine *machine)
+{
+    struct gb_kv_status status;
+    gb_node_status(machine->node, &status);
+    return status.ready;
+}
+
+static void nodes__are_not_ready_while_nothing_commits(void **state)
+{
+    struct scene *scene = *state;
+    uint64_t term = scene->leader->node->journal.head.term;
+    machine_crash(&scene->world->machines[scene->other->id % 4], true);
+    scene->stalled = scene->other;
+    const struct client *client = begin_put(scene, scene->leader, NEW);
+    pass_time(scene, 2 * WORLD_ELECTION_MS);
+    assert_true(is_ready(scene->leader) && is_ready(scene->follower));
+    pass_time(scene, 2 * WORLD_ELECTION_MS);
+    assert_false(is_ready(scene->leader) || is_ready(scene->follower));
+    scene->stalled = NULL;
+    (void)expect_ok(scene, client);
+    pass_time(scene, WORLD_ELECTION_MS);
+    assert_true(is_ready(scene->leader) && is_ready(scene->follower));
+    assert_int_equal(scene->leader->node->leading.term, term);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -167,6 +194,7 @@ int main(void)
         TEST(removal__is_refused_just_after_another_voter_has_died, of_three),
         TEST(demotion__is_refused_while_another_voter_cannot_sync, of_three),
         TEST(promotion__is_refused_just_after_the_standby_has_died, of_two),
+        TEST(nodes__are_not_ready_while_nothing_commits, of_four),
     };
     return cmocka_run_group_tests_name("disks", tests, NULL, NULL);
 }
