@@ -9,6 +9,7 @@
 #define CLOCK_VERSIONS  (UINT64_C(1) << 52) /* new clusters count from below this */
 #define VERSIONS_PER_MS 1024u               /* more than a cluster can use */
 #define BLIND_VERSIONS  (UINT64_C(1) << 40)
+#define READ_BYTES      (1u << 20)
 
 int gb_found_journal(struct goblin *store, const struct gb_journal_head *head, uint64_t incarnation,
                      int64_t clock_offset_ms)
@@ -46,6 +47,22 @@ static int replay(struct gb_journal *journal, struct gb_data *data, struct gb_fl
     return rc;
 }
 
+/* The store drops each object that it cannot read, so the totals then tell. */
+static int read_values(struct gb_data *data)
+{
+    struct gb_walk walk = {.cursor = 0};
+    struct gb_outbuf values = {.data = NULL};
+    int rc = 0;
+    while (!walk.ended && rc == 0) {
+        gb_codec_reset(&values);
+        rc = gb_data_walk(data, &walk, &values, READ_BYTES);
+        rc = rc == GOBLIN_ECORRUPT || rc == -EIO ? 0 : rc;
+    }
+    gb_codec_free(&values);
+    gb_codec_free(&walk.keys);
+    return rc < 0 ? rc : gb_data_recount(data);
+}
+
 /* On a node that was created again or rolled back, data and log agree, but both lack writes. */
 static int check_past(struct gb_journal *journal)
 {
@@ -69,6 +86,7 @@ static int refound(struct gb_journal *journal, struct gb_data *data,
     bool refused = head->data_is_empty && !recovery->force;
     int rc = refused || recovery->force ? 0 : check_past(journal);
     rc = rc < 0 ? rc : replay(journal, refused ? NULL : data, &floor);
+    rc = rc < 0 || refused ? rc : read_values(data);
     recovery->keys = data->totals.keys;
     recovery->logged_keys = floor.state.totals.keys;
     refused |=
@@ -77,6 +95,7 @@ static int refound(struct gb_journal *journal, struct gb_data *data,
         return rc < 0 ? rc : GB_FOUND_EINCOMPLETE;
     }
     rc = goblin_sync(data->store);
+    rc = rc < 0 ? rc : goblin_checkpoint(data->store); /* or a crash brings dropped objects back */
     if (rc < 0) {
         return rc;
     }

@@ -183,6 +183,40 @@ static void nodes__are_not_ready_while_nothing_commits(void **state)
     assert_int_equal(scene->leader->node->leading.term, term);
 }
 
+/* ---- damaged values ------------------------------------------------------------------------ */
+
+/* The machine is then down. */
+static void store_a_damaged_value(struct scene *scene, struct machine *machine)
+{
+    static unsigned char value[40000];
+    memset(value, 'v', sizeof(value));
+    put_until_applied(scene, (struct goblin_slice){value, sizeof(value)});
+    (void)expect_ok(scene, begin_admin(scene, machine, GB_KV_ADMIN_FLOOR, machine));
+    machine_crash(machine, false);
+    assert_int_equal(machine_open(machine, GB_NODE_DATA), GOBLIN_OK);
+    assert_int_equal(goblin_close(machine->stores[GB_NODE_DATA]), GOBLIN_OK);
+    machine->stores[GB_NODE_DATA] = NULL;
+    for (unsigned slot = 0; slot < 16; slot++) { /* only the value reaches so far in a segment */
+        char path[32];
+        (void)snprintf(path, sizeof(path), "/data/%08u.seg", slot);
+        (void)simdisk_flip(machine->disk, path, sizeof(value) - 4096, 1);
+    }
+    machine->hurt = true;
+}
+
+static void recover__reads_the_values(void **state)
+{
+    struct scene *scene = *state;
+    struct machine *machine = scene->follower;
+    store_a_damaged_value(scene, machine);
+    assert_int_equal(recover(machine, false), GB_FOUND_EINCOMPLETE);
+    assert_int_equal(recover(machine, true), 0);
+    start_alone(scene, machine);
+    const struct gb_kv_answer answer = await(scene, begin_get(scene, machine));
+    assert_int_equal(answer.status, GOBLIN_OK);
+    assert_int_equal(answer.results[0].result, GOBLIN_MISS);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -195,6 +229,7 @@ int main(void)
         TEST(demotion__is_refused_while_another_voter_cannot_sync, of_three),
         TEST(promotion__is_refused_just_after_the_standby_has_died, of_two),
         TEST(nodes__are_not_ready_while_nothing_commits, of_four),
+        TEST(recover__reads_the_values, of_three),
     };
     return cmocka_run_group_tests_name("disks", tests, NULL, NULL);
 }
