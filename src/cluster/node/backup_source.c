@@ -58,7 +58,8 @@ static const char *check_token(const struct gb_node *node, uint64_t token)
 {
     const struct gb_backing *backing = &node->backing;
     if (backing->id == 0 || token != token_of(backing) || backing->epoch != node->view->epoch) {
-        return "the backup was interrupted: the node restarted, or another backup began";
+        return "the backup was interrupted: the node restarted or repaired its data, or another "
+               "backup began";
     }
     return backing->index + 1 < node->journal.first
                ? "the backup fell too far behind the cluster's writes"
@@ -85,5 +86,11 @@ void gb_backup_source_serve(struct gb_node *node, struct gb_call *call)
     }
     gb_codec_free(&page);
     gb_codec_reset(&node->body);
-    gb_route_answer(node, call);
+    if (rc == GB_KV_EUNAVAILABLE && node->view->lost) {
+        gb_route_explain(node, call, rc,
+                         "the backup met a damaged object, which the node now fetches from "
+                         "another: try again, or use another node");
+    } else {
+        gb_route_answer(node, call);
+    }
 }
