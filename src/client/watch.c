@@ -1,4 +1,9 @@
-/* Watches. Every attempt asks for the keys' state; what was reported already is filtered here. */
+/*
+ * Watches. Every attempt asks for the keys' state; what was reported already is filtered here.
+ *
+ * If that state fits no response, the stream is opened without it, and each key is then read by a
+ * call of its own unless a change of it arrives first.
+ */
 #include <errno.h>
 #include <stdlib.h>
 
@@ -8,10 +13,32 @@
 
 #define KEYS_MAX   4096u
 #define UNREPORTED UINT64_MAX
+#define GET_BYTES  (GB_RPC_PREFIX_BYTES + GOBLIN_KEY_MAX + 16)
+
+enum key_state {
+    KEY_STREAMED, /* the stream has told its state */
+    KEY_UNREAD,
+    KEY_READING,
+    KEY_READ, /* the stream may still bring older changes */
+};
 
 struct key {
     ProtobufCBinaryData key;
     uint64_t version; /* last reported; 0: absent */
+    enum key_state state;
+};
+
+enum watch_state {
+    WATCH_WHOLE,      /* the first response has the state of all keys */
+    WATCH_KEY_BY_KEY, /* they are read */
+    WATCH_FAILED,     /* its error has been reported */
+};
+
+struct reading {
+    struct gb_client_call call;
+    struct goblin_client_watch *watch;
+    struct key *key; /* NULL: no call is under way */
+    unsigned char request[GET_BYTES];
 };
 
 struct goblin_client_watch {
@@ -20,8 +47,11 @@ struct goblin_client_watch {
     struct goblin_client_watch **link; /* what points to it */
     goblin_client_event_fn on_event;   /* NULL after goblin_client_unwatch */
     void *arg;
-    bool active;
-    struct key *keys; /* sorted */
+    bool active; /* the call is under way */
+    enum watch_state state;
+    struct reading *reading; /* NULL while the state is WATCH_WHOLE */
+    size_t next_unread;      /* no earlier key is */
+    struct key *keys;        /* sorted */
     size_t key_count;
     struct gb_rpc_arena arena; /* holds the keys and the request */
 };
@@ -36,11 +66,122 @@ static int compare_keys(const void *left, const void *right)
     return memcmp(a.data, b.data, a.len);
 }
 
+static bool is_wanted(const struct goblin_client_watch *watch)
+{
+    return watch->on_event != NULL && watch->state != WATCH_FAILED;
+}
+
+static void fail(struct goblin_client_watch *watch, int status)
+{
+    if (is_wanted(watch)) {
+        watch->state = WATCH_FAILED;
+        watch->on_event(watch->arg,
+                        &(struct goblin_client_event){.status = status < 0 ? status : -EPROTO});
+    }
+}
+
+/* ---- reading key by key -------------------------------------------------------------------- */
+
+static void read_next(struct goblin_client_watch *watch);
+
+static void take_read(struct goblin_client_watch *watch, struct key *key,
+                      const Goblin__Proto__Read__Result *result)
+{
+    bool exists = result->code == GOBLIN__PROTO__RESPONSE_CODE__OK;
+    const struct goblin_client_event event = {
+        .status = exists ? GOBLIN_OK : GOBLIN_MISS,
+        .key = gb_rpc_slice(key->key),
+        .value = gb_rpc_slice(result->value),
+        .version = exists ? result->version : 0,
+    };
+    key->state = KEY_READ;
+    if (key->version != event.version) {
+        key->version = event.version;
+        watch->on_event(watch->arg, &event);
+    }
+}
+
+static void read_ended(struct gb_client_call *call, int status, struct gb_client_response *response)
+{
+    struct reading *reading = (struct reading *)call;
+    struct goblin_client_watch *watch = reading->watch;
+    struct key *key = reading->key;
+    const Goblin__Proto__Get__Response *message = response != NULL ? response->message : NULL;
+    reading->key = NULL;
+    if (is_wanted(watch) && key->state == KEY_READING) {
+        if (message != NULL && message->result != NULL) {
+            take_read(watch, key, message->result);
+        } else if (status == GOBLIN_CLIENT_EUNAVAILABLE) {
+            key->state = KEY_UNREAD;
+        } else {
+            fail(watch, status);
+        }
+    }
+    goblin_client_answer_free(response != NULL ? &response->answer : NULL);
+    read_next(watch);
+}
+
+static void read_next(struct goblin_client_watch *watch)
+{
+    struct reading *reading = watch->reading;
+    if (!is_wanted(watch) || reading->key != NULL) {
+        return;
+    }
+    while (watch->keys[watch->next_unread].state != KEY_UNREAD) {
+        if (watch->next_unread + 1 == watch->key_count) {
+            return;
+        }
+        watch->next_unread++;
+    }
+    struct key *key = &watch->keys[watch->next_unread];
+    Goblin__Proto__Read__Entry entry = GOBLIN__PROTO__READ__ENTRY__INIT;
+    Goblin__Proto__Get__Request message = GOBLIN__PROTO__GET__REQUEST__INIT;
+    entry.key = key->key;
+    message.entry = &entry;
+    gb_rpc_encode(&message.base, reading->request);
+    reading->call = (struct gb_client_call){
+        .attempt = {.path = "/goblin.proto.KVStore/Get",
+                    .request = {reading->request, gb_rpc_encoded_bytes(&message.base)}},
+        .response_type = &goblin__proto__get__response__descriptor,
+        .done = read_ended,
+    };
+    int rc = gb_retry_start(watch->call.client, &reading->call);
+    if (rc < 0) {
+        fail(watch, rc);
+        return;
+    }
+    reading->key = key;
+    key->state = KEY_READING;
+}
+
+/* A stream has begun. A read that is under way may be older, so its key is read again. */
+static void read_all(struct goblin_client_watch *watch)
+{
+    for (size_t i = 0; i < watch->key_count; i++) {
+        watch->keys[i].state = KEY_UNREAD;
+    }
+    watch->next_unread = 0;
+    read_next(watch);
+}
+
+/* Whether a read has overtaken the change. A delete has the version that it removed. */
+static bool is_overtaken(const struct key *key, const Goblin__Proto__Watch__Change *change)
+{
+    bool deletes = change->eventtype == GOBLIN__PROTO__WATCH__EVENT_TYPE__DELETED;
+    return key->state == KEY_READ &&
+           (deletes ? change->version < key->version : change->version <= key->version);
+}
+
+/* ---- the stream ---------------------------------------------------------------------------- */
+
 static void on_response(struct gb_client_call *call, const void *arg)
 {
     struct goblin_client_watch *watch = (struct goblin_client_watch *)call;
     const Goblin__Proto__Watch__Response *message = arg;
-    for (size_t i = 0; i < message->n_changes && watch->on_event != NULL; i++) {
+    if (watch->state == WATCH_KEY_BY_KEY && message->n_changes == 0) {
+        read_all(watch);
+    }
+    for (size_t i = 0; i < message->n_changes && is_wanted(watch); i++) {
         const Goblin__Proto__Watch__Change *change = message->changes[i];
         bool exists = change->eventtype == GOBLIN__PROTO__WATCH__EVENT_TYPE__INIT_EXIST ||
                       change->eventtype == GOBLIN__PROTO__WATCH__EVENT_TYPE__OVERWRITTEN;
@@ -53,11 +194,31 @@ static void on_response(struct gb_client_call *call, const void *arg)
         bool is_change = change->eventtype == GOBLIN__PROTO__WATCH__EVENT_TYPE__OVERWRITTEN;
         struct key *key = bsearch(&(struct key){.key = change->key}, watch->keys, watch->key_count,
                                   sizeof(*key), compare_keys); /* a heartbeat has none */
-        if (key != NULL && (is_change || key->version != event.version)) {
+        if (key == NULL || is_overtaken(key, change)) {
+            continue;
+        }
+        key->state = KEY_STREAMED;
+        if (is_change || key->version != event.version) {
             key->version = event.version;
             watch->on_event(watch->arg, &event);
         }
     }
+}
+
+static int encode(struct goblin_client_watch *watch);
+
+static int restart_key_by_key(struct goblin_client_watch *watch)
+{
+    struct goblin_client *client = watch->call.client;
+    watch->state = WATCH_KEY_BY_KEY;
+    watch->reading = calloc(1, sizeof(*watch->reading));
+    if (watch->reading == NULL) {
+        return -ENOMEM;
+    }
+    watch->reading->watch = watch;
+    int rc = encode(watch);
+    watch->call.client = client;
+    return rc < 0 ? rc : gb_retry_start(client, &watch->call);
 }
 
 static void ended(struct gb_client_call *call, int status, struct gb_client_response *response)
@@ -65,9 +226,12 @@ static void ended(struct gb_client_call *call, int status, struct gb_client_resp
     struct goblin_client_watch *watch = (struct goblin_client_watch *)call;
     goblin_client_answer_free(response != NULL ? &response->answer : NULL);
     watch->active = false;
-    if (watch->on_event != NULL) {
-        watch->on_event(watch->arg,
-                        &(struct goblin_client_event){.status = status < 0 ? status : -EPROTO});
+    if (status == -EINVAL && watch->state == WATCH_WHOLE && is_wanted(watch)) {
+        status = restart_key_by_key(watch);
+        watch->active = status >= 0;
+    }
+    if (!watch->active) {
+        fail(watch, status);
     }
 }
 
@@ -83,8 +247,8 @@ static int copy_keys(struct goblin_client_watch *watch, const struct goblin_slic
         if (watch->arena.exhausted) {
             return -ENOMEM;
         }
-        watch->keys[i] =
-            (struct key){{keys[i].len, memcpy(bytes, keys[i].data, keys[i].len)}, UNREPORTED};
+        watch->keys[i] = (struct key){
+            {keys[i].len, memcpy(bytes, keys[i].data, keys[i].len)}, UNREPORTED, KEY_STREAMED};
     }
     qsort(watch->keys, count, sizeof(*watch->keys), compare_keys);
     for (size_t i = 0; i < count; i++) {
@@ -107,7 +271,7 @@ static int encode(struct goblin_client_watch *watch)
         entries[i].key = watch->keys[i].key;
         create.entries[create.n_entries++] = &entries[i];
     }
-    create.retrieveonconnected = true;
+    create.retrieveonconnected = watch->state == WATCH_WHOLE;
     message.kind_case = GOBLIN__PROTO__WATCH__REQUEST__KIND_CREATE_REQ;
     message.createreq = &create;
     size_t size = gb_rpc_encoded_bytes(&message.base);
@@ -131,6 +295,7 @@ static int encode(struct goblin_client_watch *watch)
 static void destroy(struct goblin_client_watch *watch)
 {
     gb_rpc_arena_fini(&watch->arena);
+    free(watch->reading);
     free(watch);
 }
 
@@ -208,6 +373,9 @@ void gb_watch_collect(struct goblin_client *client, bool all)
         next = watch->next;
         if (watch->active) {
             gb_retry_finish(&watch->call, GOBLIN_MISS);
+        }
+        if (watch->reading != NULL && watch->reading->key != NULL) {
+            gb_retry_finish(&watch->reading->call, GOBLIN_MISS);
         }
         destroy(watch);
     }

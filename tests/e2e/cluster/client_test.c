@@ -349,6 +349,38 @@ static void watch__leaves_a_frozen_node_without_other_calls(void **state)
     goblin_client_close(writer);
 }
 
+static void note_versions(void *arg, const struct goblin_client_event *event)
+{
+    assert_true(event->status >= 0);
+    uint64_t *seen = (uint64_t *)arg + (*(const char *)event->key.data - 'a');
+    assert_true(event->version != *seen);
+    *seen = event->version;
+}
+
+static void watch__reports_a_state_that_exceeds_one_response(void **state)
+{
+    static const char bytes[2200000];
+    const struct goblin_slice keys[] = {KEY("a long"), KEY("b long"), KEY("c absent")};
+    struct goblin_client_watch *watch = NULL;
+    uint64_t seen[] = {UINT64_MAX, UINT64_MAX, UINT64_MAX};
+    uint64_t written[] = {0, 0, 0};
+    for (size_t i = 0; i < 2; i++) {
+        const struct goblin_slice value = {bytes, sizeof(bytes)};
+        assert_int_equal(goblin_client_put(*state, keys[i], value, 0, &written[i]), GOBLIN_OK);
+    }
+    assert_int_equal(goblin_client_watch(&watch, *state, keys, 3, note_versions, seen), GOBLIN_OK);
+    while (memcmp(seen, written, sizeof(seen)) != 0) {
+        (void)goblin_client_poll(*state, -1);
+    }
+    for (size_t i = 0; i < 2; i++) {
+        assert_int_equal(goblin_client_delete(*state, keys[i]), GOBLIN_OK);
+    }
+    while (seen[0] != 0 || seen[1] != 0) {
+        (void)goblin_client_poll(*state, -1);
+    }
+    goblin_client_unwatch(watch);
+}
+
 /* Puts of fresh keys on condition that they are absent: one that is applied twice fails. */
 struct load {
     struct goblin_client *client;
@@ -464,6 +496,7 @@ int main(int argc, char **argv)
         TEST(tls__needs_both_certificates_and_a_token),
         TEST(lock__excludes_renews_and_notices_its_loss),
         TEST(lock__is_held_when_its_answer_took_longer_than_the_ttl),
+        TEST(watch__reports_a_state_that_exceeds_one_response),
         TEST(watch__leaves_a_frozen_node_without_other_calls),
         TEST(close__ends_what_is_pending),
         TEST(failover__applies_each_write_once_and_keeps_watches),
