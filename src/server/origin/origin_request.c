@@ -11,8 +11,8 @@
 #define BODY_BYTES 65536u /* on their way from the client */
 #define BODY_LEAST 4096u
 
-/* What libcurl receives at once. It copies as much when a full window pauses it, which never happens
- * to a page whose window was reserved. */
+/* What libcurl receives at once. It copies as much when a full window pauses it, which never
+ * happens to a page whose window was reserved. */
 #define RECEIVE_BYTES      32768L
 #define PAGE_RECEIVE_BYTES 65536L
 
