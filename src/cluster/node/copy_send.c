@@ -47,7 +47,7 @@ static void begin(struct gb_node *node, uint64_t to, const struct gb_message *qu
         .id = question->id,
         .walk_id = node->next_id++,
         .logged = logged,
-        .window = CHUNKS_LEAST,
+        .window = CHUNKS_AHEAD,
         .index = logged ? gb_apply_boundary(node)->index : node->applied.index,
         .progress_ms = node->now_ms,
     };
