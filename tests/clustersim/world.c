@@ -5,12 +5,26 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/random.h>
 
 #include "base/assert.h"
 #include "base/bits.h"
 
 #define SILENT_MS (INT64_C(8) * WORLD_ELECTION_MS)
 #define AHEAD_MS  60000 /* that cluster time may be: the honest clocks are less wrong */
+
+static _Thread_local uint64_t entropy;
+
+/* Replaces the C library's, so that the stores' ids and salts follow from the seed too. */
+/* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name): libc's are reserved */
+ssize_t getrandom(void *buffer, size_t len, unsigned flags)
+{
+    (void)flags;
+    for (size_t i = 0; i < len; i++) {
+        ((unsigned char *)buffer)[i] = (unsigned char)gb_rng_split(&entropy);
+    }
+    return (ssize_t)len;
+}
 
 void world_fail(struct world *world, const char *format, ...)
 {
@@ -54,6 +68,7 @@ struct world *world_create(const struct clustersim_options *options,
     world->result = result;
     world->now_ms = 1000;
     gb_rng_init(&world->rng, options->seed);
+    entropy = options->seed;
     world->node = (struct gb_node_options){
         .election_ms = WORLD_ELECTION_MS,
         .capacity = {.keys = 4096, .bytes = 4u << 20},
