@@ -512,10 +512,7 @@ static void close_transfer(struct gb_origin_fill *fill)
     gb_wheel_drop(&loop->wheel, &fill->pace_deadline);
     gb_origin_paging_release(fill);
     if (fill->easy != NULL) {
-        (void)curl_multi_remove_handle(fill->at->multi, fill->easy);
-        curl_easy_cleanup(fill->easy);
-        fill->easy = NULL;
-        gb_origin_loop_watch_idle(fill->at, fill->attempt.socket);
+        gb_origin_request_close(fill);
     }
 }
 

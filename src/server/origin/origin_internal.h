@@ -278,6 +278,8 @@ void gb_origin_store_maybe_finish(struct gb_origin_fill *fill);
 
 /* Makes `easy`, but for its callbacks for the answer. */
 int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origin_ask *ask);
+/* Takes `easy` out of libcurl, in any state. */
+void gb_origin_request_close(struct gb_origin_fill *fill);
 /* Hands a running transfer over to a fill that has none. */
 void gb_origin_request_move(struct gb_origin_fill *to, struct gb_origin_fill *from);
 

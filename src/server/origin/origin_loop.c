@@ -279,6 +279,9 @@ void gb_origin_stop(struct gb_origin *origin, struct gb_loop *loop)
         gb_origin_fill_end(fill, GOBLIN_ECLOSED);
         fill = next;
     }
+    while (at->spare.count > 0) {
+        curl_easy_cleanup(at->spare.handles[--at->spare.count]);
+    }
     (void)uv_timer_stop(&at->timer);
     (void)curl_multi_cleanup(at->multi);
     uv_close((uv_handle_t *)&at->timer, timer_closed);

@@ -19,12 +19,19 @@ struct gb_origin_kept_sockets {
     size_t count;
 };
 
+/* Handles of finished transfers, with the options that all requests share. */
+struct gb_origin_spare_handles {
+    CURL *handles[32];
+    unsigned count;
+};
+
 struct gb_origin_loop {
     struct gb_origin *origin;
     struct gb_loop *loop;
     CURLM *multi;
     uv_timer_t timer;
     struct gb_origin_kept_sockets kept;
+    struct gb_origin_spare_handles spare;
     struct gb_origin_fill *fills;
     unsigned refs; /* the timer's, and one per fill */
     bool stopped;

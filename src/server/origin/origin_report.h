@@ -35,6 +35,7 @@ struct gb_origin_reports {
 struct gb_origin_attempt {
     bool once;            /* it may not be repeated */
     bool sent;            /* it may have reached the origin */
+    bool plain;           /* a GET without a body, tried once so far: another can have its handle */
     curl_socket_t socket; /* of the response, once libcurl has given it up; or CURL_SOCKET_BAD */
     char error[CURL_ERROR_SIZE];
 };

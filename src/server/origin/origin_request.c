@@ -191,6 +191,7 @@ static int before_sending(void *arg, char *peer, char *local, int peer_port, int
         return CURL_PREREQFUNC_OK;
     }
     long sent_bytes = 1;
+    fill->attempt.plain = false;
     (void)curl_easy_getinfo(fill->easy, CURLINFO_REQUEST_SIZE, &sent_bytes);
     if (sent_bytes == 0) {
         (void)curl_easy_setopt(fill->easy, CURLOPT_FRESH_CONNECT, 1L);
@@ -211,11 +212,10 @@ static void set_authorities(CURL *easy, const char *file)
     (void)curl_easy_setopt(easy, CURLOPT_CAPATH, NULL);
 }
 
-static void set_options(struct gb_origin_fill *fill)
+/* Those that all requests share. */
+static void set_options(struct gb_origin_loop *at, CURL *easy)
 {
-    const struct gb_origin_options *options = &fill->origin->options;
-    CURL *easy = fill->easy;
-    (void)curl_easy_setopt(easy, CURLOPT_HTTPHEADER, fill->fields);
+    const struct gb_origin_options *options = &at->origin->options;
     (void)curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L);
     (void)curl_easy_setopt(easy, CURLOPT_PATH_AS_IS, 1L);
     (void)curl_easy_setopt(easy, CURLOPT_PROXY, ""); /* whatever the environment says */
@@ -225,8 +225,6 @@ static void set_options(struct gb_origin_fill *fill)
         (void)curl_easy_setopt(easy, CURLOPT_FOLLOWLOCATION, 1L);
     }
     (void)curl_easy_setopt(easy, CURLOPT_MAXREDIRS, (long)options->redirects);
-    (void)curl_easy_setopt(easy, CURLOPT_BUFFERSIZE,
-                           fill->window != NULL ? PAGE_RECEIVE_BYTES : RECEIVE_BYTES);
     (void)curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, (long)options->timeout_ms);
 #if LIBCURL_VERSION_NUM >= 0x075700
     /* Without it, ending a transfer waits for the thread that resolves its name. */
@@ -235,7 +233,7 @@ static void set_options(struct gb_origin_fill *fill)
     (void)curl_easy_setopt(easy, CURLOPT_EXPECT_100_TIMEOUT_MS, 1L); /* the body is coming anyway */
     (void)curl_easy_setopt(easy, CURLOPT_PREREQFUNCTION, before_sending);
     set_authorities(easy, options->ca_file);
-    gb_origin_loop_attach(fill->at, easy);
+    gb_origin_loop_attach(at, easy);
 }
 
 /* libcurl would escape or refuse some targets that a proxy has to pass on as they came. */
@@ -265,9 +263,21 @@ const char *gb_origin_method(const struct gb_origin_ask *ask)
     return ask->method != NULL ? ask->method : ask->role == GB_ORIGIN_ROLE_HEAD ? "HEAD" : "GET";
 }
 
+static CURL *take_handle(struct gb_origin_loop *at)
+{
+    if (at->spare.count > 0) {
+        return at->spare.handles[--at->spare.count];
+    }
+    CURL *easy = curl_easy_init();
+    if (easy != NULL) {
+        set_options(at, easy);
+    }
+    return easy;
+}
+
 int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origin_ask *ask)
 {
-    fill->easy = curl_easy_init();
+    fill->easy = take_handle(fill->at);
     int rc = fill->easy == NULL ? -ENOMEM : add_fields(fill, ask);
     rc = rc < 0 ? rc : set_target(fill, ask->path);
     if (rc >= 0 && ask->has_body) {
@@ -278,7 +288,10 @@ int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origi
     }
     fill->attempt.once = ask->unsafe;
     fill->attempt.socket = CURL_SOCKET_BAD;
-    set_options(fill);
+    fill->attempt.plain = ask->method == NULL && ask->role != GB_ORIGIN_ROLE_HEAD;
+    (void)curl_easy_setopt(fill->easy, CURLOPT_HTTPHEADER, fill->fields);
+    (void)curl_easy_setopt(fill->easy, CURLOPT_BUFFERSIZE,
+                           fill->window != NULL ? PAGE_RECEIVE_BYTES : RECEIVE_BYTES);
     if (strcmp(gb_origin_method(ask), "HEAD") == 0) {
         (void)curl_easy_setopt(fill->easy, CURLOPT_NOBODY, 1L);
     } else if (ask->method != NULL &&
@@ -286,6 +299,22 @@ int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origi
         return -ENOMEM;
     }
     return GOBLIN_OK;
+}
+
+void gb_origin_request_close(struct gb_origin_fill *fill)
+{
+    struct gb_origin_spare_handles *spare = &fill->at->spare;
+    (void)curl_multi_remove_handle(fill->at->multi, fill->easy);
+    if (fill->attempt.plain && fill->complete &&
+        spare->count < sizeof(spare->handles) / sizeof(spare->handles[0])) {
+        (void)curl_easy_setopt(fill->easy, CURLOPT_ERRORBUFFER, NULL);
+        (void)curl_easy_setopt(fill->easy, CURLOPT_PRIVATE, NULL);
+        spare->handles[spare->count++] = fill->easy;
+    } else {
+        curl_easy_cleanup(fill->easy);
+    }
+    fill->easy = NULL;
+    gb_origin_loop_watch_idle(fill->at, fill->attempt.socket);
 }
 
 void gb_origin_request_move(struct gb_origin_fill *to, struct gb_origin_fill *from)
