@@ -64,8 +64,9 @@ static bool is_settled(struct world *world)
 {
     const struct machine *leader = world_leader(world);
     return leader != NULL && leader->node->leading.deciding && leader->node->urgent.first == NULL &&
-           leader->node->leading.handing_to == 0 && !gb_consensus_is_changing(leader->node) &&
-           leader->node->copy_out.to == 0 && leader->node->leading.parts.upload == 0;
+           leader->node->leading.handing_to == 0 && !gb_consensus_is_transferring(leader->node) &&
+           !gb_consensus_is_changing(leader->node) && leader->node->copy_out.to == 0 &&
+           leader->node->leading.parts.upload == 0;
 }
 
 static void heal(struct world *world)
