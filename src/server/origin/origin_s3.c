@@ -127,12 +127,13 @@ static void bucket_purged(struct gb_job *job)
 static void begin_bucket_purge(struct gb_job *job)
 {
     struct gb_origin_fill *fill = fill_of(job);
+    struct gb_loop *loop = fill->loop;
     char key[GOBLIN_KEY_MAX];
     const struct goblin_slice prefix = {key, write_prefix(fill, key)};
     *job = gb_origin_purge_fills(fill->origin, prefix, false, &fill->s3.cutoff)
                ? (struct gb_job){.run = purge_bucket, .done = bucket_purged}
                : (struct gb_job){.run = gb_origin_purge_pause, .done = begin_bucket_purge};
-    gb_work_submit(fill->loop->work, fill->loop, job);
+    gb_work_submit(loop->work, loop, job);
 }
 
 void gb_origin_s3_invalidate(struct gb_origin_fill *fill)
