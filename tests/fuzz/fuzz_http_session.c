@@ -48,7 +48,8 @@ static bool receive(int fd, struct statuses *seen, int flags)
     static const char prefix[] = "HTTP/1.1 ";
     const size_t prefix_len = sizeof(prefix) - 1;
     char bytes[INPUT_MAX];
-    ssize_t len = recv(fd, bytes, sizeof(bytes), flags);
+    /* The teardown of a ring interrupts the thread that opened the store. */
+    ssize_t len = TEMP_FAILURE_RETRY(recv(fd, bytes, sizeof(bytes), flags));
     for (ssize_t i = 0; i < len; i++) {
         if (seen->matched >= prefix_len) {
             seen->hash = gb_rng_mix(seen->hash + (unsigned char)bytes[i]);
@@ -69,7 +70,7 @@ static uint64_t play(const uint8_t *data, size_t size, struct gb_rng *rng)
         if (rng != NULL) {
             len = gb_min(size - at, 1 + gb_rng_below(rng, 1 + 2 * size / PIECES));
         }
-        (void)send(fd, data + at, len, MSG_NOSIGNAL);
+        (void)TEMP_FAILURE_RETRY(send(fd, data + at, len, MSG_NOSIGNAL));
         for (int unread = 0; rng != NULL && ioctl(fd, SIOCOUTQ, &unread) == 0 && unread > 0;) {
             (void)receive(fd, &seen, MSG_DONTWAIT);
             (void)sched_yield();
