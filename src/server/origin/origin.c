@@ -172,9 +172,12 @@ int gb_origin_create(struct gb_origin **out, const struct gb_origin_options *opt
         gb_origin_destroy(origin);
         return rc;
     }
-    /* Otherwise every worker that has stored a page keeps a heap of its own, outside the budget. */
+    /* Otherwise every worker that has stored a page keeps a heap of its own, outside the budget,
+     * and each heap keeps the most windows that it has ever held. */
     if (origin->options.page_bytes > 0) {
         (void)mallopt(M_ARENA_MAX, (int)loops + 1);
+        (void)mallopt(M_MMAP_THRESHOLD, 128 * GB_KIB);
+        (void)mallopt(M_TRIM_THRESHOLD, GB_MIB);
     }
     *out = origin;
     return GOBLIN_OK;
