@@ -36,7 +36,7 @@
 enum { GB_NET_CASES_MAX = 16, GB_NET_PEERS_MAX = 8, GB_NET_ROWS_MAX = 256 };
 
 /* The programs that peers are. X(name) */
-#define GB_NET_PROGRAMS(X) X(goblin) X(memcached) X(nginx) X(varnishd) X(fio)
+#define GB_NET_PROGRAMS(X) X(goblin) X(baseline) X(memcached) X(nginx) X(varnishd) X(fio)
 
 enum gb_net_program {
 #define GB_X(name) GB_NET_PROGRAM_##name,
@@ -187,6 +187,8 @@ uint64_t gb_net_memory_within(uint64_t cap_bytes);
 bool gb_net_wants(const struct gb_net *net, const char *peer);
 
 const struct gb_net_peer *gb_net_peer_find(const char *name);
+/* Of either build. */
+bool gb_net_peer_is_goblin(const struct gb_net_peer *peer);
 
 /* ---- bouts --------------------------------------------------------------------------------- */
 

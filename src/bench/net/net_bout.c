@@ -45,6 +45,9 @@ int gb_net_bout_open(struct gb_net_bout *bout, struct gb_net *net, const char *n
             continue;
         }
         bout->contenders[bout->count++].peer = peer;
+        if (strcmp(*peers, "goblin") == 0 && net->options.programs[GB_NET_PROGRAM_baseline]) {
+            bout->contenders[bout->count++].peer = gb_net_peer_find("baseline");
+        }
     }
     if (bout->count == 0) {
         gb_explain_set(error, "%s: none of its peers is wanted and installed", name);
@@ -112,7 +115,7 @@ int gb_net_bout_start(struct gb_net_bout *bout, struct gb_net_contender *contend
     if (!server->own) {
         rc = gb_net_server_find(options->programs[contender->peer->program], program);
         if (rc < 0) {
-            gb_explain_set(error, "%s is gone", server->name);
+            gb_explain_set(error, "%s: the program was not found", server->name);
             return rc;
         }
         gb_net_argv_add(&argv, "%s", program);

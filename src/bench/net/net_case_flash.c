@@ -73,7 +73,7 @@ static int fill(struct gb_net_bout *bout, struct gb_net_contender *contender,
         .name = "fill",
         .depth = FILL_DEPTH,
         .set_share = 1,
-        .rate_per_s = contender->peer->program == GB_NET_PROGRAM_goblin ? 0 : FILL_PER_S,
+        .rate_per_s = gb_net_peer_is_goblin(contender->peer) ? 0 : FILL_PER_S,
         .in_turn = true,
         .prepares = true,
     };

@@ -69,12 +69,14 @@ static int follow(struct gb_net_bout *bout, const char *peer, const struct gb_en
 static int start_all(struct gb_net_bout *bout, struct followers *followers,
                      struct goblin_error *error)
 {
-    struct gb_net_contender *ours = gb_net_bout_find(bout, "goblin");
     int rc = 0;
-    if (ours) {
-        rc = start(bout, ours, NULL, error);
-        rc = rc < 0 ? rc : gb_net_bout_fill(bout, ours, 1, error);
-        rc = rc < 0 ? rc : gb_net_bout_check(bout, ours, error);
+    for (size_t i = 0; i < bout->count && rc >= 0; i++) {
+        struct gb_net_contender *ours = &bout->contenders[i];
+        if (gb_net_peer_is_goblin(ours->peer)) {
+            rc = start(bout, ours, NULL, error);
+            rc = rc < 0 ? rc : gb_net_bout_fill(bout, ours, 1, error);
+            rc = rc < 0 ? rc : gb_net_bout_check(bout, ours, error);
+        }
     }
     rc = rc < 0 ? rc
                 : follow(bout, "rocksdb", &gb_engine_rocksdb_cached, &followers->rocksdb, error);

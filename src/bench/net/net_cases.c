@@ -221,7 +221,7 @@ static int case_mixed(struct gb_net *net, struct goblin_error *error)
     rc = rc < 0 ? rc : mixed_set(&bout, memory / 2, error);
     for (size_t i = 0; i < bout.count && rc == 0; i++) {
         struct gb_net_contender *contender = &bout.contenders[i];
-        bool is_ours = contender->peer->program == GB_NET_PROGRAM_goblin;
+        bool is_ours = gb_net_peer_is_goblin(contender->peer);
         contender->plan = (struct gb_net_plan){
             .memory_bytes = is_ours ? memory / 8 : memory,
             .store_bytes = gb_max(2 * memory, GB_GIB),

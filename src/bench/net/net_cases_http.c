@@ -54,7 +54,7 @@ static int supply(struct gb_net_bout *bout, struct gb_net_contender *contender,
 {
     static const struct gb_net_work fetch = {
         .name = "fetch", .in_turn = true, .whole = true, .prepares = true};
-    if (contender->peer->program == GB_NET_PROGRAM_goblin) {
+    if (gb_net_peer_is_goblin(contender->peer)) {
         int rc = gb_net_bout_fill(bout, contender, FILL_DEPTH, error);
         return rc < 0 ? rc : gb_net_bout_check(bout, contender, error);
     }
@@ -145,11 +145,32 @@ int gb_net_case_static(struct gb_net *net, struct goblin_error *error)
     return rc;
 }
 
-/* ---- hot ----------------------------------------------------------------------------------- */
+/* ---- hot and disk -------------------------------------------------------------------------- */
+
+/* Objects of one size, which nginx has in the page cache. `plan` gives Goblin's sizes. */
+static int run_beside_nginx(struct gb_net *net, const char *name, const struct gb_net_work *work,
+                            const struct gb_net_set_options *set, struct gb_net_plan plan,
+                            struct goblin_error *error)
+{
+    static const char *const peers[] = {"goblin", "nginx", NULL};
+    struct gb_net_bout bout;
+    char files[PATH_MAX];
+    plan.protocol = GB_NET_HTTP;
+    plan.value_bytes = set->most_bytes;
+    plan.threads = (unsigned)net->options.server_threads;
+    plan.files = files;
+    int rc = gb_net_bout_open(&bout, net, name, peers, error);
+    rc = rc < 0 ? rc : gb_net_set_init(&bout.set, set, error);
+    rc = rc < 0 ? rc : write_files(&bout, files, error);
+    rc = rc < 0 ? rc : gb_net_bout_start_all(&bout, &plan, error);
+    rc = rc < 0 ? rc : supply_all(&bout, error);
+    rc = rc < 0 ? rc : gb_net_bout_rounds(&bout, work, 1, error);
+    gb_net_bout_close(&bout);
+    return rc;
+}
 
 int gb_net_case_hot(struct gb_net *net, struct goblin_error *error)
 {
-    static const char *const peers[] = {"goblin", "nginx", NULL};
     static const struct gb_net_work get = {.name = "get", .connections = HOT_CONNECTIONS};
     const struct gb_net_set_options set = {
         .count = 1,
@@ -158,32 +179,13 @@ int gb_net_case_hot(struct gb_net *net, struct goblin_error *error)
         .requests = 1,
         .seed = net->options.seed,
     };
-    struct gb_net_bout bout;
-    char files[PATH_MAX];
-    const struct gb_net_plan plan = {
-        .protocol = GB_NET_HTTP,
-        .memory_bytes = 256 * GB_MIB,
-        .store_bytes = 256 * GB_MIB,
-        .value_bytes = GB_MIB,
-        .threads = (unsigned)net->options.server_threads,
-        .files = files,
-    };
-    int rc = gb_net_bout_open(&bout, net, "hot", peers, error);
-    rc = rc < 0 ? rc : gb_net_set_init(&bout.set, &set, error);
-    rc = rc < 0 ? rc : write_files(&bout, files, error);
-    rc = rc < 0 ? rc : gb_net_bout_start_all(&bout, &plan, error);
-    rc = rc < 0 ? rc : supply_all(&bout, error);
-    rc = rc < 0 ? rc : gb_net_bout_rounds(&bout, &get, 1, error);
-    gb_net_bout_close(&bout);
-    return rc;
+    const struct gb_net_plan plan = {.memory_bytes = 256 * GB_MIB, .store_bytes = 256 * GB_MIB};
+    return run_beside_nginx(net, "hot", &get, &set, plan, error);
 }
 
-/* ---- disk ---------------------------------------------------------------------------------- */
-
-/* Goblin's memory holds little more than the heads; nginx has everything in the page cache. */
+/* Goblin's memory holds little more than the heads. */
 int gb_net_case_disk(struct gb_net *net, struct goblin_error *error)
 {
-    static const char *const peers[] = {"goblin", "nginx", NULL};
     static const struct gb_net_work get = {.name = "get, one connection", .connections = 1};
     const struct gb_net_set_options set = {
         .count = gb_max((uint64_t)(DISK_OBJECTS * net->options.scale), 1),
@@ -191,24 +193,11 @@ int gb_net_case_disk(struct gb_net *net, struct goblin_error *error)
         .most_bytes = SMALL_BYTES,
         .seed = net->options.seed,
     };
-    struct gb_net_bout bout;
-    char files[PATH_MAX];
     const struct gb_net_plan plan = {
-        .protocol = GB_NET_HTTP,
         .memory_bytes = gb_max(set.count * SMALL_BYTES / 5, 16 * GB_MIB),
         .store_bytes = gb_max(STORAGE_TIMES * set.count * SMALL_BYTES, 256 * GB_MIB),
-        .value_bytes = SMALL_BYTES,
-        .threads = (unsigned)net->options.server_threads,
-        .files = files,
     };
-    int rc = gb_net_bout_open(&bout, net, "disk", peers, error);
-    rc = rc < 0 ? rc : gb_net_set_init(&bout.set, &set, error);
-    rc = rc < 0 ? rc : write_files(&bout, files, error);
-    rc = rc < 0 ? rc : gb_net_bout_start_all(&bout, &plan, error);
-    rc = rc < 0 ? rc : supply_all(&bout, error);
-    rc = rc < 0 ? rc : gb_net_bout_rounds(&bout, &get, 1, error);
-    gb_net_bout_close(&bout);
-    return rc;
+    return run_beside_nginx(net, "disk", &get, &set, plan, error);
 }
 
 /* ---- large --------------------------------------------------------------------------------- */

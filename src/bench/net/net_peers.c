@@ -225,6 +225,7 @@ static int varnish_command(const struct gb_net_plan *plan, const struct gb_net_s
 static const struct gb_net_peer peers[] = {
     {"goblin", GB_NET_PROGRAM_goblin, goblin_command, NULL},
     {"goblin-ram", GB_NET_PROGRAM_goblin, goblin_ram_command, NULL},
+    {"baseline", GB_NET_PROGRAM_baseline, goblin_command, NULL},
     {"memcached", GB_NET_PROGRAM_memcached, memcached_command, NULL},
     {"extstore", GB_NET_PROGRAM_memcached, extstore_command, NULL},
     {"nginx", GB_NET_PROGRAM_nginx, nginx_command, NULL},
@@ -233,6 +234,11 @@ static const struct gb_net_peer peers[] = {
     {"rocksdb", GB_NET_PROGRAM_none, NULL, gb_net_null_serve},
     {"null", GB_NET_PROGRAM_none, NULL, gb_net_null_serve},
 };
+
+bool gb_net_peer_is_goblin(const struct gb_net_peer *peer)
+{
+    return peer->program == GB_NET_PROGRAM_goblin || peer->program == GB_NET_PROGRAM_baseline;
+}
 
 const struct gb_net_peer *gb_net_peer_find(const char *name)
 {

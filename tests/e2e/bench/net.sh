@@ -120,6 +120,11 @@ serves() { # protocol
     "$GOBLIN" serve --check-config --store "$work/none" "--$1" 127.0.0.1:0 >/dev/null 2>&1
 }
 if serves memcache; then
+    net --cases mixed --peers goblin --baseline "$GOBLIN" --json net.json >out 2>err ||
+        fail "the run with a baseline ended with $?: $(cat err)"
+    above mixed get baseline got_bytes 0
+    ! net --cases mixed --peers goblin --baseline ./absent >out 2>err || fail 'a missing baseline passed'
+    holds err 'baseline: the program was not found'
     net --cases small,binary,ram,burst,mixed --peers goblin --json net.json >out 2>err ||
         fail "goblin's run ended with $?: $(cat err)"
     nothing_left
