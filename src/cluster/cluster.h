@@ -29,6 +29,8 @@ struct gb_cluster_init_options {
     const char *backup;
     uint64_t *lacking; /* gets the number of objects that the backup lacks; may be NULL */
 
+    bool if_absent; /* a directory that holds this node gives GOBLIN_EXISTS, and stays as it is */
+
     uint64_t size_bytes;                      /* of disk, for both stores; 0: 1 GiB */
     uint64_t memory_bytes;                    /* that the node will be run with; 0: 256 MiB */
     const volatile sig_atomic_t *interrupted; /* once not 0, it fails with -EINTR; may be NULL */
@@ -38,6 +40,21 @@ struct gb_cluster_init_options {
  * leaves is removed by the next attempt. *cluster_id may be NULL. */
 int gb_cluster_init(const struct gb_cluster_init_options *options, uint64_t *cluster_id,
                     struct goblin_error *error);
+
+struct gb_cluster_resizing {
+    const char *dir;
+    uint64_t size_bytes;
+    uint64_t memory_bytes; /* 0: as recorded */
+
+    /* Filled in: the quota that the node can hold now. No keys: its memory was never recorded. */
+    uint64_t capacity_keys;
+    uint64_t capacity_bytes;
+    uint64_t damaged; /* objects that could not be read */
+};
+
+/* Changes the sizes of a stopped node. After a kill the node does not start until this has been
+ * repeated, with any sizes. */
+int gb_cluster_resize(struct gb_cluster_resizing *resizing, struct goblin_error *error);
 
 struct gb_cluster_recovery {
     const char *dir;

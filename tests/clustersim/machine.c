@@ -185,6 +185,9 @@ void machine_start(struct machine *machine)
     options.host =
         (struct gb_node_host){machine, is_connected, can_send, send_message, begin_sync, answer,
                               is_busy, changed,      passed,   set_members,  log_line};
+    if (machine->resized.bytes != 0) {
+        options.capacity = options.offered = machine->resized;
+    }
     options.journal = machine->stores[GB_NODE_JOURNAL];
     options.data = machine->stores[GB_NODE_DATA];
     options.view = memset(&machine->view, 0, sizeof(machine->view));

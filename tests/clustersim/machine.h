@@ -18,7 +18,8 @@ struct machine {
     struct world *world;
     uint64_t id;
     uint64_t incarnation;
-    unsigned format; /* that its greeting names */
+    unsigned format;         /* that its greeting names */
+    struct gb_quota resized; /* its capacity from the next start; 0: that of the world */
     struct gb_io *disk;
     struct goblin *stores[2]; /* by enum gb_node_store */
     struct gb_node *node;     /* NULL: down */

@@ -103,7 +103,7 @@ void network_send(const struct machine *from, uint64_t to, struct goblin_slice h
     struct world *world = from->world;
     const struct machine *target = world_machine(world, to);
     unsigned type = *(const unsigned char *)header.data;
-    if (target == NULL || (type == GB_MESSAGE_ROSTER && from->format == 1)) {
+    if (target == NULL || (type >= GB_MESSAGE_ROSTER && from->format == 1)) {
         return;
     }
     struct link *link = link_of(from, target);

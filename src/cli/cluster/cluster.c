@@ -1,4 +1,4 @@
-/* The verb `cluster`, and its subcommands that work on a node's directory: init and recover. */
+/* The verb `cluster`, and its subcommands for a node's directory: init, resize and recover. */
 #include "cli/cluster/cluster.h"
 
 #include <inttypes.h>
@@ -8,6 +8,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/units.h"
 #include "cli/serve/cluster_support.h"
 #include "cluster/cluster.h"
 
@@ -77,6 +78,7 @@ struct init_settings {
     struct gb_option_list members;
     const char *name;
     const char *join;
+    bool if_absent;
     uint64_t size_bytes;
     uint64_t memory_bytes;
 };
@@ -89,6 +91,8 @@ static const struct gb_option init_options[] = {
                   "the new cluster's name (default: goblin)"),
     GB_OPTION_ROW(NAME, "join", init_settings, join, "CLUSTER_ID",
                   "prepare a node to be added to that running cluster instead"),
+    GB_OPTION_ROW(FLAG, "if-absent", init_settings, if_absent, NULL,
+                  "succeed, and change nothing, if DIR holds this node"),
     GB_CLUSTER_SIZE_OPTIONS(init_settings),
     {0},
 };
@@ -134,6 +138,7 @@ static enum gb_exit run_init(const struct gb_verb_call *call)
         .dir = call->operands[0],
         .id = settings->id,
         .name = settings->name != NULL ? settings->name : "goblin",
+        .if_absent = settings->if_absent,
         .size_bytes = settings->size_bytes,
         .memory_bytes = settings->memory_bytes,
     };
@@ -166,6 +171,65 @@ static const struct gb_verb init_verb = {
     .operands_least = 1,
     .operands_most = 1,
     .run = run_init,
+};
+
+/* ---- resize -------------------------------------------------------------------------------- */
+
+struct resize_settings {
+    uint64_t size_bytes;
+    uint64_t memory_bytes;
+};
+
+static const struct gb_option resize_options[] = {
+    GB_OPTION_LIMITED(SIZE, "size", resize_settings, size_bytes, 1, 0, "SIZE",
+                      "disk for the journal and the data"),
+    GB_OPTION_LIMITED(SIZE, "memory", resize_settings, memory_bytes, 64 * GB_MIB, 0, "SIZE",
+                      "RAM that the node will be run with (default: unchanged)"),
+    {0},
+};
+
+static enum gb_exit run_resize(const struct gb_verb_call *call)
+{
+    const struct resize_settings *settings = call->settings;
+    struct goblin_error error = {{0}};
+    struct gb_cluster_resizing resizing = {.dir = call->operands[0],
+                                           .size_bytes = settings->size_bytes,
+                                           .memory_bytes = settings->memory_bytes};
+    char bytes[GB_UNITS_TEXT];
+    if (settings->size_bytes == 0) {
+        return gb_say(GB_EXIT_USAGE, "cluster resize: --size is required");
+    }
+    int result = gb_cluster_resize(&resizing, &error);
+    if (result < 0) {
+        return gb_cluster_say("resize", result, &error);
+    }
+    if (resizing.damaged != 0) {
+        (void)gb_say(GB_EXIT_OK,
+                     "warning: %" PRIu64 " objects were unreadable; when it starts, the node takes "
+                     "a full copy or says that it must be replaced",
+                     resizing.damaged);
+    }
+    (void)printf("%s: can hold a quota of %s", resizing.dir,
+                 gb_units_format_size(bytes, sizeof(bytes), resizing.capacity_bytes));
+    if (resizing.capacity_keys != 0) {
+        (void)printf(" and %" PRIu64 " keys\n", resizing.capacity_keys);
+    } else {
+        (void)puts("; give --memory for the quota of keys to rise too");
+    }
+    return GB_EXIT_OK;
+}
+
+static const struct gb_verb resize_verb = {
+    .name = "cluster resize",
+    .operands = "DIR",
+    .summary = "Changes the size of a stopped node",
+    .details = "The cluster's quota rises by itself once every member can hold more. It never\n"
+               "falls, so sizes below it are refused. If this is interrupted, run it again.",
+    .options = resize_options,
+    .settings_bytes = sizeof(struct resize_settings),
+    .operands_least = 1,
+    .operands_most = 1,
+    .run = run_resize,
 };
 
 /* ---- recover ------------------------------------------------------------------------------- */
@@ -237,8 +301,10 @@ static const struct gb_verb recover_verb = {
 
 static const struct gb_verb *const subcommands[] = {
     &init_verb,
+    &resize_verb,
     &gb_cluster_admin_status,
     &gb_cluster_admin_add,
+    &gb_cluster_admin_readdress,
     &gb_cluster_admin_promote,
     &gb_cluster_admin_demote,
     &gb_cluster_admin_remove,

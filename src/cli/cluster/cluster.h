@@ -18,6 +18,7 @@
 
 extern const struct gb_verb gb_cluster_admin_status;
 extern const struct gb_verb gb_cluster_admin_add;
+extern const struct gb_verb gb_cluster_admin_readdress;
 extern const struct gb_verb gb_cluster_admin_promote;
 extern const struct gb_verb gb_cluster_admin_demote;
 extern const struct gb_verb gb_cluster_admin_remove;

@@ -43,22 +43,43 @@ static uint64_t number_of(const json_t *object, const char *name)
     return (uint64_t)json_integer_value(json_object_get(object, name));
 }
 
+/* Of a node of release 0.2, only the leader tells, and only whether a member is ready. */
+static const char *health_of(const json_t *member)
+{
+    const json_t *ready = json_object_get(member, "ready");
+    if (json_object_get(member, "health") != NULL || ready == NULL) {
+        return text_of(member, "health");
+    }
+    return json_is_true(ready) ? "healthy" : "not ready";
+}
+
 static void print_member(const json_t *member, uint64_t leader)
 {
     uint64_t id = number_of(member, "id");
     const char *role = id == leader                                     ? "leader"
                        : json_is_true(json_object_get(member, "voter")) ? "voter"
                                                                         : "standby";
-    const json_t *ready = json_object_get(member, "ready"); /* only the leader knows */
     char lag[24] = "-";
-    if (ready != NULL) {
+    char capacity[GB_UNITS_TEXT] = "-";
+    if (json_object_get(member, "lag") != NULL) {
         (void)snprintf(lag, sizeof(lag), "%" PRIu64, number_of(member, "lag"));
     }
-    (void)printf("%-4" PRIu64 " %-8s %-6s %-8s %-22s %s\n", id, role,
-                 ready == NULL         ? "-"
-                 : json_is_true(ready) ? "yes"
-                                       : "no",
-                 lag, text_of(member, "peer"), text_of(member, "grpc"));
+    if (number_of(member, "capacity_bytes") != 0) {
+        (void)gb_units_format_size(capacity, sizeof(capacity), number_of(member, "capacity_bytes"));
+    }
+    (void)printf("%-4" PRIu64 " %-8s %-12s %-8s %-10s %-22s %s\n", id, role, health_of(member), lag,
+                 capacity, text_of(member, "peer"), text_of(member, "grpc"));
+}
+
+static void print_verdict(const json_t *status)
+{
+    const char *reason = json_string_value(json_object_get(status, "reason"));
+    if (reason == NULL) {
+        (void)puts("no verdict: this node runs an older release\n");
+    } else {
+        (void)printf("%s%s%s\n\n", text_of(status, "verdict"), reason[0] != '\0' ? ": " : "",
+                     reason);
+    }
 }
 
 /* What an operator compares to pick the survivor for `recover`. */
@@ -78,6 +99,17 @@ static void print_status(const json_t *status)
     char used[GB_UNITS_TEXT];
     char quota[GB_UNITS_TEXT];
     uint64_t leader = number_of(status, "leader");
+    const json_t *members = json_object_get(status, "members");
+    print_verdict(status);
+    (void)printf("%-4s %-8s %-12s %-8s %-10s %-22s %s\n", "ID", "ROLE", "HEALTH", "LAG", "CAPACITY",
+                 "PEER", "GRPC");
+    for (size_t i = 0; i < json_array_size(members); i++) {
+        print_member(json_array_get(members, i), leader);
+    }
+    (void)printf("\nquota: %" PRIu64 " of %" PRIu64 " keys, %s of %s\n", number_of(status, "keys"),
+                 number_of(status, "quota_keys"),
+                 gb_units_format_size(used, sizeof(used), number_of(status, "bytes")),
+                 gb_units_format_size(quota, sizeof(quota), number_of(status, "quota_bytes")));
     (void)printf("cluster %s, term %" PRIu64 "%s\n", text_of(status, "cluster"),
                  number_of(status, "term"), leader == 0 ? ", no leader" : "");
     (void)printf("node %" PRIu64 ": %s, %s, applied %" PRIu64 " of %" PRIu64 " entries\n",
@@ -85,15 +117,6 @@ static void print_status(const json_t *status)
                  json_is_true(json_object_get(status, "ready")) ? "ready" : "not ready",
                  number_of(status, "applied_index"), number_of(status, "commit_index"));
     print_holdings(status);
-    (void)printf("quota: %" PRIu64 " of %" PRIu64 " keys, %s of %s\n\n", number_of(status, "keys"),
-                 number_of(status, "quota_keys"),
-                 gb_units_format_size(used, sizeof(used), number_of(status, "bytes")),
-                 gb_units_format_size(quota, sizeof(quota), number_of(status, "quota_bytes")));
-    (void)printf("%-4s %-8s %-6s %-8s %-22s %s\n", "ID", "ROLE", "READY", "LAG", "PEER", "GRPC");
-    const json_t *members = json_object_get(status, "members");
-    for (size_t i = 0; i < json_array_size(members); i++) {
-        print_member(json_array_get(members, i), leader);
-    }
     if (number_of(status, "withdrawn") != 0) {
         (void)puts("\nThis node takes no part: it was removed, created again or rolled back.\n"
                    "Its log has the remedy.");
@@ -132,8 +155,8 @@ static enum gb_exit run_status(const struct gb_verb_call *call)
 const struct gb_verb gb_cluster_admin_status = {
     .name = "cluster status",
     .operands = "",
-    .summary = "Shows the leader, the term and the members",
-    .details = "Only the leader knows the readiness and lag of the other members.",
+    .summary = "Shows the cluster's health, members and quota",
+    .details = "Any node answers, with what it can see. The exit code is 0 whatever the verdict.",
     .options = status_options,
     .settings_bytes = sizeof(struct admin_settings),
     .run = run_status,
@@ -157,19 +180,29 @@ static enum gb_exit change(const struct gb_verb_call *call, const char *action, 
     return result < 0 ? gb_cluster_say(action, result, &error) : GB_EXIT_OK;
 }
 
-static enum gb_exit run_add(const struct gb_verb_call *call)
+static enum gb_exit change_addresses(const struct gb_verb_call *call, const char *action)
 {
     struct goblin_error error = {{0}};
     struct gb_kv_member member;
     int result = gb_cluster_parse_member(&member, call->operands[0], &error);
     if (result < 0) {
-        return gb_cluster_say("add", result, &error);
+        return gb_cluster_say(action, result, &error);
     }
     char query[3 * MEMBER_TEXT_MAX + 16] = "?member=";
     size_t len = strlen(query);
     (void)gb_http_path_encode(gb_http_text_of(call->operands[0]), query + len,
                               sizeof(query) - len - 1);
-    return change(call, "add", query);
+    return change(call, action, query);
+}
+
+static enum gb_exit run_add(const struct gb_verb_call *call)
+{
+    return change_addresses(call, "add");
+}
+
+static enum gb_exit run_readdress(const struct gb_verb_call *call)
+{
+    return change_addresses(call, "readdress");
 }
 
 static enum gb_exit change_member(const struct gb_verb_call *call, const char *action)
@@ -216,6 +249,8 @@ static enum gb_exit run_transfer(const struct gb_verb_call *call)
 
 const struct gb_verb gb_cluster_admin_add =
     CHANGE_VERB(add, GB_CLUSTER_MEMBER_SYNTAX, 1, "Adds a node as a standby, which does not vote");
+const struct gb_verb gb_cluster_admin_readdress =
+    CHANGE_VERB(readdress, GB_CLUSTER_MEMBER_SYNTAX, 1, "Changes the addresses of a member");
 const struct gb_verb gb_cluster_admin_promote =
     CHANGE_VERB(promote, "ID", 1, "Makes a ready standby a voter");
 const struct gb_verb gb_cluster_admin_demote =

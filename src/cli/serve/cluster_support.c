@@ -33,6 +33,11 @@ int gb_cluster_init(const struct gb_cluster_init_options *options, uint64_t *clu
     return gb_cluster_support_check(error);
 }
 
+int gb_cluster_resize(struct gb_cluster_resizing *resizing, struct goblin_error *error)
+{
+    return gb_cluster_init(NULL, &resizing->damaged, error);
+}
+
 int gb_cluster_recover(struct gb_cluster_recovery *recovery, struct goblin_error *error)
 {
     return gb_cluster_init(NULL, &recovery->cluster_id, error);

@@ -90,6 +90,7 @@ int gb_cluster_attach(struct gb_cluster **out, const struct gb_cluster_options *
     gb_stall_init(&cluster->stall);
     int rc = check_options(&cluster->options, error);
     rc = rc < 0 ? rc : gb_layout_load(&cluster->plan, options->dir, server->memory_bytes, error);
+    rc = rc < 0 ? rc : gb_layout_check_settled(options->dir, error);
     rc = rc < 0 ? rc : gb_survey_find_journal(&cluster->plan, error);
     if (rc < 0) {
         gb_cluster_destroy(cluster);
@@ -103,7 +104,7 @@ int gb_cluster_attach(struct gb_cluster **out, const struct gb_cluster_options *
 static int check_quota(const struct gb_quota *quota, const struct gb_quota *capacity,
                        struct goblin_error *error)
 {
-    if (quota->keys <= capacity->keys && quota->bytes <= capacity->bytes) {
+    if (gb_quota_fits(quota, capacity)) {
         return GOBLIN_OK;
     }
     return gb_explain_option(error,

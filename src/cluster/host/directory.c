@@ -167,6 +167,19 @@ static int lock(const struct gb_directory *directory, struct goblin_error *error
     return gb_explain_fail(error, -EBUSY, "%s is in use by another command", directory->path);
 }
 
+int gb_directory_lock(struct gb_directory *directory, const char *path, struct goblin_error *error)
+{
+    *directory = (struct gb_directory){.path = path, .fd = open(path, DIR_FLAGS)};
+    if (directory->fd < 0) {
+        return fail(error, -errno, path);
+    }
+    int rc = lock(directory, error);
+    if (rc < 0) {
+        (void)close(directory->fd);
+    }
+    return rc;
+}
+
 static int lay_out(int dir_fd)
 {
     int fd = openat(dir_fd, UNFINISHED, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0640);

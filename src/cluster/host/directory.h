@@ -29,6 +29,9 @@ int gb_directory_commit(struct gb_directory *directory, const struct gb_layout_p
                         struct goblin_error *error);
 void gb_directory_abort(struct gb_directory *directory);
 
+/* Locks the directory of an existing node against other commands. The caller closes `fd`. */
+int gb_directory_lock(struct gb_directory *directory, const char *path, struct goblin_error *error);
+
 /* Makes the directory of the data store if it is missing. */
 int gb_directory_renew_data(const char *path, struct goblin_error *error);
 /* Under root, gives what has just been created in the directory `path` to its owner. */

@@ -155,7 +155,9 @@ static bool receive(void *arg, const struct gb_sender *from, struct goblin_slice
 static struct gb_survey survey_of(const struct gb_cluster *cluster)
 {
     const struct gb_kv_member *self = gb_effect_find_member(&cluster->members, cluster->status.id);
-    struct gb_survey survey = {.quota = {cluster->status.quota_keys, cluster->status.quota_bytes}};
+    struct gb_survey survey = {.quota = {cluster->status.quota_keys, cluster->status.quota_bytes},
+                               .id = cluster->status.id,
+                               .cluster_id = cluster->status.cluster_id};
     if (self != NULL) {
         memcpy(survey.peer, self->peer, sizeof(survey.peer));
     }
@@ -255,6 +257,7 @@ static int create_node(struct gb_cluster *cluster, struct goblin_error *error)
         .election_ms = cluster->options.election_ms,
         .lease_reads = cluster->options.lease_reads,
         .capacity = plan->capacity,
+        .offered = gb_layout_offer(plan),
         .journal_bytes = plan->journal_bytes,
         .journal_entries = plan->journal_entries,
         .window_bytes = plan->window_bytes,

@@ -186,6 +186,54 @@ static int create(struct gb_layout_plan *plan, struct gb_journal_head *head,
     return gb_directory_commit(&directory, plan, error);
 }
 
+/* A cluster's id follows from its first addresses and sizes, which may have changed since. So its
+ * name counts too, or for a node without a recorded name, that node's address. */
+static bool is_same_cluster(const struct gb_layout_plan *plan, const struct gb_survey *survey,
+                            const struct gb_journal_head *head, uint64_t name_hash)
+{
+    const struct gb_kv_member *self = gb_effect_find_member(&head->floor.members, head->id);
+    if (survey->cluster_id == head->cluster_id || self == NULL) {
+        return survey->cluster_id == head->cluster_id;
+    }
+    return plan->record.name_hash != 0 ? plan->record.name_hash == name_hash
+                                       : strcmp(self->peer, survey->peer) == 0;
+}
+
+/* GOBLIN_EXISTS if `dir` holds the node that `head` describes, which gets its cluster's id. */
+static int recognize(const char *dir, struct gb_journal_head *head, uint64_t name_hash,
+                     struct goblin_error *error)
+{
+    struct gb_layout_plan plan = {.size_bytes = 0};
+    struct gb_survey survey = {.id = 0};
+    int rc = gb_layout_load(&plan, dir, 0, error);
+    if (rc == -ENOENT) {
+        return gb_explain_fail(error, -EEXIST, "%s holds other data: use an empty directory", dir);
+    }
+    if (rc >= 0 && gb_layout_check_settled(dir, error) < 0) {
+        struct goblin *journal = NULL;
+        plan.journal.size_bytes = plan.journal.segment_bytes = 0;    /* it has the old or the new */
+        rc = gb_survey_open_journal(&journal, &plan.journal, error); /* settles which */
+        (void)goblin_close(journal);
+    }
+    rc = rc < 0 ? rc : gb_survey_take(&survey, &plan, dir, error);
+    if (rc < 0) {
+        return rc;
+    }
+    if (survey.id == 0) {
+        return gb_explain_fail(error, -EBUSY, "%s is in use: stop its node first", dir);
+    }
+    if (survey.id != head->id || !is_same_cluster(&plan, &survey, head, name_hash)) {
+        return gb_explain_fail(error, -EEXIST,
+                               "%s holds node %llu of cluster %016llx, which is not %s", dir,
+                               (unsigned long long)survey.id, (unsigned long long)survey.cluster_id,
+                               survey.id != head->id ? "the node that --id names"
+                               : name_hash == 0      ? "the cluster that --join names"
+                                                : "the cluster that --name and --member describe");
+    }
+    head->cluster_id = survey.cluster_id;
+    return GOBLIN_EXISTS;
+}
+
 int gb_cluster_init(const struct gb_cluster_init_options *options, uint64_t *cluster_id,
                     struct goblin_error *error)
 {
@@ -197,9 +245,15 @@ int gb_cluster_init(const struct gb_cluster_init_options *options, uint64_t *clu
         rc = gb_explain_option(error, "a node's id must be between 1 and %d", INT32_MAX);
     }
     rc = rc < 0 || options->join != 0 ? rc : found(&head, options, &plan.capacity, error);
+    if (options->join == 0 && options->name != NULL) {
+        plan.record.name_hash = XXH3_64bits(options->name, strlen(options->name)) | 1;
+    }
     rc = rc < 0 ? rc : gb_directory_check_vacant(options->dir, error);
     rc = rc < 0 || options->backup == NULL ? rc : adopt_backup(&head, options, error);
     rc = rc < 0 ? rc : create(&plan, &head, options, error);
+    if (rc == -EEXIST && options->if_absent) {
+        rc = recognize(options->dir, &head, plan.record.name_hash, error);
+    }
     if (cluster_id != NULL) {
         *cluster_id = head.cluster_id;
     }
@@ -246,6 +300,7 @@ int gb_cluster_recover(struct gb_cluster_recovery *recovery, struct goblin_error
     struct goblin *data = NULL;
     int rc = gb_layout_load(&plan, recovery->dir, 0, error);
     plan.data.memory_bytes = gb_max(plan.data.memory_bytes, gb_min(plan.size_bytes, 256 * GB_GIB));
+    rc = rc < 0 ? rc : gb_layout_check_settled(recovery->dir, error);
     rc = rc < 0 ? rc : gb_survey_open_journal(&journal, &plan.journal, error);
     rc = rc < 0 ? rc : gb_directory_renew_data(recovery->dir, error);
     rc = rc < 0 ? rc : goblin_open(&data, &plan.data, error);

@@ -15,7 +15,7 @@
 #include "cluster/store/data.h"
 #include "cluster/store/journal.h"
 
-#define SUMMARY "summary" /* one line: the quota's keys and bytes, and the peer address */
+#define SUMMARY "summary" /* docs/internals/cluster-format.md has its two lines */
 
 /* ---- the journal --------------------------------------------------------------------------- */
 
@@ -44,20 +44,20 @@ int gb_survey_find_journal(const struct gb_layout_plan *plan, struct goblin_erro
     return advise(goblin_resize(&check, error), plan->journal_dir, error);
 }
 
-/* A node goes by the newest members in its journal, committed or not. */
-static int survey_journal(struct gb_survey *survey, struct gb_journal *journal)
+int gb_survey_journal(struct gb_survey *survey, struct gb_journal *journal)
 {
     struct gb_floor at = journal->head.floor;
-    uint64_t index = journal->last;
-    while (index > at.index && gb_journal_slot(journal, index)->type != GB_ENTRY_MEMBERS) {
-        index--;
-    }
     int rc = 0;
-    if (index > at.index) {
-        struct gb_message_entry entry;
-        rc = gb_journal_read(journal, index, &entry);
-        rc = rc < 0 ? rc : gb_data_apply_entry(NULL, entry.type, entry.term, entry.payload, &at);
+    for (uint64_t index = at.index + 1; rc >= 0 && index <= journal->last; index++) {
+        enum gb_entry_type type = gb_journal_slot(journal, index)->type;
+        if (type == GB_ENTRY_MEMBERS || type == GB_ENTRY_QUOTA) {
+            struct gb_message_entry entry;
+            rc = gb_journal_read(journal, index, &entry);
+            rc = rc < 0 ? rc : gb_data_apply_entry(NULL, type, entry.term, entry.payload, &at);
+        }
     }
+    survey->id = journal->head.id;
+    survey->cluster_id = journal->head.cluster_id;
     const struct gb_kv_member *self = gb_effect_find_member(&at.members, journal->head.id);
     survey->quota = at.quota;
     (void)snprintf(survey->peer, sizeof(survey->peer), "%s", self != NULL ? self->peer : "");
@@ -112,8 +112,9 @@ void gb_survey_publish(struct gb_survey *written, const struct gb_survey *survey
     (void)snprintf(path, sizeof(path), "%s/" SUMMARY, dir);
     if (gb_publish_open(&out, path) == 0) {
         gb_directory_give(dir, fileno(out.file));
-        (void)fprintf(out.file, "%" PRIu64 " %" PRIu64 " %s\n", survey->quota.keys,
-                      survey->quota.bytes, survey->peer);
+        (void)fprintf(out.file, "%" PRIu64 " %" PRIu64 " %s\n%" PRIu64 " %" PRIu64 "\n",
+                      survey->quota.keys, survey->quota.bytes, survey->peer, survey->id,
+                      survey->cluster_id);
         (void)gb_publish_close(&out);
     }
 }
@@ -121,13 +122,13 @@ void gb_survey_publish(struct gb_survey *written, const struct gb_survey *survey
 static int read_summary(struct gb_survey *survey, const char *dir)
 {
     char path[PATH_MAX];
-    char line[GB_KV_ADDRESS_MAX + 64] = "";
+    char line[GB_KV_ADDRESS_MAX + 128] = "";
     (void)snprintf(path, sizeof(path), "%s/" SUMMARY, dir);
     FILE *file = fopen(path, "re");
     if (file == NULL) {
         return GOBLIN_MISS;
     }
-    bool got = fgets(line, sizeof(line), file) != NULL;
+    bool got = fread(line, 1, sizeof(line) - 1, file) > 0;
     (void)fclose(file);
     char *at = line;
     survey->quota.keys = strtoull(at, &at, 10);
@@ -136,6 +137,9 @@ static int read_summary(struct gb_survey *survey, const char *dir)
         return GOBLIN_MISS;
     }
     (void)snprintf(survey->peer, sizeof(survey->peer), "%.*s", (int)strcspn(at + 1, "\n"), at + 1);
+    at += strcspn(at, "\n");
+    survey->id = strtoull(at, &at, 10);
+    survey->cluster_id = strtoull(at, &at, 10);
     return GOBLIN_OK;
 }
 
@@ -154,7 +158,7 @@ int gb_survey_take(struct gb_survey *survey, const struct gb_layout_plan *plan, 
     }
     struct gb_journal journal;
     rc = gb_journal_init(&journal, store, 0); /* it writes only when it has checked everything */
-    rc = rc < 0 && rc != -EROFS ? rc : survey_journal(survey, &journal);
+    rc = rc < 0 && rc != -EROFS ? rc : gb_survey_journal(survey, &journal);
     gb_journal_fini(&journal);
     (void)goblin_close(store);
     if (rc < 0) {

@@ -1,8 +1,8 @@
 /*
  * What can be learnt of a node from its directory, without running it.
  *
- * A running node holds its journal locked. So it copies the few facts that --check-config needs
- * into the file `summary`, which nothing else reads and which may be deleted.
+ * A running node holds its journal locked. So it copies the few facts that --check-config and
+ * `init --if-absent` need into the file `summary`, which may be deleted.
  *
  * Threads: one at a time. Errors are explained.
  */
@@ -10,9 +10,12 @@
 #define GB_CLUSTER_SURVEY_H
 
 #include "cluster/cluster.h"
+#include "cluster/store/journal.h"
 #include "cluster/store/layout.h"
 
 struct gb_survey {
+    uint64_t id; /* 0: a running node of release 0.2 does not tell this and the next */
+    uint64_t cluster_id;
     struct gb_quota quota;
     char peer[GB_KV_ADDRESS_MAX]; /* the node's own address; empty: it is not a member */
 };
@@ -23,6 +26,8 @@ int gb_survey_open_journal(struct goblin **out, const struct goblin_options *opt
 /* Whether the journal's store is there. Locks nothing. */
 int gb_survey_find_journal(const struct gb_layout_plan *plan, struct goblin_error *error);
 
+/* With the newest members and quota in the journal, committed or not. 0 or an error. */
+int gb_survey_journal(struct gb_survey *survey, struct gb_journal *journal);
 /* Changes nothing. GOBLIN_MISS: the node is running, and has left no summary. */
 int gb_survey_take(struct gb_survey *survey, const struct gb_layout_plan *plan, const char *dir,
                    struct goblin_error *error);

@@ -192,6 +192,11 @@ int gb_apply_add_effects(struct gb_node *node, uint64_t *index, size_t bytes)
 static int apply_entry(struct gb_node *node, const struct gb_message_entry *entry)
 {
     struct gb_floor *applied = &node->applied;
+    if (entry->type == GB_ENTRY_QUOTA) {
+        node->floor_asked = true; /* so that a new member learns the quota before it takes a copy */
+        int rc = gb_data_apply_entry(NULL, entry->type, entry->term, entry->payload, applied);
+        return gb_quota_check(node, &applied->quota) ? rc : -ENOSPC;
+    }
     if (entry->type != GB_ENTRY_MEMBERS) {
         return gb_data_apply_entry(&node->data, entry->type, entry->term, entry->payload, applied);
     }

@@ -5,8 +5,6 @@
  * any floor up to that index repairs that. Chunks are numbered; after a lost one the copy stalls
  * and starts again.
  */
-#include <errno.h>
-
 #include "base/bits.h"
 #include "cluster/node/consensus.h"
 
@@ -21,11 +19,8 @@ bool gb_copy_has_stalled(const struct gb_node *node, int64_t progress_ms)
 bool gb_copy_covers(struct gb_node *node, const struct gb_floor *floor)
 {
     struct gb_copying *copying = &node->copying;
-    const struct gb_quota *capacity = &node->options.capacity;
-    if (floor->quota.keys > capacity->keys || floor->quota.bytes > capacity->bytes) {
-        return gb_node_check(node, -ENOSPC,
-                             "this node has less memory or disk than the cluster's quota needs; "
-                             "joining");
+    if (!gb_quota_check(node, &floor->quota)) {
+        return false;
     }
     bool covers = !node->damaged && floor->index <= copying->valid_through;
     copying->offered_until_ms = covers ? 0 : node->now_ms + 2 * (int64_t)node->options.election_ms;

@@ -1,4 +1,6 @@
 /* Whether a node can serve, and the log lines that tell an operator of each change. */
+#include <string.h>
+
 #include "cluster/node/consensus.h"
 
 #define PATIENCE_ELECTIONS 3
@@ -136,6 +138,8 @@ void gb_health_members_applied(struct gb_node *node, const struct gb_kv_members 
         } else if (old->voter != member->voter) {
             log_member(node, member,
                        member->voter ? "was promoted to a voter" : "was demoted to a standby");
+        } else if (strcmp(old->peer, member->peer) != 0 || strcmp(old->grpc, member->grpc) != 0) {
+            log_member(node, member, "has new addresses");
         }
     }
 }

@@ -83,6 +83,19 @@ static const char *add(struct gb_kv_members *members, const struct gb_kv_member 
     return NULL;
 }
 
+static const char *readdress(struct gb_kv_members *members, size_t at,
+                             const struct gb_kv_member *to)
+{
+    for (unsigned i = 0; i < members->count; i++) {
+        if (i != at && strcmp(members->list[i].peer, to->peer) == 0) {
+            return "another member has this peer address";
+        }
+    }
+    memcpy(members->list[at].peer, to->peer, sizeof(to->peer));
+    memcpy(members->list[at].grpc, to->grpc, sizeof(to->grpc));
+    return NULL;
+}
+
 /* The core lets only a node vote that finds itself among the members. A standby can be ready before
  * it has synced the entry that added it, and a power cut could then make it forget that. */
 static bool can_vote(struct gb_node *node, uint64_t id)
@@ -103,6 +116,9 @@ static const char *change(struct gb_node *node, struct gb_call *call, struct gb_
         return "no member has this id";
     }
     size_t at = (size_t)(found - members->list);
+    if (admin->kind == GB_KV_ADMIN_READDRESS) {
+        return readdress(members, at, &admin->member);
+    }
     bool was_voter = found->voter;
     if (admin->kind == GB_KV_ADMIN_PROMOTE && !was_voter && !can_vote(node, found->id)) {
         return not_ready;
@@ -239,7 +255,8 @@ void gb_members_call(struct gb_node *node, struct gb_call *call)
         gb_route_explain(node, call, -EBUSY, "another change of the members is not committed yet");
     } else if ((why = change(node, call, &members, &admin)) != NULL) {
         refuse(node, call, why);
-    } else if (admin.member.id == node->id && admin.kind != GB_KV_ADMIN_PROMOTE) {
+    } else if (admin.member.id == node->id &&
+               (admin.kind == GB_KV_ADMIN_DEMOTE || admin.kind == GB_KV_ADMIN_REMOVE)) {
         leave_to_successor(node, call);
     } else {
         submit_members(node, call, &members);

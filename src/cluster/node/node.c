@@ -131,7 +131,7 @@ static int open_stores(struct gb_node *node, struct goblin_error *error)
         return gb_explain_fail(error, rc, "opening the journal: %s", goblin_strerror(rc));
     }
     const struct gb_quota *quota = &node->journal.head.floor.quota;
-    if (quota->keys > options->capacity.keys || quota->bytes > options->capacity.bytes) {
+    if (!gb_quota_fits(quota, &options->capacity)) {
         return gb_explain_fail(error, GOBLIN_EOPTION,
                                "the cluster's quota is %llu keys and %llu bytes, but this node's "
                                "memory and disk hold only %llu keys and %llu bytes",
@@ -214,6 +214,7 @@ bool gb_node_greet(struct gb_node *node, const struct gb_sender *from)
     }
     bool known = gb_contacts_admit(node, from);
     node->contacts.tell_at_ms = 0;
+    gb_reports_greeted(node, from->id);
     node->view->leader_format = gb_contacts_format(node, node->leader);
     return known;
 }
@@ -241,6 +242,8 @@ bool gb_node_receive(struct gb_node *node, const struct gb_sender *sender,
         gb_contacts_receive(node, sender, &message);
     } else if (!known || gb_contacts_exclusion(node) != NULL) {
         return true;
+    } else if (message.type == GB_MESSAGE_REPORT) {
+        gb_reports_receive(node, from, &message);
     } else if (message.type <= GB_MESSAGE_TAKE_OVER) {
         gb_consensus_receive(node, from, &message);
     } else if (message.type <= GB_MESSAGE_READ_INDEX) {
@@ -327,6 +330,8 @@ bool gb_node_turn(struct gb_node *node)
     gb_repair_turn(node);
     gb_route_settle(node);
     gb_members_turn(node);
+    gb_reports_turn(node);
+    gb_quota_turn(node);
     gb_parts_admit(node);
     gb_route_turn(node);
     gb_propose_turn(node);
@@ -372,7 +377,7 @@ static void describe_members(const struct gb_node *node, struct gb_kv_status *st
     }
 }
 
-static bool is_led(const struct gb_node *node)
+bool gb_node_is_led(const struct gb_node *node)
 {
     const struct gb_node_host *host = &node->options.host;
     return node->health.state == GB_HEALTH_GOOD &&
@@ -383,7 +388,7 @@ static bool is_led(const struct gb_node *node)
 
 void gb_node_status(const struct gb_node *node, struct gb_kv_status *status)
 {
-    bool led = is_led(node);
+    bool led = gb_node_is_led(node);
     *status = node->counts;
     status->cluster_id = node->journal.head.cluster_id;
     status->id = node->id;
@@ -414,4 +419,5 @@ void gb_node_status(const struct gb_node *node, struct gb_kv_status *status)
     status->copying = node->damaged || node->copying.id != 0;
     status->complete =
         !status->copying && gb_contacts_exclusion(node) == NULL && !gb_evidence_lacks_entries(node);
+    gb_reports_describe(node, status);
 }

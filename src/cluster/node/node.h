@@ -67,6 +67,7 @@ struct gb_node_options {
     uint32_t election_ms;
     bool lease_reads;
     struct gb_quota capacity; /* what the data store surely holds */
+    struct gb_quota offered;  /* of that, what the quota may rise to; 0: nothing */
     uint64_t journal_bytes;   /* that a leader lets the journal take; a follower, half more */
     uint64_t journal_entries; /* the same */
     uint64_t window_bytes;    /* decided and not applied; as much of the journal is cached */

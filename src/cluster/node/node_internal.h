@@ -12,6 +12,8 @@ __attribute__((format(printf, 3, 4))) void gb_node_log(struct gb_node *node,
 /* Ends the node if `rc` is an error. Returns whether it goes on. */
 bool gb_node_check(struct gb_node *node, int rc, const char *what);
 void gb_node_send(struct gb_node *node, uint64_t to, const struct gb_message *message);
+/* Whether a majority follows a leader that this node is, or hears. */
+bool gb_node_is_led(const struct gb_node *node);
 struct gb_peer *gb_node_peer(struct gb_node *node, uint64_t id);
 /* The role, the term or the members may have changed. */
 void gb_node_observe(struct gb_node *node);
@@ -85,6 +87,21 @@ static inline bool gb_health_is_out(const struct gb_node *node)
 {
     return node->health.state >= GB_HEALTH_REMOVED;
 }
+
+/* ---- reports.c, quota.c -------------------------------------------------------------------- */
+
+/* The peer has connected, and may have been resized. */
+void gb_reports_greeted(struct gb_node *node, uint64_t id);
+void gb_reports_receive(struct gb_node *node, uint64_t from, const struct gb_message *message);
+void gb_reports_turn(struct gb_node *node);
+/* NULL unless the member is connected and has reported lately. */
+const struct gb_report *gb_reports_current(const struct gb_node *node, uint64_t id);
+/* Fills in the sightings of a status that is otherwise complete. */
+void gb_reports_describe(const struct gb_node *node, struct gb_kv_status *status);
+
+void gb_quota_turn(struct gb_node *node);
+/* Ends the node if it cannot hold the quota. Returns whether it goes on. */
+bool gb_quota_check(struct gb_node *node, const struct gb_quota *quota);
 
 /* ---- route.c ------------------------------------------------------------------------------- */
 

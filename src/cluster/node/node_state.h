@@ -89,6 +89,7 @@ struct gb_leading {
     struct gb_outbuf open; /* the entry after the journal's last; empty: none */
     uint64_t window_bytes; /* of entries closed and not applied */
     struct gb_parts parts;
+    uint64_t quota_index; /* of the last quota that it has logged */
     uint64_t handing_to;
     int64_t handing_until_ms;
     bool transferred; /* it has told a node to take over, and uses no lease any more */
@@ -157,6 +158,20 @@ struct gb_contacts {
     uint64_t removed_term; /* and its term */
 };
 
+/* What the other members have last said of themselves. */
+struct gb_reports {
+    struct gb_report {
+        uint64_t id; /* 0: unused */
+        int64_t heard_ms;
+        bool ready;
+        uint64_t last_index;
+        uint64_t lag; /* when it arrived */
+        struct gb_quota offered;
+    } list[GB_KV_MEMBERS_MAX];
+    int64_t tell_at_ms;
+    bool told_ready;
+};
+
 enum gb_health_state {
     GB_HEALTH_GOOD,
     GB_HEALTH_CUT_OFF,
@@ -222,6 +237,7 @@ struct gb_node {
 
     struct gb_roster roster;
     struct gb_contacts contacts;
+    struct gb_reports reports;
     struct gb_health health;
     struct gb_clock clock;
 

@@ -10,6 +10,8 @@ int gb_data_apply_entry(struct gb_data *data, enum gb_entry_type type, uint64_t 
     if (type == GB_ENTRY_MEMBERS) {
         gb_effect_decode_members(&in, &at->members);
         at->members_index = at->index;
+    } else if (type == GB_ENTRY_QUOTA) {
+        gb_effect_decode_quota(&in, &at->quota);
     } else if (type == GB_ENTRY_EFFECTS) {
         gb_effect_decode_state(&in, &at->state);
     }

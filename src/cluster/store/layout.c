@@ -10,12 +10,16 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/units.h"
 
 #define SIZE_LEAST      (128 * GB_MIB)
 #define MEMORY_LEAST    (64 * GB_MIB)
-#define JOURNAL_PERCENT 35u /* of its store; followers go half beyond, and one entry beyond that */
-#define DATA_PERCENT    70u /* the rest is left to garbage collection */
-#define INDEX_PERCENT   45u /* of the server's memory */
+#define MEMORY_DEFAULT  (256 * GB_MIB)
+#define MEMORY_MOST     (UINT64_C(1) << 40)
+#define TEXT_BYTES      128u /* of GB_LAYOUT_SIZE */
+#define JOURNAL_PERCENT 35u  /* of its store; followers go half beyond, and one entry beyond that */
+#define DATA_PERCENT    70u  /* the rest is left to garbage collection */
+#define INDEX_PERCENT   45u  /* of the server's memory */
 #define KEY_MEMORY      (96u + GB_QUOTA_KEY_BYTES)
 
 static uint64_t clamp(uint64_t value, uint64_t least, uint64_t most)
@@ -67,11 +71,11 @@ static void plan_stores(struct gb_layout_plan *plan, uint64_t memory_bytes)
 static int make(struct gb_layout_plan *plan, const char *dir, uint64_t memory_bytes,
                 struct goblin_error *error)
 {
-    memory_bytes = memory_bytes != 0 ? memory_bytes : 256 * GB_MIB;
+    memory_bytes = memory_bytes != 0 ? memory_bytes : MEMORY_DEFAULT;
     if (plan->size_bytes < SIZE_LEAST || plan->size_bytes > UINT64_C(1) << 50) {
         return gb_explain_option(error, "a node's size must be between 128 MiB and 1 PiB");
     }
-    if (memory_bytes < MEMORY_LEAST || memory_bytes > UINT64_C(1) << 40) {
+    if (memory_bytes < MEMORY_LEAST || memory_bytes > MEMORY_MOST) {
         return gb_explain_option(error, "a node's memory must be between 64 MiB and 1 TiB");
     }
     if (dir[0] == '\0' ||
@@ -91,16 +95,79 @@ int gb_layout_make(struct gb_layout_plan *plan, const char *dir, uint64_t size_b
                    uint64_t memory_bytes, struct goblin_error *error)
 {
     plan->size_bytes = size_bytes != 0 ? size_bytes : GB_GIB;
+    plan->record = (struct gb_layout_record){
+        .present = true, .memory_bytes = memory_bytes != 0 ? memory_bytes : MEMORY_DEFAULT};
     uint64_t least = clamp(plan->size_bytes / 16 * 5, 48 * GB_MIB, 320 * GB_MIB);
     plan->journal_size_bytes = clamp(plan->size_bytes / 8, least, 4 * GB_GIB);
     return make(plan, dir, memory_bytes, error);
+}
+
+struct gb_quota gb_layout_offer(const struct gb_layout_plan *plan)
+{
+    struct gb_quota offer = {.bytes = plan->record.present ? plan->capacity.bytes : 0};
+    if (plan->record.memory_bytes != 0) {
+        struct gb_layout_plan recorded = *plan;
+        plan_stores(&recorded, plan->record.memory_bytes);
+        offer.keys = gb_min(plan->capacity.keys, recorded.capacity.keys);
+    }
+    return offer;
+}
+
+/* ---- the file with the sizes --------------------------------------------------------------- */
+
+bool gb_layout_parse(struct gb_layout_plan *plan, const char *text)
+{
+    struct gb_layout_record *record = &plan->record;
+    char *end = NULL;
+    plan->size_bytes = strtoull(text, &end, 10);
+    plan->journal_size_bytes = *end == ' ' ? strtoull(end, &end, 10)
+                                           : clamp(plan->size_bytes / 8, 48 * GB_MIB, 4 * GB_GIB);
+    *record = (struct gb_layout_record){.present = *end == '\n' && end[1] != '\0'};
+    if (record->present) {
+        record->memory_bytes = strtoull(end + 1, &end, 10);
+        record->name_hash = strtoull(end, &end, 10);
+    }
+    return *end == '\n' && plan->journal_size_bytes <= plan->size_bytes / 2 &&
+           (record->memory_bytes == 0 ||
+            (record->memory_bytes >= MEMORY_LEAST && record->memory_bytes <= MEMORY_MOST));
+}
+
+/* Closes the file. */
+static bool read_sizes(struct gb_layout_plan *plan, int fd)
+{
+    char text[TEXT_BYTES] = "";
+    ssize_t len = read(fd, text, sizeof(text) - 1);
+    (void)close(fd);
+    return len > 0 && gb_layout_parse(plan, text);
+}
+
+int gb_layout_check_settled(const char *dir, struct goblin_error *error)
+{
+    char path[PATH_MAX];
+    char size[GB_UNITS_TEXT] = "SIZE";
+    char memory[GB_UNITS_TEXT] = "";
+    struct gb_layout_plan next;
+    (void)snprintf(path, sizeof(path), "%s/" GB_LAYOUT_RESIZING, dir);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0 && errno == ENOENT) {
+        return GOBLIN_OK;
+    }
+    if (fd >= 0 && read_sizes(&next, fd)) {
+        (void)gb_units_format_size_exact(size, sizeof(size), next.size_bytes);
+        if (next.record.memory_bytes != 0) {
+            (void)gb_units_format_size_exact(memory, sizeof(memory), next.record.memory_bytes);
+        }
+    }
+    return gb_explain_fail(error, -EINPROGRESS,
+                           "a resize of this node is unfinished: run 'goblin cluster resize %.300s "
+                           "--size %s%s%s'",
+                           dir, size, memory[0] != '\0' ? " --memory " : "", memory);
 }
 
 int gb_layout_load(struct gb_layout_plan *plan, const char *dir, uint64_t memory_bytes,
                    struct goblin_error *error)
 {
     char path[PATH_MAX];
-    char text[64] = "";
     (void)snprintf(path, sizeof(path), "%s/" GB_LAYOUT_SIZE, dir);
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0 && errno == ENOENT) {
@@ -113,13 +180,7 @@ int gb_layout_load(struct gb_layout_plan *plan, const char *dir, uint64_t memory
     if (fd < 0) {
         return gb_explain_fail(error, -errno, "%s: %s", path, strerror(errno));
     }
-    ssize_t len = read(fd, text, sizeof(text) - 1);
-    (void)close(fd);
-    char *end = NULL;
-    plan->size_bytes = strtoull(text, &end, 10);
-    plan->journal_size_bytes = *end == ' ' ? strtoull(end, &end, 10)
-                                           : clamp(plan->size_bytes / 8, 48 * GB_MIB, 4 * GB_GIB);
-    if (len <= 0 || *end != '\n' || plan->journal_size_bytes > plan->size_bytes / 2) {
+    if (!read_sizes(plan, fd)) {
         return gb_explain_fail(error, GOBLIN_ECORRUPT, "%s does not hold the node's size", path);
     }
     return make(plan, dir, memory_bytes, error);
@@ -127,7 +188,9 @@ int gb_layout_load(struct gb_layout_plan *plan, const char *dir, uint64_t memory
 
 int gb_layout_write(const struct gb_layout_plan *plan, int fd)
 {
-    bool written = dprintf(fd, "%llu %llu\n", (unsigned long long)plan->size_bytes,
-                           (unsigned long long)plan->journal_size_bytes) >= 0;
+    bool written = dprintf(fd, "%llu %llu\n%llu %llu\n", (unsigned long long)plan->size_bytes,
+                           (unsigned long long)plan->journal_size_bytes,
+                           (unsigned long long)plan->record.memory_bytes,
+                           (unsigned long long)plan->record.name_hash) >= 0;
     return written && fsync(fd) == 0 ? 0 : -errno;
 }

@@ -165,9 +165,10 @@ int gb_call_decode_part(struct gb_call_part *part, struct gb_kv_request *request
 int gb_call_init_admin(struct gb_call *call, const struct gb_kv_admin *admin)
 {
     struct gb_outbuf *out = &call->request;
-    const struct gb_kv_members added = {.count = admin->kind == GB_KV_ADMIN_ADD,
+    const struct gb_kv_members added = {.count = gb_kv_admin_has_addresses(admin->kind),
                                         .list = {admin->member}};
     call->kind = GB_CALL_ADMIN;
+    call->format = admin->kind == GB_KV_ADMIN_READDRESS ? 2 : 0;
     call->timeout_ms = TIMEOUT_MS_MAX;
     gb_codec_put(out, call->kind, 1);
     gb_codec_put(out, admin->kind, 1);
@@ -181,10 +182,10 @@ int gb_call_decode_admin(struct gb_kv_admin *admin, struct goblin_slice bytes)
     struct gb_inbuf in = gb_codec_reader(bytes);
     struct gb_kv_members added;
     bool known = gb_codec_get(&in, 1) == GB_CALL_ADMIN;
-    admin->kind = (enum gb_kv_admin_kind)gb_codec_get_to(&in, 1, GB_KV_ADMIN_BACKUP);
+    admin->kind = (enum gb_kv_admin_kind)gb_codec_get_to(&in, 1, GB_KV_ADMIN_READDRESS);
     admin->member = (struct gb_kv_member){.id = gb_codec_get(&in, 8)};
     gb_effect_decode_members(&in, &added);
-    if (!known || !gb_codec_is_done(&in) || added.count != (admin->kind == GB_KV_ADMIN_ADD)) {
+    if (!known || !gb_codec_is_done(&in) || added.count != gb_kv_admin_has_addresses(admin->kind)) {
         return -EINVAL;
     }
     admin->member = added.count > 0 ? added.list[0] : admin->member;

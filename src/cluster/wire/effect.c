@@ -61,6 +61,9 @@ bool gb_effect_is_valid_entry(enum gb_entry_type type, struct goblin_slice paylo
         struct gb_kv_members members;
         gb_effect_decode_members(&in, &members);
         in.failed |= members.count == 0;
+    } else if (type == GB_ENTRY_QUOTA) {
+        struct gb_quota quota;
+        gb_effect_decode_quota(&in, &quota);
     } else if (type != GB_ENTRY_BARRIER) {
         return false;
     }
@@ -69,13 +72,24 @@ bool gb_effect_is_valid_entry(enum gb_entry_type type, struct goblin_slice paylo
 
 /* ---- the floor ----------------------------------------------------------------------------- */
 
+void gb_effect_encode_quota(struct gb_outbuf *out, const struct gb_quota *quota)
+{
+    gb_codec_put(out, quota->keys, 8);
+    gb_codec_put(out, quota->bytes, 8);
+}
+
+void gb_effect_decode_quota(struct gb_inbuf *in, struct gb_quota *quota)
+{
+    quota->keys = gb_codec_get(in, 8);
+    quota->bytes = gb_codec_get(in, 8);
+}
+
 void gb_effect_encode_floor(struct gb_outbuf *out, const struct gb_floor *floor)
 {
     gb_codec_put(out, floor->index, 8);
     gb_codec_put(out, floor->term, 8);
     gb_codec_put(out, floor->members_index, 8);
-    gb_codec_put(out, floor->quota.keys, 8);
-    gb_codec_put(out, floor->quota.bytes, 8);
+    gb_effect_encode_quota(out, &floor->quota);
     gb_effect_encode_state(out, &floor->state);
     gb_effect_encode_members(out, &floor->members);
 }
@@ -85,8 +99,7 @@ void gb_effect_decode_floor(struct gb_inbuf *in, struct gb_floor *floor)
     floor->index = gb_codec_get_to(in, 8, INT64_MAX);
     floor->term = gb_codec_get_to(in, 8, INT64_MAX);
     floor->members_index = gb_codec_get_to(in, 8, floor->index);
-    floor->quota.keys = gb_codec_get(in, 8);
-    floor->quota.bytes = gb_codec_get(in, 8);
+    gb_effect_decode_quota(in, &floor->quota);
     gb_effect_decode_state(in, &floor->state);
     gb_effect_decode_members(in, &floor->members);
 }

@@ -8,7 +8,12 @@
 #include "backup/effect.h"
 #include "proto/kv/kv.h"
 
-enum gb_entry_type { GB_ENTRY_EFFECTS = 1, GB_ENTRY_BARRIER = 2, GB_ENTRY_MEMBERS = 3 };
+enum gb_entry_type {
+    GB_ENTRY_EFFECTS = 1,
+    GB_ENTRY_BARRIER = 2,
+    GB_ENTRY_MEMBERS = 3,
+    GB_ENTRY_QUOTA = 4,
+};
 
 /* Decoding fails unless ids and peer addresses are distinct. */
 void gb_effect_encode_members(struct gb_outbuf *out, const struct gb_kv_members *members);
@@ -22,6 +27,14 @@ struct gb_quota {
     uint64_t bytes;
 };
 #define GB_QUOTA_KEY_BYTES 32u
+
+void gb_effect_encode_quota(struct gb_outbuf *out, const struct gb_quota *quota);
+void gb_effect_decode_quota(struct gb_inbuf *in, struct gb_quota *quota);
+
+static inline bool gb_quota_fits(const struct gb_quota *quota, const struct gb_quota *capacity)
+{
+    return quota->keys <= capacity->keys && quota->bytes <= capacity->bytes;
+}
 
 /* The replicated state at an index, but for the objects: Raft's snapshot. */
 struct gb_floor {

@@ -26,7 +26,7 @@ bool gb_message_next_entry(struct gb_inbuf *in, struct gb_message_entry *entry)
     if (in->left == 0) {
         return false;
     }
-    entry->type = (enum gb_entry_type)gb_codec_get_to(in, 1, GB_ENTRY_MEMBERS);
+    entry->type = (enum gb_entry_type)gb_codec_get_to(in, 1, GB_ENTRY_QUOTA);
     entry->term = gb_codec_get(in, 8);
     entry->payload = gb_codec_get_sized(in);
     return !in->failed;
@@ -69,7 +69,7 @@ static void check_entries(struct gb_inbuf *in, const struct gb_message *message)
 bool gb_message_decode(struct gb_message *message, struct goblin_slice bytes)
 {
     struct gb_inbuf in = gb_codec_reader(bytes);
-    message->type = (enum gb_message_type)gb_codec_get_to(&in, 1, GB_MESSAGE_ROSTER);
+    message->type = (enum gb_message_type)gb_codec_get_to(&in, 1, GB_MESSAGE_REPORT);
     message->flags = (unsigned)gb_codec_get(&in, 1);
     message->term = gb_codec_get_to(&in, 8, INT64_MAX);
     message->index = gb_codec_get_to(&in, 8, INT64_MAX);

@@ -21,15 +21,17 @@
  *   FETCH       repair        offset           least applied    a key
  *   FETCHED     repair        offset           -                an effect; none: it is absent
  *   ROSTER      acknowledged  its term         applied index    entries of a roster
+ *   REPORT      last index    keys it holds    bytes it holds   -
  *
  * The version of a VOTE is the latest as of that entry, or 0 if the candidate does not tell.
  *
  * A leader that has no cluster time yet sends 0, and as the step the oldest term from which an
  * estimate of it counts.
  *
- * Format 1 has no ROSTER and no LOGGED flag, and leaves the times of CONFIRM, the cluster time of
- * CONFIRMED and the term of COPY at 0. That term names the walk. A ROSTER has a term and the first
- * two numbers if its sender leads, and its applied index and term if its receiver is no member.
+ * Format 1 has no ROSTER, no REPORT and no LOGGED flag, and leaves the times of CONFIRM, the
+ * cluster time of CONFIRMED and the term of COPY at 0. That term names the walk. A ROSTER has a
+ * term and the first two numbers if its sender leads, and its applied index and term if its
+ * receiver is no member.
  */
 #ifndef GB_CLUSTER_MESSAGE_H
 #define GB_CLUSTER_MESSAGE_H
@@ -69,13 +71,14 @@ enum gb_message_type {
     GB_MESSAGE_FETCH,
     GB_MESSAGE_FETCHED,
     GB_MESSAGE_ROSTER,
+    GB_MESSAGE_REPORT,
 };
 
 enum gb_message_flag {
     GB_MESSAGE_PRE_VOTE = 1u << 0,  /* VOTE, VOTED */
     GB_MESSAGE_DISRUPT = 1u << 1,   /* VOTE: the leader asked for this election */
     GB_MESSAGE_GRANTED = 1u << 2,   /* VOTED */
-    GB_MESSAGE_READY = 1u << 3,     /* CONFIRMED */
+    GB_MESSAGE_READY = 1u << 3,     /* CONFIRMED, REPORT */
     GB_MESSAGE_LAST = 1u << 4,      /* COPY */
     GB_MESSAGE_LOGGED = 1u << 5,    /* ASK_COPY, COPY: the log's effects go between the objects */
     GB_MESSAGE_MET_OLD = 1u << 6,   /* ROSTER: the sender knew the receiver in format 1 */

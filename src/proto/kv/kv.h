@@ -169,14 +169,38 @@ enum gb_kv_admin_kind {
     GB_KV_ADMIN_PROMOTE, /* this and the next two: `member.id` */
     GB_KV_ADMIN_DEMOTE,
     GB_KV_ADMIN_REMOVE,
-    GB_KV_ADMIN_TRANSFER, /* leadership, to `member.id`; 0: to any ready voter */
-    GB_KV_ADMIN_FLOOR,    /* this node syncs its data, so that its journal can be trimmed */
-    GB_KV_ADMIN_BACKUP,   /* a page from this node: the first, or the one `member.id` names */
+    GB_KV_ADMIN_TRANSFER,  /* leadership, to `member.id`; 0: to any ready voter */
+    GB_KV_ADMIN_FLOOR,     /* this node syncs its data, so that its journal can be trimmed */
+    GB_KV_ADMIN_BACKUP,    /* a page from this node: the first, or the one `member.id` names */
+    GB_KV_ADMIN_READDRESS, /* the member with that id gets the addresses of `member` */
 };
 
 struct gb_kv_admin {
     enum gb_kv_admin_kind kind;
     struct gb_kv_member member;
+};
+
+static inline bool gb_kv_admin_has_addresses(enum gb_kv_admin_kind kind)
+{
+    return kind == GB_KV_ADMIN_ADD || kind == GB_KV_ADMIN_READDRESS;
+}
+
+enum gb_kv_health {
+    GB_KV_HEALTH_UNKNOWN, /* it is connected, but of a release that tells only the leader */
+    GB_KV_HEALTH_GOOD,
+    GB_KV_HEALTH_NOT_READY,
+    GB_KV_HEALTH_UNREACHABLE,
+    GB_KV_HEALTH_WITHDRAWN,
+};
+
+/* A member as one node sees it. */
+struct gb_kv_sighting {
+    enum gb_kv_health health;
+    bool has_lag;
+    uint64_t lag; /* committed entries that it lacks */
+    /* The quota that it could hold; 0: unknown. */
+    uint64_t capacity_keys;
+    uint64_t capacity_bytes;
 };
 
 enum gb_kv_role { GB_KV_FOLLOWER, GB_KV_CANDIDATE, GB_KV_LEADER };
@@ -232,6 +256,7 @@ struct gb_kv_status {
     struct gb_kv_members members;
     uint64_t match_index[GB_KV_MEMBERS_MAX]; /* of each member, at the leader */
     bool member_ready[GB_KV_MEMBERS_MAX];    /* the same: it answered lately, and is ready */
+    struct gb_kv_sighting sightings[GB_KV_MEMBERS_MAX]; /* of each member, at any node */
 #define GB_X(name, help) uint64_t name;
     GB_KV_COUNTERS(GB_X)
     GB_KV_GAUGES(GB_X)

@@ -2,7 +2,7 @@
  * The status, metrics and administration of a cluster over HTTP.
  *
  *     GET /_cluster                               the status as JSON
- *     PUT /_cluster/add?member=ID=PEER[,GRPC]
+ *     PUT /_cluster/add?member=ID=PEER[,GRPC]     also readdress
  *     PUT /_cluster/promote?id=ID                 also demote, remove and transfer
  *     PUT /_cluster/backup[?id=NEXT]              the first page of a backup, or the next
  *
@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "base/json.h"
+#include "proto/kv/kv_verdict.h"
 #include "server/http/http_internal.h"
 
 #define ROUTE "/_cluster"
@@ -27,6 +28,15 @@ static uint64_t lag_of(const struct gb_kv_status *status, unsigned i)
     uint64_t match = status->match_index[i];
     bool behind = status->members.list[i].id != status->id && match < status->commit_index;
     return behind ? status->commit_index - match : 0;
+}
+
+/* What a stalled node last saw is out of date. */
+static enum gb_kv_health health_of(const struct gb_kv_status *status, unsigned i)
+{
+    if (status->stalled == 0) {
+        return status->sightings[i].health;
+    }
+    return status->members.list[i].id == status->id ? GB_KV_HEALTH_NOT_READY : GB_KV_HEALTH_UNKNOWN;
 }
 
 /* ---- metrics ------------------------------------------------------------------------------- */
@@ -64,6 +74,36 @@ static void put_peers(FILE *out, const struct gb_kv_status *status)
     }
 }
 
+/* The status page draws its verdict and its table from these. */
+static void put_sightings(FILE *out, const struct gb_kv_status *status)
+{
+    const struct gb_kv_members *members = &status->members;
+    struct gb_kv_verdict verdict;
+    gb_kv_verdict_reach(&verdict, status);
+    put_head(out, "verdict", "1, with this node's verdict on the cluster", "gauge");
+    (void)fprintf(out, "goblin_cluster_verdict{verdict=\"%s\",reason=\"%s\"} 1\n", verdict.word,
+                  verdict.reason);
+    put_head(out, "member_health", "1, with a member's role and health", "gauge");
+    for (unsigned i = 0; i < members->count; i++) {
+        const struct gb_kv_member *member = &members->list[i];
+        const char *role = member->id == status->leader ? "leader"
+                           : member->voter              ? "voter"
+                                                        : "standby";
+        (void)fprintf(out,
+                      "goblin_cluster_member_health{member=\"%" PRIu64
+                      "\",role=\"%s\",health=\"%s\"} 1\n",
+                      member->id, role, gb_kv_verdict_health_name(health_of(status, i)));
+    }
+    put_head(out, "member_lag_entries", "committed entries that a member lacks", "gauge");
+    for (unsigned i = 0; i < members->count; i++) {
+        if (status->sightings[i].has_lag) {
+            (void)fprintf(out,
+                          "goblin_cluster_member_lag_entries{member=\"%" PRIu64 "\"} %" PRIu64 "\n",
+                          members->list[i].id, status->sightings[i].lag);
+        }
+    }
+}
+
 void gb_http_cluster_write_metrics(FILE *out, struct gb_backend *backend)
 {
     struct gb_kv_status status;
@@ -83,6 +123,7 @@ void gb_http_cluster_write_metrics(FILE *out, struct gb_backend *backend)
 #define GB_X(name, help) put_metric(out, #name "_total", help, "counter", status.name);
     GB_KV_COUNTERS(GB_X)
 #undef GB_X
+    put_sightings(out, &status);
     if (status.role == GB_KV_LEADER) {
         put_peers(out, &status);
     }
@@ -103,8 +144,14 @@ static void write_members(struct gb_json *json, const struct gb_kv_status *statu
         if (status->role == GB_KV_LEADER) {
             gb_json_bool(json, "ready",
                          member->id == status->id ? status->ready : status->member_ready[i]);
-            gb_json_unsigned(json, "lag", lag_of(status, i));
         }
+        const struct gb_kv_sighting *sighting = &status->sightings[i];
+        gb_json_string(json, "health", gb_kv_verdict_health_name(health_of(status, i)));
+        if (sighting->has_lag) {
+            gb_json_unsigned(json, "lag", sighting->lag);
+        }
+        gb_json_unsigned(json, "capacity_keys", sighting->capacity_keys);
+        gb_json_unsigned(json, "capacity_bytes", sighting->capacity_bytes);
         gb_json_end(json);
     }
     gb_json_end(json);
@@ -114,6 +161,7 @@ static int write_status(FILE *out, struct gb_backend *backend)
 {
     struct gb_kv_status status;
     struct gb_json json;
+    struct gb_kv_verdict verdict;
     char cluster_id[17];
     backend->ops->replicated->status(backend, &status);
     (void)snprintf(cluster_id, sizeof(cluster_id), "%016" PRIx64, status.cluster_id);
@@ -124,6 +172,9 @@ static int write_status(FILE *out, struct gb_backend *backend)
     gb_json_unsigned(&json, "id", status.id);
     gb_json_string(&json, "role", role_names[status.role]);
     gb_json_bool(&json, "ready", status.ready);
+    gb_kv_verdict_reach(&verdict, &status);
+    gb_json_string(&json, "verdict", verdict.word);
+    gb_json_string(&json, "reason", verdict.reason);
 #define GB_X(name, help) gb_json_unsigned(&json, #name, status.name);
     GB_KV_GAUGES(GB_X)
     write_members(&json, &status);
@@ -168,9 +219,13 @@ static enum gb_http_outcome answer_status(struct gb_http_conn *conn)
 static bool find_action(struct gb_http_text path, enum gb_kv_admin_kind *kind)
 {
     static const char *const paths[] = {
-        [GB_KV_ADMIN_ADD] = ROUTE "/add",           [GB_KV_ADMIN_PROMOTE] = ROUTE "/promote",
-        [GB_KV_ADMIN_DEMOTE] = ROUTE "/demote",     [GB_KV_ADMIN_REMOVE] = ROUTE "/remove",
-        [GB_KV_ADMIN_TRANSFER] = ROUTE "/transfer", [GB_KV_ADMIN_BACKUP] = ROUTE "/backup",
+        [GB_KV_ADMIN_ADD] = ROUTE "/add",
+        [GB_KV_ADMIN_PROMOTE] = ROUTE "/promote",
+        [GB_KV_ADMIN_DEMOTE] = ROUTE "/demote",
+        [GB_KV_ADMIN_REMOVE] = ROUTE "/remove",
+        [GB_KV_ADMIN_TRANSFER] = ROUTE "/transfer",
+        [GB_KV_ADMIN_BACKUP] = ROUTE "/backup",
+        [GB_KV_ADMIN_READDRESS] = ROUTE "/readdress",
     };
     for (unsigned i = 0; i < sizeof(paths) / sizeof(paths[0]); i++) {
         if (paths[i] != NULL && gb_http_text_equal(path, gb_http_text_of(paths[i]))) {
@@ -193,7 +248,7 @@ static bool read_member(struct gb_http_text query, struct gb_kv_admin *request)
     if (gb_http_path_next_parameter(&query, &unused, &unused)) {
         return false;
     }
-    if (request->kind != GB_KV_ADMIN_ADD) {
+    if (!gb_kv_admin_has_addresses(request->kind)) {
         return gb_http_text_equal(name, GB_HTTP_TEXT("id")) &&
                gb_http_text_number(value, &request->member.id) == 0 && request->member.id > 0 &&
                request->member.id <= INT32_MAX;
@@ -244,7 +299,7 @@ static enum gb_http_outcome administer(struct gb_http_conn *conn, enum gb_kv_adm
         call->admin = (struct gb_admin){.request.kind = kind, .done = administered, .arg = conn};
         if (!read_member(conn->request.parts.query, &call->admin.request)) {
             return gb_http_answer_text(conn, 400,
-                                       kind == GB_KV_ADMIN_ADD
+                                       gb_kv_admin_has_addresses(kind)
                                            ? "expected ?member=ID=PEER_HOST:PORT[,GRPC_HOST:PORT]"
                                            : "expected ?id=ID, from 1 to 2147483647");
         }

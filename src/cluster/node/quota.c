@@ -1,0 +1,56 @@
+/* The quota rises to what the smallest member offers, and never falls. */
+#include <errno.h>
+
+#include "base/bits.h"
+#include "cluster/node/consensus.h"
+
+bool gb_quota_check(struct gb_node *node, const struct gb_quota *quota)
+{
+    return gb_node_check(node, gb_quota_fits(quota, &node->options.capacity) ? 0 : -ENOSPC,
+                         "this node has less memory or disk than the cluster's quota needs: give "
+                         "it more with 'goblin cluster resize' and 'serve --memory'; joining");
+}
+
+/* Only a node that reads the entry sends reports, so a member of format 1 holds the quota back. */
+static struct gb_quota least_offer(const struct gb_node *node)
+{
+    struct gb_quota least = node->options.offered;
+    for (unsigned i = 0; i < node->members.count; i++) {
+        uint64_t id = node->members.list[i].id;
+        if (id == node->id) {
+            continue;
+        }
+        const struct gb_report *report = gb_reports_current(node, id);
+        if (report == NULL || !report->ready) {
+            return (struct gb_quota){0, 0};
+        }
+        least.keys = gb_min(least.keys, report->offered.keys);
+        least.bytes = gb_min(least.bytes, report->offered.bytes);
+    }
+    return least;
+}
+
+void gb_quota_turn(struct gb_node *node)
+{
+    const struct gb_quota *quota = &node->applied.quota;
+    if (!gb_node_leads(node) || gb_quota_fits(&node->options.offered, quota) ||
+        node->leading.quota_index > node->applied.index || gb_consensus_is_changing(node)) {
+        return;
+    }
+    const struct gb_quota least = least_offer(node);
+    if (gb_quota_fits(&least, quota) || !gb_propose_can_decide(node)) {
+        return;
+    }
+    const struct gb_quota raised = {gb_max(least.keys, quota->keys),
+                                    gb_max(least.bytes, quota->bytes)};
+    struct gb_outbuf payload = {.data = NULL};
+    gb_effect_encode_quota(&payload, &raised);
+    if (!payload.failed) {
+        gb_propose_close(node);
+        node->leading.quota_index = node->journal.last + 1;
+        gb_node_log(node, GOBLIN_LOG_INFO, "raising the quota to %llu keys and %llu bytes",
+                    (unsigned long long)raised.keys, (unsigned long long)raised.bytes);
+        gb_consensus_submit(node, GB_ENTRY_QUOTA, gb_codec_slice(&payload));
+    }
+    gb_codec_free(&payload);
+}

@@ -1,0 +1,15 @@
+/* What a node's status means to an operator. Threads: pure functions, any thread. */
+#ifndef GB_PROTO_KV_VERDICT_H
+#define GB_PROTO_KV_VERDICT_H
+
+#include "proto/kv/kv.h"
+
+struct gb_kv_verdict {
+    const char *word; /* "healthy", "degraded" or "no quorum" */
+    char reason[640]; /* may be empty; holds no text of a user's, and no quote or backslash */
+};
+
+void gb_kv_verdict_reach(struct gb_kv_verdict *verdict, const struct gb_kv_status *status);
+const char *gb_kv_verdict_health_name(enum gb_kv_health health);
+
+#endif

@@ -1,0 +1,35 @@
+"""The status page of a cluster in a browser: page.py GOBLIN SCRATCH"""
+import re
+import signal
+import subprocess
+import sys
+
+from nodes import PATIENCE_S, Program, until
+from setups import dev_cluster
+
+program, work = Program(sys.argv[1]), sys.argv[2]
+
+
+def overview(node):
+    """The text of the page's first card, with one blank for each run of tags."""
+    dom = subprocess.run(
+        ['chromium', '--headless', '--no-sandbox', '--disable-gpu', '--no-first-run',
+         '--disable-background-networking', '--disable-component-update', '--disable-sync',
+         f'--user-data-dir={work}/profile', '--virtual-time-budget=3000', '--dump-dom',
+         f'http://{node.at("http")}/status'],
+        capture_output=True, text=True, timeout=PATIENCE_S, check=True).stdout
+    card = re.search(r'<section id="overview".*?</section>', dom, re.S)[0]
+    return re.sub(r'(\s*<[^>]*>\s*)+', ' ', card).strip()
+
+
+with dev_cluster(program, work, election='1s') as (leader, follower, other):
+    other.end(signal.SIGKILL)
+    until('the verdict', lambda: follower.status()['reason'] == f'node {other.id} is unreachable')
+    text = overview(follower)
+    assert text.startswith(f'degraded : node {other.id} is unreachable Member Role Health Lag'), text
+    assert re.search(rf' {other.id} voter unreachable \S+ 127.0.0.1:\d+ {other.at("grpc")} ', text), text
+    assert f' {leader.id} leader healthy ' in text and f' {follower.id} (this node) voter healthy ' in text, text
+    assert re.search(r'Quota of bytes: 0 B of \d+ MiB Quota of keys: 0 of', text), text
+    leader.end(signal.SIGKILL)
+    until('the verdict', lambda: follower.status()['verdict'] == 'no quorum')
+    assert overview(follower).startswith('no quorum : this node reaches no leader')

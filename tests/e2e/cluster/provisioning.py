@@ -1,0 +1,129 @@
+"""The start script of the docs, new addresses and the verdict: provisioning.py GOBLIN SCRATCH PAGE"""
+import json
+import os
+import re
+import subprocess
+import sys
+import textwrap
+
+from nodes import ELECTION, PATIENCE_S, Program, expect, until
+
+FAULT = 3
+program, work = Program(sys.argv[1]), sys.argv[2]
+NET = f'127.{1 + os.getpid() // 256 % 250}.{os.getpid() % 256}'  # the script's ports are fixed
+hosts = {number: f'{NET}.{number}' for number in (1, 2, 3)}
+running = {}
+
+
+def start(number, size):
+    environment = {'PATH': f'{work}/bin:{os.environ["PATH"]}', 'HOSTNAME': f'goblin-{number - 1}',
+                   'HOSTS': ' '.join(hosts.values()), 'DIR': f'{work}/{number}', 'NAME': 'orders',
+                   'SIZE': size, 'MEMORY': '64M'}
+    with open(f'{work}/{number}.log', 'ab') as log:
+        running[number] = subprocess.Popen(
+            ['sh', f'{work}/start', '--threads', '1', '--election-timeout', ELECTION],
+            env={**os.environ, **environment}, stdout=log, stderr=log)
+
+
+def stop(number):
+    process = running.pop(number)
+    process.terminate()
+    expect(process.wait(PATIENCE_S), 0)
+
+
+def server(number):
+    return '--server', f'{hosts[number]}:8080'
+
+
+def status(number):
+    expect([process.poll() for process in running.values()], [None] * len(running))
+    done = program.attempt('cluster', 'status', '--json', *server(number))
+    return json.loads(done.stdout) if done.returncode == 0 else {}
+
+
+def await_health():
+    until('health', lambda: all(status(number).get('verdict') == 'healthy' for number in running))
+
+
+def member(number):
+    return f'{number}={hosts[number]}:5254,{hosts[number]}:50055'
+
+
+def the_script_founds_and_grows_a_cluster():
+    with open(sys.argv[3], encoding='utf-8') as page, open(f'{work}/start', 'w', encoding='utf-8') as script:
+        script.write(textwrap.dedent(re.search(r'^    #!/bin/sh\n(    .*\n)+', page.read(), re.M)[0]))
+    os.mkdir(f'{work}/bin')
+    os.symlink(os.path.abspath(program.path), f'{work}/bin/goblin')
+    for number in hosts:
+        start(number, '128M')
+    await_health()
+    program.run('put', *server(1), 'script', f'{work}/start')
+    first = status(1)
+    for number in hosts:
+        stop(number)
+        start(number, '160M')
+        await_health()
+    until('a larger quota', lambda: status(1)['quota_bytes'] > first['quota_bytes'])
+    expect(status(1)['cluster'], first['cluster'])
+
+
+def members_move():
+    for number in hosts:  # the first is announced and then moves; the others have moved already
+        old = server(number)
+        hosts[number] = f'{NET}.{10 + number}'
+        if number == 1:
+            program.insist('cluster', 'readdress', member(number), *old)
+        stop(number)
+        start(number, '160M')
+        program.insist('cluster', 'readdress', member(number), *server(number % 3 + 1))
+        await_health()
+    for number in hosts:  # now no node could reach another at its first address
+        stop(number)
+    for number in hosts:
+        start(number, '160M')
+    await_health()
+    leader = status(1)['leader']
+    program.run('cluster', 'readdress', member(leader), *server(leader))
+    expect([(each['peer'], each['grpc'], each['voter']) for each in status(2)['members']],
+           [(f'{host}:5254', f'{host}:50055', True) for host in hosts.values()])
+    assert '--if-absent' in program.run('get', *server(3), 'script')
+    program.refuses(FAULT, 'no member has this id', 'cluster', 'readdress', '7=127.0.0.1:1', *server(1))
+    program.refuses(FAULT, 'another member has', 'cluster', 'readdress', f'1={hosts[2]}:5254', *server(1))
+
+
+def only_the_same_node_is_accepted():
+    words = ('cluster', 'init', f'{work}/1', '--size', '128M')
+    members = [f'--member={member(number)}' for number in hosts]
+    cluster = status(2)['cluster']
+    assert cluster in program.run(*words, '--if-absent', '--id', 1, '--name', 'orders', *members)
+    program.run(*words, '--if-absent', '--id', 1, '--join', cluster)
+    program.refuses(FAULT, 'holds a node already', *words, '--id', 1, '--name', 'orders', *members)
+    program.refuses(FAULT, 'that --id names', *words, '--if-absent', '--id', 2, '--name', 'orders', *members)
+    program.refuses(FAULT, 'that --name', *words, '--if-absent', '--id', 1, '--name', 'other', *members)
+    program.refuses(FAULT, 'that --join names', *words, '--if-absent', '--id', 1, '--join', 'abc')
+    os.makedirs(f'{work}/foreign/data')
+    program.refuses(FAULT, 'holds other data', 'cluster', 'init', f'{work}/foreign', '--if-absent', '--id', 1, *members)
+
+
+def every_node_gives_a_verdict():
+    def says(number, start_of_it):
+        text = program.run('cluster', 'status', *server(number))
+        return text if text.startswith(start_of_it) else None
+    for number in hosts:
+        until('healthy', lambda number=number: says(number, 'healthy\n'))
+    stop(3)
+    for number in (1, 2):
+        text = until('degraded', lambda number=number: says(number, 'degraded: node 3 is unreachable\n'))
+        assert re.search(r'^3 +voter +unreachable +\d+ .*\n\nquota: 1 of', text, re.M), text
+    stop(2)
+    until('no quorum', lambda: says(1, 'no quorum: this node reaches no leader with a working majority; '
+                                       'node 2 is unreachable; node 3 is unreachable\n'))
+    only_one_left = status(1)['members'][0]
+    expect(only_one_left['health'], 'not ready')
+    stop(1)
+
+
+the_script_founds_and_grows_a_cluster()
+members_move()
+only_the_same_node_is_accepted()
+every_node_gives_a_verdict()
