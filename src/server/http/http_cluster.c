@@ -284,6 +284,9 @@ static enum gb_http_outcome answer_action(struct gb_http_conn *conn)
     if (call->result == GOBLIN_OK) {
         return gb_http_answer(conn, 204, gb_http_response_empty(conn));
     }
+    if (call->result == -ENOTSUP) {
+        return gb_http_answer_text(conn, 409, "the leader runs an older release: upgrade it first");
+    }
     bool passing = gb_backend_is_unavailable(call->result) || call->result == -ENOMEM;
     const char *why = call->text != NULL
                           ? call->text

@@ -122,6 +122,7 @@ def a_killed_resize_loses_nothing():
             time.sleep(0.002 * step * step)
             process.kill()
         if os.path.exists(mark):
+            print(f'  step {step} was interrupted', flush=True)
             program.refuses(FAULT, f'goblin cluster resize {node.dir} --size', 'serve', '--config', node.dir + '.ini')
             if step % 2:
                 node.init('--if-absent', *members)

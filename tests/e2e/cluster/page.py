@@ -18,6 +18,7 @@ def overview(node):
          f'--user-data-dir={work}/profile', '--virtual-time-budget=3000', '--dump-dom',
          f'http://{node.at("http")}/status'],
         capture_output=True, text=True, timeout=PATIENCE_S, check=True).stdout
+    assert 'undefined' not in re.search(r'<main.*</main>', dom, re.S)[0]
     card = re.search(r'<section id="overview".*?</section>', dom, re.S)[0]
     return re.sub(r'(\s*<[^>]*>\s*)+', ' ', card).strip()
 

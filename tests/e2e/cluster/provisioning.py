@@ -118,8 +118,7 @@ def every_node_gives_a_verdict():
     stop(2)
     until('no quorum', lambda: says(1, 'no quorum: this node reaches no leader with a working majority; '
                                        'node 2 is unreachable; node 3 is unreachable\n'))
-    only_one_left = status(1)['members'][0]
-    expect(only_one_left['health'], 'not ready')
+    expect(status(1)['members'][0]['health'], 'not ready')
     stop(1)
 
 
