@@ -1,4 +1,5 @@
 """Resizing nodes, and the quota that follows: growth.py GOBLIN SCRATCH"""
+import contextlib
 import os
 import shutil
 import signal
@@ -119,7 +120,8 @@ def a_killed_resize_loses_nothing():
         with subprocess.Popen([program.path, *words], stdout=subprocess.DEVNULL) as process:
             while process.poll() is None and not os.path.exists(mark):
                 pass
-            time.sleep(0.002 * step * step)
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                process.wait(0.002 * 1.9 ** step)
             process.kill()
         if os.path.exists(mark):
             print(f'  step {step} was interrupted', flush=True)
