@@ -31,7 +31,7 @@ endfunction()
 set(rpc ${PROJECT_SOURCE_DIR}/src/rpc)
 goblin_room(rpc PkgConfig::PROTOBUF_C)
 goblin_protos(goblin_rpc ${rpc}/goblin_kv.proto ${rpc}/goblin_admin.proto ${rpc}/health.proto
-    ${rpc}/reflection.proto ${rpc}/schema.proto)
+    ${rpc}/goblin_coordination.proto ${rpc}/reflection.proto ${rpc}/schema.proto)
 
 # The descriptors that server reflection hands out.
 file(READ ${rpc}/reflection.proto text)
@@ -39,6 +39,7 @@ string(REPLACE "reflection.v1;" "reflection.v1alpha;" text "${text}")
 file(WRITE ${proto_scratch}/reflection_v1alpha.proto "${text}")
 execute_process(COMMAND ${PROTOC} -I${rpc} -I${proto_scratch}
     --descriptor_set_out=${proto_scratch}/descriptors
-    goblin_kv.proto goblin_admin.proto health.proto reflection.proto reflection_v1alpha.proto
+    goblin_kv.proto goblin_admin.proto goblin_coordination.proto health.proto reflection.proto
+    reflection_v1alpha.proto
     WORKING_DIRECTORY ${rpc} COMMAND_ERROR_IS_FATAL ANY)
 goblin_embed_file(rpc ${proto_scratch}/descriptors gb_rpc_descriptors)
