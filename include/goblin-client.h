@@ -24,7 +24,8 @@ extern "C" {
 #endif
 
 /* Beside these: -EINVAL (a bad request), -EMSGSIZE (over 4 MiB), -EACCES (the token), -ENOSPC (the
- * quota, or too many watches), -EPROTO, -ENOMEM, -ECANCELED (the client was closed). */
+ * quota, or too many watches), -ENOTSUP (the cluster's release lacks the call), -EPROTO, -ENOMEM,
+ * -ECANCELED (the client was closed). */
 enum goblin_client_error {
     GOBLIN_CLIENT_EUNAVAILABLE = -3002, /* no node could serve it within the timeout */
     GOBLIN_CLIENT_EUNKNOWN = -3003      /* the write may or may not have been committed */
@@ -36,6 +37,13 @@ const char *goblin_client_strerror(int status);
 /* ---- clients ------------------------------------------------------------------------------- */
 
 struct goblin_client;
+
+enum goblin_client_flag {
+    /* `servers` are load balancers, or the only nodes in reach: no other address is used, and any
+     * node serves any call. */
+    GOBLIN_CLIENT_BALANCED = 1,
+    GOBLIN_CLIENT_INSECURE = 2 /* TLS that accepts any certificate */
+};
 
 struct goblin_client_options {
     const char *servers;   /* "HOST:PORT,HOST:PORT": one or more nodes' gRPC ports, nearest first */
@@ -49,6 +57,7 @@ struct goblin_client_options {
     /* Saves the cluster a small record for each write, but a write whose outcome is not known is
      * then not retried. */
     bool no_retry_identity;
+    uint64_t flags; /* of enum goblin_client_flag */
 };
 
 /* Connects to nothing yet. The options are copied. Errors: -EINVAL, -E2BIG, -ENOMEM, explained. */
@@ -195,9 +204,68 @@ GOBLIN_NODISCARD int goblin_client_delete(struct goblin_client *client, struct g
 GOBLIN_NODISCARD int goblin_client_transfer(struct goblin_client *client, struct goblin_slice from,
                                             struct goblin_slice to, uint64_t amount);
 
+/* ---- ranges -------------------------------------------------------------------------------- */
+
+/* A key must satisfy every slice that is not empty. Keys compare as unsigned bytes. */
+struct goblin_client_range {
+    uint32_t limit; /* entries of a page; 0: 1,000; more than 4,096 counts as 4,096 */
+    bool reverse;
+    bool keys_only;
+    bool allow_stale; /* as for a request */
+    struct goblin_slice prefix;
+    struct goblin_slice start; /* keys from this one on */
+    struct goblin_slice end;   /* keys before this one */
+    struct goblin_slice after; /* the `continuation` of the previous page */
+};
+
+struct goblin_client_entry {
+    struct goblin_slice key;
+    struct goblin_slice value;
+    uint64_t version;
+    uint64_t size;      /* of the value, also if that is omitted */
+    bool value_omitted; /* only keys were asked for, or it is too long for a response */
+};
+
+struct goblin_client_page {
+    uint64_t latest_version;
+    const struct goblin_client_entry *const *entries;
+    size_t entry_count;               /* may be below the limit although more keys follow */
+    struct goblin_slice continuation; /* empty: the range has no more keys */
+};
+
+/* Reads one page, which is of one moment. Blocks. GOBLIN_OK or an error; -ENOSPC: the node has
+ * given up its ordered keys. Owns: *page, NULL after an error, is the caller's until
+ * goblin_client_page_free. */
+static inline GOBLIN_NODISCARD int goblin_client_read_range(struct goblin_client *client,
+                                                            const struct goblin_client_range *range,
+                                                            struct goblin_client_page **page);
+void goblin_client_page_free(struct goblin_client_page *page); /* accepts NULL */
+
+/* ---- renewals ------------------------------------------------------------------------------ */
+
+struct goblin_client_renewal {
+    uint32_t ttl_s; /* from now; at least 1 */
+    struct goblin_slice key;
+    uint64_t version; /* only this version; 0: any */
+};
+
+/* Gives 1 to 4,096 keys a new TTL, each on its own. Values and versions stay, and watches report
+ * nothing. Blocks. GOBLIN_OK: all were renewed; GOBLIN_CHANGED: not all; or an error, after which
+ * any of them may have been. Owns: *answer, NULL after an error, is the caller's until
+ * goblin_client_answer_free. It has a result for each renewal: GOBLIN_OK, GOBLIN_MISS, or
+ * GOBLIN_CHANGED for another version. `answer` may be NULL. */
+static inline GOBLIN_NODISCARD int goblin_client_renew(struct goblin_client *client,
+                                                       const struct goblin_client_renewal *renewals,
+                                                       size_t count,
+                                                       struct goblin_client_answer **answer);
+
 /* ---- watches ------------------------------------------------------------------------------- */
 
 struct goblin_client_watch;
+
+/* The status of an event that only prefix watches get: the events so far add up to the state at
+ * `version`. It has no key. */
+enum { GOBLIN_CLIENT_SYNCED = 3001 };
 
 struct goblin_client_event {
     int status; /* GOBLIN_OK: the key has this value; GOBLIN_MISS: it is absent; or an error that
@@ -205,6 +273,8 @@ struct goblin_client_event {
     struct goblin_slice key;
     struct goblin_slice value;
     uint64_t version;
+    uint64_t size;      /* of the value, also if that is omitted */
+    bool value_omitted; /* prefix watches: as in struct goblin_client_entry */
 };
 
 /* The event lives during the call. */
@@ -218,6 +288,20 @@ GOBLIN_NODISCARD int goblin_client_watch(struct goblin_client_watch **out,
                                          struct goblin_client *client,
                                          const struct goblin_slice *keys, size_t key_count,
                                          goblin_client_event_fn on_event, void *arg);
+
+struct goblin_client_prefix {
+    bool keys_only;
+    struct goblin_slice prefix; /* empty: all keys */
+};
+
+/* Reports the keys under a prefix, then GOBLIN_CLIENT_SYNCED, then every change in order. A delete
+ * or an expiry is GOBLIN_MISS, with the version that was removed. After a lost connection it reports
+ * the difference, deletes included, and GOBLIN_CLIENT_SYNCED again; for that it keeps a copy of
+ * every key. Otherwise as goblin_client_watch. */
+static inline GOBLIN_NODISCARD int goblin_client_watch_prefix(
+    struct goblin_client_watch **out, struct goblin_client *client,
+    const struct goblin_client_prefix *prefix, goblin_client_event_fn on_event, void *arg);
+
 void goblin_client_unwatch(struct goblin_client_watch *watch); /* accepts NULL */
 
 /* ---- locks --------------------------------------------------------------------------------- */
@@ -237,6 +321,8 @@ uint64_t goblin_client_lock_token(const struct goblin_client_lock *lock);
  * counted from when it was first sent. A process can be paused right after asking, so guard what
  * matters with the token. Threads: any. */
 bool goblin_client_lock_is_held(struct goblin_client_lock *lock);
+/* For how long it stays held if no further renewal succeeds; 0: it is not held. Threads: any. */
+uint64_t goblin_client_lock_left_ms(struct goblin_client_lock *lock);
 /* Releases and frees it. GOBLIN_OK; GOBLIN_MISS: it had been lost; or an error, after which the key
  * stays until it expires. Blocks. */
 int goblin_client_unlock(struct goblin_client_lock *lock);
@@ -260,6 +346,16 @@ int goblin_client_execute_sized(struct goblin_client *client,
                                 const struct goblin_client_request *request,
                                 struct goblin_client_answer **answer,
                                 struct goblin_client_sizes sizes);
+int goblin_client_read_range_sized(struct goblin_client *client,
+                                   const struct goblin_client_range *range,
+                                   struct goblin_client_page **page, size_t range_size);
+int goblin_client_renew_sized(struct goblin_client *client,
+                              const struct goblin_client_renewal *renewals, size_t count,
+                              struct goblin_client_answer **answer, size_t renewal_size);
+int goblin_client_watch_prefix_sized(struct goblin_client_watch **out, struct goblin_client *client,
+                                     const struct goblin_client_prefix *prefix,
+                                     goblin_client_event_fn on_event, void *arg,
+                                     size_t prefix_size);
 
 static inline int goblin_client_open(struct goblin_client **out,
                                      const struct goblin_client_options *options,
@@ -284,6 +380,28 @@ static inline int goblin_client_execute(struct goblin_client *client,
     const struct goblin_client_sizes sizes = {sizeof(*request), sizeof(*request->conditions),
                                               sizeof(*request->ops)};
     return goblin_client_execute_sized(client, request, answer, sizes);
+}
+
+static inline int goblin_client_read_range(struct goblin_client *client,
+                                           const struct goblin_client_range *range,
+                                           struct goblin_client_page **page)
+{
+    return goblin_client_read_range_sized(client, range, page, sizeof(*range));
+}
+
+static inline int goblin_client_renew(struct goblin_client *client,
+                                      const struct goblin_client_renewal *renewals, size_t count,
+                                      struct goblin_client_answer **answer)
+{
+    return goblin_client_renew_sized(client, renewals, count, answer, sizeof(*renewals));
+}
+
+static inline int goblin_client_watch_prefix(struct goblin_client_watch **out,
+                                             struct goblin_client *client,
+                                             const struct goblin_client_prefix *prefix,
+                                             goblin_client_event_fn on_event, void *arg)
+{
+    return goblin_client_watch_prefix_sized(out, client, prefix, on_event, arg, sizeof(*prefix));
 }
 
 #ifdef __cplusplus

@@ -40,6 +40,13 @@ void gb_channel_drop(struct gb_channel *channel, const char *why)
     channel->dropping = false;
 }
 
+void gb_channel_retire(struct gb_channel *channel)
+{
+    for (struct gb_connection *at = channel->connections; at != NULL; at = at->next) {
+        at->retired |= at->greeted;
+    }
+}
+
 /* ---- calls --------------------------------------------------------------------------------- */
 
 /* The link to the oldest connection that takes such a call, or the one at the end of the list. */

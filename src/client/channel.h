@@ -47,6 +47,7 @@ struct gb_channel {
     /* A connection with calls is pinged after a second of silence, and closed if it stays silent
      * for this long, plus 1 ms per KiB sent. 0, as after gb_channel_init: no pings. */
     uint32_t patience_ms;
+    bool insecure; /* TLS accepts any certificate */
 
     struct gb_connection *connections; /* oldest first */
     unsigned connection_count;
@@ -62,6 +63,8 @@ void gb_channel_init(struct gb_channel *channel, const char *address,
 /* Closes the connections and ends their calls; `why` is static. The channel holds nothing
  * afterwards, and may be used again. Not from a callback. */
 void gb_channel_drop(struct gb_channel *channel, const char *why);
+/* Later calls get a new connection, which a load balancer may lead elsewhere. */
+void gb_channel_retire(struct gb_channel *channel);
 
 /* `metadata` is pairs of name and value, ended by NULL, and is copied. False: it failed, as on_end
  * would tell, but without that callback. */

@@ -23,6 +23,8 @@ const char *goblin_client_strerror(int status)
         return "the lock is taken";
     case GOBLIN_CHANGED:
         return "a condition does not hold";
+    case GOBLIN_CLIENT_SYNCED:
+        return "the watch has reported the whole state";
     case GOBLIN_CLIENT_EUNAVAILABLE:
         return "no node could serve the request in time";
     case GOBLIN_CLIENT_EUNKNOWN:
@@ -105,10 +107,11 @@ static int set_up(struct goblin_client *client, struct goblin_error *error)
         (void)snprintf(client->id + 2 * i, 3, "%02x", random[i]);
     }
     int rc = GOBLIN_OK;
-    if (options->tls || options->ca_file != NULL || options->cert_file != NULL ||
+    bool insecure = (options->flags & GOBLIN_CLIENT_INSECURE) != 0;
+    if (options->tls || insecure || options->ca_file != NULL || options->cert_file != NULL ||
         options->key_file != NULL) {
         rc = gb_transport_credentials(&client->credentials, options->ca_file, options->cert_file,
-                                      options->key_file, error);
+                                      options->key_file, insecure, error);
     }
     return rc < 0 ? rc : gb_nodes_init(client, error);
 }
@@ -119,7 +122,8 @@ int goblin_client_open_sized(struct goblin_client **out,
 {
     struct goblin_client_options ours;
     *out = NULL;
-    if (gb_client_import(&ours, sizeof(ours), options, options_size) < 0) {
+    if (gb_client_import(&ours, sizeof(ours), options, options_size) < 0 ||
+        (ours.flags & ~(uint64_t)(GOBLIN_CLIENT_BALANCED | GOBLIN_CLIENT_INSECURE)) != 0) {
         return gb_explain_fail(error, -E2BIG, "an option is newer than this library");
     }
     struct goblin_client *client = calloc(1, sizeof(*client));

@@ -8,7 +8,11 @@
  *     meta.c      their user metadata
  *     transfer.c  TRANSFER
  *     simple.c    put, get and delete
+ *     blocking.c  waiting for a call
+ *     range.c     range reads
+ *     renew.c     renewals
  *     watch.c     watches
+ *     prefix.c    what a prefix watch has reported
  *     lock.c      locks, on top of the public calls
  *
  * Threads: a client's owner.
@@ -38,6 +42,7 @@ struct gb_client_call {
     const ProtobufCMessageDescriptor *response_type;
     bool writes;
     bool any_node; /* goes to the nearest node instead of the leader */
+    bool optional; /* nodes of an older release lack the method */
     /* Set for a stream, which is renewed for ever. It must not end the call. */
     void (*on_response)(struct gb_client_call *call, const void *message);
     /* Once. Owns: `response`, which is NULL unless the status is GOBLIN_OK. */
@@ -49,8 +54,10 @@ struct gb_client_call {
     struct gb_client_call *prev;
     struct gb_client_response *response;
     int64_t deadline_ms;
-    int64_t wake_ms; /* when the attempt is given up, or the next one starts */
-    unsigned attempts;
+    int64_t wake_ms;        /* when the attempt is given up, or the next one starts */
+    unsigned attempts;      /* since the last response */
+    uint64_t stream;        /* differs for each attempt */
+    uint32_t lacking_nodes; /* a bit for each that lacks the method, since the last response */
     size_t node;
     uint64_t node_received_bytes; /* when the node was last known to be alive */
     bool may_be_applied;
@@ -103,6 +110,11 @@ static inline int64_t gb_client_now_ms(void)
     return gb_now_ns() / 1000000;
 }
 
+static inline bool gb_client_is_balanced(const struct goblin_client *client)
+{
+    return (client->options.flags & GOBLIN_CLIENT_BALANCED) != 0;
+}
+
 /* Copies a caller's struct of another release into one of ours. GOBLIN_OK or -E2BIG. */
 int gb_client_import(void *to, size_t size, const void *from, size_t from_size);
 /* Records the status as the last error, and returns it. */
@@ -124,6 +136,16 @@ int gb_retry_start(struct goblin_client *client, struct gb_client_call *call);
 /* Ends the call with that status. */
 void gb_retry_finish(struct gb_client_call *call, int status);
 void gb_retry_run_timers(struct goblin_client *client);
+
+/* Sends `message` by a call like `model`, and waits for its status. Owns: *response, which is NULL
+ * unless that is GOBLIN_OK. */
+int gb_blocking_call(struct goblin_client *client, const struct gb_client_call *model,
+                     const ProtobufCMessage *message, struct gb_client_response **response);
+
+/* Errors: -ENOMEM. Owns: after GOBLIN_OK the page has the response. */
+int gb_range_decode(struct goblin_client_page **out, struct gb_client_response *response);
+/* Fills the response's answer, and returns its status. Errors: -ENOMEM, -EPROTO. */
+int gb_renew_decode(struct gb_client_response *response, size_t count);
 
 /* Frees the watches that were ended by goblin_client_unwatch, or all. */
 void gb_watch_collect(struct goblin_client *client, bool all);

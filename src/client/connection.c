@@ -221,6 +221,7 @@ const char *gb_connection_create(struct gb_connection **out, struct gb_channel *
         .channel = channel,
         .transport = {.address = channel->address,
                       .credentials = channel->credentials,
+                      .insecure = channel->insecure,
                       .fd = -1,
                       .failures = &channel->failures},
     };
@@ -264,7 +265,8 @@ void gb_connection_destroy(struct gb_connection *connection)
 
 bool gb_connection_is_open(const struct gb_connection *connection)
 {
-    return connection->h2 != NULL && nghttp2_session_check_request_allowed(connection->h2) != 0;
+    return !connection->retired && connection->h2 != NULL &&
+           nghttp2_session_check_request_allowed(connection->h2) != 0;
 }
 
 bool gb_connection_has_room(const struct gb_connection *connection, bool lasting)

@@ -28,6 +28,7 @@ struct gb_connection {
     struct gb_channel_call *calls;
     unsigned lasting_calls;
     bool greeted; /* the server has sent something; its settings come first */
+    bool retired; /* it takes no more calls */
     struct gb_liveness liveness;
     unsigned char *output; /* frames that the socket has not taken */
     size_t output_at;
@@ -42,7 +43,7 @@ const char *gb_connection_create(struct gb_connection **out, struct gb_channel *
 void gb_connection_close(struct gb_connection *connection, const char *why);
 void gb_connection_destroy(struct gb_connection *connection); /* one that is closed */
 
-/* False after a GOAWAY, when the stream ids are used up, and once it is closed. */
+/* False after a GOAWAY, when the stream ids are used up, and once it is retired or closed. */
 bool gb_connection_is_open(const struct gb_connection *connection);
 /* Lasting calls get half of the streams, so that they never keep the others waiting. */
 bool gb_connection_has_room(const struct gb_connection *connection, bool lasting);

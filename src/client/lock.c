@@ -256,12 +256,17 @@ uint64_t goblin_client_lock_token(const struct goblin_client_lock *lock)
     return lock->token;
 }
 
-bool goblin_client_lock_is_held(struct goblin_client_lock *lock)
+uint64_t goblin_client_lock_left_ms(struct goblin_client_lock *lock)
 {
     (void)pthread_mutex_lock(&lock->mutex);
-    bool held = boot_ms() < lock->held_until_ms;
+    int64_t left_ms = lock->held_until_ms - boot_ms();
     (void)pthread_mutex_unlock(&lock->mutex);
-    return held;
+    return left_ms > 0 ? (uint64_t)left_ms : 0;
+}
+
+bool goblin_client_lock_is_held(struct goblin_client_lock *lock)
+{
+    return goblin_client_lock_left_ms(lock) > 0;
 }
 
 int goblin_client_unlock(struct goblin_client_lock *lock)

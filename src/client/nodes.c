@@ -15,6 +15,7 @@ static void init_channel(struct goblin_client *client, size_t node, const char *
 {
     gb_channel_init(&client->channels[node], address, client->credentials);
     client->channels[node].patience_ms = client->options.attempt_ms;
+    client->channels[node].insecure = (client->options.flags & GOBLIN_CLIENT_INSECURE) != 0;
 }
 
 int gb_nodes_init(struct goblin_client *client, struct goblin_error *error)
@@ -104,7 +105,8 @@ static void add_member(struct goblin_client *client, ProtobufCBinaryData text, u
     client->nodes[node].id = id;
     client->members[client->member_count++] =
         (struct goblin_client_member){id, client->channels[node].address, id == leader_id};
-    if (id == leader_id && client->nodes[node].avoid_until_ms <= gb_client_now_ms()) {
+    if (id == leader_id && !gb_client_is_balanced(client) &&
+        client->nodes[node].avoid_until_ms <= gb_client_now_ms()) {
         client->leader = node;
     }
 }
@@ -178,7 +180,7 @@ const struct goblin_client_member *goblin_client_member(const struct goblin_clie
 size_t gb_nodes_choose(struct goblin_client *client, bool any_node)
 {
     /* The members are learned early: the only configured server may be the one that fails. */
-    if (!any_node && client->next_route_ms == 0) {
+    if (!any_node && client->next_route_ms == 0 && !gb_client_is_balanced(client)) {
         ask_route(client);
     }
     if (any_node && client->nearest != 0 &&
@@ -190,12 +192,16 @@ size_t gb_nodes_choose(struct goblin_client *client, bool any_node)
 
 static size_t next_node(const struct goblin_client *client, size_t node)
 {
-    return node + 1 < client->node_count ? node + 1 : 0;
+    size_t count = gb_client_is_balanced(client) ? client->server_count : client->node_count;
+    return node + 1 < count ? node + 1 : 0;
 }
 
 void gb_nodes_failed(struct goblin_client *client, size_t node)
 {
     client->nodes[node].avoid_until_ms = gb_client_now_ms() + AVOID_MS;
+    if (gb_client_is_balanced(client)) {
+        gb_channel_retire(&client->channels[node]);
+    }
     if (client->leader == node) {
         client->leader = next_node(client, node);
     }
@@ -206,6 +212,10 @@ void gb_nodes_failed(struct goblin_client *client, size_t node)
 
 void gb_nodes_redirect(struct goblin_client *client, size_t node, uint64_t leader_id)
 {
+    if (gb_client_is_balanced(client)) {
+        gb_nodes_failed(client, node);
+        return;
+    }
     int64_t now_ms = gb_client_now_ms();
     size_t named = 0;
     while (named < client->node_count && (leader_id == 0 || client->nodes[named].id != leader_id)) {

@@ -82,6 +82,31 @@ static void node_failed(struct gb_client_call *call)
     retry_later(call);
 }
 
+static void finish_unsupported(struct gb_client_call *call)
+{
+    (void)snprintf(call->attempt.text, sizeof(call->attempt.text),
+                   "the cluster runs a release without this call; upgrade its nodes");
+    gb_retry_finish(call, -ENOTSUP);
+}
+
+/* During an upgrade another node may have the method. A stream looks for one as long as other
+ * calls do. */
+static void node_lacks_method(struct gb_client_call *call)
+{
+    struct goblin_client *client = call->client;
+    _Static_assert(GB_CLIENT_NODES_MAX <= 32, "lacking_nodes has a bit for each");
+    call->lacking_nodes |= UINT32_C(1) << call->node;
+    if (call->lacking_nodes == (UINT64_C(1) << client->node_count) - 1 && !client->asks_route &&
+        !gb_client_is_balanced(client)) {
+        finish_unsupported(call);
+        return;
+    }
+    if (call->deadline_ms == INT64_MAX) {
+        call->deadline_ms = gb_client_now_ms() + client->options.timeout_ms;
+    }
+    node_failed(call);
+}
+
 /* It is the first field of every response. */
 static const Goblin__Proto__ResponseHeader *header_of(const void *message)
 {
@@ -131,8 +156,14 @@ static void on_end(struct gb_channel_call *attempt)
     case GB_RPC_RESOURCE_EXHAUSTED:
         gb_retry_finish(call, -ENOSPC);
         break;
-    case GB_RPC_INVALID_ARGUMENT:
     case GB_RPC_UNIMPLEMENTED:
+        if (call->optional) {
+            node_lacks_method(call);
+        } else {
+            gb_retry_finish(call, -EPROTO);
+        }
+        break;
+    case GB_RPC_INVALID_ARGUMENT:
         gb_retry_finish(call, -EPROTO);
         break;
     default:
@@ -164,6 +195,8 @@ static void on_message(struct gb_channel_call *attempt, struct goblin_slice byte
     }
     if (call->on_response != NULL && header->code == GOBLIN__PROTO__RESPONSE_CODE__OK) {
         call->attempts = 0;
+        call->lacking_nodes = 0;
+        call->deadline_ms = INT64_MAX;
         call->node_received_bytes = client->channels[call->node].received_bytes;
         wake_at(call, gb_client_now_ms() + SILENCE_MS);
         call->on_response(call, response->message);
@@ -184,6 +217,7 @@ static void begin_attempt(struct gb_client_call *call, int64_t now_ms)
     call->node = gb_nodes_choose(client, call->any_node);
     call->node_received_bytes = client->channels[call->node].received_bytes;
     call->attempts++;
+    call->stream++;
     wake_at(call,
             now_ms + client->options.attempt_ms + (int64_t)(call->attempt.request.len / GB_KIB));
     if (call->on_response == NULL) {
@@ -194,6 +228,10 @@ static void begin_attempt(struct gb_client_call *call, int64_t now_ms)
     if (client->authorization != NULL) {
         *at++ = "authorization";
         *at++ = client->authorization;
+    }
+    if (gb_client_is_balanced(client)) {
+        *at++ = "goblin-any-node";
+        *at++ = "1";
     }
     if (call->serial != 0) {
         (void)snprintf(slot, sizeof(slot), "%" PRIu32, call->slot);
@@ -277,6 +315,8 @@ void gb_retry_run_timers(struct goblin_client *client)
             wake_at(call, call->wake_ms);
         } else if (call->attempt.connection != NULL) {
             silent[call->node] |= give_up_attempt(call);
+        } else if (now_ms >= call->deadline_ms && call->lacking_nodes != 0) {
+            finish_unsupported(call);
         } else if (now_ms >= call->deadline_ms) {
             gb_retry_finish(call, GOBLIN_CLIENT_EUNAVAILABLE);
         } else {

@@ -15,7 +15,7 @@
 #include "base/explain.h"
 
 int gb_transport_credentials(gnutls_certificate_credentials_t *out, const char *ca_file,
-                             const char *cert_file, const char *key_file,
+                             const char *cert_file, const char *key_file, bool insecure,
                              struct goblin_error *error)
 {
     if ((cert_file == NULL) != (key_file == NULL)) {
@@ -26,10 +26,13 @@ int gb_transport_credentials(gnutls_certificate_credentials_t *out, const char *
         return gb_explain_fail(error, -ENOMEM, "TLS: out of memory");
     }
     const char *what = ca_file != NULL ? ca_file : "the system's certificate authorities";
-    int rc = ca_file != NULL
+    int rc = 0;
+    if (!insecure) {
+        rc = ca_file != NULL
                  ? gnutls_certificate_set_x509_trust_file(*out, ca_file, GNUTLS_X509_FMT_PEM)
                  : gnutls_certificate_set_x509_system_trust(*out);
-    rc = rc == 0 ? GNUTLS_E_NO_CERTIFICATE_FOUND : rc;
+        rc = rc == 0 ? GNUTLS_E_NO_CERTIFICATE_FOUND : rc;
+    }
     if (rc >= 0 && cert_file != NULL) {
         what = cert_file;
         rc = gnutls_certificate_set_x509_key_file(*out, cert_file, key_file, GNUTLS_X509_FMT_PEM);
@@ -114,7 +117,9 @@ static int begin_tls(struct gb_transport *transport)
     transport->tls = tls;
     gnutls_transport_set_int(tls, transport->fd);
     gnutls_handshake_set_timeout(tls, 0); /* calls have deadlines */
-    gnutls_session_set_verify_cert(tls, host, 0);
+    if (!transport->insecure) {
+        gnutls_session_set_verify_cert(tls, host, 0);
+    }
     rc = gnutls_set_default_priority_append(tls, "-VERS-TLS1.0:-VERS-TLS1.1", NULL, 0);
     if (rc >= 0) {
         rc = gnutls_credentials_set(tls, GNUTLS_CRD_CERTIFICATE, transport->credentials);

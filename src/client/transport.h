@@ -17,6 +17,7 @@
 struct gb_transport {
     const char *address;                          /* borrowed; HOST:PORT */
     gnutls_certificate_credentials_t credentials; /* borrowed; NULL: no TLS */
+    bool insecure;                                /* any certificate is accepted */
     unsigned *failures; /* borrowed; counts failures to connect, and chooses among addresses */
 
     int fd; /* -1: closed */
@@ -27,9 +28,10 @@ struct gb_transport {
     const char *why; /* static text about the last failure */
 };
 
-/* Loads what TLS needs. Each file may be NULL. Errors: -EINVAL, -ENOMEM, explained. */
+/* Loads what TLS needs. Each file may be NULL; if `insecure`, no authorities are needed.
+ * Errors: -EINVAL, -ENOMEM, explained. */
 int gb_transport_credentials(gnutls_certificate_credentials_t *out, const char *ca_file,
-                             const char *cert_file, const char *key_file,
+                             const char *cert_file, const char *key_file, bool insecure,
                              struct goblin_error *error);
 
 /* The calls below fail with -ECONNRESET and `why`; the caller then closes the transport. */

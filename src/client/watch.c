@@ -9,6 +9,7 @@
 
 #include "base/explain.h"
 #include "client/client.h"
+#include "client/prefix.h"
 #include "generated/goblin_kv.pb-c.h"
 
 #define KEYS_MAX   4096u
@@ -31,6 +32,7 @@ struct key {
 enum watch_state {
     WATCH_WHOLE,      /* the first response has the state of all keys */
     WATCH_KEY_BY_KEY, /* they are read */
+    WATCH_PREFIX,     /* it has no list of keys */
     WATCH_FAILED,     /* its error has been reported */
 };
 
@@ -49,10 +51,11 @@ struct goblin_client_watch {
     void *arg;
     bool active; /* the call is under way */
     enum watch_state state;
-    struct reading *reading; /* NULL while the state is WATCH_WHOLE */
+    struct reading *reading; /* NULL until the state is WATCH_KEY_BY_KEY */
     size_t next_unread;      /* no earlier key is */
     struct key *keys;        /* sorted */
     size_t key_count;
+    struct gb_prefix prefix;   /* WATCH_PREFIX */
     struct gb_rpc_arena arena; /* holds the keys and the request */
 };
 
@@ -93,6 +96,7 @@ static void take_read(struct goblin_client_watch *watch, struct key *key,
         .key = gb_rpc_slice(key->key),
         .value = gb_rpc_slice(result->value),
         .version = exists ? result->version : 0,
+        .size = result->value.len,
     };
     key->state = KEY_READ;
     if (key->version != event.version) {
@@ -190,6 +194,7 @@ static void on_response(struct gb_client_call *call, const void *arg)
             .key = gb_rpc_slice(change->key),
             .value = gb_rpc_slice(change->value),
             .version = exists ? change->version : 0,
+            .size = change->value.len,
         };
         bool is_change = change->eventtype == GOBLIN__PROTO__WATCH__EVENT_TYPE__OVERWRITTEN;
         struct key *key = bsearch(&(struct key){.key = change->key}, watch->keys, watch->key_count,
@@ -292,8 +297,54 @@ static int encode(struct goblin_client_watch *watch)
     return GOBLIN_OK;
 }
 
+/* ---- prefixes ------------------------------------------------------------------------------ */
+
+static void report(void *arg, const struct goblin_client_event *event)
+{
+    struct goblin_client_watch *watch = arg;
+    if (is_wanted(watch)) {
+        watch->on_event(watch->arg, event);
+    }
+}
+
+static void on_prefix_response(struct gb_client_call *call, const void *message)
+{
+    struct goblin_client_watch *watch = (struct goblin_client_watch *)call;
+    int rc = is_wanted(watch) ? gb_prefix_take(&watch->prefix, call->stream, message) : GOBLIN_OK;
+    if (rc < 0) {
+        fail(watch, gb_client_fail(call->client, rc));
+    }
+}
+
+static int encode_prefix(struct goblin_client_watch *watch,
+                         const struct goblin_client_prefix *prefix)
+{
+    Goblin__V1__WatchPrefixRequest message = GOBLIN__V1__WATCH_PREFIX_REQUEST__INIT;
+    message.prefix = gb_rpc_bytes(prefix->prefix);
+    message.keys_only = prefix->keys_only;
+    size_t size = gb_rpc_encoded_bytes(&message.base);
+    unsigned char *body = gb_rpc_alloc(&watch->arena, size, 1);
+    if (body == NULL) {
+        return -ENOMEM;
+    }
+    gb_rpc_encode(&message.base, body);
+    watch->state = WATCH_PREFIX;
+    watch->prefix = (struct gb_prefix){.report = report, .arg = watch};
+    watch->call = (struct gb_client_call){
+        .attempt = {.path = "/goblin.v1.Coordination/WatchPrefix", .request = {body, size}},
+        .response_type = &goblin__v1__watch_prefix_response__descriptor,
+        .optional = true,
+        .on_response = on_prefix_response,
+        .done = ended,
+    };
+    return GOBLIN_OK;
+}
+
+/* ---- a watch's life ------------------------------------------------------------------------ */
+
 static void destroy(struct goblin_client_watch *watch)
 {
+    gb_prefix_fini(&watch->prefix);
     gb_rpc_arena_fini(&watch->arena);
     free(watch->reading);
     free(watch);
@@ -317,37 +368,72 @@ static void unlist(struct goblin_client_watch *watch)
     }
 }
 
-int goblin_client_watch(struct goblin_client_watch **out, struct goblin_client *client,
-                        const struct goblin_slice *keys, size_t key_count,
-                        goblin_client_event_fn on_event, void *arg)
+static int create(struct goblin_client_watch **out, struct goblin_client *client,
+                  goblin_client_event_fn on_event, void *arg)
 {
-    *out = NULL;
-    if (key_count == 0 || key_count > KEYS_MAX || on_event == NULL) {
+    if (on_event == NULL) {
         return gb_client_fail(client, -EINVAL);
     }
     if (client->watch_count == GB_CLIENT_WATCHES_MAX) {
         return gb_explain_fail(&client->last_error, -ENOSPC,
                                "a client has at most 16,384 watches; each can have 4,096 keys");
     }
-    struct goblin_client_watch *watch = calloc(1, sizeof(*watch));
+    struct goblin_client_watch *watch = *out = calloc(1, sizeof(*watch));
     if (watch == NULL) {
         return gb_client_fail(client, -ENOMEM);
     }
     gb_rpc_arena_init(&watch->arena, (size_t)KEYS_MAX * GOBLIN_KEY_MAX);
-    int rc = copy_keys(watch, keys, key_count);
-    rc = rc < 0 ? rc : encode(watch);
-    rc = rc < 0 ? rc : gb_retry_start(client, &watch->call);
+    watch->on_event = on_event;
+    watch->arg = arg;
+    return GOBLIN_OK;
+}
+
+/* `encoded` is the status of preparing its call. Frees the watch after an error. */
+static int start(struct goblin_client_watch **out, struct goblin_client *client,
+                 struct goblin_client_watch *watch, int encoded)
+{
+    int rc = encoded < 0 ? encoded : gb_retry_start(client, &watch->call);
     if (rc < 0) {
         destroy(watch);
         return gb_client_fail(client, rc);
     }
-    watch->on_event = on_event;
-    watch->arg = arg;
     watch->active = true;
     push(&client->watches, watch);
     client->watch_count++;
     *out = watch;
     return GOBLIN_OK;
+}
+
+int goblin_client_watch(struct goblin_client_watch **out, struct goblin_client *client,
+                        const struct goblin_slice *keys, size_t key_count,
+                        goblin_client_event_fn on_event, void *arg)
+{
+    struct goblin_client_watch *watch = NULL;
+    *out = NULL;
+    if (key_count == 0 || key_count > KEYS_MAX) {
+        return gb_client_fail(client, -EINVAL);
+    }
+    int rc = create(&watch, client, on_event, arg);
+    if (watch == NULL) {
+        return rc;
+    }
+    rc = copy_keys(watch, keys, key_count);
+    return start(out, client, watch, rc < 0 ? rc : encode(watch));
+}
+
+int goblin_client_watch_prefix_sized(struct goblin_client_watch **out, struct goblin_client *client,
+                                     const struct goblin_client_prefix *prefix,
+                                     goblin_client_event_fn on_event, void *arg, size_t prefix_size)
+{
+    struct goblin_client_watch *watch = NULL;
+    struct goblin_client_prefix ours;
+    *out = NULL;
+    int rc = gb_client_import(&ours, sizeof(ours), prefix, prefix_size);
+    if (rc < 0 || ours.prefix.len > GOBLIN_KEY_MAX) {
+        return gb_client_fail(client, rc < 0 ? rc : -EINVAL);
+    }
+    rc = create(&watch, client, on_event, arg);
+    return watch == NULL ? rc : start(out, client, watch, encode_prefix(watch, &ours));
 }
 
 /* It may be called from the watch's own callback, so the next poll does the work. */
