@@ -36,7 +36,7 @@ else()
     message(STATUS "libraft 0.22.1 was not found: building without cluster support")
 endif()
 
-goblin_program(goblin cli goblin_server PkgConfig::JANSSON
+goblin_program(goblin cli goblin_server goblin_client PkgConfig::JANSSON
     $<TARGET_NAME_IF_EXISTS:goblin_cluster>)
 goblin_program(goblin-bench bench goblin_engine goblin_client goblin_proto PkgConfig::JANSSON
     PkgConfig::GNUTLS ${CMAKE_DL_LIBS} m)

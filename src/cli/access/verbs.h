@@ -66,5 +66,7 @@ extern const struct gb_verb gb_verbs_resize;
 extern const struct gb_verb gb_verbs_serve;
 extern const struct gb_verb gb_verbs_top;
 extern const struct gb_verb gb_verbs_cluster;
+extern const struct gb_verb gb_verbs_watch;
+extern const struct gb_verb gb_verbs_lock;
 
 #endif

@@ -87,6 +87,20 @@ const char *gb_text_format_key(char out[GB_TEXT_KEY], struct goblin_slice key, b
     return out;
 }
 
+void gb_text_print_bytes(FILE *out, struct goblin_slice text)
+{
+    const unsigned char *bytes = text.data;
+    for (size_t i = 0; i < text.len;) {
+        size_t len = gb_utf8_length(bytes + i, text.len - i);
+        if (len != 0 && is_printable(bytes + i, len)) {
+            (void)fwrite(bytes + i, 1, len, out);
+            i += len;
+        } else {
+            (void)fprintf(out, "\\x%02x", bytes[i++]);
+        }
+    }
+}
+
 void gb_text_json_key(struct gb_json *json, struct goblin_slice key)
 {
     if (gb_utf8_is_valid(key.data, key.len)) {

@@ -27,6 +27,9 @@ int gb_text_parse_key(const char *text, bool hex, unsigned char storage[GOBLIN_K
 /* Returns `out`. */
 const char *gb_text_format_key(char out[GB_TEXT_KEY], struct goblin_slice key, bool hex);
 
+/* Bytes of any length, written as a key is. */
+void gb_text_print_bytes(FILE *out, struct goblin_slice text);
+
 /* The member "key", or "key_hex" for a key that is not UTF-8. */
 void gb_text_json_key(struct gb_json *json, struct goblin_slice key);
 

@@ -1,0 +1,154 @@
+/* Reaching a cluster's gRPC service: see connect.h. */
+#include "cli/coordination/connect.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <jansson.h>
+
+#include "base/explain.h"
+#include "cli/access/remote_cluster.h"
+
+#define SERVERS_MAX   16u /* that the client takes; it learns the others */
+#define SERVERS_BYTES 8192u
+
+static int list_members(char servers[SERVERS_BYTES], const json_t *status, const char *address,
+                        struct goblin_error *error)
+{
+    const json_t *members = json_object_get(status, "members");
+    size_t len = 0;
+    unsigned count = 0;
+    if (json_array_size(members) == 0) {
+        return gb_explain_fail(error, -EPROTO, "%s: the node knows no members; ask another",
+                               address);
+    }
+    for (size_t i = 0; i < json_array_size(members) && count < SERVERS_MAX; i++) {
+        const char *grpc = json_string_value(json_object_get(json_array_get(members, i), "grpc"));
+        if (grpc != NULL && grpc[0] != '\0' && len + strlen(grpc) + 1 < SERVERS_BYTES) {
+            len += (size_t)snprintf(servers + len, SERVERS_BYTES - len, "%s%s",
+                                    count > 0 ? "," : "", grpc);
+            count++;
+        }
+    }
+    if (count == 0) {
+        return gb_explain_fail(error, -ENOTCONN,
+                               "%s: no member has a gRPC address; serve with --grpc, and record it "
+                               "with goblin cluster readdress ID=PEER,GRPC",
+                               address);
+    }
+    return GOBLIN_OK;
+}
+
+static int find_servers(char servers[SERVERS_BYTES], const struct gb_client_server *server,
+                        struct goblin_error *error)
+{
+    struct gb_cluster_reply reply = {0};
+    int result = gb_cluster_admin_ask(server, "GET", "/_cluster", &reply, error);
+    if (result >= 0) {
+        json_t *status = json_loads(reply.text, 0, NULL);
+        result = list_members(servers, status, server->address, error);
+        json_decref(status);
+    } else if (result == -EACCES) {
+        gb_explain_set(error, "%s; --grpc in place of --server works with other roles",
+                       error->text);
+    }
+    free(reply.text);
+    return result;
+}
+
+/* The HTTP client knows the format of a token file. It connects to nothing here. */
+static int read_token(char token[GB_CLIENT_TOKEN], const char *path, struct goblin_error *error)
+{
+    char address[] = "localhost:80";
+    const struct gb_client_server server = {.address = address, .token_file = path};
+    struct gb_client http;
+    int result = gb_client_init(&http, &server, error);
+    if (result >= 0) {
+        memcpy(token, http.token, GB_CLIENT_TOKEN);
+        gb_client_fini(&http);
+    }
+    return result;
+}
+
+static int check(const struct gb_connect_settings *settings, struct goblin_error *error)
+{
+    if (settings->server.address == NULL && settings->grpc == NULL) {
+        return gb_explain_option(error, "--server is required: the HTTP address of any node");
+    }
+    if (settings->server.address != NULL && settings->grpc != NULL) {
+        return gb_explain_option(error, "give either --server or --grpc");
+    }
+    if ((settings->cert_file == NULL) != (settings->key_file == NULL)) {
+        return gb_explain_option(error, "--cert-file and --key-file go together");
+    }
+    if (settings->cert_file != NULL && settings->tls == GB_CONNECT_TLS_NO) {
+        return gb_explain_option(error, "--cert-file cannot be used with --grpc-tls no");
+    }
+    return GOBLIN_OK;
+}
+
+static void set_tls(struct goblin_client_options *options,
+                    const struct gb_connect_settings *settings)
+{
+    const char *address = settings->server.address;
+    options->tls = settings->tls == GB_CONNECT_TLS_YES ||
+                   (address != NULL && strncmp(address, "https://", strlen("https://")) == 0);
+    options->ca_file = settings->server.ca_file;
+    options->cert_file = settings->cert_file;
+    options->key_file = settings->key_file;
+    options->flags = settings->server.insecure ? GOBLIN_CLIENT_INSECURE : 0;
+}
+
+static int open_client(struct goblin_client **out, const struct gb_connect_settings *settings,
+                       uint32_t attempt_ms, struct goblin_error *error)
+{
+    char servers[SERVERS_BYTES];
+    char token[GB_CLIENT_TOKEN];
+    struct goblin_client_options options = {.servers = settings->grpc, .attempt_ms = attempt_ms};
+    int result = check(settings, error);
+    if (result >= 0 && settings->grpc == NULL) {
+        result = find_servers(servers, &settings->server, error);
+        options.servers = servers;
+    }
+    if (result >= 0 && settings->server.token_file != NULL) {
+        result = read_token(token, settings->server.token_file, error);
+        options.token = token;
+    }
+    if (settings->tls != GB_CONNECT_TLS_NO) {
+        set_tls(&options, settings);
+    }
+    return result < 0 ? result : goblin_client_open(out, &options, error);
+}
+
+enum gb_exit gb_connect_say(const struct goblin_client *client, const char *verb, int status)
+{
+    const char *remedy = "";
+    if (status == -EACCES) {
+        remedy = "; check --token-file and the token's role";
+    } else if (status == GOBLIN_CLIENT_EUNAVAILABLE) {
+        remedy = "; check goblin cluster status, and --grpc-tls";
+    }
+    return gb_say(GB_EXIT_FAULT, "%s: %s%s", verb, goblin_client_last_error(client), remedy);
+}
+
+enum gb_exit gb_connect_open(struct goblin_client **out, const char *verb,
+                             const struct gb_connect_settings *settings, uint32_t attempt_ms)
+{
+    struct goblin_error error;
+    *out = NULL;
+    int result = open_client(out, settings, attempt_ms, &error);
+    if (result < 0) {
+        return gb_say(result == GOBLIN_EOPTION || result == -EINVAL ? GB_EXIT_USAGE : GB_EXIT_FAULT,
+                      "%s: %s", verb, error.text);
+    }
+    /* A watch retries for ever, so a wrong address or certificate would never show. */
+    result = goblin_client_members(*out);
+    if (result >= 0) {
+        return GB_EXIT_OK;
+    }
+    enum gb_exit code = gb_connect_say(*out, verb, result);
+    goblin_client_close(*out);
+    *out = NULL;
+    return code;
+}

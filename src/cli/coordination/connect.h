@@ -1,0 +1,42 @@
+/* From the options of `goblin watch` and `goblin lock` to a client that has reached the cluster. */
+#ifndef GB_CLI_CONNECT_H
+#define GB_CLI_CONNECT_H
+
+#include <goblin-client.h>
+
+#include "cli/access/client.h"
+#include "cli/util/say.h"
+
+enum gb_connect_tls { GB_CONNECT_TLS_AUTO, GB_CONNECT_TLS_YES, GB_CONNECT_TLS_NO };
+
+struct gb_connect_settings {
+    struct gb_client_server server; /* first, for GB_CLIENT_OPTIONS */
+    const char *grpc;
+    int tls; /* enum gb_connect_tls */
+    const char *cert_file;
+    const char *key_file;
+};
+
+/* The rows of an option table whose settings begin with a struct gb_connect_settings. */
+#define GB_CONNECT_OPTIONS                                                                         \
+    GB_OPTION_ROW(NAME, "server", gb_connect_settings, server.address, "ADDRESS",                  \
+                  "any node, at HOST:PORT (HTTP), https://HOST:PORT or /SOCKET"),                  \
+        GB_OPTION_ROW(NAME, "grpc", gb_connect_settings, grpc, "ADDRESSES",                        \
+                      "instead of --server: gRPC ports, as HOST:PORT,HOST:PORT"),                  \
+        GB_CLIENT_OPTIONS(0),                                                                      \
+        GB_OPTION_ROW(CHOICE, "grpc-tls", gb_connect_settings, tls, "auto|yes|no",                 \
+                      "TLS for gRPC; auto: with https or a TLS option (default: auto)"),           \
+        GB_OPTION_ROW(NAME, "cert-file", gb_connect_settings, cert_file, "FILE",                   \
+                      "client certificate for gRPC with mutual TLS"),                              \
+        GB_OPTION_ROW(NAME, "key-file", gb_connect_settings, key_file, "FILE",                     \
+                      "the private key of --cert-file")
+
+/* Says what fails. `attempt_ms` as in goblin_client_options. Blocks. Owns: *out, NULL after a
+ * failure, is the caller's to close. */
+enum gb_exit gb_connect_open(struct goblin_client **out, const char *verb,
+                             const struct gb_connect_settings *settings, uint32_t attempt_ms);
+
+/* Says why a call of the client failed with `status`. */
+enum gb_exit gb_connect_say(const struct goblin_client *client, const char *verb, int status);
+
+#endif

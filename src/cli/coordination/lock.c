@@ -1,0 +1,195 @@
+/* goblin lock: runs a command while it holds a lock of the cluster. */
+#include <errno.h>
+#include <signal.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/bits.h"
+#include "cli/access/verbs.h"
+#include "cli/coordination/connect.h"
+#include "cli/coordination/guard.h"
+
+#define TTL_MAX_MS (24 * 3600 * 1000)
+#define FOR_EVER   (-1)
+#define TICK_NS    50000000 /* between two orders to the guard */
+
+struct lock_settings {
+    struct gb_connect_settings connect; /* first */
+    int64_t ttl_ms;
+    int64_t wait_ms;
+};
+
+static const struct gb_option lock_options[] = {
+    GB_OPTION_LIMITED(DURATION, "ttl", lock_settings, ttl_ms, 1000, TTL_MAX_MS, "TIME",
+                      "how long the lock outlives a dead holder (default: 20s)"),
+    GB_OPTION_ROW(DURATION, "wait", lock_settings, wait_ms, "TIME",
+                  "give up after TIME; 0 tries once (default: no limit)"),
+    GB_CONNECT_OPTIONS,
+    {0},
+};
+
+static void set_defaults(void *arg)
+{
+    struct lock_settings *settings = arg;
+    settings->ttl_ms = 20000;
+    settings->wait_ms = FOR_EVER;
+}
+
+/* ---- waiting ------------------------------------------------------------------------------- */
+
+static void on_event(void *arg, const struct goblin_client_event *event)
+{
+    int *status = arg;
+    *status = event->status == GOBLIN_OK ? GOBLIN_EXISTS : event->status;
+}
+
+/* GOBLIN_MISS: the key is absent; GOBLIN_EXISTS: the time is up; or an error. Each wait has a watch
+ * of its own: an older one would not report a holder that came and went during a failover. */
+static int await_absence(struct goblin_client *client, struct goblin_slice key, int64_t until_ms)
+{
+    struct goblin_client_watch *watch = NULL;
+    int status = GOBLIN_EXISTS;
+    int result = goblin_client_watch(&watch, client, &key, 1, on_event, &status);
+    int64_t left_ms = until_ms - gb_guard_now_ms();
+    while (result >= 0 && status == GOBLIN_EXISTS && left_ms > 0) {
+        (void)goblin_client_poll(client, (int)gb_min((uint64_t)left_ms, 1000));
+        left_ms = until_ms - gb_guard_now_ms();
+    }
+    goblin_client_unwatch(watch);
+    return result < 0 ? result : status;
+}
+
+static bool may_pass(int status)
+{
+    return status == GOBLIN_EXISTS || status == GOBLIN_CLIENT_EUNAVAILABLE ||
+           status == GOBLIN_CLIENT_EUNKNOWN;
+}
+
+static enum gb_exit acquire(struct goblin_client_lock **lock, struct goblin_client *client,
+                            struct goblin_slice key, const struct lock_settings *settings)
+{
+    int64_t now_ms = gb_guard_now_ms();
+    int64_t until_ms = settings->wait_ms == FOR_EVER || settings->wait_ms > INT64_MAX - now_ms
+                           ? INT64_MAX
+                           : now_ms + settings->wait_ms;
+    uint32_t ttl_s = (uint32_t)(settings->ttl_ms / 1000);
+    int result = goblin_client_lock(lock, client, key, ttl_s, 0);
+    while (may_pass(result) && gb_guard_now_ms() < until_ms) {
+        int state = await_absence(client, key, until_ms);
+        if (state == GOBLIN_MISS) {
+            result = goblin_client_lock(lock, client, key, ttl_s, 0);
+        } else if (state < 0) {
+            result = state;
+        }
+    }
+    if (result == GOBLIN_EXISTS) {
+        char text[GB_TEXT_KEY];
+        return gb_say(GB_EXIT_MISS, "lock: '%s' is taken, and --wait has run out",
+                      gb_text_format_key(text, key, false));
+    }
+    return result < 0 ? gb_connect_say(client, "lock", result) : GB_EXIT_OK;
+}
+
+/* ---- holding ------------------------------------------------------------------------------- */
+
+/* The signal to pass on, or 0. The terminal sends its keys' signals to the command as well. */
+static int await_signal(const sigset_t *signals)
+{
+    siginfo_t info;
+    int number = sigtimedwait(signals, &info, &(struct timespec){.tv_nsec = TICK_NS});
+    if (number < 0 || number == SIGCHLD) {
+        return 0;
+    }
+    return (number == SIGINT || number == SIGQUIT) && info.si_code == SI_KERNEL ? 0 : number;
+}
+
+/* Returns the guard's status, as waitpid gives it. */
+static int hold(struct goblin_client_lock *lock, const struct gb_guard *guard)
+{
+    static const int awaited[] = {SIGCHLD, SIGHUP,  SIGINT,  SIGQUIT,
+                                  SIGTERM, SIGUSR1, SIGUSR2, SIGALRM};
+    struct gb_guard_order order = {.token = goblin_client_lock_token(lock)};
+    sigset_t signals;
+    int status = 0;
+    (void)sigemptyset(&signals);
+    for (size_t i = 0; i < sizeof(awaited) / sizeof(awaited[0]); i++) {
+        (void)sigaddset(&signals, awaited[i]);
+    }
+    (void)pthread_sigmask(SIG_BLOCK, &signals, NULL);
+    while (waitpid(guard->pid, &status, WNOHANG) == 0) {
+        order.held_until_ms = gb_guard_now_ms(); /* first: a pause here must not add time */
+        order.held_until_ms += (int64_t)goblin_client_lock_left_ms(lock);
+        gb_guard_send(guard, &order);
+        order.signal = await_signal(&signals);
+    }
+    (void)close(guard->fd);
+    return status;
+}
+
+static enum gb_exit run_locked(struct goblin_client_lock *lock, const struct gb_guard *guard)
+{
+    int status = hold(lock, guard);
+    if (!WIFEXITED(status)) {
+        /* The command died with it, but its children may live: the lock is left to expire. */
+        _exit((int)gb_say(GB_EXIT_FAULT, "lock: the command's guard process was killed"));
+    }
+    enum gb_exit code = (enum gb_exit)WEXITSTATUS(status);
+    int result = goblin_client_unlock(lock);
+    if (result == GOBLIN_MISS) {
+        return gb_say(code == GB_EXIT_OK ? GB_EXIT_FAULT : code,
+                      "lock: the lock was lost before it was released");
+    }
+    if (result < 0) {
+        return gb_say(code, "warning: the lock stays until it expires: %s",
+                      goblin_client_strerror(result));
+    }
+    return code;
+}
+
+static enum gb_exit run_lock(const struct gb_verb_call *call)
+{
+    const struct lock_settings *settings = call->settings;
+    unsigned char storage[GOBLIN_KEY_MAX];
+    struct goblin_slice key;
+    struct goblin_error error;
+    if (gb_text_parse_key(call->operands[0], false, storage, &key, &error) < 0) {
+        return gb_say(GB_EXIT_USAGE, "lock: %s", error.text);
+    }
+    if (settings->ttl_ms % 1000 != 0) {
+        return gb_say(GB_EXIT_USAGE, "lock: --ttl must be a whole number of seconds");
+    }
+    struct gb_guard guard;
+    int result = gb_guard_start(&guard, call->operands + 1, settings->ttl_ms);
+    if (result < 0) {
+        return gb_say(GB_EXIT_FAULT, "lock: cannot start a process: %s", strerror(-result));
+    }
+    /* A renewal must be able to leave a silent node before the guard steps in. */
+    uint32_t attempt_ms = (uint32_t)gb_min(2000, gb_max(500, (uint64_t)settings->ttl_ms / 6));
+    struct goblin_client *client = NULL;
+    struct goblin_client_lock *lock = NULL;
+    enum gb_exit code = gb_connect_open(&client, "lock", &settings->connect, attempt_ms);
+    code = code == GB_EXIT_OK ? acquire(&lock, client, key, settings) : code;
+    goblin_client_close(client);
+    if (code != GB_EXIT_OK) {
+        gb_guard_dismiss(&guard);
+        return code;
+    }
+    return run_locked(lock, &guard);
+}
+
+const struct gb_verb gb_verbs_lock = {
+    .name = "lock",
+    .operands = "--server ADDRESS NAME -- COMMAND...",
+    .summary = "Runs a command while it holds a lock in a cluster",
+    .details = "Options go before the --. The command gets GOBLIN_FENCING_TOKEN, which rises from\n"
+               "holder to holder. Signals and the exit code are passed on. If the lock cannot be\n"
+               "renewed, the command and its children are ended before it expires, and the exit\n"
+               "code is 3. It is 1 if --wait runs out.",
+    .options = lock_options,
+    .settings_bytes = sizeof(struct lock_settings),
+    .set_defaults = set_defaults,
+    .operands_least = 2,
+    .operands_most = -1,
+    .run = run_lock,
+};

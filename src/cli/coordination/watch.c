@@ -1,0 +1,213 @@
+/* goblin watch: the events of a key or a prefix, one on each line. */
+#include <errno.h>
+#include <inttypes.h>
+#include <poll.h>
+#include <stdio_ext.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/utf8.h"
+#include "cli/access/verbs.h"
+#include "cli/coordination/connect.h"
+
+#define READER_CHECK_MS 200
+
+struct watch_settings {
+    struct gb_connect_settings connect; /* first */
+    bool prefix;
+    bool json;
+};
+
+static const struct gb_option watch_options[] = {
+    GB_OPTION_ROW(FLAG, "prefix", watch_settings, prefix, NULL,
+                  "follow all keys that begin with KEY, which may be empty"),
+    GB_OPTION_ROW(FLAG, "json", watch_settings, json, NULL, "print each event as a JSON object"),
+    GB_CONNECT_OPTIONS,
+    {0},
+};
+
+enum watch_phase { WATCH_STARTING, WATCH_FOLLOWING, WATCH_ENDED };
+
+struct watcher {
+    const struct watch_settings *settings;
+    struct goblin_client *client;
+    struct goblin_slice key;
+    uint64_t version; /* that a single key last had */
+    enum watch_phase phase;
+    enum gb_exit code;
+};
+
+static const char *name_of(const struct goblin_client_event *event)
+{
+    if (event->status == GOBLIN_CLIENT_SYNCED) {
+        return "synced";
+    }
+    return event->status == GOBLIN_OK ? "put" : "delete";
+}
+
+static int write_json_value(struct gb_json *json, struct goblin_slice value)
+{
+    static const char digits[] = "0123456789abcdef";
+    const unsigned char *bytes = value.data;
+    if (gb_utf8_is_valid(bytes, value.len)) {
+        gb_json_string_len(json, "value", value.len > 0 ? value.data : "", value.len);
+        return 0;
+    }
+    char *hex = malloc(2 * value.len + 1);
+    if (hex == NULL) {
+        return -ENOMEM;
+    }
+    for (size_t i = 0; i < value.len; i++) {
+        hex[2 * i] = digits[bytes[i] >> 4];
+        hex[2 * i + 1] = digits[bytes[i] & 15];
+    }
+    gb_json_string_len(json, "value_hex", hex, 2 * value.len);
+    free(hex);
+    return 0;
+}
+
+static int write_json(const struct goblin_client_event *event)
+{
+    struct gb_json json;
+    gb_json_init(&json, stdout);
+    json.compact = true;
+    gb_json_object(&json, NULL);
+    gb_json_string(&json, "event", name_of(event));
+    gb_text_json_key(&json, event->key);
+    if (event->status != GOBLIN_OK || event->value_omitted) {
+        gb_json_null(&json, "value");
+    } else if (write_json_value(&json, event->value) < 0) {
+        return -ENOMEM;
+    }
+    if (event->value_omitted) {
+        gb_json_unsigned(&json, "size", event->size);
+    }
+    gb_json_unsigned(&json, "version", event->version);
+    gb_json_end(&json);
+    return gb_json_finish(&json);
+}
+
+static int write_text(const struct goblin_client_event *event)
+{
+    (void)printf("%s\t%" PRIu64 "\t", name_of(event), event->version);
+    gb_text_print_bytes(stdout, event->key);
+    if (event->status == GOBLIN_OK && !event->value_omitted) {
+        (void)putchar('\t');
+        gb_text_print_bytes(stdout, event->value);
+    }
+    (void)putchar('\n');
+    return fflush(stdout) != 0 || ferror(stdout) != 0 ? -EIO : 0;
+}
+
+static void print(struct watcher *watcher, const struct goblin_client_event *event)
+{
+    if (watcher->phase == WATCH_ENDED) {
+        return;
+    }
+    errno = 0;
+    int result = watcher->settings->json ? write_json(event) : write_text(event);
+    if (result >= 0) {
+        return;
+    }
+    int fault = errno != 0 ? errno : -result;
+    watcher->phase = WATCH_ENDED;
+    if (fault != EPIPE) { /* a reader that has seen enough is no fault */
+        watcher->code = gb_say(GB_EXIT_FAULT, "standard output: %s", strerror(fault));
+    }
+    __fpurge(stdout);
+    clearerr(stdout);
+}
+
+/* A single key is printed as a prefix would be. Its watch has no marker, reports an absent key at
+ * first, and does not tell which version a delete removed. */
+static void print_single(struct watcher *watcher, struct goblin_client_event event)
+{
+    bool first = watcher->phase == WATCH_STARTING;
+    uint64_t removed = watcher->version;
+    watcher->phase = WATCH_FOLLOWING;
+    watcher->version = event.version;
+    if (event.status == GOBLIN_MISS) {
+        event.version = removed;
+    }
+    if (event.status == GOBLIN_OK || !first) {
+        print(watcher, &event);
+    }
+    if (first) {
+        event.status = GOBLIN_CLIENT_SYNCED;
+        print(watcher, &event);
+    }
+}
+
+static void on_event(void *arg, const struct goblin_client_event *reported)
+{
+    struct watcher *watcher = arg;
+    struct goblin_client_event event = *reported;
+    if (watcher->phase == WATCH_ENDED) {
+        return;
+    }
+    if (event.status < 0) {
+        watcher->phase = WATCH_ENDED;
+        watcher->code = gb_connect_say(watcher->client, "watch", event.status);
+    } else if (watcher->settings->prefix) {
+        event.key = event.status == GOBLIN_CLIENT_SYNCED ? watcher->key : event.key;
+        print(watcher, &event);
+    } else {
+        print_single(watcher, event);
+    }
+}
+
+/* So that `goblin watch | head -n 1` ends without waiting for another event. */
+static bool reader_has_left(void)
+{
+    struct pollfd out = {.fd = STDOUT_FILENO};
+    return poll(&out, 1, 0) > 0 && (out.revents & (POLLERR | POLLHUP)) != 0;
+}
+
+static enum gb_exit follow(struct watcher *watcher)
+{
+    struct goblin_client_watch *watch = NULL;
+    const struct goblin_client_prefix prefix = {.prefix = watcher->key};
+    int result =
+        watcher->settings->prefix
+            ? goblin_client_watch_prefix(&watch, watcher->client, &prefix, on_event, watcher)
+            : goblin_client_watch(&watch, watcher->client, &watcher->key, 1, on_event, watcher);
+    if (result < 0) {
+        return gb_connect_say(watcher->client, "watch", result);
+    }
+    while (watcher->phase != WATCH_ENDED && !reader_has_left()) {
+        (void)goblin_client_poll(watcher->client, READER_CHECK_MS);
+    }
+    goblin_client_unwatch(watch);
+    return watcher->code;
+}
+
+static enum gb_exit run_watch(const struct gb_verb_call *call)
+{
+    const struct watch_settings *settings = call->settings;
+    struct watcher watcher = {.settings = settings, .key = {"", 0}};
+    unsigned char storage[GOBLIN_KEY_MAX];
+    struct goblin_error error;
+    if ((!settings->prefix || call->operands[0][0] != '\0') &&
+        gb_text_parse_key(call->operands[0], false, storage, &watcher.key, &error) < 0) {
+        return gb_say(GB_EXIT_USAGE, "watch: %s", error.text);
+    }
+    enum gb_exit code = gb_connect_open(&watcher.client, "watch", &settings->connect, 0);
+    code = code == GB_EXIT_OK ? follow(&watcher) : code;
+    goblin_client_close(watcher.client);
+    return code;
+}
+
+const struct gb_verb gb_verbs_watch = {
+    .name = "watch",
+    .operands = "--server ADDRESS KEY",
+    .summary = "Follows a key or a prefix in a cluster",
+    .details = "Prints the present state, then synced, then every change. A line has the event\n"
+               "(put, delete or synced), version, key and value, separated by tabs. After a\n"
+               "failover it prints what has changed meanwhile.",
+    .options = watch_options,
+    .settings_bytes = sizeof(struct watch_settings),
+    .operands_least = 1,
+    .operands_most = 1,
+    .run = run_watch,
+};
