@@ -295,9 +295,9 @@ struct goblin_client_prefix {
 };
 
 /* Reports the keys under a prefix, then GOBLIN_CLIENT_SYNCED, then every change in order. A delete
- * or an expiry is GOBLIN_MISS, with the version that was removed. After a lost connection it reports
- * the difference, deletes included, and GOBLIN_CLIENT_SYNCED again; for that it keeps a copy of
- * every key. Otherwise as goblin_client_watch. */
+ * or an expiry is GOBLIN_MISS, with the version that was removed. After a lost connection it
+ * reports the difference, deletes included, and GOBLIN_CLIENT_SYNCED again; for that it keeps a
+ * copy of every key. Otherwise as goblin_client_watch. */
 static inline GOBLIN_NODISCARD int goblin_client_watch_prefix(
     struct goblin_client_watch **out, struct goblin_client *client,
     const struct goblin_client_prefix *prefix, goblin_client_event_fn on_event, void *arg);

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/bits.h"
+#include "generated/goblin_coordination.pb-c.h"
 #include "rpc/message.h"
 
 struct known {

@@ -9,7 +9,7 @@
 
 #include <goblin-client.h>
 
-#include "generated/goblin_coordination.pb-c.h"
+struct Goblin__V1__WatchPrefixResponse;
 
 /* Zero it, and set the first two. */
 struct gb_prefix {
@@ -20,7 +20,7 @@ struct gb_prefix {
 
 /* Reports what is new in a response. `stream` differs for each stream. Errors: -ENOMEM, -EPROTO. */
 int gb_prefix_take(struct gb_prefix *prefix, uint64_t stream,
-                   const Goblin__V1__WatchPrefixResponse *message);
+                   const struct Goblin__V1__WatchPrefixResponse *message);
 void gb_prefix_fini(struct gb_prefix *prefix);
 
 #endif

@@ -10,6 +10,7 @@
 #include "base/explain.h"
 #include "client/client.h"
 #include "client/prefix.h"
+#include "generated/goblin_coordination.pb-c.h"
 #include "generated/goblin_kv.pb-c.h"
 
 #define KEYS_MAX   4096u

@@ -10,6 +10,7 @@
 #include "client/client.h"
 #include "client/connection.h"
 #include "fuzz/fuzz.h"
+#include "generated/goblin_coordination.pb-c.h"
 
 /* A port of ours on which nothing listens: the bytes are fed in directly. */
 static const char *address(void)
@@ -41,6 +42,38 @@ static void on_event(void *arg, const struct goblin_client_event *event)
     (void)gb_utf8_is_valid(event->value.data, event->value.len);
 }
 
+static void on_blocking(struct gb_client_call *call, int status,
+                        struct gb_client_response *response)
+{
+    struct goblin_client_page *page = NULL;
+    if (status != GOBLIN_OK) {
+        return;
+    }
+    if (call->response_type == &goblin__v1__renew_response__descriptor) {
+        (void)gb_renew_decode(response, 1);
+    } else if (gb_range_decode(&page, response) == GOBLIN_OK) {
+        for (size_t i = 0; i < page->entry_count; i++) {
+            (void)gb_utf8_is_valid(page->entries[i]->value.data, page->entries[i]->value.len);
+        }
+    }
+    goblin_client_answer_free(&response->answer);
+}
+
+/* The call of a range read or a renewal, without the wait. */
+static void start_blocking(struct goblin_client *client, bool range)
+{
+    static const unsigned char empty[GB_RPC_PREFIX_BYTES];
+    static struct gb_client_call call;
+    call = (struct gb_client_call){
+        .attempt = {.path = "/", .request = {empty, sizeof(empty)}},
+        .response_type = range ? &goblin__v1__range_response__descriptor
+                               : &goblin__v1__renew_response__descriptor,
+        .optional = true,
+        .done = on_blocking,
+    };
+    GB_ASSERT(gb_retry_start(client, &call) == GOBLIN_OK);
+}
+
 static void start_call(struct goblin_client *client, unsigned kind)
 {
     const struct goblin_client_op ops[] = {
@@ -56,6 +89,15 @@ static void start_call(struct goblin_client *client, unsigned kind)
         return;
     }
     client->next_route_ms = INT64_MAX;
+    if (kind == 6) {
+        const struct goblin_client_prefix all = {0};
+        GB_ASSERT(goblin_client_watch_prefix(&watch, client, &all, on_event, NULL) == GOBLIN_OK);
+        return;
+    }
+    if (kind > 6) {
+        start_blocking(client, kind == 7);
+        return;
+    }
     GB_ASSERT((kind == 4 ? goblin_client_watch(&watch, client, &ops[0].key, 1, on_event, NULL)
                          : goblin_client_submit(client, &request, on_answer, NULL)) == GOBLIN_OK);
 }
@@ -77,7 +119,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     GB_ASSERT(goblin_client_open(&client, &(struct goblin_client_options){.servers = address()},
                                  NULL) == GOBLIN_OK);
-    start_call(client, (data[0] & 63u) % 6);
+    start_call(client, (data[0] & 63u) % 9);
     struct gb_connection *connection = client->channels[0].connections;
     const unsigned char prefix[] = {0, 0, 0, (uint8_t)((size - 1) >> 8), (uint8_t)(size - 1)};
     const uint8_t *unsent = NULL;

@@ -2,8 +2,8 @@
  * The guard: a process between `goblin lock` and its command. It ends the command and all its
  * descendants before the lock can expire, also if `goblin lock` is stopped or killed.
  *
- * It exits when none of them is left: with the command's code, 128 plus its signal, 126 or 127 if it
- * could not be run, or GB_EXIT_FAULT if the guard had to end it.
+ * It exits when none of them is left: with the command's code, 128 plus its signal, 126 or 127 if
+ * it could not be run, or GB_EXIT_FAULT if the guard had to end it.
  */
 #ifndef GB_CLI_GUARD_H
 #define GB_CLI_GUARD_H

@@ -2,7 +2,6 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <poll.h>
-#include <stdio_ext.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -115,7 +114,6 @@ static void print(struct watcher *watcher, const struct goblin_client_event *eve
     if (fault != EPIPE) { /* a reader that has seen enough is no fault */
         watcher->code = gb_say(GB_EXIT_FAULT, "standard output: %s", strerror(fault));
     }
-    __fpurge(stdout);
     clearerr(stdout);
 }
 
