@@ -76,4 +76,5 @@ goblin_install_unit(goblin.service lib/systemd/system)
 goblin_install_unit(goblin-node.service ${data_dir})
 install(FILES packaging/serve.ini packaging/node.ini DESTINATION ${data_dir})
 install(DIRECTORY packaging/monitoring DESTINATION ${data_dir})
-install(FILES src/rpc/goblin_kv.proto src/rpc/goblin_admin.proto DESTINATION ${data_dir}/proto)
+install(FILES src/rpc/goblin_kv.proto src/rpc/goblin_admin.proto src/rpc/goblin_coordination.proto
+    DESTINATION ${data_dir}/proto)

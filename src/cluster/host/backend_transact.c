@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "cluster/host/run.h"
+#include "server/loop/work.h"
 
 /* ---- fences -------------------------------------------------------------------------------- */
 
@@ -38,6 +39,15 @@ int gb_backend_cluster_fence(struct gb_loop *loop, struct gb_fence *fence)
 
 /* ---- transactions on the node -------------------------------------------------------------- */
 
+/* A later page of a prefix leaves its watcher to the watch's owner. */
+static void drop_new_watcher(struct gb_order *order)
+{
+    const struct gb_transaction *transaction = order->owner;
+    if (order->watcher != NULL && transaction->watch->internal == NULL) {
+        gb_watch_destroy(order->watcher);
+    }
+}
+
 static void end_transaction(struct gb_order *order)
 {
     struct gb_transaction *transaction = order->owner;
@@ -47,12 +57,62 @@ static void end_transaction(struct gb_order *order)
         answer = (struct gb_kv_answer){.status = order->call.kind == GB_CALL_WRITE ? GB_KV_EUNKNOWN
                                                                                    : -ENOMEM};
     }
-    if (order->watcher != NULL && answer.status != GOBLIN_OK) {
-        gb_watch_destroy(order->watcher);
+    if (answer.status != GOBLIN_OK) {
+        drop_new_watcher(order);
+    } else if (order->watcher != NULL) {
+        transaction->watch->internal = order->watcher;
     }
     transaction->done(transaction, &answer);
     gb_call_scratch_free(&scratch);
     gb_run_destroy_order(order);
+}
+
+/* ---- ranges -------------------------------------------------------------------------------- */
+
+/* A store's first scan sorts all its keys. That would keep the node from its heartbeats, so a
+ * worker makes a scan before each range. */
+struct sorting {
+    struct gb_job job; /* first */
+    struct gb_order *order;
+    int result;
+};
+
+static int skip_key(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    (void)arg;
+    (void)key;
+    (void)info;
+    return 0;
+}
+
+static void sort_keys(struct gb_job *job)
+{
+    struct sorting *sorting = (void *)job;
+    sorting->result = goblin_scan(sorting->order->cluster->data, &(struct goblin_range){.limit = 1},
+                                  skip_key, NULL);
+}
+
+static void send_range(struct gb_job *job)
+{
+    struct sorting *sorting = (void *)job;
+    struct gb_order *order = sorting->order;
+    int rc = sorting->result < 0 ? GOBLIN_EUNORDERED : gb_run_send(order);
+    free(sorting);
+    if (rc != GB_PENDING) {
+        gb_call_set_status(&order->call, rc);
+        end_transaction(order);
+    }
+}
+
+static int begin_range(struct gb_order *order)
+{
+    struct sorting *sorting = malloc(sizeof(*sorting));
+    if (sorting == NULL) {
+        return -ENOMEM;
+    }
+    *sorting = (struct sorting){.job = {.run = sort_keys, .done = send_range}, .order = order};
+    gb_work_submit(order->loop->work, order->loop, &sorting->job);
+    return GB_PENDING;
 }
 
 /* ---- one key on the loop ------------------------------------------------------------------- */
@@ -235,12 +295,16 @@ int gb_backend_transact(struct gb_loop *loop, struct gb_transaction *transaction
     }
     rc = gb_call_init(&order->call, request);
     if (rc == 0 && transaction->watch != NULL) {
-        order->watcher = gb_watch_create(loop, transaction->watch, request);
+        struct gb_watch *watch = transaction->watch;
+        order->watcher =
+            watch->internal != NULL ? watch->internal : gb_watch_create(loop, watch, request);
         rc = order->watcher == NULL ? -ENOMEM : 0;
     }
-    rc = rc < 0 ? rc : gb_run_send(order);
+    if (rc == 0) {
+        rc = request->range != NULL ? begin_range(order) : gb_run_send(order);
+    }
     if (rc != GB_PENDING) {
-        gb_watch_destroy(order->watcher);
+        drop_new_watcher(order);
         gb_run_destroy_order(order);
     }
     return rc;

@@ -36,11 +36,6 @@ void gb_run_destroy_order(struct gb_order *order)
 
 /* ---- the loop's side ----------------------------------------------------------------------- */
 
-static bool only_reads(const struct gb_order *order)
-{
-    return order->kind == GB_CALL_FENCE || order->kind == GB_CALL_READ;
-}
-
 static void refuse(struct gb_order *order, int status)
 {
     struct gb_cluster *cluster = order->cluster;
@@ -80,7 +75,7 @@ static void lapse(struct gb_deadline *deadline)
     stand_in->watcher = order->watcher;
     enum gb_order_state held = GB_ORDER_HELD;
     if (atomic_compare_exchange_strong(&order->state, &held, GB_ORDER_ABANDONED)) {
-        refuse(stand_in, only_reads(stand_in) ? GB_KV_EUNAVAILABLE : GB_KV_EUNKNOWN);
+        refuse(stand_in, gb_call_only_reads(stand_in->kind) ? GB_KV_EUNAVAILABLE : GB_KV_EUNKNOWN);
     } else {
         gb_run_destroy_order(stand_in); /* the answer is on its way */
     }
@@ -117,7 +112,7 @@ static void come_back(struct gb_post *post)
 {
     struct gb_order *order = (void *)((char *)post - offsetof(struct gb_order, post));
     gb_wheel_drop(&order->loop->wheel, &order->deadline);
-    if (only_reads(order) && gb_stall_is_on(&order->cluster->stall) &&
+    if (gb_call_only_reads(order->kind) && gb_stall_is_on(&order->cluster->stall) &&
         gb_call_status(&order->call) == GOBLIN_OK) {
         refuse(order, GB_KV_EUNAVAILABLE);
     } else {
@@ -164,7 +159,7 @@ void gb_order_answer(void *arg, struct gb_call *call)
     }
     /* The monitor must not post the watch's end ahead of its answer. */
     (void)pthread_mutex_lock(&cluster->stall.lock);
-    gb_watch_start(order->watcher);
+    gb_watch_start(order->watcher, call);
     gb_loop_post(order->loop, &order->post);
     (void)pthread_mutex_unlock(&cluster->stall.lock);
 }

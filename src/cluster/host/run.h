@@ -16,6 +16,7 @@
 #include "cluster/host/survey.h"
 #include "cluster/node/node.h"
 #include "cluster/store/layout.h"
+#include "cluster/store/prefixes.h"
 #include "cluster/store/watchers.h"
 #include "server/backend/replicated.h"
 
@@ -68,8 +69,9 @@ struct gb_cluster {
     struct gb_refusals refusals;
     struct gb_kv_status status;
 
-    pthread_mutex_t watch_lock; /* of `watchers`; taken before a loop's posts */
+    pthread_mutex_t watch_lock; /* of the next two; taken before a loop's posts */
     struct gb_watchers watchers;
+    struct gb_prefixes prefixes;
     _Atomic unsigned watcher_count;
 
     struct gb_stall stall;
@@ -160,13 +162,15 @@ void gb_backend_spool_abort(struct gb_backend *backend, struct gb_stream *stream
 
 /* ---- watch.c ------------------------------------------------------------------------------- */
 
-/* For the keys that the request reads. NULL: out of memory. Threads: the loop's. */
+/* For the keys that the request reads, or the prefix of its range. NULL: out of memory.
+ * Threads: the loop's. */
 struct gb_watcher *gb_watch_create(struct gb_loop *loop, struct gb_watch *watch,
                                    const struct gb_kv_request *request);
 /* Also for one that never started. Threads: the loop's. */
 void gb_watch_destroy(struct gb_watcher *watcher);
-/* Threads: the node's, between two entries. */
-void gb_watch_start(struct gb_watcher *watcher);
+/* With each successful answer for the watch, which it may turn into an error.
+ * Threads: the node's, between two entries. */
+void gb_watch_start(struct gb_watcher *watcher, struct gb_call *call);
 /* As `changed` and `passed` of gb_node_host. */
 void gb_watch_tell(struct gb_cluster *cluster, const struct gb_effect *effect);
 void gb_watch_pass(struct gb_cluster *cluster, int64_t time_ms);

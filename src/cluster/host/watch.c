@@ -1,5 +1,5 @@
 /*
- * Watches. The node's thread finds the watchers of each key that changes and posts the change to
+ * Watches of keys and of prefixes. The node's thread finds the watchers of each key that changes and posts the change to
  * their loops. A watcher lives until its loop has destroyed it and has run all of its posts.
  */
 #include <stdlib.h>
@@ -15,8 +15,9 @@ struct gb_watcher {
     _Atomic unsigned references;
     bool lost;     /* under the watch lock, as the next one */
     uint64_t told; /* the change that it was last told of: a key may be watched twice */
+    struct gb_prefix_watch prefix; /* its owner is NULL in a watch of keys */
     size_t count;
-    struct gb_watched keys[]; /* their bytes follow */
+    struct gb_watched keys[]; /* their bytes follow, or those of the prefix */
 };
 
 /* Shared by the events of all watchers of the key. */
@@ -45,6 +46,7 @@ struct gb_watcher *gb_watch_create(struct gb_loop *loop, struct gb_watch *watch,
 {
     size_t size = sizeof(struct gb_watcher) + request->op_count * sizeof(struct gb_watched);
     size_t at = size;
+    size += request->range != NULL ? request->range->keys.prefix.len : 0;
     for (size_t i = 0; i < request->op_count; i++) {
         size += request->ops[i].key.len;
     }
@@ -64,15 +66,41 @@ struct gb_watcher *gb_watch_create(struct gb_loop *loop, struct gb_watch *watch,
         watcher->keys[i].key.len = key.len;
         at += key.len;
     }
+    if (request->range != NULL) {
+        const struct goblin_slice prefix = request->range->keys.prefix;
+        watcher->prefix = (struct gb_prefix_watch){.prefix = {(char *)watcher + at, prefix.len},
+                                                   .owner = watcher};
+        if (prefix.len > 0) {
+            memcpy((char *)watcher + at, prefix.data, prefix.len);
+        }
+    }
     watcher->cluster->watcher_count++;
-    watch->internal = watcher;
     return watcher;
 }
 
-void gb_watch_start(struct gb_watcher *watcher)
+static int add_page_locked(struct gb_watcher *watcher, const struct gb_call *call)
+{
+    struct gb_cluster *cluster = watcher->cluster;
+    struct gb_call_scratch scratch = {.items = {.data = NULL}};
+    struct gb_kv_answer page;
+    int rc = watcher->lost ? GB_KV_EUNAVAILABLE
+                           : gb_call_decode_answer(&page, gb_codec_slice(&call->answer), &scratch);
+    if (rc == 0) {
+        cluster->prefixes.expiries.most_bytes = cluster->plan.call_bytes;
+        rc = gb_prefixes_add(&cluster->prefixes, &watcher->prefix, &page, cluster->view.time_ms);
+    }
+    gb_call_scratch_free(&scratch);
+    return rc;
+}
+
+void gb_watch_start(struct gb_watcher *watcher, struct gb_call *call)
 {
     struct gb_cluster *cluster = watcher->cluster;
     (void)pthread_mutex_lock(&cluster->watch_lock);
+    int rc = watcher->prefix.owner != NULL ? add_page_locked(watcher, call) : 0;
+    if (rc < 0) {
+        gb_call_set_status(call, rc);
+    }
     for (size_t i = 0; i < watcher->count; i++) {
         gb_watchers_add(&cluster->watchers, &watcher->keys[i], cluster->data,
                         cluster->view.time_ms);
@@ -89,6 +117,7 @@ void gb_watch_destroy(struct gb_watcher *watcher)
     for (size_t i = 0; i < watcher->count; i++) {
         gb_watchers_remove(&watcher->cluster->watchers, &watcher->keys[i]);
     }
+    gb_prefixes_remove(&watcher->cluster->prefixes, &watcher->prefix);
     (void)pthread_mutex_unlock(&watcher->cluster->watch_lock);
     watcher->cluster->watcher_count--;
     watcher->watch = NULL;
@@ -138,21 +167,23 @@ static bool take_bytes(struct gb_cluster *cluster, uint64_t bytes)
 
 static struct change *create_change(struct gb_cluster *cluster, const struct gb_effect *effect)
 {
-    size_t size = sizeof(struct change) + effect->key.len + effect->value.len;
+    bool deleted = effect->kind == GB_EFFECT_DELETE;
+    size_t value_len = deleted || gb_effect_is_partial(effect) ? 0 : effect->value.len;
+    size_t size = sizeof(struct change) + effect->key.len + value_len;
     struct change *change = malloc(size);
     if (change == NULL || !take_bytes(cluster, size)) {
         free(change);
         return NULL;
     }
-    bool deleted = effect->kind == GB_EFFECT_DELETE;
     change->references = 1;
     change->size = size;
-    if (!deleted) {
-        memcpy(change->bytes + effect->key.len, effect->value.data, effect->value.len);
+    if (value_len > 0) {
+        memcpy(change->bytes + effect->key.len, effect->value.data, value_len);
     }
     change->event = (struct gb_watch_event){
         .key = {memcpy(change->bytes, effect->key.data, effect->key.len), effect->key.len},
-        .value = {change->bytes + effect->key.len, effect->value.len},
+        .value = {change->bytes + effect->key.len, value_len},
+        .size = deleted ? 0 : effect->info.size,
         .version = effect->info.version,
         .deleted = deleted,
     };
@@ -186,34 +217,47 @@ struct telling {
     struct change *change;
 };
 
-static void tell(void *arg, struct gb_watched *watched, const struct gb_effect *effect)
+/* `effect` NULL: the watcher has lost changes. */
+static void tell(struct telling *telling, struct gb_watcher *watcher,
+                 const struct gb_effect *effect)
 {
-    struct telling *telling = arg;
-    struct gb_watcher *watcher = watched->owner;
-    uint64_t number = telling->cluster->watchers.changes;
+    const struct gb_cluster *cluster = telling->cluster;
+    uint64_t number = cluster->watchers.changes + cluster->prefixes.changes;
     if (effect != NULL && telling->number != number) {
         release_change(telling->cluster, telling->change);
         telling->number = number;
-        /* A long value fits no event. */
-        telling->change =
-            gb_effect_is_partial(effect) ? NULL : create_change(telling->cluster, effect);
+        telling->change = create_change(telling->cluster, effect);
     }
     if (effect == NULL || watcher->told != number) {
         watcher->told = number;
-        post(watcher, telling->change);
+        post(watcher, effect != NULL ? telling->change : NULL);
     }
+}
+
+/* The events of a watch of keys cannot leave out a long value. */
+static void tell_key(void *arg, struct gb_watched *watched, const struct gb_effect *effect)
+{
+    tell(arg, watched->owner, effect != NULL && gb_effect_is_partial(effect) ? NULL : effect);
+}
+
+static void tell_prefix(void *arg, struct gb_prefix_watch *watch, const struct gb_effect *effect)
+{
+    tell(arg, watch->owner, effect);
 }
 
 static void begin_telling(struct telling *telling)
 {
     (void)pthread_mutex_lock(&telling->cluster->watch_lock);
-    telling->cluster->watchers.tell = tell;
+    telling->cluster->watchers.tell = tell_key;
     telling->cluster->watchers.arg = telling;
+    telling->cluster->prefixes.tell = tell_prefix;
+    telling->cluster->prefixes.arg = telling;
 }
 
 static void end_telling(struct telling *telling)
 {
     telling->cluster->watchers.arg = NULL;
+    telling->cluster->prefixes.arg = NULL;
     (void)pthread_mutex_unlock(&telling->cluster->watch_lock);
     release_change(telling->cluster, telling->change);
 }
@@ -224,6 +268,7 @@ void gb_watch_tell(struct gb_cluster *cluster, const struct gb_effect *effect)
     if (cluster->watcher_count > 0) {
         begin_telling(&telling);
         gb_watchers_change(&cluster->watchers, effect);
+        gb_prefixes_change(&cluster->prefixes, effect);
         end_telling(&telling);
     }
 }
@@ -234,6 +279,7 @@ void gb_watch_pass(struct gb_cluster *cluster, int64_t time_ms)
     if (cluster->watcher_count > 0) {
         begin_telling(&telling);
         gb_watchers_pass(&cluster->watchers, time_ms);
+        gb_prefixes_pass(&cluster->prefixes, time_ms);
         end_telling(&telling);
     }
 }

@@ -265,7 +265,7 @@ void gb_node_call(struct gb_node *node, struct gb_call *call)
     call->deadline_ms = node->now_ms + call->timeout_ms;
     if (gb_health_is_out(node)) {
         gb_route_refuse(node, call, GB_KV_EUNAVAILABLE);
-    } else if (call->kind == GB_CALL_FENCE || call->kind == GB_CALL_READ) {
+    } else if (gb_call_only_reads(call->kind)) {
         gb_read_call(node, call);
     } else if (call->kind != GB_CALL_ADMIN || !gb_members_call_locally(node, call)) {
         gb_route_wait(node, call);

@@ -122,7 +122,7 @@ void gb_route_settle(struct gb_node *node);
 /* Refuses the calls whose deadline is not after `now_ms`. */
 void gb_route_expire(struct gb_node *node, int64_t now_ms);
 
-/* ---- read.c -------------------------------------------------------------------------------- */
+/* ---- read.c, range.c ----------------------------------------------------------------------- */
 
 void gb_read_init(struct gb_node *node);
 void gb_read_call(struct gb_node *node, struct gb_call *call);
@@ -137,6 +137,9 @@ uint64_t gb_read_majority(struct gb_node *node, uint64_t own,
 /* Of a leader: whether a majority of the voters is live, not counting `without`. */
 bool gb_read_has_majority(struct gb_node *node, uint64_t without);
 bool gb_read_is_live(const struct gb_node *node, const struct gb_peer *peer);
+
+/* Answers a GB_CALL_RANGE from the applied state. */
+void gb_range_serve(struct gb_node *node, struct gb_call *call);
 
 /* ---- propose.c, parts.c, decide.c, members.c ------------------------------------------------ */
 

@@ -320,6 +320,8 @@ static void serve(struct gb_node *node)
             gb_route_refuse(node, call, -EBUSY);
         } else if (call->kind == GB_CALL_ADMIN) {
             gb_backup_source_serve(node, call);
+        } else if (call->kind == GB_CALL_RANGE) {
+            gb_range_serve(node, call);
         } else {
             gb_decide_read(node, call);
             gb_route_answer(node, call);

@@ -64,10 +64,45 @@ static void decode_op(struct gb_inbuf *in, struct gb_kv_op *op)
     op->value = gb_codec_get_sized(in);
 }
 
+static int init_range(struct gb_call *call, const struct gb_kv_range *range)
+{
+    struct gb_outbuf *out = &call->request;
+    call->kind = GB_CALL_RANGE;
+    gb_codec_put(out, call->kind, 1);
+    gb_codec_put(out, range->keys.reverse, 1);
+    gb_codec_put(out, range->keys_only, 1);
+    gb_codec_put(out, range->keys.limit, 2);
+    gb_codec_put(out, range->most_bytes, 4);
+    gb_codec_put_sized(out, range->keys.from);
+    gb_codec_put_sized(out, range->keys.to);
+    gb_codec_put_sized(out, range->keys.prefix);
+    gb_codec_put_sized(out, range->keys.after);
+    return out->failed ? -ENOMEM : 0;
+}
+
+int gb_call_decode_range(struct gb_kv_range *range, struct goblin_slice bytes)
+{
+    struct gb_inbuf in = gb_codec_reader(bytes);
+    bool known = gb_codec_get(&in, 1) == GB_CALL_RANGE;
+    *range = (struct gb_kv_range){.keys = {.reverse = gb_codec_get(&in, 1) != 0}};
+    range->keys_only = gb_codec_get(&in, 1) != 0;
+    range->keys.limit = gb_codec_get(&in, 2);
+    range->most_bytes = (uint32_t)gb_codec_get_to(&in, 4, GB_KV_RANGE_BYTES_MAX);
+    range->keys.from = gb_codec_get_sized(&in);
+    range->keys.to = gb_codec_get_sized(&in);
+    range->keys.prefix = gb_codec_get_sized(&in);
+    range->keys.after = gb_codec_get_sized(&in);
+    const struct gb_kv_request request = {.range = range};
+    return known && gb_codec_is_done(&in) && gb_kv_check(&request) == GOBLIN_OK ? 0 : -EINVAL;
+}
+
 int gb_call_init(struct gb_call *call, const struct gb_kv_request *request)
 {
     struct gb_outbuf *out = &call->request;
     gb_call_init_fence(call, request);
+    if (request->range != NULL) {
+        return init_range(call, request->range);
+    }
     call->kind = gb_kv_is_read_only(request) ? GB_CALL_READ : GB_CALL_WRITE;
     call->allow_stale &= call->kind == GB_CALL_READ;
     gb_codec_put(out, call->kind, 1);
@@ -228,6 +263,13 @@ void gb_call_add_result(struct gb_call *call, const struct gb_kv_result *result)
     gb_codec_put(out, (uint64_t)result->info.expires_ms, 8);
     gb_codec_put_sized(out, result->meta);
     gb_codec_put_sized(out, result->value);
+}
+
+void gb_call_set_result(struct gb_call *call, size_t at, int result)
+{
+    if (at < call->answer.len) {
+        call->answer.data[at] = (unsigned char)result;
+    }
 }
 
 static void decode_result(struct gb_inbuf *in, struct gb_kv_result *result)

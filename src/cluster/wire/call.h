@@ -8,6 +8,7 @@
 #define GB_CLUSTER_CALL_H
 
 #include "cluster/wire/effect.h"
+#include "proto/kv/kv_range.h"
 
 enum gb_call_kind {
     GB_CALL_FENCE, /* answered, without results, when the store may be read */
@@ -15,7 +16,13 @@ enum gb_call_kind {
     GB_CALL_WRITE,
     GB_CALL_ADMIN,
     GB_CALL_PART,
+    GB_CALL_RANGE, /* as a read, it never leaves its node */
 };
+
+static inline bool gb_call_only_reads(enum gb_call_kind kind)
+{
+    return kind == GB_CALL_FENCE || kind == GB_CALL_READ || kind == GB_CALL_RANGE;
+}
 
 /* The entry by which a leader tests the voters before it changes them. */
 struct gb_call_probe {
@@ -77,6 +84,7 @@ int gb_call_decode(struct gb_kv_request *request, struct goblin_slice bytes,
                    struct gb_call_scratch *scratch);
 int gb_call_decode_part(struct gb_call_part *part, struct gb_kv_request *request,
                         struct goblin_slice bytes, struct gb_call_scratch *scratch);
+int gb_call_decode_range(struct gb_kv_range *range, struct goblin_slice bytes);
 int gb_call_decode_admin(struct gb_kv_admin *admin, struct goblin_slice bytes);
 int gb_call_decode_answer(struct gb_kv_answer *answer, struct goblin_slice bytes,
                           struct gb_call_scratch *scratch);
@@ -84,6 +92,8 @@ int gb_call_decode_answer(struct gb_kv_answer *answer, struct goblin_slice bytes
 /* Starts the answer again, without results. */
 void gb_call_set_status(struct gb_call *call, int status);
 void gb_call_add_result(struct gb_call *call, const struct gb_kv_result *result);
+/* Changes `result` of the one that was added when the answer was `at` bytes long. */
+void gb_call_set_result(struct gb_call *call, size_t at, int result);
 /* Raises the answer's latest version to `version`, and names the leader. */
 void gb_call_stamp(struct gb_call *call, uint64_t version, uint64_t leader);
 /* -ENOMEM if the answer is not whole. */

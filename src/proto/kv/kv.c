@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "proto/kv/kv_meta.h"
+#include "proto/kv/kv_range.h"
 
 bool gb_kv_is_internal(struct goblin_slice key)
 {
@@ -48,8 +49,21 @@ static int check_condition(const struct gb_kv_condition *condition)
     return valid ? GOBLIN_OK : -EINVAL;
 }
 
+static int check_range(const struct goblin_range *keys)
+{
+    if (keys->from.len > GOBLIN_KEY_MAX || keys->to.len > GOBLIN_KEY_MAX ||
+        keys->prefix.len > GOBLIN_KEY_MAX || keys->after.len > GOBLIN_KEY_MAX) {
+        return GOBLIN_EKEY;
+    }
+    return keys->limit >= 1 && keys->limit <= GB_KV_ITEMS_MAX ? GOBLIN_OK : -EINVAL;
+}
+
 int gb_kv_check(const struct gb_kv_request *request)
 {
+    if (request->range != NULL) {
+        bool alone = request->op_count + request->condition_count == 0;
+        return alone ? check_range(&request->range->keys) : -EINVAL;
+    }
     if (request->op_count > GB_KV_ITEMS_MAX || request->condition_count > GB_KV_ITEMS_MAX) {
         return GOBLIN_ETOOBIG;
     }

@@ -24,6 +24,7 @@ enum gb_kv_error {
     GB_KV_EUNAVAILABLE = -3002, /* no leader, no quorum or not ready within the timeout */
     GB_KV_EUNKNOWN = -3003,     /* the write may or may not have been committed */
     GB_KV_ESERIAL = -3004,      /* the slot has seen a higher serial number */
+    GB_KV_EWATCHES = -3005,     /* too many keys with a TTL are under watched prefixes */
 };
 
 /* ---- requests ------------------------------------------------------------------------------ */
@@ -102,6 +103,7 @@ struct gb_kv_request {
     size_t condition_count;
     const struct gb_kv_op *ops;
     size_t op_count; /* 0 with no condition: only asks whether this node can serve */
+    const struct gb_kv_range *range; /* of kv_range.h, instead of the above; or NULL */
 
     bool allow_stale; /* counts only if nothing is written */
     bool leader_only; /* a follower answers GB_KV_ENOTLEADER instead of serving or forwarding */
@@ -137,7 +139,8 @@ struct gb_kv_result {
 
 struct gb_kv_answer {
     /* GOBLIN_OK: there is a result for each operation. GOBLIN_CHANGED: a condition failed. Errors:
-     * enum gb_kv_error; -ENOSPC: the quota; -EBUSY: overloaded; GOBLIN_ETOOBIG: the answer. */
+     * enum gb_kv_error; -ENOSPC: the quota; -EBUSY: overloaded; GOBLIN_ETOOBIG: the answer;
+     * GOBLIN_EUNORDERED: the node lacks the memory to keep its keys in order. */
     int status;
     uint64_t latest_version;
     uint64_t leader; /* its id; 0: none is known */

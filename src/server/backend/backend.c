@@ -237,6 +237,8 @@ const char *gb_backend_strerror(int code)
         return "the outcome of the write is unknown";
     case GB_KV_ESERIAL:
         return "the slot has seen a higher serial number";
+    case GB_KV_EWATCHES:
+        return "the watched prefixes hold more keys with a TTL than this node can follow";
     default:
         return goblin_strerror(code);
     }

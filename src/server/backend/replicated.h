@@ -36,18 +36,21 @@ bool gb_backend_is_visible(struct gb_backend *backend, struct goblin_slice key,
 
 struct gb_watch_event {
     struct goblin_slice key;
-    struct goblin_slice value; /* empty if deleted */
+    struct goblin_slice value; /* empty if deleted, or put in parts */
+    uint64_t size;             /* of the whole value */
     uint64_t version;          /* the new one, or the one that was removed */
     bool deleted;
 };
 
-/* Starts with a read-only transaction: it watches the keys read, from the state that was read. */
+/* Starts with a read-only transaction: it watches the keys read, from the state that was read.
+ * With a range it watches the prefix. Each later page is another transaction with the same watch;
+ * its answer comes in order with the events, and its failure leaves the watch active. */
 struct gb_watch {
     /* In commit order. The event lives during the call. NULL: the watch has lost events and is
      * silent from now on. */
     void (*on_event)(struct gb_watch *watch, const struct gb_watch_event *event);
     void *arg;
-    void *internal; /* the backend's */
+    void *internal; /* the backend's; NULL at first */
 };
 
 /* ---- transactions -------------------------------------------------------------------------- */

@@ -15,6 +15,8 @@
  *     grpc_call.c        responses, deadlines, the life of a call
  *     grpc_kv.c          KVStore's unary calls, with grpc_translate.c
  *     grpc_watch.c       KVStore.Watch
+ *     grpc_range.c       Coordination.Range and Renew
+ *     grpc_prefix.c      Coordination.WatchPrefix
  *     grpc_route.c       response headers, route checks, KVManager.Router
  *     grpc_admin.c       AppNetAdmin and health checks
  *     grpc_reflection.c  server reflection
@@ -45,6 +47,8 @@ struct gb_grpc_method {
 
 extern const struct gb_grpc_method gb_grpc_kv_methods[];
 extern const struct gb_grpc_method gb_grpc_watch_methods[];
+extern const struct gb_grpc_method gb_grpc_range_methods[];
+extern const struct gb_grpc_method gb_grpc_prefix_methods[];
 extern const struct gb_grpc_method gb_grpc_route_methods[];
 extern const struct gb_grpc_method gb_grpc_admin_methods[];
 extern const struct gb_grpc_method gb_grpc_reflection_methods[];

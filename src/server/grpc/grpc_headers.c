@@ -4,8 +4,10 @@
 #define IS(text, literal) gb_http_text_equal(text, GB_HTTP_TEXT(literal))
 
 static const struct gb_grpc_method *const services[] = {
-    gb_grpc_kv_methods,    gb_grpc_watch_methods,      gb_grpc_route_methods,
-    gb_grpc_admin_methods, gb_grpc_reflection_methods, NULL,
+    gb_grpc_kv_methods,         gb_grpc_watch_methods,
+    gb_grpc_route_methods,      gb_grpc_range_methods,
+    gb_grpc_prefix_methods,     gb_grpc_admin_methods,
+    gb_grpc_reflection_methods, NULL,
 };
 
 /* The first method whose path has `name` at `offset`, followed by `end`. */

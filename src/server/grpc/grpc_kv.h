@@ -19,6 +19,7 @@ struct Goblin__Proto__RequestHeader;
 struct Goblin__Proto__ResponseHeader;
 struct Goblin__Proto__Write__Entry;
 struct Goblin__Proto__Write__Result;
+struct Goblin__V1__Entry; /* from rpc/goblin_coordination.proto */
 
 /* ---- grpc_route.c -------------------------------------------------------------------------- */
 
@@ -65,5 +66,16 @@ void gb_grpc_from_delete(struct Goblin__Proto__Remove__Result *out,
                          const struct gb_kv_result *result);
 void gb_grpc_from_get(struct Goblin__Proto__Read__Result *out, const struct gb_kv_result *result,
                       struct gb_rpc_arena *arena);
+
+/* ---- grpc_range.c, grpc_watch.c ------------------------------------------------------------ */
+
+#define GB_GRPC_HEARTBEAT_MS 30000 /* of a silent watch */
+
+/* The output borrows from the result. */
+void gb_grpc_from_range(struct Goblin__V1__Entry *out, const struct gb_kv_result *result);
+
+/* Sets call->state to a buffer from the watches' share of the budget, or finishes the call. */
+bool gb_grpc_watch_take_room(struct gb_grpc_call *call, size_t size);
+void gb_grpc_watch_give_room(struct gb_grpc_call *call);
 
 #endif

@@ -1,5 +1,5 @@
-/* Server reflection, v1 and v1alpha, over the descriptors that the build embeds. No file imports
- * another or has extensions. */
+/* Server reflection, v1 and v1alpha, over the descriptors that the build embeds. No file has
+ * extensions, and an imported one has no imports. */
 #include <stdio.h>
 
 #include "generated/reflection.pb-c.h"
@@ -7,6 +7,7 @@
 #include "server/grpc/grpc_call.h"
 
 #define SERVICES_MAX 16u
+#define FILES_MAX    8u /* a file and its imports */
 
 #define REQUEST(kind)  GRPC__REFLECTION__V1__SERVER_REFLECTION_REQUEST__MESSAGE_REQUEST_##kind
 #define RESPONSE(kind) GRPC__REFLECTION__V1__SERVER_REFLECTION_RESPONSE__MESSAGE_RESPONSE_##kind
@@ -124,7 +125,8 @@ static void send_not_found(struct gb_grpc_call *call,
     gb_grpc_send(call, &message.base);
 }
 
-static void send_file(struct gb_grpc_call *call, ProtobufCBinaryData *descriptor,
+static void send_file(struct gb_grpc_call *call, const struct schema *schema,
+                      const ProtobufCBinaryData *descriptor,
                       Grpc__Reflection__V1__ServerReflectionResponse message)
 {
     Grpc__Reflection__V1__FileDescriptorResponse file =
@@ -133,8 +135,16 @@ static void send_file(struct gb_grpc_call *call, ProtobufCBinaryData *descriptor
         send_not_found(call, message);
         return;
     }
+    const Schema__File *parsed = schema->files[descriptor - schema->set->files];
+    ProtobufCBinaryData descriptors[FILES_MAX] = {*descriptor};
     file.n_file_descriptor_proto = 1;
-    file.file_descriptor_proto = descriptor;
+    file.file_descriptor_proto = descriptors;
+    for (size_t i = 0; i < parsed->n_imports && file.n_file_descriptor_proto < FILES_MAX; i++) {
+        const ProtobufCBinaryData *imported = find_file(schema, parsed->imports[i], false);
+        if (imported != NULL) {
+            descriptors[file.n_file_descriptor_proto++] = *imported;
+        }
+    }
     message.message_response_case = RESPONSE(FILE_DESCRIPTOR_RESPONSE);
     message.file_descriptor_response = &file;
     gb_grpc_send(call, &message.base);
@@ -175,10 +185,11 @@ static void reflect(struct gb_grpc_call *call, const void *arg, struct gb_rpc_ar
     message.original_request = request;
     switch (request->message_request_case) {
     case REQUEST(FILE_BY_FILENAME):
-        send_file(call, find_file(&schema, request->file_by_filename, false), message);
+        send_file(call, &schema, find_file(&schema, request->file_by_filename, false), message);
         break;
     case REQUEST(FILE_CONTAINING_SYMBOL):
-        send_file(call, find_file(&schema, request->file_containing_symbol, true), message);
+        send_file(call, &schema, find_file(&schema, request->file_containing_symbol, true),
+                  message);
         break;
     case REQUEST(ALL_EXTENSION_NUMBERS_OF_TYPE):
         send_extensions(call, &schema, message);

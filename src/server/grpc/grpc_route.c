@@ -107,6 +107,21 @@ static const char *explain(int status)
     }
 }
 
+/* NULL for any other error. */
+static const char *explain_exhaustion(int status)
+{
+    switch (status) {
+    case -ENOSPC:
+        return "the cluster's quota is used up";
+    case GOBLIN_EUNORDERED:
+        return "this node lacks the memory to keep its keys in order; raise its --memory";
+    case GB_KV_EWATCHES:
+        return gb_backend_strerror(status);
+    default:
+        return NULL;
+    }
+}
+
 bool gb_grpc_accept_answer(struct gb_grpc_call *call, const struct gb_kv_answer *answer,
                            Goblin__Proto__ResponseHeader *header, char leader[GB_GRPC_ID_TEXT])
 {
@@ -117,8 +132,9 @@ bool gb_grpc_accept_answer(struct gb_grpc_call *call, const struct gb_kv_answer 
     header->code = code_of(answer->status);
     header->latestversion = answer->latest_version;
     header->leaderhint = gb_grpc_id_text(leader, answer->leader);
-    if (answer->status == -ENOSPC) { /* the only error that clients do not retry elsewhere */
-        gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED, "the cluster's quota is used up");
+    const char *exhausted = explain_exhaustion(answer->status);
+    if (exhausted != NULL) { /* the only status that clients do not retry elsewhere */
+        gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED, exhausted);
     } else if (answer->status != GOBLIN_OK) {
         header->message = gb_rpc_text(explain(answer->status));
         reply_header(call, header);
@@ -158,7 +174,7 @@ bool gb_grpc_submit(struct gb_grpc_call *call, const Goblin__Proto__RequestHeade
     if (header != NULL && !request->allow_stale && !check_route(call, header->routeversion)) {
         return false;
     }
-    request->leader_only = !request->allow_stale && !(reads && call->any_node);
+    request->leader_only = !request->allow_stale && !call->any_node;
     request->known_version = header != NULL ? header->knownversion : 0;
     request->timeout_ms = (uint32_t)gb_min((uint64_t)(call->deadline_ms - call->loop->now_ms),
                                            GB_REPLICATED_TIMEOUT_MS);

@@ -6,8 +6,6 @@
 #include "generated/goblin_kv.pb-c.h"
 #include "server/grpc/grpc_kv.h"
 
-#define HEARTBEAT_MS 30000
-
 struct key {
     struct goblin_slice key;
     uint64_t version; /* that the client has; 0: none */
@@ -45,7 +43,7 @@ static void send_changes(struct gb_grpc_call *call, Goblin__Proto__Watch__Change
     message.changes = changes;
     gb_grpc_send(call, &message.base);
     gb_grpc_note_event(call);
-    gb_grpc_tick_in(call, HEARTBEAT_MS);
+    gb_grpc_tick_in(call, GB_GRPC_HEARTBEAT_MS);
 }
 
 static void send_heartbeat(struct gb_grpc_call *call)
@@ -148,13 +146,17 @@ static void on_free(struct gb_grpc_call *call)
     if (watch->active) {
         gb_grpc_backend(call)->unwatch(call->loop, &watch->watch);
     }
+    gb_grpc_watch_give_room(call);
+}
+
+void gb_grpc_watch_give_room(struct gb_grpc_call *call)
+{
     const struct gb_grpc_buffer *buffer = call->state;
     gb_limits_end_watch(call->loop->limits, GB_GRPC_CALL_BYTES + buffer->size);
     gb_grpc_buffer_destroy(call->loop, call->state);
 }
 
-/* Sets call->state, or finishes the call. */
-static bool take_room(struct gb_grpc_call *call, size_t size)
+bool gb_grpc_watch_take_room(struct gb_grpc_call *call, size_t size)
 {
     if (!gb_limits_begin_watch(call->loop->limits, GB_GRPC_CALL_BYTES + size)) {
         gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED,
@@ -177,7 +179,7 @@ static struct watch *create(struct gb_grpc_call *call,
     for (size_t i = 0; i < request->n_entries; i++) {
         size += request->entries[i]->key.len;
     }
-    if (!take_room(call, size)) {
+    if (!gb_grpc_watch_take_room(call, size)) {
         return NULL;
     }
     struct watch *watch = watch_of(call);

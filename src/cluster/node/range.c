@@ -1,0 +1,72 @@
+/* Range reads. They run between two entries, so an answer is of one moment. */
+#include <errno.h>
+
+#include "cluster/node/node_internal.h"
+
+#define FULL (GOBLIN_OK + 1) /* ends the scan */
+
+struct listing {
+    struct gb_node *node;
+    struct gb_call *call;
+    struct gb_kv_range range;
+    size_t count;
+    uint64_t bytes;
+    size_t last_at; /* where the answer has its last result */
+    int error;
+};
+
+static int add_key(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    struct listing *listing = arg;
+    struct gb_node *node = listing->node;
+    if (gb_kv_is_internal(key) || gb_effect_is_expired(info, node->applied.state.time_ms)) {
+        return 0;
+    }
+    struct gb_kv_result result = {
+        .result = GOBLIN_OK,
+        .skipped = listing->range.keys_only || info->size > GB_KV_RANGE_BYTES_MAX,
+        .info = *info,
+        .meta = key,
+    };
+    listing->bytes += GB_KV_RANGE_ENTRY_BYTES + key.len + (result.skipped ? 0 : info->size);
+    if (listing->count == listing->range.keys.limit ||
+        (listing->count > 0 && listing->bytes > listing->range.most_bytes)) {
+        gb_call_set_result(listing->call, listing->last_at, GOBLIN_EXISTS);
+        return FULL;
+    }
+    struct gb_effect put = {.value = {NULL, 0}};
+    int rc = result.skipped ? GOBLIN_OK : gb_data_read(&node->data, key, true, &put);
+    if (rc != GOBLIN_OK) {
+        listing->error = rc == -ENOMEM ? rc : GB_KV_EUNAVAILABLE;
+        return FULL;
+    }
+    result.value = put.value;
+    listing->count++;
+    listing->last_at = listing->call->answer.len;
+    gb_call_add_result(listing->call, &result);
+    return 0;
+}
+
+static int list(struct listing *listing)
+{
+    struct goblin_range keys = listing->range.keys;
+    keys.limit = 0; /* hidden keys must not count */
+    int rc = goblin_scan(listing->node->data.store, &keys, add_key, listing);
+    if (rc < 0) {
+        return rc == -ENOMEM ? GOBLIN_EUNORDERED : rc;
+    }
+    return listing->call->answer.failed ? -ENOMEM : listing->error;
+}
+
+void gb_range_serve(struct gb_node *node, struct gb_call *call)
+{
+    struct listing listing = {.node = node, .call = call};
+    gb_call_set_status(call, GOBLIN_OK);
+    int rc = gb_call_decode_range(&listing.range, gb_codec_slice(&call->request));
+    rc = rc < 0 ? rc : list(&listing);
+    rc = node->view->lost ? GB_KV_EUNAVAILABLE : rc; /* a dropped object would pass for absent */
+    if (rc < 0) {
+        gb_call_set_status(call, rc);
+    }
+    gb_route_answer(node, call);
+}

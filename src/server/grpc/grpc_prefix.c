@@ -1,0 +1,238 @@
+/*
+ * Coordination.WatchPrefix.
+ *
+ * The state is read in pages, as fast as the client takes them, and the watch starts with the
+ * first. Pages and changes reach the loop in the node's order. A change to a key that has been
+ * listed is sent; any other is dropped, because a later page shows its outcome. So nothing is held
+ * back, and at the last page the client has the state of that moment.
+ */
+#include "base/bits.h"
+#include "generated/goblin_coordination.pb-c.h"
+#include "proto/kv/kv_range.h"
+#include "server/grpc/grpc_kv.h"
+
+#define PAGE_KEYS  1024u
+#define PAGE_BYTES (256 * GB_KIB)
+
+enum phase { STARTING, LISTING, SYNCED };
+
+/* In a buffer of the network budget. */
+struct watch {
+    struct gb_watch watch;
+    enum phase phase;
+    bool keys_only;
+    uint64_t latest_version;
+    struct gb_grpc_buffer *listed; /* the last key, while LISTING */
+    size_t prefix_len;
+    unsigned char prefix[];
+};
+
+static struct watch *watch_of(const struct gb_grpc_call *call)
+{
+    struct gb_grpc_buffer *buffer = call->state;
+    return (struct watch *)(void *)buffer->bytes;
+}
+
+static void send_heartbeat(struct gb_grpc_call *call);
+
+static void send_events(struct gb_grpc_call *call, Goblin__V1__Event **events, size_t count)
+{
+    const struct watch *watch = watch_of(call);
+    Goblin__Proto__ResponseHeader header = GOBLIN__PROTO__RESPONSE_HEADER__INIT;
+    Goblin__V1__WatchPrefixResponse message = GOBLIN__V1__WATCH_PREFIX_RESPONSE__INIT;
+    header.code = GOBLIN__PROTO__RESPONSE_CODE__OK;
+    header.latestversion = watch->latest_version;
+    message.header = &header;
+    message.n_events = count;
+    message.events = events;
+    gb_grpc_send(call, &message.base);
+    gb_grpc_note_event(call);
+    if (watch->phase == SYNCED) {
+        call->on_tick = send_heartbeat;
+        gb_grpc_tick_in(call, GB_GRPC_HEARTBEAT_MS);
+    }
+}
+
+static void send_heartbeat(struct gb_grpc_call *call)
+{
+    send_events(call, NULL, 0);
+}
+
+/* ---- changes ------------------------------------------------------------------------------- */
+
+static bool is_listed(const struct watch *watch, struct goblin_slice key)
+{
+    if (watch->listed == NULL) {
+        return watch->phase == SYNCED;
+    }
+    int order = memcmp(key.data, watch->listed->bytes, gb_min(key.len, watch->listed->size));
+    return order < 0 || (order == 0 && key.len <= watch->listed->size);
+}
+
+static void on_event(struct gb_watch *backend_watch, const struct gb_watch_event *change)
+{
+    struct gb_grpc_call *call = backend_watch->arg;
+    struct watch *watch = watch_of(call);
+    if (change == NULL) {
+        gb_grpc_finish(call, GB_RPC_UNAVAILABLE, "this node cannot continue the watch");
+        return;
+    }
+    if (call->finished || !is_listed(watch, change->key)) {
+        return;
+    }
+    Goblin__V1__Entry entry = GOBLIN__V1__ENTRY__INIT;
+    Goblin__V1__Event event = GOBLIN__V1__EVENT__INIT;
+    event.kind = change->deleted ? GOBLIN__V1__EVENT__KIND__DELETE : GOBLIN__V1__EVENT__KIND__PUT;
+    event.entry = &entry;
+    entry.key = gb_rpc_bytes(change->key);
+    entry.version = change->version;
+    entry.size = change->size;
+    entry.value_omitted = !change->deleted && (watch->keys_only || change->value.len < entry.size ||
+                                               entry.size > GB_KV_RANGE_BYTES_MAX);
+    entry.value = entry.value_omitted ? entry.value : gb_rpc_bytes(change->value);
+    watch->latest_version = gb_max(watch->latest_version, change->version);
+    send_events(call, (Goblin__V1__Event *[]){&event}, 1);
+}
+
+/* ---- the state ----------------------------------------------------------------------------- */
+
+static void send_page(struct gb_grpc_call *call, const struct gb_kv_answer *page)
+{
+    size_t count = page->result_count + (watch_of(call)->phase == SYNCED);
+    struct gb_rpc_arena arena;
+    gb_rpc_arena_init(&arena, GB_RPC_REQUEST_MAX);
+    Goblin__V1__Entry *entries = gb_rpc_alloc(&arena, count, sizeof(*entries));
+    Goblin__V1__Event *events = gb_rpc_alloc(&arena, count, sizeof(*events));
+    Goblin__V1__Event **pointers = gb_rpc_alloc(&arena, count, sizeof(void *));
+    for (size_t i = 0; i < count && !arena.exhausted; i++) {
+        pointers[i] = &events[i];
+        goblin__v1__event__init(&events[i]);
+        events[i].kind = GOBLIN__V1__EVENT__KIND__SYNCED;
+        if (i < page->result_count) {
+            events[i].kind = GOBLIN__V1__EVENT__KIND__PUT;
+            events[i].entry = &entries[i];
+            gb_grpc_from_range(&entries[i], &page->results[i]);
+        }
+    }
+    if (arena.exhausted) {
+        gb_grpc_finish_no_memory(call);
+    } else {
+        send_events(call, pointers, count);
+    }
+    gb_rpc_arena_fini(&arena);
+}
+
+static void read_page(struct gb_grpc_call *call, const Goblin__Proto__RequestHeader *header);
+
+static void read_page_when_drained(struct gb_grpc_call *call)
+{
+    if (call->output != NULL) {
+        gb_grpc_tick_in(call, 1);
+    } else {
+        read_page(call, NULL);
+    }
+}
+
+static void take_page(struct gb_grpc_call *call, const struct gb_kv_answer *page)
+{
+    struct watch *watch = watch_of(call);
+    const struct goblin_slice last = gb_kv_range_continuation(page);
+    bool keeps_up = call->output == NULL;
+    gb_grpc_buffer_destroy(call->loop, watch->listed);
+    watch->listed = last.len > 0 ? gb_grpc_buffer_create(call->loop, last.len) : NULL;
+    watch->latest_version = page->latest_version;
+    if (last.len == 0) {
+        watch->phase = SYNCED;
+        send_page(call, page);
+        return;
+    }
+    if (watch->listed == NULL) {
+        gb_grpc_finish_no_memory(call);
+        return;
+    }
+    memcpy(watch->listed->bytes, last.data, last.len);
+    send_page(call, page);
+    if (keeps_up && call->output_bytes <= PAGE_BYTES && !call->finished) {
+        read_page(call, NULL);
+    } else {
+        read_page_when_drained(call);
+    }
+}
+
+static void page_done(struct gb_transaction *transaction, const struct gb_kv_answer *answer)
+{
+    struct gb_grpc_call *call = transaction->arg;
+    struct watch *watch = watch_of(call);
+    Goblin__Proto__ResponseHeader header;
+    char leader[GB_GRPC_ID_TEXT];
+    if (watch->phase == STARTING && answer->status == GOBLIN_OK) {
+        watch->phase = LISTING;
+    }
+    if (gb_grpc_accept_answer(call, answer, &header, leader)) {
+        take_page(call, answer);
+    }
+    gb_grpc_release(call);
+}
+
+/* The first page is a linearizable read. The others only need to follow it on this node. */
+static void read_page(struct gb_grpc_call *call, const Goblin__Proto__RequestHeader *header)
+{
+    struct watch *watch = watch_of(call);
+    struct gb_kv_range range = {
+        .keys = {.prefix = {watch->prefix, watch->prefix_len}, .limit = PAGE_KEYS},
+        .most_bytes = PAGE_BYTES,
+        .keys_only = watch->keys_only,
+    };
+    if (watch->listed != NULL) {
+        range.keys.after = (struct goblin_slice){watch->listed->bytes, watch->listed->size};
+    }
+    call->transaction = (struct gb_transaction){
+        .request = {.range = &range, .allow_stale = watch->phase != STARTING},
+        .watch = &watch->watch,
+        .done = page_done,
+    };
+    (void)gb_grpc_submit(call, header);
+}
+
+/* ---- the call ------------------------------------------------------------------------------ */
+
+static void on_free(struct gb_grpc_call *call)
+{
+    struct watch *watch = watch_of(call);
+    if (watch->phase != STARTING) {
+        gb_grpc_backend(call)->unwatch(call->loop, &watch->watch);
+    }
+    gb_grpc_buffer_destroy(call->loop, watch->listed);
+    gb_grpc_watch_give_room(call);
+}
+
+static void handle_watch(struct gb_grpc_call *call, const void *arg, struct gb_rpc_arena *arena)
+{
+    (void)arena;
+    const Goblin__V1__WatchPrefixRequest *message = arg;
+    if (message->prefix.len > GOBLIN_KEY_MAX) {
+        gb_grpc_refuse(call, "a prefix has at most 4,096 bytes");
+        return;
+    }
+    if (!gb_grpc_watch_take_room(call, sizeof(struct watch) + message->prefix.len)) {
+        return;
+    }
+    struct watch *watch = watch_of(call);
+    *watch = (struct watch){
+        .watch = {.on_event = on_event, .arg = call},
+        .keys_only = message->keys_only,
+        .prefix_len = message->prefix.len,
+    };
+    if (message->prefix.len > 0) {
+        memcpy(watch->prefix, message->prefix.data, message->prefix.len);
+    }
+    call->on_tick = read_page_when_drained;
+    call->on_free = on_free;
+    read_page(call, message->header);
+}
+
+const struct gb_grpc_method gb_grpc_prefix_methods[] = {
+    {"/goblin.v1.Coordination/WatchPrefix", GB_ROLE_READ, GB_METRICS_OP_other,
+     &goblin__v1__watch_prefix_request__descriptor, handle_watch, false},
+    {0},
+};
