@@ -99,6 +99,7 @@ struct draft {
     struct gb_kv_op ops[ACCOUNTS + 1];
     char key[16];
     unsigned char value[PART_BYTES];
+    struct ranges_draft range;
 };
 
 static struct goblin_slice key_of(char text[16], unsigned key)
@@ -234,6 +235,7 @@ static void prepare_call(struct world *world, struct client *client)
         } else {
             draft_other(world, client, &draft);
         }
+        ranges_draft(client, request, &draft.range);
         GB_ASSERT(gb_kv_check(request) == GOBLIN_OK && gb_call_init(&client->call, request) == 0);
     }
 }
@@ -345,6 +347,9 @@ static void take_answer(struct world *world, struct client *client)
         return;
     }
     bool done = answer.status == GOBLIN_OK && (client->job != JOB_FENCE || read_store(client));
+    if (done && client->call.kind == GB_CALL_RANGE) {
+        ranges_take_answer(world, client, &answer);
+    }
     if (done) {
         take_results(world, client, &answer);
     }

@@ -35,7 +35,8 @@ struct clustersim_options {
 #define CLUSTERSIM_COUNTS(X) \
     X(writes) X(reads) X(lease_reads) X(unknown) X(retries) X(crashes) X(elections) X(copies) \
     X(damages) X(changes) X(repairs) X(long_writes) X(locks) X(expiries) X(counts) X(events) \
-    X(idle_spells) X(wipes) X(rollbacks) X(quota_refusals) X(refusals) X(recoveries) X(restores)
+    X(idle_spells) X(wipes) X(rollbacks) X(quota_refusals) X(refusals) X(recoveries) X(restores) \
+    X(ranges) X(renewals) X(prefix_events)
 /* clang-format on */
 
 struct clustersim_result {

@@ -119,11 +119,13 @@ static bool is_busy(void *arg)
 static void changed(void *arg, const struct gb_effect *effect)
 {
     gb_watchers_change(&((struct machine *)arg)->watchers, effect);
+    gb_prefixes_change(&((struct machine *)arg)->prefixes, effect);
 }
 
 static void passed(void *arg, int64_t time_ms)
 {
     gb_watchers_pass(&((struct machine *)arg)->watchers, time_ms);
+    gb_prefixes_pass(&((struct machine *)arg)->prefixes, time_ms);
 }
 
 static void set_members(void *arg, const struct gb_kv_members *members)
@@ -195,6 +197,7 @@ void machine_start(struct machine *machine)
     options.now_ms = now_ms(machine);
     options.wall_ms = wall_ms(machine);
     watch_reset(machine);
+    prefix_reset(machine);
     rc = rc < 0 ? rc : gb_node_create(&machine->node, &options, &error);
     world_trace(world, "node %llu starts: %d", (unsigned long long)machine->id, rc);
     machine->checked = machine->repairs = 0;
@@ -222,6 +225,7 @@ void machine_crash(struct machine *machine, bool power)
         machine->node->failed = true; /* it sends nothing more */
         gb_node_destroy(machine->node);
         machine->node = NULL;
+        prefix_reset(machine);
     }
     for (unsigned store = 0; store < 2; store++) {
         if (machine->stores[store] != NULL) {

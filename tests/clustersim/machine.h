@@ -3,15 +3,27 @@
 #define GB_CLUSTERSIM_MACHINE_H
 
 #include "cluster/node/consensus.h"
+#include "cluster/store/prefixes.h"
 #include "cluster/store/watchers.h"
 #include "sim/disk/simdisk.h"
 
 #define WORLD_LOCKS 2u
+#define WORLD_LEASES 1024u
+#define WORLD_PREFIXES 3u
 
 struct watch {
     struct gb_watched watched;
     uint64_t version; /* as it was told; 0: absent */
     bool lost;
+};
+
+struct prefix_watch {
+    struct gb_prefix_watch watch;
+    enum { PREFIX_LOST, PREFIX_LISTING, PREFIX_SYNCED } phase;
+    char listed[16]; /* the last key of the pages so far */
+    size_t listed_len;
+    uint64_t checked_index;
+    uint64_t versions[WORLD_LEASES]; /* as it was told, by the number in the key; 0: absent */
 };
 
 struct machine {
@@ -46,6 +58,8 @@ struct machine {
     uint64_t checked; /* committed entries up to here were compared with the others' */
     struct gb_watchers watchers;
     struct watch watches[WORLD_LOCKS];
+    struct gb_prefixes prefixes;
+    struct prefix_watch prefix_watches[WORLD_PREFIXES];
 };
 
 /* A new disk with a journal under the next id; `floor` NULL: it is to join. */
@@ -61,5 +75,8 @@ void machine_turn(struct machine *machine);
 
 void watch_reset(struct machine *machine);
 void watch_check(struct machine *machine);
+/* It also frees what the watches hold. */
+void prefix_reset(struct machine *machine);
+void prefix_check(struct machine *machine);
 
 #endif

@@ -46,6 +46,11 @@ void timed_draw(struct world *world, struct client *client)
     } else if (client->job == JOB_COUNT) {
         client->op.seen = timed->counted;
         timed->counts_begun++;
+    } else if (client->job == JOB_TOUCH && client->serial % 2 == 0) {
+        client->job = JOB_RENEW;
+        for (unsigned i = 0; i < WORLD_LOCKS; i++) {
+            client->renewed[i] = timed->locks[i].version;
+        }
     }
 }
 
@@ -65,6 +70,16 @@ size_t timed_draft(const struct client *client, const struct world *world, struc
     case JOB_TOUCH:
         ops[0].kind = GB_KV_AMEND;
         return 1;
+    case JOB_RENEW:
+        for (unsigned i = 0; i < WORLD_LOCKS; i++) {
+            ops[i] = (struct gb_kv_op){.kind = GB_KV_AMEND,
+                                       .options = GB_KV_SET_TTL,
+                                       .key = timed_lock_key(i),
+                                       .condition = GOBLIN_IF_VERSION,
+                                       .number = client->renewed[i],
+                                       .ttl_ms = LOCK_MS};
+        }
+        return WORLD_LOCKS;
     case JOB_APPEND:
         ops[0].kind = client->serial % 2 == 0 ? GB_KV_APPEND : GB_KV_PREPEND;
         ops[0].options = 0;
@@ -164,6 +179,23 @@ static void count(struct world *world, const struct client *client,
     world->result->counts++;
 }
 
+static void renew(struct world *world, const struct client *client,
+                  const struct gb_kv_result *results)
+{
+    int64_t until_ms = client->began_ms + least_life_ms(world, LOCK_MS);
+    for (unsigned i = 0; i < WORLD_LOCKS; i++) {
+        struct grant *grant = &world->timed.locks[i];
+        bool done = results[i].result == GOBLIN_OK;
+        if (done != (results[i].info.version == client->renewed[i] && client->renewed[i] != 0)) {
+            world_fail(world, "a renewal does not follow its condition");
+        }
+        if (done && grant->version == client->renewed[i] && until_ms > grant->until_ms) {
+            grant->until_ms = until_ms;
+        }
+        world->result->renewals += done;
+    }
+}
+
 void timed_take_answer(struct world *world, const struct client *client,
                        const struct gb_kv_result *results)
 {
@@ -192,6 +224,8 @@ void timed_take_answer(struct world *world, const struct client *client,
         lease->calm = world->calm && client->began_ms > world->calm_since_ms;
     } else if (client->job == JOB_PEEK) {
         peek(world, client, done);
+    } else if (client->job == JOB_RENEW) {
+        renew(world, client, results);
     } else if (client->job == JOB_COUNT) {
         count(world, client, &results[1]);
     }

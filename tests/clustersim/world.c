@@ -165,6 +165,7 @@ static void check_serving(struct world *world, struct machine *machine)
     }
     if (machine->turned_ms == world->now_ms) {
         watch_check(machine);
+        prefix_check(machine);
     }
 }
 

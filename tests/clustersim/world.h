@@ -11,7 +11,6 @@
 #define WORLD_MACHINES    6u
 #define WORLD_CLIENTS     8u
 #define WORLD_KEYS        512u
-#define WORLD_LEASES      1024u
 #define WORLD_COUNTS      16384u
 #define WORLD_COUNTER     GOBLIN_LITERAL("counter")
 #define WORLD_INDEXES     65536u
@@ -48,6 +47,7 @@ enum client_job {
     JOB_LEASE,
     JOB_PEEK,
     JOB_COUNT,
+    JOB_RENEW, /* takes the place of some touches */
 };
 
 struct client {
@@ -61,6 +61,7 @@ struct client {
     int64_t leader_ms;    /* cluster time when the job began, */
     uint64_t leader_term; /* in this term; 0: unknown */
     uint64_t if_version;  /* of a HISTORY_REPLACE */
+    uint64_t renewed[WORLD_LOCKS]; /* the versions of a JOB_RENEW */
     enum client_job job;
     unsigned key;
     struct history_op op;
@@ -220,6 +221,20 @@ void network_deliver(struct world *world);
 void client_step(struct world *world, struct client *client);
 /* Ends its job; a write under way counts as unknown. */
 void client_give_up(struct world *world, struct client *client);
+
+/* ---- ranges.c ------------------------------------------------------------------------------ */
+
+struct ranges_draft {
+    struct gb_kv_range range;
+    char end[16];
+};
+
+/* Turns some reads into ranges. */
+void ranges_draft(const struct client *client, struct gb_kv_request *request,
+                  struct ranges_draft *draft);
+/* Makes the answer to a range look like that to the read. */
+void ranges_take_answer(struct world *world, const struct client *client,
+                        struct gb_kv_answer *answer);
 
 /* ---- timed.c ------------------------------------------------------------------------------- */
 

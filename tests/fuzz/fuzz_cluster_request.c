@@ -25,9 +25,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     machine_start(&world->machines[0]);
     while (in.left > 0 && !in.failed) {
         struct gb_kv_request request;
+        struct gb_kv_range range;
         const struct goblin_slice bytes = gb_codec_get_raw(&in, gb_codec_get(&in, 2));
         if (gb_call_decode(&request, bytes, &world->scratch) == 0) {
             ask(world, &request);
+        } else if (gb_call_decode_range(&range, bytes) == 0) {
+            ask(world, &(struct gb_kv_request){.range = &range});
         }
     }
     machine_crash(&world->machines[0], true);

@@ -27,6 +27,9 @@ static const char *const paths[] = {
     "/gringofts.app.protos.AppNetAdmin/TruncatePrefix",
     "/grpc.health.v1.Health/Check",
     "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
+    "/goblin.v1.Coordination/Range",
+    "/goblin.v1.Coordination/WatchPrefix",
+    "/goblin.v1.Coordination/Renew",
 };
 
 static void *server;
