@@ -1,4 +1,4 @@
-"""goblin watch and goblin lock against real nodes: shell.py GOBLIN SCRATCH"""
+"""goblin watch and goblin lock against real nodes: shell.py GOBLIN SCRATCH BIN"""
 import json
 import os
 import signal
@@ -25,6 +25,8 @@ program.refuses(2, '--server is required', 'watch', 'k')
 program.refuses(2, 'whole number', 'lock', '--ttl', '1500ms', 'k', 'true')
 with dev_cluster(program, work) as nodes:
     server = ('--server', nodes[1].at('http'))
+    subprocess.run([f'{sys.argv[3]}/cluster_ranges_test', nodes[1].at('grpc')], check=True,
+                   timeout=PATIENCE_S)
     nodes[1].put('k', b'\xff')
     watch = start('watch', *server, '--json', 'k')
     expect(json.loads(watch.stdout.readline())['value_hex'], 'ff')
