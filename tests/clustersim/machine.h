@@ -7,8 +7,8 @@
 #include "cluster/store/watchers.h"
 #include "sim/disk/simdisk.h"
 
-#define WORLD_LOCKS 2u
-#define WORLD_LEASES 1024u
+#define WORLD_LOCKS    2u
+#define WORLD_LEASES   1024u
 #define WORLD_PREFIXES 3u
 
 struct watch {
@@ -36,13 +36,14 @@ struct machine {
     struct goblin *stores[2]; /* by enum gb_node_store */
     struct gb_node *node;     /* NULL: down */
     struct gb_view view;
-    bool ended;    /* by itself */
-    bool doomed;   /* its disk is to fail */
-    bool hurt;     /* its data was damaged, and it has not had a repair or a copy since */
-    bool member;   /* at some time */
-    bool barred;   /* it was wiped or rolled back, and must not serve again */
-    bool scripted; /* a test speaks for it, so it counts as connected */
-    bool empty;    /* when it last ran, it was in the middle of a copy */
+    bool ended;     /* by itself */
+    bool doomed;    /* its disk is to fail */
+    bool hurt;      /* its data was damaged, and it has not had a repair or a copy since */
+    bool member;    /* at some time */
+    bool barred;    /* it was wiped or rolled back, and must not serve again */
+    bool scripted;  /* a test speaks for it, so it counts as connected */
+    bool empty;     /* when it last ran, it was in the middle of a copy */
+    bool unordered; /* a test has dropped its ordered keys */
     bool has_events;
     int64_t heard_ms; /* its last message */
     int64_t up_at_ms; /* of one that is down or paused */

@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <goblin/scan.h>
+
 #include "base/assert.h"
 #include "base/bits.h"
 #include "clustersim/world.h"
@@ -81,7 +83,8 @@ static void read_page(struct machine *machine, struct prefix_watch *watch)
     GB_ASSERT(gb_call_decode_answer(&page, gb_codec_slice(&client.call.answer),
                                     &machine->world->scratch) == 0);
     GB_ASSERT(page.status == GOBLIN_OK);
-    GB_ASSERT(gb_prefixes_add(&machine->prefixes, &watch->watch, &page, machine->view.time_ms) == 0);
+    GB_ASSERT(gb_prefixes_add(&machine->prefixes, &watch->watch, &page, machine->view.time_ms) ==
+              0);
     for (size_t i = 0; i < page.result_count; i++) {
         *version_of(watch, gb_kv_range_key(&page.results[i])) = page.results[i].info.version;
     }
@@ -129,7 +132,8 @@ static void compare(struct machine *machine, struct prefix_watch *watch)
 void prefix_check(struct machine *machine)
 {
     const struct gb_node *node = machine->node;
-    for (unsigned i = 0; i < WORLD_PREFIXES && node->ready && !machine->view.lost; i++) {
+    bool serves = node->ready && !machine->view.lost && !machine->unordered;
+    for (unsigned i = 0; i < WORLD_PREFIXES && serves; i++) {
         struct prefix_watch *watch = &machine->prefix_watches[i];
         if (watch->phase == PREFIX_LOST) {
             memset(watch->versions, 0, sizeof(watch->versions));

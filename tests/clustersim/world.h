@@ -58,9 +58,9 @@ struct client {
     int64_t next_ms;
     int64_t began_ms; /* real time: of the job, and of the call */
     int64_t sent_ms;
-    int64_t leader_ms;    /* cluster time when the job began, */
-    uint64_t leader_term; /* in this term; 0: unknown */
-    uint64_t if_version;  /* of a HISTORY_REPLACE */
+    int64_t leader_ms;             /* cluster time when the job began, */
+    uint64_t leader_term;          /* in this term; 0: unknown */
+    uint64_t if_version;           /* of a HISTORY_REPLACE */
     uint64_t renewed[WORLD_LOCKS]; /* the versions of a JOB_RENEW */
     enum client_job job;
     unsigned key;

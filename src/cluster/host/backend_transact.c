@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <goblin/scan.h>
+
 #include "cluster/host/run.h"
 #include "server/loop/work.h"
 

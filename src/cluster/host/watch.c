@@ -1,6 +1,7 @@
 /*
- * Watches of keys and of prefixes. The node's thread finds the watchers of each key that changes and posts the change to
- * their loops. A watcher lives until its loop has destroyed it and has run all of its posts.
+ * Watches of keys and of prefixes. The node's thread finds the watchers of each key that changes
+ * and posts the change to their loops. A watcher lives until its loop has destroyed it and has run
+ * all of its posts.
  */
 #include <stdlib.h>
 #include <string.h>

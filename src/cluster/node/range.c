@@ -1,6 +1,8 @@
 /* Range reads. They run between two entries, so an answer is of one moment. */
 #include <errno.h>
 
+#include <goblin/scan.h>
+
 #include "cluster/node/node_internal.h"
 
 #define FULL (GOBLIN_OK + 1) /* ends the scan */
@@ -49,8 +51,12 @@ static int add_key(void *arg, struct goblin_slice key, const struct goblin_info 
 
 static int list(struct listing *listing)
 {
-    struct goblin_range keys = listing->range.keys;
-    keys.limit = 0; /* hidden keys must not count */
+    const struct gb_kv_keys *asked = &listing->range.keys;
+    const struct goblin_range keys = {
+        /* without the limit, for which hidden keys would count */
+        .from = asked->from,   .to = asked->to,           .prefix = asked->prefix,
+        .after = asked->after, .reverse = asked->reverse,
+    };
     int rc = goblin_scan(listing->node->data.store, &keys, add_key, listing);
     if (rc < 0) {
         return rc == -ENOMEM ? GOBLIN_EUNORDERED : rc;

@@ -163,7 +163,7 @@ static void change(struct gb_prefixes *prefixes, const struct gb_effect *effect)
         return;
     }
     struct gb_expiry *ended = expires ? NULL : gb_expiries_find(&prefixes->expiries, effect->key);
-    /* The delete that frees an expired key's space: its watchers have been told, or never saw it. */
+    /* It only frees an expired key's space: the watchers have been told, or never saw the key. */
     bool is_old =
         deletes && ended == NULL && gb_effect_is_expired(&effect->info, prefixes->time_ms);
     if (ended != NULL) {

@@ -49,7 +49,7 @@ static int check_condition(const struct gb_kv_condition *condition)
     return valid ? GOBLIN_OK : -EINVAL;
 }
 
-static int check_range(const struct goblin_range *keys)
+static int check_range(const struct gb_kv_keys *keys)
 {
     if (keys->from.len > GOBLIN_KEY_MAX || keys->to.len > GOBLIN_KEY_MAX ||
         keys->prefix.len > GOBLIN_KEY_MAX || keys->after.len > GOBLIN_KEY_MAX) {

@@ -6,17 +6,25 @@
 #ifndef GB_PROTO_KV_RANGE_H
 #define GB_PROTO_KV_RANGE_H
 
-#include <goblin/scan.h>
-
 #include "proto/kv/kv.h"
 
 /* A response of so many bytes, or with one such value, fits the 4 MiB that gRPC clients accept. */
 #define GB_KV_RANGE_BYTES_MAX   (GB_KV_BYTES_MAX - (16u << 10))
 #define GB_KV_RANGE_ENTRY_BYTES 48u /* that a key counts for, besides its length and value */
 
+/* As struct goblin_range. */
+struct gb_kv_keys {
+    struct goblin_slice from;
+    struct goblin_slice to;
+    struct goblin_slice prefix;
+    struct goblin_slice after;
+    size_t limit; /* 1 to GB_KV_ITEMS_MAX */
+    bool reverse;
+};
+
 struct gb_kv_range {
-    struct goblin_range keys; /* `limit` is 1 to GB_KV_ITEMS_MAX */
-    uint32_t most_bytes;      /* of the answer, which has at least one key */
+    struct gb_kv_keys keys;
+    uint32_t most_bytes; /* of the answer, which has at least one key */
     bool keys_only;
 };
 

@@ -12,14 +12,25 @@
 #include "clustersim/world.h"
 #include "lib/seed.h"
 
-#define SEEDS 60u
+#define SEEDS      60u
+#define SEEDS_MOST 400u /* while a rare kind of event has not occurred */
+
+static bool has_seen_everything(const struct clustersim_result *result)
+{
+    bool seen = true;
+#define CLUSTERSIM_X(name) seen &= result->name > 0;
+    CLUSTERSIM_COUNTS(CLUSTERSIM_X)
+#undef CLUSTERSIM_X
+    return seen;
+}
 
 static void cluster__keeps_its_promises_through_faults(void **state)
 {
     (void)state;
     struct clustersim_options options = {.seed = gb_seed_get()};
     struct clustersim_result result = {.why = ""};
-    for (unsigned i = 0; i < SEEDS; i++, options.seed++) {
+    for (unsigned i = 0; i < SEEDS || (i < SEEDS_MOST && !has_seen_everything(&result));
+         i++, options.seed++) {
         if (!clustersim_run(&options, &result)) {
             fail_msg("seed %llu: %s", (unsigned long long)options.seed, result.why);
         }
