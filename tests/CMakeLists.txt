@@ -226,6 +226,7 @@ foreach(target cluster_ranges_test cluster_client_test cluster_client_example)
     target_link_libraries(${target} PRIVATE libgoblin_client PkgConfig::CMOCKA Threads::Threads)
     add_dependencies(threaded ${target})
 endforeach()
+add_dependencies(quick cluster_ranges_test)
 
 # Preloaded by e2e/cluster/cluster_promises.sh, ahead of any sanitizer's library.
 add_library(wrong_clock MODULE e2e/cluster/wrong_clock.c)

@@ -147,7 +147,9 @@ static void write_members(struct gb_json *json, const struct gb_kv_status *statu
         }
         const struct gb_kv_sighting *sighting = &status->sightings[i];
         gb_json_string(json, "health", gb_kv_verdict_health_name(health_of(status, i)));
-        if (sighting->has_lag) {
+        if (status->role == GB_KV_LEADER) {
+            gb_json_unsigned(json, "lag", lag_of(status, i));
+        } else if (sighting->has_lag) {
             gb_json_unsigned(json, "lag", sighting->lag);
         }
         gb_json_unsigned(json, "capacity_keys", sighting->capacity_keys);

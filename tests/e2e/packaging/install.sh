@@ -97,7 +97,7 @@ try 'hello from C++' 'C++, static' g++ -std=c++11 "${warn[@]}" "$examples/hello.
 # libgoblin-client shows what its header declares, and the example builds. With no cluster to talk
 # to, it is only run far enough to refuse an address; cluster_client.sh runs the rest.
 grep -oE '\bgoblin_client_[a-z_]+\(' "$work/usr/include/goblin-client.h" | tr -d '(' |
-    grep -vxE 'goblin_client_(open|submit|execute)' | sort -u >"$work/named"
+    grep -vxE 'goblin_client_(open|submit|execute|read_range|renew|watch_prefix)' | sort -u >"$work/named"
 nm -D --defined-only --format=posix "$lib/libgoblin-client.so" | awk '$2 != "A" { print $1 }' |
     sed 's/@.*//' | sort -u | diff "$work/named" -
 read -ra client <<<"$(pkg-config --cflags --libs goblin-client)"
