@@ -45,6 +45,8 @@ static int measure(struct gb_cbench_nodes *nodes, unsigned cases, struct gb_cben
         return gb_cbench_stall(nodes, rows, error);
     case GB_CBENCH_MEMORY:
         return gb_cbench_memory(nodes, rows, error);
+    case GB_CBENCH_WATCHERS:
+        return gb_cbench_watchers(nodes, rows, error);
     default:
         return gb_cbench_measure(nodes, cases, rows, error);
     }
@@ -81,7 +83,13 @@ static int run_event(struct bench *bench, enum gb_cbench_topology topology,
                                     .topology = topology,
                                     .leader_reads = GB_CBENCH_LEASE,
                                     .event_case = which};
-    int rc = run_cluster(bench, nodes, cases, error);
+    struct gb_cbench_watches plan[GB_CBENCH_WATCH_ROWS] = {{0}};
+    size_t count = which == GB_CBENCH_WATCHERS ? gb_cbench_watchers_plan(&bench->options, plan) : 1;
+    int rc = 0;
+    for (size_t i = 0; rc >= 0 && i < count; i++) {
+        nodes.watches = plan[i];
+        rc = run_cluster(bench, nodes, cases, error);
+    }
     nodes.system_id = GB_CBENCH_ETCD;
     rc = rc < 0 ? rc : run_cluster(bench, nodes, cases & 1u << GB_CBENCH_FAILOVER, error);
     if (rc < 0) {
@@ -162,6 +170,14 @@ static void write_row(struct gb_json *json, const struct gb_cbench_row *row)
         gb_json_null(json, "event");
     } else {
         gb_json_string(json, "event", gb_cbench_event_names[row->event]);
+    }
+    if (row->which == GB_CBENCH_WATCHERS) {
+        gb_json_unsigned(json, "watchers", row->watches.receivers);
+        gb_json_unsigned(json, "other_watches", row->watches.others);
+        gb_json_rounded(json, "events_per_s", row->watches.events_per_s, 1);
+        gb_json_rounded(json, "leader_cpu_us_per_op", row->watches.leader_cpu_us, 1);
+        gb_json_rounded(json, "establish_ms", row->watches.establish_ms, 3);
+        gb_json_rounded(json, "rss_growth_bytes", row->watches.rss_growth_bytes, 0);
     }
     gb_json_end(json);
 }

@@ -10,6 +10,7 @@
  *     measure.c                        the cases of steady load
  *     failover.c, stall.c, memory.c    the cases with an event
  *     http.c                           single HTTP requests, for the last two
+ *     watchers.c                       the case of prefix watches
  *     rows.c, tables.c, plots.c        the results and reports
  *
  * Threads: one, beside those of wan.h and stall.c.
@@ -22,6 +23,7 @@
 #include <goblin/goblin.h>
 
 #include "bench/cluster/wan.h"
+#include "bench/cluster/watchers.h"
 #include "bench/util/net_server.h"
 
 #define GB_CBENCH_VALUE_BYTES 1024u
@@ -48,8 +50,9 @@ enum gb_cbench_case {
     GB_CBENCH_READ_ABSENT,
     GB_CBENCH_DELETE,
     GB_CBENCH_FAILOVER, /* from here on: with an event, on a cluster of its own, and if asked for */
-    GB_CBENCH_STALL,    /* this and the next: only Goblin */
+    GB_CBENCH_STALL,    /* from here on: only Goblin */
     GB_CBENCH_MEMORY,
+    GB_CBENCH_WATCHERS,
     GB_CBENCH_CASES,
 };
 #define GB_CBENCH_STEADY_CASES ((1u << GB_CBENCH_FAILOVER) - 1)
@@ -79,6 +82,7 @@ struct gb_cbench_options {
     uint64_t memory_bytes;
     uint64_t size_bytes;
     uint64_t kills;
+    uint64_t watchers;
     double overfill;
     double duration_s;
     double round_trip_ms;
@@ -139,6 +143,7 @@ struct gb_cbench_nodes {
     enum gb_cbench_topology topology;
     enum gb_cbench_mode leader_reads;
     enum gb_cbench_case event_case; /* 0: the cluster is for the cases of steady load */
+    struct gb_cbench_watches watches;
     uint64_t size_bytes;
     const char *program;
     const char *scratch;
@@ -245,6 +250,7 @@ struct gb_cbench_row {
     double router_cpu_us_per_op;
     double round_trip_ms;
     uint64_t rss_peak_bytes;
+    struct gb_cbench_watches watches;
 };
 
 struct gb_cbench_rows {

@@ -12,8 +12,8 @@ const char *const gb_cbench_system_names[] = {"goblin", "etcd", NULL};
 const char *const gb_cbench_topology_names[] = {"cross-dc", "same-dc", NULL};
 const char *const gb_cbench_pressure_names[] = {"extreme", "low", NULL};
 const char *const gb_cbench_case_names[] = {
-    "write",  "leader-read", "follower-read", "read-existing", "read-absent",
-    "delete", "failover",    "stall",         "memory",        NULL};
+    "write",    "leader-read", "follower-read", "read-existing", "read-absent", "delete",
+    "failover", "stall",       "memory",        "watchers",      NULL};
 const char *const gb_cbench_mode_names[] = {"", "lease", "quorum", "stale", NULL};
 
 static int take_names(unsigned *chosen, const char *const *names, const char *text,
@@ -98,7 +98,7 @@ static const struct gb_option flags[] = {
     LIST("pressure", take_pressures, "extreme, low (default: both)"),
     LIST("cases", take_cases,
          "write, leader-read, follower-read, read-existing, read-absent, delete, failover, stall, "
-         "memory (default: the first six)"),
+         "memory, watchers (default: the first six)"),
     LIST("clients", take_clients,
          "requests in flight at extreme pressure (default: 16,64,256,512,1024)"),
     GB_OPTION_LIMITED(COUNT, "nodes", gb_cbench_options, nodes, 3, GB_WAN_NODES_MAX, "N",
@@ -117,6 +117,8 @@ static const struct gb_option flags[] = {
                       "leader kills in the case failover (default: 9)"),
     GB_OPTION_LIMITED(REAL, "overfill", gb_cbench_options, overfill, 0.01, 1000, "X",
                       "the case memory stores X times --memory (default: 10)"),
+    GB_OPTION_LIMITED(COUNT, "watchers", gb_cbench_options, watchers, 2, 16384, "N",
+                      "prefix watches in the case watchers, only on goblin (default: 10000)"),
     GB_OPTION_ROW(FLAG, "retry-identity", gb_cbench_options, retry_identity, NULL,
                   "goblin's writes carry an identity for safe retries; etcd has none"),
     GB_OPTION_ROW(NAME, "goblin", gb_cbench_options, programs[GB_CBENCH_GOBLIN], "PATH",
@@ -142,6 +144,7 @@ int gb_cbench_options_parse(struct gb_cbench_options *options, int argc, char **
         .memory_bytes = 256 * GB_MIB,
         .size_bytes = GB_GIB,
         .kills = 9,
+        .watchers = 10000,
         .overfill = 10,
         .duration_s = 5,
         .round_trip_ms = 10,
@@ -159,7 +162,8 @@ int gb_cbench_options_parse(struct gb_cbench_options *options, int argc, char **
     }
     if (rc == 0 && options->cases >> GB_CBENCH_STALL != 0 &&
         !gb_cbench_has(options->systems, GB_CBENCH_GOBLIN)) {
-        return gb_explain_fail(error, -EINVAL, "the cases stall and memory need the system goblin");
+        return gb_explain_fail(error, -EINVAL,
+                               "the cases stall, memory and watchers need the system goblin");
     }
     options->out = options->out != NULL ? options->out : options->dir;
     return rc;

@@ -9,6 +9,7 @@
 
 #include <goblin-client.h>
 
+#include "base/bits.h"
 #include "base/explain.h"
 #include "bench/cluster/cluster.h"
 
@@ -37,13 +38,17 @@ static int prepare(const struct gb_cbench_nodes *nodes, unsigned id, struct gb_n
     char peer[GB_CBENCH_ADDRESS_TEXT];
     char grpc[GB_CBENCH_ADDRESS_TEXT];
     struct gb_net_argv init = {0};
+    /* Watches may take half of the network memory, at about 2 KiB each; their events need more. */
+    uint64_t network_bytes =
+        nodes->event_case == GB_CBENCH_WATCHERS ? 32 * GB_MIB + options->watchers * 8192 : 0;
+    uint64_t memory_bytes = options->memory_bytes + network_bytes;
     gb_net_argv_add(&init, "%s", nodes->program);
     gb_net_argv_add(&init, "cluster");
     gb_net_argv_add(&init, "init");
     gb_net_argv_add(&init, "%s/data", nodes->servers[id].dir);
     gb_net_argv_add(&init, "--id=%u", id);
     gb_net_argv_add(&init, "--size=%" PRIu64, nodes->size_bytes);
-    gb_net_argv_add(&init, "--memory=%" PRIu64, options->memory_bytes);
+    gb_net_argv_add(&init, "--memory=%" PRIu64, memory_bytes);
     for (unsigned i = 1; i <= options->nodes; i++) {
         gb_net_argv_add(&init, "--member=%u=%s,%s", i,
                         gb_cbench_address(peer, i, GB_CBENCH_PEER_PORT),
@@ -55,11 +60,13 @@ static int prepare(const struct gb_cbench_nodes *nodes, unsigned id, struct gb_n
     gb_net_argv_add(argv, "serve");
     gb_net_argv_add(argv, "--cluster=%s/data", nodes->servers[id].dir);
     gb_net_argv_add(argv, "--grpc=%s", gb_cbench_address(grpc, id, GB_CBENCH_PORT));
-    gb_net_argv_add(argv, "--memory=%" PRIu64, options->memory_bytes);
+    gb_net_argv_add(argv, "--memory=%" PRIu64, memory_bytes);
     gb_net_argv_add(argv, "--leader-reads=%s", gb_cbench_mode_names[nodes->leader_reads]);
     gb_net_argv_add(argv, "--threads=1"); /* the load comes over one connection */
     gb_net_argv_add(argv, "--peer-plain");
-    if (nodes->event_case >= GB_CBENCH_STALL) {
+    if (network_bytes > 0) {
+        gb_net_argv_add(argv, "--network-memory=%" PRIu64, network_bytes);
+    } else if (nodes->event_case >= GB_CBENCH_STALL) {
         char http[GB_CBENCH_ADDRESS_TEXT];
         gb_net_argv_add(argv, "--http=%s", gb_cbench_address(http, id, GB_CBENCH_HTTP_PORT));
     }

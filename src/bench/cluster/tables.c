@@ -188,15 +188,43 @@ static void print_events(FILE *out, const struct gb_cbench_options *options,
     }
 }
 
+static void print_watchers(FILE *out, const struct gb_cbench_options *options,
+                           const struct gb_cbench_rows *rows)
+{
+    fprintf(out,
+            "Prefix watches, on Goblin only (etcd is not measured): %u nodes, %u writers.\n\n"
+            "| topology | watchers | other watches | writes/s | events/s | put to event, p50 ms | "
+            "p99 ms | leader CPU, us/write | client CPU, us/write | establish, ms | "
+            "RSS growth, MiB |\n|---|---|---|---|---|---|---|---|---|---|---|\n",
+            (unsigned)options->nodes, options->clients[0]);
+    for (size_t i = 0; i < rows->count; i++) {
+        const struct gb_cbench_row *row = &rows->list[i];
+        const struct gb_cbench_watches *watches = &row->watches;
+        if (row->which == GB_CBENCH_WATCHERS) {
+            fprintf(out,
+                    "| %s | %u | %u | %.1f | %.0f | %.2f | %.2f | %.1f | %.1f | %.1f | %.1f |\n",
+                    gb_cbench_topology_names[row->topology], (unsigned)watches->receivers,
+                    (unsigned)watches->others, row->qps, watches->events_per_s, row->p50_ms,
+                    row->p99_ms, watches->leader_cpu_us, row->client_cpu_us_per_op,
+                    watches->establish_ms, watches->rss_growth_bytes / (1 << 20));
+        }
+    }
+}
+
 void gb_cbench_print_tables(FILE *out, const struct gb_cbench_options *options,
                             const struct gb_cbench_rows *rows)
 {
     bool steady = (options->cases & GB_CBENCH_STEADY_CASES) != 0;
+    bool events = (options->cases & ~GB_CBENCH_STEADY_CASES & ~(1u << GB_CBENCH_WATCHERS)) != 0;
     if (steady) {
         print_steady(out, options, rows);
     }
-    if ((options->cases & ~GB_CBENCH_STEADY_CASES) != 0) {
+    if (events) {
         fputs(steady ? "\n" : "", out);
         print_events(out, options, rows);
+    }
+    if (gb_cbench_has(options->cases, GB_CBENCH_WATCHERS)) {
+        fputs(steady || events ? "\n" : "", out);
+        print_watchers(out, options, rows);
     }
 }

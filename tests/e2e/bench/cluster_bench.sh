@@ -18,11 +18,26 @@ ends_with 2 '--dir is missing'
 ends_with 2 '"moon" is unknown' --dir "$work" --topology cross-dc,moon
 ends_with 2 'rising numbers' --dir "$work" --clients 8,4
 ends_with 2 'need the system goblin' --dir "$work" --systems etcd --cases stall
+ends_with 2 'need the system goblin' --dir "$work" --systems etcd --cases watchers
 ends_with 1 'is not installed' --dir "$work" --etcd "$work/none"
 
 { [ -w /dev/net/tun ] && unshare -rn true; } || skip 'no network namespaces or TUN devices'
-command -v etcd >/dev/null || skip 'etcd is not installed'
 small=(--dir "$work/scratch" --out "$work" --nodes 3 --keys 300 --size 256M --memory 128M)
+"$GOBLIN_BENCH" cluster "${small[@]}" --systems goblin --topology same-dc --cases watchers \
+    --watchers 20 --duration 0.05 --json "$work/watchers.json"
+/usr/bin/python3 - "$work/watchers.json" <<'PYTHON'
+import json
+import sys
+
+with open(sys.argv[1], encoding='utf-8') as file:
+    rows = json.load(file)
+assert [(row['watchers'], row['other_watches']) for row in rows] == [(1, 0), (1, 20), (20, 0)], rows
+for row in rows:
+    assert row['p99_ms'] >= row['p50_ms'] > 0, row
+    assert abs(row['events_per_s'] / row['watchers'] - row['qps']) < 0.2, row
+PYTHON
+
+command -v etcd >/dev/null || skip 'etcd is not installed'
 ends_with 1 'ended before it listened' "${small[@]}" --systems etcd --etcd /bin/false
 "$GOBLIN_BENCH" cluster "${small[@]}" --topology cross-dc --clients 16 --duration 0.05 \
     --json "$work/rows.json" | tee "$work/printed"

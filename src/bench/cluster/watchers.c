@@ -1,0 +1,302 @@
+/* The case `watchers`: what a write costs beside many prefix watches, and under them. */
+#include <errno.h>
+#include <inttypes.h>
+#include <math.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <goblin-client.h>
+
+#include "base/bits.h"
+#include "base/explain.h"
+#include "bench/cluster/cluster.h"
+
+#define VALUE_BYTES  64u /* the writer's index, the number of its write, and zeros */
+#define NAME_TEXT    32u
+#define FEW_WATCHES  100u
+#define PATIENCE_NS  INT64_C(30000000000)
+#define IDLE_POLL_NS INT64_C(100000000)
+
+struct run;
+
+/* It puts again when its last put is answered and has reached every watcher. */
+struct writer {
+    struct run *run;
+    uint32_t writes;
+    uint64_t awaited; /* events, and the answer */
+    int64_t sent_ns;
+};
+
+struct watcher {
+    struct run *run;
+    uint32_t *seen; /* the last write of each writer; NULL: its prefix is not written */
+    bool synced;
+};
+
+struct run {
+    const struct gb_cbench_nodes *nodes;
+    struct goblin_client *client; /* writes, and watches what it writes */
+    struct goblin_client *idle;   /* holds the other watches */
+    struct gb_cbench_watches figures;
+    struct gb_cbench_group group;
+    struct writer writers[GB_CBENCH_CLIENTS_MAX];
+    struct watcher *watchers;
+    uint32_t *seen;
+    uint64_t awaited; /* markers, events and answers */
+    uint64_t writes;
+    int64_t moved_ns;
+    int64_t idle_polled_ns;
+    const char *fault; /* the first; static */
+};
+
+static int64_t read_ns(clockid_t clock)
+{
+    struct timespec now = {0};
+    (void)clock_gettime(clock, &now);
+    return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
+}
+
+static void fail(struct run *run, const char *why)
+{
+    run->fault = run->fault != NULL ? run->fault : why;
+}
+
+static void arrive(struct run *run)
+{
+    run->awaited--;
+    run->moved_ns = read_ns(CLOCK_MONOTONIC);
+}
+
+static void take_change(struct watcher *watcher, const struct goblin_client_event *event)
+{
+    struct run *run = watcher->run;
+    if (watcher->seen == NULL || event->status != GOBLIN_OK || event->value.len != VALUE_BYTES) {
+        fail(run, "a watcher got an event that no write explains");
+        return;
+    }
+    const unsigned char *value = event->value.data;
+    uint64_t index = gb_load_le64(value);
+    if (index >= run->group.clients || gb_load_le64(value + 8) != run->writers[index].writes ||
+        watcher->seen[index] + 1 != run->writers[index].writes) {
+        fail(run, "a watcher got an event twice or out of order");
+        return;
+    }
+    watcher->seen[index]++;
+    run->writers[index].awaited--;
+    arrive(run);
+    gb_histogram_add(&run->group.latency_ns,
+                     (uint64_t)(run->moved_ns - run->writers[index].sent_ns));
+}
+
+static void on_event(void *arg, const struct goblin_client_event *event)
+{
+    struct watcher *watcher = arg;
+    if (event->status < 0) {
+        fail(watcher->run, goblin_client_strerror(event->status));
+    } else if (event->status != GOBLIN_CLIENT_SYNCED) {
+        take_change(watcher, event);
+    } else if (watcher->synced) {
+        fail(watcher->run, "a watch was interrupted");
+    } else {
+        watcher->synced = true;
+        arrive(watcher->run);
+    }
+}
+
+static void on_answer(void *arg, const struct goblin_client_answer *answer)
+{
+    struct writer *writer = arg;
+    if (answer->status != GOBLIN_OK) {
+        fail(writer->run, goblin_client_strerror(answer->status));
+    }
+    writer->awaited--;
+    arrive(writer->run);
+}
+
+/* The others have even numbers, so this one sorts into their middle. */
+static uint64_t written_prefix(const struct run *run)
+{
+    return run->figures.others | 1;
+}
+
+static void put(struct run *run, unsigned index)
+{
+    struct writer *writer = &run->writers[index];
+    char key[NAME_TEXT];
+    unsigned char value[VALUE_BYTES] = {0};
+    int len = snprintf(key, sizeof(key), "w/%08" PRIu64 "/%u", written_prefix(run), index);
+    const struct goblin_client_op op = {
+        .kind = GOBLIN_CLIENT_PUT, .key = {key, (size_t)len}, .value = {value, sizeof(value)}};
+    const struct goblin_client_request request = {.ops = &op, .op_count = 1};
+    *writer = (struct writer){.run = run,
+                              .writes = writer->writes + 1,
+                              .awaited = run->figures.receivers + 1,
+                              .sent_ns = read_ns(CLOCK_MONOTONIC)};
+    gb_store_le64(value, index);
+    gb_store_le64(value + 8, writer->writes);
+    run->awaited += writer->awaited;
+    run->writes++;
+    int rc = goblin_client_submit(run->client, &request, on_answer, writer);
+    if (rc < 0) {
+        fail(run, goblin_client_strerror(rc));
+    }
+}
+
+static void poll_once(struct run *run, struct goblin_client *client)
+{
+    (void)goblin_client_poll(client, 10);
+    int64_t now_ns = read_ns(CLOCK_MONOTONIC);
+    if (now_ns - run->idle_polled_ns > IDLE_POLL_NS) {
+        run->idle_polled_ns = now_ns;
+        (void)goblin_client_poll(run->idle, 0);
+        if (gb_cbench_nodes_check(run->nodes, &(struct goblin_error){{0}}) < 0) {
+            fail(run, "a node has ended, or the run was interrupted");
+        }
+    }
+    if (now_ns - run->moved_ns > PATIENCE_NS) {
+        fail(run, "an event or an answer is still missing after 30 s");
+    }
+}
+
+static void drain(struct run *run, struct goblin_client *client)
+{
+    run->moved_ns = read_ns(CLOCK_MONOTONIC);
+    while (run->awaited > 0 && run->fault == NULL) {
+        poll_once(run, client);
+    }
+}
+
+/* Closing the client frees the watch. */
+static void watch(struct run *run, struct goblin_client *client, struct watcher *watcher,
+                  uint64_t number)
+{
+    char text[NAME_TEXT];
+    int len = snprintf(text, sizeof(text), "w/%08" PRIu64 "/", number);
+    const struct goblin_client_prefix prefix = {.prefix = {text, (size_t)len}};
+    struct goblin_client_watch *handle = NULL;
+    watcher->run = run;
+    run->awaited++;
+    int rc = goblin_client_watch_prefix(&handle, client, &prefix, on_event, watcher);
+    if (rc < 0) {
+        fail(run, goblin_client_strerror(rc));
+    }
+}
+
+static struct gb_net_usage leader_usage(struct run *run)
+{
+    struct gb_net_usage usage = {0};
+    if (gb_net_server_usage(&run->nodes->servers[run->nodes->leader], &usage) < 0) {
+        fail(run, "the leader has ended");
+    }
+    return usage;
+}
+
+static void establish(struct run *run)
+{
+    struct gb_cbench_watches *figures = &run->figures;
+    uint64_t rss_bytes = leader_usage(run).rss_bytes;
+    int64_t start_ns = read_ns(CLOCK_MONOTONIC);
+    for (uint64_t i = 0; i < figures->others; i++) {
+        watch(run, run->idle, &run->watchers[figures->receivers + i], 2 * i);
+    }
+    drain(run, run->idle);
+    for (uint64_t i = 0; i < figures->receivers; i++) {
+        run->watchers[i].seen = &run->seen[i * run->group.clients];
+        watch(run, run->client, &run->watchers[i], written_prefix(run));
+    }
+    drain(run, run->client);
+    figures->establish_ms = (double)(read_ns(CLOCK_MONOTONIC) - start_ns) / 1e6;
+    figures->rss_growth_bytes = (double)leader_usage(run).rss_bytes - (double)rss_bytes;
+}
+
+/* Returns the seconds until the last event had arrived. */
+static double write_for(struct run *run, double seconds)
+{
+    int64_t start_ns = read_ns(CLOCK_MONOTONIC);
+    run->moved_ns = start_ns;
+    run->writes = 0;
+    gb_histogram_init(&run->group.latency_ns);
+    do {
+        for (unsigned i = 0; i < run->group.clients; i++) {
+            if (run->writers[i].awaited == 0) {
+                put(run, i);
+            }
+        }
+        poll_once(run, run->client);
+    } while (run->fault == NULL && (double)(read_ns(CLOCK_MONOTONIC) - start_ns) < seconds * 1e9);
+    drain(run, run->client);
+    return (double)(read_ns(CLOCK_MONOTONIC) - start_ns) / 1e9;
+}
+
+static int measure(struct run *run, struct gb_cbench_rows *rows, struct goblin_error *error)
+{
+    const struct gb_cbench_nodes *nodes = run->nodes;
+    struct gb_cbench_row shared = {.topology = nodes->topology,
+                                   .which = GB_CBENCH_WATCHERS,
+                                   .cpu_us_per_op = NAN,
+                                   .client_cpu_us_per_op = NAN,
+                                   .router_cpu_us_per_op = NAN,
+                                   .round_trip_ms = NAN};
+    establish(run);
+    (void)write_for(run, nodes->options->duration_s / 5);
+    double cpu_s = leader_usage(run).cpu_s;
+    int64_t own_ns = read_ns(CLOCK_THREAD_CPUTIME_ID);
+    double seconds = write_for(run, nodes->options->duration_s);
+    double writes = (double)run->writes;
+    shared.client_cpu_us_per_op =
+        (double)(read_ns(CLOCK_THREAD_CPUTIME_ID) - own_ns) / 1e3 / writes;
+    run->figures.leader_cpu_us = (leader_usage(run).cpu_s - cpu_s) * 1e6 / writes;
+    (void)goblin_client_poll(run->idle, 0);
+    if (run->fault != NULL) {
+        return gb_explain_fail(error, -EIO, "with %" PRIu64 " watches: %s",
+                               run->figures.others + run->figures.receivers, run->fault);
+    }
+    gb_cbench_nodes_usage(nodes, &cpu_s, &shared.rss_peak_bytes);
+    struct gb_cbench_row *row = gb_cbench_rows_add(rows, &shared, &run->group, seconds, error);
+    if (row == NULL) {
+        return -EIO;
+    }
+    row->watches = run->figures;
+    row->watches.events_per_s = row->qps;
+    row->qps = writes / seconds;
+    row->max_ms = NAN;
+    return 0;
+}
+
+size_t gb_cbench_watchers_plan(const struct gb_cbench_options *options,
+                               struct gb_cbench_watches plan[GB_CBENCH_WATCH_ROWS])
+{
+    size_t count = 0;
+    plan[count++] = (struct gb_cbench_watches){.receivers = 1};
+    if (options->watchers > FEW_WATCHES) {
+        plan[count++] = (struct gb_cbench_watches){.receivers = 1, .others = FEW_WATCHES};
+    }
+    plan[count++] = (struct gb_cbench_watches){.receivers = 1, .others = options->watchers};
+    plan[count++] = (struct gb_cbench_watches){.receivers = options->watchers};
+    return count;
+}
+
+int gb_cbench_watchers(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *rows,
+                       struct goblin_error *error)
+{
+    struct run *run = calloc(1, sizeof(*run));
+    if (run == NULL) {
+        return gb_explain_fail(error, -ENOMEM, "out of memory");
+    }
+    run->nodes = nodes;
+    run->figures = nodes->watches;
+    run->group.clients = nodes->options->clients[0];
+    run->watchers = calloc(run->figures.receivers + run->figures.others, sizeof(*run->watchers));
+    run->seen = calloc(run->figures.receivers * run->group.clients, sizeof(*run->seen));
+    run->client = gb_cbench_nodes_connect(nodes, nodes->leader, error);
+    run->idle = gb_cbench_nodes_connect(nodes, nodes->leader, error);
+    int rc = run->watchers == NULL || run->seen == NULL || run->client == NULL || run->idle == NULL
+                 ? gb_explain_fail(error, -ENOMEM, "out of memory")
+                 : measure(run, rows, error);
+    goblin_client_close(run->client);
+    goblin_client_close(run->idle);
+    free(run->seen);
+    free(run->watchers);
+    free(run);
+    return rc;
+}
