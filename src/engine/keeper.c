@@ -319,3 +319,11 @@ void gb_keeper_stop(struct goblin *store)
     join(&store->sealer);
     join(&store->keeper);
 }
+
+void gb_keeper_finish(struct goblin *store)
+{
+    gb_keeper_stop(store);
+    atomic_store(&store->keeper_stop, false);
+    make_room(store);
+    atomic_store(&store->keeper_stop, true);
+}

@@ -15,6 +15,9 @@
 int gb_keeper_start(struct goblin *store);
 void gb_keeper_stop(struct goblin *store);
 
+/* Stops the threads, and frees the segments that the cleaner had yet to free. Blocks. */
+void gb_keeper_finish(struct goblin *store);
+
 /* What keeper and cleaner do each time they wake, but for checkpoints. Blocks. */
 void gb_keeper_round(struct goblin *store);
 

@@ -244,7 +244,7 @@ static int copy_objects(struct job *job)
         rc = gb_resize_copy(&job->copy);
         bool cache = job->copy.to->options.mode == GOBLIN_MODE_CACHE;
         if (rc >= 0) {
-            gb_keeper_stop(job->copy.to); /* so that nothing is evicted after the count */
+            gb_keeper_finish(job->copy.to); /* so that nothing is evicted after the count */
             gb_resize_count_losses(&job->result, job->copy.to);
             gb_resize_report(&job->result, job->copy.to, job->copy.options);
         } else if ((rc == -ENOSPC || rc == GOBLIN_ETOOBIG) && !job->copy.consumes && !cache) {

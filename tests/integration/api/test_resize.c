@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "engine/keeper.h"
 #include "engine/resize/resize.h"
 #include "lib/sanitized.h"
 #include "lib/seed.h"
@@ -225,12 +226,39 @@ static void cache__keeps_its_newest_objects(void **state)
     }
 }
 
+/* The resize, not the next program to open the cache, evicts for the reserve of free segments. */
+static void cache__counts_all_that_a_shrink_costs(void **state)
+{
+    struct gb_simstore *sim = *state;
+    static const char *const dirs[3] = {"/a"};
+    struct goblin_stats stats;
+    use(sim, dirs, 64);
+    gb_simstore_open(sim);
+    for (uint64_t i = 0; i < 400; i++) {
+        gb_simstore_put(sim, i, 100 * GB_KIB);
+    }
+    uint64_t objects = 400;
+    for (unsigned mib = 32; mib >= 16; mib -= 8) {
+        struct goblin_resize_result result = {.dropped = 0};
+        const struct goblin_resize_options options = {.store = &sim->options, .result = &result};
+        gb_simstore_close(sim);
+        use(sim, dirs, mib);
+        assert_int_equal(gb_resize_on(sim->disk, &options, false, NULL), GOBLIN_OK);
+        objects -= result.dropped;
+        gb_simstore_open(sim);
+        gb_keeper_round(sim->store);
+        goblin_stats(sim->store, &stats);
+        assert_int_equal(stats.objects, objects);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(resize__loses_nothing_wherever_it_is_cut_off),
         cmocka_unit_test(store_mode__refuses_what_does_not_fit),
         GB_ON_A_SIMULATED_DISK(cache__keeps_its_newest_objects),
+        GB_ON_A_SIMULATED_DISK(cache__counts_all_that_a_shrink_costs),
     };
     return cmocka_run_group_tests_name("resize", tests, NULL, NULL);
 }
