@@ -173,8 +173,10 @@ int goblin_client_poll(struct goblin_client *client, int timeout_ms)
     }
     client->polling = true;
     gb_watch_collect(client, false);
-    if (client->wake_ms != INT64_MAX) {
-        int64_t due_ms = client->wake_ms - gb_client_now_ms();
+    int64_t wake_ms = gb_nodes_refresh(client);
+    wake_ms = client->wake_ms < wake_ms ? client->wake_ms : wake_ms;
+    if (wake_ms != INT64_MAX) {
+        int64_t due_ms = wake_ms - gb_client_now_ms();
         if (timeout_ms < 0 || due_ms < timeout_ms) {
             timeout_ms = due_ms > 0 ? (int)due_ms : 0;
         }

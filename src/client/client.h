@@ -124,6 +124,9 @@ int gb_client_fail(struct goblin_client *client, int status);
 int gb_nodes_init(struct goblin_client *client, struct goblin_error *error);
 /* Gives a new client with the same options what `from` has learned. */
 void gb_nodes_copy(struct goblin_client *to, const struct goblin_client *from);
+/* A client with calls under way asks for the members from time to time: once its last known address
+ * is gone, it is too late. Returns when this is due next. */
+int64_t gb_nodes_refresh(struct goblin_client *client);
 size_t gb_nodes_choose(struct goblin_client *client, bool any_node);
 /* The node could not serve a call. */
 void gb_nodes_failed(struct goblin_client *client, size_t node);

@@ -10,6 +10,7 @@
 #define AVOID_MS       500   /* after a failure, a hint that names the node is not followed */
 #define RETURN_MS      30000 /* until stale reads try the first server again */
 #define ROUTE_PAUSE_MS 1000  /* between two requests for the members */
+#define REFRESH_MS     5000  /* the same, while nothing fails */
 
 static void init_channel(struct goblin_client *client, size_t node, const char *address)
 {
@@ -140,7 +141,7 @@ static void route_arrived(struct gb_client_call *call, int status,
     goblin_client_answer_free(response != NULL ? &response->answer : NULL);
 }
 
-static void ask_route(struct goblin_client *client)
+static void ask_route(struct goblin_client *client, bool any_node)
 {
     static const unsigned char empty[GB_RPC_PREFIX_BYTES];
     if (client->asks_route) {
@@ -149,7 +150,7 @@ static void ask_route(struct goblin_client *client)
     client->route_call = (struct gb_client_call){
         .attempt = {.path = "/goblin.proto.KVManager/Router", .request = {empty, sizeof(empty)}},
         .response_type = &goblin__proto__router__response__descriptor,
-        .any_node = true,
+        .any_node = any_node,
         .done = route_arrived,
     };
     client->next_route_ms = gb_client_now_ms() + ROUTE_PAUSE_MS;
@@ -162,11 +163,25 @@ int goblin_client_members(struct goblin_client *client)
     if (client->polling) {
         return gb_client_fail(client, -EDEADLK);
     }
-    ask_route(client);
+    ask_route(client, true);
     while (client->asks_route) {
         (void)goblin_client_poll(client, -1);
     }
     return client->route_status;
+}
+
+int64_t gb_nodes_refresh(struct goblin_client *client)
+{
+    if (client->calls == NULL || client->asks_route || client->next_route_ms == 0 ||
+        gb_client_is_balanced(client)) {
+        return INT64_MAX;
+    }
+    int64_t due_ms = client->next_route_ms - ROUTE_PAUSE_MS + REFRESH_MS;
+    if (gb_client_now_ms() < due_ms) {
+        return due_ms;
+    }
+    ask_route(client, false); /* the leader: a connection to it is open */
+    return INT64_MAX;
 }
 
 const struct goblin_client_member *goblin_client_member(const struct goblin_client *client,
@@ -181,7 +196,7 @@ size_t gb_nodes_choose(struct goblin_client *client, bool any_node)
 {
     /* The members are learned early: the only configured server may be the one that fails. */
     if (!any_node && client->next_route_ms == 0 && !gb_client_is_balanced(client)) {
-        ask_route(client);
+        ask_route(client, true);
     }
     if (any_node && client->nearest != 0 &&
         client->nodes[0].avoid_until_ms + RETURN_MS <= gb_client_now_ms()) {
@@ -228,6 +243,6 @@ void gb_nodes_redirect(struct goblin_client *client, size_t node, uint64_t leade
         client->leader = next_node(client, node);
     }
     if (now_ms >= client->next_route_ms) {
-        ask_route(client);
+        ask_route(client, true);
     }
 }

@@ -437,6 +437,12 @@ int goblin_client_watch_prefix_sized(struct goblin_client_watch **out, struct go
     return watch == NULL ? rc : start(out, client, watch, encode_prefix(watch, &ours));
 }
 
+bool goblin_client_watch_is_connected(const struct goblin_client_watch *watch)
+{
+    return watch->active && is_wanted(watch) && watch->call.attempts == 0 &&
+           watch->call.attempt.connection != NULL;
+}
+
 /* It may be called from the watch's own callback, so the next poll does the work. */
 void goblin_client_unwatch(struct goblin_client_watch *watch)
 {

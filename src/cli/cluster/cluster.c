@@ -197,7 +197,7 @@ static enum gb_exit run_resize(const struct gb_verb_call *call)
                                            .memory_bytes = settings->memory_bytes};
     char bytes[GB_UNITS_TEXT];
     if (settings->size_bytes == 0) {
-        return gb_say(GB_EXIT_USAGE, "cluster resize: --size is required");
+        return gb_say(GB_EXIT_USAGE, "cluster resize: --size is required, even if it stays");
     }
     int result = gb_cluster_resize(&resizing, &error);
     if (result < 0) {

@@ -7,11 +7,13 @@
 
 #include <jansson.h>
 
+#include "base/clock.h"
 #include "base/explain.h"
 #include "cli/access/remote_cluster.h"
 
 #define SERVERS_MAX   16u /* that the client takes; it learns the others */
 #define SERVERS_BYTES 8192u
+#define OUTAGE_MS     3000 /* a failover takes less */
 
 static int list_members(char servers[SERVERS_BYTES], const json_t *status, const char *address,
                         struct goblin_error *error)
@@ -79,6 +81,13 @@ static int check(const struct gb_connect_settings *settings, struct goblin_error
     if (settings->server.address != NULL && settings->grpc != NULL) {
         return gb_explain_option(error, "give either --server or --grpc");
     }
+    if (settings->grpc != NULL && strstr(settings->grpc, "://") != NULL) {
+        return gb_explain_option(error, "--grpc takes HOST:PORT, not a URL; see also --grpc-tls");
+    }
+    const char *address = settings->server.address;
+    if (address != NULL && address[0] != '/' && strchr(address, ',') != NULL) {
+        return gb_explain_option(error, "--server takes one address; --grpc takes several");
+    }
     if ((settings->cert_file == NULL) != (settings->key_file == NULL)) {
         return gb_explain_option(error, "--cert-file and --key-file go together");
     }
@@ -133,9 +142,11 @@ enum gb_exit gb_connect_say(const struct goblin_client *client, const char *verb
 }
 
 enum gb_exit gb_connect_open(struct goblin_client **out, const char *verb,
-                             const struct gb_connect_settings *settings, uint32_t attempt_ms)
+                             const struct gb_connect_settings *settings, uint32_t attempt_ms,
+                             int64_t patience_ms)
 {
     struct goblin_error error;
+    int64_t start_ns = gb_now_ns();
     *out = NULL;
     int result = open_client(out, settings, attempt_ms, &error);
     if (result < 0) {
@@ -143,7 +154,10 @@ enum gb_exit gb_connect_open(struct goblin_client **out, const char *verb,
                       "%s: %s", verb, error.text);
     }
     /* A watch retries for ever, so a wrong address or certificate would never show. */
-    result = goblin_client_members(*out);
+    do {
+        result = goblin_client_members(*out);
+    } while (result == GOBLIN_CLIENT_EUNAVAILABLE &&
+             (gb_now_ns() - start_ns) / 1000000 < patience_ms);
     if (result >= 0) {
         return GB_EXIT_OK;
     }
@@ -151,4 +165,21 @@ enum gb_exit gb_connect_open(struct goblin_client **out, const char *verb,
     goblin_client_close(*out);
     *out = NULL;
     return code;
+}
+
+void gb_connect_observe(struct gb_connect_outage *outage, const struct goblin_client_watch *watch,
+                        const char *verb)
+{
+    int64_t now_ms = gb_now_ns() / 1000000;
+    if (goblin_client_watch_is_connected(watch)) {
+        if (outage->said) {
+            (void)gb_say(GB_EXIT_OK, "%s: connected again", verb);
+        }
+        *outage = (struct gb_connect_outage){.since_ms = 0};
+    } else if (outage->since_ms == 0) {
+        outage->since_ms = now_ms;
+    } else if (!outage->said && now_ms - outage->since_ms >= OUTAGE_MS) {
+        outage->said = true;
+        (void)gb_say(GB_EXIT_OK, "warning: %s: no leader can be reached; still trying", verb);
+    }
 }

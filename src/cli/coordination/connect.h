@@ -31,10 +31,21 @@ struct gb_connect_settings {
         GB_OPTION_ROW(NAME, "key-file", gb_connect_settings, key_file, "FILE",                     \
                       "the private key of --cert-file")
 
-/* Says what fails. `attempt_ms` as in goblin_client_options. Blocks. Owns: *out, NULL after a
- * failure, is the caller's to close. */
+/* Says what fails. `attempt_ms` as in goblin_client_options. A cluster that does not answer is tried
+ * again for `patience_ms`. Blocks. Owns: *out, NULL after a failure, is the caller's to close. */
 enum gb_exit gb_connect_open(struct goblin_client **out, const char *verb,
-                             const struct gb_connect_settings *settings, uint32_t attempt_ms);
+                             const struct gb_connect_settings *settings, uint32_t attempt_ms,
+                             int64_t patience_ms);
+
+/* What the user knows of a watch's connection. Starts zeroed. */
+struct gb_connect_outage {
+    int64_t since_ms; /* 0: there is none */
+    bool said;
+};
+
+/* Called after every poll: warns of an outage that outlasts a failover, and says when it ends. */
+void gb_connect_observe(struct gb_connect_outage *outage, const struct goblin_client_watch *watch,
+                        const char *verb);
 
 /* Says why a call of the client failed with `status`. */
 enum gb_exit gb_connect_say(const struct goblin_client *client, const char *verb, int status);

@@ -24,8 +24,7 @@
 #include "cli/util/say.h"
 
 #define TICK_MS      25
-#define TERM_DIVISOR 4    /* SIGTERM when this part of the TTL is left */
-#define KILL_DIVISOR 10   /* SIGKILL likewise */
+#define KILL_DIVISOR 10   /* SIGKILL when this part of the TTL is left */
 #define LEFTOVER_MS  2000 /* from SIGTERM to SIGKILL, for what the command leaves running */
 
 enum { EXIT_NOT_RUNNABLE = 126, EXIT_NOT_FOUND = 127, EXIT_SIGNALLED = 128 };
@@ -118,7 +117,7 @@ static void enforce(struct duty *duty)
         duty->phase = PHASE_TIDYING;
         duty->kill_at_ms = now_ms + LEFTOVER_MS;
         gb_descendants_signal(SIGTERM);
-    } else if (duty->phase == PHASE_RUNNING && left_ms <= duty->ttl_ms / TERM_DIVISOR) {
+    } else if (duty->phase == PHASE_RUNNING && left_ms <= duty->ttl_ms / GB_GUARD_TERM_DIVISOR) {
         duty->phase = PHASE_ABORTING;
         duty->kill_at_ms = duty->held_until_ms - duty->ttl_ms / KILL_DIVISOR;
         gb_descendants_signal(now_ms < duty->kill_at_ms ? SIGTERM : SIGKILL);
@@ -139,8 +138,9 @@ static int supervise(struct duty *duty)
     /* Only now, because a write to standard error can block. */
     if (duty->phase == PHASE_ABORTING) {
         return (int)gb_say(GB_EXIT_FAULT, "lock: the command was ended: %s",
-                           duty->orders_fd < 0 ? "goblin lock was killed"
-                                               : "the lock could not be renewed");
+                           duty->orders_fd < 0
+                               ? "goblin lock was killed"
+                               : "the lock could not be renewed, or its key was changed");
     }
     return duty->code;
 }
@@ -159,7 +159,7 @@ static int run(int orders_fd, char *const *command, int64_t ttl_ms)
     if (gb_descendants_adopt(&error) < 0) {
         return (int)gb_say(GB_EXIT_FAULT, "lock: %s", error.text);
     }
-    if (first.held_until_ms - gb_guard_now_ms() <= ttl_ms / TERM_DIVISOR) {
+    if (first.held_until_ms - gb_guard_now_ms() <= ttl_ms / GB_GUARD_TERM_DIVISOR) {
         return (int)gb_say(GB_EXIT_FAULT, "lock: too little of --ttl is left to run the command");
     }
     (void)sigemptyset(&signals);

@@ -11,6 +11,8 @@
 #include <stdint.h>
 #include <sys/types.h>
 
+#define GB_GUARD_TERM_DIVISOR 4 /* SIGTERM when this part of the TTL is left */
+
 struct gb_guard {
     pid_t pid;
     int fd;

@@ -52,7 +52,9 @@ static int await_absence(struct goblin_client *client, struct goblin_slice key, 
     int status = GOBLIN_EXISTS;
     int result = goblin_client_watch(&watch, client, &key, 1, on_event, &status);
     int64_t left_ms = until_ms - gb_guard_now_ms();
+    struct gb_connect_outage outage = {.since_ms = 0};
     while (result >= 0 && status == GOBLIN_EXISTS && left_ms > 0) {
+        gb_connect_observe(&outage, watch, "lock");
         (void)goblin_client_poll(client, (int)gb_min((uint64_t)left_ms, 1000));
         left_ms = until_ms - gb_guard_now_ms();
     }
@@ -67,12 +69,12 @@ static bool may_pass(int status)
 }
 
 static enum gb_exit acquire(struct goblin_client_lock **lock, struct goblin_client *client,
-                            struct goblin_slice key, const struct lock_settings *settings)
+                            struct goblin_slice key, const struct lock_settings *settings,
+                            int64_t start_ms)
 {
-    int64_t now_ms = gb_guard_now_ms();
-    int64_t until_ms = settings->wait_ms == FOR_EVER || settings->wait_ms > INT64_MAX - now_ms
+    int64_t until_ms = settings->wait_ms == FOR_EVER || settings->wait_ms > INT64_MAX - start_ms
                            ? INT64_MAX
-                           : now_ms + settings->wait_ms;
+                           : start_ms + settings->wait_ms;
     uint32_t ttl_s = (uint32_t)(settings->ttl_ms / 1000);
     int result = goblin_client_lock(lock, client, key, ttl_s, 0);
     while (may_pass(result) && gb_guard_now_ms() < until_ms) {
@@ -93,48 +95,50 @@ static enum gb_exit acquire(struct goblin_client_lock **lock, struct goblin_clie
 
 /* ---- holding ------------------------------------------------------------------------------- */
 
+struct ending {
+    int status;     /* of the guard, as waitpid gives it */
+    int key_signal; /* the last that came from the terminal, or 0 */
+};
+
 /* The signal to pass on, or 0. The terminal sends its keys' signals to the command as well. */
-static int await_signal(const sigset_t *signals)
+static int await_signal(const sigset_t *signals, struct ending *ending)
 {
     siginfo_t info;
     int number = sigtimedwait(signals, &info, &(struct timespec){.tv_nsec = TICK_NS});
     if (number < 0 || number == SIGCHLD) {
         return 0;
     }
-    return (number == SIGINT || number == SIGQUIT) && info.si_code == SI_KERNEL ? 0 : number;
+    if ((number == SIGINT || number == SIGQUIT) && info.si_code == SI_KERNEL) {
+        ending->key_signal = number;
+        return 0;
+    }
+    return number;
 }
 
-/* Returns the guard's status, as waitpid gives it. */
-static int hold(struct goblin_client_lock *lock, const struct gb_guard *guard)
+static struct ending hold(struct goblin_client_lock *lock, const struct gb_guard *guard)
 {
     static const int awaited[] = {SIGCHLD, SIGHUP,  SIGINT,  SIGQUIT,
                                   SIGTERM, SIGUSR1, SIGUSR2, SIGALRM};
     struct gb_guard_order order = {.token = goblin_client_lock_token(lock)};
     sigset_t signals;
-    int status = 0;
+    struct ending ending = {.status = 0};
     (void)sigemptyset(&signals);
     for (size_t i = 0; i < sizeof(awaited) / sizeof(awaited[0]); i++) {
         (void)sigaddset(&signals, awaited[i]);
     }
     (void)pthread_sigmask(SIG_BLOCK, &signals, NULL);
-    while (waitpid(guard->pid, &status, WNOHANG) == 0) {
+    while (waitpid(guard->pid, &ending.status, WNOHANG) == 0) {
         order.held_until_ms = gb_guard_now_ms(); /* first: a pause here must not add time */
         order.held_until_ms += (int64_t)goblin_client_lock_left_ms(lock);
         gb_guard_send(guard, &order);
-        order.signal = await_signal(&signals);
+        order.signal = await_signal(&signals, &ending);
     }
     (void)close(guard->fd);
-    return status;
+    return ending;
 }
 
-static enum gb_exit run_locked(struct goblin_client_lock *lock, const struct gb_guard *guard)
+static enum gb_exit release(struct goblin_client_lock *lock, enum gb_exit code)
 {
-    int status = hold(lock, guard);
-    if (!WIFEXITED(status)) {
-        /* The command died with it, but its children may live: the lock is left to expire. */
-        _exit((int)gb_say(GB_EXIT_FAULT, "lock: the command's guard process was killed"));
-    }
-    enum gb_exit code = (enum gb_exit)WEXITSTATUS(status);
     int result = goblin_client_unlock(lock);
     if (result == GOBLIN_MISS) {
         return gb_say(code == GB_EXIT_OK ? GB_EXIT_FAULT : code,
@@ -143,6 +147,37 @@ static enum gb_exit run_locked(struct goblin_client_lock *lock, const struct gb_
     if (result < 0) {
         return gb_say(code, "warning: the lock stays until it expires: %s",
                       goblin_client_strerror(result));
+    }
+    return code;
+}
+
+/* A shell ends its script after Ctrl-C only if the program has died of the signal. */
+static void die_of_interrupt(void)
+{
+    sigset_t signals;
+    (void)sigemptyset(&signals);
+    (void)sigaddset(&signals, SIGINT);
+    (void)signal(SIGINT, SIG_DFL);
+    (void)pthread_sigmask(SIG_UNBLOCK, &signals, NULL);
+    (void)raise(SIGINT);
+}
+
+static enum gb_exit run_locked(struct goblin_client_lock *lock, const struct gb_guard *guard,
+                               int64_t ttl_ms)
+{
+    const struct ending ending = hold(lock, guard);
+    if (!WIFEXITED(ending.status)) {
+        /* The command died with it, but its children may live: the lock is left to expire. */
+        _exit((int)gb_say(GB_EXIT_FAULT, "lock: the command's guard process was killed"));
+    }
+    enum gb_exit code = (enum gb_exit)WEXITSTATUS(ending.status);
+    if (code == GB_EXIT_FAULT &&
+        (int64_t)goblin_client_lock_left_ms(lock) <= ttl_ms / GB_GUARD_TERM_DIVISOR) {
+        _exit(code); /* renewals fail, so a release would only wait for its timeout */
+    }
+    code = release(lock, code);
+    if (ending.key_signal == SIGINT && (int)code == 128 + SIGINT) {
+        die_of_interrupt();
     }
     return code;
 }
@@ -168,14 +203,16 @@ static enum gb_exit run_lock(const struct gb_verb_call *call)
     uint32_t attempt_ms = (uint32_t)gb_min(2000, gb_max(500, (uint64_t)settings->ttl_ms / 6));
     struct goblin_client *client = NULL;
     struct goblin_client_lock *lock = NULL;
-    enum gb_exit code = gb_connect_open(&client, "lock", &settings->connect, attempt_ms);
-    code = code == GB_EXIT_OK ? acquire(&lock, client, key, settings) : code;
+    int64_t start_ms = gb_guard_now_ms();
+    enum gb_exit code =
+        gb_connect_open(&client, "lock", &settings->connect, attempt_ms, settings->wait_ms);
+    code = code == GB_EXIT_OK ? acquire(&lock, client, key, settings, start_ms) : code;
     goblin_client_close(client);
     if (code != GB_EXIT_OK) {
         gb_guard_dismiss(&guard);
         return code;
     }
-    return run_locked(lock, &guard);
+    return run_locked(lock, &guard, settings->ttl_ms);
 }
 
 const struct gb_verb gb_verbs_lock = {

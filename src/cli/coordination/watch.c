@@ -91,7 +91,9 @@ static int write_text(const struct goblin_client_event *event)
 {
     (void)printf("%s\t%" PRIu64 "\t", name_of(event), event->version);
     gb_text_print_bytes(stdout, event->key);
-    if (event->status == GOBLIN_OK && !event->value_omitted) {
+    if (event->value_omitted) {
+        (void)printf("\t\\omitted: %" PRIu64 " bytes", event->size);
+    } else if (event->status == GOBLIN_OK) {
         (void)putchar('\t');
         gb_text_print_bytes(stdout, event->value);
     }
@@ -173,7 +175,9 @@ static enum gb_exit follow(struct watcher *watcher)
     if (result < 0) {
         return gb_connect_say(watcher->client, "watch", result);
     }
+    struct gb_connect_outage outage = {.since_ms = 0};
     while (watcher->phase != WATCH_ENDED && !reader_has_left()) {
+        gb_connect_observe(&outage, watch, "watch");
         (void)goblin_client_poll(watcher->client, READER_CHECK_MS);
     }
     goblin_client_unwatch(watch);
@@ -190,7 +194,7 @@ static enum gb_exit run_watch(const struct gb_verb_call *call)
         gb_text_parse_key(call->operands[0], false, storage, &watcher.key, &error) < 0) {
         return gb_say(GB_EXIT_USAGE, "watch: %s", error.text);
     }
-    enum gb_exit code = gb_connect_open(&watcher.client, "watch", &settings->connect, 0);
+    enum gb_exit code = gb_connect_open(&watcher.client, "watch", &settings->connect, 0, 0);
     code = code == GB_EXIT_OK ? follow(&watcher) : code;
     goblin_client_close(watcher.client);
     return code;

@@ -153,6 +153,15 @@ int gb_directory_check_vacant(const char *path, struct goblin_error *error)
     return rc;
 }
 
+int gb_directory_check_no_store(const char *path, struct goblin_error *error)
+{
+    char identity[PATH_MAX];
+    (void)snprintf(identity, sizeof(identity), "%s/GOBLIN", path);
+    return has(AT_FDCWD, identity)
+               ? gb_explain_fail(error, -ENOTEMPTY, "%s holds a store, not a cluster node", path)
+               : GOBLIN_OK;
+}
+
 static int lock(const struct gb_directory *directory, struct goblin_error *error)
 {
     for (unsigned i = 0; i < LOCK_TRIES; i++) {

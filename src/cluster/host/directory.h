@@ -20,6 +20,9 @@ struct gb_directory {
 /* -EEXIST: `path` holds a node, or something else in the place of one. Changes nothing. */
 int gb_directory_check_vacant(const char *path, struct goblin_error *error);
 
+/* -ENOTEMPTY: `path` is the directory of a store, standalone or of a node. */
+int gb_directory_check_no_store(const char *path, struct goblin_error *error);
+
 /* Removes what an earlier creation left, and makes empty directories for the stores. After success,
  * gb_directory_commit or gb_directory_abort is due. */
 int gb_directory_begin(struct gb_directory *directory, const char *path,

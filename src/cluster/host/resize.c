@@ -86,7 +86,8 @@ static int plan(struct change *change, const struct gb_cluster_resizing *resizin
 {
     int rc = gb_layout_load(&change->from, resizing->dir, 0, error);
     if (rc < 0) {
-        return rc;
+        return rc == -ENOENT && gb_directory_check_no_store(resizing->dir, error) < 0 ? -ENOTEMPTY
+                                                                                      : rc;
     }
     struct gb_layout_record record = change->from.record;
     record.present = true;

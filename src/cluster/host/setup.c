@@ -249,6 +249,7 @@ int gb_cluster_init(const struct gb_cluster_init_options *options, uint64_t *clu
         plan.record.name_hash = XXH3_64bits(options->name, strlen(options->name)) | 1;
     }
     rc = rc < 0 ? rc : gb_directory_check_vacant(options->dir, error);
+    rc = rc < 0 || !options->if_absent ? rc : gb_directory_check_no_store(options->dir, error);
     rc = rc < 0 || options->backup == NULL ? rc : adopt_backup(&head, options, error);
     rc = rc < 0 ? rc : create(&plan, &head, options, error);
     if (rc == -EEXIST && options->if_absent) {

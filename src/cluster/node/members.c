@@ -83,16 +83,32 @@ static const char *add(struct gb_kv_members *members, const struct gb_kv_member 
     return NULL;
 }
 
+static bool has_address(const struct gb_kv_member *member, const char *address)
+{
+    return strcmp(member->peer, address) == 0 || strcmp(member->grpc, address) == 0;
+}
+
 static const char *readdress(struct gb_kv_members *members, size_t at,
                              const struct gb_kv_member *to)
 {
+    struct gb_kv_member *member = &members->list[at];
+    const char *grpc = to->grpc[0] != '\0' ? to->grpc : member->grpc;
+    if (strcmp(to->peer, grpc) == 0) {
+        return "the peer address and the gRPC address must differ";
+    }
+    if (strcmp(to->peer, member->grpc) == 0 && strcmp(grpc, member->peer) == 0) {
+        return "the addresses are swapped: the peer address comes first";
+    }
     for (unsigned i = 0; i < members->count; i++) {
-        if (i != at && strcmp(members->list[i].peer, to->peer) == 0) {
+        if (i != at && has_address(&members->list[i], to->peer)) {
             return "another member has this peer address";
         }
+        if (i != at && strcmp(grpc, member->grpc) != 0 && has_address(&members->list[i], grpc)) {
+            return "another member has this gRPC address";
+        }
     }
-    memcpy(members->list[at].peer, to->peer, sizeof(to->peer));
-    memcpy(members->list[at].grpc, to->grpc, sizeof(to->grpc));
+    memcpy(member->peer, to->peer, sizeof(to->peer));
+    memmove(member->grpc, grpc, sizeof(to->grpc));
     return NULL;
 }
 

@@ -163,7 +163,8 @@ static int bind_address(const struct gb_cluster_options *settings, const char *a
         int fd = rc = open_socket(lookup.found);
         set_option(fd, SOL_SOCKET, SO_REUSEADDR, 1);
         if (fd < 0 || bind(fd, lookup.found->ai_addr, lookup.found->ai_addrlen) != 0) {
-            rc = gb_explain_fail(error, -errno, "peer address %s: %s", address, strerror(errno));
+            rc = gb_explain_fail(error, -errno, "peer address %s: %s; --peer-listen sets another",
+                                 address, strerror(errno));
         }
         if (fd >= 0 && rc < 0) {
             (void)close(fd);

@@ -2,9 +2,11 @@
 import json
 import os
 import re
+import select
 import subprocess
 import sys
 import textwrap
+import time
 
 from nodes import ELECTION, PATIENCE_S, Program, expect, until
 
@@ -68,27 +70,44 @@ def the_script_founds_and_grows_a_cluster():
 
 
 def members_move():
+    program.insist('cluster', 'transfer', 3, *server(1))  # so that no failover disturbs the watch
+    watch = subprocess.Popen([program.path, 'watch', *server(3), 'moved'], stdout=subprocess.PIPE, text=True)
+    expect(watch.stdout.readline().split()[0], 'synced')
     for number in hosts:  # the first is announced and then moves; the others have moved already
         old = server(number)
         hosts[number] = f'{NET}.{10 + number}'
         if number == 1:
             program.insist('cluster', 'readdress', member(number), *old)
+        if number == 3:
+            time.sleep(6)  # clients ask for the members every 5 s
         stop(number)
         start(number, '160M')
         program.insist('cluster', 'readdress', member(number), *server(number % 3 + 1))
         await_health()
+    program.insist('put', *server(1), 'moved', '/dev/null')
+    assert select.select([watch.stdout], [], [], PATIENCE_S)[0], 'the watch has lost the cluster'
+    expect(watch.stdout.readline().split()[0], 'put')
+    watch.terminate()
+    watch.wait()
     for number in hosts:  # now no node could reach another at its first address
         stop(number)
     for number in hosts:
         start(number, '160M')
     await_health()
     leader = status(1)['leader']
-    program.run('cluster', 'readdress', member(leader), *server(leader))
+    program.run('cluster', 'readdress', member(leader).split(',')[0], *server(leader))
     expect([(each['peer'], each['grpc'], each['voter']) for each in status(2)['members']],
            [(f'{host}:5254', f'{host}:50055', True) for host in hosts.values()])
     assert '--if-absent' in program.run('get', *server(3), 'script')
     program.refuses(FAULT, 'no member has this id', 'cluster', 'readdress', '7=127.0.0.1:1', *server(1))
     program.refuses(FAULT, 'another member has', 'cluster', 'readdress', f'1={hosts[2]}:5254', *server(1))
+    for message, addresses in (('this peer address', f'{hosts[2]}:50055'),
+                               ('this gRPC address', f'{hosts[1]}:5254,{hosts[2]}:50055'),
+                               ('this gRPC address', f'{hosts[1]}:5254,{hosts[2]}:5254'),
+                               ('must differ', f'{hosts[1]}:1,{hosts[1]}:1'),
+                               ('must differ', f'{hosts[1]}:50055'),
+                               ('swapped', f'{hosts[1]}:50055,{hosts[1]}:5254')):
+        program.refuses(FAULT, message, 'cluster', 'readdress', f'1={addresses}', *server(1))
 
 
 def only_the_same_node_is_accepted():
@@ -101,6 +120,10 @@ def only_the_same_node_is_accepted():
     program.refuses(FAULT, 'that --id names', *words, '--if-absent', '--id', 2, '--name', 'orders', *members)
     program.refuses(FAULT, 'that --name', *words, '--if-absent', '--id', 1, '--name', 'other', *members)
     program.refuses(FAULT, 'that --join names', *words, '--if-absent', '--id', 1, '--join', 'abc')
+    program.run('init', f'{work}/store', '--size', '16M')
+    for store in (f'{work}/store', f'{work}/1/data'):
+        program.refuses(FAULT, 'holds a store', 'cluster', 'init', store, '--if-absent', '--id', 1, *members)
+        program.refuses(FAULT, 'holds a store', 'cluster', 'resize', store, '--size', '128M')
     os.makedirs(f'{work}/foreign/data')
     program.refuses(FAULT, 'holds other data', 'cluster', 'init', f'{work}/foreign', '--if-absent', '--id', 1, *members)
 
@@ -114,7 +137,7 @@ def every_node_gives_a_verdict():
     stop(3)
     for number in (1, 2):
         text = until('degraded', lambda number=number: says(number, 'degraded: node 3 is unreachable\n'))
-        assert re.search(r'^3 +voter +unreachable +\d+ .*\n\nquota: 1 of', text, re.M), text
+        assert re.search(r'^3 +voter +unreachable +\d+ .*\n\nquota: 2 of', text, re.M), text
     stop(2)
     until('no quorum', lambda: says(1, 'no quorum: this node reaches no leader with a working majority; '
                                        'node 2 is unreachable; node 3 is unreachable\n'))

@@ -1,6 +1,8 @@
 """goblin watch and goblin lock against real nodes: shell.py GOBLIN SCRATCH BIN"""
+import contextlib
 import json
 import os
+import pty
 import signal
 import subprocess
 import sys
@@ -9,8 +11,8 @@ from nodes import PATIENCE_S, Program, expect
 from setups import TOKENS, dev_cluster, secure_node
 
 
-def start(*words):
-    return subprocess.Popen([program.path, *words], stdout=subprocess.PIPE, text=True)
+def start(*words, errors=None):
+    return subprocess.Popen([program.path, *words], stdout=subprocess.PIPE, stderr=errors, text=True)
 
 
 def holder(*options):
@@ -20,9 +22,51 @@ def holder(*options):
     return process, f'/proc/{int(process.stdout.readline())}'
 
 
+def ctrl_c_ends_lock_by_the_signal():
+    pid, terminal = pty.fork()
+    if pid == 0:
+        signal.signal(signal.SIGINT, signal.SIG_DFL)
+        os.execv(program.path, [program.path, 'lock', *server, 'c', '--', sys.executable, '-c',
+                                'import signal; signal.signal(2, signal.SIG_DFL); print(); signal.pause()'])
+    os.read(terminal, 100)
+    os.write(terminal, b'\x03')
+    expect(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), -signal.SIGINT)
+    os.close(terminal)
+    program.run('lock', *server, '--wait', '0', 'c', 'true')
+
+
+def an_omitted_value_is_not_an_empty_one():
+    nodes[1].put('large', bytes(4 << 20))
+    watch = start('watch', *server, '--prefix', 'large')
+    expect(watch.stdout.readline().split('\t')[3], '\\omitted: 4194304 bytes\n')
+    watch.stdout.close()
+    expect(watch.wait(PATIENCE_S), 0)
+
+
+def an_outage_is_reported_and_outlasted():
+    watch = start('watch', *server, 'k', errors=subprocess.PIPE)
+    expect(watch.stdout.readline().split()[0], 'synced')
+    first, child = holder('--ttl', '2s', 'o')
+    for node in nodes[1:]:
+        node.send(signal.SIGSTOP)
+    expect((first.wait(PATIENCE_S), os.path.exists(child)), (3, False))
+    assert 'no leader can be reached' in watch.stderr.readline()
+    waiter = start('lock', '--server', nodes[0].at('http'), '--wait', '5m', 'o', 'true')
+    with contextlib.suppress(subprocess.TimeoutExpired):
+        waiter.wait(11)  # longer than one attempt
+    for node in nodes[1:]:
+        node.send(signal.SIGCONT)
+    expect(waiter.wait(PATIENCE_S), 0)
+    assert 'connected again' in watch.stderr.readline()
+    watch.stdout.close()
+    expect(watch.wait(PATIENCE_S), 0)
+
+
 program, work = Program(sys.argv[1]), sys.argv[2]
 program.refuses(2, '--server is required', 'watch', 'k')
 program.refuses(2, 'whole number', 'lock', '--ttl', '1500ms', 'k', 'true')
+program.refuses(2, 'one address', 'watch', '--server', '127.0.0.1:1,127.0.0.1:2', 'k')
+program.refuses(2, 'not a URL', 'watch', '--grpc', 'http://127.0.0.1:1', 'k')
 with dev_cluster(program, work) as nodes:
     server = ('--server', nodes[1].at('http'))
     subprocess.run([f'{sys.argv[3]}/cluster_ranges_test', nodes[1].at('grpc')], check=True,
@@ -47,6 +91,9 @@ with dev_cluster(program, work) as nodes:
         program.run('lock', *server, 'a', '--', 'test', '!', '-e', child)
         first.send_signal(signal.SIGCONT)
         expect(first.wait(PATIENCE_S), code)
+    ctrl_c_ends_lock_by_the_signal()
+    an_omitted_value_is_not_an_empty_one()
+    an_outage_is_reported_and_outlasted()
 with secure_node(program, work) as node:
     with open(f'{work}/token', 'w', encoding='utf-8') as file:
         file.write(TOKENS['write'])
