@@ -8,6 +8,7 @@
 #include <goblin-client.h>
 
 #include "base/bits.h"
+#include "base/clock.h"
 #include "base/explain.h"
 #include "bench/cluster/cluster.h"
 
@@ -49,13 +50,6 @@ struct run {
     const char *fault; /* the first; static */
 };
 
-static int64_t read_ns(clockid_t clock)
-{
-    struct timespec now = {0};
-    (void)clock_gettime(clock, &now);
-    return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
-}
-
 static void fail(struct run *run, const char *why)
 {
     run->fault = run->fault != NULL ? run->fault : why;
@@ -64,7 +58,7 @@ static void fail(struct run *run, const char *why)
 static void arrive(struct run *run)
 {
     run->awaited--;
-    run->moved_ns = read_ns(CLOCK_MONOTONIC);
+    run->moved_ns = gb_now_ns();
 }
 
 static void take_change(struct watcher *watcher, const struct goblin_client_event *event)
@@ -131,7 +125,7 @@ static void put(struct run *run, unsigned index)
     *writer = (struct writer){.run = run,
                               .writes = writer->writes + 1,
                               .awaited = run->figures.receivers + 1,
-                              .sent_ns = read_ns(CLOCK_MONOTONIC)};
+                              .sent_ns = gb_now_ns()};
     gb_store_le64(value, index);
     gb_store_le64(value + 8, writer->writes);
     run->awaited += writer->awaited;
@@ -145,7 +139,7 @@ static void put(struct run *run, unsigned index)
 static void poll_once(struct run *run, struct goblin_client *client)
 {
     (void)goblin_client_poll(client, 10);
-    int64_t now_ns = read_ns(CLOCK_MONOTONIC);
+    int64_t now_ns = gb_now_ns();
     if (now_ns - run->idle_polled_ns > IDLE_POLL_NS) {
         run->idle_polled_ns = now_ns;
         (void)goblin_client_poll(run->idle, 0);
@@ -160,7 +154,7 @@ static void poll_once(struct run *run, struct goblin_client *client)
 
 static void drain(struct run *run, struct goblin_client *client)
 {
-    run->moved_ns = read_ns(CLOCK_MONOTONIC);
+    run->moved_ns = gb_now_ns();
     while (run->awaited > 0 && run->fault == NULL) {
         poll_once(run, client);
     }
@@ -195,7 +189,7 @@ static void establish(struct run *run)
 {
     struct gb_cbench_watches *figures = &run->figures;
     uint64_t rss_bytes = leader_usage(run).rss_bytes;
-    int64_t start_ns = read_ns(CLOCK_MONOTONIC);
+    int64_t start_ns = gb_now_ns();
     for (uint64_t i = 0; i < figures->others; i++) {
         watch(run, run->idle, &run->watchers[figures->receivers + i], 2 * i);
     }
@@ -205,14 +199,14 @@ static void establish(struct run *run)
         watch(run, run->client, &run->watchers[i], written_prefix(run));
     }
     drain(run, run->client);
-    figures->establish_ms = (double)(read_ns(CLOCK_MONOTONIC) - start_ns) / 1e6;
+    figures->establish_ms = (double)(gb_now_ns() - start_ns) / 1e6;
     figures->rss_growth_bytes = (double)leader_usage(run).rss_bytes - (double)rss_bytes;
 }
 
 /* Returns the seconds until the last event had arrived. */
 static double write_for(struct run *run, double seconds)
 {
-    int64_t start_ns = read_ns(CLOCK_MONOTONIC);
+    int64_t start_ns = gb_now_ns();
     run->moved_ns = start_ns;
     run->writes = 0;
     gb_histogram_init(&run->group.latency_ns);
@@ -223,9 +217,9 @@ static double write_for(struct run *run, double seconds)
             }
         }
         poll_once(run, run->client);
-    } while (run->fault == NULL && (double)(read_ns(CLOCK_MONOTONIC) - start_ns) < seconds * 1e9);
+    } while (run->fault == NULL && (double)(gb_now_ns() - start_ns) < seconds * 1e9);
     drain(run, run->client);
-    return (double)(read_ns(CLOCK_MONOTONIC) - start_ns) / 1e9;
+    return (double)(gb_now_ns() - start_ns) / 1e9;
 }
 
 static int measure(struct run *run, struct gb_cbench_rows *rows, struct goblin_error *error)
@@ -240,11 +234,11 @@ static int measure(struct run *run, struct gb_cbench_rows *rows, struct goblin_e
     establish(run);
     (void)write_for(run, nodes->options->duration_s / 5);
     double cpu_s = leader_usage(run).cpu_s;
-    int64_t own_ns = read_ns(CLOCK_THREAD_CPUTIME_ID);
+    int64_t own_ms = gb_clock_read_ms(CLOCK_THREAD_CPUTIME_ID);
     double seconds = write_for(run, nodes->options->duration_s);
     double writes = (double)run->writes;
     shared.client_cpu_us_per_op =
-        (double)(read_ns(CLOCK_THREAD_CPUTIME_ID) - own_ns) / 1e3 / writes;
+        (double)(gb_clock_read_ms(CLOCK_THREAD_CPUTIME_ID) - own_ms) * 1e3 / writes;
     run->figures.leader_cpu_us = (leader_usage(run).cpu_s - cpu_s) * 1e6 / writes;
     (void)goblin_client_poll(run->idle, 0);
     if (run->fault != NULL) {
