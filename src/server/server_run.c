@@ -82,7 +82,8 @@ static void print_start(struct gb_server *server)
                  server->loop_count, server->loop_count == 1 ? "" : "s");
     for (unsigned i = 0; i < server->listener_count; i++) {
         const struct gb_listener *listener = &server->listeners[i];
-        (void)printf("  %-9s %s\n", gb_server_listener_name(listener), listener->address);
+        (void)printf("  %-9s %s%s\n", gb_server_listener_name(listener), listener->address,
+                     listener->tls ? " (TLS)" : "");
         if (!listener->admin && listener->protocol->example != NULL && !listener->is_unix &&
             !listener->tls) {
             (void)fputs("            ", stdout);

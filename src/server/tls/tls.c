@@ -366,19 +366,19 @@ struct place {
 };
 
 /* The next record's text: in place if one piece has all of it, else gathered. */
-static size_t gather(struct place *at, unsigned char room[RECORD_BYTES], const void **text)
+static size_t gather(struct place *at, unsigned char *room, size_t most, const void **text)
 {
     size_t len = 0;
-    while (at->left > 0 && len < RECORD_BYTES) {
+    while (at->left > 0 && len < most) {
         const unsigned char *from = (const unsigned char *)at->iov->iov_base + at->offset;
-        size_t n = (size_t)gb_min(at->iov->iov_len - at->offset, RECORD_BYTES - len);
+        size_t n = (size_t)gb_min(at->iov->iov_len - at->offset, most - len);
         at->offset += n;
         if (at->offset == at->iov->iov_len) {
             at->iov++;
             at->left--;
             at->offset = 0;
         }
-        if (len == 0 && (n == RECORD_BYTES || at->left == 0)) {
+        if (len == 0 && (n == most || at->left == 0)) {
             *text = from;
             return n;
         }
@@ -393,10 +393,12 @@ ssize_t gb_tls_send(struct gb_tls_session *session, const struct iovec *iov, siz
 {
     unsigned char room[RECORD_BYTES];
     struct place at = {.iov = iov, .left = count};
+    /* With TLS 1.2, GnuTLS 3.7 does not enforce a client's max_fragment_length itself. */
+    size_t most = (size_t)gb_min(RECORD_BYTES, gnutls_record_get_max_size(session->gnutls));
     size_t taken = 0;
     while (send_unsent(session)) {
         const void *text = NULL;
-        size_t len = gather(&at, room, &text);
+        size_t len = gather(&at, room, most, &text);
         if (len == 0) {
             return (ssize_t)taken;
         }

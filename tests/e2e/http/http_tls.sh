@@ -48,6 +48,12 @@ secure 403 one.example /k -T large -H "$read"
 secure 201 one.example /k -T large -H "$write"
 secure 200 two.example /k -H "$read"
 same body large
+for version in -tls1_2 -tls1_3; do # a small device asks for short records
+    printf 'GET /k HTTP/1.0\r\n%s\r\n\r\n' "$read" |
+        timeout 30 openssl s_client -connect "$https" -quiet "$version" -maxfraglen 512 2>/dev/null |
+        tail -c 3000000 >body || true
+    same body large
+done
 secure 200 two.example /k -H "$write"
 secure 401 two.example /k -H 'Authorization: Bearer a-token-that-may-rea'
 secure 401 two.example /k -H 'Authorization: Bearer a-token-that-may-readx'
