@@ -332,12 +332,24 @@ static void forward_interim(void *arg, int status, struct gb_http_text lines)
     gb_http_response_send_interim(arg, status, response);
 }
 
+/* Those that IANA's registry of HTTP methods marks as safe. */
+static bool is_safe(const char *method)
+{
+    static const char *const safe[] = {"GET",      "HEAD",   "OPTIONS", "TRACE",
+                                       "PROPFIND", "REPORT", "SEARCH",  "QUERY"};
+    for (size_t i = 0; i < sizeof(safe) / sizeof(safe[0]); i++) {
+        if (strcmp(method, safe[i]) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void describe_passing(const struct gb_http_request *request, struct gb_origin_ask *ask)
 {
     const struct gb_http_fields *fields = &request->fields;
     ask->method = request->method_name;
-    ask->unsafe = request->method != GB_HTTP_GET && request->method != GB_HTTP_HEAD &&
-                  request->method != GB_HTTP_OPTIONS && strcmp(ask->method, "TRACE") != 0;
+    ask->unsafe = !is_safe(ask->method);
     ask->has_body = request->method != GB_HTTP_HEAD &&
                     (fields->transfer_encoding.at != NULL || fields->content_length.at != NULL);
     ask->body_bytes = GB_ORIGIN_HEAD_LENGTH_UNKNOWN;

@@ -34,7 +34,8 @@ void gb_origin_orphan_watch(struct gb_origin_fill *fill)
 {
     const struct goblin_slice key = {fill->key, fill->key_len};
     if (!fill->head_over && !fill->orphan.background &&
-        (fill->unstored || gb_origin_is_unshared(fill->origin, key, fill->with_cookie))) {
+        (!fill->attempt.sent || fill->unstored || fill->authorized ||
+         gb_origin_is_unshared(fill->origin, key, fill->with_cookie))) {
         abandon(fill);
         return;
     }

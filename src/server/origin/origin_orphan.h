@@ -3,7 +3,8 @@
  *
  * A response of known length is fetched to its end, for the store. A long poll or an endless stream
  * would keep its connection to the origin for nothing. So without a length, a fill that has no
- * follower must receive GB_LIMITS_PROGRESS_BYTES within GB_ORIGIN_ORPHAN_MS.
+ * follower must receive GB_LIMITS_PROGRESS_BYTES within GB_ORIGIN_ORPHAN_MS. A request that has not
+ * been sent yet, or whose response is unlikely to be stored, ends at once.
  *
  * Threads: the fill's home loop.
  */

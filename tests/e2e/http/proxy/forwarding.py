@@ -106,6 +106,14 @@ class Requests(Rig):
         go.set()
         self.until(lambda: self.ask("/left", ONLY).status == 504)
 
+    def test_safe_methods_invalidate_nothing(self):
+        self.script(lambda o: (o.body(), o.reply(b"x")))
+        self.ask("/safe")
+        self.stored("/safe")
+        for method in "OPTIONS", "TRACE", "PROPFIND", "REPORT", "SEARCH", "QUERY":
+            self.assertEqual(self.ask("/safe", method=method).status, 200)
+            self.assertEqual(self.ask("/safe", ONLY).status, 200, method)
+
     def test_signed_requests_arrive_as_they_were_sent(self):
         def answer(o):
             o.head(200, 1, 'ETag: "a"', "Cache-Control: public, max-age=0, stale-while-revalidate=600")

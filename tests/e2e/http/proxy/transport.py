@@ -296,6 +296,48 @@ class Proxy(Rig):
         self.until(lambda: ended == set(heads))
 
 
+class OneOriginConnection(Rig):
+    more = "--threads", "1", "--origin-connections", "1", "--admin", "0"
+
+    def leave(self, data, has_arrived):
+        with connect(self.ports[0]) as client:
+            client.sendall(data)
+            self.until(has_arrived)
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+
+    def fetches(self):
+        metrics = self.ask("/metrics", port=1).body
+        return int(re.search(rb"\ngoblin_server_origin_requests_total (\d+)", metrics)[1])
+
+    def test_a_queued_request_is_not_sent_once_its_client_has_left(self):
+        go = threading.Event()
+        self.script(lambda o: (go.wait(60), o.reply(b"x")))
+        with connect(self.ports[0]) as first:
+            first.sendall(request(b"GET /first HTTP/1.1", b"Connection: close"))
+            self.until(lambda: self.seen)
+            started = self.fetches()
+            self.leave(request(b"GET /left HTTP/1.1"), lambda: self.fetches() > started)
+            self.fetches()  # the one loop has seen the reset by now
+            go.set()
+            self.assertEqual(statuses(read_all(first)), [200])
+        self.assertEqual(self.ask("/last").status, 200)
+        self.assertEqual([target for _, target, _ in self.seen], ["/first", "/last"])
+
+    def test_a_request_that_is_not_for_the_store_ends_with_its_client(self):
+        def answer(o):
+            if o.path == "/next":
+                return o.reply(b"x", control="no-store")
+            o.close_connection = True
+            if select.select([o.connection], [], [], 8)[0]:  # less than a storable one is given
+                closed.append(o.command)
+        for data in request(b"PROPFIND /dav HTTP/1.1"), get(b"Authorization: Bearer t"):
+            closed = []
+            self.script(answer)
+            self.leave(data, lambda: self.seen)
+            self.assertEqual(self.ask("/next").status, 200)
+            self.until(lambda: closed)
+
+
 class WithoutInterim(Rig):
     more = ("--ignore-1xx",)
 
