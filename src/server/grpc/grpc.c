@@ -74,16 +74,21 @@ static void accept_socket(struct gb_loop *loop, void *state, const struct gb_lis
     }
 }
 
-static void drain(struct gb_loop *loop, void *state)
+static void for_each_session(struct gb_loop *loop, void (*visit)(struct gb_grpc_session *session))
 {
-    (void)state;
     struct gb_conn *next = NULL;
     for (struct gb_conn *conn = gb_conn_next(loop, NULL); conn != NULL; conn = next) {
         next = gb_conn_next(loop, conn);
         if (gb_conn_listener(conn)->protocol == &gb_grpc_protocol) {
-            gb_grpc_session_drain(gb_conn_state(conn));
+            visit(gb_conn_state(conn));
         }
     }
+}
+
+static void drain(struct gb_loop *loop, void *state)
+{
+    (void)state;
+    for_each_session(loop, gb_grpc_session_drain);
 }
 
 static void log_kept(struct gb_loop *loop, const char *event, const struct goblin_error *error)
@@ -101,6 +106,9 @@ static void reload(struct gb_loop *loop, void *state)
     if (gb_tokens_load(&tokens, home->options->tokens_file, &error) < 0) {
         log_kept(loop, "tokens kept as they were", &error);
     } else {
+        if (tokens != NULL && gb_tokens_revoke_any(home->tokens, tokens)) {
+            for_each_session(loop, gb_grpc_session_revoke);
+        }
         gb_tokens_free(home->tokens);
         home->tokens = tokens;
     }

@@ -62,6 +62,9 @@ void gb_grpc_session_mark(struct gb_grpc_session *session); /* it has something 
 void gb_grpc_session_flush(struct gb_grpc_session *session);
 /* Sends GOAWAY and ends the calls that would never end by themselves. */
 void gb_grpc_session_drain(struct gb_grpc_session *session);
+/* Ends the streams that a token let in, and the calls whose request is still to come. A call does
+ * not keep its token, so each client has to present it again. */
+void gb_grpc_session_revoke(struct gb_grpc_session *session);
 
 void gb_grpc_headers_add(struct gb_grpc_call *call, struct gb_http_text name,
                          struct gb_http_text value);

@@ -131,6 +131,27 @@ static bool is_token(const struct token *token, const unsigned char *bytes, size
     return differences == 0;
 }
 
+static enum gb_role role_of(const struct gb_tokens *tokens, const unsigned char *bytes, size_t len)
+{
+    enum gb_role role = GB_ROLE_NONE;
+    for (size_t i = 0; i < tokens->count; i++) {
+        bool same = is_token(&tokens->list[i], bytes, len);
+        role = same && tokens->list[i].role > role ? tokens->list[i].role : role;
+    }
+    return role;
+}
+
+bool gb_tokens_revoke_any(const struct gb_tokens *before, const struct gb_tokens *after)
+{
+    for (size_t i = 0; i < before->count; i++) {
+        const struct token *token = &before->list[i];
+        if (role_of(after, token->bytes, token->len) < token->role) {
+            return true;
+        }
+    }
+    return after->anonymous < before->anonymous;
+}
+
 enum gb_tokens_verdict gb_tokens_judge(const struct gb_tokens *tokens,
                                        struct gb_http_text authorization, enum gb_role needed)
 {
@@ -144,11 +165,7 @@ enum gb_tokens_verdict gb_tokens_judge(const struct gb_tokens *tokens,
         return GB_TOKENS_UNKNOWN;
     }
     memcpy(bytes, given.at, given.len);
-    enum gb_role role = GB_ROLE_NONE;
-    for (size_t i = 0; i < tokens->count; i++) {
-        bool same = is_token(&tokens->list[i], bytes, given.len);
-        role = same && tokens->list[i].role > role ? tokens->list[i].role : role;
-    }
+    enum gb_role role = role_of(tokens, bytes, given.len);
     if (role == GB_ROLE_NONE) {
         return GB_TOKENS_UNKNOWN;
     }

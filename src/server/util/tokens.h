@@ -40,4 +40,7 @@ void gb_tokens_free(struct gb_tokens *tokens); /* accepts NULL */
 enum gb_tokens_verdict gb_tokens_judge(const struct gb_tokens *tokens,
                                        struct gb_http_text authorization, enum gb_role needed);
 
+/* Whether somebody may do less under `after` than under `before`. */
+bool gb_tokens_revoke_any(const struct gb_tokens *before, const struct gb_tokens *after);
+
 #endif
