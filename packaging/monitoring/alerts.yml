@@ -181,8 +181,9 @@ groups:
         expr: >-
           max by (job) (goblin_cluster_bytes / goblin_cluster_quota_bytes) > 0.85
           or max by (job) (goblin_cluster_keys / goblin_cluster_quota_keys) > 0.85
+          or max by (job) (goblin_cluster_key_bytes / goblin_cluster_quota_key_bytes) > 0.85
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.job }} has used {{ $value | humanizePercentage }} of its quota'
-          description: At the quota, writes are refused. Delete keys, or restore a backup into a larger cluster.
+          description: At the quota, writes are refused. Delete keys, or resize the nodes.

@@ -94,10 +94,28 @@ static void print_holdings(const json_t *status)
                  number_of(status, "stalled") != 0 ? "; the disk does not answer" : "");
 }
 
-static void print_status(const json_t *status)
+static void print_use(const json_t *status, const char *used_name, const char *quota_name)
 {
     char used[GB_UNITS_TEXT];
     char quota[GB_UNITS_TEXT];
+    (void)printf("%s of %s", gb_units_format_size(used, sizeof(used), number_of(status, used_name)),
+                 gb_units_format_size(quota, sizeof(quota), number_of(status, quota_name)));
+}
+
+static void print_quota(const json_t *status)
+{
+    (void)printf("\nquota: %" PRIu64 " of %" PRIu64 " keys, ", number_of(status, "keys"),
+                 number_of(status, "quota_keys"));
+    print_use(status, "bytes", "quota_bytes");
+    if (number_of(status, "quota_key_bytes") != 0) { /* release 0.2 does not report it */
+        (void)fputs("; the keys take ", stdout);
+        print_use(status, "key_bytes", "quota_key_bytes");
+    }
+    (void)putchar('\n');
+}
+
+static void print_status(const json_t *status)
+{
     uint64_t leader = number_of(status, "leader");
     const json_t *members = json_object_get(status, "members");
     print_verdict(status);
@@ -106,10 +124,7 @@ static void print_status(const json_t *status)
     for (size_t i = 0; i < json_array_size(members); i++) {
         print_member(json_array_get(members, i), leader);
     }
-    (void)printf("\nquota: %" PRIu64 " of %" PRIu64 " keys, %s of %s\n", number_of(status, "keys"),
-                 number_of(status, "quota_keys"),
-                 gb_units_format_size(used, sizeof(used), number_of(status, "bytes")),
-                 gb_units_format_size(quota, sizeof(quota), number_of(status, "quota_bytes")));
+    print_quota(status);
     (void)printf("cluster %s, term %" PRIu64 "%s\n", text_of(status, "cluster"),
                  number_of(status, "term"), leader == 0 ? ", no leader" : "");
     (void)printf("node %" PRIu64 ": %s, %s, applied %" PRIu64 " of %" PRIu64 " entries\n",

@@ -412,9 +412,11 @@ void gb_node_status(const struct gb_node *node, struct gb_kv_status *status)
     status->journal_bytes = node->journal.bytes;
     status->keys = node->data.totals.keys - node->data.internal.keys;
     status->bytes = node->data.totals.bytes - node->data.internal.bytes;
+    status->key_bytes = node->data.totals.key_bytes - node->data.internal.key_bytes;
     status->stored_answers = node->data.internal.keys;
     status->quota_keys = node->applied.quota.keys;
     status->quota_bytes = node->applied.quota.bytes;
+    status->quota_key_bytes = node->applied.quota.keys * GB_QUOTA_KEY_BYTES;
     status->max_value_bytes = gb_parts_max_value(node);
     status->copying = node->damaged || node->copying.id != 0;
     status->complete =

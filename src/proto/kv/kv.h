@@ -238,9 +238,11 @@ enum gb_kv_role { GB_KV_FOLLOWER, GB_KV_CANDIDATE, GB_KV_LEADER };
     X(journal_bytes, "bytes of entries in the journal")                                            \
     X(keys, "keys that count against the quota")                                                   \
     X(bytes, "bytes that count against the quota")                                                 \
+    X(key_bytes, "the total length of the keys that count against the quota")                      \
     X(stored_answers, "responses that are kept for retries")                                       \
     X(quota_keys, "the most keys that the cluster accepts")                                        \
     X(quota_bytes, "the most bytes that the cluster accepts")                                      \
+    X(quota_key_bytes, "the greatest total length of keys that the cluster accepts")               \
     X(peer_certificate_expiry_seconds, "the Unix time when --peer-cert expires; 0: none")          \
     X(peer_ca_certificate_expiry_seconds, "the Unix time when --peer-ca expires; 0: none")         \
     X(max_value_bytes, "the longest value that HTTP and memcached can store")                      \

@@ -71,8 +71,9 @@ static bool is_full(uint64_t used, uint64_t quota)
 void gb_kv_verdict_reach(struct gb_kv_verdict *verdict, const struct gb_kv_status *status)
 {
     const char *own = own_trouble(status);
-    bool full =
-        is_full(status->keys, status->quota_keys) || is_full(status->bytes, status->quota_bytes);
+    bool full = is_full(status->keys, status->quota_keys) ||
+                is_full(status->bytes, status->quota_bytes) ||
+                is_full(status->key_bytes, status->quota_key_bytes);
     verdict->reason[0] = '\0';
     if (own != NULL) {
         add_reason(verdict, own);

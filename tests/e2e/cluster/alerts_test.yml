@@ -301,7 +301,7 @@ tests:
           - exp_labels: {severity: warning, job: goblin-bad}
             exp_annotations:
               summary: goblin-bad has used 90% of its quota
-              description: At the quota, writes are refused. Delete keys, or restore a backup into a larger cluster.
+              description: At the quota, writes are refused. Delete keys, or resize the nodes.
 
   - interval: 1m
     input_series:
@@ -316,7 +316,22 @@ tests:
           - exp_labels: {severity: warning, job: goblin-bad}
             exp_annotations:
               summary: goblin-bad has used 90% of its quota
-              description: At the quota, writes are refused. Delete keys, or restore a backup into a larger cluster.
+              description: At the quota, writes are refused. Delete keys, or resize the nodes.
+
+  - interval: 1m
+    input_series:
+      - {series: 'goblin_cluster_key_bytes{job="goblin-bad",instance="bad"}', values: '90x30'}
+      - {series: 'goblin_cluster_key_bytes{job="goblin-good",instance="good"}', values: '80x30'}
+      - {series: 'goblin_cluster_quota_key_bytes{job="goblin-bad",instance="bad"}', values: '100x30'}
+      - {series: 'goblin_cluster_quota_key_bytes{job="goblin-good",instance="good"}', values: '100x30'}
+    alert_rule_test:
+      - alertname: GoblinClusterQuotaNearlyUsed
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: goblin-bad}
+            exp_annotations:
+              summary: goblin-bad has used 90% of its quota
+              description: At the quota, writes are refused. Delete keys, or resize the nodes.
 
   - interval: 1m
     input_series:

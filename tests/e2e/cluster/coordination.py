@@ -12,7 +12,7 @@ from google.protobuf import descriptor_pb2
 import goblin_coordination_pb2 as co
 import goblin_kv_pb2 as kv
 import reflection_pb2 as reflection
-from nodes import PATIENCE_S, Node, Program, expect, free_ports, settle
+from nodes import PATIENCE_S, Node, Program, expect, free_ports, settle, until
 from setups import TOKENS, dev_cluster, secure_node
 
 Status = grpc.StatusCode
@@ -272,6 +272,26 @@ def roles(node, work):
     fails(Status.PERMISSION_DENIED, '', lambda: reader.renew((b'k', 0, 1)))
     ok(writer.renew((b'k', 0, 1)))
 
+    def reload(tokens):
+        with open(f'{work}/tokens', 'w', encoding='utf-8') as file:
+            file.writelines(f'{role} {token}\n' for role, token in tokens)
+        node.send(signal.SIGHUP)
+
+    def admits(client):
+        try:
+            return bool(client.range())
+        except grpc.RpcError:
+            return False
+    mirror = Mirror(reader.watch(b'secret')).until(SYNCED)
+    reload([*TOKENS.items(), ('read', 'anonymous')])
+    until('an added token', lambda: admits(nobody))
+    writer.put(b'secret', b'1')
+    expect(mirror.next(), (PUT, b'secret'))
+    reload([('write', TOKENS['write'])])
+    until('a revoked token', lambda: not admits(reader))
+    writer.put(b'secret', b'2')
+    fails(Status.UNAVAILABLE, 'tokens', mirror.next)
+
 
 def limits(program, work):
     """A node with ordered keys fills its quota, and refuses a watch that it cannot follow."""
@@ -290,6 +310,10 @@ def limits(program, work):
             ok(client.write({b'k%d/' % i + rng.randbytes(50): b'' for i in range(500)}, ttl=3600))
             stored += 500
     fails(Status.RESOURCE_EXHAUSTED, 'quota', fill)
+    until('a warning', lambda: 'quota' in node.status()['reason'])
+    status = node.status()
+    assert status['keys'] < 0.7 * status['quota_keys'], 'the length of the keys was the limit'
+    assert 0.95 < status['key_bytes'] / status['quota_key_bytes'] <= 1, status
     expect(len(client.read_all(keys_only=True, limit=4096)), stored)
     fails(Status.RESOURCE_EXHAUSTED, 'with a TTL', lambda: Mirror(client.watch(b'k')).until(SYNCED))
     expect(len(Mirror(client.watch(b'k7/')).until(SYNCED).held), stored // 500)

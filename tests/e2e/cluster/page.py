@@ -30,7 +30,8 @@ with dev_cluster(program, work, election='1s') as (leader, follower, other):
     assert text.startswith(f'degraded : node {other.id} is unreachable Member Role Health Lag'), text
     assert re.search(rf' {other.id} voter unreachable \S+ 127.0.0.1:\d+ {other.at("grpc")} ', text), text
     assert f' {leader.id} leader healthy ' in text and f' {follower.id} (this node) voter healthy ' in text, text
-    assert re.search(r'Quota of bytes: 0 B of \d+ MiB Quota of keys: 0 of', text), text
+    assert re.search(r'Quota of bytes: 0 B of \d+ MiB Quota of keys: 0 of .* '
+                     r'Quota of key bytes: 0 B of', text), text
     leader.end(signal.SIGKILL)
     until('the verdict', lambda: follower.status()['verdict'] == 'no quorum')
     assert overview(follower).startswith('no quorum : this node reaches no leader')

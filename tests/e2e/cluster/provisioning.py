@@ -18,7 +18,7 @@ running = {}
 
 
 def start(number, size):
-    environment = {'PATH': f'{work}/bin:{os.environ["PATH"]}', 'HOSTNAME': f'goblin-{number - 1}',
+    environment = {'PATH': f'{work}/bin:{os.environ["PATH"]}', 'HOSTNAME': f'goblin-{number - 1}.dc-7',
                    'HOSTS': ' '.join(hosts.values()), 'DIR': f'{work}/{number}', 'NAME': 'orders',
                    'SIZE': size, 'MEMORY': '64M'}
     with open(f'{work}/{number}.log', 'ab') as log:
