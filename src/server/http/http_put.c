@@ -217,7 +217,7 @@ enum gb_http_outcome gb_http_put(struct gb_http_conn *conn, struct gb_http_input
     if (upload->ready) {
         if (input->len > 0) {
             gb_http_upload_take(conn, input);
-            return GB_HTTP_PENDING;
+            return gb_http_upload_is_hopeless(upload) ? answer_put(conn) : GB_HTTP_PENDING;
         }
         if (gb_http_upload_finish(conn)) {
             return answer_put(conn);

@@ -14,8 +14,8 @@
 #include "server/conn/conn.h"
 #include "server/http/http_internal.h"
 
-/* So much of a body is read and thrown away, so that a client that has yet to send it all hears why
- * it was refused; of more the connection is closed. */
+/* So much of a body that the store refused is read and discarded before the response, which keeps
+ * the connection and suits clients that read only after they have sent everything. */
 #define DISCARD_MOST (64 * GB_MIB)
 
 static struct gb_http_upload *upload_of(struct gb_http_conn *conn)
@@ -162,13 +162,11 @@ void gb_http_upload_begin(struct gb_http_conn *conn)
 
 /* ---- bytes --------------------------------------------------------------------------------- */
 
-static void discard(struct gb_http_conn *conn, size_t len)
+bool gb_http_upload_is_hopeless(const struct gb_http_upload *upload)
 {
-    struct gb_http_upload *upload = upload_of(conn);
-    upload->discarded += len;
-    if (upload->discarded > DISCARD_MOST) {
-        gb_http_cut(conn, GB_CONN_END_session);
-    }
+    uint64_t rest = upload->length == GOBLIN_SIZE_UNKNOWN ? upload->discarded
+                                                          : upload->length - upload->received;
+    return upload->decided && (upload->result == -EMSGSIZE || rest > DISCARD_MOST);
 }
 
 void gb_http_upload_take(struct gb_http_conn *conn, struct gb_http_input *input)
@@ -183,7 +181,7 @@ void gb_http_upload_take(struct gb_http_conn *conn, struct gb_http_input *input)
             return;
         }
         if (upload->decided) {
-            discard(conn, input->len);
+            upload->discarded += input->len;
             input->len = 0;
             return;
         }

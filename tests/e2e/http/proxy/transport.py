@@ -139,6 +139,19 @@ class Store(Servers):
         data = put(b"Content-Length: 8000000", body=bytes(8000000))
         self.assertEqual(statuses(exchange(port, data)), [413])
 
+    def test_a_refusal_in_the_middle_of_a_long_body_is_sent_at_once(self):
+        piece = b"100000\r\n" + bytes(0x100000) + b"\r\n"
+        for limit, status, pieces in ("1M", 413, 2), ("1G", 507, 160):
+            port = self.serve(limit, "--http", "127.0.0.1:0", "--store-mode", "store",
+                              "--max-value", limit).ports["http"]
+            with connect(port) as client:
+                client.sendall(chunked(b""))
+                for _ in range(pieces):
+                    if not select.select([client], [], [], 0)[0]:
+                        client.sendall(piece)
+                self.assertEqual(statuses(client.recv(4096)), [status])
+            self.assertEqual(statuses(exchange(port, get(b"Connection: close"))), [404])
+
     def test_a_refused_head_request_gets_no_body(self):
         port = self.serve("store", "--http", "127.0.0.1:0").ports["http"]
         self.assertRegex(exchange(port, request(b"HEAD /k HTTP/1.1", b"Bad")), rb"(?s)^HTTP/1.1 400.*\r\n\r\n\Z")
