@@ -303,7 +303,7 @@ static inline GOBLIN_NODISCARD int goblin_client_watch_prefix(
     const struct goblin_client_prefix *prefix, goblin_client_event_fn on_event, void *arg);
 
 /* Whether a node serves the watch, as of the last poll. If not, what it has reported may be out of
- * date. A node that hangs is noticed after 45 s. */
+ * date. A node that hangs is noticed after a second and `attempt_ms`. */
 bool goblin_client_watch_is_connected(const struct goblin_client_watch *watch);
 
 void goblin_client_unwatch(struct goblin_client_watch *watch); /* accepts NULL */

@@ -2,6 +2,7 @@
 #include "cli/coordination/connect.h"
 
 #include <errno.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -13,6 +14,7 @@
 
 #define SERVERS_MAX   16u /* that the client takes; it learns the others */
 #define SERVERS_BYTES 8192u
+#define RETRY_MS      200
 #define OUTAGE_MS     3000 /* a failover takes less */
 
 static int list_members(char servers[SERVERS_BYTES], const json_t *status, const char *address,
@@ -57,6 +59,12 @@ static int find_servers(char servers[SERVERS_BYTES], const struct gb_client_serv
     }
     free(reply.text);
     return result;
+}
+
+static bool is_outage(int result)
+{
+    return result == -ECONNREFUSED || result == -ECONNRESET || result == -EAGAIN ||
+           result == -ETIMEDOUT || result == -EHOSTUNREACH || result == -ENETUNREACH;
 }
 
 /* The HTTP client knows the format of a token file. It connects to nothing here. */
@@ -136,7 +144,7 @@ enum gb_exit gb_connect_say(const struct goblin_client *client, const char *verb
     if (status == -EACCES) {
         remedy = "; check --token-file and the token's role";
     } else if (status == GOBLIN_CLIENT_EUNAVAILABLE) {
-        remedy = "; check goblin cluster status, and --grpc-tls";
+        remedy = "; check goblin cluster status, --grpc-tls and --ca-file";
     }
     return gb_say(GB_EXIT_FAULT, "%s: %s%s", verb, goblin_client_last_error(client), remedy);
 }
@@ -149,6 +157,10 @@ enum gb_exit gb_connect_open(struct goblin_client **out, const char *verb,
     int64_t start_ns = gb_now_ns();
     *out = NULL;
     int result = open_client(out, settings, attempt_ms, &error);
+    while (is_outage(result) && (gb_now_ns() - start_ns) / 1000000 < patience_ms) {
+        (void)poll(NULL, 0, RETRY_MS);
+        result = open_client(out, settings, attempt_ms, &error);
+    }
     if (result < 0) {
         return gb_say(result == GOBLIN_EOPTION || result == -EINVAL ? GB_EXIT_USAGE : GB_EXIT_FAULT,
                       "%s: %s", verb, error.text);

@@ -4,6 +4,7 @@ import json
 import os
 import pty
 import signal
+import socket
 import subprocess
 import sys
 
@@ -62,6 +63,22 @@ def an_outage_is_reported_and_outlasted():
     expect(watch.wait(PATIENCE_S), 0)
 
 
+def wait_covers_a_node_that_is_not_up_yet():
+    listener = socket.socket()
+    listener.bind(('127.0.0.1', 0))  # it refuses connections until it listens
+    waiter = start('lock', '--server', '%s:%d' % listener.getsockname(), '--wait', '5m', 'w', 'true')
+    with contextlib.suppress(subprocess.TimeoutExpired):
+        waiter.wait(0.5)
+    expect(waiter.poll(), None)
+    listener.listen()
+    listener.settimeout(PATIENCE_S)
+    with listener, listener.accept()[0] as asker:
+        asker.recv(4096)
+        body = nodes[1].request('GET', '/_cluster')[1]
+        asker.sendall(b'HTTP/1.0 200 OK\r\nGoblin-Cluster: 1\r\n\r\n' + body)
+    expect(waiter.wait(PATIENCE_S), 0)
+
+
 program, work = Program(sys.argv[1]), sys.argv[2]
 program.refuses(2, '--server is required', 'watch', 'k')
 program.refuses(2, 'whole number', 'lock', '--ttl', '1500ms', 'k', 'true')
@@ -92,6 +109,7 @@ with dev_cluster(program, work) as nodes:
         first.send_signal(signal.SIGCONT)
         expect(first.wait(PATIENCE_S), code)
     ctrl_c_ends_lock_by_the_signal()
+    wait_covers_a_node_that_is_not_up_yet()
     an_omitted_value_is_not_an_empty_one()
     an_outage_is_reported_and_outlasted()
 with secure_node(program, work) as node:
