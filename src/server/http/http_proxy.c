@@ -14,11 +14,12 @@ bool gb_http_is_proxied(const struct gb_http_conn *conn)
 }
 
 /* Many clients read a response only once they have sent the body, so what the origin does not want
- * of it is dropped. */
+ * of it is dropped. One that sent Expect is ready for an early response. */
 static enum gb_http_outcome pass(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     struct gb_origin_follower *follower = conn->request.origin->follower;
-    const bool ended = input->len == 0;
+    const bool ended = input->len == 0 ||
+                       (conn->request.fields.expect.at != NULL && gb_origin_refuses_body(follower));
     if (gb_http_s3_has_chunks(conn->request.s3) && !gb_http_s3_send(conn, input)) {
         return conn->request.answered ? GB_HTTP_ANSWERED : GB_HTTP_PENDING;
     }

@@ -211,5 +211,7 @@ struct goblin_pin *gb_origin_stored(struct gb_origin_follower *follower, struct 
  * called. Once the origin wants no more, all are taken and dropped. */
 size_t gb_origin_send(struct gb_origin_follower *follower, const void *data, size_t len);
 void gb_origin_send_end(struct gb_origin_follower *follower);
+/* The origin has answered with a redirect or an error, and gets no more of the body. */
+bool gb_origin_refuses_body(const struct gb_origin_follower *follower);
 
 #endif

@@ -145,12 +145,17 @@ static void feed(struct gb_origin_fill *fill)
     }
 }
 
+bool gb_origin_refuses_body(const struct gb_origin_follower *follower)
+{
+    return follower->fill->head_over && follower->fill->status >= 300;
+}
+
 size_t gb_origin_send(struct gb_origin_follower *follower, const void *data, size_t len)
 {
     struct gb_origin_fill *fill = follower->fill;
     struct gb_origin_body *body = &fill->body;
     /* After a refusal libcurl sends no more. */
-    if (fill->easy == NULL || (fill->head_over && fill->status >= 300)) {
+    if (fill->easy == NULL || gb_origin_refuses_body(follower)) {
         return len;
     }
     len = gb_min(len, body->capacity - body->len);

@@ -1,6 +1,7 @@
 """What an origin sees of a proxy's clients, and what its operator sees of the origin."""
 import json
 import os
+import select
 import socket
 import ssl
 import struct
@@ -94,6 +95,16 @@ class Requests(Rig):
                 head, body = file.read().split(b"\r\n\r\n")[1:]
         self.assertEqual(head[:12], b"HTTP/1.1 417")
         self.assertIn(b"Content-Length: %d" % len(body), head)
+
+    def test_a_client_with_an_expectation_hears_a_refusal_before_its_body_is_over(self):
+        self.script(lambda o: o.reply(b"who are you?", "Connection: close", status=401))
+        for framing, piece in (b"Content-Length: 1000000", b"x"), (b"Transfer-Encoding: chunked", b"1\r\nx\r\n"):
+            with socket.create_connection(("127.0.0.1", self.ports[0]), 60) as client:
+                client.sendall(b"PUT /early HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\n%s\r\n\r\n" % framing)
+                self.assertEqual(client.recv(4096)[:12], b"HTTP/1.1 100")
+                until(lambda: client.sendall(piece) or select.select([client], [], [], 0)[0])
+                with client.makefile("rb") as file:
+                    self.assertRegex(file.read(), rb"(?s)^HTTP/1.1 401 .*\r\n\r\nwho are you\?\Z")
 
     def test_a_client_that_hangs_up_still_invalidates_when_the_origin_answers(self):
         go = threading.Event()
