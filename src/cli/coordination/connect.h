@@ -31,8 +31,9 @@ struct gb_connect_settings {
         GB_OPTION_ROW(NAME, "key-file", gb_connect_settings, key_file, "FILE",                     \
                       "the private key of --cert-file")
 
-/* Says what fails. `attempt_ms` as in goblin_client_options. A cluster that does not answer is tried
- * again for `patience_ms`. Blocks. Owns: *out, NULL after a failure, is the caller's to close. */
+/* Says what fails. `attempt_ms` as in goblin_client_options. A cluster that does not answer is
+ * tried again for `patience_ms`. Blocks. Owns: *out, NULL after a failure, is the caller's to
+ * close. */
 enum gb_exit gb_connect_open(struct goblin_client **out, const char *verb,
                              const struct gb_connect_settings *settings, uint32_t attempt_ms,
                              int64_t patience_ms);
