@@ -173,7 +173,7 @@ static enum gb_exit run_locked(struct goblin_client_lock *lock, const struct gb_
     enum gb_exit code = (enum gb_exit)WEXITSTATUS(ending.status);
     if (code == GB_EXIT_FAULT &&
         (int64_t)goblin_client_lock_left_ms(lock) <= ttl_ms / GB_GUARD_TERM_DIVISOR) {
-        _exit(code); /* renewals fail, so a release would only wait for its timeout */
+        _exit((int)code); /* renewals fail, so a release would only wait for its timeout */
     }
     code = release(lock, code);
     if (ending.key_signal == SIGINT && (int)code == 128 + SIGINT) {
