@@ -93,7 +93,7 @@ struct goblin_client {
     struct gb_client_call route_call;
     bool asks_route;
     int route_status;
-    int64_t next_route_ms;
+    int64_t next_route_ms; /* 0: not asked yet; INT64_MAX: never ask */
 
     struct gb_client_call *calls;
     struct goblin_client_watch *watches;

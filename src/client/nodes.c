@@ -173,7 +173,7 @@ int goblin_client_members(struct goblin_client *client)
 int64_t gb_nodes_refresh(struct goblin_client *client)
 {
     if (client->calls == NULL || client->asks_route || client->next_route_ms == 0 ||
-        gb_client_is_balanced(client)) {
+        client->next_route_ms == INT64_MAX || gb_client_is_balanced(client)) {
         return INT64_MAX;
     }
     int64_t due_ms = client->next_route_ms - ROUTE_PAUSE_MS + REFRESH_MS;
