@@ -41,11 +41,12 @@ static void write_data(FILE *out, struct plot *plot)
 
 static void write_curves(FILE *out, const struct plot *plot, unsigned column, const char *what)
 {
+    static const unsigned colours[SERIES] = {1, 2, 3, 4, 6, 6, 7, 8}; /* 5 is a faint yellow */
     for (unsigned series = 0; series < SERIES; series++) {
         if (gb_cbench_has(plot->series, series)) {
             fprintf(
                 out, " $s%u using 1:%u with linespoints lc %u pt 7 ps 0.5 dt %u title '%s %s %s',",
-                series, column, series + 1, column == 4 ? 2 : 1,
+                series, column, colours[series], column == 4 ? 2 : 1,
                 gb_cbench_system_names[series / MODES], gb_cbench_mode_names[series % MODES], what);
         }
     }
