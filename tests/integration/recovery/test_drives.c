@@ -109,6 +109,40 @@ static void open_again(struct gb_fixture *fixture)
     gb_fixture_open(fixture);
 }
 
+static bool lies_on(struct goblin *store, const struct gb_item *item, unsigned drive)
+{
+    bool found = gb_segment_at(&store->segments, atomic_load(&item->place))->drive == drive;
+    const unsigned char *side = gb_item_side(item);
+    for (uint32_t at = GB_EXTENTS_HEADER; at < gb_item_side_len(item); at += GB_EXTENT_SIZE) {
+        struct gb_extent extent;
+        assert_int_equal(gb_extent_decode(&extent, side + at), 0);
+        found |= gb_segment_at(&store->segments, extent.place)->drive == drive;
+    }
+    return found;
+}
+
+/* Counts the objects of a closed store that have a part on the drive. Where lanes share drives,
+ * that depends on the timing of threads: it can be a few objects or most of them. */
+static uint64_t count_on_drive(struct gb_fixture *fixture, unsigned drive)
+{
+    fixture->options.read_only = true;
+    gb_fixture_open(fixture);
+    struct goblin *store = fixture->store;
+    uint64_t count = 0;
+    for (uint64_t i = 0; i < OBJECTS; i++) {
+        struct gb_key text;
+        struct goblin_slice key = gb_key_at(&text, i);
+        struct gb_locked locked;
+        gb_index_lock(store->index, gb_index_hash(store->index, key.data, key.len), &locked);
+        const struct gb_item *item = gb_index_find_locked(&locked, key.data, key.len);
+        count += item != NULL && lies_on(store, item, drive);
+        gb_index_unlock(&locked);
+    }
+    gb_fixture_close(fixture);
+    fixture->options.read_only = false;
+    return count;
+}
+
 static void remove_checkpoints(struct gb_fixture *fixture)
 {
     for (unsigned i = 0; i < 3; i++) {
@@ -137,6 +171,8 @@ static void lose_and_find(struct gb_fixture *fixture, unsigned drive, unsigned l
     open_drives(fixture, GOBLIN_MODE_CACHE, lanes);
     fill(fixture, &ledger);
     gb_fixture_close(fixture);
+    uint64_t on_drive = count_on_drive(fixture, drive);
+    assert_in_range(on_drive, 1, OBJECTS - 1);
     take_away(fixture, drive);
     open_again(fixture);
     assert_true(gb_fixture_logged(fixture, "its objects are lost, the others are served"));
@@ -146,7 +182,7 @@ static void lose_and_find(struct gb_fixture *fixture, unsigned drive, unsigned l
     assert_int_equal(stats.drives_missing, 1);
     assert_int_equal(stats.segments_lost, 39);
     uint64_t missing = inspect(fixture, &ledger, true);
-    assert_in_range(missing, 20, 220);
+    assert_int_equal(missing, on_drive);
     assert_int_equal(stats.left_drive, missing);
     fill(fixture, &ledger); /* deletes and replaces much of what lies on the drive too */
     inspect(fixture, &ledger, false);
@@ -194,15 +230,18 @@ static void cache__serves_the_rest_after_two_losses_in_turn(void **state)
     open_drives(fixture, GOBLIN_MODE_CACHE, 4);
     fill(fixture, &ledger);
     gb_fixture_close(fixture);
+    uint64_t on_drive = count_on_drive(fixture, 0);
     take_away(fixture, 0);
     open_again(fixture);
-    assert_true(inspect(fixture, &ledger, true) > 0);
+    assert_int_equal(inspect(fixture, &ledger, true), on_drive);
     fill(fixture, &ledger);
     gb_fixture_close(fixture);
+    on_drive = count_on_drive(fixture, 1);
+    assert_true(on_drive > 0);
     take_away(fixture, 1);
     bring_back(fixture, 0);
     open_again(fixture);
-    assert_true(inspect(fixture, &ledger, true) > 0);
+    assert_int_equal(inspect(fixture, &ledger, true), on_drive);
     fill(fixture, &ledger);
     gb_fixture_close(fixture);
     bring_back(fixture, 1);
