@@ -51,3 +51,17 @@ echo 'cmocka: a_case' >>"$root/allowed"
 refuses 'in CI, a skip listed without a reason' 'allowed-skips.txt: cmocka: a_case' "$tally" 0
 echo 'cmocka: a_case # a reason' >>"$root/allowed"
 passes 'in CI, skips that are all listed' "$tally" 0
+
+# ---- the totals quote why a test failed ----------------------------------------------------------
+cat >"$root/project/CTestTestfile.cmake" <<'END'
+add_test(passes true)
+add_test(midway bash -c "seq 1000; echo '[  ERROR   ] --- 19 is not 20'; seq 1000; exit 1")
+add_test(at_the_end bash -c "seq 1000; echo 'no answer'; exit 1")
+END
+run_ctest
+for line in 'FAILED: midway' '19 is not 20' 'FAILED: at_the_end' 'no answer'; do
+    refuses "the line '$line'" "$line" "$tally" 0
+done
+passes 'the sum stays last' test "$("$tally" 0 | tail -n 1)" = '1 passed, 2 failed, 0 skipped'
+run_ctest -R passes
+passes 'a step that passes later quotes nothing' test "$("$tally" 0 | wc -l)" -eq 2
