@@ -17,13 +17,13 @@ hosts = {number: f'{NET}.{number}' for number in (1, 2, 3)}
 running = {}
 
 
-def start(number, size):
+def start(number, size, tls=()):
     environment = {'PATH': f'{work}/bin:{os.environ["PATH"]}', 'HOSTNAME': f'goblin-{number - 1}.dc-7',
                    'HOSTS': ' '.join(hosts.values()), 'DIR': f'{work}/{number}', 'NAME': 'orders',
-                   'SIZE': size, 'MEMORY': '64M'}
+                   'SIZE': size, 'MEMORY': '64M', 'TLS': 'yes' if tls else ''}
     with open(f'{work}/{number}.log', 'ab') as log:
         running[number] = subprocess.Popen(
-            ['sh', f'{work}/start', '--threads', '1', '--election-timeout', ELECTION],
+            ['sh', f'{work}/start', '--threads', '1', '--election-timeout', ELECTION, *tls],
             env={**os.environ, **environment}, stdout=log, stderr=log)
 
 
@@ -145,7 +145,26 @@ def every_node_gives_a_verdict():
     stop(1)
 
 
+def the_script_serves_tls():
+    certificate, key = f'{work}/node.pem', f'{work}/node.key'
+    names = ','.join(f'IP:{host}' for host in hosts.values())
+    subprocess.run(['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256',
+                    '-nodes', '-subj', '/CN=node', '-addext', f'subjectAltName={names}',
+                    '-keyout', key, '-out', certificate], check=True, capture_output=True)
+    for number in hosts:
+        start(number, '160M', tls=('--certificate', f'{certificate}:{key}'))
+    for host in hosts.values():
+        secure = '--server', f'https://{host}:8080', '--ca-file', certificate
+        until('the stored value', lambda secure=secure:
+              '--if-absent' in program.attempt('get', *secure, 'script').stdout)
+    program.run('lock', *secure, '--wait', PATIENCE_S, 'over-grpc', '--', 'true')
+    expect(program.attempt('get', *server(1), 'script').returncode, FAULT)
+    for number in hosts:
+        stop(number)
+
+
 the_script_founds_and_grows_a_cluster()
 members_move()
 only_the_same_node_is_accepted()
 every_node_gives_a_verdict()
+the_script_serves_tls()
