@@ -236,12 +236,12 @@ int goblin_batch_commit_sized(struct goblin *store, struct goblin_change *change
 int goblin_stat_sized(struct goblin *store, struct goblin_slice key, struct goblin_info *info,
                       size_t info_size)
 {
-    if (info_size == sizeof(*info)) {
+    if (info != NULL && info_size == sizeof(*info)) {
         return gb_native_stat(store, key, info);
     }
     struct goblin_info own;
     int rc = gb_native_stat(store, key, &own);
-    if (rc == GOBLIN_OK) {
+    if (rc == GOBLIN_OK && info != NULL) {
         resize(info, info_size, &own, sizeof(own));
     }
     return rc;

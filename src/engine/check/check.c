@@ -111,7 +111,9 @@ static void tell(const struct gb_check *check, const struct gb_case *about,
         .remedy = troubles[about->trouble].remedy,
         .fault = fault,
     };
-    check->options->on_finding(check->options->arg, &finding);
+    if (check->options->on_finding != NULL) {
+        check->options->on_finding(check->options->arg, &finding);
+    }
 }
 
 void gb_check_found(struct gb_check *check, const struct gb_case *about, struct goblin_slice key)

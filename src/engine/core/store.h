@@ -205,6 +205,11 @@ static inline bool gb_store_expired(const struct goblin *store, int64_t expires_
     return expires_ms != 0 && gb_expired(expires_ms, gb_store_expiry_now_ms(store));
 }
 
+static inline bool gb_slice_is_valid(struct goblin_slice slice)
+{
+    return slice.data != NULL || slice.len == 0;
+}
+
 static inline int gb_check_key(struct goblin_slice key)
 {
     return key.data != NULL && key.len >= 1 && key.len <= GOBLIN_KEY_MAX ? 0 : GOBLIN_EKEY;

@@ -115,11 +115,24 @@ static int check_admission(const struct goblin_options *options, enum goblin_mod
     return GOBLIN_OK;
 }
 
+int gb_config_check_dirs(const char *name, const char *const *dirs, size_t count,
+                         struct goblin_error *error)
+{
+    if (dirs == NULL || count == 0 || count > 255) {
+        return gb_explain_option(error, "%s: 1 to 255 directories are needed, one per drive", name);
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (dirs[i] == NULL) {
+            return gb_explain_option(error, "%s: directory %zu is NULL", name, i + 1);
+        }
+    }
+    return 0;
+}
+
 int gb_native_options_check(const struct goblin_options *options, struct goblin_error *error)
 {
     gb_explain_set(error, "%s", "");
-    if (options->dirs == NULL || options->dir_count == 0 || options->dir_count > 255) {
-        gb_explain_set(error, "dirs: 1 to 255 directories are needed, one per drive");
+    if (gb_config_check_dirs("dirs", options->dirs, options->dir_count, error) < 0) {
         return GOBLIN_EOPTION;
     }
     if (options->create && options->read_only) {

@@ -24,4 +24,9 @@ int gb_config_adopt(struct goblin_options *options, const struct gb_identity *id
 /* Segments a store of `size_bytes` has on each of `drives` drives. */
 uint32_t gb_config_slots(uint64_t size_bytes, uint64_t segment_bytes, unsigned drives);
 
+/* Checks a list of directories, one per drive. Returns 0, or GOBLIN_EOPTION with an explanation
+ * that starts with `name`. */
+int gb_config_check_dirs(const char *name, const char *const *dirs, size_t count,
+                         struct goblin_error *error);
+
 #endif

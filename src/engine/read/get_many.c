@@ -33,21 +33,12 @@ static int check(const struct many *many)
     return rc;
 }
 
-/* Lets requests of the reader go on. When the device has nothing to do then, they wait for what the
- * caller holds. */
-static int go_on(struct goblin_reader *reader)
-{
-    int rc = goblin_poll(reader, -1);
-    bool stuck = reader->queue->io->ops->queue_in_flight(reader->queue) == 0;
-    return rc < 0 ? rc : stuck ? -EAGAIN : 0;
-}
-
 static int start(struct many *many, uint64_t hash)
 {
     struct goblin_reader *reader = many->reader;
     int rc = 0;
     while (rc == 0 && reader->free_gets == NULL) {
-        rc = go_on(reader);
+        rc = gb_reader_wait(reader);
         rc = reader->free_gets != NULL && rc == -EAGAIN ? 0 : rc;
     }
     if (rc < 0) {
@@ -134,7 +125,7 @@ int gb_native_get_many(struct goblin_reader *reader, struct goblin_request *requ
         rc = start_group(&many, gb_min(count - many.started, AT_ONCE));
     }
     while (rc == 0 && !all_ended(&many)) {
-        rc = go_on(reader);
+        rc = gb_reader_wait(reader);
         rc = rc == -EAGAIN && all_ended(&many) ? 0 : rc;
     }
     if (rc < 0) {

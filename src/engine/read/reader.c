@@ -314,6 +314,17 @@ int goblin_poll(struct goblin_reader *reader, int timeout_ms)
     }
 }
 
+int gb_reader_wait(struct goblin_reader *reader)
+{
+    const struct gb_io_ops *ops = reader->queue->io->ops;
+    bool was_idle = ops->queue_in_flight(reader->queue) == 0;
+    int rc = goblin_poll(reader, -1);
+    if (rc < 0) {
+        return rc;
+    }
+    return was_idle && ops->queue_in_flight(reader->queue) == 0 ? -EAGAIN : 0;
+}
+
 int goblin_reader_eventfd(struct goblin_reader *reader)
 {
     if (gb_store_is_inherited(reader->store)) {
@@ -351,7 +362,8 @@ static int wait_for(struct goblin_reader *reader, struct goblin_request *request
     int rc = 0;
     gb_get_start(reader, request, hash, &answer, load);
     while (rc >= 0 && answer == INT32_MAX) {
-        rc = goblin_poll(reader, -1);
+        rc = gb_reader_wait(reader);
+        rc = rc == -EAGAIN && answer != INT32_MAX ? 0 : rc;
     }
     if (rc < 0) {
         goblin_cancel(reader, request); /* nothing in the reader may point here any more */

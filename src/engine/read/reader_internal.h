@@ -197,6 +197,9 @@ unsigned char *gb_reader_take_buffer(struct goblin_reader *reader, uint32_t *num
 unsigned char *gb_reader_take_slice(struct goblin_reader *reader, uint32_t bytes, uint32_t *number);
 /* Gives back either. A shared buffer is free with its last slice. */
 void gb_reader_give_buffer(struct goblin_reader *reader, unsigned number);
+/* Polls for a blocking call. Returns 0, an error of the ring, or -EAGAIN if the device was idle
+ * before and after: then the requests that have not ended wait for chunks that the caller holds. */
+int gb_reader_wait(struct goblin_reader *reader);
 
 /* ---- get.c --------------------------------------------------------------------------------- */
 

@@ -360,9 +360,11 @@ static int hand_over_slowly(struct gb_value_scan *scan, struct entry *entry)
         if (gb_get_starves(&entry->request)) {
             take_back(scan); /* those behind it have its buffers */
         }
-        rc = goblin_poll(scan->reader, -1);
+        bool starved = gb_get_starves(&entry->request);
+        rc = gb_reader_wait(scan->reader);
+        rc = rc == -EAGAIN && (!starved || entry->ended) ? 0 : rc;
     }
-    return rc < 0 ? rc : 0;
+    return rc;
 }
 
 /* 0: go on with the next; else the scan is at its end. */

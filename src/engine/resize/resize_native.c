@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "base/explain.h"
+#include "engine/disk/config.h"
 #include "engine/disk/drive.h"
 #include "engine/resize/resize.h"
 
@@ -97,8 +98,8 @@ int gb_native_resize(const struct goblin_resize_options *options, struct goblin_
         *options->result = (struct goblin_resize_result){.dropped = 0};
     }
     int rc = gb_native_options_check(&store, error);
-    if (rc >= 0 && options->from_dirs != NULL && (from_count == 0 || from_count > GB_DRIVES_MAX)) {
-        rc = gb_explain_option(error, "from_dirs: 1 to 255 directories are needed, one per drive");
+    if (rc >= 0 && options->from_dirs != NULL) {
+        rc = gb_config_check_dirs("from_dirs", options->from_dirs, from_count, error);
     }
     rc = rc < 0 ? rc : resolve(paths[0], options->from_dirs, from_count);
     rc = rc < 0 ? rc : resolve(paths[1], store.dirs, store.dir_count);

@@ -80,7 +80,10 @@ static int check_change(const struct goblin *store, const struct goblin_change *
     options.nowait = false;
     options.durability = GOBLIN_DURABILITY_DEFAULT;
     int rc = gb_check_put(store, change->key, change->remove ? 0 : change->value.len, &options);
-    if (rc == 0 && change->remove && options.condition == GOBLIN_IF_ABSENT) {
+    bool valid = change->remove
+                     ? options.condition != GOBLIN_IF_ABSENT
+                     : gb_slice_is_valid(change->value) && gb_slice_is_valid(options.meta);
+    if (rc == 0 && !valid) {
         return -EINVAL;
     }
     if (rc == 0 && !change->remove &&

@@ -304,8 +304,8 @@ int gb_native_put(struct goblin *store, struct goblin_slice key, struct goblin_s
 {
     options = options != NULL ? options : &no_options;
     int rc = gb_check_put(store, key, value.len, options);
-    if (rc < 0) {
-        return rc;
+    if (rc < 0 || !gb_slice_is_valid(value) || !gb_slice_is_valid(options->meta)) {
+        return rc < 0 ? rc : -EINVAL;
     }
     uint64_t size = options->meta.len + value.len;
     if (size > gb_lane_inline_max(store)) {

@@ -114,7 +114,7 @@ int gb_native_writer_begin(struct goblin_writer **out, struct goblin *store,
     static const struct goblin_put_options none;
     options = options != NULL ? options : &none;
     int rc = gb_check_put(store, key, size == GOBLIN_SIZE_UNKNOWN ? 0 : size, options);
-    if (rc < 0 || options->nowait) {
+    if (rc < 0 || options->nowait || !gb_slice_is_valid(options->meta)) {
         return rc < 0 ? rc : -EINVAL;
     }
     struct buffers buffers;
@@ -130,6 +130,10 @@ int goblin_writer_write(struct goblin_writer *writer, const void *data, size_t l
         return GOBLIN_EFORKED;
     }
     if (writer->fault < 0) {
+        return writer->fault;
+    }
+    if (data == NULL && len > 0) {
+        writer->fault = -EINVAL;
         return writer->fault;
     }
     if (writer->announced != GOBLIN_SIZE_UNKNOWN && len > writer->announced - writer->taken) {

@@ -1,0 +1,170 @@
+/* A caller's ordinary mistakes give an error, and neither a crash nor a call that never returns. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include <goblin/batch.h>
+#include <goblin/check.h>
+#include <goblin/resize.h>
+#include <goblin/scan.h>
+#include <goblin/writer.h>
+
+#include "base/bits.h"
+#include "lib/fixture.h"
+
+#define LARGE      (4 * GB_MIB)
+#define PATIENCE_S 120
+
+struct holder {
+    uint64_t holds[64];
+    unsigned count;
+    int result;
+};
+
+static int hold(void *arg, const struct goblin_chunk *chunk)
+{
+    struct holder *holder = arg;
+    assert_true(holder->count < 64);
+    holder->holds[holder->count++] = chunk->hold;
+    return GOBLIN_CHUNK_HOLD;
+}
+
+static void note_result(void *arg, int result, const struct goblin_info *info)
+{
+    (void)info;
+    ((struct holder *)arg)->result = result;
+}
+
+static int count_bytes(void *arg, struct goblin_slice key, const struct goblin_chunk *chunk)
+{
+    (void)key;
+    *(uint64_t *)arg += chunk->len;
+    return 0;
+}
+
+/* Two values whose tails are on the drive only. */
+static void open_with_large_values(struct gb_fixture *fixture)
+{
+    fixture->options.residency = GOBLIN_RESIDENCY_FIXED;
+    gb_fixture_open(fixture);
+    assert_int_equal(gb_fixture_put(fixture, 1, LARGE, 1), GOBLIN_OK);
+    assert_int_equal(gb_fixture_put(fixture, 2, LARGE, 2), GOBLIN_OK);
+    gb_fixture_reopen(fixture);
+}
+
+static void get_and_hold(struct gb_fixture *fixture, struct holder *holder, unsigned ahead)
+{
+    struct gb_key key;
+    struct goblin_request request = {.key = gb_key_at(&key, 1),
+                                     .ahead = ahead,
+                                     .on_chunk = hold,
+                                     .on_done = note_result,
+                                     .arg = holder};
+    assert_int_equal(goblin_get(fixture->reader, &request), -EAGAIN);
+    assert_int_equal(holder->result, GOBLIN_ECANCELED);
+    assert_true(holder->count > 0);
+}
+
+static void release_and_read(struct gb_fixture *fixture, struct holder *holder)
+{
+    while (holder->count > 0) {
+        goblin_release(fixture->reader, holder->holds[--holder->count]);
+    }
+    uint64_t bytes = 0;
+    assert_int_equal(goblin_scan_values(fixture->reader, NULL, 0, count_bytes, &bytes), GOBLIN_OK);
+    assert_int_equal(bytes, 2 * LARGE);
+    gb_fixture_expect(fixture, 1, LARGE, 1);
+}
+
+static void held_chunks__end_a_get_that_cannot_continue(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    open_with_large_values(fixture);
+    for (unsigned ahead = 0; ahead < 3; ahead++) {
+        struct holder holder = {.count = 0};
+        get_and_hold(fixture, &holder, ahead);
+        release_and_read(fixture, &holder);
+    }
+}
+
+static void held_chunks__let_a_load_and_a_scan_return(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    struct holder holder = {.count = 0};
+    struct goblin_buffer value = {0};
+    struct gb_key key;
+    uint64_t bytes = 0;
+    open_with_large_values(fixture);
+    get_and_hold(fixture, &holder, 0);
+    assert_int_equal(goblin_load(fixture->reader, gb_key_at(&key, 2), &value, NULL, NULL), -EAGAIN);
+    assert_int_equal(value.len, 0);
+    goblin_buffer_free(&value);
+    assert_int_equal(goblin_scan_values(fixture->reader, NULL, 0, count_bytes, &bytes), -EAGAIN);
+    release_and_read(fixture, &holder);
+}
+
+static void null__bytes_are_refused(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    const struct goblin_slice key = GOBLIN_LITERAL("key");
+    const struct goblin_slice none = {NULL, 5};
+    const struct goblin_put_options options = {.meta = none};
+    struct goblin_change change = {.key = key, .value = none};
+    struct goblin_writer *writer = NULL;
+    gb_fixture_open(fixture);
+    struct goblin *store = fixture->store;
+    assert_int_equal(goblin_put(store, key, none, NULL, NULL), -EINVAL);
+    assert_int_equal(goblin_put(store, key, key, &options, NULL), -EINVAL);
+    assert_int_equal(goblin_batch_commit(store, &change, 1, GOBLIN_DURABILITY_NONE, NULL), -EINVAL);
+    assert_int_equal(goblin_writer_begin(&writer, store, key, 5, &options), -EINVAL);
+    assert_int_equal(goblin_writer_begin(&writer, store, key, GOBLIN_SIZE_UNKNOWN, NULL),
+                     GOBLIN_OK);
+    assert_int_equal(goblin_writer_write(writer, NULL, 0), GOBLIN_OK);
+    assert_int_equal(goblin_writer_write(writer, NULL, 5), -EINVAL);
+    assert_int_equal(goblin_writer_commit(writer, NULL), -EINVAL);
+    assert_int_equal(goblin_stat(store, key, NULL), GOBLIN_MISS);
+    assert_int_equal(goblin_put(store, key, (struct goblin_slice){NULL, 0}, NULL, NULL), GOBLIN_OK);
+    assert_int_equal(goblin_stat(store, key, NULL), GOBLIN_OK);
+    assert_int_equal(goblin_delete(store, key, &options), GOBLIN_OK); /* it takes no metadata */
+}
+
+static void null__directories_are_refused(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    const char *const dirs[] = {fixture->drive[0], NULL};
+    const struct goblin_resize_options resize = {
+        .store = &fixture->options, .from_dirs = dirs, .from_dir_count = 2};
+    assert_int_equal(goblin_resize(&resize, NULL), GOBLIN_EOPTION);
+    fixture->options.dirs = dirs;
+    fixture->options.dir_count = 2;
+    assert_int_equal(goblin_options_check(&fixture->options, NULL), GOBLIN_EOPTION);
+    assert_int_equal(gb_fixture_try_open(fixture, NULL), GOBLIN_EOPTION);
+}
+
+static void null__is_a_valid_callback_for_findings(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    const struct goblin_check_options options = {.store = &fixture->options};
+    struct goblin_check_result result;
+    char path[400];
+    gb_fixture_open(fixture);
+    gb_fixture_close(fixture);
+    (void)snprintf(path, sizeof(path), "%s/stray", fixture->drive[0]);
+    assert_int_equal(close(open(path, O_CREAT | O_WRONLY, 0600)), 0);
+    assert_int_equal(goblin_check(&options, &result, NULL), GOBLIN_OK);
+    assert_int_equal(result.harmless, 1);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        GB_ON_BOTH_PATHS(null__bytes_are_refused),
+        GB_ON_BOTH_PATHS(null__directories_are_refused),
+        GB_ON_BOTH_PATHS(null__is_a_valid_callback_for_findings),
+        GB_ON_BOTH_PATHS(held_chunks__end_a_get_that_cannot_continue),
+        GB_ON_BOTH_PATHS(held_chunks__let_a_load_and_a_scan_return),
+    };
+    (void)alarm(PATIENCE_S); /* a call that never returns fails the test */
+    return gb_fixture_run("mistakes", tests);
+}
