@@ -36,8 +36,8 @@ struct goblin_change {
 };
 
 /* Applies all `count` changes, or none. If a key appears more than once, only its last change
- * counts. All conditions are evaluated atomically with the changes. Deleting a missing key is
- * GOBLIN_OK. `which` may be NULL.
+ * counts, and the earlier ones' conditions are ignored. All other conditions are evaluated
+ * atomically with the changes. Deleting a missing key is GOBLIN_OK. `which` may be NULL.
  * Returns: GOBLIN_OK; or, if a condition fails, GOBLIN_MISS, GOBLIN_EXISTS or GOBLIN_CHANGED. Then
  *          nothing is changed, and *which is the index of that change.
  * Threads: any, but the batches of one store are written one at a time.

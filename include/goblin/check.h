@@ -57,8 +57,8 @@ struct goblin_check_options {
      * directories in place of lost ones. */
     const struct goblin_options *store;
     bool repair;
-    unsigned reads; /* objects to read in parallel, 1 to 64; 0: 4 */
-    goblin_finding_fn on_finding;
+    unsigned reads;               /* objects to read in parallel, 1 to 64; 0: 4 */
+    goblin_finding_fn on_finding; /* may be NULL */
     void (*on_progress)(void *arg, uint64_t done_bytes, uint64_t total_bytes); /* may be NULL */
     void *arg;
 };

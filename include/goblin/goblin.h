@@ -12,11 +12,12 @@
  * Visibility. A value is visible to every thread when the call that stores it returns. Its
  * durability decides how soon it is safe on disk.
  *
- * Processes. One process at a time may open a store for writing. A second open waits a second, in
- * case the first process was killed and is still exiting, and then returns -EBUSY. After fork(), a
- * store and its readers and writers belong to the parent. In the child their calls return
- * GOBLIN_EFORKED or do nothing, and the child does not hold the lock; it may open stores of its
- * own. The library calls liburcu-bp's fork handlers, so the program must not.
+ * Processes. A store is open either once for writing or any number of times with `read_only`. Any
+ * other open, also in the same process, waits a second, in case the first process was killed and is
+ * still exiting, and then returns -EBUSY. After fork(), a store and its readers and writers belong
+ * to the parent. In the child their calls return GOBLIN_EFORKED or do nothing, and the child does
+ * not hold the lock; it may open stores of its own. The library calls liburcu-bp's fork handlers,
+ * so the program must not.
  *
  * Admission. A cache can reduce the wear on its drives. With `admit`, a new value is written only
  * once it has been read. With a write budget, no new value is written while the budget is spent; it
@@ -44,11 +45,12 @@
  *   Returns: GOBLIN_OK, or a negative error (<goblin/error.h>).
  *   Owns:    arguments are borrowed until the call returns.
  *   Threads: any number of threads at once, without registration. Readers are protected by
- *            liburcu's urcu-bp flavour, which registers a thread at its first use.
+ *            liburcu's urcu-bp flavour, which registers a thread at its first use. No call may be
+ *            cancelled (pthread_cancel) or left by longjmp or an exception: its locks stay held.
  *   Blocks:  on the device, only when the buffers are full or the durability requires it.
  *   Errors:  GOBLIN_EKEY, GOBLIN_EMETA, GOBLIN_ETOOBIG or -EINVAL for arguments; -EIO if every
- *            drive has failed; -ENOSPC in store mode; -EDQUOT if a cache's write budget is spent;
- *            -EROFS if the store is read-only.
+ *            drive has failed; -ENOSPC in store mode, or for a value above half the store's size;
+ *            -EDQUOT if a cache's write budget is spent; -EROFS if the store is read-only.
  *   Units:   bytes. An expiry is in milliseconds since 1970-01-01 UTC, and 0 means never. Any is
  *            accepted: a past one hides the object, and one after the year 2527 is clamped.
  */
@@ -78,7 +80,8 @@ struct goblin_slice {
     size_t len;
 };
 
-/* A string literal as a slice, without its terminator. The compiler computes the length. */
+/* A string literal as a slice, without its terminator. Never pass a pointer: the length would be
+ * that of the pointer. */
 #define GOBLIN_LITERAL(text) ((struct goblin_slice){(text), sizeof(text) - 1})
 
 /* Opens a store, and with options->create creates it if there is none. Every error is explained in
@@ -96,7 +99,7 @@ GOBLIN_SIZED GOBLIN_NODISCARD int goblin_open(struct goblin **out,
                                               struct goblin_error *error);
 
 /* Writes everything that is buffered, writes a checkpoint, and frees the store, which may be NULL.
- * Its readers and writers must have been destroyed.
+ * Its readers and writers must have been destroyed; a remaining reader aborts the program.
  * Returns: GOBLIN_OK, or the first error. The store is freed either way. */
 int goblin_close(struct goblin *store);
 
@@ -147,7 +150,7 @@ GOBLIN_SIZED GOBLIN_NODISCARD int goblin_put(struct goblin *store, struct goblin
                                              uint64_t *version);
 
 /* Deletes an object. Of `options`, which may be NULL, only condition, if_version, durability and
- * nowait apply.
+ * nowait apply. GOBLIN_IF_ABSENT is -EINVAL.
  * Returns: GOBLIN_OK or GOBLIN_MISS; with GOBLIN_IF_VERSION also GOBLIN_CHANGED. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_delete(struct goblin *store, struct goblin_slice key,
                                                 const struct goblin_put_options *options);
@@ -188,7 +191,8 @@ GOBLIN_SIZED GOBLIN_NODISCARD int goblin_amend(struct goblin *store, struct gobl
 GOBLIN_NODISCARD int goblin_touch(struct goblin *store, struct goblin_slice key, int64_t expires_ms,
                                   enum goblin_durability durability);
 
-/* Describes an object in `info`, without reading its value. This does not count as an access.
+/* Describes an object in `info`, which may be NULL, without reading its value. This does not count
+ * as an access.
  * Returns: GOBLIN_OK or GOBLIN_MISS. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_stat(struct goblin *store, struct goblin_slice key,
                                               struct goblin_info *info);
@@ -231,14 +235,16 @@ GOBLIN_NODISCARD int goblin_borrow_memory(struct goblin *store, uint64_t bytes);
 void goblin_return_memory(struct goblin *store, uint64_t bytes);
 
 /* Called once for each object, and may call into the store. `key` and `info` are valid until it
- * returns. A nonzero result ends the iteration. */
+ * returns. A nonzero result ends the iteration. To tell that from a complete one, use a value above
+ * GOBLIN_OK, which is 1. */
 typedef int (*goblin_iterate_fn)(void *arg, struct goblin_slice key,
                                  const struct goblin_info *info);
 
 /* Visits objects in no particular order. Set *cursor to 0 to begin. The call advances it, and sets
  * it to 0 after the last object. It stops after `limit` objects (0: no limit), or a few more,
  * because it finishes each index bucket. A cursor stays valid through any changes, until the store
- * is closed.
+ * is closed. Use `limit` to iterate in steps: after the callback has ended an iteration, continuing
+ * with its cursor skips the rest of that bucket.
  *
  * An object that exists throughout an iteration is visited at least once, however the store moves
  * it, and exactly once if no key is added or deleted meanwhile. One that is added or removed

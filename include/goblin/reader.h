@@ -34,7 +34,8 @@ struct goblin_reader_options {
 /* Creates a reader of `store`. `options` may be NULL, for all zero.
  * Returns: GOBLIN_OK.
  * Owns:    the caller owns *out until goblin_reader_destroy, which must precede goblin_close.
- * Errors:  -ENOMEM, also if the buffers would take more than the memory budget allows. */
+ * Errors:  -ENOMEM, also if all readers together would take more than half of `memory_bytes`. A
+ *          reader takes a little more than `chunk_bytes` for each buffer. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_reader_create(struct goblin_reader **out,
                                                        struct goblin *store,
                                                        const struct goblin_reader_options *options);
@@ -72,12 +73,15 @@ typedef void (*goblin_done_fn)(void *arg, int result, const struct goblin_info *
 
 enum goblin_get_flags {
     GOBLIN_GET_META = 1u << 0,     /* deliver the user metadata with the first chunk */
-    GOBLIN_GET_RESIDENT = 1u << 1, /* deliver only what is in RAM; never read the device */
+    GOBLIN_GET_RESIDENT = 1u << 1, /* deliver only what is in RAM; never read the device. A range
+                                      that is cut short has no `last` chunk, and one without any
+                                      byte in RAM is a miss */
     GOBLIN_GET_QUIET = 1u << 2,    /* count neither as an access of the object nor as a get; for
                                       scans and backups */
     GOBLIN_GET_LATER = 1u << 3,    /* start the device reads at the next goblin_poll, so that the
                                       caller can send the head first, or start the reads of many
-                                      requests with one system call */
+                                      requests with one system call. The eventfd does not announce
+                                      that poll */
     GOBLIN_GET_PIN = 1u << 4,      /* allow goblin_pin however small the result is */
 };
 
@@ -104,12 +108,14 @@ GOBLIN_SIZED GOBLIN_NODISCARD int goblin_submit(struct goblin_reader *reader,
                                                 struct goblin_request *request);
 
 /* Delivers the chunks and results that are ready, waiting up to `timeout_ms` for one. With 0 it
- * returns at once, and with a negative value it waits for at least one event.
+ * returns at once, and with a negative value it waits for at least one event. It waits only for the
+ * device, so not while every request waits for a held chunk's buffer.
  * Returns: the number of requests still in flight.
  * Errors:  an error of the I/O ring itself. Errors of requests go to their on_done. */
 GOBLIN_NODISCARD int goblin_poll(struct goblin_reader *reader, int timeout_ms);
 
-/* For event loops: an eventfd that is readable when goblin_poll has work. goblin_poll drains it.
+/* For event loops: an eventfd that is readable when a device read has ended. goblin_poll drains it.
+ * Also poll after goblin_release, and after a request with GOBLIN_GET_LATER.
  * Returns: the descriptor.
  * Owns:    the reader owns it; do not close it.
  * Errors:  -ENOSYS on the synchronous I/O path without `threads`. There a request's device reads
@@ -153,7 +159,9 @@ GOBLIN_SIZED GOBLIN_NODISCARD int goblin_submit_pinned(struct goblin_reader *rea
 
 /* Submits a request and polls until it ends. The reader's other requests progress meanwhile.
  * Returns: the result that on_done gets, or an error of goblin_submit or goblin_poll.
- * Blocks:  on the device. */
+ * Blocks:  on the device.
+ * Errors:  -EAGAIN also if the caller holds so many chunks that the request cannot continue; it
+ *          then ends with GOBLIN_ECANCELED. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_get(struct goblin_reader *reader,
                                              struct goblin_request *request);
 

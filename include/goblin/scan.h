@@ -62,11 +62,15 @@ typedef int (*goblin_scan_fn)(void *arg, struct goblin_slice key, const struct g
  * `flags` is a combination of enum goblin_get_flags. With GOBLIN_GET_RESIDENT, an object that is
  * not wholly in RAM is skipped or cut short. A corrupt or unreadable value is skipped, and counted
  * as in any read. If part of it was already delivered it is cut short: none of its chunks is
- * `last`. Returns: GOBLIN_OK, or the callback's nonzero result. No callback of the scan follows.
- * Threads: the reader's. Blocks:  as goblin_scan, and on the device. Errors:  those of goblin_scan;
+ * marked `last`.
+ *
+ * Returns: GOBLIN_OK, or the callback's nonzero result. No callback of the scan follows.
+ * Threads: the reader's.
+ * Blocks:  as goblin_scan, and on the device.
+ * Errors:  those of goblin_scan;
  *          -ENOMEM also for the memory of a first scan, as in goblin_reader_create;
  *          -EBUSY if the reader is already in a scan;
- *          -EAGAIN if all its requests are in use;
+ *          -EAGAIN if all its requests are in use, or the caller holds all its buffers;
  *          an error of the reader's I/O ring. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_scan_values(struct goblin_reader *reader,
                                                      const struct goblin_range *range,

@@ -29,9 +29,7 @@ struct goblin_writer;
  * Owns:    the caller owns *out until goblin_writer_commit or goblin_writer_abort.
  * Blocks:  never on the device or on another call. It frees the RAM that it needs itself, or
  *          returns -ENOMEM at once.
- * Errors:  those of goblin_put;
- *          -ENOSPC also if uncommitted values would take more than half of the store (seven eighths
- *          with `maintenance`);
+ * Errors:  those of goblin_put, except that space is first taken by goblin_writer_write;
  *          -ENOMEM if the memory budget has no block left for another writer;
  *          -EINVAL for `nowait`, because the later calls block. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_writer_begin(struct goblin_writer **out,
@@ -43,7 +41,9 @@ GOBLIN_SIZED GOBLIN_NODISCARD int goblin_writer_begin(struct goblin_writer **out
  * written elsewhere. After an error, the only valid call is goblin_writer_abort.
  * Returns: GOBLIN_OK.
  * Errors:  GOBLIN_ESIZE for more bytes than the declared size;
- *          -ENOSPC if the store has no free space;
+ *          -EINVAL if `data` is NULL and `len` is not 0;
+ *          -ENOSPC if the store has no free space, or uncommitted values would take more than half
+ *          of it (seven eighths with `maintenance`); a declared size counts from the first block;
  *          -EIO if no drive accepts writes, or earlier bytes cannot be read from a failed one. */
 GOBLIN_NODISCARD int goblin_writer_write(struct goblin_writer *writer, const void *data,
                                          size_t len);
