@@ -104,6 +104,24 @@ static void close_exchange(struct exchange *exchange)
     free(exchange);
 }
 
+/* What a refusal means, with a leading colon; empty if the status says it all. */
+static const char *reason_for(int status)
+{
+    switch (status) {
+    case 401:
+    case 403:
+        return ": pass an authorized token with --token-file";
+    case 405:
+        return ": it is read-only";
+    case 413:
+        return ": the value is larger than it accepts";
+    case 507:
+        return ": it has no room";
+    default:
+        return "";
+    }
+}
+
 static enum gb_exit say_status(const struct exchange *exchange, int status)
 {
     char text[GB_TEXT_KEY];
@@ -116,9 +134,8 @@ static enum gb_exit say_status(const struct exchange *exchange, int status)
     case 416:
         return gb_say(GB_EXIT_MISS, "'%s': the range is outside the object", text);
     default:
-        return gb_say(
-            GB_EXIT_FAULT, "'%s': the server returned %d%s", text, status,
-            status == 401 || status == 403 ? ": pass an authorized token with --token-file" : "");
+        return gb_say(GB_EXIT_FAULT, "'%s': the server returned %d%s", text, status,
+                      reason_for(status));
     }
 }
 
@@ -318,13 +335,12 @@ int gb_remote_store(const struct gb_client_server *remote, struct goblin_slice k
     case 401:
     case 403:
     case 405:
-        return gb_explain_fail(error, -EACCES, "the server returned %d: %s", result,
-                               result == 405 ? "it is read-only"
-                                             : "pass an authorized token with --token-file");
+        return gb_explain_fail(error, -EACCES, "the server returned %d%s", result,
+                               reason_for(result));
     case 503:
     case 507:
-        return gb_explain_fail(error, -ENOSPC, "the server returned %d: %s", result,
-                               result == 503 ? "it is busy" : "it has no room");
+        return gb_explain_fail(error, -ENOSPC, "the server returned %d%s", result,
+                               result == 503 ? ": it is busy" : reason_for(result));
     case -ECONNREFUSED:
     case -ENOENT:
     case -EAGAIN:
@@ -332,7 +348,9 @@ int gb_remote_store(const struct gb_client_server *remote, struct goblin_slice k
     case GOBLIN_EOPTION:
         return -ENOTCONN;
     default:
-        return result < 0 ? result : gb_explain_fail(error, -EIO, "the server returned %d", result);
+        return result < 0 ? result
+                          : gb_explain_fail(error, -EIO, "the server returned %d%s", result,
+                                            reason_for(result));
     }
 }
 

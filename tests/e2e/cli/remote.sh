@@ -107,7 +107,7 @@ run 0 '' get --server "$http" dir/large --token-file token -o copy
 same copy large
 run 3 'the server returned 403' rm --server "$http" dir/large --token-file token
 serve --max-value 1M
-run 3 'the server returned 413' put --server "$http" dir/large large
+run 3 'the server returned 413: the value is larger' put --server "$http" dir/large large
 run 3 'the server returned 413' put --server "$http" dir/large - <large
 cat large | "$GOBLIN" put --server "$http" dir/large - 2>said && fail 'a pipe of too much was stored'
 run 0 '' get --server "$http" dir/large -o copy
