@@ -154,6 +154,20 @@ void simdisk_refuse_writes(struct gb_io *io, const char *dir)
     pthread_mutex_unlock(&disk->mutex);
 }
 
+void simdisk_outage(struct gb_io *io, unsigned kinds, int error)
+{
+    struct simdisk *disk = simdisk_of(io);
+    GB_ASSERT(kinds == 0 || error < 0);
+    pthread_mutex_lock(&disk->mutex);
+    disk->outage = (struct sim_outage){.kinds = kinds, .error = error};
+    pthread_mutex_unlock(&disk->mutex);
+}
+
+static int error_of(const struct simdisk *disk, enum sim_gate gate)
+{
+    return gate == SIM_GATE_OUTAGE ? disk->outage.error : -EIO;
+}
+
 void simdisk_cut_at_nth(struct gb_io *io, enum simdisk_kind kind, uint64_t n)
 {
     arm(io, kind, (struct sim_trigger){.left = n, .cuts = true});
@@ -185,7 +199,10 @@ enum sim_gate simdisk_gate_locked(struct simdisk *disk, enum simdisk_kind kind)
     enum sim_gate own = pull(&disk->triggers[kind]);
     enum sim_gate any = pull(&disk->triggers[SIMDISK_ANY]);
     enum sim_gate gate = own > any ? own : any;
-    disk->counts.failed += gate == SIM_GATE_FAIL;
+    if (gate == SIM_GATE_GO && (disk->outage.kinds & (1u << kind | 1u << SIMDISK_ANY)) != 0) {
+        gate = SIM_GATE_OUTAGE;
+    }
+    disk->counts.failed += gate == SIM_GATE_FAIL || gate == SIM_GATE_OUTAGE;
     return gate;
 }
 
@@ -195,7 +212,7 @@ int simdisk_pass_locked(struct simdisk *disk, enum simdisk_kind kind)
     if (gate == SIM_GATE_CUT) {
         simdisk_power_cut_locked(disk);
     }
-    return gate == SIM_GATE_GO ? 0 : -EIO;
+    return gate == SIM_GATE_GO ? 0 : error_of(disk, gate);
 }
 
 void simdisk_set_capacity(struct gb_io *io, uint64_t bytes)
@@ -429,8 +446,11 @@ int64_t simdisk_write_locked(struct simdisk *disk, struct sim_file *file, const 
         disk->counts.failed++;
         gate = SIM_GATE_FAIL;
     }
+    if (error_of(disk, gate) == -EMFILE) {
+        return -EMFILE;
+    }
     simdisk_discharge_locked(disk, inode);
-    if (gate == SIM_GATE_FAIL) {
+    if (gate == SIM_GATE_FAIL || gate == SIM_GATE_OUTAGE) {
         sim_inode_write_some(inode, from, len, offset, ++disk->sequence, &disk->rng);
     } else {
         offset = misdirect(disk, inode, len, offset);
@@ -441,7 +461,7 @@ int64_t simdisk_write_locked(struct simdisk *disk, struct sim_file *file, const 
         simdisk_power_cut_locked(disk);
     }
     disk->counts.written_bytes += gate == SIM_GATE_GO ? len : 0;
-    return gate == SIM_GATE_GO ? (int64_t)len : -EIO;
+    return gate == SIM_GATE_GO ? (int64_t)len : error_of(disk, gate);
 }
 
 int simdisk_sync_locked(struct simdisk *disk, struct sim_file *file, uint64_t sequence)
@@ -457,8 +477,8 @@ int simdisk_sync_locked(struct simdisk *disk, struct sim_file *file, uint64_t se
     }
     if (gate == SIM_GATE_CUT) {
         simdisk_power_cut_locked(disk);
-    } else {
+    } else if (error_of(disk, gate) != -EMFILE) {
         disk->counts.syncs_doomed += sim_inode_doom(file->inode);
     }
-    return -EIO;
+    return error_of(disk, gate);
 }

@@ -66,6 +66,11 @@ void simdisk_fail_from_nth(struct gb_io *io, enum simdisk_kind kind, uint64_t n)
  * as on a drive that takes nothing more. NULL: no longer. */
 void simdisk_refuse_writes(struct gb_io *io, const char *dir);
 
+/* An outage: every operation whose kind is in `kinds` (bits 1u << kind; SIMDISK_ANY: all) fails with
+ * `error`, a negative errno, until a call with `kinds` 0. Stored bytes are not touched, but failed
+ * writes and syncs have their usual effects, except with -EMFILE, which never reaches the file. */
+void simdisk_outage(struct gb_io *io, unsigned kinds, int error);
+
 /* A power cut instead of the nth operation of `kind` from now; a write is caught in flight. */
 void simdisk_cut_at_nth(struct gb_io *io, enum simdisk_kind kind, uint64_t n);
 
@@ -106,7 +111,7 @@ struct simdisk_counts {
     uint64_t read_bytes;                /* of reads and writes that succeeded */
     uint64_t written_bytes;
     uint64_t file_syncs; /* operations[SIMDISK_SYNC] but those of directories */
-    uint64_t failed;     /* injected -EIO */
+    uint64_t failed;     /* injected errors */
     uint64_t no_space;
     uint64_t misdirected;
     uint64_t flipped;

@@ -14,6 +14,11 @@ struct sim_trigger {
     bool cuts; /* the power, else fails */
 };
 
+struct sim_outage {
+    unsigned kinds; /* 0: none */
+    int error;
+};
+
 struct sim_queue;
 
 /* All under `mutex`. */
@@ -29,6 +34,7 @@ struct simdisk {
     struct sim_names names;
     struct sim_queue *queues;
     struct sim_trigger triggers[SIMDISK_KINDS];
+    struct sim_outage outage;
     char refusing[SIM_PATH_MAX]; /* directory whose files take no writes; "": none */
     uint64_t capacity_pages;
     uint64_t used_pages;
@@ -49,7 +55,7 @@ struct sim_file {
     bool holds_shared_lock;
 };
 
-enum sim_gate { SIM_GATE_GO, SIM_GATE_FAIL, SIM_GATE_CUT, SIM_GATE_DOWN };
+enum sim_gate { SIM_GATE_GO, SIM_GATE_OUTAGE, SIM_GATE_FAIL, SIM_GATE_CUT, SIM_GATE_DOWN };
 
 static inline struct simdisk *simdisk_of(struct gb_io *io)
 {
@@ -69,7 +75,7 @@ static inline bool sim_file_lives(const struct simdisk *disk, const struct sim_f
 
 /* Every operation passes here once: it is counted, takes its time, and may meet its fault. */
 enum sim_gate simdisk_gate_locked(struct simdisk *disk, enum simdisk_kind kind);
-/* The same for what has no state of its own in a power cut: 0 or -EIO, the power being cut if it
+/* The same for what has no state of its own in a power cut: 0 or an error, the power being cut if it
  * is to be. */
 int simdisk_pass_locked(struct simdisk *disk, enum simdisk_kind kind);
 void simdisk_power_cut_locked(struct simdisk *disk);
