@@ -2,7 +2,7 @@
  * Adds one to a counter in a cluster, under a lock and on condition of its version.
  *
  *     cc cluster_client.c $(pkg-config --cflags --libs goblin-client) -o cluster_client
- *     ./cluster_client 127.0.0.1:7001,127.0.0.1:7002
+ *     ./cluster_client 10.0.0.1:50055,10.0.0.2:50055
  */
 #include <stdio.h>
 #include <stdlib.h>
