@@ -1,6 +1,6 @@
 /*
  * The pages of a backup. Applied in order, their effects give the data as of the last page.
- * docs/backup.md has the bytes.
+ * docs/internals/backup-format.md has the bytes.
  */
 #ifndef GB_BACKUP_BACKUP_H
 #define GB_BACKUP_BACKUP_H

@@ -1,5 +1,6 @@
 /*
- * What is stored of an origin's answer, as metadata (http_meta.h); docs/http-cache.md draws it.
+ * What is stored of an origin's answer, as metadata (http_meta.h).
+ * docs/internals/server-format.md has the bytes.
  *
  * An object's age needs no clock of its own: it is kept for so many seconds from its birth, so its
  * birth is its expiry less those seconds.

@@ -1,4 +1,4 @@
-/* HTTP/1.1: objects by path, and the cache of an origin. docs/protocol.md says what a client
+/* HTTP/1.1: objects by path, and the cache of an origin. docs/http.md says what a client
  * sees. */
 #ifndef GB_SERVER_HTTP_H
 #define GB_SERVER_HTTP_H
