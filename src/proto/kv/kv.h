@@ -1,6 +1,6 @@
 /*
  * Requests, answers and status of the replicated key-value service, in plain structs. Every
- * protocol translates to these; docs/cluster.md states their meaning for clients.
+ * protocol translates to these; docs/cluster-guarantees.md states their meaning for clients.
  *
  * Threads: pure functions, any thread. Nothing is allocated.
  */
