@@ -1,6 +1,6 @@
 /*
  * GET and HEAD where an origin stands behind the store: is what the store has good enough, and if
- * not, what is the origin asked. docs/http-cache.md says it in a client's words.
+ * not, what is the origin asked. docs/http-cache-rules.md says it in a client's words.
  *
  *     look up -> fresh -> answer from the store (http_get.c)
  *             -> stale, but it may be used -> validate behind the client, answer from the store
