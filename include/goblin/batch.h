@@ -35,9 +35,9 @@ struct goblin_change {
                          change's condition failed */
 };
 
-/* Applies all `count` changes, or none. If a key appears more than once, only its last change
- * counts, and the earlier ones' conditions are ignored. All other conditions are evaluated
- * atomically with the changes. Deleting a missing key is GOBLIN_OK. `which` may be NULL.
+/* Applies all `count` changes, or none. Every condition is evaluated against the state before the
+ * batch, atomically with the changes. If a key appears more than once, all its conditions must
+ * hold, and its last change is applied. Deleting a missing key is GOBLIN_OK. `which` may be NULL.
  * Returns: GOBLIN_OK; or, if a condition fails, GOBLIN_MISS, GOBLIN_EXISTS or GOBLIN_CHANGED. Then
  *          nothing is changed, and *which is the index of that change.
  * Threads: any, but the batches of one store are written one at a time.

@@ -45,6 +45,8 @@ struct member {
 
 struct batch {
     struct goblin *store;
+    struct goblin_change *changes; /* the caller's */
+    size_t change_count;
     bool buffered;          /* its changes are listed as pending */
     struct member *members; /* in the order of the changes; those that are overruled left out */
     struct gb_locked **locks;
@@ -59,8 +61,13 @@ struct batch {
     uint64_t bare_bytes;
     struct gb_load loads[GB_LANES_MAX];
     uint64_t serials[GB_LANES_MAX];
-    size_t which;
+    size_t which; /* the change whose condition failed */
 };
+
+static const struct goblin_put_options *options_of(const struct goblin_change *change)
+{
+    return change->options != NULL ? change->options : &no_options;
+}
 
 static uint64_t payload_len(const struct member *member)
 {
@@ -76,7 +83,7 @@ static uint32_t key_len(const struct member *member)
 
 static int check_change(const struct goblin *store, const struct goblin_change *change)
 {
-    struct goblin_put_options options = change->options != NULL ? *change->options : no_options;
+    struct goblin_put_options options = *options_of(change);
     options.nowait = false;
     options.durability = GOBLIN_DURABILITY_DEFAULT;
     int rc = gb_check_put(store, change->key, change->remove ? 0 : change->value.len, &options);
@@ -208,8 +215,9 @@ static void fill_record(struct member *member)
     }
 }
 
-static int build(struct batch *batch, struct goblin_change *changes, size_t count)
+static int build(struct batch *batch)
 {
+    size_t count = batch->change_count;
     batch->members = calloc(count, sizeof(*batch->members));
     batch->locks = calloc(count, sizeof(struct gb_locked *));
     batch->table_mask = (UINT64_C(4) << (63 - __builtin_clzll(count))) - 1; /* at most half full */
@@ -220,9 +228,9 @@ static int build(struct batch *batch, struct goblin_change *changes, size_t coun
     batch->count = (uint32_t)count;
     for (size_t i = 0; i < count; i++) {
         struct member *member = &batch->members[i];
-        struct goblin_change *change = &changes[i];
+        struct goblin_change *change = &batch->changes[i];
         member->change = change;
-        member->options = change->options != NULL ? change->options : &no_options;
+        member->options = options_of(change);
         member->locked.hash = gb_index_hash(batch->store->index, change->key.data, change->key.len);
         member->lane = gb_store_lane(batch->store, change->key.data, change->key.len);
         gb_index_prefetch(batch->store->index, member->locked.hash);
@@ -289,36 +297,51 @@ static int wait_for_room(struct batch *batch, struct gb_lane *lane)
 
 /* ---- judging --------------------------------------------------------------------------------- */
 
-/* The lanes are locked, so what is there can but expire or be evicted until it is changed. */
-static int judge(struct batch *batch)
+/* Evaluates the condition of `change`. *version is that of its key's item, or 0. */
+static int evaluate(struct goblin *store, const struct goblin_change *change, uint64_t *version)
 {
-    struct goblin *store = batch->store;
-    int answer = GOBLIN_OK;
-    for (uint32_t i = 0; answer == GOBLIN_OK && i < batch->count; i++) {
-        struct member *member = &batch->members[i];
-        const struct goblin_slice key = member->change->key;
-        fill_record(member); /* anew, if this is not the first attempt */
-        if (!member->change->remove && member->options->condition == GOBLIN_ALWAYS) {
-            continue;
-        }
-        struct gb_locked locked;
-        gb_index_lock(store->index, member->locked.hash, &locked);
-        const struct gb_item *old = gb_index_find_locked(&locked, key.data, key.len);
-        uint64_t version =
-            old != NULL ? atomic_load_explicit(&old->version, memory_order_relaxed) : 0;
-        if (old != NULL && gb_store_expired(store, gb_item_expiry(old))) {
-            old = NULL;
-        }
-        answer = gb_check_condition(member->options, old);
-        gb_index_unlock(&locked);
+    const struct goblin_slice key = change->key;
+    struct gb_locked locked;
+    gb_index_lock(store->index, gb_index_hash(store->index, key.data, key.len), &locked);
+    const struct gb_item *old = gb_index_find_locked(&locked, key.data, key.len);
+    *version = old != NULL ? atomic_load_explicit(&old->version, memory_order_relaxed) : 0;
+    if (old != NULL && gb_store_expired(store, gb_item_expiry(old))) {
+        old = NULL;
+    }
+    int answer = gb_check_condition(options_of(change), old);
+    gb_index_unlock(&locked);
+    return answer;
+}
+
+/* Every condition counts, also that of a change which a later one overrules. The lanes are locked,
+ * so until the batch is published its keys can only expire or be evicted. */
+static int check_conditions(struct batch *batch)
+{
+    for (size_t i = 0; i < batch->change_count; i++) {
+        struct goblin_change *change = &batch->changes[i];
+        uint64_t version = 0;
+        int answer = options_of(change)->condition == GOBLIN_ALWAYS
+                         ? GOBLIN_OK
+                         : evaluate(batch->store, change, &version);
         if (answer != GOBLIN_OK) {
-            member->change->version = version;
-            batch->which = (size_t)i;
-        } else if (member->change->remove) {
-            member->record.version = version;
+            change->version = version;
+            batch->which = i;
+            return answer;
         }
     }
-    return answer;
+    return GOBLIN_OK;
+}
+
+/* For each attempt. A delete's record names the version that it removes. */
+static void prepare_records(struct batch *batch)
+{
+    for (uint32_t i = 0; i < batch->count; i++) {
+        struct member *member = &batch->members[i];
+        fill_record(member);
+        if (member->change->remove) {
+            (void)evaluate(batch->store, member->change, &member->record.version);
+        }
+    }
 }
 
 /* ---- items in RAM ---------------------------------------------------------------------------- */
@@ -555,10 +578,11 @@ static int publish(struct batch *batch)
 static int commit_locked(struct batch *batch)
 {
     struct goblin *store = batch->store;
-    int answer = judge(batch);
+    int answer = check_conditions(batch);
     if (answer != GOBLIN_OK) {
         return answer;
     }
+    prepare_records(batch);
     int rc = lay_items(batch);
     if (rc < 0) {
         return rc;
@@ -646,14 +670,17 @@ int gb_native_batch_commit(struct goblin *store, struct goblin_change *changes, 
         return rc < 0 ? rc : GOBLIN_OK;
     }
     struct batch batch = {
-        .store = store, .which = NO_CHANGE, .buffered = gb_pending_wants(store, durability)};
-    rc = build(&batch, changes, count);
+        .store = store,
+        .changes = changes,
+        .change_count = count,
+        .which = NO_CHANGE,
+        .buffered = gb_pending_wants(store, durability),
+    };
+    rc = build(&batch);
     if (rc == 0) {
         rc = carry_out(&batch, durability);
     }
-    if (batch.which != NO_CHANGE) {
-        *which = (size_t)(batch.members[batch.which].change - changes);
-    }
+    *which = batch.which;
     release(&batch);
     return rc;
 }

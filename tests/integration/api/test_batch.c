@@ -116,11 +116,20 @@ static void batch__takes_the_last_change_of_a_key(void **state)
         put_of(&keys[0], 1, "first"), put_of(&keys[1], 1, "second"), put_of(&keys[2], 2, "goes"),
         remove_of(&keys[3], 2),       put_of(&keys[4], 1, "last"),
     };
-    changes[0].options = &never; /* is not judged */
+    size_t which = 99;
+    changes[1].options = &never; /* judged by the state before the batch, although overruled */
+    assert_int_equal(commit(fixture->store, changes, 5, &which), GOBLIN_MISS);
+    assert_int_equal(which, 1);
+    expect(fixture->reader, 1, NULL);
+    const struct goblin_put_options absent = {.condition = GOBLIN_IF_ABSENT};
+    changes[1].options = &absent;
     assert_int_equal(commit(fixture->store, changes, 5, NULL), GOBLIN_OK);
     expect(fixture->reader, 1, "last");
     expect(fixture->reader, 2, NULL);
     assert_int_equal(gb_fixture_stats(fixture).puts, 1);
+    assert_int_equal(commit(fixture->store, changes, 5, &which), GOBLIN_EXISTS);
+    assert_int_equal(which, 1);
+    assert_int_equal(changes[1].version, changes[4].version);
 }
 
 static void batch__whose_condition_does_not_hold_changes_nothing(void **state)

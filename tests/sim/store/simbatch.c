@@ -99,11 +99,9 @@ static void draw(struct simrun *run, struct draft *draft)
     draft->durability = simwork_draw_durability(run);
     draft->expected = GOBLIN_OK;
     for (unsigned i = 0; i < draft->count && draft->expected == GOBLIN_OK; i++) {
-        if (!is_overruled(draft, i)) {
-            draft->expected = simwork_expected(run, draft->keys[i], draft->options[i].condition,
-                                               draft->options[i].if_version);
-            draft->which = i;
-        }
+        draft->expected = simwork_expected(run, draft->keys[i], draft->options[i].condition,
+                                           draft->options[i].if_version);
+        draft->which = i;
     }
 }
 
@@ -269,8 +267,8 @@ static bool left_before(struct simrun *run, const struct draft *draft)
     }
     for (unsigned i = 0; i < draft->count; i++) {
         const struct goblin_put_options *options = &draft->options[i];
-        if (!is_overruled(draft, i) && simwork_expected(run, draft->keys[i], options->condition,
-                                                        options->if_version) != GOBLIN_OK) {
+        if (simwork_expected(run, draft->keys[i], options->condition, options->if_version) !=
+            GOBLIN_OK) {
             simkey_append(&run->keys[draft->keys[i]], &absent, GOBLIN_DURABILITY_NONE);
         }
     }
