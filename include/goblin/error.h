@@ -30,7 +30,8 @@ extern "C" {
     X(GOBLIN_EUNORDERED, -2013,                                                                    \
       "ordered scans are disabled: the store was opened with `ordered` off")                       \
     X(GOBLIN_ESEGMENT, -2014, "a segment of the store cannot be read")                             \
-    X(GOBLIN_EFORKED, -2015, "the store was opened before fork(), and only the parent may use it")
+    X(GOBLIN_EFORKED, -2015, "the store was opened before fork(), and only the parent may use it") \
+    X(GOBLIN_EBATCH, -2016, "the batch is too large: split it, and store large values separately")
 
 enum goblin_error_code {
 #define GOBLIN_X(name, code, sentence) name = (code),
