@@ -243,8 +243,7 @@ typedef int (*goblin_iterate_fn)(void *arg, struct goblin_slice key,
 /* Visits objects in no particular order. Set *cursor to 0 to begin. The call advances it, and sets
  * it to 0 after the last object. It stops after `limit` objects (0: no limit), or a few more,
  * because it finishes each index bucket. A cursor stays valid through any changes, until the store
- * is closed. Use `limit` to iterate in steps: after the callback has ended an iteration, continuing
- * with its cursor skips the rest of that bucket.
+ * is closed. After the callback has ended an iteration, the cursor continues with the next object.
  *
  * An object that exists throughout an iteration is visited at least once, however the store moves
  * it, and exactly once if no key is added or deleted meanwhile. One that is added or removed

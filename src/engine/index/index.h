@@ -106,6 +106,8 @@ void gb_index_remove_locked(struct gb_locked *locked);
 typedef void (*gb_index_visit_fn)(void *arg, struct gb_locked *locked, struct gb_item *item);
 void gb_index_scan_bucket(struct gb_index *index, uint64_t *cursor, gb_index_visit_fn visit,
                           void *arg);
+/* Where a key lies in that order. As a cursor, a position selects the bucket of its key. */
+uint64_t gb_index_scan_position(const struct gb_index *index, const void *key, size_t key_len);
 
 /* Empties every bucket. Nobody else may be using the index. */
 void gb_index_reset(struct gb_index *index);

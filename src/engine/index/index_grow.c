@@ -240,6 +240,11 @@ static _Atomic uint64_t *chain_slot(const struct gb_index *index, struct gb_buck
  * cut the range of that number into intervals, which a split halves. The cursor walks the range
  * from 0: what lies before it has been visited, however the intervals are cut meanwhile.
  */
+uint64_t gb_index_scan_position(const struct gb_index *index, const void *key, size_t key_len)
+{
+    return reverse_bits(gb_index_hash(index, key, key_len));
+}
+
 void gb_index_scan_bucket(struct gb_index *index, uint64_t *cursor, gb_index_visit_fn visit,
                           void *arg)
 {

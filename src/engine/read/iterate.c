@@ -11,63 +11,96 @@
 
 #define CLEAR_PATIENCE 50u /* looks for room for a clear, 20 ms apart */
 
-/* What one bucket held, copied out so that callbacks run without its lock. */
-struct catch
-{
-    struct goblin *store;
-    unsigned char *bytes; /* entries back to back: info, key length, key */
-    size_t len;
-    size_t capacity;
-    int fault;
-};
-
-struct caught {
+struct entry {
     struct goblin_info info;
+    uint64_t position; /* see gb_index_scan_position */
+    size_t key_offset;
     uint32_t key_len;
 };
 
-static void catch_item(void *arg, struct gb_locked *locked, struct gb_item *item)
+/* The objects of one bucket, copied so that callbacks run without its lock. */
+struct bucket_copy {
+    struct goblin *store;
+    uint64_t from;         /* objects before this position have been visited */
+    struct entry *entries; /* ordered by position */
+    size_t count;
+    size_t entries_capacity_bytes;
+    unsigned char *keys;
+    size_t keys_len;
+    size_t keys_capacity;
+    int error;
+};
+
+/* Returns `memory` with room for `bytes`, or NULL; it is then unchanged. */
+static void *reserve(void *memory, size_t *capacity, size_t bytes)
 {
-    (void)locked;
-    struct catch *catch = arg;
-    struct caught entry = {.key_len = gb_item_key_len(item)};
-    gb_item_describe(item, &entry.info);
-    if (gb_expired(entry.info.expires_ms, gb_store_expiry_now_ms(catch->store))) {
-        return;
+    if (bytes <= *capacity) {
+        return memory;
     }
-    gb_store_export_info(catch->store, &entry.info);
-    size_t need = sizeof(entry) + entry.key_len;
-    if (catch->len + need > catch->capacity) {
-        size_t capacity = 2 * catch->capacity + need;
-        unsigned char *bytes = realloc(catch->bytes, capacity);
-        if (bytes == NULL) {
-            catch->fault = -ENOMEM;
-            return;
-        }
-        catch->bytes = bytes;
-        catch->capacity = capacity;
-    }
-    memcpy(catch->bytes + catch->len, &entry, sizeof(entry));
-    memcpy(catch->bytes + catch->len + sizeof(entry), gb_item_key(item), entry.key_len);
-    catch->len += need;
+    void *grown = realloc(memory, 2 * bytes);
+    *capacity = grown != NULL ? 2 * bytes : *capacity;
+    return grown;
 }
 
-static int visit_caught(const struct catch *catch, goblin_iterate_fn visit, void *arg,
-                        size_t *count)
+static int add_entry(struct bucket_copy *copy, const struct entry *entry, const void *key)
 {
-    size_t at = 0;
-    while (at < catch->len) {
-        struct caught entry;
-        memcpy(&entry, catch->bytes + at, sizeof(entry));
-        struct goblin_slice key = {catch->bytes + at + sizeof(entry), entry.key_len};
-        int rc = visit(arg, key, &entry.info);
-        if (rc != 0) {
-            return rc;
-        }
-        ++*count;
-        at += sizeof(entry) + entry.key_len;
+    struct entry *entries =
+        reserve(copy->entries, &copy->entries_capacity_bytes, (copy->count + 1) * sizeof(*entry));
+    if (entries == NULL) {
+        return -ENOMEM;
     }
+    copy->entries = entries;
+    unsigned char *keys =
+        reserve(copy->keys, &copy->keys_capacity, copy->keys_len + entry->key_len);
+    if (keys == NULL) {
+        return -ENOMEM;
+    }
+    copy->keys = keys;
+    memcpy(keys + copy->keys_len, key, entry->key_len);
+    copy->keys_len += entry->key_len;
+    size_t at = copy->count++;
+    for (; at > 0 && entries[at - 1].position > entry->position; at--) {
+        entries[at] = entries[at - 1];
+    }
+    entries[at] = *entry;
     return 0;
+}
+
+static void copy_item(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    (void)locked;
+    struct bucket_copy *copy = arg;
+    struct entry entry = {.key_offset = copy->keys_len, .key_len = gb_item_key_len(item)};
+    entry.position = gb_index_scan_position(copy->store->index, gb_item_key(item), entry.key_len);
+    gb_item_describe(item, &entry.info);
+    if (copy->error < 0 || entry.position < copy->from ||
+        gb_expired(entry.info.expires_ms, gb_store_expiry_now_ms(copy->store))) {
+        return;
+    }
+    gb_store_export_info(copy->store, &entry.info);
+    copy->error = add_entry(copy, &entry, gb_item_key(item));
+}
+
+/* Visits the rest of the cursor's bucket. The cursor then names the first object not visited. */
+static int visit_bucket(struct bucket_copy *copy, uint64_t *cursor, goblin_iterate_fn visit,
+                        void *arg)
+{
+    uint64_t next_bucket = *cursor;
+    copy->from = *cursor;
+    copy->count = copy->keys_len = 0;
+    gb_index_scan_bucket(copy->store->index, &next_bucket, copy_item, copy);
+    if (copy->error < 0) {
+        return copy->error;
+    }
+    int rc = 0;
+    size_t i = 0;
+    for (; rc == 0 && i < copy->count; i++) {
+        const struct entry *entry = &copy->entries[i];
+        const struct goblin_slice key = {copy->keys + entry->key_offset, entry->key_len};
+        rc = visit(arg, key, &entry->info);
+    }
+    *cursor = i < copy->count ? copy->entries[i].position : next_bucket;
+    return rc;
 }
 
 int goblin_iterate(struct goblin *store, uint64_t *cursor, size_t limit, goblin_iterate_fn visit,
@@ -76,19 +109,15 @@ int goblin_iterate(struct goblin *store, uint64_t *cursor, size_t limit, goblin_
     if (gb_store_is_inherited(store)) {
         return GOBLIN_EFORKED;
     }
-    struct catch catch = {.store = store};
+    struct bucket_copy copy = {.store = store};
     size_t count = 0;
     int rc = 0;
     do {
-        uint64_t before = *cursor;
-        catch.len = 0;
-        gb_index_scan_bucket(store->index, cursor, catch_item, &catch);
-        if (catch.fault < 0) {
-            *cursor = before; /* whoever goes on misses nothing */
-        }
-        rc = catch.fault < 0 ? catch.fault : visit_caught(&catch, visit, arg, &count);
+        rc = visit_bucket(&copy, cursor, visit, arg);
+        count += copy.count;
     } while (rc == 0 && *cursor != 0 && (limit == 0 || count < limit));
-    free(catch.bytes);
+    free(copy.entries);
+    free(copy.keys);
     return rc != 0 ? rc : GOBLIN_OK;
 }
 
