@@ -11,6 +11,7 @@
 #define DEFAULT_REQUESTS 64u
 #define REQUESTS_MAX     65536u
 #define EVENTS_AT_ONCE   32u
+#define HUGE_PAGES_SHARE 16u /* of the budget, for readers that are rounded up */
 
 /* ---- life ---------------------------------------------------------------------------------- */
 
@@ -29,6 +30,13 @@ static int make_queue(struct goblin_reader *reader, unsigned threads)
         reader->queue = queue;
     }
     return rc;
+}
+
+/* Rounding up to huge pages can double a reader's size, so only the first readers get them. */
+static size_t mapping_bytes(struct goblin *store, size_t bytes)
+{
+    bool few = atomic_load(&store->budget.read) < store->budget.total / HUGE_PAGES_SHARE;
+    return gb_iomem_size(bytes, few ? store->budget.total : 0);
 }
 
 static int make_buffers(struct goblin_reader *reader)
@@ -97,7 +105,7 @@ int gb_native_reader_create(struct goblin_reader **out, struct goblin *store,
     uint32_t largest = (uint32_t)gb_max(settings->chunk_bytes, settings->first_chunk_bytes);
     reader->buffer_bytes = largest + GB_UNIT + 2 * GB_BLOCK;
     reader->memory_bytes =
-        gb_iomem_size(reader->buffer_count * (size_t)reader->buffer_bytes, store->budget.total);
+        mapping_bytes(store, reader->buffer_count * (size_t)reader->buffer_bytes);
     reader->budget_bytes =
         reader->memory_bytes + reader->get_count * (uint64_t)sizeof(struct gb_get);
     if (!gb_store_take_memory(store, &store->budget.read, reader->budget_bytes,
