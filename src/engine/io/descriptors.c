@@ -9,30 +9,96 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/bits.h"
 #include "base/low_fds.h"
 
-#define FILE_MODE  0640
-#define MOST_LEAST 8u
-#define MOST_MOST  (1u << 20)
+#define FILE_MODE   0640
+#define BUDGET_MIN  8u
+#define BUDGET_MAX  (1u << 20)
+#define SHARE_MIN   4u
+#define STORE_FILES 8u /* about what a store keeps open outside its pool: locks, rings and lists */
+
+/* All pools of the process, because the limit is the process's. Its lock comes before a pool's. */
+static struct {
+    pthread_mutex_t lock;
+    struct gb_descriptors *first;
+    unsigned count;
+} pools = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+static bool evict_locked(struct gb_descriptors *pool);
+
+/* ---- sharing the limit --------------------------------------------------------------------- */
+
+static unsigned share_of(unsigned pool_count)
+{
+    struct rlimit limit;
+    uint64_t budget = BUDGET_MAX;
+    if (getrlimit(RLIMIT_NOFILE, &limit) == 0) {
+        budget = gb_max(gb_min(limit.rlim_cur / 2, BUDGET_MAX), BUDGET_MIN);
+    }
+    budget -= gb_min(budget, (uint64_t)STORE_FILES * (pool_count - 1));
+    return (unsigned)gb_max(budget / pool_count, SHARE_MIN);
+}
+
+static void rebalance_locked(void)
+{
+    unsigned share = pools.count > 0 ? share_of(pools.count) : 0;
+    for (struct gb_descriptors *pool = pools.first; pool != NULL; pool = pool->next) {
+        (void)pthread_mutex_lock(&pool->lock);
+        pool->most = share;
+        while (pool->open > share && evict_locked(pool)) {
+        }
+        (void)pthread_mutex_unlock(&pool->lock);
+    }
+}
+
+/* A child must not touch its parent's pools: threads that it does not have may hold their locks. */
+static void forget_pools_in_child(void)
+{
+    (void)pthread_mutex_init(&pools.lock, NULL);
+    pools.first = NULL;
+    pools.count = 0;
+}
+
+static void install_fork_handler(void)
+{
+    (void)pthread_atfork(NULL, NULL, forget_pools_in_child);
+}
 
 unsigned gb_descriptors_most(void)
 {
-    struct rlimit limit;
-    if (getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur / 2 > MOST_MOST) {
-        return MOST_MOST;
-    }
-    unsigned half = (unsigned)(limit.rlim_cur / 2);
-    return half < MOST_LEAST ? MOST_LEAST : half;
+    (void)pthread_mutex_lock(&pools.lock);
+    unsigned share = share_of(pools.count > 0 ? pools.count : 1);
+    (void)pthread_mutex_unlock(&pools.lock);
+    return share;
 }
 
 void gb_descriptors_init(struct gb_descriptors *pool)
 {
-    *pool = (struct gb_descriptors){.most = gb_descriptors_most(), .base = AT_FDCWD};
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    (void)pthread_once(&once, install_fork_handler);
+    *pool = (struct gb_descriptors){.base = AT_FDCWD};
     (void)pthread_mutex_init(&pool->lock, NULL);
+    (void)pthread_mutex_lock(&pools.lock);
+    pool->next = pools.first;
+    pools.first = pool;
+    pools.count++;
+    rebalance_locked();
+    (void)pthread_mutex_unlock(&pools.lock);
 }
 
 void gb_descriptors_fini(struct gb_descriptors *pool)
 {
+    (void)pthread_mutex_lock(&pools.lock);
+    for (struct gb_descriptors **link = &pools.first; *link != NULL; link = &(*link)->next) {
+        if (*link == pool) {
+            *link = pool->next;
+            pools.count--;
+            break;
+        }
+    }
+    rebalance_locked();
+    (void)pthread_mutex_unlock(&pools.lock);
     GB_ASSERT(pool->hand == NULL);
     if (atomic_load(&pool->base) != AT_FDCWD) {
         (void)close(atomic_load(&pool->base));

@@ -3,8 +3,8 @@
  *
  * A store has a file for each segment and a large one has thousands, while RLIMIT_NOFILE is often
  * 1024. So a file's descriptor is closed when others need one and opened again by its path when the
- * file is used next. While it is acquired it stays. Half of the limit is taken at most: the rest is
- * the embedder's.
+ * file is used next. While it is acquired it stays. The stores of a process divide half of the limit
+ * equally among their pools; the rest is the embedder's.
  *
  * Threads: any.
  */
@@ -29,13 +29,14 @@ struct gb_descriptor {
 
 struct gb_descriptors {
     pthread_mutex_t lock;
-    struct gb_descriptor *hand; /* into the ring; NULL: it is empty */
-    unsigned open;              /* in the ring */
-    unsigned most;
-    _Atomic int base; /* see gb_descriptors_base; AT_FDCWD until it is needed */
+    struct gb_descriptor *hand;  /* into the ring; NULL: it is empty */
+    unsigned open;               /* in the ring */
+    unsigned most;               /* its share; changes when a pool is added or removed */
+    struct gb_descriptors *next; /* of the process's pools; under their lock */
+    _Atomic int base;            /* see gb_descriptors_base; AT_FDCWD until it is needed */
 };
 
-/* How many a pool keeps open, by the limit as it is now. */
+/* How many a pool keeps open, by the limit and the number of pools as they are now. */
 unsigned gb_descriptors_most(void);
 
 void gb_descriptors_init(struct gb_descriptors *pool);
