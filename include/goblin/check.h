@@ -90,7 +90,8 @@ const char *goblin_part_name(enum goblin_part part);
  *          stopped a repair. All are explained in `error`. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_check(const struct goblin_check_options *options,
                                                struct goblin_check_result *result,
-                                               struct goblin_error *error);
+                                               struct goblin_error *error)
+    GOBLIN_SYMBOL(goblin_check_v4);
 
 /* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
 

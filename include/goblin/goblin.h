@@ -96,7 +96,8 @@ struct goblin_slice {
  *          system. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_open(struct goblin **out,
                                               const struct goblin_options *options,
-                                              struct goblin_error *error);
+                                              struct goblin_error *error)
+    GOBLIN_SYMBOL(goblin_open_v4);
 
 /* Writes everything that is buffered, writes a checkpoint, and frees the store, which may be NULL.
  * Its readers and writers must have been destroyed; a remaining reader aborts the program.

@@ -194,13 +194,15 @@ struct goblin_options {
 #endif
 
 /* Sets every option to its default, like GOBLIN_OPTIONS_INIT. */
-GOBLIN_SIZED void goblin_options_init(struct goblin_options *options);
+GOBLIN_SIZED void goblin_options_init(struct goblin_options *options)
+    GOBLIN_SYMBOL(goblin_options_init_v4);
 
 /* Validates the options without touching a disk.
  * Returns: GOBLIN_OK.
  * Errors:  GOBLIN_EOPTION, with the field, its limit and the remedy in `error`. */
 GOBLIN_SIZED int goblin_options_check(const struct goblin_options *options,
-                                      struct goblin_error *error);
+                                      struct goblin_error *error)
+    GOBLIN_SYMBOL(goblin_options_check_v4);
 
 /* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
 

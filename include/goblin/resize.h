@@ -58,7 +58,8 @@ struct goblin_resize_options {
  *         do not fit. Unless `error` says that the resize is unfinished, the store is unchanged.
  * Blocks: for as long as copying takes. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_resize(const struct goblin_resize_options *options,
-                                                struct goblin_error *error);
+                                                struct goblin_error *error)
+    GOBLIN_SYMBOL(goblin_resize_v4);
 
 /* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
 

@@ -124,7 +124,8 @@ struct goblin_stats {
 };
 
 /* A consistent enough snapshot: each number is exact at some moment of the call. */
-GOBLIN_SIZED void goblin_stats(struct goblin *store, struct goblin_stats *stats);
+GOBLIN_SIZED void goblin_stats(struct goblin *store, struct goblin_stats *stats)
+    GOBLIN_SYMBOL(goblin_stats_v4);
 
 struct goblin_stats_field {
     const char *name;
@@ -134,7 +135,8 @@ struct goblin_stats_field {
 };
 
 /* The fields of the caller's struct goblin_stats, in order; *count is their number. Static. */
-GOBLIN_SIZED const struct goblin_stats_field *goblin_stats_fields(size_t *count);
+GOBLIN_SIZED const struct goblin_stats_field *goblin_stats_fields(size_t *count)
+    GOBLIN_SYMBOL(goblin_stats_fields_v4);
 
 /* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
 

@@ -9,9 +9,10 @@
  * not know are zero, and a nonzero input field that it does not know is -E2BIG.
  *
  * The library also exports each of these calls under its plain name, with the struct layouts of the
- * release that introduced the call. Bindings and dlsym users that need later fields call the _sized
- * functions. Defining GOBLIN_NO_INLINE makes the headers declare the exported plain functions
- * instead of the inline ones, for tools that generate bindings.
+ * release that introduced the call. Bindings that are written by hand, and users of dlsym, call the
+ * _sized functions. For tools that generate bindings, defining GOBLIN_NO_INLINE makes the headers
+ * declare exported functions instead of the inline ones. Where a call's structs have grown, an asm
+ * label then names a symbol that takes them as these headers declare them.
  *
  * struct goblin_slice, goblin_buffer, goblin_error and goblin_stats_field never change.
  */
@@ -42,6 +43,15 @@ int goblin_version_number(void);
 #define GOBLIN_SIZED
 #else
 #define GOBLIN_SIZED static inline
+#endif
+
+/* Marks a call whose structs have grown, and names its symbol for their current layouts. */
+#ifndef GOBLIN_SYMBOL
+#ifdef GOBLIN_NO_INLINE
+#define GOBLIN_SYMBOL(name) __asm__(#name)
+#else
+#define GOBLIN_SYMBOL(name)
+#endif
 #endif
 
 #ifdef __cplusplus

@@ -1,5 +1,6 @@
 /* The plain symbols. Each takes the struct layouts of the release that introduced it, for good. */
 #define GOBLIN_NO_INLINE
+#define GOBLIN_SYMBOL(name)
 
 #include <goblin/backup.h>
 #include <goblin/resize.h>

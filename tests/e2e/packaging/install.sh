@@ -45,7 +45,7 @@ if have systemd-analyze 'the unit file'; then
     }
 fi
 
-grep -hoE '\bgoblin_[a-z0-9_]+\(' "$work"/usr/include/goblin/*.h | tr -d '(' | sort -u >"$work/named"
+grep -hoE '\bgoblin_[a-z0-9_]+(\(|_v[0-9]+)' "$work"/usr/include/goblin/*.h | tr -d '(' | sort -u >"$work/named"
 nm -D --defined-only --format=posix "$lib/libgoblin.so" | awk '$2 == "T" { print $1 }' |
     sed 's/@.*//' | sort -u >"$work/shown"
 if ! diff "$work/named" "$work/shown" >"$work/diff"; then

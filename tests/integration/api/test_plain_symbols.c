@@ -1,6 +1,7 @@
 /* Bindings call the plain symbols with the struct layouts of the release that introduced them. Each
  * struct here ends at an inaccessible page, so the library cannot touch a later field. */
 #define GOBLIN_NO_INLINE
+#define GOBLIN_SYMBOL(name)
 
 #include <errno.h>
 #include <string.h>
