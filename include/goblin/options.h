@@ -173,7 +173,8 @@ struct goblin_options {
      * writing to it waits while the file system is frozen. */
     bool defer_listing;
     /* When `clock` is stepped while the store is open, every expiry moves with it, so that objects
-     * keep the time that they had left. Later opens see the moved expiries too. */
+     * keep the time that they had left. Later opens see the moved expiries too. A clock that an
+     * open finds set back counts as such a step. */
     bool steady_expiry;
     uint8_t unused[5];
     /* The bits per second at which one client receives, from 1 Mbit/s to 10 Tbit/s. Adaptive

@@ -29,7 +29,8 @@ extern "C" {
     GAUGE(store_mode, "1 in store mode, 0 for a cache")                                            \
     GAUGE(disk_fill_permille, "disk space that puts cannot use; at 1000 store mode refuses them")  \
     COUNTER(misses_expired, "first misses of keys that had recently expired")                      \
-    COUNTER(misses_cleared, "first misses of keys that had recently been cleared")
+    COUNTER(misses_cleared, "first misses of keys that had recently been cleared")                 \
+    COUNTER(expired_at_open, "objects that had expired when the store was opened")
 
 /* Those of one kind, as X(name, help). */
 #define GOBLIN_COUNTERS(X) GOBLIN_STATS(X, GOBLIN_STATS_SKIP)

@@ -430,6 +430,7 @@ int gb_native_open(struct goblin **out, const struct goblin_options *options,
     rc = gb_store_open(out, options, io, error);
     if (rc >= 0 && !options->read_only) {
         gb_pending_open(*out);
+        gb_expire_count_at_open(*out);
         gb_tenancy_serve(*out);
         int started = gb_keeper_start(*out);
         if (started < 0) {

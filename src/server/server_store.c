@@ -9,6 +9,7 @@
 #include <goblin/resize.h>
 #include <goblin/stats.h>
 
+#include "base/bits.h"
 #include "base/explain.h"
 #include "server/server_internal.h"
 
@@ -35,14 +36,18 @@ static void log_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)
 
 static void log_start(struct gb_server *server, const struct goblin_stats *stats)
 {
+    uint64_t found = stats->objects + stats->left_expired; /* some may be gone already */
     const struct gb_log_field known = GB_LOG_NUMBER("downtime_ms", stats->downtime_ms);
     const struct gb_log_field unknown = GB_LOG_TEXT("downtime_ms", "unknown");
     const struct gb_log_field fields[] = {
         stats->downtime_ms > 0 ? known : unknown,
-        GB_LOG_NUMBER("objects_kept", stats->objects),
-        GB_LOG_NUMBER("objects_dropped", stats->downtime_dropped + stats->crash_dropped),
+        GB_LOG_NUMBER("objects_kept", found - gb_min(found, stats->expired_at_open)),
+        GB_LOG_NUMBER("objects_dropped",
+                      stats->downtime_dropped + stats->crash_dropped + stats->expired_at_open),
+        GB_LOG_NUMBER("objects_expired", stats->expired_at_open),
     };
-    gb_log_always(server->log, GOBLIN_LOG_INFO, "opened", fields, 3);
+    gb_log_always(server->log, GOBLIN_LOG_INFO, "opened", fields,
+                  stats->expired_at_open > 0 ? 4 : 3);
 }
 
 static void log_capacity(struct gb_server *server, const struct goblin_stats *stats,

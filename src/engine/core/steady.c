@@ -29,23 +29,87 @@ static int64_t measure_boot_ms(const struct goblin_options *options)
     }
 }
 
-void gb_steady_init(struct gb_steady *steady, const struct goblin_options *options)
+/* A clock that has passed the time from which it was set back is taken to have been corrected. */
+static int64_t skew_at_open(const struct gb_state_clock *recorded, int64_t clock_ms)
 {
-    steady->boot_ms = options->steady_expiry ? measure_boot_ms(options) : 0;
+    if (recorded->last_ms != 0 && clock_ms < recorded->last_ms - STEP_MS) {
+        return recorded->last_ms - clock_ms;
+    }
+    bool corrected = clock_ms >= recorded->last_ms + recorded->set_back_ms - STEP_MS;
+    return corrected ? -recorded->set_back_ms : 0;
+}
+
+void gb_steady_init(struct gb_steady *steady, const struct goblin_options *options,
+                    const struct gb_state_clock *recorded)
+{
+    *steady = (struct gb_steady){.lock = PTHREAD_MUTEX_INITIALIZER};
+    if (!options->steady_expiry) {
+        return;
+    }
+    int64_t boot_ms = measure_boot_ms(options);
+    int64_t skew_ms = skew_at_open(recorded, boot_ms + since_boot_ms());
+    steady->set_back_ms = recorded->set_back_ms + skew_ms;
+    steady->corrected_skew_ms = -recorded->set_back_ms;
+    atomic_init(&steady->boot_ms, boot_ms + skew_ms);
+    atomic_init(&steady->skew_ms, skew_ms);
+    atomic_init(&steady->may_catch_up, skew_ms > 0);
+}
+
+static void follow_step_locked(struct gb_steady *steady, const struct goblin_options *options)
+{
+    int64_t skew_ms = atomic_load(&steady->boot_ms) - measure_boot_ms(options);
+    if (llabs(skew_ms - atomic_load(&steady->skew_ms)) <= STEP_MS - 2 * READING_MS) {
+        return;
+    }
+    int64_t downtime_ms = steady->corrected_skew_ms - skew_ms;
+    if (downtime_ms >= 0 && atomic_load(&steady->may_catch_up)) {
+        atomic_fetch_add(&steady->boot_ms, downtime_ms);
+        atomic_store(&steady->skew_ms, steady->corrected_skew_ms);
+        atomic_store(&steady->may_catch_up, false);
+    } else {
+        atomic_store(&steady->skew_ms, skew_ms);
+    }
 }
 
 int64_t gb_steady_now_ms(struct gb_steady *steady, const struct goblin_options *options)
 {
     int64_t skew_ms = atomic_load_explicit(&steady->skew_ms, memory_order_relaxed);
+    int64_t boot_ms = atomic_load_explicit(&steady->boot_ms, memory_order_relaxed);
     int64_t now_ms = options->clock(options->clock_arg) + skew_ms;
-    if (llabs(steady->boot_ms + since_boot_ms() - now_ms) <= STEP_MS) {
+    if (llabs(boot_ms + since_boot_ms() - now_ms) <= STEP_MS) {
         return now_ms;
     }
-    int64_t measured_ms = steady->boot_ms - measure_boot_ms(options);
-    if (llabs(measured_ms - skew_ms) > STEP_MS - 2 * READING_MS) {
-        atomic_store_explicit(&steady->skew_ms, measured_ms, memory_order_relaxed);
+    (void)pthread_mutex_lock(&steady->lock);
+    follow_step_locked(steady, options);
+    (void)pthread_mutex_unlock(&steady->lock);
+    return atomic_load(&steady->boot_ms) + since_boot_ms();
+}
+
+int64_t gb_steady_import(struct gb_steady *steady, const struct goblin_options *options,
+                         int64_t expires_ms)
+{
+    (void)gb_steady_now_ms(steady, options);
+    if (atomic_load_explicit(&steady->may_catch_up, memory_order_acquire)) {
+        (void)pthread_mutex_lock(&steady->lock);
+        atomic_store(&steady->may_catch_up, false);
+        (void)pthread_mutex_unlock(&steady->lock);
     }
-    return steady->boot_ms + since_boot_ms();
+    return gb_steady_shift(expires_ms,
+                           atomic_load_explicit(&steady->skew_ms, memory_order_relaxed));
+}
+
+int64_t gb_steady_snapshot(struct gb_steady *steady, const struct goblin_options *options,
+                           struct gb_state_clock *clock)
+{
+    (void)gb_steady_now_ms(steady, options);
+    (void)pthread_mutex_lock(&steady->lock);
+    int64_t skew_ms = atomic_load(&steady->skew_ms);
+    int64_t behind_ms = skew_ms - steady->corrected_skew_ms;
+    clock->last_ms = atomic_load(&steady->boot_ms) + since_boot_ms() - skew_ms;
+    (void)pthread_mutex_unlock(&steady->lock);
+    behind_ms = behind_ms < steady->set_back_ms ? behind_ms : steady->set_back_ms;
+    clock->set_back_ms = behind_ms > STEP_MS ? behind_ms : 0;
+    return skew_ms;
 }
 
 int64_t gb_steady_shift(int64_t expires_ms, int64_t by_ms)

@@ -66,8 +66,10 @@ static void read_one(const struct gb_drive *drive, struct gb_state_note *state)
     state->restoring = state->restoring || found.restoring;
     state->memory_bytes = gb_max(state->memory_bytes, found.memory_bytes);
     state->running_ms = (int64_t)gb_max((uint64_t)state->running_ms, found.running_ms);
-    if (found.skews.count > state->skews.count) {
+    if (found.skews.count > state->skews.count ||
+        (found.skews.count == state->skews.count && found.clock.last_ms > state->clock.last_ms)) {
         state->skews = found.skews;
+        state->clock = found.clock;
     }
 }
 
@@ -105,6 +107,7 @@ int gb_state_write(const struct gb_drive *drives, unsigned count, const struct g
         .copied = state->copied,
         .restoring = state->restoring,
         .skews = state->skews,
+        .clock = state->clock,
         .memory_bytes = state->memory_bytes,
         .running_ms =
             state->running_ms > 0 ? gb_min((uint64_t)state->running_ms, GB_STATE_TIME_MAX) : 0,

@@ -18,6 +18,7 @@ struct gb_state_note {
     bool copied;            /* while it was open; stays until a repair accepts it */
     _Atomic bool restoring; /* see goblin_mark_restoring; orders nothing else */
     struct gb_state_skews skews;
+    struct gb_state_clock clock;
 };
 
 void gb_state_read(const struct gb_drive *drives, unsigned count, struct gb_state_note *state);

@@ -24,12 +24,16 @@ enum state_at {
     STATE_SKEW_COUNT = 64,
     STATE_SKEWS = 72,
     SKEW_SIZE = 16,
+    STATE_CLOCK_LAST = 584,
+    STATE_CLOCK_SET_BACK = 592,
+    STATE_END = 600,
     FILES_RESERVED = 12,
     FILES_STORE_ID = 16,
     FILES_EPOCH = 32,
     FILES_BITS = 40,
 };
 
+_Static_assert(STATE_SKEWS + GB_STATE_SKEWS * SKEW_SIZE == STATE_CLOCK_LAST, "the skews fit");
 _Static_assert(FILES_BITS + GB_STATE_FILES_BYTES == GB_SEAL_SUM_AT, "the bits fill the block");
 
 static void encode_skews(const struct gb_state_skews *skews, unsigned char *block)
@@ -52,7 +56,23 @@ static bool decode_skews(struct gb_state_skews *skews, const unsigned char *bloc
         skews->runs[skews->count] = (struct gb_state_skew){gb_load_le64(at), skew_ms};
         valid = skew_ms >= -(int64_t)GB_STATE_TIME_MAX && skew_ms <= (int64_t)GB_STATE_TIME_MAX;
     }
-    return valid && gb_format_seal_is_zero(block, STATE_SKEWS + skews->count * SKEW_SIZE);
+    for (size_t at = STATE_SKEWS + skews->count * SKEW_SIZE; valid && at < STATE_CLOCK_LAST; at++) {
+        valid = block[at] == 0;
+    }
+    return valid;
+}
+
+static bool decode_clock(struct gb_state_clock *clock, const unsigned char *block)
+{
+    uint64_t last_ms = gb_load_le64(block + STATE_CLOCK_LAST);
+    uint64_t set_back_ms = gb_load_le64(block + STATE_CLOCK_SET_BACK);
+    *clock = (struct gb_state_clock){(int64_t)last_ms, (int64_t)set_back_ms};
+    return last_ms <= GB_STATE_CLOCK_MAX && set_back_ms <= GB_STATE_CLOCK_MAX;
+}
+
+static uint64_t clamp_clock(int64_t ms)
+{
+    return ms > 0 ? gb_min((uint64_t)ms, GB_STATE_CLOCK_MAX) : 0;
 }
 
 void gb_state_block_encode(const struct gb_state_block *state, unsigned char *block)
@@ -67,6 +87,8 @@ void gb_state_block_encode(const struct gb_state_block *state, unsigned char *bl
     gb_store_le64(block + STATE_BORN, state->born_ns);
     gb_store_le64(block + STATE_RUNNING, state->running_ms);
     encode_skews(&state->skews, block);
+    gb_store_le64(block + STATE_CLOCK_LAST, clamp_clock(state->clock.last_ms));
+    gb_store_le64(block + STATE_CLOCK_SET_BACK, clamp_clock(state->clock.set_back_ms));
     gb_format_seal_end(block, 0);
 }
 
@@ -90,7 +112,8 @@ int gb_state_block_decode(struct gb_state_block *state, const unsigned char *blo
     bool valid = flags <= (FLAG_OPEN | FLAG_COPIED | FLAG_RESTORING) &&
                  state->memory_bytes <= MEMORY_MAX &&
                  (state->memory_bytes == 0 || state->memory_bytes >= 8 * GB_MIB) &&
-                 state->running_ms <= GB_STATE_TIME_MAX && decode_skews(&state->skews, block);
+                 state->running_ms <= GB_STATE_TIME_MAX && decode_skews(&state->skews, block) &&
+                 decode_clock(&state->clock, block) && gb_format_seal_is_zero(block, STATE_END);
     return valid ? 0 : GOBLIN_ECORRUPT;
 }
 

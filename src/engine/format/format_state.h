@@ -5,8 +5,9 @@
 
 #include "engine/format/format.h"
 
-#define GB_STATE_NAME     "STATE"
-#define GB_STATE_TIME_MAX (UINT64_C(1) << 62)
+#define GB_STATE_NAME      "STATE"
+#define GB_STATE_TIME_MAX  (UINT64_C(1) << 62)
+#define GB_STATE_CLOCK_MAX (UINT64_C(1) << 44)
 
 #define GB_STATE_SKEWS 32u
 
@@ -21,6 +22,12 @@ struct gb_state_skews {
     struct gb_state_skew runs[GB_STATE_SKEWS]; /* oldest first */
 };
 
+/* The clock by which the expiries stand, once the skews are applied. */
+struct gb_state_clock {
+    int64_t last_ms;     /* its latest known reading; 0: unknown */
+    int64_t set_back_ms; /* how far opens have found it set back, unless it was corrected since */
+};
+
 struct gb_state_block {
     unsigned char store_id[16];
     bool open;
@@ -31,6 +38,7 @@ struct gb_state_block {
     uint64_t born_ns;
     uint64_t running_ms;
     struct gb_state_skews skews;
+    struct gb_state_clock clock;
 };
 
 #define GB_STATE_FILES_BYTES 4048u

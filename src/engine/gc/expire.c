@@ -133,6 +133,34 @@ static int expire_from(struct goblin *store, uint64_t *cursor)
     return rc < 0 ? rc : harvest.waits || harvest.spilled;
 }
 
+struct expired_count {
+    int64_t now_ms;
+    uint64_t objects;
+};
+
+static void count_if_expired(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    (void)locked;
+    struct expired_count *count = arg;
+    count->objects += gb_expired(gb_item_expiry(item), count->now_ms);
+}
+
+void gb_expire_count_at_open(struct goblin *store)
+{
+    if (!atomic_load(&store->expiring) || store->options.keep_expired) {
+        return;
+    }
+    struct expired_count count = {
+        .now_ms = gb_store_now_ms(store),
+        .objects = gb_tally_get(&store->tally, GB_COUNT_left_expired), /* during recovery */
+    };
+    uint64_t cursor = 0;
+    do {
+        gb_index_scan_bucket(store->index, &cursor, count_if_expired, &count);
+    } while (cursor != 0);
+    gb_tally_add_shared(&store->tally, GB_COUNT_expired_at_open, count.objects);
+}
+
 void gb_expire_some(struct goblin *store)
 {
     if (atomic_exchange(&store->residency.clogged, false)) {

@@ -13,4 +13,7 @@ void gb_expire_some(struct goblin *store);
 /* The same for the whole index at once. Threads: any that holds no lock. */
 void gb_expire_all(struct goblin *store);
 
+/* Counts the recovered objects that have expired, as expired_at_open. They are removed later. */
+void gb_expire_count_at_open(struct goblin *store);
+
 #endif

@@ -43,13 +43,13 @@ static bool end_last_run(struct goblin *store)
     return run != NULL;
 }
 
-/* The same. The oldest run makes room if need be. */
+/* Notes the clock too. Returns whether the skew has changed. The oldest run makes room. */
 static bool note_skew(struct goblin *store)
 {
     struct gb_state_skews *skews = &store->state.skews;
     struct gb_state_skew *run = find_open_run(skews);
-    (void)gb_store_now_ms(store);
-    int64_t skew_ms = gb_store_skew_ms(store);
+    int64_t skew_ms =
+        gb_steady_snapshot(&store->uptime.steady, &store->options, &store->state.clock);
     if (skew_ms == (run != NULL ? run->skew_ms : 0)) {
         return false;
     }
@@ -61,12 +61,29 @@ static bool note_skew(struct goblin *store)
     return true;
 }
 
+/* Returns whether the state must be synced. An open without steady_expiry sets expiries by the
+ * clock as it is, so a later open must not move them for a step that came before. */
+static bool note_clock_at_open(struct goblin *store)
+{
+    if (store->options.steady_expiry) {
+        return note_skew(store);
+    }
+    struct gb_state_clock *clock = &store->state.clock;
+    int64_t now_ms = clock->last_ms != 0 ? gb_store_clock_ms(store) : 0;
+    bool stepped = now_ms < clock->last_ms ||
+                   (clock->set_back_ms > 0 && now_ms >= clock->last_ms + clock->set_back_ms);
+    if (stepped) {
+        *clock = (struct gb_state_clock){.last_ms = 0};
+    }
+    return stepped;
+}
+
 /* ---- opening and closing ------------------------------------------------------------------- */
 
 void gb_tenancy_adopt(struct goblin *store, struct goblin_options *options)
 {
-    gb_steady_init(&store->uptime.steady, &store->options);
     gb_state_read(store->drives, store->drive_count, &store->state);
+    gb_steady_init(&store->uptime.steady, &store->options, &store->state.clock);
     uint64_t last = store->state.memory_bytes;
     if (options->memory_bytes == 0) {
         bool exactly = options->maintenance && last != 0;
@@ -107,6 +124,7 @@ void gb_tenancy_begin(struct goblin *store)
     uint64_t memory_bytes = memory_to_record(store);
     bool news = memory_bytes != store->state.memory_bytes || store->state.copied;
     news |= end_last_run(store);
+    news |= note_clock_at_open(store);
     store->state.memory_bytes = memory_bytes;
     if (gb_index_count(store->index) == 0) {
         store->state.running_ms =
@@ -123,7 +141,9 @@ void gb_tenancy_begin(struct goblin *store)
 
 void gb_tenancy_succeed(struct goblin *store, const struct goblin *old)
 {
+    const struct gb_state_clock clock = store->state.clock;
     store->state = old->state;
+    store->state.clock = clock;
     store->state.skews.count = 0; /* the copies got their expiries by the clock */
     store->keeps_keys = old->keeps_keys;
     (void)gb_state_write(store->drives, store->drive_count, &store->state, true, true);
@@ -163,10 +183,27 @@ static bool is_running(const struct goblin *store)
                                     gb_now_ns() - store->uptime.opened_ns >= SETTLE_NS);
 }
 
+/* A step is recorded at once; the time only after changes, and if some object can expire. A cache
+ * writes the state then anyway. */
+static void record_clock_locked(struct goblin *store)
+{
+    struct gb_steady *steady = &store->uptime.steady;
+    bool stepped = note_skew(store);
+    int64_t now_ms = store->state.clock.last_ms;
+    uint64_t sequence = atomic_load(&store->sequence);
+    bool due = !store->uptime.counts && atomic_load(&store->expiring) &&
+               sequence != store->uptime.sequence && now_ms >= steady->recorded_ms + LAZY_BEAT_MS;
+    if (stepped || due) {
+        steady->recorded_ms = now_ms;
+        store->uptime.sequence = due ? sequence : store->uptime.sequence;
+        (void)gb_state_write(store->drives, store->drive_count, &store->state, true, stepped);
+    }
+}
+
 static void record_time_locked(struct goblin *store)
 {
-    if (store->options.steady_expiry && note_skew(store)) {
-        (void)gb_state_write(store->drives, store->drive_count, &store->state, true, true);
+    if (store->options.steady_expiry) {
+        record_clock_locked(store);
     }
     bool limited = store->options.max_downtime_ms > 0;
     uint64_t sequence = atomic_load(&store->sequence);

@@ -56,8 +56,8 @@ static inline int64_t gb_put_expiry(const struct goblin *store, int64_t expires_
     if (expires_ms == 0 || !store->options.steady_expiry) {
         return expires_ms;
     }
-    (void)gb_store_now_ms(store);
-    return gb_steady_shift(expires_ms, gb_store_skew_ms(store));
+    struct gb_steady *steady = (struct gb_steady *)(uintptr_t)&store->uptime.steady;
+    return gb_steady_import(steady, &store->options, expires_ms);
 }
 
 /* The options of a put, checked. */

@@ -8,6 +8,7 @@
 #include "lib/fixture.h"
 
 #define HOUR_MS  INT64_C(3600000)
+#define YEAR_MS  (HOUR_MS * 24 * 365)
 #define SLACK_MS INT64_C(600000) /* far more than a test takes */
 
 enum { EARLY, LATE, TOUCHED, FOREVER, PAST };
@@ -133,6 +134,89 @@ static void step__is_applied_once_by_a_resize(void **state)
     expect_all(fixture);
 }
 
+/* ---- a clock that is wrong at the open ----------------------------------------------------- */
+
+static void open_and_put(struct gb_fixture *fixture)
+{
+    fixture->options.clock = stepped_clock;
+    fixture->options.steady_expiry = true;
+    gb_fixture_open(fixture);
+    put(fixture, EARLY, 2 * HOUR_MS);
+    put(fixture, PAST, HOUR_MS / 2);
+}
+
+static void reopen_after_step(struct gb_fixture *fixture, int64_t step_ms)
+{
+    gb_fixture_close(fixture);
+    ahead_ms += step_ms;
+    gb_fixture_open(fixture);
+}
+
+static void clock_behind_at_open__counts_the_downtime_once_corrected(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    open_and_put(fixture);
+    reopen_after_step(fixture, HOUR_MS - YEAR_MS);
+    expect_left(fixture, EARLY, 2 * HOUR_MS);
+    ahead_ms += YEAR_MS;
+    for (unsigned i = 0; i < 3; i++) {
+        expect_left(fixture, EARLY, HOUR_MS);
+        gb_fixture_expect_none(fixture, PAST);
+        gb_fixture_reopen(fixture);
+    }
+}
+
+static void clock_behind_at_open__keeps_the_ttls_that_were_set_meanwhile(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    fixture->options.mode = GOBLIN_MODE_CACHE;
+    open_and_put(fixture);
+    reopen_after_step(fixture, -YEAR_MS);
+    put(fixture, LATE, HOUR_MS);
+    assert_int_equal(goblin_sync(fixture->store), GOBLIN_OK);
+    kill_once_recorded(fixture, 1);
+    ahead_ms += YEAR_MS + 5 * HOUR_MS;
+    for (unsigned i = 0; i < 3; i++) {
+        expect_left(fixture, EARLY, 2 * HOUR_MS);
+        expect_left(fixture, LATE, HOUR_MS);
+        gb_fixture_reopen(fixture);
+    }
+}
+
+static void clock_behind_at_open__may_be_corrected_between_opens(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    open_and_put(fixture);
+    reopen_after_step(fixture, -YEAR_MS);
+    put(fixture, LATE, 3 * HOUR_MS);
+    gb_fixture_reopen(fixture);
+    reopen_after_step(fixture, YEAR_MS + HOUR_MS);
+    for (unsigned i = 0; i < 2; i++) {
+        expect_left(fixture, EARLY, HOUR_MS);
+        expect_left(fixture, LATE, 2 * HOUR_MS);
+        gb_fixture_reopen(fixture);
+    }
+}
+
+static void clock_ahead_until_a_close__does_not_stretch_ttls(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    open_and_put(fixture);
+    reopen_after_step(fixture, -YEAR_MS);
+    expect_left(fixture, EARLY, 2 * HOUR_MS);
+    reopen_after_step(fixture, HOUR_MS); /* an ordinary downtime */
+    expect_left(fixture, EARLY, HOUR_MS);
+    gb_fixture_expect_none(fixture, PAST);
+}
+
+static void open__counts_the_objects_that_have_expired(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    open_and_put(fixture);
+    reopen_after_step(fixture, HOUR_MS);
+    assert_int_equal(gb_fixture_stats(fixture).expired_at_open, 1);
+}
+
 #define ON_FILES(test)                                                                             \
     cmocka_unit_test_setup_teardown(test, gb_fixture_setup_sync, gb_fixture_teardown)
 
@@ -142,6 +226,11 @@ int main(void)
         ON_FILES(step__moves_expiries_also_for_later_opens),
         ON_FILES(step__moves_expiries_across_kills),
         ON_FILES(step__is_applied_once_by_a_resize),
+        ON_FILES(clock_behind_at_open__counts_the_downtime_once_corrected),
+        ON_FILES(clock_behind_at_open__keeps_the_ttls_that_were_set_meanwhile),
+        ON_FILES(clock_behind_at_open__may_be_corrected_between_opens),
+        ON_FILES(clock_ahead_until_a_close__does_not_stretch_ttls),
+        ON_FILES(open__counts_the_objects_that_have_expired),
     };
     return gb_fixture_run("steady", tests);
 }
