@@ -47,7 +47,8 @@ struct gb_server_options {
     struct goblin_options store; /* memory_bytes is set by the server, log and clocks as they are */
     uint64_t memory_bytes;       /* engine and network together; 0: 256 MiB, less on a small host */
     const enum goblin_mode *asked_mode; /* as goblin_resize_options.mode; may be NULL */
-    const char *config_file; /* where the options came from, to warn of changes; may be NULL */
+    const char *no_create_flag; /* the option that cleared store.create, for messages; or NULL */
+    const char *config_file;    /* where the options came from, to warn of changes; may be NULL */
 
     struct gb_server_listen listen[GB_SERVER_ADDRESSES_MAX];
     size_t listen_count;

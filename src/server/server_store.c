@@ -60,7 +60,19 @@ static void log_capacity(struct gb_server *server, const struct goblin_stats *st
     gb_log_event(server->log, GOBLIN_LOG_INFO, "capacity", fields, 2);
 }
 
-/* Gives a cache the size, drives and mode that the options ask for. */
+static void log_creation(struct gb_server *server, const struct goblin_options *options,
+                         const struct goblin_stats *stats)
+{
+    const struct gb_log_field fields[] = {
+        GB_LOG_TEXT("store", options->dirs[0]),
+        GB_LOG_TEXT("mode", stats->store_mode != 0 ? "store" : "cache"),
+        GB_LOG_NUMBER("size_bytes", stats->disk_bytes),
+    };
+    gb_log_always(server->log, GOBLIN_LOG_INFO, "created", fields, 3);
+}
+
+/* Gives a cache the size, drives and mode that the options ask for. Returns GOBLIN_MISS if there is
+ * no store. */
 static int adapt_store(struct gb_server *server, const struct goblin_options *options,
                        struct goblin_error *error)
 {
@@ -76,7 +88,7 @@ static int adapt_store(struct gb_server *server, const struct goblin_options *op
     int rc = goblin_resize(&resize, error);
     if (rc != GOBLIN_OK) {
         /* Whatever else is wrong, opening explains. */
-        return rc == GOBLIN_EOPTION ? rc : GOBLIN_OK;
+        return rc == GOBLIN_EOPTION ? rc : rc == -ENOENT ? GOBLIN_MISS : GOBLIN_OK;
     }
     resize.check_only = false;
     rc = goblin_resize(&resize, error);
@@ -85,6 +97,16 @@ static int adapt_store(struct gb_server *server, const struct goblin_options *op
         gb_log_always(server->log, GOBLIN_LOG_INFO, "resized", field, 1);
     }
     return rc == -ENOENT ? GOBLIN_OK : rc;
+}
+
+static void explain_absence(const struct gb_server_options *options, struct goblin_error *error)
+{
+    if (options->no_create_flag != NULL) {
+        gb_explain_set(error,
+                       "%s: no store here, and %s is set; check that the drive is mounted, or "
+                       "create the store with goblin init",
+                       options->store.dirs[0], options->no_create_flag);
+    }
 }
 
 int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
@@ -98,12 +120,18 @@ int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
     options.defer_listing = true;
     /* A test turns its clock to make objects expire, and a cluster has a time of its own. */
     options.steady_expiry = options.clock == NULL && !options.keep_expired;
-    int rc = adapt_store(server, &options, error);
-    rc = rc < 0 ? rc : goblin_open(&server->store, &options, error);
+    int existed = adapt_store(server, &options, error);
+    int rc = existed < 0 ? existed : goblin_open(&server->store, &options, error);
+    if (existed == GOBLIN_MISS && rc == -ENOENT) {
+        explain_absence(&server->options, error);
+    }
     if (rc >= 0) {
         struct goblin_stats stats;
         goblin_stats(server->store, &stats);
         server->context.mode = stats.store_mode != 0 ? GOBLIN_MODE_STORE : GOBLIN_MODE_CACHE;
+        if (existed == GOBLIN_MISS) {
+            log_creation(server, &options, &stats);
+        }
         log_start(server, &stats);
         log_capacity(server, &stats, options.memory_bytes);
     }
@@ -137,6 +165,9 @@ static int check_store(const struct gb_server_options *options, struct goblin_er
     const struct goblin_resize_options check = {
         .store = store, .check_only = true, .caches_only = true, .mode = options->asked_mode};
     int rc = goblin_resize(&check, error);
+    if (rc == -ENOENT) {
+        explain_absence(options, error);
+    }
     bool creates = rc == -ENOENT && store->create;
     rc = creates ? GOBLIN_OK : rc;
     /* Of several drives, a cache may do without some. */

@@ -94,6 +94,7 @@ static const struct row rows[] = {
      "comma separated list of\n"
      "    ext_path=<dir>:<size>  the store, kept over restarts; several: one per drive\n"
      "                           (default: a temporary directory)\n"
+     "    no_create              fail if there is no store at ext_path\n"
      "    durability=<level>     acknowledge at once (none, the default), after the write\n"
      "                           (written) or after fdatasync (synced)\n"
      "    max_downtime=<sec>     start empty after a longer downtime; 0: always\n"
@@ -391,6 +392,9 @@ static int finish(struct gb_memcached_settings *settings, struct goblin_error *e
     settings->refusal = EX_USAGE;
     if (settings->sasl && finish_sasl(settings, error) < 0) {
         return GOBLIN_EOPTION;
+    }
+    if (settings->no_create && settings->store_count == 0) {
+        return gb_explain_option(error, "-o no_create: needs ext_path");
     }
     if (settings->keep_all && settings->max_downtime_ms != 0) {
         return gb_explain_option(error, "-o max_downtime: only for a cache; -M never drops items");

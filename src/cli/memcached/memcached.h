@@ -75,6 +75,7 @@ struct gb_memcached_settings {
     uint64_t store_bytes; /* of all of them */
     const char *memory_file;
     enum goblin_durability durability;
+    bool no_create;
     int64_t max_downtime_ms; /* as in struct goblin_options */
     unsigned verbose;
     bool daemon;

@@ -72,6 +72,12 @@ static int take_path(const struct item *item)
     return GOBLIN_OK;
 }
 
+static int take_no_create(const struct item *item)
+{
+    item->settings->no_create = true;
+    return GOBLIN_OK;
+}
+
 static int take_durability(const struct item *item)
 {
     static const enum goblin_durability levels[] = {
@@ -189,6 +195,7 @@ static const struct {
     int (*take)(const struct item *item);
 } honoured[] = {
     {"ext_path", take_path},
+    {"no_create", take_no_create},
     {"durability", take_durability},
     {"max_downtime", take_downtime},
     {"idle_timeout", take_idle},

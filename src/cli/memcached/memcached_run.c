@@ -112,7 +112,8 @@ static void fill_store(struct work *work)
 {
     const struct gb_memcached_settings *settings = &work->settings;
     struct goblin_options *store = &work->server.store;
-    store->create = true;
+    store->create = !settings->no_create;
+    work->server.no_create_flag = settings->no_create ? "-o no_create" : NULL;
     store->mode = settings->keep_all ? GOBLIN_MODE_STORE : GOBLIN_MODE_CACHE;
     store->never_stale = true;
     store->durability = settings->durability;

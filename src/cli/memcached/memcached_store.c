@@ -43,7 +43,7 @@ static bool name_drive(char out[PATH_MAX], const struct gb_memcached_settings *s
 void gb_memcached_store_prepare(const struct gb_memcached_settings *settings,
                                 const struct gb_daemon_user *user)
 {
-    for (size_t i = 0; user->changes && i < count_drives(settings); i++) {
+    for (size_t i = 0; user->changes && !settings->no_create && i < count_drives(settings); i++) {
         char dir[PATH_MAX];
         (void)name_drive(dir, settings, i);
         /* A root without CAP_CHOWN or CAP_DAC_OVERRIDE leaves it to the user. */
@@ -62,7 +62,7 @@ static int make_drives(struct gb_memcached_store *store,
     for (size_t i = 0; i < count_drives(settings); i++) {
         char *dir = store->paths[count];
         bool beside = name_drive(dir, settings, i);
-        if (mkdir(dir, 0700) == 0 || errno == EEXIST) {
+        if (settings->no_create || mkdir(dir, 0700) == 0 || errno == EEXIST) {
             store->dirs[count++] = dir;
             continue;
         }

@@ -11,12 +11,11 @@
 #include "cli/serve/serve_dir.h"
 #include "cli/serve/serve_http.h"
 #include "cli/serve/serve_origin.h"
+#include "cli/serve/serve_store.h"
 #include "cli/util/daemon.h"
 #include "cli/util/testclock.h"
 #include "server/memcache/memcache.h"
 #include "server/server.h"
-
-#define NOT_GIVEN (-1)
 
 struct serve_settings {
     struct gb_option_list memcache;
@@ -30,14 +29,7 @@ struct serve_settings {
     const char *auth_file;
     bool test_clock;
     const char *store;
-    uint64_t store_bytes;
-    uint64_t segment_bytes;
-    uint64_t lanes;
-    int store_mode; /* or NOT_GIVEN */
-    int durability; /* of enum goblin_durability, one less; or NOT_GIVEN */
-    int64_t flush_ms;
-    int64_t checkpoint_ms;
-    int64_t max_downtime_ms; /* or NOT_GIVEN */
+    struct gb_serve_store_settings storage;
     uint64_t threads;
     uint64_t workers;
     uint64_t uploads;
@@ -103,51 +95,55 @@ static const struct gb_option serve_options[] = {
      .help = "one directory per drive; created if absent (default: the user's cache directory)"},
     {.name = "store-size",
      .kind = GB_OPTION_SIZE,
-     .offset = AT(store_bytes),
+     .offset = AT(storage.store_bytes),
      .value = "SIZE",
      .least = 1,
      .help = "disk space; resizes a cache (default: as it is, or 8G up to 1/4 of the free space)"},
     {.name = "store-mode",
      .kind = GB_OPTION_CHOICE,
-     .offset = AT(store_mode),
+     .offset = AT(storage.store_mode),
      .value = "cache|store",
      .help = "when full, a cache evicts and a store refuses writes (default: as it is, or cache)"},
+    {.name = "no-create",
+     .kind = GB_OPTION_FLAG,
+     .offset = AT(storage.no_create),
+     .help = "fail if there is no store, as when its drive is not mounted"},
     {.name = "segment",
      .kind = GB_OPTION_SIZE,
-     .offset = AT(segment_bytes),
+     .offset = AT(storage.segment_bytes),
      .value = "SIZE",
      .least = GB_MIB,
      .most = GB_GIB,
      .help = "segment size of a new store (default: chosen from the store's size)"},
     {.name = "lanes",
      .kind = GB_OPTION_COUNT,
-     .offset = AT(lanes),
+     .offset = AT(storage.lanes),
      .value = "N",
      .least = 1,
      .most = 16,
      .help = "append streams of a new store (default: chosen from CPUs, drives and memory)"},
     {.name = "durability",
      .kind = GB_OPTION_CHOICE,
-     .offset = AT(durability),
+     .offset = AT(storage.durability),
      .value = "none|written|synced",
      .help = "acknowledge at once, after the write, or after fdatasync (default: none)"},
     {.name = "flush",
      .kind = GB_OPTION_DURATION,
-     .offset = AT(flush_ms),
+     .offset = AT(storage.flush_ms),
      .value = "TIME",
      .least = 1,
      .most = 3600000,
      .help = "longest time a write stays buffered with durability none (default: 1s)"},
     {.name = "checkpoint",
      .kind = GB_OPTION_DURATION,
-     .offset = AT(checkpoint_ms),
+     .offset = AT(storage.checkpoint_ms),
      .value = "TIME",
      .least = 1000,
      .most = UINT64_C(1000) * INT32_MAX,
      .help = "least time between checkpoints of the index (default: 5m)"},
     {.name = "max-downtime",
      .kind = GB_OPTION_DURATION,
-     .offset = AT(max_downtime_ms),
+     .offset = AT(storage.max_downtime_ms),
      .value = "TIME",
      .help = "start a cache empty if it was down for longer; 0: always (default: no limit)"},
     {.name = "memcache-tls",
@@ -383,42 +379,10 @@ static const struct gb_option serve_options[] = {
 static void set_defaults(void *arg)
 {
     struct serve_settings *settings = arg;
-    settings->store_mode = NOT_GIVEN;
-    settings->durability = NOT_GIVEN;
+    settings->storage.store_mode = GB_SERVE_NOT_GIVEN;
+    settings->storage.durability = GB_SERVE_NOT_GIVEN;
     settings->origin.page_bytes = GB_SERVE_ORIGIN_NOT_GIVEN;
-    settings->max_downtime_ms = NOT_GIVEN;
-}
-
-/* ---- the store ----------------------------------------------------------------------------- */
-
-static void fill_store(struct gb_server_options *out, const struct gb_session *session,
-                       const struct serve_settings *settings)
-{
-    struct goblin_options *store = &out->store;
-    bool is_new = true;
-    for (size_t i = 0; i < session->dir_count; i++) {
-        is_new &= gb_serve_dir_is_unused(session->dirs[i]);
-    }
-    store->create = is_new || settings->store_bytes != 0;
-    store->size_bytes = settings->store_bytes;
-    store->segment_bytes = settings->segment_bytes;
-    store->lanes = (unsigned)settings->lanes;
-    store->mode = settings->store_mode == NOT_GIVEN ? GOBLIN_MODE_CACHE
-                                                    : (enum goblin_mode)settings->store_mode;
-    out->asked_mode = settings->store_mode == NOT_GIVEN ? NULL : &store->mode;
-    store->durability = settings->durability == NOT_GIVEN
-                            ? GOBLIN_DURABILITY_NONE
-                            : (enum goblin_durability)(settings->durability + 1);
-    store->flush_ms = (uint32_t)settings->flush_ms;
-    store->checkpoint_s = (uint32_t)(settings->checkpoint_ms / 1000);
-    if (settings->max_downtime_ms != NOT_GIVEN) {
-        store->max_downtime_ms = settings->max_downtime_ms > 0 ? settings->max_downtime_ms : -1;
-    }
-    if (is_new && store->size_bytes == 0) {
-        store->size_bytes = gb_serve_dir_default_size(session->dirs[0]);
-    }
-    store->log = NULL; /* the server's */
-    store->log_arg = NULL;
+    settings->storage.max_downtime_ms = GB_SERVE_NOT_GIVEN;
 }
 
 /* ---- protocols ----------------------------------------------------------------------------- */
@@ -656,7 +620,7 @@ static enum gb_exit run_standalone(const struct gb_verb_call *call)
         return say_fault(call, result, &error);
     }
     gb_daemon_use_all_files();
-    fill_store(&options, &session, settings);
+    gb_serve_store_fill(&options, &session, &settings->storage);
     struct protocols protocols = {0};
     result = make_protocols(&protocols, &options, settings, &error);
     if (result >= 0) {
@@ -668,7 +632,7 @@ static enum gb_exit run_standalone(const struct gb_verb_call *call)
     if (result >= 0 && call->config->check) {
         result = gb_server_check_files(&options, &error);
     }
-    if (result >= 0 && !call->config->check && settings->store == NULL) {
+    if (result >= 0 && !call->config->check && settings->store == NULL && options.store.create) {
         result = gb_serve_dir_make(dir, &error);
     }
     if (result >= 0 && !call->config->check) {
@@ -694,19 +658,20 @@ static int refuse_contradictions(const struct serve_settings *settings,
         const char *why;
     } options[] = {
         {"store", settings->store != NULL, own_stores},
-        {"store-size", settings->store_bytes != 0, own_stores},
-        {"segment", settings->segment_bytes != 0, own_stores},
-        {"lanes", settings->lanes != 0, own_stores},
+        {"store-size", settings->storage.store_bytes != 0, own_stores},
+        {"segment", settings->storage.segment_bytes != 0, own_stores},
+        {"lanes", settings->storage.lanes != 0, own_stores},
         {"heads-dir", store->heads_dir != NULL, own_stores},
-        {"store-mode", settings->store_mode == GOBLIN_MODE_CACHE, keeps_all},
+        {"store-mode", settings->storage.store_mode == GOBLIN_MODE_CACHE, keeps_all},
         {"admit", store->admit != 0, keeps_all},
         {"write-budget", store->write_budget_day_bytes != 0, keeps_all},
-        {"max-downtime", settings->max_downtime_ms != NOT_GIVEN, keeps_all},
+        {"max-downtime", settings->storage.max_downtime_ms != GB_SERVE_NOT_GIVEN, keeps_all},
         {"degraded", store->degraded, keeps_all},
         {"durability",
-         settings->durability != NOT_GIVEN && settings->durability + 1 != GOBLIN_DURABILITY_SYNCED,
+         settings->storage.durability != GB_SERVE_NOT_GIVEN &&
+             settings->storage.durability + 1 != GOBLIN_DURABILITY_SYNCED,
          synced},
-        {"flush", settings->flush_ms != 0, synced},
+        {"flush", settings->storage.flush_ms != 0, synced},
         {"origin", settings->origin.url != NULL, "a cluster is not a cache"},
         {"proxy", settings->origin.proxy != NULL, "a cluster is not a cache"},
         {"s3", settings->origin.s3 != NULL, "a cluster is not a cache"},
@@ -729,7 +694,7 @@ static enum gb_exit run_node(const struct gb_verb_call *call)
                   .caching = (enum goblin_caching)call->store->caching,
                   .residency = (enum goblin_residency)call->store->residency,
                   .link_rate_bps = call->store->link_rate_bps,
-                  .checkpoint_s = (uint32_t)(settings->checkpoint_ms / 1000)},
+                  .checkpoint_s = (uint32_t)(settings->storage.checkpoint_ms / 1000)},
         .config_file = call->config->path,
     };
     struct goblin_error error = {{0}};

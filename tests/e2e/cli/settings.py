@@ -1,4 +1,5 @@
 """Options that meet an existing store are applied or refused; the defaults of a new store."""
+import getpass
 import http.client
 import json
 import os
@@ -75,6 +76,35 @@ class Settings(Case):
             self.stop(server)
             self.assertEqual(self.stats(store)["store_mode"], 1)
             self.goblin("check", store)
+
+    def test_no_create_refuses_a_directory_without_a_store(self):
+        os.mkdir(f"{self.work}/mount")
+        write(f"{self.work}/serve.ini", "no-create = yes\n")
+        for store, more in (("mount", ["--no-create"]), ("mount/absent", ["--config", "serve.ini"]),
+                            ("mount", ["--no-create", "--check-config"])):
+            refused = self.goblin("serve", "--store", store, "--store-size", "16M", "--store-mode",
+                                  "store", "--http", "127.0.0.1:0", *more, code=3)
+            self.assertRegex(refused.stderr, "--no-create.*mounted")
+        for store in ("mount", "mount/absent"):
+            refused = self.goblin("memcached", "-u", getpass.getuser(), "-M", "-l", "127.0.0.1", "-p",
+                                  "-1", "-o", f"ext_path={store}:16m,no_create", code=71)
+            self.assertRegex(refused.stderr, "no_create.*mounted")
+        self.assertEqual(os.listdir(f"{self.work}/mount"), [])
+        self.stop(self.serve("--store", "mount", "--store-size", "16M", "--store-mode", "store")[0])
+        self.assertRegex(self.log(), "created store=mount mode=store size_bytes=16777216")
+        self.stop(self.serve("--store", "mount", "--store-size", "16M", "--no-create")[0])
+        self.assertNotIn("created", self.log())
+
+    def test_objects_that_expired_while_down_are_logged(self):
+        self.goblin("init", "s", "--size", "16M", "--mode", "store")
+        server, address = self.serve("--store", "s")
+        self.ask(address, "PUT", "stays", b"value")
+        self.stop(server)
+        write(f"{self.work}/value", "value")
+        self.goblin("put", "s", "expires", "value", "--ttl", "200ms")
+        wait_for(lambda: "expires" not in self.goblin("ls", "s").stdout, "the expiry")
+        self.stop(self.serve("--store", "s")[0])
+        self.assertIn("objects_kept=1 objects_dropped=1 objects_expired=1\n", self.log())
 
     def test_only_resize_turns_a_store_into_a_cache(self):
         self.goblin("init", "s", "--size", "16M", "--mode", "store")

@@ -1,0 +1,36 @@
+/* From the options of goblin serve to those of its store. */
+#include "cli/serve/serve_store.h"
+
+#include "cli/serve/serve_dir.h"
+
+void gb_serve_store_fill(struct gb_server_options *out, const struct gb_session *session,
+                         const struct gb_serve_store_settings *settings)
+{
+    struct goblin_options *store = &out->store;
+    bool is_new = true;
+    for (size_t i = 0; i < session->dir_count; i++) {
+        is_new &= gb_serve_dir_is_unused(session->dirs[i]);
+    }
+    store->create = !settings->no_create && (is_new || settings->store_bytes != 0);
+    out->no_create_flag = settings->no_create ? "--no-create" : NULL;
+    store->size_bytes = settings->store_bytes;
+    store->segment_bytes = settings->segment_bytes;
+    store->lanes = (unsigned)settings->lanes;
+    store->mode = settings->store_mode == GB_SERVE_NOT_GIVEN
+                      ? GOBLIN_MODE_CACHE
+                      : (enum goblin_mode)settings->store_mode;
+    out->asked_mode = settings->store_mode == GB_SERVE_NOT_GIVEN ? NULL : &store->mode;
+    store->durability = settings->durability == GB_SERVE_NOT_GIVEN
+                            ? GOBLIN_DURABILITY_NONE
+                            : (enum goblin_durability)(settings->durability + 1);
+    store->flush_ms = (uint32_t)settings->flush_ms;
+    store->checkpoint_s = (uint32_t)(settings->checkpoint_ms / 1000);
+    if (settings->max_downtime_ms != GB_SERVE_NOT_GIVEN) {
+        store->max_downtime_ms = settings->max_downtime_ms > 0 ? settings->max_downtime_ms : -1;
+    }
+    if (is_new && store->size_bytes == 0) {
+        store->size_bytes = gb_serve_dir_default_size(session->dirs[0]);
+    }
+    store->log = NULL; /* the server's */
+    store->log_arg = NULL;
+}

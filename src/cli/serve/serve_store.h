@@ -1,0 +1,25 @@
+/* The options of goblin serve that describe its store. */
+#ifndef GB_CLI_SERVE_STORE_H
+#define GB_CLI_SERVE_STORE_H
+
+#include "cli/access/session.h"
+#include "server/server.h"
+
+#define GB_SERVE_NOT_GIVEN (-1)
+
+struct gb_serve_store_settings {
+    uint64_t store_bytes;
+    uint64_t segment_bytes;
+    uint64_t lanes;
+    int store_mode; /* or GB_SERVE_NOT_GIVEN */
+    int durability; /* of enum goblin_durability, one less; or GB_SERVE_NOT_GIVEN */
+    int64_t flush_ms;
+    int64_t checkpoint_ms;
+    int64_t max_downtime_ms; /* or GB_SERVE_NOT_GIVEN */
+    bool no_create;
+};
+
+void gb_serve_store_fill(struct gb_server_options *out, const struct gb_session *session,
+                         const struct gb_serve_store_settings *settings);
+
+#endif
