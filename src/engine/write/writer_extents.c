@@ -86,6 +86,11 @@ static int open_extent(struct goblin_writer *writer)
     }
     uint64_t least = gb_max(GB_EXTENT_LEAST, gb_min(want, gb_align_up(writer->fill, GB_UNIT)));
     rc = count_streaming(writer, want);
+    /* A value of unknown size may end well before what it asks for. */
+    while (rc < 0 && writer->announced == GOBLIN_SIZE_UNKNOWN && want / 2 >= least) {
+        want /= 2;
+        rc = count_streaming(writer, want);
+    }
     if (rc < 0) {
         return rc;
     }

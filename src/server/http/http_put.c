@@ -201,6 +201,9 @@ static enum gb_http_outcome answer_put(struct gb_http_conn *conn)
     if (upload->result == -EMSGSIZE) {
         return gb_http_answer_text(conn, 413, words(413));
     }
+    if (gb_http_upload_can_never_fit(conn)) {
+        return gb_http_answer_fault(conn, GOBLIN_ETOOBIG);
+    }
     if (upload->result != GOBLIN_OK) {
         return gb_http_answer_fault(conn, upload->result);
     }
@@ -217,7 +220,7 @@ enum gb_http_outcome gb_http_put(struct gb_http_conn *conn, struct gb_http_input
     if (upload->ready) {
         if (input->len > 0) {
             gb_http_upload_take(conn, input);
-            return gb_http_upload_is_hopeless(upload) ? answer_put(conn) : GB_HTTP_PENDING;
+            return gb_http_upload_is_hopeless(conn) ? answer_put(conn) : GB_HTTP_PENDING;
         }
         if (gb_http_upload_finish(conn)) {
             return answer_put(conn);

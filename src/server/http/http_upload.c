@@ -13,6 +13,7 @@
 #include "base/bits.h"
 #include "server/conn/conn.h"
 #include "server/http/http_internal.h"
+#include "server/loop/context.h"
 
 /* So much of a body that the store refused is read and discarded before the response, which keeps
  * the connection and suits clients that read only after they have sent everything. */
@@ -162,10 +163,32 @@ void gb_http_upload_begin(struct gb_http_conn *conn)
 
 /* ---- bytes --------------------------------------------------------------------------------- */
 
-bool gb_http_upload_is_hopeless(const struct gb_http_upload *upload)
+static bool lacks_space(const struct gb_http_upload *upload)
 {
-    uint64_t rest = upload->length == GOBLIN_SIZE_UNKNOWN ? upload->discarded
-                                                          : upload->length - upload->received;
+    return upload->decided && (upload->result == -ENOSPC || upload->result == -EDQUOT);
+}
+
+bool gb_http_upload_can_never_fit(const struct gb_http_conn *conn)
+{
+    const struct gb_http_upload *upload = &conn->request.upload;
+    const struct gb_loop *loop = conn->http->loop;
+    uint64_t limit = gb_http_value_bytes(conn);
+    if (!gb_backend_is_replicated(loop->backend)) {
+        limit = gb_min(limit, loop->context->value_limit_bytes - upload->options.meta.len);
+    }
+    uint64_t len = upload->length != GOBLIN_SIZE_UNKNOWN ? upload->length
+                                                         : upload->received + upload->discarded;
+    return lacks_space(upload) && len > limit;
+}
+
+bool gb_http_upload_is_hopeless(const struct gb_http_conn *conn)
+{
+    const struct gb_http_upload *upload = &conn->request.upload;
+    bool chunked = upload->length == GOBLIN_SIZE_UNKNOWN;
+    if (chunked && lacks_space(upload) && !gb_http_upload_can_never_fit(conn)) {
+        return false; /* its length decides between 507 and 413 */
+    }
+    uint64_t rest = chunked ? upload->discarded : upload->length - upload->received;
     return upload->decided && (upload->result == -EMSGSIZE || rest > DISCARD_MOST);
 }
 

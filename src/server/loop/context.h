@@ -47,8 +47,9 @@ struct gb_server_gauges {
 struct gb_context {
     struct gb_loop **loops;
     unsigned loop_count;
-    struct gb_origin *origin; /* NULL: there is none */
-    enum goblin_mode mode;    /* of the store */
+    struct gb_origin *origin;   /* NULL: there is none */
+    enum goblin_mode mode;      /* of the store */
+    uint64_t value_limit_bytes; /* the most that the store could take if it were empty */
     int backlog;
     int64_t started_ms;
     unsigned char ticket_key[GB_TLS_TICKET_KEY_BYTES]; /* so that any loop resumes a TLS session */

@@ -106,6 +106,20 @@ class Settings(Case):
         self.stop(self.serve("--store", "s")[0])
         self.assertIn("objects_kept=1 objects_dropped=1 objects_expired=1\n", self.log())
 
+    def test_a_value_that_can_never_fit_gets_413(self):
+        _, address = self.serve("--store", "s", "--store-size", "16M", "--store-mode", "store")
+        self.assertEqual(self.ask(address, "PUT", "k", iter([bytes(7800 << 10)])), 201)
+        self.assertEqual(self.ask(address, "DELETE", "k"), 204)
+        for full in (False, True):
+            count = 0
+            while full and self.ask(address, "PUT", f"k{count}", bytes(200000)) == 201:
+                count += 1
+            for size in (9 << 20, 20 << 20):
+                self.assertEqual(self.ask(address, "PUT", "k", bytes(size)), 413)
+                self.assertEqual(self.ask(address, "PUT", "k", iter([bytes(size)])), 413)
+        self.assertEqual(self.ask(address, "PUT", "k", iter([bytes(4 << 20)])), 507)
+        self.assertEqual(self.ask(address, "GET", "readyz"), 200)
+
     def test_only_resize_turns_a_store_into_a_cache(self):
         self.goblin("init", "s", "--size", "16M", "--mode", "store")
         self.load("s", 5, 1000)
