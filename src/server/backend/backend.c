@@ -2,6 +2,7 @@
 #include "server/backend/backend.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/assert.h"
@@ -256,6 +257,35 @@ const char *gb_backend_explain(const struct gb_backend *backend, int code)
         return "a key is 1 to 4096 bytes and does not start with the cluster's reserved prefix";
     }
     return gb_backend_strerror(code);
+}
+
+enum gb_read_failure gb_backend_classify_read(int code)
+{
+    if (code == GOBLIN_ECORRUPT) {
+        return GB_READ_FAILURE_DAMAGED;
+    }
+    bool is_errno = code < 0 && code > GOBLIN_ENOTSTORE;
+    bool is_ours = code == -ENOMEM || code == -EAGAIN || code == -EBUSY;
+    return is_errno && !is_ours ? GB_READ_FAILURE_UNREADABLE : GB_READ_FAILURE_OTHER;
+}
+
+const char *gb_backend_explain_read(const struct gb_backend *backend, int code,
+                                    char buffer[GB_BACKEND_TEXT_MAX])
+{
+    enum gb_read_failure failure = gb_backend_classify_read(code);
+    if (failure == GB_READ_FAILURE_OTHER) {
+        return gb_backend_explain(backend, code);
+    }
+    (void)snprintf(buffer, GB_BACKEND_TEXT_MAX, "the value %s: %s",
+                   failure == GB_READ_FAILURE_DAMAGED ? "is damaged" : "could not be read",
+                   goblin_strerror(code));
+    return buffer;
+}
+
+bool gb_backend_has_version(struct gb_loop *loop, struct goblin_slice key, uint64_t version)
+{
+    struct goblin_info info;
+    return gb_backend_stat(loop, key, &info) == GOBLIN_OK && info.version == version;
 }
 
 bool gb_backend_is_unavailable(int code)

@@ -186,6 +186,23 @@ void gb_backend_stream_abort(struct gb_stream *stream);
  * does all that by itself. */
 int gb_backend_read(struct gb_loop *loop, struct goblin_request *request);
 
+/* Why a read failed, as far as it concerns the stored value. */
+enum gb_read_failure {
+    GB_READ_FAILURE_OTHER,      /* such as a lack of memory or of a quorum */
+    GB_READ_FAILURE_UNREADABLE, /* the device or the file system returned an error */
+    GB_READ_FAILURE_DAMAGED,    /* it was read, and is wrong */
+};
+enum gb_read_failure gb_backend_classify_read(int code);
+
+/* Like gb_backend_explain, for the result of a read. The text may lie in `buffer`. */
+#define GB_BACKEND_TEXT_MAX 128u
+const char *gb_backend_explain_read(const struct gb_backend *backend, int code,
+                                    char buffer[GB_BACKEND_TEXT_MAX]);
+
+/* Whether the store still has this version of the key. A read of it that missed has then failed:
+ * a cache answers a miss for what it cannot read. */
+bool gb_backend_has_version(struct gb_loop *loop, struct goblin_slice key, uint64_t version);
+
 /* As goblin_stat. */
 int gb_backend_stat(struct gb_loop *loop, struct goblin_slice key, struct goblin_info *info);
 

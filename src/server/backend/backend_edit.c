@@ -13,6 +13,8 @@
 #include "server/backend/backend_local.h"
 #include "server/util/metrics.h"
 
+#define REPEATS_MAX 3u
+
 enum join_step {
     JOIN_FRONT = 0 /* until the stream has begun */,
     JOIN_OLD,
@@ -33,8 +35,10 @@ struct gb_edit_work {
 
     struct goblin_info info;
     bool found;
-    bool first;   /* the read is the one that decides */
-    bool changed; /* somebody was faster */
+    bool first;                /* the read is the one that decides */
+    bool changed;              /* somebody was faster */
+    uint64_t repeated_version; /* of the key when the edit last started again */
+    unsigned repeats;          /* with that same version */
 
     unsigned char *bytes; /* of the value, or of a window of it */
     size_t capacity;
@@ -87,9 +91,22 @@ static void finish(struct gb_edit_work *work, int result)
     }
 }
 
+/* An edit starts again because another change came first. If the key's version stays the same, the
+ * cause is a value that a cache cannot read and reports as a miss. */
+static bool is_stuck(struct gb_edit_work *work)
+{
+    struct goblin_info info;
+    bool present = gb_backend_stat(work->loop, work->edit->key, &info) == GOBLIN_OK;
+    work->repeats = present && info.version == work->repeated_version ? work->repeats + 1 : 0;
+    work->repeated_version = present ? info.version : 0;
+    return work->repeats == REPEATS_MAX;
+}
+
 static void begin_again(struct gb_edit_work *work)
 {
-    if (work->driving) {
+    if (is_stuck(work)) {
+        finish(work, -EIO);
+    } else if (work->driving) {
         work->again = true;
     } else {
         run(work);

@@ -175,7 +175,6 @@ enum gb_http_outcome gb_http_answer_fault(struct gb_http_conn *conn, int fault)
         return gb_http_answer_text(conn, 414, gb_backend_explain(backend, fault));
     case GOBLIN_EMETA:
         return gb_http_answer_text(conn, 431, goblin_strerror(fault));
-    case -EROFS:
     case GOBLIN_EUNORDERED:
         return gb_http_answer_text(conn, 403, goblin_strerror(fault));
     case -ENOMEM:
@@ -185,6 +184,27 @@ enum gb_http_outcome gb_http_answer_fault(struct gb_http_conn *conn, int fault)
     default:
         return gb_http_answer_text(conn, 500, goblin_strerror(fault));
     }
+}
+
+enum gb_http_outcome gb_http_answer_read_error(struct gb_http_conn *conn, int error)
+{
+    char buffer[GB_BACKEND_TEXT_MAX];
+    char line[GB_BACKEND_TEXT_MAX + 1];
+    enum gb_read_failure failure = gb_backend_classify_read(error);
+    if (failure == GB_READ_FAILURE_OTHER) {
+        return gb_http_answer_fault(conn, error);
+    }
+    const char *text = gb_backend_explain_read(conn->http->loop->backend, error, buffer);
+    if (gb_http_is_s3(conn)) {
+        return gb_http_answer_text(conn, 500, text);
+    }
+    (void)snprintf(line, sizeof(line), "%s\n", text);
+    struct gb_http_response *response = gb_http_response_copied(conn, gb_http_text_of(line));
+    gb_http_add_field(response, "Content-Type", "text/plain; charset=utf-8");
+    gb_http_add_field(response, "Cache-Control", "no-store");
+    gb_http_add_field(response, "Goblin-Error",
+                      failure == GB_READ_FAILURE_DAMAGED ? "damaged" : "unreadable");
+    return gb_http_answer(conn, 500, response);
 }
 
 /* ---- objects ------------------------------------------------------------------------------- */

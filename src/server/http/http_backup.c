@@ -132,7 +132,7 @@ static bool produce(struct gb_http_conn *conn)
 static enum gb_http_outcome answer_backup(struct gb_http_backup *backup)
 {
     if (backup->result < 0) {
-        return gb_http_answer_fault(backup->conn, backup->result);
+        return gb_http_answer_read_error(backup->conn, backup->result);
     }
     if (backup->dump == NULL) {
         submit(backup, make_page);

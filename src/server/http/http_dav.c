@@ -96,7 +96,7 @@ enum gb_http_outcome gb_http_dav_find(struct gb_http_conn *conn, struct gb_http_
         return GB_HTTP_PENDING;
     }
     if (request->look.result != GOBLIN_OK) {
-        return gb_http_answer_fault(conn, request->look.result);
+        return gb_http_answer_read_error(conn, request->look.result);
     }
     return request->look.object.status == 200 ? describe(conn, &request->look.object)
                                               : gb_http_answer_fault(conn, GOBLIN_MISS);

@@ -8,6 +8,7 @@
 #include "base/bits.h"
 #include "proto/http/http_meta.h"
 #include "server/http/http_internal.h"
+#include "server/loop/context.h"
 
 /* How often it is begun anew when the object changes between the look and the read. */
 #define TRIES_MOST 5u
@@ -158,7 +159,8 @@ static enum gb_http_outcome answer_body(struct gb_http_conn *conn)
     return gb_http_answer(conn, conn->request.status, response);
 }
 
-/* The object is not the one any more that was looked at. */
+/* The read missed the object that was looked at. If that is still there, a cache could not read it,
+ * and the request goes on as a miss. */
 static bool begin_again(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
@@ -166,9 +168,13 @@ static bool begin_again(struct gb_http_conn *conn)
         request->look.reading) {
         return false;
     }
+    struct gb_loop *loop = conn->http->loop;
+    bool unreadable = loop->context->mode == GOBLIN_MODE_CACHE &&
+                      gb_backend_has_version(loop, request->body.key, request->body.version);
     gb_http_body_drop(conn);
     gb_http_object_clear(&request->look.object);
-    request->look.begun = request->look.over = false;
+    request->look.result = GOBLIN_MISS;
+    request->look.begun = request->look.over = unreadable;
     return true;
 }
 
@@ -191,7 +197,7 @@ static enum gb_http_outcome go_on(struct gb_http_conn *conn)
     }
     if (request->look.result != GOBLIN_OK) {
         request->tier = GB_METRICS_TIER_miss;
-        return gb_http_answer_fault(conn, request->look.result);
+        return gb_http_answer_read_error(conn, request->look.result);
     }
     if (body->range_count == 0 && choose_ranges(conn) == GB_HTTP_ANSWERED) {
         return GB_HTTP_ANSWERED;
@@ -202,7 +208,8 @@ static enum gb_http_outcome go_on(struct gb_http_conn *conn)
     }
     if (body->fault != 0) {
         if (!begin_again(conn)) {
-            return gb_http_answer_fault(conn, body->fault);
+            return body->fault == -ESTALE ? gb_http_answer_fault(conn, body->fault)
+                                          : gb_http_answer_read_error(conn, body->fault);
         }
         return request->origin != NULL ? gb_http_origin_again(conn) : go_on(conn);
     }

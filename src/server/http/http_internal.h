@@ -200,6 +200,8 @@ enum gb_http_outcome gb_http_answer_copy(struct gb_http_conn *conn, int status, 
                                          struct gb_http_text body);
 /* With what a fault of the store means. */
 enum gb_http_outcome gb_http_answer_fault(struct gb_http_conn *conn, int fault);
+/* The same for the result of a read; it tells a damaged value from one that could not be read. */
+enum gb_http_outcome gb_http_answer_read_error(struct gb_http_conn *conn, int error);
 /* Adds the fields that every answer has, and queues. */
 enum gb_http_outcome gb_http_answer(struct gb_http_conn *conn, int status,
                                     struct gb_http_response *response);

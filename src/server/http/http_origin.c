@@ -17,6 +17,7 @@
 #include "base/bits.h"
 #include "proto/cache/origin_url.h"
 #include "server/http/http_internal.h"
+#include "server/loop/context.h"
 #include "server/origin/origin_s3.h"
 #include "server/origin/origin_source.h"
 
@@ -264,12 +265,16 @@ static enum gb_http_outcome serve_validated(struct gb_http_conn *conn)
     return object->meta != NULL ? serve(conn) : gb_http_answer_fault(conn, -ENOMEM);
 }
 
-/* Whatever keeps the store from answering is no reason not to ask. */
+/* A cache asks the origin whatever keeps it from answering. Store mode may hold the only copy. */
 static enum gb_http_outcome decide(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     const struct gb_http_object *object = &conn->request.look.object;
     struct gb_origin_kept kept;
+    if (gb_backend_classify_read(conn->request.look.result) != GB_READ_FAILURE_OTHER &&
+        conn->http->loop->context->mode == GOBLIN_MODE_STORE) {
+        return gb_http_answer_read_error(conn, conn->request.look.result);
+    }
     if (conn->request.look.result != GOBLIN_OK) {
         origin->version = 0;
         return miss(conn);

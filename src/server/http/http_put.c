@@ -145,14 +145,31 @@ static int prepare(struct gb_http_conn *conn)
 
 /* ---- conditions ---------------------------------------------------------------------------- */
 
+/* An object whose metadata cannot be read is still present, and its ETag is known. Its date is not. */
+static void describe_from_index(struct gb_http_conn *conn)
+{
+    struct gb_http_request *request = &conn->request;
+    const struct goblin_slice key = {request->key, request->key_len};
+    struct goblin_info info;
+    if (request->fields.conditions.if_unmodified_since.at == NULL &&
+        gb_backend_stat(conn->http->loop, key, &info) == GOBLIN_OK) {
+        gb_http_object_fill(&request->look.object, &info, (struct goblin_slice){NULL, 0});
+        request->look.result = GOBLIN_OK;
+    }
+}
+
 /* What was judged must still hold when it is done: the object must be the one that was seen, or
  * still be none. */
 static enum gb_http_outcome judge(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     struct goblin_put_options *options = &request->upload.options;
+    if (request->look.result == GOBLIN_MISS ||
+        gb_backend_classify_read(request->look.result) != GB_READ_FAILURE_OTHER) {
+        describe_from_index(conn);
+    }
     if (request->look.result < 0) {
-        return gb_http_answer_fault(conn, request->look.result);
+        return gb_http_answer_read_error(conn, request->look.result);
     }
     bool exists = request->look.result == GOBLIN_OK;
     if (!exists && request->method == GB_HTTP_DELETE) {
