@@ -253,6 +253,8 @@ struct gb_send_request {
     unsigned flags;  /* enum goblin_get_flags */
     bool continues;  /* a reply that is of no use without this object: what has gathered of it is
                         not sent by itself while the object is being read */
+    uint64_t withhold_bytes; /* a value up to this size goes out only when all of it is read, if
+                                memory allows. If that fails, on_head is called again, with the error */
 
     /* Once, first of all, perhaps during gb_conn_send: what was found. result GOBLIN_OK with `info`
      * (and the metadata, if asked for), GOBLIN_MISS or a fault, both without. Writes what stands in
@@ -265,8 +267,10 @@ struct gb_send_request {
      * Also after a miss, a fault or GB_SEND_NO_BODY. May be NULL. Not called if the connection
      * closes first. */
     void (*on_body)(struct gb_send *send, bool from_ram);
+    /* After on_body, in the order of the sends: what is appended follows it. May be NULL. */
+    void (*on_sent)(struct gb_send *send);
 
-    uint64_t tag[4]; /* the session's own, for its two functions: gb_send_tag */
+    uint64_t tag[4]; /* the session's own, for these functions: gb_send_tag */
 };
 
 /* Takes a place in the output for an object and asks for it. While fewer than limits.sends are
@@ -279,9 +283,10 @@ void gb_conn_send(struct gb_conn *conn, const struct gb_send_request *request);
  * called with the same bytes when the send is over. */
 bool gb_conn_await_sends(struct gb_conn *conn, struct goblin_slice key);
 
+struct gb_send *gb_conn_last_send(const struct gb_conn *conn); /* NULL: none is under way */
 struct gb_conn *gb_send_conn(const struct gb_send *send);
 uint64_t *gb_send_tag(struct gb_send *send);
-/* At the send's place in the output; from on_head and on_body. */
+/* At the send's place in the output; from its functions. */
 void gb_send_append(struct gb_send *send, const void *data, size_t len);
 
 /* For gb_loop_options.conns. */

@@ -36,6 +36,9 @@
 
 _Static_assert(GB_CONN_BLOCK_BYTES >= GB_CONN_RESERVE_MAX, "a reserved reply lies in one block");
 
+/* GB_SEND_WITHHELD: its output stays in `own` even in its turn, so that it can be taken back. */
+enum gb_send_flow { GB_SEND_FLOWING, GB_SEND_WITHHELD };
+
 struct gb_send {
     struct gb_send *next;
     struct gb_conn *conn;
@@ -53,6 +56,7 @@ struct gb_send {
     struct gb_pieces own; /* while it is not its turn */
     struct gb_pieces trailer;
     struct gb_pieces after;
+    enum gb_send_flow flow;
     unsigned holds; /* its pieces in the reader's buffers, or in RAM pinned for them */
 
     bool headed;   /* on_head was called */

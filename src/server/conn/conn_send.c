@@ -13,6 +13,19 @@ static bool is_first(const struct gb_send *send)
     return send->conn->sends == send;
 }
 
+static bool writes_to_main(const struct gb_send *send)
+{
+    return is_first(send) && send->flow == GB_SEND_FLOWING;
+}
+
+static void stop_withholding(struct gb_send *send)
+{
+    send->flow = GB_SEND_FLOWING;
+    if (is_first(send)) {
+        gb_conn_splice(&send->conn->main, &send->own);
+    }
+}
+
 static void end_reread(struct gb_send *send)
 {
     if (send->rereading) {
@@ -194,6 +207,9 @@ static bool begin(struct gb_send *send, const struct goblin_chunk *chunk)
     send->version = info->version;
     send->at = from;
     send->end = from + (send->ask.length == 0 ? most : gb_min(send->ask.length, most));
+    if (!chunk->last && send->end - from <= send->ask.withhold_bytes) {
+        send->flow = GB_SEND_WITHHELD;
+    }
     if (send->ask.on_head(send, GOBLIN_OK, info, chunk->meta) == GB_SEND_NO_BODY) {
         send->end = send->at;
         return false;
@@ -248,6 +264,13 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
         return GOBLIN_CHUNK_STOP;
     }
     send->from_disk = send->from_disk || !chunk->resident;
+    if (send->flow == GB_SEND_WITHHELD && is_first(send)) {
+        if (!chunk->last && gb_conn_put_copy(conn, &send->own, chunk)) {
+            send->at += chunk->len;
+            return GOBLIN_CHUNK_DONE;
+        }
+        stop_withholding(send);
+    }
     if (chunk->len <= GB_CONN_COPY_BYTES) {
         gb_conn_put(conn, is_first(send) ? &conn->main : &send->own, chunk->data, chunk->len);
         send->at += chunk->len;
@@ -270,6 +293,7 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 static void complete(struct gb_send *send)
 {
     send->done = true;
+    stop_withholding(send);
     if (!send->bodied) {
         send->bodied = true;
         if (send->ask.on_body != NULL) {
@@ -312,6 +336,9 @@ static void on_done(void *arg, int result, const struct goblin_info *info)
         gb_conn_mark_dirty(conn);
     } else if (result == GOBLIN_MISS) {
         gb_conn_cut(conn, GB_CONN_END_changed);
+    } else if (send->flow == GB_SEND_WITHHELD) {
+        (void)gb_conn_drop_pieces(conn, &send->own);
+        answer_without(send, result);
     } else {
         gb_conn_cut(conn, GB_CONN_END_broken);
     }
@@ -338,9 +365,8 @@ static void pass_turn(struct gb_conn *conn)
     if (conn->awaited == send) {
         conn->awaited = NULL;
     }
-    gb_conn_splice(&conn->main, &send->trailer);
     gb_conn_splice(&conn->main, &send->after);
-    if (conn->sends != NULL) {
+    if (conn->sends != NULL && conn->sends->flow == GB_SEND_FLOWING) {
         gb_conn_splice(&conn->main, &conn->sends->own);
     }
     free_send(send);
@@ -364,7 +390,13 @@ void gb_conn_send_advance(struct gb_conn *conn)
         if (!has_all(send)) {
             break;
         }
-        pass_turn(conn);
+        gb_conn_splice(&conn->main, &send->trailer);
+        if (send->ask.on_sent != NULL) {
+            send->ask.on_sent(send);
+        }
+        if (!conn->closed) {
+            pass_turn(conn);
+        }
     }
     gb_conn_unref(conn);
 }
@@ -440,6 +472,11 @@ bool gb_conn_await_sends(struct gb_conn *conn, struct goblin_slice key)
     return conn->awaited != NULL;
 }
 
+struct gb_send *gb_conn_last_send(const struct gb_conn *conn)
+{
+    return conn->sends_last;
+}
+
 struct gb_conn *gb_send_conn(const struct gb_send *send)
 {
     return send->conn;
@@ -456,8 +493,8 @@ void gb_send_append(struct gb_send *send, const void *data, size_t len)
     if (conn->closed) {
         return;
     }
-    struct gb_pieces *to = !is_first(send)   ? &send->own
-                           : send->holds > 0 ? &send->trailer
-                                             : &conn->main;
+    struct gb_pieces *to = !writes_to_main(send) ? &send->own
+                           : send->holds > 0     ? &send->trailer
+                                                 : &conn->main;
     gb_conn_put(conn, to, data, len);
 }

@@ -6,11 +6,25 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/bits.h"
+#include "server/loop/context.h"
 #include "server/memcache/mc_watch.h"
 
 /* A gat or mg that sets an expiry in the past still returns the object. It is first given this long
  * to be read, and expires when it has been. */
 #define GRACE_MS 1000
+
+/* In store mode a value up to memcached's usual limit is verified before any of it is sent, so that
+ * a failed read is answered with an error and need not close the connection. */
+#define WITHHOLD_BYTES GB_MIB
+
+/* The tags of a send. Those after the first outlive its answer. */
+enum tag {
+    TAG_ANSWER,
+    TAG_SESSION,
+    TAG_READ_ERROR, /* negated; of a key in a line of keys */
+    TAG_LINE_END,   /* 0: more keys follow; else 1 plus the negated error that ends the line */
+};
 
 /* ---- answers ------------------------------------------------------------------------------- */
 
@@ -117,7 +131,7 @@ static void end_grace(struct gb_mc_session *session)
 
 static struct gb_mc_answer *answer_of(struct gb_send *send)
 {
-    return (struct gb_mc_answer *)(uintptr_t)gb_send_tag(send)[0];
+    return (struct gb_mc_answer *)(uintptr_t)gb_send_tag(send)[TAG_ANSWER];
 }
 
 static char *write_text_head(const struct gb_mc_answer *answer, const struct goblin_info *info,
@@ -191,6 +205,16 @@ static void count_look(struct gb_mc_session *session, bool touches, bool hit)
     }
 }
 
+static bool is_in_line(const struct gb_mc_request *request)
+{
+    return !request->binary && request->verb != GB_MC_MG;
+}
+
+static bool keeps_objects(const struct gb_mc_session *session)
+{
+    return session->replicated != NULL || session->home->loop->context->mode == GOBLIN_MODE_STORE;
+}
+
 static enum gb_send_answer on_head(struct gb_send *send, int result, const struct goblin_info *info,
                                    struct goblin_slice meta)
 {
@@ -199,15 +223,18 @@ static enum gb_send_answer on_head(struct gb_send *send, int result, const struc
     struct gb_mc_answer *answer = answer_of(send);
     const struct gb_mc_request *request = &answer->request;
     bool is_meta = request->verb == GB_MC_MG;
-    count_look(answer->session, answer->touches, result == GOBLIN_OK);
+    if (!answer->hit) { /* else the read of a withheld value has failed */
+        count_look(answer->session, answer->touches, result == GOBLIN_OK);
+        gb_mc_watch_fetch(answer->session, request, info);
+    }
+    answer->hit = false;
+    answer->bytes = 0;
     gb_mc_count_many(&answer->session->home->counts, GB_MC_COUNT_get_failed, result < 0);
-    gb_mc_watch_fetch(answer->session, request, info);
-    if (result < 0 && answer->session->replicated != NULL) {
-        bool ends_line = answer->last || is_meta || request->binary;
-        *(ends_line ? &answer->fault : &answer->session->keys_fault) = result;
+    if (result < 0 && keeps_objects(answer->session)) {
+        answer->fault = result;
         return GB_SEND_NO_BODY;
     }
-    if (result != GOBLIN_OK) { /* what cannot be read is not there */
+    if (result != GOBLIN_OK) { /* a cache answers a miss for what it cannot read */
         say_miss(send, answer);
         return GB_SEND_NO_BODY;
     }
@@ -236,7 +263,9 @@ static void log_answer(const struct gb_mc_answer *answer, enum gb_metrics_tier t
             .protocol = gb_memcache_protocol.name,
             .peer = gb_conn_peer(answer->session->conn),
             .command = gb_mc_verb_name(answer->request.verb),
-            .status = answer->hit ? "HIT" : "MISS",
+            .status = answer->hit          ? "HIT"
+                      : answer->fault != 0 ? "FAILED"
+                                           : "MISS",
             .key = gb_mc_slice(answer->request.key),
             .bytes_out = answer->bytes,
             .tier = tier,
@@ -246,14 +275,11 @@ static void log_answer(const struct gb_mc_answer *answer, enum gb_metrics_tier t
     }
 }
 
-static void say_fault(struct gb_send *send, const struct gb_mc_answer *answer, bool body)
+static void say_read_error(struct gb_send *send, const struct gb_mc_session *session,
+                           const struct gb_mc_request *request, int error)
 {
     char text[GB_MC_FAULT_MAX];
-    const char *end =
-        gb_mc_reply_write_fault(answer->session, &answer->request, answer->fault, text);
-    if (body) {
-        gb_send_append(send, "\r\n", 2);
-    }
+    const char *end = gb_mc_reply_write_read_error(session, request, error, text);
     gb_send_append(send, text, (size_t)(end - text));
 }
 
@@ -267,14 +293,12 @@ static void on_body(struct gb_send *send, bool from_ram)
     /* Saying something closes the connection if there is no memory for it, and with it all answers
      * that are its session's. */
     take_out(answer);
-    if (answer->fault != 0) {
-        say_fault(send, answer, body);
-    } else if (body && answer->last) {
-        gb_send_append(send, "\r\nEND\r\n", 7);
+    if (answer->fault != 0 && is_in_line(&answer->request)) {
+        gb_send_tag(send)[TAG_READ_ERROR] = (uint64_t)-answer->fault;
+    } else if (answer->fault != 0) {
+        say_read_error(send, session, &answer->request, answer->fault);
     } else if (body) {
         gb_send_append(send, "\r\n", 2);
-    } else if (answer->last) {
-        gb_send_append(send, "END\r\n", 5);
     }
     log_answer(answer, !answer->hit ? GB_METRICS_TIER_miss
                        : from_ram   ? GB_METRICS_TIER_ram
@@ -287,17 +311,57 @@ static void on_body(struct gb_send *send, bool from_ram)
     }
 }
 
+/* The keys of a line are read concurrently, so whether it ends with END or an error is known only
+ * when they have all been sent. */
+static void on_key_sent(struct gb_send *send)
+{
+    static const struct gb_mc_request line = {.verb = GB_MC_GET};
+    const uint64_t *tag = gb_send_tag(send);
+    struct gb_mc_session *session = (struct gb_mc_session *)(uintptr_t)tag[TAG_SESSION];
+    if (tag[TAG_READ_ERROR] != 0) {
+        session->sent_error = -(int)tag[TAG_READ_ERROR];
+    }
+    if (tag[TAG_LINE_END] > 1) {
+        char text[GB_MC_FAULT_MAX];
+        const char *end = gb_mc_reply_write_fault(session, &line, 1 - (int)tag[TAG_LINE_END], text);
+        gb_send_append(send, text, (size_t)(end - text));
+    } else if (tag[TAG_LINE_END] == 1 && session->sent_error != 0) {
+        say_read_error(send, session, &line, session->sent_error);
+    } else if (tag[TAG_LINE_END] == 1) {
+        gb_send_append(send, "END\r\n", 5);
+    }
+}
+
+static void on_first_key_sent(struct gb_send *send)
+{
+    ((struct gb_mc_session *)(uintptr_t)gb_send_tag(send)[TAG_SESSION])->sent_error = 0;
+    on_key_sent(send);
+}
+
+/* Returns the TAG_LINE_END for the line that ends now. */
+static uint64_t end_line(struct gb_mc_session *session)
+{
+    uint64_t tag = (uint64_t)(1 - session->keys_fault);
+    session->keys_fault = 0;
+    return tag;
+}
+
 /* Takes a place in the output for the answer's object. */
 static void send_object(struct gb_mc_session *session, struct gb_mc_answer *answer)
 {
-    const struct gb_send_request ask = {
+    struct gb_send_request ask = {
         .key = gb_mc_slice(answer->request.key),
         .flags = gb_mc_has(&answer->request, 'u') ? GOBLIN_GET_QUIET : 0,
         .continues = session->keys_sent,
+        .withhold_bytes = keeps_objects(session) ? WITHHOLD_BYTES : 0,
         .on_head = on_head,
         .on_body = on_body,
-        .tag = {(uint64_t)(uintptr_t)answer},
+        .tag = {[TAG_ANSWER] = (uintptr_t)answer, [TAG_SESSION] = (uintptr_t)session},
     };
+    if (is_in_line(&answer->request)) {
+        ask.on_sent = session->keys_sent ? on_key_sent : on_first_key_sent;
+        ask.tag[TAG_LINE_END] = answer->last ? end_line(session) : 0;
+    }
     if (answer->expires) {
         gb_conn_pause(session->conn);
     }
@@ -330,24 +394,27 @@ static void send_key(struct gb_mc_session *session, bool touches, bool expires)
     answer->last = last;
     answer->touches = touches;
     answer->expires = expires;
-    if (last) {
-        answer->fault = session->keys_fault;
-        session->keys_fault = 0;
-    }
     send_object(session, answer);
     session->keys_sent = !last && !session->event.request.binary;
 }
 
 void gb_mc_get_end(struct gb_mc_session *session)
 {
-    int fault = session->keys_fault;
-    session->keys_fault = 0;
-    session->keys_begun = session->keys_sent = false;
-    if (fault != 0) {
-        gb_mc_reply_fault(session, fault);
+    struct gb_send *unsent = session->keys_sent ? gb_conn_last_send(session->conn) : NULL;
+    if (unsent != NULL) {
+        gb_send_tag(unsent)[TAG_LINE_END] = end_line(session);
+    } else if (session->keys_fault != 0) {
+        gb_mc_reply_fault(session, session->keys_fault);
+    } else if (session->keys_sent && session->sent_error != 0) {
+        char text[GB_MC_FAULT_MAX];
+        const char *end = gb_mc_reply_write_read_error(session, &session->event.request,
+                                                       session->sent_error, text);
+        gb_conn_append(session->conn, text, (size_t)(end - text));
     } else {
         gb_mc_reply_line(session, GB_MC_LITERAL("END"));
     }
+    session->keys_fault = 0;
+    session->keys_begun = session->keys_sent = false;
 }
 
 static void touched_key(struct gb_mc_session *session, int result)

@@ -108,6 +108,23 @@ char *gb_mc_reply_write_fault(const struct gb_mc_session *session,
     return gb_mc_write_line(gb_mc_write_text(to, GB_MC_LITERAL("SERVER_ERROR ")), text);
 }
 
+char *gb_mc_reply_write_read_error(const struct gb_mc_session *session,
+                                   const struct gb_mc_request *request, int error,
+                                   char to[GB_MC_FAULT_MAX])
+{
+    _Static_assert(GB_MC_BINARY_HEADER + GB_BACKEND_TEXT_MAX <= GB_MC_FAULT_MAX, "the text fits");
+    if (gb_backend_classify_read(error) == GB_READ_FAILURE_OTHER) {
+        return gb_mc_reply_write_fault(session, request, error, to);
+    }
+    char buffer[GB_BACKEND_TEXT_MAX];
+    const char *why = gb_backend_explain_read(session->home->loop->backend, error, buffer);
+    const struct gb_mc_text text = {why, strlen(why)};
+    if (request->binary) {
+        return write_packet(to, request, GB_MC_STATUS_FAILED, 0, text);
+    }
+    return gb_mc_write_line(gb_mc_write_text(to, GB_MC_LITERAL("SERVER_ERROR ")), text);
+}
+
 void gb_mc_reply_fault(struct gb_mc_session *session, int fault)
 {
     const struct gb_mc_request *request = &session->event.request;

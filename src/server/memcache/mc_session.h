@@ -122,6 +122,7 @@ struct gb_mc_session {
     int fault;
     uint8_t outcome;
     bool keys_sent; /* a reply to a line of keys has begun */
+    int sent_error; /* of a key in the line whose reply is going out */
 
     const struct gb_replicated_ops *replicated; /* NULL: standalone, and the rest is unused */
     struct gb_edit_rule rule;
@@ -204,6 +205,10 @@ void gb_mc_reply_fault(struct gb_mc_session *session, int fault);
 char *gb_mc_reply_write_fault(const struct gb_mc_session *session,
                               const struct gb_mc_request *request, int fault,
                               char to[GB_MC_FAULT_MAX]);
+/* The same for the result of a read. */
+char *gb_mc_reply_write_read_error(const struct gb_mc_session *session,
+                                   const struct gb_mc_request *request, int error,
+                                   char to[GB_MC_FAULT_MAX]);
 
 /* ---- mc_get.c ------------------------------------------------------------------------------ */
 
