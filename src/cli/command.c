@@ -59,7 +59,8 @@ static void print_overview(FILE *out)
         "  help       Shows help for a command: goblin help COMMAND\n"
         "  version    Prints the version\n\n"
         "DIR is a store's directory, or one directory per drive: DIR1,DIR2.\n"
-        "Exit codes: 0 success, 1 no such object or damage found, 2 usage error, 3 other error.\n",
+        "Exit codes: 0 success, 1 no such object or damage found, 2 usage error, 3 other error,\n"
+        "            4 the value is damaged.\n",
         out);
 }
 

@@ -126,6 +126,12 @@ static enum gb_exit say_status(const struct exchange *exchange, int status)
 {
     char text[GB_TEXT_KEY];
     (void)gb_text_format_key(text, exchange->key, false);
+    const char *error = status == 500 ? gb_client_header(&exchange->client, "Goblin-Error") : NULL;
+    if (error != NULL) {
+        return strcmp(error, "damaged") == 0
+                   ? gb_say(GB_EXIT_DAMAGED, "'%s': the value is damaged", text)
+                   : gb_say(GB_EXIT_FAULT, "'%s': the value could not be read", text);
+    }
     switch (status) {
     case 404:
         return gb_say(GB_EXIT_MISS, "'%s': no such object", text);

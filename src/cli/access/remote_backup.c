@@ -35,6 +35,9 @@ static int ask(const struct gb_client_server *server, const struct gb_client_req
     int result = gb_client_init(&client, server, &error);
     if (result >= 0) {
         result = gb_client_perform(&client, request, &error);
+        if (result == 500 && gb_client_header(&client, "Goblin-Error") != NULL) {
+            result = gb_explain_fail(&error, -EIO, "the server's store could not be read");
+        }
         gb_client_fini(&client);
     }
     if (passage->fault < 0) {

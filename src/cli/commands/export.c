@@ -39,6 +39,7 @@ struct export_run {
     uint64_t objects;
     uint64_t bytes;
     uint64_t failed;
+    uint64_t damaged; /* of `failed` */
 
     /* The object that is being written. */
     int dir_fd;
@@ -137,6 +138,7 @@ static int export_object(void *arg, struct goblin_slice key, const struct goblin
     } else if (result != GOBLIN_MISS || info->expires_ms == 0 || info->expires_ms > gb_wall_ms()) {
         char text[GB_TEXT_KEY];
         run->failed++;
+        run->damaged += result == GOBLIN_ECORRUPT;
         gb_progress_clear(&run->progress);
         (void)gb_say(GB_EXIT_FAULT, "'%s': not exported: %s", gb_text_format_key(text, key, false),
                      !is_plain               ? "the key is not a plain relative path"
@@ -172,7 +174,9 @@ static enum gb_exit export_all(struct export_run *run, const char *out)
                       "the export lacks %" PRIu64 " objects, or more, that its store has lost",
                       gb_dump_losses(&stats));
     }
-    return run->failed == 0 ? GB_EXIT_OK : GB_EXIT_FAULT;
+    return run->failed > run->damaged ? GB_EXIT_FAULT
+           : run->damaged > 0         ? GB_EXIT_DAMAGED
+                                      : GB_EXIT_OK;
 }
 
 static enum gb_exit run_export(const struct gb_verb_call *call)
@@ -202,7 +206,8 @@ const struct gb_verb gb_verbs_export = {
     .summary = "Writes every object as a file below a directory",
     .details = "A file's path below OUT is its key. Keys that are not plain relative paths are\n"
                "reported, and links below OUT are not followed. Exit code 3 means that some\n"
-               "objects were not written, or that the store has lost some.",
+               "objects were not written, or that the store has lost some; 4, that only\n"
+               "damaged values were left out.",
     .options = export_options,
     .settings_bytes = sizeof(struct export_settings),
     .operands_least = 2,

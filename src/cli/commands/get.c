@@ -147,8 +147,13 @@ static enum gb_exit conclude(const struct gb_session *session, struct transfer *
                       gb_text_format_key(text, request->key, false), transfer->value_bytes,
                       transfer->first);
     }
+    if (result == GOBLIN_ECORRUPT) {
+        return gb_say(GB_EXIT_DAMAGED,
+                      "'%s': the value is damaged: %s; put or delete it, or run goblin check",
+                      gb_text_format_key(text, request->key, false), goblin_strerror(result));
+    }
     if (result < 0) {
-        return gb_session_say(session, "get", &request->key, result);
+        return gb_session_say(session, "could not read", &request->key, result);
     }
     return GB_EXIT_OK;
 }
@@ -194,7 +199,8 @@ const struct gb_verb gb_verbs_get = {
     .name = "get",
     .operands = "DIR KEY",
     .summary = "Writes an object's bytes to standard output or a file",
-    .details = "Exit code 1 means that the object does not exist or the range is outside it.",
+    .details = "Exit code 1 means that the object does not exist or the range is outside it,\n"
+               "3 that it could not be read, and 4 that its value is damaged.",
     .options = get_options,
     .settings_bytes = sizeof(struct get_settings),
     .operands_least = 2,

@@ -14,6 +14,7 @@ enum gb_exit {
     GB_EXIT_MISS = 1, /* no such object, a condition that did not hold, damage found */
     GB_EXIT_USAGE = 2,
     GB_EXIT_FAULT = 3,
+    GB_EXIT_DAMAGED = 4, /* a value was read, and does not match its checksum */
 };
 
 /* Says the line and returns `code`, so that a caller can end with it. Threads: any. */

@@ -347,7 +347,7 @@ prints 'bad: victim: stored bytes do not match their checksum'
 grep -qE '^bad: small: ' out || fail "check found '$(cat out)'"
 expect 1 'stored bytes do not match' goblin check damaged --json
 grep -qF '"bad_objects": 2' out || fail "check --json found '$(cat out)'"
-expect 3 'run goblin check to find the damage' goblin get damaged victim -o copy2
+expect 4 'the value is damaged' goblin get damaged victim -o copy2
 [ ! -e copy2 ] || fail 'a damaged object was written to a file'
 expect 1 'stored bytes do not match' goblin check damaged --repair
 grep -qE '^2 bad, 2 of them removed' out || fail "check --repair printed '$(cat out)'"
