@@ -3,8 +3,8 @@
  *
  * A store has a file for each segment and a large one has thousands, while RLIMIT_NOFILE is often
  * 1024. So a file's descriptor is closed when others need one and opened again by its path when the
- * file is used next. While it is acquired it stays. The stores of a process divide half of the limit
- * equally among their pools; the rest is the embedder's.
+ * file is used next. While it is acquired it stays. The stores of a process divide half of the
+ * limit equally among their pools; the rest is the embedder's.
  *
  * Threads: any.
  */

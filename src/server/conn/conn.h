@@ -253,8 +253,9 @@ struct gb_send_request {
     unsigned flags;  /* enum goblin_get_flags */
     bool continues;  /* a reply that is of no use without this object: what has gathered of it is
                         not sent by itself while the object is being read */
-    uint64_t withhold_bytes; /* a value up to this size goes out only when all of it is read, if
-                                memory allows. If that fails, on_head is called again, with the error */
+    /* A value up to this size goes out only when all of it is read, if memory allows. If that read
+     * fails, on_head is called again, with the error. */
+    uint64_t withhold_bytes;
 
     /* Once, first of all, perhaps during gb_conn_send: what was found. result GOBLIN_OK with `info`
      * (and the metadata, if asked for), GOBLIN_MISS or a fault, both without. Writes what stands in

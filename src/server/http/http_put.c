@@ -145,7 +145,7 @@ static int prepare(struct gb_http_conn *conn)
 
 /* ---- conditions ---------------------------------------------------------------------------- */
 
-/* An object whose metadata cannot be read is still present, and its ETag is known. Its date is not. */
+/* An object whose metadata cannot be read is present, and has an ETag but no date. */
 static void describe_from_index(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
