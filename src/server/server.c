@@ -330,6 +330,7 @@ static void ask_to_end(struct gb_server *server)
 static void fill_context(struct gb_server *server)
 {
     struct gb_context *context = &server->context;
+    context->suspects = &server->suspects;
     context->backlog = server->options.backlog;
     context->started_ms = monotonic_ms();
     context->server = server;

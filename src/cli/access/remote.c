@@ -217,6 +217,16 @@ static enum gb_exit finish_download(struct download *download, enum gb_exit code
     return code;
 }
 
+/* A server that cannot read the rest of a value closes the connection, and tells the cause to the
+ * next request. */
+static enum gb_exit explain_broken_download(struct exchange *exchange, enum gb_exit code)
+{
+    const struct gb_client_request again = {.method = "GET", .target = exchange->target};
+    struct goblin_error ignored;
+    int status = gb_client_perform(&exchange->client, &again, &ignored);
+    return status == 500 ? say_status(exchange, status) : code;
+}
+
 enum gb_exit gb_remote_get(const struct gb_client_server *remote, struct goblin_slice key,
                            const struct gb_text_range *range, const char *output)
 {
@@ -239,6 +249,8 @@ enum gb_exit gb_remote_get(const struct gb_client_server *remote, struct goblin_
     int status = ask(exchange, request, &code);
     if (status >= 0 && status != request.wanted_status) {
         code = say_status(exchange, status);
+    } else if (status < 0 && download.is_open && download.fault == 0) {
+        code = explain_broken_download(exchange, code);
     }
     code = finish_download(&download, code);
     close_exchange(exchange);

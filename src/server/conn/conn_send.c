@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "server/conn/conn_internal.h"
+#include "server/loop/context.h"
 #include "server/util/metrics.h"
 
 static bool is_first(const struct gb_send *send)
@@ -340,6 +341,7 @@ static void on_done(void *arg, int result, const struct goblin_info *info)
         (void)gb_conn_drop_pieces(conn, &send->own);
         answer_without(send, result);
     } else {
+        gb_suspects_add(conn->loop->context->suspects, send->ask.key, send->at);
         gb_conn_cut(conn, GB_CONN_END_broken);
     }
     if (!conn->closed && !send->submitting && send->done && !conn->flushing) {

@@ -21,6 +21,7 @@
 #include "proto/http/http_meta.h"
 #include "server/conn/conn.h"
 #include "server/http/http_internal.h"
+#include "server/loop/context.h"
 
 #define WINDOW_LEAST (64 * GB_KIB)
 #define WINDOW_MOST  (8 * GB_MIB)
@@ -273,6 +274,10 @@ void gb_http_body_done(void *arg, int result, const struct goblin_info *info)
         body->parking = false;
     } else if (result != GOBLIN_OK && body->fault == 0) {
         body->fault = result == GOBLIN_MISS ? -ESTALE : result;
+        if (gb_backend_classify_read(result) != GB_READ_FAILURE_OTHER) {
+            const struct goblin_slice key = {conn->request.key, conn->request.key_len};
+            gb_suspects_add(conn->http->loop->context->suspects, key, body->at);
+        }
     }
 }
 

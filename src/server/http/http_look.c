@@ -5,8 +5,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/bits.h"
 #include "proto/http/http_meta.h"
 #include "server/http/http_internal.h"
+#include "server/loop/context.h"
+
+#define VERIFY_BYTES (512 * GB_KIB) /* more than the chunk in which a read has failed */
 
 /* The version tells two values of a key apart, also across stores: their bases are random. */
 void gb_http_etag(char *etag, uint64_t version, uint64_t size)
@@ -81,6 +85,21 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
     return GOBLIN_CHUNK_DONE;
 }
 
+/* The look at a suspect value ends only when the part that failed has been read. */
+static int verify_chunk(void *arg, const struct goblin_chunk *chunk)
+{
+    struct gb_http_conn *conn = arg;
+    struct gb_http_look *look = &conn->request.look;
+    if (chunk->offset <= look->request.offset) {
+        gb_http_object_fill(&look->object, chunk->info, chunk->meta);
+    }
+    if (chunk->last) {
+        const struct goblin_slice key = {conn->request.key, conn->request.key_len};
+        gb_suspects_remove(conn->http->loop->context->suspects, key);
+    }
+    return GOBLIN_CHUNK_DONE;
+}
+
 static void on_done(void *arg, int result, const struct goblin_info *info)
 {
     struct gb_http_conn *conn = arg;
@@ -120,6 +139,12 @@ static void submit(struct gb_http_conn *conn)
         .on_done = on_done,
         .arg = conn,
     };
+    if (conn->request.method == GB_HTTP_GET && conn->request.fields.range.at == NULL &&
+        gb_suspects_find(loop->context->suspects, look->request.key, &look->request.offset)) {
+        look->body = false;
+        look->request.length = VERIFY_BYTES;
+        look->request.on_chunk = verify_chunk;
+    }
     look->reading = true;
     conn->request.body.active = look->body ? &look->request : NULL;
     gb_http_ref(conn);

@@ -17,6 +17,7 @@
 
 #include "server/tls/tls.h"
 #include "server/util/metrics.h"
+#include "server/util/suspects.h"
 
 struct gb_loop;
 struct gb_origin;
@@ -56,6 +57,7 @@ struct gb_context {
     _Atomic bool
         ready; /* the store is open, all listeners accept, and the server is not draining */
     _Atomic bool leaving; /* the end has been announced; it may still accept for a while */
+    struct gb_suspects *suspects;
 
     struct gb_server *server; /* the argument of the callbacks */
     void (*read_gauges)(struct gb_server *server, struct gb_server_gauges *gauges);

@@ -346,6 +346,15 @@ static uint64_t end_line(struct gb_mc_session *session)
     return tag;
 }
 
+static uint64_t withhold_bytes(const struct gb_mc_session *session, struct goblin_slice key)
+{
+    uint64_t offset = 0;
+    if (gb_suspects_find(session->home->loop->context->suspects, key, &offset)) {
+        return UINT64_MAX;
+    }
+    return keeps_objects(session) ? WITHHOLD_BYTES : 0;
+}
+
 /* Takes a place in the output for the answer's object. */
 static void send_object(struct gb_mc_session *session, struct gb_mc_answer *answer)
 {
@@ -353,7 +362,7 @@ static void send_object(struct gb_mc_session *session, struct gb_mc_answer *answ
         .key = gb_mc_slice(answer->request.key),
         .flags = gb_mc_has(&answer->request, 'u') ? GOBLIN_GET_QUIET : 0,
         .continues = session->keys_sent,
-        .withhold_bytes = keeps_objects(session) ? WITHHOLD_BYTES : 0,
+        .withhold_bytes = withhold_bytes(session, gb_mc_slice(answer->request.key)),
         .on_head = on_head,
         .on_body = on_body,
         .tag = {[TAG_ANSWER] = (uintptr_t)answer, [TAG_SESSION] = (uintptr_t)session},
