@@ -159,7 +159,41 @@ void simdisk_outage(struct gb_io *io, unsigned kinds, int error)
     struct simdisk *disk = simdisk_of(io);
     GB_ASSERT(kinds == 0 || error < 0);
     pthread_mutex_lock(&disk->mutex);
-    disk->outage = (struct sim_outage){.kinds = kinds, .error = error};
+    disk->outage = (struct sim_outage){.kinds = kinds, .error = error, .count = UINT64_MAX};
+    pthread_mutex_unlock(&disk->mutex);
+}
+
+void simdisk_limit_outage(struct gb_io *io, uint64_t skip, uint64_t count)
+{
+    struct simdisk *disk = simdisk_of(io);
+    pthread_mutex_lock(&disk->mutex);
+    disk->outage.skip = skip;
+    disk->outage.count = count;
+    pthread_mutex_unlock(&disk->mutex);
+}
+
+static bool outage_hits(struct sim_outage *outage, enum simdisk_kind kind)
+{
+    if ((outage->kinds & (1u << kind | 1u << SIMDISK_ANY)) == 0 || outage->count == 0) {
+        return false;
+    }
+    if (outage->skip > 0) {
+        outage->skip--;
+        return false;
+    }
+    outage->count--;
+    return true;
+}
+
+void simdisk_drop_caches(struct gb_io *io)
+{
+    struct simdisk *disk = simdisk_of(io);
+    pthread_mutex_lock(&disk->mutex);
+    for (struct sim_inode *inode = disk->inodes; inode != NULL; inode = inode->next) {
+        simdisk_discharge_locked(disk, inode);
+        sim_inode_drop_doomed(inode, &disk->rng, &disk->counts);
+        simdisk_charge_locked(disk, inode);
+    }
     pthread_mutex_unlock(&disk->mutex);
 }
 
@@ -199,10 +233,12 @@ enum sim_gate simdisk_gate_locked(struct simdisk *disk, enum simdisk_kind kind)
     enum sim_gate own = pull(&disk->triggers[kind]);
     enum sim_gate any = pull(&disk->triggers[SIMDISK_ANY]);
     enum sim_gate gate = own > any ? own : any;
-    if (gate == SIM_GATE_GO && (disk->outage.kinds & (1u << kind | 1u << SIMDISK_ANY)) != 0) {
+    if (gate == SIM_GATE_GO && outage_hits(&disk->outage, kind)) {
         gate = SIM_GATE_OUTAGE;
     }
-    disk->counts.failed += gate == SIM_GATE_FAIL || gate == SIM_GATE_OUTAGE;
+    bool fails = gate == SIM_GATE_FAIL || gate == SIM_GATE_OUTAGE;
+    disk->counts.failed += fails;
+    disk->counts.failed_reads += fails && kind == SIMDISK_READ;
     return gate;
 }
 

@@ -71,6 +71,14 @@ void simdisk_refuse_writes(struct gb_io *io, const char *dir);
  * writes and syncs have their usual effects, except with -EMFILE, which never reaches the file. */
 void simdisk_outage(struct gb_io *io, unsigned kinds, int error);
 
+/* Limits the outage that has just been started: `skip` of its operations still succeed, and it ends
+ * by itself after `count` have failed. */
+void simdisk_limit_outage(struct gb_io *io, uint64_t skip, uint64_t count);
+
+/* The page cache is dropped: writes that a failed sync left behind are kept, lost or torn, as by a
+ * power cut. All other writes stay. */
+void simdisk_drop_caches(struct gb_io *io);
+
 /* A power cut instead of the nth operation of `kind` from now; a write is caught in flight. */
 void simdisk_cut_at_nth(struct gb_io *io, enum simdisk_kind kind, uint64_t n);
 
@@ -110,8 +118,9 @@ struct simdisk_counts {
     uint64_t operations[SIMDISK_KINDS]; /* [SIMDISK_ANY]: all */
     uint64_t read_bytes;                /* of reads and writes that succeeded */
     uint64_t written_bytes;
-    uint64_t file_syncs; /* operations[SIMDISK_SYNC] but those of directories */
-    uint64_t failed;     /* injected errors */
+    uint64_t file_syncs;   /* operations[SIMDISK_SYNC] but those of directories */
+    uint64_t failed;       /* injected errors */
+    uint64_t failed_reads; /* of those */
     uint64_t no_space;
     uint64_t misdirected;
     uint64_t flipped;

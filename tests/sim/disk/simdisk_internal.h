@@ -17,6 +17,8 @@ struct sim_trigger {
 struct sim_outage {
     unsigned kinds; /* 0: none */
     int error;
+    uint64_t skip;
+    uint64_t count;
 };
 
 struct sim_queue;

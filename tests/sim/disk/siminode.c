@@ -245,11 +245,11 @@ static bool spans_sectors(const struct sim_change *change)
            change->offset / SIM_SECTOR != (change->offset + change->len - 1) / SIM_SECTOR;
 }
 
-void sim_inode_cut(struct sim_inode *inode, struct gb_rng *rng, unsigned keep_percent,
-                   struct simdisk_counts *counts)
+static void cut(struct sim_inode *inode, struct gb_rng *rng, unsigned keep_percent,
+                bool only_doomed, struct simdisk_counts *counts)
 {
     for (struct sim_change *change = inode->pending; change != NULL; change = change->next) {
-        if (gb_rng_below(rng, 100) < keep_percent) {
+        if ((only_doomed && !change->doomed) || gb_rng_below(rng, 100) < keep_percent) {
             make_durable(inode, change, 0, change->len);
             counts->writes_kept++;
         } else if (keep_percent > 0 && spans_sectors(change) && gb_rng_below(rng, 2) == 0) {
@@ -269,6 +269,24 @@ void sim_inode_cut(struct sim_inode *inode, struct gb_rng *rng, unsigned keep_pe
             gb_min(inode->reserved_pages, (inode->size + SIM_PAGE - 1) / SIM_PAGE);
     }
     forget_pending(inode);
+}
+
+void sim_inode_cut(struct sim_inode *inode, struct gb_rng *rng, unsigned keep_percent,
+                   struct simdisk_counts *counts)
+{
+    cut(inode, rng, keep_percent, false, counts);
+}
+
+void sim_inode_drop_doomed(struct sim_inode *inode, struct gb_rng *rng,
+                           struct simdisk_counts *counts)
+{
+    const struct sim_change *change = inode->pending;
+    while (change != NULL && !change->doomed) {
+        change = change->next;
+    }
+    if (change != NULL) {
+        cut(inode, rng, (unsigned)gb_rng_below(rng, 5) * 25, true, counts);
+    }
 }
 
 void sim_inode_write_some(struct sim_inode *inode, const void *from, uint64_t len, uint64_t offset,

@@ -75,6 +75,10 @@ uint64_t sim_inode_doom(struct sim_inode *inode);
 void sim_inode_cut(struct sim_inode *inode, struct gb_rng *rng, unsigned keep_percent,
                    struct simdisk_counts *counts);
 
+/* If a failed sync left writes behind: decides those as a power cut does, and keeps the others. */
+void sim_inode_drop_doomed(struct sim_inode *inode, struct gb_rng *rng,
+                           struct simdisk_counts *counts);
+
 /* Writes some sectors of a write that failed: none, a few or all. */
 void sim_inode_write_some(struct sim_inode *inode, const void *from, uint64_t len, uint64_t offset,
                           uint64_t sequence, struct gb_rng *rng);
