@@ -30,6 +30,8 @@ extern "C" {
     GAUGE(disk_fill_permille, "disk space that puts cannot use; at 1000 store mode refuses them")  \
     COUNTER(misses_expired, "first misses of keys that had recently expired")                      \
     COUNTER(misses_cleared, "first misses of keys that had recently been cleared")                 \
+    GAUGE(reads_failing, "1 while a drive fails reads; it is probed until it recovers")            \
+    GAUGE(writes_failing, "1 while errors prevent writes or syncs; 0 if the store is just full")   \
     COUNTER(expired_at_open, "objects that had expired when the store was opened")
 
 /* Those of one kind, as X(name, help). */

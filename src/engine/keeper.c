@@ -11,7 +11,9 @@
 #include "engine/disk/segment_hold.h"
 #include "engine/gc/expire.h"
 #include "engine/gc/reclaim.h"
+#include "engine/gc/release.h"
 #include "engine/gc/relocate.h"
+#include "engine/gc/rewrite.h"
 #include "engine/gc/trial.h"
 #include "engine/log/batches.h"
 #include "engine/log/drive_cache.h"
@@ -67,6 +69,9 @@ static bool has_garbage(struct goblin *store)
 static int try_harder(struct goblin *store)
 {
     bool all = store->options.mode == GOBLIN_MODE_STORE || has_garbage(store);
+    for (unsigned i = 0; all && i < store->lane_count; i++) {
+        all = atomic_load(&store->lanes[i].rescue_error) == 0; /* else it would be retried now */
+    }
     (void)gb_footers_settle(store, all);
     return gb_reclaim_some(store, GB_EFFORT_ANY);
 }
@@ -94,10 +99,19 @@ static bool lacks_room(struct goblin *store)
     return gb_segments_coming_count(segments) < gb_reclaim_target(store) * (stalled ? 2 : 1);
 }
 
+/* Writers that wait for a segment give up after a few such rounds. */
+static void report_no_room(struct goblin *store)
+{
+    atomic_fetch_add(&store->cleaning.failures, 1);
+    if (store->options.mode == GOBLIN_MODE_STORE) {
+        gb_segments_none(&store->segments);
+    }
+}
+
 /* One segment after the other until enough are free, or will be. */
 static void make_room(struct goblin *store)
 {
-    uint32_t freed = gb_reclaim_drained(store);
+    uint32_t freed = gb_release_drained(store);
     bool found = true;
     uint32_t steps = 0; /* what wins nothing by itself may have to be done for each segment once */
     while (found && steps++ < store->segments.count && lacks_room(store) &&
@@ -113,16 +127,18 @@ static void make_room(struct goblin *store)
     }
     if (!found || steps > store->segments.count ||
         (freed == 0 && gb_segments_free_count(&store->segments) < gb_reclaim_target(store))) {
-        atomic_fetch_add(&store->cleaning.failures, 1);
-        if (store->options.mode == GOBLIN_MODE_STORE) {
-            gb_segments_none(&store->segments);
-        }
+        report_no_room(store);
     }
     gb_throttle_end(store);
 }
 
-static void keep_disk(struct goblin *store)
+static void prepare_segments(struct goblin *store)
 {
+    struct gb_backoff *backoff = &store->cleaning.prepare;
+    if (backoff->pause_ms > 0 && atomic_load(&store->cleaning.waiting) == 0 &&
+        !gb_backoff_is_due(backoff, gb_device_now_ms(store))) {
+        return;
+    }
     /* Two for each lane beside those that they leave: who must not wait takes only such. Of small
      * ones more, as a store that is filled for the first time needs one after the other. */
     uint64_t each = store->segments.segment_bytes <= SMALL_SEGMENT ? 4 : 2;
@@ -132,16 +148,48 @@ static void keep_disk(struct goblin *store)
         gb_store_log(store, GOBLIN_LOG_ERROR, "preallocating segments failed: %s",
                      goblin_strerror(prepared));
     }
-    gb_expire_some(store);
-    gb_batches_round(store);
+    if (prepared == 0) {
+        *backoff = (struct gb_backoff){0};
+    } else {
+        gb_backoff_extend(backoff, gb_device_now_ms(store));
+    }
+}
+
+/* The small things that the cleaner records. Each would be tried again in every round. */
+static void write_records(struct goblin *store)
+{
+    struct gb_backoff *backoff = &store->cleaning.records;
+    if (backoff->pause_ms > 0 && !gb_backoff_is_due(backoff, gb_device_now_ms(store))) {
+        return;
+    }
+    int expired = gb_expire_some(store);
+    int settled = gb_batches_round(store);
+    int listed = gb_file_list_update(&store->segments);
+    if (expired < 0 || settled < 0 || listed < 0) {
+        gb_backoff_extend(backoff, gb_device_now_ms(store));
+    } else {
+        *backoff = (struct gb_backoff){0};
+    }
+}
+
+static void keep_disk(struct goblin *store)
+{
+    gb_trial_round(store);
+    if (!gb_device_can_write(store)) {
+        report_no_room(store);
+        return;
+    }
+    if (atomic_load(&store->segments.failing_count) > 0) {
+        gb_rewrite_round(store);
+    }
+    prepare_segments(store);
+    write_records(store);
     while (atomic_load(&store->segments.failing_count) > 0 && !atomic_load(&store->keeper_stop) &&
            gb_reclaim_some(store, GB_EFFORT_SAVE) > 0) {
         /* the next one */
     }
-    gb_trial_round(store);
     make_room(store);
     gb_checkpoint_keep_room(store);
-    gb_file_list_update(&store->segments);
     gb_mover_trim(store, IDLE_NS);
     gb_admission_round(store);
 }

@@ -285,10 +285,10 @@ static int build(struct goblin *store, const struct goblin_options *options,
     }
     struct goblin_options adopted = *options;
     rc = gb_config_adopt(&adopted, &store->drives[0].identity, error);
+    rc = rc < 0 ? rc : gb_tenancy_adopt(store, &adopted, error);
     if (rc < 0) {
         return rc;
     }
-    gb_tenancy_adopt(store, &adopted);
     gb_config_resolve(&adopted);
     store->options = adopted;
     store->options.dirs = NULL;

@@ -195,6 +195,9 @@ void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
     }
     count_segments(store, stats);
     stats->disk_fill_permille = disk_fill_permille(store);
+    stats->reads_failing = gb_device_read_error(store) < 0;
+    stats->writes_failing =
+        gb_device_write_error(store, gb_lane_reserve_segments(store, GB_CLAIM_PLAIN)) < 0;
     stats->store_mode = store->options.mode == GOBLIN_MODE_STORE;
     stats->write_amplification_permille =
         permille(stats->device_write_bytes, stats->put_bytes + stats->put_key_bytes);

@@ -35,6 +35,7 @@ struct gb_batches {
     pthread_mutex_t settling;
     _Atomic uint64_t settled; /* by the note, which only `settling` changes */
     bool named;               /* under settling: the file's name is safe */
+    int note_error; /* under settling: of the last attempt to write it, which was logged */
 
     pthread_mutex_t rejects_lock;
     struct gb_rejects rejects;

@@ -47,7 +47,7 @@ struct gb_rescue {
     uint64_t spills_from;
     uint64_t first_record;
     bool lost; /* some of it */
-    bool done; /* its records are elsewhere */
+    bool done; /* its records are elsewhere, or it has been written after all */
 };
 
 /* A segment that waits for its footer: everything is submitted, not all written. */
@@ -90,6 +90,7 @@ struct gb_lane {
     uint64_t position;          /* where the next byte goes in it */
     unsigned kept_for; /* enum gb_claim: it was one of the last free ones, taken for such appends;
                           others may not fill it yet */
+    unsigned refused_headers; /* segments in a row that were given back, their header unwritten */
     struct gb_write_block blocks[GB_LANE_BLOCKS_MAX];
     unsigned block_count;          /* that it may have at once; made when needed, freed when idle */
     struct gb_write_block *header; /* the second one of a segment, while the device takes it; NULL
@@ -98,9 +99,11 @@ struct gb_lane {
     uint64_t next_serial;
     struct gb_rescue *rescues;
     struct gb_rescue *spare_rescue;
+    struct gb_backoff rescue_backoff; /* of the maintenance thread */
+    _Atomic int rescue_error;         /* of the last rescue; 0: no block waits for another */
     bool rescuing;
-    uint64_t lost_serial;      /* a block that could not be saved; 0: none */
-    _Atomic uint64_t moved_to; /* what was to be in blocks up to here may be in this one */
+    _Atomic uint64_t lost_serial; /* a block that could not be saved; 0: none */
+    _Atomic uint64_t moved_to;    /* what was to be in blocks up to here may be in this one */
     struct gb_queue *queue;
 
     unsigned char *summary; /* entries of the open segment since its last piece */

@@ -31,35 +31,6 @@ void gb_store_count_identities(struct goblin *store)
     }
 }
 
-void gb_store_write_failed(struct goblin *store, struct gb_segment *segment, uint64_t offset,
-                           int fault)
-{
-    gb_store_log(store, GOBLIN_LOG_ERROR,
-                 "segment %u: write at offset %llu failed (%s): the segment is abandoned and its "
-                 "data is written elsewhere",
-                 segment->slot, (unsigned long long)offset, goblin_strerror(fault));
-    if (gb_segments_fail(&store->segments, segment, true, fault)) {
-        gb_store_log(store, GOBLIN_LOG_ERROR,
-                     "%s: %u segments of the drive have failed: the drive is retired from writing "
-                     "and will be probed periodically; replace it if it does not recover",
-                     store->drives[segment->drive].dir, GB_DRIVE_FAILURES_MAX);
-    }
-    gb_store_poke(store, GB_KEEPER | GB_CLEANER);
-}
-
-void gb_store_read_failed(struct goblin *store, struct gb_segment *segment, uint64_t offset,
-                          int fault)
-{
-    gb_store_log(store, GOBLIN_LOG_ERROR,
-                 "segment %u, offset %llu: %s; the object is dropped, and the segment will be "
-                 "emptied and set aside",
-                 segment->slot, (unsigned long long)offset, goblin_strerror(fault));
-    if (!store->options.read_only) {
-        (void)gb_segments_fail(&store->segments, segment, false, fault);
-        gb_store_poke(store, GB_KEEPER | GB_CLEANER);
-    }
-}
-
 void gb_store_poke(struct goblin *store, uint32_t whom)
 {
     uint32_t news = whom & ~atomic_fetch_or(&store->poked, whom);

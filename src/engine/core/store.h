@@ -17,6 +17,7 @@
 #include "engine/core/admission_state.h"
 #include "engine/core/batches_state.h"
 #include "engine/core/budget_state.h"
+#include "engine/core/device.h"
 #include "engine/core/evict.h"
 #include "engine/core/lane_state.h"
 #include "engine/core/ordered.h"
@@ -69,6 +70,7 @@ struct goblin {
     struct gb_admission admission;
     struct gb_batches batches;
     struct gb_evictions evictions;
+    struct gb_device_log device_log;
     struct gb_lane lanes[GB_LANES_MAX];
     unsigned lane_count;
     struct gb_pending_list pending;
@@ -237,13 +239,6 @@ void gb_store_tighten(struct goblin *store);
 bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint64_t bytes,
                           uint64_t most);
 
-/* The device refused to write to the segment, or to read from it: it is abandoned, and whoever is
- * responsible for the bytes puts them elsewhere. Says so. */
-void gb_store_write_failed(struct goblin *store, struct gb_segment *segment, uint64_t offset,
-                           int fault);
-void gb_store_read_failed(struct goblin *store, struct gb_segment *segment, uint64_t offset,
-                          int fault);
-
 /* Wakes background threads: they have work. */
 void gb_store_poke(struct goblin *store, uint32_t whom);
 
@@ -251,7 +246,7 @@ void gb_store_poke(struct goblin *store, uint32_t whom);
  * threads, and the caller has made their round. No lock is held. */
 bool gb_store_ask_cleaner(struct goblin *store);
 
-/* Before an unreadable object is dropped or reported as a miss. */
+/* For a damaged value, and for one that a cache reports as a miss because it cannot be read. */
 static inline void gb_store_tell_loss(const struct goblin *store, const void *key, size_t key_len)
 {
     if (store->options.on_loss != NULL) {

@@ -8,6 +8,7 @@
 #include <stdint.h>
 
 #include "engine/io/io.h"
+#include "engine/util/backoff.h"
 
 struct gb_worker {
     pthread_t thread;
@@ -39,6 +40,8 @@ struct gb_moving {
 struct gb_cleaning {
     struct gb_queue *queue; /* for wiping headers and reading ahead */
     struct gb_moving moving;
+    struct gb_backoff prepare; /* after making a segment file failed */
+    struct gb_backoff records; /* after recording expiries, batches or files failed */
     uint64_t expire_cursor;    /* over the index */
     _Atomic uint32_t failures; /* rises when there was nothing to reclaim */
     _Atomic uint32_t waiting;  /* writers, for a free segment */

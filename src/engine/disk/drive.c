@@ -13,6 +13,7 @@
 #include "base/bits.h"
 #include "base/explain.h"
 #include "engine/disk/config.h"
+#include "engine/disk/drive_read.h"
 #include "engine/format/format_pending.h"
 #include "engine/format/format_seal.h"
 #include "engine/format/format_state.h"
@@ -168,8 +169,7 @@ static bool is_unfinished(const unsigned char *blocks, int64_t len)
 static int read_identity(struct gb_drive *drive, bool alone)
 {
     unsigned char blocks[2 * GB_BLOCK] = {0};
-    struct gb_file *file = drive->identity_file;
-    int64_t n = file->io->ops->file_read(file, blocks, sizeof(blocks), 0);
+    int64_t n = gb_drive_read(drive, drive->identity_file, blocks, sizeof(blocks), 0, NULL);
     if (n < 0) {
         return (int)n;
     }

@@ -6,6 +6,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "engine/disk/outage.h"
 #include "engine/format/format.h"
 #include "engine/io/io.h"
 
@@ -35,14 +36,6 @@ static inline void gb_drive_cache_emptied(struct gb_drive_cache *cache)
     atomic_store_explicit(&cache->bytes, 0, memory_order_relaxed);
 }
 
-/* Of a retired drive; the cleaner's, see trial.h. */
-struct gb_trials {
-    bool waiting;     /* for the next one */
-    int64_t since_ms; /* the last one, or since the drive was retired, or has returned */
-    int64_t pause_ms;
-    uint32_t count; /* since it was retired */
-};
-
 struct gb_drive {
     char *dir;
     struct gb_io *io;              /* for names: it may be a view, which its files do not know */
@@ -52,18 +45,20 @@ struct gb_drive {
     bool direct;
     bool read_only; /* and so its files are opened */
     bool full; /* had no room for the last file; tried again at need. Under the segments' lock */
-    int lack_told;               /* any other lack, as full_told */
-    bool full_told;              /* by gb_segments_prepare; the same */
-    uint64_t writes;             /* of one block each, to the identity, that are not counted yet */
-    uint64_t syncs;              /* of the identity; the same */
+    int lack_told;    /* any other error of making a file, as full_told */
+    int create_error; /* of the last file that was to be made, unless for lack of space; the same */
+    bool full_told;   /* by gb_segments_prepare; the same */
+    uint64_t writes;  /* of one block each, to the identity, that are not counted yet */
+    uint64_t syncs;   /* of the identity; the same */
     uint64_t read_bytes;         /* of the identity, in one read */
     uint32_t parked;             /* slots; the cleaner's */
     unsigned failures;           /* segments on it that failed; under the lock of the segments */
     bool retired;                /* too many have: it is not written to until a trial succeeds */
-    uint32_t returns;            /* times that one did; as failures */
+    uint32_t returns;            /* times that its failed segments were released; as failures */
     _Atomic uint32_t names;      /* files made on it, beginning with 1 for those that were there */
     _Atomic uint32_t names_safe; /* of these, whose names are still there after a power cut */
-    struct gb_trials trials;
+    struct gb_outage read_outage;
+    struct gb_outage write_outage;
     struct gb_drive_cache cache;
     bool made;    /* by this opening */
     bool refused; /* it did not take the identity of `identity.epoch` while being opened */

@@ -13,6 +13,7 @@
 #include "base/explain.h"
 #include "engine/disk/config.h"
 #include "engine/disk/drive_internal.h"
+#include "engine/disk/drive_read.h"
 #include "engine/util/faults.h"
 
 #define FIRST_EPOCH 2u /* of several drives, in which anything is written */
@@ -271,9 +272,38 @@ static int judge_drive(struct party *party, struct gb_drive *drive, int claim)
     return rc;
 }
 
+/* An outage of all drives must not pass for the loss of those that it happened to hit. So a drive is
+ * given up only if it fails again, between two reads of another drive that succeed. Returns 0 or the
+ * error that ends the opening. */
+static int claim_again(struct party *party, int *claims)
+{
+    const struct gb_drive *control = NULL;
+    for (unsigned i = 0; i < party->count; i++) {
+        control = claims[i] >= GB_CLAIM_BARE ? &party->drives[i] : control;
+    }
+    for (unsigned i = 0; control != NULL && i < party->count; i++) {
+        struct gb_drive *drive = &party->drives[i];
+        if (claims[i] >= 0 || claims[i] == -ENOENT || party->refusals->faults[i] != 0) {
+            continue;
+        }
+        int rc = gb_drive_probe_read(control);
+        if (rc == 0) {
+            gb_drive_release(drive);
+            claims[i] = gb_drive_claim(drive, party->io, party->options, false);
+            rc = is_final(claims[i]) ? claims[i] : gb_drive_probe_read(control);
+        }
+        if (rc < 0) {
+            gb_drive_explain(drive, rc, party->error);
+            return rc;
+        }
+        atomic_store(&drive->read_outage.error, gb_fault_is_errno(claims[i]) ? claims[i] : 0);
+    }
+    return 0;
+}
+
 static int open_all(struct party *party)
 {
-    int claims[GB_DRIVES_MAX];
+    int claims[GB_DRIVES_MAX] = {0};
     unsigned there = 0;
     bool opened = false; /* the store was, before */
     unsigned blamed = 0;
@@ -293,7 +323,8 @@ static int open_all(struct party *party)
         opened |= claims[i] == GB_CLAIM_STORE ||
                   (claims[i] == GB_CLAIM_BARE && drive->identity.epoch > 0);
     }
-    if (party->options->create && !opened) {
+    /* A drive that could not be read may hold a store. */
+    if (party->options->create && !opened && (claims[blamed] >= 0 || claims[blamed] == -ENOENT)) {
         return make_store(party);
     }
     if (there == 0) {
@@ -301,7 +332,8 @@ static int open_all(struct party *party)
         gb_drive_explain(&party->drives[blamed], rc, party->error);
         return rc;
     }
-    int rc = compare_identities(party, claims);
+    int rc = claim_again(party, claims);
+    rc = rc < 0 ? rc : compare_identities(party, claims);
     for (unsigned i = 0; rc == 0 && i < party->count; i++) {
         rc = judge_drive(party, &party->drives[i], claims[i]);
     }

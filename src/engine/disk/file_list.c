@@ -14,22 +14,26 @@ static struct gb_segment *first_of(struct gb_segments *segments, const struct gb
     return &segments->table[drive->identity.first_slot];
 }
 
-void gb_file_list_read(struct gb_segments *segments)
+int gb_file_list_read(struct gb_segments *segments)
 {
     for (unsigned d = 0; d < segments->drive_count; d++) {
         const struct gb_drive *drive = &segments->drives[d];
         struct gb_segment *own = first_of(segments, drive);
         struct gb_state_files files;
-        bool found = !drive->bereft && gb_state_read_files(drive, &files);
-        for (uint32_t i = 0; found && i < listable_count(drive); i++) {
+        int found = drive->bereft ? 0 : gb_state_read_files(drive, &files);
+        if (found < 0) {
+            return found;
+        }
+        for (uint32_t i = 0; found > 0 && i < listable_count(drive); i++) {
             if ((files.bits[i / 8] >> i % 8 & 1) != 0) {
                 atomic_store(&own[i].listing, GB_FILE_LISTED);
             }
         }
     }
+    return 0;
 }
 
-static void write_list(struct gb_segments *segments, const struct gb_drive *drive, bool sync)
+static int write_list(struct gb_segments *segments, const struct gb_drive *drive, bool sync)
 {
     struct gb_segment *own = first_of(segments, drive);
     struct gb_state_files files = {.epoch = drive->identity.epoch};
@@ -43,6 +47,7 @@ static void write_list(struct gb_segments *segments, const struct gb_drive *driv
             atomic_store(&own[i].listing, GB_FILE_LISTED);
         }
     }
+    return rc;
 }
 
 void gb_file_list_begin(struct gb_segments *segments)
@@ -56,12 +61,13 @@ void gb_file_list_begin(struct gb_segments *segments)
         }
     }
     for (unsigned d = 0; d < segments->drive_count; d++) {
-        write_list(segments, &segments->drives[d], false);
+        (void)write_list(segments, &segments->drives[d], false);
     }
 }
 
-void gb_file_list_update(struct gb_segments *segments)
+int gb_file_list_update(struct gb_segments *segments)
 {
+    int error = 0;
     for (unsigned d = 0; d < segments->drive_count; d++) {
         const struct gb_drive *drive = &segments->drives[d];
         const struct gb_segment *own = first_of(segments, drive);
@@ -69,15 +75,15 @@ void gb_file_list_update(struct gb_segments *segments)
         for (uint32_t i = 0; !changed && i < listable_count(drive); i++) {
             changed = atomic_load(&own[i].listing) == GB_FILE_SYNCED;
         }
-        if (changed) {
-            write_list(segments, drive, false);
-        }
+        int rc = changed ? write_list(segments, drive, false) : 0;
+        error = rc < 0 ? rc : error;
     }
+    return error;
 }
 
 void gb_file_list_remove(struct gb_segments *segments, struct gb_segment *segment)
 {
     if (atomic_exchange(&segment->listing, GB_FILE_UNLISTED) != GB_FILE_UNLISTED) {
-        write_list(segments, &segments->drives[segment->drive], true);
+        (void)write_list(segments, &segments->drives[segment->drive], true);
     }
 }

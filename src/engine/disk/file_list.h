@@ -14,14 +14,15 @@
 
 enum gb_file_listing { GB_FILE_UNLISTED, GB_FILE_SYNCED, GB_FILE_LISTED };
 
-/* Marks the segments that the last writable open has listed. Before the next epoch begins. */
-void gb_file_list_read(struct gb_segments *segments);
+/* Marks the segments that the last writable open has listed. Before the next epoch begins.
+ * Returns 0 or the error of a read. */
+int gb_file_list_read(struct gb_segments *segments);
 
 /* Writes the list of a new epoch. It leaves out the files that are missing. */
 void gb_file_list_begin(struct gb_segments *segments);
 
 /* Adds the files that have been synced since. A failure leaves them for the next call. */
-void gb_file_list_update(struct gb_segments *segments);
+int gb_file_list_update(struct gb_segments *segments);
 
 /* Before the segment's file is removed. Nobody may sync the segment any more. */
 void gb_file_list_remove(struct gb_segments *segments, struct gb_segment *segment);

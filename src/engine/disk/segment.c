@@ -170,20 +170,21 @@ static uint32_t count_made_locked(const struct gb_segments *segments)
     return made;
 }
 
-/* The file of a slot could not be made. What may pass leaves the slot free; without room for it, of
- * its drive only slots with a file count from here on. Returns the fault, 0 if it has been told. */
+/* The file of a slot could not be made. The slot stays free, unless a lane needs it now and the error
+ * may be that of this one file: then it is set aside. Without space for the file, only slots with a
+ * file count on its drive from here on. Returns the error, or 0 if it has been reported. */
 static int give_up(struct gb_segments *segments, struct gb_segment *segment, int fault)
 {
     bool no_room = gb_fault_is_no_room(fault);
-    bool passing = gb_fault_is_lack(fault);
     (void)pthread_mutex_lock(&segments->lock);
     bool was_free = segment->status == GB_SEGMENT_PREPARING; /* and is counted so */
     struct gb_drive *drive = &segments->drives[segment->drive];
     bool told = no_room ? drive->full_told : was_free && drive->lack_told == fault;
-    drive->lack_told = passing && was_free ? fault : drive->lack_told;
+    drive->lack_told = was_free ? fault : drive->lack_told;
+    drive->create_error = no_room ? 0 : fault;
     drive->full |= no_room;
     drive->full_told |= no_room && was_free; /* the keeper tells, who makes files ahead */
-    bool usable = passing && !drive->retired;
+    bool usable = (was_free || gb_fault_is_lack(fault)) && !drive->retired;
     segment->status = usable ? GB_SEGMENT_FREE : GB_SEGMENT_LOST;
     segment->spare = !usable;
     if (usable && !was_free) {
@@ -195,6 +196,17 @@ static int give_up(struct gb_segments *segments, struct gb_segment *segment, int
     return told ? 0 : no_room ? -ENOSPC : fault;
 }
 
+/* It was kept from the lanes, and counted as free. */
+static void end_preparing_locked(struct gb_segments *segments, struct gb_segment *segment)
+{
+    if (segment->status == GB_SEGMENT_PREPARING) {
+        bool retired = segments->drives[segment->drive].retired;
+        segment->status = retired ? GB_SEGMENT_LOST : GB_SEGMENT_FREE;
+        segment->spare = retired;
+        segments->free_count -= retired;
+    }
+}
+
 /* Its file is made. */
 static void has_room(struct gb_segments *segments, struct gb_segment *segment)
 {
@@ -203,11 +215,8 @@ static void has_room(struct gb_segments *segments, struct gb_segment *segment)
     drive->full = false;
     drive->full_told = false;
     drive->lack_told = 0;
-    if (segment->status == GB_SEGMENT_PREPARING) {
-        segment->status = drive->retired ? GB_SEGMENT_LOST : GB_SEGMENT_FREE;
-        segment->spare = drive->retired;
-        segments->free_count -= drive->retired;
-    }
+    drive->create_error = 0;
+    end_preparing_locked(segments, segment);
     (void)pthread_mutex_unlock(&segments->lock);
 }
 
@@ -239,10 +248,39 @@ int gb_segments_prepare(struct gb_segments *segments, uint32_t ahead)
         }
         int rc = gb_segment_open_file(segments, segment, true);
         if (rc < 0) {
-            return give_up(segments, segment, rc);
+            rc = give_up(segments, segment, rc);
+            return rc < 0 ? rc : 1;
         }
         has_room(segments, segment);
     }
+}
+
+static bool is_spare(const struct gb_segment *segment)
+{
+    return segment->status == GB_SEGMENT_LOST && segment->spare;
+}
+
+static bool lacks_file(const struct gb_segment *segment)
+{
+    return (segment->status == GB_SEGMENT_FREE || is_spare(segment)) && segment->file == NULL;
+}
+
+int gb_segments_creation_error(struct gb_segments *segments, uint32_t reserve)
+{
+    int error = 0;
+    (void)pthread_mutex_lock(&segments->lock);
+    for (unsigned d = 0; error == 0 && d < segments->drive_count; d++) {
+        const struct gb_drive *drive = &segments->drives[d];
+        const struct gb_segment *own = &segments->table[drive->identity.first_slot];
+        uint32_t count =
+            drive->create_error < 0 && !drive->retired ? drive->identity.slot_count : 0;
+        for (uint32_t i = 0; error == 0 && i < count; i++) {
+            error = lacks_file(&own[i]) ? drive->create_error : 0;
+        }
+    }
+    error = error < 0 && count_made_locked(segments) <= reserve ? error : 0;
+    (void)pthread_mutex_unlock(&segments->lock);
+    return error;
 }
 
 /* For who must not wait: with a file, and on the lane's own drive. */
@@ -273,7 +311,9 @@ int gb_segments_take(struct gb_segments *segments, const struct gb_taking *takin
     } else if (segments->free_count > reserve) {
         segment = find_for_lane_locked(segments, lane, count_made_locked(segments) > reserve);
     }
-    if (segment == NULL) {
+    /* The cleaner would ask a full file system in every round; gb_segments_prepare backs off. */
+    if (segment == NULL ||
+        (reserve == 0 && segment->file == NULL && segments->drives[segment->drive].full)) {
         (void)pthread_mutex_unlock(&segments->lock);
         return -ENOSPC;
     }
@@ -287,7 +327,9 @@ int gb_segments_take(struct gb_segments *segments, const struct gb_taking *takin
     segment->packing = (struct gb_packing){.overhead_bytes = 0};
     segment->guarded = false;
     segment->stuck = false;
-    segment->refused = false;
+    segment->cleaning.phase = GB_PHASE_NONE;
+    segment->cleaning.failures = 0;
+    segment->cleaning.collect = segment->cleaning.rewrite = (struct gb_backoff){0};
     segment->has_rooms = false;
     segment->outlived = false;
     atomic_store(&segment->dirty, false);
@@ -299,6 +341,9 @@ int gb_segments_take(struct gb_segments *segments, const struct gb_taking *takin
     atomic_store(&segment->laid_bytes, 0);
     atomic_store(&segment->kept_bytes, 0);
     atomic_store(&segment->batch, 0);
+    atomic_store(&segment->marked_end, 0);
+    atomic_store(&segment->records, 0);
+    atomic_store(&segment->cleaning.error, 0);
     (void)pthread_mutex_unlock(&segments->lock);
 
     int rc = gb_segment_open_file(segments, segment, true);
@@ -317,6 +362,7 @@ int gb_segments_give_back(struct gb_segments *segments, struct gb_segment *segme
 {
     segments->io->ops->file_close(segment->file);
     segment->file = NULL;
+    gb_outage_suspect(&segments->drives[segment->drive].write_outage, fault);
     int rest = give_up(segments, segment, fault);
     return rest == 0 ? -ENOSPC : rest;
 }
@@ -377,7 +423,9 @@ void gb_segments_sync_many(struct gb_segments *segments, struct gb_queue **queue
         results[i] = results[i] == PARKED_SINCE ? 0 : results[i];
         bool doubtful = results[i] < 0 && !gb_fault_is_no_access(results[i]);
         if (doubtful && !atomic_exchange(&some[i]->unsafe, true)) {
-            (void)gb_segments_fail(segments, some[i], true, results[i]);
+            (void)gb_segments_fail(segments, some[i], results[i]);
+        } else if (results[i] < 0 && !doubtful) {
+            gb_outage_suspect(&segments->drives[some[i]->drive].write_outage, results[i]);
         }
     }
     for (unsigned i = 0; i < count; i++) {
@@ -413,12 +461,6 @@ int gb_segments_sync_streams(struct gb_segments *segments)
     return rc < 0 ? rc : 0;
 }
 
-static void note_failure(struct gb_segments *segments, struct gb_segment *segment, bool write)
-{
-    segment->refused = write;
-    segment->failed_in = segments->drives[segment->drive].returns;
-}
-
 static void retire_locked(struct gb_segments *segments, unsigned drive)
 {
     segments->drives[drive].retired = true;
@@ -430,13 +472,13 @@ static void retire_locked(struct gb_segments *segments, unsigned drive)
             segments->free_count--;
         } else if (segment->drive == drive && segment->status == GB_SEGMENT_OPEN &&
                    !atomic_exchange(&segment->failing, true)) {
-            note_failure(segments, segment, true);
+            segment->failed_in = segments->drives[drive].returns;
+            atomic_fetch_add(&segments->failing_count, 1);
         }
     }
 }
 
-bool gb_segments_fail(struct gb_segments *segments, struct gb_segment *segment, bool write,
-                      int fault)
+bool gb_segments_fail(struct gb_segments *segments, struct gb_segment *segment, int fault)
 {
     bool retired = false;
     bool lack = gb_fault_is_lack(fault);
@@ -447,11 +489,10 @@ bool gb_segments_fail(struct gb_segments *segments, struct gb_segment *segment, 
     atomic_store(&segment->lack, blameless && lack ? fault : 0);
     atomic_store(&segment->failing, true);
     atomic_fetch_add(&segments->failing_count, news);
-    if (!blameless) {
-        segment->refused &= write;
-    } else {
-        note_failure(segments, segment, write);
-        drive->failures += write && !lack;
+    gb_outage_suspect(&drive->write_outage, fault);
+    if (blameless) {
+        segment->failed_in = drive->returns;
+        drive->failures += !lack;
         if (drive->failures >= GB_DRIVE_FAILURES_MAX && !drive->retired) {
             retire_locked(segments, segment->drive);
             retired = true;
@@ -459,6 +500,18 @@ bool gb_segments_fail(struct gb_segments *segments, struct gb_segment *segment, 
     }
     (void)pthread_mutex_unlock(&segments->lock);
     return retired;
+}
+
+void gb_segments_restore(struct gb_segments *segments, struct gb_segment *segment)
+{
+    (void)pthread_mutex_lock(&segment->sync_lock);
+    (void)pthread_mutex_lock(&segments->lock);
+    GB_ASSERT(segment->status == GB_SEGMENT_SEALED);
+    atomic_store(&segment->unsafe, false);
+    atomic_store(&segment->failing, false);
+    atomic_store(&segment->lack, 0);
+    (void)pthread_mutex_unlock(&segments->lock);
+    (void)pthread_mutex_unlock(&segment->sync_lock);
 }
 
 void gb_segments_drain(struct gb_segments *segments, struct gb_segment *segment)
@@ -521,36 +574,39 @@ bool gb_segments_is_retired(struct gb_segments *segments, unsigned drive)
     return retired;
 }
 
-struct gb_segment *gb_segments_spare(struct gb_segments *segments, unsigned drive,
-                                     const struct gb_segment *last)
+bool gb_segments_has_set_aside(struct gb_segments *segments, unsigned drive)
 {
-    struct gb_segment *found = NULL;
+    const struct gb_identity *identity = &segments->drives[drive].identity;
+    bool found = false;
     (void)pthread_mutex_lock(&segments->lock);
-    for (uint32_t i = last == NULL ? 0 : last->slot + 1; i < segments->count && found == NULL;
-         i++) {
-        struct gb_segment *segment = &segments->table[i];
-        bool spare = segment->status == GB_SEGMENT_LOST && segment->spare;
-        found = spare && segment->drive == drive ? segment : NULL;
+    for (uint32_t i = 0; !found && i < identity->slot_count; i++) {
+        const struct gb_segment *segment = &segments->table[identity->first_slot + i];
+        found = is_spare(segment) || segment->stuck;
     }
     (void)pthread_mutex_unlock(&segments->lock);
     return found;
 }
 
-static void unstick_locked(struct gb_segments *segments, unsigned drive)
+struct gb_segment *gb_segments_borrow(struct gb_segments *segments, unsigned drive, uint32_t first)
 {
-    for (uint32_t i = 0; i < segments->count; i++) {
+    struct gb_segment *found = NULL;
+    (void)pthread_mutex_lock(&segments->lock);
+    for (uint32_t i = first; found == NULL && i < segments->count; i++) {
         struct gb_segment *segment = &segments->table[i];
-        if (segment->drive == drive && segment->stuck && gb_segment_is_log(segment)) {
-            segment->stuck = false;
-            segments->draining_count += segment->status == GB_SEGMENT_DRAINING;
-        }
+        bool empty = is_spare(segment) || segment->status == GB_SEGMENT_FREE;
+        found = empty && segment->drive == drive ? segment : NULL;
     }
+    if (found != NULL && found->status == GB_SEGMENT_FREE) {
+        found->status = GB_SEGMENT_PREPARING;
+    }
+    (void)pthread_mutex_unlock(&segments->lock);
+    return found;
 }
 
-void gb_segments_unstick(struct gb_segments *segments, unsigned drive)
+void gb_segments_end_borrow(struct gb_segments *segments, struct gb_segment *segment)
 {
     (void)pthread_mutex_lock(&segments->lock);
-    unstick_locked(segments, drive);
+    end_preparing_locked(segments, segment);
     (void)pthread_mutex_unlock(&segments->lock);
 }
 
@@ -562,14 +618,16 @@ void gb_segments_return(struct gb_segments *segments, unsigned drive)
     segments->drives[drive].returns++;
     for (uint32_t i = 0; i < segments->count; i++) {
         struct gb_segment *segment = &segments->table[i];
-        if (segment->drive == drive && segment->status == GB_SEGMENT_LOST && segment->spare) {
+        if (segment->drive == drive && is_spare(segment)) {
             segment->status = GB_SEGMENT_FREE;
             segment->spare = false;
             atomic_store(&segment->failing, false);
             segments->free_count++;
+        } else if (segment->drive == drive && segment->stuck) {
+            segment->stuck = false;
+            segments->draining_count++;
         }
     }
-    unstick_locked(segments, drive);
     (void)pthread_cond_broadcast(&segments->freed);
     (void)pthread_mutex_unlock(&segments->lock);
 }

@@ -22,68 +22,10 @@
 #include <stdint.h>
 
 #include "engine/disk/drive_state.h"
-#include "engine/disk/packing.h"
+#include "engine/disk/segment_state.h"
 #include "engine/format/format.h"
 #include "engine/io/io.h"
 #include "engine/util/counters.h"
-
-enum gb_segment_status {
-    GB_SEGMENT_FREE,
-    GB_SEGMENT_OPEN,
-    GB_SEGMENT_SEALED,
-    GB_SEGMENT_RECLAIMING,
-    GB_SEGMENT_DRAINING,
-    GB_SEGMENT_PREPARING, /* its file is being made */
-    GB_SEGMENT_LOST,      /* its drive is missing, or it could not be read or written */
-    GB_SEGMENT_PARKED,    /* it has no file, and its space is left to checkpoints */
-    GB_SEGMENT_HELD,      /* it is out of the log, and kept for pins: see segment_hold.h */
-};
-
-struct gb_segment {
-    struct gb_file *file; /* NULL: not made yet */
-    uint64_t generation;
-    uint64_t salt;
-    _Atomic uint64_t live_bytes; /* spans of records and extents that the index names */
-    _Atomic uint64_t laid_bytes; /* spans of all records and rooms, dead ones too */
-    _Atomic uint64_t batch;      /* the last one of which it has a member; 0: none */
-    _Atomic uint64_t kept_bytes; /* of these, deletes and new expiries: they move on while anything
-                                    older is there */
-    _Atomic uint64_t written;    /* the device has everything below this offset */
-    uint64_t used_bytes;         /* end of the last record; final once sealed */
-    struct gb_packing packing;   /* under its lane's lock; final once sealed */
-    _Atomic uint32_t readers;    /* requests that may read it */
-    _Atomic uint64_t pins;       /* see segment_hold.c */
-    _Atomic uint32_t pending;    /* extents still being streamed */
-    _Atomic bool stream_dirty;   /* streams wrote to it since it was last synced */
-    _Atomic bool dirty;          /* its lane did: see gb_lane_clean */
-    _Atomic bool unsafe;         /* a sync failed: see gb_segment_sync */
-    _Atomic bool failing;        /* the device refused a part of it: to be emptied and set aside */
-    _Atomic int lack;            /* why it is failing, if not for the device (faults.h); else 0 */
-    uint32_t slot;
-    uint32_t name; /* `names` of its drive when the file was made */
-    uint8_t drive;
-    uint8_t lane;
-    uint8_t status;
-    _Atomic uint8_t listing; /* enum gb_file_listing */
-    bool guarded;            /* holds a CLEAR that older segments of its lane still need */
-    bool stuck;              /* it could not be emptied: left alone until the next open */
-    bool cramped;            /* emptying it failed for lack of a free segment; the cleaner's */
-    bool named;              /* the checkpoint that was loaded tells of it */
-    bool held;               /* and of objects in it */
-    bool has_rooms;          /* of streams, or may have; under its lane's lock */
-    bool outlived;           /* what replaced all of its contents is safe; the cleaner's */
-    bool gone;               /* an exact one did, though it is free: they are lost */
-    bool unpaired;           /* its second header could not be written; under its lane's lock */
-    bool headless;           /* nor its first: no opening will find what is in it; the same */
-    bool landed;             /* a block of records has reached it; the same */
-    bool refused; /* it is failing because it could not be written or synced, not for a read */
-    bool spare;   /* of a lost one: it is empty all the same, its headers wiped or never written */
-    uint32_t failed_in; /* its drive's `returns` when it failed */
-    uint32_t unfound;   /* while opening: objects that were to be in it and are not */
-    uint8_t mend;       /* while opening: a bit for each header to be written, or wiped, anew */
-    pthread_mutex_t sync_lock; /* one sync at a time; segments' lock comes after it */
-    int doubt; /* negative: at opening neither header could be read, nothing is known of it */
-};
 
 /* Names in a drive's directory. */
 #define GB_SEGMENT_NAME    "%08u.seg"
@@ -104,7 +46,6 @@ struct gb_segments {
     pthread_cond_t freed;         /* a slot has become free */
     pthread_mutex_t streams_lock; /* one gb_segments_sync_streams at a time */
     pthread_mutex_t strays_lock;  /* a leaf: over the drives' identities while the store is open */
-    _Atomic int lack;             /* that keeps the cleaner from freeing any (faults.h); 0: none */
     uint32_t free_count;
     uint32_t draining_count;
     _Atomic uint32_t held_count;
@@ -155,8 +96,12 @@ int gb_segments_take(struct gb_segments *segments, const struct gb_taking *takin
 int gb_segments_give_back(struct gb_segments *segments, struct gb_segment *segment, int fault);
 
 /* Makes files ahead, so that `ahead` free segments have one and gb_segments_take need not wait for
- * the file system. A lack is said once, not again while it lasts. */
+ * the file system. Returns 0; a negative error; or 1 if it failed with the same error as the
+ * last time, which has been reported. */
 int gb_segments_prepare(struct gb_segments *segments, uint32_t ahead);
+/* The error that keeps lanes from getting a segment: files cannot be made, other than for lack of
+ * space, and no more than `reserve` free segments have one. Otherwise 0. */
+int gb_segments_creation_error(struct gb_segments *segments, uint32_t reserve);
 
 /* Parks or frees slots of a drive until `count` are parked, as far as `reserve` stay free. Threads:
  * the cleaner. */
@@ -184,7 +129,7 @@ static inline bool gb_segment_is_log(const struct gb_segment *segment)
 /* fdatasync, and the directory's if the file has been made since that was synced. One at a time: of
  * several at once the kernel may tell but one that writing back has failed. Once it has, what was
  * written before may be lost though later ones succeed; so all later ones fail too; the segment is
- * failing, and safe again is what the cleaner has moved from it. */
+ * failing, until the cleaner has written its data again or moved it. */
 int gb_segment_sync(struct gb_segments *segments, struct gb_segment *segment);
 
 /* The same for up to GB_IO_MANY_MAX at once, in the order of their slots; results[i] is that of
@@ -195,12 +140,13 @@ void gb_segments_sync_many(struct gb_segments *segments, struct gb_queue **queue
 /* Syncs every segment that streams wrote to since its last sync. */
 int gb_segments_sync_streams(struct gb_segments *segments);
 
-/* The device failed in the segment: it takes no more, and the cleaner empties it. With `write`, its
- * drive is retired after GB_DRIVE_FAILURES_MAX of them. Returns whether it was now. A `fault` that
- * is a lack counts against neither: the segment is free again once it is empty. */
+/* A write or sync failed in the segment: it takes no more records, and the cleaner empties it. Its
+ * drive is retired after GB_DRIVE_FAILURES_MAX such segments; returns whether that happened now. A
+ * `fault` that is a lack counts against neither: the segment is free again once it is empty. */
 #define GB_DRIVE_FAILURES_MAX 3u
-bool gb_segments_fail(struct gb_segments *segments, struct gb_segment *segment, bool write,
-                      int fault);
+bool gb_segments_fail(struct gb_segments *segments, struct gb_segment *segment, int fault);
+/* The reverse, for a sealed segment whose data is known to be durable. */
+void gb_segments_restore(struct gb_segments *segments, struct gb_segment *segment);
 
 /* What to tell whoever waits for a failing segment. */
 static inline int gb_segment_fault(const struct gb_segment *segment)
@@ -211,10 +157,10 @@ static inline int gb_segment_fault(const struct gb_segment *segment)
 
 /* Nothing names it any more, but readers may hold it still. */
 void gb_segments_drain(struct gb_segments *segments, struct gb_segment *segment);
-/* Its header could not be wiped: it stays as it is, until the next open. */
+/* Its header could not be wiped: it stays as it is, until gb_segments_return. */
 void gb_segments_strand(struct gb_segments *segments, struct gb_segment *segment);
-/* No reader holds it: free again or, if it was failing, set aside: for what the device refused to
- * take until the drive has returned, else until the next open. False: it is held instead. */
+/* No reader holds it: free again or, if it was failing, set aside until
+ * gb_segments_return. False: it is held instead. */
 bool gb_segments_free(struct gb_segments *segments, struct gb_segment *segment);
 /* Nothing can be freed now: wakes whoever waits for a free segment, to look again or give up. Not
  * while readers hold an empty one: that is worth waiting for. */
@@ -225,13 +171,13 @@ void gb_segments_keep(struct gb_segments *segments, struct gb_segment *segment);
 /* Whether every drive that is there has been retired. */
 bool gb_segments_retired(struct gb_segments *segments);
 bool gb_segments_is_retired(struct gb_segments *segments, unsigned drive);
-/* The next empty segment behind `last` (NULL: the first) of a retired drive, or NULL; it is the
- * caller's to write to. */
-struct gb_segment *gb_segments_spare(struct gb_segments *segments, unsigned drive,
-                                     const struct gb_segment *last);
-/* What could not be emptied, or freed, may be tried again. */
-void gb_segments_unstick(struct gb_segments *segments, unsigned drive);
-/* A retired drive is written to again: its empty segments are free. */
+/* Whether gb_segments_return has anything to release on the drive. */
+bool gb_segments_has_set_aside(struct gb_segments *segments, unsigned drive);
+/* Lends the first empty segment of the drive from slot `first` on, for a probe: one that is free or
+ * set aside. NULL: there is none. */
+struct gb_segment *gb_segments_borrow(struct gb_segments *segments, unsigned drive, uint32_t first);
+void gb_segments_end_borrow(struct gb_segments *segments, struct gb_segment *segment);
+/* The drive has passed a probe: it is written to again, and what was set aside is released. */
 void gb_segments_return(struct gb_segments *segments, unsigned drive);
 
 /* Free ones that can be taken: where others have filled the file system, those with a file. */
@@ -272,6 +218,9 @@ static inline void gb_segment_count_laid(struct gb_segment *segment, const struc
     uint64_t span = gb_span(record->key_len, payload);
     atomic_fetch_add_explicit(&segment->laid_bytes, span, memory_order_relaxed);
     segment->has_rooms |= extent;
+    /* No other thread changes it: this avoids a second atomic addition for each put. */
+    int64_t records = atomic_load_explicit(&segment->records, memory_order_relaxed);
+    atomic_store_explicit(&segment->records, records + !extent, memory_order_relaxed);
     gb_packing_add(&segment->packing, record->key_len, payload, extent);
     if (gb_record_is_member(record) && atomic_load(&segment->batch) < record->link) {
         atomic_store(&segment->batch, record->link);

@@ -8,12 +8,11 @@
 static void free_locked(struct gb_segments *segments, struct gb_segment *segment)
 {
     const struct gb_drive *drive = &segments->drives[segment->drive];
-    bool failing = atomic_load(&segment->failing);
-    bool well = !failing || atomic_load(&segment->lack) < 0 ||
-                (segment->refused && segment->failed_in < drive->returns);
+    bool well = !atomic_load(&segment->failing) || atomic_load(&segment->lack) < 0 ||
+                segment->failed_in < drive->returns;
     if (drive->retired || !well) {
         segment->status = GB_SEGMENT_LOST;
-        segment->spare = !failing || segment->refused;
+        segment->spare = true;
     } else {
         atomic_store(&segment->failing, false);
         segment->status = GB_SEGMENT_FREE;

@@ -7,6 +7,8 @@
 #include <string.h>
 
 #include "base/bits.h"
+#include "base/explain.h"
+#include "engine/disk/drive_read.h"
 #include "engine/format/format_state.h"
 
 static bool has_state(const struct gb_drive *drive)
@@ -28,16 +30,18 @@ static int open_state(const struct gb_drive *drive, unsigned flags, struct gb_fi
     return rc < 0 ? rc : io->ops->file_open(io, path, flags, file);
 }
 
-static bool read_block(const struct gb_drive *drive, uint64_t offset, unsigned char *block,
-                       struct gb_fingerprint *print)
+/* 1: read; 0: there is no such block; or an error. */
+static int read_block(const struct gb_drive *drive, uint64_t offset, unsigned char *block,
+                      struct gb_fingerprint *print)
 {
     struct gb_file *file = NULL;
-    if (open_state(drive, GB_OPEN_READ_ONLY, &file, print) < 0) {
-        return false;
+    int rc = open_state(drive, GB_OPEN_READ_ONLY, &file, print);
+    if (rc < 0) {
+        return rc == -ENOENT ? 0 : rc;
     }
-    int64_t n = file->io->ops->file_read(file, block, GB_BLOCK, offset);
+    int64_t n = gb_drive_read(drive, file, block, GB_BLOCK, offset, NULL);
     file->io->ops->file_close(file);
-    return n == GB_BLOCK;
+    return n < 0 ? (int)n : n == GB_BLOCK;
 }
 
 /* Closes the file. */
@@ -51,14 +55,15 @@ static int write_block(const struct gb_drive *drive, struct gb_file *file, uint6
     return rc == 0 && sync ? io->ops->sync_dir(io, drive->dir) : rc;
 }
 
-static void read_one(const struct gb_drive *drive, struct gb_state_note *state)
+static int read_one(const struct gb_drive *drive, struct gb_state_note *state)
 {
     struct gb_fingerprint print = {0};
     unsigned char block[GB_BLOCK];
     struct gb_state_block found;
-    if (!read_block(drive, 0, block, &print) || gb_state_block_decode(&found, block) < 0 ||
+    int rc = read_block(drive, 0, block, &print);
+    if (rc <= 0 || gb_state_block_decode(&found, block) < 0 ||
         memcmp(found.store_id, drive->identity.store_id, sizeof(found.store_id)) != 0) {
-        return;
+        return rc < 0 ? rc : 0;
     }
     bool dated = found.born_ns != 0 && print.born_ns != 0;
     bool same = found.inode == print.inode && (!dated || found.born_ns == print.born_ns);
@@ -71,16 +76,23 @@ static void read_one(const struct gb_drive *drive, struct gb_state_note *state)
         state->skews = found.skews;
         state->clock = found.clock;
     }
+    return 0;
 }
 
-void gb_state_read(const struct gb_drive *drives, unsigned count, struct gb_state_note *state)
+int gb_state_read(const struct gb_drive *drives, unsigned count, struct gb_state_note *state,
+                  struct goblin_error *error)
 {
     *state = (struct gb_state_note){.memory_bytes = 0};
     for (unsigned i = 0; i < count; i++) {
-        if (has_state(&drives[i])) {
-            read_one(&drives[i], state);
+        int rc = has_state(&drives[i]) ? read_one(&drives[i], state) : 0;
+        if (rc < 0) {
+            return gb_explain_fail(error, rc,
+                                   "%s/" GB_STATE_NAME ": could not be read: %s; if that persists, "
+                                   "remove the file",
+                                   drives[i].dir, goblin_strerror(rc));
         }
     }
+    return 0;
 }
 
 static int write_one(const struct gb_drive *drive, struct gb_state_block *state, bool sync)
@@ -120,12 +132,15 @@ int gb_state_write(const struct gb_drive *drives, unsigned count, const struct g
     return fault;
 }
 
-bool gb_state_read_files(const struct gb_drive *drive, struct gb_state_files *files)
+int gb_state_read_files(const struct gb_drive *drive, struct gb_state_files *files)
 {
     struct gb_fingerprint print = {0};
     unsigned char block[GB_BLOCK];
-    return has_state(drive) && read_block(drive, GB_BLOCK, block, &print) &&
-           gb_state_files_decode(files, block) == 0 && files->epoch == drive->identity.epoch &&
+    int rc = has_state(drive) ? read_block(drive, GB_BLOCK, block, &print) : 0;
+    if (rc <= 0) {
+        return rc;
+    }
+    return gb_state_files_decode(files, block) == 0 && files->epoch == drive->identity.epoch &&
            memcmp(files->store_id, drive->identity.store_id, sizeof(files->store_id)) == 0;
 }
 

@@ -9,6 +9,8 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "engine/disk/drive_read.h"
+#include "engine/format/damaged_units.h"
 #include "engine/util/faults.h"
 
 #define WINDOW        (1 * GB_MIB)
@@ -21,6 +23,7 @@ static void init(struct gb_tape *tape, const struct gb_segments *segments,
 {
     *tape = (struct gb_tape){
         .segment = segment,
+        .drive = &segments->drives[segment->drive],
         .segment_bytes = segments->segment_bytes,
         .tally = segments->tally,
     };
@@ -97,6 +100,11 @@ int gb_tape_at(struct gb_tape *tape, uint64_t offset, uint32_t len, const unsign
         uint64_t want = gb_min(tape->window_bytes + WINDOW_SLACK, end - from);
         int64_t n = file->io->ops->file_read(file, tape->window, want, from);
         if (n < 0) {
+            /* Only the blocks that are needed, because a neighbour may be the bad one. */
+            want = gb_align_up(offset + len, GB_BLOCK) - from;
+            n = gb_drive_read(tape->drive, file, tape->window, want, from, &tape->bad_block);
+        }
+        if (n < 0) {
             return (int)n;
         }
         /* A file that a crash left short reads as if it had been given its size. */
@@ -120,7 +128,9 @@ static int compare(struct gb_tape *tape, const struct gb_part *part, uint64_t fi
     uint64_t table = gb_table_offset(part->offset, part->len);
     int rc = gb_tape_at(tape, table + first * GB_SUM_SIZE, count * GB_SUM_SIZE, &bytes);
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
-        rc = gb_load_le64(bytes + (size_t)i * GB_SUM_SIZE) == sums[i] ? 0 : GOBLIN_ECORRUPT;
+        uint64_t stored = gb_load_le64(bytes + (size_t)i * GB_SUM_SIZE);
+        bool passes = stored == sums[i] || (part->marks_pass && stored == gb_marked_sum(sums[i]));
+        rc = passes ? 0 : GOBLIN_ECORRUPT;
     }
     return rc;
 }
@@ -155,6 +165,12 @@ int gb_tape_payload(struct gb_tape *tape, uint64_t offset, uint64_t len, unsigne
 {
     const struct gb_part whole = {.offset = offset, .len = len, .to = len};
     return gb_tape_part(tape, &whole, out);
+}
+
+int gb_tape_complete(struct gb_tape *tape, uint64_t offset, uint64_t len)
+{
+    const struct gb_part whole = {.offset = offset, .len = len, .to = len, .marks_pass = true};
+    return gb_tape_part(tape, &whole, NULL);
 }
 
 /* ---- by summary ---------------------------------------------------------------------------- */
@@ -219,6 +235,14 @@ static int load_piece(struct gb_tape *tape, uint64_t offset, unsigned char **ent
     return gb_tape_payload(tape, layout.payload_offset, layout.payload_len, *entries);
 }
 
+/* Whether a footer or summary is of no use, so that only a scan can list the records. An outage or a
+ * lack of memory is no reason for that: a scan discards damaged values, which a summary lists. */
+static bool is_unusable(const struct gb_tape *tape, int rc)
+{
+    bool wrong = rc < 0 && !gb_fault_is_errno(rc);
+    return wrong || rc == -ENODATA || (rc < 0 && rc != -ENOMEM && tape->bad_block);
+}
+
 static int read_footer(struct gb_tape *tape, struct gb_segment_footer *footer)
 {
     const unsigned char *bytes = NULL;
@@ -229,7 +253,14 @@ static int read_footer(struct gb_tape *tape, struct gb_segment_footer *footer)
     if (rc == 0 && footer->generation != tape->segment->generation) {
         rc = GOBLIN_ECORRUPT;
     }
-    return rc;
+    return is_unusable(tape, rc) ? GOBLIN_ECORRUPT : rc;
+}
+
+int gb_tape_has_footer(struct gb_tape *tape)
+{
+    struct gb_segment_footer footer;
+    int rc = read_footer(tape, &footer);
+    return rc == GOBLIN_ECORRUPT ? 0 : rc < 0 ? rc : 1;
 }
 
 /* Loads all pieces before the first visit, so that a bad one can still send us to the scan. */
@@ -252,7 +283,7 @@ static int by_summary(struct gb_tape *tape, const struct gb_segment_footer *foot
     }
     free(pieces);
     free(lens);
-    return usable || gb_fault_is_lack(rc) ? rc : GOBLIN_ECORRUPT;
+    return !usable && is_unusable(tape, rc) ? GOBLIN_ECORRUPT : rc;
 }
 
 /* ---- by scanning --------------------------------------------------------------------------- */
@@ -315,7 +346,7 @@ static bool may_be_torn(struct gb_tape *tape, uint64_t offset, const struct gb_l
     unsigned bad = 0;
     for (uint64_t at = 0; at < layout->payload_len && bad < 2; at += GB_UNIT) {
         const struct gb_part unit = {layout->payload_offset, layout->payload_len, at,
-                                     gb_min(at + GB_UNIT, layout->payload_len)};
+                                     gb_min(at + GB_UNIT, layout->payload_len), true};
         bad += gb_tape_part(tape, &unit, NULL) < 0;
     }
     if (layout->payload_len > GB_UNIT || is_in_one_block(offset, layout->end)) {
@@ -371,7 +402,7 @@ static int by_scan(struct gb_tape *tape, gb_tape_fn visit, void *arg, uint64_t *
         bool found = rc == 1;
         bool whole = found;
         if (whole && entry.record.type != GB_RECORD_EXTENT && layout.payload_len > 0) {
-            rc = gb_tape_payload(tape, layout.payload_offset, layout.payload_len, NULL);
+            rc = gb_tape_complete(tape, layout.payload_offset, layout.payload_len);
             if (rc < 0 && rc != GOBLIN_ECORRUPT && rc != -ENODATA) {
                 return rc;
             }
@@ -407,7 +438,7 @@ int gb_tape_records(struct gb_tape *tape, gb_tape_fn visit, void *arg, uint64_t 
 {
     struct gb_segment_footer footer;
     int rc = read_footer(tape, &footer);
-    if (gb_fault_is_lack(rc)) {
+    if (rc < 0 && rc != GOBLIN_ECORRUPT) {
         return rc;
     }
     if (rc == 0) {

@@ -20,11 +20,13 @@ struct gb_discard {
 
 struct gb_tape {
     const struct gb_segment *segment;
+    const struct gb_drive *drive;
     uint64_t segment_bytes;
     unsigned char *window;
     uint64_t window_bytes; /* read at once, besides what was asked for */
     uint64_t window_offset;
     uint64_t window_len;
+    bool bad_block; /* the last read that failed did so on a drive that can be read: drive_read.h */
     struct gb_tally *tally;     /* where reads are counted, or NULL */
     struct gb_readahead *ahead; /* that is asked first, or NULL */
     /* Shown the entries of a summary several at a time, before they are visited; NULL: nobody is.
@@ -56,12 +58,20 @@ int gb_tape_at(struct gb_tape *tape, uint64_t offset, uint32_t len, const unsign
 /* Verifies a payload and, if `out` is not NULL, copies it there. 0, GOBLIN_ECORRUPT or errno. */
 int gb_tape_payload(struct gb_tape *tape, uint64_t offset, uint64_t len, unsigned char *out);
 
+/* Whether a payload was written completely: like gb_tape_payload, but a marked unit
+ * (damaged_units.h) passes. */
+int gb_tape_complete(struct gb_tape *tape, uint64_t offset, uint64_t len);
+
+/* Whether the segment has a valid footer: 1, 0, or a negative errno. */
+int gb_tape_has_footer(struct gb_tape *tape);
+
 /* A stretch of a payload, in whole units. */
 struct gb_part {
     uint64_t offset; /* of the payload in the segment */
     uint64_t len;    /* of the payload */
     uint64_t from;   /* of the stretch in the payload, a multiple of GB_UNIT */
     uint64_t to;     /* a multiple of GB_UNIT, or len */
+    bool marks_pass;
 };
 
 /* The same for a part: its first byte comes to out[0]. */

@@ -128,7 +128,8 @@ static int expire_from(struct goblin *store, uint64_t *cursor)
     }
     free(harvest.bytes);
     if (harvest.waits) {
-        (void)gb_batches_settle(store); /* for the next round */
+        int settled = gb_batches_settle(store); /* for the next round */
+        rc = rc < 0 ? rc : settled;
     }
     return rc < 0 ? rc : harvest.waits || harvest.spilled;
 }
@@ -161,13 +162,15 @@ void gb_expire_count_at_open(struct goblin *store)
     gb_tally_add_shared(&store->tally, GB_COUNT_expired_at_open, count.objects);
 }
 
-void gb_expire_some(struct goblin *store)
+int gb_expire_some(struct goblin *store)
 {
+    int rc = 0;
     if (atomic_exchange(&store->residency.clogged, false)) {
         gb_expire_all(store);
     } else if (atomic_load_explicit(&store->expiring, memory_order_relaxed)) {
-        (void)expire_from(store, &store->cleaning.expire_cursor); /* or in the next round */
+        rc = expire_from(store, &store->cleaning.expire_cursor);
     }
+    return rc < 0 ? rc : 0;
 }
 
 void gb_expire_all(struct goblin *store)

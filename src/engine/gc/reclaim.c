@@ -2,7 +2,10 @@
  * Reclaiming disk. A segment is emptied by going through its records: what lives is moved or, where
  * a cache evicts, leaves; deletes move on while anything older of their lane is there, and so a
  * tombstone is written for whatever leaves a segment that is not the oldest of its lane. Then all
- * that replaces it is synced, its headers are wiped, and it is free.
+ * that replaces it is synced, its headers are wiped, and it is free (release.h).
+ *
+ * An error never costs store mode an object: the segment stays and is tried again with back-off. A
+ * cache drops an object only if it is damaged, or in a bad block of a drive that can be read.
  */
 #include "engine/gc/reclaim.h"
 
@@ -11,17 +14,16 @@
 #include <string.h>
 #include <time.h>
 
-#include "base/assert.h"
 #include "base/clock.h"
 #include "engine/core/evict.h"
-#include "engine/disk/segment_hold.h"
+#include "engine/gc/lost_changes.h"
+#include "engine/gc/release.h"
 #include "engine/gc/relocate.h"
+#include "engine/gc/trial.h"
 #include "engine/log/batches.h"
 #include "engine/log/drive_cache.h"
-#include "engine/log/headers.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/throttle.h"
-#include "engine/util/faults.h"
 #include "engine/util/rcu.h"
 
 #define STRIDE_BYTES   (32 * GB_KIB) /* of a segment, between two looks at credit and clock */
@@ -33,6 +35,13 @@
 #define SPARE_SHARE    20u /* of the room that nothing lives in, what is kept free at the most */
 #define GROUP_BYTES    (12 * GB_MIB) /* of segments that are freed together, if one is smaller */
 
+/* Why a segment could not be emptied, apart from the error of a write. */
+enum obstacle {
+    NO_OBSTACLE,
+    BAD_BLOCK,  /* some records stay, so the segment must not be wiped; the others have moved */
+    READ_ERROR, /* that may pass */
+};
+
 struct reclaim {
     struct goblin *store;
     struct gb_victim victim;
@@ -42,7 +51,9 @@ struct reclaim {
     uint64_t counted;   /* moved bytes that are off the writers' credit */
     int64_t resumed_ns; /* when the cleaner last rested */
     uint32_t target;    /* gb_reclaim_target when it began */
-    bool unsure;        /* something could not be moved on: the segment must not be wiped */
+    enum obstacle obstacle;
+    int64_t records; /* that a scan has found, without EXTENT records */
+    int entry_error; /* of the record that ended the walk; 0: reading the list of records did */
 };
 
 /* ---- one object ---------------------------------------------------------------------------- */
@@ -154,52 +165,52 @@ static int bury(struct reclaim *reclaim, struct goblin_slice key, bool elsewhere
     return 0;
 }
 
-/* -EAGAIN: where it was to go failed; the next attempt goes elsewhere. */
 static bool is_for_want_of_room(int rc)
 {
-    return rc == -ENOSPC || rc == -ENOMEM || rc == -EAGAIN;
+    return rc == -ENOSPC || rc == -ENOMEM;
 }
 
-/* A lack that making room does not cure. The work is tried again in every round; the log is told
- * once, and writers that wait for a segment learn why there is none. */
-static bool is_hindered(struct goblin *store, int rc)
+/* Whether the failed read of `tape` was that of a bad block, on a drive whose other segments can be
+ * read. */
+static bool met_bad_block(const struct reclaim *reclaim, const struct gb_tape *tape)
 {
-    bool hindered = gb_fault_is_lack(rc) && !is_for_want_of_room(rc);
-    if (hindered && atomic_exchange(&store->segments.lack, rc) != rc) {
-        gb_store_log(store, GOBLIN_LOG_ERROR, "garbage collection has to wait: %s",
-                     goblin_strerror(rc));
-    }
-    return hindered;
+    return tape->bad_block && gb_trial_reads(reclaim->store, reclaim->victim.segment->drive) == 0;
 }
 
-/* Moves an object. What cannot be read leaves, with a line that says so. */
+/* Moves an object, or in a cache drops one that can never be moved. */
 static int move(struct reclaim *reclaim, struct goblin_slice key, bool elsewhere)
 {
-    struct goblin *store = reclaim->store;
-    uint64_t before = reclaim->mover.moved_bytes;
-    int rc = gb_relocate_object(&reclaim->mover, key);
-    reclaim->budget -= gb_min(reclaim->budget, reclaim->mover.moved_bytes - before);
-    if (rc == 0) {
-        return 0;
+    struct gb_mover *mover = &reclaim->mover;
+    uint64_t before = mover->moved_bytes;
+    int rc = gb_relocate_object(mover, key);
+    bool bad_block = mover->read_error < 0 && met_bad_block(reclaim, &mover->payloads);
+    if (bad_block) {
+        rc = gb_relocate_object(mover, key); /* an outage may have ended just before the probe */
+        bad_block = mover->read_error < 0 && mover->payloads.bad_block;
     }
-    bool room = is_for_want_of_room(rc);
-    if (room ? !reclaim->victim.evict : gb_fault_is_lack(rc)) {
+    reclaim->budget -= gb_min(reclaim->budget, mover->moved_bytes - before);
+    if (mover->read_error < 0 && !bad_block) {
+        reclaim->obstacle = READ_ERROR;
         return rc;
     }
-    if (!room && rc != GOBLIN_ECORRUPT && store->options.mode == GOBLIN_MODE_STORE) {
-        reclaim->unsure = true; /* another day the drive may give it */
+    bool immovable = bad_block || rc == GOBLIN_ECORRUPT || rc == GOBLIN_ETOOBIG;
+    if (immovable && reclaim->store->options.mode == GOBLIN_MODE_STORE) {
+        reclaim->obstacle = BAD_BLOCK;
         return 0;
     }
+    bool evicted = reclaim->victim.evict && is_for_want_of_room(rc);
+    if (!immovable && !evicted) {
+        return rc;
+    }
     reclaim->budget = 0;
-    if (!room) {
-        gb_store_log(store, GOBLIN_LOG_ERROR,
+    if (evicted) {
+        raise_horizon(reclaim, key);
+    } else if (rc != GOBLIN_ECORRUPT) {
+        gb_store_log(reclaim->store, GOBLIN_LOG_ERROR,
                      "segment %u: an object cannot be moved (%s) and is dropped",
                      reclaim->victim.segment->slot, goblin_strerror(rc));
     }
-    if (room) {
-        raise_horizon(reclaim, key);
-    }
-    bool dropped = drop(reclaim, key, room ? GB_COUNT_left_disk : GB_COUNT_left_bad);
+    bool dropped = drop(reclaim, key, evicted ? GB_COUNT_left_disk : GB_COUNT_left_bad);
     return dropped ? bury(reclaim, key, elsewhere) : 0;
 }
 
@@ -291,7 +302,10 @@ static int deal_with(struct reclaim *reclaim, const struct gb_entry *entry)
     case GB_RECORD_META:
         return oldest ? 0 : gb_relocate_amendment(&reclaim->mover, entry);
     case GB_RECORD_CLEAR:
-        /* It cannot move: a later place would clear what came after it. */
+        /* It stays as long as the segments that it clears, unless its own is failing. */
+        if (!oldest && atomic_load(&reclaim->victim.segment->failing)) {
+            return gb_relocate_keyless(&reclaim->mover, &entry->record);
+        }
         reclaim->victim.segment->guarded = !oldest;
         return oldest ? 0 : -EBUSY;
     case GB_RECORD_PUT:
@@ -314,6 +328,7 @@ static int take_entry(void *arg, const struct gb_entry *entry)
     struct reclaim *reclaim = arg;
     struct gb_mover *mover = &reclaim->mover;
     come_to(reclaim, entry->place);
+    reclaim->records += entry->record.type != GB_RECORD_EXTENT;
     mover->bound = false;
     mover->member = (struct gb_record){.sequence = 0};
     if (gb_batches_binds(reclaim->store, &entry->record)) {
@@ -322,8 +337,25 @@ static int take_entry(void *arg, const struct gb_entry *entry)
     int rc = deal_with(reclaim, entry);
     rc = rc < 0 ? rc : gb_relocate_stand_in(mover);
     mover->member = (struct gb_record){.sequence = 0};
-    /* To the tape this would mean that the listing is bad. */
-    return rc == GOBLIN_ECORRUPT ? -EIO : rc;
+    reclaim->entry_error = rc;
+    return rc;
+}
+
+/* For a pass that moves nothing but live objects. */
+static int take_live_entry(void *arg, const struct gb_entry *entry)
+{
+    struct reclaim *reclaim = arg;
+    struct goblin *store = reclaim->store;
+    const struct gb_record *record = &entry->record;
+    if (record->type != GB_RECORD_PUT && record->type != GB_RECORD_EXTENT) {
+        return 0;
+    }
+    struct gb_locked locked;
+    gb_index_lock(store->index, gb_index_hash(store->index, entry->key, record->key_len), &locked);
+    const struct gb_item *item = gb_index_find_locked(&locked, entry->key, record->key_len);
+    bool live = item != NULL && gb_relocate_is_in(item, reclaim->victim.segment->slot);
+    gb_index_unlock(&locked);
+    return live ? take_entry(arg, entry) : 0;
 }
 
 /* ---- what the segment did not list --------------------------------------------------------- */
@@ -386,239 +418,95 @@ static int take_strays(struct reclaim *reclaim)
     return rc;
 }
 
-/* ---- what has been emptied ----------------------------------------------------------------- */
-
-/* Segments of which nothing is needed any more, once what has replaced it is safe. Until they are
- * wiped they count as there: what guards against them stays, in the other ones too. */
-struct group {
-    struct emptied {
-        struct gb_victim victim;
-        bool moved; /* something out of it */
-        int fault;
-    } some[GB_WIPES_MAX / 2];
-    unsigned count;
-};
-
-struct dead_list {
-    unsigned lane;
-    bool *dead; /* by slot */
-};
-
-static bool note_if_dead(void *arg, struct gb_segment *segment)
-{
-    struct dead_list *list = arg;
-    list->dead[segment->slot] = segment->lane == list->lane &&
-                                segment->status == GB_SEGMENT_SEALED &&
-                                atomic_load(&segment->live_bytes) == 0;
-    return false;
-}
-
-/* Syncs a lane, and notes of which of its segments that makes safe what has replaced them: where
- * most is dead, as in a cache that is overwritten, one sync does for many. */
-static int sync_lane(struct goblin *store, struct gb_lane *lane)
-{
-    struct gb_segments *segments = &store->segments;
-    bool *dead = calloc(segments->count, sizeof(*dead));
-    struct dead_list list = {.lane = lane->number, .dead = dead};
-    if (dead != NULL) {
-        (void)gb_segments_visit(segments, 0, note_if_dead, &list);
-    }
-    int rc = gb_segments_sync_streams(segments);
-    rc = rc < 0 ? rc : gb_lane_synced(lane, gb_lane_serial(lane));
-    for (uint32_t i = 0; dead != NULL && rc >= 0 && i < segments->count; i++) {
-        if (dead[i]) { /* else it is others' */
-            segments->table[i].outlived = true;
-        }
-    }
-    free(dead);
-    return rc;
-}
-
-/* What replaced an object of a segment, or moved on from it, must not be less safe than what it
- * replaces: all of it lies in the segment's own lane, but for the rest of a batch. */
-static void secure(struct goblin *store, struct group *group)
-{
-    bool due[GB_LANES_MAX] = {false};
-    int faults[GB_LANES_MAX] = {0};
-    for (unsigned i = 0; i < group->count; i++) {
-        struct gb_segment *segment = group->some[i].victim.segment;
-        bool failing = atomic_load(&segment->failing);
-        if (failing) {
-            /* What was not safe in it is elsewhere now. */
-            gb_lane_saved(&store->lanes[segment->lane], segment);
-        }
-        due[segment->lane] |= !segment->outlived || group->some[i].moved || failing;
-    }
-    for (unsigned i = 0; i < store->lane_count; i++) {
-        faults[i] = due[i] ? sync_lane(store, &store->lanes[i]) : 0;
-    }
-    int batches = gb_batches_secure(store, GOBLIN_DURABILITY_SYNCED);
-    for (unsigned i = 0; i < group->count; i++) {
-        const struct gb_victim *victim = &group->some[i].victim;
-        int rc = faults[victim->segment->lane];
-        rc = rc < 0 ? rc : batches;
-        /* A cache goes on beside a device that fails, as long as nothing can come back: to it what
-         * it loses is evicted. */
-        group->some[i].fault = victim->evict && victim->oldest ? 0 : rc == -EIO ? -EAGAIN : rc;
-    }
-}
-
-/* The cleaner alone makes segments draining, and free again; but lanes change what lies beside. */
-static bool is_drained(struct gb_segments *segments, const struct gb_segment *segment)
-{
-    return gb_segments_status(segments, segment) == GB_SEGMENT_DRAINING && !segment->stuck &&
-           atomic_load(&segment->readers) == 0;
-}
-
-static int bury_entry(void *arg, const struct gb_entry *entry)
-{
-    bool object = entry->record.type == GB_RECORD_PUT || entry->record.type == GB_RECORD_EXTENT;
-    const struct goblin_slice key = {entry->key, entry->record.key_len};
-    int rc = object ? gb_relocate_bury(arg, key) : 0;
-    return rc == GOBLIN_ECORRUPT ? -EIO : rc;
-}
-
-/* Its headers cannot be wiped, so the next opening reads it: what left it without a tombstone,
- * because it was the oldest, has one now, and what leaves later too. */
-static void strand(struct goblin *store, struct gb_segment *segment, int fault)
-{
-    atomic_store_explicit(&store->forgetful, true, memory_order_relaxed);
-    gb_segments_strand(&store->segments, segment);
-    gb_store_log(store, GOBLIN_LOG_ERROR, "segment %u could not be freed (%s): it is lost",
-                 segment->slot, goblin_strerror(fault));
-    struct gb_mover mover;
-    struct gb_tape records;
-    if (gb_mover_init(&mover, store, segment) < 0) {
-        return;
-    }
-    if (gb_tape_open(&records, &store->segments, segment) == 0) {
-        uint64_t used = 0;
-        bool sealed = false;
-        (void)gb_tape_records(&records, bury_entry, &mover, &used, &sealed);
-        gb_tape_close(&records);
-    }
-    gb_mover_fini(&mover);
-}
-
-/* Durably, before the slots can be reused: a tombstone elsewhere may only leave when what it guards
- * against is gone. Returns how many are free. */
-static uint32_t wipe(struct goblin *store, struct gb_segment *const *drained, unsigned count)
-{
-    int results[GB_WIPES_MAX];
-    uint32_t freed = 0;
-    gb_headers_wipe_all(store, drained, count, results);
-    for (unsigned i = 0; i < count; i++) {
-        /* What the device refuses once it may take the next time. */
-        int rc = results[i] < 0 ? gb_headers_wipe(store, drained[i]) : 0;
-        if (is_hindered(store, rc) || rc == -ENOMEM) {
-            continue; /* it stays draining */
-        }
-        if (rc < 0) {
-            strand(store, drained[i], rc);
-            continue;
-        }
-        atomic_store(&store->segments.lack, 0);
-        gb_tally_add_shared(&store->tally, GB_COUNT_segments_reclaimed, 1);
-        freed += gb_segments_free(&store->segments, drained[i]);
-    }
-    return freed;
-}
-
-uint32_t gb_reclaim_drained(struct goblin *store)
-{
-    struct gb_segments *segments = &store->segments;
-    struct gb_segment *drained[GB_WIPES_MAX];
-    unsigned some = 0;
-    uint32_t freed = gb_segments_release(segments, false);
-    uint32_t count = gb_segments_draining_count(segments) > 0 ? segments->count : 0;
-    for (uint32_t i = 0; i < count; i++) {
-        if (is_drained(segments, &segments->table[i])) {
-            drained[some++] = &segments->table[i];
-        }
-        if (some == GB_WIPES_MAX || (some > 0 && i + 1 == count)) {
-            freed += wipe(store, drained, some);
-            some = 0;
-        }
-    }
-    return freed;
-}
-
-/* Nothing names it any more. */
-static void drain(struct goblin *store, struct gb_segment *segment)
-{
-    struct gb_lane *lane = &store->lanes[segment->lane];
-    gb_segments_drain(&store->segments, segment);
-    gb_lane_lock(lane);
-    gb_lane_clean(lane, segment); /* the next one to take it may be another lane */
-    gb_lane_unlock(lane);
-}
-
-/* Frees what can be made safe. 1, or the fault if that is none. */
-static int release(struct goblin *store, struct group *group)
-{
-    int rc = 0;
-    secure(store, group);
-    for (unsigned i = 0; i < group->count; i++) {
-        const struct emptied *emptied = &group->some[i];
-        if (emptied->fault < 0) {
-            gb_segments_keep(&store->segments, emptied->victim.segment);
-            rc = rc == 0 ? emptied->fault : rc;
-        } else {
-            drain(store, emptied->victim.segment);
-            rc = 1;
-        }
-    }
-    if (rc < 0) {
-        return rc;
-    }
-    struct gb_segment *others[GB_WIPES_MAX];
-    unsigned count = gb_victim_choose_others(store, others, GB_WIPES_MAX - group->count);
-    for (unsigned i = 0; i < count; i++) {
-        gb_throttle_earn(store, (int64_t)store->segments.segment_bytes);
-        drain(store, others[i]);
-    }
-    /* A request that looked the segment up has counted itself a reader by then. */
-    gb_rcu_synchronize();
-    (void)gb_reclaim_drained(store);
-    return 1;
-}
-
 /* ---- one segment --------------------------------------------------------------------------- */
 
-static int empty(struct reclaim *reclaim)
+/* Calls `visit` for the victim's records. Objects that a damaged list misses are found in the index. */
+static int walk(struct reclaim *reclaim, gb_tape_fn visit)
 {
     struct goblin *store = reclaim->store;
     struct gb_segment *segment = reclaim->victim.segment;
-    if (gb_victim_is_outdated(store, &reclaim->victim)) {
-        earn(reclaim, store->segments.segment_bytes);
-        return 0;
-    }
     struct gb_tape records;
     int rc = gb_tape_open_narrow(&records, &store->segments, segment);
     if (rc < 0) {
         return rc;
     }
     records.preview = take_several;
+    reclaim->records = 0;
     uint64_t used = 0;
     bool sealed = false;
-    rc = gb_tape_records(&records, take_entry, reclaim, &used, &sealed);
-    gb_tape_close(&records);
-    if (rc == -EIO) {
-        /* Its deletes are not known: only where they guard against nothing may it go. */
-        reclaim->unsure = !reclaim->victim.oldest;
-        rc = 0;
+    rc = gb_tape_records(&records, visit, reclaim, &used, &sealed);
+    if (rc < 0 && reclaim->entry_error == 0) {
+        gb_device_read_failed(store, gb_place(segment->slot, records.window_offset), rc);
+        if (!met_bad_block(reclaim, &records)) {
+            reclaim->obstacle = READ_ERROR;
+        } else {
+            /* Its deletes are not known: only where they guard against nothing may it go. */
+            reclaim->obstacle = reclaim->victim.oldest ? reclaim->obstacle : BAD_BLOCK;
+            rc = 0;
+        }
     }
-    if (rc == 0 && atomic_load(&segment->live_bytes) > 0) {
-        rc = take_strays(reclaim);
+    gb_tape_close(&records);
+    if (rc == 0 && visit == take_entry && !sealed && gb_segment_is_in_doubt(segment) &&
+        reclaim->records < atomic_load(&segment->records)) {
+        rc = gb_lost_changes_restate(&reclaim->mover);
+    }
+    /* Those that a bad block has kept were in the list. */
+    bool complete = sealed && reclaim->obstacle == BAD_BLOCK;
+    return rc == 0 && !complete && atomic_load(&segment->live_bytes) > 0 ? take_strays(reclaim)
+                                                                         : rc;
+}
+
+static int empty(struct reclaim *reclaim)
+{
+    struct goblin *store = reclaim->store;
+    enum gb_segment_phase phase = reclaim->victim.segment->cleaning.phase;
+    if (phase == GB_PHASE_EMPTIED) {
+        return 0;
+    }
+    int rc = 0;
+    if (!gb_victim_is_outdated(store, &reclaim->victim)) {
+        /* While the bad block stays, each attempt would copy the tombstones again. */
+        rc = phase == GB_PHASE_UNREADABLE ? walk(reclaim, take_live_entry) : 0;
+        rc = rc == 0 && reclaim->obstacle == NO_OBSTACLE ? walk(reclaim, take_entry) : rc;
     }
     if (rc == 0) {
         earn(reclaim, store->segments.segment_bytes);
     }
-    return rc == 0 && reclaim->unsure ? -EIO : rc;
+    return rc == 0 && reclaim->obstacle == BAD_BLOCK ? -EIO : rc;
 }
 
-static int reclaim_victim(struct goblin *store, const struct gb_victim *victim, struct group *group)
+/* The victim stays in the log. Returns the error for the caller's next step. */
+static int keep(const struct reclaim *reclaim, int rc)
 {
+    struct goblin *store = reclaim->store;
+    struct gb_segment *segment = reclaim->victim.segment;
+    gb_segments_keep(&store->segments, segment);
+    if (reclaim->obstacle == BAD_BLOCK) {
+        if (segment->cleaning.phase != GB_PHASE_UNREADABLE) {
+            gb_store_log(store, GOBLIN_LOG_ERROR,
+                         "segment %u could not be garbage-collected, because a part of it cannot "
+                         "be read; goblin check lists the keys whose deletion frees it",
+                         segment->slot);
+        }
+        segment->cleaning.phase = GB_PHASE_UNREADABLE;
+        gb_victim_defer(store, segment, -ENOSPC); /* for writers it is just space that is taken */
+        return -EBUSY;
+    }
+    if (reclaim->obstacle == READ_ERROR) {
+        gb_victim_defer(store, segment, rc);
+        return -EIO;
+    }
+    if (rc != -EBUSY && (!is_for_want_of_room(rc) || atomic_load(&segment->failing))) {
+        gb_victim_defer(store, segment, rc);
+    }
+    return rc;
+}
+
+/* -EBUSY: not this one, but others may work. */
+static int reclaim_victim(struct goblin *store, const struct gb_victim *victim,
+                          struct gb_emptied_group *group)
+{
+    struct gb_segment *segment = victim->segment;
     struct reclaim reclaim = {
         .store = store,
         .victim = *victim,
@@ -626,21 +514,24 @@ static int reclaim_victim(struct goblin *store, const struct gb_victim *victim, 
         .target = gb_reclaim_target(store),
         .resumed_ns = gb_now_ns(),
     };
-    if (atomic_load(&victim->segment->batch) > atomic_load(&store->batches.settled)) {
-        /* If it cannot be, what moves does so as what it is. */
-        (void)gb_batches_settle(store);
+    /* If its batches cannot be settled, their records move as members. */
+    struct gb_backoff *backoff = &store->cleaning.records;
+    if (atomic_load(&segment->batch) > atomic_load(&store->batches.settled) &&
+        gb_backoff_is_due(backoff, gb_device_now_ms(store)) && gb_batches_settle(store) < 0) {
+        gb_backoff_extend(backoff, gb_device_now_ms(store));
     }
-    int rc = gb_mover_init(&reclaim.mover, store, victim->segment);
+    int rc = gb_mover_init(&reclaim.mover, store, segment);
     if (rc == 0) {
         rc = empty(&reclaim);
         gb_mover_fini(&reclaim.mover);
     }
     if (rc < 0) {
-        gb_segments_keep(&store->segments, victim->segment);
-        return rc;
+        return keep(&reclaim, rc);
     }
-    group->some[group->count++] =
-        (struct emptied){.victim = *victim, .moved = reclaim.mover.moved_bytes > 0};
+    /* After an earlier attempt that failed, what it moved may not be durable yet either. */
+    bool moved = reclaim.mover.moved_bytes > 0 || segment->cleaning.failures > 0;
+    segment->cleaning.phase = victim->streaming ? segment->cleaning.phase : GB_PHASE_EMPTIED;
+    group->some[group->count++] = (struct gb_emptied){.victim = *victim, .moved = moved};
     return 0;
 }
 
@@ -661,7 +552,7 @@ uint32_t gb_reclaim_target(const struct goblin *store)
 }
 
 /* Small ones share their syncs, as long as there is room to move more. */
-static bool takes_more(struct goblin *store, const struct group *group)
+static bool takes_more(struct goblin *store, const struct gb_emptied_group *group)
 {
     struct gb_segments *segments = &store->segments;
     return group->count == 0 ||
@@ -671,40 +562,46 @@ static bool takes_more(struct goblin *store, const struct group *group)
             gb_segments_coming_count(segments) + group->count < gb_reclaim_target(store));
 }
 
+static bool choose(struct goblin *store, enum gb_effort effort, struct gb_victim *victim)
+{
+    gb_trial_suspects(store);
+    return gb_device_can_write(store) && gb_victim_choose(store, effort, victim);
+}
+
 static int reclaim_group(struct goblin *store, enum gb_effort effort)
 {
-    struct group group = {.count = 0};
+    struct gb_emptied_group group = {.count = 0};
     struct gb_victim victim;
     int rc = 0;
     bool cramped = false;
-    while (rc == 0 && takes_more(store, &group) && gb_victim_choose(store, effort, &victim)) {
+    while (rc == 0 && takes_more(store, &group) && choose(store, effort, &victim)) {
         rc = reclaim_victim(store, &victim, &group);
         if (rc == -EBUSY) {
-            rc = 0; /* guarded by now: the next one */
+            rc = 0; /* guarded or deferred by now: the next one */
         } else if (rc == -ENOSPC && !victim.segment->cramped) {
             victim.segment->cramped = cramped = true; /* another may have nothing to write */
             rc = 0;
-        } else if (rc < 0 && !gb_fault_is_lack(rc)) {
-            victim.segment->stuck = true;
-            gb_store_log(store, GOBLIN_LOG_ERROR,
-                         "segment %u could not be garbage-collected (%s) and is skipped",
-                         victim.segment->slot, goblin_strerror(rc));
         }
     }
     if (cramped) {
         gb_victim_retry_all(store);
         rc = rc == 0 ? -ENOSPC : rc;
     }
-    return group.count > 0 ? release(store, &group) : rc;
+    return group.count > 0 ? gb_release_group(store, &group) : rc;
 }
 
 int gb_reclaim_segment(struct goblin *store, struct gb_segment *segment)
 {
-    struct group group = {.count = 0};
+    struct gb_emptied_group group = {.count = 0};
     struct gb_victim victim;
-    int rc =
-        gb_victim_claim(store, segment, &victim) ? reclaim_victim(store, &victim, &group) : -EBUSY;
-    rc = rc < 0 ? rc : release(store, &group);
+    if (!gb_victim_claim(store, segment, &victim)) {
+        return -EBUSY;
+    }
+    int rc = reclaim_victim(store, &victim, &group);
+    if (rc < 0) {
+        return segment->cleaning.phase == GB_PHASE_UNREADABLE ? -EIO : rc;
+    }
+    rc = gb_release_group(store, &group);
     if (rc >= 0 && gb_segments_status(&store->segments, segment) != GB_SEGMENT_FREE) {
         return -EIO;
     }
@@ -713,14 +610,13 @@ int gb_reclaim_segment(struct goblin *store, struct gb_segment *segment)
 
 int gb_reclaim_some(struct goblin *store, enum gb_effort effort)
 {
-    if (atomic_load(&store->segments.lack) < 0 &&
-        gb_segments_draining_count(&store->segments) > 0 && gb_reclaim_drained(store) == 0) {
-        return 0; /* more would be emptied, or evicted, and not be freed either */
-    }
     int rc = reclaim_group(store, effort);
     if (is_for_want_of_room(rc) && effort == GB_EFFORT_ANY &&
         store->options.mode == GOBLIN_MODE_CACHE) {
         rc = reclaim_group(store, GB_EFFORT_EVICT);
     }
-    return is_for_want_of_room(rc) || is_hindered(store, rc) ? 0 : rc;
+    if (rc == 0 && effort == GB_EFFORT_ANY) {
+        gb_victim_expire_errors(store);
+    }
+    return is_for_want_of_room(rc) ? 0 : rc;
 }

@@ -12,9 +12,6 @@ int gb_reclaim_some(struct goblin *store, enum gb_effort effort);
 /* Moves what lives in a sealed segment, and frees it. For a store without threads or readers. */
 int gb_reclaim_segment(struct goblin *store, struct gb_segment *segment);
 
-/* Frees what was emptied and is not read any more. Returns how many segments. */
-uint32_t gb_reclaim_drained(struct goblin *store);
-
 /* Free segments the cleaner tries to have. */
 uint32_t gb_reclaim_target(const struct goblin *store);
 

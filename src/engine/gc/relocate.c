@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "engine/gc/damaged.h"
 #include "engine/io/iomem.h"
 #include "engine/log/batches.h"
 #include "engine/log/lane_internal.h"
@@ -105,6 +106,7 @@ struct source {
     uint32_t resident_len;
     struct gb_extent *extents; /* NULL: it moves as one record; else, of a direct one, made up */
     uint32_t extent_count;
+    struct gb_damaged_units damaged; /* of one that moves as one record */
 };
 
 bool gb_relocate_is_in(const struct gb_item *item, uint32_t slot)
@@ -194,6 +196,7 @@ static void let_go(struct gb_mover *mover, struct source *source)
         gb_arena_unpin(&mover->store->arena, source->pinned);
     }
     free(source->extents);
+    gb_damaged_units_fini(&source->damaged);
 }
 
 /* The record that is about to be laid is the member that the mover deals with. */
@@ -244,6 +247,7 @@ static int lay_locked(struct gb_mover *mover, const struct source *source, struc
         .key = source->key.data,
         .parts = {payload},
         .part_len = {source->size},
+        .damaged = source->damaged.bits != NULL ? &source->damaged : NULL,
         .claim = GB_CLAIM_MOVE,
     };
     bool same = source->sequence == mover->member.sequence;
@@ -269,12 +273,43 @@ static int read_payload(struct gb_mover *mover, const struct source *source, uns
     return gb_tape_payload(&mover->payloads, gb_place_offset(source->place), source->size, to);
 }
 
+/* Reads a part into the cleaner's buffer. It begins at byte `position` of the object's payload. In
+ * store mode its damaged units are added to `damaged`, numbered from `first_unit`. */
+static int read_part(struct gb_mover *mover, const struct source *source,
+                     const struct gb_part *part, uint64_t position,
+                     struct gb_damaged_units *damaged, uint64_t first_unit)
+{
+    struct goblin *store = mover->store;
+    unsigned char *buffer = store->cleaning.moving.buffer;
+    uint64_t place = gb_place(mover->segment->slot, part->offset);
+    int rc = gb_tape_part(&mover->payloads, part, buffer);
+    rc = rc == -ENODATA ? GOBLIN_ECORRUPT : rc;
+    if (rc == GOBLIN_ECORRUPT && store->options.mode == GOBLIN_MODE_STORE) {
+        struct gb_damaged_part what = {
+            .part = *part, .key = source->key, .units = damaged, .first_unit = first_unit};
+        if (position < source->resident_len) {
+            what.resident =
+                (struct goblin_slice){source->resident + position, source->resident_len - position};
+        }
+        rc = gb_damaged_read(store, &mover->payloads, &what, buffer);
+    }
+    if (rc == GOBLIN_ECORRUPT) {
+        gb_device_damaged(store, place);
+    } else if (rc < 0) {
+        mover->read_error = rc;
+        gb_device_read_failed(store, place, rc);
+    }
+    return rc;
+}
+
 /* What is whole in RAM is not read again. */
-static int move_direct(struct gb_mover *mover, const struct source *source)
+static int move_direct(struct gb_mover *mover, struct source *source)
 {
     unsigned char *buffer = mover->store->cleaning.moving.buffer;
+    const struct gb_part whole = {
+        .offset = gb_place_offset(source->place), .len = source->size, .to = source->size};
     bool resident = source->resident_len == source->size;
-    int rc = resident ? 0 : read_payload(mover, source, buffer);
+    int rc = resident ? 0 : read_part(mover, source, &whole, 0, &source->damaged, 0);
     if (rc < 0) {
         return rc;
     }
@@ -413,8 +448,9 @@ static int add_extents(struct list *list, const unsigned char *extents, uint32_t
     return 0;
 }
 
-static int feed(struct gb_mover *mover, const struct gb_extent *extent,
-                struct goblin_writer *writer)
+/* `start`: where the extent begins in the object's payload. */
+static int feed(struct gb_mover *mover, const struct source *source, const struct gb_extent *extent,
+                uint64_t start, struct goblin_writer *writer)
 {
     int rc = 0;
     for (uint64_t at = 0; rc == 0 && at < extent->len; at += PART_BYTES) {
@@ -424,11 +460,11 @@ static int feed(struct gb_mover *mover, const struct gb_extent *extent,
             .from = at,
             .to = gb_min(at + PART_BYTES, extent->len),
         };
-        rc = gb_tape_part(&mover->payloads, &part, mover->store->cleaning.moving.buffer);
+        rc = read_part(mover, source, &part, start + at, &writer->damaged, writer->taken / GB_UNIT);
         if (rc == 0) {
             int wrote = goblin_writer_write(writer, mover->store->cleaning.moving.buffer,
                                             part.to - part.from);
-            rc = wrote == -EIO ? -EAGAIN : wrote < 0 ? wrote : 0;
+            rc = wrote < 0 ? wrote : 0;
         }
     }
     return rc;
@@ -487,9 +523,13 @@ static int move_run(struct gb_mover *mover, const struct source *source, uint32_
          end++) {
         len += source->extents[end].len;
     }
+    uint64_t start = 0;
+    for (uint32_t i = 0; i < *at; i++) {
+        start += source->extents[i].len;
+    }
     int rc = gb_writer_begin_move(writer, mover->store, source->key, len);
-    for (; rc == 0 && *at < end; ++*at) {
-        rc = feed(mover, &source->extents[*at], *writer);
+    for (; rc == 0 && *at < end; start += source->extents[(*at)++].len) {
+        rc = feed(mover, source, &source->extents[*at], start, *writer);
     }
     if (rc == 0) {
         count_moved(mover, (uint32_t)source->key.len, len);
@@ -516,7 +556,6 @@ static int move_extents(struct gb_mover *mover, const struct source *source)
         uint32_t count = 0;
         rc = move_run(mover, source, &i, &writers[runs]);
         rc = rc == 0 ? gb_writer_finish_move(writers[runs], &extents, &count) : rc;
-        rc = rc == -EIO && atomic_load(&mover->store->segments.failing_count) > 0 ? -EAGAIN : rc;
         rc = rc == 0 ? add_extents(&list, extents, count) : rc;
         runs++;
     }
@@ -532,10 +571,10 @@ static int move_extents(struct gb_mover *mover, const struct source *source)
 int gb_relocate_object(struct gb_mover *mover, struct goblin_slice key)
 {
     struct source source;
+    mover->read_error = 0;
     int rc = find(mover, key, &source);
     if (rc == 1) {
         rc = source.extents == NULL ? move_direct(mover, &source) : move_extents(mover, &source);
-        rc = rc == -ENODATA ? GOBLIN_ECORRUPT : rc;
     }
     let_go(mover, &source);
     return rc;
@@ -592,7 +631,10 @@ int gb_relocate_keyless(struct gb_mover *mover, const struct gb_record *record)
     gb_lane_lock(lane);
     int rc = gb_lane_begin(lane, &append);
     if (rc == 0) {
-        (void)gb_lane_commit(lane, &append, gb_store_next_sequence(store));
+        /* With a new sequence, a CLEAR would also remove what came after it. */
+        bool keeps = record->type == GB_RECORD_CLEAR;
+        (void)gb_lane_commit(lane, &append,
+                             keeps ? record->sequence : gb_store_next_sequence(store));
         count_moved(mover, 0, 0);
     }
     gb_lane_unlock(lane);

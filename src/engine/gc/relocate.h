@@ -19,6 +19,8 @@ struct gb_mover {
     uint64_t cost_bytes;       /* the same, as writers are charged: see throttle.h */
     struct gb_record member;   /* of a batch, if the record that is dealt with counts only with the
                                 rest of it: its sequence and membership */
+    int read_error;            /* if that is why the last object was not moved; see `bad_block` of
+                                  `payloads` */
     bool bound;                /* that has a record again */
 };
 
@@ -29,8 +31,9 @@ void gb_mover_fini(struct gb_mover *mover);
 void gb_mover_trim(struct goblin *store, int64_t min_age_ns);
 
 /* Moves what the object has in the segment: its payload or some extents of it, or the list of them.
- * 0: moved, or nothing of it was there. GOBLIN_ECORRUPT, -EIO: it cannot be read; -ENOSPC and
- * others: there is no room for it. */
+ * In store mode a damaged value moves too, and stays damaged. Returns 0 if it was moved or nothing
+ * of it was there; GOBLIN_ECORRUPT for a cache's damaged value; otherwise the error of reading
+ * (`read_error`) or writing it. */
 int gb_relocate_object(struct gb_mover *mover, struct goblin_slice key);
 
 /* The short way for what most records are: plain puts that have been replaced, or that are small

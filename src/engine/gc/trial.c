@@ -1,31 +1,90 @@
 /*
- * Trials of retired drives. A drive often fails for a while only: a cable, a controller that starts
- * anew, a path that is switched. So of a retired one some of the segments that are empty are
- * written to now and then, synced and read back; when all of that succeeds, it takes data again.
- * Nothing counts by what lies in such a segment, for it has no header. What had been written to the
- * drive before stays what it was: the segments that failed are emptied before they are used again.
+ * Health probes.
+ *
+ * Problem. Drives and file systems often fail only for a while: a network volume reconnects, a path
+ * is switched, somebody frees space. The store has to notice both the start and the end of such an
+ * outage by itself, without retrying in a tight loop and without taking one bad block for a dead
+ * drive.
+ *
+ * Method. An error makes its drive suspected (disk/outage.h), and the cleaner probes it at once. A
+ * read probe reads the superblock and a segment header. A write probe writes, syncs and reads back
+ * part of an empty segment, which has no header and so does not count. If the probe fails, the outage
+ * is logged, and the probe is repeated with back-off until it passes.
+ *
+ * A passed write probe also returns a retired drive and the segments that were set aside. That obeys
+ * the same back-off, so a segment with a bad block is not reused over and over.
+ *
+ * Invariant. A probe makes nothing durable that was in doubt: see rewrite.h for that.
  */
 #include "engine/gc/trial.h"
 
 #include <errno.h>
+#include <stdalign.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "engine/disk/drive.h"
+#include "engine/disk/drive_read.h"
+#include "engine/gc/victim.h"
 #include "engine/log/headers.h"
 #include "engine/util/faults.h"
 
-#define BYTES   (64 * GB_KIB) /* written to a segment */
-#define WELL_MS GB_TRIAL_PAUSE_MAX_MS
+#define PROBE_BYTES    (64 * GB_KIB)
+#define PROBE_SEGMENTS 3u             /* tried in turn, in case the error is that of one file */
+#define QUIET_MS       INT64_C(60000) /* without a probe, after which the back-off starts over */
 
-/* ---- one segment --------------------------------------------------------------------------- */
+/* ---- segments with records ----------------------------------------------------------------- */
+
+static bool has_header(void *arg, struct gb_segment *segment)
+{
+    const unsigned *drive = arg;
+    return segment->drive == *drive &&
+           (segment->status == GB_SEGMENT_SEALED ||
+            (segment->status == GB_SEGMENT_OPEN && atomic_load(&segment->written) > 0));
+}
+
+/* Its file stays open, because only the cleaner frees segments. */
+static struct gb_segment *find_in_use(struct goblin *store, unsigned drive, uint32_t first_slot)
+{
+    return gb_segments_visit(&store->segments, first_slot, has_header, &drive);
+}
+
+int gb_trial_reads(struct goblin *store, unsigned drive)
+{
+    int rc = gb_drive_probe_read(&store->drives[drive]);
+    struct gb_segment *segment = rc == 0 ? find_in_use(store, drive, 0) : NULL;
+    for (unsigned tried = 0; segment != NULL && tried < PROBE_SEGMENTS; tried++) {
+        alignas(GB_BLOCK) unsigned char block[GB_BLOCK];
+        int64_t n = store->io->ops->file_read(segment->file, block, sizeof(block), 0);
+        if (n >= 0) {
+            gb_store_count_read(store, (uint64_t)n);
+            return 0;
+        }
+        rc = gb_fault_of_read(n);
+        segment = find_in_use(store, drive, segment->slot + 1);
+    }
+    return rc;
+}
+
+/* The write probe of a drive without an empty segment: a header is written again, unchanged. */
+static int rewrite_header(struct goblin *store, struct gb_segment *segment)
+{
+    int rc = gb_headers_write(store, segment, 1);
+    if (rc < 0 || !atomic_load(&segment->unsafe)) {
+        return rc < 0 ? rc : gb_segment_sync(&store->segments, segment);
+    }
+    gb_store_count_sync(store);
+    return store->io->ops->file_sync(segment->file); /* the segment stays unsafe */
+}
+
+/* ---- empty segments ------------------------------------------------------------------------ */
 
 static int write_and_read(struct goblin *store, const struct gb_segment *segment,
                           unsigned char *buffer, uint64_t len)
 {
     const struct gb_io_ops *ops = store->io->ops;
     unsigned char *back = buffer + len;
-    uint64_t mark = gb_store_next_sequence(store); /* what lies there is from no earlier trial */
+    uint64_t mark = gb_store_next_sequence(store); /* unlike that of any earlier probe */
     for (uint64_t at = 0; at < len; at += sizeof(mark)) {
         uint64_t word = mark + (at << 32);
         memcpy(buffer + at, &word, sizeof(word));
@@ -42,56 +101,54 @@ static int write_and_read(struct goblin *store, const struct gb_segment *segment
     }
     (void)ops->file_advise_away(segment->file);
     n = ops->file_read(segment->file, back, len, GB_SEGMENT_HEADER);
-    gb_store_count_read(store, len);
     if (n < 0) {
-        return (int)n;
+        return gb_fault_of_read(n);
     }
-    return (uint64_t)n == len && memcmp(buffer, back, len) == 0 ? 0 : GOBLIN_ECORRUPT;
+    gb_store_count_read(store, len);
+    return (uint64_t)n == len && memcmp(buffer, back, len) == 0 ? 0 : -EIO;
 }
 
-static int try_segment(struct goblin *store, struct gb_segment *segment)
+static int try_segment(struct goblin *store, const struct gb_segment *segment)
 {
     uint64_t room = gb_segment_header_at(store->segments.segment_bytes, 1) - GB_SEGMENT_HEADER;
-    uint64_t len = gb_min(BYTES, gb_align_down(room, GB_BLOCK));
+    uint64_t len = gb_min(PROBE_BYTES, gb_align_down(room, GB_BLOCK));
     void *buffer = NULL;
     if (posix_memalign(&buffer, GB_BLOCK, 2 * len) != 0) {
         return -ENOMEM;
     }
-    int rc = gb_segment_open_file(&store->segments, segment, true);
-    rc = rc < 0 ? rc : write_and_read(store, segment, buffer, len);
+    int rc = write_and_read(store, segment, buffer, len);
     free(buffer);
     return rc;
 }
 
-static int64_t longer(int64_t pause_ms)
+/* A file that cannot be made says nothing about writes to those that exist. */
+static int probe_writes(struct goblin *store, unsigned drive)
 {
-    return 2 * pause_ms < GB_TRIAL_PAUSE_MAX_MS ? 2 * pause_ms : GB_TRIAL_PAUSE_MAX_MS;
-}
-
-/* ---- one drive ----------------------------------------------------------------------------- */
-
-/* As many segments as had to fail. -ENOENT: it has none that is empty. */
-static int try_segments(struct goblin *store, unsigned drive)
-{
-    struct gb_segment *segment = NULL;
-    int rc = -ENOENT;
-    for (unsigned tried = 0; tried < GB_DRIVE_FAILURES_MAX;) {
-        segment = gb_segments_spare(&store->segments, drive, segment);
+    struct gb_segments *segments = &store->segments;
+    int open_error = 0;
+    int write_error = 0;
+    uint32_t slot = 0;
+    for (unsigned tried = 0; tried < PROBE_SEGMENTS; tried++) {
+        struct gb_segment *segment = gb_segments_borrow(segments, drive, slot);
         if (segment == NULL) {
             break;
         }
-        int one = try_segment(store, segment);
-        if (gb_fault_is_lack(one)) {
-            continue; /* that says nothing of the drive */
-        }
-        rc = one;
-        tried++;
-        if (rc < 0) {
-            break;
+        slot = segment->slot + 1;
+        open_error = segment->file == NULL ? gb_segment_open_file(segments, segment, true) : 0;
+        write_error = open_error == 0 ? try_segment(store, segment) : write_error;
+        gb_segments_end_borrow(segments, segment);
+        if (open_error == 0 && write_error == 0) {
+            return 0;
         }
     }
-    return rc;
+    struct gb_segment *in_use = write_error == 0 ? find_in_use(store, drive, 0) : NULL;
+    if (in_use != NULL) {
+        return rewrite_header(store, in_use);
+    }
+    return write_error < 0 ? write_error : open_error;
 }
+
+/* ---- one drive ----------------------------------------------------------------------------- */
 
 /* Notes of strayed lanes may have missed it, or torn what it had. Where a drive is the only one
  * there are none, and its newest identity is not touched. */
@@ -107,56 +164,127 @@ static int renew_identity(struct goblin *store, struct gb_drive *drive)
     return rc;
 }
 
-static void try_drive(struct goblin *store, unsigned number, int64_t now_ms)
+/* Clears a suspicion before the probe, so that an error during the probe raises it again. Returns the
+ * state before. */
+static enum gb_outage_state begin_probe(const struct goblin *store, struct gb_outage *outage)
 {
-    struct gb_drive *drive = &store->drives[number];
-    struct gb_trials *trials = &drive->trials;
-    trials->count++;
-    gb_tally_add_shared(&store->tally, GB_COUNT_drive_trials, 1);
-    int rc = try_segments(store, number);
-    rc = rc < 0 ? rc : renew_identity(store, drive);
-    trials->since_ms = now_ms;
-    if (rc < 0) {
-        trials->pause_ms = longer(trials->pause_ms);
-        if (rc == -ENOENT) {
-            gb_segments_unstick(&store->segments, number); /* perhaps one can be emptied now */
-        }
-        return;
+    /* A writer need not wait for the back-off if a right or resource was missing: such a probe fails
+     * at once, and burdens no drive. */
+    if (atomic_load(&store->cleaning.waiting) > 0 && gb_fault_is_lack(gb_outage_error(outage))) {
+        return GB_OUTAGE_ENDING;
     }
-    trials->waiting = false;
-    gb_segments_return(&store->segments, number);
-    gb_tally_add_shared(&store->tally, GB_COUNT_drive_returns, 1);
-    gb_store_log(store, GOBLIN_LOG_WARN, "%s: the drive passed health probe %u and is in use again",
-                 drive->dir, trials->count);
-    trials->count = 0;
-    gb_store_poke(store, GB_CLEANER);
+    int state = GB_OUTAGE_SUSPECTED;
+    (void)atomic_compare_exchange_strong(&outage->state, &state, GB_OUTAGE_NONE);
+    return (enum gb_outage_state)state;
 }
 
-/* It has been retired since the last round. A drive that soon fails again waits longer. */
-static void begin_waiting(struct gb_trials *trials, int64_t now_ms)
+/* Records the result of a probe, and logs the start or the end of an outage. `kind` is "reads" or
+ * "writes". */
+static void end_probe(struct goblin *store, const struct gb_drive *drive, struct gb_outage *outage,
+                      const char *kind, int rc)
 {
-    bool anew = trials->pause_ms == 0 || now_ms - trials->since_ms > WELL_MS;
-    trials->pause_ms = anew ? GB_TRIAL_PAUSE_MS : longer(trials->pause_ms);
-    trials->since_ms = now_ms;
-    trials->waiting = true;
+    bool was_confirmed = gb_outage_error(outage) < 0;
+    if (rc < 0) {
+        atomic_store(&outage->error, rc);
+        atomic_store(&outage->state, GB_OUTAGE_CONFIRMED);
+    }
+    if (rc < 0 && !was_confirmed) {
+        gb_store_log(store, GOBLIN_LOG_ERROR,
+                     "%s: %s are failing (%s); the drive is probed until it recovers", drive->dir,
+                     kind, goblin_strerror(rc));
+    } else if (rc == 0 && was_confirmed) {
+        atomic_store(&outage->state, GB_OUTAGE_NONE);
+        gb_store_log(store, GOBLIN_LOG_WARN, "%s: %s work again", drive->dir, kind);
+        gb_victim_forget_failures(store);
+    }
+}
+
+/* Whether the pause since the last scheduled probe is over. If so, the next one begins. */
+static bool take_turn(struct gb_backoff *backoff, int64_t now_ms, bool ongoing)
+{
+    if (!gb_backoff_is_due(backoff, now_ms)) {
+        return false;
+    }
+    if (!ongoing && now_ms - backoff->since_ms > QUIET_MS) {
+        *backoff = (struct gb_backoff){0};
+    }
+    gb_backoff_extend(backoff, now_ms);
+    return true;
+}
+
+static void check_reads(struct goblin *store, unsigned number)
+{
+    struct gb_drive *drive = &store->drives[number];
+    struct gb_outage *outage = &drive->read_outage;
+    enum gb_outage_state state = begin_probe(store, outage);
+    if (state == GB_OUTAGE_NONE || (state == GB_OUTAGE_CONFIRMED &&
+                                    !take_turn(&outage->backoff, gb_device_now_ms(store), true))) {
+        return;
+    }
+    int rc = gb_trial_reads(store, number);
+    uint64_t place = atomic_load(&outage->place);
+    if (rc == 0 && state == GB_OUTAGE_SUSPECTED && gb_device_is_news(store, place)) {
+        gb_store_log(
+            store, GOBLIN_LOG_ERROR,
+            "segment %u, offset %llu: could not be read (%s), but the rest of the drive can",
+            gb_place_slot(place), (unsigned long long)gb_place_offset(place),
+            goblin_strerror(atomic_load(&outage->error)));
+    }
+    if (rc == 0) {
+        outage->backoff = (struct gb_backoff){0};
+    }
+    end_probe(store, drive, outage, "reads", rc);
+}
+
+static void check_writes(struct goblin *store, unsigned number)
+{
+    struct gb_segments *segments = &store->segments;
+    struct gb_drive *drive = &store->drives[number];
+    struct gb_outage *outage = &drive->write_outage;
+    bool retired = gb_segments_is_retired(segments, number);
+    enum gb_outage_state state = begin_probe(store, outage);
+    if (state == GB_OUTAGE_NONE && !retired && !gb_segments_has_set_aside(segments, number)) {
+        return;
+    }
+    bool scheduled =
+        take_turn(&outage->backoff, gb_device_now_ms(store), state >= GB_OUTAGE_CONFIRMED);
+    if (!scheduled && (state == GB_OUTAGE_NONE || state == GB_OUTAGE_CONFIRMED)) {
+        return;
+    }
+    gb_tally_add_shared(&store->tally, GB_COUNT_drive_trials, retired);
+    int rc = probe_writes(store, number);
+    rc = rc == 0 && retired && scheduled ? renew_identity(store, drive) : rc;
+    end_probe(store, drive, outage, "writes", rc);
+    if (rc < 0 || (!scheduled && (retired || state != GB_OUTAGE_ENDING))) {
+        return;
+    }
+    gb_segments_return(segments, number);
+    if (retired) {
+        gb_tally_add_shared(&store->tally, GB_COUNT_drive_returns, 1);
+        gb_store_log(store, GOBLIN_LOG_WARN,
+                     "%s: the drive passed a health probe and is in use again", drive->dir);
+    }
+    gb_store_poke(store, GB_KEEPER | GB_CLEANER);
 }
 
 void gb_trial_round(struct goblin *store)
 {
     for (unsigned i = 0; i < store->drive_count; i++) {
-        struct gb_trials *trials = &store->drives[i].trials;
-        if (!gb_segments_is_retired(&store->segments, i)) {
-            continue;
+        if (!store->drives[i].missing) {
+            check_reads(store, i);
+            check_writes(store, i);
         }
-        int64_t now_ms = gb_store_now_ms(store);
-        if (!trials->waiting) {
-            begin_waiting(trials, now_ms);
+    }
+}
+
+void gb_trial_suspects(struct goblin *store)
+{
+    for (unsigned i = 0; i < store->drive_count; i++) {
+        if (atomic_load(&store->drives[i].read_outage.state) == GB_OUTAGE_SUSPECTED) {
+            check_reads(store, i);
         }
-        if (now_ms < trials->since_ms) {
-            trials->since_ms = now_ms; /* the clock was set back */
-        }
-        if (now_ms - trials->since_ms >= trials->pause_ms) {
-            try_drive(store, i, now_ms);
+        if (atomic_load(&store->drives[i].write_outage.state) == GB_OUTAGE_SUSPECTED) {
+            check_writes(store, i);
         }
     }
 }

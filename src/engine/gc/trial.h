@@ -1,13 +1,17 @@
-/* Trials: whether a drive that was retired takes data again. The cleaner's. */
+/* Health probes: whether a drive that returned errors works. Run by the cleaner. */
 #ifndef GB_ENGINE_TRIAL_H
 #define GB_ENGINE_TRIAL_H
 
 #include "engine/core/store.h"
 
-#define GB_TRIAL_PAUSE_MS     INT64_C(10000)   /* before the first one */
-#define GB_TRIAL_PAUSE_MAX_MS INT64_C(3600000) /* and before each when all have failed */
-
-/* Tries every retired drive whose time has come by the store's clock. */
+/* Runs every probe that is due. */
 void gb_trial_round(struct goblin *store);
+
+/* Probes only the drives that are suspected, so that afterwards each either works or has a confirmed
+ * outage. Costs nothing while there is none. */
+void gb_trial_suspects(struct goblin *store);
+
+/* Reads the drive's superblock and one of its segments. Returns 0 or the error. */
+int gb_trial_reads(struct goblin *store, unsigned drive);
 
 #endif

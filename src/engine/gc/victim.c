@@ -8,8 +8,14 @@
  *
  * Space that holds no record is won as well: the padding of small flushes, and the unwritten end of
  * a segment that was open when the store was closed or killed.
+ *
+ * Errors must not make collection do harm. A segment is passed over while its drive has an outage,
+ * or while it waits for its next attempt. Nothing more is moved while an emptied segment cannot be
+ * freed, and a cache does not evict what a pause of a few seconds would save.
  */
 #include "engine/gc/victim.h"
+
+#include "engine/gc/rewrite.h"
 
 #define STORE_GARBAGE_SHARE 32u /* a store moves what is left of a segment with 1/32 dead */
 #define CACHE_LIVE_SHARE    2u  /* a cache, of one with at most 1/2 alive */
@@ -19,6 +25,7 @@
 #define PILE_SHARE          16u /* tombstones of a lane, as a part of its log, that are too many */
 
 /* Above every other score, which is at most an age: a 64-bit number. */
+#define URGENT_FIRST  0x1p240
 #define DEAD_FIRST    0x1p160
 #define FAILING_FIRST 0x1p80
 
@@ -37,7 +44,28 @@ struct survey {
     struct lane_survey lanes[GB_LANES_MAX];
     uint64_t newest; /* generation */
     uint32_t free_count;
+    struct obstacles {
+        int64_t now_ms;
+        bool unreleased; /* an emptied segment waits for its records to become durable elsewhere */
+        bool recent_error; /* a segment was deferred only lately */
+    } obstacles;           /* only the cleaner's surveys have them */
 };
+
+static bool is_emptied(const struct gb_segment *segment)
+{
+    return segment->cleaning.phase == GB_PHASE_EMPTIED && segment->status == GB_SEGMENT_SEALED;
+}
+
+static bool find_obstacle(void *arg, struct gb_segment *segment)
+{
+    struct obstacles *obstacles = arg;
+    int error = atomic_load(&segment->cleaning.error);
+    obstacles->unreleased |= is_emptied(segment);
+    obstacles->recent_error |= error < 0 && error != -ENOSPC &&
+                               segment->status == GB_SEGMENT_SEALED &&
+                               segment->cleaning.collect.pause_ms < GB_BACKOFF_MAX_MS;
+    return false;
+}
 
 static bool survey_segment(void *arg, struct gb_segment *segment)
 {
@@ -71,11 +99,54 @@ static bool is_oldest(const struct survey *survey, const struct gb_segment *segm
     return survey->lanes[segment->lane].oldest == segment->generation;
 }
 
+/* Until its records have been moved, its lane can make nothing durable. */
+static bool is_urgent(const struct goblin *store, const struct gb_segment *segment)
+{
+    return gb_segment_is_in_doubt(segment) ||
+           (atomic_load(&segment->failing) && store->lanes[segment->lane].lost_serial != 0 &&
+            atomic_load(&segment->pending) == 0);
+}
+
 static bool can_be_emptied(const struct survey *survey, const struct gb_segment *segment)
 {
+    bool failing = atomic_load(&segment->failing);
     return segment->status == GB_SEGMENT_SEALED && segment->generation <= survey->newest &&
-           !segment->stuck && atomic_load(&segment->pending) == 0 &&
-           (!segment->guarded || is_oldest(survey, segment));
+           (atomic_load(&segment->pending) == 0 || is_urgent(survey->store, segment)) &&
+           (!segment->guarded || failing || is_oldest(survey, segment));
+}
+
+static struct gb_victim victim_of(const struct survey *survey, struct gb_segment *segment,
+                                  bool evict)
+{
+    /* The tombstones of an urgent one move too: its lane counts as durable before it is wiped. */
+    bool oldest = is_oldest(survey, segment) && (evict || !is_urgent(survey->store, segment));
+    return (struct gb_victim){.segment = segment,
+                              .oldest = oldest,
+                              .streaming = atomic_load(&segment->pending) > 0,
+                              .evict = evict};
+}
+
+/* Whether it can be emptied, and no error speaks against trying now. */
+static bool is_available(const struct survey *survey, struct gb_segment *segment, bool evict)
+{
+    const struct goblin *store = survey->store;
+    const struct gb_drive *drive = gb_store_drive(store, segment);
+    if (!can_be_emptied(survey, segment) ||
+        !gb_backoff_is_due(&segment->cleaning.collect, survey->obstacles.now_ms)) {
+        return false;
+    }
+    const struct gb_victim victim = victim_of(survey, segment, evict);
+    bool unread = is_emptied(segment) || gb_victim_is_outdated(store, &victim);
+    if (!unread && gb_outage_error(&drive->read_outage) < 0) {
+        return false;
+    }
+    if (atomic_load(&segment->failing) && !evict) {
+        /* Writing it again needs no space, so that is tried first. */
+        return !gb_rewrite_applies(store, segment) || segment->cleaning.rewrite.pause_ms > 0;
+    }
+    bool last_resort = evict && survey->free_count == 0;
+    bool waits = survey->obstacles.unreleased || (evict && survey->obstacles.recent_error);
+    return gb_outage_error(&drive->write_outage) == 0 && (unread || last_resort || !waits);
 }
 
 /* On a drive that is not written to nothing can be won; but what failed there is to be saved. */
@@ -129,10 +200,14 @@ static double score(const struct goblin *store, const struct survey *survey,
     const struct yield yield = yield_of(store, survey, segment);
     uint64_t moves = yield.moves;
     double age = (double)(survey->newest - segment->generation + 1);
-    if (moves == 0) {
+    if (is_urgent(store, segment)) {
+        return URGENT_FIRST * age;
+    }
+    if (moves == 0 || is_emptied(segment)) {
         return DEAD_FIRST * age;
     }
-    if (atomic_load(&segment->failing)) {
+    /* Moving one that is full may take more than one free segment. */
+    if (atomic_load(&segment->failing) && survey->free_count > 1) {
         return FAILING_FIRST * age;
     }
     bool has_target = survey->free_count > 0 || survey->lanes[segment->lane].open;
@@ -157,7 +232,7 @@ struct choice {
 static bool choose_best(void *arg, struct gb_segment *segment)
 {
     struct choice *choice = arg;
-    bool candidate = can_be_emptied(choice->survey, segment) && !segment->cramped &&
+    bool candidate = is_available(choice->survey, segment, false) && !segment->cramped &&
                      (!choice->failing || atomic_load(&segment->failing));
     double now = candidate ? score(choice->survey->store, choice->survey, segment) : -1;
     if (now > choice->most) {
@@ -174,7 +249,8 @@ static bool choose_oldest(void *arg, struct gb_segment *segment)
     struct choice *choice = arg;
     const struct survey *survey = choice->survey;
     const struct gb_segment *best = choice->best;
-    if (!can_be_emptied(survey, segment) || !wins_room(survey->store, segment)) {
+    if (!is_available(survey, segment, true) || atomic_load(&segment->pending) > 0 ||
+        !wins_room(survey->store, segment)) {
         return false;
     }
     bool first = is_oldest(survey, segment);
@@ -191,8 +267,8 @@ static bool choose_to_reopen(void *arg, struct gb_segment *segment)
 {
     struct choice *choice = arg;
     const struct survey *survey = choice->survey;
-    if (survey->lanes[segment->lane].open || !can_be_emptied(survey, segment) || segment->cramped ||
-        !wins_room(survey->store, segment)) {
+    if (survey->lanes[segment->lane].open || !is_available(survey, segment, false) ||
+        segment->cramped || !wins_room(survey->store, segment)) {
         return false;
     }
     uint64_t whole = survey->store->segments.segment_bytes;
@@ -211,7 +287,7 @@ static bool is_under_pile(void *arg, struct gb_segment *segment)
 {
     const struct survey *survey = arg;
     const struct lane_survey *lane = &survey->lanes[segment->lane];
-    return is_oldest(survey, segment) && can_be_emptied(survey, segment) &&
+    return is_oldest(survey, segment) && is_available(survey, segment, false) &&
            lane->kept_bytes > survey->store->segments.segment_bytes &&
            lane->kept_bytes > lane->log_bytes / PILE_SHARE;
 }
@@ -223,12 +299,57 @@ void gb_victim_retry_all(struct goblin *store)
     }
 }
 
+void gb_victim_defer(struct goblin *store, struct gb_segment *segment, int error)
+{
+    atomic_store(&segment->cleaning.error, error);
+    if (segment->cleaning.failures++ > 0) {
+        gb_backoff_extend(&segment->cleaning.collect, gb_device_now_ms(store));
+    }
+}
+
+static bool forget_failures(void *arg, struct gb_segment *segment)
+{
+    (void)arg;
+    segment->cleaning.collect = segment->cleaning.rewrite = (struct gb_backoff){0};
+    atomic_store(&segment->cleaning.error, 0);
+    return false;
+}
+
+void gb_victim_forget_failures(struct goblin *store)
+{
+    (void)gb_segments_visit(&store->segments, 0, forget_failures, NULL);
+}
+
+static bool expire_error(void *arg, struct gb_segment *segment)
+{
+    const int64_t *now_ms = arg;
+    if (atomic_load(&segment->cleaning.error) < 0 && !gb_segment_is_in_doubt(segment) &&
+        gb_backoff_is_due(&segment->cleaning.collect, *now_ms)) {
+        atomic_store(&segment->cleaning.error, 0);
+    }
+    return false;
+}
+
+void gb_victim_expire_errors(struct goblin *store)
+{
+    int64_t now_ms = gb_device_now_ms(store);
+    (void)gb_segments_visit(&store->segments, 0, expire_error, &now_ms);
+}
+
+static void take_cleaners_survey(struct goblin *store, struct survey *survey)
+{
+    take_survey(store, survey);
+    survey->obstacles.now_ms = gb_device_now_ms(store);
+    (void)gb_segments_visit(&store->segments, 0, find_obstacle, &survey->obstacles);
+}
+
 bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_victim *victim)
 {
     struct gb_segments *segments = &store->segments;
     struct survey survey;
     *victim = (struct gb_victim){.segment = NULL};
-    take_survey(store, &survey);
+    take_cleaners_survey(store, &survey);
+    bool evict = false;
     bool cache = store->options.mode == GOBLIN_MODE_CACHE;
     struct choice choice = {.survey = &survey, .failing = effort == GB_EFFORT_SAVE};
     /* Every other time, so that the rest has its share. */
@@ -247,11 +368,10 @@ bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_vic
     }
     if (choice.best == NULL && cache && effort >= GB_EFFORT_ANY) {
         (void)gb_segments_visit(segments, 0, choose_oldest, &choice);
-        victim->evict = choice.best != NULL;
+        evict = true;
     }
     if (choice.best != NULL) {
-        victim->segment = choice.best;
-        victim->oldest = is_oldest(&survey, choice.best);
+        *victim = victim_of(&survey, choice.best, evict);
         gb_segments_claim(segments, choice.best);
     }
     return choice.best != NULL;
@@ -264,7 +384,7 @@ bool gb_victim_claim(struct goblin *store, struct gb_segment *segment, struct gb
     if (!can_be_emptied(&survey, segment)) {
         return false;
     }
-    *victim = (struct gb_victim){.segment = segment, .oldest = is_oldest(&survey, segment)};
+    *victim = victim_of(&survey, segment, false);
     gb_segments_claim(&store->segments, segment);
     return true;
 }
@@ -312,7 +432,7 @@ static bool is_outlived(void *arg, struct gb_segment *segment)
 {
     const struct survey *survey = arg;
     const struct gb_victim other = {.segment = segment, .oldest = is_oldest(survey, segment)};
-    return segment->outlived && can_be_emptied(survey, segment) &&
+    return segment->outlived && is_available(survey, segment, false) &&
            wins_room(survey->store, segment) && gb_victim_is_outdated(survey->store, &other);
 }
 
@@ -320,7 +440,7 @@ unsigned gb_victim_choose_others(struct goblin *store, struct gb_segment **other
 {
     struct survey survey;
     unsigned count = 0;
-    take_survey(store, &survey);
+    take_cleaners_survey(store, &survey);
     for (uint32_t slot = 0; count < most; slot = others[count++]->slot + 1) {
         others[count] = gb_segments_visit(&store->segments, slot, is_outlived, &survey);
         if (others[count] == NULL) {

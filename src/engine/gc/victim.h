@@ -9,6 +9,7 @@
 struct gb_victim {
     struct gb_segment *segment; /* marked as reclaiming */
     bool oldest;                /* of its lane: its tombstones guard against nothing any more */
+    bool streaming;             /* a stream still writes to it: it is emptied, but not freed */
     bool evict;                 /* what has not been read leaves; else all that lives moves on */
 };
 
@@ -31,6 +32,14 @@ uint64_t gb_victim_gains_bytes(struct goblin *store);
 
 /* Segments marked `cramped` are passed over until this call. */
 void gb_victim_retry_all(struct goblin *store);
+
+/* Collecting the segment failed: it is tried again with back-off. `error` is what writers that wait
+ * for space are told. */
+void gb_victim_defer(struct goblin *store, struct gb_segment *segment, int error);
+/* Errors have ended: all deferred segments may be tried at once. */
+void gb_victim_forget_failures(struct goblin *store);
+/* No victim was found: deferred segments whose turn has come are no longer a reason for that. */
+void gb_victim_expire_errors(struct goblin *store);
 
 /* Whether its records need not be looked at: nothing of it lives, and it guards against nothing
  * that is older. Either there is no such in its lane; or it holds no deletes, and whatever its

@@ -256,10 +256,11 @@ static int write_notes(struct goblin *store, uint64_t settled)
         rc = rc >= 0 ? rc : wrote;
     }
     store->batches.named |= all;
-    if (rc < 0) {
+    if (rc < 0 && rc != store->batches.note_error) {
         gb_store_log(store, GOBLIN_LOG_WARN, "recording completed batches failed: %s",
                      goblin_strerror(rc));
     }
+    store->batches.note_error = rc;
     return rc < 0 ? rc : 0;
 }
 
@@ -328,9 +329,7 @@ bool gb_batches_overdue(struct goblin *store)
     return exceeds(store, OVERDUE * gb_batches_members_max(store));
 }
 
-void gb_batches_round(struct goblin *store)
+int gb_batches_round(struct goblin *store)
 {
-    if (exceeds(store, gb_batches_members_max(store))) {
-        (void)gb_batches_settle(store); /* or in the next round */
-    }
+    return exceeds(store, gb_batches_members_max(store)) ? gb_batches_settle(store) : 0;
 }

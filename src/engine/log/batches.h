@@ -66,7 +66,7 @@ int gb_batches_secure(struct goblin *store, enum goblin_durability durability);
 /* Settles every batch that has been laid. Blocks: on the device. No lock is held. */
 int gb_batches_settle(struct goblin *store);
 /* The cleaner's: if so much is unsettled that opening would take long, or much memory. */
-void gb_batches_round(struct goblin *store);
+int gb_batches_round(struct goblin *store);
 /* Whether a writer should do that himself. */
 bool gb_batches_overdue(struct goblin *store);
 

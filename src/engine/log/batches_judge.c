@@ -6,9 +6,9 @@
 
 #include "engine/core/store.h"
 #include "engine/disk/drive.h"
+#include "engine/disk/drive_read.h"
 #include "engine/log/batches.h"
 #include "engine/log/batches_internal.h"
-#include "engine/util/faults.h"
 
 void gb_batches_forget_log(struct gb_batches *batches)
 {
@@ -21,7 +21,8 @@ void gb_batches_forget_log(struct gb_batches *batches)
 
 /* ---- the notes ------------------------------------------------------------------------------- */
 
-/* 1: it says something; 0: it is not there; negative: what it says cannot be read. */
+/* 1: it says something; 0: it is not there; GOBLIN_ECORRUPT: both copies are damaged or in bad blocks;
+ * any other error ends the opening. */
 static int read_note(struct goblin *store, const struct gb_drive *drive, uint64_t *settled)
 {
     struct gb_io *io = store->io;
@@ -32,13 +33,16 @@ static int read_note(struct goblin *store, const struct gb_drive *drive, uint64_
     if (rc < 0) {
         return rc == -ENOENT ? 0 : rc;
     }
+    (void)io->ops->file_advise_away(file); /* the page cache may keep a note whose sync failed */
     bool first = true; /* a crash was faster than the first note: the second block is begun when the
                           first is safe */
     for (unsigned copy = 0; copy < 2; copy++) {
         unsigned char block[GB_BLOCK] = {0};
         struct gb_settled note;
-        int64_t got = io->ops->file_read(file, block, sizeof(block), copy * (uint64_t)GB_BLOCK);
-        if (got < 0 && gb_fault_is_lack((int)got)) {
+        bool bad_block = false;
+        int64_t got =
+            gb_drive_read(drive, file, block, sizeof(block), copy * (uint64_t)GB_BLOCK, &bad_block);
+        if (got < 0 && !bad_block) {
             io->ops->file_close(file);
             return (int)got;
         }
@@ -62,7 +66,7 @@ int gb_batches_load(struct goblin *store)
     int fault = 0;
     for (unsigned i = 0; i < store->drive_count; i++) {
         int rc = store->drives[i].missing ? 0 : read_note(store, &store->drives[i], &settled);
-        if (gb_fault_is_lack(rc)) {
+        if (rc < 0 && rc != GOBLIN_ECORRUPT) {
             return rc;
         }
         told |= rc == 1;

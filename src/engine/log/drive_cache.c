@@ -175,7 +175,7 @@ static void sync_drive(struct goblin *store, unsigned drive)
     for (uint32_t i = 0; i < segments->count && !gb_fault_is_no_access(rc); i++) {
         struct gb_segment *segment = &segments->table[i];
         if (may_have_lost(segments, segment, drive) && !atomic_exchange(&segment->unsafe, true)) {
-            (void)gb_segments_fail(segments, segment, true, rc);
+            (void)gb_segments_fail(segments, segment, rc);
         }
     }
 }

@@ -9,6 +9,7 @@
 #include "base/explain.h"
 #include "engine/disk/config.h"
 #include "engine/disk/drive.h"
+#include "engine/disk/drive_read.h"
 #include "engine/io/io_many.h"
 #include "engine/util/faults.h"
 
@@ -37,10 +38,12 @@ static int look_at(struct goblin *store, const struct gb_segment *segment, unsig
                    struct gb_segment_header *header, int *fault)
 {
     alignas(GB_BLOCK) unsigned char block[GB_BLOCK];
-    int64_t n = store->io->ops->file_read(segment->file, block, GB_BLOCK, place_of(store, copy));
+    bool bad_block = false;
+    int64_t n = gb_drive_read(gb_store_drive(store, segment), segment->file, block, GB_BLOCK,
+                              place_of(store, copy), &bad_block);
     if (n < 0) {
         *fault = (int)n;
-        return gb_fault_is_lack((int)n) ? (int)n : GB_COPY_UNREADABLE;
+        return bad_block ? GB_COPY_UNREADABLE : (int)n;
     }
     gb_store_count_read(store, (uint64_t)n);
     /* A file that a crash left short reads as if it had been given its size. */
@@ -64,12 +67,14 @@ int gb_headers_look(struct goblin *store, const struct gb_segment *segment,
 {
     *headers = (struct gb_headers){.fault = 0};
     struct gb_segment_header found[GB_HEADER_COPIES];
+    int unreadable = 0;
     for (unsigned copy = 0; copy < GB_HEADER_COPIES; copy++) {
         int rc = look_at(store, segment, copy, &found[copy], &headers->fault);
         if (rc < 0) {
             return rc;
         }
         headers->copies[copy] = (enum gb_copy)rc;
+        unreadable = rc == GB_COPY_UNREADABLE ? headers->fault : unreadable;
         headers->empty |= rc == GB_COPY_ZERO || rc == GB_COPY_TORN;
         if (rc == GB_COPY_GOOD &&
             (!headers->good || found[copy].generation > headers->header.generation)) {
@@ -77,6 +82,7 @@ int gb_headers_look(struct goblin *store, const struct gb_segment *segment,
             headers->good = true;
         }
     }
+    headers->fault = unreadable < 0 ? unreadable : headers->fault;
     headers->empty &= !headers->good;
     /* Two good ones differ where the device has lost a write: the older one is none. */
     for (unsigned copy = 0; copy < GB_HEADER_COPIES; copy++) {
@@ -119,8 +125,9 @@ static void note_mending(struct goblin *store, struct gb_segment *segment,
     if (hurt && headers->good) {
         gb_tally_add_shared(&store->tally, GB_COUNT_headers_by_copy, 1);
         gb_store_log(store, GOBLIN_LOG_WARN,
-                     "segment %u: one of its two headers cannot be read (%s): using the other",
-                     segment->slot, goblin_strerror(headers->fault));
+                     "segment %u: one of its two headers %s (%s): using the other", segment->slot,
+                     headers->fault == GOBLIN_ECORRUPT ? "is damaged" : "could not be read",
+                     goblin_strerror(headers->fault));
     }
 }
 
@@ -171,6 +178,62 @@ static void lose(struct goblin *store, struct gb_segment *segment)
     store->segments.free_count--;
 }
 
+static int read_or_lose(struct goblin *store, struct gb_segment *segment,
+                        struct goblin_error *error)
+{
+    int doubt = 0;
+    int rc = read_segment(store, segment, &doubt);
+    if (rc < 0 && rc != GOBLIN_EFORMAT) {
+        gb_explain_set(error, "%s/" GB_SEGMENT_NAME ": could not be read: %s",
+                       gb_store_drive(store, segment)->dir, segment->slot, goblin_strerror(rc));
+    }
+    if (rc == 0 && doubt < 0) {
+        lose(store, segment);
+        segment->doubt = doubt;
+    }
+    return rc;
+}
+
+static bool was_unreadable(const struct gb_segment *segment)
+{
+    return segment->doubt < 0 && segment->doubt != GOBLIN_ECORRUPT;
+}
+
+/* Whether a segment file of the drive can be read now. */
+static bool has_readable_segment(struct goblin *store, const struct gb_drive *drive)
+{
+    for (uint32_t i = 0; i < drive->identity.slot_count; i++) {
+        struct gb_segment *segment = &store->segments.table[drive->identity.first_slot + i];
+        alignas(GB_BLOCK) unsigned char block[GB_BLOCK];
+        if (segment->file != NULL &&
+            store->io->ops->file_read(segment->file, block, GB_BLOCK, 0) >= 0) {
+            gb_store_count_read(store, GB_BLOCK);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* An error can cover all segment files and spare the superblock. So a segment that could not be read
+ * is lost only if it still cannot, right after another one could. */
+static int confirm_loss(struct goblin *store, struct gb_segment *segment,
+                        struct goblin_error *error)
+{
+    const struct gb_drive *drive = gb_store_drive(store, segment);
+    /* Store mode refuses any such loss later. */
+    bool asks = store->options.mode == GOBLIN_MODE_CACHE && !store->options.degraded;
+    if (!has_readable_segment(store, drive) && asks) {
+        return gb_explain_fail(error, segment->doubt,
+                               "%s: no segment file could be read (%s); if that is "
+                               "permanent, open with `degraded` (--degraded)",
+                               drive->dir, goblin_strerror(segment->doubt));
+    }
+    segment->doubt = 0;
+    segment->status = GB_SEGMENT_FREE;
+    store->segments.free_count++;
+    return read_or_lose(store, segment, error);
+}
+
 int gb_headers_read(struct goblin *store, struct goblin_error *error)
 {
     int rc = 0;
@@ -178,18 +241,13 @@ int gb_headers_read(struct goblin *store, struct goblin_error *error)
         struct gb_segment *segment = &store->segments.table[i];
         if (gb_store_drive(store, segment)->missing) {
             lose(store, segment);
-            continue;
+        } else {
+            rc = read_or_lose(store, segment, error);
         }
-        int doubt = 0;
-        rc = read_segment(store, segment, &doubt);
-        if (gb_fault_is_lack(rc)) {
-            gb_explain_set(error, "%s/" GB_SEGMENT_NAME ": %s", gb_store_drive(store, segment)->dir,
-                           segment->slot, goblin_strerror(rc));
-        }
-        if (rc == 0 && doubt < 0) {
-            lose(store, segment);
-            segment->doubt = doubt;
-        }
+    }
+    for (uint32_t i = 0; rc == 0 && i < store->segments.count; i++) {
+        struct gb_segment *segment = &store->segments.table[i];
+        rc = was_unreadable(segment) ? confirm_loss(store, segment, error) : 0;
     }
     return rc;
 }
@@ -213,6 +271,11 @@ static bool is_gone(const struct goblin *store, const struct gb_segment *segment
            !drive->bereft;
 }
 
+static const char *condition_of(const struct gb_segment *segment)
+{
+    return was_unreadable(segment) ? "could not be read" : "are damaged";
+}
+
 static int refuse(const struct goblin *store, const struct gb_segment *segment, unsigned count,
                   struct goblin_error *error)
 {
@@ -221,10 +284,11 @@ static int refuse(const struct goblin *store, const struct gb_segment *segment, 
         path[0] = '\0';
     }
     gb_explain_set(error,
-                   "%s%s: neither header of the segment can be read (%s); its objects are lost, "
+                   "%s%s: both headers of the segment %s (%s); without it its objects are lost, "
                    "and values that it replaced or deleted may reappear: fix the drive, accept the "
-                   "loss with goblin check --repair, or open with `degraded` (--degraded)",
-                   path, count > 1 ? " and others" : "", goblin_strerror(segment->doubt));
+                   "loss with goblin check --repair%s, or open with `degraded` (--degraded)",
+                   path, count > 1 ? " and others" : "", condition_of(segment),
+                   goblin_strerror(segment->doubt), was_unreadable(segment) ? " --yes" : "");
     return GOBLIN_ESEGMENT;
 }
 
@@ -244,9 +308,8 @@ int gb_headers_judge(struct goblin *store, bool exact, struct goblin_error *erro
             first = first == NULL ? segment : first;
             count++;
             gb_store_log(store, GOBLIN_LOG_ERROR,
-                         "segment %u: neither of its headers can be read (%s): its objects are "
-                         "lost",
-                         i, goblin_strerror(segment->doubt));
+                         "segment %u: both of its headers %s (%s): its objects are unavailable", i,
+                         condition_of(segment), goblin_strerror(segment->doubt));
         } else if (exact && segment->held && is_gone(store, segment)) {
             segment->gone = true;
             gb_store_log(store, GOBLIN_LOG_ERROR,
@@ -338,7 +401,7 @@ static void write_anew(struct goblin *store, struct gb_segment *segment)
     }
     rc = rc < 0 ? rc : gb_segment_sync(&store->segments, segment);
     if (rc < 0) {
-        gb_store_write_failed(store, segment, at, rc);
+        gb_device_write_failed(store, segment, at, rc);
     }
 }
 

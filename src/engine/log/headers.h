@@ -19,7 +19,7 @@ enum gb_copy {
     GB_COPY_ZERO,       /* wiped, or never written */
     GB_COPY_TORN,       /* a crash in writing or wiping it left some of its sectors */
     GB_COPY_DAMAGED,    /* anything else, another segment's header too */
-    GB_COPY_UNREADABLE, /* the device does not give it */
+    GB_COPY_UNREADABLE, /* a bad block of a drive that can be read */
 };
 
 struct gb_headers {
@@ -31,7 +31,7 @@ struct gb_headers {
 };
 
 /* Reads both headers of a segment whose file is open. 0, or what ends the opening: GOBLIN_EFORMAT,
- * or a lack (faults.h). */
+ * or a read error other than that of a bad block (drive_read.h). */
 int gb_headers_look(struct goblin *store, const struct gb_segment *segment,
                     struct gb_headers *headers);
 

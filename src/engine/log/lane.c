@@ -312,6 +312,9 @@ static int lay_payload(struct gb_lane *lane, const struct gb_append *append)
     if (rc == 0) {
         rc = lay_until(lane, layout->table_offset);
     }
+    if (append->damaged != NULL && gb_damaged_units_mark(append->damaged, 0, units, table)) {
+        atomic_store(&lane->segment->marked_end, layout->end); /* before the item points here */
+    }
     return rc < 0 ? rc : lay(lane, table, units * GB_SUM_SIZE);
 }
 
@@ -399,23 +402,31 @@ static void note_stray(struct gb_lane *lane, const struct gb_segment *segment)
 }
 
 /* At once, so that whatever is in the segment later is as safe by either header. Where the device
- * refuses it the segment is failing, and the next append turns to another. */
+ * refuses it the segment is failing, and the next append turns to another. During an outage the
+ * header is also synced, so that no segments are used up for records that cannot become durable. */
 static int write_second_header(struct gb_lane *lane)
 {
     struct goblin *store = lane->store;
+    struct gb_segment *segment = lane->segment;
+    struct gb_outage *outage = &store->drives[segment->drive].write_outage;
     gb_lane_stall_begin(lane);
-    note_stray(lane, lane->segment);
-    int rc = gb_headers_write(store, lane->segment, 1);
+    note_stray(lane, segment);
+    int rc = gb_headers_write(store, segment, 1);
+    if (rc == 0 && gb_outage_error(outage) < 0) {
+        rc = store->io->ops->file_sync(segment->file);
+        gb_store_count_sync(store);
+    }
     gb_lane_stall_end(lane);
     if (gb_fault_is_lack(rc)) {
-        rc = gb_segments_give_back(&store->segments, lane->segment, rc);
         lane->segment = NULL;
-        return rc;
+        return gb_segments_give_back(&store->segments, segment, rc);
     }
     if (rc < 0) {
-        lane->segment->unpaired = true;
-        gb_store_write_failed(store, lane->segment,
-                              gb_segment_header_at(store->segments.segment_bytes, 1), rc);
+        segment->unpaired = true;
+        gb_device_write_failed(store, segment,
+                               gb_segment_header_at(store->segments.segment_bytes, 1), rc);
+    } else {
+        gb_outage_note_success(outage);
     }
     return 0;
 }
@@ -458,12 +469,14 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
     };
     int rc = -EIO;
     gb_lane_stall_begin(lane);
-    for (unsigned tries = 0; rc == -EIO && tries < GB_DRIVE_FAILURES_MAX; tries++) {
+    for (unsigned tries = 0; rc < 0 && !gb_fault_is_lack(rc) && tries < GB_DRIVE_FAILURES_MAX;
+         tries++) {
         rc = gb_segments_take(&store->segments, &taking, &lane->segment);
     }
     gb_lane_stall_end(lane);
     if (rc < 0) {
         lane->segment = NULL;
+        lane->refused_headers = 0;
         return rc;
     }
     lane->segment->unpaired = lane->segment->headless = lane->segment->landed = false;
@@ -472,6 +485,7 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
     } else {
         rc = write_second_header(lane);
     }
+    lane->refused_headers = rc < 0 ? lane->refused_headers + 1 : 0;
     if (rc < 0) {
         return rc;
     }

@@ -22,6 +22,7 @@
 #include <stdint.h>
 
 #include "engine/core/store.h"
+#include "engine/format/damaged_units.h"
 
 int gb_lane_init(struct gb_lane *lane, struct goblin *store, unsigned number);
 void gb_lane_fini(struct gb_lane *lane);
@@ -65,10 +66,11 @@ struct gb_append {
     const void *parts[2];    /* in: the inline payload, in up to two parts */
     size_t part_len[2];
     const unsigned char *extents; /* in: PUT with extent_count: the encoded list (also parts[0]) */
-    enum gb_claim claim;          /* in */
-    bool nowait;                  /* in: gb_lane_begin says -EAGAIN rather than that it, or the
+    const struct gb_damaged_units *damaged; /* in: units of the payload to mark, or NULL */
+    enum gb_claim claim;                    /* in */
+    bool nowait; /* in: gb_lane_begin says -EAGAIN rather than that it, or the
                                      commit, waits */
-    bool steady;                  /* in: it says so rather than that it leaves the open segment */
+    bool steady; /* in: it says so rather than that it leaves the open segment */
 
     uint64_t offset;         /* out: of the record */
     struct gb_layout layout; /* out */
@@ -143,19 +145,19 @@ int gb_make_durable(struct goblin *store, struct gb_lane *lane, uint64_t serial,
 
 /* ---- reading what is not written yet ------------------------------------------------------- */
 
-/* Copies [offset, offset + len) of `segment` from the lane's blocks if all of it is there; `end`:
- * where the sums of these bytes end.
- * 1: copied; 0: the device has everything up to `end` now; negative: the write failed. */
-int gb_lane_fetch(struct gb_lane *lane, struct gb_segment *segment, uint64_t offset, void *to,
-                  uint32_t len, uint64_t end);
-
 enum gb_lane_peeked {
     GB_PEEKED_NOTHING, /* the device has everything up to `end` */
     GB_PEEKED_BLOCKS,  /* copied from write blocks */
     GB_PEEKED_MIXED,   /* in part read from the device, and not verified */
 };
 
-/* gb_lane_fetch without waiting for any write. An enum gb_lane_peeked, or a fault. */
+/* Copies [offset, offset + len) of `segment` from the lane's blocks if all of it is there, and
+ * otherwise waits for their writes. `end`: where the checksums of these bytes end. Returns an enum
+ * gb_lane_peeked, or an error. */
+int gb_lane_fetch(struct gb_lane *lane, struct gb_segment *segment, uint64_t offset, void *to,
+                  uint32_t len, uint64_t end);
+
+/* The same without waiting for any write. */
 int gb_lane_peek(struct gb_lane *lane, struct gb_segment *segment, uint64_t offset, void *to,
                  uint32_t len, uint64_t end);
 

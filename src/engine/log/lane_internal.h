@@ -15,13 +15,21 @@ void gb_lane_detach(struct gb_lane *lane, struct gb_write_block *block);
 /* Appends them again; no append is open. Returns 0 if none waits any more. */
 int gb_lane_rescue(struct gb_lane *lane);
 bool gb_lane_rescue_pending(const struct gb_lane *lane, uint64_t serial);
+/* Why the blocks that wait for their rescue were refused. */
+int gb_lane_refusal(const struct gb_lane *lane);
+/* Whether a block for the segment is still to be written or rescued. */
+bool gb_lane_has_unwritten(const struct gb_lane *lane, const struct gb_segment *segment);
 /* Frees those whose records are elsewhere, once nobody can need their bytes. */
 void gb_lane_forget_rescued(struct gb_lane *lane);
 void gb_lane_rescue_fini(struct gb_lane *lane);
 
-/* Copies bytes of which some are only in a block that failed. 1, or the fault of reading others. */
+/* Copies bytes of which some are only in a block that failed. GB_PEEKED_MIXED, or the error of
+ * reading the others. */
 int gb_lane_assemble(const struct gb_lane *lane, const struct gb_segment *segment, uint64_t offset,
                      void *to, uint32_t len);
+
+/* The segment has been written to since its last sync. */
+void gb_lane_note_dirty(struct gb_lane *lane, struct gb_segment *segment);
 
 /* The segment, in which the lane writes no more, has been synced or holds nothing: it is no longer
  * among those to be synced. */

@@ -91,6 +91,12 @@ bool gb_lane_turn_at_once(struct gb_lane *lane, enum gb_claim claim)
         (segment != NULL && atomic_load(&segment->failing))) {
         return false;
     }
+    for (unsigned i = 0; i < lane->store->drive_count; i++) {
+        if (gb_outage_is_possible(&lane->store->drives[i].write_outage) &&
+            !gb_segments_is_retired(&lane->store->segments, i)) {
+            return false; /* a header that is waited for tells whether the segment is of any use */
+        }
+    }
     (void)gb_lane_reap(lane, 0);
     uint64_t summary = lane->summary_len > 0 ? gb_lane_padded_span(0, lane->summary_len) : 0;
     uint64_t left =

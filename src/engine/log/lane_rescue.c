@@ -3,6 +3,10 @@
  * bytes, its segment is abandoned, and at the next moment at which no append is open the records
  * that still count are appended again, to another segment. Until then, and while requests that
  * began before may look for them, they are read from here.
+ *
+ * That needs a free segment, and a read if a record began in the block before. Where either fails,
+ * the block is written in its place again. If that fails too, it stays here for the next attempt:
+ * a passing error loses nothing.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -15,7 +19,6 @@
 #include "engine/log/headers.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/restate.h"
-#include "engine/util/faults.h"
 
 /* ---- what failed --------------------------------------------------------------------------- */
 
@@ -116,16 +119,26 @@ enum outcome {
     FORGOTTEN, /* its key has nothing at all */
 };
 
-/* Appends a record again whose payload lies in lane->salvage. Negative: it could not. */
+/* The record that is being appended again. */
+struct salvage {
+    int64_t records; /* of the block, so far */
+    struct gb_damaged_units damaged;
+    unsigned char head[GB_RECORD_HEADER + GOBLIN_KEY_MAX];
+    unsigned char payload[];
+};
+
+/* Returns an enum outcome, or an error. */
 static int append_again(struct gb_lane *lane, const struct gb_record *record,
-                        const unsigned char *key, const unsigned char *payload)
+                        const struct salvage *salvage)
 {
+    const unsigned char *key = salvage->head + GB_RECORD_HEADER;
     uint64_t len = gb_record_inline_len(record);
     struct gb_append append = {
         .record = *record,
         .key = key,
-        .parts = {payload},
+        .parts = {salvage->payload},
         .part_len = {len},
+        .damaged = &salvage->damaged,
         .claim = GB_CLAIM_MOVE,
     };
     int rc = gb_lane_begin(lane, &append);
@@ -152,20 +165,19 @@ static int append_again(struct gb_lane *lane, const struct gb_record *record,
 
 /* The same; and what was let go without a tombstone has one in its stead, or an older record of its
  * key would step forward. */
-static int lay_again(struct gb_lane *lane, struct gb_record *record, const unsigned char *key,
-                     const unsigned char *payload)
+static int lay_again(struct gb_lane *lane, struct gb_record *record, const struct salvage *salvage)
 {
     gb_batches_loosen(lane->store, record);
     if (record->type == GB_RECORD_STANDIN && !gb_record_is_member(record)) {
         return 0;
     }
-    int rc = append_again(lane, record, key, payload);
+    int rc = append_again(lane, record, salvage);
     if (rc == FORGOTTEN && (gb_record_is_member(record) ||
                             atomic_load_explicit(&lane->store->forgetful, memory_order_relaxed))) {
         struct gb_record tombstone = *record;
         tombstone.type = GB_RECORD_DELETE;
         (void)gb_restate_record(&tombstone, NULL);
-        rc = append_again(lane, &tombstone, key, NULL);
+        rc = append_again(lane, &tombstone, salvage);
     }
     return rc < 0 ? rc : 0;
 }
@@ -226,33 +238,38 @@ int gb_lane_assemble(const struct gb_lane *lane, const struct gb_segment *segmen
         rc = fetch(lane, &tape, offset, to, len);
         gb_tape_close(&tape);
     }
-    return rc < 0 ? rc : 1;
+    return rc < 0 ? rc : GB_PEEKED_MIXED;
 }
 
-struct salvage {
-    unsigned char head[GB_RECORD_HEADER + GOBLIN_KEY_MAX];
-    unsigned char payload[];
-};
-
 static int fetch_payload(const struct gb_lane *lane, struct gb_tape *tape,
-                         const struct gb_layout *layout, unsigned char *payload)
+                         const struct gb_layout *layout, struct salvage *salvage)
 {
-    int rc = fetch(lane, tape, layout->payload_offset, payload, layout->payload_len);
+    gb_damaged_units_fini(&salvage->damaged);
+    int rc = fetch(lane, tape, layout->payload_offset, salvage->payload, layout->payload_len);
     for (uint64_t at = 0; rc == 0 && at < layout->payload_len; at += GB_UNIT) {
-        unsigned char sum[GB_SUM_SIZE];
-        uint64_t n = gb_min(GB_UNIT, layout->payload_len - at);
-        rc = fetch(lane, tape, layout->table_offset + at / GB_UNIT * GB_SUM_SIZE, sum, sizeof(sum));
-        if (rc == 0 && gb_unit_sum(payload + at, n, tape->segment->salt,
-                                   layout->payload_offset + at) != gb_load_le64(sum)) {
+        unsigned char stored[GB_SUM_SIZE];
+        uint64_t sum = gb_unit_sum(salvage->payload + at, gb_min(GB_UNIT, layout->payload_len - at),
+                                   tape->segment->salt, layout->payload_offset + at);
+        rc = fetch(lane, tape, layout->table_offset + at / GB_UNIT * GB_SUM_SIZE, stored,
+                   sizeof(stored));
+        if (rc == 0 && gb_load_le64(stored) == gb_marked_sum(sum)) {
+            rc = gb_damaged_units_add(&salvage->damaged, at / GB_UNIT);
+        } else if (rc == 0 && gb_load_le64(stored) != sum) {
             rc = GOBLIN_ECORRUPT;
         }
     }
     return rc;
 }
 
-static int lack_or_corrupt(int fault)
+/* A record is given up only if its bytes are wrong or in a bad block. Other errors pass. */
+static int read_result(const struct gb_lane *lane, const struct gb_tape *tape, uint64_t offset,
+                       int error)
 {
-    return gb_fault_is_lack(fault) ? fault : GOBLIN_ECORRUPT;
+    if (error == GOBLIN_ECORRUPT || error == -ENODATA || tape->bad_block) {
+        return GOBLIN_ECORRUPT;
+    }
+    gb_device_read_failed(lane->store, gb_place(tape->segment->slot, offset), error);
+    return error;
 }
 
 /* The record at `offset`, if there is one; *end is then where it ends. GOBLIN_ECORRUPT: its bytes
@@ -266,14 +283,14 @@ static int salvage_record(struct gb_lane *lane, struct gb_tape *tape, struct sal
     gb_tape_forget(tape); /* appending the one before may have completed a write */
     int rc = fetch(lane, tape, offset, salvage->head, GB_RECORD_HEADER);
     if (rc < 0) {
-        return lack_or_corrupt(rc);
+        return read_result(lane, tape, offset, rc);
     }
     uint32_t key_len = gb_record_peek_key_len(salvage->head);
     rc = key_len > GOBLIN_KEY_MAX ? GOBLIN_ECORRUPT
                                   : fetch(lane, tape, offset + GB_RECORD_HEADER, key, key_len);
     if (rc < 0 || gb_record_decode(&record, tape->segment->salt, offset, salvage->head,
                                    GB_RECORD_HEADER + key_len) < 0) {
-        return lack_or_corrupt(rc);
+        return read_result(lane, tape, offset, rc < 0 ? rc : GOBLIN_ECORRUPT);
     }
     struct gb_layout layout;
     gb_record_layout(&record, offset, &layout);
@@ -281,8 +298,9 @@ static int salvage_record(struct gb_lane *lane, struct gb_tape *tape, struct sal
     if (record.type == GB_RECORD_SUMMARY || record.type == GB_RECORD_EXTENT) {
         return 0; /* the listing is given up with the segment; rooms count by their PUT alone */
     }
-    rc = fetch_payload(lane, tape, &layout, salvage->payload);
-    return rc < 0 ? lack_or_corrupt(rc) : lay_again(lane, &record, key, salvage->payload);
+    salvage->records++;
+    rc = fetch_payload(lane, tape, &layout, salvage);
+    return rc < 0 ? read_result(lane, tape, offset, rc) : lay_again(lane, &record, salvage);
 }
 
 /* The segment's first header again, or else its second if that failed too. Without either, blocks
@@ -313,9 +331,13 @@ static int or_lost(struct gb_rescue *rescue, int rc)
 static int salvage_block(struct gb_lane *lane, struct gb_rescue *rescue)
 {
     struct salvage *salvage = malloc(sizeof(*salvage) + gb_lane_inline_max(lane->store));
-    struct gb_tape tape = {.window = NULL};
-    int rc =
-        salvage != NULL ? gb_tape_open(&tape, &lane->store->segments, rescue->segment) : -ENOMEM;
+    if (salvage == NULL) {
+        return -ENOMEM;
+    }
+    salvage->records = 0;
+    salvage->damaged = (struct gb_damaged_units){.bits = NULL};
+    struct gb_tape tape;
+    int rc = gb_tape_open(&tape, &lane->store->segments, rescue->segment);
     if (rc == 0 && rescue->offset == 0) {
         save_header(lane, rescue);
     }
@@ -333,23 +355,47 @@ static int salvage_block(struct gb_lane *lane, struct gb_rescue *rescue)
             offset = end;
         }
     }
+    atomic_fetch_sub(&rescue->segment->records, rc == 0 ? salvage->records : 0);
     gb_tape_close(&tape);
+    gb_damaged_units_fini(&salvage->damaged);
     free(salvage);
     return rc;
+}
+
+/* Repeats the write that failed. Records that were appended again in the meantime do no harm: they
+ * are in a newer segment. */
+static int write_in_place(struct gb_lane *lane, struct gb_rescue *rescue)
+{
+    struct goblin *store = lane->store;
+    struct gb_segment *segment = rescue->segment;
+    if (gb_segments_is_retired(&store->segments, segment->drive)) {
+        return -EIO;
+    }
+    uint32_t len = (uint32_t)gb_align_up(rescue->fill, GB_BLOCK);
+    memset(rescue->data + rescue->fill, 0, len - rescue->fill);
+    gb_lane_stall_begin(lane);
+    int64_t n = segment->headless ? gb_headers_write(store, segment, 0) : 0;
+    if (n >= 0 && len > 0) {
+        n = store->io->ops->file_write(segment->file, rescue->data, len, rescue->offset);
+        gb_store_count_write(store, len, n);
+    }
+    gb_lane_stall_end(lane);
+    if (n < 0) {
+        gb_outage_suspect(&store->drives[segment->drive].write_outage, (int)n);
+        return (int)n;
+    }
+    segment->landed = true;
+    segment->headless = false;
+    rescue->lost = false;
+    gb_lane_note_dirty(lane, segment);
+    return 0;
 }
 
 /* Requests that looked the records up at their old place may still come; and a block beside it,
  * with which it shares a record, may still have to be rescued. */
 static bool is_needed(const struct gb_lane *lane, const struct gb_segment *segment)
 {
-    bool needed = atomic_load(&segment->readers) > 0;
-    for (unsigned i = 0; i < lane->block_count; i++) {
-        needed |= lane->blocks[i].state != GB_WRITE_FREE && lane->blocks[i].segment == segment;
-    }
-    for (const struct gb_rescue *rescue = lane->rescues; rescue != NULL; rescue = rescue->next) {
-        needed |= !rescue->done && rescue->segment == segment;
-    }
-    return needed;
+    return atomic_load(&segment->readers) > 0 || gb_lane_has_unwritten(lane, segment);
 }
 
 void gb_lane_forget_rescued(struct gb_lane *lane)
@@ -381,6 +427,7 @@ int gb_lane_rescue(struct gb_lane *lane)
             continue;
         }
         rc = salvage_block(lane, rescue);
+        rc = rc < 0 && write_in_place(lane, rescue) == 0 ? 0 : rc;
         if (rc == 0) {
             rescue->done = true;
             if (rescue->lost) {
@@ -390,6 +437,7 @@ int gb_lane_rescue(struct gb_lane *lane)
             gb_tally_add(&lane->tally, GB_COUNT_blocks_rescued, 1);
         }
     }
+    atomic_store(&lane->rescue_error, rc < 0 ? gb_lane_refusal(lane) : 0);
     gb_lane_forget_rescued(lane);
     lane->rescuing = false;
     return rc;
@@ -399,7 +447,8 @@ static bool fails_in_same_lane(void *arg, struct gb_segment *segment)
 {
     const struct gb_segment *saved = arg;
     return segment != saved && segment->lane == saved->lane && atomic_load(&segment->failing) &&
-           gb_segment_is_log(segment) && segment->status != GB_SEGMENT_DRAINING;
+           gb_segment_is_log(segment) && segment->status != GB_SEGMENT_DRAINING &&
+           segment->cleaning.phase != GB_PHASE_EMPTIED;
 }
 
 void gb_lane_saved(struct gb_lane *lane, struct gb_segment *segment)
@@ -411,6 +460,7 @@ void gb_lane_saved(struct gb_lane *lane, struct gb_segment *segment)
     if (gb_segments_visit(&lane->store->segments, 0, fails_in_same_lane, segment) == NULL) {
         lane->lost_serial = 0;
     }
-    atomic_store(&segment->stream_dirty, false);
+    /* A stream that was unfinished may have committed since; it does so with the lane locked. */
+    atomic_store(&segment->stream_dirty, atomic_load(&segment->live_bytes) > 0);
     gb_lane_unlock(lane);
 }

@@ -4,8 +4,10 @@
 
 #include "engine/core/store.h"
 #include "engine/log/lane_internal.h"
+#include "engine/util/faults.h"
 
 #define PATIENCE_PASSING 250u /* fruitless rounds of reclaiming, 20 ms or more each */
+#define REFUSALS_MAX     3u   /* of headers in a row; then more free segments would not help */
 #define KEPT_END         32u  /* of a segment's size, what puts leave to deletes */
 
 uint32_t gb_lane_reserve_segments(const struct goblin *store, enum gb_claim claim)
@@ -29,6 +31,9 @@ static int wait_for_room(struct gb_lane *lane, enum gb_claim claim)
 {
     struct goblin *store = lane->store;
     struct gb_segments *segments = &store->segments;
+    if (lane->refused_headers >= REFUSALS_MAX) {
+        return -ENOSPC;
+    }
     gb_lane_unlock(lane);
     uint32_t failures = atomic_load(&store->cleaning.failures);
     bool cache = store->options.mode == GOBLIN_MODE_CACHE;
@@ -43,8 +48,9 @@ static int wait_for_room(struct gb_lane *lane, enum gb_claim claim)
             rc = 0;
             break;
         }
-        if (failed > 2 && atomic_load(&segments->lack) < 0) {
-            rc = atomic_load(&segments->lack);
+        int error = failed > 2 ? gb_device_cleaning_error(store, enough) : 0;
+        if (error < 0) {
+            rc = error;
             break;
         }
         /* Streams and readers that keep old segments end: a cache is never full for long, nor is a
@@ -147,8 +153,11 @@ int gb_lane_ready(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
             rc = gb_lane_seal(lane);
             rc = rc < 0 ? rc : gb_lane_open_segment(lane, claim, false);
         }
-        if (rc == -ENOSPC && claim != GB_CLAIM_MOVE && gb_segments_retired(&store->segments)) {
-            return -EIO;
+        /* Only the next probe can help, and "no space" would not name the cause. */
+        bool stopped = rc == -ENOSPC && !gb_device_can_write(store);
+        int error = stopped ? gb_device_write_error(store, 0) : 0;
+        if (error < 0 && !gb_fault_is_lack(error)) {
+            return error;
         }
         if (rc == -ENOSPC && claim == GB_CLAIM_PLAIN) {
             rc = gb_lane_wait(lane, claim);

@@ -32,7 +32,7 @@ void gb_lane_advance(struct gb_lane *lane, struct gb_segment *segment)
 
 /* A lane that seals faster than the keeper settles has more than the list takes: whoever syncs next
  * then looks through the lane's segments for the others. */
-static void note_dirty(struct gb_lane *lane, struct gb_segment *segment)
+void gb_lane_note_dirty(struct gb_lane *lane, struct gb_segment *segment)
 {
     if (atomic_exchange(&segment->dirty, true)) {
         return;
@@ -68,7 +68,7 @@ int gb_lane_reap(struct gb_lane *lane, int timeout_ms)
         struct gb_segment *segment = block->segment;
         if (events[i].result < 0) {
             gb_tally_add(&lane->tally, GB_COUNT_write_errors, 1);
-            gb_store_write_failed(lane->store, segment, block->offset, events[i].result);
+            gb_device_write_failed(lane->store, segment, block->offset, events[i].result);
         }
         if (block == lane->header) {
             segment->unpaired = events[i].result < 0; /* the other header says the same */
@@ -78,10 +78,24 @@ int gb_lane_reap(struct gb_lane *lane, int timeout_ms)
             segment->landed = true;
         }
         block->state = GB_WRITE_FREE;
-        note_dirty(lane, segment);
+        gb_lane_note_dirty(lane, segment);
         gb_lane_advance(lane, segment);
     }
     return count;
+}
+
+/* Every write tries a rescue too, but no timer may do that in a tight loop. */
+static void rescue_in_background(struct gb_lane *lane)
+{
+    if (lane->rescues == NULL) {
+        lane->rescue_backoff = (struct gb_backoff){0};
+        return;
+    }
+    int64_t now_ms = gb_device_now_ms(lane->store);
+    if (gb_backoff_is_due(&lane->rescue_backoff, now_ms) && gb_device_can_write(lane->store) &&
+        gb_lane_rescue(lane) < 0) {
+        gb_backoff_extend(&lane->rescue_backoff, now_ms);
+    }
 }
 
 int gb_lane_flush(struct gb_lane *lane, int64_t min_age_ns)
@@ -96,7 +110,7 @@ int gb_lane_flush(struct gb_lane *lane, int64_t min_age_ns)
     if (lane->segment != NULL && atomic_load(&lane->segment->failing)) {
         (void)gb_lane_seal(lane); /* so that the cleaner can empty it */
     }
-    (void)gb_lane_rescue(lane);
+    rescue_in_background(lane);
     gb_pending_keep(lane);
     gb_lane_unlock(lane);
     return rc;
@@ -144,8 +158,7 @@ static uint64_t moved(const struct gb_lane *lane, uint64_t serial)
     return serial < moved_to ? moved_to : serial;
 }
 
-/* Why the blocks that wait for their rescue were refused. */
-static int refusal(const struct gb_lane *lane)
+int gb_lane_refusal(const struct gb_lane *lane)
 {
     for (const struct gb_rescue *rescue = lane->rescues; rescue != NULL; rescue = rescue->next) {
         if (!rescue->done) {
@@ -172,10 +185,10 @@ static int written_locked(struct gb_lane *lane, uint64_t serial)
             return lane->lost_serial != 0 && lane->lost_serial <= until ? -EIO : 0;
         }
         if (rc < 0 || gb_lane_rescue(lane) < 0) {
-            return rc < 0 ? rc : refusal(lane); /* also for want of room to rescue it */
+            return rc < 0 ? rc : gb_lane_refusal(lane); /* also for want of room to rescue it */
         }
     }
-    return refusal(lane);
+    return gb_lane_refusal(lane);
 }
 
 int gb_lane_written(struct gb_lane *lane, uint64_t serial)
@@ -216,7 +229,7 @@ static int sync_segment(struct gb_lane *lane, struct gb_segment *segment)
     if (rc < 0) {
         gb_lane_lock(lane);
         if (!is_emptied(&lane->store->segments, segment)) {
-            note_dirty(lane, segment);
+            gb_lane_note_dirty(lane, segment);
         }
         gb_lane_unlock(lane);
     }
@@ -301,6 +314,19 @@ int gb_lane_roll(struct gb_lane *lane)
 
 /* ---- footers ------------------------------------------------------------------------------- */
 
+bool gb_lane_has_unwritten(const struct gb_lane *lane, const struct gb_segment *segment)
+{
+    bool unwritten = lane->header != NULL && lane->header->state != GB_WRITE_FREE &&
+                     lane->header->segment == segment;
+    for (unsigned i = 0; i < lane->block_count; i++) {
+        unwritten |= lane->blocks[i].state != GB_WRITE_FREE && lane->blocks[i].segment == segment;
+    }
+    for (const struct gb_rescue *rescue = lane->rescues; rescue != NULL; rescue = rescue->next) {
+        unwritten |= !rescue->done && rescue->segment == segment;
+    }
+    return unwritten;
+}
+
 struct gb_sealing *gb_lane_take_settled(struct gb_lane *lane)
 {
     struct gb_sealing *found = NULL;
@@ -309,10 +335,9 @@ struct gb_sealing *gb_lane_take_settled(struct gb_lane *lane)
     gb_lane_forget_rescued(lane);
     for (struct gb_sealing **at = &lane->sealing; *at != NULL; at = &(*at)->next) {
         struct gb_segment *segment = (*at)->segment;
-        bool header = lane->header != NULL && lane->header->state != GB_WRITE_FREE &&
-                      lane->header->segment == segment;
-        if (atomic_load(&segment->written) >= segment->used_bytes && !header &&
-            atomic_load(&segment->pending) == 0) {
+        /* A failing segment gets no footer, and its records must not wait for a slow stream. */
+        if (!gb_lane_has_unwritten(lane, segment) &&
+            (atomic_load(&segment->pending) == 0 || atomic_load(&segment->failing))) {
             found = *at;
             *at = found->next;
             break;
@@ -364,12 +389,12 @@ bool gb_lane_copy_blocks(const struct gb_lane *lane, const struct gb_segment *se
 int gb_lane_fetch(struct gb_lane *lane, struct gb_segment *segment, uint64_t offset, void *to,
                   uint32_t len, uint64_t end)
 {
-    int rc = 0;
+    int rc = GB_PEEKED_NOTHING;
     gb_lane_lock(lane);
     (void)gb_lane_reap(lane, 0);
     if (atomic_load(&segment->written) < end) {
         if (gb_lane_copy_blocks(lane, segment, offset, to, len)) {
-            rc = 1;
+            rc = GB_PEEKED_BLOCKS;
         } else {
             /* Partly on the device: let it have the rest, if it takes it. If not, what it has and
              * what is kept for it make the whole, unless something of that was lost. */

@@ -197,23 +197,10 @@ static bool hand_empty(struct gb_get *get)
     return call_back(get, &chunk);
 }
 
-/* The object's bytes are bad or cannot be read: it leaves. `piece` is where, if that is known. */
-static void drop_bad(struct gb_get *get, const struct gb_piece *piece, int reason)
+/* A cache forgets a damaged object, unless its key has been written since. */
+static void drop_damaged(struct gb_get *get)
 {
     struct goblin *store = get->reader->store;
-    gb_tally_add(&get->reader->tally,
-                 reason == GOBLIN_ECORRUPT ? GB_COUNT_checksum_errors : GB_COUNT_read_errors, 1);
-    struct gb_segment *segment = gb_segment_at(&store->segments, get->place);
-    uint64_t offset = gb_place_offset(get->place);
-    if (piece != NULL) {
-        segment = piece->segment;
-        offset = piece->at;
-    }
-    gb_store_read_failed(store, segment, offset, reason);
-    gb_store_tell_loss(store, get->key.data, get->key.len);
-    if (store->options.read_only) {
-        return;
-    }
     struct gb_locked locked;
     gb_index_lock(store->index, gb_index_hash(store->index, get->key.data, get->key.len), &locked);
     const struct gb_item *item = gb_index_find_locked(&locked, get->key.data, get->key.len);
@@ -226,16 +213,29 @@ static void drop_bad(struct gb_get *get, const struct gb_piece *piece, int reaso
     gb_index_unlock(&locked);
 }
 
+/* Ends the request because the value is damaged (GOBLIN_ECORRUPT) or could not be read (any other
+ * `reason`). `piece` is where, if that is known. */
 static void fail(struct gb_get *get, const struct gb_piece *piece, int reason)
 {
-    if (gb_fault_is_lack(reason)) {
-        gb_get_end(get, reason); /* says nothing of the object */
-        return;
+    struct goblin *store = get->reader->store;
+    uint64_t place = piece != NULL ? gb_place(piece->segment->slot, piece->at) : get->place;
+    bool damaged = reason == GOBLIN_ECORRUPT;
+    if (damaged) {
+        gb_device_damaged(store, place);
+    } else if (piece != NULL || reason != -ENOMEM) {
+        gb_device_read_failed(store, place, reason);
     }
-    drop_bad(get, piece, reason);
-    /* What goblin_load has gathered nobody has seen. */
-    bool seen = get->handed && get->load == NULL;
-    gb_get_end(get, seen ? GOBLIN_ECORRUPT : GOBLIN_MISS);
+    /* A cache's clients fetch a missing value again. A tool must learn that it was not read. */
+    bool misses = store->options.mode == GOBLIN_MODE_CACHE &&
+                  (damaged || (!gb_fault_is_lack(reason) && !store->options.maintenance));
+    if (damaged || misses) {
+        gb_store_tell_loss(store, get->key.data, get->key.len);
+    }
+    if (damaged && misses && !store->options.read_only) {
+        drop_damaged(get);
+    }
+    bool delivered = get->handed && get->load == NULL; /* goblin_load has shown nothing yet */
+    gb_get_end(get, misses && !delivered ? GOBLIN_MISS : reason);
 }
 
 /* A read for several has failed, perhaps not for this one's bytes. */
@@ -250,8 +250,11 @@ static bool take_piece(struct gb_get *get)
 {
     struct gb_piece *piece = &get->pieces[get->piece_head];
     int rc = gb_tail_verify(get, piece);
-    if (rc == -EIO && piece->run != NULL) {
+    if (rc < 0 && piece->run != NULL) {
         read_alone(get, piece);
+        return true;
+    }
+    if (rc < 0 && rc != GOBLIN_ECORRUPT && gb_tail_retry(get, piece)) {
         return true;
     }
     if (rc < 0) {

@@ -237,6 +237,8 @@ int goblin_clear(struct goblin *store)
         gb_tally_add_shared(&store->tally, GB_COUNT_left_cleared, sweep.count);
     }
     unlock_lanes(store);
+    int error = rc == -ENOSPC ? gb_device_cleaning_error(store, 0) : 0;
+    rc = error < 0 ? error : rc; /* the reason why there is no room */
     for (unsigned i = 0; rc == 0 && i < store->lane_count; i++) {
         rc = gb_lane_synced(&store->lanes[i], serials[i]);
     }

@@ -384,9 +384,28 @@ static int wait_for(struct goblin_reader *reader, struct goblin_request *request
     return rc < 0 ? rc : answer;
 }
 
-int gb_native_get(struct goblin_reader *reader, struct goblin_request *request)
+/* A request that ended early keeps its place until its reads are in. A blocking call waits for that,
+ * so that it is not refused because of the error before it. */
+static int check_blocking(struct goblin_reader *reader, const struct goblin_request *request)
 {
     int rc = check(reader, request);
+    while (rc == -EAGAIN) {
+        const struct gb_get *get = reader->active;
+        while (get != NULL && (get->request != NULL || get->in_flight == 0)) {
+            get = get->next;
+        }
+        if (get == NULL) {
+            break;
+        }
+        rc = goblin_poll(reader, -1);
+        rc = rc < 0 ? rc : check(reader, request);
+    }
+    return rc;
+}
+
+int gb_native_get(struct goblin_reader *reader, struct goblin_request *request)
+{
+    int rc = check_blocking(reader, request);
     if (rc < 0) {
         return rc;
     }
@@ -463,7 +482,7 @@ int gb_native_load(struct goblin_reader *reader, struct goblin_slice key,
         .on_chunk = load_chunk,
         .arg = &load,
     };
-    int rc = check(reader, &request);
+    int rc = check_blocking(reader, &request);
     if (rc < 0) {
         return rc;
     }

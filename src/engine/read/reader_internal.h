@@ -40,6 +40,8 @@ struct gb_window {
     uint32_t refs; /* pieces that will be verified by it */
     uint64_t first;
     uint64_t count;
+    uint64_t offset; /* of the read in the segment */
+    uint32_t len;
     int32_t result;
     bool used;
     bool reading;
@@ -64,6 +66,7 @@ struct gb_piece {
     unsigned char *data; /* where the read lands */
     int32_t result;
     uint8_t state;
+    uint8_t retries;
     bool trusted; /* came from a write block in RAM */
 };
 
@@ -169,8 +172,11 @@ struct goblin_reader {
  * queue. A fault ends the request's reading. */
 int gb_tail_plan(struct gb_get *get);
 
-/* Whether the piece's bytes are what was written: 0, GOBLIN_ECORRUPT or -EIO. */
+/* Whether the piece's bytes are what was written: 0, GOBLIN_ECORRUPT, or the error of a read. */
 int gb_tail_verify(const struct gb_get *get, const struct gb_piece *piece);
+
+/* Repeats the failed reads of a piece. False: it has had all its tries. */
+bool gb_tail_retry(struct gb_get *get, struct gb_piece *piece);
 
 /* What a read's tag points at. */
 enum gb_tag { GB_TAG_PIECE, GB_TAG_WINDOW, GB_TAG_RUN, GB_TAGS = 4 };

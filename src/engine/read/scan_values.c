@@ -54,6 +54,7 @@ struct gb_value_scan {
     void *arg;
     unsigned flags;
     int answer;     /* the callback's */
+    int error;      /* of the first value that could not be delivered */
     size_t left;    /* objects still wanted */
     uint32_t ahead; /* entries that reading ahead may reach */
     uint32_t begun; /* requests that have not ended */
@@ -385,8 +386,13 @@ static int hand_over(struct gb_value_scan *scan, struct stretch *stretch)
     give_plan_up(entry);
     stretch->next++;
     scan->left -= entry->handed;
-    bool fault = entry->result < 0 && entry->result != GOBLIN_ECORRUPT;
-    return fault ? entry->result : 0;
+    /* A cache has dropped a damaged value, as if it had been evicted. */
+    bool dropped =
+        entry->result == GOBLIN_ECORRUPT && scan->reader->store->options.mode == GOBLIN_MODE_CACHE;
+    if (entry->result < 0 && !dropped && scan->error == 0) {
+        scan->error = entry->result;
+    }
+    return 0;
 }
 
 static int hand_over_all(struct gb_value_scan *scan)
@@ -433,6 +439,7 @@ int gb_native_scan_values(struct goblin_reader *reader, const struct goblin_rang
     scan->arg = arg;
     scan->flags = flags;
     scan->answer = 0;
+    scan->error = 0;
     scan->left = gb_scan_limit(range);
     scan->ahead = AHEAD_FIRST / 2;
     scan->begun = 0;
@@ -448,5 +455,7 @@ int gb_native_scan_values(struct goblin_reader *reader, const struct goblin_rang
     rc = hand_over_all(scan);
     take_back(scan);
     scan->running = false;
+    /* Also if the callback has stopped the scan: its caller would resume after the lost value. */
+    rc = scan->error < 0 ? scan->error : rc;
     return rc != 0 ? rc : GOBLIN_OK;
 }

@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "engine/disk/drive_read.h"
 #include "engine/log/drive_cache.h"
 #include "engine/log/lane.h"
 #include "engine/read/reader_internal.h"
@@ -74,6 +75,37 @@ static uint32_t alignment_of(const struct gb_get *get, const struct gb_segment *
     return gb_store_drive(get->reader->store, segment)->alignment.offset;
 }
 
+static int start_window(struct gb_get *get, struct gb_window *window,
+                        const struct gb_segment *segment)
+{
+    const struct gb_operation read = {
+        .op = GB_OP_READ,
+        .file = segment->file,
+        .buffer = window->data,
+        .len = window->len,
+        .offset = window->offset,
+        .tag = gb_tail_tag(window, GB_TAG_WINDOW),
+    };
+    int rc = queue_read(get, &read);
+    window->reading = rc == 0;
+    return rc;
+}
+
+static int start_piece(struct gb_get *get, struct gb_piece *piece)
+{
+    const struct gb_operation read = {
+        .op = GB_OP_READ,
+        .file = piece->segment->file,
+        .buffer = piece->data,
+        .len = piece->len,
+        .offset = piece->at - piece->skew,
+        .tag = gb_tail_tag(piece, GB_TAG_PIECE),
+    };
+    int rc = queue_read(get, &read);
+    piece->state = rc == 0 ? GB_PIECE_READING : piece->state;
+    return rc;
+}
+
 /* A window that holds the sums of units [first, first + count): one that is there, or a new read.
  * 0: *out is set; -EAGAIN: both windows are in use. */
 static int get_window(struct gb_get *get, const struct extent_view *view, uint64_t first,
@@ -110,22 +142,14 @@ static int get_window(struct gb_get *get, const struct extent_view *view, uint64
     uint32_t skew = (uint32_t)(table + first * GB_SUM_SIZE - from);
     uint64_t most = gb_min((GB_WINDOW_BYTES - skew) / GB_SUM_SIZE, gb_units(view->len) - first);
     GB_ASSERT(most >= count);
-    uint32_t len = (uint32_t)gb_align_up(skew + most * GB_SUM_SIZE, alignment);
-    const struct gb_operation read = {
-        .op = GB_OP_READ,
-        .file = view->segment->file,
-        .buffer = spare->data,
-        .len = len,
-        .offset = from,
-        .tag = gb_tail_tag(spare, GB_TAG_WINDOW),
-    };
-    int rc = queue_read(get, &read);
+    spare->offset = from;
+    spare->len = (uint32_t)gb_align_up(skew + most * GB_SUM_SIZE, alignment);
+    int rc = start_window(get, spare, view->segment);
     if (rc < 0) {
         return rc;
     }
     spare->get = get;
     spare->used = true;
-    spare->reading = true;
     spare->extent = view->number;
     spare->first = first;
     spare->count = most;
@@ -196,23 +220,26 @@ static int verify_units(const struct gb_get *get, const struct gb_piece *piece,
     return 0;
 }
 
-/* gb_lane_fetch for a request that was submitted, whose thread has others to serve. */
-static int peek_unwritten(struct gb_get *get, struct gb_piece *piece,
-                          const struct extent_view *view, uint64_t need)
+/* Copies bytes that the device may not have yet. Only a blocking request waits for a write: the
+ * thread of a submitted one has others to serve. Returns an enum gb_lane_peeked, or an error. */
+static int copy_unwritten(const struct gb_get *get, struct gb_segment *segment, uint64_t offset,
+                          void *to, uint64_t len, uint64_t need)
 {
-    struct gb_lane *lane = &get->reader->store->lanes[view->segment->lane];
-    int rc = gb_lane_peek(lane, view->segment, piece->at, piece->data + piece->skew,
-                          (uint32_t)(piece->to - piece->from), need);
-    if (rc != GB_PEEKED_MIXED) {
-        return rc < 0 ? rc : rc == GB_PEEKED_BLOCKS;
-    }
+    struct gb_lane *lane = &get->reader->store->lanes[segment->lane];
+    return get->answer == NULL ? gb_lane_peek(lane, segment, offset, to, (uint32_t)len, need)
+                               : gb_lane_fetch(lane, segment, offset, to, (uint32_t)len, need);
+}
+
+/* 1: the piece is right; 0: it has to be read from the device after all. */
+static int verify_unwritten(struct gb_get *get, const struct gb_piece *piece,
+                            const struct extent_view *view, uint64_t need)
+{
     unsigned char sums[GB_WINDOW_BYTES];
     uint64_t first = (piece->from - view->start) / GB_UNIT;
     uint64_t len = (gb_units(piece->to - view->start) - first) * GB_SUM_SIZE;
     GB_ASSERT(len <= sizeof(sums));
-    rc = gb_lane_peek(lane, view->segment,
-                      gb_table_offset(view->offset, view->len) + first * GB_SUM_SIZE, sums,
-                      (uint32_t)len, need);
+    uint64_t table = gb_table_offset(view->offset, view->len);
+    int rc = copy_unwritten(get, view->segment, table + first * GB_SUM_SIZE, sums, len, need);
     if (rc < 0 || rc == GB_PEEKED_NOTHING) {
         return rc;
     }
@@ -224,15 +251,19 @@ static int peek_unwritten(struct gb_get *get, struct gb_piece *piece,
 static int fetch_unwritten(struct gb_get *get, struct gb_piece *piece,
                            const struct extent_view *view, uint64_t need)
 {
-    struct goblin *store = get->reader->store;
+    struct gb_segment *segment = view->segment;
     if (gb_item_form(get->item) == GB_FORM_EXTENTS ||
-        atomic_load_explicit(&view->segment->written, memory_order_acquire) >= need) {
+        atomic_load_explicit(&segment->written, memory_order_acquire) >= need) {
         return 0;
     }
-    int rc = get->answer == NULL ? peek_unwritten(get, piece, view, need)
-                                 : gb_lane_fetch(&store->lanes[view->segment->lane], view->segment,
-                                                 piece->at, piece->data + piece->skew,
-                                                 (uint32_t)(piece->to - piece->from), need);
+    int rc = copy_unwritten(get, segment, piece->at, piece->data + piece->skew,
+                            piece->to - piece->from, need);
+    if (rc < 0 || rc == GB_PEEKED_NOTHING) {
+        return rc;
+    }
+    /* A write block is trusted, unless garbage collection has moved a damaged value into it. */
+    bool trusted = rc == GB_PEEKED_BLOCKS && piece->at >= atomic_load(&segment->marked_end);
+    rc = trusted ? 1 : verify_unwritten(get, piece, view, need);
     if (rc == 1) {
         piece->trusted = true;
         piece->state = GB_PIECE_READY;
@@ -276,7 +307,7 @@ static bool choose_piece(struct gb_get *get, const struct extent_view *view, str
 /* Reads the piece that was chosen, and its sums if they do not come along, for this request alone.
  */
 static int read_piece(struct gb_get *get, const struct extent_view *view, struct gb_piece *piece,
-                      bool along, uint64_t read_from)
+                      bool along)
 {
     struct goblin_reader *reader = get->reader;
     uint64_t first_unit = (piece->from - view->start) / GB_UNIT;
@@ -288,19 +319,11 @@ static int read_piece(struct gb_get *get, const struct extent_view *view, struct
         rc = get_window(get, view, first_unit, unit_end - first_unit, &piece->window);
     }
     if (rc == 0) {
-        const struct gb_operation read = {
-            .op = GB_OP_READ,
-            .file = view->segment->file,
-            .buffer = piece->data,
-            .len = piece->len,
-            .offset = read_from,
-            .tag = gb_tail_tag(piece, GB_TAG_PIECE),
-        };
         if (!get->first_planned && gb_cover_has_link(&reader->store->residency.cover)) {
             piece->queued_ns = gb_clock_ns();
         }
         gb_drive_cache_read(&get->reader->store->drives[view->segment->drive].cache);
-        rc = queue_read(get, &read);
+        rc = start_piece(get, piece);
     }
     if (rc < 0) {
         if (piece->window != NULL) {
@@ -323,7 +346,7 @@ static int plan_piece(struct gb_get *get, const struct extent_view *view, struct
         return 0;
     }
     uint32_t alignment = gb_store_drive(get->reader->store, view->segment)->alignment.memory;
-    return place_piece(get, piece, alignment) ? read_piece(get, view, piece, along, read_from) : 1;
+    return place_piece(get, piece, alignment) ? read_piece(get, view, piece, along) : 1;
 }
 
 /* A long tail's first chunk goes to the device alone: beside the others it would come much later,
@@ -442,13 +465,24 @@ int gb_tail_verify(const struct gb_get *get, const struct gb_piece *piece)
     const unsigned char *sums = find_sums(piece, &view);
     int32_t result = result_of(piece);
     int32_t sums_result = piece->window != NULL ? piece->window->result : 0;
-    if (gb_fault_is_lack(result) || gb_fault_is_lack(sums_result)) {
-        return gb_fault_is_lack(result) ? result : sums_result;
+    if (result < 0 || sums_result < 0) {
+        return gb_fault_of_read(result < 0 ? result : sums_result);
     }
-    if (sums == NULL || result < 0 || (uint64_t)result < piece->skew + (piece->to - piece->from)) {
-        return -EIO; /* the file ends where it should not */
+    if (sums == NULL || (uint64_t)result < piece->skew + (piece->to - piece->from)) {
+        return GOBLIN_ECORRUPT; /* the file has been truncated */
     }
     return verify_units(get, piece, &view, sums);
+}
+
+bool gb_tail_retry(struct gb_get *get, struct gb_piece *piece)
+{
+    GB_ASSERT(piece->run == NULL && piece->state == GB_PIECE_READY);
+    if (++piece->retries == GB_READ_TRIES) {
+        return false;
+    }
+    bool window_failed = piece->window != NULL && piece->window->result < 0;
+    int rc = window_failed ? start_window(get, piece->window, piece->segment) : 0;
+    return rc == 0 && (piece->result >= 0 || start_piece(get, piece) == 0);
 }
 
 void gb_tail_release(struct gb_get *get, struct gb_piece *piece, bool keep_buffer)

@@ -68,7 +68,6 @@ void gb_absent_count(struct goblin *store, bool exact)
 {
     uint64_t objects = 0;
     uint64_t uncounted = 0;
-    gb_file_list_read(&store->segments);
     for (unsigned i = 0; !exact && i < store->drive_count; i++) {
         uncounted += find_removed_files(store, &store->drives[i]) + store->drives[i].bereft;
     }

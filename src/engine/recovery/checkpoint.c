@@ -8,6 +8,7 @@
 #include <sys/random.h>
 
 #include "base/assert.h"
+#include "engine/disk/drive_read.h"
 #include "engine/log/batches.h"
 #include "engine/recovery/heads.h"
 #include "engine/recovery/recover.h"
@@ -374,7 +375,9 @@ int goblin_checkpoint(struct goblin *store)
 
 struct input {
     struct goblin *store;
+    const struct gb_drive *drive;
     struct gb_file *file;
+    int outage; /* the error of a read that failed other than at a bad block */
     uint64_t offset;
     struct gb_checkpoint_head head;
     bool *covered;
@@ -384,8 +387,10 @@ struct input {
 
 static int read_all(struct input *input, void *to, size_t len)
 {
-    int64_t n = input->file->io->ops->file_read(input->file, to, len, input->offset);
+    bool bad_block = false;
+    int64_t n = gb_drive_read(input->drive, input->file, to, len, input->offset, &bad_block);
     if (n < 0) {
+        input->outage = bad_block ? input->outage : (int)n;
         return (int)n;
     }
     input->offset += len;
@@ -534,9 +539,13 @@ static int open_input(struct input *input, const struct gb_drive *drive)
     char path[4096];
     unsigned char block[GB_BLOCK];
     input->offset = 0;
+    input->drive = drive;
     int rc = path_of(drive, "", path, sizeof(path));
     if (rc == 0) {
         rc = store->io->ops->file_open(store->io, path, GB_OPEN_READ_ONLY, &input->file);
+        if (rc < 0 && rc != -ENOENT && gb_drive_probe_read(drive) < 0) {
+            input->outage = rc;
+        }
     }
     if (rc == 0) {
         GB_ASSERT(input->file != NULL);
@@ -603,7 +612,7 @@ static const struct gb_drive *find_newest(struct input *input, int *rc)
     for (unsigned i = 0; i < store->drive_count; i++) {
         const struct gb_drive *drive = &store->drives[i];
         int found = drive->missing ? -ENOENT : examine(input, drive, least);
-        if (gb_fault_is_lack(found)) {
+        if (gb_fault_is_lack(found) || input->outage < 0) {
             *rc = found; /* it may be the newest */
             return NULL;
         }
@@ -617,14 +626,15 @@ static const struct gb_drive *find_newest(struct input *input, int *rc)
 }
 
 /* NOLINTNEXTLINE(readability-non-const-parameter): written through `input` */
-int gb_checkpoint_load(struct goblin *store, bool *covered, bool *exact)
+int gb_checkpoint_load(struct goblin *store, bool *covered, bool *exact, int *unusable)
 {
     struct input input = {.store = store, .covered = covered};
     int rc = 0;
     const struct gb_drive *drive = find_newest(&input, &rc);
     if (drive != NULL) {
         if (rc != -ENOENT) {
-            gb_store_log(store, GOBLIN_LOG_WARN, "a checkpoint is damaged (%s): using a copy",
+            gb_store_log(store, GOBLIN_LOG_WARN, "a checkpoint %s (%s): using a copy",
+                         gb_fault_is_errno(rc) ? "could not be read" : "is damaged",
                          goblin_strerror(rc));
         }
         /* Verified whole before any of it counts. */
@@ -643,5 +653,8 @@ int gb_checkpoint_load(struct goblin *store, bool *covered, bool *exact)
     }
     close_input(&input);
     free(input.body);
-    return rc;
+    /* After such an error nothing is known to be wrong with it, and the log may know less. */
+    bool fatal = input.outage < 0 || gb_fault_is_lack(rc);
+    *unusable = fatal ? 0 : rc;
+    return fatal ? rc : 0;
 }

@@ -8,12 +8,12 @@
 #include "base/assert.h"
 #include "base/explain.h"
 #include "engine/disk/config.h"
+#include "engine/disk/file_list.h"
 #include "engine/log/batches.h"
 #include "engine/log/headers.h"
 #include "engine/recovery/discards.h"
 #include "engine/recovery/tenancy.h"
 #include "engine/recovery/unwritten.h"
-#include "engine/util/faults.h"
 
 /* ---- objects ------------------------------------------------------------------------------- */
 
@@ -137,6 +137,18 @@ static int read_payload(struct goblin *store, const struct gb_segment *segment, 
     return rc;
 }
 
+/* A footer is written only when its segment is durable, with all extents in it. An extent that fails
+ * its checksums there has been damaged since, and its key must stay. */
+static int verify_extent(struct goblin *store, const struct gb_extent *extent)
+{
+    struct gb_tape tape;
+    int rc = gb_tape_open(&tape, &store->segments, gb_segment_at(&store->segments, extent->place));
+    rc = rc < 0 ? rc : gb_tape_has_footer(&tape);
+    rc = rc != 0 ? rc : gb_tape_complete(&tape, gb_place_offset(extent->place), extent->len);
+    gb_tape_close(&tape);
+    return rc < 0 ? rc : 0;
+}
+
 /* The bytes of a streamed object count only if all of them came to the device. */
 static int verify_extents(struct goblin *store, const unsigned char *list, uint32_t count)
 {
@@ -147,10 +159,7 @@ static int verify_extents(struct goblin *store, const unsigned char *list, uint3
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
         struct gb_extent extent;
         rc = gb_extent_decode(&extent, list + (size_t)i * GB_EXTENT_SIZE);
-        if (rc == 0) {
-            rc = read_payload(store, gb_segment_at(&store->segments, extent.place),
-                              gb_place_offset(extent.place), extent.len, NULL);
-        }
+        rc = rc < 0 ? rc : verify_extent(store, &extent);
     }
     return rc == -ENODATA ? GOBLIN_ECORRUPT : rc;
 }
@@ -187,6 +196,14 @@ static int note_discard(void *arg, const struct gb_discard *discard)
     return gb_discards_add(replay->discards, replay->segment, discard);
 }
 
+static int replay_direct(struct replay *replay, const struct gb_entry *entry,
+                         const struct gb_entry *object)
+{
+    int rc = judge_member(replay, entry);
+    rc = rc == GB_VERDICT_COUNTS ? gb_recover_object(replay->store, object, NULL) : rc;
+    return rc < 0 ? rc : 0;
+}
+
 static int replay_put(struct replay *replay, const struct gb_entry *entry)
 {
     struct gb_layout layout;
@@ -194,9 +211,7 @@ static int replay_put(struct replay *replay, const struct gb_entry *entry)
     struct gb_entry object = *entry;
     object.place = gb_place(replay->segment->slot, layout.payload_offset);
     if (entry->record.extent_count == 0) {
-        int rc = judge_member(replay, entry);
-        rc = rc == GB_VERDICT_COUNTS ? gb_recover_object(replay->store, &object, NULL) : rc;
-        return rc < 0 ? rc : 0;
+        return replay_direct(replay, entry, &object);
     }
     unsigned char *list = malloc(layout.payload_len);
     if (list == NULL) {
@@ -204,6 +219,16 @@ static int replay_put(struct replay *replay, const struct gb_entry *entry)
     }
     int rc = read_payload(replay->store, replay->segment, layout.payload_offset, layout.payload_len,
                           list);
+    if (rc == GOBLIN_ECORRUPT && replay->sealed &&
+        replay->store->options.mode == GOBLIN_MODE_STORE) {
+        /* The extents cannot be found. The damaged list stands for the value, so that the key stays
+         * and every read of it fails. */
+        free(list);
+        object.record.size = layout.payload_len;
+        object.record.meta_len = 0;
+        object.record.extent_count = 0;
+        return replay_direct(replay, entry, &object);
+    }
     if (rc == 0 && !replay->sealed) {
         rc = verify_extents(replay->store, list, entry->record.extent_count);
     }
@@ -323,6 +348,8 @@ static int replay_segment(struct goblin *store, struct gb_segment *segment,
     struct replay replay = {
         .store = store, .tape = &tape, .segment = segment, .discards = discards};
     tape.discarded = note_discard;
+    /* If the last process saw a sync fail, the page cache may show records that the device lacks. */
+    (void)store->io->ops->file_advise_away(segment->file);
     atomic_store(&segment->laid_bytes, 0);
     segment->packing = (struct gb_packing){.overhead_bytes = 0};
     uint64_t used = 0;
@@ -440,15 +467,21 @@ static int recover_all(struct goblin *store, bool *covered, struct goblin_error 
     if (rc < 0) {
         return rc;
     }
+    rc = gb_file_list_read(&store->segments);
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, GB_STATE_NAME ": could not be read: %s",
+                               goblin_strerror(rc));
+    }
     bool exact = store->epoch == 0;
     uint64_t floor = store->drives[0].identity.floor;
     rc = gb_batches_load(store);
     if (rc < 0) {
         return gb_explain_fail(error, rc, GB_BATCHES_NAME ": %s", goblin_strerror(rc));
     }
-    int loaded = gb_checkpoint_load(store, covered, &exact);
-    if (gb_fault_is_lack(loaded)) { /* nothing is wrong with it, and the log may know less */
-        return gb_explain_fail(error, loaded, GB_CHECKPOINT_NAME ": %s", goblin_strerror(loaded));
+    int loaded = 0;
+    rc = gb_checkpoint_load(store, covered, &exact, &loaded);
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, GB_CHECKPOINT_NAME ": %s", goblin_strerror(rc));
     }
     if (loaded < 0 && loaded != -ENOENT) {
         gb_store_log(store, GOBLIN_LOG_WARN,

@@ -44,8 +44,9 @@ int gb_checkpoint_write(struct goblin *store, enum gb_checkpoint_kind kind);
 
 /* Loads objects of the newest checkpoint that is whole, as far as their segments are still what
  * they were. `covered`: one flag per slot, set for segments that need no replay. *exact: nothing
- * was written after it. 0: loaded; GOBLIN_ECORRUPT, -ENOENT: there is none that counts. */
-int gb_checkpoint_load(struct goblin *store, bool *covered, bool *exact);
+ * was written after it. *unusable: 0 if one was loaded, -ENOENT if there is none, else what is wrong
+ * with it. Returns 0, or an error that ends the opening. */
+int gb_checkpoint_load(struct goblin *store, bool *covered, bool *exact, int *unusable);
 
 /* Reads a drive's checkpoint. 0: it is whole; -ENOENT: there is none; else what is wrong, and
  * *offset says where. */

@@ -80,9 +80,13 @@ static bool note_clock_at_open(struct goblin *store)
 
 /* ---- opening and closing ------------------------------------------------------------------- */
 
-void gb_tenancy_adopt(struct goblin *store, struct goblin_options *options)
+int gb_tenancy_adopt(struct goblin *store, struct goblin_options *options,
+                     struct goblin_error *error)
 {
-    gb_state_read(store->drives, store->drive_count, &store->state);
+    int rc = gb_state_read(store->drives, store->drive_count, &store->state, error);
+    if (rc < 0) {
+        return rc;
+    }
     gb_steady_init(&store->uptime.steady, &store->options, &store->state.clock);
     uint64_t last = store->state.memory_bytes;
     if (options->memory_bytes == 0) {
@@ -91,6 +95,7 @@ void gb_tenancy_adopt(struct goblin *store, struct goblin_options *options)
     }
     bool fresh = gb_drives_epoch(store->drives, store->drive_count) == 0;
     store->keeps_keys = options->maintenance && (last == 0 ? !fresh : options->memory_bytes < last);
+    return 0;
 }
 
 /* Of a store that may have had more, memory that only just holds its keys is no measure. */
@@ -152,7 +157,7 @@ void gb_tenancy_succeed(struct goblin *store, const struct goblin *old)
 void gb_tenancy_end(struct goblin *store)
 {
     bool stepped = store->options.steady_expiry && note_skew(store);
-    gb_file_list_update(&store->segments);
+    (void)gb_file_list_update(&store->segments);
     /* A mark that stays looks like a crash. */
     (void)gb_state_write(store->drives, store->drive_count, &store->state, false, stepped);
 }

@@ -5,8 +5,9 @@
 #include "engine/core/store.h"
 
 /* Once the drives are open: reads the state and gives `options`, which are not resolved yet, their
- * default memory. */
-void gb_tenancy_adopt(struct goblin *store, struct goblin_options *options);
+ * default memory. Returns 0 or the error of a read. */
+int gb_tenancy_adopt(struct goblin *store, struct goblin_options *options,
+                     struct goblin_error *error);
 
 /* Once the store is open: warns of a copy, and marks it as open here. */
 void gb_tenancy_begin(struct goblin *store);

@@ -6,10 +6,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/disk/drive_read.h"
 #include "engine/format/format_pending.h"
 #include "engine/log/pending.h"
 #include "engine/recovery/tenancy.h"
-#include "engine/util/faults.h"
 
 #define FILE_MAX  (256 * GB_MIB) /* more than the largest write blocks need */
 #define READ_STEP 16384
@@ -132,7 +132,7 @@ static int take_entries(struct goblin *store, const unsigned char *bytes, size_t
     return rc;
 }
 
-static int read_file(struct goblin *store, const struct gb_drive *drive)
+static int read_file(struct goblin *store, const struct gb_drive *drive, bool *bad_block)
 {
     struct gb_io *io = store->io;
     char path[PATH_MAX];
@@ -149,7 +149,7 @@ static int read_file(struct goblin *store, const struct gb_drive *drive)
     uint64_t end = store->closed_cleanly ? READ_STEP : FILE_MAX; /* the horizons come first */
     for (uint64_t at = 0; rc == 0 && n == READ_STEP && at < end; at += READ_STEP) {
         unsigned char bytes[READ_STEP];
-        n = io->ops->file_read(file, bytes, sizeof(bytes), at);
+        n = gb_drive_read(drive, file, bytes, sizeof(bytes), at, bad_block);
         rc = n < 0 ? (int)n : take_entries(store, bytes, (size_t)n);
     }
     io->ops->file_close(file);
@@ -174,8 +174,9 @@ int gb_unwritten_load(struct goblin *store)
     }
     store->unwritten = list;
     for (unsigned i = 0; i < store->drive_count; i++) {
-        int rc = store->drives[i].missing ? 0 : read_file(store, &store->drives[i]);
-        if (rc == -ENOMEM || (rc != -ENOENT && gb_fault_is_lack(rc))) {
+        bool bad_block = false;
+        int rc = store->drives[i].missing ? 0 : read_file(store, &store->drives[i], &bad_block);
+        if (rc < 0 && rc != -ENOENT && !bad_block) {
             return rc;
         }
         if (rc < 0 && rc != -ENOENT) {

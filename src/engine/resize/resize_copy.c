@@ -7,6 +7,7 @@
 
 #include "engine/disk/tape.h"
 #include "engine/gc/relocate.h"
+#include "engine/gc/trial.h"
 #include "engine/resize/resize.h"
 
 #define SMALL_BYTES (256 * GB_KIB) /* up to here a payload is read from the tape */
@@ -115,9 +116,10 @@ static int judge(const struct copying *copying, const struct goblin_info *info, 
         copy->result->dropped += cache && too_large;
         return cache && too_large ? 0 : written;
     }
-    bool lost = read == GOBLIN_ECORRUPT || (cache && read == -EIO);
+    bool lost = read == GOBLIN_ECORRUPT ||
+                (cache && read == -EIO && gb_trial_reads(copy->from, copying->segment->drive) == 0);
     if (lost && (cache || copy->consumes)) {
-        gb_store_log(copy->to, GOBLIN_LOG_ERROR, "an object cannot be read (%s) and is dropped",
+        gb_store_log(copy->to, GOBLIN_LOG_ERROR, "an object cannot be copied (%s) and is dropped",
                      goblin_strerror(read));
         copy->result->dropped++;
         copy->result->damaged++;

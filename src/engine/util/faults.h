@@ -8,6 +8,9 @@
 
 #include <errno.h>
 #include <stdbool.h>
+#include <stdint.h>
+
+#include <goblin/error.h>
 
 /* A lack of space in the file system. */
 static inline bool gb_fault_is_no_room(int fault)
@@ -56,6 +59,25 @@ static inline bool gb_fault_is_lack(int fault)
     default:
         return gb_fault_is_no_room(fault) || gb_fault_is_no_access(fault);
     }
+}
+
+/* An error of the system, as opposed to a verdict on bytes that were read (GOBLIN_ECORRUPT, ...). */
+static inline bool gb_fault_is_errno(int64_t result)
+{
+    return result < 0 && result > GOBLIN_ENOTSTORE;
+}
+
+/* An error that a bad block can cause. A file that is gone may be on a volume that will return. */
+static inline bool gb_fault_is_device(int64_t fault)
+{
+    return !gb_fault_is_lack((int)fault) && fault != -ENOENT;
+}
+
+/* The error of a failed read. Linux reports a medium error as -ENODATA, which within the engine
+ * means that an offset is past the end of a segment. */
+static inline int gb_fault_of_read(int64_t result)
+{
+    return result == -ENODATA ? -EIO : (int)result;
 }
 
 #endif

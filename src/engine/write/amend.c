@@ -123,7 +123,7 @@ static int begin(struct gb_lane *lane, struct gb_append *append)
         waited = gb_lane_wait(lane, GB_CLAIM_DELETE);
         rc = gb_lane_begin(lane, append);
     }
-    return rc;
+    return rc == -ENOSPC ? waited : rc; /* an error may be why there is no room */
 }
 
 static bool renew(struct goblin *store, struct gb_lane *lane, const struct change *change)

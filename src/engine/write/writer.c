@@ -58,6 +58,7 @@ static void destroy(struct goblin_writer *writer)
     }
     const struct buffers buffers = {{writer->blocks[0].data, writer->blocks[1].data}};
     give_buffers(store, &buffers);
+    gb_damaged_units_fini(&writer->damaged);
     free(writer->table);
     free(writer->extents);
     free(writer->head);
@@ -180,6 +181,14 @@ static void let_go(struct goblin_writer *writer)
     gb_store_poke(store, GB_SEALER); /* footers may have waited for this */
 }
 
+static struct gb_segment *segment_of(const struct goblin_writer *writer, uint32_t number)
+{
+    struct gb_extent extent;
+    int rc = gb_extent_decode(&extent, writer->extents + (size_t)number * GB_EXTENT_SIZE);
+    GB_ASSERT(rc == 0);
+    return gb_segment_at(&writer->store->segments, extent.place);
+}
+
 /* The extents' bytes have come to the device: they are synced, or noted for whoever syncs next.
  * What was noted while the last of them were in flight may have been synced without them. */
 static int settle_extents(struct goblin_writer *writer)
@@ -189,13 +198,12 @@ static int settle_extents(struct goblin_writer *writer)
     struct gb_segment *last = NULL;
     int rc = 0;
     for (uint32_t i = 0; rc == 0 && i < writer->extent_count; i++) {
-        struct gb_extent extent;
-        rc = gb_extent_decode(&extent, writer->extents + (size_t)i * GB_EXTENT_SIZE);
-        GB_ASSERT(rc == 0);
-        struct gb_segment *segment = gb_segment_at(&writer->store->segments, extent.place);
+        struct gb_segment *segment = segment_of(writer, i);
         if (segment != last && sync) {
             rc = gb_segment_sync(&writer->store->segments, segment);
-        } else if (rc == 0 && segment != last) {
+        } else if (segment != last && atomic_load(&segment->unsafe)) {
+            rc = gb_segment_fault(segment); /* a failed sync may have lost some of the bytes */
+        } else if (segment != last) {
             atomic_store(&segment->stream_dirty, true);
         }
         last = segment;
@@ -209,6 +217,18 @@ static int finish_extents(struct goblin_writer *writer)
     int rc = gb_writer_drain(writer, true);
     rc = rc == 0 ? gb_writer_close_extent(writer) : rc;
     return rc == 0 ? settle_extents(writer) : rc;
+}
+
+/* The cleaner may have emptied a segment whose sync failed while the stream was unfinished. The new
+ * object makes that segment matter to the next sync again. The lane is locked. */
+static void note_unsafe_extents(const struct goblin_writer *writer)
+{
+    for (uint32_t i = 0; i < writer->extent_count; i++) {
+        struct gb_segment *segment = segment_of(writer, i);
+        if (atomic_load(&segment->unsafe)) {
+            atomic_store(&segment->stream_dirty, true);
+        }
+    }
 }
 
 static int publish(struct goblin_writer *writer, bool extents, uint64_t *version)
@@ -249,6 +269,7 @@ static int publish(struct goblin_writer *writer, bool extents, uint64_t *version
                  answer >= 0);
     gb_tally_add(&lane->tally, GB_COUNT_put_bytes, answer == GOBLIN_OK ? writer->taken : 0);
     gb_tally_add(&lane->tally, GB_COUNT_put_key_bytes, answer == GOBLIN_OK ? writer->key_len : 0);
+    note_unsafe_extents(writer);
     gb_lane_unlock(lane);
     *version = publication.version;
     int rc = 0;

@@ -160,7 +160,7 @@ static void note_failure(struct goblin_writer *writer, struct gb_segment *segmen
 {
     writer->refused = true;
     gb_tally_add_shared(&writer->store->tally, GB_COUNT_write_errors, 1);
-    gb_store_write_failed(writer->store, segment, offset, fault);
+    gb_device_write_failed(writer->store, segment, offset, fault);
 }
 
 /* Waits until the block can be filled again. */
@@ -221,6 +221,8 @@ static struct gb_writer_block *take_block(struct goblin_writer *writer, uint32_t
     block->len = len;
     unsigned char *sums = writer->table + GB_BLOCK + writer->room_used / GB_UNIT * GB_SUM_SIZE;
     gb_table_encode(block->data, len, block->segment->salt, block->offset, sums);
+    (void)gb_damaged_units_mark(&writer->damaged, (writer->taken - writer->fill) / GB_UNIT,
+                                gb_units(len), sums);
     writer->room_used += len;
     return block;
 }

@@ -24,7 +24,7 @@ static int read_closed(struct goblin_writer *writer, const struct gb_extent *ext
     struct gb_segments *segments = &writer->store->segments;
     stretch->until = gb_min(stretch->until, extent->len);
     const struct gb_part part = {gb_place_offset(extent->place), extent->len, stretch->at,
-                                 stretch->until};
+                                 stretch->until, false};
     struct gb_tape tape;
     int rc = gb_tape_open_narrow(&tape, segments, gb_segment_at(segments, extent->place));
     if (rc == 0) {

@@ -473,11 +473,20 @@ static void churn(struct gb_simstore *sim)
     }
 }
 
-static void set_missing(struct gb_simstore *sim, bool missing)
+static const struct gb_io_ops *real_ops;
+
+static int open_but_note(struct gb_io *io, const char *path, unsigned flags, struct gb_file **out)
 {
-    for (unsigned i = 0; i < sim->store->drive_count; i++) {
-        sim->store->drives[i].missing = missing;
-    }
+    return strstr(path, "BATCHES") != NULL ? -EIO : real_ops->file_open(io, path, flags, out);
+}
+
+static void refuse_note(struct gb_simstore *sim, bool refuse)
+{
+    static struct gb_io_ops ops;
+    real_ops = refuse ? sim->disk->ops : real_ops;
+    ops = *real_ops;
+    ops.file_open = open_but_note;
+    sim->disk->ops = refuse ? &ops : real_ops;
 }
 
 /* Half of the batch is written over, and all of its segments are emptied. */
@@ -521,9 +530,9 @@ static void batch__stays_whole_when_it_could_not_be_settled_before(void **state)
     churn(sim); /* so that all files are made */
     assert_int_equal(change_all(sim, "again", GOBLIN_DURABILITY_NONE), GOBLIN_OK);
     uint64_t settled = atomic_load(&sim->store->batches.settled);
-    set_missing(sim, true);
+    refuse_note(sim, true);
     replace_half(sim);
-    set_missing(sim, false);
+    refuse_note(sim, false);
     assert_int_equal(atomic_load(&sim->store->batches.settled), settled);
     assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
     gb_simstore_crash(sim);

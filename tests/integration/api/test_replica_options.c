@@ -52,7 +52,7 @@ static void note_loss(void *arg, const void *key, size_t key_len)
     memcpy(arg, key, key_len);
 }
 
-static void on_loss__names_an_object_that_cannot_be_read(void **state)
+static void on_loss__names_a_damaged_object(void **state)
 {
     struct gb_simstore *sim = *state;
     struct gb_key lost = {""};
@@ -68,7 +68,8 @@ static void on_loss__names_an_object_that_cannot_be_read(void **state)
     assert_int_equal(simdisk_flip(sim->disk, "/one/00000000.seg", 40 * GB_KIB, 1), 0);
     gb_simstore_open(sim);
     assert_int_equal(goblin_load(sim->reader, gb_key_at(&key, 1), &buffer, NULL, NULL),
-                     GOBLIN_MISS);
+                     GOBLIN_ECORRUPT);
+    assert_true(gb_simstore_has(sim, 1));
     assert_string_equal(lost.text, key.text);
     goblin_buffer_free(&buffer);
 }
@@ -109,7 +110,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         GB_ON_A_SIMULATED_DISK(keep_expired__leaves_expiry_to_the_caller),
         GB_ON_A_SIMULATED_DISK(preallocate__takes_all_space_at_open_or_fails),
-        GB_ON_A_SIMULATED_DISK(on_loss__names_an_object_that_cannot_be_read),
+        GB_ON_A_SIMULATED_DISK(on_loss__names_a_damaged_object),
         GB_ON_A_SIMULATED_DISK(iterate__visits_each_object_once_while_the_cleaner_moves_them),
     };
     return cmocka_run_group_tests_name("replica options", tests, NULL, NULL);

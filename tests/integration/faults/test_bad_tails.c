@@ -1,5 +1,7 @@
 /* A tail that rots, or that the drive does not give, behind a head that is in RAM: whoever was
- * handed the head hears of it, to goblin_load it is a miss. */
+ * handed the head hears of it, and so does goblin_load in store mode. Only a cache drops the object,
+ * and only if it has rotted. */
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -14,14 +16,13 @@
 
 struct scene {
     struct gb_simstore *sim;
-    unsigned lines; /* that tell of the dropped object */
+    unsigned lines; /* that tell of a damaged value */
 };
 
 static void listen(void *arg, enum goblin_log_level level, const char *line)
 {
     struct scene *scene = arg;
-    scene->lines +=
-        level == GOBLIN_LOG_ERROR && strstr(line, "the object is dropped, and the segment") != NULL;
+    scene->lines += level == GOBLIN_LOG_ERROR && strstr(line, "a value is damaged") != NULL;
 }
 
 static void begin(struct scene *scene)
@@ -84,30 +85,38 @@ static uint64_t read_spoilt(struct scene *scene, uint64_t number, uint64_t at, e
     unsigned lines = scene->lines;
     struct gb_key key;
     uint64_t taken = 0;
+    bool cache = sim->options.mode == GOBLIN_MODE_CACHE;
+    bool dropped = cache && trouble == ROTTEN;
+    int error = trouble == ROTTEN ? GOBLIN_ECORRUPT : -EIO;
     if (load) {
         struct goblin_buffer value = {0};
         struct goblin_buffer meta = {0};
         struct goblin_info info;
         assert_int_equal(goblin_load(sim->reader, gb_key_at(&key, number), &value, &info, &meta),
-                         GOBLIN_MISS);
+                         cache ? GOBLIN_MISS : error);
         assert_int_equal(value.len, 0);
         goblin_buffer_free(&value);
         goblin_buffer_free(&meta);
     } else {
         struct goblin_request request = {
             .key = gb_key_at(&key, number), .on_chunk = take_chunk, .arg = &taken};
-        assert_int_equal(goblin_get(sim->reader, &request), GOBLIN_ECORRUPT);
+        assert_int_equal(goblin_get(sim->reader, &request), error);
     }
     struct goblin_stats after = gb_simstore_stats(sim);
-    assert_int_equal(after.misses - before.misses, load);
+    assert_int_equal(after.misses - before.misses, load && cache);
     assert_int_equal(after.hits, before.hits);
-    assert_int_equal(after.left_bad - before.left_bad, 1);
+    assert_int_equal(after.left_bad - before.left_bad, dropped);
     assert_int_equal(after.checksum_errors - before.checksum_errors, trouble == ROTTEN);
     assert_int_equal(after.read_errors - before.read_errors, trouble == UNREADABLE);
-    assert_int_equal(scene->lines - lines, 1);
-    assert_true(atomic_load(&segment->failing)); /* what else lies there moves on */
-    assert_false(gb_simstore_has(sim, number));
+    assert_int_equal(scene->lines - lines, trouble == ROTTEN);
+    assert_false(atomic_load(&segment->failing));
+    assert_int_equal(gb_simstore_has(sim, number), !dropped);
     simdisk_readable(sim->disk);
+    if (trouble == UNREADABLE) {
+        struct goblin_info info;
+        assert_int_equal(goblin_stat(sim->store, gb_key_at(&key, number), &info), GOBLIN_OK);
+        gb_simstore_expect(sim, number, info.size, number);
+    }
     return taken;
 }
 
@@ -166,11 +175,21 @@ static void load__of_a_bad_tail_is_a_miss(void **state)
     spoil_all(&scene, true);
 }
 
+static void store__keeps_the_key_and_returns_the_error(void **state)
+{
+    struct scene scene = {.sim = *state};
+    scene.sim->options.mode = GOBLIN_MODE_STORE;
+    begin(&scene);
+    spoil_all(&scene, false);
+    spoil_all(&scene, true);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_A_SIMULATED_DISK(chunks__that_break_off_are_told_of),
         GB_ON_A_SIMULATED_DISK(load__of_a_bad_tail_is_a_miss),
+        GB_ON_A_SIMULATED_DISK(store__keeps_the_key_and_returns_the_error),
     };
     return cmocka_run_group_tests_name("bad_tails", tests, NULL, NULL);
 }

@@ -267,7 +267,7 @@ static void stream__turns_away_from_a_segment_that_has_failed(void **state)
     assert_int_equal(write_all(&streams, 4 * PIECE), GOBLIN_OK);
     struct gb_segment *segment = streams.writers[1]->room.segment;
     assert_non_null(segment);
-    (void)gb_segments_fail(&sim->store->segments, segment, false, -EIO);
+    (void)gb_segments_fail(&sim->store->segments, segment, -EIO);
     gb_keeper_round(sim->store); /* which must not empty it under the streams */
     assert_int_equal(write_all(&streams, 8 * PIECE), GOBLIN_OK);
     assert_ptr_not_equal(streams.writers[1]->room.segment, segment);

@@ -74,6 +74,7 @@ static void fill(struct gb_simstore *sim, enum goblin_mode mode)
 static void expect_unharmed(struct gb_simstore *sim)
 {
     for (unsigned i = 0; i < 4; i++) {
+        sim->now_ms += GB_BACKOFF_MAX_MS;
         gb_keeper_round(sim->store);
     }
     for (uint64_t i = 0; i < OBJECTS; i++) {

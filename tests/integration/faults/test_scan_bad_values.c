@@ -1,5 +1,6 @@
 /* Scans of values over a disk that rots or refuses to give: what is bad is passed over, and its
- * neighbours, which came with the same read, are not. */
+ * neighbours, which came with the same read, are not. Store mode then returns the error. */
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -72,21 +73,25 @@ static void check_scan_around(struct gb_simstore *sim, enum trouble trouble, boo
     struct goblin_stats before = gb_simstore_stats(sim);
     const struct goblin_range range = {.reverse = reverse};
     struct seen seen = {.count = 0};
-    assert_int_equal(goblin_scan_values(sim->reader, &range, 0, take_value, &seen), GOBLIN_OK);
+    bool cache = sim->options.mode == GOBLIN_MODE_CACHE;
+    bool dropped = cache && trouble == ROTTEN;
+    int error = trouble == ROTTEN ? GOBLIN_ECORRUPT : -EIO;
+    assert_int_equal(goblin_scan_values(sim->reader, &range, 0, take_value, &seen),
+                     cache ? GOBLIN_OK : error);
     struct goblin_stats after = gb_simstore_stats(sim);
     assert_int_equal(seen.count, OBJECTS - 1);
     for (uint64_t i = 0; i < OBJECTS; i++) {
         assert_int_equal(seen.times[i], FIRST + i != BAD);
     }
-    assert_int_equal(after.misses - before.misses, 1);
+    assert_int_equal(after.misses - before.misses, cache);
     assert_int_equal(after.hits - before.hits, OBJECTS - 1);
-    assert_int_equal(after.left_bad - before.left_bad, 1);
+    assert_int_equal(after.left_bad - before.left_bad, dropped);
     assert_int_equal(after.checksum_errors - before.checksum_errors, trouble == ROTTEN);
     assert_int_equal(after.read_errors - before.read_errors, trouble == UNREADABLE);
     assert_true(after.device_reads - before.device_reads < OBJECTS / 2);
-    assert_true(atomic_load(&segment->failing)); /* what else lies there moves on */
+    assert_false(atomic_load(&segment->failing));
     assert_int_equal(atomic_load(&segment->readers), 0);
-    assert_false(gb_simstore_has(sim, BAD));
+    assert_int_equal(gb_simstore_has(sim, BAD), !dropped);
     simdisk_readable(sim->disk);
 }
 
@@ -105,12 +110,26 @@ static void scan__passes_over_a_value_that_cannot_be_read(void **state)
     check_scan_around(*state, UNREADABLE, false);
 }
 
+static void scan__of_a_store_delivers_the_others_and_then_says_damaged(void **state)
+{
+    ((struct gb_simstore *)*state)->options.mode = GOBLIN_MODE_STORE;
+    check_scan_around(*state, ROTTEN, false);
+}
+
+static void scan__of_a_store_delivers_the_others_and_then_the_read_error(void **state)
+{
+    ((struct gb_simstore *)*state)->options.mode = GOBLIN_MODE_STORE;
+    check_scan_around(*state, UNREADABLE, true);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_A_SIMULATED_DISK(scan__passes_over_a_value_that_rotted),
         GB_ON_A_SIMULATED_DISK(scan__passes_over_a_value_that_rotted_in_reverse),
         GB_ON_A_SIMULATED_DISK(scan__passes_over_a_value_that_cannot_be_read),
+        GB_ON_A_SIMULATED_DISK(scan__of_a_store_delivers_the_others_and_then_says_damaged),
+        GB_ON_A_SIMULATED_DISK(scan__of_a_store_delivers_the_others_and_then_the_read_error),
     };
     return cmocka_run_group_tests_name("scan_bad_values", tests, NULL, NULL);
 }

@@ -2,8 +2,8 @@
 #include <errno.h>
 #include <string.h>
 
-#include "engine/gc/trial.h"
 #include "engine/keeper.h"
+#include "engine/util/backoff.h"
 #include "lib/simstore.h"
 
 #define SIZE    30000u
@@ -77,20 +77,23 @@ static void drive__that_is_well_again_takes_data(void **state)
         assert_int_equal(scene.left, 1);
         assert_int_equal(put(sim, 500, GOBLIN_DURABILITY_WRITTEN), -EIO);
         expect_all(sim);
-        pass(sim, GB_TRIAL_PAUSE_MS); /* still ill */
-        assert_int_equal(gb_simstore_stats(sim).drive_trials, 1);
+        uint64_t trials = gb_simstore_stats(sim).drive_trials;
+        pass(sim, GB_BACKOFF_MAX_MS); /* still ill */
+        assert_int_equal(gb_simstore_stats(sim).drive_trials, trials + 1);
         assert_int_equal(gb_simstore_stats(sim).drives_retired, 1);
+        assert_int_equal(gb_simstore_stats(sim).writes_failing, 1);
         simdisk_refuse_writes(sim->disk, NULL);
-        pass(sim, GB_TRIAL_PAUSE_MS); /* not yet */
+        pass(sim, GB_BACKOFF_FIRST_MS); /* not yet */
         assert_int_equal(gb_simstore_stats(sim).drives_retired, 1);
-        pass(sim, GB_TRIAL_PAUSE_MS);
+        pass(sim, GB_BACKOFF_MAX_MS);
         struct goblin_stats stats = gb_simstore_stats(sim);
         assert_int_equal(stats.drives_retired, 0);
-        assert_int_equal(stats.drive_trials, 2);
+        assert_int_equal(stats.drive_trials, trials + 2);
         assert_int_equal(stats.drive_returns, 1);
         assert_int_equal(scene.used, 1);
         gb_keeper_round(sim->store); /* what had failed is emptied */
         stats = gb_simstore_stats(sim);
+        assert_int_equal(stats.writes_failing, 0);
         assert_int_equal(stats.segments_failing, 0);
         assert_int_equal(stats.segments_lost, 0);
         assert_int_equal(put(sim, 500, GOBLIN_DURABILITY_SYNCED), GOBLIN_OK);
@@ -106,8 +109,8 @@ static void drive__that_is_well_again_takes_data(void **state)
     }
 }
 
-/* Ten seconds before the first one, then twice as long each, up to an hour, whatever a clock that
- * is set back says. */
+/* The first one at once, then after pauses that double up to five seconds. A clock that is set back
+ * does not delay them. */
 static void trials__come_at_growing_pauses(void **state)
 {
     struct scene scene = {.sim = *state};
@@ -115,29 +118,26 @@ static void trials__come_at_growing_pauses(void **state)
     begin(&scene, 1, GOBLIN_MODE_CACHE);
     simdisk_refuse_writes(sim->disk, "/one");
     retire(sim);
-    int64_t pause = GB_TRIAL_PAUSE_MS;
-    for (unsigned trials = 0; trials < 12; trials++) {
-        if (trials == 5) {
-            pass(sim, -86400000);
-        }
+    uint64_t trials = gb_simstore_stats(sim).drive_trials;
+    int64_t pause = GB_BACKOFF_FIRST_MS;
+    for (unsigned i = 0; i < 12; i++) {
         pass(sim, pause - 1);
         assert_int_equal(gb_simstore_stats(sim).drive_trials, trials);
-        pass(sim, 1);
-        assert_int_equal(gb_simstore_stats(sim).drive_trials, trials + 1);
-        pause = 2 * pause < GB_TRIAL_PAUSE_MAX_MS ? 2 * pause : GB_TRIAL_PAUSE_MAX_MS;
+        pass(sim, i == 8 ? -86400000 : 1);
+        assert_int_equal(gb_simstore_stats(sim).drive_trials, ++trials);
+        pause = 2 * pause < GB_BACKOFF_MAX_MS ? 2 * pause : GB_BACKOFF_MAX_MS;
     }
+    assert_int_equal(pause, 5000);
     simdisk_refuse_writes(sim->disk, NULL);
     pass(sim, pause);
     assert_int_equal(gb_simstore_stats(sim).drives_retired, 0);
     /* Soon ill again, it waits as long. */
     simdisk_refuse_writes(sim->disk, "/one");
     retire(sim);
-    pass(sim, pause - 1);
-    assert_int_equal(gb_simstore_stats(sim).drive_trials, 13);
-    pass(sim, 1);
-    assert_int_equal(gb_simstore_stats(sim).drive_trials, 14);
     simdisk_refuse_writes(sim->disk, NULL);
-    pass(sim, pause);
+    pass(sim, pause - 1);
+    assert_int_equal(gb_simstore_stats(sim).drives_retired, 1);
+    pass(sim, 1);
     assert_int_equal(gb_simstore_stats(sim).drives_retired, 0);
 }
 
@@ -170,8 +170,8 @@ static void objects__in_blocks_that_were_refused_are_served_and_saved(void **sta
             gb_simstore_expect(sim, number, SIZE, number);
         }
         simdisk_refuse_writes(sim->disk, NULL);
-        pass(sim, GB_TRIAL_PAUSE_MAX_MS);
-        pass(sim, GB_TRIAL_PAUSE_MAX_MS);
+        pass(sim, GB_BACKOFF_MAX_MS);
+        pass(sim, GB_BACKOFF_MAX_MS);
         assert_int_equal(gb_simstore_stats(sim).drives_retired, 0);
         assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
         gb_simstore_crash(sim);
@@ -208,7 +208,7 @@ static void drive__that_returns_brings_nothing_back(void **state)
         }
     }
     simdisk_refuse_writes(sim->disk, NULL);
-    pass(sim, GB_TRIAL_PAUSE_MAX_MS);
+    pass(sim, GB_BACKOFF_MAX_MS);
     assert_int_equal(gb_simstore_stats(sim).drives_retired, 0);
     for (unsigned crash = 0; crash < 2; crash++) {
         for (uint64_t number = 0; number < OBJECTS; number++) {

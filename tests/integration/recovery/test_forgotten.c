@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "engine/gc/reclaim.h"
+#include "engine/gc/release.h"
 #include "engine/keeper.h"
 #include "engine/log/headers.h"
 #include "lib/simstore.h"
@@ -103,7 +104,7 @@ static void evict_and_strand(struct gb_simstore *sim, bool closes)
     open_with_one_lane(sim);
     uint64_t count = evict_one_segment(sim);
     simdisk_refuse_writes(sim->disk, "/one");
-    assert_int_equal(gb_reclaim_drained(sim->store), 0);
+    assert_int_equal(gb_release_drained(sim->store), 0);
     simdisk_refuse_writes(sim->disk, NULL);
     assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
     bool had[2000];
@@ -134,7 +135,7 @@ static void wipe__that_fails_is_tried_once_more(void **state)
     (void)evict_one_segment(sim);
     for (unsigned nth = 1; nth <= GB_HEADER_COPIES; nth++) {
         simdisk_fail_nth(sim->disk, SIMDISK_WRITE, nth);
-        assert_int_equal(gb_reclaim_drained(sim->store), 1);
+        assert_int_equal(gb_release_drained(sim->store), 1);
         (void)evict_one_segment(sim);
     }
 }

@@ -327,7 +327,7 @@ static void downtime__is_counted_from_the_kill_of_an_idle_cache(void **state)
     for (unsigned i = 0; note.running_ms != fixture->now_ms; i++) {
         assert_true(i < 3000);
         (void)usleep(10000);
-        gb_state_read(fixture->store->drives, 1, &note);
+        assert_int_equal(gb_state_read(fixture->store->drives, 1, &note, NULL), 0);
     }
     kill_store(fixture);
     open_after(fixture, 9000, 10000);

@@ -281,7 +281,7 @@ static void checkpoint__may_be_taken_while_writing(void **state)
     expect_same(fixture, infos, false);
 }
 
-static void bad_bytes__are_a_miss_and_never_handed_over(void **state)
+static void bad_bytes__are_an_error_and_never_handed_over(void **state)
 {
     struct gb_fixture *fixture = *state;
     open_large(fixture);
@@ -302,12 +302,13 @@ static void bad_bytes__are_a_miss_and_never_handed_over(void **state)
     gb_fixture_open(fixture);
     gb_fixture_await_warm(fixture);
     const struct goblin_request whole = {.offset = 0};
-    int rc = gb_fixture_read(fixture, 1, 1, &whole, NULL);
-    assert_true(rc == GOBLIN_ECORRUPT || rc == GOBLIN_MISS);
-    gb_fixture_expect_none(fixture, 1);
+    for (unsigned again = 0; again < 2; again++) {
+        assert_int_equal(gb_fixture_read(fixture, 1, 1, &whole, NULL), GOBLIN_ECORRUPT);
+    }
     struct goblin_stats stats = gb_fixture_stats(fixture);
-    assert_true(stats.checksum_errors >= 1);
-    assert_true(stats.left_bad >= 1);
+    assert_true(stats.checksum_errors >= 2);
+    assert_int_equal(stats.left_bad, 0);
+    assert_int_equal(stats.objects, 2);
 }
 
 /* ---- several drives ------------------------------------------------------------------------ */
@@ -549,7 +550,7 @@ int main(int argc, char **argv)
         GB_ON_BOTH_PATHS(reopen__does_without_a_damaged_heads_file),
         GB_ON_BOTH_PATHS(reopen__gives_no_version_twice_after_crashes),
         GB_ON_BOTH_PATHS(checkpoint__may_be_taken_while_writing),
-        GB_ON_BOTH_PATHS(bad_bytes__are_a_miss_and_never_handed_over),
+        GB_ON_BOTH_PATHS(bad_bytes__are_an_error_and_never_handed_over),
         GB_ON_BOTH_PATHS(drives__share_the_objects),
         GB_ON_BOTH_PATHS(drives__must_come_in_their_order_and_all),
         GB_ON_BOTH_PATHS(open__lets_no_second_one_in),

@@ -77,7 +77,7 @@ static void object__that_is_cut_off_later_is_a_miss(void **state)
         assert_int_equal(goblin_load(sim->reader, gb_key_at(&key, NUMBER), &value, NULL, NULL),
                          GOBLIN_MISS);
         goblin_buffer_free(&value);
-        assert_int_equal(gb_simstore_stats(sim).read_errors, 1);
+        assert_int_equal(gb_simstore_stats(sim).checksum_errors, 1);
         assert_int_equal(gb_simstore_teardown(state), 0);
         assert_int_equal(gb_simstore_setup(state), 0);
     }

@@ -85,7 +85,7 @@ static void kill_once_recorded(struct gb_fixture *fixture, uint32_t skews)
     for (unsigned i = 0; note.skews.count < skews; i++) {
         assert_true(i < 3000);
         (void)usleep(10000);
-        gb_state_read(fixture->store->drives, 1, &note);
+        assert_int_equal(gb_state_read(fixture->store->drives, 1, &note, NULL), 0);
     }
     goblin_reader_destroy(fixture->reader);
     gb_store_abandon(fixture->store);

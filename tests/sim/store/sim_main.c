@@ -49,6 +49,10 @@ static void add(struct simrun_result *sum, const struct simrun_result *one)
     sum->written_later += one->written_later;
     sum->headers += one->headers;
     sum->segments_lost += one->segments_lost;
+    sum->outages += one->outages;
+    sum->recoveries += one->recoveries;
+    sum->failed_opens += one->failed_opens;
+    sum->damaged += one->damaged;
     sum->rescued += one->rescued;
     sum->returned += one->returned;
     sum->times_full += one->times_full;
@@ -72,6 +76,8 @@ static int run_many(uint64_t first, uint64_t count, bool both)
         }
         add(&sum, &one);
     }
+    (void)printf("%u outages, %u opens failed by one, %u recoveries checked, %u values damaged\n",
+                 sum.outages, sum.failed_opens, sum.recoveries, sum.damaged);
     (void)printf("%" PRIu64 " seeds from %" PRIu64 ": %" PRIu64 " operations (%" PRIu64
                  " refused for lack of room), %u ends of life (%u clean), %u power cuts, %" PRIu64
                  " segments reclaimed, %" PRIu64 " objects evicted, %" PRIu64

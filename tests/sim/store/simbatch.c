@@ -152,7 +152,7 @@ static enum side look(struct simrun *run, unsigned key, uint32_t write)
     const struct simkey *model = &run->keys[key];
     struct goblin_info info;
     bool there = goblin_stat(run->store, simrun_name(run, key), &info) == GOBLIN_OK;
-    if (!there && (run->evicts || simrun_hurt(run) || run->losing)) {
+    if (!there && (run->evicts || run->losing)) {
         return UNKNOWN;
     }
     size_t own = find_write(model, write);
@@ -255,14 +255,14 @@ static bool doubt(struct simrun *run, const struct draft *draft)
 /* What a condition found may have left meanwhile. */
 static bool left_meanwhile(struct simrun *run, const struct draft *draft)
 {
-    return (run->evicts || simrun_hurt(run)) && check_keys(run, draft);
+    return run->evicts && check_keys(run, draft);
 }
 
 /* It held because objects had left while it made room for itself. */
 static bool left_before(struct simrun *run, const struct draft *draft)
 {
-    static const struct simstate absent;
-    if (!simcheck_counters(run) || (!run->evicts && !simrun_hurt(run))) {
+    static const struct simstate absent = {.evicted = true};
+    if (!simcheck_counters(run) || !run->evicts) {
         return false;
     }
     for (unsigned i = 0; i < draft->count; i++) {
@@ -296,8 +296,8 @@ static bool settle(struct simrun *run, struct draft *draft, int rc, size_t which
     if (rc == -EIO && simfaults_bearable(run)) {
         return simrun_fail(run, "a batch hears of a write that failed");
     }
-    if (rc < 0 && simrun_hurt(run)) {
-        return draft->expected != GOBLIN_OK || doubt(run, draft);
+    if (simoutage_explains(run, rc)) {
+        return draft->expected == GOBLIN_OK ? doubt(run, draft) : check_keys(run, draft);
     }
     if (rc < 0 && simwork_may_refuse(run, rc)) {
         return simcheck_counters(run) && check_keys(run, draft);

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include <goblin/scan.h>
 #include <goblin/stats.h>
 
 #include "lib/pattern.h"
@@ -51,9 +52,9 @@ static bool judge(struct simrun *run, unsigned key, const struct goblin_info *in
         simkey_append(model, &absent, GOBLIN_DURABILITY_SYNCED);
         return true;
     }
-    if (info == NULL && simcheck_counters(run) && (run->evicts || simrun_hurt(run))) {
+    if (info == NULL && simcheck_counters(run) && run->evicts) {
         /* It left for lack of room; the log may still hold it at the next opening. */
-        const struct simstate absent = {0};
+        const struct simstate absent = {.evicted = true};
         simkey_append(model, &absent, GOBLIN_DURABILITY_NONE);
         return true;
     }
@@ -81,12 +82,32 @@ bool simcheck_info(struct simrun *run, unsigned key)
     return judge(run, key, rc == GOBLIN_OK ? &info : NULL, SIMCRASH_NONE);
 }
 
+/* Whether a read of the key's bytes [from, until) may end with `rc` although the key is there. */
+static bool may_fail(struct simrun *run, unsigned key, int rc, uint64_t failed_reads,
+                     const uint64_t range[2])
+{
+    struct goblin_info info;
+    if (goblin_stat(run->store, simrun_name(run, key), &info) != GOBLIN_OK) {
+        return false;
+    }
+    return rc == GOBLIN_ECORRUPT
+               ? simdamage_within(run, &info, range[0], range[1])
+               : simoutage_failed_reads(run) > failed_reads && simoutage_explains_read(run, rc);
+}
+
 bool simcheck_bytes(struct simrun *run, unsigned key, enum simcrash crash)
 {
     struct goblin_info info;
+    uint64_t failed_reads = simoutage_failed_reads(run);
     int rc = goblin_load(run->reader, simrun_name(run, key), &run->loaded, &info, &run->meta);
-    if (simrun_dark(run) || (rc < 0 && simrun_hurt(run))) {
+    if (simrun_dark(run)) {
         return true;
+    }
+    if (rc != GOBLIN_OK && goblin_stat(run->store, simrun_name(run, key), &info) == GOBLIN_OK) {
+        return may_fail(run, key, rc, failed_reads, (const uint64_t[]){0, info.size})
+                   ? judge(run, key, &info, crash)
+                   : simrun_fail(run, "load of key %u, which is there: %s", key,
+                                 goblin_strerror(rc));
     }
     if (rc < 0) {
         return simrun_fail(run, "load of key %u: %s", key, goblin_strerror(rc));
@@ -138,11 +159,18 @@ bool simcheck_range(struct simrun *run, unsigned key)
         .arg = &range,
     };
     uint64_t until = request.length == 0 ? size : from + request.length;
+    uint64_t failed_reads = simoutage_failed_reads(run);
     int rc = goblin_get(run->reader, &request);
-    if (simrun_dark(run) || (rc < 0 && !range.bad && simrun_hurt(run))) {
+    if (simrun_dark(run)) {
         return true;
     }
-    if (rc < 0 || range.bad || (rc == GOBLIN_OK && range.next != until)) {
+    if (rc != GOBLIN_OK && !range.bad &&
+        may_fail(run, key, rc, failed_reads, (const uint64_t[]){from, until})) {
+        return simcheck_info(run, key);
+    }
+    struct goblin_info info;
+    bool hidden = rc == GOBLIN_MISS && goblin_stat(run->store, request.key, &info) == GOBLIN_OK;
+    if (rc < 0 || hidden || range.bad || (rc == GOBLIN_OK && range.next != until)) {
         return simrun_fail(run, "range %llu+%llu of key %u: %s, ended at %llu",
                            (unsigned long long)from, (unsigned long long)(until - from), key,
                            range.bad ? "wrong bytes" : goblin_strerror(rc),
@@ -190,6 +218,51 @@ bool simcheck_iteration(struct simrun *run)
     return true;
 }
 
+struct value_scan {
+    struct simrun *run;
+    bool whole[SIMRUN_KEYS_MAX];
+    bool bad;
+};
+
+static int take_value(void *arg, struct goblin_slice name, const struct goblin_chunk *chunk)
+{
+    struct value_scan *scan = arg;
+    unsigned key = *(const unsigned char *)name.data - (unsigned)'A';
+    scan->bad |= key >= scan->run->key_count ||
+                 !gb_pattern_holds(chunk->data, chunk->len,
+                                   simrun_value_seed(key, chunk->info->flags), chunk->offset);
+    scan->whole[key % SIMRUN_KEYS_MAX] |= chunk->last;
+    return 0;
+}
+
+/* Every value that can be read arrives, and in store mode an error tells of the others. */
+bool simcheck_scan(struct simrun *run)
+{
+    struct value_scan scan = {.run = run};
+    uint64_t failed_reads = simoutage_failed_reads(run);
+    int rc = goblin_scan_values(run->reader, NULL, GOBLIN_GET_QUIET, take_value, &scan);
+    bool unreadable = simoutage_failed_reads(run) > failed_reads;
+    bool lacking = false;
+    for (unsigned key = 0; !simrun_dark(run) && key < run->key_count; key++) {
+        struct goblin_info info;
+        if (!scan.whole[key] &&
+            goblin_stat(run->store, simrun_name(run, key), &info) == GOBLIN_OK) {
+            lacking = true;
+            scan.bad |= !unreadable && !simdamage_within(run, &info, 0, info.size);
+        }
+    }
+    bool explained =
+        lacking &&
+        (rc == GOBLIN_ECORRUPT
+             ? run->damage.count > 0
+             : unreadable && simoutage_explains_read(run, rc == GOBLIN_OK ? GOBLIN_MISS : rc));
+    return simrun_dark(run) || (!scan.bad && (lacking ? explained : rc == GOBLIN_OK)) ||
+           simrun_fail(run, "a scan says \"%s\" and leaves out %s values", goblin_strerror(rc),
+                       scan.bad  ? "or changes intact"
+                       : lacking ? "some"
+                                 : "no");
+}
+
 bool simcheck_all(struct simrun *run, enum simcrash crash)
 {
     for (unsigned key = 0; key < run->key_count; key++) {
@@ -207,18 +280,19 @@ bool simcheck_counters(struct simrun *run)
 {
     struct goblin_stats stats;
     goblin_stats(run->store, &stats);
-    run->evicts |= stats.left_disk > 0 || stats.left_ram > 0 || stats.admission_refused > 0;
+    run->evicts |= run->options.mode == GOBLIN_MODE_CACHE &&
+                   (stats.left_disk > 0 || stats.left_ram > 0 || stats.admission_refused > 0);
     run->reclaimed = stats.segments_reclaimed;
     run->evicted = stats.left_disk + stats.left_ram + stats.left_admission;
     run->kept_in_ram = stats.admission_refused;
     run->written_later = stats.admission_written;
     run->rescued = stats.streams_rescued;
     run->returned = stats.drive_returns;
-    if (simrun_dark(run) || simrun_hurt(run)) {
+    if (simrun_dark(run)) {
         return true;
     }
-    if (stats.left_bad > 0 || stats.checksum_errors > 0 || stats.read_errors > 0 ||
-        stats.write_errors > 0) {
+    if (stats.left_bad > 0 || (stats.checksum_errors > 0 && run->damage.count == 0) ||
+        (stats.read_errors + stats.write_errors > 0 && simrun_failures(run) == 0)) {
         return simrun_fail(
             run, "%llu objects bad, %llu bad sums, %llu bad reads, %llu bad writes",
             (unsigned long long)stats.left_bad, (unsigned long long)stats.checksum_errors,

@@ -7,7 +7,6 @@
 #include <goblin/stats.h>
 
 #include "base/bits.h"
-#include "engine/gc/trial.h"
 #include "engine/keeper.h"
 #include "sim/store/simrun_internal.h"
 
@@ -19,13 +18,6 @@
 static bool chance(struct simfaults *faults, unsigned percent)
 {
     return gb_rng_below(&faults->rng, 100) < percent;
-}
-
-static uint64_t failed_so_far(struct simrun *run)
-{
-    struct simdisk_counts counts;
-    simdisk_counts(run->disk, &counts);
-    return counts.failed - run->failed;
 }
 
 void simfaults_init(struct simrun *run, bool reserves)
@@ -55,7 +47,7 @@ void simfaults_begin(struct simrun *run)
 static void fail_next(struct simrun *run)
 {
     struct simfaults *faults = &run->faults;
-    uint64_t failed = failed_so_far(run);
+    uint64_t failed = simrun_failures(run);
     if (faults->left > 0 && failed >= faults->told) {
         faults->left--;
         faults->told = failed + 1;
@@ -81,26 +73,6 @@ static void set_full(struct simrun *run, bool full)
     }
 }
 
-/* Once its time has come a drive that is well is used again, if one of its segments is empty. */
-static void expect_return(struct simrun *run)
-{
-    gb_keeper_round(run->store);
-    uint64_t failed = failed_so_far(run);
-    for (unsigned i = 0; i < 2; i++) { /* in the first round one may be emptied */
-        run->now_ms += GB_TRIAL_PAUSE_MAX_MS;
-        gb_keeper_round(run->store);
-    }
-    struct goblin_stats stats;
-    goblin_stats(run->store, &stats);
-    for (unsigned i = 0; i < stats.drives && stats.drives_retired > 0; i++) {
-        bool spare = gb_segments_spare(&run->store->segments, i, NULL) != NULL;
-        if (spare && !run->faults.full && gb_segments_is_retired(&run->store->segments, i) &&
-            !simrun_dark(run) && failed_so_far(run) == failed) {
-            (void)simrun_fail(run, "drive %u is well and not used", i);
-        }
-    }
-}
-
 static void set_refusing(struct simrun *run, bool refusing)
 {
     struct simfaults *faults = &run->faults;
@@ -109,9 +81,6 @@ static void set_refusing(struct simrun *run, bool refusing)
     faults->has_refused = true;
     simdisk_refuse_writes(run->disk, refusing ? run->dirs[drive] : NULL);
     simrun_trace(run, "drive %u %s writes", drive, refusing ? "refuses" : "no longer refuses");
-    if (!refusing && !simrun_dark(run) && chance(faults, 60)) {
-        expect_return(run);
-    }
 }
 
 void simfaults_step(struct simrun *run)
@@ -140,7 +109,7 @@ bool simfaults_bearable(struct simrun *run)
 {
     struct goblin_stats stats;
     goblin_stats(run->store, &stats);
-    return run->faults.writes_alone && failed_so_far(run) <= BEARABLE && !run->faults.was_full &&
+    return run->faults.writes_alone && simrun_failures(run) <= BEARABLE && !run->faults.was_full &&
            stats.segments_free > run->options.lanes + 1;
 }
 
@@ -149,24 +118,28 @@ bool simfaults_deletes_fit(struct simrun *run)
     uint64_t segments = run->options.size_bytes / run->options.segment_bytes;
     /* A cache makes room from its own, but not from under a stream. */
     bool held = run->options.mode == GOBLIN_MODE_CACHE && run->store->streaming_bytes > 0;
-    return segments / 8 > run->options.lanes && !held && !simrun_hurt(run) && !run->losing;
+    return segments / 8 > run->options.lanes && !held && !run->space.no_free_left;
 }
 
 bool simfaults_given_up(const struct simrun *run)
 {
-    struct goblin_stats stats;
-    goblin_stats(run->store, &stats);
+    struct simdisk_counts counts;
+    simdisk_counts(run->disk, &counts);
     /* Headers of what was evicted may not have been wiped. */
-    return stats.drives_retired > 0 || run->faults.has_refused;
+    return counts.failed - counts.failed_reads >
+           run->outage.at.failed - run->outage.at.failed_reads;
 }
 
 void simfaults_all_synced(struct simrun *run, bool given_up)
 {
     for (unsigned key = 0; key < run->key_count; key++) {
-        if (!given_up || simstate_visible(simkey_current(&run->keys[key]), run->now_ms)) {
+        if (!given_up || !simkey_current(&run->keys[key])->evicted) {
             simkey_acknowledge(&run->keys[key], GOBLIN_DURABILITY_SYNCED);
         }
     }
+    struct simdisk_counts counts;
+    simdisk_counts(run->disk, &counts);
+    run->outage.doomed = counts.syncs_doomed;
 }
 
 bool simfaults_explain(const struct simrun *run, const char *line)

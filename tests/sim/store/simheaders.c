@@ -144,6 +144,14 @@ bool simheaders_refused(struct simrun *run, int rc, const char *text)
     return true;
 }
 
+/* A write that failed may have left some sectors of a header over those of another. */
+static bool may_be_torn(const struct simrun *run)
+{
+    struct simdisk_counts counts;
+    simdisk_counts(run->disk, &counts);
+    return counts.failed > counts.failed_reads;
+}
+
 bool simheaders_opened(struct simrun *run)
 {
     struct goblin_stats stats;
@@ -153,11 +161,13 @@ bool simheaders_opened(struct simrun *run)
     bool certain = run->headers.cuts == run->cuts && !run->losing;
     forget(run);
     return !certain || stats.headers_by_copy == count ||
+           (stats.headers_by_copy > count && may_be_torn(run)) ||
            simrun_fail(run, "%u headers were damaged, %llu were told by their copies", count,
                        (unsigned long long)stats.headers_by_copy);
 }
 
 bool simheaders_explain(const struct simrun *run, const char *line)
 {
-    return run->headers.count > 0 && strstr(line, "headers can") != NULL;
+    return (run->headers.count > 0 && strstr(line, " headers ") != NULL) ||
+           (may_be_torn(run) && strstr(line, "one of its two headers is damaged") != NULL);
 }

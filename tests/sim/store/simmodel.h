@@ -21,6 +21,7 @@
 
 struct simstate {
     bool present;
+    bool evicted; /* absent by a cache's choice */
     uint8_t marks;
     uint32_t flags;
     uint32_t meta_len;

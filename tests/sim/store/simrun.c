@@ -22,6 +22,23 @@
 
 /* ---- telling ------------------------------------------------------------------------------- */
 
+static void trace_segments(const struct simrun *run)
+{
+    for (uint32_t i = 0; run->store != NULL && i < run->store->segments.count; i++) {
+        const struct gb_segment *segment = &run->store->segments.table[i];
+        simrun_trace(run,
+                     "segment %u: status %u lane %u generation %llu used %llu live %llu phase %d "
+                     "error %d streams %u%s%s%s%s",
+                     i, segment->status, segment->lane, (unsigned long long)segment->generation,
+                     (unsigned long long)segment->used_bytes,
+                     (unsigned long long)atomic_load(&segment->live_bytes),
+                     (int)segment->cleaning.phase, atomic_load(&segment->cleaning.error),
+                     atomic_load(&segment->pending), segment->failing ? " failing" : "",
+                     segment->unsafe ? " unsafe" : "", segment->dirty ? " dirty" : "",
+                     segment->stream_dirty ? " stream-dirty" : "");
+    }
+}
+
 bool simrun_fail(struct simrun *run, const char *format, ...)
 {
     if (!simrun_failed(run)) {
@@ -29,6 +46,7 @@ bool simrun_fail(struct simrun *run, const char *format, ...)
         va_start(args, format);
         (void)vsnprintf(run->result->why, sizeof(run->result->why), format, args);
         va_end(args);
+        trace_segments(run);
         simrun_trace(run, "FAILED: %s", run->result->why);
     }
     return false;
@@ -63,10 +81,14 @@ static void listen(void *arg, enum goblin_log_level level, const char *line)
 {
     struct simrun *run = arg;
     simrun_trace(run, "log %d: %s", (int)level, line);
-    if (level != GOBLIN_LOG_INFO && !simrun_dark(run) && !simrun_hurt(run) && !run->killed &&
-        strstr(line, "missing from its summary") == NULL && !simdrives_explain(line) &&
-        !simfaults_explain(run, line) && !simheaders_explain(run, line) &&
-        !is_torn_record(run, line)) {
+    if (!simoutage_hear(run, line)) {
+        (void)simrun_fail(run, "the store says again: %s", line);
+    }
+    bool damage = run->damage.count > 0 && strstr(line, "is damaged") != NULL;
+    if (level != GOBLIN_LOG_INFO && !simrun_dark(run) && !simoutage_recovering(run) &&
+        !run->killed && !damage && strstr(line, "missing from its summary") == NULL &&
+        !simdrives_explain(line) && !simfaults_explain(run, line) &&
+        !simheaders_explain(run, line) && !is_torn_record(run, line)) {
         (void)simrun_fail(run, "the store says: %s", line);
     }
 }
@@ -84,11 +106,11 @@ bool simrun_dark(struct simrun *run)
     return counts.cuts != run->cuts;
 }
 
-bool simrun_hurt(struct simrun *run)
+uint64_t simrun_failures(struct simrun *run)
 {
     struct simdisk_counts counts;
     simdisk_counts(run->disk, &counts);
-    return counts.failed != run->failed;
+    return counts.failed - run->failed;
 }
 
 struct goblin_slice simrun_name(struct simrun *run, unsigned key)
@@ -147,6 +169,8 @@ static void draw_world(struct simrun *run)
     bool reserves = simrun_chance(run, 80);
     simdisk_set_allocate(run->disk, reserves);
     simfaults_init(run, reserves);
+    simoutage_init(run);
+    simdamage_init(run);
     simrun_trace(run,
                  "%u drives, %llu segments, %u lanes, mode %d, residency %d, durability %d, "
                  "admit %d, budget %llu, %u keys",
@@ -185,6 +209,7 @@ static void power_up(struct simrun *run)
 {
     take_apart(run);
     simdisk_restart(run->disk);
+    simdisk_drop_caches(run->disk);
     struct simdisk_counts counts;
     simdisk_counts(run->disk, &counts);
     run->result->power_cuts += (unsigned)(counts.cuts - run->cuts);
@@ -227,9 +252,11 @@ static bool open_store(struct simrun *run, enum simcrash *crash)
             simdisk_cut_at_nth(run->disk, SIMDISK_WRITE, 1 + simrun_below(run, 3));
         }
         struct goblin_error error = {""};
+        simoutage_before_open(run);
         int rc = open_once(run, &error);
+        bool outage = simoutage_after_open(run, rc);
         if (rc != GOBLIN_OK && !simrun_dark(run)) {
-            if (simheaders_refused(run, rc, error.text)) {
+            if (outage || simheaders_refused(run, rc, error.text)) {
                 continue;
             }
             return simrun_fail(run, "cannot reopen: %s", error.text);
@@ -244,6 +271,9 @@ static bool open_store(struct simrun *run, enum simcrash *crash)
             simdisk_cut_at_nth(run->disk, SIMDISK_WRITE, 0);
             run->opened = true;
             run->losing = false;
+            if (*crash == SIMCRASH_POWER) {
+                simdamage_draw(run);
+            }
             return true;
         }
         simrun_trace(run, "the power fails while opening");
@@ -263,13 +293,14 @@ static enum simcrash close_store(struct simrun *run)
         simdisk_cut_at_nth(run->disk, SIMDISK_ANY, 1 + simrun_below(run, 40));
     }
     bool given_up = simfaults_given_up(run);
-    int rc = goblin_close(run->store);
+    struct goblin *store = run->store;
     run->store = NULL;
+    int rc = goblin_close(store);
     simdisk_cut_at_nth(run->disk, SIMDISK_ANY, 0);
     simrun_trace(run, "close: %d", rc);
     if (rc == GOBLIN_OK) {
         simfaults_all_synced(run, given_up);
-    } else if (!simrun_dark(run) && !simrun_hurt(run)) {
+    } else if (!simrun_dark(run) && !simoutage_explains_sync(run, rc)) {
         (void)simrun_fail(run, "close: %s", goblin_strerror(rc));
     }
     run->result->clean_closes += rc == GOBLIN_OK;
@@ -296,16 +327,14 @@ static enum simcrash end_life(struct simrun *run)
             simdisk_power_cut(run->disk);
         }
     }
-    if (simrun_hurt(run) && !simrun_dark(run)) {
-        /* The next process could not know that a sync failed in this one. */
-        simdisk_power_cut(run->disk);
-    }
     if (simrun_dark(run)) {
         simrun_trace(run, "the power failed");
         crash = SIMCRASH_POWER;
     }
     run->result->crashes++;
     run->was_refused = run->faults.has_refused;
+    take_apart(run);
+    simoutage_end(run, crash);
     power_up(run);
     return crash;
 }
@@ -332,12 +361,15 @@ static bool work(struct simrun *run, uint64_t steps_max)
     bool good = true;
     for (uint64_t i = 0; i < steps && good && !simrun_dark(run); i++) {
         simfaults_step(run);
+        if (!simoutage_step(run) || simrun_dark(run)) {
+            good = !simrun_failed(run);
+            break;
+        }
         simspace_step(run);
         good = simwork_step(run) && simcheck_counters(run) && simspace_check(run) &&
                !simrun_failed(run);
     }
     simfaults_end(run);
-    run->evicts |= simrun_hurt(run) && run->options.mode == GOBLIN_MODE_CACHE;
     for (unsigned kind = 0; kind < SIMDISK_KINDS; kind++) {
         simdisk_cut_at_nth(run->disk, (enum simdisk_kind)kind, 0);
     }

@@ -27,6 +27,10 @@ struct simrun_result {
     unsigned times_full; /* that others filled the file system */
     unsigned headers;    /* of segments that were damaged, one of two or both */
     unsigned segments_lost;
+    unsigned outages;
+    unsigned recoveries;    /* that were checked */
+    unsigned failed_opens;  /* by an outage */
+    unsigned damaged;       /* values */
     uint64_t batches;       /* committed */
     uint64_t batches_whole; /* of those looked at after an opening: seen to be there, */
     uint64_t batches_gone;  /* and not to be there */

@@ -26,6 +26,7 @@ struct simstream {
     unsigned key;
     struct simstate state;
     uint64_t given;
+    uint64_t failures; /* of the disk, other than reads, when it began */
     enum goblin_condition condition;
     enum goblin_durability durability;
 };
@@ -77,10 +78,37 @@ struct simfaults {
     uint64_t told;     /* failures that there are once the one that was ordered has come */
 };
 
+/* See simoutage.c. */
+struct simoutage {
+    struct gb_rng rng;
+    bool enabled;             /* for this seed */
+    unsigned kinds;           /* of the outage in progress; 0: none */
+    bool limited;             /* it begins and ends within operations */
+    int error;                /* of the last one */
+    unsigned errors;          /* a bit for each kind of error since the last recovery */
+    unsigned lines[2];        /* of the log about this one, for reads and writes */
+    struct simdisk_counts at; /* when the store was opened, or last seen to have recovered */
+    uint64_t doomed;          /* syncs_doomed at the last goblin_sync that succeeded */
+};
+
+/* See simdamage.c. */
+#define SIMRUN_DAMAGES_MAX 32u
+
+struct simdamage {
+    struct gb_rng rng;
+    bool enabled;
+    unsigned count;
+    struct {
+        uint32_t write;
+        uint64_t unit; /* of its payload */
+    } list[SIMRUN_DAMAGES_MAX];
+};
+
 /* As of the start of an operation. */
 struct simspace {
     uint64_t needed_bytes; /* live, held by streams, and what the operation writes */
     uint64_t evicted;
+    bool no_free_left; /* a drive is missing, and it had all the free segments */
 };
 
 struct simrun {
@@ -102,6 +130,8 @@ struct simrun {
                            since the store was last open */
     struct simheaders headers;
     struct simfaults faults;
+    struct simoutage outage;
+    struct simdamage damage;
     struct simspace space;
     bool killed;        /* what is left of the process may complain while it is taken apart */
     bool evicts;        /* objects may have left for lack of room */
@@ -116,6 +146,7 @@ struct simrun {
     struct goblin_reader *reader;
     struct simstream streams[SIMRUN_STREAMS];
     bool batching;
+    bool churning; /* values are large, so that garbage has to be collected */
     struct simbatch batches[SIMRUN_BATCHES]; /* the last ones, in a ring */
     unsigned batch_count;
 
@@ -159,9 +190,8 @@ struct goblin_slice simrun_name(struct simrun *run, unsigned key);
 
 /* The power has been cut since the store was opened. */
 bool simrun_dark(struct simrun *run);
-/* The disk has failed an operation of this life: calls may fail, and what was not acknowledged as
- * written may be gone. */
-bool simrun_hurt(struct simrun *run);
+/* Operations of the disk that have failed in this life. */
+uint64_t simrun_failures(struct simrun *run);
 
 /* ---- simdrives.c --------------------------------------------------------------------------- */
 
@@ -186,12 +216,44 @@ void simfaults_end(struct simrun *run);
 bool simfaults_bearable(struct simrun *run);
 /* Each lane's deletes have a segment: of the reserve, or that a cache can empty. */
 bool simfaults_deletes_fit(struct simrun *run);
-/* A drive has been given up: what the store drops of its own, it cannot say on the drive. */
+/* Writes have failed and may still: what a cache evicts, it cannot record on the drive. */
 bool simfaults_given_up(const struct simrun *run);
 /* All that has been acknowledged is as safe as can be, but for that. */
 void simfaults_all_synced(struct simrun *run, bool given_up);
 /* What the store may say about it. */
 bool simfaults_explain(const struct simrun *run, const char *line);
+
+/* ---- simoutage.c --------------------------------------------------------------------------- */
+
+void simoutage_init(struct simrun *run);
+/* Around each attempt to open the store, which an outage of reads may hit. The second returns whether
+ * one explains the result `rc`. */
+void simoutage_before_open(struct simrun *run);
+bool simoutage_after_open(struct simrun *run, int rc);
+/* Before each operation: starts or ends an outage, and checks how the store copes. */
+bool simoutage_step(struct simrun *run);
+/* The process has ended, or the power has failed. */
+void simoutage_end(struct simrun *run, enum simcrash crash);
+/* An operation of the disk has failed, and the store has not had its time to recover since. */
+bool simoutage_recovering(struct simrun *run);
+/* Whether that explains the error of a call that needs space, or of one that only syncs. */
+bool simoutage_explains(struct simrun *run, int rc);
+bool simoutage_explains_sync(struct simrun *run, int rc);
+/* Reads that have failed so far. */
+uint64_t simoutage_failed_reads(struct simrun *run);
+/* A read that met a failure returned `rc`: whether that is the documented result. */
+bool simoutage_explains_read(struct simrun *run, int rc);
+/* Counts the lines that report an outage. False: it was reported before. */
+bool simoutage_hear(struct simrun *run, const char *line);
+
+/* ---- simdamage.c --------------------------------------------------------------------------- */
+
+void simdamage_init(struct simrun *run);
+/* Perhaps changes a stored byte of some values. The store has just been opened after a power cut. */
+void simdamage_draw(struct simrun *run);
+/* Whether a read of the value's bytes [from, until) meets a damaged unit. */
+bool simdamage_within(const struct simrun *run, const struct goblin_info *info, uint64_t from,
+                      uint64_t until);
 
 /* ---- simspace.c ---------------------------------------------------------------------------- */
 
@@ -221,6 +283,8 @@ bool simcheck_info(struct simrun *run, unsigned key);
 bool simcheck_bytes(struct simrun *run, unsigned key, enum simcrash crash);
 bool simcheck_range(struct simrun *run, unsigned key);
 bool simcheck_iteration(struct simrun *run);
+/* A scan of all values. */
+bool simcheck_scan(struct simrun *run);
 /* Nothing was found bad that nobody has spoiled. */
 bool simcheck_counters(struct simrun *run);
 
@@ -229,6 +293,10 @@ bool simcheck_counters(struct simrun *run);
 /* One random operation. False: a promise was broken. */
 bool simwork_step(struct simrun *run);
 void simwork_drop_streams(struct simrun *run);
+/* Overwrites keys with large values. */
+bool simwork_churn(struct simrun *run, unsigned puts);
+/* goblin_sync, with its result checked. */
+bool simwork_sync(struct simrun *run);
 
 /* For whoever else draws operations. */
 struct simstate simwork_draw_state(struct simrun *run);

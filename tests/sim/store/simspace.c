@@ -21,6 +21,8 @@ void simspace_step(struct simrun *run)
     run->space = (struct simspace){
         .needed_bytes = stats.live_bytes + held_by_streams(run),
         .evicted = stats.left_disk,
+        /* Free segments are not kept on each drive: a missing one may have had them all. */
+        .no_free_left = stats.drives_missing > 0 && stats.segments_free == 0,
     };
 }
 
@@ -35,20 +37,9 @@ static uint64_t capacity(const struct simrun *run)
 
 bool simspace_ran_out(struct simrun *run, const char *how)
 {
-    struct goblin_stats stats;
-    goblin_stats(run->store, &stats);
-    /* Free segments are not kept on each drive: a missing one may have had them all. */
-    bool stranded = stats.drives_missing > 0 && stats.segments_free == 0;
-    bool excused = simrun_dark(run) || simrun_hurt(run) || run->faults.was_full || stranded;
+    bool excused = simrun_dark(run) || run->faults.was_full || run->space.no_free_left;
     if (excused || run->space.needed_bytes > capacity(run) / 2) {
         return true;
-    }
-    for (uint32_t i = 0; run->trace && i < run->store->segments.count; i++) {
-        const struct gb_segment *segment = &run->store->segments.table[i];
-        simrun_trace(run, "segment %u: status %u lane %u generation %llu used %llu live %llu", i,
-                     segment->status, segment->lane, (unsigned long long)segment->generation,
-                     (unsigned long long)segment->used_bytes,
-                     (unsigned long long)atomic_load(&segment->live_bytes));
     }
     return simrun_fail(run, "%s for lack of space, with %llu bytes needed of %llu", how,
                        (unsigned long long)run->space.needed_bytes,

@@ -12,6 +12,9 @@
 
 static uint64_t draw_size(struct simrun *run)
 {
+    if (run->churning) {
+        return 20 * GB_KIB + simrun_below(run, run->options.size_bytes / 128);
+    }
     switch (simrun_below(run, 32)) {
     case 0:
         return simrun_below(run, SIMRUN_VALUE_MAX);
@@ -110,11 +113,11 @@ int simwork_expected(const struct simrun *run, unsigned key, enum goblin_conditi
 /* Whether the answer is right because the object left while the operation made room for itself. */
 static bool left_meanwhile(struct simrun *run, unsigned key, int rc)
 {
-    if (rc < 0 || !simcheck_counters(run) || (!run->evicts && !simrun_hurt(run)) ||
+    if (rc < 0 || !simcheck_counters(run) || !run->evicts ||
         !simstate_visible(simkey_current(&run->keys[key]), run->now_ms)) {
         return false;
     }
-    const struct simstate absent = {0};
+    const struct simstate absent = {.evicted = true};
     simkey_append(&run->keys[key], &absent, GOBLIN_DURABILITY_NONE);
     return true;
 }
@@ -171,8 +174,9 @@ static bool settle(struct simrun *run, const struct attempt *attempt, int rc)
     if (rc == -EIO && simfaults_bearable(run)) {
         return simrun_fail(run, "%s of key %u hears of a write that failed", attempt->what, key);
     }
-    if (rc < 0 && simrun_hurt(run)) {
-        return attempt->expected != GOBLIN_OK || simwork_doubt(run, key, state);
+    if (simoutage_explains(run, rc)) {
+        return attempt->expected == GOBLIN_OK ? simwork_doubt(run, key, state)
+                                              : simcheck_info(run, key);
     }
     if (rc == -ENOSPC && attempt->erases && simfaults_deletes_fit(run)) {
         return simrun_fail(run, "%s of key %u finds no room", attempt->what, key);
@@ -347,10 +351,18 @@ void simwork_drop_streams(struct simrun *run)
     }
 }
 
+static uint64_t count_failures(struct simrun *run)
+{
+    struct simdisk_counts counts;
+    simdisk_counts(run->disk, &counts);
+    return counts.failed - counts.failed_reads;
+}
+
 static bool begin_stream(struct simrun *run, struct simstream *stream, unsigned key)
 {
     unsigned char meta[GOBLIN_META_MAX];
     *stream = (struct simstream){.key = key, .state = simwork_draw_state(run)};
+    stream->failures = count_failures(run);
     struct goblin_put_options options = draw_options(run, key, &stream->state, meta);
     /* A version that was right at begin is not worth much at commit. */
     options.condition = options.condition == GOBLIN_IF_VERSION ? GOBLIN_ALWAYS : options.condition;
@@ -364,7 +376,7 @@ static bool begin_stream(struct simrun *run, struct simstream *stream, unsigned 
     if (rc != GOBLIN_OK) {
         stream->writer = NULL;
     }
-    return rc == GOBLIN_OK || simwork_may_refuse(run, rc) || simrun_dark(run) || simrun_hurt(run) ||
+    return rc == GOBLIN_OK || simwork_may_refuse(run, rc) || simrun_dark(run) ||
            simrun_fail(run, "begin of key %u: %s", key, goblin_strerror(rc));
 }
 
@@ -382,8 +394,8 @@ static bool feed_stream(struct simrun *run, struct simstream *stream)
     }
     goblin_writer_abort(stream->writer);
     stream->writer = NULL;
-    return simwork_may_refuse(run, rc) || simrun_dark(run) ||
-           (simrun_hurt(run) && !(rc == -EIO && simfaults_bearable(run))) ||
+    return (simoutage_explains(run, rc) && !(rc == -EIO && simfaults_bearable(run))) ||
+           simwork_may_refuse(run, rc) || simrun_dark(run) ||
            simrun_fail(run, "write to key %u: %s", stream->key, goblin_strerror(rc));
 }
 
@@ -399,6 +411,12 @@ static bool commit_stream(struct simrun *run, struct simstream *stream)
     uint64_t version = 0;
     int rc = goblin_writer_commit(stream->writer, &version);
     stream->writer = NULL;
+    if (rc < 0 && !simoutage_recovering(run) && !simrun_dark(run) &&
+        count_failures(run) > stream->failures) {
+        /* A sync failed while it was unfinished, however long ago. It must have had no effect. */
+        simrun_trace(run, "commit of write %u: %d", stream->state.flags, rc);
+        return simcheck_info(run, stream->key);
+    }
     if (rc == GOBLIN_OK) {
         commit.state.version = version;
     }
@@ -430,12 +448,12 @@ static bool step_stream(struct simrun *run, unsigned key)
 
 /* ---- the whole store ----------------------------------------------------------------------- */
 
-static bool step_sync(struct simrun *run)
+bool simwork_sync(struct simrun *run)
 {
     int rc = goblin_sync(run->store);
     simrun_trace(run, "sync: %d", rc);
     if (rc != GOBLIN_OK) {
-        return simrun_dark(run) || simrun_hurt(run) ||
+        return simrun_dark(run) || simoutage_explains_sync(run, rc) ||
                simrun_fail(run, "sync: %s", goblin_strerror(rc));
     }
     simfaults_all_synced(run, simfaults_given_up(run));
@@ -446,10 +464,10 @@ static bool step_clear(struct simrun *run)
 {
     int rc = goblin_clear(run->store);
     simrun_trace(run, "clear: %d", rc);
-    if (simwork_may_refuse(run, rc)) {
+    if (!simoutage_explains(run, rc) && simwork_may_refuse(run, rc)) {
         return true;
     }
-    if (rc != GOBLIN_OK && !simrun_dark(run) && !simrun_hurt(run)) {
+    if (rc != GOBLIN_OK && !simrun_dark(run) && !simoutage_explains(run, rc)) {
         return simrun_fail(run, "clear: %s", goblin_strerror(rc));
     }
     const struct simstate absent = {0};
@@ -469,7 +487,7 @@ static bool step_checkpoint(struct simrun *run)
 {
     int rc = goblin_checkpoint(run->store);
     simrun_trace(run, "checkpoint: %d", rc);
-    return rc == GOBLIN_OK || simrun_dark(run) || simrun_hurt(run) ||
+    return rc == GOBLIN_OK || simrun_dark(run) || simoutage_explains_sync(run, rc) ||
            (rc == -ENOSPC && run->faults.was_full) ||
            simrun_fail(run, "checkpoint: %s", goblin_strerror(rc));
 }
@@ -492,15 +510,34 @@ static bool step_background(struct simrun *run)
         simrun_trace(run, "now %lld", (long long)run->now_ms);
         return true;
     default:
-        return simcheck_iteration(run);
+        return simcheck_iteration(run) &&
+               (!(run->outage.enabled || run->damage.enabled) || simcheck_scan(run));
     }
+}
+
+bool simwork_churn(struct simrun *run, unsigned puts)
+{
+    bool good = true;
+    run->churning = true;
+    for (unsigned i = 0; good && i < puts && !simrun_dark(run); i++) {
+        unsigned key = (unsigned)simrun_below(run, run->key_count);
+        simspace_step(run);
+        good = simcheck_info(run, key) && step_put(run, key) && simcheck_counters(run) &&
+               simspace_check(run) && !simrun_failed(run);
+        if (i % 8 == 7) {
+            gb_keeper_round(run->store);
+            good = good && simcheck_counters(run) && simspace_check(run);
+        }
+    }
+    run->churning = false;
+    return good;
 }
 
 bool simwork_step(struct simrun *run)
 {
     unsigned key = (unsigned)simrun_below(run, run->key_count);
     run->result->operations++;
-    if ((run->evicts || simrun_hurt(run)) && !simcheck_info(run, key)) {
+    if ((run->evicts || simrun_failures(run) > 0) && !simcheck_info(run, key)) {
         return false;
     }
     if (run->batching && simrun_chance(run, 12)) {
@@ -522,7 +559,7 @@ bool simwork_step(struct simrun *run)
     } else if (roll < 850) {
         return simcheck_range(run, key);
     } else if (roll < 880) {
-        return step_sync(run);
+        return simwork_sync(run);
     } else if (roll < 892) {
         return step_checkpoint(run);
     } else if (roll < 895) {

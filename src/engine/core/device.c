@@ -1,0 +1,133 @@
+/* Errors of the drives: see device.h. */
+#include "engine/core/device.h"
+
+#include "base/clock.h"
+#include "base/rng.h"
+#include "engine/core/store.h"
+
+/* ---- reporting ----------------------------------------------------------------------------- */
+
+void gb_device_write_failed(struct goblin *store, struct gb_segment *segment, uint64_t offset,
+                            int error)
+{
+    gb_store_log(store, GOBLIN_LOG_ERROR,
+                 "segment %u: write at offset %llu failed (%s): the segment is abandoned and its "
+                 "data is written elsewhere",
+                 segment->slot, (unsigned long long)offset, goblin_strerror(error));
+    if (gb_segments_fail(&store->segments, segment, error)) {
+        gb_store_log(store, GOBLIN_LOG_ERROR,
+                     "%s: %u segments of the drive have failed: the drive is retired from writing "
+                     "and will be probed periodically; replace it if it does not recover",
+                     store->drives[segment->drive].dir, GB_DRIVE_FAILURES_MAX);
+    }
+    gb_store_poke(store, GB_KEEPER | GB_CLEANER);
+}
+
+void gb_device_read_failed(struct goblin *store, uint64_t place, int error)
+{
+    const struct gb_segment *segment = gb_segment_at(&store->segments, place);
+    struct gb_outage *outage = &store->drives[segment->drive].read_outage;
+    gb_tally_add_shared(&store->tally, GB_COUNT_read_errors, 1);
+    atomic_store(&outage->place, place);
+    gb_outage_suspect(outage, error);
+}
+
+bool gb_device_is_news(struct goblin *store, uint64_t place)
+{
+    _Atomic uint64_t *slot = &store->device_log.logged[gb_rng_mix(place) % GB_DEVICE_LOGGED];
+    return atomic_exchange_explicit(slot, place, memory_order_relaxed) != place;
+}
+
+void gb_device_damaged(struct goblin *store, uint64_t place)
+{
+    gb_tally_add_shared(&store->tally, GB_COUNT_checksum_errors, 1);
+    if (gb_device_is_news(store, place)) {
+        gb_store_log(store, GOBLIN_LOG_ERROR,
+                     "segment %u, offset %llu: a value is damaged (%s); %s", gb_place_slot(place),
+                     (unsigned long long)gb_place_offset(place), goblin_strerror(GOBLIN_ECORRUPT),
+                     store->options.mode == GOBLIN_MODE_CACHE
+                         ? "the object is dropped"
+                         : "its key stays until it is replaced or deleted, and goblin check lists "
+                           "such keys");
+    }
+}
+
+/* ---- the whole store ----------------------------------------------------------------------- */
+
+static bool is_in_service(struct goblin *store, unsigned drive)
+{
+    return !store->drives[drive].missing && !gb_segments_is_retired(&store->segments, drive);
+}
+
+bool gb_device_can_write(struct goblin *store)
+{
+    for (unsigned i = 0; i < store->drive_count; i++) {
+        if (gb_outage_error(&store->drives[i].write_outage) == 0 && is_in_service(store, i)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+int gb_device_read_error(const struct goblin *store)
+{
+    int error = 0;
+    for (unsigned i = 0; error == 0 && i < store->drive_count; i++) {
+        error = gb_outage_error(&store->drives[i].read_outage);
+    }
+    return error;
+}
+
+static bool blocks_syncs(void *arg, struct gb_segment *segment)
+{
+    (void)arg;
+    return gb_segment_is_log(segment) && gb_segment_is_in_doubt(segment) &&
+           atomic_load(&segment->cleaning.error) < 0;
+}
+
+int gb_device_write_error(struct goblin *store, uint32_t reserve)
+{
+    struct gb_segments *segments = &store->segments;
+    /* A retired drive is avoided by all lanes, and matters only if it is the last. */
+    for (unsigned i = 0; i < store->drive_count; i++) {
+        int error = gb_outage_error(&store->drives[i].write_outage);
+        if (error < 0 && is_in_service(store, i)) {
+            return error;
+        }
+    }
+    if (gb_segments_retired(segments)) {
+        return -EIO;
+    }
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        int error = atomic_load(&store->lanes[i].rescue_error);
+        if (error < 0) {
+            return error;
+        }
+    }
+    const struct gb_segment *blocking = gb_segments_visit(segments, 0, blocks_syncs, NULL);
+    return blocking != NULL ? gb_segment_fault(blocking)
+                            : gb_segments_creation_error(segments, reserve);
+}
+
+static bool take_error(void *arg, struct gb_segment *segment)
+{
+    int *error = arg;
+    int last = gb_segment_is_log(segment) ? atomic_load(&segment->cleaning.error) : 0;
+    *error = last != -ENOSPC ? last : 0;
+    return *error < 0;
+}
+
+int gb_device_cleaning_error(struct goblin *store, uint32_t reserve)
+{
+    int error = gb_device_write_error(store, reserve);
+    error = error < 0 ? error : gb_device_read_error(store);
+    if (error == 0) {
+        (void)gb_segments_visit(&store->segments, 0, take_error, &error);
+    }
+    return error;
+}
+
+int64_t gb_device_now_ms(const struct goblin *store)
+{
+    return store->cleaner.running ? gb_now_ns() / 1000000 : gb_store_clock_ms(store);
+}

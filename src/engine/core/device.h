@@ -1,0 +1,50 @@
+/*
+ * Errors of the drives: how they are reported, and what they mean for the whole store.
+ *
+ * A failed read changes nothing stored. A checksum mismatch is logged, and only a cache drops the
+ * object. A failed write abandons its segment. disk/outage.h tells how single errors become an
+ * outage, and gc/trial.c how it ends.
+ *
+ * Threads: any.
+ */
+#ifndef GB_ENGINE_DEVICE_H
+#define GB_ENGINE_DEVICE_H
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+struct goblin;
+struct gb_segment;
+
+#define GB_DEVICE_LOGGED 64u
+
+struct gb_device_log {
+    /* Places that were logged lately, by their hash, so that a key that is read again and again does
+     * not fill the log. Relaxed: a race costs a line. */
+    _Atomic uint64_t logged[GB_DEVICE_LOGGED];
+};
+
+/* A write failed: the segment is abandoned, and the caller writes its bytes elsewhere. */
+void gb_device_write_failed(struct goblin *store, struct gb_segment *segment, uint64_t offset,
+                            int error);
+/* A read failed, also when it was repeated. */
+void gb_device_read_failed(struct goblin *store, uint64_t place, int error);
+/* A value was read and is wrong. */
+void gb_device_damaged(struct goblin *store, uint64_t place);
+/* Returns false if an error at this place was logged lately. */
+bool gb_device_is_news(struct goblin *store, uint64_t place);
+
+/* Whether some drive is neither missing nor retired, and not known to fail writes. */
+bool gb_device_can_write(struct goblin *store);
+/* The error that makes reads fail at present, or 0. */
+int gb_device_read_error(const struct goblin *store);
+/* The error that makes writes or syncs fail at present, or 0. A full store has none. */
+int gb_device_write_error(struct goblin *store, uint32_t reserve);
+/* The error that keeps the cleaner from freeing segments, or 0 if it is only out of garbage. */
+int gb_device_cleaning_error(struct goblin *store, uint32_t reserve);
+
+/* The time for back-offs: monotonic, but the store's clock if its owner runs the rounds. */
+int64_t gb_device_now_ms(const struct goblin *store);
+
+#endif

@@ -1,0 +1,59 @@
+/* Writing lost deletes and metadata updates again: see lost_changes.h. */
+#include "engine/gc/lost_changes.h"
+
+static bool same_metadata(const struct gb_record *a, const struct gb_record *b)
+{
+    return a->version == b->version && a->expires_ms == b->expires_ms && a->flags == b->flags &&
+           a->marks == b->marks;
+}
+
+static int restate_entry(void *arg, const struct gb_entry *entry)
+{
+    struct gb_mover *mover = arg;
+    struct gb_index *index = mover->store->index;
+    const struct gb_record *record = &entry->record;
+    if (record->type != GB_RECORD_PUT && record->type != GB_RECORD_META) {
+        return 0;
+    }
+    struct gb_entry update = {
+        .record = {.type = GB_RECORD_META,
+                   .key_len = record->key_len,
+                   .link = record->type == GB_RECORD_PUT ? record->sequence : record->link},
+        .key = entry->key,
+    };
+    struct gb_locked locked;
+    gb_index_lock(index, gb_index_hash(index, entry->key, record->key_len), &locked);
+    const struct gb_item *item = gb_index_find_locked(&locked, entry->key, record->key_len);
+    if (item != NULL) {
+        gb_item_tell(item, &update.record);
+    }
+    gb_index_unlock(&locked);
+    /* For an absent key this writes a tombstone, and for a replaced value nothing. */
+    bool differs = item == NULL || !same_metadata(record, &update.record);
+    return differs ? gb_relocate_amendment(mover, &update) : 0;
+}
+
+/* In the lane of `arg`, and no newer. */
+static bool precedes(void *arg, struct gb_segment *segment)
+{
+    const struct gb_segment *emptied = arg;
+    return gb_segment_is_log(segment) && segment->lane == emptied->lane &&
+           segment->generation <= emptied->generation;
+}
+
+int gb_lost_changes_restate(struct gb_mover *mover)
+{
+    struct gb_segments *segments = &mover->store->segments;
+    struct gb_segment *segment = gb_segments_visit(segments, 0, precedes, mover->segment);
+    int rc = 0;
+    while (rc == 0 && segment != NULL) {
+        struct gb_tape records;
+        uint64_t used = 0;
+        bool sealed = false;
+        rc = gb_tape_open_narrow(&records, segments, segment);
+        rc = rc < 0 ? rc : gb_tape_records(&records, restate_entry, mover, &used, &sealed);
+        gb_tape_close(&records);
+        segment = gb_segments_visit(segments, segment->slot + 1, precedes, mover->segment);
+    }
+    return rc;
+}

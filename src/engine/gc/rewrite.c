@@ -1,0 +1,138 @@
+/* Writing a segment again after a failed sync: see rewrite.h. */
+#include "engine/gc/rewrite.h"
+
+#include "engine/disk/tape.h"
+#include "engine/gc/victim.h"
+#include "engine/log/headers.h"
+
+#define STEP_BYTES (64 * GB_KIB) /* the most that a tape returns at once */
+
+bool gb_rewrite_applies(const struct goblin *store, const struct gb_segment *segment)
+{
+    const struct gb_drive *drive = gb_store_drive(store, segment);
+    return segment->status == GB_SEGMENT_SEALED && gb_segment_is_in_doubt(segment) &&
+           segment->cleaning.phase != GB_PHASE_EMPTIED && atomic_load(&segment->pending) == 0 &&
+           store->lanes[segment->lane].lost_serial == 0 && !drive->retired &&
+           gb_outage_error(&drive->write_outage) == 0 && gb_outage_error(&drive->read_outage) == 0;
+}
+
+static int write_again(struct goblin *store, const struct gb_segment *segment, struct gb_tape *tape)
+{
+    const struct gb_io_ops *ops = store->io->ops;
+    uint64_t end = gb_align_up(segment->used_bytes, GB_BLOCK);
+    int rc = gb_headers_write(store, segment, 0);
+    rc = rc < 0 ? rc : gb_headers_write(store, segment, 1);
+    for (uint64_t at = GB_SEGMENT_HEADER; rc == 0 && at < end; at += STEP_BYTES) {
+        uint32_t len = (uint32_t)gb_min(STEP_BYTES, end - at);
+        const unsigned char *bytes = NULL;
+        rc = gb_tape_at(tape, at, len, &bytes);
+        if (rc == 0) {
+            int64_t n = ops->file_write(segment->file, bytes, len, at);
+            gb_store_count_write(store, len, n);
+            rc = n < 0 ? (int)n : 0;
+        }
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    gb_store_count_sync(store);
+    return ops->file_sync(segment->file);
+}
+
+struct verification {
+    struct goblin *store;
+    struct gb_tape extents; /* the scan's own window has to stay */
+    int64_t records;
+};
+
+/* The length of the extent that the key's object has at `place`; 0: it has none there. */
+static uint64_t extent_len_at(struct goblin *store, const struct gb_entry *entry, uint64_t place)
+{
+    uint64_t len = 0;
+    struct gb_locked locked;
+    uint32_t key_len = entry->record.key_len;
+    gb_index_lock(store->index, gb_index_hash(store->index, entry->key, key_len), &locked);
+    const struct gb_item *item = gb_index_find_locked(&locked, entry->key, key_len);
+    uint32_t end = item != NULL ? gb_item_side_len(item) : 0;
+    for (uint32_t at = GB_EXTENTS_HEADER; at < end; at += GB_EXTENT_SIZE) {
+        struct gb_extent extent;
+        if (gb_extent_decode(&extent, gb_item_side(item) + at) == 0 && extent.place == place) {
+            len = extent.len;
+        }
+    }
+    gb_index_unlock(&locked);
+    return len;
+}
+
+/* The scan has verified every payload except those of streams. */
+static int verify_entry(void *arg, const struct gb_entry *entry)
+{
+    struct verification *verification = arg;
+    if (entry->record.type != GB_RECORD_EXTENT) {
+        verification->records++;
+        return 0;
+    }
+    struct gb_layout layout;
+    gb_record_layout(&entry->record, entry->place, &layout);
+    uint64_t place = gb_place(verification->extents.segment->slot, layout.payload_offset);
+    uint64_t len = extent_len_at(verification->store, entry, place);
+    return gb_tape_complete(&verification->extents, layout.payload_offset, len);
+}
+
+/* GOBLIN_ECORRUPT: the device lacks some of the records. */
+static int verify(struct goblin *store, const struct gb_segment *segment, struct gb_tape *tape)
+{
+    struct verification verification = {.store = store};
+    int rc = gb_tape_open_narrow(&verification.extents, &store->segments, segment);
+    if (rc < 0) {
+        return rc;
+    }
+    uint64_t used = 0;
+    bool sealed = false;
+    (void)store->io->ops->file_advise_away(segment->file);
+    gb_tape_forget(tape);
+    rc = gb_tape_records(tape, verify_entry, &verification, &used, &sealed);
+    gb_tape_close(&verification.extents);
+    return rc == 0 && verification.records < atomic_load(&segment->records) ? GOBLIN_ECORRUPT : rc;
+}
+
+static void rewrite(struct goblin *store, struct gb_segment *segment)
+{
+    struct gb_tape tape;
+    int rc = gb_tape_open(&tape, &store->segments, segment);
+    rc = rc < 0 ? rc : write_again(store, segment, &tape);
+    rc = rc < 0 ? rc : verify(store, segment, &tape);
+    gb_tape_close(&tape);
+    if (rc == GOBLIN_ECORRUPT && segment->cleaning.rewrite.pause_ms == 0) {
+        gb_store_log(store, GOBLIN_LOG_ERROR,
+                     "segment %u: a sync failed (%s), and the drive has lost changes that were not "
+                     "synced; the rest of the segment is moved",
+                     segment->slot, goblin_strerror(gb_segment_fault(segment)));
+    }
+    if (rc < 0) {
+        gb_backoff_extend(&segment->cleaning.rewrite, gb_device_now_ms(store));
+        return;
+    }
+    gb_store_log(store, GOBLIN_LOG_WARN,
+                 "segment %u: a sync failed (%s); its data has been written again and verified",
+                 segment->slot, goblin_strerror(gb_segment_fault(segment)));
+    gb_segments_restore(&store->segments, segment);
+    segment->cleaning.phase = GB_PHASE_REWRITTEN;
+    gb_victim_forget_failures(store); /* they may have waited for this one */
+}
+
+static bool is_due(void *arg, struct gb_segment *segment)
+{
+    const struct goblin *store = arg;
+    return gb_rewrite_applies(store, segment) &&
+           gb_backoff_is_due(&segment->cleaning.rewrite, gb_device_now_ms(store));
+}
+
+void gb_rewrite_round(struct goblin *store)
+{
+    struct gb_segment *segment = gb_segments_visit(&store->segments, 0, is_due, store);
+    while (segment != NULL && !atomic_load(&store->keeper_stop)) {
+        rewrite(store, segment);
+        segment = gb_segments_visit(&store->segments, segment->slot + 1, is_due, store);
+    }
+}
