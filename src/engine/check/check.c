@@ -8,6 +8,8 @@
 #include "engine/check/check_internal.h"
 #include "engine/disk/config.h"
 #include "engine/disk/drive.h"
+#include "engine/gc/trial.h"
+#include "engine/util/faults.h"
 
 /* ---- words --------------------------------------------------------------------------------- */
 
@@ -44,8 +46,16 @@ static const struct {
                                     "the checkpoint that recorded an earlier loss is missing",
                                     "replaced or deleted values may reappear",
                                     "accepts the newest remaining values"},
-    [GB_TROUBLE_UNREADABLE] = {GOBLIN_PART_FILE, false, "the segment file cannot be read",
-                               "objects in it are lost", NULL},
+    [GB_TROUBLE_DRIVE_UNREADABLE] =
+        {GOBLIN_PART_DRIVE, false, "the drive could not be read",
+         "its objects are unavailable, but may be intact",
+         "gives the drive up, if confirmed (--yes, or readd_drives in the library)"},
+    [GB_TROUBLE_UNREADABLE] =
+        {GOBLIN_PART_FILE, false, "the segment file could not be read",
+         "its objects are unavailable, but may be intact",
+         "gives the segment up, if confirmed (--yes, or readd_drives in the library)"},
+    [GB_TROUBLE_BAD_BLOCK] = {GOBLIN_PART_FILE, false, "a block of the file could not be read",
+                              "it was not checked, and may be intact", NULL},
     [GB_TROUBLE_SHORT] = {GOBLIN_PART_FILE, false, "the segment file is shorter than a segment",
                           "records past its end are lost", "restores its length"},
     [GB_TROUBLE_SHORT_FREE] = {GOBLIN_PART_FILE, true,
@@ -86,6 +96,9 @@ static const struct {
                          "erases the record and accepts the older value"},
     [GB_TROUBLE_OBJECT] = {GOBLIN_PART_OBJECT, false, NULL, "the object is lost",
                            "removes it, so that no older value of its key reappears"},
+    [GB_TROUBLE_OBJECT_UNREADABLE] = {GOBLIN_PART_OBJECT, false, "it could not be read",
+                                      "it may be intact; if the error persists, delete the key",
+                                      NULL},
 };
 
 const char *goblin_part_name(enum goblin_part part)
@@ -135,8 +148,15 @@ void gb_check_found(struct gb_check *check, const struct gb_case *about, struct 
     bool harmless = troubles[found->trouble].harmless;
     check->result->harmless += harmless;
     check->result->damaged += !harmless;
-    check->result->bad_objects += found->trouble == GB_TROUBLE_OBJECT;
+    check->result->bad_objects += troubles[found->trouble].part == GOBLIN_PART_OBJECT;
     tell(check, found, GOBLIN_FINDING_FOUND, 0);
+}
+
+bool gb_check_is_bad_block(struct gb_check *check, unsigned drive, int error)
+{
+    int outage = gb_fault_is_device(error) ? gb_trial_reads(check->store, drive) : error;
+    check->fault = check->fault < 0 ? check->fault : outage;
+    return outage == 0;
 }
 
 void gb_check_dealt(struct gb_check *check, const struct gb_case *about, bool repaired, int fault)
@@ -192,12 +212,38 @@ static int look(struct gb_check *check, struct goblin_error *error)
     return rc;
 }
 
+/* The first finding of something without which the store opens only with `degraded`, or NULL. With
+ * `unread`, only of something that may be intact. */
+static const struct gb_case *find_loss(const struct gb_check *check, bool unread)
+{
+    for (const struct gb_case *about = check->first; about != NULL; about = about->next) {
+        enum gb_trouble trouble = about->trouble;
+        bool certain = trouble == GB_TROUBLE_DRIVE_GONE || trouble == GB_TROUBLE_DRIVE_OUTSIDE ||
+                       trouble == GB_TROUBLE_HEADERS || trouble == GB_TROUBLE_CHECKPOINT_LOST ||
+                       trouble == GB_TROUBLE_CHECKPOINT;
+        if (trouble == GB_TROUBLE_UNREADABLE || trouble == GB_TROUBLE_DRIVE_UNREADABLE ||
+            (certain && !unread)) {
+            return about;
+        }
+    }
+    return NULL;
+}
+
+/* Opening for writing makes every loss permanent, so it may accept only those that were found. */
 static int mend(struct gb_check *check, struct goblin_error *error)
 {
     struct goblin_options options = *check->options->store;
+    const struct gb_case *unread = find_loss(check, true);
+    if (unread != NULL && !options.readd_drives) {
+        return gb_explain_fail(
+            error, -EIO,
+            "repair: %s could not be read, so nothing was changed; fix the drive, "
+            "or give up what it holds with --yes (readd_drives in the library)",
+            unread->path);
+    }
     options.create = false;
     options.read_only = false;
-    options.degraded = true;
+    options.degraded = find_loss(check, false) != NULL;
     options.maintenance = true;
     int rc = open_store(check, &options, error);
     if (rc < 0) {

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "engine/check/check_internal.h"
+#include "engine/disk/drive_read.h"
 #include "engine/disk/tape.h"
 #include "engine/format/format_pending.h"
 #include "engine/format/format_state.h"
@@ -15,12 +16,18 @@
 
 static const struct goblin_slice no_key;
 
-/* A lack is no finding: it ends the check. */
-static bool lacks(struct gb_check *check, int64_t rc)
+/* Whether `rc` is the error of a read, rather than a verdict on bytes that were read. If so, it has
+ * been dealt with: as a finding about the place `about`, or by ending the check. */
+static bool is_unread(struct gb_check *check, const struct gb_drive *drive, int64_t rc,
+                      const struct gb_case *about)
 {
-    bool lack = rc < 0 && gb_fault_is_lack((int)rc);
-    check->fault = lack ? (int)rc : check->fault;
-    return lack;
+    bool unread = gb_fault_is_errno(rc) && rc != -ENODATA;
+    if (unread && gb_check_is_bad_block(check, (unsigned)(drive - check->store->drives), (int)rc)) {
+        struct gb_case block = *about;
+        block.trouble = GB_TROUBLE_BAD_BLOCK;
+        gb_check_found(check, &block, no_key);
+    }
+    return unread;
 }
 
 static void path_in(char *path, size_t len, const char *dir, const char *name)
@@ -87,6 +94,9 @@ static void check_missing(struct gb_check *check, const struct gb_drive *drive)
         .trouble = usable ? GB_TROUBLE_DRIVE_OUTSIDE : GB_TROUBLE_DRIVE_GONE,
         .slot = drive->identity.drive,
     };
+    if (atomic_load(&drive->read_outage.error) < 0) {
+        about.trouble = GB_TROUBLE_DRIVE_UNREADABLE;
+    }
     (void)snprintf(about.path, sizeof(about.path), "%s", drive->dir);
     gb_check_found(check, &about, no_key);
 }
@@ -97,23 +107,21 @@ static void check_identity(struct gb_check *check, const struct gb_drive *drive)
 {
     static const unsigned char zeros[GB_BLOCK];
     unsigned char blocks[2 * GB_BLOCK] = {0};
-    struct gb_file *file = drive->identity_file;
-    int64_t n = file->io->ops->file_read(file, blocks, sizeof(blocks), 0);
-    if (lacks(check, n)) {
+    struct gb_case about = {.trouble = GB_TROUBLE_IDENTITY};
+    path_in(about.path, sizeof(about.path), drive->dir, "GOBLIN");
+    int64_t n = gb_drive_read(drive, drive->identity_file, blocks, sizeof(blocks), 0, NULL);
+    if (is_unread(check, drive, n, &about)) {
         return;
     }
     for (unsigned i = 0; i < 2; i++) {
         const unsigned char *block = blocks + (size_t)i * GB_BLOCK;
         struct gb_identity identity;
         /* One that was never written is as it should be; a store has had one epoch only then. */
-        bool unwritten =
-            n >= 0 && drive->identity.epoch == 0 && memcmp(block, zeros, GB_BLOCK) == 0;
-        if (unwritten || (n >= 0 && gb_identity_decode(&identity, block) == 0)) {
-            continue;
+        bool unwritten = drive->identity.epoch == 0 && memcmp(block, zeros, GB_BLOCK) == 0;
+        if (!unwritten && gb_identity_decode(&identity, block) != 0) {
+            about.offset = i * (uint64_t)GB_BLOCK;
+            gb_check_found(check, &about, no_key);
         }
-        struct gb_case about = {.trouble = GB_TROUBLE_IDENTITY, .offset = i * (uint64_t)GB_BLOCK};
-        path_in(about.path, sizeof(about.path), drive->dir, "GOBLIN");
-        gb_check_found(check, &about, no_key);
     }
 }
 
@@ -122,8 +130,8 @@ static bool check_checkpoint(struct gb_check *check, const struct gb_drive *driv
 {
     struct gb_case about = {.trouble = GB_TROUBLE_CHECKPOINT};
     int rc = gb_checkpoint_verify(check->store, drive, &about.offset);
-    if (!lacks(check, rc) && rc < 0 && rc != -ENOENT) {
-        path_in(about.path, sizeof(about.path), drive->dir, GB_CHECKPOINT_NAME);
+    path_in(about.path, sizeof(about.path), drive->dir, GB_CHECKPOINT_NAME);
+    if (rc < 0 && rc != -ENOENT && !is_unread(check, drive, rc, &about)) {
         gb_check_found(check, &about, no_key);
     }
     return rc != -ENOENT;
@@ -131,8 +139,8 @@ static bool check_checkpoint(struct gb_check *check, const struct gb_drive *driv
 
 /* ---- segments ------------------------------------------------------------------------------ */
 
-static void found_in(struct gb_check *check, const struct gb_segment *segment,
-                     enum gb_trouble trouble, uint64_t offset)
+static struct gb_case case_in(const struct gb_check *check, const struct gb_segment *segment,
+                              enum gb_trouble trouble, uint64_t offset)
 {
     struct gb_case about = {
         .trouble = trouble,
@@ -144,7 +152,24 @@ static void found_in(struct gb_check *check, const struct gb_segment *segment,
         0) {
         about.path[0] = '\0';
     }
+    return about;
+}
+
+static void found_in(struct gb_check *check, const struct gb_segment *segment,
+                     enum gb_trouble trouble, uint64_t offset)
+{
+    const struct gb_case about = case_in(check, segment, trouble, offset);
     gb_check_found(check, &about, no_key);
+}
+
+static bool is_unread_in(struct gb_check *check, const struct gb_segment *segment, int rc,
+                         uint64_t offset)
+{
+    if (rc >= 0) {
+        return false;
+    }
+    const struct gb_case about = case_in(check, segment, GB_TROUBLE_BAD_BLOCK, offset);
+    return is_unread(check, gb_store_drive(check->store, segment), rc, &about);
 }
 
 static void check_length(struct gb_check *check, const struct gb_segment *segment)
@@ -152,12 +177,10 @@ static void check_length(struct gb_check *check, const struct gb_segment *segmen
     uint64_t bytes = 0;
     uint64_t whole = check->store->segments.segment_bytes;
     int rc = segment->file->io->ops->file_size(segment->file, &bytes);
-    if (lacks(check, rc)) {
+    if (is_unread_in(check, segment, rc, 0)) {
         return;
     }
-    if (rc < 0) {
-        found_in(check, segment, GB_TROUBLE_UNREADABLE, 0);
-    } else if (bytes < whole) {
+    if (bytes < whole) {
         bool sealed = segment->status == GB_SEGMENT_SEALED;
         found_in(check, segment, sealed ? GB_TROUBLE_SHORT : GB_TROUBLE_SHORT_FREE, bytes);
     } else if (bytes > whole) {
@@ -173,7 +196,12 @@ static void judge_header(struct gb_check *check, const struct gb_segment *segmen
     uint64_t at = gb_segment_header_at(check->store->segments.segment_bytes, number);
     bool left_by_crash = copy == GB_COPY_ZERO || copy == GB_COPY_TORN;
     if (headers->good && copy != GB_COPY_GOOD) {
-        found_in(check, segment, left_by_crash ? GB_TROUBLE_HEADER_HALF : GB_TROUBLE_HEADER, at);
+        struct gb_case about =
+            case_in(check, segment, left_by_crash ? GB_TROUBLE_HEADER_HALF : GB_TROUBLE_HEADER, at);
+        about.what = copy == GB_COPY_UNREADABLE
+                         ? "one of the segment's two headers could not be read"
+                         : NULL;
+        gb_check_found(check, &about, no_key);
     } else if (!headers->good && copy != GB_COPY_ZERO) {
         found_in(check, segment, GB_TROUBLE_HEADER_FREE, at);
     }
@@ -186,7 +214,8 @@ static void check_headers(struct gb_check *check, const struct gb_segment *segme
     if (rc < 0) {
         check->fault = rc;
     } else if (segment->status == GB_SEGMENT_LOST) {
-        found_in(check, segment, GB_TROUBLE_HEADERS, 0);
+        bool damaged = segment->doubt == GOBLIN_ECORRUPT;
+        found_in(check, segment, damaged ? GB_TROUBLE_HEADERS : GB_TROUBLE_UNREADABLE, 0);
     } else {
         for (unsigned i = 0; i < GB_HEADER_COPIES; i++) {
             judge_header(check, segment, i, &headers);
@@ -205,16 +234,8 @@ static void found_record(const struct census *census, enum gb_trouble trouble,
                          const struct gb_entry *entry)
 {
     struct gb_check *check = census->check;
-    struct gb_case about = {
-        .trouble = trouble,
-        .slot = census->segment->slot,
-        .generation = census->segment->generation,
-        .offset = entry->place,
-        .record = entry->record,
-    };
-    if (gb_segment_path(&check->store->segments, about.slot, about.path, sizeof(about.path)) < 0) {
-        about.path[0] = '\0';
-    }
+    struct gb_case about = case_in(check, census->segment, trouble, entry->place);
+    about.record = entry->record;
     gb_check_found(check, &about, (struct goblin_slice){entry->key, entry->record.key_len});
 }
 
@@ -252,7 +273,7 @@ static int compare_record(void *arg, const struct gb_entry *entry)
     if (rc == 0 && record.sequence == entry->record.sequence && record.type == entry->record.type) {
         return 0;
     }
-    if (!lacks(census->check, rc)) {
+    if (!is_unread_in(census->check, census->segment, rc, entry->place)) {
         found_record(census, GB_TROUBLE_RECORD, entry);
     }
     return 0;
@@ -280,7 +301,7 @@ static void check_sealed(struct gb_check *check, struct census *census)
     uint64_t at = check->store->segments.segment_bytes - GB_SEGMENT_FOOTER;
     const unsigned char *block = NULL;
     int rc = gb_tape_at(&census->tape, at, GB_SEGMENT_FOOTER, &block);
-    if (lacks(check, rc)) {
+    if (is_unread_in(check, segment, rc, at)) {
         return;
     }
     enum footer footer = rc < 0 ? FOOTER_BAD : judge_footer(block, segment);
@@ -293,8 +314,12 @@ static void check_sealed(struct gb_check *check, struct census *census)
     census->tape.discarded = footer == FOOTER_GOOD ? NULL : judge_discard;
     rc = gb_tape_records(&census->tape, footer == FOOTER_GOOD ? compare_record : judge_scanned,
                          census, &used, &census->sealed);
-    if (!lacks(check, rc) && footer == FOOTER_GOOD && !census->sealed) {
-        found_in(check, segment, GB_TROUBLE_SUMMARY, at);
+    if (check->fault < 0 || is_unread_in(check, segment, rc, used)) {
+        return;
+    }
+    if (footer == FOOTER_GOOD && !census->sealed) {
+        found_in(check, segment, census->tape.bad_block ? GB_TROUBLE_BAD_BLOCK : GB_TROUBLE_SUMMARY,
+                 at);
     }
 }
 

@@ -18,9 +18,11 @@ enum gb_trouble {
     GB_TROUBLE_CHECKPOINT,      /* does not verify */
     GB_TROUBLE_CHECKPOINT_HALF, /* left by a crash */
     GB_TROUBLE_CHECKPOINT_LOST, /* after an earlier loss, which only it recorded */
-    GB_TROUBLE_UNREADABLE,      /* a segment file */
-    GB_TROUBLE_SHORT,           /* a segment file with records */
-    GB_TROUBLE_SHORT_FREE,      /* one without */
+    GB_TROUBLE_DRIVE_UNREADABLE,
+    GB_TROUBLE_UNREADABLE, /* a segment file, or both its headers */
+    GB_TROUBLE_BAD_BLOCK,  /* of any other structure */
+    GB_TROUBLE_SHORT,      /* a segment file with records */
+    GB_TROUBLE_SHORT_FREE, /* one without */
     GB_TROUBLE_LONG,
     GB_TROUBLE_HEADER,      /* one of two */
     GB_TROUBLE_HEADER_HALF, /* one is there, the other one left empty by a crash */
@@ -30,9 +32,10 @@ enum gb_trouble {
     GB_TROUBLE_FOOTER,
     GB_TROUBLE_SUMMARY,
     GB_TROUBLE_RECORD,
-    GB_TROUBLE_DISCARDED, /* a damaged record, and an older value shows */
-    GB_TROUBLE_TORN,      /* the same, where a crash can explain it */
-    GB_TROUBLE_OBJECT,
+    GB_TROUBLE_DISCARDED,         /* a damaged record, and an older value shows */
+    GB_TROUBLE_TORN,              /* the same, where a crash can explain it */
+    GB_TROUBLE_OBJECT,            /* was read and is wrong */
+    GB_TROUBLE_OBJECT_UNREADABLE, /* may be intact */
 };
 
 /* A finding as it is kept until it is mended. */
@@ -63,6 +66,10 @@ struct gb_check {
 /* Notes a case, tells and counts it. Path, slot and so on as in `about`; a key may be given.
  * -ENOMEM ends the check. */
 void gb_check_found(struct gb_check *check, const struct gb_case *about, struct goblin_slice key);
+
+/* A read of the drive has failed with `error`. Returns true if that is a finding about this one place;
+ * otherwise the drive cannot be read at present, and the check ends with the error. */
+bool gb_check_is_bad_block(struct gb_check *check, unsigned drive, int error);
 
 /* Tells a case that has been dealt with. */
 void gb_check_dealt(struct gb_check *check, const struct gb_case *about, bool repaired, int fault);

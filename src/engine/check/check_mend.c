@@ -58,6 +58,7 @@ static bool is_same(const struct gb_segment *segment, const struct gb_case *abou
     switch (about->trouble) {
     case GB_TROUBLE_SHORT_FREE:
     case GB_TROUBLE_HEADER_FREE:
+    case GB_TROUBLE_UNREADABLE:
     case GB_TROUBLE_HEADERS: /* a cache has freed it while it was opened */
         return segment->status == GB_SEGMENT_FREE || segment->status == GB_SEGMENT_LOST;
     case GB_TROUBLE_LONG:
@@ -79,7 +80,9 @@ static int mend_segment(struct goblin *store, const struct gb_case *about)
 {
     struct gb_segment *segment = &store->segments.table[about->slot];
     if (segment->file == NULL || !is_same(segment, about)) {
-        bool lost = about->trouble == GB_TROUBLE_HEADERS && segment->status == GB_SEGMENT_LOST;
+        bool headers =
+            about->trouble == GB_TROUBLE_HEADERS || about->trouble == GB_TROUBLE_UNREADABLE;
+        bool lost = headers && segment->status == GB_SEGMENT_LOST;
         return lost ? -EIO : 0; /* or written anew meanwhile */
     }
     const struct gb_io_ops *ops = store->io->ops;
@@ -96,6 +99,7 @@ static int mend_segment(struct goblin *store, const struct gb_case *about)
     case GB_TROUBLE_HEADER_HALF:
         return rewrite_header(store, segment, about);
     case GB_TROUBLE_HEADER_FREE:
+    case GB_TROUBLE_UNREADABLE:
     case GB_TROUBLE_HEADERS: /* opening has seen to it that what it held stays lost */
         return gb_headers_wipe(store, segment);
     case GB_TROUBLE_FOOTER:
@@ -115,8 +119,10 @@ static int mend_segment(struct goblin *store, const struct gb_case *about)
     case GB_TROUBLE_CHECKPOINT:
     case GB_TROUBLE_CHECKPOINT_HALF:
     case GB_TROUBLE_CHECKPOINT_LOST:
-    case GB_TROUBLE_UNREADABLE:
+    case GB_TROUBLE_DRIVE_UNREADABLE:
+    case GB_TROUBLE_BAD_BLOCK:
     case GB_TROUBLE_GONE: /* opening and closing do it */
+    case GB_TROUBLE_OBJECT_UNREADABLE:
     case GB_TROUBLE_OBJECT:
     default:
         return 0;
@@ -143,7 +149,9 @@ static bool has_remedy(const struct gb_check *check, const struct gb_case *about
         return !check->store->drives[about->slot].missing;
     case GB_TROUBLE_DRIVE_GONE:
     case GB_TROUBLE_STRANGER:
-    case GB_TROUBLE_UNREADABLE:
+    case GB_TROUBLE_DRIVE_UNREADABLE:
+    case GB_TROUBLE_BAD_BLOCK:
+    case GB_TROUBLE_OBJECT_UNREADABLE:
         return false;
     case GB_TROUBLE_IDENTITY:        /* two epochs, */
     case GB_TROUBLE_CHECKPOINT:      /* and a checkpoint, */
@@ -156,6 +164,7 @@ static bool has_remedy(const struct gb_check *check, const struct gb_case *about
     case GB_TROUBLE_HEADER_HALF:
     case GB_TROUBLE_HEADER_FREE:
     case GB_TROUBLE_HEADERS:
+    case GB_TROUBLE_UNREADABLE:
     case GB_TROUBLE_GONE:
     case GB_TROUBLE_FOOTER:
     case GB_TROUBLE_SUMMARY:

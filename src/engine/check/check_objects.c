@@ -6,7 +6,6 @@
 #include <goblin/reader.h>
 
 #include "engine/check/check_internal.h"
-#include "engine/util/faults.h"
 
 #define READS_DEFAULT 4u
 #define READS_MAX     64u
@@ -57,12 +56,12 @@ static uint64_t place_of(struct goblin *store, const struct look *look)
     return place;
 }
 
-static void find_bad(struct look *look, const char *what)
+static void find_bad(struct look *look, enum gb_trouble trouble, const char *what)
 {
     struct gb_check *check = look->tour->check;
     uint64_t place = place_of(check->store, look);
     struct gb_case about = {
-        .trouble = GB_TROUBLE_OBJECT,
+        .trouble = trouble,
         .what = what,
         .slot = gb_place_slot(place),
         .offset = gb_place_offset(place),
@@ -85,17 +84,22 @@ static void judge(void *arg, int result, const struct goblin_info *info)
         check->result->expired++;
         return;
     }
-    if (gb_fault_is_lack(result) || result == GOBLIN_ECANCELED) {
+    bool unread = result < 0 && result != GOBLIN_ECORRUPT;
+    unsigned drive =
+        unread ? gb_segment_at(&check->store->segments, place_of(check->store, look))->drive : 0;
+    if (result == GOBLIN_ECANCELED) {
         check->fault = check->fault < 0 ? check->fault : result;
+    }
+    if (result == GOBLIN_ECANCELED || (unread && !gb_check_is_bad_block(check, drive, result))) {
         return;
     }
     check->result->objects++;
-    if (result == GOBLIN_MISS) {
-        find_bad(look, "it is in the index but could not be read");
-    } else if (result < 0) {
-        find_bad(look, goblin_strerror(result));
+    if (unread) {
+        find_bad(look, GB_TROUBLE_OBJECT_UNREADABLE, NULL);
+    } else if (result != GOBLIN_OK) { /* a cache answers damage with a miss */
+        find_bad(look, GB_TROUBLE_OBJECT, goblin_strerror(GOBLIN_ECORRUPT));
     } else if (look->out_of_order || look->next != look->info.size) {
-        find_bad(look, "the bytes read do not match its size");
+        find_bad(look, GB_TROUBLE_OBJECT, "the bytes read do not match its size");
     }
 }
 
