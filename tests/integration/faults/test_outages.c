@@ -1,0 +1,159 @@
+/* Outages that begin at the worst moment: in a nearly full store whose garbage collection is busy,
+ * and with a drive that forgets what a failed sync left behind. */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/rng.h"
+#include "engine/keeper.h"
+#include "lib/seed.h"
+#include "lib/simstore.h"
+
+#define SIZE     40000u
+#define KEYS_MAX 400u
+#define OUTAGES  40u
+
+#define READS  (1u << SIMDISK_READ)
+#define WRITES (1u << SIMDISK_WRITE)
+#define SYNCS  (1u << SIMDISK_SYNC)
+
+struct scene {
+    struct gb_simstore *sim;
+    struct gb_rng rng;
+    unsigned keys;
+    uint64_t next_seed;
+    uint64_t seeds[KEYS_MAX]; /* of each key's value */
+};
+
+static uint64_t version_of(struct gb_simstore *sim, uint64_t number)
+{
+    struct gb_key key;
+    struct goblin_info info = {.version = 0};
+    assert_true(goblin_stat(sim->store, gb_key_at(&key, number), &info) >= 0);
+    return info.version;
+}
+
+/* A put that fails may have taken effect. */
+static int put(struct scene *scene, uint64_t number, enum goblin_durability durability)
+{
+    uint64_t version = version_of(scene->sim, number);
+    int rc = gb_simstore_try_put(scene->sim, number, SIZE, ++scene->next_seed, durability);
+    if (version_of(scene->sim, number) != version) {
+        scene->seeds[number] = scene->next_seed;
+    }
+    return rc;
+}
+
+static int overwrite(struct scene *scene)
+{
+    bool synced = gb_rng_below(&scene->rng, 8) == 0;
+    return put(scene, gb_rng_below(&scene->rng, scene->keys),
+               synced ? GOBLIN_DURABILITY_SYNCED : GOBLIN_DURABILITY_NONE);
+}
+
+static void begin(struct scene *scene, unsigned keys)
+{
+    struct gb_simstore *sim = scene->sim;
+    gb_rng_init(&scene->rng, gb_seed_get());
+    scene->keys = keys;
+    sim->options.mode = GOBLIN_MODE_STORE;
+    sim->options.dir_count = 1;
+    sim->options.residency = GOBLIN_RESIDENCY_FIXED;
+    sim->options.head_bytes = 4096;
+    gb_simstore_open(sim);
+    for (unsigned i = 0; i < keys; i++) {
+        assert_int_equal(put(scene, i, GOBLIN_DURABILITY_NONE), GOBLIN_OK);
+    }
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+}
+
+static void recover(struct gb_simstore *sim)
+{
+    for (unsigned second = 0; second < 30; second++) {
+        sim->now_ms += 1000;
+        gb_keeper_round(sim->store);
+    }
+    struct goblin_stats stats = gb_simstore_stats(sim);
+    assert_int_equal(stats.reads_failing + stats.writes_failing, 0);
+    assert_int_equal(stats.segments_lost, 0);
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+}
+
+static void cut_power(struct gb_simstore *sim)
+{
+    simdisk_power_cut(sim->disk);
+    gb_simstore_crash(sim);
+}
+
+static void expect_all(struct scene *scene)
+{
+    for (unsigned i = 0; i < scene->keys; i++) {
+        gb_simstore_expect(scene->sim, i, SIZE, scene->seeds[i]);
+    }
+}
+
+static void nearly_full_store__recovers_from_every_outage(void **state)
+{
+    static const unsigned kinds[] = {READS, WRITES, SYNCS, WRITES | SYNCS, 1u << SIMDISK_ANY};
+    static const int errors[] = {-EIO, -ENOSPC, -EROFS};
+    struct scene scene = {.sim = *state};
+    struct gb_simstore *sim = scene.sim;
+    begin(&scene, KEYS_MAX);
+    for (unsigned outage = 0; outage < OUTAGES; outage++) {
+        for (unsigned i = 0; i < 40; i++) {
+            assert_int_equal(overwrite(&scene), GOBLIN_OK);
+        }
+        simdisk_outage(sim->disk, kinds[outage % 5], errors[outage % 3]);
+        simdisk_limit_outage(sim->disk, gb_rng_below(&scene.rng, 40), UINT64_MAX);
+        for (unsigned i = 0; i < 80; i++) {
+            int rc = overwrite(&scene);
+            assert_true(rc == GOBLIN_OK || rc == errors[outage % 3] || rc == -EIO);
+        }
+        simdisk_outage(sim->disk, 0, 0);
+        recover(sim);
+    }
+    assert_true(gb_simstore_stats(sim).disk_fill_permille > 800);
+    cut_power(sim);
+    expect_all(&scene);
+}
+
+/* The second sync would succeed without the lost writes. What it then calls durable must be. */
+static void failed_sync__is_not_repeated_over_lost_writes(void **state)
+{
+    struct scene scene = {.sim = *state};
+    struct gb_simstore *sim = scene.sim;
+    sim->options.lanes = 1;
+    begin(&scene, 20);
+    for (unsigned round = 0; round < 12; round++) {
+        struct gb_key key;
+        const struct goblin_put_options written = {.durability = GOBLIN_DURABILITY_WRITTEN};
+        assert_int_equal(gb_simstore_try_put(sim, 1000 + round, 2000, round, written.durability),
+                         GOBLIN_OK);
+        assert_int_equal(goblin_delete(sim->store, gb_key_at(&key, --scene.keys), &written),
+                         GOBLIN_OK);
+        int64_t expires_ms = sim->now_ms + 86400000;
+        assert_int_equal(
+            goblin_touch(sim->store, gb_key_at(&key, 0), expires_ms, written.durability),
+            GOBLIN_OK);
+        simdisk_fail_nth(sim->disk, SIMDISK_SYNC, 1);
+        assert_int_equal(goblin_sync(sim->store), -EIO);
+        simdisk_drop_caches(sim->disk);
+        recover(sim);
+        cut_power(sim);
+        gb_simstore_expect(sim, 1000 + round, 2000, round); /* RAM still had it */
+        assert_false(gb_simstore_has(sim, scene.keys));
+        struct goblin_info info;
+        assert_int_equal(goblin_stat(sim->store, gb_key_at(&key, 0), &info), GOBLIN_OK);
+        assert_int_equal(info.expires_ms, expires_ms);
+        expect_all(&scene);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        GB_ON_A_SIMULATED_DISK(nearly_full_store__recovers_from_every_outage),
+        GB_ON_A_SIMULATED_DISK(failed_sync__is_not_repeated_over_lost_writes),
+    };
+    return cmocka_run_group_tests_name("outages", tests, NULL, NULL);
+}
