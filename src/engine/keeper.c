@@ -122,6 +122,10 @@ static void make_room(struct goblin *store)
         rc = rc != 0 ? rc : gb_reclaim_some(store, GB_EFFORT_MOVE);
         rc = rc != 0 ? rc : try_harder(store);
         rc = rc != 0 ? rc : take_from_pins(store, true);
+        if (rc <= 0 && atomic_load(&store->segments.failing_count) > 0 &&
+            gb_segments_coming_count(&store->segments) == 0) {
+            rc = gb_resume_after_errors(store);
+        }
         found = rc > 0;
         freed += found;
     }

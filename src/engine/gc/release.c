@@ -72,7 +72,11 @@ static void secure(struct goblin *store, struct gb_emptied_group *group)
         rc = rc < 0 ? rc : batches;
         /* A cache goes on beside a device that fails, as long as nothing can come back: to it what
          * it loses is evicted. */
-        group->some[i].fault = victim->evict && victim->oldest ? 0 : rc;
+        bool evicted = victim->evict && victim->oldest;
+        /* One that failed before it got a record has nothing to wait for, and may be all the space
+         * that its lane has to recover in. */
+        bool unused = atomic_load(&victim->segment->laid_bytes) == 0;
+        group->some[i].fault = evicted || unused ? 0 : rc;
     }
 }
 

@@ -83,9 +83,16 @@ int gb_lane_wait(struct gb_lane *lane, enum gb_claim claim)
     return rc;
 }
 
-void gb_lane_resume(struct gb_lane *lane, struct gb_segment *segment, uint64_t position)
+bool gb_lane_resume(struct gb_lane *lane, struct gb_segment *segment, uint64_t position)
 {
     gb_lane_lock(lane);
+    if (lane->footer.generation > segment->generation) {
+        gb_lane_unlock(lane);
+        return false;
+    }
+    segment->unpaired = segment->headless = false;
+    segment->outlived = false;
+    lane->summary_len = lane->summary_count = 0;
     lane->segment = segment;
     lane->position = position;
     lane->kept_for = GB_CLAIM_MOVE;
@@ -93,6 +100,7 @@ void gb_lane_resume(struct gb_lane *lane, struct gb_segment *segment, uint64_t p
     lane->summary_failed = true;
     gb_lane_advance(lane, segment);
     gb_lane_unlock(lane);
+    return true;
 }
 
 /* Whether to turn to another segment. While there is none, one with something alive in it stays

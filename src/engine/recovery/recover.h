@@ -58,6 +58,10 @@ int gb_checkpoint_verify(struct goblin *store, const struct gb_drive *drive, uin
  * recovery, before the background threads start. */
 void gb_resume_if_stalled(struct goblin *store);
 
+/* The same for segments that an error closed early, once the drive works again. For the cleaner, when
+ * it has no segment to move into. Returns whether it now has one. */
+bool gb_resume_after_errors(struct goblin *store);
+
 /* ---- absent.c ------------------------------------------------------------------------------ */
 
 /* An object, or a part of it, lay in this slot and is not found: counts it if that is because of a

@@ -3,8 +3,10 @@
  *
  * The cleaner may copy into the last free segment. If the process dies during that copy, recovery
  * finds both segments partly live and nowhere to copy to, so nothing could ever be freed again.
- * The cleaner then continues in the segment it had started.
+ * The cleaner then continues in the segment it had started. It does the same if a failed write or
+ * sync has closed that segment.
  */
+#include "engine/log/headers.h"
 #include "engine/log/lane_internal.h"
 #include "engine/recovery/recover.h"
 
@@ -19,16 +21,26 @@ static bool is_stalled(const struct gb_segments *segments)
     return true;
 }
 
+struct search {
+    unsigned lane;
+    struct gb_segment *newest;
+};
+
+static bool note_if_newest(void *arg, struct gb_segment *segment)
+{
+    struct search *search = arg;
+    if (gb_segment_is_log(segment) && segment->lane == search->lane &&
+        (search->newest == NULL || segment->generation > search->newest->generation)) {
+        search->newest = segment;
+    }
+    return false;
+}
+
 static struct gb_segment *newest_of(struct gb_segments *segments, unsigned lane)
 {
-    struct gb_segment *newest = NULL;
-    for (uint32_t i = 0; i < segments->count; i++) {
-        struct gb_segment *segment = &segments->table[i];
-        if (segment->lane == lane && (newest == NULL || segment->generation > newest->generation)) {
-            newest = segment;
-        }
-    }
-    return newest;
+    struct search search = {.lane = lane};
+    (void)gb_segments_visit(segments, 0, note_if_newest, &search);
+    return search.newest;
 }
 
 static int skip_record(void *arg, const struct gb_entry *entry)
@@ -94,7 +106,57 @@ void gb_resume_if_stalled(struct goblin *store)
         if (at->end > 0 && stays_listed && at->segment->named) {
             gb_segments_seal(&store->segments, at->segment);
         } else if (at->end > 0) {
-            gb_lane_resume(&store->lanes[i], at->segment, at->end);
+            (void)gb_lane_resume(&store->lanes[i], at->segment, at->end);
         }
     }
+}
+
+/* An error closed it, and all that it holds is as it should be. */
+static bool was_interrupted(struct goblin *store, const struct gb_segment *segment)
+{
+    const struct gb_drive *drive = gb_store_drive(store, segment);
+    const struct gb_segment_cleaning *cleaning = &segment->cleaning;
+    return gb_segments_status(&store->segments, segment) == GB_SEGMENT_SEALED &&
+           (atomic_load(&segment->failing) || cleaning->phase == GB_PHASE_REWRITTEN) &&
+           cleaning->phase != GB_PHASE_EMPTIED && !atomic_load(&segment->unsafe) &&
+           atomic_load(&segment->pending) == 0 && store->lanes[segment->lane].lost_serial == 0 &&
+           atomic_load(&segment->written) >= segment->used_bytes &&
+           segment->generation >= drive->identity.floor &&
+           !gb_segments_is_retired(&store->segments, segment->drive) &&
+           !gb_outage_is_possible(&drive->write_outage);
+}
+
+static bool resume_interrupted(struct goblin *store, struct gb_segment *segment)
+{
+    struct gb_segments *segments = &store->segments;
+    uint64_t end = find_end(segments, segment);
+    if (end == 0 || gb_headers_write(store, segment, 0) < 0 ||
+        gb_headers_write(store, segment, 1) < 0) {
+        return false;
+    }
+    gb_segments_restore(segments, segment);
+    gb_segments_reopen(segments, segment);
+    /* A checkpoint may list it as complete; a new one does not. */
+    bool resumed = gb_checkpoint_write(store, GB_CHECKPOINT_RUNNING) >= 0 &&
+                   gb_lane_resume(&store->lanes[segment->lane], segment, end);
+    if (!resumed) {
+        gb_segments_seal(segments, segment);
+    }
+    segment->cleaning.phase = resumed ? GB_PHASE_NONE : GB_PHASE_REWRITTEN;
+    return resumed;
+}
+
+bool gb_resume_after_errors(struct goblin *store)
+{
+    bool resumed = false;
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        struct gb_segment *segment = newest_of(&store->segments, i);
+        int64_t now_ms = gb_device_now_ms(store);
+        if (segment != NULL && was_interrupted(store, segment) &&
+            gb_backoff_is_due(&segment->cleaning.rewrite, now_ms)) {
+            gb_backoff_extend(&segment->cleaning.rewrite, now_ms);
+            resumed |= resume_interrupted(store, segment);
+        }
+    }
+    return resumed;
 }

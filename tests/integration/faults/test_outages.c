@@ -6,12 +6,14 @@
 
 #include "base/rng.h"
 #include "engine/keeper.h"
+#include "engine/log/footers.h"
+#include "engine/log/lane.h"
 #include "lib/seed.h"
 #include "lib/simstore.h"
 
 #define SIZE     40000u
 #define KEYS_MAX 400u
-#define OUTAGES  40u
+#define OUTAGES  15u /* each kind with each error */
 
 #define READS  (1u << SIMDISK_READ)
 #define WRITES (1u << SIMDISK_WRITE)
@@ -117,6 +119,52 @@ static void nearly_full_store__recovers_from_every_outage(void **state)
     expect_all(&scene);
 }
 
+static void seal(struct gb_simstore *sim)
+{
+    assert_int_equal(gb_lane_roll(&sim->store->lanes[0]), 0);
+    assert_true(gb_footers_settle(sim->store, true) >= 0);
+}
+
+/* Deletes have taken the reserve, so garbage collection moves into the very last segment. */
+static void last_segment__that_fails_during_a_move_is_used_again(void **state)
+{
+    for (unsigned trial = 0; trial < 8; trial++) {
+        struct scene scene = {.sim = *state};
+        struct gb_simstore *sim = scene.sim;
+        sim->options.lanes = 1;
+        sim->options.size_bytes = 8 * GB_MIB;
+        begin(&scene, 0);
+        while (put(&scene, scene.keys, GOBLIN_DURABILITY_WRITTEN) == GOBLIN_OK) {
+            scene.keys++;
+        }
+        seal(sim);
+        for (uint64_t i = 0; i < scene.keys; i += 3) {
+            struct gb_key key;
+            assert_int_equal(goblin_delete(sim->store, gb_key_at(&key, i), NULL), GOBLIN_OK);
+        }
+        seal(sim);
+        assert_int_equal(gb_simstore_stats(sim).segments_free, 1);
+        simdisk_outage(sim->disk, WRITES | SYNCS, trial % 2 == 0 ? -EIO : -ENOSPC);
+        simdisk_limit_outage(sim->disk, 2 + trial, UINT64_MAX);
+        gb_keeper_round(sim->store);
+        simdisk_outage(sim->disk, 0, 0);
+        recover(sim);
+        for (uint64_t i = 0; i < scene.keys / 2; i += 3) {
+            assert_int_equal(put(&scene, i, GOBLIN_DURABILITY_SYNCED), GOBLIN_OK);
+        }
+        cut_power(sim);
+        for (uint64_t i = 0; i < scene.keys; i++) {
+            if (i % 3 != 0 || i < scene.keys / 2) {
+                gb_simstore_expect(sim, i, SIZE, scene.seeds[i]);
+            } else {
+                assert_false(gb_simstore_has(sim, i));
+            }
+        }
+        assert_int_equal(gb_simstore_teardown(state), 0);
+        assert_int_equal(gb_simstore_setup(state), 0);
+    }
+}
+
 /* The second sync would succeed without the lost writes. What it then calls durable must be. */
 static void failed_sync__is_not_repeated_over_lost_writes(void **state)
 {
@@ -153,6 +201,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_A_SIMULATED_DISK(nearly_full_store__recovers_from_every_outage),
+        GB_ON_A_SIMULATED_DISK(last_segment__that_fails_during_a_move_is_used_again),
         GB_ON_A_SIMULATED_DISK(failed_sync__is_not_repeated_over_lost_writes),
     };
     return cmocka_run_group_tests_name("outages", tests, NULL, NULL);
