@@ -255,6 +255,12 @@ static void check_writes(struct goblin *store, unsigned number)
     int rc = probe_writes(store, number);
     rc = rc == 0 && retired && scheduled ? renew_identity(store, drive) : rc;
     end_probe(store, drive, outage, "writes", rc);
+    /* Drives often fail together. Before a cache evicts for space on the others, they are probed. */
+    for (unsigned i = 0; rc < 0 && state < GB_OUTAGE_CONFIRMED && i < store->drive_count; i++) {
+        if (!store->drives[i].missing) {
+            gb_outage_suspect(&store->drives[i].write_outage, rc);
+        }
+    }
     if (rc < 0 || (!scheduled && (retired || state != GB_OUTAGE_ENDING))) {
         return;
     }
