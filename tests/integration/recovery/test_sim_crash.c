@@ -32,6 +32,9 @@ static void run_seeds(uint64_t first, uint64_t count, struct simrun_result *sum)
         sum->written_later += result.written_later;
         sum->rescued += result.rescued;
         sum->times_full += result.times_full;
+        sum->recoveries += result.recoveries;
+        sum->failed_opens += result.failed_opens;
+        sum->damaged += result.damaged;
         sum->batches_whole += result.batches_whole;
         sum->batches_gone += result.batches_gone;
     }
@@ -50,6 +53,9 @@ static void store__keeps_its_promises_through_fixed_crashes(void **state)
     assert_true(sum.written_later > 0);
     assert_true(sum.rescued > 0);
     assert_true(sum.times_full > 0);
+    assert_true(sum.recoveries > 0);
+    assert_true(sum.failed_opens > 0);
+    assert_true(sum.damaged > 0);
 }
 
 static void store__keeps_its_promises_of_batches_through_fixed_crashes(void **state)
@@ -114,6 +120,15 @@ static void store__keeps_its_promises_through_crashes_that_broke_them(void **sta
         1103138975433,
         /* A drive came back that an unfinished opening had missed, and another one was lost. */
         1103138976043,
+        /* A lost drive had all free segments: a cache evicts, and a store refuses even deletes. */
+        1101835522929,
+        1101835523473,
+        /* A segment whose sync had failed waited behind others that waited for it. */
+        111,
+        /* The only space to recover in was that of segments which failed before their first record. */
+        1541,
+        /* A cache evicted on a drive that had not been probed yet. */
+        1826,
     };
     struct simrun_result sum = {0};
     for (size_t i = 0; i < sizeof(seeds) / sizeof(seeds[0]); i++) {
