@@ -64,6 +64,13 @@ GOBLIN_NODISCARD int goblin_writer_read(struct goblin_writer *writer, uint64_t o
 GOBLIN_NODISCARD int goblin_writer_amend(struct goblin_writer *writer, uint64_t version,
                                          int64_t expires_ms, uint32_t flags, uint8_t marks);
 
+/* For a replica of an object that is damaged at its source: the bytes of this writer, its metadata
+ * included, will fail every read as damaged ones do. Since 0.4.
+ * Returns: GOBLIN_OK.
+ * Errors:  -EINVAL in a cache, without a declared size, or after the first write; -ENOMEM, which
+ *          also fails the commit. */
+GOBLIN_NODISCARD int goblin_writer_mark_damaged(struct goblin_writer *writer);
+
 /* Publishes the value. `version` is as for goblin_put.
  * Returns: as goblin_put.
  * Owns:    frees the writer, whatever the result.

@@ -255,12 +255,14 @@ static int publish(struct goblin_writer *writer, bool extents, uint64_t *version
                 .part_len = {extents ? (size_t)writer->extent_count * GB_EXTENT_SIZE
                                      : writer->taken},
                 .extents = writer->extents,
+                .damaged = extents ? NULL : &writer->damaged,
             },
         .options = &writer->options,
         .form = extents ? GB_FORM_EXTENTS : GB_FORM_DIRECT,
         .object_size = writer->taken,
         .resident_parts = {extents ? writer->head : inline_data},
-        .resident_len = {extents ? writer->head_len : writer->taken},
+        .resident_len = {extents || writer->damaged.bits != NULL ? writer->head_len
+                                                                 : writer->taken},
     };
     gb_lane_lock(lane);
     int answer =
@@ -294,6 +296,19 @@ int goblin_writer_amend(struct goblin_writer *writer, uint64_t version, int64_t 
     }
     writer->options = options;
     return GOBLIN_OK;
+}
+
+int goblin_writer_mark_damaged(struct goblin_writer *writer)
+{
+    if (writer->store->options.mode != GOBLIN_MODE_STORE ||
+        writer->announced == GOBLIN_SIZE_UNKNOWN || writer->taken > writer->options.meta.len) {
+        return -EINVAL;
+    }
+    writer->head_capacity = writer->head_len = 0; /* resident bytes are served unverified */
+    for (uint64_t unit = 0; writer->fault == 0 && unit < gb_units(writer->announced); unit++) {
+        writer->fault = gb_damaged_units_add(&writer->damaged, unit);
+    }
+    return writer->fault < 0 ? writer->fault : GOBLIN_OK;
 }
 
 static void end(struct goblin_writer *writer)

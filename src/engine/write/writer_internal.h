@@ -33,7 +33,7 @@ struct goblin_writer {
     int fault;
     bool moves; /* a piece that moves on disk: its bytes are in the store already */
     enum gb_claim claim;
-    struct gb_damaged_units damaged; /* of a piece that moves, by their number in it */
+    struct gb_damaged_units damaged; /* by their number in the payload or the piece that moves */
 
     struct gb_writer_block blocks[2];
     unsigned filling; /* index of the block that gathers */
