@@ -25,7 +25,8 @@ extern "C" {
 
 /* Beside these: -EINVAL (a bad request), -EMSGSIZE (over 4 MiB), -EACCES (the token), -ENOSPC (the
  * quota, or too many watches), -ENOTSUP (the cluster's release lacks the call), -EPROTO, -ENOMEM,
- * -ECANCELED (the client was closed). */
+ * -ECANCELED (the client was closed), GOBLIN_ECORRUPT (a value is damaged on every node; a put or a
+ * delete of its key ends that). */
 enum goblin_client_error {
     GOBLIN_CLIENT_EUNAVAILABLE = -3002, /* no node could serve it within the timeout */
     GOBLIN_CLIENT_EUNKNOWN = -3003      /* the write may or may not have been committed */
@@ -223,7 +224,7 @@ struct goblin_client_entry {
     struct goblin_slice value;
     uint64_t version;
     uint64_t size;      /* of the value, also if that is omitted */
-    bool value_omitted; /* only keys were asked for, or it is too long for a response */
+    bool value_omitted; /* only keys were asked for, or it is too long for a response or damaged */
 };
 
 struct goblin_client_page {

@@ -232,6 +232,11 @@ add_dependencies(quick cluster_ranges_test)
 add_library(wrong_clock MODULE e2e/cluster/wrong_clock.c)
 set_target_properties(wrong_clock PROPERTIES COMPILE_OPTIONS -fno-sanitize=all LINK_OPTIONS -fno-sanitize=all)
 
+# The same for e2e/cluster/cluster_outages.sh.
+add_library(failing_reads MODULE e2e/cluster/failing_reads.c)
+set_target_properties(failing_reads PROPERTIES COMPILE_OPTIONS -fno-sanitize=all LINK_OPTIONS -fno-sanitize=all)
+add_dependencies(quick failing_reads)
+
 # Preloaded by make jitter.
 add_library(jitter MODULE fault/jitter.c)
 target_link_libraries(jitter PRIVATE ${CMAKE_DL_LIBS})
@@ -240,7 +245,8 @@ target_link_libraries(jitter PRIVATE ${CMAKE_DL_LIBS})
 # GOBLIN_BUILD and GOBLIN_SOURCE.
 set(script_environment GOBLIN_BUILD=${CMAKE_BINARY_DIR} GOBLIN_SOURCE=${CMAKE_SOURCE_DIR}
     FAULTLOAD=$<TARGET_FILE:faultload> CONFINE=$<TARGET_FILE:confine>
-    FAULTDAMAGE=$<TARGET_FILE:faultdamage> GOBLIN_WRONG_CLOCK=$<TARGET_FILE:wrong_clock>)
+    FAULTDAMAGE=$<TARGET_FILE:faultdamage> GOBLIN_WRONG_CLOCK=$<TARGET_FILE:wrong_clock>
+    GOBLIN_FAILING_READS=$<TARGET_FILE:failing_reads>)
 if(TARGET goblin)
     list(APPEND script_environment GOBLIN=$<TARGET_FILE:goblin>)
 endif()

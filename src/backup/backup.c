@@ -37,6 +37,22 @@ void gb_backup_find_offset(const struct gb_effect *effect, int64_t *offset_ms)
     }
 }
 
+static const struct goblin_slice loss_key = {GB_KV_INTERNAL_PREFIX "l",
+                                             sizeof(GB_KV_INTERNAL_PREFIX)};
+
+struct gb_effect gb_backup_loss_effect(uint64_t count)
+{
+    return (struct gb_effect){
+        .kind = GB_EFFECT_DELETE, .key = loss_key, .info = {.version = count}};
+}
+
+void gb_backup_find_loss(const struct gb_effect *effect, uint64_t *count)
+{
+    if (effect->kind == GB_EFFECT_DELETE && gb_codec_equal(effect->key, loss_key)) {
+        *count = effect->info.version;
+    }
+}
+
 void gb_backup_encode(struct gb_outbuf *out, const struct gb_backup_page *page)
 {
     size_t start = out->len;

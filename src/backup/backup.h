@@ -17,7 +17,7 @@ struct gb_backup_page {
     struct gb_state state;
     struct goblin_slice effects;
     bool of_store;       /* format 2, of a single store; else format 1, of a cluster */
-    uint64_t unreadable; /* format 2: objects left out so far */
+    uint64_t unreadable; /* objects left out so far; for format 1 see gb_backup_loss_effect */
     /* Of a last page, as gb_backup_file_read gives it: see gb_backup_offset_effect. */
     int64_t clock_offset_ms;
 };
@@ -27,6 +27,11 @@ struct gb_backup_page {
 struct gb_effect gb_backup_offset_effect(int64_t offset_ms);
 /* Sets *offset_ms if the effect is of that kind. */
 void gb_backup_find_offset(const struct gb_effect *effect, int64_t *offset_ms);
+
+/* A cluster that has left out damaged objects ends its backup with another such effect. */
+struct gb_effect gb_backup_loss_effect(uint64_t count);
+/* Sets *count if the effect is of that kind. */
+void gb_backup_find_loss(const struct gb_effect *effect, uint64_t *count);
 
 void gb_backup_encode(struct gb_outbuf *out, const struct gb_backup_page *page);
 

@@ -7,8 +7,8 @@
 
 #define WALK_OBJECTS 256u
 
-static void count(struct gb_data *data, struct goblin_slice key, const struct goblin_info *before,
-                  const struct goblin_info *after)
+void gb_data_count(struct gb_data *data, struct goblin_slice key, const struct goblin_info *before,
+                   const struct goblin_info *after)
 {
     gb_effect_count(&data->totals, key, before, after);
     if (gb_restore_is_internal(key)) {
@@ -18,14 +18,13 @@ static void count(struct gb_data *data, struct goblin_slice key, const struct go
 
 static int count_object(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
-    count(arg, key, NULL, info);
+    gb_data_count(arg, key, NULL, info);
     return 0;
 }
 
-int gb_data_recount(struct gb_data *data)
+static int recount(struct gb_data *data)
 {
     uint64_t cursor = 0;
-    data->totals = data->internal = (struct gb_totals){.keys = 0};
     int rc = goblin_iterate(data->store, &cursor, 0, count_object, data);
     return rc < 0 ? rc : 0;
 }
@@ -35,7 +34,7 @@ int gb_data_init(struct gb_data *data, struct goblin *store)
     const struct goblin_reader_options options = {.buffers = 2, .requests = 2};
     *data = (struct gb_data){.store = store};
     int rc = goblin_reader_create(&data->reader, store, &options);
-    return rc < 0 ? rc : gb_data_recount(data);
+    return rc < 0 ? rc : recount(data);
 }
 
 void gb_data_abort(struct gb_data_run *run)
@@ -121,8 +120,8 @@ static int change(struct gb_data *data, const struct gb_effect *effect)
         after.meta_len = before.meta_len;
         rc = amend(data, effect);
     }
-    count(data, effect->key, found ? &before : NULL,
-          effect->kind != GB_EFFECT_DELETE ? &after : NULL);
+    gb_data_count(data, effect->key, found ? &before : NULL,
+                  effect->kind != GB_EFFECT_DELETE ? &after : NULL);
     return rc < 0 ? rc : 0;
 }
 
@@ -278,6 +277,9 @@ static int add_object(struct gb_data *data, struct gb_walk *walk, struct gb_outb
                           .left = walk->keys.len - walk->keys_at};
     struct gb_effect object;
     int rc = gb_data_read_piece(data, gb_codec_get_sized(&in), walk->offset, most, &object);
+    if (rc < 0) {
+        return rc;
+    }
     walk->offset = 0;
     if (rc == GOBLIN_OK && object.offset > 0 && object.info.version != walk->version) {
         return rc;
@@ -291,6 +293,20 @@ static int add_object(struct gb_data *data, struct gb_walk *walk, struct gb_outb
         walk->keys_at = walk->keys.len - in.left;
     }
     return out->failed ? -ENOMEM : rc;
+}
+
+struct goblin_slice gb_data_walk_key(const struct gb_walk *walk)
+{
+    struct gb_inbuf in = gb_codec_reader(gb_codec_slice(&walk->keys));
+    (void)gb_codec_get_raw(&in, walk->keys_at);
+    return gb_codec_get_sized(&in);
+}
+
+void gb_data_walk_skip(struct gb_walk *walk)
+{
+    walk->keys_at += sizeof(uint32_t) + gb_data_walk_key(walk).len;
+    walk->offset = 0;
+    walk->ended = walk->has_last_keys && walk->keys_at == walk->keys.len;
 }
 
 int gb_data_walk(struct gb_data *data, struct gb_walk *walk, struct gb_outbuf *out, size_t bytes)

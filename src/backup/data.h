@@ -41,8 +41,9 @@ int gb_data_apply_one(struct gb_data *data, const struct gb_effect *effect);
 int gb_data_apply(struct gb_data *data, struct gb_inbuf *effects);
 int gb_data_clear(struct gb_data *data);
 void gb_data_abort(struct gb_data_run *run);
-/* Walks the whole store for its totals again. */
-int gb_data_recount(struct gb_data *data);
+/* As gb_effect_count, for a change that the caller makes to the store. */
+void gb_data_count(struct gb_data *data, struct goblin_slice key, const struct goblin_info *before,
+                   const struct goblin_info *after);
 
 /* An object as a PUT; it lives until the next read. GOBLIN_OK, GOBLIN_MISS or an error. */
 int gb_data_read(struct gb_data *data, struct goblin_slice key, bool with_value,
@@ -68,7 +69,10 @@ struct gb_walk {
 };
 
 /* Adds about `bytes` more to `out`, or what is left of the walk: PUTs, and PIECEs of values that
- * are longer than that. */
+ * are longer than that. After the error of a read, the walk stays at that object. */
 int gb_data_walk(struct gb_data *data, struct gb_walk *walk, struct gb_outbuf *out, size_t bytes);
+/* The key of that object, and a way to go on without it. */
+struct goblin_slice gb_data_walk_key(const struct gb_walk *walk);
+void gb_data_walk_skip(struct gb_walk *walk);
 
 #endif

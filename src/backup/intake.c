@@ -60,6 +60,7 @@ static int take_page(struct gb_intake *intake, struct goblin_error *error)
             return explain(intake, GOBLIN_ECORRUPT, error);
         }
         gb_backup_find_offset(&effect, &intake->clock_offset_ms);
+        gb_backup_find_loss(&effect, &page->unreadable);
         rc = intake->on_effect != NULL ? intake->on_effect(intake->arg, &effect, error) : 0;
         if (rc < 0) {
             return rc;

@@ -29,6 +29,8 @@ const char *goblin_client_strerror(int status)
         return "no node could serve the request in time";
     case GOBLIN_CLIENT_EUNKNOWN:
         return "the write may or may not have been committed";
+    case GOBLIN_ECORRUPT:
+        return "a value is damaged on every node";
     case -ENOSPC:
         return "a quota or a limit of the cluster is reached";
     default:

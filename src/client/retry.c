@@ -156,6 +156,9 @@ static void on_end(struct gb_channel_call *attempt)
     case GB_RPC_RESOURCE_EXHAUSTED:
         gb_retry_finish(call, -ENOSPC);
         break;
+    case GB_RPC_DATA_LOSS:
+        gb_retry_finish(call, GOBLIN_ECORRUPT);
+        break;
     case GB_RPC_UNIMPLEMENTED:
         if (call->optional) {
             node_lacks_method(call);

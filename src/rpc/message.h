@@ -38,6 +38,7 @@ enum gb_rpc_status {
     GB_RPC_UNIMPLEMENTED = 12,
     GB_RPC_INTERNAL = 13,
     GB_RPC_UNAVAILABLE = 14,
+    GB_RPC_DATA_LOSS = 15,
     GB_RPC_UNAUTHENTICATED = 16,
 };
 

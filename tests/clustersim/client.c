@@ -277,6 +277,9 @@ static void audit(struct world *world, const struct client *client,
 static uint32_t value_of(struct world *world, const struct gb_kv_result *result)
 {
     const unsigned char *bytes = result->value.data;
+    if (result->skipped) { /* a range has left out a lost value */
+        return result->info.flags;
+    }
     for (size_t i = 0; i < result->value.len; i++) {
         if (bytes[i] != byte_of(result->info.flags, i)) {
             world_fail(world, "value %u has a wrong byte at %zu", result->info.flags, i);
@@ -343,6 +346,10 @@ static void take_answer(struct world *world, struct client *client)
     GB_ASSERT(
         gb_call_decode_answer(&answer, gb_codec_slice(&client->call.answer), &world->scratch) == 0);
     check_deadline(world, client, answer.status);
+    if (answer.status == GOBLIN_ECORRUPT &&
+        (client->job != JOB_KEY || !damage_has_hit(world, client->key))) {
+        world_fail(world, "job %d is told of damage that its keys do not have", client->job);
+    }
     if (client->part.size != 0 && continues(world, client, answer.status)) {
         return;
     }

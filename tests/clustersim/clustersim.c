@@ -82,13 +82,17 @@ static void heal(struct world *world)
         if (index == 0 && world->last_write_ms > began_ms + INT64_C(5) * WORLD_ELECTION_MS) {
             index = world->latest.index;
         }
-        if (index != 0 && world->read_back >= world->key && has_healed(world, index) &&
+        bool audited = index != 0 && damage_audit(world);
+        if (audited && world->read_back >= world->key && has_healed(world, index) &&
             is_settled(world)) {
             return;
         }
         if (world->now_ms > began_ms + HEALING_MS) {
             world_fail(world, "%s after healing",
-                       index == 0 ? "no write succeeds" : "a member lags");
+                       index == 0                  ? "no write succeeds"
+                       : !has_healed(world, index) ? "a member lags"
+                       : !audited ? "a damaged key is neither repaired nor reported"
+                                  : "the leader does not settle");
         }
     }
 }

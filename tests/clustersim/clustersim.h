@@ -6,6 +6,7 @@
  * Checked throughout: one leader for each term, one entry and one state for each committed index,
  * no node ends or loses its data without a cause, transactions are atomic also for stale readers,
  * no TTL ends early, counters count once, watches miss nothing, and a node that is cut off says so.
+ * Checked in the healing: every member serves again by itself; see also damage.c.
  * Checked in the calm time: see calm.c. Checked at the end: each key's history is linearizable.
  */
 #ifndef GB_CLUSTERSIM_CLUSTERSIM_H
@@ -36,7 +37,7 @@ struct clustersim_options {
     X(writes) X(reads) X(lease_reads) X(unknown) X(retries) X(crashes) X(elections) X(copies) \
     X(damages) X(changes) X(repairs) X(long_writes) X(locks) X(expiries) X(counts) X(events) \
     X(idle_spells) X(wipes) X(rollbacks) X(quota_refusals) X(refusals) X(recoveries) X(restores) \
-    X(ranges) X(renewals) X(prefix_events)
+    X(ranges) X(renewals) X(prefix_events) X(outages) X(lost_values)
 /* clang-format on */
 
 struct clustersim_result {

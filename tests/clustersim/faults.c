@@ -13,6 +13,7 @@ void faults_draw_world(struct world *world)
     world->node.batch_bytes = 256u << world_below(world, 5);
     world->changes_members = !world_one_in(world, 3);
     world->wipes = world_one_in(world, 4);
+    world->cold = world_one_in(world, 2);
     world->least_voters = world->changes_members && world_one_in(world, 3) ? 1 : 3;
     /* The clock of a sole voter is a majority. */
     world->clocks = (enum clocks)world_below(world, world->least_voters >= 3 ? 3 : 2);
@@ -31,7 +32,7 @@ void faults_draw_world(struct world *world)
 static void crash(struct world *world, struct machine *machine)
 {
     bool copying = machine->node != NULL && machine->node->journal.head.data_is_empty &&
-                   !machine->doomed && !machine->ended;
+                   !machine->doomed && !machine->ended && machine->outage.kinds == 0;
     world->result->crashes += machine->node != NULL;
     machine_crash(machine, world_one_in(world, 2));
     machine->up_at_ms =
@@ -41,7 +42,7 @@ static void crash(struct world *world, struct machine *machine)
     }
 }
 
-/* Data is lost on one machine at a time, and only while others can replace it. */
+/* Keys are lost on one machine at a time, and only while others can replace them. */
 static bool can_hurt(const struct world *world, const struct machine *machine)
 {
     for (unsigned i = 0; i < WORLD_MACHINES; i++) {
@@ -52,20 +53,17 @@ static bool can_hurt(const struct world *world, const struct machine *machine)
     return world->least_voters >= 3 && machine->node->ready;
 }
 
-/* Either the engine tells of a loss, or an object is gone after a restart without a word. */
-static void damage(struct world *world, struct machine *machine)
+/* An object is gone after a restart, as with a segment that was lost. */
+static void lose_key(struct world *world, struct machine *machine)
 {
     char key[16];
     int len = snprintf(key, sizeof(key), "k%u", (unsigned)world_below(world, world->key + 1));
     world_trace(world, "node %llu loses %s", (unsigned long long)machine->id, key);
-    world->result->damages++;
     machine->hurt = true;
-    gb_repair_note_loss(&machine->view, key, (size_t)len);
-    if (goblin_delete(machine->stores[GB_NODE_DATA], (struct goblin_slice){key, (size_t)len},
-                      NULL) >= 0 &&
-        world_one_in(world, 2) && goblin_sync(machine->stores[GB_NODE_DATA]) == GOBLIN_OK) {
-        crash(world, machine);
-    }
+    world->result->damages += goblin_delete(machine->stores[GB_NODE_DATA],
+                                            (struct goblin_slice){key, (size_t)len}, NULL) >= 0 &&
+                              goblin_sync(machine->stores[GB_NODE_DATA]) == GOBLIN_OK;
+    crash(world, machine);
 }
 
 /* Nothing can tell a wiped node from the first to a node that has heard of neither. */
@@ -122,7 +120,7 @@ static void draw_fault(struct world *world, struct machine *machine)
             world->now_ms + (int64_t)world_below(world, UINT64_C(3) * WORLD_ELECTION_MS);
         world_trace(world, "node %llu is paused", (unsigned long long)machine->id);
     } else if (roll == 8 && can_hurt(world, machine)) {
-        damage(world, machine);
+        lose_key(world, machine);
     } else if (roll == 9 && world->wipes && can_hurt(world, machine) &&
                is_known_to_all(world, machine)) {
         wipe(world, machine);
@@ -172,7 +170,9 @@ void faults_step(struct world *world)
     bool blackout = world->rough && world_one_in(world, 8000);
     if (world->rough) {
         draw_events(world);
+        damage_draw(world);
     }
+    outages_step(world);
     for (unsigned i = 0; i < WORLD_MACHINES; i++) {
         struct machine *machine = &world->machines[i];
         if (machine->ended || blackout || (machine->doomed && !world->rough)) {

@@ -21,13 +21,14 @@ int machine_open(struct machine *machine, enum gb_node_store store)
         .lanes = store == GB_NODE_JOURNAL ? 1 : 2,
         .mode = GOBLIN_MODE_STORE,
         .memory_bytes = 8 * GB_MIB,
+        .residency = machine->world->cold ? GOBLIN_RESIDENCY_FIXED : GOBLIN_RESIDENCY_ADAPTIVE,
         .chunk_bytes = 16 * GB_KIB,
         .first_chunk_bytes = 16 * GB_KIB,
         .write_block_bytes = 64 * GB_KIB,
         .flush_ms = UINT32_MAX,
         .checkpoint_s = UINT32_MAX,
-        .on_loss = store == GB_NODE_DATA ? gb_repair_note_loss : NULL,
-        .on_loss_arg = &machine->view,
+        .on_loss = store == GB_NODE_DATA ? gb_repair_queue_note_damage : NULL,
+        .on_loss_arg = &machine->view.repairs,
         .keep_expired = true,
     };
     struct goblin_error error;
@@ -35,6 +36,8 @@ int machine_open(struct machine *machine, enum gb_node_store store)
         gb_store_open(&machine->stores[store], &options, simshell_create(machine->disk), &error);
     if (rc < 0) {
         world_trace(machine->world, "node %llu: %s", (unsigned long long)machine->id, error.text);
+    } else if (machine->world->cold) { /* the options allow no head below 4 KiB */
+        machine->stores[store]->options.head_bytes = 0;
     }
     return rc;
 }
@@ -42,6 +45,7 @@ int machine_open(struct machine *machine, enum gb_node_store store)
 void machine_replace_disk(struct machine *machine)
 {
     if (machine->disk != NULL) {
+        outages_set(machine, 0, 0);
         machine_crash(machine, false);
         machine->disk->ops->destroy(machine->disk);
         network_drop(machine->world, machine->id);
@@ -154,7 +158,13 @@ static void log_line(void *arg, enum goblin_log_level level, const char *text, b
         world_fail(machine->world, "node %llu, without a mistake: %s",
                    (unsigned long long)machine->id, text);
     }
-    if (level == GOBLIN_LOG_ERROR && !machine->doomed && (fatal || !machine->hurt)) {
+    /* A node may exit on a write error, and fail to start on any. Only the loss of a key explains
+     * another error. */
+    bool cannot_start = machine->node == NULL && (machine->doomed || machine->outage.kinds != 0);
+    bool writes_fail = machine->doomed || machine->outage.hit_writes;
+    bool has_cause =
+        fatal ? cannot_start || (writes_fail && strncmp(text, "reading", 7) != 0) : machine->hurt;
+    if (level == GOBLIN_LOG_ERROR && !has_cause) {
         world_fail(machine->world, "node %llu, without a cause: %s",
                    (unsigned long long)machine->id, text);
     }
@@ -201,7 +211,8 @@ void machine_start(struct machine *machine)
     rc = rc < 0 ? rc : gb_node_create(&machine->node, &options, &error);
     world_trace(world, "node %llu starts: %d", (unsigned long long)machine->id, rc);
     machine->checked = machine->repairs = 0;
-    if (rc < 0 && !machine->doomed) {
+    if (rc < 0 && !machine->doomed &&
+        (machine->outage.kinds == 0 || strstr(error.text, "new id") != NULL)) {
         world_fail(world, "node %llu: %s", (unsigned long long)machine->id, error.text);
     }
     if (rc < 0) {
@@ -212,13 +223,13 @@ void machine_start(struct machine *machine)
     }
 }
 
-/* After a failed write or sync only a power cut is honest: the page cache would lie. */
 void machine_crash(struct machine *machine, bool power)
 {
-    if (power || machine->doomed) {
+    if (power) {
         simdisk_power_cut(machine->disk);
     } else {
         simdisk_crash_process(machine->disk);
+        simdisk_drop_caches(machine->disk); /* as the next open does, after a failed sync */
     }
     if (machine->node != NULL) {
         world_trace(machine->world, "node %llu crashes", (unsigned long long)machine->id);
@@ -240,6 +251,7 @@ void machine_crash(struct machine *machine, bool power)
         simdisk_fail_nth(machine->disk, (enum simdisk_kind)kind, 0);
     }
     machine->ended = machine->doomed = false;
+    outages_forget_writes(machine);
 }
 
 /* A sync is done some time before the node hears of it, so later appends may be lost. */
@@ -278,10 +290,6 @@ void machine_turn(struct machine *machine)
         world->result->copies++;
         machine->hurt = source != NULL && source->hurt;
     }
-    if (machine->node->counts.repairs > machine->repairs && machine->node->ready &&
-        !machine->view.lost && goblin_sync(machine->stores[GB_NODE_DATA]) == GOBLIN_OK) {
-        machine->repairs = machine->node->counts.repairs;
-        world->result->repairs++;
-        machine->hurt = false;
-    }
+    world->result->repairs += machine->node->counts.repairs - machine->repairs;
+    machine->repairs = machine->node->counts.repairs;
 }

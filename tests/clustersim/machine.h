@@ -38,7 +38,7 @@ struct machine {
     struct gb_view view;
     bool ended;     /* by itself */
     bool doomed;    /* its disk is to fail */
-    bool hurt;      /* its data was damaged, and it has not had a repair or a copy since */
+    bool hurt;      /* its data has lost a key, and it has not had a copy since */
     bool member;    /* at some time */
     bool barred;    /* it was wiped or rolled back, and must not serve again */
     bool scripted;  /* a test speaks for it, so it counts as connected */
@@ -55,6 +55,11 @@ struct machine {
         int64_t tell_at_ms;
         int result;
     } syncs[2];
+    struct {
+        unsigned kinds; /* of operations that fail now; 0: none */
+        int64_t until_ms;
+        bool hit_writes; /* writes, syncs or opens have been failing since the process started */
+    } outage;
     uint64_t repairs; /* of this process, that have been counted */
     uint64_t checked; /* committed entries up to here were compared with the others' */
     struct gb_watchers watchers;

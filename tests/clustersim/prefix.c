@@ -132,7 +132,7 @@ static void compare(struct machine *machine, struct prefix_watch *watch)
 void prefix_check(struct machine *machine)
 {
     const struct gb_node *node = machine->node;
-    bool serves = node->ready && !machine->view.lost && !machine->unordered;
+    bool serves = node->ready && !machine->unordered;
     for (unsigned i = 0; i < WORLD_PREFIXES && serves; i++) {
         struct prefix_watch *watch = &machine->prefix_watches[i];
         if (watch->phase == PREFIX_LOST) {

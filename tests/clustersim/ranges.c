@@ -36,6 +36,12 @@ void ranges_take_answer(struct world *world, const struct client *client,
         (client->job != JOB_AUDIT && answer->result_count > 1)) {
         world_fail(world, "a range has keys outside its bounds");
     }
+    for (size_t i = 0; i < answer->result_count; i++) {
+        if (answer->results[i].skipped &&
+            (client->job != JOB_KEY || !damage_has_hit(world, client->key))) {
+            world_fail(world, "a range leaves out a value that is not damaged");
+        }
+    }
     if (answer->result_count == 0) {
         answer->results = &miss;
         answer->result_count = 1;

@@ -143,14 +143,17 @@ void expect_read(struct scene *scene, const struct client *client, struct goblin
 
 /* ---- scenes -------------------------------------------------------------------------------- */
 
-static int create(void **state, unsigned voters, bool lease_reads, bool old_founders)
+enum variant { PLAIN, LEASES, OLD_FOUNDERS, COLD };
+
+static int create(void **state, unsigned voters, enum variant variant)
 {
     struct scene *scene = *state = calloc(1, sizeof(*scene));
     assert_non_null(scene);
-    scene->world =
-        world_create(&(struct clustersim_options){.seed = 1, .old_founders = old_founders},
-                     &scene->result, voters);
-    scene->world->node.lease_reads = lease_reads;
+    scene->world = world_create(
+        &(struct clustersim_options){.seed = 1, .old_founders = variant == OLD_FOUNDERS},
+        &scene->result, voters);
+    scene->world->node.lease_reads = variant == LEASES;
+    scene->world->cold = variant == COLD;
     struct machine *machines = scene->world->machines;
     for (unsigned i = 0; i < voters; i++) {
         machine_start(&machines[i]);
@@ -166,27 +169,32 @@ static int create(void **state, unsigned voters, bool lease_reads, bool old_foun
 
 int of_two(void **state)
 {
-    return create(state, 2, false, false);
+    return create(state, 2, PLAIN);
 }
 
 int of_three(void **state)
 {
-    return create(state, 3, false, false);
+    return create(state, 3, PLAIN);
+}
+
+int of_three_cold(void **state)
+{
+    return create(state, 3, COLD);
 }
 
 int of_three_in_format_1(void **state)
 {
-    return create(state, 3, false, true);
+    return create(state, 3, OLD_FOUNDERS);
 }
 
 int of_four(void **state)
 {
-    return create(state, 4, false, false);
+    return create(state, 4, PLAIN);
 }
 
 int with_leases(void **state)
 {
-    return create(state, 3, true, false);
+    return create(state, 3, LEASES);
 }
 
 int destroy(void **state)

@@ -55,6 +55,8 @@ uint64_t expect_ok(struct scene *scene, const struct client *client);
 void expect_read(struct scene *scene, const struct client *client, struct goblin_slice value);
 int of_two(void **state);
 int of_three(void **state);
+/* No value stays in RAM. */
+int of_three_cold(void **state);
 int of_three_in_format_1(void **state);
 int of_four(void **state);
 int with_leases(void **state);

@@ -30,7 +30,7 @@ void watch_check(struct machine *machine)
 {
     const struct gb_node *node = machine->node;
     struct goblin *store = machine->stores[GB_NODE_DATA];
-    for (unsigned i = 0; i < WORLD_LOCKS && node->ready && !machine->view.lost; i++) {
+    for (unsigned i = 0; i < WORLD_LOCKS && node->ready; i++) {
         struct watch *watch = &machine->watches[i];
         struct goblin_info info;
         bool found = goblin_stat(store, watch->watched.key, &info) == GOBLIN_OK &&

@@ -108,6 +108,7 @@ void world_destroy(struct world *world)
     }
     network_drop(world, 0);
     gb_call_fini(&world->backup.client.call);
+    gb_call_fini(&world->damage.client.call);
     gb_codec_free(&world->backup.bytes);
     gb_call_scratch_free(&world->scratch);
     free(world);

@@ -8,15 +8,16 @@
 #include "clustersim/history.h"
 #include "clustersim/machine.h"
 
-#define WORLD_MACHINES    6u
-#define WORLD_CLIENTS     8u
-#define WORLD_KEYS        512u
-#define WORLD_COUNTS      16384u
-#define WORLD_COUNTER     GOBLIN_LITERAL("counter")
-#define WORLD_INDEXES     65536u
-#define WORLD_TERMS       4096u
-#define WORLD_ELECTION_MS 100
-#define WORLD_EPOCH_MS    INT64_C(1700000000000)
+#define WORLD_MACHINES     6u
+#define WORLD_CLIENTS      8u
+#define WORLD_KEYS         512u
+#define WORLD_COUNTS       16384u
+#define WORLD_COUNTER      GOBLIN_LITERAL("counter")
+#define WORLD_INDEXES      65536u
+#define WORLD_DAMAGED_KEYS 4u
+#define WORLD_TERMS        4096u
+#define WORLD_ELECTION_MS  100
+#define WORLD_EPOCH_MS     INT64_C(1700000000000)
 
 struct link {
     bool cut;
@@ -103,6 +104,16 @@ struct backup {
     bool whole;
 };
 
+/* The keys whose values were damaged on some replica, and how far their audit has come. */
+struct damage {
+    unsigned keys[WORLD_DAMAGED_KEYS];
+    unsigned count;
+    unsigned audited;
+    unsigned machine; /* that is to read the next key */
+    bool is_lost;     /* no replica has that key's value */
+    struct client client;
+};
+
 enum clocks {
     CLOCKS_DRIFTING, /* monotonic clocks run at their own rates */
     CLOCKS_STEADY,   /* wall clocks are wrong, one by a day, and stay so */
@@ -123,6 +134,7 @@ struct world {
     struct machine *wrong; /* the one whose clock is far off */
     enum clocks clocks;
     bool wipes;
+    bool cold;         /* no value stays in RAM, so reads meet outages and damage */
     unsigned mistakes; /* nodes that were wiped or rolled back */
     bool upgrades;     /* some founders are of format 1 until a restart */
     struct gb_floor birth;
@@ -150,6 +162,7 @@ struct world {
     } last_seen[WORLD_KEYS];
     struct timed timed;
     struct backup backup;
+    struct damage damage;
     struct gb_call_scratch scratch;
 
     uint64_t leaders[WORLD_TERMS];
@@ -245,6 +258,31 @@ size_t timed_draft(const struct client *client, const struct world *world, struc
                    char key[16]);
 void timed_take_answer(struct world *world, const struct client *client,
                        const struct gb_kv_result *results);
+
+/* ---- outages.c, damage.c ------------------------------------------------------------------- */
+
+/* A bit for each of one, several or all machines. */
+unsigned outages_draw_machines(struct world *world);
+/* As simdisk_outage. */
+void outages_set(struct machine *machine, unsigned kinds, int error);
+void outages_step(struct world *world);
+/* The machine's process has ended. */
+void outages_forget_writes(struct machine *machine);
+
+struct damage_place {
+    char path[64];
+    uint64_t offset;
+};
+
+/* Seals the segment of the key's value, and finds its first byte on the disk. */
+bool damage_locate(struct machine *machine, enum gb_node_store which, struct goblin_slice key,
+                   struct damage_place *out);
+/* Flips a stored bit of the value. False: the machine has no intact value of that key. */
+bool damage_value(struct machine *machine, struct goblin_slice key);
+void damage_draw(struct world *world);
+bool damage_has_hit(const struct world *world, unsigned key);
+/* One millisecond of the audit. True: it is complete. */
+bool damage_audit(struct world *world);
 
 /* ---- faults.c, calm.c, ending.c ------------------------------------------------------------ */
 

@@ -32,7 +32,7 @@ static enum gb_exit run_backup(const struct gb_verb_call *call)
     if (!piped) {
         (void)printf("%s: %" PRIu64 " keys\n", path, saved.objects);
     }
-    return GB_EXIT_OK;
+    return gb_backup_report(NULL, "saved", &saved);
 }
 
 const struct gb_verb gb_cluster_backup_verb = {

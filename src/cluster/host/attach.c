@@ -67,8 +67,8 @@ static void take_store(struct gb_cluster *cluster, struct gb_server_options *ser
     store->durability = GOBLIN_DURABILITY_NONE;
     store->keep_expired = data->keep_expired;
     store->preallocate = data->preallocate;
-    store->on_loss = gb_repair_note_loss;
-    store->on_loss_arg = &cluster->view;
+    store->on_loss = gb_repair_queue_note_damage;
+    store->on_loss_arg = &cluster->view.repairs;
     cluster->plan.journal.io = store->io;
     cluster->plan.journal.caching = store->caching;
 }

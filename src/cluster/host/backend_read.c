@@ -12,7 +12,7 @@
 struct filter {
     struct goblin_request *request;
     struct goblin_request original;
-    const struct gb_view *view;
+    struct gb_view *view;
     struct gb_view_mark mark;
     bool internal;
     int verdict; /* GOBLIN_OK: the object is passed on */
@@ -88,6 +88,23 @@ static void remove_filter(struct filter *filter)
     free(filter);
 }
 
+/* An object that the store cannot read may be one that clients must not see. */
+static int explain_failure(struct filter *filter, int error)
+{
+    const struct goblin_slice key = {filter->key, filter->key_len};
+    int status = gb_repair_queue_report(&filter->view->repairs, key, error);
+    struct goblin_info info;
+    if (status == error && error != GOBLIN_ECORRUPT) {
+        return error;
+    }
+    bool hidden = !filter->judged && goblin_stat(filter->loop->store, key, &info) == GOBLIN_OK &&
+                  (filter->internal || gb_effect_is_expired(&info, filter->mark.time_ms));
+    if (!gb_view_holds(filter->view, filter->mark)) {
+        return GB_KV_EUNAVAILABLE;
+    }
+    return hidden ? GOBLIN_MISS : status;
+}
+
 static void filter_done(void *arg, int result, const struct goblin_info *info)
 {
     struct filter *filter = arg;
@@ -96,6 +113,8 @@ static void filter_done(void *arg, int result, const struct goblin_info *info)
         result = filter->verdict;
     } else if (result == GOBLIN_MISS && !gb_view_holds(filter->view, filter->mark)) {
         result = GB_KV_EUNAVAILABLE;
+    } else if (result < 0) {
+        result = explain_failure(filter, result);
     }
     struct goblin_info shown = {.size = 0};
     if (result == GOBLIN_OK) {
@@ -109,7 +128,7 @@ static void filter_done(void *arg, int result, const struct goblin_info *info)
 int gb_backend_cluster_read(struct gb_backend *backend, struct gb_loop *loop,
                             struct goblin_request *request)
 {
-    const struct gb_view *view = &gb_run_cluster_of(backend)->view;
+    struct gb_view *view = &gb_run_cluster_of(backend)->view;
     if (gb_stall_is_on(&gb_run_cluster_of(backend)->stall)) {
         return GB_KV_EUNAVAILABLE;
     }

@@ -208,8 +208,8 @@ static void end_read(void *arg, int result, const struct goblin_info *info)
     gb_loop_request_ended(get->order->loop);
     if (get->result.result < 0 || get->bytes.failed) {
         result = get->bytes.failed ? -ENOMEM : get->result.result;
-    } else if (result < 0) {
-        result = GB_KV_EUNAVAILABLE; /* the node is stopping, or repairing its store */
+    } else if (result < 0 && result != GOBLIN_ECORRUPT && result != GB_KV_EREAD) {
+        result = GB_KV_EUNAVAILABLE; /* the node is stopping, or repairing the value */
     }
     finish(get, result);
 }

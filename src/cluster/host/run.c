@@ -173,7 +173,7 @@ static void publish_status(struct gb_cluster *cluster)
     cluster->status.peer_certificate_expiry_seconds = expiry.own_s;
     cluster->status.peer_ca_certificate_expiry_seconds = expiry.authority_s;
     cluster->lacks_keys &= !cluster->status.ready;
-    cluster->status.complete &= !cluster->lacks_keys && !cluster->view.lost;
+    cluster->status.complete &= !cluster->lacks_keys;
     (void)pthread_mutex_unlock(&cluster->lock);
     const struct gb_survey survey = survey_of(cluster);
     gb_survey_publish(&cluster->summary, &survey, cluster->options.dir);

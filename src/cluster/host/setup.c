@@ -274,6 +274,14 @@ static int recover_stores(struct goblin *journal, struct goblin *data,
     recovery->cluster_id = found.cluster_id;
     recovery->keys = found.keys;
     recovery->logged_keys = found.logged_keys;
+    if (rc == GB_FOUND_EINCOMPLETE && found.damaged > 0) {
+        return gb_explain_fail(error, -ENODATA,
+                               "%s: the data is incomplete: it has %llu of %llu keys, %llu of them "
+                               "damaged. Recover another survivor, or accept the loss with --force",
+                               recovery->dir, (unsigned long long)found.keys,
+                               (unsigned long long)found.logged_keys,
+                               (unsigned long long)found.damaged);
+    }
     if (rc == GB_FOUND_EINCOMPLETE) {
         return gb_explain_fail(
             error, -ENODATA,

@@ -95,7 +95,7 @@ bool gb_survey_lacks_keys(struct goblin *journal_store, struct goblin *data)
         explained += rc < 0 ? 0 : count_deletes(&entry);
     }
     gb_journal_fini(&journal);
-    return explained < needed;
+    return rc >= 0 && explained < needed;
 }
 
 /* ---- the summary --------------------------------------------------------------------------- */

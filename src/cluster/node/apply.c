@@ -81,13 +81,10 @@ static void check_store(struct gb_node *node)
     if (node->damaged || node->failed || gb_health_is_out(node)) {
         return;
     }
-    if (node->view->lost) {
-        gb_propose_close(node);
-        gb_apply_set_ready(node, false);
-    } else if (node->ready_index == 0 || node->applied.index < node->ready_index) {
+    if (node->ready_index == 0 || node->applied.index < node->ready_index) {
         return;
-    } else if (memcmp(&node->data.totals, &node->applied.state.totals, sizeof(struct gb_totals)) !=
-               0) {
+    }
+    if (memcmp(&node->data.totals, &node->applied.state.totals, sizeof(struct gb_totals)) != 0) {
         gb_apply_damaged(node, "the data does not match the log");
     } else if (!node->ready) {
         gb_apply_set_ready(node, true);
@@ -111,7 +108,7 @@ static uint64_t first_to_keep(const struct gb_node *node)
     uint64_t needed = gb_copy_first_needed(node);
     while (first <= journal->head.floor.index) {
         uint64_t percent = first < needed ? KEPT_PERCENT : NEEDED_PERCENT;
-        if (bytes * 100 <= node->options.journal_bytes * percent &&
+        if (first > node->damaged_entry && bytes * 100 <= node->options.journal_bytes * percent &&
             (journal->last + 1 - first) * 100 <= node->options.journal_entries * percent) {
             break;
         }
@@ -159,7 +156,9 @@ static void raise_floor(struct gb_node *node)
     if (node->data_sync != GB_DATA_SYNC_NONE || node->failed) {
         return;
     }
-    if (full && first_to_keep(node) > node->journal.first) {
+    bool drops_damage = node->damaged_entry >= node->journal.first &&
+                        node->damaged_entry <= node->journal.head.floor.index;
+    if (drops_damage || (full && first_to_keep(node) > node->journal.first)) {
         trim(node);
     } else if (due && entries > 0 && !node->damaged && (full || !gb_copy_holds_floor(node))) {
         node->next_floor = *gb_apply_boundary(node);
@@ -176,10 +175,10 @@ int gb_apply_add_effects(struct gb_node *node, uint64_t *index, size_t bytes)
     GB_ASSERT(*index + 1 >= node->journal.first);
     while (*index < node->applied.index && node->body.len < bytes) {
         struct gb_message_entry entry;
-        if (!gb_node_check(node, gb_journal_read(&node->journal, ++*index, &entry),
-                           "reading the journal")) {
-            return -EIO;
+        if (!gb_journal_outage_read(node, *index + 1, &entry)) {
+            return GB_KV_EREAD;
         }
+        ++*index;
         if (entry.type == GB_ENTRY_EFFECTS) {
             struct gb_inbuf in = gb_codec_reader(entry.payload);
             (void)gb_codec_get_raw(&in, GB_STATE_BYTES);
@@ -211,8 +210,7 @@ static size_t apply_next(struct gb_node *node)
     struct gb_message_entry entry;
     uint64_t index = node->applied.index + 1;
     GB_ASSERT(index >= node->journal.first && index <= node->journal.last);
-    if (!gb_node_check(node, gb_journal_read(&node->journal, index, &entry),
-                       "reading the journal")) {
+    if (!gb_journal_outage_read(node, index, &entry)) {
         return 0;
     }
     node->view->applying = index;
@@ -251,8 +249,8 @@ static bool can_apply(const struct gb_node *node)
 {
     bool awaits_offer =
         node->copying.valid_through != 0 && node->now_ms < node->copying.offered_until_ms;
-    return node->applied.index < node->commit && !node->damaged && !node->view->lost &&
-           !node->failed && !awaits_offer;
+    return node->applied.index < node->commit && !node->damaged && !node->failed && !awaits_offer &&
+           !gb_journal_outage_blocks(node, node->applied.index + 1);
 }
 
 bool gb_apply_turn(struct gb_node *node)

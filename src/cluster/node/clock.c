@@ -35,7 +35,7 @@ static int64_t steadied(int64_t shown_ms, int64_t offset_ms)
 void gb_clock_init(struct gb_node *node)
 {
     struct gb_clock *clock = &node->clock;
-    clock->saved = gb_journal_get_clock(&node->journal);
+    clock->saved = node->journal.clock;
     clock->ahead_ms = node->wall_ms - clock->saved.offset_ms - SAVED_WITHIN_MS - node->now_ms;
     clock->majority_offset_ms = steadied(0, clock->saved.offset_ms);
     gb_clock_publish(node);

@@ -150,6 +150,14 @@ static struct gb_message voted(const struct gb_node *node,
     };
 }
 
+/* A lower bound must not be 0, which tells the voter nothing. */
+static uint64_t version_for_vote(struct gb_node *node)
+{
+    uint64_t version = 0;
+    bool known = gb_evidence_logged_version(node, &version);
+    return gb_min(known ? version : gb_max(version, 1), INT64_MAX);
+}
+
 static void send_message(struct gb_node *node, const struct gb_step *step,
                          const struct raft_message *from)
 {
@@ -182,7 +190,7 @@ static void send_message(struct gb_node *node, const struct gb_step *step,
         message.term = vote->term;
         message.index = vote->last_log_index;
         message.log_term = vote->last_log_term;
-        message.hint = gb_min(gb_evidence_logged_version(node), INT64_MAX);
+        message.hint = version_for_vote(node);
         break;
     case RAFT_TIMEOUT_NOW:
         message.term = from->timeout_now.term;
@@ -352,7 +360,8 @@ void gb_consensus_stop(struct gb_node *node)
 /* A node without data campaigns late, but it does: it may hold the only complete log. */
 static bool may_campaign(const struct gb_node *node)
 {
-    int64_t patience_ms = node->damaged || node->retiring ? 4 * node->options.election_ms : 0;
+    bool reluctant = node->damaged || node->retiring || gb_journal_outage_persists(node);
+    int64_t patience_ms = reluctant ? 4 * node->options.election_ms : 0;
     return gb_contacts_exclusion(node) == NULL && !gb_evidence_lacks_entries(node) &&
            node->now_ms >= node->reads.promised_until_ms &&
            node->now_ms - node->leader_heard_ms >= patience_ms;

@@ -62,7 +62,9 @@ static void ask(struct gb_node *node)
     copying->progress_ms = node->now_ms;
     const struct gb_message message = {
         .type = GB_MESSAGE_ASK_COPY,
-        .flags = gb_contacts_format(node, copying->source) > 1 ? GB_MESSAGE_LOGGED : 0u,
+        .flags = gb_contacts_format(node, copying->source) > 1
+                     ? GB_MESSAGE_LOGGED | GB_MESSAGE_DAMAGE
+                     : GB_MESSAGE_DAMAGE,
         .id = copying->id,
         .hint = node->journal.head.floor.index,
     };
@@ -79,9 +81,37 @@ static int clear(struct gb_node *node)
     node->evidence.stored_version = 0;
     node->journal.head.data_is_empty = true;
     int rc = gb_journal_save(&node->journal);
-    rc = rc < 0 ? rc : gb_data_clear(&node->data);
     gb_repair_forget(node);
+    rc = rc < 0 ? rc : gb_data_clear(&node->data);
     gb_apply_rewind(node);
+    return rc;
+}
+
+/* The log's effects may have brought the value already. */
+static int store_damaged(struct gb_node *node, const struct gb_effect *object)
+{
+    struct goblin_info info;
+    if (goblin_stat(node->data.store, object->key, &info) == GOBLIN_OK &&
+        info.version == object->info.version) {
+        return 0;
+    }
+    gb_repair_queue_note_damage(&node->view->repairs, object->key.data, object->key.len);
+    return gb_data_put_damaged(&node->data, object->key, &object->info);
+}
+
+static int store_chunk(struct gb_node *node, const struct gb_message *chunk)
+{
+    struct gb_inbuf in = gb_codec_reader(chunk->body);
+    struct gb_effect effect;
+    int rc = 0;
+    while (rc == 0 && gb_effect_next(&in, &effect)) {
+        if (in.left == 0 && (chunk->flags & GB_MESSAGE_DAMAGE) != 0 &&
+            gb_effect_decode_damaged(&effect)) {
+            rc = store_damaged(node, &effect);
+        } else {
+            rc = gb_data_apply_one(&node->data, &effect);
+        }
+    }
     return rc;
 }
 
@@ -103,9 +133,8 @@ void gb_copy_take_chunk(struct gb_node *node, uint64_t from, const struct gb_mes
         copying->id = 0; /* the floor has risen since the question */
         return;
     }
-    struct gb_inbuf in = gb_codec_reader(chunk->body);
     int rc = chunk->step == 0 ? clear(node) : 0;
-    if (!gb_node_check(node, rc < 0 ? rc : gb_data_apply(&node->data, &in), "storing a copy")) {
+    if (!gb_node_check(node, rc < 0 ? rc : store_chunk(node, chunk), "storing a copy")) {
         return;
     }
     copying->chunks++;

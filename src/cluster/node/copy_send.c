@@ -5,6 +5,9 @@
  * the store, as a page of a backup has. So the receiver ends up with the data as of the last chunk,
  * and the journal need only reach back one chunk. A receiver of format 1 gets the walk alone, and
  * needs a floor from before its start. Writes never wait for either: the copy starts again instead.
+ *
+ * After a failed read the copy pauses and goes on from there. An object with a damaged value is
+ * sent as such, and the receiver asks the other nodes for the value.
  */
 #include "base/assert.h"
 #include "base/bits.h"
@@ -26,7 +29,7 @@ static bool can_give(struct gb_node *node, uint64_t to)
     }
     bool stuck = node->now_ms - node->leading.since_ms >=
                  STUCK_ELECTIONS * (int64_t)node->options.election_ms;
-    return node->ready || (member->voter && stuck && !node->damaged && !node->view->lost);
+    return node->ready || (member->voter && stuck && !node->damaged);
 }
 
 static void begin(struct gb_node *node, uint64_t to, const struct gb_message *question)
@@ -47,6 +50,7 @@ static void begin(struct gb_node *node, uint64_t to, const struct gb_message *qu
         .id = question->id,
         .walk_id = node->next_id++,
         .logged = logged,
+        .takes_damage = (question->flags & GB_MESSAGE_DAMAGE) != 0,
         .window = CHUNKS_AHEAD,
         .index = logged ? gb_apply_boundary(node)->index : node->applied.index,
         .progress_ms = node->now_ms,
@@ -115,6 +119,23 @@ static void offer_floor(struct gb_node *node)
     }
 }
 
+/* The walk stands at an object that it has failed to read. Returns as fill_chunk. */
+static int pass_failed_object(struct gb_node *node, int error)
+{
+    struct gb_copy_out *out = &node->copy_out;
+    const struct goblin_slice key = gb_data_walk_key(&out->walk);
+    struct goblin_info info;
+    int status = gb_repair_queue_report(&node->view->repairs, key, error);
+    if (error != GOBLIN_ECORRUPT || !out->takes_damage ||
+        goblin_stat(node->data.store, key, &info) != GOBLIN_OK) {
+        return status;
+    }
+    gb_effect_encode_damaged(&node->body, key, &info);
+    gb_data_walk_skip(&out->walk);
+    return GB_MESSAGE_DAMAGE;
+}
+
+/* Returns the flags that the body needs, or the error at which it has ended early. */
 static int fill_chunk(struct gb_node *node)
 {
     struct gb_copy_out *out = &node->copy_out;
@@ -125,20 +146,31 @@ static int fill_chunk(struct gb_node *node)
         return rc;
     }
     GB_ASSERT(!out->logged || out->index == node->applied.index);
-    return gb_data_walk(&node->data, &out->walk, &node->body, bytes);
+    rc = gb_data_walk(&node->data, &out->walk, &node->body, bytes);
+    return rc < 0 && !node->body.failed && !out->walk.keys.failed ? pass_failed_object(node, rc)
+                                                                  : rc;
 }
 
+/* A chunk that has ended early is sent too, so that the receiver keeps waiting. */
 static bool send_chunk(struct gb_node *node)
 {
     struct gb_copy_out *out = &node->copy_out;
     out->floor_index = node->journal.head.floor.index;
     offer_floor(node); /* ahead of the last chunk, so that the receiver waits for the floor */
-    if (fill_chunk(node) < 0 || node->body.failed || node->view->lost) {
+    int rc = fill_chunk(node);
+    if (node->body.failed || out->walk.keys.failed) {
         return false;
+    }
+    if (rc < 0) {
+        out->paused_until_ms = node->now_ms + gb_node_heartbeat_ms(node);
+    }
+    if (rc < 0 && out->sent == 0 && node->body.len == 0) {
+        return true; /* the first chunk would erase the receiver's data */
     }
     const struct gb_message message = {
         .type = GB_MESSAGE_COPY,
-        .flags = (out->walk.ended ? GB_MESSAGE_LAST : 0u) | (out->logged ? GB_MESSAGE_LOGGED : 0u),
+        .flags = (out->walk.ended ? GB_MESSAGE_LAST : 0u) | (out->logged ? GB_MESSAGE_LOGGED : 0u) |
+                 (rc > 0 ? (unsigned)rc : 0u),
         .term = out->walk_id,
         .id = out->id,
         .step = out->sent++,
@@ -182,7 +214,7 @@ bool gb_copy_send_turn(struct gb_node *node)
     }
     const char *end = outcome(node);
     if (end == NULL && !out->walk.ended && out->sent - out->acknowledged < out->window &&
-        host->can_send(host->arg, out->to)) {
+        node->now_ms >= out->paused_until_ms && host->can_send(host->arg, out->to)) {
         if (send_chunk(node)) {
             return true;
         }

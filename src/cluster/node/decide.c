@@ -22,13 +22,16 @@ int gb_decide_fetch(struct gb_decision *decision, struct goblin_slice key,
     struct gb_node *node = decision->node;
     if (object->put_index <= node->applied.index) {
         int rc = gb_data_read(&node->data, key, with_value, put);
-        return rc == GOBLIN_OK ? 0 : rc == -ENOMEM ? rc : GB_KV_EUNAVAILABLE;
+        if (rc == GOBLIN_OK) {
+            return 0;
+        }
+        return rc == GOBLIN_MISS ? GB_KV_EUNAVAILABLE
+                                 : gb_repair_queue_report(&node->view->repairs, key, rc);
     }
     struct gb_message_entry entry = {.payload = gb_codec_slice(&node->leading.open)};
     if (object->put_index <= node->journal.last &&
-        !gb_node_check(node, gb_journal_read(&node->journal, object->put_index, &entry),
-                       "reading the journal")) {
-        return GB_KV_EUNAVAILABLE;
+        !gb_journal_outage_read(node, object->put_index, &entry)) {
+        return GB_KV_EREAD;
     }
     struct gb_inbuf in = gb_codec_reader(entry.payload);
     (void)gb_codec_get_raw(&in, object->put_offset);
@@ -99,19 +102,13 @@ static int judge(struct gb_decision *decision)
     return decision->call->answer.failed ? -ENOMEM : status;
 }
 
-/* An object that the store has just dropped would have passed for absent. */
-static int unless_lost(const struct gb_node *node, int rc)
-{
-    return node->view->lost ? GB_KV_EUNAVAILABLE : rc;
-}
-
 void gb_decide_read(struct gb_node *node, struct gb_call *call)
 {
     struct gb_kv_request request;
     struct gb_decision decision = {
         .node = node, .call = call, .request = &request, .time_ms = node->applied.state.time_ms};
     int rc = gb_call_decode(&request, gb_codec_slice(&call->request), &node->scratch);
-    rc = unless_lost(node, rc < 0 ? rc : judge(&decision));
+    rc = rc < 0 ? rc : judge(&decision);
     if (rc < 0) {
         gb_call_set_status(call, rc);
     }
@@ -126,7 +123,8 @@ static int decide_once(struct gb_decision *decision, const struct gb_usage *befo
     const struct goblin_slice key = gb_decide_answer_key(key_bytes, decision->request);
     int rc = identified ? gb_decide_recall(decision, key) : 0;
     if (rc != 0) {
-        return rc;
+        /* Without its stored answer, a request cannot be told from a retry. */
+        return rc == GOBLIN_ECORRUPT ? GB_KV_EUNKNOWN : rc;
     }
     rc = judge(decision);
     rc = rc >= 0 && identified ? gb_decide_remember(decision, key) : rc;
@@ -158,7 +156,7 @@ bool gb_decide_write(struct gb_node *node, struct gb_call *call)
     int rc = call->kind == GB_CALL_PART
                  ? gb_call_decode_part(&decision.part, &request, bytes, &node->scratch)
                  : gb_call_decode(&request, bytes, &node->scratch);
-    rc = unless_lost(node, rc < 0 ? rc : decide_once(&decision, &usage));
+    rc = rc < 0 ? rc : decide_once(&decision, &usage);
     if (rc >= 0 && decision.expiries > 0 && leading->open.len - len > 2 * (size_t)GB_KV_BYTES_MAX) {
         rc = -EBUSY; /* the entry would fit no message until the sweep has made those deletes */
     }
@@ -170,7 +168,7 @@ bool gb_decide_write(struct gb_node *node, struct gb_call *call)
         leading->open.failed &= len == 0;
         gb_overlay_undo(&node->overlay, records);
         gb_call_set_status(call, rc);
-        return rc != -ENOMEM && rc != GB_KV_EUNAVAILABLE;
+        return rc != -ENOMEM && rc != GB_KV_EUNAVAILABLE && rc != GB_KV_EREAD;
     }
     leading->state.version = decision.wrote ? decision.version : leading->state.version;
     gb_call_stamp(call, leading->state.version, node->id);

@@ -92,12 +92,13 @@ static int ttl_of_put(struct step *step, int64_t *ttl_ms)
     }
     struct gb_effect put;
     int rc = gb_decide_fetch(step->decision, op->key, &step->object, false, &put);
-    if (rc == 0) {
-        /* Other protocols record no length: their objects keep their expiry. */
-        *ttl_ms = (int64_t)gb_min(gb_kv_meta_ttl_ms(put.meta), GB_KV_TTL_MS_MAX);
-        *ttl_ms = *ttl_ms != 0 ? *ttl_ms : step->object.info.expires_ms - step->decision->time_ms;
+    if (rc < 0 && rc != GOBLIN_ECORRUPT) {
+        return rc;
     }
-    return rc;
+    /* Other protocols record no length, and a lost value has none: these keep their expiry. */
+    *ttl_ms = rc < 0 ? 0 : (int64_t)gb_min(gb_kv_meta_ttl_ms(put.meta), GB_KV_TTL_MS_MAX);
+    *ttl_ms = *ttl_ms != 0 ? *ttl_ms : step->object.info.expires_ms - step->decision->time_ms;
+    return 0;
 }
 
 static int put(struct step *step, struct goblin_info *info)

@@ -9,20 +9,23 @@
 #include "base/bits.h"
 #include "cluster/node/node_internal.h"
 
-uint64_t gb_evidence_logged_version(struct gb_node *node)
+bool gb_evidence_logged_version(struct gb_node *node, uint64_t *version)
 {
-    struct gb_journal *journal = &node->journal;
-    for (uint64_t index = journal->last; index > node->applied.index; index--) {
-        struct gb_message_entry entry;
-        if (gb_journal_slot(journal, index)->type == GB_ENTRY_EFFECTS &&
-            gb_node_check(node, gb_journal_read(journal, index, &entry), "reading the journal")) {
-            struct gb_inbuf in = gb_codec_reader(entry.payload);
-            struct gb_state state;
-            gb_effect_decode_state(&in, &state);
-            return state.version;
-        }
+    uint64_t index = node->journal.last;
+    while (index > node->applied.index &&
+           gb_journal_slot(&node->journal, index)->type != GB_ENTRY_EFFECTS) {
+        index--;
     }
-    return node->applied.state.version;
+    struct gb_message_entry entry;
+    struct gb_state state = node->applied.state;
+    bool known = index <= node->applied.index;
+    if (!known && gb_journal_outage_read(node, index, &entry)) {
+        struct gb_inbuf in = gb_codec_reader(entry.payload);
+        gb_effect_decode_state(&in, &state);
+        known = true;
+    }
+    *version = state.version;
+    return known;
 }
 
 /* A stored answer can have a version that no write has taken yet. */
@@ -40,7 +43,7 @@ void gb_evidence_init(struct gb_node *node)
     int rc = goblin_iterate(node->data.store, &cursor, 0, note_version, &evidence->stored_version);
     (void)gb_node_check(node, rc, "reading the data");
     gb_evidence_follow_log(node);
-    if (gb_evidence_lacks_entries(node)) {
+    if (gb_evidence_lacks_entries(node) && !evidence->is_estimate) {
         gb_node_log(node, GOBLIN_LOG_WARN,
                     "the data has writes that the journal lacks: this node waits for a leader "
                     "that has them, and votes for no other");
@@ -52,8 +55,9 @@ void gb_evidence_follow_log(struct gb_node *node)
     struct gb_evidence *evidence = &node->evidence;
     if (evidence->stored_version <= node->applied.state.version) {
         evidence->stored_version = 0;
+        evidence->is_estimate = false;
     } else {
-        evidence->logged_version = gb_evidence_logged_version(node);
+        evidence->is_estimate = !gb_evidence_logged_version(node, &evidence->logged_version);
     }
 }
 

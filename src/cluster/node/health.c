@@ -51,6 +51,9 @@ static enum gb_health_state find_state(struct gb_node *node)
     if (gb_health_stalled_ms(node) >= patience_ms(node)) {
         return GB_HEALTH_STALLED;
     }
+    if (gb_journal_outage_persists(node)) {
+        return GB_HEALTH_UNREADABLE;
+    }
     if (node->now_ms - health->quorum_ms >= patience_ms(node)) {
         return GB_HEALTH_CUT_OFF;
     }
@@ -61,7 +64,7 @@ static void log_state(struct gb_node *node, enum gb_health_state state)
 {
     switch (state) {
     case GB_HEALTH_GOOD:
-        if (node->health.state != GB_HEALTH_STALLED) {
+        if (node->health.state != GB_HEALTH_STALLED && node->health.state != GB_HEALTH_UNREADABLE) {
             gb_node_log(node, GOBLIN_LOG_INFO, "quorum regained");
         }
         break;
@@ -78,7 +81,8 @@ static void log_state(struct gb_node *node, enum gb_health_state state)
                         "check the other voters and their disks");
         }
         break;
-    case GB_HEALTH_STALLED: /* the host logs it, with the stalls that only it can see */
+    case GB_HEALTH_STALLED:    /* the host logs it, with the stalls that only it can see */
+    case GB_HEALTH_UNREADABLE: /* the first failed read was logged */
         break;
     case GB_HEALTH_REMOVED:
         gb_node_log(node, GOBLIN_LOG_WARN,

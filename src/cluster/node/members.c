@@ -198,9 +198,10 @@ static bool begin_handing(struct gb_node *node, uint64_t wanted)
 static void hand_over(struct gb_node *node)
 {
     struct gb_leading *leading = &node->leading;
-    bool stalled = gb_health_stalled_ms(node) >= node->options.election_ms;
+    bool disk_fails = gb_health_stalled_ms(node) >= node->options.election_ms ||
+                      gb_journal_outage_persists(node) || gb_propose_cannot_read(node);
     if (leading->handing_to == 0 && !gb_consensus_is_transferring(node) &&
-        (node->retiring || node->damaged || stalled) && leading->barrier != 0) {
+        (node->retiring || node->damaged || disk_fails) && leading->barrier != 0) {
         (void)begin_handing(node, 0);
     }
     uint64_t to = leading->handing_to;

@@ -112,6 +112,8 @@ void gb_node_observe(struct gb_node *node)
 static void tell_change(void *arg, const struct gb_effect *effect)
 {
     struct gb_node *node = arg;
+    gb_repair_changed(node, effect);
+    gb_backup_source_changed(node, effect);
     if (node->ready) {
         node->options.host.changed(node->options.host.arg, effect);
     }
@@ -122,10 +124,8 @@ static int open_stores(struct gb_node *node, struct goblin_error *error)
     const struct gb_node_options *options = &node->options;
     int rc = gb_journal_init(&node->journal, options->journal, options->window_bytes);
     rc = rc < 0 ? rc : gb_roster_load(&node->roster, &node->journal);
-    if (rc == GOBLIN_ECORRUPT || rc == -ENOENT) {
-        return gb_explain_fail(error, rc,
-                               "the journal is damaged: remove this member from the cluster and "
-                               "add the node again under a new id");
+    if (rc == GOBLIN_ECORRUPT) {
+        return gb_explain_fail(error, rc, GB_NODE_JOURNAL_DAMAGED);
     }
     if (rc < 0) {
         return gb_explain_fail(error, rc, "opening the journal: %s", goblin_strerror(rc));
@@ -194,6 +194,7 @@ void gb_node_destroy(struct gb_node *node)
     gb_codec_free(&node->leading.open);
     gb_codec_free(&node->copy_out.walk.keys);
     gb_codec_free(&node->backing.walk.keys);
+    gb_codec_free(&node->backing.omitted);
     gb_codec_free(&node->body);
     free(node);
 }
@@ -321,13 +322,17 @@ bool gb_node_turn(struct gb_node *node)
         return false;
     }
     sync_journal(node); /* of what has just been received, while this turn applies */
+    gb_journal_outage_turn(node);
+    if (node->evidence.is_estimate) {
+        gb_evidence_follow_log(node);
+    }
     gb_consensus_tick(node);
     gb_contacts_turn(node);
     gb_health_turn(node);
     gb_clock_compare(node);
     gb_clock_publish(node);
     bool more = gb_apply_turn(node);
-    gb_repair_turn(node);
+    more |= gb_repair_turn(node);
     gb_route_settle(node);
     gb_members_turn(node);
     gb_reports_turn(node);
@@ -419,7 +424,8 @@ void gb_node_status(const struct gb_node *node, struct gb_kv_status *status)
     status->quota_key_bytes = node->applied.quota.keys * GB_QUOTA_KEY_BYTES;
     status->max_value_bytes = gb_parts_max_value(node);
     status->copying = node->damaged || node->copying.id != 0;
-    status->complete =
-        !status->copying && gb_contacts_exclusion(node) == NULL && !gb_evidence_lacks_entries(node);
+    status->damaged_values = node->view->repairs.damaged;
+    status->complete = !status->copying && status->damaged_values == 0 &&
+                       gb_contacts_exclusion(node) == NULL && !gb_evidence_lacks_entries(node);
     gb_reports_describe(node, status);
 }

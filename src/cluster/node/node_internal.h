@@ -4,6 +4,10 @@
 
 #include "cluster/node/node_state.h"
 
+#define GB_NODE_JOURNAL_DAMAGED                                                                    \
+    "the journal is damaged: remove this member from the cluster and add the node again under a "  \
+    "new id"
+
 /* ---- node.c -------------------------------------------------------------------------------- */
 
 __attribute__((format(printf, 3, 4))) void gb_node_log(struct gb_node *node,
@@ -27,6 +31,16 @@ static inline bool gb_node_leads(const struct gb_node *node)
 {
     return node->leading.term != 0;
 }
+
+/* ---- journal_outage.c ---------------------------------------------------------------------- */
+
+/* As gb_journal_read. False: try again later, unless the node has ended. */
+bool gb_journal_outage_read(struct gb_node *node, uint64_t index, struct gb_message_entry *entry);
+/* Whether that would fail at once. */
+bool gb_journal_outage_blocks(const struct gb_node *node, uint64_t index);
+/* Whether reads have been failing for an election timeout. */
+bool gb_journal_outage_persists(const struct gb_node *node);
+void gb_journal_outage_turn(struct gb_node *node);
 
 /* ---- clock.c ------------------------------------------------------------------------------- */
 
@@ -70,8 +84,8 @@ bool gb_contacts_is_removed(const struct gb_node *node);
 void gb_evidence_init(struct gb_node *node);
 /* The end of the journal has changed. */
 void gb_evidence_follow_log(struct gb_node *node);
-/* The latest version as of the journal's last entry. */
-uint64_t gb_evidence_logged_version(struct gb_node *node);
+/* The latest version as of the journal's last entry. False: it is a lower bound. */
+bool gb_evidence_logged_version(struct gb_node *node, uint64_t *version);
 /* Whether the store has committed writes that the journal lacks. */
 bool gb_evidence_lacks_entries(const struct gb_node *node);
 /* False: the candidate lacks them too. */
@@ -147,6 +161,8 @@ void gb_range_serve(struct gb_node *node, struct gb_call *call);
 bool gb_propose_is_deciding(struct gb_node *node);
 /* and whether it has room for another request now. */
 bool gb_propose_can_decide(struct gb_node *node);
+/* Whether writes keep failing because this leader's disk fails to read the old values. */
+bool gb_propose_cannot_read(const struct gb_node *node);
 void gb_propose_call(struct gb_node *node, struct gb_call *call);
 /* Logs an effect that changes no object, and closes the entry. */
 void gb_propose_effect(struct gb_node *node, const struct gb_effect *effect);
@@ -196,7 +212,7 @@ void gb_apply_rewind(struct gb_node *node);
 /* Whether the journal holds `percent` of what a leader lets it take. */
 bool gb_apply_journal_is_at(const struct gb_node *node, unsigned percent);
 /* Adds the effects of applied entries after *index to the node's body until that has `bytes`, and
- * moves *index on. 0 or an error. */
+ * moves *index on. 0, or GB_KV_EREAD if it has stopped at an entry that cannot be read. */
 int gb_apply_add_effects(struct gb_node *node, uint64_t *index, size_t bytes);
 
 /* Whether the store can continue from a floor that the log does not reach. If not, a copy is
@@ -219,12 +235,17 @@ uint64_t gb_copy_first_needed(const struct gb_node *node);
 bool gb_copy_carries_log(struct gb_node *node, uint64_t to);
 
 void gb_repair_receive(struct gb_node *node, uint64_t from, const struct gb_message *message);
-void gb_repair_turn(struct gb_node *node);
+/* True: there is more to do at once. */
+bool gb_repair_turn(struct gb_node *node);
+/* An object is about to change. */
+void gb_repair_changed(struct gb_node *node, const struct gb_effect *effect);
 /* The store has been cleared. */
 void gb_repair_forget(struct gb_node *node);
 
-/* Answers a GB_KV_ADMIN_BACKUP from the applied state. */
+/* Answers a GB_KV_ADMIN_BACKUP from the applied state, or lets it wait for a repair. */
 void gb_backup_source_serve(struct gb_node *node, struct gb_call *call);
+/* An object is about to change. */
+void gb_backup_source_changed(struct gb_node *node, const struct gb_effect *effect);
 
 void gb_replicate_order(struct gb_node *node, uint64_t to, const struct gb_message *append,
                         uint64_t count);

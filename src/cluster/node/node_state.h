@@ -3,6 +3,7 @@
 #define GB_CLUSTER_NODE_STATE_H
 
 #include "cluster/node/node.h"
+#include "cluster/node/repair_state.h"
 #include "cluster/store/data.h"
 #include "cluster/store/journal.h"
 #include "cluster/store/overlay.h"
@@ -89,7 +90,9 @@ struct gb_leading {
     struct gb_outbuf open; /* the entry after the journal's last; empty: none */
     uint64_t window_bytes; /* of entries closed and not applied */
     struct gb_parts parts;
-    uint64_t quota_index; /* of the last quota that it has logged */
+    uint64_t quota_index;    /* of the last quota that it has logged */
+    int64_t unread_since_ms; /* writes have failed to read old values from then, */
+    int64_t unread_until_ms; /* with no pause of an election timeout, until then */
     uint64_t handing_to;
     int64_t handing_until_ms;
     bool transferred; /* it has told a node to take over, and uses no lease any more */
@@ -127,6 +130,8 @@ struct gb_copy_out {
     uint64_t match;
     int64_t progress_ms;
     int64_t offered_ms;
+    int64_t paused_until_ms; /* after a failed read */
+    bool takes_damage;       /* the receiver can store an object as damaged */
     struct gb_walk walk;
 };
 
@@ -177,6 +182,7 @@ enum gb_health_state {
     GB_HEALTH_CUT_OFF,
     GB_HEALTH_STUCK, /* entries wait, and none commits */
     GB_HEALTH_STALLED,
+    GB_HEALTH_UNREADABLE, /* reads of the journal keep failing */
     GB_HEALTH_REMOVED,
     GB_HEALTH_EXCLUDED, /* it has forgotten votes or entries */
 };
@@ -193,6 +199,7 @@ struct gb_evidence {
     uint64_t
         stored_version; /* the highest in the store at the start; 0: applied or cleared since */
     uint64_t logged_version; /* at the end of the journal, while the former is not 0 */
+    bool is_estimate;        /* that entry could not be read, so it may be higher */
 };
 
 /* The backup that is being served; a new one replaces it. */
@@ -200,21 +207,16 @@ struct gb_backing {
     uint64_t id;    /* 0: none */
     uint64_t epoch; /* of the view */
     uint64_t pages;
-    uint64_t index; /* of the last entry that a page had */
+    uint64_t index;           /* of the last entry that a page had */
+    struct gb_outbuf omitted; /* sized keys whose values are lost */
     struct gb_walk walk;
 };
 
-/* The oldest lost object, which is being fetched. */
-struct gb_repairing {
-    uint64_t id; /* 0: none */
-    unsigned char key[GOBLIN_KEY_MAX];
-    size_t key_len;
-    uint64_t source;
-    int64_t asked_ms;
-    unsigned tries;
-    bool is_absent; /* a peer has said so */
-    uint64_t offset;
-    uint64_t version; /* of the pieces so far */
+/* Reads of the journal fail. */
+struct gb_journal_outage {
+    int error; /* 0: they do not */
+    int64_t since_ms;
+    int64_t failed_ms; /* the last one */
 };
 
 enum gb_data_sync { GB_DATA_SYNC_NONE, GB_DATA_SYNC_FLOOR, GB_DATA_SYNC_COPY, GB_DATA_SYNC_VOID };
@@ -234,6 +236,8 @@ struct gb_node {
     bool journal_syncing;
     uint64_t journal_sync_to;
     int64_t journal_sync_ms; /* when it began; between two, when the last one ended */
+    struct gb_journal_outage outage;
+    uint64_t damaged_entry; /* an applied one; the journal is to begin after it */
 
     struct gb_roster roster;
     struct gb_contacts contacts;
@@ -268,7 +272,7 @@ struct gb_node {
     struct gb_copying copying;
     struct gb_copy_out copy_out;
     struct gb_backing backing;
-    struct gb_repairing repairing;
+    struct gb_repair repair;
 
     struct gb_calls waiting;   /* writes, not decided or forwarded yet */
     struct gb_calls urgent;    /* the same for administration and parts, which go first */

@@ -38,8 +38,10 @@ static int add_key(void *arg, struct goblin_slice key, const struct goblin_info 
     }
     struct gb_effect put = {.value = {NULL, 0}};
     int rc = result.skipped ? GOBLIN_OK : gb_data_read(&node->data, key, true, &put);
-    if (rc != GOBLIN_OK) {
-        listing->error = rc == -ENOMEM ? rc : GB_KV_EUNAVAILABLE;
+    rc = gb_repair_queue_report(&node->view->repairs, key, rc);
+    result.skipped |= rc == GOBLIN_ECORRUPT; /* the other keys are served; a get tells the rest */
+    if (rc != GOBLIN_OK && !result.skipped) {
+        listing->error = rc < 0 ? rc : GB_KV_EUNAVAILABLE;
         return FULL;
     }
     result.value = put.value;
@@ -70,7 +72,6 @@ void gb_range_serve(struct gb_node *node, struct gb_call *call)
     gb_call_set_status(call, GOBLIN_OK);
     int rc = gb_call_decode_range(&listing.range, gb_codec_slice(&call->request));
     rc = rc < 0 ? rc : list(&listing);
-    rc = node->view->lost ? GB_KV_EUNAVAILABLE : rc; /* a dropped object would pass for absent */
     if (rc < 0) {
         gb_call_set_status(call, rc);
     }

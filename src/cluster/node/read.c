@@ -160,7 +160,8 @@ static void lead(struct gb_node *node)
         return;
     }
     answer_readiness(node, reads->confirmed, node->commit);
-    if (!node->damaged && (leading->first_stamp == 0 || node->commit < leading->first_stamp)) {
+    if (!node->damaged && !gb_journal_outage_persists(node) &&
+        (leading->first_stamp == 0 || node->commit < leading->first_stamp)) {
         return;
     }
     extend_lease(node);
@@ -190,7 +191,8 @@ static void confirm(struct gb_node *node, uint64_t from, const struct gb_message
     if (round->hint != 0 && !gb_node_leads(node)) {
         gb_clock_take_round(node, time_of(round->hint), time_of(round->step));
     }
-    bool ready = node->ready && !node->retiring && node->health.state != GB_HEALTH_STALLED;
+    bool ready = node->ready && !node->retiring && node->health.state != GB_HEALTH_STALLED &&
+                 !gb_journal_outage_persists(node);
     const struct gb_message message = {
         .type = GB_MESSAGE_CONFIRMED,
         .flags = ready ? GB_MESSAGE_READY : 0u,
@@ -300,6 +302,7 @@ static void redirect(struct gb_node *node)
 static bool can_serve(const struct gb_node *node, const struct gb_call *call)
 {
     return node->ready && node->applied.index >= call->index &&
+           node->now_ms >= call->not_before_ms &&
            (!call->allow_stale || node->applied.state.version >= call->known_version) &&
            (!call->leader_only || gb_node_leads(node));
 }

@@ -1,234 +1,283 @@
 /*
- * Objects that the data store cannot read are fetched from other nodes, one at a time.
+ * Damaged values are fetched from other nodes, one at a time, while the node serves and applies.
  *
- * Meanwhile the node applies nothing and serves no client. Any peer that has applied at least as
- * much can answer, even one that is repairing other objects: what it has is the key as of some
- * later moment, which the rest of the log puts right. The totals are checked before the node is
- * ready again, so a wrong answer ends in a full copy.
+ * An attempt first reads the value again. If that fails, it asks the other members in turn for each
+ * piece, and takes only the version that the store has. So a repair changes bytes and nothing else,
+ * and one that fails leaves the key as it was. A put or delete of the key ends the attempt.
+ *
+ * A peer that is replaying its log may hold later bytes under an earlier version. After a piece
+ * from a peer that is not ready, this node therefore catches up with the log before it serves.
  */
-#include <string.h>
-
 #include "base/bits.h"
 #include "cluster/node/node_internal.h"
 
-#define PIECE_BATCHES 4u /* of batch_bytes */
-#define LENGTH_BYTES  2u
-#define WARN_TRIES    100u
+#define PIECE_BATCHES    4u /* of batch_bytes */
+#define ROUNDS           2u /* over the members for a piece: a peer may lag at the first question */
+/* Failed attempts, which are half an election timeout apart, */
+#define LOST_AFTER       5u  /* until a damaged value counts as lost although a member is silent */
+#define BAD_SECTOR_AFTER 60u /* until a value that the device cannot read is fetched too */
 
-/* ---- the list of losses -------------------------------------------------------------------- */
-
-/* The lock is held. */
-static bool is_listed(const struct gb_losses *losses, struct goblin_slice key)
+static struct goblin_slice key_of(const struct gb_repair *repair)
 {
-    struct gb_inbuf in = {.at = losses->keys, .left = losses->len};
-    while (in.left > 0) {
-        if (gb_codec_equal(gb_codec_get_raw(&in, gb_codec_get(&in, LENGTH_BYTES)), key)) {
-            return true;
+    return (struct goblin_slice){repair->item.key, repair->item.key_len};
+}
+
+static int read_piece(struct gb_node *node, struct goblin_slice key, uint64_t offset,
+                      struct gb_effect *piece)
+{
+    return gb_data_read_piece(&node->data, key, offset, PIECE_BATCHES * node->options.batch_bytes,
+                              piece);
+}
+
+/* ---- the end of an attempt ----------------------------------------------------------------- */
+
+static void stop(struct gb_node *node)
+{
+    if (node->repair.phase == GB_REPAIR_FETCHING) {
+        gb_data_abort(&node->data.pieces);
+    }
+    node->repair.phase = GB_REPAIR_IDLE;
+}
+
+static void succeed(struct gb_node *node)
+{
+    gb_repair_queue_remove(&node->view->repairs, key_of(&node->repair));
+    stop(node);
+}
+
+static void log_key(struct gb_node *node, enum goblin_log_level level, const char *what)
+{
+    const struct gb_repair_item *item = &node->repair.item;
+    char key[81] = "";
+    for (size_t i = 0; i < gb_min(item->key_len, sizeof(key) - 1); i++) {
+        key[i] = (char)(item->key[i] >= ' ' && item->key[i] <= '~' ? item->key[i] : '?');
+    }
+    gb_node_log(node, level, "the value of '%s' %s", key, what);
+}
+
+/* `everywhere`: all other members have said that theirs is damaged too. */
+static void fail(struct gb_node *node, bool everywhere)
+{
+    struct gb_repair_item *item = &node->repair.item;
+    item->failures = (uint8_t)gb_min(item->failures + 1u, UINT8_MAX);
+    if (item->state == GB_REPAIR_NEW || item->state == GB_REPAIR_FAILED) {
+        item->state =
+            everywhere || item->failures >= LOST_AFTER ? GB_REPAIR_LOST : GB_REPAIR_FAILED;
+        if (item->state == GB_REPAIR_LOST) {
+            log_key(node, GOBLIN_LOG_WARN,
+                    "is damaged, and no other node supplies it: reads of it fail until one does, "
+                    "or until the key is put again or deleted");
         }
     }
-    return false;
+    gb_repair_queue_defer(&node->view->repairs, item);
+    node->repair.retry_at_ms = node->now_ms + node->options.election_ms / 2;
+    stop(node);
 }
 
-void gb_repair_note_loss(void *arg, const void *key, size_t key_len)
+void gb_repair_changed(struct gb_node *node, const struct gb_effect *effect)
 {
-    struct gb_view *view = arg;
-    struct gb_losses *losses = &view->losses;
-    (void)pthread_mutex_lock(&losses->lock);
-    losses->overflowed |= losses->len + LENGTH_BYTES + key_len > sizeof(losses->keys);
-    if (!losses->overflowed) {
-        gb_store_le16(losses->keys + losses->len, (uint16_t)key_len);
-        memcpy(losses->keys + losses->len + LENGTH_BYTES, key, key_len);
-        losses->len += LENGTH_BYTES + key_len;
+    if (effect->kind == GB_EFFECT_AMEND) {
+        return;
     }
-    view->lost = true;
-    (void)pthread_mutex_unlock(&losses->lock);
-}
-
-static bool may_have_lost(struct gb_losses *losses, struct goblin_slice key)
-{
-    (void)pthread_mutex_lock(&losses->lock);
-    bool lost = losses->overflowed || is_listed(losses, key);
-    (void)pthread_mutex_unlock(&losses->lock);
-    return lost;
+    gb_repair_queue_remove(&node->view->repairs, effect->key);
+    if (node->repair.phase != GB_REPAIR_IDLE &&
+        gb_codec_equal(effect->key, key_of(&node->repair))) {
+        stop(node);
+    }
 }
 
 void gb_repair_forget(struct gb_node *node)
 {
-    struct gb_losses *losses = &node->view->losses;
-    (void)pthread_mutex_lock(&losses->lock);
-    losses->len = 0;
-    losses->overflowed = false;
-    node->view->lost = false;
-    (void)pthread_mutex_unlock(&losses->lock);
-    node->repairing.id = 0;
-}
-
-/* False: too many are lost. */
-static bool take_oldest(struct gb_node *node)
-{
-    struct gb_losses *losses = &node->view->losses;
-    struct gb_repairing *repairing = &node->repairing;
-    (void)pthread_mutex_lock(&losses->lock);
-    bool listed = !losses->overflowed;
-    if (listed) {
-        *repairing = (struct gb_repairing){.key_len = gb_load_le16(losses->keys),
-                                           .source = repairing->source};
-        memcpy(repairing->key, losses->keys + LENGTH_BYTES, repairing->key_len);
-    }
-    (void)pthread_mutex_unlock(&losses->lock);
-    return listed;
-}
-
-/* Returns whether more are listed. */
-static bool drop_oldest(struct gb_losses *losses)
-{
-    (void)pthread_mutex_lock(&losses->lock);
-    size_t len = LENGTH_BYTES + gb_load_le16(losses->keys);
-    losses->len -= len;
-    memmove(losses->keys, losses->keys + len, losses->len);
-    bool more = losses->len > 0;
-    (void)pthread_mutex_unlock(&losses->lock);
-    return more;
+    gb_repair_queue_clear(&node->view->repairs);
+    stop(node);
 }
 
 /* ---- asking -------------------------------------------------------------------------------- */
 
-static struct goblin_slice key_of(const struct gb_repairing *repairing)
+static void ask(struct gb_node *node, uint64_t source)
 {
-    return (struct goblin_slice){repairing->key, repairing->key_len};
-}
-
-/* A fresh copy lets the node skip ahead, so the object must be at least that new. */
-static void ask(struct gb_node *node)
-{
-    struct gb_repairing *repairing = &node->repairing;
-    repairing->id = node->next_id++;
-    repairing->asked_ms = node->now_ms;
+    struct gb_repair *repair = &node->repair;
+    repair->id = node->next_id++;
+    repair->source = source;
+    repair->asked_ms = node->now_ms;
     const struct gb_message message = {
         .type = GB_MESSAGE_FETCH,
-        .id = repairing->id,
-        .step = repairing->offset,
-        .hint = gb_max(node->applied.index, node->copying.valid_through),
-        .body = key_of(repairing),
+        .flags = GB_MESSAGE_DAMAGE,
+        .id = repair->id,
+        .step = repair->offset,
+        .hint = repair->index,
+        .body = key_of(repair),
     };
-    if (repairing->source != node->id) {
-        gb_node_send(node, repairing->source, &message);
-    }
+    gb_node_send(node, source, &message);
 }
 
-/* What the lost objects had added to the totals is unknown, so the store is counted again. */
-static void finish(struct gb_node *node)
-{
-    struct gb_losses *losses = &node->view->losses;
-    gb_data_abort(&node->data.pieces);
-    node->repairing.id = 0;
-    node->counts.repairs++;
-    if (drop_oldest(losses) ||
-        !gb_node_check(node, gb_data_recount(&node->data), "counting the objects")) {
-        return;
-    }
-    gb_apply_doubt(node);
-    (void)pthread_mutex_lock(&losses->lock);
-    node->view->lost = losses->len > 0 || losses->overflowed;
-    (void)pthread_mutex_unlock(&losses->lock);
-}
-
-/* A peer may lack the key without knowing, so "absent" counts only after all were asked. */
 static void ask_another(struct gb_node *node)
 {
-    struct gb_repairing *repairing = &node->repairing;
+    const struct gb_node_host *host = &node->options.host;
     const struct gb_kv_members *members = &node->members;
-    if (repairing->is_absent && repairing->tries >= members->count) {
-        if (gb_node_check(node, goblin_delete(node->data.store, key_of(repairing), NULL),
-                          "repairing an object")) {
-            finish(node);
+    struct gb_repair *repair = &node->repair;
+    while (repair->tries++ < ROUNDS * members->count) {
+        repair->member = (repair->member + 1) % members->count;
+        uint64_t id = members->list[repair->member].id;
+        if (id == node->id) {
+            repair->lacking |= 1u << repair->member;
+        } else if ((repair->lacking >> repair->member & 1) == 0 &&
+                   host->is_connected(host->arg, id)) {
+            ask(node, id);
+            return;
         }
-        return;
     }
-    if (++repairing->tries == WARN_TRIES) {
-        gb_node_log(node, GOBLIN_LOG_WARN,
-                    "no other node has supplied the unreadable object; if none can, "
-                    "'goblin cluster recover' continues without it");
-    }
-    const struct gb_kv_member *last = gb_effect_find_member(members, repairing->source);
-    size_t next = last != NULL ? (size_t)(last - members->list + 1) % members->count : 0;
-    next = members->list[next].id == node->id ? (next + 1) % members->count : next;
-    repairing->source = members->list[next].id;
-    repairing->offset = 0;
-    ask(node);
+    fail(node, repair->lacking == (1u << members->count) - 1);
 }
 
-void gb_repair_turn(struct gb_node *node)
+static void begin_piece(struct gb_repair *repair, uint64_t offset)
 {
-    const struct gb_repairing *repairing = &node->repairing;
-    if (!node->view->lost || node->damaged || node->failed || node->members.count == 0) {
-        return;
+    repair->offset = offset;
+    repair->tries = 0;
+    repair->lacking = 0;
+}
+
+/* Watchers are not told: the object stays the same. */
+static bool store_piece(struct gb_node *node, const struct gb_effect *piece)
+{
+    void (*on_change)(void *, const struct gb_effect *) = node->data.on_change;
+    node->data.on_change = NULL;
+    int rc = gb_data_apply_one(&node->data, piece);
+    node->data.on_change = on_change;
+    return gb_node_check(node, rc, "repairing a value");
+}
+
+/* Whether the answer is the next piece of the stored version. It then gets the stored expiry, flags
+ * and marks, which the peer may have changed already. */
+static bool decode_piece(struct gb_node *node, const struct gb_message *answer,
+                         struct gb_effect *piece)
+{
+    const struct gb_repair *repair = &node->repair;
+    struct gb_inbuf in = gb_codec_reader(answer->body);
+    struct goblin_info info;
+    if (!gb_effect_next(&in, piece) || in.left > 0 || !gb_codec_equal(piece->key, key_of(repair)) ||
+        goblin_stat(node->data.store, piece->key, &info) != GOBLIN_OK) {
+        return false;
     }
-    if (repairing->id == 0 && !take_oldest(node)) {
-        gb_apply_damaged(node, "too many objects cannot be read");
-    } else if (repairing->id == 0) {
-        gb_node_log(node, GOBLIN_LOG_WARN,
-                    "an object cannot be read: fetching it from another node");
-        gb_propose_close(node);
-        gb_apply_set_ready(node, false);
-        ask_another(node);
-    } else if (node->now_ms - repairing->asked_ms >= 2 * gb_node_heartbeat_ms(node)) {
-        ask_another(node);
-    }
+    bool matches = piece->offset == repair->offset && piece->info.version == info.version &&
+                   piece->info.size == info.size && piece->info.meta_len == info.meta_len;
+    piece->info = info;
+    return matches;
 }
 
 static void take_answer(struct gb_node *node, const struct gb_message *answer)
 {
-    struct gb_repairing *repairing = &node->repairing;
-    struct gb_inbuf in = gb_codec_reader(answer->body);
+    struct gb_repair *repair = &node->repair;
     struct gb_effect piece;
-    if (!gb_effect_next(&in, &piece)) {
-        repairing->is_absent = true;
+    if (!decode_piece(node, answer, &piece)) {
+        repair->lacking |= (answer->flags & GB_MESSAGE_DAMAGE) != 0 ? 1u << repair->member : 0;
         ask_another(node);
         return;
     }
-    if (in.left > 0 || !gb_codec_equal(piece.key, key_of(repairing))) {
+    repair->unverified |= (answer->flags & GB_MESSAGE_READY) == 0;
+    bool last = gb_effect_ends_value(&piece);
+    if (last && repair->unverified) {
+        gb_apply_doubt(node);
+    }
+    if (!store_piece(node, &piece)) {
         return;
     }
-    repairing->is_absent = false;
-    if (piece.offset > 0 && piece.info.version != repairing->version) {
-        repairing->offset = 0;
-        ask(node);
-        return;
-    }
-    in = gb_codec_reader(answer->body);
-    if (!gb_node_check(node, gb_data_apply(&node->data, &in), "repairing an object")) {
-        return;
-    }
-    repairing->version = piece.info.version;
-    repairing->offset = piece.offset + piece.value.len;
-    if (gb_effect_ends_value(&piece)) {
-        finish(node);
+    if (last) {
+        log_key(node, GOBLIN_LOG_INFO, "was repaired from another node");
+        node->counts.repairs++;
+        repair->unsynced = true;
+        succeed(node);
     } else {
-        ask(node);
+        begin_piece(repair, piece.offset + piece.value.len);
+        ask(node, repair->source);
     }
+}
+
+/* ---- the steps of an attempt --------------------------------------------------------------- */
+
+static void begin(struct gb_node *node)
+{
+    struct gb_repair *repair = &node->repair;
+    if (gb_repair_queue_peek(&node->view->repairs, node->now_ms >= repair->retry_at_ms,
+                             &repair->item)) {
+        repair->phase = GB_REPAIR_READING;
+        repair->index = node->applied.index;
+        repair->unverified = false;
+        begin_piece(repair, 0);
+    }
+}
+
+/* One piece per call, so that a long value does not delay heartbeats. */
+static void read_again(struct gb_node *node)
+{
+    struct gb_repair *repair = &node->repair;
+    struct gb_repair_item *item = &repair->item;
+    struct gb_effect piece;
+    int rc = read_piece(node, key_of(repair), repair->offset, &piece);
+    if (rc == GOBLIN_OK && !gb_effect_ends_value(&piece)) {
+        repair->offset = piece.offset + piece.value.len;
+        return;
+    }
+    if (rc >= 0) {
+        succeed(node);
+        return;
+    }
+    if (rc == GOBLIN_ECORRUPT && item->state == GB_REPAIR_UNREADABLE) {
+        item->state = GB_REPAIR_NEW;
+        item->failures = 0;
+    }
+    if (item->state == GB_REPAIR_UNREADABLE && item->failures < BAD_SECTOR_AFTER) {
+        fail(node, false);
+        return;
+    }
+    repair->phase = GB_REPAIR_FETCHING;
+    begin_piece(repair, 0);
+    ask_another(node);
+}
+
+bool gb_repair_turn(struct gb_node *node)
+{
+    struct gb_repair *repair = &node->repair;
+    if (repair->unsynced && node->data_sync == GB_DATA_SYNC_NONE && !node->failed) {
+        repair->unsynced = false; /* no replay of the journal would repeat the repair */
+        gb_apply_sync(node, GB_DATA_SYNC_VOID);
+    }
+    if (!node->ready) {
+        stop(node);
+    } else if (repair->phase == GB_REPAIR_IDLE) {
+        begin(node);
+    } else if (repair->phase == GB_REPAIR_READING) {
+        read_again(node);
+    } else if (node->now_ms - repair->asked_ms >= 2 * gb_node_heartbeat_ms(node)) {
+        ask_another(node);
+    }
+    return repair->phase == GB_REPAIR_READING;
 }
 
 /* ---- answering ----------------------------------------------------------------------------- */
 
+/* A read that the device fails gets no response: the value may be intact. */
 static void answer(struct gb_node *node, uint64_t to, const struct gb_message *question)
 {
     struct gb_effect piece;
     if (node->journal.head.data_is_empty || node->applied.index < question->hint) {
         return;
     }
-    int rc = gb_data_read_piece(&node->data, question->body, question->step,
-                                PIECE_BATCHES * node->options.batch_bytes, &piece);
+    struct gb_message message = {.type = GB_MESSAGE_FETCHED,
+                                 .flags = node->ready ? GB_MESSAGE_READY : 0u,
+                                 .id = question->id,
+                                 .step = question->step};
+    int rc = read_piece(node, question->body, question->step, &piece);
+    (void)gb_repair_queue_report(&node->view->repairs, question->body, rc);
     gb_codec_reset(&node->body);
     if (rc == GOBLIN_OK) {
         gb_effect_encode(&node->body, &piece);
-    } else if (rc < 0 || node->damaged || may_have_lost(&node->view->losses, question->body)) {
+    } else if (rc == GOBLIN_ECORRUPT && (question->flags & GB_MESSAGE_DAMAGE) != 0) {
+        message.flags |= GB_MESSAGE_DAMAGE;
+    } else if (rc < 0 || node->damaged) {
         return;
     }
-    const struct gb_message message = {.type = GB_MESSAGE_FETCHED,
-                                       .id = question->id,
-                                       .step = question->step,
-                                       .body = gb_codec_slice(&node->body)};
+    message.body = gb_codec_slice(&node->body);
     if (!node->body.failed) {
         gb_node_send(node, to, &message);
     }
@@ -236,11 +285,11 @@ static void answer(struct gb_node *node, uint64_t to, const struct gb_message *q
 
 void gb_repair_receive(struct gb_node *node, uint64_t from, const struct gb_message *message)
 {
-    const struct gb_repairing *repairing = &node->repairing;
+    const struct gb_repair *repair = &node->repair;
     if (message->type == GB_MESSAGE_FETCH) {
         answer(node, from, message);
-    } else if (repairing->id != 0 && message->id == repairing->id && from == repairing->source &&
-               !node->damaged) {
+    } else if (repair->phase == GB_REPAIR_FETCHING && message->id == repair->id &&
+               from == repair->source && node->ready) {
         take_answer(node, message);
     }
 }

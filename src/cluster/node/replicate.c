@@ -90,9 +90,9 @@ static void send_some(struct gb_node *node, struct gb_peer *peer)
     while (peer->previous < peer->send_to && !is_held(node, peer) &&
            node->body.len < MESSAGE_BATCHES * node->options.batch_bytes) {
         struct gb_message_entry entry;
-        if (!gb_node_check(node, gb_journal_read(&node->journal, peer->previous + 1, &entry),
-                           "reading the journal")) {
-            return;
+        if (!gb_journal_outage_read(node, peer->previous + 1, &entry)) {
+            peer->send_to = peer->previous; /* the core will order the rest again */
+            break;
         }
         gb_message_put_entry(&node->body, &entry);
         peer->previous++;

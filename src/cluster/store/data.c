@@ -1,6 +1,8 @@
 /* Entries of the log, applied to the data store. */
 #include "cluster/store/data.h"
 
+#include "base/bits.h"
+
 int gb_data_apply_entry(struct gb_data *data, enum gb_entry_type type, uint64_t term,
                         struct goblin_slice payload, struct gb_floor *at)
 {
@@ -16,4 +18,34 @@ int gb_data_apply_entry(struct gb_data *data, enum gb_entry_type type, uint64_t 
         gb_effect_decode_state(&in, &at->state);
     }
     return data != NULL ? gb_data_apply(data, &in) : 0;
+}
+
+int gb_data_put_damaged(struct gb_data *data, struct goblin_slice key,
+                        const struct goblin_info *info)
+{
+    static const unsigned char zeros[4 * GOBLIN_META_MAX];
+    const struct goblin_put_options options = {
+        .meta = {zeros, info->meta_len},
+        .expires_ms = info->expires_ms,
+        .version = info->version,
+        .flags = info->flags,
+        .marks = info->marks,
+        .durability = GOBLIN_DURABILITY_NONE,
+    };
+    const struct gb_effect removal = {.kind = GB_EFFECT_DELETE, .key = key};
+    struct goblin_writer *writer = NULL;
+    gb_data_abort(&data->pieces); /* the intact start of this value may have arrived */
+    int rc = gb_data_apply_one(data, &removal);
+    rc = rc < 0 ? rc : goblin_writer_begin(&writer, data->store, key, info->size, &options);
+    rc = rc < 0 ? rc : goblin_writer_mark_damaged(writer);
+    for (uint64_t at = 0; rc >= 0 && at < info->size; at += sizeof(zeros)) {
+        rc = goblin_writer_write(writer, zeros, gb_min(sizeof(zeros), info->size - at));
+    }
+    if (rc < 0) {
+        goblin_writer_abort(writer);
+        return rc;
+    }
+    gb_data_count(data, key, NULL, info);
+    rc = goblin_writer_commit(writer, NULL);
+    return rc < 0 ? rc : 0;
 }

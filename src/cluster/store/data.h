@@ -9,4 +9,8 @@
 int gb_data_apply_entry(struct gb_data *data, enum gb_entry_type type, uint64_t term,
                         struct goblin_slice payload, struct gb_floor *at);
 
+/* Stores an object that has `info`, and whose value every read finds damaged. 0 or an error. */
+int gb_data_put_damaged(struct gb_data *data, struct goblin_slice key,
+                        const struct goblin_info *info);
+
 #endif

@@ -35,20 +35,24 @@ uint64_t gb_found_version(const struct gb_state *state, int64_t wall_ms)
 
 /* ---- recovering ---------------------------------------------------------------------------- */
 
-/* Moves `floor` to the end of the journal. With `data`, the entries are applied to it. */
-static int replay(struct gb_journal *journal, struct gb_data *data, struct gb_floor *floor)
+/* Moves `floor` to the end of the journal, or with `force` to its first damaged entry. With `data`,
+ * the entries are applied to it. */
+static int replay(struct gb_journal *journal, struct gb_data *data, bool force,
+                  struct gb_floor *floor)
 {
     int rc = 0;
     while (rc == 0 && floor->index < journal->last) {
         struct gb_message_entry entry;
         rc = gb_journal_read(journal, floor->index + 1, &entry);
+        if (rc == GOBLIN_ECORRUPT) {
+            return force ? 0 : GB_FOUND_EFORGOTTEN;
+        }
         rc = rc < 0 ? rc : gb_data_apply_entry(data, entry.type, entry.term, entry.payload, floor);
     }
     return rc;
 }
 
-/* The store drops each object that it cannot read, so the totals then tell. */
-static int read_values(struct gb_data *data)
+static int count_damaged(struct gb_data *data, uint64_t *damaged)
 {
     struct gb_walk walk = {.cursor = 0};
     struct gb_outbuf values = {.data = NULL};
@@ -56,11 +60,15 @@ static int read_values(struct gb_data *data)
     while (!walk.ended && rc == 0) {
         gb_codec_reset(&values);
         rc = gb_data_walk(data, &walk, &values, READ_BYTES);
-        rc = rc == GOBLIN_ECORRUPT || rc == -EIO ? 0 : rc;
+        if (rc == GOBLIN_ECORRUPT) {
+            gb_data_walk_skip(&walk);
+            ++*damaged;
+            rc = 0;
+        }
     }
     gb_codec_free(&values);
     gb_codec_free(&walk.keys);
-    return rc < 0 ? rc : gb_data_recount(data);
+    return rc;
 }
 
 /* On a node that was created again or rolled back, data and log agree, but both lack writes. */
@@ -85,17 +93,17 @@ static int refound(struct gb_journal *journal, struct gb_data *data,
     struct gb_floor floor = head->floor;
     bool refused = head->data_is_empty && !recovery->force;
     int rc = refused || recovery->force ? 0 : check_past(journal);
-    rc = rc < 0 ? rc : replay(journal, refused ? NULL : data, &floor);
-    rc = rc < 0 || refused ? rc : read_values(data);
+    rc = rc < 0 ? rc : replay(journal, refused ? NULL : data, recovery->force, &floor);
+    rc = rc < 0 || refused ? rc : count_damaged(data, &recovery->damaged);
     recovery->keys = data->totals.keys;
     recovery->logged_keys = floor.state.totals.keys;
-    refused |=
-        !recovery->force && memcmp(&data->totals, &floor.state.totals, sizeof(data->totals)) != 0;
+    bool matches = memcmp(&data->totals, &floor.state.totals, sizeof(data->totals)) == 0;
+    refused |= !recovery->force && (!matches || recovery->damaged > 0);
     if (rc < 0 || refused) {
         return rc < 0 ? rc : GB_FOUND_EINCOMPLETE;
     }
     rc = goblin_sync(data->store);
-    rc = rc < 0 ? rc : goblin_checkpoint(data->store); /* or a crash brings dropped objects back */
+    rc = rc < 0 ? rc : goblin_checkpoint(data->store); /* or a crash may discard damaged objects */
     if (rc < 0) {
         return rc;
     }
@@ -108,7 +116,7 @@ static int refound(struct gb_journal *journal, struct gb_data *data,
     floor.state.version = gb_found_version(&floor.state, recovery->wall_ms);
     floor.state.totals = data->totals;
     struct gb_roster roster = {.own = recovery->incarnation};
-    struct gb_journal_clock clock = gb_journal_get_clock(journal);
+    struct gb_journal_clock clock = journal->clock;
     clock.term = head->term;
     rc = gb_journal_restart(journal, &floor);
     rc = rc < 0 ? rc : gb_journal_put_clock(journal->store, clock);

@@ -25,12 +25,14 @@ struct gb_found_recovery {
     bool force; /* accepts a node that is known to lack data */
 
     uint64_t keys;        /* filled in: what the store has, */
+    uint64_t damaged;     /* how many of their values are damaged, */
     uint64_t logged_keys; /* and what the log says it should have */
 };
 
 /* Makes the node the only member of a new cluster, with all of its journal applied.
- * Errors: -ENODATA: it has never received data; GB_FOUND_EINCOMPLETE: the data does not match the
- * log; GB_FOUND_EFORGOTTEN: it was created again or has lost entries; those of the stores. */
+ * Errors: -ENODATA: it has never received data; GB_FOUND_EINCOMPLETE: the data is damaged or does
+ * not match the log; GB_FOUND_EFORGOTTEN: it was created again or has lost entries; those of the
+ * stores. */
 #define GB_FOUND_EINCOMPLETE (-3100)
 #define GB_FOUND_EFORGOTTEN  (-3101)
 int gb_found_recover(struct goblin *journal_store, struct goblin *data_store,

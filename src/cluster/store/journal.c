@@ -112,18 +112,20 @@ int gb_journal_put_clock(struct goblin *store, struct gb_journal_clock clock)
     return rc < 0 ? rc : 0;
 }
 
-struct gb_journal_clock gb_journal_get_clock(struct gb_journal *journal)
+/* A node of format 1 has none: its wall clock counts, as of its last term. */
+static int load_clock(struct gb_journal *journal)
 {
     struct gb_effect object;
-    struct gb_journal_clock clock = {.term = journal->head.term};
-    if (gb_data_read_into(journal->reader, &journal->buffer, clock_key, true, &object) ==
-        GOBLIN_OK) {
-        struct gb_inbuf in = gb_codec_reader(object.value);
-        int64_t offset_ms = (int64_t)gb_codec_get(&in, 8);
-        bool valid = offset_ms >= -GB_TIME_MS_MAX && offset_ms <= GB_TIME_MS_MAX;
-        clock = (struct gb_journal_clock){valid ? offset_ms : 0, gb_codec_get(&in, 8)};
+    journal->clock = (struct gb_journal_clock){.term = journal->head.term};
+    int rc = gb_data_read_into(journal->reader, &journal->buffer, clock_key, true, &object);
+    if (rc != GOBLIN_OK) {
+        return rc == GOBLIN_ECORRUPT ? 0 : rc;
     }
-    return clock;
+    struct gb_inbuf in = gb_codec_reader(object.value);
+    int64_t offset_ms = (int64_t)gb_codec_get(&in, 8);
+    bool valid = offset_ms >= -GB_TIME_MS_MAX && offset_ms <= GB_TIME_MS_MAX;
+    journal->clock = (struct gb_journal_clock){valid ? offset_ms : 0, gb_codec_get(&in, 8)};
+    return 0;
 }
 
 /* A mark counts only with the head that it follows: a later one may have cut entries off. */
@@ -202,12 +204,24 @@ static bool stat_entry(struct gb_journal *journal, uint64_t index, struct goblin
     return goblin_stat(journal->store, key_of(key, index), info) == GOBLIN_OK;
 }
 
+/* A node reads all changes of the members when it starts, so a damaged one counts as a gap. */
+static bool is_usable(struct gb_journal *journal, uint64_t index)
+{
+    unsigned char key[KEY_BYTES];
+    struct goblin_info info;
+    struct gb_effect object;
+    return stat_entry(journal, index, &info) &&
+           (info.marks != GB_ENTRY_MEMBERS ||
+            gb_data_read_into(journal->reader, &journal->buffer, key_of(key, index), true,
+                              &object) != GOBLIN_ECORRUPT);
+}
+
 /* Finds the run of entries around the floor. A gap below the floor only costs history. */
 static int load_entries(struct gb_journal *journal, uint64_t cut_from)
 {
     struct goblin_info info;
     uint64_t first = journal->head.floor.index + 1;
-    while (first > journal->first && stat_entry(journal, first - 1, &info)) {
+    while (first > journal->first && is_usable(journal, first - 1)) {
         first--;
     }
     journal->first = first;
@@ -273,8 +287,9 @@ int gb_journal_init(struct gb_journal *journal, struct goblin *store, uint64_t c
     int rc = goblin_reader_create(&journal->reader, store, &options);
     rc = rc < 0 ? rc : load_head(journal, 0, &strays.cut_from);
     rc = rc < 0 ? rc : load_head(journal, 1, &strays.cut_from);
-    rc = rc >= 0 && journal->serial == 0 ? -ENOENT : rc;
+    rc = rc >= 0 && journal->serial == 0 ? GOBLIN_ECORRUPT : rc;
     rc = rc < 0 ? rc : load_mark(journal);
+    rc = rc < 0 ? rc : load_clock(journal);
     rc = rc < 0 ? rc : load_entries(journal, strays.cut_from);
     rc = rc < 0 ? rc : goblin_iterate(store, &cursor, 0, visit_stray, &strays);
     rc = rc >= 0 && journal->synced > journal->last ? GOBLIN_ECORRUPT : rc;
@@ -306,7 +321,7 @@ int gb_journal_read(struct gb_journal *journal, uint64_t index, struct gb_messag
 {
     const struct gb_journal_slot *slot = gb_journal_slot(journal, index);
     *entry = (struct gb_message_entry){slot->type, slot->term, {slot->cached, slot->len}};
-    if (slot->cached != NULL || slot->len == 0) {
+    if (gb_journal_is_cached(journal, index)) {
         return 0;
     }
     unsigned char key[KEY_BYTES];

@@ -3,7 +3,8 @@
  * head under two keys. docs/internals/format.md has the bytes.
  *
  * Appends are not synced here: the owner calls goblin_sync from another thread and then raises
- * `synced`. Everything else is durable when it returns. After an error the journal is unusable.
+ * `synced`. Everything else is durable when it returns. After the error of a write the
+ * journal is unusable; a failed read may be repeated.
  *
  * Threads: the node's. Blocks: on the device.
  */
@@ -30,11 +31,18 @@ struct gb_journal_slot {
     enum gb_entry_type type;
 };
 
+/* From this a restarted node estimates cluster time. */
+struct gb_journal_clock {
+    int64_t offset_ms; /* the wall clock less cluster time */
+    uint64_t term;     /* whose leader that time was taken from */
+};
+
 struct gb_journal {
     struct goblin *store;
     struct goblin_reader *reader;
-    struct gb_journal_head head; /* the owner changes it, then calls gb_journal_save */
-    uint64_t serial;             /* of the head */
+    struct gb_journal_head head;   /* the owner changes it, then calls gb_journal_save */
+    uint64_t serial;               /* of the head */
+    struct gb_journal_clock clock; /* as gb_journal_init has found it */
 
     uint64_t first; /* entries first to last are there; first is at most the floor + 1 */
     uint64_t last;
@@ -54,7 +62,8 @@ struct gb_journal {
 int gb_journal_create(struct goblin *store, const struct gb_journal_head *head);
 
 /* Cuts a torn tail off. Borrows the store. Fini also after a failure.
- * Errors: -ENOENT: no head; GOBLIN_ECORRUPT: a synced entry is missing; GOBLIN_EFORMAT. */
+ * Errors: GOBLIN_ECORRUPT: the head or a synced entry is missing; GOBLIN_EFORMAT; those of the
+ * device. */
 int gb_journal_init(struct gb_journal *journal, struct goblin *store, uint64_t cache_limit_bytes);
 void gb_journal_fini(struct gb_journal *journal);
 
@@ -72,16 +81,8 @@ int gb_journal_save(struct gb_journal *journal);
  * write. Durable with the next sync. 0 or an error. */
 int gb_journal_mark(struct gb_journal *journal);
 
-/* From this a restarted node estimates cluster time. */
-struct gb_journal_clock {
-    int64_t offset_ms; /* the wall clock less cluster time */
-    uint64_t term;     /* whose leader that time was taken from */
-};
-
 /* Durable with the next sync. 0 or an error. */
 int gb_journal_put_clock(struct goblin *store, struct gb_journal_clock clock);
-/* A node of format 1 has none: its wall clock counts, as of its last term. */
-struct gb_journal_clock gb_journal_get_clock(struct gb_journal *journal);
 
 /* What an entry counts for: every sync pads to a block. */
 static inline uint64_t gb_journal_cost(uint64_t payload_len)
@@ -93,6 +94,13 @@ static inline struct gb_journal_slot *gb_journal_slot(const struct gb_journal *j
                                                       uint64_t index)
 {
     return &journal->slots[index & (journal->slot_count - 1)];
+}
+
+/* Whether reading the entry needs no device. */
+static inline bool gb_journal_is_cached(const struct gb_journal *journal, uint64_t index)
+{
+    const struct gb_journal_slot *slot = gb_journal_slot(journal, index);
+    return slot->cached != NULL || slot->len == 0;
 }
 
 /* Of an entry or the floor; 0: unknown. */

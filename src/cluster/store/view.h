@@ -1,31 +1,20 @@
 /*
  * What a node publishes, so that other threads can read the data store without asking it.
  *
- * The node writes all fields but those about losses; any thread reads. All accesses are
+ * The node writes all fields but `repairs`; any thread reads. All accesses are
  * sequentially consistent: `commit` is raised before any peer hears of it, and `applying` before
  * the store changes.
  */
 #ifndef GB_CLUSTER_VIEW_H
 #define GB_CLUSTER_VIEW_H
 
-#include <pthread.h>
 #include <stdatomic.h>
 
+#include "cluster/store/repair_queue.h"
 #include "cluster/wire/call.h"
-
-#define GB_VIEW_LOSS_BYTES 65536u
-
-/* The keys of objects that the store has dropped as unreadable, oldest first. Zero it first. */
-struct gb_losses {
-    pthread_mutex_t lock; /* of the rest; a leaf */
-    bool overflowed;
-    size_t len;
-    unsigned char keys[GB_VIEW_LOSS_BYTES]; /* each behind a length of 2 bytes */
-};
 
 struct gb_view {
     _Atomic uint64_t epoch; /* odd while the node is ready; rises with each change of that */
-    _Atomic bool lost;      /* there are losses */
     _Atomic uint64_t commit;
     _Atomic uint64_t applying; /* the entry being applied, or the last one */
     _Atomic uint64_t applied;
@@ -36,11 +25,8 @@ struct gb_view {
     _Atomic uint64_t leader;
     _Atomic unsigned leader_format; /* the latest that the leader reads */
     _Atomic uint64_t route_version;
-    struct gb_losses losses;
+    struct gb_repair_queue repairs;
 };
-
-/* The data store's on_loss; `arg` is the view. Threads: any. */
-void gb_repair_note_loss(void *arg, const void *key, size_t key_len);
 
 /* Taken before a read of the store; what was read counts only if gb_view_holds afterwards. */
 struct gb_view_mark {
@@ -55,14 +41,14 @@ static inline struct gb_view_mark gb_view_mark(const struct gb_view *view)
 
 static inline bool gb_view_holds(const struct gb_view *view, struct gb_view_mark mark)
 {
-    return mark.epoch % 2 == 1 && view->epoch == mark.epoch && !view->lost;
+    return mark.epoch % 2 == 1 && view->epoch == mark.epoch;
 }
 
 /* Whether a fence may pass without the node. `now_ms` was read after the request arrived. */
 static inline bool gb_view_passes(const struct gb_view *view, const struct gb_call *fence,
                                   int64_t now_ms)
 {
-    if (view->epoch % 2 == 0 || view->lost || (fence->allow_stale && fence->leader_only)) {
+    if (view->epoch % 2 == 0 || (fence->allow_stale && fence->leader_only)) {
         return false;
     }
     if (!fence->allow_stale && now_ms >= view->lease_until_ms) {

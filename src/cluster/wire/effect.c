@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include "base/bits.h"
+
 /* ---- members ------------------------------------------------------------------------------- */
 
 void gb_effect_encode_members(struct gb_outbuf *out, const struct gb_kv_members *members)
@@ -68,6 +70,28 @@ bool gb_effect_is_valid_entry(enum gb_entry_type type, struct goblin_slice paylo
         return false;
     }
     return gb_codec_is_done(&in);
+}
+
+/* ---- damaged objects ----------------------------------------------------------------------- */
+
+void gb_effect_encode_damaged(struct gb_outbuf *out, struct goblin_slice key,
+                              const struct goblin_info *info)
+{
+    unsigned char sizes[10];
+    gb_store_le64(sizes, info->size);
+    gb_store_le16(sizes + 8, info->meta_len);
+    const struct gb_effect effect = {
+        .kind = GB_EFFECT_PUT, .key = key, .value = {sizes, sizeof(sizes)}, .info = *info};
+    gb_effect_encode(out, &effect);
+}
+
+bool gb_effect_decode_damaged(struct gb_effect *effect)
+{
+    struct gb_inbuf in = gb_codec_reader(effect->value);
+    effect->info.size = gb_codec_get_to(&in, 8, GB_KV_LONG_MAX);
+    effect->info.meta_len = (uint16_t)gb_codec_get_to(&in, 2, GOBLIN_META_MAX);
+    effect->value = (struct goblin_slice){NULL, 0};
+    return effect->kind == GB_EFFECT_PUT && gb_codec_is_done(&in);
 }
 
 /* ---- the floor ----------------------------------------------------------------------------- */

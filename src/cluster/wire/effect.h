@@ -22,6 +22,12 @@ const struct gb_kv_member *gb_effect_find_member(const struct gb_kv_members *mem
 
 bool gb_effect_is_valid_entry(enum gb_entry_type type, struct goblin_slice payload);
 
+/* An object whose value is damaged travels as a PUT that has its sizes in place of the value. */
+void gb_effect_encode_damaged(struct gb_outbuf *out, struct goblin_slice key,
+                              const struct goblin_info *info);
+/* Moves the sizes from the value of such a PUT to its info. False: it is malformed. */
+bool gb_effect_decode_damaged(struct gb_effect *effect);
+
 struct gb_quota {
     uint64_t keys; /* of GB_QUOTA_KEY_BYTES on average */
     uint64_t bytes;

@@ -83,11 +83,14 @@ bool gb_message_decode(struct gb_message *message, struct goblin_slice bytes)
         gb_effect_decode_floor(&in, &floor);
         in.failed |= floor.members_index == 0 || floor.term == 0 || floor.members.count == 0;
     } else if (message->type == GB_MESSAGE_COPY || message->type == GB_MESSAGE_FETCHED) {
-        struct gb_effect effect;
+        struct gb_effect effect = {.kind = GB_EFFECT_ABORT};
         bool logged = message->type == GB_MESSAGE_COPY && (message->flags & GB_MESSAGE_LOGGED) != 0;
         while (gb_effect_next(&in, &effect)) {
             in.failed |= !logged && effect.kind != GB_EFFECT_PUT && effect.kind != GB_EFFECT_PIECE;
         }
+        in.failed |= message->type == GB_MESSAGE_COPY &&
+                     (message->flags & GB_MESSAGE_DAMAGE) != 0 &&
+                     !gb_effect_decode_damaged(&effect);
     } else if (message->type == GB_MESSAGE_ROSTER) {
         struct gb_roster_entry entry;
         while (gb_roster_next_entry(&in, &entry)) {

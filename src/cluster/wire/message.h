@@ -78,11 +78,14 @@ enum gb_message_flag {
     GB_MESSAGE_PRE_VOTE = 1u << 0,  /* VOTE, VOTED */
     GB_MESSAGE_DISRUPT = 1u << 1,   /* VOTE: the leader asked for this election */
     GB_MESSAGE_GRANTED = 1u << 2,   /* VOTED */
-    GB_MESSAGE_READY = 1u << 3,     /* CONFIRMED, REPORT */
+    GB_MESSAGE_READY = 1u << 3,     /* CONFIRMED, REPORT, FETCHED */
     GB_MESSAGE_LAST = 1u << 4,      /* COPY */
     GB_MESSAGE_LOGGED = 1u << 5,    /* ASK_COPY, COPY: the log's effects go between the objects */
     GB_MESSAGE_MET_OLD = 1u << 6,   /* ROSTER: the sender knew the receiver in format 1 */
     GB_MESSAGE_WITHDRAWN = 1u << 7, /* ROSTER: the sender takes no part */
+    /* ASK_COPY, FETCH: the answer may have this flag. FETCHED: the value is damaged at the sender.
+     * COPY: the last effect describes an object whose value is damaged at the sender. */
+    GB_MESSAGE_DAMAGE = 1u << 0,
 };
 
 struct gb_message {

@@ -25,6 +25,7 @@ enum gb_kv_error {
     GB_KV_EUNKNOWN = -3003,     /* the write may or may not have been committed */
     GB_KV_ESERIAL = -3004,      /* the slot has seen a higher serial number */
     GB_KV_EWATCHES = -3005,     /* too many keys with a TTL are under watched prefixes */
+    GB_KV_EREAD = -3006,        /* a node's disk failed a read; the value may be intact */
 };
 
 /* ---- requests ------------------------------------------------------------------------------ */
@@ -218,7 +219,7 @@ enum gb_kv_role { GB_KV_FOLLOWER, GB_KV_CANDIDATE, GB_KV_LEADER };
     X(read_rounds, "rounds that asked a majority to confirm the leader")                           \
     X(copies, "full copies of the data received")                                                  \
     X(copy_received_bytes, "bytes of copies received")                                             \
-    X(repairs, "unreadable objects that were fetched from another node")                           \
+    X(repairs, "damaged values that were fetched from another node")                               \
     X(copy_sent_bytes, "bytes of copies sent")                                                     \
     X(refused_not_leader, "requests refused because another node leads")                           \
     X(refused_unavailable, "requests that found no leader, quorum or ready node in time")          \
@@ -235,6 +236,7 @@ enum gb_kv_role { GB_KV_FOLLOWER, GB_KV_CANDIDATE, GB_KV_LEADER };
     X(last_index, "the newest entry in the journal")                                               \
     X(last_term, "the term of the newest entry")                                                   \
     X(version, "the last version applied")                                                         \
+    X(damaged_values, "values that are known to be damaged on this node")                          \
     X(journal_bytes, "bytes of entries in the journal")                                            \
     X(keys, "keys that count against the quota")                                                   \
     X(bytes, "bytes that count against the quota")                                                 \

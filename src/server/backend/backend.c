@@ -236,6 +236,8 @@ const char *gb_backend_strerror(int code)
         return "the cluster is unavailable: no leader, no quorum, or this node is not ready";
     case GB_KV_EUNKNOWN:
         return "the outcome of the write is unknown";
+    case GB_KV_EREAD:
+        return "a node's disk failed a read; try again, or try another node";
     case GB_KV_ESERIAL:
         return "the slot has seen a higher serial number";
     case GB_KV_EWATCHES:
@@ -291,7 +293,7 @@ bool gb_backend_has_version(struct gb_loop *loop, struct goblin_slice key, uint6
 bool gb_backend_is_unavailable(int code)
 {
     return code == GB_KV_ENOTLEADER || code == GB_KV_EUNAVAILABLE || code == GB_KV_EUNKNOWN ||
-           code == -EBUSY;
+           code == GB_KV_EREAD || code == -EBUSY;
 }
 
 bool gb_backend_is_visible(struct gb_backend *backend, struct goblin_slice key,

@@ -133,8 +133,12 @@ bool gb_grpc_accept_answer(struct gb_grpc_call *call, const struct gb_kv_answer 
     header->latestversion = answer->latest_version;
     header->leaderhint = gb_grpc_id_text(leader, answer->leader);
     const char *exhausted = explain_exhaustion(answer->status);
-    if (exhausted != NULL) { /* the only status that clients do not retry elsewhere */
+    if (exhausted != NULL) { /* clients retry every code of a header elsewhere, but not these two */
         gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED, exhausted);
+    } else if (answer->status == GOBLIN_ECORRUPT) {
+        gb_grpc_finish(
+            call, GB_RPC_DATA_LOSS,
+            "a value is damaged, and no node supplies it; put its key again or delete it");
     } else if (answer->status != GOBLIN_OK) {
         header->message = gb_rpc_text(explain(answer->status));
         reply_header(call, header);

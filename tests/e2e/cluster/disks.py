@@ -1,4 +1,4 @@
-"""Small file systems under nodes, which can be filled. Needs a mount namespace of its own."""
+"""The disks of nodes: damage, and small file systems, which need a mount namespace of their own."""
 import errno
 import os
 import subprocess
@@ -23,3 +23,14 @@ def fill(node):
 
 def empty(node):
     os.remove(f'{node.dir}/filler')
+
+
+def flip_a_bit(paths, pattern):
+    for path in filter(os.path.isfile, paths):
+        with open(path, 'r+b') as file:
+            at = file.read().find(pattern)
+            if at >= 0:
+                file.seek(at)
+                file.write(bytes([pattern[0] ^ 1]))
+                return
+    raise AssertionError('the value is in no file')

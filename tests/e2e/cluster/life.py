@@ -14,6 +14,7 @@ import struct
 import subprocess
 import sys
 
+from disks import flip_a_bit
 from nodes import PATIENCE_S, Node, Program, expect, free_ports, settle, until
 
 sys.path.append(os.path.join(os.path.dirname(__file__), '..', 'memcache'))
@@ -209,17 +210,6 @@ def bad_object_on_every_node(cluster):
         until('the repair', lambda n=node, v=value: n.request('GET', f'/bad-{n.id}')[1] == v)
         counters = node.status()['counters']
         assert counters['repairs'] >= 1 and counters['copies'] == 0, counters
-
-
-def flip_a_bit(paths, pattern):
-    for path in filter(os.path.isfile, paths):
-        with open(path, 'r+b') as file:
-            at = file.read().find(pattern)
-            if at >= 0:
-                file.seek(at)
-                file.write(bytes([pattern[0] ^ 1]))
-                return
-    raise AssertionError('the value is in no file')
 
 
 def counter(cluster):

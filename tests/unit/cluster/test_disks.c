@@ -201,24 +201,6 @@ static void store_a_damaged_value(struct scene *scene, struct machine *machine)
         (void)snprintf(path, sizeof(path), "/data/%08u.seg", slot);
         (void)simdisk_flip(machine->disk, path, sizeof(value) - 4096, 1);
     }
-    machine->hurt = true;
-}
-
-static void backup__names_the_damage_that_it_meets(void **state)
-{
-    struct scene *scene = *state;
-    struct gb_backup_page page = {.next = 0};
-    struct gb_kv_answer answer;
-    store_a_damaged_value(scene, scene->follower);
-    machine_start(scene->follower);
-    do {
-        const struct machine token = {.id = page.next};
-        answer = await(scene, begin_admin(scene, scene->follower, GB_KV_ADMIN_BACKUP, &token));
-    } while (answer.status == GOBLIN_OK &&
-             gb_backup_decode_next(&page, answer.results[0].value) >= 0 && page.next != 0);
-    assert_int_equal(answer.status, GB_KV_EUNAVAILABLE);
-    assert_int_equal(answer.result_count, 1);
-    assert_non_null(memmem(answer.results[0].value.data, answer.results[0].value.len, "damage", 6));
 }
 
 static void recover__reads_the_values(void **state)
@@ -229,9 +211,9 @@ static void recover__reads_the_values(void **state)
     assert_int_equal(recover(machine, false), GB_FOUND_EINCOMPLETE);
     assert_int_equal(recover(machine, true), 0);
     start_alone(scene, machine);
-    const struct gb_kv_answer answer = await(scene, begin_get(scene, machine));
-    assert_int_equal(answer.status, GOBLIN_OK);
-    assert_int_equal(answer.results[0].result, GOBLIN_MISS);
+    assert_int_equal(await(scene, begin_get(scene, machine)).status, GB_KV_EUNAVAILABLE);
+    pass_time(scene, WORLD_ELECTION_MS);
+    assert_int_equal(await(scene, begin_get(scene, machine)).status, GOBLIN_ECORRUPT);
 }
 
 int main(void)
@@ -246,7 +228,6 @@ int main(void)
         TEST(demotion__is_refused_while_another_voter_cannot_sync, of_three),
         TEST(promotion__is_refused_just_after_the_standby_has_died, of_two),
         TEST(nodes__are_not_ready_while_nothing_commits, of_four),
-        TEST(backup__names_the_damage_that_it_meets, of_three),
         TEST(recover__reads_the_values, of_three),
     };
     return cmocka_run_group_tests_name("disks", tests, NULL, NULL);

@@ -1,0 +1,72 @@
+/*
+ * Reads of the journal while its device fails them.
+ *
+ * A failed read is not fatal: the caller retries, and the device is read at most once a heartbeat.
+ * If the failures persist, the node is not ready and hands over leadership.
+ */
+#include "cluster/node/node_internal.h"
+
+#define QUIET_HEARTBEATS 3 /* without a failure end an outage */
+
+bool gb_journal_outage_blocks(const struct gb_node *node, uint64_t index)
+{
+    return node->outage.error != 0 && !gb_journal_is_cached(&node->journal, index) &&
+           node->now_ms - node->outage.failed_ms < gb_node_heartbeat_ms(node);
+}
+
+bool gb_journal_outage_persists(const struct gb_node *node)
+{
+    return node->outage.error != 0 &&
+           node->outage.failed_ms - node->outage.since_ms >= (int64_t)node->options.election_ms;
+}
+
+static void note_failure(struct gb_node *node, int error)
+{
+    struct gb_journal_outage *outage = &node->outage;
+    if (outage->error == 0) {
+        gb_node_log(node, GOBLIN_LOG_WARN, "the journal could not be read: %s; trying again",
+                    goblin_strerror(error));
+        outage->since_ms = node->now_ms;
+    }
+    outage->error = error;
+    outage->failed_ms = node->now_ms;
+}
+
+/* An entry that the data store has is dropped with those before it, once a floor covers it. A
+ * follower that lacks it then takes a full copy. */
+static void note_damage(struct gb_node *node, uint64_t index)
+{
+    if (index > (node->damaged ? node->journal.head.floor.index : node->applied.index)) {
+        gb_node_log(node, GOBLIN_LOG_ERROR, "%s", GB_NODE_JOURNAL_DAMAGED);
+        (void)gb_node_check(node, GOBLIN_ECORRUPT, "reading the journal");
+    } else if (index > node->damaged_entry) {
+        gb_node_log(node, GOBLIN_LOG_WARN,
+                    "entry %llu of the journal is damaged; it has been applied, and is dropped",
+                    (unsigned long long)index);
+        node->damaged_entry = index;
+        node->floor_asked |= index > node->journal.head.floor.index;
+    }
+}
+
+bool gb_journal_outage_read(struct gb_node *node, uint64_t index, struct gb_message_entry *entry)
+{
+    if (gb_journal_outage_blocks(node, index)) {
+        return false;
+    }
+    int rc = gb_journal_read(&node->journal, index, entry);
+    if (rc == GOBLIN_ECORRUPT) {
+        note_damage(node, index);
+    } else if (rc < 0) {
+        note_failure(node, rc);
+    }
+    return rc == 0;
+}
+
+void gb_journal_outage_turn(struct gb_node *node)
+{
+    if (node->outage.error != 0 &&
+        node->now_ms - node->outage.failed_ms >= QUIET_HEARTBEATS * gb_node_heartbeat_ms(node)) {
+        gb_node_log(node, GOBLIN_LOG_INFO, "reads of the journal no longer fail");
+        node->outage.error = 0;
+    }
+}

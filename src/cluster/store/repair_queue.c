@@ -1,0 +1,160 @@
+/* The keys whose values a node has failed to read. */
+#include "cluster/store/repair_queue.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "backup/codec.h"
+#include "base/bits.h"
+#include "proto/kv/kv.h"
+
+#define HEADER_BYTES 4u
+#define ERRNO_MAX    255
+
+/* ---- items, by their offset; the queue's length stands for none ---------------------------- */
+
+static struct goblin_slice key_at(const struct gb_repair_queue *queue, size_t at)
+{
+    return (struct goblin_slice){queue->bytes + at + HEADER_BYTES,
+                                 gb_load_le16(queue->bytes + at + 2)};
+}
+
+static size_t next_at(const struct gb_repair_queue *queue, size_t at)
+{
+    return at + HEADER_BYTES + key_at(queue, at).len;
+}
+
+static size_t find_key_locked(const struct gb_repair_queue *queue, struct goblin_slice key)
+{
+    size_t at = 0;
+    while (at < queue->len && !gb_codec_equal(key_at(queue, at), key)) {
+        at = next_at(queue, at);
+    }
+    return at;
+}
+
+static size_t find_oldest_locked(const struct gb_repair_queue *queue, bool is_new)
+{
+    size_t at = 0;
+    while (at < queue->len && (queue->bytes[at] == GB_REPAIR_NEW) != is_new) {
+        at = next_at(queue, at);
+    }
+    return at;
+}
+
+/* False: there is no item at that offset. */
+static bool remove_locked(struct gb_repair_queue *queue, size_t at)
+{
+    if (at == queue->len) {
+        return false;
+    }
+    size_t next = next_at(queue, at);
+    queue->damaged -= queue->bytes[at] != GB_REPAIR_UNREADABLE;
+    queue->fresh -= queue->bytes[at] == GB_REPAIR_NEW;
+    memmove(queue->bytes + at, queue->bytes + next, queue->len - next);
+    queue->len -= next - at;
+    return true;
+}
+
+/* In a full queue, new damage evicts keys that have had an attempt. */
+static void append_locked(struct gb_repair_queue *queue, struct goblin_slice key,
+                          enum gb_repair_state state, uint8_t failures)
+{
+    while (queue->len + HEADER_BYTES + key.len > sizeof(queue->bytes)) {
+        if (state != GB_REPAIR_NEW || !remove_locked(queue, find_oldest_locked(queue, false))) {
+            return;
+        }
+    }
+    unsigned char *item = queue->bytes + queue->len;
+    item[0] = (unsigned char)state;
+    item[1] = failures;
+    gb_store_le16(item + 2, (uint16_t)key.len);
+    memcpy(item + HEADER_BYTES, key.data, key.len);
+    queue->len += HEADER_BYTES + key.len;
+    queue->damaged += state != GB_REPAIR_UNREADABLE;
+    queue->fresh += state == GB_REPAIR_NEW;
+}
+
+/* ---- readers ------------------------------------------------------------------------------- */
+
+/* Returns the state that the key has afterwards. */
+static enum gb_repair_state note(struct gb_repair_queue *queue, struct goblin_slice key,
+                                 enum gb_repair_state state)
+{
+    (void)pthread_mutex_lock(&queue->lock);
+    size_t at = find_key_locked(queue, key);
+    if (at < queue->len && queue->bytes[at] >= state) {
+        state = (enum gb_repair_state)queue->bytes[at];
+    } else {
+        (void)remove_locked(queue, at);
+        append_locked(queue, key, state, 0);
+    }
+    (void)pthread_mutex_unlock(&queue->lock);
+    return state;
+}
+
+void gb_repair_queue_note_damage(void *arg, const void *key, size_t key_len)
+{
+    (void)note(arg, (struct goblin_slice){key, key_len}, GB_REPAIR_NEW);
+}
+
+/* An errno of the device must not reach a client, to which -ENOSPC means the quota. */
+int gb_repair_queue_report(struct gb_repair_queue *queue, struct goblin_slice key, int result)
+{
+    if (result == GOBLIN_ECORRUPT) {
+        return note(queue, key, GB_REPAIR_NEW) == GB_REPAIR_LOST ? result : GB_KV_EUNAVAILABLE;
+    }
+    if (result == -EIO) {
+        (void)note(queue, key, GB_REPAIR_UNREADABLE);
+    }
+    bool of_device = result < 0 && result >= -ERRNO_MAX && result != -ECANCELED;
+    return of_device ? GB_KV_EREAD : result;
+}
+
+/* ---- the node ------------------------------------------------------------------------------ */
+
+bool gb_repair_queue_peek(struct gb_repair_queue *queue, bool retry, struct gb_repair_item *item)
+{
+    if (retry ? queue->len == 0 : queue->fresh == 0) {
+        return false;
+    }
+    (void)pthread_mutex_lock(&queue->lock);
+    size_t at = queue->fresh > 0 ? find_oldest_locked(queue, true) : 0;
+    bool found = at < queue->len;
+    if (found) {
+        const struct goblin_slice key = key_at(queue, at);
+        item->state = (enum gb_repair_state)queue->bytes[at];
+        item->failures = queue->bytes[at + 1];
+        item->key_len = key.len;
+        memcpy(item->key, key.data, key.len);
+    }
+    (void)pthread_mutex_unlock(&queue->lock);
+    return found;
+}
+
+void gb_repair_queue_defer(struct gb_repair_queue *queue, const struct gb_repair_item *item)
+{
+    const struct goblin_slice key = {item->key, item->key_len};
+    (void)pthread_mutex_lock(&queue->lock);
+    (void)remove_locked(queue, find_key_locked(queue, key));
+    append_locked(queue, key, item->state, item->failures);
+    (void)pthread_mutex_unlock(&queue->lock);
+}
+
+void gb_repair_queue_remove(struct gb_repair_queue *queue, struct goblin_slice key)
+{
+    if (queue->len > 0) {
+        (void)pthread_mutex_lock(&queue->lock);
+        (void)remove_locked(queue, find_key_locked(queue, key));
+        (void)pthread_mutex_unlock(&queue->lock);
+    }
+}
+
+void gb_repair_queue_clear(struct gb_repair_queue *queue)
+{
+    (void)pthread_mutex_lock(&queue->lock);
+    queue->len = 0;
+    queue->damaged = 0;
+    queue->fresh = 0;
+    (void)pthread_mutex_unlock(&queue->lock);
+}
