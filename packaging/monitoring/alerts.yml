@@ -26,6 +26,22 @@ groups:
           summary: '{{ $labels.instance }} has a missing or retired drive'
           description: The log names the drive. While all drives are retired, writes fail.
 
+      - alert: GoblinReadsFailing
+        expr: goblin_reads_failing == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Reads are failing on {{ $labels.instance }}'
+          description: Values that need the drive are not served, and nothing is lost. Check the kernel log, the drive and its file system. The server recovers by itself.
+
+      - alert: GoblinWritesFailing
+        expr: goblin_writes_failing == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Writes are failing on {{ $labels.instance }}'
+          description: Writes are refused or not durable. Check the kernel log, the drive and its file system. The server recovers by itself.
+
       - alert: GoblinDeviceErrors
         expr: increase(goblin_read_errors_total[15m]) + increase(goblin_write_errors_total[15m]) > 0
         labels: {severity: warning}

@@ -18,6 +18,18 @@ enum gb_http_outcome gb_http_health(struct gb_http_conn *conn, struct gb_http_in
     return gb_http_answer_text(conn, 200, "ok");
 }
 
+/* NULL: the store's drives work. */
+static const char *describe_outage(struct goblin *store)
+{
+    struct goblin_stats stats;
+    goblin_stats(store, &stats);
+    if (stats.reads_failing != 0) {
+        return stats.writes_failing != 0 ? "not ready: reads and writes are failing"
+                                         : "not ready: reads are failing";
+    }
+    return stats.writes_failing != 0 ? "not ready: writes are failing" : NULL;
+}
+
 enum gb_http_outcome gb_http_readiness(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     (void)input;
@@ -27,6 +39,10 @@ enum gb_http_outcome gb_http_readiness(struct gb_http_conn *conn, struct gb_http
         struct gb_kv_status status;
         backend->ops->replicated->status(backend, &status);
         ready = status.ready;
+    }
+    const char *outage = describe_outage(conn->http->loop->store);
+    if (outage != NULL) {
+        return gb_http_answer_text(conn, 503, outage);
     }
     return ready ? gb_http_answer_text(conn, 200, "ready")
                  : gb_http_answer_text(conn, 503, "not ready");

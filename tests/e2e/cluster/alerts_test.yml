@@ -60,6 +60,32 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'goblin_reads_failing{job="goblin",instance="bad"}', values: '0 1x5'}
+      - {series: 'goblin_reads_failing{job="goblin",instance="good"}', values: '1 1 1 0x3'}
+    alert_rule_test:
+      - alertname: GoblinReadsFailing
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: goblin, instance: bad}
+            exp_annotations:
+              summary: Reads are failing on bad
+              description: Values that need the drive are not served, and nothing is lost. Check the kernel log, the drive and its file system. The server recovers by itself.
+
+  - interval: 1m
+    input_series:
+      - {series: 'goblin_writes_failing{job="goblin",instance="bad"}', values: '0 1x5'}
+      - {series: 'goblin_writes_failing{job="goblin",instance="good"}', values: '1 1 1 0x3'}
+    alert_rule_test:
+      - alertname: GoblinWritesFailing
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: goblin, instance: bad}
+            exp_annotations:
+              summary: Writes are failing on bad
+              description: Writes are refused or not durable. Check the kernel log, the drive and its file system. The server recovers by itself.
+
+  - interval: 1m
+    input_series:
       - {series: 'goblin_read_errors_total{job="goblin",instance="bad"}', values: '0 0 1x5'}
       - {series: 'goblin_read_errors_total{job="goblin",instance="good"}', values: '7x7'}
       - {series: 'goblin_write_errors_total{job="goblin",instance="bad"}', values: '0x7'}
