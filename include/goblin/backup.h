@@ -43,13 +43,13 @@ struct goblin_restore_options {
 struct goblin_backup_result {
     uint64_t objects;
     uint64_t bytes; /* of the stream */
-    uint64_t
-        unreadable; /* objects that the backup lacks: the source could not read them, or had lost
-                            them at open or since. A loss of unknown size counts as one */
+    /* Objects that the backup lacks: they are damaged, a cache could not read them, or the source
+     * had lost them at open or since. A loss of unknown size counts as one. */
+    uint64_t unreadable;
 };
 
 /* Returns GOBLIN_OK when the stream is complete; look at result->unreadable too. `result` may be
- * NULL. Errors: -ENOMEM; those of `write`. */
+ * NULL. Errors: -ENOMEM; those of `write`; in store mode, the error of a failed read. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_backup(struct goblin *store,
                                                 const struct goblin_backup_options *options,
                                                 struct goblin_backup_result *result,

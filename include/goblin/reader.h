@@ -5,8 +5,12 @@
  * budget. The chunks of a request arrive in order. goblin_submit delivers the resident head
  * directly from the store's RAM, before it submits any I/O. goblin_poll delivers the tail as the
  * device returns it. Every byte from the device is verified against its checksum before a callback
- * sees it. A value that fails is counted, and the request ends as a miss, or with GOBLIN_ECORRUPT
- * if some chunks were already delivered.
+ * sees it.
+ *
+ * In store mode a failed read is never a miss, and removes nothing. A value that fails its checksum
+ * gives GOBLIN_ECORRUPT, and its key stays until a put, a delete or a repair. A read that the
+ * device fails is retried briefly, and then gives that negative errno. A cache reports a miss for
+ * either, unless chunks were already delivered, and drops only a damaged object.
  *
  * Callbacks run on the reader's thread without any lock. They may call into the store. On the same
  * reader they may call only goblin_submit, goblin_cancel, goblin_release and goblin_pin.
@@ -35,7 +39,8 @@ struct goblin_reader_options {
  * Returns: GOBLIN_OK.
  * Owns:    the caller owns *out until goblin_reader_destroy, which must precede goblin_close.
  * Errors:  -ENOMEM, also if all readers together would take more than half of `memory_bytes`. A
- *          reader takes a little more than `chunk_bytes` for each buffer. */
+ *          reader takes a little more than `chunk_bytes` for each buffer, and 9 KiB for each
+ *          request: about 1.75 MiB with the defaults. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_reader_create(struct goblin_reader **out,
                                                        struct goblin *store,
                                                        const struct goblin_reader_options *options);
@@ -193,10 +198,9 @@ void goblin_buffer_free(struct goblin_buffer *buffer);
 /* Reads the whole value of `key` into `buffer`, its description into `info`, and its metadata into
  * `meta`. The last two may be NULL. Where alignment allows, the device writes the tail directly to
  * its place in the buffer.
- * Returns: GOBLIN_OK, or GOBLIN_MISS with buffer->len 0. A value with an unreadable or corrupt
- *          byte is a miss, never GOBLIN_ECORRUPT.
+ * Returns: GOBLIN_OK, or GOBLIN_MISS with buffer->len 0.
  * Blocks:  on the device.
- * Errors:  those of goblin_get; -ENOMEM. */
+ * Errors:  those of goblin_get, in store mode also GOBLIN_ECORRUPT; -ENOMEM. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_load(struct goblin_reader *reader, struct goblin_slice key,
                                               struct goblin_buffer *buffer,
                                               struct goblin_info *info, struct goblin_buffer *meta);

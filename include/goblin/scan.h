@@ -60,15 +60,16 @@ typedef int (*goblin_scan_fn)(void *arg, struct goblin_slice key, const struct g
  * first takes about 120 KiB of memory, which the reader keeps.
  *
  * `flags` is a combination of enum goblin_get_flags. With GOBLIN_GET_RESIDENT, an object that is
- * not wholly in RAM is skipped or cut short. A corrupt or unreadable value is skipped, and counted
+ * not wholly in RAM is skipped or cut short. A damaged or unreadable value is skipped, and counted
  * as in any read. If part of it was already delivered it is cut short: none of its chunks is
- * marked `last`.
+ * marked `last`. In store mode the scan then returns the error, after the other values.
  *
  * Returns: GOBLIN_OK, or the callback's nonzero result. No callback of the scan follows.
  * Threads: the reader's.
  * Blocks:  as goblin_scan, and on the device.
  * Errors:  those of goblin_scan;
  *          -ENOMEM also for the memory of a first scan, as in goblin_reader_create;
+ *          GOBLIN_ECORRUPT or an error of the device, in store mode, if a value was skipped;
  *          -EBUSY if the reader is already in a scan;
  *          -EAGAIN if all its requests are in use, or the caller holds all its buffers;
  *          an error of the reader's I/O ring. */
