@@ -25,7 +25,7 @@ export JOBS FUZZ_SECONDS
 .PHONY: asan tsan tidy fuzz fuzz-brief coverage sim soak crash restarts netkills netfuzz differences
 .PHONY: cluster cluster-sim cluster-chaos netmany jitter pressure throttled clients format install clean
 .PHONY: cache-tests proxy-traffic need-build need-demo need-format need-check need-test need-test-all need-clients
-.PHONY: s3 crowds need-coverage deb test-deb need-deb need-test-deb
+.PHONY: s3 crowds outages need-coverage deb test-deb need-deb need-test-deb
 
 help: ## print this menu
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -96,6 +96,11 @@ netkills: need-test ## kill a loaded server KILLS (500) times and verify it each
 	@scripts/build dev goblin
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_KILLS=$(KILLS) \
 	    $(SOAK) bash tests/e2e/cli/restarts.sh
+
+outages: need-test-all ## as root: read and write outages of a real block device below a server
+	@scripts/build dev goblin faultload
+	GOBLIN=$(CURDIR)/build/dev/goblin FAULTLOAD=$(CURDIR)/build/dev/tests/faultload \
+	    bash tests/fault/outages.sh
 
 cluster-sim: need-test ## SEEDS (10,000) runs of a simulated cluster, from a fresh seed or SEED=
 	@scripts/build dev goblin-cluster-sim
