@@ -318,7 +318,7 @@ fi
 # An export keeps the older file of an object that has become unreadable.
 mkdir older
 echo 'the older file' >older/victim
-run 3 "'victim': not exported" export hurt older
+run 4 "'victim': not exported" export hurt older
 is "$(<older/victim)" 'the older file'
 
 # A pid file keeps its mode, and links at its name or its temporary name lead nowhere.
