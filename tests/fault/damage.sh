@@ -29,7 +29,7 @@ objects=113
 
 # Opens what was hurt, with `goblin check` first, and looks at every object. With both headers of a
 # segment gone a store in store mode opens only when it is asked to do without.
-judge() { # what, most objects that may be lost, whether it must be refused at first
+judge() { # what, most objects that may be lost, whether it must be refused, whether keys must stay
     local most=$2 refused=$3 status
     "$GOBLIN" --log error check hurt >check.out 2>&1
     status=$?
@@ -53,13 +53,15 @@ judge() { # what, most objects that may be lost, whether it must be refused at f
     tell verify none
     holds wrong -eq 0
     holds stale -eq 0
-    holds failed -eq 0
-    local lost=$(field missing)
+    local damaged=$(field failed)
+    local lost=$((damaged + $(field missing)))
+    [ "$damaged" -eq 0 ] || holds fault -eq  # GOBLIN_ECORRUPT
+    [ "$4" = no ] || holds missing -eq 0
     checks=$((checks + 1))
     [ "$lost" -le "$most" ] || fail "$1: $lost objects are lost, at most $most may be"
     # What check could not read it must have reported.
-    tell stats left_bad
-    [ "$(field left_bad)" -eq 0 ] || pass test "$status" -ne 0
+    [ "$damaged" -eq 0 ] || pass test "$status" -ne 0
+    tell stats left_bad && holds left_bad -eq 0
     tell put 900 10 8 50K written && whole
     tell read 900 10 && whole
     ok close
@@ -72,7 +74,13 @@ trial() { # from, class, how, most, number
     "$FAULTDAMAGE" hurt "$2" "$3" "$((seed + $5))" || { fail "no $2 in a $1 store"; return; }
     local refused=no
     [ "$2" != headers ] || refused=yes
-    judge "$2 ($1, $3)" "$4" $refused
+    # A key is lost only with its record: where no checkpoint lists it, or with the whole segment.
+    local keys_stay=no
+    case "$1 $2 $3" in
+    *' headers '* | *' header truncate' | killed*) ;;
+    clean* | *' flip') keys_stay=yes ;;
+    esac
+    judge "$2 ($1, $3)" "$4" $refused $keys_stay
 }
 
 segment=$objects # what one segment may hold at the most

@@ -79,6 +79,7 @@ else
 fi
 load_end
 
+corrupt= # GOBLIN_ECORRUPT
 for io in uring sync; do
     echo "== files cut off: $io"
     rm -rf disk/* log said
@@ -93,11 +94,12 @@ for io in uring sync; do
     tell put 200 100 8 2000 synced && whole
     first=$(find disk/store -name '*.seg' -size +0 | sort | head -n 1)
     truncate -s 100K "$first"
-    tell read 0 120 && sound && holds failed -eq 0
-    pass test "$(field missing)" -ge 1
+    tell read 0 120 && none_missing && holds failed -ge 1
+    holds fault -eq $corrupt
     pass test "$(field right)" -ge 60
     tell read 200 100 && whole
-    tell stats left_bad && holds left_bad -ge 1
+    tell stats left_bad checksum_errors && holds left_bad -eq 0
+    holds checksum_errors -ge 1
     tell put 300 40 100K 200K written && whole
     tell read 300 40 && whole
     truncate -s 0 "$first"
@@ -108,7 +110,7 @@ for io in uring sync; do
     truncate -s 1M "$second"
     tell open "$work/disk/store" memory=64M io=$io && holds rc -ge 0
     took_under ms 2000
-    tell verify written && sound && holds failed -eq 0
+    tell verify written && none_missing && holds fault -eq $corrupt
     pass test "$(field right)" -ge 100
     tell put 500 40 100K 200K written && whole
     tell read 500 40 && whole

@@ -120,9 +120,13 @@ sound() {
     holds stale -eq 0
 }
 
-whole() {
+none_missing() {
     sound
     holds missing -eq 0
+}
+
+whole() {
+    none_missing
     holds failed -eq 0
 }
 

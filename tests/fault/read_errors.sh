@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# A drive that fails reads, below a real file system: what needs it is a miss and counted, what is in
-# RAM is served, and no byte is wrong. GOBLIN_SEED replays the sizes.
+# A drive that fails reads, below a real file system: reads that need it fail and are counted, what
+# is in RAM is served, and afterwards every object is there. GOBLIN_SEED replays the sizes.
 here=$(cd "$(dirname "$0")" && pwd)
 # shellcheck source=tests/fault/lib.sh
 . "$here/lib.sh"
@@ -24,23 +24,25 @@ for io in uring sync; do
     tell stream 2000 4 3M 4M synced && whole
 
     touch read.eio
-    tell read 0 60 && sound
-    bad=$(field missing)
-    holds failed -eq 0
-    tell read 2000 4 && sound
-    bad=$((bad + $(field missing)))
+    tell read 0 60 && none_missing
+    bad=$(field failed)
+    tell read 2000 4 && none_missing
+    bad=$((bad + $(field failed)))
     pass test "$bad" -ge 10
     tell read 1000 60 && whole && holds ok -eq 60
-    tell stats read_errors left_bad checksum_errors
-    holds read_errors -eq "$bad"
-    holds left_bad -eq "$bad"
+    tell stats read_errors reads_failing left_bad checksum_errors
+    holds read_errors -ge "$bad"
+    holds reads_failing -eq 1
+    holds left_bad -eq 0
     holds checksum_errors -eq 0
-    said 'Input/output error; the object is dropped'
+    pass test "$(grep -c 'reads are failing' said)" -eq 1
     tell put 3000 20 100K 200K written && whole
     rm read.eio
 
-    # The drive is well again: what it still holds is served, and what left can be stored anew.
-    tell read 3000 20 && whole
+    # The drive works again, and nothing was lost.
+    tell read 0 60 && whole && holds ok -eq 60
+    tell read 2000 4 && whole && holds ok -eq 4
+    tell read 3000 20 && whole && holds ok -eq 20
     tell put 0 60 200K 600K synced && whole
     tell read 0 60 && whole && holds ok -eq 60
     alive
