@@ -3,8 +3,9 @@
  *
  * goblin_check examines every structure on the drives, reads every byte of every object, and
  * explains each finding. With `repair` it then repairs what it can, so that a second check does not
- * find it again. Good objects are unchanged, byte for byte. Bad objects are removed permanently: no
- * older value of their keys reappears.
+ * find it again. Good objects are unchanged, byte for byte. Damaged objects are removed
+ * permanently: no older value of their keys reappears. An object that cannot be read is reported
+ * and kept.
  */
 #ifndef GOBLIN_CHECK_H
 #define GOBLIN_CHECK_H
@@ -53,8 +54,8 @@ typedef void (*goblin_finding_fn)(void *arg, const struct goblin_finding *findin
 
 struct goblin_check_options {
     /* The directories and the memory limit. Of the other fields, io, caching, log, clock and
-     * readd_drives apply. With readd_drives, a repair may erase stale drives and use empty
-     * directories in place of lost ones. */
+     * readd_drives apply. With readd_drives, a repair may erase stale drives, use empty
+     * directories in place of lost ones, and give up segments and drives that cannot be read. */
     const struct goblin_options *store;
     bool repair;
     unsigned reads;               /* objects to read in parallel, 1 to 64; 0: 4 */
@@ -86,8 +87,9 @@ const char *goblin_part_name(enum goblin_part part);
  * Returns: GOBLIN_OK if everything was examined, whatever was found.
  * Threads: any; the callbacks run on the calling one.
  * Blocks:  until the whole store has been read.
- * Errors:  those of goblin_open, in which case no repair is possible; -ENOMEM; an error that
- *          stopped a repair. All are explained in `error`. */
+ * Errors:  those of goblin_open, in which case no repair is possible; -ENOMEM; the error of a
+ *          drive that fails all reads; an error that stopped a repair. All are explained in
+ *          `error`. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_check(const struct goblin_check_options *options,
                                                struct goblin_check_result *result,
                                                struct goblin_error *error)

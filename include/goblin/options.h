@@ -69,8 +69,9 @@ typedef void (*goblin_log_fn)(void *arg, enum goblin_log_level level, const char
  * Threads: any. It must not block. */
 typedef int64_t (*goblin_clock_fn)(void *arg);
 
-/* Reports an unreadable object that is about to be dropped. No read misses the object before this
- * returns. It must be quick, and must not call into any store.
+/* Reports an object whose value is damaged, or that a cache answers with a miss because it cannot
+ * be read. It is called before the read ends, and may be called again for the same object. It must
+ * be quick, and must not call into any store.
  * Threads: any. */
 typedef void (*goblin_loss_fn)(void *arg, const void *key, size_t key_len);
 
@@ -96,7 +97,8 @@ struct goblin_options {
      * stayed in use. Otherwise its old values are served.
      *
      * A segment with two unreadable headers is treated like a missing drive (GOBLIN_ESEGMENT).
-     * After a crash, a cache also drops the objects that such a segment may have replaced. */
+     * After a crash, a cache also drops the objects that such a segment may have replaced. An
+     * error that affects other reads of the drive too ends the open instead, and changes nothing. */
     bool degraded;     /* store mode: open without missing drives and unreadable segments */
     bool readd_drives; /* erase and use stale drives, and use empty directories for lost ones */
 
@@ -147,7 +149,7 @@ struct goblin_options {
     void *clock_arg;
 
     /* Since 0.2. The first four are for stores that are replicas of others. */
-    goblin_loss_fn on_loss; /* NULL: losses are only logged and counted */
+    goblin_loss_fn on_loss; /* NULL: damage is only logged and counted */
     void *on_loss_arg;
     bool keep_expired; /* nothing expires; the caller evaluates `expires_ms` and deletes */
     bool preallocate;  /* the open creates every segment file, or fails with -ENOSPC */
