@@ -43,9 +43,9 @@ struct goblin_change {
  * Threads: any, but the batches of one store are written one at a time.
  * Blocks:  as goblin_put.
  * Errors:  those of goblin_put;
- *          GOBLIN_EBATCH if the batch exceeds goblin_batch_room or GOBLIN_BATCH_MAX changes, or a
- *          value does not fit in one write block (`write_block_bytes` less 12 KiB; store such
- *          values with goblin_put);
+ *          GOBLIN_ETOOBIG if the batch exceeds goblin_batch_room, or a value does not fit in one
+ *          write block (`write_block_bytes` less 12 KiB; store such values with goblin_put);
+ *          -EINVAL for more than GOBLIN_BATCH_MAX changes;
  *          -ENOMEM if RAM cannot take so many keys at once.
  *          If a single change caused the error, *which is its index. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_batch_commit(struct goblin *store,

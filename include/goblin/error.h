@@ -21,7 +21,7 @@ extern "C" {
     X(GOBLIN_ECORRUPT, -2004, "stored bytes do not match their checksum")                          \
     X(GOBLIN_EKEY, -2005, "a key is 1 to 4096 bytes")                                              \
     X(GOBLIN_EMETA, -2006, "user metadata is at most 4096 bytes")                                  \
-    X(GOBLIN_ETOOBIG, -2007, "the value is larger than this store can hold")                       \
+    X(GOBLIN_ETOOBIG, -2007, "the batch or value exceeds a size limit of this store")              \
     X(GOBLIN_ESIZE, -2008, "the number of bytes written differs from the declared size")           \
     X(GOBLIN_EOPTION, -2009, "an option is out of range")                                          \
     X(GOBLIN_ECLOSED, -2010, "the store is closing")                                               \
@@ -30,8 +30,7 @@ extern "C" {
     X(GOBLIN_EUNORDERED, -2013,                                                                    \
       "ordered scans are disabled: the store was opened with `ordered` off")                       \
     X(GOBLIN_ESEGMENT, -2014, "a segment of the store cannot be read")                             \
-    X(GOBLIN_EFORKED, -2015, "the store was opened before fork(), and only the parent may use it") \
-    X(GOBLIN_EBATCH, -2016, "the batch is too large: split it, and store large values separately")
+    X(GOBLIN_EFORKED, -2015, "the store was opened before fork(), and only the parent may use it")
 
 enum goblin_error_code {
 #define GOBLIN_X(name, code, sentence) name = (code),

@@ -95,7 +95,7 @@ static int check_change(const struct goblin *store, const struct goblin_change *
     }
     if (rc == 0 && !change->remove &&
         options.meta.len + change->value.len > gb_lane_inline_max(store)) {
-        return GOBLIN_EBATCH;
+        return GOBLIN_ETOOBIG;
     }
     return rc;
 }
@@ -110,11 +110,8 @@ static int check(const struct goblin *store, const struct goblin_change *changes
     if (store->options.read_only) {
         return -EROFS;
     }
-    if ((unsigned)durability > GOBLIN_DURABILITY_SYNCED) {
+    if (count > GOBLIN_BATCH_MAX || (unsigned)durability > GOBLIN_DURABILITY_SYNCED) {
         return -EINVAL;
-    }
-    if (count > GOBLIN_BATCH_MAX) {
-        return GOBLIN_EBATCH;
     }
     for (size_t i = 0; i < count; i++) {
         int rc = check_change(store, &changes[i]);
@@ -195,7 +192,7 @@ static int measure(struct batch *batch)
             batch->resident_bytes += resident;
         }
     }
-    return room > goblin_batch_room(store) ? GOBLIN_EBATCH : 0;
+    return room > goblin_batch_room(store) ? GOBLIN_ETOOBIG : 0;
 }
 
 static void fill_record(struct member *member)

@@ -183,15 +183,14 @@ static void batch__says_what_is_wrong_with_it(void **state)
     assert_int_equal(which, 1);
     changes[1] = put_of(&keys[1], 2, "two");
     changes[1].value = (struct goblin_slice){large, gb_lane_inline_max(fixture->store) + 1};
-    assert_int_equal(commit(fixture->store, changes, 2, &which), GOBLIN_EBATCH);
+    assert_int_equal(commit(fixture->store, changes, 2, &which), GOBLIN_ETOOBIG);
     assert_int_equal(which, 1);
     const struct goblin_put_options absent = {.condition = GOBLIN_IF_ABSENT};
     changes[1] = remove_of(&keys[1], 2);
     changes[1].options = &absent;
     assert_int_equal(commit(fixture->store, changes, 2, &which), -EINVAL);
     assert_int_equal(goblin_batch_commit(fixture->store, changes, 2, 9, NULL), -EINVAL);
-    assert_int_equal(commit(fixture->store, changes, GOBLIN_BATCH_MAX + 1, NULL), GOBLIN_EBATCH);
-    assert_non_null(strstr(goblin_strerror(GOBLIN_EBATCH), "batch"));
+    assert_int_equal(commit(fixture->store, changes, GOBLIN_BATCH_MAX + 1, NULL), -EINVAL);
     expect(fixture->reader, 1, NULL);
 }
 
@@ -219,7 +218,8 @@ static void batch__as_large_as_may_be_is_carried_out(void **state)
     changes[count].key = gb_key_at(&keys[count], 9999);
     changes[count + 1] = changes[0];
     changes[count + 1].key = gb_key_at(&keys[count + 1], 9998);
-    assert_int_equal(commit(fixture->store, changes, count + 2, NULL), GOBLIN_EBATCH);
+    assert_int_equal(commit(fixture->store, changes, count + 2, NULL), GOBLIN_ETOOBIG);
+    assert_non_null(strstr(goblin_strerror(GOBLIN_ETOOBIG), "batch"));
     expect(fixture->reader, 9998, NULL);
     gb_fixture_close(fixture);
     gb_fixture_open(fixture);
