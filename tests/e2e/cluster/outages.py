@@ -56,6 +56,7 @@ def read_outage():
             line = client.ask(b'append k0 0 0 1\r\nx')
             assert line.startswith(b'SERVER_ERROR') and b'failed a read' in line, line
         until('the metrics to show it', lambda n=node: metric(n, 'goblin_reads_failing'))
+        expect(node.request('GET', '/readyz')[0], 503)
     os.remove(SWITCH)
     settle(nodes)
     expect_values(values)
