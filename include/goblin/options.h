@@ -98,7 +98,8 @@ struct goblin_options {
      *
      * A segment with two unreadable headers is treated like a missing drive (GOBLIN_ESEGMENT).
      * After a crash, a cache also drops the objects that such a segment may have replaced. An
-     * error that affects other reads of the drive too ends the open instead, and changes nothing. */
+     * error that affects other reads of the drive too ends the open instead, and changes
+     * nothing. */
     bool degraded;     /* store mode: open without missing drives and unreadable segments */
     bool readd_drives; /* erase and use stale drives, and use empty directories for lost ones */
 

@@ -67,8 +67,8 @@ struct gb_check {
  * -ENOMEM ends the check. */
 void gb_check_found(struct gb_check *check, const struct gb_case *about, struct goblin_slice key);
 
-/* A read of the drive has failed with `error`. Returns true if that is a finding about this one place;
- * otherwise the drive cannot be read at present, and the check ends with the error. */
+/* A read of the drive has failed with `error`. Returns true if that is a finding about this one
+ * place; otherwise the drive cannot be read at present, and the check ends with the error. */
 bool gb_check_is_bad_block(struct gb_check *check, unsigned drive, int error);
 
 /* Tells a case that has been dealt with. */

@@ -20,8 +20,8 @@ struct gb_segment;
 #define GB_DEVICE_LOGGED 64u
 
 struct gb_device_log {
-    /* Places that were logged lately, by their hash, so that a key that is read again and again does
-     * not fill the log. Relaxed: a race costs a line. */
+    /* Places that were logged lately, by their hash, so that a key that is read again and again
+     * does not fill the log. Relaxed: a race costs a line. */
     _Atomic uint64_t logged[GB_DEVICE_LOGGED];
 };
 

@@ -2,10 +2,10 @@
  * Blocking reads that tell a bad block from an outage.
  *
  * A failed read says nothing about the stored bytes. Work may go on without a block, by a second
- * copy or by giving up what a cache had there, only if the error belongs to that block. So a read is
- * repeated a few times, then the drive's superblock is read as a control, and then the block once
- * more. A single run of errors of any length is never taken for a bad block: it either ends before
- * the last attempt or covers the control.
+ * copy or by giving up what a cache had there, only if the error belongs to that block. So a read
+ * is repeated a few times, then the drive's superblock is read as a control, and then the block
+ * once more. A single run of errors of any length is never taken for a bad block: it either ends
+ * before the last attempt or covers the control.
  *
  * Threads: any.
  */

@@ -272,9 +272,9 @@ static int judge_drive(struct party *party, struct gb_drive *drive, int claim)
     return rc;
 }
 
-/* An outage of all drives must not pass for the loss of those that it happened to hit. So a drive is
- * given up only if it fails again, between two reads of another drive that succeed. Returns 0 or the
- * error that ends the opening. */
+/* An outage of all drives must not pass for the loss of those that it happened to hit. So a drive
+ * is given up only if it fails again, between two reads of another drive that succeed. Returns 0 or
+ * the error that ends the opening. */
 static int claim_again(struct party *party, int *claims)
 {
     const struct gb_drive *control = NULL;

@@ -170,9 +170,9 @@ static uint32_t count_made_locked(const struct gb_segments *segments)
     return made;
 }
 
-/* The file of a slot could not be made. The slot stays free, unless a lane needs it now and the error
- * may be that of this one file: then it is set aside. Without space for the file, only slots with a
- * file count on its drive from here on. Returns the error, or 0 if it has been reported. */
+/* The file of a slot could not be made. The slot stays free, unless a lane needs it now and the
+ * error may be that of this one file: then it is set aside. Without space for the file, only slots
+ * with a file count on its drive from here on. Returns the error, or 0 if it has been reported. */
 static int give_up(struct gb_segments *segments, struct gb_segment *segment, int fault)
 {
     bool no_room = gb_fault_is_no_room(fault);

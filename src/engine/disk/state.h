@@ -3,8 +3,9 @@
  * had, and whether it is open. A store that is marked open has crashed or, if its superblock is not
  * the file that it was, has been copied while open.
  *
- * The file is advice. One that is absent or damaged says nothing, and a backend without fingerprints
- * has none. One that cannot be read ends the opening, which would otherwise overwrite it.
+ * The file is advice. One that is absent or damaged says nothing, and a backend without
+ * fingerprints has none. One that cannot be read ends the opening, which would otherwise overwrite
+ * it.
  */
 #ifndef GB_ENGINE_STATE_H
 #define GB_ENGINE_STATE_H

@@ -235,8 +235,8 @@ static int load_piece(struct gb_tape *tape, uint64_t offset, unsigned char **ent
     return gb_tape_payload(tape, layout.payload_offset, layout.payload_len, *entries);
 }
 
-/* Whether a footer or summary is of no use, so that only a scan can list the records. An outage or a
- * lack of memory is no reason for that: a scan discards damaged values, which a summary lists. */
+/* Whether a footer or summary is of no use, so that only a scan can list the records. An outage or
+ * a lack of memory is no reason for that: a scan discards damaged values, which a summary lists. */
 static bool is_unusable(const struct gb_tape *tape, int rc)
 {
     bool wrong = rc < 0 && !gb_fault_is_errno(rc);

@@ -14,9 +14,9 @@ struct gb_damaged_part {
     uint64_t first_unit;            /* with this number for the first of the part */
 };
 
-/* Reads the part from the device again, unit by unit, and copies it to `out` with the resident bytes
- * in place of the stored ones. A unit that still fails its checksum is damaged; if it was not marked
- * yet, that is reported. Returns 0, -ENOMEM or the error of a read. */
+/* Reads the part from the device again, unit by unit, and copies it to `out` with the resident
+ * bytes in place of the stored ones. A unit that still fails its checksum is damaged; if it was not
+ * marked yet, that is reported. Returns 0, -ENOMEM or the error of a read. */
 int gb_damaged_read(struct goblin *store, struct gb_tape *tape, const struct gb_damaged_part *what,
                     unsigned char *out);
 

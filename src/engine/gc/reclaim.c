@@ -420,7 +420,8 @@ static int take_strays(struct reclaim *reclaim)
 
 /* ---- one segment --------------------------------------------------------------------------- */
 
-/* Calls `visit` for the victim's records. Objects that a damaged list misses are found in the index. */
+/* Calls `visit` for the victim's records. Objects that a damaged list misses are found in the
+ * index. */
 static int walk(struct reclaim *reclaim, gb_tape_fn visit)
 {
     struct goblin *store = reclaim->store;

@@ -6,10 +6,10 @@
  * every sync that covers it fails. Moving its records elsewhere would end that, but an outage can
  * make more segments unsafe than are free.
  *
- * Method. Once the drive passes a probe, the cleaner reads the segment and writes the same bytes back
- * to the same place. It syncs them, drops the cached pages and scans the segment. If every record
- * that was appended is found and verifies, the segment is safe again. Otherwise garbage collection
- * moves what is left of it.
+ * Method. Once the drive passes a probe, the cleaner reads the segment and writes the same bytes
+ * back to the same place. It syncs them, drops the cached pages and scans the segment. If every
+ * record that was appended is found and verifies, the segment is safe again. Otherwise garbage
+ * collection moves what is left of it.
  *
  * Invariant. No lane or stream writes to the segment meanwhile, so the bytes never change.
  */

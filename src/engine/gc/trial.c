@@ -8,11 +8,11 @@
  *
  * Method. An error makes its drive suspected (disk/outage.h), and the cleaner probes it at once. A
  * read probe reads the superblock and a segment header. A write probe writes, syncs and reads back
- * part of an empty segment, which has no header and so does not count. If the probe fails, the outage
- * is logged, and the probe is repeated with back-off until it passes.
+ * part of an empty segment, which has no header and so does not count. If the probe fails, the
+ * outage is logged, and the probe is repeated with back-off until it passes.
  *
- * A passed write probe also returns a retired drive and the segments that were set aside. That obeys
- * the same back-off, so a segment with a bad block is not reused over and over.
+ * A passed write probe also returns a retired drive and the segments that were set aside. That
+ * obeys the same back-off, so a segment with a bad block is not reused over and over.
  *
  * Invariant. A probe makes nothing durable that was in doubt: see rewrite.h for that.
  */
@@ -164,12 +164,12 @@ static int renew_identity(struct goblin *store, struct gb_drive *drive)
     return rc;
 }
 
-/* Clears a suspicion before the probe, so that an error during the probe raises it again. Returns the
- * state before. */
+/* Clears a suspicion before the probe, so that an error during the probe raises it again. Returns
+ * the state before. */
 static enum gb_outage_state begin_probe(const struct goblin *store, struct gb_outage *outage)
 {
-    /* A writer need not wait for the back-off if a right or resource was missing: such a probe fails
-     * at once, and burdens no drive. */
+    /* A writer need not wait for the back-off if a right or resource was missing: such a probe
+     * fails at once, and burdens no drive. */
     if (atomic_load(&store->cleaning.waiting) > 0 && gb_fault_is_lack(gb_outage_error(outage))) {
         return GB_OUTAGE_ENDING;
     }
@@ -255,7 +255,8 @@ static void check_writes(struct goblin *store, unsigned number)
     int rc = probe_writes(store, number);
     rc = rc == 0 && retired && scheduled ? renew_identity(store, drive) : rc;
     end_probe(store, drive, outage, "writes", rc);
-    /* Drives often fail together. Before a cache evicts for space on the others, they are probed. */
+    /* Drives often fail together. Before a cache evicts for space on the others, they are
+     * probed. */
     for (unsigned i = 0; rc < 0 && state < GB_OUTAGE_CONFIRMED && i < store->drive_count; i++) {
         if (!store->drives[i].missing) {
             gb_outage_suspect(&store->drives[i].write_outage, rc);

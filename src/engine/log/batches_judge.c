@@ -21,8 +21,8 @@ void gb_batches_forget_log(struct gb_batches *batches)
 
 /* ---- the notes ------------------------------------------------------------------------------- */
 
-/* 1: it says something; 0: it is not there; GOBLIN_ECORRUPT: both copies are damaged or in bad blocks;
- * any other error ends the opening. */
+/* 1: it says something; 0: it is not there; GOBLIN_ECORRUPT: both copies are damaged or in bad
+ * blocks; any other error ends the opening. */
 static int read_note(struct goblin *store, const struct gb_drive *drive, uint64_t *settled)
 {
     struct gb_io *io = store->io;

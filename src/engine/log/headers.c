@@ -214,8 +214,8 @@ static bool has_readable_segment(struct goblin *store, const struct gb_drive *dr
     return false;
 }
 
-/* An error can cover all segment files and spare the superblock. So a segment that could not be read
- * is lost only if it still cannot, right after another one could. */
+/* An error can cover all segment files and spare the superblock. So a segment that could not be
+ * read is lost only if it still cannot, right after another one could. */
 static int confirm_loss(struct goblin *store, struct gb_segment *segment,
                         struct goblin_error *error)
 {

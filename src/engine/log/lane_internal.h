@@ -49,8 +49,8 @@ int gb_lane_seal(struct gb_lane *lane);
 int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait);
 
 /* Continues at `position` in a segment that recovery found unfinished, for the cleaner alone. Its
- * earlier records are in no summary, so it gets no footer. Locks the lane. False: the lane has opened
- * a newer segment. */
+ * earlier records are in no summary, so it gets no footer. Locks the lane. False: the lane has
+ * opened a newer segment. */
 bool gb_lane_resume(struct gb_lane *lane, struct gb_segment *segment, uint64_t position);
 
 /* Whether to turn to another segment; see gb_lane_ready. */

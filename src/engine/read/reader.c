@@ -384,8 +384,8 @@ static int wait_for(struct goblin_reader *reader, struct goblin_request *request
     return rc < 0 ? rc : answer;
 }
 
-/* A request that ended early keeps its place until its reads are in. A blocking call waits for that,
- * so that it is not refused because of the error before it. */
+/* A request that ended early keeps its place until its reads are in. A blocking call waits for
+ * that, so that it is not refused because of the error before it. */
 static int check_blocking(struct goblin_reader *reader, const struct goblin_request *request)
 {
     int rc = check(reader, request);

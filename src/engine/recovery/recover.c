@@ -137,8 +137,8 @@ static int read_payload(struct goblin *store, const struct gb_segment *segment, 
     return rc;
 }
 
-/* A footer is written only when its segment is durable, with all extents in it. An extent that fails
- * its checksums there has been damaged since, and its key must stay. */
+/* A footer is written only when its segment is durable, with all extents in it. An extent that
+ * fails its checksums there has been damaged since, and its key must stay. */
 static int verify_extent(struct goblin *store, const struct gb_extent *extent)
 {
     struct gb_tape tape;
@@ -348,7 +348,8 @@ static int replay_segment(struct goblin *store, struct gb_segment *segment,
     struct replay replay = {
         .store = store, .tape = &tape, .segment = segment, .discards = discards};
     tape.discarded = note_discard;
-    /* If the last process saw a sync fail, the page cache may show records that the device lacks. */
+    /* If the last process saw a sync fail, the page cache may show records that the device
+     * lacks. */
     (void)store->io->ops->file_advise_away(segment->file);
     atomic_store(&segment->laid_bytes, 0);
     segment->packing = (struct gb_packing){.overhead_bytes = 0};

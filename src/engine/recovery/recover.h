@@ -44,8 +44,8 @@ int gb_checkpoint_write(struct goblin *store, enum gb_checkpoint_kind kind);
 
 /* Loads objects of the newest checkpoint that is whole, as far as their segments are still what
  * they were. `covered`: one flag per slot, set for segments that need no replay. *exact: nothing
- * was written after it. *unusable: 0 if one was loaded, -ENOENT if there is none, else what is wrong
- * with it. Returns 0, or an error that ends the opening. */
+ * was written after it. *unusable: 0 if one was loaded, -ENOENT if there is none, else what is
+ * wrong with it. Returns 0, or an error that ends the opening. */
 int gb_checkpoint_load(struct goblin *store, bool *covered, bool *exact, int *unusable);
 
 /* Reads a drive's checkpoint. 0: it is whole; -ENOENT: there is none; else what is wrong, and
@@ -58,8 +58,8 @@ int gb_checkpoint_verify(struct goblin *store, const struct gb_drive *drive, uin
  * recovery, before the background threads start. */
 void gb_resume_if_stalled(struct goblin *store);
 
-/* The same for segments that an error closed early, once the drive works again. For the cleaner, when
- * it has no segment to move into. Returns whether it now has one. */
+/* The same for segments that an error closed early, once the drive works again. For the cleaner,
+ * when it has no segment to move into. Returns whether it now has one. */
 bool gb_resume_after_errors(struct goblin *store);
 
 /* ---- absent.c ------------------------------------------------------------------------------ */

@@ -61,7 +61,8 @@ static inline bool gb_fault_is_lack(int fault)
     }
 }
 
-/* An error of the system, as opposed to a verdict on bytes that were read (GOBLIN_ECORRUPT, ...). */
+/* An error of the system, as opposed to a verdict on bytes that were read (GOBLIN_ECORRUPT,
+ * ...). */
 static inline bool gb_fault_is_errno(int64_t result)
 {
     return result < 0 && result > GOBLIN_ENOTSTORE;

@@ -1,6 +1,6 @@
 /* A tail that rots, or that the drive does not give, behind a head that is in RAM: whoever was
- * handed the head hears of it, and so does goblin_load in store mode. Only a cache drops the object,
- * and only if it has rotted. */
+ * handed the head hears of it, and so does goblin_load in store mode. Only a cache drops the
+ * object, and only if it has rotted. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>

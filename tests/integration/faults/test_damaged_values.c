@@ -1,5 +1,5 @@
-/* In store mode a damaged or unreadable value keeps its key, whatever garbage collection and crashes
- * do, and garbage collection goes on around it. */
+/* In store mode a damaged or unreadable value keeps its key, whatever garbage collection and
+ * crashes do, and garbage collection goes on around it. */
 #include <errno.h>
 #include <string.h>
 

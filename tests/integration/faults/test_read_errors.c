@@ -1,5 +1,5 @@
-/* Runs of failed reads on real files, beginning at each read of an open or a repair in turn: whether
- * the call fails or not, everything stored is as it was. */
+/* Runs of failed reads on real files, beginning at each read of an open or a repair in turn:
+ * whether the call fails or not, everything stored is as it was. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>

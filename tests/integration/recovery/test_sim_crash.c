@@ -125,7 +125,8 @@ static void store__keeps_its_promises_through_crashes_that_broke_them(void **sta
         1101835523473,
         /* A segment whose sync had failed waited behind others that waited for it. */
         111,
-        /* The only space to recover in was that of segments which failed before their first record. */
+        /* The only space to recover in was that of segments which failed before their first
+         * record. */
         1541,
         /* A cache evicted on a drive that had not been probed yet. */
         1826,

@@ -66,9 +66,10 @@ void simdisk_fail_from_nth(struct gb_io *io, enum simdisk_kind kind, uint64_t n)
  * as on a drive that takes nothing more. NULL: no longer. */
 void simdisk_refuse_writes(struct gb_io *io, const char *dir);
 
-/* An outage: every operation whose kind is in `kinds` (bits 1u << kind; SIMDISK_ANY: all) fails with
- * `error`, a negative errno, until a call with `kinds` 0. Stored bytes are not touched, but failed
- * writes and syncs have their usual effects, except with -EMFILE, which never reaches the file. */
+/* An outage: every operation whose kind is in `kinds` (bits 1u << kind; SIMDISK_ANY: all) fails
+ * with `error`, a negative errno, until a call with `kinds` 0. Stored bytes are not touched, but
+ * failed writes and syncs have their usual effects, except with -EMFILE, which never reaches the
+ * file. */
 void simdisk_outage(struct gb_io *io, unsigned kinds, int error);
 
 /* Limits the outage that has just been started: `skip` of its operations still succeed, and it ends

@@ -77,8 +77,8 @@ static inline bool sim_file_lives(const struct simdisk *disk, const struct sim_f
 
 /* Every operation passes here once: it is counted, takes its time, and may meet its fault. */
 enum sim_gate simdisk_gate_locked(struct simdisk *disk, enum simdisk_kind kind);
-/* The same for what has no state of its own in a power cut: 0 or an error, the power being cut if it
- * is to be. */
+/* The same for what has no state of its own in a power cut: 0 or an error, the power being cut if
+ * it is to be. */
 int simdisk_pass_locked(struct simdisk *disk, enum simdisk_kind kind);
 void simdisk_power_cut_locked(struct simdisk *disk);
 

@@ -1,6 +1,6 @@
 /*
- * Damage to values in store mode: one stored bit of a payload is changed. The key must stay, through
- * garbage collection and crashes, and reads of that unit of it must return GOBLIN_ECORRUPT.
+ * Damage to values in store mode: one stored bit of a payload is changed. The key must stay,
+ * through garbage collection and crashes, and reads of that unit of it must return GOBLIN_ECORRUPT.
  *
  * Only values in segments with a footer are damaged: elsewhere recovery cannot tell damage from a
  * write that the crash interrupted, and discards the record.

@@ -2,8 +2,8 @@
  * Outages: for a stretch of time some kinds of disk operations fail, and then they work again.
  *
  * An outage excuses only this: a read that met a failure returns the error (a cache may miss), and
- * until the store has had RECOVERY_S seconds on a healthy disk, a write may return the error. No key
- * may go missing. Single failed operations (simrun.c, simfaults.c) fall under the same rules.
+ * until the store has had RECOVERY_S seconds on a healthy disk, a write may return the error. No
+ * key may go missing. Single failed operations (simrun.c, simfaults.c) fall under the same rules.
  *
  * The draws come from a generator of their own, so they do not change the operations of a seed.
  */

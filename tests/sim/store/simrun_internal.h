@@ -226,8 +226,8 @@ bool simfaults_explain(const struct simrun *run, const char *line);
 /* ---- simoutage.c --------------------------------------------------------------------------- */
 
 void simoutage_init(struct simrun *run);
-/* Around each attempt to open the store, which an outage of reads may hit. The second returns whether
- * one explains the result `rc`. */
+/* Around each attempt to open the store, which an outage of reads may hit. The second returns
+ * whether one explains the result `rc`. */
 void simoutage_before_open(struct simrun *run);
 bool simoutage_after_open(struct simrun *run, int rc);
 /* Before each operation: starts or ends an outage, and checks how the store copes. */
@@ -249,7 +249,8 @@ bool simoutage_hear(struct simrun *run, const char *line);
 /* ---- simdamage.c --------------------------------------------------------------------------- */
 
 void simdamage_init(struct simrun *run);
-/* Perhaps changes a stored byte of some values. The store has just been opened after a power cut. */
+/* Perhaps changes a stored byte of some values. The store has just been opened after a power
+ * cut. */
 void simdamage_draw(struct simrun *run);
 /* Whether a read of the value's bytes [from, until) meets a damaged unit. */
 bool simdamage_within(const struct simrun *run, const struct goblin_info *info, uint64_t from,
