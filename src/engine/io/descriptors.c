@@ -87,7 +87,7 @@ void gb_descriptors_init(struct gb_descriptors *pool)
     (void)pthread_mutex_unlock(&pools.lock);
 }
 
-void gb_descriptors_fini(struct gb_descriptors *pool)
+void gb_descriptors_give_up_share(struct gb_descriptors *pool)
 {
     (void)pthread_mutex_lock(&pools.lock);
     for (struct gb_descriptors **link = &pools.first; *link != NULL; link = &(*link)->next) {
@@ -99,6 +99,11 @@ void gb_descriptors_fini(struct gb_descriptors *pool)
     }
     rebalance_locked();
     (void)pthread_mutex_unlock(&pools.lock);
+}
+
+void gb_descriptors_fini(struct gb_descriptors *pool)
+{
+    gb_descriptors_give_up_share(pool);
     GB_ASSERT(pool->hand == NULL);
     if (atomic_load(&pool->base) != AT_FDCWD) {
         (void)close(atomic_load(&pool->base));

@@ -40,6 +40,8 @@ struct gb_descriptors {
 unsigned gb_descriptors_most(void);
 
 void gb_descriptors_init(struct gb_descriptors *pool);
+/* For a pool that will never hold a file. */
+void gb_descriptors_give_up_share(struct gb_descriptors *pool);
 /* All must have been closed. */
 void gb_descriptors_fini(struct gb_descriptors *pool);
 

@@ -660,5 +660,10 @@ int gb_io_uring_do_without(struct gb_io *io, goblin_log_fn log, void *log_arg)
     struct uring_io *made = io_of(io);
     made->log = log;
     made->log_arg = log_arg;
-    return gb_io_sync_create(&made->plain);
+    int rc = gb_io_sync_create(&made->plain);
+    if (rc == 0) {
+        /* It only supplies queues, for the files of this one. */
+        gb_descriptors_give_up_share(&((struct gb_real_io *)made->plain)->descriptors);
+    }
+    return rc;
 }
