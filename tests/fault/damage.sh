@@ -55,7 +55,7 @@ judge() { # what, most objects that may be lost, whether it must be refused, whe
     holds stale -eq 0
     local damaged=$(field failed)
     local lost=$((damaged + $(field missing)))
-    [ "$damaged" -eq 0 ] || holds fault -eq  # GOBLIN_ECORRUPT
+    [ "$damaged" -eq 0 ] || holds fault -eq -2004 # GOBLIN_ECORRUPT
     [ "$4" = no ] || holds missing -eq 0
     checks=$((checks + 1))
     [ "$lost" -le "$most" ] || fail "$1: $lost objects are lost, at most $most may be"

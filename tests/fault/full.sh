@@ -79,7 +79,7 @@ else
 fi
 load_end
 
-corrupt= # GOBLIN_ECORRUPT
+corrupt=-2004 # GOBLIN_ECORRUPT
 for io in uring sync; do
     echo "== files cut off: $io"
     rm -rf disk/* log said

@@ -141,7 +141,7 @@ class Store(Servers):
 
     def test_a_refusal_in_the_middle_of_a_long_body_is_sent_at_once(self):
         piece = b"100000\r\n" + bytes(0x100000) + b"\r\n"
-        for limit, status, pieces in ("1M", 413, 2), ("1G", 507, 160):
+        for limit, status, pieces in ("1M", 413, 2), ("1G", 413, 160):
             port = self.serve(limit, "--http", "127.0.0.1:0", "--store-mode", "store",
                               "--max-value", limit).ports["http"]
             with connect(port) as client:
