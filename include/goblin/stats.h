@@ -79,7 +79,7 @@ extern "C" {
     X(left_expired, "objects dropped after their expiry")                                          \
     X(left_disk, "objects evicted for lack of disk")                                               \
     X(left_ram, "objects evicted for lack of RAM")                                                 \
-    X(left_bad, "objects that a cache dropped because of damage")                                       \
+    X(left_bad, "objects that a cache dropped because of damage")                                  \
     X(left_drive, "objects known to be lost with a drive or segment")                              \
     X(left_admission, "objects dropped from RAM that were never written to disk")                  \
     X(admission_refused, "values kept in RAM only")                                                \

@@ -295,6 +295,32 @@ static struct gb_segment *find_at_hand_locked(struct gb_segments *segments, unsi
                                         : find_free_locked(segments, true);
 }
 
+/* Forgets the segment's last generation. */
+static void reset_locked(struct gb_segment *segment)
+{
+    segment->used_bytes = 0;
+    segment->packing = (struct gb_packing){.overhead_bytes = 0};
+    segment->guarded = false;
+    segment->stuck = false;
+    segment->cleaning.phase = GB_PHASE_NONE;
+    segment->cleaning.failures = 0;
+    segment->cleaning.collect = segment->cleaning.rewrite = (struct gb_backoff){0};
+    segment->has_rooms = false;
+    segment->outlived = false;
+    atomic_store(&segment->dirty, false);
+    atomic_store(&segment->unsafe, false);
+    atomic_store(&segment->failing, false);
+    atomic_store(&segment->lack, 0);
+    atomic_store(&segment->written, 0);
+    atomic_store(&segment->live_bytes, 0);
+    atomic_store(&segment->laid_bytes, 0);
+    atomic_store(&segment->kept_bytes, 0);
+    atomic_store(&segment->batch, 0);
+    atomic_store(&segment->marked_end, 0);
+    atomic_store(&segment->records, 0);
+    atomic_store(&segment->cleaning.error, 0);
+}
+
 int gb_segments_take(struct gb_segments *segments, const struct gb_taking *taking,
                      struct gb_segment **out)
 {
@@ -323,27 +349,7 @@ int gb_segments_take(struct gb_segments *segments, const struct gb_taking *takin
     segment->lane = (uint8_t)lane;
     segment->generation = taking->generation;
     segment->salt = salt;
-    segment->used_bytes = 0;
-    segment->packing = (struct gb_packing){.overhead_bytes = 0};
-    segment->guarded = false;
-    segment->stuck = false;
-    segment->cleaning.phase = GB_PHASE_NONE;
-    segment->cleaning.failures = 0;
-    segment->cleaning.collect = segment->cleaning.rewrite = (struct gb_backoff){0};
-    segment->has_rooms = false;
-    segment->outlived = false;
-    atomic_store(&segment->dirty, false);
-    atomic_store(&segment->unsafe, false);
-    atomic_store(&segment->failing, false);
-    atomic_store(&segment->lack, 0);
-    atomic_store(&segment->written, 0);
-    atomic_store(&segment->live_bytes, 0);
-    atomic_store(&segment->laid_bytes, 0);
-    atomic_store(&segment->kept_bytes, 0);
-    atomic_store(&segment->batch, 0);
-    atomic_store(&segment->marked_end, 0);
-    atomic_store(&segment->records, 0);
-    atomic_store(&segment->cleaning.error, 0);
+    reset_locked(segment);
     (void)pthread_mutex_unlock(&segments->lock);
 
     int rc = gb_segment_open_file(segments, segment, true);

@@ -68,72 +68,73 @@ static void store__keeps_its_promises_of_batches_through_fixed_crashes(void **st
 }
 
 /* Each of these has found a defect. */
+static const uint64_t defect_seeds[] = {
+    /* A summary grew while its lane waited for room, into the second header. */
+    2061,
+    7001752,
+    /* An extent left of what a cache had forgotten when it expired. */
+    90000852,
+    90000956,
+    /* A drive was a step ahead of the others, and then missing. */
+    7000673,
+    /* A put waited for ever behind a failing segment that was kept for what is moved. */
+    300002299,
+    /* A segment was sealed with a write in flight that then failed, and got a footer. */
+    1102035474089,
+    /* Others left a cache two files, and nothing to evict but what it was filling. */
+    8800002354,
+    /* A segment had been emptied and could not be wiped: the next opening read it. */
+    8900006922,
+    8900007716,
+    8900000469,
+    8900005641,
+    /* An expiry was on a drive that failed when a cache forgot what it expired. */
+    3736888587,
+    /* A stream went on in a segment of which both headers had been refused. */
+    5512005560,
+    /* Others filled the file system, and a lane had no segment for its deletes. */
+    200715,
+    201253,
+    /* Files that a crash had left short passed for room that deletes have. */
+    201404,
+    /* A delete, and an amendment, rested on a batch that was not safe. */
+    SIMRUN_WITH_BATCHES + 103,
+    /* A batch had nothing to delete, because of one that a crash took back. */
+    SIMRUN_WITH_BATCHES + 1000511,
+    /* A segment was freed whose contents a batch had replaced, which was not there. */
+    SIMRUN_WITH_BATCHES + 1001308,
+    /* What a batch had put expired, and was deleted for good before the batch was safe. */
+    SIMRUN_WITH_BATCHES + 1002942,
+    /* The first note of all was torn. */
+    SIMRUN_WITH_BATCHES + 3002974,
+    /* A delete left with the oldest segment, which then could not be wiped. */
+    SIMRUN_WITH_BATCHES + 4001127,
+    /* What had come to nothing could not be said on a drive that took no more. */
+    SIMRUN_WITH_BATCHES + 4005966,
+    /* Both blocks of a first identity were torn, one crash after the other. */
+    SIMRUN_WITH_BATCHES + 1002171,
+    /* Two blocks that shared a record failed, the second after the first was forgotten. */
+    1103138975433,
+    /* A drive came back that an unfinished opening had missed, and another one was lost. */
+    1103138976043,
+    /* A lost drive had all free segments: a cache evicts, and a store refuses even deletes. */
+    1101835522929,
+    1101835523473,
+    /* A segment whose sync had failed waited behind others that waited for it. */
+    111,
+    /* The only space to recover in was that of segments which failed before their first
+     * record. */
+    1541,
+    /* A cache evicted on a drive that had not been probed yet. */
+    1826,
+};
+
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)
 {
     (void)state;
-    static const uint64_t seeds[] = {
-        /* A summary grew while its lane waited for room, into the second header. */
-        2061,
-        7001752,
-        /* An extent left of what a cache had forgotten when it expired. */
-        90000852,
-        90000956,
-        /* A drive was a step ahead of the others, and then missing. */
-        7000673,
-        /* A put waited for ever behind a failing segment that was kept for what is moved. */
-        300002299,
-        /* A segment was sealed with a write in flight that then failed, and got a footer. */
-        1102035474089,
-        /* Others left a cache two files, and nothing to evict but what it was filling. */
-        8800002354,
-        /* A segment had been emptied and could not be wiped: the next opening read it. */
-        8900006922,
-        8900007716,
-        8900000469,
-        8900005641,
-        /* An expiry was on a drive that failed when a cache forgot what it expired. */
-        3736888587,
-        /* A stream went on in a segment of which both headers had been refused. */
-        5512005560,
-        /* Others filled the file system, and a lane had no segment for its deletes. */
-        200715,
-        201253,
-        /* Files that a crash had left short passed for room that deletes have. */
-        201404,
-        /* A delete, and an amendment, rested on a batch that was not safe. */
-        SIMRUN_WITH_BATCHES + 103,
-        /* A batch had nothing to delete, because of one that a crash took back. */
-        SIMRUN_WITH_BATCHES + 1000511,
-        /* A segment was freed whose contents a batch had replaced, which was not there. */
-        SIMRUN_WITH_BATCHES + 1001308,
-        /* What a batch had put expired, and was deleted for good before the batch was safe. */
-        SIMRUN_WITH_BATCHES + 1002942,
-        /* The first note of all was torn. */
-        SIMRUN_WITH_BATCHES + 3002974,
-        /* A delete left with the oldest segment, which then could not be wiped. */
-        SIMRUN_WITH_BATCHES + 4001127,
-        /* What had come to nothing could not be said on a drive that took no more. */
-        SIMRUN_WITH_BATCHES + 4005966,
-        /* Both blocks of a first identity were torn, one crash after the other. */
-        SIMRUN_WITH_BATCHES + 1002171,
-        /* Two blocks that shared a record failed, the second after the first was forgotten. */
-        1103138975433,
-        /* A drive came back that an unfinished opening had missed, and another one was lost. */
-        1103138976043,
-        /* A lost drive had all free segments: a cache evicts, and a store refuses even deletes. */
-        1101835522929,
-        1101835523473,
-        /* A segment whose sync had failed waited behind others that waited for it. */
-        111,
-        /* The only space to recover in was that of segments which failed before their first
-         * record. */
-        1541,
-        /* A cache evicted on a drive that had not been probed yet. */
-        1826,
-    };
     struct simrun_result sum = {0};
-    for (size_t i = 0; i < sizeof(seeds) / sizeof(seeds[0]); i++) {
-        run_seeds(seeds[i], 1, &sum);
+    for (size_t i = 0; i < sizeof(defect_seeds) / sizeof(defect_seeds[0]); i++) {
+        run_seeds(defect_seeds[i], 1, &sum);
     }
 }
 

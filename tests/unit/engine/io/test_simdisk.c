@@ -749,29 +749,6 @@ static void power_cut__never_invents_bytes(void **state)
     }
 }
 
-static void outage__fails_its_kinds_with_its_error_until_it_ends(void **state)
-{
-    (void)state;
-    struct gb_file *file;
-    struct gb_io *io = disk_with_file(1, 512, &file);
-    char byte = 0;
-    simdisk_outage(io, 1u << SIMDISK_READ | 1u << SIMDISK_SYNC, -ENOMEM);
-    for (unsigned i = 0; i < 3; i++) {
-        assert_int_equal(io->ops->file_read(file, &byte, 1, 0), -ENOMEM);
-        assert_int_equal(io->ops->file_sync(file), -ENOMEM);
-        assert_int_equal(io->ops->file_write(file, "n", 1, 1), 1);
-    }
-    simdisk_outage(io, 1u << SIMDISK_ANY, -EMFILE);
-    assert_int_equal(io->ops->file_write(file, "n", 1, 0), -EMFILE);
-    assert_int_equal(io->ops->unlink(io, "f"), -EMFILE);
-    simdisk_outage(io, 0, 0);
-    assert_int_equal(io->ops->file_read(file, &byte, 1, 0), 1);
-    assert_int_equal(byte, 'o');
-    assert_int_equal(counts_of(io).failed, 8);
-    io->ops->file_close(file);
-    io->ops->destroy(io);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -788,7 +765,6 @@ int main(void)
         cmocka_unit_test(queue_sync__covers_only_what_was_taken_before_it),
         cmocka_unit_test(crash_process__keeps_what_completed_and_half_of_what_did_not),
         cmocka_unit_test(fail_nth__fails_that_operation_once),
-        cmocka_unit_test(outage__fails_its_kinds_with_its_error_until_it_ends),
         cmocka_unit_test(fail_nth__reaches_into_queues),
         cmocka_unit_test(failed_write__may_have_written_any_of_its_sectors),
         cmocka_unit_test(failed_sync__is_not_made_good_by_the_next_one),

@@ -60,11 +60,39 @@ static void drive__refuses_writes_alone_and_to_its_files_alone(void **state)
     io->ops->destroy(io);
 }
 
+static void outage__fails_its_kinds_with_its_error_until_it_ends(void **state)
+{
+    (void)state;
+    struct gb_io *io = simdisk_create(1);
+    struct gb_file *file = make_file(io, "f");
+    assert_int_equal(io->ops->file_write(file, "oo", 2, 0), 2);
+    assert_int_equal(io->ops->file_sync(file), 0);
+    char byte = 0;
+    simdisk_outage(io, 1u << SIMDISK_READ | 1u << SIMDISK_SYNC, -ENOMEM);
+    for (unsigned i = 0; i < 3; i++) {
+        assert_int_equal(io->ops->file_read(file, &byte, 1, 0), -ENOMEM);
+        assert_int_equal(io->ops->file_sync(file), -ENOMEM);
+        assert_int_equal(io->ops->file_write(file, "n", 1, 1), 1);
+    }
+    simdisk_outage(io, 1u << SIMDISK_ANY, -EMFILE);
+    assert_int_equal(io->ops->file_write(file, "n", 1, 0), -EMFILE);
+    assert_int_equal(io->ops->unlink(io, "f"), -EMFILE);
+    simdisk_outage(io, 0, 0);
+    assert_int_equal(io->ops->file_read(file, &byte, 1, 0), 1);
+    assert_int_equal(byte, 'o');
+    struct simdisk_counts counts;
+    simdisk_counts(io, &counts);
+    assert_int_equal(counts.failed, 8);
+    io->ops->file_close(file);
+    io->ops->destroy(io);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(fill__leaves_so_much_and_takes_nothing_away),
         cmocka_unit_test(drive__refuses_writes_alone_and_to_its_files_alone),
+        cmocka_unit_test(outage__fails_its_kinds_with_its_error_until_it_ends),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
