@@ -70,7 +70,7 @@ static int begin(struct goblin_writer **out, struct goblin *store, const struct 
                  struct goblin_slice key, uint64_t size, const struct goblin_put_options *options)
 {
     struct goblin_writer *writer = calloc(1, sizeof(*writer) + key.len);
-    void *head = malloc(gb_max(store->options.head_bytes, options->meta.len));
+    void *head = malloc(gb_max(store->options.head_bytes, GOBLIN_META_MAX));
     if (writer == NULL || head == NULL) {
         give_buffers(store, buffers);
         free(writer);
