@@ -95,6 +95,7 @@ for io in uring sync; do
     first=$(find disk/store -name '*.seg' -size +0 | sort | head -n 1)
     truncate -s 100K "$first"
     tell read 0 120 && none_missing && holds failed -ge 1
+    cut=$(field failed)
     holds fault -eq $corrupt
     pass test "$(field right)" -ge 60
     tell read 200 100 && whole
@@ -110,8 +111,10 @@ for io in uring sync; do
     truncate -s 1M "$second"
     tell open "$work/disk/store" memory=64M io=$io && holds rc -ge 0
     took_under ms 2000
-    tell verify written && none_missing && holds fault -eq $corrupt
+    # The emptied file has lost its keys too; those of the shortened one stay.
+    tell verify written && sound && holds missing -eq "$cut" && holds fault -eq $corrupt
     pass test "$(field right)" -ge 100
+    tell stats left_drive && holds left_drive -eq "$cut"
     tell put 500 40 100K 200K written && whole
     tell read 500 40 && whole
     ok close
