@@ -9,6 +9,7 @@
 
 #include "engine/disk/file_list.h"
 #include "engine/disk/segment_hold.h"
+#include "engine/gc/catch_up.h"
 #include "engine/gc/expire.h"
 #include "engine/gc/reclaim.h"
 #include "engine/gc/release.h"
@@ -24,13 +25,14 @@
 #include "engine/recovery/tenancy.h"
 #include "engine/write/admission.h"
 
-#define ROUND_NS       50000000
-#define ROUND_NS_LEAST 1000000
-#define SEAL_NS        200000000
-#define HELD_SHARE     4u
-#define SMALL_SEGMENT  (16 * GB_MIB)
-#define PREFAULT_BYTES (32u << 20)         /* of RAM, beyond the blocks in use */
-#define IDLE_NS        INT64_C(2000000000) /* buffers unused for this long are given back */
+#define ROUND_NS        50000000
+#define ROUND_NS_LEAST  1000000
+#define SEAL_NS         200000000
+#define RECOVERY_ROUNDS 4u /* a probe, a rescue, a rewrite and garbage collection, in turn */
+#define HELD_SHARE      4u
+#define SMALL_SEGMENT   (16 * GB_MIB)
+#define PREFAULT_BYTES  (32u << 20)         /* of RAM, beyond the blocks in use */
+#define IDLE_NS         INT64_C(2000000000) /* buffers unused for this long are given back */
 
 static void keep_lanes(struct goblin *store)
 {
@@ -166,6 +168,7 @@ static void write_records(struct goblin *store)
     if (backoff->pause_ms > 0 && !gb_backoff_is_due(backoff, gb_device_now_ms(store))) {
         return;
     }
+    gb_catch_up_round(store);
     int expired = gb_expire_some(store);
     int settled = gb_batches_round(store);
     int listed = gb_file_list_update(&store->segments);
@@ -370,6 +373,25 @@ void gb_keeper_stop(struct goblin *store)
     join(&store->cleaner);
     join(&store->sealer);
     join(&store->keeper);
+}
+
+static bool has_write_errors(struct goblin *store)
+{
+    bool any = atomic_load(&store->segments.failing_count) > 0 || !gb_device_can_write(store);
+    for (unsigned i = 0; i < store->drive_count; i++) {
+        any |= gb_outage_is_possible(&store->drives[i].write_outage);
+    }
+    return any;
+}
+
+void gb_keeper_recover(struct goblin *store)
+{
+    atomic_store(&store->keeper_stop, false);
+    for (unsigned i = 0; i < RECOVERY_ROUNDS && has_write_errors(store); i++) {
+        store->cleaning.skipped_ms += GB_BACKOFF_MAX_MS;
+        gb_keeper_round(store);
+    }
+    atomic_store(&store->keeper_stop, true);
 }
 
 void gb_keeper_finish(struct goblin *store)

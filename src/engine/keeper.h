@@ -18,6 +18,9 @@ void gb_keeper_stop(struct goblin *store);
 /* Stops the threads, and frees the segments that the cleaner had yet to free. Blocks. */
 void gb_keeper_finish(struct goblin *store);
 
+/* After gb_keeper_stop: if writes have failed, tries to recover now, without the pauses. Blocks. */
+void gb_keeper_recover(struct goblin *store);
+
 /* What keeper and cleaner do each time they wake, but for checkpoints. Blocks. */
 void gb_keeper_round(struct goblin *store);
 

@@ -11,6 +11,7 @@
 #include "engine/core/store.h"
 #include "engine/disk/config.h"
 #include "engine/disk/drive.h"
+#include "engine/gc/catch_up.h"
 #include "engine/gc/expire.h"
 #include "engine/gc/relocate.h"
 #include "engine/io/descriptors.h"
@@ -431,6 +432,7 @@ int gb_native_open(struct goblin **out, const struct goblin_options *options,
     if (rc >= 0 && !options->read_only) {
         gb_pending_open(*out);
         gb_expire_count_at_open(*out);
+        gb_catch_up_prepare(*out);
         gb_tenancy_serve(*out);
         int started = gb_keeper_start(*out);
         if (started < 0) {
@@ -455,6 +457,8 @@ int goblin_close(struct goblin *store)
     int rc = 0;
     if (!store->options.read_only) {
         gb_tenancy_stop_serving(store);
+        gb_keeper_recover(store);
+        gb_catch_up_finish(store);
         gb_admission_round(store);
         (void)gb_batches_ripe(store); /* so that the checkpoint has nothing to lay */
         for (unsigned i = 0; i < store->lane_count; i++) {

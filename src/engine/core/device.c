@@ -129,5 +129,6 @@ int gb_device_cleaning_error(struct goblin *store, uint32_t reserve)
 
 int64_t gb_device_now_ms(const struct goblin *store)
 {
-    return store->cleaner.running ? gb_now_ns() / 1000000 : gb_store_clock_ms(store);
+    return store->cleaner.running ? gb_now_ns() / 1000000
+                                  : gb_store_clock_ms(store) + store->cleaning.skipped_ms;
 }

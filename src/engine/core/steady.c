@@ -52,7 +52,7 @@ void gb_steady_init(struct gb_steady *steady, const struct goblin_options *optio
     steady->corrected_skew_ms = -recorded->set_back_ms;
     atomic_init(&steady->boot_ms, boot_ms + skew_ms);
     atomic_init(&steady->skew_ms, skew_ms);
-    atomic_init(&steady->may_catch_up, skew_ms > 0);
+    atomic_init(&steady->phase, skew_ms > 0 ? GB_STEADY_BEHIND : GB_STEADY_SETTLED);
 }
 
 static void follow_step_locked(struct gb_steady *steady, const struct goblin_options *options)
@@ -62,12 +62,17 @@ static void follow_step_locked(struct gb_steady *steady, const struct goblin_opt
         return;
     }
     int64_t downtime_ms = steady->corrected_skew_ms - skew_ms;
-    if (downtime_ms >= 0 && atomic_load(&steady->may_catch_up)) {
+    int phase = atomic_load(&steady->phase);
+    if (downtime_ms >= 0 && phase == GB_STEADY_BEHIND) {
         atomic_fetch_add(&steady->boot_ms, downtime_ms);
         atomic_store(&steady->skew_ms, steady->corrected_skew_ms);
-        atomic_store(&steady->may_catch_up, false);
-    } else {
-        atomic_store(&steady->skew_ms, skew_ms);
+        atomic_store(&steady->phase, GB_STEADY_SETTLED);
+        return;
+    }
+    atomic_store(&steady->skew_ms, skew_ms);
+    if (downtime_ms >= 0 && phase == GB_STEADY_MIXED) {
+        steady->owed_ms = downtime_ms;
+        atomic_store(&steady->phase, downtime_ms > 0 ? GB_STEADY_OWING : GB_STEADY_SETTLED);
     }
 }
 
@@ -89,13 +94,16 @@ int64_t gb_steady_import(struct gb_steady *steady, const struct goblin_options *
                          int64_t expires_ms)
 {
     (void)gb_steady_now_ms(steady, options);
-    if (atomic_load_explicit(&steady->may_catch_up, memory_order_acquire)) {
+    if (atomic_load(&steady->phase) == GB_STEADY_BEHIND) {
+        int behind = GB_STEADY_BEHIND;
         (void)pthread_mutex_lock(&steady->lock);
-        atomic_store(&steady->may_catch_up, false);
+        (void)atomic_compare_exchange_strong(&steady->phase, &behind, GB_STEADY_MIXED);
         (void)pthread_mutex_unlock(&steady->lock);
     }
-    return gb_steady_shift(expires_ms,
-                           atomic_load_explicit(&steady->skew_ms, memory_order_relaxed));
+    bool settled = atomic_load(&steady->phase) == GB_STEADY_SETTLED;
+    expires_ms =
+        gb_steady_shift(expires_ms, atomic_load_explicit(&steady->skew_ms, memory_order_relaxed));
+    return settled ? expires_ms : expires_ms | 1;
 }
 
 int64_t gb_steady_snapshot(struct gb_steady *steady, const struct goblin_options *options,

@@ -8,7 +8,8 @@
  *
  * The store's time starts at the clock, unless that has been set back since the store last ran. It
  * then continues where it stopped, and the downtime is unknown until the clock is corrected. If no
- * expiry has been set by then, the store's time catches up; otherwise that would end them early.
+ * expiry has been set by then, the store's time catches up. That would end newer expiries early, so
+ * otherwise the older ones are shortened one by one (gc/catch_up.h).
  */
 #ifndef GB_ENGINE_STEADY_H
 #define GB_ENGINE_STEADY_H
@@ -21,12 +22,20 @@
 
 #include "engine/format/format_state.h"
 
+enum gb_steady_phase {
+    GB_STEADY_SETTLED,
+    GB_STEADY_BEHIND, /* the clock was behind at the open, and no expiry has been set since */
+    GB_STEADY_MIXED,  /* some have */
+    GB_STEADY_OWING,  /* and then the clock was corrected: `owed_ms` is the downtime */
+};
+
 struct gb_steady {
     pthread_mutex_t lock;    /* for changing the atomics; a leaf */
     _Atomic int64_t boot_ms; /* the store's time when CLOCK_BOOTTIME was zero; relaxed */
     _Atomic int64_t skew_ms; /* relaxed: a number by itself */
-    /* Cleared with release after the last change of boot_ms; gb_steady_import acquires it. */
-    _Atomic bool may_catch_up;
+    _Atomic int phase;       /* enum gb_steady_phase; stored after boot_ms and owed_ms */
+    int64_t owed_ms;
+    uint64_t cursor;           /* of the walk that shortens older expiries; the cleaner's */
     int64_t set_back_ms;       /* how far the clock was behind at the open */
     int64_t corrected_skew_ms; /* the skew once it has made up for that */
     int64_t recorded_ms;       /* the clock when it was last written to STATE; under its lock */
@@ -42,6 +51,12 @@ int64_t gb_steady_now_ms(struct gb_steady *steady, const struct goblin_options *
 /* Turns an expiry by the clock into the store's time. */
 int64_t gb_steady_import(struct gb_steady *steady, const struct goblin_options *options,
                          int64_t expires_ms);
+
+/* Unless the phase is GB_STEADY_SETTLED: whether an item's expiry was set before the open. */
+static inline bool gb_steady_is_older(int64_t expires_ms)
+{
+    return expires_ms != 0 && expires_ms % 2 == 0;
+}
 
 /* What to record for the next open, together with the skew that it returns. */
 int64_t gb_steady_snapshot(struct gb_steady *steady, const struct goblin_options *options,

@@ -42,6 +42,7 @@ struct gb_cleaning {
     struct gb_moving moving;
     struct gb_backoff prepare; /* after making a segment file failed */
     struct gb_backoff records; /* after recording expiries, batches or files failed */
+    int64_t skipped_ms;        /* of back-offs, by a close */
     uint64_t expire_cursor;    /* over the index */
     _Atomic uint32_t failures; /* rises when there was nothing to reclaim */
     _Atomic uint32_t waiting;  /* writers, for a free segment */

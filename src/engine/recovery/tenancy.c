@@ -146,9 +146,7 @@ void gb_tenancy_begin(struct goblin *store)
 
 void gb_tenancy_succeed(struct goblin *store, const struct goblin *old)
 {
-    const struct gb_state_clock clock = store->state.clock;
     store->state = old->state;
-    store->state.clock = clock;
     store->state.skews.count = 0; /* the copies got their expiries by the clock */
     store->keeps_keys = old->keeps_keys;
     (void)gb_state_write(store->drives, store->drive_count, &store->state, true, true);

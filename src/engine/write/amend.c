@@ -13,6 +13,7 @@ static const struct goblin_put_options no_options;
 struct change {
     const struct goblin_put_options *options; /* condition, if_version, durability, nowait */
     const struct goblin_amendment *amendment; /* NULL: it is deleted */
+    int64_t shorten_ms;                       /* see gb_amend_shorten */
     struct goblin_info *before;               /* out, unless NULL */
     struct gb_cursor *cursor;                 /* the lane's */
     struct gb_append append;
@@ -51,6 +52,9 @@ static int apply(struct goblin *store, struct gb_locked *locked, struct gb_item 
     const struct gb_record was = *record;
     if ((amendment->what & GOBLIN_AMEND_EXPIRES) != 0) {
         record->expires_ms = gb_put_expiry(store, amendment->expires_ms);
+    }
+    if (change->shorten_ms > 0 && gb_steady_is_older(was.expires_ms)) {
+        record->expires_ms = gb_steady_shift(was.expires_ms, -change->shorten_ms) | 1;
     }
     if ((amendment->what & GOBLIN_AMEND_FLAGS) != 0) {
         record->flags = amendment->flags;
@@ -261,6 +265,20 @@ int gb_native_amend(struct goblin *store, struct goblin_slice key,
         rc = carry_out(store, key, &change);
     }
     return rc;
+}
+
+int gb_amend_shorten(struct goblin *store, struct goblin_slice key, int64_t by_ms, bool nowait)
+{
+    static const struct goblin_amendment nothing;
+    const struct goblin_put_options options = {.durability = GOBLIN_DURABILITY_NONE,
+                                               .nowait = nowait};
+    struct change change = {
+        .options = &options,
+        .amendment = &nothing,
+        .shorten_ms = by_ms,
+        .append = {.record = {.type = GB_RECORD_META}},
+    };
+    return carry_out(store, key, &change);
 }
 
 int goblin_touch(struct goblin *store, struct goblin_slice key, int64_t expires_ms,

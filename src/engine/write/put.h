@@ -45,6 +45,10 @@ int gb_check_condition(const struct goblin_put_options *options, const struct gb
  * have held. They are gone then, and it is worth another try. No lock is held. */
 bool gb_put_purged(struct goblin *store, int answer);
 
+/* Takes `by_ms`, which is positive, from an expiry that is older than the open (gc/catch_up.h).
+ * Returns as goblin_amend. */
+int gb_amend_shorten(struct goblin *store, struct goblin_slice key, int64_t by_ms, bool nowait);
+
 /* Counts what was to be done without waiting and cannot be; -EAGAIN. */
 int gb_would_wait(struct goblin *store);
 

@@ -183,6 +183,41 @@ static void clock_behind_at_open__keeps_the_ttls_that_were_set_meanwhile(void **
     }
 }
 
+static void clock_behind_at_open__counts_the_downtime_only_for_older_ttls(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    open_and_put(fixture);
+    put(fixture, TOUCHED, HOUR_MS);
+    reopen_after_step(fixture, HOUR_MS - YEAR_MS);
+    put(fixture, LATE, HOUR_MS / 2);
+    struct gb_key key;
+    assert_int_equal(goblin_touch(fixture->store, gb_key_at(&key, TOUCHED),
+                                  stepped_clock(NULL) + 3 * HOUR_MS, GOBLIN_DURABILITY_NONE),
+                     GOBLIN_OK);
+    ahead_ms += YEAR_MS;
+    for (unsigned i = 0; i < 3; i++) {
+        gb_fixture_reopen(fixture);
+        expect_left(fixture, EARLY, HOUR_MS);
+        expect_left(fixture, LATE, HOUR_MS / 2);
+        expect_left(fixture, TOUCHED, 3 * HOUR_MS);
+        gb_fixture_expect_none(fixture, PAST);
+    }
+}
+
+static void clock_behind_at_open__is_remembered_through_a_resize(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    open_and_put(fixture);
+    reopen_after_step(fixture, -YEAR_MS);
+    gb_fixture_close(fixture);
+    fixture->options.size_bytes *= 2;
+    const struct goblin_resize_options resize = {.store = &fixture->options};
+    assert_int_equal(goblin_resize(&resize, NULL), GOBLIN_OK);
+    ahead_ms += YEAR_MS + HOUR_MS;
+    gb_fixture_open(fixture);
+    expect_left(fixture, EARLY, HOUR_MS);
+}
+
 static void clock_behind_at_open__may_be_corrected_between_opens(void **state)
 {
     struct gb_fixture *fixture = *state;
@@ -228,6 +263,8 @@ int main(void)
         ON_FILES(step__is_applied_once_by_a_resize),
         ON_FILES(clock_behind_at_open__counts_the_downtime_once_corrected),
         ON_FILES(clock_behind_at_open__keeps_the_ttls_that_were_set_meanwhile),
+        ON_FILES(clock_behind_at_open__counts_the_downtime_only_for_older_ttls),
+        ON_FILES(clock_behind_at_open__is_remembered_through_a_resize),
         ON_FILES(clock_behind_at_open__may_be_corrected_between_opens),
         ON_FILES(clock_ahead_until_a_close__does_not_stretch_ttls),
         ON_FILES(open__counts_the_objects_that_have_expired),

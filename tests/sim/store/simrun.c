@@ -295,12 +295,15 @@ static enum simcrash close_store(struct simrun *run)
     bool given_up = simfaults_given_up(run);
     struct goblin *store = run->store;
     run->store = NULL;
+    uint64_t failures = simrun_failures(run);
     int rc = goblin_close(store);
+    /* A close does not wait for a back-off: it fails only if the disk still does. */
+    bool healthy = simrun_failures(run) == failures && !run->faults.was_full;
     simdisk_cut_at_nth(run->disk, SIMDISK_ANY, 0);
     simrun_trace(run, "close: %d", rc);
     if (rc == GOBLIN_OK) {
         simfaults_all_synced(run, given_up);
-    } else if (!simrun_dark(run) && !simoutage_explains_sync(run, rc)) {
+    } else if (!simrun_dark(run) && (healthy || !simoutage_explains_sync(run, rc))) {
         (void)simrun_fail(run, "close: %s", goblin_strerror(rc));
     }
     run->result->clean_closes += rc == GOBLIN_OK;

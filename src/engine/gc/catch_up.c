@@ -1,0 +1,87 @@
+/* Taking the downtime from the TTLs that are older than the open: see catch_up.h. */
+#include "engine/gc/catch_up.h"
+
+#include <string.h>
+
+#include "engine/index/item_make.h"
+#include "engine/write/put.h"
+
+#define ROUND_STEPS 20000u /* buckets and objects */
+
+static void make_even(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    (void)arg;
+    (void)locked;
+    struct gb_record record = {0};
+    gb_item_tell(item, &record);
+    if (record.expires_ms % 2 != 0) {
+        record.expires_ms = gb_steady_shift(record.expires_ms, -1);
+        gb_item_amend(item, &record);
+    }
+}
+
+void gb_catch_up_prepare(struct goblin *store)
+{
+    if (atomic_load(&store->uptime.steady.phase) != GB_STEADY_BEHIND) {
+        return;
+    }
+    uint64_t cursor = 0;
+    do {
+        gb_index_scan_bucket(store->index, &cursor, make_even, NULL);
+    } while (cursor != 0);
+}
+
+struct found_key {
+    struct goblin *store;
+    size_t len; /* 0: none */
+    unsigned char bytes[GOBLIN_KEY_MAX];
+};
+
+static void find_older(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    (void)locked;
+    struct found_key *key = arg;
+    int64_t expires_ms = gb_item_expiry(item);
+    if (key->len == 0 && gb_steady_is_older(expires_ms) &&
+        !gb_store_expired(key->store, expires_ms)) {
+        key->len = gb_item_key_len(item);
+        memcpy(key->bytes, gb_item_key(item), key->len);
+    }
+}
+
+/* After an error, the next call goes on from the same object. */
+static void walk(struct goblin *store, uint64_t steps, bool nowait)
+{
+    struct gb_steady *steady = &store->uptime.steady;
+    int rc = 0;
+    for (; rc >= 0 && steps > 0 && atomic_load(&steady->phase) == GB_STEADY_OWING; steps--) {
+        struct found_key key;
+        uint64_t next = steady->cursor;
+        key.store = store;
+        key.len = 0;
+        gb_index_scan_bucket(store->index, &next, find_older, &key);
+        if (key.len > 0) {
+            rc = gb_amend_shorten(store, (struct goblin_slice){key.bytes, key.len}, steady->owed_ms,
+                                  nowait);
+            continue;
+        }
+        steady->cursor = next;
+        if (next == 0) {
+            atomic_store(&steady->phase, GB_STEADY_SETTLED);
+        }
+    }
+}
+
+void gb_catch_up_round(struct goblin *store)
+{
+    if (store->options.steady_expiry) {
+        (void)gb_store_now_ms(store); /* notices a correction */
+        walk(store, ROUND_STEPS, true);
+    }
+}
+
+void gb_catch_up_finish(struct goblin *store)
+{
+    gb_catch_up_round(store);
+    walk(store, UINT64_MAX, false);
+}
