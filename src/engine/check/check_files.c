@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "engine/check/check_internal.h"
+#include "engine/disk/drive_files.h"
 #include "engine/disk/drive_read.h"
 #include "engine/disk/tape.h"
 #include "engine/format/format_pending.h"
@@ -44,18 +45,6 @@ struct listing {
     const struct gb_drive *drive;
 };
 
-static bool is_segment_of(const struct gb_drive *drive, const char *name)
-{
-    char again[32];
-    const struct gb_identity *identity = &drive->identity;
-    unsigned long slot = strtoul(name, NULL, 10);
-    if (slot < identity->first_slot || slot - identity->first_slot >= identity->slot_count) {
-        return false;
-    }
-    (void)snprintf(again, sizeof(again), GB_SEGMENT_NAME, (unsigned)slot);
-    return strcmp(name, again) == 0;
-}
-
 static int visit_name(void *arg, const char *name)
 {
     static const char *const own[] = {"GOBLIN",      GB_CHECKPOINT_NAME, GB_BATCHES_NAME,
@@ -68,7 +57,8 @@ static int visit_name(void *arg, const char *name)
             return 0;
         }
     }
-    if (is_segment_of(listing->drive, name)) {
+    uint32_t slot = 0;
+    if (gb_drive_parse_segment_name(listing->drive, name, &slot)) {
         return 0;
     }
     if (strcmp(name, GB_CHECKPOINT_NAME GB_CHECKPOINT_NEW) == 0) {

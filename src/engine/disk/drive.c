@@ -13,12 +13,13 @@
 #include "base/bits.h"
 #include "base/explain.h"
 #include "engine/disk/config.h"
+#include "engine/disk/drive_files.h"
 #include "engine/disk/drive_read.h"
 #include "engine/format/format_pending.h"
 #include "engine/format/format_seal.h"
 #include "engine/format/format_state.h"
 
-#define NAME       "GOBLIN"
+#define NAME       GB_SUPERBLOCK_NAME
 #define LOCK_TRIES 100u /* 10 ms apart */
 
 static int path_in(const char *dir, const char *name, char *path, size_t len)

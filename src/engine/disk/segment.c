@@ -9,6 +9,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "engine/disk/drive_files.h"
 #include "engine/disk/file_list.h"
 #include "engine/io/io_many.h"
 #include "engine/util/faults.h"
@@ -89,7 +90,9 @@ int gb_segment_open_file(struct gb_segments *segments, struct gb_segment *segmen
         }
         unsigned flags = (create ? GB_OPEN_CREATE : 0u) | (drive->direct ? GB_OPEN_DIRECT : 0u);
         flags |= drive->read_only ? GB_OPEN_READ_ONLY : 0u;
-        rc = segments->io->ops->file_open(segments->io, path, flags, &segment->file);
+        /* Opening a store looks for all segment files, and lists the directory only once. */
+        rc = create ? gb_drive_open_file(drive, path, flags, &segment->file)
+                    : segments->io->ops->file_open(segments->io, path, flags, &segment->file);
     }
     if (rc < 0 || !create) {
         return rc;

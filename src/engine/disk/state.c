@@ -8,6 +8,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "engine/disk/drive_files.h"
 #include "engine/disk/drive_read.h"
 #include "engine/format/format_state.h"
 
@@ -27,7 +28,7 @@ static int open_state(const struct gb_drive *drive, unsigned flags, struct gb_fi
         return -ENAMETOOLONG;
     }
     int rc = io->ops->file_fingerprint(drive->identity_file, print);
-    return rc < 0 ? rc : io->ops->file_open(io, path, flags, file);
+    return rc < 0 ? rc : gb_drive_open_file(drive, path, flags, file);
 }
 
 /* 1: read; 0: there is no such block; or an error. */

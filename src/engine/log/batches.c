@@ -10,6 +10,7 @@
 
 #include "base/assert.h"
 #include "engine/core/store.h"
+#include "engine/disk/drive_files.h"
 #include "engine/log/batches_internal.h"
 #include "engine/log/lane.h"
 
@@ -223,7 +224,7 @@ static int write_note(struct goblin *store, const struct gb_drive *drive, uint64
     char path[PATH_MAX];
     struct gb_file *file = NULL;
     int rc = gb_batches_path(drive, path, sizeof(path));
-    rc = rc == 0 ? io->ops->file_open(io, path, GB_OPEN_CREATE, &file) : rc;
+    rc = rc == 0 ? gb_drive_open_file(drive, path, GB_OPEN_CREATE, &file) : rc;
     if (rc < 0) {
         return rc;
     }

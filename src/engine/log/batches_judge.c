@@ -6,6 +6,7 @@
 
 #include "engine/core/store.h"
 #include "engine/disk/drive.h"
+#include "engine/disk/drive_files.h"
 #include "engine/disk/drive_read.h"
 #include "engine/log/batches.h"
 #include "engine/log/batches_internal.h"
@@ -29,7 +30,7 @@ static int read_note(struct goblin *store, const struct gb_drive *drive, uint64_
     char path[PATH_MAX];
     struct gb_file *file = NULL;
     int rc = gb_batches_path(drive, path, sizeof(path));
-    rc = rc == 0 ? io->ops->file_open(io, path, GB_OPEN_READ_ONLY, &file) : rc;
+    rc = rc == 0 ? gb_drive_open_file(drive, path, GB_OPEN_READ_ONLY, &file) : rc;
     if (rc < 0) {
         return rc == -ENOENT ? 0 : rc;
     }

@@ -2,6 +2,7 @@
 #include "engine/log/headers.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <stdalign.h>
 #include <string.h>
 
@@ -9,6 +10,7 @@
 #include "base/explain.h"
 #include "engine/disk/config.h"
 #include "engine/disk/drive.h"
+#include "engine/disk/drive_files.h"
 #include "engine/disk/drive_read.h"
 #include "engine/io/io_many.h"
 #include "engine/util/faults.h"
@@ -149,7 +151,7 @@ static int read_segment(struct goblin *store, struct gb_segment *segment, int *d
     struct gb_headers headers;
     int rc = gb_segment_open_file(&store->segments, segment, false);
     if (rc == -ENOENT) {
-        return 0; /* not made yet */
+        return 0; /* not made yet, unless confirm_absences finds it */
     }
     if (rc < 0) {
         *doubt = rc;
@@ -166,9 +168,6 @@ static int read_segment(struct goblin *store, struct gb_segment *segment, int *d
         return 0;
     }
     note_mending(store, segment, &headers);
-    if (!headers.good && !store->options.read_only) {
-        let_go_if_short(store, segment);
-    }
     return 0;
 }
 
@@ -199,13 +198,25 @@ static bool was_unreadable(const struct gb_segment *segment)
     return segment->doubt < 0 && segment->doubt != GOBLIN_ECORRUPT;
 }
 
-/* Whether a segment file of the drive can be read now. */
+static bool can_open(struct goblin *store, const struct gb_segment *segment)
+{
+    char path[PATH_MAX];
+    struct gb_file *file = NULL;
+    if (gb_segment_path(&store->segments, segment->slot, path, sizeof(path)) < 0 ||
+        store->io->ops->file_open(store->io, path, GB_OPEN_READ_ONLY, &file) < 0) {
+        return false;
+    }
+    store->io->ops->file_close(file);
+    return true;
+}
+
+/* Whether a segment file of the drive can be opened and read now. */
 static bool has_readable_segment(struct goblin *store, const struct gb_drive *drive)
 {
     for (uint32_t i = 0; i < drive->identity.slot_count; i++) {
         struct gb_segment *segment = &store->segments.table[drive->identity.first_slot + i];
         alignas(GB_BLOCK) unsigned char block[GB_BLOCK];
-        if (segment->file != NULL &&
+        if (segment->file != NULL && can_open(store, segment) &&
             store->io->ops->file_read(segment->file, block, GB_BLOCK, 0) >= 0) {
             gb_store_count_read(store, GB_BLOCK);
             return true;
@@ -234,6 +245,35 @@ static int confirm_loss(struct goblin *store, struct gb_segment *segment,
     return read_or_lose(store, segment, error);
 }
 
+struct absences {
+    struct goblin *store;
+    const struct gb_drive *drive;
+};
+
+static int refuse_unopened(void *arg, const char *name)
+{
+    const struct absences *absences = arg;
+    uint32_t slot = 0;
+    if (!gb_drive_parse_segment_name(absences->drive, name, &slot)) {
+        return 0;
+    }
+    const struct gb_segment *segment = &absences->store->segments.table[slot];
+    return segment->status == GB_SEGMENT_FREE && segment->file == NULL ? -EAGAIN : 0;
+}
+
+/* A segment without a file counts as free, and would be overwritten. */
+static int confirm_absences(struct goblin *store, const struct gb_drive *drive,
+                            struct goblin_error *error)
+{
+    struct absences absences = {store, drive};
+    int rc = drive->missing ? 0 : gb_drive_list(drive, refuse_unopened, &absences);
+    if (rc < 0) {
+        gb_explain_set(error, "%s: the segment files could not be read: %s", drive->dir,
+                       rc == -EAGAIN ? "some were not found, but may exist" : goblin_strerror(rc));
+    }
+    return rc;
+}
+
 int gb_headers_read(struct goblin *store, struct goblin_error *error)
 {
     int rc = 0;
@@ -248,6 +288,15 @@ int gb_headers_read(struct goblin *store, struct goblin_error *error)
     for (uint32_t i = 0; rc == 0 && i < store->segments.count; i++) {
         struct gb_segment *segment = &store->segments.table[i];
         rc = was_unreadable(segment) ? confirm_loss(store, segment, error) : 0;
+    }
+    for (unsigned i = 0; rc == 0 && i < store->drive_count; i++) {
+        rc = confirm_absences(store, &store->drives[i], error);
+    }
+    for (uint32_t i = 0; rc == 0 && !store->options.read_only && i < store->segments.count; i++) {
+        struct gb_segment *segment = &store->segments.table[i];
+        if (segment->status == GB_SEGMENT_FREE && segment->file != NULL) {
+            let_go_if_short(store, segment);
+        }
     }
     return rc;
 }

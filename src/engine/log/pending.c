@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "engine/disk/drive_files.h"
 #include "engine/format/format_pending.h"
 
 #define SMALLEST_RECORD (GB_RECORD_HEADER + 8u)
@@ -187,7 +188,7 @@ static int open_file(struct goblin *store)
     if (snprintf(path, sizeof(path), "%s/" GB_PENDING_NAME, drive->dir) >= (int)sizeof(path)) {
         return -ENAMETOOLONG;
     }
-    return store->io->ops->file_open(store->io, path, GB_OPEN_CREATE, &store->pending.file);
+    return gb_drive_open_file(drive, path, GB_OPEN_CREATE, &store->pending.file);
 }
 
 /* A lane that gets no memory for it lists its changes at once. */

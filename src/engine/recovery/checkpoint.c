@@ -8,6 +8,7 @@
 #include <sys/random.h>
 
 #include "base/assert.h"
+#include "engine/disk/drive_files.h"
 #include "engine/disk/drive_read.h"
 #include "engine/log/batches.h"
 #include "engine/recovery/heads.h"
@@ -245,7 +246,7 @@ static int open_copy(struct goblin *store, struct copy *copy)
     }
     int rc = path_of(copy->drive, GB_CHECKPOINT_NEW, path, sizeof(path));
     if (rc == 0) {
-        rc = store->io->ops->file_open(store->io, path, GB_OPEN_CREATE, &copy->file);
+        rc = gb_drive_open_file(copy->drive, path, GB_OPEN_CREATE, &copy->file);
     }
     return rc == 0 ? store->io->ops->file_truncate(copy->file, 0) : rc;
 }
@@ -542,7 +543,7 @@ static int open_input(struct input *input, const struct gb_drive *drive)
     input->drive = drive;
     int rc = path_of(drive, "", path, sizeof(path));
     if (rc == 0) {
-        rc = store->io->ops->file_open(store->io, path, GB_OPEN_READ_ONLY, &input->file);
+        rc = gb_drive_open_file(drive, path, GB_OPEN_READ_ONLY, &input->file);
         if (rc < 0 && rc != -ENOENT && gb_drive_probe_read(drive) < 0) {
             input->outage = rc;
         }

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/disk/drive_files.h"
 #include "engine/disk/drive_read.h"
 #include "engine/format/format_pending.h"
 #include "engine/log/pending.h"
@@ -140,7 +141,7 @@ static int read_file(struct goblin *store, const struct gb_drive *drive, bool *b
         return -ENOENT;
     }
     struct gb_file *file = NULL;
-    int rc = io->ops->file_open(io, path, GB_OPEN_READ_ONLY, &file);
+    int rc = gb_drive_open_file(drive, path, GB_OPEN_READ_ONLY, &file);
     if (rc < 0) {
         return rc;
     }

@@ -105,7 +105,8 @@ static int copy_small(struct copying *copying, const struct goblin_info *info, u
 
 /* A cache goes on without an object that is damaged or too large for it. A store that can no longer
  * go back does so without a damaged one. A full file system stops both. */
-static int judge(const struct copying *copying, const struct goblin_info *info, int read)
+static int judge(const struct copying *copying, const struct goblin_info *info, int read,
+                 bool bad_block)
 {
     const struct gb_copy *copy = copying->copy;
     int written = copying->write_fault;
@@ -116,8 +117,7 @@ static int judge(const struct copying *copying, const struct goblin_info *info, 
         copy->result->dropped += cache && too_large;
         return cache && too_large ? 0 : written;
     }
-    bool lost = read == GOBLIN_ECORRUPT ||
-                (cache && read == -EIO && gb_trial_reads(copy->from, copying->segment->drive) == 0);
+    bool lost = read == GOBLIN_ECORRUPT || (cache && bad_block);
     if (lost && (cache || copy->consumes)) {
         gb_store_log(copy->to, GOBLIN_LOG_ERROR, "an object cannot be copied (%s) and is dropped",
                      goblin_strerror(read));
@@ -141,6 +141,15 @@ static struct gb_item *find(struct goblin *store, struct goblin_slice key, bool 
     return item;
 }
 
+static int copy_value(struct copying *copying, const struct gb_item *item,
+                      const struct goblin_info *info)
+{
+    copying->write_fault = 0;
+    return gb_item_form(item) != GB_FORM_EXTENTS && gb_item_size(item) <= SMALL_BYTES
+               ? copy_small(copying, info, gb_place_offset(atomic_load(&item->place)))
+               : copy_large(copying);
+}
+
 /* Copies the object of a key if it has anything in the segment at hand. */
 static int copy_object(struct copying *copying, struct goblin_slice key)
 {
@@ -152,15 +161,15 @@ static int copy_object(struct copying *copying, struct goblin_slice key)
     struct goblin_info info;
     int rc = 0;
     copying->key = key;
-    copying->write_fault = 0;
     bool current = gb_native_stat(from, key, &info) == GOBLIN_OK;
     if (current && copying->skips) {
         copying->copy->result->dropped++;
     } else if (current) {
-        rc = gb_item_form(item) != GB_FORM_EXTENTS && gb_item_size(item) <= SMALL_BYTES
-                 ? copy_small(copying, &info, gb_place_offset(atomic_load(&item->place)))
-                 : copy_large(copying);
-        rc = judge(copying, &info, rc);
+        rc = copy_value(copying, item, &info);
+        /* As in drive_read.h: a block is bad only if it fails again after other reads worked. */
+        bool drive_works = rc == -EIO && gb_trial_reads(from, copying->segment->drive) == 0;
+        rc = drive_works ? copy_value(copying, item, &info) : rc;
+        rc = judge(copying, &info, rc, drive_works && rc == -EIO);
     }
     if (rc == 0) {
         (void)find(from, key, true);

@@ -1,13 +1,16 @@
-/* Runs of failed reads on real files, beginning at each read of an open or a repair in turn:
- * whether the call fails or not, everything stored is as it was. */
+/* Runs of failed reads, or of files that are not found, beginning at each step of an open, a repair
+ * or a resize in turn: whether the call fails or not, everything stored is as it was. */
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
 #include <goblin/backup.h>
 #include <goblin/check.h>
+#include <goblin/resize.h>
 
 #include "lib/fixture.h"
 
@@ -15,13 +18,21 @@
 #define SIZE    40000u
 #define ALWAYS  1000000
 
-/* After `skip` reads of files whose path contains `part`, `count` of them fail. */
+/* After `skip` reads, or opens, of files whose path contains `part`, `count` of them fail. */
 static struct {
     const char *_Atomic part; /* NULL: none fails */
+    _Atomic int open_error;   /* 0: reads fail */
     _Atomic long skip;
     _Atomic long count;
     _Atomic long failed;
 } drive;
+
+static bool fails_now(void)
+{
+    bool fails = drive.skip-- <= 0 && drive.count-- > 0;
+    drive.failed += fails;
+    return fails;
+}
 
 static bool is_in_part(int fd, const char *part)
 {
@@ -35,17 +46,28 @@ static bool is_in_part(int fd, const char *part)
 ssize_t pread(int fd, void *buffer, size_t len, off_t offset)
 {
     const char *part = drive.part;
-    if (part != NULL && is_in_part(fd, part) && drive.skip-- <= 0 && drive.count-- > 0) {
-        drive.failed++;
+    if (part != NULL && drive.open_error == 0 && is_in_part(fd, part) && fails_now()) {
         errno = EIO;
         return -1;
     }
     return syscall(SYS_pread64, fd, buffer, len, offset);
 }
 
-static void fail_reads(const char *part, long skip, long count)
+/* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name): the C library's */
+int openat(int dir, const char *path, int flags, ...)
+{
+    const char *part = drive.part;
+    if (part != NULL && drive.open_error != 0 && strstr(path, part) != NULL && fails_now()) {
+        errno = drive.open_error;
+        return -1;
+    }
+    return (int)syscall(SYS_openat, dir, path, flags, 0640);
+}
+
+static void begin_failing(const char *part, int open_error, long skip, long count)
 {
     drive.part = NULL;
+    drive.open_error = open_error;
     drive.skip = skip;
     drive.count = count;
     drive.failed = 0;
@@ -88,17 +110,23 @@ static unsigned try_all(struct gb_fixture *fixture, int (*attempt)(struct gb_fix
 {
     static const struct {
         const char *part;
+        int open_error;
         long count;
-    } runs[] = {{"/", 1}, {"/", 3}, {"/", 4}, {"/", ALWAYS}, {".seg", ALWAYS}};
+    } runs[] = {
+        {"/", 0, 1},          {"/", 0, 3},         {"/", 0, 4},           {"/", 0, ALWAYS},
+        {".seg", 0, ALWAYS},  {".seg", ENOENT, 2}, {".seg", EIO, ALWAYS}, {".seg", ENOENT, ALWAYS},
+        {"STATE", ENOENT, 2},
+    };
     unsigned failures = 0;
     for (size_t i = 0; i < sizeof(runs) / sizeof(runs[0]); i++) {
         bool hit = true;
         for (long skip = 0; hit; skip++) {
-            fail_reads(runs[i].part, skip, runs[i].count);
+            begin_failing(runs[i].part, runs[i].open_error, skip, runs[i].count);
             int rc = attempt(fixture);
             hit = drive.failed > 0;
             assert_true(rc >= 0 || (runs[i].count > 1 && hit));
-            assert_true(rc >= 0 || rc == -EIO || rc == GOBLIN_ESEGMENT);
+            assert_true(rc >= 0 || rc == -EIO || rc == GOBLIN_ESEGMENT ||
+                        (runs[i].open_error == ENOENT && (rc == -EAGAIN || rc == -ENOENT)));
             failures += rc < 0;
             expect_unchanged(fixture, restoring);
         }
@@ -157,6 +185,55 @@ static void repair__removes_nothing_from_a_cache(void **state)
     assert_true(try_all(*state, repair, false) > 0);
 }
 
+static void resize__drops_nothing_from_a_cache(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    fill(fixture, GOBLIN_MODE_CACHE, false);
+    gb_fixture_open(fixture);
+    assert_int_equal(gb_fixture_put(fixture, OBJECTS, 10 * SIZE, 1), GOBLIN_OK); /* is streamed */
+    gb_fixture_close(fixture);
+    const struct goblin_resize_options resize = {.store = &fixture->options};
+    bool hit = true;
+    for (long skip = 0; hit; skip++) {
+        fixture->options.size_bytes = skip % 2 == 0 ? 12 * GB_MIB : 10 * GB_MIB;
+        begin_failing(".seg", 0, skip, 3);
+        int rc = goblin_resize(&resize, NULL);
+        hit = drive.failed > 0;
+        drive.part = NULL;
+        assert_true(rc >= 0 || goblin_resize(&resize, NULL) >= 0);
+        expect_unchanged(fixture, false);
+        gb_fixture_open(fixture);
+        gb_fixture_expect(fixture, OBJECTS, 10 * SIZE, 1);
+        gb_fixture_close(fixture);
+    }
+}
+
+/* As when its volume is unmounted lazily, and mounted again. */
+static void directory_replaced__gets_no_files_and_loses_nothing(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    fixture->options.mode = GOBLIN_MODE_STORE;
+    fixture->options.size_bytes = 32 * GB_MIB;
+    fixture->options.segment_bytes = GB_MIB;
+    fixture->options.durability = GOBLIN_DURABILITY_SYNCED;
+    gb_fixture_open(fixture);
+    const char *dir = fixture->options.dirs[0];
+    char volume[600];
+    (void)snprintf(volume, sizeof(volume), "%s.volume", dir);
+    assert_int_equal(rename(dir, volume), 0);
+    assert_int_equal(mkdir(dir, 0700), 0);
+    uint64_t stored = 0;
+    while (stored < 200 && gb_fixture_put(fixture, stored, 100000, stored) == GOBLIN_OK) {
+        stored++;
+    }
+    assert_int_equal(rmdir(dir), 0);
+    assert_int_equal(rename(volume, dir), 0);
+    gb_fixture_reopen(fixture);
+    for (uint64_t i = 0; i < stored; i++) {
+        gb_fixture_expect(fixture, i, 100000, i);
+    }
+}
+
 #define ON_REAL_FILES(test)                                                                        \
     cmocka_unit_test_setup_teardown(test, gb_fixture_setup_sync, gb_fixture_teardown)
 
@@ -167,6 +244,8 @@ int main(void)
         ON_REAL_FILES(open__does_not_empty_a_cache),
         ON_REAL_FILES(repair__removes_nothing_from_a_store),
         ON_REAL_FILES(repair__removes_nothing_from_a_cache),
+        ON_REAL_FILES(resize__drops_nothing_from_a_cache),
+        ON_REAL_FILES(directory_replaced__gets_no_files_and_loses_nothing),
     };
     return cmocka_run_group_tests_name("read_errors", tests, NULL, NULL);
 }

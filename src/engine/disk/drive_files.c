@@ -1,0 +1,106 @@
+/* Opening and listing a drive's files: see drive_files.h. */
+#include "engine/disk/drive_files.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/disk/segment.h"
+
+struct listing {
+    gb_list_fn visit;
+    void *arg;
+    bool has_superblock;
+};
+
+static int visit_name(void *arg, const char *name)
+{
+    struct listing *listing = arg;
+    listing->has_superblock |= strcmp(name, GB_SUPERBLOCK_NAME) == 0;
+    return listing->visit(listing->arg, name);
+}
+
+int gb_drive_list(const struct gb_drive *drive, gb_list_fn visit, void *arg)
+{
+    struct listing listing = {visit, arg, false};
+    int rc = drive->io->ops->list(drive->io, drive->dir, visit_name, &listing);
+    return rc == -ENOENT || (rc == 0 && !listing.has_superblock) ? -EAGAIN : rc;
+}
+
+bool gb_drive_parse_segment_name(const struct gb_drive *drive, const char *name, uint32_t *slot)
+{
+    char again[32];
+    const struct gb_identity *identity = &drive->identity;
+    unsigned long number = strtoul(name, NULL, 10);
+    if (number < identity->first_slot || number - identity->first_slot >= identity->slot_count) {
+        return false;
+    }
+    *slot = (uint32_t)number;
+    (void)snprintf(again, sizeof(again), GB_SEGMENT_NAME, *slot);
+    return strcmp(name, again) == 0;
+}
+
+/* Returns 0 if the directory holds the superblock that the drive has open. */
+static int check_mounted(const struct gb_drive *drive)
+{
+    const struct gb_io_ops *ops = drive->io->ops;
+    if (ops->file_fingerprint == NULL) {
+        return 0;
+    }
+    char path[PATH_MAX];
+    if (snprintf(path, sizeof(path), "%s/" GB_SUPERBLOCK_NAME, drive->dir) >= (int)sizeof(path)) {
+        return -ENAMETOOLONG;
+    }
+    struct gb_file *file = NULL;
+    int rc = ops->file_open(drive->io, path, GB_OPEN_READ_ONLY, &file);
+    if (rc < 0) {
+        return rc;
+    }
+    struct gb_fingerprint found = {0};
+    struct gb_fingerprint own = {0};
+    rc = ops->file_fingerprint(file, &found);
+    rc = rc < 0 ? rc : ops->file_fingerprint(drive->identity_file, &own);
+    ops->file_close(file);
+    return rc == 0 && (found.inode != own.inode || found.born_ns != own.born_ns) ? -ENOENT : rc;
+}
+
+/* The second check covers an unmount between the first and the open. */
+static int create(const struct gb_drive *drive, const char *path, unsigned flags,
+                  struct gb_file **out)
+{
+    struct gb_file *file = NULL;
+    int rc = check_mounted(drive);
+    rc = rc < 0 ? rc : drive->io->ops->file_open(drive->io, path, flags, &file);
+    if (rc < 0) {
+        return rc;
+    }
+    rc = check_mounted(drive);
+    if (rc < 0) {
+        drive->io->ops->file_close(file);
+        return rc;
+    }
+    *out = file;
+    return 0;
+}
+
+static int is_file_of(void *path, const char *name)
+{
+    return strcmp(strrchr(*(const char **)path, '/') + 1, name) == 0;
+}
+
+int gb_drive_open_file(const struct gb_drive *drive, const char *path, unsigned flags,
+                       struct gb_file **file)
+{
+    if ((flags & GB_OPEN_CREATE) != 0) {
+        return create(drive, path, flags, file);
+    }
+    int rc = drive->io->ops->file_open(drive->io, path, flags, file);
+    int listed = rc == -ENOENT ? gb_drive_list(drive, is_file_of, (void *)&path) : 0;
+    if (listed <= 0) {
+        return listed < 0 ? listed : rc;
+    }
+    rc = drive->io->ops->file_open(drive->io, path, flags, file);
+    return rc == -ENOENT ? -EAGAIN : rc;
+}
