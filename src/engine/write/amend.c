@@ -138,6 +138,22 @@ static bool renew(struct goblin *store, struct gb_lane *lane, const struct chang
     return gb_lane_renew_cursor(lane) || (gb_ordered_give_up(store) && gb_lane_renew_cursor(lane));
 }
 
+/* A delete that cannot be recorded still takes effect in RAM, where a miss is better than the value
+ * that the caller wants gone. */
+static void forget_unrecorded(struct goblin *store, uint64_t hash, const struct change *change)
+{
+    struct gb_locked locked;
+    gb_index_lock(store->index, hash, &locked);
+    const struct gb_item *item =
+        gb_index_find_locked(&locked, change->append.key, change->append.record.key_len);
+    if (item != NULL && gb_check_condition(change->options, item) == GOBLIN_OK) {
+        gb_store_forgetful(store, item);
+        gb_store_forget_locked(store, &locked, item);
+        gb_tally_add_shared(&store->tally, GB_COUNT_left_deleted, 1);
+    }
+    gb_index_unlock(&locked);
+}
+
 /* Appends, judges and changes; *serial is then what to wait for. */
 static int append_change(struct goblin *store, struct gb_lane *lane, uint64_t hash,
                          struct change *change, uint64_t *serial)
@@ -145,6 +161,9 @@ static int append_change(struct goblin *store, struct gb_lane *lane, uint64_t ha
     bool erase = change->amendment == NULL;
     struct gb_append *append = &change->append;
     int rc = begin(lane, append);
+    if (rc < 0 && rc != -EAGAIN && erase && gb_pending_is_kept(store)) {
+        forget_unrecorded(store, hash, change);
+    }
     if (rc < 0) {
         return rc;
     }

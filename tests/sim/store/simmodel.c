@@ -31,6 +31,9 @@ bool simstate_visible(const struct simstate *state, int64_t now_ms)
 
 void simkey_acknowledge(struct simkey *key, enum goblin_durability durability)
 {
+    if (simkey_current(key)->unrecorded) {
+        return;
+    }
     if (durability >= GOBLIN_DURABILITY_WRITTEN) {
         key->written = key->count - 1;
     }

@@ -21,7 +21,8 @@
 
 struct simstate {
     bool present;
-    bool evicted; /* absent by a cache's choice */
+    bool evicted;    /* absent by a cache's choice */
+    bool unrecorded; /* absent after a delete that failed in a cache: no sync makes that durable */
     uint8_t marks;
     uint32_t flags;
     uint32_t meta_len;

@@ -129,7 +129,9 @@ bool simwork_doubt(struct simrun *run, unsigned key, const struct simstate *stat
     struct goblin_info info;
     int rc = goblin_stat(run->store, simrun_name(run, key), &info);
     const struct goblin_info *seen = rc == GOBLIN_OK ? &info : NULL;
-    simkey_append(model, state, GOBLIN_DURABILITY_NONE);
+    struct simstate after = *state;
+    after.unrecorded |= before.unrecorded && !after.present; /* nothing shows that it took place */
+    simkey_append(model, &after, GOBLIN_DURABILITY_NONE);
     if (!simkey_agrees(model, seen, run->now_ms)) {
         simkey_append(model, &before, GOBLIN_DURABILITY_NONE);
     }
@@ -174,6 +176,11 @@ static bool settle(struct simrun *run, const struct attempt *attempt, int rc)
     if (rc == -EIO && simfaults_bearable(run)) {
         return simrun_fail(run, "%s of key %u hears of a write that failed", attempt->what, key);
     }
+    /* A cache forgets a key even if it cannot record the delete. */
+    static const struct simstate forgotten = {.unrecorded = true};
+    bool forgets =
+        attempt->erases && attempt->expected == GOBLIN_OK && run->options.mode == GOBLIN_MODE_CACHE;
+    state = forgets ? &forgotten : state;
     if (simoutage_explains(run, rc)) {
         return attempt->expected == GOBLIN_OK ? simwork_doubt(run, key, state)
                                               : simcheck_info(run, key);
@@ -182,7 +189,8 @@ static bool settle(struct simrun *run, const struct attempt *attempt, int rc)
         return simrun_fail(run, "%s of key %u finds no room", attempt->what, key);
     }
     if (simwork_may_refuse(run, rc)) {
-        return simcheck_counters(run) && simcheck_info(run, key);
+        return simcheck_counters(run) &&
+               (forgets ? simwork_doubt(run, key, state) : simcheck_info(run, key));
     }
     return simrun_fail(run, "%s of key %u answered %d (%s), not %d", attempt->what, key, rc,
                        goblin_strerror(rc), attempt->expected);
