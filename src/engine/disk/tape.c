@@ -81,6 +81,27 @@ void gb_tape_forget(struct gb_tape *tape)
     tape->window_len = 0;
 }
 
+/* Fills the window block by block, with zeros for those that are bad and given up. */
+static int64_t read_around_bad_blocks(struct gb_tape *tape, uint64_t from, uint64_t len)
+{
+    memset(tape->window, 0, len);
+    int64_t n = 0;
+    for (uint64_t at = 0; n >= 0 && at < len; at += GB_BLOCK) {
+        n = tape->losses->probe(tape->losses_arg, tape->segment);
+        if (n < 0) {
+            break;
+        }
+        n = gb_drive_read(tape->drive, tape->segment->file, tape->window + at, GB_BLOCK, from + at,
+                          &tape->bad_block);
+        /* The second probe shows that no outage has begun since the first. */
+        if (n < 0 && tape->bad_block && tape->losses->probe(tape->losses_arg, tape->segment) == 0) {
+            memset(tape->window + at, 0, GB_BLOCK);
+            n = tape->losses->give_up(tape->losses_arg, tape->segment, (int)n);
+        }
+    }
+    return n < 0 ? n : (int64_t)len;
+}
+
 int gb_tape_at(struct gb_tape *tape, uint64_t offset, uint32_t len, const unsigned char **bytes)
 {
     GB_ASSERT(len <= 64 * GB_KIB);
@@ -103,6 +124,9 @@ int gb_tape_at(struct gb_tape *tape, uint64_t offset, uint32_t len, const unsign
             /* Only the blocks that are needed, because a neighbour may be the bad one. */
             want = gb_align_up(offset + len, GB_BLOCK) - from;
             n = gb_drive_read(tape->drive, file, tape->window, want, from, &tape->bad_block);
+        }
+        if (n < 0 && tape->bad_block && tape->losses != NULL) {
+            n = read_around_bad_blocks(tape, from, want);
         }
         if (n < 0) {
             return (int)n;
@@ -433,21 +457,30 @@ static int by_scan(struct gb_tape *tape, gb_tape_fn visit, void *arg, uint64_t *
     return 0;
 }
 
-int gb_tape_records(struct gb_tape *tape, gb_tape_fn visit, void *arg, uint64_t *used_bytes,
-                    bool *sealed)
+/* GOBLIN_ECORRUPT: only a scan can list the records. */
+static int by_footer(struct gb_tape *tape, gb_tape_fn visit, void *arg, uint64_t *used_bytes,
+                     bool *sealed)
 {
     struct gb_segment_footer footer;
     int rc = read_footer(tape, &footer);
-    if (rc < 0 && rc != GOBLIN_ECORRUPT) {
+    if (rc < 0) {
         return rc;
     }
-    if (rc == 0) {
-        *used_bytes = footer.used_bytes;
-        *sealed = true;
-        rc = by_summary(tape, &footer, visit, arg);
-        if (rc != GOBLIN_ECORRUPT) {
-            return rc;
-        }
+    *used_bytes = footer.used_bytes;
+    *sealed = true;
+    return by_summary(tape, &footer, visit, arg);
+}
+
+int gb_tape_records(struct gb_tape *tape, gb_tape_fn visit, void *arg, uint64_t *used_bytes,
+                    bool *sealed)
+{
+    /* A bad block in the footer or a summary costs no record. */
+    const struct gb_tape_losses *losses = tape->losses;
+    tape->losses = NULL;
+    int rc = by_footer(tape, visit, arg, used_bytes, sealed);
+    tape->losses = losses;
+    if (rc != GOBLIN_ECORRUPT) {
+        return rc;
     }
     *sealed = false;
     return by_scan(tape, visit, arg, used_bytes);

@@ -18,6 +18,13 @@ struct gb_discard {
     bool torn;             /* an interrupted write can explain it */
 };
 
+/* For going on without a bad block in a scan or a payload. Both return 0, or the error that ends
+ * the read. */
+struct gb_tape_losses {
+    int (*probe)(void *arg, const struct gb_segment *segment); /* whether other reads work */
+    int (*give_up)(void *arg, const struct gb_segment *segment, int error); /* it reads as zeros */
+};
+
 struct gb_tape {
     const struct gb_segment *segment;
     const struct gb_drive *drive;
@@ -27,6 +34,8 @@ struct gb_tape {
     uint64_t window_offset;
     uint64_t window_len;
     bool bad_block; /* the last read that failed did so on a drive that can be read: drive_read.h */
+    const struct gb_tape_losses *losses; /* NULL: a bad block is an error */
+    void *losses_arg;
     struct gb_tally *tally;     /* where reads are counted, or NULL */
     struct gb_readahead *ahead; /* that is asked first, or NULL */
     /* Shown the entries of a summary several at a time, before they are visited; NULL: nobody is.

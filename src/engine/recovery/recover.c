@@ -11,6 +11,7 @@
 #include "engine/disk/file_list.h"
 #include "engine/log/batches.h"
 #include "engine/log/headers.h"
+#include "engine/recovery/bad_blocks.h"
 #include "engine/recovery/discards.h"
 #include "engine/recovery/tenancy.h"
 #include "engine/recovery/unwritten.h"
@@ -120,17 +121,18 @@ struct replay {
     struct gb_tape *tape;
     struct gb_segment *segment;
     struct gb_discards **discards;
+    struct gb_bad_blocks *bad_blocks;
     uint64_t max_sequence;
     bool sealed; /* its records are known to be whole, with all they name */
 };
 
 /* Through a tape of its own, so that the visitor's window stays. */
-static int read_payload(struct goblin *store, const struct gb_segment *segment, uint64_t offset,
-                        uint64_t len, unsigned char *out)
+static int read_payload(struct replay *replay, uint64_t offset, uint64_t len, unsigned char *out)
 {
     struct gb_tape tape;
-    int rc = gb_tape_open(&tape, &store->segments, segment);
+    int rc = gb_tape_open(&tape, &replay->store->segments, replay->segment);
     if (rc == 0) {
+        gb_bad_blocks_watch(replay->bad_blocks, &tape);
         rc = gb_tape_payload(&tape, offset, len, out);
         gb_tape_close(&tape);
     }
@@ -139,27 +141,29 @@ static int read_payload(struct goblin *store, const struct gb_segment *segment, 
 
 /* A footer is written only when its segment is durable, with all extents in it. An extent that
  * fails its checksums there has been damaged since, and its key must stay. */
-static int verify_extent(struct goblin *store, const struct gb_extent *extent)
+static int verify_extent(struct replay *replay, const struct gb_extent *extent)
 {
+    struct goblin *store = replay->store;
     struct gb_tape tape;
     int rc = gb_tape_open(&tape, &store->segments, gb_segment_at(&store->segments, extent->place));
     rc = rc < 0 ? rc : gb_tape_has_footer(&tape);
+    gb_bad_blocks_watch(replay->bad_blocks, &tape);
     rc = rc != 0 ? rc : gb_tape_complete(&tape, gb_place_offset(extent->place), extent->len);
     gb_tape_close(&tape);
     return rc < 0 ? rc : 0;
 }
 
 /* The bytes of a streamed object count only if all of them came to the device. */
-static int verify_extents(struct goblin *store, const unsigned char *list, uint32_t count)
+static int verify_extents(struct replay *replay, const unsigned char *list, uint32_t count)
 {
-    if (!extents_hold(store, list, count)) {
+    if (!extents_hold(replay->store, list, count)) {
         return GOBLIN_ECORRUPT;
     }
     int rc = 0;
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
         struct gb_extent extent;
         rc = gb_extent_decode(&extent, list + (size_t)i * GB_EXTENT_SIZE);
-        rc = rc < 0 ? rc : verify_extent(store, &extent);
+        rc = rc < 0 ? rc : verify_extent(replay, &extent);
     }
     return rc == -ENODATA ? GOBLIN_ECORRUPT : rc;
 }
@@ -217,8 +221,7 @@ static int replay_put(struct replay *replay, const struct gb_entry *entry)
     if (list == NULL) {
         return -ENOMEM;
     }
-    int rc = read_payload(replay->store, replay->segment, layout.payload_offset, layout.payload_len,
-                          list);
+    int rc = read_payload(replay, layout.payload_offset, layout.payload_len, list);
     if (rc == GOBLIN_ECORRUPT && replay->sealed &&
         replay->store->options.mode == GOBLIN_MODE_STORE) {
         /* The extents cannot be found. The damaged list stands for the value, so that the key stays
@@ -230,7 +233,7 @@ static int replay_put(struct replay *replay, const struct gb_entry *entry)
         return replay_direct(replay, entry, &object);
     }
     if (rc == 0 && !replay->sealed) {
-        rc = verify_extents(replay->store, list, entry->record.extent_count);
+        rc = verify_extents(replay, list, entry->record.extent_count);
     }
     rc = rc == 0 ? judge_member(replay, entry) : rc;
     if (rc == GB_VERDICT_COUNTS) {
@@ -338,15 +341,19 @@ static int make_safe(struct goblin *store, struct gb_segment *segment)
 }
 
 static int replay_segment(struct goblin *store, struct gb_segment *segment,
-                          struct gb_discards **discards)
+                          struct gb_discards **discards, struct gb_bad_blocks *bad_blocks)
 {
     struct gb_tape tape;
     int rc = gb_tape_open(&tape, &store->segments, segment);
     if (rc < 0) {
         return rc;
     }
-    struct replay replay = {
-        .store = store, .tape = &tape, .segment = segment, .discards = discards};
+    struct replay replay = {.store = store,
+                            .tape = &tape,
+                            .segment = segment,
+                            .discards = discards,
+                            .bad_blocks = bad_blocks};
+    gb_bad_blocks_watch(bad_blocks, &tape);
     tape.discarded = note_discard;
     /* If the last process saw a sync fail, the page cache may show records that the device
      * lacks. */
@@ -400,8 +407,9 @@ static bool counts(struct goblin *store, const struct gb_segment *segment, uint6
 /* Everything of a lane from its first uncovered segment on, oldest first: a covered one that is
  * newer may hold the delete of what an older, uncovered one brings back. */
 static int replay_uncovered(struct goblin *store, const bool *covered, uint64_t floor, bool exact,
-                            struct gb_discards **discards)
+                            struct gb_discards **discards, struct goblin_error *error)
 {
+    struct gb_bad_blocks bad_blocks = {.store = store, .error = error};
     uint64_t first[GB_LANES_MAX];
     for (unsigned i = 0; i < GB_LANES_MAX; i++) {
         first[i] = UINT64_MAX;
@@ -427,7 +435,7 @@ static int replay_uncovered(struct goblin *store, const bool *covered, uint64_t 
     int rc = 0;
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
         if (order[i]->generation >= first[order[i]->lane]) {
-            rc = replay_segment(store, order[i], discards);
+            rc = replay_segment(store, order[i], discards, &bad_blocks);
         }
     }
     free(order);
@@ -497,7 +505,7 @@ static int recover_all(struct goblin *store, bool *covered, struct goblin_error 
     store->closed_cleanly = exact;
     rc = rc < 0 ? rc : gb_unwritten_load(store);
     struct gb_discards *discards = NULL;
-    rc = rc < 0 ? rc : replay_uncovered(store, covered, floor, exact, &discards);
+    rc = rc < 0 ? rc : replay_uncovered(store, covered, floor, exact, &discards, error);
     rc = rc < 0 ? rc : gb_batches_judge(store, exact);
     if (rc == 0) {
         gb_absent_count(store, exact);

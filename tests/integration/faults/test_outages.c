@@ -197,12 +197,86 @@ static void failed_sync__is_not_repeated_over_lost_writes(void **state)
     }
 }
 
+static void failed_delete__still_hides_the_value_in_a_cache(void **state)
+{
+    struct gb_simstore *sim = *state;
+    struct gb_key key;
+    sim->options.lanes = 1;
+    gb_simstore_open(sim);
+    assert_int_equal(gb_simstore_try_put(sim, 0, 100, 1, GOBLIN_DURABILITY_SYNCED), GOBLIN_OK);
+    simdisk_outage(sim->disk, WRITES, -EIO);
+    for (unsigned i = 0; gb_simstore_try_put(sim, 1, SIZE, i, GOBLIN_DURABILITY_NONE) >= 0; i++) {
+        assert_true(i < 1000);
+    }
+    assert_int_equal(goblin_delete(sim->store, gb_key_at(&key, 0), NULL), -EIO);
+    assert_false(gb_simstore_has(sim, 0));
+    simdisk_outage(sim->disk, 0, 0);
+    gb_simstore_close(sim);
+    gb_simstore_open(sim);
+    assert_false(gb_simstore_has(sim, 0));
+}
+
+/* Crashes, and makes a block of the open segment unreadable: one of key 0's second value. */
+static void crash_onto_bad_block(struct gb_simstore *sim, enum goblin_mode mode)
+{
+    sim->options.mode = mode;
+    sim->options.lanes = 1;
+    sim->options.dir_count = 1;
+    gb_simstore_open(sim);
+    for (unsigned i = 0; i < 6; i++) {
+        assert_int_equal(gb_simstore_try_put(sim, i % 5, SIZE, i, GOBLIN_DURABILITY_SYNCED),
+                         GOBLIN_OK);
+    }
+    const struct gb_segment *segment = sim->store->lanes[0].segment;
+    uint64_t offset = gb_align_down(atomic_load(&segment->written) - SIZE / 2, GB_BLOCK);
+    char path[64];
+    assert_int_equal(gb_segment_path(&sim->store->segments, segment->slot, path, sizeof(path)), 0);
+    goblin_reader_destroy(sim->reader);
+    gb_store_abandon(sim->store);
+    sim->reader = NULL;
+    sim->store = NULL;
+    simdisk_crash_process(sim->disk);
+    simdisk_restart(sim->disk);
+    assert_int_equal(simdisk_unreadable(sim->disk, path, offset, GB_BLOCK), 0);
+}
+
+static void bad_block_after_a_crash__is_given_up_only_on_request(void **state)
+{
+    struct gb_simstore *sim = *state;
+    struct goblin_error error;
+    crash_onto_bad_block(sim, GOBLIN_MODE_STORE);
+    assert_int_equal(gb_simstore_try_open(sim, &error), GOBLIN_ESEGMENT);
+    assert_non_null(strstr(error.text, ".seg"));
+    assert_non_null(strstr(error.text, "--degraded"));
+    sim->options.degraded = true;
+    gb_simstore_open(sim);
+    assert_true(gb_simstore_stats(sim).damage_at_open > 0);
+    sim->options.degraded = false;
+    gb_simstore_crash(sim);
+    for (unsigned i = 1; i < 5; i++) {
+        gb_simstore_expect(sim, i, SIZE, i);
+    }
+}
+
+static void bad_block_after_a_crash__brings_no_older_value_into_a_cache(void **state)
+{
+    struct gb_simstore *sim = *state;
+    crash_onto_bad_block(sim, GOBLIN_MODE_CACHE);
+    gb_simstore_open(sim);
+    assert_false(gb_simstore_has(sim, 0));
+    gb_simstore_crash(sim);
+    assert_false(gb_simstore_has(sim, 0));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_A_SIMULATED_DISK(nearly_full_store__recovers_from_every_outage),
         GB_ON_A_SIMULATED_DISK(last_segment__that_fails_during_a_move_is_used_again),
         GB_ON_A_SIMULATED_DISK(failed_sync__is_not_repeated_over_lost_writes),
+        GB_ON_A_SIMULATED_DISK(failed_delete__still_hides_the_value_in_a_cache),
+        GB_ON_A_SIMULATED_DISK(bad_block_after_a_crash__is_given_up_only_on_request),
+        GB_ON_A_SIMULATED_DISK(bad_block_after_a_crash__brings_no_older_value_into_a_cache),
     };
     return cmocka_run_group_tests_name("outages", tests, NULL, NULL);
 }

@@ -1,0 +1,42 @@
+/* Whether recovery may go on without a block: see bad_blocks.h. */
+#include "engine/recovery/bad_blocks.h"
+
+#include "base/explain.h"
+#include "engine/gc/trial.h"
+
+static int give_up(void *arg, const struct gb_segment *segment, int error)
+{
+    struct gb_bad_blocks *blocks = arg;
+    struct goblin *store = blocks->store;
+    struct gb_drive *drive = &store->drives[segment->drive];
+    if (store->options.mode == GOBLIN_MODE_STORE && !store->options.degraded) {
+        return gb_explain_fail(
+            blocks->error, GOBLIN_ESEGMENT,
+            "%s/" GB_SEGMENT_NAME ": a block could not be read (%s), and may hold the last changes "
+            "before a crash: fix the drive or mount it again, or open with `degraded` (--degraded)",
+            drive->dir, segment->slot, goblin_strerror(error));
+    }
+    drive->pierced = true;
+    if (blocks->reported != segment) {
+        blocks->reported = segment;
+        gb_tally_add_shared(&store->tally, GB_COUNT_damage_at_open, 1);
+        gb_store_log(store, GOBLIN_LOG_ERROR,
+                     "segment %u: a block could not be read (%s): changes in it are lost",
+                     segment->slot, goblin_strerror(error));
+    }
+    return 0;
+}
+
+/* An error can cover all segment files and spare the superblock. */
+static int probe(void *arg, const struct gb_segment *segment)
+{
+    const struct gb_bad_blocks *blocks = arg;
+    return gb_trial_reads(blocks->store, segment->drive);
+}
+
+void gb_bad_blocks_watch(struct gb_bad_blocks *blocks, struct gb_tape *tape)
+{
+    static const struct gb_tape_losses losses = {.probe = probe, .give_up = give_up};
+    tape->losses = &losses;
+    tape->losses_arg = blocks;
+}
