@@ -428,7 +428,8 @@ void gb_mc_get_end(struct gb_mc_session *session)
 
 static void touched_key(struct gb_mc_session *session, int result)
 {
-    if (result < 0 && session->replicated != NULL) {
+    /* An invalid key is a miss. */
+    if (result < 0 && (result != GOBLIN_EKEY || session->replicated != NULL)) {
         gb_mc_get_fail(session, result, session->outcome != 0);
     } else {
         send_key(session, true, session->expiring && result == GOBLIN_OK);

@@ -244,6 +244,13 @@ class Outage(Failures):
         self.assertLess(self.ask("PUT", "new", "value", synced)[0], 300)
         self.assertEqual(self.ask("GET", "old")[:2], (200, "value"))
 
+    def test_gat_fails_if_it_cannot_set_the_expiry(self):
+        self.create("store", k="x")
+        self.serve()
+        with self.outage("writes"):
+            wait_for(lambda: self.ask("PUT", "other", LARGE)[0] >= 500, "a failed put")
+            self.assertRegex(self.connect().ask("gat 100 k"), "^SERVER_ERROR")
+
     def test_a_cache_returns_misses_and_keeps_its_objects(self):
         self.create("cache", long=LARGE)
         self.serve()
