@@ -34,8 +34,10 @@ void gb_device_read_failed(struct goblin *store, uint64_t place, int error)
 
 bool gb_device_is_news(struct goblin *store, uint64_t place)
 {
-    _Atomic uint64_t *slot = &store->device_log.logged[gb_rng_mix(place) % GB_DEVICE_LOGGED];
-    return atomic_exchange_explicit(slot, place, memory_order_relaxed) != place;
+    uint64_t hash = gb_rng_mix(place);
+    uint32_t bit = 1u << hash % 32;
+    _Atomic uint32_t *word = &store->device_log.logged[hash / 32 % GB_DEVICE_LOGGED_WORDS];
+    return (atomic_fetch_or_explicit(word, bit, memory_order_relaxed) & bit) == 0;
 }
 
 void gb_device_damaged(struct goblin *store, uint64_t place)

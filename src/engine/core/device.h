@@ -17,12 +17,12 @@
 struct goblin;
 struct gb_segment;
 
-#define GB_DEVICE_LOGGED 64u
+#define GB_DEVICE_LOGGED_WORDS 1024u
 
 struct gb_device_log {
-    /* Places that were logged lately, by their hash, so that a key that is read again and again
-     * does not fill the log. Relaxed: a race costs a line. */
-    _Atomic uint64_t logged[GB_DEVICE_LOGGED];
+    /* A bit for each place that was logged, by its hash, so that keys that are read again and again
+     * do not fill the log. A collision costs a line, but no count. Relaxed. */
+    _Atomic uint32_t logged[GB_DEVICE_LOGGED_WORDS];
 };
 
 /* A write failed: the segment is abandoned, and the caller writes its bytes elsewhere. */
@@ -32,7 +32,7 @@ void gb_device_write_failed(struct goblin *store, struct gb_segment *segment, ui
 void gb_device_read_failed(struct goblin *store, uint64_t place, int error);
 /* A value was read and is wrong. */
 void gb_device_damaged(struct goblin *store, uint64_t place);
-/* Returns false if an error at this place was logged lately. */
+/* Returns false if an error at this place was logged before. */
 bool gb_device_is_news(struct goblin *store, uint64_t place);
 
 /* Whether some drive is neither missing nor retired, and not known to fail writes. */
