@@ -120,9 +120,12 @@ static int change(struct gb_data *data, const struct gb_effect *effect)
         after.meta_len = before.meta_len;
         rc = amend(data, effect);
     }
+    if (rc < 0) {
+        return rc;
+    }
     gb_data_count(data, effect->key, found ? &before : NULL,
                   effect->kind != GB_EFFECT_DELETE ? &after : NULL);
-    return rc < 0 ? rc : 0;
+    return 0;
 }
 
 /* A run with a gap is dropped; the totals then tell that an object is missing. */

@@ -4,10 +4,17 @@
 #include "base/assert.h"
 #include "cluster/store/found.h"
 #include "clustersim/world.h"
+#include "engine/gc/trial.h"
 #include "engine/log/lane.h"
 #include "sim/store/simshell.h"
 
 #define TURNS_MAX 4u /* in a millisecond */
+
+/* It times only the stores' back-offs. */
+static int64_t store_clock_ms(void *world)
+{
+    return WORLD_EPOCH_MS + world_real_ms(world);
+}
 
 int machine_open(struct machine *machine, enum gb_node_store store)
 {
@@ -30,6 +37,8 @@ int machine_open(struct machine *machine, enum gb_node_store store)
         .on_loss = store == GB_NODE_DATA ? gb_repair_queue_note_damage : NULL,
         .on_loss_arg = &machine->view.repairs,
         .keep_expired = true,
+        .clock = store_clock_ms,
+        .clock_arg = machine->world,
     };
     struct goblin_error error;
     int rc =
@@ -276,6 +285,10 @@ void machine_turn(struct machine *machine)
     machine_set_time(machine);
     go_on_syncing(machine, GB_NODE_JOURNAL);
     go_on_syncing(machine, GB_NODE_DATA);
+    if (world->now_ms % 16 == 0) { /* the cleaners' probes */
+        gb_trial_round(machine->stores[GB_NODE_JOURNAL]);
+        gb_trial_round(machine->stores[GB_NODE_DATA]);
+    }
     machine->has_events |= world->now_ms - machine->turned_ms >= GB_NODE_TICK_MS / 2;
     for (unsigned i = 0; i < TURNS_MAX && machine->has_events; i++) {
         machine->has_events = gb_node_turn(machine->node);

@@ -3,8 +3,10 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include <goblin/resize.h>
 #include <goblin/stats.h>
@@ -21,6 +23,11 @@
 
 static int advise(int rc, const char *dir, struct goblin_error *error)
 {
+    char superblock[PATH_MAX];
+    (void)snprintf(superblock, sizeof(superblock), "%s/GOBLIN", dir);
+    if (rc == -ENOENT && access(superblock, F_OK) == 0) {
+        return rc; /* the error of a read */
+    }
     if (rc == -ENOENT) {
         gb_explain_set(error, "%s is missing or empty", dir);
     } else if (rc != GOBLIN_ENOTSTORE && rc != GOBLIN_ESEGMENT && rc != GOBLIN_EDRIVE &&

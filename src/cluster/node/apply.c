@@ -205,6 +205,18 @@ static int apply_entry(struct gb_node *node, const struct gb_message_entry *entr
     return rc;
 }
 
+/* Back to the last entry that left no value unfinished. The store is ahead of it, as in a
+ * replay. */
+static void step_back(struct gb_node *node)
+{
+    gb_apply_doubt(node);
+    gb_data_abort(&node->data.parts);
+    node->applied = node->before_parts;
+    node->view->applying = node->applied.index;
+    node->view->version = node->applied.state.version;
+    publish(node);
+}
+
 static size_t apply_next(struct gb_node *node)
 {
     struct gb_message_entry entry;
@@ -226,13 +238,17 @@ static size_t apply_next(struct gb_node *node)
     const struct gb_state state_before = node->applied.state;
     uint64_t term_before = node->applied.term;
     int rc = apply_entry(node, &entry);
-    if (was_whole && node->data.parts.writer != NULL) {
+    bool deferred =
+        rc < 0 && entry.type == GB_ENTRY_EFFECTS && gb_data_outage_defers(node, index, rc);
+    if (was_whole && (node->data.parts.writer != NULL || deferred)) {
         node->before_parts = node->applied;
         node->before_parts.index = index - 1;
         node->before_parts.term = term_before;
         node->before_parts.state = state_before;
     }
-    if (gb_node_check(node, rc, "applying an entry")) {
+    if (deferred) {
+        step_back(node);
+    } else if (gb_node_check(node, rc, "applying an entry")) {
         if (node->ready) {
             node->options.host.passed(node->options.host.arg, node->applied.state.time_ms);
         }
@@ -250,7 +266,7 @@ static bool can_apply(const struct gb_node *node)
     bool awaits_offer =
         node->copying.valid_through != 0 && node->now_ms < node->copying.offered_until_ms;
     return node->applied.index < node->commit && !node->damaged && !node->failed && !awaits_offer &&
-           !gb_journal_outage_blocks(node, node->applied.index + 1);
+           !gb_journal_outage_blocks(node, node->applied.index + 1) && !gb_data_outage_blocks(node);
 }
 
 bool gb_apply_turn(struct gb_node *node)

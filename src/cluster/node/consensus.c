@@ -360,7 +360,7 @@ void gb_consensus_stop(struct gb_node *node)
 /* A node without data campaigns late, but it does: it may hold the only complete log. */
 static bool may_campaign(const struct gb_node *node)
 {
-    bool reluctant = node->damaged || node->retiring || gb_journal_outage_persists(node);
+    bool reluctant = node->damaged || node->retiring || gb_node_cannot_read(node);
     int64_t patience_ms = reluctant ? 4 * node->options.election_ms : 0;
     return gb_contacts_exclusion(node) == NULL && !gb_evidence_lacks_entries(node) &&
            node->now_ms >= node->reads.promised_until_ms &&

@@ -29,7 +29,8 @@ static bool can_give(struct gb_node *node, uint64_t to)
     }
     bool stuck = node->now_ms - node->leading.since_ms >=
                  STUCK_ELECTIONS * (int64_t)node->options.election_ms;
-    return node->ready || (member->voter && stuck && !node->damaged);
+    return node->ready ||
+           (member->voter && stuck && !node->damaged && !gb_data_outage_blocks(node));
 }
 
 static void begin(struct gb_node *node, uint64_t to, const struct gb_message *question)
@@ -126,7 +127,7 @@ static int pass_failed_object(struct gb_node *node, int error)
     const struct goblin_slice key = gb_data_walk_key(&out->walk);
     struct goblin_info info;
     int status = gb_repair_queue_report(&node->view->repairs, key, error);
-    if (error != GOBLIN_ECORRUPT || !out->takes_damage ||
+    if ((error != GOBLIN_ECORRUPT && status != GOBLIN_ECORRUPT) || !out->takes_damage ||
         goblin_stat(node->data.store, key, &info) != GOBLIN_OK) {
         return status;
     }

@@ -51,7 +51,7 @@ static enum gb_health_state find_state(struct gb_node *node)
     if (gb_health_stalled_ms(node) >= patience_ms(node)) {
         return GB_HEALTH_STALLED;
     }
-    if (gb_journal_outage_persists(node)) {
+    if (gb_node_cannot_read(node)) {
         return GB_HEALTH_UNREADABLE;
     }
     if (node->now_ms - health->quorum_ms >= patience_ms(node)) {

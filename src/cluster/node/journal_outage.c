@@ -4,9 +4,14 @@
  * A failed read is not fatal: the caller retries, and the device is read at most once a heartbeat.
  * If the failures persist, the node is not ready and hands over leadership.
  */
+#include <errno.h>
+
+#include <goblin/stats.h>
+
 #include "cluster/node/node_internal.h"
 
-#define QUIET_HEARTBEATS 3 /* without a failure end an outage */
+#define QUIET_HEARTBEATS     3 /* without a failure end an outage */
+#define BAD_SECTOR_ELECTIONS 5 /* after which an applied entry that stays unreadable is dropped */
 
 bool gb_journal_outage_blocks(const struct gb_node *node, uint64_t index)
 {
@@ -41,11 +46,32 @@ static void note_damage(struct gb_node *node, uint64_t index)
         (void)gb_node_check(node, GOBLIN_ECORRUPT, "reading the journal");
     } else if (index > node->damaged_entry) {
         gb_node_log(node, GOBLIN_LOG_WARN,
-                    "entry %llu of the journal is damaged; it has been applied, and is dropped",
+                    "entry %llu of the journal is damaged or unreadable; it has been applied, "
+                    "and is dropped",
                     (unsigned long long)index);
         node->damaged_entry = index;
         node->floor_asked |= index > node->journal.head.floor.index;
     }
+}
+
+static bool drive_fails(const struct gb_node *node)
+{
+    struct goblin_stats stats;
+    goblin_stats(node->options.journal, &stats);
+    return stats.reads_failing != 0;
+}
+
+/* Dropping an applied entry costs a follower a full copy, and loses nothing. */
+static bool is_on_bad_sector(struct gb_node *node, uint64_t index)
+{
+    struct gb_journal_outage *outage = &node->outage;
+    if (outage->index != index || drive_fails(node)) {
+        outage->index = index;
+        outage->index_since_ms = node->now_ms;
+    }
+    return !node->damaged && index <= node->applied.index &&
+           node->now_ms - outage->index_since_ms >=
+               BAD_SECTOR_ELECTIONS * (int64_t)node->options.election_ms;
 }
 
 bool gb_journal_outage_read(struct gb_node *node, uint64_t index, struct gb_message_entry *entry)
@@ -54,7 +80,8 @@ bool gb_journal_outage_read(struct gb_node *node, uint64_t index, struct gb_mess
         return false;
     }
     int rc = gb_journal_read(&node->journal, index, entry);
-    if (rc == GOBLIN_ECORRUPT) {
+    node->outage.index = rc == 0 && node->outage.index == index ? 0 : node->outage.index;
+    if (rc == GOBLIN_ECORRUPT || (rc == -EIO && is_on_bad_sector(node, index))) {
         note_damage(node, index);
     } else if (rc < 0) {
         note_failure(node, rc);
@@ -64,9 +91,17 @@ bool gb_journal_outage_read(struct gb_node *node, uint64_t index, struct gb_mess
 
 void gb_journal_outage_turn(struct gb_node *node)
 {
-    if (node->outage.error != 0 &&
-        node->now_ms - node->outage.failed_ms >= QUIET_HEARTBEATS * gb_node_heartbeat_ms(node)) {
+    struct gb_journal_outage *outage = &node->outage;
+    if (outage->error == 0 ||
+        node->now_ms - outage->failed_ms < QUIET_HEARTBEATS * gb_node_heartbeat_ms(node)) {
+        return;
+    }
+    /* A leader that has handed over reads no more, but the store's probes go on. */
+    if (drive_fails(node)) {
+        outage->failed_ms = node->now_ms - gb_node_heartbeat_ms(node);
+        outage->index = 0;
+    } else {
         gb_node_log(node, GOBLIN_LOG_INFO, "reads of the journal no longer fail");
-        node->outage.error = 0;
+        outage->error = 0;
     }
 }

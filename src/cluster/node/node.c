@@ -323,6 +323,7 @@ bool gb_node_turn(struct gb_node *node)
     }
     sync_journal(node); /* of what has just been received, while this turn applies */
     gb_journal_outage_turn(node);
+    gb_data_outage_turn(node);
     if (node->evidence.is_estimate) {
         gb_evidence_follow_log(node);
     }

@@ -42,6 +42,23 @@ bool gb_journal_outage_blocks(const struct gb_node *node, uint64_t index);
 bool gb_journal_outage_persists(const struct gb_node *node);
 void gb_journal_outage_turn(struct gb_node *node);
 
+/* ---- data_outage.c ------------------------------------------------------------------------- */
+
+void gb_data_outage_turn(struct gb_node *node);
+/* Applying the entry has failed. True: that was for failed reads, and it is to be repeated. */
+bool gb_data_outage_defers(struct gb_node *node, uint64_t index, int error);
+
+static inline bool gb_data_outage_blocks(const struct gb_node *node)
+{
+    return node->data_outage.blocked_index != 0 && node->now_ms < node->data_outage.retry_at_ms;
+}
+
+/* Whether reads of either store have been failing for an election timeout. */
+static inline bool gb_node_cannot_read(const struct gb_node *node)
+{
+    return gb_journal_outage_persists(node) || node->data_outage.state == GB_DATA_UNREADABLE;
+}
+
 /* ---- clock.c ------------------------------------------------------------------------------- */
 
 void gb_clock_init(struct gb_node *node);

@@ -3,6 +3,7 @@
 #define GB_CLUSTER_NODE_STATE_H
 
 #include "cluster/node/node.h"
+#include "cluster/node/outage_state.h"
 #include "cluster/node/repair_state.h"
 #include "cluster/store/data.h"
 #include "cluster/store/journal.h"
@@ -182,7 +183,7 @@ enum gb_health_state {
     GB_HEALTH_CUT_OFF,
     GB_HEALTH_STUCK, /* entries wait, and none commits */
     GB_HEALTH_STALLED,
-    GB_HEALTH_UNREADABLE, /* reads of the journal keep failing */
+    GB_HEALTH_UNREADABLE, /* reads of the journal or of the data keep failing */
     GB_HEALTH_REMOVED,
     GB_HEALTH_EXCLUDED, /* it has forgotten votes or entries */
 };
@@ -212,13 +213,6 @@ struct gb_backing {
     struct gb_walk walk;
 };
 
-/* Reads of the journal fail. */
-struct gb_journal_outage {
-    int error; /* 0: they do not */
-    int64_t since_ms;
-    int64_t failed_ms; /* the last one */
-};
-
 enum gb_data_sync { GB_DATA_SYNC_NONE, GB_DATA_SYNC_FLOOR, GB_DATA_SYNC_COPY, GB_DATA_SYNC_VOID };
 
 struct gb_node {
@@ -237,6 +231,7 @@ struct gb_node {
     uint64_t journal_sync_to;
     int64_t journal_sync_ms; /* when it began; between two, when the last one ended */
     struct gb_journal_outage outage;
+    struct gb_data_outage data_outage;
     uint64_t damaged_entry; /* an applied one; the journal is to begin after it */
 
     struct gb_roster roster;

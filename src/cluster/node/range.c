@@ -38,13 +38,15 @@ static int add_key(void *arg, struct goblin_slice key, const struct goblin_info 
     }
     struct gb_effect put = {.value = {NULL, 0}};
     int rc = result.skipped ? GOBLIN_OK : gb_data_read(&node->data, key, true, &put);
+    /* The other keys are served without waiting for a repair; a get tells the rest. */
+    result.skipped |= rc == GOBLIN_ECORRUPT;
     rc = gb_repair_queue_report(&node->view->repairs, key, rc);
-    result.skipped |= rc == GOBLIN_ECORRUPT; /* the other keys are served; a get tells the rest */
+    result.skipped |= rc == GOBLIN_ECORRUPT;
     if (rc != GOBLIN_OK && !result.skipped) {
         listing->error = rc < 0 ? rc : GB_KV_EUNAVAILABLE;
         return FULL;
     }
-    result.value = put.value;
+    result.value = result.skipped ? (struct goblin_slice){NULL, 0} : put.value;
     listing->count++;
     listing->last_at = listing->call->answer.len;
     gb_call_add_result(listing->call, &result);

@@ -192,7 +192,7 @@ static void confirm(struct gb_node *node, uint64_t from, const struct gb_message
         gb_clock_take_round(node, time_of(round->hint), time_of(round->step));
     }
     bool ready = node->ready && !node->retiring && node->health.state != GB_HEALTH_STALLED &&
-                 !gb_journal_outage_persists(node);
+                 !gb_node_cannot_read(node);
     const struct gb_message message = {
         .type = GB_MESSAGE_CONFIRMED,
         .flags = ready ? GB_MESSAGE_READY : 0u,

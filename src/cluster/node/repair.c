@@ -17,6 +17,10 @@
 #define LOST_AFTER       5u  /* until a damaged value counts as lost although a member is silent */
 #define BAD_SECTOR_AFTER 60u /* until a value that the device cannot read is fetched too */
 
+#define LOST_TEXT                                                                                  \
+    ", and no other node supplies it: reads of it fail until one does, or until the key is put "   \
+    "again or deleted"
+
 static struct goblin_slice key_of(const struct gb_repair *repair)
 {
     return (struct goblin_slice){repair->item.key, repair->item.key_len};
@@ -60,17 +64,19 @@ static void fail(struct gb_node *node, bool everywhere)
 {
     struct gb_repair_item *item = &node->repair.item;
     item->failures = (uint8_t)gb_min(item->failures + 1u, UINT8_MAX);
-    if (item->state == GB_REPAIR_NEW || item->state == GB_REPAIR_FAILED) {
+    enum gb_repair_state before = item->state;
+    if (before == GB_REPAIR_NEW || before == GB_REPAIR_FAILED) {
         item->state =
             everywhere || item->failures >= LOST_AFTER ? GB_REPAIR_LOST : GB_REPAIR_FAILED;
-        if (item->state == GB_REPAIR_LOST) {
-            log_key(node, GOBLIN_LOG_WARN,
-                    "is damaged, and no other node supplies it: reads of it fail until one does, "
-                    "or until the key is put again or deleted");
-        }
+    } else if (item->failures >= BAD_SECTOR_AFTER + LOST_AFTER) {
+        item->state = GB_REPAIR_LOST;
+    }
+    if (item->state == GB_REPAIR_LOST && before != GB_REPAIR_LOST) {
+        log_key(node, GOBLIN_LOG_WARN,
+                before == GB_REPAIR_UNREADABLE ? "cannot be read" LOST_TEXT
+                                               : "is damaged" LOST_TEXT);
     }
     gb_repair_queue_defer(&node->view->repairs, item);
-    node->repair.retry_at_ms = node->now_ms + node->options.election_ms / 2;
     stop(node);
 }
 
@@ -195,11 +201,34 @@ static void take_answer(struct gb_node *node, const struct gb_message *answer)
 
 /* ---- the steps of an attempt --------------------------------------------------------------- */
 
+/* New damage comes first. A round then tries one lost key, and each of the others once. */
+static bool choose(struct gb_node *node)
+{
+    struct gb_repair *repair = &node->repair;
+    struct gb_repair_queue *queue = &node->view->repairs;
+    if (queue->fresh > 0) {
+        return gb_repair_queue_peek(queue, 1u << GB_REPAIR_NEW, &repair->item);
+    }
+    if (queue->len == 0 || node->data_outage.state != GB_DATA_READABLE) {
+        return false;
+    }
+    if (repair->retries == 0 && node->now_ms >= repair->retry_at_ms) {
+        repair->retries = queue->waiting;
+        repair->retry_at_ms = node->now_ms + node->options.election_ms / 2;
+        if (gb_repair_queue_peek(queue, 1u << GB_REPAIR_LOST, &repair->item)) {
+            return true;
+        }
+    }
+    bool due = repair->retries > 0;
+    repair->retries -= due;
+    return due && gb_repair_queue_peek(queue, 1u << GB_REPAIR_UNREADABLE | 1u << GB_REPAIR_FAILED,
+                                       &repair->item);
+}
+
 static void begin(struct gb_node *node)
 {
     struct gb_repair *repair = &node->repair;
-    if (gb_repair_queue_peek(&node->view->repairs, node->now_ms >= repair->retry_at_ms,
-                             &repair->item)) {
+    if (choose(node)) {
         repair->phase = GB_REPAIR_READING;
         repair->index = node->applied.index;
         repair->unverified = false;
@@ -244,12 +273,16 @@ bool gb_repair_turn(struct gb_node *node)
     }
     if (!node->ready) {
         stop(node);
-    } else if (repair->phase == GB_REPAIR_IDLE) {
-        begin(node);
-    } else if (repair->phase == GB_REPAIR_READING) {
+        return false;
+    }
+    if (repair->phase == GB_REPAIR_READING) {
         read_again(node);
-    } else if (node->now_ms - repair->asked_ms >= 2 * gb_node_heartbeat_ms(node)) {
+    } else if (repair->phase == GB_REPAIR_FETCHING &&
+               node->now_ms - repair->asked_ms >= 2 * gb_node_heartbeat_ms(node)) {
         ask_another(node);
+    }
+    if (repair->phase == GB_REPAIR_IDLE) {
+        begin(node);
     }
     return repair->phase == GB_REPAIR_READING;
 }

@@ -12,12 +12,13 @@ struct gb_repair {
     uint64_t id;     /* of the question */
     uint64_t source;
     int64_t asked_ms;
-    unsigned member;  /* the position of the source among the members */
-    unsigned tries;   /* for this piece */
-    unsigned lacking; /* a bit for each member at which this piece is damaged */
-    bool unverified;  /* a piece has come from a peer that is not ready */
-    bool unsynced;    /* an earlier repair is not durable yet */
-    int64_t retry_at_ms;
+    unsigned member;     /* the position of the source among the members */
+    unsigned tries;      /* for this piece */
+    unsigned lacking;    /* a bit for each member at which this piece is damaged */
+    bool unverified;     /* a piece has come from a peer that is not ready */
+    bool unsynced;       /* an earlier repair is not durable yet */
+    int64_t retry_at_ms; /* of the next round of attempts */
+    unsigned retries;    /* left in this one */
 };
 
 #endif

@@ -33,13 +33,18 @@ static size_t find_key_locked(const struct gb_repair_queue *queue, struct goblin
     return at;
 }
 
-static size_t find_oldest_locked(const struct gb_repair_queue *queue, bool is_new)
+static size_t find_oldest_locked(const struct gb_repair_queue *queue, unsigned states)
 {
     size_t at = 0;
-    while (at < queue->len && (queue->bytes[at] == GB_REPAIR_NEW) != is_new) {
+    while (at < queue->len && (states >> queue->bytes[at] & 1) == 0) {
         at = next_at(queue, at);
     }
     return at;
+}
+
+static bool is_waiting(unsigned state)
+{
+    return state == GB_REPAIR_UNREADABLE || state == GB_REPAIR_FAILED;
 }
 
 /* False: there is no item at that offset. */
@@ -50,6 +55,7 @@ static bool remove_locked(struct gb_repair_queue *queue, size_t at)
     }
     size_t next = next_at(queue, at);
     queue->damaged -= queue->bytes[at] != GB_REPAIR_UNREADABLE;
+    queue->waiting -= is_waiting(queue->bytes[at]);
     queue->fresh -= queue->bytes[at] == GB_REPAIR_NEW;
     memmove(queue->bytes + at, queue->bytes + next, queue->len - next);
     queue->len -= next - at;
@@ -61,7 +67,8 @@ static void append_locked(struct gb_repair_queue *queue, struct goblin_slice key
                           enum gb_repair_state state, uint8_t failures)
 {
     while (queue->len + HEADER_BYTES + key.len > sizeof(queue->bytes)) {
-        if (state != GB_REPAIR_NEW || !remove_locked(queue, find_oldest_locked(queue, false))) {
+        if (state != GB_REPAIR_NEW ||
+            !remove_locked(queue, find_oldest_locked(queue, ~(1u << GB_REPAIR_NEW)))) {
             return;
         }
     }
@@ -72,6 +79,7 @@ static void append_locked(struct gb_repair_queue *queue, struct goblin_slice key
     memcpy(item + HEADER_BYTES, key.data, key.len);
     queue->len += HEADER_BYTES + key.len;
     queue->damaged += state != GB_REPAIR_UNREADABLE;
+    queue->waiting += is_waiting(state);
     queue->fresh += state == GB_REPAIR_NEW;
 }
 
@@ -104,8 +112,8 @@ int gb_repair_queue_report(struct gb_repair_queue *queue, struct goblin_slice ke
     if (result == GOBLIN_ECORRUPT) {
         return note(queue, key, GB_REPAIR_NEW) == GB_REPAIR_LOST ? result : GB_KV_EUNAVAILABLE;
     }
-    if (result == -EIO) {
-        (void)note(queue, key, GB_REPAIR_UNREADABLE);
+    if (result == -EIO && note(queue, key, GB_REPAIR_UNREADABLE) == GB_REPAIR_LOST) {
+        return GOBLIN_ECORRUPT;
     }
     bool of_device = result < 0 && result >= -ERRNO_MAX && result != -ECANCELED;
     return of_device ? GB_KV_EREAD : result;
@@ -113,13 +121,11 @@ int gb_repair_queue_report(struct gb_repair_queue *queue, struct goblin_slice ke
 
 /* ---- the node ------------------------------------------------------------------------------ */
 
-bool gb_repair_queue_peek(struct gb_repair_queue *queue, bool retry, struct gb_repair_item *item)
+bool gb_repair_queue_peek(struct gb_repair_queue *queue, unsigned states,
+                          struct gb_repair_item *item)
 {
-    if (retry ? queue->len == 0 : queue->fresh == 0) {
-        return false;
-    }
     (void)pthread_mutex_lock(&queue->lock);
-    size_t at = queue->fresh > 0 ? find_oldest_locked(queue, true) : 0;
+    size_t at = find_oldest_locked(queue, states);
     bool found = at < queue->len;
     if (found) {
         const struct goblin_slice key = key_at(queue, at);
@@ -155,6 +161,7 @@ void gb_repair_queue_clear(struct gb_repair_queue *queue)
     (void)pthread_mutex_lock(&queue->lock);
     queue->len = 0;
     queue->damaged = 0;
+    queue->waiting = 0;
     queue->fresh = 0;
     (void)pthread_mutex_unlock(&queue->lock);
 }

@@ -33,6 +33,7 @@ struct gb_repair_queue {
     pthread_mutex_t lock; /* of all changes; a leaf */
     _Atomic size_t len;   /* this and the next may be read without it, sequentially consistent */
     _Atomic unsigned damaged;                   /* keys in any state but GB_REPAIR_UNREADABLE */
+    _Atomic unsigned waiting;                   /* in GB_REPAIR_UNREADABLE or GB_REPAIR_FAILED */
     _Atomic unsigned fresh;                     /* keys in GB_REPAIR_NEW */
     unsigned char bytes[GB_REPAIR_QUEUE_BYTES]; /* u8 state, u8 failures, u16 length, key */
 };
@@ -45,8 +46,9 @@ void gb_repair_queue_note_damage(void *arg, const void *key, size_t key_len);
  * of the device. Other results pass unchanged. */
 int gb_repair_queue_report(struct gb_repair_queue *queue, struct goblin_slice key, int result);
 
-/* Copies the oldest new item or, with `retry` and none that is new, the oldest of all. */
-bool gb_repair_queue_peek(struct gb_repair_queue *queue, bool retry, struct gb_repair_item *item);
+/* Copies the oldest item in one of the `states`, which has a bit for each. */
+bool gb_repair_queue_peek(struct gb_repair_queue *queue, unsigned states,
+                          struct gb_repair_item *item);
 /* Stores the item behind all others. */
 void gb_repair_queue_defer(struct gb_repair_queue *queue, const struct gb_repair_item *item);
 void gb_repair_queue_remove(struct gb_repair_queue *queue, struct goblin_slice key);

@@ -111,7 +111,7 @@ static void queue__is_bounded_and_prefers_new_damage(void **state)
     }
     unsigned held = queue.damaged;
     assert_in_range(held, 1, 99);
-    while (gb_repair_queue_peek(&queue, false, &item)) {
+    while (gb_repair_queue_peek(&queue, 1u << GB_REPAIR_NEW, &item)) {
         item.state = GB_REPAIR_LOST;
         gb_repair_queue_defer(&queue, &item);
     }
@@ -119,7 +119,7 @@ static void queue__is_bounded_and_prefers_new_damage(void **state)
     assert_int_equal(gb_repair_queue_report(&queue, key, GOBLIN_ECORRUPT), GOBLIN_ECORRUPT);
     item.key[8] = 1;
     assert_int_equal(gb_repair_queue_report(&queue, key, GOBLIN_ECORRUPT), GB_KV_EUNAVAILABLE);
-    assert_true(gb_repair_queue_peek(&queue, false, &item) && item.key[8] == 1);
+    assert_true(gb_repair_queue_peek(&queue, 1u << GB_REPAIR_NEW, &item) && item.key[8] == 1);
     assert_int_equal(queue.damaged, held);
 }
 
