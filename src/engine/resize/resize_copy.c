@@ -103,10 +103,28 @@ static int copy_small(struct copying *copying, const struct goblin_info *info, u
     return rc;
 }
 
+/* The key and its attributes, with a value that fails every read. */
+static int copy_as_damaged(struct copying *copying, const struct goblin_info *info)
+{
+    const struct goblin_put_options options = options_of(info, copying->buffer);
+    struct goblin_writer *writer = NULL;
+    memset(copying->buffer, 0, SMALL_BYTES);
+    int rc = gb_native_writer_begin(&writer, copying->copy->to, copying->key, info->size, &options);
+    rc = rc < 0 ? rc : goblin_writer_mark_damaged(writer);
+    for (uint64_t at = 0; rc >= 0 && at < info->size; at += SMALL_BYTES) {
+        rc = goblin_writer_write(writer, copying->buffer, gb_min(SMALL_BYTES, info->size - at));
+    }
+    if (rc < 0) {
+        goblin_writer_abort(writer);
+        return rc;
+    }
+    rc = goblin_writer_commit(writer, NULL);
+    return rc < 0 ? rc : 0;
+}
+
 /* A cache goes on without an object that is damaged or too large for it. A store that can no longer
- * go back does so without a damaged one. A full file system stops both. */
-static int judge(const struct copying *copying, const struct goblin_info *info, int read,
-                 bool bad_block)
+ * go back keeps a damaged one as such. A full file system stops both. */
+static int judge(struct copying *copying, const struct goblin_info *info, int read, bool bad_block)
 {
     const struct gb_copy *copy = copying->copy;
     int written = copying->write_fault;
@@ -117,8 +135,10 @@ static int judge(const struct copying *copying, const struct goblin_info *info, 
         copy->result->dropped += cache && too_large;
         return cache && too_large ? 0 : written;
     }
-    bool lost = read == GOBLIN_ECORRUPT || (cache && bad_block);
-    if (lost && (cache || copy->consumes)) {
+    if (read == GOBLIN_ECORRUPT && !cache && copy->consumes) {
+        return copy_as_damaged(copying, info);
+    }
+    if (cache && (read == GOBLIN_ECORRUPT || bad_block)) {
         gb_store_log(copy->to, GOBLIN_LOG_ERROR, "an object cannot be copied (%s) and is dropped",
                      goblin_strerror(read));
         copy->result->dropped++;

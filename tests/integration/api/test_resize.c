@@ -252,11 +252,44 @@ static void cache__counts_all_that_a_shrink_costs(void **state)
     }
 }
 
+static void store_mode__keeps_a_damaged_key_without_room_for_a_second_copy(void **state)
+{
+    (void)state;
+    uint64_t versions[OBJECTS];
+    struct gb_simstore *sim = create(&changes[1], GOBLIN_MODE_STORE, versions);
+    gb_simstore_open(sim);
+    struct gb_key name;
+    const struct goblin_slice key = gb_key_at(&name, OBJECTS - 2);
+    struct gb_locked locked;
+    gb_index_lock(sim->store->index, gb_index_hash(sim->store->index, key.data, key.len), &locked);
+    uint64_t place = atomic_load(&gb_index_find_locked(&locked, key.data, key.len)->place);
+    gb_index_unlock(&locked);
+    char path[64];
+    assert_int_equal(
+        gb_segment_path(&sim->store->segments, gb_place_slot(place), path, sizeof(path)), 0);
+    gb_simstore_close(sim);
+    assert_int_equal(simdisk_flip(sim->disk, path, gb_place_offset(place) + 1, 1), 0);
+    simdisk_fill(sim->disk, 10 * GB_MIB);
+
+    struct goblin_error error = {""};
+    if (resize(sim, &changes[1], &error) != GOBLIN_OK) {
+        fail_msg("%s", error.text);
+    }
+    gb_simstore_open(sim);
+    struct goblin_buffer value = {0};
+    assert_int_equal(goblin_load(sim->reader, key, &value, NULL, NULL), GOBLIN_ECORRUPT);
+    goblin_buffer_free(&value);
+    assert_int_equal(version_of(sim, OBJECTS - 2), versions[OBJECTS - 2]);
+    void *finished = sim;
+    assert_int_equal(gb_simstore_teardown(&finished), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(resize__loses_nothing_wherever_it_is_cut_off),
         cmocka_unit_test(store_mode__refuses_what_does_not_fit),
+        cmocka_unit_test(store_mode__keeps_a_damaged_key_without_room_for_a_second_copy),
         GB_ON_A_SIMULATED_DISK(cache__keeps_its_newest_objects),
         GB_ON_A_SIMULATED_DISK(cache__counts_all_that_a_shrink_costs),
     };
