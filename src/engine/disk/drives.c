@@ -80,6 +80,11 @@ static int make_identities(struct party *party)
     return 0;
 }
 
+static bool was_opened(const struct gb_drive *drive, int claim)
+{
+    return claim == GB_CLAIM_STORE || (claim == GB_CLAIM_BARE && drive->identity.epoch > 0);
+}
+
 /* Also of what a crash left of making it. */
 static int make_store(struct party *party)
 {
@@ -88,6 +93,10 @@ static int make_store(struct party *party)
         gb_drive_release(drive);
         drive->missing = false;
         int rc = gb_drive_claim(drive, party->io, party->options, true);
+        if (was_opened(drive, rc)) {
+            return gb_explain_fail(party->error, -EAGAIN,
+                                   "%s: holds a store that was not found a moment ago", drive->dir);
+        }
         if (rc < 0) {
             gb_drive_explain(drive, rc, party->error);
             return rc;
@@ -320,8 +329,7 @@ static int open_all(struct party *party)
         }
         blamed = claims[i] < 0 && claims[i] != -ENOENT ? i : blamed;
         there += claims[i] >= GB_CLAIM_BARE;
-        opened |= claims[i] == GB_CLAIM_STORE ||
-                  (claims[i] == GB_CLAIM_BARE && drive->identity.epoch > 0);
+        opened |= was_opened(drive, claims[i]);
     }
     /* A drive that could not be read may hold a store. */
     if (party->options->create && !opened && (claims[blamed] >= 0 || claims[blamed] == -ENOENT)) {

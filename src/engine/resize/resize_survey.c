@@ -6,6 +6,7 @@
 #include "engine/disk/config.h"
 #include "engine/disk/drive_internal.h"
 #include "engine/resize/resize.h"
+#include "engine/util/faults.h"
 
 struct surveying {
     struct gb_survey *survey;
@@ -32,6 +33,7 @@ static int read_superblock(struct gb_io *io, const char *dir, struct gb_identity
     }
     rc = io->ops->file_read(file, blocks, sizeof(blocks), 0);
     io->ops->file_close(file);
+    rc = rc == -ENOENT ? -EAGAIN : rc; /* the file exists */
     rc = rc < 0 ? rc : gb_identity_decode(identity, blocks[0]);
     struct gb_identity second;
     if (gb_identity_decode(&second, blocks[1]) == 0 && (rc < 0 || second.epoch > identity->epoch)) {
@@ -101,8 +103,13 @@ static int check_drive(const struct surveying *at, size_t place)
     const struct gb_survey *survey = at->survey;
     const char *dir = survey->from[place];
     struct gb_identity identity = {.drive = 0};
-    if (peek(at->io, dir, &identity, NULL) != GOBLIN_OK) {
+    int rc = peek(at->io, dir, &identity, NULL);
+    if (rc != GOBLIN_OK) {
         bool needed = survey->identity.mode == GOBLIN_MODE_STORE && !at->options->store->degraded;
+        if (needed && gb_fault_is_errno(rc) && survey->from_count == survey->identity.drive_count) {
+            return gb_explain_fail(at->error, rc, "%s: could not be read: %s", dir,
+                                   goblin_strerror(rc));
+        }
         if (survey->identity.mode != wanted_mode(at) && !at->options->store->degraded &&
             survey->from_count == survey->identity.drive_count) {
             return gb_explain_option(

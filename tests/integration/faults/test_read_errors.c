@@ -157,6 +157,22 @@ static void open__does_not_empty_a_cache(void **state)
     assert_true(try_all(*state, open_and_close, true) > 0);
 }
 
+static void create__does_not_replace_a_store_that_was_not_found(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    fill(fixture, GOBLIN_MODE_STORE, false);
+    fixture->options.create = true;
+    for (long skip = 0; skip < 8; skip++) {
+        for (long count = 1; count < 4; count++) {
+            begin_failing("/", ENOENT, skip, count);
+            (void)open_and_close(fixture);
+            fixture->options.create = false;
+            expect_unchanged(fixture, false);
+            fixture->options.create = true;
+        }
+    }
+}
+
 static void refuse_verdict(void *arg, const struct goblin_finding *finding)
 {
     (void)arg;
@@ -242,6 +258,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         ON_REAL_FILES(open__changes_nothing_in_a_store),
         ON_REAL_FILES(open__does_not_empty_a_cache),
+        ON_REAL_FILES(create__does_not_replace_a_store_that_was_not_found),
         ON_REAL_FILES(repair__removes_nothing_from_a_store),
         ON_REAL_FILES(repair__removes_nothing_from_a_cache),
         ON_REAL_FILES(resize__drops_nothing_from_a_cache),
