@@ -7,13 +7,35 @@
 
 /* ---- reporting ----------------------------------------------------------------------------- */
 
+#define LINES_PER_MINUTE 20u
+
+bool gb_device_may_log(struct goblin *store, enum gb_device_lines kind)
+{
+    struct gb_device_log *log = &store->device_log;
+    int64_t now_ms = gb_device_now_ms(store);
+    int64_t since_ms = atomic_load(&log->recent[kind].since_ms);
+    if (now_ms < since_ms || now_ms - since_ms >= 60000) {
+        atomic_store(&log->recent[kind].since_ms, now_ms);
+        atomic_store(&log->recent[kind].count, 0);
+    }
+    unsigned count = atomic_fetch_add(&log->recent[kind].count, 1);
+    if (count == LINES_PER_MINUTE) {
+        gb_store_log(store, GOBLIN_LOG_WARN,
+                     "errors keep recurring: some are not logged for up to a minute");
+    }
+    return count < LINES_PER_MINUTE;
+}
+
 void gb_device_write_failed(struct goblin *store, struct gb_segment *segment, uint64_t offset,
                             int error)
 {
-    gb_store_log(store, GOBLIN_LOG_ERROR,
-                 "segment %u: write at offset %llu failed (%s): the segment is abandoned and its "
-                 "data is written elsewhere",
-                 segment->slot, (unsigned long long)offset, goblin_strerror(error));
+    if (gb_device_may_log(store, GB_LINES_WRITES)) {
+        gb_store_log(
+            store, GOBLIN_LOG_ERROR,
+            "segment %u: write at offset %llu failed (%s): the segment is abandoned and its "
+            "data is written elsewhere",
+            segment->slot, (unsigned long long)offset, goblin_strerror(error));
+    }
     if (gb_segments_fail(&store->segments, segment, error)) {
         gb_store_log(store, GOBLIN_LOG_ERROR,
                      "%s: %u segments of the drive have failed: the drive is retired from writing "

@@ -19,7 +19,14 @@ struct gb_segment;
 
 #define GB_DEVICE_LOGGED_WORDS 1024u
 
+/* Lines that a drive which fails now and then would cause again and again. */
+enum gb_device_lines { GB_LINES_OUTAGES, GB_LINES_WRITES, GB_LINES_KINDS };
+
 struct gb_device_log {
+    struct {
+        _Atomic int64_t since_ms;
+        _Atomic unsigned count;
+    } recent[GB_LINES_KINDS]; /* a race costs a line */
     /* A bit for each place that was logged, by its hash, so that keys that are read again and again
      * do not fill the log. A collision costs a line, but no count. Relaxed. */
     _Atomic uint32_t logged[GB_DEVICE_LOGGED_WORDS];
@@ -34,6 +41,9 @@ void gb_device_read_failed(struct goblin *store, uint64_t place, int error);
 void gb_device_damaged(struct goblin *store, uint64_t place);
 /* Returns false if an error at this place was logged before. */
 bool gb_device_is_news(struct goblin *store, uint64_t place);
+
+/* Counts a line of that kind. False: there have been too many within a minute. */
+bool gb_device_may_log(struct goblin *store, enum gb_device_lines kind);
 
 /* Whether some drive is neither missing nor retired, and not known to fail writes. */
 bool gb_device_can_write(struct goblin *store);

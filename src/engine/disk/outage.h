@@ -26,6 +26,7 @@ struct gb_outage {
     _Atomic int error;         /* the latest */
     _Atomic uint64_t place;    /* of the read that failed last */
     struct gb_backoff backoff; /* of the probes; owned by the cleaner */
+    bool logged;               /* its start; the same */
 };
 
 static inline void gb_outage_suspect(struct gb_outage *outage, int error)

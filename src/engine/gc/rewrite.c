@@ -113,9 +113,11 @@ static void rewrite(struct goblin *store, struct gb_segment *segment)
         gb_backoff_extend(&segment->cleaning.rewrite, gb_device_now_ms(store));
         return;
     }
-    gb_store_log(store, GOBLIN_LOG_WARN,
-                 "segment %u: a sync failed (%s); its data has been written again and verified",
-                 segment->slot, goblin_strerror(gb_segment_fault(segment)));
+    if (gb_device_may_log(store, GB_LINES_WRITES)) {
+        gb_store_log(store, GOBLIN_LOG_WARN,
+                     "segment %u: a sync failed (%s); its data has been written again and verified",
+                     segment->slot, goblin_strerror(gb_segment_fault(segment)));
+    }
     gb_segments_restore(&store->segments, segment);
     segment->cleaning.phase = GB_PHASE_REWRITTEN;
     gb_victim_forget_failures(store); /* they may have waited for this one */

@@ -188,13 +188,17 @@ static void end_probe(struct goblin *store, const struct gb_drive *drive, struct
         atomic_store(&outage->error, rc);
         atomic_store(&outage->state, GB_OUTAGE_CONFIRMED);
     }
-    if (rc < 0 && !was_confirmed) {
+    if (rc < 0 && !outage->logged && gb_device_may_log(store, GB_LINES_OUTAGES)) {
+        outage->logged = true;
         gb_store_log(store, GOBLIN_LOG_ERROR,
                      "%s: %s are failing (%s); the drive is probed until it recovers", drive->dir,
                      kind, goblin_strerror(rc));
     } else if (rc == 0 && was_confirmed) {
         atomic_store(&outage->state, GB_OUTAGE_NONE);
-        gb_store_log(store, GOBLIN_LOG_WARN, "%s: %s work again", drive->dir, kind);
+        if (outage->logged) {
+            gb_store_log(store, GOBLIN_LOG_WARN, "%s: %s work again", drive->dir, kind);
+        }
+        outage->logged = false;
         gb_victim_forget_failures(store);
     }
 }

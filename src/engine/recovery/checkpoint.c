@@ -310,7 +310,7 @@ static int end_copies(struct output *output)
     for (unsigned i = 0; i < output->copy_count; i++) {
         struct copy *copy = &output->copies[i];
         copy->fault = finish_copy(output->store, copy);
-        if (copy->fault < 0) {
+        if (copy->fault < 0 && gb_device_may_log(output->store, GB_LINES_WRITES)) {
             gb_store_log(output->store, GOBLIN_LOG_ERROR, "checkpoint in %s failed: %s",
                          copy->drive->dir, goblin_strerror(copy->fault));
         }

@@ -216,6 +216,31 @@ static void failed_delete__still_hides_the_value_in_a_cache(void **state)
     assert_false(gb_simstore_has(sim, 0));
 }
 
+static void count_line(void *arg, enum goblin_log_level level, const char *line)
+{
+    (void)level;
+    (void)line;
+    ++*(unsigned *)arg;
+}
+
+static void recurring_errors__do_not_flood_the_log(void **state)
+{
+    static unsigned lines;
+    struct scene scene = {.sim = *state};
+    scene.sim->options.log = count_line;
+    scene.sim->options.log_arg = &lines;
+    begin(&scene, 20);
+    for (unsigned i = 0; i < 300; i++) {
+        simdisk_outage(scene.sim->disk, i % 3 == 0 ? SYNCS : 0, -ENOSPC);
+        (void)put(&scene, i % 20, GOBLIN_DURABILITY_SYNCED);
+        scene.sim->now_ms += 150;
+        gb_keeper_round(scene.sim->store);
+    }
+    assert_in_range(lines, 10, 80);
+    recover(scene.sim);
+    expect_all(&scene);
+}
+
 /* Crashes, and makes a block of the open segment unreadable: one of key 0's second value. */
 static void crash_onto_bad_block(struct gb_simstore *sim, enum goblin_mode mode)
 {
@@ -274,6 +299,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(nearly_full_store__recovers_from_every_outage),
         GB_ON_A_SIMULATED_DISK(last_segment__that_fails_during_a_move_is_used_again),
         GB_ON_A_SIMULATED_DISK(failed_sync__is_not_repeated_over_lost_writes),
+        GB_ON_A_SIMULATED_DISK(recurring_errors__do_not_flood_the_log),
         GB_ON_A_SIMULATED_DISK(failed_delete__still_hides_the_value_in_a_cache),
         GB_ON_A_SIMULATED_DISK(bad_block_after_a_crash__is_given_up_only_on_request),
         GB_ON_A_SIMULATED_DISK(bad_block_after_a_crash__brings_no_older_value_into_a_cache),

@@ -111,7 +111,7 @@ static void bad_sectors__are_waited_for_together(void **state)
     pass_time(scene, WORLD_ELECTION_MS / 2);
     for (unsigned i = 0; i < 4; i++) {
         make_unreadable(scene->follower, GB_NODE_DATA, ops[i].key);
-        ops[i] = (struct gb_kv_op){.kind = get.kind, .key = ops[i].key};
+        ops[i] = (struct gb_kv_op){.kind = get.kind, .key = ops[i].key, .options = get.options};
     }
     for (unsigned round = 0; round < 2; round++) {
         for (unsigned i = 0; i < 4; i++) {
