@@ -198,8 +198,8 @@ static bool begin_handing(struct gb_node *node, uint64_t wanted)
 static void hand_over(struct gb_node *node)
 {
     struct gb_leading *leading = &node->leading;
-    bool disk_fails = gb_health_stalled_ms(node) >= node->options.election_ms ||
-                      gb_node_cannot_read(node) || gb_propose_cannot_read(node);
+    bool disk_fails =
+        gb_health_stalled_ms(node) >= node->options.election_ms || gb_node_cannot_read(node);
     if (leading->handing_to == 0 && !gb_consensus_is_transferring(node) &&
         (node->retiring || node->damaged || disk_fails) && leading->barrier != 0) {
         (void)begin_handing(node, 0);

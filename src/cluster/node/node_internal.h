@@ -178,8 +178,6 @@ void gb_range_serve(struct gb_node *node, struct gb_call *call);
 bool gb_propose_is_deciding(struct gb_node *node);
 /* and whether it has room for another request now. */
 bool gb_propose_can_decide(struct gb_node *node);
-/* Whether writes keep failing because this leader's disk fails to read the old values. */
-bool gb_propose_cannot_read(const struct gb_node *node);
 void gb_propose_call(struct gb_node *node, struct gb_call *call);
 /* Logs an effect that changes no object, and closes the entry. */
 void gb_propose_effect(struct gb_node *node, const struct gb_effect *effect);

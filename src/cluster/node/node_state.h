@@ -91,9 +91,7 @@ struct gb_leading {
     struct gb_outbuf open; /* the entry after the journal's last; empty: none */
     uint64_t window_bytes; /* of entries closed and not applied */
     struct gb_parts parts;
-    uint64_t quota_index;    /* of the last quota that it has logged */
-    int64_t unread_since_ms; /* writes have failed to read old values from then, */
-    int64_t unread_until_ms; /* with no pause of an election timeout, until then */
+    uint64_t quota_index; /* of the last quota that it has logged */
     uint64_t handing_to;
     int64_t handing_until_ms;
     bool transferred; /* it has told a node to take over, and uses no lease any more */

@@ -78,31 +78,11 @@ void gb_propose_close(struct gb_node *node)
     node->counts.proposed_entries++;
 }
 
-static void note_failed_read(struct gb_node *node)
-{
-    struct gb_leading *leading = &node->leading;
-    if (node->now_ms - leading->unread_until_ms >= (int64_t)node->options.election_ms) {
-        leading->unread_since_ms = node->now_ms;
-    }
-    leading->unread_until_ms = node->now_ms;
-}
-
-bool gb_propose_cannot_read(const struct gb_node *node)
-{
-    const struct gb_leading *leading = &node->leading;
-    int64_t election_ms = node->options.election_ms;
-    return leading->unread_until_ms - leading->unread_since_ms >= election_ms &&
-           node->now_ms - leading->unread_until_ms < election_ms;
-}
-
 /* Even an answer that writes nothing waits for its entry: a deposed leader must not give it. */
 void gb_propose_call(struct gb_node *node, struct gb_call *call)
 {
     open_entry(node);
     if (!gb_decide_write(node, call)) {
-        if (gb_call_status(call) == GB_KV_EREAD) {
-            note_failed_read(node);
-        }
         gb_route_answer(node, call);
         return;
     }
