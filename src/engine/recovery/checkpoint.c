@@ -246,6 +246,8 @@ static int open_copy(struct goblin *store, struct copy *copy)
     }
     int rc = path_of(copy->drive, GB_CHECKPOINT_NEW, path, sizeof(path));
     if (rc == 0) {
+        /* A file that an outage left behind would report that error at its next sync. */
+        (void)store->io->ops->unlink(store->io, path);
         rc = gb_drive_open_file(copy->drive, path, GB_OPEN_CREATE, &copy->file);
     }
     return rc == 0 ? store->io->ops->file_truncate(copy->file, 0) : rc;
