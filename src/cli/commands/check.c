@@ -37,8 +37,8 @@ static const struct gb_option check_options[] = {
     {.name = "yes",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct check_settings, yes),
-     .help = "with --repair: erase and reuse stale drives, and replace lost drives with empty "
-             "directories"},
+     .help = "with --repair: reuse stale drives, replace lost ones with empty directories, and "
+             "give up what cannot be read"},
     {.name = "json",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct check_settings, json),
