@@ -179,6 +179,20 @@ static void write_records(struct goblin *store)
     }
 }
 
+/* Without a footer, recovery would take a damaged value for a torn write, and discard its key. */
+static void seal_damaged(struct goblin *store)
+{
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        struct gb_lane *lane = &store->lanes[i];
+        gb_lane_lock(lane);
+        if (lane->segment != NULL && atomic_load(&lane->segment->damaged)) {
+            (void)gb_lane_seal(lane);
+        }
+        gb_lane_unlock(lane);
+    }
+    (void)gb_footers_settle(store, true);
+}
+
 static void keep_disk(struct goblin *store)
 {
     gb_trial_round(store);
@@ -188,6 +202,10 @@ static void keep_disk(struct goblin *store)
     }
     if (atomic_load(&store->segments.failing_count) > 0) {
         gb_rewrite_round(store);
+    }
+    if (store->options.mode == GOBLIN_MODE_STORE &&
+        atomic_exchange(&store->device_log.found_damage, false)) {
+        seal_damaged(store);
     }
     prepare_segments(store);
     write_records(store);

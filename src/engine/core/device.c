@@ -65,6 +65,9 @@ bool gb_device_is_news(struct goblin *store, uint64_t place)
 void gb_device_damaged(struct goblin *store, uint64_t place)
 {
     gb_tally_add_shared(&store->tally, GB_COUNT_checksum_errors, 1);
+    if (!atomic_exchange(&gb_segment_at(&store->segments, place)->damaged, true)) {
+        atomic_store(&store->device_log.found_damage, true);
+    }
     if (gb_device_is_news(store, place)) {
         gb_store_log(store, GOBLIN_LOG_ERROR,
                      "segment %u, offset %llu: a value is damaged (%s); %s", gb_place_slot(place),

@@ -23,6 +23,7 @@ struct gb_segment;
 enum gb_device_lines { GB_LINES_OUTAGES, GB_LINES_WRITES, GB_LINES_KINDS };
 
 struct gb_device_log {
+    _Atomic bool found_damage; /* since the cleaner last looked */
     struct {
         _Atomic int64_t since_ms;
         _Atomic unsigned count;

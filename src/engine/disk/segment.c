@@ -313,6 +313,7 @@ static void reset_locked(struct gb_segment *segment)
     atomic_store(&segment->dirty, false);
     atomic_store(&segment->unsafe, false);
     atomic_store(&segment->failing, false);
+    atomic_store(&segment->damaged, false);
     atomic_store(&segment->lack, 0);
     atomic_store(&segment->written, 0);
     atomic_store(&segment->live_bytes, 0);

@@ -49,9 +49,21 @@ bool gb_discards_matters(struct goblin *store, const struct gb_discard *discard)
     return matters;
 }
 
+/* A value that is damaged rather than torn, and whose key is absent now. */
+static bool may_be_lost(struct goblin *store, const struct gb_discard *discard)
+{
+    const struct gb_record *record = &discard->entry.record;
+    struct goblin_info info;
+    return store->options.mode == GOBLIN_MODE_STORE && record->type == GB_RECORD_PUT &&
+           discard->verified && !discard->torn &&
+           gb_native_stat(store, (struct goblin_slice){discard->entry.key, record->key_len},
+                          &info) == GOBLIN_MISS;
+}
+
 void gb_discards_report(struct goblin *store, const struct gb_discards *list)
 {
     uint64_t count = 0;
+    uint64_t lost = 0;
     for (; list != NULL; list = list->next) {
         const struct gb_discard *discard = &list->discard;
         bool matters = gb_discards_matters(store, discard);
@@ -64,6 +76,11 @@ void gb_discards_report(struct goblin *store, const struct gb_discards *list)
                          list->slot, (unsigned long long)discard->entry.place,
                          discard->torn ? "torn or damaged" : "damaged",
                          discard->verified ? "is" : "may be");
+        } else if (!matters && may_be_lost(store, discard) && lost++ < LINES_MAX) {
+            gb_store_log(store, GOBLIN_LOG_WARN,
+                         "segment %u, offset %llu: a damaged value is discarded: its key is "
+                         "lost, unless it had been deleted or was never synced",
+                         list->slot, (unsigned long long)discard->entry.place);
         }
     }
     if (count > LINES_MAX) {

@@ -249,6 +249,43 @@ static void bad_block__is_freed_when_its_key_is_deleted(void **state)
     assert_false(gb_simstore_has(sim, BAD));
 }
 
+static void damage__that_was_found_in_an_open_segment_outlasts_a_crash(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.mode = GOBLIN_MODE_STORE;
+    sim->options.residency = GOBLIN_RESIDENCY_FIXED;
+    sim->options.head_bytes = 4096;
+    gb_simstore_open(sim);
+    assert_int_equal(gb_simstore_try_put(sim, BAD, 50000, BAD, GOBLIN_DURABILITY_SYNCED),
+                     GOBLIN_OK);
+    flip(sim, place_of(sim, BAD) + 20000);
+    assert_int_equal(read_from(sim, 0), GOBLIN_ECORRUPT);
+    gb_keeper_round(sim->store);
+    gb_simstore_crash(sim);
+    assert_int_equal(read_from(sim, 0), GOBLIN_ECORRUPT);
+}
+
+static void note_loss(void *arg, enum goblin_log_level level, const char *line)
+{
+    (void)level;
+    *(bool *)arg |= strstr(line, "a damaged value is discarded") != NULL;
+}
+
+static void damage__that_a_crash_hides_is_logged(void **state)
+{
+    static bool logged;
+    struct gb_simstore *sim = *state;
+    sim->options.mode = GOBLIN_MODE_STORE;
+    sim->options.log = note_loss;
+    sim->options.log_arg = &logged;
+    gb_simstore_open(sim);
+    assert_int_equal(gb_simstore_try_put(sim, BAD, 50000, BAD, GOBLIN_DURABILITY_SYNCED),
+                     GOBLIN_OK);
+    flip(sim, place_of(sim, BAD) + 20000);
+    gb_simstore_crash(sim);
+    assert_true(logged);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -256,6 +293,8 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(damage__is_not_served_from_a_write_block),
         GB_ON_A_SIMULATED_DISK(damage__that_the_head_covers_is_repaired_by_a_move),
         GB_ON_A_SIMULATED_DISK(damage__of_a_list_of_extents_keeps_the_key),
+        GB_ON_A_SIMULATED_DISK(damage__that_was_found_in_an_open_segment_outlasts_a_crash),
+        GB_ON_A_SIMULATED_DISK(damage__that_a_crash_hides_is_logged),
         GB_ON_A_SIMULATED_DISK(bad_block__keeps_its_segment_until_it_can_be_read),
         GB_ON_A_SIMULATED_DISK(bad_block__is_freed_when_its_key_is_deleted),
     };

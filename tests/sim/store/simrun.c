@@ -74,7 +74,7 @@ void simrun_trace(const struct simrun *run, const char *format, ...)
 /* The oracle judges what is served instead. */
 static bool is_torn_record(const struct simrun *run, const char *line)
 {
-    return run->result->crashes > 0 && strstr(line, "record is discarded") != NULL;
+    return run->result->crashes > 0 && strstr(line, "is discarded") != NULL;
 }
 
 static void listen(void *arg, enum goblin_log_level level, const char *line)
