@@ -126,6 +126,18 @@ static struct gb_victim victim_of(const struct survey *survey, struct gb_segment
                               .evict = evict};
 }
 
+/* A drive that takes writes and fails reads fills up with garbage, which is no reason to evict. */
+static bool withholds_space(const struct goblin *store)
+{
+    bool any = false;
+    for (unsigned i = 0; i < store->drive_count; i++) {
+        const struct gb_drive *drive = &store->drives[i];
+        any |= gb_outage_error(&drive->read_outage) < 0 && !drive->retired &&
+               gb_outage_error(&drive->write_outage) == 0;
+    }
+    return any;
+}
+
 /* Whether it can be emptied, and no error speaks against trying now. */
 static bool is_available(const struct survey *survey, struct gb_segment *segment, bool evict)
 {
@@ -137,7 +149,8 @@ static bool is_available(const struct survey *survey, struct gb_segment *segment
     }
     const struct gb_victim victim = victim_of(survey, segment, evict);
     bool unread = is_emptied(segment) || gb_victim_is_outdated(store, &victim);
-    if (!unread && gb_outage_error(&drive->read_outage) < 0) {
+    if ((!unread && gb_outage_error(&drive->read_outage) < 0) ||
+        (evict && withholds_space(store))) {
         return false;
     }
     if (atomic_load(&segment->failing) && !evict) {

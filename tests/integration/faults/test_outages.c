@@ -1,6 +1,7 @@
 /* Outages that begin at the worst moment: in a nearly full store whose garbage collection is busy,
  * and with a drive that forgets what a failed sync left behind. */
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -216,6 +217,29 @@ static void failed_delete__still_hides_the_value_in_a_cache(void **state)
     assert_false(gb_simstore_has(sim, 0));
 }
 
+static void read_outage__of_one_drive_makes_a_cache_evict_nothing(void **state)
+{
+    struct gb_simstore *sim = *state;
+    char superblock[64];
+    gb_simstore_open(sim);
+    for (unsigned i = 0; i < 100; i++) {
+        gb_simstore_put(sim, i, SIZE);
+    }
+    (void)snprintf(superblock, sizeof(superblock), "%s/GOBLIN", sim->dirs[1]);
+    for (unsigned i = 0; i < 3000; i++) {
+        /* The probes fail. Writing the superblock would end that. */
+        (void)simdisk_unreadable(sim->disk, superblock, 0, GB_BLOCK);
+        gb_outage_suspect(&sim->store->drives[1].read_outage, -EIO);
+        gb_keeper_round(sim->store);
+        sim->now_ms += 20;
+        int rc =
+            gb_simstore_try_put(sim, 100 + gb_rng_mix(i) % 150, SIZE, i, GOBLIN_DURABILITY_NONE);
+        assert_true(rc == GOBLIN_OK || rc == -EIO);
+    }
+    assert_int_equal(gb_simstore_stats(sim).reads_failing, 1);
+    assert_int_equal(gb_simstore_stats(sim).left_disk, 0);
+}
+
 static void count_line(void *arg, enum goblin_log_level level, const char *line)
 {
     (void)level;
@@ -299,6 +323,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(nearly_full_store__recovers_from_every_outage),
         GB_ON_A_SIMULATED_DISK(last_segment__that_fails_during_a_move_is_used_again),
         GB_ON_A_SIMULATED_DISK(failed_sync__is_not_repeated_over_lost_writes),
+        GB_ON_A_SIMULATED_DISK(read_outage__of_one_drive_makes_a_cache_evict_nothing),
         GB_ON_A_SIMULATED_DISK(recurring_errors__do_not_flood_the_log),
         GB_ON_A_SIMULATED_DISK(failed_delete__still_hides_the_value_in_a_cache),
         GB_ON_A_SIMULATED_DISK(bad_block_after_a_crash__is_given_up_only_on_request),
