@@ -205,6 +205,8 @@ static int take_replacement(struct party *party, struct gb_drive *drive)
     int rc = gb_drive_claim(drive, party->io, party->options, true);
     rc = rc < 0 ? rc : gb_drive_sync_parents(party->io, drive->dir);
     rc = rc < 0 ? rc : renew_identity(party, drive);
+    /* Both blocks, so that the next write cannot tear the only one. */
+    rc = rc < 0 ? rc : gb_drive_write_block(drive, 0);
     if (rc < 0) {
         return do_without(party, drive, goblin_strerror(rc), "repair or replace it");
     }
