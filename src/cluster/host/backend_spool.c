@@ -6,9 +6,11 @@
 #include <stdlib.h>
 
 #include "base/bits.h"
+#include "base/clock.h"
 #include "cluster/host/run.h"
 
-#define MEMORY_BYTES (256 * GB_KIB)
+#define MEMORY_BYTES  (256 * GB_KIB)
+#define LOG_PERIOD_NS INT64_C(10000000000) /* has one line for failed spools */
 
 enum spool_state {
     SPOOL_IDLE,
@@ -95,9 +97,12 @@ static void wrote_file(void *arg, int result, struct goblin_slice bytes)
     struct gb_stream *stream = arg;
     stream->result = result;
     if (result < 0 && result != GB_KV_EUNAVAILABLE) {
+        struct gb_cluster *cluster = gb_run_cluster_of(stream->loop->backend);
         const struct gb_log_field field[] = {GB_LOG_TEXT("error", goblin_strerror(result))};
-        gb_log_event(gb_run_cluster_of(stream->loop->backend)->log, GOBLIN_LOG_WARN, "spool_failed",
-                     field, 1);
+        int64_t period = gb_now_ns() / LOG_PERIOD_NS + 1;
+        if (atomic_exchange(&cluster->spool_logged, period) != period) {
+            gb_log_event(cluster->log, GOBLIN_LOG_WARN, "spool_failed", field, 1);
+        }
         stream->result = -EBUSY;
     }
     release_bytes(stream);

@@ -58,7 +58,8 @@ struct gb_cluster {
     _Atomic uint64_t call_bytes; /* of orders, spools and watch events */
     _Atomic unsigned streams;
     _Atomic unsigned spool_files;
-    _Atomic bool retire; /* these three are requests to the node's thread */
+    _Atomic int64_t spool_logged; /* the last period in which a failure was */
+    _Atomic bool retire;          /* these three are requests to the node's thread */
     _Atomic bool reload;
     _Atomic bool stop;
     int wake_fd;

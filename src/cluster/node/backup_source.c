@@ -138,8 +138,8 @@ static const char *check_token(const struct gb_node *node, uint64_t token)
 {
     const struct gb_backing *backing = &node->backing;
     if (backing->id == 0 || token != token_of(backing) || backing->epoch != node->view->epoch) {
-        return "the backup was interrupted: the node restarted or repaired its data, or another "
-               "backup began";
+        return "the backup was interrupted: the node's disk failed a read, the node restarted or "
+               "repaired its data, or another backup began";
     }
     return backing->index + 1 < node->journal.first
                ? "the backup fell too far behind the cluster's writes"

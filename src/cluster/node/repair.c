@@ -17,6 +17,9 @@
 #define LOST_AFTER       5u  /* until a damaged value counts as lost although a member is silent */
 #define BAD_SECTOR_AFTER 60u /* until a value that the device cannot read is fetched too */
 
+#define LOST_BYTES         (128 * GB_KIB) /* fetched for lost values per election timeout */
+#define LOST_ELECTIONS_MAX 20u            /* between two of them */
+
 #define LOST_TEXT                                                                                  \
     ", and no other node supplies it: reads of it fail until one does, or until the key is put "   \
     "again or deleted"
@@ -75,6 +78,11 @@ static void fail(struct gb_node *node, bool everywhere)
         log_key(node, GOBLIN_LOG_WARN,
                 before == GB_REPAIR_UNREADABLE ? "cannot be read" LOST_TEXT
                                                : "is damaged" LOST_TEXT);
+    }
+    if (item->state == GB_REPAIR_LOST) {
+        /* Each attempt at a long value reads and writes its intact start again. */
+        uint64_t elections = gb_min(node->repair.offset / LOST_BYTES, LOST_ELECTIONS_MAX);
+        node->repair.lost_at_ms = node->now_ms + (int64_t)(elections * node->options.election_ms);
     }
     gb_repair_queue_defer(&node->view->repairs, item);
     stop(node);
@@ -215,7 +223,8 @@ static bool choose(struct gb_node *node)
     if (repair->retries == 0 && node->now_ms >= repair->retry_at_ms) {
         repair->retries = queue->waiting;
         repair->retry_at_ms = node->now_ms + node->options.election_ms / 2;
-        if (gb_repair_queue_peek(queue, 1u << GB_REPAIR_LOST, &repair->item)) {
+        if (node->now_ms >= repair->lost_at_ms &&
+            gb_repair_queue_peek(queue, 1u << GB_REPAIR_LOST, &repair->item)) {
             return true;
         }
     }

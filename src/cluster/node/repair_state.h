@@ -18,6 +18,7 @@ struct gb_repair {
     bool unverified;     /* a piece has come from a peer that is not ready */
     bool unsynced;       /* an earlier repair is not durable yet */
     int64_t retry_at_ms; /* of the next round of attempts */
+    int64_t lost_at_ms;  /* of the next attempt at a lost value */
     unsigned retries;    /* left in this one */
 };
 
