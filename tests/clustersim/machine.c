@@ -205,7 +205,7 @@ void machine_start(struct machine *machine)
     struct gb_node_options options = world->node;
     options.host =
         (struct gb_node_host){machine, is_connected, can_send, send_message, begin_sync, answer,
-                              is_busy, changed,      passed,   set_members,  log_line};
+                              is_busy, changed,      passed,   set_members,  log_line,   NULL};
     if (machine->resized.bytes != 0) {
         options.capacity = options.offered = machine->resized;
     }

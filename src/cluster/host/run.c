@@ -125,6 +125,14 @@ static void log_line(void *arg, enum goblin_log_level level, const char *text)
     gb_run_log(arg, level, text);
 }
 
+static bool wait_for_disk(void *arg)
+{
+    const struct gb_cluster *cluster = arg;
+    const struct timespec pause = {.tv_nsec = 200000000};
+    (void)nanosleep(&pause, NULL);
+    return !cluster->stop;
+}
+
 /* A node whose stores fail must not go on; what it had acknowledged is in its journal. */
 static void log_node(void *arg, enum goblin_log_level level, const char *text, bool fatal)
 {
@@ -248,7 +256,7 @@ static int create_node(struct gb_cluster *cluster, struct goblin_error *error)
     const struct gb_layout_plan *plan = &cluster->plan;
     struct gb_node_options options = {
         .host = {cluster, is_connected, can_send, send_message, begin_sync, gb_order_answer,
-                 gb_run_is_busy, changed, passed, set_members, log_node},
+                 gb_run_is_busy, changed, passed, set_members, log_node, wait_for_disk},
         .journal = cluster->journal,
         .data = cluster->data,
         .view = &cluster->view,

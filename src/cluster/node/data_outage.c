@@ -4,8 +4,6 @@
  * After an election timeout the node is not ready, and a leader hands over. Garbage collection
  * needs reads too, so applying an entry can fail for lack of space. It is then repeated.
  */
-#include <errno.h>
-
 #include <goblin/stats.h>
 
 #include "cluster/node/node_internal.h"
@@ -31,11 +29,7 @@ void gb_data_outage_turn(struct gb_node *node)
 
 bool gb_data_outage_defers(struct gb_node *node, uint64_t index, int error)
 {
-    struct goblin_stats stats;
-    goblin_stats(node->data.store, &stats);
-    /* The outage may have ended just now. */
-    bool of_reads = stats.reads_failing != 0 || (error == -EIO && stats.read_errors > 0);
-    if (!of_reads || stats.writes_failing != 0 || error <= GOBLIN_ENOTSTORE) {
+    if (!gb_data_is_starved(node->data.store, error)) {
         return false;
     }
     struct gb_data_outage *outage = &node->data_outage;

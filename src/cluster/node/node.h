@@ -38,6 +38,9 @@ struct gb_node_host {
     void (*members)(void *arg, const struct gb_kv_members *members);
     /* After a line of GOBLIN_LOG_ERROR with `fatal`, the node does nothing more. */
     void (*log)(void *arg, enum goblin_log_level level, const char *text, bool fatal);
+    /* The journal cannot be written until reads work again. Pauses, during which the node counts as
+     * stalled; false: it is to end instead. May be NULL. */
+    bool (*wait_for_disk)(void *arg);
 };
 
 /* The defects of libraft 0.22.1 that consensus.c guards against. */

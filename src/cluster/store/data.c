@@ -1,6 +1,10 @@
 /* Entries of the log, applied to the data store. */
 #include "cluster/store/data.h"
 
+#include <errno.h>
+
+#include <goblin/stats.h>
+
 #include "base/bits.h"
 
 int gb_data_apply_entry(struct gb_data *data, enum gb_entry_type type, uint64_t term,
@@ -48,4 +52,16 @@ int gb_data_put_damaged(struct gb_data *data, struct goblin_slice key,
     gb_data_count(data, key, NULL, info);
     rc = goblin_writer_commit(writer, NULL);
     return rc < 0 ? rc : 0;
+}
+
+bool gb_data_is_starved(struct goblin *store, int error)
+{
+    if (error >= 0 || error <= GOBLIN_ENOTSTORE) {
+        return false;
+    }
+    struct goblin_stats stats;
+    goblin_stats(store, &stats);
+    /* The outage may have ended just now. */
+    return stats.writes_failing == 0 &&
+           (stats.reads_failing != 0 || (error == -EIO && stats.read_errors > 0));
 }

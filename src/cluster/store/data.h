@@ -13,4 +13,7 @@ int gb_data_apply_entry(struct gb_data *data, enum gb_entry_type type, uint64_t 
 int gb_data_put_damaged(struct gb_data *data, struct goblin_slice key,
                         const struct goblin_info *info);
 
+/* Whether a write has failed with `error` because garbage collection cannot read. */
+bool gb_data_is_starved(struct goblin *store, int error);
+
 #endif

@@ -33,6 +33,31 @@ static int sync_store(struct gb_journal *journal)
 
 /* ---- the head ------------------------------------------------------------------------------ */
 
+static bool may_repeat(const struct gb_journal *journal, int rc)
+{
+    return gb_data_is_starved(journal->store, rc) && journal->wait != NULL &&
+           journal->wait(journal->wait_arg);
+}
+
+static int put(struct gb_journal *journal, struct goblin_slice key, struct goblin_slice value,
+               const struct goblin_put_options *options)
+{
+    int rc = 0;
+    do {
+        rc = goblin_put(journal->store, key, value, options, NULL);
+    } while (may_repeat(journal, rc));
+    return rc;
+}
+
+static int erase(struct gb_journal *journal, struct goblin_slice key)
+{
+    int rc = 0;
+    do {
+        rc = goblin_delete(journal->store, key, NULL);
+    } while (may_repeat(journal, rc));
+    return rc;
+}
+
 /* `cut_from`: entries from there on are being removed; 0: none. The two copies are synced one after
  * the other, so that one bad block cannot bring back an older vote. */
 static int save(struct gb_journal *journal, uint64_t cut_from)
@@ -54,7 +79,7 @@ static int save(struct gb_journal *journal, uint64_t cut_from)
     const struct goblin_put_options synced = {.durability = GOBLIN_DURABILITY_SYNCED};
     int rc = out.failed ? -ENOMEM : 0;
     for (unsigned i = 0; rc >= 0 && i < 2; i++) {
-        rc = goblin_put(journal->store, head_keys[i], gb_codec_slice(&out), &synced, NULL);
+        rc = put(journal, head_keys[i], gb_codec_slice(&out), &synced);
     }
     gb_codec_free(&out);
     return rc < 0 ? rc : 0;
@@ -136,7 +161,7 @@ int gb_journal_mark(struct gb_journal *journal)
     gb_store_le64(bytes, journal->serial);
     gb_store_le64(bytes + 8, journal->synced);
     journal->marked = journal->synced;
-    int rc = goblin_put(journal->store, mark_key, (struct goblin_slice){bytes, 16}, &options, NULL);
+    int rc = put(journal, mark_key, (struct goblin_slice){bytes, 16}, &options);
     return rc < 0 ? rc : 0;
 }
 
@@ -191,7 +216,7 @@ static int remove_entries(struct gb_journal *journal, uint64_t from, uint64_t en
         unsigned char key[KEY_BYTES];
         uncache(journal, index);
         journal->bytes -= gb_journal_cost(gb_journal_slot(journal, index)->len);
-        rc = rc < 0 ? rc : goblin_delete(journal->store, key_of(key, index), NULL);
+        rc = rc < 0 ? rc : erase(journal, key_of(key, index));
     }
     return rc < 0 ? rc : 0;
 }
@@ -363,7 +388,7 @@ int gb_journal_append(struct gb_journal *journal, const struct gb_message_entry 
     const struct gb_journal_slot slot = {
         .term = entry->term, .len = (uint32_t)entry->payload.len, .type = entry->type};
     unsigned char key[KEY_BYTES];
-    int rc = goblin_put(journal->store, key_of(key, index), entry->payload, &options, NULL);
+    int rc = put(journal, key_of(key, index), entry->payload, &options);
     rc = rc < 0 ? rc : add_slot(journal, &slot);
     if (rc == 0) {
         cache(journal, entry->payload);

@@ -56,6 +56,10 @@ struct gb_journal {
     uint64_t cached_bytes;
     uint64_t cache_limit_bytes;
     struct gb_outbuf buffer;
+
+    /* A write finds no space while reads fail. It is repeated if this returns true; may be NULL. */
+    bool (*wait)(void *arg);
+    void *wait_arg;
 };
 
 /* Writes the first head into an empty store. */

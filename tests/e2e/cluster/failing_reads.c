@@ -1,13 +1,27 @@
-/* Preloaded into a node, fails every pread with EIO while the file FAILING_READS exists. */
+/* Preloaded into a node, fails preads with EIO while the file FAILING_READS exists: all, or those
+ * of files whose path contains FAILING_READS_IN. */
 #include <errno.h>
+#include <stdbool.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/syscall.h>
 #include <unistd.h>
+
+static bool is_affected(int fd)
+{
+    const char *part = getenv("FAILING_READS_IN");
+    char link[32];
+    char path[1024] = "";
+    (void)snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
+    return part == NULL ||
+           (readlink(link, path, sizeof(path) - 1) > 0 && strstr(path, part) != NULL);
+}
 
 ssize_t pread(int fd, void *buf, size_t nbytes, off_t offset)
 {
     const char *path = getenv("FAILING_READS");
-    if (path != NULL && access(path, F_OK) == 0) {
+    if (path != NULL && access(path, F_OK) == 0 && is_affected(fd)) {
         errno = EIO;
         return -1;
     }
