@@ -8,6 +8,7 @@
 #include <sys/random.h>
 #include <time.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "base/clock.h"
 #include "base/explain.h"
@@ -258,6 +259,7 @@ static int compare_identities(struct party *party, const int *claims)
         }
         strayed |= drive->identity.strayed;
     }
+    GB_ASSERT(newest != NULL);
     party->newest = newest->identity;
     party->newest.strayed = strayed;
     return 0;

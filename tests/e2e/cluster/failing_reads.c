@@ -11,11 +11,11 @@
 static bool is_affected(int fd)
 {
     const char *part = getenv("FAILING_READS_IN");
-    char link[32];
-    char path[1024] = "";
-    (void)snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
+    char name[32];
+    char target[1024] = "";
+    (void)snprintf(name, sizeof(name), "/proc/self/fd/%d", fd);
     return part == NULL ||
-           (readlink(link, path, sizeof(path) - 1) > 0 && strstr(path, part) != NULL);
+           (readlink(name, target, sizeof(target) - 1) > 0 && strstr(target, part) != NULL);
 }
 
 ssize_t pread(int fd, void *buf, size_t nbytes, off_t offset)

@@ -14,9 +14,10 @@
 
 #include "lib/fixture.h"
 
-#define OBJECTS 6u
-#define SIZE    40000u
-#define ALWAYS  1000000
+#define OBJECTS       6u
+#define SIZE          40000u
+#define STREAMED_SIZE 400000u
+#define ALWAYS        1000000
 
 /* After `skip` reads, or opens, of files whose path contains `part`, `count` of them fail. */
 static struct {
@@ -36,10 +37,10 @@ static bool fails_now(void)
 
 static bool is_in_part(int fd, const char *part)
 {
-    char link[40];
-    char path[600] = "";
-    (void)snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
-    return readlink(link, path, sizeof(path) - 1) > 0 && strstr(path, part) != NULL;
+    char name[40];
+    char target[600] = "";
+    (void)snprintf(name, sizeof(name), "/proc/self/fd/%d", fd);
+    return readlink(name, target, sizeof(target) - 1) > 0 && strstr(target, part) != NULL;
 }
 
 /* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name): the C library's */
@@ -206,7 +207,7 @@ static void resize__drops_nothing_from_a_cache(void **state)
     struct gb_fixture *fixture = *state;
     fill(fixture, GOBLIN_MODE_CACHE, false);
     gb_fixture_open(fixture);
-    assert_int_equal(gb_fixture_put(fixture, OBJECTS, 10 * SIZE, 1), GOBLIN_OK); /* is streamed */
+    assert_int_equal(gb_fixture_put(fixture, OBJECTS, STREAMED_SIZE, 1), GOBLIN_OK);
     gb_fixture_close(fixture);
     const struct goblin_resize_options resize = {.store = &fixture->options};
     bool hit = true;
@@ -219,7 +220,7 @@ static void resize__drops_nothing_from_a_cache(void **state)
         assert_true(rc >= 0 || goblin_resize(&resize, NULL) >= 0);
         expect_unchanged(fixture, false);
         gb_fixture_open(fixture);
-        gb_fixture_expect(fixture, OBJECTS, 10 * SIZE, 1);
+        gb_fixture_expect(fixture, OBJECTS, STREAMED_SIZE, 1);
         gb_fixture_close(fixture);
     }
 }
