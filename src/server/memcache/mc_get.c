@@ -426,10 +426,18 @@ void gb_mc_get_end(struct gb_mc_session *session)
     session->keys_begun = session->keys_sent = false;
 }
 
+/* Whether the key has an object whose expiry is not the one that the failed touch was to set. */
+static bool needs_touch(struct gb_mc_session *session)
+{
+    struct goblin_info info;
+    return gb_backend_stat(session->home->loop, gb_mc_slice(session->event.request.key), &info) ==
+               GOBLIN_OK &&
+           info.expires_ms != session->change.options.expires_ms;
+}
+
 static void touched_key(struct gb_mc_session *session, int result)
 {
-    /* An invalid key is a miss. */
-    if (result < 0 && (result != GOBLIN_EKEY || session->replicated != NULL)) {
+    if (result < 0 && (session->replicated != NULL || needs_touch(session))) {
         gb_mc_get_fail(session, result, session->outcome != 0);
     } else {
         send_key(session, true, session->expiring && result == GOBLIN_OK);
