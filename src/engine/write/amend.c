@@ -138,8 +138,8 @@ static bool renew(struct goblin *store, struct gb_lane *lane, const struct chang
     return gb_lane_renew_cursor(lane) || (gb_ordered_give_up(store) && gb_lane_renew_cursor(lane));
 }
 
-/* A delete that cannot be recorded still takes effect in RAM, where a miss is better than the value
- * that the caller wants gone. */
+/* A delete that an outage keeps from being recorded still takes effect in RAM, where a miss is
+ * better than the value that the caller wants gone. */
 static void forget_unrecorded(struct goblin *store, uint64_t hash, const struct change *change)
 {
     struct gb_locked locked;
@@ -161,7 +161,8 @@ static int append_change(struct goblin *store, struct gb_lane *lane, uint64_t ha
     bool erase = change->amendment == NULL;
     struct gb_append *append = &change->append;
     int rc = begin(lane, append);
-    if (rc < 0 && rc != -EAGAIN && erase && gb_pending_is_kept(store)) {
+    if (rc < 0 && rc != -EAGAIN && erase && gb_pending_is_kept(store) &&
+        (rc != -ENOSPC || !gb_device_can_write(store))) {
         forget_unrecorded(store, hash, change);
     }
     if (rc < 0) {
