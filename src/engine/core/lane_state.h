@@ -91,6 +91,7 @@ struct gb_lane {
     unsigned kept_for; /* enum gb_claim: it was one of the last free ones, taken for such appends;
                           others may not fill it yet */
     unsigned refused_headers; /* segments in a row that were given back, their header unwritten */
+    unsigned futile_waits;    /* for space, in a row, while no drive took writes */
     struct gb_write_block blocks[GB_LANE_BLOCKS_MAX];
     unsigned block_count;          /* that it may have at once; made when needed, freed when idle */
     struct gb_write_block *header; /* the second one of a segment, while the device takes it; NULL

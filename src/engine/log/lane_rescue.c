@@ -414,19 +414,27 @@ void gb_lane_forget_rescued(struct gb_lane *lane)
     }
 }
 
+#define EXTRA_ATTEMPTS 16u
+
 int gb_lane_rescue(struct gb_lane *lane)
 {
     if (lane->rescues == NULL || lane->rescuing) {
         return 0;
     }
     lane->rescuing = true;
+    /* Blocks that fail during the rescue join the list, and could do so for ever. */
+    unsigned attempts = EXTRA_ATTEMPTS;
+    for (const struct gb_rescue *rescue = lane->rescues; rescue != NULL; rescue = rescue->next) {
+        attempts += rescue->done ? 0 : 2;
+    }
     int rc = 0;
     for (struct gb_rescue *rescue = lane->rescues; rc == 0 && rescue != NULL;
          rescue = rescue->next) {
         if (rescue->done) {
             continue;
         }
-        rc = salvage_block(lane, rescue);
+        rc = attempts > 0 ? salvage_block(lane, rescue) : gb_lane_refusal(lane);
+        attempts -= attempts > 0;
         rc = rc < 0 && write_in_place(lane, rescue) == 0 ? 0 : rc;
         if (rc == 0) {
             rescue->done = true;

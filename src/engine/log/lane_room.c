@@ -7,8 +7,9 @@
 #include "engine/util/faults.h"
 
 #define PATIENCE_PASSING 250u /* fruitless rounds of reclaiming, 20 ms or more each */
-#define REFUSALS_MAX     3u   /* of headers in a row; then more free segments would not help */
-#define KEPT_END         32u  /* of a segment's size, what puts leave to deletes */
+#define FUTILE_WAITS_MAX 8u
+#define REFUSALS_MAX     3u  /* of headers in a row; then more free segments would not help */
+#define KEPT_END         32u /* of a segment's size, what puts leave to deletes */
 
 uint32_t gb_lane_reserve_segments(const struct goblin *store, enum gb_claim claim)
 {
@@ -80,7 +81,10 @@ int gb_lane_wait(struct gb_lane *lane, enum gb_claim claim)
         /* The segment into which the cleaner moved what stays will do as well. */
         rc = rc == -ENOSPC && lane->segment != NULL ? 0 : rc;
     }
-    return rc;
+    /* Segments whose writes fail are freed again at once, so the caller would retry for ever. */
+    lane->futile_waits = gb_device_can_write(lane->store) ? 0 : lane->futile_waits + 1;
+    int error = lane->futile_waits > FUTILE_WAITS_MAX ? gb_device_write_error(lane->store, 0) : 0;
+    return rc == 0 ? error : rc;
 }
 
 bool gb_lane_resume(struct gb_lane *lane, struct gb_segment *segment, uint64_t position)

@@ -127,6 +127,8 @@ static const uint64_t defect_seeds[] = {
     1541,
     /* A cache evicted on a drive that had not been probed yet. */
     1826,
+    /* A delete retried for ever while writes failed with ENOMEM. */
+    2342136776,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)
