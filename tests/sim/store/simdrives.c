@@ -39,18 +39,19 @@ static void take_away(struct simrun *run, unsigned i)
 static void bring_back(struct simrun *run, unsigned i)
 {
     struct simdrive *drive = &run->drives[i];
-    if (simrun_chance(run, 30)) {
+    if (simrun_chance(run, 30) || drive->unmade) {
         char *end = strrchr(drive->path, '.');
         (void)snprintf(end != NULL ? end : drive->path + strlen(drive->path), 4, ".%u",
                        ++drive->replaced % 10);
         int rc = run->disk->ops->make_dir(run->disk, drive->path);
         rc = rc < 0 ? rc : run->disk->ops->sync_dir(run->disk, "/"); /* or it may go once more */
         drive->behind = true;
+        drive->unmade = rc < 0;
         simrun_trace(run, "drive %u is replaced by %s: %d", i, drive->path, rc);
     } else {
         simrun_trace(run, "drive %u is back", i);
     }
-    drive->away = false;
+    drive->away = drive->unmade;
     run->losing = true;
 }
 

@@ -17,6 +17,8 @@ struct simoutage {
     bool limited;             /* it begins and ends within operations */
     int error;                /* of the last one */
     unsigned errors;          /* a bit for each kind of error since the last recovery */
+    bool no_files;            /* since then, creating files has failed as on a full file system */
+    bool refused;             /* since then, a drive has refused writes */
     unsigned lines[2];        /* of the log about this one, for reads and writes */
     struct simdisk_counts at; /* when the store was opened, or last seen to have recovered */
     uint64_t doomed;          /* syncs_doomed at the last goblin_sync that succeeded */

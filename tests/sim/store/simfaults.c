@@ -79,6 +79,7 @@ static void set_refusing(struct simrun *run, bool refusing)
     unsigned drive = (unsigned)gb_rng_below(&faults->rng, run->options.dir_count);
     faults->refusing = refusing;
     faults->has_refused = true;
+    run->outage.refused = true;
     simdisk_refuse_writes(run->disk, refusing ? run->dirs[drive] : NULL);
     simrun_trace(run, "drive %u %s writes", drive, refusing ? "refuses" : "no longer refuses");
 }
@@ -118,7 +119,9 @@ bool simfaults_deletes_fit(struct simrun *run)
     uint64_t segments = run->options.size_bytes / run->options.segment_bytes;
     /* A cache makes room from its own, but not from under a stream. */
     bool held = run->options.mode == GOBLIN_MODE_CACHE && run->store->streaming_bytes > 0;
-    return segments / 8 > run->options.lanes && !held && !run->space.no_free_left;
+    /* Errors may have kept the reserve from being made or freed before the file system filled. */
+    bool two_faults = run->faults.was_full && (run->outage.errors != 0 || run->outage.refused);
+    return segments / 8 > run->options.lanes && !held && !run->space.no_free_left && !two_faults;
 }
 
 bool simfaults_given_up(const struct simrun *run)

@@ -98,7 +98,8 @@ bool simoutage_hear(struct simrun *run, const char *line)
 {
     static const char *const reports[] = {"reads are failing", "writes are failing"};
     struct simoutage *outage = &run->outage;
-    for (unsigned i = 0; i < 2 && outage->kinds != 0 && !outage->limited; i++) {
+    bool alone = outage->kinds != 0 && !outage->limited && !outage->refused;
+    for (unsigned i = 0; i < 2 && alone; i++) {
         if (strstr(line, reports[i]) != NULL && ++outage->lines[i] > run->options.dir_count) {
             return false;
         }
@@ -115,6 +116,7 @@ static void begin(struct simrun *run, unsigned kinds, unsigned error, bool limit
     outage->limited = limited;
     outage->error = errors[error];
     outage->errors |= 1u << error;
+    outage->no_files |= (kinds & NAMES) != 0 && outage->error == -ENOSPC;
     memset(outage->lines, 0, sizeof(outage->lines));
     simdisk_outage(run->disk, kinds, outage->error);
     uint64_t skip = limited ? below(run, 60) : 0;
@@ -139,6 +141,7 @@ static void forget_failures(struct simrun *run)
 {
     run->outage.at = counts_of(run);
     run->outage.errors = 0;
+    run->outage.no_files = run->outage.refused = false;
 }
 
 void simoutage_before_open(struct simrun *run)

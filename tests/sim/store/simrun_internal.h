@@ -44,6 +44,7 @@ struct simdrive {
     char path[24];
     char nowhere[24];
     bool away;
+    bool unmade;       /* its replacement's directory could not be created */
     bool behind;       /* an opening began since without what is, or was, there */
     unsigned replaced; /* times */
 };
