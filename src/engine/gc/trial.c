@@ -257,7 +257,8 @@ static void check_writes(struct goblin *store, unsigned number)
     }
     gb_tally_add_shared(&store->tally, GB_COUNT_drive_trials, retired);
     int rc = probe_writes(store, number);
-    rc = rc == 0 && retired && scheduled ? renew_identity(store, drive) : rc;
+    bool returns = retired ? scheduled : state >= GB_OUTAGE_CONFIRMED;
+    rc = rc == 0 && returns ? renew_identity(store, drive) : rc;
     end_probe(store, drive, outage, "writes", rc);
     /* Drives often fail together. Before a cache evicts for space on the others, they are
      * probed. */

@@ -129,6 +129,8 @@ static const uint64_t defect_seeds[] = {
     1826,
     /* A delete retried for ever while writes failed with ENOMEM. */
     2342136776,
+    /* An outage kept a lane's move to another drive from being recorded, for good. */
+    2253124545,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)
