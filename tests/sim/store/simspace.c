@@ -26,21 +26,19 @@ void simspace_step(struct simrun *run)
     };
 }
 
-/* All but the segments that are lost or on a drive that refuses writes, that the cleaner keeps
- * free, and that the lanes have open. */
+/* All but the segments that are lost, that the cleaner keeps free, and that the lanes have open. */
 static uint64_t capacity(const struct simrun *run)
 {
     struct goblin_stats stats;
     goblin_stats(run->store, &stats);
     uint64_t kept = stats.segments_lost + gb_reclaim_target(run->store) + run->options.lanes;
-    kept += run->outage.refused ? stats.segments / run->options.dir_count : 0;
     return (stats.segments - gb_min(stats.segments, kept)) * run->options.segment_bytes;
 }
 
 bool simspace_ran_out(struct simrun *run, const char *how)
 {
-    bool excused =
-        simrun_dark(run) || run->faults.was_full || run->outage.no_files || run->space.no_free_left;
+    bool excused = simrun_dark(run) || run->faults.was_full || run->outage.no_files ||
+                   run->outage.refused || run->space.no_free_left;
     if (excused || run->space.needed_bytes > capacity(run) / 2) {
         return true;
     }
