@@ -293,8 +293,9 @@ static enum simcrash close_store(struct simrun *run)
         simdisk_cut_at_nth(run->disk, SIMDISK_ANY, 1 + simrun_below(run, 40));
     }
     bool given_up = simfaults_given_up(run);
-    /* To write what is buffered after an outage, a cache may have to evict. */
-    run->evicts |= run->options.mode == GOBLIN_MODE_CACHE && given_up;
+    /* After failed writes a close runs the cleaner, which in a full cache evicts. */
+    run->evicts |= run->options.mode == GOBLIN_MODE_CACHE &&
+                   (given_up || atomic_load(&run->store->segments.failing_count) > 0);
     struct goblin *store = run->store;
     run->store = NULL;
     uint64_t failures = simrun_failures(run);
