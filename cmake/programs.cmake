@@ -17,7 +17,7 @@ include(${CMAKE_CURRENT_LIST_DIR}/llhttp.cmake)
 goblin_room(server goblin_proto goblin_backup PkgConfig::UV PkgConfig::SYSTEMD goblin_llhttp
     PkgConfig::GNUTLS PkgConfig::CURL goblin_rpc PkgConfig::NGHTTP2 PkgConfig::ZLIB
     PkgConfig::EXPAT)
-goblin_embed(server http/status.html gb_http_page)
+goblin_embed(server http/admin/status.html gb_http_page)
 
 # The guards in src/cluster are written for this one version; older ones lose acknowledged writes.
 pkg_check_modules(RAFT QUIET IMPORTED_TARGET raft=0.22.1)

@@ -12,18 +12,34 @@ function read_layers(    line, count, fields, peers, i, j, n) {
     }
 }
 
-# "engine/core" for "engine/core/store.h", "engine/." for "engine/open.c".
-function layer_of(path,    steps, count) {
-    count = split(path, steps, "/")
-    return steps[1] "/" (count > 2 ? steps[2] : ".")
+# The layer of `module` that holds `path`. In "engine" that is "engine/core" for
+# "engine/core/store.h", and "engine/." for "engine/open.c".
+function layer_in(module, path,    steps, count) {
+    count = split(substr(path, length(module) + 2), steps, "/")
+    return module "/" (count > 1 ? steps[1] : ".")
+}
+
+function module_of(path) {
+    return substr(path, 1, index(path, "/") - 1)
+}
+
+# The innermost layer that holds `path`.
+function layer_of(path,    layer) {
+    for (layer = module_of(path); layer in layered; layer = layer_in(layer, path)) {
+    }
+    return layer
 }
 
 # Whether the file `from` may not use the file `to`; both are relative to src/.
 function is_upward(from, to,    lower, upper) {
-    lower = layer_of(from)
-    upper = layer_of(to)
-    if (lower == upper || substr(lower, 1, index(lower, "/")) != substr(upper, 1, index(upper, "/"))) {
-        return 0
+    lower = module_of(from)
+    upper = module_of(to)
+    while (lower == upper && (lower in layered)) {
+        lower = layer_in(lower, from)
+        upper = layer_in(upper, to)
+        if (lower != upper) {
+            return (lower in rank) && (upper in rank) && rank[upper] >= rank[lower]
+        }
     }
-    return (lower in rank) && (upper in rank) && rank[upper] >= rank[lower]
+    return 0
 }

@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "fuzz/fuzz.h"
-#include "server/http/http_parse.h"
+#include "server/http/message/http_parse.h"
 
 static void check_header(const struct gb_http_header *header)
 {

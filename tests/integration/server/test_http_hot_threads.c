@@ -10,7 +10,7 @@
 #include "lib/pattern.h"
 #include "lib/serve.h"
 #include "server/http/http.h"
-#include "server/http/http_hot.h"
+#include "server/http/object/http_hot.h"
 
 enum { SIZE = 1000000, MANY = 3 * GB_HTTP_HOT_HITS };
 

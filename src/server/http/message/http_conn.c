@@ -1,0 +1,71 @@
+/* Suspending, resuming and ending a request: see http_conn.h. */
+#include "server/http/message/http_conn.h"
+
+void gb_http_ref(struct gb_http_conn *conn)
+{
+    gb_conn_ref(conn->socket);
+}
+
+void gb_http_unref(struct gb_http_conn *conn)
+{
+    gb_conn_unref(conn->socket);
+}
+
+void gb_http_suspend(struct gb_http_conn *conn)
+{
+    conn->session.suspended = true;
+}
+
+void gb_http_resume(struct gb_http_conn *conn)
+{
+    conn->session.suspended = false;
+    if (!conn->session.running) {
+        gb_conn_flush_soon(conn->socket);
+    }
+}
+
+static void pause_fired(struct gb_deadline *deadline)
+{
+    gb_http_resume((void *)((char *)deadline - offsetof(struct gb_http_conn, session.pause)));
+}
+
+void gb_http_resume_after(struct gb_http_conn *conn, int64_t ms)
+{
+    conn->session.pause.fire = pause_fired;
+    gb_loop_arm(conn->http->loop, &conn->session.pause, conn->http->loop->now_ms + ms);
+}
+
+bool gb_http_is_paused(const struct gb_http_conn *conn)
+{
+    return gb_wheel_is_armed(&conn->session.pause);
+}
+
+void gb_http_cut(struct gb_http_conn *conn, enum gb_conn_end why)
+{
+    gb_conn_set_stage(conn->socket, GB_CONN_WORKING);
+    (void)gb_conn_write(conn->socket, NULL, 0); /* earlier responses of a pipeline */
+    gb_conn_cut(conn->socket, why);
+}
+
+void gb_http_end_operation(struct gb_http_conn *conn)
+{
+    if (conn->request.abandoned) {
+        conn->http->hooks->clean(conn);
+    } else {
+        gb_http_resume(conn);
+    }
+    gb_http_unref(conn);
+}
+
+bool gb_http_has_body(const struct gb_http_conn *conn)
+{
+    const struct gb_http_fields *fields = &conn->request.fields;
+    return fields->transfer_encoding.at != NULL ||
+           (fields->content_length.at != NULL &&
+            !gb_http_text_equal(fields->content_length, GB_HTTP_TEXT("0")));
+}
+
+bool gb_http_is_s3(const struct gb_http_conn *conn)
+{
+    return conn->http->s3_keys != NULL && !conn->listener->admin;
+}

@@ -1,0 +1,316 @@
+/* Building and writing a response: see http_response.h. */
+#include "server/http/message/http_response.h"
+
+#include <stdio.h>
+
+#include "base/bits.h"
+#include "server/http/message/http_conn.h"
+
+#define NUMBER_MAX  20u
+#define FRAMING_MAX 128u /* of the fields that gb_http_response_send adds */
+#define SPARE_SHARE 16u  /* of the spare budget, for what one slow client leaves unsent */
+
+static const struct {
+    int status;
+    const char *text;
+} reasons[] = {
+    {100, "Continue"},
+    {102, "Processing"},
+    {103, "Early Hints"},
+    {200, "OK"},
+    {201, "Created"},
+    {202, "Accepted"},
+    {203, "Non-Authoritative Information"},
+    {204, "No Content"},
+    {205, "Reset Content"},
+    {206, "Partial Content"},
+    {207, "Multi-Status"},
+    {300, "Multiple Choices"},
+    {301, "Moved Permanently"},
+    {302, "Found"},
+    {303, "See Other"},
+    {304, "Not Modified"},
+    {307, "Temporary Redirect"},
+    {308, "Permanent Redirect"},
+    {400, "Bad Request"},
+    {401, "Unauthorized"},
+    {402, "Payment Required"},
+    {403, "Forbidden"},
+    {404, "Not Found"},
+    {405, "Method Not Allowed"},
+    {406, "Not Acceptable"},
+    {407, "Proxy Authentication Required"},
+    {408, "Request Timeout"},
+    {409, "Conflict"},
+    {410, "Gone"},
+    {411, "Length Required"},
+    {412, "Precondition Failed"},
+    {413, "Content Too Large"},
+    {414, "URI Too Long"},
+    {415, "Unsupported Media Type"},
+    {416, "Range Not Satisfiable"},
+    {417, "Expectation Failed"},
+    {421, "Misdirected Request"},
+    {422, "Unprocessable Content"},
+    {423, "Locked"},
+    {424, "Failed Dependency"},
+    {425, "Too Early"},
+    {426, "Upgrade Required"},
+    {428, "Precondition Required"},
+    {429, "Too Many Requests"},
+    {431, "Request Header Fields Too Large"},
+    {451, "Unavailable For Legal Reasons"},
+    {500, "Internal Server Error"},
+    {501, "Not Implemented"},
+    {502, "Bad Gateway"},
+    {503, "Service Unavailable"},
+    {504, "Gateway Timeout"},
+    {505, "HTTP Version Not Supported"},
+    {507, "Insufficient Storage"},
+    {508, "Loop Detected"},
+    {511, "Network Authentication Required"},
+};
+
+static struct gb_http_text reason_of(int status)
+{
+    for (size_t i = 0; i < sizeof(reasons) / sizeof(reasons[0]); i++) {
+        if (reasons[i].status == status) {
+            return gb_http_text_of(reasons[i].text);
+        }
+    }
+    return GB_HTTP_TEXT("Unknown");
+}
+
+/* ---- beginning a response ------------------------------------------------------------------ */
+
+struct gb_http_response *gb_http_response_produced(struct gb_http_conn *conn, uint64_t length,
+                                                   gb_http_producer_fn produce)
+{
+    struct gb_http_response *response = &conn->http->response;
+    memset(response, 0, offsetof(struct gb_http_response, date_s));
+    response->length = length;
+    response->produce = produce;
+    return response;
+}
+
+struct gb_http_response *gb_http_response_bodiless(struct gb_http_conn *conn, uint64_t length)
+{
+    return gb_http_response_produced(conn, length, NULL);
+}
+
+struct gb_http_response *gb_http_response_empty(struct gb_http_conn *conn)
+{
+    return gb_http_response_produced(conn, 0, NULL);
+}
+
+struct gb_http_response *gb_http_response_copied(struct gb_http_conn *conn,
+                                                 struct gb_http_text body)
+{
+    struct gb_http_response *response = gb_http_response_produced(conn, body.len, NULL);
+    response->body = body;
+    return response;
+}
+
+static bool produce_borrowed(struct gb_http_conn *conn)
+{
+    struct gb_http_text *rest = &conn->request.output.rest;
+    const struct iovec part = {(void *)(uintptr_t)rest->at, rest->len};
+    size_t taken = gb_conn_write(conn->socket, &part, 1);
+    *rest = (struct gb_http_text){rest->at + taken, rest->len - taken};
+    conn->request.bytes_out += taken;
+    return rest->len == 0;
+}
+
+struct gb_http_response *gb_http_response_borrowed(struct gb_http_conn *conn,
+                                                   struct gb_http_text body)
+{
+    conn->request.output.rest = body;
+    return gb_http_response_produced(conn, body.len, produce_borrowed);
+}
+
+/* ---- fields -------------------------------------------------------------------------------- */
+
+static void put(struct gb_http_response *response, struct gb_http_text text)
+{
+    if (text.len > 0) {
+        memcpy(response->fields + response->fields_len, text.at, text.len);
+        response->fields_len += text.len;
+    }
+}
+
+static void put_line(struct gb_http_response *response, struct gb_http_text name,
+                     struct gb_http_text value)
+{
+    put(response, name);
+    put(response, GB_HTTP_TEXT(": "));
+    put(response, value);
+    put(response, GB_HTTP_TEXT("\r\n"));
+}
+
+void gb_http_add_line(struct gb_http_response *response, struct gb_http_text name,
+                      struct gb_http_text value)
+{
+    if (response->fields_len + name.len + value.len + 4 > GB_HTTP_FIELDS_MAX - FRAMING_MAX) {
+        response->overflow = true;
+        return;
+    }
+    response->has_date |= gb_http_text_same_name(name, GB_HTTP_TEXT("Date"));
+    response->has_cors |= gb_http_text_same_name(name, GB_HTTP_TEXT("Access-Control-Allow-Origin"));
+    put_line(response, name, value);
+}
+
+void gb_http_add_field(struct gb_http_response *response, const char *name, const char *value)
+{
+    size_t len = strcspn(value, "\r\n");
+    if (len > 0 && value[len] == '\0') {
+        gb_http_add_line(response, gb_http_text_of(name), (struct gb_http_text){value, len});
+    }
+}
+
+static struct gb_http_text format_number(uint64_t value, char digits[NUMBER_MAX])
+{
+    size_t at = NUMBER_MAX;
+    do {
+        digits[--at] = (char)('0' + value % 10);
+        value /= 10;
+    } while (value > 0);
+    return (struct gb_http_text){digits + at, NUMBER_MAX - at};
+}
+
+void gb_http_add_number(struct gb_http_response *response, const char *name, uint64_t value)
+{
+    char digits[NUMBER_MAX];
+    gb_http_add_line(response, gb_http_text_of(name), format_number(value, digits));
+}
+
+void gb_http_add_date(struct gb_http_response *response, const char *name, int64_t time_ms)
+{
+    char text[GB_HTTP_DATE_LEN + 1];
+    gb_http_add_field(response, name, gb_http_date_write(time_ms / 1000, text));
+}
+
+/* ---- the head ------------------------------------------------------------------------------ */
+
+static void queue_head(struct gb_http_conn *conn, int status,
+                       const struct gb_http_response *response)
+{
+    char line[64] = "HTTP/1.1 ";
+    char digits[NUMBER_MAX];
+    const struct gb_http_text parts[] = {format_number((unsigned)status, digits), GB_HTTP_TEXT(" "),
+                                         reason_of(status), GB_HTTP_TEXT("\r\n")};
+    size_t len = strlen(line);
+    for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
+        memcpy(line + len, parts[i].at, parts[i].len);
+        len += parts[i].len;
+    }
+    size_t sent = conn->request.output.sent_early;
+    conn->request.output.sent_early = 0;
+    gb_conn_append(conn->socket, line + sent, len - sent);
+    gb_conn_append(conn->socket, response->fields, response->fields_len);
+    gb_conn_append(conn->socket, "\r\n", 2);
+}
+
+static bool is_1_0(const struct gb_http_request *request)
+{
+    return request->head != NULL && request->head->is_1_0;
+}
+
+static void put_date(struct gb_http_response *response, int64_t now_s)
+{
+    if (response->date[0] == '\0' || response->date_s != now_s) {
+        response->date_s = now_s;
+        (void)gb_http_date_write(now_s, response->date);
+    }
+    put_line(response, GB_HTTP_TEXT("Date"), gb_http_text_of(response->date));
+}
+
+void gb_http_response_send(struct gb_http_conn *conn, int status, struct gb_http_response *response)
+{
+    struct gb_http_request *request = &conn->request;
+    struct gb_http_output *output = &request->output;
+    bool has_body = request->method != GB_HTTP_HEAD && status != 204 && status != 304;
+    char digits[NUMBER_MAX];
+    if (!response->has_date) {
+        put_date(response, conn->http->loop->wall_ms / 1000);
+    }
+    if (response->length != GB_HTTP_LENGTH_UNKNOWN && status != 204) {
+        put_line(response, GB_HTTP_TEXT("Content-Length"), format_number(response->length, digits));
+    } else if (has_body && is_1_0(request)) {
+        output->framing = GB_HTTP_FRAMING_CLOSE;
+        output->closes = true;
+    } else if (has_body) {
+        output->framing = GB_HTTP_FRAMING_CHUNKS;
+        put(response, GB_HTTP_TEXT("Transfer-Encoding: chunked\r\n"));
+    }
+    if (output->closes) {
+        put(response, GB_HTTP_TEXT("Connection: close\r\n"));
+    } else if (is_1_0(request)) {
+        put(response, GB_HTTP_TEXT("Connection: Keep-Alive\r\n"));
+    }
+    queue_head(conn, status, response);
+    if (has_body) {
+        output->produce = response->produce;
+        gb_http_response_write(conn, response->body.at, response->body.len);
+    }
+}
+
+void gb_http_response_send_interim(struct gb_http_conn *conn, int status,
+                                   const struct gb_http_response *response)
+{
+    if (!is_1_0(&conn->request) && !conn->request.answered && !response->overflow &&
+        (status == 100 || !gb_conn_is_blocked(conn->socket))) {
+        queue_head(conn, status, response);
+    }
+}
+
+void gb_http_response_probe(struct gb_http_conn *conn)
+{
+    if (conn->request.output.sent_early == 0) {
+        conn->request.output.sent_early = 1;
+        gb_conn_append(conn->socket, "H", 1);
+    }
+}
+
+/* ---- the body ------------------------------------------------------------------------------ */
+
+size_t gb_http_response_room(const struct gb_http_conn *conn, size_t most)
+{
+    uint64_t share = gb_limits_spare(conn->http->loop->limits, GB_LIMITS_FOR_SPEED) / SPARE_SHARE;
+    return gb_conn_is_blocked(conn->socket) ? 0
+                                            : gb_min(most, gb_max(share, GB_LIMITS_LEAST_BYTES));
+}
+
+void gb_http_response_write(struct gb_http_conn *conn, const void *data, size_t len)
+{
+    char size_line[NUMBER_MAX];
+    char line_end[] = "\r\n";
+    struct iovec parts[] = {{size_line, 0}, {(void *)(uintptr_t)data, len}, {line_end, 0}};
+    if (len == 0) {
+        return;
+    }
+    if (conn->request.output.framing == GB_HTTP_FRAMING_CHUNKS) {
+        parts[0].iov_len = (size_t)snprintf(size_line, sizeof(size_line), "%zx\r\n", len);
+        parts[2].iov_len = 2;
+    }
+    conn->request.bytes_out += len;
+    size_t taken = len > GB_HTTP_COPY_BYTES ? gb_conn_write(conn->socket, parts, 3) : 0;
+    for (size_t i = 0; i < 3; i++) {
+        size_t skip = gb_min(taken, parts[i].iov_len);
+        taken -= skip;
+        if (skip < parts[i].iov_len) {
+            gb_conn_append(conn->socket, (char *)parts[i].iov_base + skip, parts[i].iov_len - skip);
+        }
+    }
+}
+
+bool gb_http_response_continue(struct gb_http_conn *conn)
+{
+    const struct gb_http_output *output = &conn->request.output;
+    if (output->produce != NULL && !output->produce(conn)) {
+        return false;
+    }
+    if (output->framing == GB_HTTP_FRAMING_CHUNKS) {
+        gb_conn_append(conn->socket, "0\r\n\r\n", 5);
+    }
+    return true;
+}

@@ -1,0 +1,121 @@
+/*
+ * As much of WebDAV (RFC 4918) as a client needs that checks for directories before it writes.
+ *
+ * A store has no directories, so every path that ends in a slash is a collection that exists, and
+ * MKCOL has nothing to do. Members are never listed: a client would take an empty list for the
+ * truth. PROPFIND returns the same few properties whichever its body asks for.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "proto/http/http_date.h"
+#include "server/conn/conn.h"
+#include "server/http/object/http_object.h"
+
+#define BODY_MAX       65536u
+#define BODY_TOO_LARGE "the body of a PROPFIND is at most 64 KiB"
+
+static bool is_collection(const struct gb_http_request *request)
+{
+    const struct gb_http_text path = request->parts.path;
+    return path.at[path.len - 1] == '/' || path.len == strlen(request->rule->path);
+}
+
+static void write_href(FILE *out, struct gb_http_text path)
+{
+    for (size_t i = 0; i < path.len; i++) {
+        unsigned char c = (unsigned char)path.at[i];
+        if (c <= ' ' || c >= 0x7f || strchr("<>&\"'", c) != NULL) {
+            (void)fprintf(out, "%%%02X", c);
+        } else {
+            (void)fputc(c, out);
+        }
+    }
+}
+
+/* `object` NULL: a collection. */
+static enum gb_http_outcome describe(struct gb_http_conn *conn, const struct gb_http_object *object)
+{
+    char *text = NULL;
+    size_t len = 0;
+    FILE *out = open_memstream(&text, &len);
+    if (out == NULL) {
+        return gb_http_answer_fault(conn, -ENOMEM);
+    }
+    (void)fputs("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n"
+                "<D:multistatus xmlns:D=\"DAV:\"><D:response><D:href>",
+                out);
+    write_href(out, conn->request.parts.path);
+    (void)fputs("</D:href><D:propstat><D:prop>", out);
+    if (object == NULL) {
+        (void)fputs("<D:resourcetype><D:collection/></D:resourcetype>", out);
+    } else {
+        (void)fprintf(out, "<D:resourcetype/><D:getcontentlength>%" PRIu64 "</D:getcontentlength>",
+                      object->info.size);
+    }
+    int64_t modified_ms = object == NULL ? conn->http->loop->wall_ms : object->modified_ms;
+    if (modified_ms >= 0) {
+        char date[GB_HTTP_DATE_LEN + 1];
+        (void)fprintf(out, "<D:getlastmodified>%s</D:getlastmodified>",
+                      gb_http_date_write(modified_ms / 1000, date));
+    }
+    (void)fputs("</D:prop><D:status>HTTP/1.1 200 OK</D:status></D:propstat></D:response>"
+                "</D:multistatus>\n",
+                out);
+    bool failed = ferror(out) != 0;
+    failed = fclose(out) != 0 || failed || text == NULL;
+    enum gb_http_outcome result =
+        failed ? gb_http_answer_fault(conn, -ENOMEM)
+               : gb_http_answer_copy(conn, 207, "application/xml; charset=utf-8",
+                                     (struct gb_http_text){text, len});
+    free(text);
+    return result;
+}
+
+enum gb_http_outcome gb_http_dav_find(struct gb_http_conn *conn, struct gb_http_input *input)
+{
+    const struct gb_http_request *request = &conn->request;
+    if (input->len > 0) {
+        if (request->bytes_in + input->len > BODY_MAX) {
+            return gb_http_answer_text(conn, 413, BODY_TOO_LARGE);
+        }
+        input->len = 0;
+        return GB_HTTP_PENDING;
+    }
+    if (is_collection(request)) {
+        return gb_http_text_equal(gb_http_parse_find(request->head, GB_HTTP_TEXT("Depth")),
+                                  GB_HTTP_TEXT("0"))
+                   ? describe(conn, NULL)
+                   : gb_http_answer_text(conn, 403, "PROPFIND of a collection needs Depth: 0");
+    }
+    if (!gb_http_look(conn, false)) {
+        gb_http_suspend(conn);
+        return GB_HTTP_PENDING;
+    }
+    if (request->look.result != GOBLIN_OK) {
+        return gb_http_answer_read_error(conn, request->look.result);
+    }
+    return request->look.object.status == 200 ? describe(conn, &request->look.object)
+                                              : gb_http_answer_fault(conn, GOBLIN_MISS);
+}
+
+static enum gb_http_outcome make_collection(struct gb_http_conn *conn, struct gb_http_input *input)
+{
+    (void)input;
+    return gb_http_answer(conn, 201, gb_http_response_empty(conn));
+}
+
+enum gb_http_outcome gb_http_dav_begin(struct gb_http_conn *conn)
+{
+    struct gb_http_request *request = &conn->request;
+    uint64_t length = 0;
+    if (request->fields.content_length.at != NULL &&
+        gb_http_text_number(request->fields.content_length, &length) == 0 && length > BODY_MAX) {
+        return gb_http_answer_text(conn, 413, BODY_TOO_LARGE);
+    }
+    request->step = request->method == GB_HTTP_MKCOL ? make_collection : gb_http_dav_find;
+    return GB_HTTP_PENDING;
+}

@@ -1,0 +1,72 @@
+/* The fence in front of a request that reads a replicated store. */
+#include <errno.h>
+#include <stdlib.h>
+
+#include "server/http/object/http_fence.h"
+#include "server/http/object/http_object.h"
+
+void gb_http_fence_call_begun(struct gb_http_conn *conn, int result)
+{
+    struct gb_http_cluster_call *call = conn->request.cluster;
+    call->begun = true;
+    call->result = result;
+    call->busy = result == GB_PENDING;
+    if (call->busy) {
+        gb_http_ref(conn);
+    }
+}
+
+void gb_http_fence_call_ended(struct gb_http_conn *conn, int result)
+{
+    conn->request.cluster->busy = false;
+    conn->request.cluster->result = result;
+    gb_http_end_operation(conn);
+}
+
+static void fenced(struct gb_fence *fence, int result)
+{
+    gb_http_fence_call_ended(fence->arg, result);
+}
+
+static enum gb_http_outcome await_fence(struct gb_http_conn *conn, struct gb_http_input *input)
+{
+    struct gb_http_cluster_call *call = conn->request.cluster;
+    struct gb_loop *loop = conn->http->loop;
+    if (!call->begun) {
+        call->fence = (struct gb_fence){.done = fenced, .arg = conn};
+        gb_http_fence_call_begun(conn, loop->backend->ops->replicated->fence(loop, &call->fence));
+    }
+    if (call->busy) {
+        gb_http_suspend(conn);
+        return GB_HTTP_PENDING;
+    }
+    if (call->result < 0) {
+        return gb_http_answer_fault(conn, call->result);
+    }
+    conn->request.step = call->step;
+    return call->step(conn, input);
+}
+
+enum gb_http_outcome gb_http_fence_prepare(struct gb_http_conn *conn, bool reads)
+{
+    struct gb_http_request *request = &conn->request;
+    request->cluster = calloc(1, sizeof(*request->cluster));
+    if (request->cluster == NULL) {
+        return gb_http_answer_fault(conn, -ENOMEM);
+    }
+    if (reads) {
+        request->cluster->step = request->step;
+        request->step = await_fence;
+    }
+    return GB_HTTP_PENDING;
+}
+
+void gb_http_fence_clean(struct gb_http_conn *conn)
+{
+    struct gb_http_cluster_call *call = conn->request.cluster;
+    if (call != NULL && !call->busy) {
+        free(call->text);
+        free(call);
+        conn->request.cluster = NULL;
+    }
+}

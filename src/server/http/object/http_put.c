@@ -1,0 +1,301 @@
+/* PUT and DELETE. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/bits.h"
+#include "base/units.h"
+#include "proto/http/http_meta.h"
+#include "server/http/object/http_object.h"
+#include "server/http/object/http_upload.h"
+
+uint64_t gb_http_value_bytes(const struct gb_http_conn *conn)
+{
+    uint64_t bytes = conn->http->options->value_bytes;
+    return bytes != 0 ? bytes : GB_GIB;
+}
+
+/* ---- the head ------------------------------------------------------------------------------ */
+
+/* Seconds, however many, or a duration, which is rounded up so that it never means "no expiry". */
+static bool parse_ttl(struct gb_http_text field, uint64_t *ttl_ms)
+{
+    char text[64];
+    uint64_t number = 0;
+    if (gb_http_text_number(field, &number) != -EINVAL) {
+        *ttl_ms = gb_min(number, UINT64_MAX / 1000) * 1000;
+        return true;
+    }
+    if (field.len >= sizeof(text)) {
+        return false;
+    }
+    (void)snprintf(text, sizeof(text), "%.*s", (int)field.len, field.at);
+    if (gb_units_parse_duration(text, &number) != 0) {
+        return false;
+    }
+    *ttl_ms = number / 1000000 + (number % 1000000 != 0);
+    return true;
+}
+
+/* Returns 0, or 400 for a malformed field. */
+static int read_ttl(struct gb_http_conn *conn, int64_t *expires_ms)
+{
+    const struct gb_http_fields *fields = &conn->request.fields;
+    const struct gb_cache_control *control = &fields->cache_control;
+    int64_t age_s = control->s_maxage_s >= 0 ? control->s_maxage_s : control->max_age_s;
+    uint64_t ttl_ms = age_s > 0 ? gb_min((uint64_t)age_s, UINT64_MAX / 1000) * 1000 : 0;
+    if (fields->ttl.at != NULL && !parse_ttl(fields->ttl, &ttl_ms)) {
+        return 400;
+    }
+    /* Three hundred years are for ever. */
+    *expires_ms = ttl_ms == 0 || ttl_ms > UINT64_C(9467280000000)
+                      ? 0
+                      : conn->http->loop->wall_ms + (int64_t)ttl_ms;
+    return 0;
+}
+
+static int read_durability(struct gb_http_conn *conn, enum goblin_durability *durability)
+{
+    static const struct {
+        struct gb_http_text name;
+        enum goblin_durability durability;
+    } names[] = {
+        {{"none", 4}, GOBLIN_DURABILITY_NONE},
+        {{"written", 7}, GOBLIN_DURABILITY_WRITTEN},
+        {{"synced", 6}, GOBLIN_DURABILITY_SYNCED},
+    };
+    const struct gb_http_text field = conn->request.fields.durability;
+    if (field.at == NULL) {
+        return 0;
+    }
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+        if (gb_http_text_same_name(field, names[i].name)) {
+            *durability = names[i].durability;
+            return 0;
+        }
+    }
+    return 400;
+}
+
+static int keep_fields(struct gb_http_conn *conn)
+{
+    struct gb_http_upload *upload = &conn->request.upload;
+    struct gb_http_meta_writer writer;
+    upload->meta = malloc(GOBLIN_META_MAX);
+    if (upload->meta == NULL) {
+        return 503;
+    }
+    gb_http_meta_begin(&writer, upload->meta, GOBLIN_META_MAX);
+    gb_http_meta_modified(&writer, conn->http->loop->wall_ms);
+    const struct gb_http_head *head = conn->request.head;
+    for (size_t i = 0; i < head->count; i++) {
+        (void)gb_http_meta_field(&writer, head->headers[i].name, head->headers[i].value);
+    }
+    unsigned char *fitted = realloc(upload->meta, gb_max(writer.len, 1)); /* it may wait long */
+    upload->meta = fitted != NULL ? fitted : upload->meta;
+    upload->options.meta = (struct goblin_slice){upload->meta, writer.len};
+    return writer.full ? 431 : 0;
+}
+
+static int read_length(struct gb_http_conn *conn)
+{
+    const struct gb_http_fields *fields = &conn->request.fields;
+    struct gb_http_upload *upload = &conn->request.upload;
+    upload->length = GOBLIN_SIZE_UNKNOWN;
+    if (fields->transfer_encoding.at != NULL) {
+        return 0;
+    }
+    if (fields->content_length.at == NULL) {
+        return 411;
+    }
+    (void)gb_http_text_number(fields->content_length, &upload->length);
+    return upload->length > gb_http_value_bytes(conn) ? 413 : 0;
+}
+
+static const char *words(int status)
+{
+    switch (status) {
+    case 411:
+        return "Content-Length or chunked encoding is required";
+    case 413:
+        return "the value exceeds this server's size limit";
+    case 431:
+        return "the headers to be stored exceed 4096 bytes";
+    case 503:
+        return "no memory";
+    default:
+        return "Goblin-TTL must be seconds or a duration such as 1h30m, Goblin-Durability must be "
+               "none, written or "
+               "synced, and Content-Range is not allowed";
+    }
+}
+
+static int prepare(struct gb_http_conn *conn)
+{
+    struct goblin_put_options *options = &conn->request.upload.options;
+    int status = conn->request.fields.content_range.at != NULL ? 400 : read_length(conn);
+    if (status == 0) {
+        status = read_ttl(conn, &options->expires_ms);
+    }
+    if (status == 0) {
+        status = read_durability(conn, &options->durability);
+    }
+    return status == 0 ? keep_fields(conn) : status;
+}
+
+/* ---- conditions ---------------------------------------------------------------------------- */
+
+/* An object whose metadata cannot be read is present, and has an ETag but no date. */
+static void describe_from_index(struct gb_http_conn *conn)
+{
+    struct gb_http_request *request = &conn->request;
+    const struct goblin_slice key = {request->key, request->key_len};
+    struct goblin_info info;
+    if (request->fields.conditions.if_unmodified_since.at == NULL &&
+        gb_backend_stat(conn->http->loop, key, &info) == GOBLIN_OK) {
+        gb_http_object_fill(&request->look.object, &info, (struct goblin_slice){NULL, 0});
+        request->look.result = GOBLIN_OK;
+    }
+}
+
+/* What was judged must still hold when it is done: the object must be the one that was seen, or
+ * still be none. */
+static enum gb_http_outcome judge(struct gb_http_conn *conn)
+{
+    struct gb_http_request *request = &conn->request;
+    struct goblin_put_options *options = &request->upload.options;
+    if (request->look.result == GOBLIN_MISS ||
+        gb_backend_classify_read(request->look.result) != GB_READ_FAILURE_OTHER) {
+        describe_from_index(conn);
+    }
+    if (request->look.result < 0) {
+        return gb_http_answer_read_error(conn, request->look.result);
+    }
+    bool exists = request->look.result == GOBLIN_OK;
+    if (!exists && request->method == GB_HTTP_DELETE) {
+        return gb_http_answer_fault(conn, GOBLIN_MISS); /* with or without conditions */
+    }
+    switch (gb_http_judge(conn, exists ? &request->look.object : NULL, false)) {
+    case GB_HTTP_PRECONDITION_FAILED:
+        return gb_http_answer_text(conn, 412, "precondition failed");
+    case GB_HTTP_BAD_CONDITION:
+        return gb_http_answer_text(conn, 400, "malformed If-Match or If-None-Match header");
+    case GB_HTTP_NOT_MODIFIED:
+    case GB_HTTP_PROCEED:
+        break;
+    }
+    options->condition = exists ? GOBLIN_IF_VERSION : GOBLIN_IF_ABSENT;
+    options->if_version = exists ? request->look.object.info.version : 0;
+    return GB_HTTP_PENDING;
+}
+
+/* False: it was answered, or waits. */
+static bool conditions_hold(struct gb_http_conn *conn, enum gb_http_outcome *result)
+{
+    struct gb_http_upload *upload = &conn->request.upload;
+    *result = GB_HTTP_PENDING;
+    if (upload->judged || !gb_http_has_conditions(conn)) {
+        return true;
+    }
+    if (!gb_http_look(conn, false)) {
+        gb_http_suspend(conn);
+        return false;
+    }
+    *result = judge(conn);
+    upload->judged = true;
+    return *result == GB_HTTP_PENDING;
+}
+
+/* ---- PUT ----------------------------------------------------------------------------------- */
+
+static enum gb_http_outcome answer_put(struct gb_http_conn *conn)
+{
+    const struct gb_http_upload *upload = &conn->request.upload;
+    char etag[GB_HTTP_ETAG_BYTES];
+    if (upload->result == GOBLIN_MISS) {
+        return gb_http_answer_text(conn, 412, "precondition failed");
+    }
+    if (upload->result == -EMSGSIZE) {
+        return gb_http_answer_text(conn, 413, words(413));
+    }
+    if (gb_http_upload_can_never_fit(conn)) {
+        return gb_http_answer_fault(conn, GOBLIN_ETOOBIG);
+    }
+    if (upload->result != GOBLIN_OK) {
+        return gb_http_answer_fault(conn, upload->result);
+    }
+    struct gb_http_response *response = gb_http_response_empty(conn);
+    gb_http_etag(etag, upload->version, upload->received);
+    gb_http_add_field(response, "ETag", etag);
+    return gb_http_answer(conn, upload->existed ? 204 : 201, response);
+}
+
+enum gb_http_outcome gb_http_put(struct gb_http_conn *conn, struct gb_http_input *input)
+{
+    struct gb_http_upload *upload = &conn->request.upload;
+    enum gb_http_outcome result = GB_HTTP_PENDING;
+    if (upload->ready) {
+        if (input->len > 0) {
+            gb_http_upload_take(conn, input);
+            return gb_http_upload_is_hopeless(conn) ? answer_put(conn) : GB_HTTP_PENDING;
+        }
+        if (gb_http_upload_finish(conn)) {
+            return answer_put(conn);
+        }
+        gb_http_suspend(conn);
+        return GB_HTTP_PENDING;
+    }
+    if (!upload->prepared) {
+        upload->prepared = true;
+        int status = prepare(conn);
+        if (status != 0) {
+            return gb_http_answer_text(conn, status, words(status));
+        }
+    }
+    if (!conditions_hold(conn, &result)) {
+        return result;
+    }
+    gb_http_upload_begin(conn);
+    if (upload->busy) {
+        gb_http_suspend(conn); /* the client that expects 100 Continue waits too */
+        return GB_HTTP_PENDING;
+    }
+    if (upload->decided) {
+        return answer_put(conn);
+    }
+    upload->ready = true;
+    return GB_HTTP_PENDING;
+}
+
+/* ---- DELETE -------------------------------------------------------------------------------- */
+
+enum gb_http_outcome gb_http_delete(struct gb_http_conn *conn, struct gb_http_input *input)
+{
+    struct gb_http_upload *upload = &conn->request.upload;
+    enum gb_http_outcome result = GB_HTTP_PENDING;
+    (void)input;
+    if (!upload->prepared) {
+        upload->prepared = true;
+        if (read_durability(conn, &upload->options.durability) != 0) {
+            return gb_http_answer_text(conn, 400, words(400));
+        }
+    }
+    if (!upload->decided && !upload->busy) {
+        if (!conditions_hold(conn, &result)) {
+            return result;
+        }
+        if (!conn->http->hooks->purge_variants(conn)) {
+            return GB_HTTP_PENDING;
+        }
+        gb_http_upload_change(conn, GB_CHANGE_DELETE);
+    }
+    if (upload->busy) {
+        gb_http_suspend(conn);
+        return GB_HTTP_PENDING;
+    }
+    if (upload->result != GOBLIN_OK) {
+        return gb_http_answer_fault(conn, upload->result);
+    }
+    return gb_http_answer(conn, 204, gb_http_response_empty(conn));
+}

@@ -1,0 +1,642 @@
+/*
+ * GET and HEAD where an origin stands behind the store: is what the store has good enough, and if
+ * not, what is the origin asked. docs/http-cache-rules.md says it in a client's words.
+ *
+ *     look up -> fresh -> answer from the store (http_get.c)
+ *             -> stale, but it may be used -> validate behind the client, answer from the store
+ *             -> none, or stale -> ask, or follow who asks
+ *                                  -> answer with what comes (http_origin_answer.c)
+ *                                  -> unchanged, or failed and stale will do: look up again
+ */
+#include "server/http/proxy/http_origin.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/bits.h"
+#include "proto/cache/origin_url.h"
+#include "server/loop/context.h"
+#include "server/origin/origin_s3.h"
+#include "server/origin/origin_source.h"
+
+/* A range that begins no further than this beyond what has come is waited for. */
+#define NEAR_BYTES GB_MIB
+
+/* From S3 the same key gets the same bytes, so a fetch up to this size is worth waiting for. */
+#define S3_AWAITED_BYTES (64 * GB_MIB)
+
+/* How often what it finds may send a request back to the start before it asks for itself alone. */
+#define TRIES_MOST 4u
+
+static enum gb_http_outcome step(struct gb_http_conn *conn, struct gb_http_input *input);
+
+enum gb_http_outcome gb_http_origin_begin(struct gb_http_conn *conn)
+{
+    struct gb_http_request *request = &conn->request;
+    /* An origin may take it for a way out of the path that it was given. */
+    if (!gb_origin_is_proxy(conn->http->origin) && gb_origin_url_has_parent(request->parts.path)) {
+        request->step = gb_http_get;
+        return GB_HTTP_PENDING;
+    }
+    int rc = gb_http_origin_create(conn);
+    request->step = step;
+    return rc < 0 ? gb_http_answer_fault(conn, rc) : GB_HTTP_PENDING;
+}
+
+/* ---- asking -------------------------------------------------------------------------------- */
+
+/* Forgets what was looked up, to ask or to look again. False: its read has to end first, which
+ * resumes the connection. */
+static bool forget(struct gb_http_conn *conn)
+{
+    struct gb_http_look *look = &conn->request.look;
+    if (look->reading) {
+        goblin_cancel(conn->http->loop->reader, &look->request);
+    }
+    if (look->reading) {
+        gb_http_suspend(conn);
+        return false;
+    }
+    gb_http_origin_drop_head(conn->request.origin);
+    gb_http_body_drop(conn);
+    gb_http_object_clear(&look->object);
+    look->begun = look->over = false;
+    return true;
+}
+
+static enum gb_http_outcome again(struct gb_http_conn *conn)
+{
+    return step(conn, NULL);
+}
+
+static enum gb_http_outcome begin_asking(struct gb_http_conn *conn)
+{
+    if (conn->request.look.over && !forget(conn)) {
+        return GB_HTTP_PENDING;
+    }
+    struct gb_http_origin *origin = conn->request.origin;
+    const struct goblin_slice base = {conn->request.key, origin->base_len};
+    bool has_record = origin->has_kept && origin->kept.record.id != 0;
+    if (!has_record && gb_http_pages_are_usable(conn) &&
+        gb_origin_is_unpaged(conn->http->origin, base, conn->http->loop->now_ms)) {
+        origin->paging = GB_HTTP_PAGING_OFF;
+    }
+    bool may_record = gb_http_pages_are_usable(conn) && conn->request.fields.range.at == NULL;
+    if (conn->request.method == GB_HTTP_HEAD && gb_origin_is_proxy(conn->http->origin) &&
+        ((!origin->has_kept && !may_record) || !gb_http_origin_may_widen(conn))) {
+        origin->has_kept = origin->whole = false;
+        origin->passes = origin->alone = origin->unstored = true;
+    }
+    int rc = gb_http_origin_ask(conn);
+    if (rc == -EAGAIN) {
+        origin->whole = false;
+        gb_http_suspend(conn);
+        gb_http_resume_after(conn, GB_HTTP_PAGES_WAIT_MS);
+        return GB_HTTP_PENDING;
+    }
+    return rc < 0 ? gb_http_origin_refuse(conn, rc) : again(conn);
+}
+
+static enum gb_http_outcome miss(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    conn->request.tier = GB_METRICS_TIER_miss;
+    origin->has_kept = origin->validated = false;
+    if (conn->request.fields.cache_control.only_if_cached) {
+        return gb_http_answer_text(conn, 504, "not in the cache");
+    }
+    origin->forward = origin->unkept            ? "bypass"
+                      : origin->variant.len > 0 ? "vary-miss"
+                                                : "uri-miss";
+    return begin_asking(conn);
+}
+
+/* ---- what the store has -------------------------------------------------------------------- */
+
+static int remember(struct gb_http_origin *origin, struct goblin_slice meta, int64_t expires_ms)
+{
+    free(origin->meta);
+    origin->has_kept = false;
+    origin->meta_len = meta.len;
+    origin->meta = malloc(meta.len + 1);
+    if (origin->meta == NULL) {
+        return -ENOMEM;
+    }
+    memcpy(origin->meta, meta.data, meta.len);
+    gb_origin_kept_read(&origin->kept, origin->meta, meta.len, expires_ms);
+    origin->has_kept = true;
+    return GOBLIN_OK;
+}
+
+static int remember_stale(struct gb_http_conn *conn)
+{
+    const struct gb_http_object *object = &conn->request.look.object;
+    return remember(conn->request.origin,
+                    (struct goblin_slice){object->meta, object->info.meta_len},
+                    object->info.expires_ms);
+}
+
+static enum gb_http_outcome serve(struct gb_http_conn *conn)
+{
+    conn->request.origin->serves = true;
+    return conn->request.look.object.record.id != 0 ? gb_http_pages_serve(conn)
+                                                    : gb_http_get(conn, NULL);
+}
+
+static enum gb_http_outcome serve_stale(struct gb_http_conn *conn)
+{
+    gb_metrics_add(conn->http->loop->metrics, GB_METRICS_origin_stale, 1);
+    return serve(conn);
+}
+
+/* Fetches or validates the whole object without this client, who goes on as before. */
+static void ask_behind(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    struct gb_origin_follower *own = origin->follower;
+    bool alone = origin->alone;
+    bool whole = origin->whole;
+    origin->follower = NULL;
+    origin->whole = true;
+    origin->alone = false;
+    if (!origin->unstored && gb_http_origin_ask(conn) >= 0) {
+        gb_origin_set_background(origin->follower);
+        gb_http_origin_leave(origin);
+    }
+    origin->follower = own;
+    origin->whole = whole;
+    origin->alone = alone;
+}
+
+/* Which object is meant depends on the request. `marker` may be NULL: then it is not stored. */
+static enum gb_http_outcome choose_variant(struct gb_http_conn *conn, struct gb_http_text vary,
+                                           const struct gb_origin_kept *marker)
+{
+    struct gb_http_request *request = &conn->request;
+    struct gb_http_origin *origin = request->origin;
+    bool old = marker != NULL && marker->is_old;
+    int rc = gb_http_origin_read_fields(conn);
+    if (rc < 0) {
+        return gb_http_answer_fault(conn, rc);
+    }
+    request->key_len = origin->base_len;
+    if (!gb_origin_select(vary, origin->lines, old, &origin->variant)) {
+        origin->alone = true;
+        return miss(conn);
+    }
+    request->key_len =
+        old ? gb_origin_old_variant_key(request->key, origin->base_len, &origin->variant)
+            : gb_origin_variant_key(request->key, origin->base_len, origin->variant.bytes);
+    origin->version = 0;
+    origin->anew = true;
+    origin->unlisted =
+        !old && (marker == NULL || !gb_origin_kept_lists(marker, origin->variant.bytes));
+    return again(conn);
+}
+
+static bool is_variant(const struct gb_http_origin *origin, struct gb_http_text variant)
+{
+    return gb_http_text_equal(variant,
+                              (struct gb_http_text){origin->variant.bytes, origin->variant.len});
+}
+
+/* The metadata has a lifetime, but only the lines tell whether the origin gave it. */
+static bool is_heuristic(const struct gb_origin_kept *kept)
+{
+    struct gb_origin_head head;
+    gb_origin_head_read(&head, kept->cache.status, kept->lines, kept->birth_s, kept->birth_s);
+    gb_origin_head_for_gateway(&head);
+    return gb_cache_control_is_heuristic(&head.cache);
+}
+
+/* Whether a stored answer is one to this request at all. If not, it is not even validated: a date
+ * does not tell one user's page from another's. Earlier releases stored parts as the whole. */
+static bool applies(const struct gb_http_conn *conn, const struct gb_origin_kept *kept)
+{
+    return gb_origin_source_owns(conn->http->origin, kept) &&
+           !(kept->cache.status == 200 && gb_origin_head_has_range(kept->lines)) &&
+           !(conn->request.origin->client.has_cookie && is_heuristic(kept));
+}
+
+static enum gb_http_outcome judge(struct gb_http_conn *conn, const struct gb_origin_kept *kept)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    int64_t now_s = conn->http->loop->wall_ms / 1000;
+    if (origin->stand_in == origin->version) {
+        return serve_stale(conn);
+    }
+    switch (gb_cache_control_use(&kept->cache, &conn->request.fields.cache_control, now_s)) {
+    case GB_CACHE_FRESH:
+        return serve(conn);
+    case GB_CACHE_BEHIND:
+        if (!gb_http_origin_may_widen(conn)) {
+            break;
+        }
+        if (remember_stale(conn) >= 0) {
+            ask_behind(conn);
+        }
+        return serve_stale(conn);
+    case GB_CACHE_IMPOSSIBLE:
+        return gb_http_answer_text(conn, 504, "the cached response is stale");
+    case GB_CACHE_VALIDATE:
+        break;
+    }
+    conn->request.tier = GB_METRICS_TIER_miss;
+    origin->forward = gb_cache_control_age(&kept->cache, now_s) < kept->lifetime_s &&
+                              !kept->cache.control.no_cache
+                          ? "request"
+                          : "stale";
+    if (remember_stale(conn) < 0) {
+        return gb_http_answer_fault(conn, -ENOMEM);
+    }
+    return begin_asking(conn);
+}
+
+/* With the fields that the 304 has updated, whether or not the store has taken them. */
+static enum gb_http_outcome serve_validated(struct gb_http_conn *conn)
+{
+    const struct gb_http_origin *origin = conn->request.origin;
+    struct gb_http_object *object = &conn->request.look.object;
+    struct goblin_info info = object->info;
+    info.expires_ms = (origin->kept.birth_s + origin->kept.kept_s) * 1000;
+    gb_http_object_fill(object, &info, (struct goblin_slice){origin->meta, origin->meta_len});
+    return object->meta != NULL ? serve(conn) : gb_http_answer_fault(conn, -ENOMEM);
+}
+
+/* A cache asks the origin whatever keeps it from answering. Store mode may hold the only copy. */
+static enum gb_http_outcome decide(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    const struct gb_http_object *object = &conn->request.look.object;
+    struct gb_origin_kept kept;
+    if (gb_backend_classify_read(conn->request.look.result) != GB_READ_FAILURE_OTHER &&
+        conn->http->loop->context->mode == GOBLIN_MODE_STORE) {
+        return gb_http_answer_read_error(conn, conn->request.look.result);
+    }
+    if (conn->request.look.result != GOBLIN_OK) {
+        origin->version = 0;
+        return miss(conn);
+    }
+    if (origin->validated && object->info.version == origin->version) {
+        return serve_validated(conn);
+    }
+    origin->validated = false;
+    if (object->is_origins && (object->info.flags & GB_ORIGIN_HEAD_APART) != 0 &&
+        !gb_http_origin_fetch_head(conn)) {
+        gb_http_suspend(conn);
+        return GB_HTTP_PENDING;
+    }
+    gb_origin_kept_read(&kept, object->meta, object->info.meta_len, object->info.expires_ms);
+    origin->version = object->info.version;
+    if (kept.is_vary && origin->variant.len == 0) {
+        return choose_variant(conn, kept.vary, &kept);
+    }
+    if (!kept.is_object) {
+        bool own =
+            !kept.is_vary && origin->variant.len == 0 && !gb_origin_is_proxy(conn->http->origin);
+        return own ? serve(conn) : miss(conn);
+    }
+    if (!is_variant(origin, kept.variant) || (!kept.is_old && kept.lines.at == NULL) ||
+        !applies(conn, &kept)) {
+        return miss(conn);
+    }
+    if (kept.record.id != 0 && !gb_http_pages_are_usable(conn)) {
+        /* The pages stay for other requests, unless paging is off altogether. */
+        origin->unstored |= gb_origin_options(conn->http->origin)->page_bytes > 0;
+        origin->alone |= origin->unstored;
+        return miss(conn);
+    }
+    gb_origin_s3_limit(gb_origin_options(conn->http->origin), &kept.cache);
+    return judge(conn, &kept);
+}
+
+/* ---- what the origin says ------------------------------------------------------------------ */
+
+static bool stale_will_do(const struct gb_http_conn *conn, bool offline)
+{
+    const struct gb_http_origin *origin = conn->request.origin;
+    const struct gb_cache_control *request = &conn->request.fields.cache_control;
+    int64_t now_s = conn->http->loop->wall_ms / 1000;
+    return origin->has_kept && origin->stand_in == 0 &&
+           (gb_cache_control_use_on_error(&origin->kept.cache, request, now_s) ||
+            (offline && gb_origin_is_proxy(conn->http->origin) &&
+             gb_cache_control_use_offline(&origin->kept.cache, request, now_s)));
+}
+
+static enum gb_http_outcome look_again(struct gb_http_conn *conn)
+{
+    gb_http_origin_leave(conn->request.origin);
+    return again(conn);
+}
+
+static enum gb_http_outcome ask_alone(struct gb_http_conn *conn)
+{
+    gb_http_origin_leave(conn->request.origin);
+    conn->request.origin->alone = true;
+    conn->request.origin->whole = false;
+    return begin_asking(conn);
+}
+
+/* From the key without a variant. */
+static enum gb_http_outcome start_over(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    origin->alone = origin->alone || ++origin->tries >= TRIES_MOST;
+    origin->variant.len = 0;
+    origin->unlisted = false;
+    conn->request.key_len = origin->base_len;
+    return look_again(conn);
+}
+
+/* Another response may have taken the stale one's place by the time that it is looked up. */
+static enum gb_http_outcome fall_back(struct gb_http_conn *conn)
+{
+    conn->request.origin->stand_in = conn->request.origin->version;
+    return look_again(conn);
+}
+
+static bool is_error(int status)
+{
+    return status == 500 || status == 502 || status == 503 || status == 504;
+}
+
+/* Whether another's answer is the variant that this request selects. */
+static bool is_ours(const struct gb_http_origin *origin, const struct gb_origin_facts *facts)
+{
+    struct gb_origin_variant own;
+    return facts->variant.len == 0 ||
+           (gb_origin_select(facts->vary, origin->lines, false, &own) &&
+            gb_http_text_equal((struct gb_http_text){own.bytes, own.len}, facts->variant));
+}
+
+static bool is_usable(const struct gb_http_conn *conn, const struct gb_cache_response *cache)
+{
+    enum gb_cache_use use = gb_cache_control_use(cache, &conn->request.fields.cache_control,
+                                                 conn->http->loop->wall_ms / 1000);
+    return use == GB_CACHE_FRESH || use == GB_CACHE_BEHIND;
+}
+
+/* Another's answer does only if the store could serve it without validation. With --origin, those
+ * who waited also share an error. */
+static bool may_share(const struct gb_http_conn *conn, const struct gb_origin_facts *facts)
+{
+    const struct gb_http_origin *origin = conn->request.origin;
+    const struct gb_origin_head *head = gb_origin_head(origin->follower);
+    if (head->cache.status >= 400 && !head->gateway && !facts->late) {
+        return true;
+    }
+    return is_usable(conn, &head->cache) &&
+           !(origin->client.has_cookie && gb_cache_control_is_heuristic(&head->cache));
+}
+
+/* Whether the origin would bring the client's range sooner than another's fill. */
+static bool is_far(const struct gb_http_conn *conn, const struct gb_origin_facts *facts)
+{
+    const struct gb_origin_head *head = gb_origin_head(conn->request.origin->follower);
+    struct gb_http_ranges ranges;
+    if (conn->request.origin->range.len == 0 || head->cache.status != 200 || facts->unranged ||
+        facts->whole ||
+        gb_http_text_same_name(conn->request.fields.range, GB_HTTP_TEXT("bytes=0-")) ||
+        gb_http_text_same_name(gb_origin_head_find(head->lines, GB_HTTP_TEXT("Accept-Ranges")),
+                               GB_HTTP_TEXT("none"))) {
+        return false;
+    }
+    return head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN ||
+           (gb_http_range_resolve(conn->request.fields.range, head->length, &ranges) ==
+                GB_HTTP_RANGE_PART &&
+            (ranges.count > 1 || ranges.at[0].first > facts->come + NEAR_BYTES));
+}
+
+/* The client's range or condition has been answered: the whole is fetched for the next one, unless
+ * it has been stored meanwhile. */
+static void fetch_whole(struct gb_http_conn *conn, const struct gb_origin_facts *facts)
+{
+    struct gb_http_request *request = &conn->request;
+    struct gb_http_origin *origin = request->origin;
+    unsigned char key[GOBLIN_KEY_MAX + GB_ORIGIN_KEY_MORE];
+    struct goblin_info info;
+    if (origin->fetched_whole || !gb_origin_would_keep(origin->follower) ||
+        !gb_http_origin_may_widen(conn)) {
+        return;
+    }
+    memcpy(key, request->key, request->key_len);
+    size_t len = facts->variant.len == 0
+                     ? request->key_len
+                     : gb_origin_variant_key(key, origin->base_len, facts->variant.at);
+    bool had_kept = origin->has_kept;
+    origin->fetched_whole = true;
+    origin->paging = GB_HTTP_PAGING_OFF;
+    origin->has_kept = false; /* the range has replaced it */
+    if (gb_backend_stat(conn->http->loop, (struct goblin_slice){key, len}, &info) != GOBLIN_OK) {
+        origin->version = 0;
+        ask_behind(conn);
+    } else if (origin->unlisted || info.version == origin->version) {
+        ask_behind(conn);
+    }
+    origin->has_kept = had_kept;
+}
+
+/* It is as good as stored, and revalidating it costs less than fetching it again. */
+static enum gb_http_outcome await_stored(struct gb_http_conn *conn)
+{
+    if (!gb_origin_is_over(conn->request.origin->follower)) {
+        gb_http_suspend(conn);
+        return GB_HTTP_PENDING;
+    }
+    return start_over(conn);
+}
+
+/* The response has become a record, which may not be in the store yet. */
+static enum gb_http_outcome serve_record(struct gb_http_conn *conn,
+                                         const struct gb_origin_facts *facts)
+{
+    struct gb_http_request *request = &conn->request;
+    struct gb_http_origin *origin = request->origin;
+    if (!facts->keeps || !gb_http_pages_are_usable(conn)) {
+        origin->unstored = true;
+        origin->has_kept = false;
+        return ask_alone(conn);
+    }
+    /* Then the client's next request finds it, and a change can delete it. */
+    if (!gb_origin_is_over(origin->follower)) {
+        gb_http_suspend(conn);
+        return GB_HTTP_PENDING;
+    }
+    request->key_len =
+        facts->variant.len == 0
+            ? origin->base_len
+            : gb_origin_variant_key(request->key, origin->base_len, facts->variant.at);
+    gb_http_object_fill(&request->look.object,
+                        &(struct goblin_info){.expires_ms = facts->expires_ms}, facts->meta);
+    origin->stores = true;
+    origin->collapsed = !facts->first;
+    gb_http_origin_leave(origin);
+    return request->look.object.meta != NULL ? serve(conn) : gb_http_answer_fault(conn, -ENOMEM);
+}
+
+/* Whether a request that was made for paging has brought something else than the client wants. */
+static bool is_unusable(const struct gb_http_conn *conn, const struct gb_origin_facts *facts)
+{
+    const struct gb_origin_head *head = gb_origin_head(conn->request.origin->follower);
+    return facts->role == GB_ORIGIN_ROLE_HEAD
+               ? conn->request.method != GB_HTTP_HEAD
+               : facts->role == GB_ORIGIN_ROLE_PROBE &&
+                     (head->cache.status == 206 || head->cache.status == 416 || head->partial);
+}
+
+static enum gb_http_outcome answered(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
+    int status = gb_origin_head(origin->follower)->cache.status;
+    origin->forward_status = status;
+    if (is_error(status) && stale_will_do(conn, false)) {
+        return fall_back(conn);
+    }
+    if (!facts.first && !is_ours(origin, &facts)) {
+        struct gb_origin_follower *others = origin->follower;
+        origin->follower = NULL;
+        origin->alone = ++origin->tries >= TRIES_MOST;
+        enum gb_http_outcome result = choose_variant(conn, facts.vary, NULL);
+        gb_origin_leave(others);
+        return result;
+    }
+    if (!facts.first && !may_share(conn, &facts)) {
+        bool soon = facts.whole || (conn->request.s3 != NULL &&
+                                    gb_origin_head(origin->follower)->length <= S3_AWAITED_BYTES);
+        return soon && facts.keeps ? await_stored(conn) : ask_alone(conn);
+    }
+    if (facts.role == GB_ORIGIN_ROLE_RECORD) {
+        return serve_record(conn, &facts);
+    }
+    if (is_unusable(conn, &facts)) {
+        bool by_head = facts.role == GB_ORIGIN_ROLE_HEAD;
+        origin->paging = by_head && origin->paging == GB_HTTP_PAGING_ON ? GB_HTTP_PAGING_BY_GET
+                                                                        : GB_HTTP_PAGING_OFF;
+        origin->has_kept =
+            origin->has_kept && status >= 400 && origin->paging != GB_HTTP_PAGING_OFF;
+        return ask_alone(conn);
+    }
+    if ((!facts.first || origin->whole) && is_far(conn, &facts)) {
+        origin->unstored = true;
+        origin->has_kept = false;
+        return ask_alone(conn);
+    }
+    if (status == 206 || status == 304 || gb_origin_head(origin->follower)->partial) {
+        fetch_whole(conn, &facts);
+    }
+    return gb_http_origin_answer(conn);
+}
+
+static enum gb_http_outcome validated(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
+    const struct gb_origin_head *head = gb_origin_head(origin->follower);
+    struct gb_origin_kept kept;
+    gb_origin_kept_read(&kept, facts.meta.data, facts.meta.len, facts.expires_ms);
+    if (kept.record.id != 0 && !gb_http_pages_are_usable(conn)) {
+        return start_over(conn);
+    }
+    if (!facts.first &&
+        !(is_ours(origin, &facts) && applies(conn, &kept) && is_usable(conn, &kept.cache))) {
+        return ask_alone(conn);
+    }
+    origin->validated = remember(origin, facts.meta, facts.expires_ms) >= 0;
+    origin->version = facts.version;
+    origin->forward_status = 304;
+    origin->collapsed = !facts.first;
+    origin->alone = origin->alone || ++origin->tries >= TRIES_MOST;
+    origin->has_kept = origin->unlisted = false;
+    if (facts.first && head->sets_cookie) {
+        free(origin->cookies);
+        origin->cookies = strndup(head->lines.at, head->lines.len);
+    }
+    return look_again(conn);
+}
+
+/* Those who regroup ask for the whole, or the next range or condition would part them again. */
+static enum gb_http_outcome refused(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    if (gb_origin_has_left_record(origin->follower)) {
+        return start_over(conn);
+    }
+    if (!gb_origin_may_regroup(origin->follower, origin->client.has_cookie)) {
+        return ask_alone(conn);
+    }
+    origin->whole = gb_http_origin_may_widen(conn);
+    return start_over(conn);
+}
+
+static enum gb_http_outcome follow(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    switch (gb_origin_state(origin->follower)) {
+    case GB_ORIGIN_ASKING:
+        gb_http_suspend(conn);
+        return GB_HTTP_PENDING;
+    case GB_ORIGIN_ANSWERED:
+        return answered(conn);
+    case GB_ORIGIN_GONE:
+        origin->has_kept = false;
+        origin->version = 0;
+        return ask_alone(conn);
+    case GB_ORIGIN_REFUSED:
+        return refused(conn);
+    case GB_ORIGIN_SAME:
+        return validated(conn);
+    case GB_ORIGIN_FAILED:
+        break;
+    }
+    if (stale_will_do(conn, true)) {
+        return fall_back(conn);
+    }
+    return gb_http_origin_answer_failure(conn);
+}
+
+static enum gb_http_outcome step(struct gb_http_conn *conn, struct gb_http_input *input)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    (void)input;
+    if (origin->serves) {
+        return serve(conn);
+    }
+    if (origin->anew && !forget(conn)) {
+        return GB_HTTP_PENDING;
+    }
+    origin->anew = false;
+    if (origin->follower != NULL) {
+        return follow(conn);
+    }
+    if (origin->unkept || origin->unlisted) {
+        return miss(conn);
+    }
+    if (!gb_http_look(conn, gb_http_wants_body(conn))) {
+        gb_http_suspend(conn);
+        return GB_HTTP_PENDING;
+    }
+    return decide(conn);
+}
+
+enum gb_http_outcome gb_http_origin_again(struct gb_http_conn *conn)
+{
+    conn->request.origin->serves = false;
+    gb_http_origin_drop_head(conn->request.origin);
+    return again(conn);
+}
+
+enum gb_http_outcome gb_http_origin_restart(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    origin->paging =
+        origin->paging < GB_HTTP_PAGING_RESTARTED ? GB_HTTP_PAGING_RESTARTED : GB_HTTP_PAGING_OFF;
+    if (origin->paging == GB_HTTP_PAGING_OFF) {
+        origin->unkept = origin->unstored = origin->alone = true;
+    }
+    origin->serves = origin->whole = origin->validated = origin->stores = false;
+    origin->anew = true;
+    conn->request.status = 0;
+    return start_over(conn);
+}

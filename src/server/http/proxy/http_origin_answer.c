@@ -1,0 +1,280 @@
+/*
+ * Answers with what an origin sends, as it comes: see http_origin.c.
+ *
+ * One range of an answer whose length is known is cut out of it as it passes.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/bits.h"
+#include "server/conn/conn.h"
+#include "server/http/proxy/http_origin.h"
+
+#define BLOCK_BYTES 131072u /* copied out of a fill at once, at most */
+
+/* ---- going out ----------------------------------------------------------------------------- */
+
+/* It fell behind what the window holds, and all is stored now. */
+static int go_to_store(struct gb_http_conn *conn)
+{
+    struct gb_http_request *request = &conn->request;
+    struct gb_http_origin *origin = request->origin;
+    struct goblin_slice key;
+    struct goblin_info info;
+    request->body.pin = gb_origin_stored(origin->follower, &key, &info);
+    unsigned char *copy = malloc(key.len + GB_ORIGIN_KEY_MORE);
+    if (copy == NULL) {
+        return -ENOMEM;
+    }
+    memcpy(copy, key.data, key.len);
+    free(request->key);
+    request->key = copy;
+    request->key_len = key.len;
+    request->look.object.info.version = info.version;
+    request->look.object.info.size = info.size;
+    const struct gb_http_range rest = {origin->at, gb_min(origin->end, info.size) - origin->at};
+    origin->from_store = true;
+    return gb_http_body_init(conn, &rest, 1, "");
+}
+
+static bool cut(struct gb_http_conn *conn)
+{
+    gb_http_cut(conn, GB_CONN_END_broken);
+    return false;
+}
+
+/* The store has failed, and what this client lacks has gone by: it is fetched once more, for it
+ * alone, if the origin's tag says that it is the same. */
+static bool fetch_again(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    const char *etag = conn->request.look.object.etag;
+    if (origin->resumed || etag[0] != '"') {
+        return cut(conn);
+    }
+    gb_http_origin_leave(origin);
+    origin->alone = origin->unstored = origin->resumes = origin->resumed = origin->whole = true;
+    origin->has_kept = false;
+    if (gb_http_origin_ask(conn) < 0) {
+        return cut(conn);
+    }
+    return true;
+}
+
+static bool is_same(const struct gb_http_conn *conn)
+{
+    const struct gb_http_object *object = &conn->request.look.object;
+    const struct gb_origin_head *head = gb_origin_head(conn->request.origin->follower);
+    return head->cache.status == 200 && !head->partial && head->length == object->info.size &&
+           gb_http_text_equal(head->etag, gb_http_text_of(object->etag));
+}
+
+/* Whether the second answer has come and is the first one's. */
+static bool look_at_second(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    switch (gb_origin_state(origin->follower)) {
+    case GB_ORIGIN_ASKING:
+        return false;
+    case GB_ORIGIN_ANSWERED:
+        origin->resumes = false;
+        return is_same(conn) || cut(conn);
+    default:
+        return cut(conn);
+    }
+}
+
+ssize_t gb_http_origin_relay(struct gb_http_conn *conn, struct gb_origin_follower *follower,
+                             uint64_t *at, uint64_t end)
+{
+    char block[BLOCK_BYTES];
+    while (*at < end) {
+        size_t most = gb_http_response_room(conn, gb_min(sizeof(block), end - *at));
+        ssize_t len = most > 0 ? gb_origin_read(follower, *at, block, most) : GB_ORIGIN_WAIT;
+        if (len <= 0) {
+            return len == GB_ORIGIN_END && end != UINT64_MAX ? -EPIPE : len;
+        }
+        *at += (uint64_t)len;
+        gb_http_response_write(conn, block, (size_t)len);
+    }
+    return GB_ORIGIN_END;
+}
+
+static bool produce(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    if (origin->from_store) {
+        return gb_http_body_produce(conn);
+    }
+    if (origin->resumes && !look_at_second(conn)) {
+        return false;
+    }
+    switch (gb_http_origin_relay(conn, origin->follower, &origin->at, origin->end)) {
+    case GB_ORIGIN_END:
+        return true;
+    case GB_ORIGIN_WAIT:
+        return false;
+    case GB_ORIGIN_LOST:
+        return fetch_again(conn) && produce(conn);
+    case GB_ORIGIN_STORED:
+        return go_to_store(conn) < 0 ? cut(conn) : gb_http_body_produce(conn);
+    default:
+        return cut(conn);
+    }
+}
+
+/* ---- which bytes --------------------------------------------------------------------------- */
+
+/* Sets out at and end. Returns the status. */
+static int choose_range(struct gb_http_conn *conn)
+{
+    struct gb_http_request *request = &conn->request;
+    struct gb_http_origin *origin = request->origin;
+    const struct gb_origin_head *head = gb_origin_head(origin->follower);
+    const struct gb_http_object *object = &request->look.object;
+    struct gb_http_ranges ranges = {.count = 0};
+    origin->at = 0;
+    origin->end = head->length;
+    if (head->cache.status != 200 || head->partial ||
+        head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN || request->method != GB_HTTP_GET ||
+        origin->passes ||
+        !gb_http_range_if(request->fields.if_range, gb_http_text_of(object->etag),
+                          object->modified_ms / 1000, conn->http->loop->wall_ms / 1000)) {
+        return head->cache.status;
+    }
+    switch (gb_http_range_resolve(request->fields.range, head->length, &ranges)) {
+    case GB_HTTP_RANGE_WHOLE:
+        return 200;
+    case GB_HTTP_RANGE_NONE:
+        return 416;
+    case GB_HTTP_RANGE_PART:
+        break;
+    }
+    if (ranges.count > 1) {
+        return 200; /* a server may pass a Range over, and this is the only time we do */
+    }
+    origin->at = ranges.at[0].first;
+    origin->end = ranges.at[0].first + ranges.at[0].len;
+    return 206;
+}
+
+static void add_range(struct gb_http_conn *conn, struct gb_http_response *response, int status)
+{
+    const struct gb_http_origin *origin = conn->request.origin;
+    uint64_t length = gb_origin_head(origin->follower)->length;
+    char text[96];
+    if (status == 206) {
+        (void)snprintf(text, sizeof(text), "bytes %" PRIu64 "-%" PRIu64 "/%" PRIu64, origin->at,
+                       origin->end - 1, length);
+        gb_http_add_field(response, "Content-Range", text);
+    } else if (status == 416) {
+        (void)snprintf(text, sizeof(text), "bytes */%" PRIu64, length);
+        gb_http_add_field(response, "Content-Range", text);
+    }
+}
+
+/* ---- the answer ---------------------------------------------------------------------------- */
+
+/* Its validators, as conditions and ranges are judged by them. */
+static void fill_object(struct gb_http_conn *conn)
+{
+    struct gb_http_object *object = &conn->request.look.object;
+    const struct gb_origin_head *head = gb_origin_head(conn->request.origin->follower);
+    gb_http_object_fill(object, &(struct goblin_info){.size = head->length},
+                        (struct goblin_slice){NULL, 0});
+    (void)snprintf(object->etag, sizeof(object->etag), "%.*s", (int)head->etag.len,
+                   head->etag.at != NULL ? head->etag.at : "");
+    object->modified_ms =
+        head->cache.modified_s == GB_CACHE_CONTROL_ABSENT ? -1 : head->cache.modified_s * 1000;
+}
+
+/* What is stored has an Age, as it will have from the store; otherwise only what came with one. */
+static void add_fields(struct gb_http_conn *conn, struct gb_http_response *response,
+                       const char *type)
+{
+    const struct gb_http_origin *origin = conn->request.origin;
+    const struct gb_origin_head *head = gb_origin_head(origin->follower);
+    bool aged = origin->stores || head->cache.age_s != GB_CACHE_CONTROL_ABSENT;
+    gb_http_origin_add_lines(
+        conn, response, head->lines, type,
+        aged ? gb_cache_control_age(&head->cache, conn->http->loop->wall_ms / 1000) : -1);
+    if (origin->stores && type != NULL && head->cache.status == 200 &&
+        gb_origin_head_find(head->lines, GB_HTTP_TEXT("Accept-Ranges")).at == NULL) {
+        gb_http_add_field(response, "Accept-Ranges", "bytes");
+    }
+}
+
+/* The client's conditions decide, unless the origin has seen them. */
+static enum gb_http_verdict judge(struct gb_http_conn *conn)
+{
+    const struct gb_http_origin *origin = conn->request.origin;
+    bool seen = origin->passes || (!origin->collapsed && !origin->whole && !origin->has_kept &&
+                                   origin->conditions.len > 0);
+    int status = gb_origin_head(origin->follower)->cache.status;
+    return seen || status >= 300 ? GB_HTTP_PROCEED
+                                 : gb_http_judge(conn, &conn->request.look.object, true);
+}
+
+static enum gb_http_outcome answer_body(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    int given = gb_origin_head(origin->follower)->cache.status;
+    int status = choose_range(conn);
+    bool cuts = status != given;
+    struct gb_http_response *response = NULL;
+    if (cuts && status == 416 && gb_http_is_s3(conn)) {
+        return gb_http_answer_text(conn, 416, "the range is outside the object");
+    }
+    if (status == 204 || status == 205 || (cuts && status == 416) || origin->at == origin->end) {
+        response = gb_http_response_empty(conn);
+    } else {
+        uint64_t size =
+            origin->end == UINT64_MAX ? GB_HTTP_LENGTH_UNKNOWN : origin->end - origin->at;
+        response = gb_http_response_produced(conn, size, produce);
+    }
+    conn->request.status = cuts ? status : 0;
+    add_fields(conn, response, cuts && status == 416 ? NULL : "");
+    if (cuts) {
+        add_range(conn, response, status);
+    }
+    return gb_http_answer(conn, status, response);
+}
+
+enum gb_http_outcome gb_http_origin_answer(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
+    origin->stores = facts.keeps;
+    origin->collapsed = !facts.first;
+    origin->forward_status = gb_origin_head(origin->follower)->cache.status;
+    fill_object(conn);
+    conn->request.tier = origin->passes ? GB_METRICS_TIER_none : GB_METRICS_TIER_miss;
+    switch (judge(conn)) {
+    case GB_HTTP_NOT_MODIFIED: {
+        uint64_t size = origin->forward_status == 200 ? conn->request.look.object.info.size
+                                                      : GB_HTTP_LENGTH_UNKNOWN;
+        struct gb_http_response *response = gb_http_response_bodiless(conn, size);
+        add_fields(conn, response, NULL);
+        return gb_http_answer(conn, 304, response);
+    }
+    case GB_HTTP_PRECONDITION_FAILED:
+        return gb_http_answer_text(conn, 412, "precondition failed");
+    case GB_HTTP_PROCEED:
+    case GB_HTTP_BAD_CONDITION:
+        break;
+    }
+    return answer_body(conn);
+}
+
+enum gb_http_outcome gb_http_origin_answer_failure(struct gb_http_conn *conn)
+{
+    int status = gb_origin_failure(conn->request.origin->follower);
+    gb_http_origin_leave(conn->request.origin);
+    return gb_http_answer_text(conn, status,
+                               status == 504
+                                   ? "the origin timed out"
+                                   : "the origin is unreachable or sent no valid response");
+}

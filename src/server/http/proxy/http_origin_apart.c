@@ -1,0 +1,88 @@
+/* Reading a head that lies apart from its object: see origin_keys.h. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/bits.h"
+#include "server/http/proxy/http_origin.h"
+
+/* It outlives a request that ends while it is read. */
+struct gb_http_origin_apart {
+    struct gb_http_conn *conn; /* NULL: nobody wants it any more */
+    struct gb_edit edit;       /* that only looks */
+    unsigned char key[];
+};
+
+static enum gb_edit_answer take(struct gb_edit *edit, const struct goblin_info *info,
+                                struct goblin_slice meta, struct goblin_slice value)
+{
+    const struct gb_http_origin_apart *apart = edit->arg;
+    if (apart->conn == NULL || info == NULL || value.data == NULL || meta.len != 8) {
+        return GB_EDIT_LEAVE;
+    }
+    struct gb_http_object *object = &apart->conn->request.look.object;
+    if (gb_load_le64(meta.data) == object->info.version) {
+        struct goblin_info joined = object->info;
+        joined.expires_ms = info->expires_ms;
+        gb_http_object_fill(object, &joined, value);
+    }
+    return GB_EDIT_LEAVE;
+}
+
+static void finish(struct gb_http_origin_apart *apart)
+{
+    if (apart->conn != NULL) {
+        apart->conn->request.origin->apart = NULL;
+        apart->conn->request.origin->has_head = true;
+    }
+    free(apart);
+}
+
+static void fetched(struct gb_edit *edit)
+{
+    struct gb_http_origin_apart *apart = edit->arg;
+    struct gb_http_conn *conn = apart->conn;
+    finish(apart);
+    if (conn != NULL) {
+        gb_http_resume(conn);
+    }
+}
+
+bool gb_http_origin_fetch_head(struct gb_http_conn *conn)
+{
+    struct gb_http_request *request = &conn->request;
+    struct gb_http_origin *origin = request->origin;
+    if (origin->has_head || origin->apart != NULL) {
+        return origin->has_head;
+    }
+    /* Until the head is there the object is as old as can be: its own fields are out of date. */
+    request->look.object.info.expires_ms = 0;
+    struct gb_http_origin_apart *apart =
+        malloc(sizeof(*apart) + request->key_len + GB_ORIGIN_KEY_MORE);
+    if (apart == NULL) {
+        return true;
+    }
+    memcpy(apart->key, request->key, request->key_len);
+    apart->conn = conn;
+    apart->edit = (struct gb_edit){
+        .key = {apart->key, gb_origin_head_key(apart->key, request->key_len)},
+        .flags = GOBLIN_GET_META,
+        .value_bytes = GB_ORIGIN_KEPT_MAX,
+        .decide = take,
+        .done = fetched,
+        .arg = apart,
+    };
+    origin->apart = apart;
+    if (gb_backend_edit(conn->http->loop, &apart->edit) != GB_PENDING) {
+        finish(apart);
+    }
+    return origin->has_head;
+}
+
+void gb_http_origin_drop_head(struct gb_http_origin *origin)
+{
+    if (origin->apart != NULL) {
+        origin->apart->conn = NULL;
+        origin->apart = NULL;
+    }
+    origin->has_head = false;
+}

@@ -1,0 +1,196 @@
+/* The origin's fields in an answer, whether they come from the store or from the origin itself. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "proto/cache/origin_url.h"
+#include "server/http/proxy/http_origin.h"
+
+static bool is(struct gb_http_text name, struct gb_http_text other)
+{
+    return name.len == other.len && gb_http_text_same_name(name, other);
+}
+
+static void read_kept(struct gb_origin_kept *kept, const struct gb_http_object *object)
+{
+    gb_origin_kept_read(kept, object->meta, object->info.meta_len, object->info.expires_ms);
+}
+
+/* ---- redirects ----------------------------------------------------------------------------- */
+
+static bool begins_with(struct gb_http_text text, const char *front)
+{
+    size_t len = strlen(front);
+    return text.len >= len && memcmp(text.at, front, len) == 0;
+}
+
+/* Where this server has the origin's `path`, which lacks its first slash: takes what a rule puts in
+ * front of keys off, and returns the rule's own path. NULL: nowhere. */
+static const char *map_back(const struct gb_http_conn *conn, struct gb_http_text *path)
+{
+    const struct gb_http_rule *rule = conn->request.rule;
+    if (rule == NULL) {
+        return "/";
+    }
+    if (!begins_with(*path, rule->key)) {
+        return NULL;
+    }
+    *path = (struct gb_http_text){path->at + strlen(rule->key), path->len - strlen(rule->key)};
+    return rule->path;
+}
+
+/* A location at the origin becomes a path at the cache. False: it is elsewhere. */
+static bool add_location(struct gb_http_conn *conn, struct gb_http_response *response,
+                         struct gb_http_text value)
+{
+    if (conn->request.origin == NULL) {
+        return false;
+    }
+    struct gb_http_text path = gb_origin_url_below(gb_origin_base(conn->http->origin), value);
+    if (begins_with(path, "/") && path.at != NULL) {
+        path = (struct gb_http_text){path.at + 1, path.len - 1};
+    }
+    const char *front = path.at != NULL ? map_back(conn, &path) : NULL;
+    if (front == NULL) {
+        return false;
+    }
+    /* Two slashes would name another host. */
+    bool guard = front[1] == '\0' && (begins_with(path, "/") || begins_with(path, "\\"));
+    char *text = NULL;
+    if (asprintf(&text, "%s%s%.*s", guard ? "/." : "", front, (int)path.len, path.at) < 0) {
+        gb_http_cut(conn, GB_CONN_END_session);
+        return true;
+    }
+    gb_http_add_field(response, "Location", text);
+    free(text);
+    return true;
+}
+
+/* ---- lines --------------------------------------------------------------------------------- */
+
+/* Whether the answer that is being made has no use for the field, or says something else. */
+static bool is_superseded(const struct gb_http_conn *conn, struct gb_http_text name,
+                          const char *type)
+{
+    int status = conn->request.status; /* only of what is cut here */
+    if ((status == 206 || status == 416) && gb_origin_head_is_checksum(name)) {
+        return true;
+    }
+    if (name.len < 8 ||
+        !gb_http_text_same_name((struct gb_http_text){name.at, 8}, GB_HTTP_TEXT("Content-"))) {
+        return is(name, GB_HTTP_TEXT("Age"));
+    }
+    if (is(name, GB_HTTP_TEXT("Content-Type"))) {
+        return type == NULL || type[0] != '\0';
+    }
+    if (is(name, GB_HTTP_TEXT("Content-Range"))) {
+        return type == NULL || conn->request.status == 206;
+    }
+    return type == NULL && (is(name, GB_HTTP_TEXT("Content-Encoding")) ||
+                            is(name, GB_HTTP_TEXT("Content-Language")));
+}
+
+/* With `stored`, all lines are known to pass. Returns whether they have Accept-Ranges. */
+static bool add_all(struct gb_http_conn *conn, struct gb_http_response *response,
+                    struct gb_http_text lines, const char *type, bool stored)
+{
+    struct gb_http_text name;
+    struct gb_http_text value;
+    bool ranges = false;
+    for (struct gb_http_text rest = lines; gb_origin_head_next(&rest, &name, &value);) {
+        if (is_superseded(conn, name, type) || (!stored && !gb_origin_head_passes(lines, name)) ||
+            (is(name, GB_HTTP_TEXT("Location")) && add_location(conn, response, value))) {
+            continue;
+        }
+        ranges = ranges || is(name, GB_HTTP_TEXT("Accept-Ranges"));
+        gb_http_add_line(response, name, value);
+    }
+    if (type != NULL && type[0] != '\0') {
+        gb_http_add_field(response, "Content-Type", type);
+    }
+    response->relayed = conn->request.origin != NULL;
+    return ranges;
+}
+
+void gb_http_origin_add_lines(struct gb_http_conn *conn, struct gb_http_response *response,
+                              struct gb_http_text lines, const char *type, int64_t age_s)
+{
+    (void)add_all(conn, response, lines, type, false);
+    if (age_s >= 0) {
+        gb_http_add_number(response, "Age", (uint64_t)age_s);
+    }
+}
+
+static void add_cookies(const struct gb_http_origin *origin, struct gb_http_response *response)
+{
+    struct gb_http_text lines = gb_http_text_of(origin != NULL ? origin->cookies : NULL);
+    struct gb_http_text name;
+    struct gb_http_text value;
+    while (gb_origin_head_next(&lines, &name, &value)) {
+        if (is(name, GB_HTTP_TEXT("Set-Cookie"))) {
+            gb_http_add_line(response, name, value);
+        }
+    }
+}
+
+static void add_age(struct gb_http_conn *conn, struct gb_http_response *response,
+                    const struct gb_origin_kept *kept)
+{
+    int64_t age_s = gb_cache_control_age(&kept->cache, conn->http->loop->wall_ms / 1000);
+    gb_http_add_number(
+        response, "Age",
+        (uint64_t)(age_s < GB_CACHE_CONTROL_AGE_MAX ? age_s : GB_CACHE_CONTROL_AGE_MAX));
+}
+
+bool gb_http_origin_add_object(struct gb_http_conn *conn, struct gb_http_response *response,
+                               const struct gb_http_object *object, const char *type)
+{
+    struct gb_origin_kept kept;
+    read_kept(&kept, object);
+    if (kept.lines.at == NULL) {
+        return false;
+    }
+    if (!add_all(conn, response, kept.lines, type, true) && type != NULL && object->status == 200) {
+        gb_http_add_field(response, "Accept-Ranges", "bytes");
+    }
+    add_cookies(conn->request.origin, response);
+    add_age(conn, response, &kept);
+    return true;
+}
+
+bool gb_http_origin_add_age(struct gb_http_conn *conn, struct gb_http_response *response,
+                            const struct gb_http_object *object)
+{
+    struct gb_origin_kept kept;
+    read_kept(&kept, object);
+    if (!kept.is_object) {
+        return false;
+    }
+    add_age(conn, response, &kept);
+    if (kept.has_expires) {
+        gb_http_add_date(response, "Expires", (kept.birth_s + kept.lifetime_s) * 1000);
+    }
+    return true;
+}
+
+/* ---- this cache's own ---------------------------------------------------------------------- */
+
+/* RFC 9211. */
+void gb_http_origin_add_status(struct gb_http_conn *conn, struct gb_http_response *response)
+{
+    const struct gb_http_origin *origin = conn->request.origin;
+    char text[128] = "1.1 ";
+    (void)strncat(text, gb_origin_name(conn->http->origin), sizeof(text) - 5);
+    gb_http_add_field(response, "Via", text);
+    if (origin->forward == NULL) {
+        gb_http_add_field(response, "Cache-Status", origin->serves ? "goblin; hit" : "goblin");
+        return;
+    }
+    char status[32] = "";
+    if (origin->forward_status != 0) {
+        (void)snprintf(status, sizeof(status), "; fwd-status=%d", origin->forward_status);
+    }
+    (void)snprintf(text, sizeof(text), "goblin; fwd=%s%s%s%s", origin->forward, status,
+                   origin->stores ? "; stored" : "", origin->collapsed ? "; collapsed" : "");
+    gb_http_add_field(response, "Cache-Status", text);
+}

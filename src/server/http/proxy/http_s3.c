@@ -1,0 +1,285 @@
+/* Requests for an S3 origin: see http_s3.h. */
+#include "server/http/proxy/http_s3.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/bits.h"
+#include "server/http/proxy/http_origin.h"
+#include "server/origin/origin_s3.h"
+#include "server/s3/s3_chunks.h"
+
+enum upload_state {
+    UPLOAD_PLAIN, /* the body has no signed chunks */
+    UPLOAD_GATHERING,
+    UPLOAD_SENDING,
+    UPLOAD_SENDING_LAST,
+};
+
+/* The one chunk that is held. */
+struct upload {
+    enum upload_state state;
+    char *bytes;
+    size_t capacity; /* charged */
+    size_t len;
+    size_t sent;
+    struct gb_s3_chunks chunks;
+};
+
+struct gb_http_s3 {
+    struct gb_s3_keys *keys; /* a reference, for client.key */
+    struct gb_s3_client client;
+    char *target;    /* owned: canonical, as the origin gets it */
+    char *signature; /* owned: the header lines of the latest request to the origin */
+    bool cacheable;
+    struct upload upload;
+};
+
+static const char *code_of(int status)
+{
+    switch (status) {
+    case 405:
+        return "MethodNotAllowed";
+    case 412:
+        return "PreconditionFailed";
+    case 416:
+        return "InvalidRange";
+    case 501:
+        return "NotImplemented";
+    case 503:
+        return "SlowDown";
+    default:
+        return status < 500 ? "InvalidRequest" : "InternalError";
+    }
+}
+
+enum gb_http_outcome gb_http_s3_answer(struct gb_http_conn *conn, int status, const char *code,
+                                       const char *message)
+{
+    char body[512];
+    (void)snprintf(body, sizeof(body),
+                   "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n"
+                   "<Error><Code>%s</Code><Message>%.*s</Message></Error>\n",
+                   code != NULL ? code : code_of(status), (int)gb_min(strcspn(message, "<&"), 256),
+                   message);
+    return gb_http_answer_copy(conn, status, "application/xml", gb_http_text_of(body));
+}
+
+/* ---- the client's request ------------------------------------------------------------------ */
+
+/* Whether an x-amz header has no effect on the response, or selects its variant. */
+static bool is_familiar(struct gb_http_text name)
+{
+    struct gb_http_text rest = GB_HTTP_TEXT(GB_ORIGIN_S3_VARY "x-amz-api-version,x-amz-user-agent");
+    for (struct gb_http_text known; gb_http_text_next(&rest, &known);) {
+        if (gb_http_text_same_name(name, known)) {
+            return true;
+        }
+    }
+    return gb_s3_auth_replaces(name);
+}
+
+/* S3 also accepts entity tags without quotes. */
+static bool is_unquoted(struct gb_http_text tags)
+{
+    return tags.len > 0 && tags.at[0] != '"';
+}
+
+/* SDKs add these by themselves. The last is in every link that the JavaScript SDK presigns. */
+static bool is_plain_query(struct gb_http_text query)
+{
+    return query.len == 0 || gb_http_text_equal(query, GB_HTTP_TEXT("x-id=GetObject")) ||
+           gb_http_text_equal(query, GB_HTTP_TEXT("x-id=HeadObject")) ||
+           gb_http_text_equal(query, GB_HTTP_TEXT("x-amz-checksum-mode=ENABLED&x-id=GetObject"));
+}
+
+static bool is_cacheable(const struct gb_http_conn *conn, const struct gb_s3_target *target)
+{
+    const struct gb_http_request *request = &conn->request;
+    for (size_t i = 0; i < request->head->count; i++) {
+        const struct gb_http_text name = request->head->headers[i].name;
+        if (gb_s3_sign_is_amz(name) && !is_familiar(name)) {
+            return false;
+        }
+    }
+    return (request->method == GB_HTTP_GET ||
+            (request->method == GB_HTTP_HEAD && request->fields.range.at == NULL)) &&
+           !gb_http_has_body(conn) &&
+           target->path.len > gb_s3_target_bucket_len(target->path) + 1 &&
+           !is_unquoted(request->fields.conditions.if_match) &&
+           !is_unquoted(request->fields.conditions.if_none_match) && is_plain_query(target->query);
+}
+
+static struct gb_s3_error accept_request(struct gb_http_conn *conn,
+                                         const struct gb_s3_target *target)
+{
+    struct gb_http_request *request = &conn->request;
+    struct gb_http_s3 *s3 = request->s3 = calloc(1, sizeof(*s3));
+    request->key = malloc(target->path.len + GB_ORIGIN_KEY_MORE);
+    if (s3 == NULL || request->key == NULL) {
+        return GB_S3_BUSY;
+    }
+    memcpy(request->key, target->path.at, target->path.len);
+    request->key_len = target->path.len;
+    s3->keys = gb_s3_keys_ref(conn->http->s3_keys);
+    s3->cacheable = is_cacheable(conn, target);
+    size_t query_len = s3->cacheable ? 0 : target->query.len;
+    if (asprintf(&s3->target, "%.*s%s%.*s", (int)target->path.len, target->path.at,
+                 query_len > 0 ? "?" : "", (int)query_len, target->query.at) < 0) {
+        s3->target = NULL;
+        return GB_S3_BUSY;
+    }
+    const struct gb_s3_request claimed = {request->method_name, target, request->head->lines,
+                                          conn->http->loop->wall_ms / 1000};
+    struct gb_s3_error error = gb_s3_auth_verify(&s3->client, s3->keys, &claimed);
+    if (gb_http_has_body(conn) && gb_s3_chunks_apply(&s3->upload.chunks, s3->client.payload)) {
+        s3->upload.state = UPLOAD_GATHERING;
+        s3->upload.chunks.client = s3->client.signer;
+    }
+    return error;
+}
+
+enum gb_http_outcome gb_http_s3_begin(struct gb_http_conn *conn)
+{
+    struct gb_s3_target target;
+    int rc = gb_s3_target_parse(&target, conn->request.parts.path, conn->request.parts.query);
+    const struct gb_s3_error error =
+        rc == 0         ? accept_request(conn, &target)
+        : rc == -ENOMEM ? GB_S3_BUSY
+                        : (struct gb_s3_error){400, "InvalidURI", "malformed path or query"};
+    free(target.memory);
+    return error.status == 0 ? GB_HTTP_PENDING
+                             : gb_http_s3_answer(conn, error.status, error.code, error.message);
+}
+
+bool gb_http_s3_is_cacheable(const struct gb_http_s3 *s3)
+{
+    return s3->cacheable;
+}
+
+struct gb_http_text gb_http_s3_identity(const struct gb_http_s3 *s3)
+{
+    return gb_http_text_of(s3->client.key != NULL ? s3->client.key->id : "");
+}
+
+/* ---- the cache's requests ------------------------------------------------------------------ */
+
+bool gb_http_s3_withholds(const struct gb_http_s3 *s3, struct gb_http_text name)
+{
+    return gb_http_text_same_name(name, GB_HTTP_TEXT(GB_ORIGIN_S3_IDENTITY)) ||
+           (s3->client.key != NULL && gb_s3_auth_replaces(name));
+}
+
+int gb_http_s3_sign(struct gb_http_conn *conn, struct gb_origin_ask *ask)
+{
+    struct gb_http_s3 *s3 = conn->request.s3;
+    ask->path = s3->target;
+    if (s3->client.key == NULL) {
+        return GOBLIN_OK;
+    }
+    struct gb_s3_message message = {
+        .method = gb_origin_method(ask),
+        .query = gb_http_text_of(s3->target),
+        .lines = ask->lines,
+        .payload = gb_http_text_of(s3->cacheable ? GB_S3_EMPTY_HASH : s3->client.payload),
+    };
+    message.path = gb_s3_sign_split(&message.query, '?');
+    const char *host = strrchr(gb_origin_base(conn->http->origin).at, '/') + 1;
+    free(s3->signature);
+    s3->signature = gb_s3_auth_sign(&s3->client, message, gb_http_text_of(host),
+                                    conn->http->loop->wall_ms / 1000, &s3->upload.chunks.own);
+    ask->extra = gb_http_text_of(s3->signature);
+    return s3->signature != NULL ? GOBLIN_OK : -ENOMEM;
+}
+
+/* ---- signed chunks ------------------------------------------------------------------------- */
+
+bool gb_http_s3_has_chunks(const struct gb_http_s3 *s3)
+{
+    return s3 != NULL && s3->upload.state != UPLOAD_PLAIN;
+}
+
+static bool reserve(struct gb_loop *loop, struct upload *upload, size_t capacity)
+{
+    if (capacity <= upload->capacity) {
+        return true;
+    }
+    if (!gb_loop_take_or_borrow(loop, capacity - upload->capacity)) {
+        return false;
+    }
+    char *bytes = realloc(upload->bytes, capacity);
+    upload->capacity = capacity;
+    upload->bytes = bytes != NULL ? bytes : upload->bytes;
+    return bytes != NULL;
+}
+
+/* Takes input until the chunk is complete. */
+static struct gb_s3_error gather(struct gb_loop *loop, struct upload *upload,
+                                 struct gb_http_input *input, bool ended)
+{
+    for (;;) {
+        size_t wanted = 0;
+        struct gb_s3_error error =
+            gb_s3_chunks_process(&upload->chunks, upload->bytes, upload->len, ended, &wanted);
+        if (error.status == 0 && wanted == upload->len) {
+            upload->state = ended ? UPLOAD_SENDING_LAST : UPLOAD_SENDING;
+        }
+        if (error.status != 0 || wanted == upload->len || input->len == 0) {
+            return error;
+        }
+        if (!reserve(loop, upload, wanted)) {
+            return GB_S3_BUSY;
+        }
+        size_t len = gb_min(input->len, wanted - upload->len);
+        memcpy(upload->bytes + upload->len, input->data, len);
+        upload->len += len;
+        input->data += len;
+        input->len -= len;
+    }
+}
+
+bool gb_http_s3_send(struct gb_http_conn *conn, struct gb_http_input *input)
+{
+    struct upload *upload = &conn->request.s3->upload;
+    const bool ended = input->len == 0;
+    for (;;) {
+        struct gb_s3_error error = upload->state == UPLOAD_GATHERING
+                                       ? gather(conn->http->loop, upload, input, ended)
+                                       : GB_S3_OK;
+        if (error.status != 0) {
+            gb_http_origin_leave(conn->request.origin); /* the origin never gets the last chunk */
+            (void)gb_http_s3_answer(conn, error.status, error.code, error.message);
+            return false;
+        }
+        while (upload->state != UPLOAD_GATHERING && upload->sent < upload->len) {
+            size_t taken = gb_origin_send(conn->request.origin->follower,
+                                          upload->bytes + upload->sent, upload->len - upload->sent);
+            if (taken == 0) {
+                gb_http_suspend(conn);
+                return false;
+            }
+            upload->sent += taken;
+        }
+        if (upload->state != UPLOAD_SENDING) {
+            return true;
+        }
+        upload->state = UPLOAD_GATHERING;
+        upload->len = upload->sent = 0;
+    }
+}
+
+void gb_http_s3_clean(struct gb_http_conn *conn)
+{
+    struct gb_http_s3 *s3 = conn->request.s3;
+    if (s3 == NULL) {
+        return;
+    }
+    gb_loop_give_bytes(conn->http->loop, s3->upload.capacity);
+    gb_s3_keys_unref(s3->keys);
+    free(s3->upload.bytes);
+    free(s3->target);
+    free(s3->signature);
+    free(s3);
+    conn->request.s3 = NULL;
+}

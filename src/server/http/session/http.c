@@ -1,0 +1,190 @@
+/* HTTP on a loop: its tokens, certificates and new connections. See http.h. */
+#include "server/http/http.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#include "base/assert.h"
+#include "server/http/admin/http_admin.h"
+#include "server/http/object/http_hot.h"
+#include "server/http/proxy/http_origin.h"
+#include "server/http/session/http_session.h"
+#include "server/loop/context.h"
+#include "server/loop/log.h"
+#include "server/s3/s3_keys.h"
+#include "server/tls/tls.h"
+#include "server/util/tokens.h"
+
+#define BUSY_TEXT GB_HTTP_BUSY_TEXT "\n"
+#define BUSY_LEN  "30"
+_Static_assert(sizeof(BUSY_TEXT) - 1 == 30, "BUSY_LEN is its length");
+
+static const struct gb_http_hooks hooks = {
+    .clean = gb_http_clean,
+    .is_cluster_route = gb_http_cluster_is_route,
+    .answer_s3_error = gb_http_s3_answer,
+    .add_cache_status = gb_http_origin_add_status,
+    .add_origin_headers = gb_http_origin_add_object,
+    .add_origin_age = gb_http_origin_add_age,
+    .may_use_pages = gb_http_pages_are_usable,
+    .repeat_lookup = gb_http_origin_again,
+    .purge_variants = gb_http_origin_purge,
+};
+
+void gb_http_release(struct gb_http *http)
+{
+    GB_ASSERT(http->refs > 0);
+    if (--http->refs > 0) {
+        return;
+    }
+    gb_http_hot_clear(http->hot);
+    free(http->hot);
+    gb_tokens_free(http->tokens);
+    gb_s3_keys_unref(http->s3_keys);
+    gb_tls_unref(http->tls);
+    free(http);
+}
+
+/* Leaves *out alone if there are no certificates. */
+static int load_tls(struct gb_tls **out, const struct gb_http_options *options,
+                    const unsigned char *ticket_key, struct goblin_error *error)
+{
+    const struct gb_tls_options tls = {
+        .certificates = options->certificates,
+        .certificate_count = options->certificate_count,
+        .alpn = "http/1.1",
+        .alpn_optional = true,
+        .ticket_key = ticket_key,
+    };
+    return tls.certificate_count > 0 ? gb_tls_load(out, &tls, error) : GOBLIN_OK;
+}
+
+/* Requests leave their fills before the origin stops. */
+static void stop(struct gb_loop *loop, void *state)
+{
+    struct gb_http *http = state;
+    struct gb_conn *next = NULL;
+    for (struct gb_conn *conn = gb_conn_next(loop, NULL); conn != NULL; conn = next) {
+        next = gb_conn_next(loop, conn);
+        if (gb_conn_listener(conn)->protocol == &gb_http_protocol) {
+            gb_conn_cut(conn, GB_CONN_END_drained);
+        }
+    }
+    if (http->origin != NULL) {
+        gb_origin_stop(http->origin, loop);
+    }
+    gb_http_release(http);
+}
+
+static int start(struct gb_loop *loop, const void *options, void **state,
+                 struct goblin_error *error)
+{
+    static const struct gb_http_options defaults;
+    struct gb_http *http = calloc(1, sizeof(*http));
+    struct gb_http_hot *hot = calloc(1, sizeof(*hot));
+    if (http == NULL || hot == NULL) {
+        free(http);
+        free(hot);
+        return -ENOMEM;
+    }
+    http->hooks = &hooks;
+    http->hot = hot;
+    http->loop = hot->loop = loop;
+    http->options = options != NULL ? options : &defaults;
+    http->origin = loop->context->origin;
+    http->refs = 1;
+    int rc = gb_tokens_load(&http->tokens, http->options->tokens_file, error);
+    if (rc >= 0) {
+        rc = load_tls(&http->tls, http->options, loop->context->ticket_key, error);
+    }
+    if (rc >= 0 && http->origin != NULL && gb_origin_options(http->origin)->s3) {
+        rc = gb_s3_keys_load(&http->s3_keys, error);
+    }
+    if (rc >= 0 && http->origin != NULL) {
+        rc = gb_origin_start(http->origin, loop);
+    }
+    if (rc < 0) {
+        gb_http_release(http);
+        return rc;
+    }
+    *state = http;
+    return GOBLIN_OK;
+}
+
+static void accept_socket(struct gb_loop *loop, void *state, const struct gb_listener *listener,
+                          int fd)
+{
+    const struct gb_http *http = state;
+    GB_ASSERT(!listener->tls || http->tls != NULL);
+    if (gb_conn_open(loop, listener, fd, &gb_http_session_ops, listener->tls ? http->tls : NULL) <
+        0) {
+        gb_metrics_add(loop->metrics, GB_METRICS_accept_errors, 1);
+    }
+}
+
+/* Many clients take an answer that comes before their request for a broken connection. */
+static bool refuse_socket(struct gb_loop *loop, void *state, const struct gb_listener *listener,
+                          int fd)
+{
+    const struct gb_http *http = state;
+    return gb_conn_open_refused(loop, listener, fd, &gb_http_session_ops,
+                                listener->tls ? http->tls : NULL);
+}
+
+static void report(struct gb_loop *loop, const char *event, const struct goblin_error *error)
+{
+    const struct gb_log_field field[] = {GB_LOG_TEXT("error", error->text)};
+    gb_log_event(loop->log, GOBLIN_LOG_ERROR, event, field, 1);
+}
+
+static void reload(struct gb_loop *loop, void *state)
+{
+    struct gb_http *http = state;
+    struct goblin_error error = {.text = ""};
+    struct gb_tokens *tokens = NULL;
+    if (gb_tokens_load(&tokens, http->options->tokens_file, &error) < 0) {
+        report(loop, "tokens kept as they were", &error);
+    } else {
+        gb_tokens_free(http->tokens);
+        http->tokens = tokens;
+    }
+    struct gb_s3_keys *former = http->s3_keys;
+    if (former != NULL && gb_s3_keys_load(&http->s3_keys, &error) < 0) {
+        report(loop, "access keys kept as they were", &error);
+    } else {
+        gb_s3_keys_unref(former);
+    }
+    struct gb_tls *tls = NULL;
+    if (load_tls(&tls, http->options, loop->context->ticket_key, &error) < 0) {
+        report(loop, "certificates kept as they were", &error);
+        return;
+    }
+    gb_tls_unref(http->tls);
+    http->tls = tls;
+}
+
+int gb_http_check(const struct gb_http_options *options, struct goblin_error *error)
+{
+    struct gb_tokens *tokens = NULL;
+    int rc = gb_tokens_load(&tokens, options->tokens_file, error);
+    gb_tokens_free(tokens);
+    if (rc >= 0) {
+        struct gb_tls *tls = NULL;
+        rc = load_tls(&tls, options, NULL, error);
+        gb_tls_unref(tls);
+    }
+    return rc;
+}
+
+const struct gb_protocol gb_http_protocol = {
+    .name = "http",
+    .example = "curl -T FILE http://ADDRESS/name && curl http://ADDRESS/name",
+    .refusal =
+        "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nRetry-After: 1\r\n"
+        "Content-Type: text/plain; charset=utf-8\r\nContent-Length: " BUSY_LEN "\r\n\r\n" BUSY_TEXT,
+    .start = start,
+    .accept = accept_socket,
+    .refuse = refuse_socket,
+    .reload = reload,
+    .stop = stop,
+};

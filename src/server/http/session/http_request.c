@@ -1,0 +1,342 @@
+/* A request's life: reading its head and logging it. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/bits.h"
+#include "base/clock.h"
+#include "server/conn/conn.h"
+#include "server/http/object/http_fence.h"
+#include "server/http/object/http_upload.h"
+#include "server/http/proxy/http_origin.h"
+#include "server/http/session/http_session.h"
+#include "server/loop/context.h"
+#include "server/loop/log.h"
+
+#define FORWARDED_LOGGED 1024u /* bytes */
+
+/* ---- fields -------------------------------------------------------------------------------- */
+
+/* Adds another line to a list. */
+static void join(struct gb_http_fields *fields, struct gb_http_text *list,
+                 struct gb_http_text value)
+{
+    if (list->at == NULL) {
+        *list = value;
+        return;
+    }
+    /* Rare, so the memory of the former lines simply stays until the request is over: each block
+     * begins with the way to the one before. */
+    size_t len = list->len + 2 + value.len;
+    char *block = malloc(sizeof(char *) + len);
+    if (block == NULL) {
+        fields->no_memory = true;
+        return;
+    }
+    memcpy(block, &fields->joined, sizeof(char *));
+    fields->joined = block;
+    char *text = block + sizeof(char *);
+    memcpy(text, list->at, list->len);
+    text[list->len] = ',';
+    text[list->len + 1] = ' ';
+    if (value.len > 0) {
+        memcpy(text + list->len + 2, value.at, value.len);
+    }
+    *list = (struct gb_http_text){text, len};
+}
+
+static void free_joined(struct gb_http_fields *fields)
+{
+    while (fields->joined != NULL) {
+        char *block = fields->joined;
+        memcpy(&fields->joined, block, sizeof(char *));
+        free(block);
+    }
+}
+
+#define FIELD(name, member) {name, sizeof(name) - 1}, offsetof(struct gb_http_fields, member)
+
+/* Fields that may come once only; the others in the table are lists. */
+static void keep_field(struct gb_http_fields *fields, struct gb_http_text name,
+                       struct gb_http_text value)
+{
+    static const struct {
+        struct gb_http_text name;
+        size_t offset;
+        bool list;
+    } known[] = {
+        {FIELD("Host", host), false},
+        {FIELD("Connection", connection), true},
+        {FIELD("Range", range), false},
+        {FIELD("If-Range", if_range), false},
+        {FIELD("If-Match", conditions.if_match), true},
+        {FIELD("If-None-Match", conditions.if_none_match), true},
+        {FIELD("If-Modified-Since", conditions.if_modified_since), true},
+        {FIELD("If-Unmodified-Since", conditions.if_unmodified_since), true},
+        {FIELD("Content-Length", content_length), false},
+        {FIELD("Transfer-Encoding", transfer_encoding), true},
+        {FIELD("Content-Range", content_range), false},
+        {FIELD("Content-Type", content_type), false},
+        {FIELD("Expect", expect), true},
+        {FIELD("Authorization", authorization), false},
+        {FIELD("Origin", origin), false},
+        {FIELD("X-Forwarded-For", forwarded_for), true},
+        {FIELD("Goblin-TTL", ttl), false},
+        {FIELD("Goblin-Durability", durability), false},
+    };
+    for (size_t i = 0; i < sizeof(known) / sizeof(known[0]); i++) {
+        if (!gb_http_text_same_name(name, known[i].name)) {
+            continue;
+        }
+        struct gb_http_text *field = (void *)((char *)fields + known[i].offset);
+        if (known[i].list) {
+            join(fields, field, value);
+        } else if (field->at != NULL) {
+            fields->bad = true;
+        } else {
+            *field = value;
+        }
+        return;
+    }
+    if (gb_http_text_same_name(name, GB_HTTP_TEXT("Cache-Control"))) {
+        gb_cache_control_add(&fields->cache_control, value);
+    }
+}
+
+/* Where a request ends must be beyond doubt: else what follows could be taken for another one. */
+static int judge_framing(const struct gb_http_fields *fields, bool is_1_0)
+{
+    uint64_t length = 0;
+    if (fields->transfer_encoding.at != NULL) {
+        if (fields->content_length.at != NULL || is_1_0) {
+            return 400;
+        }
+        return gb_http_text_same_name(fields->transfer_encoding, GB_HTTP_TEXT("chunked")) ? 0 : 501;
+    }
+    if (fields->content_length.at == NULL) {
+        return 0;
+    }
+    switch (gb_http_text_number(fields->content_length, &length)) {
+    case 0:
+        return 0;
+    case -ERANGE:
+        return 413;
+    default:
+        return 400;
+    }
+}
+
+/* ---- the head ------------------------------------------------------------------------------ */
+
+static enum gb_http_method method_of(const char *name)
+{
+    static const char *const names[] = {"GET",     "HEAD",     "PUT",  "DELETE",
+                                        "OPTIONS", "PROPFIND", "MKCOL"};
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+        if (strcmp(name, names[i]) == 0) {
+            return (enum gb_http_method)i;
+        }
+    }
+    return GB_HTTP_OTHER;
+}
+
+static bool keeps_alive(const struct gb_http_request *request)
+{
+    bool keeps = !request->head->is_1_0;
+    struct gb_http_text option;
+    for (struct gb_http_text rest = request->fields.connection;
+         gb_http_text_next(&rest, &option);) {
+        if (gb_http_text_same_name(option, GB_HTTP_TEXT("close"))) {
+            return false;
+        }
+        keeps = keeps || gb_http_text_same_name(option, GB_HTTP_TEXT("keep-alive"));
+    }
+    return keeps;
+}
+
+static enum gb_http_outcome refuse_head(struct gb_http_conn *conn, int status)
+{
+    switch (status) {
+    case 413:
+        return gb_http_answer_text(conn, status, "too large");
+    case 414:
+        return gb_http_answer_text(conn, status, "the request line exceeds 32 KiB");
+    case 431:
+        return gb_http_answer_text(conn, status, "the headers exceed 32 KiB or 1024 lines");
+    case 501:
+        return gb_http_answer_text(conn, status, "unsupported transfer encoding");
+    case 503:
+        return gb_http_answer_text(conn, status, GB_HTTP_BUSY_TEXT);
+    case 505:
+        return gb_http_answer_text(conn, status, "only HTTP/1.0 and HTTP/1.1 are supported");
+    default:
+        return gb_http_answer_text(conn, status, "malformed request");
+    }
+}
+
+/* The first answer that its head alone gives rise to; or none, and the request has a step. */
+static enum gb_http_outcome judge_head(struct gb_http_conn *conn)
+{
+    struct gb_http_request *request = &conn->request;
+    struct gb_http_fields *fields = &request->fields;
+    bool is_1_0 = request->head->is_1_0;
+    int status = judge_framing(fields, is_1_0);
+    if (fields->no_memory) {
+        return gb_http_answer_fault(conn, -ENOMEM);
+    }
+    if (fields->bad || (!is_1_0 && fields->host.at == NULL)) {
+        return refuse_head(conn, 400);
+    }
+    if (status != 0) {
+        return refuse_head(conn, status);
+    }
+    if (fields->transfer_encoding.at == NULL) {
+        conn->session.unread.bytes = 0;
+        (void)gb_http_text_number(fields->content_length, &conn->session.unread.bytes);
+    }
+    request->output.closes = !keeps_alive(request) || gb_conn_is_refused(conn->socket);
+    if (gb_conn_is_refused(conn->socket)) {
+        return refuse_head(conn, 503);
+    }
+    if (gb_http_path_split(request->head->target, &request->parts) != 0) {
+        return gb_http_answer_text(conn, 400, "malformed request target");
+    }
+    if (request->parts.authority.at != NULL) {
+        fields->host = request->parts.authority;
+    }
+    if (gb_http_is_proxied(conn)) {
+        return gb_http_proxy_begin(conn);
+    }
+    return gb_http_route(conn);
+}
+
+/* Every PUT reads: it answers 201 or 204 by whether the key exists. */
+static bool reads_store(const struct gb_http_conn *conn)
+{
+    const struct gb_http_request *request = &conn->request;
+    return request->step == gb_http_get || request->step == gb_http_list ||
+           request->step == gb_http_put || request->step == gb_http_purge ||
+           request->step == gb_http_dav_find ||
+           (request->step == gb_http_delete && gb_http_has_conditions(conn));
+}
+
+void gb_http_begin(struct gb_http_conn *conn, struct gb_http_text head, int refusal)
+{
+    struct gb_http_request *request = &conn->request;
+    request->begun = true;
+    request->begun_ns = gb_clock_ns();
+    request->op = GB_METRICS_OP_other;
+    request->tier = GB_METRICS_TIER_none;
+    refusal = refusal != 0 ? refusal : gb_http_parse_head(&request->head, head);
+    if (refusal != 0) {
+        request->method_name = "-";
+        request->method =
+            head.len > 5 && memcmp(head.at, "HEAD ", 5) == 0 ? GB_HTTP_HEAD : GB_HTTP_OTHER;
+        (void)refuse_head(conn, refusal);
+        return;
+    }
+    gb_limits_take_anyway(conn->http->loop->limits, request->head->allocated_bytes);
+    request->method_name = request->head->method;
+    request->method = method_of(request->method_name);
+    gb_cache_control_init(&request->fields.cache_control);
+    for (size_t i = 0; i < request->head->count; i++) {
+        keep_field(&request->fields, request->head->headers[i].name,
+                   request->head->headers[i].value);
+    }
+    if (judge_head(conn) == GB_HTTP_PENDING &&
+        gb_backend_is_replicated(conn->http->loop->backend)) {
+        (void)gb_http_fence_prepare(conn, reads_store(conn));
+    }
+}
+
+/* ---- the end ------------------------------------------------------------------------------- */
+
+/* The end of the list is what the nearest balancer wrote; a client can fill the front. */
+static struct goblin_slice forwarded_for(const struct gb_http_request *request)
+{
+    const struct gb_http_text list = request->fields.forwarded_for;
+    if (list.len <= FORWARDED_LOGGED) {
+        return (struct goblin_slice){list.at, list.len};
+    }
+    return (struct goblin_slice){list.at + list.len - FORWARDED_LOGGED, FORWARDED_LOGGED};
+}
+
+static void account(struct gb_http_conn *conn)
+{
+    const struct gb_http_request *request = &conn->request;
+    struct gb_loop *loop = conn->http->loop;
+    uint64_t duration_ns = gb_clock_ns() - request->begun_ns;
+    gb_metrics_add(loop->metrics, GB_METRICS_requests, 1);
+    if (request->origin != NULL) {
+        gb_metrics_add(loop->metrics, GB_METRICS_served_bytes, request->bytes_out);
+    }
+    if (request->status >= 400 && request->status < 500 && request->status != 404 &&
+        request->status != 412 && request->status != 416) {
+        gb_metrics_add(loop->metrics, GB_METRICS_bad_requests, 1);
+    }
+    gb_metrics_time(loop->metrics, request->op, request->tier, duration_ns);
+    if (!gb_log_wants_access(loop->log, duration_ns)) {
+        return;
+    }
+    struct gb_http_text target = request->head != NULL ? request->head->target : GB_HTTP_TEXT("");
+    if (gb_http_is_s3(conn)) { /* the query may hold a signature and a token */
+        target = request->parts.path;
+    }
+    char status[16];
+    (void)snprintf(status, sizeof(status), "%d", request->status);
+    const struct gb_log_access access = {
+        .protocol = "http",
+        .peer = gb_conn_peer(conn->socket),
+        .command = request->method_name,
+        .status = status,
+        .key = {request->key, request->key_len},
+        .bytes_in = request->bytes_in,
+        .bytes_out = request->bytes_out,
+        .tier = request->tier,
+        .duration_ns = duration_ns,
+        .forwarded_for = forwarded_for(request),
+        .target = {target.at, target.len},
+    };
+    gb_log_access(loop, &access);
+}
+
+void gb_http_clean(struct gb_http_conn *conn)
+{
+    struct gb_http_request *request = &conn->request;
+    if (!request->begun) {
+        return;
+    }
+    gb_loop_leave(&conn->http->loop->request_line, &request->look.waiter);
+    gb_http_body_clean(conn);
+    gb_http_upload_clean(conn);
+    gb_http_list_clean(conn);
+    gb_http_backup_clean(conn);
+    gb_http_purge_clean(conn);
+    gb_http_origin_clean(conn);
+    gb_http_s3_clean(conn);
+    gb_http_fence_clean(conn);
+    if (request->look.reading || request->body.active != NULL || request->upload.busy ||
+        request->list != NULL || request->backup != NULL || request->cluster != NULL ||
+        request->purge != NULL) {
+        request->abandoned = true; /* whoever is not through yet calls again */
+        return;
+    }
+    gb_http_object_clear(&request->look.object);
+    free_joined(&request->fields);
+    free(request->body.ranges);
+    gb_loop_give_bytes(conn->http->loop,
+                       request->head != NULL ? request->head->allocated_bytes : 0);
+    free(request->head);
+    free(request->key);
+    memset(request, 0, sizeof(*request));
+    gb_http_resume(conn); /* the next request may be waiting */
+}
+
+void gb_http_complete(struct gb_http_conn *conn)
+{
+    if (!gb_conn_is_refused(conn->socket)) {
+        account(conn);
+    }
+    gb_http_clean(conn);
+}

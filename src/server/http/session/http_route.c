@@ -1,0 +1,246 @@
+/* Which step serves a request to the store or the admin listener, and whether it is permitted. */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "proto/http/http_auth.h"
+#include "server/http/admin/http_admin.h"
+#include "server/http/proxy/http_origin.h"
+#include "server/http/session/http_session.h"
+#include "server/util/tokens.h"
+
+/* ---- refusals ------------------------------------------------------------------------------ */
+
+/* An S3 client would take the store's answers for success: a listing for an empty bucket, say. */
+static enum gb_http_outcome refuse_s3(struct gb_http_conn *conn)
+{
+    return gb_http_s3_answer(conn, 501, NULL, "Goblin does not implement the S3 API.");
+}
+
+static bool is_s3(const struct gb_http_request *request)
+{
+    return gb_http_auth_is_aws(request->fields.authorization, request->parts.query);
+}
+
+static enum gb_http_outcome refuse_method(struct gb_http_conn *conn)
+{
+    static const char *const known[] = {"POST", "PATCH", "TRACE", "CONNECT"};
+    bool is_known = conn->request.method != GB_HTTP_OTHER;
+    for (size_t i = 0; i < sizeof(known) / sizeof(known[0]); i++) {
+        is_known = is_known || strcmp(conn->request.method_name, known[i]) == 0;
+    }
+    return is_known ? gb_http_answer_text(conn, 405, "method not allowed; see the Allow header")
+                    : gb_http_answer_text(conn, 501, "method not implemented");
+}
+
+/* ---- the server's own paths ---------------------------------------------------------------- */
+
+static bool path_is(const struct gb_http_request *request, const char *path)
+{
+    return gb_http_text_equal(request->parts.path, gb_http_text_of(path));
+}
+
+static enum gb_http_outcome answer_options(struct gb_http_conn *conn, struct gb_http_input *input)
+{
+    (void)input;
+    return gb_http_answer(conn, 204, gb_http_response_empty(conn));
+}
+
+static const struct endpoint {
+    const char *path;
+    enum gb_http_outcome (*step)(struct gb_http_conn *conn, struct gb_http_input *input);
+    bool open; /* no token is asked for */
+} endpoints[] = {
+    {"/healthz", gb_http_health, true},
+    {"/readyz", gb_http_readiness, true},
+    {"/metrics", gb_http_metrics, false},
+    {"/status", gb_http_status, true},
+};
+
+static const struct endpoint *find_endpoint(const struct gb_http_request *request)
+{
+    for (size_t i = 0; i < sizeof(endpoints) / sizeof(endpoints[0]); i++) {
+        if (path_is(request, endpoints[i].path)) {
+            return &endpoints[i];
+        }
+    }
+    return NULL;
+}
+
+static bool is_reading(const struct gb_http_request *request)
+{
+    return request->method == GB_HTTP_GET || request->method == GB_HTTP_HEAD;
+}
+
+static bool is_writing(const struct gb_http_request *request)
+{
+    return request->method == GB_HTTP_PUT || request->method == GB_HTTP_DELETE ||
+           request->method == GB_HTTP_MKCOL;
+}
+
+/* ---- rights -------------------------------------------------------------------------------- */
+
+/* Answers if the request's token lacks the role. */
+static enum gb_http_outcome demand(struct gb_http_conn *conn, enum gb_role role)
+{
+    const struct gb_tokens *tokens = conn->http->tokens;
+    const struct endpoint *endpoint = find_endpoint(&conn->request);
+    if (tokens == NULL || (endpoint != NULL && endpoint->open)) {
+        return GB_HTTP_PENDING;
+    }
+    switch (gb_tokens_judge(tokens, conn->request.fields.authorization, role)) {
+    case GB_TOKENS_ALLOWED:
+        return GB_HTTP_PENDING;
+    case GB_TOKENS_FORBIDDEN:
+        return gb_http_answer_text(conn, 403, "this token does not permit the request");
+    default:
+        return gb_http_answer_text(conn, 401, "a bearer token is required");
+    }
+}
+
+static enum gb_http_outcome judge_rights(struct gb_http_conn *conn)
+{
+    const struct gb_http_request *request = &conn->request;
+    if (request->method == GB_HTTP_OTHER) {
+        return refuse_method(conn);
+    }
+    /* A backup or a restore reaches the keys that rules keep out of HTTP. */
+    bool whole = gb_http_backup_is_route(request);
+    bool beyond_rules = whole && conn->http->options->rule_count > 0;
+    if (beyond_rules && conn->http->tokens == NULL) {
+        return gb_http_answer_text(conn, 403,
+                                   "a server that maps paths needs an admin token for this");
+    }
+    enum gb_role role = gb_http_cluster_is_route(conn) || beyond_rules ? GB_ROLE_ADMIN
+                        : is_writing(request) || whole                 ? GB_ROLE_WRITE
+                                                                       : GB_ROLE_READ;
+    enum gb_http_outcome result = demand(conn, role);
+    if (result == GB_HTTP_ANSWERED) {
+        return result;
+    }
+    return is_writing(request) && conn->http->options->read_only ? refuse_method(conn)
+                                                                 : GB_HTTP_PENDING;
+}
+
+/* ---- routes -------------------------------------------------------------------------------- */
+
+/* `is_root`: the path is exactly a rule's, and names no object. */
+static enum gb_http_outcome route_key(struct gb_http_conn *conn, bool is_root)
+{
+    struct gb_http_request *request = &conn->request;
+    if (request->key_len > GOBLIN_KEY_MAX && !is_root) {
+        return gb_http_answer_text(conn, 414, "a key is at most 4096 bytes");
+    }
+    if (request->method == GB_HTTP_PROPFIND || request->method == GB_HTTP_MKCOL) {
+        return gb_http_dav_begin(conn);
+    }
+    if (is_root) {
+        request->step = gb_http_list;
+        return is_s3(request)        ? refuse_s3(conn)
+               : is_reading(request) ? GB_HTTP_PENDING
+                                     : refuse_method(conn);
+    }
+    if (is_reading(request)) {
+        request->step = gb_http_get;
+        request->op = GB_METRICS_OP_get;
+        return conn->http->origin != NULL ? gb_http_origin_begin(conn) : GB_HTTP_PENDING;
+    }
+    request->step = request->method == GB_HTTP_PUT ? gb_http_put : gb_http_delete;
+    request->op = request->method == GB_HTTP_PUT ? GB_METRICS_OP_put : GB_METRICS_OP_delete;
+    return GB_HTTP_PENDING;
+}
+
+static enum gb_http_outcome route_store(struct gb_http_conn *conn)
+{
+    struct gb_http_request *request = &conn->request;
+    const struct endpoint *endpoint = find_endpoint(request);
+    if (endpoint != NULL) {
+        request->step = endpoint->step;
+        return is_reading(request) ? GB_HTTP_PENDING : refuse_method(conn);
+    }
+    if (gb_http_cluster_is_route(conn) || gb_http_backup_is_route(request)) {
+        request->step =
+            gb_http_backup_is_route(request) ? gb_http_backup_route : gb_http_cluster_route;
+        return GB_HTTP_PENDING;
+    }
+    int64_t len = gb_http_route_key(conn, request->fields.host, request->parts.path);
+    if (len < 0) {
+        return len == -ENOMEM   ? gb_http_answer_fault(conn, -ENOMEM)
+               : len == -ENOENT ? gb_http_answer_text(conn, 404, "nothing is served at this path")
+                                : gb_http_answer_text(conn, 400, "malformed path");
+    }
+    int rc = len > 0 && conn->http->origin != NULL ? gb_http_origin_key(conn) : GOBLIN_OK;
+    if (rc < 0) {
+        return rc == -ENOMEM ? gb_http_answer_fault(conn, rc)
+                             : gb_http_answer_text(conn, 400, "malformed query string");
+    }
+    return route_key(conn, len == 0);
+}
+
+static enum gb_http_outcome route_purge(struct gb_http_conn *conn)
+{
+    struct gb_http_request *request = &conn->request;
+    if (request->method != GB_HTTP_DELETE && strcmp(request->method_name, "POST") != 0 &&
+        strcmp(request->method_name, "PURGE") != 0) {
+        return gb_http_answer_text(conn, 405, "method not allowed; see the Allow header");
+    }
+    /* Browsers send Origin with all three methods. Comparing it with Host would let a page through
+     * whose own name has been pointed at this address. */
+    if (request->fields.origin.at != NULL) {
+        return gb_http_answer_text(conn, 403, "a web page may not purge");
+    }
+    request->step = gb_http_purge;
+    return demand(conn, GB_ROLE_WRITE);
+}
+
+static enum gb_http_outcome route_admin(struct gb_http_conn *conn)
+{
+    struct gb_http_request *request = &conn->request;
+    const struct endpoint *endpoint = find_endpoint(request);
+    enum gb_role role = GB_ROLE_READ;
+    if (path_is(request, "/purge")) {
+        return route_purge(conn);
+    }
+    if (endpoint != NULL) {
+        request->step = endpoint->step;
+    } else if (path_is(request, "/")) {
+        request->step = gb_http_list; /* also of the keys that rules keep out of HTTP */
+        role = conn->http->options->rule_count > 0 ? GB_ROLE_ADMIN : GB_ROLE_READ;
+    } else if (path_is(request, "/_cluster") && gb_http_cluster_is_route(conn)) {
+        request->step = gb_http_cluster_route;
+        role = GB_ROLE_ADMIN;
+    } else {
+        return gb_http_answer_text(conn, 404, "the admin listener serves nothing at this path");
+    }
+    return is_reading(request) ? demand(conn, role) : refuse_method(conn);
+}
+
+enum gb_http_outcome gb_http_route(struct gb_http_conn *conn)
+{
+    struct gb_http_request *request = &conn->request;
+    const struct gb_http_fields *fields = &request->fields;
+    /* An origin may well be S3, and reads are its to answer. */
+    if (is_s3(request) && (conn->http->origin == NULL || !is_reading(request))) {
+        return refuse_s3(conn);
+    }
+    if (request->method == GB_HTTP_OPTIONS) {
+        request->step = answer_options;
+        return GB_HTTP_PENDING;
+    }
+    if (path_is(request, "*")) {
+        return gb_http_answer_text(conn, 400, "malformed request target");
+    }
+    if (fields->expect.at != NULL &&
+        !gb_http_text_same_name(fields->expect, GB_HTTP_TEXT("100-continue"))) {
+        return gb_http_answer_text(conn, 417, "unsupported Expect header");
+    }
+    if (request->method != GB_HTTP_PUT && request->method != GB_HTTP_PROPFIND &&
+        gb_http_has_body(conn)) {
+        return gb_http_answer_text(conn, 400, "only PUT and PROPFIND may have a body");
+    }
+    if (conn->listener->admin) {
+        return route_admin(conn);
+    }
+    enum gb_http_outcome result = judge_rights(conn);
+    return result == GB_HTTP_ANSWERED ? result : route_store(conn);
+}
