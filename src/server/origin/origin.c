@@ -236,7 +236,7 @@ struct gb_origin_fill **gb_origin_bucket(struct gb_origin *origin, struct goblin
 static bool has_answered(struct gb_origin_fill *fill)
 {
     (void)pthread_mutex_lock(&fill->lock);
-    bool answered = fill->state == GB_ORIGIN_ANSWERED;
+    bool answered = fill->audience.state == GB_ORIGIN_ANSWERED;
     (void)pthread_mutex_unlock(&fill->lock);
     return answered;
 }
@@ -248,12 +248,20 @@ static struct gb_origin_fill *find_locked(struct gb_origin *origin, const struct
     bool waits =
         !ask->control.no_cache && !gb_origin_is_unshared(origin, ask->key, ask->with_cookie);
     struct gb_origin_fill *fill = *gb_origin_bucket(origin, ask->base);
-    while (fill != NULL && (!fill->shared || fill->key_len != ask->key.len ||
-                            memcmp(fill->key, ask->key.data, ask->key.len) != 0 ||
+    while (fill != NULL && (fill->entry.listing != GB_ORIGIN_LISTED_SHARED ||
+                            fill->request.key.len != ask->key.len ||
+                            memcmp(fill->request.key.data, ask->key.data, ask->key.len) != 0 ||
                             !(waits || has_answered(fill)))) {
-        fill = fill->chain;
+        fill = fill->entry.chain;
     }
     return fill;
+}
+
+void gb_origin_unshare_locked(struct gb_origin_fill *fill)
+{
+    if (fill->entry.listing == GB_ORIGIN_LISTED_SHARED) {
+        fill->entry.listing = GB_ORIGIN_LISTED_PRIVATE;
+    }
 }
 
 bool gb_origin_doom(struct gb_origin *origin, struct goblin_slice key, bool whole,
@@ -267,14 +275,14 @@ bool gb_origin_doom(struct gb_origin *origin, struct goblin_slice key, bool whol
         cutoff->first_later = origin->entered + 1;
     }
     for (; bucket < end; bucket++) {
-        for (struct gb_origin_fill *fill = *bucket; fill != NULL; fill = fill->chain) {
-            if ((whole ? fill->base_len == key.len : fill->base_len >= key.len) &&
-                (key.len == 0 || memcmp(fill->base, key.data, key.len) == 0)) {
-                fill->shared = false;
-                atomic_store(&fill->doomed, true);
-                waits =
-                    waits || fill->claim == GB_ORIGIN_CLAIM_COMMIT ||
-                    (fill->claim == GB_ORIGIN_CLAIM_WRITE && fill->number < cutoff->first_later);
+        for (struct gb_origin_fill *fill = *bucket; fill != NULL; fill = fill->entry.chain) {
+            if ((whole ? fill->request.base.len == key.len : fill->request.base.len >= key.len) &&
+                (key.len == 0 || memcmp(fill->request.base.data, key.data, key.len) == 0)) {
+                gb_origin_unshare_locked(fill);
+                atomic_store(&fill->entry.doomed, true);
+                waits = waits || fill->entry.claim == GB_ORIGIN_CLAIM_COMMIT ||
+                        (fill->entry.claim == GB_ORIGIN_CLAIM_WRITE &&
+                         fill->entry.number < cutoff->first_later);
             }
         }
     }
@@ -290,7 +298,7 @@ static uint64_t note_of(struct goblin_slice key, bool with_cookie)
 
 void gb_origin_note_sharing(struct gb_origin_fill *fill, bool shared)
 {
-    uint64_t hash = note_of((struct goblin_slice){fill->key, fill->key_len}, fill->with_cookie);
+    uint64_t hash = note_of(fill->request.key, fill->request.with_cookie);
     _Atomic uint64_t *note = &fill->origin->unshared[hash % GB_ORIGIN_BUCKETS];
     if (!shared || atomic_load(note) == hash) {
         atomic_store(note, shared ? 0 : hash);
@@ -305,13 +313,11 @@ bool gb_origin_is_unshared(struct gb_origin *origin, struct goblin_slice key, bo
 
 static void enter_locked(struct gb_origin_fill *fill, bool shared)
 {
-    struct gb_origin_fill **bucket =
-        gb_origin_bucket(fill->origin, (struct goblin_slice){fill->base, fill->base_len});
-    fill->shared = shared;
-    fill->number = ++fill->origin->entered;
-    fill->chain = *bucket;
+    struct gb_origin_fill **bucket = gb_origin_bucket(fill->origin, fill->request.base);
+    fill->entry.listing = shared ? GB_ORIGIN_LISTED_SHARED : GB_ORIGIN_LISTED_PRIVATE;
+    fill->entry.number = ++fill->origin->entered;
+    fill->entry.chain = *bucket;
     *bucket = fill;
-    fill->in_table = true;
     gb_origin_ref(fill);
 }
 
@@ -326,15 +332,15 @@ void gb_origin_leave_table(struct gb_origin_fill *fill)
 {
     struct gb_origin *origin = fill->origin;
     (void)pthread_mutex_lock(&origin->lock);
-    bool was_in = fill->in_table;
+    bool was_in = fill->entry.listing != GB_ORIGIN_UNLISTED;
     if (was_in) {
-        const struct goblin_slice base = {fill->base, fill->base_len};
+        const struct goblin_slice base = fill->request.base;
         struct gb_origin_fill **way = gb_origin_bucket(origin, base);
         while (*way != fill) {
-            way = &(*way)->chain;
+            way = &(*way)->entry.chain;
         }
-        *way = fill->chain;
-        fill->in_table = false;
+        *way = fill->entry.chain;
+        fill->entry.listing = GB_ORIGIN_UNLISTED;
     }
     (void)pthread_mutex_unlock(&origin->lock);
     if (was_in) {
@@ -351,8 +357,8 @@ void gb_origin_unref(struct gb_origin_fill *fill, struct gb_loop *loop)
 {
     /* Release and acquire: what others wrote is seen by whoever frees. */
     if (atomic_fetch_sub_explicit(&fill->refs, 1, memory_order_acq_rel) == 1) {
-        uint64_t bytes = fill->window_bytes + fill->body.capacity + fill->s3.batch_capacity;
-        goblin_unpin(loop->reader, fill->pin);
+        uint64_t bytes = fill->window.size + fill->transfer.body.capacity + fill->s3.batch_capacity;
+        goblin_unpin(loop->reader, fill->object.pin);
         gb_origin_fill_free(fill);
         gb_loop_give_bytes(loop, bytes);
     }

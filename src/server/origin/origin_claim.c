@@ -7,9 +7,9 @@
 
 static bool is_rival_locked(const struct gb_origin_fill *fill, const struct gb_origin_fill *other)
 {
-    return other != fill && other->claim >= GB_ORIGIN_CLAIM_STREAM &&
-           other->put_key_len == fill->put_key_len &&
-           memcmp(other->put_key, fill->put_key, fill->put_key_len) == 0;
+    return other != fill && other->entry.claim >= GB_ORIGIN_CLAIM_STREAM &&
+           other->object.key_len == fill->object.key_len &&
+           memcmp(other->object.key, fill->object.key, fill->object.key_len) == 0;
 }
 
 static bool differs(const struct gb_origin_fill *fill, const struct gb_origin_head *b)
@@ -23,19 +23,19 @@ static bool differs(const struct gb_origin_fill *fill, const struct gb_origin_he
 
 static bool outranks_rivals_locked(const struct gb_origin_fill *fill)
 {
-    const struct goblin_slice base = {fill->base, fill->base_len};
+    const struct goblin_slice base = fill->request.base;
     bool outranks = true;
     for (struct gb_origin_fill *other = *gb_origin_bucket(fill->origin, base); other != NULL;
-         other = other->chain) {
+         other = other->entry.chain) {
         if (!is_rival_locked(fill, other)) {
             continue;
         }
-        if (fill->control.no_cache || differs(fill, &other->head)) {
-            other->shared = false;
-            atomic_store(&other->doomed, true);
+        if (fill->request.control.no_cache || differs(fill, &other->head)) {
+            gb_origin_unshare_locked(other);
+            atomic_store(&other->entry.doomed, true);
         }
         outranks =
-            outranks && atomic_load(&other->doomed) && other->claim != GB_ORIGIN_CLAIM_COMMIT;
+            outranks && gb_origin_is_doomed(other) && other->entry.claim != GB_ORIGIN_CLAIM_COMMIT;
     }
     return outranks;
 }
@@ -43,10 +43,10 @@ static bool outranks_rivals_locked(const struct gb_origin_fill *fill)
 bool gb_origin_claim_take(struct gb_origin_fill *fill, enum gb_origin_claim wanted)
 {
     (void)pthread_mutex_lock(&fill->origin->lock);
-    bool granted = !atomic_load(&fill->doomed);
+    bool granted = !gb_origin_is_doomed(fill);
     if (granted) {
-        granted = fill->claim == GB_ORIGIN_CLAIM_STREAM || outranks_rivals_locked(fill);
-        fill->claim = granted ? wanted : GB_ORIGIN_CLAIM_YIELDED;
+        granted = fill->entry.claim == GB_ORIGIN_CLAIM_STREAM || outranks_rivals_locked(fill);
+        fill->entry.claim = granted ? wanted : GB_ORIGIN_CLAIM_YIELDED;
     }
     (void)pthread_mutex_unlock(&fill->origin->lock);
     return granted;
@@ -55,6 +55,6 @@ bool gb_origin_claim_take(struct gb_origin_fill *fill, enum gb_origin_claim want
 void gb_origin_claim_update(struct gb_origin_fill *fill)
 {
     (void)pthread_mutex_lock(&fill->origin->lock);
-    fill->claim = GB_ORIGIN_CLAIM_WRITE;
+    fill->entry.claim = GB_ORIGIN_CLAIM_WRITE;
     (void)pthread_mutex_unlock(&fill->origin->lock);
 }

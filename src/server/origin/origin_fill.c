@@ -14,46 +14,48 @@ static struct gb_origin_fill *fill_of(void *member, size_t offset)
 
 /* ---- making -------------------------------------------------------------------------------- */
 
-static int copy_bytes(void **out, size_t *out_len, const void *from, size_t len)
+/* Copies to *end, and advances it. */
+static struct goblin_slice append(char **end, const void *data, size_t len)
 {
-    *out = malloc(len + 1);
-    if (*out == NULL) {
-        return -ENOMEM;
-    }
+    const struct goblin_slice copy = {*end, len};
     if (len > 0) {
-        memcpy(*out, from, len);
+        *end = mempcpy(*end, data, len);
     }
-    *out_len = len;
-    return GOBLIN_OK;
+    return copy;
 }
 
-static int copy_ask(struct gb_origin_fill *fill, const struct gb_origin_ask *ask)
+static int copy_request(struct gb_origin_request *request, const struct gb_origin_ask *ask)
 {
-    int rc = copy_bytes((void **)&fill->key, &fill->key_len, ask->key.data, ask->key.len);
-    if (rc >= 0) {
-        rc = copy_bytes((void **)&fill->base, &fill->base_len, ask->base.data, ask->base.len);
+    char *end = malloc(ask->key.len + ask->base.len + ask->lines.len + ask->meta.len + 1);
+    if (end == NULL) {
+        return -ENOMEM;
     }
-    if (rc >= 0) {
-        rc = copy_bytes((void **)&fill->lines, &fill->lines_len, ask->lines.at, ask->lines.len);
+    *request = (struct gb_origin_request){
+        .memory = end,
+        .old_version = ask->version,
+        .control = ask->control,
+        .authorized = ask->authorized,
+        .with_cookie = ask->with_cookie,
+    };
+    request->key = append(&end, ask->key.data, ask->key.len);
+    request->base = append(&end, ask->base.data, ask->base.len);
+    request->lines =
+        (struct gb_http_text){append(&end, ask->lines.at, ask->lines.len).data, ask->lines.len};
+    request->old_meta = append(&end, ask->meta.data, ask->meta.len);
+    gb_origin_kept_read(&request->old, request->old_meta.data, request->old_meta.len, 0);
+    /* An object of release 0.1 lacks headers that a 304 would not bring back. */
+    if (!ask->verbatim && request->old.lines.at != NULL &&
+        (request->old.etag.at != NULL || request->old.modified_ms >= 0)) {
+        request->conditions = GB_ORIGIN_CONDITIONS_STORED;
+    } else if (ask->conditions.len > 0) {
+        request->conditions = GB_ORIGIN_CONDITIONS_CLIENT;
     }
-    if (rc >= 0) {
-        rc = copy_bytes((void **)&fill->old_meta, &fill->old_meta_len, ask->meta.data,
-                        ask->meta.len);
+    if (gb_origin_head_find(ask->range, GB_HTTP_TEXT("If-Range")).at != NULL) {
+        request->range = GB_ORIGIN_RANGE_IF;
+    } else if (ask->range.len > 0) {
+        request->range = GB_ORIGIN_RANGE_PLAIN;
     }
-    /* An old object lacks fields that a 304 would not bring back. */
-    gb_origin_kept_read(&fill->old, fill->old_meta, fill->old_meta_len, 0);
-    fill->validates = !ask->verbatim && fill->old.lines.at != NULL &&
-                      (fill->old.etag.at != NULL || fill->old.modified_ms >= 0);
-    fill->ranged = ask->range.len > 0;
-    fill->if_ranged = gb_origin_head_find(ask->range, GB_HTTP_TEXT("If-Range")).at != NULL;
-    fill->particular = fill->ranged || (!fill->validates && ask->conditions.len > 0);
-    fill->unsafe = ask->unsafe;
-    fill->old_version = ask->version;
-    fill->control = ask->control;
-    fill->unstored = ask->unstored;
-    fill->authorized = ask->authorized;
-    fill->with_cookie = ask->with_cookie;
-    return rc;
+    return GOBLIN_OK;
 }
 
 int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *at,
@@ -67,10 +69,12 @@ int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *at
     fill->at = at;
     fill->loop = at->loop;
     fill->origin = at->origin;
-    fill->mode = ask->method != NULL ? GB_ORIGIN_MODE_PASS : GB_ORIGIN_MODE_GATHER;
+    fill->window.mode = ask->method != NULL ? GB_ORIGIN_MODE_PASS : GB_ORIGIN_MODE_GATHER;
+    fill->storing = ask->unstored ? GB_ORIGIN_STORING_FORBIDDEN : GB_ORIGIN_STORING_ALLOWED;
+    fill->invalidation = ask->unsafe ? GB_ORIGIN_INVALIDATION_DUE : GB_ORIGIN_INVALIDATION_NONE;
     atomic_init(&fill->refs, 1);
-    fill->head_bytes = malloc(GB_ORIGIN_HEAD_MAX);
-    int rc = fill->head_bytes == NULL ? -ENOMEM : copy_ask(fill, ask);
+    fill->response.bytes = malloc(GB_ORIGIN_HEAD_MAX);
+    int rc = fill->response.bytes == NULL ? -ENOMEM : copy_request(&fill->request, ask);
     rc = rc < 0 ? rc : gb_origin_paging_init(fill, ask);
     if (rc < 0) {
         gb_origin_fill_free(fill);
@@ -89,18 +93,15 @@ int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *at
 void gb_origin_fill_free(struct gb_origin_fill *fill)
 {
     (void)pthread_mutex_destroy(&fill->lock);
-    curl_slist_free_all(fill->fields);
-    free(fill->key);
-    free(fill->base);
-    free(fill->lines);
-    free(fill->old_meta);
-    free(fill->head_bytes);
-    free(fill->put_key);
-    free(fill->kept);
-    free(fill->vary);
-    free(fill->body.bytes);
+    curl_slist_free_all(fill->transfer.fields);
+    free(fill->request.memory);
+    free(fill->response.bytes);
+    free(fill->object.key);
+    free(fill->object.kept);
+    free(fill->response.vary);
+    free(fill->transfer.body.bytes);
     free(fill->s3.batch);
-    free(fill->window);
+    free(fill->window.bytes);
     free(fill);
 }
 
@@ -108,8 +109,8 @@ void gb_origin_fill_free(struct gb_origin_fill *fill)
 
 static void timed_out(struct gb_deadline *deadline)
 {
-    struct gb_origin_fill *fill = fill_of(deadline, offsetof(struct gb_origin_fill, deadline));
-    fill->timed_out = true;
+    struct gb_origin_fill *fill =
+        fill_of(deadline, offsetof(struct gb_origin_fill, transfer.deadline));
     gb_origin_report(fill, CURLE_OPERATION_TIMEDOUT);
     gb_origin_fill_end(fill, -ETIMEDOUT);
 }
@@ -117,18 +118,18 @@ static void timed_out(struct gb_deadline *deadline)
 void gb_origin_fill_progress(struct gb_origin_fill *fill)
 {
     struct gb_loop *loop = fill->loop;
-    fill->deadline.fire = timed_out;
-    gb_loop_arm(loop, &fill->deadline, loop->now_ms + fill->origin->options.timeout_ms);
+    fill->transfer.deadline.fire = timed_out;
+    gb_loop_arm(loop, &fill->transfer.deadline, loop->now_ms + fill->origin->options.timeout_ms);
 }
 
 bool gb_origin_fill_allocate_window(struct gb_origin_fill *fill, size_t bytes)
 {
-    fill->window = malloc(bytes);
-    if (fill->window == NULL) {
+    fill->window.bytes = malloc(bytes);
+    if (fill->window.bytes == NULL) {
         gb_loop_give_bytes(fill->loop, bytes);
         return false;
     }
-    fill->window_bytes = bytes;
+    fill->window.size = bytes;
     return true;
 }
 
@@ -151,18 +152,18 @@ static int put_bytes(struct gb_origin_fill *fill, const char *bytes, size_t len)
 {
     int result = 1;
     (void)pthread_mutex_lock(&fill->lock);
-    if (fill->mode == GB_ORIGIN_MODE_PASS && fill->followers == NULL &&
+    if (fill->window.mode == GB_ORIGIN_MODE_PASS && fill->audience.followers == NULL &&
         !gb_origin_s3_is_pending(fill)) {
         result = -1;
     } else if (gb_origin_room_locked(fill) < len) {
-        fill->stopped = true;
+        fill->window.flow = GB_ORIGIN_FLOW_PAUSED;
         result = 0;
     } else {
-        size_t at = (size_t)(fill->come % fill->window_bytes);
-        size_t first = gb_min(len, fill->window_bytes - at);
-        memcpy(fill->window + at, bytes, first);
-        memcpy(fill->window, bytes + first, len - first);
-        fill->come += len;
+        size_t at = (size_t)(fill->window.received % fill->window.size);
+        size_t first = gb_min(len, fill->window.size - at);
+        memcpy(fill->window.bytes + at, bytes, first);
+        memcpy(fill->window.bytes, bytes + first, len - first);
+        fill->window.received += len;
         gb_origin_wake_locked(fill);
     }
     (void)pthread_mutex_unlock(&fill->lock);
@@ -174,11 +175,12 @@ static size_t on_bytes(char *bytes, size_t size, size_t count, void *arg)
 {
     struct gb_origin_fill *fill = arg;
     size_t len = size * count;
-    if (!fill->head_over) {
+    if (!gb_origin_has_head(fill)) {
         return len; /* of an answer that is not the last */
     }
     if (fill->paging.role == GB_ORIGIN_ROLE_PAGE) {
-        len = gb_min(len, fill->head.length - fill->come); /* taking less ends the transfer */
+        len = gb_min(len,
+                     fill->head.length - fill->window.received); /* taking less ends the transfer */
     }
     switch (put_bytes(fill, bytes, len)) {
     case 1:
@@ -188,8 +190,9 @@ static size_t on_bytes(char *bytes, size_t size, size_t count, void *arg)
         return len;
     case 0:
         /* It is not the origin that is slow, unless it answers before it takes the body. */
-        if (fill->body.bytes == NULL || fill->body.ended || fill->status >= 300) {
-            gb_wheel_drop(&fill->loop->wheel, &fill->deadline);
+        if (fill->transfer.body.bytes == NULL || fill->transfer.body.ended ||
+            fill->head.cache.status >= 300) {
+            gb_wheel_drop(&fill->loop->wheel, &fill->transfer.deadline);
         }
         gb_origin_pace_watch(fill);
         gb_origin_store_pump(fill);
@@ -202,43 +205,50 @@ static size_t on_bytes(char *bytes, size_t size, size_t count, void *arg)
 /* An unsafe request that was sent whole is heard out: its answer tells when to invalidate. */
 static bool is_forsaken_locked(const struct gb_origin_fill *fill)
 {
-    bool awaited = fill->unsafe && (!fill->head_over || gb_origin_s3_is_pending(fill)) &&
-                   fill->attempt.sent && (fill->body.bytes == NULL || fill->body.ended);
-    return fill->mode == GB_ORIGIN_MODE_PASS && fill->followers == NULL && !awaited;
+    bool awaited = fill->invalidation == GB_ORIGIN_INVALIDATION_DUE &&
+                   (!gb_origin_has_head(fill) || gb_origin_s3_is_pending(fill)) &&
+                   fill->transfer.attempt.sent &&
+                   (fill->transfer.body.bytes == NULL || fill->transfer.body.ended);
+    return fill->window.mode == GB_ORIGIN_MODE_PASS && fill->audience.followers == NULL && !awaited;
 }
 
 void gb_origin_fill_go_on(struct gb_origin_fill *fill)
 {
-    if (fill->easy == NULL) {
+    if (fill->transfer.easy == NULL) {
         return;
     }
     (void)pthread_mutex_lock(&fill->lock);
     bool forsaken = is_forsaken_locked(fill);
-    bool goes = fill->stopped && gb_origin_room_locked(fill) >= fill->window_bytes / 4;
-    fill->stopped = fill->stopped && !goes;
+    bool goes = fill->window.flow == GB_ORIGIN_FLOW_PAUSED &&
+                gb_origin_room_locked(fill) >= fill->window.size / 4;
+    if (goes) {
+        fill->window.flow = GB_ORIGIN_FLOW_RUNNING;
+    }
     (void)pthread_mutex_unlock(&fill->lock);
     if (forsaken) {
         gb_origin_fill_end(fill, -ECANCELED);
     } else if (goes) {
         gb_origin_fill_progress(fill);
-        (void)curl_easy_pause(fill->easy, CURLPAUSE_CONT);
+        (void)curl_easy_pause(fill->transfer.easy, CURLPAUSE_CONT);
     }
 }
 
 static void poked(struct gb_post *post)
 {
-    struct gb_origin_fill *fill = fill_of(post, offsetof(struct gb_origin_fill, post));
+    struct gb_origin_fill *fill = fill_of(post, offsetof(struct gb_origin_fill, audience.post));
     struct gb_loop *loop = fill->loop;
     (void)pthread_mutex_lock(&fill->lock);
-    fill->posted = false;
-    bool over = fill->over;
-    bool orphaned = fill->followers == NULL && fill->mode != GB_ORIGIN_MODE_PASS;
+    bool over = fill->audience.mailbox == GB_ORIGIN_MAILBOX_CLOSED;
+    if (!over) {
+        fill->audience.mailbox = GB_ORIGIN_MAILBOX_EMPTY;
+    }
+    bool orphaned = fill->audience.followers == NULL && fill->window.mode != GB_ORIGIN_MODE_PASS;
     (void)pthread_mutex_unlock(&fill->lock);
     if (!over) {
         gb_origin_store_attend(fill);
         gb_origin_fill_go_on(fill);
     }
-    if (orphaned && fill->easy != NULL) {
+    if (orphaned && fill->transfer.easy != NULL) {
         gb_origin_orphan_watch(fill);
     }
     gb_origin_unref(fill, loop);
@@ -246,11 +256,11 @@ static void poked(struct gb_post *post)
 
 void gb_origin_fill_poke_locked(struct gb_origin_fill *fill)
 {
-    if (!fill->over && !fill->posted) {
-        fill->posted = true;
-        fill->post.run = poked;
+    if (fill->audience.mailbox == GB_ORIGIN_MAILBOX_EMPTY) {
+        fill->audience.mailbox = GB_ORIGIN_MAILBOX_POSTED;
+        fill->audience.post.run = poked;
         gb_origin_ref(fill);
-        gb_loop_post(fill->loop, &fill->post);
+        gb_loop_post(fill->loop, &fill->audience.post);
     }
 }
 
@@ -259,8 +269,8 @@ void gb_origin_fill_poke_locked(struct gb_origin_fill *fill)
 void gb_origin_fill_tell(struct gb_origin_fill *fill)
 {
     (void)pthread_mutex_lock(&fill->lock);
-    if (fill->purges == 0 && fill->state == GB_ORIGIN_ASKING) {
-        fill->state = fill->outcome;
+    if (fill->purges == 0 && fill->audience.state == GB_ORIGIN_ASKING) {
+        fill->audience.state = fill->outcome;
     }
     gb_origin_wake_locked(fill);
     (void)pthread_mutex_unlock(&fill->lock);
@@ -272,22 +282,23 @@ void gb_origin_fill_note_use(struct gb_origin_fill *fill, const struct gb_origin
     gb_cache_control_init(&plain);
     enum gb_cache_use use = gb_cache_control_use(&head->cache, &plain, head->cache.received_s);
     /* One that comes stale may yet be made fresh by its first validation. */
-    gb_origin_note_sharing(fill, use != GB_CACHE_VALIDATE || !fill->old.is_object ||
+    gb_origin_note_sharing(fill, use != GB_CACHE_VALIDATE || !fill->request.old.is_object ||
                                      (head->cache.status >= 400 && !head->gateway));
 }
 
 /* Whether other clients may get the response. The next requests for the key go by that too. */
 static bool judge_sharing(struct gb_origin_fill *fill)
 {
-    bool shared = gb_origin_head_may_share(&fill->head, &fill->control) &&
+    bool shared = gb_origin_head_may_share(&fill->head, &fill->request.control) &&
                   fill->paging.role != GB_ORIGIN_ROLE_HEAD &&
-                  (!fill->head.varies || fill->variant.len > 0);
+                  (!fill->head.varies || fill->response.variant.len > 0);
     /* What is not stored moves at the pace of its slowest client. */
-    shared =
-        shared && (fill->keeps || fill->head.length <= fill->window_bytes || fill->status >= 400);
+    shared = shared && (fill->storing == GB_ORIGIN_STORING_CHOSEN ||
+                        fill->head.length <= fill->window.size || fill->head.cache.status >= 400);
     if (shared) {
         gb_origin_fill_note_use(fill, &fill->head);
-    } else if (!fill->particular && !fill->unstored && !fill->authorized && fill->status < 500) {
+    } else if (!gb_origin_is_particular(fill) && !gb_origin_is_unstored(fill) &&
+               !fill->request.authorized && fill->head.cache.status < 500) {
         gb_origin_note_sharing(fill, false);
     }
     return shared;
@@ -296,21 +307,22 @@ static bool judge_sharing(struct gb_origin_fill *fill)
 /* Nobody hears of an answer while what it makes invalid can still be served. */
 void gb_origin_fill_tell_head(struct gb_origin_fill *fill)
 {
-    bool shared = fill->paging.role == GB_ORIGIN_ROLE_PAGE ? !fill->unstored : judge_sharing(fill);
-    if (!fill->keeps) {
+    bool shared = fill->paging.role == GB_ORIGIN_ROLE_PAGE ? !gb_origin_is_unstored(fill)
+                                                           : judge_sharing(fill);
+    if (fill->storing != GB_ORIGIN_STORING_CHOSEN) {
         gb_origin_leave_table(fill);
         gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_unstored, 1);
     }
     (void)pthread_mutex_lock(&fill->lock);
-    if (!fill->keeps) {
-        fill->mode = GB_ORIGIN_MODE_PASS;
-        fill->settled = true;
+    if (fill->storing != GB_ORIGIN_STORING_CHOSEN) {
+        fill->window.mode = GB_ORIGIN_MODE_PASS;
+        fill->window.result = GB_ORIGIN_STORE_NEVER;
     }
     if (!shared) {
         gb_origin_refuse_locked(fill);
     }
     (void)pthread_mutex_unlock(&fill->lock);
-    if (!fill->keeps && fill->status != 304) {
+    if (fill->storing != GB_ORIGIN_STORING_CHOSEN && fill->head.cache.status != 304) {
         gb_origin_drop_old(fill);
     }
     gb_origin_invalidate(fill);
@@ -321,9 +333,9 @@ void gb_origin_fill_tell_head(struct gb_origin_fill *fill)
 void gb_origin_fill_read(const struct gb_origin_fill *fill, struct gb_origin_head *head, int status,
                          struct gb_http_text lines)
 {
-    gb_origin_head_read(head, status, lines, fill->requested_s, fill->loop->wall_ms / 1000);
-    head->cache.authorized = fill->authorized;
-    head->cache.with_cookie = fill->with_cookie;
+    gb_origin_head_read(head, status, lines, fill->request.sent_s, fill->loop->wall_ms / 1000);
+    head->cache.authorized = fill->request.authorized;
+    head->cache.with_cookie = fill->request.with_cookie;
     if (fill->origin->options.s3) {
         gb_origin_s3_adjust(&fill->origin->options, head);
     } else if (fill->origin->options.proxy) {
@@ -341,13 +353,15 @@ int64_t gb_origin_fill_vary(const struct gb_origin_fill *fill, struct gb_http_te
 
 bool gb_origin_fill_select(struct gb_origin_fill *fill, const struct gb_origin_head *head)
 {
-    fill->vary = malloc(GB_ORIGIN_VARY_MAX);
-    int64_t len = fill->vary == NULL ? -ENOMEM : gb_origin_fill_vary(fill, head->lines, fill->vary);
-    fill->vary_len = len < 0 ? 0 : (size_t)len;
+    fill->response.vary = malloc(GB_ORIGIN_VARY_MAX);
+    int64_t len = fill->response.vary == NULL
+                      ? -ENOMEM
+                      : gb_origin_fill_vary(fill, head->lines, fill->response.vary);
+    fill->response.vary_len = len < 0 ? 0 : (size_t)len;
     return len >= 0 &&
-           (!head->varies || gb_origin_select((struct gb_http_text){fill->vary, fill->vary_len},
-                                              (struct gb_http_text){fill->lines, fill->lines_len},
-                                              false, &fill->variant));
+           (!head->varies ||
+            gb_origin_select((struct gb_http_text){fill->response.vary, fill->response.vary_len},
+                             fill->request.lines, false, &fill->response.variant));
 }
 
 /* A line whose name begins with a blank is passed over. */
@@ -358,7 +372,7 @@ void gb_origin_fill_omit_lines(struct gb_origin_fill *fill, bool (*omits)(struct
     struct gb_http_text value;
     while (gb_origin_head_next(&rest, &name, &value)) {
         if (omits(name)) {
-            fill->head_bytes[name.at - fill->head_bytes] = ' ';
+            fill->response.bytes[name.at - fill->response.bytes] = ' ';
         }
     }
 }
@@ -373,42 +387,46 @@ static bool is_content_range(struct gb_http_text name)
 void gb_origin_fill_take_as_whole(struct gb_origin_fill *fill)
 {
     gb_origin_fill_omit_lines(fill, is_content_range);
-    fill->status = fill->head.cache.status = 200;
-    fill->head.partial = fill->ranged = false;
+    fill->head.cache.status = 200;
+    fill->head.partial = false;
+    if (fill->request.range != GB_ORIGIN_RANGE_NONE) {
+        fill->request.range = GB_ORIGIN_RANGE_WHOLE;
+    }
 }
 
 /* libcurl would drop such a response's body, and pool the connection in the middle of the request.
  * So the transfer is ended at the head. */
 static bool is_expectation_refused(const struct gb_origin_fill *fill)
 {
-    return fill->head_over && fill->status == 417 && fill->body.expects;
+    return fill->head.cache.status == 417 && fill->transfer.body.expects;
 }
 
 /* False: there is no use in going on. */
-static bool take_head(struct gb_origin_fill *fill)
+static bool take_head(struct gb_origin_fill *fill, int status)
 {
     struct gb_origin_head *head = &fill->head;
-    gb_origin_fill_read(fill, head, fill->status,
-                        (struct gb_http_text){fill->head_bytes, fill->head_len});
-    fill->head_over = true;
+    gb_origin_fill_read(fill, head, status,
+                        (struct gb_http_text){fill->response.bytes, fill->response.len});
     head->length = is_expectation_refused(fill) ? 0 : head->length;
-    if (fill->status == 304 && fill->validates) {
+    if (gb_origin_is_renewal(fill)) {
         return true;
     }
-    if (!fill->unstored && gb_origin_head_spans_whole(head) &&
-        (head->partial || (fill->status == 206 && fill->ranged && !fill->if_ranged))) {
+    if (!gb_origin_is_unstored(fill) && gb_origin_head_spans_whole(head) &&
+        (head->partial ||
+         (fill->head.cache.status == 206 && fill->request.range == GB_ORIGIN_RANGE_PLAIN))) {
         gb_origin_fill_take_as_whole(fill);
     }
     if (head->varies && fill->paging.role != GB_ORIGIN_ROLE_PAGE &&
         !gb_origin_fill_select(fill, head)) {
-        fill->unstored = true;
+        fill->storing = GB_ORIGIN_STORING_FORBIDDEN;
     }
     enum gb_origin_paging_verdict verdict = gb_origin_paging_take_head(fill);
     if (verdict != GB_ORIGIN_PAGING_PLAIN) {
         return verdict == GB_ORIGIN_PAGING_TAKEN;
     }
-    bool invited = fill->particular || fill->unstored;
-    if (head->bad || (fill->status == 304 && !invited) || !gb_origin_fill_make_window(fill)) {
+    bool invited = gb_origin_is_particular(fill) || gb_origin_is_unstored(fill);
+    if (head->bad || (fill->head.cache.status == 304 && !invited) ||
+        !gb_origin_fill_make_window(fill)) {
         return false;
     }
     gb_origin_store_begin(fill);
@@ -417,10 +435,10 @@ static bool take_head(struct gb_origin_fill *fill)
 }
 
 /* libcurl follows whatever has a Location. */
-static bool will_be_followed(const struct gb_origin_fill *fill)
+static bool will_be_followed(const struct gb_origin_fill *fill, long status)
 {
-    const struct gb_http_text lines = {fill->head_bytes, fill->head_len};
-    return fill->origin->options.redirects > 0 && fill->status >= 300 && fill->status <= 399 &&
+    const struct gb_http_text lines = {fill->response.bytes, fill->response.len};
+    return fill->origin->options.redirects > 0 && status >= 300 && status <= 399 &&
            gb_origin_head_find(lines, GB_HTTP_TEXT("Location")).at != NULL;
 }
 
@@ -436,38 +454,38 @@ static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
     struct gb_origin_fill *fill = arg;
     size_t len = size * count;
     gb_origin_fill_progress(fill);
-    if (fill->head_over) {
+    if (gb_origin_has_head(fill)) {
         return len;
     }
     if (len > 5 && memcmp(bytes, "HTTP/", 5) == 0) {
-        fill->head_len = 0;
+        fill->response.len = 0;
         return len;
     }
     if (!is_blank(bytes, len)) {
-        if (len + 1 > GB_ORIGIN_HEAD_MAX - fill->head_len) {
+        if (len + 1 > GB_ORIGIN_HEAD_MAX - fill->response.len) {
             return 0;
         }
-        while ((bytes[0] == ' ' || bytes[0] == '\t') && fill->head_len > 0 &&
-               is_blank(fill->head_bytes + fill->head_len - 1, 1)) {
-            fill->head_len--; /* a folded line goes on where the last one ended */
-            fill->head_len -= fill->head_len > 0 && fill->head_bytes[fill->head_len - 1] == '\r';
+        while ((bytes[0] == ' ' || bytes[0] == '\t') && fill->response.len > 0 &&
+               is_blank(fill->response.bytes + fill->response.len - 1, 1)) {
+            fill->response.len--; /* a folded line goes on where the last one ended */
+            fill->response.len -=
+                fill->response.len > 0 && fill->response.bytes[fill->response.len - 1] == '\r';
         }
-        gb_origin_head_add(fill->head_bytes + fill->head_len, bytes, len);
-        fill->head_len += len;
+        gb_origin_head_add(fill->response.bytes + fill->response.len, bytes, len);
+        fill->response.len += len;
         return len;
     }
     long status = 0;
-    (void)curl_easy_getinfo(fill->easy, CURLINFO_RESPONSE_CODE, &status);
-    fill->status = (int)status;
+    (void)curl_easy_getinfo(fill->transfer.easy, CURLINFO_RESPONSE_CODE, &status);
     if (status > 101 && status < 200 && !fill->origin->options.drop_1xx) {
-        gb_origin_pass_interim(fill, fill->status,
-                               (struct gb_http_text){fill->head_bytes, fill->head_len});
+        gb_origin_pass_interim(fill, (int)status,
+                               (struct gb_http_text){fill->response.bytes, fill->response.len});
     }
-    if (status < 200 || will_be_followed(fill)) {
+    if (status < 200 || will_be_followed(fill, status)) {
         return len;
     }
     gb_origin_ref(fill);
-    bool goes_on = take_head(fill) && !is_expectation_refused(fill);
+    bool goes_on = take_head(fill, (int)status) && !is_expectation_refused(fill);
     gb_origin_unref(fill, fill->loop);
     return goes_on ? len : 0;
 }
@@ -476,13 +494,13 @@ static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
 
 void gb_origin_fill_attach(struct gb_origin_fill *fill)
 {
-    (void)curl_easy_setopt(fill->easy, CURLOPT_PRIVATE, fill);
-    (void)curl_easy_setopt(fill->easy, CURLOPT_ERRORBUFFER, fill->attempt.error);
-    (void)curl_easy_setopt(fill->easy, CURLOPT_PREREQDATA, fill);
-    (void)curl_easy_setopt(fill->easy, CURLOPT_HEADERFUNCTION, on_header);
-    (void)curl_easy_setopt(fill->easy, CURLOPT_HEADERDATA, fill);
-    (void)curl_easy_setopt(fill->easy, CURLOPT_WRITEFUNCTION, on_bytes);
-    (void)curl_easy_setopt(fill->easy, CURLOPT_WRITEDATA, fill);
+    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_PRIVATE, fill);
+    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_ERRORBUFFER, fill->transfer.attempt.error);
+    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_PREREQDATA, fill);
+    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_HEADERFUNCTION, on_header);
+    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_HEADERDATA, fill);
+    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_WRITEFUNCTION, on_bytes);
+    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_WRITEDATA, fill);
     gb_origin_fill_progress(fill);
 }
 
@@ -497,9 +515,10 @@ int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_ask
     if (ask->unsafe && fill->origin->options.s3) {
         gb_origin_s3_begin_write(fill, ask);
     }
-    fill->requested_s = loop->wall_ms / 1000;
+    fill->request.sent_s = loop->wall_ms / 1000;
     gb_metrics_add(loop->metrics, GB_METRICS_origin_requests, 1);
-    return curl_multi_add_handle(fill->at->multi, fill->easy) == CURLM_OK ? GOBLIN_OK : -ENOMEM;
+    return curl_multi_add_handle(fill->at->multi, fill->transfer.easy) == CURLM_OK ? GOBLIN_OK
+                                                                                   : -ENOMEM;
 }
 
 /* ---- its end ------------------------------------------------------------------------------- */
@@ -507,11 +526,11 @@ int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_ask
 static void close_transfer(struct gb_origin_fill *fill)
 {
     struct gb_loop *loop = fill->loop;
-    gb_wheel_drop(&loop->wheel, &fill->deadline);
-    gb_wheel_drop(&loop->wheel, &fill->orphan.deadline);
-    gb_wheel_drop(&loop->wheel, &fill->pace_deadline);
+    gb_wheel_drop(&loop->wheel, &fill->transfer.deadline);
+    gb_wheel_drop(&loop->wheel, &fill->transfer.orphan.deadline);
+    gb_wheel_drop(&loop->wheel, &fill->transfer.pace_deadline);
     gb_origin_paging_release(fill);
-    if (fill->easy != NULL) {
+    if (fill->transfer.easy != NULL) {
         gb_origin_request_close(fill);
     }
 }
@@ -519,7 +538,7 @@ static void close_transfer(struct gb_origin_fill *fill)
 void gb_origin_fill_finish(struct gb_origin_fill *fill)
 {
     struct gb_origin_loop *at = fill->at;
-    gb_wheel_drop(&fill->loop->wheel, &fill->line_deadline);
+    gb_wheel_drop(&fill->loop->wheel, &fill->stream.deadline);
     gb_origin_leave_table(fill);
     if (fill->prev != NULL) {
         fill->prev->next = fill->next;
@@ -530,8 +549,10 @@ void gb_origin_fill_finish(struct gb_origin_fill *fill)
         fill->next->prev = fill->prev;
     }
     (void)pthread_mutex_lock(&fill->lock);
-    fill->over = true;
-    fill->settled = true;
+    fill->audience.mailbox = GB_ORIGIN_MAILBOX_CLOSED;
+    if (fill->window.result == GB_ORIGIN_STORE_PENDING) {
+        fill->window.result = GB_ORIGIN_STORE_NEVER;
+    }
     gb_origin_wake_locked(fill);
     (void)pthread_mutex_unlock(&fill->lock);
     if (atomic_load(&fill->loop->limits->waiters) > 0) {
@@ -543,20 +564,22 @@ void gb_origin_fill_finish(struct gb_origin_fill *fill)
 
 void gb_origin_fill_end(struct gb_origin_fill *fill, int fault)
 {
-    if (fill->ending && fault != GOBLIN_ECLOSED) {
+    if (fill->phase != GB_ORIGIN_PHASE_TRANSFER && fault != GOBLIN_ECLOSED) {
         return;
     }
-    bool was_ending = fill->ending;
-    fill->ending = true;
+    bool was_ending = fill->phase != GB_ORIGIN_PHASE_TRANSFER;
+    if (!was_ending) {
+        fill->phase = GB_ORIGIN_PHASE_STORE;
+    }
     close_transfer(fill);
     gb_origin_leave_table(fill);
     gb_origin_invalidate(fill);
     (void)pthread_mutex_lock(&fill->lock);
     if (fill->outcome == GB_ORIGIN_ASKING) {
         fill->outcome = GB_ORIGIN_FAILED;
-        fill->failure = fill->timed_out ? 504 : 502;
-    } else if (!fill->complete) {
-        fill->fault = fault;
+        fill->audience.failure = fault == -ETIMEDOUT ? 504 : 502;
+    } else if (fill->window.flow != GB_ORIGIN_FLOW_COMPLETE) {
+        fill->window.error = fault;
     }
     (void)pthread_mutex_unlock(&fill->lock);
     gb_origin_fill_tell(fill);
@@ -569,28 +592,31 @@ void gb_origin_fill_end(struct gb_origin_fill *fill, int fault)
 void gb_origin_fill_done(struct gb_origin_fill *fill, CURLcode code)
 {
     if (fill->paging.role == GB_ORIGIN_ROLE_PAGE && fill->outcome == GB_ORIGIN_ANSWERED) {
-        bool full = fill->come == fill->head.length;
+        bool full = fill->window.received == fill->head.length;
         code = full && fill->paging.truncates ? CURLE_OK
                : !full && code == CURLE_OK    ? CURLE_PARTIAL_FILE
                                               : code;
     }
     code = is_expectation_refused(fill) ? CURLE_OK : code;
-    fill->timed_out = code == CURLE_OPERATION_TIMEDOUT;
-    bool renews = fill->status == 304 && fill->head_over && fill->validates;
+    bool renews = gb_origin_is_renewal(fill);
     (void)pthread_mutex_lock(&fill->lock);
     bool whole = code == CURLE_OK && (renews || fill->outcome == GB_ORIGIN_ANSWERED);
-    bool forsaken = (fill->mode == GB_ORIGIN_MODE_PASS && fill->followers == NULL) ||
-                    fill->outcome == GB_ORIGIN_GONE;
-    fill->complete = whole && !renews;
+    bool forsaken =
+        (fill->window.mode == GB_ORIGIN_MODE_PASS && fill->audience.followers == NULL) ||
+        fill->outcome == GB_ORIGIN_GONE;
+    if (whole && !renews) {
+        fill->window.flow = GB_ORIGIN_FLOW_COMPLETE;
+    }
     (void)pthread_mutex_unlock(&fill->lock);
     if (!whole) {
         if (!forsaken) {
             gb_origin_report(fill, code);
         }
-        gb_origin_fill_end(fill, forsaken ? -ECANCELED : -EPIPE);
+        int error = code == CURLE_OPERATION_TIMEDOUT ? -ETIMEDOUT : -EPIPE;
+        gb_origin_fill_end(fill, forsaken ? -ECANCELED : error);
         return;
     }
-    fill->ending = true;
+    fill->phase = GB_ORIGIN_PHASE_STORE;
     close_transfer(fill);
     gb_origin_invalidate(fill);
     if (renews) {

@@ -40,15 +40,15 @@ static void wake_one_locked(struct gb_origin_follower *follower)
 
 void gb_origin_wake_locked(struct gb_origin_fill *fill)
 {
-    for (struct gb_origin_follower *at = fill->followers; at != NULL; at = at->next) {
+    for (struct gb_origin_follower *at = fill->audience.followers; at != NULL; at = at->next) {
         wake_one_locked(at);
     }
 }
 
 void gb_origin_refuse_locked(struct gb_origin_fill *fill)
 {
-    fill->closed = true;
-    for (struct gb_origin_follower *at = fill->followers; at != NULL; at = at->next) {
+    fill->audience.access = GB_ORIGIN_ACCESS_FIRST;
+    for (struct gb_origin_follower *at = fill->audience.followers; at != NULL; at = at->next) {
         at->refused = !at->first;
     }
 }
@@ -65,15 +65,17 @@ struct gb_origin_follower *gb_origin_follower_create(struct gb_origin_fill *fill
     follower->fill = fill;
     follower->loop = loop;
     (void)pthread_mutex_lock(&fill->lock);
-    follower->first = !fill->had_follower;
-    fill->had_follower = true;
-    follower->late = fill->state != GB_ORIGIN_ASKING;
-    follower->refused = !follower->first && fill->closed;
-    follower->next = fill->followers;
+    follower->first = fill->audience.access == GB_ORIGIN_ACCESS_NEW;
+    if (follower->first) {
+        fill->audience.access = GB_ORIGIN_ACCESS_ALL;
+    }
+    follower->late = fill->audience.state != GB_ORIGIN_ASKING;
+    follower->refused = fill->audience.access == GB_ORIGIN_ACCESS_FIRST;
+    follower->next = fill->audience.followers;
     if (follower->next != NULL) {
         follower->next->prev = follower;
     }
-    fill->followers = follower;
+    fill->audience.followers = follower;
     (void)pthread_mutex_unlock(&fill->lock);
     return follower;
 }
@@ -92,7 +94,7 @@ void gb_origin_set_interim(struct gb_origin_follower *follower, gb_origin_interi
 void gb_origin_pass_interim(struct gb_origin_fill *fill, int status, struct gb_http_text lines)
 {
     (void)pthread_mutex_lock(&fill->lock);
-    struct gb_origin_follower *first = fill->followers;
+    struct gb_origin_follower *first = fill->audience.followers;
     while (first != NULL && !first->first) {
         first = first->next;
     }
@@ -108,7 +110,7 @@ static void unlink_locked(struct gb_origin_follower *follower)
     if (follower->prev != NULL) {
         follower->prev->next = follower->next;
     } else {
-        fill->followers = follower->next;
+        fill->audience.followers = follower->next;
     }
     if (follower->next != NULL) {
         follower->next->prev = follower->prev;
@@ -127,8 +129,8 @@ void gb_origin_leave(struct gb_origin_follower *follower)
     follower->left = true;
     bool queued = follower->queued;
     struct gb_origin_backlog *backlog = follower->backlog;
-    if (fill->mode == GB_ORIGIN_MODE_PASS || atomic_load(&fill->doomed) ||
-        (fill->followers == NULL && !fill->complete)) {
+    if (fill->window.mode == GB_ORIGIN_MODE_PASS || gb_origin_is_doomed(fill) ||
+        (fill->audience.followers == NULL && fill->window.flow != GB_ORIGIN_FLOW_COMPLETE)) {
         gb_origin_fill_poke_locked(fill); /* it was the slowest, or the last */
     }
     (void)pthread_mutex_unlock(&fill->lock);
@@ -145,7 +147,7 @@ enum gb_origin_state gb_origin_state(struct gb_origin_follower *follower)
 {
     struct gb_origin_fill *fill = follower->fill;
     (void)pthread_mutex_lock(&fill->lock);
-    enum gb_origin_state state = follower->refused ? GB_ORIGIN_REFUSED : fill->state;
+    enum gb_origin_state state = follower->refused ? GB_ORIGIN_REFUSED : fill->audience.state;
     follower->waits = state == GB_ORIGIN_ASKING;
     (void)pthread_mutex_unlock(&fill->lock);
     return state;
@@ -168,16 +170,17 @@ struct gb_origin_facts gb_origin_facts(const struct gb_origin_follower *follower
     const struct gb_origin_facts facts = {
         .first = follower->first,
         .late = follower->late,
-        .keeps = fill->keeps,
-        .whole = fill->complete || fill->come == fill->head.length,
-        .unranged = fill->ranged && fill->status == 200,
+        .keeps = fill->storing == GB_ORIGIN_STORING_CHOSEN,
+        .whole = fill->window.flow == GB_ORIGIN_FLOW_COMPLETE ||
+                 fill->window.received == fill->head.length,
+        .unranged = gb_origin_is_ranged(fill) && fill->head.cache.status == 200,
         .role = fill->paging.role,
-        .come = fill->come,
-        .vary = {fill->vary, fill->vary_len},
-        .variant = {fill->variant.bytes, fill->variant.len},
-        .meta = {fill->kept, fill->kept_len},
-        .version = fill->old_version,
-        .expires_ms = fill->expires_ms,
+        .come = fill->window.received,
+        .vary = {fill->response.vary, fill->response.vary_len},
+        .variant = {fill->response.variant.bytes, fill->response.variant.len},
+        .meta = {fill->object.kept, fill->object.kept_len},
+        .version = fill->request.old_version,
+        .expires_ms = fill->object.expires_ms,
     };
     (void)pthread_mutex_unlock(&fill->lock);
     return facts;
@@ -187,7 +190,8 @@ bool gb_origin_is_over(struct gb_origin_follower *follower)
 {
     struct gb_origin_fill *fill = follower->fill;
     (void)pthread_mutex_lock(&fill->lock);
-    bool over = fill->over || fill->mode == GB_ORIGIN_MODE_PASS || atomic_load(&fill->doomed);
+    bool over = fill->audience.mailbox == GB_ORIGIN_MAILBOX_CLOSED ||
+                fill->window.mode == GB_ORIGIN_MODE_PASS || gb_origin_is_doomed(fill);
     follower->waits = !over;
     (void)pthread_mutex_unlock(&fill->lock);
     return over;
@@ -197,40 +201,45 @@ bool gb_origin_is_over(struct gb_origin_follower *follower)
 static bool whole_is_kept(const struct gb_origin_fill *fill, bool with_cookie)
 {
     struct gb_origin_head whole = fill->head;
-    bool part = fill->status == 206 || whole.partial;
+    bool part = fill->head.cache.status == 206 || whole.partial;
     whole.cache.with_cookie = with_cookie;
-    whole.cache.status = part || fill->status == 304 ? 200 : fill->status;
+    whole.cache.status = part || fill->head.cache.status == 304 ? 200 : fill->head.cache.status;
     whole.partial = false;
-    if (fill->status == 304) { /* it need not repeat the validators that make it worth keeping */
-        const struct goblin_slice key = {fill->key, fill->key_len};
-        return !whole.sets_cookie && gb_cache_control_may_store(&whole.cache, &fill->control) &&
+    if (fill->head.cache.status ==
+        304) { /* it need not repeat the validators that make it worth keeping */
+        const struct goblin_slice key = fill->request.key;
+        return !whole.sets_cookie &&
+               gb_cache_control_may_store(&whole.cache, &fill->request.control) &&
                !gb_origin_is_unshared(fill->origin, key, with_cookie);
     }
     return (!part || gb_origin_head_whole_length(&whole) <= fill->origin->options.object_bytes) &&
-           gb_origin_head_may_keep(&whole, &fill->control);
+           gb_origin_head_may_keep(&whole, &fill->request.control);
 }
 
 bool gb_origin_would_keep(const struct gb_origin_follower *follower)
 {
     const struct gb_origin_fill *fill = follower->fill;
-    return fill->particular && !fill->unstored && whole_is_kept(fill, fill->with_cookie);
+    return gb_origin_is_particular(fill) && !gb_origin_is_unstored(fill) &&
+           whole_is_kept(fill, fill->request.with_cookie);
 }
 
 bool gb_origin_may_regroup(const struct gb_origin_follower *follower, bool with_cookie)
 {
     const struct gb_origin_fill *fill = follower->fill;
-    if (fill->particular && (fill->status == 412 || fill->status == 416)) {
+    if (gb_origin_is_particular(fill) &&
+        (fill->head.cache.status == 412 || fill->head.cache.status == 416)) {
         return true;
     }
-    return (fill->particular || fill->with_cookie != with_cookie) && !fill->unstored &&
-           !fill->head.cache.control.no_cache && whole_is_kept(fill, with_cookie);
+    return (gb_origin_is_particular(fill) || fill->request.with_cookie != with_cookie) &&
+           !gb_origin_is_unstored(fill) && !fill->head.cache.control.no_cache &&
+           whole_is_kept(fill, with_cookie);
 }
 
 int gb_origin_failure(const struct gb_origin_follower *follower)
 {
     struct gb_origin_fill *fill = follower->fill;
     (void)pthread_mutex_lock(&fill->lock);
-    int failure = fill->failure;
+    int failure = fill->audience.failure;
     (void)pthread_mutex_unlock(&fill->lock);
     return failure;
 }
@@ -239,23 +248,24 @@ int gb_origin_failure(const struct gb_origin_follower *follower)
 
 static uint64_t tail_of(const struct gb_origin_fill *fill)
 {
-    return fill->come > fill->window_bytes ? fill->come - fill->window_bytes : 0;
+    return fill->window.received > fill->window.size ? fill->window.received - fill->window.size
+                                                     : 0;
 }
 
 void gb_origin_yield(struct gb_origin_fill *fill, struct gb_loop *loop)
 {
     /* Nobody else looks at the pin while the window holds all of the object. */
-    if (fill->committed && fill->come <= fill->window_bytes) {
-        fill->pin = gb_origin_pin(fill, loop, NULL);
+    if (fill->window.result == GB_ORIGIN_STORE_DONE && fill->window.received <= fill->window.size) {
+        fill->object.pin = gb_origin_pin(fill, loop, NULL);
     }
-    if (fill->pin == NULL) {
+    if (fill->object.pin == NULL) {
         return;
     }
     (void)pthread_mutex_lock(&fill->lock);
-    size_t bytes = fill->window_bytes;
-    free(fill->window);
-    fill->window = NULL;
-    fill->window_bytes = 0;
+    size_t bytes = fill->window.size;
+    free(fill->window.bytes);
+    fill->window.bytes = NULL;
+    fill->window.size = 0;
     (void)pthread_mutex_unlock(&fill->lock);
     gb_loop_give_bytes(loop, bytes);
 }
@@ -263,48 +273,49 @@ void gb_origin_yield(struct gb_origin_fill *fill, struct gb_loop *loop)
 size_t gb_origin_room_locked(const struct gb_origin_fill *fill)
 {
     uint64_t floor = 0;
-    if (fill->mode == GB_ORIGIN_MODE_STREAM) {
-        floor = fill->stored;
-    } else if (fill->mode == GB_ORIGIN_MODE_PASS) {
-        floor = fill->come;
-        for (const struct gb_origin_follower *at = fill->followers; at != NULL; at = at->next) {
+    if (fill->window.mode == GB_ORIGIN_MODE_STREAM) {
+        floor = fill->window.stored;
+    } else if (fill->window.mode == GB_ORIGIN_MODE_PASS) {
+        floor = fill->window.received;
+        for (const struct gb_origin_follower *at = fill->audience.followers; at != NULL;
+             at = at->next) {
             /* Who has fallen behind before the store failed cannot be helped. */
             if (!at->refused && !at->dropped && at->position >= tail_of(fill)) {
                 floor = gb_min(floor, at->position);
             }
         }
     }
-    if (fill->lent) {
-        floor = gb_min(floor, fill->stored);
+    if (fill->window.writing > 0) {
+        floor = gb_min(floor, fill->window.stored);
     }
-    return fill->window_bytes - (size_t)(fill->come - floor);
+    return fill->window.size - (size_t)(fill->window.received - floor);
 }
 
 static size_t copy_locked(const struct gb_origin_fill *fill, uint64_t position, void *to,
                           size_t most)
 {
-    size_t len = (size_t)gb_min(most, fill->come - position);
-    size_t at = (size_t)(position % fill->window_bytes);
-    size_t first = gb_min(len, fill->window_bytes - at);
-    memcpy(to, fill->window + at, first);
-    memcpy((unsigned char *)to + first, fill->window, len - first);
+    size_t len = (size_t)gb_min(most, fill->window.received - position);
+    size_t at = (size_t)(position % fill->window.size);
+    size_t first = gb_min(len, fill->window.size - at);
+    memcpy(to, fill->window.bytes + at, first);
+    memcpy((unsigned char *)to + first, fill->window.bytes, len - first);
     return len;
 }
 
 static ssize_t read_behind_locked(struct gb_origin_follower *follower)
 {
     struct gb_origin_fill *fill = follower->fill;
-    if (fill->committed) {
+    if (fill->window.result == GB_ORIGIN_STORE_DONE) {
         return GB_ORIGIN_STORED;
     }
-    if (fill->fault != 0) {
-        return fill->fault;
+    if (fill->window.error != 0) {
+        return fill->window.error;
     }
-    if (fill->settled) {
+    if (fill->window.result != GB_ORIGIN_STORE_PENDING) {
         return GB_ORIGIN_LOST;
     }
     if (follower->ticket == 0 && !follower->fetches) {
-        follower->ticket = ++fill->tickets;
+        follower->ticket = ++fill->audience.tickets;
         gb_origin_fill_poke_locked(fill);
     }
     follower->waits = true;
@@ -326,21 +337,21 @@ static ssize_t read_locked(struct gb_origin_follower *follower, uint64_t positio
         return read_behind_locked(follower);
     }
     if (gb_origin_s3_is_pending(fill)) { /* the last byte waits for the purge */
-        if (position >= fill->come || position + 1 >= fill->head.length) {
+        if (position >= fill->window.received || position + 1 >= fill->head.length) {
             follower->waits = true;
             return GB_ORIGIN_WAIT;
         }
         most = gb_min(most, fill->head.length - 1 - position);
     }
-    if (position < fill->come) {
+    if (position < fill->window.received) {
         size_t len = copy_locked(fill, position, to, most);
         follower->position = position + len;
         return (ssize_t)len;
     }
-    if (fill->fault != 0) {
-        return fill->fault;
+    if (fill->window.error != 0) {
+        return fill->window.error;
     }
-    if (fill->complete) {
+    if (fill->window.flow == GB_ORIGIN_FLOW_COMPLETE) {
         return GB_ORIGIN_END;
     }
     follower->waits = true;
@@ -355,8 +366,8 @@ ssize_t gb_origin_read(struct gb_origin_follower *follower, uint64_t position, v
     follower->position = gb_max(follower->position, position);
     ssize_t result = read_locked(follower, position, to, most);
     /* A quarter of the window at a time, not every few bytes. */
-    if (fill->mode == GB_ORIGIN_MODE_PASS && fill->stopped &&
-        gb_origin_room_locked(fill) >= fill->window_bytes / 4) {
+    if (fill->window.mode == GB_ORIGIN_MODE_PASS && fill->window.flow == GB_ORIGIN_FLOW_PAUSED &&
+        gb_origin_room_locked(fill) >= fill->window.size / 4) {
         gb_origin_fill_poke_locked(fill);
     }
     struct gb_origin_backlog *spent = follower->backlog;
@@ -364,7 +375,7 @@ ssize_t gb_origin_read(struct gb_origin_follower *follower, uint64_t position, v
         spent = NULL;
     }
     follower->backlog = spent != NULL ? NULL : follower->backlog;
-    if (spent != NULL && atomic_load(&fill->doomed)) {
+    if (spent != NULL && gb_origin_is_doomed(fill)) {
         gb_origin_fill_poke_locked(fill); /* the stream may have been kept for this follower */
     }
     (void)pthread_mutex_unlock(&fill->lock);
@@ -393,9 +404,9 @@ static int take_pin(void *arg, const struct goblin_chunk *chunk)
 struct goblin_pin *gb_origin_pin(const struct gb_origin_fill *fill, struct gb_loop *loop,
                                  const struct goblin_pin *from)
 {
-    struct pinning pinning = {.reader = loop->reader, .version = fill->version};
+    struct pinning pinning = {.reader = loop->reader, .version = fill->object.version};
     pinning.request = (struct goblin_request){
-        .key = {fill->put_key, fill->put_key_len},
+        .key = {fill->object.key, fill->object.key_len},
         .offset = UINT64_MAX,
         .flags = GOBLIN_GET_PIN | GOBLIN_GET_QUIET | GOBLIN_GET_RESIDENT,
         .on_chunk = take_pin,
@@ -411,11 +422,12 @@ struct goblin_pin *gb_origin_stored(struct gb_origin_follower *follower, struct 
 {
     struct gb_origin_fill *fill = follower->fill;
     (void)pthread_mutex_lock(&fill->lock);
-    *key = (struct goblin_slice){fill->put_key, fill->put_key_len};
-    *info = (struct goblin_info){
-        .version = fill->version, .size = fill->come, .expires_ms = fill->expires_ms};
+    *key = (struct goblin_slice){fill->object.key, fill->object.key_len};
+    *info = (struct goblin_info){.version = fill->object.version,
+                                 .size = fill->window.received,
+                                 .expires_ms = fill->object.expires_ms};
     (void)pthread_mutex_unlock(&fill->lock);
-    return fill->pin != NULL ? gb_origin_pin(fill, follower->loop, fill->pin) : NULL;
+    return fill->object.pin != NULL ? gb_origin_pin(fill, follower->loop, fill->object.pin) : NULL;
 }
 
 /* ---- backlogs ------------------------------------------------------------------------------ */
@@ -423,7 +435,7 @@ struct goblin_pin *gb_origin_stored(struct gb_origin_follower *follower, struct 
 bool gb_origin_has_laggard(struct gb_origin_fill *fill)
 {
     (void)pthread_mutex_lock(&fill->lock);
-    const struct gb_origin_follower *at = fill->followers;
+    const struct gb_origin_follower *at = fill->audience.followers;
     while (at != NULL && (at->dropped || at->position >= tail_of(fill))) {
         at = at->next;
     }
@@ -435,8 +447,8 @@ bool gb_origin_next_laggard(struct gb_origin_fill *fill, uint64_t *position)
 {
     struct gb_origin_follower *next = NULL;
     (void)pthread_mutex_lock(&fill->lock);
-    for (struct gb_origin_follower *at = fill->followers; fill->tickets > 0 && at != NULL;
-         at = at->next) {
+    for (struct gb_origin_follower *at = fill->audience.followers;
+         fill->audience.tickets > 0 && at != NULL; at = at->next) {
         at->fetches = false;
         if (at->ticket != 0 && (next == NULL || at->ticket < next->ticket)) {
             next = at;
@@ -447,7 +459,7 @@ bool gb_origin_next_laggard(struct gb_origin_fill *fill, uint64_t *position)
         next->fetches = true;
         *position = next->position;
     } else {
-        fill->tickets = 0;
+        fill->audience.tickets = 0;
     }
     (void)pthread_mutex_unlock(&fill->lock);
     return next != NULL;
@@ -456,7 +468,7 @@ bool gb_origin_next_laggard(struct gb_origin_fill *fill, uint64_t *position)
 void gb_origin_hand_backlog(struct gb_origin_fill *fill, struct gb_origin_backlog *backlog)
 {
     (void)pthread_mutex_lock(&fill->lock);
-    struct gb_origin_follower *at = backlog != NULL ? fill->followers : NULL;
+    struct gb_origin_follower *at = backlog != NULL ? fill->audience.followers : NULL;
     while (at != NULL && !at->fetches) {
         at = at->next;
     }

@@ -20,28 +20,17 @@
  *
  * Locks: the table's, then a fill's, then a loop's of its posts. A fill is in the table until its
  * answer is stored, or is known to be for nobody else. References: the home loop's until it is
- * over, the table's, and one per follower. Nothing is posted to the home loop once `over` is set.
+ * over, the table's, and one per follower. Nothing is posted to the home loop once it has finished.
  */
 #ifndef GB_SERVER_ORIGIN_INTERNAL_H
 #define GB_SERVER_ORIGIN_INTERNAL_H
 
 #include <errno.h>
-#include <pthread.h>
-#include <stdatomic.h>
 
-#include <curl/curl.h>
-
-#include "server/backend/backend.h"
 #include "server/origin/origin.h"
-#include "server/origin/origin_claim.h"
-#include "server/origin/origin_follow.h"
-#include "server/origin/origin_keys.h"
+#include "server/origin/origin_fill.h"
 #include "server/origin/origin_loop.h"
-#include "server/origin/origin_orphan.h"
 #include "server/origin/origin_pace.h"
-#include "server/origin/origin_paging.h"
-#include "server/origin/origin_report.h"
-#include "server/origin/origin_s3.h"
 #include "server/origin/origin_source.h"
 #include "server/origin/origin_update.h"
 #include "server/util/metrics.h"
@@ -50,8 +39,6 @@
 #define GB_ORIGIN_WINDOW_LEAST 32768u  /* when bytes are short: two pieces of libcurl's */
 #define GB_ORIGIN_PIECE_BYTES  65536u  /* what is written to the store at once, if there is more */
 #define GB_ORIGIN_BUCKETS      1024u
-
-struct gb_origin_fill;
 
 struct gb_origin {
     struct gb_origin_options options;
@@ -72,141 +59,11 @@ struct gb_origin {
     _Atomic int64_t ahead_from_ms; /* no page is read ahead before */
 };
 
-/* Bytes of a request's body on their way to libcurl. */
-struct gb_origin_body {
-    unsigned char *bytes; /* owned; NULL: it has no body */
-    size_t capacity;      /* charged */
-    size_t at;
-    size_t len;
-    bool starved; /* libcurl waits for more */
-    bool ended;
-    bool expects; /* 100-continue */
-};
-
-/* Who takes the bytes out of the window. */
-enum gb_origin_mode {
-    GB_ORIGIN_MODE_PASS,   /* the slowest follower */
-    GB_ORIGIN_MODE_GATHER, /* nobody yet: if it ends within the window it is put at once */
-    GB_ORIGIN_MODE_STREAM, /* the store */
-};
-
-struct gb_origin_fill {
-    /* Constant. */
-    struct gb_origin_loop *at; /* home; until it is over */
-    struct gb_loop *loop;      /* home's */
-    struct gb_origin *origin;
-    unsigned char *key; /* owned */
-    size_t key_len;
-    unsigned char *base; /* owned */
-    size_t base_len;
-    char *lines; /* owned: that the answer may depend on */
-    size_t lines_len;
-    struct gb_cache_control control;
-    unsigned char *old_meta;   /* owned: of what is to be validated */
-    struct gb_origin_kept old; /* lies in it */
-    size_t old_meta_len;
-    uint64_t old_version;
-    bool validates;
-    bool unstored;
-    bool authorized;
-    bool with_cookie;
-    bool particular; /* the request had a range or conditions of the client's */
-    bool if_ranged;
-    bool ranged; /* and the answer is not the whole as a range */
-
-    _Atomic unsigned refs;
-    _Atomic bool doomed; /* its key was purged meanwhile: it stores nothing */
-    /* Under the table's lock. */
-    struct gb_origin_fill *chain;
-    uint64_t number; /* in the order of entering, from 1 */
-    bool in_table;
-    bool shared;                /* others may follow it */
-    enum gb_origin_claim claim; /* written by the home loop alone */
-
-    /* The home loop's. */
-    struct gb_origin_fill *next;
-    struct gb_origin_fill *prev;
-    CURL *easy;
-    struct curl_slist *fields;
-    struct gb_origin_body body;
-    struct gb_origin_attempt attempt;
-    struct gb_origin_s3_write s3;
-    struct gb_origin_orphan orphan;
-    struct gb_deadline pace_deadline;
-    struct gb_deadline deadline;
-    struct gb_deadline line_deadline; /* for getting a stream */
-    bool unsafe;                      /* what it invalidates is still there */
-    unsigned purges;                  /* under way */
-    enum gb_origin_state outcome;     /* what `state` becomes once there is none */
-    char *head_bytes;                 /* owned: lines of the answer */
-    size_t head_len;
-    int64_t requested_s;
-    int status;
-    bool head_over;
-    bool timed_out;
-    struct gb_change change;
-    struct gb_edit edit;
-    struct gb_stream stream;
-    bool stream_used; /* it is the backend's */
-    bool stream_open;
-    bool stream_busy; /* a call of it is under way */
-    bool committing;
-    bool change_busy;       /* the change, or the edit */
-    unsigned char *put_key; /* owned: where the answer is stored */
-    size_t put_key_len;
-    unsigned char *kept; /* owned: the metadata, however long */
-    size_t kept_len;
-    unsigned char meta[GOBLIN_META_MAX]; /* as it is put; then the marker's */
-    size_t meta_len;
-    bool apart; /* the head does not fit into it */
-    unsigned char tie[8];
-    unsigned update_step;
-    bool displaces; /* the marker has no room for this variant: */
-    char displaced[GB_ORIGIN_KEPT_ID_BYTES];
-    struct gb_origin_backlog *reading; /* from the stream; NULL: none */
-    bool read_last;                    /* the stream's last call was a read */
-    int64_t expires_ms;
-    size_t writing;
-    bool ending; /* the transfer is over; what is left is the store's */
-    bool finished;
-
-    /* Written once, before `state` says ANSWERED. */
-    struct gb_origin_head head;
-    char *vary; /* owned */
-    size_t vary_len;
-    struct gb_origin_variant variant;
-    struct gb_origin_paging paging;
-    bool keeps;
-
-    pthread_mutex_t lock; /* of the rest */
-    enum gb_origin_state state;
-    enum gb_origin_mode mode;
-    struct gb_origin_follower *followers;
-    uint64_t tickets;
-    bool had_follower;
-    bool closed;         /* the answer is for the first follower alone */
-    bool stopped;        /* the origin waits for room in the window */
-    struct gb_post post; /* to the home loop */
-    bool posted;
-    bool over;
-    int failure; /* status that followers tell */
-    int fault;   /* it ended in the middle */
-    bool complete;
-    bool lent;    /* a piece from `stored` on is being written */
-    bool settled; /* the store has, or will not have it */
-    bool committed;
-    struct goblin_pin *pin; /* of what was committed, for followers who are behind; may be NULL */
-    uint64_t version;
-
-    unsigned char *window;
-    size_t window_bytes;
-    uint64_t come;   /* from the origin */
-    uint64_t stored; /* of these, in the store; while streaming */
-};
-
 /* ---- origin.c ------------------------------------------------------------------------------ */
 
 void gb_origin_enter_table(struct gb_origin_fill *fill);
+/* Lets nobody else join the fill. Under the table's lock. */
+void gb_origin_unshare_locked(struct gb_origin_fill *fill);
 void gb_origin_leave_table(struct gb_origin_fill *fill);
 /* Fills whose base is `key`, or with `whole` false begins with it, are doomed and not shared.
  * True: the purge has to wait for one of them (origin_claim.h). */

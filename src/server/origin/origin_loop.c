@@ -57,8 +57,9 @@ static void poll_for(struct gb_origin_socket *socket, int events)
 static bool is_paused(const struct gb_origin_socket *socket)
 {
     for (const struct gb_origin_fill *fill = socket->at->fills; fill != NULL; fill = fill->next) {
-        if (fill->easy != NULL && (fill->attempt.socket == socket->fd ||
-                                   (fill->attempt.socket == CURL_SOCKET_BAD && fill->stopped))) {
+        if (fill->transfer.easy != NULL && (fill->transfer.attempt.socket == socket->fd ||
+                                            (fill->transfer.attempt.socket == CURL_SOCKET_BAD &&
+                                             fill->window.flow == GB_ORIGIN_FLOW_PAUSED))) {
             return true;
         }
     }
@@ -174,9 +175,9 @@ static void unwatch(struct gb_origin_socket *socket, CURL *easy)
     char *owner = NULL; /* none for a handle of libcurl's own */
     (void)curl_easy_getinfo(easy, CURLINFO_PRIVATE, &owner);
     struct gb_origin_fill *fill = (struct gb_origin_fill *)(void *)owner;
-    bool has_response = fill != NULL && fill->head_over;
+    bool has_response = fill != NULL && gb_origin_has_head(fill);
     if (has_response) {
-        fill->attempt.socket = socket->fd;
+        fill->transfer.attempt.socket = socket->fd;
     }
     socket->wanted = 0;
     (void)curl_multi_assign(socket->at->multi, socket->fd, NULL);

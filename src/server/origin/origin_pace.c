@@ -5,26 +5,27 @@
 
 static void drop_slow_locked(struct gb_origin_fill *fill)
 {
-    const struct gb_origin_follower *eager = fill->followers;
-    while (eager != NULL && (eager->refused || eager->position < fill->come)) {
+    const struct gb_origin_follower *eager = fill->audience.followers;
+    while (eager != NULL && (eager->refused || eager->position < fill->window.received)) {
         eager = eager->next;
     }
-    for (struct gb_origin_follower *at = fill->followers; eager != NULL && at != NULL;
+    for (struct gb_origin_follower *at = fill->audience.followers; eager != NULL && at != NULL;
          at = at->next) {
-        at->dropped = at->dropped || at->position + fill->window_bytes / 2 < fill->come;
+        at->dropped = at->dropped || at->position + fill->window.size / 2 < fill->window.received;
     }
 }
 
 static void fired(struct gb_deadline *deadline)
 {
     struct gb_origin_fill *fill =
-        (void *)((char *)deadline - offsetof(struct gb_origin_fill, pace_deadline));
-    if (!fill->stopped) {
+        (void *)((char *)deadline - offsetof(struct gb_origin_fill, transfer.pace_deadline));
+    if (fill->window.flow != GB_ORIGIN_FLOW_PAUSED) {
         return;
     }
     gb_origin_pace_watch(fill);
     (void)pthread_mutex_lock(&fill->lock);
-    if (fill->mode == GB_ORIGIN_MODE_PASS || fill->come > fill->origin->options.object_bytes) {
+    if (fill->window.mode == GB_ORIGIN_MODE_PASS ||
+        fill->window.received > fill->origin->options.object_bytes) {
         drop_slow_locked(fill);
         gb_origin_fill_poke_locked(fill);
     }
@@ -35,9 +36,11 @@ void gb_origin_pace_watch(struct gb_origin_fill *fill)
 {
     bool resumable =
         fill->paging.role == GB_ORIGIN_ROLE_PAGE ||
-        (fill->status == 200 && fill->head.etag.len > 0 && fill->head.etag.at[0] == '"');
-    if (fill->keeps && resumable && !gb_wheel_is_armed(&fill->pace_deadline)) {
-        fill->pace_deadline.fire = fired;
-        gb_loop_arm(fill->loop, &fill->pace_deadline, fill->loop->now_ms + GB_ORIGIN_PACE_MS);
+        (fill->head.cache.status == 200 && fill->head.etag.len > 0 && fill->head.etag.at[0] == '"');
+    if (fill->storing == GB_ORIGIN_STORING_CHOSEN && resumable &&
+        !gb_wheel_is_armed(&fill->transfer.pace_deadline)) {
+        fill->transfer.pace_deadline.fire = fired;
+        gb_loop_arm(fill->loop, &fill->transfer.pace_deadline,
+                    fill->loop->now_ms + GB_ORIGIN_PACE_MS);
     }
 }

@@ -82,8 +82,8 @@ int gb_origin_paging_init(struct gb_origin_fill *fill, const struct gb_origin_as
     if ((!is_page && ask->role != GB_ORIGIN_ROLE_PROBE) || ask->path == NULL) {
         return GOBLIN_OK;
     }
-    fill->orphan.background = ask->page.need == GB_ORIGIN_NEED_LATER;
-    if (fill->orphan.background &&
+    fill->transfer.orphan.background = ask->page.need == GB_ORIGIN_NEED_LATER;
+    if (fill->transfer.orphan.background &&
         (fill->loop->now_ms < atomic_load(&fill->origin->ahead_from_ms) ||
          !can_spare(fill->loop->limits, page_len(paging) + TRANSFER_BYTES))) {
         return -EAGAIN;
@@ -127,7 +127,7 @@ static bool is_page(const struct gb_origin_head *head, const struct gb_origin_pa
 static bool begin_page(struct gb_origin_fill *fill)
 {
     fill->head.length = page_len(&fill->paging);
-    if (fill->window == NULL && (fill->unstored || !reserve_window(fill)) &&
+    if (fill->window.bytes == NULL && (gb_origin_is_unstored(fill) || !reserve_window(fill)) &&
         !gb_origin_fill_make_window(fill)) {
         return false;
     }
@@ -140,7 +140,7 @@ static bool may_keep_whole(const struct gb_origin_fill *fill)
 {
     struct gb_origin_head whole = fill->head;
     whole.cache.status = 200;
-    return gb_origin_head_may_keep(&whole, &fill->control);
+    return gb_origin_head_may_keep(&whole, &fill->request.control);
 }
 
 /* The record may be everybody's, and this page still for one client alone. */
@@ -148,10 +148,12 @@ static enum gb_origin_paging_verdict take_page(struct gb_origin_fill *fill)
 {
     if (is_page(&fill->head, &fill->paging) &&
         gb_http_text_equal(fill->head.etag, gb_http_text_of(fill->paging.etag))) {
-        fill->unstored = fill->unstored || !may_keep_whole(fill);
+        if (!may_keep_whole(fill)) {
+            fill->storing = GB_ORIGIN_STORING_FORBIDDEN;
+        }
         return begin_page(fill) ? GB_ORIGIN_PAGING_TAKEN : GB_ORIGIN_PAGING_ABORT;
     }
-    if (fill->status < 500 && fill->status != 429) {
+    if (fill->head.cache.status < 500 && fill->head.cache.status != 429) {
         fill->outcome = GB_ORIGIN_GONE;
     }
     return GB_ORIGIN_PAGING_ABORT;
@@ -166,17 +168,18 @@ static uint64_t paged_size(const struct gb_origin_fill *fill)
     const struct gb_origin_head whole = fill->head;
     const struct gb_http_text units =
         gb_origin_head_find(whole.lines, GB_HTTP_TEXT("Accept-Ranges"));
-    uint64_t size = fill->status == 206 ? gb_origin_head_whole_length(&whole) : whole.length;
-    bool has_ranges = fill->status == 206
-                          ? fill->ranged && !fill->if_ranged
-                          : fill->status == 200 && !fill->ranged &&
-                                (fill->old.record.id != 0 ||
+    uint64_t size =
+        fill->head.cache.status == 206 ? gb_origin_head_whole_length(&whole) : whole.length;
+    bool has_ranges = fill->head.cache.status == 206
+                          ? fill->request.range == GB_ORIGIN_RANGE_PLAIN
+                          : fill->head.cache.status == 200 && !gb_origin_is_ranged(fill) &&
+                                (fill->request.old.record.id != 0 ||
                                  gb_http_text_same_name(units, GB_HTTP_TEXT("bytes")));
-    return has_ranges && !fill->unstored && !whole.bad && whole.etag.len > 0 &&
+    return has_ranges && !gb_origin_is_unstored(fill) && !whole.bad && whole.etag.len > 0 &&
                    whole.etag.at[0] == '"' && size > options->page_bytes &&
                    size <= options->paged_object_bytes &&
-                   fill->base_len + GB_ORIGIN_KEY_MORE <= GOBLIN_KEY_MAX && may_keep_whole(fill) &&
-                   (!whole.varies || fill->variant.len > 0)
+                   fill->request.base.len + GB_ORIGIN_KEY_MORE <= GOBLIN_KEY_MAX &&
+                   may_keep_whole(fill) && (!whole.varies || fill->response.variant.len > 0)
                ? size
                : 0;
 }
@@ -185,9 +188,9 @@ static uint64_t paged_size(const struct gb_origin_fill *fill)
 static struct gb_origin_record choose_record(const struct gb_origin_fill *fill, uint64_t size)
 {
     struct gb_origin_record record = {.size = size, .page_bytes = fill->origin->options.page_bytes};
-    const struct gb_origin_record *old = &fill->old.record;
+    const struct gb_origin_record *old = &fill->request.old.record;
     if (old->size == size && old->page_bytes == record.page_bytes &&
-        gb_http_text_equal(fill->old.etag, fill->head.etag)) {
+        gb_http_text_equal(fill->request.old.etag, fill->head.etag)) {
         return *old;
     }
     (void)!getentropy(&record.id, sizeof(record.id));
@@ -202,13 +205,12 @@ static struct gb_origin_fill *spawn(const struct gb_origin_fill *from,
     if (gb_origin_fill_create(&fill, from->at, ask) < 0) {
         return NULL;
     }
-    fill->head_len = from->head_len;
-    memcpy(fill->head_bytes, from->head_bytes, from->head_len);
-    fill->status = from->status;
-    fill->requested_s = from->requested_s;
-    fill->head_over = fill->had_follower = true;
-    gb_origin_fill_read(fill, &fill->head, fill->status,
-                        (struct gb_http_text){fill->head_bytes, fill->head_len});
+    fill->response.len = from->response.len;
+    memcpy(fill->response.bytes, from->response.bytes, from->response.len);
+    fill->request.sent_s = from->request.sent_s;
+    fill->audience.access = GB_ORIGIN_ACCESS_ALL;
+    gb_origin_fill_read(fill, &fill->head, from->head.cache.status,
+                        (struct gb_http_text){fill->response.bytes, fill->response.len});
     gb_origin_enter_table(fill);
     return fill;
 }
@@ -216,7 +218,7 @@ static struct gb_origin_fill *spawn(const struct gb_origin_fill *from,
 /* Makes the head that of the whole object, and stores it without a body. */
 static void store_record(struct gb_origin_fill *fill, struct gb_origin_record record)
 {
-    if (fill->status == 206) {
+    if (fill->head.cache.status == 206) {
         gb_origin_fill_omit_lines(fill, gb_origin_head_is_checksum);
         gb_origin_fill_take_as_whole(fill);
     }
@@ -225,7 +227,7 @@ static void store_record(struct gb_origin_fill *fill, struct gb_origin_record re
     fill->head.length = 0;
     gb_origin_store_begin(fill);
     gb_origin_fill_tell_head(fill);
-    if (fill->easy == NULL) {
+    if (fill->transfer.easy == NULL) {
         gb_origin_fill_done(fill, CURLE_OK);
     }
 }
@@ -234,20 +236,20 @@ static void store_record(struct gb_origin_fill *fill, struct gb_origin_record re
 static void leave_record(struct gb_origin_fill *from, struct gb_origin_record record)
 {
     const struct gb_origin_ask ask = {
-        .key = {from->key, from->key_len},
-        .base = {from->base, from->base_len},
-        .lines = {from->lines, from->lines_len},
-        .control = from->control,
-        .authorized = from->authorized,
-        .with_cookie = from->with_cookie,
+        .key = from->request.key,
+        .base = from->request.base,
+        .lines = from->request.lines,
+        .control = from->request.control,
+        .authorized = from->request.authorized,
+        .with_cookie = from->request.with_cookie,
     };
     struct gb_origin_fill *fill = spawn(from, &ask);
-    from->unstored = true;
+    from->storing = GB_ORIGIN_STORING_FORBIDDEN;
     from->paging.record = record;
     if (fill == NULL) {
         return;
     }
-    if (atomic_load(&from->doomed) ||
+    if (gb_origin_is_doomed(from) ||
         (fill->head.varies && !gb_origin_fill_select(fill, &fill->head))) {
         gb_origin_fill_end(fill, -ECANCELED);
         return;
@@ -274,7 +276,7 @@ static enum gb_origin_paging_verdict split(struct gb_origin_fill *fill,
     if (page == NULL) {
         return GB_ORIGIN_PAGING_ABORT;
     }
-    page->paging.truncates = fill->status == 200;
+    page->paging.truncates = fill->head.cache.status == 200;
     if (!begin_page(page)) {
         gb_origin_fill_end(page, -ENOMEM);
         return GB_ORIGIN_PAGING_ABORT;
@@ -292,7 +294,7 @@ enum gb_origin_paging_verdict gb_origin_paging_take_head(struct gb_origin_fill *
     if (wanted.role == GB_ORIGIN_ROLE_PAGE) {
         return take_page(fill);
     }
-    bool fits_whole = wanted.role != GB_ORIGIN_ROLE_HEAD && fill->status == 200 &&
+    bool fits_whole = wanted.role != GB_ORIGIN_ROLE_HEAD && fill->head.cache.status == 200 &&
                       fill->head.length <= fill->origin->options.object_bytes &&
                       !fill->head.partial;
     if (wanted.role == GB_ORIGIN_ROLE_UNPAGED || fits_whole) {
@@ -302,19 +304,20 @@ enum gb_origin_paging_verdict gb_origin_paging_take_head(struct gb_origin_fill *
     wanted.record = size > 0 ? choose_record(fill, size) : wanted.record;
     bool paged = wanted.record.id != 0 &&
                  (wanted.role != GB_ORIGIN_ROLE_PROBE || is_page(&fill->head, &wanted));
-    if (!paged && wanted.role == GB_ORIGIN_ROLE_PROBE && fill->status < 300) {
-        (void)add_doubts(fill->origin, (struct goblin_slice){fill->base, fill->base_len},
-                         fill->loop->now_ms, DOUBTS_MOST);
+    if (!paged && wanted.role == GB_ORIGIN_ROLE_PROBE && fill->head.cache.status < 300) {
+        (void)add_doubts(fill->origin, fill->request.base, fill->loop->now_ms, DOUBTS_MOST);
     }
     if (!paged) {
-        fill->unstored = fill->unstored || wanted.role == GB_ORIGIN_ROLE_HEAD;
+        if (wanted.role == GB_ORIGIN_ROLE_HEAD) {
+            fill->storing = GB_ORIGIN_STORING_FORBIDDEN;
+        }
         return GB_ORIGIN_PAGING_PLAIN;
     }
     if (wanted.role == GB_ORIGIN_ROLE_HEAD) {
         store_record(fill, wanted.record);
         return GB_ORIGIN_PAGING_TAKEN;
     }
-    if (wanted.role == GB_ORIGIN_ROLE_GET && fill->status == 206) {
+    if (wanted.role == GB_ORIGIN_ROLE_GET && fill->head.cache.status == 206) {
         leave_record(fill, wanted.record);
         return GB_ORIGIN_PAGING_PLAIN;
     }

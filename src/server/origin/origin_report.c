@@ -58,7 +58,8 @@ static const char *explain(const struct gb_origin_fill *fill, CURLcode code)
     case CURLE_WRITE_ERROR:
         return "the response's headers are malformed, too large or unexpected";
     default:
-        return fill->attempt.error[0] != '\0' ? fill->attempt.error : curl_easy_strerror(code);
+        return fill->transfer.attempt.error[0] != '\0' ? fill->transfer.attempt.error
+                                                       : curl_easy_strerror(code);
     }
 }
 
@@ -66,7 +67,7 @@ static const char *explain(const struct gb_origin_fill *fill, CURLcode code)
 void gb_origin_report(struct gb_origin_fill *fill, CURLcode code)
 {
     struct gb_origin_reports *reports = &fill->origin->reports;
-    const enum gb_origin_reason reason = reason_of(fill->easy, code);
+    const enum gb_origin_reason reason = reason_of(fill->transfer.easy, code);
     int64_t now_ms = fill->loop->now_ms;
     int64_t next_ms = atomic_load(&reports->next_ms[reason]);
     (void)atomic_fetch_add(&reports->unreported[reason], 1);

@@ -20,11 +20,11 @@
 
 static int add_text(struct gb_origin_fill *fill, const char *text)
 {
-    struct curl_slist *fields = curl_slist_append(fill->fields, text);
+    struct curl_slist *fields = curl_slist_append(fill->transfer.fields, text);
     if (fields == NULL) {
         return -ENOMEM;
     }
-    fill->fields = fields;
+    fill->transfer.fields = fields;
     return GOBLIN_OK;
 }
 
@@ -61,14 +61,14 @@ static int add_lines(struct gb_origin_fill *fill, struct gb_http_text lines)
 static int add_validators(struct gb_origin_fill *fill)
 {
     const struct gb_http_text date =
-        gb_origin_head_find(fill->old.lines, GB_HTTP_TEXT("Last-Modified"));
+        gb_origin_head_find(fill->request.old.lines, GB_HTTP_TEXT("Last-Modified"));
     int rc = GOBLIN_OK;
-    if (fill->old.etag.at != NULL) {
-        rc = add_field(fill, GB_HTTP_TEXT("If-None-Match"), fill->old.etag);
+    if (fill->request.old.etag.at != NULL) {
+        rc = add_field(fill, GB_HTTP_TEXT("If-None-Match"), fill->request.old.etag);
     }
-    bool by_etag =
-        fill->old.etag.at != NULL && (fill->origin->options.s3 || fill->old.record.id != 0);
-    if (rc >= 0 && !by_etag && fill->old.modified_ms >= 0 && date.len > 0) {
+    bool by_etag = fill->request.old.etag.at != NULL &&
+                   (fill->origin->options.s3 || fill->request.old.record.id != 0);
+    if (rc >= 0 && !by_etag && fill->request.old.modified_ms >= 0 && date.len > 0) {
         rc = add_field(fill, GB_HTTP_TEXT("If-Modified-Since"), date);
     }
     return rc;
@@ -80,14 +80,16 @@ static int add_fields(struct gb_origin_fill *fill, const struct gb_origin_ask *a
     rc = rc < 0 ? rc : add_lines(fill, ask->extra);
     rc = rc < 0 ? rc : add_lines(fill, ask->range);
     if (rc >= 0) {
-        rc = fill->validates ? add_validators(fill) : add_lines(fill, ask->conditions);
+        rc = fill->request.conditions == GB_ORIGIN_CONDITIONS_STORED
+                 ? add_validators(fill)
+                 : add_lines(fill, ask->conditions);
     }
     if (rc >= 0 && fill->origin->options.proxy &&
         gb_origin_head_find(ask->lines, GB_HTTP_TEXT("Accept")).at == NULL) {
         rc = add_text(fill, "Accept:");
     }
     bool expects = gb_origin_head_find(ask->lines, GB_HTTP_TEXT("Expect")).at != NULL;
-    fill->body.expects = expects && ask->has_body;
+    fill->transfer.body.expects = expects && ask->has_body;
     return rc < 0 || expects ? rc : add_text(fill, "Expect:");
 }
 
@@ -97,11 +99,12 @@ static int add_fields(struct gb_origin_fill *fill, const struct gb_origin_ask *a
 static size_t give_body(char *to, size_t size, size_t count, void *arg)
 {
     struct gb_origin_fill *fill = arg;
-    struct gb_origin_body *body = &fill->body;
+    struct gb_origin_body *body = &fill->transfer.body;
     size_t len = gb_min(size * count, body->len - body->at);
     if (len == 0 && !body->ended) {
         body->starved = true;
-        gb_wheel_drop(&fill->loop->wheel, &fill->deadline); /* it is not the origin that is slow */
+        gb_wheel_drop(&fill->loop->wheel,
+                      &fill->transfer.deadline); /* it is not the origin that is slow */
         return CURL_READFUNC_PAUSE;
     }
     memcpy(to, body->bytes + body->at, len);
@@ -124,38 +127,38 @@ static int prepare_body(struct gb_origin_fill *fill, uint64_t length)
         bytes = gb_min(bytes, BODY_LEAST);
         gb_limits_take_anyway(limits, bytes);
     }
-    fill->body.bytes = malloc(bytes);
-    fill->body.capacity = bytes;
-    (void)curl_easy_setopt(fill->easy, CURLOPT_UPLOAD, 1L);
-    (void)curl_easy_setopt(fill->easy, CURLOPT_UPLOAD_BUFFERSIZE, (long)bytes);
-    (void)curl_easy_setopt(fill->easy, CURLOPT_INFILESIZE_LARGE,
+    fill->transfer.body.bytes = malloc(bytes);
+    fill->transfer.body.capacity = bytes;
+    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_UPLOAD, 1L);
+    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_UPLOAD_BUFFERSIZE, (long)bytes);
+    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_INFILESIZE_LARGE,
                            length > INT64_MAX ? (curl_off_t)-1 : (curl_off_t)length);
-    (void)curl_easy_setopt(fill->easy, CURLOPT_READFUNCTION, give_body);
-    (void)curl_easy_setopt(fill->easy, CURLOPT_READDATA, fill);
-    fill->body.ended = length == 0;
-    return fill->body.bytes != NULL ? GOBLIN_OK : -ENOMEM;
+    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_READFUNCTION, give_body);
+    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_READDATA, fill);
+    fill->transfer.body.ended = length == 0;
+    return fill->transfer.body.bytes != NULL ? GOBLIN_OK : -ENOMEM;
 }
 
 static void feed(struct gb_origin_fill *fill)
 {
-    if (fill->body.starved && fill->easy != NULL) {
-        fill->body.starved = false;
+    if (fill->transfer.body.starved && fill->transfer.easy != NULL) {
+        fill->transfer.body.starved = false;
         gb_origin_fill_progress(fill);
-        (void)curl_easy_pause(fill->easy, CURLPAUSE_CONT);
+        (void)curl_easy_pause(fill->transfer.easy, CURLPAUSE_CONT);
     }
 }
 
 bool gb_origin_refuses_body(const struct gb_origin_follower *follower)
 {
-    return follower->fill->head_over && follower->fill->status >= 300;
+    return gb_origin_has_head(follower->fill) && follower->fill->head.cache.status >= 300;
 }
 
 size_t gb_origin_send(struct gb_origin_follower *follower, const void *data, size_t len)
 {
     struct gb_origin_fill *fill = follower->fill;
-    struct gb_origin_body *body = &fill->body;
+    struct gb_origin_body *body = &fill->transfer.body;
     /* After a refusal libcurl sends no more. */
-    if (fill->easy == NULL || gb_origin_refuses_body(follower)) {
+    if (fill->transfer.easy == NULL || gb_origin_refuses_body(follower)) {
         return len;
     }
     len = gb_min(len, body->capacity - body->len);
@@ -173,7 +176,7 @@ size_t gb_origin_send(struct gb_origin_follower *follower, const void *data, siz
 
 void gb_origin_send_end(struct gb_origin_follower *follower)
 {
-    follower->fill->body.ended = true;
+    follower->fill->transfer.body.ended = true;
     feed(follower->fill);
 }
 
@@ -191,17 +194,18 @@ static int before_sending(void *arg, char *peer, char *local, int peer_port, int
     (void)local;
     (void)peer_port;
     (void)local_port;
-    if (!fill->attempt.sent) {
-        fill->attempt.sent = true;
+    if (!fill->transfer.attempt.sent) {
+        fill->transfer.attempt.sent = true;
         return CURL_PREREQFUNC_OK;
     }
     long sent_bytes = 1;
-    fill->attempt.plain = false;
-    (void)curl_easy_getinfo(fill->easy, CURLINFO_REQUEST_SIZE, &sent_bytes);
+    fill->transfer.attempt.plain = false;
+    (void)curl_easy_getinfo(fill->transfer.easy, CURLINFO_REQUEST_SIZE, &sent_bytes);
     if (sent_bytes == 0) {
-        (void)curl_easy_setopt(fill->easy, CURLOPT_FRESH_CONNECT, 1L);
+        (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FRESH_CONNECT, 1L);
     }
-    return sent_bytes > 0 && fill->attempt.once ? CURL_PREREQFUNC_ABORT : CURL_PREREQFUNC_OK;
+    return sent_bytes > 0 && fill->transfer.attempt.once ? CURL_PREREQFUNC_ABORT
+                                                         : CURL_PREREQFUNC_OK;
 }
 
 /* libcurl keeps the certificates of a file for a loop's later connections, but only if it is given
@@ -248,7 +252,7 @@ static int set_target(struct gb_origin_fill *fill, const char *path)
     const char *front = origin->base;
     CURLoption option = CURLOPT_URL;
     if (origin->options.proxy) {
-        if (curl_easy_setopt(fill->easy, CURLOPT_URL, origin->base) != CURLE_OK) {
+        if (curl_easy_setopt(fill->transfer.easy, CURLOPT_URL, origin->base) != CURLE_OK) {
             return -ENOMEM;
         }
         front = strcmp(path, "*") == 0 ? "" : gb_origin_url_path(gb_origin_base(origin)).at;
@@ -258,7 +262,7 @@ static int set_target(struct gb_origin_fill *fill, const char *path)
     if (asprintf(&text, "%s%s", front, path) < 0) {
         return -ENOMEM;
     }
-    CURLcode code = curl_easy_setopt(fill->easy, option, text);
+    CURLcode code = curl_easy_setopt(fill->transfer.easy, option, text);
     free(text);
     return code == CURLE_OK ? GOBLIN_OK : -ENOMEM;
 }
@@ -282,8 +286,8 @@ static CURL *take_handle(struct gb_origin_loop *at)
 
 int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origin_ask *ask)
 {
-    fill->easy = take_handle(fill->at);
-    int rc = fill->easy == NULL ? -ENOMEM : add_fields(fill, ask);
+    fill->transfer.easy = take_handle(fill->at);
+    int rc = fill->transfer.easy == NULL ? -ENOMEM : add_fields(fill, ask);
     rc = rc < 0 ? rc : set_target(fill, ask->path);
     if (rc >= 0 && ask->has_body) {
         rc = prepare_body(fill, ask->body_bytes);
@@ -291,16 +295,16 @@ int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origi
     if (rc < 0) {
         return rc;
     }
-    fill->attempt.once = ask->unsafe;
-    fill->attempt.socket = CURL_SOCKET_BAD;
-    fill->attempt.plain = ask->method == NULL && ask->role != GB_ORIGIN_ROLE_HEAD;
-    (void)curl_easy_setopt(fill->easy, CURLOPT_HTTPHEADER, fill->fields);
-    (void)curl_easy_setopt(fill->easy, CURLOPT_BUFFERSIZE,
-                           fill->window != NULL ? PAGE_RECEIVE_BYTES : RECEIVE_BYTES);
+    fill->transfer.attempt.once = ask->unsafe;
+    fill->transfer.attempt.socket = CURL_SOCKET_BAD;
+    fill->transfer.attempt.plain = ask->method == NULL && ask->role != GB_ORIGIN_ROLE_HEAD;
+    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_HTTPHEADER, fill->transfer.fields);
+    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_BUFFERSIZE,
+                           fill->window.bytes != NULL ? PAGE_RECEIVE_BYTES : RECEIVE_BYTES);
     if (strcmp(gb_origin_method(ask), "HEAD") == 0) {
-        (void)curl_easy_setopt(fill->easy, CURLOPT_NOBODY, 1L);
-    } else if (ask->method != NULL &&
-               curl_easy_setopt(fill->easy, CURLOPT_CUSTOMREQUEST, ask->method) != CURLE_OK) {
+        (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_NOBODY, 1L);
+    } else if (ask->method != NULL && curl_easy_setopt(fill->transfer.easy, CURLOPT_CUSTOMREQUEST,
+                                                       ask->method) != CURLE_OK) {
         return -ENOMEM;
     }
     return GOBLIN_OK;
@@ -309,25 +313,25 @@ int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origi
 void gb_origin_request_close(struct gb_origin_fill *fill)
 {
     struct gb_origin_spare_handles *spare = &fill->at->spare;
-    (void)curl_multi_remove_handle(fill->at->multi, fill->easy);
-    if (fill->attempt.plain && fill->complete &&
+    (void)curl_multi_remove_handle(fill->at->multi, fill->transfer.easy);
+    if (fill->transfer.attempt.plain && fill->window.flow == GB_ORIGIN_FLOW_COMPLETE &&
         spare->count < sizeof(spare->handles) / sizeof(spare->handles[0])) {
-        (void)curl_easy_setopt(fill->easy, CURLOPT_ERRORBUFFER, NULL);
-        (void)curl_easy_setopt(fill->easy, CURLOPT_PRIVATE, NULL);
-        spare->handles[spare->count++] = fill->easy;
+        (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_ERRORBUFFER, NULL);
+        (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_PRIVATE, NULL);
+        spare->handles[spare->count++] = fill->transfer.easy;
     } else {
-        curl_easy_cleanup(fill->easy);
+        curl_easy_cleanup(fill->transfer.easy);
     }
-    fill->easy = NULL;
-    gb_origin_loop_watch_idle(fill->at, fill->attempt.socket);
+    fill->transfer.easy = NULL;
+    gb_origin_loop_watch_idle(fill->at, fill->transfer.attempt.socket);
 }
 
 void gb_origin_request_move(struct gb_origin_fill *to, struct gb_origin_fill *from)
 {
-    to->easy = from->easy;
-    to->fields = from->fields;
-    to->attempt.socket = from->attempt.socket;
-    from->easy = NULL;
-    from->fields = NULL;
+    to->transfer.easy = from->transfer.easy;
+    to->transfer.fields = from->transfer.fields;
+    to->transfer.attempt.socket = from->transfer.attempt.socket;
+    from->transfer.easy = NULL;
+    from->transfer.fields = NULL;
     gb_origin_fill_attach(to);
 }

@@ -39,7 +39,8 @@ void gb_origin_s3_limit(const struct gb_origin_options *options, struct gb_cache
 
 static size_t bucket_len(const struct gb_origin_fill *fill)
 {
-    return gb_s3_target_bucket_len((struct gb_http_text){(const char *)fill->base, fill->base_len});
+    return gb_s3_target_bucket_len(
+        (struct gb_http_text){fill->request.base.data, fill->request.base.len});
 }
 
 /* Any write to a bucket but creating it may change its objects, or who may read them. */
@@ -47,9 +48,9 @@ void gb_origin_s3_begin_write(struct gb_origin_fill *fill, const struct gb_origi
 {
     struct gb_origin_s3_write *write = &fill->s3;
     const char *query = strchrnul(ask->path, '?');
-    if (fill->base_len > bucket_len(fill) + 1) {
+    if (fill->request.base.len > bucket_len(fill) + 1) {
         write->scope = GB_ORIGIN_S3_OBJECT;
-    } else if (fill->base_len < GOBLIN_KEY_MAX &&
+    } else if (fill->request.base.len < GOBLIN_KEY_MAX &&
                (query[0] != '\0' || strcmp(ask->method, "PUT") != 0)) {
         write->scope = GB_ORIGIN_S3_BUCKET;
     }
@@ -73,14 +74,15 @@ void gb_origin_s3_note_body(struct gb_origin_fill *fill, const void *data, size_
 
 bool gb_origin_s3_is_pending(const struct gb_origin_fill *fill)
 {
-    return fill->s3.scope != GB_ORIGIN_S3_NOTHING && (fill->unsafe || fill->purges > 0);
+    return fill->s3.scope != GB_ORIGIN_S3_NOTHING &&
+           (fill->invalidation == GB_ORIGIN_INVALIDATION_DUE || fill->purges > 0);
 }
 
 /* Writes "/bucket/", and returns its length. */
 static size_t write_prefix(const struct gb_origin_fill *fill, char key[GOBLIN_KEY_MAX])
 {
     size_t len = bucket_len(fill);
-    memcpy(key, fill->base, len);
+    memcpy(key, fill->request.base.data, len);
     key[len] = '/';
     return len + 1;
 }
@@ -139,18 +141,21 @@ static void begin_bucket_purge(struct gb_job *job)
 void gb_origin_s3_invalidate(struct gb_origin_fill *fill)
 {
     struct gb_origin_s3_write *write = &fill->s3;
-    bool refused = fill->head_over && fill->status >= 400 && fill->status < 500;
-    bool bodiless = fill->head.length == 0 || fill->status == 204;
-    bool cut_short = !fill->head_over && fill->body.bytes != NULL && !fill->body.ended;
-    if (!fill->unsafe || !(fill->ending || bodiless || refused)) {
+    bool refused =
+        gb_origin_has_head(fill) && fill->head.cache.status >= 400 && fill->head.cache.status < 500;
+    bool bodiless = fill->head.length == 0 || fill->head.cache.status == 204;
+    bool cut_short = !gb_origin_has_head(fill) && fill->transfer.body.bytes != NULL &&
+                     !fill->transfer.body.ended;
+    if (fill->invalidation != GB_ORIGIN_INVALIDATION_DUE ||
+        !(fill->phase != GB_ORIGIN_PHASE_TRANSFER || bodiless || refused)) {
         return;
     }
-    fill->unsafe = false;
-    if (refused || !fill->attempt.sent) {
+    fill->invalidation = GB_ORIGIN_INVALIDATION_NONE;
+    if (refused || !fill->transfer.attempt.sent) {
         return;
     }
     if (write->scope == GB_ORIGIN_S3_OBJECT) {
-        gb_origin_update_purge(fill, (struct goblin_slice){fill->base, fill->base_len}, 0);
+        gb_origin_update_purge(fill, fill->request.base, 0);
     } else if (write->scope == GB_ORIGIN_S3_BUCKET && !cut_short &&
                !gb_s3_batch_parse((struct gb_http_text){write->batch, write->batch_len}, purge_key,
                                   fill)) {
