@@ -24,7 +24,7 @@ void gb_http_object_clear(struct gb_http_object *object)
     *object = (struct gb_http_object){.modified_ms = -1};
 }
 
-/* If the object is an origin's, gives it that response's status and entity tag, and returns true. */
+/* Takes the status and entity tag from a cached response. False: the object is not one. */
 static bool describe_cached(struct gb_http_object *object)
 {
     struct gb_origin_kept kept;

@@ -77,20 +77,23 @@ static enum gb_http_outcome begin_asking(struct gb_http_conn *conn)
     }
     struct gb_http_origin *origin = conn->request.origin;
     const struct goblin_slice base = {conn->request.key, origin->base_len};
-    bool has_record = origin->has_kept && origin->kept.record.id != 0;
+    bool has_record =
+        origin->stored.state == GB_HTTP_STORED_STALE && origin->stored.kept.record.id != 0;
     if (!has_record && gb_http_pages_are_usable(conn) &&
         gb_origin_is_unpaged(conn->http->origin, base, conn->http->loop->now_ms)) {
         origin->paging = GB_HTTP_PAGING_OFF;
     }
     bool may_record = gb_http_pages_are_usable(conn) && conn->request.fields.range.at == NULL;
     if (conn->request.method == GB_HTTP_HEAD && gb_origin_is_proxy(conn->http->origin) &&
-        ((!origin->has_kept && !may_record) || !gb_http_origin_may_widen(conn))) {
-        origin->has_kept = origin->whole = false;
-        origin->passes = origin->alone = origin->unstored = true;
+        ((origin->stored.state != GB_HTTP_STORED_STALE && !may_record) ||
+         !gb_http_origin_may_widen(conn))) {
+        origin->stored.state = GB_HTTP_STORED_NONE;
+        origin->scope = GB_HTTP_SCOPE_CLIENT;
+        origin->use = GB_HTTP_CACHE_PASS;
     }
     int rc = gb_http_origin_ask(conn);
     if (rc == -EAGAIN) {
-        origin->whole = false;
+        origin->scope = GB_HTTP_SCOPE_CLIENT;
         gb_http_suspend(conn);
         gb_http_resume_after(conn, GB_HTTP_PAGES_WAIT_MS);
         return GB_HTTP_PENDING;
@@ -102,13 +105,13 @@ static enum gb_http_outcome miss(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     conn->request.tier = GB_METRICS_TIER_miss;
-    origin->has_kept = origin->validated = false;
+    origin->stored.state = GB_HTTP_STORED_NONE;
     if (conn->request.fields.cache_control.only_if_cached) {
         return gb_http_answer_text(conn, 504, "not in the cache");
     }
-    origin->forward = origin->unkept            ? "bypass"
-                      : origin->variant.len > 0 ? "vary-miss"
-                                                : "uri-miss";
+    origin->status.forward = origin->use >= GB_HTTP_CACHE_BYPASS ? "bypass"
+                             : origin->variant.len > 0           ? "vary-miss"
+                                                                 : "uri-miss";
     return begin_asking(conn);
 }
 
@@ -116,16 +119,16 @@ static enum gb_http_outcome miss(struct gb_http_conn *conn)
 
 static int remember(struct gb_http_origin *origin, struct goblin_slice meta, int64_t expires_ms)
 {
-    free(origin->meta);
-    origin->has_kept = false;
-    origin->meta_len = meta.len;
-    origin->meta = malloc(meta.len + 1);
-    if (origin->meta == NULL) {
+    free(origin->stored.meta);
+    origin->stored.state = GB_HTTP_STORED_NONE;
+    origin->stored.meta_len = meta.len;
+    origin->stored.meta = malloc(meta.len + 1);
+    if (origin->stored.meta == NULL) {
         return -ENOMEM;
     }
-    memcpy(origin->meta, meta.data, meta.len);
-    gb_origin_kept_read(&origin->kept, origin->meta, meta.len, expires_ms);
-    origin->has_kept = true;
+    memcpy(origin->stored.meta, meta.data, meta.len);
+    gb_origin_kept_read(&origin->stored.kept, origin->stored.meta, meta.len, expires_ms);
+    origin->stored.state = GB_HTTP_STORED_STALE;
     return GOBLIN_OK;
 }
 
@@ -139,7 +142,7 @@ static int remember_stale(struct gb_http_conn *conn)
 
 static enum gb_http_outcome serve(struct gb_http_conn *conn)
 {
-    conn->request.origin->serves = true;
+    conn->request.origin->phase = GB_HTTP_ORIGIN_SERVE;
     return conn->request.look.object.record.id != 0 ? gb_http_pages_serve(conn)
                                                     : gb_http_get(conn, NULL);
 }
@@ -150,23 +153,26 @@ static enum gb_http_outcome serve_stale(struct gb_http_conn *conn)
     return serve(conn);
 }
 
-/* Fetches or validates the whole object without this client, who goes on as before. */
+/* Fetches or validates the whole object in the background. The client's request is unaffected. */
 static void ask_behind(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     struct gb_origin_follower *own = origin->follower;
-    bool alone = origin->alone;
-    bool whole = origin->whole;
+    const enum gb_http_cache_use use = origin->use;
+    const enum gb_http_origin_scope scope = origin->scope;
+    if (use >= GB_HTTP_CACHE_UNSTORED) {
+        return;
+    }
     origin->follower = NULL;
-    origin->whole = true;
-    origin->alone = false;
-    if (!origin->unstored && gb_http_origin_ask(conn) >= 0) {
+    origin->scope = GB_HTTP_SCOPE_WHOLE;
+    origin->use = GB_HTTP_CACHE_SHARED;
+    if (gb_http_origin_ask(conn) >= 0) {
         gb_origin_set_background(origin->follower);
         gb_http_origin_leave(origin);
     }
     origin->follower = own;
-    origin->whole = whole;
-    origin->alone = alone;
+    origin->scope = scope;
+    origin->use = use;
 }
 
 /* Which object is meant depends on the request. `marker` may be NULL: then it is not stored. */
@@ -181,17 +187,16 @@ static enum gb_http_outcome choose_variant(struct gb_http_conn *conn, struct gb_
         return gb_http_answer_fault(conn, rc);
     }
     request->key_len = origin->base_len;
-    if (!gb_origin_select(vary, origin->lines, old, &origin->variant)) {
-        origin->alone = true;
+    if (!gb_origin_select(vary, origin->headers.lines, old, &origin->variant)) {
+        gb_http_origin_restrict(origin, GB_HTTP_CACHE_ALONE);
         return miss(conn);
     }
     request->key_len =
         old ? gb_origin_old_variant_key(request->key, origin->base_len, &origin->variant)
             : gb_origin_variant_key(request->key, origin->base_len, origin->variant.bytes);
-    origin->version = 0;
-    origin->anew = true;
-    origin->unlisted =
-        !old && (marker == NULL || !gb_origin_kept_lists(marker, origin->variant.bytes));
+    origin->stored.version = 0;
+    bool listed = old || (marker != NULL && gb_origin_kept_lists(marker, origin->variant.bytes));
+    origin->phase = listed ? GB_HTTP_ORIGIN_DISCARD : GB_HTTP_ORIGIN_UNLISTED;
     return again(conn);
 }
 
@@ -223,7 +228,7 @@ static enum gb_http_outcome judge(struct gb_http_conn *conn, const struct gb_ori
 {
     struct gb_http_origin *origin = conn->request.origin;
     int64_t now_s = conn->http->loop->wall_ms / 1000;
-    if (origin->stand_in == origin->version) {
+    if (origin->stored.stand_in == origin->stored.version) {
         return serve_stale(conn);
     }
     switch (gb_cache_control_use(&kept->cache, &conn->request.fields.cache_control, now_s)) {
@@ -243,10 +248,10 @@ static enum gb_http_outcome judge(struct gb_http_conn *conn, const struct gb_ori
         break;
     }
     conn->request.tier = GB_METRICS_TIER_miss;
-    origin->forward = gb_cache_control_age(&kept->cache, now_s) < kept->lifetime_s &&
-                              !kept->cache.control.no_cache
-                          ? "request"
-                          : "stale";
+    origin->status.forward = gb_cache_control_age(&kept->cache, now_s) < kept->lifetime_s &&
+                                     !kept->cache.control.no_cache
+                                 ? "request"
+                                 : "stale";
     if (remember_stale(conn) < 0) {
         return gb_http_answer_fault(conn, -ENOMEM);
     }
@@ -259,8 +264,9 @@ static enum gb_http_outcome serve_validated(struct gb_http_conn *conn)
     const struct gb_http_origin *origin = conn->request.origin;
     struct gb_http_object *object = &conn->request.look.object;
     struct goblin_info info = object->info;
-    info.expires_ms = (origin->kept.birth_s + origin->kept.kept_s) * 1000;
-    gb_http_object_fill(object, &info, (struct goblin_slice){origin->meta, origin->meta_len});
+    info.expires_ms = (origin->stored.kept.birth_s + origin->stored.kept.kept_s) * 1000;
+    gb_http_object_fill(object, &info,
+                        (struct goblin_slice){origin->stored.meta, origin->stored.meta_len});
     return object->meta != NULL ? serve(conn) : gb_http_answer_fault(conn, -ENOMEM);
 }
 
@@ -275,20 +281,23 @@ static enum gb_http_outcome decide(struct gb_http_conn *conn)
         return gb_http_answer_read_error(conn, conn->request.look.result);
     }
     if (conn->request.look.result != GOBLIN_OK) {
-        origin->version = 0;
+        origin->stored.version = 0;
         return miss(conn);
     }
-    if (origin->validated && object->info.version == origin->version) {
+    if (origin->stored.state == GB_HTTP_STORED_VALIDATED &&
+        object->info.version == origin->stored.version) {
         return serve_validated(conn);
     }
-    origin->validated = false;
+    if (origin->stored.state == GB_HTTP_STORED_VALIDATED) {
+        origin->stored.state = GB_HTTP_STORED_NONE;
+    }
     if (object->is_origins && (object->info.flags & GB_ORIGIN_HEAD_APART) != 0 &&
         !gb_http_origin_fetch_head(conn)) {
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
     }
     gb_origin_kept_read(&kept, object->meta, object->info.meta_len, object->info.expires_ms);
-    origin->version = object->info.version;
+    origin->stored.version = object->info.version;
     if (kept.is_vary && origin->variant.len == 0) {
         return choose_variant(conn, kept.vary, &kept);
     }
@@ -303,8 +312,9 @@ static enum gb_http_outcome decide(struct gb_http_conn *conn)
     }
     if (kept.record.id != 0 && !gb_http_pages_are_usable(conn)) {
         /* The pages stay for other requests, unless paging is off altogether. */
-        origin->unstored |= gb_origin_options(conn->http->origin)->page_bytes > 0;
-        origin->alone |= origin->unstored;
+        if (gb_origin_options(conn->http->origin)->page_bytes > 0) {
+            gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSTORED);
+        }
         return miss(conn);
     }
     gb_origin_s3_limit(gb_origin_options(conn->http->origin), &kept.cache);
@@ -318,10 +328,10 @@ static bool stale_will_do(const struct gb_http_conn *conn, bool offline)
     const struct gb_http_origin *origin = conn->request.origin;
     const struct gb_cache_control *request = &conn->request.fields.cache_control;
     int64_t now_s = conn->http->loop->wall_ms / 1000;
-    return origin->has_kept && origin->stand_in == 0 &&
-           (gb_cache_control_use_on_error(&origin->kept.cache, request, now_s) ||
+    return origin->stored.state == GB_HTTP_STORED_STALE && origin->stored.stand_in == 0 &&
+           (gb_cache_control_use_on_error(&origin->stored.kept.cache, request, now_s) ||
             (offline && gb_origin_is_proxy(conn->http->origin) &&
-             gb_cache_control_use_offline(&origin->kept.cache, request, now_s)));
+             gb_cache_control_use_offline(&origin->stored.kept.cache, request, now_s)));
 }
 
 static enum gb_http_outcome look_again(struct gb_http_conn *conn)
@@ -333,18 +343,25 @@ static enum gb_http_outcome look_again(struct gb_http_conn *conn)
 static enum gb_http_outcome ask_alone(struct gb_http_conn *conn)
 {
     gb_http_origin_leave(conn->request.origin);
-    conn->request.origin->alone = true;
-    conn->request.origin->whole = false;
+    gb_http_origin_restrict(conn->request.origin, GB_HTTP_CACHE_ALONE);
+    conn->request.origin->scope = GB_HTTP_SCOPE_CLIENT;
     return begin_asking(conn);
+}
+
+static void count_try(struct gb_http_origin *origin)
+{
+    if (++origin->tries >= TRIES_MOST) {
+        gb_http_origin_restrict(origin, GB_HTTP_CACHE_ALONE);
+    }
 }
 
 /* From the key without a variant. */
 static enum gb_http_outcome start_over(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
-    origin->alone = origin->alone || ++origin->tries >= TRIES_MOST;
+    count_try(origin);
     origin->variant.len = 0;
-    origin->unlisted = false;
+    origin->phase = GB_HTTP_ORIGIN_DISCARD;
     conn->request.key_len = origin->base_len;
     return look_again(conn);
 }
@@ -352,7 +369,7 @@ static enum gb_http_outcome start_over(struct gb_http_conn *conn)
 /* Another response may have taken the stale one's place by the time that it is looked up. */
 static enum gb_http_outcome fall_back(struct gb_http_conn *conn)
 {
-    conn->request.origin->stand_in = conn->request.origin->version;
+    conn->request.origin->stored.stand_in = conn->request.origin->stored.version;
     return look_again(conn);
 }
 
@@ -366,7 +383,7 @@ static bool is_ours(const struct gb_http_origin *origin, const struct gb_origin_
 {
     struct gb_origin_variant own;
     return facts->variant.len == 0 ||
-           (gb_origin_select(facts->vary, origin->lines, false, &own) &&
+           (gb_origin_select(facts->vary, origin->headers.lines, false, &own) &&
             gb_http_text_equal((struct gb_http_text){own.bytes, own.len}, facts->variant));
 }
 
@@ -395,8 +412,8 @@ static bool is_far(const struct gb_http_conn *conn, const struct gb_origin_facts
 {
     const struct gb_origin_head *head = gb_origin_head(conn->request.origin->follower);
     struct gb_http_ranges ranges;
-    if (conn->request.origin->range.len == 0 || head->cache.status != 200 || facts->unranged ||
-        facts->whole ||
+    if (conn->request.origin->headers.range.len == 0 || head->cache.status != 200 ||
+        facts->unranged || facts->whole ||
         gb_http_text_same_name(conn->request.fields.range, GB_HTTP_TEXT("bytes=0-")) ||
         gb_http_text_same_name(gb_origin_head_find(head->lines, GB_HTTP_TEXT("Accept-Ranges")),
                                GB_HTTP_TEXT("none"))) {
@@ -416,25 +433,23 @@ static void fetch_whole(struct gb_http_conn *conn, const struct gb_origin_facts 
     struct gb_http_origin *origin = request->origin;
     unsigned char key[GOBLIN_KEY_MAX + GB_ORIGIN_KEY_MORE];
     struct goblin_info info;
-    if (origin->fetched_whole || !gb_origin_would_keep(origin->follower) ||
-        !gb_http_origin_may_widen(conn)) {
+    if (!gb_origin_would_keep(origin->follower) || !gb_http_origin_may_widen(conn)) {
         return;
     }
     memcpy(key, request->key, request->key_len);
     size_t len = facts->variant.len == 0
                      ? request->key_len
                      : gb_origin_variant_key(key, origin->base_len, facts->variant.at);
-    bool had_kept = origin->has_kept;
-    origin->fetched_whole = true;
+    const enum gb_http_stored_state stored = origin->stored.state;
     origin->paging = GB_HTTP_PAGING_OFF;
-    origin->has_kept = false; /* the range has replaced it */
+    origin->stored.state = GB_HTTP_STORED_NONE; /* the range has replaced it */
     if (gb_backend_stat(conn->http->loop, (struct goblin_slice){key, len}, &info) != GOBLIN_OK) {
-        origin->version = 0;
+        origin->stored.version = 0;
         ask_behind(conn);
-    } else if (origin->unlisted || info.version == origin->version) {
+    } else if (origin->phase == GB_HTTP_ORIGIN_UNLISTED || info.version == origin->stored.version) {
         ask_behind(conn);
     }
-    origin->has_kept = had_kept;
+    origin->stored.state = stored;
 }
 
 /* It is as good as stored, and revalidating it costs less than fetching it again. */
@@ -454,8 +469,8 @@ static enum gb_http_outcome serve_record(struct gb_http_conn *conn,
     struct gb_http_request *request = &conn->request;
     struct gb_http_origin *origin = request->origin;
     if (!facts->keeps || !gb_http_pages_are_usable(conn)) {
-        origin->unstored = true;
-        origin->has_kept = false;
+        gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSTORED);
+        origin->stored.state = GB_HTTP_STORED_NONE;
         return ask_alone(conn);
     }
     /* Then the client's next request finds it, and a change can delete it. */
@@ -469,8 +484,8 @@ static enum gb_http_outcome serve_record(struct gb_http_conn *conn,
             : gb_origin_variant_key(request->key, origin->base_len, facts->variant.at);
     gb_http_object_fill(&request->look.object,
                         &(struct goblin_info){.expires_ms = facts->expires_ms}, facts->meta);
-    origin->stores = true;
-    origin->collapsed = !facts->first;
+    origin->status.stored = true;
+    origin->status.collapsed = !facts->first;
     gb_http_origin_leave(origin);
     return request->look.object.meta != NULL ? serve(conn) : gb_http_answer_fault(conn, -ENOMEM);
 }
@@ -490,14 +505,14 @@ static enum gb_http_outcome answered(struct gb_http_conn *conn)
     struct gb_http_origin *origin = conn->request.origin;
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
     int status = gb_origin_head(origin->follower)->cache.status;
-    origin->forward_status = status;
+    origin->status.forward_status = status;
     if (is_error(status) && stale_will_do(conn, false)) {
         return fall_back(conn);
     }
     if (!facts.first && !is_ours(origin, &facts)) {
         struct gb_origin_follower *others = origin->follower;
         origin->follower = NULL;
-        origin->alone = ++origin->tries >= TRIES_MOST;
+        count_try(origin);
         enum gb_http_outcome result = choose_variant(conn, facts.vary, NULL);
         gb_origin_leave(others);
         return result;
@@ -514,13 +529,14 @@ static enum gb_http_outcome answered(struct gb_http_conn *conn)
         bool by_head = facts.role == GB_ORIGIN_ROLE_HEAD;
         origin->paging = by_head && origin->paging == GB_HTTP_PAGING_ON ? GB_HTTP_PAGING_BY_GET
                                                                         : GB_HTTP_PAGING_OFF;
-        origin->has_kept =
-            origin->has_kept && status >= 400 && origin->paging != GB_HTTP_PAGING_OFF;
+        if (status < 400 || origin->paging == GB_HTTP_PAGING_OFF) {
+            origin->stored.state = GB_HTTP_STORED_NONE;
+        }
         return ask_alone(conn);
     }
-    if ((!facts.first || origin->whole) && is_far(conn, &facts)) {
-        origin->unstored = true;
-        origin->has_kept = false;
+    if ((!facts.first || origin->scope == GB_HTTP_SCOPE_WHOLE) && is_far(conn, &facts)) {
+        gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSTORED);
+        origin->stored.state = GB_HTTP_STORED_NONE;
         return ask_alone(conn);
     }
     if (status == 206 || status == 304 || gb_origin_head(origin->follower)->partial) {
@@ -543,15 +559,17 @@ static enum gb_http_outcome validated(struct gb_http_conn *conn)
         !(is_ours(origin, &facts) && applies(conn, &kept) && is_usable(conn, &kept.cache))) {
         return ask_alone(conn);
     }
-    origin->validated = remember(origin, facts.meta, facts.expires_ms) >= 0;
-    origin->version = facts.version;
-    origin->forward_status = 304;
-    origin->collapsed = !facts.first;
-    origin->alone = origin->alone || ++origin->tries >= TRIES_MOST;
-    origin->has_kept = origin->unlisted = false;
+    if (remember(origin, facts.meta, facts.expires_ms) >= 0) {
+        origin->stored.state = GB_HTTP_STORED_VALIDATED;
+    }
+    origin->stored.version = facts.version;
+    origin->status.forward_status = 304;
+    origin->status.collapsed = !facts.first;
+    count_try(origin);
+    origin->phase = GB_HTTP_ORIGIN_RESOLVE;
     if (facts.first && head->sets_cookie) {
-        free(origin->cookies);
-        origin->cookies = strndup(head->lines.at, head->lines.len);
+        free(origin->stored.cookies);
+        origin->stored.cookies = strndup(head->lines.at, head->lines.len);
     }
     return look_again(conn);
 }
@@ -566,7 +584,7 @@ static enum gb_http_outcome refused(struct gb_http_conn *conn)
     if (!gb_origin_may_regroup(origin->follower, origin->client.has_cookie)) {
         return ask_alone(conn);
     }
-    origin->whole = gb_http_origin_may_widen(conn);
+    origin->scope = gb_http_origin_may_widen(conn) ? GB_HTTP_SCOPE_WHOLE : GB_HTTP_SCOPE_CLIENT;
     return start_over(conn);
 }
 
@@ -580,8 +598,8 @@ static enum gb_http_outcome follow(struct gb_http_conn *conn)
     case GB_ORIGIN_ANSWERED:
         return answered(conn);
     case GB_ORIGIN_GONE:
-        origin->has_kept = false;
-        origin->version = 0;
+        origin->stored.state = GB_HTTP_STORED_NONE;
+        origin->stored.version = 0;
         return ask_alone(conn);
     case GB_ORIGIN_REFUSED:
         return refused(conn);
@@ -600,17 +618,19 @@ static enum gb_http_outcome step(struct gb_http_conn *conn, struct gb_http_input
 {
     struct gb_http_origin *origin = conn->request.origin;
     (void)input;
-    if (origin->serves) {
+    if (origin->phase == GB_HTTP_ORIGIN_SERVE) {
         return serve(conn);
     }
-    if (origin->anew && !forget(conn)) {
-        return GB_HTTP_PENDING;
+    if (origin->phase == GB_HTTP_ORIGIN_DISCARD) {
+        if (!forget(conn)) {
+            return GB_HTTP_PENDING;
+        }
+        origin->phase = GB_HTTP_ORIGIN_RESOLVE;
     }
-    origin->anew = false;
     if (origin->follower != NULL) {
         return follow(conn);
     }
-    if (origin->unkept || origin->unlisted) {
+    if (origin->use >= GB_HTTP_CACHE_BYPASS || origin->phase == GB_HTTP_ORIGIN_UNLISTED) {
         return miss(conn);
     }
     if (!gb_http_look(conn, gb_http_wants_body(conn))) {
@@ -622,7 +642,7 @@ static enum gb_http_outcome step(struct gb_http_conn *conn, struct gb_http_input
 
 enum gb_http_outcome gb_http_origin_again(struct gb_http_conn *conn)
 {
-    conn->request.origin->serves = false;
+    conn->request.origin->phase = GB_HTTP_ORIGIN_RESOLVE;
     gb_http_origin_drop_head(conn->request.origin);
     return again(conn);
 }
@@ -633,10 +653,11 @@ enum gb_http_outcome gb_http_origin_restart(struct gb_http_conn *conn)
     origin->paging =
         origin->paging < GB_HTTP_PAGING_RESTARTED ? GB_HTTP_PAGING_RESTARTED : GB_HTTP_PAGING_OFF;
     if (origin->paging == GB_HTTP_PAGING_OFF) {
-        origin->unkept = origin->unstored = origin->alone = true;
+        gb_http_origin_restrict(origin, GB_HTTP_CACHE_BYPASS);
     }
-    origin->serves = origin->whole = origin->validated = origin->stores = false;
-    origin->anew = true;
+    origin->scope = GB_HTTP_SCOPE_CLIENT;
+    origin->stored.state = GB_HTTP_STORED_NONE;
+    origin->status.stored = false;
     conn->request.status = 0;
     return start_over(conn);
 }

@@ -1,7 +1,8 @@
 /*
  * Requests that an origin answers.
  *
- *     http_origin_request.c  their keys, and the fields that go to the origin
+ *     http_origin_request.c  their keys, and starting a fetch
+ *     http_origin_headers.c  the headers that go to the origin
  *     http_origin.c          GET and HEAD: the store, the origin, or both
  *     http_origin_answer.c   answers with what the origin sends
  *     http_origin_fields.c   the origin's fields in an answer
@@ -22,58 +23,121 @@
 
 struct gb_http_origin_apart;
 
-/* Who asks, as far as the origin learns it. */
+/* What the request reveals about its client. */
 struct gb_http_origin_client {
     enum gb_origin_signed signs;
+    bool authorized; /* its Authorization header is for the origin */
     bool has_cookie;
     bool bypasses; /* has a cookie of --bypass-cookie */
 };
 
-struct gb_http_origin {
-    struct gb_http_origin_client client;
-    struct gb_origin_follower *follower;
-    struct gb_http_pages *pages; /* owned; NULL: no record is being served */
-    enum gb_http_paging paging;
-    struct gb_http_origin_apart *apart; /* is being read */
-    char *path;                         /* owned: of the origin's URL; made when it is needed */
-    char *fields;              /* owned: the next four lie in it; made when they are needed */
-    struct gb_http_text lines; /* see gb_origin_ask */
+/* The request's headers as the origin gets them, sorted as gb_origin_ask describes. */
+struct gb_http_origin_headers {
+    char *memory; /* owned: holds the texts; NULL until they are needed */
+    struct gb_http_text lines;
     struct gb_http_text extra;
     struct gb_http_text range;
     struct gb_http_text conditions;
-    size_t base_len;     /* of the request's key without a variant */
-    unsigned char *meta; /* owned: of the stale object, or as a 304 has updated it */
-    size_t meta_len;
-    struct gb_origin_kept kept; /* lies in it */
-    uint64_t version;           /* of what stands at the key; 0: nothing */
-    uint64_t stand_in;          /* the version that must do, since the origin has failed; 0: none */
-    char *cookies;              /* owned: the lines of a 304 to this very request */
-    const char *forward;        /* why the origin was asked, for Cache-Status; NULL: it was not */
-    int forward_status;         /* what it said; 0: nothing */
-    bool collapsed;
-    bool stores;
-    bool has_kept;
-    bool unlisted;  /* the variant is a miss whatever its key has */
-    bool has_head;  /* the look's object has the head that lay apart, or it cannot be had */
-    bool validated; /* the origin has said that `version` is good */
-    bool alone;
-    bool unstored;
-    bool unkept; /* the store is not asked either */
-    bool passes; /* nor is it a GET that could be cached: see gb_origin_ask */
-    bool authorized;
-    bool loops;      /* the request has been here before */
-    bool anew;       /* what was looked up is to be forgotten first */
-    bool serves;     /* what was looked up is the answer */
-    bool from_store; /* the rest of the body comes from there */
-    bool resumes;    /* asked a second time, for the rest of the body */
-    bool resumed;
-    bool whole;         /* the client's range and conditions are not sent */
-    bool fetched_whole; /* behind the client, who got a range */
-    unsigned tries;
-    uint64_t at;  /* next byte of the body */
-    uint64_t end; /* UINT64_MAX: nobody knows */
-    struct gb_origin_variant variant;
+    bool loops; /* Via names this server */
 };
+
+/* How far a request uses the cache. Each value includes the restrictions before it. */
+enum gb_http_cache_use {
+    GB_HTTP_CACHE_SHARED,
+    GB_HTTP_CACHE_ALONE,    /* its fetch is not shared with other requests */
+    GB_HTTP_CACHE_UNSTORED, /* its response is not stored */
+    GB_HTTP_CACHE_BYPASS,   /* the store is not searched */
+    GB_HTTP_CACHE_PASS,     /* it is forwarded as it came, with its method and body */
+};
+
+enum gb_http_origin_phase {
+    GB_HTTP_ORIGIN_RESOLVE,  /* looking up the key, or waiting for the origin */
+    GB_HTTP_ORIGIN_DISCARD,  /* the same, after dropping the previous lookup */
+    GB_HTTP_ORIGIN_UNLISTED, /* the marker does not list the variant, so it is a miss */
+    GB_HTTP_ORIGIN_SERVE,    /* look.object is the response */
+};
+
+/* What a fetch asks for. */
+enum gb_http_origin_scope {
+    GB_HTTP_SCOPE_CLIENT, /* with the client's range and conditions */
+    GB_HTTP_SCOPE_WHOLE,  /* without them; they are applied to the response */
+};
+
+enum gb_http_stored_state {
+    GB_HTTP_STORED_NONE,
+    GB_HTTP_STORED_STALE,     /* the next fetch revalidates it */
+    GB_HTTP_STORED_VALIDATED, /* a 304 has confirmed `version` */
+};
+
+/* The stored response that the request revalidates. */
+struct gb_http_origin_stored {
+    enum gb_http_stored_state state;
+    unsigned char *meta; /* owned: as it is stored, or as a 304 has updated it */
+    size_t meta_len;
+    struct gb_origin_kept kept; /* parsed from `meta` */
+    uint64_t version;           /* of the object at the key; 0: there is none */
+    uint64_t stand_in; /* the version to serve stale, since the origin has failed; 0: none */
+    char *cookies;     /* owned: the headers of a 304 to this request, if it sets cookies */
+};
+
+/* Headers that are stored apart from the look's object. */
+struct gb_http_origin_joined {
+    struct gb_http_origin_apart *pending; /* the read; NULL: none */
+    enum { GB_HTTP_APART_UNREAD, GB_HTTP_APART_READ } state;
+};
+
+/* The parameters of Cache-Status (RFC 9211). */
+struct gb_http_cache_status {
+    const char *forward; /* why the origin was asked; NULL: it was not */
+    int forward_status;  /* 0: none */
+    bool collapsed;
+    bool stored;
+};
+
+/* Where a relayed body comes from. */
+enum gb_http_relay_source {
+    GB_HTTP_RELAY_FILL,
+    GB_HTTP_RELAY_STORE,      /* the client fell behind the fill's window */
+    GB_HTTP_RELAY_REFETCHING, /* a second fetch, whose headers are awaited */
+    GB_HTTP_RELAY_REFETCHED,
+};
+
+struct gb_http_relay {
+    enum gb_http_relay_source source;
+    uint64_t at;  /* the next byte of the body */
+    uint64_t end; /* UINT64_MAX: unknown */
+};
+
+struct gb_http_origin {
+    struct gb_http_origin_client client;
+    struct gb_http_origin_headers headers;
+    char *path;      /* owned: of the origin's URL; NULL until it is needed */
+    size_t base_len; /* of the request's key without a variant */
+    enum gb_http_origin_phase phase;
+    enum gb_http_cache_use use;
+    enum gb_http_origin_scope scope;
+    enum gb_http_paging paging;
+    unsigned tries; /* how often it has started over */
+    struct gb_http_origin_stored stored;
+    struct gb_http_origin_joined joined;
+    struct gb_origin_follower *follower;
+    struct gb_http_relay relay;
+    struct gb_http_pages *pages; /* owned; NULL: no record is being served */
+    struct gb_http_cache_status status;
+    struct gb_origin_variant variant; /* last: its bytes are not zeroed */
+};
+
+/* Restricts the request's use of the cache at least so far. */
+static inline void gb_http_origin_restrict(struct gb_http_origin *origin,
+                                           enum gb_http_cache_use use)
+{
+    origin->use = use > origin->use ? use : origin->use;
+}
+
+/* ---- http_origin_headers.c ------------------------------------------------------------------ */
+
+/* Fills in `headers`, once. Errors: -ENOMEM, GOBLIN_EMETA. */
+int gb_http_origin_read_fields(struct gb_http_conn *conn);
 
 /* ---- http_origin_request.c ------------------------------------------------------------------ */
 
@@ -81,8 +145,6 @@ struct gb_http_origin {
 int gb_http_origin_key(struct gb_http_conn *conn);
 /* Gives a request whose key is made its `origin`. Errors: -ENOMEM. */
 int gb_http_origin_create(struct gb_http_conn *conn);
-/* Makes `lines` and its like, once. Errors: -ENOMEM, GOBLIN_EMETA. */
-int gb_http_origin_read_fields(struct gb_http_conn *conn);
 /* Whether a plain GET of the whole object may be sent in the request's name. */
 bool gb_http_origin_may_widen(const struct gb_http_conn *conn);
 /* Follows a fill. Errors: also -ELOOP for a request that has been here before. */

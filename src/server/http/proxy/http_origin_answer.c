@@ -35,8 +35,9 @@ static int go_to_store(struct gb_http_conn *conn)
     request->key_len = key.len;
     request->look.object.info.version = info.version;
     request->look.object.info.size = info.size;
-    const struct gb_http_range rest = {origin->at, gb_min(origin->end, info.size) - origin->at};
-    origin->from_store = true;
+    const struct gb_http_range rest = {origin->relay.at,
+                                       gb_min(origin->relay.end, info.size) - origin->relay.at};
+    origin->relay.source = GB_HTTP_RELAY_STORE;
     return gb_http_body_init(conn, &rest, 1, "");
 }
 
@@ -52,12 +53,14 @@ static bool fetch_again(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     const char *etag = conn->request.look.object.etag;
-    if (origin->resumed || etag[0] != '"') {
+    if (origin->relay.source != GB_HTTP_RELAY_FILL || etag[0] != '"') {
         return cut(conn);
     }
     gb_http_origin_leave(origin);
-    origin->alone = origin->unstored = origin->resumes = origin->resumed = origin->whole = true;
-    origin->has_kept = false;
+    gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSTORED);
+    origin->scope = GB_HTTP_SCOPE_WHOLE;
+    origin->relay.source = GB_HTTP_RELAY_REFETCHING;
+    origin->stored.state = GB_HTTP_STORED_NONE;
     if (gb_http_origin_ask(conn) < 0) {
         return cut(conn);
     }
@@ -80,7 +83,7 @@ static bool look_at_second(struct gb_http_conn *conn)
     case GB_ORIGIN_ASKING:
         return false;
     case GB_ORIGIN_ANSWERED:
-        origin->resumes = false;
+        origin->relay.source = GB_HTTP_RELAY_REFETCHED;
         return is_same(conn) || cut(conn);
     default:
         return cut(conn);
@@ -106,13 +109,13 @@ ssize_t gb_http_origin_relay(struct gb_http_conn *conn, struct gb_origin_followe
 static bool produce(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
-    if (origin->from_store) {
+    if (origin->relay.source == GB_HTTP_RELAY_STORE) {
         return gb_http_body_produce(conn);
     }
-    if (origin->resumes && !look_at_second(conn)) {
+    if (origin->relay.source == GB_HTTP_RELAY_REFETCHING && !look_at_second(conn)) {
         return false;
     }
-    switch (gb_http_origin_relay(conn, origin->follower, &origin->at, origin->end)) {
+    switch (gb_http_origin_relay(conn, origin->follower, &origin->relay.at, origin->relay.end)) {
     case GB_ORIGIN_END:
         return true;
     case GB_ORIGIN_WAIT:
@@ -136,11 +139,11 @@ static int choose_range(struct gb_http_conn *conn)
     const struct gb_origin_head *head = gb_origin_head(origin->follower);
     const struct gb_http_object *object = &request->look.object;
     struct gb_http_ranges ranges = {.count = 0};
-    origin->at = 0;
-    origin->end = head->length;
+    origin->relay.at = 0;
+    origin->relay.end = head->length;
     if (head->cache.status != 200 || head->partial ||
         head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN || request->method != GB_HTTP_GET ||
-        origin->passes ||
+        origin->use == GB_HTTP_CACHE_PASS ||
         !gb_http_range_if(request->fields.if_range, gb_http_text_of(object->etag),
                           object->modified_ms / 1000, conn->http->loop->wall_ms / 1000)) {
         return head->cache.status;
@@ -156,8 +159,8 @@ static int choose_range(struct gb_http_conn *conn)
     if (ranges.count > 1) {
         return 200; /* a server may pass a Range over, and this is the only time we do */
     }
-    origin->at = ranges.at[0].first;
-    origin->end = ranges.at[0].first + ranges.at[0].len;
+    origin->relay.at = ranges.at[0].first;
+    origin->relay.end = ranges.at[0].first + ranges.at[0].len;
     return 206;
 }
 
@@ -167,8 +170,8 @@ static void add_range(struct gb_http_conn *conn, struct gb_http_response *respon
     uint64_t length = gb_origin_head(origin->follower)->length;
     char text[96];
     if (status == 206) {
-        (void)snprintf(text, sizeof(text), "bytes %" PRIu64 "-%" PRIu64 "/%" PRIu64, origin->at,
-                       origin->end - 1, length);
+        (void)snprintf(text, sizeof(text), "bytes %" PRIu64 "-%" PRIu64 "/%" PRIu64,
+                       origin->relay.at, origin->relay.end - 1, length);
         gb_http_add_field(response, "Content-Range", text);
     } else if (status == 416) {
         (void)snprintf(text, sizeof(text), "bytes */%" PRIu64, length);
@@ -197,11 +200,11 @@ static void add_fields(struct gb_http_conn *conn, struct gb_http_response *respo
 {
     const struct gb_http_origin *origin = conn->request.origin;
     const struct gb_origin_head *head = gb_origin_head(origin->follower);
-    bool aged = origin->stores || head->cache.age_s != GB_CACHE_CONTROL_ABSENT;
+    bool aged = origin->status.stored || head->cache.age_s != GB_CACHE_CONTROL_ABSENT;
     gb_http_origin_add_lines(
         conn, response, head->lines, type,
         aged ? gb_cache_control_age(&head->cache, conn->http->loop->wall_ms / 1000) : -1);
-    if (origin->stores && type != NULL && head->cache.status == 200 &&
+    if (origin->status.stored && type != NULL && head->cache.status == 200 &&
         gb_origin_head_find(head->lines, GB_HTTP_TEXT("Accept-Ranges")).at == NULL) {
         gb_http_add_field(response, "Accept-Ranges", "bytes");
     }
@@ -211,8 +214,10 @@ static void add_fields(struct gb_http_conn *conn, struct gb_http_response *respo
 static enum gb_http_verdict judge(struct gb_http_conn *conn)
 {
     const struct gb_http_origin *origin = conn->request.origin;
-    bool seen = origin->passes || (!origin->collapsed && !origin->whole && !origin->has_kept &&
-                                   origin->conditions.len > 0);
+    bool seen =
+        origin->use == GB_HTTP_CACHE_PASS ||
+        (!origin->status.collapsed && origin->scope != GB_HTTP_SCOPE_WHOLE &&
+         origin->stored.state != GB_HTTP_STORED_STALE && origin->headers.conditions.len > 0);
     int status = gb_origin_head(origin->follower)->cache.status;
     return seen || status >= 300 ? GB_HTTP_PROCEED
                                  : gb_http_judge(conn, &conn->request.look.object, true);
@@ -228,11 +233,12 @@ static enum gb_http_outcome answer_body(struct gb_http_conn *conn)
     if (cuts && status == 416 && gb_http_is_s3(conn)) {
         return gb_http_answer_text(conn, 416, "the range is outside the object");
     }
-    if (status == 204 || status == 205 || (cuts && status == 416) || origin->at == origin->end) {
+    if (status == 204 || status == 205 || (cuts && status == 416) ||
+        origin->relay.at == origin->relay.end) {
         response = gb_http_response_empty(conn);
     } else {
-        uint64_t size =
-            origin->end == UINT64_MAX ? GB_HTTP_LENGTH_UNKNOWN : origin->end - origin->at;
+        uint64_t size = origin->relay.end == UINT64_MAX ? GB_HTTP_LENGTH_UNKNOWN
+                                                        : origin->relay.end - origin->relay.at;
         response = gb_http_response_produced(conn, size, produce);
     }
     conn->request.status = cuts ? status : 0;
@@ -247,15 +253,16 @@ enum gb_http_outcome gb_http_origin_answer(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
-    origin->stores = facts.keeps;
-    origin->collapsed = !facts.first;
-    origin->forward_status = gb_origin_head(origin->follower)->cache.status;
+    origin->status.stored = facts.keeps;
+    origin->status.collapsed = !facts.first;
+    origin->status.forward_status = gb_origin_head(origin->follower)->cache.status;
     fill_object(conn);
-    conn->request.tier = origin->passes ? GB_METRICS_TIER_none : GB_METRICS_TIER_miss;
+    conn->request.tier =
+        origin->use == GB_HTTP_CACHE_PASS ? GB_METRICS_TIER_none : GB_METRICS_TIER_miss;
     switch (judge(conn)) {
     case GB_HTTP_NOT_MODIFIED: {
-        uint64_t size = origin->forward_status == 200 ? conn->request.look.object.info.size
-                                                      : GB_HTTP_LENGTH_UNKNOWN;
+        uint64_t size = origin->status.forward_status == 200 ? conn->request.look.object.info.size
+                                                             : GB_HTTP_LENGTH_UNKNOWN;
         struct gb_http_response *response = gb_http_response_bodiless(conn, size);
         add_fields(conn, response, NULL);
         return gb_http_answer(conn, 304, response);

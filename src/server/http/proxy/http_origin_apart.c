@@ -31,8 +31,8 @@ static enum gb_edit_answer take(struct gb_edit *edit, const struct goblin_info *
 static void finish(struct gb_http_origin_apart *apart)
 {
     if (apart->conn != NULL) {
-        apart->conn->request.origin->apart = NULL;
-        apart->conn->request.origin->has_head = true;
+        apart->conn->request.origin->joined.pending = NULL;
+        apart->conn->request.origin->joined.state = GB_HTTP_APART_READ;
     }
     free(apart);
 }
@@ -51,8 +51,8 @@ bool gb_http_origin_fetch_head(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     struct gb_http_origin *origin = request->origin;
-    if (origin->has_head || origin->apart != NULL) {
-        return origin->has_head;
+    if (origin->joined.state == GB_HTTP_APART_READ || origin->joined.pending != NULL) {
+        return origin->joined.pending == NULL;
     }
     /* Until the head is there the object is as old as can be: its own fields are out of date. */
     request->look.object.info.expires_ms = 0;
@@ -71,18 +71,18 @@ bool gb_http_origin_fetch_head(struct gb_http_conn *conn)
         .done = fetched,
         .arg = apart,
     };
-    origin->apart = apart;
+    origin->joined.pending = apart;
     if (gb_backend_edit(conn->http->loop, &apart->edit) != GB_PENDING) {
         finish(apart);
     }
-    return origin->has_head;
+    return origin->joined.state == GB_HTTP_APART_READ;
 }
 
 void gb_http_origin_drop_head(struct gb_http_origin *origin)
 {
-    if (origin->apart != NULL) {
-        origin->apart->conn = NULL;
-        origin->apart = NULL;
+    if (origin->joined.pending != NULL) {
+        origin->joined.pending->conn = NULL;
+        origin->joined.pending = NULL;
     }
-    origin->has_head = false;
+    origin->joined.state = GB_HTTP_APART_UNREAD;
 }

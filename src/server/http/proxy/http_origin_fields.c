@@ -123,7 +123,7 @@ void gb_http_origin_add_lines(struct gb_http_conn *conn, struct gb_http_response
 
 static void add_cookies(const struct gb_http_origin *origin, struct gb_http_response *response)
 {
-    struct gb_http_text lines = gb_http_text_of(origin != NULL ? origin->cookies : NULL);
+    struct gb_http_text lines = gb_http_text_of(origin != NULL ? origin->stored.cookies : NULL);
     struct gb_http_text name;
     struct gb_http_text value;
     while (gb_origin_head_next(&lines, &name, &value)) {
@@ -182,15 +182,17 @@ void gb_http_origin_add_status(struct gb_http_conn *conn, struct gb_http_respons
     char text[128] = "1.1 ";
     (void)strncat(text, gb_origin_name(conn->http->origin), sizeof(text) - 5);
     gb_http_add_field(response, "Via", text);
-    if (origin->forward == NULL) {
-        gb_http_add_field(response, "Cache-Status", origin->serves ? "goblin; hit" : "goblin");
+    if (origin->status.forward == NULL) {
+        gb_http_add_field(response, "Cache-Status",
+                          origin->phase == GB_HTTP_ORIGIN_SERVE ? "goblin; hit" : "goblin");
         return;
     }
     char status[32] = "";
-    if (origin->forward_status != 0) {
-        (void)snprintf(status, sizeof(status), "; fwd-status=%d", origin->forward_status);
+    if (origin->status.forward_status != 0) {
+        (void)snprintf(status, sizeof(status), "; fwd-status=%d", origin->status.forward_status);
     }
-    (void)snprintf(text, sizeof(text), "goblin; fwd=%s%s%s%s", origin->forward, status,
-                   origin->stores ? "; stored" : "", origin->collapsed ? "; collapsed" : "");
+    (void)snprintf(text, sizeof(text), "goblin; fwd=%s%s%s%s", origin->status.forward, status,
+                   origin->status.stored ? "; stored" : "",
+                   origin->status.collapsed ? "; collapsed" : "");
     gb_http_add_field(response, "Cache-Status", text);
 }

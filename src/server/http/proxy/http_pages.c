@@ -52,7 +52,7 @@ bool gb_http_pages_are_usable(const struct gb_http_conn *conn)
     const struct gb_http_request *request = &conn->request;
     const struct gb_http_origin *origin = request->origin;
     return gb_origin_options(conn->http->origin)->page_bytes > 0 &&
-           origin->paging != GB_HTTP_PAGING_OFF && !origin->unstored &&
+           origin->paging != GB_HTTP_PAGING_OFF && origin->use < GB_HTTP_CACHE_UNSTORED &&
            !contains(request->fields.range, ",") &&
            (origin->client.signs == GB_ORIGIN_SIGNED_NOTHING ||
             (origin->client.signs == GB_ORIGIN_SIGNED_METHOD && request->method == GB_HTTP_GET &&
@@ -78,12 +78,13 @@ void gb_http_pages_plan(struct gb_http_conn *conn, struct gb_origin_ask *ask,
         return;
     }
     ask->role = GB_ORIGIN_ROLE_GET;
-    if (request->method == GB_HTTP_HEAD && (!origin->has_kept || request->s3 != NULL)) {
+    if (request->method == GB_HTTP_HEAD &&
+        (origin->stored.state != GB_HTTP_STORED_STALE || request->s3 != NULL)) {
         ask->role = GB_ORIGIN_ROLE_HEAD;
         ask->alone = true;
         return;
     }
-    if (origin->has_kept && origin->kept.record.id != 0 &&
+    if (origin->stored.state == GB_HTTP_STORED_STALE && origin->stored.kept.record.id != 0 &&
         origin->paging != GB_HTTP_PAGING_BY_GET &&
         origin->client.signs == GB_ORIGIN_SIGNED_NOTHING) {
         ask->role = GB_ORIGIN_ROLE_HEAD;
@@ -98,7 +99,7 @@ void gb_http_pages_plan(struct gb_http_conn *conn, struct gb_origin_ask *ask,
     } else {
         return;
     }
-    origin->whole = true;
+    origin->scope = GB_HTTP_SCOPE_WHOLE;
     ask->conditions.len = 0;
 }
 
@@ -131,7 +132,7 @@ static int fetch(struct gb_http_pages *pages, uint64_t page, struct gb_origin_fo
         .range = write_range(range, page_start(pages, page), page_start(pages, page + 1)),
         .conditions = gb_http_text_of(condition),
         .unstored = current && pages->store_failures > 1,
-        .authorized = pages->conn->request.origin->authorized,
+        .authorized = pages->conn->request.origin->client.authorized,
         .role = GB_ORIGIN_ROLE_PAGE,
         .page = {.record = pages->record,
                  .number = page,
@@ -200,7 +201,7 @@ static enum source open_page(struct gb_http_pages *pages)
         pages->store_failures += source == SOURCE_NONE;
         return source;
     }
-    origin->forward = origin->forward != NULL ? origin->forward : "partial";
+    origin->status.forward = origin->status.forward != NULL ? origin->status.forward : "partial";
     pages->failure_status = 503;
     return rc < 0 ? SOURCE_FAILED : SOURCE_FILL;
 }
@@ -238,7 +239,7 @@ static enum source handle_mismatch(struct gb_http_pages *pages)
         return SOURCE_NONE;
     }
     const struct gb_http_origin *origin = conn->request.origin;
-    if (origin->stores && !origin->collapsed) {
+    if (origin->status.stored && !origin->status.collapsed) {
         gb_origin_doubt_pages(conn->http->origin,
                               (struct goblin_slice){conn->request.key, origin->base_len},
                               conn->http->loop->now_ms);
@@ -402,9 +403,9 @@ enum gb_http_outcome gb_http_pages_serve(struct gb_http_conn *conn)
     if (await_page(pages)) {
         const struct gb_http_range range = {pages->at, pages->end - pages->at};
         struct gb_http_response *response = gb_http_response_produced(conn, range.len, produce);
-        request->tier = request->origin->forward != NULL ? GB_METRICS_TIER_miss
-                        : request->body.from_disk        ? GB_METRICS_TIER_disk
-                                                         : GB_METRICS_TIER_ram;
+        request->tier = request->origin->status.forward != NULL ? GB_METRICS_TIER_miss
+                        : request->body.from_disk               ? GB_METRICS_TIER_disk
+                                                                : GB_METRICS_TIER_ram;
         gb_http_get_describe(conn, response, &range);
         return gb_http_answer(conn, request->status, response);
     }

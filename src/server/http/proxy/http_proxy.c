@@ -51,8 +51,8 @@ static enum gb_http_outcome begin_passing(struct gb_http_conn *conn)
     struct gb_http_request *request = &conn->request;
     int rc = gb_http_origin_create(conn);
     if (rc >= 0) {
-        request->origin->passes = request->origin->alone = request->origin->unstored = true;
-        request->origin->forward = request->method == GB_HTTP_GET ? "bypass" : "method";
+        request->origin->use = GB_HTTP_CACHE_PASS;
+        request->origin->status.forward = request->method == GB_HTTP_GET ? "bypass" : "method";
         rc = gb_http_origin_ask(conn);
     }
     if (rc < 0) {

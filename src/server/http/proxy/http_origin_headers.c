@@ -1,0 +1,184 @@
+/* Which of a client's headers go to the origin, and those that the cache adds. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "server/http/proxy/http_origin.h"
+#include "server/origin/origin_s3.h"
+
+/* Of a block of lines, of which there are six at a time. */
+#define BLOCK_BYTES GB_ORIGIN_HEAD_MAX
+
+struct block {
+    char *text;
+    size_t len;
+    bool full;
+};
+
+enum { ALL, LINES, EXTRA, RANGE, CONDITIONS, LIST, BLOCKS };
+
+static void add_text(struct block *block, struct gb_http_text text)
+{
+    block->full = block->full || text.len > BLOCK_BYTES - block->len;
+    if (!block->full && text.len > 0) {
+        memcpy(block->text + block->len, text.at, text.len);
+        block->len += text.len;
+    }
+}
+
+static void add_line(struct block *block, struct gb_http_text name, struct gb_http_text value)
+{
+    add_text(block, name);
+    add_text(block, GB_HTTP_TEXT(":"));
+    add_text(block, value);
+    add_text(block, GB_HTTP_TEXT("\n"));
+}
+
+static struct gb_http_text text_of(const struct block *block)
+{
+    return (struct gb_http_text){block->text, block->len};
+}
+
+static inline bool is(struct gb_http_text name, const char *other)
+{
+    return gb_http_text_same_name(name, gb_http_text_of(other));
+}
+
+/* The block that a field belongs in; ALL: it is not sent as it came. */
+static unsigned place_of(const struct gb_http_conn *conn, struct gb_http_text name,
+                         struct gb_http_text all)
+{
+    const struct gb_http_origin *origin = conn->request.origin;
+    const struct gb_http_fields *fields = &conn->request.fields;
+    if (conn->request.s3 != NULL && gb_http_s3_withholds(conn->request.s3, name)) {
+        return ALL;
+    }
+    if (origin->use != GB_HTTP_CACHE_PASS && fields->range.at != NULL &&
+        (is(name, "Range") || is(name, "If-Range"))) {
+        return RANGE;
+    }
+    if (!gb_origin_is_proxy(conn->http->origin)) {
+        return gb_origin_head_asks(name) || (origin->client.authorized && is(name, "Authorization"))
+                   ? LINES
+                   : ALL;
+    }
+    if (is(name, "Expect") || is(name, "Content-Length")) { /* libcurl frames a body itself */
+        bool framed = is(name, "Content-Length") && origin->use == GB_HTTP_CACHE_PASS &&
+                      conn->request.method != GB_HTTP_HEAD;
+        return origin->client.signs >= GB_ORIGIN_SIGNED_FIELDS && !framed ? LINES : ALL;
+    }
+    if (is(name, "Host") || is(name, "Via") || is(name, "X-Forwarded-For") ||
+        (is(name, "X-Forwarded-Proto") && gb_origin_options(conn->http->origin)->preserve_host) ||
+        !gb_origin_head_passes(all, name)) {
+        return ALL;
+    }
+    bool condition = is(name, "If-None-Match") || is(name, "If-Modified-Since") ||
+                     is(name, "If-Match") || is(name, "If-Unmodified-Since");
+    return condition && origin->use != GB_HTTP_CACHE_PASS ? CONDITIONS : LINES;
+}
+
+/* One line: the list that came under this name, and `own` after it. */
+static void add_to_list(struct block *blocks, unsigned to, struct gb_http_text name,
+                        struct gb_http_text own)
+{
+    struct block *list = &blocks[LIST];
+    int64_t len = gb_origin_head_join(text_of(&blocks[ALL]), name, list->text, BLOCK_BYTES);
+    list->len = len < 0 ? 0 : (size_t)len;
+    list->full = list->full || len < 0;
+    add_text(list, len > 0 ? GB_HTTP_TEXT(", ") : GB_HTTP_TEXT(""));
+    add_text(list, own);
+    add_line(&blocks[to], name, text_of(list));
+}
+
+/* Without port and brackets. */
+static struct gb_http_text address_of(const char *peer)
+{
+    const char *colon = strrchr(peer, ':');
+    if (colon == NULL) {
+        return GB_HTTP_TEXT("unknown");
+    }
+    size_t bracket = peer[0] == '[';
+    return (struct gb_http_text){peer + bracket, (size_t)(colon - peer) - 2 * bracket};
+}
+
+static void add_site(const struct gb_http_conn *conn, struct block *lines)
+{
+    if (conn->request.fields.host.len > 0) {
+        add_line(lines, GB_HTTP_TEXT("Host"), conn->request.fields.host);
+    }
+    add_line(lines, GB_HTTP_TEXT("X-Forwarded-Proto"),
+             conn->listener->tls ? GB_HTTP_TEXT("https") : GB_HTTP_TEXT("http"));
+}
+
+static void sort_fields(struct gb_http_conn *conn, struct block *blocks)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    const char *own = gb_origin_name(conn->http->origin);
+    const bool proxy = gb_origin_is_proxy(conn->http->origin);
+    const struct gb_http_text all = text_of(&blocks[ALL]);
+    struct gb_http_text name;
+    struct gb_http_text value;
+    for (struct gb_http_text rest = all; gb_origin_head_next(&rest, &name, &value);) {
+        unsigned place = place_of(conn, name, all);
+        if (place != ALL && (proxy || value.len > 0)) {
+            add_line(&blocks[place], name, value);
+        }
+        origin->headers.loops |=
+            is(name, "Via") && gb_origin_head_names(value, gb_http_text_of(own));
+    }
+    char via[64];
+    (void)snprintf(via, sizeof(via), "1.1 %s", own);
+    add_to_list(blocks, proxy ? LINES : EXTRA, GB_HTTP_TEXT("Via"), gb_http_text_of(via));
+    if (proxy) {
+        add_to_list(blocks, LINES, GB_HTTP_TEXT("X-Forwarded-For"),
+                    address_of(gb_conn_peer(conn->socket)));
+    } else if (conn->request.fields.cache_control.no_cache) {
+        add_line(&blocks[EXTRA], GB_HTTP_TEXT("Cache-Control"), GB_HTTP_TEXT("no-cache"));
+    }
+    if (gb_origin_options(conn->http->origin)->preserve_host) {
+        add_site(conn, &blocks[LINES]);
+    }
+    if (conn->request.s3 != NULL) {
+        add_line(&blocks[LINES], GB_HTTP_TEXT(GB_ORIGIN_S3_IDENTITY),
+                 gb_http_s3_identity(conn->request.s3));
+    }
+    /* The whole object is that range, and can be stored. */
+    if (!proxy && origin->client.signs < GB_ORIGIN_SIGNED_FIELDS &&
+        is(conn->request.fields.range, "bytes=0-")) {
+        blocks[RANGE].len = 0;
+    }
+}
+
+int gb_http_origin_read_fields(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    if (origin->headers.memory != NULL) {
+        return GOBLIN_OK;
+    }
+    char text[BLOCKS][BLOCK_BYTES];
+    struct block blocks[BLOCKS];
+    for (unsigned i = 0; i < BLOCKS; i++) {
+        blocks[i] = (struct block){.text = text[i]};
+    }
+    const struct gb_http_head *head = conn->request.head;
+    for (size_t i = 0; i < head->count; i++) {
+        add_line(&blocks[ALL], head->headers[i].name, head->headers[i].value);
+    }
+    sort_fields(conn, blocks);
+    size_t len = 0;
+    for (unsigned i = 0; i < BLOCKS; i++) {
+        len += i != ALL && i != LIST ? blocks[i].len : 0;
+        if (blocks[i].full) {
+            return GOBLIN_EMETA;
+        }
+    }
+    char *to = origin->headers.memory = malloc(len + 1);
+    struct gb_http_text *const out[] = {&origin->headers.lines, &origin->headers.extra,
+                                        &origin->headers.range, &origin->headers.conditions};
+    for (unsigned i = LINES; to != NULL && i <= CONDITIONS; i++) {
+        *out[i - LINES] = (struct gb_http_text){memcpy(to, text[i], blocks[i].len), blocks[i].len};
+        to += blocks[i].len;
+    }
+    return to != NULL ? GOBLIN_OK : -ENOMEM;
+}
