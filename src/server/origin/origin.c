@@ -16,10 +16,11 @@
 #include "server/origin/origin_internal.h"
 #include "server/s3/s3_keys.h"
 
-#define TIMEOUT_MS        30000
-#define CONNECTIONS       64u
-#define PROXY_CONNECTIONS 256u
-#define PAGES_AHEAD       8u
+#define TIMEOUT_MS          30000
+#define S3_WRITE_TIMEOUT_MS 900000 /* an origin may be silent while it copies an object */
+#define CONNECTIONS         64u
+#define PROXY_CONNECTIONS   256u
+#define PAGES_AHEAD         8u
 
 /* ---- options ------------------------------------------------------------------------------- */
 
@@ -120,6 +121,11 @@ static int choose(struct gb_origin *origin, const struct gb_origin_options *opti
     origin->options = *options;
     if (options->timeout_ms == 0) {
         origin->options.timeout_ms = TIMEOUT_MS;
+    }
+    if (options->write_timeout_ms == 0) {
+        origin->options.write_timeout_ms = options->s3 && options->timeout_ms == 0
+                                               ? S3_WRITE_TIMEOUT_MS
+                                               : origin->options.timeout_ms;
     }
     if (options->connections == 0) {
         origin->options.connections = options->proxy ? PROXY_CONNECTIONS : CONNECTIONS;
@@ -357,7 +363,7 @@ void gb_origin_unref(struct gb_origin_fill *fill, struct gb_loop *loop)
 {
     /* Release and acquire: what others wrote is seen by whoever frees. */
     if (atomic_fetch_sub_explicit(&fill->refs, 1, memory_order_acq_rel) == 1) {
-        uint64_t bytes = fill->window.size + fill->transfer.body.capacity + fill->s3.batch_capacity;
+        uint64_t bytes = fill->window.size + fill->transfer.body.capacity + fill->s3.body_capacity;
         goblin_unpin(loop->reader, fill->object.pin);
         gb_origin_fill_free(fill);
         gb_loop_give_bytes(loop, bytes);

@@ -100,7 +100,7 @@ void gb_origin_fill_free(struct gb_origin_fill *fill)
     free(fill->object.kept);
     free(fill->response.vary);
     free(fill->transfer.body.bytes);
-    free(fill->s3.batch);
+    free(fill->s3.body);
     free(fill->window.bytes);
     free(fill);
 }
@@ -118,8 +118,11 @@ static void timed_out(struct gb_deadline *deadline)
 void gb_origin_fill_progress(struct gb_origin_fill *fill)
 {
     struct gb_loop *loop = fill->loop;
+    const struct gb_origin_options *options = &fill->origin->options;
+    bool writes = fill->transfer.attempt.once && fill->transfer.attempt.sent;
     fill->transfer.deadline.fire = timed_out;
-    gb_loop_arm(loop, &fill->transfer.deadline, loop->now_ms + fill->origin->options.timeout_ms);
+    gb_loop_arm(loop, &fill->transfer.deadline,
+                loop->now_ms + (writes ? options->write_timeout_ms : options->timeout_ms));
 }
 
 bool gb_origin_fill_allocate_window(struct gb_origin_fill *fill, size_t bytes)
@@ -173,7 +176,7 @@ static int put_bytes(struct gb_origin_fill *fill, const char *bytes, size_t len)
 /* CURLOPT_WRITEFUNCTION */
 static size_t on_bytes(char *bytes, size_t size, size_t count, void *arg)
 {
-    struct gb_origin_fill *fill = arg;
+    struct gb_origin_fill *fill = ((struct gb_origin_handle *)arg)->fill;
     size_t len = size * count;
     if (!gb_origin_has_head(fill)) {
         return len; /* of an answer that is not the last */
@@ -451,7 +454,7 @@ static bool is_blank(const char *bytes, size_t len)
  * follows the body. */
 static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
 {
-    struct gb_origin_fill *fill = arg;
+    struct gb_origin_fill *fill = ((struct gb_origin_handle *)arg)->fill;
     size_t len = size * count;
     gb_origin_fill_progress(fill);
     if (gb_origin_has_head(fill)) {
@@ -492,16 +495,12 @@ static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
 
 /* ---- asking -------------------------------------------------------------------------------- */
 
-void gb_origin_fill_attach(struct gb_origin_fill *fill)
+void gb_origin_fill_attach(struct gb_origin_handle *handle)
 {
-    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_PRIVATE, fill);
-    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_ERRORBUFFER, fill->transfer.attempt.error);
-    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_PREREQDATA, fill);
-    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_HEADERFUNCTION, on_header);
-    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_HEADERDATA, fill);
-    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_WRITEFUNCTION, on_bytes);
-    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_WRITEDATA, fill);
-    gb_origin_fill_progress(fill);
+    (void)curl_easy_setopt(handle->easy, CURLOPT_HEADERFUNCTION, on_header);
+    (void)curl_easy_setopt(handle->easy, CURLOPT_HEADERDATA, handle);
+    (void)curl_easy_setopt(handle->easy, CURLOPT_WRITEFUNCTION, on_bytes);
+    (void)curl_easy_setopt(handle->easy, CURLOPT_WRITEDATA, handle);
 }
 
 int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_ask *ask)
@@ -511,7 +510,7 @@ int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_ask
     if (rc < 0) {
         return rc;
     }
-    gb_origin_fill_attach(fill);
+    gb_origin_fill_progress(fill);
     if (ask->unsafe && fill->origin->options.s3) {
         gb_origin_s3_begin_write(fill, ask);
     }

@@ -98,8 +98,8 @@ int64_t gb_origin_fill_vary(const struct gb_origin_fill *fill, struct gb_http_te
                             char *out);
 /* Sets `vary` and `variant` by such a head. False: no variant can be told. */
 bool gb_origin_fill_select(struct gb_origin_fill *fill, const struct gb_origin_head *head);
-/* Points the transfer's callbacks for the response at the fill. */
-void gb_origin_fill_attach(struct gb_origin_fill *fill);
+/* Gives a new handle the callbacks for a response. */
+void gb_origin_fill_attach(struct gb_origin_handle *handle);
 /* Makes the window, of `bytes` that were taken from the budget, or of the usual size. */
 bool gb_origin_fill_allocate_window(struct gb_origin_fill *fill, size_t bytes);
 bool gb_origin_fill_make_window(struct gb_origin_fill *fill);
@@ -133,7 +133,7 @@ void gb_origin_store_maybe_finish(struct gb_origin_fill *fill);
 
 /* ---- origin_request.c ---------------------------------------------------------------------- */
 
-/* Makes `easy`, but for its callbacks for the answer. */
+/* Makes `easy`. */
 int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origin_ask *ask);
 /* Takes `easy` out of libcurl, in any state. */
 void gb_origin_request_close(struct gb_origin_fill *fill);

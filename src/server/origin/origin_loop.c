@@ -13,20 +13,40 @@
 struct gb_origin_socket {
     uv_poll_t poll;
     struct gb_origin_loop *at;
+    struct gb_origin_socket *chain; /* of by_port */
+    int local_port;
     curl_socket_t fd;
     int wanted; /* events, by libcurl */
     int polled;
 };
 
+struct gb_origin_handle *gb_origin_loop_handle(CURL *easy)
+{
+    char *handle = NULL;
+    (void)curl_easy_getinfo(easy, CURLINFO_PRIVATE, &handle);
+    return (struct gb_origin_handle *)(void *)handle;
+}
+
+static bool restart(struct gb_origin_loop *at, struct gb_origin_handle *handle)
+{
+    handle->connection = GB_ORIGIN_CONNECTION_NEW;
+    (void)curl_multi_remove_handle(at->multi, handle->easy);
+    (void)curl_easy_setopt(handle->easy, CURLOPT_FRESH_CONNECT, 1L);
+    return curl_multi_add_handle(at->multi, handle->easy) == CURLM_OK;
+}
+
 static void take_messages(struct gb_origin_loop *at)
 {
     int left = 0;
     for (CURLMsg *message = NULL; (message = curl_multi_info_read(at->multi, &left)) != NULL;) {
-        char *fill = NULL;
-        if (message->msg == CURLMSG_DONE &&
-            curl_easy_getinfo(message->easy_handle, CURLINFO_PRIVATE, &fill) == CURLE_OK) {
-            gb_origin_fill_done((struct gb_origin_fill *)(void *)fill, message->data.result);
+        struct gb_origin_handle *handle = gb_origin_loop_handle(message->easy_handle);
+        const CURLcode code = message->data.result;
+        if (message->msg != CURLMSG_DONE ||
+            (handle->connection == GB_ORIGIN_CONNECTION_DEAD && restart(at, handle))) {
+            continue;
         }
+        memcpy(handle->fill->transfer.attempt.error, handle->error, sizeof(handle->error));
+        gb_origin_fill_done(handle->fill, code);
     }
 }
 
@@ -66,13 +86,18 @@ static bool is_paused(const struct gb_origin_socket *socket)
     return false;
 }
 
+static bool is_quiet(const struct gb_origin_socket *socket)
+{
+    char byte = 0;
+    return recv(socket->fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT) < 0 && errno == EAGAIN;
+}
+
 /* The event may be for bytes that the last transfer has read since. */
 static void on_unwanted_event(struct gb_origin_socket *socket)
 {
-    char byte = 0;
     if (is_paused(socket)) {
         poll_for(socket, 0);
-    } else if (recv(socket->fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT) < 0 && errno == EAGAIN) {
+    } else if (is_quiet(socket)) {
         poll_for(socket, UV_READABLE);
     } else {
         poll_for(socket, 0);
@@ -133,7 +158,23 @@ void gb_origin_loop_watch_idle(struct gb_origin_loop *at, curl_socket_t fd)
     }
 }
 
-static bool keep(struct gb_origin_socket *socket)
+static size_t chain_of(const struct gb_origin_kept_sockets *kept, int local_port)
+{
+    return (size_t)local_port % (sizeof(kept->by_port) / sizeof(struct gb_origin_socket *));
+}
+
+bool gb_origin_loop_is_dead(const struct gb_origin_loop *at, int local_port)
+{
+    for (const struct gb_origin_socket *socket = at->kept.by_port[chain_of(&at->kept, local_port)];
+         socket != NULL; socket = socket->chain) {
+        if (socket->local_port == local_port && !is_quiet(socket)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool keep(struct gb_origin_socket *socket, int local_port)
 {
     struct gb_origin_kept_sockets *kept = &socket->at->kept;
     if ((size_t)socket->fd >= kept->count) {
@@ -144,8 +185,12 @@ static bool keep(struct gb_origin_socket *socket)
             return false;
         }
         memset(by_fd + kept->count, 0, (count - kept->count) * each);
-        *kept = (struct gb_origin_kept_sockets){by_fd, count};
+        kept->by_fd = by_fd;
+        kept->count = count;
     }
+    socket->local_port = local_port;
+    socket->chain = kept->by_port[chain_of(kept, local_port)];
+    kept->by_port[chain_of(kept, local_port)] = socket;
     kept->by_fd[socket->fd] = socket;
     return true;
 }
@@ -156,32 +201,53 @@ static int close_connection(void *arg, curl_socket_t fd)
     struct gb_origin_loop *at = arg;
     struct gb_origin_socket *socket = find_kept(at, fd);
     if (socket != NULL) {
+        struct gb_origin_socket **link = &at->kept.by_port[chain_of(&at->kept, socket->local_port)];
+        while (*link != socket) {
+            link = &(*link)->chain;
+        }
+        *link = socket->chain;
         at->kept.by_fd[fd] = NULL;
         uv_close((uv_handle_t *)&socket->poll, socket_closed);
     }
     return close(fd);
 }
 
-void gb_origin_loop_attach(struct gb_origin_loop *at, CURL *easy)
+struct gb_origin_handle *gb_origin_loop_create_handle(struct gb_origin_loop *at)
 {
+    struct gb_origin_handle *handle = calloc(1, sizeof(*handle));
+    CURL *easy = handle != NULL ? curl_easy_init() : NULL;
+    if (easy == NULL) {
+        free(handle);
+        return NULL;
+    }
+    handle->easy = easy;
+    (void)curl_easy_setopt(easy, CURLOPT_PRIVATE, handle);
+    (void)curl_easy_setopt(easy, CURLOPT_ERRORBUFFER, handle->error);
     (void)curl_easy_setopt(easy, CURLOPT_CLOSESOCKETFUNCTION, close_connection);
     (void)curl_easy_setopt(easy, CURLOPT_CLOSESOCKETDATA, at);
+    return handle;
+}
+
+void gb_origin_loop_destroy_handle(struct gb_origin_handle *handle)
+{
+    curl_easy_cleanup(handle->easy);
+    free(handle);
 }
 
 /* Only a socket with a response is kept: libcurl 7.88 closes one that has not connected without
  * its callback. */
 static void unwatch(struct gb_origin_socket *socket, CURL *easy)
 {
-    char *owner = NULL; /* none for a handle of libcurl's own */
-    (void)curl_easy_getinfo(easy, CURLINFO_PRIVATE, &owner);
-    struct gb_origin_fill *fill = (struct gb_origin_fill *)(void *)owner;
+    const struct gb_origin_handle *handle = gb_origin_loop_handle(easy);
+    struct gb_origin_fill *fill = handle != NULL ? handle->fill : NULL;
     bool has_response = fill != NULL && gb_origin_has_head(fill);
     if (has_response) {
         fill->transfer.attempt.socket = socket->fd;
     }
     socket->wanted = 0;
     (void)curl_multi_assign(socket->at->multi, socket->fd, NULL);
-    if (find_kept(socket->at, socket->fd) == NULL && !(has_response && keep(socket))) {
+    if (find_kept(socket->at, socket->fd) == NULL &&
+        !(has_response && keep(socket, handle->local_port))) {
         uv_close((uv_handle_t *)&socket->poll, socket_closed);
     }
 }
@@ -281,7 +347,7 @@ void gb_origin_stop(struct gb_origin *origin, struct gb_loop *loop)
         fill = next;
     }
     while (at->spare.count > 0) {
-        curl_easy_cleanup(at->spare.handles[--at->spare.count]);
+        gb_origin_loop_destroy_handle(at->spare.handles[--at->spare.count]);
     }
     (void)uv_timer_stop(&at->timer);
     (void)curl_multi_cleanup(at->multi);

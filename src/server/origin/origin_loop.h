@@ -4,6 +4,7 @@
  * libcurl gives up a socket after every request. One that has carried a response is *kept* in the
  * loop's poll set until libcurl closes it, which saves five system calls a request. If bytes arrive
  * on it while it is idle, it is shut down: libcurl 7.88 would take them for the next response.
+ * Not every libcurl checks a connection before it reuses it, so requests check for themselves.
  *
  * Threads: the loop's.
  */
@@ -17,11 +18,28 @@
 struct gb_origin_kept_sockets {
     struct gb_origin_socket **by_fd; /* owned */
     size_t count;
+    struct gb_origin_socket *by_port[256]; /* chains; libcurl names a connection by its port */
+};
+
+enum gb_origin_connection {
+    GB_ORIGIN_CONNECTION_ANY,
+    GB_ORIGIN_CONNECTION_DEAD, /* libcurl chose a closed one, and was stopped before it sent */
+    GB_ORIGIN_CONNECTION_NEW,  /* the transfer has been restarted */
+};
+
+/* An easy handle and the data of its callbacks. No option may be set during a transfer, so what
+ * changes then is kept here. */
+struct gb_origin_handle {
+    CURL *easy;
+    struct gb_origin_fill *fill; /* NULL: it is spare */
+    enum gb_origin_connection connection;
+    int local_port;
+    char error[CURL_ERROR_SIZE];
 };
 
 /* Handles of finished transfers, with the options that all requests share. */
 struct gb_origin_spare_handles {
-    CURL *handles[32];
+    struct gb_origin_handle *handles[32];
     unsigned count;
 };
 
@@ -37,8 +55,13 @@ struct gb_origin_loop {
     bool stopped;
 };
 
-/* Lets the loop know when libcurl closes a connection that this transfer opens. */
-void gb_origin_loop_attach(struct gb_origin_loop *at, CURL *easy);
+/* A handle whose connections the loop tracks; NULL if memory is short. */
+struct gb_origin_handle *gb_origin_loop_create_handle(struct gb_origin_loop *at);
+void gb_origin_loop_destroy_handle(struct gb_origin_handle *handle);
+/* NULL for an easy handle of libcurl's own. */
+struct gb_origin_handle *gb_origin_loop_handle(CURL *easy);
+/* Whether the kept connection from this port has been closed, or has unexpected bytes. */
+bool gb_origin_loop_is_dead(const struct gb_origin_loop *at, int local_port);
 /* A transfer has ended whose socket this was, or CURL_SOCKET_BAD. */
 void gb_origin_loop_watch_idle(struct gb_origin_loop *at, curl_socket_t fd);
 void gb_origin_loop_unref(struct gb_origin_loop *at);

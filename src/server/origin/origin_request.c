@@ -184,28 +184,38 @@ void gb_origin_send_end(struct gb_origin_follower *follower)
 
 /* CURLOPT_PREREQFUNCTION: the request is about to be sent. When a kept connection closes without an
  * answer libcurl sends it again, whatever its method, though the origin may have carried it out.
- * libcurl 7.88 also picks idle connections that were reset, and gives up after five. Those take no
- * byte, so any request may go on, and a third try gets a new connection. */
+ * libcurl 7.88 and 8.22 also pick idle connections that are already closed. The transfer is then
+ * stopped before it has sent anything, and the loop restarts it on a new connection. */
 /* NOLINTNEXTLINE(readability-non-const-parameter): the signature is libcurl's */
 static int before_sending(void *arg, char *peer, char *local, int peer_port, int local_port)
 {
-    struct gb_origin_fill *fill = arg;
+    struct gb_origin_handle *handle = arg;
+    struct gb_origin_fill *fill = handle->fill;
+    struct gb_origin_attempt *attempt = &fill->transfer.attempt;
     (void)peer;
     (void)local;
     (void)peer_port;
-    (void)local_port;
-    if (!fill->transfer.attempt.sent) {
-        fill->transfer.attempt.sent = true;
-        return CURL_PREREQFUNC_OK;
+    handle->local_port = local_port;
+    if (attempt->sent) {
+        long sent_bytes = 1;
+        attempt->plain = false;
+        (void)curl_easy_getinfo(handle->easy, CURLINFO_REQUEST_SIZE, &sent_bytes);
+        if (sent_bytes > 0 && attempt->once) {
+            return CURL_PREREQFUNC_ABORT;
+        }
     }
-    long sent_bytes = 1;
-    fill->transfer.attempt.plain = false;
-    (void)curl_easy_getinfo(fill->transfer.easy, CURLINFO_REQUEST_SIZE, &sent_bytes);
-    if (sent_bytes == 0) {
-        (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FRESH_CONNECT, 1L);
+    bool may_restart = handle->connection == GB_ORIGIN_CONNECTION_ANY &&
+                       (!attempt->sent || fill->transfer.body.bytes == NULL);
+    if (may_restart && gb_origin_loop_is_dead(fill->at, local_port)) {
+        handle->connection = GB_ORIGIN_CONNECTION_DEAD;
+        attempt->plain = false;
+        return CURL_PREREQFUNC_ABORT;
     }
-    return sent_bytes > 0 && fill->transfer.attempt.once ? CURL_PREREQFUNC_ABORT
-                                                         : CURL_PREREQFUNC_OK;
+    attempt->sent = true;
+    if (attempt->once) {
+        gb_origin_fill_progress(fill); /* a write may have a longer time limit from now on */
+    }
+    return CURL_PREREQFUNC_OK;
 }
 
 /* libcurl keeps the certificates of a file for a loop's later connections, but only if it is given
@@ -222,9 +232,9 @@ static void set_authorities(CURL *easy, const char *file)
 }
 
 /* Those that all requests share. */
-static void set_options(struct gb_origin_loop *at, CURL *easy)
+static void set_options(const struct gb_origin_options *options, struct gb_origin_handle *handle)
 {
-    const struct gb_origin_options *options = &at->origin->options;
+    CURL *easy = handle->easy;
     (void)curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L);
     (void)curl_easy_setopt(easy, CURLOPT_PATH_AS_IS, 1L);
     (void)curl_easy_setopt(easy, CURLOPT_PROXY, ""); /* whatever the environment says */
@@ -241,8 +251,9 @@ static void set_options(struct gb_origin_loop *at, CURL *easy)
 #endif
     (void)curl_easy_setopt(easy, CURLOPT_EXPECT_100_TIMEOUT_MS, 1L); /* the body is coming anyway */
     (void)curl_easy_setopt(easy, CURLOPT_PREREQFUNCTION, before_sending);
+    (void)curl_easy_setopt(easy, CURLOPT_PREREQDATA, handle);
     set_authorities(easy, options->ca_file);
-    gb_origin_loop_attach(at, easy);
+    gb_origin_fill_attach(handle);
 }
 
 /* libcurl would escape or refuse some targets that a proxy has to pass on as they came. */
@@ -272,21 +283,25 @@ const char *gb_origin_method(const struct gb_origin_ask *ask)
     return ask->method != NULL ? ask->method : ask->role == GB_ORIGIN_ROLE_HEAD ? "HEAD" : "GET";
 }
 
-static CURL *take_handle(struct gb_origin_loop *at)
+/* Returns NULL if memory is short. */
+static CURL *take_handle(struct gb_origin_fill *fill)
 {
+    struct gb_origin_loop *at = fill->at;
+    struct gb_origin_handle *handle = NULL;
     if (at->spare.count > 0) {
-        return at->spare.handles[--at->spare.count];
+        handle = at->spare.handles[--at->spare.count];
+    } else if ((handle = gb_origin_loop_create_handle(at)) != NULL) {
+        set_options(&at->origin->options, handle);
+    } else {
+        return NULL;
     }
-    CURL *easy = curl_easy_init();
-    if (easy != NULL) {
-        set_options(at, easy);
-    }
-    return easy;
+    handle->fill = fill;
+    return handle->easy;
 }
 
 int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origin_ask *ask)
 {
-    fill->transfer.easy = take_handle(fill->at);
+    fill->transfer.easy = take_handle(fill);
     int rc = fill->transfer.easy == NULL ? -ENOMEM : add_fields(fill, ask);
     rc = rc < 0 ? rc : set_target(fill, ask->path);
     if (rc >= 0 && ask->has_body) {
@@ -313,14 +328,14 @@ int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origi
 void gb_origin_request_close(struct gb_origin_fill *fill)
 {
     struct gb_origin_spare_handles *spare = &fill->at->spare;
+    struct gb_origin_handle *handle = gb_origin_loop_handle(fill->transfer.easy);
     (void)curl_multi_remove_handle(fill->at->multi, fill->transfer.easy);
     if (fill->transfer.attempt.plain && fill->window.flow == GB_ORIGIN_FLOW_COMPLETE &&
-        spare->count < sizeof(spare->handles) / sizeof(spare->handles[0])) {
-        (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_ERRORBUFFER, NULL);
-        (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_PRIVATE, NULL);
-        spare->handles[spare->count++] = fill->transfer.easy;
+        spare->count < sizeof(spare->handles) / sizeof(struct gb_origin_handle *)) {
+        handle->fill = NULL;
+        spare->handles[spare->count++] = handle;
     } else {
-        curl_easy_cleanup(fill->transfer.easy);
+        gb_origin_loop_destroy_handle(handle);
     }
     fill->transfer.easy = NULL;
     gb_origin_loop_watch_idle(fill->at, fill->transfer.attempt.socket);
@@ -333,5 +348,6 @@ void gb_origin_request_move(struct gb_origin_fill *to, struct gb_origin_fill *fr
     to->transfer.attempt.socket = from->transfer.attempt.socket;
     from->transfer.easy = NULL;
     from->transfer.fields = NULL;
-    gb_origin_fill_attach(to);
+    gb_origin_loop_handle(to->transfer.easy)->fill = to;
+    gb_origin_fill_progress(to);
 }

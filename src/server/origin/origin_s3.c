@@ -58,17 +58,17 @@ void gb_origin_s3_begin_write(struct gb_origin_fill *fill, const struct gb_origi
         strncmp(query, "?delete=", strlen("?delete=")) == 0 && ask->body_bytes > 0 &&
         ask->body_bytes <= GB_S3_BATCH_BODY_MAX &&
         gb_loop_take_or_borrow(fill->loop, ask->body_bytes)) {
-        write->batch_capacity = ask->body_bytes;
-        write->batch = malloc(write->batch_capacity);
+        write->body_capacity = ask->body_bytes;
+        write->body = malloc(write->body_capacity);
     }
 }
 
 void gb_origin_s3_note_body(struct gb_origin_fill *fill, const void *data, size_t len)
 {
     struct gb_origin_s3_write *write = &fill->s3;
-    if (write->batch != NULL && len <= write->batch_capacity - write->batch_len) {
-        memcpy(write->batch + write->batch_len, data, len);
-        write->batch_len += len;
+    if (write->body != NULL && len <= write->body_capacity - write->body_len) {
+        memcpy(write->body + write->body_len, data, len);
+        write->body_len += len;
     }
 }
 
@@ -157,7 +157,7 @@ void gb_origin_s3_invalidate(struct gb_origin_fill *fill)
     if (write->scope == GB_ORIGIN_S3_OBJECT) {
         gb_origin_update_purge(fill, fill->request.base, 0);
     } else if (write->scope == GB_ORIGIN_S3_BUCKET && !cut_short &&
-               !gb_s3_batch_parse((struct gb_http_text){write->batch, write->batch_len}, purge_key,
+               !gb_s3_batch_parse((struct gb_http_text){write->body, write->body_len}, purge_key,
                                   fill)) {
         fill->purges++;
         gb_origin_ref(fill);

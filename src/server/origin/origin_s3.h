@@ -26,14 +26,14 @@ struct gb_origin_fill;
 enum gb_origin_s3_scope {
     GB_ORIGIN_S3_NOTHING,
     GB_ORIGIN_S3_OBJECT,
-    GB_ORIGIN_S3_BUCKET, /* or only the keys in `batch` */
+    GB_ORIGIN_S3_BUCKET, /* or only the keys in `body` */
 };
 
 struct gb_origin_s3_write {
     enum gb_origin_s3_scope scope;
-    char *batch; /* owned: the body of a batch delete */
-    size_t batch_len;
-    size_t batch_capacity; /* charged */
+    char *body; /* owned: the body of a batch delete */
+    size_t body_len;
+    size_t body_capacity; /* charged */
     struct gb_origin_cutoff cutoff;
     struct gb_job job;
 };
