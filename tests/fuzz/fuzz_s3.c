@@ -1,11 +1,12 @@
 /* Fuzz: S3's parsers. The first byte chooses a request (a target, then header lines), signed
- * chunks, a batch delete or a credentials file. */
+ * chunks, a batch delete, a credentials file, a form (its type, then its body) or a host name. */
 #include <stdlib.h>
 
 #include "fuzz/fuzz.h"
 #include "lib/memfile.h"
-#include "server/s3/s3_batch.h"
 #include "server/s3/s3_chunks.h"
+#include "server/s3/s3_form.h"
+#include "server/s3/s3_host.h"
 
 #define NOW_S 1767225600 /* 20260101T000000Z */
 
@@ -36,7 +37,7 @@ static void check_round_trip(const struct gb_s3_keys *keys, const struct gb_s3_t
                                           .payload = GB_HTTP_TEXT(GB_S3_EMPTY_HASH)};
     char *lines = gb_s3_auth_sign(&client, message, GB_HTTP_TEXT("h"), NOW_S, &client.signer);
     struct gb_s3_target again;
-    GB_ASSERT(lines != NULL && gb_s3_target_parse(&again, target->path, target->query) == 0);
+    GB_ASSERT(lines != NULL && gb_s3_target_parse(&again, "", target->path, target->query) == 0);
     const struct gb_s3_request request = {"GET", &again, gb_http_text_of(lines), NOW_S};
     GB_ASSERT(gb_s3_auth_verify(&client, keys, &request).status == 0 && client.key != NULL);
     free(again.memory);
@@ -48,7 +49,7 @@ static void check_request(struct gb_http_text lines)
     struct gb_http_text query = gb_s3_sign_split(&lines, '\n');
     const struct gb_http_text path = gb_s3_sign_split(&query, '?');
     struct gb_s3_target target;
-    if (gb_s3_target_parse(&target, path, query) < 0) {
+    if (gb_s3_target_parse(&target, path.len % 2 == 0 ? "" : "bucket", path, query) < 0) {
         return;
     }
     struct gb_s3_keys *keys =
@@ -91,6 +92,22 @@ static void count_key(void *count, struct gb_http_text key)
     ++*(unsigned *)count;
 }
 
+static void check_form(struct gb_http_text body)
+{
+    const struct gb_http_text type = gb_s3_sign_split(&body, '\n');
+    char key[GB_S3_OBJECT_KEY_MAX];
+    GB_ASSERT(gb_s3_form_key(type, body, key) <= sizeof(key));
+}
+
+static void check_host(struct gb_http_text host)
+{
+    static const char *const names[] = {"cache.example", "s3.localhost"};
+    char bucket[GB_S3_BUCKET_MAX + 1];
+    const enum gb_s3_host kind = gb_s3_host_parse((struct gb_s3_domains){names, 2}, host, bucket);
+    GB_ASSERT((kind == GB_S3_HOST_BUCKET) == (bucket[0] != '\0'));
+    GB_ASSERT(strpbrk(bucket, "/%+?") == NULL && bucket[0] != '.');
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     if (size == 0) {
@@ -98,7 +115,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     const struct gb_http_text text = {(const char *)data + 1, size - 1};
     unsigned count = 0;
-    switch (data[0] % 4) {
+    switch (data[0] % 6) {
     case 0:
         check_request(text);
         break;
@@ -108,8 +125,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     case 2:
         GB_ASSERT(!gb_s3_batch_parse(text, count_key, &count) || count > 0);
         break;
-    default:
+    case 3:
         gb_s3_keys_unref(load_keys(text));
+        break;
+    case 4:
+        check_form(text);
+        break;
+    default:
+        check_host(text);
         break;
     }
     return 0;

@@ -60,9 +60,13 @@ int gb_serve_origin_fill(struct gb_origin_options *out,
         .preserve_host = settings->preserve_host,
         .bypass_cookies = settings->bypass_cookies.items,
         .bypass_cookie_count = settings->bypass_cookies.count,
+        .trusted_proxies = settings->trusted_proxies.items,
+        .trusted_proxy_count = settings->trusted_proxies.count,
+        .s3_domains = {settings->s3_domains.items, settings->s3_domains.count},
     };
-    if (settings->s3_ttl_ms != 0 && !out->s3) {
-        return gb_explain_option(error, "--s3-ttl needs --s3");
+    if ((settings->s3_ttl_ms != 0 || settings->s3_domains.count > 0) && !out->s3) {
+        return gb_explain_option(error, "--s3-%s needs --s3",
+                                 settings->s3_ttl_ms != 0 ? "ttl" : "domain");
     }
     int rc = fill_pages(out, settings, error);
     return rc >= 0 && out->proxy ? check_proxy(settings, http, error) : rc;

@@ -78,6 +78,22 @@ static int check_proxy(const struct gb_origin_options *options, struct goblin_er
     return GOBLIN_OK;
 }
 
+static int check_trusted(const struct gb_origin_options *options, struct goblin_error *error)
+{
+    if (!options->proxy && options->trusted_proxy_count > 0) {
+        return gb_explain_option(error, "--trusted-proxy needs --proxy");
+    }
+    for (unsigned i = 0; i < options->trusted_proxy_count; i++) {
+        struct gb_cidr range;
+        if (!gb_cidr_parse(&range, gb_http_text_of(options->trusted_proxies[i]))) {
+            return gb_explain_option(error,
+                                     "--trusted-proxy %.200s: expected ADDRESS[/BITS] or unix",
+                                     options->trusted_proxies[i]);
+        }
+    }
+    return GOBLIN_OK;
+}
+
 static int check_s3(const struct gb_origin_options *options, struct goblin_error *error)
 {
     const char *host = strstr(options->url, "://");
@@ -90,6 +106,13 @@ static int check_s3(const struct gb_origin_options *options, struct goblin_error
         return gb_explain_option(error, "%s cannot be used with --s3",
                                  options->preserve_host ? "--preserve-host" : "--bypass-cookie");
     }
+    for (unsigned i = 0; i < options->s3_domains.count; i++) {
+        if (!gb_s3_host_is_domain(options->s3_domains.names[i])) {
+            return gb_explain_option(error,
+                                     "--s3-domain %.200s: expected a host name without a port",
+                                     options->s3_domains.names[i]);
+        }
+    }
     struct gb_s3_keys *keys = NULL;
     int rc = gb_s3_keys_load(&keys, error);
     gb_s3_keys_unref(keys);
@@ -99,6 +122,7 @@ static int check_s3(const struct gb_origin_options *options, struct goblin_error
 int gb_origin_check(const struct gb_origin_options *options, struct goblin_error *error)
 {
     int rc = check_proxy(options, error);
+    rc = rc < 0 ? rc : check_trusted(options, error);
     if (rc >= 0 && options->moved_from != NULL) {
         rc = options->url == NULL
                  ? gb_explain_option(error, "--origin-moved-from needs --proxy or --origin")
@@ -140,8 +164,12 @@ static int choose(struct gb_origin *origin, const struct gb_origin_options *opti
         origin->options.pages_ahead = PAGES_AHEAD;
     }
     origin->base = strdup(options->url);
-    if (origin->base == NULL) {
+    origin->trusted = calloc(options->trusted_proxy_count + 1, sizeof(*origin->trusted));
+    if (origin->base == NULL || origin->trusted == NULL) {
         return -ENOMEM;
+    }
+    for (unsigned i = 0; i < options->trusted_proxy_count; i++) {
+        (void)gb_cidr_parse(&origin->trusted[i], gb_http_text_of(options->trusted_proxies[i]));
     }
     size_t len = strlen(origin->base);
     while (len > 0 && origin->base[len - 1] == '/') {
@@ -197,7 +225,22 @@ void gb_origin_destroy(struct gb_origin *origin)
     (void)pthread_mutex_destroy(&origin->lock);
     free(origin->loops);
     free(origin->base);
+    free(origin->trusted);
     free(origin);
+}
+
+bool gb_origin_trusts(const struct gb_origin *origin, struct gb_http_text address)
+{
+    struct gb_cidr peer;
+    if (origin->options.trusted_proxy_count == 0 || !gb_cidr_parse(&peer, address)) {
+        return false;
+    }
+    for (unsigned i = 0; i < origin->options.trusted_proxy_count; i++) {
+        if (gb_cidr_contains(&origin->trusted[i], &peer)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 const char *gb_origin_name(const struct gb_origin *origin)

@@ -27,6 +27,7 @@
 
 #include "proto/cache/origin_kept.h"
 #include "server/loop/loop.h"
+#include "server/s3/s3_host.h"
 
 struct gb_origin;
 struct gb_origin_follower;
@@ -52,6 +53,10 @@ struct gb_origin_options {
     bool preserve_host;          /* a proxy sends the client's Host, and keys begin with a site */
     const char *const *bypass_cookies; /* a proxy does not cache requests with one of these */
     unsigned bypass_cookie_count;
+    const char *const *trusted_proxies; /* ranges (cidr.h) whose X-Forwarded-Proto is believed */
+    unsigned trusted_proxy_count;
+    struct gb_s3_domains
+        s3_domains; /* besides localhost; if there are any, no other name is served */
 };
 
 /* Looks at the options. */
@@ -71,6 +76,8 @@ void gb_origin_stop(struct gb_origin *origin, struct gb_loop *loop);
 const char *gb_origin_name(const struct gb_origin *origin);
 
 bool gb_origin_is_proxy(const struct gb_origin *origin);
+/* Whether a peer's address, or "unix", is among the trusted proxies. */
+bool gb_origin_trusts(const struct gb_origin *origin, struct gb_http_text address);
 const struct gb_origin_options *gb_origin_options(const struct gb_origin *origin);
 /* Its URL, without a last slash. */
 struct gb_http_text gb_origin_base(const struct gb_origin *origin);

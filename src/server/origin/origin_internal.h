@@ -33,6 +33,7 @@
 #include "server/origin/origin_pace.h"
 #include "server/origin/origin_source.h"
 #include "server/origin/origin_update.h"
+#include "server/util/cidr.h"
 #include "server/util/metrics.h"
 
 #define GB_ORIGIN_WINDOW_BYTES 262144u /* what a fill holds at the most */
@@ -48,6 +49,8 @@ struct gb_origin {
     unsigned loop_count;
     struct gb_origin_source source;
     struct gb_origin_reports reports;
+    struct gb_cidr *trusted; /* owned: the options' trusted proxies */
+    struct gb_origin_s3_unsettled unsettled;
 
     pthread_mutex_t lock; /* of the table */
     struct gb_origin_fill *buckets[GB_ORIGIN_BUCKETS];

@@ -8,7 +8,8 @@
 #include "base/bits.h"
 #include "proto/http/http_path.h"
 #include "server/origin/origin_internal.h"
-#include "server/s3/s3_batch.h"
+#include "server/s3/s3_form.h"
+#include "server/s3/s3_sign.h"
 #include "server/s3/s3_target.h"
 
 void gb_origin_s3_adjust(const struct gb_origin_options *options, struct gb_origin_head *head)
@@ -35,6 +36,53 @@ void gb_origin_s3_limit(const struct gb_origin_options *options, struct gb_cache
     }
 }
 
+/* ---- unsettled keys ------------------------------------------------------------------------ */
+
+#define UNSETTLED_MS 900000
+
+static _Atomic int64_t *unsettled_until(struct gb_origin *origin, const char *key, size_t len)
+{
+    const size_t count = sizeof(origin->unsettled.until_ms) / sizeof(origin->unsettled.until_ms[0]);
+    return &origin->unsettled.until_ms[gb_origin_hash((struct goblin_slice){key, len}) % count];
+}
+
+bool gb_origin_s3_may_cache(struct gb_origin *origin, struct gb_http_text path, int64_t now_ms)
+{
+    const size_t prefix_len = gb_min(gb_s3_target_bucket_len(path) + 1, path.len);
+    if (gb_s3_target_has_plus(path)) {
+        return false;
+    }
+    /* Without a TTL the origin is asked anyway. For the slashes, see purge_object. */
+    return origin->options.s3_ttl_ms == 0 ||
+           ((path.len < prefix_len + 2 || memcmp(path.at + prefix_len, "//", 2) != 0) &&
+            now_ms >= atomic_load(unsettled_until(origin, path.at, path.len)) &&
+            now_ms >= atomic_load(unsettled_until(origin, path.at, prefix_len)));
+}
+
+static bool is_cut_short(const struct gb_origin_fill *fill)
+{
+    return !gb_origin_has_head(fill) && fill->transfer.body.bytes != NULL &&
+           !fill->transfer.body.ended;
+}
+
+static bool is_bodiless(const struct gb_origin_fill *fill)
+{
+    return fill->head.length == 0 || fill->head.cache.status == 204;
+}
+
+/* The origin may still be at work if its response is missing or cut off, or a gateway gave up. */
+static void unsettle_if_unknown(const struct gb_origin_fill *fill, const char *key, size_t len)
+{
+    const int status = fill->head.cache.status;
+    const bool unknown = !gb_origin_has_head(fill) ? !is_cut_short(fill)
+                         : status < 300
+                             ? !is_bodiless(fill) && fill->window.flow != GB_ORIGIN_FLOW_COMPLETE
+                             : status == 502 || status == 504;
+    if (unknown) {
+        atomic_store(unsettled_until(fill->origin, key, len), fill->loop->now_ms + UNSETTLED_MS);
+    }
+}
+
 /* ---- writes -------------------------------------------------------------------------------- */
 
 static size_t bucket_len(const struct gb_origin_fill *fill)
@@ -44,31 +92,62 @@ static size_t bucket_len(const struct gb_origin_fill *fill)
 }
 
 /* Any write to a bucket but creating it may change its objects, or who may read them. */
+static enum gb_origin_s3_scope scope_of(const struct gb_origin_fill *fill,
+                                        const struct gb_origin_ask *ask)
+{
+    const char *query = strchrnul(ask->path, '?');
+    if (fill->request.base.len > bucket_len(fill) + 1) {
+        return GB_ORIGIN_S3_OBJECT;
+    }
+    if (fill->request.base.len >= GOBLIN_KEY_MAX ||
+        (query[0] == '\0' && strcmp(ask->method, "PUT") == 0)) {
+        return GB_ORIGIN_S3_NOTHING;
+    }
+    if (query[0] == '\0' && strcmp(ask->method, "POST") == 0) {
+        return GB_ORIGIN_S3_FORM;
+    }
+    return strncmp(query, "?delete=", strlen("?delete=")) == 0 &&
+                   ask->body_bytes <= GB_S3_BATCH_BODY_MAX
+               ? GB_ORIGIN_S3_BATCH
+               : GB_ORIGIN_S3_BUCKET;
+}
+
+static void keep(struct gb_origin_s3_write *write, const void *data, size_t len)
+{
+    len = gb_min(len, write->body_capacity - write->body_len);
+    memcpy(write->body + write->body_len, data, len);
+    write->body_len += len;
+}
+
 void gb_origin_s3_begin_write(struct gb_origin_fill *fill, const struct gb_origin_ask *ask)
 {
     struct gb_origin_s3_write *write = &fill->s3;
-    const char *query = strchrnul(ask->path, '?');
-    if (fill->request.base.len > bucket_len(fill) + 1) {
-        write->scope = GB_ORIGIN_S3_OBJECT;
-    } else if (fill->request.base.len < GOBLIN_KEY_MAX &&
-               (query[0] != '\0' || strcmp(ask->method, "PUT") != 0)) {
-        write->scope = GB_ORIGIN_S3_BUCKET;
+    const struct gb_http_text path = {ask->path, strcspn(ask->path, "?")};
+    write->scope = scope_of(fill, ask);
+    size_t bytes = write->scope == GB_ORIGIN_S3_BATCH ? ask->body_bytes
+                   : write->scope == GB_ORIGIN_S3_FORM
+                       ? gb_min(ask->body_bytes, GB_S3_FORM_HEAD_MAX)
+                   : write->scope == GB_ORIGIN_S3_OBJECT && gb_s3_target_has_plus(path) ? path.len
+                                                                                        : 0;
+    if (bytes == 0) {
+        return;
     }
-    if (write->scope == GB_ORIGIN_S3_BUCKET &&
-        strncmp(query, "?delete=", strlen("?delete=")) == 0 && ask->body_bytes > 0 &&
-        ask->body_bytes <= GB_S3_BATCH_BODY_MAX &&
-        gb_loop_take_or_borrow(fill->loop, ask->body_bytes)) {
-        write->body_capacity = ask->body_bytes;
-        write->body = malloc(write->body_capacity);
+    if (gb_loop_take_or_borrow(fill->loop, bytes)) {
+        write->body_capacity = bytes;
+        write->body = malloc(bytes);
+    }
+    if (write->body == NULL) {
+        write->scope =
+            bucket_len(fill) < GOBLIN_KEY_MAX ? GB_ORIGIN_S3_BUCKET : GB_ORIGIN_S3_NOTHING;
+    } else if (write->scope == GB_ORIGIN_S3_OBJECT) {
+        keep(write, path.at, path.len);
     }
 }
 
 void gb_origin_s3_note_body(struct gb_origin_fill *fill, const void *data, size_t len)
 {
-    struct gb_origin_s3_write *write = &fill->s3;
-    if (write->body != NULL && len <= write->body_capacity - write->body_len) {
-        memcpy(write->body + write->body_len, data, len);
-        write->body_len += len;
+    if (fill->s3.body != NULL) {
+        keep(&fill->s3, data, len);
     }
 }
 
@@ -87,14 +166,118 @@ static size_t write_prefix(const struct gb_origin_fill *fill, char key[GOBLIN_KE
     return len + 1;
 }
 
+static void purge_exactly(struct gb_origin_fill *fill, const char *key, size_t len)
+{
+    unsettle_if_unknown(fill, key, len);
+    gb_origin_update_purge(fill, (struct goblin_slice){key, len}, 0);
+}
+
+/* MinIO ignores slashes at the start of a key. So the key is purged with none and with one, and
+ * also as it came. */
+static void purge_object(struct gb_origin_fill *fill, struct gb_http_text path)
+{
+    char key[GOBLIN_KEY_MAX + 2];
+    const size_t bucket = gb_s3_target_bucket_len(path);
+    size_t start = bucket;
+    while (start < path.len && path.at[start] == '/') {
+        start++;
+    }
+    if (start > bucket + 2 && path.len <= GOBLIN_KEY_MAX) {
+        purge_exactly(fill, path.at, path.len);
+    }
+    for (size_t slashes = 1; slashes <= 2; slashes++) {
+        const size_t len = bucket + slashes + path.len - start;
+        if (len <= GOBLIN_KEY_MAX) {
+            memset(mempcpy(key, path.at, bucket), '/', slashes);
+            memcpy(key + bucket + slashes, path.at + start, path.len - start);
+            purge_exactly(fill, key, len);
+        }
+    }
+}
+
+/* Purges each object that a canonical path may name. */
+static void purge_path(struct gb_origin_fill *fill, struct gb_http_text path)
+{
+    char key[3 * GOBLIN_KEY_MAX];
+    const enum gb_s3_plus last =
+        gb_s3_target_has_plus(path) ? GB_S3_PLUS_BLANK : GB_S3_PLUS_ESCAPED;
+    for (enum gb_s3_plus plus = GB_S3_PLUS_ESCAPED; plus <= last && path.len <= GOBLIN_KEY_MAX;
+         plus++) {
+        purge_object(fill, (struct gb_http_text){key, gb_s3_target_resolve(path, plus, key)});
+    }
+}
+
+static void purge_target(struct gb_origin_fill *fill)
+{
+    const struct gb_origin_s3_write *write = &fill->s3;
+    purge_path(fill, write->body != NULL
+                         ? (struct gb_http_text){write->body, write->body_len}
+                         : (struct gb_http_text){fill->request.base.data, fill->request.base.len});
+}
+
+/* The source is "bucket/key", perhaps with a first slash and a query. */
+static void purge_copy_source(struct gb_origin_fill *fill, struct gb_http_text source)
+{
+    char text[GOBLIN_KEY_MAX] = "/";
+    const struct gb_http_text path = gb_s3_sign_split(&source, '?');
+    struct gb_s3_target target;
+    if (path.len == 0 || path.len >= sizeof(text)) {
+        return;
+    }
+    memcpy(text + 1, path.at, path.len);
+    if (gb_s3_target_parse(&target, "", (struct gb_http_text){text, 1 + path.len},
+                           GB_HTTP_TEXT("")) == 0) {
+        const size_t extra = target.path.at[1] == '/';
+        purge_path(fill, (struct gb_http_text){target.path.at + extra, target.path.len - extra});
+        free(target.memory);
+    }
+}
+
+/* A failed condition or a conflict shows that the cache's copy may be outdated. Amazon answers
+ * If-Match on a deleted object with 404. */
+static void purge_after_refusal(struct gb_origin_fill *fill)
+{
+    const struct gb_http_text lines = fill->request.lines;
+    const int status = fill->head.cache.status;
+    if (fill->s3.scope != GB_ORIGIN_S3_OBJECT) {
+        return;
+    }
+    if (status == 409 || status == 412) {
+        purge_target(fill);
+        purge_copy_source(fill, gb_origin_head_find(lines, GB_HTTP_TEXT("x-amz-copy-source")));
+    } else if (status == 404 && gb_origin_head_find(lines, GB_HTTP_TEXT("If-Match")).at != NULL) {
+        purge_target(fill);
+    }
+}
+
+/* `name` is not escaped. */
 static void purge_key(void *arg, struct gb_http_text name)
 {
     char key[GOBLIN_KEY_MAX];
     size_t prefix_len = write_prefix(arg, key);
     int64_t len = gb_http_path_encode(name, key + prefix_len, sizeof(key) - prefix_len);
     if (len >= 0) {
-        gb_origin_update_purge(arg, (struct goblin_slice){key, prefix_len + (size_t)len}, 0);
+        purge_object(arg, (struct gb_http_text){key, prefix_len + (size_t)len});
     }
+}
+
+/* False: the body does not tell which keys the write changes. */
+static bool purge_keys_in_body(struct gb_origin_fill *fill)
+{
+    const struct gb_http_text body = {fill->s3.body, fill->s3.body_len};
+    if (fill->s3.scope != GB_ORIGIN_S3_FORM) {
+        return fill->s3.scope == GB_ORIGIN_S3_BATCH && gb_s3_batch_parse(body, purge_key, fill);
+    }
+    char type[256];
+    char key[GB_S3_OBJECT_KEY_MAX];
+    int64_t type_len =
+        gb_origin_head_join(fill->request.lines, GB_HTTP_TEXT("Content-Type"), type, sizeof(type));
+    size_t len =
+        type_len > 0 ? gb_s3_form_key((struct gb_http_text){type, (size_t)type_len}, body, key) : 0;
+    if (len > 0) {
+        purge_key(fill, (struct gb_http_text){key, len});
+    }
+    return len > 0;
 }
 
 static struct gb_origin_fill *fill_of(struct gb_job *job)
@@ -141,24 +324,22 @@ static void begin_bucket_purge(struct gb_job *job)
 void gb_origin_s3_invalidate(struct gb_origin_fill *fill)
 {
     struct gb_origin_s3_write *write = &fill->s3;
-    bool refused =
-        gb_origin_has_head(fill) && fill->head.cache.status >= 400 && fill->head.cache.status < 500;
-    bool bodiless = fill->head.length == 0 || fill->head.cache.status == 204;
-    bool cut_short = !gb_origin_has_head(fill) && fill->transfer.body.bytes != NULL &&
-                     !fill->transfer.body.ended;
+    const bool refused = fill->head.cache.status >= 400 && fill->head.cache.status < 500;
     if (fill->invalidation != GB_ORIGIN_INVALIDATION_DUE ||
-        !(fill->phase != GB_ORIGIN_PHASE_TRANSFER || bodiless || refused)) {
+        !(fill->phase != GB_ORIGIN_PHASE_TRANSFER || is_bodiless(fill) || refused)) {
         return;
     }
     fill->invalidation = GB_ORIGIN_INVALIDATION_NONE;
-    if (refused || !fill->transfer.attempt.sent) {
+    if (write->scope == GB_ORIGIN_S3_NOTHING || !fill->transfer.attempt.sent) {
         return;
     }
-    if (write->scope == GB_ORIGIN_S3_OBJECT) {
-        gb_origin_update_purge(fill, fill->request.base, 0);
-    } else if (write->scope == GB_ORIGIN_S3_BUCKET && !cut_short &&
-               !gb_s3_batch_parse((struct gb_http_text){write->body, write->body_len}, purge_key,
-                                  fill)) {
+    if (refused) {
+        purge_after_refusal(fill);
+    } else if (write->scope == GB_ORIGIN_S3_OBJECT) {
+        purge_target(fill);
+    } else if (!is_cut_short(fill) && !purge_keys_in_body(fill)) {
+        char prefix[GOBLIN_KEY_MAX];
+        unsettle_if_unknown(fill, prefix, write_prefix(fill, prefix));
         fill->purges++;
         gb_origin_ref(fill);
         begin_bucket_purge(&write->job);

@@ -8,6 +8,7 @@
 
 #include "base/bits.h"
 #include "proto/cache/origin_head.h"
+#include "proto/http/http_date.h"
 
 #define SKEW_S        900
 #define EXPIRES_MAX_S 604800u
@@ -59,6 +60,9 @@ static void read_headers(struct claim *claim, struct gb_http_text authorization,
         }
     }
     parts[GB_S3_DATE] = gb_origin_head_find(lines, GB_HTTP_TEXT("x-amz-date"));
+    if (parts[GB_S3_DATE].at == NULL) {
+        parts[GB_S3_DATE] = gb_origin_head_find(lines, GB_HTTP_TEXT("Date"));
+    }
     parts[GB_S3_TOKEN] = gb_origin_head_find(lines, GB_HTTP_TEXT("x-amz-security-token"));
     parts[GB_S3_PAYLOAD] = gb_origin_head_find(lines, GB_HTTP_TEXT("x-amz-content-sha256"));
 }
@@ -73,16 +77,40 @@ static bool copy_token(char *out, size_t size, struct gb_http_text text)
     return true;
 }
 
+static bool parse_time(struct gb_http_text text, const char *format, int64_t *time_s)
+{
+    char date[40] = "";
+    struct tm parts = {0};
+    if (text.len == 0 || text.len >= sizeof(date)) {
+        return false;
+    }
+    memcpy(date, text.at, text.len);
+    if (strptime(date, format, &parts) != date + text.len) {
+        return false;
+    }
+    const int64_t offset_s = parts.tm_gmtoff;
+    *time_s = timegm(&parts) - offset_s;
+    return true;
+}
+
+/* A header may also have one of HTTP's dates, or one with a numeric zone as botocore writes it. */
+static bool read_time(struct claim *claim, int64_t now_s)
+{
+    const struct gb_http_text text = claim->parts[GB_S3_DATE];
+    if (text.len == GB_S3_DATE_LEN) {
+        return parse_time(text, "%Y%m%dT%H%M%SZ", &claim->time_s);
+    }
+    return !claim->presigned &&
+           (parse_time(text, "%a, %d %b %Y %H:%M:%S %z", &claim->time_s) ||
+            (text.len > 0 && gb_http_date_parse(text, now_s, &claim->time_s) == 0));
+}
+
 static struct gb_s3_error check_time(struct claim *claim, int64_t now_s)
 {
-    char date[GB_S3_DATE_LEN + 1];
-    struct tm utc = {0};
     uint64_t expires_s = 0;
-    if (!copy_token(date, sizeof(date), claim->parts[GB_S3_DATE]) ||
-        strptime(date, "%Y%m%dT%H%M%SZ", &utc) != date + GB_S3_DATE_LEN) {
-        return denied("a signed request needs a valid x-amz-date");
+    if (!read_time(claim, now_s)) {
+        return denied("a signed request needs a valid x-amz-date or Date");
     }
-    claim->time_s = timegm(&utc);
     if (!claim->presigned) {
         return llabs(claim->time_s - now_s) <= SKEW_S
                    ? GB_S3_OK
@@ -173,28 +201,36 @@ static struct gb_s3_error check_coverage(const struct claim *claim, struct gb_ht
 static struct gb_s3_error check_key(struct gb_s3_client *client, const struct gb_s3_key *key,
                                     const struct claim *claim, const struct gb_s3_request *request)
 {
-    const struct gb_s3_message message = {
+    struct gb_s3_message message = {
         .method = request->method,
-        .path = request->target->path,
+        .path = request->target->signed_path,
         .query = request->target->signed_query,
         .lines = request->lines,
         .names = claim->parts[GB_S3_SIGNED_HEADERS],
         .payload = claim->parts[GB_S3_PAYLOAD],
     };
-    if (!gb_s3_sign_init(&client->signer, key->secret, claim->time_s, client->region) ||
-        !gb_s3_sign_request(&client->signer, &message)) {
+    if (!gb_s3_sign_init(&client->signer, key->secret, claim->time_s, client->region)) {
         return GB_S3_BUSY;
     }
     if (!gb_http_text_equal(claim->scope, gb_http_text_of(client->signer.scope))) {
         return malformed(claim, "the credential's date is not the request's");
     }
-    if (!gb_s3_sign_equal(client->signer.signature, claim->parts[GB_S3_SIGNATURE])) {
-        return GB_S3_MISMATCH;
+    for (;; message.plus++) {
+        if (!gb_s3_sign_request(&client->signer, &message)) {
+            return GB_S3_BUSY;
+        }
+        if (gb_s3_sign_equal(client->signer.signature, claim->parts[GB_S3_SIGNATURE])) {
+            break;
+        }
+        if (message.plus + 1 == GB_S3_PLUS_COUNT || !gb_s3_target_has_plus(message.path)) {
+            return GB_S3_MISMATCH;
+        }
     }
     if (!gb_s3_sign_equal(key->token, claim->parts[GB_S3_TOKEN])) {
         return (struct gb_s3_error){403, "InvalidToken", "the session token is not this key's"};
     }
     client->key = key;
+    client->plus = message.plus;
     return GB_S3_OK;
 }
 
@@ -209,6 +245,11 @@ struct gb_s3_error gb_s3_auth_verify(struct gb_s3_client *client, const struct g
         claim.parts[i] = request->target->presigned[i];
         claim.presigned |= claim.parts[i].at != NULL;
     }
+    /* A browser's preflight has the URL of the request that it asks about, signature and all. */
+    claim.presigned &=
+        strcmp(request->method, "OPTIONS") != 0 || authorization.at != NULL ||
+        gb_origin_head_find(request->lines, GB_HTTP_TEXT("Access-Control-Request-Method")).at ==
+            NULL;
     if (claim.presigned == (authorization.at != NULL)) {
         return !claim.presigned ? GB_S3_OK
                                 : (struct gb_s3_error){
@@ -296,6 +337,7 @@ char *gb_s3_auth_sign(const struct gb_s3_client *client, struct gb_s3_message me
     message.lines = gb_http_text_of(all);
     char *names = list_names(message.lines);
     message.names = gb_http_text_of(names);
+    message.plus = client->plus;
     if (names == NULL || !gb_s3_sign_request(signer, &message) ||
         asprintf(&added,
                  "%sAuthorization:" GB_S3_ALGORITHM_NAME

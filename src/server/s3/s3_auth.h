@@ -33,6 +33,7 @@ struct gb_s3_client {
     const struct gb_s3_key *key; /* NULL: the request is unsigned, and the rest is zero */
     char region[GB_S3_REGION_MAX + 1];
     char payload[GB_S3_HEX_LEN + 1];
+    enum gb_s3_plus plus; /* as its signature reads the path; the cache's reads it the same way */
     struct gb_s3_signer signer;
 };
 
@@ -42,7 +43,7 @@ struct gb_s3_error gb_s3_auth_verify(struct gb_s3_client *client, const struct g
 /* Whether gb_s3_auth_sign writes this header, so that the client's must be left out. */
 bool gb_s3_auth_replaces(struct gb_http_text name);
 
-/* Signs a message to `host`, whose `names` are ignored. Returns the header lines to add to it, for
+/* Signs a message to `host`, whose `names` and `plus` are ignored. Returns the header lines to add to it, for
  * the caller to free, or NULL if memory is short. */
 char *gb_s3_auth_sign(const struct gb_s3_client *client, struct gb_s3_message message,
                       struct gb_http_text host, int64_t now_s, struct gb_s3_signer *signer);

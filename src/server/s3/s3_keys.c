@@ -2,7 +2,6 @@
 #include "server/s3/s3_keys.h"
 
 #include <errno.h>
-#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <strings.h>
@@ -11,17 +10,49 @@
 #include "base/explain.h"
 #include "base/textfile.h"
 
-#define KEYS_MAX 1024u
-
 /* The texts lie in the file or the environment. */
 struct gb_s3_keys {
     unsigned refs;
     struct gb_textfile file;
+    struct gb_s3_keys_summary summary;
     size_t count;
-    struct gb_s3_key list[KEYS_MAX];
+    size_t capacity;
+    struct gb_s3_key *list;
 };
 
-static const struct gb_s3_key no_key = {"", "", ""};
+enum setting { ID, SECRET, TOKEN, OLD_TOKEN, SETTINGS };
+
+struct profile {
+    unsigned line;
+    const char *values[SETTINGS]; /* NULL: not set */
+    const char *fault;            /* why it cannot be used, if that is known already */
+};
+
+/* A file that is being read. */
+struct reader {
+    struct profile defaults; /* [DEFAULT], whose settings all profiles inherit */
+    struct profile *profiles;
+    size_t count;
+    size_t capacity;
+    struct profile *current;
+    struct {
+        const char *value; /* NULL: the profile has had no setting yet */
+        enum setting name; /* SETTINGS: another one */
+        size_t indent;
+    } last;
+};
+
+/* Returns the array with room for one more element, or NULL if memory is short. */
+static void *grow(void *array, size_t count, size_t *capacity, size_t each)
+{
+    if (count < *capacity) {
+        return array;
+    }
+    *capacity = 2 * count + 4;
+    return realloc(array, *capacity * each);
+}
+
+/* ---- keys ---------------------------------------------------------------------------------- */
 
 static bool is_word(const char *text, size_t most)
 {
@@ -32,84 +63,191 @@ static bool is_word(const char *text, size_t most)
     return text[len] == '\0' && len <= most;
 }
 
-/* A profile without a key, such as one for a role, is skipped. */
-static int add_key(struct gb_s3_keys *keys, const struct gb_s3_key *key, const char *where,
-                   struct goblin_error *error)
+/* Why the key cannot be used; NULL if it can. Its id and token go into headers. */
+static const char *find_fault(const struct gb_s3_key *key)
 {
-    if (key->id[0] == '\0' && key->secret[0] == '\0') {
-        return GOBLIN_OK;
-    }
     if (key->id[0] == '\0' || key->secret[0] == '\0') {
-        return gb_explain_fail(
-            error, -EINVAL, "%s has only one of an access key id and a secret access key", where);
+        return "has only one of an access key id and a secret access key";
     }
     if (!is_word(key->id, GB_S3_KEY_TEXT_MAX) || strpbrk(key->id, "/,") != NULL ||
-        !is_word(key->secret, GB_S3_KEY_TEXT_MAX) || !is_word(key->token, GB_S3_TOKEN_MAX)) {
-        return gb_explain_fail(error, -EINVAL,
-                               "%s has a key or token that is too long, or has quotes, blanks or "
-                               "other unexpected characters",
-                               where);
+        strlen(key->secret) > GB_S3_KEY_TEXT_MAX || !is_word(key->token, GB_S3_TOKEN_MAX)) {
+        return "has a key or token that is too long, or has quotes, blanks or other unexpected "
+               "characters";
     }
-    if (keys->count == KEYS_MAX) {
-        return gb_explain_fail(error, -EINVAL, "more than %u access keys", KEYS_MAX);
+    return NULL;
+}
+
+static bool is_empty(const struct gb_s3_key *key)
+{
+    return key->id[0] == '\0' && key->secret[0] == '\0';
+}
+
+static int add_key(struct gb_s3_keys *keys, const struct gb_s3_key *key, struct goblin_error *error)
+{
+    struct gb_s3_key *list = grow(keys->list, keys->count, &keys->capacity, sizeof(*list));
+    if (list == NULL) {
+        return gb_explain_fail(error, -ENOMEM, "no memory for the access keys");
     }
-    keys->list[keys->count++] = *key;
+    keys->list = list;
+    list[keys->count++] = *key;
     return GOBLIN_OK;
+}
+
+static const char *value_of(const struct profile *profile, const struct profile *defaults,
+                            enum setting name)
+{
+    const char *value =
+        profile->values[name] != NULL ? profile->values[name] : defaults->values[name];
+    return value != NULL ? value : "";
+}
+
+/* A profile without a key, such as one for a role, is passed over in silence. */
+static int add_profile(struct gb_s3_keys *keys, const struct profile *profile,
+                       const struct profile *defaults, struct goblin_error *error)
+{
+    struct gb_s3_keys_summary *summary = &keys->summary;
+    const char *old_token = value_of(profile, defaults, OLD_TOKEN);
+    const struct gb_s3_key key = {
+        value_of(profile, defaults, ID), value_of(profile, defaults, SECRET),
+        old_token[0] != '\0' ? old_token : value_of(profile, defaults, TOKEN)};
+    if (is_empty(&key)) {
+        return GOBLIN_OK;
+    }
+    const char *fault = profile->fault != NULL ? profile->fault : find_fault(&key);
+    summary->ends_unusable = fault != NULL;
+    if (fault == NULL) {
+        summary->file_key_count++;
+        return add_key(keys, &key, error);
+    }
+    if (summary->skipped_count < sizeof(summary->skipped) / sizeof(summary->skipped[0])) {
+        summary->skipped[summary->skipped_count].line = profile->line;
+        summary->skipped[summary->skipped_count++].reason = fault;
+    }
+    return GOBLIN_OK;
+}
+
+/* ---- the file ------------------------------------------------------------------------------ */
+
+/* The length of the white space that the text begins with, or 0. Python, in which the AWS CLI is
+ * written, also counts Unicode's spaces. */
+static size_t space_len(const char *text)
+{
+    const unsigned char *bytes = (const unsigned char *)text;
+    if (bytes[0] == 0xc2) {
+        return bytes[1] == 0xa0 || bytes[1] == 0x85 ? 2 : 0;
+    }
+    if (bytes[0] == 0xe2 && bytes[1] == 0x80) {
+        return (bytes[2] >= 0x80 && bytes[2] <= 0x8a) || bytes[2] == 0xaf ? 3 : 0;
+    }
+    if (strncmp(text, "\xe3\x80\x80", 3) == 0) {
+        return 3;
+    }
+    return text[0] != '\0' && strchr(" \t\f\v", text[0]) != NULL ? 1 : 0;
 }
 
 static char *trim(char *text)
 {
-    const struct gb_http_text trimmed = gb_http_text_trim(gb_http_text_of(text));
-    text += trimmed.at - text;
-    text[trimmed.len] = '\0';
+    while (space_len(text) > 0) {
+        text += space_len(text);
+    }
+    char *end = text;
+    for (char *at = text; *at != '\0';) {
+        size_t len = space_len(at);
+        at += len > 0 ? len : 1;
+        end = len > 0 ? end : at;
+    }
+    *end = '\0';
     return text;
 }
 
-static int read_setting(struct gb_s3_key *key, char *line, struct goblin_error *error)
+static enum setting setting_of(const char *name)
 {
+    static const char *const names[SETTINGS] = {"aws_access_key_id", "aws_secret_access_key",
+                                                "aws_session_token", "aws_security_token"};
+    unsigned setting = 0;
+    while (setting < SETTINGS && strcasecmp(name, names[setting]) != 0) {
+        setting++;
+    }
+    return (enum setting)setting;
+}
+
+static int begin_profile(struct reader *reader, const char *heading, unsigned line,
+                         struct goblin_error *error)
+{
+    reader->last.value = NULL;
+    if (strncmp(heading, "[DEFAULT]", strlen("[DEFAULT]")) == 0) {
+        reader->current = &reader->defaults;
+        return GOBLIN_OK;
+    }
+    struct profile *profiles =
+        grow(reader->profiles, reader->count, &reader->capacity, sizeof(*profiles));
+    if (profiles == NULL) {
+        return gb_explain_fail(error, -ENOMEM, "no memory for the access keys");
+    }
+    reader->profiles = profiles;
+    reader->current = &profiles[reader->count++];
+    *reader->current = (struct profile){.line = line};
+    return GOBLIN_OK;
+}
+
+/* A line that is indented more than the last setting continues its value. A key's setting is still
+ * taken there, unless it is nested in a setting without a value. */
+static int read_line(struct reader *reader, char *raw, unsigned number, struct goblin_error *error)
+{
+    char *line = trim(raw);
+    const size_t indent = (size_t)(line - raw);
+    const bool deeper = reader->last.value != NULL && indent > reader->last.indent;
+    if (line[0] == '\0' || line[0] == '#' || line[0] == ';') {
+        return GOBLIN_OK;
+    }
+    if (line[0] == '[' && !deeper && (strchr(line, ']') != NULL || strpbrk(line, "=:") == NULL)) {
+        return begin_profile(reader, line, number, error);
+    }
     char *sign = strpbrk(line, "=:");
+    if (sign != NULL) {
+        *sign = '\0';
+    }
+    const enum setting name = sign != NULL ? setting_of(trim(line)) : SETTINGS;
+    if (deeper && (name == SETTINGS || reader->last.value[0] == '\0')) {
+        if (reader->last.name < SETTINGS && sign == NULL) {
+            reader->current->fault = "has a key or token of several lines";
+        }
+        return GOBLIN_OK;
+    }
     if (sign == NULL) {
         return gb_explain_fail(error, -EINVAL, "expected [PROFILE] or NAME = VALUE");
     }
-    *sign = '\0';
-    const char *name = trim(line);
-    const char **value = strcasecmp(name, "aws_access_key_id") == 0       ? &key->id
-                         : strcasecmp(name, "aws_secret_access_key") == 0 ? &key->secret
-                         : strcasecmp(name, "aws_session_token") == 0     ? &key->token
-                                                                          : NULL;
-    if (value != NULL && **value != '\0') {
-        return gb_explain_fail(error, -EINVAL, "the profile has %s twice", name);
-    }
-    if (value != NULL) {
-        *value = trim(sign + 1);
+    reader->last.value = trim(sign + 1);
+    reader->last.name = name;
+    reader->last.indent = deeper ? reader->last.indent : indent;
+    if (name < SETTINGS) {
+        if (reader->current->values[name] != NULL) {
+            reader->current->fault = "has a key or token twice";
+        }
+        reader->current->values[name] = reader->last.value;
     }
     return GOBLIN_OK;
 }
 
 static int read_file(struct gb_s3_keys *keys, const char *path, struct goblin_error *error)
 {
-    struct gb_s3_key key = no_key;
-    struct gb_textfile profile;
-    int rc = gb_textfile_open(&profile, path, error);
+    int rc = gb_textfile_open(&keys->file, path, error);
     if (rc < 0) {
         return rc;
     }
-    keys->file = profile;
-    for (;;) {
-        char *line = gb_textfile_next(&keys->file);
-        line = line != NULL ? trim(line) : NULL;
-        if (line == NULL || line[0] == '[') {
-            rc = add_key(keys, &key, "the profile", error);
-            if (rc < 0 || line == NULL) {
-                return rc < 0 ? gb_textfile_blame(&profile, rc, error) : GOBLIN_OK;
-            }
-            key = no_key;
-            profile.line = keys->file.line;
-        } else if (strchr("#;", line[0]) == NULL && (rc = read_setting(&key, line, error)) < 0) {
-            return gb_textfile_blame(&keys->file, rc, error);
-        }
+    struct reader reader = {0};
+    rc = begin_profile(&reader, "", 1, error); /* takes [DEFAULT], and what precedes any heading */
+    for (char *line = NULL; rc >= 0 && (line = gb_textfile_next(&keys->file)) != NULL;) {
+        rc = read_line(&reader, line, keys->file.line, error);
     }
+    for (size_t i = 0; rc >= 0 && i < reader.count; i++) {
+        rc = add_profile(keys, &reader.profiles[i], &reader.defaults, error);
+    }
+    free(reader.profiles);
+    return rc < 0 ? gb_textfile_blame(&keys->file, rc, error) : GOBLIN_OK;
 }
+
+/* ---- the set ------------------------------------------------------------------------------- */
 
 static const char *variable(const char *name)
 {
@@ -117,24 +255,39 @@ static const char *variable(const char *name)
     return value != NULL ? value : "";
 }
 
-int gb_s3_keys_load(struct gb_s3_keys **out, struct goblin_error *error)
+static int read_environment(struct gb_s3_keys *keys, struct goblin_error *error)
 {
-    const struct gb_s3_key own = {variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY"),
+    const struct gb_s3_key key = {variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY"),
                                   variable("AWS_SESSION_TOKEN")};
+    if (is_empty(&key)) {
+        return GOBLIN_OK;
+    }
+    const char *fault = find_fault(&key);
+    return fault != NULL ? gb_explain_fail(error, -EINVAL, "the environment %s", fault)
+                         : add_key(keys, &key, error);
+}
+
+void gb_s3_keys_path(char path[PATH_MAX])
+{
     const char *named = variable("AWS_SHARED_CREDENTIALS_FILE");
     const char *file = named[0] != '\0' ? named : "~/.aws/credentials";
     bool at_home = strncmp(file, "~/", 2) == 0;
+    (void)snprintf(path, PATH_MAX, "%s%s", at_home ? variable("HOME") : "", file + at_home);
+}
+
+int gb_s3_keys_load(struct gb_s3_keys **out, struct goblin_error *error)
+{
+    const bool named = variable("AWS_SHARED_CREDENTIALS_FILE")[0] != '\0';
     char path[PATH_MAX];
-    (void)snprintf(path, sizeof(path), "%s%s", at_home ? variable("HOME") : "", file + at_home);
+    gb_s3_keys_path(path);
     struct gb_s3_keys *keys = calloc(1, sizeof(*keys));
     if (keys == NULL) {
         return gb_explain_fail(error, -ENOMEM, "no memory for the access keys");
     }
     keys->refs = 1;
-    int rc = add_key(keys, &own, "the environment", error);
+    int rc = read_environment(keys, error);
     /* As with AWS's tools, naming a missing file is a way to use only the variables. */
-    if (rc >= 0 &&
-        (access(path, F_OK) == 0 || (named[0] != '\0' && (errno != ENOENT || keys->count == 0)))) {
+    if (rc >= 0 && (access(path, F_OK) == 0 || (named && (errno != ENOENT || keys->count == 0)))) {
         rc = read_file(keys, path, error);
     }
     if (rc < 0) {
@@ -143,6 +296,11 @@ int gb_s3_keys_load(struct gb_s3_keys **out, struct goblin_error *error)
     }
     *out = keys;
     return GOBLIN_OK;
+}
+
+const struct gb_s3_keys_summary *gb_s3_keys_summary(const struct gb_s3_keys *keys)
+{
+    return &keys->summary;
 }
 
 struct gb_s3_keys *gb_s3_keys_ref(struct gb_s3_keys *keys)
@@ -159,16 +317,16 @@ void gb_s3_keys_unref(struct gb_s3_keys *keys)
     if (keys->file.text != NULL) {
         gb_textfile_close(&keys->file);
     }
+    free(keys->list);
     free(keys);
 }
 
 const struct gb_s3_key *gb_s3_keys_find(const struct gb_s3_keys *keys, struct gb_http_text id,
                                         const struct gb_s3_key *after)
 {
-    for (const struct gb_s3_key *key = after != NULL ? after + 1 : keys->list;
-         key < keys->list + keys->count; key++) {
-        if (gb_http_text_equal(id, gb_http_text_of(key->id))) {
-            return key;
+    for (size_t i = after != NULL ? (size_t)(after - keys->list) + 1 : 0; i < keys->count; i++) {
+        if (gb_http_text_equal(id, gb_http_text_of(keys->list[i].id))) {
+            return &keys->list[i];
         }
     }
     return NULL;

@@ -130,6 +130,16 @@ static void feed_header(gnutls_hash_hd_t hash, struct gb_http_text name, struct 
     }
 }
 
+static void feed_path(gnutls_hash_hd_t hash, const struct gb_s3_message *message)
+{
+    struct gb_http_text rest = message->path;
+    for (const char *before = "\n"; before != NULL;) {
+        const bool more = gb_s3_target_has_plus(rest);
+        feed(hash, before, gb_s3_sign_split(&rest, '+'));
+        before = more ? gb_s3_target_plus(message->plus) : NULL;
+    }
+}
+
 bool gb_s3_sign_request(struct gb_s3_signer *signer, const struct gb_s3_message *message)
 {
     gnutls_hash_hd_t hash = NULL;
@@ -139,7 +149,7 @@ bool gb_s3_sign_request(struct gb_s3_signer *signer, const struct gb_s3_message 
         return false;
     }
     feed(hash, "", gb_http_text_of(message->method));
-    feed(hash, "\n", message->path);
+    feed_path(hash, message);
     feed(hash, "\n", message->query);
     for (struct gb_http_text rest = message->names; rest.len > 0;) {
         feed_header(hash, gb_s3_sign_split(&rest, ';'), message->lines);

@@ -6,7 +6,7 @@
 #ifndef GB_SERVER_S3_SIGN_H
 #define GB_SERVER_S3_SIGN_H
 
-#include "proto/http/http_text.h"
+#include "server/s3/s3_target.h"
 
 #define GB_S3_ALGORITHM_NAME   "AWS4-HMAC-SHA256"
 #define GB_S3_EMPTY_HASH       "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
@@ -26,6 +26,7 @@ struct gb_s3_message {
     const char *method;
     struct gb_http_text path; /* both canonical */
     struct gb_http_text query;
+    enum gb_s3_plus plus;        /* how the signature reads a raw one in the path */
     struct gb_http_text lines;   /* the headers, as in origin_head.h */
     struct gb_http_text names;   /* of the signed ones, separated by semicolons */
     struct gb_http_text payload; /* the body's hash, or a word that stands for it */

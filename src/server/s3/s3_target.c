@@ -106,22 +106,70 @@ static int parse_query(struct gb_s3_target *target, struct gb_http_text query, c
     return 0;
 }
 
-int gb_s3_target_parse(struct gb_s3_target *target, struct gb_http_text path,
+/* Writes at *end, and advances it. `scratch` has room for the path. False: it is malformed. */
+static bool write_path(char **end, struct gb_http_text path, char *scratch)
+{
+    for (;;) {
+        const char *plus = memchr(path.at, '+', path.len);
+        const size_t len = plus != NULL ? (size_t)(plus - path.at) : path.len;
+        char *decoded = scratch;
+        if (encode(end, decode(&decoded, (struct gb_http_text){path.at, len}, false), false).at ==
+            NULL) {
+            return false;
+        }
+        if (plus == NULL) {
+            return true;
+        }
+        *(*end)++ = '+';
+        path = (struct gb_http_text){plus + 1, path.len - len - 1};
+    }
+}
+
+int gb_s3_target_parse(struct gb_s3_target *target, const char *bucket, struct gb_http_text path,
                        struct gb_http_text query)
 {
+    *target = (struct gb_s3_target){0};
+    if (path.len == 0 || path.at[0] != '/') {
+        return -EINVAL;
+    }
     /* Each is decoded, and escaped at three times its length; the query is also joined twice. */
-    char *end = malloc(4 * path.len + 10 * (query.len + 1));
-    *target = (struct gb_s3_target){.memory = end};
-    if (end == NULL) {
+    char *memory = malloc(1 + strlen(bucket) + 4 * path.len + 10 * (query.len + 1));
+    if (memory == NULL) {
         return -ENOMEM;
     }
-    target->path = encode(&end, decode(&end, path, false), false);
-    int rc = target->path.len > 0 && path.at[0] == '/' ? parse_query(target, query, end) : -EINVAL;
+    char *start = memory + path.len;
+    char *own = bucket[0] != '\0' ? stpcpy(stpcpy(start, "/"), bucket) : start;
+    char *end = own;
+    int rc = write_path(&end, path, memory) ? parse_query(target, query, end) : -EINVAL;
     if (rc < 0) {
-        free(target->memory);
-        target->memory = NULL;
+        free(memory);
+        return rc;
     }
-    return rc;
+    target->memory = memory;
+    target->signed_path = (struct gb_http_text){own, (size_t)(end - own)};
+    /* The bucket itself is "/" in one style, and "/bucket" in the other. */
+    target->path =
+        (struct gb_http_text){start, (size_t)((own > start && path.len == 1 ? own : end) - start)};
+    return 0;
+}
+
+const char *gb_s3_target_plus(enum gb_s3_plus plus)
+{
+    return plus == GB_S3_PLUS_ESCAPED ? "%2B" : plus == GB_S3_PLUS_BLANK ? "%20" : "+";
+}
+
+size_t gb_s3_target_resolve(struct gb_http_text path, enum gb_s3_plus plus, char *out)
+{
+    const struct gb_http_text mark = gb_http_text_of(gb_s3_target_plus(plus));
+    char *end = out;
+    for (size_t i = 0; i < path.len; i++) {
+        if (path.at[i] == '+') {
+            end = mempcpy(end, mark.at, mark.len);
+        } else {
+            *end++ = path.at[i];
+        }
+    }
+    return (size_t)(end - out);
 }
 
 size_t gb_s3_target_bucket_len(struct gb_http_text path)

@@ -80,6 +80,7 @@ struct gb_http_fields {
     struct gb_http_text authorization;
     struct gb_http_text origin;
     struct gb_http_text forwarded_for;
+    struct gb_http_text forwarded_proto;
     struct gb_http_text ttl;
     struct gb_http_text durability;
     struct gb_cache_control cache_control;
@@ -150,11 +151,12 @@ struct gb_http_conn {
 struct gb_http {
     struct gb_loop *loop;
     const struct gb_http_options *options;
-    struct gb_origin *origin;   /* NULL: there is none */
-    struct gb_tokens *tokens;   /* NULL: everybody may do everything */
-    struct gb_s3_keys *s3_keys; /* NULL: the origin is not S3 */
-    struct gb_tls *tls;         /* NULL: no certificates */
-    unsigned refs;              /* connections, and being open */
+    struct gb_origin *origin;      /* NULL: there is none */
+    struct gb_tokens *tokens;      /* NULL: everybody may do everything */
+    struct gb_s3_keyring *s3_keys; /* NULL: the origin is not S3 */
+    bool warned_of_host;           /* an S3 request's host name may have held a bucket */
+    struct gb_tls *tls;            /* NULL: no certificates */
+    unsigned refs;                 /* connections, and being open */
     const struct gb_http_hooks *hooks;
     struct gb_http_hot *hot;          /* owned */
     struct gb_http_response response; /* the one that is being built */

@@ -138,6 +138,8 @@ static inline void gb_http_origin_restrict(struct gb_http_origin *origin,
 
 /* Fills in `headers`, once. Errors: -ENOMEM, GOBLIN_EMETA. */
 int gb_http_origin_read_fields(struct gb_http_conn *conn);
+/* Whether the client used https, to this server or to a trusted proxy in front of it. */
+bool gb_http_origin_is_secure(const struct gb_http_conn *conn);
 
 /* ---- http_origin_request.c ------------------------------------------------------------------ */
 

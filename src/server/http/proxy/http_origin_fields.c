@@ -47,6 +47,9 @@ static bool add_location(struct gb_http_conn *conn, struct gb_http_response *res
         return false;
     }
     struct gb_http_text path = gb_origin_url_below(gb_origin_base(conn->http->origin), value);
+    if (conn->request.s3 != NULL && !gb_http_s3_map_location(conn->request.s3, &path)) {
+        return false;
+    }
     if (begins_with(path, "/") && path.at != NULL) {
         path = (struct gb_http_text){path.at + 1, path.len - 1};
     }

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/http/http_encoding.h"
 #include "server/http/proxy/http_origin.h"
 #include "server/origin/origin_s3.h"
 
@@ -45,6 +46,19 @@ static inline bool is(struct gb_http_text name, const char *other)
     return gb_http_text_same_name(name, gb_http_text_of(other));
 }
 
+/* Otherwise X-Forwarded-Proto passes as it came. */
+static bool states_scheme(const struct gb_http_conn *conn)
+{
+    const struct gb_origin_options *options = gb_origin_options(conn->http->origin);
+    return options->preserve_host || options->trusted_proxy_count > 0;
+}
+
+static bool reduces_encodings(const struct gb_http_conn *conn)
+{
+    return conn->request.s3 == NULL &&
+           conn->request.origin->client.signs == GB_ORIGIN_SIGNED_NOTHING;
+}
+
 /* The block that a field belongs in; ALL: it is not sent as it came. */
 static unsigned place_of(const struct gb_http_conn *conn, struct gb_http_text name,
                          struct gb_http_text all)
@@ -58,6 +72,9 @@ static unsigned place_of(const struct gb_http_conn *conn, struct gb_http_text na
         (is(name, "Range") || is(name, "If-Range"))) {
         return RANGE;
     }
+    if (is(name, "Accept-Encoding") && reduces_encodings(conn)) {
+        return ALL;
+    }
     if (!gb_origin_is_proxy(conn->http->origin)) {
         return gb_origin_head_asks(name) || (origin->client.authorized && is(name, "Authorization"))
                    ? LINES
@@ -69,7 +86,7 @@ static unsigned place_of(const struct gb_http_conn *conn, struct gb_http_text na
         return origin->client.signs >= GB_ORIGIN_SIGNED_FIELDS && !framed ? LINES : ALL;
     }
     if (is(name, "Host") || is(name, "Via") || is(name, "X-Forwarded-For") ||
-        (is(name, "X-Forwarded-Proto") && gb_origin_options(conn->http->origin)->preserve_host) ||
+        (is(name, "X-Forwarded-Proto") && states_scheme(conn)) ||
         !gb_origin_head_passes(all, name)) {
         return ALL;
     }
@@ -96,19 +113,50 @@ static struct gb_http_text address_of(const char *peer)
 {
     const char *colon = strrchr(peer, ':');
     if (colon == NULL) {
-        return GB_HTTP_TEXT("unknown");
+        return gb_http_text_of(peer);
     }
     size_t bracket = peer[0] == '[';
     return (struct gb_http_text){peer + bracket, (size_t)(colon - peer) - 2 * bracket};
 }
 
+/* The last value is the nearest proxy's; its client may have written the others. */
+bool gb_http_origin_is_secure(const struct gb_http_conn *conn)
+{
+    struct gb_http_text scheme = {NULL, 0};
+    struct gb_http_text element;
+    for (struct gb_http_text rest = conn->request.fields.forwarded_proto;
+         gb_http_text_next(&rest, &element);) {
+        scheme = element;
+    }
+    if ((is(scheme, "https") || is(scheme, "http")) &&
+        gb_origin_trusts(conn->http->origin, address_of(gb_conn_peer(conn->socket)))) {
+        return is(scheme, "https");
+    }
+    return conn->listener->tls;
+}
+
 static void add_site(const struct gb_http_conn *conn, struct block *lines)
 {
-    if (conn->request.fields.host.len > 0) {
+    if (gb_origin_options(conn->http->origin)->preserve_host && conn->request.fields.host.len > 0) {
         add_line(lines, GB_HTTP_TEXT("Host"), conn->request.fields.host);
     }
-    add_line(lines, GB_HTTP_TEXT("X-Forwarded-Proto"),
-             conn->listener->tls ? GB_HTTP_TEXT("https") : GB_HTTP_TEXT("http"));
+    if (states_scheme(conn)) {
+        add_line(lines, GB_HTTP_TEXT("X-Forwarded-Proto"),
+                 gb_http_origin_is_secure(conn) ? GB_HTTP_TEXT("https") : GB_HTTP_TEXT("http"));
+    }
+}
+
+static void add_encodings(struct block *blocks)
+{
+    const struct gb_http_text name = GB_HTTP_TEXT("Accept-Encoding");
+    const struct gb_http_text all = text_of(&blocks[ALL]);
+    char class[GB_HTTP_ENCODING_MAX];
+    if (gb_origin_head_find(all, name).at == NULL || !gb_origin_head_passes(all, name)) {
+        return;
+    }
+    int64_t len = gb_origin_head_join(all, name, blocks[LIST].text, BLOCK_BYTES);
+    blocks[LIST].len = len < 0 ? 0 : (size_t)len;
+    add_line(&blocks[LINES], name, gb_http_encoding_reduce(text_of(&blocks[LIST]), class));
 }
 
 static void sort_fields(struct gb_http_conn *conn, struct block *blocks)
@@ -131,13 +179,15 @@ static void sort_fields(struct gb_http_conn *conn, struct block *blocks)
     (void)snprintf(via, sizeof(via), "1.1 %s", own);
     add_to_list(blocks, proxy ? LINES : EXTRA, GB_HTTP_TEXT("Via"), gb_http_text_of(via));
     if (proxy) {
+        const struct gb_http_text address = address_of(gb_conn_peer(conn->socket));
         add_to_list(blocks, LINES, GB_HTTP_TEXT("X-Forwarded-For"),
-                    address_of(gb_conn_peer(conn->socket)));
+                    is(address, "unix") ? GB_HTTP_TEXT("unknown") : address);
     } else if (conn->request.fields.cache_control.no_cache) {
         add_line(&blocks[EXTRA], GB_HTTP_TEXT("Cache-Control"), GB_HTTP_TEXT("no-cache"));
     }
-    if (gb_origin_options(conn->http->origin)->preserve_host) {
-        add_site(conn, &blocks[LINES]);
+    add_site(conn, &blocks[LINES]);
+    if (reduces_encodings(conn)) {
+        add_encodings(blocks);
     }
     if (conn->request.s3 != NULL) {
         add_line(&blocks[LINES], GB_HTTP_TEXT(GB_ORIGIN_S3_IDENTITY),

@@ -82,9 +82,10 @@ static int make_key(struct gb_http_conn *conn)
         return -EINVAL;
     }
     char site[GB_ORIGIN_SITE_MAX];
-    int64_t site_len = gb_origin_options(conn->http->origin)->preserve_host
-                           ? gb_origin_site_write(conn->listener->tls, request->fields.host, site)
-                           : 0;
+    int64_t site_len =
+        gb_origin_options(conn->http->origin)->preserve_host
+            ? gb_origin_site_write(gb_http_origin_is_secure(conn), request->fields.host, site)
+            : 0;
     if (site_len < 0) {
         return -EINVAL;
     }

@@ -229,6 +229,31 @@ static int append_site(struct gb_http_request *request, struct gb_http_text url,
     return len < 0 ? -EINVAL : append(request, (struct gb_http_text){site, (size_t)len});
 }
 
+static int make_s3_key(struct gb_http_conn *conn, const struct gb_http_target *url)
+{
+    struct gb_http_request *request = &conn->request;
+    const struct gb_s3_domains domains = gb_origin_options(conn->http->origin)->s3_domains;
+    char bucket[GB_S3_BUCKET_MAX + 1];
+    const enum gb_s3_host kind = gb_s3_host_parse(domains, url->authority, bucket);
+    struct gb_s3_target target;
+    if (kind == GB_S3_HOST_BAD_BUCKET || (kind == GB_S3_HOST_UNKNOWN && domains.count > 0)) {
+        return -ENXIO;
+    }
+    int rc = gb_s3_target_parse(&target, bucket, url->path, url->query);
+    if (rc < 0) {
+        return rc;
+    }
+    /* A bucket's "/" is kept, or the prefix would cover other buckets too. */
+    target.path.len = (size_t)(target.signed_path.at - target.path.at) + target.signed_path.len;
+    request->key = malloc(3 * target.path.len);
+    if (request->key != NULL) {
+        request->key_len =
+            gb_s3_target_resolve(target.path, GB_S3_PLUS_ESCAPED, (char *)request->key);
+    }
+    free(target.memory);
+    return request->key != NULL ? GOBLIN_OK : -ENOMEM;
+}
+
 /* Gives the request the key that a GET of the URL would have. */
 static int make_key(struct gb_http_conn *conn, struct gb_http_text url, struct scope *scope)
 {
@@ -238,11 +263,7 @@ static int make_key(struct gb_http_conn *conn, struct gb_http_text url, struct s
         return -EINVAL;
     }
     if (conn->http->s3_keys != NULL) {
-        struct gb_s3_target canonical;
-        int rc = gb_s3_target_parse(&canonical, target.path, target.query);
-        rc = rc < 0 ? rc : append(&conn->request, canonical.path);
-        free(canonical.memory);
-        return rc;
+        return make_s3_key(conn, &target);
     }
     int rc = origin != NULL && gb_origin_options(origin)->preserve_host
                  ? append_site(&conn->request, url, target.authority, scope)
@@ -287,6 +308,9 @@ static int read_parameter(struct gb_http_conn *conn, struct scope *scope)
 static enum gb_http_outcome refuse(struct gb_http_conn *conn, int fault)
 {
     return fault == -ENOMEM ? gb_http_answer_fault(conn, fault)
+           : fault == -ENXIO
+               ? gb_http_answer_text(conn, 400,
+                                     "the URL's host is no --s3-domain, nor a bucket below one")
            : fault == -ENOENT
                ? gb_http_answer_text(conn, 404, "no --http-map rule matches this URL")
                : gb_http_answer_text(conn, 400,

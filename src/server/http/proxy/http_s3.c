@@ -7,8 +7,10 @@
 
 #include "base/bits.h"
 #include "server/http/proxy/http_origin.h"
+#include "server/loop/log.h"
 #include "server/origin/origin_s3.h"
 #include "server/s3/s3_chunks.h"
+#include "server/s3/s3_keyring.h"
 
 enum upload_state {
     UPLOAD_PLAIN, /* the body has no signed chunks */
@@ -30,8 +32,9 @@ struct upload {
 struct gb_http_s3 {
     struct gb_s3_keys *keys; /* a reference, for client.key */
     struct gb_s3_client client;
-    char *target;    /* owned: canonical, as the origin gets it */
-    char *signature; /* owned: the header lines of the latest request to the origin */
+    char *target;      /* owned: canonical, as the origin gets it */
+    char *signature;   /* owned: the header lines of the latest request to the origin */
+    size_t hosted_len; /* of "/bucket" in the target, if it came in the host name; otherwise 0 */
     bool cacheable;
     struct upload upload;
 };
@@ -116,14 +119,15 @@ static struct gb_s3_error accept_request(struct gb_http_conn *conn,
 {
     struct gb_http_request *request = &conn->request;
     struct gb_http_s3 *s3 = request->s3 = calloc(1, sizeof(*s3));
-    request->key = malloc(target->path.len + GB_ORIGIN_KEY_MORE);
+    request->key = malloc(3 * target->path.len + GB_ORIGIN_KEY_MORE);
     if (s3 == NULL || request->key == NULL) {
         return GB_S3_BUSY;
     }
-    memcpy(request->key, target->path.at, target->path.len);
-    request->key_len = target->path.len;
-    s3->keys = gb_s3_keys_ref(conn->http->s3_keys);
-    s3->cacheable = is_cacheable(conn, target);
+    request->key_len = gb_s3_target_resolve(target->path, GB_S3_PLUS_ESCAPED, (char *)request->key);
+    s3->hosted_len = (size_t)(target->signed_path.at - target->path.at);
+    s3->cacheable =
+        is_cacheable(conn, target) &&
+        gb_origin_s3_may_cache(conn->http->origin, target->path, conn->http->loop->now_ms);
     size_t query_len = s3->cacheable ? 0 : target->query.len;
     if (asprintf(&s3->target, "%.*s%s%.*s", (int)target->path.len, target->path.at,
                  query_len > 0 ? "?" : "", (int)query_len, target->query.at) < 0) {
@@ -132,7 +136,8 @@ static struct gb_s3_error accept_request(struct gb_http_conn *conn,
     }
     const struct gb_s3_request claimed = {request->method_name, target, request->head->lines,
                                           conn->http->loop->wall_ms / 1000};
-    struct gb_s3_error error = gb_s3_auth_verify(&s3->client, s3->keys, &claimed);
+    struct gb_s3_error error =
+        gb_s3_keyring_verify(conn->http->s3_keys, &s3->client, &claimed, &s3->keys);
     if (gb_http_has_body(conn) && gb_s3_chunks_apply(&s3->upload.chunks, s3->client.payload)) {
         s3->upload.state = UPLOAD_GATHERING;
         s3->upload.chunks.client = s3->client.signer;
@@ -140,17 +145,82 @@ static struct gb_s3_error accept_request(struct gb_http_conn *conn,
     return error;
 }
 
+/* Without --s3-domain, nothing tells "bucket.cache.example" from a name of the cache itself. */
+static void warn_of_host(struct gb_http *http, struct gb_http_text host)
+{
+    if (memchr(host.at, '.', host.len) != NULL && !http->warned_of_host) {
+        http->warned_of_host = true;
+        const struct gb_log_field field[] = {GB_LOG_TEXT(
+            "hint", "a bucket in the host name is ignored; name this server with --s3-domain")};
+        gb_log_event(http->loop->log, GOBLIN_LOG_WARN, "s3_host_unknown", field, 1);
+    }
+}
+
+/* Leaves the bucket empty if it is in the path. */
+static struct gb_s3_error read_host(struct gb_http_conn *conn, char bucket[GB_S3_BUCKET_MAX + 1])
+{
+    const struct gb_http_request *request = &conn->request;
+    const struct gb_s3_domains domains = gb_origin_options(conn->http->origin)->s3_domains;
+    const enum gb_s3_host kind = gb_s3_host_parse(domains, request->fields.host, bucket);
+    if (kind == GB_S3_HOST_BAD_BUCKET) {
+        return (struct gb_s3_error){400, "InvalidBucketName", "the host name has no valid bucket"};
+    }
+    if (kind == GB_S3_HOST_UNKNOWN && domains.count > 0) {
+        return (struct gb_s3_error){400, "InvalidRequest",
+                                    "the host name is not below any --s3-domain of this cache"};
+    }
+    if (kind == GB_S3_HOST_UNKNOWN) {
+        warn_of_host(conn->http, request->fields.host);
+    }
+    return GB_S3_OK;
+}
+
+/* An absolute target overrides Host, but the signature covers Host. */
+static bool is_bucket_signed(const struct gb_http_conn *conn, const char *bucket)
+{
+    const struct gb_http_request *request = &conn->request;
+    char signed_bucket[GB_S3_BUCKET_MAX + 1];
+    if (request->parts.authority.at == NULL || request->s3->client.key == NULL) {
+        return true;
+    }
+    (void)gb_s3_host_parse(gb_origin_options(conn->http->origin)->s3_domains,
+                           gb_origin_head_find(request->head->lines, GB_HTTP_TEXT("Host")),
+                           signed_bucket);
+    return strcmp(bucket, signed_bucket) == 0;
+}
+
 enum gb_http_outcome gb_http_s3_begin(struct gb_http_conn *conn)
 {
-    struct gb_s3_target target;
-    int rc = gb_s3_target_parse(&target, conn->request.parts.path, conn->request.parts.query);
-    const struct gb_s3_error error =
-        rc == 0         ? accept_request(conn, &target)
-        : rc == -ENOMEM ? GB_S3_BUSY
-                        : (struct gb_s3_error){400, "InvalidURI", "malformed path or query"};
+    char bucket[GB_S3_BUCKET_MAX + 1];
+    struct gb_s3_target target = {0};
+    struct gb_s3_error error = read_host(conn, bucket);
+    if (error.status == 0) {
+        int rc = gb_s3_target_parse(&target, bucket, conn->request.parts.path,
+                                    conn->request.parts.query);
+        error = rc == 0 ? accept_request(conn, &target)
+                : rc == -ENOMEM
+                    ? GB_S3_BUSY
+                    : (struct gb_s3_error){400, "InvalidURI", "malformed path or query"};
+    }
+    if (error.status == 0 && !is_bucket_signed(conn, bucket)) {
+        error = GB_S3_MISMATCH;
+    }
     free(target.memory);
     return error.status == 0 ? GB_HTTP_PENDING
                              : gb_http_s3_answer(conn, error.status, error.code, error.message);
+}
+
+bool gb_http_s3_map_location(const struct gb_http_s3 *s3, struct gb_http_text *path)
+{
+    const size_t len = s3->hosted_len;
+    if (len == 0) {
+        return true;
+    }
+    if (path->len <= len || memcmp(path->at, s3->target, len) != 0 || path->at[len] != '/') {
+        return false;
+    }
+    *path = (struct gb_http_text){path->at + len, path->len - len};
+    return true;
 }
 
 bool gb_http_s3_is_cacheable(const struct gb_http_s3 *s3)

@@ -11,7 +11,7 @@
 #include "server/http/session/http_session.h"
 #include "server/loop/context.h"
 #include "server/loop/log.h"
-#include "server/s3/s3_keys.h"
+#include "server/s3/s3_keyring.h"
 #include "server/tls/tls.h"
 #include "server/util/tokens.h"
 
@@ -40,7 +40,7 @@ void gb_http_release(struct gb_http *http)
     gb_http_hot_clear(http->hot);
     free(http->hot);
     gb_tokens_free(http->tokens);
-    gb_s3_keys_unref(http->s3_keys);
+    gb_s3_keyring_destroy(http->s3_keys);
     gb_tls_unref(http->tls);
     free(http);
 }
@@ -98,7 +98,7 @@ static int start(struct gb_loop *loop, const void *options, void **state,
         rc = load_tls(&http->tls, http->options, loop->context->ticket_key, error);
     }
     if (rc >= 0 && http->origin != NULL && gb_origin_options(http->origin)->s3) {
-        rc = gb_s3_keys_load(&http->s3_keys, error);
+        rc = gb_s3_keyring_create(&http->s3_keys, loop, error);
     }
     if (rc >= 0 && http->origin != NULL) {
         rc = gb_origin_start(http->origin, loop);
@@ -148,11 +148,8 @@ static void reload(struct gb_loop *loop, void *state)
         gb_tokens_free(http->tokens);
         http->tokens = tokens;
     }
-    struct gb_s3_keys *former = http->s3_keys;
-    if (former != NULL && gb_s3_keys_load(&http->s3_keys, &error) < 0) {
+    if (http->s3_keys != NULL && gb_s3_keyring_reload(http->s3_keys, &error) < 0) {
         report(loop, "access keys kept as they were", &error);
-    } else {
-        gb_s3_keys_unref(former);
     }
     struct gb_tls *tls = NULL;
     if (load_tls(&tls, http->options, loop->context->ticket_key, &error) < 0) {

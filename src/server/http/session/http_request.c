@@ -57,43 +57,50 @@ static void free_joined(struct gb_http_fields *fields)
 
 #define FIELD(name, member) {name, sizeof(name) - 1}, offsetof(struct gb_http_fields, member)
 
-/* Fields that may come once only; the others in the table are lists. */
-static void keep_field(struct gb_http_fields *fields, struct gb_http_text name,
+enum repetition {
+    LIST,
+    ONCE,
+    ONCE_UNLESS_PROXIED, /* it affects neither framing nor caching, so the origin may judge it */
+};
+
+static void keep_field(struct gb_http_conn *conn, struct gb_http_text name,
                        struct gb_http_text value)
 {
+    struct gb_http_fields *fields = &conn->request.fields;
     static const struct {
         struct gb_http_text name;
         size_t offset;
-        bool list;
+        enum repetition repetition;
     } known[] = {
-        {FIELD("Host", host), false},
-        {FIELD("Connection", connection), true},
-        {FIELD("Range", range), false},
-        {FIELD("If-Range", if_range), false},
-        {FIELD("If-Match", conditions.if_match), true},
-        {FIELD("If-None-Match", conditions.if_none_match), true},
-        {FIELD("If-Modified-Since", conditions.if_modified_since), true},
-        {FIELD("If-Unmodified-Since", conditions.if_unmodified_since), true},
-        {FIELD("Content-Length", content_length), false},
-        {FIELD("Transfer-Encoding", transfer_encoding), true},
-        {FIELD("Content-Range", content_range), false},
-        {FIELD("Content-Type", content_type), false},
-        {FIELD("Expect", expect), true},
-        {FIELD("Authorization", authorization), false},
-        {FIELD("Origin", origin), false},
-        {FIELD("X-Forwarded-For", forwarded_for), true},
-        {FIELD("Goblin-TTL", ttl), false},
-        {FIELD("Goblin-Durability", durability), false},
+        {FIELD("Host", host), ONCE},
+        {FIELD("Connection", connection), LIST},
+        {FIELD("Range", range), ONCE},
+        {FIELD("If-Range", if_range), ONCE},
+        {FIELD("If-Match", conditions.if_match), LIST},
+        {FIELD("If-None-Match", conditions.if_none_match), LIST},
+        {FIELD("If-Modified-Since", conditions.if_modified_since), LIST},
+        {FIELD("If-Unmodified-Since", conditions.if_unmodified_since), LIST},
+        {FIELD("Content-Length", content_length), ONCE},
+        {FIELD("Transfer-Encoding", transfer_encoding), LIST},
+        {FIELD("Content-Range", content_range), ONCE_UNLESS_PROXIED},
+        {FIELD("Content-Type", content_type), ONCE_UNLESS_PROXIED},
+        {FIELD("Expect", expect), LIST},
+        {FIELD("Authorization", authorization), ONCE},
+        {FIELD("Origin", origin), ONCE_UNLESS_PROXIED},
+        {FIELD("X-Forwarded-For", forwarded_for), LIST},
+        {FIELD("X-Forwarded-Proto", forwarded_proto), LIST},
+        {FIELD("Goblin-TTL", ttl), ONCE_UNLESS_PROXIED},
+        {FIELD("Goblin-Durability", durability), ONCE_UNLESS_PROXIED},
     };
     for (size_t i = 0; i < sizeof(known) / sizeof(known[0]); i++) {
         if (!gb_http_text_same_name(name, known[i].name)) {
             continue;
         }
         struct gb_http_text *field = (void *)((char *)fields + known[i].offset);
-        if (known[i].list) {
+        if (known[i].repetition == LIST) {
             join(fields, field, value);
         } else if (field->at != NULL) {
-            fields->bad = true;
+            fields->bad |= known[i].repetition == ONCE || !gb_http_is_proxied(conn);
         } else {
             *field = value;
         }
@@ -241,8 +248,7 @@ void gb_http_begin(struct gb_http_conn *conn, struct gb_http_text head, int refu
     request->method = method_of(request->method_name);
     gb_cache_control_init(&request->fields.cache_control);
     for (size_t i = 0; i < request->head->count; i++) {
-        keep_field(&request->fields, request->head->headers[i].name,
-                   request->head->headers[i].value);
+        keep_field(conn, request->head->headers[i].name, request->head->headers[i].value);
     }
     if (judge_head(conn) == GB_HTTP_PENDING &&
         gb_backend_is_replicated(conn->http->loop->backend)) {

@@ -151,7 +151,7 @@ class Reads(S3):
                 (PROFILES, [self.there, "--memcache", "127.0.0.1:0"], "cannot be used with --s3"),
                 (PROFILES, [self.there, "--preserve-host"], "cannot be used with --s3"),
                 (PROFILES, [self.there + "/bucket"], "without a user or a bucket"),
-                ("\n[a]\naws_secret_access_key = dummy\n", [self.there], "credentials:2: the profile has only one"),
+                (PROFILES, [self.there, "--s3-domain", "cache.example:9000"], "without a port"),
                 ("[a]\ndummy\n", [self.there], "credentials:2: expected")):
             CREDENTIALS.write_text(profiles)
             result = subprocess.run([os.environ["GOBLIN"], "serve", "--check-config", "--store", self.work + "/other",

@@ -1,0 +1,8 @@
+#!/usr/bin/env bash
+# The HAProxy recipe of docs/recipes.md.
+set -euo pipefail
+# shellcheck source=tests/lib/skip.sh
+. "$(dirname "$0")/../../lib/skip.sh"
+PATH=$PATH:/usr/sbin
+command -v haproxy >/dev/null || skip 'haproxy is not installed'
+exec python3 -B "$(dirname "$0")/proxy/haproxy.py"
