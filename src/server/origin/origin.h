@@ -34,16 +34,15 @@ struct gb_origin_follower;
 
 /* Zero means what stands in brackets. */
 struct gb_origin_options {
-    const char *url;    /* "http://host:port/base"; NULL: no origin */
-    bool proxy;         /* every request is the origin's, and a key is a request's target */
-    bool s3;            /* a proxy that verifies signatures and signs (origin_s3.h) */
-    int64_t s3_ttl_ms;  /* for how long its responses are fresh, at most */
-    int64_t timeout_ms; /* without a byte; (30 s) */
-    int64_t
-        write_timeout_ms; /* the same, once an unsafe request is being sent; (timeout_ms, or 15 minutes for S3 if that is zero too) */
-    unsigned connections; /* of all loops; (64, or 256 for a proxy) */
-    uint64_t object_bytes; /* what is larger is not stored; (1 GiB) */
-    uint64_t page_bytes;   /* a proxy caches ranges and larger objects in pages; (it does not) */
+    const char *url;          /* "http://host:port/base"; NULL: no origin */
+    bool proxy;               /* every request is the origin's, and a key is a request's target */
+    bool s3;                  /* a proxy that verifies signatures and signs (origin_s3.h) */
+    int64_t s3_ttl_ms;        /* for how long its responses are fresh, at most */
+    int64_t timeout_ms;       /* without a byte; (30 s) */
+    int64_t write_timeout_ms; /* for an unsafe request; (timeout_ms; S3: 15 min) */
+    unsigned connections;     /* of all loops; (64, or 256 for a proxy) */
+    uint64_t object_bytes;    /* what is larger is not stored; (1 GiB) */
+    uint64_t page_bytes;      /* a proxy caches ranges and larger objects in pages; (it does not) */
     uint64_t paged_object_bytes; /* what is larger is not paged either; (no limit) */
     unsigned pages_ahead;        /* in flight for one response; (8) */
     unsigned redirects;          /* how many are followed; (none) */

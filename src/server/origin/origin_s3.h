@@ -42,8 +42,7 @@ struct gb_origin_s3_unsettled {
 
 struct gb_origin_s3_write {
     enum gb_origin_s3_scope scope;
-    char *
-        body; /* owned: the body of a batch delete, the start of a form, or an object's path as it was sent */
+    char *body; /* owned: a batch delete, the start of a form, or a path with a raw `+` */
     size_t body_len;
     size_t body_capacity; /* charged */
     struct gb_origin_cutoff cutoff;

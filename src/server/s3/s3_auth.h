@@ -33,7 +33,7 @@ struct gb_s3_client {
     const struct gb_s3_key *key; /* NULL: the request is unsigned, and the rest is zero */
     char region[GB_S3_REGION_MAX + 1];
     char payload[GB_S3_HEX_LEN + 1];
-    enum gb_s3_plus plus; /* as its signature reads the path; the cache's reads it the same way */
+    enum gb_s3_plus plus; /* as its signature reads the path, and so the cache's too */
     struct gb_s3_signer signer;
 };
 
