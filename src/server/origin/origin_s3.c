@@ -321,6 +321,12 @@ static void begin_bucket_purge(struct gb_job *job)
     gb_work_submit(loop->work, loop, job);
 }
 
+/* The origin has not received the whole of a batch or a form, so it has changed nothing. */
+static bool is_throttled_early(const struct gb_origin_fill *fill)
+{
+    return fill->head.cache.status == 503 && fill->s3.body_len < fill->s3.body_capacity;
+}
+
 void gb_origin_s3_invalidate(struct gb_origin_fill *fill)
 {
     struct gb_origin_s3_write *write = &fill->s3;
@@ -337,7 +343,7 @@ void gb_origin_s3_invalidate(struct gb_origin_fill *fill)
         purge_after_refusal(fill);
     } else if (write->scope == GB_ORIGIN_S3_OBJECT) {
         purge_target(fill);
-    } else if (!is_cut_short(fill) && !purge_keys_in_body(fill)) {
+    } else if (!is_cut_short(fill) && !purge_keys_in_body(fill) && !is_throttled_early(fill)) {
         char prefix[GOBLIN_KEY_MAX];
         unsettle_if_unknown(fill, prefix, write_prefix(fill, prefix));
         fill->purges++;

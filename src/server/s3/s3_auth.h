@@ -43,8 +43,8 @@ struct gb_s3_error gb_s3_auth_verify(struct gb_s3_client *client, const struct g
 /* Whether gb_s3_auth_sign writes this header, so that the client's must be left out. */
 bool gb_s3_auth_replaces(struct gb_http_text name);
 
-/* Signs a message to `host`, whose `names` and `plus` are ignored. Returns the header lines to add to it, for
- * the caller to free, or NULL if memory is short. */
+/* Signs a message to `host`, whose `names` and `plus` are ignored. Returns the header lines to add
+ * to it, for the caller to free, or NULL if memory is short. */
 char *gb_s3_auth_sign(const struct gb_s3_client *client, struct gb_s3_message message,
                       struct gb_http_text host, int64_t now_s, struct gb_s3_signer *signer);
 

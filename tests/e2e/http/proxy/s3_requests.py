@@ -207,6 +207,17 @@ class Requests(S3):
                 self.assertEqual((response.status, response.headers["Retry-After"], response.body), (status, "7", b"SlowDown"))
             self.assertEqual(len(self.seen), 2)
 
+    def test_a_form_that_is_throttled_before_its_body_purges_nothing(self):
+        self.cache("/t/k")
+        self.script(lambda o: o.reply(b"SlowDown", "Connection: close", status=503))
+
+        def late_body():
+            self.until(lambda: self.seen)
+            time.sleep(0.2)
+            yield b"-"
+        self.assertEqual(self.ask("/t", {"Content-Length": "1"}, "POST", late_body()).status, 503)
+        self.assertTrue(self.is_cached("/t/k"))
+
 
 class Impatient(S3):
     more = *S3.more, "--origin-timeout", "500ms"
