@@ -25,7 +25,7 @@ export JOBS FUZZ_SECONDS
 .PHONY: asan tsan tidy fuzz fuzz-brief coverage sim soak crash restarts netkills netfuzz differences
 .PHONY: cluster cluster-sim cluster-chaos netmany jitter pressure throttled clients format install clean
 .PHONY: cache-tests proxy-traffic need-build need-demo need-format need-check need-test need-test-all need-clients
-.PHONY: s3 crowds outages need-coverage deb test-deb need-deb need-test-deb
+.PHONY: newest s3 crowds outages need-coverage deb test-deb need-deb need-test-deb
 
 help: ## print this menu
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -136,6 +136,9 @@ s3: need-clients ## the AWS CLI, boto3, s3cmd and rclone through --s3 to MinIO, 
 	PATH="$$PATH:$(CURDIR)/build/minio/bin" GOBLIN=$(CURDIR)/build/dev/goblin \
 	    /usr/bin/python3 -B tests/e2e/http/proxy/s3_clients.py
 
+newest: need-test-all ## the network tests against conda-forge's current libcurl and other libraries
+	scripts/newest
+
 netmany: need-test ## check that CONNECTIONS (20000) unfinished requests leak nothing
 	@scripts/build dev integration_serve_many_threads
 	GOBLIN_CONNECTIONS=$(CONNECTIONS) build/dev/tests/integration_serve_many_threads
@@ -179,7 +182,7 @@ test-deb: need-test-deb deb ## lintian, then install, run, upgrade and purge the
 
 clean: ## remove the build outputs
 	rm -rf build/deb build/dev build/release build/asan build/tsan build/fuzz build/coverage \
-	    build/minio build/results
+	    build/minio build/newest build/results
 
 need-build need-demo need-format need-check need-test-all need-clients need-coverage need-deb \
     need-test-deb:
