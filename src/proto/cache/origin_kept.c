@@ -120,6 +120,7 @@ bool gb_origin_kept_write_pages(const struct gb_origin_record *record,
     gb_store_le32(bytes + 16, (uint32_t)record->page_bytes);
     if (record->id != 0) {
         gb_http_meta_entry(writer, GB_HTTP_META_PAGES, (struct gb_http_text){bytes, sizeof(bytes)});
+        gb_http_meta_entry(writer, GB_HTTP_META_PAGES_CHECKED, GB_HTTP_TEXT(""));
     }
     return !writer->full;
 }
@@ -203,6 +204,12 @@ static void read_entry(struct gb_origin_kept *kept, const struct gb_http_meta_en
         break;
     case GB_HTTP_META_PAGES:
         read_pages(kept, entry->value);
+        break;
+    case GB_HTTP_META_PAGES_CHECKED:
+        kept->record_is_checked = true;
+        break;
+    case GB_HTTP_META_GRANT:
+        kept->grant = entry->value;
         break;
     case GB_HTTP_META_ETAG:
         kept->etag = entry->value;

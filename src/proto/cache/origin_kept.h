@@ -35,6 +35,7 @@ struct gb_origin_kept {
     bool has_expires; /* of an old object */
     uint64_t source;  /* which origin sent it; 0: it does not say */
     struct gb_origin_record record;
+    bool record_is_checked; /* each page was compared with it in full; release 0.3 did not */
     int64_t birth_s;
     int64_t kept_s;
     int64_t lifetime_s;
@@ -44,6 +45,7 @@ struct gb_origin_kept {
     struct gb_http_text variant;    /* absent: it is the only one */
     struct gb_http_text vary;       /* of a marker */
     struct gb_http_text variants;   /* of a marker: their ids, oldest first */
+    struct gb_http_text grant;      /* of an S3 grant: its own entry */
     struct gb_cache_response cache; /* for gb_cache_control_use */
 };
 

@@ -58,6 +58,17 @@ void gb_http_meta_modified(struct gb_http_meta_writer *writer, int64_t modified_
     put(writer, bytes, sizeof(bytes));
 }
 
+void gb_http_meta_begin_copy(struct gb_http_meta_writer *writer, void *out, size_t size,
+                             struct gb_http_text from)
+{
+    gb_http_meta_begin(writer, out, size);
+    writer->full = writer->full || from.len > size;
+    if (!writer->full && from.len > 0) {
+        memcpy(out, from.at, from.len);
+        writer->len = from.len;
+    }
+}
+
 void gb_http_meta_entry(struct gb_http_meta_writer *writer, enum gb_http_meta_kind kind,
                         struct gb_http_text value)
 {
@@ -135,7 +146,7 @@ static bool read_entry(struct gb_http_meta_entry *entry, struct gb_http_text byt
         return bytes.len == 8;
     }
     if (entry->kind == GB_HTTP_META_ORIGIN || entry->kind == GB_HTTP_META_VARIANT ||
-        (entry->kind >= GB_HTTP_META_RESPONSE && entry->kind <= GB_HTTP_META_PAGES)) {
+        (entry->kind >= GB_HTTP_META_RESPONSE && entry->kind <= GB_HTTP_META_GRANT)) {
         return true;
     }
     if (entry->kind == GB_HTTP_META_ETAG) {

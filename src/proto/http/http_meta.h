@@ -44,6 +44,8 @@ enum gb_http_meta_kind {
     GB_HTTP_META_VARIANTS = 16,
     GB_HTTP_META_SOURCE = 17,
     GB_HTTP_META_PAGES = 18,
+    GB_HTTP_META_PAGES_CHECKED = 19,
+    GB_HTTP_META_GRANT = 20,
     GB_HTTP_META_NAMED = 64,
 };
 
@@ -58,6 +60,10 @@ struct gb_http_meta_writer {
 
 void gb_http_meta_begin(struct gb_http_meta_writer *writer, unsigned char *out, size_t size);
 void gb_http_meta_modified(struct gb_http_meta_writer *writer, int64_t modified_ms);
+
+/* As gb_http_meta_begin, but starts with a copy of the metadata `from`. */
+void gb_http_meta_begin_copy(struct gb_http_meta_writer *writer, void *out, size_t size,
+                             struct gb_http_text from);
 
 /* Keeps an entry as it stands. */
 void gb_http_meta_entry(struct gb_http_meta_writer *writer, enum gb_http_meta_kind kind,

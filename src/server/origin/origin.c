@@ -199,6 +199,7 @@ int gb_origin_create(struct gb_origin **out, const struct gb_origin_options *opt
         return -ENOMEM;
     }
     (void)pthread_mutex_init(&origin->lock, NULL);
+    (void)pthread_mutex_init(&origin->downloads.lock, NULL);
     origin->loop_count = loops;
     origin->loops = calloc(loops, sizeof(struct gb_origin_loop *));
     rc = origin->loops == NULL ? -ENOMEM : choose(origin, options);
@@ -223,6 +224,7 @@ void gb_origin_destroy(struct gb_origin *origin)
         return;
     }
     (void)pthread_mutex_destroy(&origin->lock);
+    (void)pthread_mutex_destroy(&origin->downloads.lock);
     free(origin->loops);
     free(origin->base);
     free(origin->trusted);
@@ -282,6 +284,11 @@ struct gb_origin_fill **gb_origin_bucket(struct gb_origin *origin, struct goblin
     return &origin->buckets[gb_origin_hash(base) % GB_ORIGIN_BUCKETS];
 }
 
+uint64_t gb_origin_epoch(struct gb_origin *origin, struct goblin_slice base)
+{
+    return atomic_load(&origin->epochs[gb_origin_hash(base) % GB_ORIGIN_BUCKETS]);
+}
+
 static bool has_answered(struct gb_origin_fill *fill)
 {
     (void)pthread_mutex_lock(&fill->lock);
@@ -324,6 +331,7 @@ bool gb_origin_doom(struct gb_origin *origin, struct goblin_slice key, bool whol
         cutoff->first_later = origin->entered + 1;
     }
     for (; bucket < end; bucket++) {
+        (void)atomic_fetch_add(&origin->epochs[bucket - origin->buckets], 1);
         for (struct gb_origin_fill *fill = *bucket; fill != NULL; fill = fill->entry.chain) {
             if ((whole ? fill->request.base.len == key.len : fill->request.base.len >= key.len) &&
                 (key.len == 0 || memcmp(fill->request.base.data, key.data, key.len) == 0)) {

@@ -28,6 +28,8 @@
 #include "proto/cache/origin_kept.h"
 #include "server/loop/loop.h"
 #include "server/s3/s3_host.h"
+#include "server/origin/origin_match.h"
+#include "server/origin/origin_queue.h"
 
 struct gb_origin;
 struct gb_origin_follower;
@@ -86,9 +88,10 @@ enum gb_origin_role {
     GB_ORIGIN_ROLE_UNPAGED,
     GB_ORIGIN_ROLE_GET,    /* a 206 leaves a record, and a 200 beyond object_bytes is paged */
     GB_ORIGIN_ROLE_PROBE,  /* asks for a page of an object that has no record yet */
-    GB_ORIGIN_ROLE_HEAD,   /* makes or revalidates a record */
-    GB_ORIGIN_ROLE_PAGE,   /* any other response than this page is GB_ORIGIN_GONE, or fails */
-    GB_ORIGIN_ROLE_RECORD, /* what a GET, PROBE or HEAD becomes if its object is paged */
+    GB_ORIGIN_ROLE_CHECK,  /* revalidates or replaces a record, by a GET of the first byte */
+    GB_ORIGIN_ROLE_HEAD,   /* a HEAD, which never makes a record */
+    GB_ORIGIN_ROLE_PAGE,   /* of the record in `meta`; any other response is GB_ORIGIN_FAILED */
+    GB_ORIGIN_ROLE_RECORD, /* what a GET, PROBE or CHECK becomes if its object is paged */
 };
 
 enum gb_origin_need {
@@ -99,15 +102,22 @@ enum gb_origin_need {
 
 struct gb_origin_page {
     uint64_t number; /* also of a probe */
-    struct gb_origin_record record;
-    const char *etag;
     enum gb_origin_need need;
+    struct gb_origin_ticket *ticket; /* to wait with, unless the need is GB_ORIGIN_NEED_LATER */
 };
 
-/* Whether a probe has lately found that this key cannot be paged, or it has been doubted twice. */
+/* How far into a 200 a fetch reads to reach the bytes that it wanted as a range. */
+#define GB_ORIGIN_SKIP_MAX_BYTES (UINT64_C(64) << 20)
+
+/* Whether paging has been stopped for this key, which lasts ten minutes. */
 bool gb_origin_is_unpaged(struct gb_origin *origin, struct goblin_slice base, int64_t now_ms);
-/* A page did not match a record that was just made, as with servers whose ETags differ. */
-void gb_origin_doubt_pages(struct gb_origin *origin, struct goblin_slice base, int64_t now_ms);
+void gb_origin_stop_paging(struct gb_origin *origin, struct goblin_slice base, int64_t now_ms);
+/* A page did not match the record with this id. The third such record stops paging. */
+void gb_origin_doubt_pages(struct gb_origin *origin, struct goblin_slice base, uint64_t id,
+                           int64_t now_ms);
+
+/* A number that grows with every purge of the key, and with purges of some other keys. */
+uint64_t gb_origin_epoch(struct gb_origin *origin, struct goblin_slice base);
 
 /* What is asked for. All of it is copied. */
 struct gb_origin_ask {
@@ -151,9 +161,12 @@ enum gb_origin_state {
 /* Follows the fill of the key, or begins it. `wake` is called on the loop when the state has
  * changed, or bytes have come, after somebody was told to wait; never during a call.
  * Errors: -ENOMEM, -EINVAL, GOBLIN_ECLOSED; for a page, -EEXIST if it is stored and -EAGAIN if it
- * has to wait for memory, as may a probe. */
+ * has to wait (origin_queue.h), as may a probe. */
 int gb_origin_follow(struct gb_origin *origin, struct gb_loop *loop,
                      const struct gb_origin_ask *ask, struct gb_origin_follower **out);
+/* Follows the fill that is storing the same representation as `own`, whose response has arrived and
+ * yielded to it. NULL: there is none any more. The new follower has the same `wake`. */
+struct gb_origin_follower *gb_origin_follow_rival(const struct gb_origin_follower *own);
 void gb_origin_set_wake(struct gb_origin_follower *follower, void (*wake)(void *arg), void *arg);
 /* Receives the 1xx responses to the follower's own request, except 100, with the `arg` of
  * `wake`. */
@@ -177,11 +190,14 @@ struct gb_origin_facts {
     bool keeps;    /* the answer is being stored */
     bool whole;    /* all of it has come */
     bool unranged; /* the origin has ignored a Range */
+    bool yielded;  /* it is not stored, because another fill is storing its key */
     enum gb_origin_role role;
     uint64_t come;
-    struct gb_http_text vary;    /* as one list */
-    struct gb_http_text variant; /* see origin_keys.h */
-    /* After a 304, or of a record: the metadata, with the version and the expiry of its object. */
+    struct gb_origin_record record; /* of GB_ORIGIN_ROLE_RECORD */
+    struct gb_http_text vary;       /* as one list */
+    struct gb_http_text variant;    /* see origin_keys.h */
+    /* After a 304, or of a record: the metadata, with the expiry and the version of its object. A
+     * record has a version once gb_origin_is_over. */
     struct goblin_slice meta;
     uint64_t version;
     int64_t expires_ms;
@@ -198,6 +214,8 @@ bool gb_origin_would_keep(const struct gb_origin_follower *follower);
 bool gb_origin_may_regroup(const struct gb_origin_follower *follower, bool with_cookie);
 /* Of one that was refused: whether the response has left a record that it can use. */
 bool gb_origin_has_left_record(const struct gb_origin_follower *follower);
+/* Of a page that has failed: what the origin's response meant. */
+enum gb_origin_answer gb_origin_page_answer(const struct gb_origin_follower *follower);
 /* The status to tell of one that has failed: 502 or 504. */
 int gb_origin_failure(const struct gb_origin_follower *follower);
 

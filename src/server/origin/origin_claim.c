@@ -52,6 +52,33 @@ bool gb_origin_claim_take(struct gb_origin_fill *fill, enum gb_origin_claim want
     return granted;
 }
 
+struct gb_origin_follower *gb_origin_follow_rival(const struct gb_origin_follower *own)
+{
+    const struct gb_origin_fill *fill = own->fill;
+    struct gb_origin_follower *follower = NULL;
+    (void)pthread_mutex_lock(&fill->origin->lock);
+    struct gb_origin_fill *rival = *gb_origin_bucket(fill->origin, fill->request.base);
+    while (rival != NULL && (!is_rival_locked(fill, rival) || gb_origin_is_doomed(rival))) {
+        rival = rival->entry.chain;
+    }
+    if (rival != NULL) {
+        const struct gb_http_text variant = {rival->response.variant.bytes,
+                                             rival->response.variant.len};
+        const struct gb_origin_part whole = {.of = gb_origin_match_head(&rival->head, variant),
+                                             .request = fill->request.lines};
+        if (gb_origin_match(&fill->origin->options, &whole, &fill->head) ==
+            GB_ORIGIN_ANSWER_WHOLE) {
+            follower = gb_origin_follower_create(rival, own->loop);
+        }
+    }
+    if (follower != NULL) {
+        gb_origin_ref(rival);
+        gb_origin_set_wake(follower, own->wake, own->arg);
+    }
+    (void)pthread_mutex_unlock(&fill->origin->lock);
+    return follower;
+}
+
 void gb_origin_claim_update(struct gb_origin_fill *fill)
 {
     (void)pthread_mutex_lock(&fill->origin->lock);

@@ -75,6 +75,7 @@ int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *at
     atomic_init(&fill->refs, 1);
     fill->response.bytes = malloc(GB_ORIGIN_HEAD_MAX);
     int rc = fill->response.bytes == NULL ? -ENOMEM : copy_request(&fill->request, ask);
+    fill->request.epoch = gb_origin_epoch(fill->origin, ask->base);
     rc = rc < 0 ? rc : gb_origin_paging_init(fill, ask);
     if (rc < 0) {
         gb_origin_fill_free(fill);
@@ -141,7 +142,8 @@ bool gb_origin_fill_allocate_window(struct gb_origin_fill *fill, size_t bytes)
 bool gb_origin_fill_make_window(struct gb_origin_fill *fill)
 {
     struct gb_limits *limits = fill->loop->limits;
-    size_t bytes = (size_t)gb_max(1, gb_min(fill->head.length, GB_ORIGIN_WINDOW_BYTES));
+    uint64_t length = fill->paging.role == GB_ORIGIN_ROLE_HEAD ? 0 : fill->head.length;
+    size_t bytes = (size_t)gb_max(1, gb_min(length, GB_ORIGIN_WINDOW_BYTES));
     if (!gb_limits_take_spare(limits, bytes, GB_LIMITS_FOR_COPY)) {
         bytes = gb_min(bytes, GB_ORIGIN_WINDOW_LEAST);
         gb_limits_take_anyway(limits, bytes);
@@ -178,15 +180,18 @@ static size_t on_bytes(char *bytes, size_t size, size_t count, void *arg)
 {
     struct gb_origin_fill *fill = ((struct gb_origin_handle *)arg)->fill;
     size_t len = size * count;
-    if (!gb_origin_has_head(fill)) {
-        return len; /* of an answer that is not the last */
+    if (!gb_origin_has_head(fill) || fill->paging.role == GB_ORIGIN_ROLE_RECORD) {
+        return len; /* of a redirect, or the byte that a check has asked for */
     }
-    if (fill->paging.role == GB_ORIGIN_ROLE_PAGE) {
-        len = gb_min(len,
-                     fill->head.length - fill->window.received); /* taking less ends the transfer */
+    const size_t skipped = gb_min(len, fill->paging.skip);
+    len -= skipped;
+    if (fill->paging.role == GB_ORIGIN_ROLE_PAGE) { /* taking less ends the transfer */
+        len = gb_min(len, fill->head.length - fill->window.received);
     }
-    switch (put_bytes(fill, bytes, len)) {
+    switch (put_bytes(fill, bytes + skipped, len)) {
     case 1:
+        fill->paging.skip -= skipped;
+        len += skipped;
         gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_bytes, len);
         gb_origin_fill_progress(fill);
         gb_origin_store_pump(fill);
@@ -316,6 +321,9 @@ void gb_origin_fill_tell_head(struct gb_origin_fill *fill)
         gb_origin_leave_table(fill);
         gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_unstored, 1);
     }
+    if (fill->storing != GB_ORIGIN_STORING_CHOSEN || fill->paging.role != GB_ORIGIN_ROLE_PAGE) {
+        gb_origin_paging_release(fill); /* it may last as long as its client likes */
+    }
     (void)pthread_mutex_lock(&fill->lock);
     if (fill->storing != GB_ORIGIN_STORING_CHOSEN) {
         fill->window.mode = GB_ORIGIN_MODE_PASS;
@@ -346,20 +354,17 @@ void gb_origin_fill_read(const struct gb_origin_fill *fill, struct gb_origin_hea
     }
 }
 
-int64_t gb_origin_fill_vary(const struct gb_origin_fill *fill, struct gb_http_text lines, char *out)
-{
-    int64_t own = stpcpy(out, fill->origin->options.s3 ? GB_ORIGIN_S3_VARY : "") - out;
-    int64_t len = gb_origin_head_join(lines, GB_HTTP_TEXT("Vary"), out + own,
-                                      GB_ORIGIN_VARY_MAX - (size_t)own);
-    return len < 0 ? len : own + len;
-}
-
 bool gb_origin_fill_select(struct gb_origin_fill *fill, const struct gb_origin_head *head)
 {
+    if (fill->origin->options.s3) {
+        const struct gb_origin_representation object = gb_origin_match_head(head, GB_HTTP_TEXT(""));
+        return gb_origin_grant_version(&object, &fill->response.variant);
+    }
     fill->response.vary = malloc(GB_ORIGIN_VARY_MAX);
     int64_t len = fill->response.vary == NULL
                       ? -ENOMEM
-                      : gb_origin_fill_vary(fill, head->lines, fill->response.vary);
+                      : gb_origin_head_join(head->lines, GB_HTTP_TEXT("Vary"), fill->response.vary,
+                                            GB_ORIGIN_VARY_MAX);
     fill->response.vary_len = len < 0 ? 0 : (size_t)len;
     return len >= 0 &&
            (!head->varies ||
@@ -592,9 +597,9 @@ void gb_origin_fill_done(struct gb_origin_fill *fill, CURLcode code)
 {
     if (fill->paging.role == GB_ORIGIN_ROLE_PAGE && fill->outcome == GB_ORIGIN_ANSWERED) {
         bool full = fill->window.received == fill->head.length;
-        code = full && fill->paging.truncates ? CURLE_OK
-               : !full && code == CURLE_OK    ? CURLE_PARTIAL_FILE
-                                              : code;
+        code = full && fill->head.cache.status == 200 ? CURLE_OK
+               : !full && code == CURLE_OK            ? CURLE_PARTIAL_FILE
+                                                      : code;
     }
     code = is_expectation_refused(fill) ? CURLE_OK : code;
     bool renews = gb_origin_is_renewal(fill);
@@ -602,7 +607,7 @@ void gb_origin_fill_done(struct gb_origin_fill *fill, CURLcode code)
     bool whole = code == CURLE_OK && (renews || fill->outcome == GB_ORIGIN_ANSWERED);
     bool forsaken =
         (fill->window.mode == GB_ORIGIN_MODE_PASS && fill->audience.followers == NULL) ||
-        fill->outcome == GB_ORIGIN_GONE;
+        (fill->outcome == GB_ORIGIN_ASKING && fill->paging.answer != GB_ORIGIN_ANSWER_ERROR);
     if (whole && !renews) {
         fill->window.flow = GB_ORIGIN_FLOW_COMPLETE;
     }

@@ -48,6 +48,7 @@ struct gb_origin_request {
     bool authorized;
     bool with_cookie;
     int64_t sent_s;
+    uint64_t epoch; /* of `base`, before the request was sent */
 };
 
 enum gb_origin_listing {

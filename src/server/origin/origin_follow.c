@@ -167,6 +167,8 @@ struct gb_origin_facts gb_origin_facts(const struct gb_origin_follower *follower
 {
     struct gb_origin_fill *fill = follower->fill;
     (void)pthread_mutex_lock(&fill->lock);
+    bool is_final = fill->audience.state == GB_ORIGIN_SAME ||
+                    fill->audience.mailbox == GB_ORIGIN_MAILBOX_CLOSED;
     const struct gb_origin_facts facts = {
         .first = follower->first,
         .late = follower->late,
@@ -174,12 +176,14 @@ struct gb_origin_facts gb_origin_facts(const struct gb_origin_follower *follower
         .whole = fill->window.flow == GB_ORIGIN_FLOW_COMPLETE ||
                  fill->window.received == fill->head.length,
         .unranged = gb_origin_is_ranged(fill) && fill->head.cache.status == 200,
+        .yielded = follower->first && fill->entry.claim == GB_ORIGIN_CLAIM_YIELDED,
         .role = fill->paging.role,
+        .record = fill->paging.record,
         .come = fill->window.received,
         .vary = {fill->response.vary, fill->response.vary_len},
         .variant = {fill->response.variant.bytes, fill->response.variant.len},
         .meta = {fill->object.kept, fill->object.kept_len},
-        .version = fill->request.old_version,
+        .version = is_final ? fill->object.version : 0,
         .expires_ms = fill->object.expires_ms,
     };
     (void)pthread_mutex_unlock(&fill->lock);
@@ -233,6 +237,11 @@ bool gb_origin_may_regroup(const struct gb_origin_follower *follower, bool with_
     return (gb_origin_is_particular(fill) || fill->request.with_cookie != with_cookie) &&
            !gb_origin_is_unstored(fill) && !fill->head.cache.control.no_cache &&
            whole_is_kept(fill, with_cookie);
+}
+
+enum gb_origin_answer gb_origin_page_answer(const struct gb_origin_follower *follower)
+{
+    return follower->fill->paging.answer;
 }
 
 int gb_origin_failure(const struct gb_origin_follower *follower)

@@ -13,7 +13,11 @@
  *     origin_orphan.c  fills that nobody follows any more
  *     origin_pace.c    slow followers that hold up others
  *     origin_paging.c  records and pages
+ *     origin_match.c   whether a response may supply bytes of a record
+ *     origin_queue.c   page fetches that wait for memory
  *     origin_s3.c      what differs for S3
+ *     origin_grant.c   the copies of S3 objects, and who may read them
+ *     origin_downloads.c  S3 downloads that must not mix versions
  *     origin_claim.c   which of several fills of a key may store it
  *     origin_source.c  which origin the stored answers belong to
  *     origin_report.c  why the origin failed, for the log
@@ -28,7 +32,9 @@
 #include <errno.h>
 
 #include "server/origin/origin.h"
+#include "server/origin/origin_downloads.h"
 #include "server/origin/origin_fill.h"
+#include "server/origin/origin_grant.h"
 #include "server/origin/origin_loop.h"
 #include "server/origin/origin_pace.h"
 #include "server/origin/origin_source.h"
@@ -51,6 +57,7 @@ struct gb_origin {
     struct gb_origin_reports reports;
     struct gb_cidr *trusted; /* owned: the options' trusted proxies */
     struct gb_origin_s3_unsettled unsettled;
+    struct gb_origin_downloads downloads;
 
     pthread_mutex_t lock; /* of the table */
     struct gb_origin_fill *buckets[GB_ORIGIN_BUCKETS];
@@ -58,8 +65,8 @@ struct gb_origin {
     /* Hashes of keys whose last answer was for one client alone: nobody waits for another's. */
     _Atomic uint64_t unshared[GB_ORIGIN_BUCKETS];
     struct gb_origin_paging_note unpaged[GB_ORIGIN_BUCKETS]; /* see gb_origin_is_unpaged */
-    _Atomic unsigned page_transfers;
-    _Atomic int64_t ahead_from_ms; /* no page is read ahead before */
+    _Atomic uint64_t epochs[GB_ORIGIN_BUCKETS];              /* see gb_origin_epoch */
+    _Atomic int64_t ahead_from_ms;                           /* no page is read ahead before */
 };
 
 /* ---- origin.c ------------------------------------------------------------------------------ */
@@ -80,7 +87,6 @@ void gb_origin_note_sharing(struct gb_origin_fill *fill, bool shared);
 /* Takes `loop`, the caller's. */
 void gb_origin_unref(struct gb_origin_fill *fill, struct gb_loop *loop);
 void gb_origin_ref(struct gb_origin_fill *fill);
-uint64_t gb_origin_hash(struct goblin_slice key);
 
 /* ---- origin_fill.c ------------------------------------------------------------------------- */
 
@@ -96,9 +102,6 @@ void gb_origin_fill_read(const struct gb_origin_fill *fill, struct gb_origin_hea
                          struct gb_http_text lines);
 /* Notes for the next requests whether the store could serve such an answer as it is. */
 void gb_origin_fill_note_use(struct gb_origin_fill *fill, const struct gb_origin_head *head);
-/* Writes the names that a response varies by, in GB_ORIGIN_VARY_MAX bytes. Negative: too long. */
-int64_t gb_origin_fill_vary(const struct gb_origin_fill *fill, struct gb_http_text lines,
-                            char *out);
 /* Sets `vary` and `variant` by such a head. False: no variant can be told. */
 bool gb_origin_fill_select(struct gb_origin_fill *fill, const struct gb_origin_head *head);
 /* Gives a new handle the callbacks for a response. */

@@ -26,6 +26,24 @@ bool gb_origin_select(struct gb_http_text vary, struct gb_http_text lines, bool 
     return told;
 }
 
+bool gb_origin_digest(const struct gb_http_text *texts, size_t count, struct gb_origin_variant *out)
+{
+    gnutls_hash_hd_t hash = NULL;
+    out->len = 0;
+    if (gnutls_hash_init(&hash, GNUTLS_DIG_SHA256) != 0) {
+        return false;
+    }
+    for (size_t i = 0; i < count; i++) {
+        unsigned char len[8];
+        gb_store_le64(len, texts[i].len);
+        (void)gnutls_hash(hash, len, sizeof(len));
+        (void)gnutls_hash(hash, texts[i].len > 0 ? texts[i].at : "", texts[i].len);
+    }
+    gnutls_hash_deinit(hash, out->bytes);
+    out->len = DIGEST_BYTES;
+    return true;
+}
+
 size_t gb_origin_variant_key(unsigned char *key, size_t len, const void *id)
 {
     return len + (size_t)snprintf((char *)key + len, GB_ORIGIN_KEY_MORE, MARK "%016" PRIx64,
@@ -39,6 +57,12 @@ size_t gb_origin_old_variant_key(unsigned char *key, size_t len,
                     gb_origin_hash((struct goblin_slice){variant->bytes, variant->len});
     return len + (size_t)snprintf((char *)key + len, GB_ORIGIN_KEY_MORE, MARK "%u",
                                   (unsigned)(hash % OLD_PLACES));
+}
+
+size_t gb_origin_grant_key(unsigned char *key, size_t len, const void *reader)
+{
+    return len + (size_t)snprintf((char *)key + len, GB_ORIGIN_KEY_MORE, MARK "g%016" PRIx64,
+                                  gb_load_le64(reader));
 }
 
 size_t gb_origin_head_key(unsigned char *key, size_t len)

@@ -4,6 +4,7 @@
  *     KEY               the answer or, if it varies, a marker that lists its variants
  *     KEY \n# ID        a variant; it counts only while the marker lists it
  *     either, \n#h      the head of that object, if the object has the flag GB_ORIGIN_HEAD_APART
+ *     KEY \n#g READER   with --s3: a grant (origin_grant.h)
  *     \n#p ID NUMBER    a page of the object whose record has this id (origin_paging.h)
  *
  * A head lies apart when it does not fit the object's metadata, or when a 304 has updated it: then
@@ -34,10 +35,17 @@ struct gb_origin_variant {
 bool gb_origin_select(struct gb_http_text vary, struct gb_http_text lines, bool old,
                       struct gb_origin_variant *out);
 
+uint64_t gb_origin_hash(struct goblin_slice key);
+
+/* A SHA-256 over the texts and their lengths. False: out of memory. */
+bool gb_origin_digest(const struct gb_http_text *texts, size_t count,
+                      struct gb_origin_variant *out);
+
 /* These append to a key of `len` bytes, and return the new length. */
 size_t gb_origin_variant_key(unsigned char *key, size_t len, const void *id);
 size_t gb_origin_old_variant_key(unsigned char *key, size_t len,
                                  const struct gb_origin_variant *variant);
+size_t gb_origin_grant_key(unsigned char *key, size_t len, const void *reader);
 size_t gb_origin_head_key(unsigned char *key, size_t len);
 
 struct goblin_slice gb_origin_page_key(char key[GB_ORIGIN_PAGE_KEY_MAX],

@@ -315,6 +315,7 @@ int gb_origin_start(struct gb_origin *origin, struct gb_loop *loop)
     (void)uv_timer_init(&loop->uv, &at->timer);
     at->timer.data = at;
     at->refs = 1;
+    gb_origin_queue_init(&at->queue, loop, origin->loop_count);
     origin->loops[loop->number] = at;
     return GOBLIN_OK;
 }
@@ -349,6 +350,7 @@ void gb_origin_stop(struct gb_origin *origin, struct gb_loop *loop)
     while (at->spare.count > 0) {
         gb_origin_loop_destroy_handle(at->spare.handles[--at->spare.count]);
     }
+    gb_origin_queue_fini(&at->queue);
     (void)uv_timer_stop(&at->timer);
     (void)curl_multi_cleanup(at->multi);
     uv_close((uv_handle_t *)&at->timer, timer_closed);

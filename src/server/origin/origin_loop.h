@@ -13,7 +13,7 @@
 
 #include <curl/curl.h>
 
-#include "server/loop/loop.h"
+#include "server/origin/origin_queue.h"
 
 struct gb_origin_kept_sockets {
     struct gb_origin_socket **by_fd; /* owned */
@@ -50,6 +50,7 @@ struct gb_origin_loop {
     uv_timer_t timer;
     struct gb_origin_kept_sockets kept;
     struct gb_origin_spare_handles spare;
+    struct gb_origin_queue queue;
     struct gb_origin_fill *fills;
     unsigned refs; /* the timer's, and one per fill */
     bool stopped;

@@ -1,33 +1,29 @@
 /* Fills that store an object in pages: see origin_paging.h. */
 #include "server/origin/origin_paging.h"
 
-#include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "base/bits.h"
 #include "server/origin/origin_internal.h"
 
-#define STORE_PAUSE_MS  5000
-#define TRANSFER_BYTES  (128 * GB_KIB) /* a fill with its head, and libcurl's buffers */
-#define TRANSFERS_LEAST 4u             /* run however short memory is */
-#define WINDOW_MARGIN   8u /* whole windows leave this fraction of the budget to other fills */
-#define UNPAGED_MS      600000
-#define DOUBTS_MOST     2u
+#define STORE_PAUSE_MS 5000
+#define WINDOW_MARGIN  8u /* whole windows leave this fraction of the budget to other fills */
+#define UNPAGED_MS     600000
+#define DOUBTS_MAX     3u
 
 /* ---- what is known of the origin and the store ---------------------------------------------- */
 
-/* Returns how many the key has now. */
+/* Returns how many doubts the key has now. A record's `id` counts only once; 0 always counts. */
 static unsigned add_doubts(struct gb_origin *origin, struct goblin_slice base, int64_t now_ms,
-                           unsigned more)
+                           unsigned more, uint64_t id)
 {
     uint64_t hash = gb_origin_hash(base);
     struct gb_origin_paging_note *note = &origin->unpaged[hash % GB_ORIGIN_BUCKETS];
     (void)pthread_mutex_lock(&origin->lock);
-    unsigned doubts = more + (note->hash == hash && now_ms < note->until_ms ? note->doubts : 0);
-    if (more > 0) {
-        *note = (struct gb_origin_paging_note){hash, now_ms + UNPAGED_MS, doubts};
+    unsigned doubts = note->hash == hash && now_ms < note->until_ms ? note->doubts : 0;
+    if (more > 0 && (doubts == 0 || id == 0 || id != note->doubted_id)) {
+        doubts += more;
+        *note = (struct gb_origin_paging_note){hash, now_ms + UNPAGED_MS, doubts, id};
     }
     (void)pthread_mutex_unlock(&origin->lock);
     return doubts;
@@ -35,18 +31,25 @@ static unsigned add_doubts(struct gb_origin *origin, struct goblin_slice base, i
 
 bool gb_origin_is_unpaged(struct gb_origin *origin, struct goblin_slice base, int64_t now_ms)
 {
-    return add_doubts(origin, base, now_ms, 0) >= DOUBTS_MOST;
+    return add_doubts(origin, base, now_ms, 0, 0) >= DOUBTS_MAX;
 }
 
-void gb_origin_doubt_pages(struct gb_origin *origin, struct goblin_slice base, int64_t now_ms)
+void gb_origin_stop_paging(struct gb_origin *origin, struct goblin_slice base, int64_t now_ms)
 {
-    (void)add_doubts(origin, base, now_ms, 1);
+    (void)add_doubts(origin, base, now_ms, DOUBTS_MAX, 0);
 }
 
-void gb_origin_paging_note_unstored(const struct gb_origin_fill *fill)
+void gb_origin_doubt_pages(struct gb_origin *origin, struct goblin_slice base, uint64_t id,
+                           int64_t now_ms)
+{
+    (void)add_doubts(origin, base, now_ms, 1, id);
+}
+
+void gb_origin_paging_note_unstored(struct gb_origin_fill *fill)
 {
     if (fill->paging.role == GB_ORIGIN_ROLE_PAGE) {
         atomic_store(&fill->origin->ahead_from_ms, fill->loop->now_ms + STORE_PAUSE_MS);
+        gb_origin_paging_release(fill);
     }
 }
 
@@ -77,25 +80,25 @@ int gb_origin_paging_init(struct gb_origin_fill *fill, const struct gb_origin_as
 {
     struct gb_origin_paging *paging = &fill->paging;
     bool is_page = ask->role == GB_ORIGIN_ROLE_PAGE;
+    bool is_ahead = ask->page.need == GB_ORIGIN_NEED_LATER;
     *paging = (struct gb_origin_paging){
-        .role = ask->role, .record = ask->page.record, .page = ask->page.number};
+        .role = ask->role, .page = ask->page.number, .need = ask->page.need};
+    if (is_page) {
+        paging->record = fill->request.old.record;
+    }
     if ((!is_page && ask->role != GB_ORIGIN_ROLE_PROBE) || ask->path == NULL) {
         return GOBLIN_OK;
     }
-    fill->transfer.orphan.background = ask->page.need == GB_ORIGIN_NEED_LATER;
-    if (fill->transfer.orphan.background &&
+    fill->transfer.orphan.background = is_ahead;
+    if (is_ahead &&
         (fill->loop->now_ms < atomic_load(&fill->origin->ahead_from_ms) ||
-         !can_spare(fill->loop->limits, page_len(paging) + TRANSFER_BYTES))) {
+         !can_spare(fill->loop->limits, page_len(paging) + GB_ORIGIN_QUEUE_FETCH_BYTES))) {
         return -EAGAIN;
     }
-    if (atomic_load(&fill->origin->page_transfers) < TRANSFERS_LEAST) {
-        gb_limits_take_anyway(fill->loop->limits, TRANSFER_BYTES);
-    } else if (!gb_limits_take_spare(fill->loop->limits, TRANSFER_BYTES, GB_LIMITS_FOR_COPY)) {
+    if (!gb_origin_queue_enter(&fill->at->queue, is_ahead ? NULL : ask->page.ticket)) {
         return -EAGAIN;
     }
-    paging->charge = TRANSFER_BYTES;
-    (void)atomic_fetch_add(&fill->origin->page_transfers, 1);
-    (void)snprintf(paging->etag, sizeof(paging->etag), "%s", is_page ? ask->page.etag : "");
+    paging->place = GB_ORIGIN_PLACE_HELD;
     if (is_page && !ask->unstored) {
         (void)reserve_window(fill);
     }
@@ -104,24 +107,19 @@ int gb_origin_paging_init(struct gb_origin_fill *fill, const struct gb_origin_as
 
 void gb_origin_paging_release(struct gb_origin_fill *fill)
 {
-    if (fill->paging.charge > 0) {
-        (void)atomic_fetch_sub(&fill->origin->page_transfers, 1);
-        gb_loop_give_bytes(fill->loop, fill->paging.charge);
-        fill->paging.charge = 0;
+    if (fill->paging.place == GB_ORIGIN_PLACE_HELD) {
+        fill->paging.place = GB_ORIGIN_PLACE_NONE;
+        gb_origin_queue_release(&fill->at->queue);
     }
 }
 
-/* Whether a response is exactly this page. A chunked one is measured as it arrives. */
-static bool is_page(const struct gb_origin_head *head, const struct gb_origin_paging *paging)
+/* Compares the fill's response with `len` bytes of a representation, or as many as it has. */
+static enum gb_origin_answer match(const struct gb_origin_fill *fill,
+                                   struct gb_origin_representation of, uint64_t first, uint64_t len)
 {
-    uint64_t first = paging->page * paging->record.page_bytes;
-    char range[80];
-    (void)snprintf(range, sizeof(range), "bytes %" PRIu64 "-%" PRIu64 "/%" PRIu64, first,
-                   first + page_len(paging) - 1, paging->record.size);
-    return head->cache.status == 206 && !head->bad && first < paging->record.size &&
-           (head->length == page_len(paging) || head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN) &&
-           gb_http_text_same_name(gb_origin_head_find(head->lines, GB_HTTP_TEXT("Content-Range")),
-                                  gb_http_text_of(range));
+    const struct gb_origin_part part = {of, first, gb_min(first + len, of.size),
+                                        fill->request.lines};
+    return gb_origin_match(&fill->origin->options, &part, &fill->head);
 }
 
 static bool begin_page(struct gb_origin_fill *fill)
@@ -143,58 +141,112 @@ static bool may_keep_whole(const struct gb_origin_fill *fill)
     return gb_origin_head_may_keep(&whole, &fill->request.control);
 }
 
-/* The record may be everybody's, and this page still for one client alone. */
+/* Every page inside a 200 costs the bytes before it, so reading ahead does not wait for them. */
 static enum gb_origin_paging_verdict take_page(struct gb_origin_fill *fill)
 {
-    if (is_page(&fill->head, &fill->paging) &&
-        gb_http_text_equal(fill->head.etag, gb_http_text_of(fill->paging.etag))) {
-        if (!may_keep_whole(fill)) {
-            fill->storing = GB_ORIGIN_STORING_FORBIDDEN;
-        }
-        return begin_page(fill) ? GB_ORIGIN_PAGING_TAKEN : GB_ORIGIN_PAGING_ABORT;
+    struct gb_origin_paging *paging = &fill->paging;
+    const uint64_t first = paging->page * paging->record.page_bytes;
+    paging->answer =
+        match(fill, gb_origin_match_kept(&fill->request.old, 0), first, paging->record.page_bytes);
+    if (paging->answer == GB_ORIGIN_ANSWER_WHOLE &&
+        first <= (paging->need == GB_ORIGIN_NEED_LATER ? 0 : GB_ORIGIN_SKIP_MAX_BYTES)) {
+        paging->skip = first;
+    } else if (paging->answer != GB_ORIGIN_ANSWER_PART) {
+        return GB_ORIGIN_PAGING_ABORT;
     }
-    if (fill->head.cache.status < 500 && fill->head.cache.status != 429) {
-        fill->outcome = GB_ORIGIN_GONE;
+    /* The record may be for everybody, and this page still for one client alone. */
+    if (!may_keep_whole(fill)) {
+        fill->storing = GB_ORIGIN_STORING_FORBIDDEN;
     }
-    return GB_ORIGIN_PAGING_ABORT;
+    if (!begin_page(fill)) {
+        paging->answer = GB_ORIGIN_ANSWER_ERROR;
+        return GB_ORIGIN_PAGING_ABORT;
+    }
+    return GB_ORIGIN_PAGING_TAKEN;
 }
 
 /* ---- records ------------------------------------------------------------------------------- */
 
-/* The object's size if it can be paged, judging by this response; otherwise 0. */
-static uint64_t paged_size(const struct gb_origin_fill *fill)
+static struct gb_origin_representation representation_of(const struct gb_origin_fill *fill)
+{
+    const struct gb_origin_variant *variant = &fill->response.variant;
+    return gb_origin_match_head(&fill->head, (struct gb_http_text){variant->bytes, variant->len});
+}
+
+/* Whether the response shows that the origin serves ranges of the object. */
+static bool shows_ranges(const struct gb_origin_fill *fill)
+{
+    const struct gb_origin_head *head = &fill->head;
+    const uint64_t page_bytes = fill->origin->options.page_bytes;
+    if (head->cache.status == 200) {
+        const struct gb_http_text units =
+            gb_origin_head_find(head->lines, GB_HTTP_TEXT("Accept-Ranges"));
+        return !head->partial && !gb_origin_is_ranged(fill) &&
+               gb_http_text_same_name(units, GB_HTTP_TEXT("bytes"));
+    }
+    switch (fill->paging.role) {
+    case GB_ORIGIN_ROLE_PROBE:
+        return match(fill, representation_of(fill), fill->paging.page * page_bytes, page_bytes) ==
+               GB_ORIGIN_ANSWER_PART;
+    case GB_ORIGIN_ROLE_CHECK:
+        return match(fill, representation_of(fill), 0, 1) == GB_ORIGIN_ANSWER_PART;
+    default: /* the client's own range, which the origin may have compressed by itself */
+        return fill->request.range == GB_ORIGIN_RANGE_PLAIN &&
+               gb_origin_match_encoding(head->lines).len == 0;
+    }
+}
+
+static bool may_page(const struct gb_origin_fill *fill, struct gb_origin_representation object)
 {
     const struct gb_origin_options *options = &fill->origin->options;
-    const struct gb_origin_head whole = fill->head;
-    const struct gb_http_text units =
-        gb_origin_head_find(whole.lines, GB_HTTP_TEXT("Accept-Ranges"));
-    uint64_t size =
-        fill->head.cache.status == 206 ? gb_origin_head_whole_length(&whole) : whole.length;
-    bool has_ranges = fill->head.cache.status == 206
-                          ? fill->request.range == GB_ORIGIN_RANGE_PLAIN
-                          : fill->head.cache.status == 200 && !gb_origin_is_ranged(fill) &&
-                                (fill->request.old.record.id != 0 ||
-                                 gb_http_text_same_name(units, GB_HTTP_TEXT("bytes")));
-    return has_ranges && !gb_origin_is_unstored(fill) && !whole.bad && whole.etag.len > 0 &&
-                   whole.etag.at[0] == '"' && size > options->page_bytes &&
-                   size <= options->paged_object_bytes &&
-                   fill->request.base.len + GB_ORIGIN_KEY_MORE <= GOBLIN_KEY_MAX &&
-                   may_keep_whole(fill) && (!whole.varies || fill->response.variant.len > 0)
-               ? size
+    const struct gb_origin_head *head = &fill->head;
+    return (head->cache.status == 200 || head->cache.status == 206) && !head->bad &&
+           !gb_origin_is_unstored(fill) && object.etag.len > 0 && object.etag.at[0] == '"' &&
+           object.size > options->page_bytes && object.size <= options->paged_object_bytes &&
+           fill->request.base.len + GB_ORIGIN_KEY_MORE <= GOBLIN_KEY_MAX && may_keep_whole(fill) &&
+           (!head->varies || object.variant.len > 0);
+}
+
+/* Concurrent fills of one representation get the same id, and so share its pages. A purge or a
+ * restart changes the id, even if the origin keeps its ETag. 0: out of memory. */
+static uint64_t choose_id(const struct gb_origin_fill *fill, struct gb_origin_representation object)
+{
+    const struct gb_origin_options *options = &fill->origin->options;
+    const uint64_t numbers[] = {fill->request.epoch, object.size, options->page_bytes,
+                                options->s3 ? 0 : (uint64_t)object.modified_s};
+    const struct gb_http_text texts[] = {
+        gb_http_text_of(fill->origin->name),
+        {(const char *)numbers, sizeof(numbers)},
+        {fill->request.base.data, fill->request.base.len},
+        object.etag,
+        object.variant,
+        gb_origin_match_encoding(object.lines),
+    };
+    struct gb_origin_variant digest;
+    return gb_origin_digest(texts, sizeof(texts) / sizeof(texts[0]), &digest)
+               ? gb_load_le64(digest.bytes)
                : 0;
 }
 
-/* An unchanged object keeps its pages. The id is 0 if there is no randomness. */
-static struct gb_origin_record choose_record(const struct gb_origin_fill *fill, uint64_t size)
+/* The record for the response, with an id of 0 if its object cannot be paged. An unchanged object
+ * keeps its record, and so its pages. */
+static struct gb_origin_record choose_record(const struct gb_origin_fill *fill)
 {
-    struct gb_origin_record record = {.size = size, .page_bytes = fill->origin->options.page_bytes};
-    const struct gb_origin_record *old = &fill->request.old.record;
-    if (old->size == size && old->page_bytes == record.page_bytes &&
-        gb_http_text_equal(fill->request.old.etag, fill->head.etag)) {
-        return *old;
+    const struct gb_origin_kept *old = &fill->request.old;
+    const struct gb_origin_representation object = representation_of(fill);
+    const uint64_t page_bytes = fill->origin->options.page_bytes;
+    if (!may_page(fill, object)) {
+        return (struct gb_origin_record){0};
     }
-    (void)!getentropy(&record.id, sizeof(record.id));
-    return record;
+    if (fill->paging.role == GB_ORIGIN_ROLE_CHECK && old->record.page_bytes == page_bytes &&
+        gb_http_text_equal(old->variant, object.variant)) {
+        enum gb_origin_answer answer = match(fill, gb_origin_match_kept(old, 0), 0, 1);
+        if (answer == GB_ORIGIN_ANSWER_PART || answer == GB_ORIGIN_ANSWER_WHOLE) {
+            return old->record;
+        }
+    }
+    const uint64_t id = shows_ranges(fill) ? choose_id(fill, object) : 0;
+    return (struct gb_origin_record){id, object.size, page_bytes};
 }
 
 /* A fill without a transfer that has the response's head. NULL: out of memory. */
@@ -269,57 +321,54 @@ static enum gb_origin_paging_verdict split(struct gb_origin_fill *fill,
     struct gb_origin_ask ask = {
         .key = gb_origin_page_key(key, &record, fill->paging.page),
         .role = GB_ORIGIN_ROLE_PAGE,
-        .page = {.record = record, .number = fill->paging.page},
+        .page = {.number = fill->paging.page},
     };
     ask.base = ask.key;
     struct gb_origin_fill *page = spawn(fill, &ask);
     if (page == NULL) {
         return GB_ORIGIN_PAGING_ABORT;
     }
-    page->paging.truncates = fill->head.cache.status == 200;
+    page->paging.record = record;
     if (!begin_page(page)) {
         gb_origin_fill_end(page, -ENOMEM);
         return GB_ORIGIN_PAGING_ABORT;
     }
     gb_origin_request_move(page, fill);
-    page->paging.charge = fill->paging.charge;
-    fill->paging.charge = 0;
+    page->paging.place = fill->paging.place;
+    fill->paging.place = GB_ORIGIN_PLACE_NONE;
     store_record(fill, record);
     return GB_ORIGIN_PAGING_TAKEN;
 }
 
 enum gb_origin_paging_verdict gb_origin_paging_take_head(struct gb_origin_fill *fill)
 {
-    struct gb_origin_paging wanted = {.role = fill->paging.role, .page = fill->paging.page};
-    if (wanted.role == GB_ORIGIN_ROLE_PAGE) {
+    const enum gb_origin_role role = fill->paging.role;
+    const int status = fill->head.cache.status;
+    if (role == GB_ORIGIN_ROLE_PAGE) {
         return take_page(fill);
     }
-    bool fits_whole = wanted.role != GB_ORIGIN_ROLE_HEAD && fill->head.cache.status == 200 &&
-                      fill->head.length <= fill->origin->options.object_bytes &&
-                      !fill->head.partial;
-    if (wanted.role == GB_ORIGIN_ROLE_UNPAGED || fits_whole) {
+    bool fits_whole = status == 200 && !fill->head.partial &&
+                      fill->head.length <= fill->origin->options.object_bytes;
+    if (role == GB_ORIGIN_ROLE_UNPAGED || role == GB_ORIGIN_ROLE_HEAD || fits_whole) {
         return GB_ORIGIN_PAGING_PLAIN;
     }
-    uint64_t size = paged_size(fill);
-    wanted.record = size > 0 ? choose_record(fill, size) : wanted.record;
-    bool paged = wanted.record.id != 0 &&
-                 (wanted.role != GB_ORIGIN_ROLE_PROBE || is_page(&fill->head, &wanted));
-    if (!paged && wanted.role == GB_ORIGIN_ROLE_PROBE && fill->head.cache.status < 300) {
-        (void)add_doubts(fill->origin, fill->request.base, fill->loop->now_ms, DOUBTS_MOST);
-    }
-    if (!paged) {
-        if (wanted.role == GB_ORIGIN_ROLE_HEAD) {
-            fill->storing = GB_ORIGIN_STORING_FORBIDDEN;
+    const struct gb_origin_record record = choose_record(fill);
+    if (record.id == 0) {
+        if (role == GB_ORIGIN_ROLE_PROBE && status < 300) {
+            gb_origin_stop_paging(fill->origin, fill->request.base, fill->loop->now_ms);
         }
         return GB_ORIGIN_PAGING_PLAIN;
     }
-    if (wanted.role == GB_ORIGIN_ROLE_HEAD) {
-        store_record(fill, wanted.record);
+    if (role == GB_ORIGIN_ROLE_CHECK && status == 206) {
+        store_record(fill, record);
         return GB_ORIGIN_PAGING_TAKEN;
     }
-    if (wanted.role == GB_ORIGIN_ROLE_GET && fill->head.cache.status == 206) {
-        leave_record(fill, wanted.record);
+    if (role == GB_ORIGIN_ROLE_GET && status == 206) {
+        leave_record(fill, record);
         return GB_ORIGIN_PAGING_PLAIN;
     }
-    return split(fill, wanted.record);
+    if (status == 200) {
+        fill->paging.page = 0;
+    }
+    return split(fill, record);
 }

@@ -20,22 +20,29 @@ struct gb_origin_paging_note {
     uint64_t hash;
     int64_t until_ms;
     unsigned doubts;
+    uint64_t doubted_id; /* the latest record, which counts only once */
 };
 
-/* Constant once the fill has responded, except `charge`. */
+enum gb_origin_place {
+    GB_ORIGIN_PLACE_NONE,
+    GB_ORIGIN_PLACE_HELD, /* of the loop's queue */
+};
+
+/* Followers may read `role`, `record` and `answer` once they have been told of the outcome. */
 struct gb_origin_paging {
     enum gb_origin_role role;
     struct gb_origin_record record; /* that it stores, renews, or has a page of */
     uint64_t page;
-    size_t charge;                          /* for its transfer */
-    bool truncates;                         /* the response goes on beyond the page */
-    char etag[GB_ORIGIN_HEAD_ETAG_MAX + 1]; /* that a page must have */
+    enum gb_origin_need need;
+    enum gb_origin_answer answer; /* to a page request */
+    uint64_t skip;                /* bytes of a 200 that are still to come before the page */
+    enum gb_origin_place place;
 };
 
 /* Before the fill starts. Errors: -EAGAIN if a page or a probe has to wait. */
 int gb_origin_paging_init(struct gb_origin_fill *fill, const struct gb_origin_ask *ask);
 
-/* The transfer is over. */
+/* Gives up its place in the queue of page fetches, if it has one. */
 void gb_origin_paging_release(struct gb_origin_fill *fill);
 
 enum gb_origin_paging_verdict {
@@ -48,6 +55,6 @@ enum gb_origin_paging_verdict {
 enum gb_origin_paging_verdict gb_origin_paging_take_head(struct gb_origin_fill *fill);
 
 /* The store did not take the fill's page: reading ahead pauses. */
-void gb_origin_paging_note_unstored(const struct gb_origin_fill *fill);
+void gb_origin_paging_note_unstored(struct gb_origin_fill *fill);
 
 #endif

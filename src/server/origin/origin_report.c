@@ -1,6 +1,7 @@
 /* Why the origin failed: see origin_report.h. */
 #include "server/origin/origin_report.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "server/loop/log.h"
@@ -17,6 +18,7 @@ static const char *const names[GB_ORIGIN_REASONS] = {
     [GB_ORIGIN_REASON_TIMEOUT] = "timeout",
     [GB_ORIGIN_REASON_DISCONNECTED] = "disconnected",
     [GB_ORIGIN_REASON_INVALID] = "invalid_response",
+    [GB_ORIGIN_REASON_STATUS] = "error_status",
 };
 
 static enum gb_origin_reason reason_of(CURL *easy, CURLcode code)
@@ -67,7 +69,10 @@ static const char *explain(const struct gb_origin_fill *fill, CURLcode code)
 void gb_origin_report(struct gb_origin_fill *fill, CURLcode code)
 {
     struct gb_origin_reports *reports = &fill->origin->reports;
-    const enum gb_origin_reason reason = reason_of(fill->transfer.easy, code);
+    const int status = fill->head.cache.status;
+    const enum gb_origin_reason reason = fill->paging.role == GB_ORIGIN_ROLE_PAGE && status >= 400
+                                             ? GB_ORIGIN_REASON_STATUS
+                                             : reason_of(fill->transfer.easy, code);
     int64_t now_ms = fill->loop->now_ms;
     int64_t next_ms = atomic_load(&reports->next_ms[reason]);
     (void)atomic_fetch_add(&reports->unreported[reason], 1);
@@ -75,7 +80,9 @@ void gb_origin_report(struct gb_origin_fill *fill, CURLcode code)
         !atomic_compare_exchange_strong(&reports->next_ms[reason], &next_ms, now_ms + PAUSE_MS)) {
         return;
     }
-    const char *error = explain(fill, code);
+    char text[64];
+    (void)snprintf(text, sizeof(text), "the origin responded with status %d", status);
+    const char *error = reason == GB_ORIGIN_REASON_STATUS ? text : explain(fill, code);
     const struct gb_log_field fields[] = {
         GB_LOG_TEXT("reason", names[reason]),
         GB_LOG_TEXT("error", error),

@@ -23,6 +23,7 @@ enum gb_origin_reason {
     GB_ORIGIN_REASON_TIMEOUT,
     GB_ORIGIN_REASON_DISCONNECTED,
     GB_ORIGIN_REASON_INVALID,
+    GB_ORIGIN_REASON_STATUS, /* of a page, which no client gets to see */
     GB_ORIGIN_REASONS,
 };
 

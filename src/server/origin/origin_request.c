@@ -56,7 +56,7 @@ static int add_lines(struct gb_origin_fill *fill, struct gb_http_text lines)
     return rc;
 }
 
-/* The date goes back as it came: some origins compare the text. S3 and pages go by the ETag alone,
+/* The date goes back as it came: some origins compare the text. Pages go by the ETag alone,
  * since a date misses a second change within its second. */
 static int add_validators(struct gb_origin_fill *fill)
 {
@@ -66,8 +66,7 @@ static int add_validators(struct gb_origin_fill *fill)
     if (fill->request.old.etag.at != NULL) {
         rc = add_field(fill, GB_HTTP_TEXT("If-None-Match"), fill->request.old.etag);
     }
-    bool by_etag = fill->request.old.etag.at != NULL &&
-                   (fill->origin->options.s3 || fill->request.old.record.id != 0);
+    bool by_etag = fill->request.old.etag.at != NULL && fill->request.old.record.id != 0;
     if (rc >= 0 && !by_etag && fill->request.old.modified_ms >= 0 && date.len > 0) {
         rc = add_field(fill, GB_HTTP_TEXT("If-Modified-Since"), date);
     }

@@ -24,13 +24,14 @@ void gb_origin_s3_adjust(const struct gb_origin_options *options, struct gb_orig
     cache->control.max_age_s = lifetime_s;
     cache->control.no_cache = lifetime_s == 0;
     cache->control.must_revalidate = true;
+    cache->control.stale_if_error_s = GB_ORIGIN_COPY_KEEP_S; /* only keeps it: see the line above */
     cache->control.no_store = given.no_store || (cache->status != 200 && cache->status != 206);
     head->varies = head->gateway = true;
 }
 
 void gb_origin_s3_limit(const struct gb_origin_options *options, struct gb_cache_response *cache)
 {
-    if (options->s3 && gb_cache_control_lifetime(cache) > options->s3_ttl_ms / 1000) {
+    if (gb_cache_control_lifetime(cache) > options->s3_ttl_ms / 1000) {
         cache->control.max_age_s = options->s3_ttl_ms / 1000;
         cache->control.no_cache |= cache->control.max_age_s == 0;
     }

@@ -17,13 +17,8 @@
 #include "server/origin/origin.h"
 #include "server/origin/origin_keys.h"
 
-/* A request line with the verified access key id. It selects the variant, and is not sent. */
+/* A request line with the verified access key id. It selects the grant, and is not sent. */
 #define GB_ORIGIN_S3_IDENTITY "Goblin-Access-Key"
-
-/* What every response varies by: whatever the origin's permission or its response depends on. */
-#define GB_ORIGIN_S3_VARY                                                                          \
-    GB_ORIGIN_S3_IDENTITY ",Cookie,Origin,Referer,x-amz-checksum-mode,"                            \
-                          "x-amz-expected-bucket-owner,x-amz-request-payer,"
 
 struct gb_origin_fill;
 
@@ -52,7 +47,7 @@ struct gb_origin_s3_write {
 /* Replaces a response's freshness by what --s3-ttl allows, and forbids storing errors. */
 void gb_origin_s3_adjust(const struct gb_origin_options *options, struct gb_origin_head *head);
 
-/* Applies --s3-ttl to a stored response, which an earlier run may have given a longer one. */
+/* Applies --s3-ttl to a stored grant, which an earlier run may have given a longer one. */
 void gb_origin_s3_limit(const struct gb_origin_options *options, struct gb_cache_response *cache);
 
 /* Whether every write that changes the object at this canonical path also purges that path, so that

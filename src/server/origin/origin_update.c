@@ -69,9 +69,12 @@ void gb_origin_update_purge(struct gb_origin_fill *fill, struct goblin_slice key
 
 void gb_origin_drop_old(struct gb_origin_fill *fill)
 {
-    if (fill->paging.role == GB_ORIGIN_ROLE_HEAD && fill->head.cache.status >= 400 &&
-        fill->request.old.record.id != 0) {
-        return; /* the origin may only refuse the method */
+    /* A page's `old` is its record, and only another version discards that. */
+    if (fill->paging.role == GB_ORIGIN_ROLE_PAGE ||
+        (fill->request.old.record.id != 0 && fill->head.cache.status >= 300 &&
+         fill->head.cache.status != 304 &&
+         gb_origin_match_status(fill->head.cache.status) != GB_ORIGIN_ANSWER_OTHER_VERSION)) {
+        return;
     }
     /* A failed range or condition says nothing about it, and a rival fill will replace it. */
     if (fill->request.old.is_object && fill->head.cache.status < 500 &&
@@ -291,7 +294,8 @@ static bool begin_step(struct gb_origin_fill *fill)
     case GB_ORIGIN_WRITE_POINTER:
         return renews && fill->object.change.result == GOBLIN_OK && point_to_head(fill);
     default:
-        return fill->response.variant.len > 0 && edit_marker(fill);
+        /* The marker of an S3 object is written with its grant. */
+        return fill->response.variant.len > 0 && !fill->origin->options.s3 && edit_marker(fill);
     }
 }
 
@@ -325,7 +329,8 @@ void gb_origin_update(struct gb_origin_fill *fill)
 static bool varies_as_before(struct gb_origin_fill *fill, const struct gb_origin_head *head)
 {
     char before[GB_ORIGIN_VARY_MAX];
-    int64_t len = gb_origin_fill_vary(fill, fill->request.old.lines, before);
+    int64_t len =
+        gb_origin_head_join(fill->request.old.lines, GB_HTTP_TEXT("Vary"), before, sizeof(before));
     return gb_origin_fill_select(fill, head) && len == (int64_t)fill->response.vary_len &&
            gb_http_text_same_name(
                (struct gb_http_text){before, fill->response.vary_len},
@@ -337,15 +342,11 @@ static bool is_strong(struct gb_http_text etag)
     return etag.len > 0 && etag.at[0] == '"';
 }
 
-/* MinIO sends 304 when the date matches, even if the ETag does not. In S3 an object keeps its ETag
- * when only its metadata is replaced. */
+/* Some origins send 304 when the date matches, even if the ETag does not. */
 static bool is_of_another_version(const struct gb_origin_fill *fill)
 {
-    int64_t modified_s = fill->head.cache.modified_s;
-    return (is_strong(fill->request.old.etag) && is_strong(fill->head.etag) &&
-            !gb_http_text_equal(fill->request.old.etag, fill->head.etag)) ||
-           (fill->origin->options.s3 && modified_s != GB_CACHE_CONTROL_ABSENT &&
-            modified_s * 1000 != fill->request.old.modified_ms);
+    return is_strong(fill->request.old.etag) && is_strong(fill->head.etag) &&
+           !gb_http_text_equal(fill->request.old.etag, fill->head.etag);
 }
 
 /* False: as the 304 has updated it, the answer may not be stored. */

@@ -138,10 +138,10 @@ static void submit(struct gb_http_conn *conn)
 {
     struct gb_http_look *look = &conn->request.look;
     struct gb_loop *loop = conn->http->loop;
-    /* Pages are lost with their record, so reading them must count as an access of it. */
+    /* Pages and S3 copies are found through this object, so reading them counts as its access. */
     bool counts =
         look->body || (conn->request.origin != NULL && conn->request.method == GB_HTTP_GET &&
-                       conn->http->hooks->may_use_pages(conn));
+                       (conn->request.s3 != NULL || conn->http->hooks->may_use_pages(conn)));
     look->request = (struct goblin_request){
         .key = {conn->request.key, conn->request.key_len},
         /* Behind the end of anything: metadata alone. */

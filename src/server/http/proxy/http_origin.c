@@ -17,14 +17,10 @@
 #include "base/bits.h"
 #include "proto/cache/origin_url.h"
 #include "server/loop/context.h"
-#include "server/origin/origin_s3.h"
 #include "server/origin/origin_source.h"
 
 /* A range that begins no further than this beyond what has come is waited for. */
 #define NEAR_BYTES GB_MIB
-
-/* From S3 the same key gets the same bytes, so a fetch up to this size is worth waiting for. */
-#define S3_AWAITED_BYTES (64 * GB_MIB)
 
 /* How often what it finds may send a request back to the start before it asks for itself alone. */
 #define TRIES_MOST 4u
@@ -41,20 +37,30 @@ enum gb_http_outcome gb_http_origin_begin(struct gb_http_conn *conn)
     }
     int rc = gb_http_origin_create(conn);
     request->step = step;
-    return rc < 0 ? gb_http_answer_fault(conn, rc) : GB_HTTP_PENDING;
+    if (rc < 0) {
+        return gb_http_answer_fault(conn, rc);
+    }
+    if (request->s3 == NULL) {
+        return GB_HTTP_PENDING;
+    }
+    if (request->origin->use == GB_HTTP_CACHE_SHARED) {
+        return gb_http_s3_read_begin(conn);
+    }
+    gb_http_origin_restrict(request->origin, GB_HTTP_CACHE_BYPASS);
+    return GB_HTTP_PENDING;
 }
 
 /* ---- asking -------------------------------------------------------------------------------- */
 
-/* Forgets what was looked up, to ask or to look again. False: its read has to end first, which
- * resumes the connection. */
-static bool forget(struct gb_http_conn *conn)
+bool gb_http_origin_forget(struct gb_http_conn *conn)
 {
     struct gb_http_look *look = &conn->request.look;
+    struct gb_http_body *body = &conn->request.body;
     if (look->reading) {
         goblin_cancel(conn->http->loop->reader, &look->request);
     }
-    if (look->reading) {
+    gb_http_body_clean(conn); /* a page may have been opened */
+    if (look->reading || body->active != NULL) {
         gb_http_suspend(conn);
         return false;
     }
@@ -72,7 +78,7 @@ static enum gb_http_outcome again(struct gb_http_conn *conn)
 
 static enum gb_http_outcome begin_asking(struct gb_http_conn *conn)
 {
-    if (conn->request.look.over && !forget(conn)) {
+    if (conn->request.look.over && !gb_http_origin_forget(conn)) {
         return GB_HTTP_PENDING;
     }
     struct gb_http_origin *origin = conn->request.origin;
@@ -83,10 +89,8 @@ static enum gb_http_outcome begin_asking(struct gb_http_conn *conn)
         gb_origin_is_unpaged(conn->http->origin, base, conn->http->loop->now_ms)) {
         origin->paging = GB_HTTP_PAGING_OFF;
     }
-    bool may_record = gb_http_pages_are_usable(conn) && conn->request.fields.range.at == NULL;
     if (conn->request.method == GB_HTTP_HEAD && gb_origin_is_proxy(conn->http->origin) &&
-        ((origin->stored.state != GB_HTTP_STORED_STALE && !may_record) ||
-         !gb_http_origin_may_widen(conn))) {
+        (origin->stored.state != GB_HTTP_STORED_STALE || !gb_http_origin_may_widen(conn))) {
         origin->stored.state = GB_HTTP_STORED_NONE;
         origin->scope = GB_HTTP_SCOPE_CLIENT;
         origin->use = GB_HTTP_CACHE_PASS;
@@ -95,7 +99,6 @@ static enum gb_http_outcome begin_asking(struct gb_http_conn *conn)
     if (rc == -EAGAIN) {
         origin->scope = GB_HTTP_SCOPE_CLIENT;
         gb_http_suspend(conn);
-        gb_http_resume_after(conn, GB_HTTP_PAGES_WAIT_MS);
         return GB_HTTP_PENDING;
     }
     return rc < 0 ? gb_http_origin_refuse(conn, rc) : again(conn);
@@ -216,10 +219,12 @@ static bool is_heuristic(const struct gb_origin_kept *kept)
 }
 
 /* Whether a stored answer is one to this request at all. If not, it is not even validated: a date
- * does not tell one user's page from another's. Earlier releases stored parts as the whole. */
+ * does not tell one user's page from another's. Earlier releases stored parts as the whole,
+ * and pages of another encoding or variant than their record. */
 static bool applies(const struct gb_http_conn *conn, const struct gb_origin_kept *kept)
 {
     return gb_origin_source_owns(conn->http->origin, kept) &&
+           (kept->record.id == 0 || kept->record_is_checked) &&
            !(kept->cache.status == 200 && gb_origin_head_has_range(kept->lines)) &&
            !(conn->request.origin->client.has_cookie && is_heuristic(kept));
 }
@@ -317,7 +322,6 @@ static enum gb_http_outcome decide(struct gb_http_conn *conn)
         }
         return miss(conn);
     }
-    gb_origin_s3_limit(gb_origin_options(conn->http->origin), &kept.cache);
     return judge(conn, &kept);
 }
 
@@ -482,8 +486,9 @@ static enum gb_http_outcome serve_record(struct gb_http_conn *conn,
         facts->variant.len == 0
             ? origin->base_len
             : gb_origin_variant_key(request->key, origin->base_len, facts->variant.at);
-    gb_http_object_fill(&request->look.object,
-                        &(struct goblin_info){.expires_ms = facts->expires_ms}, facts->meta);
+    const struct goblin_info info = {.expires_ms = facts->expires_ms,
+                                     .version = gb_origin_facts(origin->follower).version};
+    gb_http_object_fill(&request->look.object, &info, facts->meta);
     origin->status.stored = true;
     origin->status.collapsed = !facts->first;
     gb_http_origin_leave(origin);
@@ -494,10 +499,65 @@ static enum gb_http_outcome serve_record(struct gb_http_conn *conn,
 static bool is_unusable(const struct gb_http_conn *conn, const struct gb_origin_facts *facts)
 {
     const struct gb_origin_head *head = gb_origin_head(conn->request.origin->follower);
-    return facts->role == GB_ORIGIN_ROLE_HEAD
-               ? conn->request.method != GB_HTTP_HEAD
-               : facts->role == GB_ORIGIN_ROLE_PROBE &&
-                     (head->cache.status == 206 || head->cache.status == 416 || head->partial);
+    return (facts->role == GB_ORIGIN_ROLE_PROBE || facts->role == GB_ORIGIN_ROLE_CHECK) &&
+           (head->cache.status == 206 || head->cache.status == 416 || head->partial);
+}
+
+/* Whether a conditional request could allow the client to read along with another's fill. */
+static bool may_confirm(const struct gb_http_conn *conn, const struct gb_origin_facts *facts)
+{
+    const struct gb_http_origin *origin = conn->request.origin;
+    const struct gb_origin_head *head = gb_origin_head(origin->follower);
+    return facts->keeps && head->cache.status == 200 && head->etag.len > 0 &&
+           head->etag.at[0] == '"' && origin->client.signs == GB_ORIGIN_SIGNED_NOTHING &&
+           !(origin->client.has_cookie && gb_cache_control_is_heuristic(&head->cache)) &&
+           !is_far(conn, facts);
+}
+
+/* The response to another client's request must be validated before this one may have it. */
+static enum gb_http_outcome validate_shared(struct gb_http_conn *conn,
+                                            const struct gb_origin_facts *facts)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    if (facts->keeps && facts->whole) {
+        return await_stored(conn);
+    }
+    if (!may_confirm(conn, facts) ||
+        gb_http_origin_ask_again(conn, gb_origin_head(origin->follower)->etag) < 0) {
+        return ask_alone(conn);
+    }
+    origin->confirmation = GB_HTTP_CONFIRMING;
+    return again(conn);
+}
+
+/* The client reads along with `shared`, and gets only the cookies of its own response. */
+static enum gb_http_outcome switch_to(struct gb_http_conn *conn, struct gb_origin_follower *shared)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    gb_http_origin_keep_cookies(origin);
+    origin->parked = NULL;
+    gb_http_origin_leave(origin);
+    origin->follower = shared;
+    origin->confirmation = GB_HTTP_CONFIRMED;
+    return again(conn);
+}
+
+/* A fill that brings the same bytes as the response to the client's own request; or NULL. */
+static struct gb_origin_follower *find_confirmed(struct gb_http_conn *conn,
+                                                 const struct gb_origin_facts *facts)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    if (origin->confirmation != GB_HTTP_CONFIRMING) {
+        return facts->yielded && origin->tries++ < TRIES_MOST
+                   ? gb_origin_follow_rival(origin->follower)
+                   : NULL;
+    }
+    const struct gb_origin_head *own = gb_origin_head(origin->follower);
+    bool is_same = own->cache.status != 304
+                       ? gb_http_origin_matches_parked(conn)
+                       : own->etag.len == 0 ||
+                             gb_http_text_equal(own->etag, gb_origin_head(origin->parked)->etag);
+    return is_same ? origin->parked : NULL;
 }
 
 static enum gb_http_outcome answered(struct gb_http_conn *conn)
@@ -517,21 +577,22 @@ static enum gb_http_outcome answered(struct gb_http_conn *conn)
         gb_origin_leave(others);
         return result;
     }
-    if (!facts.first && !may_share(conn, &facts)) {
-        bool soon = facts.whole || (conn->request.s3 != NULL &&
-                                    gb_origin_head(origin->follower)->length <= S3_AWAITED_BYTES);
-        return soon && facts.keeps ? await_stored(conn) : ask_alone(conn);
+    struct gb_origin_follower *shared = find_confirmed(conn, &facts);
+    if (shared != NULL) {
+        return switch_to(conn, shared);
+    }
+    if (origin->confirmation == GB_HTTP_CONFIRMING) {
+        return ask_alone(conn); /* the object has changed again, or is not this client's */
+    }
+    if (!facts.first && origin->confirmation != GB_HTTP_CONFIRMED && !may_share(conn, &facts)) {
+        return validate_shared(conn, &facts);
     }
     if (facts.role == GB_ORIGIN_ROLE_RECORD) {
         return serve_record(conn, &facts);
     }
     if (is_unusable(conn, &facts)) {
-        bool by_head = facts.role == GB_ORIGIN_ROLE_HEAD;
-        origin->paging = by_head && origin->paging == GB_HTTP_PAGING_ON ? GB_HTTP_PAGING_BY_GET
-                                                                        : GB_HTTP_PAGING_OFF;
-        if (status < 400 || origin->paging == GB_HTTP_PAGING_OFF) {
-            origin->stored.state = GB_HTTP_STORED_NONE;
-        }
+        origin->paging = GB_HTTP_PAGING_OFF;
+        origin->stored.state = GB_HTTP_STORED_NONE;
         return ask_alone(conn);
     }
     if ((!facts.first || origin->scope == GB_HTTP_SCOPE_WHOLE) && is_far(conn, &facts)) {
@@ -549,7 +610,6 @@ static enum gb_http_outcome validated(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
-    const struct gb_origin_head *head = gb_origin_head(origin->follower);
     struct gb_origin_kept kept;
     gb_origin_kept_read(&kept, facts.meta.data, facts.meta.len, facts.expires_ms);
     if (kept.record.id != 0 && !gb_http_pages_are_usable(conn)) {
@@ -567,9 +627,8 @@ static enum gb_http_outcome validated(struct gb_http_conn *conn)
     origin->status.collapsed = !facts.first;
     count_try(origin);
     origin->phase = GB_HTTP_ORIGIN_RESOLVE;
-    if (facts.first && head->sets_cookie) {
-        free(origin->stored.cookies);
-        origin->stored.cookies = strndup(head->lines.at, head->lines.len);
+    if (facts.first) {
+        gb_http_origin_keep_cookies(origin);
     }
     return look_again(conn);
 }
@@ -622,7 +681,7 @@ static enum gb_http_outcome step(struct gb_http_conn *conn, struct gb_http_input
         return serve(conn);
     }
     if (origin->phase == GB_HTTP_ORIGIN_DISCARD) {
-        if (!forget(conn)) {
+        if (!gb_http_origin_forget(conn)) {
             return GB_HTTP_PENDING;
         }
         origin->phase = GB_HTTP_ORIGIN_RESOLVE;
@@ -644,20 +703,36 @@ enum gb_http_outcome gb_http_origin_again(struct gb_http_conn *conn)
 {
     conn->request.origin->phase = GB_HTTP_ORIGIN_RESOLVE;
     gb_http_origin_drop_head(conn->request.origin);
-    return again(conn);
+    return conn->request.s3 != NULL ? gb_http_s3_read_again(conn) : again(conn);
+}
+
+static enum gb_http_outcome reset(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    origin->scope = GB_HTTP_SCOPE_CLIENT;
+    origin->stored.state = GB_HTTP_STORED_NONE;
+    origin->status = (struct gb_http_cache_status){0};
+    free(origin->stored.cookies);
+    origin->stored.cookies = NULL;
+    conn->request.status = 0;
+    conn->request.step = step;
+    return start_over(conn);
+}
+
+enum gb_http_outcome gb_http_origin_forward(struct gb_http_conn *conn)
+{
+    conn->request.origin->paging = GB_HTTP_PAGING_OFF;
+    gb_http_origin_restrict(conn->request.origin, GB_HTTP_CACHE_BYPASS);
+    return reset(conn);
 }
 
 enum gb_http_outcome gb_http_origin_restart(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
-    origin->paging =
-        origin->paging < GB_HTTP_PAGING_RESTARTED ? GB_HTTP_PAGING_RESTARTED : GB_HTTP_PAGING_OFF;
-    if (origin->paging == GB_HTTP_PAGING_OFF) {
-        gb_http_origin_restrict(origin, GB_HTTP_CACHE_BYPASS);
+    if (origin->paging != GB_HTTP_PAGING_ON) {
+        return gb_http_origin_forward(conn);
     }
-    origin->scope = GB_HTTP_SCOPE_CLIENT;
-    origin->stored.state = GB_HTTP_STORED_NONE;
-    origin->status.stored = false;
-    conn->request.status = 0;
-    return start_over(conn);
+    origin->paging = GB_HTTP_PAGING_RESTARTED;
+    origin->phase = GB_HTTP_ORIGIN_RESOLVE;
+    return conn->request.s3 != NULL ? gb_http_s3_read_restart(conn) : reset(conn);
 }

@@ -8,7 +8,10 @@
  *     http_origin_fields.c   the origin's fields in an answer
  *     http_origin_apart.c    reading a head that lies apart from its object
  *     http_pages.c           objects that are cached in pages
+ *     http_rest.c            finishing such a response when its pages fail to match
  *     http_s3.c              signatures, with --s3
+ *     http_s3_rules.c        which of its requests are cached
+ *     http_s3_read.c         those requests, in place of http_origin.c
  *     http_proxy.c           a proxy's routes, and requests that it only passes on
  *     http_purge.c           the admin listener's purge, by URL or prefix
  */
@@ -19,6 +22,7 @@
 #include "server/http/object/http_object.h"
 #include "server/http/proxy/http_pages.h"
 #include "server/http/proxy/http_s3.h"
+#include "server/http/proxy/http_s3_read.h"
 #include "server/origin/origin_keys.h"
 
 struct gb_http_origin_apart;
@@ -77,7 +81,7 @@ struct gb_http_origin_stored {
     struct gb_origin_kept kept; /* parsed from `meta` */
     uint64_t version;           /* of the object at the key; 0: there is none */
     uint64_t stand_in; /* the version to serve stale, since the origin has failed; 0: none */
-    char *cookies;     /* owned: the headers of a 304 to this request, if it sets cookies */
+    char *cookies;     /* owned: see gb_http_origin_keep_cookies */
 };
 
 /* Headers that are stored apart from the look's object. */
@@ -108,6 +112,13 @@ struct gb_http_relay {
     uint64_t end; /* UINT64_MAX: unknown */
 };
 
+/* Whether the origin has told this client that the response of another's fill is current. */
+enum gb_http_confirmation {
+    GB_HTTP_UNCONFIRMED,
+    GB_HTTP_CONFIRMING, /* `follower` is the client's conditional request, `parked` that fill */
+    GB_HTTP_CONFIRMED,
+};
+
 struct gb_http_origin {
     struct gb_http_origin_client client;
     struct gb_http_origin_headers headers;
@@ -121,8 +132,12 @@ struct gb_http_origin {
     struct gb_http_origin_stored stored;
     struct gb_http_origin_joined joined;
     struct gb_origin_follower *follower;
+    struct gb_origin_follower *parked; /* whose response `follower`'s is compared with; or NULL */
+    enum gb_http_confirmation confirmation;
+    struct gb_origin_ticket ticket;
     struct gb_http_relay relay;
-    struct gb_http_pages *pages; /* owned; NULL: no record is being served */
+    struct gb_http_pages *pages;     /* owned; NULL: no record is being served */
+    struct gb_http_s3_read *s3_read; /* owned; NULL: it is no cacheable read of S3 */
     struct gb_http_cache_status status;
     struct gb_origin_variant variant; /* last: its bytes are not zeroed */
 };
@@ -156,6 +171,14 @@ int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_ask *ask,
                          struct gb_origin_follower **out);
 /* Answers with what the fault of one of these means. */
 enum gb_http_outcome gb_http_origin_refuse(struct gb_http_conn *conn, int fault);
+/* Sends the client's request, without its range and conditions, in place of the follower's, which
+ * is parked. With `etag` it is conditional on a change. Errors: as gb_http_origin_ask. */
+int gb_http_origin_ask_again(struct gb_http_conn *conn, struct gb_http_text etag);
+/* Whether the follower's response is a 200 with the parked one's representation. */
+bool gb_http_origin_matches_parked(const struct gb_http_conn *conn);
+/* The client gets the cookies of the follower's response, whichever body it is sent. */
+void gb_http_origin_keep_cookies(struct gb_http_origin *origin);
+/* Leaves the follower and the parked one. */
 void gb_http_origin_leave(struct gb_http_origin *origin);
 void gb_http_origin_clean(struct gb_http_conn *conn);
 /* Right before a DELETE of the request's key: its variants go too, and its fills store nothing.
@@ -166,15 +189,22 @@ bool gb_http_origin_purge(struct gb_http_conn *conn);
 
 /* Prepares a GET or HEAD whose key is made, and gives it its step; or answers. */
 enum gb_http_outcome gb_http_origin_begin(struct gb_http_conn *conn);
+/* Forgets what was looked up, to ask or to look again. False: its read has to end first; the
+ * request is suspended until then, and must call again. */
+bool gb_http_origin_forget(struct gb_http_conn *conn);
 /* The object is not the one any more that was looked at: it has been forgotten. */
 enum gb_http_outcome gb_http_origin_again(struct gb_http_conn *conn);
 /* A paged object has changed, and its record has been deleted. */
 enum gb_http_outcome gb_http_origin_restart(struct gb_http_conn *conn);
+/* The cache cannot serve the request: sends it as it came, and relays the response. */
+enum gb_http_outcome gb_http_origin_forward(struct gb_http_conn *conn);
 
 /* ---- http_origin_answer.c ------------------------------------------------------------------- */
 
 /* Answers with what the follower reads. */
 enum gb_http_outcome gb_http_origin_answer(struct gb_http_conn *conn);
+/* The same with the headers and validators of look.object, which describes the same bytes. */
+enum gb_http_outcome gb_http_origin_answer_object(struct gb_http_conn *conn);
 /* Writes a fill's bytes from *at to `end` (UINT64_MAX: all) as far as they have come and the client
  * takes them. Returns GB_ORIGIN_END after the last, or a negative result of gb_origin_read. */
 ssize_t gb_http_origin_relay(struct gb_http_conn *conn, struct gb_origin_follower *follower,

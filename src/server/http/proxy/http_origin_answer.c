@@ -56,23 +56,8 @@ static bool fetch_again(struct gb_http_conn *conn)
     if (origin->relay.source != GB_HTTP_RELAY_FILL || etag[0] != '"') {
         return cut(conn);
     }
-    gb_http_origin_leave(origin);
-    gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSTORED);
-    origin->scope = GB_HTTP_SCOPE_WHOLE;
     origin->relay.source = GB_HTTP_RELAY_REFETCHING;
-    origin->stored.state = GB_HTTP_STORED_NONE;
-    if (gb_http_origin_ask(conn) < 0) {
-        return cut(conn);
-    }
-    return true;
-}
-
-static bool is_same(const struct gb_http_conn *conn)
-{
-    const struct gb_http_object *object = &conn->request.look.object;
-    const struct gb_origin_head *head = gb_origin_head(conn->request.origin->follower);
-    return head->cache.status == 200 && !head->partial && head->length == object->info.size &&
-           gb_http_text_equal(head->etag, gb_http_text_of(object->etag));
+    return gb_http_origin_ask_again(conn, GB_HTTP_TEXT("")) >= 0 || cut(conn);
 }
 
 /* Whether the second answer has come and is the first one's. */
@@ -84,7 +69,12 @@ static bool look_at_second(struct gb_http_conn *conn)
         return false;
     case GB_ORIGIN_ANSWERED:
         origin->relay.source = GB_HTTP_RELAY_REFETCHED;
-        return is_same(conn) || cut(conn);
+        if (!gb_http_origin_matches_parked(conn)) {
+            return cut(conn);
+        }
+        gb_origin_leave(origin->parked);
+        origin->parked = NULL;
+        return true;
     default:
         return cut(conn);
     }
@@ -274,6 +264,21 @@ enum gb_http_outcome gb_http_origin_answer(struct gb_http_conn *conn)
         break;
     }
     return answer_body(conn);
+}
+
+enum gb_http_outcome gb_http_origin_answer_object(struct gb_http_conn *conn)
+{
+    struct gb_http_ranges ranges;
+    if (gb_http_get_select(conn, &ranges) == GB_HTTP_PENDING) {
+        const struct gb_http_range range = ranges.at[0];
+        struct gb_http_response *response = gb_http_response_produced(conn, range.len, produce);
+        conn->request.origin->relay.at = range.first;
+        conn->request.origin->relay.end = range.first + range.len;
+        gb_http_get_describe(conn, response, &range);
+        (void)gb_http_answer(conn, conn->request.status, response);
+    }
+    conn->request.tier = GB_METRICS_TIER_miss;
+    return GB_HTTP_ANSWERED;
 }
 
 enum gb_http_outcome gb_http_origin_answer_failure(struct gb_http_conn *conn)

@@ -100,8 +100,11 @@ static bool add_all(struct gb_http_conn *conn, struct gb_http_response *response
     struct gb_http_text name;
     struct gb_http_text value;
     bool ranges = false;
+    /* S3's clients set their clocks by the Date, so a stored one gives way to the present time. */
+    const bool omits_date = stored && gb_http_is_s3(conn);
     for (struct gb_http_text rest = lines; gb_origin_head_next(&rest, &name, &value);) {
-        if (is_superseded(conn, name, type) || (!stored && !gb_origin_head_passes(lines, name)) ||
+        if (is_superseded(conn, name, type) || (omits_date && is(name, GB_HTTP_TEXT("Date"))) ||
+            (!stored && !gb_origin_head_passes(lines, name)) ||
             (is(name, GB_HTTP_TEXT("Location")) && add_location(conn, response, value))) {
             continue;
         }
@@ -115,15 +118,6 @@ static bool add_all(struct gb_http_conn *conn, struct gb_http_response *response
     return ranges;
 }
 
-void gb_http_origin_add_lines(struct gb_http_conn *conn, struct gb_http_response *response,
-                              struct gb_http_text lines, const char *type, int64_t age_s)
-{
-    (void)add_all(conn, response, lines, type, false);
-    if (age_s >= 0) {
-        gb_http_add_number(response, "Age", (uint64_t)age_s);
-    }
-}
-
 static void add_cookies(const struct gb_http_origin *origin, struct gb_http_response *response)
 {
     struct gb_http_text lines = gb_http_text_of(origin != NULL ? origin->stored.cookies : NULL);
@@ -133,6 +127,16 @@ static void add_cookies(const struct gb_http_origin *origin, struct gb_http_resp
         if (is(name, GB_HTTP_TEXT("Set-Cookie"))) {
             gb_http_add_line(response, name, value);
         }
+    }
+}
+
+void gb_http_origin_add_lines(struct gb_http_conn *conn, struct gb_http_response *response,
+                              struct gb_http_text lines, const char *type, int64_t age_s)
+{
+    (void)add_all(conn, response, lines, type, false);
+    add_cookies(conn->request.origin, response);
+    if (age_s >= 0) {
+        gb_http_add_number(response, "Age", (uint64_t)age_s);
     }
 }
 

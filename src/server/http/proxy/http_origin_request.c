@@ -195,6 +195,9 @@ int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_ask *ask,
     if (rc < 0 || origin->headers.loops || origin->path == NULL) {
         return rc < 0 ? rc : origin->headers.loops ? -ELOOP : -ENOMEM;
     }
+    origin->ticket.wake = wake;
+    origin->ticket.arg = conn;
+    ask->page.ticket = &origin->ticket;
     ask->path = origin->path;
     ask->lines = origin->headers.lines;
     ask->extra = origin->headers.extra;
@@ -243,16 +246,61 @@ int gb_http_origin_ask(struct gb_http_conn *conn)
     return gb_http_origin_fetch(conn, &ask, &origin->follower);
 }
 
+int gb_http_origin_ask_again(struct gb_http_conn *conn, struct gb_http_text etag)
+{
+    struct gb_http_request *request = &conn->request;
+    struct gb_http_origin *origin = request->origin;
+    char condition[GB_HTTP_ETAG_BYTES + sizeof("If-None-Match:\n")] = "";
+    if (etag.len > 0) {
+        (void)snprintf(condition, sizeof(condition), "If-None-Match:%.*s\n", (int)etag.len,
+                       etag.at);
+    }
+    struct gb_origin_ask ask = {
+        .key = {request->key, request->key_len},
+        .base = {request->key, origin->base_len},
+        .conditions = gb_http_text_of(condition),
+        .alone = true,
+        .unstored = true,
+    };
+    origin->parked = origin->follower;
+    origin->follower = NULL;
+    origin->scope = GB_HTTP_SCOPE_WHOLE;
+    return gb_http_origin_fetch(conn, &ask, &origin->follower);
+}
+
+bool gb_http_origin_matches_parked(const struct gb_http_conn *conn)
+{
+    const struct gb_http_origin *origin = conn->request.origin;
+    const struct gb_origin_part whole = {
+        .of = gb_origin_match_head(gb_origin_head(origin->parked),
+                                   gb_origin_facts(origin->parked).variant),
+        .request = origin->headers.lines,
+    };
+    return gb_origin_match(gb_origin_options(conn->http->origin), &whole,
+                           gb_origin_head(origin->follower)) == GB_ORIGIN_ANSWER_WHOLE;
+}
+
 enum gb_http_outcome gb_http_origin_refuse(struct gb_http_conn *conn, int fault)
 {
     return fault == -ELOOP ? gb_http_answer_text(conn, 508, "request loop detected")
                            : gb_http_answer_fault(conn, fault);
 }
 
+void gb_http_origin_keep_cookies(struct gb_http_origin *origin)
+{
+    const struct gb_origin_head *head = gb_origin_head(origin->follower);
+    if (head->sets_cookie) {
+        free(origin->stored.cookies);
+        origin->stored.cookies = strndup(head->lines.at, head->lines.len);
+    }
+}
+
 void gb_http_origin_leave(struct gb_http_origin *origin)
 {
     gb_origin_leave(origin->follower);
-    origin->follower = NULL;
+    gb_origin_leave(origin->parked);
+    origin->follower = origin->parked = NULL;
+    origin->confirmation = GB_HTTP_UNCONFIRMED;
 }
 
 void gb_http_origin_clean(struct gb_http_conn *conn)
@@ -262,7 +310,9 @@ void gb_http_origin_clean(struct gb_http_conn *conn)
         return;
     }
     gb_http_origin_leave(origin);
+    gb_origin_queue_cancel(&origin->ticket);
     gb_http_pages_clean(conn);
+    gb_http_s3_read_clean(conn);
     gb_http_origin_drop_head(origin);
     free(origin->path);
     free(origin->headers.memory);

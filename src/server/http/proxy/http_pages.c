@@ -8,19 +8,32 @@
 
 #include "base/bits.h"
 #include "server/http/proxy/http_origin.h"
+#include "server/http/proxy/http_rest.h"
 
-#define RETRIES        3u
-#define RETRY_PAUSE_MS 100   /* four times as long each time */
-#define CHECKED_MAX    4096u /* pages that only-if-cached looks for */
+#define RETRY_PAUSE_MS     100 /* four times as long each time */
+#define RETRY_PAUSE_MAX_MS 4000
+#define RETRIES_BEFORE     2u /* before the response has begun; S3's clients retry by themselves */
+#define RETRIES_AFTER      6u
+#define SCANNED_MAX        4096u /* pages that one search for a missing page looks at */
+#define PRECHECK_MS        1000
+#define WHOLE_ANSWERS_MAX  2u /* a response stops asking for pages after so many 200s */
 
 /* Where the current page comes from. */
 enum source {
     SOURCE_NONE,
+    SOURCE_QUEUED, /* its fetch waits for memory */
     SOURCE_STORE,
     SOURCE_FILL,    /* the request's follower */
     SOURCE_PURGE,   /* the object has changed, and its record is being deleted */
-    SOURCE_CHANGED, /* it has been */
+    SOURCE_CHANGED, /* it has been deleted */
+    SOURCE_REST,    /* one fetch for all remaining bytes */
     SOURCE_FAILED,
+};
+
+/* The fetch whose answer the response waits for before it begins. */
+struct precheck {
+    struct gb_origin_follower *follower; /* NULL: none, or it is over */
+    struct gb_deadline deadline;
 };
 
 /* It outlives a request that ends during SOURCE_PURGE. */
@@ -35,7 +48,9 @@ struct gb_http_pages {
     enum source source;
     unsigned origin_failures; /* of the current page */
     unsigned store_failures;
-    int failure_status;
+    unsigned whole_answers;
+    struct precheck precheck;
+    struct gb_http_rest rest;
     char key[GB_ORIGIN_PAGE_KEY_MAX];
 };
 
@@ -59,8 +74,8 @@ bool gb_http_pages_are_usable(const struct gb_http_conn *conn)
              request->fields.range.at != NULL));
 }
 
-static struct gb_http_text write_range(char text[GB_HTTP_PAGES_RANGE_MAX], uint64_t first,
-                                       uint64_t end)
+struct gb_http_text gb_http_pages_range(char text[GB_HTTP_PAGES_RANGE_MAX], uint64_t first,
+                                        uint64_t end)
 {
     (void)snprintf(text, GB_HTTP_PAGES_RANGE_MAX, "Range:bytes=%" PRIu64 "-%" PRIu64 "\n", first,
                    end - 1);
@@ -78,24 +93,16 @@ void gb_http_pages_plan(struct gb_http_conn *conn, struct gb_origin_ask *ask,
         return;
     }
     ask->role = GB_ORIGIN_ROLE_GET;
-    if (request->method == GB_HTTP_HEAD &&
-        (origin->stored.state != GB_HTTP_STORED_STALE || request->s3 != NULL)) {
-        ask->role = GB_ORIGIN_ROLE_HEAD;
-        ask->alone = true;
-        return;
-    }
-    if (origin->stored.state == GB_HTTP_STORED_STALE && origin->stored.kept.record.id != 0 &&
-        origin->paging != GB_HTTP_PAGING_BY_GET &&
-        origin->client.signs == GB_ORIGIN_SIGNED_NOTHING) {
-        ask->role = GB_ORIGIN_ROLE_HEAD;
-        ask->range.len = 0;
+    if (origin->stored.state == GB_HTTP_STORED_STALE && origin->stored.kept.record.id != 0) {
+        ask->role = GB_ORIGIN_ROLE_CHECK;
+        ask->range = gb_http_pages_range(range, 0, 1);
     } else if (request->method == GB_HTTP_GET && !contains(request->fields.range, "=-") &&
                gb_http_range_resolve(request->fields.range, INT64_MAX, &ranges) ==
                    GB_HTTP_RANGE_PART) {
         ask->role = GB_ORIGIN_ROLE_PROBE;
         ask->page.number = ranges.at[0].first / page_bytes;
-        ask->range =
-            write_range(range, ask->page.number * page_bytes, (ask->page.number + 1) * page_bytes);
+        ask->range = gb_http_pages_range(range, ask->page.number * page_bytes,
+                                         (ask->page.number + 1) * page_bytes);
     } else {
         return;
     }
@@ -110,51 +117,68 @@ static uint64_t page_start(const struct gb_http_pages *pages, uint64_t page)
     return gb_min(page * pages->record.page_bytes, pages->record.size);
 }
 
-static bool is_stored(const struct gb_http_pages *pages, uint64_t page, struct goblin_info *info)
+static bool is_stored(struct gb_loop *loop, const struct gb_origin_record *record, uint64_t page,
+                      struct goblin_info *info)
 {
     char key[GB_ORIGIN_PAGE_KEY_MAX];
-    return gb_backend_stat(pages->conn->http->loop, gb_origin_page_key(key, &pages->record, page),
-                           info) == GOBLIN_OK &&
-           info->size == page_start(pages, page + 1) - page_start(pages, page);
+    return gb_backend_stat(loop, gb_origin_page_key(key, record, page), info) == GOBLIN_OK &&
+           info->size == gb_min(record->page_bytes, record->size - page * record->page_bytes);
+}
+
+/* The first page from `page` on that is missing, starts at `end` or later, or is not looked at. */
+static uint64_t skip_stored(struct gb_loop *loop, const struct gb_origin_record *record,
+                            uint64_t page, uint64_t end)
+{
+    struct goblin_info info;
+    const uint64_t limit = page + SCANNED_MAX;
+    while (page < limit && page * record->page_bytes < end &&
+           is_stored(loop, record, page, &info)) {
+        page++;
+    }
+    return page;
+}
+
+bool gb_http_pages_are_stored(struct gb_loop *loop, const struct gb_origin_record *record,
+                              uint64_t first, uint64_t end)
+{
+    return skip_stored(loop, record, first / record->page_bytes, end) * record->page_bytes >= end;
 }
 
 /* A page that the store has failed to deliver twice passes it by. Errors: as gb_origin_follow. */
 static int fetch(struct gb_http_pages *pages, uint64_t page, struct gb_origin_follower **follower)
 {
-    const char *etag = pages->conn->request.look.object.etag;
+    const struct gb_http_object *object = &pages->conn->request.look.object;
     char key[GB_ORIGIN_PAGE_KEY_MAX];
     char range[GB_HTTP_PAGES_RANGE_MAX];
     char condition[GB_HTTP_ETAG_BYTES + sizeof("If-Match:\n")];
-    bool current = page == pages->page;
-    (void)snprintf(condition, sizeof(condition), "If-Match:%s\n", etag);
+    (void)snprintf(condition, sizeof(condition), "If-Match:%s\n", object->etag);
     struct gb_origin_ask ask = {
         .key = gb_origin_page_key(key, &pages->record, page),
-        .range = write_range(range, page_start(pages, page), page_start(pages, page + 1)),
+        .range = gb_http_pages_range(range, page_start(pages, page), page_start(pages, page + 1)),
         .conditions = gb_http_text_of(condition),
-        .unstored = current && pages->store_failures > 1,
+        .meta = {object->meta, object->info.meta_len},
+        .verbatim = true,
         .authorized = pages->conn->request.origin->client.authorized,
         .role = GB_ORIGIN_ROLE_PAGE,
-        .page = {.record = pages->record,
-                 .number = page,
-                 .etag = etag,
-                 .need = !current                    ? GB_ORIGIN_NEED_LATER
-                         : pages->store_failures > 0 ? GB_ORIGIN_NEED_AGAIN
-                                                     : GB_ORIGIN_NEED_NOW},
+        .page = {.number = page, .need = GB_ORIGIN_NEED_LATER},
     };
     ask.base = ask.key;
-    ask.alone = ask.unstored;
+    if (page == pages->page) {
+        ask.page.need = pages->store_failures > 0 ? GB_ORIGIN_NEED_AGAIN : GB_ORIGIN_NEED_NOW;
+        ask.alone = ask.unstored = pages->store_failures > 1;
+    }
     return gb_http_origin_fetch(pages->conn, &ask, follower);
 }
 
 static void read_ahead(struct gb_http_pages *pages)
 {
     pages->next_ahead = gb_max(pages->next_ahead, pages->page + 1);
-    for (; pages->next_ahead < pages->page + pages->window &&
+    for (; pages->whole_answers == 0 && pages->next_ahead < pages->page + pages->window &&
            page_start(pages, pages->next_ahead) < pages->end;
          pages->next_ahead++) {
         struct gb_origin_follower *follower = NULL;
         struct goblin_info info;
-        int rc = is_stored(pages, pages->next_ahead, &info)
+        int rc = is_stored(pages->conn->http->loop, &pages->record, pages->next_ahead, &info)
                      ? -EEXIST
                      : fetch(pages, pages->next_ahead, &follower);
         gb_origin_leave(follower);
@@ -168,7 +192,7 @@ static enum source open_stored(struct gb_http_pages *pages)
 {
     struct gb_http_request *request = &pages->conn->request;
     struct goblin_info info;
-    if (!is_stored(pages, pages->page, &info)) {
+    if (!is_stored(pages->conn->http->loop, &pages->record, pages->page, &info)) {
         return SOURCE_NONE;
     }
     const struct gb_http_range part = {pages->at - page_start(pages, pages->page),
@@ -191,10 +215,12 @@ static enum source open_page(struct gb_http_pages *pages)
     if (pages->store_failures == 0 && open_stored(pages) == SOURCE_STORE) {
         return SOURCE_STORE;
     }
+    if (pages->whole_answers >= WHOLE_ANSWERS_MAX) {
+        return SOURCE_REST;
+    }
     int rc = fetch(pages, pages->page, &origin->follower);
     if (rc == -EAGAIN) {
-        gb_http_resume_after(pages->conn, GB_HTTP_PAGES_WAIT_MS);
-        return SOURCE_NONE;
+        return SOURCE_QUEUED;
     }
     if (rc == -EEXIST) {
         enum source source = open_stored(pages);
@@ -202,20 +228,23 @@ static enum source open_page(struct gb_http_pages *pages)
         return source;
     }
     origin->status.forward = origin->status.forward != NULL ? origin->status.forward : "partial";
-    pages->failure_status = 503;
     return rc < 0 ? SOURCE_FAILED : SOURCE_FILL;
 }
 
-/* ---- failures ------------------------------------------------------------------------------ */
+/* ---- answers other than the page ----------------------------------------------------------- */
 
-static enum source retry(struct gb_http_pages *pages, int status)
+/* The origin may limit concurrent requests, so reading ahead starts again from one page. */
+static enum source retry(struct gb_http_pages *pages)
 {
-    gb_http_origin_leave(pages->conn->request.origin);
-    pages->failure_status = status;
-    if (pages->origin_failures >= RETRIES) {
+    struct gb_http_conn *conn = pages->conn;
+    const unsigned before = conn->request.s3 != NULL ? 0 : RETRIES_BEFORE;
+    gb_http_origin_leave(conn->request.origin);
+    pages->window = 1;
+    if (pages->origin_failures >= (conn->request.answered ? RETRIES_AFTER : before)) {
         return SOURCE_FAILED;
     }
-    gb_http_resume_after(pages->conn, RETRY_PAUSE_MS << 2 * pages->origin_failures++);
+    uint64_t pause_ms = (uint64_t)RETRY_PAUSE_MS << 2 * pages->origin_failures++;
+    gb_http_resume_after(conn, (int64_t)gb_min(pause_ms, RETRY_PAUSE_MAX_MS));
     return SOURCE_NONE;
 }
 
@@ -231,34 +260,62 @@ static void purged(void *arg, int result)
     }
 }
 
-/* Another client's refusal may be about its credentials, so only the request's own counts. */
-static enum source handle_mismatch(struct gb_http_pages *pages)
+static enum source discard_record(struct gb_http_pages *pages)
 {
     struct gb_http_conn *conn = pages->conn;
-    if (!gb_origin_is_first(conn->request.origin->follower)) {
-        return SOURCE_NONE;
-    }
-    const struct gb_http_origin *origin = conn->request.origin;
-    if (origin->status.stored && !origin->status.collapsed) {
-        gb_origin_doubt_pages(conn->http->origin,
-                              (struct goblin_slice){conn->request.key, origin->base_len},
-                              conn->http->loop->now_ms);
-    }
-    const struct gb_origin_purge purge = {
+    const struct goblin_slice base = {conn->request.key, conn->request.origin->base_len};
+    struct gb_origin_purge purge = {
         .key = {conn->request.key, conn->request.key_len},
         .version = conn->request.look.object.info.version,
         .done = purged,
         .arg = pages,
     };
+    if (conn->request.s3 != NULL) { /* the marker goes too, and with it all grants */
+        purge.key = base;
+        purge.version = conn->request.origin->stored.version;
+    } else {
+        gb_origin_doubt_pages(conn->http->origin, base, pages->record.id, conn->http->loop->now_ms);
+    }
     int rc = gb_origin_purge(conn->http->origin, conn->http->loop, &purge);
     return rc == GB_PENDING ? SOURCE_PURGE : SOURCE_CHANGED;
 }
 
+/* Another client's request says nothing about this client's rights, and one that reads ahead does
+ * not read a 200. In both cases this client asks for itself. */
+static enum source react(struct gb_http_pages *pages, const struct gb_origin_follower *follower)
+{
+    switch (gb_origin_page_answer(follower)) {
+    case GB_ORIGIN_ANSWER_OTHER_VERSION:
+        return discard_record(pages);
+    case GB_ORIGIN_ANSWER_REFUSAL:
+        return gb_origin_is_first(follower) ? SOURCE_FAILED : SOURCE_NONE;
+    case GB_ORIGIN_ANSWER_WHOLE:
+        return gb_origin_is_first(follower) ? SOURCE_REST : SOURCE_NONE;
+    default:
+        return retry(pages);
+    }
+}
+
+/* True: the fill has bytes of the page, or will resume the connection. */
+static bool follow_fill(struct gb_http_pages *pages, enum gb_origin_state state)
+{
+    if (state == GB_ORIGIN_REFUSED) { /* the page is for another client alone */
+        pages->store_failures += 2;
+        pages->source = SOURCE_NONE;
+    } else if (state == GB_ORIGIN_FAILED) {
+        pages->source = react(pages, pages->conn->request.origin->follower);
+    }
+    return state == GB_ORIGIN_ASKING || state == GB_ORIGIN_ANSWERED;
+}
+
 /* True: the source has bytes of the current page. Otherwise the connection will be resumed, unless
- * the source is SOURCE_CHANGED or SOURCE_FAILED. */
+ * the source is SOURCE_CHANGED, SOURCE_REST or SOURCE_FAILED. */
 static bool await_page(struct gb_http_pages *pages)
 {
     struct gb_http_request *request = &pages->conn->request;
+    if (pages->source == SOURCE_QUEUED) {
+        pages->source = SOURCE_NONE;
+    }
     for (;;) {
         if (pages->source == SOURCE_NONE && request->body.active == NULL &&
             !gb_http_is_paused(pages->conn)) {
@@ -274,18 +331,10 @@ static bool await_page(struct gb_http_pages *pages)
             pages->store_failures++;
             pages->source = SOURCE_NONE;
         } else if (pages->source == SOURCE_FILL) {
-            enum gb_origin_state state = gb_origin_state(request->origin->follower);
-            if (state == GB_ORIGIN_ASKING || state == GB_ORIGIN_ANSWERED) {
+            const enum gb_origin_state state = gb_origin_state(request->origin->follower);
+            if (follow_fill(pages, state)) {
                 return state == GB_ORIGIN_ANSWERED;
             }
-            if (state == GB_ORIGIN_REFUSED) { /* it is for another client alone */
-                pages->store_failures += 2;
-                pages->source = SOURCE_NONE;
-                continue;
-            }
-            pages->source = state == GB_ORIGIN_GONE
-                                ? handle_mismatch(pages)
-                                : retry(pages, gb_origin_failure(request->origin->follower));
         } else {
             return false;
         }
@@ -324,45 +373,104 @@ static bool send_fetched(struct gb_http_pages *pages)
         pages->source = open_stored(pages);
         pages->store_failures += pages->source == SOURCE_NONE ? 2 : 0;
     } else if (rc != GB_ORIGIN_END) {
-        pages->source = retry(pages, 502);
+        pages->source = retry(pages);
     }
     return true;
+}
+
+static void turn_page(struct gb_http_pages *pages)
+{
+    const struct gb_origin_follower *follower = pages->conn->request.origin->follower;
+    pages->whole_answers += pages->source == SOURCE_FILL && gb_origin_facts(follower).unranged;
+    pages->page++;
+    pages->source = SOURCE_NONE;
+    pages->origin_failures = pages->store_failures = 0;
+    pages->window = (unsigned)gb_min(UINT64_C(2) * pages->window,
+                                     gb_origin_options(pages->conn->http->origin)->pages_ahead);
 }
 
 static bool produce(struct gb_http_conn *conn)
 {
     struct gb_http_pages *pages = conn->request.origin->pages;
-    while (pages->at < pages->end && !gb_conn_is_closed(conn->socket)) {
+    while (pages->at < pages->end && !gb_conn_is_closed(conn->socket) &&
+           pages->source != SOURCE_REST) {
         if (pages->at == page_start(pages, pages->page + 1)) {
-            pages->page++;
-            pages->source = SOURCE_NONE;
-            pages->origin_failures = pages->store_failures = 0;
-            pages->window = (unsigned)gb_min(UINT64_C(2) * pages->window,
-                                             gb_origin_options(conn->http->origin)->pages_ahead);
+            turn_page(pages);
         }
         if (!await_page(pages) ||
             !(pages->source == SOURCE_STORE ? send_stored(pages) : send_fetched(pages))) {
             break;
         }
     }
-    if (pages->source == SOURCE_CHANGED || pages->source == SOURCE_FAILED) {
+    /* All servers of S3 have the same version, so there the old one is gone. */
+    if (pages->source == SOURCE_CHANGED && conn->request.s3 == NULL) {
+        pages->source = SOURCE_REST;
+    }
+    if (pages->source == SOURCE_REST) {
+        gb_http_rest_send(conn, &pages->rest, &pages->at, pages->end);
+    } else if (pages->source == SOURCE_CHANGED || pages->source == SOURCE_FAILED) {
         gb_http_cut(conn,
                     pages->source == SOURCE_CHANGED ? GB_CONN_END_changed : GB_CONN_END_broken);
     }
     return pages->at == pages->end;
 }
 
-/* ---- the request --------------------------------------------------------------------------- */
+/* ---- before the response begins ------------------------------------------------------------ */
 
-static bool are_all_stored(const struct gb_http_pages *pages)
+static void end_precheck(struct gb_http_pages *pages)
 {
-    struct goblin_info info;
-    uint64_t page = pages->page;
-    while (page_start(pages, page) < pages->end && page - pages->page < CHECKED_MAX &&
-           is_stored(pages, page, &info)) {
-        page++;
+    gb_wheel_drop(&pages->conn->http->loop->wheel, &pages->precheck.deadline);
+    gb_origin_leave(pages->precheck.follower);
+    pages->precheck.follower = NULL;
+}
+
+static void on_precheck_timeout(struct gb_deadline *deadline)
+{
+    struct gb_http_pages *pages =
+        (void *)((char *)deadline - offsetof(struct gb_http_pages, precheck.deadline));
+    end_precheck(pages);
+    gb_http_resume(pages->conn);
+}
+
+/* The first page is no check: it may be stored, or come from a fetch that began earlier. An S3
+ * reader that has just asked the origin needs none. */
+static void begin_precheck(struct gb_http_pages *pages)
+{
+    struct gb_loop *loop = pages->conn->http->loop;
+    const struct gb_http_request *request = &pages->conn->request;
+    if (page_start(pages, pages->page + 1) >= pages->end ||
+        request->fields.cache_control.only_if_cached ||
+        (request->s3 != NULL && request->origin->status.forward != NULL)) {
+        return;
     }
-    return page_start(pages, page) >= pages->end;
+    uint64_t page = skip_stored(loop, &pages->record, pages->page + 1, pages->end);
+    if (page_start(pages, page) < pages->end &&
+        fetch(pages, page, &pages->precheck.follower) >= 0) {
+        pages->precheck.deadline.fire = on_precheck_timeout;
+        gb_loop_arm(loop, &pages->precheck.deadline, loop->now_ms + PRECHECK_MS);
+    }
+}
+
+/* True: the response may begin. A passing error is left to the retries of its page. */
+static bool await_precheck(struct gb_http_pages *pages)
+{
+    struct gb_origin_follower *follower = pages->precheck.follower;
+    if (follower == NULL) {
+        return true;
+    }
+    const enum gb_origin_state state = gb_origin_state(follower);
+    if (state == GB_ORIGIN_ASKING) {
+        return false;
+    }
+    const enum gb_origin_answer answer =
+        state == GB_ORIGIN_FAILED ? gb_origin_page_answer(follower) : GB_ORIGIN_ANSWER_PART;
+    bool is_refused = answer == GB_ORIGIN_ANSWER_REFUSAL && gb_origin_is_first(follower);
+    end_precheck(pages);
+    if (answer == GB_ORIGIN_ANSWER_OTHER_VERSION || is_refused) {
+        pages->source = is_refused ? SOURCE_FAILED : discard_record(pages);
+        return false;
+    }
+    return true;
 }
 
 static enum gb_http_outcome begin(struct gb_http_conn *conn)
@@ -388,9 +496,13 @@ static enum gb_http_outcome begin(struct gb_http_conn *conn)
         .page = ranges.at[0].first / object->record.page_bytes,
         .window = closed ? gb_origin_options(conn->http->origin)->pages_ahead : 1,
     };
-    return request->fields.cache_control.only_if_cached && !are_all_stored(pages)
-               ? gb_http_answer_text(conn, 504, "not in the cache")
-               : GB_HTTP_PENDING;
+    pages->rest.first = pages->at;
+    if (request->fields.cache_control.only_if_cached &&
+        !gb_http_pages_are_stored(conn->http->loop, &pages->record, pages->at, pages->end)) {
+        return gb_http_answer_text(conn, 504, "not in the cache");
+    }
+    begin_precheck(pages);
+    return GB_HTTP_PENDING;
 }
 
 enum gb_http_outcome gb_http_pages_serve(struct gb_http_conn *conn)
@@ -400,7 +512,7 @@ enum gb_http_outcome gb_http_pages_serve(struct gb_http_conn *conn)
         return GB_HTTP_ANSWERED;
     }
     struct gb_http_pages *pages = request->origin->pages;
-    if (await_page(pages)) {
+    if (await_page(pages) && await_precheck(pages)) {
         const struct gb_http_range range = {pages->at, pages->end - pages->at};
         struct gb_http_response *response = gb_http_response_produced(conn, range.len, produce);
         request->tier = request->origin->status.forward != NULL ? GB_METRICS_TIER_miss
@@ -413,9 +525,9 @@ enum gb_http_outcome gb_http_pages_serve(struct gb_http_conn *conn)
         gb_http_pages_clean(conn);
         return gb_http_origin_restart(conn);
     }
-    if (pages->source == SOURCE_FAILED) {
-        return gb_http_answer_text(conn, pages->failure_status,
-                                   "a part of the object could not be fetched");
+    if (pages->source == SOURCE_FAILED || pages->source == SOURCE_REST) {
+        gb_http_pages_clean(conn);
+        return gb_http_origin_forward(conn);
     }
     gb_http_suspend(conn);
     return GB_HTTP_PENDING;
@@ -427,6 +539,7 @@ void gb_http_pages_clean(struct gb_http_conn *conn)
     if (pages == NULL) {
         return;
     }
+    end_precheck(pages);
     conn->request.origin->pages = NULL;
     pages->conn = NULL;
     if (pages->source != SOURCE_PURGE) {

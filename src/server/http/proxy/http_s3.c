@@ -8,6 +8,7 @@
 #include "base/bits.h"
 #include "server/http/proxy/http_origin.h"
 #include "server/loop/log.h"
+#include "server/http/proxy/http_s3_rules.h"
 #include "server/origin/origin_s3.h"
 #include "server/s3/s3_chunks.h"
 #include "server/s3/s3_keyring.h"
@@ -71,49 +72,6 @@ enum gb_http_outcome gb_http_s3_answer(struct gb_http_conn *conn, int status, co
 
 /* ---- the client's request ------------------------------------------------------------------ */
 
-/* Whether an x-amz header has no effect on the response, or selects its variant. */
-static bool is_familiar(struct gb_http_text name)
-{
-    struct gb_http_text rest = GB_HTTP_TEXT(GB_ORIGIN_S3_VARY "x-amz-api-version,x-amz-user-agent");
-    for (struct gb_http_text known; gb_http_text_next(&rest, &known);) {
-        if (gb_http_text_same_name(name, known)) {
-            return true;
-        }
-    }
-    return gb_s3_auth_replaces(name);
-}
-
-/* S3 also accepts entity tags without quotes. */
-static bool is_unquoted(struct gb_http_text tags)
-{
-    return tags.len > 0 && tags.at[0] != '"';
-}
-
-/* SDKs add these by themselves. The last is in every link that the JavaScript SDK presigns. */
-static bool is_plain_query(struct gb_http_text query)
-{
-    return query.len == 0 || gb_http_text_equal(query, GB_HTTP_TEXT("x-id=GetObject")) ||
-           gb_http_text_equal(query, GB_HTTP_TEXT("x-id=HeadObject")) ||
-           gb_http_text_equal(query, GB_HTTP_TEXT("x-amz-checksum-mode=ENABLED&x-id=GetObject"));
-}
-
-static bool is_cacheable(const struct gb_http_conn *conn, const struct gb_s3_target *target)
-{
-    const struct gb_http_request *request = &conn->request;
-    for (size_t i = 0; i < request->head->count; i++) {
-        const struct gb_http_text name = request->head->headers[i].name;
-        if (gb_s3_sign_is_amz(name) && !is_familiar(name)) {
-            return false;
-        }
-    }
-    return (request->method == GB_HTTP_GET ||
-            (request->method == GB_HTTP_HEAD && request->fields.range.at == NULL)) &&
-           !gb_http_has_body(conn) &&
-           target->path.len > gb_s3_target_bucket_len(target->path) + 1 &&
-           !is_unquoted(request->fields.conditions.if_match) &&
-           !is_unquoted(request->fields.conditions.if_none_match) && is_plain_query(target->query);
-}
-
 static struct gb_s3_error accept_request(struct gb_http_conn *conn,
                                          const struct gb_s3_target *target)
 {
@@ -126,9 +84,9 @@ static struct gb_s3_error accept_request(struct gb_http_conn *conn,
     request->key_len = gb_s3_target_resolve(target->path, GB_S3_PLUS_ESCAPED, (char *)request->key);
     s3->hosted_len = (size_t)(target->signed_path.at - target->path.at);
     s3->cacheable =
-        is_cacheable(conn, target) &&
+        gb_http_s3_rules_are_met(conn, target) &&
         gb_origin_s3_may_cache(conn->http->origin, target->path, conn->http->loop->now_ms);
-    size_t query_len = s3->cacheable ? 0 : target->query.len;
+    size_t query_len = (s3->cacheable ? gb_http_s3_rules_query(target->query) : target->query).len;
     if (asprintf(&s3->target, "%.*s%s%.*s", (int)target->path.len, target->path.at,
                  query_len > 0 ? "?" : "", (int)query_len, target->query.at) < 0) {
         s3->target = NULL;
@@ -228,6 +186,12 @@ bool gb_http_s3_is_cacheable(const struct gb_http_s3 *s3)
     return s3->cacheable;
 }
 
+struct gb_http_text gb_http_s3_query(const struct gb_http_s3 *s3)
+{
+    const char *mark = strchr(s3->target, '?');
+    return gb_http_text_of(mark != NULL ? mark + 1 : "");
+}
+
 struct gb_http_text gb_http_s3_identity(const struct gb_http_s3 *s3)
 {
     return gb_http_text_of(s3->client.key != NULL ? s3->client.key->id : "");
@@ -238,6 +202,7 @@ struct gb_http_text gb_http_s3_identity(const struct gb_http_s3 *s3)
 bool gb_http_s3_withholds(const struct gb_http_s3 *s3, struct gb_http_text name)
 {
     return gb_http_text_same_name(name, GB_HTTP_TEXT(GB_ORIGIN_S3_IDENTITY)) ||
+           (s3->cacheable && gb_http_s3_rules_omit(name)) ||
            (s3->client.key != NULL && gb_s3_auth_replaces(name));
 }
 

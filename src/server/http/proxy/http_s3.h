@@ -18,6 +18,8 @@ enum gb_http_outcome gb_http_s3_begin(struct gb_http_conn *conn);
 bool gb_http_s3_is_cacheable(const struct gb_http_s3 *s3);
 /* Turns a path at the origin into one below the client's host name. False: there is none. */
 bool gb_http_s3_map_location(const struct gb_http_s3 *s3, struct gb_http_text *path);
+/* The query that the origin gets, in canonical form. */
+struct gb_http_text gb_http_s3_query(const struct gb_http_s3 *s3);
 /* The verified access key id; empty for an unsigned request. */
 struct gb_http_text gb_http_s3_identity(const struct gb_http_s3 *s3);
 /* Whether a header of the client's stays behind. */

@@ -132,13 +132,19 @@ class Pages(Paged):
             list(pool.map(lambda i: self.read(MIB + 1000 * i, 999), range(16)))
         self.assertEqual(self.fetched(), [1])
 
-    def test_a_head_or_suffix_leaves_only_a_record(self):
+    def test_a_record_answers_what_needs_no_bytes(self):
+        self.read(0, 1)
         self.assertEqual(self.ask(self.path, method="HEAD").getheader("Content-Length"), str(self.size))
         self.assertEqual(self.ask(self.path, {"If-None-Match": '"1"'}).status, 304)
         self.assertEqual(self.ask(self.path, {"If-Match": '"2"'}).status, 412)
         self.assertEqual(self.ask(self.path, {"Range": f"bytes={self.size}-"}).status, 416)
         self.assertEqual(self.ask(self.path, {"Cache-Control": "only-if-cached"}).status, 504)
-        self.assertEqual(self.fetched(), ["HEAD"])
+        self.assertEqual(self.fetched(), [0])
+
+    def test_a_suffix_leaves_a_record_and_a_head_does_not(self):
+        for _ in range(2):
+            self.assertEqual(self.ask(self.path, method="HEAD").getheader("Content-Length"), str(self.size))
+        self.assertEqual(self.fetched(), ["HEAD", "HEAD"])
         self.path, self.size = self.path + "/suffix", 3 * MIB
         self.assertEqual(self.ask(self.path, {"Range": "bytes=-8"}).body, content(1, self.size - 8, self.size))
         self.until(lambda: self.ask(self.path, {"Cache-Control": "only-if-cached"}, "HEAD").status == 200)
@@ -151,11 +157,11 @@ class Pages(Paged):
             self.assertCountEqual(self.fetched(), expected)
 
     def test_a_closed_range_fetches_eight_pages_at_once(self):
-        self.ask(self.path, method="HEAD")
+        self.read(99 * MIB, 1)
         together = threading.Barrier(8)
         self.intercept = lambda o, page: page < 8 and together.wait(60) < 0
         self.read(0, 10 * MIB)
-        self.assertCountEqual(self.fetched(), ["HEAD", *range(10)])
+        self.assertCountEqual(self.fetched(), [99, *range(10)])
 
     def test_an_open_range_reads_ahead_only_as_it_is_consumed(self):
         go = threading.Event()
@@ -180,17 +186,21 @@ class Pages(Paged):
             return page == 2 or tries[page] <= 3
         self.intercept = fail
         self.read(MIB, MIB)
-        self.assertEqual(self.ask(self.path, {"Range": f"bytes={2 * MIB}-{2 * MIB}"}).status, 502)
+        self.assertEqual(self.ask(self.path, {"Range": f"bytes={2 * MIB}-{2 * MIB}"}).status, 503)
         self.assertEqual(tries, {1: 4, 2: 4})
 
     def test_versions_never_mix(self):
         for self.obeys_conditions in True, False:
             self.path += "/next"
             self.read(0, MIB)
-            self.version += 1
+            def change(_, page):
+                if page == 2 and self.version == old:
+                    time.sleep(0.3)  # page 1 has its version by then
+                    self.version += 1
+            old, self.intercept = self.version, change
             with self.assertRaises(http.client.IncompleteRead) as cut:
-                self.read(0, 2 * MIB)
-            self.assertTrue(content(self.version - 1, 0, MIB).startswith(cut.exception.partial))
+                self.read(0, 3 * MIB)
+            self.assertTrue(content(old, 0, 2 * MIB).startswith(cut.exception.partial))
             self.read(0, 2 * MIB)
             self.version += 1
             self.read(5 * MIB, 2 * MIB)  # has not begun, and starts again
@@ -210,7 +220,7 @@ class Pages(Paged):
             self.read(0, 9)
         self.version += 1
         self.read(0, 9)
-        self.assertEqual(self.fetched(), [0, "HEAD", "HEAD", "HEAD", 0])
+        self.assertEqual(self.fetched(), [0, *["bytes=0-0"] * 3, 0])
 
     def test_an_origin_without_head_keeps_its_pages(self):
         self.lines[0] = "Cache-Control: no-cache"
@@ -218,13 +228,12 @@ class Pages(Paged):
         self.read(0, 2 * MIB)
         self.fetched()
         self.assertIn("fwd-status=304", self.read(0, 2 * MIB).getheader("Cache-Status"))
-        self.assertEqual(self.fetched(), ["HEAD", 0])
+        self.assertEqual(self.fetched(), ["bytes=0-0"])
 
     def test_an_origin_whose_pages_never_match_is_passed_through(self):
         self.intercept = lambda o, page: o.headers["If-Match"] and not o.head(412, 0)
-        for _ in range(2):
-            self.assertRaises(http.client.IncompleteRead, self.read, 0, 2 * MIB)
-        self.read(0, 2 * MIB)
+        for _ in range(4):
+            self.read(0, 2 * MIB)
 
     def test_purged_pages_stay_away_and_weak_tags_join_none(self):
         self.etag = '"same"'
@@ -240,7 +249,7 @@ class Pages(Paged):
     def test_no_response_has_the_checksum_of_other_bytes(self):
         self.size = 2 * MIB
         self.lines.append("x-amz-checksum-crc32: AAAA")
-        self.ask(self.path + "/whole", method="HEAD")
+        self.ask(self.path + "/whole")
         for response in self.read(0, 9), self.ask(self.path), self.read(0, 9, "/whole"):
             self.assertIsNone(response.getheader("x-amz-checksum-crc32"))
 
@@ -285,7 +294,6 @@ class SmallStore(Paged):
 
 class Damage(Paged):
     def test_a_damaged_page_is_fetched_again(self):
-        self.ask(self.path, method="HEAD")
         self.read(0, 9)
         needle = content(1, MIB // 2, MIB // 2 + 64)
         def damage():
@@ -307,7 +315,7 @@ class Crowd(Paged):
     more = "--admin", "0", "--origin-timeout", "10m", "--stall-timeout", "10m", "--threads", "2"
 
     def test_cold_readers_stay_within_the_memory(self):
-        self.ask(self.path, method="HEAD")
+        self.read(0, 1)
         clients = [socket.create_connection(("127.0.0.1", self.ports[0]), 300) for _ in range(500)]
         self.until(lambda: self.metric("server_connections") > 500)
         firsts = [(i + 1) * MIB - 20000 for i in range(500)]

@@ -56,7 +56,7 @@ class S3(Rig):
         return url[url.index("/bucket/"):]
 
     def cache(self, key, data=OLD):
-        """Ann gets it in pages, and Bob whole."""
+        """Ann reads a range, which stores it in pages, and Bob the whole."""
         self.bucket.objects[key] = data
         def costs_nothing():
             self.bucket.sent = 0
@@ -71,6 +71,7 @@ class Reads(S3):
     def test_each_key_has_one_spelling(self):
         for key in "a b", "a+b", "a%20b", "a//b", "a/../b", "é=&?#~*", "a\n#h":
             self.cache(key, key.encode())
+        self.assertEqual(self.ask("/bucket/a%2Bb", self.sign("GET", "/bucket/a%2Bb")[1]).body, b"a+b")
         self.seen.clear()
         self.assertEqual(self.ask("/bucket/%61%2bb", self.sign("GET", "/bucket/a%2Bb")[1]).body, b"a+b")
         self.assertEqual(self.seen, [])
@@ -78,11 +79,14 @@ class Reads(S3):
 
     def test_queries_that_sdks_add_are_hits(self):
         self.cache("sdk")
-        self.seen.clear()
+        self.bucket.sent = 0
         for query in "x-id=GetObject", "x-amz-checksum-mode=ENABLED&x-id=GetObject", "versionId=1&x-id=GetObject":
             target = "/bucket/sdk?" + query
-            self.assertEqual(self.ask(target, self.sign("GET", target)[1]).body, OLD)
-        self.assertEqual([path for _, path, _ in self.seen], [target])
+            for methods in ["HEAD"], []:
+                self.seen.clear()
+                self.assertEqual(self.ask(target, self.sign("GET", target)[1]).body, OLD)
+                self.assertEqual([method for method, _, _ in self.seen], methods)
+        self.assertEqual(self.bucket.sent, 0)
 
     def test_a_hit_reaches_only_its_key(self):
         self.bucket.objects.update(private=OLD, sealed=OLD, public=NEW)
@@ -98,14 +102,15 @@ class Reads(S3):
 
     def test_bad_requests_get_the_errors_of_s3_and_reach_nobody(self):
         self.cache("k")
+        for s3 in self.ann, self.bob:
+            self.assertEqual(get(s3, "k", Range="bytes=999999-"), "InvalidRange")
+            self.assertEqual(get(s3, "k", IfMatch='"other"'), "PreconditionFailed")
+        self.assertEqual(self.ask(self.link(self.bob, "k")).body, OLD)
         self.seen.clear()
         for key, expected in ((Credentials("nobody", "x"), "InvalidAccessKeyId"),
                               (Credentials("ann", "wrong"), "SignatureDoesNotMatch"),
                               (Credentials("bob", KEYS["bob"].secret_key), "InvalidToken")):
             self.assertEqual(get(client(self.ports[0], key), "k"), expected)
-        for s3 in self.ann, self.bob:
-            self.assertEqual(get(s3, "k", Range="bytes=999999-"), "InvalidRange")
-            self.assertEqual(get(s3, "k", IfMatch='"other"'), "PreconditionFailed")
         link, expired = self.link(self.bob, "k"), self.link(self.bob, "k", 1)
         time.sleep(1.1)
         self.assertEqual(self.ask(link).body, OLD)
@@ -175,8 +180,8 @@ class WithoutTtl(S3):
         self.cache("k")
         self.cache("k", NEW)
         self.bucket.lines = ["Last-Modified: Tue, 02 Jan 2024 00:00:00 GMT"]
-        self.assertEqual(get(self.bob, "k"), NEW)
-        self.assertEqual(self.bucket.sent, 1, "the metadata may have been replaced")
+        self.assertEqual(self.bob.get_object(Bucket="bucket", Key="k")["LastModified"].day, 2)
+        self.assertEqual(self.bucket.sent, 0)
         self.bucket.owners["k"] = "cy"
         self.assertEqual([get(self.ann, "k"), get(self.bob, "k")], ["AccessDenied"] * 2)
 

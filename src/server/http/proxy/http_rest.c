@@ -1,0 +1,129 @@
+/* Finishing a paged response with one plain fetch: see http_rest.h. */
+#include "server/http/proxy/http_rest.h"
+
+#include <stdio.h>
+
+#include "server/http/proxy/http_origin.h"
+
+#define TRIES_MAX           20u /* one of three replicas is missed once in 3,000 times */
+#define TRIES_UNCONDITIONAL 2u  /* for origins that refuse every If-Match */
+#define WHOLE_EVERY         5u
+#define ERROR_PAUSE_MS      500
+
+static int request_rest(struct gb_http_conn *conn, const struct gb_http_rest *rest, uint64_t at,
+                        uint64_t end)
+{
+    struct gb_http_request *request = &conn->request;
+    char range[GB_HTTP_PAGES_RANGE_MAX];
+    char conditions[GB_HTTP_ETAG_BYTES + sizeof("Connection:close\nIf-Match:\n")];
+    (void)snprintf(conditions, sizeof(conditions),
+                   rest->tries < TRIES_UNCONDITIONAL ? "Connection:close\n"
+                                                     : "Connection:close\nIf-Match:%s\n",
+                   request->look.object.etag);
+    struct gb_origin_ask ask = {
+        .key = {request->key, request->key_len},
+        .base = {request->key, request->origin->base_len},
+        .conditions = gb_http_text_of(conditions),
+        .alone = true,
+        .unstored = true,
+    };
+    if (rest->tries % WHOLE_EVERY != 1 || rest->first > GB_ORIGIN_SKIP_MAX_BYTES) {
+        ask.range = gb_http_pages_range(range, at, end);
+    }
+    return gb_http_origin_fetch(conn, &ask, &request->origin->follower);
+}
+
+static enum gb_origin_answer match(const struct gb_http_conn *conn, uint64_t at, uint64_t end)
+{
+    const struct gb_http_origin *origin = conn->request.origin;
+    const struct gb_http_object *object = &conn->request.look.object;
+    struct gb_origin_kept record;
+    gb_origin_kept_read(&record, object->meta, object->info.meta_len, 0);
+    const struct gb_origin_part part = {gb_origin_match_kept(&record, 0), at, end,
+                                        origin->headers.lines};
+    return gb_origin_match(gb_origin_options(conn->http->origin), &part,
+                           gb_origin_head(origin->follower));
+}
+
+static void give_up_try(struct gb_http_conn *conn, struct gb_http_rest *rest,
+                        enum gb_origin_answer answer)
+{
+    gb_http_origin_leave(conn->request.origin);
+    rest->state = GB_HTTP_REST_IDLE;
+    if (++rest->tries >= TRIES_MAX || answer == GB_ORIGIN_ANSWER_REFUSAL) {
+        gb_http_cut(conn, answer == GB_ORIGIN_ANSWER_OTHER_VERSION ? GB_CONN_END_changed
+                                                                   : GB_CONN_END_broken);
+    } else if (answer == GB_ORIGIN_ANSWER_ERROR) {
+        gb_http_resume_after(conn, ERROR_PAUSE_MS);
+    }
+}
+
+/* These three return false if the request has to wait, or is over. */
+static bool start_try(struct gb_http_conn *conn, struct gb_http_rest *rest, uint64_t at,
+                      uint64_t end)
+{
+    if (gb_http_is_paused(conn)) {
+        return false;
+    }
+    gb_http_origin_leave(conn->request.origin);
+    rest->state = GB_HTTP_REST_REQUESTED;
+    if (request_rest(conn, rest, at, end) < 0) {
+        give_up_try(conn, rest, GB_ORIGIN_ANSWER_ERROR);
+    }
+    return true;
+}
+
+static bool check_response(struct gb_http_conn *conn, struct gb_http_rest *rest, uint64_t at,
+                           uint64_t end)
+{
+    const struct gb_http_origin *origin = conn->request.origin;
+    const enum gb_origin_state state = gb_origin_state(origin->follower);
+    if (state == GB_ORIGIN_ASKING) {
+        return false;
+    }
+    const enum gb_origin_answer answer =
+        state == GB_ORIGIN_ANSWERED ? match(conn, at, end) : GB_ORIGIN_ANSWER_ERROR;
+    if (answer != GB_ORIGIN_ANSWER_PART && answer != GB_ORIGIN_ANSWER_WHOLE) {
+        give_up_try(conn, rest, answer);
+        return true;
+    }
+    /* The object has not changed, so its pages would fail again. */
+    gb_origin_stop_paging(conn->http->origin,
+                          (struct goblin_slice){conn->request.key, origin->base_len},
+                          conn->http->loop->now_ms);
+    rest->offset = answer == GB_ORIGIN_ANSWER_PART ? at : 0;
+    rest->state = GB_HTTP_REST_RELAYING;
+    return true;
+}
+
+static bool relay(struct gb_http_conn *conn, struct gb_http_rest *rest, uint64_t *at, uint64_t end)
+{
+    uint64_t position = *at - rest->offset;
+    ssize_t rc =
+        gb_http_origin_relay(conn, conn->request.origin->follower, &position, end - rest->offset);
+    rest->tries = rest->offset + position > *at ? 0 : rest->tries;
+    *at = rest->offset + position;
+    if (rc == GB_ORIGIN_WAIT || rc == GB_ORIGIN_END) {
+        return false;
+    }
+    give_up_try(conn, rest, GB_ORIGIN_ANSWER_ERROR);
+    return true;
+}
+
+void gb_http_rest_send(struct gb_http_conn *conn, struct gb_http_rest *rest, uint64_t *at,
+                       uint64_t end)
+{
+    for (bool advances = true; advances && !gb_conn_is_closed(conn->socket);) {
+        switch (rest->state) {
+        case GB_HTTP_REST_IDLE:
+            advances = start_try(conn, rest, *at, end);
+            break;
+        case GB_HTTP_REST_REQUESTED:
+            advances = check_response(conn, rest, *at, end);
+            break;
+        case GB_HTTP_REST_RELAYING:
+            advances = relay(conn, rest, at, end);
+            break;
+        }
+    }
+}

@@ -1,0 +1,41 @@
+/*
+ * S3 downloads that may be in progress, so that --s3-ttl does not make one mix two versions.
+ *
+ * A download is a HEAD and many ranges, often without If-Match. If one part was served from a
+ * stored grant and a later part gets another version, the client would join both without noticing.
+ * So the latest such part of each reader and object is noted for a minute, and another range of
+ * another version is refused once. The table has a fixed size, and a new note may displace another.
+ *
+ * Threads: any; it has its own lock.
+ */
+#ifndef GB_SERVER_ORIGIN_DOWNLOADS_H
+#define GB_SERVER_ORIGIN_DOWNLOADS_H
+
+#include <pthread.h>
+
+#include "server/origin/origin.h"
+
+#define GB_ORIGIN_DOWNLOADS     1024u
+#define GB_ORIGIN_DOWNLOAD_HEAD UINT64_MAX
+
+/* One request of a download. */
+struct gb_origin_download {
+    uint64_t reader; /* a hash of the object's key, its epoch and the access key */
+    uint64_t version;
+    uint64_t first; /* of the range, or GB_ORIGIN_DOWNLOAD_HEAD */
+    int64_t at_ms;
+};
+
+struct gb_origin_downloads {
+    pthread_mutex_t lock;
+    struct gb_origin_download notes[GB_ORIGIN_DOWNLOADS];
+};
+
+/* The request has been served without asking the origin. */
+void gb_origin_downloads_note(struct gb_origin *origin, const struct gb_origin_download *part);
+
+/* Whether the request continues a download of another version. A note of another version is
+ * dropped in any case. */
+bool gb_origin_downloads_would_mix(struct gb_origin *origin, const struct gb_origin_download *part);
+
+#endif

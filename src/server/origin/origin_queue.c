@@ -1,0 +1,118 @@
+/* The queue of page fetches: see origin_queue.h. */
+#include "server/origin/origin_queue.h"
+
+#include "base/assert.h"
+#include "base/bits.h"
+
+#define GUARANTEED_IN_ALL   8u
+#define GUARANTEED_LOOP_MIN 2u
+#define CALL_VALID_MS       1000
+
+static bool is_empty(const struct gb_origin_queue *queue)
+{
+    return queue->ends.next == &queue->ends;
+}
+
+static bool has_spare_place(const struct gb_origin_queue *queue)
+{
+    return gb_limits_spare(queue->loop->limits, GB_LIMITS_FOR_COPY) >=
+           (uint64_t)(queue->called + 1) * GB_ORIGIN_QUEUE_FETCH_BYTES;
+}
+
+static bool has_place(const struct gb_origin_queue *queue)
+{
+    return queue->running + queue->called < queue->guaranteed || has_spare_place(queue);
+}
+
+static void arm(struct gb_origin_queue *queue)
+{
+    if (!gb_wheel_is_armed(&queue->tick) && (!is_empty(queue) || queue->called > 0)) {
+        gb_loop_arm(queue->loop, &queue->tick, queue->loop->now_ms + GB_WHEEL_TICK_MS);
+    }
+}
+
+static void call_waiters(struct gb_origin_queue *queue)
+{
+    while (!is_empty(queue) && has_place(queue)) {
+        struct gb_origin_ticket *ticket = queue->ends.next;
+        gb_origin_queue_cancel(ticket);
+        ticket->called_until_ms = queue->loop->now_ms + CALL_VALID_MS;
+        queue->called++;
+        ticket->wake(ticket->arg);
+    }
+    arm(queue);
+}
+
+static void on_tick(struct gb_deadline *tick)
+{
+    struct gb_origin_queue *queue = (void *)((char *)tick - offsetof(struct gb_origin_queue, tick));
+    queue->called = 0;
+    call_waiters(queue);
+}
+
+void gb_origin_queue_init(struct gb_origin_queue *queue, struct gb_loop *loop, unsigned loops)
+{
+    *queue = (struct gb_origin_queue){
+        .loop = loop,
+        .ends = {.next = &queue->ends, .prev = &queue->ends},
+        .tick = {.fire = on_tick},
+        .guaranteed = (unsigned)gb_max(GUARANTEED_LOOP_MIN, GUARANTEED_IN_ALL / loops),
+    };
+}
+
+void gb_origin_queue_fini(struct gb_origin_queue *queue)
+{
+    GB_ASSERT(is_empty(queue));
+    queue->called = 0;
+    gb_wheel_drop(&queue->loop->wheel, &queue->tick);
+}
+
+static bool admit(struct gb_origin_queue *queue, struct gb_origin_ticket *ticket)
+{
+    if (ticket == NULL) {
+        return is_empty(queue) && has_spare_place(queue);
+    }
+    if (queue->loop->now_ms < ticket->called_until_ms) {
+        ticket->called_until_ms = 0;
+        queue->called -= queue->called > 0;
+        return true;
+    }
+    if (is_empty(queue) && has_place(queue)) {
+        return true;
+    }
+    if (ticket->next == NULL) {
+        ticket->next = &queue->ends;
+        ticket->prev = queue->ends.prev;
+        ticket->prev->next = ticket;
+        queue->ends.prev = ticket;
+        arm(queue);
+    }
+    return false;
+}
+
+bool gb_origin_queue_enter(struct gb_origin_queue *queue, struct gb_origin_ticket *ticket)
+{
+    if (!admit(queue, ticket)) {
+        return false;
+    }
+    gb_limits_take_anyway(queue->loop->limits, GB_ORIGIN_QUEUE_FETCH_BYTES);
+    queue->running++;
+    return true;
+}
+
+void gb_origin_queue_release(struct gb_origin_queue *queue)
+{
+    GB_ASSERT(queue->running > 0);
+    queue->running--;
+    gb_loop_give_bytes(queue->loop, GB_ORIGIN_QUEUE_FETCH_BYTES);
+    call_waiters(queue);
+}
+
+void gb_origin_queue_cancel(struct gb_origin_ticket *ticket)
+{
+    if (ticket->next != NULL) {
+        ticket->prev->next = ticket->next;
+        ticket->next->prev = ticket->prev;
+        ticket->next = ticket->prev = NULL;
+    }
+}

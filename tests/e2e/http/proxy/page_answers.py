@@ -1,0 +1,255 @@
+"""Origins whose answers to page requests are not simply the page."""
+import gzip
+import itertools
+import socket
+import threading
+import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+
+from pages import MIB, Paged, content
+
+
+class Representations(Paged):
+    def setUp(self):
+        super().setUp()
+        self.size = 3 * MIB
+
+    def test_a_page_that_selects_by_more_than_its_record_is_not_joined_to_it(self):
+        public = self.lines
+        for number, line in enumerate(["Vary: Cookie", "Content-Encoding: br",
+                                       "Last-Modified: Tue, 02 Jan 2024 00:00:00 GMT"]):
+            target = self.path + str(number)
+            self.lines = [*public, "Last-Modified: Mon, 01 Jan 2024 00:00:00 GMT"]
+            self.read(0, 9, str(number))
+            self.lines = [*public, line]
+            name, value = line.split(": ")
+            self.assertEqual(self.read(MIB, 9, str(number), Cookie="member").getheader(name), value)
+            old = self.ask(target, {"Range": "bytes=0-8", "Cache-Control": "only-if-cached"})
+            self.assertEqual(old.status, 504, line)
+
+    def test_a_head_does_not_make_a_members_file_public(self):
+        self.lines.append("Vary: Cookie")
+        def check(o, _):
+            if o.command == "HEAD":
+                return not o.head(200, self.size, 'ETag: "1"', *self.lines[:2])
+            return o.headers["Cookie"] != "member" and not o.head(403, 0)
+        self.intercept = check
+        self.ask(self.path, method="HEAD")
+        self.read(0, self.size, Cookie="member")
+        for fields in {}, {"Range": "bytes=0-9"}:
+            self.assertEqual(self.ask(self.path, fields).status, 403)
+
+    def test_ranges_that_are_compressed_one_by_one_are_never_joined(self):
+        self.size = 5 * MIB  # above --origin-object, so that even a plain GET is paged
+        whole = gzip.compress(content(1, 0, self.size), 0)
+        def compress(o, _):
+            lines = ['ETag: "1"', *self.lines, "Content-Encoding: gzip"]
+            if o.command == "HEAD":
+                return False
+            if not o.headers["Range"]:
+                o.head(200, len(whole), *lines)
+                return o.wfile.write(whole)
+            first, last = o.headers["Range"][6:].split("-")
+            first, end = (int(first), int(last) + 1) if first else (self.size - int(last), self.size)
+            body = gzip.compress(content(1, first, min(end, self.size)), 0)
+            o.head(206, None, *lines, f"Content-Range: bytes {first}-{min(end, self.size) - 1}/{self.size}",
+                   "Transfer-Encoding: chunked")
+            return o.wfile.write(b"%x\r\n%s\r\n0\r\n\r\n" % (len(body), body))
+        self.intercept = compress
+        for number, before in enumerate([({}, "HEAD"), ({"Range": "bytes=0-99"},), ({"Range": "bytes=-99"},), ({},)]):
+            self.ask(self.path + str(number), *before)
+            self.assertTrue(self.ask(self.path + str(number)).body == whole, before)
+
+    def test_a_file_that_is_stored_compressed_is_paged(self):
+        self.lines.append("Content-Encoding: gzip")
+        for expected in [0, 1, 2], []:
+            self.read(0, self.size)
+            self.assertCountEqual(self.fetched(), expected)
+
+
+class Answers(Paged):
+    def setUp(self):
+        super().setUp()
+        self.size = 6 * MIB
+        self.read(0, 9)
+        self.fetched()
+
+    def assert_first_page_is_kept(self):
+        self.assertEqual(self.read(0, 9).getheader("Cache-Status"), "goblin; hit")
+
+    def send_whole(self, o):
+        o.head(200, self.size, 'ETag: "1"', *self.lines)
+        return o.wfile.write(content(1, 0, self.size))
+
+    def test_a_page_is_taken_out_of_a_200(self):
+        self.intercept = lambda o, _: self.send_whole(o)
+        self.read(3 * MIB + 5, 100)
+        self.until(lambda: self.ask(self.path, {"Range": f"bytes={3 * MIB}-{3 * MIB}",
+                                                "Cache-Control": "only-if-cached"}).status == 206)
+        self.read(3 * MIB, MIB)
+        self.assertEqual(self.fetched(), [3])
+        self.assert_first_page_is_kept()
+
+    def test_an_origin_that_stops_serving_ranges_does_not_send_the_object_for_each_page(self):
+        self.size = 24 * MIB
+        self.read(0, 9, "/long")
+        self.seen.clear()
+        self.intercept = lambda o, _: self.send_whole(o)
+        self.assertTrue(self.ask(self.path + "/long").body == content(1, 0, self.size))
+        self.assertLess(len(self.seen), 10)
+
+    def test_refusals_and_errors_reach_the_client_as_they_are_and_discard_nothing(self):
+        for status in 302, 401, 403, 429, 503:
+            self.intercept = lambda o, _, status=status: not o.reply(
+                b"the reason", "Retry-After: 7", status=status, control="no-store")
+            response = self.ask(self.path, {"Range": f"bytes={MIB}-{MIB + 9}"})
+            self.assertEqual((response.status, response.getheader("Retry-After"), response.body),
+                             (status, "7", b"the reason"))
+            self.assert_first_page_is_kept()
+
+    def test_a_refused_client_gets_its_refusal_and_no_cut_download(self):
+        self.intercept = lambda o, _: not o.head(403, 0)
+        self.assertEqual(self.ask(self.path).status, 403)
+        self.assertEqual(self.ask(self.path, {"Cache-Control": "no-cache"}).status, 403)
+        self.assert_first_page_is_kept()
+
+    def test_a_deleted_object_is_not_found(self):
+        self.intercept = lambda o, _: not o.head(404, 0)
+        self.assertEqual(self.ask(self.path).status, 404)
+        self.assertEqual(self.ask(self.path, {"Range": "bytes=0-9"}).status, 404)
+
+    def test_a_change_before_the_download_does_not_cut_it(self):
+        self.version += 1
+        self.assertTrue(self.ask(self.path).body == content(2, 0, self.size))
+
+    def test_a_download_outlasts_a_few_seconds_of_errors(self):
+        end = time.time() + 3
+        self.intercept = lambda o, page: page == 3 and time.time() < end and not o.head(503, 0)
+        self.read(0, self.size)
+
+    def test_a_stale_record_is_revalidated_in_the_background_without_head(self):
+        self.lines[0] = "Cache-Control: max-age=1, stale-while-revalidate=86400"
+        self.intercept = lambda o, _: o.command == "HEAD" and not o.head(405, 0)
+        self.read(0, 9, "/stale")
+        self.version += 1
+        self.until(lambda: self.ask(self.path + "/stale", {"Range": "bytes=0-15"}).body == content(2, 0, 16))
+
+
+class Replicas(Paged):
+    """The same bytes under different ETags."""
+
+    def serve_as(self, choose):
+        def answer(o, _):
+            etag = f'"replica-{choose(o)}"'
+            if o.headers["If-Match"] not in (None, etag):
+                return not o.head(412, 0)
+            first, end, lines = 0, self.size, [f"ETag: {etag}", *self.lines]
+            if o.headers["Range"]:
+                first, last = o.headers["Range"][6:].split("-")
+                first, end = int(first), min(int(last or end) + 1, end)
+                lines.append(f"Content-Range: bytes {first}-{end - 1}/{self.size}")
+            o.head(206 if o.headers["Range"] else 200, end - first, *lines)
+            return o.command == "HEAD" or o.wfile.write(content(1, first, end))
+        self.size, self.intercept = 6 * MIB, answer
+
+    def download(self):
+        for number, (before, fields) in enumerate([(({"Range": "bytes=0-1"},), {"Range": "bytes=0-"}),
+                                                   (({}, "HEAD"), {}), (({},), {})]):
+            for _ in range(3):
+                self.ask(self.path + str(number), *before)
+                self.assertTrue(self.ask(self.path + str(number), fields).body == content(1, 0, self.size))
+
+    def test_a_balancer_that_takes_turns_by_request(self):
+        turns = itertools.count()
+        self.serve_as(lambda _: next(turns) % 2)
+        self.download()
+
+    def test_a_balancer_that_takes_turns_by_connection(self):
+        turns = itertools.count()
+        self.serve_as(lambda o: o.__dict__.setdefault(self.id(), next(turns) % 2))
+        self.download()
+
+    def test_a_replica_that_appears_in_mid_download(self):
+        self.serve_as(lambda o: int((o.headers["Range"] or "bytes=0-")[6:].split("-")[0]) >= 4 * MIB)
+        self.download()
+
+    def test_a_new_etag_for_every_response(self):
+        turns = itertools.count()
+        self.serve_as(lambda _: next(turns))
+        self.download()
+
+
+class Sharing(Paged):
+    more = "--admin", "0", "--network-memory", "32M", "--origin-object", "40M", "--origin-page", "1M"
+
+    def count_bytes(self):
+        """Makes the origin slow, and returns a list of the sizes that it has sent."""
+        sent = []
+        class Paced:
+            def __init__(self, file):
+                self.file = file
+            def __getattr__(self, name):
+                return getattr(self.file, name)
+            def write(self, data):
+                self.file.write(data)
+                sent.append(len(data))
+                time.sleep(0.05 * len(data) / MIB)
+        def pace(o, _):
+            o.wfile = Paced(getattr(o.wfile, "file", o.wfile))
+        self.intercept = pace
+        return sent
+
+    def test_readers_of_a_cold_or_changed_object_share_one_fetch_even_if_each_must_validate(self):
+        sent = self.count_bytes()
+        for control, self.size in itertools.product(["no-cache", "max-age=2"], [32 * MIB, 48 * MIB]):
+            self.lines[0] = f"Cache-Control: {control}"
+            target = f"{self.path}/{control}/{self.size}"
+            for state in "cold", "changed":
+                self.version += 1
+                time.sleep(2 * (state == "changed" and control != "no-cache"))
+                sent.clear()
+                with ThreadPoolExecutor(6) as pool:
+                    bodies = list(pool.map(lambda _, target=target: self.ask(target).body, range(6)))
+                self.assertTrue(bodies == [content(self.version, 0, self.size)] * 6)
+                self.assertLess(sum(sent), 2 * self.size, (target, state))
+
+    def test_a_client_that_the_origin_refuses_does_not_read_along(self):
+        self.size, self.lines[0] = 32 * MIB, "Cache-Control: no-cache"
+        self.count_bytes()
+        pace = self.intercept
+        self.intercept = lambda o, page: pace(o, page) if o.headers["X-Member"] else not o.head(403, 0)
+        member = self.begin(self.path, {"X-Member": "1"})
+        self.assertEqual(self.ask(self.path).status, 403)
+        self.assertTrue(member.read() == content(1, 0, self.size))
+
+
+class Queue(Paged):
+    more = "--network-memory", "8M", "--threads", "1"
+
+    def test_waiting_fetches_run_in_the_order_of_their_arrival(self):
+        self.read(0, 1)
+        for _ in range(40):  # paused downloads that take all spare memory
+            self.begin(self.path + "/private", {"Cache-Control": "no-store"})
+        gate, order = threading.Semaphore(0), []
+        self.addCleanup(gate.release, 100)
+        self.intercept = lambda o, page: order.append(page) or not gate.acquire(timeout=60)
+        clients = []
+        for page in range(1, 25):
+            clients.append(socket.create_connection(("127.0.0.1", self.ports[0]), 60))
+            self.addCleanup(clients[-1].close)
+            clients[-1].sendall(f"GET {self.path} HTTP/1.0\r\nRange: bytes={page * MIB}-{page * MIB}\r\n\r\n".encode())
+            self.read(0, 1)  # the server has seen the request by now
+        self.until(lambda: len(order) >= 8)
+        time.sleep(0.3)
+        running = len(order)
+        self.assertLess(running, 16, "memory is not short")
+        for count in range(running, 24):
+            gate.release()
+            self.until(lambda count=count: len(order) > count)
+        for place, page in enumerate(order[running:], running + 1):  # those that start together may swap
+            self.assertAlmostEqual(page, place, delta=2, msg=order)
+
+
+if __name__ == "__main__":
+    unittest.main()

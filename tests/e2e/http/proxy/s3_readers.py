@@ -1,0 +1,276 @@
+"""--s3 shares an object's bytes among readers, but neither permission nor headers."""
+import email.utils
+import functools
+import hashlib
+import os
+import pathlib
+import random
+import re
+import tempfile
+import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+
+from rig import Rig
+from s3_origin import KEYS, Signer, digest, isolate
+
+MIB = 1 << 20
+
+
+@functools.cache
+def blob(seed, size=3 * MIB):
+    return random.Random(seed).randbytes(size)
+
+
+@functools.cache
+def etag_of(data):
+    return f'"{hashlib.md5(data).hexdigest()}"'
+
+
+class Versioned:
+    """A bucket with versions and policies, which counts the bytes of objects that it sends."""
+
+    def __init__(self):
+        self.versions, self.lines, self.sent, self.pause_s = [], [], 0, 0
+        self.allows = lambda o, user: True
+
+    def answer(self, o):
+        claim = re.search(r"Credential=(\w+)/", o.headers["Authorization"] or "")
+        if o.command == "PUT":
+            self.versions.append(o.body())
+            return o.head(200, 0)
+        if not self.allows(o, claim and claim[1]):
+            return o.reply(b"<Error><Code>AccessDenied</Code></Error>", status=403)
+        named = re.search(r"versionId=(\d+)", o.target)
+        data = self.versions[int(named[1]) if named else -1]
+        if data is None:
+            return o.reply(b"<Error><Code>NoSuchKey</Code></Error>", status=404)
+        etag = etag_of(data)
+        if o.headers["If-Match"] not in (None, etag):
+            return o.reply(b"<Error><Code>PreconditionFailed</Code></Error>", status=412)
+        lines = [f"ETag: {etag}", "Accept-Ranges: bytes", "Vary: Origin, Accept-Encoding", *self.lines,
+                 f"Date: {email.utils.formatdate(usegmt=True)}", f"x-amz-meta-reader: {claim and claim[1]}"]
+        if o.headers["Range"]:
+            first, last = o.headers["Range"][6:].split("-")
+            first, end = (int(first), min(int(last or len(data)) + 1, len(data))) if first else (
+                max(len(data) - int(last), 0), len(data))
+            if first >= end:
+                return o.reply(b"<Error><Code>InvalidRange</Code></Error>", status=416)
+            lines.append(f"Content-Range: bytes {first}-{end - 1}/{len(data)}")
+            data = data[first:end]
+        elif o.headers["x-amz-checksum-mode"]:
+            lines.append("x-amz-checksum-crc32: AAAA")
+        if o.headers["x-amz-te"] and o.command == "GET":
+            data += hashlib.md5(data).digest()
+        o.head(206 if o.headers["Range"] else 200, len(data), *lines)
+        for at in range(0, len(data) if o.command == "GET" else 0, MIB):
+            self.sent += len(data[at:at + MIB])
+            o.wfile.write(data[at:at + MIB])
+            time.sleep(self.pause_s)
+        return None
+
+
+class Readers(Rig):
+    mode = "--s3"
+
+    def setUp(self):
+        self.key = "/bucket/" + self.id()
+        self.bucket = Versioned()
+        self.bucket.versions.append(blob(1))
+        self.script(self.bucket.answer)
+
+    def request(self, user, fields=None, method="GET", query="", body=None):
+        signed = {"host": f"127.0.0.1:{self.ports[0]}", "x-amz-content-sha256": digest(body or b""),
+                  "x-amz-date": time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()),
+                  **{name.lower(): value for name, value in (fields or {}).items() if name != "User-Agent"}}
+        unsigned = {name: value for name, value in (fields or {}).items() if name == "User-Agent"}
+        if KEYS[user].token:
+            signed["x-amz-security-token"] = KEYS[user].token
+        authorization = Signer(user, method, self.key + query, signed).authorization
+        return self.ask(self.key + query, {**unsigned, **signed, "Authorization": authorization}, method, body)
+
+    def part(self, user, first, length=MIB, **fields):
+        return self.request(user, {"Range": f"bytes={first}-{first + length - 1}", **fields})
+
+    def warm(self, user="ann", fields=None, query=""):
+        """Reads until that costs no bytes, and returns the last response."""
+        responses = []
+        def is_free():
+            before = self.bucket.sent
+            responses.append(self.request(user, fields, query=query))
+            return self.bucket.sent - before <= 1
+        self.until(is_free)
+        return responses[-1]
+
+    def methods(self):
+        return [self.seen.pop(0)[0] for _ in range(len(self.seen))]
+
+
+class Common:
+    """What holds with and without --s3-ttl."""
+
+    def test_all_readers_and_headers_share_one_copy(self):
+        for suffix, first in ("/whole", {}), ("/paged", {"Range": "bytes=0-"}), ("/suffix", {"Range": "bytes=-9"}):
+            self.key += suffix
+            self.bucket.sent = 0
+            self.warm(fields=first)
+            for user, fields, query in [("bob", {}, ""), ("cy", {"x-amz-checksum-mode": "ENABLED"}, ""),
+                                        ("ann", {"Accept-Encoding": "gzip", "x-amz-te": "append-md5"}, ""),
+                                        ("bob", {}, "?versionId=0"),
+                                        ("ann", {"Referer": "https://audit"}, "")]:
+                response = self.request(user, fields, query=query)
+                self.assertTrue(response.body == blob(1))
+                self.assertEqual(response.getheader("x-amz-meta-reader"), user)
+            for n in range(70):  # more than a key has variants
+                self.assertEqual(self.part("ann", 0, 9, Referer=f"https://audit/{n}").body, blob(1)[:9])
+            self.assertTrue(self.ask(self.key).body == blob(1))
+            self.assertEqual(self.bucket.sent, 3 * MIB, suffix)
+
+    def test_each_version_has_one_copy(self):
+        self.bucket.versions += [blob(2), blob(3)]
+        for query in "?versionId=2", "?versionId=0", "":
+            self.warm(query=query)
+        for user, query, seed in ("bob", "?versionId=0", 1), ("bob", "", 3), ("ann", "", 3), ("cy", "?versionId=2", 3):
+            self.assertTrue(self.request(user, query=query).body == blob(seed))
+        self.assertEqual(self.bucket.sent, 6 * MIB)
+
+    def test_concurrent_readers_of_a_cold_or_changed_object_share_one_fetch(self):
+        self.bucket.pause_s = 0.03
+        for seed, fields in enumerate([{}, {}, {"Range": "bytes=0-"}, {"Range": "bytes=0-"}]):
+            self.bucket.versions.append(blob(seed, 24 * MIB))
+            self.bucket.sent = 0
+            fields = {**fields, "Cache-Control": "no-cache"}
+            with ThreadPoolExecutor(6) as pool:
+                responses = list(pool.map(lambda user, fields=fields: self.request(user, fields), [*KEYS, *KEYS]))
+            self.assertTrue([response.body for response in responses] == [self.bucket.versions[-1]] * 6)
+            self.assertEqual([response.getheader("x-amz-meta-reader") for response in responses], [*KEYS, *KEYS])
+            self.assertLess(self.bucket.sent, 36 * MIB, seed)
+
+    def test_a_refused_reader_gets_nothing_of_a_copy_or_a_running_fetch(self):
+        self.bucket.pause_s = 0.3
+        self.bucket.allows = lambda o, user: user == "ann" and not o.headers["Referer"] and not o.headers["User-Agent"]
+        with ThreadPoolExecutor(1) as pool:
+            running = pool.submit(self.request, "ann")
+            self.until(lambda: self.bucket.sent > 0)
+            for _ in "running", "stored":
+                for user, fields in ("bob", {}), ("ann", {"Referer": "x"}), ("ann", {"User-Agent": "x"}):
+                    for more in {}, {"Range": "bytes=0-9"}, {"If-None-Match": "*"}, {"Range": "bytes=99999999-"}:
+                        self.assertIn(b"AccessDenied", self.request(user, {**fields, **more}).body)
+                    self.assertEqual(self.request(user, fields, "HEAD").status, 403)
+                self.assertTrue(running.result().body == blob(1))
+
+    def test_a_head_does_not_prove_that_an_encrypted_or_archived_object_can_be_read(self):
+        for line in "x-amz-server-side-encryption: aws:kms", "x-amz-storage-class: GLACIER":
+            self.key += "/next"
+            self.bucket.lines = [line]
+            self.bucket.allows = lambda o, user: user != "bob" or o.command == "HEAD"
+            self.warm()
+            self.assertEqual(self.request("bob", method="HEAD").status, 200)
+            self.assertEqual([self.request("bob").status, self.part("bob", 0).status], [403, 403])
+            self.bucket.sent = 0
+            self.assertTrue(self.request("cy").body == blob(1))
+            self.assertEqual(self.bucket.sent, 1)
+
+    def test_a_whole_read_has_its_checksum_whatever_came_first(self):
+        mode = {"x-amz-checksum-mode": "ENABLED"}
+        self.assertIsNone(self.part("ann", 0, **mode).getheader("x-amz-checksum-crc32"))
+        self.assertEqual(self.request("ann", mode).getheader("x-amz-checksum-crc32"), "AAAA")
+        self.assertIsNone(self.part("ann", 0, **mode).getheader("x-amz-checksum-crc32"))
+
+    def test_small_and_empty_objects(self):
+        for data in b"", b"x", b"hello":
+            self.key += "/next"
+            self.bucket.versions.append(data)
+            for user in "ann", "bob", "ann":
+                self.assertEqual(self.request(user, {"Range": "bytes=-2"}).body[:2], data[-2:] or b"<E")
+                self.assertEqual(self.part(user, 0, 2).status, 206 if data else 416)
+                self.assertEqual(self.request(user).body, data)
+
+
+class WithoutTtl(Common, Readers):
+    def test_headers_are_those_of_the_latest_answer(self):
+        self.bucket.lines = ["x-amz-object-lock-legal-hold: ON", "x-amz-meta-old: 1"]
+        self.warm()
+        self.bucket.lines = ["x-amz-object-lock-legal-hold: OFF"]
+        for response in self.request("ann", method="HEAD"), self.request("ann"), self.part("ann", 0):
+            self.assertEqual((response.getheader("x-amz-object-lock-legal-hold"), response.getheader("x-amz-meta-old")),
+                             ("OFF", None))
+
+
+class WithoutPages(Common, Readers):
+    more = "--origin-page", "0"
+
+
+class WithTtl(Common, Readers):
+    more = "--s3-ttl", "10m"
+
+    def test_an_answer_is_remembered_for_its_reader_with_the_present_date(self):
+        self.warm()
+        self.methods()
+        time.sleep(2.1)
+        for response in self.request("ann"), self.request("ann", method="HEAD"), self.part("ann", 5):
+            date = email.utils.parsedate_to_datetime(response.getheader("Date"))
+            self.assertLess(time.time() - date.timestamp(), 2)
+        self.assertEqual(self.methods(), [])
+        for expected in ["HEAD"], []:
+            self.request("bob")
+            self.assertEqual(self.methods(), expected)
+
+    def test_a_change_that_one_reader_sees_ends_the_time_of_all(self):
+        for seed, status in (2, 200), (None, 404):
+            self.warm()
+            self.bucket.versions.append(seed and blob(seed))
+            self.assertEqual(self.request("bob", {"Referer": str(seed)}, "HEAD").status, status)
+            response = self.request("ann")
+            self.assertTrue(response.body == blob(seed) if seed else response.status == 404)
+
+    def test_a_named_version_does_not_become_the_current_one(self):
+        self.bucket.versions.append(blob(2))
+        for query, seed in ("", 2), ("?versionId=0", 1), ("", 2), ("?versionId=0", 1):
+            self.assertTrue(self.warm(query=query).body == blob(seed))
+
+    def test_a_reader_that_knows_of_a_newer_version_gets_it(self):
+        self.warm()
+        self.bucket.versions.append(blob(2))
+        response = self.request("ann", {"If-Match": etag_of(blob(2))})
+        self.assertTrue(response.body == blob(2))
+
+    def test_a_download_that_begins_with_head_gets_one_version(self):
+        self.bucket.versions.append(blob(2, 8 * MIB))
+        self.part("ann", 0)
+        self.bucket.versions.append(blob(3, 8 * MIB))
+        self.request("ann", method="HEAD")
+        self.assertTrue(b"".join(self.part("ann", at * MIB).body for at in range(8)) == blob(3, 8 * MIB))
+
+    def test_a_download_without_head_fails_rather_than_mix_versions(self):
+        self.part("ann", 0)
+        self.bucket.versions.append(blob(2))
+        self.assertEqual([self.part("ann", at * MIB).status for at in range(2)], [206, 412])
+        self.assertTrue(b"".join(self.part("ann", at * MIB).body for at in range(3)) == blob(2))
+
+    def test_a_write_through_the_cache_is_read_back_in_any_range(self):
+        self.part("ann", 0)
+        self.part("ann", 0)
+        self.request("bob", method="PUT", body=blob(2))
+        self.assertTrue(self.part("ann", MIB).body == blob(2)[MIB:2 * MIB])
+
+    def test_an_answer_that_a_write_has_overtaken_is_not_remembered(self):
+        self.warm()
+        def overtake(o):
+            if o.command == "HEAD" and len(self.bucket.versions) == 1:
+                self.request("ann", method="PUT", body=blob(2))
+                return o.head(200, 3 * MIB, f"ETag: {etag_of(blob(1))}")
+            return self.bucket.answer(o)
+        self.script(overtake)
+        self.request("bob", method="HEAD")
+        self.assertEqual(etag_of(blob(2)), self.request("bob", method="HEAD").getheader("ETag"))
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory(prefix="goblin-s3.") as home:
+        isolate(home)
+        os.environ["AWS_SHARED_CREDENTIALS_FILE"] = home + "/credentials"
+        pathlib.Path(home, "credentials").write_text("".join(
+            f"[{name}]\naws_access_key_id = {name}\naws_secret_access_key = {key.secret_key}\n"
+            + (f"aws_session_token = {key.token}\n" if key.token else "") for name, key in KEYS.items()))
+        unittest.main(warnings="ignore")
