@@ -205,6 +205,14 @@ static void receive_vote(struct gb_node *node, uint64_t from, const struct gb_me
     }
 }
 
+/* The core looks at its candidate's state, part of a union, in any role. A follower may then adopt
+ * the term that it had only proposed in a pre-vote, which deposes a working leader. */
+static bool is_late_vote(const struct gb_node *node, const struct gb_message *message)
+{
+    return message->type == GB_MESSAGE_VOTED && gb_consensus_role(node) != GB_KV_CANDIDATE &&
+           gb_consensus_guards(node, GB_GUARD_LATE_VOTE);
+}
+
 /* ---- the rest ------------------------------------------------------------------------------ */
 
 static void receive_plain(struct gb_node *node, uint64_t from, const struct gb_message *in)
@@ -241,7 +249,7 @@ static void receive_plain(struct gb_node *node, uint64_t from, const struct gb_m
     bool promised = in->type == GB_MESSAGE_VOTED && node->now_ms < node->reads.promised_until_ms &&
                     node->journal.head.term == node->reads.promised_term;
     struct gb_step step = {.stale = false};
-    if (!promised) {
+    if (!promised && !is_late_vote(node, in)) {
         deliver(node, &step, from, &message);
     }
 }

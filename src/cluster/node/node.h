@@ -50,10 +50,11 @@ enum gb_node_guard {
     GB_GUARD_CONFIRM_EARLIER = 1u << 2,
     GB_GUARD_STANDBY_VOTES = 1u << 3,
     GB_GUARD_PRE_VOTE_TERM = 1u << 4,
-    GB_GUARD_HIGHEST_COMMIT = 1u << 5,
-    GB_GUARD_TRIMMED_PREFIX = 1u << 6,
-    GB_GUARD_SOLE_VOTER_TERM = 1u << 7,
-    GB_GUARD_FIRST_FLOOR = 1u << 8,
+    GB_GUARD_LATE_VOTE = 1u << 5,
+    GB_GUARD_HIGHEST_COMMIT = 1u << 6,
+    GB_GUARD_TRIMMED_PREFIX = 1u << 7,
+    GB_GUARD_SOLE_VOTER_TERM = 1u << 8,
+    GB_GUARD_FIRST_FLOOR = 1u << 9,
 };
 
 struct gb_node_options {

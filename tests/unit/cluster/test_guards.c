@@ -144,6 +144,18 @@ static bool refused_pre_vote_tells_the_higher_term(struct world *world)
     return last_sent(world, GB_MESSAGE_VOTED).term == 5;
 }
 
+/* The answer repeats the term that the node had only proposed. */
+static bool late_answer_to_a_pre_vote_raises_no_term(struct world *world)
+{
+    const struct gb_node *node = start(world);
+    pass_time(world, WORLD_ELECTION_MS);
+    assert_int_equal(gb_consensus_role(node), GB_KV_FOLLOWER);
+    uint64_t term = node->journal.head.term;
+    tell(world, &(struct gb_message){
+                    .type = GB_MESSAGE_VOTED, .flags = GB_MESSAGE_PRE_VOTE, .term = term + 1});
+    return node->journal.head.term == term;
+}
+
 static bool commit_index_does_not_fall(struct world *world)
 {
     const struct gb_node *node = start(world);
@@ -208,6 +220,7 @@ static void guards__are_needed_and_enough(void **state)
         {GB_GUARD_CONFIRM_EARLIER, cutting_a_change_keeps_the_one_before},
         {GB_GUARD_STANDBY_VOTES, standby_votes_when_its_leader_is_silent},
         {GB_GUARD_PRE_VOTE_TERM, refused_pre_vote_tells_the_higher_term},
+        {GB_GUARD_LATE_VOTE, late_answer_to_a_pre_vote_raises_no_term},
         {GB_GUARD_HIGHEST_COMMIT, commit_index_does_not_fall},
         {GB_GUARD_TRIMMED_PREFIX, append_behind_a_trimmed_entry_is_accepted},
         {GB_GUARD_SOLE_VOTER_TERM, sole_voter_leads_each_life_in_a_new_term},
