@@ -323,6 +323,7 @@ static void reset_locked(struct gb_segment *segment)
     atomic_store(&segment->marked_end, 0);
     atomic_store(&segment->records, 0);
     atomic_store(&segment->cleaning.error, 0);
+    atomic_store(&segment->cleaning.stream_error, 0);
 }
 
 int gb_segments_take(struct gb_segments *segments, const struct gb_taking *taking,
@@ -390,6 +391,7 @@ void gb_segments_reopen(struct gb_segments *segments, struct gb_segment *segment
     (void)pthread_mutex_lock(&segments->lock);
     GB_ASSERT(segment->status == GB_SEGMENT_SEALED);
     segment->status = GB_SEGMENT_OPEN;
+    atomic_store(&segment->cleaning.stream_error, 0);
     (void)pthread_mutex_unlock(&segments->lock);
 }
 

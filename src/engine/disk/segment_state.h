@@ -32,13 +32,14 @@ enum gb_segment_phase {
     GB_PHASE_BURIED,     /* its headers could not be wiped, so its keys got tombstones elsewhere */
 };
 
-/* Owned by the cleaner; other threads read only `error`. */
+/* Owned by the cleaner; other threads read only the errors. */
 struct gb_segment_cleaning {
     enum gb_segment_phase phase;
     unsigned failures;         /* to collect it */
     struct gb_backoff collect; /* from the second failure on */
     struct gb_backoff rewrite; /* after writing it again failed */
     _Atomic int error;         /* why collecting it failed last; 0: it did not */
+    _Atomic int stream_error;  /* for the streams that were unfinished when it was written again */
 };
 
 struct gb_segment {

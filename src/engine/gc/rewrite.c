@@ -11,7 +11,7 @@ bool gb_rewrite_applies(const struct goblin *store, const struct gb_segment *seg
 {
     const struct gb_drive *drive = gb_store_drive(store, segment);
     return segment->status == GB_SEGMENT_SEALED && gb_segment_is_in_doubt(segment) &&
-           segment->cleaning.phase != GB_PHASE_EMPTIED && atomic_load(&segment->pending) == 0 &&
+           segment->cleaning.phase != GB_PHASE_EMPTIED &&
            store->lanes[segment->lane].lost_serial == 0 && !drive->retired &&
            gb_outage_error(&drive->write_outage) == 0 && gb_outage_error(&drive->read_outage) == 0;
 }
@@ -98,6 +98,7 @@ static int verify(struct goblin *store, const struct gb_segment *segment, struct
 
 static void rewrite(struct goblin *store, struct gb_segment *segment)
 {
+    atomic_store(&segment->cleaning.stream_error, gb_segment_fault(segment));
     struct gb_tape tape;
     int rc = gb_tape_open(&tape, &store->segments, segment);
     rc = rc < 0 ? rc : write_again(store, segment, &tape);

@@ -11,7 +11,9 @@
  * record that was appended is found and verifies, the segment is safe again. Otherwise garbage
  * collection moves what is left of it.
  *
- * Invariant. No lane or stream writes to the segment meanwhile, so the bytes never change.
+ * Invariant. No lane writes to the segment meanwhile, so the bytes of its records never change. An
+ * unfinished stream may write to its extent, and may also stay idle for any time, so it is not
+ * waited for. Its bytes cannot be verified and may be overwritten: its commit fails.
  */
 #ifndef GB_ENGINE_REWRITE_H
 #define GB_ENGINE_REWRITE_H

@@ -206,6 +206,8 @@ static int settle_extents(struct goblin_writer *writer)
         } else if (segment != last) {
             atomic_store(&segment->stream_dirty, true);
         }
+        /* Read last, because it is set before the segment becomes safe again. */
+        rc = rc < 0 ? rc : atomic_load(&segment->cleaning.stream_error);
         last = segment;
     }
     return rc;

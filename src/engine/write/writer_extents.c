@@ -331,7 +331,9 @@ static int turn_away(struct goblin_writer *writer)
 static int ready_extent(struct goblin_writer *writer)
 {
     int rc = 0;
-    if (writer->room.segment != NULL && atomic_load(&writer->room.segment->failing)) {
+    const struct gb_segment *segment = writer->room.segment;
+    if (segment != NULL &&
+        (atomic_load(&segment->failing) || atomic_load(&segment->cleaning.stream_error) < 0)) {
         rc = turn_away(writer);
     }
     return rc == 0 && writer->room.segment == NULL ? open_extent(writer) : rc;

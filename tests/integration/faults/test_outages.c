@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <goblin/writer.h>
+
 #include "base/rng.h"
 #include "engine/keeper.h"
 #include "engine/log/footers.h"
@@ -198,6 +200,39 @@ static void failed_sync__is_not_repeated_over_lost_writes(void **state)
     }
 }
 
+static struct goblin_writer *begin_stream(struct gb_simstore *sim, uint64_t number)
+{
+    static const unsigned char bytes[200000];
+    struct gb_key key;
+    struct goblin_writer *writer = NULL;
+    assert_int_equal(
+        goblin_writer_begin(&writer, sim->store, gb_key_at(&key, number), sizeof(bytes), NULL),
+        GOBLIN_OK);
+    assert_int_equal(goblin_writer_write(writer, bytes, sizeof(bytes)), GOBLIN_OK);
+    return writer;
+}
+
+/* The stream's bytes cannot be verified, so it fails although its segment is safe again. */
+static void failed_sync__is_repaired_in_place_under_an_idle_stream(void **state)
+{
+    struct scene scene = {.sim = *state};
+    struct gb_simstore *sim = scene.sim;
+    sim->options.lanes = 1;
+    begin(&scene, 4);
+    const struct gb_segment *segment = sim->store->lanes[0].segment;
+    struct goblin_writer *writer = begin_stream(sim, 1000);
+    assert_int_equal(put(&scene, 0, GOBLIN_DURABILITY_WRITTEN), GOBLIN_OK);
+    simdisk_fail_nth(sim->disk, SIMDISK_SYNC, 1);
+    assert_int_equal(goblin_sync(sim->store), -EIO);
+    recover(sim);
+    assert_int_equal(segment->cleaning.phase, GB_PHASE_REWRITTEN);
+    assert_int_equal(goblin_writer_commit(writer, NULL), -EIO);
+    assert_int_equal(goblin_writer_commit(begin_stream(sim, 1001), NULL), GOBLIN_OK);
+    cut_power(sim);
+    assert_false(gb_simstore_has(sim, 1000));
+    expect_all(&scene);
+}
+
 static void failed_delete__still_hides_the_value_in_a_cache(void **state)
 {
     struct gb_simstore *sim = *state;
@@ -323,6 +358,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(nearly_full_store__recovers_from_every_outage),
         GB_ON_A_SIMULATED_DISK(last_segment__that_fails_during_a_move_is_used_again),
         GB_ON_A_SIMULATED_DISK(failed_sync__is_not_repeated_over_lost_writes),
+        GB_ON_A_SIMULATED_DISK(failed_sync__is_repaired_in_place_under_an_idle_stream),
         GB_ON_A_SIMULATED_DISK(read_outage__of_one_drive_makes_a_cache_evict_nothing),
         GB_ON_A_SIMULATED_DISK(recurring_errors__do_not_flood_the_log),
         GB_ON_A_SIMULATED_DISK(failed_delete__still_hides_the_value_in_a_cache),
