@@ -203,7 +203,7 @@ static int copy_out(struct goblin *store, uint64_t hash, struct goblin_slice key
     return rc;
 }
 
-int gb_admission_write(struct goblin *store, struct goblin_slice key)
+static int write_object(struct goblin *store, struct goblin_slice key, enum gb_claim claim)
 {
     static const struct goblin_put_options always;
     uint64_t hash = gb_index_hash(store->index, key.data, key.len);
@@ -212,8 +212,7 @@ int gb_admission_write(struct goblin *store, struct goblin_slice key)
     if (rc <= 0) {
         return rc;
     }
-    /* As a relocation: as amended, and only if it is still the same. The cleaner must not wait for
-     * the space that it makes itself, as a plain append does. */
+    /* As a relocation: as amended, and only if it is still the same. */
     struct gb_publication publication = {
         .lane = gb_store_lane(store, key.data, key.len),
         .hash = hash,
@@ -221,7 +220,7 @@ int gb_admission_write(struct goblin *store, struct goblin_slice key)
                    .key = key.data,
                    .parts = {copy.payload},
                    .part_len = {copy.record.size},
-                   .claim = GB_CLAIM_DELETE},
+                   .claim = claim},
         .options = &always,
         .form = GB_FORM_DIRECT,
         .object_size = copy.record.size,
@@ -236,6 +235,11 @@ int gb_admission_write(struct goblin *store, struct goblin_slice key)
     free(copy.payload);
     gb_tally_add_shared(&store->tally, GB_COUNT_admission_written, rc == GOBLIN_OK);
     return rc < 0 ? rc : 0;
+}
+
+int gb_admission_write(struct goblin *store, struct goblin_slice key)
+{
+    return write_object(store, key, GB_CLAIM_PLAIN);
 }
 
 /* It could not be written: the next get asks again. */
@@ -277,7 +281,8 @@ void gb_admission_round(struct goblin *store)
         memcpy(&len, at, sizeof(len));
         const struct goblin_slice key = {at + sizeof(len), len};
         admission->taken_at += sizeof(len) + len;
-        if (gb_admission_write(store, key) < 0) {
+        /* The cleaner must not wait for the space that it makes itself, as a plain append does. */
+        if (write_object(store, key, GB_CLAIM_DELETE) < 0) {
             unask(store, key);
             return;
         }

@@ -55,7 +55,8 @@ void gb_admission_ask(struct goblin *store, struct gb_item *item);
 /* Writes what was asked for, as far as budget and disk allow. The cleaner's. */
 void gb_admission_round(struct goblin *store);
 
-/* Writes the object to the log if it is in RAM alone. 0 or a fault. */
+/* Writes the object to the log if it is in RAM alone, waiting for space as a put does. Returns 0 or
+ * an error. */
 int gb_admission_write(struct goblin *store, struct goblin_slice key);
 
 #endif
