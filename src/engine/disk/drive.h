@@ -63,8 +63,8 @@ int gb_drives_note_again(struct gb_drive *drive);
  * decides. The caller keeps others out. */
 int gb_drives_note_mode(struct gb_drive *drives, unsigned count, enum goblin_mode mode);
 
-/* Notes on every drive that the lane has a segment away from its own drive, before anything is
- * written to it. The caller keeps others out. 0 if one drive at least has it. */
-int gb_drives_note_stray(struct gb_drive *drives, unsigned count, unsigned lane);
+/* Records on the drive that the lane has a segment away from its own drive. A write that failed
+ * in an earlier call is repeated only with `retry`. The caller holds the strays' lock. */
+int gb_drives_note_stray(struct gb_drive *drive, unsigned lane, bool retry);
 
 #endif

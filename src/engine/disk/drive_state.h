@@ -41,6 +41,7 @@ struct gb_drive {
     struct gb_io *io;              /* for names: it may be a view, which its files do not know */
     struct gb_file *identity_file; /* holds the lock */
     struct gb_identity identity;
+    uint32_t strays_unwritten; /* bits of identity.strayed that it lacks; under the strays' lock */
     struct gb_alignment alignment;
     bool direct;
     bool read_only; /* and so its files are opened */

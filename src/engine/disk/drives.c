@@ -515,19 +515,15 @@ int gb_drives_enter_epoch(struct gb_drive *drives, unsigned count, const struct 
     return 0;
 }
 
-int gb_drives_note_stray(struct gb_drive *drives, unsigned count, unsigned lane)
+int gb_drives_note_stray(struct gb_drive *drive, unsigned lane, bool retry)
 {
-    int rc = -ENODEV;
-    for (unsigned i = 0; i < count; i++) {
-        if (drives[i].missing) {
-            continue;
-        }
-        drives[i].identity.strayed |= 1u << lane;
-        int written = gb_drive_write_identity(&drives[i]);
-        written = written < 0 ? gb_drive_write_identity(&drives[i]) : written; /* told only once */
-        rc = rc == 0 ? 0 : written;
+    uint32_t bit = 1u << lane;
+    if ((drive->identity.strayed & bit) != 0) {
+        return retry && (drive->strays_unwritten & bit) != 0 ? gb_drives_note_again(drive) : 0;
     }
-    return rc;
+    drive->identity.strayed |= bit;
+    drive->strays_unwritten |= bit;
+    return gb_drives_note_again(drive) == 0 ? 0 : gb_drives_note_again(drive);
 }
 
 int gb_drives_note_mode(struct gb_drive *drives, unsigned count, enum goblin_mode mode)
@@ -547,5 +543,9 @@ int gb_drives_note_mode(struct gb_drive *drives, unsigned count, enum goblin_mod
 
 int gb_drives_note_again(struct gb_drive *drive)
 {
-    return gb_drive_write_identity(drive);
+    int rc = gb_drive_write_identity(drive);
+    if (rc == 0) {
+        drive->strays_unwritten = 0;
+    }
+    return rc;
 }

@@ -152,13 +152,13 @@ static int probe_writes(struct goblin *store, unsigned drive)
 
 /* Notes of strayed lanes may have missed it, or torn what it had. Where a drive is the only one
  * there are none, and its newest identity is not touched. */
-static int renew_identity(struct goblin *store, struct gb_drive *drive)
+static int renew_identity(struct goblin *store, struct gb_drive *drive, bool returns)
 {
     if (store->drive_count == 1) {
         return 0;
     }
     (void)pthread_mutex_lock(&store->segments.strays_lock);
-    int rc = gb_drives_note_again(drive);
+    int rc = returns || drive->strays_unwritten != 0 ? gb_drives_note_again(drive) : 0;
     gb_store_count_identities(store);
     (void)pthread_mutex_unlock(&store->segments.strays_lock);
     return rc;
@@ -258,7 +258,7 @@ static void check_writes(struct goblin *store, unsigned number)
     gb_tally_add_shared(&store->tally, GB_COUNT_drive_trials, retired);
     int rc = probe_writes(store, number);
     bool returns = retired ? scheduled : state >= GB_OUTAGE_CONFIRMED;
-    rc = rc == 0 && returns ? renew_identity(store, drive) : rc;
+    rc = rc == 0 ? renew_identity(store, drive, returns) : rc;
     end_probe(store, drive, outage, "writes", rc);
     /* Drives often fail together. Before a cache evicts for space on the others, they are
      * probed. */

@@ -388,16 +388,25 @@ static void note_stray(struct gb_lane *lane, const struct gb_segment *segment)
     if (home >= store->drive_count || segment->drive == home) {
         return;
     }
-    (void)pthread_mutex_lock(&store->segments.strays_lock);
-    int rc = 0;
-    if ((store->drives[segment->drive].identity.strayed >> lane->number & 1) == 0) {
-        rc = gb_drives_note_stray(store->drives, store->drive_count, lane->number);
+    for (unsigned i = 0; i < store->drive_count; i++) {
+        struct gb_drive *drive = &store->drives[i];
+        if (drive->missing) {
+            continue;
+        }
+        bool retry = !gb_segments_is_retired(&store->segments, i);
+        (void)pthread_mutex_lock(&store->segments.strays_lock);
+        int rc = gb_drives_note_stray(drive, lane->number, retry);
         gb_store_count_identities(store);
-    }
-    (void)pthread_mutex_unlock(&store->segments.strays_lock);
-    if (rc < 0) {
-        gb_store_log(store, GOBLIN_LOG_WARN, "recording the write position of lane %u failed: %s",
-                     lane->number, goblin_strerror(rc));
+        (void)pthread_mutex_unlock(&store->segments.strays_lock);
+        if (rc == 0) {
+            continue;
+        }
+        gb_outage_suspect(&drive->write_outage, rc); /* a probe that passes writes it, too */
+        if (gb_device_may_log(store, GB_LINES_WRITES)) {
+            gb_store_log(store, GOBLIN_LOG_WARN,
+                         "%s: recording the write position of lane %u failed: %s", drive->dir,
+                         lane->number, goblin_strerror(rc));
+        }
     }
 }
 
