@@ -131,6 +131,18 @@ static const uint64_t defect_seeds[] = {
     2342136776,
     /* An outage kept a lane's move to another drive from being recorded, for good. */
     2253124545,
+    /* With no free segment, an idle stream kept a segment whose sync had failed from recovering. */
+    2253127855,
+    /* A durable metadata update of a value in RAM only did not wait for space. */
+    2253123595,
+    /* Store mode lost both drives with a checkpoint, which the guarantees exclude. */
+    4020872865,
+    /* A failed put of an expired value was taken for a record of an earlier failed delete. */
+    1795227123,
+    /* A full file system stopped an eviction half-way, and a sync passed for recording it. */
+    1101306856554,
+    /* A lane's move to another drive reached no drive, and its next segment did not repeat that. */
+    1101306857818,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)

@@ -12,8 +12,46 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/random.h>
+#include <time.h>
+#include <unistd.h>
 
+#include "base/rng.h"
 #include "sim/store/simrun.h"
+
+#define NS_PER_READING 1000
+
+/* What the store takes from the system. It starts anew with each seed, so that a failure in a long
+ * run can be repeated alone, however loaded the machine was. */
+static struct environment {
+    uint64_t entropy;
+    int64_t now_ns;
+} environment;
+
+/* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name): libc's are reserved */
+ssize_t getrandom(void *buffer, size_t len, unsigned flags)
+{
+    (void)flags;
+    for (size_t i = 0; i < len; i++) {
+        ((unsigned char *)buffer)[i] = (unsigned char)gb_rng_split(&environment.entropy);
+    }
+    return (ssize_t)len;
+}
+
+/* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name): libc's are reserved */
+int clock_gettime(clockid_t clock, struct timespec *now)
+{
+    (void)clock;
+    environment.now_ns += NS_PER_READING;
+    now->tv_sec = environment.now_ns / 1000000000;
+    now->tv_nsec = environment.now_ns % 1000000000;
+    return 0;
+}
+
+static bool run_seed(uint64_t seed, bool trace, struct simrun_result *result)
+{
+    environment = (struct environment){.entropy = seed, .now_ns = INT64_C(1000000000000)};
+    return simrun(seed, trace, result);
+}
 
 static const struct option long_options[] = {
     {"seed", required_argument, NULL, 's'},
@@ -69,7 +107,7 @@ static int run_many(uint64_t first, uint64_t count, bool both)
     for (uint64_t i = 0; i < count; i++) {
         struct simrun_result one;
         uint64_t seed = (first + i) | (both && i % 2 == 1 ? SIMRUN_WITH_BATCHES : 0);
-        if (!simrun(seed, false, &one)) {
+        if (!run_seed(seed, false, &one)) {
             (void)printf("seed %" PRIu64 ": %s\n", seed, one.why);
             (void)fflush(stdout);
             failures++;
@@ -119,13 +157,13 @@ int main(int argc, char **argv)
     }
     if (one) {
         struct simrun_result result;
-        bool good = simrun(seed, true, &result);
+        bool good = run_seed(seed, true, &result);
         (void)printf("seed %" PRIu64 ": %s\n", seed, good ? "all promises kept" : result.why);
         return good ? 0 : 1;
     }
     if (!given) {
         uint32_t drawn = 0;
-        (void)getrandom(&drawn, sizeof(drawn), 0);
+        (void)getentropy(&drawn, sizeof(drawn));
         first = drawn;
     }
     return run_many(first, count, !given);

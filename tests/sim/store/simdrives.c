@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/recovery/recover.h"
 #include "sim/store/simrun_internal.h"
 
 void simdrives_init(struct simrun *run, unsigned count)
@@ -18,11 +19,14 @@ void simdrives_init(struct simrun *run, unsigned count)
 }
 
 /* Whether a drive other than `i` is there that the store was last open with. The others cannot know
- * what became of the store without them, so they are never left alone. */
+ * what became of the store without them, so they are never left alone. In store mode it must also
+ * have a checkpoint: the guarantees exclude the loss of a drive and both checkpoints. */
 static bool others_know(const struct simrun *run, unsigned i)
 {
     for (unsigned k = 0; k < run->options.dir_count; k++) {
-        if (k != i && !run->drives[k].away && !run->drives[k].behind) {
+        const struct simdrive *drive = &run->drives[k];
+        if (k != i && !drive->away && !drive->behind &&
+            (run->options.mode == GOBLIN_MODE_CACHE || drive->rank < GB_CHECKPOINT_COPIES)) {
             return true;
         }
     }
@@ -83,9 +87,13 @@ void simdrives_draw(struct simrun *run, enum simcrash crash)
 
 void simdrives_note(struct simrun *run, bool open)
 {
+    unsigned present = 0;
     for (unsigned i = 0; i < run->options.dir_count; i++) {
         struct simdrive *drive = &run->drives[i];
         drive->behind = drive->away || (drive->behind && !open);
+        if (open && !drive->away) {
+            drive->rank = present++;
+        }
     }
 }
 

@@ -133,8 +133,24 @@ bool simfaults_given_up(const struct simrun *run)
            run->outage.at.failed - run->outage.at.failed_reads;
 }
 
+static bool has_failed_collection(void *arg, struct gb_segment *segment)
+{
+    (void)arg;
+    return gb_segment_is_log(segment) && segment->cleaning.failures > 0;
+}
+
+/* An error or a full file system may have stopped the eviction of a segment half-way. Its objects
+ * are then still in the log, and the simulated disk has no file PENDING to keep them out. */
+static bool may_have_stopped_evicting(struct simrun *run)
+{
+    return run->store != NULL &&
+           (run->faults.was_full ||
+            gb_segments_visit(&run->store->segments, 0, has_failed_collection, NULL) != NULL);
+}
+
 void simfaults_all_synced(struct simrun *run, bool given_up)
 {
+    given_up = given_up || may_have_stopped_evicting(run);
     for (unsigned key = 0; key < run->key_count; key++) {
         if (!given_up || !simkey_current(&run->keys[key])->evicted) {
             simkey_acknowledge(&run->keys[key], GOBLIN_DURABILITY_SYNCED);

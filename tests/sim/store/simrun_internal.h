@@ -47,6 +47,7 @@ struct simdrive {
     bool unmade;       /* its replacement's directory could not be created */
     bool behind;       /* an opening began since without what is, or was, there */
     unsigned replaced; /* times */
+    unsigned rank;     /* among the drives of the last open; the first ones get the checkpoints */
 };
 
 /* What has been done to headers of segments before an opening. */

@@ -130,7 +130,9 @@ bool simwork_doubt(struct simrun *run, unsigned key, const struct simstate *stat
     int rc = goblin_stat(run->store, simrun_name(run, key), &info);
     const struct goblin_info *seen = rc == GOBLIN_OK ? &info : NULL;
     struct simstate after = *state;
-    after.unrecorded |= before.unrecorded && !after.present; /* nothing shows that it took place */
+    if (!simstate_visible(&after, run->now_ms)) {
+        after.unrecorded |= before.unrecorded; /* nothing shows that it took place */
+    }
     simkey_append(model, &after, GOBLIN_DURABILITY_NONE);
     if (!simkey_agrees(model, seen, run->now_ms)) {
         simkey_append(model, &before, GOBLIN_DURABILITY_NONE);
