@@ -116,7 +116,8 @@ static void begin(struct simrun *run, unsigned kinds, unsigned error, bool limit
     outage->limited = limited;
     outage->error = errors[error];
     outage->errors |= 1u << error;
-    outage->no_files |= (kinds & NAMES) != 0 && outage->error == -ENOSPC;
+    /* Making a segment includes the write of its header. */
+    outage->no_files |= (kinds & (NAMES | WRITES)) != 0 && outage->error == -ENOSPC;
     memset(outage->lines, 0, sizeof(outage->lines));
     simdisk_outage(run->disk, kinds, outage->error);
     uint64_t skip = limited ? below(run, 60) : 0;
