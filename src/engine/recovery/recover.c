@@ -208,6 +208,15 @@ static int replay_direct(struct replay *replay, const struct gb_entry *entry,
     return rc < 0 ? rc : 0;
 }
 
+/* A cache forgets an expired object without a tombstone. Freeing its extents adds one, unless an
+ * error has destroyed their EXTENT record. The older value must stay hidden even then. */
+static bool may_have_lost_extents_by_expiry(const struct goblin *store,
+                                            const struct gb_record *record)
+{
+    return store->options.mode == GOBLIN_MODE_CACHE && !gb_record_is_member(record) &&
+           gb_store_expired(store, record->expires_ms);
+}
+
 static int replay_put(struct replay *replay, const struct gb_entry *entry)
 {
     struct gb_layout layout;
@@ -241,6 +250,10 @@ static int replay_put(struct replay *replay, const struct gb_entry *entry)
     }
     rc = rc > 0 ? 0 : rc;
     free(list);
+    if (rc == GOBLIN_ECORRUPT && may_have_lost_extents_by_expiry(replay->store, &entry->record)) {
+        replay_delete(replay->store, entry);
+        return 0;
+    }
     return rc == GOBLIN_ECORRUPT ? note_discard(replay, &(struct gb_discard){*entry, true, true})
                                  : rc;
 }

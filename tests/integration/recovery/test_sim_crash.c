@@ -143,6 +143,10 @@ static const uint64_t defect_seeds[] = {
     1101306856554,
     /* A lane's move to another drive reached no drive, and its next segment did not repeat that. */
     1101306857818,
+    /* The headers of the last free segments met ENOSPC: a cache evicts, as on a full disk. */
+    1101199615176,
+    /* An expired stream's EXTENT record was in a failed write, and its older value came back. */
+    1101199618108,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)
