@@ -349,6 +349,10 @@ static int find_magic(struct gb_tape *tape, uint64_t *offset)
             *offset = tape->segment_bytes;
             return rc == -ENODATA ? 0 : rc;
         }
+        /* The unwritten end of a segment is all zeros, and memcmp passes those much faster. */
+        if (bytes[0] == 0 && memcmp(bytes, bytes + 1, end - at - 1) == 0) {
+            at = end;
+        }
         for (; at < end; at += 8, bytes += 8) {
             if (gb_record_has_magic(bytes)) {
                 *offset = at;
