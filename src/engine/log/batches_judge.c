@@ -214,7 +214,8 @@ static int judge(struct goblin *store, bool lossy, struct gb_rejects *rejects)
         if (rc == 0) {
             rejects->list[rejects->count++] = (struct gb_reject){met.batch, drops};
         }
-        if (rc == 0 && !drops && gb_rejects_find(&batches->voided, met.batch) == NULL) {
+        /* A VOID in one lane does not show that the other lanes had room for theirs. */
+        if (rc == 0 && !drops && met.batch > batches->known) {
             rc = gb_batches_add_pending(batches, met.batch, met.lanes);
         }
     }

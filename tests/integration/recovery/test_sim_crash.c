@@ -147,6 +147,8 @@ static const uint64_t defect_seeds[] = {
     1101199615176,
     /* An expired stream's EXTENT record was in a failed write, and its older value came back. */
     1101199618108,
+    /* Only one lane had room for the VOID of an incomplete batch, which was then settled. */
+    1100972066145,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)
