@@ -13,7 +13,7 @@
 
 enum { GB_HTTP_ENCODING_MAX = 32 };
 
-/* `list` joins all lines of the header. Returns its class, which lies in `out`; or `list` itself if
+/* `list` joins all lines of the header. Returns its class, written to `out`; or `list` itself if
  * the client accepts neither identity nor any coding of the classes. */
 struct gb_http_text gb_http_encoding_reduce(struct gb_http_text list,
                                             char out[GB_HTTP_ENCODING_MAX]);

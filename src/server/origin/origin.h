@@ -27,9 +27,9 @@
 
 #include "proto/cache/origin_kept.h"
 #include "server/loop/loop.h"
-#include "server/s3/s3_host.h"
 #include "server/origin/origin_match.h"
 #include "server/origin/origin_queue.h"
+#include "server/s3/s3_host.h"
 
 struct gb_origin;
 struct gb_origin_follower;

@@ -14,7 +14,7 @@
 #define CUT_GRACE_MS 60000 /* the same, if the file ends in an unusable profile */
 #define FORMER_MAX   32u
 
-/* Tells the versions of a file apart. All zero: there is no regular file. */
+/* Identifies a version of the file. All zero: there is no regular file. */
 struct stamp {
     uint64_t device;
     uint64_t inode;

@@ -10,7 +10,7 @@
 #include "base/explain.h"
 #include "base/textfile.h"
 
-/* The texts lie in the file or the environment. */
+/* The strings point into the file or the environment. */
 struct gb_s3_keys {
     unsigned refs;
     struct gb_textfile file;
@@ -25,7 +25,7 @@ enum setting { ID, SECRET, TOKEN, OLD_TOKEN, SETTINGS };
 struct profile {
     unsigned line;
     const char *values[SETTINGS]; /* NULL: not set */
-    const char *fault;            /* why it cannot be used, if that is known already */
+    const char *problem;          /* why it cannot be used, if that is known already */
 };
 
 /* A file that is being read. */
@@ -42,7 +42,7 @@ struct reader {
     } last;
 };
 
-/* Returns the array with room for one more element, or NULL if memory is short. */
+/* Returns the array with space for one more element, or NULL if memory is short. */
 static void *grow(void *array, size_t count, size_t *capacity, size_t each)
 {
     if (count < *capacity) {
@@ -54,17 +54,17 @@ static void *grow(void *array, size_t count, size_t *capacity, size_t each)
 
 /* ---- keys ---------------------------------------------------------------------------------- */
 
-static bool is_word(const char *text, size_t most)
+static bool is_word(const char *text, size_t max_len)
 {
     size_t len = 0;
     while (text[len] > ' ' && text[len] < 0x7f && text[len] != '"' && text[len] != '\'') {
         len++;
     }
-    return text[len] == '\0' && len <= most;
+    return text[len] == '\0' && len <= max_len;
 }
 
 /* Why the key cannot be used; NULL if it can. Its id and token go into headers. */
-static const char *find_fault(const struct gb_s3_key *key)
+static const char *find_problem(const struct gb_s3_key *key)
 {
     if (key->id[0] == '\0' || key->secret[0] == '\0') {
         return "has only one of an access key id and a secret access key";
@@ -101,7 +101,7 @@ static const char *value_of(const struct profile *profile, const struct profile 
     return value != NULL ? value : "";
 }
 
-/* A profile without a key, such as one for a role, is passed over in silence. */
+/* A profile without a key, such as one for a role, is skipped without a report. */
 static int add_profile(struct gb_s3_keys *keys, const struct profile *profile,
                        const struct profile *defaults, struct goblin_error *error)
 {
@@ -113,15 +113,15 @@ static int add_profile(struct gb_s3_keys *keys, const struct profile *profile,
     if (is_empty(&key)) {
         return GOBLIN_OK;
     }
-    const char *fault = profile->fault != NULL ? profile->fault : find_fault(&key);
-    summary->ends_unusable = fault != NULL;
-    if (fault == NULL) {
+    const char *problem = profile->problem != NULL ? profile->problem : find_problem(&key);
+    summary->ends_unusable = problem != NULL;
+    if (problem == NULL) {
         summary->file_key_count++;
         return add_key(keys, &key, error);
     }
     if (summary->skipped_count < sizeof(summary->skipped) / sizeof(summary->skipped[0])) {
         summary->skipped[summary->skipped_count].line = profile->line;
-        summary->skipped[summary->skipped_count++].reason = fault;
+        summary->skipped[summary->skipped_count++].reason = problem;
     }
     return GOBLIN_OK;
 }
@@ -210,7 +210,7 @@ static int read_line(struct reader *reader, char *raw, unsigned number, struct g
     const enum setting name = sign != NULL ? setting_of(trim(line)) : SETTINGS;
     if (deeper && (name == SETTINGS || reader->last.value[0] == '\0')) {
         if (reader->last.name < SETTINGS && sign == NULL) {
-            reader->current->fault = "has a key or token of several lines";
+            reader->current->problem = "has a key or token of several lines";
         }
         return GOBLIN_OK;
     }
@@ -222,7 +222,7 @@ static int read_line(struct reader *reader, char *raw, unsigned number, struct g
     reader->last.indent = deeper ? reader->last.indent : indent;
     if (name < SETTINGS) {
         if (reader->current->values[name] != NULL) {
-            reader->current->fault = "has a key or token twice";
+            reader->current->problem = "has a key or token twice";
         }
         reader->current->values[name] = reader->last.value;
     }
@@ -236,7 +236,7 @@ static int read_file(struct gb_s3_keys *keys, const char *path, struct goblin_er
         return rc;
     }
     struct reader reader = {0};
-    rc = begin_profile(&reader, "", 1, error); /* takes [DEFAULT], and what precedes any heading */
+    rc = begin_profile(&reader, "", 1, error); /* takes [DEFAULT], and settings before a heading */
     for (char *line = NULL; rc >= 0 && (line = gb_textfile_next(&keys->file)) != NULL;) {
         rc = read_line(&reader, line, keys->file.line, error);
     }
@@ -262,9 +262,9 @@ static int read_environment(struct gb_s3_keys *keys, struct goblin_error *error)
     if (is_empty(&key)) {
         return GOBLIN_OK;
     }
-    const char *fault = find_fault(&key);
-    return fault != NULL ? gb_explain_fail(error, -EINVAL, "the environment %s", fault)
-                         : add_key(keys, &key, error);
+    const char *problem = find_problem(&key);
+    return problem != NULL ? gb_explain_fail(error, -EINVAL, "the environment %s", problem)
+                           : add_key(keys, &key, error);
 }
 
 void gb_s3_keys_path(char path[PATH_MAX])

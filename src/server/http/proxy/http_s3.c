@@ -7,8 +7,8 @@
 
 #include "base/bits.h"
 #include "server/http/proxy/http_origin.h"
-#include "server/loop/log.h"
 #include "server/http/proxy/http_s3_rules.h"
+#include "server/loop/log.h"
 #include "server/origin/origin_s3.h"
 #include "server/s3/s3_chunks.h"
 #include "server/s3/s3_keyring.h"
