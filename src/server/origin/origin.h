@@ -136,6 +136,7 @@ struct gb_origin_ask {
     bool authorized; /* `lines` say who asks */
     bool with_cookie;
     bool verbatim; /* no validators of `meta` may be sent */
+    enum { GB_ORIGIN_KEEP_CONNECTION, GB_ORIGIN_CLOSE_CONNECTION } afterwards;
     enum gb_origin_role role;
     struct gb_origin_page page;
 

@@ -312,6 +312,8 @@ int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origi
     fill->transfer.attempt.once = ask->unsafe;
     fill->transfer.attempt.socket = CURL_SOCKET_BAD;
     fill->transfer.attempt.plain = ask->method == NULL && ask->role != GB_ORIGIN_ROLE_HEAD;
+    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FORBID_REUSE,
+                           (long)(ask->afterwards == GB_ORIGIN_CLOSE_CONNECTION));
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_HTTPHEADER, fill->transfer.fields);
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_BUFFERSIZE,
                            fill->window.bytes != NULL ? PAGE_RECEIVE_BYTES : RECEIVE_BYTES);

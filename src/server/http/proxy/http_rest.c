@@ -15,15 +15,15 @@ static int request_rest(struct gb_http_conn *conn, const struct gb_http_rest *re
 {
     struct gb_http_request *request = &conn->request;
     char range[GB_HTTP_PAGES_RANGE_MAX];
-    char conditions[GB_HTTP_ETAG_BYTES + sizeof("Connection:close\nIf-Match:\n")];
-    (void)snprintf(conditions, sizeof(conditions),
-                   rest->tries < TRIES_UNCONDITIONAL ? "Connection:close\n"
-                                                     : "Connection:close\nIf-Match:%s\n",
-                   request->look.object.etag);
+    char condition[GB_HTTP_ETAG_BYTES + sizeof("If-Match:\n")] = "";
+    if (rest->tries >= TRIES_UNCONDITIONAL) {
+        (void)snprintf(condition, sizeof(condition), "If-Match:%s\n", request->look.object.etag);
+    }
     struct gb_origin_ask ask = {
         .key = {request->key, request->key_len},
         .base = {request->key, request->origin->base_len},
-        .conditions = gb_http_text_of(conditions),
+        .conditions = gb_http_text_of(condition),
+        .afterwards = GB_ORIGIN_CLOSE_CONNECTION,
         .alone = true,
         .unstored = true,
     };
