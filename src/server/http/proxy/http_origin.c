@@ -322,6 +322,10 @@ static enum gb_http_outcome decide(struct gb_http_conn *conn)
         }
         return miss(conn);
     }
+    if (kept.record.id == 0 && gb_http_origin_is_encoded_range(conn, kept.lines)) {
+        gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSTORED);
+        return miss(conn);
+    }
     return judge(conn, &kept);
 }
 
@@ -411,11 +415,15 @@ static bool may_share(const struct gb_http_conn *conn, const struct gb_origin_fa
            !(origin->client.has_cookie && gb_cache_control_is_heuristic(&head->cache));
 }
 
-/* Whether the origin would bring the client's range sooner than another's fill. */
+/* Whether the origin would bring the client's range sooner than another's fill, or differently. */
 static bool is_far(const struct gb_http_conn *conn, const struct gb_origin_facts *facts)
 {
     const struct gb_origin_head *head = gb_origin_head(conn->request.origin->follower);
     struct gb_http_ranges ranges;
+    if (head->cache.status == 200 && !facts->unranged &&
+        gb_http_origin_is_encoded_range(conn, head->lines)) {
+        return true;
+    }
     if (conn->request.origin->headers.range.len == 0 || head->cache.status != 200 ||
         facts->unranged || facts->whole ||
         gb_http_text_same_name(conn->request.fields.range, GB_HTTP_TEXT("bytes=0-")) ||

@@ -164,6 +164,9 @@ int gb_http_origin_key(struct gb_http_conn *conn);
 int gb_http_origin_create(struct gb_http_conn *conn);
 /* Whether a plain GET of the whole object may be sent in the request's name. */
 bool gb_http_origin_may_widen(const struct gb_http_conn *conn);
+/* Whether a proxy is asked for a range of a whole response that has these headers and is encoded.
+ * Only the origin can serve that: it may compress each range by itself, or ignore ranges. */
+bool gb_http_origin_is_encoded_range(const struct gb_http_conn *conn, struct gb_http_text lines);
 /* Follows a fill. Errors: also -ELOOP for a request that has been here before. */
 int gb_http_origin_ask(struct gb_http_conn *conn);
 /* The same for a request that the caller describes; the client's path and fields are added. */

@@ -133,7 +133,7 @@ static int choose_range(struct gb_http_conn *conn)
     origin->relay.end = head->length;
     if (head->cache.status != 200 || head->partial ||
         head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN || request->method != GB_HTTP_GET ||
-        origin->use == GB_HTTP_CACHE_PASS ||
+        origin->use == GB_HTTP_CACHE_PASS || gb_http_origin_is_encoded_range(conn, head->lines) ||
         !gb_http_range_if(request->fields.if_range, gb_http_text_of(object->etag),
                           object->modified_ms / 1000, conn->http->loop->wall_ms / 1000)) {
         return head->cache.status;

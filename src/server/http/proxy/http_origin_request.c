@@ -44,6 +44,13 @@ bool gb_http_origin_may_widen(const struct gb_http_conn *conn)
            (signs < GB_ORIGIN_SIGNED_FIELDS || !is_particular(conn));
 }
 
+bool gb_http_origin_is_encoded_range(const struct gb_http_conn *conn, struct gb_http_text lines)
+{
+    return conn->request.fields.range.at != NULL && conn->request.method == GB_HTTP_GET &&
+           conn->request.s3 == NULL && gb_origin_is_proxy(conn->http->origin) &&
+           gb_origin_match_encoding(lines).len > 0;
+}
+
 /* ---- key and path -------------------------------------------------------------------------- */
 
 static bool is_query(struct gb_http_text query)
