@@ -3,9 +3,11 @@
 GOBLIN_SEED picks each client's requests, GOBLIN_ROUNDS how many rounds they make. In a round all
 clients begin on the same few paths, so that they meet in the same fetches. Only the paths below
 /flaky/ may fail, and a response from pages may be cut once its object has changed. The test runs
-without pages, where that excuse does not hold, and with them.
+without pages, where that excuse does not hold, and with them. Whatever arrives whole must be a
+response that the origin could have given to that request.
 """
 import collections
+import gzip
 import os
 import random
 import re
@@ -17,16 +19,17 @@ import threading
 import time
 import urllib.request
 import uuid
+import zlib
 from concurrent.futures import ThreadPoolExecutor
 
-from traffic_origin import (KINDS, SigningOrigin, body_of, kind_of, page_for, page_of,
-                            signature_of)
+from traffic_origin import KINDS, SigningOrigin, body_of, etag_of, kind_of, page_for, page_of
 
 SEED = int(os.environ.get("GOBLIN_SEED", "1"))
 ROUNDS = int(os.environ.get("GOBLIN_ROUNDS", "42"))
 CLIENTS = 36
 USERS = ("", "", "ann", "bob", "cy", "di")
 PATHS_OF_A_KIND = 36
+ENCODINGS = {"identity": False, "br, gzip;q=0": False, "gzip": True, "deflate, GZIP;q=0.5, br": True}  # accepts gzip
 PATIENCE_S = 120  # only ends a test that hangs
 
 Response = collections.namedtuple("Response", "status headers body")
@@ -134,11 +137,12 @@ class Client:
                 written[path] = max(written[path], int(response.headers["x-version"]))
 
     def draw_fields(self, path):
-        fields = {"Accept-Language": self.random.choice(("en", "de"))}
+        fields = {"Accept-Language": self.random.choice(("en", "de")),
+                  "Accept-Encoding": self.random.choice(list(ENCODINGS))}
         if self.user:
             fields["Cookie"] = f"user={self.user}"
         version = max(0, self.site.origin.versions[path] - self.random.randrange(2))
-        etag = f'"{signature_of(page_for(path, version, self.user, fields["Accept-Language"]))}"'
+        etag = etag_of(page_for(path, version, self.user, fields["Accept-Language"]))
         if self.random.random() < 0.2:
             first = self.random.choice((0, 0, 500, 250_000, 1_400_000))
             fields["Range"] = f"bytes={first}-{first + self.random.choice((0, 999, 400_000))}"
@@ -155,6 +159,11 @@ class Client:
         fields, least_version = self.draw_fields(path), self.site.written[path]
         response = self.exchange(method, path, fields)
         if response is None:
+            return
+        is_refused = kind_of(path) == "member" and not self.user and method == "GET"
+        if is_refused or "x-refused" in response.headers:
+            excused = {"throttles": (429, 503), "no HEAD": (405,) * (method == "HEAD")}
+            assert response.status in ((403,) if is_refused else excused.get(self.site.origin.quirk_of(path), ()))
             return
         if response.status == 416:
             size = len(body_of(page_for(path, 0, "", "")))
@@ -190,7 +199,14 @@ def check_body(response, fields, page):
         assert response.headers["content-range"] == f"bytes {first}-{last}/{len(body)}", "the range"
         assert fields.get("If-Range") in (None, response.headers.get("etag")), "another version's range"
         body = body[first:last + 1]
-    assert response.body == body, "the body is not the one that its headers name"
+    received = response.body
+    if "content-encoding" in response.headers:
+        assert ENCODINGS[fields["Accept-Encoding"]], "an encoding that the client does not accept"
+        try:
+            received = gzip.decompress(received)
+        except (OSError, EOFError, zlib.error) as error:
+            raise AssertionError("the body cannot be decoded") from error
+    assert received == body, "the body is not the one that its headers name"
 
 
 class Site:
@@ -228,7 +244,8 @@ def run_rounds(site):
         for number in range(ROUNDS):
             shared = f"/{kinds[number % len(kinds)]}/{chance.randrange(PATHS_OF_A_KIND)}"
             longest = f"/{chance.choice(kinds[:6])}/{6 * chance.randrange(6) + 5}"
-            list(pool.map(lambda client, paths=(shared, shared, longest): client.run(list(paths)),
+            hardest = f"/{chance.choice(kinds[-4:])}/{6 * chance.randrange(6) + 5}"
+            list(pool.map(lambda client, paths=(shared, shared, longest, hardest): client.run(list(paths)),
                           clients))
     for client in clients:
         client.drop_connection()

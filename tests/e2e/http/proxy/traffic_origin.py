@@ -1,5 +1,7 @@
 """The origin of traffic.py. Each body follows from its path, version, user and language."""
 import collections
+import gzip
+import itertools
 import random
 import socket
 import threading
@@ -28,7 +30,15 @@ KINDS = {
     "session": (["Cache-Control: max-age=600", "Set-Cookie: seen=1"], True),
     "heuristic": ([LONG_AGO], True),
     "vary-cookie": (["Cache-Control: max-age=600", "Vary: Cookie"], True),
+    "member": (["Cache-Control: max-age=600", "Vary: Cookie"], True),  # one ETag for all; 403 without a cookie
+    "gzip": (["Cache-Control: max-age=600", "Vary: Accept-Encoding"], False),  # each range by itself
+    "odd": (["Cache-Control: max-age=2, stale-while-revalidate=1"], False),  # with one of QUIRKS
+    "odder": (["Cache-Control: max-age=600"], False),
 }
+
+# The seed chooses one for each path below /odd/ and /odder/.
+QUIRKS = ("replicas by request", "replicas by connection", "200 for some ranges", "throttles", "no HEAD",
+          "refuses If-Match")
 
 Page = collections.namedtuple("Page", "path version user language")
 
@@ -51,6 +61,10 @@ def page_of(signature):
     return Page(path, int(version), user, language)
 
 
+def etag_of(page):
+    return f'"{signature_of(page._replace(user="") if kind_of(page.path) == "member" else page)}"'
+
+
 def body_of(page):
     signature = signature_of(page).encode()
     size = SIZES[int(page.path.split("/")[2]) % len(SIZES)]
@@ -67,6 +81,28 @@ class SigningOrigin(Origin):
         self.versions = collections.Counter()
         self.arrivals = collections.Counter()  # of unsafe requests, by their id
         self.busy = 0
+        self.seed, self.turns, self.throttled = seed, itertools.count(), set()
+
+    def quirk_of(self, path):
+        return kind_of(path).startswith("odd") and random.Random(f"{self.seed}{path}").choice(QUIRKS)
+
+    def replica_of(self, request):
+        quirk = self.quirk_of(request.target)
+        if quirk == "replicas by connection":
+            return request.__dict__.setdefault("replica", next(self.turns) % 2)
+        return next(self.turns) % 2 if quirk == "replicas by request" else 0
+
+    def refusal_of(self, request, page):
+        """The status of a refusal, or None."""
+        quirk, attempt = self.quirk_of(page.path), (page, request.headers["Range"])
+        if request.command == "HEAD":
+            return 405 if quirk == "no HEAD" else None
+        if quirk == "throttles" and request.headers["Range"] and attempt not in self.throttled:
+            self.throttled.add(attempt)
+            return self.random.choice((429, 503))
+        if quirk == "refuses If-Match" and request.headers["If-Match"]:
+            return 412
+        return 403 if kind_of(page.path) == "member" and not page.user else None
 
     def change(self, path):
         with self.lock:
@@ -104,13 +140,17 @@ class SigningOrigin(Origin):
         headers, path = request.headers, request.target
         user = (headers["Cookie"] or "").removeprefix("user=")
         page = page_for(path, self.versions[path], user, headers["Accept-Language"] or "")
-        etag = f'"{signature_of(page)}"'
+        etag = etag_of(page)[:-1] + "~" * self.replica_of(request) + '"'
         lines = [*KINDS[kind_of(path)][0], f"X-Signed: {signature_of(page)}"]
+        if request.command == "HEAD" and kind_of(path) in ("member", "gzip"):
+            lines = [line for line in lines if not line.startswith("Vary")]
         lines += [f"ETag: {etag}"] * (kind_of(path) != "heuristic")
         lines += ["Accept-Ranges: bytes"] * (kind_of(path) != "rangeless")
         time.sleep(self.random.choice((0, 0, 0.005, 0.03)))  # so that requests meet
         if self.fails(request):
             self.hang_up(request) if self.random.random() < 0.5 else request.head(503, 0)
+        elif status := self.refusal_of(request, page):
+            request.head(status, 0, "Cache-Control: no-store", "X-Refused: by the origin")
         elif headers["If-Match"] not in (None, etag) and self.random.random() < 0.5:  # or ignores it
             request.head(412, 0)
         elif kind_of(path) != "heuristic" and etag in (headers["If-None-Match"] or ""):
@@ -121,11 +161,16 @@ class SigningOrigin(Origin):
     def send(self, request, body, lines, may_cut):
         status, kind = 200, kind_of(request.target)
         first, _, last = (request.headers["Range"] or "")[6:].partition("-")
+        if self.quirk_of(request.target) == "200 for some ranges" and self.random.random() < 0.3:
+            may_cut = False
         if first and may_cut and kind != "rangeless" and int(first) < len(body):
             first, last = int(first), min(int(last or len(body)), len(body) - 1)
             lines.append(f"Content-Range: bytes {first}-{last}/{len(body)}")
             status, body = 206, body[first:last + 1]
         chunked = kind == "chunked"
+        if kind == "gzip" and request.command == "GET" and "gzip" in (request.headers["Accept-Encoding"] or ""):
+            lines.append("Content-Encoding: gzip")
+            body, chunked = gzip.compress(body, 0, mtime=0), self.random.random() < 0.5
         if chunked and request.command == "GET":
             lines.append("Transfer-Encoding: chunked")
         request.head(status, None if chunked else len(body), *lines)
