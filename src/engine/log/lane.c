@@ -601,6 +601,13 @@ static uint64_t room_needed(const struct gb_append *append)
 
 /* ---- appending ----------------------------------------------------------------------------- */
 
+/* The cleaner appends in every round, so after a failed rescue it keeps to the back-off. */
+static bool may_rescue(const struct gb_lane *lane, enum gb_claim claim)
+{
+    return claim != GB_CLAIM_MOVE || atomic_load(&lane->rescue_error) == 0 ||
+           gb_backoff_is_due(&lane->rescue_backoff, gb_device_now_ms(lane->store));
+}
+
 static int get_ready(struct gb_lane *lane, const struct gb_append *append)
 {
     uint64_t need = room_needed(append);
@@ -615,7 +622,9 @@ static int get_ready(struct gb_lane *lane, const struct gb_append *append)
     if (append->steady) {
         return gb_lane_has_room(lane, need, append->claim) ? 0 : -EAGAIN;
     }
-    (void)gb_lane_rescue(lane); /* if there is no room for it, there will be none for this */
+    if (may_rescue(lane, append->claim)) {
+        (void)gb_lane_rescue(lane); /* if there is no room for it, there will be none for this */
+    }
     if (!gb_lane_has_room(lane, need, append->claim)) {
         (void)gb_lane_turn_at_once(lane,
                                    append->claim); /* so that others do not wait for the lane */

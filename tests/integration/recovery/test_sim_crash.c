@@ -149,6 +149,8 @@ static const uint64_t defect_seeds[] = {
     1101199618108,
     /* Only one lane had room for the VOID of an incomplete batch, which was then settled. */
     1100972066145,
+    /* The cleaner found no space, and repeated a failed write in every round. */
+    1103719350540,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)
