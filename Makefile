@@ -129,11 +129,14 @@ differences: need-test-all ## compare with memcached on DIFFER_SEEDS (300) rando
 cache-tests: need-clients build ## the public HTTP caching suite, compared with nginx and Varnish
 	scripts/cache-tests build/release/goblin
 
-s3: need-clients ## the AWS CLI, boto3, s3cmd and rclone through --s3 to MinIO, from conda-forge
+s3: need-clients ## the AWS CLI, SDKs, s3cmd, rclone and pyarrow through --s3 to MinIO
 	@scripts/build dev goblin
-	command -v minio || test -x build/minio/bin/minio || \
-	    micromamba create -y -p $(CURDIR)/build/minio -c conda-forge minio-server
-	PATH="$$PATH:$(CURDIR)/build/minio/bin" GOBLIN=$(CURDIR)/build/dev/goblin \
+	test -x build/s3/bin/minio || \
+	    micromamba create -y -p $(CURDIR)/build/s3 -c conda-forge minio-server pyarrow
+	test -d build/s3/node_modules || npm install --silent --ignore-scripts --prefix build/s3 \
+	    @aws-sdk/client-s3@3 @aws-sdk/s3-request-presigner@3
+	PATH="$$PATH:$(CURDIR)/build/s3/bin" NODE_PATH=$(CURDIR)/build/s3/node_modules \
+	    ARROW_PYTHON=$(CURDIR)/build/s3/bin/python GOBLIN=$(CURDIR)/build/dev/goblin \
 	    /usr/bin/python3 -B tests/e2e/http/proxy/s3_clients.py
 
 newest: need-test-all ## the network tests against conda-forge's current libcurl and other libraries
@@ -182,7 +185,7 @@ test-deb: need-test-deb deb ## lintian, then install, run, upgrade and purge the
 
 clean: ## remove the build outputs
 	rm -rf build/deb build/dev build/release build/asan build/tsan build/fuzz build/coverage \
-	    build/minio build/newest build/results
+	    build/s3 build/newest build/results
 
 need-build need-demo need-format need-check need-test-all need-clients need-coverage need-deb \
     need-test-deb:
