@@ -20,7 +20,8 @@
 
 /* One request of a download. */
 struct gb_origin_download {
-    uint64_t reader; /* a hash of the object's key, its epoch and the access key */
+    uint64_t object; /* gb_origin_hash of its key */
+    uint64_t reader; /* a hash too */
     uint64_t version;
     uint64_t first; /* of the range, or GB_ORIGIN_DOWNLOAD_HEAD */
     int64_t at_ms;
@@ -37,5 +38,8 @@ void gb_origin_downloads_note(struct gb_origin *origin, const struct gb_origin_d
 /* Whether the request continues a download of another version. A note of another version is
  * dropped in any case. */
 bool gb_origin_downloads_would_mix(struct gb_origin *origin, const struct gb_origin_download *part);
+
+/* The object has been written through the cache. Its writer expects the new version at once. */
+void gb_origin_downloads_forget(struct gb_origin *origin, struct goblin_slice key);
 
 #endif

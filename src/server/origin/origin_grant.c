@@ -219,7 +219,7 @@ static enum gb_edit_answer edit_marker(struct gb_edit *edit, const struct goblin
 
 static void finish(struct writing *writing)
 {
-    writing->update.done(writing->update.arg, writing->marker_version);
+    writing->update.done(writing->update.arg);
     free(writing);
 }
 
@@ -299,11 +299,10 @@ static void encode_grant(struct writing *writing, const struct gb_origin_grant_u
 }
 
 int gb_origin_grant_store(struct gb_origin *origin, struct gb_loop *loop,
-                          const struct gb_origin_grant_update *update, uint64_t *marker_version)
+                          const struct gb_origin_grant_update *update)
 {
     const char *id = update->grant->kept.variant.at;
     bool listed = is_listed(update->marker, id, update->is_current, loop->wall_ms);
-    *marker_version = listed ? update->marker->version : 0;
     if (listed && !has_lifetime(&update->grant->kept, loop->wall_ms)) {
         return GOBLIN_OK;
     }
@@ -315,7 +314,7 @@ int gb_origin_grant_store(struct gb_origin *origin, struct gb_loop *loop,
     writing->loop = loop;
     writing->update = *update;
     writing->update.key.data = memcpy(writing->key, update->key.data, update->key.len);
-    writing->marker_version = *marker_version;
+    writing->marker_version = listed ? update->marker->version : 0;
     memcpy(writing->id, id, sizeof(writing->id));
     encode_grant(writing, update);
     if (!listed) {
@@ -332,7 +331,68 @@ int gb_origin_grant_store(struct gb_origin *origin, struct gb_loop *loop,
     if (put_grant(writing)) {
         return GB_PENDING;
     }
-    *marker_version = writing->marker_version;
     free(writing);
     return GOBLIN_OK;
+}
+
+/* ---- ending -------------------------------------------------------------------------------- */
+
+struct ending {
+    struct gb_origin_grant_end end;
+    char id[GB_ORIGIN_KEPT_ID_BYTES];
+    struct gb_edit edit;
+    unsigned char meta[GOBLIN_META_MAX];
+    unsigned char key[];
+};
+
+/* Storing the marker unchanged gives it a new store version. */
+static enum gb_edit_answer rewrite_marker(struct gb_edit *edit, const struct goblin_info *info,
+                                          struct goblin_slice meta, struct goblin_slice value)
+{
+    struct ending *ending = edit->arg;
+    struct gb_origin_marker marker;
+    (void)value;
+    gb_origin_grant_read_marker(&marker, info, meta);
+    if (marker.version == 0 ||
+        (ending->end.unless_current != NULL && find_id(&marker, ending->id) + 1 == marker.count)) {
+        return GB_EDIT_LEAVE;
+    }
+    edit->options =
+        (struct goblin_put_options){.meta = {memcpy(ending->meta, meta.data, meta.len), meta.len},
+                                    .expires_ms = marker.expires_ms};
+    edit->value = GOBLIN_LITERAL("");
+    return GB_EDIT_STORE;
+}
+
+static void on_ended(struct gb_edit *edit)
+{
+    struct ending *ending = edit->arg;
+    if (ending->end.done != NULL) {
+        ending->end.done(ending->end.arg, edit->result);
+    }
+    free(ending);
+}
+
+int gb_origin_grant_end(struct gb_loop *loop, const struct gb_origin_grant_end *end)
+{
+    struct ending *ending = calloc(1, sizeof(*ending) + end->key.len);
+    if (ending == NULL) {
+        return -ENOMEM;
+    }
+    ending->end = *end;
+    if (end->unless_current != NULL) {
+        memcpy(ending->id, end->unless_current, sizeof(ending->id));
+    }
+    ending->edit = (struct gb_edit){
+        .key = {memcpy(ending->key, end->key.data, end->key.len), end->key.len},
+        .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET,
+        .decide = rewrite_marker,
+        .done = on_ended,
+        .arg = ending,
+    };
+    int rc = gb_backend_edit(loop, &ending->edit);
+    if (rc != GB_PENDING) {
+        free(ending);
+    }
+    return rc;
 }

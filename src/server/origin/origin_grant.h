@@ -77,14 +77,24 @@ struct gb_origin_grant_update {
     struct gb_http_text reader;
     bool is_current; /* the request named no version */
     /* Not called if gb_origin_grant_store returns something else than GB_PENDING. */
-    void (*done)(void *arg, uint64_t marker_version);
+    void (*done)(void *arg);
     void *arg;
 };
 
 /* Lists the version in the marker, and stores the grant if it has a lifetime and the key has not
- * been purged since `epoch`. Returns GB_PENDING, or GOBLIN_OK and the marker's store version, which
- * is 0 after a failure. */
+ * been purged since `epoch`. Returns GB_PENDING or GOBLIN_OK: a failure costs only a request. */
 int gb_origin_grant_store(struct gb_origin *origin, struct gb_loop *loop,
-                          const struct gb_origin_grant_update *update, uint64_t *marker_version);
+                          const struct gb_origin_grant_update *update);
+
+struct gb_origin_grant_end {
+    struct goblin_slice key;    /* the object's; copied */
+    const char *unless_current; /* the id of a version; NULL: in any case */
+    /* May be NULL. Called only if gb_origin_grant_end returns GB_PENDING. */
+    void (*done)(void *arg, int result);
+    void *arg;
+};
+
+/* Ends all stored grants of an object, and keeps its copies. Returns as gb_backend_edit. */
+int gb_origin_grant_end(struct gb_loop *loop, const struct gb_origin_grant_end *end);
 
 #endif

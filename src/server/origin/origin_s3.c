@@ -170,6 +170,9 @@ static size_t write_prefix(const struct gb_origin_fill *fill, char key[GOBLIN_KE
 static void purge_exactly(struct gb_origin_fill *fill, const char *key, size_t len)
 {
     unsettle_if_unknown(fill, key, len);
+    if (fill->origin->options.s3_ttl_ms > 0 && fill->head.cache.status < 400) {
+        gb_origin_downloads_forget(fill->origin, (struct goblin_slice){key, len});
+    }
     gb_origin_update_purge(fill, (struct goblin_slice){key, len}, 0);
 }
 

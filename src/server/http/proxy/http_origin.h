@@ -12,6 +12,7 @@
  *     http_s3.c              signatures, with --s3
  *     http_s3_rules.c        which of its requests are cached
  *     http_s3_read.c         those requests, in place of http_origin.c
+ *     http_s3_versions.c     keeping their readers on one version
  *     http_proxy.c           a proxy's routes, and requests that it only passes on
  *     http_purge.c           the admin listener's purge, by URL or prefix
  */

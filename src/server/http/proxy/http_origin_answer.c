@@ -12,6 +12,7 @@
 #include "base/bits.h"
 #include "server/conn/conn.h"
 #include "server/http/proxy/http_origin.h"
+#include "server/http/proxy/http_s3_versions.h"
 
 #define BLOCK_BYTES 131072u /* copied out of a fill at once, at most */
 
@@ -243,6 +244,9 @@ enum gb_http_outcome gb_http_origin_answer(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
+    if (conn->request.s3 != NULL && gb_http_s3_versions_observe(conn) == GB_HTTP_ANSWERED) {
+        return GB_HTTP_ANSWERED;
+    }
     origin->status.stored = facts.keeps;
     origin->status.collapsed = !facts.first;
     origin->status.forward_status = gb_origin_head(origin->follower)->cache.status;

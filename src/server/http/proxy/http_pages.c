@@ -9,6 +9,7 @@
 #include "base/bits.h"
 #include "server/http/proxy/http_origin.h"
 #include "server/http/proxy/http_rest.h"
+#include "server/origin/origin_grant.h"
 
 #define RETRY_PAUSE_MS     100 /* four times as long each time */
 #define RETRY_PAUSE_MAX_MS 4000
@@ -260,24 +261,25 @@ static void purged(void *arg, int result)
     }
 }
 
+/* An S3 record belongs to its version, which a versionId may still name. Only its grants end. */
 static enum source discard_record(struct gb_http_pages *pages)
 {
     struct gb_http_conn *conn = pages->conn;
+    struct gb_loop *loop = conn->http->loop;
     const struct goblin_slice base = {conn->request.key, conn->request.origin->base_len};
-    struct gb_origin_purge purge = {
+    if (conn->request.s3 != NULL) {
+        const struct gb_origin_grant_end end = {.key = base, .done = purged, .arg = pages};
+        return gb_origin_grant_end(loop, &end) == GB_PENDING ? SOURCE_PURGE : SOURCE_CHANGED;
+    }
+    const struct gb_origin_purge purge = {
         .key = {conn->request.key, conn->request.key_len},
         .version = conn->request.look.object.info.version,
         .done = purged,
         .arg = pages,
     };
-    if (conn->request.s3 != NULL) { /* the marker goes too, and with it all grants */
-        purge.key = base;
-        purge.version = conn->request.origin->stored.version;
-    } else {
-        gb_origin_doubt_pages(conn->http->origin, base, pages->record.id, conn->http->loop->now_ms);
-    }
-    int rc = gb_origin_purge(conn->http->origin, conn->http->loop, &purge);
-    return rc == GB_PENDING ? SOURCE_PURGE : SOURCE_CHANGED;
+    gb_origin_doubt_pages(conn->http->origin, base, pages->record.id, loop->now_ms);
+    return gb_origin_purge(conn->http->origin, loop, &purge) == GB_PENDING ? SOURCE_PURGE
+                                                                           : SOURCE_CHANGED;
 }
 
 /* Another client's request says nothing about this client's rights, and one that reads ahead does
@@ -501,7 +503,12 @@ static enum gb_http_outcome begin(struct gb_http_conn *conn)
         !gb_http_pages_are_stored(conn->http->loop, &pages->record, pages->at, pages->end)) {
         return gb_http_answer_text(conn, 504, "not in the cache");
     }
+    /* In the order of need, for an origin that limits a client's connections. */
+    if (request->body.active == NULL) {
+        pages->source = open_page(pages);
+    }
     begin_precheck(pages);
+    read_ahead(pages);
     return GB_HTTP_PENDING;
 }
 

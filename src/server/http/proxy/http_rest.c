@@ -33,16 +33,37 @@ static int request_rest(struct gb_http_conn *conn, const struct gb_http_rest *re
     return gb_http_origin_fetch(conn, &ask, &request->origin->follower);
 }
 
-static enum gb_origin_answer match(const struct gb_http_conn *conn, uint64_t at, uint64_t end)
+static enum gb_origin_answer match(const struct gb_http_conn *conn, uint64_t at, uint64_t end,
+                                   bool compares_dates)
 {
     const struct gb_http_origin *origin = conn->request.origin;
     const struct gb_http_object *object = &conn->request.look.object;
     struct gb_origin_kept record;
     gb_origin_kept_read(&record, object->meta, object->info.meta_len, 0);
-    const struct gb_origin_part part = {gb_origin_match_kept(&record, 0), at, end,
-                                        origin->headers.lines};
+    struct gb_origin_part part = {gb_origin_match_kept(&record, 0), at, end, origin->headers.lines};
+    part.of.modified_s = compares_dates ? part.of.modified_s : GB_CACHE_CONTROL_ABSENT;
     return gb_origin_match(gb_origin_options(conn->http->origin), &part,
                            gb_origin_head(origin->follower));
+}
+
+/* Some origins send the present time as Last-Modified. It is ignored once it has been seen to move
+ * with the clock, for which the next try waits. */
+static enum gb_origin_answer evaluate(struct gb_http_conn *conn, struct gb_http_rest *rest,
+                                      uint64_t at, uint64_t end)
+{
+    const struct gb_cache_response *cache = &gb_origin_head(conn->request.origin->follower)->cache;
+    const int64_t now_s =
+        cache->date_s != GB_CACHE_CONTROL_ABSENT ? cache->date_s : cache->received_s;
+    const enum gb_origin_answer answer = match(conn, at, end, true);
+    if (answer != GB_ORIGIN_ANSWER_OTHER_VERSION || cache->modified_s + 1 < now_s) {
+        return answer;
+    }
+    const enum gb_origin_answer undated = match(conn, at, end, false);
+    if (undated == answer || (rest->modified_s != 0 && cache->modified_s > rest->modified_s)) {
+        return undated;
+    }
+    rest->modified_s = cache->modified_s;
+    return GB_ORIGIN_ANSWER_ERROR;
 }
 
 static void give_up_try(struct gb_http_conn *conn, struct gb_http_rest *rest,
@@ -82,7 +103,7 @@ static bool check_response(struct gb_http_conn *conn, struct gb_http_rest *rest,
         return false;
     }
     const enum gb_origin_answer answer =
-        state == GB_ORIGIN_ANSWERED ? match(conn, at, end) : GB_ORIGIN_ANSWER_ERROR;
+        state == GB_ORIGIN_ANSWERED ? evaluate(conn, rest, at, end) : GB_ORIGIN_ANSWER_ERROR;
     if (answer != GB_ORIGIN_ANSWER_PART && answer != GB_ORIGIN_ANSWER_WHOLE) {
         give_up_try(conn, rest, answer);
         return true;

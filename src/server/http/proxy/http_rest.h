@@ -24,8 +24,9 @@ enum gb_http_rest_state {
 struct gb_http_rest {
     uint64_t first; /* the first byte of the client's range */
     enum gb_http_rest_state state;
-    unsigned tries;  /* since the last byte was sent */
-    uint64_t offset; /* in the object, of the fetched body's first byte */
+    unsigned tries;     /* since the last byte was sent */
+    int64_t modified_s; /* of the last response that differed only in that; 0: none */
+    uint64_t offset;    /* in the object, of the fetched body's first byte */
 };
 
 /* From the producer of a response for the record in look.object: sends from *at up to `end` as far

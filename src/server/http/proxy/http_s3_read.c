@@ -9,7 +9,7 @@
 #include "base/bits.h"
 #include "server/http/proxy/http_origin.h"
 #include "server/http/proxy/http_s3_rules.h"
-#include "server/origin/origin_downloads.h"
+#include "server/http/proxy/http_s3_versions.h"
 #include "server/origin/origin_grant.h"
 #include "server/origin/origin_source.h"
 
@@ -128,14 +128,13 @@ static enum gb_http_outcome ask(struct gb_http_s3_read *read, enum phase phase)
     return rc < 0 ? gb_http_origin_refuse(conn, rc) : enter(read, phase);
 }
 
-static void on_stored(void *arg, uint64_t marker_version)
+static void on_stored(void *arg)
 {
     struct gb_http_s3_read *read = arg;
     if (read->conn == NULL) {
         free(read);
         return;
     }
-    read->conn->request.origin->stored.version = marker_version;
     read->phase = read->after_storing;
     gb_http_resume(read->conn);
 }
@@ -160,8 +159,7 @@ static enum gb_http_outcome store_grant(struct gb_http_s3_read *read, enum phase
         read->marker.version == 0) {
         return enter(read, next);
     }
-    int rc = gb_origin_grant_store(conn->http->origin, conn->http->loop, &update,
-                                   &conn->request.origin->stored.version);
+    int rc = gb_origin_grant_store(conn->http->origin, conn->http->loop, &update);
     return enter(read, rc == GB_PENDING ? PHASE_STORING : next);
 }
 
@@ -189,18 +187,6 @@ static bool take_grant(struct gb_http_s3_read *read, unsigned scope)
     return true;
 }
 
-/* Relays the origin's response. An object that is gone takes the grants of all readers along. */
-static enum gb_http_outcome relay(struct gb_http_s3_read *read)
-{
-    struct gb_http_conn *conn = read->conn;
-    const struct gb_origin_purge purge = {.key = base_key(conn), .version = read->marker.version};
-    if (gb_origin_head(conn->request.origin->follower)->cache.status == 404 && purge.version != 0 &&
-        !names_version(conn)) {
-        (void)gb_origin_purge(conn->http->origin, conn->http->loop, &purge);
-    }
-    return gb_http_origin_answer(conn);
-}
-
 /* The refusal of a HEAD has no body, and so no error code for a GET. */
 static enum gb_http_outcome take_head(struct gb_http_s3_read *read)
 {
@@ -208,7 +194,7 @@ static enum gb_http_outcome take_head(struct gb_http_s3_read *read)
     const struct gb_origin_head *head = gb_origin_head(conn->request.origin->follower);
     const bool is_get = conn->request.method == GB_HTTP_GET;
     if (!has_version(conn->request.origin->follower)) {
-        return is_get ? ask(read, PHASE_FIRST_BYTE) : relay(read);
+        return is_get ? ask(read, PHASE_FIRST_BYTE) : gb_http_origin_answer(conn);
     }
     const bool suffices = gb_http_s3_rules_head_suffices(head->lines);
     if (!take_grant(read, GB_ORIGIN_GRANT_CHECKSUMS | (suffices ? GB_ORIGIN_GRANT_READ : 0))) {
@@ -228,7 +214,8 @@ static enum gb_http_outcome take_first_byte(struct gb_http_s3_read *read)
     struct gb_origin_follower *follower = conn->request.origin->follower;
     const int status = gb_origin_head(follower)->cache.status;
     if (!has_version(follower)) {
-        return status < 300 || status == 416 ? gb_http_origin_forward(conn) : relay(read);
+        return status < 300 || status == 416 ? gb_http_origin_forward(conn)
+                                             : gb_http_origin_answer(conn);
     }
     if (!gb_http_text_equal(read->grant.kept.variant, gb_origin_facts(follower).variant) &&
         !take_grant(read, 0)) {
@@ -313,7 +300,6 @@ static enum gb_http_outcome find_marker(struct gb_http_s3_read *read)
     gb_origin_grant_read_marker(&read->marker,
                                 look->result == GOBLIN_OK ? &look->object.info : NULL,
                                 meta_of(&look->object));
-    conn->request.origin->stored.version = read->marker.version;
     if (!gb_http_origin_forget(conn)) {
         return GB_HTTP_PENDING;
     }
@@ -363,48 +349,15 @@ static enum gb_http_outcome find_grant(struct gb_http_s3_read *read)
 
 /* ---- with a grant -------------------------------------------------------------------------- */
 
-static struct gb_origin_download download_of(const struct gb_http_s3_read *read)
-{
-    const struct gb_http_conn *conn = read->conn;
-    const struct gb_http_text identity = gb_http_s3_identity(conn->request.s3);
-    const uint64_t hashes[] = {gb_origin_hash(base_key(conn)), read->epoch,
-                               gb_origin_hash((struct goblin_slice){identity.at, identity.len})};
-    struct gb_http_ranges ranges;
-    bool is_range =
-        gb_http_range_resolve(conn->request.fields.range, INT64_MAX, &ranges) == GB_HTTP_RANGE_PART;
-    return (struct gb_origin_download){
-        .reader = gb_origin_hash((struct goblin_slice){hashes, sizeof(hashes)}),
-        .version = gb_load_le64(read->grant.kept.variant.at),
-        .first = is_range ? ranges.at[0].first : GB_ORIGIN_DOWNLOAD_HEAD,
-        .at_ms = conn->http->loop->now_ms,
-    };
-}
-
-/* A request that checks the version by itself, or gets the whole object, mixes nothing. */
 static bool would_mix_versions(const struct gb_http_s3_read *read)
 {
-    const struct gb_http_fields *fields = &read->conn->request.fields;
-    if (read->reader.len == 0 || names_version(read->conn)) {
-        return false;
-    }
-    const struct gb_origin_download part = download_of(read);
-    return gb_origin_downloads_would_mix(read->conn->http->origin, &part) &&
-           fields->range.at != NULL && fields->conditions.if_match.at == NULL &&
-           fields->if_range.at == NULL;
-}
-
-static enum gb_http_outcome refuse_to_mix(struct gb_http_conn *conn)
-{
-    return gb_http_answer_text(conn, 412, "the object has changed during the download");
+    return gb_http_s3_versions_would_mix(read->conn, read->grant.kept.variant);
 }
 
 static void note_download(const struct gb_http_s3_read *read)
 {
-    const struct gb_http_request *request = &read->conn->request;
-    if (read->source == GRANT_STORED && !names_version(read->conn) &&
-        (request->status == 206 || (request->method == GB_HTTP_HEAD && request->status == 200))) {
-        const struct gb_origin_download part = download_of(read);
-        gb_origin_downloads_note(read->conn->http->origin, &part);
+    if (read->source == GRANT_STORED) {
+        gb_http_s3_versions_note(read->conn, read->grant.kept.variant);
     }
 }
 
@@ -449,7 +402,7 @@ static enum gb_http_outcome use_grant(struct gb_http_s3_read *read)
         return gb_http_origin_forward(conn); /* origins differ on a suffix of nothing */
     }
     if (would_mix_versions(read)) {
-        return refuse_to_mix(conn);
+        return gb_http_s3_versions_refuse(conn);
     }
     bool may_start_download =
         is_head && read->source == GRANT_STORED && read->grant.size > MULTIPART_MIN_BYTES;
@@ -583,7 +536,7 @@ static enum gb_http_outcome take_own_fetch(struct gb_http_s3_read *read)
         return gb_http_origin_forward(conn);
     }
     if (!has_version(origin->follower)) {
-        return relay(read);
+        return gb_http_origin_answer(conn);
     }
     bool is_whole = facts.role == GB_ORIGIN_ROLE_GET || facts.role == GB_ORIGIN_ROLE_UNPAGED ||
                     conn->request.fields.range.at == NULL;
@@ -667,7 +620,7 @@ static enum gb_http_outcome use_fetch(struct gb_http_s3_read *read)
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
     const bool is_record = facts.role == GB_ORIGIN_ROLE_RECORD;
     if (would_mix_versions(read)) {
-        return refuse_to_mix(conn);
+        return gb_http_s3_versions_refuse(conn);
     }
     if (is_record ? !facts.keeps : is_far(read, &facts)) {
         return gb_http_origin_forward(conn);

@@ -1,5 +1,7 @@
 """Origins whose answers to page requests are not simply the page."""
+import email.utils
 import gzip
+import http.client
 import itertools
 import socket
 import threading
@@ -127,6 +129,20 @@ class Answers(Paged):
         end = time.time() + 3
         self.intercept = lambda o, page: page == 3 and time.time() < end and not o.head(503, 0)
         self.read(0, self.size)
+
+    def test_a_date_that_moves_with_the_clock_is_no_change_but_one_new_date_is(self):
+        public = self.lines
+        def set_date(_, page):
+            time.sleep(1.1 * (page == 3))
+            self.lines = [*public, f"Last-Modified: {email.utils.formatdate(usegmt=True)}"]
+        self.intercept = set_date
+        self.read(0, self.size, "/clock")
+        def change(_, page):
+            if page == 3 and self.version == 1:
+                set_date(None, page)
+                self.version = 2
+        self.etag, self.intercept = '"constant"', change
+        self.assertRaises(http.client.IncompleteRead, self.read, 0, self.size, "/changed")
 
     def test_a_stale_record_is_revalidated_in_the_background_without_head(self):
         self.lines[0] = "Cache-Control: max-age=1, stale-while-revalidate=86400"

@@ -243,10 +243,34 @@ class WithTtl(Common, Readers):
         self.assertTrue(b"".join(self.part("ann", at * MIB).body for at in range(8)) == blob(3, 8 * MIB))
 
     def test_a_download_without_head_fails_rather_than_mix_versions(self):
-        self.part("ann", 0)
-        self.bucket.versions.append(blob(2))
-        self.assertEqual([self.part("ann", at * MIB).status for at in range(2)], [206, 412])
-        self.assertTrue(b"".join(self.part("ann", at * MIB).body for at in range(3)) == blob(2))
+        def throttle():
+            self.script(lambda o: self.script(self.bucket.answer) or o.head(503, 0))
+        def delete_others():
+            key, self.key = self.key, "/bucket"
+            body = "".join(f"<Object><Key>other-{n}</Key></Object>" for n in range(1000))
+            self.script(lambda o: o.reply(o.body()[:0]))
+            for batch in "abc":
+                self.request("ann", {}, "POST", "?delete=", f"<Delete>{body}</Delete>".replace("-", batch).encode())
+            self.key = key
+            self.script(self.bucket.answer)
+        for meanwhile in (lambda: None, throttle, delete_others,
+                          lambda: self.request("ann", {"User-Agent": "other"}, "HEAD")):
+            self.key += "/next"
+            self.bucket.versions.append(blob(1))
+            self.part("ann", 0)
+            self.until(lambda: self.part("ann", 0, **{"Cache-Control": "only-if-cached"}).status == 206)
+            self.bucket.versions.append(blob(2))
+            self.assertTrue(self.part("ann", 0).body == blob(1)[:MIB])
+            meanwhile()
+            self.assertEqual(self.part("ann", MIB).status, 412)
+            self.assertTrue(b"".join(self.part("ann", at * MIB).body for at in range(3)) == blob(2))
+
+    def test_a_read_that_passes_through_also_ends_the_time(self):
+        for seed, fields in (2, {"If-Match": "unquoted"}), (3, {}):
+            self.warm()
+            self.bucket.versions.append(blob(seed))
+            self.request("ann", fields, query="?response-content-type=x")
+            self.assertEqual(self.request("ann", method="HEAD").getheader("ETag"), etag_of(blob(seed)))
 
     def test_a_write_through_the_cache_is_read_back_in_any_range(self):
         self.part("ann", 0)

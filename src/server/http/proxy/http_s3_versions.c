@@ -1,0 +1,88 @@
+/* Keeping S3's readers on one version: see http_s3_versions.h. */
+#include "server/http/proxy/http_s3_versions.h"
+
+#include "base/bits.h"
+#include "server/http/proxy/http_origin.h"
+#include "server/http/proxy/http_s3_rules.h"
+#include "server/origin/origin_downloads.h"
+#include "server/origin/origin_grant.h"
+
+static bool applies(const struct gb_http_conn *conn)
+{
+    return gb_origin_options(conn->http->origin)->s3_ttl_ms > 0 &&
+           (conn->request.method == GB_HTTP_GET || conn->request.method == GB_HTTP_HEAD) &&
+           !gb_http_s3_rules_name_version(gb_http_s3_query(conn->request.s3));
+}
+
+static uint64_t hash_text(struct gb_http_text text)
+{
+    return gb_origin_hash((struct goblin_slice){text.at, text.len});
+}
+
+/* A reader is an access key, an address and a program. SDKs vary the rest of User-Agent. */
+static struct gb_origin_download download_of(const struct gb_http_conn *conn,
+                                             struct gb_http_text version)
+{
+    const struct gb_http_request *request = &conn->request;
+    const struct gb_http_text lines = request->origin->headers.lines;
+    struct gb_http_text agent = gb_origin_head_find(lines, GB_HTTP_TEXT("User-Agent"));
+    const char *blank = agent.len > 0 ? memchr(agent.at, ' ', agent.len) : NULL;
+    agent.len = blank != NULL ? (size_t)(blank - agent.at) : agent.len;
+    const uint64_t reader[] = {
+        hash_text(gb_http_s3_identity(request->s3)), hash_text(agent),
+        hash_text(gb_origin_head_find(lines, GB_HTTP_TEXT("X-Forwarded-For")))};
+    struct gb_http_ranges ranges;
+    bool is_range =
+        gb_http_range_resolve(request->fields.range, INT64_MAX, &ranges) == GB_HTTP_RANGE_PART;
+    return (struct gb_origin_download){
+        .object = gb_origin_hash((struct goblin_slice){request->key, request->origin->base_len}),
+        .reader = gb_origin_hash((struct goblin_slice){reader, sizeof(reader)}),
+        .version = gb_load_le64(version.at),
+        .first = is_range ? ranges.at[0].first : GB_ORIGIN_DOWNLOAD_HEAD,
+        .at_ms = conn->http->loop->now_ms,
+    };
+}
+
+void gb_http_s3_versions_note(const struct gb_http_conn *conn, struct gb_http_text version)
+{
+    const int status = conn->request.status;
+    if (applies(conn) && status == (conn->request.method == GB_HTTP_HEAD ? 200 : 206)) {
+        const struct gb_origin_download part = download_of(conn, version);
+        gb_origin_downloads_note(conn->http->origin, &part);
+    }
+}
+
+/* A request that checks the version by itself, or gets the whole object, mixes nothing. */
+bool gb_http_s3_versions_would_mix(const struct gb_http_conn *conn, struct gb_http_text version)
+{
+    const struct gb_http_fields *fields = &conn->request.fields;
+    if (!applies(conn)) {
+        return false;
+    }
+    const struct gb_origin_download part = download_of(conn, version);
+    return gb_origin_downloads_would_mix(conn->http->origin, &part) && fields->range.at != NULL &&
+           fields->conditions.if_match.at == NULL && fields->if_range.at == NULL;
+}
+
+enum gb_http_outcome gb_http_s3_versions_refuse(struct gb_http_conn *conn)
+{
+    return gb_http_answer_text(conn, 412, "the object has changed during the download");
+}
+
+enum gb_http_outcome gb_http_s3_versions_observe(struct gb_http_conn *conn)
+{
+    const struct gb_http_origin *origin = conn->request.origin;
+    const int status = gb_origin_head(origin->follower)->cache.status;
+    const struct gb_http_text version = gb_origin_facts(origin->follower).variant;
+    const bool has_version = (status == 200 || status == 206) && version.len > 0;
+    if (!applies(conn) || origin->base_len > GOBLIN_KEY_MAX ||
+        !(has_version || status == 404 || status == 412)) {
+        return GB_HTTP_PENDING;
+    }
+    const struct gb_origin_grant_end end = {.key = {conn->request.key, origin->base_len},
+                                            .unless_current = has_version ? version.at : NULL};
+    (void)gb_origin_grant_end(conn->http->loop, &end);
+    return has_version && gb_http_s3_versions_would_mix(conn, version)
+               ? gb_http_s3_versions_refuse(conn)
+               : GB_HTTP_PENDING;
+}
