@@ -49,7 +49,9 @@ struct gb_http_s3_read {
     enum grant_source source;
     size_t old_copies_tried;
     unsigned fetches;
-    struct gb_origin_variant reader; /* empty without --s3-ttl */
+    struct gb_origin_variant reader;   /* empty without --s3-ttl */
+    char if_match[GB_HTTP_ETAG_BYTES]; /* the conditions, if they came without quotes */
+    char if_none_match[GB_HTTP_ETAG_BYTES];
 };
 
 /* The session calls the step again at once, unless the request is suspended. */
@@ -682,6 +684,8 @@ enum gb_http_outcome gb_http_s3_read_begin(struct gb_http_conn *conn)
         return gb_http_answer_fault(conn, rc);
     }
     read->conn = conn;
+    gb_http_s3_rules_quote(&conn->request.fields.conditions.if_match, read->if_match);
+    gb_http_s3_rules_quote(&conn->request.fields.conditions.if_none_match, read->if_none_match);
     if (gb_origin_options(conn->http->origin)->s3_ttl_ms > 0 &&
         !gb_http_s3_rules_reader(origin->headers.lines, gb_http_s3_query(conn->request.s3),
                                  &read->reader)) {

@@ -1,6 +1,8 @@
 /* Which S3 requests the cache serves: see http_s3_rules.h. */
 #include "server/http/proxy/http_s3_rules.h"
 
+#include <stdio.h>
+
 #include "server/origin/origin_s3.h"
 #include "server/s3/s3_auth.h"
 
@@ -32,10 +34,22 @@ static bool is_familiar(struct gb_http_text name)
            gb_http_s3_rules_omit(name) || gb_s3_auth_replaces(name);
 }
 
-/* S3 also accepts entity tags without quotes. */
-static bool is_unquoted(struct gb_http_text tags)
+static bool is_bare_tag(struct gb_http_text tags)
 {
-    return tags.len > 0 && tags.at[0] != '"';
+    return tags.len <= GB_ORIGIN_HEAD_ETAG_MAX && gb_http_text_is_token(tags) && tags.at[0] != '*';
+}
+
+static bool is_plain_condition(struct gb_http_text tags)
+{
+    return tags.len == 0 || tags.at[0] == '"' || is_bare_tag(tags);
+}
+
+void gb_http_s3_rules_quote(struct gb_http_text *tags, char buffer[GB_HTTP_ETAG_BYTES])
+{
+    if (tags->len > 0 && is_bare_tag(*tags)) {
+        (void)snprintf(buffer, GB_HTTP_ETAG_BYTES, "\"%.*s\"", (int)tags->len, tags->at);
+        *tags = gb_http_text_of(buffer);
+    }
 }
 
 static bool has_parameter(struct gb_http_text query, struct gb_http_text wanted)
@@ -102,8 +116,9 @@ bool gb_http_s3_rules_are_met(const struct gb_http_conn *conn, const struct gb_s
     return (request->method == GB_HTTP_GET || request->method == GB_HTTP_HEAD) &&
            has_plain_range(request) && !gb_http_has_body(conn) &&
            target->path.len > gb_s3_target_bucket_len(target->path) + 1 &&
-           !is_unquoted(request->fields.conditions.if_match) &&
-           !is_unquoted(request->fields.conditions.if_none_match) && is_plain_query(target->query);
+           is_plain_condition(request->fields.conditions.if_match) &&
+           is_plain_condition(request->fields.conditions.if_none_match) &&
+           is_plain_query(target->query);
 }
 
 bool gb_http_s3_rules_reader(struct gb_http_text lines, struct gb_http_text query,

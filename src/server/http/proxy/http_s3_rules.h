@@ -18,6 +18,10 @@ struct gb_http_text gb_http_s3_rules_query(struct gb_http_text query);
 /* Whether such a request's header is left out, because it could change the bytes of the body. */
 bool gb_http_s3_rules_omit(struct gb_http_text name);
 
+/* S3 accepts an entity tag without quotes, and the first Java SDK sends them so. If *tags is one,
+ * points it at a copy in `buffer` that has them. */
+void gb_http_s3_rules_quote(struct gb_http_text *tags, char buffer[GB_HTTP_ETAG_BYTES]);
+
 /* A digest of all that the origin's decision and its headers may depend on: the access key and the
  * other headers in `lines` that a policy can test, and the query. False: out of memory. */
 bool gb_http_s3_rules_reader(struct gb_http_text lines, struct gb_http_text query,

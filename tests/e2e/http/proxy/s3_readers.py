@@ -177,6 +177,13 @@ class Common:
         self.assertEqual(self.request("ann", mode).getheader("x-amz-checksum-crc32"), "AAAA")
         self.assertIsNone(self.part("ann", 0, **mode).getheader("x-amz-checksum-crc32"))
 
+    def test_conditions_without_quotes_are_served_from_the_copy(self):
+        self.warm()
+        self.bucket.sent, tag = 0, etag_of(blob(1)).strip('"')
+        self.assertEqual([self.part("ann", 0, **{name: value}).status for name, value in
+                          (("If-Match", tag), ("If-Match", "other"), ("If-None-Match", tag))], [206, 412, 304])
+        self.assertEqual(self.bucket.sent, 0)
+
     def test_small_and_empty_objects(self):
         for data in b"", b"x", b"hello":
             self.key += "/next"
@@ -266,7 +273,7 @@ class WithTtl(Common, Readers):
             self.assertTrue(b"".join(self.part("ann", at * MIB).body for at in range(3)) == blob(2))
 
     def test_a_read_that_passes_through_also_ends_the_time(self):
-        for seed, fields in (2, {"If-Match": "unquoted"}), (3, {}):
+        for seed, fields in (2, {"If-Match": '"other"'}), (3, {}):
             self.warm()
             self.bucket.versions.append(blob(seed))
             self.request("ann", fields, query="?response-content-type=x")
