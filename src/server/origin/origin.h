@@ -112,8 +112,8 @@ struct gb_origin_page {
 /* Whether paging has been stopped for this key, which lasts ten minutes. */
 bool gb_origin_is_unpaged(struct gb_origin *origin, struct goblin_slice base, int64_t now_ms);
 void gb_origin_stop_paging(struct gb_origin *origin, struct goblin_slice base, int64_t now_ms);
-/* A page did not match the record with this id. The third such record stops paging. */
-void gb_origin_doubt_pages(struct gb_origin *origin, struct goblin_slice base, uint64_t id,
+/* A page did not match the record with this store version. The third record stops paging. */
+void gb_origin_doubt_pages(struct gb_origin *origin, struct goblin_slice base, uint64_t version,
                            int64_t now_ms);
 
 /* A number that grows with every purge of the key, and with purges of some other keys. */
@@ -165,6 +165,10 @@ enum gb_origin_state {
  * has to wait (origin_queue.h), as may a probe. */
 int gb_origin_follow(struct gb_origin *origin, struct gb_loop *loop,
                      const struct gb_origin_ask *ask, struct gb_origin_follower **out);
+/* Follows the fill of `base` that is streaming its response to `key`. NULL: there is none. */
+struct gb_origin_follower *gb_origin_follow_writer(struct gb_origin *origin, struct gb_loop *loop,
+                                                   struct goblin_slice base,
+                                                   struct goblin_slice key);
 /* Follows the fill that is storing the same representation as `own`, whose response has arrived and
  * yielded to it. NULL: there is none any more. The new follower has the same `wake`. */
 struct gb_origin_follower *gb_origin_follow_rival(const struct gb_origin_follower *own);

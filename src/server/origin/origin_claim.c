@@ -5,11 +5,16 @@
 
 #include "server/origin/origin_internal.h"
 
+static bool is_streaming_locked(const struct gb_origin_fill *fill, struct goblin_slice key)
+{
+    return fill->entry.claim >= GB_ORIGIN_CLAIM_STREAM && fill->object.key_len == key.len &&
+           memcmp(fill->object.key, key.data, key.len) == 0;
+}
+
 static bool is_rival_locked(const struct gb_origin_fill *fill, const struct gb_origin_fill *other)
 {
-    return other != fill && other->entry.claim >= GB_ORIGIN_CLAIM_STREAM &&
-           other->object.key_len == fill->object.key_len &&
-           memcmp(other->object.key, fill->object.key, fill->object.key_len) == 0;
+    return other != fill && is_streaming_locked(other, (struct goblin_slice){fill->object.key,
+                                                                             fill->object.key_len});
 }
 
 static bool differs(const struct gb_origin_fill *fill, const struct gb_origin_head *b)
@@ -52,15 +57,43 @@ bool gb_origin_claim_take(struct gb_origin_fill *fill, enum gb_origin_claim want
     return granted;
 }
 
+static struct gb_origin_fill *find_writer_locked(struct gb_origin *origin, struct goblin_slice base,
+                                                 struct goblin_slice key)
+{
+    struct gb_origin_fill *fill = *gb_origin_bucket(origin, base);
+    while (fill != NULL && (!is_streaming_locked(fill, key) || gb_origin_is_doomed(fill))) {
+        fill = fill->entry.chain;
+    }
+    return fill;
+}
+
+static struct gb_origin_follower *join_locked(struct gb_origin_fill *fill, struct gb_loop *loop)
+{
+    struct gb_origin_follower *follower = gb_origin_follower_create(fill, loop);
+    if (follower != NULL) {
+        gb_origin_ref(fill);
+    }
+    return follower;
+}
+
+struct gb_origin_follower *gb_origin_follow_writer(struct gb_origin *origin, struct gb_loop *loop,
+                                                   struct goblin_slice base,
+                                                   struct goblin_slice key)
+{
+    (void)pthread_mutex_lock(&origin->lock);
+    struct gb_origin_fill *fill = find_writer_locked(origin, base, key);
+    struct gb_origin_follower *follower = fill != NULL ? join_locked(fill, loop) : NULL;
+    (void)pthread_mutex_unlock(&origin->lock);
+    return follower;
+}
+
 struct gb_origin_follower *gb_origin_follow_rival(const struct gb_origin_follower *own)
 {
     const struct gb_origin_fill *fill = own->fill;
+    const struct goblin_slice key = {fill->object.key, fill->object.key_len};
     struct gb_origin_follower *follower = NULL;
     (void)pthread_mutex_lock(&fill->origin->lock);
-    struct gb_origin_fill *rival = *gb_origin_bucket(fill->origin, fill->request.base);
-    while (rival != NULL && (!is_rival_locked(fill, rival) || gb_origin_is_doomed(rival))) {
-        rival = rival->entry.chain;
-    }
+    struct gb_origin_fill *rival = find_writer_locked(fill->origin, fill->request.base, key);
     if (rival != NULL) {
         const struct gb_http_text variant = {rival->response.variant.bytes,
                                              rival->response.variant.len};
@@ -68,14 +101,13 @@ struct gb_origin_follower *gb_origin_follow_rival(const struct gb_origin_followe
                                              .request = fill->request.lines};
         if (gb_origin_match(&fill->origin->options, &whole, &fill->head) ==
             GB_ORIGIN_ANSWER_WHOLE) {
-            follower = gb_origin_follower_create(rival, own->loop);
+            follower = join_locked(rival, own->loop);
         }
     }
+    (void)pthread_mutex_unlock(&fill->origin->lock);
     if (follower != NULL) {
-        gb_origin_ref(rival);
         gb_origin_set_wake(follower, own->wake, own->arg);
     }
-    (void)pthread_mutex_unlock(&fill->origin->lock);
     return follower;
 }
 

@@ -139,8 +139,8 @@ struct writing {
     struct gb_loop *loop;
     struct gb_origin_grant_update update; /* without its grant, marker and reader */
     char id[GB_ORIGIN_KEPT_ID_BYTES];
-    uint64_t displaced; /* the id that the marker has dropped; 0: none */
-    uint64_t marker_version;
+    uint64_t displaced;      /* the id that the marker has dropped; 0: none */
+    uint64_t marker_version; /* as it was read, and then as it was edited */
     struct gb_edit edit;
     struct gb_change change;
     unsigned char marker[GB_ORIGIN_KEPT_VARIANTS * GB_ORIGIN_KEPT_ID_BYTES + 64];
@@ -205,6 +205,13 @@ static enum gb_edit_answer edit_marker(struct gb_edit *edit, const struct goblin
     gb_origin_grant_read_marker(&marker, info, meta);
     if (is_listed(&marker, writing->id, writing->update.is_current, now_ms)) {
         return GB_EDIT_LEAVE;
+    }
+    if (writing->update.is_current && marker.version != 0 &&
+        marker.version != writing->marker_version &&
+        find_id(&marker, writing->id) + 1 != marker.count) {
+        /* Another answer has come meanwhile, and either may be the newer. Neither is remembered. */
+        writing->update.is_current = false;
+        writing->grant_len = 0;
     }
     list_id(writing, &marker);
     gb_http_meta_begin(&writer, writing->marker, sizeof(writing->marker));
@@ -314,7 +321,7 @@ int gb_origin_grant_store(struct gb_origin *origin, struct gb_loop *loop,
     writing->loop = loop;
     writing->update = *update;
     writing->update.key.data = memcpy(writing->key, update->key.data, update->key.len);
-    writing->marker_version = listed ? update->marker->version : 0;
+    writing->marker_version = update->marker->version;
     memcpy(writing->id, id, sizeof(writing->id));
     encode_grant(writing, update);
     if (!listed) {

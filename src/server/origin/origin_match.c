@@ -74,6 +74,12 @@ static bool is_listed(struct gb_http_text list, struct gb_http_text name)
     return false;
 }
 
+bool gb_origin_match_varies_by(struct gb_http_text lines, struct gb_http_text name)
+{
+    char buffer[GB_ORIGIN_VARY_MAX];
+    return is_listed(join(lines, GB_HTTP_TEXT("Vary"), buffer, sizeof(buffer)), name);
+}
+
 /* The response may depend only on headers that select the stored variant, and the request must
  * have that variant's values. */
 static bool has_same_variant(const struct gb_origin_part *part, struct gb_http_text response)
@@ -104,9 +110,10 @@ static bool is_same_representation(const struct gb_origin_options *options,
 {
     const struct gb_origin_representation *old = &part->of;
     const struct gb_origin_representation new = gb_origin_match_head(response, old->variant);
+    bool is_measurable = old->size != GB_ORIGIN_HEAD_LENGTH_UNKNOWN ||
+                         (part->end == 0 && gb_origin_match_encoding(old->lines).len == 0);
     if (old->etag.len == 0 || old->etag.at[0] != '"' || !gb_http_text_equal(old->etag, new.etag) ||
-        old->size == GB_ORIGIN_HEAD_LENGTH_UNKNOWN || old->size != new.size ||
-        !has_same_encoding(old->lines, new.lines)) {
+        !is_measurable || old->size != new.size || !has_same_encoding(old->lines, new.lines)) {
         return false;
     }
     bool dates_differ = old->modified_s != GB_CACHE_CONTROL_ABSENT &&

@@ -36,7 +36,7 @@ struct gb_origin_representation gb_origin_match_head(const struct gb_origin_head
 struct gb_origin_part {
     struct gb_origin_representation of;
     uint64_t first;
-    uint64_t end;
+    uint64_t end; /* 0: the whole, whose size may then be unknown unless it is encoded */
     struct gb_http_text request; /* its headers */
 };
 
@@ -58,5 +58,7 @@ enum gb_origin_answer gb_origin_match_status(int status);
 
 /* The Content-Encoding among these headers; empty for none and for "identity". */
 struct gb_http_text gb_origin_match_encoding(struct gb_http_text lines);
+
+bool gb_origin_match_varies_by(struct gb_http_text lines, struct gb_http_text name);
 
 #endif

@@ -13,17 +13,17 @@
 
 /* ---- what is known of the origin and the store ---------------------------------------------- */
 
-/* Returns how many doubts the key has now. A record's `id` counts only once; 0 always counts. */
+/* Returns how many doubts the key has now. A record's `version` counts once; 0 always counts. */
 static unsigned add_doubts(struct gb_origin *origin, struct goblin_slice base, int64_t now_ms,
-                           unsigned more, uint64_t id)
+                           unsigned more, uint64_t version)
 {
     uint64_t hash = gb_origin_hash(base);
     struct gb_origin_paging_note *note = &origin->unpaged[hash % GB_ORIGIN_BUCKETS];
     (void)pthread_mutex_lock(&origin->lock);
     unsigned doubts = note->hash == hash && now_ms < note->until_ms ? note->doubts : 0;
-    if (more > 0 && (doubts == 0 || id == 0 || id != note->doubted_id)) {
+    if (more > 0 && (doubts == 0 || version == 0 || version != note->doubted_version)) {
         doubts += more;
-        *note = (struct gb_origin_paging_note){hash, now_ms + UNPAGED_MS, doubts, id};
+        *note = (struct gb_origin_paging_note){hash, now_ms + UNPAGED_MS, doubts, version};
     }
     (void)pthread_mutex_unlock(&origin->lock);
     return doubts;
@@ -39,10 +39,10 @@ void gb_origin_stop_paging(struct gb_origin *origin, struct goblin_slice base, i
     (void)add_doubts(origin, base, now_ms, DOUBTS_MAX, 0);
 }
 
-void gb_origin_doubt_pages(struct gb_origin *origin, struct goblin_slice base, uint64_t id,
+void gb_origin_doubt_pages(struct gb_origin *origin, struct goblin_slice base, uint64_t version,
                            int64_t now_ms)
 {
-    (void)add_doubts(origin, base, now_ms, 1, id);
+    (void)add_doubts(origin, base, now_ms, 1, version);
 }
 
 void gb_origin_paging_note_unstored(struct gb_origin_fill *fill)

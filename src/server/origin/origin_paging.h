@@ -20,7 +20,7 @@ struct gb_origin_paging_note {
     uint64_t hash;
     int64_t until_ms;
     unsigned doubts;
-    uint64_t doubted_id; /* the latest record, which counts only once */
+    uint64_t doubted_version; /* the latest record, which counts only once */
 };
 
 enum gb_origin_place {

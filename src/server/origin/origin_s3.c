@@ -27,6 +27,7 @@ void gb_origin_s3_adjust(const struct gb_origin_options *options, struct gb_orig
     cache->control.stale_if_error_s = GB_ORIGIN_COPY_KEEP_S; /* only keeps it: see the line above */
     cache->control.no_store = given.no_store || (cache->status != 200 && cache->status != 206);
     head->varies = head->gateway = true;
+    head->sets_cookie = false; /* readers share only the body */
 }
 
 void gb_origin_s3_limit(const struct gb_origin_options *options, struct gb_cache_response *cache)

@@ -206,7 +206,7 @@ int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_ask *ask,
     origin->ticket.arg = conn;
     ask->page.ticket = &origin->ticket;
     ask->path = origin->path;
-    ask->lines = origin->headers.lines;
+    ask->lines = gb_http_pages_lines(conn);
     ask->extra = origin->headers.extra;
     rc = conn->request.s3 != NULL ? gb_http_s3_sign(conn, ask) : GOBLIN_OK;
     rc = rc < 0 ? rc : gb_origin_follow(conn->http->origin, conn->http->loop, ask, out);
@@ -296,7 +296,7 @@ enum gb_http_outcome gb_http_origin_refuse(struct gb_http_conn *conn, int fault)
 void gb_http_origin_keep_cookies(struct gb_http_origin *origin)
 {
     const struct gb_origin_head *head = gb_origin_head(origin->follower);
-    if (head->sets_cookie) {
+    if (gb_origin_head_find(head->lines, GB_HTTP_TEXT("Set-Cookie")).at != NULL) {
         free(origin->stored.cookies);
         origin->stored.cookies = strndup(head->lines.at, head->lines.len);
     }

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/bits.h"
 #include "server/http/proxy/http_origin.h"
@@ -52,6 +53,7 @@ struct gb_http_pages {
     unsigned whole_answers;
     struct precheck precheck;
     struct gb_http_rest rest;
+    char *lines; /* owned: see gb_http_pages_lines; NULL: the request's own */
     char key[GB_ORIGIN_PAGE_KEY_MAX];
 };
 
@@ -277,7 +279,7 @@ static enum source discard_record(struct gb_http_pages *pages)
         .done = purged,
         .arg = pages,
     };
-    gb_origin_doubt_pages(conn->http->origin, base, pages->record.id, loop->now_ms);
+    gb_origin_doubt_pages(conn->http->origin, base, purge.version, loop->now_ms);
     return gb_origin_purge(conn->http->origin, loop, &purge) == GB_PENDING ? SOURCE_PURGE
                                                                            : SOURCE_CHANGED;
 }
@@ -453,7 +455,8 @@ static void begin_precheck(struct gb_http_pages *pages)
     }
 }
 
-/* True: the response may begin. A passing error is left to the retries of its page. */
+/* True: the response may begin. If the origin has just sent the current page, a passing error is
+ * left to the retries of its own page. */
 static bool await_precheck(struct gb_http_pages *pages)
 {
     struct gb_origin_follower *follower = pages->precheck.follower;
@@ -466,13 +469,44 @@ static bool await_precheck(struct gb_http_pages *pages)
     }
     const enum gb_origin_answer answer =
         state == GB_ORIGIN_FAILED ? gb_origin_page_answer(follower) : GB_ORIGIN_ANSWER_PART;
-    bool is_refused = answer == GB_ORIGIN_ANSWER_REFUSAL && gb_origin_is_first(follower);
+    bool fails = answer == GB_ORIGIN_ANSWER_REFUSAL
+                     ? gb_origin_is_first(follower)
+                     : answer == GB_ORIGIN_ANSWER_ERROR &&
+                           pages->conn->request.origin->status.forward == NULL;
     end_precheck(pages);
-    if (answer == GB_ORIGIN_ANSWER_OTHER_VERSION || is_refused) {
-        pages->source = is_refused ? SOURCE_FAILED : discard_record(pages);
+    if (answer == GB_ORIGIN_ANSWER_OTHER_VERSION || fails) {
+        pages->source = fails ? SOURCE_FAILED : discard_record(pages);
         return false;
     }
     return true;
+}
+
+/* nginx compresses without a Vary by default. A plain record then serves clients that accept gzip
+ * too, and their fetches must not bring compressed bytes. */
+struct gb_http_text gb_http_pages_lines(struct gb_http_conn *conn)
+{
+    struct gb_http_pages *pages = conn->request.origin->pages;
+    const struct gb_http_object *object = &conn->request.look.object;
+    const struct gb_http_text lines = conn->request.origin->headers.lines;
+    const struct gb_http_text header = GB_HTTP_TEXT("Accept-Encoding");
+    struct gb_origin_kept record;
+    if (pages == NULL || gb_origin_head_find(lines, header).at == NULL) {
+        return lines;
+    }
+    gb_origin_kept_read(&record, object->meta, object->info.meta_len, 0);
+    if (pages->lines == NULL && gb_origin_match_encoding(record.lines).len == 0 &&
+        !gb_origin_match_varies_by(record.lines, header)) {
+        pages->lines = strndup(lines.at, lines.len);
+        struct gb_http_text name;
+        struct gb_http_text value;
+        for (struct gb_http_text rest = gb_http_text_of(pages->lines);
+             gb_origin_head_next(&rest, &name, &value);) {
+            if (gb_http_text_same_name(name, header)) {
+                pages->lines[name.at - pages->lines] = ' '; /* such a line is skipped */
+            }
+        }
+    }
+    return pages->lines != NULL ? gb_http_text_of(pages->lines) : lines;
 }
 
 static enum gb_http_outcome begin(struct gb_http_conn *conn)
@@ -547,6 +581,7 @@ void gb_http_pages_clean(struct gb_http_conn *conn)
         return;
     }
     end_precheck(pages);
+    free(pages->lines);
     conn->request.origin->pages = NULL;
     pages->conn = NULL;
     if (pages->source != SOURCE_PURGE) {

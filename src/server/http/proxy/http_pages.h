@@ -43,6 +43,9 @@ struct gb_http_text gb_http_pages_range(char text[GB_HTTP_PAGES_RANGE_MAX], uint
 void gb_http_pages_plan(struct gb_http_conn *conn, struct gb_origin_ask *ask,
                         char range[GB_HTTP_PAGES_RANGE_MAX]);
 
+/* The request's `headers.lines`, as the fetches for the record that is being served send them. */
+struct gb_http_text gb_http_pages_lines(struct gb_http_conn *conn);
+
 /* The step for a record in look.object, which is stored under the request's key. */
 enum gb_http_outcome gb_http_pages_serve(struct gb_http_conn *conn);
 

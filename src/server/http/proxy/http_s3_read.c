@@ -258,19 +258,37 @@ static enum gb_http_outcome start(struct gb_http_s3_read *read)
     return enter(read, PHASE_MARKER);
 }
 
+static void wake(void *conn)
+{
+    gb_http_resume(conn);
+}
+
+/* Follows the fill that is streaming this copy to the store, whatever its request named. */
+static struct gb_origin_follower *follow_writer(struct gb_http_conn *conn, const char *id)
+{
+    const struct goblin_slice base = base_key(conn);
+    conn->request.key_len = gb_origin_variant_key(conn->request.key, base.len, id);
+    struct gb_origin_follower *follower =
+        gb_origin_follow_writer(conn->http->origin, conn->http->loop, base,
+                                (struct goblin_slice){conn->request.key, conn->request.key_len});
+    if (follower != NULL) {
+        gb_origin_set_wake(follower, wake, conn);
+    }
+    return follower;
+}
+
 static bool may_have_copy(const struct gb_http_s3_read *read)
 {
-    const struct gb_origin_marker *marker = &read->marker;
-    const struct goblin_slice base = base_key(read->conn);
-    unsigned char key[GOBLIN_KEY_MAX + GB_ORIGIN_KEY_MORE];
+    struct gb_http_conn *conn = read->conn;
     struct goblin_info info;
-    if (marker->count != 1) {
-        return marker->count > 1;
+    if (read->marker.count != 1) {
+        return read->marker.count > 1;
     }
-    memcpy(key, base.data, base.len);
-    size_t len = gb_origin_variant_key(key, base.len, marker->ids[0]);
-    return gb_backend_stat(read->conn->http->loop, (struct goblin_slice){key, len}, &info) ==
-           GOBLIN_OK;
+    struct gb_origin_follower *writer = follow_writer(conn, read->marker.ids[0]);
+    const bool is_being_stored = writer != NULL;
+    gb_origin_leave(writer);
+    const struct goblin_slice key = {conn->request.key, conn->request.key_len};
+    return is_being_stored || gb_backend_stat(conn->http->loop, key, &info) == GOBLIN_OK;
 }
 
 static bool is_suffix(struct gb_http_text range)
@@ -439,32 +457,46 @@ static bool is_copy(const struct gb_http_s3_read *read)
                                read->grant.kept.variant));
 }
 
+static bool lacks_pages(const struct gb_http_conn *conn)
+{
+    const struct gb_origin_record *record = &conn->request.look.object.record;
+    struct gb_http_ranges ranges;
+    if (gb_http_range_resolve(conn->request.fields.range, record->size, &ranges) !=
+        GB_HTTP_RANGE_PART) {
+        ranges.at[0] = (struct gb_http_range){0, record->size};
+    }
+    return record->id != 0 &&
+           !gb_http_pages_are_stored(conn->http->loop, record, ranges.at[0].first,
+                                     ranges.at[0].first + ranges.at[0].len);
+}
+
 /* The ranges that follow a HEAD would meet the origin's version in any missing page. So a stored
  * grant answers it only if no page is missing. */
 static enum gb_http_outcome answer_head_if_complete(struct gb_http_s3_read *read, bool found)
 {
     struct gb_http_conn *conn = read->conn;
-    const struct gb_origin_record *record = &conn->request.look.object.record;
-    if (found &&
-        (record->id == 0 || gb_http_pages_are_stored(conn->http->loop, record, 0, record->size))) {
+    if (found && !lacks_pages(conn)) {
         return answer_without_copy(read);
     }
     return gb_http_origin_forget(conn) ? ask(read, PHASE_HEAD) : GB_HTTP_PENDING;
 }
 
-/* A copy of release 0.3 is found by trying all that the marker lists. */
+/* Release 0.3 kept a copy for each reader. All that its marker lists are tried twice: first for one
+ * that has all the wanted bytes, then for any. */
 static enum gb_http_outcome find_copy(struct gb_http_s3_read *read)
 {
     struct gb_http_conn *conn = read->conn;
     const struct gb_http_object *object = &conn->request.look.object;
-    const char *id = read->old_copies_tried == 0 ? read->grant.kept.variant.at
-                                                 : read->marker.ids[read->old_copies_tried - 1];
+    const size_t tried = read->old_copies_tried;
+    const size_t old_copies = read->marker.has_old_ids ? read->marker.count : 0;
+    const char *id = tried == 0 ? read->grant.kept.variant.at
+                                : read->marker.ids[(tried - 1) % read->marker.count];
     conn->request.key_len = gb_origin_variant_key(conn->request.key, base_key(conn).len, id);
     if (!gb_http_look(conn, gb_http_wants_body(conn))) {
         return suspend(conn);
     }
-    const bool found = is_copy(read);
-    if (!found && read->marker.has_old_ids && read->old_copies_tried < read->marker.count) {
+    const bool found = is_copy(read) && !(tried > 0 && tried <= old_copies && lacks_pages(conn));
+    if (!found && tried < 2 * old_copies) {
         read->old_copies_tried += gb_http_origin_forget(conn);
         return GB_HTTP_PENDING;
     }
@@ -593,7 +625,11 @@ static enum gb_http_outcome fetch(struct gb_http_s3_read *read)
         return gb_http_origin_forward(conn);
     }
     origin->status.forward = "uri-miss";
-    int rc = begin_fetch(read);
+    if (read->source != GRANT_NONE && read->fetches == 0) {
+        origin->follower = follow_writer(conn, read->grant.kept.variant.at);
+        read->fetches += origin->follower != NULL;
+    }
+    int rc = origin->follower != NULL ? GOBLIN_OK : begin_fetch(read);
     if (rc == -EAGAIN) { /* the copy may be there when its turn has come */
         read->phase = read->source == GRANT_NONE ? PHASE_START : PHASE_COPY;
         return suspend(conn);

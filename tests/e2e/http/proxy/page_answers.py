@@ -63,6 +63,12 @@ class Representations(Paged):
             self.ask(self.path + str(number), *before)
             self.assertTrue(self.ask(self.path + str(number)).body == whole, before)
 
+    def test_a_plain_record_serves_gzip_clients_of_an_origin_that_omits_vary(self):
+        self.read(0, 9)
+        self.intercept = lambda o, _: "gzip" in (o.headers["Accept-Encoding"] or "") and not o.head(
+            200, 0, 'ETag: W/"1"', "Content-Encoding: gzip")
+        self.assertTrue(self.ask(self.path, {"Accept-Encoding": "gzip"}).body == content(1, 0, self.size))
+
     def test_a_file_that_is_stored_compressed_is_paged(self):
         self.lines.append("Content-Encoding: gzip")
         for expected in [0, 1, 2], []:
@@ -75,7 +81,12 @@ class Answers(Paged):
         super().setUp()
         self.size = 6 * MIB
         self.read(0, 9)
+        self.stored_page(0)
         self.fetched()
+
+    def stored_page(self, page):
+        fields = {"Range": f"bytes={page * MIB}-{page * MIB}", "Cache-Control": "only-if-cached"}
+        self.until(lambda: self.ask(self.path, fields).status == 206)
 
     def assert_first_page_is_kept(self):
         self.assertEqual(self.read(0, 9).getheader("Cache-Status"), "goblin; hit")
@@ -87,8 +98,7 @@ class Answers(Paged):
     def test_a_page_is_taken_out_of_a_200(self):
         self.intercept = lambda o, _: self.send_whole(o)
         self.read(3 * MIB + 5, 100)
-        self.until(lambda: self.ask(self.path, {"Range": f"bytes={3 * MIB}-{3 * MIB}",
-                                                "Cache-Control": "only-if-cached"}).status == 206)
+        self.stored_page(3)
         self.read(3 * MIB, MIB)
         self.assertEqual(self.fetched(), [3])
         self.assert_first_page_is_kept()
@@ -108,7 +118,13 @@ class Answers(Paged):
             response = self.ask(self.path, {"Range": f"bytes={MIB}-{MIB + 9}"})
             self.assertEqual((response.status, response.getheader("Retry-After"), response.body),
                              (status, "7", b"the reason"))
+            self.assertEqual(self.ask(self.path).status, status)
             self.assert_first_page_is_kept()
+
+    def test_an_origin_that_refuses_every_if_match_is_soon_not_paged(self):
+        self.size = 3 * MIB
+        self.intercept = lambda o, _: o.headers["If-Match"] and not o.head(412, 0)
+        self.until(lambda: self.read(0, 2 * MIB, "/small").getheader("Cache-Status") == "goblin; hit")
 
     def test_a_refused_client_gets_its_refusal_and_no_cut_download(self):
         self.intercept = lambda o, _: not o.head(403, 0)

@@ -184,6 +184,30 @@ class Common:
                           (("If-Match", tag), ("If-Match", "other"), ("If-None-Match", tag))], [206, 412, 304])
         self.assertEqual(self.bucket.sent, 0)
 
+    def test_a_named_version_and_the_current_one_share_a_running_fetch(self):
+        self.bucket.pause_s = 0.3
+        with ThreadPoolExecutor(1) as pool:
+            running = pool.submit(self.request, "ann")
+            self.until(lambda: self.bucket.sent > MIB)
+            self.assertTrue(self.request("bob", {"Range": "bytes=0-"}, query="?versionId=0").body == blob(1))
+            self.assertTrue(running.result().body == blob(1))
+        self.assertEqual(self.bucket.sent, 3 * MIB)
+
+    def test_a_delete_marker_leaves_the_copies_of_older_versions(self):
+        self.bucket.versions.append(None)
+        self.warm(query="?versionId=0")
+        self.assertEqual(self.request("ann", method="HEAD").status, 404)
+        self.assertTrue(self.request("ann", query="?versionId=0").body == blob(1))
+        self.assertEqual(self.bucket.sent, 3 * MIB)
+
+    def test_a_balancers_cookie_reaches_only_its_reader(self):
+        self.bucket.lines = ["Set-Cookie: server=1"]
+        self.assertEqual(self.request("ann").getheader("Set-Cookie"), "server=1")
+        self.warm()
+        self.bucket.lines = []
+        self.assertIsNone(self.request("bob").getheader("Set-Cookie"))
+        self.assertEqual(self.bucket.sent, 3 * MIB)
+
     def test_small_and_empty_objects(self):
         for data in b"", b"x", b"hello":
             self.key += "/next"
@@ -284,6 +308,16 @@ class WithTtl(Common, Readers):
         self.part("ann", 0)
         self.request("bob", method="PUT", body=blob(2))
         self.assertTrue(self.part("ann", MIB).body == blob(2)[MIB:2 * MIB])
+
+    def test_a_late_answer_does_not_bring_the_old_version_back(self):
+        def overtake(o):
+            self.script(self.bucket.answer)
+            self.bucket.versions.append(blob(2))
+            self.request("ann")
+            o.head(200, 3 * MIB, f"ETag: {etag_of(blob(1))}")
+        self.script(overtake)
+        self.request("ann", method="HEAD")
+        self.assertEqual(self.request("ann", method="HEAD").getheader("ETag"), etag_of(blob(2)))
 
     def test_an_answer_that_a_write_has_overtaken_is_not_remembered(self):
         self.warm()
