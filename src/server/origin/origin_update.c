@@ -342,11 +342,16 @@ static bool is_strong(struct gb_http_text etag)
     return etag.len > 0 && etag.at[0] == '"';
 }
 
-/* Some origins send 304 when the date matches, even if the ETag does not. */
+/* Some origins send 304 when the date matches, even if the ETag does not. A record with a new date
+ * would accept pages of that date in addition to its old ones. */
 static bool is_of_another_version(const struct gb_origin_fill *fill)
 {
-    return is_strong(fill->request.old.etag) && is_strong(fill->head.etag) &&
-           !gb_http_text_equal(fill->request.old.etag, fill->head.etag);
+    const struct gb_origin_kept *old = &fill->request.old;
+    const int64_t modified_s = fill->head.cache.modified_s;
+    return (is_strong(old->etag) && is_strong(fill->head.etag) &&
+            !gb_http_text_equal(old->etag, fill->head.etag)) ||
+           (old->record.id != 0 && old->modified_ms >= 0 && modified_s != GB_CACHE_CONTROL_ABSENT &&
+            modified_s != old->modified_ms / 1000);
 }
 
 /* False: as the 304 has updated it, the answer may not be stored. */

@@ -170,7 +170,7 @@ struct gb_http_hooks {
     enum gb_http_outcome (*answer_s3_error)(struct gb_http_conn *conn, int status, const char *code,
                                             const char *message);
 
-    /* These are documented in proxy/http_origin.h and proxy/http_pages.h. */
+    /* These are documented in the headers of the proxy layer. */
     void (*add_cache_status)(struct gb_http_conn *conn, struct gb_http_response *response);
     bool (*add_origin_headers)(struct gb_http_conn *conn, struct gb_http_response *response,
                                const struct gb_http_object *object, const char *type);
@@ -178,6 +178,7 @@ struct gb_http_hooks {
                            const struct gb_http_object *object);
     bool (*may_use_pages)(const struct gb_http_conn *conn);
     enum gb_http_outcome (*repeat_lookup)(struct gb_http_conn *conn);
+    bool (*fetch_rest)(struct gb_http_conn *conn);
     bool (*purge_variants)(struct gb_http_conn *conn);
 };
 

@@ -508,7 +508,8 @@ bool gb_http_body_produce(struct gb_http_conn *conn)
 {
     const struct gb_http_body *body = &conn->request.body;
     bool complete = gb_http_body_send(conn);
-    if (!complete && body->count == 0 && body->fault != 0) {
+    if (!complete && body->count == 0 && body->fault != 0 &&
+        (conn->request.origin == NULL || !conn->http->hooks->fetch_rest(conn))) {
         gb_http_cut(conn, body->fault == -ESTALE ? GB_CONN_END_changed : GB_CONN_END_broken);
     }
     return complete;

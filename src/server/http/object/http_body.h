@@ -18,7 +18,8 @@ void gb_http_body_done(void *arg, int result, const struct goblin_info *info);
 void gb_http_body_use_hot_copy(struct gb_http_conn *conn);
 /* Writes what has been read and the socket takes. True: that was all. */
 bool gb_http_body_send(struct gb_http_conn *conn);
-/* The same as a gb_http_producer_fn, which closes the connection if a read fails. */
+/* The same as a gb_http_producer_fn, which after a failed read turns to the origin or closes the
+ * connection. */
 bool gb_http_body_produce(struct gb_http_conn *conn);
 void gb_http_body_clean(struct gb_http_conn *conn);
 /* Forgets what was read, to begin anew. */

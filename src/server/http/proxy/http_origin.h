@@ -8,7 +8,7 @@
  *     http_origin_fields.c   the origin's fields in an answer
  *     http_origin_apart.c    reading a head that lies apart from its object
  *     http_pages.c           objects that are cached in pages
- *     http_rest.c            finishing such a response when its pages fail to match
+ *     http_rest.c            finishing a response whose pages or stored body fail
  *     http_s3.c              signatures, with --s3
  *     http_s3_rules.c        which of its requests are cached
  *     http_s3_read.c         those requests, in place of http_origin.c
@@ -22,6 +22,7 @@
 #include "proto/cache/origin_client.h"
 #include "server/http/object/http_object.h"
 #include "server/http/proxy/http_pages.h"
+#include "server/http/proxy/http_rest.h"
 #include "server/http/proxy/http_s3.h"
 #include "server/http/proxy/http_s3_read.h"
 #include "server/origin/origin_keys.h"
@@ -137,6 +138,7 @@ struct gb_http_origin {
     enum gb_http_confirmation confirmation;
     struct gb_origin_ticket ticket;
     struct gb_http_relay relay;
+    struct gb_http_rest rest;
     struct gb_http_pages *pages;     /* owned; NULL: no record is being served */
     struct gb_http_s3_read *s3_read; /* owned; NULL: it is no cacheable read of S3 */
     struct gb_http_cache_status status;

@@ -34,8 +34,7 @@ static int go_to_store(struct gb_http_conn *conn)
     free(request->key);
     request->key = copy;
     request->key_len = key.len;
-    request->look.object.info.version = info.version;
-    request->look.object.info.size = info.size;
+    gb_http_object_fill(&request->look.object, &info, gb_origin_facts(origin->follower).meta);
     const struct gb_http_range rest = {origin->relay.at,
                                        gb_min(origin->relay.end, info.size) - origin->relay.at};
     origin->relay.source = GB_HTTP_RELAY_STORE;

@@ -9,7 +9,6 @@
 
 #include "base/bits.h"
 #include "server/http/proxy/http_origin.h"
-#include "server/http/proxy/http_rest.h"
 #include "server/origin/origin_grant.h"
 
 #define RETRY_PAUSE_MS     100 /* four times as long each time */
@@ -34,8 +33,9 @@ enum source {
 
 /* The fetch whose answer the response waits for before it begins. */
 struct precheck {
-    struct gb_origin_follower *follower; /* NULL: none, or it is over */
-    struct gb_deadline deadline;
+    struct gb_origin_follower *follower; /* NULL: none, or it waits in the queue */
+    struct gb_deadline deadline;         /* armed while the response waits */
+    uint64_t page;
 };
 
 /* It outlives a request that ends during SOURCE_PURGE. */
@@ -52,7 +52,6 @@ struct gb_http_pages {
     unsigned store_failures;
     unsigned whole_answers;
     struct precheck precheck;
-    struct gb_http_rest rest;
     char *lines; /* owned: see gb_http_pages_lines; NULL: the request's own */
     char key[GB_ORIGIN_PAGE_KEY_MAX];
 };
@@ -64,7 +63,18 @@ static bool contains(struct gb_http_text text, const char *part)
     return text.len > 0 && memmem(text.at, text.len, part, strlen(part)) != NULL;
 }
 
-/* A presigned URL may expire during a long download, so only its ranges are paged. */
+/* Whether all pages of the request's range are fetched at once. */
+static bool has_short_range(const struct gb_http_conn *conn)
+{
+    const struct gb_origin_options *options = gb_origin_options(conn->http->origin);
+    struct gb_http_ranges ranges;
+    return conn->request.method == GB_HTTP_GET &&
+           gb_http_range_resolve(conn->request.fields.range, INT64_MAX, &ranges) ==
+               GB_HTTP_RANGE_PART &&
+           ranges.at[0].len <= options->page_bytes * options->pages_ahead;
+}
+
+/* A presigned URL may expire during a long download, so only its short ranges are paged. */
 bool gb_http_pages_are_usable(const struct gb_http_conn *conn)
 {
     const struct gb_http_request *request = &conn->request;
@@ -73,8 +83,7 @@ bool gb_http_pages_are_usable(const struct gb_http_conn *conn)
            origin->paging != GB_HTTP_PAGING_OFF && origin->use < GB_HTTP_CACHE_UNSTORED &&
            !contains(request->fields.range, ",") &&
            (origin->client.signs == GB_ORIGIN_SIGNED_NOTHING ||
-            (origin->client.signs == GB_ORIGIN_SIGNED_METHOD && request->method == GB_HTTP_GET &&
-             request->fields.range.at != NULL));
+            (origin->client.signs == GB_ORIGIN_SIGNED_METHOD && has_short_range(conn)));
 }
 
 struct gb_http_text gb_http_pages_range(char text[GB_HTTP_PAGES_RANGE_MAX], uint64_t first,
@@ -148,7 +157,8 @@ bool gb_http_pages_are_stored(struct gb_loop *loop, const struct gb_origin_recor
 }
 
 /* A page that the store has failed to deliver twice passes it by. Errors: as gb_origin_follow. */
-static int fetch(struct gb_http_pages *pages, uint64_t page, struct gb_origin_follower **follower)
+static int fetch(struct gb_http_pages *pages, uint64_t page, enum gb_origin_need need,
+                 struct gb_origin_follower **follower)
 {
     const struct gb_http_object *object = &pages->conn->request.look.object;
     char key[GB_ORIGIN_PAGE_KEY_MAX];
@@ -163,13 +173,10 @@ static int fetch(struct gb_http_pages *pages, uint64_t page, struct gb_origin_fo
         .verbatim = true,
         .authorized = pages->conn->request.origin->client.authorized,
         .role = GB_ORIGIN_ROLE_PAGE,
-        .page = {.number = page, .need = GB_ORIGIN_NEED_LATER},
+        .page = {.number = page, .need = need},
     };
     ask.base = ask.key;
-    if (page == pages->page) {
-        ask.page.need = pages->store_failures > 0 ? GB_ORIGIN_NEED_AGAIN : GB_ORIGIN_NEED_NOW;
-        ask.alone = ask.unstored = pages->store_failures > 1;
-    }
+    ask.alone = ask.unstored = need == GB_ORIGIN_NEED_AGAIN && pages->store_failures > 1;
     return gb_http_origin_fetch(pages->conn, &ask, follower);
 }
 
@@ -183,7 +190,7 @@ static void read_ahead(struct gb_http_pages *pages)
         struct goblin_info info;
         int rc = is_stored(pages->conn->http->loop, &pages->record, pages->next_ahead, &info)
                      ? -EEXIST
-                     : fetch(pages, pages->next_ahead, &follower);
+                     : fetch(pages, pages->next_ahead, GB_ORIGIN_NEED_LATER, &follower);
         gb_origin_leave(follower);
         if (rc < 0 && rc != -EEXIST) {
             return;
@@ -221,7 +228,9 @@ static enum source open_page(struct gb_http_pages *pages)
     if (pages->whole_answers >= WHOLE_ANSWERS_MAX) {
         return SOURCE_REST;
     }
-    int rc = fetch(pages, pages->page, &origin->follower);
+    int rc = fetch(pages, pages->page,
+                   pages->store_failures > 0 ? GB_ORIGIN_NEED_AGAIN : GB_ORIGIN_NEED_NOW,
+                   &origin->follower);
     if (rc == -EAGAIN) {
         return SOURCE_QUEUED;
     }
@@ -411,7 +420,7 @@ static bool produce(struct gb_http_conn *conn)
         pages->source = SOURCE_REST;
     }
     if (pages->source == SOURCE_REST) {
-        gb_http_rest_send(conn, &pages->rest, &pages->at, pages->end);
+        gb_http_rest_send(conn, &conn->request.origin->rest, &pages->at, pages->end);
     } else if (pages->source == SOURCE_CHANGED || pages->source == SOURCE_FAILED) {
         gb_http_cut(conn,
                     pages->source == SOURCE_CHANGED ? GB_CONN_END_changed : GB_CONN_END_broken);
@@ -447,11 +456,15 @@ static void begin_precheck(struct gb_http_pages *pages)
         (request->s3 != NULL && request->origin->status.forward != NULL)) {
         return;
     }
-    uint64_t page = skip_stored(loop, &pages->record, pages->page + 1, pages->end);
-    if (page_start(pages, page) < pages->end &&
-        fetch(pages, page, &pages->precheck.follower) >= 0) {
-        pages->precheck.deadline.fire = on_precheck_timeout;
-        gb_loop_arm(loop, &pages->precheck.deadline, loop->now_ms + PRECHECK_MS);
+    struct precheck *check = &pages->precheck;
+    check->page = skip_stored(loop, &pages->record, pages->page + 1, pages->end);
+    int rc = page_start(pages, check->page) < pages->end
+                 ? fetch(pages, check->page, GB_ORIGIN_NEED_LATER, &check->follower)
+                 : -EEXIST;
+    /* Short of memory, only a response that would not hear from the origin at all queues for it. */
+    if (rc >= 0 || (rc == -EAGAIN && pages->source == SOURCE_STORE)) {
+        check->deadline.fire = on_precheck_timeout;
+        gb_loop_arm(loop, &check->deadline, loop->now_ms + PRECHECK_MS);
     }
 }
 
@@ -459,8 +472,14 @@ static void begin_precheck(struct gb_http_pages *pages)
  * left to the retries of its own page. */
 static bool await_precheck(struct gb_http_pages *pages)
 {
-    struct gb_origin_follower *follower = pages->precheck.follower;
+    struct precheck *check = &pages->precheck;
+    if (check->follower == NULL && gb_wheel_is_armed(&check->deadline) &&
+        fetch(pages, check->page, GB_ORIGIN_NEED_NOW, &check->follower) == -EAGAIN) {
+        return false;
+    }
+    struct gb_origin_follower *follower = check->follower;
     if (follower == NULL) {
+        end_precheck(pages);
         return true;
     }
     const enum gb_origin_state state = gb_origin_state(follower);
@@ -532,7 +551,7 @@ static enum gb_http_outcome begin(struct gb_http_conn *conn)
         .page = ranges.at[0].first / object->record.page_bytes,
         .window = closed ? gb_origin_options(conn->http->origin)->pages_ahead : 1,
     };
-    pages->rest.first = pages->at;
+    request->origin->rest.first = pages->at;
     if (request->fields.cache_control.only_if_cached &&
         !gb_http_pages_are_stored(conn->http->loop, &pages->record, pages->at, pages->end)) {
         return gb_http_answer_text(conn, 504, "not in the cache");

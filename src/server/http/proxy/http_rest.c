@@ -40,7 +40,8 @@ static enum gb_origin_answer match(const struct gb_http_conn *conn, uint64_t at,
     const struct gb_http_object *object = &conn->request.look.object;
     struct gb_origin_kept record;
     gb_origin_kept_read(&record, object->meta, object->info.meta_len, 0);
-    struct gb_origin_part part = {gb_origin_match_kept(&record, 0), at, end, origin->headers.lines};
+    struct gb_origin_part part = {gb_origin_match_kept(&record, object->info.size), at, end,
+                                  origin->headers.lines};
     part.of.modified_s = compares_dates ? part.of.modified_s : GB_CACHE_CONTROL_ABSENT;
     return gb_origin_match(gb_origin_options(conn->http->origin), &part,
                            gb_origin_head(origin->follower));
@@ -108,10 +109,11 @@ static bool check_response(struct gb_http_conn *conn, struct gb_http_rest *rest,
         give_up_try(conn, rest, answer);
         return true;
     }
-    /* The object has not changed, so its pages would fail again. */
-    gb_origin_stop_paging(conn->http->origin,
-                          (struct goblin_slice){conn->request.key, origin->base_len},
-                          conn->http->loop->now_ms);
+    if (origin->pages != NULL) { /* the object has not changed, so they would fail again */
+        gb_origin_stop_paging(conn->http->origin,
+                              (struct goblin_slice){conn->request.key, origin->base_len},
+                              conn->http->loop->now_ms);
+    }
     rest->offset = answer == GB_ORIGIN_ANSWER_PART ? at : 0;
     rest->state = GB_HTTP_REST_RELAYING;
     return true;
@@ -147,4 +149,29 @@ void gb_http_rest_send(struct gb_http_conn *conn, struct gb_http_rest *rest, uin
             break;
         }
     }
+}
+
+static bool produce(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    gb_http_rest_send(conn, &origin->rest, &origin->relay.at, origin->relay.end);
+    return origin->relay.at == origin->relay.end;
+}
+
+bool gb_http_rest_take_over(struct gb_http_conn *conn)
+{
+    struct gb_http_request *request = &conn->request;
+    struct gb_http_origin *origin = request->origin;
+    const struct gb_http_object *object = &request->look.object;
+    const struct gb_http_body *body = &request->body;
+    if (!object->is_origins || object->status != 200 || object->etag[0] != '"' || body->multipart ||
+        origin->client.signs >= GB_ORIGIN_SIGNED_FIELDS) {
+        return false;
+    }
+    origin->rest.first = body->ranges[0].first;
+    origin->relay.at = body->gone;
+    origin->relay.end = body->ranges[0].first + body->ranges[0].len;
+    request->output.produce = produce;
+    gb_http_resume_after(conn, 0);
+    return true;
 }

@@ -1,5 +1,6 @@
 /*
- * Finishing a paged response with one plain fetch, after its pages have stopped matching.
+ * Finishing a response with one plain fetch, after its pages have stopped matching or the store has
+ * lost its object.
  *
  * Replicas behind one address often give one file different ETags. The response has begun with one
  * of them, and only that replica can finish it. So the rest is requested again and again, each time
@@ -29,9 +30,13 @@ struct gb_http_rest {
     uint64_t offset;    /* in the object, of the fetched body's first byte */
 };
 
-/* From the producer of a response for the record in look.object: sends from *at up to `end` as far
+/* From the producer of a response for look.object: sends from *at up to `end` as far
  * as it can, or cuts the connection. It uses the request's follower. */
 void gb_http_rest_send(struct gb_http_conn *conn, struct gb_http_rest *rest, uint64_t *at,
                        uint64_t end);
+
+/* From the producer of a stored response whose body can no longer be read: hands the rest over to
+ * the origin. False: that is impossible. */
+bool gb_http_rest_take_over(struct gb_http_conn *conn);
 
 #endif

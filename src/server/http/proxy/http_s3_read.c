@@ -15,6 +15,10 @@
 
 #define FETCHES_MAX 4u /* that a request joins or starts before it is forwarded */
 
+#define NEAR_BYTES GB_MIB /* a range so short, or so near a fill of the whole, never waits */
+#define WAIT_MS    5000   /* for the fill to get that near */
+#define POLL_MS    50
+
 /* SDKs download smaller objects with one request. */
 #define MULTIPART_MIN_BYTES (5 * GB_MIB)
 
@@ -49,6 +53,7 @@ struct gb_http_s3_read {
     enum grant_source source;
     size_t old_copies_tried;
     unsigned fetches;
+    int64_t waited_ms;                 /* for a fill to come near the range */
     struct gb_origin_variant reader;   /* empty without --s3-ttl */
     char if_match[GB_HTTP_ETAG_BYTES]; /* the conditions, if they came without quotes */
     char if_none_match[GB_HTTP_ETAG_BYTES];
@@ -641,14 +646,16 @@ static enum gb_http_outcome fetch(struct gb_http_s3_read *read)
     return needs_grant ? ask(read, PHASE_HEAD) : GB_HTTP_PENDING;
 }
 
-/* Whether the origin would bring the client's range much sooner than the fill of the whole. */
-static bool is_far(const struct gb_http_s3_read *read, const struct gb_origin_facts *facts)
+/* The length of the client's range if the fill of the whole is still far from it; otherwise 0. */
+static uint64_t far_range_len(const struct gb_http_s3_read *read,
+                              const struct gb_origin_facts *facts)
 {
     struct gb_http_ranges ranges;
-    return !facts->unranged &&
-           gb_http_range_resolve(read->conn->request.fields.range, read->grant.size, &ranges) ==
-               GB_HTTP_RANGE_PART &&
-           ranges.at[0].first > facts->come + GB_ORIGIN_SKIP_MAX_BYTES;
+    bool is_far = facts->role != GB_ORIGIN_ROLE_RECORD && !facts->unranged && facts->keeps &&
+                  gb_http_range_resolve(read->conn->request.fields.range, read->grant.size,
+                                        &ranges) == GB_HTTP_RANGE_PART &&
+                  ranges.at[0].first > facts->come + NEAR_BYTES;
+    return is_far ? ranges.at[0].len : 0;
 }
 
 static enum gb_http_outcome use_fetch(struct gb_http_s3_read *read)
@@ -660,8 +667,17 @@ static enum gb_http_outcome use_fetch(struct gb_http_s3_read *read)
     if (would_mix_versions(read)) {
         return gb_http_s3_versions_refuse(conn);
     }
-    if (is_record ? !facts.keeps : is_far(read, &facts)) {
+    const uint64_t far_len = far_range_len(read, &facts);
+    if ((is_record && !facts.keeps) ||
+        (far_len > 0 && (far_len <= NEAR_BYTES || read->waited_ms >= WAIT_MS))) {
         return gb_http_origin_forward(conn);
+    }
+    if (far_len > 0) {
+        if (!gb_http_is_paused(conn)) {
+            read->waited_ms += POLL_MS;
+            gb_http_resume_after(conn, POLL_MS);
+        }
+        return suspend(conn);
     }
     if (is_record && !gb_origin_is_over(origin->follower)) { /* so the next request finds it */
         return suspend(conn);

@@ -28,6 +28,7 @@ static const struct gb_http_hooks hooks = {
     .add_origin_age = gb_http_origin_add_age,
     .may_use_pages = gb_http_pages_are_usable,
     .repeat_lookup = gb_http_origin_again,
+    .fetch_rest = gb_http_rest_take_over,
     .purge_variants = gb_http_origin_purge,
 };
 

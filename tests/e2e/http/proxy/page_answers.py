@@ -30,6 +30,12 @@ class Representations(Paged):
             old = self.ask(target, {"Range": "bytes=0-8", "Cache-Control": "only-if-cached"})
             self.assertEqual(old.status, 504, line)
 
+    def test_a_304_with_another_date_keeps_no_page(self):
+        public, self.etag = self.lines, '"constant"'
+        for self.version in 1, 2:
+            self.lines = [*public, f"Last-Modified: Mon, 0{self.version} Jan 2024 00:00:00 GMT"]
+            self.read(0, self.version * MIB, **{"Cache-Control": "no-cache"})
+
     def test_a_head_does_not_make_a_members_file_public(self):
         self.lines.append("Vary: Cookie")
         def check(o, _):
@@ -140,6 +146,12 @@ class Answers(Paged):
     def test_a_change_before_the_download_does_not_cut_it(self):
         self.version += 1
         self.assertTrue(self.ask(self.path).body == content(2, 0, self.size))
+
+    def test_a_long_range_of_a_presigned_url_is_one_request(self):
+        self.size = 20 * MIB
+        self.seen.clear()
+        self.read(1, self.size - 1, "?X-Amz-SignedHeaders=host&X-Amz-Signature=0")
+        self.assertEqual(self.seen[0][2]["Range"], f"bytes=1-{self.size - 1}")
 
     def test_a_download_outlasts_a_few_seconds_of_errors(self):
         end = time.time() + 3
@@ -254,6 +266,27 @@ class Sharing(Paged):
         member = self.begin(self.path, {"X-Member": "1"})
         self.assertEqual(self.ask(self.path).status, 403)
         self.assertTrue(member.read() == content(1, 0, self.size))
+
+
+class Tight(Paged):
+    size_option, more = "64M", ("--network-memory", "2M")
+
+    def test_a_change_is_found_in_time_when_memory_is_short(self):
+        self.size = 4 * MIB
+        self.read(0, 9)
+        self.until(lambda: self.ask(self.path, {"Range": "bytes=0-0", "Cache-Control": "only-if-cached"}).status == 206)
+        self.version += 1
+        self.assertTrue(self.ask(self.path).body == content(2, 0, self.size))
+
+    def test_paused_downloads_of_whole_objects_outlast_their_eviction(self):
+        self.size = 16 * MIB
+        self.ask(self.path)
+        self.stored(self.path)
+        paused = [self.begin(self.path + suffix) for suffix in ("", "/cold", "/colder")]
+        for number in range(10):
+            self.ask(f"{self.path}/{number}")
+        for response in paused:
+            self.assertTrue(response.read() == content(1, 0, self.size))
 
 
 class Queue(Paged):

@@ -193,6 +193,15 @@ class Common:
             self.assertTrue(running.result().body == blob(1))
         self.assertEqual(self.bucket.sent, 3 * MIB)
 
+    def test_a_footer_does_not_wait_for_a_running_fetch(self):
+        self.bucket.versions.append(blob(2, 8 * MIB))
+        self.bucket.pause_s = 0.3
+        with ThreadPoolExecutor(1) as pool:
+            pool.submit(self.request, "ann")
+            self.until(lambda: self.bucket.sent > MIB)
+            self.assertEqual(self.request("bob", {"Range": "bytes=-8"}).body, blob(2, 8 * MIB)[-8:])
+        self.assertIn("bytes=-8", [fields["Range"] for _, _, fields in self.seen])
+
     def test_a_delete_marker_leaves_the_copies_of_older_versions(self):
         self.bucket.versions.append(None)
         self.warm(query="?versionId=0")
