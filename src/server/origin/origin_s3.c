@@ -99,7 +99,13 @@ static enum gb_origin_s3_scope scope_of(const struct gb_origin_fill *fill,
 {
     const char *query = strchrnul(ask->path, '?');
     if (fill->request.base.len > bucket_len(fill) + 1) {
-        return GB_ORIGIN_S3_OBJECT;
+        /* With these, MinIO deletes a whole prefix, or unpacks an archive. */
+        bool spreads =
+            gb_origin_head_find(ask->lines, GB_HTTP_TEXT("x-minio-force-delete")).at != NULL ||
+            gb_origin_head_find(ask->lines, GB_HTTP_TEXT("x-amz-meta-snowball-auto-extract")).at !=
+                NULL;
+        return spreads && bucket_len(fill) < GOBLIN_KEY_MAX ? GB_ORIGIN_S3_BUCKET
+                                                            : GB_ORIGIN_S3_OBJECT;
     }
     if (fill->request.base.len >= GOBLIN_KEY_MAX ||
         (query[0] == '\0' && strcmp(ask->method, "PUT") == 0)) {

@@ -318,6 +318,14 @@ class WithTtl(Common, Readers):
         self.request("bob", method="PUT", body=blob(2))
         self.assertTrue(self.part("ann", MIB).body == blob(2)[MIB:2 * MIB])
 
+    def test_a_minio_write_to_many_keys_ends_the_time_of_the_bucket(self):
+        for seed, header in (2, "x-minio-force-delete"), (3, "x-amz-meta-snowball-auto-extract"):
+            self.warm()
+            key, self.key = self.key, "/bucket/other"
+            self.request("ann", {header: "true"}, "PUT", body=blob(seed))
+            self.key = key
+            self.assertTrue(self.request("ann").body == blob(seed))
+
     def test_a_late_answer_does_not_bring_the_old_version_back(self):
         def overtake(o):
             self.script(self.bucket.answer)
