@@ -191,6 +191,7 @@ static int read_identity(struct gb_drive *drive, bool alone)
         }
     }
     if (found) {
+        drive->one_block = answers[0] < 0 || answers[1] < 0;
         return GB_CLAIM_BARE;
     }
     return alone && is_unfinished(blocks, n) ? GB_CLAIM_EMPTY : answers[0];
@@ -251,6 +252,19 @@ void gb_drive_release(struct gb_drive *drive)
     }
 }
 
+static int write_block(struct gb_drive *drive, const struct gb_identity *identity, unsigned number)
+{
+    unsigned char block[GB_BLOCK];
+    struct gb_io *io = drive->io;
+    gb_identity_encode(identity, block);
+    int64_t n = io->ops->file_write(drive->identity_file, block, sizeof(block),
+                                    (uint64_t)number * GB_BLOCK);
+    drive->writes += n >= 0;
+    drive->syncs += n >= 0;
+    int rc = n < 0 ? (int)n : io->ops->file_sync(drive->identity_file);
+    return rc < 0 ? rc : io->ops->sync_dir(io, drive->dir);
+}
+
 int gb_drive_write_identity(struct gb_drive *drive)
 {
     return gb_drive_write_block(drive, drive->identity.epoch % 2);
@@ -258,15 +272,14 @@ int gb_drive_write_identity(struct gb_drive *drive)
 
 int gb_drive_write_block(struct gb_drive *drive, unsigned number)
 {
-    unsigned char block[GB_BLOCK];
-    struct gb_io *io = drive->io;
-    gb_identity_encode(&drive->identity, block);
-    int64_t n = io->ops->file_write(drive->identity_file, block, sizeof(block),
-                                    (uint64_t)number * GB_BLOCK);
-    drive->writes += n >= 0;
-    drive->syncs += n >= 0;
-    int rc = n < 0 ? (int)n : io->ops->file_sync(drive->identity_file);
-    return rc < 0 ? rc : io->ops->sync_dir(io, drive->dir);
+    return write_block(drive, &drive->identity, number);
+}
+
+int gb_drive_write_fallback(struct gb_drive *drive)
+{
+    struct gb_identity fallback = drive->identity;
+    fallback.epoch--;
+    return write_block(drive, &fallback, fallback.epoch % 2);
 }
 
 static int remove_name(struct gb_drive *drive, const char *name)

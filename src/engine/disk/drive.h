@@ -37,6 +37,10 @@ bool gb_drives_bereft(const struct gb_drive *drives, unsigned count);
 /* The newest epoch of the drives. */
 uint64_t gb_drives_epoch(const struct gb_drive *drives, unsigned count);
 
+/* The newest epoch in which the store may have been written. It is one more than gb_drives_epoch
+ * if gb_drives_note_again may have torn the newest superblock of every current drive. */
+uint64_t gb_drives_epoch_reached(const struct gb_drive *drives, unsigned count);
+
 /* What an epoch begins with, besides the drives that are missing. */
 struct gb_passage {
     uint64_t floor;
@@ -55,6 +59,9 @@ int gb_drives_enter_epoch(struct gb_drive *drives, unsigned count, const struct 
  * left. */
 bool gb_drives_refused(const struct gb_drive *drives, unsigned count, int fault,
                        struct gb_refusals *refusals);
+
+/* Gives the drive of a store that has just been created another epoch. */
+int gb_drives_note_epoch(struct gb_drive *drive, uint64_t epoch);
 
 /* Writes the identity of a drive once more, with all that has been noted. The same. */
 int gb_drives_note_again(struct gb_drive *drive);

@@ -42,6 +42,8 @@ struct gb_drive {
     struct gb_file *identity_file; /* holds the lock */
     struct gb_identity identity;
     uint32_t strays_unwritten; /* bits of identity.strayed that it lacks; under the strays' lock */
+    bool rewrite_failed;       /* its newest superblock may be torn; the same */
+    bool one_block;            /* only one of its superblocks was valid when it was claimed */
     struct gb_alignment alignment;
     bool direct;
     bool read_only; /* and so its files are opened */

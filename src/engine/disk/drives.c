@@ -410,6 +410,19 @@ uint64_t gb_drives_epoch(const struct gb_drive *drives, unsigned count)
     return newest;
 }
 
+uint64_t gb_drives_epoch_reached(const struct gb_drive *drives, unsigned count)
+{
+    uint64_t newest = gb_drives_epoch(drives, count);
+    bool torn = count > 1 && newest % 2 == 1;
+    for (unsigned i = 0; i < count; i++) {
+        const struct gb_drive *drive = &drives[i];
+        if (!drive->missing && !drive->bereft && drive->identity.epoch + 1 >= newest) {
+            torn &= drive->identity.epoch == newest && drive->one_block;
+        }
+    }
+    return newest + torn;
+}
+
 /* ---- epochs -------------------------------------------------------------------------------- */
 
 static int write_one(struct gb_drive *drive, struct goblin_error *error)
@@ -487,6 +500,7 @@ int gb_drives_enter_epoch(struct gb_drive *drives, unsigned count, const struct 
         }
     }
     most = gb_max(passage->beyond, lost_epoch(drives, count, most));
+    most = gb_max(most, gb_drives_epoch_reached(drives, count));
     uint64_t last = count == 1 ? most + 1 : gb_align_down(most, 2) + 2;
     for (uint64_t epoch = least + 1; epoch <= last; epoch++) {
         for (unsigned i = 0; i < count; i++) {
@@ -541,9 +555,22 @@ int gb_drives_note_mode(struct gb_drive *drives, unsigned count, enum goblin_mod
     return rc;
 }
 
+int gb_drives_note_epoch(struct gb_drive *drive, uint64_t epoch)
+{
+    drive->identity.epoch = epoch;
+    return gb_drive_write_identity(drive);
+}
+
+/* The write may tear the newest block, so the other one must first have the floor and the absent
+ * drives of this epoch. After a failed write that one may be the only valid block, and stays. */
 int gb_drives_note_again(struct gb_drive *drive)
 {
-    int rc = gb_drive_write_identity(drive);
+    int rc = drive->rewrite_failed ? 0 : gb_drive_write_fallback(drive);
+    if (rc < 0) {
+        return rc;
+    }
+    rc = gb_drive_write_identity(drive);
+    drive->rewrite_failed = rc < 0;
     if (rc == 0) {
         drive->strays_unwritten = 0;
     }

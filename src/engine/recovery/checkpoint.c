@@ -8,6 +8,7 @@
 #include <sys/random.h>
 
 #include "base/assert.h"
+#include "engine/disk/drive.h"
 #include "engine/disk/drive_files.h"
 #include "engine/disk/drive_read.h"
 #include "engine/log/batches.h"
@@ -650,9 +651,9 @@ int gb_checkpoint_load(struct goblin *store, bool *covered, bool *exact, int *un
         gb_batches_load_checkpoint(store, input.head.settled);
         store->heads_salt = input.head.heads ? input.head.salt : 0;
         /* An odd epoch is one that drives went through together, before anything was written. */
-        *exact |=
-            input.head.clean &&
-            input.head.epoch + (store->drive_count > 1 && store->epoch % 2 == 1) >= store->epoch;
+        uint64_t reached = gb_drives_epoch_reached(store->drives, store->drive_count);
+        *exact |= input.head.clean &&
+                  input.head.epoch + (store->drive_count > 1 && reached % 2 == 1) >= reached;
     }
     close_input(&input);
     free(input.body);

@@ -57,9 +57,7 @@ int gb_epochs_succeed(struct goblin *store, const struct goblin *old)
     uint64_t epoch = gb_align_down(last, 2) + 4;
     int rc = 0;
     for (unsigned i = 0; rc >= 0 && i < 2 * store->drive_count; i++) {
-        struct gb_drive *drive = &store->drives[i / 2];
-        drive->identity.epoch = epoch - 1 + i % 2;
-        rc = gb_drives_note_again(drive);
+        rc = gb_drives_note_epoch(&store->drives[i / 2], epoch - 1 + i % 2);
     }
     store->epoch = epoch;
     gb_epochs_leap(store);

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "engine/disk/drive.h"
 #include "lib/sanitized.h"
 #include "lib/simstore.h"
 
@@ -223,6 +224,47 @@ static void drive__that_was_taken_in_keeps_what_it_got_when_a_note_is_torn(void 
     assert_true(cuts > 20);
 }
 
+/* Rewrites the newest superblock of the first drive, as a strayed lane does, and leaves it torn. */
+static void tear_note(struct gb_simstore *sim)
+{
+    assert_int_equal(gb_drives_note_again(&sim->store->drives[0]), 0);
+    simdisk_power_cut(sim->disk);
+    power_up(sim);
+    assert_int_equal(simdisk_flip(sim->disk, "/one/GOBLIN", 100, 0x20), 0);
+}
+
+static void drive__that_was_absent_stays_stale_when_a_note_is_torn(void **state)
+{
+    struct scene scene = {.sim = *state, .seed = 1};
+    struct gb_simstore *sim = scene.sim;
+    begin(&scene, 2);
+    sim->dirs[1] = "/nowhere/two";
+    gb_simstore_open(sim);
+    put_all(sim);
+    tear_note(sim);
+    sim->dirs[1] = "/two";
+    gb_simstore_open(sim);
+    assert_true(scene.emptied);
+    for (uint64_t number = 0; number < OBJECTS; number++) {
+        gb_simstore_expect(sim, number, SIZE, number);
+    }
+}
+
+static void epoch__counts_as_used_when_a_note_is_torn_on_every_drive(void **state)
+{
+    struct scene scene = {.sim = *state, .seed = 1};
+    struct gb_simstore *sim = scene.sim;
+    begin(&scene, 2);
+    gb_simstore_open(sim);
+    uint64_t epoch = sim->store->epoch;
+    assert_int_equal(gb_drives_note_again(&sim->store->drives[1]), 0);
+    tear_note(sim);
+    assert_int_equal(simdisk_flip(sim->disk, "/two/GOBLIN", 100, 0x20), 0);
+    gb_simstore_open(sim);
+    assert_false(sim->store->closed_cleanly);
+    assert_true(sim->store->epoch > epoch);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -231,6 +273,8 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(drive__that_missed_an_opening_is_known_after_torn_writes),
         GB_ON_A_SIMULATED_DISK(drive__that_missed_many_is_known_after_torn_writes),
         GB_ON_A_SIMULATED_DISK(drive__that_was_taken_in_keeps_what_it_got_when_a_note_is_torn),
+        GB_ON_A_SIMULATED_DISK(drive__that_was_absent_stays_stale_when_a_note_is_torn),
+        GB_ON_A_SIMULATED_DISK(epoch__counts_as_used_when_a_note_is_torn_on_every_drive),
     };
     return cmocka_run_group_tests_name("identities", tests, NULL, NULL);
 }

@@ -151,6 +151,8 @@ static const uint64_t defect_seeds[] = {
     1100972066145,
     /* The cleaner found no space, and repeated a failed write in every round. */
     1103719350540,
+    /* Failed writes tore the newest superblock of every drive, and the epoch seemed unused. */
+    1820508389,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)
