@@ -322,7 +322,8 @@ static enum gb_http_outcome decide(struct gb_http_conn *conn)
         }
         return miss(conn);
     }
-    if (kept.record.id == 0 && gb_http_origin_is_encoded_range(conn, kept.lines)) {
+    if (kept.record.id != 0 ? !gb_http_pages_suit(conn, kept.lines)
+                            : gb_http_origin_is_encoded_range(conn, kept.lines)) {
         gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSTORED);
         return miss(conn);
     }
@@ -480,7 +481,8 @@ static enum gb_http_outcome serve_record(struct gb_http_conn *conn,
 {
     struct gb_http_request *request = &conn->request;
     struct gb_http_origin *origin = request->origin;
-    if (!facts->keeps || !gb_http_pages_are_usable(conn)) {
+    if (!facts->keeps || !gb_http_pages_are_usable(conn) ||
+        (!facts->first && !gb_http_pages_suit(conn, gb_origin_head(origin->follower)->lines))) {
         gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSTORED);
         origin->stored.state = GB_HTTP_STORED_NONE;
         return ask_alone(conn);
@@ -620,7 +622,8 @@ static enum gb_http_outcome validated(struct gb_http_conn *conn)
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
     struct gb_origin_kept kept;
     gb_origin_kept_read(&kept, facts.meta.data, facts.meta.len, facts.expires_ms);
-    if (kept.record.id != 0 && !gb_http_pages_are_usable(conn)) {
+    if (kept.record.id != 0 &&
+        !(gb_http_pages_are_usable(conn) && gb_http_pages_suit(conn, kept.lines))) {
         return start_over(conn);
     }
     if (!facts.first &&

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/bits.h"
+#include "proto/http/http_encoding.h"
 #include "server/http/proxy/http_origin.h"
 #include "server/origin/origin_grant.h"
 
@@ -84,6 +85,24 @@ bool gb_http_pages_are_usable(const struct gb_http_conn *conn)
            !contains(request->fields.range, ",") &&
            (origin->client.signs == GB_ORIGIN_SIGNED_NOTHING ||
             (origin->client.signs == GB_ORIGIN_SIGNED_METHOD && has_short_range(conn)));
+}
+
+bool gb_http_pages_suit(const struct gb_http_conn *conn, struct gb_http_text lines)
+{
+    const struct gb_http_text header = GB_HTTP_TEXT("Accept-Encoding");
+    const struct gb_http_text encoding = gb_origin_match_encoding(lines);
+    if (encoding.len == 0 || gb_origin_match_varies_by(lines, header)) {
+        return true;
+    }
+    struct gb_http_text accepted = gb_http_parse_find(conn->request.head, header);
+    char class[GB_HTTP_ENCODING_MAX];
+    accepted = gb_http_encoding_reduce(accepted, class);
+    for (struct gb_http_text element; gb_http_text_next(&accepted, &element);) {
+        if (gb_http_text_same_name(element, encoding)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 struct gb_http_text gb_http_pages_range(char text[GB_HTTP_PAGES_RANGE_MAX], uint64_t first,

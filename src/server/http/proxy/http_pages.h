@@ -35,6 +35,10 @@ enum gb_http_paging {
 /* Whether the request can be served from a record, and may create one. */
 bool gb_http_pages_are_usable(const struct gb_http_conn *conn);
 
+/* Whether the request could fetch pages for a record with these headers. An origin that omits Vary
+ * may still send an encoded record's bytes only to clients that accept the encoding. */
+bool gb_http_pages_suit(const struct gb_http_conn *conn, struct gb_http_text lines);
+
 /* Writes a Range header for the bytes from `first` up to `end`. */
 struct gb_http_text gb_http_pages_range(char text[GB_HTTP_PAGES_RANGE_MAX], uint64_t first,
                                         uint64_t end);

@@ -132,6 +132,21 @@ bool gb_http_s3_rules_reader(struct gb_http_text lines, struct gb_http_text quer
     return gb_origin_digest(texts, sizeof(texts) / sizeof(texts[0]), out);
 }
 
+bool gb_http_s3_rules_show_current(struct gb_http_text query)
+{
+    const struct gb_http_text harmless = GB_HTTP_TEXT(
+        "x-id,x-amz-checksum-mode,partNumber,response-cache-control,response-expires,"
+        "response-content-disposition,response-content-language,response-content-type");
+    struct gb_http_text name;
+    struct gb_http_text value;
+    while (gb_http_path_next_parameter(&query, &name, &value)) {
+        if (!is_listed(harmless, name)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 bool gb_http_s3_rules_name_version(struct gb_http_text query)
 {
     return has_parameter(query, GB_HTTP_TEXT("versionId"));

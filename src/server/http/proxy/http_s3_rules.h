@@ -27,6 +27,8 @@ void gb_http_s3_rules_quote(struct gb_http_text *tags, char buffer[GB_HTTP_ETAG_
 bool gb_http_s3_rules_reader(struct gb_http_text lines, struct gb_http_text query,
                              struct gb_origin_variant *out);
 
+/* Whether the response to a read with this query tells which version of the object is current. */
+bool gb_http_s3_rules_show_current(struct gb_http_text query);
 bool gb_http_s3_rules_name_version(struct gb_http_text query);
 bool gb_http_s3_rules_want_checksums(struct gb_http_text lines, struct gb_http_text query);
 

@@ -11,7 +11,7 @@ static bool applies(const struct gb_http_conn *conn)
 {
     return gb_origin_options(conn->http->origin)->s3_ttl_ms > 0 &&
            (conn->request.method == GB_HTTP_GET || conn->request.method == GB_HTTP_HEAD) &&
-           !gb_http_s3_rules_name_version(gb_http_s3_query(conn->request.s3));
+           gb_http_s3_rules_show_current(gb_http_s3_query(conn->request.s3));
 }
 
 static uint64_t hash_text(struct gb_http_text text)

@@ -2,7 +2,7 @@
  * Keeping S3's readers on one version of an object under --s3-ttl.
  *
  * A `version` is the digest that names a copy (origin_grant.h). Without --s3-ttl, and for requests
- * with a versionId, these functions do nothing.
+ * with a versionId or for a subresource, these functions do nothing.
  *
  * Threads: the loop's.
  */

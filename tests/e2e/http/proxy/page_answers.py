@@ -78,8 +78,10 @@ class Representations(Paged):
     def test_a_file_that_is_stored_compressed_is_paged(self):
         self.lines.append("Content-Encoding: gzip")
         for expected in [0, 1, 2], []:
-            self.read(0, self.size)
+            self.read(0, self.size, **{"Accept-Encoding": "gzip"})
             self.assertCountEqual(self.fetched(), expected)
+        self.lines.pop()
+        self.assertIsNone(self.read(0, 9).getheader("Content-Encoding"), "this client does not accept gzip")
 
 
 class Answers(Paged):

@@ -326,6 +326,15 @@ class WithTtl(Common, Readers):
             self.key = key
             self.assertTrue(self.request("ann").body == blob(seed))
 
+    def test_subresources_and_overridden_encodings_say_nothing_about_the_version(self):
+        self.warm()
+        self.part("ann", 0)
+        self.bucket.lines = ["Content-Encoding: gzip"]
+        self.assertEqual(self.request("ann", {"Range": "bytes=5-9"}, query="?response-content-encoding=gzip").status, 206)
+        self.script(lambda o: o.head(404, 0))
+        self.request("ann", query="?retention=")
+        self.assertTrue(self.request("ann").body == blob(1))
+
     def test_a_late_answer_does_not_bring_the_old_version_back(self):
         def overtake(o):
             self.script(self.bucket.answer)
