@@ -320,7 +320,11 @@ static enum source react(struct gb_http_pages *pages, const struct gb_origin_fol
     case GB_ORIGIN_ANSWER_OTHER_VERSION:
         return discard_record(pages);
     case GB_ORIGIN_ANSWER_REFUSAL:
-        return gb_origin_is_first(follower) ? SOURCE_FAILED : SOURCE_NONE;
+        if (!gb_origin_is_first(follower)) {
+            return SOURCE_NONE;
+        }
+        /* An origin may refuse only the second connection, and it is too late to forward. */
+        return pages->conn->request.answered ? retry(pages) : SOURCE_FAILED;
     case GB_ORIGIN_ANSWER_WHOLE:
         return gb_origin_is_first(follower) ? SOURCE_REST : SOURCE_NONE;
     default:
@@ -487,8 +491,8 @@ static void begin_precheck(struct gb_http_pages *pages)
     }
 }
 
-/* True: the response may begin. If the origin has just sent the current page, a passing error is
- * left to the retries of its own page. */
+/* True: the response may begin. If the origin has just sent the current page, an error or a
+ * refusal is left to the retries of its own page. */
 static bool await_precheck(struct gb_http_pages *pages)
 {
     struct precheck *check = &pages->precheck;
@@ -507,10 +511,9 @@ static bool await_precheck(struct gb_http_pages *pages)
     }
     const enum gb_origin_answer answer =
         state == GB_ORIGIN_FAILED ? gb_origin_page_answer(follower) : GB_ORIGIN_ANSWER_PART;
-    bool fails = answer == GB_ORIGIN_ANSWER_REFUSAL
-                     ? gb_origin_is_first(follower)
-                     : answer == GB_ORIGIN_ANSWER_ERROR &&
-                           pages->conn->request.origin->status.forward == NULL;
+    bool fails = pages->conn->request.origin->status.forward == NULL &&
+                 (answer == GB_ORIGIN_ANSWER_ERROR ||
+                  (answer == GB_ORIGIN_ANSWER_REFUSAL && gb_origin_is_first(follower)));
     end_precheck(pages);
     if (answer == GB_ORIGIN_ANSWER_OTHER_VERSION || fails) {
         pages->source = fails ? SOURCE_FAILED : discard_record(pages);

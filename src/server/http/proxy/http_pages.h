@@ -7,7 +7,7 @@
  *     answer           before the response has begun        afterwards
  *     the page         send it                              send it
  *     another version  delete the record, start again       delete it, fetch the rest at once
- *     a refusal        forward the client's own request     cut the response
+ *     a refusal        forward the client's own request     retry, then cut the response
  *     a passing error  retry, then forward the request      retry for longer, then cut
  *
  * More can be saved before the response begins. So it first waits, briefly, for the answer to the

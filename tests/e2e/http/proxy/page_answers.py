@@ -155,6 +155,16 @@ class Answers(Paged):
         self.read(1, self.size - 1, "?X-Amz-SignedHeaders=host&X-Amz-Signature=0")
         self.assertEqual(self.seen[0][2]["Range"], f"bytes=1-{self.size - 1}")
 
+    def test_an_origin_that_refuses_a_second_connection(self):
+        only = threading.Lock()
+        def limit(o, _):
+            if not only.acquire(blocking=False):
+                return not o.head(403, 0)
+            time.sleep(0.2)
+            return only.release()
+        self.intercept = limit
+        self.assertTrue(self.ask(self.path + "/limited", {"Range": "bytes=0-"}).body == content(1, 0, self.size))
+
     def test_a_download_outlasts_a_few_seconds_of_errors(self):
         end = time.time() + 3
         self.intercept = lambda o, page: page == 3 and time.time() < end and not o.head(503, 0)
