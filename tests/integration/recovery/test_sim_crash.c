@@ -153,6 +153,8 @@ static const uint64_t defect_seeds[] = {
     1103719350540,
     /* Failed writes tore the newest superblock of every drive, and the epoch seemed unused. */
     1820508389,
+    /* A batch evicted a key and failed, and the miss was taken for its delete of that key. */
+    1102346939755,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)

@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <getopt.h>
 #include <inttypes.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -47,9 +48,20 @@ int clock_gettime(clockid_t clock, struct timespec *now)
     return 0;
 }
 
+static char abort_line[48];
+
+/* A failed assertion ends a long run, which must still say where. */
+static void report_abort(int number)
+{
+    (void)number;
+    ssize_t written = write(STDERR_FILENO, abort_line, strlen(abort_line));
+    (void)written;
+}
+
 static bool run_seed(uint64_t seed, bool trace, struct simrun_result *result)
 {
     environment = (struct environment){.entropy = seed, .now_ns = INT64_C(1000000000000)};
+    (void)snprintf(abort_line, sizeof(abort_line), "seed %" PRIu64 ": aborted\n", seed);
     return simrun(seed, trace, result);
 }
 
@@ -155,6 +167,7 @@ int main(int argc, char **argv)
     if (optind != argc || one == (count > 0)) {
         return usage();
     }
+    (void)signal(SIGABRT, report_abort);
     if (one) {
         struct simrun_result result;
         bool good = run_seed(seed, true, &result);

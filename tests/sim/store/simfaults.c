@@ -40,6 +40,7 @@ void simfaults_begin(struct simrun *run)
                        : 0;
     faults->told = 0;
     faults->was_full = false;
+    faults->lacked_files = false;
     faults->has_refused = false;
 }
 
@@ -144,7 +145,7 @@ static bool has_failed_collection(void *arg, struct gb_segment *segment)
 static bool may_have_stopped_evicting(struct simrun *run)
 {
     return run->store != NULL &&
-           (run->faults.was_full ||
+           (run->faults.was_full || run->faults.lacked_files ||
             gb_segments_visit(&run->store->segments, 0, has_failed_collection, NULL) != NULL);
 }
 

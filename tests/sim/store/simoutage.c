@@ -124,6 +124,7 @@ static void begin(struct simrun *run, unsigned kinds, unsigned error, bool limit
     uint64_t count = limited ? 1 + below(run, chance(run, 50) ? 6 : 60) : UINT64_MAX;
     simdisk_limit_outage(run->disk, skip, count);
     run->faults.writes_alone = false;
+    run->faults.lacked_files |= (kinds & NAMES) != 0;
     run->result->outages++;
     simrun_trace(run, "outage of kinds %x with %s, after %llu operations, for %lld", kinds,
                  strerror(-outage->error), (unsigned long long)skip, (long long)count);

@@ -73,6 +73,7 @@ struct simfaults {
     bool fills;        /* its file system is filled by others now and then */
     bool full;         /* now */
     bool was_full;     /* in this life */
+    bool lacked_files; /* in this life, an outage kept files from being created */
     bool refuses;      /* one of its drives takes no writes now and then */
     bool refusing;     /* now */
     bool has_refused;  /* in this life */

@@ -132,6 +132,10 @@ bool simwork_doubt(struct simrun *run, unsigned key, const struct simstate *stat
     struct simstate after = *state;
     if (!simstate_visible(&after, run->now_ms)) {
         after.unrecorded |= before.unrecorded; /* nothing shows that it took place */
+        /* Nor does a miss if the operation may have evicted the key while it made room. */
+        after.evicted = simstate_visible(&before, run->now_ms)
+                            ? simcheck_counters(run) && run->evicts
+                            : before.evicted;
     }
     simkey_append(model, &after, GOBLIN_DURABILITY_NONE);
     if (!simkey_agrees(model, seen, run->now_ms)) {
