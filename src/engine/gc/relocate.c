@@ -568,16 +568,27 @@ static int move_extents(struct gb_mover *mover, const struct source *source)
     return rc;
 }
 
+#define MOVE_ATTEMPTS 4u
+
+/* If a write fails meanwhile, the lane may append the object's list again under a new sequence. The
+ * copy is then refused as outdated, although the extents are still in the segment. */
 int gb_relocate_object(struct gb_mover *mover, struct goblin_slice key)
 {
-    struct source source;
     mover->read_error = 0;
-    int rc = find(mover, key, &source);
-    if (rc == 1) {
-        rc = source.extents == NULL ? move_direct(mover, &source) : move_extents(mover, &source);
+    for (unsigned attempts = 0;; attempts++) {
+        struct source source;
+        int rc = find(mover, key, &source);
+        bool extents = rc == 1 && source.extents != NULL;
+        if (rc == 1 && attempts == MOVE_ATTEMPTS) {
+            rc = -EIO;
+        } else if (rc == 1) {
+            rc = extents ? move_extents(mover, &source) : move_direct(mover, &source);
+        }
+        let_go(mover, &source);
+        if (rc != 0 || !extents) {
+            return rc;
+        }
     }
-    let_go(mover, &source);
-    return rc;
 }
 
 /* ---- amendments ---------------------------------------------------------------------------- */

@@ -155,6 +155,8 @@ static const uint64_t defect_seeds[] = {
     1820508389,
     /* A batch evicted a key and failed, and the miss was taken for its delete of that key. */
     1102346939755,
+    /* A failed write renewed an object's record while its extents were moved, and they stayed. */
+    1102346943035,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)
