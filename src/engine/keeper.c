@@ -90,13 +90,13 @@ static int take_from_pins(struct goblin *store, bool last_resort)
     return due && gb_segments_release(segments, true) > 0;
 }
 
-/* Emptied segments count as free, but readers can keep them for long. While writers find none, a
- * cache therefore empties some more. */
+/* Emptied segments count as free, but readers can keep them for long. While writers find none, some
+ * more are therefore emptied. */
 static bool lacks_room(struct goblin *store)
 {
     struct gb_segments *segments = &store->segments;
     bool stalled =
-        store->options.mode == GOBLIN_MODE_CACHE && atomic_load(&store->cleaning.waiting) > 0 &&
+        atomic_load(&store->cleaning.waiting) > 0 &&
         gb_segments_free_count(segments) <= gb_lane_reserve_segments(store, GB_CLAIM_PLAIN);
     return gb_segments_coming_count(segments) < gb_reclaim_target(store) * (stalled ? 2 : 1);
 }

@@ -157,6 +157,8 @@ static const uint64_t defect_seeds[] = {
     1102346939755,
     /* A failed write renewed an object's record while its extents were moved, and they stayed. */
     1102346943035,
+    /* A reader kept an emptied segment, and a store refused puts while others held only garbage. */
+    1102740436886,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)
