@@ -159,6 +159,8 @@ static const uint64_t defect_seeds[] = {
     1102346943035,
     /* A reader kept an emptied segment, and a store refused puts while others held only garbage. */
     1102740436886,
+    /* The power failed during a read outage, and the write errors were taken for a repeated line. */
+    1102740443160,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)

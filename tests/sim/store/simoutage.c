@@ -98,7 +98,7 @@ bool simoutage_hear(struct simrun *run, const char *line)
 {
     static const char *const reports[] = {"reads are failing", "writes are failing"};
     struct simoutage *outage = &run->outage;
-    bool alone = outage->kinds != 0 && !outage->limited && !outage->refused;
+    bool alone = outage->kinds != 0 && !outage->limited && !outage->refused && !simrun_dark(run);
     for (unsigned i = 0; i < 2 && alone; i++) {
         if (strstr(line, reports[i]) != NULL && ++outage->lines[i] > run->options.dir_count) {
             return false;
