@@ -159,7 +159,7 @@ static const uint64_t defect_seeds[] = {
     1102346943035,
     /* A reader kept an emptied segment, and a store refused puts while others held only garbage. */
     1102740436886,
-    /* The power failed during a read outage, and the write errors were taken for a repeated line. */
+    /* A power cut ended a read outage, and its write errors were taken for a repeated line. */
     1102740443160,
 };
 
