@@ -102,6 +102,9 @@ class Readers(Rig):
         self.until(is_free)
         return responses[-1]
 
+    def forwarded_bytes(self):
+        return 0
+
     def methods(self):
         return [self.seen.pop(0)[0] for _ in range(len(self.seen))]
 
@@ -114,6 +117,7 @@ class Common:
             self.key += suffix
             self.bucket.sent = 0
             self.warm(fields=first)
+            forwarded = self.forwarded_bytes()
             for user, fields, query in [("bob", {}, ""), ("cy", {"x-amz-checksum-mode": "ENABLED"}, ""),
                                         ("ann", {"Accept-Encoding": "gzip", "x-amz-te": "append-md5"}, ""),
                                         ("bob", {}, "?versionId=0"),
@@ -124,7 +128,7 @@ class Common:
             for n in range(70):  # more than a key has variants
                 self.assertEqual(self.part("ann", 0, 9, Referer=f"https://audit/{n}").body, blob(1)[:9])
             self.assertTrue(self.ask(self.key).body == blob(1))
-            self.assertEqual(self.bucket.sent, 3 * MIB, suffix)
+            self.assertEqual(self.bucket.sent, 3 * MIB + forwarded, suffix)
 
     def test_each_version_has_one_copy(self):
         self.bucket.versions += [blob(2), blob(3)]
@@ -239,6 +243,11 @@ class WithoutTtl(Common, Readers):
 
 class WithoutPages(Common, Readers):
     more = "--origin-page", "0"
+
+    def forwarded_bytes(self):
+        """The last 9 bytes are far ahead of the fetch of the whole, so they are forwarded until it gets near."""
+        return sum(9 for method, target, headers in self.seen
+                   if (method, target, headers["Range"]) == ("GET", self.key, "bytes=-9"))
 
 
 class WithTtl(Common, Readers):
