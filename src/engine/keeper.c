@@ -75,6 +75,10 @@ static int try_harder(struct goblin *store)
         all = atomic_load(&store->lanes[i].rescue_error) == 0; /* else it would be retried now */
     }
     (void)gb_footers_settle(store, all);
+    /* Emptied segments may wait for one that was sealed after this round's rewrites. */
+    if (atomic_load(&store->segments.failing_count) > 0) {
+        gb_rewrite_round(store);
+    }
     return gb_reclaim_some(store, GB_EFFORT_ANY);
 }
 
