@@ -156,9 +156,6 @@ static int verify_extent(struct replay *replay, const struct gb_extent *extent)
 /* The bytes of a streamed object count only if all of them came to the device. */
 static int verify_extents(struct replay *replay, const unsigned char *list, uint32_t count)
 {
-    if (!extents_hold(replay->store, list, count)) {
-        return GOBLIN_ECORRUPT;
-    }
     int rc = 0;
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
         struct gb_extent extent;
@@ -241,8 +238,11 @@ static int replay_put(struct replay *replay, const struct gb_entry *entry)
         object.record.extent_count = 0;
         return replay_direct(replay, entry, &object);
     }
+    bool torn = false; /* rather than freed: the segments of its extents are all there */
     if (rc == 0 && !replay->sealed) {
-        rc = verify_extents(replay, list, entry->record.extent_count);
+        bool there = extents_hold(replay->store, list, entry->record.extent_count);
+        rc = there ? verify_extents(replay, list, entry->record.extent_count) : GOBLIN_ECORRUPT;
+        torn = there && rc == GOBLIN_ECORRUPT;
     }
     rc = rc == 0 ? judge_member(replay, entry) : rc;
     if (rc == GB_VERDICT_COUNTS) {
@@ -250,7 +250,8 @@ static int replay_put(struct replay *replay, const struct gb_entry *entry)
     }
     rc = rc > 0 ? 0 : rc;
     free(list);
-    if (rc == GOBLIN_ECORRUPT && may_have_lost_extents_by_expiry(replay->store, &entry->record)) {
+    if (rc == GOBLIN_ECORRUPT && !torn &&
+        may_have_lost_extents_by_expiry(replay->store, &entry->record)) {
         replay_delete(replay->store, entry);
         return 0;
     }

@@ -147,6 +147,10 @@ static const uint64_t defect_seeds[] = {
     1101199615176,
     /* An expired stream's EXTENT record was in a failed write, and its older value came back. */
     1101199618108,
+    /* A torn stream expired between two crashes, and then hid the value that had been served. */
+    436278985,
+    /* A cache evicted while an emptied segment only waited for a rewrite. */
+    436281035,
     /* Only one lane had room for the VOID of an incomplete batch, which was then settled. */
     1100972066145,
     /* The cleaner found no space, and repeated a failed write in every round. */
