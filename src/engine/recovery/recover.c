@@ -90,7 +90,7 @@ int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
     }
     struct gb_item *item = lay_bare(store, entry, extents);
     if (item == NULL) {
-        return -ENOMEM;
+        return GB_RECOVER_KEYS_DO_NOT_FIT;
     }
     struct gb_locked locked;
     gb_index_lock(store->index, gb_index_hash(store->index, entry->key, record->key_len), &locked);
@@ -111,7 +111,7 @@ int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
         gb_cursor_unlay(&store->residency.cold, gb_item_footprint(item));
     }
     gb_index_unlock(&locked);
-    return rc;
+    return rc == -ENOMEM ? GB_RECOVER_KEYS_DO_NOT_FIT : rc;
 }
 
 /* ---- replay -------------------------------------------------------------------------------- */
@@ -277,7 +277,7 @@ static int replay_meta(struct goblin *store, const struct gb_entry *entry)
         }
         gb_index_unlock(&locked);
     } while (!done && gb_residency_renew(store, cursor));
-    return done ? 0 : -ENOMEM;
+    return done ? 0 : GB_RECOVER_KEYS_DO_NOT_FIT;
 }
 
 struct clear {
@@ -549,7 +549,8 @@ int gb_recover(struct goblin *store, struct goblin_error *error)
     bool *covered = calloc(store->segments.count, sizeof(*covered));
     gb_explain_set(error, "%s", "");
     int rc = covered != NULL ? recover_all(store, covered, error) : -ENOMEM;
-    if (rc == -ENOMEM) {
+    if (rc == GB_RECOVER_KEYS_DO_NOT_FIT) {
+        rc = -ENOMEM;
         gb_explain_set(error,
                        "memory of %llu bytes is too small for the %llu keys found so far: increase "
                        "the memory limit%s",

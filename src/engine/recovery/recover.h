@@ -10,6 +10,10 @@
  * gb_batches_judge. */
 int gb_recover(struct goblin *store, struct goblin_error *error);
 
+/* The store's memory limit is reached, as opposed to -ENOMEM from the system. gb_recover explains
+ * it and returns -ENOMEM. */
+#define GB_RECOVER_KEYS_DO_NOT_FIT (-ENOBUFS)
+
 /* Puts an object into the index as a bare item, unless something newer is there. `extents`: the
  * encoded list of an object in extents, else NULL. `place` as an item has it. */
 int gb_recover_object(struct goblin *store, const struct gb_entry *entry,

@@ -256,7 +256,8 @@ static bool open_store(struct simrun *run, enum simcrash *crash)
         int rc = open_once(run, &error);
         bool outage = simoutage_after_open(run, rc);
         if (rc != GOBLIN_OK && !simrun_dark(run)) {
-            if (outage || simheaders_refused(run, rc, error.text)) {
+            bool misnamed = strstr(error.text, "too small") != NULL;
+            if ((outage && !misnamed) || simheaders_refused(run, rc, error.text)) {
                 continue;
             }
             return simrun_fail(run, "cannot reopen: %s", error.text);
