@@ -1,6 +1,7 @@
 /* libcurl on an event loop: see origin_loop.h. */
 #include "server/origin/origin_loop.h"
 
+#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -15,7 +16,8 @@ struct gb_origin_socket {
     struct gb_origin_loop *at;
     struct gb_origin_socket *chain; /* of by_port */
     int local_port;
-    curl_socket_t fd;
+    curl_socket_t fd; /* libcurl's */
+    int poll_fd;      /* `fd` if the socket is kept, else a duplicate that we own */
     int wanted; /* events, by libcurl */
     int polled;
 };
@@ -124,19 +126,57 @@ static void on_events(uv_poll_t *poll, int status, int events)
     act(socket->at, socket->fd, what);
 }
 
-static struct gb_origin_socket *open_socket(struct gb_origin_loop *at, curl_socket_t fd)
+static struct gb_origin_socket *find(const struct gb_origin_loop *at, curl_socket_t fd)
 {
-    struct gb_origin_socket *socket = calloc(1, sizeof(*socket));
-    if (socket == NULL) {
-        return NULL;
+    return (size_t)fd < at->sockets.count ? at->sockets.by_fd[fd] : NULL;
+}
+
+static bool is_kept(const struct gb_origin_socket *socket)
+{
+    return socket != NULL && socket->poll_fd == socket->fd;
+}
+
+static bool reserve_slot(struct gb_origin_sockets *sockets, curl_socket_t fd)
+{
+    if ((size_t)fd < sockets->count) {
+        return true;
     }
-    if (uv_poll_init_socket(&at->loop->uv, &socket->poll, fd) != 0) {
+    const size_t count = 2 * (size_t)fd + 1;
+    const size_t each = sizeof(struct gb_origin_socket *);
+    struct gb_origin_socket **by_fd = realloc(sockets->by_fd, count * each);
+    if (by_fd == NULL) {
+        return false;
+    }
+    memset(by_fd + sockets->count, 0, (count - sockets->count) * each);
+    sockets->by_fd = by_fd;
+    sockets->count = count;
+    return true;
+}
+
+static struct gb_origin_socket *open_socket(struct gb_origin_loop *at, curl_socket_t fd,
+                                            int poll_fd)
+{
+    struct gb_origin_socket *socket =
+        reserve_slot(&at->sockets, fd) ? calloc(1, sizeof(*socket)) : NULL;
+    if (socket == NULL || uv_poll_init_socket(&at->loop->uv, &socket->poll, poll_fd) != 0) {
         free(socket);
         return NULL;
     }
     socket->at = at;
     socket->fd = fd;
+    socket->poll_fd = poll_fd;
     socket->poll.data = socket;
+    at->sockets.by_fd[fd] = socket;
+    return socket;
+}
+
+static struct gb_origin_socket *open_duplicate(struct gb_origin_loop *at, curl_socket_t fd)
+{
+    const int duplicate = fcntl(fd, F_DUPFD_CLOEXEC, 0);
+    struct gb_origin_socket *socket = duplicate >= 0 ? open_socket(at, fd, duplicate) : NULL;
+    if (socket == NULL && duplicate >= 0) {
+        (void)close(duplicate);
+    }
     return socket;
 }
 
@@ -145,28 +185,41 @@ static void socket_closed(uv_handle_t *handle)
     free(handle->data);
 }
 
-static struct gb_origin_socket *find_kept(const struct gb_origin_loop *at, curl_socket_t fd)
+static void close_socket(struct gb_origin_socket *socket)
 {
-    return (size_t)fd < at->kept.count ? at->kept.by_fd[fd] : NULL;
+    socket->at->sockets.by_fd[socket->fd] = NULL;
+    uv_close((uv_handle_t *)&socket->poll, socket_closed);
+    if (!is_kept(socket)) {
+        (void)close(socket->poll_fd);
+    }
+}
+
+/* A socket that cannot be polled (NULL) never moves: its transfer ends by its deadline. */
+static void want(struct gb_origin_socket *socket, int events)
+{
+    if (socket != NULL) {
+        socket->wanted = events;
+        poll_for(socket, events);
+    }
 }
 
 void gb_origin_loop_watch_idle(struct gb_origin_loop *at, curl_socket_t fd)
 {
-    struct gb_origin_socket *socket = find_kept(at, fd);
-    if (socket != NULL && socket->wanted == 0) {
+    struct gb_origin_socket *socket = find(at, fd);
+    if (is_kept(socket) && socket->wanted == 0) {
         poll_for(socket, UV_READABLE);
     }
 }
 
-static size_t chain_of(const struct gb_origin_kept_sockets *kept, int local_port)
+static size_t chain_of(const struct gb_origin_sockets *sockets, int local_port)
 {
-    return (size_t)local_port % (sizeof(kept->by_port) / sizeof(struct gb_origin_socket *));
+    return (size_t)local_port % (sizeof(sockets->by_port) / sizeof(struct gb_origin_socket *));
 }
 
 bool gb_origin_loop_is_dead(const struct gb_origin_loop *at, int local_port)
 {
-    for (const struct gb_origin_socket *socket = at->kept.by_port[chain_of(&at->kept, local_port)];
-         socket != NULL; socket = socket->chain) {
+    const struct gb_origin_socket *socket = at->sockets.by_port[chain_of(&at->sockets, local_port)];
+    for (; socket != NULL; socket = socket->chain) {
         if (socket->local_port == local_port && !is_quiet(socket)) {
             return true;
         }
@@ -174,40 +227,46 @@ bool gb_origin_loop_is_dead(const struct gb_origin_loop *at, int local_port)
     return false;
 }
 
-static bool keep(struct gb_origin_socket *socket, int local_port)
+static void keep(struct gb_origin_loop *at, curl_socket_t fd, int local_port)
 {
-    struct gb_origin_kept_sockets *kept = &socket->at->kept;
-    if ((size_t)socket->fd >= kept->count) {
-        const size_t count = 2 * (size_t)socket->fd + 1;
-        const size_t each = sizeof(struct gb_origin_socket *);
-        struct gb_origin_socket **by_fd = realloc(kept->by_fd, count * each);
-        if (by_fd == NULL) {
-            return false;
-        }
-        memset(by_fd + kept->count, 0, (count - kept->count) * each);
-        kept->by_fd = by_fd;
-        kept->count = count;
+    struct gb_origin_socket *socket = open_socket(at, fd, fd);
+    if (socket != NULL) {
+        struct gb_origin_socket **chain = &at->sockets.by_port[chain_of(&at->sockets, local_port)];
+        socket->local_port = local_port;
+        socket->chain = *chain;
+        *chain = socket;
     }
-    socket->local_port = local_port;
-    socket->chain = kept->by_port[chain_of(kept, local_port)];
-    kept->by_port[chain_of(kept, local_port)] = socket;
-    kept->by_fd[socket->fd] = socket;
-    return true;
+}
+
+/* CURLOPT_SOCKOPTFUNCTION. After a failed attempt, the socket for the origin's next address may get
+ * the same number, and libcurl 7.88 then reports no change. */
+static int open_connection(void *arg, curl_socket_t fd, curlsocktype purpose)
+{
+    struct gb_origin_loop *at = arg;
+    struct gb_origin_socket *previous = find(at, fd);
+    (void)purpose;
+    if (previous != NULL) {
+        const int wanted = previous->wanted;
+        GB_ASSERT(!is_kept(previous));
+        close_socket(previous);
+        want(open_duplicate(at, fd), wanted);
+    }
+    return CURL_SOCKOPT_OK;
 }
 
 /* CURLOPT_CLOSESOCKETFUNCTION */
 static int close_connection(void *arg, curl_socket_t fd)
 {
     struct gb_origin_loop *at = arg;
-    struct gb_origin_socket *socket = find_kept(at, fd);
-    if (socket != NULL) {
-        struct gb_origin_socket **link = &at->kept.by_port[chain_of(&at->kept, socket->local_port)];
+    struct gb_origin_socket *socket = find(at, fd);
+    if (is_kept(socket)) {
+        struct gb_origin_socket **link =
+            &at->sockets.by_port[chain_of(&at->sockets, socket->local_port)];
         while (*link != socket) {
             link = &(*link)->chain;
         }
         *link = socket->chain;
-        at->kept.by_fd[fd] = NULL;
-        uv_close((uv_handle_t *)&socket->poll, socket_closed);
+        close_socket(socket);
     }
     return close(fd);
 }
@@ -223,6 +282,8 @@ struct gb_origin_handle *gb_origin_loop_create_handle(struct gb_origin_loop *at)
     handle->easy = easy;
     (void)curl_easy_setopt(easy, CURLOPT_PRIVATE, handle);
     (void)curl_easy_setopt(easy, CURLOPT_ERRORBUFFER, handle->error);
+    (void)curl_easy_setopt(easy, CURLOPT_SOCKOPTFUNCTION, open_connection);
+    (void)curl_easy_setopt(easy, CURLOPT_SOCKOPTDATA, at);
     (void)curl_easy_setopt(easy, CURLOPT_CLOSESOCKETFUNCTION, close_connection);
     (void)curl_easy_setopt(easy, CURLOPT_CLOSESOCKETDATA, at);
     return handle;
@@ -234,44 +295,37 @@ void gb_origin_loop_destroy_handle(struct gb_origin_handle *handle)
     free(handle);
 }
 
-/* Only a socket with a response is kept: libcurl 7.88 closes one that has not connected without
- * its callback. */
 static void unwatch(struct gb_origin_socket *socket, CURL *easy)
 {
     const struct gb_origin_handle *handle = gb_origin_loop_handle(easy);
     struct gb_origin_fill *fill = handle != NULL ? handle->fill : NULL;
+    struct gb_origin_loop *at = socket->at;
+    const curl_socket_t fd = socket->fd;
     bool has_response = fill != NULL && gb_origin_has_head(fill);
     if (has_response) {
-        fill->transfer.attempt.socket = socket->fd;
+        fill->transfer.attempt.socket = fd;
     }
     socket->wanted = 0;
-    (void)curl_multi_assign(socket->at->multi, socket->fd, NULL);
-    if (find_kept(socket->at, socket->fd) == NULL &&
-        !(has_response && keep(socket, handle->local_port))) {
-        uv_close((uv_handle_t *)&socket->poll, socket_closed);
+    if (!is_kept(socket)) {
+        close_socket(socket);
+        if (has_response) {
+            keep(at, fd, handle->local_port);
+        }
     }
 }
 
-/* CURLMOPT_SOCKETFUNCTION. `other` is a socket that is not kept. One that cannot be polled never
- * moves: its transfer ends by its deadline. */
-static int watch(CURL *easy, curl_socket_t fd, int what, void *arg, void *other)
+/* CURLMOPT_SOCKETFUNCTION */
+static int watch(CURL *easy, curl_socket_t fd, int what, void *arg, void *unused)
 {
     struct gb_origin_loop *at = arg;
-    struct gb_origin_socket *socket = other != NULL ? other : find_kept(at, fd);
-    if (what == CURL_POLL_REMOVE) {
-        if (socket != NULL) {
-            unwatch(socket, easy);
-        }
-        return 0;
-    }
-    if (socket == NULL) {
-        socket = open_socket(at, fd);
-        (void)curl_multi_assign(at->multi, fd, socket);
-    }
-    if (socket != NULL) {
-        socket->wanted = (what & CURL_POLL_IN) != 0 ? UV_READABLE : 0;
-        socket->wanted |= (what & CURL_POLL_OUT) != 0 ? UV_WRITABLE : 0;
-        poll_for(socket, socket->wanted);
+    struct gb_origin_socket *socket = find(at, fd);
+    (void)unused;
+    if (what != CURL_POLL_REMOVE) {
+        const int in = (what & CURL_POLL_IN) != 0 ? UV_READABLE : 0;
+        const int out = (what & CURL_POLL_OUT) != 0 ? UV_WRITABLE : 0;
+        want(socket != NULL ? socket : open_duplicate(at, fd), in | out);
+    } else if (socket != NULL) {
+        unwatch(socket, easy);
     }
     return 0;
 }
@@ -324,7 +378,7 @@ void gb_origin_loop_unref(struct gb_origin_loop *at)
 {
     GB_ASSERT(at->refs > 0);
     if (--at->refs == 0) {
-        free(at->kept.by_fd);
+        free(at->sockets.by_fd);
         free(at);
     }
 }

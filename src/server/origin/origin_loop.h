@@ -6,6 +6,9 @@
  * on it while it is idle, it is shut down: libcurl 7.88 would take them for the next response.
  * Not every libcurl checks a connection before it reuses it, so requests check for themselves.
  *
+ * Any other socket is polled through a duplicate descriptor. libcurl 7.88 closes a socket that has
+ * not connected before it tells us, and by then its number may belong to another thread.
+ *
  * Threads: the loop's.
  */
 #ifndef GB_SERVER_ORIGIN_LOOP_H
@@ -15,10 +18,10 @@
 
 #include "server/origin/origin_queue.h"
 
-struct gb_origin_kept_sockets {
+struct gb_origin_sockets {
     struct gb_origin_socket **by_fd; /* owned */
     size_t count;
-    struct gb_origin_socket *by_port[256]; /* chains; libcurl names a connection by its port */
+    struct gb_origin_socket *by_port[256]; /* kept ones; libcurl names a connection by port */
 };
 
 enum gb_origin_connection {
@@ -48,7 +51,7 @@ struct gb_origin_loop {
     struct gb_loop *loop;
     CURLM *multi;
     uv_timer_t timer;
-    struct gb_origin_kept_sockets kept;
+    struct gb_origin_sockets sockets;
     struct gb_origin_spare_handles spare;
     struct gb_origin_queue queue;
     struct gb_origin_fill *fills;
