@@ -314,9 +314,10 @@ void gb_data_walk_skip(struct gb_walk *walk)
 
 int gb_data_walk(struct gb_data *data, struct gb_walk *walk, struct gb_outbuf *out, size_t bytes)
 {
-    size_t until_len = out->len + bytes;
+    const size_t first_len = out->len;
     int rc = 0;
-    while (rc >= 0 && !walk->ended && out->len < until_len) {
+    while (rc >= 0 && !walk->ended && out->len < first_len + bytes &&
+           (out->len == first_len || data->is_late == NULL || !data->is_late(data->arg))) {
         rc = walk->keys_at == walk->keys.len ? find_keys(data, walk)
                                              : add_object(data, walk, out, bytes);
         walk->ended = walk->has_last_keys && walk->keys_at == walk->keys.len;

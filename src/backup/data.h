@@ -28,6 +28,8 @@ struct gb_data {
     struct gb_data_run pieces;
     /* Told of each change of an object before it is made. May be NULL. */
     void (*on_change)(void *arg, const struct gb_effect *effect);
+    /* Ends a gb_data_walk early. May be NULL. */
+    bool (*is_late)(void *arg);
     void *arg;
 };
 
@@ -69,7 +71,8 @@ struct gb_walk {
 };
 
 /* Adds about `bytes` more to `out`, or what is left of the walk: PUTs, and PIECEs of values that
- * are longer than that. After the error of a read, the walk stays at that object. */
+ * are longer than that. If `is_late` says so, it adds less, but something. After the error of a
+ * read, the walk stays at that object. */
 int gb_data_walk(struct gb_data *data, struct gb_walk *walk, struct gb_outbuf *out, size_t bytes);
 /* The key of that object, and a way to go on without it. */
 struct goblin_slice gb_data_walk_key(const struct gb_walk *walk);

@@ -129,6 +129,15 @@ static bool is_busy(void *arg)
     return false;
 }
 
+/* Within a turn, only reads take time. */
+static int64_t now_us(void *arg)
+{
+    const struct machine *machine = arg;
+    struct simdisk_counts counts;
+    simdisk_counts(machine->disk, &counts);
+    return (int64_t)counts.operations[SIMDISK_READ] * machine->world->read_us;
+}
+
 static void changed(void *arg, const struct gb_effect *effect)
 {
     gb_watchers_change(&((struct machine *)arg)->watchers, effect);
@@ -203,9 +212,9 @@ void machine_start(struct machine *machine)
     int rc = machine_open(machine, GB_NODE_JOURNAL);
     rc = rc < 0 ? rc : machine_open(machine, GB_NODE_DATA);
     struct gb_node_options options = world->node;
-    options.host =
-        (struct gb_node_host){machine, is_connected, can_send, send_message, begin_sync, answer,
-                              is_busy, changed,      passed,   set_members,  log_line,   NULL};
+    options.host = (struct gb_node_host){
+        machine, is_connected, can_send,    send_message, begin_sync, answer, is_busy,
+        changed, passed,       set_members, log_line,     NULL,       now_us, NULL};
     if (machine->resized.bytes != 0) {
         options.capacity = options.offered = machine->resized;
     }
@@ -291,7 +300,10 @@ void machine_turn(struct machine *machine)
     }
     machine->has_events |= world->now_ms - machine->turned_ms >= GB_NODE_TICK_MS / 2;
     for (unsigned i = 0; i < TURNS_MAX && machine->has_events; i++) {
+        int64_t began_us = now_us(machine);
         machine->has_events = gb_node_turn(machine->node);
+        machine->longest_turn_us =
+            gb_max(machine->longest_turn_us, (uint64_t)(now_us(machine) - began_us));
         machine->turned_ms = world->now_ms;
     }
     if (world->rough && world_one_in(world, 100)) { /* one lane gets ahead of the other */

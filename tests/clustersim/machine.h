@@ -47,6 +47,7 @@ struct machine {
     bool has_events;
     int64_t heard_ms; /* its last message */
     int64_t up_at_ms; /* of one that is down or paused */
+    uint64_t longest_turn_us;
     int64_t turned_ms;
     int64_t rate_percent; /* of its monotonic clock */
     int64_t wall_ahead_ms;

@@ -79,7 +79,7 @@ static void read_page(struct machine *machine, struct prefix_watch *watch)
     struct client client = {.answered = false};
     struct gb_kv_answer page;
     GB_ASSERT(gb_call_init(&client.call, &(struct gb_kv_request){.range = &range}) == 0);
-    gb_range_serve(machine->node, &client.call);
+    gb_range_read(machine->node, &client.call);
     GB_ASSERT(gb_call_decode_answer(&page, gb_codec_slice(&client.call.answer),
                                     &machine->world->scratch) == 0);
     GB_ASSERT(page.status == GOBLIN_OK);

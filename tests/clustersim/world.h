@@ -135,6 +135,7 @@ struct world {
     enum clocks clocks;
     bool wipes;
     bool cold;         /* no value stays in RAM, so reads meet outages and damage */
+    int64_t read_us;   /* that a read of a disk counts for in a node's time slices */
     unsigned mistakes; /* nodes that were wiped or rolled back */
     bool upgrades;     /* some founders are of format 1 until a restart */
     struct gb_floor birth;

@@ -96,6 +96,20 @@ static void send_message(void *arg, uint64_t to, struct goblin_slice header,
     }
 }
 
+static void flush(void *arg)
+{
+    struct gb_cluster *cluster = arg;
+    if (gb_peers_flush(cluster->peers)) {
+        gb_run_wake(cluster); /* a peer has room again */
+    }
+}
+
+static int64_t now_us(void *arg)
+{
+    (void)arg;
+    return gb_now_ns() / 1000;
+}
+
 static void begin_sync(void *arg, enum gb_node_store store)
 {
     gb_errand_begin(&((struct gb_cluster *)arg)->syncs[store]);
@@ -256,7 +270,8 @@ static int create_node(struct gb_cluster *cluster, struct goblin_error *error)
     const struct gb_layout_plan *plan = &cluster->plan;
     struct gb_node_options options = {
         .host = {cluster, is_connected, can_send, send_message, begin_sync, gb_order_answer,
-                 gb_run_is_busy, changed, passed, set_members, log_node, wait_for_disk},
+                 gb_run_is_busy, changed, passed, set_members, log_node, wait_for_disk, now_us,
+                 flush},
         .journal = cluster->journal,
         .data = cluster->data,
         .view = &cluster->view,

@@ -272,9 +272,13 @@ static bool can_apply(const struct gb_node *node)
 bool gb_apply_turn(struct gb_node *node)
 {
     check_store(node);
+    gb_slice_begin(node, GB_SLICE_US);
     for (size_t bytes = 0; bytes < TURN_BATCHES * node->options.batch_bytes && can_apply(node);) {
         bytes += apply_next(node);
         check_store(node);
+        if (gb_slice_is_over(node)) {
+            break;
+        }
     }
     raise_floor(node);
     return can_apply(node);

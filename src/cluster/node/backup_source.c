@@ -88,6 +88,7 @@ static void account_for_omitted(struct gb_node *node, struct gb_state *state)
 static int add_objects(struct gb_node *node)
 {
     struct gb_backing *backing = &node->backing;
+    gb_slice_begin(node, gb_slice_bulk_us(node));
     int rc = gb_data_walk(&node->data, &backing->walk, &node->body,
                           OBJECT_BATCHES * node->options.batch_bytes);
     if (rc == 0 || node->body.failed || backing->walk.keys.failed) {

@@ -147,6 +147,7 @@ static int fill_chunk(struct gb_node *node)
         return rc;
     }
     GB_ASSERT(!out->logged || out->index == node->applied.index);
+    gb_slice_begin(node, gb_slice_bulk_us(node));
     rc = gb_data_walk(&node->data, &out->walk, &node->body, bytes);
     return rc < 0 && !node->body.failed && !out->walk.keys.failed ? pass_failed_object(node, rc)
                                                                   : rc;

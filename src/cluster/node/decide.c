@@ -21,9 +21,12 @@ int gb_decide_fetch(struct gb_decision *decision, struct goblin_slice key,
 {
     struct gb_node *node = decision->node;
     if (object->put_index <= node->applied.index) {
-        int rc = gb_data_read(&node->data, key, with_value, put);
-        if (rc == GOBLIN_OK) {
-            return 0;
+        /* The last part of a long value cannot be postponed, and has only one key. */
+        int rc = decision->part.upload != 0
+                     ? gb_data_read(&node->data, key, with_value, put)
+                     : gb_slice_read(node, key, &object->info, with_value, put);
+        if (rc == GOBLIN_OK || rc == GB_SLICE_INTERRUPTED || rc == -EBUSY) {
+            return rc == GOBLIN_OK ? 0 : rc;
         }
         return rc == GOBLIN_MISS ? GB_KV_EUNAVAILABLE
                                  : gb_repair_queue_report(&node->view->repairs, key, rc);
@@ -168,7 +171,8 @@ bool gb_decide_write(struct gb_node *node, struct gb_call *call)
         leading->open.failed &= len == 0;
         gb_overlay_undo(&node->overlay, records);
         gb_call_set_status(call, rc);
-        return rc != -ENOMEM && rc != GB_KV_EUNAVAILABLE && rc != GB_KV_EREAD;
+        return rc != -ENOMEM && rc != GB_KV_EUNAVAILABLE && rc != GB_KV_EREAD &&
+               rc != GB_SLICE_INTERRUPTED;
     }
     leading->state.version = decision.wrote ? decision.version : leading->state.version;
     gb_call_stamp(call, leading->state.version, node->id);

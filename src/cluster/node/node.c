@@ -119,6 +119,11 @@ static void tell_change(void *arg, const struct gb_effect *effect)
     }
 }
 
+static bool is_slice_over(void *node)
+{
+    return gb_slice_is_over(node);
+}
+
 static int open_stores(struct gb_node *node, struct goblin_error *error)
 {
     const struct gb_node_options *options = &node->options;
@@ -143,6 +148,7 @@ static int open_stores(struct gb_node *node, struct goblin_error *error)
     }
     rc = gb_data_init(&node->data, options->data);
     node->data.on_change = tell_change;
+    node->data.is_late = is_slice_over;
     node->data.arg = node;
     return rc < 0 ? gb_explain_fail(error, rc, "reading the data: %s", goblin_strerror(rc)) : 0;
 }
@@ -341,11 +347,11 @@ bool gb_node_turn(struct gb_node *node)
     gb_reports_turn(node);
     gb_quota_turn(node);
     gb_parts_admit(node);
-    gb_route_turn(node);
+    more |= gb_route_turn(node);
     gb_propose_turn(node);
     sync_journal(node);
     more |= gb_replicate_turn(node);
-    gb_read_turn(node);
+    more |= gb_read_turn(node);
     gb_copy_receive_turn(node);
     more |= gb_copy_send_turn(node);
     GB_ASSERT(node->failed || (node->journal.head.floor.index <= node->applied.index &&

@@ -41,6 +41,10 @@ struct gb_node_host {
     /* The journal cannot be written until reads work again. Pauses, during which the node counts as
      * stalled; false: it is to end instead. May be NULL. */
     bool (*wait_for_disk)(void *arg);
+    /* A monotonic clock that also advances within a turn. It only bounds the turn's work. */
+    int64_t (*now_us)(void *arg);
+    /* Reads are about to be served: the messages so far should leave first. May be NULL. */
+    void (*flush)(void *arg);
 };
 
 /* The defects of libraft 0.22.1 that consensus.c guards against. */

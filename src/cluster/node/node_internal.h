@@ -2,6 +2,8 @@
 #ifndef GB_CLUSTER_NODE_INTERNAL_H
 #define GB_CLUSTER_NODE_INTERNAL_H
 
+#include <errno.h>
+
 #include "cluster/node/node_state.h"
 
 #define GB_NODE_JOURNAL_DAMAGED                                                                    \
@@ -134,6 +136,30 @@ void gb_quota_turn(struct gb_node *node);
 /* Ends the node if it cannot hold the quota. Returns whether it goes on. */
 bool gb_quota_check(struct gb_node *node, const struct gb_quota *quota);
 
+/* ---- slice.c ------------------------------------------------------------------------------- */
+
+#define GB_SLICE_US          INT64_C(2000)
+#define GB_SLICE_INTERRUPTED (-EINPROGRESS)
+
+/* For a page of a backup or a chunk of a copy, each of which costs a round trip. */
+static inline int64_t gb_slice_bulk_us(const struct gb_node *node)
+{
+    return gb_node_heartbeat_ms(node) * 1000 / 2;
+}
+
+void gb_slice_begin(struct gb_node *node, int64_t length_us);
+bool gb_slice_is_over(const struct gb_node *node);
+/* Before a call is served or decided. */
+void gb_slice_begin_attempt(struct gb_node *node);
+/* As gb_data_read, for an object with this `info`. After GB_SLICE_INTERRUPTED, the caller undoes
+ * the attempt and postpones its call. -EBUSY: the call reads more than can be cached. */
+int gb_slice_read(struct gb_node *node, struct goblin_slice key, const struct goblin_info *info,
+                  bool with_value, struct gb_effect *put);
+void gb_slice_postpone(struct gb_node *node, struct gb_call *call);
+/* Passes the first long call, which must exist, to `attempt`. */
+void gb_slice_resume(struct gb_node *node, void (*attempt)(struct gb_node *, struct gb_call *));
+void gb_slice_clear_cache(struct gb_node *node);
+
 /* ---- route.c ------------------------------------------------------------------------------- */
 
 void gb_route_push(struct gb_calls *calls, struct gb_call *call);
@@ -144,11 +170,13 @@ void gb_route_wait(struct gb_node *node, struct gb_call *call);
 void gb_route_answer(struct gb_node *node, struct gb_call *call);
 void gb_route_refuse(struct gb_node *node, struct gb_call *call, int status);
 void gb_route_explain(struct gb_node *node, struct gb_call *call, int status, const char *why);
+/* Answers the call, or postpones it if its attempt was interrupted. */
+void gb_route_end_attempt(struct gb_node *node, struct gb_call *call);
 /* Another node leads, is connected, and has been heard of lately. */
 bool gb_route_has_leader(struct gb_node *node);
 void gb_route_receive(struct gb_node *node, uint64_t from, const struct gb_message *message);
-/* Decides or forwards what waits, and answers what is settled. */
-void gb_route_turn(struct gb_node *node);
+/* Decides or forwards what waits. True: there is more to do at once. */
+bool gb_route_turn(struct gb_node *node);
 void gb_route_settle(struct gb_node *node);
 /* Refuses the calls whose deadline is not after `now_ms`. */
 void gb_route_expire(struct gb_node *node, int64_t now_ms);
@@ -160,7 +188,8 @@ void gb_read_call(struct gb_node *node, struct gb_call *call);
 /* A ticket that is issued after this call. */
 uint64_t gb_read_ticket(struct gb_node *node);
 void gb_read_receive(struct gb_node *node, uint64_t from, const struct gb_message *message);
-void gb_read_turn(struct gb_node *node);
+/* True: more can be served at once. */
+bool gb_read_turn(struct gb_node *node);
 void gb_read_revoke_lease(struct gb_node *node);
 /* Of a leader: the highest value that a majority of the voters has reached. */
 uint64_t gb_read_majority(struct gb_node *node, uint64_t own,
@@ -169,8 +198,8 @@ uint64_t gb_read_majority(struct gb_node *node, uint64_t own,
 bool gb_read_has_majority(struct gb_node *node, uint64_t without);
 bool gb_read_is_live(const struct gb_node *node, const struct gb_peer *peer);
 
-/* Answers a GB_CALL_RANGE from the applied state. */
-void gb_range_serve(struct gb_node *node, struct gb_call *call);
+/* Fills the answer of a GB_CALL_RANGE from the applied state. */
+void gb_range_read(struct gb_node *node, struct gb_call *call);
 
 /* ---- propose.c, parts.c, decide.c, members.c ------------------------------------------------ */
 

@@ -5,6 +5,7 @@
 #include "cluster/node/node.h"
 #include "cluster/node/outage_state.h"
 #include "cluster/node/repair_state.h"
+#include "cluster/node/slice_state.h"
 #include "cluster/store/data.h"
 #include "cluster/store/journal.h"
 #include "cluster/store/overlay.h"
@@ -12,11 +13,6 @@
 
 #define GB_PEER_ASKS    4u
 #define GB_CONTACTS_MAX (2 * GB_KV_MEMBERS_MAX)
-
-struct gb_calls {
-    struct gb_call *first;
-    struct gb_call *last;
-};
 
 /* What a leader knows of another member, in its own term. */
 struct gb_peer {
@@ -259,6 +255,7 @@ struct gb_node {
     uint64_t ready_ticket;
     uint64_t ready_index; /* 0: not known yet */
 
+    struct gb_slices slices;
     struct gb_reads reads;
     struct gb_leading leading;
     struct gb_overlay overlay;

@@ -82,8 +82,9 @@ void gb_propose_close(struct gb_node *node)
 void gb_propose_call(struct gb_node *node, struct gb_call *call)
 {
     open_entry(node);
+    gb_slice_begin_attempt(node);
     if (!gb_decide_write(node, call)) {
-        gb_route_answer(node, call);
+        gb_route_end_attempt(node, call);
         return;
     }
     call->index = node->journal.last + 1;
@@ -117,10 +118,11 @@ static int sweep_object(void *arg, struct goblin_slice key, const struct goblin_
 static void sweep(struct gb_node *node)
 {
     struct gb_leading *leading = &node->leading;
+    gb_slice_begin(node, GB_SLICE_US);
     for (unsigned seen = 0; seen < SWEEP_OBJECTS && leading->open.len < node->options.batch_bytes;
          seen += 64) {
         if (goblin_iterate(node->data.store, &leading->sweep_cursor, 64, sweep_object, node) < 0 ||
-            leading->sweep_cursor == 0) {
+            leading->sweep_cursor == 0 || gb_slice_is_over(node)) {
             return;
         }
     }

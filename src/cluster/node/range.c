@@ -37,7 +37,11 @@ static int add_key(void *arg, struct goblin_slice key, const struct goblin_info 
         return FULL;
     }
     struct gb_effect put = {.value = {NULL, 0}};
-    int rc = result.skipped ? GOBLIN_OK : gb_data_read(&node->data, key, true, &put);
+    int rc = result.skipped ? GOBLIN_OK : gb_slice_read(node, key, info, true, &put);
+    if (rc == GB_SLICE_INTERRUPTED || rc == -EBUSY) {
+        listing->error = rc;
+        return FULL;
+    }
     /* The other keys are served without waiting for a repair; a get tells the rest. */
     result.skipped |= rc == GOBLIN_ECORRUPT;
     rc = gb_repair_queue_report(&node->view->repairs, key, rc);
@@ -68,7 +72,7 @@ static int list(struct listing *listing)
     return listing->call->answer.failed ? -ENOMEM : listing->error;
 }
 
-void gb_range_serve(struct gb_node *node, struct gb_call *call)
+void gb_range_read(struct gb_node *node, struct gb_call *call)
 {
     struct listing listing = {.node = node, .call = call};
     gb_call_set_status(call, GOBLIN_OK);
@@ -77,5 +81,4 @@ void gb_range_serve(struct gb_node *node, struct gb_call *call)
     if (rc < 0) {
         gb_call_set_status(call, rc);
     }
-    gb_route_answer(node, call);
 }

@@ -307,33 +307,67 @@ static bool can_serve(const struct gb_node *node, const struct gb_call *call)
            (!call->leader_only || gb_node_leads(node));
 }
 
-static void serve(struct gb_node *node)
+/* A call that cannot be served yet goes back to the queue. */
+static void serve(struct gb_node *node, struct gb_call *call)
 {
     const struct gb_node_host *host = &node->options.host;
-    struct gb_calls all = node->reads.unapplied;
-    node->reads.unapplied = (struct gb_calls){.first = NULL};
-    for (struct gb_call *call = NULL; (call = gb_route_pop(&all)) != NULL;) {
-        if (is_elsewhere(node, call)) {
-            gb_route_refuse(node, call, GB_KV_ENOTLEADER);
-        } else if (!can_serve(node, call)) {
-            gb_route_push(&node->reads.unapplied, call);
-        } else if (call->kind == GB_CALL_FENCE) {
-            gb_route_refuse(node, call, GOBLIN_OK);
-        } else if (host->is_busy(host->arg)) {
-            gb_route_refuse(node, call, -EBUSY);
-        } else if (call->kind == GB_CALL_ADMIN) {
-            gb_backup_source_serve(node, call);
-        } else if (call->kind == GB_CALL_RANGE) {
-            gb_range_serve(node, call);
+    if (is_elsewhere(node, call)) {
+        gb_route_refuse(node, call, GB_KV_ENOTLEADER);
+    } else if (!can_serve(node, call)) {
+        gb_route_push(&node->reads.unapplied, call);
+    } else if (call->kind == GB_CALL_FENCE) {
+        gb_route_refuse(node, call, GOBLIN_OK);
+    } else if (host->is_busy(host->arg)) {
+        gb_route_refuse(node, call, -EBUSY);
+    } else if (call->kind == GB_CALL_ADMIN) {
+        gb_backup_source_serve(node, call);
+    } else {
+        gb_slice_begin_attempt(node);
+        if (call->kind == GB_CALL_RANGE) {
+            gb_range_read(node, call);
         } else {
             gb_decide_read(node, call);
-            gb_route_answer(node, call);
         }
+        gb_route_end_attempt(node, call);
     }
 }
 
-void gb_read_turn(struct gb_node *node)
+/* Fences cost nothing, so they are answered also after the slice. True: calls are left over. */
+static bool serve_queue(struct gb_node *node)
 {
+    struct gb_calls all = node->reads.unapplied;
+    bool over = false;
+    bool left = false;
+    node->reads.unapplied = (struct gb_calls){.first = NULL};
+    gb_slice_begin(node, GB_SLICE_US);
+    for (struct gb_call *call = NULL; (call = gb_route_pop(&all)) != NULL;) {
+        const enum gb_call_kind kind = call->kind;
+        if (kind == GB_CALL_FENCE || !can_serve(node, call)) {
+            serve(node, call);
+        } else if (over) {
+            gb_route_push(&node->reads.unapplied, call);
+            left = true;
+        } else {
+            serve(node, call);
+            over = kind == GB_CALL_ADMIN || gb_slice_is_over(node); /* a backup has its own slice */
+        }
+    }
+    return left;
+}
+
+static bool resume_long_read(struct gb_node *node)
+{
+    const struct gb_call *call = node->slices.long_calls.first;
+    if (call == NULL || call->kind == GB_CALL_WRITE) {
+        return false;
+    }
+    gb_slice_resume(node, serve);
+    return true;
+}
+
+bool gb_read_turn(struct gb_node *node)
+{
+    const struct gb_node_host *host = &node->options.host;
     if (!gb_node_leads(node)) {
         redirect(node);
     }
@@ -342,5 +376,12 @@ void gb_read_turn(struct gb_node *node)
         lead(node);
         issue(node); /* a confirmed round has made room for the next */
     }
-    serve(node);
+    if (node->reads.unapplied.first == NULL && node->slices.long_calls.first == NULL) {
+        return false;
+    }
+    if (host->flush != NULL) {
+        host->flush(host->arg);
+    }
+    bool left = serve_queue(node);
+    return resume_long_read(node) || left;
 }

@@ -75,6 +75,15 @@ void gb_route_refuse(struct gb_node *node, struct gb_call *call, int status)
     gb_route_answer(node, call);
 }
 
+void gb_route_end_attempt(struct gb_node *node, struct gb_call *call)
+{
+    if (gb_call_status(call) == GB_SLICE_INTERRUPTED) {
+        gb_slice_postpone(node, call);
+    } else {
+        gb_route_answer(node, call);
+    }
+}
+
 /* The explanation travels as the value of a result. */
 void gb_route_explain(struct gb_node *node, struct gb_call *call, int status, const char *why)
 {
@@ -108,6 +117,11 @@ void gb_route_expire(struct gb_node *node, int64_t now_ms)
             call->deadline_ms = host->can_send(host->arg, call->to) ? soon_ms : node->now_ms;
         }
     }
+    const struct gb_call *long_call = node->slices.long_calls.first;
+    if (long_call != NULL && long_call->deadline_ms <= now_ms) {
+        gb_slice_clear_cache(node);
+    }
+    expire(node, &node->slices.long_calls, now_ms, GB_KV_EUNAVAILABLE);
     expire(node, &node->waiting, now_ms, GB_KV_EUNAVAILABLE);
     expire(node, &node->urgent, now_ms, GB_KV_EUNAVAILABLE);
     expire(node, &node->uploads, now_ms, -EAGAIN);
@@ -199,23 +213,51 @@ static void decide_urgent(struct gb_node *node)
     }
 }
 
-void gb_route_turn(struct gb_node *node)
+static bool can_decide(struct gb_node *node, const struct gb_call *call)
 {
+    return call != NULL && gb_propose_can_decide(node) &&
+           gb_parts_has_room(node, call->request.len);
+}
+
+/* It goes before the other writes, which could take all the room in every turn. */
+static bool resume_long_write(struct gb_node *node)
+{
+    const struct gb_call *call = node->slices.long_calls.first;
+    if (call == NULL || call->kind != GB_CALL_WRITE) {
+        return false;
+    }
+    if (can_decide(node, call)) {
+        gb_slice_resume(node, gb_propose_call);
+    } else if (!gb_propose_is_deciding(node)) {
+        gb_slice_resume(node, gb_route_wait);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+bool gb_route_turn(struct gb_node *node)
+{
+    bool more = resume_long_write(node);
     if (!gb_node_leads(node)) {
         pass_on(node, &node->urgent);
         pass_on(node, &node->waiting);
-        return;
+        return more;
     }
     decide_urgent(node);
-    while (node->waiting.first != NULL && gb_propose_can_decide(node) &&
-           gb_parts_has_room(node, node->waiting.first->request.len)) {
+    gb_slice_begin(node, GB_SLICE_US);
+    while (can_decide(node, node->waiting.first)) {
         struct gb_call *call = gb_route_pop(&node->waiting);
         if (call->kind == GB_CALL_PART) {
             gb_parts_call(node, call);
         } else {
             gb_propose_call(node, call);
         }
+        if (gb_slice_is_over(node)) {
+            return true;
+        }
     }
+    return more;
 }
 
 static void take_guest(struct gb_node *node, uint64_t from, const struct gb_message *message)

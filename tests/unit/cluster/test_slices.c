@@ -1,0 +1,152 @@
+/* Client work on a slow disk: each turn stays short, and answers still show one moment. */
+#include <stdio.h>
+#include <string.h>
+
+#include "clustersim/scene.h"
+
+#define KEYS        200u
+#define READ_US     500
+/* A slice each for a long call, new reads and new writes; a backup has half a heartbeat. */
+#define TURN_US_MAX (4 * (GB_SLICE_US + READ_US))
+
+static char names[KEYS][8];
+
+static struct client *begin_for_all(struct scene *scene, struct machine *at, struct gb_kv_op op)
+{
+    struct gb_kv_op ops[KEYS];
+    for (unsigned i = 0; i < KEYS; i++) {
+        (void)snprintf(names[i], sizeof(names[i]), "r/%03u", i);
+        ops[i] = op;
+        ops[i].key = (struct goblin_slice){names[i], strlen(names[i])};
+    }
+    return begin(scene, at, (struct gb_kv_request){.ops = ops, .op_count = KEYS});
+}
+
+static struct client *begin_put_all(struct scene *scene, struct goblin_slice value)
+{
+    return begin_for_all(scene, scene->leader,
+                         (struct gb_kv_op){.kind = GB_KV_PUT, .value = value});
+}
+
+static struct client *begin_range(struct scene *scene, struct machine *at)
+{
+    const struct gb_kv_range range = {.keys = {.prefix = GOBLIN_LITERAL("r/"), .limit = KEYS},
+                                      .most_bytes = GB_KV_RANGE_BYTES_MAX};
+    return begin(scene, at, (struct gb_kv_request){.range = &range});
+}
+
+static void flush_values(struct scene *scene)
+{
+    pass_time(scene, 20);
+    assert_int_equal(goblin_sync(scene->leader->stores[GB_NODE_DATA]), GOBLIN_OK);
+    assert_int_equal(goblin_sync(scene->follower->stores[GB_NODE_DATA]), GOBLIN_OK);
+}
+
+static int on_slow_disks(void **state)
+{
+    (void)of_three_cold(state);
+    struct scene *scene = *state;
+    (void)expect_ok(scene, begin_put_all(scene, OLD));
+    flush_values(scene);
+    scene->world->read_us = READ_US;
+    return 0;
+}
+
+static void expect_all(struct scene *scene, const struct client *client, struct goblin_slice value)
+{
+    const struct gb_kv_answer answer = await(scene, client);
+    assert_int_equal(answer.status, GOBLIN_OK);
+    assert_int_equal(answer.result_count, KEYS);
+    for (unsigned i = 0; i < KEYS; i++) {
+        assert_true(gb_codec_equal(answer.results[i].value, value));
+    }
+}
+
+static void expect_short_turns(const struct machine *machine)
+{
+    assert_in_range(machine->longest_turn_us, READ_US, TURN_US_MAX);
+    assert_int_equal(machine->node->slices.cache.bytes, 0);
+}
+
+static void ranges__take_turns_and_let_short_calls_pass(void **state)
+{
+    struct scene *scene = *state;
+    const struct client *ranges[4];
+    for (unsigned i = 0; i < 4; i++) {
+        ranges[i] = begin_range(scene, scene->leader);
+    }
+    expect_read(scene, begin_get(scene, scene->leader), OLD);
+    (void)expect_ok(scene, begin_put(scene, scene->leader, NEW));
+    assert_false(ranges[3]->answered);
+    for (unsigned i = 0; i < 4; i++) {
+        expect_all(scene, ranges[i], OLD);
+    }
+    expect_short_turns(scene->leader);
+}
+
+static void range__shows_one_moment_if_its_keys_change_between_attempts(void **state)
+{
+    struct scene *scene = *state;
+    const struct client *range = begin_range(scene, scene->follower);
+    while (scene->follower->node->slices.cache.bytes == 0) {
+        assert_false(range->answered);
+        step(scene);
+    }
+    scene->world->read_us = GB_SLICE_US;
+    (void)expect_ok(scene, begin_put_all(scene, NEW));
+    expect_all(scene, range, NEW);
+}
+
+static void transactions__read_in_turns_and_write_once(void **state)
+{
+    struct scene *scene = *state;
+    const struct gb_kv_op append = {.kind = GB_KV_APPEND, .value = NEW, .flags = 100};
+    expect_all(scene, begin_for_all(scene, scene->leader, get), OLD);
+    (void)expect_ok(scene, begin_for_all(scene, scene->follower, append));
+    expect_all(scene, begin_range(scene, scene->leader), GOBLIN_LITERAL("oldnew"));
+    expect_short_turns(scene->leader);
+}
+
+static void long_write__follows_a_new_leader(void **state)
+{
+    struct scene *scene = *state;
+    const struct gb_kv_op append = {.kind = GB_KV_APPEND, .value = NEW, .flags = 100};
+    scene->world->read_us = GB_SLICE_US;
+    const struct client *write = begin_for_all(scene, scene->leader, append);
+    step(scene);
+    (void)expect_ok(scene,
+                    begin_admin(scene, scene->leader, GB_KV_ADMIN_TRANSFER, scene->follower));
+    (void)expect_ok(scene, write);
+    expect_all(scene, begin_range(scene, scene->other), GOBLIN_LITERAL("oldnew"));
+}
+
+static void long_call__ends_at_its_deadline(void **state)
+{
+    struct scene *scene = *state;
+    scene->world->read_us = GB_SLICE_US;
+    struct client *range = begin_range(scene, scene->leader);
+    range->call.deadline_ms = scene->leader->node->now_ms + 20;
+    assert_int_equal(await(scene, range).status, GB_KV_EUNAVAILABLE);
+    expect_short_turns(scene->leader);
+}
+
+static void backup__reads_in_short_pages(void **state)
+{
+    struct scene *scene = *state;
+    const struct machine first_page = {.id = 0};
+    (void)expect_ok(scene, begin_admin(scene, scene->leader, GB_KV_ADMIN_BACKUP, &first_page));
+    expect_short_turns(scene->leader);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(ranges__take_turns_and_let_short_calls_pass, on_slow_disks),
+        TEST(range__shows_one_moment_if_its_keys_change_between_attempts, on_slow_disks),
+        TEST(transactions__read_in_turns_and_write_once, on_slow_disks),
+        TEST(long_write__follows_a_new_leader, on_slow_disks),
+        TEST(long_call__ends_at_its_deadline, on_slow_disks),
+        TEST(backup__reads_in_short_pages, on_slow_disks),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
