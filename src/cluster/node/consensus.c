@@ -256,6 +256,7 @@ void gb_consensus_step(struct gb_node *node, struct gb_step *step)
     save_vote(node);
     bool entries_changed = (update.flags & (RAFT_UPDATE_ENTRIES)) != 0;
     if (entries_changed) {
+        step->stored_count = update.entries.n;
         write_entries(node, step, &update);
     }
     if ((update.flags & (RAFT_UPDATE_SNAPSHOT)) != 0) {
@@ -399,6 +400,7 @@ void gb_consensus_submit(struct gb_node *node, enum gb_entry_type type, struct g
     struct gb_step step = {
         .event = {.type = RAFT_SUBMIT, .submit = {&entry, 1}}, .entries = &entry, .wholes = &whole};
     gb_consensus_convert(node, &entry, &whole);
+    entry.batch = &entry; /* the core requires one, and leaves it to us */
     if (!node->failed) {
         gb_consensus_step(node, &step);
     }

@@ -21,7 +21,8 @@ struct gb_step {
     const struct raft_entry *entries;      /* those in the event, */
     const struct gb_message_entry *wholes; /* and the same with their payloads */
     const struct gb_floor *offer;
-    bool stale; /* the message is from the leader of an older term */
+    bool stale;            /* the message is from the leader of an older term */
+    unsigned stored_count; /* set by the step: the entries that the core has asked to store */
 };
 
 static inline bool gb_consensus_guards(const struct gb_node *node, enum gb_node_guard guard)

@@ -45,6 +45,25 @@ static void confirm_earlier(struct gb_node *node, const struct gb_message *at)
     }
 }
 
+/* The core requires the entries to name a batch of memory, which it frees unless it asks to store
+ * some of them. Their payloads stay ours, so the batch is a placeholder. */
+static void deliver_entries(struct gb_node *node, struct gb_step *step, uint64_t from,
+                            struct raft_message *message)
+{
+    const struct raft_append_entries *append = &message->append_entries;
+    void *batch = append->n_entries > 0 ? raft_malloc(1) : NULL;
+    if (append->n_entries > 0 && !gb_node_check(node, batch != NULL ? 0 : -ENOMEM, "consensus")) {
+        return;
+    }
+    for (unsigned i = 0; i < append->n_entries; i++) {
+        append->entries[i].batch = batch;
+    }
+    deliver(node, step, from, message);
+    if (step->stored_count > 0) {
+        raft_free(batch);
+    }
+}
+
 /* Delivers the next entries, perhaps none, and moves `at` behind them. */
 static void append_part(struct gb_node *node, uint64_t from, struct gb_message *at,
                         struct gb_inbuf *in)
@@ -70,7 +89,7 @@ static void append_part(struct gb_node *node, uint64_t from, struct gb_message *
     struct gb_step step = {
         .entries = entries, .wholes = wholes, .stale = at->term < node->journal.head.term};
     if (!node->failed) {
-        deliver(node, &step, from, &message);
+        deliver_entries(node, &step, from, &message);
     }
     for (unsigned i = 0; i < count; i++) {
         raft_free(entries[i].buf.base);
