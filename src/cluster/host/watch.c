@@ -235,15 +235,25 @@ static void tell(struct telling *telling, struct gb_watcher *watcher,
     }
 }
 
-/* The events of a watch of keys cannot leave out a long value. */
+/* The events of a watch of keys cannot leave out a long value. A lost watcher is skipped from now
+ * on: its loop cannot remove it during a burst of changes, and the burst would hold up the node. */
 static void tell_key(void *arg, struct gb_watched *watched, const struct gb_effect *effect)
 {
-    tell(arg, watched->owner, effect != NULL && gb_effect_is_partial(effect) ? NULL : effect);
+    struct telling *telling = arg;
+    struct gb_watcher *watcher = watched->owner;
+    tell(telling, watcher, effect != NULL && gb_effect_is_partial(effect) ? NULL : effect);
+    if (watcher->lost) {
+        gb_watchers_remove(&telling->cluster->watchers, watched);
+    }
 }
 
 static void tell_prefix(void *arg, struct gb_prefix_watch *watch, const struct gb_effect *effect)
 {
-    tell(arg, watch->owner, effect);
+    struct gb_watcher *watcher = watch->owner;
+    tell(arg, watcher, effect);
+    if (watcher->lost) {
+        gb_prefixes_mute(watch);
+    }
 }
 
 static void begin_telling(struct telling *telling)

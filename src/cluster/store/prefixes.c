@@ -9,6 +9,7 @@ struct gb_prefix_group {
     struct gb_key_entry entry; /* first */
     LIST_ENTRY(gb_prefix_group) link;
     LIST_HEAD(gb_prefix_watches, gb_prefix_watch) watches;
+    struct gb_prefix_watches muted;
     unsigned char prefix[];
 };
 
@@ -79,6 +80,10 @@ static void end_group(struct gb_prefixes *prefixes, struct gb_prefix_group *grou
         at->group = NULL;
         prefixes->tell(prefixes->arg, at, NULL);
     }
+    for (struct gb_prefix_watch *at = LIST_FIRST(&group->muted); at != NULL;
+         at = LIST_NEXT(at, link)) {
+        at->group = NULL;
+    }
     destroy_group(prefixes, group);
 }
 
@@ -130,8 +135,16 @@ void gb_prefixes_remove(struct gb_prefixes *prefixes, struct gb_prefix_watch *wa
     }
     watch->group = NULL;
     LIST_REMOVE(watch, link);
-    if (LIST_EMPTY(&group->watches)) {
+    if (LIST_EMPTY(&group->watches) && LIST_EMPTY(&group->muted)) {
         destroy_group(prefixes, group);
+    }
+}
+
+void gb_prefixes_mute(struct gb_prefix_watch *watch)
+{
+    if (watch->group != NULL) {
+        LIST_REMOVE(watch, link);
+        LIST_INSERT_HEAD(&watch->group->muted, watch, link);
     }
 }
 
@@ -143,8 +156,9 @@ static void tell_all(struct gb_prefixes *prefixes, const struct gb_effect *effec
     prefixes->changes++;
     for (struct gb_prefix_group *group = NULL;
          (group = next_match(prefixes, effect->key, &len)) != NULL;) {
-        for (struct gb_prefix_watch *at = LIST_FIRST(&group->watches); at != NULL;
-             at = LIST_NEXT(at, link)) {
+        for (struct gb_prefix_watch *at = LIST_FIRST(&group->watches), *next = NULL; at != NULL;
+             at = next) {
+            next = LIST_NEXT(at, link);
             prefixes->tell(prefixes->arg, at, effect);
         }
     }

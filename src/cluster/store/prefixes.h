@@ -26,7 +26,8 @@ struct gb_prefix_watch {
 /* Zero it, and set the first two and `expiries.most_bytes`. Without watches it holds no memory. */
 struct gb_prefixes {
     /* A put, a last part, or a delete with the version that it removes. NULL: the watch has left
-     * the set, and misses what follows. It must not add or remove a watch. */
+     * the set, and misses what follows. It must not add or remove a watch, but may mute this
+     * one. */
     void (*tell)(void *arg, struct gb_prefix_watch *watch, const struct gb_effect *effect);
     void *arg;
     uint64_t changes; /* numbers them: a change has one number for all its watchers */
@@ -45,6 +46,8 @@ int gb_prefixes_add(struct gb_prefixes *prefixes, struct gb_prefix_watch *watch,
                     const struct gb_kv_answer *page, int64_t time_ms);
 /* Harmless for one that is not in the set. */
 void gb_prefixes_remove(struct gb_prefixes *prefixes, struct gb_prefix_watch *watch);
+/* The watch is told of no more changes, so that they cost nothing for it. */
+void gb_prefixes_mute(struct gb_prefix_watch *watch);
 
 /* As `changed` and `passed` of gb_node_host. */
 void gb_prefixes_change(struct gb_prefixes *prefixes, const struct gb_effect *effect);

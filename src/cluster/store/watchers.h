@@ -19,14 +19,14 @@ struct gb_watched {
     void *owner;
     uint64_t version; /* 0: the key is absent */
     int64_t expires_ms;
-    struct gb_watched *next;
+    struct gb_watched *next;  /* stays after a removal, for a walk that is under way */
     struct gb_watched **link; /* what points to it; NULL: it is in no chain */
 };
 
 /* Zero it, and set the first two. */
 struct gb_watchers {
     /* A put, a last part, or a delete with the version that it removes. NULL: changes are skipped
-     * from here on. It must not add or remove a watched key. */
+     * from here on. It must not add a watched key, or remove another than this one. */
     void (*tell)(void *arg, struct gb_watched *watched, const struct gb_effect *effect);
     void *arg;
     uint64_t changes; /* numbers them: a change has one number for all its watchers */

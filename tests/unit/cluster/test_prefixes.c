@@ -21,6 +21,7 @@ struct watch {
     char prefix[8];
     uint64_t versions[KEYS]; /* as told; 0: absent */
     unsigned told;
+    unsigned mute_at;
     unsigned losses;
 };
 
@@ -56,7 +57,9 @@ static void tell(void *arg, struct gb_prefix_watch *told, const struct gb_effect
         assert_int_equal(effect->info.version, *version);
     }
     *version = effect->kind == GB_EFFECT_DELETE ? 0 : effect->info.version;
-    watch->told++;
+    if (++watch->told == watch->mute_at) {
+        gb_prefixes_mute(told);
+    }
 }
 
 static int create(void **state)
@@ -196,9 +199,32 @@ static void prefixes__hide_reserved_keys_and_end_all_watches_at_a_gap(void **sta
     }
 }
 
+static void prefixes__skip_a_muted_watch(void **state)
+{
+    struct model *model = *state;
+    struct watch *watches = model->watches;
+    for (unsigned i = 0; i < 3; i++) {
+        assert_int_equal(start(model, &watches[i], "1"), 0);
+    }
+    watches[1].mute_at = 1;
+    watches[2].mute_at = 2;
+    for (unsigned key = 10; key < 15; key++) {
+        change(model, GB_EFFECT_PUT, key, 0);
+    }
+    assert_int_equal(watches[0].told, 5);
+    assert_int_equal(watches[1].told, 1);
+    assert_int_equal(watches[2].told, 2);
+    gb_prefixes_remove(&model->set, &watches[0].watch);
+    gb_prefixes_remove(&model->set, &watches[1].watch);
+    assert_int_equal(model->set.table.count, 1);
+    gb_prefixes_change(&model->set, NULL);
+    assert_null(watches[2].watch.group);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(prefixes__skip_a_muted_watch, create, destroy),
         cmocka_unit_test_setup_teardown(prefixes__tell_each_watch_what_a_read_would_find, create,
                                         destroy),
         cmocka_unit_test_setup_teardown(prefixes__end_only_the_watches_whose_keys_find_no_room,
