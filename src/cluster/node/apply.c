@@ -106,7 +106,8 @@ static uint64_t first_to_keep(const struct gb_node *node)
     uint64_t first = journal->first;
     uint64_t bytes = journal->bytes;
     uint64_t needed = gb_copy_first_needed(node);
-    while (first <= journal->head.floor.index) {
+    /* The core looks entries up when it hears that they are synced. */
+    while (first <= gb_min(journal->head.floor.index, journal->synced)) {
         uint64_t percent = first < needed ? KEPT_PERCENT : NEEDED_PERCENT;
         if (first > node->damaged_entry && bytes * 100 <= node->options.journal_bytes * percent &&
             (journal->last + 1 - first) * 100 <= node->options.journal_entries * percent) {

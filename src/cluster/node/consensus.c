@@ -386,6 +386,15 @@ void gb_consensus_persisted(struct gb_node *node, uint64_t index)
 void gb_consensus_floored(struct gb_node *node)
 {
     struct gb_step step = {.event = {.type = RAFT_SNAPSHOT}};
+    struct raft_trail *trail = &node->consensus->raft.trail;
+    /* The journal may be trimmed again below the same floor. The core asserts that a snapshot is
+     * new, and has no other way to drop entries. The step sets the index again. */
+    if (trail->snapshot.index == node->journal.head.floor.index) {
+        if (trail->offset == trail->snapshot.index) {
+            return;
+        }
+        trail->snapshot.index = trail->offset;
+    }
     step.event.snapshot.metadata = describe_floor(node);
     step.event.snapshot.trailing =
         (unsigned)(node->journal.head.floor.index + 1 - node->journal.first);

@@ -234,6 +234,23 @@ static bool is_late_vote(const struct gb_node *node, const struct gb_message *me
 
 /* ---- the rest ------------------------------------------------------------------------------ */
 
+/* A rejection that was overtaken can point below what the follower has acknowledged since. The core
+ * asserts that it does not. One that is wholly outdated only shows that the follower is alive. */
+static struct raft_append_entries_result result_of(const struct gb_node *node, uint64_t from,
+                                                   const struct gb_message *in)
+{
+    struct raft_append_entries_result result = {.version = RESULT_VERSION,
+                                                .term = in->term,
+                                                .rejected = in->index,
+                                                .last_log_index = in->hint};
+    if (in->index != 0 && gb_node_leads(node)) {
+        uint64_t match = gb_consensus_match(node, from);
+        result.rejected = in->index > match ? in->index : 0;
+        result.last_log_index = in->index > match ? gb_max(in->hint, match) : 0;
+    }
+    return result;
+}
+
 static void receive_plain(struct gb_node *node, uint64_t from, const struct gb_message *in)
 {
     struct raft_message message = {
@@ -250,11 +267,7 @@ static void receive_plain(struct gb_node *node, uint64_t from, const struct gb_m
     }
     if (in->type == GB_MESSAGE_APPENDED) {
         message.type = RAFT_APPEND_ENTRIES_RESULT;
-        message.append_entries_result =
-            (struct raft_append_entries_result){.version = RESULT_VERSION,
-                                                .term = in->term,
-                                                .rejected = in->index,
-                                                .last_log_index = in->hint};
+        message.append_entries_result = result_of(node, from, in);
     } else if (in->type == GB_MESSAGE_VOTED) {
         message.type = RAFT_REQUEST_VOTE_RESULT;
         message.request_vote_result = (struct raft_request_vote_result){
