@@ -41,6 +41,8 @@ static int measure(struct gb_cbench_nodes *nodes, unsigned cases, struct gb_cben
     switch (nodes->event_case) {
     case GB_CBENCH_FAILOVER:
         return gb_cbench_failover(nodes, rows, error);
+    case GB_CBENCH_OVERLOAD:
+        return gb_cbench_overload(nodes, rows, error);
     case GB_CBENCH_STALL:
         return gb_cbench_stall(nodes, rows, error);
     case GB_CBENCH_MEMORY:
@@ -81,7 +83,8 @@ static int run_event(struct bench *bench, enum gb_cbench_topology topology,
     unsigned cases = bench->options.cases & 1u << which;
     struct gb_cbench_nodes nodes = {.system_id = GB_CBENCH_GOBLIN,
                                     .topology = topology,
-                                    .leader_reads = GB_CBENCH_LEASE,
+                                    .leader_reads = which == GB_CBENCH_OVERLOAD ? GB_CBENCH_QUORUM
+                                                                                : GB_CBENCH_LEASE,
                                     .event_case = which};
     struct gb_cbench_watches plan[GB_CBENCH_WATCH_ROWS] = {{0}};
     size_t count = which == GB_CBENCH_WATCHERS ? gb_cbench_watchers_plan(&bench->options, plan) : 1;
@@ -91,7 +94,7 @@ static int run_event(struct bench *bench, enum gb_cbench_topology topology,
         rc = run_cluster(bench, nodes, cases, error);
     }
     nodes.system_id = GB_CBENCH_ETCD;
-    rc = rc < 0 ? rc : run_cluster(bench, nodes, cases & 1u << GB_CBENCH_FAILOVER, error);
+    rc = rc < 0 ? rc : run_cluster(bench, nodes, which < GB_CBENCH_STALL ? cases : 0, error);
     if (rc < 0) {
         gb_explain_wrap(error, "%s", gb_cbench_case_names[which]);
     }
@@ -178,6 +181,13 @@ static void write_row(struct gb_json *json, const struct gb_cbench_row *row)
         gb_json_rounded(json, "leader_cpu_us_per_op", row->watches.leader_cpu_us, 1);
         gb_json_rounded(json, "establish_ms", row->watches.establish_ms, 3);
         gb_json_rounded(json, "rss_growth_bytes", row->watches.rss_growth_bytes, 0);
+    }
+    if (row->which == GB_CBENCH_OVERLOAD) {
+        gb_json_unsigned(json, "elections", row->overload.elections);
+        gb_json_rounded(json, "entries_per_s", row->overload.entries_per_s, 1);
+        gb_json_rounded(json, "events_per_s", row->overload.events_per_s, 1);
+        gb_json_unsigned(json, "failed_pages", row->overload.failed_pages);
+        gb_json_unsigned(json, "ended_watches", row->overload.ended_watches);
     }
     gb_json_end(json);
 }

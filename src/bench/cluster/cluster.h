@@ -11,9 +11,10 @@
  *     failover.c, stall.c, memory.c    the cases with an event
  *     http.c                           single HTTP requests, for the last two
  *     watchers.c                       the case of prefix watches
+ *     overload.c                       the case of writes beside ranges and watches
  *     rows.c, tables.c, plots.c        the results and reports
  *
- * Threads: one, beside those of wan.h and stall.c.
+ * Threads: one, beside those of wan.h, stall.c and overload.c.
  */
 #ifndef GB_BENCH_CLUSTER_H
 #define GB_BENCH_CLUSTER_H
@@ -22,6 +23,7 @@
 
 #include <goblin/goblin.h>
 
+#include "bench/cluster/overload.h"
 #include "bench/cluster/wan.h"
 #include "bench/cluster/watchers.h"
 #include "bench/util/net_server.h"
@@ -50,7 +52,8 @@ enum gb_cbench_case {
     GB_CBENCH_READ_ABSENT,
     GB_CBENCH_DELETE,
     GB_CBENCH_FAILOVER, /* from here on: with an event, on a cluster of its own, and if asked for */
-    GB_CBENCH_STALL,    /* from here on: only Goblin */
+    GB_CBENCH_OVERLOAD,
+    GB_CBENCH_STALL, /* from here on: only Goblin */
     GB_CBENCH_MEMORY,
     GB_CBENCH_WATCHERS,
     GB_CBENCH_CASES,
@@ -119,6 +122,10 @@ struct gb_cbench_system {
                    struct goblin_error *error);
     /* The leader's id, or 0 if there is none yet. */
     unsigned (*find_leader)(const struct gb_cbench_nodes *nodes);
+    /* The Raft term of a node, or 0 if it does not answer. */
+    uint64_t (*term)(unsigned id);
+    struct gb_cbench_prefix_rpc range;
+    struct gb_cbench_prefix_rpc watch;
 
     /* One connection to one node; NULL without memory. Closing ends the requests in flight. */
     void *(*connect)(const struct gb_cbench_options *options, const char *address);
@@ -251,6 +258,7 @@ struct gb_cbench_row {
     double round_trip_ms;
     uint64_t rss_peak_bytes;
     struct gb_cbench_watches watches;
+    struct gb_cbench_overload overload;
 };
 
 struct gb_cbench_rows {

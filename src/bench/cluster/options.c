@@ -13,7 +13,7 @@ const char *const gb_cbench_topology_names[] = {"cross-dc", "same-dc", NULL};
 const char *const gb_cbench_pressure_names[] = {"extreme", "low", NULL};
 const char *const gb_cbench_case_names[] = {
     "write",    "leader-read", "follower-read", "read-existing", "read-absent", "delete",
-    "failover", "stall",       "memory",        "watchers",      NULL};
+    "failover", "overload",    "stall",         "memory",        "watchers",    NULL};
 const char *const gb_cbench_mode_names[] = {"", "lease", "quorum", "stale", NULL};
 
 static int take_names(unsigned *chosen, const char *const *names, const char *text,
@@ -97,8 +97,8 @@ static const struct gb_option flags[] = {
     LIST("topology", take_topologies, "cross-dc, same-dc (default: both)"),
     LIST("pressure", take_pressures, "extreme, low (default: both)"),
     LIST("cases", take_cases,
-         "write, leader-read, follower-read, read-existing, read-absent, delete, failover, stall, "
-         "memory, watchers (default: the first six)"),
+         "write, leader-read, follower-read, read-existing, read-absent, delete, failover, "
+         "overload, stall, memory, watchers (default: the first six)"),
     LIST("clients", take_clients,
          "requests in flight at extreme pressure (default: 16,64,256,512,1024)"),
     GB_OPTION_LIMITED(COUNT, "nodes", gb_cbench_options, nodes, 3, GB_WAN_NODES_MAX, "N",

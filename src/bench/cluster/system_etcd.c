@@ -65,6 +65,7 @@ static void close_channel(void *channel)
 struct status_call {
     struct gb_channel_call call;
     bool leads;
+    uint64_t term;
 };
 
 static void status_arrived(struct gb_channel_call *call, struct goblin_slice bytes)
@@ -75,6 +76,7 @@ static void status_arrived(struct gb_channel_call *call, struct goblin_slice byt
         gb_rpc_decode(&arena, &etcd__status_response__descriptor, bytes);
     ((struct status_call *)call)->leads =
         status != NULL && status->header != NULL && status->header->member_id == status->leader;
+    ((struct status_call *)call)->term = status != NULL ? status->raft_term : 0;
     gb_rpc_arena_fini(&arena);
 }
 
@@ -83,28 +85,93 @@ static void status_ended(struct gb_channel_call *call)
     (void)call;
 }
 
-static unsigned find_leader(const struct gb_cbench_nodes *nodes)
+static void ask_status(struct status_call *status, unsigned id)
 {
     static const unsigned char empty[GB_RPC_PREFIX_BYTES];
+    char address[GB_CBENCH_ADDRESS_TEXT];
+    struct gb_channel channel;
+    *status = (struct status_call){.call = {.path = "/etcdserverpb.Maintenance/Status",
+                                            .request = {empty, sizeof(empty)},
+                                            .on_message = status_arrived,
+                                            .on_end = status_ended}};
+    int64_t until_ns = gb_now_ns() + STATUS_PATIENCE_NS;
+    gb_channel_init(&channel, gb_cbench_address(address, id, GB_CBENCH_PORT), NULL);
+    (void)gb_channel_start(&channel, &status->call, metadata);
+    while (status->call.connection != NULL && gb_now_ns() < until_ns) {
+        gb_channel_poll(&channel, 1, 100);
+    }
+    gb_channel_drop(&channel, "closed");
+}
+
+static unsigned find_leader(const struct gb_cbench_nodes *nodes)
+{
     for (unsigned id = 1; id <= nodes->options->nodes; id++) {
-        char address[GB_CBENCH_ADDRESS_TEXT];
-        struct gb_channel channel;
-        struct status_call status = {.call = {.path = "/etcdserverpb.Maintenance/Status",
-                                              .request = {empty, sizeof(empty)},
-                                              .on_message = status_arrived,
-                                              .on_end = status_ended}};
-        int64_t until_ns = gb_now_ns() + STATUS_PATIENCE_NS;
-        gb_channel_init(&channel, gb_cbench_address(address, id, GB_CBENCH_PORT), NULL);
-        (void)gb_channel_start(&channel, &status.call, metadata);
-        while (status.call.connection != NULL && gb_now_ns() < until_ns) {
-            gb_channel_poll(&channel, 1, 100);
-        }
-        gb_channel_drop(&channel, "closed");
+        struct status_call status;
+        ask_status(&status, id);
         if (status.leads) {
             return id;
         }
     }
     return 0;
+}
+
+static uint64_t term_of(unsigned id)
+{
+    struct status_call status;
+    ask_status(&status, id);
+    return status.term;
+}
+
+/* ---- prefixes ------------------------------------------------------------------------------ */
+
+static size_t encode_prefix(unsigned char *out, struct goblin_slice prefix, bool watch)
+{
+    unsigned char end[2];
+    memcpy(end, prefix.data, prefix.len);
+    end[prefix.len - 1]++;
+    Etcd__Request range = ETCD__REQUEST__INIT;
+    range.key = gb_rpc_bytes(prefix);
+    range.value = gb_rpc_bytes((struct goblin_slice){end, prefix.len});
+    range.limit = watch ? 0 : GB_CBENCH_PAGE_KEYS;
+    Etcd__WatchRequest creation = ETCD__WATCH_REQUEST__INIT;
+    creation.create_request = &range;
+    const ProtobufCMessage *message = watch ? &creation.base : &range.base;
+    gb_rpc_encode(message, out);
+    return gb_rpc_encoded_bytes(message);
+}
+
+static size_t encode_range(unsigned char out[GB_CBENCH_PREFIX_REQUEST], struct goblin_slice prefix)
+{
+    return encode_prefix(out, prefix, false);
+}
+
+static size_t encode_watch(unsigned char out[GB_CBENCH_PREFIX_REQUEST], struct goblin_slice prefix)
+{
+    return encode_prefix(out, prefix, true);
+}
+
+static int count_entries(struct goblin_slice bytes, bool *synced)
+{
+    struct gb_rpc_arena arena;
+    gb_rpc_arena_init(&arena, bytes.len);
+    const Etcd__RangeResponse *page =
+        gb_rpc_decode(&arena, &etcd__range_response__descriptor, bytes);
+    int count = page != NULL ? (int)page->n_kvs : -1;
+    gb_rpc_arena_fini(&arena);
+    *synced = false;
+    return count;
+}
+
+static int count_events(struct goblin_slice bytes, bool *synced)
+{
+    struct gb_rpc_arena arena;
+    gb_rpc_arena_init(&arena, bytes.len);
+    const Etcd__WatchResponse *response =
+        gb_rpc_decode(&arena, &etcd__watch_response__descriptor, bytes);
+    int count = response != NULL && !response->canceled ? (int)response->n_events : -1;
+    *synced |= count >= 0 && response->created;
+    gb_rpc_arena_fini(&arena);
+    return count;
 }
 
 /* ---- requests ------------------------------------------------------------------------------ */
@@ -185,6 +252,9 @@ static int submit(void *channel, struct gb_cbench_request *request)
 const struct gb_cbench_system gb_cbench_etcd = {
     .prepare = prepare,
     .find_leader = find_leader,
+    .term = term_of,
+    .range = {"/etcdserverpb.KV/Range", encode_range, count_entries},
+    .watch = {"/etcdserverpb.Watch/Watch", encode_watch, count_events},
     .connect = connect_to,
     .submit = submit,
     .poll = poll_channel,

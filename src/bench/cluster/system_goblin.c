@@ -12,6 +12,8 @@
 #include "base/bits.h"
 #include "base/explain.h"
 #include "bench/cluster/cluster.h"
+#include "generated/goblin_coordination.pb-c.h"
+#include "rpc/message.h"
 
 /* It reports its own errors on standard error. */
 static bool run_quietly(const struct gb_net_argv *argv)
@@ -66,7 +68,7 @@ static int prepare(const struct gb_cbench_nodes *nodes, unsigned id, struct gb_n
     gb_net_argv_add(argv, "--peer-plain");
     if (network_bytes > 0) {
         gb_net_argv_add(argv, "--network-memory=%" PRIu64, network_bytes);
-    } else if (nodes->event_case >= GB_CBENCH_STALL) {
+    } else if (nodes->event_case >= GB_CBENCH_OVERLOAD) {
         char http[GB_CBENCH_ADDRESS_TEXT];
         gb_net_argv_add(argv, "--http=%s", gb_cbench_address(http, id, GB_CBENCH_HTTP_PORT));
     }
@@ -97,6 +99,65 @@ static unsigned find_leader(const struct gb_cbench_nodes *nodes)
     }
     goblin_client_close(client);
     return leader;
+}
+
+static uint64_t term_of(unsigned id)
+{
+    static const char field[] = "\"term\":";
+    char answer[GB_CBENCH_ANSWER_TEXT];
+    struct goblin_error error;
+    int status =
+        gb_cbench_http(id, "GET /_cluster", (struct goblin_slice){NULL, 0}, answer, &error);
+    const char *at = status == 200 ? strstr(answer, field) : NULL;
+    return at != NULL ? strtoull(at + strlen(field), NULL, 10) : 0;
+}
+
+static size_t encode_range(unsigned char out[GB_CBENCH_PREFIX_REQUEST], struct goblin_slice prefix)
+{
+    Goblin__V1__RangeRequest request = GOBLIN__V1__RANGE_REQUEST__INIT;
+    request.prefix = gb_rpc_bytes(prefix);
+    request.limit = GB_CBENCH_PAGE_KEYS;
+    gb_rpc_encode(&request.base, out);
+    return gb_rpc_encoded_bytes(&request.base);
+}
+
+static size_t encode_watch(unsigned char out[GB_CBENCH_PREFIX_REQUEST], struct goblin_slice prefix)
+{
+    Goblin__V1__WatchPrefixRequest request = GOBLIN__V1__WATCH_PREFIX_REQUEST__INIT;
+    request.prefix = gb_rpc_bytes(prefix);
+    gb_rpc_encode(&request.base, out);
+    return gb_rpc_encoded_bytes(&request.base);
+}
+
+static bool is_ok(const Goblin__Proto__ResponseHeader *header)
+{
+    return header != NULL && header->code == GOBLIN__PROTO__RESPONSE_CODE__OK;
+}
+
+static int count_entries(struct goblin_slice bytes, bool *synced)
+{
+    struct gb_rpc_arena arena;
+    gb_rpc_arena_init(&arena, bytes.len);
+    const Goblin__V1__RangeResponse *page =
+        gb_rpc_decode(&arena, &goblin__v1__range_response__descriptor, bytes);
+    int count = page != NULL && is_ok(page->header) ? (int)page->n_entries : -1;
+    gb_rpc_arena_fini(&arena);
+    *synced = false;
+    return count;
+}
+
+static int count_events(struct goblin_slice bytes, bool *synced)
+{
+    struct gb_rpc_arena arena;
+    gb_rpc_arena_init(&arena, bytes.len);
+    const Goblin__V1__WatchPrefixResponse *response =
+        gb_rpc_decode(&arena, &goblin__v1__watch_prefix_response__descriptor, bytes);
+    int count = response != NULL && is_ok(response->header) ? (int)response->n_events : -1;
+    for (int i = 0; i < count; i++) {
+        *synced |= response->events[i]->kind == GOBLIN__V1__EVENT__KIND__SYNCED;
+    }
+    gb_rpc_arena_fini(&arena);
+    return count;
 }
 
 static void answered(void *arg, const struct goblin_client_answer *answer)
@@ -137,6 +198,9 @@ static void close_client(void *client)
 const struct gb_cbench_system gb_cbench_goblin = {
     .prepare = prepare,
     .find_leader = find_leader,
+    .term = term_of,
+    .range = {"/goblin.v1.Coordination/Range", encode_range, count_entries},
+    .watch = {"/goblin.v1.Coordination/WatchPrefix", encode_watch, count_events},
     .connect = connect_to,
     .submit = submit,
     .poll = poll_client,

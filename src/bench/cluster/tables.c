@@ -211,11 +211,38 @@ static void print_watchers(FILE *out, const struct gb_cbench_options *options,
     }
 }
 
+static void print_overload(FILE *out, const struct gb_cbench_options *options,
+                           const struct gb_cbench_rows *rows)
+{
+    fprintf(out,
+            "Overload: %u nodes, %u writers, %u range readers and %u prefix watchers.\n\n"
+            "| system | topology | elections | writes/s | p50 ms | p99 ms | failed writes | "
+            "range entries/s | failed pages | events/s | ended watches | peak RSS, MiB |\n"
+            "|---|---|---|---|---|---|---|---|---|---|---|---|\n",
+            (unsigned)options->nodes, options->clients[0], GB_CBENCH_RANGE_READERS,
+            GB_CBENCH_PREFIX_WATCHES);
+    for (size_t i = 0; i < rows->count; i++) {
+        const struct gb_cbench_row *row = &rows->list[i];
+        const struct gb_cbench_overload *figures = &row->overload;
+        if (row->which == GB_CBENCH_OVERLOAD) {
+            fprintf(out,
+                    "| %s | %s | %u | %.0f | %.1f | %.1f | %u | %.0f | %u | %.0f | %u | %.0f |\n",
+                    gb_cbench_system_names[row->system], gb_cbench_topology_names[row->topology],
+                    (unsigned)figures->elections, row->qps, row->p50_ms, row->p99_ms,
+                    (unsigned)row->failed, figures->entries_per_s, (unsigned)figures->failed_pages,
+                    figures->events_per_s, (unsigned)figures->ended_watches,
+                    (double)row->rss_peak_bytes / (1 << 20));
+        }
+    }
+}
+
 void gb_cbench_print_tables(FILE *out, const struct gb_cbench_options *options,
                             const struct gb_cbench_rows *rows)
 {
     bool steady = (options->cases & GB_CBENCH_STEADY_CASES) != 0;
-    bool events = (options->cases & ~GB_CBENCH_STEADY_CASES & ~(1u << GB_CBENCH_WATCHERS)) != 0;
+    bool watchers = gb_cbench_has(options->cases, GB_CBENCH_WATCHERS);
+    bool events = (options->cases & (1u << GB_CBENCH_FAILOVER | 1u << GB_CBENCH_STALL |
+                                     1u << GB_CBENCH_MEMORY)) != 0;
     if (steady) {
         print_steady(out, options, rows);
     }
@@ -223,8 +250,12 @@ void gb_cbench_print_tables(FILE *out, const struct gb_cbench_options *options,
         fputs(steady ? "\n" : "", out);
         print_events(out, options, rows);
     }
-    if (gb_cbench_has(options->cases, GB_CBENCH_WATCHERS)) {
+    if (watchers) {
         fputs(steady || events ? "\n" : "", out);
         print_watchers(out, options, rows);
+    }
+    if (gb_cbench_has(options->cases, GB_CBENCH_OVERLOAD)) {
+        fputs(steady || events || watchers ? "\n" : "", out);
+        print_overload(out, options, rows);
     }
 }

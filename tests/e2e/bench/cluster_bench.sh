@@ -65,6 +65,20 @@ for row in rows:
     assert row['round_trip_ms'] > 9.9, row  # the router cannot deliver early
 PYTHON
 
+"$GOBLIN_BENCH" cluster "${small[@]}" --topology same-dc --cases overload --duration 0.5 \
+    --json "$work/overload.json"
+/usr/bin/python3 - "$work/overload.json" <<'PYTHON'
+import json
+import sys
+
+with open(sys.argv[1], encoding='utf-8') as file:
+    rows = json.load(file)
+assert [row['system'] for row in rows] == ['goblin', 'etcd'], rows
+for row in rows:
+    assert row['qps'] > 0 and row['entries_per_s'] > 0 and row['events_per_s'] > 0, row
+    assert row['failed_pages'] == row['ended_watches'] == 0, row
+PYTHON
+
 events=("${small[@]}" --topology same-dc --duration 0.05)
 "$GOBLIN_BENCH" cluster "${events[@]}" --cases failover,memory --kills 1 --overfill 0.05 \
     --json "$work/events.json" | tee "$work/printed"
