@@ -25,7 +25,7 @@ export JOBS FUZZ_SECONDS
 .PHONY: asan tsan tidy fuzz fuzz-brief coverage sim soak crash restarts netkills netfuzz differences
 .PHONY: cluster cluster-sim cluster-chaos netmany jitter pressure throttled clients format install clean
 .PHONY: cache-tests proxy-traffic need-build need-demo need-format need-check need-test need-test-all need-clients
-.PHONY: newest s3 crowds outages need-coverage deb test-deb need-deb need-test-deb
+.PHONY: sanitizer-builds newest s3 crowds outages need-coverage deb test-deb need-deb need-test-deb
 
 help: ## print this menu
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -43,7 +43,7 @@ test: need-test ## library, CLI and server end to end; about 5 minutes, no root
 	@scripts/run-steps quick
 
 test-all: need-test-all ## make test, then lint, disk faults (as root), other clients, sanitizers, fuzzing
-	@scripts/run-steps quick check full asan tsan fuzz-brief tidy
+	@scripts/run-steps quick +sanitizer-builds +tidy check full asan tsan fuzz-brief
 
 check: need-check ## format, sizes, includes, headers, words, shellcheck, pyflakes
 	scripts/check
@@ -62,6 +62,13 @@ asan: need-test-all ## every test again under the address and undefined behaviou
 
 tsan: need-test-all ## the threaded tests again under the thread sanitizer
 	scripts/run-tests tsan
+
+# What later steps of test-all need. Tidy needs the generated headers of dev.
+sanitizer-builds: need-test-all
+	scripts/build asan
+	scripts/build tsan threaded
+	scripts/build fuzz $(basename $(notdir $(wildcard tests/fuzz/fuzz_*.c)))
+	scripts/build dev
 
 tidy: need-test-all ## clang-tidy; scripts/tidy --changed checks only your changes
 	scripts/tidy
