@@ -18,7 +18,7 @@ struct gb_origin_socket {
     int local_port;
     curl_socket_t fd; /* libcurl's */
     int poll_fd;      /* `fd` if the socket is kept, else a duplicate that we own */
-    int wanted; /* events, by libcurl */
+    int wanted;       /* events, by libcurl */
     int polled;
 };
 
