@@ -47,6 +47,34 @@ class Trusted(Front):
             self.assertEqual((result.returncode, "--trusted-proxy" in result.stderr), (2, True))
 
 
+class OtherFamilies(Front):
+    def scheme(self, family, address):
+        with socket.socket(family) as client:
+            client.settimeout(60)
+            client.connect(address)
+            client.sendall(b"GET /scheme HTTP/1.0\r\nX-Forwarded-Proto: https\r\n\r\n")
+            return client.makefile("rb").read().partition(b"\r\n\r\n")[2]
+
+    def check(self, family, listen, ranges):
+        self.echo("X-Forwarded-Proto", "Cache-Control: no-store")
+        for trusted, expected in ranges:
+            self.stop()
+            self.start("--http", listen, "--trusted-proxy", trusted)
+            address = listen if family == socket.AF_UNIX else ("::1", self.ports[1])
+            self.assertEqual(self.scheme(family, address), expected, trusted)
+            self.assertEqual(self.scheme(socket.AF_INET, ("127.0.0.1", self.ports[0])), b"http", trusted)
+
+    def test_an_ipv6_peer(self):
+        try:
+            socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+        except OSError:
+            self.skipTest("no IPv6 loopback")
+        self.check(socket.AF_INET6, "[::1]:0", [("::1", b"https"), ("::/127", b"https"), ("::2/127", b"http")])
+
+    def test_a_peer_on_a_unix_socket(self):
+        self.check(socket.AF_UNIX, self.work + "/socket", [("unix", b"https"), ("::/0", b"http")])
+
+
 class Headers(Front):
     def test_accept_encoding_is_reduced_before_it_selects_a_variant(self):
         self.echo("Accept-Encoding", "Vary: Accept-Encoding")

@@ -91,7 +91,7 @@ class Rig(unittest.TestCase):
             assert cls.server.poll() is None, "the server did not start"
             time.sleep(0.02)
         with open(cls.work + "/ports", encoding="ascii") as ports:
-            cls.ports = [int(line.rsplit(":", 1)[1]) for line in ports]
+            cls.ports = [int(line.rsplit(":", 1)[1]) for line in ports if "/" not in line]
 
     @classmethod
     def stop(cls):
