@@ -5,28 +5,46 @@
 
 #define NOTE_MS 60000
 
-static struct gb_origin_download *place_of(struct gb_origin *origin,
-                                           const struct gb_origin_download *part)
+/* The GB_ORIGIN_DOWNLOAD_WAYS places for the notes of this reader and object. */
+static struct gb_origin_download *places_of(struct gb_origin *origin,
+                                            const struct gb_origin_download *part)
 {
-    return &origin->downloads.notes[(part->object ^ part->reader) % GB_ORIGIN_DOWNLOADS];
+    const size_t sets = GB_ORIGIN_DOWNLOADS / GB_ORIGIN_DOWNLOAD_WAYS;
+    return &origin->downloads.notes[(part->object ^ part->reader) % sets * GB_ORIGIN_DOWNLOAD_WAYS];
+}
+
+static bool concerns(const struct gb_origin_download *note, const struct gb_origin_download *part)
+{
+    return note->object == part->object && note->reader == part->reader &&
+           part->at_ms < note->at_ms + NOTE_MS;
 }
 
 void gb_origin_downloads_note(struct gb_origin *origin, const struct gb_origin_download *part)
 {
+    struct gb_origin_download *notes = places_of(origin, part);
+    struct gb_origin_download *place = notes;
+    struct gb_origin_download note = *part;
     (void)pthread_mutex_lock(&origin->downloads.lock);
-    *place_of(origin, part) = *part;
+    for (size_t i = 0; i < GB_ORIGIN_DOWNLOAD_WAYS; i++) {
+        if (concerns(&notes[i], part) && notes[i].version == part->version) {
+            place = &notes[i];
+            note.first = place->first == part->first ? part->first : GB_ORIGIN_DOWNLOAD_ANY;
+            break;
+        }
+        place = notes[i].at_ms < place->at_ms ? &notes[i] : place;
+    }
+    *place = note;
     (void)pthread_mutex_unlock(&origin->downloads.lock);
 }
 
 bool gb_origin_downloads_would_mix(struct gb_origin *origin, const struct gb_origin_download *part)
 {
-    struct gb_origin_download *note = place_of(origin, part);
+    const struct gb_origin_download *notes = places_of(origin, part);
     bool mixes = false;
     (void)pthread_mutex_lock(&origin->downloads.lock);
-    if (note->object == part->object && note->reader == part->reader &&
-        note->version != part->version) {
-        mixes = note->first != part->first && part->at_ms < note->at_ms + NOTE_MS;
-        *note = (struct gb_origin_download){0};
+    for (size_t i = 0; i < GB_ORIGIN_DOWNLOAD_WAYS && !mixes; i++) {
+        mixes = concerns(&notes[i], part) && notes[i].version != part->version &&
+                notes[i].first != part->first;
     }
     (void)pthread_mutex_unlock(&origin->downloads.lock);
     return mixes;

@@ -3,8 +3,12 @@
  *
  * A download is a HEAD and many ranges, often without If-Match. If one part was served from a
  * stored grant and a later part gets another version, the client would join both without noticing.
- * So the latest such part of each reader and object is noted for a minute, and another range of
- * another version is refused once. The table has a fixed size, and a new note may displace another.
+ * So each version that a reader got in this way is noted for a minute, during which its ranges of
+ * any other version are refused. Neither a refusal nor a new HEAD ends a note: a reader may run
+ * several downloads, and their requests look alike. Only a reader that has read one range and
+ * nothing else may read it again, since that replaces all that it has.
+ *
+ * The table has a fixed size, and a new note displaces the oldest of its set.
  *
  * Threads: any; it has its own lock.
  */
@@ -16,14 +20,15 @@
 #include "server/origin/origin.h"
 
 #define GB_ORIGIN_DOWNLOADS     1024u
-#define GB_ORIGIN_DOWNLOAD_HEAD UINT64_MAX
+#define GB_ORIGIN_DOWNLOAD_WAYS 8u
+#define GB_ORIGIN_DOWNLOAD_ANY  UINT64_MAX
 
 /* One request of a download. */
 struct gb_origin_download {
     uint64_t object; /* gb_origin_hash of its key */
     uint64_t reader; /* a hash too */
     uint64_t version;
-    uint64_t first; /* of the range, or GB_ORIGIN_DOWNLOAD_HEAD */
+    uint64_t first; /* of the range; GB_ORIGIN_DOWNLOAD_ANY for a HEAD or several ranges */
     int64_t at_ms;
 };
 
@@ -35,8 +40,7 @@ struct gb_origin_downloads {
 /* The request has been served without asking the origin. */
 void gb_origin_downloads_note(struct gb_origin *origin, const struct gb_origin_download *part);
 
-/* Whether the request continues a download of another version. A note of another version is
- * dropped in any case. */
+/* Whether the range may continue a download of another version. */
 bool gb_origin_downloads_would_mix(struct gb_origin *origin, const struct gb_origin_download *part);
 
 /* The object has been written through the cache. Its writer expects the new version at once. */

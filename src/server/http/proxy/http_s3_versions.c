@@ -38,35 +38,44 @@ static struct gb_origin_download download_of(const struct gb_http_conn *conn,
         .object = gb_origin_hash((struct goblin_slice){request->key, request->origin->base_len}),
         .reader = gb_origin_hash((struct goblin_slice){reader, sizeof(reader)}),
         .version = gb_load_le64(version.at),
-        .first = is_range ? ranges.at[0].first : GB_ORIGIN_DOWNLOAD_HEAD,
+        .first = is_range ? ranges.at[0].first : GB_ORIGIN_DOWNLOAD_ANY,
         .at_ms = conn->http->loop->now_ms,
     };
 }
 
+/* A request that checks the version by itself, or gets the whole object, mixes nothing. */
+static bool is_unchecked_range(const struct gb_http_request *request)
+{
+    const struct gb_http_fields *fields = &request->fields;
+    return request->method == GB_HTTP_GET && fields->range.at != NULL &&
+           fields->conditions.if_match.at == NULL && fields->if_range.at == NULL;
+}
+
 void gb_http_s3_versions_note(const struct gb_http_conn *conn, struct gb_http_text version)
 {
-    const int status = conn->request.status;
-    if (applies(conn) && status == (conn->request.method == GB_HTTP_HEAD ? 200 : 206)) {
+    const struct gb_http_request *request = &conn->request;
+    const bool is_part = request->method == GB_HTTP_HEAD
+                             ? request->status == 200
+                             : request->status == 206 && is_unchecked_range(request);
+    if (applies(conn) && is_part) {
         const struct gb_origin_download part = download_of(conn, version);
         gb_origin_downloads_note(conn->http->origin, &part);
     }
 }
 
-/* A request that checks the version by itself, or gets the whole object, mixes nothing. */
 bool gb_http_s3_versions_would_mix(const struct gb_http_conn *conn, struct gb_http_text version)
 {
-    const struct gb_http_fields *fields = &conn->request.fields;
-    if (!applies(conn)) {
+    if (!applies(conn) || !is_unchecked_range(&conn->request)) {
         return false;
     }
     const struct gb_origin_download part = download_of(conn, version);
-    return gb_origin_downloads_would_mix(conn->http->origin, &part) && fields->range.at != NULL &&
-           fields->conditions.if_match.at == NULL && fields->if_range.at == NULL;
+    return gb_origin_downloads_would_mix(conn->http->origin, &part);
 }
 
 enum gb_http_outcome gb_http_s3_versions_refuse(struct gb_http_conn *conn)
 {
-    return gb_http_answer_text(conn, 412, "the object has changed during the download");
+    return gb_http_answer_text(conn, 412,
+                               "the object has changed; send If-Match, or retry in a minute");
 }
 
 enum gb_http_outcome gb_http_s3_versions_observe(struct gb_http_conn *conn)

@@ -312,7 +312,34 @@ class WithTtl(Common, Readers):
             self.assertTrue(self.part("ann", 0).body == blob(1)[:MIB])
             meanwhile()
             self.assertEqual(self.part("ann", MIB).status, 412)
-            self.assertTrue(b"".join(self.part("ann", at * MIB).body for at in range(3)) == blob(2))
+            tag = {"If-Match": etag_of(blob(2))}
+            self.assertTrue(b"".join(self.part("ann", at * MIB, **tag).body for at in range(3)) == blob(2))
+
+    def test_downloads_by_one_program_do_not_end_each_others_protection(self):
+        self.warm()
+        for _ in "first", "second":
+            self.assertTrue(self.part("ann", 0).body == blob(1)[:MIB])
+        self.bucket.versions.append(blob(2))
+        self.request("bob", method="HEAD")
+        self.assertEqual([self.part("ann", MIB).status for _ in ("first", "second")], [412, 412])
+        for _ in "asks the origin", "is remembered":  # a third one begins
+            self.assertEqual(self.request("ann", method="HEAD").getheader("ETag"), etag_of(blob(2)))
+            self.assertEqual(self.part("ann", MIB).status, 412)
+        self.assertTrue(self.request("ann").body == blob(2))
+        self.assertTrue(self.part("bob", MIB).body == blob(2)[MIB:2 * MIB])
+
+    def test_only_a_reader_of_one_range_may_read_it_again_after_a_change(self):
+        for starts, status in ((0, 0), 206), ((MIB, 0), 412):
+            self.key += "/next"
+            self.bucket.versions.append(blob(1))
+            self.warm()
+            for first in starts:
+                self.part("ann", first)
+            self.part("ann", 2 * MIB, **{"If-Match": etag_of(blob(1))})
+            self.bucket.versions.append(blob(2))
+            self.request("bob", method="HEAD")
+            self.assertEqual([self.part("ann", 0).status for _ in range(3)], [status] * 3)
+            self.assertEqual(self.part("ann", MIB).status, 412)
 
     def test_a_read_that_passes_through_also_ends_the_time(self):
         for seed, fields in (2, {"If-Match": '"other"'}), (3, {}):
