@@ -468,6 +468,16 @@ static void on_precheck_timeout(struct gb_deadline *deadline)
     gb_http_resume(pages->conn);
 }
 
+/* An origin may give each response a new ETag, and no retry could then finish a response that has
+ * begun. So the wait is short only if two responses have matched the record, or for S3. */
+static int64_t precheck_limit_ms(const struct gb_http_pages *pages)
+{
+    const struct gb_http_conn *conn = pages->conn;
+    return conn->request.s3 != NULL || pages->precheck.page > pages->page + 1
+               ? PRECHECK_MS
+               : gb_origin_options(conn->http->origin)->timeout_ms;
+}
+
 /* The first page is no check: it may be stored, or come from a fetch that began earlier. An S3
  * reader that has just asked the origin needs none. */
 static void begin_precheck(struct gb_http_pages *pages)
@@ -487,7 +497,7 @@ static void begin_precheck(struct gb_http_pages *pages)
     /* Short of memory, only a response that would not hear from the origin at all queues for it. */
     if (rc >= 0 || (rc == -EAGAIN && pages->source == SOURCE_STORE)) {
         check->deadline.fire = on_precheck_timeout;
-        gb_loop_arm(loop, &check->deadline, loop->now_ms + PRECHECK_MS);
+        gb_loop_arm(loop, &check->deadline, loop->now_ms + precheck_limit_ms(pages));
     }
 }
 

@@ -10,8 +10,8 @@
  *     a refusal        forward the client's own request     retry, then cut the response
  *     a passing error  retry, then forward the request      retry for longer, then cut
  *
- * More can be saved before the response begins. So it first waits, briefly, for the answer to the
- * first missing page after its first one, even if the pages before that one are stored.
+ * More can be saved before the response begins. So it first waits for the answer to the first
+ * missing page after its first one, even if the pages before that one are stored.
  *
  * Threads: the loop's.
  */

@@ -149,6 +149,15 @@ class Answers(Paged):
         self.version += 1
         self.assertTrue(self.ask(self.path).body == content(2, 0, self.size))
 
+    def test_two_stored_pages_do_not_wait_long_for_a_silent_origin(self):
+        self.read(MIB, 9)
+        self.stored_page(1)
+        go, start = threading.Event(), time.time()
+        self.addCleanup(go.set)
+        self.intercept = lambda o, _: not go.wait(60)
+        self.assertTrue(self.begin(self.path).read(2 * MIB) == content(1, 0, 2 * MIB))
+        self.assertLess(time.time() - start, 15)
+
     def test_a_long_range_of_a_presigned_url_is_one_request(self):
         self.size = 20 * MIB
         self.seen.clear()
@@ -278,6 +287,15 @@ class Sharing(Paged):
         member = self.begin(self.path, {"X-Member": "1"})
         self.assertEqual(self.ask(self.path).status, 403)
         self.assertTrue(member.read() == content(1, 0, self.size))
+
+    def test_a_new_etag_for_every_response_of_a_slow_origin(self):
+        turns = itertools.count()
+        def choose(_):
+            turn = next(turns)
+            time.sleep(1.3 * (turn == 1))  # the first answer that can show it
+            return turn
+        self.serve_as(choose)
+        self.assertTrue(self.ask(self.path).body == content(1, 0, self.size))
 
 
 class Tight(Paged):

@@ -166,7 +166,12 @@ class Pages(Paged):
     def test_an_open_range_reads_ahead_only_as_it_is_consumed(self):
         go = threading.Event()
         self.addCleanup(go.set)
-        self.intercept = lambda o, page: page == 1 and not go.wait(60)
+        def withhold_body(o, page):
+            if page == 1:
+                o.head(206, MIB, 'ETag: "1"', f"Content-Range: bytes {MIB}-{2 * MIB - 1}/{self.size}", *self.lines)
+                o.close_connection = go.wait(60)
+            return page == 1
+        self.intercept = withhold_body
         self.begin(self.path, {"Range": "bytes=0-"}).read(MIB)
         self.until(lambda: sum(path == self.path for _, path, _ in self.seen) >= 3)
         time.sleep(0.3)
