@@ -101,7 +101,8 @@ enum gb_origin_need {
 };
 
 struct gb_origin_page {
-    uint64_t number; /* also of a probe */
+    struct goblin_slice base; /* of its record */
+    uint64_t number;          /* also of a probe */
     enum gb_origin_need need;
     struct gb_origin_ticket *ticket; /* to wait with, unless the need is GB_ORIGIN_NEED_LATER */
 };
@@ -179,6 +180,12 @@ typedef void (*gb_origin_interim_fn)(void *arg, int status, struct gb_http_text 
 void gb_origin_set_interim(struct gb_origin_follower *follower, gb_origin_interim_fn interim);
 /* The follower began its fill only for the store, and is about to leave. */
 void gb_origin_set_background(struct gb_origin_follower *follower);
+/* Of one that has answered or failed: whether the origin has refused the follower's own request as
+ * it would refuse a connection too many. */
+bool gb_origin_may_be_limited(const struct gb_origin_follower *follower);
+/* After such a refusal: the fills of the same object end when nobody follows them. False: there are
+ * none. */
+bool gb_origin_end_orphans(const struct gb_origin_follower *follower);
 /* NULL is fine. */
 void gb_origin_leave(struct gb_origin_follower *follower);
 

@@ -75,6 +75,8 @@ int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *at
     atomic_init(&fill->refs, 1);
     fill->response.bytes = malloc(GB_ORIGIN_HEAD_MAX);
     int rc = fill->response.bytes == NULL ? -ENOMEM : copy_request(&fill->request, ask);
+    fill->transfer.orphan.object =
+        gb_origin_hash(ask->role == GB_ORIGIN_ROLE_PAGE ? ask->page.base : ask->base);
     fill->request.epoch = gb_origin_epoch(fill->origin, ask->base);
     rc = rc < 0 ? rc : gb_origin_paging_init(fill, ask);
     if (rc < 0) {

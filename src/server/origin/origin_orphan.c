@@ -38,9 +38,11 @@ static void fired(struct gb_deadline *deadline)
 void gb_origin_orphan_watch(struct gb_origin_fill *fill)
 {
     const struct goblin_slice key = fill->request.key;
-    if (!gb_origin_has_head(fill) && !fill->transfer.orphan.background &&
+    const bool is_useless =
+        !gb_origin_has_head(fill) && !fill->transfer.orphan.background &&
         (!fill->transfer.attempt.sent || gb_origin_is_unstored(fill) || fill->request.authorized ||
-         gb_origin_is_unshared(fill->origin, key, fill->request.with_cookie))) {
+         gb_origin_is_unshared(fill->origin, key, fill->request.with_cookie));
+    if (is_useless || atomic_load(&fill->transfer.orphan.fate) == GB_ORIGIN_ORPHAN_UNWANTED) {
         abandon(fill);
         return;
     }
@@ -48,6 +50,50 @@ void gb_origin_orphan_watch(struct gb_origin_fill *fill)
     fill->transfer.orphan.deadline.fire = fired;
     gb_loop_arm(fill->loop, &fill->transfer.orphan.deadline,
                 fill->loop->now_ms + GB_ORIGIN_ORPHAN_MS);
+}
+
+/* Under the table's lock. True: the fill will end once it has no follower.
+ *
+ * A client's departure shows only at the next write to it. So an origin that says it is busy also
+ * dismisses responses that are still being followed. A 403 is more likely to be final. */
+static bool dismiss_locked(struct gb_origin_fill *fill, int status)
+{
+    (void)pthread_mutex_lock(&fill->lock);
+    const bool is_orphan = fill->audience.followers == NULL;
+    const bool is_sending =
+        fill->audience.state == GB_ORIGIN_ANSWERED && fill->head.cache.status < 300;
+    const bool is_dismissed = fill->window.flow != GB_ORIGIN_FLOW_COMPLETE &&
+                              (status == 403 ? is_orphan && is_sending : is_orphan || is_sending);
+    if (is_dismissed) {
+        atomic_store(&fill->transfer.orphan.fate, GB_ORIGIN_ORPHAN_UNWANTED);
+        gb_origin_fill_poke_locked(fill);
+    }
+    (void)pthread_mutex_unlock(&fill->lock);
+    return is_dismissed;
+}
+
+bool gb_origin_may_be_limited(const struct gb_origin_follower *follower)
+{
+    const int status = follower->fill->head.cache.status;
+    return follower->first && (status == 403 || status == 429 || status == 503);
+}
+
+bool gb_origin_end_orphans(const struct gb_origin_follower *follower)
+{
+    const struct gb_origin_fill *refused = follower->fill;
+    struct gb_origin *origin = refused->origin;
+    const int status = refused->head.cache.status;
+    bool found = false;
+    (void)pthread_mutex_lock(&origin->lock);
+    for (size_t i = 0; i < GB_ORIGIN_BUCKETS; i++) { /* pages are in buckets of their own */
+        for (struct gb_origin_fill *at = origin->buckets[i]; at != NULL; at = at->entry.chain) {
+            if (at->transfer.orphan.object == refused->transfer.orphan.object) {
+                found = dismiss_locked(at, status) || found;
+            }
+        }
+    }
+    (void)pthread_mutex_unlock(&origin->lock);
+    return found;
 }
 
 void gb_origin_set_background(struct gb_origin_follower *follower)

@@ -6,6 +6,9 @@
  * follower must receive GB_LIMITS_PROGRESS_BYTES within GB_ORIGIN_ORPHAN_MS. A request that has not
  * been sent yet, or whose response is unlikely to be stored, ends at once.
  *
+ * An origin may limit a client's connections, and count such a fill. So when it refuses a request,
+ * those of the same object are ended too (gb_origin_end_orphans).
+ *
  * Threads: the fill's home loop.
  */
 #ifndef GB_SERVER_ORIGIN_ORPHAN_H
@@ -17,7 +20,14 @@
 
 struct gb_origin_fill;
 
+enum gb_origin_orphan_fate {
+    GB_ORIGIN_ORPHAN_KEPT,
+    GB_ORIGIN_ORPHAN_UNWANTED, /* it ends as soon as it has no follower */
+};
+
 struct gb_origin_orphan {
+    uint64_t object; /* gb_origin_hash of the base key, for a page its record's; constant */
+    _Atomic enum gb_origin_orphan_fate fate; /* set from any loop, before a poke */
     struct gb_deadline deadline;
     uint64_t come;   /* of the fill, when the deadline was armed */
     bool background; /* it was started for the store, so it waits for its head */

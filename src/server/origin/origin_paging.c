@@ -321,7 +321,7 @@ static enum gb_origin_paging_verdict split(struct gb_origin_fill *fill,
     struct gb_origin_ask ask = {
         .key = gb_origin_page_key(key, &record, fill->paging.page),
         .role = GB_ORIGIN_ROLE_PAGE,
-        .page = {.number = fill->paging.page},
+        .page = {.base = fill->request.base, .number = fill->paging.page},
     };
     ask.base = ask.key;
     struct gb_origin_fill *page = spawn(fill, &ask);

@@ -25,6 +25,9 @@
 /* How often what it finds may send a request back to the start before it asks for itself alone. */
 #define TRIES_MOST 4u
 
+/* For abandoned fetches to end, and the origin to notice; four times as long with each try. */
+#define CLOSE_PAUSE_MS 100
+
 static enum gb_http_outcome step(struct gb_http_conn *conn, struct gb_http_input *input);
 
 enum gb_http_outcome gb_http_origin_begin(struct gb_http_conn *conn)
@@ -375,6 +378,19 @@ static enum gb_http_outcome start_over(struct gb_http_conn *conn)
     return look_again(conn);
 }
 
+static enum gb_http_outcome reset(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    origin->scope = GB_HTTP_SCOPE_CLIENT;
+    origin->stored.state = GB_HTTP_STORED_NONE;
+    origin->status = (struct gb_http_cache_status){0};
+    free(origin->stored.cookies);
+    origin->stored.cookies = NULL;
+    conn->request.status = 0;
+    conn->request.step = step;
+    return start_over(conn);
+}
+
 /* Another response may have taken the stale one's place by the time that it is looked up. */
 static enum gb_http_outcome fall_back(struct gb_http_conn *conn)
 {
@@ -579,6 +595,10 @@ static enum gb_http_outcome answered(struct gb_http_conn *conn)
     if (is_error(status) && stale_will_do(conn, false)) {
         return fall_back(conn);
     }
+    if (origin->tries + 1 < TRIES_MOST && gb_http_origin_make_room(conn)) {
+        gb_http_resume_after(conn, (int64_t)CLOSE_PAUSE_MS << 2 * origin->tries);
+        return reset(conn);
+    }
     if (!facts.first && !is_ours(origin, &facts)) {
         struct gb_origin_follower *others = origin->follower;
         origin->follower = NULL;
@@ -691,6 +711,10 @@ static enum gb_http_outcome step(struct gb_http_conn *conn, struct gb_http_input
     if (origin->phase == GB_HTTP_ORIGIN_SERVE) {
         return serve(conn);
     }
+    if (gb_http_is_paused(conn)) {
+        gb_http_suspend(conn);
+        return GB_HTTP_PENDING;
+    }
     if (origin->phase == GB_HTTP_ORIGIN_DISCARD) {
         if (!gb_http_origin_forget(conn)) {
             return GB_HTTP_PENDING;
@@ -715,19 +739,6 @@ enum gb_http_outcome gb_http_origin_again(struct gb_http_conn *conn)
     conn->request.origin->phase = GB_HTTP_ORIGIN_RESOLVE;
     gb_http_origin_drop_head(conn->request.origin);
     return conn->request.s3 != NULL ? gb_http_s3_read_again(conn) : again(conn);
-}
-
-static enum gb_http_outcome reset(struct gb_http_conn *conn)
-{
-    struct gb_http_origin *origin = conn->request.origin;
-    origin->scope = GB_HTTP_SCOPE_CLIENT;
-    origin->stored.state = GB_HTTP_STORED_NONE;
-    origin->status = (struct gb_http_cache_status){0};
-    free(origin->stored.cookies);
-    origin->stored.cookies = NULL;
-    conn->request.status = 0;
-    conn->request.step = step;
-    return start_over(conn);
 }
 
 enum gb_http_outcome gb_http_origin_forward(struct gb_http_conn *conn)

@@ -121,6 +121,12 @@ enum gb_http_confirmation {
     GB_HTTP_CONFIRMED,
 };
 
+/* Whether a refusal by the origin may be due to fetches that their clients have abandoned. */
+enum gb_http_orphans {
+    GB_HTTP_ORPHANS_NONE,
+    GB_HTTP_ORPHANS_ENDED, /* the origin may take a while to notice */
+};
+
 struct gb_http_origin {
     struct gb_http_origin_client client;
     struct gb_http_origin_headers headers;
@@ -130,6 +136,7 @@ struct gb_http_origin {
     enum gb_http_cache_use use;
     enum gb_http_origin_scope scope;
     enum gb_http_paging paging;
+    enum gb_http_orphans orphans;
     unsigned tries; /* how often it has started over */
     struct gb_http_origin_stored stored;
     struct gb_http_origin_joined joined;
@@ -182,6 +189,9 @@ enum gb_http_outcome gb_http_origin_refuse(struct gb_http_conn *conn, int fault)
 int gb_http_origin_ask_again(struct gb_http_conn *conn, struct gb_http_text etag);
 /* Whether the follower's response is a 200 with the parked one's representation. */
 bool gb_http_origin_matches_parked(const struct gb_http_conn *conn);
+/* Ends abandoned fetches if the origin may have refused the follower because of them. True: the
+ * request is worth repeating after a pause. */
+bool gb_http_origin_make_room(struct gb_http_conn *conn);
 /* The client gets the cookies of the follower's response, whichever body it is sent. */
 void gb_http_origin_keep_cookies(struct gb_http_origin *origin);
 /* Leaves the follower and the parked one. */

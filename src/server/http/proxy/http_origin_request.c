@@ -293,6 +293,19 @@ enum gb_http_outcome gb_http_origin_refuse(struct gb_http_conn *conn, int fault)
                            : gb_http_answer_fault(conn, fault);
 }
 
+/* S3's clients retry by themselves. */
+bool gb_http_origin_make_room(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    if (conn->request.s3 != NULL || !gb_origin_may_be_limited(origin->follower)) {
+        return false;
+    }
+    if (gb_origin_end_orphans(origin->follower)) {
+        origin->orphans = GB_HTTP_ORPHANS_ENDED;
+    }
+    return origin->orphans == GB_HTTP_ORPHANS_ENDED;
+}
+
 void gb_http_origin_keep_cookies(struct gb_http_origin *origin)
 {
     const struct gb_origin_head *head = gb_origin_head(origin->follower);

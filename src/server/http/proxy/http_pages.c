@@ -179,7 +179,8 @@ bool gb_http_pages_are_stored(struct gb_loop *loop, const struct gb_origin_recor
 static int fetch(struct gb_http_pages *pages, uint64_t page, enum gb_origin_need need,
                  struct gb_origin_follower **follower)
 {
-    const struct gb_http_object *object = &pages->conn->request.look.object;
+    const struct gb_http_request *request = &pages->conn->request;
+    const struct gb_http_object *object = &request->look.object;
     char key[GB_ORIGIN_PAGE_KEY_MAX];
     char range[GB_HTTP_PAGES_RANGE_MAX];
     char condition[GB_HTTP_ETAG_BYTES + sizeof("If-Match:\n")];
@@ -190,9 +191,9 @@ static int fetch(struct gb_http_pages *pages, uint64_t page, enum gb_origin_need
         .conditions = gb_http_text_of(condition),
         .meta = {object->meta, object->info.meta_len},
         .verbatim = true,
-        .authorized = pages->conn->request.origin->client.authorized,
+        .authorized = request->origin->client.authorized,
         .role = GB_ORIGIN_ROLE_PAGE,
-        .page = {.number = page, .need = need},
+        .page = {.base = {request->key, request->origin->base_len}, .number = page, .need = need},
     };
     ask.base = ask.key;
     ask.alone = ask.unstored = need == GB_ORIGIN_NEED_AGAIN && pages->store_failures > 1;
@@ -316,6 +317,9 @@ static enum source discard_record(struct gb_http_pages *pages)
  * not read a 200. In both cases this client asks for itself. */
 static enum source react(struct gb_http_pages *pages, const struct gb_origin_follower *follower)
 {
+    if (gb_http_origin_make_room(pages->conn)) {
+        return retry(pages);
+    }
     switch (gb_origin_page_answer(follower)) {
     case GB_ORIGIN_ANSWER_OTHER_VERSION:
         return discard_record(pages);

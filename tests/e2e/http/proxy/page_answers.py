@@ -174,6 +174,29 @@ class Answers(Paged):
         self.intercept = limit
         self.assertTrue(self.ask(self.path + "/limited", {"Range": "bytes=0-"}).body == content(1, 0, self.size))
 
+    def test_a_seek_is_not_refused_because_of_the_download_that_it_abandons(self):
+        def limit(o, _):
+            if not only.acquire(blocking=False):
+                return not o.head(status, 0)
+            try:
+                if o.headers["Range"] in (None, f"bytes=0-{MIB - 1}"):  # too slow to wait for
+                    lines = [f"Content-Range: bytes 0-{MIB - 1}/{self.size}"] * bool(o.headers["Range"])
+                    o.head(206 if lines else 200, MIB if lines else self.size, 'ETag: "1"', *self.lines, *lines)
+                    for at in range(0, MIB, 1024):
+                        o.wfile.write(content(1, at, at + 1024))
+                        time.sleep(0.3 if at == 0 and not lines else 0.01)  # either side notices a close late
+            finally:
+                only.release()
+            return False
+        self.size, self.intercept = 4 * MIB, limit
+        for number, (status, fields) in enumerate([(503, {"Range": "bytes=0-"}), (403, {"Range": "bytes=0-"}), (429, {})]):
+            only = threading.Lock()
+            with socket.create_connection(("127.0.0.1", self.ports[0]), 60) as client:
+                lines = "".join(f"{name}: {value}\r\n" for name, value in fields.items())
+                client.sendall(f"GET {self.path}{number} HTTP/1.0\r\n{lines}\r\n".encode())
+                client.recv(1)
+            self.read(3 * MIB, 100, str(number))
+
     def test_a_download_outlasts_a_few_seconds_of_errors(self):
         end = time.time() + 3
         self.intercept = lambda o, page: page == 3 and time.time() < end and not o.head(503, 0)
@@ -244,6 +267,15 @@ class Replicas(Paged):
         self.serve_as(lambda _: next(turns))
         self.download()
 
+    def test_a_new_etag_for_every_response_of_a_slow_origin(self):
+        turns = itertools.count()
+        def choose(_):
+            turn = next(turns)
+            time.sleep(1.3 * (turn == 1))  # the first answer that can show it
+            return turn
+        self.serve_as(choose)
+        self.assertTrue(self.ask(self.path).body == content(1, 0, self.size))
+
 
 class Sharing(Paged):
     more = "--admin", "0", "--network-memory", "32M", "--origin-object", "40M", "--origin-page", "1M"
@@ -287,15 +319,6 @@ class Sharing(Paged):
         member = self.begin(self.path, {"X-Member": "1"})
         self.assertEqual(self.ask(self.path).status, 403)
         self.assertTrue(member.read() == content(1, 0, self.size))
-
-    def test_a_new_etag_for_every_response_of_a_slow_origin(self):
-        turns = itertools.count()
-        def choose(_):
-            turn = next(turns)
-            time.sleep(1.3 * (turn == 1))  # the first answer that can show it
-            return turn
-        self.serve_as(choose)
-        self.assertTrue(self.ask(self.path).body == content(1, 0, self.size))
 
 
 class Tight(Paged):
