@@ -62,14 +62,15 @@ class OtherFamilies(Front):
             self.start("--http", listen, "--trusted-proxy", trusted)
             address = listen if family == socket.AF_UNIX else ("::1", self.ports[1])
             self.assertEqual(self.scheme(family, address), expected, trusted)
-            self.assertEqual(self.scheme(socket.AF_INET, ("127.0.0.1", self.ports[0])), b"http", trusted)
+            self.assertEqual(self.scheme(socket.AF_INET, ("127.0.0.1", self.ports[0])), b"http")
 
     def test_an_ipv6_peer(self):
         try:
             socket.create_server(("::1", 0), family=socket.AF_INET6).close()
         except OSError:
             self.skipTest("no IPv6 loopback")
-        self.check(socket.AF_INET6, "[::1]:0", [("::1", b"https"), ("::/127", b"https"), ("::2/127", b"http")])
+        self.check(socket.AF_INET6, "[::1]:0",
+                   [("::1", b"https"), ("::/127", b"https"), ("::2/127", b"http")])
 
     def test_a_peer_on_a_unix_socket(self):
         self.check(socket.AF_UNIX, self.work + "/socket", [("unix", b"https"), ("::/0", b"http")])

@@ -180,16 +180,21 @@ class Answers(Paged):
                 return not o.head(status, 0)
             try:
                 if o.headers["Range"] in (None, f"bytes=0-{MIB - 1}"):  # too slow to wait for
-                    lines = [f"Content-Range: bytes 0-{MIB - 1}/{self.size}"] * bool(o.headers["Range"])
-                    o.head(206 if lines else 200, MIB if lines else self.size, 'ETag: "1"', *self.lines, *lines)
+                    lines = ['ETag: "1"', *self.lines]
+                    if o.headers["Range"]:
+                        o.head(206, MIB, *lines, f"Content-Range: bytes 0-{MIB - 1}/{self.size}")
+                    else:
+                        o.head(200, self.size, *lines)
+                        time.sleep(0.3)  # either side notices a close late
                     for at in range(0, MIB, 1024):
                         o.wfile.write(content(1, at, at + 1024))
-                        time.sleep(0.3 if at == 0 and not lines else 0.01)  # either side notices a close late
+                        time.sleep(0.01)
             finally:
                 only.release()
             return False
         self.size, self.intercept = 4 * MIB, limit
-        for number, (status, fields) in enumerate([(503, {"Range": "bytes=0-"}), (403, {"Range": "bytes=0-"}), (429, {})]):
+        ranged = {"Range": "bytes=0-"}
+        for number, (status, fields) in enumerate([(503, ranged), (403, ranged), (429, {})]):
             only = threading.Lock()
             with socket.create_connection(("127.0.0.1", self.ports[0]), 60) as client:
                 lines = "".join(f"{name}: {value}\r\n" for name, value in fields.items())

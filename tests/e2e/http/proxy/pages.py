@@ -168,7 +168,8 @@ class Pages(Paged):
         self.addCleanup(go.set)
         def withhold_body(o, page):
             if page == 1:
-                o.head(206, MIB, 'ETag: "1"', f"Content-Range: bytes {MIB}-{2 * MIB - 1}/{self.size}", *self.lines)
+                o.head(206, MIB, 'ETag: "1"', *self.lines,
+                       f"Content-Range: bytes {MIB}-{2 * MIB - 1}/{self.size}")
                 o.close_connection = go.wait(60)
             return page == 1
         self.intercept = withhold_body

@@ -313,7 +313,8 @@ class WithTtl(Common, Readers):
             meanwhile()
             self.assertEqual(self.part("ann", MIB).status, 412)
             tag = {"If-Match": etag_of(blob(2))}
-            self.assertTrue(b"".join(self.part("ann", at * MIB, **tag).body for at in range(3)) == blob(2))
+            parts = [self.part("ann", at * MIB, **tag).body for at in range(3)]
+            self.assertTrue(b"".join(parts) == blob(2))
 
     def test_downloads_by_one_program_do_not_end_each_others_protection(self):
         self.warm()
