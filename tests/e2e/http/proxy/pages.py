@@ -170,7 +170,8 @@ class Pages(Paged):
             if page == 1:
                 o.head(206, MIB, 'ETag: "1"', *self.lines,
                        f"Content-Range: bytes {MIB}-{2 * MIB - 1}/{self.size}")
-                o.close_connection = go.wait(60)
+                go.wait(60)
+                o.wfile.write(content(1, MIB, 2 * MIB))
             return page == 1
         self.intercept = withhold_body
         self.begin(self.path, {"Range": "bytes=0-"}).read(MIB)
