@@ -372,6 +372,14 @@ int simdisk_rot(struct gb_io *io, const char *path, uint64_t *offset)
     return rc;
 }
 
+void simdisk_pass_time(struct gb_io *io, uint64_t us)
+{
+    struct simdisk *disk = simdisk_of(io);
+    pthread_mutex_lock(&disk->mutex);
+    disk->counts.clock_us += us;
+    pthread_mutex_unlock(&disk->mutex);
+}
+
 void simdisk_counts(struct gb_io *io, struct simdisk_counts *counts)
 {
     struct simdisk *disk = simdisk_of(io);

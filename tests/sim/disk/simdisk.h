@@ -137,5 +137,7 @@ struct simdisk_counts {
 };
 
 void simdisk_counts(struct gb_io *io, struct simdisk_counts *counts);
+/* Advances the virtual clock, so that operations in flight fall due. */
+void simdisk_pass_time(struct gb_io *io, uint64_t us);
 
 #endif
