@@ -42,6 +42,7 @@ struct output {
     uint64_t offset;
     uint64_t salt;
     uint64_t settled; /* batches up to this one are whole; of others nothing is listed */
+    uint64_t floor;   /* the next open reads no segment of an older generation */
     uint64_t number;  /* of the next chunk */
     enum gb_chunk_kind kind;
     uint64_t count;        /* elements in the chunk that gathers */
@@ -129,8 +130,10 @@ static bool write_segment(void *arg, struct gb_segment *segment)
     struct output *output = arg;
     /* Of an empty one that could not be wiped it must be known that nothing in it counts. */
     bool empty = segment->status == GB_SEGMENT_DRAINING;
-    if (!empty &&
-        (segment->status != GB_SEGMENT_SEALED || atomic_load(&segment->batch) > output->settled)) {
+    /* One with an unsettled batch is left to the replay, unless no replay will read it. */
+    bool replayed =
+        atomic_load(&segment->batch) > output->settled && segment->generation >= output->floor;
+    if (!empty && (segment->status != GB_SEGMENT_SEALED || replayed)) {
         return false;
     }
     unsigned char *to = room_for(output, GB_SEGMENT_STATE_SIZE);
@@ -324,7 +327,11 @@ static int end_copies(struct output *output)
 
 static int write_locked(struct goblin *store, enum gb_checkpoint_kind kind)
 {
-    struct output output = {.store = store};
+    /* An open writes its checkpoint just before it raises the floor above every segment. */
+    struct output output = {
+        .store = store,
+        .floor = kind == GB_CHECKPOINT_OPENING ? UINT64_MAX : store->drives[0].identity.floor,
+    };
     if (getrandom(&output.salt, sizeof(output.salt), 0) != sizeof(output.salt)) {
         return -EIO;
     }

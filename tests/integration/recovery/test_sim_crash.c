@@ -151,6 +151,8 @@ static const uint64_t defect_seeds[] = {
     436278985,
     /* A cache evicted while an emptied segment only waited for a rewrite. */
     436281035,
+    /* After a loss, a segment with an unsettled batch was neither in the checkpoint nor read. */
+    1100693704113,
     /* Only one lane had room for the VOID of an incomplete batch, which was then settled. */
     1100972066145,
     /* The cleaner found no space, and repeated a failed write in every round. */
