@@ -19,6 +19,26 @@ static bool concerns(const struct gb_origin_download *note, const struct gb_orig
            part->at_ms < note->at_ms + NOTE_MS;
 }
 
+static bool is_complete(const struct gb_origin_download *note)
+{
+    return note->announced > 0 && note->announced == note->delivered;
+}
+
+static void add_earlier(struct gb_origin_download *note, const struct gb_origin_download *earlier)
+{
+    if (is_complete(earlier)) {
+        return;
+    }
+    note->first = earlier->first == note->first ? note->first : GB_ORIGIN_DOWNLOAD_ANY;
+    /* After bytes that no HEAD had announced, later HEADs do not count. */
+    note->announced =
+        earlier->delivered > earlier->announced ? 0 : note->announced + earlier->announced;
+    note->delivered += earlier->delivered;
+    if (earlier->source == GB_ORIGIN_DOWNLOAD_REMEMBERED) {
+        note->source = earlier->source;
+    }
+}
+
 void gb_origin_downloads_note(struct gb_origin *origin, const struct gb_origin_download *part)
 {
     struct gb_origin_download *notes = places_of(origin, part);
@@ -28,7 +48,7 @@ void gb_origin_downloads_note(struct gb_origin *origin, const struct gb_origin_d
     for (size_t i = 0; i < GB_ORIGIN_DOWNLOAD_WAYS; i++) {
         if (concerns(&notes[i], part) && notes[i].version == part->version) {
             place = &notes[i];
-            note.first = place->first == part->first ? part->first : GB_ORIGIN_DOWNLOAD_ANY;
+            add_earlier(&note, place);
             break;
         }
         place = notes[i].at_ms < place->at_ms ? &notes[i] : place;
@@ -44,7 +64,8 @@ bool gb_origin_downloads_would_mix(struct gb_origin *origin, const struct gb_ori
     (void)pthread_mutex_lock(&origin->downloads.lock);
     for (size_t i = 0; i < GB_ORIGIN_DOWNLOAD_WAYS && !mixes; i++) {
         mixes = concerns(&notes[i], part) && notes[i].version != part->version &&
-                notes[i].first != part->first;
+                notes[i].first != part->first && notes[i].source == GB_ORIGIN_DOWNLOAD_REMEMBERED &&
+                !is_complete(&notes[i]);
     }
     (void)pthread_mutex_unlock(&origin->downloads.lock);
     return mixes;

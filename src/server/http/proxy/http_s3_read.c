@@ -381,9 +381,9 @@ static bool would_mix_versions(const struct gb_http_s3_read *read)
 
 static void note_download(const struct gb_http_s3_read *read)
 {
-    if (read->source == GRANT_STORED) {
-        gb_http_s3_versions_note(read->conn, read->grant.kept.variant);
-    }
+    gb_http_s3_versions_note(read->conn, read->grant.kept.variant, read->grant.size,
+                             read->source == GRANT_STORED ? GB_ORIGIN_DOWNLOAD_REMEMBERED
+                                                          : GB_ORIGIN_DOWNLOAD_ASKED);
 }
 
 /* Responds if no bytes are needed. */

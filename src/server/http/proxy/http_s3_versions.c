@@ -4,7 +4,6 @@
 #include "base/bits.h"
 #include "server/http/proxy/http_origin.h"
 #include "server/http/proxy/http_s3_rules.h"
-#include "server/origin/origin_downloads.h"
 #include "server/origin/origin_grant.h"
 
 static bool applies(const struct gb_http_conn *conn)
@@ -51,14 +50,23 @@ static bool is_unchecked_range(const struct gb_http_request *request)
            fields->conditions.if_match.at == NULL && fields->if_range.at == NULL;
 }
 
-void gb_http_s3_versions_note(const struct gb_http_conn *conn, struct gb_http_text version)
+void gb_http_s3_versions_note(const struct gb_http_conn *conn, struct gb_http_text version,
+                              uint64_t size, enum gb_origin_download_source source)
 {
     const struct gb_http_request *request = &conn->request;
     const bool is_part = request->method == GB_HTTP_HEAD
                              ? request->status == 200
                              : request->status == 206 && is_unchecked_range(request);
     if (applies(conn) && is_part) {
-        const struct gb_origin_download part = download_of(conn, version);
+        struct gb_origin_download part = download_of(conn, version);
+        struct gb_http_ranges ranges;
+        part.source = source;
+        if (request->method == GB_HTTP_HEAD) {
+            part.announced = size;
+        } else if (gb_http_range_resolve(request->fields.range, size, &ranges) ==
+                   GB_HTTP_RANGE_PART) {
+            part.delivered = ranges.at[0].len;
+        }
         gb_origin_downloads_note(conn->http->origin, &part);
     }
 }

@@ -10,9 +10,11 @@
 #define GB_SERVER_HTTP_S3_VERSIONS_H
 
 #include "server/http/message/http_conn.h"
+#include "server/origin/origin_downloads.h"
 
-/* The request has been served from a stored grant, and may be part of a download. */
-void gb_http_s3_versions_note(const struct gb_http_conn *conn, struct gb_http_text version);
+/* The request has been served, and may be part of a download of this object of `size` bytes. */
+void gb_http_s3_versions_note(const struct gb_http_conn *conn, struct gb_http_text version,
+                              uint64_t size, enum gb_origin_download_source source);
 
 /* Whether serving `version` would continue a download of another one (origin_downloads.h). The
  * request must then be refused. */

@@ -329,6 +329,19 @@ class WithTtl(Common, Readers):
         self.assertTrue(self.request("ann").body == blob(2))
         self.assertTrue(self.part("bob", MIB).body == blob(2)[MIB:2 * MIB])
 
+    def test_only_an_unfinished_download_refuses_the_next_version(self):
+        for heads, status in (1, 206), (2, 412):
+            self.key += "/next"
+            self.bucket.versions.append(blob(1))
+            self.warm()
+            for _ in range(heads):
+                self.request("ann", method="HEAD")
+            parts = [self.part("ann", at) for at in range(0, len(blob(1)), MIB)]
+            self.assertTrue(b"".join(part.body for part in parts) == blob(1))
+            self.bucket.versions.append(blob(2))
+            self.request("bob", method="HEAD")
+            self.assertEqual([self.part("ann", at).status for at in (0, MIB)], [status] * 2)
+
     def test_only_a_reader_of_one_range_may_read_it_again_after_a_change(self):
         for starts, status in ((0, 0), 206), ((MIB, 0), 412):
             self.key += "/next"
