@@ -234,6 +234,18 @@ static int recognize(const char *dir, struct gb_journal_head *head, uint64_t nam
     return GOBLIN_EXISTS;
 }
 
+static int check_addresses(const struct gb_kv_members *members, struct goblin_error *error)
+{
+    for (unsigned i = 0; i < members->count; i++) {
+        const char *conflict = gb_kv_member_conflict(&members->list[i], members);
+        if (conflict != NULL) {
+            return gb_explain_option(error, "member %llu: %s",
+                                     (unsigned long long)members->list[i].id, conflict);
+        }
+    }
+    return GOBLIN_OK;
+}
+
 int gb_cluster_init(const struct gb_cluster_init_options *options, uint64_t *cluster_id,
                     struct goblin_error *error)
 {
@@ -250,6 +262,7 @@ int gb_cluster_init(const struct gb_cluster_init_options *options, uint64_t *clu
     }
     rc = rc < 0 ? rc : gb_directory_check_vacant(options->dir, error);
     rc = rc < 0 || !options->if_absent ? rc : gb_directory_check_no_store(options->dir, error);
+    rc = rc < 0 ? rc : check_addresses(&head.floor.members, error);
     rc = rc < 0 || options->backup == NULL ? rc : adopt_backup(&head, options, error);
     rc = rc < 0 ? rc : create(&plan, &head, options, error);
     if (rc == -EEXIST && options->if_absent) {

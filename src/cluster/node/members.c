@@ -75,6 +75,10 @@ static const char *add(struct gb_kv_members *members, const struct gb_kv_member 
             return "a member has this id or peer address already";
         }
     }
+    const char *conflict = gb_kv_member_conflict(member, members);
+    if (conflict != NULL) {
+        return conflict;
+    }
     if (members->count == GB_KV_MEMBERS_MAX) {
         return "the cluster has the most members it can have";
     }
@@ -83,33 +87,30 @@ static const char *add(struct gb_kv_members *members, const struct gb_kv_member 
     return NULL;
 }
 
-static bool has_address(const struct gb_kv_member *member, const char *address)
-{
-    return strcmp(member->peer, address) == 0 || strcmp(member->grpc, address) == 0;
-}
-
+/* A gRPC address that stays is not checked: earlier releases let two members share one. */
 static const char *readdress(struct gb_kv_members *members, size_t at,
                              const struct gb_kv_member *to)
 {
     struct gb_kv_member *member = &members->list[at];
-    const char *grpc = to->grpc[0] != '\0' ? to->grpc : member->grpc;
-    if (strcmp(to->peer, grpc) == 0) {
-        return "the peer address and the gRPC address must differ";
+    struct gb_kv_member next = *to;
+    const struct gb_kv_members nobody = {.count = 0};
+    if (to->grpc[0] == '\0') {
+        memcpy(next.grpc, member->grpc, sizeof(next.grpc));
     }
-    if (strcmp(to->peer, member->grpc) == 0 && strcmp(grpc, member->peer) == 0) {
+    if (strcmp(next.peer, member->grpc) == 0 && strcmp(next.grpc, member->peer) == 0) {
         return "the addresses are swapped: the peer address comes first";
     }
-    for (unsigned i = 0; i < members->count; i++) {
-        if (i != at && has_address(&members->list[i], to->peer)) {
-            return "another member has this peer address";
-        }
-        if (i != at && strcmp(grpc, member->grpc) != 0 && has_address(&members->list[i], grpc)) {
-            return "another member has this gRPC address";
-        }
+    struct gb_kv_member changed = next;
+    if (strcmp(next.grpc, member->grpc) == 0) {
+        changed.grpc[0] = '\0';
     }
-    memcpy(member->peer, to->peer, sizeof(to->peer));
-    memmove(member->grpc, grpc, sizeof(to->grpc));
-    return NULL;
+    const char *conflict = gb_kv_member_conflict(&next, &nobody);
+    conflict = conflict != NULL ? conflict : gb_kv_member_conflict(&changed, members);
+    if (conflict == NULL) {
+        next.voter = member->voter;
+        *member = next;
+    }
+    return conflict;
 }
 
 /* The core lets only a node vote that finds itself among the members. A standby can be ready before

@@ -138,6 +138,39 @@ int gb_kv_member_parse(struct gb_kv_member *member, const char *text)
     return valid ? GOBLIN_OK : -EINVAL;
 }
 
+/* Apart from the case of the host and zeros before the port. An empty address equals none. */
+static bool is_same_address(const char *a, const char *b)
+{
+    const char *port_a = strrchr(a, ':');
+    const char *port_b = strrchr(b, ':');
+    return port_a != NULL && port_b != NULL && port_a - a == port_b - b &&
+           strncasecmp(a, b, (size_t)(port_a - a)) == 0 &&
+           strcmp(port_a + strspn(port_a, ":0"), port_b + strspn(port_b, ":0")) == 0;
+}
+
+static bool has_address(const struct gb_kv_member *member, const char *address)
+{
+    return is_same_address(member->peer, address) || is_same_address(member->grpc, address);
+}
+
+const char *gb_kv_member_conflict(const struct gb_kv_member *member,
+                                  const struct gb_kv_members *members)
+{
+    if (is_same_address(member->peer, member->grpc)) {
+        return "the peer address and the gRPC address must differ";
+    }
+    for (unsigned i = 0; i < members->count; i++) {
+        const struct gb_kv_member *other = &members->list[i];
+        if (other->id != member->id && has_address(other, member->peer)) {
+            return "another member has this peer address";
+        }
+        if (other->id != member->id && has_address(other, member->grpc)) {
+            return "another member has this gRPC address";
+        }
+    }
+    return NULL;
+}
+
 void gb_kv_member_format(char text[GB_KV_MEMBER_TEXT], const struct gb_kv_member *member)
 {
     (void)snprintf(text, GB_KV_MEMBER_TEXT, "%llu=%s%s%s", (unsigned long long)member->id,

@@ -165,6 +165,9 @@ struct gb_kv_members {
 
 /* "ID=PEER_HOST:PORT[,GRPC_HOST:PORT]", as a voter. GOBLIN_OK or -EINVAL. */
 int gb_kv_member_parse(struct gb_kv_member *member, const char *text);
+/* Why `member` cannot have its addresses beside the other ids in `members`, or NULL. */
+const char *gb_kv_member_conflict(const struct gb_kv_member *member,
+                                  const struct gb_kv_members *members);
 #define GB_KV_MEMBER_TEXT (2 * GB_KV_ADDRESS_MAX + 24)
 void gb_kv_member_format(char text[GB_KV_MEMBER_TEXT], const struct gb_kv_member *member);
 

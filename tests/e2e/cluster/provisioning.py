@@ -10,7 +10,7 @@ import time
 
 from nodes import ELECTION, PATIENCE_S, Program, expect, until
 
-FAULT = 3
+USAGE, FAULT = 2, 3
 program, work = Program(sys.argv[1]), sys.argv[2]
 NET = f'127.{1 + os.getpid() // 256 % 250}.{os.getpid() % 256}'  # the script's ports are fixed
 hosts = {number: f'{NET}.{number}' for number in (1, 2, 3)}
@@ -108,6 +108,15 @@ def members_move():
                                ('must differ', f'{hosts[1]}:50055'),
                                ('swapped', f'{hosts[1]}:50055,{hosts[1]}:5254')):
         program.refuses(FAULT, message, 'cluster', 'readdress', f'1={addresses}', *server(1))
+    for message, addresses in (('peer address', f'{hosts[2]}:5254'),
+                               ('this peer address', f'{hosts[2]}:50055'),
+                               ('this peer address', f'{hosts[2]}:05254'),
+                               ('this gRPC address', f'{NET}.9:5254,{hosts[2]}:50055'),
+                               ('this gRPC address', f'{NET}.9:5254,{hosts[2]}:5254'),
+                               ('must differ', f'{NET}.9:1,{NET}.9:1')):
+        program.refuses(FAULT, message, 'cluster', 'add', f'4={addresses}', *server(1))
+    program.refuses(USAGE, 'this gRPC address', 'cluster', 'init', f'{work}/twice', '--id', 1,
+                    '--member=1=a:1,db:2', '--member=2=b:1,DB:2')
 
 
 def only_the_same_node_is_accepted():
