@@ -50,6 +50,7 @@ struct gb_cluster_resizing {
     uint64_t capacity_keys;
     uint64_t capacity_bytes;
     uint64_t damaged; /* objects that could not be read */
+    bool sparse;      /* it is back at its old size, but the file system is too full to hold that */
 };
 
 /* Changes the sizes of a stopped node. After a kill the node does not start until this has been

@@ -209,6 +209,10 @@ static enum gb_exit run_resize(const struct gb_verb_call *call)
                      "a full copy or says that it must be replaced",
                      resizing.damaged);
     }
+    if (resizing.sparse) {
+        (void)gb_say(GB_EXIT_OK, "warning: the file system is full, so not all of the node's space "
+                                 "is allocated; free some before the node needs it");
+    }
     (void)printf("%s: can hold a quota of %s", resizing.dir,
                  gb_units_format_size(bytes, sizeof(bytes), resizing.capacity_bytes));
     if (resizing.capacity_keys != 0) {

@@ -2,7 +2,8 @@
  * Changing the sizes of a stopped node.
  *
  * Each store changes atomically, but there are two. So the new sizes are first written to
- * GB_LAYOUT_RESIZING, which keeps the node from starting, and that file is renamed last.
+ * GB_LAYOUT_RESIZING, which keeps the node from starting, and that file is renamed last, when
+ * the stores have all their space.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -16,14 +17,24 @@
 #include "base/explain.h"
 #include "base/units.h"
 #include "cluster/host/directory.h"
+#include "cluster/host/space.h"
 #include "cluster/host/survey.h"
 
+enum work {
+    WORK_NONE,
+    WORK_RECORD, /* only the memory changes */
+    WORK_STORES,
+    WORK_RETURN, /* an unfinished resize goes back to the recorded size */
+};
+
 struct change {
+    enum work work;
     struct gb_directory directory;
     struct gb_layout_plan from;
     struct gb_layout_plan to;
     struct gb_quota quota;
     uint64_t damaged;
+    bool sparse;
 };
 
 /* ---- checking ------------------------------------------------------------------------------ */
@@ -48,37 +59,68 @@ static int check_quota(const struct change *change, struct goblin_error *error)
     return GOBLIN_OK;
 }
 
-/* Refuses sizes below the quota. A journal that shrinks gives up what it kept for other nodes. */
-static int prepare_journal(struct change *change, struct goblin_error *error)
+/* At whatever size an earlier attempt has left it. */
+static int open_journal(struct change *change, bool read_only, struct goblin **store,
+                        struct goblin_error *error)
 {
     struct goblin_options options = change->from.journal;
-    struct goblin *store = NULL;
-    options.size_bytes = options.segment_bytes = 0; /* an earlier attempt may have changed them */
+    options.size_bytes = options.segment_bytes = 0;
     options.memory_bytes = gb_max(options.memory_bytes, change->to.journal.memory_bytes);
-    int rc = gb_survey_open_journal(&store, &options, error);
-    if (rc == -EBUSY) {
-        return gb_explain_fail(error, rc, "%s is in use: stop its node first",
-                               change->directory.path);
-    }
+    options.read_only = read_only;
+    options.preallocate = false;
+    int rc = gb_survey_open_journal(store, &options, error);
+    return rc == -EBUSY ? gb_explain_fail(error, rc, "%s is in use: stop its node first",
+                                          change->directory.path)
+                        : rc;
+}
+
+/* Writes only if the journal's store is itself in the middle of a resize, which opening settles. */
+static int read_quota(struct change *change, struct goblin_error *error)
+{
+    bool settled = faccessat(change->directory.fd, GB_LAYOUT_JOURNAL "/RESIZE", F_OK, 0) != 0;
+    struct goblin *store = NULL;
+    int rc = open_journal(change, settled, &store, error);
     if (rc < 0) {
         return rc;
     }
     struct gb_journal journal;
     struct gb_survey survey = {.id = 0};
-    rc = gb_journal_init(&journal, store, 0);
-    rc = rc < 0 ? rc : gb_survey_journal(&survey, &journal);
+    rc = gb_journal_init(&journal, store, 0); /* it writes only when it has checked everything */
+    rc = rc < 0 && rc != -EROFS ? rc : gb_survey_journal(&survey, &journal);
     change->quota = survey.quota;
-    int refused = rc < 0 ? GOBLIN_OK : check_quota(change, error);
-    if (rc >= 0 && refused == GOBLIN_OK &&
-        (journal.bytes > change->to.journal_bytes ||
-         journal.last + 1 - journal.first > change->to.journal_entries)) {
-        rc = gb_journal_trim(&journal, journal.head.floor.index + 1);
-    }
     gb_journal_fini(&journal);
-    int closed = goblin_close(store);
-    rc = rc < 0 ? rc : closed;
-    return rc < 0 ? gb_explain_fail(error, rc, "%s: %s", options.dirs[0], goblin_strerror(rc))
-                  : refused;
+    (void)goblin_close(store);
+    return rc < 0
+               ? gb_explain_fail(error, rc, "%s: %s", change->from.journal_dir, goblin_strerror(rc))
+               : GOBLIN_OK;
+}
+
+static enum work find_work(const struct change *change)
+{
+    const struct gb_layout_plan *from = &change->from;
+    const struct gb_layout_plan *to = &change->to;
+    if (from->size_bytes != to->size_bytes || from->journal_size_bytes != to->journal_size_bytes) {
+        return WORK_STORES;
+    }
+    if (gb_layout_check_settled(change->directory.path, NULL) < 0) {
+        return WORK_RETURN;
+    }
+    return from->record.present && from->record.memory_bytes == to->record.memory_bytes
+               ? WORK_NONE
+               : WORK_RECORD;
+}
+
+static int check_space(const struct change *change, struct goblin_error *error)
+{
+    int rc = gb_space_check(&change->to, change->directory.path, error);
+    if (rc < 0) {
+        const struct goblin_error cause = *error;
+        bool settled = gb_layout_check_settled(change->directory.path, NULL) >= 0;
+        gb_explain_set(error, "%.380s. %s", cause.text,
+                       settled ? "The node keeps its old size"
+                               : "An earlier resize is unfinished: run it again with the old size");
+    }
+    return rc;
 }
 
 static int plan(struct change *change, const struct gb_cluster_resizing *resizing,
@@ -96,17 +138,43 @@ static int plan(struct change *change, const struct gb_cluster_resizing *resizin
     rc = gb_layout_make(&change->to, resizing->dir, resizing->size_bytes, record.memory_bytes,
                         error);
     change->to.record = record;
-    rc = rc < 0 ? rc : prepare_journal(change, error);
-    if (rc >= 0) { /* the index must fit, also where the node's memory is unknown */
-        struct gb_layout_plan *to = &change->to;
-        to->data.memory_bytes *=
-            gb_max(1, (change->quota.keys + to->capacity.keys - 1) / to->capacity.keys);
-        change->from.data.memory_bytes = to->data.memory_bytes;
+    rc = rc < 0 ? rc : read_quota(change, error);
+    rc = rc < 0 ? rc : check_quota(change, error);
+    if (rc < 0) {
+        return rc;
     }
-    return rc;
+    /* The index must fit, also where the node's memory is unknown. */
+    struct gb_layout_plan *to = &change->to;
+    to->data.memory_bytes *=
+        gb_max(1, (change->quota.keys + to->capacity.keys - 1) / to->capacity.keys);
+    change->from.data.memory_bytes = to->data.memory_bytes;
+    change->work = find_work(change);
+    return change->work == WORK_STORES ? check_space(change, error) : GOBLIN_OK;
 }
 
 /* ---- changing ------------------------------------------------------------------------------ */
+
+/* A journal that shrinks gives up what it kept for other nodes. */
+static int trim_journal(struct change *change, struct goblin_error *error)
+{
+    struct goblin *store = NULL;
+    int rc = open_journal(change, false, &store, error);
+    if (rc < 0) {
+        return rc;
+    }
+    struct gb_journal journal;
+    rc = gb_journal_init(&journal, store, 0);
+    if (rc >= 0 && (journal.bytes > change->to.journal_bytes ||
+                    journal.last + 1 - journal.first > change->to.journal_entries)) {
+        rc = gb_journal_trim(&journal, journal.head.floor.index + 1);
+    }
+    gb_journal_fini(&journal);
+    int closed = goblin_close(store);
+    rc = rc < 0 ? rc : closed;
+    return rc < 0
+               ? gb_explain_fail(error, rc, "%s: %s", change->from.journal_dir, goblin_strerror(rc))
+               : GOBLIN_OK;
+}
 
 static int resize_stores(struct change *change, const struct gb_layout_plan *plan,
                          struct goblin_error *error)
@@ -127,25 +195,41 @@ static int resize_stores(struct change *change, const struct gb_layout_plan *pla
     return rc;
 }
 
-/* 0 or an errno. */
-static int announce(const struct change *change)
+/* The mark is made while it is empty, which takes no space. Then the stores' unwritten space is
+ * released, so that the rest works on a full file system. */
+static int announce(const struct change *change, struct goblin_error *error)
 {
-    int fd = openat(change->directory.fd, GB_LAYOUT_RESIZING,
+    int dir_fd = change->directory.fd;
+    int fd = openat(dir_fd, GB_LAYOUT_RESIZING,
                     O_WRONLY | O_CREAT | O_NOFOLLOW | O_TRUNC | O_CLOEXEC, 0640);
-    if (fd < 0) {
-        return -errno;
+    int rc = fd >= 0 && fsync(dir_fd) == 0 ? 0 : -errno;
+    if (rc == 0) {
+        gb_directory_give(change->directory.path, fd);
+        if (change->work != WORK_RECORD) {
+            gb_space_release(&change->from);
+        }
+        rc = gb_layout_write(&change->to, fd);
     }
-    gb_directory_give(change->directory.path, fd);
-    int rc = gb_layout_write(&change->to, fd);
-    (void)close(fd);
-    return rc < 0 || fsync(change->directory.fd) == 0 ? rc : -errno;
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    return rc < 0 ? gb_explain_fail(error, rc, "%s/" GB_LAYOUT_RESIZING ": %s",
+                                    change->directory.path, strerror(-rc))
+                  : GOBLIN_OK;
+}
+
+static int restore_stores(struct change *change, struct goblin_error *error)
+{
+    gb_space_release(&change->from);
+    int rc = resize_stores(change, &change->from, error);
+    return rc < 0 ? rc : gb_space_allocate(&change->from, error);
 }
 
 /* Gives the stores their old sizes again, and adds to the error whether that worked. */
 static int undo(struct change *change, int fault, struct goblin_error *error)
 {
     const struct goblin_error cause = *error;
-    bool undone = resize_stores(change, &change->from, error) >= 0 &&
+    bool undone = (change->work == WORK_RECORD || restore_stores(change, error) >= 0) &&
                   (unlinkat(change->directory.fd, GB_LAYOUT_RESIZING, 0) == 0 || errno == ENOENT);
     return gb_explain_fail(error, fault, "%.380s. %s", cause.text,
                            undone ? "The node keeps its old size"
@@ -155,12 +239,14 @@ static int undo(struct change *change, int fault, struct goblin_error *error)
 static int carry_out(struct change *change, struct goblin_error *error)
 {
     int dir_fd = change->directory.fd;
-    int rc = announce(change);
-    if (rc < 0) {
-        gb_explain_set(error, "%s/" GB_LAYOUT_RESIZING ": %s", change->directory.path,
-                       strerror(-rc));
+    int rc = announce(change, error);
+    rc = rc < 0 ? rc : trim_journal(change, error);
+    if (change->work != WORK_RECORD) {
+        rc = rc < 0 ? rc : resize_stores(change, &change->to, error);
+        rc = rc < 0 ? rc : gb_space_allocate(&change->to, error);
+        change->sparse = rc == GB_SPACE_SPARSE;
+        rc = change->sparse && change->work != WORK_RETURN ? -ENOSPC : rc;
     }
-    rc = rc < 0 ? rc : resize_stores(change, &change->to, error);
     if (rc < 0) {
         return undo(change, rc, error);
     }
@@ -179,13 +265,14 @@ int gb_cluster_resize(struct gb_cluster_resizing *resizing, struct goblin_error 
         return rc;
     }
     rc = plan(&change, resizing, error);
-    rc = rc < 0 ? rc : carry_out(&change, error);
+    rc = rc < 0 || change.work == WORK_NONE ? rc : carry_out(&change, error);
     (void)close(change.directory.fd);
     if (rc >= 0) {
         const struct gb_quota offer = gb_layout_offer(&change.to);
         resizing->capacity_keys = offer.keys;
         resizing->capacity_bytes = offer.bytes;
         resizing->damaged = change.damaged;
+        resizing->sparse = change.sparse;
     }
     return rc;
 }
