@@ -30,6 +30,7 @@ struct gb_cluster_init_options {
     uint64_t *lacking; /* gets the number of objects that the backup lacks; may be NULL */
 
     bool if_absent; /* a directory that holds this node gives GOBLIN_EXISTS, and stays as it is */
+    bool await_all; /* the node founds its cluster only when every member has answered */
 
     uint64_t size_bytes;                      /* of disk, for both stores; 0: 1 GiB */
     uint64_t memory_bytes;                    /* that the node will be run with; 0: 256 MiB */
@@ -73,7 +74,8 @@ int gb_cluster_recover(struct gb_cluster_recovery *recovery, struct goblin_error
 
 struct gb_cluster_options {
     const char *dir;
-    const char *peer_listen; /* HOST:PORT; NULL: this member's peer address */
+    const char *peer_listen;    /* HOST:PORT; NULL: this member's peer address */
+    const char *grpc_forwarded; /* HOST:PORT that leads to a gRPC listener from outside, or NULL */
     /* Mutual TLS between peers: all three, or none. PEM files, read again at SIGHUP. */
     const char *peer_cert;
     const char *peer_key;
@@ -82,6 +84,13 @@ struct gb_cluster_options {
     bool lease_reads;     /* the same on every node */
     uint32_t election_ms; /* 0: 1000 */
 };
+
+/* If `options->dir` is vacant, asks the hosts in `options->members` until it is safe to create the
+ * node, and sets `join` or `await_all`. Meanwhile it answers them at `node->peer_listen`, and tells
+ * `say` what it waits for. GOBLIN_EXISTS: the directory is not vacant, and nothing was asked. */
+int gb_cluster_canvass(struct gb_cluster_init_options *options,
+                       const struct gb_cluster_options *node, void (*say)(const char *text),
+                       struct goblin_error *error);
 
 struct gb_cluster;
 

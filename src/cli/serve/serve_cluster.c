@@ -27,6 +27,7 @@ int gb_serve_cluster_check(const struct gb_serve_cluster_settings *settings,
         {"grpc-tls", settings->grpc_tls.count > 0},
         {"grpc-client-ca", settings->grpc_ca_file != NULL},
         {"grpc-tokens", settings->grpc_tokens_file != NULL},
+        {"grpc-forwarded", node->grpc_forwarded != NULL},
         {"peer-listen", node->peer_listen != NULL},
         {"peer-cert", node->peer_cert != NULL},
         {"peer-key", node->peer_key != NULL},
@@ -38,6 +39,10 @@ int gb_serve_cluster_check(const struct gb_serve_cluster_settings *settings,
     if (node->peer_listen != NULL && !is_tcp_address(node->peer_listen)) {
         return gb_explain_option(error, "--peer-listen %s: expected HOST:PORT or [IPV6]:PORT",
                                  node->peer_listen);
+    }
+    if (node->grpc_forwarded != NULL && !is_tcp_address(node->grpc_forwarded)) {
+        return gb_explain_option(error, "--grpc-forwarded %s: expected HOST:PORT or [IPV6]:PORT",
+                                 node->grpc_forwarded);
     }
     if (node->dir != NULL) {
         return gb_cluster_support_check(error);
@@ -72,13 +77,20 @@ int gb_serve_cluster_fill_grpc(struct gb_grpc_options *out,
     return gb_grpc_check(out, error);
 }
 
-int gb_serve_cluster_attach(struct gb_cluster **out,
-                            const struct gb_serve_cluster_settings *settings,
-                            struct gb_server_options *server, struct goblin_error *error)
+struct gb_cluster_options gb_serve_cluster_node_options(
+    const struct gb_serve_cluster_settings *settings)
 {
     struct gb_cluster_options options = settings->node;
     options.lease_reads = settings->leader_reads != 0;
     options.election_ms = (uint32_t)settings->election_ms;
+    return options;
+}
+
+int gb_serve_cluster_attach(struct gb_cluster **out,
+                            const struct gb_serve_cluster_settings *settings,
+                            struct gb_server_options *server, struct goblin_error *error)
+{
+    const struct gb_cluster_options options = gb_serve_cluster_node_options(settings);
     return gb_cluster_attach(out, &options, server, error);
 }
 

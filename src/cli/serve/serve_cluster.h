@@ -32,6 +32,8 @@ struct gb_serve_cluster_settings {
                       "require TLS client certificates from this CA (default: off)"),              \
         GB_OPTION_ROW(NAME, "grpc-tokens", type_, cluster.grpc_tokens_file, "FILE",                \
                       "require bearer tokens listed in FILE (default: open access)"),              \
+        GB_OPTION_ROW(NAME, "grpc-forwarded", type_, cluster.node.grpc_forwarded, "ADDRESS",       \
+                      "this member's gRPC address, if NAT or a proxy forwards it to this node"),   \
         GB_OPTION_ROW(NAME, "peer-listen", type_, cluster.node.peer_listen, "ADDRESS",             \
                       "accept other nodes here (default: this member's peer address)"),            \
         GB_OPTION_ROW(NAME, "peer-cert", type_, cluster.node.peer_cert, "FILE",                    \
@@ -47,6 +49,11 @@ struct gb_serve_cluster_settings {
         GB_OPTION_LIMITED(DURATION, "election-timeout", type_, cluster.election_ms, 100, 60000,    \
                           "TIME",                                                                  \
                           "start an election after this long without a leader (default: 1s)")
+
+/* Of the settings in a call of `serve`. */
+const struct gb_serve_cluster_settings *gb_serve_cluster_settings_of(const void *serve_settings);
+struct gb_cluster_options gb_serve_cluster_node_options(
+    const struct gb_serve_cluster_settings *settings);
 
 /* Refuses options of a node without --cluster, and --cluster in a build without support. */
 int gb_serve_cluster_check(const struct gb_serve_cluster_settings *settings,

@@ -12,9 +12,6 @@
 #include "cluster/peer/peers.h"
 #include "server/server.h"
 
-#define ELECTION_MS_LEAST 100u
-#define ELECTION_MS_MOST  60000u
-
 static int create_backend(struct gb_backend **out, void *arg, struct goblin *store,
                           struct gb_log *log, struct goblin_error *error)
 {
@@ -32,25 +29,6 @@ static int create_backend(struct gb_backend **out, void *arg, struct goblin *sto
     return GOBLIN_OK;
 }
 
-static int check_options(const struct gb_cluster_options *options, struct goblin_error *error)
-{
-    int files =
-        (options->peer_cert != NULL) + (options->peer_key != NULL) + (options->peer_ca != NULL);
-    if (options->election_ms < ELECTION_MS_LEAST || options->election_ms > ELECTION_MS_MOST) {
-        return gb_explain_option(error, "--election-timeout must be between 100 ms and 60 s");
-    }
-    if (files != 3) {
-        return files == 0 ? GOBLIN_OK
-                          : gb_explain_option(
-                                error, "give --peer-cert, --peer-key and --peer-ca together");
-    }
-    struct gb_link_identity *identity = NULL;
-    int rc = gb_link_load_identity(&identity, options->peer_cert, options->peer_key,
-                                   options->peer_ca, error);
-    gb_link_release_identity(identity);
-    return rc;
-}
-
 /* What the operator chose for reading and for the device stays. */
 static void take_store(struct gb_cluster *cluster, struct gb_server_options *server)
 {
@@ -59,6 +37,8 @@ static void take_store(struct gb_cluster *cluster, struct gb_server_options *ser
     server->memory_bytes = data->memory_bytes;
     server->create_backend = create_backend;
     server->create_backend_arg = cluster;
+    server->on_ready = gb_placement_set_server;
+    server->on_ready_arg = &cluster->placement;
     store->dirs = data->dirs;
     store->dir_count = data->dir_count;
     store->create = data->create;
@@ -82,13 +62,12 @@ int gb_cluster_attach(struct gb_cluster **out, const struct gb_cluster_options *
     }
     cluster->backend.ops = &gb_backend_cluster_ops;
     cluster->options = *options;
-    cluster->options.election_ms = options->election_ms != 0 ? options->election_ms : 1000;
     cluster->wake_fd = -1;
     (void)pthread_mutex_init(&cluster->lock, NULL);
     (void)pthread_mutex_init(&cluster->watch_lock, NULL);
     TAILQ_INIT(&cluster->orders);
     gb_stall_init(&cluster->stall);
-    int rc = check_options(&cluster->options, error);
+    int rc = gb_peers_settle_options(&cluster->options, error);
     rc = rc < 0 ? rc : gb_layout_load(&cluster->plan, options->dir, server->memory_bytes, error);
     rc = rc < 0 ? rc : gb_layout_check_settled(options->dir, error);
     rc = rc < 0 ? rc : gb_survey_find_journal(&cluster->plan, error);

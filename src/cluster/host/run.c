@@ -157,6 +157,22 @@ static void log_node(void *arg, enum goblin_log_level level, const char *text, b
     }
 }
 
+static void introduce(void *arg, struct gb_greeting *greeting)
+{
+    const struct gb_cluster *cluster = arg;
+    gb_node_introduce(cluster->node, greeting);
+    greeting->name_hash = cluster->plan.record.name_hash;
+}
+
+static void attempted(void *arg, uint64_t id, const struct gb_greeting *greeting, const char *why)
+{
+    struct gb_cluster *cluster = arg;
+    if (gb_founding_note_attempt(&cluster->founding, id, greeting, why == NULL) < 0) {
+        gb_run_log(cluster, GOBLIN_LOG_ERROR,
+                   "cannot record in the node's directory that another cluster has this name");
+    }
+}
+
 static bool greeted(void *arg, const struct gb_sender *from)
 {
     return gb_node_greet(((struct gb_cluster *)arg)->node, from);
@@ -169,7 +185,9 @@ static void expect(void *arg, const struct gb_sender *from)
 
 static bool receive(void *arg, const struct gb_sender *from, struct goblin_slice message)
 {
-    return gb_node_receive(((struct gb_cluster *)arg)->node, from, message);
+    struct gb_cluster *cluster = arg;
+    return !gb_founding_admit(&cluster->founding, from, message) ||
+           gb_node_receive(cluster->node, from, message);
 }
 
 /* ---- the thread ---------------------------------------------------------------------------- */
@@ -186,12 +204,23 @@ static struct gb_survey survey_of(const struct gb_cluster *cluster)
     return survey;
 }
 
+static void follow_founding(struct gb_cluster *cluster)
+{
+    char text[512];
+    if (cluster->status.commit_index > 1) {
+        gb_founding_end(&cluster->founding);
+    } else if (gb_founding_explain(&cluster->founding, gb_run_now_ms(), text, sizeof(text))) {
+        gb_run_log(cluster, GOBLIN_LOG_WARN, text);
+    }
+}
+
 static void publish_status(struct gb_cluster *cluster)
 {
     const struct gb_link_expiry expiry =
         cluster->peers != NULL ? gb_peers_expiry(cluster->peers) : (struct gb_link_expiry){0};
     (void)pthread_mutex_lock(&cluster->lock);
     gb_node_status(cluster->node, &cluster->status);
+    cluster->status.wait = gb_founding_wait(&cluster->founding);
     cluster->status.peer_certificate_expiry_seconds = expiry.own_s;
     cluster->status.peer_ca_certificate_expiry_seconds = expiry.authority_s;
     cluster->lacks_keys &= !cluster->status.ready;
@@ -251,7 +280,9 @@ static void *run(void *arg)
         stale = now_ms == published_ms;
         if (!stale) {
             published_ms = now_ms;
+            gb_placement_turn(cluster);
             publish_status(cluster);
+            follow_founding(cluster);
         }
         cluster->stall.round++;
     }
@@ -296,12 +327,18 @@ static int create_node(struct gb_cluster *cluster, struct goblin_error *error)
 static int create_peers(struct gb_cluster *cluster, struct goblin_error *error)
 {
     const struct gb_survey survey = survey_of(cluster);
+    struct gb_greeting own;
+    introduce(cluster, &own);
+    gb_founding_init(&cluster->founding, cluster->options.dir, &own, &cluster->members);
     struct gb_peers_options options = {
         .settings = &cluster->options,
+        .may_have_moved = cluster->options.peer_listen == NULL && own.phase == GB_PHASE_MEMBER &&
+                          cluster->members.count > 1,
         .cluster_id = cluster->status.cluster_id,
         .id = cluster->status.id,
-        .incarnation = gb_node_incarnation(cluster->node),
         .arg = cluster,
+        .introduce = introduce,
+        .attempted = attempted,
         .greeted = greeted,
         .expect = expect,
         .receive = receive,
@@ -358,6 +395,7 @@ void gb_run_stop(struct gb_cluster *cluster)
     if (cluster->peers != NULL) {
         (void)gb_peers_flush(cluster->peers); /* the answers to other nodes */
     }
+    gb_placement_fini(&cluster->placement);
     gb_peers_destroy(cluster->peers);
     cluster->peers = NULL;
     (void)goblin_close(cluster->journal); /* all that counts was synced before */

@@ -11,6 +11,8 @@
 
 #include "cluster/cluster.h"
 #include "cluster/host/errand.h"
+#include "cluster/host/founding.h"
+#include "cluster/host/placement.h"
 #include "cluster/host/spool_file.h"
 #include "cluster/host/stall.h"
 #include "cluster/host/survey.h"
@@ -83,6 +85,8 @@ struct gb_cluster {
     struct gb_node *node;
     struct gb_peers *peers;
     struct gb_kv_members members;
+    struct gb_founding founding;
+    struct gb_placement placement;
     struct gb_survey summary; /* as last written */
     bool lacks_keys; /* the data store did at the start, and the node has not been ready since */
     struct gb_errand syncs[2]; /* by enum gb_node_store */

@@ -1,4 +1,6 @@
 /* Creating a node, empty or from a backup, and making a new cluster of one that is left. */
+#include "cluster/host/setup.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -12,8 +14,8 @@
 #include "base/bits.h"
 #include "base/clock.h"
 #include "base/explain.h"
-#include "cluster/cluster.h"
 #include "cluster/host/directory.h"
+#include "cluster/host/founding.h"
 #include "cluster/host/survey.h"
 #include "cluster/store/backup_file.h"
 #include "cluster/store/found.h"
@@ -176,6 +178,10 @@ static int create(struct gb_layout_plan *plan, struct gb_journal_head *head,
         return rc;
     }
     rc = create_stores(plan, head, options, error);
+    if (rc >= 0 && options->await_all) {
+        rc = gb_founding_require_all(options->dir);
+        rc = rc < 0 ? gb_explain_fail(error, rc, "%s: %s", options->dir, strerror(-rc)) : rc;
+    }
     if (is_interrupted(options)) {
         rc = gb_explain_fail(error, -EINTR, "interrupted");
     }
@@ -246,6 +252,25 @@ static int check_addresses(const struct gb_kv_members *members, struct goblin_er
     return GOBLIN_OK;
 }
 
+static uint64_t hash_name(const char *name)
+{
+    return name != NULL ? XXH3_64bits(name, strlen(name)) | 1 : 0;
+}
+
+int gb_setup_propose(struct gb_greeting *greeting, const struct gb_cluster_init_options *options,
+                     struct goblin_error *error)
+{
+    struct gb_layout_plan plan;
+    struct gb_journal_head head = {.id = options->id};
+    int rc = gb_layout_make(&plan, options->dir, options->size_bytes, options->memory_bytes, error);
+    rc = rc < 0 ? rc : found(&head, options, &plan.capacity, error);
+    *greeting = (struct gb_greeting){.sender.id = options->id,
+                                     .phase = GB_PHASE_BLANK,
+                                     .name_hash = hash_name(options->name),
+                                     .proposed_id = head.cluster_id};
+    return rc;
+}
+
 int gb_cluster_init(const struct gb_cluster_init_options *options, uint64_t *cluster_id,
                     struct goblin_error *error)
 {
@@ -257,9 +282,7 @@ int gb_cluster_init(const struct gb_cluster_init_options *options, uint64_t *clu
         rc = gb_explain_option(error, "a node's id must be between 1 and %d", INT32_MAX);
     }
     rc = rc < 0 || options->join != 0 ? rc : found(&head, options, &plan.capacity, error);
-    if (options->join == 0 && options->name != NULL) {
-        plan.record.name_hash = XXH3_64bits(options->name, strlen(options->name)) | 1;
-    }
+    plan.record.name_hash = hash_name(options->name);
     rc = rc < 0 ? rc : gb_directory_check_vacant(options->dir, error);
     rc = rc < 0 || !options->if_absent ? rc : gb_directory_check_no_store(options->dir, error);
     rc = rc < 0 ? rc : check_addresses(&head.floor.members, error);

@@ -176,6 +176,24 @@ bool gb_contacts_admit(struct gb_node *node, const struct gb_sender *sender)
 
 /* ---- telling ------------------------------------------------------------------------------- */
 
+void gb_node_introduce(const struct gb_node *node, struct gb_greeting *greeting)
+{
+    _Static_assert(GB_ROSTER_MAX <= GB_GREETING_IDS_MAX, "a greeting holds the roster's ids");
+    *greeting = (struct gb_greeting){
+        .sender = {node->id, node->roster.own, GB_MESSAGE_FORMAT},
+        .cluster_id = node->journal.head.cluster_id,
+        .phase = node->members.count == 0  ? GB_PHASE_JOINING
+                 : node->journal.last <= 1 ? GB_PHASE_FOUNDING
+                                           : GB_PHASE_MEMBER,
+    };
+    for (unsigned i = 0; i < node->roster.count; i++) {
+        const struct gb_roster_entry *entry = &node->roster.list[i];
+        if (entry->known || entry->since > 0) {
+            greeting->used_ids[greeting->used_count++] = (uint32_t)entry->id;
+        }
+    }
+}
+
 /* An incarnation of 0 may be a guess, so only the node that it is about hears of it. */
 static void tell(struct gb_node *node, const struct gb_sender *to)
 {

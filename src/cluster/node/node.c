@@ -365,11 +365,6 @@ void gb_node_retire(struct gb_node *node)
     node->retiring = true;
 }
 
-uint64_t gb_node_incarnation(const struct gb_node *node)
-{
-    return node->roster.own;
-}
-
 static void describe_members(const struct gb_node *node, struct gb_kv_status *status)
 {
     const struct gb_kv_members *members = node->damaged ? &node->members : &node->applied.members;

@@ -11,7 +11,7 @@
 #define GB_CLUSTER_NODE_H
 
 #include "cluster/store/view.h"
-#include "cluster/wire/message.h"
+#include "cluster/wire/greeting.h"
 
 #define GB_NODE_TICK_MS 10
 
@@ -107,7 +107,10 @@ bool gb_node_turn(struct gb_node *node);
 
 /* From now on the node gives leadership away. */
 void gb_node_retire(struct gb_node *node);
-uint64_t gb_node_incarnation(const struct gb_node *node);
+/* Fills a greeting with all but the name and the options. */
+void gb_node_introduce(const struct gb_node *node, struct gb_greeting *greeting);
+/* What the host has found by checking the members that it was last given. */
+void gb_node_set_reach(struct gb_node *node, const struct gb_kv_reach *reach);
 void gb_node_status(const struct gb_node *node, struct gb_kv_status *status);
 
 #endif

@@ -167,7 +167,9 @@ struct gb_reports {
         uint64_t last_index;
         uint64_t lag; /* when it arrived */
         struct gb_quota offered;
+        struct gb_message_reach reach;
     } list[GB_KV_MEMBERS_MAX];
+    struct gb_message_reach own_reach;
     int64_t tell_at_ms;
     bool told_ready;
 };

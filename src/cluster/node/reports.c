@@ -1,8 +1,10 @@
 /*
  * Every member tells every other whether it is ready, how long its log is and what quota it can
- * hold. So any node can describe the cluster, and the leader knows when the quota can rise.
- * Reports are repeated and so may be lost.
+ * hold, and which recorded addresses do not work. So any node can describe the cluster, and the
+ * leader knows when the quota can rise. Reports are repeated and so may be lost.
  */
+#include <string.h>
+
 #include "base/bits.h"
 #include "cluster/node/consensus.h"
 
@@ -54,6 +56,36 @@ void gb_reports_receive(struct gb_node *node, uint64_t from, const struct gb_mes
         .lag = lag_behind(node, message->index),
         .offered = {.keys = message->step, .bytes = message->hint},
     };
+    struct gb_inbuf in = gb_codec_reader(message->body);
+    gb_message_get_reach(&in, &node->reports.list[at].reach);
+}
+
+static bool is_unreached(const struct gb_kv_reach *reach, uint64_t id)
+{
+    bool found = false;
+    for (unsigned i = 0; i < reach->unreached_count; i++) {
+        found |= reach->unreached[i] == id;
+    }
+    return found;
+}
+
+/* A connection is not enough: a member that sends reports must be heard, too. */
+void gb_node_set_reach(struct gb_node *node, const struct gb_kv_reach *reach)
+{
+    struct gb_message_reach *own = &node->reports.own_reach;
+    struct gb_kv_reach found = {.misplaced = reach->misplaced};
+    for (unsigned i = 0; i < node->members.count; i++) {
+        uint64_t id = node->members.list[i].id;
+        if (id != node->id && (is_unreached(reach, id) || (gb_contacts_format(node, id) > 1 &&
+                                                           gb_reports_current(node, id) == NULL))) {
+            found.unreached[found.unreached_count++] = (uint32_t)id;
+        }
+    }
+    if (own->members_index != node->applied.members_index ||
+        memcmp(&own->found, &found, sizeof(found)) != 0) {
+        *own = (struct gb_message_reach){node->applied.members_index, found};
+        node->reports.tell_at_ms = 0;
+    }
 }
 
 void gb_reports_turn(struct gb_node *node)
@@ -65,14 +97,19 @@ void gb_reports_turn(struct gb_node *node)
     }
     reports->tell_at_ms = node->now_ms + node->options.election_ms / REPORTS_PER_ELECTION;
     reports->told_ready = ready;
-    const struct gb_message message = {.type = GB_MESSAGE_REPORT,
-                                       .flags = ready ? GB_MESSAGE_READY : 0u,
-                                       .index = node->journal.last,
-                                       .step = node->options.offered.keys,
-                                       .hint = node->options.offered.bytes};
+    gb_codec_reset(&node->body);
+    gb_message_put_reach(&node->body, &reports->own_reach);
+    struct gb_message message = {.type = GB_MESSAGE_REPORT,
+                                 .flags = ready ? GB_MESSAGE_READY : 0u,
+                                 .index = node->journal.last,
+                                 .step = node->options.offered.keys,
+                                 .hint = node->options.offered.bytes};
     for (unsigned i = 0; i < node->members.count; i++) {
         uint64_t id = node->members.list[i].id;
-        if (id != node->id && gb_contacts_format(node, id) > 1 && is_connected(node, id)) {
+        unsigned format = gb_contacts_format(node, id);
+        if (id != node->id && format > 1 && is_connected(node, id) && !node->body.failed) {
+            message.body =
+                format > 2 ? gb_codec_slice(&node->body) : (struct goblin_slice){NULL, 0};
             gb_node_send(node, id, &message);
         }
     }
@@ -102,7 +139,9 @@ static enum gb_kv_health health_of(const struct gb_node *node, const struct gb_k
         return GB_KV_HEALTH_UNREACHABLE;
     }
     if (report != NULL) {
-        bool ready = report->ready && (!leads || status->member_ready[i]);
+        uint64_t checked = report->reach.members_index;
+        bool behind = checked != 0 && checked < node->applied.members_index;
+        bool ready = report->ready && !behind && (!leads || status->member_ready[i]);
         return ready ? GB_KV_HEALTH_GOOD : GB_KV_HEALTH_NOT_READY;
     }
     if (status->member_ready[i] || id == status->leader) {
@@ -126,6 +165,7 @@ static struct gb_kv_sighting sight_peer(const struct gb_node *node,
         sighting.lag = current ? report->lag : lag_behind(node, report->last_index);
         sighting.capacity_keys = report->offered.keys;
         sighting.capacity_bytes = report->offered.bytes;
+        sighting.reach = current ? report->reach.found : sighting.reach;
     }
     if (status->role == GB_KV_LEADER) {
         sighting.has_lag = true;
@@ -143,9 +183,13 @@ void gb_reports_describe(const struct gb_node *node, struct gb_kv_status *status
         .has_lag = status->leader != 0,
         .capacity_keys = node->options.offered.keys,
         .capacity_bytes = node->options.offered.bytes,
+        .reach = node->reports.own_reach.found,
     };
     for (unsigned i = 0; i < status->members.count; i++) {
-        status->sightings[i] =
-            status->members.list[i].id == node->id ? own : sight_peer(node, status, i);
+        struct gb_kv_sighting *sighting = &status->sightings[i];
+        *sighting = status->members.list[i].id == node->id ? own : sight_peer(node, status, i);
+        if (sighting->health == GB_KV_HEALTH_GOOD && sighting->reach.misplaced != 0) {
+            sighting->health = GB_KV_HEALTH_MISADDRESSED;
+        }
     }
 }

@@ -15,21 +15,28 @@
 #include "base/explain.h"
 #include "cluster/peer/complaint.h"
 #include "cluster/peer/link.h"
-#include "cluster/peer/lookup.h"
 
-#define MAGIC          UINT64_C(0x5245455042474F47)
-#define GREETING_MAX   256u
 #define ROOM_BYTES     (512 * GB_KIB) /* unsent, up to which a peer is given bulk */
 #define UNSENT_MAX     (8 * GB_MIB)   /* beyond it every message is dropped */
 #define DEAD_ELECTIONS 3              /* without an acknowledgement, or without a greeting */
 #define LINE_BYTES     1024u
 
+#define ELECTION_MS_LEAST   100u
+#define ELECTION_MS_DEFAULT 1000u
+#define ELECTION_MS_MOST    60000u
+
+enum origin {
+    ORIGIN_ACCEPTED,
+    ORIGIN_DIALLED,
+    ORIGIN_OUTDATED, /* dialled at the member's former address; it serves until the new one does */
+};
+
 struct connection {
     struct gb_link link; /* fd -1: unused */
     uint64_t id;         /* 0: accepted, and not greeted yet */
-    bool dialled;
-    bool greeted;
-    struct gb_sender sender; /* once it has greeted, as the next one */
+    enum origin origin;
+    struct gb_greeting greeting; /* of the other side; format 0: none has come */
+    bool greeted;                /* and it was accepted */
     bool trusted;
     size_t partial_bytes; /* of the message that is arriving */
     int64_t since_ms;
@@ -79,7 +86,7 @@ static struct target *find_target(struct gb_peers *peers, uint64_t id)
 
 /* ---- the log ------------------------------------------------------------------------------- */
 
-static void report_unreachable(struct gb_peers *peers, struct target *target, const char *why)
+static void log_unreachable(struct gb_peers *peers, struct target *target, const char *why)
 {
     char text[LINE_BYTES];
     bool named = target->resolved[0] != '\0';
@@ -89,6 +96,12 @@ static void report_unreachable(struct gb_peers *peers, struct target *target, co
                        named ? " (" : "", target->resolved, named ? ")" : "", why);
         peers->options.log(peers->options.arg, GOBLIN_LOG_WARN, text);
     }
+}
+
+static void report_unreachable(struct gb_peers *peers, struct target *target, const char *why)
+{
+    peers->options.attempted(peers->options.arg, target->member.id, NULL, why);
+    log_unreachable(peers, target, why);
 }
 
 static void report_reached(struct gb_peers *peers, struct target *target)
@@ -105,7 +118,9 @@ static void report_reached(struct gb_peers *peers, struct target *target)
 static void report_broken(struct gb_peers *peers, const struct connection *connection)
 {
     const struct gb_link *link = &connection->link;
-    struct target *target = connection->dialled ? find_target(peers, connection->id) : NULL;
+    struct target *target =
+        connection->origin == ORIGIN_DIALLED ? find_target(peers, connection->id) : NULL;
+    bool refused = connection->greeting.sender.format != 0 && !connection->greeted;
     bool ended = link->error == 0 || link->error == ECONNRESET || link->error == EPIPE;
     char text[LINE_BYTES];
     if (target == NULL && link->why != NULL) {
@@ -114,6 +129,10 @@ static void report_broken(struct gb_peers *peers, const struct connection *conne
         if (gb_complaint_raise_among(peers->strangers, text, peers->now_ms)) {
             peers->options.log(peers->options.arg, GOBLIN_LOG_WARN, text);
         }
+    } else if (target != NULL && refused) {
+        peers->options.attempted(peers->options.arg, connection->id, &connection->greeting,
+                                 link->why);
+        log_unreachable(peers, target, link->why);
     } else if (target != NULL && (link->why != NULL || !ended)) {
         report_unreachable(peers, target, link->why != NULL ? link->why : strerror(link->error));
     } else if (target != NULL && !connection->greeted) {
@@ -149,49 +168,82 @@ static void set_option(int fd, int level, int name, int value)
 
 /* A socket that is bound to `address`, or an explained error. */
 static int bind_address(const struct gb_cluster_options *settings, const char *address,
-                        struct goblin_error *error)
+                        const struct gb_lookup_result *lookup, struct goblin_error *error)
 {
-    struct gb_lookup_result lookup;
-    gb_lookup_wait(&lookup, address);
-    if (lookup.error != 0) {
-        return gb_explain_option(error, "peer address %s: %s", address, gai_strerror(lookup.error));
+    if (lookup->error != 0) {
+        return gb_explain_option(error, "peer address %s: %s", address,
+                                 gai_strerror(lookup->error));
     }
-    int rc = 0;
-    if (!is_allowed(settings, lookup.found)) {
-        rc = gb_explain_option(error, "peer address %s: %s", address, needs_tls);
-    } else {
-        int fd = rc = open_socket(lookup.found);
-        set_option(fd, SOL_SOCKET, SO_REUSEADDR, 1);
-        if (fd < 0 || bind(fd, lookup.found->ai_addr, lookup.found->ai_addrlen) != 0) {
-            rc = gb_explain_fail(error, -errno, "peer address %s: %s; --peer-listen sets another",
-                                 address, strerror(errno));
-        }
-        if (fd >= 0 && rc < 0) {
-            (void)close(fd);
-        }
+    if (!is_allowed(settings, lookup->found)) {
+        return gb_explain_option(error, "peer address %s: %s", address, needs_tls);
     }
-    freeaddrinfo(lookup.found);
+    int fd = open_socket(lookup->found);
+    set_option(fd, SOL_SOCKET, SO_REUSEADDR, 1);
+    if (fd >= 0 && bind(fd, lookup->found->ai_addr, lookup->found->ai_addrlen) == 0) {
+        return fd;
+    }
+    int rc = gb_explain_fail(error, -errno, "peer address %s: %s; --peer-listen sets another",
+                             address, strerror(errno));
+    if (fd >= 0) {
+        (void)close(fd);
+    }
     return rc;
 }
 
 int gb_peers_check_address(const struct gb_cluster_options *settings, const char *address,
                            struct goblin_error *error)
 {
-    int fd = bind_address(settings, address, error);
+    struct gb_lookup_result lookup;
+    gb_lookup_wait(&lookup, address);
+    int fd = bind_address(settings, address, &lookup, error);
     if (fd >= 0) {
         (void)close(fd);
+    }
+    if (lookup.error == 0) {
+        freeaddrinfo(lookup.found);
     }
     return fd >= 0 || fd == -EADDRINUSE ? GOBLIN_OK : fd;
 }
 
+int gb_peers_listen(struct gb_peers *peers, const char *address,
+                    const struct gb_lookup_result *lookup, struct goblin_error *error)
+{
+    int fd = bind_address(peers->options.settings, address, lookup, error);
+    if (fd < 0) {
+        return fd;
+    }
+    if (listen(fd, GB_PEERS_LINKS) != 0) {
+        int rc = gb_explain_fail(error, -errno, "peer address %s: %s", address, strerror(errno));
+        (void)close(fd);
+        return rc;
+    }
+    if (peers->listen_fd >= 0) {
+        (void)close(peers->listen_fd);
+    }
+    peers->listen_fd = fd;
+    return GOBLIN_OK;
+}
+
+struct sockaddr_storage gb_peers_listener(const struct gb_peers *peers)
+{
+    struct sockaddr_storage address = {.ss_family = AF_UNSPEC};
+    socklen_t len = sizeof(address);
+    if (peers->listen_fd >= 0) {
+        (void)getsockname(peers->listen_fd, (void *)&address, &len);
+    }
+    return address;
+}
+
 static int open_listener(struct gb_peers *peers, struct goblin_error *error)
 {
-    const char *address = peers->options.listen;
-    int fd = peers->listen_fd = bind_address(peers->options.settings, address, error);
-    if (fd >= 0 && listen(fd, GB_PEERS_LINKS) != 0) {
-        return gb_explain_fail(error, -errno, "peer address %s: %s", address, strerror(errno));
+    struct gb_lookup_result lookup;
+    gb_lookup_wait(&lookup, peers->options.listen);
+    int rc = gb_peers_listen(peers, peers->options.listen, &lookup, error);
+    if (lookup.error == 0) {
+        freeaddrinfo(lookup.found);
     }
-    return fd;
+    bool is_elsewhere = lookup.error != 0 || rc == -EADDRNOTAVAIL;
+    return is_elsewhere && peers->options.may_have_moved ? GOBLIN_OK : rc;
 }
 
 /* ---- connections --------------------------------------------------------------------------- */
@@ -217,16 +269,15 @@ static struct connection *take_connection(struct gb_peers *peers)
 
 static void greet(struct gb_peers *peers, struct gb_link *link)
 {
-    unsigned char greeting[38];
-    gb_store_le64(greeting, MAGIC);
-    greeting[8] = GB_MESSAGE_FORMAT;
-    greeting[9] = peers->options.settings->lease_reads;
-    gb_store_le32(greeting + 10, peers->options.settings->election_ms);
-    gb_store_le64(greeting + 14, peers->options.cluster_id);
-    gb_store_le64(greeting + 22, peers->options.id);
-    gb_store_le64(greeting + 30, peers->options.incarnation);
-    gb_link_queue(link, (struct goblin_slice){greeting, sizeof(greeting)},
-                  (struct goblin_slice){NULL, 0});
+    struct gb_greeting greeting;
+    struct gb_outbuf out = {.data = NULL};
+    peers->options.introduce(peers->options.arg, &greeting);
+    greeting.lease_reads = peers->options.settings->lease_reads;
+    greeting.election_ms = peers->options.settings->election_ms;
+    gb_greeting_encode(&out, &greeting);
+    gb_link_queue(link, gb_codec_slice(&out), (struct goblin_slice){NULL, 0});
+    link->broken |= out.failed;
+    gb_codec_free(&out);
 }
 
 /* `id` 0: it was accepted. */
@@ -242,49 +293,70 @@ static void add_connection(struct gb_peers *peers, int fd, uint64_t id, const ch
     set_option(fd, SOL_SOCKET, SO_KEEPALIVE, 1);
     set_option(fd, IPPROTO_TCP, TCP_KEEPIDLE, 2);
     set_option(fd, IPPROTO_TCP, TCP_KEEPINTVL, 1);
-    *connection = (struct connection){.id = id, .dialled = id != 0, .since_ms = peers->now_ms};
+    *connection = (struct connection){
+        .id = id, .origin = id != 0 ? ORIGIN_DIALLED : ORIGIN_ACCEPTED, .since_ms = peers->now_ms};
     (void)snprintf(connection->host, sizeof(connection->host), "%s", host);
     gb_link_open(&connection->link, fd, peers->identity, id != 0 ? connection->host : NULL);
     greet(peers, &connection->link);
+}
+
+/* Why the other side is refused, or NULL. */
+static const char *check_greeting(const struct gb_peers *peers, const struct connection *connection)
+{
+    const struct gb_cluster_options *settings = peers->options.settings;
+    const struct gb_greeting *greeting = &connection->greeting;
+    uint64_t id = greeting->sender.id;
+    if (greeting->cluster_id == 0) {
+        return "it has not created its node yet";
+    }
+    if (greeting->cluster_id != peers->options.cluster_id) {
+        return "it belongs to another cluster";
+    }
+    if (id == 0 || id == peers->options.id ||
+        (connection->origin != ORIGIN_ACCEPTED && id != connection->id)) {
+        return "it has another id than expected";
+    }
+    if (greeting->lease_reads != settings->lease_reads ||
+        (greeting->lease_reads && greeting->election_ms != settings->election_ms)) {
+        return "with leases, --leader-reads and --election-timeout must be the same on all nodes";
+    }
+    return NULL;
+}
+
+static bool replaces(const struct connection *newer, const struct connection *older)
+{
+    if (newer->origin == ORIGIN_ACCEPTED) {
+        return older->origin == ORIGIN_ACCEPTED &&
+               older->greeting.sender.incarnation == newer->greeting.sender.incarnation;
+    }
+    return older->origin == ORIGIN_OUTDATED;
 }
 
 /* Returns why the other side is refused, or NULL. */
 static const char *take_greeting(struct gb_peers *peers, struct connection *connection,
                                  struct goblin_slice frame)
 {
-    const struct gb_cluster_options *settings = peers->options.settings;
-    struct gb_inbuf in = gb_codec_reader(frame);
-    bool is_peer = gb_codec_get(&in, 8) == MAGIC;
-    unsigned format = (unsigned)gb_codec_get(&in, 1);
-    if (!is_peer || format == 0) {
+    struct gb_greeting greeting;
+    if (!gb_greeting_decode(&greeting, frame)) {
         return "it does not speak the peer protocol";
     }
-    bool lease_reads = gb_codec_get(&in, 1) != 0;
-    uint64_t election_ms = gb_codec_get(&in, 4);
-    if (gb_codec_get(&in, 8) != peers->options.cluster_id) {
-        return "it belongs to another cluster";
+    connection->greeting = greeting;
+    const char *why = check_greeting(peers, connection);
+    if (why != NULL) {
+        return why;
     }
-    uint64_t id = gb_codec_get_to(&in, 8, INT32_MAX);
-    if (id == 0 || id == peers->options.id || (connection->dialled && id != connection->id)) {
-        return "it has another id than expected";
-    }
-    if (lease_reads != settings->lease_reads ||
-        (lease_reads && election_ms != settings->election_ms)) {
-        return "with leases, --leader-reads and --election-timeout must be the same on all nodes";
-    }
-    connection->sender = (struct gb_sender){id, format > 1 ? gb_codec_get(&in, 8) : 0, format};
-    if (in.failed) {
-        return "its greeting is too short";
-    }
-    for (unsigned i = 0; i < GB_PEERS_LINKS && !connection->dialled; i++) {
+    uint64_t id = greeting.sender.id;
+    for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
         struct connection *older = &peers->connections[i];
-        older->link.broken |= older->link.fd >= 0 && older->id == id && !older->dialled &&
-                              older->sender.incarnation == connection->sender.incarnation;
+        older->link.broken |= older->link.fd >= 0 && older->id == id && replaces(connection, older);
     }
     connection->id = id;
     connection->greeted = true;
-    connection->trusted = peers->options.greeted(peers->options.arg, &connection->sender);
-    report_reached(peers, connection->dialled ? find_target(peers, id) : NULL);
+    connection->trusted = peers->options.greeted(peers->options.arg, &greeting.sender);
+    if (connection->origin == ORIGIN_DIALLED) {
+        peers->options.attempted(peers->options.arg, id, &greeting, NULL);
+        report_reached(peers, find_target(peers, id));
+    }
     return NULL;
 }
 
@@ -357,7 +429,8 @@ static bool is_dialled(const struct gb_peers *peers, uint64_t id)
 {
     for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
         const struct connection *connection = &peers->connections[i];
-        if (connection->link.fd >= 0 && connection->dialled && connection->id == id) {
+        if (connection->link.fd >= 0 && connection->origin == ORIGIN_DIALLED &&
+            connection->id == id) {
             return true;
         }
     }
@@ -390,6 +463,26 @@ static void dial(struct gb_peers *peers, struct target *target)
 }
 
 /* ---- life ---------------------------------------------------------------------------------- */
+
+int gb_peers_settle_options(struct gb_cluster_options *options, struct goblin_error *error)
+{
+    int files =
+        (options->peer_cert != NULL) + (options->peer_key != NULL) + (options->peer_ca != NULL);
+    options->election_ms = options->election_ms != 0 ? options->election_ms : ELECTION_MS_DEFAULT;
+    if (options->election_ms < ELECTION_MS_LEAST || options->election_ms > ELECTION_MS_MOST) {
+        return gb_explain_option(error, "--election-timeout must be between 100 ms and 60 s");
+    }
+    if (files != 3) {
+        return files == 0 ? GOBLIN_OK
+                          : gb_explain_option(
+                                error, "give --peer-cert, --peer-key and --peer-ca together");
+    }
+    struct gb_link_identity *identity = NULL;
+    int rc = gb_link_load_identity(&identity, options->peer_cert, options->peer_key,
+                                   options->peer_ca, error);
+    gb_link_release_identity(identity);
+    return rc;
+}
 
 static int load_identity(struct gb_peers *peers, struct goblin_error *error)
 {
@@ -460,6 +553,18 @@ struct gb_link_expiry gb_peers_expiry(const struct gb_peers *peers)
     return peers->identity != NULL ? gb_link_expiry(peers->identity) : (struct gb_link_expiry){0};
 }
 
+static void outdate_connections(struct gb_peers *peers, uint64_t id)
+{
+    for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
+        struct connection *connection = &peers->connections[i];
+        if (connection->link.fd >= 0 && connection->origin == ORIGIN_DIALLED &&
+            connection->id == id) {
+            connection->origin = ORIGIN_OUTDATED;
+            connection->link.broken |= !connection->greeted;
+        }
+    }
+}
+
 /* A member that keeps its address keeps its look-up and its complaint. */
 void gb_peers_set_members(struct gb_peers *peers, const struct gb_kv_members *members)
 {
@@ -467,6 +572,7 @@ void gb_peers_set_members(struct gb_peers *peers, const struct gb_kv_members *me
         struct target *target = &peers->targets[i - 1];
         const struct gb_kv_member *member = gb_effect_find_member(members, target->member.id);
         if (member == NULL || strcmp(member->peer, target->member.peer) != 0) {
+            outdate_connections(peers, target->member.id);
             gb_lookup_destroy(target->lookup);
             *target = peers->targets[--peers->target_count];
         }
@@ -518,19 +624,21 @@ void gb_peers_deliver(struct gb_peers *peers)
         struct connection *connection = &peers->connections[i];
         struct gb_link *link = &connection->link;
         struct goblin_slice frame;
-        while (
-            link->why == NULL &&
-            gb_link_next(link, connection->greeted ? GB_MESSAGE_BYTES_MAX : GREETING_MAX, &frame)) {
+        while (link->why == NULL &&
+               gb_link_next(link,
+                            connection->greeted ? GB_MESSAGE_BYTES_MAX : GB_GREETING_BYTES_MAX,
+                            &frame)) {
             if (!connection->greeted) {
                 link->why = take_greeting(peers, connection, frame);
-            } else if (!peers->options.receive(peers->options.arg, &connection->sender, frame)) {
+            } else if (!peers->options.receive(peers->options.arg, &connection->greeting.sender,
+                                               frame)) {
                 link->why = "it sent a malformed message";
             }
         }
         size_t partial_bytes = link->fd >= 0 ? link->in.len - link->in_at : 0;
         if (connection->greeted && partial_bytes > 0 &&
             partial_bytes != connection->partial_bytes) {
-            peers->options.expect(peers->options.arg, &connection->sender);
+            peers->options.expect(peers->options.arg, &connection->greeting.sender);
         }
         connection->partial_bytes = partial_bytes;
     }
@@ -555,6 +663,11 @@ bool gb_peers_flush(struct gb_peers *peers)
     return relieved;
 }
 
+static bool is_open(const struct connection *connection)
+{
+    return connection->link.fd >= 0 && connection->greeted && !connection->link.broken;
+}
+
 /* Both sides prefer the connection that the lower id dialled, so acknowledgements ride on data.
  * The other waits a moment for it, because a change of connection lets messages overtake. */
 static struct gb_link *find_link(struct gb_peers *peers, uint64_t to)
@@ -563,11 +676,10 @@ static struct gb_link *find_link(struct gb_peers *peers, uint64_t to)
     unsigned best = 0;
     for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
         struct connection *connection = &peers->connections[i];
-        bool preferred = connection->dialled == (peers->options.id < to);
+        bool preferred = (connection->origin != ORIGIN_ACCEPTED) == (peers->options.id < to);
         bool waits = !preferred && peers->now_ms - connection->since_ms < redial_ms(peers) * 3 / 2;
         unsigned rank = waits ? 0 : 1u + 2u * connection->trusted + preferred;
-        if (connection->id == to && connection->link.fd >= 0 && connection->greeted &&
-            !connection->link.broken && rank > best) {
+        if (connection->id == to && is_open(connection) && rank > best) {
             found = &connection->link;
             best = rank;
         }
@@ -578,6 +690,28 @@ static struct gb_link *find_link(struct gb_peers *peers, uint64_t to)
 bool gb_peers_is_connected(struct gb_peers *peers, uint64_t id)
 {
     return find_link(peers, id) != NULL;
+}
+
+bool gb_peers_reaches(const struct gb_peers *peers, uint64_t id)
+{
+    for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
+        const struct connection *connection = &peers->connections[i];
+        if (is_open(connection) && connection->origin == ORIGIN_DIALLED && connection->id == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool gb_peers_is_dialled_by_any(const struct gb_peers *peers)
+{
+    for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
+        const struct connection *connection = &peers->connections[i];
+        if (is_open(connection) && connection->origin == ORIGIN_ACCEPTED) {
+            return true;
+        }
+    }
+    return false;
 }
 
 bool gb_peers_can_send(struct gb_peers *peers, uint64_t to)

@@ -12,7 +12,8 @@
 
 #include "cluster/cluster.h"
 #include "cluster/peer/link.h"
-#include "cluster/wire/message.h"
+#include "cluster/peer/lookup.h"
+#include "cluster/wire/greeting.h"
 
 #define GB_PEERS_LINKS 32u
 #define GB_PEERS_FDS   (GB_PEERS_LINKS + 1)
@@ -20,10 +21,15 @@
 struct gb_peers_options {
     const struct gb_cluster_options *settings; /* with election_ms set */
     const char *listen;                        /* used only during creation */
-    uint64_t cluster_id;
+    /* The host need not have the address `listen`: the node may learn of another by dialling. */
+    bool may_have_moved;
+    uint64_t cluster_id; /* 0: every peer is refused after its greeting */
     uint64_t id;
-    uint64_t incarnation;
     void *arg;
+    /* Fills this side's greeting, apart from what `settings` has. */
+    void (*introduce)(void *arg, struct gb_greeting *greeting);
+    /* The result of dialling a member. `greeting` NULL: none came. `why` NULL: it was accepted. */
+    void (*attempted)(void *arg, uint64_t id, const struct gb_greeting *greeting, const char *why);
     /* False: another incarnation is known under this id, whose connections are preferred. */
     bool (*greeted)(void *arg, const struct gb_sender *from);
     /* More bytes of a message have arrived, but not all. */
@@ -35,6 +41,8 @@ struct gb_peers_options {
 
 struct gb_peers;
 
+/* Fills in the defaults, and checks the timeout and the certificates. Errors are explained. */
+int gb_peers_settle_options(struct gb_cluster_options *options, struct goblin_error *error);
 /* Whether a node could listen there. An address in use passes. Errors are explained. */
 int gb_peers_check_address(const struct gb_cluster_options *settings, const char *address,
                            struct goblin_error *error);
@@ -43,6 +51,12 @@ int gb_peers_check_address(const struct gb_cluster_options *settings, const char
 int gb_peers_create(struct gb_peers **out, const struct gb_peers_options *options,
                     struct goblin_error *error);
 void gb_peers_destroy(struct gb_peers *peers);
+/* Moves the listener to `address`, as `lookup` has resolved it. After an error, which is explained,
+ * the listener is where it was. */
+int gb_peers_listen(struct gb_peers *peers, const char *address,
+                    const struct gb_lookup_result *lookup, struct goblin_error *error);
+/* All zero without a listener. */
+struct sockaddr_storage gb_peers_listener(const struct gb_peers *peers);
 /* Reads the certificates again, for connections from now on. */
 void gb_peers_reload(struct gb_peers *peers);
 /* All zero without TLS. */
@@ -57,6 +71,9 @@ void gb_peers_deliver(struct gb_peers *peers);
 bool gb_peers_flush(struct gb_peers *peers);
 
 bool gb_peers_is_connected(struct gb_peers *peers, uint64_t id);
+/* Whether the member has answered at its present address, and is still connected there. */
+bool gb_peers_reaches(const struct gb_peers *peers, uint64_t id);
+bool gb_peers_is_dialled_by_any(const struct gb_peers *peers);
 bool gb_peers_can_send(struct gb_peers *peers, uint64_t to);
 void gb_peers_send(struct gb_peers *peers, uint64_t to, struct goblin_slice header,
                    struct goblin_slice body);

@@ -27,7 +27,7 @@ struct gb_layout_plan {
     struct gb_layout_record {
         bool present;          /* release 0.2 recorded none */
         uint64_t memory_bytes; /* 0: unknown */
-        uint64_t name_hash;    /* of a founding member's --name; 0: unknown */
+        uint64_t name_hash;    /* of the cluster's --name; 0: unknown */
     } record;
     struct goblin_options journal;
     struct goblin_options data; /* memory_bytes is that of the server */

@@ -54,6 +54,32 @@ bool gb_roster_next_entry(struct gb_inbuf *in, struct gb_roster_entry *entry)
     return !in->failed;
 }
 
+void gb_message_put_reach(struct gb_outbuf *out, const struct gb_message_reach *reach)
+{
+    gb_codec_put(out, reach->members_index, 8);
+    gb_codec_put(out, reach->found.misplaced, 1);
+    gb_codec_put(out, reach->found.unreached_count, 1);
+    for (unsigned i = 0; i < reach->found.unreached_count; i++) {
+        gb_codec_put(out, reach->found.unreached[i], 4);
+    }
+}
+
+void gb_message_get_reach(struct gb_inbuf *in, struct gb_message_reach *reach)
+{
+    struct gb_kv_reach *found = &reach->found;
+    *reach = (struct gb_message_reach){.members_index = 0};
+    if (in->left == 0) {
+        return;
+    }
+    reach->members_index = gb_codec_get_to(in, 8, INT64_MAX);
+    found->misplaced =
+        (unsigned)gb_codec_get_to(in, 1, GB_KV_MISPLACED_PEER | GB_KV_MISPLACED_GRPC);
+    found->unreached_count = (unsigned)gb_codec_get_to(in, 1, GB_KV_MEMBERS_MAX);
+    for (unsigned i = 0; i < found->unreached_count && !in->failed; i++) {
+        found->unreached[i] = (uint32_t)gb_codec_get_to(in, 4, INT32_MAX);
+    }
+}
+
 /* Terms never fall along a log, and none is above its leader's. */
 static void check_entries(struct gb_inbuf *in, const struct gb_message *message)
 {
@@ -96,6 +122,9 @@ bool gb_message_decode(struct gb_message *message, struct goblin_slice bytes)
         while (gb_roster_next_entry(&in, &entry)) {
             in.failed |= entry.id == 0;
         }
+    } else if (message->type == GB_MESSAGE_REPORT) {
+        struct gb_message_reach reach;
+        gb_message_get_reach(&in, &reach);
     } else if (message->type == GB_MESSAGE_FETCH) {
         in.failed |= in.left == 0 || in.left > GOBLIN_KEY_MAX;
         in.left = 0;

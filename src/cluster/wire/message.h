@@ -21,7 +21,7 @@
  *   FETCH       repair        offset           least applied    a key
  *   FETCHED     repair        offset           -                an effect; none: it is absent
  *   ROSTER      acknowledged  its term         applied index    entries of a roster
- *   REPORT      last index    keys it holds    bytes it holds   -
+ *   REPORT      last index    keys it holds    bytes it holds   a reach
  *
  * The version of a VOTE is the latest as of that entry, or 0 if the candidate does not tell.
  *
@@ -31,7 +31,7 @@
  * Format 1 has no ROSTER, no REPORT and no LOGGED flag, and leaves the times of CONFIRM, the
  * cluster time of CONFIRMED and the term of COPY at 0. That term names the walk. A ROSTER has a
  * term and the first two numbers if its sender leads, and its applied index and term if its
- * receiver is no member.
+ * receiver is no member. Before format 3, a REPORT has no body.
  */
 #ifndef GB_CLUSTER_MESSAGE_H
 #define GB_CLUSTER_MESSAGE_H
@@ -43,7 +43,7 @@
 
 /* A node reads the messages of formats 1 to this one, and says so in its greeting. It sends a
  * message of a later format than 1 only to a peer that reads it. */
-#define GB_MESSAGE_FORMAT 2u
+#define GB_MESSAGE_FORMAT 3u
 
 /* Who sends a message, as its greeting said. */
 struct gb_sender {
@@ -125,6 +125,16 @@ struct gb_roster_entry {
 void gb_roster_put_entry(struct gb_outbuf *out, const struct gb_roster_entry *entry);
 /* False at the end of the input, or if it is malformed: then in->failed. */
 bool gb_roster_next_entry(struct gb_inbuf *in, struct gb_roster_entry *entry);
+
+/* The body of a REPORT. */
+struct gb_message_reach {
+    uint64_t members_index; /* of the members that were checked; 0: no check was made */
+    struct gb_kv_reach found;
+};
+
+void gb_message_put_reach(struct gb_outbuf *out, const struct gb_message_reach *reach);
+/* An empty input gives all zero. */
+void gb_message_get_reach(struct gb_inbuf *in, struct gb_message_reach *reach);
 
 /* One entry of an APPEND. */
 struct gb_message_entry {

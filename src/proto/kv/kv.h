@@ -198,6 +198,27 @@ enum gb_kv_health {
     GB_KV_HEALTH_NOT_READY,
     GB_KV_HEALTH_UNREACHABLE,
     GB_KV_HEALTH_WITHDRAWN,
+    GB_KV_HEALTH_MISADDRESSED, /* it is ready, but does not listen at a recorded address */
+};
+
+enum gb_kv_misplaced { GB_KV_MISPLACED_PEER = 1u << 0, GB_KV_MISPLACED_GRPC = 1u << 1 };
+
+/* What a member has found wrong with the recorded addresses. All zero: nothing. */
+struct gb_kv_reach {
+    unsigned misplaced; /* enum gb_kv_misplaced: its own, at which it does not listen */
+    unsigned unreached_count;
+    uint32_t
+        unreached[GB_KV_MEMBERS_MAX]; /* members that it does not reach at their peer address */
+};
+
+/* Why a new node does not help to found its cluster. */
+struct gb_kv_wait {
+    enum gb_kv_wait_cause {
+        GB_KV_WAIT_NONE,
+        GB_KV_WAIT_ANSWER,
+        GB_KV_WAIT_RIVAL, /* the member belongs to another cluster of the same name */
+    } cause;
+    uint64_t id; /* of the member that it waits for */
 };
 
 /* A member as one node sees it. */
@@ -208,6 +229,7 @@ struct gb_kv_sighting {
     /* The quota that it could hold; 0: unknown. */
     uint64_t capacity_keys;
     uint64_t capacity_bytes;
+    struct gb_kv_reach reach;
 };
 
 enum gb_kv_role { GB_KV_FOLLOWER, GB_KV_CANDIDATE, GB_KV_LEADER };
@@ -262,6 +284,7 @@ struct gb_kv_status {
     uint64_t leader; /* 0: none is known */
     enum gb_kv_role role;
     bool ready;
+    struct gb_kv_wait wait;
     uint64_t route_version; /* at least 1; rises with every change of the members */
     struct gb_kv_members members;
     uint64_t match_index[GB_KV_MEMBERS_MAX]; /* of each member, at the leader */

@@ -12,7 +12,7 @@ const char *gb_kv_verdict_health_name(enum gb_kv_health health)
     static const char *const names[] = {
         [GB_KV_HEALTH_UNKNOWN] = "unknown",     [GB_KV_HEALTH_GOOD] = "healthy",
         [GB_KV_HEALTH_NOT_READY] = "not ready", [GB_KV_HEALTH_UNREACHABLE] = "unreachable",
-        [GB_KV_HEALTH_WITHDRAWN] = "withdrawn",
+        [GB_KV_HEALTH_WITHDRAWN] = "withdrawn", [GB_KV_HEALTH_MISADDRESSED] = "misaddressed",
     };
     return names[health];
 }
@@ -43,6 +43,57 @@ static const char *own_trouble(const struct gb_kv_status *status)
     return status->ready ? NULL : "this node is catching up";
 }
 
+static void add_wait(struct gb_kv_verdict *verdict, const struct gb_kv_wait *wait)
+{
+    char text[128];
+    if (wait->cause != GB_KV_WAIT_NONE) {
+        (void)snprintf(text, sizeof(text), "this node founds no cluster while node %" PRIu64 " %s",
+                       wait->id,
+                       wait->cause == GB_KV_WAIT_RIVAL ? "belongs to another one of this name"
+                                                       : "has not answered");
+        add_reason(verdict, text);
+    }
+}
+
+/* Whether the verdict names this member for another reason, or it is no member. */
+static bool is_named_already(const struct gb_kv_status *status, uint64_t id)
+{
+    for (unsigned i = 0; i < status->members.count; i++) {
+        enum gb_kv_health health = status->sightings[i].health;
+        if (status->members.list[i].id == id) {
+            return health != GB_KV_HEALTH_GOOD && health != GB_KV_HEALTH_UNKNOWN;
+        }
+    }
+    return true;
+}
+
+/* Returns whether member `i` has found a fault that the verdict lacked. */
+static bool add_reach(struct gb_kv_verdict *verdict, const struct gb_kv_status *status, unsigned i)
+{
+    const struct gb_kv_reach *reach = &status->sightings[i].reach;
+    uint64_t id = status->members.list[i].id;
+    bool troubled = status->sightings[i].health == GB_KV_HEALTH_MISADDRESSED;
+    char text[96];
+    if (troubled) {
+        (void)snprintf(text, sizeof(text), "node %" PRIu64 " does not listen at its recorded %s",
+                       id,
+                       reach->misplaced == GB_KV_MISPLACED_PEER   ? "peer address"
+                       : reach->misplaced == GB_KV_MISPLACED_GRPC ? "gRPC address"
+                                                                  : "addresses");
+        add_reason(verdict, text);
+    }
+    for (unsigned j = 0; j < reach->unreached_count; j++) {
+        if (!is_named_already(status, reach->unreached[j])) {
+            (void)snprintf(text, sizeof(text),
+                           "node %" PRIu64 " does not reach node %" PRIu32 " at its peer address",
+                           id, reach->unreached[j]);
+            add_reason(verdict, text);
+            troubled = true;
+        }
+    }
+    return troubled;
+}
+
 /* Returns whether a member is known to be in trouble. */
 static bool add_members(struct gb_kv_verdict *verdict, const struct gb_kv_status *status)
 {
@@ -51,7 +102,9 @@ static bool add_members(struct gb_kv_verdict *verdict, const struct gb_kv_status
         enum gb_kv_health health = status->sightings[i].health;
         uint64_t id = status->members.list[i].id;
         char text[64];
-        if (id != status->id && health != GB_KV_HEALTH_GOOD) {
+        if (health == GB_KV_HEALTH_GOOD || health == GB_KV_HEALTH_MISADDRESSED) {
+            troubled |= add_reach(verdict, status, i);
+        } else if (id != status->id) {
             bool known = health != GB_KV_HEALTH_UNKNOWN;
             (void)snprintf(text, sizeof(text), "node %" PRIu64 " is %s", id,
                            known ? gb_kv_verdict_health_name(health)
@@ -78,6 +131,7 @@ void gb_kv_verdict_reach(struct gb_kv_verdict *verdict, const struct gb_kv_statu
     if (own != NULL) {
         add_reason(verdict, own);
     }
+    add_wait(verdict, &status->wait);
     bool troubled = status->stalled == 0 && add_members(verdict, status);
     if (full) {
         add_reason(verdict, "the quota is nearly used up");

@@ -155,6 +155,11 @@ static void write_members(struct gb_json *json, const struct gb_kv_status *statu
         }
         gb_json_unsigned(json, "capacity_keys", sighting->capacity_keys);
         gb_json_unsigned(json, "capacity_bytes", sighting->capacity_bytes);
+        gb_json_array(json, "unreached");
+        for (unsigned j = 0; j < sighting->reach.unreached_count; j++) {
+            gb_json_unsigned(json, NULL, sighting->reach.unreached[j]);
+        }
+        gb_json_end(json);
         gb_json_end(json);
     }
     gb_json_end(json);

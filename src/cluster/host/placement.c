@@ -1,0 +1,223 @@
+/* Whether a node listens at its recorded addresses. */
+#include "cluster/host/placement.h"
+
+#include <netinet/in.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "cluster/host/run.h"
+#include "server/server.h"
+
+#define RECHECK_ELECTIONS 3
+#define LINE_BYTES        1024u
+
+/* ---- socket addresses ---------------------------------------------------------------------- */
+
+struct endpoint {
+    int family;
+    in_port_t port;
+    struct in6_addr host; /* IPv4 takes the first bytes */
+};
+
+static struct endpoint endpoint_of(const void *address)
+{
+    struct endpoint endpoint = {.family = ((const struct sockaddr *)address)->sa_family};
+    if (endpoint.family == AF_INET) {
+        const struct sockaddr_in *v4 = address;
+        endpoint.port = v4->sin_port;
+        memcpy(&endpoint.host, &v4->sin_addr, sizeof(v4->sin_addr));
+    } else if (endpoint.family == AF_INET6) {
+        const struct sockaddr_in6 *v6 = address;
+        endpoint.port = v6->sin6_port;
+        endpoint.host = v6->sin6_addr;
+    }
+    return endpoint;
+}
+
+/* A socket can be bound only to an address of this host. */
+static bool is_local(const struct addrinfo *address)
+{
+    union {
+        struct sockaddr any;
+        struct sockaddr_in v4;
+        struct sockaddr_in6 v6;
+    } any_port = {.v6 = {.sin6_port = 0}};
+    memcpy(&any_port, address->ai_addr, address->ai_addrlen);
+    any_port.v4.sin_port = 0; /* both families have it in the same place */
+    int fd = socket(address->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd < 0) {
+        return true; /* out of descriptors, which is no evidence */
+    }
+    bool local = bind(fd, &any_port.any, address->ai_addrlen) == 0;
+    (void)close(fd);
+    return local;
+}
+
+/* Whether a listener accepts connections to one of the addresses. */
+static bool accepts(const struct sockaddr_storage *listener, const struct addrinfo *addresses)
+{
+    const struct endpoint bound = endpoint_of(listener);
+    for (const struct addrinfo *each = addresses; each != NULL; each = each->ai_next) {
+        const struct endpoint wanted = endpoint_of(each->ai_addr);
+        if (bound.family == wanted.family && bound.port == wanted.port &&
+            (memcmp(&bound.host, &wanted.host, sizeof(bound.host)) == 0 ||
+             (IN6_IS_ADDR_UNSPECIFIED(&bound.host) && is_local(each)))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void gb_placement_set_server(void *arg, struct gb_server *server)
+{
+    struct gb_placement *placement = arg;
+    for (size_t i = 0; i < gb_server_listener_count(server); i++) {
+        const struct gb_listener *listener = gb_server_listener(server, i);
+        struct gb_lookup_result numeric;
+        if (listener->is_unix || strcmp(listener->protocol->name, "grpc") != 0 ||
+            placement->grpc_count == GB_PLACEMENT_LISTENERS_MAX) {
+            continue;
+        }
+        gb_lookup_wait(&numeric, listener->address);
+        if (numeric.error == 0) {
+            memcpy(&placement->grpc_listeners[placement->grpc_count++], numeric.found->ai_addr,
+                   numeric.found->ai_addrlen);
+            freeaddrinfo(numeric.found);
+        }
+    }
+    placement->has_server = true;
+}
+
+/* ---- checks -------------------------------------------------------------------------------- */
+
+static void end_lookup(struct gb_placement_check *check)
+{
+    gb_lookup_destroy(check->lookup);
+    check->lookup = NULL;
+}
+
+/* The result of a look-up of `address`, when one is due and has ended; end_lookup follows. A name
+ * that stops resolving leaves the check as it was. */
+static const struct gb_lookup_result *resolve(const struct gb_cluster *cluster,
+                                              struct gb_placement_check *check, const char *address)
+{
+    int64_t now_ms = gb_run_now_ms();
+    if (strcmp(check->address, address) != 0) {
+        end_lookup(check);
+        *check = (struct gb_placement_check){.result = GB_PLACEMENT_UNCHECKED};
+        (void)snprintf(check->address, sizeof(check->address), "%s", address);
+    }
+    if (check->lookup == NULL && now_ms >= check->due_ms) {
+        check->due_ms = now_ms + RECHECK_ELECTIONS * (int64_t)cluster->options.election_ms;
+        check->lookup = gb_lookup_create(address);
+    }
+    const struct gb_lookup_result *result =
+        check->lookup != NULL ? gb_lookup_poll(check->lookup) : NULL;
+    if (result != NULL && result->error != 0 && check->result == GB_PLACEMENT_RIGHT) {
+        end_lookup(check);
+        return NULL;
+    }
+    return result;
+}
+
+static void complain(const struct gb_cluster *cluster, struct gb_placement_check *check,
+                     const char *what, const char *why)
+{
+    char text[LINE_BYTES];
+    if (gb_complaint_raise(&check->complaint, why, gb_run_now_ms())) {
+        (void)snprintf(text, sizeof(text), "this node does not %s at its recorded address %s: %s",
+                       what, check->address, why);
+        gb_run_log(cluster, GOBLIN_LOG_WARN, text);
+    }
+}
+
+static bool serves_grpc(struct gb_cluster *cluster, const char *address)
+{
+    struct gb_placement *placement = &cluster->placement;
+    struct gb_placement_check *check = &placement->grpc;
+    const char *forwarded = cluster->options.grpc_forwarded;
+    if (address[0] == '\0' || !placement->has_server) {
+        return address[0] == '\0';
+    }
+    if (forwarded != NULL && strcmp(forwarded, address) == 0 && placement->grpc_count > 0) {
+        return true;
+    }
+    const struct gb_lookup_result *lookup = resolve(cluster, check, address);
+    if (lookup != NULL) {
+        bool right = false;
+        for (unsigned i = 0; lookup->error == 0 && i < placement->grpc_count; i++) {
+            right |= accepts(&placement->grpc_listeners[i], lookup->found);
+        }
+        check->result = right ? GB_PLACEMENT_RIGHT : GB_PLACEMENT_WRONG;
+        if (!right) {
+            complain(cluster, check, "serve gRPC",
+                     lookup->error != 0 ? gai_strerror(lookup->error)
+                                        : "change --grpc or --grpc-tls, readdress the member, or "
+                                          "give --grpc-forwarded if that address leads here");
+        }
+        end_lookup(check);
+    }
+    return check->result == GB_PLACEMENT_RIGHT;
+}
+
+/* Returns whether the node listens there afterwards. */
+static bool follow_peer_address(struct gb_cluster *cluster, const struct gb_lookup_result *lookup)
+{
+    struct gb_placement_check *check = &cluster->placement.peer;
+    const struct sockaddr_storage listener = gb_peers_listener(cluster->peers);
+    struct goblin_error error;
+    if (lookup->error == 0 && accepts(&listener, lookup->found)) {
+        return true;
+    }
+    if (cluster->options.peer_listen != NULL) {
+        if (check->result == GB_PLACEMENT_WRONG && !gb_peers_is_dialled_by_any(cluster->peers)) {
+            complain(cluster, check, "accept peers",
+                     "change --peer-listen, or readdress the member");
+        }
+        return false;
+    }
+    if (gb_peers_listen(cluster->peers, check->address, lookup, &error) < 0) {
+        complain(cluster, check, "accept peers", error.text);
+        return false;
+    }
+    char text[LINE_BYTES];
+    (void)snprintf(text, sizeof(text), "now accepting peers at %s", check->address);
+    gb_run_log(cluster, GOBLIN_LOG_INFO, text);
+    return true;
+}
+
+/* The address may be forwarded to the listener, which a peer's connection shows. */
+static bool accepts_peers(struct gb_cluster *cluster, const char *address)
+{
+    struct gb_placement_check *check = &cluster->placement.peer;
+    const struct gb_lookup_result *lookup = resolve(cluster, check, address);
+    if (lookup != NULL) {
+        check->result =
+            follow_peer_address(cluster, lookup) ? GB_PLACEMENT_RIGHT : GB_PLACEMENT_WRONG;
+        end_lookup(check);
+    }
+    return check->result == GB_PLACEMENT_RIGHT || gb_peers_is_dialled_by_any(cluster->peers);
+}
+
+void gb_placement_turn(struct gb_cluster *cluster)
+{
+    const struct gb_kv_members *members = &cluster->members;
+    struct gb_kv_reach reach = {.misplaced = 0};
+    for (unsigned i = 0; i < members->count; i++) {
+        const struct gb_kv_member *member = &members->list[i];
+        if (member->id == cluster->status.id) {
+            reach.misplaced |= accepts_peers(cluster, member->peer) ? 0u : GB_KV_MISPLACED_PEER;
+            reach.misplaced |= serves_grpc(cluster, member->grpc) ? 0u : GB_KV_MISPLACED_GRPC;
+        } else if (!gb_peers_reaches(cluster->peers, member->id)) {
+            reach.unreached[reach.unreached_count++] = (uint32_t)member->id;
+        }
+    }
+    gb_node_set_reach(cluster->node, &reach);
+}
+
+void gb_placement_fini(struct gb_placement *placement)
+{
+    end_lookup(&placement->peer);
+    end_lookup(&placement->grpc);
+}

@@ -1,0 +1,143 @@
+"""Recorded addresses, and the verdict on them: addresses.py GOBLIN SCRATCH [--isolated]
+
+With --isolated it has a network namespace of its own.
+"""
+import signal
+import socket
+import subprocess
+import sys
+
+from network import Network
+from nodes import Node, Program, expect, free_ports, settle, until
+from observe import await_line
+
+program, work = Program(sys.argv[1]), sys.argv[2]
+ISOLATED = '--isolated' in sys.argv
+ports = free_ports()
+
+
+def set_option(node, name, value):
+    """None removes it."""
+    with open(node.dir + '.ini', encoding='utf-8') as file:
+        lines = [line for line in file if not line.startswith(name + ' =')]
+    with open(node.dir + '.ini', 'w', encoding='utf-8') as file:
+        file.writelines(lines + ([f'{name} = {value}\n'] if value is not None else []))
+
+
+def restart(node, **options):
+    node.end(signal.SIGTERM)
+    for name, value in options.items():
+        set_option(node, name.replace('_', '-'), value)
+    node.start()
+
+
+def await_verdict(nodes, reason=''):
+    def agrees(node):
+        status = node.status()
+        return (status['verdict'], status['reason']) == ('degraded' if reason else 'healthy', reason)
+    until(reason or 'health', lambda: all(map(agrees, nodes)))
+
+
+def found(name, relayed=False):
+    nodes = [Node(program, i, f'{work}/{name}-{i}').configure(ports, 'grpc') for i in (1, 2, 3)]
+    network = Network(nodes) if relayed else None
+    peers = network.addresses if relayed else {node.id: node.at('peer-listen') for node in nodes}
+    for node in nodes:
+        node.init('--size=128M', *(f'--member={n.id}={peers[n.id]},{n.at("grpc")}' for n in nodes))
+        node.start()
+    await_verdict(nodes)
+    return nodes, network
+
+
+def readdress(nodes, addresses):
+    program.insist('cluster', 'readdress', f'3={addresses}', '--server', nodes[0].at('http'))
+
+
+def a_wrong_grpc_address_shows(nodes):
+    node, reason = nodes[2], 'node 3 does not listen at its recorded gRPC address'
+    recorded, port = node.at('grpc'), node.ports['grpc']
+    for wrong in (f'127.0.0.1:{next(ports)}', None, f'127.0.0.2:{port}'):
+        restart(node, grpc=wrong)
+        await_verdict(nodes, reason)
+        expect(nodes[0].status()['members'][2]['health'], 'misaddressed')
+    await_line(node, f' warning .*does not serve gRPC at its recorded address {recorded}')
+    restart(node, grpc_forwarded=recorded)
+    await_verdict(nodes)
+    restart(node, grpc=f':{port}' if ISOLATED else recorded, grpc_forwarded=None)
+    await_verdict(nodes)
+    readdress(nodes, f'{node.at("peer-listen")},127.0.0.1:{next(ports)}')
+    await_verdict(nodes, reason)
+    readdress(nodes, f'{node.at("peer-listen")},localhost:{port}')
+    await_verdict(nodes)
+
+
+def a_wrong_peer_address_shows(nodes):
+    readdress(nodes, f'127.0.0.1:{next(ports)}')
+    await_verdict(nodes, '; '.join(f'node {i} does not reach node 3 at its peer address'
+                                   for i in (1, 2)))
+    expect([member['unreached'] for member in nodes[2].status()['members']], [[3], [3], []])
+
+
+def a_node_follows_its_peer_address(nodes):
+    node = nodes[2]
+    restart(node, peer_listen=None)
+    await_verdict(nodes)
+    for is_down in (False, True):
+        port = next(ports)
+        if is_down:
+            node.end(signal.SIGTERM)
+        readdress(nodes, f'127.0.0.1:{port}')
+        if is_down:
+            node.start()
+        until('the listener', lambda port=port:
+              socket.create_connection(('127.0.0.1', port)).close() is None)
+        await_verdict(nodes)
+    with socket.create_server(('127.0.0.1', next(ports))) as squatter:
+        address = '127.0.0.1:%d' % squatter.getsockname()[1]
+        readdress(nodes, address)
+        await_line(node, f' warning .*does not accept peers at its recorded address {address}')
+    await_verdict(nodes)
+
+
+def a_node_starts_without_its_old_address(nodes):
+    node, old = nodes[2], '10.9.9.9'
+    set_option(node, 'peer-plain', 'yes')
+    subprocess.run(['ip', 'address', 'add', f'{old}/32', 'dev', 'lo'], check=True)
+    restart(node)
+    readdress(nodes, f'{old}:5254')
+    await_line(node, f'now accepting peers at {old}')
+    node.end(signal.SIGTERM)
+    subprocess.run(['ip', 'address', 'delete', f'{old}/32', 'dev', 'lo'], check=True)
+    readdress(nodes, f'127.0.0.1:{next(ports)}')
+    node.start()
+    await_verdict(nodes)
+
+
+def a_cut_between_followers_shows_at_the_leader():
+    nodes, network = found('cut', relayed=True)
+
+    def leader_knows():
+        leader = settle(nodes)
+        one, other = (node.id for node in nodes if node is not leader)
+        network.held = frozenset({(one, other), (other, one)})
+        status = leader.status()
+        return status['verdict'] == 'degraded' and \
+            f'node {one} does not reach node {other}' in status['reason']
+    until('the leader to know', leader_knows)
+    network.heal()
+    await_verdict(nodes)
+    return nodes
+
+
+if ISOLATED:
+    subprocess.run(['ip', 'link', 'set', 'lo', 'up'], check=True)
+cluster, _ = found('plain')
+a_wrong_grpc_address_shows(cluster)
+a_wrong_peer_address_shows(cluster)
+a_node_follows_its_peer_address(cluster)
+if ISOLATED:
+    a_node_starts_without_its_old_address(cluster)
+for each in cluster:
+    each.end(signal.SIGTERM)
+for each in a_cut_between_followers_shows_at_the_leader():
+    each.end(signal.SIGTERM)
