@@ -188,9 +188,11 @@ static void warn(const char *text)
     (void)gb_say(GB_EXIT_OK, "warning: %s", text);
 }
 
+static enum gb_exit delegate(const struct gb_verb *verb, int argc, char **argv, void *context);
+
 /* argv[0] is the verb; `store` holds what stood in front of it. */
 static enum gb_exit run_verb(const struct gb_verb *verb, struct gb_session_settings *store,
-                             int argc, char **argv)
+                             int argc, char **argv, void *context)
 {
     struct front_settings front = {0};
     void *settings = calloc(1, verb->settings_bytes + 1); /* never of zero bytes */
@@ -235,11 +237,19 @@ static enum gb_exit run_verb(const struct gb_verb *verb, struct gb_session_setti
                                                          .config = &config,
                                                          .remote = &remote,
                                                          .operands = argv + first,
-                                                         .operand_count = argc - first});
+                                                         .operand_count = argc - first,
+                                                         .delegate = delegate,
+                                                         .context = context});
     }
     gb_config_free(&config);
     free(settings);
     return code;
+}
+
+static enum gb_exit delegate(const struct gb_verb *verb, int argc, char **argv, void *context)
+{
+    struct gb_session_settings store = gb_session_defaults;
+    return run_verb(verb, &store, argc, argv, context);
 }
 
 /* argv[0] is the group. */
@@ -258,7 +268,7 @@ static enum gb_exit run_group(const struct gb_verb *group, struct gb_session_set
         return GB_EXIT_USAGE;
     }
     const struct gb_verb *verb = find_subcommand(group, argv[1]);
-    return verb == NULL ? GB_EXIT_USAGE : run_verb(verb, store, argc - 1, argv + 1);
+    return verb == NULL ? GB_EXIT_USAGE : run_verb(verb, store, argc - 1, argv + 1, NULL);
 }
 
 static enum gb_exit dispatch(int argc, char **argv)
@@ -303,7 +313,7 @@ static enum gb_exit dispatch(int argc, char **argv)
         return first == 1 ? run_group(verb, &store, argc - first, argv + first)
                           : gb_say(GB_EXIT_USAGE, "%s: options go after the subcommand", name);
     }
-    return run_verb(verb, &store, argc - first, argv + first);
+    return run_verb(verb, &store, argc - first, argv + first, NULL);
 }
 
 int gb_command_run(int argc, char **argv)

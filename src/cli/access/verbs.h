@@ -15,6 +15,8 @@
 #include "cli/config/config.h"
 #include "cli/util/say.h"
 
+struct gb_verb;
+
 struct gb_verb_call {
     const struct gb_session_settings *store;
     const void *settings; /* the verb's own, as its options filled them */
@@ -22,6 +24,10 @@ struct gb_verb_call {
     const struct gb_client_server *remote;
     char **operands; /* with --server the first one is its address */
     int operand_count;
+
+    /* Parses argv for another verb and runs it, with `context` in its call. */
+    enum gb_exit (*delegate)(const struct gb_verb *verb, int argc, char **argv, void *context);
+    void *context;
 };
 
 struct gb_verb {

@@ -53,19 +53,33 @@ static void note_signal(int number)
     caught = number;
 }
 
-int gb_cluster_create(struct gb_cluster_init_options *options, uint64_t *cluster_id,
-                      struct goblin_error *error)
+static void replace_handlers(void (*from)(int), void (*to)(int))
 {
     static const int signals[] = {SIGINT, SIGTERM, SIGHUP};
-    const struct sigaction once = {.sa_handler = note_signal,
-                                   .sa_flags = (int)(SA_RESETHAND | SA_RESTART)};
+    const struct sigaction once = {.sa_handler = to, .sa_flags = (int)(SA_RESETHAND | SA_RESTART)};
     for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]); i++) {
         struct sigaction before;
-        if (sigaction(signals[i], NULL, &before) == 0 && before.sa_handler != SIG_IGN) {
+        if (sigaction(signals[i], NULL, &before) == 0 && before.sa_handler == from) {
             (void)sigaction(signals[i], &once, NULL);
         }
     }
-    options->interrupted = &caught;
+}
+
+const volatile sig_atomic_t *gb_cluster_catch_signals(void)
+{
+    replace_handlers(SIG_DFL, note_signal);
+    return &caught;
+}
+
+void gb_cluster_release_signals(void)
+{
+    replace_handlers(note_signal, SIG_DFL);
+}
+
+int gb_cluster_create(struct gb_cluster_init_options *options, uint64_t *cluster_id,
+                      struct goblin_error *error)
+{
+    options->interrupted = gb_cluster_catch_signals();
     int result = gb_cluster_init(options, cluster_id, error);
     if (result < 0 && caught != 0) {
         (void)raise(caught);
@@ -137,7 +151,7 @@ static enum gb_exit run_init(const struct gb_verb_call *call)
     struct gb_cluster_init_options options = {
         .dir = call->operands[0],
         .id = settings->id,
-        .name = settings->name != NULL ? settings->name : "goblin",
+        .name = settings->name != NULL || settings->join != NULL ? settings->name : "goblin",
         .if_absent = settings->if_absent,
         .size_bytes = settings->size_bytes,
         .memory_bytes = settings->memory_bytes,
@@ -188,6 +202,20 @@ static const struct gb_option resize_options[] = {
     {0},
 };
 
+void gb_cluster_warn_of_resize(const struct gb_cluster_resizing *resizing)
+{
+    if (resizing->damaged != 0) {
+        (void)gb_say(GB_EXIT_OK,
+                     "warning: %" PRIu64 " objects were unreadable; when it starts, the node takes "
+                     "a full copy or says that it must be replaced",
+                     resizing->damaged);
+    }
+    if (resizing->sparse) {
+        (void)gb_say(GB_EXIT_OK, "warning: the file system is full, so not all of the node's space "
+                                 "is allocated; free some before the node needs it");
+    }
+}
+
 static enum gb_exit run_resize(const struct gb_verb_call *call)
 {
     const struct resize_settings *settings = call->settings;
@@ -203,16 +231,7 @@ static enum gb_exit run_resize(const struct gb_verb_call *call)
     if (result < 0) {
         return gb_cluster_say("resize", result, &error);
     }
-    if (resizing.damaged != 0) {
-        (void)gb_say(GB_EXIT_OK,
-                     "warning: %" PRIu64 " objects were unreadable; when it starts, the node takes "
-                     "a full copy or says that it must be replaced",
-                     resizing.damaged);
-    }
-    if (resizing.sparse) {
-        (void)gb_say(GB_EXIT_OK, "warning: the file system is full, so not all of the node's space "
-                                 "is allocated; free some before the node needs it");
-    }
+    gb_cluster_warn_of_resize(&resizing);
     (void)printf("%s: can hold a quota of %s", resizing.dir,
                  gb_units_format_size(bytes, sizeof(bytes), resizing.capacity_bytes));
     if (resizing.capacity_keys != 0) {
@@ -304,6 +323,7 @@ static const struct gb_verb recover_verb = {
 /* ---- the verb ------------------------------------------------------------------------------ */
 
 static const struct gb_verb *const subcommands[] = {
+    &gb_cluster_start_verb,
     &init_verb,
     &resize_verb,
     &gb_cluster_admin_status,

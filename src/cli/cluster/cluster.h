@@ -1,7 +1,10 @@
 /* The subcommands of `goblin cluster`: cluster.c (those that work on a node's directory),
- * cluster_admin.c (those that ask a running node), cluster_backup.c and cluster_dev.c. */
+ * cluster_admin.c (those that ask a running node), cluster_start.c, cluster_backup.c and
+ * cluster_dev.c. */
 #ifndef GB_CLI_CLUSTER_H
 #define GB_CLI_CLUSTER_H
+
+#include <signal.h>
 
 #include "cli/access/remote_cluster.h"
 #include "cli/access/verbs.h"
@@ -26,6 +29,7 @@ extern const struct gb_verb gb_cluster_admin_transfer;
 extern const struct gb_verb gb_cluster_backup_verb;
 extern const struct gb_verb gb_cluster_backup_restore_verb;
 extern const struct gb_verb gb_cluster_dev_verb;
+extern const struct gb_verb gb_cluster_start_verb;
 
 /* gb_kv_member_parse, with GOBLIN_EOPTION explained. */
 int gb_cluster_parse_member(struct gb_kv_member *member, const char *text,
@@ -35,6 +39,13 @@ int gb_cluster_parse_member(struct gb_kv_member *member, const char *text,
 enum gb_exit gb_cluster_say(const char *subcommand, int fault, const struct goblin_error *error);
 
 struct gb_cluster_init_options;
+struct gb_cluster_resizing;
+
+void gb_cluster_warn_of_resize(const struct gb_cluster_resizing *resizing);
+
+/* Until they are released, the first SIGINT, SIGTERM or SIGHUP only sets the returned variable. */
+const volatile sig_atomic_t *gb_cluster_catch_signals(void);
+void gb_cluster_release_signals(void);
 
 /* gb_cluster_init, where SIGINT, SIGTERM or SIGHUP ends the process after the clean-up. */
 int gb_cluster_create(struct gb_cluster_init_options *options, uint64_t *cluster_id,

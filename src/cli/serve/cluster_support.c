@@ -43,6 +43,15 @@ int gb_cluster_recover(struct gb_cluster_recovery *recovery, struct goblin_error
     return gb_cluster_init(NULL, &recovery->cluster_id, error);
 }
 
+int gb_cluster_canvass(struct gb_cluster_init_options *options,
+                       const struct gb_cluster_options *node, void (*say)(const char *text),
+                       struct goblin_error *error)
+{
+    (void)node;
+    (void)say;
+    return gb_cluster_init(options, NULL, error);
+}
+
 int gb_cluster_attach(struct gb_cluster **out, const struct gb_cluster_options *options,
                       struct gb_server_options *server, struct goblin_error *error)
 {

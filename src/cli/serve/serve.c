@@ -380,6 +380,11 @@ static const struct gb_option serve_options[] = {
     {0},
 };
 
+const struct gb_serve_cluster_settings *gb_serve_cluster_settings_of(const void *serve_settings)
+{
+    return &((const struct serve_settings *)serve_settings)->cluster;
+}
+
 static void set_defaults(void *arg)
 {
     struct serve_settings *settings = arg;

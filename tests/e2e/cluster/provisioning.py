@@ -5,14 +5,13 @@ import re
 import select
 import subprocess
 import sys
-import textwrap
 import time
 
+from hosts import NET, documented_script
 from nodes import ELECTION, PATIENCE_S, Program, expect, until
 
 USAGE, FAULT = 2, 3
 program, work = Program(sys.argv[1]), sys.argv[2]
-NET = f'127.{1 + os.getpid() // 256 % 250}.{os.getpid() % 256}'  # the script's ports are fixed
 hosts = {number: f'{NET}.{number}' for number in (1, 2, 3)}
 running = {}
 
@@ -52,8 +51,8 @@ def member(number):
 
 
 def the_script_founds_and_grows_a_cluster():
-    with open(sys.argv[3], encoding='utf-8') as page, open(f'{work}/start', 'w', encoding='utf-8') as script:
-        script.write(textwrap.dedent(re.search(r'^    #!/bin/sh\n(    .*\n)+', page.read(), re.M)[0]))
+    with open(f'{work}/start', 'w', encoding='utf-8') as script:
+        script.write(documented_script(sys.argv[3]))
     os.mkdir(f'{work}/bin')
     os.symlink(os.path.abspath(program.path), f'{work}/bin/goblin')
     for number in hosts:
@@ -98,7 +97,7 @@ def members_move():
     program.run('cluster', 'readdress', member(leader).split(',')[0], *server(leader))
     expect([(each['peer'], each['grpc'], each['voter']) for each in status(2)['members']],
            [(f'{host}:5254', f'{host}:50055', True) for host in hosts.values()])
-    assert '--if-absent' in program.run('get', *server(3), 'script')
+    assert 'cluster start' in program.run('get', *server(3), 'script')
     program.refuses(FAULT, 'no member has this id', 'cluster', 'readdress', '7=127.0.0.1:1', *server(1))
     program.refuses(FAULT, 'another member has', 'cluster', 'readdress', f'1={hosts[2]}:5254', *server(1))
     for message, addresses in (('this peer address', f'{hosts[2]}:50055'),
@@ -165,7 +164,7 @@ def the_script_serves_tls():
     for host in hosts.values():
         secure = '--server', f'https://{host}:8080', '--ca-file', certificate
         until('the stored value', lambda secure=secure:
-              '--if-absent' in program.attempt('get', *secure, 'script').stdout)
+              'cluster start' in program.attempt('get', *secure, 'script').stdout)
     program.run('lock', *secure, '--wait', PATIENCE_S, 'over-grpc', '--', 'true')
     expect(program.attempt('get', *server(1), 'script').returncode, FAULT)
     for number in hosts:

@@ -1,0 +1,66 @@
+/* Turns a list of hosts into members. */
+#include "cli/cluster/cluster_hosts.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/explain.h"
+
+#define SEPARATORS " ,\t\r\n"
+
+static bool parse_entry(struct gb_kv_members *members, const char *entry, int len,
+                        const char *peer_port, const char *grpc_port)
+{
+    char id[16];
+    char text[GB_KV_MEMBER_TEXT];
+    const char *equals = memchr(entry, '=', (size_t)len);
+    const char *host = equals != NULL ? equals + 1 : entry;
+    int host_len = len - (int)(host - entry);
+    bool has_port =
+        host_len > 0 && host[host_len - 1] != ']' && memchr(host, ':', (size_t)host_len) != NULL;
+    (void)snprintf(id, sizeof(id), "%u=", members->count + 1);
+    int written = snprintf(text, sizeof(text), "%s%.*s%s,%.*s%s", equals != NULL ? "" : id, len,
+                           entry, peer_port, host_len, host, grpc_port);
+    return !has_port && written < (int)sizeof(text) &&
+           gb_kv_member_parse(&members->list[members->count], text) == GOBLIN_OK;
+}
+
+int gb_cluster_hosts_parse(struct gb_kv_members *members, const char *text, const char *peer_port,
+                           const char *grpc_port, struct goblin_error *error)
+{
+    members->count = 0;
+    for (text += strspn(text, SEPARATORS); *text != '\0'; text += strspn(text, SEPARATORS)) {
+        int len = (int)strcspn(text, SEPARATORS);
+        if (members->count == GB_KV_MEMBERS_MAX) {
+            return gb_explain_option(error, "--hosts: a cluster has at most %u members",
+                                     GB_KV_MEMBERS_MAX);
+        }
+        if (!parse_entry(members, text, len, peer_port, grpc_port)) {
+            return gb_explain_option(error,
+                                     "--hosts: expected HOST or ID=HOST, without a port and with "
+                                     "an IPv6 address in brackets, not %.*s",
+                                     len, text);
+        }
+        const struct gb_kv_member *member = &members->list[members->count];
+        const char *conflict = gb_kv_member_conflict(member, members);
+        for (unsigned i = 0; i < members->count; i++) {
+            conflict = members->list[i].id == member->id ? "another host has this id" : conflict;
+        }
+        if (conflict != NULL) {
+            return gb_explain_option(error, "--hosts: %.*s: %s", len, text, conflict);
+        }
+        members->count++;
+        text += len;
+    }
+    return members->count > 0 ? GOBLIN_OK : gb_explain_option(error, "--hosts lists no host");
+}
+
+int gb_cluster_hosts_position(const char *host_name)
+{
+    const char *end = host_name + strcspn(host_name, ".");
+    const char *dash = memrchr(host_name, '-', (size_t)(end - host_name));
+    size_t digits = dash != NULL ? strspn(dash + 1, "0123456789") : 0;
+    return digits > 0 && digits <= 6 && dash + 1 + digits == end ? (int)strtol(dash + 1, NULL, 10)
+                                                                 : -1;
+}

@@ -1,0 +1,239 @@
+/* `goblin cluster start`: creates or resizes a node as needed, then becomes `goblin serve`. */
+#include <errno.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/bits.h"
+#include "base/explain.h"
+#include "cli/cluster/cluster.h"
+#include "cli/cluster/cluster_hosts.h"
+#include "cli/serve/serve_cluster.h"
+
+struct start_settings {
+    const char *hosts;
+    uint64_t id;
+    const char *name;
+    uint64_t size_bytes;
+    uint64_t memory_bytes;
+    const char *peer_port;
+    const char *grpc_port;
+    const char *http_port;
+    bool tls;
+};
+
+static const struct gb_option start_options[] = {
+    GB_OPTION_ROW(NAME, "hosts", start_settings, hosts, "LIST",
+                  "every member's host, as HOST or ID=HOST, between spaces or commas"),
+    GB_OPTION_LIMITED(COUNT, "id", start_settings, id, 1, INT32_MAX, "ID",
+                      "this node's id (default: on the host NAME-0 the first entry's, and so on)"),
+    GB_OPTION_ROW(NAME, "name", start_settings, name, "NAME",
+                  "the cluster's name (default: goblin)"),
+    GB_OPTION_LIMITED(SIZE, "size", start_settings, size_bytes, 1, 0, "SIZE",
+                      "disk for the journal and the data"),
+    GB_OPTION_LIMITED(SIZE, "memory", start_settings, memory_bytes, 64 * GB_MIB, 0, "SIZE",
+                      "RAM for the node"),
+    GB_OPTION_ROW(NAME, "peer", start_settings, peer_port, ":PORT",
+                  "every host's port for other nodes (default: :5254)"),
+    GB_OPTION_ROW(NAME, "grpc", start_settings, grpc_port, ":PORT",
+                  "every host's port for gRPC (default: :50055)"),
+    GB_OPTION_ROW(NAME, "http", start_settings, http_port, ":PORT",
+                  "this host's port for HTTP (default: :8080)"),
+    GB_OPTION_ROW(FLAG, "tls", start_settings, tls, NULL,
+                  "serve gRPC and HTTP over TLS; pass a --certificate to serve"),
+    {0},
+};
+
+static void set_defaults(void *arg)
+{
+    *(struct start_settings *)arg = (struct start_settings){
+        .name = "goblin", .peer_port = ":5254", .grpc_port = ":50055", .http_port = ":8080"};
+}
+
+/* ---- the node that the options describe ---------------------------------------------------- */
+
+struct start {
+    struct gb_cluster_init_options init;
+    struct gb_kv_member self;
+};
+
+static int check_port(const char *option, const char *text, struct goblin_error *error)
+{
+    char *end = NULL;
+    bool has_digit = text[0] == ':' && text[1] >= '1' && text[1] <= '9';
+    return has_digit && strtoul(text + 1, &end, 10) <= UINT16_MAX && *end == '\0'
+               ? GOBLIN_OK
+               : gb_explain_option(error, "--%s %s: expected :PORT", option, text);
+}
+
+static int find_self(struct start *start, uint64_t id, struct goblin_error *error)
+{
+    const struct gb_kv_members *members = &start->init.members;
+    char own_name[HOST_NAME_MAX + 1] = "";
+    const char *name = getenv("HOSTNAME");
+    if (name == NULL || name[0] == '\0') {
+        (void)gethostname(own_name, sizeof(own_name) - 1);
+        name = own_name;
+    }
+    int position = gb_cluster_hosts_position(name);
+    for (unsigned i = 0; i < members->count; i++) {
+        if (id != 0 ? members->list[i].id == id : (int)i == position) {
+            start->self = members->list[i];
+            start->init.id = start->self.id;
+            return GOBLIN_OK;
+        }
+    }
+    return id != 0 ? gb_explain_option(error, "--hosts has no entry with the id %" PRIu64, id)
+                   : gb_explain_option(error,
+                                       "the host name %.200s does not end in a position in "
+                                       "--hosts, from -0 to -%u: give --id",
+                                       name, members->count - 1);
+}
+
+static int describe(struct start *start, const struct gb_verb_call *call,
+                    struct goblin_error *error)
+{
+    const struct start_settings *settings = call->settings;
+    start->init = (struct gb_cluster_init_options){.dir = call->operands[0],
+                                                   .name = settings->name,
+                                                   .if_absent = true,
+                                                   .size_bytes = settings->size_bytes,
+                                                   .memory_bytes = settings->memory_bytes};
+    if (settings->hosts == NULL || settings->size_bytes == 0 || settings->memory_bytes == 0) {
+        return gb_explain_option(error, "--hosts, --size and --memory are required");
+    }
+    int result = check_port("peer", settings->peer_port, error);
+    result = result < 0 ? result : check_port("grpc", settings->grpc_port, error);
+    result = result < 0 ? result : check_port("http", settings->http_port, error);
+    if (result >= 0) {
+        result = gb_cluster_hosts_parse(&start->init.members, settings->hosts, settings->peer_port,
+                                        settings->grpc_port, error);
+    }
+    return result < 0 ? result : find_self(start, settings->id, error);
+}
+
+/* ---- its directory ------------------------------------------------------------------------- */
+
+static void say_waiting(const char *text)
+{
+    (void)gb_say(GB_EXIT_OK, "cluster start: %s", text);
+}
+
+static void say_created(const struct start *start, uint64_t cluster_id)
+{
+    char member[GB_KV_MEMBER_TEXT];
+    gb_kv_member_format(member, &start->self);
+    if (start->init.join == 0) {
+        (void)gb_say(GB_EXIT_OK, "cluster start: founding cluster %016" PRIx64, cluster_id);
+    } else {
+        (void)gb_say(GB_EXIT_OK,
+                     "cluster start: joining cluster %016" PRIx64 "; unless this node is a member "
+                     "already, run 'goblin cluster add %s' and 'goblin cluster promote %" PRIu64
+                     "'",
+                     cluster_id, member, start->self.id);
+    }
+}
+
+static int prepare(struct start *start, const struct gb_cluster_options *node,
+                   struct goblin_error *error)
+{
+    struct gb_cluster_init_options *init = &start->init;
+    uint64_t cluster_id = 0;
+    int result = gb_cluster_canvass(init, node, say_waiting, error);
+    result = result < 0 ? result : gb_cluster_init(init, &cluster_id, error);
+    if (result == GOBLIN_OK) {
+        say_created(start, cluster_id);
+    } else if (result == GOBLIN_EXISTS) {
+        struct gb_cluster_resizing resizing = {
+            .dir = init->dir, .size_bytes = init->size_bytes, .memory_bytes = init->memory_bytes};
+        result = gb_cluster_resize(&resizing, error);
+        gb_cluster_warn_of_resize(&resizing);
+    }
+    return result;
+}
+
+/* Runs in place of `serve`, whose options say how to reach the other hosts. */
+static enum gb_exit prepare_and_serve(const struct gb_verb_call *call)
+{
+    const struct gb_serve_cluster_settings *serving = gb_serve_cluster_settings_of(call->settings);
+    const struct gb_cluster_options node = gb_serve_cluster_node_options(serving);
+    struct start *start = call->context;
+    struct goblin_error error = {{0}};
+    int result = gb_serve_cluster_check(serving, &error);
+    if (result >= 0 && strcmp(node.dir, start->init.dir) != 0) {
+        result = gb_explain_option(&error, "--cluster %s: the directory is DIR", node.dir);
+    }
+    if (result >= 0 && !call->config->check) {
+        start->init.interrupted = gb_cluster_catch_signals();
+        result = prepare(start, &node, &error);
+        gb_cluster_release_signals();
+        if (*start->init.interrupted != 0 && (result >= 0 || result == -EINTR)) {
+            return GB_EXIT_OK; /* as for a server that is told to stop */
+        }
+    }
+    return result < 0 ? gb_cluster_say("start", result, &error) : gb_verbs_serve.run(call);
+}
+
+/* ---- the verb ------------------------------------------------------------------------------ */
+
+static enum gb_exit run_start(const struct gb_verb_call *call)
+{
+    const struct start_settings *settings = call->settings;
+    struct goblin_error error = {{0}};
+    struct start start = {.self = {.id = 0}};
+    int result = describe(&start, call, &error);
+    if (result < 0) {
+        return gb_cluster_say("start", result, &error);
+    }
+    char memory[24];
+    char http[GB_KV_ADDRESS_MAX + 8];
+    int host_len = (int)(strlen(start.self.peer) - strlen(settings->peer_port));
+    (void)snprintf(memory, sizeof(memory), "%" PRIu64, settings->memory_bytes);
+    (void)snprintf(http, sizeof(http), "%.*s%s", host_len, start.self.peer, settings->http_port);
+    char grpc_option[] = "--grpc-tls";
+    char http_option[] = "--https";
+    if (!settings->tls) {
+        grpc_option[strlen("--grpc")] = http_option[strlen("--http")] = '\0';
+    }
+    char *own[] = {(char[]){"serve"},
+                   (char[]){"--cluster"},
+                   call->operands[0],
+                   (char[]){"--memory"},
+                   memory,
+                   grpc_option,
+                   start.self.grpc,
+                   http_option,
+                   http,
+                   (char[]){"--peer-listen"},
+                   start.self.peer};
+    size_t own_count = sizeof(own) / sizeof(own[0]);
+    size_t passed_count = (size_t)call->operand_count - 1;
+    char **words = calloc(own_count + passed_count + 1, sizeof(*words));
+    if (words == NULL) {
+        return gb_say(GB_EXIT_FAULT, "cluster start: %s", strerror(ENOMEM));
+    }
+    memcpy(words, own, sizeof(own));
+    memcpy(words + own_count, call->operands + 1, passed_count * sizeof(*words));
+    struct gb_verb serve = gb_verbs_serve;
+    serve.run = prepare_and_serve;
+    enum gb_exit code = call->delegate(&serve, (int)(own_count + passed_count), words, &start);
+    free(words);
+    return code;
+}
+
+const struct gb_verb gb_cluster_start_verb = {
+    .name = "cluster start",
+    .operands = "DIR [-- SERVE_OPTIONS]",
+    .summary = "Creates or resizes a node as needed, and runs it",
+    .details = "Run the same command on every host, at every start. With an empty DIR it founds\n"
+               "a cluster once every host has answered. If one of them is a member already, the\n"
+               "node waits for goblin cluster add instead, and never under an id that was used.",
+    .options = start_options,
+    .settings_bytes = sizeof(struct start_settings),
+    .set_defaults = set_defaults,
+    .operands_least = 1,
+    .operands_most = -1,
+    .run = run_start,
+};

@@ -1,0 +1,159 @@
+"""One cluster stays one, with the old script and the new: founding.py GOBLIN SCRATCH PAGE"""
+import os
+import shutil
+import signal
+import sys
+import time
+
+from hosts import OLD_SCRIPT, Site, documented_script
+from nodes import Program, expect, until
+
+USAGE = 2
+ELECTIONS_S = 1.5  # a slow machine can only hide a fork in this time, not cause a failure
+program, work, SCRIPT = Program(sys.argv[1]), sys.argv[2], documented_script(sys.argv[3])
+
+
+def found(name, script, count):
+    site = Site(program, f'{work}/{name}', script)
+    for host in site.list_hosts(count):
+        host.start()
+    site.await_health()
+    site.write('key')
+    return site
+
+
+def stay_unfounded(hosts):
+    until('their status', lambda: all(host.status() for host in hosts))
+    time.sleep(ELECTIONS_S)
+    expect([host.status()['term'] for host in hosts], [1] * len(hosts))
+
+
+def the_old_script_does_not_fork_a_grown_cluster():
+    site = found('grown', OLD_SCRIPT, 3)
+    survivor, *others = site.hosts
+    site.grow()
+    for host in others:
+        host.stop()
+        os.rename(host.dir, host.dir + '.real')
+        host.start()
+        host.says('not founding a cluster: node 1 belongs to another cluster of this name')
+        until('the reason', lambda host=host:
+              'node 1 belongs to another one' in host.status().get('reason', ''))
+    stay_unfounded(others)
+    survivor.stop()
+    for host in others:  # they remember it
+        host.stop(signal.SIGKILL)
+        host.start()
+        host.says('not founding a cluster before node 1 has answered')
+    stay_unfounded(others)
+    for host in others:
+        host.stop()
+        shutil.rmtree(host.dir)
+        os.rename(host.dir + '.real', host.dir)
+    for host in site.hosts:
+        host.start(SCRIPT)
+    site.await_health()
+    site.check_values(others[0])
+    site.finish()
+
+
+def more_hosts_join_the_cluster():
+    site = found('more', SCRIPT, 1)
+    first, cluster = site.hosts[0], site.hosts[0].status()['cluster']
+    new = site.list_hosts(2)
+    for host in new:
+        host.start(OLD_SCRIPT)
+        host.says('node 1 belongs to another cluster of this name')
+    stay_unfounded(new)
+    first.stop()
+    for host in new:
+        host.stop()
+        shutil.rmtree(host.dir)
+    for host in new:
+        host.start()
+    for host in new:
+        host.says('waiting for node 1 at .*: Connection refused')
+        assert not os.path.exists(host.dir)
+    new[0].stop()
+    new[0].start()
+    first.start()
+    for host in new:
+        host.says(f'joining cluster {cluster}.*goblin cluster add {host.member()}')
+        until('its status', host.status)
+        host.stop()
+        host.start()
+        site.admit(host, first)
+    site.await_health()
+    site.check_values(new[1])
+    return site
+
+
+def a_lost_volume_needs_a_new_id(site):
+    first, lost, _ = site.hosts
+    lost.stop()
+    shutil.rmtree(lost.dir)
+    lost.start()
+    lost.says('node 2 has run before')
+    site.administer(first, 'remove', 2)
+    lost.stop()
+    lost.start()
+    lost.says('node 2 has run before')
+    assert not os.path.exists(lost.dir)
+    lost.stop()
+    lost.id = site.new_id()
+    lost.start()
+    site.admit(lost, first)
+    site.await_health()
+    site.check_values(lost)
+    site.finish()
+
+
+def founding_takes_every_host_and_the_same_options():
+    site = Site(program, f'{work}/all', SCRIPT)
+    first, second, third = site.list_hosts(3)
+    first.start()
+    second.start()
+    first.says('waiting for node [23]')
+    site.size_mib += 4
+    third.start()
+    third.says('waiting for node 1 .*other hosts, ports or sizes')
+    third.stop()
+    site.size_mib -= 4
+    assert not any(os.path.exists(host.dir) for host in site.hosts)
+    third.start()
+    site.await_health()
+    site.finish()
+
+
+def a_late_founder_joins_under_its_id():
+    site = Site(program, f'{work}/late', SCRIPT)
+    *early, late = site.list_hosts(3)
+    for host in early:
+        host.start(OLD_SCRIPT)
+    site.write('key')
+    late.start()
+    site.await_health()
+    site.check_values(late)
+    site.finish()
+
+
+def mistakes_create_nothing():
+    words = 'cluster', 'start', f'{work}/none', '--size=128M', '--memory=64M', '--id=1'
+    for message, *options in (('are required',),
+                              ('lists no host', '--hosts= '),
+                              ('without a port', '--hosts=127.0.0.1:5254'),
+                              ('another host has this id', '--hosts=127.0.0.1 1=127.0.0.2'),
+                              ('this peer address', '--hosts=127.0.0.1,127.0.0.1'),
+                              ('no entry with the id 1', '--hosts=2=127.0.0.1'),
+                              ('expected :PORT', '--hosts=127.0.0.1', '--peer=:65536'),
+                              ('--no-such', '--hosts=127.0.0.1', '--', '--no-such'),
+                              ('together', '--hosts=127.0.0.1', '--', '--peer-cert=x')):
+        program.refuses(USAGE, message, *words, *options)
+    assert not os.path.exists(f'{work}/none')
+
+
+the_old_script_does_not_fork_a_grown_cluster()
+a_lost_volume_needs_a_new_id(more_hosts_join_the_cluster())
+founding_takes_every_host_and_the_same_options()
+a_late_founder_joins_under_its_id()
+mistakes_create_nothing()
