@@ -113,10 +113,12 @@ cluster-sim: need-test ## SEEDS (10,000) runs of a simulated cluster, from a fre
 	@scripts/build dev goblin-cluster-sim
 	build/dev/tests/goblin-cluster-sim $(FRESH_SEED) $(SEEDS)
 
-cluster-chaos: need-test-all ## CHAOS_ROUNDS (200) faults on five loaded nodes, history checked; SEED=
+cluster-chaos: need-test-all ## CHAOS_ROUNDS (200) faults under load, then operators' changes; SEED=
 	@scripts/build dev goblin
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(CHAOS_ROUNDS) \
 	    $(SOAK) bash tests/e2e/cluster/cluster_chaos.sh
+	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(CHAOS_ROUNDS) \
+	    $(SOAK) bash tests/e2e/cluster/cluster_operators.sh
 
 proxy-traffic: need-test ## TRAFFIC_ROUNDS (1000) rounds of concurrent clients through --proxy; SEED=
 	@scripts/build dev goblin
