@@ -96,12 +96,19 @@ static void reset(struct gb_grpc_call *call, uint32_t code)
     gb_grpc_session_mark(call->session);
 }
 
+bool gb_grpc_call_is_endless(const struct gb_grpc_call *call)
+{
+    return call->on_tick != NULL || (call->method != NULL && call->method->streams);
+}
+
 static void timer_fired(struct gb_deadline *timer)
 {
     struct gb_grpc_call *call = GB_GRPC_CALL_OF(timer, timer);
     int64_t now_ms = call->loop->now_ms;
     if (now_ms >= call->stall_ms && (call->finished || call->output != NULL)) {
-        reset(call, NGHTTP2_CANCEL);
+        /* Trailers cannot follow half a message. REFUSED_STREAM is the only code that clients
+         * report as UNAVAILABLE, but it lets them repeat the call, so a write must not get it. */
+        reset(call, gb_grpc_call_is_endless(call) ? NGHTTP2_REFUSED_STREAM : NGHTTP2_CANCEL);
     } else if (now_ms >= call->stall_ms && call->waiting) {
         gb_grpc_finish_no_memory(call);
     } else if (now_ms >= call->stall_ms) {

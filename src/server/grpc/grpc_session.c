@@ -52,16 +52,11 @@ static void say_goodbye(struct gb_grpc_session *session)
                                 NGHTTP2_NO_ERROR, NULL, 0);
 }
 
-static bool is_endless(const struct gb_grpc_call *call)
-{
-    return call->on_tick != NULL || (call->method != NULL && call->method->streams);
-}
-
 void gb_grpc_session_revoke(struct gb_grpc_session *session)
 {
     for (struct gb_grpc_call *call = session->calls; call != NULL; call = call->next) {
         bool needs_token = call->method != NULL && call->method->role != GB_ROLE_NONE;
-        if (needs_token && (is_endless(call) || call->requests == 0)) {
+        if (needs_token && (gb_grpc_call_is_endless(call) || call->requests == 0)) {
             gb_grpc_finish(call, GB_RPC_UNAVAILABLE, "the tokens have changed; call again");
         }
     }
@@ -70,7 +65,7 @@ void gb_grpc_session_revoke(struct gb_grpc_session *session)
 void gb_grpc_session_drain(struct gb_grpc_session *session)
 {
     for (struct gb_grpc_call *call = session->calls; call != NULL; call = call->next) {
-        if (is_endless(call)) {
+        if (gb_grpc_call_is_endless(call)) {
             gb_grpc_finish(call, GB_RPC_UNAVAILABLE, "the node is shutting down");
         }
     }

@@ -79,6 +79,8 @@ void gb_grpc_input_drop(struct gb_grpc_call *call);
 struct gb_grpc_call *gb_grpc_call_create(struct gb_grpc_session *session, int32_t stream_id);
 /* Its stream is gone. */
 void gb_grpc_call_close(struct gb_grpc_call *call);
+/* Whether it is a stream that lasts until one side ends it. None of these writes. */
+bool gb_grpc_call_is_endless(const struct gb_grpc_call *call);
 /* Answers a request that is not gRPC. `status` is static. */
 void gb_grpc_call_refuse_http(struct gb_grpc_call *call, const char *status);
 /* The client has so long to send or take more; 0 or less: as long as it likes. */

@@ -13,7 +13,7 @@
 #define PUT   "/goblin.proto.KVStore/Put"
 #define WATCH "/goblin.proto.KVStore/Watch"
 
-enum { WINDOW_UPDATE = 8, PING = 6, CANCEL = 8 };
+enum { WINDOW_UPDATE = 8, PING = 6, REFUSED_STREAM = 7, CANCEL = 8 };
 
 /* Messages with their prefix, for the key "k". */
 static const unsigned char get_k[] = {0, 0, 0, 0, 5, 0x12, 3, 0x0a, 1, 'k'};
@@ -118,6 +118,20 @@ static void call__is_reset_when_its_response_is_not_taken(void **state)
     (void)expect(fd, GB_H2_HEADERS, 1);
     gb_serve_advance(serve, 60100);
     assert_int_equal(expect(fd, GB_H2_RESET, 1).payload[3], CANCEL);
+    expect_memory_returned(serve, fd);
+}
+
+/* gRPC libraries report this code as UNAVAILABLE, and CANCEL as CANCELLED. */
+static void watch__is_unavailable_when_its_responses_are_not_taken(void **state)
+{
+    static const unsigned char small_window[] = {0, 4, 0, 0, 0, 7};
+    struct gb_serve *serve = *state;
+    int fd = start(serve);
+    assert_true(gb_h2_send(fd, &(struct gb_h2_frame){GB_H2_SETTINGS, 0, 0, 6, small_window}));
+    start_watch(fd, 1);
+    ping(fd);
+    gb_serve_advance(serve, 60100);
+    assert_int_equal(expect(fd, GB_H2_RESET, 1).payload[3], REFUSED_STREAM);
     expect_memory_returned(serve, fd);
 }
 
@@ -281,6 +295,7 @@ int main(void)
         TEST(watch__sends_heartbeats_and_is_not_idle),
         TEST(call__ends_when_its_request_does_not_arrive),
         TEST(call__is_reset_when_its_response_is_not_taken),
+        TEST(watch__is_unavailable_when_its_responses_are_not_taken),
         TEST(long_request__waits_for_memory_while_short_ones_pass),
         TEST(session__ends_a_flood_of_resets),
         TEST(session__outlives_bursts_of_cancellations),
