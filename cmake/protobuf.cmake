@@ -29,7 +29,7 @@ function(goblin_protos target)
 endfunction()
 
 set(rpc ${PROJECT_SOURCE_DIR}/src/rpc)
-goblin_room(rpc PkgConfig::PROTOBUF_C)
+goblin_room(rpc PkgConfig::PROTOBUF_C ${CMAKE_DL_LIBS})
 goblin_protos(goblin_rpc ${rpc}/goblin_kv.proto ${rpc}/goblin_admin.proto ${rpc}/health.proto
     ${rpc}/goblin_coordination.proto ${rpc}/reflection.proto ${rpc}/schema.proto)
 

@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/clock.h"
+#include "rpc/glitches.h"
 
 #define OUTPUT_BYTES   (128 * GB_KIB)
 #define FRAME_BYTES    (32 * GB_KIB) /* more than nghttp2 hands out at once */
@@ -195,14 +196,18 @@ static bool create_h2(struct gb_connection *connection)
         {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, WINDOW_BYTES},
     };
     nghttp2_session_callbacks *callbacks = NULL;
+    nghttp2_option *options = NULL;
     nghttp2_session *h2 = NULL;
-    if (nghttp2_session_callbacks_new(&callbacks) != 0) {
+    if (nghttp2_session_callbacks_new(&callbacks) != 0 || nghttp2_option_new(&options) != 0) {
+        nghttp2_session_callbacks_del(callbacks);
         return false;
     }
+    gb_glitches_allow(options);
     nghttp2_session_callbacks_set_on_header_callback2(callbacks, on_header);
     nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_data);
     nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_stream_closed);
-    int rc = nghttp2_session_client_new(&h2, callbacks, connection);
+    int rc = nghttp2_session_client_new2(&h2, callbacks, connection, options);
+    nghttp2_option_del(options);
     nghttp2_session_callbacks_del(callbacks);
     connection->h2 = rc == 0 ? h2 : NULL;
     connection->output = malloc(OUTPUT_BYTES);

@@ -5,6 +5,7 @@
 
 #include "base/bits.h"
 #include "base/clock.h"
+#include "rpc/glitches.h"
 
 #define SESSION_BYTES     (40 * GB_KIB) /* nghttp2's frame buffer and header tables */
 #define CONNECTION_WINDOW (8 << 20) /* streams are what limits memory; this only must not slow */
@@ -211,6 +212,7 @@ static int create_h2(struct gb_grpc_session *session)
         nghttp2_option_set_no_auto_window_update(options, 1);
         nghttp2_option_set_no_closed_streams(options, 1);
         nghttp2_option_set_stream_reset_rate_limit(options, RESET_FRAMES_BURST, RESET_FRAMES_PER_S);
+        gb_glitches_allow(options);
         rc = nghttp2_session_server_new2(&h2, callbacks, session, options);
     }
     nghttp2_option_del(options);

@@ -1,4 +1,4 @@
-"""The two set-ups that the tests of gRPC and of the C client run against."""
+"""The set-ups that the tests of gRPC and of the C client run against."""
 import contextlib
 import os
 import signal
@@ -27,6 +27,18 @@ def dev_cluster(program, work, election=ELECTION):
     yield sorted(nodes.values(), key=lambda node: node is not leader)
     dev.terminate()
     dev.wait(PATIENCE_S)
+
+
+@contextlib.contextmanager
+def lone_node(program, work, recorded=None):
+    """A cluster of one. `recorded` is the gRPC address that it names instead of its own."""
+    node = Node(program, 1, f'{work}/lone').configure(free_ports(), 'grpc')
+    node.init('--member', f'1={node.at("peer-listen")},{recorded or node.at("grpc")}',
+              '--size', '128M')
+    node.start()
+    settle([node])
+    yield node
+    node.end(signal.SIGTERM)
 
 
 @contextlib.contextmanager

@@ -1,0 +1,21 @@
+/* nghttp2's limit on glitches: see glitches.h. */
+#include "rpc/glitches.h"
+
+#include <dlfcn.h>
+#include <stdint.h>
+#include <string.h>
+
+/* Five frames for each cancellation that the server allows. */
+#define GLITCHES_BURST 1000000u
+#define GLITCHES_PER_S 500000u
+
+/* The function is looked up at run time, because the library may be newer than its headers were. */
+void gb_glitches_allow(struct nghttp2_option *options)
+{
+    void (*set_limit)(struct nghttp2_option *, uint64_t, uint64_t) = NULL;
+    void *symbol = dlsym(RTLD_DEFAULT, "nghttp2_option_set_glitch_rate_limit");
+    if (symbol != NULL) {
+        memcpy((void *)&set_limit, (const void *)&symbol, sizeof(set_limit));
+        set_limit(options, GLITCHES_BURST, GLITCHES_PER_S);
+    }
+}
