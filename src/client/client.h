@@ -13,6 +13,7 @@
  *     renew.c     renewals
  *     watch.c     watches
  *     prefix.c    what a prefix watch has reported
+ *     reported.c  what a watch has reported of one key
  *     lock.c      locks, on top of the public calls
  *
  * Threads: a client's owner.

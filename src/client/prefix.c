@@ -6,12 +6,13 @@
 #include <stdlib.h>
 
 #include "base/bits.h"
+#include "client/reported.h"
 #include "generated/goblin_coordination.pb-c.h"
 #include "rpc/message.h"
 
 struct known {
     struct goblin_slice key; /* first: the tree is searched with a slice */
-    uint64_t version;
+    struct gb_reported reported;
     uint64_t stream; /* the last one that had the key */
     struct known *next_gone;
     unsigned char bytes[];
@@ -37,20 +38,20 @@ static struct known *find(const struct gb_prefix *prefix, struct goblin_slice ke
     return node != NULL ? *node : NULL;
 }
 
-static int add(struct gb_prefix *prefix, uint64_t stream, const Goblin__V1__Entry *entry)
+/* NULL: out of memory. */
+static struct known *add(struct gb_prefix *prefix, uint64_t stream, struct goblin_slice key)
 {
-    struct known *known = malloc(sizeof(*known) + entry->key.len);
+    struct known *known = malloc(sizeof(*known) + key.len);
     if (known == NULL) {
-        return -ENOMEM;
+        return NULL;
     }
-    *known = (struct known){
-        .key = {known->bytes, entry->key.len}, .version = entry->version, .stream = stream};
-    memcpy(known->bytes, entry->key.data, entry->key.len);
+    *known = (struct known){.key = {known->bytes, key.len}, .stream = stream};
+    memcpy(known->bytes, key.data, key.len);
     if (tsearch(known, &prefix->keys, compare) == NULL) {
         free(known);
-        return -ENOMEM;
+        return NULL;
     }
-    return GOBLIN_OK;
+    return known;
 }
 
 static int take_put(struct gb_prefix *prefix, uint64_t stream, const Goblin__V1__Entry *entry)
@@ -64,13 +65,12 @@ static int take_put(struct gb_prefix *prefix, uint64_t stream, const Goblin__V1_
         .value_omitted = entry->value_omitted,
     };
     struct known *known = find(prefix, event.key);
-    bool is_news = known == NULL || known->stream == stream || known->version != entry->version;
-    if (known != NULL) {
-        known->version = entry->version;
-        known->stream = stream;
-    } else if (add(prefix, stream, entry) < 0) {
+    known = known != NULL ? known : add(prefix, stream, event.key);
+    if (known == NULL) {
         return -ENOMEM;
     }
+    bool is_news = gb_reported_update(&known->reported, &event) || known->stream == stream;
+    known->stream = stream;
     if (is_news) {
         prefix->report(prefix->arg, &event);
     }
@@ -102,7 +102,7 @@ static void take_marker(struct gb_prefix *prefix, uint64_t stream, uint64_t vers
     while (gone != NULL) {
         struct known *known = gone;
         gone = known->next_gone;
-        forget(prefix, known, known->version);
+        forget(prefix, known, known->reported.version);
     }
     prefix->report(prefix->arg, &(struct goblin_client_event){.status = GOBLIN_CLIENT_SYNCED,
                                                               .version = version});

@@ -10,6 +10,7 @@
 #include "base/explain.h"
 #include "client/client.h"
 #include "client/prefix.h"
+#include "client/reported.h"
 #include "generated/goblin_coordination.pb-c.h"
 #include "generated/goblin_kv.pb-c.h"
 
@@ -26,7 +27,7 @@ enum key_state {
 
 struct key {
     ProtobufCBinaryData key;
-    uint64_t version; /* last reported; 0: absent */
+    struct gb_reported reported;
     enum key_state state;
 };
 
@@ -100,8 +101,7 @@ static void take_read(struct goblin_client_watch *watch, struct key *key,
         .size = result->value.len,
     };
     key->state = KEY_READ;
-    if (key->version != event.version) {
-        key->version = event.version;
+    if (gb_reported_update(&key->reported, &event)) {
         watch->on_event(watch->arg, &event);
     }
 }
@@ -173,8 +173,8 @@ static void read_all(struct goblin_client_watch *watch)
 static bool is_overtaken(const struct key *key, const Goblin__Proto__Watch__Change *change)
 {
     bool deletes = change->eventtype == GOBLIN__PROTO__WATCH__EVENT_TYPE__DELETED;
-    return key->state == KEY_READ &&
-           (deletes ? change->version < key->version : change->version <= key->version);
+    uint64_t read = key->reported.version;
+    return key->state == KEY_READ && (deletes ? change->version < read : change->version <= read);
 }
 
 /* ---- the stream ---------------------------------------------------------------------------- */
@@ -204,8 +204,7 @@ static void on_response(struct gb_client_call *call, const void *arg)
             continue;
         }
         key->state = KEY_STREAMED;
-        if (is_change || key->version != event.version) {
-            key->version = event.version;
+        if (gb_reported_update(&key->reported, &event) || is_change) {
             watch->on_event(watch->arg, &event);
         }
     }
@@ -254,7 +253,7 @@ static int copy_keys(struct goblin_client_watch *watch, const struct goblin_slic
             return -ENOMEM;
         }
         watch->keys[i] = (struct key){
-            {keys[i].len, memcpy(bytes, keys[i].data, keys[i].len)}, UNREPORTED, KEY_STREAMED};
+            {keys[i].len, memcpy(bytes, keys[i].data, keys[i].len)}, {UNREPORTED, 0}, KEY_STREAMED};
     }
     qsort(watch->keys, count, sizeof(*watch->keys), compare_keys);
     for (size_t i = 0; i < count; i++) {

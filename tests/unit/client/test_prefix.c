@@ -7,6 +7,7 @@
 
 #include "client/prefix.h"
 #include "generated/goblin_coordination.pb-c.h"
+#include "rpc/message.h"
 
 #include <cmocka.h>
 
@@ -49,8 +50,35 @@ static void prefix_take__reports_only_the_difference(void **state)
     gb_prefix_fini(&prefix);
 }
 
+static void put(struct gb_prefix *prefix, uint64_t stream, const char *value, const char *wanted)
+{
+    uint8_t key = 'a';
+    Goblin__V1__Entry entry = {.key = {1, &key}, .version = 1, .value = gb_rpc_text(value)};
+    Goblin__V1__Event event = {.kind = GOBLIN__V1__EVENT__KIND__PUT, .entry = &entry};
+    Goblin__V1__Event *events = &event;
+    Goblin__V1__WatchPrefixResponse message = {.n_events = 1, .events = &events};
+    entry.size = entry.value.len;
+    *(char *)prefix->arg = '\0';
+    assert_int_equal(gb_prefix_take(prefix, stream, &message), GOBLIN_OK);
+    assert_string_equal(prefix->arg, wanted);
+}
+
+static void prefix_take__reports_a_second_value_of_one_version(void **state)
+{
+    char seen[64];
+    struct gb_prefix prefix = {.report = note, .arg = seen};
+    (void)state;
+    put(&prefix, 1, "busy", "+a1"); /* cut off within a batch that puts the key again */
+    put(&prefix, 2, "done", "+a1");
+    put(&prefix, 3, "done", "");
+    gb_prefix_fini(&prefix);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(prefix_take__reports_only_the_difference)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(prefix_take__reports_only_the_difference),
+        cmocka_unit_test(prefix_take__reports_a_second_value_of_one_version),
+    };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
