@@ -314,9 +314,10 @@ void goblin_client_unwatch(struct goblin_client_watch *watch); /* accepts NULL *
 struct goblin_client_lock;
 
 /* Takes the lock `key`: puts it if it is absent, with a TTL of `ttl_s` (0: 20). A thread with a
- * connection of its own renews it every third of that, so the lock needs no polling and may outlive
- * the client. Blocks: tries for `wait_ms`. Returns GOBLIN_OK, with at least a third of the TTL
- * left; GOBLIN_EXISTS; or an error. After GOBLIN_CLIENT_EUNKNOWN the key may stay for its TTL. */
+ * connection of its own watches it and renews it every third of that, so the lock needs no polling
+ * and may outlive the client. Blocks: tries for `wait_ms`. Returns GOBLIN_OK, with at least a third
+ * of the TTL left; GOBLIN_EXISTS; or an error. After GOBLIN_CLIENT_EUNKNOWN the key may stay for
+ * its TTL; another call with this client recognizes it as its own. */
 GOBLIN_NODISCARD int goblin_client_lock(struct goblin_client_lock **out,
                                         struct goblin_client *client, struct goblin_slice key,
                                         uint32_t ttl_s, uint32_t wait_ms);
@@ -328,6 +329,9 @@ uint64_t goblin_client_lock_token(const struct goblin_client_lock *lock);
 bool goblin_client_lock_is_held(struct goblin_client_lock *lock);
 /* For how long it stays held if no further renewal succeeds; 0: it is not held. Threads: any. */
 uint64_t goblin_client_lock_left_ms(struct goblin_client_lock *lock);
+/* Why it is not being renewed: GOBLIN_MISS, the key is gone or another's, or the error of the last
+ * renewal; both explained. Otherwise GOBLIN_OK. `error` may be NULL. Threads: any. */
+int goblin_client_lock_status(struct goblin_client_lock *lock, struct goblin_error *error);
 /* Releases and frees it. GOBLIN_OK; GOBLIN_MISS: it had been lost; or an error, after which the key
  * stays until it expires. Blocks. */
 int goblin_client_unlock(struct goblin_client_lock *lock);

@@ -136,7 +136,12 @@ static int shorten(int timeout_ms, int64_t wake_ms, int64_t now_ms)
 
 void gb_channel_poll(struct gb_channel *channels, size_t count, int timeout_ms)
 {
-    struct pollfd fds[POLLED_MAX];
+    gb_channel_poll_or_wake(channels, count, timeout_ms, -1);
+}
+
+void gb_channel_poll_or_wake(struct gb_channel *channels, size_t count, int timeout_ms, int wake_fd)
+{
+    struct pollfd fds[POLLED_MAX + 1];
     struct gb_connection *polled[POLLED_MAX];
     size_t polled_count = 0;
     int64_t now_ms = gb_now_ns() / 1000000;
@@ -151,7 +156,8 @@ void gb_channel_poll(struct gb_channel *channels, size_t count, int timeout_ms)
             timeout_ms = shorten(timeout_ms, gb_connection_wake_ms(at), now_ms);
         }
     }
-    if (poll(fds, polled_count, timeout_ms) < 0) {
+    fds[polled_count] = (struct pollfd){.fd = wake_fd, .events = POLLIN};
+    if (poll(fds, polled_count + 1, timeout_ms) < 0) {
         return;
     }
     now_ms = gb_now_ns() / 1000000;

@@ -75,5 +75,8 @@ void gb_channel_cancel(struct gb_channel_call *call);
 
 /* Sends, waits up to `timeout_ms` (-1: without limit) for any of the channels, and receives. */
 void gb_channel_poll(struct gb_channel *channels, size_t count, int timeout_ms);
+/* The same, but it also stops waiting when `wake_fd` is readable; -1: none. */
+void gb_channel_poll_or_wake(struct gb_channel *channels, size_t count, int timeout_ms,
+                             int wake_fd);
 
 #endif

@@ -165,12 +165,18 @@ void goblin_client_close(struct goblin_client *client)
     for (unsigned i = 0; i < TEXT_COUNT; i++) {
         free((void *)(uintptr_t)*text_of(&client->options, i));
     }
+    gb_claims_fini(&client->claims);
     free(client->authorization);
     free(client->free_slots);
     free(client);
 }
 
 int goblin_client_poll(struct goblin_client *client, int timeout_ms)
+{
+    return gb_client_poll_or_wake(client, timeout_ms, -1);
+}
+
+int gb_client_poll_or_wake(struct goblin_client *client, int timeout_ms, int wake_fd)
 {
     if (client->polling) {
         return gb_client_fail(client, -EDEADLK);
@@ -185,7 +191,7 @@ int goblin_client_poll(struct goblin_client *client, int timeout_ms)
             timeout_ms = due_ms > 0 ? (int)due_ms : 0;
         }
     }
-    gb_channel_poll(client->channels, client->node_count, timeout_ms);
+    gb_channel_poll_or_wake(client->channels, client->node_count, timeout_ms, wake_fd);
     gb_retry_run_timers(client);
     client->polling = false;
     return GOBLIN_OK;

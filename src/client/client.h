@@ -15,6 +15,7 @@
  *     prefix.c    what a prefix watch has reported
  *     reported.c  what a watch has reported of one key
  *     lock.c      locks, on top of the public calls
+ *     claims.c    attempts at a lock whose outcome is not known
  *
  * Threads: a client's owner.
  */
@@ -25,6 +26,7 @@
 
 #include "base/clock.h"
 #include "client/channel.h"
+#include "client/claims.h"
 
 #define GB_CLIENT_SERVERS_MAX 16u
 #define GB_CLIENT_NODES_MAX   GB_CHANNEL_POLL_MAX
@@ -75,7 +77,7 @@ struct goblin_client {
     struct goblin_client_options options; /* with its own texts */
     char *authorization;
     gnutls_certificate_credentials_t credentials;
-    char id[33];
+    char id[GB_CLIENT_ID_BYTES];
     uint64_t serial;
     uint32_t slot_count;
     uint32_t *free_slots; /* has room for all */
@@ -100,6 +102,7 @@ struct goblin_client {
     struct goblin_client_watch *watches;
     struct goblin_client_watch *unwatched; /* until the next poll */
     unsigned watch_count;
+    struct gb_claims claims;
     int64_t wake_ms; /* no call's is earlier */
     bool polling;
     bool closing;
@@ -120,6 +123,8 @@ static inline bool gb_client_is_balanced(const struct goblin_client *client)
 int gb_client_import(void *to, size_t size, const void *from, size_t from_size);
 /* Records the status as the last error, and returns it. */
 int gb_client_fail(struct goblin_client *client, int status);
+/* goblin_client_poll, which also returns when `wake_fd` is readable. */
+int gb_client_poll_or_wake(struct goblin_client *client, int timeout_ms, int wake_fd);
 
 /* Parses options.servers. Errors: -EINVAL, explained. */
 int gb_nodes_init(struct goblin_client *client, struct goblin_error *error);

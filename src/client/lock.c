@@ -1,15 +1,21 @@
 /*
  * Locks: a key that is put if absent, with a TTL, and renewed on condition of its version. The
- * value is the id of the lock's own client, by which it recognizes a renewal whose answer was lost.
+ * value is the id of the lock's own client, by which it recognizes a put whose answer was lost.
+ * Between renewals the holder watches the key, to learn at once when the lock is broken.
  *
  * The cluster starts a TTL no earlier than the request was first sent, so the holder counts from
  * then, however many attempts it took and however late the answer came.
  */
 #include <errno.h>
+#include <limits.h>
 #include <pthread.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdlib.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
 
+#include "base/bits.h"
 #include "base/explain.h"
 #include "client/client.h"
 
@@ -17,18 +23,24 @@
 #define LATE_ANSWERS_MAX 4   /* in a row, before taking the lock is given up */
 #define DRIFT_DIVISOR    100 /* the holder forgoes this part of the TTL: its clock may run slow */
 
+/* Whether the key may be ours although no answer has said so. */
+enum claim { CLAIM_NONE, CLAIM_OPEN };
+
 struct goblin_client_lock {
-    struct goblin_client *client; /* this and the next two: the renewing thread's while it runs */
+    struct goblin_client *client; /* this and the next three: the renewing thread's while it runs */
+    struct goblin_client_watch *watch; /* NULL: there is none */
     uint64_t version;
     int64_t sent_ms; /* by boot_ms, of the last put that succeeded */
     uint64_t token;
     uint32_t ttl_s;
     pthread_t thread;
+    atomic_bool stopping; /* set before stop_fd is written; sequentially consistent */
+    int stop_fd;          /* an eventfd */
 
-    pthread_mutex_t mutex; /* guards the next two */
-    int64_t held_until_ms; /* by boot_ms; 0: lost */
-    bool stopping;
-    pthread_cond_t stop;
+    pthread_mutex_t mutex; /* guards the next three */
+    int64_t held_until_ms; /* by boot_ms */
+    int status;            /* as goblin_client_lock_status returns it; GOBLIN_MISS is final */
+    struct goblin_error cause;
 
     size_t key_len;
     unsigned char key[];
@@ -52,6 +64,26 @@ static void hold_until(struct goblin_client_lock *lock, int64_t until_ms)
     (void)pthread_mutex_lock(&lock->mutex);
     lock->held_until_ms = until_ms;
     (void)pthread_mutex_unlock(&lock->mutex);
+}
+
+static void set_status(struct goblin_client_lock *lock, int status, const char *cause)
+{
+    (void)pthread_mutex_lock(&lock->mutex);
+    if (lock->status != GOBLIN_MISS) {
+        lock->status = gb_explain_fail(&lock->cause, status, "%s", cause);
+    }
+    (void)pthread_mutex_unlock(&lock->mutex);
+}
+
+static void set_lost(struct goblin_client_lock *lock)
+{
+    set_status(lock, GOBLIN_MISS, "the lock's key was deleted or overwritten, or has expired");
+}
+
+static bool is_own_value(const struct goblin_client_lock *lock, struct goblin_slice value)
+{
+    return value.len == strlen(lock->client->id) &&
+           memcmp(value.data, lock->client->id, value.len) == 0;
 }
 
 static int64_t ttl_ms(const struct goblin_client_lock *lock)
@@ -94,8 +126,8 @@ static int look_up(struct goblin_client_lock *lock)
     size_t len = 0;
     uint64_t version = 0;
     int rc = goblin_client_get(lock->client, key_of(lock), &value, &len, &version);
-    if (rc == GOBLIN_OK &&
-        (len != strlen(lock->client->id) || strcmp(value, lock->client->id) != 0)) {
+    if (rc == -EINVAL || /* a value that is too long for gRPC */
+        (rc == GOBLIN_OK && !is_own_value(lock, (struct goblin_slice){value, len}))) {
         rc = GOBLIN_MISS;
     }
     lock->version = rc == GOBLIN_OK ? version : lock->version;
@@ -103,18 +135,31 @@ static int look_up(struct goblin_client_lock *lock)
     return rc;
 }
 
-/* False: the lock is being released. */
+static void on_event(void *arg, const struct goblin_client_event *event)
+{
+    struct goblin_client_lock *lock = arg;
+    if (event->status < 0 && event->status != -EINVAL) { /* -EINVAL: as in look_up */
+        goblin_client_unwatch(lock->watch);
+        lock->watch = NULL;
+    } else if (event->status != GOBLIN_OK || !is_own_value(lock, event->value)) {
+        set_lost(lock);
+    }
+}
+
+static bool is_kept(struct goblin_client_lock *lock)
+{
+    return !atomic_load(&lock->stopping) && goblin_client_lock_status(lock, NULL) != GOBLIN_MISS;
+}
+
+/* False: the lock is lost, or is being released. */
 static bool pause_for(struct goblin_client_lock *lock, int64_t pause_ms)
 {
-    int64_t until_ms = gb_client_now_ms() + pause_ms;
-    const struct timespec until = {until_ms / 1000, until_ms % 1000 * 1000000};
-    (void)pthread_mutex_lock(&lock->mutex);
-    while (!lock->stopping &&
-           pthread_cond_clockwait(&lock->stop, &lock->mutex, CLOCK_MONOTONIC, &until) == 0) {
+    int64_t until_ms = boot_ms() + pause_ms;
+    for (int64_t left_ms = pause_ms; left_ms > 0 && is_kept(lock); left_ms = until_ms - boot_ms()) {
+        (void)gb_client_poll_or_wake(lock->client, (int)gb_min((uint64_t)left_ms, INT_MAX),
+                                     lock->stop_fd);
     }
-    bool goes_on = !lock->stopping;
-    (void)pthread_mutex_unlock(&lock->mutex);
-    return goes_on;
+    return is_kept(lock);
 }
 
 static int64_t until_renewal_ms(const struct goblin_client_lock *lock)
@@ -123,24 +168,43 @@ static int64_t until_renewal_ms(const struct goblin_client_lock *lock)
     return left_ms > 0 ? left_ms : 0;
 }
 
+/* Without a watch, as on a node that has no room for one, the next renewal finds a broken lock. */
+static void keep_watching(struct goblin_client_lock *lock)
+{
+    const struct goblin_slice key = key_of(lock);
+    if (lock->watch == NULL &&
+        goblin_client_watch(&lock->watch, lock->client, &key, 1, on_event, lock) < 0) {
+        lock->watch = NULL;
+    }
+}
+
 static void *renew(void *arg)
 {
     struct goblin_client_lock *lock = arg;
     int rc = GOBLIN_OK;
+    keep_watching(lock);
     while (pause_for(lock, rc == GOBLIN_OK ? until_renewal_ms(lock) : RETRY_MS)) {
         rc = put(lock);
-        if (rc == GOBLIN_CHANGED && look_up(lock) == GOBLIN_MISS) {
-            hold_until(lock, 0);
-            break;
+        int state = rc == GOBLIN_CHANGED ? look_up(lock) : rc;
+        if (state == GOBLIN_MISS) {
+            set_lost(lock);
+        } else if (state < 0) {
+            set_status(lock, state, goblin_client_last_error(lock->client));
+        } else {
+            set_status(lock, GOBLIN_OK, "");
+            keep_watching(lock);
         }
     }
+    goblin_client_unwatch(lock->watch);
     return NULL;
 }
 
 static void destroy(struct goblin_client_lock *lock)
 {
     goblin_client_close(lock->client);
-    (void)pthread_cond_destroy(&lock->stop);
+    if (lock->stop_fd >= 0) {
+        (void)close(lock->stop_fd);
+    }
     (void)pthread_mutex_destroy(&lock->mutex);
     free(lock);
 }
@@ -166,6 +230,10 @@ static int start_thread(struct goblin_client_lock *lock)
 {
     sigset_t all;
     sigset_t before;
+    lock->stop_fd = eventfd(0, EFD_CLOEXEC);
+    if (lock->stop_fd < 0) {
+        return -errno;
+    }
     (void)sigfillset(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);
     int rc = pthread_create(&lock->thread, NULL, renew, lock);
@@ -175,7 +243,7 @@ static int start_thread(struct goblin_client_lock *lock)
 
 /* An answer that leaves less than a third of the TTL gives no lock to rely on: by now another may
  * have it. A renewal tells. GOBLIN_OK, GOBLIN_CHANGED: another has it, or an error. */
-static int take(struct goblin_client_lock *lock)
+static int take(struct goblin_client_lock *lock, enum claim claim)
 {
     lock->version = 0;
     for (int late = 0; late < LATE_ANSWERS_MAX;) {
@@ -183,6 +251,14 @@ static int take(struct goblin_client_lock *lock)
         int rc = put(lock);
         if (rc == GOBLIN_CHANGED && renews) {
             lock->version = 0;
+            continue;
+        }
+        if (rc == GOBLIN_CHANGED && claim == CLAIM_OPEN) {
+            rc = look_up(lock);
+            if (rc != GOBLIN_OK) {
+                return rc == GOBLIN_MISS ? GOBLIN_CHANGED : rc;
+            }
+            late++; /* the key is ours, but its age is not known */
             continue;
         }
         if (rc != GOBLIN_OK) {
@@ -198,13 +274,13 @@ static int take(struct goblin_client_lock *lock)
                            "the cluster answers too slowly for a lock with this TTL");
 }
 
-static int acquire(struct goblin_client_lock *lock, uint32_t wait_ms)
+static int acquire(struct goblin_client_lock *lock, enum claim claim, uint32_t wait_ms)
 {
     int64_t until_ms = gb_client_now_ms() + wait_ms;
-    int rc = take(lock);
+    int rc = take(lock, claim);
     while (rc == GOBLIN_CHANGED && gb_client_now_ms() < until_ms) {
         (void)pause_for(lock, RETRY_MS);
-        rc = take(lock);
+        rc = take(lock, claim);
     }
     if (rc != GOBLIN_OK) {
         return rc == GOBLIN_CHANGED ? GOBLIN_EXISTS : rc;
@@ -213,6 +289,29 @@ static int acquire(struct goblin_client_lock *lock, uint32_t wait_ms)
     if (rc < 0) {
         (void)release(lock);
         (void)gb_client_fail(lock->client, rc);
+    }
+    return rc;
+}
+
+/* Acquires it under the identity of the client's open claim to the key, if there is one. */
+static int acquire_for(struct goblin_client *client, struct goblin_client_lock *lock,
+                       uint32_t wait_ms)
+{
+    struct gb_claim_identity identity;
+    enum claim claim = CLAIM_NONE;
+    if (gb_claims_take(&client->claims, key_of(lock), &identity)) {
+        claim = CLAIM_OPEN;
+        memcpy(lock->client->id, identity.id, sizeof(identity.id));
+        lock->client->serial = identity.serial;
+    }
+    int rc = acquire(lock, claim, wait_ms);
+    if (rc == GOBLIN_CLIENT_EUNKNOWN || (rc != GOBLIN_OK && claim == CLAIM_OPEN)) {
+        memcpy(identity.id, lock->client->id, sizeof(identity.id));
+        identity.serial = lock->client->serial;
+        gb_claims_add(&client->claims, key_of(lock), &identity);
+    }
+    if (rc < 0) {
+        client->last_error = lock->client->last_error;
     }
     return rc;
 }
@@ -234,14 +333,12 @@ int goblin_client_lock(struct goblin_client_lock **out, struct goblin_client *cl
     lock->key_len = key.len;
     memcpy(lock->key, key.data, key.len);
     (void)pthread_mutex_init(&lock->mutex, NULL);
-    (void)pthread_cond_init(&lock->stop, NULL);
+    lock->stop_fd = -1;
+    lock->status = GOBLIN_OK;
     int rc = goblin_client_open(&lock->client, &options, &client->last_error);
     if (rc >= 0) {
         gb_nodes_copy(lock->client, client);
-        rc = acquire(lock, wait_ms);
-        if (rc < 0) {
-            client->last_error = lock->client->last_error;
-        }
+        rc = acquire_for(client, lock, wait_ms);
     }
     if (rc == GOBLIN_OK) {
         *out = lock;
@@ -259,7 +356,7 @@ uint64_t goblin_client_lock_token(const struct goblin_client_lock *lock)
 uint64_t goblin_client_lock_left_ms(struct goblin_client_lock *lock)
 {
     (void)pthread_mutex_lock(&lock->mutex);
-    int64_t left_ms = lock->held_until_ms - boot_ms();
+    int64_t left_ms = lock->status == GOBLIN_MISS ? 0 : lock->held_until_ms - boot_ms();
     (void)pthread_mutex_unlock(&lock->mutex);
     return left_ms > 0 ? (uint64_t)left_ms : 0;
 }
@@ -269,12 +366,18 @@ bool goblin_client_lock_is_held(struct goblin_client_lock *lock)
     return goblin_client_lock_left_ms(lock) > 0;
 }
 
-int goblin_client_unlock(struct goblin_client_lock *lock)
+int goblin_client_lock_status(struct goblin_client_lock *lock, struct goblin_error *error)
 {
     (void)pthread_mutex_lock(&lock->mutex);
-    lock->stopping = true;
-    (void)pthread_cond_signal(&lock->stop);
+    int status = gb_explain_fail(error, lock->status, "%s", lock->cause.text);
     (void)pthread_mutex_unlock(&lock->mutex);
+    return status;
+}
+
+int goblin_client_unlock(struct goblin_client_lock *lock)
+{
+    atomic_store(&lock->stopping, true);
+    (void)eventfd_write(lock->stop_fd, 1);
     (void)pthread_join(lock->thread, NULL);
     int rc = release(lock);
     destroy(lock);

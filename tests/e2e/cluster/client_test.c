@@ -284,6 +284,9 @@ static void lock__excludes_renews_and_notices_its_loss(void **state)
     while (goblin_client_lock_is_held(lock)) {
         (void)goblin_client_poll(*state, 20);
     }
+    while (goblin_client_lock_status(lock, NULL) != GOBLIN_MISS) {
+        (void)usleep(1000);
+    }
     assert_int_equal(goblin_client_unlock(lock), GOBLIN_MISS);
     assert_true(goblin_client_lock_is_held(second));
     assert_int_equal(goblin_client_unlock(second), GOBLIN_OK);
