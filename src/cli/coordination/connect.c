@@ -15,6 +15,7 @@
 #define SERVERS_MAX   16u /* that the client takes; it learns the others */
 #define SERVERS_BYTES 8192u
 #define RETRY_MS      200
+#define PROBE_MS      500  /* for each member to answer at its recorded address */
 #define OUTAGE_MS     3000 /* a failover takes less */
 
 static int list_members(char servers[SERVERS_BYTES], const json_t *status, const char *address,
@@ -92,6 +93,9 @@ static int check(const struct gb_connect_settings *settings, struct goblin_error
     if (settings->grpc != NULL && strstr(settings->grpc, "://") != NULL) {
         return gb_explain_option(error, "--grpc takes HOST:PORT, not a URL; see also --grpc-tls");
     }
+    if (settings->balanced && settings->grpc == NULL) {
+        return gb_explain_option(error, "--balanced needs --grpc in place of --server");
+    }
     const char *address = settings->server.address;
     if (address != NULL && address[0] != '/' && strchr(address, ',') != NULL) {
         return gb_explain_option(error, "--server takes one address; --grpc takes several");
@@ -114,15 +118,17 @@ static void set_tls(struct goblin_client_options *options,
     options->ca_file = settings->server.ca_file;
     options->cert_file = settings->cert_file;
     options->key_file = settings->key_file;
-    options->flags = settings->server.insecure ? GOBLIN_CLIENT_INSECURE : 0;
+    options->flags |= settings->server.insecure ? GOBLIN_CLIENT_INSECURE : 0;
 }
 
+/* `options` brings the timeouts. */
 static int open_client(struct goblin_client **out, const struct gb_connect_settings *settings,
-                       uint32_t attempt_ms, struct goblin_error *error)
+                       struct goblin_client_options options, struct goblin_error *error)
 {
     char servers[SERVERS_BYTES];
     char token[GB_CLIENT_TOKEN];
-    struct goblin_client_options options = {.servers = settings->grpc, .attempt_ms = attempt_ms};
+    options.servers = settings->grpc;
+    options.flags = settings->balanced ? GOBLIN_CLIENT_BALANCED : 0;
     int result = check(settings, error);
     if (result >= 0 && settings->grpc == NULL) {
         result = find_servers(servers, &settings->server, error);
@@ -144,22 +150,25 @@ enum gb_exit gb_connect_say(const struct goblin_client *client, const char *verb
     if (status == -EACCES) {
         remedy = "; check --token-file and the token's role";
     } else if (status == GOBLIN_CLIENT_EUNAVAILABLE) {
-        remedy = "; check goblin cluster status, --grpc-tls and --ca-file";
+        remedy =
+            "; check goblin cluster status, --grpc-tls and --ca-file; behind a forwarded port, "
+            "give --grpc and --balanced";
     }
     return gb_say(GB_EXIT_FAULT, "%s: %s%s", verb, goblin_client_last_error(client), remedy);
 }
 
-enum gb_exit gb_connect_open(struct goblin_client **out, const char *verb,
-                             const struct gb_connect_settings *settings, uint32_t attempt_ms,
-                             int64_t patience_ms)
+static enum gb_exit reach(struct goblin_client **out, const char *verb,
+                          const struct gb_connect_settings *settings, uint32_t attempt_ms,
+                          int64_t patience_ms)
 {
+    const struct goblin_client_options options = {.attempt_ms = attempt_ms};
     struct goblin_error error;
     int64_t start_ns = gb_now_ns();
     *out = NULL;
-    int result = open_client(out, settings, attempt_ms, &error);
+    int result = open_client(out, settings, options, &error);
     while (is_outage(result) && (gb_now_ns() - start_ns) / 1000000 < patience_ms) {
         (void)poll(NULL, 0, RETRY_MS);
-        result = open_client(out, settings, attempt_ms, &error);
+        result = open_client(out, settings, options, &error);
     }
     if (result < 0) {
         return gb_say(result == GOBLIN_EOPTION || result == -EINVAL ? GB_EXIT_USAGE : GB_EXIT_FAULT,
@@ -177,6 +186,50 @@ enum gb_exit gb_connect_open(struct goblin_client **out, const char *verb,
     goblin_client_close(*out);
     *out = NULL;
     return code;
+}
+
+/* Whether any member answers at the address that the cluster has recorded for it. */
+static bool reaches_members(const struct goblin_client *client, struct gb_connect_settings settings)
+{
+    char servers[SERVERS_BYTES] = "";
+    size_t len = 0;
+    uint32_t count = 0;
+    for (; count < SERVERS_MAX && len < SERVERS_BYTES; count++) {
+        const struct goblin_client_member *member = goblin_client_member(client, count);
+        if (member == NULL) {
+            break;
+        }
+        if (strcmp(member->address, settings.grpc) == 0) {
+            return true;
+        }
+        len += (size_t)snprintf(servers + len, SERVERS_BYTES - len, "%s%s", count > 0 ? "," : "",
+                                member->address);
+    }
+    const struct goblin_client_options options = {.attempt_ms = PROBE_MS,
+                                                  .timeout_ms = count * PROBE_MS};
+    struct goblin_client *probe = NULL;
+    struct goblin_error error;
+    settings.grpc = servers;
+    settings.balanced = true;
+    bool reached =
+        open_client(&probe, &settings, options, &error) >= 0 && goblin_client_members(probe) >= 0;
+    goblin_client_close(probe);
+    return reached;
+}
+
+enum gb_exit gb_connect_open(struct goblin_client **out, const char *verb,
+                             const struct gb_connect_settings *settings, uint32_t attempt_ms,
+                             int64_t patience_ms)
+{
+    enum gb_exit code = reach(out, verb, settings, attempt_ms, patience_ms);
+    if (code != GB_EXIT_OK || settings->grpc == NULL || settings->balanced ||
+        reaches_members(*out, *settings)) {
+        return code;
+    }
+    struct gb_connect_settings forwarded = *settings;
+    forwarded.balanced = true;
+    goblin_client_close(*out);
+    return reach(out, verb, &forwarded, attempt_ms, patience_ms);
 }
 
 void gb_connect_observe(struct gb_connect_outage *outage, const struct goblin_client_watch *watch,

@@ -12,6 +12,7 @@ enum gb_connect_tls { GB_CONNECT_TLS_AUTO, GB_CONNECT_TLS_YES, GB_CONNECT_TLS_NO
 struct gb_connect_settings {
     struct gb_client_server server; /* first, for GB_CLIENT_OPTIONS */
     const char *grpc;
+    bool balanced;
     int tls; /* enum gb_connect_tls */
     const char *cert_file;
     const char *key_file;
@@ -23,6 +24,8 @@ struct gb_connect_settings {
                   "any node, at HOST:PORT (HTTP), https://HOST:PORT or /SOCKET"),                  \
         GB_OPTION_ROW(NAME, "grpc", gb_connect_settings, grpc, "ADDRESSES",                        \
                       "instead of --server: gRPC ports, as HOST:PORT,HOST:PORT"),                  \
+        GB_OPTION_ROW(FLAG, "balanced", gb_connect_settings, balanced, NULL,                       \
+                      "--grpc is a load balancer or forwarded port; use no other"),                \
         GB_CLIENT_OPTIONS(0),                                                                      \
         GB_OPTION_ROW(CHOICE, "grpc-tls", gb_connect_settings, tls, "auto|yes|no",                 \
                       "TLS for gRPC; auto: with https or a TLS option (default: auto)"),           \

@@ -41,6 +41,7 @@ struct duty {
     int64_t ttl_ms;
     int64_t held_until_ms;
     int64_t kill_at_ms; /* at the latest, however long the lock is held */
+    int64_t ended_ms;   /* when the command did */
     pid_t command;      /* 0: it has ended */
     enum phase phase;
     int code;
@@ -103,6 +104,7 @@ static bool reap(struct duty *duty)
         }
         if (pid == duty->command) {
             duty->command = 0;
+            duty->ended_ms = gb_guard_now_ms();
             duty->code =
                 WIFEXITED(status) ? WEXITSTATUS(status) : EXIT_SIGNALLED + WTERMSIG(status);
         }
@@ -135,14 +137,19 @@ static int supervise(struct duty *duty)
                                {.fd = duty->children_fd, .events = POLLIN}};
         (void)poll(fds, 2, TICK_MS);
     }
-    /* Only now, because a write to standard error can block. */
-    if (duty->phase == PHASE_ABORTING) {
-        return (int)gb_say(GB_EXIT_FAULT, "lock: the command was ended: %s",
-                           duty->orders_fd < 0
-                               ? "goblin lock was killed"
-                               : "the lock could not be renewed, or its key was changed");
+    const struct gb_guard_report report = {
+        .outcome = duty->phase == PHASE_ABORTING ? GB_GUARD_ABORTED : GB_GUARD_ENDED,
+        .ended_ms = duty->ended_ms,
+    };
+    (void)send(duty->orders_fd, &report, sizeof(report), MSG_DONTWAIT | MSG_NOSIGNAL);
+    if (report.outcome == GB_GUARD_ENDED) {
+        return duty->code;
     }
-    return duty->code;
+    /* Only now, because a write to standard error can block. */
+    if (duty->orders_fd < 0) {
+        return (int)gb_say(GB_EXIT_FAULT, "lock: the command was ended: goblin lock was killed");
+    }
+    return GB_EXIT_FAULT; /* `goblin lock` knows why */
 }
 
 static int run(int orders_fd, char *const *command, int64_t ttl_ms)
@@ -199,6 +206,16 @@ int gb_guard_start(struct gb_guard *guard, char *const *command, int64_t ttl_ms)
 void gb_guard_send(const struct gb_guard *guard, const struct gb_guard_order *order)
 {
     (void)send(guard->fd, order, sizeof(*order), MSG_DONTWAIT | MSG_NOSIGNAL);
+}
+
+struct gb_guard_report gb_guard_collect(const struct gb_guard *guard)
+{
+    struct gb_guard_report report = {.outcome = GB_GUARD_NOT_STARTED};
+    /* Orders that the guard has left unread give one ECONNRESET, ahead of the report. */
+    while (recv(guard->fd, &report, sizeof(report), MSG_DONTWAIT) < 0 && errno == ECONNRESET) {
+    }
+    (void)close(guard->fd);
+    return report;
 }
 
 void gb_guard_dismiss(const struct gb_guard *guard)

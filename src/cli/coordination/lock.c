@@ -9,10 +9,12 @@
 #include "cli/access/verbs.h"
 #include "cli/coordination/connect.h"
 #include "cli/coordination/guard.h"
+#include "cli/coordination/process_one.h"
 
 #define TTL_MAX_MS (24 * 3600 * 1000)
 #define FOR_EVER   (-1)
-#define TICK_NS    50000000 /* between two orders to the guard */
+#define TICK_MS    50 /* between two orders to the guard */
+#define NOTICE_MS  50 /* in which a holder that is connected hears that its lock was broken */
 
 struct lock_settings {
     struct gb_connect_settings connect; /* first */
@@ -40,26 +42,28 @@ static void set_defaults(void *arg)
 
 static void on_event(void *arg, const struct goblin_client_event *event)
 {
-    int *status = arg;
-    *status = event->status == GOBLIN_OK ? GOBLIN_EXISTS : event->status;
+    int *state = arg;
+    *state = event->status == GOBLIN_OK ? GOBLIN_EXISTS : event->status;
 }
 
-/* GOBLIN_MISS: the key is absent; GOBLIN_EXISTS: the time is up; or an error. Each wait has a watch
- * of its own: an older one would not report a holder that came and went during a failover. */
-static int await_absence(struct goblin_client *client, struct goblin_slice key, int64_t until_ms)
+/* Waits until the key's state is other than `state`: GOBLIN_EXISTS, GOBLIN_MISS or an error.
+ * Returns `state` when the time is up. Each wait has a watch of its own: an older one would not
+ * report a holder that came and went during a failover. */
+static int await_change(struct goblin_client *client, struct goblin_slice key, int state,
+                        int64_t until_ms)
 {
     struct goblin_client_watch *watch = NULL;
-    int status = GOBLIN_EXISTS;
-    int result = goblin_client_watch(&watch, client, &key, 1, on_event, &status);
+    int latest = state;
+    int result = goblin_client_watch(&watch, client, &key, 1, on_event, &latest);
     int64_t left_ms = until_ms - gb_guard_now_ms();
     struct gb_connect_outage outage = {.since_ms = 0};
-    while (result >= 0 && status == GOBLIN_EXISTS && left_ms > 0) {
+    while (result >= 0 && latest == state && left_ms > 0) {
         gb_connect_observe(&outage, watch, "lock");
         (void)goblin_client_poll(client, (int)gb_min((uint64_t)left_ms, 1000));
         left_ms = until_ms - gb_guard_now_ms();
     }
     goblin_client_unwatch(watch);
-    return result < 0 ? result : status;
+    return result < 0 ? result : latest;
 }
 
 static bool may_pass(int status)
@@ -78,11 +82,10 @@ static enum gb_exit acquire(struct goblin_client_lock **lock, struct goblin_clie
     uint32_t ttl_s = (uint32_t)(settings->ttl_ms / 1000);
     int result = goblin_client_lock(lock, client, key, ttl_s, 0);
     while (may_pass(result) && gb_guard_now_ms() < until_ms) {
-        int state = await_absence(client, key, until_ms);
-        if (state == GOBLIN_MISS) {
-            result = goblin_client_lock(lock, client, key, ttl_s, 0);
-        } else if (state < 0) {
-            result = state;
+        /* After an attempt without an answer, a key that exists may be our own. */
+        int state = await_change(client, key, result, until_ms);
+        if (state != result) {
+            result = state < 0 ? state : goblin_client_lock(lock, client, key, ttl_s, 0);
         }
     }
     if (result == GOBLIN_EXISTS) {
@@ -96,15 +99,18 @@ static enum gb_exit acquire(struct goblin_client_lock **lock, struct goblin_clie
 /* ---- holding ------------------------------------------------------------------------------- */
 
 struct ending {
-    int status;     /* of the guard, as waitpid gives it */
-    int key_signal; /* the last that came from the terminal, or 0 */
+    int status;            /* of the guard, as waitpid gives it */
+    int key_signal;        /* the last that came from the terminal, or 0 */
+    int64_t held_at_ms;    /* when the lock was last seen to be held */
+    int64_t held_until_ms; /* how long it would then have lasted */
+    struct gb_guard_report report;
 };
 
 /* The signal to pass on, or 0. The terminal sends its keys' signals to the command as well. */
 static int await_signal(const sigset_t *signals, struct ending *ending)
 {
     siginfo_t info;
-    int number = sigtimedwait(signals, &info, &(struct timespec){.tv_nsec = TICK_NS});
+    int number = sigtimedwait(signals, &info, &(struct timespec){.tv_nsec = TICK_MS * 1000000L});
     if (number < 0 || number == SIGCHLD) {
         return 0;
     }
@@ -113,6 +119,16 @@ static int await_signal(const sigset_t *signals, struct ending *ending)
         return 0;
     }
     return number;
+}
+
+/* Also reaps the orphans that process 1 inherits. */
+static bool guard_has_exited(const struct gb_guard *guard, int *status)
+{
+    pid_t pid = 0;
+    do {
+        pid = waitpid(-1, status, WNOHANG);
+    } while (pid > 0 && pid != guard->pid);
+    return pid != 0;
 }
 
 static struct ending hold(struct goblin_client_lock *lock, const struct gb_guard *guard)
@@ -127,28 +143,60 @@ static struct ending hold(struct goblin_client_lock *lock, const struct gb_guard
         (void)sigaddset(&signals, awaited[i]);
     }
     (void)pthread_sigmask(SIG_BLOCK, &signals, NULL);
-    while (waitpid(guard->pid, &ending.status, WNOHANG) == 0) {
-        order.held_until_ms = gb_guard_now_ms(); /* first: a pause here must not add time */
-        order.held_until_ms += (int64_t)goblin_client_lock_left_ms(lock);
+    while (!guard_has_exited(guard, &ending.status)) {
+        int64_t now_ms = gb_guard_now_ms(); /* first: a pause here must not add time */
+        order.held_until_ms = now_ms + (int64_t)goblin_client_lock_left_ms(lock);
+        if (order.held_until_ms > now_ms) {
+            ending.held_at_ms = now_ms;
+            ending.held_until_ms = order.held_until_ms;
+        }
         gb_guard_send(guard, &order);
         order.signal = await_signal(&signals, &ending);
     }
-    (void)close(guard->fd);
+    ending.report = gb_guard_collect(guard);
     return ending;
 }
 
-static enum gb_exit release(struct goblin_client_lock *lock, enum gb_exit code)
+/* ---- releasing ----------------------------------------------------------------------------- */
+
+/* For a lock that could not be released. `missing`: its key is known to be gone or another's. */
+static bool ended_under_lock(const struct ending *ending, bool missing)
 {
+    int64_t ended_ms = ending->report.ended_ms;
+    bool broken = missing && gb_guard_now_ms() < ending->held_until_ms; /* too early to expire */
+    return broken ? ended_ms + NOTICE_MS <= ending->held_at_ms : ended_ms < ending->held_until_ms;
+}
+
+static enum gb_exit release(struct goblin_client_lock *lock, const struct ending *ending,
+                            enum gb_exit code)
+{
+    bool missing = goblin_client_lock_status(lock, NULL) == GOBLIN_MISS;
+    bool under_lock = ended_under_lock(ending, missing);
     int result = goblin_client_unlock(lock);
-    if (result == GOBLIN_MISS) {
+    if (result == GOBLIN_OK) {
+        return code;
+    }
+    missing = missing || result == GOBLIN_MISS;
+    if (!under_lock || !ended_under_lock(ending, missing)) {
         return gb_say(code == GB_EXIT_OK ? GB_EXIT_FAULT : code,
                       "lock: the lock was lost before it was released");
     }
-    if (result < 0) {
-        return gb_say(code, "warning: the lock stays until it expires: %s",
-                      goblin_client_strerror(result));
+    if (missing) {
+        return gb_say(code, "warning: the lock was lost after the command had ended");
     }
-    return code;
+    return gb_say(code, "warning: the lock stays until it expires: %s",
+                  goblin_client_strerror(result));
+}
+
+static void say_why_aborted(struct goblin_client_lock *lock)
+{
+    struct goblin_error cause;
+    int status = goblin_client_lock_status(lock, &cause);
+    const char *remedy = status == -EACCES ? "; the token of --token-file is no longer valid" : "";
+    (void)gb_say(GB_EXIT_FAULT, "lock: the command was ended: %s%s%s",
+                 status < 0 ? "the lock could not be renewed: " : "",
+                 status == GOBLIN_OK ? "the lock could not be renewed in time" : cause.text,
+                 remedy);
 }
 
 /* A shell ends its script after Ctrl-C only if the program has died of the signal. */
@@ -171,11 +219,14 @@ static enum gb_exit run_locked(struct goblin_client_lock *lock, const struct gb_
         _exit((int)gb_say(GB_EXIT_FAULT, "lock: the command's guard process was killed"));
     }
     enum gb_exit code = (enum gb_exit)WEXITSTATUS(ending.status);
-    if (code == GB_EXIT_FAULT &&
+    if (ending.report.outcome == GB_GUARD_ABORTED) {
+        say_why_aborted(lock);
+    }
+    if (ending.report.outcome != GB_GUARD_ENDED &&
         (int64_t)goblin_client_lock_left_ms(lock) <= ttl_ms / GB_GUARD_TERM_DIVISOR) {
         _exit((int)code); /* renewals fail, so a release would only wait for its timeout */
     }
-    code = release(lock, code);
+    code = release(lock, &ending, code);
     if (ending.key_signal == SIGINT && (int)code == 128 + SIGINT) {
         die_of_interrupt();
     }
@@ -194,6 +245,7 @@ static enum gb_exit run_lock(const struct gb_verb_call *call)
     if (settings->ttl_ms % 1000 != 0) {
         return gb_say(GB_EXIT_USAGE, "lock: --ttl must be a whole number of seconds");
     }
+    gb_process_one_prepare();
     struct gb_guard guard;
     int result = gb_guard_start(&guard, call->operands + 1, settings->ttl_ms);
     if (result < 0) {
@@ -220,9 +272,9 @@ const struct gb_verb gb_verbs_lock = {
     .operands = "--server ADDRESS NAME -- COMMAND...",
     .summary = "Runs a command while it holds a lock in a cluster",
     .details = "Options go before the --. The command gets GOBLIN_FENCING_TOKEN, which rises from\n"
-               "holder to holder. Signals and the exit code are passed on. If the lock cannot be\n"
-               "renewed, the command and its children are ended before it expires, and the exit\n"
-               "code is 3. It is 1 if --wait runs out.",
+               "holder to holder. Signals and the exit code are passed on. If the lock is broken\n"
+               "or cannot be renewed, the command and its children are ended, and the exit code\n"
+               "is 3. It is 1 if --wait runs out.",
     .options = lock_options,
     .settings_bytes = sizeof(struct lock_settings),
     .set_defaults = set_defaults,

@@ -9,6 +9,7 @@
 #include "base/utf8.h"
 #include "cli/access/verbs.h"
 #include "cli/coordination/connect.h"
+#include "cli/coordination/process_one.h"
 
 #define READER_CHECK_MS 200
 
@@ -194,6 +195,7 @@ static enum gb_exit run_watch(const struct gb_verb_call *call)
         gb_text_parse_key(call->operands[0], false, storage, &watcher.key, &error) < 0) {
         return gb_say(GB_EXIT_USAGE, "watch: %s", error.text);
     }
+    gb_process_one_prepare();
     enum gb_exit code = gb_connect_open(&watcher.client, "watch", &settings->connect, 0, 0);
     code = code == GB_EXIT_OK ? follow(&watcher) : code;
     goblin_client_close(watcher.client);

@@ -1,0 +1,25 @@
+/* Running as process 1 of a container: see process_one.h. */
+#include "cli/coordination/process_one.h"
+
+#include <signal.h>
+#include <stddef.h>
+#include <unistd.h>
+
+static void end_by_signal(int number)
+{
+    _exit(128 + number);
+}
+
+void gb_process_one_prepare(void)
+{
+    static const int fatal[] = {SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM};
+    if (getpid() != 1) {
+        return;
+    }
+    for (size_t i = 0; i < sizeof(fatal) / sizeof(fatal[0]); i++) {
+        if (signal(fatal[i], end_by_signal) == SIG_IGN) {
+            (void)signal(fatal[i], SIG_IGN);
+        }
+    }
+    (void)signal(SIGCHLD, SIG_IGN);
+}

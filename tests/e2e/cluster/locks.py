@@ -1,0 +1,173 @@
+"""goblin lock and goblin watch in adverse conditions: locks.py GOBLIN SCRATCH"""
+import contextlib
+import os
+import signal
+import socket
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+from nodes import PATIENCE_S, Node, Program, expect, free_ports, settle, until
+from setups import TOKENS, lone_node, secure_node
+
+AS_PROCESS_ONE = ('unshare', '-rpf', '--mount-proc', '--kill-child')
+
+
+def start(*words, launcher=()):
+    return subprocess.Popen([*launcher, program.path, *words], stdin=subprocess.PIPE,
+                            stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+
+
+def hold(script, *words, launcher=()):
+    """Returns the holder, and the first line that the script has printed."""
+    holder = start('lock', *words, '--', 'sh', '-c', script, launcher=launcher)
+    line = holder.stdout.readline()
+    assert line, holder.stderr.read()
+    return holder, line.strip()
+
+
+def expect_end(process, code, message=''):
+    got = process.wait(PATIENCE_S)
+    said = process.stderr.read()
+    assert got == code and message in said, (got, said)
+
+
+def child_of(pid):
+    def children():
+        with open(f'/proc/{pid}/task/{pid}/children', encoding='ascii') as file:
+            return file.read().split()
+    return int(until('a child', children)[0])
+
+
+class Relay:
+    """Forwards connections. The first request that holds `trigger` begins an outage."""
+
+    def __init__(self, trigger):
+        self.listener = socket.create_server(('127.0.0.1', 0))
+        self.address = '%s:%d' % self.listener.getsockname()
+        self.trigger, self.is_down = trigger, False
+
+    def carry(self, source, sink):
+        with contextlib.suppress(OSError):
+            while data := source.recv(65536):
+                if self.is_down:
+                    continue
+                if self.trigger is not None and self.trigger in data:
+                    self.trigger, self.is_down = None, True
+                sink.sendall(data)
+
+    def serve(self, port):
+        while True:
+            ends = self.listener.accept()[0], socket.create_connection(('127.0.0.1', port))
+            for pair in (ends, ends[::-1]):
+                threading.Thread(target=self.carry, args=pair, daemon=True).start()
+
+
+def a_lost_answer_is_recognized(relay, node):
+    threading.Thread(target=relay.serve, args=(node.ports['grpc'],), daemon=True).start()
+    waiter = start('lock', '--grpc', relay.address, '--ttl', '1h', '--wait', '1h', 'nightly',
+                   'true')
+    assert 'no leader can be reached' in waiter.stderr.readline()  # the attempt has been given up
+    expect(node.request('GET', '/nightly')[0], 200)
+    relay.is_down = False
+    expect_end(waiter, 0)
+    expect(node.request('GET', '/nightly')[0], 404)
+
+
+def a_port_that_leads_to_a_follower_is_enough():
+    for words in (server, server[:2]):
+        watch = start('watch', *words, '--prefix', 'f')
+        expect(watch.stdout.readline().split()[0], 'synced')
+        program.run('lock', *words, '--wait', '1m', 'f', 'true')
+        expect([watch.stdout.readline().split()[0] for _ in range(2)], ['put', 'delete'])
+        watch.stdout.close()
+        expect_end(watch, 0)
+
+
+def a_broken_lock_ends_the_command():
+    for method, body in (('DELETE', None), ('PUT', b'other'), ('PUT', bytes((4 << 20) + 1))):
+        holder, pid = hold('echo $$; read line', *server, '--ttl', '1h', 'b')
+        until('the break', lambda: follower.request(method, '/b', body)[0] != 503)
+        expect_end(holder, 3, 'deleted or overwritten')
+        expect(os.path.exists(f'/proc/{pid}'), False)
+        until('the delete', lambda: follower.request('DELETE', '/b')[0] == 404)
+
+
+def a_loss_after_the_end_keeps_the_exit_code():
+    holder, _ = hold('echo; read line; exit 0', *server, '--ttl', '8s', 'e')
+    guard = child_of(holder.pid)
+    holder.send_signal(signal.SIGSTOP)
+    holder.stdin.close()
+    until('the expiry', lambda: follower.request('GET', '/e')[0] == 404)
+    os.kill(guard, 0)  # it has not been collected, so the lock was not released
+    holder.send_signal(signal.SIGCONT)
+    expect_end(holder, 0, 'after the command had ended')
+
+
+def process_one_ends_on_signals():
+    holder, _ = hold('echo; read line', *server, '--ttl', '1h', 'p', launcher=AS_PROCESS_ONE)
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        waiter = start('lock', *server, 'p', 'echo', 'ran', launcher=AS_PROCESS_ONE)
+        pid = child_of(waiter.pid)
+        child_of(pid)  # its guard, which starts once signals are handled
+        os.kill(pid, number)
+        expect_end(waiter, 128 + number)
+        expect(waiter.stdout.read(), '')
+        watch = start('watch', *server, 'p', launcher=AS_PROCESS_ONE)
+        expect(watch.stdout.readline().split()[0], 'put')
+        os.kill(child_of(watch.pid), number)
+        expect_end(watch, 128 + number)
+    os.kill(child_of(holder.pid), signal.SIGTERM)
+    expect_end(holder, 128 + signal.SIGTERM)
+    expect(follower.request('GET', '/p')[0], 404)
+
+
+def a_rotated_token_is_named(node):
+    with open(f'{work}/token', 'w', encoding='utf-8') as file:
+        file.write(TOKENS['write'])
+    holder, _ = hold('echo; read line', '--grpc', node.at('grpc'), '--insecure', '--cert-file',
+                     f'{work}/node.pem', '--key-file', f'{work}/node.key', '--token-file',
+                     f'{work}/token', '--ttl', '10s', 't')
+    with open(f'{work}/tokens', 'w', encoding='utf-8') as file:
+        file.write('write rotated-0123456789abcdef\n')
+    node.send(signal.SIGHUP)
+    expect_end(holder, 3, '--token-file')
+
+
+def start_hidden_cluster(stack):
+    """Three nodes whose recorded gRPC addresses refuse connections."""
+    ports = free_ports()
+    nodes = [Node(program, n, f'{work}/{n}').configure(ports, 'grpc') for n in (1, 2, 3)]
+    members = []
+    for node in nodes:
+        closed = stack.enter_context(socket.socket())
+        closed.bind(('127.0.0.1', 0))
+        members.append(f'--member={node.id}={node.at("peer-listen")},'
+                       f'127.0.0.1:{closed.getsockname()[1]}')
+    for node in nodes:
+        node.init(*members, '--size', '128M')
+        node.start()
+        stack.callback(node.end, signal.SIGTERM)
+    leader = settle(nodes)
+    return next(node for node in nodes if node is not leader)
+
+
+program, work = Program(sys.argv[1]), sys.argv[2]
+with contextlib.ExitStack() as cleanup:
+    lossy = Relay(b'nightly')
+    lone = cleanup.enter_context(lone_node(program, work, lossy.address))
+    secure = cleanup.enter_context(secure_node(program, work))
+    follower = start_hidden_cluster(cleanup)
+    server = ('--grpc', follower.at('grpc'), '--balanced')
+    pool = ThreadPoolExecutor()  # these mostly wait for timeouts
+    slow = [pool.submit(a_lost_answer_is_recognized, lossy, lone),
+            pool.submit(a_rotated_token_is_named, secure),
+            pool.submit(a_loss_after_the_end_keeps_the_exit_code)]
+    program.refuses(2, '--balanced needs --grpc', 'watch', '--server', '127.0.0.1:1', '--balanced',
+                    'k')
+    a_port_that_leads_to_a_follower_is_enough()
+    a_broken_lock_ends_the_command()
+    process_one_ends_on_signals()
+    for test in slow:
+        test.result(PATIENCE_S)
