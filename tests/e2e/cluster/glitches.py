@@ -8,24 +8,9 @@ import struct
 import subprocess
 import sys
 
+from http2 import ACK, DATA, GOAWAY, HEADERS, PING, RESET, SETTINGS, frame, frames, header_block
 from nodes import PATIENCE_S, Program, connect, expect
 from setups import lone_node
-
-DATA, HEADERS, RESET, SETTINGS, PING, GOAWAY = 0, 1, 3, 4, 6, 7
-ACK = 1
-
-
-def frame(kind, flags, stream, payload=b''):
-    return struct.pack('>IBBI', len(payload), kind, flags, stream)[1:] + payload
-
-
-def frames(source):
-    """Yields (kind, flags, stream, payload) until the connection ends."""
-    with source.makefile('rb') as file:
-        while len(head := file.read(9)) == 9:
-            size, *rest = struct.unpack('>IBBI', b'\0' + head)
-            yield (*rest, file.read(size))
-
 
 LATE_DATA = frame(DATA, 0, 1, b'x') * 4 * 16384  # four frames of each call that may be refused
 
@@ -33,11 +18,9 @@ LATE_DATA = frame(DATA, 0, 1, b'x') * 4 * 16384  # four frames of each call that
 def the_server_outlives_refused_puts():
     fields = {':method': 'POST', ':scheme': 'http', ':path': '/goblin.proto.KVStore/Put',
               ':authority': 'node', 'content-type': 'application/grpc', 'goblin-slot': 'bad'}
-    block = b''.join(bytes([0, len(name)]) + name.encode() + bytes([len(value)]) + value.encode()
-                     for name, value in fields.items())
     with connect(node.ports['grpc'], PATIENCE_S) as client:
         client.sendall(b'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n' + frame(SETTINGS, 0, 0) +
-                       frame(HEADERS, 4, 1, block))
+                       frame(HEADERS, 4, 1, header_block(fields)))
         kinds = (kind for kind, *_ in frames(client))
         assert RESET in kinds
         client.sendall(LATE_DATA + frame(PING, 0, 0, bytes(8)))

@@ -8,6 +8,7 @@ import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
+from http2 import DATA, HEADERS, SETTINGS, frame, frames, header_block
 from nodes import PATIENCE_S, Node, Program, expect, free_ports, settle, until
 from setups import TOKENS, lone_node, secure_node
 
@@ -83,6 +84,46 @@ def a_port_that_leads_to_a_follower_is_enough():
         expect([watch.stdout.readline().split()[0] for _ in range(2)], ['put', 'delete'])
         watch.stdout.close()
         expect_end(watch, 0)
+
+
+def serve_one_watch(listener, value):
+    """Plays a node that has `value` at version 5, and fails after it has said so."""
+    def field(number, data):
+        return bytes([number << 3 | 2, len(data)]) + data
+
+    route = field(2, field(3, field(3, field(1, b''))))
+    state = field(3, field(1, b'k') + field(2, value) + b'\x18\x05\x20\x01')
+    with listener.accept()[0] as client, contextlib.suppress(OSError):
+        client.recv(24, socket.MSG_WAITALL)
+        client.sendall(frame(SETTINGS, 0, 0))
+        for kind, _, stream, request in frames(client):
+            if kind != DATA:
+                continue
+            is_watch = len(request) > 5
+            message = field(1, b'\x08\xc8\x01') + (state if is_watch else route)
+            client.sendall(frame(HEADERS, 4, stream, header_block({':status': '200'})) +
+                           frame(DATA, 0, stream, len(message).to_bytes(5, 'big') + message))
+            if is_watch:
+                client.shutdown(socket.SHUT_WR)
+            else:
+                client.sendall(frame(HEADERS, 5, stream, header_block({'grpc-status': '0'})))
+
+
+def a_second_value_of_one_version_is_printed():
+    listener = socket.create_server(('127.0.0.1', 0))
+    values = [b'busy']
+
+    def serve():
+        while True:
+            serve_one_watch(listener, values[-1])
+
+    threading.Thread(target=serve, daemon=True).start()
+    watch = start('watch', '--grpc', '%s:%d' % listener.getsockname(), '--balanced', 'k')
+    expect([watch.stdout.readline() for _ in range(2)], ['put\t5\tk\tbusy\n', 'synced\t5\tk\n'])
+    values.append(b'done')
+    expect(watch.stdout.readline(), 'put\t5\tk\tdone\n')
+    watch.stdout.close()
+    expect_end(watch, 0)
 
 
 def a_broken_lock_ends_the_command():
@@ -167,6 +208,7 @@ with contextlib.ExitStack() as cleanup:
     program.refuses(2, '--balanced needs --grpc', 'watch', '--server', '127.0.0.1:1', '--balanced',
                     'k')
     a_port_that_leads_to_a_follower_is_enough()
+    a_second_value_of_one_version_is_printed()
     a_broken_lock_ends_the_command()
     process_one_ends_on_signals()
     for test in slow:
