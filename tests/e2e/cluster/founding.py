@@ -2,6 +2,7 @@
 import os
 import shutil
 import signal
+import subprocess
 import sys
 import time
 
@@ -108,9 +109,20 @@ def a_lost_volume_needs_a_new_id(site):
     site.finish()
 
 
+def use_peer_tls(site):
+    certificate, key = f'{site.work}/node.pem', f'{site.work}/node.key'
+    names = ','.join(f'IP:{host.address}' for host in site.hosts)
+    subprocess.run(['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt',
+                    'ec_paramgen_curve:P-256', '-nodes', '-subj', '/CN=node', '-addext',
+                    f'subjectAltName={names}', '-keyout', key, '-out', certificate],
+                   check=True, capture_output=True)
+    site.options = [f'--peer-cert={certificate}', f'--peer-key={key}', f'--peer-ca={certificate}']
+
+
 def founding_takes_every_host_and_the_same_options():
     site = Site(program, f'{work}/all', SCRIPT)
     first, second, third = site.list_hosts(3)
+    use_peer_tls(site)
     first.start()
     second.start()
     first.says('waiting for node [23]')
@@ -134,6 +146,14 @@ def a_late_founder_joins_under_its_id():
     late.start()
     site.await_health()
     site.check_values(late)
+    for host in early:  # a majority comes back empty, with the cluster's own id
+        host.stop()
+        shutil.rmtree(host.dir)
+    for host in early:
+        host.start(OLD_SCRIPT)
+    for host in early:
+        host.says('this node was created again')
+    stay_unfounded(early)
     site.finish()
 
 

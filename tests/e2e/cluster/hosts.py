@@ -60,7 +60,7 @@ class Host:
         with open(self.dir + '.log', 'wb') as log:
             self.process = subprocess.Popen(
                 ['sh', '-c', script or site.script, 'start', '--threads=1',
-                 f'--election-timeout={ELECTION}'],
+                 f'--election-timeout={ELECTION}', *site.options],
                 env={**os.environ, **environment}, stdout=log, stderr=log)
 
     def stop(self, number=signal.SIGTERM):
@@ -95,7 +95,7 @@ class Site:
     def __init__(self, program, work, script):
         self.program, self.work, self.script = program, work, script
         self.hosts, self.size_mib, self.last_id, self.addresses = [], 128, 0, 0
-        self.values = {}
+        self.values, self.options = {}, []
         os.makedirs(f'{work}/bin')
         os.symlink(os.path.abspath(program.path), f'{work}/bin/goblin')
 
