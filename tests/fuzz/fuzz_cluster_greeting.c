@@ -8,7 +8,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct gb_greeting again;
     struct gb_outbuf out = {.data = NULL};
     if (gb_greeting_decode(&greeting, (struct goblin_slice){data, size})) {
-        GB_ASSERT(greeting.used_count <= GB_GREETING_IDS_MAX);
+        GB_ASSERT(greeting.used_count <= GB_ROSTER_MAX);
         gb_greeting_encode(&out, &greeting);
         GB_ASSERT(out.len <= GB_GREETING_BYTES_MAX);
         GB_ASSERT(gb_greeting_decode(&again, gb_codec_slice(&out)));

@@ -178,7 +178,6 @@ bool gb_contacts_admit(struct gb_node *node, const struct gb_sender *sender)
 
 void gb_node_introduce(const struct gb_node *node, struct gb_greeting *greeting)
 {
-    _Static_assert(GB_ROSTER_MAX <= GB_GREETING_IDS_MAX, "a greeting holds the roster's ids");
     *greeting = (struct gb_greeting){
         .sender = {node->id, node->roster.own, GB_MESSAGE_FORMAT},
         .cluster_id = node->journal.head.cluster_id,

@@ -11,8 +11,6 @@
 
 #include "cluster/store/journal.h"
 
-#define GB_ROSTER_MAX (3 * GB_KV_MEMBERS_MAX)
-
 /* Whether this node may take part in the cluster. */
 enum gb_standing {
     GB_STANDING_GOOD,

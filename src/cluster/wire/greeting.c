@@ -36,7 +36,7 @@ bool gb_greeting_decode(struct gb_greeting *greeting, struct goblin_slice bytes)
         greeting->phase = (enum gb_phase)gb_codec_get_to(&in, 1, GB_PHASE_MEMBER);
         greeting->name_hash = gb_codec_get(&in, 8);
         greeting->proposed_id = gb_codec_get(&in, 8);
-        greeting->used_count = (unsigned)gb_codec_get_to(&in, 1, (uint64_t)GB_GREETING_IDS_MAX);
+        greeting->used_count = (unsigned)gb_codec_get_to(&in, 1, (uint64_t)GB_ROSTER_MAX);
     }
     for (unsigned i = 0; i < greeting->used_count && !in.failed; i++) {
         greeting->used_ids[i] = (uint32_t)gb_codec_get(&in, 4);

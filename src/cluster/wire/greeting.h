@@ -9,7 +9,6 @@
 #include "cluster/wire/message.h"
 
 #define GB_GREETING_BYTES_MAX 256u
-#define GB_GREETING_IDS_MAX   (3 * GB_KV_MEMBERS_MAX)
 
 enum gb_phase {
     GB_PHASE_UNTOLD,   /* the sender's format is below 3 */
@@ -29,7 +28,7 @@ struct gb_greeting {
     uint64_t name_hash;   /* 0: unknown */
     uint64_t proposed_id; /* of the cluster that a blank host would found */
     unsigned used_count;
-    uint32_t used_ids[GB_GREETING_IDS_MAX]; /* of nodes that have run in the cluster */
+    uint32_t used_ids[GB_ROSTER_MAX]; /* of nodes that have run in the cluster */
 };
 
 /* In GB_MESSAGE_FORMAT. */

@@ -113,6 +113,8 @@ void gb_message_encode_header(unsigned char out[GB_MESSAGE_HEADER],
 /* Also checks the body, except a call or its answer. The body points into `bytes`. */
 bool gb_message_decode(struct gb_message *message, struct goblin_slice bytes);
 
+#define GB_ROSTER_MAX (3 * GB_KV_MEMBERS_MAX)
+
 /* What is known of one member. */
 struct gb_roster_entry {
     uint64_t id;
