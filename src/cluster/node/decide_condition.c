@@ -1,7 +1,11 @@
 /* The conditions of a transaction. */
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include <xxhash.h>
+
+#include "base/assert.h"
 #include "base/bits.h"
 #include "cluster/node/decide.h"
 #include "proto/kv/kv_meta.h"
@@ -75,29 +79,83 @@ static int compare_meta(struct gb_decision *decision, const struct gb_kv_conditi
                                                                        : VERDICT_FAILS;
 }
 
-static int judge_meta(struct gb_decision *decision, size_t number)
+/* ---- conditions on metadata, and their puts ------------------------------------------------ */
+
+/* A request's conditions on metadata and its puts, sorted by a hash of the key. Comparing all pairs
+ * would take seconds for the longest request. */
+struct by_key {
+    struct mention {
+        uint64_t hash;
+        size_t number; /* of the condition, or condition_count plus that of the put */
+    } * list;
+    size_t count;
+};
+
+static uint64_t hash_of(const struct gb_decision *decision, struct goblin_slice key)
+{
+    return XXH3_64bits_withSeed(key.data, key.len, decision->node->options.seed);
+}
+
+static int compare_mentions(const void *a, const void *b)
+{
+    const struct mention *x = a;
+    const struct mention *y = b;
+    return x->hash != y->hash ? order_of(x->hash, y->hash) : order_of(x->number, y->number);
+}
+
+static int sort_keys(const struct gb_decision *decision, struct by_key *keys)
+{
+    const struct gb_kv_request *request = decision->request;
+    keys->list = calloc(request->condition_count + request->op_count, sizeof(*keys->list));
+    if (keys->list == NULL) {
+        return -ENOMEM;
+    }
+    for (size_t i = 0; i < request->condition_count; i++) {
+        if (request->conditions[i].kind >= GB_KV_IF_META_NUMBER) {
+            keys->list[keys->count++] =
+                (struct mention){hash_of(decision, request->conditions[i].key), i};
+        }
+    }
+    for (size_t i = 0; i < request->op_count; i++) {
+        if (request->ops[i].kind == GB_KV_PUT) {
+            keys->list[keys->count++] = (struct mention){hash_of(decision, request->ops[i].key),
+                                                         request->condition_count + i};
+        }
+    }
+    qsort(keys->list, keys->count, sizeof(*keys->list), compare_mentions);
+    return GOBLIN_OK;
+}
+
+static int judge_meta(struct gb_decision *decision, const struct by_key *keys, size_t number)
 {
     const struct gb_kv_request *request = decision->request;
     const struct gb_kv_condition *condition = &request->conditions[number];
-    for (size_t i = 0; i < number; i++) {
-        if (request->conditions[i].kind >= GB_KV_IF_META_NUMBER &&
-            gb_codec_equal(request->conditions[i].key, condition->key)) {
+    const struct mention wanted = {hash_of(decision, condition->key), number};
+    const struct mention *own =
+        bsearch(&wanted, keys->list, keys->count, sizeof(wanted), compare_mentions);
+    GB_ASSERT(own != NULL);
+    for (const struct mention *at = own; at > keys->list && at[-1].hash == wanted.hash; at--) {
+        if (gb_codec_equal(request->conditions[at[-1].number].key, condition->key)) {
             return -EINVAL;
         }
     }
     int verdict = compare_meta(decision, condition);
-    for (size_t i = 0; verdict >= 0 && i < request->op_count; i++) {
-        const struct gb_kv_op *op = &request->ops[i];
-        if (op->kind != GB_KV_PUT || !gb_codec_equal(op->key, condition->key)) {
+    for (const struct mention *at = own + 1;
+         verdict >= 0 && at < keys->list + keys->count && at->hash == wanted.hash; at++) {
+        size_t i = at->number - request->condition_count;
+        if (at->number < request->condition_count ||
+            !gb_codec_equal(request->ops[i].key, condition->key)) {
             continue;
         }
-        if (verdict == VERDICT_HOLDS && !gb_codec_equal(op->meta, condition->meta)) {
+        if (verdict == VERDICT_HOLDS && !gb_codec_equal(request->ops[i].meta, condition->meta)) {
             return -EINVAL;
         }
         decision->skips[i / 8] |= (unsigned char)((verdict == VERDICT_FAILS) << i % 8);
     }
     return verdict < 0 ? verdict : GOBLIN_OK;
 }
+
+/* ---- all conditions ------------------------------------------------------------------------ */
 
 static int judge_plain(struct gb_decision *decision, const struct gb_kv_condition *condition)
 {
@@ -112,11 +170,17 @@ static int judge_plain(struct gb_decision *decision, const struct gb_kv_conditio
 
 int gb_decide_conditions(struct gb_decision *decision)
 {
+    struct by_key keys = {.list = NULL};
     int status = GOBLIN_OK;
     for (size_t i = 0; status == GOBLIN_OK && i < decision->request->condition_count; i++) {
         const struct gb_kv_condition *condition = &decision->request->conditions[i];
-        status = condition->kind >= GB_KV_IF_META_NUMBER ? judge_meta(decision, i)
-                                                         : judge_plain(decision, condition);
+        if (condition->kind < GB_KV_IF_META_NUMBER) {
+            status = judge_plain(decision, condition);
+        } else {
+            status = keys.list == NULL ? sort_keys(decision, &keys) : GOBLIN_OK;
+            status = status < 0 ? status : judge_meta(decision, &keys, i);
+        }
     }
+    free(keys.list);
     return status;
 }
