@@ -49,10 +49,15 @@ static void grow(struct gb_key_table *table)
 
 struct gb_key_entry *gb_key_table_find(const struct gb_key_table *table, struct goblin_slice key)
 {
+    return table->count > 0 ? gb_key_table_find_hashed(table, key, hash_of(table, key)) : NULL;
+}
+
+struct gb_key_entry *gb_key_table_find_hashed(const struct gb_key_table *table,
+                                              struct goblin_slice key, uint64_t hash)
+{
     if (table->count == 0) {
         return NULL;
     }
-    uint64_t hash = hash_of(table, key);
     struct gb_key_entry *at = *bucket_of(table, hash);
     while (at != NULL && (at->hash != hash || !gb_codec_equal(at->key, key))) {
         at = at->next;
@@ -62,13 +67,18 @@ struct gb_key_entry *gb_key_table_find(const struct gb_key_table *table, struct 
 
 bool gb_key_table_add(struct gb_key_table *table, struct gb_key_entry *entry)
 {
+    return gb_key_table_add_hashed(table, entry, hash_of(table, entry->key));
+}
+
+bool gb_key_table_add_hashed(struct gb_key_table *table, struct gb_key_entry *entry, uint64_t hash)
+{
     if (table->count >= table->bucket_count) {
         grow(table);
     }
     if (table->bucket_count == 0) {
         return false;
     }
-    entry->hash = hash_of(table, entry->key);
+    entry->hash = hash;
     link_entry(table, entry);
     table->count++;
     return true;

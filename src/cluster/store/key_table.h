@@ -25,6 +25,10 @@ struct gb_key_table {
 struct gb_key_entry *gb_key_table_find(const struct gb_key_table *table, struct goblin_slice key);
 /* The key must be absent. False: out of memory. */
 bool gb_key_table_add(struct gb_key_table *table, struct gb_key_entry *entry);
+/* The same two for a table whose owner hashes the keys. */
+struct gb_key_entry *gb_key_table_find_hashed(const struct gb_key_table *table,
+                                              struct goblin_slice key, uint64_t hash);
+bool gb_key_table_add_hashed(struct gb_key_table *table, struct gb_key_entry *entry, uint64_t hash);
 void gb_key_table_remove(struct gb_key_table *table, struct gb_key_entry *entry);
 
 #endif

@@ -15,20 +15,51 @@ struct gb_prefix_group {
 
 /* ---- groups -------------------------------------------------------------------------------- */
 
-static struct gb_prefix_group *find_group(const struct gb_prefixes *prefixes,
-                                          struct goblin_slice prefix)
+/* A walk along a key. Its hash is extended byte by byte, so all prefixes cost one pass. */
+struct matching {
+    struct goblin_slice key;
+    size_t len;    /* of the next prefix to look up */
+    size_t hashed; /* bytes that `hash` covers */
+    uint64_t hash;
+};
+
+/* As in key_table.c, an address is the seed. */
+static struct matching begin_matching(const struct gb_prefixes *prefixes, struct goblin_slice key)
 {
-    return (struct gb_prefix_group *)(void *)gb_key_table_find(&prefixes->table, prefix);
+    return (struct matching){.key = key, .hash = (uintptr_t)prefixes};
 }
 
-/* The next group that `key` belongs to, or NULL. *len is 0 at first. */
+static uint64_t hash_up_to(struct matching *matching, size_t len)
+{
+    const unsigned char *bytes = matching->key.data;
+    for (; matching->hashed < len; matching->hashed++) {
+        matching->hash = (matching->hash + bytes[matching->hashed]) * UINT64_C(0x9e3779b97f4a7c15);
+        matching->hash ^= matching->hash >> 32;
+    }
+    return matching->hash;
+}
+
+static uint64_t hash_of(const struct gb_prefixes *prefixes, struct goblin_slice prefix)
+{
+    struct matching matching = begin_matching(prefixes, prefix);
+    return hash_up_to(&matching, prefix.len);
+}
+
+static struct gb_prefix_group *find_group(const struct gb_prefixes *prefixes,
+                                          struct goblin_slice prefix, uint64_t hash)
+{
+    return (void *)gb_key_table_find_hashed(&prefixes->table, prefix, hash);
+}
+
+/* The next group that the key belongs to, or NULL. */
 static struct gb_prefix_group *next_match(const struct gb_prefixes *prefixes,
-                                          struct goblin_slice key, size_t *len)
+                                          struct matching *matching)
 {
     struct gb_prefix_group *group = NULL;
-    for (; group == NULL && *len <= key.len; ++*len) {
-        if (prefixes->lengths[*len] > 0) {
-            group = find_group(prefixes, (struct goblin_slice){key.data, *len});
+    for (; group == NULL && matching->len <= matching->key.len; matching->len++) {
+        if (prefixes->lengths[matching->len] > 0) {
+            group = find_group(prefixes, (struct goblin_slice){matching->key.data, matching->len},
+                               hash_up_to(matching, matching->len));
         }
     }
     return group;
@@ -36,8 +67,8 @@ static struct gb_prefix_group *next_match(const struct gb_prefixes *prefixes,
 
 static bool is_watched(void *prefixes, struct goblin_slice key)
 {
-    size_t len = 0;
-    return next_match(prefixes, key, &len) != NULL;
+    struct matching matching = begin_matching(prefixes, key);
+    return next_match(prefixes, &matching) != NULL;
 }
 
 static struct gb_prefix_group *create_group(struct gb_prefixes *prefixes,
@@ -51,7 +82,7 @@ static struct gb_prefix_group *create_group(struct gb_prefixes *prefixes,
         memcpy(group->prefix, prefix.data, prefix.len);
     }
     group->entry.key = (struct goblin_slice){group->prefix, prefix.len};
-    if (!gb_key_table_add(&prefixes->table, &group->entry)) {
+    if (!gb_key_table_add_hashed(&prefixes->table, &group->entry, hash_of(prefixes, prefix))) {
         free(group);
         return NULL;
     }
@@ -108,7 +139,8 @@ int gb_prefixes_add(struct gb_prefixes *prefixes, struct gb_prefix_watch *watch,
                     const struct gb_kv_answer *page, int64_t time_ms)
 {
     if (watch->group == NULL) {
-        struct gb_prefix_group *group = find_group(prefixes, watch->prefix);
+        struct gb_prefix_group *group =
+            find_group(prefixes, watch->prefix, hash_of(prefixes, watch->prefix));
         watch->group = group != NULL ? group : create_group(prefixes, watch->prefix);
         if (watch->group == NULL) {
             return GB_KV_EWATCHES;
@@ -152,10 +184,9 @@ void gb_prefixes_mute(struct gb_prefix_watch *watch)
 
 static void tell_all(struct gb_prefixes *prefixes, const struct gb_effect *effect)
 {
-    size_t len = 0;
+    struct matching matching = begin_matching(prefixes, effect->key);
     prefixes->changes++;
-    for (struct gb_prefix_group *group = NULL;
-         (group = next_match(prefixes, effect->key, &len)) != NULL;) {
+    for (struct gb_prefix_group *group = NULL; (group = next_match(prefixes, &matching)) != NULL;) {
         for (struct gb_prefix_watch *at = LIST_FIRST(&group->watches), *next = NULL; at != NULL;
              at = next) {
             next = LIST_NEXT(at, link);
@@ -169,9 +200,9 @@ static void change(struct gb_prefixes *prefixes, const struct gb_effect *effect)
     bool deletes = effect->kind == GB_EFFECT_DELETE;
     bool expires = !deletes && effect->info.expires_ms != 0 && is_watched(prefixes, effect->key);
     if (expires && !follow(prefixes, effect->key, &effect->info)) {
-        size_t len = 0;
+        struct matching matching = begin_matching(prefixes, effect->key);
         for (struct gb_prefix_group *group = NULL;
-             (group = next_match(prefixes, effect->key, &len)) != NULL;) {
+             (group = next_match(prefixes, &matching)) != NULL;) {
             end_group(prefixes, group);
         }
         return;
