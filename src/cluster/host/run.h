@@ -49,6 +49,12 @@ struct gb_refusals {
     uint64_t unknown;
 };
 
+/* The log entry whose changes are being told. */
+struct gb_watch_entry {
+    struct gb_watcher *told; /* a list of those with a batch; it holds a reference to each */
+    uint64_t events;
+};
+
 struct gb_cluster {
     struct gb_backend backend; /* first */
     struct gb_cluster_options options;
@@ -76,6 +82,7 @@ struct gb_cluster {
     struct gb_watchers watchers;
     struct gb_prefixes prefixes;
     _Atomic unsigned watcher_count;
+    struct gb_watch_entry entry; /* the node's thread's */
 
     struct gb_stall stall;
 
@@ -179,5 +186,7 @@ void gb_watch_start(struct gb_watcher *watcher, struct gb_call *call);
 /* As `changed` and `passed` of gb_node_host. */
 void gb_watch_tell(struct gb_cluster *cluster, const struct gb_effect *effect);
 void gb_watch_pass(struct gb_cluster *cluster, int64_t time_ms);
+/* Posts the changes of an entry that has not passed, as after a failed read. */
+void gb_watch_flush(struct gb_cluster *cluster);
 
 #endif

@@ -1,12 +1,15 @@
 /*
  * Watches of keys and of prefixes. The node's thread finds the watchers of each key that changes
- * and posts the change to their loops. A watcher lives until its loop has destroyed it and has run
- * all of its posts.
+ * and, at the end of the log entry, posts each watcher's changes to its loop in one batch. A watcher
+ * lives until its loop has destroyed it and has run all of its posts.
  */
 #include <stdlib.h>
 #include <string.h>
 
 #include "cluster/host/run.h"
+
+/* Of one entry, whose changes are told without a pause. More would hold up the node's heartbeats. */
+#define ENTRY_EVENTS_MAX 500000u
 
 struct gb_watcher {
     struct gb_post loss; /* first */
@@ -14,8 +17,10 @@ struct gb_watcher {
     struct gb_loop *loop;
     struct gb_watch *watch; /* the loop's; NULL: destroyed */
     _Atomic unsigned references;
-    bool lost;     /* under the watch lock, as the next one */
-    uint64_t told; /* the change that it was last told of: a key may be watched twice */
+    bool lost;           /* under the watch lock, as the next two */
+    uint64_t told;       /* the change that it was last told of: a key may be watched twice */
+    struct batch *batch; /* not posted yet */
+    struct gb_watcher *next_told;  /* in gb_watch_entry */
     struct gb_prefix_watch prefix; /* its owner is NULL in a watch of keys */
     size_t count;
     struct gb_watched keys[]; /* their bytes follow, or those of the prefix */
@@ -29,10 +34,12 @@ struct change {
     unsigned char bytes[];
 };
 
-struct event {
+struct batch {
     struct gb_post post; /* first */
     struct gb_watcher *watcher;
-    struct change *change;
+    size_t count;
+    size_t capacity;
+    struct change *changes[];
 };
 
 static void release_watcher(struct gb_watcher *watcher)
@@ -132,12 +139,13 @@ static void deliver(struct gb_watcher *watcher, const struct gb_watch_event *eve
     if (watcher->watch != NULL) {
         watcher->watch->on_event(watcher->watch, event);
     }
-    release_watcher(watcher);
 }
 
 static void deliver_loss(struct gb_post *post)
 {
-    deliver((struct gb_watcher *)(void *)post, NULL);
+    struct gb_watcher *watcher = (void *)post;
+    deliver(watcher, NULL);
+    release_watcher(watcher);
 }
 
 static void release_change(struct gb_cluster *cluster, struct change *change)
@@ -146,16 +154,6 @@ static void release_change(struct gb_cluster *cluster, struct change *change)
         cluster->call_bytes -= change->size;
         free(change);
     }
-}
-
-static void deliver_event(struct gb_post *post)
-{
-    struct event *event = (void *)post;
-    struct gb_cluster *cluster = event->watcher->cluster;
-    deliver(event->watcher, &event->change->event);
-    release_change(cluster, event->change);
-    cluster->call_bytes -= sizeof(*event);
-    free(event);
 }
 
 /* Events may take as much again as the budget of calls, which writers alone can fill. */
@@ -191,21 +189,76 @@ static struct change *create_change(struct gb_cluster *cluster, const struct gb_
     return change;
 }
 
+static size_t batch_bytes(size_t capacity)
+{
+    return sizeof(struct batch) + capacity * sizeof(struct change *);
+}
+
+static void deliver_batch(struct gb_post *post)
+{
+    struct batch *batch = (void *)post;
+    struct gb_watcher *watcher = batch->watcher;
+    for (size_t i = 0; i < batch->count; i++) {
+        deliver(watcher, &batch->changes[i]->event);
+        release_change(watcher->cluster, batch->changes[i]);
+    }
+    watcher->cluster->call_bytes -= batch_bytes(batch->capacity);
+    free(batch);
+    release_watcher(watcher);
+}
+
+static void post_batch(struct gb_watcher *watcher)
+{
+    if (watcher->batch != NULL) {
+        watcher->references++;
+        gb_loop_post(watcher->loop, &watcher->batch->post);
+        watcher->batch = NULL;
+    }
+}
+
+/* False: memory is short. */
+static bool make_room(struct gb_watcher *watcher)
+{
+    struct gb_cluster *cluster = watcher->cluster;
+    struct batch *batch = watcher->batch;
+    if (batch != NULL && batch->count < batch->capacity) {
+        return true;
+    }
+    size_t capacity = batch != NULL ? 4 * batch->capacity : 2;
+    size_t more = batch_bytes(capacity) - (batch != NULL ? batch_bytes(batch->capacity) : 0);
+    if (!take_bytes(cluster, more)) {
+        return false;
+    }
+    struct batch *grown = realloc(batch, batch_bytes(capacity));
+    if (grown == NULL) {
+        cluster->call_bytes -= more;
+        return false;
+    }
+    if (watcher->batch == NULL) {
+        *grown = (struct batch){.post.run = deliver_batch, .watcher = watcher};
+        watcher->references++;
+        watcher->next_told = cluster->entry.told;
+        cluster->entry.told = watcher;
+    }
+    grown->capacity = capacity;
+    watcher->batch = grown;
+    return true;
+}
+
 /* `change` NULL: it is lost. */
 static void post(struct gb_watcher *watcher, struct change *change)
 {
     if (watcher->lost) {
         return;
     }
-    struct event *event = change != NULL ? malloc(sizeof(*event)) : NULL;
-    watcher->references++;
-    if (event != NULL && take_bytes(watcher->cluster, sizeof(*event))) {
-        *event = (struct event){{.run = deliver_event}, watcher, change};
+    if (change != NULL && watcher->cluster->entry.events++ < ENTRY_EVENTS_MAX &&
+        make_room(watcher)) {
+        watcher->batch->changes[watcher->batch->count++] = change;
         change->references++;
-        gb_loop_post(watcher->loop, &event->post);
         return;
     }
-    free(event);
+    post_batch(watcher);
+    watcher->references++;
     watcher->lost = true;
     watcher->loss.run = deliver_loss;
     gb_loop_post(watcher->loop, &watcher->loss);
@@ -293,4 +346,22 @@ void gb_watch_pass(struct gb_cluster *cluster, int64_t time_ms)
         gb_prefixes_pass(&cluster->prefixes, time_ms);
         end_telling(&telling);
     }
+    gb_watch_flush(cluster);
+}
+
+void gb_watch_flush(struct gb_cluster *cluster)
+{
+    struct gb_watcher *watcher = cluster->entry.told;
+    cluster->entry = (struct gb_watch_entry){.told = NULL};
+    if (watcher == NULL) {
+        return;
+    }
+    (void)pthread_mutex_lock(&cluster->watch_lock);
+    while (watcher != NULL) {
+        struct gb_watcher *next = watcher->next_told;
+        post_batch(watcher);
+        release_watcher(watcher);
+        watcher = next;
+    }
+    (void)pthread_mutex_unlock(&cluster->watch_lock);
 }
