@@ -76,6 +76,7 @@ struct world *world_create(const struct clustersim_options *options,
         .journal_entries = 256,
         .window_bytes = 16384,
         .batch_bytes = 512,
+        .range_expired_max = 1000,
     };
     struct gb_floor *floor = &world->latest;
     *floor = (struct gb_floor){.index = 1, .term = 1, .members_index = 1};

@@ -16,7 +16,8 @@
 #include "cluster/peer/peers.h"
 
 #define BATCH_BYTES (64 * GB_KIB)
-#define EXIT_FAILED 3 /* as for any other error of a store */
+#define EXPIRED_MAX 40000u /* passing them takes about 20 ms */
+#define EXIT_FAILED 3      /* as for any other error of a store */
 
 int64_t gb_run_now_ms(void)
 {
@@ -276,6 +277,7 @@ static void *run(void *arg)
         gb_peers_read(cluster->peers, fds, now_ms);
         hand_over_events(cluster, last);
         more = gb_node_turn(cluster->node);
+        gb_watch_flush(cluster);
         more |= gb_peers_flush(cluster->peers);
         stale = now_ms == published_ms;
         if (!stale) {
@@ -316,6 +318,7 @@ static int create_node(struct gb_cluster *cluster, struct goblin_error *error)
         .journal_entries = plan->journal_entries,
         .window_bytes = plan->window_bytes,
         .batch_bytes = BATCH_BYTES,
+        .range_expired_max = EXPIRED_MAX,
     };
     if (getrandom(&options.seed, sizeof(options.seed), 0) != (ssize_t)sizeof(options.seed)) {
         return -errno;

@@ -74,13 +74,14 @@ struct gb_node_options {
 
     uint32_t election_ms;
     bool lease_reads;
-    struct gb_quota capacity; /* what the data store surely holds */
-    struct gb_quota offered;  /* of that, what the quota may rise to; 0: nothing */
-    uint64_t journal_bytes;   /* that a leader lets the journal take; a follower, half more */
-    uint64_t journal_entries; /* the same */
-    uint64_t window_bytes;    /* decided and not applied; as much of the journal is cached */
-    uint64_t batch_bytes;     /* at which an entry or a message closes */
-    unsigned without_guards;  /* enum gb_node_guard, for the tests that prove them necessary */
+    struct gb_quota capacity;   /* what the data store surely holds */
+    struct gb_quota offered;    /* of that, what the quota may rise to; 0: nothing */
+    uint64_t journal_bytes;     /* that a leader lets the journal take; a follower, half more */
+    uint64_t journal_entries;   /* the same */
+    uint64_t window_bytes;      /* decided and not applied; as much of the journal is cached */
+    uint64_t batch_bytes;       /* at which an entry or a message closes */
+    uint64_t range_expired_max; /* expired keys that a range may pass; else it awaits the sweep */
+    unsigned without_guards;    /* enum gb_node_guard, for the tests that prove them necessary */
 };
 
 struct gb_node;

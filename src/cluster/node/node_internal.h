@@ -198,7 +198,8 @@ uint64_t gb_read_majority(struct gb_node *node, uint64_t own,
 bool gb_read_has_majority(struct gb_node *node, uint64_t without);
 bool gb_read_is_live(const struct gb_node *node, const struct gb_peer *peer);
 
-/* Fills the answer of a GB_CALL_RANGE from the applied state. */
+/* Fills the answer of a GB_CALL_RANGE from the applied state. Its status is -EAGAIN if too many
+ * expired keys are in the way. */
 void gb_range_read(struct gb_node *node, struct gb_call *call);
 
 /* ---- propose.c, parts.c, decide.c, members.c ------------------------------------------------ */

@@ -12,6 +12,7 @@ struct listing {
     struct gb_call *call;
     struct gb_kv_range range;
     size_t count;
+    uint64_t expired; /* keys that it has passed */
     uint64_t bytes;
     size_t last_at; /* where the answer has its last result */
     int error;
@@ -21,7 +22,11 @@ static int add_key(void *arg, struct goblin_slice key, const struct goblin_info 
 {
     struct listing *listing = arg;
     struct gb_node *node = listing->node;
-    if (gb_kv_is_internal(key) || gb_effect_is_expired(info, node->applied.state.time_ms)) {
+    if (gb_effect_is_expired(info, node->applied.state.time_ms)) {
+        listing->error = ++listing->expired > node->options.range_expired_max ? -EAGAIN : 0;
+        return listing->error < 0 ? FULL : 0;
+    }
+    if (gb_kv_is_internal(key)) {
         return 0;
     }
     struct gb_kv_result result = {

@@ -328,7 +328,13 @@ static void serve(struct gb_node *node, struct gb_call *call)
         } else {
             gb_decide_read(node, call);
         }
-        gb_route_end_attempt(node, call);
+        if (gb_call_status(call) == -EAGAIN) {
+            gb_codec_free(&call->answer);
+            call->not_before_ms = node->now_ms + gb_node_heartbeat_ms(node);
+            gb_route_push(&node->reads.unapplied, call);
+        } else {
+            gb_route_end_attempt(node, call);
+        }
     }
 }
 

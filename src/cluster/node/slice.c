@@ -168,6 +168,16 @@ void gb_slice_postpone(struct gb_node *node, struct gb_call *call)
     slices->attempt = GB_ATTEMPT_FIRST;
 }
 
+/* Under lasting overload, each call would begin just before its deadline, and none would finish. */
+static void shed_load(struct gb_node *node)
+{
+    struct gb_calls *calls = &node->slices.long_calls;
+    while (calls->first != calls->last &&
+           calls->first->deadline_ms - node->now_ms < calls->first->timeout_ms / 2) {
+        gb_route_refuse(node, gb_route_pop(calls), -EBUSY);
+    }
+}
+
 void gb_slice_resume(struct gb_node *node, void (*attempt)(struct gb_node *, struct gb_call *))
 {
     struct gb_slices *slices = &node->slices;
@@ -176,5 +186,6 @@ void gb_slice_resume(struct gb_node *node, void (*attempt)(struct gb_node *, str
     if (slices->attempt == GB_ATTEMPT_RESUMED) { /* it was not postponed again */
         slices->attempt = GB_ATTEMPT_FIRST;
         gb_slice_clear_cache(node);
+        shed_load(node);
     }
 }

@@ -130,6 +130,37 @@ static void long_call__ends_at_its_deadline(void **state)
     expect_short_turns(scene->leader);
 }
 
+static void long_calls__give_way_when_half_their_time_is_gone(void **state)
+{
+    struct scene *scene = *state;
+    struct client *ranges[3];
+    for (unsigned i = 0; i < 3; i++) {
+        ranges[i] = begin_range(scene, scene->leader);
+        ranges[i]->call.deadline_ms -= TIMEOUT_MS / 2;
+    }
+    expect_all(scene, ranges[0], OLD);
+    assert_int_equal(await(scene, ranges[1]).status, -EBUSY);
+    expect_all(scene, ranges[2], OLD);
+}
+
+static void range__waits_for_the_sweep_behind_too_many_expired_keys(void **state)
+{
+    struct scene *scene = *state;
+    const struct gb_kv_op put = {.kind = GB_KV_PUT, .options = GB_KV_SET_TTL, .ttl_ms = 50};
+    struct gb_node *leader = scene->leader->node;
+    leader->options.range_expired_max = KEYS - 1;
+    (void)expect_ok(scene, begin_for_all(scene, scene->leader, put));
+    leader->leading.sweep_at_ms = INT64_MAX;
+    pass_time(scene, WORLD_ELECTION_MS);
+    const struct client *range = begin_range(scene, scene->leader);
+    pass_time(scene, WORLD_ELECTION_MS);
+    assert_false(range->answered);
+    leader->leading.sweep_at_ms = 0;
+    const struct gb_kv_answer answer = await(scene, range);
+    assert_int_equal(answer.status, GOBLIN_OK);
+    assert_int_equal(answer.result_count, 0);
+}
+
 static void backup__reads_in_short_pages(void **state)
 {
     struct scene *scene = *state;
@@ -146,6 +177,8 @@ int main(void)
         TEST(transactions__read_in_turns_and_write_once, on_slow_disks),
         TEST(long_write__follows_a_new_leader, on_slow_disks),
         TEST(long_call__ends_at_its_deadline, on_slow_disks),
+        TEST(long_calls__give_way_when_half_their_time_is_gone, on_slow_disks),
+        TEST(range__waits_for_the_sweep_behind_too_many_expired_keys, on_slow_disks),
         TEST(backup__reads_in_short_pages, on_slow_disks),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
