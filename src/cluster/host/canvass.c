@@ -3,6 +3,9 @@
  *
  * The host greets as GB_PHASE_BLANK, which every node refuses after sending its own greeting. So
  * the hosts learn of each other, and no node records anything about this one.
+ *
+ * The list may be older than the cluster. So the host also listens for a while before it founds:
+ * the members of a cluster keep dialling every address that it has recorded.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -15,13 +18,14 @@
 #include "cluster/peer/complaint.h"
 #include "cluster/peer/peers.h"
 
-#define POLL_MS 20
+#define POLL_MS          20
+#define LISTEN_ELECTIONS 3 /* after which a member gives up a silent connection and dials again */
 
 enum host_state { HOST_UNTRIED, HOST_SILENT, HOST_ANSWERED };
 
 /* With the result of the latest attempt to reach it. */
 struct host {
-    const struct gb_kv_member *member;
+    const struct gb_kv_member *member; /* NULL: it is not listed, and has dialled this host */
     enum host_state state;
     struct gb_greeting greeting;
     char why[160]; /* of a silent one */
@@ -29,8 +33,9 @@ struct host {
 
 struct canvass {
     struct gb_greeting own;
+    const struct gb_kv_members *listed;
     unsigned count;
-    struct host hosts[GB_KV_MEMBERS_MAX];
+    struct host hosts[GB_KV_MEMBERS_MAX]; /* the other listed ones, and at most one caller */
 };
 
 enum choice { CHOICE_WAIT, CHOICE_FOUND, CHOICE_JOIN };
@@ -123,6 +128,13 @@ static enum choice choose(const struct canvass *canvass, uint64_t *running,
         return CHOICE_WAIT;
     }
     for (const struct host *host = canvass->hosts; *running == 0 && host < end; host++) {
+        if (host->member == NULL) {
+            gb_explain_set(why,
+                           "waiting: node %" PRIu64 " of an older release counts this host as a "
+                           "member of its cluster; upgrade it first",
+                           host->greeting.sender.id);
+            return CHOICE_WAIT;
+        }
         const char *obstacle = find_obstacle(canvass, host);
         if (obstacle != NULL) {
             gb_explain_set(why, "waiting for node %" PRIu64 " at %.200s: %s", host->member->id,
@@ -144,13 +156,27 @@ static void attempted(void *arg, uint64_t id, const struct gb_greeting *greeting
 {
     struct canvass *canvass = arg;
     for (struct host *host = canvass->hosts; host < canvass->hosts + canvass->count; host++) {
-        if (host->member->id == id && greeting != NULL) {
+        bool dialled = host->member != NULL && host->member->id == id;
+        if (dialled && greeting != NULL) {
             host->state = HOST_ANSWERED;
             host->greeting = *greeting;
-        } else if (host->member->id == id) {
+        } else if (dialled) {
             host->state = HOST_SILENT;
             (void)snprintf(host->why, sizeof(host->why), "%s", why);
         }
+    }
+}
+
+/* A caller is remembered when it falls silent. Listed hosts are asked instead. */
+static void turned_away(void *arg, const struct gb_greeting *greeting)
+{
+    struct canvass *canvass = arg;
+    unsigned slot = canvass->listed->count - 1;
+    if ((greeting->phase == GB_PHASE_MEMBER || greeting->phase == GB_PHASE_UNTOLD) &&
+        gb_greeting_may_be_named(greeting, canvass->own.name_hash) &&
+        gb_effect_find_member(canvass->listed, greeting->sender.id) == NULL) {
+        canvass->hosts[slot] = (struct host){.state = HOST_ANSWERED, .greeting = *greeting};
+        canvass->count = slot + 1;
     }
 }
 
@@ -162,10 +188,11 @@ static void ignore_line(void *arg, enum goblin_log_level level, const char *text
     (void)text;
 }
 
-static int ask(struct canvass *canvass, struct gb_peers *peers,
+static int ask(struct canvass *canvass, struct gb_peers *peers, int64_t listen_ms,
                struct gb_cluster_init_options *options, void (*say)(const char *text))
 {
     struct gb_complaint complaint = {.state = GB_COMPLAINT_NONE};
+    int64_t found_at_ms = gb_clock_read_ms(CLOCK_BOOTTIME) + listen_ms;
     while (options->interrupted == NULL || *options->interrupted == 0) {
         struct pollfd fds[GB_PEERS_FDS];
         struct goblin_error why = {{0}};
@@ -177,7 +204,7 @@ static int ask(struct canvass *canvass, struct gb_peers *peers,
         gb_peers_deliver(peers);
         (void)gb_peers_flush(peers);
         enum choice choice = choose(canvass, &running, &why);
-        if (choice != CHOICE_WAIT) {
+        if (choice == CHOICE_JOIN || (choice == CHOICE_FOUND && now_ms >= found_at_ms)) {
             options->join = running;
             options->await_all = choice == CHOICE_FOUND;
             return GOBLIN_OK;
@@ -193,7 +220,7 @@ int gb_cluster_canvass(struct gb_cluster_init_options *options,
                        const struct gb_cluster_options *node, void (*say)(const char *text),
                        struct goblin_error *error)
 {
-    struct canvass canvass = {.count = 0};
+    struct canvass canvass = {.listed = &options->members};
     struct gb_cluster_options settings = *node;
     int rc = gb_directory_check_vacant(options->dir, error);
     if (rc == -EEXIST) {
@@ -208,6 +235,7 @@ int gb_cluster_canvass(struct gb_cluster_init_options *options,
                                          .arg = &canvass,
                                          .introduce = introduce,
                                          .attempted = attempted,
+                                         .turned_away = turned_away,
                                          .log = ignore_line};
     struct gb_peers *peers = NULL;
     rc = rc < 0 ? rc : gb_peers_create(&peers, &how, error);
@@ -220,7 +248,7 @@ int gb_cluster_canvass(struct gb_cluster_init_options *options,
         }
     }
     gb_peers_set_members(peers, &options->members);
-    rc = ask(&canvass, peers, options, say);
+    rc = ask(&canvass, peers, LISTEN_ELECTIONS * (int64_t)settings.election_ms, options, say);
     gb_peers_destroy(peers);
     return rc < 0 ? gb_explain_fail(error, rc, "interrupted") : GOBLIN_OK;
 }

@@ -343,6 +343,9 @@ static const char *take_greeting(struct gb_peers *peers, struct connection *conn
     connection->greeting = greeting;
     const char *why = check_greeting(peers, connection);
     if (why != NULL) {
+        if (connection->origin == ORIGIN_ACCEPTED && peers->options.turned_away != NULL) {
+            peers->options.turned_away(peers->options.arg, &greeting);
+        }
         return why;
     }
     uint64_t id = greeting.sender.id;

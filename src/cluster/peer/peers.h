@@ -30,6 +30,8 @@ struct gb_peers_options {
     void (*introduce)(void *arg, struct gb_greeting *greeting);
     /* The result of dialling a member. `greeting` NULL: none came. `why` NULL: it was accepted. */
     void (*attempted)(void *arg, uint64_t id, const struct gb_greeting *greeting, const char *why);
+    /* A node that dialled this one was refused after its greeting. May be NULL. */
+    void (*turned_away)(void *arg, const struct gb_greeting *greeting);
     /* False: another incarnation is known under this id, whose connections are preferred. */
     bool (*greeted)(void *arg, const struct gb_sender *from);
     /* More bytes of a message have arrived, but not all. */

@@ -89,6 +89,19 @@ def more_hosts_join_the_cluster():
     return site
 
 
+def an_old_list_founds_nothing(site):
+    first = site.hosts[0]
+    first.stop()
+    os.rename(first.dir, first.dir + '.real')
+    first.start(listed=[first], options=['--election-timeout=60s'])
+    first.says('node 1 has run before')
+    first.stop()
+    os.rename(first.dir + '.real', first.dir)
+    first.start()
+    site.await_health()
+    return site
+
+
 def a_lost_volume_needs_a_new_id(site):
     first, lost, _ = site.hosts
     lost.stop()
@@ -173,7 +186,7 @@ def mistakes_create_nothing():
 
 
 the_old_script_does_not_fork_a_grown_cluster()
-a_lost_volume_needs_a_new_id(more_hosts_join_the_cluster())
+a_lost_volume_needs_a_new_id(an_old_list_founds_nothing(more_hosts_join_the_cluster()))
 founding_takes_every_host_and_the_same_options()
 a_late_founder_joins_under_its_id()
 mistakes_create_nothing()

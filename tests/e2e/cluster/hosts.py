@@ -49,18 +49,18 @@ class Host:
     def member(self):
         return f'{self.id}={self.address}:5254,{self.address}:50055'
 
-    def start(self, script=None):
+    def start(self, script=None, listed=None, options=()):
         site = self.site
         environment = {
             'PATH': f'{site.work}/bin:{os.environ["PATH"]}', 'HOSTNAME': f'goblin-{self.position}',
-            'HOSTS': ' '.join(host.entry() for host in site.hosts), 'DIR': self.dir,
+            'HOSTS': ' '.join(host.entry() for host in listed or site.hosts), 'DIR': self.dir,
             'NAME': 'orders', 'SIZE': f'{site.size_mib}M', 'MEMORY': '64M', 'TLS': ''}
         if os.path.exists(self.dir + '.log'):
             os.rename(self.dir + '.log', f'{self.dir}-{os.urandom(4).hex()}.log')
         with open(self.dir + '.log', 'wb') as log:
             self.process = subprocess.Popen(
                 ['sh', '-c', script or site.script, 'start', '--threads=1',
-                 f'--election-timeout={ELECTION}', *site.options],
+                 f'--election-timeout={ELECTION}', *site.options, *options],
                 env={**os.environ, **environment}, stdout=log, stderr=log)
 
     def stop(self, number=signal.SIGTERM):
