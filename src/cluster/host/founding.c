@@ -39,8 +39,10 @@ void gb_founding_init(struct gb_founding *founding, const char *dir, const struc
                       const struct gb_kv_members *members)
 {
     char path[PATH_MAX];
-    *founding = (struct gb_founding){
-        .dir = dir, .cluster_id = own->cluster_id, .name_hash = own->name_hash};
+    *founding = (struct gb_founding){.dir = dir,
+                                     .id = own->sender.id,
+                                     .cluster_id = own->cluster_id,
+                                     .name_hash = own->name_hash};
     if (own->phase != GB_PHASE_FOUNDING) {
         return;
     }
@@ -93,6 +95,13 @@ static bool is_rival(const struct gb_founding *founding, const struct gb_greetin
            gb_greeting_may_be_named(greeting, founding->name_hash);
 }
 
+static int await_all(struct gb_founding *founding)
+{
+    bool recorded = founding->rule == GB_FOUNDING_AWAIT_ALL;
+    founding->rule = GB_FOUNDING_AWAIT_ALL;
+    return recorded ? 0 : gb_founding_require_all(founding->dir);
+}
+
 /* A rival that stops answering stays a rival. */
 int gb_founding_note_attempt(struct gb_founding *founding, uint64_t id,
                              const struct gb_greeting *greeting, bool accepted)
@@ -102,13 +111,12 @@ int gb_founding_note_attempt(struct gb_founding *founding, uint64_t id,
         return 0;
     }
     if (is_rival(founding, greeting)) {
-        bool recorded = founding->rule == GB_FOUNDING_AWAIT_ALL;
         peer->reply = GB_FOUNDING_RIVAL;
         peer->rival_id = greeting->cluster_id;
-        founding->rule = GB_FOUNDING_AWAIT_ALL;
-        return recorded ? 0 : gb_founding_require_all(founding->dir);
+        return await_all(founding);
     }
-    if (peer->reply == GB_FOUNDING_OURS || (peer->reply == GB_FOUNDING_RIVAL && greeting == NULL)) {
+    if (peer->reply == GB_FOUNDING_OURS || peer->reply == GB_FOUNDING_REMOVED ||
+        (peer->reply == GB_FOUNDING_RIVAL && greeting == NULL)) {
         return 0;
     }
     if (accepted && greeting != NULL) { /* format 1 has no roster to wait for */
@@ -119,18 +127,36 @@ int gb_founding_note_attempt(struct gb_founding *founding, uint64_t id,
     return 0;
 }
 
-bool gb_founding_admit(struct gb_founding *founding, const struct gb_sender *from,
-                       struct goblin_slice bytes)
+/* A roster has a hint if the receiver is no member, and an entry if it once was removed. */
+static bool tells_of_removal(const struct gb_message *roster, uint64_t id)
+{
+    bool removed = roster->hint != 0;
+    struct gb_inbuf in = gb_codec_reader(roster->body);
+    struct gb_roster_entry entry;
+    while (gb_roster_next_entry(&in, &entry)) {
+        removed |= entry.id == id && entry.since > 0;
+    }
+    return removed;
+}
+
+int gb_founding_note_message(struct gb_founding *founding, const struct gb_sender *from,
+                             struct goblin_slice bytes)
+{
+    struct gb_founding_peer *peer = find_peer(founding, from->id);
+    struct gb_message message;
+    if (peer == NULL || !gb_message_decode(&message, bytes) || message.type != GB_MESSAGE_ROSTER) {
+        return 0;
+    }
+    bool removed = tells_of_removal(&message, founding->id);
+    peer->reply = removed ? GB_FOUNDING_REMOVED : GB_FOUNDING_OURS;
+    return removed ? await_all(founding) : 0;
+}
+
+bool gb_founding_admits(const struct gb_founding *founding, struct goblin_slice bytes)
 {
     struct gb_message message;
-    if (founding->rule == GB_FOUNDING_OVER || !gb_message_decode(&message, bytes)) {
-        return true;
-    }
-    if (message.type == GB_MESSAGE_ROSTER) {
-        struct gb_founding_peer *peer = find_peer(founding, from->id);
-        if (peer != NULL) {
-            peer->reply = GB_FOUNDING_OURS;
-        }
+    if (founding->rule == GB_FOUNDING_OVER || !gb_message_decode(&message, bytes) ||
+        message.type == GB_MESSAGE_ROSTER) {
         return true;
     }
     if (find_reply(founding, GB_FOUNDING_RIVAL) != NULL) {
@@ -140,6 +166,7 @@ bool gb_founding_admit(struct gb_founding *founding, const struct gb_sender *fro
     bool founds =
         message.type == GB_MESSAGE_VOTED || (message.type == GB_MESSAGE_VOTE && message.index <= 1);
     return !founds || (find_reply(founding, GB_FOUNDING_PENDING) == NULL &&
+                       find_reply(founding, GB_FOUNDING_REMOVED) == NULL &&
                        gb_founding_wait(founding).cause == GB_KV_WAIT_NONE);
 }
 
@@ -161,6 +188,7 @@ bool gb_founding_explain(struct gb_founding *founding, int64_t now_ms, char *tex
 {
     const struct gb_kv_wait wait = gb_founding_wait(founding);
     const struct gb_founding_peer *rival = find_reply(founding, GB_FOUNDING_RIVAL);
+    bool removed = find_reply(founding, GB_FOUNDING_REMOVED) != NULL;
     if (rival != NULL) {
         (void)snprintf(text, size,
                        "not founding a cluster: node %" PRIu64 " belongs to another cluster of "
@@ -168,9 +196,15 @@ bool gb_founding_explain(struct gb_founding *founding, int64_t now_ms, char *tex
                        "--join and an unused id, and add it. If both are new, create them with "
                        "the same members and sizes",
                        rival->id, rival->rival_id);
+    } else if (removed) {
+        (void)snprintf(text, size,
+                       "not founding a cluster: it exists already, and has removed node %" PRIu64
+                       ". Create this node again with --join and an unused id, and add it",
+                       founding->id);
     } else if (wait.cause == GB_KV_WAIT_ANSWER) {
         (void)snprintf(text, size, "not founding a cluster before node %" PRIu64 " has answered",
                        wait.id);
     }
-    return wait.cause != GB_KV_WAIT_NONE && gb_complaint_raise(&founding->complaint, text, now_ms);
+    return (removed || wait.cause != GB_KV_WAIT_NONE) &&
+           gb_complaint_raise(&founding->complaint, text, now_ms);
 }

@@ -4,7 +4,8 @@
  * Until it has followed a leader, such a node hears no votes before it has tried to reach every
  * other member, and none while one of them belongs to another cluster of the same name. Once it has
  * met such a cluster, or if `cluster start` created it, every member must have answered as its own.
- * A file in its directory keeps that rule across restarts.
+ * A file in its directory keeps that rule across restarts. The same holds when a member of its own
+ * cluster says that this node's id was removed.
  *
  * Threads: the node's.
  */
@@ -25,11 +26,13 @@ enum gb_founding_reply {
     GB_FOUNDING_SILENT, /* it was not reached, or is no node of a cluster of this name */
     GB_FOUNDING_OURS,   /* and it has told whether it knows an earlier node with this node's id */
     GB_FOUNDING_RIVAL,
+    GB_FOUNDING_REMOVED, /* it knows that the cluster exists, and has removed this node's id */
 };
 
 struct gb_founding {
     enum gb_founding_rule rule;
     const char *dir; /* borrowed */
+    uint64_t id;
     uint64_t cluster_id;
     uint64_t name_hash;
     unsigned count;
@@ -52,9 +55,11 @@ void gb_founding_end(struct gb_founding *founding);
 /* As `attempted` of gb_peers_options. 0, or the errno of a failure to record a rival. */
 int gb_founding_note_attempt(struct gb_founding *founding, uint64_t id,
                              const struct gb_greeting *greeting, bool accepted);
+/* Learns from a message. 0, or the errno of a failure to record a removal. */
+int gb_founding_note_message(struct gb_founding *founding, const struct gb_sender *from,
+                             struct goblin_slice bytes);
 /* Whether the node may be given this message. */
-bool gb_founding_admit(struct gb_founding *founding, const struct gb_sender *from,
-                       struct goblin_slice bytes);
+bool gb_founding_admits(const struct gb_founding *founding, struct goblin_slice bytes);
 
 /* What the node is known to wait for. */
 struct gb_kv_wait gb_founding_wait(const struct gb_founding *founding);

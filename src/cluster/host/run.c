@@ -187,7 +187,11 @@ static void expect(void *arg, const struct gb_sender *from)
 static bool receive(void *arg, const struct gb_sender *from, struct goblin_slice message)
 {
     struct gb_cluster *cluster = arg;
-    return !gb_founding_admit(&cluster->founding, from, message) ||
+    if (gb_founding_note_message(&cluster->founding, from, message) < 0) {
+        gb_run_log(cluster, GOBLIN_LOG_ERROR,
+                   "cannot record in the node's directory that its cluster exists already");
+    }
+    return !gb_founding_admits(&cluster->founding, message) ||
            gb_node_receive(cluster->node, from, message);
 }
 

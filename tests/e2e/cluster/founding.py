@@ -55,6 +55,22 @@ def the_old_script_does_not_fork_a_grown_cluster():
         host.start(SCRIPT)
     site.await_health()
     site.check_values(others[0])
+    return site
+
+
+def removed_founders_do_not_found_again(site):
+    survivor, *others = site.hosts
+    for host in others:
+        site.administer(survivor, 'remove', host.id)
+        host.stop()
+        shutil.rmtree(host.dir)
+    site.size_mib = 128  # the first size gives the cluster's own id
+    for host in others:
+        host.start(OLD_SCRIPT)
+    for host in others:
+        host.says(f'not founding a cluster: it exists already, and has removed node {host.id}')
+    stay_unfounded(others)
+    site.check_values(survivor)
     site.finish()
 
 
@@ -185,7 +201,7 @@ def mistakes_create_nothing():
     assert not os.path.exists(f'{work}/none')
 
 
-the_old_script_does_not_fork_a_grown_cluster()
+removed_founders_do_not_found_again(the_old_script_does_not_fork_a_grown_cluster())
 a_lost_volume_needs_a_new_id(an_old_list_founds_nothing(more_hosts_join_the_cluster()))
 founding_takes_every_host_and_the_same_options()
 a_late_founder_joins_under_its_id()
