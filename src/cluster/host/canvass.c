@@ -69,7 +69,10 @@ static const char *find_obstacle(const struct canvass *canvass, const struct hos
     }
     uint64_t id = greeting->phase == GB_PHASE_BLANK ? greeting->proposed_id : greeting->cluster_id;
     if (id != canvass->own.proposed_id) {
-        return "it was given other hosts, ports or sizes";
+        return greeting->phase == GB_PHASE_BLANK
+                   ? "it was given other hosts, ports or sizes"
+                   : "its node was created with other hosts, ports or sizes; give this host the "
+                     "same, or, if no host was ever ready, empty that node's directory";
     }
     return greeting->sender.id != host->member->id ? "it has another id than expected" : NULL;
 }

@@ -35,10 +35,15 @@ int gb_founding_require_all(const char *dir)
     return rc;
 }
 
+bool gb_founding_requires_all(const char *dir)
+{
+    char path[PATH_MAX];
+    return access(path_of(path, dir), F_OK) == 0 || errno != ENOENT;
+}
+
 void gb_founding_init(struct gb_founding *founding, const char *dir, const struct gb_greeting *own,
                       const struct gb_kv_members *members)
 {
-    char path[PATH_MAX];
     *founding = (struct gb_founding){.dir = dir,
                                      .id = own->sender.id,
                                      .cluster_id = own->cluster_id,
@@ -46,8 +51,7 @@ void gb_founding_init(struct gb_founding *founding, const char *dir, const struc
     if (own->phase != GB_PHASE_FOUNDING) {
         return;
     }
-    bool absent = access(path_of(path, dir), F_OK) != 0 && errno == ENOENT;
-    founding->rule = absent ? GB_FOUNDING_TRY_ALL : GB_FOUNDING_AWAIT_ALL;
+    founding->rule = gb_founding_requires_all(dir) ? GB_FOUNDING_AWAIT_ALL : GB_FOUNDING_TRY_ALL;
     for (unsigned i = 0; i < members->count; i++) {
         if (members->list[i].id != own->sender.id) {
             founding->peers[founding->count++].id = members->list[i].id;

@@ -46,6 +46,8 @@ struct gb_founding {
 
 /* Makes the node in `dir` wait for every member. Durable. 0 or an errno. */
 int gb_founding_require_all(const char *dir);
+/* Whether it still does. Such a node has never seen its cluster commit anything. */
+bool gb_founding_requires_all(const char *dir);
 
 void gb_founding_init(struct gb_founding *founding, const char *dir, const struct gb_greeting *own,
                       const struct gb_kv_members *members);

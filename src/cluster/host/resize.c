@@ -17,6 +17,7 @@
 #include "base/explain.h"
 #include "base/units.h"
 #include "cluster/host/directory.h"
+#include "cluster/host/founding.h"
 #include "cluster/host/space.h"
 #include "cluster/host/survey.h"
 
@@ -57,6 +58,15 @@ static int check_quota(const struct change *change, struct goblin_error *error)
                                  change->quota.keys, capacity->keys);
     }
     return GOBLIN_OK;
+}
+
+static int suggest_founding_anew(int fault, struct goblin_error *error)
+{
+    const struct goblin_error cause = *error;
+    return gb_explain_fail(error, fault,
+                           "%.300s. This node still waits for its cluster to be founded: if no "
+                           "host was ever ready, empty their directories to found a smaller one",
+                           cause.text);
 }
 
 /* At whatever size an earlier attempt has left it. */
@@ -139,9 +149,12 @@ static int plan(struct change *change, const struct gb_cluster_resizing *resizin
                         error);
     change->to.record = record;
     rc = rc < 0 ? rc : read_quota(change, error);
-    rc = rc < 0 ? rc : check_quota(change, error);
     if (rc < 0) {
         return rc;
+    }
+    rc = check_quota(change, error);
+    if (rc < 0) {
+        return gb_founding_requires_all(resizing->dir) ? suggest_founding_anew(rc, error) : rc;
     }
     /* The index must fit, also where the node's memory is unknown. */
     struct gb_layout_plan *to = &change->to;

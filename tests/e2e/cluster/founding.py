@@ -186,6 +186,22 @@ def a_late_founder_joins_under_its_id():
     site.finish()
 
 
+def an_unfinished_founding_says_how_to_start_over():
+    site = Site(program, f'{work}/over', SCRIPT)
+    first, second = site.list_hosts(2)
+    site.size_mib += 32
+    second.start(options=['--election-timeout=60s'])  # it answers, but creates nothing yet
+    first.start()
+    first.says('not founding a cluster before node 2 has answered')
+    second.stop()
+    site.size_mib -= 32
+    second.start()
+    second.says("waiting for node 1 .*empty that node's directory")
+    first.stop()
+    program.refuses(USAGE, 'empty their directories', 'cluster', 'resize', first.dir, '--size=128M')
+    site.finish()
+
+
 def mistakes_create_nothing():
     words = 'cluster', 'start', f'{work}/none', '--size=128M', '--memory=64M', '--id=1'
     for message, *options in (('are required',),
@@ -205,4 +221,5 @@ removed_founders_do_not_found_again(the_old_script_does_not_fork_a_grown_cluster
 a_lost_volume_needs_a_new_id(an_old_list_founds_nothing(more_hosts_join_the_cluster()))
 founding_takes_every_host_and_the_same_options()
 a_late_founder_joins_under_its_id()
+an_unfinished_founding_says_how_to_start_over()
 mistakes_create_nothing()
