@@ -114,7 +114,7 @@ static const struct gb_lookup_result *resolve(const struct gb_cluster *cluster,
     }
     const struct gb_lookup_result *result =
         check->lookup != NULL ? gb_lookup_poll(check->lookup) : NULL;
-    if (result != NULL && result->error != 0 && check->result == GB_PLACEMENT_RIGHT) {
+    if (result != NULL && result->error != 0 && check->result >= GB_PLACEMENT_LOOPBACK) {
         end_lookup(check);
         return NULL;
     }
@@ -132,6 +132,20 @@ static void complain(const struct gb_cluster *cluster, struct gb_placement_check
     }
 }
 
+static enum gb_placement_result match_grpc(const struct gb_placement *placement,
+                                           const struct addrinfo *addresses)
+{
+    enum gb_placement_result result = GB_PLACEMENT_WRONG;
+    for (unsigned i = 0; i < placement->grpc_count && result != GB_PLACEMENT_RIGHT; i++) {
+        const struct sockaddr_storage *listener = &placement->grpc_listeners[i];
+        if (accepts(listener, addresses)) {
+            result = gb_lookup_is_loopback((const void *)listener) ? GB_PLACEMENT_LOOPBACK
+                                                                   : GB_PLACEMENT_RIGHT;
+        }
+    }
+    return result;
+}
+
 static bool serves_grpc(struct gb_cluster *cluster, const char *address)
 {
     struct gb_placement *placement = &cluster->placement;
@@ -145,12 +159,9 @@ static bool serves_grpc(struct gb_cluster *cluster, const char *address)
     }
     const struct gb_lookup_result *lookup = resolve(cluster, check, address);
     if (lookup != NULL) {
-        bool right = false;
-        for (unsigned i = 0; lookup->error == 0 && i < placement->grpc_count; i++) {
-            right |= accepts(&placement->grpc_listeners[i], lookup->found);
-        }
-        check->result = right ? GB_PLACEMENT_RIGHT : GB_PLACEMENT_WRONG;
-        if (!right) {
+        check->result =
+            lookup->error == 0 ? match_grpc(placement, lookup->found) : GB_PLACEMENT_WRONG;
+        if (check->result == GB_PLACEMENT_WRONG) {
             complain(cluster, check, "serve gRPC",
                      lookup->error != 0 ? gai_strerror(lookup->error)
                                         : "change --grpc or --grpc-tls, readdress the member, or "
@@ -158,7 +169,13 @@ static bool serves_grpc(struct gb_cluster *cluster, const char *address)
         }
         end_lookup(check);
     }
-    return check->result == GB_PLACEMENT_RIGHT;
+    if (check->result == GB_PLACEMENT_LOOPBACK && gb_peers_span_hosts(cluster->peers)) {
+        complain(cluster, check, "serve gRPC",
+                 "it listens only on loopback, but other members are on other hosts; correct "
+                 "/etc/hosts, or give --grpc or --grpc-tls an address that they reach");
+        return false;
+    }
+    return check->result >= GB_PLACEMENT_LOOPBACK;
 }
 
 /* Returns whether the node listens there afterwards. */

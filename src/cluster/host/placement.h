@@ -18,7 +18,12 @@
 struct gb_cluster;
 struct gb_server;
 
-enum gb_placement_result { GB_PLACEMENT_UNCHECKED, GB_PLACEMENT_RIGHT, GB_PLACEMENT_WRONG };
+enum gb_placement_result {
+    GB_PLACEMENT_UNCHECKED,
+    GB_PLACEMENT_WRONG,
+    GB_PLACEMENT_LOOPBACK, /* right only for clients on this host */
+    GB_PLACEMENT_RIGHT,
+};
 
 /* Of one recorded address. */
 struct gb_placement_check {

@@ -30,4 +30,6 @@ const struct gb_lookup_result *gb_lookup_poll(const struct gb_lookup *lookup);
 /* Does not wait. NULL is fine. */
 void gb_lookup_destroy(struct gb_lookup *lookup);
 
+bool gb_lookup_is_loopback(const struct sockaddr *address);
+
 #endif

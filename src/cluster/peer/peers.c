@@ -50,6 +50,7 @@ struct target {
     unsigned attempts;
     struct gb_lookup *lookup;        /* NULL: none is under way */
     char resolved[INET6_ADDRSTRLEN]; /* what its name led to; empty if it has none */
+    enum { SITE_UNKNOWN, SITE_THIS_HOST, SITE_OTHER_HOST } site; /* where it last answered */
     struct gb_complaint complaint;
 };
 
@@ -107,7 +108,7 @@ static void report_unreachable(struct gb_peers *peers, struct target *target, co
 static void report_reached(struct gb_peers *peers, struct target *target)
 {
     char text[LINE_BYTES];
-    if (target != NULL && gb_complaint_withdraw(&target->complaint)) {
+    if (gb_complaint_withdraw(&target->complaint)) {
         (void)snprintf(text, sizeof(text), "node %llu at %s is reachable again",
                        (unsigned long long)target->member.id, target->member.peer);
         peers->options.log(peers->options.arg, GOBLIN_LOG_INFO, text);
@@ -146,11 +147,24 @@ static void report_broken(struct gb_peers *peers, const struct connection *conne
 
 static bool is_allowed(const struct gb_cluster_options *settings, const struct addrinfo *address)
 {
-    const struct sockaddr_in *v4 = (const void *)address->ai_addr;
-    const struct sockaddr_in6 *v6 = (const void *)address->ai_addr;
     return settings->peer_cert != NULL || settings->peer_plain ||
-           (address->ai_family == AF_INET ? ntohl(v4->sin_addr.s_addr) >> 24 == 127
-                                          : IN6_IS_ADDR_LOOPBACK(&v6->sin6_addr));
+           gb_lookup_is_loopback(address->ai_addr);
+}
+
+/* A connection to one of this host's own addresses has that address at both ends. */
+static bool leaves_host(int fd)
+{
+    union {
+        struct sockaddr any;
+        struct sockaddr_in v4;
+        struct sockaddr_in6 v6;
+    } near = {.v6 = {.sin6_port = 0}}, far = near;
+    socklen_t len = sizeof(near);
+    if (getsockname(fd, &near.any, &len) != 0 || getpeername(fd, &far.any, &len) != 0) {
+        return false;
+    }
+    near.v4.sin_port = far.v4.sin_port; /* both families have it in the same place */
+    return !gb_lookup_is_loopback(&far.any) && memcmp(&near.any, &far.any, len) != 0;
 }
 
 static const char needs_tls[] = "peer traffic off loopback needs --peer-cert, --peer-key and "
@@ -356,9 +370,11 @@ static const char *take_greeting(struct gb_peers *peers, struct connection *conn
     connection->id = id;
     connection->greeted = true;
     connection->trusted = peers->options.greeted(peers->options.arg, &greeting.sender);
-    if (connection->origin == ORIGIN_DIALLED) {
+    struct target *target = connection->origin == ORIGIN_DIALLED ? find_target(peers, id) : NULL;
+    if (target != NULL) {
+        target->site = leaves_host(connection->link.fd) ? SITE_OTHER_HOST : SITE_THIS_HOST;
         peers->options.attempted(peers->options.arg, id, &greeting, NULL);
-        report_reached(peers, find_target(peers, id));
+        report_reached(peers, target);
     }
     return NULL;
 }
@@ -700,6 +716,16 @@ bool gb_peers_reaches(const struct gb_peers *peers, uint64_t id)
     for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
         const struct connection *connection = &peers->connections[i];
         if (is_open(connection) && connection->origin == ORIGIN_DIALLED && connection->id == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool gb_peers_span_hosts(const struct gb_peers *peers)
+{
+    for (unsigned i = 0; i < peers->target_count; i++) {
+        if (peers->targets[i].site == SITE_OTHER_HOST) {
             return true;
         }
     }

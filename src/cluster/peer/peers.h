@@ -75,6 +75,8 @@ bool gb_peers_flush(struct gb_peers *peers);
 bool gb_peers_is_connected(struct gb_peers *peers, uint64_t id);
 /* Whether the member has answered at its present address, and is still connected there. */
 bool gb_peers_reaches(const struct gb_peers *peers, uint64_t id);
+/* Whether a member answered on another host when it was last reached. */
+bool gb_peers_span_hosts(const struct gb_peers *peers);
 bool gb_peers_is_dialled_by_any(const struct gb_peers *peers);
 bool gb_peers_can_send(struct gb_peers *peers, uint64_t to);
 void gb_peers_send(struct gb_peers *peers, uint64_t to, struct goblin_slice header,
