@@ -146,15 +146,20 @@ static enum gb_placement_result match_grpc(const struct gb_placement *placement,
     return result;
 }
 
+static bool is_forwarded(const struct gb_cluster *cluster, const char *grpc_address)
+{
+    const char *forwarded = cluster->options.grpc_forwarded;
+    return forwarded != NULL && strcmp(forwarded, grpc_address) == 0;
+}
+
 static bool serves_grpc(struct gb_cluster *cluster, const char *address)
 {
     struct gb_placement *placement = &cluster->placement;
     struct gb_placement_check *check = &placement->grpc;
-    const char *forwarded = cluster->options.grpc_forwarded;
     if (address[0] == '\0' || !placement->has_server) {
         return address[0] == '\0';
     }
-    if (forwarded != NULL && strcmp(forwarded, address) == 0 && placement->grpc_count > 0) {
+    if (is_forwarded(cluster, address) && placement->grpc_count > 0) {
         return true;
     }
     const struct gb_lookup_result *lookup = resolve(cluster, check, address);
@@ -204,11 +209,16 @@ static bool follow_peer_address(struct gb_cluster *cluster, const struct gb_look
     return true;
 }
 
-/* The address may be forwarded to the listener, which a peer's connection shows. */
-static bool accepts_peers(struct gb_cluster *cluster, const char *address)
+/* The address may be forwarded to the listener, which a peer's connection shows. An only member has
+ * no peer to show it, so there the operator's word on the gRPC address counts for both. */
+static bool accepts_peers(struct gb_cluster *cluster, const struct gb_kv_member *self)
 {
     struct gb_placement_check *check = &cluster->placement.peer;
-    const struct gb_lookup_result *lookup = resolve(cluster, check, address);
+    if (cluster->members.count == 1 && cluster->options.peer_listen != NULL &&
+        is_forwarded(cluster, self->grpc)) {
+        return true;
+    }
+    const struct gb_lookup_result *lookup = resolve(cluster, check, self->peer);
     if (lookup != NULL) {
         check->result =
             follow_peer_address(cluster, lookup) ? GB_PLACEMENT_RIGHT : GB_PLACEMENT_WRONG;
@@ -224,7 +234,7 @@ void gb_placement_turn(struct gb_cluster *cluster)
     for (unsigned i = 0; i < members->count; i++) {
         const struct gb_kv_member *member = &members->list[i];
         if (member->id == cluster->status.id) {
-            reach.misplaced |= accepts_peers(cluster, member->peer) ? 0u : GB_KV_MISPLACED_PEER;
+            reach.misplaced |= accepts_peers(cluster, member) ? 0u : GB_KV_MISPLACED_PEER;
             reach.misplaced |= serves_grpc(cluster, member->grpc) ? 0u : GB_KV_MISPLACED_GRPC;
         } else if (!gb_peers_reaches(cluster->peers, member->id)) {
             reach.unreached[reach.unreached_count++] = (uint32_t)member->id;

@@ -113,6 +113,17 @@ def a_node_starts_without_its_old_address(nodes):
     await_verdict(nodes)
 
 
+def an_only_member_may_be_behind_nat():
+    node = Node(program, 1, f'{work}/nat').configure(ports, 'grpc')
+    peer, grpc = (f'127.0.0.1:{next(ports)}' for _ in range(2))
+    node.init('--size=128M', f'--member=1={peer},{grpc}')
+    node.start()
+    await_line(node, f'does not accept peers at its recorded address {peer}')
+    restart(node, grpc_forwarded=grpc)
+    await_verdict([node])
+    node.end(signal.SIGTERM)
+
+
 def a_cut_between_followers_shows_at_the_leader():
     nodes, network = found('cut', relayed=True)
 
@@ -139,5 +150,6 @@ if ISOLATED:
     a_node_starts_without_its_old_address(cluster)
 for each in cluster:
     each.end(signal.SIGTERM)
+an_only_member_may_be_behind_nat()
 for each in a_cut_between_followers_shows_at_the_leader():
     each.end(signal.SIGTERM)
