@@ -12,11 +12,18 @@
 #include "base/explain.h"
 #include "cli/access/remote_cluster.h"
 
-#define SERVERS_MAX   16u /* that the client takes; it learns the others */
-#define SERVERS_BYTES 8192u
-#define RETRY_MS      200
-#define PROBE_MS      500  /* for each member to answer at its recorded address */
-#define OUTAGE_MS     3000 /* a failover takes less */
+#define SERVERS_MAX      16u /* that the client takes; it learns the others */
+#define SERVERS_BYTES    8192u
+#define RETRY_MS         200
+#define PROBE_MS         500  /* for each member to answer at its recorded address */
+#define OUTAGE_MS        3000 /* a failover takes less */
+#define LAG_VERSIONS_MAX (UINT64_C(1) << 32)
+
+/* What the node at --server says of its cluster. */
+struct listing {
+    char servers[SERVERS_BYTES];
+    uint64_t version;
+};
 
 static int list_members(char servers[SERVERS_BYTES], const json_t *status, const char *address,
                         struct goblin_error *error)
@@ -45,14 +52,15 @@ static int list_members(char servers[SERVERS_BYTES], const json_t *status, const
     return GOBLIN_OK;
 }
 
-static int find_servers(char servers[SERVERS_BYTES], const struct gb_client_server *server,
+static int find_servers(struct listing *listing, const struct gb_client_server *server,
                         struct goblin_error *error)
 {
     struct gb_cluster_reply reply = {0};
     int result = gb_cluster_admin_ask(server, "GET", "/_cluster", &reply, error);
     if (result >= 0) {
         json_t *status = json_loads(reply.text, 0, NULL);
-        result = list_members(servers, status, server->address, error);
+        result = list_members(listing->servers, status, server->address, error);
+        listing->version = (uint64_t)json_integer_value(json_object_get(status, "version"));
         json_decref(status);
     } else if (result == -EACCES) {
         gb_explain_set(error, "%s; --grpc in place of --server works with other roles",
@@ -121,20 +129,15 @@ static void set_tls(struct goblin_client_options *options,
     options->flags |= settings->server.insecure ? GOBLIN_CLIENT_INSECURE : 0;
 }
 
-/* `options` brings the timeouts. */
-static int open_client(struct goblin_client **out, const struct gb_connect_settings *settings,
-                       struct goblin_client_options options, struct goblin_error *error)
+/* Connects to `settings->grpc`. `options` brings the timeouts. */
+static int create_client(struct goblin_client **out, const struct gb_connect_settings *settings,
+                         struct goblin_client_options options, struct goblin_error *error)
 {
-    char servers[SERVERS_BYTES];
     char token[GB_CLIENT_TOKEN];
     options.servers = settings->grpc;
     options.flags = settings->balanced ? GOBLIN_CLIENT_BALANCED : 0;
-    int result = check(settings, error);
-    if (result >= 0 && settings->grpc == NULL) {
-        result = find_servers(servers, &settings->server, error);
-        options.servers = servers;
-    }
-    if (result >= 0 && settings->server.token_file != NULL) {
+    int result = GOBLIN_OK;
+    if (settings->server.token_file != NULL) {
         result = read_token(token, settings->server.token_file, error);
         options.token = token;
     }
@@ -142,6 +145,18 @@ static int open_client(struct goblin_client **out, const struct gb_connect_setti
         set_tls(&options, settings);
     }
     return result < 0 ? result : goblin_client_open(out, &options, error);
+}
+
+static int open_client(struct goblin_client **out, struct gb_connect_settings settings,
+                       struct listing *listing, struct goblin_client_options options,
+                       struct goblin_error *error)
+{
+    int result = check(&settings, error);
+    if (result >= 0 && settings.grpc == NULL) {
+        result = find_servers(listing, &settings.server, error);
+        settings.grpc = listing->servers;
+    }
+    return result < 0 ? result : create_client(out, &settings, options, error);
 }
 
 enum gb_exit gb_connect_say(const struct goblin_client *client, const char *verb, int status)
@@ -158,17 +173,17 @@ enum gb_exit gb_connect_say(const struct goblin_client *client, const char *verb
 }
 
 static enum gb_exit reach(struct goblin_client **out, const char *verb,
-                          const struct gb_connect_settings *settings, uint32_t attempt_ms,
-                          int64_t patience_ms)
+                          const struct gb_connect_settings *settings, struct listing *listing,
+                          uint32_t attempt_ms, int64_t patience_ms)
 {
     const struct goblin_client_options options = {.attempt_ms = attempt_ms};
     struct goblin_error error;
     int64_t start_ns = gb_now_ns();
     *out = NULL;
-    int result = open_client(out, settings, options, &error);
+    int result = open_client(out, *settings, listing, options, &error);
     while (is_outage(result) && (gb_now_ns() - start_ns) / 1000000 < patience_ms) {
         (void)poll(NULL, 0, RETRY_MS);
-        result = open_client(out, settings, options, &error);
+        result = open_client(out, *settings, listing, options, &error);
     }
     if (result < 0) {
         return gb_say(result == GOBLIN_EOPTION || result == -EINVAL ? GB_EXIT_USAGE : GB_EXIT_FAULT,
@@ -188,8 +203,47 @@ static enum gb_exit reach(struct goblin_client **out, const char *verb,
     return code;
 }
 
-/* Whether any member answers at the address that the cluster has recorded for it. */
-static bool reaches_members(const struct goblin_client *client, struct gb_connect_settings settings)
+/* ---- whose addresses they are -------------------------------------------------------------- */
+
+/*
+ * Seen from here, the addresses that a cluster has recorded may lead to another cluster, even one
+ * with the same id. Versions tell them apart: each cluster counts from a random number.
+ */
+
+/* The latest version at the gRPC addresses `servers`. 0: none has been written, or no answer. */
+static uint64_t read_version(struct gb_connect_settings settings, const char *servers,
+                             uint32_t timeout_ms)
+{
+    const struct goblin_client_options options = {.attempt_ms = PROBE_MS, .timeout_ms = timeout_ms};
+    const struct goblin_client_range range = {.limit = 1, .keys_only = true, .prefix = {"\0", 1}};
+    struct goblin_client *probe = NULL;
+    struct goblin_client_page *page = NULL;
+    struct goblin_error error;
+    settings.grpc = servers;
+    settings.balanced = true;
+    bool answered = create_client(&probe, &settings, options, &error) >= 0 &&
+                    goblin_client_read_range(probe, &range, &page) >= 0;
+    uint64_t version = answered ? page->latest_version : 0;
+    goblin_client_page_free(page);
+    goblin_client_close(probe);
+    return version;
+}
+
+static bool is_listed(const char *list, const char *address)
+{
+    while (*list != '\0') {
+        size_t len = strcspn(list, ", \t");
+        if (len == strlen(address) && strncmp(list, address, len) == 0) {
+            return true;
+        }
+        list += len + (list[len] != '\0');
+    }
+    return false;
+}
+
+/* Whether the recorded addresses are known to lead to the cluster that --grpc leads to. */
+static bool reaches_members(const struct goblin_client *client,
+                            const struct gb_connect_settings *settings)
 {
     char servers[SERVERS_BYTES] = "";
     size_t len = 0;
@@ -199,38 +253,52 @@ static bool reaches_members(const struct goblin_client *client, struct gb_connec
         if (member == NULL) {
             break;
         }
-        if (strcmp(member->address, settings.grpc) == 0) {
+        if (is_listed(settings->grpc, member->address)) {
             return true;
         }
         len += (size_t)snprintf(servers + len, SERVERS_BYTES - len, "%s%s", count > 0 ? "," : "",
                                 member->address);
     }
-    const struct goblin_client_options options = {.attempt_ms = PROBE_MS,
-                                                  .timeout_ms = count * PROBE_MS};
-    struct goblin_client *probe = NULL;
-    struct goblin_error error;
-    settings.grpc = servers;
-    settings.balanced = true;
-    bool reached =
-        open_client(&probe, &settings, options, &error) >= 0 && goblin_client_members(probe) >= 0;
-    goblin_client_close(probe);
-    return reached;
+    /* These reads are linearizable, so one cluster answers them in order. */
+    uint64_t before = read_version(*settings, servers, count * PROBE_MS);
+    uint64_t given = before != 0 ? read_version(*settings, settings->grpc, OUTAGE_MS) : 0;
+    return before != 0 && before <= given && given <= read_version(*settings, servers, OUTAGE_MS);
+}
+
+/* Whether the recorded addresses are known to lead elsewhere than --server, whose node may lag. */
+static bool leads_elsewhere(const struct gb_connect_settings *settings,
+                            const struct listing *listing)
+{
+    uint64_t own = listing->version;
+    uint64_t found = own != 0 ? read_version(*settings, listing->servers, OUTAGE_MS) : 0;
+    return found != 0 && (found < own ? own - found : found - own) > LAG_VERSIONS_MAX;
 }
 
 enum gb_exit gb_connect_open(struct goblin_client **out, const char *verb,
                              const struct gb_connect_settings *settings, uint32_t attempt_ms,
                              int64_t patience_ms)
 {
-    enum gb_exit code = reach(out, verb, settings, attempt_ms, patience_ms);
+    struct listing listing = {.version = 0};
+    enum gb_exit code = reach(out, verb, settings, &listing, attempt_ms, patience_ms);
+    if (code == GB_EXIT_OK && leads_elsewhere(settings, &listing)) {
+        goblin_client_close(*out);
+        *out = NULL;
+        return gb_say(GB_EXIT_FAULT,
+                      "%s: from here, the members' gRPC addresses lead to another cluster than "
+                      "--server; behind a forwarded port, give --grpc and --balanced",
+                      verb);
+    }
     if (code != GB_EXIT_OK || settings->grpc == NULL || settings->balanced ||
-        reaches_members(*out, *settings)) {
+        reaches_members(*out, settings)) {
         return code;
     }
     struct gb_connect_settings forwarded = *settings;
     forwarded.balanced = true;
     goblin_client_close(*out);
-    return reach(out, verb, &forwarded, attempt_ms, patience_ms);
+    return reach(out, verb, &forwarded, &listing, attempt_ms, patience_ms);
 }
+
+/* ---- outages ------------------------------------------------------------------------------- */
 
 void gb_connect_observe(struct gb_connect_outage *outage, const struct goblin_client_watch *watch,
                         const char *verb)

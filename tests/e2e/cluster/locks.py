@@ -86,6 +86,23 @@ def a_port_that_leads_to_a_follower_is_enough():
         expect_end(watch, 0)
 
 
+def the_lock_is_taken_in_the_named_cluster():
+    """The address that one cluster has recorded leads to another."""
+    os.mkdir(f'{work}/far')
+    os.mkdir(f'{work}/near')
+    with contextlib.ExitStack() as stack:
+        near = stack.enter_context(lone_node(program, f'{work}/near'))
+        far = stack.enter_context(lone_node(program, f'{work}/far', near.at('grpc')))
+        settle([near]).put('other', b'value')
+        settle([far]).put('job', b'another holder')
+        program.refuses(1, '', 'lock', '--grpc', far.at('grpc'), '--wait', '0', 'job', 'true')
+
+        def is_refused():  # a slow answer proves nothing
+            done = program.attempt('lock', '--server', far.at('http'), '--wait', '0', 'job', 'true')
+            return done.returncode == 3 and 'lead to another cluster' in done.stderr
+        until('the refusal', is_refused)
+
+
 def serve_one_watch(listener, value):
     """Plays a node that has `value` at version 5, and fails after it has said so."""
     def field(number, data):
@@ -208,6 +225,7 @@ with contextlib.ExitStack() as cleanup:
     program.refuses(2, '--balanced needs --grpc', 'watch', '--server', '127.0.0.1:1', '--balanced',
                     'k')
     a_port_that_leads_to_a_follower_is_enough()
+    the_lock_is_taken_in_the_named_cluster()
     a_second_value_of_one_version_is_printed()
     a_broken_lock_ends_the_command()
     process_one_ends_on_signals()
