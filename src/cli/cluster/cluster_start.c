@@ -178,6 +178,44 @@ static enum gb_exit prepare_and_serve(const struct gb_verb_call *call)
 
 /* ---- the verb ------------------------------------------------------------------------------ */
 
+static bool is_passed(const struct gb_verb_call *call, const char *option)
+{
+    size_t len = strlen(option);
+    for (int i = 1; i < call->operand_count; i++) {
+        const char *word = call->operands[i];
+        if (strncmp(word, option, len) == 0 && (word[len] == '\0' || word[len] == '=')) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Runs serve with those of the `own` options and values that the operator has not passed. */
+static enum gb_exit delegate(const struct gb_verb_call *call, char *const own[], size_t own_count,
+                             struct start *start)
+{
+    size_t passed_count = (size_t)call->operand_count - 1;
+    char **words = calloc(1 + own_count + passed_count + 1, sizeof(*words));
+    if (words == NULL) {
+        return gb_say(GB_EXIT_FAULT, "cluster start: %s", strerror(ENOMEM));
+    }
+    char name[] = "serve";
+    size_t count = 0;
+    words[count++] = name;
+    for (size_t i = 0; i < own_count; i += 2) {
+        if (!is_passed(call, own[i])) {
+            words[count++] = own[i];
+            words[count++] = own[i + 1];
+        }
+    }
+    memcpy(words + count, call->operands + 1, passed_count * sizeof(*words));
+    struct gb_verb serve = gb_verbs_serve;
+    serve.run = prepare_and_serve;
+    enum gb_exit code = call->delegate(&serve, (int)(count + passed_count), words, start);
+    free(words);
+    return code;
+}
+
 static enum gb_exit run_start(const struct gb_verb_call *call)
 {
     const struct start_settings *settings = call->settings;
@@ -197,8 +235,7 @@ static enum gb_exit run_start(const struct gb_verb_call *call)
     if (!settings->tls) {
         grpc_option[strlen("--grpc")] = http_option[strlen("--http")] = '\0';
     }
-    char *own[] = {(char[]){"serve"},
-                   (char[]){"--cluster"},
+    char *own[] = {(char[]){"--cluster"},
                    call->operands[0],
                    (char[]){"--memory"},
                    memory,
@@ -208,19 +245,7 @@ static enum gb_exit run_start(const struct gb_verb_call *call)
                    http,
                    (char[]){"--peer-listen"},
                    start.self.peer};
-    size_t own_count = sizeof(own) / sizeof(own[0]);
-    size_t passed_count = (size_t)call->operand_count - 1;
-    char **words = calloc(own_count + passed_count + 1, sizeof(*words));
-    if (words == NULL) {
-        return gb_say(GB_EXIT_FAULT, "cluster start: %s", strerror(ENOMEM));
-    }
-    memcpy(words, own, sizeof(own));
-    memcpy(words + own_count, call->operands + 1, passed_count * sizeof(*words));
-    struct gb_verb serve = gb_verbs_serve;
-    serve.run = prepare_and_serve;
-    enum gb_exit code = call->delegate(&serve, (int)(own_count + passed_count), words, &start);
-    free(words);
-    return code;
+    return delegate(call, own, sizeof(own) / sizeof(own[0]), &start);
 }
 
 const struct gb_verb gb_cluster_start_verb = {

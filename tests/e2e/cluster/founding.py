@@ -2,6 +2,7 @@
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -191,8 +192,12 @@ def an_unfinished_founding_says_how_to_start_over():
     first, second = site.list_hosts(2)
     site.size_mib += 32
     second.start(options=['--election-timeout=60s'])  # it answers, but creates nothing yet
-    first.start()
+    elsewhere = site.new_address()
+    first.start(options=[f'--grpc={elsewhere}:50055'])
     first.says('not founding a cluster before node 2 has answered')
+    until('its status', first.status)
+    socket.create_connection((elsewhere, 50055)).close()
+    socket.create_server((first.address, 50055)).close()  # serve's option replaces start's
     second.stop()
     site.size_mib -= 32
     second.start()
