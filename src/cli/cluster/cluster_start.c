@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -154,6 +155,15 @@ static int prepare(struct start *start, const struct gb_cluster_options *node,
     return result;
 }
 
+/* SIGHUP asks a node to reload. It stays pending until the server takes it. */
+static void defer_reload(void)
+{
+    sigset_t signals;
+    (void)sigemptyset(&signals);
+    (void)sigaddset(&signals, SIGHUP);
+    (void)pthread_sigmask(SIG_BLOCK, &signals, NULL);
+}
+
 /* Runs in place of `serve`, whose options say how to reach the other hosts. */
 static enum gb_exit prepare_and_serve(const struct gb_verb_call *call)
 {
@@ -166,6 +176,7 @@ static enum gb_exit prepare_and_serve(const struct gb_verb_call *call)
         result = gb_explain_option(&error, "--cluster %s: the directory is DIR", node.dir);
     }
     if (result >= 0 && !call->config->check) {
+        defer_reload();
         start->init.interrupted = gb_cluster_catch_signals();
         result = prepare(start, &node, &error);
         gb_cluster_release_signals();

@@ -156,6 +156,7 @@ def founding_takes_every_host_and_the_same_options():
     first.start()
     second.start()
     first.says('waiting for node [23]')
+    first.process.send_signal(signal.SIGHUP)
     site.size_mib += 4
     third.start()
     third.says('waiting for node 1 .*other hosts, ports or sizes')
