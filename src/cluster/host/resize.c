@@ -238,6 +238,14 @@ static int restore_stores(struct change *change, struct goblin_error *error)
     return rc < 0 ? rc : gb_space_allocate(&change->from, error);
 }
 
+static const char *advise_on_unfinished(int fault)
+{
+    return fault == -ENOSPC || fault == -EDQUOT
+               ? "The resize is unfinished: free the space that other files have taken since it "
+                 "began, and run it again"
+               : "The resize is unfinished: run it again";
+}
+
 /* Gives the stores their old sizes again, and adds to the error whether that worked. */
 static int undo(struct change *change, int fault, struct goblin_error *error)
 {
@@ -245,8 +253,7 @@ static int undo(struct change *change, int fault, struct goblin_error *error)
     bool undone = (change->work == WORK_RECORD || restore_stores(change, error) >= 0) &&
                   (unlinkat(change->directory.fd, GB_LAYOUT_RESIZING, 0) == 0 || errno == ENOENT);
     return gb_explain_fail(error, fault, "%.380s. %s", cause.text,
-                           undone ? "The node keeps its old size"
-                                  : "The resize is unfinished: run it again");
+                           undone ? "The node keeps its old size" : advise_on_unfinished(fault));
 }
 
 static int carry_out(struct change *change, struct goblin_error *error)

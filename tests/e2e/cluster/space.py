@@ -71,6 +71,19 @@ def an_unfinished_resize_goes_back_on_a_full_disk():
     check_value()
 
 
+def released_space_that_was_taken_must_be_freed():
+    program.run('resize', f'{node.dir}/data', '--size', '1G')
+    for path in glob.glob(f'{node.dir}/*/*.seg'):
+        subprocess.run(['cp', '--sparse=always', path, path + '.new'], check=True)
+        os.rename(path + '.new', path)
+    with open(f'{node.dir}/size.resizing', 'w', encoding='ascii'):
+        pass
+    with full_disk():
+        program.refuses(FAULT, 'free the space', *RESIZE, '128M')
+    program.run(*RESIZE, '128M')
+    check_value()
+
+
 def a_node_that_is_larger_than_its_disk_goes_back():
     """Release 0.3 accepted such a size, and the next start then filled the disk."""
     program.run('resize', f'{node.dir}/data', '--size', '336M')
@@ -96,5 +109,6 @@ created_bytes = allocated_bytes()
 too_large_a_size_changes_nothing()
 the_same_size_needs_no_space()
 an_unfinished_resize_goes_back_on_a_full_disk()
+released_space_that_was_taken_must_be_freed()
 a_node_that_is_larger_than_its_disk_goes_back()
 a_resize_takes_its_space_at_once()
