@@ -6,6 +6,10 @@
  * created again by its incarnation. One that was started from an old copy of its directory learns
  * that from the leader, who knows what it has acknowledged. Both kinds of news, and that of a
  * removal, travel in ROSTER messages, which are repeated and so may be lost.
+ *
+ * Removed founders that are created again can found a second cluster with this one's id. So a
+ * sender under a removed id is heard only if it knows of the removal, as one that was added again
+ * does, and nobody here tells it.
  */
 #include "base/assert.h"
 #include "cluster/node/consensus.h"
@@ -131,6 +135,12 @@ static bool is_stranger(struct gb_node *node, const struct gb_sender *sender)
     return entry != NULL && entry->known && entry->incarnation != sender->incarnation;
 }
 
+static bool is_removed(struct gb_node *node, uint64_t id)
+{
+    const struct gb_roster_entry *entry = find_entry(&node->roster, id);
+    return entry != NULL && entry->since > 0 && gb_effect_find_member(&node->members, id) == NULL;
+}
+
 static void set_state(struct gb_node *node, struct gb_contact *contact, enum gb_contact_state state)
 {
     unsigned long long id = contact->sender.id;
@@ -163,6 +173,7 @@ bool gb_contacts_admit(struct gb_node *node, const struct gb_sender *sender)
     }
     const struct gb_roster_entry *known = find_entry(&node->roster, sender->id);
     bool is_member = gb_effect_find_member(&node->members, sender->id) != NULL;
+    contact->origin = is_member ? GB_CONTACT_PROVEN : contact->origin;
     bool learns = is_member && (known == NULL || !known->known);
     if (learns || (sender->format == 1 && (known == NULL || !known->met_old))) {
         struct gb_roster_entry *entry = take_entry(node, sender->id);
@@ -171,7 +182,8 @@ bool gb_contacts_admit(struct gb_node *node, const struct gb_sender *sender)
         entry->met_old |= sender->format == 1;
         save(node);
     }
-    return true;
+    return contact->origin == GB_CONTACT_PROVEN || sender->format == 1 ||
+           !is_removed(node, sender->id);
 }
 
 /* ---- telling ------------------------------------------------------------------------------- */
@@ -197,11 +209,14 @@ void gb_node_introduce(const struct gb_node *node, struct gb_greeting *greeting)
 static void tell(struct gb_node *node, const struct gb_sender *to)
 {
     const struct gb_roster_entry *theirs = find_entry(&node->roster, to->id);
+    bool withholds = is_removed(node, to->id);
     gb_codec_reset(&node->body);
     for (unsigned i = 0; i < node->roster.count; i++) {
         struct gb_roster_entry entry = node->roster.list[i];
         entry.known &= entry.incarnation != 0 || entry.id == to->id;
-        gb_roster_put_entry(&node->body, &entry);
+        if (!withholds || entry.id == node->id) {
+            gb_roster_put_entry(&node->body, &entry);
+        }
     }
     struct gb_message message = {
         .type = GB_MESSAGE_ROSTER,
@@ -357,6 +372,17 @@ static bool corrects_guess(struct gb_node *node, const struct gb_sender *sender,
     return false;
 }
 
+static bool knows_of_removal(const struct gb_sender *sender, const struct gb_message *roster)
+{
+    bool knows = false;
+    struct gb_inbuf in = gb_codec_reader(roster->body);
+    struct gb_roster_entry told;
+    while (gb_roster_next_entry(&in, &told)) {
+        knows |= told.id == sender->id && told.since > 0;
+    }
+    return knows;
+}
+
 void gb_contacts_receive(struct gb_node *node, const struct gb_sender *sender,
                          const struct gb_message *roster)
 {
@@ -367,7 +393,9 @@ void gb_contacts_receive(struct gb_node *node, const struct gb_sender *sender,
         state = withdrawn ? GB_CONTACT_WITHDRAWN : GB_CONTACT_GOOD;
         changed |= take_news(node, sender->id, roster);
     }
-    set_state(node, take_contact(node, sender), state);
+    struct gb_contact *contact = take_contact(node, sender);
+    contact->origin = knows_of_removal(sender, roster) ? GB_CONTACT_PROVEN : contact->origin;
+    set_state(node, contact, state);
     if (changed) {
         save(node);
     }

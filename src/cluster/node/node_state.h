@@ -146,12 +146,19 @@ enum gb_contact_state {
     GB_CONTACT_WITHDRAWN, /* it says that it takes no part */
 };
 
+/* Whether a sender with the id of a removed member is known to be of this cluster. */
+enum gb_contact_origin {
+    GB_CONTACT_UNPROVEN,
+    GB_CONTACT_PROVEN, /* this process has heard it as a member, or it knows of its removal */
+};
+
 /* The nodes that this process has heard from. */
 struct gb_contacts {
     struct gb_contact {
         struct gb_sender sender; /* id 0: unused */
         int64_t heard_ms;
         enum gb_contact_state state;
+        enum gb_contact_origin origin;
     } list[GB_CONTACTS_MAX];
     int64_t tell_at_ms;
     uint64_t removed_at;   /* an entry as of which a peer says that this node is no member, */

@@ -72,6 +72,28 @@ def removed_founders_do_not_found_again(site):
         host.says(f'not founding a cluster: it exists already, and has removed node {host.id}')
     stay_unfounded(others)
     site.check_values(survivor)
+    return site
+
+
+def a_second_cluster_leaves_the_survivor_alone(site):
+    survivor, *others = site.hosts
+    term = survivor.status()['term']
+    site.finish()
+    for host in others:
+        shutil.rmtree(host.dir)
+        host.start(OLD_SCRIPT)
+    until('their write', lambda: others[0].request('PUT', '/key', b'fork')[0] < 300)
+    while until('their term', others[0].status)['term'] <= term + 1:  # so that they would prevail
+        for host in others:
+            host.stop()
+            host.start(OLD_SCRIPT)
+        until('a leader', lambda: others[0].request('GET', '/readyz')[0] == 200)
+    site.size_mib += 4
+    survivor.start()
+    until('its status', survivor.status)
+    time.sleep(ELECTIONS_S)
+    site.check_values(survivor)
+    expect(len(survivor.status()['members']), 1)
     site.finish()
 
 
@@ -223,7 +245,8 @@ def mistakes_create_nothing():
     assert not os.path.exists(f'{work}/none')
 
 
-removed_founders_do_not_found_again(the_old_script_does_not_fork_a_grown_cluster())
+a_second_cluster_leaves_the_survivor_alone(
+    removed_founders_do_not_found_again(the_old_script_does_not_fork_a_grown_cluster()))
 a_lost_volume_needs_a_new_id(an_old_list_founds_nothing(more_hosts_join_the_cluster()))
 founding_takes_every_host_and_the_same_options()
 a_late_founder_joins_under_its_id()
