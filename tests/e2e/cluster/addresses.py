@@ -113,6 +113,26 @@ def a_node_starts_without_its_old_address(nodes):
     await_verdict(nodes)
 
 
+def loopback_serves_no_other_host():
+    """Connections to `far` come from `near`, as if it were on another host."""
+    near, far = '10.9.9.7', '10.9.9.8'
+    for words in (f'address add {near}/32 dev lo', f'route add local {far} dev lo src {near}'):
+        subprocess.run(['ip', *words.split()], check=True)
+    nodes = [Node(program, i, f'{work}/far-{i}').configure(ports, 'grpc') for i in (1, 2)]
+    peers = {1: nodes[0].at('peer-listen'), 2: f'{far}:5254'}
+    for node in nodes:
+        set_option(node, 'peer-plain', 'yes')
+        set_option(node, 'peer-listen', peers[node.id])
+        node.init('--size=128M', *(f'--member={n.id}={peers[n.id]},{n.at("grpc")}' for n in nodes))
+        node.start()
+    await_verdict(nodes, 'node 1 does not listen at its recorded gRPC address')
+    await_line(nodes[0], 'listens only on loopback')
+    restart(nodes[0], grpc=f':{nodes[0].ports["grpc"]}')
+    await_verdict(nodes)
+    for node in nodes:
+        node.end(signal.SIGTERM)
+
+
 def an_only_member_may_be_behind_nat():
     node = Node(program, 1, f'{work}/nat').configure(ports, 'grpc')
     peer, grpc = (f'127.0.0.1:{next(ports)}' for _ in range(2))
@@ -150,6 +170,8 @@ if ISOLATED:
     a_node_starts_without_its_old_address(cluster)
 for each in cluster:
     each.end(signal.SIGTERM)
+if ISOLATED:
+    loopback_serves_no_other_host()
 an_only_member_may_be_behind_nat()
 for each in a_cut_between_followers_shows_at_the_leader():
     each.end(signal.SIGTERM)
