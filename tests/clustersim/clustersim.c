@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cluster/node/slice.h"
 #include "clustersim/world.h"
 
 #define ROUGH_MS   4000

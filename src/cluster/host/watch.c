@@ -1,14 +1,14 @@
 /*
  * Watches of keys and of prefixes. The node's thread finds the watchers of each key that changes
- * and, at the end of the log entry, posts each watcher's changes to its loop in one batch. A watcher
- * lives until its loop has destroyed it and has run all of its posts.
+ * and, at the end of the log entry, posts each watcher's changes to its loop in one batch. A
+ * watcher lives until its loop has destroyed it and has run all of its posts.
  */
 #include <stdlib.h>
 #include <string.h>
 
 #include "cluster/host/run.h"
 
-/* Of one entry, whose changes are told without a pause. More would hold up the node's heartbeats. */
+/* Of one entry, whose changes are told without a pause. More would hold up heartbeats. */
 #define ENTRY_EVENTS_MAX 500000u
 
 struct gb_watcher {

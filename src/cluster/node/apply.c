@@ -5,6 +5,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "cluster/node/consensus.h"
+#include "cluster/node/slice.h"
 
 #define TURN_BATCHES   8u /* of batch_bytes applied in a turn, so that peers are not kept waiting */
 #define FLOOR_BYTES    (64 * GB_MIB)

@@ -11,7 +11,7 @@
 
 #include "backup/backup.h"
 #include "base/rng.h"
-#include "cluster/node/node_internal.h"
+#include "cluster/node/slice.h"
 
 #define LOG_BATCHES    32u /* of batch_bytes: a page takes no entry or object beyond them */
 #define OBJECT_BATCHES 16u

@@ -1,4 +1,6 @@
 /* Feeds the messages of peers to libraft's core, behind the guards that it needs. */
+#include <errno.h>
+
 #include "base/bits.h"
 #include "base/rng.h"
 #include "cluster/node/consensus_internal.h"

@@ -12,6 +12,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "cluster/node/consensus.h"
+#include "cluster/node/slice.h"
 
 #define CHUNK_BATCHES   4u /* of batch_bytes: of effects in a chunk, and as much of objects */
 #define CHUNKS_LEAST    2u /* in flight on a slow link, so that heartbeats get through in time */

@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "base/assert.h"
+#include "cluster/node/slice.h"
 
 bool gb_decide_find(struct gb_decision *decision, struct goblin_slice key,
                     struct gb_overlay_object *object)

@@ -9,6 +9,7 @@
 #include "base/explain.h"
 #include "base/rng.h"
 #include "cluster/node/consensus.h"
+#include "cluster/node/slice.h"
 
 void gb_node_log(struct gb_node *node, enum goblin_log_level level, const char *format, ...)
 {

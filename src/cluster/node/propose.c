@@ -5,6 +5,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "cluster/node/consensus.h"
+#include "cluster/node/slice.h"
 
 #define ENTRIES_IN_FLIGHT 6u /* beyond them an entry waits until it is full */
 #define SWEEP_OBJECTS     8192u

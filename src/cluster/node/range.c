@@ -3,7 +3,7 @@
 
 #include <goblin/scan.h>
 
-#include "cluster/node/node_internal.h"
+#include "cluster/node/slice.h"
 
 #define FULL (GOBLIN_OK + 1) /* ends the scan */
 

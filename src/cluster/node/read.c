@@ -10,6 +10,7 @@
 #include "base/bits.h"
 #include "base/rng.h"
 #include "cluster/node/consensus.h"
+#include "cluster/node/slice.h"
 
 #define ROUNDS_IN_FLIGHT 4u
 

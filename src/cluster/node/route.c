@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "cluster/node/consensus.h"
+#include "cluster/node/slice.h"
 
 #define LIVE_HEARTBEATS 3
 #define CALL_BYTES      512u /* that a call from another node counts for, besides its request */

@@ -18,7 +18,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "cluster/node/node_internal.h"
+#include "cluster/node/slice.h"
 
 #define RAM_READ_US 30 /* a faster read is repeated rather than cached */
 #define CACHE_BYTES (2 * (uint64_t)GB_KV_BYTES_MAX)
