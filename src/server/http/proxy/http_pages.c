@@ -473,11 +473,17 @@ static void on_precheck_timeout(struct gb_deadline *deadline)
 }
 
 /* An origin may give each response a new ETag, and no retry could then finish a response that has
- * begun. So the wait is short only if two responses have matched the record, or for S3. */
+ * begun. So the wait is short only if two responses have matched the record, or for S3. The pages
+ * of an encoded record may all be from one response, of an origin that compresses each range. */
 static int64_t precheck_limit_ms(const struct gb_http_pages *pages)
 {
     const struct gb_http_conn *conn = pages->conn;
-    return conn->request.s3 != NULL || pages->precheck.page > pages->page + 1
+    const struct gb_http_object *object = &conn->request.look.object;
+    struct gb_origin_kept record;
+    gb_origin_kept_read(&record, object->meta, object->info.meta_len, 0);
+    const bool is_proven =
+        pages->precheck.page > pages->page + 1 && gb_origin_match_encoding(record.lines).len == 0;
+    return conn->request.s3 != NULL || is_proven
                ? PRECHECK_MS
                : gb_origin_options(conn->http->origin)->timeout_ms;
 }
