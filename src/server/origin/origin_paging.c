@@ -363,7 +363,11 @@ enum gb_origin_paging_verdict gb_origin_paging_take_head(struct gb_origin_fill *
         store_record(fill, record);
         return GB_ORIGIN_PAGING_TAKEN;
     }
-    if (role == GB_ORIGIN_ROLE_GET && status == 206) {
+    /* An origin that compresses on the fly sends ranges that are no part of this body. So the pages
+     * of an encoded record come only from responses to page requests. */
+    const bool is_encoded =
+        !fill->origin->options.s3 && gb_origin_match_encoding(fill->head.lines).len > 0;
+    if (role == GB_ORIGIN_ROLE_GET && (status == 206 || is_encoded)) {
         leave_record(fill, record);
         return GB_ORIGIN_PAGING_PLAIN;
     }

@@ -473,17 +473,11 @@ static void on_precheck_timeout(struct gb_deadline *deadline)
 }
 
 /* An origin may give each response a new ETag, and no retry could then finish a response that has
- * begun. So the wait is short only if two responses have matched the record, or for S3. The pages
- * of an encoded record may all be from one response, of an origin that compresses each range. */
+ * begun. So the wait is short only if two responses have matched the record, or for S3. */
 static int64_t precheck_limit_ms(const struct gb_http_pages *pages)
 {
     const struct gb_http_conn *conn = pages->conn;
-    const struct gb_http_object *object = &conn->request.look.object;
-    struct gb_origin_kept record;
-    gb_origin_kept_read(&record, object->meta, object->info.meta_len, 0);
-    const bool is_proven =
-        pages->precheck.page > pages->page + 1 && gb_origin_match_encoding(record.lines).len == 0;
-    return conn->request.s3 != NULL || is_proven
+    return conn->request.s3 != NULL || pages->precheck.page > pages->page + 1
                ? PRECHECK_MS
                : gb_origin_options(conn->http->origin)->timeout_ms;
 }
@@ -607,9 +601,26 @@ static enum gb_http_outcome begin(struct gb_http_conn *conn)
     return GB_HTTP_PENDING;
 }
 
+/* An origin that compresses on the fly counts ranges in the plain bytes, which may be more. */
+static bool is_beyond_encoded_size(const struct gb_http_conn *conn)
+{
+    const struct gb_http_object *object = &conn->request.look.object;
+    struct gb_http_ranges ranges;
+    struct gb_origin_kept record;
+    if (gb_http_range_resolve(conn->request.fields.range, object->record.size, &ranges) !=
+        GB_HTTP_RANGE_NONE) {
+        return false;
+    }
+    gb_origin_kept_read(&record, object->meta, object->info.meta_len, 0);
+    return gb_http_origin_is_encoded_range(conn, record.lines);
+}
+
 enum gb_http_outcome gb_http_pages_serve(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
+    if (request->origin->pages == NULL && is_beyond_encoded_size(conn)) {
+        return gb_http_origin_forward(conn);
+    }
     if (request->origin->pages == NULL && begin(conn) == GB_HTTP_ANSWERED) {
         return GB_HTTP_ANSWERED;
     }

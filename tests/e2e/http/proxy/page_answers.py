@@ -3,6 +3,7 @@ import email.utils
 import gzip
 import http.client
 import itertools
+import random
 import socket
 import threading
 import time
@@ -68,6 +69,42 @@ class Representations(Paged):
         for number, before in enumerate([({}, "HEAD"), ({"Range": "bytes=0-99"},), ({"Range": "bytes=-99"},), ({},)]):
             self.ask(self.path + str(number), *before)
             self.assertTrue(self.ask(self.path + str(number)).body == whole, before)
+
+    def test_no_range_is_cut_from_a_download_that_was_compressed_on_the_fly(self):
+        plain = random.Random(1).randbytes(5 * MIB) + bytes(3 * MIB)
+        whole, held, resume = gzip.compress(plain, 1), threading.Event(), threading.Event()
+        def compress(o, _):
+            body, lines = whole, ['ETag: "1"', *self.lines, "Content-Encoding: gzip"]
+            if o.headers["Range"]:
+                first, last = map(int, o.headers["Range"][6:].split("-"))
+                if first == MIB:  # the download's second page, which would end the record
+                    held.set()
+                    resume.wait(60)
+                body = gzip.compress(plain[first:last + 1], 1)
+                lines.append(f"Content-Range: bytes {first}-{last}/{len(plain)}")
+            o.head(206 if o.headers["Range"] else 200, len(body), *lines)
+            return o.wfile.write(body)
+        self.intercept, accepts = compress, {"Accept-Encoding": "gzip"}
+        for first in 0, 7 * MIB:  # within the first page; beyond the compressed length
+            held.clear()
+            resume.clear()
+            with self.subTest(first), ThreadPoolExecutor() as pool:
+                download = pool.submit(self.ask, self.path + str(first), accepts)
+                self.until(lambda download=download: held.is_set() or download.done())
+                part = self.ask(self.path + str(first), {"Range": f"bytes={first}-{first + 99}", **accepts})
+                resume.set()
+                self.assertEqual(part.getheader("Content-Range"), f"bytes {first}-{first + 99}/{len(plain)}")
+                self.assertEqual(gzip.decompress(part.body), plain[first:first + 100])
+                self.assertTrue(download.result().body == whole)
+
+    def test_downloads_of_a_large_file_that_is_stored_compressed_end_up_as_hits(self):
+        self.size = 5 * MIB
+        self.lines.append("Content-Encoding: gzip")
+        def is_hit():
+            self.fetched()
+            self.assertTrue(self.ask(self.path, {"Accept-Encoding": "gzip"}).body == content(1, 0, self.size))
+            return not self.fetched()
+        self.until(is_hit)
 
     def test_a_plain_record_serves_gzip_clients_of_an_origin_that_omits_vary(self):
         self.read(0, 9)
