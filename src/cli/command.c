@@ -114,8 +114,8 @@ static const struct gb_verb *find_subcommand(const struct gb_verb *group, const 
             return *verb;
         }
     }
-    (void)gb_say(GB_EXIT_USAGE, "%s %s: no such subcommand; goblin help %s lists them", group->name,
-                 word, group->name);
+    (void)gb_print_error(GB_EXIT_USAGE, "%s %s: no such subcommand; goblin help %s lists them",
+                         group->name, word, group->name);
     return NULL;
 }
 
@@ -146,7 +146,7 @@ static enum gb_exit help(int count, char **words)
     }
     const struct gb_verb *verb = find_verb(name);
     if (verb == NULL) {
-        return gb_say(GB_EXIT_USAGE, "%s: no such command; goblin help lists them", name);
+        return gb_print_error(GB_EXIT_USAGE, "%s: no such command; goblin help lists them", name);
     }
     if (verb->subcommands != NULL) {
         return help_group(verb, count > 1 ? words[1] : NULL);
@@ -164,14 +164,14 @@ static enum gb_exit version(void)
 static enum gb_exit check_operands(const struct gb_verb *verb, int count, char *const *operands)
 {
     if (count < verb->operands_least) {
-        return gb_say(GB_EXIT_USAGE, "%s: too few operands; usage: goblin %s %s", verb->name,
-                      verb->name, verb->operands);
+        return gb_print_error(GB_EXIT_USAGE, "%s: too few operands; usage: goblin %s %s",
+                              verb->name, verb->name, verb->operands);
     }
     if (verb->operands_most >= 0 && count > verb->operands_most) {
-        return gb_say(GB_EXIT_USAGE,
-                      "%s: too many operands, from '%s' on; usage: goblin %s %s%s[OPTIONS]",
-                      verb->name, operands[verb->operands_most], verb->name, verb->operands,
-                      verb->operands[0] == '\0' ? "" : " ");
+        return gb_print_error(GB_EXIT_USAGE,
+                              "%s: too many operands, from '%s' on; usage: goblin %s %s%s[OPTIONS]",
+                              verb->name, operands[verb->operands_most], verb->name, verb->operands,
+                              verb->operands[0] == '\0' ? "" : " ");
     }
     return GB_EXIT_OK;
 }
@@ -185,7 +185,7 @@ static enum gb_exit run_operands(const struct gb_verb *verb, const struct gb_ver
 
 static void warn(const char *text)
 {
-    (void)gb_say(GB_EXIT_OK, "warning: %s", text);
+    (void)gb_print_error(GB_EXIT_OK, "warning: %s", text);
 }
 
 static enum gb_exit delegate(const struct gb_verb *verb, int argc, char **argv, void *context);
@@ -197,7 +197,7 @@ static enum gb_exit run_verb(const struct gb_verb *verb, struct gb_session_setti
     struct front_settings front = {0};
     void *settings = calloc(1, verb->settings_bytes + 1); /* never of zero bytes */
     if (settings == NULL) {
-        return gb_say(GB_EXIT_FAULT, "%s: %s", verb->name, strerror(ENOMEM));
+        return gb_print_error(GB_EXIT_FAULT, "%s: %s", verb->name, strerror(ENOMEM));
     }
     if (verb->set_defaults != NULL) {
         verb->set_defaults(settings);
@@ -223,7 +223,7 @@ static enum gb_exit run_verb(const struct gb_verb *verb, struct gb_session_setti
     }
     enum gb_exit code = GB_EXIT_OK;
     if (first < 0) {
-        code = gb_say(GB_EXIT_USAGE, "%s: %s", verb->name, error.text);
+        code = gb_print_error(GB_EXIT_USAGE, "%s: %s", verb->name, error.text);
     } else if (front.help) {
         print_verb(stdout, verb);
     } else if (front.version) {
@@ -261,7 +261,7 @@ static enum gb_exit run_group(const struct gb_verb *group, struct gb_session_set
         return help_group(group, NULL);
     }
     if (group->check_support(&error) < 0) {
-        return gb_say(GB_EXIT_FAULT, "%s: %s", group->name, error.text);
+        return gb_print_error(GB_EXIT_FAULT, "%s: %s", group->name, error.text);
     }
     if (argc == 1) {
         print_subcommands(stderr, group);
@@ -282,7 +282,7 @@ static enum gb_exit dispatch(int argc, char **argv)
     struct goblin_error error;
     int first = gb_options_parse(groups, 2, argc, argv, true, &error);
     if (first < 0) {
-        return gb_say(GB_EXIT_USAGE, "%s", error.text);
+        return gb_print_error(GB_EXIT_USAGE, "%s", error.text);
     }
     if (front.version) {
         return version();
@@ -303,15 +303,16 @@ static enum gb_exit dispatch(int argc, char **argv)
     }
     if (strcmp(name, "memcached") == 0) {
         return first == 1 ? (enum gb_exit)gb_memcached_run(argc - first, argv + first)
-                          : gb_say(GB_EXIT_USAGE, "%s: options go after the command", name);
+                          : gb_print_error(GB_EXIT_USAGE, "%s: options go after the command", name);
     }
     const struct gb_verb *verb = find_verb(name);
     if (verb == NULL) {
-        return gb_say(GB_EXIT_USAGE, "%s: no such command; goblin help lists them", name);
+        return gb_print_error(GB_EXIT_USAGE, "%s: no such command; goblin help lists them", name);
     }
     if (verb->subcommands != NULL) {
-        return first == 1 ? run_group(verb, &store, argc - first, argv + first)
-                          : gb_say(GB_EXIT_USAGE, "%s: options go after the subcommand", name);
+        return first == 1
+                   ? run_group(verb, &store, argc - first, argv + first)
+                   : gb_print_error(GB_EXIT_USAGE, "%s: options go after the subcommand", name);
     }
     return run_verb(verb, &store, argc - first, argv + first, NULL);
 }
@@ -322,7 +323,8 @@ int gb_command_run(int argc, char **argv)
     errno = 0;
     /* A reader that has seen enough (`| head`) is no fault. */
     if ((fflush(stdout) != 0 || ferror(stdout) != 0) && errno != EPIPE && code == GB_EXIT_OK) {
-        code = gb_say(GB_EXIT_FAULT, "standard output: %s", strerror(errno != 0 ? errno : EIO));
+        code = gb_print_error(GB_EXIT_FAULT, "standard output: %s",
+                              strerror(errno != 0 ? errno : EIO));
     }
     return (int)code;
 }

@@ -5,13 +5,14 @@
 #include "base/stdfds.h"
 #include "cli/command.h"
 #include "cli/memcached/memcached.h"
-#include "cli/util/say.h"
+#include "cli/util/diagnostics.h"
 
 int main(int argc, char **argv)
 {
     int result = gb_stdfds_reserve();
     if (result < 0) {
-        return (int)gb_say(GB_EXIT_FAULT, "standard descriptors: %s", goblin_strerror(result));
+        return (int)gb_print_error(GB_EXIT_FAULT, "standard descriptors: %s",
+                                   goblin_strerror(result));
     }
     /* A closed pipe is an answer of write(), so that the store is closed properly. */
     (void)signal(SIGPIPE, SIG_IGN);

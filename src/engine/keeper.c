@@ -22,7 +22,7 @@
 #include "engine/log/lane_internal.h"
 #include "engine/log/throttle.h"
 #include "engine/recovery/recover.h"
-#include "engine/recovery/tenancy.h"
+#include "engine/recovery/run_state.h"
 #include "engine/write/admission.h"
 
 #define ROUND_NS        50000000
@@ -262,7 +262,7 @@ static void *keep(void *arg)
     int64_t flush_ns = (int64_t)store->options.flush_ms * 1000000;
     int64_t round_ns = (int64_t)gb_max(ROUND_NS_LEAST, gb_min(ROUND_NS, (uint64_t)flush_ns / 4));
     while (!atomic_load(&store->keeper_stop)) {
-        (void)wait_round(store, &store->keeper, GB_KEEPER, round_ns);
+        (void)wait_round(store, &store->keeper, GB_MAINTENANCE, round_ns);
         int64_t now = gb_now_ns();
         if (now - kept >= round_ns / 2) {
             keep_lanes(store);
@@ -289,13 +289,13 @@ static void *seal(void *arg)
         uint32_t news =
             wait_round(store, &store->sealer, GB_SEALER | GB_FLUSHER, left_ns > 0 ? left_ns : 0);
         gb_drive_caches_round(store);
-        gb_tenancy_round(store);
+        gb_run_state_round(store);
         if (news == GB_FLUSHER && gb_now_ns() < until_ns) {
             continue;
         }
         int dealt = gb_footers_settle(store, false);
         if (dealt > 0) {
-            gb_store_poke(store, GB_CLEANER); /* there is something to be emptied, perhaps */
+            gb_store_wake(store, GB_CLEANER); /* there is something to be emptied, perhaps */
         }
         bool due = gb_footers_due(store);
         pause_ns = due && dealt > 0 ? ROUND_NS_LEAST : 2 * pause_ns;
@@ -377,7 +377,7 @@ int gb_keeper_start(struct goblin *store)
         rc = start(&store->warmer, store, warm, "goblin-warmer");
     }
     /* To have memory at hand, and files: others may fill the file system any time. */
-    gb_store_poke(store, GB_KEEPER | GB_CLEANER);
+    gb_store_wake(store, GB_MAINTENANCE | GB_CLEANER);
     return rc;
 }
 

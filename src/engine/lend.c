@@ -35,7 +35,7 @@ int goblin_borrow_memory(struct goblin *store, uint64_t bytes)
     atomic_fetch_add(&store->budget.lent, bytes);
     atomic_fetch_add(&store->budget.other, bytes);
     gb_store_rebudget(store);
-    gb_store_poke(store, GB_KEEPER);
+    gb_store_wake(store, GB_MAINTENANCE);
     return GOBLIN_OK;
 }
 

@@ -25,7 +25,7 @@
 #include "engine/recovery/epochs.h"
 #include "engine/recovery/heads.h"
 #include "engine/recovery/recover.h"
-#include "engine/recovery/tenancy.h"
+#include "engine/recovery/run_state.h"
 #include "engine/recovery/unwritten.h"
 #include "engine/write/admission.h"
 
@@ -286,7 +286,7 @@ static int build(struct goblin *store, const struct goblin_options *options,
     }
     struct goblin_options adopted = *options;
     rc = gb_config_adopt(&adopted, &store->drives[0].identity, error);
-    rc = rc < 0 ? rc : gb_tenancy_adopt(store, &adopted, error);
+    rc = rc < 0 ? rc : gb_run_state_adopt(store, &adopted, error);
     if (rc < 0) {
         return rc;
     }
@@ -407,7 +407,7 @@ int gb_store_open(struct goblin **out, const struct goblin_options *options, str
         return rc;
     }
     gb_explain_set(error, "%s", "");
-    gb_tenancy_begin(*out);
+    gb_run_state_begin(*out);
     if ((*out)->options.ordered == GOBLIN_ORDERED_ALWAYS) {
         (void)gb_ordered_build(*out); /* begins; the keeper goes on, and so does a scan */
     }
@@ -433,7 +433,7 @@ int gb_native_open(struct goblin **out, const struct goblin_options *options,
         gb_pending_open(*out);
         gb_expire_count_at_open(*out);
         gb_catch_up_prepare(*out);
-        gb_tenancy_serve(*out);
+        gb_run_state_serve(*out);
         int started = gb_keeper_start(*out);
         if (started < 0) {
             gb_explain_set(error, "open store: background threads: %s", goblin_strerror(started));
@@ -456,7 +456,7 @@ int goblin_close(struct goblin *store)
     GB_ASSERT(store->readers == NULL);
     int rc = 0;
     if (!store->options.read_only) {
-        gb_tenancy_stop_serving(store);
+        gb_run_state_stop_serving(store);
         gb_keeper_recover(store);
         gb_catch_up_finish(store);
         gb_admission_round(store);
@@ -470,7 +470,7 @@ int goblin_close(struct goblin *store)
         gb_checkpoint_keep_room(store);
         int written = gb_checkpoint_write(store, GB_CHECKPOINT_CLEAN);
         rc = rc < 0 ? rc : written;
-        gb_tenancy_end(store);
+        gb_run_state_end(store);
     }
     destroy(store);
     return rc < 0 ? rc : GOBLIN_OK;

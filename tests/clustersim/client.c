@@ -258,7 +258,7 @@ static bool read_store(struct client *client)
 }
 
 static void audit(struct world *world, const struct client *client,
-                  const struct gb_kv_answer *answer)
+                  const struct gb_kv_response *answer)
 {
     uint64_t sum = 0;
     for (size_t i = 0; i < answer->result_count; i++) {
@@ -326,7 +326,7 @@ static void check_deadline(struct world *world, const struct client *client, int
 }
 
 static void take_results(struct world *world, struct client *client,
-                         const struct gb_kv_answer *answer)
+                         const struct gb_kv_response *answer)
 {
     const struct gb_kv_result *result = answer->results;
     if (client->job == JOB_AUDIT) {
@@ -342,9 +342,9 @@ static void take_results(struct world *world, struct client *client,
 
 static void take_answer(struct world *world, struct client *client)
 {
-    struct gb_kv_answer answer;
-    GB_ASSERT(
-        gb_call_decode_answer(&answer, gb_codec_slice(&client->call.answer), &world->scratch) == 0);
+    struct gb_kv_response answer;
+    GB_ASSERT(gb_call_decode_answer(&answer, gb_codec_slice(&client->call.response),
+                                    &world->scratch) == 0);
     check_deadline(world, client, answer.status);
     if (answer.status == GOBLIN_ECORRUPT &&
         (client->job != JOB_KEY || !damage_has_hit(world, client->key))) {

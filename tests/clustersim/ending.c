@@ -41,11 +41,11 @@ void ending_expect_refusal(struct machine *machine)
 
 /* ---- backups ------------------------------------------------------------------------------- */
 
-static struct gb_kv_answer answer_of(struct world *world, const struct client *client)
+static struct gb_kv_response answer_of(struct world *world, const struct client *client)
 {
-    struct gb_kv_answer answer;
-    GB_ASSERT(
-        gb_call_decode_answer(&answer, gb_codec_slice(&client->call.answer), &world->scratch) == 0);
+    struct gb_kv_response answer;
+    GB_ASSERT(gb_call_decode_answer(&answer, gb_codec_slice(&client->call.response),
+                                    &world->scratch) == 0);
     return answer;
 }
 
@@ -57,7 +57,7 @@ void ending_back_up(struct world *world, const struct machine *from)
         return;
     }
     if (client->busy) {
-        const struct gb_kv_answer answer = answer_of(world, client);
+        const struct gb_kv_response answer = answer_of(world, client);
         if (answer.status != GOBLIN_OK ||
             gb_backup_decode_next(&backup->page, answer.results[0].value) < 0) {
             world_fail(world, "a backup fails in calm times: %d", answer.status);
@@ -122,7 +122,7 @@ static void expect_serving(struct world *world, struct machine *machine, uint32_
     while (!client->answered) {
         world_step(world);
     }
-    const struct gb_kv_answer answer = answer_of(world, client);
+    const struct gb_kv_response answer = answer_of(world, client);
     char text[24] = "";
     if (answer.status == GOBLIN_OK && answer.results[0].result == GOBLIN_OK) {
         memcpy(text, answer.results[0].value.data, answer.results[0].value.len);

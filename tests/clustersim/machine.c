@@ -62,7 +62,7 @@ void machine_replace_disk(struct machine *machine)
     machine->disk = simdisk_create(gb_rng_next(&machine->world->rng));
 }
 
-void machine_format(struct machine *machine, const struct gb_floor *floor)
+void machine_format(struct machine *machine, const struct gb_snapshot *floor)
 {
     machine->id = ++machine->world->next_id;
     machine->format = floor != NULL ? machine->format : GB_MESSAGE_FORMAT;
@@ -70,7 +70,7 @@ void machine_format(struct machine *machine, const struct gb_floor *floor)
     machine_create(machine, floor);
 }
 
-void machine_create(struct machine *machine, const struct gb_floor *floor)
+void machine_create(struct machine *machine, const struct gb_snapshot *floor)
 {
     machine_replace_disk(machine);
     machine->incarnation = machine->format == 1 ? 0 : gb_rng_next(&machine->world->rng) | 1;

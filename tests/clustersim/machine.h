@@ -70,9 +70,9 @@ struct machine {
 };
 
 /* A new disk with a journal under the next id; `floor` NULL: it is to join. */
-void machine_format(struct machine *machine, const struct gb_floor *floor);
+void machine_format(struct machine *machine, const struct gb_snapshot *floor);
 /* The same under its present id. */
-void machine_create(struct machine *machine, const struct gb_floor *floor);
+void machine_create(struct machine *machine, const struct gb_snapshot *floor);
 void machine_replace_disk(struct machine *machine);
 int machine_open(struct machine *machine, enum gb_node_store store);
 void machine_start(struct machine *machine);

@@ -77,10 +77,10 @@ static void read_page(struct machine *machine, struct prefix_watch *watch)
         .keys_only = true,
     };
     struct client client = {.answered = false};
-    struct gb_kv_answer page;
+    struct gb_kv_response page;
     GB_ASSERT(gb_call_init(&client.call, &(struct gb_kv_request){.range = &range}) == 0);
     gb_range_read(machine->node, &client.call);
-    GB_ASSERT(gb_call_decode_answer(&page, gb_codec_slice(&client.call.answer),
+    GB_ASSERT(gb_call_decode_answer(&page, gb_codec_slice(&client.call.response),
                                     &machine->world->scratch) == 0);
     GB_ASSERT(page.status == GOBLIN_OK);
     GB_ASSERT(gb_prefixes_add(&machine->prefixes, &watch->watch, &page, machine->view.time_ms) ==

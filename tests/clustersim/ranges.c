@@ -29,7 +29,7 @@ void ranges_draft(const struct client *client, struct gb_kv_request *request,
 }
 
 void ranges_take_answer(struct world *world, const struct client *client,
-                        struct gb_kv_answer *answer)
+                        struct gb_kv_response *answer)
 {
     static const struct gb_kv_result miss = {.result = GOBLIN_MISS, .value = {"", 0}};
     if (gb_kv_range_continuation(answer).len > 0 ||

@@ -114,14 +114,14 @@ struct client *begin_delete(struct scene *scene, struct machine *at, uint64_t ve
                      .conditions = &condition, .condition_count = 1, .ops = &op, .op_count = 1});
 }
 
-struct gb_kv_answer await(struct scene *scene, const struct client *client)
+struct gb_kv_response await(struct scene *scene, const struct client *client)
 {
-    struct gb_kv_answer answer;
+    struct gb_kv_response answer;
     for (unsigned ms = 0; !client->answered; ms++) {
         assert_true(ms < 2 * TIMEOUT_MS);
         step(scene);
     }
-    assert_int_equal(gb_call_decode_answer(&answer, gb_codec_slice(&client->call.answer),
+    assert_int_equal(gb_call_decode_answer(&answer, gb_codec_slice(&client->call.response),
                                            &scene->world->scratch),
                      0);
     return answer;
@@ -129,14 +129,14 @@ struct gb_kv_answer await(struct scene *scene, const struct client *client)
 
 uint64_t expect_ok(struct scene *scene, const struct client *client)
 {
-    const struct gb_kv_answer answer = await(scene, client);
+    const struct gb_kv_response answer = await(scene, client);
     assert_int_equal(answer.status, GOBLIN_OK);
     return answer.latest_version;
 }
 
 void expect_read(struct scene *scene, const struct client *client, struct goblin_slice value)
 {
-    const struct gb_kv_answer answer = await(scene, client);
+    const struct gb_kv_response answer = await(scene, client);
     assert_int_equal(answer.status, GOBLIN_OK);
     assert_true(gb_codec_equal(answer.results[0].value, value));
 }

@@ -49,7 +49,7 @@ struct client *begin_put(struct scene *scene, struct machine *at, struct goblin_
 struct client *begin_get(struct scene *scene, struct machine *at);
 /* Deletes KEY if it has this version. */
 struct client *begin_delete(struct scene *scene, struct machine *at, uint64_t version);
-struct gb_kv_answer await(struct scene *scene, const struct client *client);
+struct gb_kv_response await(struct scene *scene, const struct client *client);
 /* Returns the cluster's version after the call. */
 uint64_t expect_ok(struct scene *scene, const struct client *client);
 void expect_read(struct scene *scene, const struct client *client, struct goblin_slice value);

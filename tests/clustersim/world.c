@@ -78,8 +78,8 @@ struct world *world_create(const struct clustersim_options *options,
         .batch_bytes = 512,
         .range_expired_max = 1000,
     };
-    struct gb_floor *floor = &world->latest;
-    *floor = (struct gb_floor){.index = 1, .term = 1, .members_index = 1};
+    struct gb_snapshot *floor = &world->latest;
+    *floor = (struct gb_snapshot){.index = 1, .term = 1, .members_index = 1};
     floor->quota = world->node.capacity;
     floor->quota.keys = options->quota_keys != 0 ? options->quota_keys : floor->quota.keys;
     for (; floor->members.count < voters; floor->members.count++) {
@@ -174,7 +174,7 @@ static void check_serving(struct world *world, struct machine *machine)
 static void check_machine(struct world *world, struct machine *machine)
 {
     const struct gb_node *node = machine->node;
-    const struct gb_floor *applied = &node->applied;
+    const struct gb_snapshot *applied = &node->applied;
     GB_ASSERT(node->commit < WORLD_INDEXES && node->leading.term < WORLD_TERMS);
     if (gb_node_leads(node)) {
         world->result->elections += world->leaders[node->leading.term] == 0;

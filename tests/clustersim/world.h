@@ -138,7 +138,7 @@ struct world {
     int64_t read_us;   /* that a read of a disk counts for in a node's time slices */
     unsigned mistakes; /* nodes that were wiped or rolled back */
     bool upgrades;     /* some founders are of format 1 until a restart */
-    struct gb_floor birth;
+    struct gb_snapshot birth;
     struct gb_node_options node; /* what all have in common */
     unsigned least_voters;
     bool changes_members;
@@ -169,7 +169,7 @@ struct world {
     uint64_t leaders[WORLD_TERMS];
     uint64_t terms[WORLD_INDEXES];  /* of committed entries */
     uint64_t states[WORLD_INDEXES]; /* a hash of the state after each */
-    struct gb_floor latest;         /* the furthest that any node has applied */
+    struct gb_snapshot latest;      /* the furthest that any node has applied */
 };
 
 static inline uint64_t world_below(struct world *world, uint64_t bound)
@@ -248,7 +248,7 @@ void ranges_draft(const struct client *client, struct gb_kv_request *request,
                   struct ranges_draft *draft);
 /* Makes the answer to a range look like that to the read. */
 void ranges_take_answer(struct world *world, const struct client *client,
-                        struct gb_kv_answer *answer);
+                        struct gb_kv_response *answer);
 
 /* ---- timed.c ------------------------------------------------------------------------------- */
 

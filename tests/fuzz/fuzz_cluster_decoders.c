@@ -23,7 +23,7 @@ static void check_request(struct goblin_slice bytes, struct gb_call_scratch *scr
 
 static void check_floor(struct goblin_slice bytes)
 {
-    struct gb_floor floor;
+    struct gb_snapshot floor;
     struct gb_inbuf in = gb_codec_reader(bytes);
     struct gb_outbuf out = {.data = NULL};
     gb_effect_decode_floor(&in, &floor);
@@ -53,7 +53,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     const struct goblin_slice bytes = {data + 1, size - 1};
     struct gb_call_scratch scratch = {.items = {.data = NULL}};
     struct gb_message message;
-    struct gb_kv_answer answer;
+    struct gb_kv_response answer;
     struct gb_kv_admin admin;
     switch (data[0] % 6) {
     case 0:

@@ -21,11 +21,11 @@ struct pending {
 static void answer(struct gb_post *post)
 {
     struct pending *pending = (struct pending *)post;
-    const struct gb_kv_answer ok = {.status = GOBLIN_OK,
-                                    .latest_version = 7,
-                                    .leader = 1,
-                                    .results = pending->results,
-                                    .result_count = pending->count};
+    const struct gb_kv_response ok = {.status = GOBLIN_OK,
+                                      .latest_version = 7,
+                                      .leader = 1,
+                                      .results = pending->results,
+                                      .result_count = pending->count};
     pending->transaction->done(pending->transaction, &ok);
     free(pending);
 }

@@ -28,7 +28,7 @@ const struct gb_option gb_remote_options[] = {
 
 enum gb_exit gb_remote_refuse(const char *verb, const char *option)
 {
-    return gb_say(GB_EXIT_USAGE, "%s: --%s cannot be used with --server", verb, option);
+    return gb_print_error(GB_EXIT_USAGE, "%s: --%s cannot be used with --server", verb, option);
 }
 
 /* ---- one exchange -------------------------------------------------------------------------- */
@@ -62,7 +62,8 @@ static char *write_escaped(char *out, struct goblin_slice key, size_t escaped)
 
 static enum gb_exit say_fault(const struct goblin_error *error, int fault)
 {
-    return gb_say(fault == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "%s", error->text);
+    return gb_print_error(fault == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "%s",
+                          error->text);
 }
 
 static int init_exchange(struct exchange *exchange, const struct gb_client_server *remote,
@@ -86,7 +87,7 @@ static struct exchange *open_exchange(const struct gb_client_server *remote,
     struct goblin_error error;
     struct exchange *exchange = malloc(sizeof(*exchange));
     if (exchange == NULL) {
-        *code = gb_say(GB_EXIT_FAULT, "%s", goblin_strerror(-ENOMEM));
+        *code = gb_print_error(GB_EXIT_FAULT, "%s", goblin_strerror(-ENOMEM));
         return NULL;
     }
     int result = init_exchange(exchange, remote, key, &error);
@@ -129,19 +130,19 @@ static enum gb_exit say_status(const struct exchange *exchange, int status)
     const char *error = status == 500 ? gb_client_header(&exchange->client, "Goblin-Error") : NULL;
     if (error != NULL) {
         return strcmp(error, "damaged") == 0
-                   ? gb_say(GB_EXIT_DAMAGED, "'%s': the value is damaged", text)
-                   : gb_say(GB_EXIT_FAULT, "'%s': the value could not be read", text);
+                   ? gb_print_error(GB_EXIT_DAMAGED, "'%s': the value is damaged", text)
+                   : gb_print_error(GB_EXIT_FAULT, "'%s': the value could not be read", text);
     }
     switch (status) {
     case 404:
-        return gb_say(GB_EXIT_MISS, "'%s': no such object", text);
+        return gb_print_error(GB_EXIT_MISS, "'%s': no such object", text);
     case 412:
-        return gb_say(GB_EXIT_MISS, "'%s': not stored: the condition was not met", text);
+        return gb_print_error(GB_EXIT_MISS, "'%s': not stored: the condition was not met", text);
     case 416:
-        return gb_say(GB_EXIT_MISS, "'%s': the range is outside the object", text);
+        return gb_print_error(GB_EXIT_MISS, "'%s': the range is outside the object", text);
     default:
-        return gb_say(GB_EXIT_FAULT, "'%s': the server returned %d%s", text, status,
-                      reason_for(status));
+        return gb_print_error(GB_EXIT_FAULT, "'%s': the server returned %d%s", text, status,
+                              reason_for(status));
     }
 }
 
@@ -212,7 +213,8 @@ static enum gb_exit finish_download(struct download *download, enum gb_exit code
         return GB_EXIT_OK; /* the reader of the pipe has seen enough */
     }
     if (fault != 0) {
-        return gb_say(GB_EXIT_FAULT, "%s: %s", gb_sink_name(&download->sink), strerror(-fault));
+        return gb_print_error(GB_EXIT_FAULT, "%s: %s", gb_sink_name(&download->sink),
+                              strerror(-fault));
     }
     return code;
 }
@@ -414,7 +416,7 @@ enum gb_exit gb_remote_stats(const struct gb_client_server *remote, struct gobli
     bool is_goblin = gb_remote_read_metrics(text, stats);
     free(text);
     return is_goblin ? GB_EXIT_OK
-                     : gb_say(GB_EXIT_FAULT, "%s: not a Goblin server", remote->address);
+                     : gb_print_error(GB_EXIT_FAULT, "%s: not a Goblin server", remote->address);
 }
 
 /* ---- rm, stat ------------------------------------------------------------------------------ */
@@ -561,8 +563,8 @@ static enum gb_exit ask_page(struct gb_remote_list *list, int *more)
     }
     *more = gb_remote_read_page(list, page);
     free(page);
-    return *more < 0 ? gb_say(GB_EXIT_FAULT, "%s: the response is not a list of keys",
-                              list->remote->address)
+    return *more < 0 ? gb_print_error(GB_EXIT_FAULT, "%s: the response is not a list of keys",
+                                      list->remote->address)
                      : GB_EXIT_OK;
 }
 

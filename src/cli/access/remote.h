@@ -15,7 +15,7 @@
 
 #include "base/options.h"
 #include "cli/access/client.h"
-#include "cli/util/say.h"
+#include "cli/util/diagnostics.h"
 #include "cli/util/text.h"
 
 /* Of a struct gb_client_server. Its address is NULL without --server: the store is opened. */

@@ -80,7 +80,7 @@ static void show_log(void *arg, enum goblin_log_level level, const char *line)
     static const char *const names[] = {"error: ", "warning: ", ""};
     const struct gb_session *session = arg;
     if (level <= session->log) {
-        (void)gb_say(GB_EXIT_OK, "%s%s", names[level], line);
+        (void)gb_print_error(GB_EXIT_OK, "%s%s", names[level], line);
     }
 }
 
@@ -245,8 +245,8 @@ struct goblin_error gb_session_name_flag(int fault, const struct goblin_error *e
 enum gb_exit gb_session_say_open(int fault, const struct goblin_error *error)
 {
     const struct goblin_error named = gb_session_name_flag(fault, error, "--size");
-    return gb_say(fault == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "%s%s", named.text,
-                  open_remedy(fault));
+    return gb_print_error(fault == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "%s%s",
+                          named.text, open_remedy(fault));
 }
 
 enum gb_exit gb_session_open(struct gb_session *session, const char *name,
@@ -297,10 +297,11 @@ enum gb_exit gb_session_say(const struct gb_session *session, const char *doing,
                             const struct goblin_slice *key, int fault)
 {
     if (key == NULL) {
-        return gb_say(GB_EXIT_FAULT, "%s: %s: %s%s", session->name, doing, goblin_strerror(fault),
-                      remedy(fault));
+        return gb_print_error(GB_EXIT_FAULT, "%s: %s: %s%s", session->name, doing,
+                              goblin_strerror(fault), remedy(fault));
     }
     char text[GB_TEXT_KEY];
-    return gb_say(GB_EXIT_FAULT, "%s: %s '%s': %s%s", session->name, doing,
-                  gb_text_format_key(text, *key, false), goblin_strerror(fault), remedy(fault));
+    return gb_print_error(GB_EXIT_FAULT, "%s: %s '%s': %s%s", session->name, doing,
+                          gb_text_format_key(text, *key, false), goblin_strerror(fault),
+                          remedy(fault));
 }

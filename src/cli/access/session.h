@@ -8,7 +8,7 @@
 #include <goblin/goblin.h>
 
 #include "base/options.h"
-#include "cli/util/say.h"
+#include "cli/util/diagnostics.h"
 
 #define GB_SESSION_DIRS_MAX 64u
 

@@ -13,7 +13,7 @@
 #include "cli/access/remote.h"
 #include "cli/access/session.h"
 #include "cli/config/config.h"
-#include "cli/util/say.h"
+#include "cli/util/diagnostics.h"
 
 struct gb_verb;
 

@@ -17,10 +17,11 @@ static void warn_of_wildcard(const char *address)
 {
     if (strncmp(address, "0.0.0.0:", strlen("0.0.0.0:")) == 0 ||
         strncmp(address, "[::]:", strlen("[::]:")) == 0) {
-        (void)gb_say(GB_EXIT_OK,
-                     "warning: %s is a wildcard address, at which other hosts cannot reach the "
-                     "member; use the name or address of its host",
-                     address);
+        (void)gb_print_error(
+            GB_EXIT_OK,
+            "warning: %s is a wildcard address, at which other hosts cannot reach the "
+            "member; use the name or address of its host",
+            address);
     }
 }
 
@@ -40,8 +41,8 @@ int gb_cluster_parse_member(struct gb_kv_member *member, const char *text,
 
 enum gb_exit gb_cluster_say(const char *subcommand, int fault, const struct goblin_error *error)
 {
-    return gb_say(fault == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "cluster %s: %s",
-                  subcommand, error->text);
+    return gb_print_error(fault == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "cluster %s: %s",
+                          subcommand, error->text);
 }
 
 /* ---- init ---------------------------------------------------------------------------------- */
@@ -157,7 +158,7 @@ static enum gb_exit run_init(const struct gb_verb_call *call)
         .memory_bytes = settings->memory_bytes,
     };
     if (settings->id == 0) {
-        return gb_say(GB_EXIT_USAGE, "cluster init: --id is required");
+        return gb_print_error(GB_EXIT_USAGE, "cluster init: --id is required");
     }
     uint64_t cluster_id = 0;
     int result = settings->join != NULL ? read_join(&options.join, settings, &error)
@@ -205,14 +206,16 @@ static const struct gb_option resize_options[] = {
 void gb_cluster_warn_of_resize(const struct gb_cluster_resizing *resizing)
 {
     if (resizing->damaged != 0) {
-        (void)gb_say(GB_EXIT_OK,
-                     "warning: %" PRIu64 " objects were unreadable; when it starts, the node takes "
-                     "a full copy or says that it must be replaced",
-                     resizing->damaged);
+        (void)gb_print_error(GB_EXIT_OK,
+                             "warning: %" PRIu64
+                             " objects were unreadable; when it starts, the node takes "
+                             "a full copy or says that it must be replaced",
+                             resizing->damaged);
     }
     if (resizing->sparse) {
-        (void)gb_say(GB_EXIT_OK, "warning: the file system is full, so not all of the node's space "
-                                 "is allocated; free some before the node needs it");
+        (void)gb_print_error(GB_EXIT_OK,
+                             "warning: the file system is full, so not all of the node's space "
+                             "is allocated; free some before the node needs it");
     }
 }
 
@@ -225,7 +228,8 @@ static enum gb_exit run_resize(const struct gb_verb_call *call)
                                            .memory_bytes = settings->memory_bytes};
     char bytes[GB_UNITS_TEXT];
     if (settings->size_bytes == 0) {
-        return gb_say(GB_EXIT_USAGE, "cluster resize: --size is required, even if it stays");
+        return gb_print_error(GB_EXIT_USAGE,
+                              "cluster resize: --size is required, even if it stays");
     }
     int result = gb_cluster_resize(&resizing, &error);
     if (result < 0) {
@@ -279,27 +283,29 @@ static enum gb_exit run_recover(const struct gb_verb_call *call)
     if (result < 0) {
         return gb_cluster_say("recover", result, &error);
     }
-    (void)gb_say(GB_EXIT_OK,
-                 "warning: acknowledged writes that never reached %s will be missing, and writes "
-                 "that it received but that were never acknowledged will take effect. The other "
-                 "nodes of the old cluster must stay stopped.",
-                 dir);
+    (void)gb_print_error(
+        GB_EXIT_OK,
+        "warning: acknowledged writes that never reached %s will be missing, and writes "
+        "that it received but that were never acknowledged will take effect. The other "
+        "nodes of the old cluster must stay stopped.",
+        dir);
     if (!settings->yes) {
-        return gb_say(GB_EXIT_USAGE, "cluster recover: nothing was changed; confirm with --yes");
+        return gb_print_error(GB_EXIT_USAGE,
+                              "cluster recover: nothing was changed; confirm with --yes");
     }
     result = gb_cluster_recover(&recovery, &error);
     if (result < 0) {
         return gb_cluster_say("recover", result, &error);
     }
     if (recovery.keys != recovery.logged_keys) {
-        (void)gb_say(GB_EXIT_OK,
-                     "warning: the data is incomplete: it has %" PRIu64 " of %" PRIu64 " keys",
-                     recovery.keys, recovery.logged_keys);
+        (void)gb_print_error(
+            GB_EXIT_OK, "warning: the data is incomplete: it has %" PRIu64 " of %" PRIu64 " keys",
+            recovery.keys, recovery.logged_keys);
     } else if (recovery.keys == 0) {
-        (void)gb_say(GB_EXIT_OK,
-                     "warning: %s has no keys; if the old cluster had any, recover another "
-                     "survivor or restore a backup",
-                     dir);
+        (void)gb_print_error(GB_EXIT_OK,
+                             "warning: %s has no keys; if the old cluster had any, recover another "
+                             "survivor or restore a backup",
+                             dir);
     }
     (void)printf("%s: node %" PRIu64 ", the only member of the new cluster %016" PRIx64 "\n", dir,
                  recovery.member.id, recovery.cluster_id);

@@ -160,8 +160,8 @@ static enum gb_exit run_status(const struct gb_verb_call *call)
         return gb_cluster_say("status", result, &error);
     }
     if (status == NULL) {
-        return gb_say(GB_EXIT_FAULT, "cluster status: %s: the answer is not JSON",
-                      settings->server.address);
+        return gb_print_error(GB_EXIT_FAULT, "cluster status: %s: the answer is not JSON",
+                              settings->server.address);
     }
     json_decref(status);
     return GB_EXIT_OK;
@@ -227,8 +227,8 @@ static enum gb_exit change_member(const struct gb_verb_call *call, const char *a
     if (call->operand_count > 0) {
         if (gb_http_text_number(gb_http_text_of(call->operands[0]), &id) != 0 || id == 0 ||
             id > INT32_MAX) {
-            return gb_say(GB_EXIT_USAGE, "cluster %s: %s: expected a node id from 1 to %d", action,
-                          call->operands[0], INT32_MAX);
+            return gb_print_error(GB_EXIT_USAGE, "cluster %s: %s: expected a node id from 1 to %d",
+                                  action, call->operands[0], INT32_MAX);
         }
         (void)snprintf(query, sizeof(query), "?id=%" PRIu64, id);
     }

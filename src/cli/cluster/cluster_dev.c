@@ -98,13 +98,13 @@ static void report_end(struct dev *dev, unsigned id, int status)
         return;
     }
     dev->failed = dev->failed || dev->stopping;
-    (void)gb_say(GB_EXIT_OK, "cluster dev: node %u ended with %s %d; its log is %s", id,
-                 WIFEXITED(status) ? "exit code" : "signal",
-                 WIFEXITED(status) ? WEXITSTATUS(status) : WTERMSIG(status),
-                 gb_cluster_layout_path(path, &dev->layout, id, ".log"));
+    (void)gb_print_error(GB_EXIT_OK, "cluster dev: node %u ended with %s %d; its log is %s", id,
+                         WIFEXITED(status) ? "exit code" : "signal",
+                         WIFEXITED(status) ? WEXITSTATUS(status) : WTERMSIG(status),
+                         gb_cluster_layout_path(path, &dev->layout, id, ".log"));
     if (!dev->stopping) {
-        (void)gb_say(GB_EXIT_OK, "cluster dev: to start it again: %s serve --config %s",
-                     dev->program, gb_cluster_layout_path(path, &dev->layout, id, ".ini"));
+        (void)gb_print_error(GB_EXIT_OK, "cluster dev: to start it again: %s serve --config %s",
+                             dev->program, gb_cluster_layout_path(path, &dev->layout, id, ".ini"));
     }
 }
 
@@ -252,10 +252,10 @@ static enum gb_exit run_dev(const struct gb_verb_call *call)
     struct goblin_error error = {{0}};
     struct dev dev = {0};
     if (settings->layout.dir == NULL) {
-        return gb_say(GB_EXIT_USAGE, "cluster dev: --dir is required");
+        return gb_print_error(GB_EXIT_USAGE, "cluster dev: --dir is required");
     }
     if (realpath("/proc/self/exe", dev.program) == NULL) {
-        return gb_say(GB_EXIT_FAULT, "cluster dev: /proc/self/exe: %s", strerror(errno));
+        return gb_print_error(GB_EXIT_FAULT, "cluster dev: /proc/self/exe: %s", strerror(errno));
     }
     block_signals(&dev);
     int result = gb_cluster_layout_open(&dev.layout, &settings->layout, &error);

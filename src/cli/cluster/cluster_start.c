@@ -119,7 +119,7 @@ static int describe(struct start *start, const struct gb_verb_call *call,
 
 static void say_waiting(const char *text)
 {
-    (void)gb_say(GB_EXIT_OK, "cluster start: %s", text);
+    (void)gb_print_error(GB_EXIT_OK, "cluster start: %s", text);
 }
 
 static void say_created(const struct start *start, uint64_t cluster_id)
@@ -127,13 +127,13 @@ static void say_created(const struct start *start, uint64_t cluster_id)
     char member[GB_KV_MEMBER_TEXT];
     gb_kv_member_format(member, &start->self);
     if (start->init.join == 0) {
-        (void)gb_say(GB_EXIT_OK, "cluster start: founding cluster %016" PRIx64, cluster_id);
+        (void)gb_print_error(GB_EXIT_OK, "cluster start: founding cluster %016" PRIx64, cluster_id);
     } else {
-        (void)gb_say(GB_EXIT_OK,
-                     "cluster start: joining cluster %016" PRIx64 "; unless this node is a member "
-                     "already, run 'goblin cluster add %s' and 'goblin cluster promote %" PRIu64
-                     "'",
-                     cluster_id, member, start->self.id);
+        (void)gb_print_error(
+            GB_EXIT_OK,
+            "cluster start: joining cluster %016" PRIx64 "; unless this node is a member "
+            "already, run 'goblin cluster add %s' and 'goblin cluster promote %" PRIu64 "'",
+            cluster_id, member, start->self.id);
     }
 }
 
@@ -208,7 +208,7 @@ static enum gb_exit delegate(const struct gb_verb_call *call, char *const own[],
     size_t passed_count = (size_t)call->operand_count - 1;
     char **words = calloc(1 + own_count + passed_count + 1, sizeof(*words));
     if (words == NULL) {
-        return gb_say(GB_EXIT_FAULT, "cluster start: %s", strerror(ENOMEM));
+        return gb_print_error(GB_EXIT_FAULT, "cluster start: %s", strerror(ENOMEM));
     }
     char name[] = "serve";
     size_t count = 0;

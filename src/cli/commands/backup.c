@@ -79,10 +79,10 @@ enum gb_exit gb_backup_report(FILE *out, const char *done,
     }
     return result->unreadable == 0
                ? GB_EXIT_OK
-               : gb_say(GB_EXIT_MISS,
-                        "the backup lacks %" PRIu64
-                        " objects, or more, that its store had lost or could not read",
-                        result->unreadable);
+               : gb_print_error(GB_EXIT_MISS,
+                                "the backup lacks %" PRIu64
+                                " objects, or more, that its store had lost or could not read",
+                                result->unreadable);
 }
 
 static enum gb_exit run_backup(const struct gb_verb_call *call)
@@ -91,7 +91,7 @@ static enum gb_exit run_backup(const struct gb_verb_call *call)
     const char *path = call->operands[1];
     bool piped = gb_sink_is_standard(path);
     if (piped && isatty(STDOUT_FILENO)) {
-        return gb_say(GB_EXIT_USAGE, "backup: standard output is a terminal; name a file");
+        return gb_print_error(GB_EXIT_USAGE, "backup: standard output is a terminal; name a file");
     }
     struct gb_session session = {.store = NULL};
     enum gb_exit code = call->remote->address != NULL
@@ -105,8 +105,8 @@ static enum gb_exit run_backup(const struct gb_verb_call *call)
     struct goblin_error error = {{0}};
     int rc =
         gb_backup_save(session.store, call->remote, path, settings->rate_bytes_s, &result, &error);
-    code = rc < 0 ? gb_say(rc == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "backup: %s",
-                           error.text)
+    code = rc < 0 ? gb_print_error(rc == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT,
+                                   "backup: %s", error.text)
                   : gb_backup_report(piped ? NULL : stdout, "saved", &result);
     return gb_session_close(&session, code);
 }

@@ -7,7 +7,7 @@
 #include <goblin/backup.h>
 
 #include "cli/access/client.h"
-#include "cli/util/say.h"
+#include "cli/util/diagnostics.h"
 
 #define GB_BACKUP_RATE_HELP "most bytes per second (default: no limit)"
 

@@ -238,11 +238,11 @@ static enum gb_exit run_check(const struct gb_verb_call *call)
 {
     const struct check_settings *settings = call->settings;
     if (settings->yes && !settings->repair) {
-        return gb_say(GB_EXIT_USAGE, "check: --yes requires --repair");
+        return gb_print_error(GB_EXIT_USAGE, "check: --yes requires --repair");
     }
     struct check *check = calloc(1, sizeof(*check));
     if (check == NULL) {
-        return gb_say(GB_EXIT_FAULT, "check: %s", strerror(ENOMEM));
+        return gb_print_error(GB_EXIT_FAULT, "check: %s", strerror(ENOMEM));
     }
     check->settings = settings;
     enum gb_exit code = check_store(check, call);

@@ -140,11 +140,12 @@ static int export_object(void *arg, struct goblin_slice key, const struct goblin
         run->failed++;
         run->damaged += result == GOBLIN_ECORRUPT;
         gb_progress_clear(&run->progress);
-        (void)gb_say(GB_EXIT_FAULT, "'%s': not exported: %s", gb_text_format_key(text, key, false),
-                     !is_plain               ? "the key is not a plain relative path"
-                     : result == -ELOOP      ? "a symbolic link is in its place"
-                     : result == GOBLIN_MISS ? "it cannot be read"
-                                             : goblin_strerror(result));
+        (void)gb_print_error(GB_EXIT_FAULT, "'%s': not exported: %s",
+                             gb_text_format_key(text, key, false),
+                             !is_plain               ? "the key is not a plain relative path"
+                             : result == -ELOOP      ? "a symbolic link is in its place"
+                             : result == GOBLIN_MISS ? "it cannot be read"
+                                                     : goblin_strerror(result));
     }
     return 0;
 }
@@ -152,7 +153,7 @@ static int export_object(void *arg, struct goblin_slice key, const struct goblin
 static enum gb_exit export_all(struct export_run *run, const char *out)
 {
     if (is_of_store(&run->session, run->out_fd)) {
-        return gb_say(GB_EXIT_USAGE, "export: %s is the store's own directory", out);
+        return gb_print_error(GB_EXIT_USAGE, "export: %s is the store's own directory", out);
     }
     struct goblin_stats stats;
     uint64_t cursor = 0;
@@ -170,9 +171,9 @@ static enum gb_exit export_all(struct export_run *run, const char *out)
     (void)printf("exported %" PRIu64 " objects, %s; %" PRIu64 " failed\n", run->objects,
                  gb_units_format_size(bytes, sizeof(bytes), run->bytes), run->failed);
     if (gb_dump_losses(&stats) > 0) {
-        return gb_say(GB_EXIT_FAULT,
-                      "the export lacks %" PRIu64 " objects, or more, that its store has lost",
-                      gb_dump_losses(&stats));
+        return gb_print_error(
+            GB_EXIT_FAULT, "the export lacks %" PRIu64 " objects, or more, that its store has lost",
+            gb_dump_losses(&stats));
     }
     return run->failed > run->damaged ? GB_EXIT_FAULT
            : run->damaged > 0         ? GB_EXIT_DAMAGED
@@ -192,7 +193,7 @@ static enum gb_exit run_export(const struct gb_verb_call *call)
     run.out_fd =
         mkdir(out, 0777) == 0 || errno == EEXIST ? open(out, O_PATH | O_DIRECTORY | O_CLOEXEC) : -1;
     if (run.out_fd < 0) {
-        code = gb_say(GB_EXIT_FAULT, "%s: %s", out, strerror(errno));
+        code = gb_print_error(GB_EXIT_FAULT, "%s: %s", out, strerror(errno));
     } else {
         code = export_all(&run, out);
         (void)close(run.out_fd);

@@ -136,21 +136,23 @@ static enum gb_exit conclude(const struct gb_session *session, struct transfer *
         return GB_EXIT_OK; /* the reader of the pipe has seen enough */
     }
     if (fault != 0) {
-        return gb_say(GB_EXIT_FAULT, "%s: %s", gb_sink_name(&transfer->sink), strerror(-fault));
+        return gb_print_error(GB_EXIT_FAULT, "%s: %s", gb_sink_name(&transfer->sink),
+                              strerror(-fault));
     }
     if (result == GOBLIN_MISS) {
-        return gb_say(GB_EXIT_MISS, "'%s': no such object",
-                      gb_text_format_key(text, request->key, false));
+        return gb_print_error(GB_EXIT_MISS, "'%s': no such object",
+                              gb_text_format_key(text, request->key, false));
     }
     if (transfer->is_past_end) {
-        return gb_say(GB_EXIT_MISS, "'%s': has %" PRIu64 " bytes, the range starts at %" PRIu64,
-                      gb_text_format_key(text, request->key, false), transfer->value_bytes,
-                      transfer->first);
+        return gb_print_error(
+            GB_EXIT_MISS, "'%s': has %" PRIu64 " bytes, the range starts at %" PRIu64,
+            gb_text_format_key(text, request->key, false), transfer->value_bytes, transfer->first);
     }
     if (result == GOBLIN_ECORRUPT) {
-        return gb_say(GB_EXIT_DAMAGED,
-                      "'%s': the value is damaged: %s; put or delete it, or run goblin check",
-                      gb_text_format_key(text, request->key, false), goblin_strerror(result));
+        return gb_print_error(
+            GB_EXIT_DAMAGED,
+            "'%s': the value is damaged: %s; put or delete it, or run goblin check",
+            gb_text_format_key(text, request->key, false), goblin_strerror(result));
     }
     if (result < 0) {
         return gb_session_say(session, "could not read", &request->key, result);
@@ -166,11 +168,11 @@ static enum gb_exit run_get(const struct gb_verb_call *call)
     struct gb_text_range range = {.last = UINT64_MAX};
     struct goblin_error error;
     if (settings->meta && settings->range != NULL) {
-        return gb_say(GB_EXIT_USAGE, "get: --range cannot be used with --meta");
+        return gb_print_error(GB_EXIT_USAGE, "get: --range cannot be used with --meta");
     }
     if (gb_text_parse_key(call->operands[1], settings->hex, storage, &request.key, &error) < 0 ||
         (settings->range != NULL && gb_text_parse_range(settings->range, &range, &error) < 0)) {
-        return gb_say(GB_EXIT_USAGE, "get: %s", error.text);
+        return gb_print_error(GB_EXIT_USAGE, "get: %s", error.text);
     }
     if (call->remote->address != NULL) {
         return settings->meta

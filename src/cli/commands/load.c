@@ -83,7 +83,7 @@ static void complain(struct load *load, const char *path, const char *why)
 {
     atomic_fetch_add(&load->failed, 1);
     gb_progress_clear(&load->progress);
-    (void)gb_say(GB_EXIT_FAULT, "%s: %s", path, why);
+    (void)gb_print_error(GB_EXIT_FAULT, "%s: %s", path, why);
 }
 
 static bool is_remote(const struct load *load)
@@ -172,7 +172,7 @@ static void count_file(struct load *load, const struct file *file, int result)
         atomic_fetch_add(&load->failed, 1);
         if (!atomic_exchange(&load->stopped, true)) {
             gb_progress_clear(&load->progress);
-            (void)(is_remote(load) ? gb_say(GB_EXIT_FAULT, "%s", file->error.text)
+            (void)(is_remote(load) ? gb_print_error(GB_EXIT_FAULT, "%s", file->error.text)
                                    : gb_session_say(&load->session, "put", &file->key, result));
         }
     }
@@ -305,10 +305,11 @@ static void find_missing(struct load *load)
             load->failed++;
             load->bytes -= size;
             atomic_fetch_sub(present ? &load->present : &load->objects, 1);
-            (void)gb_say(GB_EXIT_FAULT, "%s/%.*s: %s", load->source, (int)(key.len - skip),
-                         (const char *)key.data + skip,
-                         result == GOBLIN_MISS ? "not in the store any more: evicted or expired"
-                                               : "the server does not confirm that it has it");
+            (void)gb_print_error(GB_EXIT_FAULT, "%s/%.*s: %s", load->source, (int)(key.len - skip),
+                                 (const char *)key.data + skip,
+                                 result == GOBLIN_MISS
+                                     ? "not in the store any more: evicted or expired"
+                                     : "the server does not confirm that it has it");
         }
     }
 }
@@ -331,7 +332,8 @@ static enum gb_exit settle(struct load *load)
         }
     }
     if (load->stored.failed) {
-        return gb_say(GB_EXIT_FAULT, "load: no memory to check which files are in the store");
+        return gb_print_error(GB_EXIT_FAULT,
+                              "load: no memory to check which files are in the store");
     }
     find_missing(load);
     return code;
@@ -345,7 +347,7 @@ static enum gb_exit load_all(struct load *load)
     gb_progress_init(&load->progress, "load", total_size(load));
     int result = gb_crew_start(&load->crew, workers, work, load);
     if (result < 0) {
-        return gb_say(GB_EXIT_FAULT, "load: start workers: %s", strerror(-result));
+        return gb_print_error(GB_EXIT_FAULT, "load: start workers: %s", strerror(-result));
     }
     result = gb_walk_run(load->source, load->session.dirs, load->session.dir_count, give_file, load,
                          &load->skipped);
@@ -353,7 +355,7 @@ static enum gb_exit load_all(struct load *load)
     gb_progress_clear(&load->progress);
     enum gb_exit code = settle(load);
     if (result < 0) {
-        code = gb_say(GB_EXIT_FAULT, "%s: %s", load->source, strerror(-result));
+        code = gb_print_error(GB_EXIT_FAULT, "%s: %s", load->source, strerror(-result));
     }
     print_summary(load, gb_clock_ns() - load->progress.start_ns);
     return load->failed != 0 ? GB_EXIT_FAULT : code;
@@ -366,7 +368,8 @@ static enum gb_exit load_into_server(struct load *load)
     struct goblin_error error;
     int result = gb_client_init(&client, load->call->remote, &error);
     if (result < 0) {
-        return gb_say(result == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "%s", error.text);
+        return gb_print_error(result == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "%s",
+                              error.text);
     }
     enum gb_exit code = load_all(load);
     gb_client_fini(&client);

@@ -172,9 +172,10 @@ static enum gb_exit list(struct gb_session *session, struct listing *listing)
         result = goblin_scan(session->store, &listing->range, print_object, listing);
     }
     if (result == -ENOMEM && !listing->settings->unsorted) {
-        return gb_say(GB_EXIT_FAULT,
-                      "%s: not enough memory to sort the keys; increase --memory or use --unsorted",
-                      session->name);
+        return gb_print_error(
+            GB_EXIT_FAULT,
+            "%s: not enough memory to sort the keys; increase --memory or use --unsorted",
+            session->name);
     }
     return result < 0 ? gb_session_say(session, "list", NULL, result) : GB_EXIT_OK;
 }
@@ -184,10 +185,10 @@ static enum gb_exit run_ls(const struct gb_verb_call *call)
     struct listing listing = {.settings = call->settings};
     struct goblin_error error = {{0}};
     if (listing.settings->unsorted && listing.settings->reverse) {
-        return gb_say(GB_EXIT_USAGE, "ls: --reverse cannot be used with --unsorted");
+        return gb_print_error(GB_EXIT_USAGE, "ls: --reverse cannot be used with --unsorted");
     }
     if (parse_range(&listing, &error) != GOBLIN_OK) {
-        return gb_say(GB_EXIT_USAGE, "ls: %s", error.text);
+        return gb_print_error(GB_EXIT_USAGE, "ls: %s", error.text);
     }
     if (call->remote->address != NULL) {
         return list_server(call, &listing);

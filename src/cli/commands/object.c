@@ -17,7 +17,7 @@ static enum gb_exit check_keys(const struct gb_verb_call *call, const char *verb
     struct goblin_error error;
     for (int i = 1; i < call->operand_count; i++) {
         if (gb_text_parse_key(call->operands[i], hex, storage, &key, &error) < 0) {
-            return gb_say(GB_EXIT_USAGE, "%s: %s", verb, error.text);
+            return gb_print_error(GB_EXIT_USAGE, "%s: %s", verb, error.text);
         }
     }
     return GB_EXIT_OK;
@@ -66,8 +66,8 @@ static enum gb_exit for_each_key(const struct gb_verb_call *call, const char *ve
             code = gb_session_say(&session, verb, &key, result);
         } else if (result != GOBLIN_OK) {
             char text[GB_TEXT_KEY];
-            code =
-                gb_say(GB_EXIT_MISS, "'%s': no such object", gb_text_format_key(text, key, false));
+            code = gb_print_error(GB_EXIT_MISS, "'%s': no such object",
+                                  gb_text_format_key(text, key, false));
         }
     }
     return gb_session_close(&session, code);
@@ -169,7 +169,7 @@ static enum gb_exit run_touch(const struct gb_verb_call *call)
 {
     const struct touch_settings *touch = call->settings;
     if (touch->forever == (touch->ttl_ms != 0)) {
-        return gb_say(GB_EXIT_USAGE, "touch: use exactly one of --ttl TIME and --forever");
+        return gb_print_error(GB_EXIT_USAGE, "touch: use exactly one of --ttl TIME and --forever");
     }
     return for_each_key(call, "touch", touch->hex, false, touch_key);
 }

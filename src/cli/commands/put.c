@@ -78,12 +78,12 @@ static enum gb_exit check_settings(const struct put_settings *settings)
 {
     int conditions = settings->if_absent + settings->if_present + (settings->if_version != 0);
     if (conditions > 1) {
-        return gb_say(GB_EXIT_USAGE,
-                      "put: use only one of --if-absent, --if-present and --if-version");
+        return gb_print_error(GB_EXIT_USAGE,
+                              "put: use only one of --if-absent, --if-present and --if-version");
     }
     if (settings->meta != NULL && strlen(settings->meta) > GOBLIN_META_MAX) {
-        return gb_say(GB_EXIT_USAGE, "put: --meta is %zu bytes long; the limit is %u",
-                      strlen(settings->meta), GOBLIN_META_MAX);
+        return gb_print_error(GB_EXIT_USAGE, "put: --meta is %zu bytes long; the limit is %u",
+                              strlen(settings->meta), GOBLIN_META_MAX);
     }
     return GB_EXIT_OK;
 }
@@ -128,13 +128,15 @@ static enum gb_exit report(const struct put_settings *settings, struct goblin_sl
     case GOBLIN_OK:
         return GB_EXIT_OK;
     case GOBLIN_MISS:
-        return gb_say(GB_EXIT_MISS, "'%s': not stored: there is no such object", text);
+        return gb_print_error(GB_EXIT_MISS, "'%s': not stored: there is no such object", text);
     case GOBLIN_EXISTS:
-        return gb_say(GB_EXIT_MISS, "'%s': not stored: it already exists, with version %llu", text,
-                      (unsigned long long)version);
+        return gb_print_error(GB_EXIT_MISS,
+                              "'%s': not stored: it already exists, with version %llu", text,
+                              (unsigned long long)version);
     default:
-        return gb_say(GB_EXIT_MISS, "'%s': not stored: its version is %llu, not %llu", text,
-                      (unsigned long long)version, (unsigned long long)settings->if_version);
+        return gb_print_error(GB_EXIT_MISS, "'%s': not stored: its version is %llu, not %llu", text,
+                              (unsigned long long)version,
+                              (unsigned long long)settings->if_version);
     }
 }
 
@@ -197,12 +199,12 @@ static enum gb_exit put_source(const struct gb_verb_call *call, struct goblin_sl
     }
     gb_progress_clear(&progress);
     if (source.source_fault != 0) {
-        code = gb_say(GB_EXIT_FAULT, "%s: %s", path, strerror(-source.source_fault));
+        code = gb_print_error(GB_EXIT_FAULT, "%s: %s", path, strerror(-source.source_fault));
     } else if (result < 0) {
         code = gb_session_say(&session, "put", &key, result);
     } else if (result == GOBLIN_OK && is_in_ram_only(session.store)) {
-        code = gb_say(GB_EXIT_FAULT,
-                      "put: not stored: --admit or --write-budget keeps it off the disk");
+        code = gb_print_error(GB_EXIT_FAULT,
+                              "put: not stored: --admit or --write-budget keeps it off the disk");
     } else {
         code = report(settings, key, result, version, source.bytes);
     }
@@ -222,14 +224,14 @@ static enum gb_exit run_put(const struct gb_verb_call *call)
         return code;
     }
     if (gb_text_parse_key(call->operands[1], settings->hex, storage, &key, &error) < 0) {
-        return gb_say(GB_EXIT_USAGE, "put: %s", error.text);
+        return gb_print_error(GB_EXIT_USAGE, "put: %s", error.text);
     }
     if (strcmp(path, "-") == 0) {
         return put_source(call, key, STDIN_FILENO, "standard input");
     }
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
-        return gb_say(GB_EXIT_FAULT, "%s: %s", path, strerror(errno));
+        return gb_print_error(GB_EXIT_FAULT, "%s: %s", path, strerror(errno));
     }
     code = put_source(call, key, fd, path);
     (void)close(fd);

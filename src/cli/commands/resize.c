@@ -99,11 +99,12 @@ static void print_drives(const struct goblin_options *store, int result)
 static enum gb_exit say_losses(const struct goblin_resize_result *losses)
 {
     if (losses->damaged > 0) {
-        return gb_say(GB_EXIT_FAULT, "resize: dropped %llu objects, %llu of them unreadable",
-                      (unsigned long long)losses->dropped, (unsigned long long)losses->damaged);
+        return gb_print_error(
+            GB_EXIT_FAULT, "resize: dropped %llu objects, %llu of them unreadable",
+            (unsigned long long)losses->dropped, (unsigned long long)losses->damaged);
     }
-    return losses->dropped > 0 ? gb_say(GB_EXIT_OK, "resize: dropped %llu objects",
-                                        (unsigned long long)losses->dropped)
+    return losses->dropped > 0 ? gb_print_error(GB_EXIT_OK, "resize: dropped %llu objects",
+                                                (unsigned long long)losses->dropped)
                                : GB_EXIT_OK;
 }
 

@@ -98,10 +98,10 @@ static enum gb_exit say_failure(const struct restoring *restoring, int fault, co
 {
     bool is_bad = fault == GOBLIN_ECORRUPT || fault == -ENODATA || fault == GOBLIN_ENOTSTORE;
     gb_progress_clear(&restoring->progress);
-    return gb_say(is_bad && restoring->settings->verify ? GB_EXIT_MISS : GB_EXIT_FAULT, "%s: %s%s",
-                  restoring->name, restoring->error.text,
-                  fault == -EEXIST ? "; --overwrite lets the backup's keys replace its own"
-                                   : outcome);
+    return gb_print_error(is_bad && restoring->settings->verify ? GB_EXIT_MISS : GB_EXIT_FAULT,
+                          "%s: %s%s", restoring->name, restoring->error.text,
+                          fault == -EEXIST ? "; --overwrite lets the backup's keys replace its own"
+                                           : outcome);
 }
 
 /* With `store` NULL it only checks. */
@@ -166,10 +166,11 @@ static enum gb_exit check_mode(struct gb_session *session, const struct restore_
         return GB_EXIT_OK;
     }
     const char *name = mode == GOBLIN_MODE_CACHE ? "cache" : "store";
-    return gb_session_close(session, gb_say(GB_EXIT_USAGE,
-                                            "--mode %s: %s has the other mode; omit the option, or "
-                                            "convert it with goblin resize --mode %s",
-                                            name, session->name, name));
+    return gb_session_close(session,
+                            gb_print_error(GB_EXIT_USAGE,
+                                           "--mode %s: %s has the other mode; omit the option, or "
+                                           "convert it with goblin resize --mode %s",
+                                           name, session->name, name));
 }
 
 static enum gb_exit open_store(struct restoring *restoring, struct gb_session *session,
@@ -238,14 +239,15 @@ static enum gb_exit fill_new_directory(struct restoring *restoring, const char *
     }
     if (snprintf(partial, sizeof(partial), "%.*s.partial-%ld", (int)len, dir, (long)getpid()) >=
         PATH_MAX) {
-        return gb_say(GB_EXIT_FAULT, "%s: %s", dir, strerror(ENAMETOOLONG));
+        return gb_print_error(GB_EXIT_FAULT, "%s: %s", dir, strerror(ENAMETOOLONG));
     }
     if (access(partial, F_OK) == 0) {
-        return gb_say(GB_EXIT_FAULT, "%s: left by an interrupted restore; remove it", partial);
+        return gb_print_error(GB_EXIT_FAULT, "%s: left by an interrupted restore; remove it",
+                              partial);
     }
     enum gb_exit code = fill_store(restoring, partial);
     if (code == GB_EXIT_OK && rename(partial, dir) != 0) {
-        code = gb_say(GB_EXIT_FAULT, "%s: %s", dir, strerror(errno));
+        code = gb_print_error(GB_EXIT_FAULT, "%s: %s", dir, strerror(errno));
     }
     if (code != GB_EXIT_OK) {
         (void)nftw(partial, remove_entry, 8, FTW_DEPTH | FTW_PHYS);
@@ -291,14 +293,16 @@ static enum gb_exit run_restore(const struct gb_verb_call *call)
     const struct restore_settings *settings = call->settings;
     bool remote = call->remote->address != NULL;
     if (call->operand_count < 2 && (remote || !settings->verify)) {
-        return gb_say(GB_EXIT_USAGE, "restore: too few operands; usage: goblin restore FILE|- DIR");
+        return gb_print_error(GB_EXIT_USAGE,
+                              "restore: too few operands; usage: goblin restore FILE|- DIR");
     }
     if (remote && (settings->size_bytes != 0 || settings->mode >= 0)) {
         return gb_remote_refuse("restore", settings->mode >= 0 ? "mode" : "size");
     }
     if (settings->verify && (call->operand_count > 1 || settings->size_bytes != 0 ||
                              settings->mode >= 0 || settings->overwrite)) {
-        (void)gb_say(GB_EXIT_OK, "restore: --verify checks the backup and restores nothing");
+        (void)gb_print_error(GB_EXIT_OK,
+                             "restore: --verify checks the backup and restores nothing");
     }
     const char *path = call->operands[remote ? 1 : 0];
     bool piped = strcmp(path, "-") == 0;
@@ -314,7 +318,7 @@ static enum gb_exit run_restore(const struct gb_verb_call *call)
                     .overwrite = settings->overwrite},
     };
     if (restoring.fd < 0) {
-        return gb_say(GB_EXIT_FAULT, "%s: %s", path, strerror(errno));
+        return gb_print_error(GB_EXIT_FAULT, "%s: %s", path, strerror(errno));
     }
     enum gb_exit code = restore(&restoring);
     gb_codec_free(&restoring.start);

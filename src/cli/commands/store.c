@@ -56,7 +56,7 @@ static void warn_of_little_space(const struct gb_session *session, uint64_t size
         char text[GB_UNITS_TEXT];
         if (statvfs(session->dirs[i], &fs) == 0 &&
             (uint64_t)fs.f_bavail * fs.f_frsize < size_bytes / session->dir_count) {
-            (void)gb_say(
+            (void)gb_print_error(
                 GB_EXIT_OK,
                 "%s has only %s free on its file system; the store will be full before it reaches "
                 "--size",
@@ -71,7 +71,7 @@ static enum gb_exit run_init(const struct gb_verb_call *call)
     const struct init_settings *init = call->settings;
     const char *name = call->operands[0];
     if (init->size_bytes == 0) {
-        return gb_say(GB_EXIT_USAGE, "init: --size is required, for example --size 100G");
+        return gb_print_error(GB_EXIT_USAGE, "init: --size is required, for example --size 100G");
     }
     struct gb_session session;
     struct goblin_error error = {{0}};
@@ -79,8 +79,8 @@ static enum gb_exit run_init(const struct gb_verb_call *call)
                                      &(struct goblin_options){.read_only = true}, &error);
     if (result == GOBLIN_OK) {
         (void)gb_session_close(&session, GB_EXIT_OK);
-        return gb_say(GB_EXIT_FAULT, "%s: a store already exists here; goblin clear empties it",
-                      name);
+        return gb_print_error(GB_EXIT_FAULT,
+                              "%s: a store already exists here; goblin clear empties it", name);
     }
     if (result != -ENOENT) {
         return gb_session_say_open(result, &error);
@@ -237,8 +237,8 @@ static enum gb_exit run_clear(const struct gb_verb_call *call)
     const struct clear_settings *settings = call->settings;
     const char *name = call->operands[0];
     if (!settings->yes) {
-        return gb_say(GB_EXIT_USAGE, "clear: this removes every object in %s; add --yes to confirm",
-                      name);
+        return gb_print_error(GB_EXIT_USAGE,
+                              "clear: this removes every object in %s; add --yes to confirm", name);
     }
     struct gb_session session;
     enum gb_exit code = gb_session_open(&session, name, call->store, &(struct goblin_options){0});

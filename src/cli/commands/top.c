@@ -194,19 +194,20 @@ static enum gb_exit run_top(const struct gb_verb_call *call)
     settings.period_ms = settings.period_ms == 0 ? DEFAULT_PERIOD_MS : settings.period_ms;
     int result = take_sample(&screen, &settings, &error);
     if (result < 0) {
-        code =
-            gb_say(result == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "top: %s", error.text);
+        code = gb_print_error(result == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "top: %s",
+                              error.text);
     } else if (settings.once) {
         gb_topview_write(stdout, screen.address, screen.samples[1], NULL, 0);
     } else if (isatty(STDIN_FILENO) == 0 || isatty(STDOUT_FILENO) == 0) {
-        code = gb_say(GB_EXIT_USAGE, "top: the output is not a terminal; use --once");
+        code = gb_print_error(GB_EXIT_USAGE, "top: the output is not a terminal; use --once");
     } else {
         result = open_screen(&screen);
         if (result == GOBLIN_OK) {
             result = watch(&screen, &settings);
             close_screen(&screen);
         }
-        code = result < 0 ? gb_say(GB_EXIT_FAULT, "top: %s", goblin_strerror(result)) : GB_EXIT_OK;
+        code = result < 0 ? gb_print_error(GB_EXIT_FAULT, "top: %s", goblin_strerror(result))
+                          : GB_EXIT_OK;
     }
     free(screen.samples[0]);
     free(screen.samples[1]);

@@ -169,7 +169,8 @@ enum gb_exit gb_connect_say(const struct goblin_client *client, const char *verb
             "; check goblin cluster status, --grpc-tls and --ca-file; behind a forwarded port, "
             "give --grpc and --balanced";
     }
-    return gb_say(GB_EXIT_FAULT, "%s: %s%s", verb, goblin_client_last_error(client), remedy);
+    return gb_print_error(GB_EXIT_FAULT, "%s: %s%s", verb, goblin_client_last_error(client),
+                          remedy);
 }
 
 static enum gb_exit reach(struct goblin_client **out, const char *verb,
@@ -186,8 +187,9 @@ static enum gb_exit reach(struct goblin_client **out, const char *verb,
         result = open_client(out, *settings, listing, options, &error);
     }
     if (result < 0) {
-        return gb_say(result == GOBLIN_EOPTION || result == -EINVAL ? GB_EXIT_USAGE : GB_EXIT_FAULT,
-                      "%s: %s", verb, error.text);
+        return gb_print_error(result == GOBLIN_EOPTION || result == -EINVAL ? GB_EXIT_USAGE
+                                                                            : GB_EXIT_FAULT,
+                              "%s: %s", verb, error.text);
     }
     /* A watch retries for ever, so a wrong address or certificate would never show. */
     do {
@@ -283,10 +285,11 @@ enum gb_exit gb_connect_open(struct goblin_client **out, const char *verb,
     if (code == GB_EXIT_OK && leads_elsewhere(settings, &listing)) {
         goblin_client_close(*out);
         *out = NULL;
-        return gb_say(GB_EXIT_FAULT,
-                      "%s: from here, the members' gRPC addresses lead to another cluster than "
-                      "--server; behind a forwarded port, give --grpc and --balanced",
-                      verb);
+        return gb_print_error(
+            GB_EXIT_FAULT,
+            "%s: from here, the members' gRPC addresses lead to another cluster than "
+            "--server; behind a forwarded port, give --grpc and --balanced",
+            verb);
     }
     if (code != GB_EXIT_OK || settings->grpc == NULL || settings->balanced ||
         reaches_members(*out, settings)) {
@@ -306,13 +309,14 @@ void gb_connect_observe(struct gb_connect_outage *outage, const struct goblin_cl
     int64_t now_ms = gb_now_ns() / 1000000;
     if (goblin_client_watch_is_connected(watch)) {
         if (outage->said) {
-            (void)gb_say(GB_EXIT_OK, "%s: connected again", verb);
+            (void)gb_print_error(GB_EXIT_OK, "%s: connected again", verb);
         }
         *outage = (struct gb_connect_outage){.since_ms = 0};
     } else if (outage->since_ms == 0) {
         outage->since_ms = now_ms;
     } else if (!outage->said && now_ms - outage->since_ms >= OUTAGE_MS) {
         outage->said = true;
-        (void)gb_say(GB_EXIT_OK, "warning: %s: no leader can be reached; still trying", verb);
+        (void)gb_print_error(GB_EXIT_OK, "warning: %s: no leader can be reached; still trying",
+                             verb);
     }
 }

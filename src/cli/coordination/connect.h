@@ -5,7 +5,7 @@
 #include <goblin-client.h>
 
 #include "cli/access/client.h"
-#include "cli/util/say.h"
+#include "cli/util/diagnostics.h"
 
 enum gb_connect_tls { GB_CONNECT_TLS_AUTO, GB_CONNECT_TLS_YES, GB_CONNECT_TLS_NO };
 

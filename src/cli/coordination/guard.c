@@ -21,7 +21,7 @@
 #include <unistd.h>
 
 #include "cli/coordination/descendants.h"
-#include "cli/util/say.h"
+#include "cli/util/diagnostics.h"
 
 #define TICK_MS      25
 #define KILL_DIVISOR 10   /* SIGKILL when this part of the TTL is left */
@@ -60,13 +60,13 @@ static int execute(char *const *command, uint64_t token, pid_t guard, const sigs
     (void)snprintf(text, sizeof(text), "%" PRIu64, token);
     if (prctl(PR_SET_PDEATHSIG, SIGKILL) < 0 || getppid() != guard ||
         setenv("GOBLIN_FENCING_TOKEN", text, 1) < 0) {
-        return (int)gb_say(GB_EXIT_FAULT, "lock: %s: could not be started", command[0]);
+        return (int)gb_print_error(GB_EXIT_FAULT, "lock: %s: could not be started", command[0]);
     }
     (void)signal(SIGPIPE, SIG_DFL);
     (void)sigprocmask(SIG_SETMASK, mask, NULL);
     (void)execvp(command[0], command);
     int fault = errno;
-    (void)gb_say(GB_EXIT_FAULT, "lock: %s: %s", command[0], strerror(fault));
+    (void)gb_print_error(GB_EXIT_FAULT, "lock: %s: %s", command[0], strerror(fault));
     return fault == ENOENT ? EXIT_NOT_FOUND : EXIT_NOT_RUNNABLE;
 }
 
@@ -147,7 +147,8 @@ static int supervise(struct duty *duty)
     }
     /* Only now, because a write to standard error can block. */
     if (duty->orders_fd < 0) {
-        return (int)gb_say(GB_EXIT_FAULT, "lock: the command was ended: goblin lock was killed");
+        return (int)gb_print_error(GB_EXIT_FAULT,
+                                   "lock: the command was ended: goblin lock was killed");
     }
     return GB_EXIT_FAULT; /* `goblin lock` knows why */
 }
@@ -164,10 +165,11 @@ static int run(int orders_fd, char *const *command, int64_t ttl_ms)
         return GB_EXIT_OK;
     }
     if (gb_descendants_adopt(&error) < 0) {
-        return (int)gb_say(GB_EXIT_FAULT, "lock: %s", error.text);
+        return (int)gb_print_error(GB_EXIT_FAULT, "lock: %s", error.text);
     }
     if (first.held_until_ms - gb_guard_now_ms() <= ttl_ms / GB_GUARD_TERM_DIVISOR) {
-        return (int)gb_say(GB_EXIT_FAULT, "lock: too little of --ttl is left to run the command");
+        return (int)gb_print_error(GB_EXIT_FAULT,
+                                   "lock: too little of --ttl is left to run the command");
     }
     (void)sigemptyset(&signals);
     (void)sigaddset(&signals, SIGCHLD);
@@ -179,7 +181,7 @@ static int run(int orders_fd, char *const *command, int64_t ttl_ms)
     pid_t self = getpid();
     duty.command = duty.children_fd < 0 ? -1 : fork();
     if (duty.command < 0) {
-        return (int)gb_say(GB_EXIT_FAULT, "lock: %s: %s", command[0], strerror(errno));
+        return (int)gb_print_error(GB_EXIT_FAULT, "lock: %s: %s", command[0], strerror(errno));
     }
     return duty.command == 0 ? execute(command, first.token, self, &before) : supervise(&duty);
 }

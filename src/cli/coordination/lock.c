@@ -90,8 +90,8 @@ static enum gb_exit acquire(struct goblin_client_lock **lock, struct goblin_clie
     }
     if (result == GOBLIN_EXISTS) {
         char text[GB_TEXT_KEY];
-        return gb_say(GB_EXIT_MISS, "lock: '%s' is taken, and --wait has run out",
-                      gb_text_format_key(text, key, false));
+        return gb_print_error(GB_EXIT_MISS, "lock: '%s' is taken, and --wait has run out",
+                              gb_text_format_key(text, key, false));
     }
     return result < 0 ? gb_connect_say(client, "lock", result) : GB_EXIT_OK;
 }
@@ -178,14 +178,14 @@ static enum gb_exit release(struct goblin_client_lock *lock, const struct ending
     }
     missing = missing || result == GOBLIN_MISS;
     if (!under_lock || !ended_under_lock(ending, missing)) {
-        return gb_say(code == GB_EXIT_OK ? GB_EXIT_FAULT : code,
-                      "lock: the lock was lost before it was released");
+        return gb_print_error(code == GB_EXIT_OK ? GB_EXIT_FAULT : code,
+                              "lock: the lock was lost before it was released");
     }
     if (missing) {
-        return gb_say(code, "warning: the lock was lost after the command had ended");
+        return gb_print_error(code, "warning: the lock was lost after the command had ended");
     }
-    return gb_say(code, "warning: the lock stays until it expires: %s",
-                  goblin_client_strerror(result));
+    return gb_print_error(code, "warning: the lock stays until it expires: %s",
+                          goblin_client_strerror(result));
 }
 
 static void say_why_aborted(struct goblin_client_lock *lock)
@@ -193,10 +193,10 @@ static void say_why_aborted(struct goblin_client_lock *lock)
     struct goblin_error cause;
     int status = goblin_client_lock_status(lock, &cause);
     const char *remedy = status == -EACCES ? "; the token of --token-file is no longer valid" : "";
-    (void)gb_say(GB_EXIT_FAULT, "lock: the command was ended: %s%s%s",
-                 status < 0 ? "the lock could not be renewed: " : "",
-                 status == GOBLIN_OK ? "the lock could not be renewed in time" : cause.text,
-                 remedy);
+    (void)gb_print_error(GB_EXIT_FAULT, "lock: the command was ended: %s%s%s",
+                         status < 0 ? "the lock could not be renewed: " : "",
+                         status == GOBLIN_OK ? "the lock could not be renewed in time" : cause.text,
+                         remedy);
 }
 
 /* A shell ends its script after Ctrl-C only if the program has died of the signal. */
@@ -216,7 +216,7 @@ static enum gb_exit run_locked(struct goblin_client_lock *lock, const struct gb_
     const struct ending ending = hold(lock, guard);
     if (!WIFEXITED(ending.status)) {
         /* The command died with it, but its children may live: the lock is left to expire. */
-        _exit((int)gb_say(GB_EXIT_FAULT, "lock: the command's guard process was killed"));
+        _exit((int)gb_print_error(GB_EXIT_FAULT, "lock: the command's guard process was killed"));
     }
     enum gb_exit code = (enum gb_exit)WEXITSTATUS(ending.status);
     if (ending.report.outcome == GB_GUARD_ABORTED) {
@@ -240,16 +240,16 @@ static enum gb_exit run_lock(const struct gb_verb_call *call)
     struct goblin_slice key;
     struct goblin_error error;
     if (gb_text_parse_key(call->operands[0], false, storage, &key, &error) < 0) {
-        return gb_say(GB_EXIT_USAGE, "lock: %s", error.text);
+        return gb_print_error(GB_EXIT_USAGE, "lock: %s", error.text);
     }
     if (settings->ttl_ms % 1000 != 0) {
-        return gb_say(GB_EXIT_USAGE, "lock: --ttl must be a whole number of seconds");
+        return gb_print_error(GB_EXIT_USAGE, "lock: --ttl must be a whole number of seconds");
     }
     gb_process_one_prepare();
     struct gb_guard guard;
     int result = gb_guard_start(&guard, call->operands + 1, settings->ttl_ms);
     if (result < 0) {
-        return gb_say(GB_EXIT_FAULT, "lock: cannot start a process: %s", strerror(-result));
+        return gb_print_error(GB_EXIT_FAULT, "lock: cannot start a process: %s", strerror(-result));
     }
     /* A renewal must be able to leave a silent node before the guard steps in. */
     uint32_t attempt_ms = (uint32_t)gb_min(2000, gb_max(500, (uint64_t)settings->ttl_ms / 6));

@@ -115,7 +115,7 @@ static void print(struct watcher *watcher, const struct goblin_client_event *eve
     int fault = errno != 0 ? errno : -result;
     watcher->phase = WATCH_ENDED;
     if (fault != EPIPE) { /* a reader that has seen enough is no fault */
-        watcher->code = gb_say(GB_EXIT_FAULT, "standard output: %s", strerror(fault));
+        watcher->code = gb_print_error(GB_EXIT_FAULT, "standard output: %s", strerror(fault));
     }
     clearerr(stdout);
 }
@@ -193,7 +193,7 @@ static enum gb_exit run_watch(const struct gb_verb_call *call)
     struct goblin_error error;
     if ((!settings->prefix || call->operands[0][0] != '\0') &&
         gb_text_parse_key(call->operands[0], false, storage, &watcher.key, &error) < 0) {
-        return gb_say(GB_EXIT_USAGE, "watch: %s", error.text);
+        return gb_print_error(GB_EXIT_USAGE, "watch: %s", error.text);
     }
     gb_process_one_prepare();
     enum gb_exit code = gb_connect_open(&watcher.client, "watch", &settings->connect, 0, 0);

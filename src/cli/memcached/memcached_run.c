@@ -13,7 +13,7 @@
 #include "cli/memcached/memcached.h"
 #include "cli/memcached/memcached_store.h"
 #include "cli/util/daemon.h"
-#include "cli/util/say.h"
+#include "cli/util/diagnostics.h"
 #include "cli/util/testclock.h"
 #include "server/loop/loop.h"
 #include "server/memcache/memcache.h"
@@ -36,7 +36,7 @@ struct work {
 
 static int say_errno(const char *what)
 {
-    (void)gb_say(GB_EXIT_FAULT, "memcached: %s: %s", what, strerror(errno));
+    (void)gb_print_error(GB_EXIT_FAULT, "memcached: %s: %s", what, strerror(errno));
     return EX_OSERR;
 }
 
@@ -60,7 +60,7 @@ static void tell_ports(struct gb_server *server)
     }
     rc = rc < 0 ? rc : gb_publish_close(&out);
     if (rc < 0) {
-        (void)gb_say(GB_EXIT_OK, "memcached: %s: %s", name, strerror(-rc));
+        (void)gb_print_error(GB_EXIT_OK, "memcached: %s: %s", name, strerror(-rc));
     }
 }
 
@@ -81,10 +81,11 @@ static void write_pid(struct work *work)
 static void warn_of_store_mode(const struct work *work, struct gb_server *server)
 {
     if (gb_server_loop(server, 0)->context->mode == GOBLIN_MODE_STORE && !work->settings.keep_all) {
-        (void)gb_say(GB_EXIT_OK,
-                     "memcached: %s is in store mode and evicts nothing, as with -M; goblin resize "
-                     "--mode cache makes it a cache",
-                     work->store.dirs[0]);
+        (void)gb_print_error(
+            GB_EXIT_OK,
+            "memcached: %s is in store mode and evicts nothing, as with -M; goblin resize "
+            "--mode cache makes it a cache",
+            work->store.dirs[0]);
     }
 }
 
@@ -105,7 +106,7 @@ static void become_ready(void *arg, struct gb_server *server)
 /* The log shows only errors without -v, and these are meant for whoever starts the server. */
 static void say_warning(const char *text)
 {
-    (void)gb_say(GB_EXIT_OK, "memcached: %s", text);
+    (void)gb_print_error(GB_EXIT_OK, "memcached: %s", text);
 }
 
 static void fill_store(struct work *work)
@@ -202,7 +203,7 @@ static int become(struct work *work)
 
 static int say_fault(int code, const struct goblin_error *error)
 {
-    (void)gb_say(GB_EXIT_FAULT, "memcached: %s", error->text);
+    (void)gb_print_error(GB_EXIT_FAULT, "memcached: %s", error->text);
     return code;
 }
 
@@ -253,7 +254,7 @@ int gb_memcached_run(int argc, char **argv)
     int code = 0;
     if (gb_memcached_parse(&work->settings, argc, argv, say_warning, &error) < 0) {
         code = work->settings.refusal;
-        (void)gb_say(GB_EXIT_USAGE, "memcached: %s; -h lists the options", error.text);
+        (void)gb_print_error(GB_EXIT_USAGE, "memcached: %s; -h lists the options", error.text);
     } else if (work->settings.help) {
         gb_memcached_help(stdout);
     } else if (work->settings.version || work->settings.license) {

@@ -12,7 +12,7 @@
 
 #include "base/bits.h"
 #include "base/units.h"
-#include "cli/util/say.h"
+#include "cli/util/diagnostics.h"
 
 #define SUFFIX           ".goblin"
 #define SCRATCH_PER_BYTE 16u /* of memory, on a disk */
@@ -66,8 +66,8 @@ static int make_drives(struct gb_memcached_store *store,
             store->dirs[count++] = dir;
             continue;
         }
-        (void)gb_say(GB_EXIT_FAULT, "memcached: %s: %s%s", dir, strerror(errno),
-                     beside ? "; continuing without it" : "");
+        (void)gb_print_error(GB_EXIT_FAULT, "memcached: %s: %s%s", dir, strerror(errno),
+                             beside ? "; continuing without it" : "");
         if (!beside) {
             return -1;
         }
@@ -93,14 +93,14 @@ static uint64_t try_scratch(struct gb_scratch *scratch, const char *parent, uint
         result = bytes < GB_MEMCACHED_STORE_LEAST ? -ENOSPC : gb_scratch_open(scratch, parent);
     }
     if (result < 0) {
-        (void)gb_say(GB_EXIT_OK, "memcached: no temporary store in %s: %s", parent,
-                     strerror(-result));
+        (void)gb_print_error(GB_EXIT_OK, "memcached: no temporary store in %s: %s", parent,
+                             strerror(-result));
         return 0;
     }
     char size[GB_UNITS_TEXT];
-    (void)gb_say(GB_EXIT_OK, "memcached: no ext_path: using the temporary store %s (%s%s)",
-                 scratch->path, gb_units_format_size(size, sizeof(size), bytes),
-                 in_ram ? " of RAM, in addition to -m" : "");
+    (void)gb_print_error(GB_EXIT_OK, "memcached: no ext_path: using the temporary store %s (%s%s)",
+                         scratch->path, gb_units_format_size(size, sizeof(size), bytes),
+                         in_ram ? " of RAM, in addition to -m" : "");
     return bytes;
 }
 
@@ -114,8 +114,9 @@ static uint64_t make_scratch(struct gb_scratch *scratch, uint64_t memory_bytes)
         }
     }
     if (bytes == 0) {
-        (void)gb_say(GB_EXIT_FAULT, "memcached: the store needs a writable directory: set TMPDIR "
-                                    "or give -o ext_path=DIR:SIZE");
+        (void)gb_print_error(GB_EXIT_FAULT,
+                             "memcached: the store needs a writable directory: set TMPDIR "
+                             "or give -o ext_path=DIR:SIZE");
     }
     return bytes;
 }
@@ -147,7 +148,7 @@ void gb_memcached_store_close(struct gb_memcached_store *store)
 {
     int result = gb_scratch_close(&store->scratch);
     if (result < 0) {
-        (void)gb_say(GB_EXIT_OK, "memcached: the temporary store was not removed: %s",
-                     strerror(-result));
+        (void)gb_print_error(GB_EXIT_OK, "memcached: the temporary store was not removed: %s",
+                             strerror(-result));
     }
 }

@@ -610,7 +610,8 @@ static enum gb_exit say_fault(const struct gb_verb_call *call, int fault,
     struct goblin_error named = gb_session_name_flag(fault, error, "--store-size");
     gb_blame_option(serve_options, call->settings, &named);
     gb_config_locate(call->config, &named);
-    return gb_say(fault == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "serve: %s", named.text);
+    return gb_print_error(fault == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "serve: %s",
+                          named.text);
 }
 
 static enum gb_exit run_standalone(const struct gb_verb_call *call)
@@ -739,10 +740,11 @@ static enum gb_exit run_serve(const struct gb_verb_call *call)
     struct goblin_error error = {{0}};
     const char *port = settings->port_file;
     if (port != NULL && port[0] != '\0' && port[strspn(port, "0123456789")] == '\0') {
-        (void)gb_say(GB_EXIT_OK,
-                     "warning: --port-file %s names a file; to choose a port, use --http or "
-                     "--memcache HOST:%s",
-                     port, port);
+        (void)gb_print_error(
+            GB_EXIT_OK,
+            "warning: --port-file %s names a file; to choose a port, use --http or "
+            "--memcache HOST:%s",
+            port, port);
     }
     int result = gb_serve_cluster_check(&settings->cluster, &error);
     if (result < 0) {

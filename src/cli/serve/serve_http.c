@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "base/explain.h"
-#include "cli/util/say.h"
+#include "cli/util/diagnostics.h"
 #include "server/util/tokens.h"
 
 /* A piece of an option's text, with an end of its own. NULL without memory. */

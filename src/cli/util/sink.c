@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include "base/fd.h"
-#include "cli/util/say.h"
+#include "cli/util/diagnostics.h"
 
 #define LINKS_MAX 40u
 
@@ -82,10 +82,11 @@ static int open_regular(struct gb_sink *sink, int at_fd, const struct stat *old)
         sink->way = GB_SINK_OVERWRITE;
         rc = rc == 0 ? 0 : gb_draft_open(&sink->draft, AT_FDCWD, temporary_dir(), 0600);
         if (rc < 0) {
-            (void)gb_say(GB_EXIT_FAULT,
-                         "%s cannot be replaced, and %s cannot take a complete copy first: set "
-                         "TMPDIR to a directory that can",
-                         sink->path, temporary_dir());
+            (void)gb_print_error(
+                GB_EXIT_FAULT,
+                "%s cannot be replaced, and %s cannot take a complete copy first: set "
+                "TMPDIR to a directory that can",
+                sink->path, temporary_dir());
         }
     }
     sink->fd = sink->draft.fd;
@@ -126,7 +127,8 @@ int gb_sink_open(struct gb_sink *sink)
     sink->old_fd = old_fd;
     sink->target = follow_links(sink->path);
     if (sink->target != NULL && belongs_to_store(sink->target)) {
-        (void)gb_say(GB_EXIT_FAULT, "%s belongs to a store; choose another name", sink->path);
+        (void)gb_print_error(GB_EXIT_FAULT, "%s belongs to a store; choose another name",
+                             sink->path);
         return -EPERM;
     }
     return open_regular(sink, AT_FDCWD, &old);
@@ -186,10 +188,10 @@ static int overwrite(struct gb_sink *sink)
     int rc = gb_draft_copy(&sink->draft, sink->old_fd, &begun);
     rc = rc < 0 ? rc : flush(sink, sink->old_fd);
     if (rc < 0 && begun) {
-        (void)gb_say(GB_EXIT_FAULT,
-                     "%s is partly overwritten; its new contents are in %s, beside "
-                     "it or in %s",
-                     sink->path, sink->draft.name, temporary_dir());
+        (void)gb_print_error(GB_EXIT_FAULT,
+                             "%s is partly overwritten; its new contents are in %s, beside "
+                             "it or in %s",
+                             sink->path, sink->draft.name, temporary_dir());
         gb_draft_close(&sink->draft, true);
     }
     return rc;
@@ -232,8 +234,8 @@ int gb_sink_close_incomplete(struct gb_sink *sink)
     rc = rc < 0 ? rc : gb_draft_rename(&sink->draft, name);
     if (rc == 0) {
         sync_directory(sink->draft.dir_fd);
-        (void)gb_say(GB_EXIT_OK, "%s is unchanged; the new contents are in %s, beside it%s",
-                     sink->path, name, sink->way == GB_SINK_RENAME ? "" : " or in TMPDIR");
+        (void)gb_print_error(GB_EXIT_OK, "%s is unchanged; the new contents are in %s, beside it%s",
+                             sink->path, name, sink->way == GB_SINK_RENAME ? "" : " or in TMPDIR");
     }
     (void)gb_sink_close(sink, false);
     return rc;

@@ -7,7 +7,7 @@
 #include "base/explain.h"
 #include "base/units.h"
 #include "base/utf8.h"
-#include "cli/util/say.h"
+#include "cli/util/diagnostics.h"
 
 static int hex_digit(char c)
 {

@@ -41,13 +41,13 @@ static int look(struct gb_backend *backend, struct gb_loop *loop, struct goblin_
 
 /* ---- administration ------------------------------------------------------------------------ */
 
-static void end_admin(struct gb_order *order)
+static void end_admin(struct gb_local_call *order)
 {
     struct gb_admin *admin = order->owner;
     struct gb_call_scratch scratch = {.items = {.data = NULL}};
-    struct gb_kv_answer answer;
+    struct gb_kv_response answer;
     char why[256];
-    int rc = gb_call_decode_answer(&answer, gb_codec_slice(&order->call.answer), &scratch);
+    int rc = gb_call_decode_answer(&answer, gb_codec_slice(&order->call.response), &scratch);
     rc = rc < 0 ? GB_KV_EUNKNOWN : answer.status;
     (void)snprintf(why, sizeof(why), "%s", gb_backend_strerror(rc));
     if (rc == answer.status && answer.result_count > 0) {
@@ -65,7 +65,7 @@ static void end_admin(struct gb_order *order)
 
 static int begin_admin(struct gb_loop *loop, struct gb_admin *admin)
 {
-    struct gb_order *order = gb_run_create_order(loop, end_admin, admin);
+    struct gb_local_call *order = gb_run_create_order(loop, end_admin, admin);
     if (order == NULL) {
         return -ENOMEM;
     }

@@ -55,7 +55,7 @@ struct gb_kv_op gb_backend_op_of(const struct gb_loop *loop, const struct gb_cha
     return op;
 }
 
-void gb_backend_take_answer(struct gb_change *change, const struct gb_kv_answer *answer)
+void gb_backend_take_answer(struct gb_change *change, const struct gb_kv_response *answer)
 {
     change->result = answer->status < 0 ? answer->status : GB_KV_EUNKNOWN;
     if (answer->status == GOBLIN_OK && answer->result_count == 1) {
@@ -67,7 +67,7 @@ void gb_backend_take_answer(struct gb_change *change, const struct gb_kv_answer 
     }
 }
 
-static void end_change(struct gb_transaction *transaction, const struct gb_kv_answer *answer)
+static void end_change(struct gb_transaction *transaction, const struct gb_kv_response *answer)
 {
     struct gb_change *change = transaction->arg;
     free(transaction);

@@ -48,7 +48,7 @@ static int edit_here(struct node_edit *work)
 /* ---- at the leader ------------------------------------------------------------------------- */
 
 /* False: the leader stored nothing, though `decide` would. */
-static bool take_results(struct node_edit *work, const struct gb_kv_answer *answer)
+static bool take_results(struct node_edit *work, const struct gb_kv_response *answer)
 {
     struct gb_edit *edit = work->edit;
     const struct gb_kv_result *found = &answer->results[0];
@@ -77,7 +77,7 @@ static bool take_results(struct node_edit *work, const struct gb_kv_answer *answ
     return stored || !stores;
 }
 
-static void end_at_leader(struct gb_transaction *transaction, const struct gb_kv_answer *answer)
+static void end_at_leader(struct gb_transaction *transaction, const struct gb_kv_response *answer)
 {
     struct node_edit *work = transaction->arg;
     struct gb_edit *edit = work->edit;

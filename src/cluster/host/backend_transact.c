@@ -11,7 +11,7 @@
 
 /* ---- fences -------------------------------------------------------------------------------- */
 
-static void end_fence(struct gb_order *order)
+static void end_fence(struct gb_local_call *order)
 {
     struct gb_fence *fence = order->owner;
     int status = gb_call_status(&order->call);
@@ -27,7 +27,7 @@ int gb_backend_cluster_fence(struct gb_loop *loop, struct gb_fence *fence)
     if (gb_run_passes(gb_run_cluster_of(loop->backend), &call)) {
         return GOBLIN_OK;
     }
-    struct gb_order *order = gb_run_create_order(loop, end_fence, fence);
+    struct gb_local_call *order = gb_run_create_order(loop, end_fence, fence);
     if (order == NULL) {
         return -ENOMEM;
     }
@@ -42,7 +42,7 @@ int gb_backend_cluster_fence(struct gb_loop *loop, struct gb_fence *fence)
 /* ---- transactions on the node -------------------------------------------------------------- */
 
 /* A later page of a prefix leaves its watcher to the watch's owner. */
-static void drop_new_watcher(struct gb_order *order)
+static void drop_new_watcher(struct gb_local_call *order)
 {
     const struct gb_transaction *transaction = order->owner;
     if (order->watcher != NULL && transaction->watch->internal == NULL) {
@@ -50,14 +50,14 @@ static void drop_new_watcher(struct gb_order *order)
     }
 }
 
-static void end_transaction(struct gb_order *order)
+static void end_transaction(struct gb_local_call *order)
 {
     struct gb_transaction *transaction = order->owner;
     struct gb_call_scratch scratch = {.items = {.data = NULL}};
-    struct gb_kv_answer answer;
-    if (gb_call_decode_answer(&answer, gb_codec_slice(&order->call.answer), &scratch) < 0) {
-        answer = (struct gb_kv_answer){.status = order->call.kind == GB_CALL_WRITE ? GB_KV_EUNKNOWN
-                                                                                   : -ENOMEM};
+    struct gb_kv_response answer;
+    if (gb_call_decode_answer(&answer, gb_codec_slice(&order->call.response), &scratch) < 0) {
+        answer = (struct gb_kv_response){
+            .status = order->call.kind == GB_CALL_WRITE ? GB_KV_EUNKNOWN : -ENOMEM};
     }
     if (answer.status != GOBLIN_OK) {
         drop_new_watcher(order);
@@ -75,7 +75,7 @@ static void end_transaction(struct gb_order *order)
  * worker makes a scan before each range. */
 struct sorting {
     struct gb_job job; /* first */
-    struct gb_order *order;
+    struct gb_local_call *order;
     int result;
 };
 
@@ -97,7 +97,7 @@ static void sort_keys(struct gb_job *job)
 static void send_range(struct gb_job *job)
 {
     struct sorting *sorting = (void *)job;
-    struct gb_order *order = sorting->order;
+    struct gb_local_call *order = sorting->order;
     int rc = sorting->result < 0 ? GOBLIN_EUNORDERED : gb_run_send(order);
     free(sorting);
     if (rc != GB_PENDING) {
@@ -106,7 +106,7 @@ static void send_range(struct gb_job *job)
     }
 }
 
-static int begin_range(struct gb_order *order)
+static int begin_range(struct gb_local_call *order)
 {
     struct sorting *sorting = malloc(sizeof(*sorting));
     if (sorting == NULL) {
@@ -121,7 +121,7 @@ static int begin_range(struct gb_order *order)
 
 struct get {
     struct gb_post post; /* first */
-    struct gb_order *order;
+    struct gb_local_call *order;
     struct goblin_request request;
     struct gb_waiter waiter;
     struct gb_transaction *transaction;
@@ -136,7 +136,7 @@ static void deliver(struct get *get)
 {
     const struct gb_view *view = &get->order->cluster->view;
     struct gb_kv_result *result = &get->result;
-    struct gb_kv_answer answer = {
+    struct gb_kv_response answer = {
         .status = result->result < 0 ? result->result : GOBLIN_OK,
         .latest_version = view->version,
         .leader = view->leader,
@@ -227,7 +227,7 @@ static void submit(struct gb_waiter *waiter)
     }
 }
 
-static void after_fence(struct gb_order *order)
+static void after_fence(struct gb_local_call *order)
 {
     struct get *get = order->owner;
     get->order = order; /* it may be a stand-in */
@@ -243,7 +243,7 @@ static int begin_get(struct gb_loop *loop, struct gb_transaction *transaction)
 {
     const struct gb_kv_op *op = &transaction->request.ops[0];
     struct get *get = calloc(1, sizeof(*get) + op->key.len);
-    struct gb_order *order = get != NULL ? gb_run_create_order(loop, after_fence, get) : NULL;
+    struct gb_local_call *order = get != NULL ? gb_run_create_order(loop, after_fence, get) : NULL;
     if (order == NULL) {
         free(get);
         return -ENOMEM;
@@ -291,7 +291,7 @@ int gb_backend_transact(struct gb_loop *loop, struct gb_transaction *transaction
     if (is_single_get(transaction)) {
         return begin_get(loop, transaction);
     }
-    struct gb_order *order = gb_run_create_order(loop, end_transaction, transaction);
+    struct gb_local_call *order = gb_run_create_order(loop, end_transaction, transaction);
     if (order == NULL) {
         return -ENOMEM;
     }

@@ -22,7 +22,7 @@ struct upload {
     int64_t until_ms;
 };
 
-static void take_answer(struct gb_order *order);
+static void take_answer(struct gb_local_call *order);
 
 static void finish(struct upload *upload, int result)
 {
@@ -35,7 +35,7 @@ static void finish(struct upload *upload, int result)
 /* GB_PENDING or an error. */
 static int send_bytes(struct upload *upload, struct goblin_slice bytes)
 {
-    struct gb_order *order = gb_run_create_order(upload->loop, take_answer, upload);
+    struct gb_local_call *order = gb_run_create_order(upload->loop, take_answer, upload);
     if (order == NULL) {
         return -ENOMEM;
     }
@@ -89,7 +89,7 @@ static int ask_for_turn(struct upload *upload)
 }
 
 /* GB_PENDING, or the result of the change. */
-static int go_on(struct upload *upload, const struct gb_kv_answer *answer)
+static int go_on(struct upload *upload, const struct gb_kv_response *answer)
 {
     struct gb_call_part *part = &upload->part;
     part->offset += upload->len;
@@ -104,13 +104,13 @@ static int go_on(struct upload *upload, const struct gb_kv_answer *answer)
     return upload->change->result;
 }
 
-static void take_answer(struct gb_order *order)
+static void take_answer(struct gb_local_call *order)
 {
     struct upload *upload = order->owner;
     struct gb_call_scratch scratch = {.items = {.data = NULL}};
-    struct gb_kv_answer answer;
-    if (gb_call_decode_answer(&answer, gb_codec_slice(&order->call.answer), &scratch) < 0) {
-        answer = (struct gb_kv_answer){.status = GB_KV_EUNKNOWN};
+    struct gb_kv_response answer;
+    if (gb_call_decode_answer(&answer, gb_codec_slice(&order->call.response), &scratch) < 0) {
+        answer = (struct gb_kv_response){.status = GB_KV_EUNKNOWN};
     }
     int rc = go_on(upload, &answer);
     gb_call_scratch_free(&scratch);

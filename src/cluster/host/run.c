@@ -113,7 +113,7 @@ static int64_t now_us(void *arg)
 
 static void begin_sync(void *arg, enum gb_node_store store)
 {
-    gb_errand_begin(&((struct gb_cluster *)arg)->syncs[store]);
+    gb_helper_thread_begin(&((struct gb_cluster *)arg)->syncs[store]);
 }
 
 static void changed(void *arg, const struct gb_effect *effect)
@@ -238,11 +238,11 @@ static void publish_status(struct gb_cluster *cluster)
 /* The clock is read after all that this round handles has arrived: leases rest on that. */
 static void hand_over_events(struct gb_cluster *cluster, bool last)
 {
-    struct gb_call *calls = gb_order_take_all(cluster, last);
+    struct gb_call *calls = gb_local_call_take_all(cluster, last);
     gb_node_set_time(cluster->node, gb_run_now_ms(), gb_wall_ms());
     for (unsigned store = GB_NODE_JOURNAL; store <= GB_NODE_DATA; store++) {
         int result = 0;
-        if (gb_errand_take(&cluster->syncs[store], &result)) {
+        if (gb_helper_thread_take(&cluster->syncs[store], &result)) {
             gb_node_synced(cluster->node, (enum gb_node_store)store, result);
         }
     }
@@ -306,7 +306,7 @@ static int create_node(struct gb_cluster *cluster, struct goblin_error *error)
 {
     const struct gb_layout_plan *plan = &cluster->plan;
     struct gb_node_options options = {
-        .host = {cluster, is_connected, can_send, send_message, begin_sync, gb_order_answer,
+        .host = {cluster, is_connected, can_send, send_message, begin_sync, gb_local_call_complete,
                  gb_run_is_busy, changed, passed, set_members, log_node, wait_for_disk, now_us,
                  flush},
         .journal = cluster->journal,
@@ -370,11 +370,11 @@ int gb_run_start(struct gb_cluster *cluster, struct goblin_error *error)
     cluster->summary.quota.keys = UINT64_MAX; /* so that the first one is written */
     cluster->lacks_keys = rc >= 0 && gb_survey_lacks_keys(cluster->journal, cluster->data);
     for (unsigned store = GB_NODE_JOURNAL; rc >= 0 && store <= GB_NODE_DATA; store++) {
-        struct gb_errand *errand = &cluster->syncs[store];
+        struct gb_helper_thread *errand = &cluster->syncs[store];
         errand->run = sync_store;
         errand->arg = store == GB_NODE_JOURNAL ? cluster->journal : cluster->data;
         errand->wake_fd = cluster->wake_fd;
-        rc = gb_errand_start(errand, names[store]);
+        rc = gb_helper_thread_start(errand, names[store]);
     }
     rc = rc < 0 ? rc : create_node(cluster, error);
     if (rc >= 0) {
@@ -395,8 +395,8 @@ void gb_run_stop(struct gb_cluster *cluster)
         cluster->running = false;
     }
     gb_stall_stop(&cluster->stall);
-    gb_errand_stop(&cluster->syncs[GB_NODE_JOURNAL]);
-    gb_errand_stop(&cluster->syncs[GB_NODE_DATA]);
+    gb_helper_thread_stop(&cluster->syncs[GB_NODE_JOURNAL]);
+    gb_helper_thread_stop(&cluster->syncs[GB_NODE_DATA]);
     gb_node_destroy(cluster->node);
     cluster->node = NULL;
     if (cluster->peers != NULL) {

@@ -2,7 +2,7 @@
  * A running node, and the server's backend on top of it.
  *
  * run.c owns the node's thread. The loops of the server hand it orders,
- * and get them back by posts (order.c). backend*.c and watch.c are the loops' side.
+ * and get them back by posts (local_call.c). backend*.c and watch.c are the loops' side.
  */
 #ifndef GB_CLUSTER_RUN_H
 #define GB_CLUSTER_RUN_H
@@ -10,8 +10,8 @@
 #include <sys/queue.h>
 
 #include "cluster/cluster.h"
-#include "cluster/host/errand.h"
 #include "cluster/host/founding.h"
+#include "cluster/host/helper_thread.h"
 #include "cluster/host/placement.h"
 #include "cluster/host/spool_file.h"
 #include "cluster/host/stall.h"
@@ -23,21 +23,26 @@
 #include "server/backend/replicated.h"
 
 /* An order leaves the queue under the cluster's lock. Then the node and the loop race for it. */
-enum gb_order_state { GB_ORDER_QUEUED, GB_ORDER_HELD, GB_ORDER_ANSWERED, GB_ORDER_ABANDONED };
+enum gb_local_call_state {
+    GB_LOCAL_CALL_QUEUED,
+    GB_LOCAL_CALL_HELD,
+    GB_LOCAL_CALL_COMPLETE,
+    GB_LOCAL_CALL_ABANDONED
+};
 
 /* A call on its way from a loop and back. */
-struct gb_order {
+struct gb_local_call {
     struct gb_call call;    /* first */
     enum gb_call_kind kind; /* the call's, for the loop to read while the node holds that */
-    _Atomic enum gb_order_state state;
-    TAILQ_ENTRY(gb_order) queue;
+    _Atomic enum gb_local_call_state state;
+    TAILQ_ENTRY(gb_local_call) queue;
     struct gb_deadline deadline; /* the loop's */
     struct gb_post post;
     struct gb_cluster *cluster;
     struct gb_loop *loop;
     uint64_t counted_bytes;
     /* On the loop, with the order that was sent or a stand-in for it. It frees that. */
-    void (*done)(struct gb_order *order);
+    void (*done)(struct gb_local_call *order);
     void *owner;
     struct gb_watcher *watcher; /* to be started with the answer, or NULL */
 };
@@ -73,7 +78,7 @@ struct gb_cluster {
     int wake_fd;
 
     pthread_mutex_t lock; /* of the next four; a leaf */
-    TAILQ_HEAD(gb_orders, gb_order) orders;
+    TAILQ_HEAD(gb_orders, gb_local_call) orders;
     bool closed;
     struct gb_refusals refusals;
     struct gb_kv_status status;
@@ -96,7 +101,7 @@ struct gb_cluster {
     struct gb_placement placement;
     struct gb_survey summary; /* as last written */
     bool lacks_keys; /* the data store did at the start, and the node has not been ready since */
-    struct gb_errand syncs[2]; /* by enum gb_node_store */
+    struct gb_helper_thread syncs[2]; /* by enum gb_node_store */
 };
 
 static inline struct gb_cluster *gb_run_cluster_of(struct gb_backend *backend)
@@ -124,19 +129,19 @@ bool gb_run_take_bytes(struct gb_cluster *cluster, uint64_t bytes);
 /* Whether a fence may pass without the node. */
 bool gb_run_passes(const struct gb_cluster *cluster, const struct gb_call *fence);
 
-/* ---- order.c. Threads: the loop's ---------------------------------------------------------- */
+/* ---- local_call.c. Threads: the loop's ------------------------------------------------------ */
 
 /* NULL: out of memory. */
-struct gb_order *gb_run_create_order(struct gb_loop *loop, void (*done)(struct gb_order *order),
-                                     void *owner);
-void gb_run_destroy_order(struct gb_order *order);
+struct gb_local_call *gb_run_create_order(struct gb_loop *loop,
+                                          void (*done)(struct gb_local_call *order), void *owner);
+void gb_run_destroy_order(struct gb_local_call *order);
 /* GB_PENDING; or -EBUSY or GB_KV_EUNAVAILABLE, and the order is still the caller's. */
-int gb_run_send(struct gb_order *order);
+int gb_run_send(struct gb_local_call *order);
 
 /* The queued calls, oldest first. After the `last` time, none is accepted. Threads: the node's. */
-struct gb_call *gb_order_take_all(struct gb_cluster *cluster, bool last);
+struct gb_call *gb_local_call_take_all(struct gb_cluster *cluster, bool last);
 /* As `answer` of gb_node_host. Threads: the node's. */
-void gb_order_answer(void *arg, struct gb_call *call);
+void gb_local_call_complete(void *arg, struct gb_call *call);
 
 /* ---- backend*.c ---------------------------------------------------------------------------- */
 
@@ -154,7 +159,7 @@ int gb_backend_cluster_edit(struct gb_backend *backend, struct gb_loop *loop, st
 int64_t gb_backend_ttl_of(const struct gb_loop *loop, int64_t expires_ms);
 struct gb_kv_op gb_backend_op_of(const struct gb_loop *loop, const struct gb_change *change);
 /* Sets the result of a change from the answer to its operation. */
-void gb_backend_take_answer(struct gb_change *change, const struct gb_kv_answer *answer);
+void gb_backend_take_answer(struct gb_change *change, const struct gb_kv_response *answer);
 /* Puts the first `size` bytes of a file as the value of `change`, whose `done` follows unless this
  * fails. Borrows the file. */
 int gb_backend_upload(struct gb_loop *loop, struct gb_change *change, struct gb_spool_file *file,

@@ -35,10 +35,10 @@ static int by_id(const void *a, const void *b)
 static int found(struct gb_journal_head *head, const struct gb_cluster_init_options *options,
                  const struct gb_quota *quota, struct goblin_error *error)
 {
-    struct gb_floor *floor = &head->floor;
+    struct gb_snapshot *floor = &head->floor;
     const char *name = options->name != NULL ? options->name : "";
     head->term = 1;
-    *floor = (struct gb_floor){
+    *floor = (struct gb_snapshot){
         .index = 1, .term = 1, .members_index = 1, .members = options->members, .quota = *quota};
     qsort(floor->members.list, floor->members.count, sizeof(floor->members.list[0]), by_id);
     if (gb_effect_find_member(&floor->members, options->id) == NULL) {
@@ -46,7 +46,7 @@ static int found(struct gb_journal_head *head, const struct gb_cluster_init_opti
                                  (unsigned long long)options->id);
     }
     struct gb_outbuf out = {.data = NULL};
-    struct gb_floor decoded;
+    struct gb_snapshot decoded;
     gb_effect_encode_floor(&out, floor);
     struct gb_inbuf in = gb_codec_reader(gb_codec_slice(&out));
     gb_effect_decode_floor(&in, &decoded);
@@ -106,7 +106,7 @@ static int read_backup(const struct gb_cluster_init_options *options, struct gb_
 static int adopt_backup(struct gb_journal_head *head, const struct gb_cluster_init_options *options,
                         struct goblin_error *error)
 {
-    struct gb_floor *floor = &head->floor;
+    struct gb_snapshot *floor = &head->floor;
     const struct gb_totals *totals = &floor->state.totals;
     struct gb_backup_page last = {.id = 0};
     int rc = read_backup(options, NULL, &last, error);

@@ -68,10 +68,10 @@ static bool turn_probe_locked(struct gb_probe *probe)
     int result = 0;
     if (probe->state == GB_PROBE_ASKED) {
         probe->state = GB_PROBE_RUNNING;
-        gb_errand_begin(&probe->errand);
+        gb_helper_thread_begin(&probe->errand);
         return false;
     }
-    if (probe->state == GB_PROBE_RUNNING && gb_errand_take(&probe->errand, &result)) {
+    if (probe->state == GB_PROBE_RUNNING && gb_helper_thread_take(&probe->errand, &result)) {
         probe->state = GB_PROBE_IDLE;
     }
     return probe->state == GB_PROBE_RUNNING;
@@ -161,8 +161,8 @@ int gb_stall_start(struct gb_cluster *cluster)
 {
     struct gb_stall *stall = &cluster->stall;
     stall->probe.errand =
-        (struct gb_errand){.run = run_probe, .arg = cluster, .wake_fd = cluster->wake_fd};
-    int rc = gb_errand_start(&stall->probe.errand, "goblin-probe");
+        (struct gb_helper_thread){.run = run_probe, .arg = cluster, .wake_fd = cluster->wake_fd};
+    int rc = gb_helper_thread_start(&stall->probe.errand, "goblin-probe");
     rc = rc < 0 ? rc : gb_thread_start(&stall->thread, "goblin-monitor", monitor, cluster);
     stall->started = rc >= 0;
     return rc;
@@ -178,5 +178,5 @@ void gb_stall_stop(struct gb_stall *stall)
         (void)pthread_join(stall->thread, NULL);
         stall->started = false;
     }
-    gb_errand_stop(&stall->probe.errand);
+    gb_helper_thread_stop(&stall->probe.errand);
 }

@@ -12,7 +12,7 @@
 
 #include <goblin/reader.h>
 
-#include "cluster/host/errand.h"
+#include "cluster/host/helper_thread.h"
 
 #define GB_STALL_ELECTIONS 3 /* election timeouts without an answer */
 
@@ -31,7 +31,7 @@ enum gb_probe_state { GB_PROBE_IDLE, GB_PROBE_ASKED, GB_PROBE_RUNNING };
 /* Repeats a read that makes no progress, to tell a hung disk from a slow client. */
 struct gb_probe {
     enum gb_probe_state state;
-    struct gb_errand errand; /* the monitor's; it reads the rest while the probe runs */
+    struct gb_helper_thread errand; /* the monitor's; it reads the rest while the probe runs */
     uint64_t offset;
     size_t key_len;
     unsigned char key[GOBLIN_KEY_MAX];

@@ -53,7 +53,7 @@ int gb_survey_find_journal(const struct gb_layout_plan *plan, struct goblin_erro
 
 int gb_survey_journal(struct gb_survey *survey, struct gb_journal *journal)
 {
-    struct gb_floor at = journal->head.floor;
+    struct gb_snapshot at = journal->head.floor;
     int rc = 0;
     for (uint64_t index = at.index + 1; rc >= 0 && index <= journal->last; index++) {
         enum gb_entry_type type = gb_journal_slot(journal, index)->type;

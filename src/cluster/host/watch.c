@@ -90,9 +90,10 @@ static int add_page_locked(struct gb_watcher *watcher, const struct gb_call *cal
 {
     struct gb_cluster *cluster = watcher->cluster;
     struct gb_call_scratch scratch = {.items = {.data = NULL}};
-    struct gb_kv_answer page;
-    int rc = watcher->lost ? GB_KV_EUNAVAILABLE
-                           : gb_call_decode_answer(&page, gb_codec_slice(&call->answer), &scratch);
+    struct gb_kv_response page;
+    int rc = watcher->lost
+                 ? GB_KV_EUNAVAILABLE
+                 : gb_call_decode_answer(&page, gb_codec_slice(&call->response), &scratch);
     if (rc == 0) {
         cluster->prefixes.expiries.most_bytes = cluster->plan.call_bytes;
         rc = gb_prefixes_add(&cluster->prefixes, &watcher->prefix, &page, cluster->view.time_ms);

@@ -49,7 +49,7 @@ void gb_apply_damaged(struct gb_node *node, const char *why)
 
 static void publish(struct gb_node *node)
 {
-    const struct gb_floor *applied = &node->applied;
+    const struct gb_snapshot *applied = &node->applied;
     node->view->time_ms = applied->state.time_ms;
     node->view->route_version = (applied->state.version >> RECOVERED_BITS << RECOVERED_BITS) +
                                 gb_max(applied->members_index, 1);
@@ -96,7 +96,7 @@ static void check_store(struct gb_node *node)
 
 /* ---- the floor ----------------------------------------------------------------------------- */
 
-const struct gb_floor *gb_apply_boundary(const struct gb_node *node)
+const struct gb_snapshot *gb_apply_boundary(const struct gb_node *node)
 {
     return node->data.parts.writer != NULL ? &node->before_parts : &node->applied;
 }
@@ -192,7 +192,7 @@ int gb_apply_add_effects(struct gb_node *node, uint64_t *index, size_t bytes)
 
 static int apply_entry(struct gb_node *node, const struct gb_message_entry *entry)
 {
-    struct gb_floor *applied = &node->applied;
+    struct gb_snapshot *applied = &node->applied;
     if (entry->type == GB_ENTRY_QUOTA) {
         node->floor_asked = true; /* so that a new member learns the quota before it takes a copy */
         int rc = gb_data_apply_entry(NULL, entry->type, entry->term, entry->payload, applied);

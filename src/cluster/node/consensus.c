@@ -66,7 +66,7 @@ static void take_members(struct gb_node *node, bool entries_changed)
 
 static struct raft_snapshot_metadata describe_floor(struct gb_node *node)
 {
-    const struct gb_floor *floor = &node->journal.head.floor;
+    const struct gb_snapshot *floor = &node->journal.head.floor;
     struct raft_snapshot_metadata metadata = {
         .index = floor->index, .term = floor->term, .configuration_index = floor->members_index};
     (void)gb_consensus_configure(node, &metadata.configuration, &floor->members);
@@ -229,7 +229,7 @@ static void save_vote(struct gb_node *node)
     }
 }
 
-static void install(struct gb_node *node, const struct gb_floor *floor,
+static void install(struct gb_node *node, const struct gb_snapshot *floor,
                     const struct raft_snapshot_metadata *metadata)
 {
     struct gb_step step = {.event = {.type = RAFT_PERSISTED_SNAPSHOT,

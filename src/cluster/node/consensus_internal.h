@@ -20,7 +20,7 @@ struct gb_step {
     struct raft_event event;
     const struct raft_entry *entries;      /* those in the event, */
     const struct gb_message_entry *wholes; /* and the same with their payloads */
-    const struct gb_floor *offer;
+    const struct gb_snapshot *offer;
     bool stale;            /* the message is from the leader of an older term */
     unsigned stored_count; /* set by the step: the entries that the core has asked to store */
 };

@@ -104,7 +104,7 @@ static void append_part(struct gb_node *node, uint64_t from, struct gb_message *
  * further. Entries up to the floor are committed, so they match. */
 static void skip_trimmed(const struct gb_node *node, struct gb_message *at, struct gb_inbuf *in)
 {
-    const struct gb_floor *floor = &node->journal.head.floor;
+    const struct gb_snapshot *floor = &node->journal.head.floor;
     if (at->index >= floor->index || !gb_consensus_guards(node, GB_GUARD_TRIMMED_PREFIX)) {
         return;
     }
@@ -137,7 +137,7 @@ static void receive_append(struct gb_node *node, uint64_t from, const struct gb_
 
 static void receive_offer(struct gb_node *node, uint64_t from, const struct gb_message *offer)
 {
-    struct gb_floor floor;
+    struct gb_snapshot floor;
     struct gb_inbuf in = gb_codec_reader(offer->body);
     gb_effect_decode_floor(&in, &floor);
     struct gb_step step = {.offer = &floor, .stale = offer->term < node->journal.head.term};

@@ -16,7 +16,7 @@ bool gb_copy_has_stalled(const struct gb_node *node, int64_t progress_ms)
     return node->now_ms - progress_ms >= STALL_ELECTIONS * (int64_t)node->options.election_ms;
 }
 
-bool gb_copy_covers(struct gb_node *node, const struct gb_floor *floor)
+bool gb_copy_covers(struct gb_node *node, const struct gb_snapshot *floor)
 {
     struct gb_copying *copying = &node->copying;
     if (!gb_quota_check(node, &floor->quota)) {

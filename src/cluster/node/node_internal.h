@@ -176,7 +176,7 @@ bool gb_read_is_live(const struct gb_node *node, const struct gb_peer *peer);
  * expired keys are in the way. */
 void gb_range_read(struct gb_node *node, struct gb_call *call);
 
-/* ---- propose.c, parts.c, decide.c, members.c ------------------------------------------------ */
+/* ---- propose.c, parts.c, evaluate.c, members.c ---------------------------------------------- */
 
 /* Whether this node leads and knows the state after its whole log, */
 bool gb_propose_is_deciding(struct gb_node *node);
@@ -200,14 +200,14 @@ void gb_parts_admit(struct gb_node *node);
 void gb_parts_watch(struct gb_node *node);
 
 /* Fills the answer of a read from the applied state. */
-void gb_decide_read(struct gb_node *node, struct gb_call *call);
+void gb_evaluate_read(struct gb_node *node, struct gb_call *call);
 /* Fills the answer of a write and adds its effects to the open entry. An error adds none.
  * False: the answer says nothing about the data, and need not wait. */
-bool gb_decide_write(struct gb_node *node, struct gb_call *call);
+bool gb_evaluate_write(struct gb_node *node, struct gb_call *call);
 /* Adds the delete of a key to the open entry if it has expired, or trims a stored answer. */
-void gb_decide_sweep(struct gb_node *node, struct goblin_slice key);
+void gb_evaluate_sweep(struct gb_node *node, struct goblin_slice key);
 /* Whether stored answers take most of the room that they may have. */
-bool gb_decide_is_crowded(const struct gb_node *node);
+bool gb_evaluate_is_crowded(const struct gb_node *node);
 
 /* False: it is for the leader. */
 bool gb_members_call_locally(struct gb_node *node, struct gb_call *call);
@@ -225,7 +225,7 @@ void gb_apply_damaged(struct gb_node *node, const char *why);
 /* The node is not ready until it has checked its store at a new read index. */
 void gb_apply_doubt(struct gb_node *node);
 /* The last applied state that is not inside a long value: replaying can start after it. */
-const struct gb_floor *gb_apply_boundary(const struct gb_node *node);
+const struct gb_snapshot *gb_apply_boundary(const struct gb_node *node);
 /* Applying continues after the journal's floor. */
 void gb_apply_rewind(struct gb_node *node);
 /* Whether the journal holds `percent` of what a leader lets it take. */
@@ -236,7 +236,7 @@ int gb_apply_add_effects(struct gb_node *node, uint64_t *index, size_t bytes);
 
 /* Whether the store can continue from a floor that the log does not reach. If not, a copy is
  * asked for. */
-bool gb_copy_covers(struct gb_node *node, const struct gb_floor *floor);
+bool gb_copy_covers(struct gb_node *node, const struct gb_snapshot *floor);
 void gb_copy_take_chunk(struct gb_node *node, uint64_t from, const struct gb_message *chunk);
 void gb_copy_synced(struct gb_node *node);
 void gb_copy_receive_turn(struct gb_node *node);

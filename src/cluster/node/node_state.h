@@ -252,12 +252,12 @@ struct gb_node {
 
     struct gb_data data;
     struct gb_evidence evidence;
-    struct gb_floor applied;
-    struct gb_floor before_parts; /* while data.parts has a writer */
+    struct gb_snapshot applied;
+    struct gb_snapshot before_parts; /* while data.parts has a writer */
     uint64_t unfloored_bytes;
     enum gb_data_sync data_sync;
     int64_t data_sync_ms; /* when it began */
-    struct gb_floor next_floor;
+    struct gb_snapshot next_floor;
     bool floor_asked;
     bool damaged; /* the store needs a copy, or is receiving one */
     bool ready;

@@ -84,7 +84,7 @@ void gb_propose_call(struct gb_node *node, struct gb_call *call)
 {
     open_entry(node);
     gb_slice_begin_attempt(node);
-    if (!gb_decide_write(node, call)) {
+    if (!gb_evaluate_write(node, call)) {
         gb_route_end_attempt(node, call);
         return;
     }
@@ -110,7 +110,7 @@ static int sweep_object(void *arg, struct goblin_slice key, const struct goblin_
 {
     struct gb_node *node = arg;
     if (gb_effect_is_expired(info, node->leading.state.time_ms) || gb_kv_is_internal(key)) {
-        gb_decide_sweep(node, key);
+        gb_evaluate_sweep(node, key);
     }
     return 0;
 }
@@ -147,7 +147,7 @@ static void keep_time(struct gb_node *node)
     size_t len = leading->open.len;
     sweep(node);
     bool found = leading->open.len > len;
-    bool hurries = found || gb_decide_is_crowded(node) ||
+    bool hurries = found || gb_evaluate_is_crowded(node) ||
                    node->now_ms - leading->refused_ms < (int64_t)node->options.election_ms;
     leading->open.len = found ? leading->open.len : len_before;
     leading->sweep_at_ms = node->now_ms + (hurries ? GB_NODE_TICK_MS : period_ms);

@@ -57,7 +57,7 @@ static int add_key(void *arg, struct goblin_slice key, const struct goblin_info 
     }
     result.value = result.skipped ? (struct goblin_slice){NULL, 0} : put.value;
     listing->count++;
-    listing->last_at = listing->call->answer.len;
+    listing->last_at = listing->call->response.len;
     gb_call_add_result(listing->call, &result);
     return 0;
 }
@@ -74,7 +74,7 @@ static int list(struct listing *listing)
     if (rc < 0) {
         return rc == -ENOMEM ? GOBLIN_EUNORDERED : rc;
     }
-    return listing->call->answer.failed ? -ENOMEM : listing->error;
+    return listing->call->response.failed ? -ENOMEM : listing->error;
 }
 
 void gb_range_read(struct gb_node *node, struct gb_call *call)

@@ -327,10 +327,10 @@ static void serve(struct gb_node *node, struct gb_call *call)
         if (call->kind == GB_CALL_RANGE) {
             gb_range_read(node, call);
         } else {
-            gb_decide_read(node, call);
+            gb_evaluate_read(node, call);
         }
         if (gb_call_status(call) == -EAGAIN) {
-            gb_codec_free(&call->answer);
+            gb_codec_free(&call->response);
             call->not_before_ms = node->now_ms + gb_node_heartbeat_ms(node);
             gb_route_push(&node->reads.unapplied, call);
         } else {

@@ -44,8 +44,8 @@ void gb_route_wait(struct gb_node *node, struct gb_call *call)
 static void answer_guest(struct gb_node *node, struct gb_call *call)
 {
     const struct gb_message message = {
-        .type = GB_MESSAGE_FORWARDED, .id = call->ticket, .body = gb_codec_slice(&call->answer)};
-    if (!call->answer.failed) {
+        .type = GB_MESSAGE_FORWARDED, .id = call->ticket, .body = gb_codec_slice(&call->response)};
+    if (!call->response.failed) {
         gb_node_send(node, call->from, &message);
     }
     GB_ASSERT(node->guest_bytes >= CALL_BYTES + call->request.len);
@@ -292,12 +292,12 @@ static void take_answer(struct gb_node *node, const struct gb_message *message)
         return;
     }
     unlink_call(&node->forwarded, before, call);
-    gb_codec_reset(&call->answer);
-    gb_codec_put_raw(&call->answer, message->body);
+    gb_codec_reset(&call->response);
+    gb_codec_put_raw(&call->response, message->body);
     if (gb_call_status(call) == GB_KV_ENOTLEADER) {
         call->not_before_ms = node->now_ms + GB_NODE_TICK_MS;
         gb_route_wait(node, call);
-    } else if (call->answer.failed) {
+    } else if (call->response.failed) {
         gb_route_refuse(node, call, GB_KV_EUNKNOWN);
     } else {
         gb_route_answer(node, call);

@@ -158,7 +158,7 @@ void gb_slice_postpone(struct gb_node *node, struct gb_call *call)
 {
     struct gb_slices *slices = &node->slices;
     struct gb_calls *calls = &slices->long_calls;
-    gb_codec_free(&call->answer);
+    gb_codec_free(&call->response);
     if (slices->attempt == GB_ATTEMPT_RESUMED && calls->first != NULL) {
         call->next = calls->first;
         calls->first = call;

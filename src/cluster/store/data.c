@@ -8,7 +8,7 @@
 #include "base/bits.h"
 
 int gb_data_apply_entry(struct gb_data *data, enum gb_entry_type type, uint64_t term,
-                        struct goblin_slice payload, struct gb_floor *at)
+                        struct goblin_slice payload, struct gb_snapshot *at)
 {
     struct gb_inbuf in = gb_codec_reader(payload);
     at->index++;

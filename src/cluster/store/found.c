@@ -38,7 +38,7 @@ uint64_t gb_found_version(const struct gb_state *state, int64_t wall_ms)
 /* Moves `floor` to the end of the journal, or with `force` to its first damaged entry. With `data`,
  * the entries are applied to it. */
 static int replay(struct gb_journal *journal, struct gb_data *data, bool force,
-                  struct gb_floor *floor)
+                  struct gb_snapshot *floor)
 {
     int rc = 0;
     while (rc == 0 && floor->index < journal->last) {
@@ -90,7 +90,7 @@ static int refound(struct gb_journal *journal, struct gb_data *data,
                    struct gb_found_recovery *recovery)
 {
     struct gb_journal_head *head = &journal->head;
-    struct gb_floor floor = head->floor;
+    struct gb_snapshot floor = head->floor;
     bool refused = head->data_is_empty && !recovery->force;
     int rc = refused || recovery->force ? 0 : check_past(journal);
     rc = rc < 0 ? rc : replay(journal, refused ? NULL : data, recovery->force, &floor);

@@ -415,7 +415,7 @@ int gb_journal_trim(struct gb_journal *journal, uint64_t first)
     return rc < 0 ? rc : remove_entries(journal, from, first);
 }
 
-int gb_journal_restart(struct gb_journal *journal, const struct gb_floor *floor)
+int gb_journal_restart(struct gb_journal *journal, const struct gb_snapshot *floor)
 {
     uint64_t from = journal->first;
     uint64_t end = journal->last + 1;

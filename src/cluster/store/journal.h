@@ -20,8 +20,8 @@ struct gb_journal_head {
     uint64_t id;
     uint64_t term;
     uint64_t vote;
-    bool data_is_empty;    /* a copy has begun and not ended */
-    struct gb_floor floor; /* index 0: the node has not joined yet */
+    bool data_is_empty;       /* a copy has begun and not ended */
+    struct gb_snapshot floor; /* index 0: the node has not joined yet */
 };
 
 struct gb_journal_slot {
@@ -118,6 +118,6 @@ int gb_journal_cut(struct gb_journal *journal, uint64_t index);
 /* Saves the head, and removes the entries before `first`, which is at most the floor + 1. */
 int gb_journal_trim(struct gb_journal *journal, uint64_t first);
 /* Removes all entries, and continues after a floor from elsewhere. */
-int gb_journal_restart(struct gb_journal *journal, const struct gb_floor *floor);
+int gb_journal_restart(struct gb_journal *journal, const struct gb_snapshot *floor);
 
 #endif

@@ -136,7 +136,7 @@ static bool follow(struct gb_prefixes *prefixes, struct goblin_slice key,
 }
 
 int gb_prefixes_add(struct gb_prefixes *prefixes, struct gb_prefix_watch *watch,
-                    const struct gb_kv_answer *page, int64_t time_ms)
+                    const struct gb_kv_response *page, int64_t time_ms)
 {
     if (watch->group == NULL) {
         struct gb_prefix_group *group =

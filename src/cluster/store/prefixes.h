@@ -43,7 +43,7 @@ struct gb_prefixes {
 /* Adds the watch unless it is in the set, and follows the keys of `page`. That is the answer to a
  * range under its prefix, read just now at cluster time `time_ms`. 0 or GB_KV_EWATCHES. */
 int gb_prefixes_add(struct gb_prefixes *prefixes, struct gb_prefix_watch *watch,
-                    const struct gb_kv_answer *page, int64_t time_ms);
+                    const struct gb_kv_response *page, int64_t time_ms);
 /* Harmless for one that is not in the set. */
 void gb_prefixes_remove(struct gb_prefixes *prefixes, struct gb_prefix_watch *watch);
 /* The watch is told of no more changes, so that they cost nothing for it. */

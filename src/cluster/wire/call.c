@@ -23,7 +23,7 @@ void gb_call_init_fence(struct gb_call *call, const struct gb_kv_request *reques
 void gb_call_fini(struct gb_call *call)
 {
     gb_codec_free(&call->request);
-    gb_codec_free(&call->answer);
+    gb_codec_free(&call->response);
 }
 
 void gb_call_scratch_free(struct gb_call_scratch *scratch)
@@ -244,15 +244,15 @@ int gb_call_init_forwarded(struct gb_call *call, struct goblin_slice request)
 
 void gb_call_set_status(struct gb_call *call, int status)
 {
-    gb_codec_reset(&call->answer);
-    gb_codec_put(&call->answer, (uint32_t)status, 4);
-    gb_codec_put(&call->answer, 0, 8);
-    gb_codec_put(&call->answer, 0, 8);
+    gb_codec_reset(&call->response);
+    gb_codec_put(&call->response, (uint32_t)status, 4);
+    gb_codec_put(&call->response, 0, 8);
+    gb_codec_put(&call->response, 0, 8);
 }
 
 void gb_call_add_result(struct gb_call *call, const struct gb_kv_result *result)
 {
-    struct gb_outbuf *out = &call->answer;
+    struct gb_outbuf *out = &call->response;
     gb_codec_put(out, (uint64_t)result->result, 1);
     gb_codec_put(out, result->skipped, 1);
     gb_codec_put(out, result->info.marks, 1);
@@ -267,8 +267,8 @@ void gb_call_add_result(struct gb_call *call, const struct gb_kv_result *result)
 
 void gb_call_set_result(struct gb_call *call, size_t at, int result)
 {
-    if (at < call->answer.len) {
-        call->answer.data[at] = (unsigned char)result;
+    if (at < call->response.len) {
+        call->response.data[at] = (unsigned char)result;
     }
 }
 
@@ -288,13 +288,13 @@ static void decode_result(struct gb_inbuf *in, struct gb_kv_result *result)
 
 static bool is_whole(const struct gb_call *call)
 {
-    return !call->answer.failed && call->answer.len >= ANSWER_HEADER;
+    return !call->response.failed && call->response.len >= ANSWER_HEADER;
 }
 
 void gb_call_stamp(struct gb_call *call, uint64_t version, uint64_t leader)
 {
     if (is_whole(call)) {
-        unsigned char *header = call->answer.data;
+        unsigned char *header = call->response.data;
         gb_store_le64(header + 4, gb_max(version, gb_load_le64(header + 4)));
         gb_store_le64(header + 12, leader);
     }
@@ -302,14 +302,14 @@ void gb_call_stamp(struct gb_call *call, uint64_t version, uint64_t leader)
 
 int gb_call_status(const struct gb_call *call)
 {
-    return is_whole(call) ? (int)(int32_t)gb_load_le32(call->answer.data) : -ENOMEM;
+    return is_whole(call) ? (int)(int32_t)gb_load_le32(call->response.data) : -ENOMEM;
 }
 
-int gb_call_decode_answer(struct gb_kv_answer *answer, struct goblin_slice bytes,
+int gb_call_decode_answer(struct gb_kv_response *answer, struct goblin_slice bytes,
                           struct gb_call_scratch *scratch)
 {
     struct gb_inbuf in = gb_codec_reader(bytes);
-    *answer = (struct gb_kv_answer){.status = (int)(int32_t)gb_codec_get(&in, 4)};
+    *answer = (struct gb_kv_response){.status = (int)(int32_t)gb_codec_get(&in, 4)};
     answer->latest_version = gb_codec_get(&in, 8);
     answer->leader = gb_codec_get(&in, 8);
     gb_codec_reset(&scratch->items);

@@ -36,9 +36,9 @@ struct gb_call {
     bool leader_only;
     uint64_t known_version;
     uint32_t timeout_ms;
-    unsigned format;          /* that the leader must read; 0: any */
-    struct gb_outbuf request; /* empty for a fence */
-    struct gb_outbuf answer;  /* use gb_call_decode_answer */
+    unsigned format;           /* that the leader must read; 0: any */
+    struct gb_outbuf request;  /* empty for a fence */
+    struct gb_outbuf response; /* use gb_call_decode_answer */
 
     /* The node's. */
     struct gb_call *next;
@@ -86,7 +86,7 @@ int gb_call_decode_part(struct gb_call_part *part, struct gb_kv_request *request
                         struct goblin_slice bytes, struct gb_call_scratch *scratch);
 int gb_call_decode_range(struct gb_kv_range *range, struct goblin_slice bytes);
 int gb_call_decode_admin(struct gb_kv_admin *admin, struct goblin_slice bytes);
-int gb_call_decode_answer(struct gb_kv_answer *answer, struct goblin_slice bytes,
+int gb_call_decode_answer(struct gb_kv_response *answer, struct goblin_slice bytes,
                           struct gb_call_scratch *scratch);
 
 /* Starts the answer again, without results. */

@@ -108,7 +108,7 @@ void gb_effect_decode_quota(struct gb_inbuf *in, struct gb_quota *quota)
     quota->bytes = gb_codec_get(in, 8);
 }
 
-void gb_effect_encode_floor(struct gb_outbuf *out, const struct gb_floor *floor)
+void gb_effect_encode_floor(struct gb_outbuf *out, const struct gb_snapshot *floor)
 {
     gb_codec_put(out, floor->index, 8);
     gb_codec_put(out, floor->term, 8);
@@ -118,7 +118,7 @@ void gb_effect_encode_floor(struct gb_outbuf *out, const struct gb_floor *floor)
     gb_effect_encode_members(out, &floor->members);
 }
 
-void gb_effect_decode_floor(struct gb_inbuf *in, struct gb_floor *floor)
+void gb_effect_decode_floor(struct gb_inbuf *in, struct gb_snapshot *floor)
 {
     floor->index = gb_codec_get_to(in, 8, INT64_MAX);
     floor->term = gb_codec_get_to(in, 8, INT64_MAX);

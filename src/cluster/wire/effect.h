@@ -43,7 +43,7 @@ static inline bool gb_quota_fits(const struct gb_quota *quota, const struct gb_q
 }
 
 /* The replicated state at an index, but for the objects: Raft's snapshot. */
-struct gb_floor {
+struct gb_snapshot {
     uint64_t index;
     uint64_t term;
     uint64_t members_index;
@@ -52,7 +52,7 @@ struct gb_floor {
     struct gb_quota quota;
 };
 
-void gb_effect_encode_floor(struct gb_outbuf *out, const struct gb_floor *floor);
-void gb_effect_decode_floor(struct gb_inbuf *in, struct gb_floor *floor);
+void gb_effect_encode_floor(struct gb_outbuf *out, const struct gb_snapshot *floor);
+void gb_effect_decode_floor(struct gb_inbuf *in, struct gb_snapshot *floor);
 
 #endif

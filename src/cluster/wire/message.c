@@ -105,7 +105,7 @@ bool gb_message_decode(struct gb_message *message, struct goblin_slice bytes)
     if (message->type == GB_MESSAGE_APPEND) {
         check_entries(&in, message);
     } else if (message->type == GB_MESSAGE_OFFER) {
-        struct gb_floor floor;
+        struct gb_snapshot floor;
         gb_effect_decode_floor(&in, &floor);
         in.failed |= floor.members_index == 0 || floor.term == 0 || floor.members.count == 0;
     } else if (message->type == GB_MESSAGE_COPY || message->type == GB_MESSAGE_FETCHED) {

@@ -9,7 +9,7 @@
 #include "engine/disk/config.h"
 #include "engine/disk/drive.h"
 #include "engine/gc/trial.h"
-#include "engine/util/faults.h"
+#include "engine/util/error_kinds.h"
 
 /* ---- words --------------------------------------------------------------------------------- */
 
@@ -154,7 +154,7 @@ void gb_check_found(struct gb_check *check, const struct gb_case *about, struct 
 
 bool gb_check_is_bad_block(struct gb_check *check, unsigned drive, int error)
 {
-    int outage = gb_fault_is_device(error) ? gb_trial_reads(check->store, drive) : error;
+    int outage = gb_error_is_device(error) ? gb_trial_reads(check->store, drive) : error;
     check->fault = check->fault < 0 ? check->fault : outage;
     return outage == 0;
 }

@@ -7,13 +7,13 @@
 #include "engine/check/check_internal.h"
 #include "engine/disk/drive_files.h"
 #include "engine/disk/drive_read.h"
-#include "engine/disk/tape.h"
+#include "engine/disk/segment_reader.h"
 #include "engine/format/format_pending.h"
 #include "engine/format/format_state.h"
 #include "engine/log/headers.h"
 #include "engine/recovery/discards.h"
 #include "engine/recovery/recover.h"
-#include "engine/util/faults.h"
+#include "engine/util/error_kinds.h"
 
 static const struct goblin_slice no_key;
 
@@ -22,7 +22,7 @@ static const struct goblin_slice no_key;
 static bool is_unread(struct gb_check *check, const struct gb_drive *drive, int64_t rc,
                       const struct gb_case *about)
 {
-    bool unread = gb_fault_is_errno(rc) && rc != -ENODATA;
+    bool unread = gb_error_is_errno(rc) && rc != -ENODATA;
     if (unread && gb_check_is_bad_block(check, (unsigned)(drive - check->store->drives), (int)rc)) {
         struct gb_case block = *about;
         block.trouble = GB_TROUBLE_BAD_BLOCK;
@@ -216,7 +216,7 @@ static void check_headers(struct gb_check *check, const struct gb_segment *segme
 struct census {
     struct gb_check *check;
     const struct gb_segment *segment;
-    struct gb_tape tape;
+    struct gb_segment_reader tape;
     bool sealed;
 };
 
@@ -256,7 +256,7 @@ static int compare_record(void *arg, const struct gb_entry *entry)
     const unsigned char *bytes = NULL;
     struct gb_record record;
     uint32_t len = GB_RECORD_HEADER + entry->record.key_len;
-    int rc = gb_tape_at(&census->tape, entry->place, len, &bytes);
+    int rc = gb_segment_reader_at(&census->tape, entry->place, len, &bytes);
     if (rc == 0) {
         rc = gb_record_decode(&record, census->segment->salt, entry->place, bytes, len);
     }
@@ -290,7 +290,7 @@ static void check_sealed(struct gb_check *check, struct census *census)
     const struct gb_segment *segment = census->segment;
     uint64_t at = check->store->segments.segment_bytes - GB_SEGMENT_FOOTER;
     const unsigned char *block = NULL;
-    int rc = gb_tape_at(&census->tape, at, GB_SEGMENT_FOOTER, &block);
+    int rc = gb_segment_reader_at(&census->tape, at, GB_SEGMENT_FOOTER, &block);
     if (is_unread_in(check, segment, rc, at)) {
         return;
     }
@@ -302,8 +302,9 @@ static void check_sealed(struct gb_check *check, struct census *census)
     }
     uint64_t used = 0;
     census->tape.discarded = footer == FOOTER_GOOD ? NULL : judge_discard;
-    rc = gb_tape_records(&census->tape, footer == FOOTER_GOOD ? compare_record : judge_scanned,
-                         census, &used, &census->sealed);
+    rc = gb_segment_reader_records(&census->tape,
+                                   footer == FOOTER_GOOD ? compare_record : judge_scanned, census,
+                                   &used, &census->sealed);
     if (check->fault < 0 || is_unread_in(check, segment, rc, used)) {
         return;
     }
@@ -325,7 +326,7 @@ static void check_segment(struct gb_check *check, const struct gb_segment *segme
         return; /* not made yet */
     }
     struct census census = {.check = check, .segment = segment};
-    int rc = gb_tape_open(&census.tape, &check->store->segments, segment);
+    int rc = gb_segment_reader_open(&census.tape, &check->store->segments, segment);
     if (rc < 0) {
         check->fault = rc;
         return;
@@ -335,7 +336,7 @@ static void check_segment(struct gb_check *check, const struct gb_segment *segme
     if (segment->status == GB_SEGMENT_SEALED) {
         check_sealed(check, &census);
     }
-    gb_tape_close(&census.tape);
+    gb_segment_reader_close(&census.tape);
 }
 
 static void found_in_store(struct gb_check *check, enum gb_trouble trouble)

@@ -28,7 +28,7 @@ void gb_ram_claim_make(struct goblin *store, uint64_t hash, uint32_t blocks,
     claim->made_ms = gb_store_now_ms(store);
     claim->patience_bytes = (int64_t)PATIENCE * (blocks + 1) * store->arena.block_bytes;
     atomic_store(&claim->blocks, blocks);
-    gb_store_poke(store, GB_KEEPER);
+    gb_store_wake(store, GB_MAINTENANCE);
 }
 
 bool gb_ram_claim_is_of(const struct goblin *store, uint64_t hash)
@@ -83,5 +83,5 @@ void gb_residency_serve_claim(struct goblin *store)
         }
         gb_residency_release(store);
     }
-    gb_store_poke(store, GB_KEEPER);
+    gb_store_wake(store, GB_MAINTENANCE);
 }

@@ -42,7 +42,7 @@ void gb_device_write_failed(struct goblin *store, struct gb_segment *segment, ui
                      "and will be probed periodically; replace it if it does not recover",
                      store->drives[segment->drive].dir, GB_DRIVE_FAILURES_MAX);
     }
-    gb_store_poke(store, GB_KEEPER | GB_CLEANER);
+    gb_store_wake(store, GB_MAINTENANCE | GB_CLEANER);
 }
 
 void gb_device_read_failed(struct goblin *store, uint64_t place, int error)

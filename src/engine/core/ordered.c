@@ -205,7 +205,7 @@ void gb_ordered_keep(struct goblin *store)
         (void)pthread_mutex_unlock(&ordered->building);
     }
     if (more) {
-        gb_store_poke(store, GB_KEEPER); /* the next round comes at once */
+        gb_store_wake(store, GB_MAINTENANCE); /* the next round comes at once */
     }
 }
 

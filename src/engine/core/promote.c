@@ -93,7 +93,7 @@ static bool win_credit(struct goblin *store, const struct candidate *candidate)
         }
         if (gb_arena_available(&store->arena) == 0) {
             /* What survives takes blocks before those walked come back: not beyond the budget. */
-            gb_store_poke(store, GB_KEEPER);
+            gb_store_wake(store, GB_MAINTENANCE);
             return false;
         }
         uint32_t freed = 0;
@@ -174,7 +174,7 @@ static uint64_t lay_promotion(struct goblin *store, struct candidate *candidate,
     uint32_t bytes = gb_shape_footprint(&candidate->shape);
     if (!gb_cursor_fits(&store->arena, cursor, bytes) &&
         !gb_cursor_renew(&store->arena, cursor, reserve)) {
-        gb_store_poke(store, GB_KEEPER);
+        gb_store_wake(store, GB_MAINTENANCE);
         return 0;
     }
     uint64_t place = gb_cursor_lay(&store->arena, cursor, bytes);

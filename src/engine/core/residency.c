@@ -636,7 +636,7 @@ bool gb_residency_try_renew(struct goblin *store, struct gb_cursor *cursor)
         atomic_store_explicit(&residency->starved, true, memory_order_relaxed);
     }
     if (!renewed || gb_arena_available(&store->arena) < atomic_load(&residency->ahead)) {
-        gb_store_poke(store, GB_KEEPER);
+        gb_store_wake(store, GB_MAINTENANCE);
     }
     return renewed;
 }
@@ -675,7 +675,7 @@ bool gb_residency_renew(struct goblin *store, struct gb_cursor *cursor)
         atomic_fetch_sub(&residency->pressed, 1);
     }
     if (renewed && gb_arena_available(&store->arena) < atomic_load(&residency->ahead)) {
-        gb_store_poke(store, GB_KEEPER);
+        gb_store_wake(store, GB_MAINTENANCE);
     }
     return renewed;
 }

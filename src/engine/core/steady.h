@@ -4,7 +4,7 @@
  * Items and records then hold expiries in the store's own time, which counts the time that passes
  * from the open on. The *skew* is how far it is ahead of the clock. Callers give and get times by
  * the clock, so the skew is added on the way in and taken off on the way out. The file STATE
- * remembers the skew of past opens for recovery (recovery/tenancy.h).
+ * remembers the skew of past opens for recovery (recovery/run_state.h).
  *
  * The store's time starts at the clock, unless that has been set back since the store last ran. It
  * then continues where it stopped, and the downtime is unknown until the clock is corrected. If no

@@ -31,14 +31,14 @@ void gb_store_count_identities(struct goblin *store)
     }
 }
 
-void gb_store_poke(struct goblin *store, uint32_t whom)
+void gb_store_wake(struct goblin *store, uint32_t whom)
 {
     uint32_t news = whom & ~atomic_fetch_or(&store->poked, whom);
     if (news == 0) {
         return;
     }
     (void)pthread_mutex_lock(&store->keeper_lock);
-    if ((news & GB_KEEPER) != 0) {
+    if ((news & GB_MAINTENANCE) != 0) {
         (void)pthread_cond_signal(&store->keeper.wake);
     }
     if ((news & (GB_SEALER | GB_FLUSHER)) != 0) {
@@ -53,7 +53,7 @@ void gb_store_poke(struct goblin *store, uint32_t whom)
 bool gb_store_ask_cleaner(struct goblin *store)
 {
     if (store->cleaner.running) {
-        gb_store_poke(store, GB_SEALER | GB_CLEANER);
+        gb_store_wake(store, GB_SEALER | GB_CLEANER);
     } else {
         store->round(store);
     }

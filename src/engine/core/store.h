@@ -38,7 +38,7 @@
 struct goblin_reader;
 struct gb_unwritten;
 
-/* See recovery/tenancy.h. */
+/* See recovery/run_state.h. */
 struct gb_uptime {
     uint64_t downtime_ms; /* before this open; 0: not known */
     bool counts;          /* the store's usual program has it open, and may write */
@@ -56,7 +56,7 @@ struct goblin {
     unsigned drive_count;
     struct gb_state_note state;
     struct gb_uptime uptime;
-    bool keeps_keys; /* a cache evicts nothing for lack of RAM; see tenancy.h */
+    bool keeps_keys; /* a cache evicts nothing for lack of RAM; see run_state.h */
 
     struct gb_budget budget;
     struct gb_pool pool;
@@ -240,7 +240,7 @@ bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint6
                           uint64_t most);
 
 /* Wakes background threads: they have work. */
-void gb_store_poke(struct goblin *store, uint32_t whom);
+void gb_store_wake(struct goblin *store, uint32_t whom);
 
 /* Free segments are needed. True: the cleaner has been woken. False: the store has no background
  * threads, and the caller has made their round. No lock is held. */

@@ -17,10 +17,10 @@ struct gb_worker {
 };
 
 /* Who may be woken, as bits. */
-#define GB_KEEPER  1u
-#define GB_SEALER  2u
-#define GB_CLEANER 4u
-#define GB_FLUSHER 8u /* the sealer, for gb_drive_caches_round */
+#define GB_MAINTENANCE 1u
+#define GB_SEALER      2u
+#define GB_CLEANER     4u
+#define GB_FLUSHER     8u /* the sealer, for gb_drive_caches_round */
 
 /* See footers.h. */
 struct gb_footers {

@@ -1,7 +1,7 @@
 /* Blocking reads with retries: see drive_read.h. */
 #include "engine/disk/drive_read.h"
 
-#include "engine/util/faults.h"
+#include "engine/util/error_kinds.h"
 
 int gb_drive_probe_read(const struct gb_drive *drive)
 {
@@ -9,7 +9,7 @@ int gb_drive_probe_read(const struct gb_drive *drive)
     struct gb_file *file = drive->identity_file;
     (void)file->io->ops->file_advise_away(file); /* the page cache must not answer */
     int64_t n = file->io->ops->file_read(file, block, sizeof(block), 0);
-    return n < 0 ? gb_fault_of_read(n) : 0;
+    return n < 0 ? gb_error_of_read(n) : 0;
 }
 
 int64_t gb_drive_read(const struct gb_drive *drive, struct gb_file *file, void *buffer, size_t len,
@@ -20,12 +20,12 @@ int64_t gb_drive_read(const struct gb_drive *drive, struct gb_file *file, void *
         n = file->io->ops->file_read(file, buffer, len, offset);
     }
     bool readable =
-        n < 0 && bad_block != NULL && gb_fault_is_device(n) && gb_drive_probe_read(drive) == 0;
+        n < 0 && bad_block != NULL && gb_error_is_device(n) && gb_drive_probe_read(drive) == 0;
     if (readable) {
         n = file->io->ops->file_read(file, buffer, len, offset);
     }
     if (bad_block != NULL) {
-        *bad_block = readable && n < 0 && gb_fault_is_device(n);
+        *bad_block = readable && n < 0 && gb_error_is_device(n);
     }
-    return n < 0 ? gb_fault_of_read(n) : n;
+    return n < 0 ? gb_error_of_read(n) : n;
 }

@@ -15,7 +15,7 @@
 #include "engine/disk/config.h"
 #include "engine/disk/drive_internal.h"
 #include "engine/disk/drive_read.h"
-#include "engine/util/faults.h"
+#include "engine/util/error_kinds.h"
 
 #define FIRST_EPOCH 2u /* of several drives, in which anything is written */
 
@@ -117,7 +117,7 @@ static bool is_final(int rc)
             return true;
         }
     }
-    return gb_fault_is_lack(rc);
+    return gb_error_is_resource(rc);
 }
 
 /* What the others say of a drive that cannot say it itself. */
@@ -309,7 +309,7 @@ static int claim_again(struct party *party, int *claims)
             gb_drive_explain(drive, rc, party->error);
             return rc;
         }
-        atomic_store(&drive->read_outage.error, gb_fault_is_errno(claims[i]) ? claims[i] : 0);
+        atomic_store(&drive->read_outage.error, gb_error_is_errno(claims[i]) ? claims[i] : 0);
     }
     return 0;
 }

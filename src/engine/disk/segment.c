@@ -12,7 +12,7 @@
 #include "engine/disk/drive_files.h"
 #include "engine/disk/file_list.h"
 #include "engine/io/io_many.h"
-#include "engine/util/faults.h"
+#include "engine/util/error_kinds.h"
 
 #define PARKED_SINCE (-EIDRM) /* of a sync that was asked for before its segment was freed */
 
@@ -178,7 +178,7 @@ static uint32_t count_made_locked(const struct gb_segments *segments)
  * with a file count on its drive from here on. Returns the error, or 0 if it has been reported. */
 static int give_up(struct gb_segments *segments, struct gb_segment *segment, int fault)
 {
-    bool no_room = gb_fault_is_no_room(fault);
+    bool no_room = gb_error_is_no_space(fault);
     (void)pthread_mutex_lock(&segments->lock);
     bool was_free = segment->status == GB_SEGMENT_PREPARING; /* and is counted so */
     struct gb_drive *drive = &segments->drives[segment->drive];
@@ -187,7 +187,7 @@ static int give_up(struct gb_segments *segments, struct gb_segment *segment, int
     drive->create_error = no_room ? 0 : fault;
     drive->full |= no_room;
     drive->full_told |= no_room && was_free; /* the keeper tells, who makes files ahead */
-    bool usable = (was_free || gb_fault_is_lack(fault)) && !drive->retired;
+    bool usable = (was_free || gb_error_is_resource(fault)) && !drive->retired;
     segment->status = usable ? GB_SEGMENT_FREE : GB_SEGMENT_LOST;
     segment->spare = !usable;
     if (usable && !was_free) {
@@ -433,7 +433,7 @@ void gb_segments_sync_many(struct gb_segments *segments, struct gb_queue **queue
             atomic_store(&some[i]->listing, GB_FILE_SYNCED);
         }
         results[i] = results[i] == PARKED_SINCE ? 0 : results[i];
-        bool doubtful = results[i] < 0 && !gb_fault_is_no_access(results[i]);
+        bool doubtful = results[i] < 0 && !gb_error_is_no_access(results[i]);
         if (doubtful && !atomic_exchange(&some[i]->unsafe, true)) {
             (void)gb_segments_fail(segments, some[i], results[i]);
         } else if (results[i] < 0 && !doubtful) {
@@ -493,7 +493,7 @@ static void retire_locked(struct gb_segments *segments, unsigned drive)
 bool gb_segments_fail(struct gb_segments *segments, struct gb_segment *segment, int fault)
 {
     bool retired = false;
-    bool lack = gb_fault_is_lack(fault);
+    bool lack = gb_error_is_resource(fault);
     (void)pthread_mutex_lock(&segments->lock);
     struct gb_drive *drive = &segments->drives[segment->drive];
     bool news = !atomic_load(&segment->failing);

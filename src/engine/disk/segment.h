@@ -202,7 +202,7 @@ struct gb_segment *gb_segments_visit(struct gb_segments *segments, uint32_t firs
 /* The cleaner starts to empty a sealed one. */
 void gb_segments_claim(struct gb_segments *segments, struct gb_segment *segment);
 
-/* ---- accounts ---------------------------------------------------------------------------- */
+/* ---- accounts ------------------------------------------------------------------------------- */
 
 /* Bytes that a record with such a key and payload counts for (without alignment). */
 static inline uint64_t gb_span(uint32_t key_len, uint64_t payload_len)

@@ -64,7 +64,7 @@ struct gb_segment {
     _Atomic bool unsafe;         /* a sync failed: see gb_segment_sync */
     _Atomic bool failing;        /* a write or sync failed: it takes no more records */
     _Atomic bool damaged;        /* a value in it has failed its checksum */
-    _Atomic int lack;            /* why it is failing, if not for the device (faults.h); else 0 */
+    _Atomic int lack; /* why it is failing, if not for the device (error_kinds.h); else 0 */
     uint32_t slot;
     uint32_t name; /* `names` of its drive when the file was made */
     uint8_t drive;

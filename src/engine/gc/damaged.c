@@ -4,10 +4,11 @@
 #include <string.h>
 
 /* A damaged list of extents can point past the end of the segment; that reads as zeros. */
-static int copy_out(struct gb_tape *tape, uint64_t offset, uint32_t len, unsigned char *out)
+static int copy_out(struct gb_segment_reader *tape, uint64_t offset, uint32_t len,
+                    unsigned char *out)
 {
     const unsigned char *bytes = NULL;
-    int rc = gb_tape_at(tape, offset, len, &bytes);
+    int rc = gb_segment_reader_at(tape, offset, len, &bytes);
     if (rc == 0) {
         memcpy(out, bytes, len);
     } else if (rc == -ENODATA) {
@@ -16,8 +17,8 @@ static int copy_out(struct gb_tape *tape, uint64_t offset, uint32_t len, unsigne
     return rc == -ENODATA ? 0 : rc;
 }
 
-static int read_unit(struct goblin *store, struct gb_tape *tape, const struct gb_damaged_part *what,
-                     uint64_t at, unsigned char *out)
+static int read_unit(struct goblin *store, struct gb_segment_reader *tape,
+                     const struct gb_damaged_part *what, uint64_t at, unsigned char *out)
 {
     const struct gb_part *part = &what->part;
     uint64_t done = at - part->from;
@@ -44,12 +45,12 @@ static int read_unit(struct goblin *store, struct gb_tape *tape, const struct gb
     return gb_damaged_units_add(what->units, what->first_unit + done / GB_UNIT);
 }
 
-int gb_damaged_read(struct goblin *store, struct gb_tape *tape, const struct gb_damaged_part *what,
-                    unsigned char *out)
+int gb_damaged_read(struct goblin *store, struct gb_segment_reader *tape,
+                    const struct gb_damaged_part *what, unsigned char *out)
 {
     struct gb_readahead *ahead = tape->ahead;
     tape->ahead = NULL; /* the bytes may have been damaged on their way, not on the device */
-    gb_tape_forget(tape);
+    gb_segment_reader_forget(tape);
     int rc = 0;
     for (uint64_t at = what->part.from; rc == 0 && at < what->part.to; at += GB_UNIT) {
         rc = read_unit(store, tape, what, at, out + (at - what->part.from));

@@ -3,7 +3,7 @@
 #define GB_ENGINE_DAMAGED_H
 
 #include "engine/core/store.h"
-#include "engine/disk/tape.h"
+#include "engine/disk/segment_reader.h"
 #include "engine/format/damaged_units.h"
 
 struct gb_damaged_part {
@@ -17,7 +17,7 @@ struct gb_damaged_part {
 /* Reads the part from the device again, unit by unit, and copies it to `out` with the resident
  * bytes in place of the stored ones. A unit that still fails its checksum is damaged; if it was not
  * marked yet, that is reported. Returns 0, -ENOMEM or the error of a read. */
-int gb_damaged_read(struct goblin *store, struct gb_tape *tape, const struct gb_damaged_part *what,
-                    unsigned char *out);
+int gb_damaged_read(struct goblin *store, struct gb_segment_reader *tape,
+                    const struct gb_damaged_part *what, unsigned char *out);
 
 #endif

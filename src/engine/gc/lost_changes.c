@@ -47,12 +47,13 @@ int gb_lost_changes_restate(struct gb_mover *mover)
     struct gb_segment *segment = gb_segments_visit(segments, 0, precedes, mover->segment);
     int rc = 0;
     while (rc == 0 && segment != NULL) {
-        struct gb_tape records;
+        struct gb_segment_reader records;
         uint64_t used = 0;
         bool sealed = false;
-        rc = gb_tape_open_narrow(&records, segments, segment);
-        rc = rc < 0 ? rc : gb_tape_records(&records, restate_entry, mover, &used, &sealed);
-        gb_tape_close(&records);
+        rc = gb_segment_reader_open_narrow(&records, segments, segment);
+        rc =
+            rc < 0 ? rc : gb_segment_reader_records(&records, restate_entry, mover, &used, &sealed);
+        gb_segment_reader_close(&records);
         segment = gb_segments_visit(segments, segment->slot + 1, precedes, mover->segment);
     }
     return rc;

@@ -172,7 +172,7 @@ static bool is_for_want_of_room(int rc)
 
 /* Whether the failed read of `tape` was that of a bad block, on a drive whose other segments can be
  * read. */
-static bool met_bad_block(const struct reclaim *reclaim, const struct gb_tape *tape)
+static bool met_bad_block(const struct reclaim *reclaim, const struct gb_segment_reader *tape)
 {
     return tape->bad_block && gb_trial_reads(reclaim->store, reclaim->victim.segment->drive) == 0;
 }
@@ -422,12 +422,12 @@ static int take_strays(struct reclaim *reclaim)
 
 /* Calls `visit` for the victim's records. Objects that a damaged list misses are found in the
  * index. */
-static int walk(struct reclaim *reclaim, gb_tape_fn visit)
+static int walk(struct reclaim *reclaim, gb_segment_reader_fn visit)
 {
     struct goblin *store = reclaim->store;
     struct gb_segment *segment = reclaim->victim.segment;
-    struct gb_tape records;
-    int rc = gb_tape_open_narrow(&records, &store->segments, segment);
+    struct gb_segment_reader records;
+    int rc = gb_segment_reader_open_narrow(&records, &store->segments, segment);
     if (rc < 0) {
         return rc;
     }
@@ -435,7 +435,7 @@ static int walk(struct reclaim *reclaim, gb_tape_fn visit)
     reclaim->records = 0;
     uint64_t used = 0;
     bool sealed = false;
-    rc = gb_tape_records(&records, visit, reclaim, &used, &sealed);
+    rc = gb_segment_reader_records(&records, visit, reclaim, &used, &sealed);
     if (rc < 0 && reclaim->entry_error == 0) {
         gb_device_read_failed(store, gb_place(segment->slot, records.window_offset), rc);
         if (!met_bad_block(reclaim, &records)) {
@@ -446,7 +446,7 @@ static int walk(struct reclaim *reclaim, gb_tape_fn visit)
             rc = 0;
         }
     }
-    gb_tape_close(&records);
+    gb_segment_reader_close(&records);
     if (rc == 0 && visit == take_entry && !sealed && gb_segment_is_in_doubt(segment) &&
         reclaim->records < atomic_load(&segment->records)) {
         rc = gb_lost_changes_restate(&reclaim->mover);

@@ -9,7 +9,7 @@
 #include "engine/log/batches.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/throttle.h"
-#include "engine/util/faults.h"
+#include "engine/util/error_kinds.h"
 #include "engine/util/rcu.h"
 
 struct dead_list {
@@ -105,15 +105,15 @@ static void bury_all(struct goblin *store, struct gb_segment *segment, int fault
     gb_store_log(store, GOBLIN_LOG_ERROR, "segment %u could not be freed (%s): it is set aside",
                  segment->slot, goblin_strerror(fault));
     struct gb_mover mover;
-    struct gb_tape records;
+    struct gb_segment_reader records;
     if (gb_mover_init(&mover, store, segment) < 0) {
         return;
     }
-    if (gb_tape_open(&records, &store->segments, segment) == 0) {
+    if (gb_segment_reader_open(&records, &store->segments, segment) == 0) {
         uint64_t used = 0;
         bool sealed = false;
-        (void)gb_tape_records(&records, bury_entry, &mover, &used, &sealed);
-        gb_tape_close(&records);
+        (void)gb_segment_reader_records(&records, bury_entry, &mover, &used, &sealed);
+        gb_segment_reader_close(&records);
     }
     gb_mover_fini(&mover);
 }
@@ -131,7 +131,7 @@ static uint32_t wipe(struct goblin *store, struct gb_segment *const *drained, un
         if (rc < 0) {
             gb_segments_strand(&store->segments, drained[i]);
             gb_outage_suspect(&store->drives[drained[i]->drive].write_outage, rc);
-            if (!gb_fault_is_lack(rc) && drained[i]->cleaning.phase != GB_PHASE_BURIED) {
+            if (!gb_error_is_resource(rc) && drained[i]->cleaning.phase != GB_PHASE_BURIED) {
                 bury_all(store, drained[i], rc);
             }
             continue;

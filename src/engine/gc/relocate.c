@@ -69,16 +69,16 @@ int gb_mover_init(struct gb_mover *mover, struct goblin *store, struct gb_segmen
                   .memory = store->cleaning.moving.chunks,
                   .count = chunk_count(store)},
     };
-    rc = rc < 0 ? rc : gb_tape_open_narrow(&mover->payloads, &store->segments, segment);
+    rc = rc < 0 ? rc : gb_segment_reader_open_narrow(&mover->payloads, &store->segments, segment);
     if (rc == 0) {
-        gb_tape_read_ahead(&mover->payloads, &mover->ahead);
+        gb_segment_reader_read_ahead(&mover->payloads, &mover->ahead);
     }
     return rc;
 }
 
 void gb_mover_fini(struct gb_mover *mover)
 {
-    gb_tape_close(&mover->payloads);
+    gb_segment_reader_close(&mover->payloads);
     mover->store->cleaning.moving.used_ns = gb_now_ns();
 }
 
@@ -270,7 +270,8 @@ static int lay_locked(struct gb_mover *mover, const struct source *source, struc
 
 static int read_payload(struct gb_mover *mover, const struct source *source, unsigned char *to)
 {
-    return gb_tape_payload(&mover->payloads, gb_place_offset(source->place), source->size, to);
+    return gb_segment_reader_payload(&mover->payloads, gb_place_offset(source->place), source->size,
+                                     to);
 }
 
 /* Reads a part into the cleaner's buffer. It begins at byte `position` of the object's payload. In
@@ -282,7 +283,7 @@ static int read_part(struct gb_mover *mover, const struct source *source,
     struct goblin *store = mover->store;
     unsigned char *buffer = store->cleaning.moving.buffer;
     uint64_t place = gb_place(mover->segment->slot, part->offset);
-    int rc = gb_tape_part(&mover->payloads, part, buffer);
+    int rc = gb_segment_reader_part(&mover->payloads, part, buffer);
     rc = rc == -ENODATA ? GOBLIN_ECORRUPT : rc;
     if (rc == GOBLIN_ECORRUPT && store->options.mode == GOBLIN_MODE_STORE) {
         struct gb_damaged_part what = {
@@ -322,14 +323,15 @@ static int move_direct(struct gb_mover *mover, struct source *source)
 
 /* ---- several small ones -------------------------------------------------------------------- */
 
-#define SMALL_BYTES (PART_BYTES / GB_TAPE_PREVIEW) /* of a payload, so that all fit the buffer */
+#define SMALL_BYTES                                                                                \
+    (PART_BYTES / GB_SEGMENT_READER_PREVIEW) /* of a payload, so that all fit the buffer */
 
 struct several {
     struct small {
         struct source source; /* not pinned: what is resident is copied at once */
         unsigned char *payload;
         uint32_t bit;
-    } some[GB_TAPE_PREVIEW];
+    } some[GB_SEGMENT_READER_PREVIEW];
     unsigned count;
     unsigned char *free; /* of the buffer; NULL: no more is to move */
     uint32_t done;
@@ -395,7 +397,7 @@ uint32_t gb_relocate_several(struct gb_mover *mover, const struct gb_entry *entr
                              bool moves)
 {
     struct goblin *store = mover->store;
-    uint64_t hashes[GB_TAPE_PREVIEW] = {0};
+    uint64_t hashes[GB_SEGMENT_READER_PREVIEW] = {0};
     for (size_t i = 0; i < count; i++) {
         hashes[i] = gb_index_hash(store->index, entries[i].key, entries[i].record.key_len);
     }

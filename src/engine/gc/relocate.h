@@ -8,12 +8,12 @@
 #define GB_ENGINE_RELOCATE_H
 
 #include "engine/core/store.h"
-#include "engine/disk/tape.h"
+#include "engine/disk/segment_reader.h"
 
 struct gb_mover {
     struct goblin *store;
     struct gb_segment *segment; /* what is being emptied */
-    struct gb_tape payloads;
+    struct gb_segment_reader payloads;
     struct gb_readahead ahead; /* of these */
     uint64_t moved_bytes;      /* spans written so far */
     uint64_t cost_bytes;       /* the same, as writers are charged: see throttle.h */
@@ -38,7 +38,7 @@ int gb_relocate_object(struct gb_mover *mover, struct goblin_slice key);
 
 /* The short way for what most records are: plain puts that have been replaced, or that are small
  * and live. These are moved, if `moves`, with the lane locked once. Returns a bit for each entry,
- * of up to GB_TAPE_PREVIEW, that is dealt with; whatever is special, or fails, is not. */
+ * of up to GB_SEGMENT_READER_PREVIEW, that is dealt with; whatever is special, or fails, is not. */
 uint32_t gb_relocate_several(struct gb_mover *mover, const struct gb_entry *entries, size_t count,
                              bool moves);
 

@@ -1,7 +1,7 @@
 /* Writing a segment again after a failed sync: see rewrite.h. */
 #include "engine/gc/rewrite.h"
 
-#include "engine/disk/tape.h"
+#include "engine/disk/segment_reader.h"
 #include "engine/gc/victim.h"
 #include "engine/log/headers.h"
 
@@ -16,7 +16,8 @@ bool gb_rewrite_applies(const struct goblin *store, const struct gb_segment *seg
            gb_outage_error(&drive->write_outage) == 0 && gb_outage_error(&drive->read_outage) == 0;
 }
 
-static int write_again(struct goblin *store, const struct gb_segment *segment, struct gb_tape *tape)
+static int write_again(struct goblin *store, const struct gb_segment *segment,
+                       struct gb_segment_reader *tape)
 {
     const struct gb_io_ops *ops = store->io->ops;
     uint64_t end = gb_align_up(segment->used_bytes, GB_BLOCK);
@@ -25,7 +26,7 @@ static int write_again(struct goblin *store, const struct gb_segment *segment, s
     for (uint64_t at = GB_SEGMENT_HEADER; rc == 0 && at < end; at += STEP_BYTES) {
         uint32_t len = (uint32_t)gb_min(STEP_BYTES, end - at);
         const unsigned char *bytes = NULL;
-        rc = gb_tape_at(tape, at, len, &bytes);
+        rc = gb_segment_reader_at(tape, at, len, &bytes);
         if (rc == 0) {
             int64_t n = ops->file_write(segment->file, bytes, len, at);
             gb_store_count_write(store, len, n);
@@ -41,7 +42,7 @@ static int write_again(struct goblin *store, const struct gb_segment *segment, s
 
 struct verification {
     struct goblin *store;
-    struct gb_tape extents; /* the scan's own window has to stay */
+    struct gb_segment_reader extents; /* the scan's own window has to stay */
     int64_t records;
 };
 
@@ -76,34 +77,35 @@ static int verify_entry(void *arg, const struct gb_entry *entry)
     gb_record_layout(&entry->record, entry->place, &layout);
     uint64_t place = gb_place(verification->extents.segment->slot, layout.payload_offset);
     uint64_t len = extent_len_at(verification->store, entry, place);
-    return gb_tape_complete(&verification->extents, layout.payload_offset, len);
+    return gb_segment_reader_complete(&verification->extents, layout.payload_offset, len);
 }
 
 /* GOBLIN_ECORRUPT: the device lacks some of the records. */
-static int verify(struct goblin *store, const struct gb_segment *segment, struct gb_tape *tape)
+static int verify(struct goblin *store, const struct gb_segment *segment,
+                  struct gb_segment_reader *tape)
 {
     struct verification verification = {.store = store};
-    int rc = gb_tape_open_narrow(&verification.extents, &store->segments, segment);
+    int rc = gb_segment_reader_open_narrow(&verification.extents, &store->segments, segment);
     if (rc < 0) {
         return rc;
     }
     uint64_t used = 0;
     bool sealed = false;
     (void)store->io->ops->file_advise_away(segment->file);
-    gb_tape_forget(tape);
-    rc = gb_tape_records(tape, verify_entry, &verification, &used, &sealed);
-    gb_tape_close(&verification.extents);
+    gb_segment_reader_forget(tape);
+    rc = gb_segment_reader_records(tape, verify_entry, &verification, &used, &sealed);
+    gb_segment_reader_close(&verification.extents);
     return rc == 0 && verification.records < atomic_load(&segment->records) ? GOBLIN_ECORRUPT : rc;
 }
 
 static void rewrite(struct goblin *store, struct gb_segment *segment)
 {
     atomic_store(&segment->cleaning.stream_error, gb_segment_fault(segment));
-    struct gb_tape tape;
-    int rc = gb_tape_open(&tape, &store->segments, segment);
+    struct gb_segment_reader tape;
+    int rc = gb_segment_reader_open(&tape, &store->segments, segment);
     rc = rc < 0 ? rc : write_again(store, segment, &tape);
     rc = rc < 0 ? rc : verify(store, segment, &tape);
-    gb_tape_close(&tape);
+    gb_segment_reader_close(&tape);
     if (rc == GOBLIN_ECORRUPT && segment->cleaning.rewrite.pause_ms == 0) {
         gb_store_log(store, GOBLIN_LOG_ERROR,
                      "segment %u: a sync failed (%s), and the drive has lost changes that were not "

@@ -27,7 +27,7 @@
 #include "engine/disk/drive_read.h"
 #include "engine/gc/victim.h"
 #include "engine/log/headers.h"
-#include "engine/util/faults.h"
+#include "engine/util/error_kinds.h"
 
 #define PROBE_BYTES    (64 * GB_KIB)
 #define PROBE_SEGMENTS 3u             /* tried in turn, in case the error is that of one file */
@@ -60,7 +60,7 @@ int gb_trial_reads(struct goblin *store, unsigned drive)
             gb_store_count_read(store, (uint64_t)n);
             return 0;
         }
-        rc = gb_fault_of_read(n);
+        rc = gb_error_of_read(n);
         segment = find_in_use(store, drive, segment->slot + 1);
     }
     return rc;
@@ -102,7 +102,7 @@ static int write_and_read(struct goblin *store, const struct gb_segment *segment
     (void)ops->file_advise_away(segment->file);
     n = ops->file_read(segment->file, back, len, GB_SEGMENT_HEADER);
     if (n < 0) {
-        return gb_fault_of_read(n);
+        return gb_error_of_read(n);
     }
     gb_store_count_read(store, len);
     return (uint64_t)n == len && memcmp(buffer, back, len) == 0 ? 0 : -EIO;
@@ -170,7 +170,8 @@ static enum gb_outage_state begin_probe(const struct goblin *store, struct gb_ou
 {
     /* A writer need not wait for the back-off if a right or resource was missing: such a probe
      * fails at once, and burdens no drive. */
-    if (atomic_load(&store->cleaning.waiting) > 0 && gb_fault_is_lack(gb_outage_error(outage))) {
+    if (atomic_load(&store->cleaning.waiting) > 0 &&
+        gb_error_is_resource(gb_outage_error(outage))) {
         return GB_OUTAGE_ENDING;
     }
     int state = GB_OUTAGE_SUSPECTED;
@@ -276,7 +277,7 @@ static void check_writes(struct goblin *store, unsigned number)
         gb_store_log(store, GOBLIN_LOG_WARN,
                      "%s: the drive passed a health probe and is in use again", drive->dir);
     }
-    gb_store_poke(store, GB_KEEPER | GB_CLEANER);
+    gb_store_wake(store, GB_MAINTENANCE | GB_CLEANER);
 }
 
 void gb_trial_round(struct goblin *store)

@@ -26,7 +26,7 @@
 #include "engine/io/forks.h"
 #include "engine/io/io.h"
 #include "engine/io/io_file.h"
-#include "engine/util/faults.h"
+#include "engine/util/error_kinds.h"
 
 /* Entries of a submission ring at most: 8 KiB, and one syscall for as many operations. */
 #define SUBMISSIONS_MAX 128u
@@ -612,7 +612,7 @@ static int probe_dir_files(struct gb_io *io, struct gb_queue *queue, const char 
 static int probe(struct gb_io *io, struct gb_queue *queue, const char *dir, const char **step)
 {
     int rc = probe_dir_files(io, queue, dir, step);
-    bool again = dir != NULL && gb_fault_is_lack(rc) && queue_in_flight(queue) == 0;
+    bool again = dir != NULL && gb_error_is_resource(rc) && queue_in_flight(queue) == 0;
     return again ? probe_dir_files(io, queue, NULL, step) : rc;
 }
 

@@ -189,7 +189,7 @@ void gb_batches_laid(struct goblin *store, uint64_t batch, uint32_t members)
     atomic_store(&store->batches.last, batch);
     store->batches.unsettled_members += members;
     if (store->batches.unsettled_members > gb_batches_members_max(store)) {
-        gb_store_poke(store, GB_CLEANER);
+        gb_store_wake(store, GB_CLEANER);
     }
 }
 

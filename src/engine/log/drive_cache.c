@@ -7,7 +7,7 @@
 #include "base/clock.h"
 #include "engine/core/store.h"
 #include "engine/log/lane.h"
-#include "engine/util/faults.h"
+#include "engine/util/error_kinds.h"
 
 #define SECOND_NS       INT64_C(1000000000)
 #define PROBE_NS        (SECOND_NS / 32) /* between two at first; it doubles up to a second */
@@ -23,7 +23,7 @@ void gb_drive_cache_wrote(struct goblin *store, unsigned drive, uint64_t bytes)
     uint64_t before = atomic_fetch_add_explicit(&cache->bytes, bytes, memory_order_relaxed);
     bool step = before / GB_DRIVE_CACHE_LEAST != (before + bytes) / GB_DRIVE_CACHE_LEAST;
     if (step && gb_drive_cache_is_due(cache, before + bytes) && store->sealer.running) {
-        gb_store_poke(store, GB_FLUSHER);
+        gb_store_wake(store, GB_FLUSHER);
     }
 }
 
@@ -172,7 +172,7 @@ static void sync_drive(struct goblin *store, unsigned drive)
         gb_drive_cache_learn(cache, bytes, gb_now_ns() - began_ns);
         return;
     }
-    for (uint32_t i = 0; i < segments->count && !gb_fault_is_no_access(rc); i++) {
+    for (uint32_t i = 0; i < segments->count && !gb_error_is_no_access(rc); i++) {
         struct gb_segment *segment = &segments->table[i];
         if (may_have_lost(segments, segment, drive) && !atomic_exchange(&segment->unsafe, true)) {
             (void)gb_segments_fail(segments, segment, rc);

@@ -143,7 +143,7 @@ void gb_footers_expect(struct goblin *store)
 {
     atomic_fetch_add(&store->footers.waiting, 1);
     if (gb_footers_due(store)) {
-        gb_store_poke(store, GB_SEALER);
+        gb_store_wake(store, GB_SEALER);
     }
 }
 

@@ -13,7 +13,7 @@
 #include "engine/disk/drive_files.h"
 #include "engine/disk/drive_read.h"
 #include "engine/io/io_many.h"
-#include "engine/util/faults.h"
+#include "engine/util/error_kinds.h"
 
 #define MEND_BOTH ((1u << GB_HEADER_COPIES) - 1)
 
@@ -155,7 +155,7 @@ static int read_segment(struct goblin *store, struct gb_segment *segment, int *d
     }
     if (rc < 0) {
         *doubt = rc;
-        return gb_fault_is_lack(rc) ? rc : 0;
+        return gb_error_is_resource(rc) ? rc : 0;
     }
     rc = gb_headers_look(store, segment, &headers);
     if (rc < 0) {
@@ -459,7 +459,7 @@ static int wipe_anew(struct goblin *store, struct gb_segment *segment)
 {
     int rc = gb_segment_open_file(&store->segments, segment, false);
     rc = rc < 0 ? rc : gb_headers_wipe(store, segment);
-    if (gb_fault_is_lack(rc) && !gb_fault_is_no_room(rc)) {
+    if (gb_error_is_resource(rc) && !gb_error_is_no_space(rc)) {
         return rc;
     }
     bool was_free = segment->status == GB_SEGMENT_FREE;

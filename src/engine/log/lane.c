@@ -17,7 +17,7 @@
 #include "engine/log/headers.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/pending.h"
-#include "engine/util/faults.h"
+#include "engine/util/error_kinds.h"
 
 #define LANE_UNITS_MAX 512u /* of a record: what fits into the largest write block */
 #define SUMMARY_PIECES 512u /* of a segment's size, one piece of the summary */
@@ -426,7 +426,7 @@ static int write_second_header(struct gb_lane *lane)
         gb_store_count_sync(store);
     }
     gb_lane_stall_end(lane);
-    if (gb_fault_is_lack(rc)) {
+    if (gb_error_is_resource(rc)) {
         lane->segment = NULL;
         return gb_segments_give_back(&store->segments, segment, rc);
     }
@@ -478,7 +478,7 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
     };
     int rc = -EIO;
     gb_lane_stall_begin(lane);
-    for (unsigned tries = 0; rc < 0 && !gb_fault_is_lack(rc) && tries < GB_DRIVE_FAILURES_MAX;
+    for (unsigned tries = 0; rc < 0 && !gb_error_is_resource(rc) && tries < GB_DRIVE_FAILURES_MAX;
          tries++) {
         rc = gb_segments_take(&store->segments, &taking, &lane->segment);
     }
@@ -499,7 +499,7 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
         return rc;
     }
     lane->kept_for = claim;
-    gb_store_poke(store, GB_CLEANER); /* to make files, or room, for the next ones */
+    gb_store_wake(store, GB_CLEANER); /* to make files, or room, for the next ones */
     lane->position = 0;
     lane->footer = (struct gb_segment_footer){.generation = taking.generation};
     lane->summary_len = 0;

@@ -14,7 +14,7 @@
 
 #include "base/assert.h"
 #include "engine/core/store.h"
-#include "engine/disk/tape.h"
+#include "engine/disk/segment_reader.h"
 #include "engine/log/batches.h"
 #include "engine/log/headers.h"
 #include "engine/log/lane_internal.h"
@@ -207,7 +207,7 @@ static const unsigned char *find_bytes(const struct gb_lane *lane, const struct 
 }
 
 /* The bytes of [offset, offset + len), from the lane's blocks or else from the device. */
-static int fetch(const struct gb_lane *lane, struct gb_tape *tape, uint64_t offset,
+static int fetch(const struct gb_lane *lane, struct gb_segment_reader *tape, uint64_t offset,
                  unsigned char *to, uint64_t len)
 {
     while (len > 0) {
@@ -215,7 +215,7 @@ static int fetch(const struct gb_lane *lane, struct gb_tape *tape, uint64_t offs
         const unsigned char *bytes = find_bytes(lane, tape->segment, offset, &n);
         if (bytes == NULL) {
             n = GB_BLOCK - offset % GB_BLOCK;
-            int rc = gb_tape_at(tape, offset, (uint32_t)n, &bytes);
+            int rc = gb_segment_reader_at(tape, offset, (uint32_t)n, &bytes);
             if (rc < 0) {
                 return rc;
             }
@@ -232,16 +232,16 @@ static int fetch(const struct gb_lane *lane, struct gb_tape *tape, uint64_t offs
 int gb_lane_assemble(const struct gb_lane *lane, const struct gb_segment *segment, uint64_t offset,
                      void *to, uint32_t len)
 {
-    struct gb_tape tape;
-    int rc = gb_tape_open(&tape, &lane->store->segments, segment);
+    struct gb_segment_reader tape;
+    int rc = gb_segment_reader_open(&tape, &lane->store->segments, segment);
     if (rc == 0) {
         rc = fetch(lane, &tape, offset, to, len);
-        gb_tape_close(&tape);
+        gb_segment_reader_close(&tape);
     }
     return rc < 0 ? rc : GB_PEEKED_MIXED;
 }
 
-static int fetch_payload(const struct gb_lane *lane, struct gb_tape *tape,
+static int fetch_payload(const struct gb_lane *lane, struct gb_segment_reader *tape,
                          const struct gb_layout *layout, struct salvage *salvage)
 {
     gb_damaged_units_fini(&salvage->damaged);
@@ -262,8 +262,8 @@ static int fetch_payload(const struct gb_lane *lane, struct gb_tape *tape,
 }
 
 /* A record is given up only if its bytes are wrong or in a bad block. Other errors pass. */
-static int read_result(const struct gb_lane *lane, const struct gb_tape *tape, uint64_t offset,
-                       int error)
+static int read_result(const struct gb_lane *lane, const struct gb_segment_reader *tape,
+                       uint64_t offset, int error)
 {
     if (error == GOBLIN_ECORRUPT || error == -ENODATA || tape->bad_block) {
         return GOBLIN_ECORRUPT;
@@ -274,13 +274,13 @@ static int read_result(const struct gb_lane *lane, const struct gb_tape *tape, u
 
 /* The record at `offset`, if there is one; *end is then where it ends. GOBLIN_ECORRUPT: its bytes
  * cannot be had. */
-static int salvage_record(struct gb_lane *lane, struct gb_tape *tape, struct salvage *salvage,
-                          uint64_t offset, uint64_t *end)
+static int salvage_record(struct gb_lane *lane, struct gb_segment_reader *tape,
+                          struct salvage *salvage, uint64_t offset, uint64_t *end)
 {
     struct gb_record record;
     unsigned char *key = salvage->head + GB_RECORD_HEADER;
     *end = 0;
-    gb_tape_forget(tape); /* appending the one before may have completed a write */
+    gb_segment_reader_forget(tape); /* appending the one before may have completed a write */
     int rc = fetch(lane, tape, offset, salvage->head, GB_RECORD_HEADER);
     if (rc < 0) {
         return read_result(lane, tape, offset, rc);
@@ -336,8 +336,8 @@ static int salvage_block(struct gb_lane *lane, struct gb_rescue *rescue)
     }
     salvage->records = 0;
     salvage->damaged = (struct gb_damaged_units){.bits = NULL};
-    struct gb_tape tape;
-    int rc = gb_tape_open(&tape, &lane->store->segments, rescue->segment);
+    struct gb_segment_reader tape;
+    int rc = gb_segment_reader_open(&tape, &lane->store->segments, rescue->segment);
     if (rc == 0 && rescue->offset == 0) {
         save_header(lane, rescue);
     }
@@ -356,7 +356,7 @@ static int salvage_block(struct gb_lane *lane, struct gb_rescue *rescue)
         }
     }
     atomic_fetch_sub(&rescue->segment->records, rc == 0 ? salvage->records : 0);
-    gb_tape_close(&tape);
+    gb_segment_reader_close(&tape);
     gb_damaged_units_fini(&salvage->damaged);
     free(salvage);
     return rc;

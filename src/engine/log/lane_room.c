@@ -4,7 +4,7 @@
 
 #include "engine/core/store.h"
 #include "engine/log/lane_internal.h"
-#include "engine/util/faults.h"
+#include "engine/util/error_kinds.h"
 
 #define PATIENCE_PASSING 250u /* fruitless rounds of reclaiming, 20 ms or more each */
 #define FUTILE_WAITS_MAX 8u
@@ -168,7 +168,7 @@ int gb_lane_ready(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
         /* Only the next probe can help, and "no space" would not name the cause. */
         bool stopped = rc == -ENOSPC && !gb_device_can_write(store);
         int error = stopped ? gb_device_write_error(store, 0) : 0;
-        if (error < 0 && !gb_fault_is_lack(error)) {
+        if (error < 0 && !gb_error_is_resource(error)) {
             return error;
         }
         if (rc == -ENOSPC && claim == GB_CLAIM_PLAIN) {

@@ -2,7 +2,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "engine/disk/tape.h"
+#include "engine/disk/segment_reader.h"
 #include "engine/log/lane_internal.h"
 
 #define PAUSE_NS 20000 /* between two tries for a lane whose holder is at work */
@@ -48,8 +48,8 @@ static pthread_mutex_t *hold_still(struct gb_lane *lane)
 static int copy_mixed(const struct gb_lane *lane, const struct gb_segment *segment, uint64_t offset,
                       unsigned char *to, uint32_t len)
 {
-    struct gb_tape tape;
-    int rc = gb_tape_open_narrow(&tape, &lane->store->segments, segment);
+    struct gb_segment_reader tape;
+    int rc = gb_segment_reader_open_narrow(&tape, &lane->store->segments, segment);
     if (rc < 0) {
         return rc;
     }
@@ -57,13 +57,13 @@ static int copy_mixed(const struct gb_lane *lane, const struct gb_segment *segme
         n = (uint32_t)gb_min(len - done, GB_BLOCK - (offset + done) % GB_BLOCK);
         if (!gb_lane_copy_blocks(lane, segment, offset + done, to + done, n)) {
             const unsigned char *bytes = NULL;
-            rc = gb_tape_at(&tape, offset + done, n, &bytes);
+            rc = gb_segment_reader_at(&tape, offset + done, n, &bytes);
             if (rc == 0) {
                 memcpy(to + done, bytes, n);
             }
         }
     }
-    gb_tape_close(&tape);
+    gb_segment_reader_close(&tape);
     return rc < 0 ? rc : GB_PEEKED_MIXED;
 }
 

@@ -6,7 +6,7 @@
 #include "base/assert.h"
 #include "engine/read/pin.h"
 #include "engine/read/reader_internal.h"
-#include "engine/util/faults.h"
+#include "engine/util/error_kinds.h"
 #include "engine/util/rcu.h"
 #include "engine/write/admission.h"
 
@@ -227,7 +227,7 @@ static void fail(struct gb_get *get, const struct gb_piece *piece, int reason)
     }
     /* A cache's clients fetch a missing value again. A tool must learn that it was not read. */
     bool misses = store->options.mode == GOBLIN_MODE_CACHE &&
-                  (damaged || (!gb_fault_is_lack(reason) && !store->options.maintenance));
+                  (damaged || (!gb_error_is_resource(reason) && !store->options.maintenance));
     if (damaged || misses) {
         gb_store_tell_loss(store, get->key.data, get->key.len);
     }
@@ -638,7 +638,7 @@ void gb_get_start_pinned(struct goblin_reader *reader, struct goblin_request *re
     begin(get, request, rc);
 }
 
-/* ---- requests of a scan ------------------------------------------------------------------- */
+/* ---- requests of a scan --------------------------------------------------------------------- */
 
 void gb_get_start_ahead(struct goblin_reader *reader, struct goblin_request *request, uint64_t hash,
                         struct gb_run *run)

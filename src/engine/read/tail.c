@@ -8,7 +8,7 @@
 #include "engine/log/drive_cache.h"
 #include "engine/log/lane.h"
 #include "engine/read/reader_internal.h"
-#include "engine/util/faults.h"
+#include "engine/util/error_kinds.h"
 
 #define LONG_TAIL    (512 * GB_KIB)
 #define SLICES_LEAST 8u /* that fit a buffer, for a read to share one */
@@ -466,7 +466,7 @@ int gb_tail_verify(const struct gb_get *get, const struct gb_piece *piece)
     int32_t result = result_of(piece);
     int32_t sums_result = piece->window != NULL ? piece->window->result : 0;
     if (result < 0 || sums_result < 0) {
-        return gb_fault_of_read(result < 0 ? result : sums_result);
+        return gb_error_of_read(result < 0 ? result : sums_result);
     }
     if (sums == NULL || (uint64_t)result < piece->skew + (piece->to - piece->from)) {
         return GOBLIN_ECORRUPT; /* the file has been truncated */

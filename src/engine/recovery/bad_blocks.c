@@ -34,9 +34,9 @@ static int probe(void *arg, const struct gb_segment *segment)
     return gb_trial_reads(blocks->store, segment->drive);
 }
 
-void gb_bad_blocks_watch(struct gb_bad_blocks *blocks, struct gb_tape *tape)
+void gb_bad_blocks_watch(struct gb_bad_blocks *blocks, struct gb_segment_reader *tape)
 {
-    static const struct gb_tape_losses losses = {.probe = probe, .give_up = give_up};
+    static const struct gb_segment_reader_losses losses = {.probe = probe, .give_up = give_up};
     tape->losses = &losses;
     tape->losses_arg = blocks;
 }

@@ -3,7 +3,7 @@
 #define GB_ENGINE_BAD_BLOCKS_H
 
 #include "engine/core/store.h"
-#include "engine/disk/tape.h"
+#include "engine/disk/segment_reader.h"
 
 struct gb_bad_blocks {
     struct goblin *store;
@@ -14,6 +14,6 @@ struct gb_bad_blocks {
 /* Lets the tape go on without such a block, in a cache or with `degraded`. That counts like the
  * loss of a segment. Otherwise the read fails with GOBLIN_ESEGMENT, which is explained in
  * `error`. */
-void gb_bad_blocks_watch(struct gb_bad_blocks *blocks, struct gb_tape *tape);
+void gb_bad_blocks_watch(struct gb_bad_blocks *blocks, struct gb_segment_reader *tape);
 
 #endif

@@ -14,8 +14,8 @@
 #include "engine/log/batches.h"
 #include "engine/recovery/heads.h"
 #include "engine/recovery/recover.h"
-#include "engine/recovery/tenancy.h"
-#include "engine/util/faults.h"
+#include "engine/recovery/run_state.h"
+#include "engine/util/error_kinds.h"
 
 #define CHUNK_TARGET (256 * GB_KIB)
 #define SYNC_BYTES   (8 * GB_MIB) /* so that other syncs find little to wait for */
@@ -510,7 +510,7 @@ static int take_objects(struct input *input, const struct gb_chunk_header *heade
         }
         count_packing(&input->store->segments, &entry, extents);
         entry.record.expires_ms =
-            gb_tenancy_expiry(input->store, input->head.sequence, entry.record.expires_ms);
+            gb_run_state_expiry(input->store, input->head.sequence, entry.record.expires_ms);
         int rc = gb_recover_object(input->store, &entry, extents);
         if (rc < 0) {
             return rc;
@@ -623,7 +623,7 @@ static const struct gb_drive *find_newest(struct input *input, int *rc)
     for (unsigned i = 0; i < store->drive_count; i++) {
         const struct gb_drive *drive = &store->drives[i];
         int found = drive->missing ? -ENOENT : examine(input, drive, least);
-        if (gb_fault_is_lack(found) || input->outage < 0) {
+        if (gb_error_is_resource(found) || input->outage < 0) {
             *rc = found; /* it may be the newest */
             return NULL;
         }
@@ -645,7 +645,7 @@ int gb_checkpoint_load(struct goblin *store, bool *covered, bool *exact, int *un
     if (drive != NULL) {
         if (rc != -ENOENT) {
             gb_store_log(store, GOBLIN_LOG_WARN, "a checkpoint %s (%s): using a copy",
-                         gb_fault_is_errno(rc) ? "could not be read" : "is damaged",
+                         gb_error_is_errno(rc) ? "could not be read" : "is damaged",
                          goblin_strerror(rc));
         }
         /* Verified whole before any of it counts. */
@@ -665,7 +665,7 @@ int gb_checkpoint_load(struct goblin *store, bool *covered, bool *exact, int *un
     close_input(&input);
     free(input.body);
     /* After such an error nothing is known to be wrong with it, and the log may know less. */
-    bool fatal = input.outage < 0 || gb_fault_is_lack(rc);
+    bool fatal = input.outage < 0 || gb_error_is_resource(rc);
     *unusable = fatal ? 0 : rc;
     return fatal ? rc : 0;
 }

@@ -8,7 +8,7 @@
 #define GB_ENGINE_DISCARDS_H
 
 #include "engine/core/store.h"
-#include "engine/disk/tape.h"
+#include "engine/disk/segment_reader.h"
 
 /* A list of them, kept until the whole log has been read. NULL is the empty one. */
 struct gb_discards;

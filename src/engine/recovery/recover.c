@@ -13,7 +13,7 @@
 #include "engine/log/headers.h"
 #include "engine/recovery/bad_blocks.h"
 #include "engine/recovery/discards.h"
-#include "engine/recovery/tenancy.h"
+#include "engine/recovery/run_state.h"
 #include "engine/recovery/unwritten.h"
 
 /* ---- objects ------------------------------------------------------------------------------- */
@@ -118,7 +118,7 @@ int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
 
 struct replay {
     struct goblin *store;
-    struct gb_tape *tape;
+    struct gb_segment_reader *tape;
     struct gb_segment *segment;
     struct gb_discards **discards;
     struct gb_bad_blocks *bad_blocks;
@@ -129,12 +129,12 @@ struct replay {
 /* Through a tape of its own, so that the visitor's window stays. */
 static int read_payload(struct replay *replay, uint64_t offset, uint64_t len, unsigned char *out)
 {
-    struct gb_tape tape;
-    int rc = gb_tape_open(&tape, &replay->store->segments, replay->segment);
+    struct gb_segment_reader tape;
+    int rc = gb_segment_reader_open(&tape, &replay->store->segments, replay->segment);
     if (rc == 0) {
         gb_bad_blocks_watch(replay->bad_blocks, &tape);
-        rc = gb_tape_payload(&tape, offset, len, out);
-        gb_tape_close(&tape);
+        rc = gb_segment_reader_payload(&tape, offset, len, out);
+        gb_segment_reader_close(&tape);
     }
     return rc;
 }
@@ -144,12 +144,14 @@ static int read_payload(struct replay *replay, uint64_t offset, uint64_t len, un
 static int verify_extent(struct replay *replay, const struct gb_extent *extent)
 {
     struct goblin *store = replay->store;
-    struct gb_tape tape;
-    int rc = gb_tape_open(&tape, &store->segments, gb_segment_at(&store->segments, extent->place));
-    rc = rc < 0 ? rc : gb_tape_has_footer(&tape);
+    struct gb_segment_reader tape;
+    int rc = gb_segment_reader_open(&tape, &store->segments,
+                                    gb_segment_at(&store->segments, extent->place));
+    rc = rc < 0 ? rc : gb_segment_reader_has_footer(&tape);
     gb_bad_blocks_watch(replay->bad_blocks, &tape);
-    rc = rc != 0 ? rc : gb_tape_complete(&tape, gb_place_offset(extent->place), extent->len);
-    gb_tape_close(&tape);
+    rc = rc != 0 ? rc
+                 : gb_segment_reader_complete(&tape, gb_place_offset(extent->place), extent->len);
+    gb_segment_reader_close(&tape);
     return rc < 0 ? rc : 0;
 }
 
@@ -314,7 +316,7 @@ static int replay_entry(void *arg, const struct gb_entry *written)
     struct replay *replay = arg;
     struct gb_entry by_clock = *written;
     by_clock.record.expires_ms =
-        gb_tenancy_expiry(replay->store, written->record.sequence, written->record.expires_ms);
+        gb_run_state_expiry(replay->store, written->record.sequence, written->record.expires_ms);
     const struct gb_entry *entry = &by_clock;
     replay->max_sequence = gb_max(replay->max_sequence, entry->record.sequence);
     gb_segment_count_laid(replay->segment, &entry->record);
@@ -357,8 +359,8 @@ static int make_safe(struct goblin *store, struct gb_segment *segment)
 static int replay_segment(struct goblin *store, struct gb_segment *segment,
                           struct gb_discards **discards, struct gb_bad_blocks *bad_blocks)
 {
-    struct gb_tape tape;
-    int rc = gb_tape_open(&tape, &store->segments, segment);
+    struct gb_segment_reader tape;
+    int rc = gb_segment_reader_open(&tape, &store->segments, segment);
     if (rc < 0) {
         return rc;
     }
@@ -375,10 +377,10 @@ static int replay_segment(struct goblin *store, struct gb_segment *segment,
     atomic_store(&segment->laid_bytes, 0);
     segment->packing = (struct gb_packing){.overhead_bytes = 0};
     uint64_t used = 0;
-    rc = gb_tape_records(&tape, replay_entry, &replay, &used, &replay.sealed);
+    rc = gb_segment_reader_records(&tape, replay_entry, &replay, &used, &replay.sealed);
     segment->used_bytes = gb_align_up(used, GB_BLOCK);
     atomic_store(&store->sequence, gb_max(atomic_load(&store->sequence), replay.max_sequence));
-    gb_tape_close(&tape);
+    gb_segment_reader_close(&tape);
     return rc == 0 && !replay.sealed ? make_safe(store, segment) : rc;
 }
 

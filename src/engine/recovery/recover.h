@@ -3,7 +3,7 @@
 #define GB_ENGINE_RECOVER_H
 
 #include "engine/core/store.h"
-#include "engine/disk/tape.h"
+#include "engine/disk/segment_reader.h"
 
 /* Reads segment headers, the checkpoint if there is a usable one, and replays what it does not
  * cover. Single-threaded, before the keeper runs. 1: all of it must be done again, see

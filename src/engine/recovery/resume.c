@@ -54,14 +54,14 @@ static int skip_record(void *arg, const struct gb_entry *entry)
  * the end of the file, so no valid record is stored behind that place. */
 static uint64_t find_end(struct gb_segments *segments, const struct gb_segment *segment)
 {
-    struct gb_tape tape;
-    if (gb_tape_open(&tape, segments, segment) < 0) {
+    struct gb_segment_reader tape;
+    if (gb_segment_reader_open(&tape, segments, segment) < 0) {
         return 0;
     }
     uint64_t used = 0;
     bool sealed = false;
-    int rc = gb_tape_records(&tape, skip_record, NULL, &used, &sealed);
-    gb_tape_close(&tape);
+    int rc = gb_segment_reader_records(&tape, skip_record, NULL, &used, &sealed);
+    gb_segment_reader_close(&tape);
     return rc == 0 && !sealed ? gb_align_up(gb_max(used, segment->used_bytes), GB_BLOCK) : 0;
 }
 

@@ -10,7 +10,7 @@
 #include "engine/disk/drive_read.h"
 #include "engine/format/format_pending.h"
 #include "engine/log/pending.h"
-#include "engine/recovery/tenancy.h"
+#include "engine/recovery/run_state.h"
 
 #define FILE_MAX  (256 * GB_MIB) /* more than the largest write blocks need */
 #define READ_STEP 16384
@@ -264,7 +264,7 @@ int gb_unwritten_drop(struct goblin *store)
     if (list == NULL) {
         return 0;
     }
-    bool overdue = store->options.mode == GOBLIN_MODE_CACHE && gb_tenancy_judge_downtime(store);
+    bool overdue = store->options.mode == GOBLIN_MODE_CACHE && gb_run_state_check_downtime(store);
     list->all |= overdue;
     uint64_t cursor = 0;
     if (list->all || (list->found && !store->closed_cleanly)) {

@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/disk/tape.h"
+#include "engine/disk/segment_reader.h"
 #include "engine/index/span.h"
 #include "engine/read/reader_internal.h"
 #include "engine/recovery/heads.h"
@@ -54,7 +54,7 @@ struct warming {
     struct flight flights[WARM_FLIGHTS];
     /* Small objects: the segment being read, held by `readers`, and room for one payload. */
     struct gb_segment *segment;
-    struct gb_tape tape;
+    struct gb_segment_reader tape;
     unsigned char *payload;
 };
 
@@ -181,7 +181,7 @@ static int find_flight(struct warming *warming, struct flight **out)
 static void let_segment_go(struct warming *warming)
 {
     if (warming->segment != NULL) {
-        gb_tape_close(&warming->tape);
+        gb_segment_reader_close(&warming->tape);
         atomic_fetch_sub(&warming->segment->readers, 1);
         warming->segment = NULL;
     }
@@ -212,7 +212,7 @@ static bool hold_segment(struct warming *warming, const struct wanted *wanted)
         if (!there) {
             return false;
         }
-        if (gb_tape_open_narrow(&warming->tape, &store->segments, segment) < 0) {
+        if (gb_segment_reader_open_narrow(&warming->tape, &store->segments, segment) < 0) {
             atomic_fetch_sub(&segment->readers, 1);
             return false;
         }
@@ -227,8 +227,9 @@ static int warm_near(struct warming *warming, const struct wanted *wanted)
     struct goblin *store = warming->store;
     uint64_t offset = gb_place_offset(wanted->place);
     const unsigned char *first = NULL;
-    if (!hold_segment(warming, wanted) || gb_tape_at(&warming->tape, offset, 1, &first) < 0 ||
-        gb_tape_payload(&warming->tape, offset, wanted->size, warming->payload) < 0) {
+    if (!hold_segment(warming, wanted) ||
+        gb_segment_reader_at(&warming->tape, offset, 1, &first) < 0 ||
+        gb_segment_reader_payload(&warming->tape, offset, wanted->size, warming->payload) < 0) {
         return 0;
     }
     struct gb_promotion promotion;

@@ -7,7 +7,7 @@
 #include "base/units.h"
 #include "engine/keeper.h"
 #include "engine/recovery/epochs.h"
-#include "engine/recovery/tenancy.h"
+#include "engine/recovery/run_state.h"
 
 #define SURE_PERCENT   80u /* of a store is usable whatever the objects are */
 #define WORKING_MEMORY (8 * GB_MIB)
@@ -89,7 +89,7 @@ static int open_new(struct job *job)
     }
     int rc = open_store(job, &job->copy.to, &options, GB_RESIZE_PREFIX);
     if (rc >= 0) {
-        gb_tenancy_succeed(job->copy.to, old);
+        gb_run_state_succeed(job->copy.to, old);
     }
     rc = rc < 0 || resumes ? rc : gb_epochs_succeed(job->copy.to, old);
     return rc < 0 || !job->threads ? rc : gb_keeper_start(job->copy.to);

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/disk/tape.h"
+#include "engine/disk/segment_reader.h"
 #include "engine/gc/relocate.h"
 #include "engine/gc/trial.h"
 #include "engine/resize/resize.h"
@@ -17,7 +17,7 @@ struct copying {
     const struct gb_copy *copy;
     struct goblin_reader *reader;
     struct gb_segment *segment;
-    struct gb_tape payloads;
+    struct gb_segment_reader payloads;
     struct goblin_writer *writer;
     struct goblin_slice key; /* of the object at hand */
     int write_fault;
@@ -92,8 +92,8 @@ static int copy_large(struct copying *copying)
 
 static int copy_small(struct copying *copying, const struct goblin_info *info, uint64_t offset)
 {
-    int rc =
-        gb_tape_payload(&copying->payloads, offset, info->meta_len + info->size, copying->buffer);
+    int rc = gb_segment_reader_payload(&copying->payloads, offset, info->meta_len + info->size,
+                                       copying->buffer);
     if (rc == 0) {
         const struct goblin_put_options options = options_of(info, copying->buffer);
         const struct goblin_slice value = {copying->buffer + info->meta_len, info->size};
@@ -244,21 +244,21 @@ static int copy_strays(struct copying *copying)
 static int copy_segment(struct copying *copying, struct gb_segment *segment)
 {
     struct gb_segments *segments = &copying->copy->from->segments;
-    struct gb_tape records;
+    struct gb_segment_reader records;
     uint64_t used = 0;
     bool sealed = false;
     copying->segment = segment;
-    int rc = gb_tape_open(&copying->payloads, segments, segment);
+    int rc = gb_segment_reader_open(&copying->payloads, segments, segment);
     if (rc < 0) {
         return rc;
     }
-    if (gb_tape_open(&records, segments, segment) == 0) {
-        (void)gb_tape_records(&records, take_entry, copying, &used, &sealed);
-        gb_tape_close(&records);
+    if (gb_segment_reader_open(&records, segments, segment) == 0) {
+        (void)gb_segment_reader_records(&records, take_entry, copying, &used, &sealed);
+        gb_segment_reader_close(&records);
     }
     rc = copying->fault;
     rc = rc == 0 && atomic_load(&segment->live_bytes) > 0 ? copy_strays(copying) : rc;
-    gb_tape_close(&copying->payloads);
+    gb_segment_reader_close(&copying->payloads);
     return rc;
 }
 

@@ -9,7 +9,7 @@
 
 #include "base/explain.h"
 #include "engine/disk/drive.h"
-#include "engine/disk/tape.h"
+#include "engine/disk/segment_reader.h"
 #include "engine/gc/reclaim.h"
 #include "engine/log/footers.h"
 #include "engine/log/lane.h"
@@ -40,15 +40,15 @@ static int stop_at_absent_key(void *arg, const struct gb_entry *entry)
  * does, a later one with a CLEAR record cannot. */
 static bool is_stale(struct goblin *store, struct gb_segment *segment)
 {
-    struct gb_tape records;
+    struct gb_segment_reader records;
     if (atomic_load(&segment->live_bytes) == 0 ||
-        gb_tape_open_narrow(&records, &store->segments, segment) < 0) {
+        gb_segment_reader_open_narrow(&records, &store->segments, segment) < 0) {
         return true;
     }
     uint64_t used = 0;
     bool sealed = false;
-    int rc = gb_tape_records(&records, stop_at_absent_key, store, &used, &sealed);
-    gb_tape_close(&records);
+    int rc = gb_segment_reader_records(&records, stop_at_absent_key, store, &used, &sealed);
+    gb_segment_reader_close(&records);
     return rc < 0;
 }
 

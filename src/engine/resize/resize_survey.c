@@ -6,7 +6,7 @@
 #include "engine/disk/config.h"
 #include "engine/disk/drive_internal.h"
 #include "engine/resize/resize.h"
-#include "engine/util/faults.h"
+#include "engine/util/error_kinds.h"
 
 struct surveying {
     struct gb_survey *survey;
@@ -106,7 +106,7 @@ static int check_drive(const struct surveying *at, size_t place)
     int rc = peek(at->io, dir, &identity, NULL);
     if (rc != GOBLIN_OK) {
         bool needed = survey->identity.mode == GOBLIN_MODE_STORE && !at->options->store->degraded;
-        if (needed && gb_fault_is_errno(rc) && survey->from_count == survey->identity.drive_count) {
+        if (needed && gb_error_is_errno(rc) && survey->from_count == survey->identity.drive_count) {
             return gb_explain_fail(at->error, rc, "%s: could not be read: %s", dir,
                                    goblin_strerror(rc));
         }

@@ -159,7 +159,7 @@ void gb_admission_ask(struct goblin *store, struct gb_item *item)
     bool much = asked->len > ASKED_BYTES / 2;
     (void)pthread_mutex_unlock(&admission->lock);
     if (noted && much) {
-        gb_store_poke(store, GB_CLEANER);
+        gb_store_wake(store, GB_CLEANER);
     }
 }
 

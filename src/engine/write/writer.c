@@ -178,7 +178,7 @@ static void let_go(struct goblin_writer *writer)
         atomic_fetch_sub(&store->streaming_bytes, extent.len);
         atomic_fetch_sub(&gb_segment_at(&store->segments, extent.place)->pending, 1);
     }
-    gb_store_poke(store, GB_SEALER); /* footers may have waited for this */
+    gb_store_wake(store, GB_SEALER); /* footers may have waited for this */
 }
 
 static struct gb_segment *segment_of(const struct goblin_writer *writer, uint32_t number)

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "engine/disk/tape.h"
+#include "engine/disk/segment_reader.h"
 #include "engine/write/writer_internal.h"
 
 #define STEP_BYTES (256 * GB_KIB) /* read at once, in whole units */
@@ -25,11 +25,11 @@ static int read_closed(struct goblin_writer *writer, const struct gb_extent *ext
     stretch->until = gb_min(stretch->until, extent->len);
     const struct gb_part part = {gb_place_offset(extent->place), extent->len, stretch->at,
                                  stretch->until, false};
-    struct gb_tape tape;
-    int rc = gb_tape_open_narrow(&tape, segments, gb_segment_at(segments, extent->place));
+    struct gb_segment_reader tape;
+    int rc = gb_segment_reader_open_narrow(&tape, segments, gb_segment_at(segments, extent->place));
     if (rc == 0) {
-        rc = gb_tape_part(&tape, &part, buffer);
-        gb_tape_close(&tape);
+        rc = gb_segment_reader_part(&tape, &part, buffer);
+        gb_segment_reader_close(&tape);
     }
     return rc;
 }

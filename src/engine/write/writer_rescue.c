@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "engine/util/faults.h"
+#include "engine/util/error_kinds.h"
 #include "engine/write/writer_internal.h"
 
 #define READ_BYTES (128 * GB_KIB) /* at once; in whole units */
@@ -65,7 +65,7 @@ static int lose(const struct goblin_writer *writer, int fault)
                  "must be written again",
                  writer->room.segment->slot, (unsigned long long)writer->room.offset,
                  goblin_strerror(fault));
-    return gb_fault_is_lack(fault) ? fault : -EIO;
+    return gb_error_is_resource(fault) ? fault : -EIO;
 }
 
 static int feed(const struct goblin_writer *writer, struct goblin_writer *carrier,
@@ -142,7 +142,7 @@ int gb_writer_rescue(struct goblin_writer *writer)
     free(buffer);
     if (rc == 0) {
         gb_writer_leave_room(writer);
-        gb_store_poke(store,
+        gb_store_wake(store,
                       GB_SEALER | GB_CLEANER); /* nothing keeps the segment from being emptied */
         gb_tally_add_shared(&store->tally, GB_COUNT_streams_rescued, 1);
     }

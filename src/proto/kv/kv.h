@@ -138,7 +138,7 @@ struct gb_kv_result {
     struct goblin_slice value;
 };
 
-struct gb_kv_answer {
+struct gb_kv_response {
     /* GOBLIN_OK: there is a result for each operation. GOBLIN_CHANGED: a condition failed. Errors:
      * enum gb_kv_error; -ENOSPC: the quota; -EBUSY: overloaded; GOBLIN_ETOOBIG: the answer;
      * GOBLIN_EUNORDERED: the node lacks the memory to keep its keys in order. */

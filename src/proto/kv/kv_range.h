@@ -36,7 +36,7 @@ static inline struct goblin_slice gb_kv_range_key(const struct gb_kv_result *res
 }
 
 /* The key to go on after; empty at the end of the range. */
-static inline struct goblin_slice gb_kv_range_continuation(const struct gb_kv_answer *answer)
+static inline struct goblin_slice gb_kv_range_continuation(const struct gb_kv_response *answer)
 {
     size_t count = answer->result_count;
     bool more = count > 0 && answer->results[count - 1].result == GOBLIN_EXISTS;

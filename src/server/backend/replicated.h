@@ -59,7 +59,7 @@ struct gb_transaction {
     struct gb_kv_request request; /* borrowed for the call only */
     struct gb_watch *watch;       /* or NULL; active if the status is GOBLIN_OK */
     /* The answer lives during the call. */
-    void (*done)(struct gb_transaction *transaction, const struct gb_kv_answer *answer);
+    void (*done)(struct gb_transaction *transaction, const struct gb_kv_response *answer);
     void *arg;
 };
 
@@ -76,7 +76,7 @@ struct gb_fence {
 
 struct gb_admin {
     struct gb_kv_admin request; /* borrowed for the call only */
-    /* As the status of a gb_kv_answer; `why` explains an error and lives during the call. */
+    /* As the status of a gb_kv_response; `why` explains an error and lives during the call. */
     void (*done)(struct gb_admin *admin, int result, const char *why);
     void *arg;
     struct goblin_slice page; /* of a backup; lives during `done` */

@@ -6,7 +6,7 @@
 /* What a call does with a successful answer. */
 struct response {
     struct gb_grpc_call *call;
-    const struct gb_kv_answer *answer;
+    const struct gb_kv_response *answer;
     Goblin__Proto__ResponseHeader header;
     struct gb_rpc_arena arena;
 };
@@ -148,7 +148,7 @@ static void respond_many(struct response *response)
     }
 }
 
-static void done(struct gb_transaction *transaction, const struct gb_kv_answer *answer)
+static void done(struct gb_transaction *transaction, const struct gb_kv_response *answer)
 {
     static void (*const respond[])(struct response *) = {
         [CONNECT] = respond_connect,  [PUT] = respond_put,           [GET] = respond_get,

@@ -41,7 +41,7 @@ bool gb_grpc_submit(struct gb_grpc_call *call, const struct Goblin__Proto__Reque
 
 /* True: the answer is a success, and `header` is filled in for it; it points into `leader`.
  * False: the call has been answered with the error, or is over already. */
-bool gb_grpc_accept_answer(struct gb_grpc_call *call, const struct gb_kv_answer *answer,
+bool gb_grpc_accept_answer(struct gb_grpc_call *call, const struct gb_kv_response *answer,
                            struct Goblin__Proto__ResponseHeader *header,
                            char leader[GB_GRPC_ID_TEXT]);
 

@@ -96,7 +96,7 @@ static void on_event(struct gb_watch *backend_watch, const struct gb_watch_event
 
 /* ---- the state ----------------------------------------------------------------------------- */
 
-static void send_page(struct gb_grpc_call *call, const struct gb_kv_answer *page)
+static void send_page(struct gb_grpc_call *call, const struct gb_kv_response *page)
 {
     size_t count = page->result_count + (watch_of(call)->phase == SYNCED);
     struct gb_rpc_arena arena;
@@ -133,7 +133,7 @@ static void read_page_when_drained(struct gb_grpc_call *call)
     }
 }
 
-static void take_page(struct gb_grpc_call *call, const struct gb_kv_answer *page)
+static void take_page(struct gb_grpc_call *call, const struct gb_kv_response *page)
 {
     struct watch *watch = watch_of(call);
     const struct goblin_slice last = gb_kv_range_continuation(page);
@@ -159,7 +159,7 @@ static void take_page(struct gb_grpc_call *call, const struct gb_kv_answer *page
     }
 }
 
-static void page_done(struct gb_transaction *transaction, const struct gb_kv_answer *answer)
+static void page_done(struct gb_transaction *transaction, const struct gb_kv_response *answer)
 {
     struct gb_grpc_call *call = transaction->arg;
     struct watch *watch = watch_of(call);

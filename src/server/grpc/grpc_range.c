@@ -7,10 +7,11 @@
 #define DEFAULT_LIMIT 1000u
 
 /* Sends the response to a successful answer, unless the arena is exhausted. */
-typedef void (*respond_fn)(struct gb_grpc_call *call, const struct gb_kv_answer *answer,
+typedef void (*respond_fn)(struct gb_grpc_call *call, const struct gb_kv_response *answer,
                            Goblin__Proto__ResponseHeader *header, struct gb_rpc_arena *arena);
 
-static void finish(struct gb_grpc_call *call, const struct gb_kv_answer *answer, respond_fn respond)
+static void finish(struct gb_grpc_call *call, const struct gb_kv_response *answer,
+                   respond_fn respond)
 {
     Goblin__Proto__ResponseHeader header;
     char leader[GB_GRPC_ID_TEXT];
@@ -39,7 +40,7 @@ void gb_grpc_from_range(Goblin__V1__Entry *out, const struct gb_kv_result *resul
     out->value_omitted = result->skipped;
 }
 
-static void respond_range(struct gb_grpc_call *call, const struct gb_kv_answer *answer,
+static void respond_range(struct gb_grpc_call *call, const struct gb_kv_response *answer,
                           Goblin__Proto__ResponseHeader *header, struct gb_rpc_arena *arena)
 {
     Goblin__V1__RangeResponse message = GOBLIN__V1__RANGE_RESPONSE__INIT;
@@ -57,7 +58,7 @@ static void respond_range(struct gb_grpc_call *call, const struct gb_kv_answer *
     gb_grpc_reply(call, &message.base);
 }
 
-static void range_done(struct gb_transaction *transaction, const struct gb_kv_answer *answer)
+static void range_done(struct gb_transaction *transaction, const struct gb_kv_response *answer)
 {
     finish(transaction->arg, answer, respond_range);
 }
@@ -86,7 +87,7 @@ static void handle_range(struct gb_grpc_call *call, const void *arg, struct gb_r
 
 /* ---- Renew --------------------------------------------------------------------------------- */
 
-static void respond_renew(struct gb_grpc_call *call, const struct gb_kv_answer *answer,
+static void respond_renew(struct gb_grpc_call *call, const struct gb_kv_response *answer,
                           Goblin__Proto__ResponseHeader *header, struct gb_rpc_arena *arena)
 {
     if (answer->result_count != call->transaction.request.op_count) {
@@ -113,7 +114,7 @@ static void respond_renew(struct gb_grpc_call *call, const struct gb_kv_answer *
     gb_grpc_reply(call, &message.base);
 }
 
-static void renew_done(struct gb_transaction *transaction, const struct gb_kv_answer *answer)
+static void renew_done(struct gb_transaction *transaction, const struct gb_kv_response *answer)
 {
     finish(transaction->arg, answer, respond_renew);
 }

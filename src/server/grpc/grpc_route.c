@@ -122,7 +122,7 @@ static const char *explain_exhaustion(int status)
     }
 }
 
-bool gb_grpc_accept_answer(struct gb_grpc_call *call, const struct gb_kv_answer *answer,
+bool gb_grpc_accept_answer(struct gb_grpc_call *call, const struct gb_kv_response *answer,
                            Goblin__Proto__ResponseHeader *header, char leader[GB_GRPC_ID_TEXT])
 {
     if (call->finished) {
@@ -193,7 +193,7 @@ bool gb_grpc_submit(struct gb_grpc_call *call, const Goblin__Proto__RequestHeade
     }
     Goblin__Proto__ResponseHeader unused;
     char leader[GB_GRPC_ID_TEXT];
-    (void)gb_grpc_accept_answer(call, &(struct gb_kv_answer){.status = rc}, &unused, leader);
+    (void)gb_grpc_accept_answer(call, &(struct gb_kv_response){.status = rc}, &unused, leader);
     return false;
 }
 
@@ -272,7 +272,7 @@ static void send_route(struct gb_grpc_call *call)
     struct gb_rpc_arena arena;
     gb_rpc_arena_init(&arena, 0);
     Goblin__Proto__Shard__ShardInfo **shards = list_shards(&arena);
-    const struct gb_kv_answer answer = {
+    const struct gb_kv_response answer = {
         .status = addresses.cluster.n_servers > 0 ? GOBLIN_OK : GB_KV_EUNAVAILABLE,
         .latest_version = addresses.status.version,
         .leader = addresses.status.leader,
@@ -288,7 +288,7 @@ static void send_route(struct gb_grpc_call *call)
     gb_rpc_arena_fini(&arena);
 }
 
-static void route_confirmed(struct gb_transaction *transaction, const struct gb_kv_answer *answer)
+static void route_confirmed(struct gb_transaction *transaction, const struct gb_kv_response *answer)
 {
     struct gb_grpc_call *call = transaction->arg;
     if (answer->status != GOBLIN_OK) {

@@ -126,7 +126,7 @@ static void send_state(struct gb_grpc_call *call, const struct gb_kv_result *res
     gb_rpc_arena_fini(&arena);
 }
 
-static void started(struct gb_transaction *transaction, const struct gb_kv_answer *answer)
+static void started(struct gb_transaction *transaction, const struct gb_kv_response *answer)
 {
     struct gb_grpc_call *call = transaction->arg;
     struct watch *watch = watch_of(call);

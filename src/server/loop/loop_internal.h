@@ -45,18 +45,18 @@ enum gb_turn {
     GB_TURN_RECLAIMED, /* the relief thread's, until its iteration ends */
 };
 
-enum gb_relief_state {
-    GB_RELIEF_NONE,
-    GB_RELIEF_WATCHING,
-    GB_RELIEF_ASLEEP,
-    GB_RELIEF_ENDING,
+enum gb_fallback_state {
+    GB_FALLBACK_NONE,
+    GB_FALLBACK_WATCHING,
+    GB_FALLBACK_ASLEEP,
+    GB_FALLBACK_ENDING,
 };
 
-struct gb_relief {
+struct gb_fallback {
     pthread_mutex_t lock; /* of the rest; a leaf */
     pthread_cond_t changed;
     pthread_t thread;
-    enum gb_relief_state state;
+    enum gb_fallback_state state;
     enum gb_turn turn;
     uint64_t absences; /* of the loop's thread, so far */
 };
@@ -66,7 +66,7 @@ struct gb_loop_internal {
     pthread_t thread;
     bool started;
     struct gb_listing listing;
-    struct gb_relief relief;
+    struct gb_fallback relief;
 
     uv_async_t async;
     bool has_async;

@@ -15,11 +15,11 @@
 
 #define PATIENCE_NS 10000000 /* the relief thread takes over after one to two of these */
 
-/* ---- the relief thread -------------------------------------------------------------------- */
+/* ---- the relief thread ---------------------------------------------------------------------- */
 
 static void stand_in_locked(struct gb_loop *loop)
 {
-    struct gb_relief *relief = &loop->internal->relief;
+    struct gb_fallback *relief = &loop->internal->relief;
     relief->turn = GB_TURN_RELIEF;
     while (relief->turn == GB_TURN_RELIEF) {
         (void)pthread_mutex_unlock(&relief->lock);
@@ -33,11 +33,11 @@ static void stand_in_locked(struct gb_loop *loop)
 static void *run_relief(void *arg)
 {
     struct gb_loop *loop = arg;
-    struct gb_relief *relief = &loop->internal->relief;
+    struct gb_fallback *relief = &loop->internal->relief;
     gb_log_never_wait();
     (void)pthread_mutex_lock(&relief->lock);
-    while (relief->state != GB_RELIEF_ENDING) {
-        if (relief->state == GB_RELIEF_ASLEEP) {
+    while (relief->state != GB_FALLBACK_ENDING) {
+        if (relief->state == GB_FALLBACK_ASLEEP) {
             (void)pthread_cond_wait(&relief->changed, &relief->lock);
             continue;
         }
@@ -50,8 +50,8 @@ static void *run_relief(void *arg)
         }
         if (relief->turn == GB_TURN_VACANT) {
             stand_in_locked(loop);
-        } else if (relief->state == GB_RELIEF_WATCHING) {
-            relief->state = GB_RELIEF_ASLEEP;
+        } else if (relief->state == GB_FALLBACK_WATCHING) {
+            relief->state = GB_FALLBACK_ASLEEP;
         }
     }
     (void)pthread_mutex_unlock(&relief->lock);
@@ -61,23 +61,23 @@ static void *run_relief(void *arg)
 /* A relief thread that cannot be started is tried again the next time. */
 static void step_out(struct gb_loop *loop)
 {
-    struct gb_relief *relief = &loop->internal->relief;
+    struct gb_fallback *relief = &loop->internal->relief;
     (void)pthread_mutex_lock(&relief->lock);
     relief->turn = GB_TURN_VACANT;
     relief->absences++;
-    if (relief->state == GB_RELIEF_ASLEEP) {
-        relief->state = GB_RELIEF_WATCHING;
+    if (relief->state == GB_FALLBACK_ASLEEP) {
+        relief->state = GB_FALLBACK_WATCHING;
         (void)pthread_cond_broadcast(&relief->changed);
-    } else if (relief->state == GB_RELIEF_NONE &&
+    } else if (relief->state == GB_FALLBACK_NONE &&
                gb_thread_start(&relief->thread, "goblin-relief", run_relief, loop) == 0) {
-        relief->state = GB_RELIEF_WATCHING;
+        relief->state = GB_FALLBACK_WATCHING;
     }
     (void)pthread_mutex_unlock(&relief->lock);
 }
 
 static void step_in(struct gb_loop *loop)
 {
-    struct gb_relief *relief = &loop->internal->relief;
+    struct gb_fallback *relief = &loop->internal->relief;
     (void)pthread_mutex_lock(&relief->lock);
     if (relief->turn == GB_TURN_RELIEF) {
         relief->turn = GB_TURN_RECLAIMED;
@@ -90,11 +90,11 @@ static void step_in(struct gb_loop *loop)
     (void)pthread_mutex_unlock(&relief->lock);
 }
 
-static void end_relief(struct gb_relief *relief)
+static void end_relief(struct gb_fallback *relief)
 {
     (void)pthread_mutex_lock(&relief->lock);
-    bool runs = relief->state != GB_RELIEF_NONE;
-    relief->state = GB_RELIEF_ENDING;
+    bool runs = relief->state != GB_FALLBACK_NONE;
+    relief->state = GB_FALLBACK_ENDING;
     (void)pthread_cond_broadcast(&relief->changed);
     (void)pthread_mutex_unlock(&relief->lock);
     if (runs) {
@@ -145,7 +145,7 @@ static void list_changes(struct gb_loop *loop)
 
 void gb_loop_run(struct gb_loop *loop)
 {
-    struct gb_relief *relief = &loop->internal->relief;
+    struct gb_fallback *relief = &loop->internal->relief;
     (void)pthread_mutex_init(&relief->lock, NULL);
     (void)pthread_cond_init(&relief->changed, NULL);
     gb_log_never_wait();

@@ -299,7 +299,8 @@ static bool has_answered(struct gb_origin_fill *fill)
 
 /* Nobody waits for an answer that is unlikely to do. One that has come costs no wait, and may be
  * worth validating once it is stored. */
-static struct gb_origin_fill *find_locked(struct gb_origin *origin, const struct gb_origin_ask *ask)
+static struct gb_origin_fill *find_locked(struct gb_origin *origin,
+                                          const struct gb_origin_fetch_args *ask)
 {
     bool waits =
         !ask->control.no_cache && !gb_origin_is_unshared(origin, ask->key, ask->with_cookie);
@@ -423,7 +424,7 @@ void gb_origin_unref(struct gb_origin_fill *fill, struct gb_loop *loop)
 
 /* A fill leaves the table after its put, so under the table's lock a page is in one or the
  * other. */
-static bool is_stored_page(struct gb_loop *loop, const struct gb_origin_ask *ask)
+static bool is_stored_page(struct gb_loop *loop, const struct gb_origin_fetch_args *ask)
 {
     struct goblin_info info;
     return ask->role == GB_ORIGIN_ROLE_PAGE && ask->page.need != GB_ORIGIN_NEED_AGAIN &&
@@ -432,7 +433,7 @@ static bool is_stored_page(struct gb_loop *loop, const struct gb_origin_ask *ask
 
 /* A new fill, or the one that there is, and a follower: under the table's lock, so that whoever
  * made the fill is its first. Without memory for a follower, only a new fill may be used. */
-static int find_or_create(struct gb_origin_loop *at, const struct gb_origin_ask *ask,
+static int find_or_create(struct gb_origin_loop *at, const struct gb_origin_fetch_args *ask,
                           struct gb_origin_fill **out, struct gb_origin_follower **follower,
                           bool *is_new)
 {
@@ -457,7 +458,7 @@ static int find_or_create(struct gb_origin_loop *at, const struct gb_origin_ask 
 }
 
 int gb_origin_follow(struct gb_origin *origin, struct gb_loop *loop,
-                     const struct gb_origin_ask *ask, struct gb_origin_follower **out)
+                     const struct gb_origin_fetch_args *ask, struct gb_origin_follower **out)
 {
     struct gb_origin_loop *at = origin->loops[loop->number];
     struct gb_origin_fill *fill = NULL;

@@ -121,7 +121,7 @@ void gb_origin_doubt_pages(struct gb_origin *origin, struct goblin_slice base, u
 uint64_t gb_origin_epoch(struct gb_origin *origin, struct goblin_slice base);
 
 /* What is asked for. All of it is copied. */
-struct gb_origin_ask {
+struct gb_origin_fetch_args {
     struct goblin_slice key;         /* where the answer is looked for, and fills are shared */
     struct goblin_slice base;        /* the key without a variant */
     const char *path;                /* "/path?query", escaped */
@@ -149,7 +149,7 @@ struct gb_origin_ask {
 };
 
 /* The method that is sent. */
-const char *gb_origin_method(const struct gb_origin_ask *ask);
+const char *gb_origin_method(const struct gb_origin_fetch_args *ask);
 
 enum gb_origin_state {
     GB_ORIGIN_ASKING,   /* nothing has come yet */
@@ -165,7 +165,7 @@ enum gb_origin_state {
  * Errors: -ENOMEM, -EINVAL, GOBLIN_ECLOSED; for a page, -EEXIST if it is stored and -EAGAIN if it
  * has to wait (origin_queue.h), as may a probe. */
 int gb_origin_follow(struct gb_origin *origin, struct gb_loop *loop,
-                     const struct gb_origin_ask *ask, struct gb_origin_follower **out);
+                     const struct gb_origin_fetch_args *ask, struct gb_origin_follower **out);
 /* Follows the fill of `base` that is streaming its response to `key`. NULL: there is none. */
 struct gb_origin_follower *gb_origin_follow_writer(struct gb_origin *origin, struct gb_loop *loop,
                                                    struct goblin_slice base,

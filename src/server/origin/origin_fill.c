@@ -24,7 +24,7 @@ static struct goblin_slice append(char **end, const void *data, size_t len)
     return copy;
 }
 
-static int copy_request(struct gb_origin_request *request, const struct gb_origin_ask *ask)
+static int copy_request(struct gb_origin_request *request, const struct gb_origin_fetch_args *ask)
 {
     char *end = malloc(ask->key.len + ask->base.len + ask->lines.len + ask->meta.len + 1);
     if (end == NULL) {
@@ -59,7 +59,7 @@ static int copy_request(struct gb_origin_request *request, const struct gb_origi
 }
 
 int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *at,
-                          const struct gb_origin_ask *ask)
+                          const struct gb_origin_fetch_args *ask)
 {
     struct gb_origin_fill *fill = calloc(1, sizeof(*fill));
     if (fill == NULL) {
@@ -510,7 +510,7 @@ void gb_origin_fill_attach(struct gb_origin_handle *handle)
     (void)curl_easy_setopt(handle->easy, CURLOPT_WRITEDATA, handle);
 }
 
-int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_ask *ask)
+int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *ask)
 {
     struct gb_loop *loop = fill->loop;
     int rc = gb_origin_request_prepare(fill, ask);

@@ -33,7 +33,7 @@ enum gb_origin_conditions {
     GB_ORIGIN_CONDITIONS_STORED, /* the validators of `old` */
 };
 
-/* What was requested; see gb_origin_ask. Constant once followers have been told of the response. */
+/* What was requested; see gb_origin_fetch_args. Constant once followers have been told of the response. */
 struct gb_origin_request {
     void *memory; /* owned: holds the next four */
     struct goblin_slice key;

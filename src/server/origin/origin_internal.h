@@ -91,9 +91,9 @@ void gb_origin_ref(struct gb_origin_fill *fill);
 /* ---- origin_fill.c ------------------------------------------------------------------------- */
 
 int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *at,
-                          const struct gb_origin_ask *ask);
+                          const struct gb_origin_fetch_args *ask);
 /* Asks. A fault leaves it as it was. */
-int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_ask *ask);
+int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *ask);
 void gb_origin_fill_free(struct gb_origin_fill *fill);
 /* The origin has done something: its time limit begins anew. */
 void gb_origin_fill_progress(struct gb_origin_fill *fill);
@@ -140,7 +140,7 @@ void gb_origin_store_maybe_finish(struct gb_origin_fill *fill);
 /* ---- origin_request.c ---------------------------------------------------------------------- */
 
 /* Makes `easy`. */
-int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origin_ask *ask);
+int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *ask);
 /* Takes `easy` out of libcurl, in any state. */
 void gb_origin_request_close(struct gb_origin_fill *fill);
 /* Hands a running transfer over to a fill that has none. */

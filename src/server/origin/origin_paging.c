@@ -76,7 +76,7 @@ static bool reserve_window(struct gb_origin_fill *fill)
            gb_origin_fill_allocate_window(fill, bytes);
 }
 
-int gb_origin_paging_init(struct gb_origin_fill *fill, const struct gb_origin_ask *ask)
+int gb_origin_paging_init(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *ask)
 {
     struct gb_origin_paging *paging = &fill->paging;
     bool is_page = ask->role == GB_ORIGIN_ROLE_PAGE;
@@ -251,7 +251,7 @@ static struct gb_origin_record choose_record(const struct gb_origin_fill *fill)
 
 /* A fill without a transfer that has the response's head. NULL: out of memory. */
 static struct gb_origin_fill *spawn(const struct gb_origin_fill *from,
-                                    const struct gb_origin_ask *ask)
+                                    const struct gb_origin_fetch_args *ask)
 {
     struct gb_origin_fill *fill = NULL;
     if (gb_origin_fill_create(&fill, from->at, ask) < 0) {
@@ -287,7 +287,7 @@ static void store_record(struct gb_origin_fill *fill, struct gb_origin_record re
 /* The response itself goes to its client. */
 static void leave_record(struct gb_origin_fill *from, struct gb_origin_record record)
 {
-    const struct gb_origin_ask ask = {
+    const struct gb_origin_fetch_args ask = {
         .key = from->request.key,
         .base = from->request.base,
         .lines = from->request.lines,
@@ -318,7 +318,7 @@ static enum gb_origin_paging_verdict split(struct gb_origin_fill *fill,
                                            struct gb_origin_record record)
 {
     char key[GB_ORIGIN_PAGE_KEY_MAX];
-    struct gb_origin_ask ask = {
+    struct gb_origin_fetch_args ask = {
         .key = gb_origin_page_key(key, &record, fill->paging.page),
         .role = GB_ORIGIN_ROLE_PAGE,
         .page = {.base = fill->request.base, .number = fill->paging.page},

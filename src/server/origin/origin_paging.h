@@ -40,7 +40,7 @@ struct gb_origin_paging {
 };
 
 /* Before the fill starts. Errors: -EAGAIN if a page or a probe has to wait. */
-int gb_origin_paging_init(struct gb_origin_fill *fill, const struct gb_origin_ask *ask);
+int gb_origin_paging_init(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *ask);
 
 /* Gives up its place in the queue of page fetches, if it has one. */
 void gb_origin_paging_release(struct gb_origin_fill *fill);

@@ -73,7 +73,7 @@ static int add_validators(struct gb_origin_fill *fill)
     return rc;
 }
 
-static int add_fields(struct gb_origin_fill *fill, const struct gb_origin_ask *ask)
+static int add_fields(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *ask)
 {
     int rc = add_lines(fill, ask->lines);
     rc = rc < 0 ? rc : add_lines(fill, ask->extra);
@@ -277,7 +277,7 @@ static int set_target(struct gb_origin_fill *fill, const char *path)
     return code == CURLE_OK ? GOBLIN_OK : -ENOMEM;
 }
 
-const char *gb_origin_method(const struct gb_origin_ask *ask)
+const char *gb_origin_method(const struct gb_origin_fetch_args *ask)
 {
     return ask->method != NULL ? ask->method : ask->role == GB_ORIGIN_ROLE_HEAD ? "HEAD" : "GET";
 }
@@ -298,7 +298,7 @@ static CURL *take_handle(struct gb_origin_fill *fill)
     return handle->easy;
 }
 
-int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origin_ask *ask)
+int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *ask)
 {
     fill->transfer.easy = take_handle(fill);
     int rc = fill->transfer.easy == NULL ? -ENOMEM : add_fields(fill, ask);

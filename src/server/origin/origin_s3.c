@@ -95,7 +95,7 @@ static size_t bucket_len(const struct gb_origin_fill *fill)
 
 /* Any write to a bucket but creating it may change its objects, or who may read them. */
 static enum gb_origin_s3_scope scope_of(const struct gb_origin_fill *fill,
-                                        const struct gb_origin_ask *ask)
+                                        const struct gb_origin_fetch_args *ask)
 {
     const char *query = strchrnul(ask->path, '?');
     if (fill->request.base.len > bucket_len(fill) + 1) {
@@ -127,7 +127,7 @@ static void keep(struct gb_origin_s3_write *write, const void *data, size_t len)
     write->body_len += len;
 }
 
-void gb_origin_s3_begin_write(struct gb_origin_fill *fill, const struct gb_origin_ask *ask)
+void gb_origin_s3_begin_write(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *ask)
 {
     struct gb_origin_s3_write *write = &fill->s3;
     const struct gb_http_text path = {ask->path, strcspn(ask->path, "?")};

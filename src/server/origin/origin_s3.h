@@ -54,7 +54,7 @@ void gb_origin_s3_limit(const struct gb_origin_options *options, struct gb_cache
  * a read may use the cache. Threads: any. */
 bool gb_origin_s3_may_cache(struct gb_origin *origin, struct gb_http_text path, int64_t now_ms);
 
-void gb_origin_s3_begin_write(struct gb_origin_fill *fill, const struct gb_origin_ask *ask);
+void gb_origin_s3_begin_write(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *ask);
 void gb_origin_s3_note_body(struct gb_origin_fill *fill, const void *data, size_t len);
 /* Whether the fill is a write that has yet to invalidate. */
 bool gb_origin_s3_is_pending(const struct gb_origin_fill *fill);

@@ -6,7 +6,7 @@
  * write that the crash interrupted, and discards the record.
  */
 #include "base/bits.h"
-#include "engine/disk/tape.h"
+#include "engine/disk/segment_reader.h"
 #include "sim/store/simrun_internal.h"
 
 #define MARK UINT64_C(0x64616d6167650000)
@@ -28,12 +28,12 @@ static int stop(void *arg, const struct gb_entry *entry)
 static bool has_footer(struct simrun *run, uint64_t place)
 {
     struct gb_segments *segments = &run->store->segments;
-    struct gb_tape tape;
+    struct gb_segment_reader tape;
     uint64_t used = 0;
     bool sealed = false;
-    if (gb_tape_open_narrow(&tape, segments, gb_segment_at(segments, place)) == 0) {
-        (void)gb_tape_records(&tape, stop, NULL, &used, &sealed);
-        gb_tape_close(&tape);
+    if (gb_segment_reader_open_narrow(&tape, segments, gb_segment_at(segments, place)) == 0) {
+        (void)gb_segment_reader_records(&tape, stop, NULL, &used, &sealed);
+        gb_segment_reader_close(&tape);
     }
     return sealed;
 }

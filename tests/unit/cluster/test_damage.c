@@ -143,7 +143,7 @@ static void lost_value__fails_alone_until_it_is_put_again(void **state)
     assert_int_equal(damaged_values(scene->other), 1);
 
     const struct gb_kv_range all = {.keys = {.limit = 9}, .most_bytes = GB_KV_RANGE_BYTES_MAX};
-    const struct gb_kv_answer page =
+    const struct gb_kv_response page =
         await(scene, begin(scene, scene->other, (struct gb_kv_request){.range = &all}));
     assert_int_equal(page.result_count, 2);
     assert_true(page.results[0].skipped && gb_codec_equal(page.results[1].value, NEW));

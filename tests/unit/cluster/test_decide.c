@@ -50,20 +50,20 @@ static void begin(struct world *world, unsigned client, const struct gb_kv_reque
     gb_node_call(world->machines[0].node, &own->call);
 }
 
-static struct gb_kv_answer await(struct world *world, unsigned client)
+static struct gb_kv_response await(struct world *world, unsigned client)
 {
-    struct gb_kv_answer answer;
+    struct gb_kv_response answer;
     while (!world->clients[client].answered) {
         world_step(world);
     }
     assert_int_equal(gb_call_decode_answer(&answer,
-                                           gb_codec_slice(&world->clients[client].call.answer),
+                                           gb_codec_slice(&world->clients[client].call.response),
                                            &world->scratch),
                      0);
     return answer;
 }
 
-static struct gb_kv_answer ask(struct world *world, const struct gb_kv_op *ops, size_t count)
+static struct gb_kv_response ask(struct world *world, const struct gb_kv_op *ops, size_t count)
 {
     begin(world, 0, &(struct gb_kv_request){.ops = ops, .op_count = count});
     return await(world, 0);
@@ -81,7 +81,7 @@ static struct gb_kv_op get(struct goblin_slice key)
 
 static int result_of(struct world *world, struct gb_kv_op op)
 {
-    const struct gb_kv_answer answer = ask(world, &op, 1);
+    const struct gb_kv_response answer = ask(world, &op, 1);
     return answer.status == GOBLIN_OK ? answer.results[0].result : answer.status;
 }
 
@@ -96,7 +96,7 @@ static void requests__see_what_is_decided_and_not_applied(void **state)
         get(KEY),
     };
     begin(world, 1, &(struct gb_kv_request){.ops = &first, .op_count = 1});
-    const struct gb_kv_answer answer = ask(world, second, 4);
+    const struct gb_kv_response answer = ask(world, second, 4);
     assert_true(gb_codec_equal(answer.results[1].value, GOBLIN_LITERAL("one")));
     assert_int_equal(answer.results[1].info.flags, 5);
     assert_int_equal(answer.results[2].info.version, 1);

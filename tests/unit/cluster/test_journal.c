@@ -77,7 +77,7 @@ static void gap__below_the_floor_only_costs_history(void **state)
     create(*state, &journal);
     append(&journal, 2, 6);
     sync_all(&journal);
-    journal.head.floor = (struct gb_floor){.index = 5, .term = 2};
+    journal.head.floor = (struct gb_snapshot){.index = 5, .term = 2};
     assert_int_equal(gb_journal_trim(&journal, 2), 0);
     lose_entry(&journal, 3);
     assert_int_equal(reopen(&journal), 0);

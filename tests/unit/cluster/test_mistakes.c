@@ -4,7 +4,7 @@
 #include "cluster/store/found.h"
 #include "clustersim/scene.h"
 
-static void wipe(struct scene *scene, struct machine *machine, const struct gb_floor *floor)
+static void wipe(struct scene *scene, struct machine *machine, const struct gb_snapshot *floor)
 {
     scene->world->mistakes++;
     machine_create(machine, floor);

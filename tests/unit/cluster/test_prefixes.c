@@ -97,7 +97,7 @@ static uint64_t visible(const struct model *model, const struct watch *watch, un
 static int start(struct model *model, struct watch *watch, const char *prefix)
 {
     struct gb_kv_result results[KEYS];
-    struct gb_kv_answer page = {.results = results};
+    struct gb_kv_response page = {.results = results};
     gb_prefixes_remove(&model->set, &watch->watch);
     *watch = (struct watch){.watch = {.prefix = {watch->prefix, strlen(prefix)}, .owner = watch}};
     (void)snprintf(watch->prefix, sizeof(watch->prefix), "%s", prefix);

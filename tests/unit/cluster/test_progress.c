@@ -224,7 +224,7 @@ static void removed_node__is_told_despite_a_longer_stale_log(void **state)
 }
 
 /* A worker of that name takes the job in KEY. */
-static struct gb_kv_answer take_job(struct scene *scene, uint32_t worker)
+static struct gb_kv_response take_job(struct scene *scene, uint32_t worker)
 {
     const struct gb_kv_op op = {.kind = GB_KV_DELETE, .options = GB_KV_WANT_VALUE, .key = KEY};
     const struct gb_kv_request request = {

@@ -2,7 +2,7 @@
 #include "clustersim/scene.h"
 #include "engine/core/ordered.h"
 
-static struct gb_kv_answer read_all(struct scene *scene, struct machine *at)
+static struct gb_kv_response read_all(struct scene *scene, struct machine *at)
 {
     const struct gb_kv_range range = {.keys = {.limit = 10}, .most_bytes = GB_KV_RANGE_BYTES_MAX};
     return await(scene, begin(scene, at, (struct gb_kv_request){.range = &range}));
@@ -10,7 +10,7 @@ static struct gb_kv_answer read_all(struct scene *scene, struct machine *at)
 
 static void expect_range(struct scene *scene, struct machine *at, struct goblin_slice value)
 {
-    const struct gb_kv_answer answer = read_all(scene, at);
+    const struct gb_kv_response answer = read_all(scene, at);
     assert_int_equal(answer.status, GOBLIN_OK);
     assert_int_equal(answer.result_count, 1);
     assert_true(gb_codec_equal(gb_kv_range_key(answer.results), KEY));
@@ -23,7 +23,7 @@ static void range__fails_whole_without_ordered_keys_while_writes_go_on(void **st
     expect_range(scene, scene->leader, OLD);
     scene->leader->unordered = true;
     assert_true(gb_ordered_give_up(scene->leader->stores[GB_NODE_DATA]));
-    const struct gb_kv_answer answer = read_all(scene, scene->leader);
+    const struct gb_kv_response answer = read_all(scene, scene->leader);
     assert_int_equal(answer.status, GOBLIN_EUNORDERED);
     assert_int_equal(answer.result_count, 0);
     (void)expect_ok(scene, begin_put(scene, scene->leader, NEW));

@@ -55,7 +55,7 @@ static int on_slow_disks(void **state)
 
 static void expect_all(struct scene *scene, const struct client *client, struct goblin_slice value)
 {
-    const struct gb_kv_answer answer = await(scene, client);
+    const struct gb_kv_response answer = await(scene, client);
     assert_int_equal(answer.status, GOBLIN_OK);
     assert_int_equal(answer.result_count, KEYS);
     for (unsigned i = 0; i < KEYS; i++) {
@@ -157,7 +157,7 @@ static void range__waits_for_the_sweep_behind_too_many_expired_keys(void **state
     pass_time(scene, WORLD_ELECTION_MS);
     assert_false(range->answered);
     leader->leading.sweep_at_ms = 0;
-    const struct gb_kv_answer answer = await(scene, range);
+    const struct gb_kv_response answer = await(scene, range);
     assert_int_equal(answer.status, GOBLIN_OK);
     assert_int_equal(answer.result_count, 0);
 }

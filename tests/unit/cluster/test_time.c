@@ -15,7 +15,7 @@ static struct client *begin_lock(struct scene *scene, struct machine *at, int64_
 
 static int result_of_get(struct scene *scene, struct machine *at)
 {
-    const struct gb_kv_answer answer = await(scene, begin_get(scene, at));
+    const struct gb_kv_response answer = await(scene, begin_get(scene, at));
     assert_int_equal(answer.status, GOBLIN_OK);
     return answer.results[0].result;
 }

@@ -9,7 +9,7 @@
 
 #include <stdio.h>
 
-#include "server/http/message/http_answer.h"
+#include "server/http/message/http_respond.h"
 
 enum gb_http_outcome gb_http_health(struct gb_http_conn *conn, struct gb_http_input *input);
 enum gb_http_outcome gb_http_readiness(struct gb_http_conn *conn, struct gb_http_input *input);

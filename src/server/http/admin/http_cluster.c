@@ -203,7 +203,7 @@ static enum gb_http_outcome answer_owned(struct gb_http_conn *conn, char *bytes,
         gb_http_response_borrowed(conn, (struct gb_http_text){bytes, len});
     gb_http_add_field(response, "Content-Type", type);
     gb_http_add_field(response, "Cache-Control", "no-store");
-    return gb_http_answer(conn, 200, response);
+    return gb_http_respond(conn, 200, response);
 }
 
 static enum gb_http_outcome answer_status(struct gb_http_conn *conn)
@@ -212,12 +212,12 @@ static enum gb_http_outcome answer_status(struct gb_http_conn *conn)
     size_t len = 0;
     FILE *out = open_memstream(&text, &len);
     if (out == NULL) {
-        return gb_http_answer_fault(conn, -ENOMEM);
+        return gb_http_respond_error(conn, -ENOMEM);
     }
     int written = write_status(out, conn->http->loop->backend);
     if (fclose(out) != 0 || written < 0) {
         free(text);
-        return gb_http_answer_fault(conn, -ENOMEM);
+        return gb_http_respond_error(conn, -ENOMEM);
     }
     return answer_owned(conn, text, len, "application/json");
 }
@@ -290,16 +290,17 @@ static enum gb_http_outcome answer_action(struct gb_http_conn *conn)
         return answer_owned(conn, call->text, call->admin.page.len, "application/octet-stream");
     }
     if (call->result == GOBLIN_OK) {
-        return gb_http_answer(conn, 204, gb_http_response_empty(conn));
+        return gb_http_respond(conn, 204, gb_http_response_empty(conn));
     }
     if (call->result == -ENOTSUP) {
-        return gb_http_answer_text(conn, 409, "the leader runs an older release: upgrade it first");
+        return gb_http_respond_text(conn, 409,
+                                    "the leader runs an older release: upgrade it first");
     }
     bool passing = gb_backend_is_unavailable(call->result) || call->result == -ENOMEM;
     const char *why = call->text != NULL
                           ? call->text
                           : gb_backend_explain(conn->http->loop->backend, call->result);
-    return gb_http_answer_text(conn, passing ? 503 : 409, why);
+    return gb_http_respond_text(conn, passing ? 503 : 409, why);
 }
 
 static enum gb_http_outcome administer(struct gb_http_conn *conn, enum gb_kv_admin_kind kind)
@@ -309,10 +310,10 @@ static enum gb_http_outcome administer(struct gb_http_conn *conn, enum gb_kv_adm
     if (!call->begun) {
         call->admin = (struct gb_admin){.request.kind = kind, .done = administered, .arg = conn};
         if (!read_member(conn->request.parts.query, &call->admin.request)) {
-            return gb_http_answer_text(conn, 400,
-                                       gb_kv_admin_has_addresses(kind)
-                                           ? "expected ?member=ID=PEER_HOST:PORT[,GRPC_HOST:PORT]"
-                                           : "expected ?id=ID, from 1 to 2147483647");
+            return gb_http_respond_text(conn, 400,
+                                        gb_kv_admin_has_addresses(kind)
+                                            ? "expected ?member=ID=PEER_HOST:PORT[,GRPC_HOST:PORT]"
+                                            : "expected ?id=ID, from 1 to 2147483647");
         }
         gb_http_fence_call_begun(conn, loop->backend->ops->replicated->admin(loop, &call->admin));
     }
@@ -340,11 +341,11 @@ enum gb_http_outcome gb_http_cluster_route(struct gb_http_conn *conn, struct gb_
     (void)input;
     if (gb_http_text_equal(request->parts.path, GB_HTTP_TEXT(ROUTE))) {
         bool reading = request->method == GB_HTTP_GET || request->method == GB_HTTP_HEAD;
-        return reading ? answer_status(conn) : gb_http_answer_text(conn, 405, "use GET");
+        return reading ? answer_status(conn) : gb_http_respond_text(conn, 405, "use GET");
     }
     if (!find_action(request->parts.path, &kind)) {
-        return gb_http_answer_text(conn, 404, "no such cluster operation");
+        return gb_http_respond_text(conn, 404, "no such cluster operation");
     }
     return request->method == GB_HTTP_PUT ? administer(conn, kind)
-                                          : gb_http_answer_text(conn, 405, "use PUT");
+                                          : gb_http_respond_text(conn, 405, "use PUT");
 }

@@ -15,7 +15,7 @@
 enum gb_http_outcome gb_http_health(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     (void)input;
-    return gb_http_answer_text(conn, 200, "ok");
+    return gb_http_respond_text(conn, 200, "ok");
 }
 
 /* NULL: the store's drives work. */
@@ -42,10 +42,10 @@ enum gb_http_outcome gb_http_readiness(struct gb_http_conn *conn, struct gb_http
     }
     const char *outage = describe_outage(conn->http->loop->store);
     if (outage != NULL) {
-        return gb_http_answer_text(conn, 503, outage);
+        return gb_http_respond_text(conn, 503, outage);
     }
-    return ready ? gb_http_answer_text(conn, 200, "ready")
-                 : gb_http_answer_text(conn, 503, "not ready");
+    return ready ? gb_http_respond_text(conn, 200, "ready")
+                 : gb_http_respond_text(conn, 503, "not ready");
 }
 
 /* ---- metrics, in Prometheus' text format, version 0.0.4 -------------------------------------- */
@@ -182,9 +182,9 @@ enum gb_http_outcome gb_http_metrics(struct gb_http_conn *conn, struct gb_http_i
     size_t len = 0;
     if (write_metrics(conn->http, &text, &len) != 0) {
         free(text);
-        return gb_http_answer_text(conn, 503, "no memory");
+        return gb_http_respond_text(conn, 503, "no memory");
     }
-    enum gb_http_outcome outcome = gb_http_answer_copy(
+    enum gb_http_outcome outcome = gb_http_respond_copy(
         conn, 200, "text/plain; version=0.0.4; charset=utf-8", (struct gb_http_text){text, len});
     free(text);
     return outcome;
@@ -205,5 +205,5 @@ enum gb_http_outcome gb_http_status(struct gb_http_conn *conn, struct gb_http_in
                       "connect-src 'self'; frame-ancestors 'none'; base-uri 'none'; "
                       "form-action 'none'");
     gb_http_add_field(response, "X-Content-Type-Options", "nosniff");
-    return gb_http_answer(conn, 200, response);
+    return gb_http_respond(conn, 200, response);
 }

@@ -2,7 +2,7 @@
  * Building a response and writing it: status line, fields and the framing of the body.
  *
  * A loop builds one response at a time, in a buffer of its own. So a step that begins a response
- * passes it to gb_http_answer before it returns.
+ * passes it to gb_http_respond before it returns.
  *
  * Threads: the loop's.
  */
@@ -20,7 +20,7 @@ struct gb_http_conn;
 /* What a step of a request has achieved. */
 enum gb_http_outcome {
     GB_HTTP_PENDING,
-    GB_HTTP_ANSWERED,
+    GB_HTTP_RESPONDED,
 };
 
 /* Writes as much of a body as it has and the socket takes. True: that was all. Otherwise it is
@@ -58,7 +58,7 @@ struct gb_http_output {
 struct gb_http_response *gb_http_response_empty(struct gb_http_conn *conn);
 /* States the length of a body that it does not have, for HEAD and 304. */
 struct gb_http_response *gb_http_response_bodiless(struct gb_http_conn *conn, uint64_t length);
-/* `body` must be valid until gb_http_answer returns. */
+/* `body` must be valid until gb_http_respond returns. */
 struct gb_http_response *gb_http_response_copied(struct gb_http_conn *conn,
                                                  struct gb_http_text body);
 /* `body` must be valid until the request is cleaned up. */

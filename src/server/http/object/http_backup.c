@@ -127,7 +127,7 @@ static bool produce(struct gb_http_conn *conn)
 static enum gb_http_outcome answer_backup(struct gb_http_backup *backup)
 {
     if (backup->result < 0) {
-        return gb_http_answer_read_error(backup->conn, backup->result);
+        return gb_http_respond_read_error(backup->conn, backup->result);
     }
     if (backup->dump == NULL) {
         submit(backup, make_page);
@@ -137,7 +137,7 @@ static enum gb_http_outcome answer_backup(struct gb_http_backup *backup)
         gb_http_response_produced(backup->conn, GB_HTTP_LENGTH_UNKNOWN, produce);
     gb_http_add_field(response, "Content-Type", "application/octet-stream");
     gb_http_add_field(response, "Cache-Control", "no-store");
-    return gb_http_answer(backup->conn, 200, response);
+    return gb_http_respond(backup->conn, 200, response);
 }
 
 /* ---- restore ------------------------------------------------------------------------------- */
@@ -163,15 +163,15 @@ static enum gb_http_outcome answer_restore(struct gb_http_backup *backup)
 {
     int rc = backup->result;
     if (rc >= 0) {
-        return gb_http_answer(backup->conn, 204, gb_http_response_empty(backup->conn));
+        return gb_http_respond(backup->conn, 204, gb_http_response_empty(backup->conn));
     }
     bool is_bad =
         rc == GOBLIN_ENOTSTORE || rc == GOBLIN_EFORMAT || rc == GOBLIN_ECORRUPT || rc == -ENODATA;
     bool is_full = rc == -ENOSPC || rc == -EDQUOT || rc == GOBLIN_ETOOBIG;
     int status = is_bad ? 422 : is_full ? 507 : rc == -EEXIST ? 409 : 500;
-    return gb_http_answer_text(backup->conn, status,
-                               backup->error.text[0] != '\0' ? backup->error.text
-                                                             : goblin_strerror(rc));
+    return gb_http_respond_text(backup->conn, status,
+                                backup->error.text[0] != '\0' ? backup->error.text
+                                                              : goblin_strerror(rc));
 }
 
 /* The first call has only the head; after the last bytes of the body comes one without any. The
@@ -219,11 +219,11 @@ static int create(struct gb_http_conn *conn)
 enum gb_http_outcome gb_http_backup_route(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     if (gb_backend_is_replicated(conn->http->loop->backend)) {
-        return gb_http_answer_text(conn, 400,
-                                   "this is a cluster node: use goblin cluster backup and restore");
+        return gb_http_respond_text(
+            conn, 400, "this is a cluster node: use goblin cluster backup and restore");
     }
     if (conn->request.backup == NULL && create(conn) < 0) {
-        return gb_http_answer_fault(conn, -ENOMEM);
+        return gb_http_respond_error(conn, -ENOMEM);
     }
     struct gb_http_backup *backup = conn->request.backup;
     if (backup->running) {

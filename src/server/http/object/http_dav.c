@@ -43,7 +43,7 @@ static enum gb_http_outcome describe(struct gb_http_conn *conn, const struct gb_
     size_t len = 0;
     FILE *out = open_memstream(&text, &len);
     if (out == NULL) {
-        return gb_http_answer_fault(conn, -ENOMEM);
+        return gb_http_respond_error(conn, -ENOMEM);
     }
     (void)fputs("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n"
                 "<D:multistatus xmlns:D=\"DAV:\"><D:response><D:href>",
@@ -68,9 +68,9 @@ static enum gb_http_outcome describe(struct gb_http_conn *conn, const struct gb_
     bool failed = ferror(out) != 0;
     failed = fclose(out) != 0 || failed || text == NULL;
     enum gb_http_outcome result =
-        failed ? gb_http_answer_fault(conn, -ENOMEM)
-               : gb_http_answer_copy(conn, 207, "application/xml; charset=utf-8",
-                                     (struct gb_http_text){text, len});
+        failed ? gb_http_respond_error(conn, -ENOMEM)
+               : gb_http_respond_copy(conn, 207, "application/xml; charset=utf-8",
+                                      (struct gb_http_text){text, len});
     free(text);
     return result;
 }
@@ -80,7 +80,7 @@ enum gb_http_outcome gb_http_dav_find(struct gb_http_conn *conn, struct gb_http_
     const struct gb_http_request *request = &conn->request;
     if (input->len > 0) {
         if (request->bytes_in + input->len > BODY_MAX) {
-            return gb_http_answer_text(conn, 413, BODY_TOO_LARGE);
+            return gb_http_respond_text(conn, 413, BODY_TOO_LARGE);
         }
         input->len = 0;
         return GB_HTTP_PENDING;
@@ -89,23 +89,23 @@ enum gb_http_outcome gb_http_dav_find(struct gb_http_conn *conn, struct gb_http_
         return gb_http_text_equal(gb_http_parse_find(request->head, GB_HTTP_TEXT("Depth")),
                                   GB_HTTP_TEXT("0"))
                    ? describe(conn, NULL)
-                   : gb_http_answer_text(conn, 403, "PROPFIND of a collection needs Depth: 0");
+                   : gb_http_respond_text(conn, 403, "PROPFIND of a collection needs Depth: 0");
     }
     if (!gb_http_look(conn, false)) {
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
     }
     if (request->look.result != GOBLIN_OK) {
-        return gb_http_answer_read_error(conn, request->look.result);
+        return gb_http_respond_read_error(conn, request->look.result);
     }
     return request->look.object.status == 200 ? describe(conn, &request->look.object)
-                                              : gb_http_answer_fault(conn, GOBLIN_MISS);
+                                              : gb_http_respond_error(conn, GOBLIN_MISS);
 }
 
 static enum gb_http_outcome make_collection(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     (void)input;
-    return gb_http_answer(conn, 201, gb_http_response_empty(conn));
+    return gb_http_respond(conn, 201, gb_http_response_empty(conn));
 }
 
 enum gb_http_outcome gb_http_dav_begin(struct gb_http_conn *conn)
@@ -114,7 +114,7 @@ enum gb_http_outcome gb_http_dav_begin(struct gb_http_conn *conn)
     uint64_t length = 0;
     if (request->fields.content_length.at != NULL &&
         gb_http_text_number(request->fields.content_length, &length) == 0 && length > BODY_MAX) {
-        return gb_http_answer_text(conn, 413, BODY_TOO_LARGE);
+        return gb_http_respond_text(conn, 413, BODY_TOO_LARGE);
     }
     request->step = request->method == GB_HTTP_MKCOL ? make_collection : gb_http_dav_find;
     return GB_HTTP_PENDING;

@@ -41,7 +41,7 @@ static enum gb_http_outcome await_fence(struct gb_http_conn *conn, struct gb_htt
         return GB_HTTP_PENDING;
     }
     if (call->result < 0) {
-        return gb_http_answer_fault(conn, call->result);
+        return gb_http_respond_error(conn, call->result);
     }
     conn->request.step = call->step;
     return call->step(conn, input);
@@ -52,7 +52,7 @@ enum gb_http_outcome gb_http_fence_prepare(struct gb_http_conn *conn, bool reads
     struct gb_http_request *request = &conn->request;
     request->cluster = calloc(1, sizeof(*request->cluster));
     if (request->cluster == NULL) {
-        return gb_http_answer_fault(conn, -ENOMEM);
+        return gb_http_respond_error(conn, -ENOMEM);
     }
     if (reads) {
         request->cluster->step = request->step;

@@ -18,7 +18,7 @@ static enum gb_http_outcome answer_head(struct gb_http_conn *conn)
     const struct gb_http_object *object = &conn->request.look.object;
     struct gb_http_response *response = gb_http_response_bodiless(conn, object->info.size);
     gb_http_add_object(conn, response, object, "");
-    return gb_http_answer(conn, object->status, response);
+    return gb_http_respond(conn, object->status, response);
 }
 
 static enum gb_http_outcome answer_unsatisfiable(struct gb_http_conn *conn)
@@ -26,13 +26,13 @@ static enum gb_http_outcome answer_unsatisfiable(struct gb_http_conn *conn)
     static const char text[] = "the range is outside the object\n";
     char range[48];
     if (gb_http_is_s3(conn)) {
-        return gb_http_answer_text(conn, 416, "the range is outside the object");
+        return gb_http_respond_text(conn, 416, "the range is outside the object");
     }
     (void)snprintf(range, sizeof(range), "bytes */%" PRIu64, conn->request.look.object.info.size);
     struct gb_http_response *response = gb_http_response_copied(conn, GB_HTTP_TEXT(text));
     gb_http_add_field(response, "Content-Range", range);
     gb_http_add_field(response, "Content-Type", "text/plain; charset=utf-8");
-    return gb_http_answer(conn, 416, response);
+    return gb_http_respond(conn, 416, response);
 }
 
 /* A condition decides. False: none does. */
@@ -46,11 +46,11 @@ static bool judge(struct gb_http_conn *conn, enum gb_http_outcome *result)
     case GB_HTTP_NOT_MODIFIED: {
         struct gb_http_response *response = gb_http_response_bodiless(conn, object->info.size);
         gb_http_add_object(conn, response, object, NULL);
-        *result = gb_http_answer(conn, 304, response);
+        *result = gb_http_respond(conn, 304, response);
         return true;
     }
     case GB_HTTP_PRECONDITION_FAILED:
-        *result = gb_http_answer_text(conn, 412, "precondition failed");
+        *result = gb_http_respond_text(conn, 412, "precondition failed");
         return true;
     }
     return false;
@@ -111,15 +111,15 @@ static enum gb_http_outcome choose_ranges(struct gb_http_conn *conn)
 {
     struct gb_http_ranges ranges;
     char type[sizeof(conn->request.body.type)];
-    if (gb_http_get_select(conn, &ranges) == GB_HTTP_ANSWERED) {
-        return GB_HTTP_ANSWERED;
+    if (gb_http_get_select(conn, &ranges) == GB_HTTP_RESPONDED) {
+        return GB_HTTP_RESPONDED;
     }
     type[0] = '\0';
     if (ranges.count > 1) {
         name_type(&conn->request.look.object, type, sizeof(type));
     }
     if (gb_http_body_init(conn, ranges.at, ranges.count, type) < 0) {
-        return gb_http_answer_fault(conn, -ENOMEM);
+        return gb_http_respond_error(conn, -ENOMEM);
     }
     return GB_HTTP_PENDING;
 }
@@ -156,7 +156,7 @@ static enum gb_http_outcome answer_body(struct gb_http_conn *conn)
     conn->request.tier = body->from_disk ? GB_METRICS_TIER_disk : GB_METRICS_TIER_ram;
     gb_http_body_use_hot_copy(conn);
     add_range(conn, response);
-    return gb_http_answer(conn, conn->request.status, response);
+    return gb_http_respond(conn, conn->request.status, response);
 }
 
 /* The read missed the object that was looked at. If that is still there, a cache could not read it,
@@ -197,10 +197,10 @@ static enum gb_http_outcome go_on(struct gb_http_conn *conn)
     }
     if (request->look.result != GOBLIN_OK) {
         request->tier = GB_METRICS_TIER_miss;
-        return gb_http_answer_read_error(conn, request->look.result);
+        return gb_http_respond_read_error(conn, request->look.result);
     }
-    if (body->range_count == 0 && choose_ranges(conn) == GB_HTTP_ANSWERED) {
-        return GB_HTTP_ANSWERED;
+    if (body->range_count == 0 && choose_ranges(conn) == GB_HTTP_RESPONDED) {
+        return GB_HTTP_RESPONDED;
     }
     gb_http_body_read(conn);
     if (body->count > 0 || body->ranges[0].len == 0) {
@@ -208,8 +208,8 @@ static enum gb_http_outcome go_on(struct gb_http_conn *conn)
     }
     if (body->fault != 0) {
         if (!begin_again(conn)) {
-            return body->fault == -ESTALE ? gb_http_answer_fault(conn, body->fault)
-                                          : gb_http_answer_read_error(conn, body->fault);
+            return body->fault == -ESTALE ? gb_http_respond_error(conn, body->fault)
+                                          : gb_http_respond_read_error(conn, body->fault);
         }
         return request->origin != NULL ? conn->http->hooks->repeat_lookup(conn) : go_on(conn);
     }

@@ -229,13 +229,13 @@ static enum gb_http_outcome answer(struct gb_http_conn *conn)
 {
     struct gb_http_list *list = conn->request.list;
     if (list->result < 0) {
-        return gb_http_answer_fault(conn, list->result);
+        return gb_http_respond_error(conn, list->result);
     }
     struct gb_http_response *response =
         gb_http_response_borrowed(conn, (struct gb_http_text){list->text, list->len});
     gb_http_add_field(response, "Content-Type", "application/json");
     gb_http_add_field(response, "Cache-Control", "no-store");
-    return gb_http_answer(conn, 200, response);
+    return gb_http_respond(conn, 200, response);
 }
 
 enum gb_http_outcome gb_http_list(struct gb_http_conn *conn, struct gb_http_input *input)
@@ -246,7 +246,7 @@ enum gb_http_outcome gb_http_list(struct gb_http_conn *conn, struct gb_http_inpu
         list = calloc(1, sizeof(*list));
         if (list == NULL || conn->request.key_len > GOBLIN_KEY_MAX) {
             free(list);
-            return gb_http_answer_fault(conn, -ENOMEM);
+            return gb_http_respond_error(conn, -ENOMEM);
         }
         conn->request.list = list;
         list->conn = conn;
@@ -256,7 +256,7 @@ enum gb_http_outcome gb_http_list(struct gb_http_conn *conn, struct gb_http_inpu
             conn->http->tokens != NULL && conn->request.fields.authorization.at != NULL;
         list->hides_queries = conn->http->origin != NULL && !conn->listener->admin && !has_token;
         if (read_parameters(conn, list) < 0) {
-            return gb_http_answer_text(
+            return gb_http_respond_text(
                 conn, 400,
                 "a listing accepts only the parameters prefix, after, limit and details");
         }

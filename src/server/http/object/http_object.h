@@ -18,7 +18,7 @@
 #ifndef GB_SERVER_HTTP_OBJECT_H
 #define GB_SERVER_HTTP_OBJECT_H
 
-#include "server/http/message/http_answer.h"
+#include "server/http/message/http_respond.h"
 #include "server/http/object/http_body.h"
 
 /* Sets the request's key to the one that the rules make of a host and a path. Returns its length

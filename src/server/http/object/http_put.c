@@ -170,17 +170,17 @@ static enum gb_http_outcome judge(struct gb_http_conn *conn)
         describe_from_index(conn);
     }
     if (request->look.result < 0) {
-        return gb_http_answer_read_error(conn, request->look.result);
+        return gb_http_respond_read_error(conn, request->look.result);
     }
     bool exists = request->look.result == GOBLIN_OK;
     if (!exists && request->method == GB_HTTP_DELETE) {
-        return gb_http_answer_fault(conn, GOBLIN_MISS); /* with or without conditions */
+        return gb_http_respond_error(conn, GOBLIN_MISS); /* with or without conditions */
     }
     switch (gb_http_judge(conn, exists ? &request->look.object : NULL, false)) {
     case GB_HTTP_PRECONDITION_FAILED:
-        return gb_http_answer_text(conn, 412, "precondition failed");
+        return gb_http_respond_text(conn, 412, "precondition failed");
     case GB_HTTP_BAD_CONDITION:
-        return gb_http_answer_text(conn, 400, "malformed If-Match or If-None-Match header");
+        return gb_http_respond_text(conn, 400, "malformed If-Match or If-None-Match header");
     case GB_HTTP_NOT_MODIFIED:
     case GB_HTTP_PROCEED:
         break;
@@ -214,21 +214,21 @@ static enum gb_http_outcome answer_put(struct gb_http_conn *conn)
     const struct gb_http_upload *upload = &conn->request.upload;
     char etag[GB_HTTP_ETAG_BYTES];
     if (upload->result == GOBLIN_MISS) {
-        return gb_http_answer_text(conn, 412, "precondition failed");
+        return gb_http_respond_text(conn, 412, "precondition failed");
     }
     if (upload->result == -EMSGSIZE) {
-        return gb_http_answer_text(conn, 413, words(413));
+        return gb_http_respond_text(conn, 413, words(413));
     }
     if (gb_http_upload_can_never_fit(conn)) {
-        return gb_http_answer_fault(conn, GOBLIN_ETOOBIG);
+        return gb_http_respond_error(conn, GOBLIN_ETOOBIG);
     }
     if (upload->result != GOBLIN_OK) {
-        return gb_http_answer_fault(conn, upload->result);
+        return gb_http_respond_error(conn, upload->result);
     }
     struct gb_http_response *response = gb_http_response_empty(conn);
     gb_http_etag(etag, upload->version, upload->received);
     gb_http_add_field(response, "ETag", etag);
-    return gb_http_answer(conn, upload->existed ? 204 : 201, response);
+    return gb_http_respond(conn, upload->existed ? 204 : 201, response);
 }
 
 enum gb_http_outcome gb_http_put(struct gb_http_conn *conn, struct gb_http_input *input)
@@ -250,7 +250,7 @@ enum gb_http_outcome gb_http_put(struct gb_http_conn *conn, struct gb_http_input
         upload->prepared = true;
         int status = prepare(conn);
         if (status != 0) {
-            return gb_http_answer_text(conn, status, words(status));
+            return gb_http_respond_text(conn, status, words(status));
         }
     }
     if (!conditions_hold(conn, &result)) {
@@ -278,7 +278,7 @@ enum gb_http_outcome gb_http_delete(struct gb_http_conn *conn, struct gb_http_in
     if (!upload->prepared) {
         upload->prepared = true;
         if (read_durability(conn, &upload->options.durability) != 0) {
-            return gb_http_answer_text(conn, 400, words(400));
+            return gb_http_respond_text(conn, 400, words(400));
         }
     }
     if (!upload->decided && !upload->busy) {
@@ -295,7 +295,7 @@ enum gb_http_outcome gb_http_delete(struct gb_http_conn *conn, struct gb_http_in
         return GB_HTTP_PENDING;
     }
     if (upload->result != GOBLIN_OK) {
-        return gb_http_answer_fault(conn, upload->result);
+        return gb_http_respond_error(conn, upload->result);
     }
-    return gb_http_answer(conn, 204, gb_http_response_empty(conn));
+    return gb_http_respond(conn, 204, gb_http_response_empty(conn));
 }

@@ -41,7 +41,7 @@ enum gb_http_outcome gb_http_origin_begin(struct gb_http_conn *conn)
     int rc = gb_http_origin_create(conn);
     request->step = step;
     if (rc < 0) {
-        return gb_http_answer_fault(conn, rc);
+        return gb_http_respond_error(conn, rc);
     }
     if (request->s3 == NULL) {
         return GB_HTTP_PENDING;
@@ -113,7 +113,7 @@ static enum gb_http_outcome miss(struct gb_http_conn *conn)
     conn->request.tier = GB_METRICS_TIER_miss;
     origin->stored.state = GB_HTTP_STORED_NONE;
     if (conn->request.fields.cache_control.only_if_cached) {
-        return gb_http_answer_text(conn, 504, "not in the cache");
+        return gb_http_respond_text(conn, 504, "not in the cache");
     }
     origin->status.forward = origin->use >= GB_HTTP_CACHE_BYPASS ? "bypass"
                              : origin->variant.len > 0           ? "vary-miss"
@@ -190,7 +190,7 @@ static enum gb_http_outcome choose_variant(struct gb_http_conn *conn, struct gb_
     bool old = marker != NULL && marker->is_old;
     int rc = gb_http_origin_read_fields(conn);
     if (rc < 0) {
-        return gb_http_answer_fault(conn, rc);
+        return gb_http_respond_error(conn, rc);
     }
     request->key_len = origin->base_len;
     if (!gb_origin_select(vary, origin->headers.lines, old, &origin->variant)) {
@@ -251,7 +251,7 @@ static enum gb_http_outcome judge(struct gb_http_conn *conn, const struct gb_ori
         }
         return serve_stale(conn);
     case GB_CACHE_IMPOSSIBLE:
-        return gb_http_answer_text(conn, 504, "the cached response is stale");
+        return gb_http_respond_text(conn, 504, "the cached response is stale");
     case GB_CACHE_VALIDATE:
         break;
     }
@@ -261,7 +261,7 @@ static enum gb_http_outcome judge(struct gb_http_conn *conn, const struct gb_ori
                                  ? "request"
                                  : "stale";
     if (remember_stale(conn) < 0) {
-        return gb_http_answer_fault(conn, -ENOMEM);
+        return gb_http_respond_error(conn, -ENOMEM);
     }
     return begin_asking(conn);
 }
@@ -275,7 +275,7 @@ static enum gb_http_outcome serve_validated(struct gb_http_conn *conn)
     info.expires_ms = (origin->stored.kept.birth_s + origin->stored.kept.kept_s) * 1000;
     gb_http_object_fill(object, &info,
                         (struct goblin_slice){origin->stored.meta, origin->stored.meta_len});
-    return object->meta != NULL ? serve(conn) : gb_http_answer_fault(conn, -ENOMEM);
+    return object->meta != NULL ? serve(conn) : gb_http_respond_error(conn, -ENOMEM);
 }
 
 /* A cache asks the origin whatever keeps it from answering. Store mode may hold the only copy. */
@@ -286,7 +286,7 @@ static enum gb_http_outcome decide(struct gb_http_conn *conn)
     struct gb_origin_kept kept;
     if (gb_backend_classify_read(conn->request.look.result) != GB_READ_FAILURE_OTHER &&
         conn->http->loop->context->mode == GOBLIN_MODE_STORE) {
-        return gb_http_answer_read_error(conn, conn->request.look.result);
+        return gb_http_respond_read_error(conn, conn->request.look.result);
     }
     if (conn->request.look.result != GOBLIN_OK) {
         origin->stored.version = 0;
@@ -518,7 +518,7 @@ static enum gb_http_outcome serve_record(struct gb_http_conn *conn,
     origin->status.stored = true;
     origin->status.collapsed = !facts->first;
     gb_http_origin_leave(origin);
-    return request->look.object.meta != NULL ? serve(conn) : gb_http_answer_fault(conn, -ENOMEM);
+    return request->look.object.meta != NULL ? serve(conn) : gb_http_respond_error(conn, -ENOMEM);
 }
 
 /* Whether a request that was made for paging has brought something else than the client wants. */

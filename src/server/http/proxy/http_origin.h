@@ -37,7 +37,7 @@ struct gb_http_origin_client {
     bool bypasses; /* has a cookie of --bypass-cookie */
 };
 
-/* The request's headers as the origin gets them, sorted as gb_origin_ask describes. */
+/* The request's headers as the origin gets them, sorted as gb_origin_fetch_args describes. */
 struct gb_http_origin_headers {
     char *memory; /* owned: holds the texts; NULL until they are needed */
     struct gb_http_text lines;
@@ -180,7 +180,7 @@ bool gb_http_origin_is_encoded_range(const struct gb_http_conn *conn, struct gb_
 /* Follows a fill. Errors: also -ELOOP for a request that has been here before. */
 int gb_http_origin_ask(struct gb_http_conn *conn);
 /* The same for a request that the caller describes; the client's path and fields are added. */
-int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_ask *ask,
+int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args *ask,
                          struct gb_origin_follower **out);
 /* Answers with what the fault of one of these means. */
 enum gb_http_outcome gb_http_origin_refuse(struct gb_http_conn *conn, int fault);

@@ -221,7 +221,7 @@ static enum gb_http_outcome answer_body(struct gb_http_conn *conn)
     bool cuts = status != given;
     struct gb_http_response *response = NULL;
     if (cuts && status == 416 && gb_http_is_s3(conn)) {
-        return gb_http_answer_text(conn, 416, "the range is outside the object");
+        return gb_http_respond_text(conn, 416, "the range is outside the object");
     }
     if (status == 204 || status == 205 || (cuts && status == 416) ||
         origin->relay.at == origin->relay.end) {
@@ -236,15 +236,15 @@ static enum gb_http_outcome answer_body(struct gb_http_conn *conn)
     if (cuts) {
         add_range(conn, response, status);
     }
-    return gb_http_answer(conn, status, response);
+    return gb_http_respond(conn, status, response);
 }
 
 enum gb_http_outcome gb_http_origin_answer(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
-    if (conn->request.s3 != NULL && gb_http_s3_versions_observe(conn) == GB_HTTP_ANSWERED) {
-        return GB_HTTP_ANSWERED;
+    if (conn->request.s3 != NULL && gb_http_s3_versions_observe(conn) == GB_HTTP_RESPONDED) {
+        return GB_HTTP_RESPONDED;
     }
     origin->status.stored = facts.keeps;
     origin->status.collapsed = !facts.first;
@@ -258,10 +258,10 @@ enum gb_http_outcome gb_http_origin_answer(struct gb_http_conn *conn)
                                                              : GB_HTTP_LENGTH_UNKNOWN;
         struct gb_http_response *response = gb_http_response_bodiless(conn, size);
         add_fields(conn, response, NULL);
-        return gb_http_answer(conn, 304, response);
+        return gb_http_respond(conn, 304, response);
     }
     case GB_HTTP_PRECONDITION_FAILED:
-        return gb_http_answer_text(conn, 412, "precondition failed");
+        return gb_http_respond_text(conn, 412, "precondition failed");
     case GB_HTTP_PROCEED:
     case GB_HTTP_BAD_CONDITION:
         break;
@@ -278,18 +278,18 @@ enum gb_http_outcome gb_http_origin_answer_object(struct gb_http_conn *conn)
         conn->request.origin->relay.at = range.first;
         conn->request.origin->relay.end = range.first + range.len;
         gb_http_get_describe(conn, response, &range);
-        (void)gb_http_answer(conn, conn->request.status, response);
+        (void)gb_http_respond(conn, conn->request.status, response);
     }
     conn->request.tier = GB_METRICS_TIER_miss;
-    return GB_HTTP_ANSWERED;
+    return GB_HTTP_RESPONDED;
 }
 
 enum gb_http_outcome gb_http_origin_answer_failure(struct gb_http_conn *conn)
 {
     int status = gb_origin_failure(conn->request.origin->follower);
     gb_http_origin_leave(conn->request.origin);
-    return gb_http_answer_text(conn, status,
-                               status == 504
-                                   ? "the origin timed out"
-                                   : "the origin is unreachable or sent no valid response");
+    return gb_http_respond_text(conn, status,
+                                status == 504
+                                    ? "the origin timed out"
+                                    : "the origin is unreachable or sent no valid response");
 }

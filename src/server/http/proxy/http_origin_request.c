@@ -180,7 +180,8 @@ static bool is_safe(const char *method)
     return false;
 }
 
-static void describe_passing(const struct gb_http_request *request, struct gb_origin_ask *ask)
+static void describe_passing(const struct gb_http_request *request,
+                             struct gb_origin_fetch_args *ask)
 {
     const struct gb_http_fields *fields = &request->fields;
     ask->method = request->method_name;
@@ -193,7 +194,7 @@ static void describe_passing(const struct gb_http_request *request, struct gb_or
     }
 }
 
-int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_ask *ask,
+int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args *ask,
                          struct gb_origin_follower **out)
 {
     struct gb_http_origin *origin = conn->request.origin;
@@ -230,7 +231,7 @@ int gb_http_origin_ask(struct gb_http_conn *conn)
     const struct gb_http_text none = {NULL, 0};
     const enum gb_origin_signed signs = origin->client.signs;
     bool becomes_get = request->method != GB_HTTP_GET && origin->use != GB_HTTP_CACHE_PASS;
-    struct gb_origin_ask ask = {
+    struct gb_origin_fetch_args ask = {
         .key = {request->key, request->key_len},
         .base = {request->key, origin->base_len},
         .range = origin->scope == GB_HTTP_SCOPE_WHOLE || becomes_get ? none : origin->headers.range,
@@ -262,7 +263,7 @@ int gb_http_origin_ask_again(struct gb_http_conn *conn, struct gb_http_text etag
         (void)snprintf(condition, sizeof(condition), "If-None-Match:%.*s\n", (int)etag.len,
                        etag.at);
     }
-    struct gb_origin_ask ask = {
+    struct gb_origin_fetch_args ask = {
         .key = {request->key, request->key_len},
         .base = {request->key, origin->base_len},
         .conditions = gb_http_text_of(condition),
@@ -289,8 +290,8 @@ bool gb_http_origin_matches_parked(const struct gb_http_conn *conn)
 
 enum gb_http_outcome gb_http_origin_refuse(struct gb_http_conn *conn, int fault)
 {
-    return fault == -ELOOP ? gb_http_answer_text(conn, 508, "request loop detected")
-                           : gb_http_answer_fault(conn, fault);
+    return fault == -ELOOP ? gb_http_respond_text(conn, 508, "request loop detected")
+                           : gb_http_respond_error(conn, fault);
 }
 
 /* S3's clients retry by themselves. */

@@ -113,7 +113,7 @@ struct gb_http_text gb_http_pages_range(char text[GB_HTTP_PAGES_RANGE_MAX], uint
     return gb_http_text_of(text);
 }
 
-void gb_http_pages_plan(struct gb_http_conn *conn, struct gb_origin_ask *ask,
+void gb_http_pages_plan(struct gb_http_conn *conn, struct gb_origin_fetch_args *ask,
                         char range[GB_HTTP_PAGES_RANGE_MAX])
 {
     const struct gb_http_request *request = &conn->request;
@@ -185,7 +185,7 @@ static int fetch(struct gb_http_pages *pages, uint64_t page, enum gb_origin_need
     char range[GB_HTTP_PAGES_RANGE_MAX];
     char condition[GB_HTTP_ETAG_BYTES + sizeof("If-Match:\n")];
     (void)snprintf(condition, sizeof(condition), "If-Match:%s\n", object->etag);
-    struct gb_origin_ask ask = {
+    struct gb_origin_fetch_args ask = {
         .key = gb_origin_page_key(key, &pages->record, page),
         .range = gb_http_pages_range(range, page_start(pages, page), page_start(pages, page + 1)),
         .conditions = gb_http_text_of(condition),
@@ -571,12 +571,12 @@ static enum gb_http_outcome begin(struct gb_http_conn *conn)
     const struct gb_http_text range = request->fields.range;
     struct gb_http_ranges ranges;
     object->info.size = object->record.size;
-    if (gb_http_get_select(conn, &ranges) == GB_HTTP_ANSWERED) {
-        return GB_HTTP_ANSWERED;
+    if (gb_http_get_select(conn, &ranges) == GB_HTTP_RESPONDED) {
+        return GB_HTTP_RESPONDED;
     }
     struct gb_http_pages *pages = request->origin->pages = malloc(sizeof(*pages));
     if (pages == NULL) {
-        return gb_http_answer_fault(conn, -ENOMEM);
+        return gb_http_respond_error(conn, -ENOMEM);
     }
     bool closed = request->status == 206 && range.at[range.len - 1] != '-';
     *pages = (struct gb_http_pages){
@@ -590,7 +590,7 @@ static enum gb_http_outcome begin(struct gb_http_conn *conn)
     request->origin->rest.first = pages->at;
     if (request->fields.cache_control.only_if_cached &&
         !gb_http_pages_are_stored(conn->http->loop, &pages->record, pages->at, pages->end)) {
-        return gb_http_answer_text(conn, 504, "not in the cache");
+        return gb_http_respond_text(conn, 504, "not in the cache");
     }
     /* In the order of need, for an origin that limits a client's connections. */
     if (request->body.active == NULL) {
@@ -621,8 +621,8 @@ enum gb_http_outcome gb_http_pages_serve(struct gb_http_conn *conn)
     if (request->origin->pages == NULL && is_beyond_encoded_size(conn)) {
         return gb_http_origin_forward(conn);
     }
-    if (request->origin->pages == NULL && begin(conn) == GB_HTTP_ANSWERED) {
-        return GB_HTTP_ANSWERED;
+    if (request->origin->pages == NULL && begin(conn) == GB_HTTP_RESPONDED) {
+        return GB_HTTP_RESPONDED;
     }
     struct gb_http_pages *pages = request->origin->pages;
     if (await_page(pages) && await_precheck(pages)) {
@@ -632,7 +632,7 @@ enum gb_http_outcome gb_http_pages_serve(struct gb_http_conn *conn)
                         : request->body.from_disk               ? GB_METRICS_TIER_disk
                                                                 : GB_METRICS_TIER_ram;
         gb_http_get_describe(conn, response, &range);
-        return gb_http_answer(conn, request->status, response);
+        return gb_http_respond(conn, request->status, response);
     }
     if (pages->source == SOURCE_CHANGED) {
         gb_http_pages_clean(conn);

@@ -44,7 +44,7 @@ struct gb_http_text gb_http_pages_range(char text[GB_HTTP_PAGES_RANGE_MAX], uint
                                         uint64_t end);
 
 /* Gives the first fetch of a request its role. The range of a probe is written to `range`. */
-void gb_http_pages_plan(struct gb_http_conn *conn, struct gb_origin_ask *ask,
+void gb_http_pages_plan(struct gb_http_conn *conn, struct gb_origin_fetch_args *ask,
                         char range[GB_HTTP_PAGES_RANGE_MAX]);
 
 /* The request's `headers.lines`, as the fetches for the record that is being served send them. */

@@ -21,7 +21,7 @@ static enum gb_http_outcome pass(struct gb_http_conn *conn, struct gb_http_input
     const bool ended = input->len == 0 ||
                        (conn->request.fields.expect.at != NULL && gb_origin_refuses_body(follower));
     if (gb_http_s3_has_chunks(conn->request.s3) && !gb_http_s3_send(conn, input)) {
-        return conn->request.answered ? GB_HTTP_ANSWERED : GB_HTTP_PENDING;
+        return conn->request.answered ? GB_HTTP_RESPONDED : GB_HTTP_PENDING;
     }
     if (!ended) {
         for (size_t taken = 1; taken > 0 && input->len > 0;) {
@@ -106,21 +106,21 @@ enum gb_http_outcome gb_http_proxy_begin(struct gb_http_conn *conn)
     const bool reading = request->method == GB_HTTP_GET || request->method == GB_HTTP_HEAD;
     request->op = reading ? GB_METRICS_OP_get : GB_METRICS_OP_other;
     if (strcmp(request->method_name, "CONNECT") == 0) {
-        return gb_http_answer_text(conn, 501, "method not implemented");
+        return gb_http_respond_text(conn, 501, "method not implemented");
     }
     if (conn->http->options->read_only && !reading && request->method != GB_HTTP_OPTIONS) {
-        return gb_http_answer_text(conn, 405, "method not allowed; see the Allow header");
+        return gb_http_respond_text(conn, 405, "method not allowed; see the Allow header");
     }
-    if (gb_http_is_s3(conn) && gb_http_s3_begin(conn) == GB_HTTP_ANSWERED) {
-        return GB_HTTP_ANSWERED;
+    if (gb_http_is_s3(conn) && gb_http_s3_begin(conn) == GB_HTTP_RESPONDED) {
+        return GB_HTTP_RESPONDED;
     }
     int rc = request->s3 != NULL ? GOBLIN_OK : make_key(conn);
     if (rc < 0) {
-        return rc == -ENOMEM ? gb_http_answer_fault(conn, rc)
-                             : gb_http_answer_text(conn, 400, "malformed request target or host");
+        return rc == -ENOMEM ? gb_http_respond_error(conn, rc)
+                             : gb_http_respond_text(conn, 400, "malformed request target or host");
     }
     if (request->method == GB_HTTP_HEAD && gb_http_has_body(conn)) {
-        return gb_http_answer_text(conn, 400, "HEAD may not have a body");
+        return gb_http_respond_text(conn, 400, "HEAD may not have a body");
     }
     bool cacheable = request->s3 != NULL ? gb_http_s3_is_cacheable(request->s3)
                                          : reading && !gb_http_has_body(conn);

@@ -307,15 +307,15 @@ static int read_parameter(struct gb_http_conn *conn, struct scope *scope)
 
 static enum gb_http_outcome refuse(struct gb_http_conn *conn, int fault)
 {
-    return fault == -ENOMEM ? gb_http_answer_fault(conn, fault)
+    return fault == -ENOMEM ? gb_http_respond_error(conn, fault)
            : fault == -ENXIO
-               ? gb_http_answer_text(conn, 400,
-                                     "the URL's host is no --s3-domain, nor a bucket below one")
+               ? gb_http_respond_text(conn, 400,
+                                      "the URL's host is no --s3-domain, nor a bucket below one")
            : fault == -ENOENT
-               ? gb_http_answer_text(conn, 404, "no --http-map rule matches this URL")
-               : gb_http_answer_text(conn, 400,
-                                     "expected one parameter, url or prefix, "
-                                     "with a percent-encoded URL or path");
+               ? gb_http_respond_text(conn, 404, "no --http-map rule matches this URL")
+               : gb_http_respond_text(conn, 400,
+                                      "expected one parameter, url or prefix, "
+                                      "with a percent-encoded URL or path");
 }
 
 enum gb_http_outcome gb_http_purge(struct gb_http_conn *conn, struct gb_http_input *input)
@@ -342,11 +342,11 @@ enum gb_http_outcome gb_http_purge(struct gb_http_conn *conn, struct gb_http_inp
         return GB_HTTP_PENDING;
     }
     if (purge->result < 0) {
-        return gb_http_answer_fault(conn, purge->result);
+        return gb_http_respond_error(conn, purge->result);
     }
     char text[48];
     (void)snprintf(text, sizeof(text), "{\"removed\":%" PRIu64 "}\n", purge->removed);
-    return gb_http_answer_copy(conn, 200, "application/json", gb_http_text_of(text));
+    return gb_http_respond_copy(conn, 200, "application/json", gb_http_text_of(text));
 }
 
 void gb_http_purge_clean(struct gb_http_conn *conn)

@@ -19,7 +19,7 @@ static int request_rest(struct gb_http_conn *conn, const struct gb_http_rest *re
     if (rest->tries >= TRIES_UNCONDITIONAL) {
         (void)snprintf(condition, sizeof(condition), "If-Match:%s\n", request->look.object.etag);
     }
-    struct gb_origin_ask ask = {
+    struct gb_origin_fetch_args ask = {
         .key = {request->key, request->key_len},
         .base = {request->key, request->origin->base_len},
         .conditions = gb_http_text_of(condition),

@@ -67,7 +67,7 @@ enum gb_http_outcome gb_http_s3_answer(struct gb_http_conn *conn, int status, co
                    "<Error><Code>%s</Code><Message>%.*s</Message></Error>\n",
                    code != NULL ? code : code_of(status), (int)gb_min(strcspn(message, "<&"), 256),
                    message);
-    return gb_http_answer_copy(conn, status, "application/xml", gb_http_text_of(body));
+    return gb_http_respond_copy(conn, status, "application/xml", gb_http_text_of(body));
 }
 
 /* ---- the client's request ------------------------------------------------------------------ */
@@ -206,7 +206,7 @@ bool gb_http_s3_withholds(const struct gb_http_s3 *s3, struct gb_http_text name)
            (s3->client.key != NULL && gb_s3_auth_replaces(name));
 }
 
-int gb_http_s3_sign(struct gb_http_conn *conn, struct gb_origin_ask *ask)
+int gb_http_s3_sign(struct gb_http_conn *conn, struct gb_origin_fetch_args *ask)
 {
     struct gb_http_s3 *s3 = conn->request.s3;
     ask->path = s3->target;

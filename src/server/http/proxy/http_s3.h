@@ -26,7 +26,7 @@ struct gb_http_text gb_http_s3_identity(const struct gb_http_s3 *s3);
 bool gb_http_s3_withholds(const struct gb_http_s3 *s3, struct gb_http_text name);
 
 /* Gives `ask` its path and signature, which last until the next call. Errors: -ENOMEM. */
-int gb_http_s3_sign(struct gb_http_conn *conn, struct gb_origin_ask *ask);
+int gb_http_s3_sign(struct gb_http_conn *conn, struct gb_origin_fetch_args *ask);
 
 /* Whether the body has signed chunks, and must go through gb_http_s3_send. */
 bool gb_http_s3_has_chunks(const struct gb_http_s3 *s3);

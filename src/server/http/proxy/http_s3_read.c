@@ -117,10 +117,10 @@ static enum gb_http_outcome ask(struct gb_http_s3_read *read, enum phase phase)
     struct gb_http_conn *conn = read->conn;
     struct gb_http_origin *origin = conn->request.origin;
     char range[GB_HTTP_PAGES_RANGE_MAX];
-    struct gb_origin_ask request = {
+    struct gb_origin_fetch_args request = {
         .key = base_key(conn), .base = base_key(conn), .alone = true, .unstored = true};
     if (conn->request.fields.cache_control.only_if_cached) {
-        return gb_http_answer_text(conn, 504, "not in the cache");
+        return gb_http_respond_text(conn, 504, "not in the cache");
     }
     if (phase == PHASE_HEAD) {
         request.role = GB_ORIGIN_ROLE_HEAD;
@@ -205,7 +205,7 @@ static enum gb_http_outcome take_head(struct gb_http_s3_read *read)
     }
     const bool suffices = gb_http_s3_rules_head_suffices(head->lines);
     if (!take_grant(read, GB_ORIGIN_GRANT_CHECKSUMS | (suffices ? GB_ORIGIN_GRANT_READ : 0))) {
-        return gb_http_answer_fault(conn, -ENOMEM);
+        return gb_http_respond_error(conn, -ENOMEM);
     }
     if (is_get && !suffices) {
         return ask(read, PHASE_FIRST_BYTE);
@@ -226,7 +226,7 @@ static enum gb_http_outcome take_first_byte(struct gb_http_s3_read *read)
     }
     if (!gb_http_text_equal(read->grant.kept.variant, gb_origin_facts(follower).variant) &&
         !take_grant(read, 0)) {
-        return gb_http_answer_fault(conn, -ENOMEM);
+        return gb_http_respond_error(conn, -ENOMEM);
     }
     read->grant.scope |= GB_ORIGIN_GRANT_READ;
     gb_http_origin_leave(conn->request.origin);
@@ -392,12 +392,12 @@ static enum gb_http_outcome answer_without_copy(struct gb_http_s3_read *read)
     struct gb_http_conn *conn = read->conn;
     struct gb_http_ranges ranges;
     if (!describe(read, (struct goblin_info){.size = read->grant.size}, NULL)) {
-        return gb_http_answer_fault(conn, -ENOMEM);
+        return gb_http_respond_error(conn, -ENOMEM);
     }
     conn->request.origin->phase = GB_HTTP_ORIGIN_SERVE;
-    if (gb_http_get_select(conn, &ranges) == GB_HTTP_ANSWERED) {
+    if (gb_http_get_select(conn, &ranges) == GB_HTTP_RESPONDED) {
         note_download(read);
-        return GB_HTTP_ANSWERED;
+        return GB_HTTP_RESPONDED;
     }
     conn->request.origin->phase = GB_HTTP_ORIGIN_RESOLVE;
     conn->request.status = 0;
@@ -431,8 +431,8 @@ static enum gb_http_outcome use_grant(struct gb_http_s3_read *read)
     }
     bool may_start_download =
         is_head && read->source == GRANT_STORED && read->grant.size > MULTIPART_MIN_BYTES;
-    if (!may_start_download && answer_without_copy(read) == GB_HTTP_ANSWERED) {
-        return GB_HTTP_ANSWERED;
+    if (!may_start_download && answer_without_copy(read) == GB_HTTP_RESPONDED) {
+        return GB_HTTP_RESPONDED;
     }
     read->old_copies_tried = 0;
     return read->grant.kept.cache.control.no_store ? gb_http_origin_forward(conn)
@@ -515,7 +515,7 @@ static enum gb_http_outcome find_copy(struct gb_http_s3_read *read)
     gb_metrics_add(conn->http->loop->metrics, GB_METRICS_origin_revalidated,
                    read->source == GRANT_ORIGIN);
     return describe(read, object->info, &record) ? enter(read, PHASE_SERVE)
-                                                 : gb_http_answer_fault(conn, -ENOMEM);
+                                                 : gb_http_respond_error(conn, -ENOMEM);
 }
 
 static enum gb_http_outcome serve(struct gb_http_s3_read *read)
@@ -525,7 +525,7 @@ static enum gb_http_outcome serve(struct gb_http_s3_read *read)
     enum gb_http_outcome outcome = conn->request.look.object.record.id != 0
                                        ? gb_http_pages_serve(conn)
                                        : gb_http_get(conn, NULL);
-    if (outcome == GB_HTTP_ANSWERED && conn->request.origin->use < GB_HTTP_CACHE_BYPASS) {
+    if (outcome == GB_HTTP_RESPONDED && conn->request.origin->use < GB_HTTP_CACHE_BYPASS) {
         note_download(read);
     }
     return outcome;
@@ -543,7 +543,8 @@ static int begin_fetch(struct gb_http_s3_read *read)
     const uint64_t version = gb_origin_hash((struct goblin_slice){query.at, query.len});
     char range[GB_HTTP_PAGES_RANGE_MAX];
     struct gb_http_ranges ranges;
-    struct gb_origin_ask fetch = {.base = base_key(conn), .alone = ++read->fetches == FETCHES_MAX};
+    struct gb_origin_fetch_args fetch = {.base = base_key(conn),
+                                         .alone = ++read->fetches == FETCHES_MAX};
     request->key_len = names_version(conn)
                            ? gb_origin_variant_key(request->key, fetch.base.len, &version)
                            : fetch.base.len;
@@ -580,7 +581,7 @@ static enum gb_http_outcome take_own_fetch(struct gb_http_s3_read *read)
     bool is_whole = facts.role == GB_ORIGIN_ROLE_GET || facts.role == GB_ORIGIN_ROLE_UNPAGED ||
                     conn->request.fields.range.at == NULL;
     if (!take_grant(read, GB_ORIGIN_GRANT_READ | (is_whole ? GB_ORIGIN_GRANT_CHECKSUMS : 0))) {
-        return gb_http_answer_fault(conn, -ENOMEM);
+        return gb_http_respond_error(conn, -ENOMEM);
     }
     struct gb_origin_follower *rival =
         facts.yielded ? gb_origin_follow_rival(origin->follower) : NULL;
@@ -622,7 +623,7 @@ static enum gb_http_outcome fetch(struct gb_http_s3_read *read)
         return await_fetch(read);
     }
     if (conn->request.fields.cache_control.only_if_cached) {
-        return gb_http_answer_text(conn, 504, "not in the cache");
+        return gb_http_respond_text(conn, 504, "not in the cache");
     }
     if (read->fetches >= FETCHES_MAX ||
         (conn->request.fields.range.at != NULL &&
@@ -686,7 +687,7 @@ static enum gb_http_outcome use_fetch(struct gb_http_s3_read *read)
     origin->status.collapsed = !facts.first;
     if (!describe(read, (struct goblin_info){.size = read->grant.size},
                   is_record ? &facts.record : NULL)) {
-        return gb_http_answer_fault(conn, -ENOMEM);
+        return gb_http_respond_error(conn, -ENOMEM);
     }
     if (!is_record) {
         return gb_http_origin_answer_object(conn);
@@ -733,7 +734,7 @@ enum gb_http_outcome gb_http_s3_read_begin(struct gb_http_conn *conn)
     struct gb_http_s3_read *read = origin->s3_read = calloc(1, sizeof(*read));
     int rc = read == NULL ? -ENOMEM : gb_http_origin_read_fields(conn);
     if (rc < 0) {
-        return gb_http_answer_fault(conn, rc);
+        return gb_http_respond_error(conn, rc);
     }
     read->conn = conn;
     gb_http_s3_rules_quote(&conn->request.fields.conditions.if_match, read->if_match);
@@ -741,7 +742,7 @@ enum gb_http_outcome gb_http_s3_read_begin(struct gb_http_conn *conn)
     if (gb_origin_options(conn->http->origin)->s3_ttl_ms > 0 &&
         !gb_http_s3_rules_reader(origin->headers.lines, gb_http_s3_query(conn->request.s3),
                                  &read->reader)) {
-        return gb_http_answer_fault(conn, -ENOMEM);
+        return gb_http_respond_error(conn, -ENOMEM);
     }
     origin->scope = GB_HTTP_SCOPE_WHOLE; /* the origin never sees the client's conditions */
     conn->request.step = step;

@@ -82,8 +82,8 @@ bool gb_http_s3_versions_would_mix(const struct gb_http_conn *conn, struct gb_ht
 
 enum gb_http_outcome gb_http_s3_versions_refuse(struct gb_http_conn *conn)
 {
-    return gb_http_answer_text(conn, 412,
-                               "the object has changed; send If-Match, or retry in a minute");
+    return gb_http_respond_text(conn, 412,
+                                "the object has changed; send If-Match, or retry in a minute");
 }
 
 enum gb_http_outcome gb_http_s3_versions_observe(struct gb_http_conn *conn)

@@ -166,19 +166,19 @@ static enum gb_http_outcome refuse_head(struct gb_http_conn *conn, int status)
 {
     switch (status) {
     case 413:
-        return gb_http_answer_text(conn, status, "too large");
+        return gb_http_respond_text(conn, status, "too large");
     case 414:
-        return gb_http_answer_text(conn, status, "the request line exceeds 32 KiB");
+        return gb_http_respond_text(conn, status, "the request line exceeds 32 KiB");
     case 431:
-        return gb_http_answer_text(conn, status, "the headers exceed 32 KiB or 1024 lines");
+        return gb_http_respond_text(conn, status, "the headers exceed 32 KiB or 1024 lines");
     case 501:
-        return gb_http_answer_text(conn, status, "unsupported transfer encoding");
+        return gb_http_respond_text(conn, status, "unsupported transfer encoding");
     case 503:
-        return gb_http_answer_text(conn, status, GB_HTTP_BUSY_TEXT);
+        return gb_http_respond_text(conn, status, GB_HTTP_BUSY_TEXT);
     case 505:
-        return gb_http_answer_text(conn, status, "only HTTP/1.0 and HTTP/1.1 are supported");
+        return gb_http_respond_text(conn, status, "only HTTP/1.0 and HTTP/1.1 are supported");
     default:
-        return gb_http_answer_text(conn, status, "malformed request");
+        return gb_http_respond_text(conn, status, "malformed request");
     }
 }
 
@@ -190,7 +190,7 @@ static enum gb_http_outcome judge_head(struct gb_http_conn *conn)
     bool is_1_0 = request->head->is_1_0;
     int status = judge_framing(fields, is_1_0);
     if (fields->no_memory) {
-        return gb_http_answer_fault(conn, -ENOMEM);
+        return gb_http_respond_error(conn, -ENOMEM);
     }
     if (fields->bad || (!is_1_0 && fields->host.at == NULL)) {
         return refuse_head(conn, 400);
@@ -207,7 +207,7 @@ static enum gb_http_outcome judge_head(struct gb_http_conn *conn)
         return refuse_head(conn, 503);
     }
     if (gb_http_path_split(request->head->target, &request->parts) != 0) {
-        return gb_http_answer_text(conn, 400, "malformed request target");
+        return gb_http_respond_text(conn, 400, "malformed request target");
     }
     if (request->parts.authority.at != NULL) {
         fields->host = request->parts.authority;

@@ -29,8 +29,8 @@ static enum gb_http_outcome refuse_method(struct gb_http_conn *conn)
     for (size_t i = 0; i < sizeof(known) / sizeof(known[0]); i++) {
         is_known = is_known || strcmp(conn->request.method_name, known[i]) == 0;
     }
-    return is_known ? gb_http_answer_text(conn, 405, "method not allowed; see the Allow header")
-                    : gb_http_answer_text(conn, 501, "method not implemented");
+    return is_known ? gb_http_respond_text(conn, 405, "method not allowed; see the Allow header")
+                    : gb_http_respond_text(conn, 501, "method not implemented");
 }
 
 /* ---- the server's own paths ---------------------------------------------------------------- */
@@ -43,7 +43,7 @@ static bool path_is(const struct gb_http_request *request, const char *path)
 static enum gb_http_outcome answer_options(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     (void)input;
-    return gb_http_answer(conn, 204, gb_http_response_empty(conn));
+    return gb_http_respond(conn, 204, gb_http_response_empty(conn));
 }
 
 static const struct endpoint {
@@ -92,9 +92,9 @@ static enum gb_http_outcome demand(struct gb_http_conn *conn, enum gb_role role)
     case GB_TOKENS_ALLOWED:
         return GB_HTTP_PENDING;
     case GB_TOKENS_FORBIDDEN:
-        return gb_http_answer_text(conn, 403, "this token does not permit the request");
+        return gb_http_respond_text(conn, 403, "this token does not permit the request");
     default:
-        return gb_http_answer_text(conn, 401, "a bearer token is required");
+        return gb_http_respond_text(conn, 401, "a bearer token is required");
     }
 }
 
@@ -108,14 +108,14 @@ static enum gb_http_outcome judge_rights(struct gb_http_conn *conn)
     bool whole = gb_http_backup_is_route(request);
     bool beyond_rules = whole && conn->http->options->rule_count > 0;
     if (beyond_rules && conn->http->tokens == NULL) {
-        return gb_http_answer_text(conn, 403,
-                                   "a server that maps paths needs an admin token for this");
+        return gb_http_respond_text(conn, 403,
+                                    "a server that maps paths needs an admin token for this");
     }
     enum gb_role role = gb_http_cluster_is_route(conn) || beyond_rules ? GB_ROLE_ADMIN
                         : is_writing(request) || whole                 ? GB_ROLE_WRITE
                                                                        : GB_ROLE_READ;
     enum gb_http_outcome result = demand(conn, role);
-    if (result == GB_HTTP_ANSWERED) {
+    if (result == GB_HTTP_RESPONDED) {
         return result;
     }
     return is_writing(request) && conn->http->options->read_only ? refuse_method(conn)
@@ -129,7 +129,7 @@ static enum gb_http_outcome route_key(struct gb_http_conn *conn, bool is_root)
 {
     struct gb_http_request *request = &conn->request;
     if (request->key_len > GOBLIN_KEY_MAX && !is_root) {
-        return gb_http_answer_text(conn, 414, "a key is at most 4096 bytes");
+        return gb_http_respond_text(conn, 414, "a key is at most 4096 bytes");
     }
     if (request->method == GB_HTTP_PROPFIND || request->method == GB_HTTP_MKCOL) {
         return gb_http_dav_begin(conn);
@@ -165,14 +165,14 @@ static enum gb_http_outcome route_store(struct gb_http_conn *conn)
     }
     int64_t len = gb_http_route_key(conn, request->fields.host, request->parts.path);
     if (len < 0) {
-        return len == -ENOMEM   ? gb_http_answer_fault(conn, -ENOMEM)
-               : len == -ENOENT ? gb_http_answer_text(conn, 404, "nothing is served at this path")
-                                : gb_http_answer_text(conn, 400, "malformed path");
+        return len == -ENOMEM   ? gb_http_respond_error(conn, -ENOMEM)
+               : len == -ENOENT ? gb_http_respond_text(conn, 404, "nothing is served at this path")
+                                : gb_http_respond_text(conn, 400, "malformed path");
     }
     int rc = len > 0 && conn->http->origin != NULL ? gb_http_origin_key(conn) : GOBLIN_OK;
     if (rc < 0) {
-        return rc == -ENOMEM ? gb_http_answer_fault(conn, rc)
-                             : gb_http_answer_text(conn, 400, "malformed query string");
+        return rc == -ENOMEM ? gb_http_respond_error(conn, rc)
+                             : gb_http_respond_text(conn, 400, "malformed query string");
     }
     return route_key(conn, len == 0);
 }
@@ -182,12 +182,12 @@ static enum gb_http_outcome route_purge(struct gb_http_conn *conn)
     struct gb_http_request *request = &conn->request;
     if (request->method != GB_HTTP_DELETE && strcmp(request->method_name, "POST") != 0 &&
         strcmp(request->method_name, "PURGE") != 0) {
-        return gb_http_answer_text(conn, 405, "method not allowed; see the Allow header");
+        return gb_http_respond_text(conn, 405, "method not allowed; see the Allow header");
     }
     /* Browsers send Origin with all three methods. Comparing it with Host would let a page through
      * whose own name has been pointed at this address. */
     if (request->fields.origin.at != NULL) {
-        return gb_http_answer_text(conn, 403, "a web page may not purge");
+        return gb_http_respond_text(conn, 403, "a web page may not purge");
     }
     request->step = gb_http_purge;
     return demand(conn, GB_ROLE_WRITE);
@@ -210,7 +210,7 @@ static enum gb_http_outcome route_admin(struct gb_http_conn *conn)
         request->step = gb_http_cluster_route;
         role = GB_ROLE_ADMIN;
     } else {
-        return gb_http_answer_text(conn, 404, "the admin listener serves nothing at this path");
+        return gb_http_respond_text(conn, 404, "the admin listener serves nothing at this path");
     }
     return is_reading(request) ? demand(conn, role) : refuse_method(conn);
 }
@@ -228,19 +228,19 @@ enum gb_http_outcome gb_http_route(struct gb_http_conn *conn)
         return GB_HTTP_PENDING;
     }
     if (path_is(request, "*")) {
-        return gb_http_answer_text(conn, 400, "malformed request target");
+        return gb_http_respond_text(conn, 400, "malformed request target");
     }
     if (fields->expect.at != NULL &&
         !gb_http_text_same_name(fields->expect, GB_HTTP_TEXT("100-continue"))) {
-        return gb_http_answer_text(conn, 417, "unsupported Expect header");
+        return gb_http_respond_text(conn, 417, "unsupported Expect header");
     }
     if (request->method != GB_HTTP_PUT && request->method != GB_HTTP_PROPFIND &&
         gb_http_has_body(conn)) {
-        return gb_http_answer_text(conn, 400, "only PUT and PROPFIND may have a body");
+        return gb_http_respond_text(conn, 400, "only PUT and PROPFIND may have a body");
     }
     if (conn->listener->admin) {
         return route_admin(conn);
     }
     enum gb_http_outcome result = judge_rights(conn);
-    return result == GB_HTTP_ANSWERED ? result : route_store(conn);
+    return result == GB_HTTP_RESPONDED ? result : route_store(conn);
 }

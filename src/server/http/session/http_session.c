@@ -127,7 +127,7 @@ static void invite_body(struct gb_http_conn *conn)
     if (conn->request.fields.transfer_encoding.at != NULL) {
         unread->chunks = gb_http_parse_chunks_create();
         if (unread->chunks == NULL) {
-            (void)gb_http_answer_fault(conn, -ENOMEM);
+            (void)gb_http_respond_error(conn, -ENOMEM);
         }
     }
     if (gb_http_text_same_name(conn->request.fields.expect, GB_HTTP_TEXT("100-continue"))) {
@@ -146,7 +146,7 @@ static size_t take_chunked(struct gb_http_conn *conn, struct gb_http_text text)
     }
     ssize_t skipped = gb_http_parse_chunks_skip(unread->chunks, text);
     if (skipped < 0) {
-        (void)gb_http_answer_text(conn, 400, "malformed chunked encoding");
+        (void)gb_http_respond_text(conn, 400, "malformed chunked encoding");
         return text.len;
     }
     if (gb_http_parse_chunks_ended(unread->chunks)) {

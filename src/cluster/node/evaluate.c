@@ -1,13 +1,13 @@
 /* From a request to its effects and answer: all of it, or nothing. */
-#include "cluster/node/decide.h"
+#include "cluster/node/evaluate.h"
 
 #include <errno.h>
 
 #include "base/assert.h"
 #include "cluster/node/slice.h"
 
-bool gb_decide_find(struct gb_decision *decision, struct goblin_slice key,
-                    struct gb_overlay_object *object)
+bool gb_evaluate_find(struct gb_evaluation *decision, struct goblin_slice key,
+                      struct gb_overlay_object *object)
 {
     struct gb_node *node = decision->node;
     if (!decision->writes || !gb_overlay_find(&node->overlay, key, object)) {
@@ -17,8 +17,9 @@ bool gb_decide_find(struct gb_decision *decision, struct goblin_slice key,
     return object->stored && !gb_effect_is_expired(&object->info, decision->time_ms);
 }
 
-int gb_decide_fetch(struct gb_decision *decision, struct goblin_slice key,
-                    const struct gb_overlay_object *object, bool with_value, struct gb_effect *put)
+int gb_evaluate_fetch(struct gb_evaluation *decision, struct goblin_slice key,
+                      const struct gb_overlay_object *object, bool with_value,
+                      struct gb_effect *put)
 {
     struct gb_node *node = decision->node;
     if (object->put_index <= node->applied.index) {
@@ -45,7 +46,7 @@ int gb_decide_fetch(struct gb_decision *decision, struct goblin_slice key,
     return with_value && gb_effect_is_partial(put) ? GOBLIN_ETOOBIG : 0;
 }
 
-static int emit(struct gb_decision *decision, struct gb_effect *effect,
+static int emit(struct gb_evaluation *decision, struct gb_effect *effect,
                 const struct gb_overlay_object *before)
 {
     struct gb_node *node = decision->node;
@@ -79,8 +80,8 @@ static int emit(struct gb_decision *decision, struct gb_effect *effect,
 
 /* Watchers must hear of an expiry before the key's next put. Only the leader can tell that order:
  * an entry has the time of its last decision alone. */
-int gb_decide_emit(struct gb_decision *decision, struct gb_effect *effect,
-                   const struct gb_overlay_object *before)
+int gb_evaluate_emit(struct gb_evaluation *decision, struct gb_effect *effect,
+                     const struct gb_overlay_object *before)
 {
     if (effect->kind != GB_EFFECT_PUT || !before->stored || gb_kv_is_internal(effect->key) ||
         !gb_effect_is_expired(&before->info, decision->time_ms)) {
@@ -95,21 +96,21 @@ int gb_decide_emit(struct gb_decision *decision, struct gb_effect *effect,
 /* ---- a request ----------------------------------------------------------------------------- */
 
 /* GOBLIN_OK or GOBLIN_CHANGED, with the answer in the call; or an error. */
-static int judge(struct gb_decision *decision)
+static int judge(struct gb_evaluation *decision)
 {
-    int status = gb_decide_conditions(decision);
+    int status = gb_evaluate_conditions(decision);
     gb_call_set_status(decision->call, status);
     for (size_t i = 0; status == GOBLIN_OK && i < decision->request->op_count; i++) {
-        int rc = gb_decide_op(decision, i);
+        int rc = gb_evaluate_op(decision, i);
         status = rc < 0 ? rc : status;
     }
-    return decision->call->answer.failed ? -ENOMEM : status;
+    return decision->call->response.failed ? -ENOMEM : status;
 }
 
-void gb_decide_read(struct gb_node *node, struct gb_call *call)
+void gb_evaluate_read(struct gb_node *node, struct gb_call *call)
 {
     struct gb_kv_request request;
-    struct gb_decision decision = {
+    struct gb_evaluation decision = {
         .node = node, .call = call, .request = &request, .time_ms = node->applied.state.time_ms};
     int rc = gb_call_decode(&request, gb_codec_slice(&call->request), &node->scratch);
     rc = rc < 0 ? rc : judge(&decision);
@@ -120,25 +121,25 @@ void gb_decide_read(struct gb_node *node, struct gb_call *call)
 
 /* ---- writes -------------------------------------------------------------------------------- */
 
-static int decide_once(struct gb_decision *decision, const struct gb_usage *before)
+static int decide_once(struct gb_evaluation *decision, const struct gb_usage *before)
 {
     unsigned char key_bytes[GB_ANSWER_KEY_MAX];
     bool identified = decision->request->client.len > 0;
-    const struct goblin_slice key = gb_decide_answer_key(key_bytes, decision->request);
-    int rc = identified ? gb_decide_recall(decision, key) : 0;
+    const struct goblin_slice key = gb_evaluate_response_key(key_bytes, decision->request);
+    int rc = identified ? gb_evaluate_recall(decision, key) : 0;
     if (rc != 0) {
         /* Without its stored answer, a request cannot be told from a retry. */
         return rc == GOBLIN_ECORRUPT ? GB_KV_EUNKNOWN : rc;
     }
     rc = judge(decision);
-    rc = rc >= 0 && identified ? gb_decide_remember(decision, key) : rc;
-    return rc < 0 ? rc : gb_decide_check_quota(decision->node, before);
+    rc = rc >= 0 && identified ? gb_evaluate_remember(decision, key) : rc;
+    return rc < 0 ? rc : gb_evaluate_check_quota(decision->node, before);
 }
 
-static struct gb_decision next_decision(struct gb_node *node)
+static struct gb_evaluation next_decision(struct gb_node *node)
 {
     uint64_t latest = node->leading.state.version;
-    return (struct gb_decision){
+    return (struct gb_evaluation){
         .node = node,
         .writes = true,
         .time_ms = node->leading.state.time_ms,
@@ -146,14 +147,14 @@ static struct gb_decision next_decision(struct gb_node *node)
     };
 }
 
-bool gb_decide_write(struct gb_node *node, struct gb_call *call)
+bool gb_evaluate_write(struct gb_node *node, struct gb_call *call)
 {
     struct gb_leading *leading = &node->leading;
-    const struct gb_usage usage = gb_decide_usage(node);
+    const struct gb_usage usage = gb_evaluate_usage(node);
     size_t len = leading->open.len;
     uint64_t records = node->overlay.last;
     struct gb_kv_request request;
-    struct gb_decision decision = next_decision(node);
+    struct gb_evaluation decision = next_decision(node);
     decision.call = call;
     decision.request = &request;
     const struct goblin_slice bytes = gb_codec_slice(&call->request);
@@ -180,14 +181,14 @@ bool gb_decide_write(struct gb_node *node, struct gb_call *call)
     return true;
 }
 
-void gb_decide_sweep(struct gb_node *node, struct goblin_slice key)
+void gb_evaluate_sweep(struct gb_node *node, struct goblin_slice key)
 {
-    struct gb_decision decision = next_decision(node);
+    struct gb_evaluation decision = next_decision(node);
     struct gb_overlay_object object;
-    if (!gb_decide_find(&decision, key, &object) && object.stored) {
+    if (!gb_evaluate_find(&decision, key, &object) && object.stored) {
         struct gb_effect effect = {.kind = GB_EFFECT_DELETE, .key = key, .info = object.info};
-        (void)gb_node_check(node, gb_decide_emit(&decision, &effect, &object), "expiring a key");
+        (void)gb_node_check(node, gb_evaluate_emit(&decision, &effect, &object), "expiring a key");
     } else if (gb_kv_is_internal(key)) {
-        (void)gb_node_check(node, gb_decide_trim_answer(&decision, key), "trimming an answer");
+        (void)gb_node_check(node, gb_evaluate_trim_response(&decision, key), "trimming an answer");
     }
 }

@@ -1,5 +1,5 @@
 /* The memory that a store is used to, the mark that it is open, and when it last ran. */
-#include "engine/recovery/tenancy.h"
+#include "engine/recovery/run_state.h"
 
 #include <string.h>
 
@@ -15,7 +15,7 @@
 
 /* ---- steps of the clock -------------------------------------------------------------------- */
 
-int64_t gb_tenancy_expiry(const struct goblin *store, uint64_t sequence, int64_t expires_ms)
+int64_t gb_run_state_expiry(const struct goblin *store, uint64_t sequence, int64_t expires_ms)
 {
     const struct gb_state_skews *skews = &store->state.skews;
     for (uint32_t i = 0; i < skews->count; i++) {
@@ -80,8 +80,8 @@ static bool note_clock_at_open(struct goblin *store)
 
 /* ---- opening and closing ------------------------------------------------------------------- */
 
-int gb_tenancy_adopt(struct goblin *store, struct goblin_options *options,
-                     struct goblin_error *error)
+int gb_run_state_adopt(struct goblin *store, struct goblin_options *options,
+                       struct goblin_error *error)
 {
     int rc = gb_state_read(store->drives, store->drive_count, &store->state, error);
     if (rc < 0) {
@@ -106,7 +106,7 @@ static uint64_t memory_to_record(struct goblin *store)
     return doubtful ? last : store->options.memory_bytes;
 }
 
-void gb_tenancy_begin(struct goblin *store)
+void gb_run_state_begin(struct goblin *store)
 {
     if (store->state.copied) {
         gb_store_log(store, GOBLIN_LOG_WARN,
@@ -144,7 +144,7 @@ void gb_tenancy_begin(struct goblin *store)
     }
 }
 
-void gb_tenancy_succeed(struct goblin *store, const struct goblin *old)
+void gb_run_state_succeed(struct goblin *store, const struct goblin *old)
 {
     store->state = old->state;
     store->state.skews.count = 0; /* the copies got their expiries by the clock */
@@ -152,7 +152,7 @@ void gb_tenancy_succeed(struct goblin *store, const struct goblin *old)
     (void)gb_state_write(store->drives, store->drive_count, &store->state, true, true);
 }
 
-void gb_tenancy_end(struct goblin *store)
+void gb_run_state_end(struct goblin *store)
 {
     bool stepped = store->options.steady_expiry && note_skew(store);
     (void)gb_file_list_update(&store->segments);
@@ -162,7 +162,7 @@ void gb_tenancy_end(struct goblin *store)
 
 /* ---- downtime ------------------------------------------------------------------------------ */
 
-bool gb_tenancy_judge_downtime(struct goblin *store)
+bool gb_run_state_check_downtime(struct goblin *store)
 {
     int64_t last = store->state.running_ms;
     int64_t now = last != 0 ? gb_store_clock_ms(store) : 0;
@@ -172,7 +172,7 @@ bool gb_tenancy_judge_downtime(struct goblin *store)
     return limit < 0 || (limit > 0 && (!known || store->uptime.downtime_ms > (uint64_t)limit));
 }
 
-void gb_tenancy_serve(struct goblin *store)
+void gb_run_state_serve(struct goblin *store)
 {
     store->uptime.counts = store->options.mode == GOBLIN_MODE_CACHE && !store->options.maintenance;
     store->uptime.opened_ns = gb_now_ns();
@@ -222,14 +222,14 @@ static void record_time_locked(struct goblin *store)
     }
 }
 
-void gb_tenancy_round(struct goblin *store)
+void gb_run_state_round(struct goblin *store)
 {
     (void)pthread_mutex_lock(&store->uptime.state_lock);
     record_time_locked(store);
     (void)pthread_mutex_unlock(&store->uptime.state_lock);
 }
 
-void gb_tenancy_stop_serving(struct goblin *store)
+void gb_run_state_stop_serving(struct goblin *store)
 {
     if (is_running(store)) {
         store->state.running_ms = gb_store_clock_ms(store);

@@ -13,10 +13,10 @@
 
 #define GRACE_MS 500 /* for the node's own answer, which is more exact */
 
-struct gb_order *gb_run_create_order(struct gb_loop *loop, void (*done)(struct gb_order *order),
-                                     void *owner)
+struct gb_local_call *gb_run_create_order(struct gb_loop *loop,
+                                          void (*done)(struct gb_local_call *order), void *owner)
 {
-    struct gb_order *order = calloc(1, sizeof(*order));
+    struct gb_local_call *order = calloc(1, sizeof(*order));
     if (order != NULL) {
         order->cluster = gb_run_cluster_of(loop->backend);
         order->loop = loop;
@@ -26,7 +26,7 @@ struct gb_order *gb_run_create_order(struct gb_loop *loop, void (*done)(struct g
     return order;
 }
 
-void gb_run_destroy_order(struct gb_order *order)
+void gb_run_destroy_order(struct gb_local_call *order)
 {
     GB_ASSERT(!gb_wheel_is_armed(&order->deadline));
     order->cluster->call_bytes -= order->counted_bytes;
@@ -36,7 +36,7 @@ void gb_run_destroy_order(struct gb_order *order)
 
 /* ---- the loop's side ----------------------------------------------------------------------- */
 
-static void refuse(struct gb_order *order, int status)
+static void refuse(struct gb_local_call *order, int status)
 {
     struct gb_cluster *cluster = order->cluster;
     (void)pthread_mutex_lock(&cluster->lock);
@@ -47,11 +47,11 @@ static void refuse(struct gb_order *order, int status)
     order->done(order);
 }
 
-static bool take_back(struct gb_order *order)
+static bool take_back(struct gb_local_call *order)
 {
     struct gb_cluster *cluster = order->cluster;
     (void)pthread_mutex_lock(&cluster->lock);
-    bool queued = order->state == GB_ORDER_QUEUED;
+    bool queued = order->state == GB_LOCAL_CALL_QUEUED;
     if (queued) {
         TAILQ_REMOVE(&cluster->orders, order, queue);
     }
@@ -61,27 +61,28 @@ static bool take_back(struct gb_order *order)
 
 static void lapse(struct gb_deadline *deadline)
 {
-    struct gb_order *order = (void *)((char *)deadline - offsetof(struct gb_order, deadline));
+    struct gb_local_call *order =
+        (void *)((char *)deadline - offsetof(struct gb_local_call, deadline));
     if (take_back(order)) {
         refuse(order, GB_KV_EUNAVAILABLE);
         return;
     }
-    struct gb_order *stand_in = gb_run_create_order(order->loop, order->done, order->owner);
+    struct gb_local_call *stand_in = gb_run_create_order(order->loop, order->done, order->owner);
     if (stand_in == NULL) {
         gb_loop_arm(order->loop, deadline, order->loop->now_ms + GRACE_MS);
         return;
     }
     stand_in->call.kind = stand_in->kind = order->kind;
     stand_in->watcher = order->watcher;
-    enum gb_order_state held = GB_ORDER_HELD;
-    if (atomic_compare_exchange_strong(&order->state, &held, GB_ORDER_ABANDONED)) {
+    enum gb_local_call_state held = GB_LOCAL_CALL_HELD;
+    if (atomic_compare_exchange_strong(&order->state, &held, GB_LOCAL_CALL_ABANDONED)) {
         refuse(stand_in, gb_call_only_reads(stand_in->kind) ? GB_KV_EUNAVAILABLE : GB_KV_EUNKNOWN);
     } else {
         gb_run_destroy_order(stand_in); /* the answer is on its way */
     }
 }
 
-int gb_run_send(struct gb_order *order)
+int gb_run_send(struct gb_local_call *order)
 {
     struct gb_cluster *cluster = order->cluster;
     int64_t due_ms = order->loop->now_ms + order->call.timeout_ms + GRACE_MS;
@@ -93,7 +94,7 @@ int gb_run_send(struct gb_order *order)
     int rc = cluster->closed ? GB_KV_EUNAVAILABLE : taken ? GB_PENDING : -EBUSY;
     bool wakes = rc == GB_PENDING && TAILQ_EMPTY(&cluster->orders);
     if (rc == GB_PENDING) {
-        atomic_store_explicit(&order->state, GB_ORDER_QUEUED, memory_order_relaxed);
+        atomic_store_explicit(&order->state, GB_LOCAL_CALL_QUEUED, memory_order_relaxed);
         TAILQ_INSERT_TAIL(&cluster->orders, order, queue);
     }
     cluster->refusals.overload += !taken;
@@ -110,7 +111,7 @@ int gb_run_send(struct gb_order *order)
 
 static void come_back(struct gb_post *post)
 {
-    struct gb_order *order = (void *)((char *)post - offsetof(struct gb_order, post));
+    struct gb_local_call *order = (void *)((char *)post - offsetof(struct gb_local_call, post));
     gb_wheel_drop(&order->loop->wheel, &order->deadline);
     if (gb_call_only_reads(order->kind) && gb_stall_is_on(&order->cluster->stall) &&
         gb_call_status(&order->call) == GOBLIN_OK) {
@@ -122,14 +123,14 @@ static void come_back(struct gb_post *post)
 
 /* ---- the node's side ----------------------------------------------------------------------- */
 
-struct gb_call *gb_order_take_all(struct gb_cluster *cluster, bool last)
+struct gb_call *gb_local_call_take_all(struct gb_cluster *cluster, bool last)
 {
     struct gb_call *first = NULL;
     struct gb_call **end = &first;
     (void)pthread_mutex_lock(&cluster->lock);
-    for (struct gb_order *order = TAILQ_FIRST(&cluster->orders); order != NULL;
+    for (struct gb_local_call *order = TAILQ_FIRST(&cluster->orders); order != NULL;
          order = TAILQ_NEXT(order, queue)) {
-        atomic_store_explicit(&order->state, GB_ORDER_HELD, memory_order_relaxed);
+        atomic_store_explicit(&order->state, GB_LOCAL_CALL_HELD, memory_order_relaxed);
         *end = &order->call;
         end = &order->call.next;
     }
@@ -140,18 +141,18 @@ struct gb_call *gb_order_take_all(struct gb_cluster *cluster, bool last)
     return first;
 }
 
-void gb_order_answer(void *arg, struct gb_call *call)
+void gb_local_call_complete(void *arg, struct gb_call *call)
 {
     struct gb_cluster *cluster = arg;
-    struct gb_order *order = (void *)call;
-    enum gb_order_state state = GB_ORDER_HELD;
-    if (!atomic_compare_exchange_strong(&order->state, &state, GB_ORDER_ANSWERED)) {
-        GB_ASSERT(state == GB_ORDER_ABANDONED);
+    struct gb_local_call *order = (void *)call;
+    enum gb_local_call_state state = GB_LOCAL_CALL_HELD;
+    if (!atomic_compare_exchange_strong(&order->state, &state, GB_LOCAL_CALL_COMPLETE)) {
+        GB_ASSERT(state == GB_LOCAL_CALL_ABANDONED);
         gb_run_destroy_order(order);
         return;
     }
-    order->counted_bytes += call->answer.len;
-    cluster->call_bytes += call->answer.len;
+    order->counted_bytes += call->response.len;
+    cluster->call_bytes += call->response.len;
     order->post.run = come_back;
     if (order->watcher == NULL || gb_call_status(call) != GOBLIN_OK) {
         gb_loop_post(order->loop, &order->post);

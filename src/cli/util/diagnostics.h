@@ -4,8 +4,8 @@
  * Everything goes to standard error as one line that starts with "goblin: ", names the path or the
  * option, and where there is one, the limit and the remedy.
  */
-#ifndef GB_CLI_SAY_H
-#define GB_CLI_SAY_H
+#ifndef GB_CLI_DIAGNOSTICS_H
+#define GB_CLI_DIAGNOSTICS_H
 
 #include <goblin/error.h>
 
@@ -18,7 +18,7 @@ enum gb_exit {
 };
 
 /* Says the line and returns `code`, so that a caller can end with it. Threads: any. */
-__attribute__((format(printf, 2, 3))) enum gb_exit gb_say(enum gb_exit code, const char *format,
-                                                          ...);
+__attribute__((format(printf, 2, 3))) enum gb_exit gb_print_error(enum gb_exit code,
+                                                                  const char *format, ...);
 
 #endif

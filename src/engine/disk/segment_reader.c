@@ -1,5 +1,5 @@
 /* Tapes: summaries where a segment has them, else the scan of every block. */
-#include "engine/disk/tape.h"
+#include "engine/disk/segment_reader.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -11,17 +11,17 @@
 #include "base/bits.h"
 #include "engine/disk/drive_read.h"
 #include "engine/format/damaged_units.h"
-#include "engine/util/faults.h"
+#include "engine/util/error_kinds.h"
 
 #define WINDOW        (1 * GB_MIB)
 #define WINDOW_NARROW (128 * GB_KIB)
 #define WINDOW_SLACK  (64 * GB_KIB + 2 * (uint64_t)GB_BLOCK)
 #define SUMS_AT_ONCE  256u /* of 4 MiB */
 
-static void init(struct gb_tape *tape, const struct gb_segments *segments,
+static void init(struct gb_segment_reader *tape, const struct gb_segments *segments,
                  const struct gb_segment *segment)
 {
-    *tape = (struct gb_tape){
+    *tape = (struct gb_segment_reader){
         .segment = segment,
         .drive = &segments->drives[segment->drive],
         .segment_bytes = segments->segment_bytes,
@@ -29,7 +29,7 @@ static void init(struct gb_tape *tape, const struct gb_segments *segments,
     };
 }
 
-static int make_window(struct gb_tape *tape, uint64_t bytes)
+static int make_window(struct gb_segment_reader *tape, uint64_t bytes)
 {
     void *window = NULL;
     if (posix_memalign(&window, GB_BLOCK, bytes + WINDOW_SLACK) != 0) {
@@ -40,21 +40,22 @@ static int make_window(struct gb_tape *tape, uint64_t bytes)
     return 0;
 }
 
-int gb_tape_open(struct gb_tape *tape, const struct gb_segments *segments,
-                 const struct gb_segment *segment)
+int gb_segment_reader_open(struct gb_segment_reader *tape, const struct gb_segments *segments,
+                           const struct gb_segment *segment)
 {
     init(tape, segments, segment);
     return make_window(tape, WINDOW);
 }
 
-int gb_tape_open_narrow(struct gb_tape *tape, const struct gb_segments *segments,
-                        const struct gb_segment *segment)
+int gb_segment_reader_open_narrow(struct gb_segment_reader *tape,
+                                  const struct gb_segments *segments,
+                                  const struct gb_segment *segment)
 {
     init(tape, segments, segment);
     return make_window(tape, WINDOW_NARROW);
 }
 
-void gb_tape_close(struct gb_tape *tape)
+void gb_segment_reader_close(struct gb_segment_reader *tape)
 {
     if (tape->ahead != NULL) {
         gb_readahead_end(tape->ahead);
@@ -65,24 +66,24 @@ void gb_tape_close(struct gb_tape *tape)
 }
 
 /* Behind them lie the second header, which may be unreadable, and the footer. */
-static uint64_t end_of_records(const struct gb_tape *tape)
+static uint64_t end_of_records(const struct gb_segment_reader *tape)
 {
     return tape->segment_bytes - GB_SEGMENT_TRAILER;
 }
 
-void gb_tape_read_ahead(struct gb_tape *tape, struct gb_readahead *ahead)
+void gb_segment_reader_read_ahead(struct gb_segment_reader *tape, struct gb_readahead *ahead)
 {
     tape->ahead = ahead;
     gb_readahead_begin(ahead, tape->segment->file, end_of_records(tape));
 }
 
-void gb_tape_forget(struct gb_tape *tape)
+void gb_segment_reader_forget(struct gb_segment_reader *tape)
 {
     tape->window_len = 0;
 }
 
 /* Fills the window block by block, with zeros for those that are bad and given up. */
-static int64_t read_around_bad_blocks(struct gb_tape *tape, uint64_t from, uint64_t len)
+static int64_t read_around_bad_blocks(struct gb_segment_reader *tape, uint64_t from, uint64_t len)
 {
     memset(tape->window, 0, len);
     int64_t n = 0;
@@ -102,7 +103,8 @@ static int64_t read_around_bad_blocks(struct gb_tape *tape, uint64_t from, uint6
     return n < 0 ? n : (int64_t)len;
 }
 
-int gb_tape_at(struct gb_tape *tape, uint64_t offset, uint32_t len, const unsigned char **bytes)
+int gb_segment_reader_at(struct gb_segment_reader *tape, uint64_t offset, uint32_t len,
+                         const unsigned char **bytes)
 {
     GB_ASSERT(len <= 64 * GB_KIB);
     if (offset + len > tape->segment_bytes) {
@@ -145,12 +147,12 @@ int gb_tape_at(struct gb_tape *tape, uint64_t offset, uint32_t len, const unsign
 }
 
 /* What the table says of units that were summed, beginning with number `first`. */
-static int compare(struct gb_tape *tape, const struct gb_part *part, uint64_t first,
+static int compare(struct gb_segment_reader *tape, const struct gb_part *part, uint64_t first,
                    const uint64_t *sums, uint32_t count)
 {
     const unsigned char *bytes = NULL;
     uint64_t table = gb_table_offset(part->offset, part->len);
-    int rc = gb_tape_at(tape, table + first * GB_SUM_SIZE, count * GB_SUM_SIZE, &bytes);
+    int rc = gb_segment_reader_at(tape, table + first * GB_SUM_SIZE, count * GB_SUM_SIZE, &bytes);
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
         uint64_t stored = gb_load_le64(bytes + (size_t)i * GB_SUM_SIZE);
         bool passes = stored == sums[i] || (part->marks_pass && stored == gb_marked_sum(sums[i]));
@@ -159,7 +161,8 @@ static int compare(struct gb_tape *tape, const struct gb_part *part, uint64_t fi
     return rc;
 }
 
-int gb_tape_part(struct gb_tape *tape, const struct gb_part *part, unsigned char *out)
+int gb_segment_reader_part(struct gb_segment_reader *tape, const struct gb_part *part,
+                           unsigned char *out)
 {
     /* The table lies behind the payload: it is looked at last, so that the window goes forward. */
     uint64_t sums[SUMS_AT_ONCE];
@@ -169,7 +172,7 @@ int gb_tape_part(struct gb_tape *tape, const struct gb_part *part, unsigned char
     for (uint64_t at = part->from; rc == 0 && at < part->to; at += GB_UNIT) {
         uint32_t n = (uint32_t)gb_min(GB_UNIT, part->to - at);
         const unsigned char *bytes = NULL;
-        rc = gb_tape_at(tape, part->offset + at, n, &bytes);
+        rc = gb_segment_reader_at(tape, part->offset + at, n, &bytes);
         if (rc < 0) {
             break;
         }
@@ -185,16 +188,17 @@ int gb_tape_part(struct gb_tape *tape, const struct gb_part *part, unsigned char
     return rc;
 }
 
-int gb_tape_payload(struct gb_tape *tape, uint64_t offset, uint64_t len, unsigned char *out)
+int gb_segment_reader_payload(struct gb_segment_reader *tape, uint64_t offset, uint64_t len,
+                              unsigned char *out)
 {
     const struct gb_part whole = {.offset = offset, .len = len, .to = len};
-    return gb_tape_part(tape, &whole, out);
+    return gb_segment_reader_part(tape, &whole, out);
 }
 
-int gb_tape_complete(struct gb_tape *tape, uint64_t offset, uint64_t len)
+int gb_segment_reader_complete(struct gb_segment_reader *tape, uint64_t offset, uint64_t len)
 {
     const struct gb_part whole = {.offset = offset, .len = len, .to = len, .marks_pass = true};
-    return gb_tape_part(tape, &whole, NULL);
+    return gb_segment_reader_part(tape, &whole, NULL);
 }
 
 /* ---- by summary ---------------------------------------------------------------------------- */
@@ -204,7 +208,7 @@ static int decode_some(struct gb_entry *some, const unsigned char *entries, uint
                        uint64_t *at)
 {
     unsigned count = 0;
-    while (*at < len && count < GB_TAPE_PREVIEW) {
+    while (*at < len && count < GB_SEGMENT_READER_PREVIEW) {
         int n = gb_entry_decode(&some[count], entries + *at, len - *at);
         if (n < 0) {
             return n;
@@ -215,10 +219,10 @@ static int decode_some(struct gb_entry *some, const unsigned char *entries, uint
     return (int)count;
 }
 
-static int visit_piece(const struct gb_tape *tape, const unsigned char *entries, uint64_t len,
-                       gb_tape_fn visit, void *arg)
+static int visit_piece(const struct gb_segment_reader *tape, const unsigned char *entries,
+                       uint64_t len, gb_segment_reader_fn visit, void *arg)
 {
-    struct gb_entry some[GB_TAPE_PREVIEW];
+    struct gb_entry some[GB_SEGMENT_READER_PREVIEW];
     uint64_t at = 0;
     while (at < len) {
         int count = decode_some(some, entries, len, &at);
@@ -237,10 +241,11 @@ static int visit_piece(const struct gb_tape *tape, const unsigned char *entries,
     return 0;
 }
 
-static int load_piece(struct gb_tape *tape, uint64_t offset, unsigned char **entries, uint64_t *len)
+static int load_piece(struct gb_segment_reader *tape, uint64_t offset, unsigned char **entries,
+                      uint64_t *len)
 {
     const unsigned char *bytes = NULL;
-    int rc = gb_tape_at(tape, offset, GB_RECORD_HEADER, &bytes);
+    int rc = gb_segment_reader_at(tape, offset, GB_RECORD_HEADER, &bytes);
     if (rc < 0) {
         return rc;
     }
@@ -256,21 +261,22 @@ static int load_piece(struct gb_tape *tape, uint64_t offset, unsigned char **ent
     if (*entries == NULL) {
         return -ENOMEM;
     }
-    return gb_tape_payload(tape, layout.payload_offset, layout.payload_len, *entries);
+    return gb_segment_reader_payload(tape, layout.payload_offset, layout.payload_len, *entries);
 }
 
 /* Whether a footer or summary is of no use, so that only a scan can list the records. An outage or
  * a lack of memory is no reason for that: a scan discards damaged values, which a summary lists. */
-static bool is_unusable(const struct gb_tape *tape, int rc)
+static bool is_unusable(const struct gb_segment_reader *tape, int rc)
 {
-    bool wrong = rc < 0 && !gb_fault_is_errno(rc);
+    bool wrong = rc < 0 && !gb_error_is_errno(rc);
     return wrong || rc == -ENODATA || (rc < 0 && rc != -ENOMEM && tape->bad_block);
 }
 
-static int read_footer(struct gb_tape *tape, struct gb_segment_footer *footer)
+static int read_footer(struct gb_segment_reader *tape, struct gb_segment_footer *footer)
 {
     const unsigned char *bytes = NULL;
-    int rc = gb_tape_at(tape, tape->segment_bytes - GB_SEGMENT_FOOTER, GB_SEGMENT_FOOTER, &bytes);
+    int rc = gb_segment_reader_at(tape, tape->segment_bytes - GB_SEGMENT_FOOTER, GB_SEGMENT_FOOTER,
+                                  &bytes);
     if (rc == 0) {
         rc = gb_segment_footer_decode(footer, tape->segment->salt, bytes);
     }
@@ -280,7 +286,7 @@ static int read_footer(struct gb_tape *tape, struct gb_segment_footer *footer)
     return is_unusable(tape, rc) ? GOBLIN_ECORRUPT : rc;
 }
 
-int gb_tape_has_footer(struct gb_tape *tape)
+int gb_segment_reader_has_footer(struct gb_segment_reader *tape)
 {
     struct gb_segment_footer footer;
     int rc = read_footer(tape, &footer);
@@ -288,8 +294,8 @@ int gb_tape_has_footer(struct gb_tape *tape)
 }
 
 /* Loads all pieces before the first visit, so that a bad one can still send us to the scan. */
-static int by_summary(struct gb_tape *tape, const struct gb_segment_footer *footer,
-                      gb_tape_fn visit, void *arg)
+static int by_summary(struct gb_segment_reader *tape, const struct gb_segment_footer *footer,
+                      gb_segment_reader_fn visit, void *arg)
 {
     uint32_t count = footer->piece_count;
     unsigned char **pieces = calloc(count + 1, sizeof(*pieces));
@@ -313,12 +319,12 @@ static int by_summary(struct gb_tape *tape, const struct gb_segment_footer *foot
 /* ---- by scanning --------------------------------------------------------------------------- */
 
 /* 1: a record lies at `offset`; 0: none does. The entry's key is copied to `key`. */
-static int scan_at(struct gb_tape *tape, uint64_t offset, struct gb_entry *entry,
+static int scan_at(struct gb_segment_reader *tape, uint64_t offset, struct gb_entry *entry,
                    struct gb_layout *layout, unsigned char *key)
 {
     const unsigned char *bytes = NULL;
     uint32_t len = (uint32_t)gb_min(GB_RECORD_HEADER + 4096, end_of_records(tape) - offset);
-    int rc = gb_tape_at(tape, offset, len, &bytes);
+    int rc = gb_segment_reader_at(tape, offset, len, &bytes);
     if (rc < 0) {
         return rc == -ENODATA ? 0 : rc;
     }
@@ -337,14 +343,14 @@ static int scan_at(struct gb_tape *tape, uint64_t offset, struct gb_entry *entry
 /* Behind something that does not count: the next place at which a record may begin. A flush begins
  * on a block boundary, but a block that was lost may have held the beginning of a record whose end,
  * and then others, lie in the next. */
-static int find_magic(struct gb_tape *tape, uint64_t *offset)
+static int find_magic(struct gb_segment_reader *tape, uint64_t *offset)
 {
     for (uint64_t at = *offset + 8;;) {
         uint64_t end = gb_align_down(at, GB_BLOCK) + GB_BLOCK;
         const unsigned char *bytes = NULL;
         int rc = at + GB_RECORD_HEADER > end_of_records(tape)
                      ? -ENODATA
-                     : gb_tape_at(tape, at, (uint32_t)(end - at), &bytes);
+                     : gb_segment_reader_at(tape, at, (uint32_t)(end - at), &bytes);
         if (rc < 0) {
             *offset = tape->segment_bytes;
             return rc == -ENODATA ? 0 : rc;
@@ -369,13 +375,14 @@ static bool is_in_one_block(uint64_t offset, uint64_t end)
 
 /* Of a record whose header verifies and whose payload does not. A killed process loses whole write
  * blocks: a record's end with its sums, or several units of its middle. */
-static bool may_be_torn(struct gb_tape *tape, uint64_t offset, const struct gb_layout *layout)
+static bool may_be_torn(struct gb_segment_reader *tape, uint64_t offset,
+                        const struct gb_layout *layout)
 {
     unsigned bad = 0;
     for (uint64_t at = 0; at < layout->payload_len && bad < 2; at += GB_UNIT) {
         const struct gb_part unit = {layout->payload_offset, layout->payload_len, at,
                                      gb_min(at + GB_UNIT, layout->payload_len), true};
-        bad += gb_tape_part(tape, &unit, NULL) < 0;
+        bad += gb_segment_reader_part(tape, &unit, NULL) < 0;
     }
     if (layout->payload_len > GB_UNIT || is_in_one_block(offset, layout->end)) {
         return bad > 1;
@@ -388,14 +395,14 @@ static bool may_be_torn(struct gb_tape *tape, uint64_t offset, const struct gb_l
 }
 
 /* Where a record may begin and none verifies. What earlier generations left has older sequences. */
-static int tell_bad_header(struct gb_tape *tape, uint64_t offset, void *arg)
+static int tell_bad_header(struct gb_segment_reader *tape, uint64_t offset, void *arg)
 {
     const unsigned char *bytes = NULL;
     uint64_t end = end_of_records(tape);
     uint32_t len = (uint32_t)gb_min(GB_RECORD_HEADER + 4096, end - gb_min(end, offset));
     struct gb_discard discard = {.entry = {.place = offset}};
     struct gb_record *record = &discard.entry.record;
-    if (len < GB_RECORD_HEADER || gb_tape_at(tape, offset, len, &bytes) < 0 ||
+    if (len < GB_RECORD_HEADER || gb_segment_reader_at(tape, offset, len, &bytes) < 0 ||
         gb_record_decode(record, tape->segment->salt, offset, bytes, len) >= 0 ||
         !gb_record_guess(record, bytes) || record->sequence <= tape->segment->generation) {
         return 0;
@@ -407,14 +414,15 @@ static int tell_bad_header(struct gb_tape *tape, uint64_t offset, void *arg)
 }
 
 /* Behind the last record that counts, the next begins at once or, after a flush, in a new block. */
-static int tell_gap(struct gb_tape *tape, uint64_t offset, void *arg)
+static int tell_gap(struct gb_segment_reader *tape, uint64_t offset, void *arg)
 {
     int rc = tell_bad_header(tape, offset, arg);
     uint64_t block = gb_align_up(offset, GB_BLOCK);
     return rc != 0 || block == offset ? rc : tell_bad_header(tape, block, arg);
 }
 
-static int by_scan(struct gb_tape *tape, gb_tape_fn visit, void *arg, uint64_t *used_bytes)
+static int by_scan(struct gb_segment_reader *tape, gb_segment_reader_fn visit, void *arg,
+                   uint64_t *used_bytes)
 {
     unsigned char key[4096];
     uint64_t offset = GB_SEGMENT_HEADER;
@@ -430,7 +438,7 @@ static int by_scan(struct gb_tape *tape, gb_tape_fn visit, void *arg, uint64_t *
         bool found = rc == 1;
         bool whole = found;
         if (whole && entry.record.type != GB_RECORD_EXTENT && layout.payload_len > 0) {
-            rc = gb_tape_complete(tape, layout.payload_offset, layout.payload_len);
+            rc = gb_segment_reader_complete(tape, layout.payload_offset, layout.payload_len);
             if (rc < 0 && rc != GOBLIN_ECORRUPT && rc != -ENODATA) {
                 return rc;
             }
@@ -462,8 +470,8 @@ static int by_scan(struct gb_tape *tape, gb_tape_fn visit, void *arg, uint64_t *
 }
 
 /* GOBLIN_ECORRUPT: only a scan can list the records. */
-static int by_footer(struct gb_tape *tape, gb_tape_fn visit, void *arg, uint64_t *used_bytes,
-                     bool *sealed)
+static int by_footer(struct gb_segment_reader *tape, gb_segment_reader_fn visit, void *arg,
+                     uint64_t *used_bytes, bool *sealed)
 {
     struct gb_segment_footer footer;
     int rc = read_footer(tape, &footer);
@@ -475,11 +483,11 @@ static int by_footer(struct gb_tape *tape, gb_tape_fn visit, void *arg, uint64_t
     return by_summary(tape, &footer, visit, arg);
 }
 
-int gb_tape_records(struct gb_tape *tape, gb_tape_fn visit, void *arg, uint64_t *used_bytes,
-                    bool *sealed)
+int gb_segment_reader_records(struct gb_segment_reader *tape, gb_segment_reader_fn visit, void *arg,
+                              uint64_t *used_bytes, bool *sealed)
 {
     /* A bad block in the footer or a summary costs no record. */
-    const struct gb_tape_losses *losses = tape->losses;
+    const struct gb_segment_reader_losses *losses = tape->losses;
     tape->losses = NULL;
     int rc = by_footer(tape, visit, arg, used_bytes, sealed);
     tape->losses = losses;

@@ -4,23 +4,23 @@
 #include <stdio.h>
 
 #include "base/bits.h"
-#include "cluster/node/decide.h"
+#include "cluster/node/evaluate.h"
 #include "proto/kv/kv_meta.h"
 
 #define BALANCE_DIGITS 20u
 
 /* An operation with the object that it finds. */
 struct step {
-    struct gb_decision *decision;
+    struct gb_evaluation *decision;
     const struct gb_kv_op *op;
     struct gb_overlay_object object;
     bool found;
 };
 
-static struct step look(struct gb_decision *decision, const struct gb_kv_op *op)
+static struct step look(struct gb_evaluation *decision, const struct gb_kv_op *op)
 {
     struct step step = {.decision = decision, .op = op};
-    step.found = gb_decide_find(decision, op->key, &step.object);
+    step.found = gb_evaluate_find(decision, op->key, &step.object);
     return step;
 }
 
@@ -28,13 +28,13 @@ static int emit(struct step *step, struct gb_effect *effect)
 {
     effect->key = step->op->key;
     step->decision->wrote = true;
-    return gb_decide_emit(step->decision, effect, &step->object);
+    return gb_evaluate_emit(step->decision, effect, &step->object);
 }
 
 /* Adds a result that tells of the object found, with what was asked of its bytes. */
 static int report(struct step *step, int answer)
 {
-    struct gb_decision *decision = step->decision;
+    struct gb_evaluation *decision = step->decision;
     unsigned wanted = answer == GOBLIN_OK ? step->op->options : 0;
     struct gb_kv_result result = {.result = answer};
     if (step->found) {
@@ -47,7 +47,7 @@ static int report(struct step *step, int answer)
                                 ((wanted & GB_KV_WANT_META) != 0 ? result.info.meta_len : 0);
         int rc = decision->read_bytes > GB_KV_BYTES_MAX + GOBLIN_META_MAX
                      ? GOBLIN_ETOOBIG
-                     : gb_decide_fetch(decision, step->op->key, &step->object, with_value, &put);
+                     : gb_evaluate_fetch(decision, step->op->key, &step->object, with_value, &put);
         if (rc < 0) {
             return rc;
         }
@@ -72,7 +72,7 @@ static int check_condition(const struct step *step)
                : GOBLIN_OK;
 }
 
-int64_t gb_decide_expiry(const struct gb_decision *decision, int64_t ttl_ms)
+int64_t gb_evaluate_expiry(const struct gb_evaluation *decision, int64_t ttl_ms)
 {
     if (ttl_ms <= 0) {
         return ttl_ms == 0 ? 0 : 1;
@@ -91,7 +91,7 @@ static int ttl_of_put(struct step *step, int64_t *ttl_ms)
         return 0;
     }
     struct gb_effect put;
-    int rc = gb_decide_fetch(step->decision, op->key, &step->object, false, &put);
+    int rc = gb_evaluate_fetch(step->decision, op->key, &step->object, false, &put);
     if (rc < 0 && rc != GOBLIN_ECORRUPT) {
         return rc;
     }
@@ -103,7 +103,7 @@ static int ttl_of_put(struct step *step, int64_t *ttl_ms)
 
 static int put(struct step *step, struct goblin_info *info)
 {
-    struct gb_decision *decision = step->decision;
+    struct gb_evaluation *decision = step->decision;
     const struct gb_kv_op *op = step->op;
     unsigned char meta[GOBLIN_META_MAX];
     int64_t ttl_ms = 0;
@@ -113,7 +113,7 @@ static int put(struct step *step, struct goblin_info *info)
         .meta = op->meta,
         .value = op->value,
         .info = {.version = decision->version,
-                 .expires_ms = gb_decide_expiry(decision, ttl_ms),
+                 .expires_ms = gb_evaluate_expiry(decision, ttl_ms),
                  .flags = op->flags,
                  .marks = op->marks},
     };
@@ -137,7 +137,7 @@ static int amend(struct step *step)
     struct gb_effect effect = {.kind = GB_EFFECT_AMEND, .info = step->object.info};
     struct goblin_info *info = &effect.info;
     if ((op->options & GB_KV_SET_TTL) != 0) {
-        info->expires_ms = gb_decide_expiry(step->decision, op->ttl_ms);
+        info->expires_ms = gb_evaluate_expiry(step->decision, op->ttl_ms);
     }
     info->flags = (op->options & GB_KV_SET_FLAGS) != 0 ? op->flags : info->flags;
     info->version =
@@ -158,7 +158,7 @@ static int read_balance(struct step *step, bool zero, uint64_t *balance)
     if (step->object.info.size == 0 || step->object.info.size > BALANCE_DIGITS) {
         return -EINVAL;
     }
-    int rc = gb_decide_fetch(step->decision, step->op->key, &step->object, true, &put);
+    int rc = gb_evaluate_fetch(step->decision, step->op->key, &step->object, true, &put);
     for (size_t i = 0; rc == 0 && i < put.value.len; i++) {
         uint64_t digit = (uint64_t)((const unsigned char *)put.value.data)[i] - '0';
         rc = digit > 9 || *balance > (UINT64_MAX - digit) / 10 ? -EINVAL : 0;
@@ -167,7 +167,7 @@ static int read_balance(struct step *step, bool zero, uint64_t *balance)
     return rc;
 }
 
-static int book(struct gb_decision *decision, const struct gb_kv_op *transfer, bool credit,
+static int book(struct gb_evaluation *decision, const struct gb_kv_op *transfer, bool credit,
                 struct goblin_info *info)
 {
     char text[BALANCE_DIGITS + 1];
@@ -189,7 +189,7 @@ static int book(struct gb_decision *decision, const struct gb_kv_op *transfer, b
     return put(&step, info);
 }
 
-static int transfer(struct gb_decision *decision, const struct gb_kv_op *op)
+static int transfer(struct gb_evaluation *decision, const struct gb_kv_op *op)
 {
     struct gb_kv_result result = {.result = GOBLIN_OK};
     int rc = gb_codec_equal(op->key, op->value) ? -EINVAL : book(decision, op, false, &result.info);
@@ -198,7 +198,7 @@ static int transfer(struct gb_decision *decision, const struct gb_kv_op *op)
     return rc;
 }
 
-int gb_decide_op(struct gb_decision *decision, size_t number)
+int gb_evaluate_op(struct gb_evaluation *decision, size_t number)
 {
     const struct gb_kv_op *op = &decision->request->ops[number];
     if (op->kind == GB_KV_TRANSFER) {
@@ -210,7 +210,7 @@ int gb_decide_op(struct gb_decision *decision, size_t number)
         return report(&step, answer);
     }
     if (op->kind >= GB_KV_INCREASE) {
-        return gb_decide_edit(decision, op, &step.object);
+        return gb_evaluate_edit(decision, op, &step.object);
     }
     if (op->kind == GB_KV_PUT) {
         struct gb_kv_result result = {.result = GOBLIN_OK, .info = step.object.info};

@@ -4,15 +4,15 @@
  *
  * Threads: all calls are the owner's. Between begin and take, `arg` belongs to the function.
  */
-#ifndef GB_CLUSTER_ERRAND_H
-#define GB_CLUSTER_ERRAND_H
+#ifndef GB_CLUSTER_HELPER_THREAD_H
+#define GB_CLUSTER_HELPER_THREAD_H
 
 #include <pthread.h>
 #include <semaphore.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 
-struct gb_errand {
+struct gb_helper_thread {
     int (*run)(void *arg); /* the owner sets these three */
     void *arg;
     int wake_fd; /* an eventfd, written when the function has returned */
@@ -26,12 +26,12 @@ struct gb_errand {
     _Atomic bool stop;
 };
 
-int gb_errand_start(struct gb_errand *errand, const char *name);
+int gb_helper_thread_start(struct gb_helper_thread *errand, const char *name);
 /* Waits for the function. Harmless for one that is zeroed and was not started. */
-void gb_errand_stop(struct gb_errand *errand);
+void gb_helper_thread_stop(struct gb_helper_thread *errand);
 /* Not while it is busy. */
-void gb_errand_begin(struct gb_errand *errand);
+void gb_helper_thread_begin(struct gb_helper_thread *errand);
 /* True once after each run. */
-bool gb_errand_take(struct gb_errand *errand, int *result);
+bool gb_helper_thread_take(struct gb_helper_thread *errand, int *result);
 
 #endif

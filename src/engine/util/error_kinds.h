@@ -3,8 +3,8 @@
  * lacks a right or a resource, which says nothing of the data. A lack is reported by its own name,
  * never drops an object, sets a segment aside or retires a drive, and ends when its cause does.
  */
-#ifndef GB_ENGINE_FAULTS_H
-#define GB_ENGINE_FAULTS_H
+#ifndef GB_ENGINE_ERROR_KINDS_H
+#define GB_ENGINE_ERROR_KINDS_H
 
 #include <errno.h>
 #include <stdbool.h>
@@ -13,14 +13,14 @@
 #include <goblin/error.h>
 
 /* A lack of space in the file system. */
-static inline bool gb_fault_is_no_room(int fault)
+static inline bool gb_error_is_no_space(int fault)
 {
     return fault == -ENOSPC || fault == -EDQUOT;
 }
 
 /* A lack that stops an operation before it reaches the file. After any other, a failed sync may
  * have dropped what it was to write. */
-static inline bool gb_fault_is_no_access(int fault)
+static inline bool gb_error_is_no_access(int fault)
 {
     switch (fault) {
     case -EACCES:
@@ -41,7 +41,7 @@ static inline bool gb_fault_is_no_access(int fault)
 }
 
 /* What is not listed counts against the device: -EIO, -ENXIO, -EUCLEAN, a file that is gone. */
-static inline bool gb_fault_is_lack(int fault)
+static inline bool gb_error_is_resource(int fault)
 {
     switch (fault) {
     case -EROFS:
@@ -57,26 +57,26 @@ static inline bool gb_fault_is_lack(int fault)
     case -EOPNOTSUPP:
         return true;
     default:
-        return gb_fault_is_no_room(fault) || gb_fault_is_no_access(fault);
+        return gb_error_is_no_space(fault) || gb_error_is_no_access(fault);
     }
 }
 
 /* An error of the system, as opposed to a verdict on bytes that were read (GOBLIN_ECORRUPT,
  * ...). */
-static inline bool gb_fault_is_errno(int64_t result)
+static inline bool gb_error_is_errno(int64_t result)
 {
     return result < 0 && result > GOBLIN_ENOTSTORE;
 }
 
 /* An error that a bad block can cause. A file that is gone may be on a volume that will return. */
-static inline bool gb_fault_is_device(int64_t fault)
+static inline bool gb_error_is_device(int64_t fault)
 {
-    return !gb_fault_is_lack((int)fault) && fault != -ENOENT;
+    return !gb_error_is_resource((int)fault) && fault != -ENOENT;
 }
 
 /* The error of a failed read. Linux reports a medium error as -ENODATA, which within the engine
  * means that an offset is past the end of a segment. */
-static inline int gb_fault_of_read(int64_t result)
+static inline int gb_error_of_read(int64_t result)
 {
     return result == -ENODATA ? -EIO : (int)result;
 }

@@ -7,7 +7,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
-#include "cluster/node/decide.h"
+#include "cluster/node/evaluate.h"
 #include "proto/kv/kv_meta.h"
 
 static bool holds(enum gb_kv_compare compare, int order)
@@ -55,7 +55,7 @@ static bool find_item(const struct gb_kv_condition *condition, struct goblin_sli
 enum verdict { VERDICT_FAILS, VERDICT_HOLDS, VERDICT_NOTHING_STORED };
 
 /* An enum verdict, or an error. */
-static int compare_meta(struct gb_decision *decision, const struct gb_kv_condition *condition)
+static int compare_meta(struct gb_evaluation *decision, const struct gb_kv_condition *condition)
 {
     struct gb_kv_meta_item theirs;
     struct gb_kv_meta_item stored;
@@ -65,10 +65,10 @@ static int compare_meta(struct gb_decision *decision, const struct gb_kv_conditi
     if (!find_item(condition, condition->meta, &theirs)) {
         return -EINVAL;
     }
-    if (!gb_decide_find(decision, condition->key, &object)) {
+    if (!gb_evaluate_find(decision, condition->key, &object)) {
         return VERDICT_NOTHING_STORED;
     }
-    int rc = gb_decide_fetch(decision, condition->key, &object, false, &put);
+    int rc = gb_evaluate_fetch(decision, condition->key, &object, false, &put);
     if (rc < 0 || !gb_kv_meta_next(put.meta, &at, &stored)) {
         return rc < 0 ? rc : VERDICT_NOTHING_STORED;
     }
@@ -91,7 +91,7 @@ struct by_key {
     size_t count;
 };
 
-static uint64_t hash_of(const struct gb_decision *decision, struct goblin_slice key)
+static uint64_t hash_of(const struct gb_evaluation *decision, struct goblin_slice key)
 {
     return XXH3_64bits_withSeed(key.data, key.len, decision->node->options.seed);
 }
@@ -103,7 +103,7 @@ static int compare_mentions(const void *a, const void *b)
     return x->hash != y->hash ? order_of(x->hash, y->hash) : order_of(x->number, y->number);
 }
 
-static int sort_keys(const struct gb_decision *decision, struct by_key *keys)
+static int sort_keys(const struct gb_evaluation *decision, struct by_key *keys)
 {
     const struct gb_kv_request *request = decision->request;
     keys->list = calloc(request->condition_count + request->op_count, sizeof(*keys->list));
@@ -126,7 +126,7 @@ static int sort_keys(const struct gb_decision *decision, struct by_key *keys)
     return GOBLIN_OK;
 }
 
-static int judge_meta(struct gb_decision *decision, const struct by_key *keys, size_t number)
+static int judge_meta(struct gb_evaluation *decision, const struct by_key *keys, size_t number)
 {
     const struct gb_kv_request *request = decision->request;
     const struct gb_kv_condition *condition = &request->conditions[number];
@@ -157,10 +157,10 @@ static int judge_meta(struct gb_decision *decision, const struct by_key *keys, s
 
 /* ---- all conditions ------------------------------------------------------------------------ */
 
-static int judge_plain(struct gb_decision *decision, const struct gb_kv_condition *condition)
+static int judge_plain(struct gb_evaluation *decision, const struct gb_kv_condition *condition)
 {
     struct gb_overlay_object object;
-    bool found = gb_decide_find(decision, condition->key, &object);
+    bool found = gb_evaluate_find(decision, condition->key, &object);
     bool met = condition->kind == GB_KV_IF_ABSENT ? !found : found;
     if (met && condition->kind == GB_KV_IF_VERSION) {
         met = holds(condition->compare, order_of(object.info.version, condition->number));
@@ -168,7 +168,7 @@ static int judge_plain(struct gb_decision *decision, const struct gb_kv_conditio
     return met ? GOBLIN_OK : GOBLIN_CHANGED;
 }
 
-int gb_decide_conditions(struct gb_decision *decision)
+int gb_evaluate_conditions(struct gb_evaluation *decision)
 {
     struct by_key keys = {.list = NULL};
     int status = GOBLIN_OK;

@@ -1,5 +1,5 @@
 /* A thread that runs one blocking function on request. */
-#include "cluster/host/errand.h"
+#include "cluster/host/helper_thread.h"
 
 #include <sys/eventfd.h>
 
@@ -7,7 +7,7 @@
 
 static void *serve(void *arg)
 {
-    struct gb_errand *errand = arg;
+    struct gb_helper_thread *errand = arg;
     for (;;) {
         if (sem_wait(&errand->asked) != 0) {
             continue;
@@ -21,7 +21,7 @@ static void *serve(void *arg)
     }
 }
 
-int gb_errand_start(struct gb_errand *errand, const char *name)
+int gb_helper_thread_start(struct gb_helper_thread *errand, const char *name)
 {
     (void)sem_init(&errand->asked, 0, 0);
     int rc = gb_thread_start(&errand->thread, name, serve, errand);
@@ -29,7 +29,7 @@ int gb_errand_start(struct gb_errand *errand, const char *name)
     return rc;
 }
 
-void gb_errand_stop(struct gb_errand *errand)
+void gb_helper_thread_stop(struct gb_helper_thread *errand)
 {
     if (errand->started) {
         errand->stop = true;
@@ -40,13 +40,13 @@ void gb_errand_stop(struct gb_errand *errand)
     }
 }
 
-void gb_errand_begin(struct gb_errand *errand)
+void gb_helper_thread_begin(struct gb_helper_thread *errand)
 {
     errand->busy = true;
     (void)sem_post(&errand->asked);
 }
 
-bool gb_errand_take(struct gb_errand *errand, int *result)
+bool gb_helper_thread_take(struct gb_helper_thread *errand, int *result)
 {
     if (!errand->done) {
         return false;

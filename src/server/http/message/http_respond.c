@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "server/http/message/http_answer.h"
+#include "server/http/message/http_respond.h"
 #include "server/loop/context.h"
 
 #define EXPOSED                                                                                    \
@@ -101,8 +101,8 @@ static void explain_status(struct gb_http_conn *conn, int status, struct gb_http
     }
 }
 
-enum gb_http_outcome gb_http_answer(struct gb_http_conn *conn, int status,
-                                    struct gb_http_response *response)
+enum gb_http_outcome gb_http_respond(struct gb_http_conn *conn, int status,
+                                     struct gb_http_response *response)
 {
     struct gb_http_request *request = &conn->request;
     bool own = !response->relayed;
@@ -114,7 +114,7 @@ enum gb_http_outcome gb_http_answer(struct gb_http_conn *conn, int status,
         conn->http->hooks->add_cache_status(conn, response);
     }
     if (response->overflow) {
-        return gb_http_answer_text(conn, 502, "the origin's response headers are too large");
+        return gb_http_respond_text(conn, 502, "the origin's response headers are too large");
     }
     /* During the drain delay too: no request then meets a connection that is being closed. */
     const struct gb_loop *loop = conn->http->loop;
@@ -128,71 +128,71 @@ enum gb_http_outcome gb_http_answer(struct gb_http_conn *conn, int status,
     request->status = status;
     request->answered = true;
     gb_http_response_send(conn, status, response);
-    return GB_HTTP_ANSWERED;
+    return GB_HTTP_RESPONDED;
 }
 
-enum gb_http_outcome gb_http_answer_copy(struct gb_http_conn *conn, int status, const char *type,
-                                         struct gb_http_text body)
+enum gb_http_outcome gb_http_respond_copy(struct gb_http_conn *conn, int status, const char *type,
+                                          struct gb_http_text body)
 {
     struct gb_http_response *response = gb_http_response_copied(conn, body);
     gb_http_add_field(response, "Content-Type", type);
     gb_http_add_field(response, "Cache-Control", "no-store");
-    return gb_http_answer(conn, status, response);
+    return gb_http_respond(conn, status, response);
 }
 
-enum gb_http_outcome gb_http_answer_text(struct gb_http_conn *conn, int status, const char *text)
+enum gb_http_outcome gb_http_respond_text(struct gb_http_conn *conn, int status, const char *text)
 {
     char line[256];
     if (gb_http_is_s3(conn)) {
         return conn->http->hooks->answer_s3_error(conn, status, NULL, text);
     }
     (void)snprintf(line, sizeof(line), "%s\n", text);
-    return gb_http_answer_copy(conn, status, "text/plain; charset=utf-8", gb_http_text_of(line));
+    return gb_http_respond_copy(conn, status, "text/plain; charset=utf-8", gb_http_text_of(line));
 }
 
-enum gb_http_outcome gb_http_answer_fault(struct gb_http_conn *conn, int fault)
+enum gb_http_outcome gb_http_respond_error(struct gb_http_conn *conn, int fault)
 {
     const struct gb_backend *backend = conn->http->loop->backend;
     if (gb_backend_is_replicated(backend) && gb_backend_is_unavailable(fault)) {
-        return gb_http_answer_text(conn, 503, gb_backend_explain(backend, fault));
+        return gb_http_respond_text(conn, 503, gb_backend_explain(backend, fault));
     }
     switch (fault) {
     case GOBLIN_MISS:
-        return gb_http_answer_text(conn, 404, "no such object");
+        return gb_http_respond_text(conn, 404, "no such object");
     case GOBLIN_EXISTS:
     case GOBLIN_CHANGED:
-        return gb_http_answer_text(conn, 412, "precondition failed");
+        return gb_http_respond_text(conn, 412, "precondition failed");
     case -ENOSPC:
     case -EDQUOT:
-        return gb_http_answer_text(conn, 507, gb_backend_explain(backend, fault));
+        return gb_http_respond_text(conn, 507, gb_backend_explain(backend, fault));
     case GOBLIN_ETOOBIG:
-        return gb_http_answer_text(conn, 413, goblin_strerror(fault));
+        return gb_http_respond_text(conn, 413, goblin_strerror(fault));
     case GOBLIN_EKEY:
-        return gb_http_answer_text(conn, 414, gb_backend_explain(backend, fault));
+        return gb_http_respond_text(conn, 414, gb_backend_explain(backend, fault));
     case GOBLIN_EMETA:
-        return gb_http_answer_text(conn, 431, goblin_strerror(fault));
+        return gb_http_respond_text(conn, 431, goblin_strerror(fault));
     case GOBLIN_EUNORDERED:
-        return gb_http_answer_text(conn, 403, goblin_strerror(fault));
+        return gb_http_respond_text(conn, 403, goblin_strerror(fault));
     case -ENOMEM:
     case -EAGAIN:
     case GOBLIN_ECLOSED:
-        return gb_http_answer_text(conn, 503, goblin_strerror(fault));
+        return gb_http_respond_text(conn, 503, goblin_strerror(fault));
     default:
-        return gb_http_answer_text(conn, 500, goblin_strerror(fault));
+        return gb_http_respond_text(conn, 500, goblin_strerror(fault));
     }
 }
 
-enum gb_http_outcome gb_http_answer_read_error(struct gb_http_conn *conn, int error)
+enum gb_http_outcome gb_http_respond_read_error(struct gb_http_conn *conn, int error)
 {
     char buffer[GB_BACKEND_TEXT_MAX];
     char line[GB_BACKEND_TEXT_MAX + 1];
     enum gb_read_failure failure = gb_backend_classify_read(error);
     if (failure == GB_READ_FAILURE_OTHER) {
-        return gb_http_answer_fault(conn, error);
+        return gb_http_respond_error(conn, error);
     }
     const char *text = gb_backend_explain_read(conn->http->loop->backend, error, buffer);
     if (gb_http_is_s3(conn)) {
-        return gb_http_answer_text(conn, 500, text);
+        return gb_http_respond_text(conn, 500, text);
     }
     (void)snprintf(line, sizeof(line), "%s\n", text);
     struct gb_http_response *response = gb_http_response_copied(conn, gb_http_text_of(line));
@@ -200,5 +200,5 @@ enum gb_http_outcome gb_http_answer_read_error(struct gb_http_conn *conn, int er
     gb_http_add_field(response, "Cache-Control", "no-store");
     gb_http_add_field(response, "Goblin-Error",
                       failure == GB_READ_FAILURE_DAMAGED ? "damaged" : "unreadable");
-    return gb_http_answer(conn, 500, response);
+    return gb_http_respond(conn, 500, response);
 }

@@ -1,10 +1,10 @@
 /* Error lines of the program. */
-#include "cli/util/say.h"
+#include "cli/util/diagnostics.h"
 
 #include <stdarg.h>
 #include <stdio.h>
 
-enum gb_exit gb_say(enum gb_exit code, const char *format, ...)
+enum gb_exit gb_print_error(enum gb_exit code, const char *format, ...)
 {
     va_list args;
     va_start(args, format);

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/bits.h"
-#include "cluster/node/decide.h"
+#include "cluster/node/evaluate.h"
 #include "proto/memcache/mc_write.h"
 
 /* A number that fits the old value is padded to its length and keeps the marks, as in memcached.
@@ -37,8 +37,8 @@ static void join(struct gb_outbuf *out, const struct gb_kv_op *op, struct goblin
 }
 
 /* The old bytes may lie in the open entry, so the new ones are built apart from it. */
-int gb_decide_edit(struct gb_decision *decision, const struct gb_kv_op *op,
-                   const struct gb_overlay_object *object)
+int gb_evaluate_edit(struct gb_evaluation *decision, const struct gb_kv_op *op,
+                     const struct gb_overlay_object *object)
 {
     struct gb_outbuf *out = &decision->node->body;
     struct gb_kv_result result = {.result = GOBLIN_EXISTS, .info = object->info};
@@ -51,7 +51,7 @@ int gb_decide_edit(struct gb_decision *decision, const struct gb_kv_op *op,
         return 0;
     }
     decision->read_bytes += bytes;
-    int rc = gb_decide_fetch(decision, op->key, object, true, &old);
+    int rc = gb_evaluate_fetch(decision, op->key, object, true, &old);
     if (rc < 0) {
         return rc;
     }
@@ -73,10 +73,10 @@ int gb_decide_edit(struct gb_decision *decision, const struct gb_kv_op *op,
     effect.value = (struct goblin_slice){out->data + old.meta.len, out->len - old.meta.len};
     effect.info.version = decision->version;
     if ((op->options & GB_KV_SET_TTL) != 0) {
-        effect.info.expires_ms = gb_decide_expiry(decision, op->ttl_ms);
+        effect.info.expires_ms = gb_evaluate_expiry(decision, op->ttl_ms);
     }
     decision->wrote = true;
-    rc = gb_decide_emit(decision, &effect, object);
+    rc = gb_evaluate_emit(decision, &effect, object);
     gb_codec_reset(out);
     return rc;
 }
