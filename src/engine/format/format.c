@@ -1,4 +1,7 @@
-/* Blocks on disk: identity, segment header, segment footer, and the frame they share. */
+/*
+ * Encodes and decodes the superblock, the segment header and the segment footer. Also implements
+ * the frame of magic, version and checksum that all such blocks share (format_seal.h).
+ */
 #include "engine/format/format.h"
 
 #define XXH_INLINE_ALL
@@ -15,8 +18,8 @@
 #define HEADER_MAGIC "GOBLINSH"
 #define FOOTER_MAGIC "GOBLINSF"
 
-/* docs/internals/format.md draws these. */
-enum identity_at {
+/* Byte offsets of the fields of each block; see docs/internals/format.md. */
+enum identity_offset {
     IDENTITY_DRIVE = 12,
     IDENTITY_STORE_ID = 16,
     IDENTITY_DRIVE_COUNT = 32,
@@ -29,12 +32,12 @@ enum identity_at {
     IDENTITY_SIZE_BYTES = 64,
     IDENTITY_EPOCH = 72,
     IDENTITY_CREATED = 80,
-    IDENTITY_FLOOR = 88,
+    IDENTITY_REPLAY_START = 88,
     IDENTITY_ABSENT = 96,
     IDENTITY_END = 128,
 };
 
-enum header_at {
+enum header_offset {
     HEADER_SLOT = 12,
     HEADER_STORE_ID = 16,
     HEADER_LANE = 32,
@@ -45,7 +48,7 @@ enum header_at {
     HEADER_END = 64,
 };
 
-enum footer_at {
+enum footer_offset {
     FOOTER_RECORD_COUNT = 12,
     FOOTER_GENERATION = 16,
     FOOTER_USED_BYTES = 24,
@@ -56,7 +59,7 @@ enum footer_at {
     FOOTER_PIECES = 56,
 };
 
-#define SECTOR            512u /* no device tears less */
+#define SECTOR            512u /* smallest unit that a device writes atomically */
 #define LANES_MAX         16u
 #define SEGMENT_BYTES_MIN (UINT64_C(1) << 14)
 #define SEGMENT_BYTES_MAX (UINT64_C(1) << 35)
@@ -64,7 +67,7 @@ enum footer_at {
 _Static_assert(FOOTER_PIECES + 4 * GB_PIECES_MAX <= GB_SEAL_SUM_AT, "a footer fits its block");
 _Static_assert(SEGMENT_BYTES_MAX >> 3 <= UINT64_C(1) << 32, "a piece is named in 32 bits");
 
-/* ---- the frame ----------------------------------------------------------------------------- */
+/* ---- the shared frame ----------------------------------------------------------------------- */
 
 void gb_format_seal_begin(unsigned char *block, const char *magic, uint32_t version)
 {
@@ -112,9 +115,10 @@ bool gb_format_segment_bytes_valid(uint64_t segment_bytes)
            segment_bytes <= SEGMENT_BYTES_MAX;
 }
 
-/* ---- identity ------------------------------------------------------------------------------ */
+/* ---- superblock ----------------------------------------------------------------------------- */
 
-/* Bits of lanes and drives that there are, and not of the drive that says so. */
+/* Checks that the bitmaps name only lanes and drives that exist, and that the drive does not list
+ * itself as absent. */
 static bool identity_bits_valid(const struct gb_identity *identity)
 {
     for (unsigned i = identity->drive_count; i < 8 * sizeof(identity->absent); i++) {
@@ -151,7 +155,7 @@ void gb_identity_encode(const struct gb_identity *identity, unsigned char *block
     gb_store_le64(block + IDENTITY_EPOCH, identity->epoch);
     gb_store_le64(block + IDENTITY_CREATED, (uint64_t)identity->created_ms);
     gb_store_le32(block + IDENTITY_STRAYED, identity->strayed);
-    gb_store_le64(block + IDENTITY_FLOOR, identity->floor);
+    gb_store_le64(block + IDENTITY_REPLAY_START, identity->floor);
     memcpy(block + IDENTITY_ABSENT, identity->absent, sizeof(identity->absent));
     gb_format_seal_end(block, 0);
 }
@@ -175,7 +179,7 @@ int gb_identity_decode(struct gb_identity *identity, const unsigned char *block)
     identity->epoch = gb_load_le64(block + IDENTITY_EPOCH);
     identity->created_ms = (int64_t)gb_load_le64(block + IDENTITY_CREATED);
     identity->strayed = gb_load_le32(block + IDENTITY_STRAYED);
-    identity->floor = gb_load_le64(block + IDENTITY_FLOOR);
+    identity->floor = gb_load_le64(block + IDENTITY_REPLAY_START);
     memcpy(identity->absent, block + IDENTITY_ABSENT, sizeof(identity->absent));
     if (!identity_valid(identity) || !gb_format_seal_is_zero(block, IDENTITY_END)) {
         return GOBLIN_ECORRUPT;
@@ -231,6 +235,8 @@ bool gb_segment_header_torn(const unsigned char *block)
 
 /* ---- segment footer ------------------------------------------------------------------------ */
 
+/* Checks the ranges of a footer's fields, and that its SUMMARY records are in ascending order
+ * within the used part of the segment. */
 static bool footer_valid(const struct gb_segment_footer *footer)
 {
     if (footer->used_bytes > SEGMENT_BYTES_MAX - GB_SEGMENT_TRAILER ||
@@ -245,13 +251,13 @@ static bool footer_valid(const struct gb_segment_footer *footer)
     if (footer->piece_count == 0 || footer->used_bytes < GB_SEGMENT_HEADER + GB_RECORD_HEADER) {
         return false;
     }
-    uint64_t floor = GB_SEGMENT_HEADER;
+    uint64_t min_offset = GB_SEGMENT_HEADER;
     for (uint32_t i = 0; i < footer->piece_count; i++) {
         uint64_t offset = (uint64_t)footer->pieces[i] << 3;
-        if (offset < floor || offset > footer->used_bytes - GB_RECORD_HEADER) {
+        if (offset < min_offset || offset > footer->used_bytes - GB_RECORD_HEADER) {
             return false;
         }
-        floor = offset + GB_RECORD_HEADER;
+        min_offset = offset + GB_RECORD_HEADER;
     }
     return true;
 }

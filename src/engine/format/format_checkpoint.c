@@ -1,4 +1,7 @@
-/* Checkpoint files: the head block, chunk headers and sums, and what is said of a segment. */
+/*
+ * Encodes and decodes the parts of a checkpoint file: the head block, chunk headers and the entries
+ * for segments. format_entry.c encodes the entries for objects.
+ */
 #include "engine/format/format.h"
 
 #include <goblin/error.h>
@@ -10,9 +13,9 @@
 #define HEAD_MAGIC  "GOBLINCP"
 #define CHUNK_MAGIC UINT32_C(0x4b4e4800) /* the low byte is the kind */
 
-/* docs/internals/format.md draws these. */
-enum head_at {
-    HEAD_MARKS = 12,
+/* Byte offsets of the fields; see docs/internals/format.md. */
+enum head_offset {
+    HEAD_FLAGS = 12,
     HEAD_STORE_ID = 16,
     HEAD_SEQUENCE = 32,
     HEAD_SALT = 40,
@@ -21,26 +24,26 @@ enum head_at {
     HEAD_END = 64,
 };
 
-#define MARK_CLEAN 1u
-#define MARK_HEADS 2u
+#define FLAG_CLEAN 1u
+#define FLAG_HEADS 2u
 
-enum chunk_at {
+enum chunk_offset {
     CHUNK_KIND = 0,
     CHUNK_LEN = 4,
     CHUNK_COUNT = 8,
     CHUNK_NUMBER = 16,
-    CHUNK_SUM = 24,
+    CHUNK_CHECKSUM = 24,
 };
 
-_Static_assert(CHUNK_SUM + 8 == GB_CHUNK_HEADER, "the sum ends the chunk header");
+_Static_assert(CHUNK_CHECKSUM + 8 == GB_CHUNK_HEADER, "the sum ends the chunk header");
 
-/* ---- the head ------------------------------------------------------------------------------ */
+/* ---- the head block ------------------------------------------------------------------------- */
 
 void gb_checkpoint_head_encode(const struct gb_checkpoint_head *head, unsigned char *block)
 {
     gb_format_seal_begin(block, HEAD_MAGIC, GB_FORMAT_VERSION);
-    gb_store_le32(block + HEAD_MARKS,
-                  (head->clean ? MARK_CLEAN : 0) | (head->heads ? MARK_HEADS : 0));
+    gb_store_le32(block + HEAD_FLAGS,
+                  (head->clean ? FLAG_CLEAN : 0) | (head->heads ? FLAG_HEADS : 0));
     memcpy(block + HEAD_STORE_ID, head->store_id, sizeof(head->store_id));
     gb_store_le64(block + HEAD_SEQUENCE, head->sequence);
     gb_store_le64(block + HEAD_SALT, head->salt);
@@ -55,15 +58,15 @@ int gb_checkpoint_head_decode(struct gb_checkpoint_head *head, const unsigned ch
     if (rc != 0) {
         return rc;
     }
-    uint32_t marks = gb_load_le32(block + HEAD_MARKS);
-    head->clean = (marks & MARK_CLEAN) != 0;
-    head->heads = (marks & MARK_HEADS) != 0;
+    uint32_t flags = gb_load_le32(block + HEAD_FLAGS);
+    head->clean = (flags & FLAG_CLEAN) != 0;
+    head->heads = (flags & FLAG_HEADS) != 0;
     memcpy(head->store_id, block + HEAD_STORE_ID, sizeof(head->store_id));
     head->sequence = gb_load_le64(block + HEAD_SEQUENCE);
     head->salt = gb_load_le64(block + HEAD_SALT);
     head->epoch = gb_load_le64(block + HEAD_EPOCH);
     head->settled = gb_load_le64(block + HEAD_SETTLED);
-    if ((marks & ~(MARK_CLEAN | MARK_HEADS)) != 0 || !gb_format_seal_is_zero(block, HEAD_END)) {
+    if ((flags & ~(FLAG_CLEAN | FLAG_HEADS)) != 0 || !gb_format_seal_is_zero(block, HEAD_END)) {
         return GOBLIN_ECORRUPT;
     }
     return 0;
@@ -80,7 +83,7 @@ static bool chunk_valid(const struct gb_chunk_header *header)
     case GB_CHUNK_SEGMENTS:
         return header->len % GB_SEGMENT_STATE_SIZE == 0 &&
                header->count == header->len / GB_SEGMENT_STATE_SIZE;
-    case GB_CHUNK_OBJECTS: /* no entry is empty */
+    case GB_CHUNK_OBJECTS: /* every entry takes at least one byte */
         return header->count <= header->len && (header->count > 0) == (header->len > 0);
     case GB_CHUNK_END:
         return header->len == 0 && header->count == header->number;
@@ -88,7 +91,8 @@ static bool chunk_valid(const struct gb_chunk_header *header)
     return false;
 }
 
-static void chunk_store(const struct gb_chunk_header *header, unsigned char *out)
+/* Writes all fields of a chunk header except the checksum. */
+static void store_chunk_fields(const struct gb_chunk_header *header, unsigned char *out)
 {
     gb_store_le32(out + CHUNK_KIND, CHUNK_MAGIC | (uint32_t)header->kind);
     gb_store_le32(out + CHUNK_LEN, header->len);
@@ -96,20 +100,21 @@ static void chunk_store(const struct gb_chunk_header *header, unsigned char *out
     gb_store_le64(out + CHUNK_NUMBER, header->number);
 }
 
-/* As with records: the body's sum is seeded with that of the fields. */
-static uint64_t chunk_sum(const unsigned char *fields, const unsigned char *body, size_t len,
-                          uint64_t salt)
+/* Returns the checksum of a chunk. As for records, the hash of the encoded header fields seeds the
+ * hash of the body. */
+static uint64_t chunk_checksum(const unsigned char *fields, const unsigned char *body, size_t len,
+                               uint64_t salt)
 {
-    return gb_format_seal_hash(body, len, gb_format_seal_hash(fields, CHUNK_SUM, salt));
+    return gb_format_seal_hash(body, len, gb_format_seal_hash(fields, CHUNK_CHECKSUM, salt));
 }
 
 void gb_chunk_encode(struct gb_chunk_header *header, const unsigned char *body, uint64_t salt,
                      unsigned char *out)
 {
     GB_ASSERT(chunk_valid(header));
-    chunk_store(header, out);
-    header->sum = chunk_sum(out, body, header->len, salt);
-    gb_store_le64(out + CHUNK_SUM, header->sum);
+    store_chunk_fields(header, out);
+    header->sum = chunk_checksum(out, body, header->len, salt);
+    gb_store_le64(out + CHUNK_CHECKSUM, header->sum);
 }
 
 int gb_chunk_decode(struct gb_chunk_header *header, const unsigned char *in)
@@ -119,15 +124,15 @@ int gb_chunk_decode(struct gb_chunk_header *header, const unsigned char *in)
     header->len = gb_load_le32(in + CHUNK_LEN);
     header->count = gb_load_le64(in + CHUNK_COUNT);
     header->number = gb_load_le64(in + CHUNK_NUMBER);
-    header->sum = gb_load_le64(in + CHUNK_SUM);
+    header->sum = gb_load_le64(in + CHUNK_CHECKSUM);
     return chunk_valid(header) ? 0 : GOBLIN_ECORRUPT;
 }
 
 bool gb_chunk_verify(const struct gb_chunk_header *header, const unsigned char *body, uint64_t salt)
 {
     unsigned char fields[GB_CHUNK_HEADER];
-    chunk_store(header, fields);
-    return header->sum == chunk_sum(fields, body, header->len, salt);
+    store_chunk_fields(header, fields);
+    return header->sum == chunk_checksum(fields, body, header->len, salt);
 }
 
 /* ---- segment states ------------------------------------------------------------------------ */

@@ -1,6 +1,6 @@
 /*
- * The bytes of checkpoints, and of the note that says which batches are settled. A part of
- * format.h, which includes it.
+ * The format of checkpoints, and of the file BATCHES, which records which batches are settled. This
+ * header is a part of format.h, which includes it.
  */
 #ifndef GB_ENGINE_FORMAT_CHECKPOINT_H
 #define GB_ENGINE_FORMAT_CHECKPOINT_H
@@ -9,13 +9,13 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* ---- settled batches: the file BATCHES in each drive's directory, the same block twice ------- */
+/* ---- the file BATCHES of each drive: the same block twice ----------------------------------- */
 
 #define GB_BATCHES_NAME "BATCHES"
 
 struct gb_settled {
     unsigned char store_id[16];
-    uint64_t settled; /* batches up to this one count, unless there is a VOID */
+    uint64_t settled; /* batches up to this number are valid, unless a VOID cancels them */
 };
 
 void gb_settled_encode(const struct gb_settled *settled, unsigned char *block);
@@ -23,17 +23,19 @@ int gb_settled_decode(struct gb_settled *settled, const unsigned char *block);
 
 /* ---- checkpoints --------------------------------------------------------------------------- */
 
-/* A checkpoint file is a head block, then chunks, then nothing. The segments it covers come first,
- * then the objects. It counts only if the last chunk is the end chunk and every sum holds. */
+/* The first block of a checkpoint file. Chunks follow it: first those that list the covered
+ * segments, then those that list the objects, then an end chunk. A checkpoint is valid only if the
+ * end chunk is last and every checksum matches. */
 struct gb_checkpoint_head {
     unsigned char store_id[16];
-    uint64_t sequence; /* every record up to it is covered by entries or lies in a segment that
-                             the checkpoint does not name */
-    uint64_t salt;     /* seeds the chunks' sums */
+    /* Every record up to this sequence is either covered by the checkpoint's entries or stored in a
+     * segment that the checkpoint does not list. */
+    uint64_t sequence;
+    uint64_t salt; /* seeds the checksums of the chunks */
     uint64_t epoch;
-    uint64_t settled; /* batches up to this one count, unless there is a VOID */
-    bool clean;       /* written by close: nothing came after it */
-    bool heads;       /* a file of resident bytes goes with it */
+    uint64_t settled; /* batches up to this number are valid, unless a VOID cancels them */
+    bool clean;       /* written by a close; nothing was written afterwards */
+    bool heads;       /* a HEADS file with the resident bytes accompanies it */
 };
 
 void gb_checkpoint_head_encode(const struct gb_checkpoint_head *head, unsigned char *block);
@@ -45,26 +47,27 @@ enum gb_chunk_kind { GB_CHUNK_SEGMENTS = 1, GB_CHUNK_OBJECTS = 2, GB_CHUNK_END =
 
 struct gb_chunk_header {
     enum gb_chunk_kind kind;
-    uint32_t len;    /* bytes that follow this header; at most GB_CHUNK_MAX */
-    uint64_t count;  /* elements in it; END: chunks before it */
-    uint64_t number; /* 0, 1, 2 ... */
-    uint64_t sum;    /* of the bytes that follow */
+    uint32_t len;    /* bytes of the body, which follows; at most GB_CHUNK_MAX */
+    uint64_t count;  /* elements in the body; for END, the number of preceding chunks */
+    uint64_t number; /* position among the file's chunks, from 0 */
+    uint64_t sum;    /* checksum of the body and the fields above */
 };
 
 #define GB_CHUNK_MAX 1048576u
 
-/* The sum also covers kind, len, count and number. */
+/* Computes header->sum over `body` and the other fields, and writes the GB_CHUNK_HEADER bytes of
+ * the header to `out`. The body is not copied. */
 void gb_chunk_encode(struct gb_chunk_header *header, const unsigned char *body, uint64_t salt,
                      unsigned char *out);
-/* Decodes the 32 bytes alone. */
+/* Decodes a chunk header without verifying the checksum. Returns 0 or GOBLIN_ECORRUPT. */
 int gb_chunk_decode(struct gb_chunk_header *header, const unsigned char *in);
-/* Whether `body` (header->len bytes) is what was written. */
+/* Returns whether the header and its `body` of header->len bytes match the checksum. */
 bool gb_chunk_verify(const struct gb_chunk_header *header, const unsigned char *body,
                      uint64_t salt);
 
 #define GB_SEGMENT_STATE_SIZE 32u
 
-/* What a checkpoint says of a sealed segment. */
+/* A checkpoint's entry for one sealed segment. */
 struct gb_segment_state {
     uint32_t slot;
     uint64_t generation;

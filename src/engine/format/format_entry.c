@@ -1,4 +1,13 @@
-/* Entries of summaries and checkpoints: records without payload, in as few bytes as it takes. */
+/*
+ * Encodes and decodes the entries of summaries and checkpoints. An entry is a record without its
+ * payload, in as few bytes as possible:
+ *
+ * 1. One or two bytes hold the record type and a presence bit for each optional field.
+ * 2. Key length, sequence, size and offset follow as variable-length integers.
+ * 3. The optional fields that are present follow in the same form, and then the key.
+ *
+ * Every entry has exactly one encoding, and the decoder rejects any other.
+ */
 #include "engine/format/format.h"
 
 #include <goblin/error.h>
@@ -7,27 +16,28 @@
 #include "base/bits.h"
 #include "engine/format/format_seal.h"
 
-/* The first byte: the type, and which of the rarer fields follow; MORE announces a second one. */
+/* The first byte holds the type in its low four bits and presence bits in the others. HAS_MORE
+ * means that a second byte of presence bits follows. */
 #define TYPE_MASK 0x0fu
 enum presence {
-    HAS_VERSION = 1u << 4, /* absent: the version is the sequence */
+    HAS_VERSION = 1u << 4, /* if clear, the version equals the sequence */
     HAS_EXPIRY = 1u << 5,
     HAS_FLAGS = 1u << 6,
     HAS_MORE = 1u << 7,
-    HAS_META = 1u << 8, /* from here on in the second byte */
+    HAS_META = 1u << 8, /* this bit and the following are in the second byte */
     HAS_EXTENTS = 1u << 9,
     HAS_LINK = 1u << 10,
-    HAS_MEMBERS = 1u << 11, /* and which of them it is */
+    HAS_MEMBERS = 1u << 11, /* covers both `members` and `member` */
     HAS_SLOT = 1u << 12,
     HAS_RESIDENT = 1u << 13,
-    HAS_HEAT = 1u << 14,
+    HAS_ACCESS_COUNT = 1u << 14,
     HAS_MARKS = 1u << 15,
     HAS_ALL = 0xfff0,
 };
 
 /* ---- variable-length integers: 7 bits a byte, least significant first ---------------------- */
 
-static unsigned char *varint_put(unsigned char *out, uint64_t value)
+static unsigned char *put_varint(unsigned char *out, uint64_t value)
 {
     while (value >= 0x80) {
         *out++ = (unsigned char)(value | 0x80);
@@ -37,14 +47,17 @@ static unsigned char *varint_put(unsigned char *out, uint64_t value)
     return out;
 }
 
-/* Bytes being read; after the first fault `bad` stays set and every read gives 0. */
+/* The decoder's position in its input. `bad` is set by the first error and stays set, so the caller
+ * checks it once, at the end. A read that fails returns 0. */
 struct cursor {
     const unsigned char *at;
     const unsigned char *end;
     bool bad;
 };
 
-static uint64_t varint_get(struct cursor *cursor, uint64_t max)
+/* Reads an integer of at most `max`. Sets cursor->bad and returns 0 if the integer is truncated,
+ * too large or not in its shortest form. */
+static uint64_t get_varint(struct cursor *cursor, uint64_t max)
 {
     uint64_t value = 0;
     for (unsigned shift = 0; cursor->at < cursor->end && shift < 64; shift += 7) {
@@ -57,7 +70,7 @@ static uint64_t varint_get(struct cursor *cursor, uint64_t max)
             continue;
         }
         if ((byte == 0 && shift > 0) || value > max) {
-            break; /* longer than it need be, or too large */
+            break; /* not the shortest form, or too large */
         }
         return value;
     }
@@ -65,24 +78,25 @@ static uint64_t varint_get(struct cursor *cursor, uint64_t max)
     return 0;
 }
 
-/* A field that is there only when it is not 0. */
-static uint64_t optional_get(struct cursor *cursor, unsigned present, enum presence bit,
+/* Reads an optional field, or returns 0 if its presence bit is clear. A stored 0 is an error,
+ * because the encoder omits such a field. */
+static uint64_t get_optional(struct cursor *cursor, unsigned present, enum presence bit,
                              uint64_t max)
 {
     if ((present & bit) == 0) {
         return 0;
     }
-    uint64_t value = varint_get(cursor, max);
+    uint64_t value = get_varint(cursor, max);
     if (value == 0) {
         cursor->bad = true;
     }
     return value;
 }
 
-static unsigned char *optional_put(unsigned char *out, unsigned present, enum presence bit,
+static unsigned char *put_optional(unsigned char *out, unsigned present, enum presence bit,
                                    uint64_t value)
 {
-    return (present & bit) != 0 ? varint_put(out, value) : out;
+    return (present & bit) != 0 ? put_varint(out, value) : out;
 }
 
 /* ---- entries ------------------------------------------------------------------------------- */
@@ -92,7 +106,8 @@ static bool entry_valid(const struct gb_entry *entry)
     return gb_format_record_valid(&entry->record) && entry->resident <= entry->record.size;
 }
 
-static unsigned present_of(const struct gb_entry *entry)
+/* Returns the presence bits of the optional fields that the entry needs. */
+static unsigned presence_bits(const struct gb_entry *entry)
 {
     const struct gb_record *record = &entry->record;
     unsigned present = 0;
@@ -105,27 +120,29 @@ static unsigned present_of(const struct gb_entry *entry)
     present |= record->members != 0 ? HAS_MEMBERS : 0u;
     present |= gb_place_slot(entry->place) != 0 ? HAS_SLOT : 0u;
     present |= entry->resident != 0 ? HAS_RESIDENT : 0u;
-    present |= entry->heat != 0 ? HAS_HEAT : 0u;
+    present |= entry->heat != 0 ? HAS_ACCESS_COUNT : 0u;
     present |= record->marks != 0 ? HAS_MARKS : 0u;
     return present > 0xff ? present | HAS_MORE : present;
 }
 
-/* The fields that a plain put of a cache has none of. */
-static unsigned char *rare_put(unsigned char *at, unsigned present, const struct gb_entry *entry)
+/* Writes the optional fields that `present` selects, and returns the end of the output. A plain put
+ * to a cache has none of them. */
+static unsigned char *put_optional_fields(unsigned char *at, unsigned present,
+                                          const struct gb_entry *entry)
 {
     const struct gb_record *record = &entry->record;
-    at = optional_put(at, present, HAS_VERSION, record->version);
-    at = optional_put(at, present, HAS_EXPIRY, (uint64_t)record->expires_ms);
-    at = optional_put(at, present, HAS_FLAGS, record->flags);
-    at = optional_put(at, present, HAS_META, record->meta_len);
-    at = optional_put(at, present, HAS_EXTENTS, record->extent_count);
-    at = optional_put(at, present, HAS_LINK, record->link);
-    at = optional_put(at, present, HAS_MEMBERS, record->members);
-    at = optional_put(at, present, HAS_MEMBERS, record->member);
-    at = optional_put(at, present, HAS_SLOT, gb_place_slot(entry->place));
-    at = optional_put(at, present, HAS_RESIDENT, entry->resident);
-    at = optional_put(at, present, HAS_HEAT, entry->heat);
-    at = optional_put(at, present, HAS_MARKS, record->marks);
+    at = put_optional(at, present, HAS_VERSION, record->version);
+    at = put_optional(at, present, HAS_EXPIRY, (uint64_t)record->expires_ms);
+    at = put_optional(at, present, HAS_FLAGS, record->flags);
+    at = put_optional(at, present, HAS_META, record->meta_len);
+    at = put_optional(at, present, HAS_EXTENTS, record->extent_count);
+    at = put_optional(at, present, HAS_LINK, record->link);
+    at = put_optional(at, present, HAS_MEMBERS, record->members);
+    at = put_optional(at, present, HAS_MEMBERS, record->member);
+    at = put_optional(at, present, HAS_SLOT, gb_place_slot(entry->place));
+    at = put_optional(at, present, HAS_RESIDENT, entry->resident);
+    at = put_optional(at, present, HAS_ACCESS_COUNT, entry->heat);
+    at = put_optional(at, present, HAS_MARKS, record->marks);
     return at;
 }
 
@@ -133,18 +150,18 @@ size_t gb_entry_encode(const struct gb_entry *entry, unsigned char *out)
 {
     GB_ASSERT(entry_valid(entry));
     const struct gb_record *record = &entry->record;
-    unsigned present = present_of(entry);
+    unsigned present = presence_bits(entry);
     unsigned char *at = out;
     *at++ = (unsigned char)((unsigned)record->type | (present & 0xf0));
     if ((present & HAS_MORE) != 0) {
         *at++ = (unsigned char)(present >> 8);
     }
-    at = varint_put(at, record->key_len);
-    at = varint_put(at, record->sequence);
-    at = varint_put(at, record->size);
-    at = varint_put(at, gb_place_offset(entry->place));
+    at = put_varint(at, record->key_len);
+    at = put_varint(at, record->sequence);
+    at = put_varint(at, record->size);
+    at = put_varint(at, gb_place_offset(entry->place));
     if (present != 0) {
-        at = rare_put(at, present, entry);
+        at = put_optional_fields(at, present, entry);
     }
     if (record->key_len > 0) {
         memcpy(at, entry->key, record->key_len);
@@ -154,7 +171,8 @@ size_t gb_entry_encode(const struct gb_entry *entry, unsigned char *out)
     return len;
 }
 
-static unsigned present_get(struct cursor *cursor, struct gb_record *record)
+/* Reads the first one or two bytes of an entry. Sets record->type and returns the presence bits. */
+static unsigned get_type_and_presence(struct cursor *cursor, struct gb_record *record)
 {
     if (cursor->at == cursor->end) {
         cursor->bad = true;
@@ -170,38 +188,39 @@ static unsigned present_get(struct cursor *cursor, struct gb_record *record)
     return (first & 0xf0) | second << 8;
 }
 
-static void record_get(struct cursor *cursor, unsigned present, struct gb_entry *entry)
+/* Reads all integer fields of an entry, in the order in which gb_entry_encode writes them. */
+static void get_fields(struct cursor *cursor, unsigned present, struct gb_entry *entry)
 {
     struct gb_record *record = &entry->record;
-    record->key_len = (uint16_t)varint_get(cursor, UINT16_MAX);
-    record->sequence = varint_get(cursor, UINT64_MAX);
-    record->size = varint_get(cursor, UINT64_MAX);
-    entry->place = varint_get(cursor, GB_PLACE_OFFSET_MASK);
+    record->key_len = (uint16_t)get_varint(cursor, UINT16_MAX);
+    record->sequence = get_varint(cursor, UINT64_MAX);
+    record->size = get_varint(cursor, UINT64_MAX);
+    entry->place = get_varint(cursor, GB_PLACE_OFFSET_MASK);
     record->version = record->sequence;
     if ((present & HAS_VERSION) != 0) {
-        record->version = varint_get(cursor, UINT64_MAX);
+        record->version = get_varint(cursor, UINT64_MAX);
         cursor->bad |= record->version == record->sequence;
     }
-    record->expires_ms = (int64_t)optional_get(cursor, present, HAS_EXPIRY, INT64_MAX);
-    record->flags = (uint32_t)optional_get(cursor, present, HAS_FLAGS, UINT32_MAX);
-    record->meta_len = (uint16_t)optional_get(cursor, present, HAS_META, UINT16_MAX);
-    record->extent_count = (uint32_t)optional_get(cursor, present, HAS_EXTENTS, UINT32_MAX);
-    record->link = optional_get(cursor, present, HAS_LINK, UINT64_MAX);
-    record->members = (uint32_t)optional_get(cursor, present, HAS_MEMBERS, GB_MEMBERS_MAX);
+    record->expires_ms = (int64_t)get_optional(cursor, present, HAS_EXPIRY, INT64_MAX);
+    record->flags = (uint32_t)get_optional(cursor, present, HAS_FLAGS, UINT32_MAX);
+    record->meta_len = (uint16_t)get_optional(cursor, present, HAS_META, UINT16_MAX);
+    record->extent_count = (uint32_t)get_optional(cursor, present, HAS_EXTENTS, UINT32_MAX);
+    record->link = get_optional(cursor, present, HAS_LINK, UINT64_MAX);
+    record->members = (uint32_t)get_optional(cursor, present, HAS_MEMBERS, GB_MEMBERS_MAX);
     record->member =
-        (present & HAS_MEMBERS) != 0 ? (uint32_t)varint_get(cursor, GB_MEMBERS_MAX) : 0;
-    uint64_t slot = optional_get(cursor, present, HAS_SLOT, GB_SLOTS_MAX - 1);
+        (present & HAS_MEMBERS) != 0 ? (uint32_t)get_varint(cursor, GB_MEMBERS_MAX) : 0;
+    uint64_t slot = get_optional(cursor, present, HAS_SLOT, GB_SLOTS_MAX - 1);
     entry->place |= slot << GB_PLACE_OFFSET_BITS;
-    entry->resident = (uint32_t)optional_get(cursor, present, HAS_RESIDENT, UINT32_MAX);
-    entry->heat = (uint8_t)optional_get(cursor, present, HAS_HEAT, UINT8_MAX);
-    record->marks = (uint8_t)optional_get(cursor, present, HAS_MARKS, UINT8_MAX);
+    entry->resident = (uint32_t)get_optional(cursor, present, HAS_RESIDENT, UINT32_MAX);
+    entry->heat = (uint8_t)get_optional(cursor, present, HAS_ACCESS_COUNT, UINT8_MAX);
+    record->marks = (uint8_t)get_optional(cursor, present, HAS_MARKS, UINT8_MAX);
 }
 
 int gb_entry_decode(struct gb_entry *entry, const unsigned char *in, size_t len)
 {
     struct cursor cursor = {.at = in, .end = in + len};
-    unsigned present = present_get(&cursor, &entry->record);
-    record_get(&cursor, present, entry);
+    unsigned present = get_type_and_presence(&cursor, &entry->record);
+    get_fields(&cursor, present, entry);
     if (cursor.bad || !entry_valid(entry) ||
         (size_t)(cursor.end - cursor.at) < entry->record.key_len) {
         return GOBLIN_ECORRUPT;

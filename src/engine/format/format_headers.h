@@ -1,4 +1,4 @@
-/* The two headers of a segment: where they lie, and what an empty one looks like. */
+/* The positions of a segment's two header copies, and the test for a half-written header. */
 #ifndef GB_ENGINE_FORMAT_HEADERS_H
 #define GB_ENGINE_FORMAT_HEADERS_H
 
@@ -6,13 +6,15 @@
 
 #define GB_HEADER_COPIES 2u
 
+/* Returns the offset of a copy: 0 is at the start of the segment, 1 just before the footer. */
 static inline uint64_t gb_segment_header_at(uint64_t segment_bytes, unsigned copy)
 {
     return copy == 0 ? 0 : segment_bytes - GB_SEGMENT_TRAILER;
 }
 
-/* Whether the block may be what a crash leaves of a header that was being written over zeros, or
- * wiped: its first or its last 512 bytes are zero. In a whole one neither are. */
+/* Returns whether the block may be a header that a crash interrupted while it was being written
+ * over zeros or wiped. That is so if its first or last 512 bytes are all zero, which never holds
+ * for a complete header. */
 bool gb_segment_header_torn(const unsigned char *block);
 
 #endif

@@ -1,5 +1,8 @@
-/* The file PENDING of docs/internals/format.md: an array of entries, each a key's hash and a
- * sequence. */
+/*
+ * The format of the change list, the file PENDING (docs/internals/format.md). It is an array of
+ * entries, each a key's hash and a sequence. Entries 0 to 15 are the lanes' overflow marks, 16 to
+ * 31 are their horizons, and a ring of changes for each lane follows.
+ */
 #ifndef GB_ENGINE_FORMAT_PENDING_H
 #define GB_ENGINE_FORMAT_PENDING_H
 
@@ -8,16 +11,17 @@
 
 #define GB_PENDING_NAME  "PENDING"
 #define GB_PENDING_ENTRY 16u
-#define GB_PENDING_MARKS 16u /* entries in front, one for each lane, that say it overflowed */
-#define GB_PENDING_RINGS 32u /* the first entry of the rings, after a horizon for each lane */
+#define GB_PENDING_MARKS 16u /* number of overflow marks, one for each possible lane */
+#define GB_PENDING_RINGS 32u /* index of the first entry of the rings */
 
-/* The hash of an overflow mark is that of the empty key. */
+/* Returns the hash under which a key is listed. An overflow mark has the hash of the empty key. */
 static inline uint64_t gb_pending_hash(const unsigned char store_id[16], const void *key,
                                        size_t key_len)
 {
     return gb_unit_sum(key, key_len, gb_load_le64(store_id), 0);
 }
 
+/* Returns the hash that identifies an entry as the horizon of `lane`. */
 static inline uint64_t gb_pending_horizon_hash(const unsigned char store_id[16], unsigned lane)
 {
     return gb_pending_hash(store_id, "", 0) + 1 + lane;

@@ -1,4 +1,6 @@
-/* Records on disk: header and key, where their parts lie, the sums of payload units, extents. */
+/*
+ * Encodes, decodes and validates record headers and extents, and computes the layout of a record.
+ */
 #include "engine/format/format.h"
 
 #include <errno.h>
@@ -12,16 +14,16 @@
 #include "base/bits.h"
 #include "engine/format/format_seal.h"
 
-#define RECORD_MAGIC    UINT32_C(0x7ec0b106)
-#define KEY_MAX         4096u
-#define META_MAX        4096u
-#define VALUE_BITS      44 /* sizes and expiries are below 2^44 */
-#define VALUE_MAX       ((UINT64_C(1) << VALUE_BITS) - 1)
-#define MARKS_MAX       ((1u << GB_MARKS_BITS) - 1)
-#define EXTENTS_MAX     (UINT32_MAX / GB_EXTENT_SIZE)
-#define HEADER_SUM_STEP UINT64_C(0x9e3779b97f4a7c15) /* odd, so offsets give different seeds */
-/* docs/internals/format.md draws these. */
-enum record_at {
+#define RECORD_MAGIC     UINT32_C(0x7ec0b106)
+#define KEY_MAX          4096u
+#define META_MAX         4096u
+#define VALUE_BITS       44 /* sizes and expiries are below 2^44 */
+#define VALUE_MAX        ((UINT64_C(1) << VALUE_BITS) - 1)
+#define MARKS_MAX        ((1u << GB_MARKS_BITS) - 1)
+#define EXTENTS_MAX      (UINT32_MAX / GB_EXTENT_SIZE)
+#define HEADER_SEED_STEP UINT64_C(0x9e3779b97f4a7c15) /* odd, so offsets give different seeds */
+/* Byte offsets of the fields of a record header; see docs/internals/format.md. */
+enum record_offset {
     RECORD_MAGIC_AT = 0,
     RECORD_TYPE = 4,
     RECORD_MARKS = 5,
@@ -38,14 +40,14 @@ enum record_at {
     RECORD_LINK = 56,
     RECORD_MEMBERS = 64,
     RECORD_MEMBER = 68,
-    RECORD_SUM = 72,
+    RECORD_CHECKSUM = 72,
 };
 
-_Static_assert(RECORD_SUM + 8 == GB_RECORD_HEADER, "the sum ends the header");
+_Static_assert(RECORD_CHECKSUM + 8 == GB_RECORD_HEADER, "the sum ends the header");
 
 /* ---- records ------------------------------------------------------------------------------- */
 
-/* Of no batch, or one of its members. */
+/* Checks that the batch fields are either all zero or describe a possible member of a batch. */
 static bool membership_valid(const struct gb_record *record)
 {
     if (record->members == 0) {
@@ -76,6 +78,7 @@ bool gb_format_record_valid(const struct gb_record *record)
     if (record->type == GB_RECORD_PUT) {
         return membership_valid(record) && record->extent_count <= EXTENTS_MAX;
     }
+    /* The other types must have 0 in the fields that they do not use. */
     if (record->marks != 0 && record->type != GB_RECORD_META) {
         return false;
     }
@@ -136,13 +139,14 @@ void gb_record_layout(const struct gb_record *record, uint64_t offset, struct gb
     layout->end = layout->table_offset + gb_units(len) * GB_SUM_SIZE;
 }
 
-/* The key's sum is seeded with the header's: two short one-shot hashes of what need not lie
- * together are several times faster than XXH3's streaming state. */
-static uint64_t record_sum(const unsigned char *header, const void *key, size_t key_len,
-                           uint64_t salt, uint64_t offset)
+/* Returns the checksum of a header and its key, which need not be adjacent in memory. The hash of
+ * the header seeds the hash of the key, because two short one-shot hashes are several times faster
+ * than XXH3's streaming interface. */
+static uint64_t record_checksum(const unsigned char *header, const void *key, size_t key_len,
+                                uint64_t salt, uint64_t offset)
 {
-    uint64_t seed = salt + offset * HEADER_SUM_STEP;
-    return XXH3_64bits_withSeed(key, key_len, XXH3_64bits_withSeed(header, RECORD_SUM, seed));
+    uint64_t seed = salt + offset * HEADER_SEED_STEP;
+    return XXH3_64bits_withSeed(key, key_len, XXH3_64bits_withSeed(header, RECORD_CHECKSUM, seed));
 }
 
 unsigned gb_record_lane(const void *key, size_t key_len, unsigned lanes)
@@ -191,13 +195,14 @@ void gb_record_encode(const struct gb_record *record, const void *key, uint64_t 
     gb_store_le64(out + RECORD_LINK, record->link);
     gb_store_le32(out + RECORD_MEMBERS, record->members);
     gb_store_le32(out + RECORD_MEMBER, record->member);
-    gb_store_le64(out + RECORD_SUM, record_sum(out, key, record->key_len, salt, offset));
+    gb_store_le64(out + RECORD_CHECKSUM, record_checksum(out, key, record->key_len, salt, offset));
     if (record->key_len > 0) {
         memcpy(out + GB_RECORD_HEADER, key, record->key_len);
     }
 }
 
-/* A scanner meets mostly non-records: they must fail here, before any hashing. */
+/* Compares as many bytes of the magic as are available. Most offsets that a scan tries hold no
+ * record, and this test rejects them before any hashing. */
 static bool starts_like_a_record(const unsigned char *in, size_t len)
 {
     unsigned char magic[4];
@@ -205,7 +210,7 @@ static bool starts_like_a_record(const unsigned char *in, size_t len)
     return memcmp(in, magic, len < sizeof(magic) ? len : sizeof(magic)) == 0;
 }
 
-static void record_load(struct gb_record *record, const unsigned char *in)
+static void load_header_fields(struct gb_record *record, const unsigned char *in)
 {
     record->type = (enum gb_record_type)in[RECORD_TYPE];
     record->marks = in[RECORD_MARKS];
@@ -231,7 +236,7 @@ int gb_record_decode(struct gb_record *record, uint64_t salt, uint64_t offset,
     if (len < GB_RECORD_HEADER) {
         return -ENODATA;
     }
-    record_load(record, in);
+    load_header_fields(record, in);
     if (!gb_format_record_valid(record) || gb_load_le16(in + RECORD_RESERVED16) != 0 ||
         gb_load_le32(in + RECORD_RESERVED32) != 0) {
         return GOBLIN_ECORRUPT;
@@ -240,7 +245,8 @@ int gb_record_decode(struct gb_record *record, uint64_t salt, uint64_t offset,
         return -ENODATA;
     }
     const unsigned char *key = in + GB_RECORD_HEADER;
-    if (gb_load_le64(in + RECORD_SUM) != record_sum(in, key, record->key_len, salt, offset)) {
+    if (gb_load_le64(in + RECORD_CHECKSUM) !=
+        record_checksum(in, key, record->key_len, salt, offset)) {
         return GOBLIN_ECORRUPT;
     }
     return 0;

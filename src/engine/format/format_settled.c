@@ -1,4 +1,4 @@
-/* The file BATCHES: which batches have been settled. */
+/* Encodes and decodes the block of the file BATCHES, which holds the highest settled batch. */
 #include "engine/format/format.h"
 
 #include <goblin/error.h>
@@ -8,8 +8,8 @@
 
 #define MAGIC "GOBLINBT"
 
-/* docs/internals/format.md draws these. */
-enum settled_at {
+/* Byte offsets of the fields; see docs/internals/format.md. */
+enum settled_offset {
     SETTLED_RESERVED = 12,
     SETTLED_STORE_ID = 16,
     SETTLED_SETTLED = 32,

@@ -1,4 +1,7 @@
-/* The blocks of the file STATE. */
+/*
+ * Encodes and decodes the two blocks of the file STATE: the run state and the list of segment
+ * files.
+ */
 #include "engine/format/format_state.h"
 
 #include <goblin/error.h>
@@ -13,13 +16,13 @@
 #define FLAG_RESTORING 4u
 #define MEMORY_MAX     (UINT64_C(1) << 40)
 
-/* docs/internals/format.md draws these. */
-enum state_at {
+/* Byte offsets of the fields of both blocks; see docs/internals/format.md. */
+enum state_offset {
     STATE_FLAGS = 12,
     STATE_STORE_ID = 16,
     STATE_MEMORY = 32,
     STATE_INODE = 40,
-    STATE_BORN = 48,
+    STATE_BIRTH = 48,
     STATE_RUNNING = 56,
     STATE_SKEW_COUNT = 64,
     STATE_SKEWS = 72,
@@ -46,6 +49,8 @@ static void encode_skews(const struct gb_state_skews *skews, unsigned char *bloc
     }
 }
 
+/* Decodes the skews into `skews`, whose count must be 0. Returns false if the count or a skew is
+ * out of range, or if an unused element is not zero. */
 static bool decode_skews(struct gb_state_skews *skews, const unsigned char *block)
 {
     uint64_t count = gb_load_le64(block + STATE_SKEW_COUNT);
@@ -70,6 +75,7 @@ static bool decode_clock(struct gb_state_clock *clock, const unsigned char *bloc
     return last_ms <= GB_STATE_CLOCK_MAX && set_back_ms <= GB_STATE_CLOCK_MAX;
 }
 
+/* Limits a time to the range that decode_clock accepts. */
 static uint64_t clamp_clock(int64_t ms)
 {
     return ms > 0 ? gb_min((uint64_t)ms, GB_STATE_CLOCK_MAX) : 0;
@@ -84,7 +90,7 @@ void gb_state_block_encode(const struct gb_state_block *state, unsigned char *bl
     memcpy(block + STATE_STORE_ID, state->store_id, sizeof(state->store_id));
     gb_store_le64(block + STATE_MEMORY, state->memory_bytes);
     gb_store_le64(block + STATE_INODE, state->inode);
-    gb_store_le64(block + STATE_BORN, state->born_ns);
+    gb_store_le64(block + STATE_BIRTH, state->born_ns);
     gb_store_le64(block + STATE_RUNNING, state->running_ms);
     encode_skews(&state->skews, block);
     gb_store_le64(block + STATE_CLOCK_LAST, clamp_clock(state->clock.last_ms));
@@ -105,7 +111,7 @@ int gb_state_block_decode(struct gb_state_block *state, const unsigned char *blo
         .restoring = (flags & FLAG_RESTORING) != 0,
         .memory_bytes = gb_load_le64(block + STATE_MEMORY),
         .inode = gb_load_le64(block + STATE_INODE),
-        .born_ns = gb_load_le64(block + STATE_BORN),
+        .born_ns = gb_load_le64(block + STATE_BIRTH),
         .running_ms = gb_load_le64(block + STATE_RUNNING),
     };
     memcpy(state->store_id, block + STATE_STORE_ID, sizeof(state->store_id));

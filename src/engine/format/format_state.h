@@ -1,5 +1,8 @@
-/* The file STATE of docs/internals/format.md: what the last opening that could write left about
- * itself. */
+/*
+ * The format of the file STATE (docs/internals/format.md). Its first block holds the run state that
+ * the last writable run left for the next. Its second block lists the segment files that must
+ * exist.
+ */
 #ifndef GB_ENGINE_FORMAT_STATE_H
 #define GB_ENGINE_FORMAT_STATE_H
 
@@ -11,9 +14,10 @@
 
 #define GB_STATE_SKEWS 32u
 
-/* A step of the clock during an opening. It moved every expiry written until that ended. */
+/* A step of the wall clock during one run. It shifts every expiry that was written up to the end of
+ * that run. */
 struct gb_state_skew {
-    uint64_t last; /* sequence; UINT64_MAX: no later opening has written yet */
+    uint64_t last; /* of that run; UINT64_MAX: no later run has written yet */
     int64_t skew_ms;
 };
 
@@ -22,21 +26,23 @@ struct gb_state_skews {
     struct gb_state_skew runs[GB_STATE_SKEWS]; /* oldest first */
 };
 
-/* The clock by which the expiries stand, once the skews are applied. */
+/* The clock to which stored expiries refer, once the skews are applied. */
 struct gb_state_clock {
     int64_t last_ms;     /* its latest known reading; 0: unknown */
-    int64_t set_back_ms; /* how far opens have found it set back, unless it was corrected since */
+    int64_t set_back_ms; /* how far opens found it set back, unless it was corrected since */
 };
 
+/* The first block: the run state. */
 struct gb_state_block {
     unsigned char store_id[16];
-    bool open;
-    bool copied;
-    bool restoring;
-    uint64_t memory_bytes;
-    uint64_t inode; /* of the superblock's file */
+    bool open;             /* a process may be writing to the store */
+    bool copied;           /* the directory was copied while the store was open */
+    bool restoring;        /* a restore has begun and not finished */
+    uint64_t memory_bytes; /* the store's last memory limit; 0: unknown */
+    /* Inode number and birth time (0: unknown) of the superblock's file. They reveal a copy. */
+    uint64_t inode;
     uint64_t born_ns;
-    uint64_t running_ms;
+    uint64_t running_ms; /* when a cache was last known to run; 0: unknown */
     struct gb_state_skews skews;
     struct gb_state_clock clock;
 };
@@ -51,7 +57,8 @@ struct gb_state_files {
     unsigned char bits[GB_STATE_FILES_BYTES];
 };
 
-/* `block` is GB_BLOCK bytes. Decoding returns 0, or what is wrong as for any sealed block. */
+/* Encode and decode the two blocks. `block` is GB_BLOCK bytes. The decoders return 0,
+ * GOBLIN_ENOTSTORE, GOBLIN_EFORMAT or GOBLIN_ECORRUPT, like those of format.h. */
 void gb_state_block_encode(const struct gb_state_block *state, unsigned char *block);
 int gb_state_block_decode(struct gb_state_block *state, const unsigned char *block);
 void gb_state_files_encode(const struct gb_state_files *files, unsigned char *block);

@@ -1,5 +1,7 @@
-/* Sums of payload units: the one place where hashing is a matter of bytes per second, so it uses
- * the widest vectors that the processor has, chosen by libxxhash at run time. */
+/*
+ * Computes the checksums of payload units. Only here does hashing throughput matter, so this file
+ * uses the widest vector instructions of the processor, which libxxhash selects at run time.
+ */
 #include "engine/format/format.h"
 
 #define XXH_STATIC_LINKING_ONLY
@@ -10,12 +12,13 @@
 
 #include "base/bits.h"
 
-/* Odd, so offsets give different seeds; and not a header's, so no unit passes for one. */
-#define UNIT_SUM_STEP UINT64_C(0xd6e8feb86659fd93)
+/* Odd, so that different offsets give different seeds. It differs from the multiplier for record
+ * headers, so that a unit never verifies as a header. */
+#define UNIT_SEED_STEP UINT64_C(0xd6e8feb86659fd93)
 
 static uint64_t unit_seed(uint64_t salt, uint64_t offset)
 {
-    return salt + offset * UNIT_SUM_STEP;
+    return salt + offset * UNIT_SEED_STEP;
 }
 
 uint64_t gb_unit_sum(const void *unit, size_t len, uint64_t salt, uint64_t offset)
