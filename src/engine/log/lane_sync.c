@@ -30,7 +30,7 @@ void gb_lane_advance(struct gb_lane *lane, struct gb_segment *segment)
     atomic_store_explicit(&segment->written, written, memory_order_release);
 }
 
-/* A lane that seals faster than the keeper settles has more than the list takes: whoever syncs next
+/* A lane that seals faster than the sealer settles has more than the list takes: whoever syncs next
  * then looks through the lane's segments for the others. */
 void gb_lane_note_dirty(struct gb_lane *lane, struct gb_segment *segment)
 {
