@@ -1,6 +1,7 @@
 /*
  * Choosing by benefit and cost, as Rosenblum and Ousterhout's log-structured file system does:
- * room won × age ÷ bytes to be moved. Old segments have shown that what lives in them stays.
+ * space gained × age ÷ (segment size + bytes to move). Old segments have shown that their live
+ * objects stay.
  *
  * In a store everything that lives moves on, so a segment is worth it as soon as a little of it is
  * dead. In a cache only segments that are mostly dead are emptied that way: what has been
@@ -205,7 +206,7 @@ static struct yield yield_of(const struct goblin *store, const struct survey *su
                           .surely_won = gb_max(sure_garbage + unwritten, unpacked)};
 }
 
-/* Room won × age ÷ bytes moved; negative: not worth it. */
+/* Space gained × age ÷ (segment size + bytes to move); negative: not worth it. */
 static double score(const struct goblin *store, const struct survey *survey,
                     const struct gb_segment *segment)
 {
