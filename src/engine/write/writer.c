@@ -1,6 +1,7 @@
 /*
- * The streaming writer. A value that ends within its first block is published like a put. A larger
- * one goes into extents (writer_extents.c); at commit one PUT record lists them.
+ * The streaming writer. A value that ends within its first block and fits in one record is
+ * published like a put. Any other goes into extents (writer_extents.c); at commit one PUT record
+ * lists them.
  */
 #include <goblin/writer.h>
 
