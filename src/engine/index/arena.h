@@ -40,9 +40,10 @@ struct gb_block {
     /* Of items that an index slot names: payload bytes in the upper half, bytes in the lower. One
      * word, so that an item's birth or death is one atomic step; goblin_stats adds blocks up. */
     _Atomic uint64_t live;
-    _Atomic uint32_t pins;    /* readers that look at its bytes */
-    _Atomic uint32_t fillers; /* promotions that still copy bytes in: not walked before 0 */
-    uint32_t fill;            /* bytes laid, final once sealed */
+    _Atomic uint32_t pins; /* readers that look at its bytes */
+    /* Promotions and batches with unpublished items: not walked before 0. */
+    _Atomic uint32_t fillers;
+    uint32_t fill; /* bytes laid, final once sealed */
     uint32_t next_free;
     uint32_t length; /* of a span, in slots; 1 for a block */
     uint8_t state;
