@@ -262,8 +262,8 @@ void gb_value_scan_free(struct goblin_reader *reader);
  * request answered, or GB_GET_NOT_SMALL: it is for gb_get_start, nothing was handed over. */
 int gb_get_small(struct goblin_reader *reader, struct goblin_request *request, uint64_t hash);
 
-/* The same for goblin_load: copies straight into `buffer` (and `meta`, which may be NULL) if they
- * are large enough already. */
+/* The same for goblin_load: copies straight into into[0] (and the metadata into into[1], which may
+ * be NULL) if they are large enough already. */
 bool gb_get_small_load(struct goblin_reader *reader, struct goblin_slice key, uint64_t hash,
                        struct goblin_buffer *const into[2], struct goblin_info *info);
 
