@@ -1,4 +1,4 @@
-/* Taking the downtime from the TTLs that are older than the open: see catch_up.h. */
+/* Subtracts the downtime from the TTLs that were set before the open: see catch_up.h. */
 #include "engine/gc/catch_up.h"
 
 #include <string.h>
@@ -6,7 +6,7 @@
 #include "engine/index/item_make.h"
 #include "engine/write/put.h"
 
-#define ROUND_STEPS 20000u /* buckets and objects */
+#define ROUND_STEPS 20000u /* per round; a step passes one bucket or updates one object */
 
 static void make_even(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
@@ -33,11 +33,13 @@ void gb_catch_up_prepare(struct goblin *store)
 
 struct found_key {
     struct goblin *store;
-    size_t len; /* 0: none */
+    size_t len; /* 0: no key was found */
     unsigned char bytes[GOBLIN_KEY_MAX];
 };
 
-static void find_older(void *arg, struct gb_locked *locked, struct gb_item *item)
+/* Index visitor: copies the first key whose object is unexpired and got its expiry before the
+ * open. */
+static void find_old_expiry(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     (void)locked;
     struct found_key *key = arg;
@@ -49,8 +51,9 @@ static void find_older(void *arg, struct gb_locked *locked, struct gb_item *item
     }
 }
 
-/* After an error, the next call goes on from the same object. */
-static void walk(struct goblin *store, uint64_t steps, bool nowait)
+/* Shortens old expiries for up to `steps` steps. The cursor stays on a bucket until no old expiry
+ * is left in it, so after an error the next call resumes with the same object. */
+static void shorten_old_expiries(struct goblin *store, uint64_t steps, bool nowait)
 {
     struct gb_steady *steady = &store->uptime.steady;
     int rc = 0;
@@ -59,7 +62,7 @@ static void walk(struct goblin *store, uint64_t steps, bool nowait)
         uint64_t next = steady->cursor;
         key.store = store;
         key.len = 0;
-        gb_index_scan_bucket(store->index, &next, find_older, &key);
+        gb_index_scan_bucket(store->index, &next, find_old_expiry, &key);
         if (key.len > 0) {
             rc = gb_amend_shorten(store, (struct goblin_slice){key.bytes, key.len}, steady->owed_ms,
                                   nowait);
@@ -75,13 +78,13 @@ static void walk(struct goblin *store, uint64_t steps, bool nowait)
 void gb_catch_up_round(struct goblin *store)
 {
     if (store->options.steady_expiry) {
-        (void)gb_store_now_ms(store); /* notices a correction */
-        walk(store, ROUND_STEPS, true);
+        (void)gb_store_now_ms(store); /* reading the time detects a correction of the clock */
+        shorten_old_expiries(store, ROUND_STEPS, true);
     }
 }
 
 void gb_catch_up_finish(struct goblin *store)
 {
     gb_catch_up_round(store);
-    walk(store, UINT64_MAX, false);
+    shorten_old_expiries(store, UINT64_MAX, false);
 }

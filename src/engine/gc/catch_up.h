@@ -1,27 +1,32 @@
 /*
- * Counting the downtime late, after an open whose clock was behind (core/steady.h).
+ * Subtracts the downtime from old TTLs, after an open at which the clock was behind
+ * (core/steady.h).
  *
- * Problem. The downtime becomes known when the clock is corrected. It must be taken from the TTLs
- * that were set before the open, and not from those set since, and an item has no room to say
- * which.
+ * Problem: The downtime becomes known only when the clock is corrected. It must be subtracted from
+ * the TTLs that were set before the open, but not from those set since. An item has no spare field
+ * to distinguish the two.
  *
- * Method. Until then, the lowest bit of an expiry says it: the open makes all expiries even, and
- * new ones are odd. After the correction the cleaner walks the index, and shortens each even expiry
- * with a metadata update that makes it odd.
+ * Method: Until then, the lowest bit of an expiry time serves as that field: the open makes all
+ * expiries even, and new expiries are odd. After the correction the cleaner walks the index, and
+ * shortens each even expiry with a metadata update that makes it odd.
  *
- * Invariant. No TTL is shortened twice. A crash during the walk leaves the others as they were.
+ * Invariants: No TTL is shortened twice. A crash during the walk leaves the remaining TTLs
+ * unchanged.
  */
 #ifndef GB_ENGINE_CATCH_UP_H
 #define GB_ENGINE_CATCH_UP_H
 
 #include "engine/core/store.h"
 
-/* After recovery, before any other thread uses the store. */
+/* Makes all expiries even, if the clock was behind at the open. Call after recovery, before any
+ * other thread uses the store. */
 void gb_catch_up_prepare(struct goblin *store);
 
-/* A part of the walk, if one is due. Threads: the cleaner. */
+/* Performs a bounded part of the walk, if the clock has been corrected. Does not wait for locked
+ * lanes or for space.
+ * Threads: the cleaner. */
 void gb_catch_up_round(struct goblin *store);
-/* The rest of it, once the cleaner has stopped. */
+/* Completes the walk, waiting where necessary. Call after the cleaner has stopped. */
 void gb_catch_up_finish(struct goblin *store);
 
 #endif

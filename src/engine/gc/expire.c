@@ -1,4 +1,7 @@
-/* Deleting what has expired, some buckets of the index at a time. */
+/*
+ * Removes expired objects. Each round first copies their keys out of some buckets of the index, and
+ * then removes them one by one: a tombstone needs the lane's lock, which comes before a bucket's.
+ */
 #include "engine/gc/expire.h"
 
 #include <stdlib.h>
@@ -8,16 +11,18 @@
 #include "engine/log/lane.h"
 
 #define ROUND_BUCKETS 512u
-#define AGAIN_MAX     4u            /* times over the same buckets */
-#define ROUND_BYTES   (32 * GB_KIB) /* of keys; more than one bucket's longest */
+#define RESCANS_MAX   4u /* repeated scans of the same buckets in gb_expire_all */
+/* Buffer for a round's keys; exceeds one bucket's longest keys. */
+#define ROUND_BYTES   (32 * GB_KIB)
 
-/* Keys found in a round, each behind its length. */
-struct harvest {
+/* The expired keys found in one round. `bytes` holds each as a uint32_t length followed by the
+ * key. */
+struct expired_keys {
     struct goblin *store;
     unsigned char *bytes;
     size_t len;
-    bool spilled; /* some did not fit */
-    bool waits;   /* some that a store must not say of on its own */
+    bool overflowed; /* some keys did not fit in `bytes` */
+    bool unsettled;  /* some keys were skipped because of must_wait_for_batch */
 };
 
 static bool is_expired(struct goblin *store, const struct gb_item *item)
@@ -26,36 +31,39 @@ static bool is_expired(struct goblin *store, const struct gb_item *item)
     return gb_expired(expires, gb_store_expiry_now_ms(store));
 }
 
-/* A crash that takes it back, with a batch, brings back what was there before: no record may say
- * that nothing is there. */
-static bool must_wait(const struct goblin *store, const struct gb_item *item)
+/* Returns whether the item may belong to a batch that a crash can still undo. That would restore
+ * the key's previous value, so store mode must not write a tombstone for the key yet. */
+static bool must_wait_for_batch(const struct goblin *store, const struct gb_item *item)
 {
     return store->options.mode == GOBLIN_MODE_STORE &&
            gb_batches_may_undo(&store->batches,
                                atomic_load_explicit(&item->sequence, memory_order_relaxed));
 }
 
-static void gather(void *arg, struct gb_locked *locked, struct gb_item *item)
+/* Index visitor: adds the item's key to the list if the item has expired and may be removed now. */
+static void collect_expired_key(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     (void)locked;
-    struct harvest *harvest = arg;
+    struct expired_keys *found = arg;
     uint32_t key_len = gb_item_key_len(item);
-    bool expired = is_expired(harvest->store, item);
-    if (expired && must_wait(harvest->store, item)) {
-        harvest->waits = true;
+    bool expired = is_expired(found->store, item);
+    if (expired && must_wait_for_batch(found->store, item)) {
+        found->unsettled = true;
         expired = false;
     }
-    bool fits = harvest->len + sizeof(key_len) + key_len <= ROUND_BYTES;
-    harvest->spilled |= expired && !fits;
+    bool fits = found->len + sizeof(key_len) + key_len <= ROUND_BYTES;
+    found->overflowed |= expired && !fits;
     if (!expired || !fits) {
         return;
     }
-    memcpy(harvest->bytes + harvest->len, &key_len, sizeof(key_len));
-    memcpy(harvest->bytes + harvest->len + sizeof(key_len), gb_item_key(item), key_len);
-    harvest->len += sizeof(key_len) + key_len;
+    memcpy(found->bytes + found->len, &key_len, sizeof(key_len));
+    memcpy(found->bytes + found->len + sizeof(key_len), gb_item_key(item), key_len);
+    found->len += sizeof(key_len) + key_len;
 }
 
-static int bury(struct goblin *store, const unsigned char *key, uint32_t key_len)
+/* Removes the key's object and appends a tombstone, if the object is still expired (store mode).
+ * Returns 0 or the error of the append. */
+static int expire_with_tombstone(struct goblin *store, const unsigned char *key, uint32_t key_len)
 {
     uint64_t hash = gb_index_hash(store->index, key, key_len);
     struct gb_lane *lane = gb_store_lane(store, key, key_len);
@@ -70,7 +78,7 @@ static int bury(struct goblin *store, const unsigned char *key, uint32_t key_len
         struct gb_locked locked;
         gb_index_lock(store->index, hash, &locked);
         struct gb_item *item = gb_index_find_locked(&locked, key, key_len);
-        bool expired = item != NULL && is_expired(store, item) && !must_wait(store, item);
+        bool expired = item != NULL && is_expired(store, item) && !must_wait_for_batch(store, item);
         uint64_t sequence = 0;
         if (expired) {
             sequence = gb_store_next_sequence(store);
@@ -89,7 +97,9 @@ static int bury(struct goblin *store, const unsigned char *key, uint32_t key_len
     return rc;
 }
 
-static void forget(struct goblin *store, const unsigned char *key, uint32_t key_len)
+/* Removes the key's object from the index without writing a record, if the object is still expired
+ * (cache mode). */
+static void expire_without_record(struct goblin *store, const unsigned char *key, uint32_t key_len)
 {
     struct gb_locked locked;
     gb_index_lock(store->index, gb_index_hash(store->index, key, key_len), &locked);
@@ -102,36 +112,37 @@ static void forget(struct goblin *store, const unsigned char *key, uint32_t key_
     gb_index_unlock(&locked);
 }
 
-/* Goes on from *cursor. 1: some were left, and may go the next time; 0; or a fault. */
+/* Removes the expired objects of the buckets from *cursor on, and advances the cursor. Returns 0; 1
+ * if it skipped objects that another scan of these buckets may remove; or a negative error. */
 static int expire_from(struct goblin *store, uint64_t *cursor)
 {
-    struct harvest harvest = {.store = store, .bytes = malloc(ROUND_BYTES)};
-    if (harvest.bytes == NULL) {
+    struct expired_keys found = {.store = store, .bytes = malloc(ROUND_BYTES)};
+    if (found.bytes == NULL) {
         return -ENOMEM;
     }
     uint32_t buckets = 0;
     do {
-        gb_index_scan_bucket(store->index, cursor, gather, &harvest);
+        gb_index_scan_bucket(store->index, cursor, collect_expired_key, &found);
         buckets++;
-    } while (*cursor != 0 && buckets < ROUND_BUCKETS && harvest.len < ROUND_BYTES / 2);
+    } while (*cursor != 0 && buckets < ROUND_BUCKETS && found.len < ROUND_BYTES / 2);
     int rc = 0;
-    for (size_t at = 0; rc == 0 && at < harvest.len;) {
+    for (size_t at = 0; rc == 0 && at < found.len;) {
         uint32_t key_len = 0;
-        memcpy(&key_len, harvest.bytes + at, sizeof(key_len));
-        const unsigned char *key = harvest.bytes + at + sizeof(key_len);
+        memcpy(&key_len, found.bytes + at, sizeof(key_len));
+        const unsigned char *key = found.bytes + at + sizeof(key_len);
         if (store->options.mode == GOBLIN_MODE_CACHE) {
-            forget(store, key, key_len);
+            expire_without_record(store, key, key_len);
         } else {
-            rc = bury(store, key, key_len);
+            rc = expire_with_tombstone(store, key, key_len);
         }
         at += sizeof(key_len) + key_len;
     }
-    free(harvest.bytes);
-    if (harvest.waits) {
-        int settled = gb_batches_settle(store); /* for the next round */
+    free(found.bytes);
+    if (found.unsettled) {
+        int settled = gb_batches_settle(store); /* so that the next scan can remove those keys */
         rc = rc < 0 ? rc : settled;
     }
-    return rc < 0 ? rc : harvest.waits || harvest.spilled;
+    return rc < 0 ? rc : found.unsettled || found.overflowed;
 }
 
 struct expired_count {
@@ -153,7 +164,7 @@ void gb_expire_count_at_open(struct goblin *store)
     }
     struct expired_count count = {
         .now_ms = gb_store_now_ms(store),
-        .objects = gb_tally_get(&store->tally, GB_COUNT_left_expired), /* during recovery */
+        .objects = gb_tally_get(&store->tally, GB_COUNT_left_expired), /* removed during recovery */
     };
     uint64_t cursor = 0;
     do {
@@ -165,6 +176,7 @@ void gb_expire_count_at_open(struct goblin *store)
 int gb_expire_some(struct goblin *store)
 {
     int rc = 0;
+    /* The clock hand is short of memory and has met expired objects that it may not remove. */
     if (atomic_exchange(&store->residency.clogged, false)) {
         gb_expire_all(store);
     } else if (atomic_load_explicit(&store->expiring, memory_order_relaxed)) {
@@ -180,7 +192,7 @@ void gb_expire_all(struct goblin *store)
     do {
         uint64_t start = cursor;
         rc = expire_from(store, &cursor);
-        for (unsigned i = 0; rc == 1 && i < AGAIN_MAX; i++) {
+        for (unsigned i = 0; rc == 1 && i < RESCANS_MAX; i++) {
             cursor = start;
             rc = expire_from(store, &cursor);
         }

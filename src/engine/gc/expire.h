@@ -1,16 +1,24 @@
-/* Expired objects leave, some buckets of the index at a time. */
+/* Removes expired objects by scanning the index, a few buckets at a time. */
 #ifndef GB_ENGINE_EXPIRE_H
 #define GB_ENGINE_EXPIRE_H
 
 #include "engine/core/store.h"
 
-/* Looks at some more of the index and lets go of what has expired there. In a store a tombstone
- * tells of it: a record whose object merely vanished could leave before an older one of its key,
- * which would come back. A cache saves the writing: it is `forgetful`, and whoever reclaims disk
- * minds that. The cleaner's work. Returns 0 or the error of a write. */
+/*
+ * Scans the next buckets of the index and removes their expired objects. Returns 0 or the error of
+ * a write.
+ *
+ * Store mode writes a tombstone for each. Without it, the object's record could be collected before
+ * an older record of its key, and recovery would restore the older value. A cache saves that write.
+ * It notes instead that the log may hold objects which the index has dropped, and garbage
+ * collection then writes the tombstones that are needed.
+ *
+ * Threads: the cleaner.
+ */
 int gb_expire_some(struct goblin *store);
 
-/* The same for the whole index at once. Threads: any that holds no lock. */
+/* Like gb_expire_some, but scans the whole index in one call. Stops at the first error.
+ * Threads: any that holds no lock. */
 void gb_expire_all(struct goblin *store);
 
 /* Counts the recovered objects that have expired, as expired_at_open. They are removed later. */

@@ -1,4 +1,4 @@
-/* Writing lost deletes and metadata updates again: see lost_changes.h. */
+/* Writes lost deletes and metadata updates again: see lost_changes.h. */
 #include "engine/gc/lost_changes.h"
 
 static bool same_metadata(const struct gb_record *a, const struct gb_record *b)
@@ -7,7 +7,8 @@ static bool same_metadata(const struct gb_record *a, const struct gb_record *b)
            a->marks == b->marks;
 }
 
-static int restate_entry(void *arg, const struct gb_entry *entry)
+/* Compares a PUT or META record with the key's item, and appends a record if they differ. */
+static int rewrite_if_changed(void *arg, const struct gb_entry *entry)
 {
     struct gb_mover *mover = arg;
     struct gb_index *index = mover->store->index;
@@ -15,6 +16,7 @@ static int restate_entry(void *arg, const struct gb_entry *entry)
     if (record->type != GB_RECORD_PUT && record->type != GB_RECORD_META) {
         return 0;
     }
+    /* The link of a META record is the sequence number of the PUT that it updates. */
     struct gb_entry update = {
         .record = {.type = GB_RECORD_META,
                    .key_len = record->key_len,
@@ -28,13 +30,14 @@ static int restate_entry(void *arg, const struct gb_entry *entry)
         gb_item_tell(item, &update.record);
     }
     gb_index_unlock(&locked);
-    /* For an absent key this writes a tombstone, and for a replaced value nothing. */
+    /* The call appends a tombstone for an absent key, and nothing if the value has been
+     * replaced. */
     bool differs = item == NULL || !same_metadata(record, &update.record);
     return differs ? gb_relocate_amendment(mover, &update) : 0;
 }
 
-/* In the lane of `arg`, and no newer. */
-static bool precedes(void *arg, struct gb_segment *segment)
+/* Returns whether `segment` is in the lane of the emptied segment `arg`, and not newer than it. */
+static bool is_same_or_older(void *arg, struct gb_segment *segment)
 {
     const struct gb_segment *emptied = arg;
     return gb_segment_is_log(segment) && segment->lane == emptied->lane &&
@@ -44,17 +47,18 @@ static bool precedes(void *arg, struct gb_segment *segment)
 int gb_lost_changes_restate(struct gb_mover *mover)
 {
     struct gb_segments *segments = &mover->store->segments;
-    struct gb_segment *segment = gb_segments_visit(segments, 0, precedes, mover->segment);
+    struct gb_segment *segment = gb_segments_visit(segments, 0, is_same_or_older, mover->segment);
     int rc = 0;
     while (rc == 0 && segment != NULL) {
         struct gb_segment_reader records;
         uint64_t used = 0;
         bool sealed = false;
         rc = gb_segment_reader_open_narrow(&records, segments, segment);
-        rc =
-            rc < 0 ? rc : gb_segment_reader_records(&records, restate_entry, mover, &used, &sealed);
+        rc = rc < 0
+                 ? rc
+                 : gb_segment_reader_records(&records, rewrite_if_changed, mover, &used, &sealed);
         gb_segment_reader_close(&records);
-        segment = gb_segments_visit(segments, segment->slot + 1, precedes, mover->segment);
+        segment = gb_segments_visit(segments, segment->slot + 1, is_same_or_older, mover->segment);
     }
     return rc;
 }

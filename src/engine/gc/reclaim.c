@@ -1,11 +1,20 @@
 /*
- * Reclaiming disk. A segment is emptied by going through its records: what lives is moved or, where
- * a cache evicts, leaves; deletes move on while anything older of their lane is there, and so a
- * tombstone is written for whatever leaves a segment that is not the oldest of its lane. Then all
- * that replaces it is synced, its headers are wiped, and it is free (release.h).
+ * Garbage collection: decides what happens to each record of a segment that is to be freed.
  *
- * An error never costs store mode an object: the segment stays and is tried again with back-off. A
- * cache drops an object only if it is damaged, or in a bad block of a drive that can be read.
+ * Problem: The log is append-only, so overwrites and deletes leave dead records in old segments.
+ * Their space can be reused only a whole segment at a time. Freeing a segment must neither lose a
+ * live object nor let recovery restore an older value of a key.
+ *
+ * Method: The cleaner picks a victim segment (victim.h) and walks its records. A live object is
+ * appended to its lane again (relocate.h), unless it has expired or a cache evicts it. Tombstones
+ * and metadata updates are appended again too, as long as the lane has an older segment whose
+ * records they may override. For the same reason, an object that is dropped from any segment but
+ * the oldest of its lane gets a tombstone. Then the replacements are synced, the victim's headers
+ * are wiped, and the segment is free (release.h).
+ *
+ * Invariants: An error never costs store mode an object: the segment stays, and is tried again with
+ * back-off. After an error a cache drops an object only if it is damaged, or in a bad block of a
+ * drive that can otherwise be read.
  */
 #include "engine/gc/reclaim.h"
 
@@ -26,42 +35,48 @@
 #include "engine/log/throttle.h"
 #include "engine/util/rcu.h"
 
-#define STRIDE_BYTES   (32 * GB_KIB) /* of a segment, between two looks at credit and clock */
+#define STRIDE_BYTES   (32 * GB_KIB) /* of the victim, between updates of credit and pacing */
+/* The cleaner works at least this long between two pauses. */
 #define BUSY_NS        INT64_C(250000)
-#define REST_SHARE     3  /* of the time it worked, when all but one of the segments are free */
-#define YIELD_LEISURE  10 /* of 100: with less, the cleaner does not wait for its turn at a drive */
+#define REST_SHARE     3  /* pause ÷ time worked, at a slack of 100 percent */
+#define YIELD_SLACK    10 /* percent; with less slack the cleaner does not yield the drive */
 #define REST_MAX_NS    INT64_C(20000000)
-#define REINSERT_SHARE 4u  /* eviction copies at most 1/4 of a segment forward */
-#define SPARE_SHARE    20u /* of the room that nothing lives in, what is kept free at the most */
-#define GROUP_BYTES    (12 * GB_MIB) /* of segments that are freed together, if one is smaller */
+#define REINSERT_SHARE 4u  /* an eviction moves at most 1/4 of a segment's bytes */
+#define SPARE_SHARE    20u /* at most 1/20 of the space without live data is kept free */
+/* Limit for a group of several victims that are freed together. */
+#define GROUP_BYTES    (12 * GB_MIB)
 
-/* Why a segment could not be emptied, apart from the error of a write. */
+/* The reason why a segment could not be emptied, other than a failed write. */
 enum obstacle {
     NO_OBSTACLE,
     BAD_BLOCK,  /* some records stay, so the segment must not be wiped; the others have moved */
-    READ_ERROR, /* that may pass */
+    READ_ERROR, /* a read failed, perhaps only temporarily */
 };
 
+/* The state of collecting one victim. */
 struct reclaim {
     struct goblin *store;
     struct gb_victim victim;
     struct gb_mover mover;
-    uint64_t budget;    /* bytes that eviction may still copy forward */
-    uint64_t position;  /* up to which credit has been earned */
-    uint64_t counted;   /* moved bytes that are off the writers' credit */
-    int64_t resumed_ns; /* when the cleaner last rested */
-    uint32_t target;    /* gb_reclaim_target when it began */
+    uint64_t budget;        /* bytes that an eviction may still move instead of dropping */
+    uint64_t position;      /* offset in the victim up to which writers have been credited */
+    uint64_t charged_bytes; /* the part of mover.cost_bytes already deducted from that credit */
+    int64_t resumed_ns;     /* when the cleaner's last pause ended */
+    uint32_t target;        /* gb_reclaim_target at the start */
     enum obstacle obstacle;
-    int64_t records; /* that a scan has found, without EXTENT records */
-    int entry_error; /* of the record that ended the walk; 0: reading the list of records did */
+    int64_t records; /* visited in the current walk, without EXTENT records */
+    /* Error of the last record visited; 0: none, so a failed walk failed to read the list. */
+    int entry_error;
 };
 
 /* ---- one object ---------------------------------------------------------------------------- */
 
-/* Until its segment is gone for good the log still has it, and a delete must say so there. What has
- * expired stays so. */
-static void let_go(struct goblin *store, struct gb_locked *locked, const struct gb_item *item,
-                   enum gb_counter reason)
+/* Removes an item from the index and counts it under `reason`; its bucket is locked. The log holds
+ * the object until the segment is wiped, so the store is flagged: a delete of an absent key must
+ * now write a tombstone. An expired object needs no flag, because it is still expired after
+ * recovery. */
+static void drop_item_locked(struct goblin *store, struct gb_locked *locked,
+                             const struct gb_item *item, enum gb_counter reason)
 {
     if (reason != GB_COUNT_left_expired) {
         atomic_store_explicit(&store->forgetful, true, memory_order_relaxed);
@@ -77,7 +92,8 @@ static void let_go(struct goblin *store, struct gb_locked *locked, const struct 
     }
 }
 
-/* Before the key's object in the victim is evicted: the log has it until the segment is wiped. */
+/* Raises the lane's horizon (core/pending_file.h) to the key's object, if that is in the victim.
+ * This must precede the eviction, because the log holds the object until the segment is wiped. */
 static void raise_horizon(struct reclaim *reclaim, struct goblin_slice key)
 {
     struct goblin *store = reclaim->store;
@@ -85,8 +101,8 @@ static void raise_horizon(struct reclaim *reclaim, struct goblin_slice key)
     uint64_t hash = gb_index_hash(store->index, key.data, key.len);
     uint64_t sequence = 0;
     gb_rcu_read_lock();
-    struct gb_glimpse glimpse;
-    const struct gb_item *item = gb_index_find(store->index, hash, key.data, key.len, &glimpse);
+    struct gb_glimpse lookup;
+    const struct gb_item *item = gb_index_find(store->index, hash, key.data, key.len, &lookup);
     if (item != NULL && gb_relocate_is_in(item, segment->slot)) {
         sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
     }
@@ -94,15 +110,17 @@ static void raise_horizon(struct reclaim *reclaim, struct goblin_slice key)
     gb_pending_file_raise(store, segment->lane, sequence);
 }
 
+/* What happens to the object of a PUT or EXTENT record in the victim. */
 enum fate {
-    GONE,      /* nothing of it is here, and its key has something newer */
-    FORGOTTEN, /* the key has nothing at all */
-    MOVES,
-    LEFT,
+    FATE_REPLACED, /* the record is dead, and its key has a newer object */
+    FATE_ABSENT,   /* the key is not in the index */
+    FATE_MOVE,
+    FATE_DROPPED,
 };
 
-/* Decides about the object of an entry, and lets it go unless it is to move. */
-static enum fate judge(struct reclaim *reclaim, const struct gb_entry *entry)
+/* Decides the fate of the entry's object. Drops the object from the index if it has expired or is
+ * evicted. */
+static enum fate decide_fate(struct reclaim *reclaim, const struct gb_entry *entry)
 {
     struct goblin *store = reclaim->store;
     const struct gb_record *record = &entry->record;
@@ -110,31 +128,36 @@ static enum fate judge(struct reclaim *reclaim, const struct gb_entry *entry)
     struct gb_locked locked;
     gb_index_lock(store->index, gb_index_hash(store->index, entry->key, record->key_len), &locked);
     const struct gb_item *item = gb_index_find_locked(&locked, entry->key, record->key_len);
-    enum fate fate = item == NULL ? FORGOTTEN : GONE;
+    enum fate fate = item == NULL ? FATE_ABSENT : FATE_REPLACED;
     bool extents = item != NULL && gb_item_form(item) == GB_FORM_EXTENTS;
-    bool mine =
+    /* A PUT is live if the item has its sequence, an EXTENT if the item has any extent here. */
+    bool live =
         item != NULL &&
         (record->type == GB_RECORD_EXTENT
              ? extents && gb_relocate_touches(item, slot)
              : atomic_load_explicit(&item->sequence, memory_order_relaxed) == record->sequence);
-    if (mine) {
+    if (live) {
         uint32_t epoch = atomic_load_explicit(&store->residency.epoch, memory_order_relaxed);
         uint8_t heat = atomic_load_explicit(&item->heat, memory_order_relaxed);
         uint64_t expiry = gb_item_expiry_meta(item);
         bool expired = gb_expired(gb_expiry_of(expiry), gb_store_expiry_now_ms(store));
-        bool liked = !extents && gb_heat_count(heat, epoch) > 0 &&
-                     gb_span(record->key_len, gb_item_size(item)) <= reclaim->budget;
-        fate = !expired && (!reclaim->victim.evict || liked) ? MOVES : LEFT;
-        if (fate == LEFT) {
-            let_go(store, &locked, item, expired ? GB_COUNT_left_expired : GB_COUNT_left_disk);
+        /* An eviction spares objects that have been read, while the budget lasts. */
+        bool spared = !extents && gb_heat_count(heat, epoch) > 0 &&
+                      gb_span(record->key_len, gb_item_size(item)) <= reclaim->budget;
+        fate = !expired && (!reclaim->victim.evict || spared) ? FATE_MOVE : FATE_DROPPED;
+        if (fate == FATE_DROPPED) {
+            drop_item_locked(store, &locked, item,
+                             expired ? GB_COUNT_left_expired : GB_COUNT_left_disk);
         }
     }
     gb_index_unlock(&locked);
     return fate;
 }
 
-/* Lets go of what has something in the segment and cannot move. */
-static bool drop(struct reclaim *reclaim, struct goblin_slice key, enum gb_counter reason)
+/* Drops the key's object, which cannot be moved, if any part of it is in the victim. Returns
+ * whether it did. */
+static bool drop_if_in_victim(struct reclaim *reclaim, struct goblin_slice key,
+                              enum gb_counter reason)
 {
     struct goblin *store = reclaim->store;
     uint32_t slot = reclaim->victim.segment->slot;
@@ -143,49 +166,56 @@ static bool drop(struct reclaim *reclaim, struct goblin_slice key, enum gb_count
     const struct gb_item *item = gb_index_find_locked(&locked, key.data, key.len);
     bool here = item != NULL && gb_relocate_is_in(item, slot);
     if (here) {
-        let_go(store, &locked, item, reason);
+        drop_item_locked(store, &locked, item, reason);
     }
     gb_index_unlock(&locked);
     return here;
 }
 
-/* A tombstone for what has left, if records of its key may lie elsewhere. */
-static int bury(struct reclaim *reclaim, struct goblin_slice key, bool elsewhere)
+/* Writes a tombstone for a dropped object, unless no other segment can hold a record of its key.
+ * That is the case if the victim is the oldest of its lane and `elsewhere` is false. `elsewhere` is
+ * set for an extent, whose PUT may be in a later segment, and for an unlisted object. */
+static int write_tombstone(struct reclaim *reclaim, struct goblin_slice key, bool elsewhere)
 {
     if (reclaim->victim.oldest && !elsewhere) {
         return 0;
     }
     int rc = gb_relocate_bury(&reclaim->mover, key);
     if (rc < 0 && !reclaim->victim.oldest) {
-        /* The record stays, and is met again. */
+        /* The record stays in the log, and the next attempt visits it again. */
         atomic_store_explicit(&reclaim->store->forgetful, true, memory_order_relaxed);
         return rc;
     }
-    /* Of the lane's oldest without room for it the rest must still leave, or nothing ever would. */
+    /* The lane's oldest segment must be freed even without space for the tombstone, or no space
+     * would ever become free. */
     return 0;
 }
 
-static bool is_for_want_of_room(int rc)
+static bool is_out_of_space(int rc)
 {
     return rc == -ENOSPC || rc == -ENOMEM;
 }
 
-/* Whether the failed read of `tape` was that of a bad block, on a drive whose other segments can be
+/* Returns whether the reader's last failure was a bad block, on a drive whose other segments can be
  * read. */
-static bool met_bad_block(const struct reclaim *reclaim, const struct gb_segment_reader *tape)
+static bool met_bad_block(const struct reclaim *reclaim, const struct gb_segment_reader *reader)
 {
-    return tape->bad_block && gb_trial_reads(reclaim->store, reclaim->victim.segment->drive) == 0;
+    return reader->bad_block && gb_trial_reads(reclaim->store, reclaim->victim.segment->drive) == 0;
 }
 
-/* Moves an object, or in a cache drops one that can never be moved. */
-static int move(struct reclaim *reclaim, struct goblin_slice key, bool elsewhere)
+/* Moves the key's object out of the victim. If the object can never be moved, store mode keeps
+ * the segment (BAD_BLOCK) and a cache drops the object. An eviction also drops it if there is no
+ * space or memory for the copy. Returns 0 if the walk can continue. For `elsewhere` see
+ * write_tombstone. */
+static int move_or_drop(struct reclaim *reclaim, struct goblin_slice key, bool elsewhere)
 {
     struct gb_mover *mover = &reclaim->mover;
     uint64_t before = mover->moved_bytes;
     int rc = gb_relocate_object(mover, key);
     bool bad_block = mover->read_error < 0 && met_bad_block(reclaim, &mover->payloads);
     if (bad_block) {
-        rc = gb_relocate_object(mover, key); /* an outage may have ended just before the probe */
+        /* Try once more: the read may have failed in an outage that ended just before the probe. */
+        rc = gb_relocate_object(mover, key);
         bad_block = mover->read_error < 0 && mover->payloads.bad_block;
     }
     reclaim->budget -= gb_min(reclaim->budget, mover->moved_bytes - before);
@@ -198,7 +228,7 @@ static int move(struct reclaim *reclaim, struct goblin_slice key, bool elsewhere
         reclaim->obstacle = BAD_BLOCK;
         return 0;
     }
-    bool evicted = reclaim->victim.evict && is_for_want_of_room(rc);
+    bool evicted = reclaim->victim.evict && is_out_of_space(rc);
     if (!immovable && !evicted) {
         return rc;
     }
@@ -210,48 +240,52 @@ static int move(struct reclaim *reclaim, struct goblin_slice key, bool elsewhere
                      "segment %u: an object cannot be moved (%s) and is dropped",
                      reclaim->victim.segment->slot, goblin_strerror(rc));
     }
-    bool dropped = drop(reclaim, key, evicted ? GB_COUNT_left_disk : GB_COUNT_left_bad);
-    return dropped ? bury(reclaim, key, elsewhere) : 0;
+    bool dropped =
+        drop_if_in_victim(reclaim, key, evicted ? GB_COUNT_left_disk : GB_COUNT_left_bad);
+    return dropped ? write_tombstone(reclaim, key, elsewhere) : 0;
 }
 
-static int take_object(struct reclaim *reclaim, const struct gb_entry *entry)
+/* Handles a PUT or EXTENT record of the victim. Returns 0 or an error that ends the walk. */
+static int collect_object(struct reclaim *reclaim, const struct gb_entry *entry)
 {
     const struct goblin_slice key = {entry->key, entry->record.key_len};
     bool extent = entry->record.type == GB_RECORD_EXTENT;
     if (reclaim->victim.evict) {
         raise_horizon(reclaim, key);
     }
-    switch (judge(reclaim, entry)) {
-    case MOVES:
-        return move(reclaim, key, extent);
-    case LEFT:
-        return bury(reclaim, key, extent);
-    case FORGOTTEN:
-        /* Let go without a tombstone, perhaps: an older record of its key must not step forward,
-         * also when an extent goes, without which recovery believes its object's record no more. */
+    switch (decide_fate(reclaim, entry)) {
+    case FATE_MOVE:
+        return move_or_drop(reclaim, key, extent);
+    case FATE_DROPPED:
+        return write_tombstone(reclaim, key, extent);
+    case FATE_ABSENT:
+        /* The object may have been dropped without a tombstone, and an older record of its key must
+         * not become current. That also applies to an extent: without it, recovery ignores the
+         * object's PUT. */
         return atomic_load_explicit(&reclaim->store->forgetful, memory_order_relaxed)
-                   ? bury(reclaim, key, extent)
+                   ? write_tombstone(reclaim, key, extent)
                    : 0;
-    case GONE:
+    case FATE_REPLACED:
     default:
         return 0;
     }
 }
 
-/* What was passed and did not have to be moved is room for writers. */
-static void earn(struct reclaim *reclaim, uint64_t position)
+/* Credits the throttled writers (log/throttle.h) with the victim's bytes up to `position`, less the
+ * bytes that had to be moved. */
+static void credit_writers(struct reclaim *reclaim, uint64_t position)
 {
     uint64_t passed = position > reclaim->position ? position - reclaim->position : 0;
-    uint64_t moved = reclaim->mover.cost_bytes - reclaim->counted;
+    uint64_t moved = reclaim->mover.cost_bytes - reclaim->charged_bytes;
     gb_throttle_earn(reclaim->store, (int64_t)passed - (int64_t)moved);
     reclaim->position += passed;
-    reclaim->counted += moved;
+    reclaim->charged_bytes += moved;
 }
 
-/* Rests as long as there is time: the more segments are free, and the less writers have taken in
- * advance, the longer, so that what has to be moved is spread out instead of coming in bursts that
- * readers feel. */
-static void pace(struct reclaim *reclaim)
+/* Pauses the cleaner if it can afford to. The more segments are free, and the less credit writers
+ * have taken in advance, the longer the pause. This spreads the moves out, because bursts would
+ * delay readers. */
+static void pace_cleaner(struct reclaim *reclaim)
 {
     struct goblin *store = reclaim->store;
     if (!store->cleaner.running || atomic_load(&store->keeper_stop)) {
@@ -259,18 +293,18 @@ static void pace(struct reclaim *reclaim)
     }
     int64_t reserve = gb_lane_reserve_segments(store, GB_CLAIM_PLAIN);
     int64_t spare = (int64_t)gb_segments_free_count(&store->segments) - reserve;
-    int64_t leisure = spare * gb_throttle_left(store) / (reclaim->target - reserve); /* of 100 */
+    int64_t slack = spare * gb_throttle_left(store) / (reclaim->target - reserve); /* percent */
     int64_t busy_ns = gb_now_ns() - reclaim->resumed_ns;
     reclaim->mover.ahead.gentle =
         gb_drive_cache_is_read(&gb_store_drive(store, reclaim->victim.segment)->cache);
-    if (leisure > YIELD_LEISURE) {
+    if (slack > YIELD_SLACK) {
         gb_drive_caches_yield(store);
     }
     int64_t rested_ns = gb_now_ns() - reclaim->resumed_ns - busy_ns;
     if (busy_ns + rested_ns < BUSY_NS) {
         return;
     }
-    int64_t rest_ns = REST_SHARE * busy_ns * leisure / 100 - rested_ns;
+    int64_t rest_ns = REST_SHARE * busy_ns * slack / 100 - rested_ns;
     if (rest_ns > 0) {
         const struct timespec pause = {.tv_nsec = rest_ns < REST_MAX_NS ? rest_ns : REST_MAX_NS};
         (void)nanosleep(&pause, NULL);
@@ -278,23 +312,27 @@ static void pace(struct reclaim *reclaim)
     reclaim->resumed_ns = gb_now_ns();
 }
 
-static void come_to(struct reclaim *reclaim, uint64_t position)
+/* Notes that the walk has reached `position`. Credits writers and pauses once per stride. */
+static void note_progress(struct reclaim *reclaim, uint64_t position)
 {
     if (position >= reclaim->position + STRIDE_BYTES) {
-        earn(reclaim, position);
-        pace(reclaim);
+        credit_writers(reclaim, position);
+        pace_cleaner(reclaim);
     }
 }
 
-static uint32_t take_several(void *arg, const struct gb_entry *entries, size_t count)
+/* Preview callback of the segment reader: the fast path for replaced and small objects. Returns a
+ * bit for each entry that needs no visit. */
+static uint32_t on_preview(void *arg, const struct gb_entry *entries, size_t count)
 {
     struct reclaim *reclaim = arg;
-    come_to(reclaim, entries[0].place);
+    note_progress(reclaim, entries[0].place);
     return gb_relocate_several(&reclaim->mover, entries, count, !reclaim->victim.evict);
 }
 
-/* One record, by its kind. */
-static int deal_with(struct reclaim *reclaim, const struct gb_entry *entry)
+/* Moves or drops one record of the victim, according to its type. Returns 0 or an error that ends
+ * the walk; -EBUSY means that the victim must wait until it is the oldest of its lane. */
+static int collect_record(struct reclaim *reclaim, const struct gb_entry *entry)
 {
     bool oldest = reclaim->victim.oldest;
     switch (entry->record.type) {
@@ -302,7 +340,8 @@ static int deal_with(struct reclaim *reclaim, const struct gb_entry *entry)
     case GB_RECORD_META:
         return oldest ? 0 : gb_relocate_amendment(&reclaim->mover, entry);
     case GB_RECORD_CLEAR:
-        /* It stays as long as the segments that it clears, unless its own is failing. */
+        /* A CLEAR keeps its segment in the log as long as the older segments that it clears. It is
+         * moved only out of a failing segment. */
         if (!oldest && atomic_load(&reclaim->victim.segment->failing)) {
             return gb_relocate_keyless(&reclaim->mover, &entry->record);
         }
@@ -310,39 +349,43 @@ static int deal_with(struct reclaim *reclaim, const struct gb_entry *entry)
         return oldest ? 0 : -EBUSY;
     case GB_RECORD_PUT:
     case GB_RECORD_EXTENT:
-        return take_object(reclaim, entry);
+        return collect_object(reclaim, entry);
     case GB_RECORD_VOID:
-        /* Not if the device may refuse to have the segment wiped, with what the VOID is about. */
+        /* The oldest segment's VOID can be dropped, unless the segment is failing: the device may
+         * refuse the wipe, and the members that the VOID cancels would survive. */
         return oldest && !atomic_load(&reclaim->victim.segment->failing)
                    ? 0
                    : gb_relocate_keyless(&reclaim->mover, &entry->record);
-    case GB_RECORD_STANDIN: /* needed as a member, or not at all */
+    case GB_RECORD_STANDIN: /* needed only as a batch member, which on_record handles */
     case GB_RECORD_SUMMARY:
     default:
         return 0;
     }
 }
 
-static int take_entry(void *arg, const struct gb_entry *entry)
+/* Visits one record of the victim. A member of an unsettled batch must stay countable
+ * (log/batches.h): if it is not moved, a STANDIN record takes its place. */
+static int on_record(void *arg, const struct gb_entry *entry)
 {
     struct reclaim *reclaim = arg;
     struct gb_mover *mover = &reclaim->mover;
-    come_to(reclaim, entry->place);
+    note_progress(reclaim, entry->place);
     reclaim->records += entry->record.type != GB_RECORD_EXTENT;
     mover->bound = false;
     mover->member = (struct gb_record){.sequence = 0};
     if (gb_batches_binds(reclaim->store, &entry->record)) {
         mover->member = entry->record;
     }
-    int rc = deal_with(reclaim, entry);
+    int rc = collect_record(reclaim, entry);
     rc = rc < 0 ? rc : gb_relocate_stand_in(mover);
     mover->member = (struct gb_record){.sequence = 0};
     reclaim->entry_error = rc;
     return rc;
 }
 
-/* For a pass that moves nothing but live objects. */
-static int take_live_entry(void *arg, const struct gb_entry *entry)
+/* Like on_record, but skips all records except those of objects that still have a part in the
+ * victim. */
+static int on_live_record(void *arg, const struct gb_entry *entry)
 {
     struct reclaim *reclaim = arg;
     struct goblin *store = reclaim->store;
@@ -355,64 +398,68 @@ static int take_live_entry(void *arg, const struct gb_entry *entry)
     const struct gb_item *item = gb_index_find_locked(&locked, entry->key, record->key_len);
     bool live = item != NULL && gb_relocate_is_in(item, reclaim->victim.segment->slot);
     gb_index_unlock(&locked);
-    return live ? take_entry(arg, entry) : 0;
+    return live ? on_record(arg, entry) : 0;
 }
 
-/* ---- what the segment did not list --------------------------------------------------------- */
+/* ---- objects missing from the victim's list of records -------------------------------------- */
 
-#define STRAY_BYTES (64 * GB_KIB) /* of keys gathered at a time */
+#define UNLISTED_BYTES (64 * GB_KIB) /* buffer for the keys that are collected at a time */
 
-struct strays {
+struct unlisted {
     const struct reclaim *reclaim;
-    unsigned char *bytes; /* keys, each behind its length */
+    unsigned char *bytes; /* each key as a uint32_t length followed by its bytes */
     size_t len;
 };
 
-static void gather(void *arg, struct gb_locked *locked, struct gb_item *item)
+/* Index visitor: adds the item's key to the list if the object has a part in the victim. */
+static void collect_unlisted_key(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     (void)locked;
-    struct strays *strays = arg;
-    uint32_t slot = strays->reclaim->victim.segment->slot;
+    struct unlisted *unlisted = arg;
+    uint32_t slot = unlisted->reclaim->victim.segment->slot;
     uint32_t key_len = gb_item_key_len(item);
-    if (gb_relocate_is_in(item, slot) && strays->len + sizeof(key_len) + key_len <= STRAY_BYTES) {
-        memcpy(strays->bytes + strays->len, &key_len, sizeof(key_len));
-        memcpy(strays->bytes + strays->len + sizeof(key_len), gb_item_key(item), key_len);
-        strays->len += sizeof(key_len) + key_len;
+    if (gb_relocate_is_in(item, slot) &&
+        unlisted->len + sizeof(key_len) + key_len <= UNLISTED_BYTES) {
+        memcpy(unlisted->bytes + unlisted->len, &key_len, sizeof(key_len));
+        memcpy(unlisted->bytes + unlisted->len + sizeof(key_len), gb_item_key(item), key_len);
+        unlisted->len += sizeof(key_len) + key_len;
     }
 }
 
-static int move_strays(struct reclaim *reclaim, const struct strays *strays, uint64_t *count)
+static int move_unlisted_keys(struct reclaim *reclaim, const struct unlisted *unlisted,
+                              uint64_t *count)
 {
     int rc = 0;
-    for (size_t at = 0; rc == 0 && at < strays->len; ++*count) {
+    for (size_t at = 0; rc == 0 && at < unlisted->len; ++*count) {
         uint32_t key_len = 0;
-        memcpy(&key_len, strays->bytes + at, sizeof(key_len));
-        const struct goblin_slice key = {strays->bytes + at + sizeof(key_len), key_len};
-        rc = move(reclaim, key, true);
+        memcpy(&key_len, unlisted->bytes + at, sizeof(key_len));
+        const struct goblin_slice key = {unlisted->bytes + at + sizeof(key_len), key_len};
+        rc = move_or_drop(reclaim, key, true);
         at += sizeof(key_len) + key_len;
     }
     return rc;
 }
 
-/* If the segment's own listing was incomplete, the index is asked. */
-static int take_strays(struct reclaim *reclaim)
+/* Scans the whole index for objects that still have a part in the victim, and moves them. This is
+ * the fallback for a segment whose own list of records was incomplete. */
+static int move_unlisted_objects(struct reclaim *reclaim)
 {
     struct goblin *store = reclaim->store;
-    struct strays strays = {.reclaim = reclaim, .bytes = malloc(STRAY_BYTES)};
-    if (strays.bytes == NULL) {
+    struct unlisted unlisted = {.reclaim = reclaim, .bytes = malloc(UNLISTED_BYTES)};
+    if (unlisted.bytes == NULL) {
         return -ENOMEM;
     }
     uint64_t cursor = 0;
     uint64_t count = 0;
     int rc = 0;
     do {
-        strays.len = 0;
+        unlisted.len = 0;
         do {
-            gb_index_scan_bucket(store->index, &cursor, gather, &strays);
-        } while (cursor != 0 && strays.len < STRAY_BYTES / 2);
-        rc = move_strays(reclaim, &strays, &count);
+            gb_index_scan_bucket(store->index, &cursor, collect_unlisted_key, &unlisted);
+        } while (cursor != 0 && unlisted.len < UNLISTED_BYTES / 2);
+        rc = move_unlisted_keys(reclaim, &unlisted, &count);
     } while (rc == 0 && cursor != 0);
-    free(strays.bytes);
+    free(unlisted.bytes);
     gb_store_log(store, GOBLIN_LOG_WARN, "segment %u: %llu objects were missing from its summary",
                  reclaim->victim.segment->slot, (unsigned long long)count);
     return rc;
@@ -420,9 +467,9 @@ static int take_strays(struct reclaim *reclaim)
 
 /* ---- one segment --------------------------------------------------------------------------- */
 
-/* Calls `visit` for the victim's records. Objects that a damaged list misses are found in the
- * index. */
-static int walk(struct reclaim *reclaim, gb_segment_reader_fn visit)
+/* Calls `visit` for the victim's records, then uses the index to move the objects that a damaged
+ * list has missed. Returns 0 or an error; after a failed read it also sets reclaim->obstacle. */
+static int walk_victim(struct reclaim *reclaim, gb_segment_reader_fn visit)
 {
     struct goblin *store = reclaim->store;
     struct gb_segment *segment = reclaim->victim.segment;
@@ -431,33 +478,40 @@ static int walk(struct reclaim *reclaim, gb_segment_reader_fn visit)
     if (rc < 0) {
         return rc;
     }
-    records.preview = take_several;
+    records.preview = on_preview;
     reclaim->records = 0;
     uint64_t used = 0;
     bool sealed = false;
     rc = gb_segment_reader_records(&records, visit, reclaim, &used, &sealed);
+    /* The error is not a visitor's, so the list of records itself could not be read. */
     if (rc < 0 && reclaim->entry_error == 0) {
         gb_device_read_failed(store, gb_place(segment->slot, records.window_offset), rc);
         if (!met_bad_block(reclaim, &records)) {
             reclaim->obstacle = READ_ERROR;
         } else {
-            /* Its deletes are not known: only where they guard against nothing may it go. */
+            /* The segment's tombstones are unknown. It may be freed only if it is the oldest of its
+             * lane, where they override nothing. */
             reclaim->obstacle = reclaim->victim.oldest ? reclaim->obstacle : BAD_BLOCK;
             rc = 0;
         }
     }
     gb_segment_reader_close(&records);
-    if (rc == 0 && visit == take_entry && !sealed && gb_segment_is_in_doubt(segment) &&
+    /* Records are missing after a failed sync, and some may be deletes or metadata updates. */
+    if (rc == 0 && visit == on_record && !sealed && gb_segment_is_in_doubt(segment) &&
         reclaim->records < atomic_load(&segment->records)) {
         rc = gb_lost_changes_restate(&reclaim->mover);
     }
-    /* Those that a bad block has kept were in the list. */
+    /* Live bytes that remain because of a bad block were in the summary, so a scan of the index
+     * would find no others. */
     bool complete = sealed && reclaim->obstacle == BAD_BLOCK;
-    return rc == 0 && !complete && atomic_load(&segment->live_bytes) > 0 ? take_strays(reclaim)
-                                                                         : rc;
+    return rc == 0 && !complete && atomic_load(&segment->live_bytes) > 0
+               ? move_unlisted_objects(reclaim)
+               : rc;
 }
 
-static int empty(struct reclaim *reclaim)
+/* Moves or drops everything in the victim, unless that has been done or is unnecessary. Returns 0
+ * if the segment is no longer needed, -EIO after a bad block, or another error. */
+static int empty_victim(struct reclaim *reclaim)
 {
     struct goblin *store = reclaim->store;
     enum gb_segment_phase phase = reclaim->victim.segment->cleaning.phase;
@@ -466,18 +520,20 @@ static int empty(struct reclaim *reclaim)
     }
     int rc = 0;
     if (!gb_victim_is_outdated(store, &reclaim->victim)) {
-        /* While the bad block stays, each attempt would copy the tombstones again. */
-        rc = phase == GB_PHASE_UNREADABLE ? walk(reclaim, take_live_entry) : 0;
-        rc = rc == 0 && reclaim->obstacle == NO_OBSTACLE ? walk(reclaim, take_entry) : rc;
+        /* After a bad block, first try the live objects alone. While the block stays bad, each full
+         * attempt would copy the tombstones again. */
+        rc = phase == GB_PHASE_UNREADABLE ? walk_victim(reclaim, on_live_record) : 0;
+        rc = rc == 0 && reclaim->obstacle == NO_OBSTACLE ? walk_victim(reclaim, on_record) : rc;
     }
     if (rc == 0) {
-        earn(reclaim, store->segments.segment_bytes);
+        credit_writers(reclaim, store->segments.segment_bytes);
     }
     return rc == 0 && reclaim->obstacle == BAD_BLOCK ? -EIO : rc;
 }
 
-/* The victim stays in the log. Returns the error for the caller's next step. */
-static int keep(const struct reclaim *reclaim, int rc)
+/* Returns a victim that could not be emptied to the sealed state, and defers its next attempt
+ * according to the cause. Returns the error for reclaim_victim to pass on. */
+static int keep_victim(const struct reclaim *reclaim, int rc)
 {
     struct goblin *store = reclaim->store;
     struct gb_segment *segment = reclaim->victim.segment;
@@ -490,20 +546,22 @@ static int keep(const struct reclaim *reclaim, int rc)
                          segment->slot);
         }
         segment->cleaning.phase = GB_PHASE_UNREADABLE;
-        gb_victim_defer(store, segment, -ENOSPC); /* for writers it is just space that is taken */
+        gb_victim_defer(store, segment, -ENOSPC); /* to writers this is only a lack of space */
         return -EBUSY;
     }
     if (reclaim->obstacle == READ_ERROR) {
         gb_victim_defer(store, segment, rc);
         return -EIO;
     }
-    if (rc != -EBUSY && (!is_for_want_of_room(rc) || atomic_load(&segment->failing))) {
+    /* No back-off for a CLEAR that must stay, nor for a lack of space in a healthy segment. */
+    if (rc != -EBUSY && (!is_out_of_space(rc) || atomic_load(&segment->failing))) {
         gb_victim_defer(store, segment, rc);
     }
     return rc;
 }
 
-/* -EBUSY: not this one, but others may work. */
+/* Empties the victim and adds it to `group`. On an error the victim stays in the log; -EBUSY means
+ * that other victims may still work. */
 static int reclaim_victim(struct goblin *store, const struct gb_victim *victim,
                           struct gb_emptied_group *group)
 {
@@ -515,7 +573,7 @@ static int reclaim_victim(struct goblin *store, const struct gb_victim *victim,
         .target = gb_reclaim_target(store),
         .resumed_ns = gb_now_ns(),
     };
-    /* If its batches cannot be settled, their records move as members. */
+    /* Settle the victim's batches first. If that fails, their records move as batch members. */
     struct gb_backoff *backoff = &store->cleaning.records;
     if (atomic_load(&segment->batch) > atomic_load(&store->batches.settled) &&
         gb_backoff_is_due(backoff, gb_device_now_ms(store)) && gb_batches_settle(store) < 0) {
@@ -523,13 +581,13 @@ static int reclaim_victim(struct goblin *store, const struct gb_victim *victim,
     }
     int rc = gb_mover_init(&reclaim.mover, store, segment);
     if (rc == 0) {
-        rc = empty(&reclaim);
+        rc = empty_victim(&reclaim);
         gb_mover_fini(&reclaim.mover);
     }
     if (rc < 0) {
-        return keep(&reclaim, rc);
+        return keep_victim(&reclaim, rc);
     }
-    /* After an earlier attempt that failed, what it moved may not be durable yet either. */
+    /* The copies made by an earlier, failed attempt may not be durable yet either. */
     bool moved = reclaim.mover.moved_bytes > 0 || segment->cleaning.failures > 0;
     segment->cleaning.phase = victim->streaming ? segment->cleaning.phase : GB_PHASE_EMPTIED;
     group->some[group->count++] = (struct gb_emptied){.victim = *victim, .moved = moved};
@@ -539,12 +597,13 @@ static int reclaim_victim(struct goblin *store, const struct gb_victim *victim,
 uint32_t gb_reclaim_target(const struct goblin *store)
 {
     const struct gb_segments *segments = &store->segments;
-    /* Lanes fill up at about the same time: one for each and, in a cache of which that is a small
-     * part, another one, so that they find some while the next are being emptied. A store that is
-     * nearly full would have to move more for each that it keeps free. */
+    /* Lanes fill up at about the same time, so keep one segment free for each. A cache keeps a
+     * second per lane, up to 1/64 of its segments, so that lanes find one while the next are being
+     * emptied. Store mode does not: when nearly full, it would move more data for each segment kept
+     * free. */
     bool cache = store->options.mode == GOBLIN_MODE_CACHE;
     uint32_t more = cache ? (uint32_t)gb_min(store->lane_count, segments->count / 64) : 0;
-    /* Where there is room to spare, enough for writers to go on while a group is emptied. */
+    /* With space to spare, keep enough free for writers to continue while a group is emptied. */
     uint64_t whole = segments->count * segments->segment_bytes;
     uint64_t spare = whole - gb_min(whole, gb_segments_live_bytes(segments));
     uint64_t ahead = gb_min(spare / SPARE_SHARE, 2 * GROUP_BYTES) / segments->segment_bytes;
@@ -552,8 +611,9 @@ uint32_t gb_reclaim_target(const struct goblin *store)
            (uint32_t)gb_max(store->lane_count + more, ahead);
 }
 
-/* Small ones share their syncs, as long as there is room to move more. */
-static bool takes_more(struct goblin *store, const struct gb_emptied_group *group)
+/* Returns whether to add another victim to the group. Small segments are grouped to share their
+ * syncs, as long as there is space for more moves and more free segments are needed. */
+static bool should_extend_group(struct goblin *store, const struct gb_emptied_group *group)
 {
     struct gb_segments *segments = &store->segments;
     return group->count == 0 ||
@@ -563,28 +623,32 @@ static bool takes_more(struct goblin *store, const struct gb_emptied_group *grou
             gb_segments_coming_count(segments) + group->count < gb_reclaim_target(store));
 }
 
-static bool choose(struct goblin *store, enum gb_effort effort, struct gb_victim *victim)
+/* Claims the next victim. Probes suspected drives first, so that the choice knows of outages. */
+static bool choose_victim(struct goblin *store, enum gb_effort effort, struct gb_victim *victim)
 {
     gb_trial_suspects(store);
     return gb_device_can_write(store) && gb_victim_choose(store, effort, victim);
 }
 
+/* Empties a group of victims and frees them together. Returns 1 on progress, 0 if there was no
+ * victim, or an error. */
 static int reclaim_group(struct goblin *store, enum gb_effort effort)
 {
     struct gb_emptied_group group = {.count = 0};
     struct gb_victim victim;
     int rc = 0;
-    bool cramped = false;
-    while (rc == 0 && takes_more(store, &group) && choose(store, effort, &victim)) {
+    bool no_space = false;
+    while (rc == 0 && should_extend_group(store, &group) && choose_victim(store, effort, &victim)) {
         rc = reclaim_victim(store, &victim, &group);
         if (rc == -EBUSY) {
-            rc = 0; /* guarded or deferred by now: the next one */
+            rc = 0; /* the victim is guarded or deferred now, so the next choice differs */
         } else if (rc == -ENOSPC && !victim.segment->cramped) {
-            victim.segment->cramped = cramped = true; /* another may have nothing to write */
+            /* Skip this victim for now: another may have nothing to move. */
+            victim.segment->cramped = no_space = true;
             rc = 0;
         }
     }
-    if (cramped) {
+    if (no_space) {
         gb_victim_retry_all(store);
         rc = rc == 0 ? -ENOSPC : rc;
     }
@@ -612,12 +676,13 @@ int gb_reclaim_segment(struct goblin *store, struct gb_segment *segment)
 int gb_reclaim_some(struct goblin *store, enum gb_effort effort)
 {
     int rc = reclaim_group(store, effort);
-    if (is_for_want_of_room(rc) && effort == GB_EFFORT_ANY &&
+    /* A cache that has no space to move objects into evicts instead. */
+    if (is_out_of_space(rc) && effort == GB_EFFORT_ANY &&
         store->options.mode == GOBLIN_MODE_CACHE) {
         rc = reclaim_group(store, GB_EFFORT_EVICT);
     }
     if (rc == 0 && effort == GB_EFFORT_ANY) {
         gb_victim_expire_errors(store);
     }
-    return is_for_want_of_room(rc) ? 0 : rc;
+    return is_out_of_space(rc) ? 0 : rc;
 }

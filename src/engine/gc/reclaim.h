@@ -1,18 +1,26 @@
-/* Reclaiming disk: emptying segments so that lanes can fill them again. The cleaner's work. */
+/*
+ * Garbage collection: empties segments so that lanes can fill them again. reclaim.c describes the
+ * algorithm.
+ *
+ * Threads: the cleaner.
+ */
 #ifndef GB_ENGINE_RECLAIM_H
 #define GB_ENGINE_RECLAIM_H
 
 #include "engine/core/store.h"
 #include "engine/gc/victim.h"
 
-/* Empties a segment, or a few small ones, if there is any worth it. 1: done; they are free, or will
- * be as soon as their readers are done; 0: nothing to empty now; negative: a fault. */
+/* Collects one segment, or a few small ones, if any is worth collecting. Returns:
+ * - 1 if it did; the segments are free, or will be as soon as their readers are done;
+ * - 0 if no segment can be collected now, also for lack of space or memory;
+ * - a negative error otherwise. */
 int gb_reclaim_some(struct goblin *store, enum gb_effort effort);
 
-/* Moves what lives in a sealed segment, and frees it. For a store without threads or readers. */
+/* Moves the live records out of a sealed segment, and frees it. Only for a store without background
+ * threads or readers. Returns 0, -EBUSY if the segment cannot be emptied now, or another error. */
 int gb_reclaim_segment(struct goblin *store, struct gb_segment *segment);
 
-/* Free segments the cleaner tries to have. */
+/* Returns the number of free segments that the cleaner tries to maintain. */
 uint32_t gb_reclaim_target(const struct goblin *store);
 
 #endif

@@ -1,10 +1,10 @@
 /*
- * Freeing segments that garbage collection has emptied.
+ * Frees the segments that garbage collection has emptied.
  *
- * Whatever replaces a segment's records must be durable before its headers are wiped, and the wipe
- * must be durable before the slot is used again. Until then the segment counts as part of the log,
- * so the tombstones that guard against it stay. A step that fails is repeated later; nothing is
- * moved twice for it.
+ * The records that replace a segment's contents must be durable before its headers are wiped, and
+ * the wipe must be durable before the slot is reused. Until then the segment counts as part of the
+ * log, so the tombstones that override its records are kept. A step that fails is repeated later,
+ * without moving any record twice.
  *
  * Threads: the cleaner.
  */
@@ -14,21 +14,24 @@
 #include "engine/gc/victim.h"
 #include "engine/log/headers.h"
 
-/* Victims that share their syncs. */
+/* Emptied victims that are freed together, to share their syncs (ADR 20). */
 struct gb_emptied_group {
     struct gb_emptied {
         struct gb_victim victim;
-        bool moved; /* something out of it */
+        bool moved; /* records were copied out of it, and may not be durable yet */
+        /* Why the replacements could not be made durable; 0: they are. Set by gb_release_group. */
         int fault;
     } some[GB_WIPES_MAX / 2];
     unsigned count;
 };
 
-/* Frees those whose records can be made durable elsewhere, and defers the others. Returns 1, or the
- * error if it got nowhere. */
+/* Syncs the records that replace the group's victims, and frees each victim once no request reads
+ * it. A victim whose sync failed stays in the log and is deferred. Obsolete segments are freed
+ * along with the group. Returns 1, or the first error if the sync failed for every victim. */
 int gb_release_group(struct goblin *store, struct gb_emptied_group *group);
 
-/* Frees what was emptied and is not read any more. Returns how many segments. */
+/* Wipes and frees the emptied segments that no request reads any more. Returns how many became
+ * free. */
 uint32_t gb_release_drained(struct goblin *store);
 
 #endif

@@ -1,4 +1,7 @@
-/* Moving objects and amendments on disk. */
+/*
+ * Copies objects, tombstones and metadata updates out of a victim segment: see relocate.h. An
+ * object moves as one record, in a group of small records, or extent by extent.
+ */
 #include "engine/gc/relocate.h"
 
 #include <errno.h>
@@ -17,8 +20,8 @@
 #include "engine/write/put.h"
 #include "engine/write/writer_internal.h"
 
-#define PART_BYTES  (256 * GB_KIB) /* of a large payload, moved at once */
-#define AHEAD_SHARE 64u            /* of memory, what is read ahead at the most */
+#define PART_BYTES  (256 * GB_KIB) /* a large payload is copied in parts of this size */
+#define AHEAD_SHARE 64u            /* read-ahead takes at most 1/64 of the memory budget */
 
 static unsigned chunk_count(const struct goblin *store)
 {
@@ -36,7 +39,7 @@ static size_t buffer_bytes(const struct goblin *store)
     return gb_max(PART_BYTES, gb_lane_inline_max(store));
 }
 
-static void give_memory(struct goblin *store)
+static void free_buffers(struct goblin *store)
 {
     gb_iomem_unmap(store->cleaning.moving.chunks, chunks_bytes(store));
     free(store->cleaning.moving.buffer);
@@ -45,14 +48,15 @@ static void give_memory(struct goblin *store)
     gb_store_rebudget(store);
 }
 
-static int take_memory(struct goblin *store)
+/* Allocates the read-ahead chunks and the copy buffer, and charges them to the memory budget. */
+static int alloc_buffers(struct goblin *store)
 {
     (void)gb_store_take_memory(store, &store->budget.other,
                                chunks_bytes(store) + buffer_bytes(store), UINT64_MAX);
     store->cleaning.moving.chunks = gb_iomem_map(chunks_bytes(store));
     store->cleaning.moving.buffer = malloc(buffer_bytes(store));
     if (store->cleaning.moving.chunks == NULL || store->cleaning.moving.buffer == NULL) {
-        give_memory(store);
+        free_buffers(store);
         return -ENOMEM;
     }
     return 0;
@@ -60,7 +64,7 @@ static int take_memory(struct goblin *store)
 
 int gb_mover_init(struct gb_mover *mover, struct goblin *store, struct gb_segment *segment)
 {
-    int rc = store->cleaning.moving.chunks == NULL ? take_memory(store) : 0;
+    int rc = store->cleaning.moving.chunks == NULL ? alloc_buffers(store) : 0;
     *mover = (struct gb_mover){
         .store = store,
         .segment = segment,
@@ -86,27 +90,29 @@ void gb_mover_trim(struct goblin *store, int64_t min_age_ns)
 {
     if (store->cleaning.moving.chunks != NULL &&
         gb_now_ns() - store->cleaning.moving.used_ns >= min_age_ns) {
-        give_memory(store);
+        free_buffers(store);
     }
 }
 
-/* ---- what is to be moved ------------------------------------------------------------------- */
+/* ---- looking up the object ------------------------------------------------------------------ */
 
-/* An object as it was when looked up. */
+/* A snapshot of the object to move, taken from its item. */
 struct source {
     struct goblin_slice key;
     uint64_t hash;
     uint64_t sequence;
     uint64_t size;
-    uint64_t place; /* of the payload, or of the list of extents */
+    uint64_t place; /* on disk: of the payload, or of the list of extents */
     uint32_t meta_len;
     enum gb_form form;
-    uint64_t pinned; /* its block; 0: not */
+    uint64_t pinned; /* the item's place in the arena, whose block is pinned; 0: no pin */
     const unsigned char *resident;
     uint32_t resident_len;
-    struct gb_extent *extents; /* NULL: it moves as one record; else, of a direct one, made up */
+    /* NULL if the object moves as one record. A direct object that is too large for that is
+     * described as a single extent. */
+    struct gb_extent *extents;
     uint32_t extent_count;
-    struct gb_damaged_units damaged; /* of one that moves as one record */
+    struct gb_damaged_units damaged; /* the bad units of an object that moves as one record */
 };
 
 bool gb_relocate_is_in(const struct gb_item *item, uint32_t slot)
@@ -130,6 +136,7 @@ bool gb_relocate_touches(const struct gb_item *item, uint32_t slot)
     return false;
 }
 
+/* Fills source->extents from the item, whose bucket is locked. Returns 0 or -ENOMEM. */
 static int copy_extents(struct goblin *store, const struct gb_item *item, struct source *source)
 {
     bool direct = source->form == GB_FORM_DIRECT;
@@ -155,7 +162,7 @@ static int copy_extents(struct goblin *store, const struct gb_item *item, struct
     return 0;
 }
 
-static void describe(const struct gb_item *item, struct source *source)
+static void describe_item(const struct gb_item *item, struct source *source)
 {
     source->sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
     source->size = gb_item_size(item);
@@ -164,8 +171,9 @@ static void describe(const struct gb_item *item, struct source *source)
     source->form = gb_item_form(item);
 }
 
-/* 1: found, with something in the segment; 0: not. */
-static int find(struct gb_mover *mover, struct goblin_slice key, struct source *source)
+/* Fills `source` from the key's item, and pins its resident bytes if possible. Returns 1 if the
+ * object has a part in the victim, 0 if not, or -ENOMEM. Call release_source in every case. */
+static int find_source(struct gb_mover *mover, struct goblin_slice key, struct source *source)
 {
     struct goblin *store = mover->store;
     *source = (struct source){.key = key, .hash = gb_index_hash(store->index, key.data, key.len)};
@@ -174,8 +182,9 @@ static int find(struct gb_mover *mover, struct goblin_slice key, struct source *
     const struct gb_item *item = gb_index_find_locked(&locked, key.data, key.len);
     int rc = item != NULL && gb_relocate_is_in(item, mover->segment->slot);
     if (rc == 1) {
-        describe(item, source);
-        /* A store that was made with larger write blocks has records too large for these. */
+        describe_item(item, source);
+        /* A store that was written with larger write blocks has records that exceed the current
+         * limit. Those move as extents. */
         bool whole = source->form == GB_FORM_DIRECT && source->size <= gb_lane_inline_max(store);
         int copied = whole ? 0 : copy_extents(store, item, source);
         uint64_t place = gb_arena_place(&store->arena, item);
@@ -190,7 +199,7 @@ static int find(struct gb_mover *mover, struct goblin_slice key, struct source *
     return rc;
 }
 
-static void let_go(struct gb_mover *mover, struct source *source)
+static void release_source(struct gb_mover *mover, struct source *source)
 {
     if (source->pinned != 0) {
         gb_arena_unpin(&mover->store->arena, source->pinned);
@@ -199,8 +208,8 @@ static void let_go(struct gb_mover *mover, struct source *source)
     gb_damaged_units_fini(&source->damaged);
 }
 
-/* The record that is about to be laid is the member that the mover deals with. */
-static void bind(struct gb_mover *mover, struct gb_record *record)
+/* Gives a new record the batch membership of the record being collected. */
+static void copy_membership(struct gb_mover *mover, struct gb_record *record)
 {
     record->link = mover->member.link;
     record->members = mover->member.members;
@@ -215,11 +224,12 @@ static void count_moved(struct gb_mover *mover, uint32_t key_len, uint64_t paylo
     gb_tally_add_shared(&mover->store->tally, GB_COUNT_reinserted_bytes, span);
 }
 
-/* ---- in one record ------------------------------------------------------------------------- */
+/* ---- objects in one record ------------------------------------------------------------------ */
 
-/* The item stays where it is and gets a new place: nothing moves in RAM. */
-static bool swing(struct gb_mover *mover, const struct source *source, struct gb_lane *lane,
-                  struct gb_append *append)
+/* Points the key's item at the record that is being appended, and gives both a new sequence number.
+ * Nothing moves in RAM. Returns false if the object has changed since its lookup. */
+static bool repoint_item(struct gb_mover *mover, const struct source *source, struct gb_lane *lane,
+                         struct gb_append *append)
 {
     struct goblin *store = mover->store;
     struct gb_locked locked;
@@ -235,9 +245,10 @@ static bool swing(struct gb_mover *mover, const struct source *source, struct gb
     return same;
 }
 
-/* 1: moved; 0: the object has changed since it was looked up. */
-static int lay_locked(struct gb_mover *mover, const struct source *source, struct gb_lane *lane,
-                      const unsigned char *payload)
+/* Appends the object as one PUT record; the lane is locked. Returns 1 if it was moved, 0 if it has
+ * changed since its lookup, or the error of the append. */
+static int append_object_locked(struct gb_mover *mover, const struct source *source,
+                                struct gb_lane *lane, const unsigned char *payload)
 {
     struct gb_append append = {
         .record = {.type = GB_RECORD_PUT,
@@ -250,20 +261,20 @@ static int lay_locked(struct gb_mover *mover, const struct source *source, struc
         .damaged = source->damaged.bits != NULL ? &source->damaged : NULL,
         .claim = GB_CLAIM_MOVE,
     };
-    bool same = source->sequence == mover->member.sequence;
-    if (same) {
-        bind(mover, &append.record);
+    bool is_member = source->sequence == mover->member.sequence;
+    if (is_member) {
+        copy_membership(mover, &append.record);
     }
     int rc = gb_lane_begin(lane, &append);
     if (rc < 0) {
         return rc;
     }
-    if (!swing(mover, source, lane, &append)) {
+    if (!repoint_item(mover, source, lane, &append)) {
         gb_lane_cancel(lane, &append);
         return 0;
     }
     (void)gb_lane_commit(lane, &append, append.record.sequence);
-    mover->bound |= same;
+    mover->bound |= is_member;
     count_moved(mover, (uint32_t)source->key.len, source->size);
     return 1;
 }
@@ -274,8 +285,9 @@ static int read_payload(struct gb_mover *mover, const struct source *source, uns
                                      to);
 }
 
-/* Reads a part into the cleaner's buffer. It begins at byte `position` of the object's payload. In
- * store mode its damaged units are added to `damaged`, numbered from `first_unit`. */
+/* Reads `part`, which begins at byte `position` of the object's payload, into the cleaner's buffer.
+ * In store mode its damaged units are added to `damaged`, numbered from `first_unit`; a cache gets
+ * GOBLIN_ECORRUPT. A failed read also sets mover->read_error. */
 static int read_part(struct gb_mover *mover, const struct source *source,
                      const struct gb_part *part, uint64_t position,
                      struct gb_damaged_units *damaged, uint64_t first_unit)
@@ -286,13 +298,13 @@ static int read_part(struct gb_mover *mover, const struct source *source,
     int rc = gb_segment_reader_part(&mover->payloads, part, buffer);
     rc = rc == -ENODATA ? GOBLIN_ECORRUPT : rc;
     if (rc == GOBLIN_ECORRUPT && store->options.mode == GOBLIN_MODE_STORE) {
-        struct gb_damaged_part what = {
+        struct gb_damaged_part request = {
             .part = *part, .key = source->key, .units = damaged, .first_unit = first_unit};
         if (position < source->resident_len) {
-            what.resident =
+            request.resident =
                 (struct goblin_slice){source->resident + position, source->resident_len - position};
         }
-        rc = gb_damaged_read(store, &mover->payloads, &what, buffer);
+        rc = gb_damaged_read(store, &mover->payloads, &request, buffer);
     }
     if (rc == GOBLIN_ECORRUPT) {
         gb_device_damaged(store, place);
@@ -303,7 +315,7 @@ static int read_part(struct gb_mover *mover, const struct source *source,
     return rc;
 }
 
-/* What is whole in RAM is not read again. */
+/* Moves an object that fits in one record. A fully resident payload is not read from disk. */
 static int move_direct(struct gb_mover *mover, struct source *source)
 {
     unsigned char *buffer = mover->store->cleaning.moving.buffer;
@@ -316,85 +328,90 @@ static int move_direct(struct gb_mover *mover, struct source *source)
     }
     struct gb_lane *lane = gb_store_lane(mover->store, source->key.data, source->key.len);
     gb_lane_lock(lane);
-    rc = lay_locked(mover, source, lane, resident ? source->resident : buffer);
+    rc = append_object_locked(mover, source, lane, resident ? source->resident : buffer);
     gb_lane_unlock(lane);
     return rc < 0 ? rc : 0;
 }
 
-/* ---- several small ones -------------------------------------------------------------------- */
+/* ---- groups of small objects ---------------------------------------------------------------- */
 
-#define SMALL_BYTES                                                                                \
-    (PART_BYTES / GB_SEGMENT_READER_PREVIEW) /* of a payload, so that all fit the buffer */
+/* The largest payload in a group, so that a whole group fits in the buffer. */
+#define SMALL_BYTES (PART_BYTES / GB_SEGMENT_READER_PREVIEW)
 
-struct several {
+/* The small live objects among the entries of one preview. */
+struct small_group {
     struct small {
-        struct source source; /* not pinned: what is resident is copied at once */
+        struct source source; /* not pinned: the resident bytes are copied at once */
         unsigned char *payload;
         uint32_t bit;
-    } some[GB_SEGMENT_READER_PREVIEW];
+    } objects[GB_SEGMENT_READER_PREVIEW];
     unsigned count;
-    unsigned char *free; /* of the buffer; NULL: no more is to move */
+    unsigned char *free; /* the unused part of the cleaner's buffer; NULL: add no more objects */
+    /* A bit for each entry that is finished; an object's `bit` is that of its entry. */
     uint32_t done;
 };
 
-/* Inside a read-side section, without the bucket's lock: a record that has been replaced stays so,
- * and that one still lives is made sure of when it is moved. */
-static void sort_out(struct goblin *store, const struct gb_entry *entry, uint64_t hash,
-                     uint32_t bit, struct several *several)
+/* Marks the entry as done if its object has been replaced, or adds a small live object to the
+ * group. Runs in an RCU read-side section without the bucket's lock. That is safe because a
+ * replaced record never becomes live again, and a live object is checked again when it is moved. */
+static void classify_entry(struct goblin *store, const struct gb_entry *entry, uint64_t hash,
+                           uint32_t bit, struct small_group *group)
 {
     const struct gb_record *record = &entry->record;
     if (record->type != GB_RECORD_PUT || gb_batches_binds(store, record)) {
         return;
     }
-    struct gb_glimpse glimpse;
+    struct gb_glimpse lookup;
     const struct gb_item *item =
-        gb_index_find(store->index, hash, entry->key, record->key_len, &glimpse);
+        gb_index_find(store->index, hash, entry->key, record->key_len, &lookup);
     if (item == NULL) {
         return;
     }
-    struct small *small = &several->some[several->count];
+    struct small *small = &group->objects[group->count];
     struct source *source = &small->source;
-    describe(item, source);
+    describe_item(item, source);
     uint64_t expiry = gb_item_expiry_meta(item);
-    if (!gb_index_unchanged(&glimpse)) {
+    if (!gb_index_unchanged(&lookup)) {
         return;
     }
     if (source->sequence != record->sequence) {
-        several->done |= bit;
-    } else if (several->free != NULL && source->form == GB_FORM_DIRECT &&
+        group->done |= bit;
+    } else if (group->free != NULL && source->form == GB_FORM_DIRECT &&
                source->size <= SMALL_BYTES && !gb_store_expired(store, gb_expiry_of(expiry))) {
         source->key = (struct goblin_slice){entry->key, record->key_len};
         source->hash = hash;
         source->resident = gb_item_bytes(item);
         source->resident_len = gb_item_resident(item);
-        small->payload = several->free;
+        small->payload = group->free;
         small->bit = bit;
-        several->free += source->size;
-        several->count++;
+        group->free += source->size;
+        group->count++;
     }
 }
 
-static void move_several(struct gb_mover *mover, struct several *several)
+/* Reads the payloads that are not fully resident, then appends the group under one hold of the
+ * lane's lock. An error leaves the remaining objects to the caller's single-record path. */
+static void move_group(struct gb_mover *mover, struct small_group *group)
 {
     int rc = 0;
-    for (unsigned i = 0; rc >= 0 && i < several->count; i++) {
-        const struct small *small = &several->some[i];
+    for (unsigned i = 0; rc >= 0 && i < group->count; i++) {
+        const struct small *small = &group->objects[i];
         if (small->source.resident_len < small->source.size) {
             rc = read_payload(mover, &small->source, small->payload);
         }
     }
     struct gb_lane *lane = &mover->store->lanes[mover->segment->lane];
     gb_lane_lock(lane);
-    for (unsigned i = 0; rc >= 0 && i < several->count; i++) {
-        const struct small *small = &several->some[i];
-        rc = lay_locked(mover, &small->source, lane, small->payload);
-        several->done |= rc > 0 ? small->bit : 0;
+    for (unsigned i = 0; rc >= 0 && i < group->count; i++) {
+        const struct small *small = &group->objects[i];
+        rc = append_object_locked(mover, &small->source, lane, small->payload);
+        group->done |= rc > 0 ? small->bit : 0;
     }
     gb_lane_unlock(lane);
 }
 
 uint32_t gb_relocate_several(struct gb_mover *mover, const struct gb_entry *entries, size_t count,
-                             bool moves)
+                             bool may_move)
 {
     struct goblin *store = mover->store;
     uint64_t hashes[GB_SEGMENT_READER_PREVIEW] = {0};
@@ -402,28 +419,29 @@ uint32_t gb_relocate_several(struct gb_mover *mover, const struct gb_entry *entr
         hashes[i] = gb_index_hash(store->index, entries[i].key, entries[i].record.key_len);
     }
     gb_index_prefetch_many(store->index, hashes, count, true);
-    struct several several = {.free = moves ? store->cleaning.moving.buffer : NULL};
+    struct small_group group = {.free = may_move ? store->cleaning.moving.buffer : NULL};
     gb_rcu_read_lock();
     for (size_t i = 0; i < count; i++) {
-        sort_out(store, &entries[i], hashes[i], UINT32_C(1) << i, &several);
-        if (entries[i].record.size > SMALL_BYTES && (several.done >> i & 1) == 0) {
-            several.free = NULL; /* what lies behind it waits, so that reading goes forward */
+        classify_entry(store, &entries[i], hashes[i], UINT32_C(1) << i, &group);
+        if (entries[i].record.size > SMALL_BYTES && (group.done >> i & 1) == 0) {
+            group.free = NULL; /* defer later objects, so that the reads stay in order */
         }
     }
-    for (unsigned i = 0; i < several.count; i++) {
-        const struct small *small = &several.some[i];
+    /* The items are not pinned, so copy their bytes before leaving the read-side section. */
+    for (unsigned i = 0; i < group.count; i++) {
+        const struct small *small = &group.objects[i];
         memcpy(small->payload, small->source.resident, small->source.resident_len);
     }
     gb_rcu_read_unlock();
-    if (several.count > 0) {
-        move_several(mover, &several);
+    if (group.count > 0) {
+        move_group(mover, &group);
     }
-    return several.done;
+    return group.done;
 }
 
-/* ---- in extents ---------------------------------------------------------------------------- */
+/* ---- objects in extents --------------------------------------------------------------------- */
 
-/* The list that the object is to have. */
+/* The object's new list of extents, encoded as on disk. */
 struct list {
     unsigned char *bytes;
     uint32_t count;
@@ -433,7 +451,7 @@ struct list {
 static int add_extents(struct list *list, const unsigned char *extents, uint32_t count)
 {
     if (count == 0) {
-        return 0; /* an object of no bytes */
+        return 0; /* an empty object has no extents */
     }
     if (list->count + count > list->capacity) {
         uint32_t capacity = 2 * (list->count + count);
@@ -450,9 +468,10 @@ static int add_extents(struct list *list, const unsigned char *extents, uint32_t
     return 0;
 }
 
-/* `start`: where the extent begins in the object's payload. */
-static int feed(struct gb_mover *mover, const struct source *source, const struct gb_extent *extent,
-                uint64_t start, struct goblin_writer *writer)
+/* Copies one extent from the victim to `writer`. `start` is the extent's offset in the object's
+ * payload. */
+static int copy_extent(struct gb_mover *mover, const struct source *source,
+                       const struct gb_extent *extent, uint64_t start, struct goblin_writer *writer)
 {
     int rc = 0;
     for (uint64_t at = 0; rc == 0 && at < extent->len; at += PART_BYTES) {
@@ -472,7 +491,11 @@ static int feed(struct gb_mover *mover, const struct source *source, const struc
     return rc;
 }
 
-static int publish(struct gb_mover *mover, const struct source *source, const struct list *list)
+/* Appends a PUT record with the new list and replaces the item, unless the object has changed.
+ * Returns 0 in both cases, GOBLIN_ETOOBIG if the list does not fit in a record, or another
+ * error. */
+static int publish_extents(struct gb_mover *mover, const struct source *source,
+                           const struct list *list)
 {
     static const struct goblin_put_options always;
     size_t list_bytes = (size_t)list->count * GB_EXTENT_SIZE;
@@ -500,21 +523,22 @@ static int publish(struct gb_mover *mover, const struct source *source, const st
         .resident_want = source->resident_len,
         .relocates = source->sequence,
     };
-    bool same = source->sequence == mover->member.sequence;
-    if (same) {
-        bind(mover, &publication.append.record);
+    bool is_member = source->sequence == mover->member.sequence;
+    if (is_member) {
+        copy_membership(mover, &publication.append.record);
     }
     gb_lane_lock(publication.lane);
     int rc = gb_publish(mover->store, &publication);
     gb_lane_unlock(publication.lane);
     if (rc == GOBLIN_OK) {
-        mover->bound |= same;
+        mover->bound |= is_member;
         count_moved(mover, (uint32_t)source->key.len, list_bytes);
     }
     return rc < 0 ? rc : 0;
 }
 
-/* Extents from `*at` on that lie in the segment go through one writer; *at is then behind them. */
+/* Copies the consecutive extents from index *at on that are in the victim through one new writer,
+ * and advances *at past them. The caller must abort *writer, also after an error. */
 static int move_run(struct gb_mover *mover, const struct source *source, uint32_t *at,
                     struct goblin_writer **writer)
 {
@@ -531,7 +555,7 @@ static int move_run(struct gb_mover *mover, const struct source *source, uint32_
     }
     int rc = gb_writer_begin_move(writer, mover->store, source->key, len);
     for (; rc == 0 && *at < end; start += source->extents[(*at)++].len) {
-        rc = feed(mover, source, &source->extents[*at], start, *writer);
+        rc = copy_extent(mover, source, &source->extents[*at], start, *writer);
     }
     if (rc == 0) {
         count_moved(mover, (uint32_t)source->key.len, len);
@@ -539,7 +563,9 @@ static int move_run(struct gb_mover *mover, const struct source *source, uint32_
     return rc;
 }
 
-/* The writers keep what they wrote until the list that names it is published. */
+/* Copies the object's extents that are in the victim, and publishes a list of the copies and the
+ * other extents. The writers stay open until then, which keeps the segments with the copies from
+ * being collected. */
 static int move_extents(struct gb_mover *mover, const struct source *source)
 {
     struct list list = {.bytes = NULL};
@@ -561,7 +587,7 @@ static int move_extents(struct gb_mover *mover, const struct source *source)
         rc = rc == 0 ? add_extents(&list, extents, count) : rc;
         runs++;
     }
-    rc = rc == 0 ? publish(mover, source, &list) : rc;
+    rc = rc == 0 ? publish_extents(mover, source, &list) : rc;
     for (uint32_t i = 0; i < runs; i++) {
         goblin_writer_abort(writers[i]);
     }
@@ -572,28 +598,29 @@ static int move_extents(struct gb_mover *mover, const struct source *source)
 
 #define MOVE_ATTEMPTS 4u
 
-/* If a write fails meanwhile, the lane may append the object's list again under a new sequence. The
- * copy is then refused as outdated, although the extents are still in the segment. */
+/* An object in extents is looked up again after each move. If a write fails during the move, the
+ * lane may append the object's list again under a new sequence. The copy is then refused as
+ * outdated, although the extents are still in the victim. */
 int gb_relocate_object(struct gb_mover *mover, struct goblin_slice key)
 {
     mover->read_error = 0;
     for (unsigned attempts = 0;; attempts++) {
         struct source source;
-        int rc = find(mover, key, &source);
+        int rc = find_source(mover, key, &source);
         bool extents = rc == 1 && source.extents != NULL;
         if (rc == 1 && attempts == MOVE_ATTEMPTS) {
             rc = -EIO;
         } else if (rc == 1) {
             rc = extents ? move_extents(mover, &source) : move_direct(mover, &source);
         }
-        let_go(mover, &source);
+        release_source(mover, &source);
         if (rc != 0 || !extents) {
             return rc;
         }
     }
 }
 
-/* ---- amendments ---------------------------------------------------------------------------- */
+/* ---- tombstones and metadata updates -------------------------------------------------------- */
 
 int gb_relocate_amendment(struct gb_mover *mover, const struct gb_entry *entry)
 {
@@ -609,10 +636,11 @@ int gb_relocate_amendment(struct gb_mover *mover, const struct gb_entry *entry)
         gb_index_lock(store->index, hash, &locked);
         const struct gb_item *item =
             gb_index_find_locked(&locked, entry->key, entry->record.key_len);
-        bool counts = gb_restate_record(&append.record, item);
-        uint64_t sequence = counts ? gb_store_next_sequence(store) : 0;
+        /* Bring the record up to date with the item, and find out whether it is still needed. */
+        bool needed = gb_restate_record(&append.record, item);
+        uint64_t sequence = needed ? gb_store_next_sequence(store) : 0;
         gb_index_unlock(&locked);
-        if (counts) {
+        if (needed) {
             (void)gb_lane_commit(lane, &append, sequence);
             mover->bound |= gb_record_is_member(&append.record);
             count_moved(mover, entry->record.key_len, 0);
@@ -630,11 +658,11 @@ int gb_relocate_bury(struct gb_mover *mover, struct goblin_slice key)
         .record = {.type = GB_RECORD_DELETE, .key_len = (uint16_t)key.len},
         .key = key.data,
     };
-    bind(mover, &tombstone.record);
+    copy_membership(mover, &tombstone.record);
     return gb_relocate_amendment(mover, &tombstone);
 }
 
-/* ---- batches ------------------------------------------------------------------------------- */
+/* ---- records without a key ------------------------------------------------------------------ */
 
 int gb_relocate_keyless(struct gb_mover *mover, const struct gb_record *record)
 {
@@ -644,10 +672,10 @@ int gb_relocate_keyless(struct gb_mover *mover, const struct gb_record *record)
     gb_lane_lock(lane);
     int rc = gb_lane_begin(lane, &append);
     if (rc == 0) {
-        /* With a new sequence, a CLEAR would also remove what came after it. */
-        bool keeps = record->type == GB_RECORD_CLEAR;
+        /* A CLEAR keeps its sequence: with a new one it would also remove later objects. */
+        bool keep_sequence = record->type == GB_RECORD_CLEAR;
         (void)gb_lane_commit(lane, &append,
-                             keeps ? record->sequence : gb_store_next_sequence(store));
+                             keep_sequence ? record->sequence : gb_store_next_sequence(store));
         count_moved(mover, 0, 0);
     }
     gb_lane_unlock(lane);
@@ -660,6 +688,6 @@ int gb_relocate_stand_in(struct gb_mover *mover)
         return 0;
     }
     struct gb_record record = {.type = GB_RECORD_STANDIN};
-    bind(mover, &record);
+    copy_membership(mover, &record);
     return gb_relocate_keyless(mover, &record);
 }

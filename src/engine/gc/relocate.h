@@ -1,8 +1,12 @@
 /*
- * Moving what lives in a segment to the head of its lane, so that the segment can be freed. What
- * moves is found through the index and not through its record, so an object is moved (or not found
- * worth it) as it is now. A move takes a fresh sequence and publishes only if the slot still names
- * what was copied.
+ * Copies live records from a victim segment to the end of their lane, so that the victim can be
+ * freed. reclaim.c decides which records to move.
+ *
+ * An object is looked up in the index, not taken from its old record, so the copy has its current
+ * state. The copy gets a new sequence number, and is published only if the index still refers to
+ * the object that was copied. If a concurrent write has replaced the object, the copy is discarded.
+ *
+ * Threads: the cleaner.
  */
 #ifndef GB_ENGINE_RELOCATE_H
 #define GB_ENGINE_RELOCATE_H
@@ -10,53 +14,62 @@
 #include "engine/core/store.h"
 #include "engine/disk/segment_reader.h"
 
+/* The state of moving records out of one segment. */
 struct gb_mover {
     struct goblin *store;
-    struct gb_segment *segment; /* what is being emptied */
+    struct gb_segment *segment; /* the victim */
     struct gb_segment_reader payloads;
-    struct gb_readahead ahead; /* of these */
-    uint64_t moved_bytes;      /* spans written so far */
-    uint64_t cost_bytes;       /* the same, as writers are charged: see throttle.h */
-    struct gb_record member;   /* of a batch, if the record that is dealt with counts only with the
-                                rest of it: its sequence and membership */
-    int read_error;            /* if that is why the last object was not moved; see `bad_block` of
-                                  `payloads` */
-    bool bound;                /* that has a record again */
+    struct gb_readahead ahead; /* read-ahead for `payloads` */
+    uint64_t moved_bytes;      /* size of the records written so far (gb_span) */
+    uint64_t cost_bytes;       /* the same, as writers are charged for it: see log/throttle.h */
+    /* The record being collected, if it is a member of an unsettled batch; else all zero. Only its
+     * sequence and membership are used. */
+    struct gb_record member;
+    /* The error of the read that kept the last object from moving; 0: none. See also
+     * `payloads.bad_block`. */
+    int read_error;
+    bool bound; /* a new record carries the membership of `member` */
 };
 
-/* One at a time: the cleaner's. Its memory stays for the next one. */
+/* Prepares to move records out of `segment`. A store has one mover at a time, and keeps the buffers
+ * for the next. Returns 0 or a negative error; call gb_mover_fini only after success. */
 int gb_mover_init(struct gb_mover *mover, struct goblin *store, struct gb_segment *segment);
 void gb_mover_fini(struct gb_mover *mover);
-/* Gives that back if there has been no mover for `min_age_ns`. */
+/* Frees the mover's buffers if they have been unused for `min_age_ns`. */
 void gb_mover_trim(struct goblin *store, int64_t min_age_ns);
 
-/* Moves what the object has in the segment: its payload or some extents of it, or the list of them.
- * In store mode a damaged value moves too, and stays damaged. Returns 0 if it was moved or nothing
- * of it was there; GOBLIN_ECORRUPT for a cache's damaged value; otherwise the error of reading
- * (`read_error`) or writing it. */
+/* Moves the parts of the key's object that are in the victim: its payload, some of its extents, or
+ * its list of extents. In store mode a damaged value moves too, and stays damaged. Returns 0 if the
+ * object was moved or had no part there; GOBLIN_ECORRUPT for a damaged value in a cache; otherwise
+ * the error of a read (also in `read_error`) or a write. */
 int gb_relocate_object(struct gb_mover *mover, struct goblin_slice key);
 
-/* The short way for what most records are: plain puts that have been replaced, or that are small
- * and live. These are moved, if `moves`, with the lane locked once. Returns a bit for each entry,
- * of up to GB_SEGMENT_READER_PREVIEW, that is dealt with; whatever is special, or fails, is not. */
+/* Handles up to GB_SEGMENT_READER_PREVIEW entries at once, as a fast path for the most common
+ * records: plain PUTs that have been replaced, or that are small and live. If `may_move` is set,
+ * the live ones are moved under one hold of the lane's lock. Returns a bit for each entry that is
+ * finished. The caller must handle the others, which are special cases or have failed. */
 uint32_t gb_relocate_several(struct gb_mover *mover, const struct gb_entry *entries, size_t count,
-                             bool moves);
+                             bool may_move);
 
-/* Moves a tombstone that still guards against something older, or a META that still amends
- * something older. */
+/* Appends a DELETE or META record again, updated to the key's current state, because it may still
+ * override a record in an older segment. Appends nothing if a newer value on disk has made the
+ * record unnecessary. Returns 0 or the error of the append. */
 int gb_relocate_amendment(struct gb_mover *mover, const struct gb_entry *entry);
 
-/* Sees to it that there is a record for the member that the mover deals with, if it has one. */
+/* Appends a STANDIN record for `mover->member`, unless there is no such member or a new record
+ * already carries its membership. Returns 0 or the error of the append. */
 int gb_relocate_stand_in(struct gb_mover *mover);
-/* Moves a record without a key as it is. */
+/* Appends a copy of a record without a key: a CLEAR, VOID or STANDIN. Returns 0 or the error of the
+ * append. */
 int gb_relocate_keyless(struct gb_mover *mover, const struct gb_record *record);
 
-/* Whether the object has something in the slot. */
+/* Returns whether the object's record or any of its extents is in the segment `slot`. */
 bool gb_relocate_is_in(const struct gb_item *item, uint32_t slot);
-/* Whether an object in extents has one in the slot. */
+/* Returns whether an object of the form GB_FORM_EXTENTS has an extent in the segment `slot`. */
 bool gb_relocate_touches(const struct gb_item *item, uint32_t slot);
 
-/* The object of the key has left, and records of it may lie elsewhere: a tombstone says so. */
+/* Appends a tombstone for a dropped object, of whose key other segments may hold records. Appends
+ * nothing if the key has an object on disk again. Returns 0 or the error of the append. */
 int gb_relocate_bury(struct gb_mover *mover, struct goblin_slice key);
 
 #endif

@@ -1,11 +1,11 @@
-/* Writing a segment again after a failed sync: see rewrite.h. */
+/* Writes a segment again in place after a failed sync, and verifies it: see rewrite.h. */
 #include "engine/gc/rewrite.h"
 
 #include "engine/disk/segment_reader.h"
 #include "engine/gc/victim.h"
 #include "engine/log/headers.h"
 
-#define STEP_BYTES (64 * GB_KIB) /* the most that a tape returns at once */
+#define STEP_BYTES (64 * GB_KIB) /* the largest read that a segment reader allows */
 
 bool gb_rewrite_applies(const struct goblin *store, const struct gb_segment *segment)
 {
@@ -16,8 +16,9 @@ bool gb_rewrite_applies(const struct goblin *store, const struct gb_segment *seg
            gb_outage_error(&drive->write_outage) == 0 && gb_outage_error(&drive->read_outage) == 0;
 }
 
-static int write_again(struct goblin *store, const struct gb_segment *segment,
-                       struct gb_segment_reader *tape)
+/* Writes both headers and all used bytes of the segment back in place, then syncs the file. */
+static int write_in_place(struct goblin *store, const struct gb_segment *segment,
+                          struct gb_segment_reader *reader)
 {
     const struct gb_io_ops *ops = store->io->ops;
     uint64_t end = gb_align_up(segment->used_bytes, GB_BLOCK);
@@ -26,7 +27,7 @@ static int write_again(struct goblin *store, const struct gb_segment *segment,
     for (uint64_t at = GB_SEGMENT_HEADER; rc == 0 && at < end; at += STEP_BYTES) {
         uint32_t len = (uint32_t)gb_min(STEP_BYTES, end - at);
         const unsigned char *bytes = NULL;
-        rc = gb_segment_reader_at(tape, at, len, &bytes);
+        rc = gb_segment_reader_at(reader, at, len, &bytes);
         if (rc == 0) {
             int64_t n = ops->file_write(segment->file, bytes, len, at);
             gb_store_count_write(store, len, n);
@@ -42,11 +43,12 @@ static int write_again(struct goblin *store, const struct gb_segment *segment,
 
 struct verification {
     struct goblin *store;
-    struct gb_segment_reader extents; /* the scan's own window has to stay */
+    struct gb_segment_reader extents; /* a second reader: the scan's buffer must not change */
     int64_t records;
 };
 
-/* The length of the extent that the key's object has at `place`; 0: it has none there. */
+/* Returns the length of the extent that the key's object has at `place`, or 0 if it has none
+ * there. */
 static uint64_t extent_len_at(struct goblin *store, const struct gb_entry *entry, uint64_t place)
 {
     uint64_t len = 0;
@@ -65,7 +67,8 @@ static uint64_t extent_len_at(struct goblin *store, const struct gb_entry *entry
     return len;
 }
 
-/* The scan has verified every payload except those of streams. */
+/* Counts a record, or verifies the payload of an extent that is in use. The scan has already
+ * verified all other payloads. */
 static int verify_entry(void *arg, const struct gb_entry *entry)
 {
     struct verification *verification = arg;
@@ -80,9 +83,10 @@ static int verify_entry(void *arg, const struct gb_entry *entry)
     return gb_segment_reader_complete(&verification->extents, layout.payload_offset, len);
 }
 
-/* GOBLIN_ECORRUPT: the device lacks some of the records. */
-static int verify(struct goblin *store, const struct gb_segment *segment,
-                  struct gb_segment_reader *tape)
+/* Drops the segment's cached pages and scans it from the device. Returns 0, GOBLIN_ECORRUPT if the
+ * device lacks some of the records, or the error of a read. */
+static int verify_segment(struct goblin *store, const struct gb_segment *segment,
+                          struct gb_segment_reader *reader)
 {
     struct verification verification = {.store = store};
     int rc = gb_segment_reader_open_narrow(&verification.extents, &store->segments, segment);
@@ -92,20 +96,23 @@ static int verify(struct goblin *store, const struct gb_segment *segment,
     uint64_t used = 0;
     bool sealed = false;
     (void)store->io->ops->file_advise_away(segment->file);
-    gb_segment_reader_forget(tape);
-    rc = gb_segment_reader_records(tape, verify_entry, &verification, &used, &sealed);
+    gb_segment_reader_forget(reader);
+    rc = gb_segment_reader_records(reader, verify_entry, &verification, &used, &sealed);
     gb_segment_reader_close(&verification.extents);
     return rc == 0 && verification.records < atomic_load(&segment->records) ? GOBLIN_ECORRUPT : rc;
 }
 
-static void rewrite(struct goblin *store, struct gb_segment *segment)
+/* Rewrites and verifies one segment. Marks it as safe on success, and otherwise extends its
+ * back-off. */
+static void rewrite_segment(struct goblin *store, struct gb_segment *segment)
 {
+    /* Unfinished streams with bytes in this segment fail at their commit. */
     atomic_store(&segment->cleaning.stream_error, gb_segment_fault(segment));
-    struct gb_segment_reader tape;
-    int rc = gb_segment_reader_open(&tape, &store->segments, segment);
-    rc = rc < 0 ? rc : write_again(store, segment, &tape);
-    rc = rc < 0 ? rc : verify(store, segment, &tape);
-    gb_segment_reader_close(&tape);
+    struct gb_segment_reader reader;
+    int rc = gb_segment_reader_open(&reader, &store->segments, segment);
+    rc = rc < 0 ? rc : write_in_place(store, segment, &reader);
+    rc = rc < 0 ? rc : verify_segment(store, segment, &reader);
+    gb_segment_reader_close(&reader);
     if (rc == GOBLIN_ECORRUPT && segment->cleaning.rewrite.pause_ms == 0) {
         gb_store_log(store, GOBLIN_LOG_ERROR,
                      "segment %u: a sync failed (%s), and the drive has lost changes that were not "
@@ -123,7 +130,7 @@ static void rewrite(struct goblin *store, struct gb_segment *segment)
     }
     gb_segments_restore(&store->segments, segment);
     segment->cleaning.phase = GB_PHASE_REWRITTEN;
-    gb_victim_forget_failures(store); /* they may have waited for this one */
+    gb_victim_forget_failures(store); /* deferred victims may have waited for this segment */
 }
 
 static bool is_due(void *arg, struct gb_segment *segment)
@@ -137,7 +144,7 @@ void gb_rewrite_round(struct goblin *store)
 {
     struct gb_segment *segment = gb_segments_visit(&store->segments, 0, is_due, store);
     while (segment != NULL && !atomic_load(&store->keeper_stop)) {
-        rewrite(store, segment);
+        rewrite_segment(store, segment);
         segment = gb_segments_visit(&store->segments, segment->slot + 1, is_due, store);
     }
 }

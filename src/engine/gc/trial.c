@@ -1,20 +1,19 @@
 /*
- * Health probes.
+ * Health probes: detect the start and the end of a drive's outage.
  *
- * Problem. Drives and file systems often fail only for a while: a network volume reconnects, a path
- * is switched, somebody frees space. The store has to notice both the start and the end of such an
- * outage by itself, without retrying in a tight loop and without taking one bad block for a dead
+ * Problem: Drives and file systems often fail only for a while: a network volume reconnects, a path
+ * is switched, or space is freed. The store has to notice both the start and the end of such an
+ * outage by itself, without retrying in a tight loop and without mistaking one bad block for a dead
  * drive.
  *
- * Method. An error makes its drive suspected (disk/outage.h), and the cleaner probes it at once. A
- * read probe reads the superblock and a segment header. A write probe writes, syncs and reads back
- * part of an empty segment, which has no header and so does not count. If the probe fails, the
- * outage is logged, and the probe is repeated with back-off until it passes.
- *
- * A passed write probe also returns a retired drive and the segments that were set aside. That
+ * Method: An error marks its drive as suspected (disk/outage.h), and the cleaner probes it at once.
+ * A read probe reads the superblock and a segment header. A write probe writes, syncs and reads
+ * back part of an empty segment, which has no header and so is not part of the log. If the probe
+ * fails, the outage is logged, and the probe is repeated with back-off until it passes. A passed
+ * write probe also puts a retired drive, and the segments that were set aside, back into use. That
  * obeys the same back-off, so a segment with a bad block is not reused over and over.
  *
- * Invariant. A probe makes nothing durable that was in doubt: see rewrite.h for that.
+ * Invariants: A probe never makes a segment safe again after a failed sync; rewrite.h does that.
  */
 #include "engine/gc/trial.h"
 
@@ -30,8 +29,8 @@
 #include "engine/util/error_kinds.h"
 
 #define PROBE_BYTES    (64 * GB_KIB)
-#define PROBE_SEGMENTS 3u             /* tried in turn, in case the error is that of one file */
-#define QUIET_MS       INT64_C(60000) /* without a probe, after which the back-off starts over */
+#define PROBE_SEGMENTS 3u             /* segments to try, in case only one file has the error */
+#define QUIET_MS       INT64_C(60000) /* the back-off restarts after this long without a probe */
 
 /* ---- segments with records ----------------------------------------------------------------- */
 
@@ -43,7 +42,8 @@ static bool has_header(void *arg, struct gb_segment *segment)
             (segment->status == GB_SEGMENT_OPEN && atomic_load(&segment->written) > 0));
 }
 
-/* Its file stays open, because only the cleaner frees segments. */
+/* Returns the drive's first segment from `first_slot` on that has a header, or NULL. Its file stays
+ * open, because only the cleaner frees segments. */
 static struct gb_segment *find_in_use(struct goblin *store, unsigned drive, uint32_t first_slot)
 {
     return gb_segments_visit(&store->segments, first_slot, has_header, &drive);
@@ -66,7 +66,8 @@ int gb_trial_reads(struct goblin *store, unsigned drive)
     return rc;
 }
 
-/* The write probe of a drive without an empty segment: a header is written again, unchanged. */
+/* Writes a segment's second header again, unchanged, and syncs it. This is the write probe for a
+ * drive without a usable empty segment. */
 static int rewrite_header(struct goblin *store, struct gb_segment *segment)
 {
     int rc = gb_headers_write(store, segment, 1);
@@ -74,17 +75,20 @@ static int rewrite_header(struct goblin *store, struct gb_segment *segment)
         return rc < 0 ? rc : gb_segment_sync(&store->segments, segment);
     }
     gb_store_count_sync(store);
-    return store->io->ops->file_sync(segment->file); /* the segment stays unsafe */
+    /* gb_segment_sync would fail without trying. The segment stays unsafe. */
+    return store->io->ops->file_sync(segment->file);
 }
 
 /* ---- empty segments ------------------------------------------------------------------------ */
 
+/* Writes a pattern of `len` bytes to an empty segment, syncs it and reads it back from the device.
+ * `buffer` holds 2 × `len` bytes. Returns 0, -EIO if the bytes differ, or the I/O error. */
 static int write_and_read(struct goblin *store, const struct gb_segment *segment,
                           unsigned char *buffer, uint64_t len)
 {
     const struct gb_io_ops *ops = store->io->ops;
     unsigned char *back = buffer + len;
-    uint64_t mark = gb_store_next_sequence(store); /* unlike that of any earlier probe */
+    uint64_t mark = gb_store_next_sequence(store); /* differs from every earlier probe's pattern */
     for (uint64_t at = 0; at < len; at += sizeof(mark)) {
         uint64_t word = mark + (at << 32);
         memcpy(buffer + at, &word, sizeof(word));
@@ -108,10 +112,10 @@ static int write_and_read(struct goblin *store, const struct gb_segment *segment
     return (uint64_t)n == len && memcmp(buffer, back, len) == 0 ? 0 : -EIO;
 }
 
-static int try_segment(struct goblin *store, const struct gb_segment *segment)
+static int probe_empty_segment(struct goblin *store, const struct gb_segment *segment)
 {
-    uint64_t room = gb_segment_header_at(store->segments.segment_bytes, 1) - GB_SEGMENT_HEADER;
-    uint64_t len = gb_min(PROBE_BYTES, gb_align_down(room, GB_BLOCK));
+    uint64_t capacity = gb_segment_header_at(store->segments.segment_bytes, 1) - GB_SEGMENT_HEADER;
+    uint64_t len = gb_min(PROBE_BYTES, gb_align_down(capacity, GB_BLOCK));
     void *buffer = NULL;
     if (posix_memalign(&buffer, GB_BLOCK, 2 * len) != 0) {
         return -ENOMEM;
@@ -121,7 +125,9 @@ static int try_segment(struct goblin *store, const struct gb_segment *segment)
     return rc;
 }
 
-/* A file that cannot be made says nothing about writes to those that exist. */
+/* Probes writes to the drive on up to PROBE_SEGMENTS empty segments, and returns 0 as soon as one
+ * works. If none could be opened, it probes a segment in use: a failure to create a file proves
+ * nothing about writes to existing files. */
 static int probe_writes(struct goblin *store, unsigned drive)
 {
     struct gb_segments *segments = &store->segments;
@@ -135,7 +141,7 @@ static int probe_writes(struct goblin *store, unsigned drive)
         }
         slot = segment->slot + 1;
         open_error = segment->file == NULL ? gb_segment_open_file(segments, segment, true) : 0;
-        write_error = open_error == 0 ? try_segment(store, segment) : write_error;
+        write_error = open_error == 0 ? probe_empty_segment(store, segment) : write_error;
         gb_segments_end_borrow(segments, segment);
         if (open_error == 0 && write_error == 0) {
             return 0;
@@ -150,26 +156,28 @@ static int probe_writes(struct goblin *store, unsigned drive)
 
 /* ---- one drive ----------------------------------------------------------------------------- */
 
-/* Notes of strayed lanes may have missed it, or torn what it had. Where a drive is the only one
- * there are none, and its newest identity is not touched. */
-static int renew_identity(struct goblin *store, struct gb_drive *drive, bool returns)
+/* Writes the drive's superblock again if the drive is `returning` to use or has missed an update.
+ * Superblocks record which lanes have segments outside their own drive, and such an update may have
+ * failed or torn the block. A store with one drive has no such updates, so its newest superblock is
+ * left alone. */
+static int rewrite_superblock(struct goblin *store, struct gb_drive *drive, bool returning)
 {
     if (store->drive_count == 1) {
         return 0;
     }
     (void)pthread_mutex_lock(&store->segments.strays_lock);
-    int rc = returns || drive->strays_unwritten != 0 ? gb_drives_note_again(drive) : 0;
+    int rc = returning || drive->strays_unwritten != 0 ? gb_drives_note_again(drive) : 0;
     gb_store_count_identities(store);
     (void)pthread_mutex_unlock(&store->segments.strays_lock);
     return rc;
 }
 
 /* Clears a suspicion before the probe, so that an error during the probe raises it again. Returns
- * the state before. */
+ * the previous state, or GB_OUTAGE_ENDING to request a probe regardless of the back-off. */
 static enum gb_outage_state begin_probe(const struct goblin *store, struct gb_outage *outage)
 {
-    /* A writer need not wait for the back-off if a right or resource was missing: such a probe
-     * fails at once, and burdens no drive. */
+    /* After a resource error, a waiting writer need not wait for the back-off: such a probe fails
+     * at once, and puts no load on the drive. */
     if (atomic_load(&store->cleaning.waiting) > 0 &&
         gb_error_is_resource(gb_outage_error(outage))) {
         return GB_OUTAGE_ENDING;
@@ -204,8 +212,10 @@ static void end_probe(struct goblin *store, const struct gb_drive *drive, struct
     }
 }
 
-/* Whether the pause since the last scheduled probe is over. If so, the next one begins. */
-static bool take_turn(struct gb_backoff *backoff, int64_t now_ms, bool ongoing)
+/* Returns whether the pause since the last scheduled probe has elapsed, and if so starts the next,
+ * longer pause. Unless the outage is `ongoing`, the pauses restart from the shortest after
+ * QUIET_MS. */
+static bool start_if_due(struct gb_backoff *backoff, int64_t now_ms, bool ongoing)
 {
     if (!gb_backoff_is_due(backoff, now_ms)) {
         return false;
@@ -217,16 +227,19 @@ static bool take_turn(struct gb_backoff *backoff, int64_t now_ms, bool ongoing)
     return true;
 }
 
+/* Runs a read probe if the drive is suspected, or has an outage and the next probe is due. */
 static void check_reads(struct goblin *store, unsigned number)
 {
     struct gb_drive *drive = &store->drives[number];
     struct gb_outage *outage = &drive->read_outage;
     enum gb_outage_state state = begin_probe(store, outage);
-    if (state == GB_OUTAGE_NONE || (state == GB_OUTAGE_CONFIRMED &&
-                                    !take_turn(&outage->backoff, gb_device_now_ms(store), true))) {
+    if (state == GB_OUTAGE_NONE ||
+        (state == GB_OUTAGE_CONFIRMED &&
+         !start_if_due(&outage->backoff, gb_device_now_ms(store), true))) {
         return;
     }
     int rc = gb_trial_reads(store, number);
+    /* A suspected drive that passes has an error at one place only, which is logged once. */
     uint64_t place = atomic_load(&outage->place);
     if (rc == 0 && state == GB_OUTAGE_SUSPECTED && gb_device_is_news(store, place)) {
         gb_store_log(
@@ -241,6 +254,8 @@ static void check_reads(struct goblin *store, unsigned number)
     end_probe(store, drive, outage, "reads", rc);
 }
 
+/* Runs a write probe if the drive is suspected or its outage seems to end. A drive that has an
+ * outage, is retired or has segments set aside is probed on the schedule of its back-off. */
 static void check_writes(struct goblin *store, unsigned number)
 {
     struct gb_segments *segments = &store->segments;
@@ -252,22 +267,24 @@ static void check_writes(struct goblin *store, unsigned number)
         return;
     }
     bool scheduled =
-        take_turn(&outage->backoff, gb_device_now_ms(store), state >= GB_OUTAGE_CONFIRMED);
+        start_if_due(&outage->backoff, gb_device_now_ms(store), state >= GB_OUTAGE_CONFIRMED);
     if (!scheduled && (state == GB_OUTAGE_NONE || state == GB_OUTAGE_CONFIRMED)) {
         return;
     }
     gb_tally_add_shared(&store->tally, GB_COUNT_drive_trials, retired);
     int rc = probe_writes(store, number);
-    bool returns = retired ? scheduled : state >= GB_OUTAGE_CONFIRMED;
-    rc = rc == 0 ? renew_identity(store, drive, returns) : rc;
+    bool returning = retired ? scheduled : state >= GB_OUTAGE_CONFIRMED;
+    rc = rc == 0 ? rewrite_superblock(store, drive, returning) : rc;
     end_probe(store, drive, outage, "writes", rc);
-    /* Drives often fail together. Before a cache evicts for space on the others, they are
-     * probed. */
+    /* Drives often fail together. At the start of an outage, have the others probed before a cache
+     * evicts to make space on them. */
     for (unsigned i = 0; rc < 0 && state < GB_OUTAGE_CONFIRMED && i < store->drive_count; i++) {
         if (!store->drives[i].missing) {
             gb_outage_suspect(&store->drives[i].write_outage, rc);
         }
     }
+    /* Only a scheduled probe puts the drive and its segments back into use, or the end of an outage
+     * on a drive that is not retired. */
     if (rc < 0 || (!scheduled && (retired || state != GB_OUTAGE_ENDING))) {
         return;
     }

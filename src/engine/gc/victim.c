@@ -1,55 +1,63 @@
 /*
- * Choosing by benefit and cost, as Rosenblum and Ousterhout's log-structured file system does:
- * space gained × age ÷ (segment size + bytes to move). Old segments have shown that their live
- * objects stay.
+ * Chooses the segment that garbage collection empties next.
  *
- * In a store everything that lives moves on, so a segment is worth it as soon as a little of it is
- * dead. In a cache only segments that are mostly dead are emptied that way: what has been
- * overwritten must not push out what has not. Without such, the oldest segment is evicted.
+ * Problem: Freeing a segment costs a copy of its live data. The cleaner should gain much space for
+ * few copies, and must not make matters worse while a drive returns errors.
  *
- * Space that holds no record is won as well: the padding of small flushes, and the unwritten end of
- * a segment that was open when the store was closed or killed.
+ * Method: Segments are ranked by benefit and cost, as in Rosenblum and Ousterhout's log-structured
+ * file system: space gained × age ÷ (segment size + bytes to move). Age counts because objects that
+ * have survived for long are likely to stay. The gain includes space that holds no record: the
+ * padding of small flushes, and the unwritten end of a segment that was open when the store was
+ * closed or killed (ADR 25).
  *
- * Errors must not make collection do harm. A segment is passed over while its drive has an outage,
- * or while it waits for its next attempt. Nothing more is moved while an emptied segment cannot be
- * freed, and a cache does not evict what a pause of a few seconds would save.
+ * Store mode moves all live objects, so a segment is worth collecting as soon as a little of it is
+ * dead. A cache does that only for mostly dead segments, so that overwritten objects do not push
+ * out the others. Without such a segment, it evicts the oldest.
+ *
+ * Invariants: A segment is skipped while its drive has an outage or its back-off lasts. No more
+ * data is moved while an emptied segment cannot be freed. A cache does not evict objects that a
+ * pause of a few seconds would save.
  */
 #include "engine/gc/victim.h"
 
 #include "engine/gc/rewrite.h"
 
-#define STORE_GARBAGE_SHARE 32u /* a store moves what is left of a segment with 1/32 dead */
-#define CACHE_LIVE_SHARE    2u  /* a cache, of one with at most 1/2 alive */
-#define CACHE_GARBAGE_SHARE 4u  /* and at least 1/4 to be won */
+#define STORE_GARBAGE_SHARE 32u /* store mode collects a segment once 1/32 of it can be gained */
+#define CACHE_LIVE_SHARE    2u  /* a cache collects a segment that is at most 1/2 live */
+#define CACHE_GARBAGE_SHARE 4u  /* and of which at least 1/4 can be gained */
 #define UNUSED_SHARE        16u /* space without records counts from 1/16 of a segment on */
 #define SEGMENT_OVERHEAD    (32 * GB_KIB) /* headers, footer, and the margin that a lane leaves */
-#define PILE_SHARE          16u /* tombstones of a lane, as a part of its log, that are too many */
+#define TOMBSTONE_SHARE     16u           /* a lane has too many tombstones above 1/16 of its log */
 
-/* Above every other score, which is at most an age: a 64-bit number. */
+/* Factors that rank three classes of segments above all others, in this order. An ordinary score is
+ * at most an age, which is a 64-bit number. */
 #define URGENT_FIRST  0x1p240
 #define DEAD_FIRST    0x1p160
 #define FAILING_FIRST 0x1p80
 
-struct lane_survey {
+/* Totals over the segments of one lane. */
+struct lane_overview {
     uint64_t oldest;    /* generation of the oldest segment; UINT64_MAX: none */
-    uint64_t log_bytes; /* in segments */
+    uint64_t log_bytes; /* total size of its segments */
+    /* Size of its tombstones and other records that move while an older segment exists. */
     uint64_t kept_bytes;
-    uint64_t largest_bytes; /* of the records in its sealed segments */
+    uint64_t largest_bytes; /* size of the largest record in its sealed segments */
     bool open;              /* it has a segment to append to */
 };
 
-/* Taken in one pass; the choice is made in another. In between, lanes may open and seal segments,
- * but only the cleaner, which is the caller, removes one. */
-struct survey {
+/* An overview of the log. A first walk of the segment table computes it, and a second makes the
+ * choice. In between, lanes may open and seal segments, but only the cleaner, which is the caller,
+ * removes one. */
+struct overview {
     const struct goblin *store;
-    struct lane_survey lanes[GB_LANES_MAX];
-    uint64_t newest; /* generation */
+    struct lane_overview lanes[GB_LANES_MAX];
+    uint64_t newest; /* generation of the newest segment */
     uint32_t free_count;
     struct obstacles {
         int64_t now_ms;
-        bool unreleased; /* an emptied segment waits for its records to become durable elsewhere */
-        bool recent_error; /* a segment was deferred only lately */
-    } obstacles;           /* only the cleaner's surveys have them */
+        bool unreleased;   /* an emptied segment waits for its copies to become durable */
+        bool recent_error; /* a segment was deferred, and its back-off is still short */
+    } obstacles;           /* filled in only by take_overview_for_cleaner */
 };
 
 static bool is_emptied(const struct gb_segment *segment)
@@ -68,15 +76,15 @@ static bool find_obstacle(void *arg, struct gb_segment *segment)
     return false;
 }
 
-static bool survey_segment(void *arg, struct gb_segment *segment)
+static bool add_to_overview(void *arg, struct gb_segment *segment)
 {
-    struct survey *survey = arg;
+    struct overview *overview = arg;
     if (gb_segment_is_log(segment)) {
-        struct lane_survey *lane = &survey->lanes[segment->lane];
+        struct lane_overview *lane = &overview->lanes[segment->lane];
         lane->oldest = gb_min(lane->oldest, segment->generation);
-        lane->log_bytes += survey->store->segments.segment_bytes;
+        lane->log_bytes += overview->store->segments.segment_bytes;
         lane->kept_bytes += atomic_load(&segment->kept_bytes);
-        survey->newest = gb_max(survey->newest, segment->generation);
+        overview->newest = gb_max(overview->newest, segment->generation);
         lane->open |= segment->status == GB_SEGMENT_OPEN;
         if (segment->status == GB_SEGMENT_SEALED) {
             lane->largest_bytes = gb_max(lane->largest_bytes, segment->packing.largest_bytes);
@@ -85,22 +93,23 @@ static bool survey_segment(void *arg, struct gb_segment *segment)
     return false;
 }
 
-static void take_survey(struct goblin *store, struct survey *survey)
+static void take_overview(struct goblin *store, struct overview *overview)
 {
-    *survey =
-        (struct survey){.store = store, .free_count = gb_segments_free_count(&store->segments)};
+    *overview =
+        (struct overview){.store = store, .free_count = gb_segments_free_count(&store->segments)};
     for (unsigned i = 0; i < GB_LANES_MAX; i++) {
-        survey->lanes[i].oldest = UINT64_MAX;
+        overview->lanes[i].oldest = UINT64_MAX;
     }
-    (void)gb_segments_visit(&store->segments, 0, survey_segment, survey);
+    (void)gb_segments_visit(&store->segments, 0, add_to_overview, overview);
 }
 
-static bool is_oldest(const struct survey *survey, const struct gb_segment *segment)
+static bool is_oldest(const struct overview *overview, const struct gb_segment *segment)
 {
-    return survey->lanes[segment->lane].oldest == segment->generation;
+    return overview->lanes[segment->lane].oldest == segment->generation;
 }
 
-/* Until its records have been moved, its lane can make nothing durable. */
+/* Returns whether the segment blocks its lane: after a failed sync or a lost write block, the lane
+ * can make nothing durable until the segment's records have been moved. */
 static bool is_urgent(const struct goblin *store, const struct gb_segment *segment)
 {
     return gb_segment_is_in_doubt(segment) ||
@@ -108,27 +117,32 @@ static bool is_urgent(const struct goblin *store, const struct gb_segment *segme
             atomic_load(&segment->pending) == 0);
 }
 
-static bool can_be_emptied(const struct survey *survey, const struct gb_segment *segment)
+/* Returns whether the segment is a legal victim. It must be sealed and covered by the overview. It
+ * must have no unfinished streams, unless it is urgent, and no CLEAR that older segments still
+ * need, unless it is failing. */
+static bool can_be_emptied(const struct overview *overview, const struct gb_segment *segment)
 {
     bool failing = atomic_load(&segment->failing);
-    return segment->status == GB_SEGMENT_SEALED && segment->generation <= survey->newest &&
-           (atomic_load(&segment->pending) == 0 || is_urgent(survey->store, segment)) &&
-           (!segment->guarded || failing || is_oldest(survey, segment));
+    return segment->status == GB_SEGMENT_SEALED && segment->generation <= overview->newest &&
+           (atomic_load(&segment->pending) == 0 || is_urgent(overview->store, segment)) &&
+           (!segment->guarded || failing || is_oldest(overview, segment));
 }
 
-static struct gb_victim victim_of(const struct survey *survey, struct gb_segment *segment,
+static struct gb_victim victim_of(const struct overview *overview, struct gb_segment *segment,
                                   bool evict)
 {
-    /* The tombstones of an urgent one move too: its lane counts as durable before it is wiped. */
-    bool oldest = is_oldest(survey, segment) && (evict || !is_urgent(survey->store, segment));
+    /* The tombstones of an urgent segment move even if it is the oldest, because its lane counts as
+     * durable again before the segment is wiped. */
+    bool oldest = is_oldest(overview, segment) && (evict || !is_urgent(overview->store, segment));
     return (struct gb_victim){.segment = segment,
                               .oldest = oldest,
                               .streaming = atomic_load(&segment->pending) > 0,
                               .evict = evict};
 }
 
-/* A drive that takes writes and fails reads fills up with garbage, which is no reason to evict. */
-static bool withholds_space(const struct goblin *store)
+/* Returns whether some drive accepts writes but fails reads. Such a drive fills up with garbage
+ * that cannot be collected, which is no reason to evict. */
+static bool has_write_only_drive(const struct goblin *store)
 {
     bool any = false;
     for (unsigned i = 0; i < store->drive_count; i++) {
@@ -139,171 +153,186 @@ static bool withholds_space(const struct goblin *store)
     return any;
 }
 
-/* Whether it can be emptied, and no error speaks against trying now. */
-static bool is_available(const struct survey *survey, struct gb_segment *segment, bool evict)
+/* Returns whether the segment can be emptied, and no error is a reason to wait. `evict` selects the
+ * rules for an eviction. */
+static bool is_available(const struct overview *overview, struct gb_segment *segment, bool evict)
 {
-    const struct goblin *store = survey->store;
+    const struct goblin *store = overview->store;
     const struct gb_drive *drive = gb_store_drive(store, segment);
-    if (!can_be_emptied(survey, segment) ||
-        !gb_backoff_is_due(&segment->cleaning.collect, survey->obstacles.now_ms)) {
+    if (!can_be_emptied(overview, segment) ||
+        !gb_backoff_is_due(&segment->cleaning.collect, overview->obstacles.now_ms)) {
         return false;
     }
-    const struct gb_victim victim = victim_of(survey, segment, evict);
-    bool unread = is_emptied(segment) || gb_victim_is_outdated(store, &victim);
-    if ((!unread && gb_outage_error(&drive->read_outage) < 0) ||
-        (evict && withholds_space(store))) {
+    const struct gb_victim victim = victim_of(overview, segment, evict);
+    /* An outage of reads does not matter for a segment whose records need not be read. */
+    bool needs_no_read = is_emptied(segment) || gb_victim_is_outdated(store, &victim);
+    if ((!needs_no_read && gb_outage_error(&drive->read_outage) < 0) ||
+        (evict && has_write_only_drive(store))) {
         return false;
     }
     if (atomic_load(&segment->failing) && !evict) {
-        /* Writing it again needs no space, so that is tried first. */
+        /* A rewrite in place (rewrite.h) needs no space, so it is tried first. */
         return !gb_rewrite_applies(store, segment) || segment->cleaning.rewrite.pause_ms > 0;
     }
-    bool last_resort = evict && survey->free_count == 0;
-    bool waits = survey->obstacles.unreleased || (evict && survey->obstacles.recent_error);
-    return gb_outage_error(&drive->write_outage) == 0 && (unread || last_resort || !waits);
+    /* Wait while an emptied segment cannot be freed, and before evicting also after a recent error.
+     * An eviction does not wait once no segment is free. */
+    bool last_resort = evict && overview->free_count == 0;
+    bool waits = overview->obstacles.unreleased || (evict && overview->obstacles.recent_error);
+    return gb_outage_error(&drive->write_outage) == 0 && (needs_no_read || last_resort || !waits);
 }
 
-/* On a drive that is not written to nothing can be won; but what failed there is to be saved. */
-static bool wins_room(const struct goblin *store, const struct gb_segment *segment)
+/* Returns whether freeing the segment yields usable space. On a retired drive it does not, but
+ * failing segments there are still collected to save their records. */
+static bool gains_space(const struct goblin *store, const struct gb_segment *segment)
 {
     return !gb_store_drive(store, segment)->retired;
 }
 
-/* What a segment has left beside `taken` bytes, beyond the gap that a full one has as well because
- * the next record did not fit. 0 if that is too little to be worth a copy. */
-static uint64_t unused(const struct goblin *store, const struct survey *survey,
-                       const struct gb_segment *segment, uint64_t taken)
+/* Returns the space that is left in a segment after `taken` bytes. This excludes the gap that even
+ * a full segment has because the next record did not fit. Returns 0 if the rest is too small to be
+ * worth a copy. */
+static uint64_t unused_bytes(const struct goblin *store, const struct overview *overview,
+                             const struct gb_segment *segment, uint64_t taken)
 {
     uint64_t whole = store->segments.segment_bytes;
-    /* Anything larger than a write block is cut into extents that fit. */
+    /* A value larger than a write block is cut into extents that fit, so it leaves no larger
+     * gap. */
     uint64_t gap =
-        gb_min(survey->lanes[segment->lane].largest_bytes, store->options.write_block_bytes);
+        gb_min(overview->lanes[segment->lane].largest_bytes, store->options.write_block_bytes);
     uint64_t left = whole - gb_min(whole, taken + gap + SEGMENT_OVERHEAD);
     return left >= whole / UNUSED_SHARE ? left : 0;
 }
 
-/* What collecting a sealed segment has to move, and what it gains. */
+/* The cost and the gain of collecting a sealed segment, in bytes. */
 struct yield {
-    uint64_t moves;
-    uint64_t unwritten; /* of `won` */
-    uint64_t won;
-    uint64_t surely_won; /* without padding that may have been taken for garbage */
+    uint64_t move_bytes;
+    uint64_t unwritten; /* the part of `gain` that is the segment's unwritten end */
+    uint64_t gain;
+    uint64_t sure_gain; /* like `gain`, without padding that may have been counted as garbage */
 };
 
-static struct yield yield_of(const struct goblin *store, const struct survey *survey,
+/* Estimates the cost and gain of collecting the segment. The gain is the larger of two estimates:
+ * the dead records plus the unwritten end, or the space left once the moved records are packed. */
+static struct yield yield_of(const struct goblin *store, const struct overview *overview,
                              const struct gb_segment *segment)
 {
-    uint64_t kept = is_oldest(survey, segment) ? 0 : atomic_load(&segment->kept_bytes);
-    uint64_t moves = atomic_load(&segment->live_bytes) + kept;
-    uint64_t laid = atomic_load(&segment->laid_bytes);
-    uint64_t garbage = laid > moves ? laid - moves : 0;
-    uint64_t unwritten = unused(store, survey, segment, segment->used_bytes);
-    uint64_t unpacked = unused(store, survey, segment, moves + segment->packing.overhead_bytes);
+    uint64_t kept = is_oldest(overview, segment) ? 0 : atomic_load(&segment->kept_bytes);
+    uint64_t move_bytes = atomic_load(&segment->live_bytes) + kept;
+    uint64_t appended = atomic_load(&segment->laid_bytes);
+    uint64_t garbage = appended > move_bytes ? appended - move_bytes : 0;
+    uint64_t unwritten = unused_bytes(store, overview, segment, segment->used_bytes);
+    uint64_t unpacked =
+        unused_bytes(store, overview, segment, move_bytes + segment->packing.overhead_bytes);
     uint64_t sure_garbage = garbage - gb_min(garbage, segment->packing.doubtful_bytes);
-    return (struct yield){.moves = moves,
+    return (struct yield){.move_bytes = move_bytes,
                           .unwritten = unwritten,
-                          .won = gb_max(garbage + unwritten, unpacked),
-                          .surely_won = gb_max(sure_garbage + unwritten, unpacked)};
+                          .gain = gb_max(garbage + unwritten, unpacked),
+                          .sure_gain = gb_max(sure_garbage + unwritten, unpacked)};
 }
 
-/* Space gained × age ÷ (segment size + bytes to move); negative: not worth it. */
-static double score(const struct goblin *store, const struct survey *survey,
-                    const struct gb_segment *segment)
+/* Returns space gained × age ÷ (segment size + bytes to move), or a negative number if the segment
+ * is not worth collecting. Urgent, dead and failing segments rank above all others. */
+static double score_segment(const struct goblin *store, const struct overview *overview,
+                            const struct gb_segment *segment)
 {
     uint64_t whole = store->segments.segment_bytes;
-    const struct yield yield = yield_of(store, survey, segment);
-    uint64_t moves = yield.moves;
-    double age = (double)(survey->newest - segment->generation + 1);
+    const struct yield yield = yield_of(store, overview, segment);
+    uint64_t move_bytes = yield.move_bytes;
+    double age = (double)(overview->newest - segment->generation + 1);
     if (is_urgent(store, segment)) {
         return URGENT_FIRST * age;
     }
-    if (moves == 0 || is_emptied(segment)) {
+    if (move_bytes == 0 || is_emptied(segment)) {
         return DEAD_FIRST * age;
     }
-    /* Moving one that is full may take more than one free segment. */
-    if (atomic_load(&segment->failing) && survey->free_count > 1) {
+    /* Moving a full segment may take more than one free segment. */
+    if (atomic_load(&segment->failing) && overview->free_count > 1) {
         return FAILING_FIRST * age;
     }
-    bool has_target = survey->free_count > 0 || survey->lanes[segment->lane].open;
-    if (!wins_room(store, segment) || !has_target) {
+    bool has_target = overview->free_count > 0 || overview->lanes[segment->lane].open;
+    if (!gains_space(store, segment) || !has_target) {
         return -1;
     }
-    uint64_t won = yield.won;
+    uint64_t gain = yield.gain;
     bool worth = store->options.mode == GOBLIN_MODE_CACHE
-                     ? moves <= whole / CACHE_LIVE_SHARE && won >= whole / CACHE_GARBAGE_SHARE
-                     : won >= whole / STORE_GARBAGE_SHARE;
-    /* A cache copies more for an unwritten end: each restart leaves only one for each lane. */
-    return worth || yield.unwritten > 0 ? (double)won * age / (double)(whole + moves) : -1;
+                     ? move_bytes <= whole / CACHE_LIVE_SHARE && gain >= whole / CACHE_GARBAGE_SHARE
+                     : gain >= whole / STORE_GARBAGE_SHARE;
+    /* An unwritten end justifies copying more live data than a cache otherwise would: each restart
+     * leaves only one such segment per lane. */
+    return worth || yield.unwritten > 0 ? (double)gain * age / (double)(whole + move_bytes) : -1;
 }
 
 struct choice {
-    const struct survey *survey;
-    bool failing; /* only such segments are candidates */
+    const struct overview *overview;
+    bool failing; /* only failing segments are candidates */
     struct gb_segment *best;
-    double most; /* its score */
+    double best_score; /* the score of `best` */
 };
 
 static bool choose_best(void *arg, struct gb_segment *segment)
 {
     struct choice *choice = arg;
-    bool candidate = is_available(choice->survey, segment, false) && !segment->cramped &&
+    bool candidate = is_available(choice->overview, segment, false) && !segment->cramped &&
                      (!choice->failing || atomic_load(&segment->failing));
-    double now = candidate ? score(choice->survey->store, choice->survey, segment) : -1;
-    if (now > choice->most) {
-        choice->most = now;
+    double score =
+        candidate ? score_segment(choice->overview->store, choice->overview, segment) : -1;
+    if (score > choice->best_score) {
+        choice->best_score = score;
         choice->best = segment;
     }
     return false;
 }
 
-/* The oldest segment that can be emptied; of those that are their lane's oldest, unless there is no
- * such: the others cost a tombstone for each object that leaves. */
+/* Segment visitor: finds the oldest segment that can be evicted. It prefers segments that are the
+ * oldest of their lane, because the others cost a tombstone for each evicted object. */
 static bool choose_oldest(void *arg, struct gb_segment *segment)
 {
     struct choice *choice = arg;
-    const struct survey *survey = choice->survey;
+    const struct overview *overview = choice->overview;
     const struct gb_segment *best = choice->best;
-    if (!is_available(survey, segment, true) || atomic_load(&segment->pending) > 0 ||
-        !wins_room(survey->store, segment)) {
+    if (!is_available(overview, segment, true) || atomic_load(&segment->pending) > 0 ||
+        !gains_space(overview->store, segment)) {
         return false;
     }
-    bool first = is_oldest(survey, segment);
-    if (best == NULL || (first && !is_oldest(survey, best)) ||
-        (first == is_oldest(survey, best) && segment->generation < best->generation)) {
+    bool first = is_oldest(overview, segment);
+    if (best == NULL || (first && !is_oldest(overview, best)) ||
+        (first == is_oldest(overview, best) && segment->generation < best->generation)) {
         choice->best = segment;
     }
     return false;
 }
 
-/* A lane has no open segment after a restart, and may find none in the reserve. Copying its
- * emptiest segment frees nothing, but leaves it one whose end can take deletes. */
+/* Segment visitor: finds the emptiest segment among the lanes without an open segment. After a
+ * restart a lane has none, and may get none from the reserve. Copying this segment frees nothing,
+ * but leaves the lane an open segment whose end can take deletes (ADR 16). */
 static bool choose_to_reopen(void *arg, struct gb_segment *segment)
 {
     struct choice *choice = arg;
-    const struct survey *survey = choice->survey;
-    if (survey->lanes[segment->lane].open || !is_available(survey, segment, false) ||
-        segment->cramped || !wins_room(survey->store, segment)) {
+    const struct overview *overview = choice->overview;
+    if (overview->lanes[segment->lane].open || !is_available(overview, segment, false) ||
+        segment->cramped || !gains_space(overview->store, segment)) {
         return false;
     }
-    uint64_t whole = survey->store->segments.segment_bytes;
+    uint64_t whole = overview->store->segments.segment_bytes;
     uint64_t taken =
-        yield_of(survey->store, survey, segment).moves + segment->packing.overhead_bytes;
+        yield_of(overview->store, overview, segment).move_bytes + segment->packing.overhead_bytes;
     double left = (double)whole - (double)taken;
-    if (taken + whole / STORE_GARBAGE_SHARE <= whole && left > choice->most) {
-        choice->most = left;
+    if (taken + whole / STORE_GARBAGE_SHARE <= whole && left > choice->best_score) {
+        choice->best_score = left;
         choice->best = segment;
     }
     return false;
 }
 
-/* Of a lane that has gathered too many tombstones: they leave only as its oldest segments do. */
-static bool is_under_pile(void *arg, struct gb_segment *segment)
+/* Returns whether the segment is the oldest of a lane that has accumulated too many tombstones.
+ * Tombstones can be dropped only by collecting the oldest segments of their lane. */
+static bool holds_up_tombstones(void *arg, struct gb_segment *segment)
 {
-    const struct survey *survey = arg;
-    const struct lane_survey *lane = &survey->lanes[segment->lane];
-    return is_oldest(survey, segment) && is_available(survey, segment, false) &&
-           lane->kept_bytes > survey->store->segments.segment_bytes &&
-           lane->kept_bytes > lane->log_bytes / PILE_SHARE;
+    const struct overview *overview = arg;
+    const struct lane_overview *lane = &overview->lanes[segment->lane];
+    return is_oldest(overview, segment) && is_available(overview, segment, false) &&
+           lane->kept_bytes > overview->store->segments.segment_bytes &&
+           lane->kept_bytes > lane->log_bytes / TOMBSTONE_SHARE;
 }
 
 void gb_victim_retry_all(struct goblin *store)
@@ -350,33 +379,35 @@ void gb_victim_expire_errors(struct goblin *store)
     (void)gb_segments_visit(&store->segments, 0, expire_error, &now_ms);
 }
 
-static void take_cleaners_survey(struct goblin *store, struct survey *survey)
+static void take_overview_for_cleaner(struct goblin *store, struct overview *overview)
 {
-    take_survey(store, survey);
-    survey->obstacles.now_ms = gb_device_now_ms(store);
-    (void)gb_segments_visit(&store->segments, 0, find_obstacle, &survey->obstacles);
+    take_overview(store, overview);
+    overview->obstacles.now_ms = gb_device_now_ms(store);
+    (void)gb_segments_visit(&store->segments, 0, find_obstacle, &overview->obstacles);
 }
 
 bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_victim *victim)
 {
     struct gb_segments *segments = &store->segments;
-    struct survey survey;
+    struct overview overview;
     *victim = (struct gb_victim){.segment = NULL};
-    take_cleaners_survey(store, &survey);
+    take_overview_for_cleaner(store, &overview);
     bool evict = false;
     bool cache = store->options.mode == GOBLIN_MODE_CACHE;
-    struct choice choice = {.survey = &survey, .failing = effort == GB_EFFORT_SAVE};
-    /* Every other time, so that the rest has its share. */
+    struct choice choice = {.overview = &overview, .failing = effort == GB_EFFORT_SAVE};
+    /* Tombstones get priority only in every second choice, so that other victims get their
+     * share. */
     store->cleaning.pile_turn = !store->cleaning.pile_turn;
-    /* An old segment without a gap may need more than one to be moved into. */
-    bool spare = survey.free_count > 1;
+    /* Moving an old segment that is completely full may take more than one free segment. */
+    bool spare = overview.free_count > 1;
     if (!cache && store->cleaning.pile_turn && spare && effort != GB_EFFORT_SAVE) {
-        choice.best = gb_segments_visit(segments, 0, is_under_pile, &survey);
+        choice.best = gb_segments_visit(segments, 0, holds_up_tombstones, &overview);
     }
     if (choice.best == NULL && effort != GB_EFFORT_EVICT) {
         (void)gb_segments_visit(segments, 0, choose_best, &choice);
     }
-    if (choice.best == NULL && !cache && effort == GB_EFFORT_ANY && survey.free_count == 1 &&
+    /* Writers are waiting, and only the segment reserved for the cleaner is free. */
+    if (choice.best == NULL && !cache && effort == GB_EFFORT_ANY && overview.free_count == 1 &&
         atomic_load(&store->cleaning.waiting) > 0) {
         (void)gb_segments_visit(segments, 0, choose_to_reopen, &choice);
     }
@@ -385,7 +416,7 @@ bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_vic
         evict = true;
     }
     if (choice.best != NULL) {
-        *victim = victim_of(&survey, choice.best, evict);
+        *victim = victim_of(&overview, choice.best, evict);
         gb_segments_claim(segments, choice.best);
     }
     return choice.best != NULL;
@@ -393,40 +424,41 @@ bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_vic
 
 bool gb_victim_claim(struct goblin *store, struct gb_segment *segment, struct gb_victim *victim)
 {
-    struct survey survey;
-    take_survey(store, &survey);
-    if (!can_be_emptied(&survey, segment)) {
+    struct overview overview;
+    take_overview(store, &overview);
+    if (!can_be_emptied(&overview, segment)) {
         return false;
     }
-    *victim = victim_of(&survey, segment, false);
+    *victim = victim_of(&overview, segment, false);
     gb_segments_claim(&store->segments, segment);
     return true;
 }
 
 struct gains {
-    const struct survey *survey;
+    const struct overview *overview;
     uint64_t bytes;
 };
 
+/* Segment visitor: adds the segment's gain if store mode would collect it. */
 static bool add_gain(void *arg, struct gb_segment *segment)
 {
     struct gains *gains = arg;
-    const struct goblin *store = gains->survey->store;
+    const struct goblin *store = gains->overview->store;
     uint64_t whole = store->segments.segment_bytes;
-    if (segment->status == GB_SEGMENT_SEALED && wins_room(store, segment) &&
+    if (segment->status == GB_SEGMENT_SEALED && gains_space(store, segment) &&
         !atomic_load(&segment->failing)) {
-        const struct yield yield = yield_of(store, gains->survey, segment);
-        uint64_t won = yield.moves == 0 ? whole : yield.surely_won;
-        gains->bytes += won >= whole / STORE_GARBAGE_SHARE ? won : 0;
+        const struct yield yield = yield_of(store, gains->overview, segment);
+        uint64_t gain = yield.move_bytes == 0 ? whole : yield.sure_gain;
+        gains->bytes += gain >= whole / STORE_GARBAGE_SHARE ? gain : 0;
     }
     return false;
 }
 
 uint64_t gb_victim_gains_bytes(struct goblin *store)
 {
-    struct survey survey;
-    struct gains gains = {.survey = &survey};
-    take_survey(store, &survey);
+    struct overview overview;
+    struct gains gains = {.overview = &overview};
+    take_overview(store, &overview);
     (void)gb_segments_visit(&store->segments, 0, add_gain, &gains);
     return gains.bytes;
 }
@@ -434,29 +466,31 @@ uint64_t gb_victim_gains_bytes(struct goblin *store)
 bool gb_victim_is_outdated(const struct goblin *store, const struct gb_victim *victim)
 {
     const struct gb_segment *segment = victim->segment;
-    bool guards =
+    /* If objects were dropped without a tombstone, even a dead PUT may hide an older value. */
+    bool overrides =
         !victim->oldest && (atomic_load(&segment->kept_bytes) > 0 ||
                             atomic_load_explicit(&store->forgetful, memory_order_relaxed));
-    return !guards && atomic_load(&segment->live_bytes) == 0 && !segment->has_rooms &&
+    return !overrides && atomic_load(&segment->live_bytes) == 0 && !segment->has_rooms &&
            !atomic_load(&segment->failing) &&
            atomic_load(&segment->batch) <= atomic_load(&store->batches.settled);
 }
 
-static bool is_outlived(void *arg, struct gb_segment *segment)
+/* Returns whether the segment is obsolete, and its replacements are already durable. */
+static bool can_free_unread(void *arg, struct gb_segment *segment)
 {
-    const struct survey *survey = arg;
-    const struct gb_victim other = {.segment = segment, .oldest = is_oldest(survey, segment)};
-    return segment->outlived && is_available(survey, segment, false) &&
-           wins_room(survey->store, segment) && gb_victim_is_outdated(survey->store, &other);
+    const struct overview *overview = arg;
+    const struct gb_victim other = {.segment = segment, .oldest = is_oldest(overview, segment)};
+    return segment->outlived && is_available(overview, segment, false) &&
+           gains_space(overview->store, segment) && gb_victim_is_outdated(overview->store, &other);
 }
 
-unsigned gb_victim_choose_others(struct goblin *store, struct gb_segment **others, unsigned most)
+unsigned gb_victim_choose_others(struct goblin *store, struct gb_segment **others, unsigned max)
 {
-    struct survey survey;
+    struct overview overview;
     unsigned count = 0;
-    take_cleaners_survey(store, &survey);
-    for (uint32_t slot = 0; count < most; slot = others[count++]->slot + 1) {
-        others[count] = gb_segments_visit(&store->segments, slot, is_outlived, &survey);
+    take_overview_for_cleaner(store, &overview);
+    for (uint32_t slot = 0; count < max; slot = others[count++]->slot + 1) {
+        others[count] = gb_segments_visit(&store->segments, slot, can_free_unread, &overview);
         if (others[count] == NULL) {
             break;
         }

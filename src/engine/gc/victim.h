@@ -1,4 +1,9 @@
-/* Which segment to empty next. */
+/*
+ * Chooses the victim, the segment that garbage collection empties next, and tracks the segments
+ * whose collection has failed. victim.c describes the policy.
+ *
+ * Threads: the cleaner, unless noted.
+ */
 #ifndef GB_ENGINE_VICTIM_H
 #define GB_ENGINE_VICTIM_H
 
@@ -7,48 +12,60 @@
 #include "engine/core/store.h"
 
 struct gb_victim {
-    struct gb_segment *segment; /* marked as reclaiming */
-    bool oldest;                /* of its lane: its tombstones guard against nothing any more */
-    bool streaming;             /* a stream still writes to it: it is emptied, but not freed */
-    bool evict;                 /* what has not been read leaves; else all that lives moves on */
+    struct gb_segment *segment; /* in the state GB_SEGMENT_RECLAIMING */
+    bool oldest;    /* treated as its lane's oldest segment, whose tombstones can be dropped */
+    bool streaming; /* a stream still writes to it: it is emptied, but not freed */
+    bool evict;     /* unread objects are evicted; false: all live objects move */
 };
 
-/* What may be done to have a segment free. */
+/* How far garbage collection may go to free a segment. */
 enum gb_effort {
-    GB_EFFORT_SAVE,  /* only what lies in failing segments moves */
-    GB_EFFORT_MOVE,  /* nothing that lives leaves */
-    GB_EFFORT_ANY,   /* a cache also evicts if there is nothing to move */
-    GB_EFFORT_EVICT, /* only that: there is no room to move things in */
+    GB_EFFORT_SAVE,  /* only empty failing segments */
+    GB_EFFORT_MOVE,  /* move live objects, but evict none */
+    GB_EFFORT_ANY,   /* a cache also evicts if no segment is worth moving */
+    GB_EFFORT_EVICT, /* only evict, because there is no space to move objects into */
 };
 
-/* False: no segment is worth it, or none can be emptied now. */
+/* Chooses a victim and marks it as reclaiming. Returns false if no segment is worth collecting, or
+ * none can be emptied now. */
 bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_victim *victim);
 
-/* Makes this segment the victim, whatever it gains. False: it cannot be emptied now. */
+/* Makes `segment` the victim, however little space that gains. Returns false if it cannot be
+ * emptied now. */
 bool gb_victim_claim(struct goblin *store, struct gb_segment *segment, struct gb_victim *victim);
 
-/* The space that store mode would gain from the segments worth collecting. Threads: any. */
+/* Returns the space that store mode would gain from the segments worth collecting.
+ * Threads: any. */
 uint64_t gb_victim_gains_bytes(struct goblin *store);
 
-/* Segments marked `cramped` are passed over until this call. */
+/* Makes the segments candidates again that were flagged because there was no space to move their
+ * records. gb_victim_choose skips them until this call, except for eviction. */
 void gb_victim_retry_all(struct goblin *store);
 
-/* Collecting the segment failed: it is tried again with back-off. `error` is what writers that wait
- * for space are told. */
+/* Records that collecting the segment failed; it is tried again, from the second failure on with
+ * back-off. Writers that wait for space get `error`. */
 void gb_victim_defer(struct goblin *store, struct gb_segment *segment, int error);
-/* Errors have ended: all deferred segments may be tried at once. */
+/* Resets the errors and back-offs of all segments, so that they may be tried at once. Called when
+ * the cause of the errors has ended. */
 void gb_victim_forget_failures(struct goblin *store);
-/* No victim was found: deferred segments whose turn has come are no longer a reason for that. */
+/* Clears the error of deferred segments whose back-off has elapsed. Called when no victim was
+ * found, for which those errors are then no longer the reason. */
 void gb_victim_expire_errors(struct goblin *store);
 
-/* Whether its records need not be looked at: nothing of it lives, and it guards against nothing
- * that is older. Either there is no such in its lane; or it holds no deletes, and whatever its
- * objects had replaced has been replaced again, or deleted, by records that are still there. Rooms
- * of streams are asked for by records elsewhere. */
+/*
+ * Returns whether the victim can be freed without reading its records. It must have no live data,
+ * and override no older record. The latter holds in two cases:
+ * - its lane has no older segment;
+ * - it has no tombstones or metadata updates, and every value that its objects had replaced is also
+ *   overridden by a later record that is still in the log.
+ *
+ * A segment with extents is always read, because records in other segments refer to them. So is a
+ * failing segment, and one with members of unsettled batches.
+ */
 bool gb_victim_is_outdated(const struct goblin *store, const struct gb_victim *victim);
 
-/* Such segments, of which it is known that what replaced them is safe: they are marked as
- * reclaiming. Returns how many, `most` at the most. */
-unsigned gb_victim_choose_others(struct goblin *store, struct gb_segment **others, unsigned most);
+/* Marks up to `max` obsolete segments as reclaiming, and stores them in `others`. Takes only
+ * segments whose replacements are known to be durable. Returns how many it took. */
+unsigned gb_victim_choose_others(struct goblin *store, struct gb_segment **others, unsigned max);
 
 #endif
