@@ -1,4 +1,7 @@
-/* Admission: the budget, what is kept in RAM alone, and what is written after all. */
+/*
+ * Admission (see admission.h): the write budget, the decision at a put, and the later write of
+ * RAM-only objects that have been read.
+ */
 #include "engine/write/admission.h"
 
 #include <errno.h>
@@ -10,10 +13,12 @@
 #include "engine/write/put.h"
 
 #define DAY_MS      86400000.0
-#define BURST_MS    INT64_C(600000) /* what the bucket holds at the most */
-#define REFILL_MS   1000            /* between two refills */
-#define ASKED_BYTES (64 * GB_KIB)
-#define BLOCK_SHARE 8u /* of an arena block, the largest value kept in RAM alone */
+#define BURST_MS    INT64_C(600000) /* the bucket holds the budget of this much time */
+#define REFILL_MS   1000            /* minimum time between two refills */
+/* Size of the queue of keys to write. There are two: gets fill one while the cleaner empties the
+ * other. */
+#define QUEUE_BYTES (64 * GB_KIB)
+#define BLOCK_SHARE 8u /* a RAM-only value takes at most 1/8 of an arena block */
 
 static int64_t burst_bytes(const struct gb_admission *admission)
 {
@@ -33,9 +38,9 @@ int gb_admission_init(struct goblin *store)
         (uint32_t)gb_min(store->arena.block_bytes / BLOCK_SHARE, gb_lane_inline_max(store));
     atomic_store(&admission->left, burst_bytes(admission));
     atomic_store(&admission->refilled_ms, gb_store_now_ms(store));
-    admission->asked.bytes = malloc(ASKED_BYTES);
-    admission->taken.bytes = malloc(ASKED_BYTES);
-    atomic_fetch_add(&store->budget.other, 2 * ASKED_BYTES);
+    admission->asked.bytes = malloc(QUEUE_BYTES);
+    admission->taken.bytes = malloc(QUEUE_BYTES);
+    atomic_fetch_add(&store->budget.other, 2 * QUEUE_BYTES);
     return admission->asked.bytes != NULL && admission->taken.bytes != NULL ? 0 : -ENOMEM;
 }
 
@@ -46,9 +51,10 @@ void gb_admission_fini(struct goblin *store)
     (void)pthread_mutex_destroy(&store->admission.lock);
 }
 
-/* ---- the budget ---------------------------------------------------------------------------- */
+/* ---- the write budget ----------------------------------------------------------------------- */
 
-/* A clock that steps back gives nothing, one that leaps ahead no more than the bucket holds. */
+/* Adds the budget for the time since the last refill, unless that was recent or the lock is taken.
+ * A clock that steps back adds nothing, and one that leaps ahead at most fills the bucket. */
 static void refill(struct goblin *store)
 {
     struct gb_admission *admission = &store->admission;
@@ -64,9 +70,9 @@ static void refill(struct goblin *store)
         int64_t whole = (int64_t)due;
         admission->owed = due - (double)whole;
         int64_t left = atomic_fetch_add(&admission->left, whole) + whole;
-        int64_t over = left - burst_bytes(admission);
-        if (over > 0) {
-            atomic_fetch_sub(&admission->left, over);
+        int64_t excess = left - burst_bytes(admission);
+        if (excess > 0) {
+            atomic_fetch_sub(&admission->left, excess);
         }
     }
     (void)pthread_mutex_unlock(&admission->lock);
@@ -98,12 +104,12 @@ int gb_admission_allow(struct goblin *store, enum goblin_durability durability)
 
 /* ---- puts ---------------------------------------------------------------------------------- */
 
-/* Whether the key is on disk, or in RAM alone and was asked for. */
+/* Returns whether the key is on disk, or is RAM-only and has been read. */
 static bool is_known(struct goblin *store, uint64_t hash, const void *key, size_t len)
 {
     gb_rcu_read_lock();
-    struct gb_glimpse glimpse;
-    const struct gb_item *item = gb_index_find(store->index, hash, key, len, &glimpse);
+    struct gb_glimpse lookup;
+    const struct gb_item *item = gb_index_find(store->index, hash, key, len, &lookup);
     bool known =
         item != NULL && atomic_load_explicit(&item->place, memory_order_relaxed) != GB_PLACE_RAM;
     gb_rcu_read_unlock();
@@ -128,11 +134,11 @@ int gb_admission_publish(struct goblin *store, struct gb_publication *publicatio
     if (publication->ram_only) {
         publication->resident_want = (uint32_t)publication->object_size;
     }
-    int answer = gb_publish(store, publication);
-    if (publication->ram_only && answer == GOBLIN_OK) {
+    int result = gb_publish(store, publication);
+    if (publication->ram_only && result == GOBLIN_OK) {
         gb_tally_add(&publication->lane->tally, GB_COUNT_admission_refused, 1);
     }
-    return answer;
+    return result;
 }
 
 /* ---- gets ---------------------------------------------------------------------------------- */
@@ -140,45 +146,46 @@ int gb_admission_publish(struct goblin *store, struct gb_publication *publicatio
 void gb_admission_ask(struct goblin *store, struct gb_item *item)
 {
     struct gb_admission *admission = &store->admission;
-    uint64_t none = GB_PLACE_RAM;
+    uint64_t unqueued = GB_PLACE_RAM;
     const uint32_t len = gb_item_key_len(item);
     if (atomic_load_explicit(&item->place, memory_order_relaxed) != GB_PLACE_RAM ||
         pthread_mutex_trylock(&admission->lock) != 0) {
-        return; /* asked for already; or the next get will do */
+        return; /* queued already, or the lock is taken and the next get will try again */
     }
-    struct gb_asked *asked = &admission->asked;
-    bool noted =
-        asked->len + sizeof(len) + len <= ASKED_BYTES &&
-        atomic_compare_exchange_strong_explicit(&item->place, &none, GB_PLACE_ASKED,
+    struct gb_asked *queue = &admission->asked;
+    bool queued =
+        queue->len + sizeof(len) + len <= QUEUE_BYTES &&
+        atomic_compare_exchange_strong_explicit(&item->place, &unqueued, GB_PLACE_ASKED,
                                                 memory_order_relaxed, memory_order_relaxed);
-    if (noted) {
-        memcpy(asked->bytes + asked->len, &len, sizeof(len));
-        memcpy(asked->bytes + asked->len + sizeof(len), gb_item_key(item), len);
-        asked->len += sizeof(len) + len;
+    if (queued) {
+        memcpy(queue->bytes + queue->len, &len, sizeof(len));
+        memcpy(queue->bytes + queue->len + sizeof(len), gb_item_key(item), len);
+        queue->len += sizeof(len) + len;
     }
-    bool much = asked->len > ASKED_BYTES / 2;
+    bool half_full = queue->len > QUEUE_BYTES / 2;
     (void)pthread_mutex_unlock(&admission->lock);
-    if (noted && much) {
+    if (queued && half_full) {
         gb_store_wake(store, GB_CLEANER);
     }
 }
 
-/* ---- writing after all --------------------------------------------------------------------- */
+/* ---- writing RAM-only objects --------------------------------------------------------------- */
 
-/* An object in RAM alone, copied out. */
+/* A copy of a RAM-only object, to be written to the log. */
 struct copy {
     struct gb_record record;
     uint64_t sequence;
     unsigned char *payload;
 };
 
-/* 1: copied; 0: nothing to write; -ENOMEM. */
+/* Copies the key's object. Returns 1, and the caller frees copy->payload; 0 if the object is
+ * absent, expired or already on disk; or -ENOMEM. */
 static int copy_out(struct goblin *store, uint64_t hash, struct goblin_slice key, struct copy *copy)
 {
     int rc = 0;
     gb_rcu_read_lock();
-    struct gb_glimpse glimpse;
-    const struct gb_item *item = gb_index_find(store->index, hash, key.data, key.len, &glimpse);
+    struct gb_glimpse lookup;
+    const struct gb_item *item = gb_index_find(store->index, hash, key.data, key.len, &lookup);
     if (item != NULL && gb_item_ram_only(item)) {
         uint64_t packed = gb_item_expiry_meta(item);
         uint64_t size = gb_item_size(item);
@@ -203,6 +210,7 @@ static int copy_out(struct goblin *store, uint64_t hash, struct goblin_slice key
     return rc;
 }
 
+/* Writes the key's object to the log if it is still RAM-only. Returns 0 or an error. */
 static int write_object(struct goblin *store, struct goblin_slice key, enum gb_claim claim)
 {
     static const struct goblin_put_options always;
@@ -212,7 +220,8 @@ static int write_object(struct goblin *store, struct goblin_slice key, enum gb_c
     if (rc <= 0) {
         return rc;
     }
-    /* As a relocation: as amended, and only if it is still the same. */
+    /* Publish as a relocation: that takes over the item's current metadata, and succeeds only if
+     * the object has not been replaced. */
     struct gb_publication publication = {
         .lane = gb_store_lane(store, key.data, key.len),
         .hash = hash,
@@ -242,8 +251,8 @@ int gb_admission_write(struct goblin *store, struct goblin_slice key)
     return write_object(store, key, GB_CLAIM_PLAIN);
 }
 
-/* It could not be written: the next get asks again. */
-static void unask(struct goblin *store, struct goblin_slice key)
+/* Marks an object that could not be written as not queued, so that the next get queues it again. */
+static void mark_unqueued(struct goblin *store, struct goblin_slice key)
 {
     struct gb_locked locked;
     gb_index_lock(store->index, gb_index_hash(store->index, key.data, key.len), &locked);
@@ -254,7 +263,8 @@ static void unask(struct goblin *store, struct goblin_slice key)
     gb_index_unlock(&locked);
 }
 
-static void take_asked(struct gb_admission *admission)
+/* Swaps the queue that gets have filled with the cleaner's finished one. */
+static void swap_queues(struct gb_admission *admission)
 {
     (void)pthread_mutex_lock(&admission->lock);
     struct gb_asked empty = {.bytes = admission->taken.bytes};
@@ -271,7 +281,7 @@ void gb_admission_round(struct goblin *store)
         return;
     }
     if (admission->taken_at == admission->taken.len) {
-        take_asked(admission);
+        swap_queues(admission);
     }
     uint32_t reserve = gb_lane_reserve_segments(store, GB_CLAIM_PLAIN);
     while (admission->taken_at < admission->taken.len && !is_spent(store) &&
@@ -281,9 +291,10 @@ void gb_admission_round(struct goblin *store)
         memcpy(&len, at, sizeof(len));
         const struct goblin_slice key = {at + sizeof(len), len};
         admission->taken_at += sizeof(len) + len;
-        /* The cleaner must not wait for the space that it makes itself, as a plain append does. */
+        /* Use the claim of a delete: a plain append would wait for space, which only the cleaner
+         * itself can free. */
         if (write_object(store, key, GB_CLAIM_DELETE) < 0) {
-            unask(store, key);
+            mark_unqueued(store, key);
             return;
         }
     }

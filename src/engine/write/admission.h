@@ -1,20 +1,22 @@
 /*
- * Admission: which new values of a cache are written to disk.
+ * Admission: decides which new values of a cache are written to disk (ADR 9).
  *
- * A drive wears by what is written to it, and much of what a cache is given is never asked for. So
- * a new value that is small enough can be kept in RAM alone: its item has no place on disk and all
- * of its bytes resident, and is served like any other. When it is asked for, its key is noted, and
- * the cleaner writes it to the log. If the hand would cut it before that, it leaves.
+ * Problem: Writes wear a drive out, and many of the values that a cache is given are never read.
  *
- * Two things keep a value in RAM alone: `admit` (a key is written when asked for after its put) and
- * the daily write budget, when it is spent. The budget is a bucket of bytes, refilled continuously
- * by the store's clock and holding at most ten minutes' worth, from which everything that is
- * written to the device is taken, the store's own housekeeping included. What must be written all
- * the same (durable puts, streams under way, reclaiming) takes it into debt, which is paid before
+ * Method: A new value that is small enough can be kept in RAM only: its item has no place on disk,
+ * and is served like any other. A get that finds it queues its key, and the cleaner writes the
+ * object to the log. If the clock hand would shorten the item before that, it evicts the object
+ * instead.
+ *
+ * Two things keep a value in RAM only: the option `admit` (a key is written once it is read after
+ * its put), and a spent daily write budget. The budget is a token bucket of bytes, which the
+ * store's clock refills continuously and which holds at most ten minutes' worth. Every device write
+ * is charged to it, including the store's own housekeeping. Writes that cannot be refused (durable
+ * puts, streams in progress, garbage collection) overdraw it, and the debt is repaid before
  * anything else is admitted.
  *
- * Invariant: an item in RAM alone has all its bytes resident, and nothing older of its key comes
- * back after a crash: where the log may hold something, a tombstone was written at the put.
+ * Invariants: A RAM-only item has all its bytes resident. No older value of its key returns after a
+ * crash: if the log may hold one, the put has written a tombstone.
  *
  * Lock order: bucket -> admission, a leaf.
  */
@@ -35,28 +37,33 @@
 struct goblin;
 struct gb_publication;
 
-/* By the store's options, which are resolved. Fini also after a failed init, or none. */
+/* Sets up admission from the store's resolved options. Returns 0 or -ENOMEM. gb_admission_fini may
+ * also be called if this failed or never ran. */
 int gb_admission_init(struct goblin *store);
 void gb_admission_fini(struct goblin *store);
 
-/* Bytes that may be written now. */
+/* Returns the bytes left in the write budget; 0 while it is in debt. */
 uint64_t gb_admission_left(const struct gb_admission *admission);
 
-/* -EDQUOT if the budget keeps a value too large for RAM alone off the disk, else 0. */
+/* Checks whether a value that is too large to be RAM-only may be written. Returns -EDQUOT if the
+ * budget is spent and the put need not be durable, otherwise 0. */
 int gb_admission_allow(struct goblin *store, enum goblin_durability durability);
 
-/* gb_publish for a value in one piece that a user puts, with all of it at hand as resident bytes:
- * to the log, to RAM alone, or not at all (-EDQUOT). */
+/* Calls gb_publish for a user's put, after deciding whether the value goes to the log or to RAM
+ * only. The value must be in one piece and completely in `resident_parts`, and the lane locked.
+ * Returns the result of gb_publish, or -EDQUOT if the value can go to neither. */
 int gb_admission_publish(struct goblin *store, struct gb_publication *publication);
 
-/* A get has found an item that is in RAM alone. Inside the read-side section; never waits. */
+/* Queues the key of a RAM-only item that a get has found, for the cleaner to write. Call inside the
+ * RCU read-side section; never waits. */
 void gb_admission_ask(struct goblin *store, struct gb_item *item);
 
-/* Writes what was asked for, as far as budget and disk allow. The cleaner's. */
+/* Writes the queued objects to the log, as far as the budget and the free segments allow.
+ * Threads: the cleaner. */
 void gb_admission_round(struct goblin *store);
 
-/* Writes the object to the log if it is in RAM alone, waiting for space as a put does. Returns 0 or
- * an error. */
+/* Writes the object to the log if it is RAM-only, waiting for space as a put does. Returns 0 or an
+ * error. */
 int gb_admission_write(struct goblin *store, struct goblin_slice key);
 
 #endif

@@ -1,4 +1,8 @@
-/* Delete, amend and touch: records without payload about an object that is there. */
+/*
+ * Deletes and metadata updates (amend, touch). Each appends a record without payload, a tombstone
+ * or a META record, and changes the key's item. The record is begun under the lane's lock; under
+ * the bucket's lock the item then decides whether it is committed or cancelled.
+ */
 #include <errno.h>
 
 #include "engine/log/batches.h"
@@ -9,20 +13,21 @@
 
 static const struct goblin_put_options no_options;
 
-/* What is to become of an object. */
+/* One delete or metadata update. */
 struct change {
     const struct goblin_put_options *options; /* condition, if_version, durability, nowait */
-    const struct goblin_amendment *amendment; /* NULL: it is deleted */
-    int64_t shorten_ms;                       /* see gb_amend_shorten */
-    struct goblin_info *before;               /* out, unless NULL */
-    struct gb_cursor *cursor;                 /* the lane's */
+    const struct goblin_amendment *amendment; /* NULL: delete the object */
+    int64_t shorten_ms;                       /* see gb_amend_shorten; 0: none */
+    struct goblin_info *before;               /* out, if not NULL: the object before the change */
+    struct gb_cursor *cursor; /* the lane's arena cursor, for an item that needs a wider header */
     struct gb_append append;
-    uint64_t sequence; /* out: of the record; 0: none is to be written */
+    uint64_t sequence; /* out: of the record; 0: cancel the record */
 };
 
-/* Forgets the object; the record that is being appended says so. */
-static void bury(struct goblin *store, struct gb_locked *locked, const struct gb_item *item,
-                 struct change *change)
+/* Removes the item from the index, and turns the record that is being appended into its
+ * tombstone. */
+static void delete_item(struct goblin *store, struct gb_locked *locked, const struct gb_item *item,
+                        struct change *change)
 {
     struct gb_append *append = &change->append;
     append->record = (struct gb_record){
@@ -30,7 +35,7 @@ static void bury(struct goblin *store, struct gb_locked *locked, const struct gb
         .key_len = append->record.key_len,
         .version = atomic_load_explicit(&item->version, memory_order_relaxed),
     };
-    /* Of an object in RAM alone the log knows nothing. */
+    /* A RAM-only object is not in the log, so it needs no tombstone. */
     change->sequence = gb_item_ram_only(item) ? 0 : gb_store_next_sequence(store);
     gb_store_forget_locked(store, locked, item);
 }
@@ -41,10 +46,11 @@ static bool differs(const struct gb_record *a, const struct gb_record *b)
            a->marks != b->marks;
 }
 
-/* Changes the object; the record that is being appended says how it is from now on. -ENOMEM: the
- * item needs a wider header, and the lane's block has no room for it. */
-static int apply(struct goblin *store, struct gb_locked *locked, struct gb_item *item,
-                 struct change *change)
+/* Applies the metadata update to the item, and stores the new metadata in the record that is being
+ * appended. Returns GOBLIN_OK, or -ENOMEM if the item needs a wider header and the lane's arena
+ * block has no space for it. */
+static int apply_update(struct goblin *store, struct gb_locked *locked, struct gb_item *item,
+                        struct change *change)
 {
     const struct goblin_amendment *amendment = change->amendment;
     struct gb_record *record = &change->append.record;
@@ -53,6 +59,7 @@ static int apply(struct goblin *store, struct gb_locked *locked, struct gb_item 
     if ((amendment->what & GOBLIN_AMEND_EXPIRES) != 0) {
         record->expires_ms = gb_put_expiry(store, amendment->expires_ms);
     }
+    /* An odd expiry counts as new, so it is not shortened again (gc/catch_up.h). */
     if (change->shorten_ms > 0 && gb_steady_is_older(was.expires_ms)) {
         record->expires_ms = gb_steady_shift(was.expires_ms, -change->shorten_ms) | 1;
     }
@@ -67,6 +74,7 @@ static int apply(struct goblin *store, struct gb_locked *locked, struct gb_item 
         return GOBLIN_OK;
     }
     uint64_t sequence = gb_store_next_sequence(store);
+    /* A requested version of 0 lets the store choose: it uses the sequence number. */
     bool numbered = (amendment->what & GOBLIN_AMEND_VERSION) != 0 && amendment->version == 0;
     record->version = numbered ? sequence : record->version;
     record->link = atomic_load_explicit(&item->sequence, memory_order_relaxed);
@@ -78,14 +86,15 @@ static int apply(struct goblin *store, struct gb_locked *locked, struct gb_item 
     return GOBLIN_OK;
 }
 
-/* Under the bucket lock: judges and changes. */
+/* Checks the condition and performs the change; the key's bucket is locked. An expired object is
+ * removed and counts as a miss. Returns an enum goblin_answer, or -ENOMEM as apply_update does. */
 static int change_locked(struct goblin *store, struct gb_locked *locked, struct change *change)
 {
     const struct gb_append *append = &change->append;
     struct gb_item *item = gb_index_find_locked(locked, append->key, append->record.key_len);
     bool erase = change->amendment == NULL;
     if (item == NULL) {
-        /* A delete also means what only the log remembers. */
+        /* The log may hold an object that the index has dropped; a delete must cover that too. */
         if (erase && change->options->condition == GOBLIN_ALWAYS &&
             atomic_load_explicit(&store->forgetful, memory_order_relaxed)) {
             change->sequence = gb_store_next_sequence(store);
@@ -98,28 +107,30 @@ static int change_locked(struct goblin *store, struct gb_locked *locked, struct 
     if (expired && !erase &&
         gb_batches_may_undo(&store->batches,
                             atomic_load_explicit(&item->sequence, memory_order_relaxed))) {
-        return GOBLIN_MISS; /* with the batch, what was there before it would go */
+        /* No tombstone: if a crash undid the batch, it would also delete the previous value. */
+        return GOBLIN_MISS;
     }
     if (expired) {
         gb_tally_add_shared(&store->tally, GB_COUNT_left_expired, 1);
-        bury(store, locked, item, change);
+        delete_item(store, locked, item, change);
         return GOBLIN_MISS;
     }
     if (change->before != NULL) {
         *change->before = info;
         gb_store_export_info(store, change->before);
     }
-    int answer = gb_check_condition(change->options, item);
-    if (answer == GOBLIN_OK && erase) {
-        bury(store, locked, item, change);
-    } else if (answer == GOBLIN_OK) {
-        answer = apply(store, locked, item, change);
+    int result = gb_check_condition(change->options, item);
+    if (result == GOBLIN_OK && erase) {
+        delete_item(store, locked, item, change);
+    } else if (result == GOBLIN_OK) {
+        result = apply_update(store, locked, item, change);
     }
-    return answer;
+    return result;
 }
 
-/* What makes room for others waits for it, too, once it finds none. */
-static int begin(struct gb_lane *lane, struct gb_append *append)
+/* Calls gb_lane_begin. That does not wait for space on behalf of a delete, so a delete that finds
+ * none waits here. */
+static int begin_append(struct gb_lane *lane, struct gb_append *append)
 {
     int rc = gb_lane_begin(lane, append);
     int waited = append->claim == GB_CLAIM_DELETE ? 0 : -ENOSPC;
@@ -127,10 +138,13 @@ static int begin(struct gb_lane *lane, struct gb_append *append)
         waited = gb_lane_wait(lane, GB_CLAIM_DELETE);
         rc = gb_lane_begin(lane, append);
     }
-    return rc == -ENOSPC ? waited : rc; /* an error may be why there is no room */
+    /* The wait may have found the error behind the lack of space. */
+    return rc == -ENOSPC ? waited : rc;
 }
 
-static bool renew(struct goblin *store, struct gb_lane *lane, const struct change *change)
+/* Gives the lane's cursor a new arena block, if necessary at the cost of the ordered set. Returns
+ * false if none is available. */
+static bool renew_cursor(struct goblin *store, struct gb_lane *lane, const struct change *change)
 {
     if (change->append.nowait) {
         return gb_residency_try_renew(store, change->cursor);
@@ -138,8 +152,8 @@ static bool renew(struct goblin *store, struct gb_lane *lane, const struct chang
     return gb_lane_renew_cursor(lane) || (gb_ordered_give_up(store) && gb_lane_renew_cursor(lane));
 }
 
-/* A delete that an outage keeps from being recorded still takes effect in RAM, where a miss is
- * better than the value that the caller wants gone. */
+/* Removes the object from the index although an error has kept its tombstone from being written. A
+ * miss is better than the value that the caller wants deleted. */
 static void forget_unrecorded(struct goblin *store, uint64_t hash, const struct change *change)
 {
     struct gb_locked locked;
@@ -154,13 +168,14 @@ static void forget_unrecorded(struct goblin *store, uint64_t hash, const struct 
     gb_index_unlock(&locked);
 }
 
-/* Appends, judges and changes; *serial is then what to wait for. */
+/* Begins the record, performs the change, and commits or cancels the record; the lane is locked.
+ * Sets *serial to the write block to wait for. Returns an enum goblin_answer or an error. */
 static int append_change(struct goblin *store, struct gb_lane *lane, uint64_t hash,
                          struct change *change, uint64_t *serial)
 {
     bool erase = change->amendment == NULL;
     struct gb_append *append = &change->append;
-    int rc = begin(lane, append);
+    int rc = begin_append(lane, append);
     if (rc < 0 && rc != -EAGAIN && erase && gb_pending_is_kept(store) &&
         (rc != -ENOSPC || !gb_device_can_write(store))) {
         forget_unrecorded(store, hash, change);
@@ -168,15 +183,15 @@ static int append_change(struct goblin *store, struct gb_lane *lane, uint64_t ha
     if (rc < 0) {
         return rc;
     }
-    int answer = 0;
+    int result = 0;
     change->cursor = &lane->cursor;
     do {
         struct gb_locked locked;
         gb_index_lock(store->index, hash, &locked);
-        answer = change_locked(store, &locked, change);
+        result = change_locked(store, &locked, change);
         gb_index_unlock(&locked);
-    } while (answer == -ENOMEM && renew(store, lane, change));
-    answer = answer == -ENOMEM && append->nowait ? -EAGAIN : answer;
+    } while (result == -ENOMEM && renew_cursor(store, lane, change));
+    result = result == -ENOMEM && append->nowait ? -EAGAIN : result;
     if (change->sequence != 0) {
         *serial = gb_lane_commit(lane, append, change->sequence);
         if (gb_pending_wants(store, change->options->durability)) {
@@ -185,17 +200,19 @@ static int append_change(struct goblin *store, struct gb_lane *lane, uint64_t ha
         }
     } else {
         gb_lane_cancel(lane, append);
-        /* That nothing is there, or is to be changed, may rest on a record that is not safe yet. */
+        /* The result may depend on an earlier record that is not durable yet, so wait for that. */
         *serial = lane->next_serial - 1;
     }
-    if (answer == GOBLIN_OK) {
+    if (result == GOBLIN_OK) {
         gb_tally_add(&lane->tally, erase ? GB_COUNT_deletes : GB_COUNT_amends, 1);
         gb_tally_add(&lane->tally, GB_COUNT_left_deleted, erase);
     }
-    return answer;
+    return result;
 }
 
-static int carry_out(struct goblin *store, struct goblin_slice key, struct change *change)
+/* Performs a delete or metadata update, and waits for the requested durability. Returns an enum
+ * goblin_answer or an error. */
+static int execute_change(struct goblin *store, struct goblin_slice key, struct change *change)
 {
     uint64_t hash = gb_index_hash(store->index, key.data, key.len);
     struct gb_lane *lane = gb_store_lane(store, key.data, key.len);
@@ -210,24 +227,26 @@ static int carry_out(struct goblin *store, struct goblin_slice key, struct chang
     } else if (!gb_lane_try_lock(lane)) {
         return gb_would_wait(store);
     }
-    int answer = append_change(store, lane, hash, change, &serial);
+    int result = append_change(store, lane, hash, change, &serial);
     gb_lane_unlock(lane);
     if (change->append.nowait) {
-        return answer == -EAGAIN ? gb_would_wait(store) : answer;
+        return result == -EAGAIN ? gb_would_wait(store) : result;
     }
     int rc = 0;
-    if (answer == GOBLIN_OK && !erase &&
+    if (result == GOBLIN_OK && !erase &&
         gb_put_durability(store, durability) == GOBLIN_DURABILITY_SYNCED) {
-        /* The object is what is to be safe, and it may have been streamed in without a sync. */
+        /* The whole object must become durable, and its extents may not have been synced. */
         rc = gb_segments_sync_streams(&store->segments);
     }
-    if (rc >= 0 && answer == (erase ? GOBLIN_MISS : GOBLIN_OK)) {
+    /* The absence of the key, or the updated object, may be the work of a batch. The result is then
+     * durable only when the whole batch is. */
+    if (rc >= 0 && result == (erase ? GOBLIN_MISS : GOBLIN_OK)) {
         rc = gb_batches_secure(store, durability);
     }
-    if (rc >= 0 && (answer == GOBLIN_OK || (erase && answer == GOBLIN_MISS))) {
+    if (rc >= 0 && (result == GOBLIN_OK || (erase && result == GOBLIN_MISS))) {
         rc = gb_make_durable(store, lane, serial, durability);
     }
-    return rc < 0 ? rc : answer;
+    return rc < 0 ? rc : result;
 }
 
 int gb_native_delete(struct goblin *store, struct goblin_slice key,
@@ -245,7 +264,7 @@ int gb_native_delete(struct goblin *store, struct goblin_slice key,
         .options = options,
         .append = {.record = {.type = GB_RECORD_DELETE}, .claim = GB_CLAIM_DELETE},
     };
-    return carry_out(store, key, &change);
+    return execute_change(store, key, &change);
 }
 
 int gb_native_amend(struct goblin *store, struct goblin_slice key,
@@ -266,7 +285,7 @@ int gb_native_amend(struct goblin *store, struct goblin_slice key,
     }
     if (rc == 0 && store->admission.ram_max != 0 &&
         gb_put_durability(store, options.durability) > GOBLIN_DURABILITY_NONE) {
-        /* What is to be safe must be on disk. */
+        /* A durable update needs the object itself on disk. */
         rc = gb_admission_write(store, key);
     }
     if (rc < 0) {
@@ -279,10 +298,11 @@ int gb_native_amend(struct goblin *store, struct goblin_slice key,
         .append = {.record = {.type = GB_RECORD_META}},
     };
     struct change change = wanted;
-    rc = carry_out(store, key, &change);
+    rc = execute_change(store, key, &change);
+    /* Retry once if RAM was short and expired objects may have held some. */
     if (change.sequence == 0 && gb_put_purged(store, rc)) {
         change = wanted;
-        rc = carry_out(store, key, &change);
+        rc = execute_change(store, key, &change);
     }
     return rc;
 }
@@ -298,7 +318,7 @@ int gb_amend_shorten(struct goblin *store, struct goblin_slice key, int64_t by_m
         .shorten_ms = by_ms,
         .append = {.record = {.type = GB_RECORD_META}},
     };
-    return carry_out(store, key, &change);
+    return execute_change(store, key, &change);
 }
 
 int goblin_touch(struct goblin *store, struct goblin_slice key, int64_t expires_ms,

@@ -1,15 +1,19 @@
 /*
- * Committing a batch.
+ * Commits a batch: puts and deletes that take effect atomically (ADR 19).
  *
- * Its lanes are locked, in order, from before its sequence numbers are drawn until it is visible:
- * so nobody else changes one of its keys meanwhile, and in each lane the records of a key stay in
- * the order of their sequences. With room for all of it in every lane, conditions judged and items
- * laid in RAM, the records are laid, each marked as a member; those too that delete what is not
- * there, for that it is not may rest on what a crash takes back. They count for nothing until the
- * last one is there. Then all buckets are locked, and all slots swung.
+ * Problem: The keys of a batch are in different lanes and buckets. Readers must see all its changes
+ * or none, and so must recovery.
  *
- * What fails after the first record has been laid leaves members that never become a batch; a VOID
- * says so (batches.h).
+ * Method: The commit locks all the batch's lanes, in order, and ensures that each has space for its
+ * part. It checks the conditions and allocates the items in RAM. It then appends the records, each
+ * marked as a member of the batch; recovery ignores them unless it finds them all. Even a delete of
+ * an absent key gets a record, because a crash may undo the change that removed the key. Finally it
+ * locks all buckets and updates all index slots.
+ *
+ * Invariants: The lanes stay locked from before the sequence numbers are drawn until the batch is
+ * visible. So no other writer changes its keys meanwhile, and the records of a key stay in sequence
+ * order. A failure after the first record leaves members of an incomplete batch in the log, which
+ * VOID records then cancel (log/batches.h).
  */
 #include <goblin/batch.h>
 
@@ -24,44 +28,49 @@
 #include "engine/log/throttle.h"
 #include "engine/write/put.h"
 
-#define ROOM_MAX    (16 * GB_MIB)
-#define ROOM_SHARE  4u   /* of a segment, so that a lane has all of it in one */
-#define FIXED_BYTES 512u /* that a change counts for, besides its bytes */
-#define TRIES       16u  /* with room that others took, or a device that failed */
-#define NO_CHANGE   SIZE_MAX
+#define BATCH_BYTES_MAX (16 * GB_MIB)
+#define SEGMENT_SHARE   4u   /* at most 1/4 of a segment, so that a lane's part fits in one */
+#define FIXED_BYTES     512u /* overhead of each change, counted against that limit */
+#define TRIES           16u  /* attempts, if other writers take the space or a device fails */
+#define NO_CHANGE       SIZE_MAX
 
 static const struct goblin_put_options no_options;
 
+/* One change that takes effect, with its record and item. */
 struct member {
     struct goblin_change *change;
     const struct goblin_put_options *options;
     struct gb_lane *lane;
-    struct gb_locked locked; /* and the hash */
-    struct gb_item *item;    /* of a put */
+    struct gb_locked locked; /* the key's hash and, while publishing, its bucket lock */
+    struct gb_item *item;    /* a put's new item while it is held; otherwise NULL */
     struct gb_record record;
+    /* Location of the payload on disk. */
     uint64_t place;
+    /* The key was absent, and insert_new_keys has added it to the index. */
     bool inserted;
 };
 
 struct batch {
     struct goblin *store;
-    struct goblin_change *changes; /* the caller's */
+    struct goblin_change *changes; /* the caller's array */
     size_t change_count;
-    bool buffered;          /* its changes are listed as pending */
-    struct member *members; /* in the order of the changes; those that are overruled left out */
+    bool buffered;          /* its changes go into the change list (log/pending.h) */
+    struct member *members; /* in the order of the changes; only the last change of each key */
     struct gb_locked **locks;
-    uint16_t *table; /* of keys, to find those that come twice: member numbers from 1 on; 0: none */
+    uint16_t *table; /* hash table for finding duplicate keys: member index + 1; 0: empty */
     uint64_t table_mask;
     uint32_t count;
-    uint32_t lanes;      /* a bit for each */
-    uint32_t laid_lanes; /* with a record of the present attempt */
+    uint32_t lanes;          /* a bit for each lane with a member */
+    uint32_t appended_lanes; /* a bit for each lane with a record of the current attempt */
     enum gb_claim claim;
     uint64_t bytes; /* keys, metadata and values */
+    /* RAM that the new items need: for their resident bytes, and for headers and keys. */
     uint64_t resident_bytes;
     uint64_t bare_bytes;
+    /* For each lane: the space that its records need, and the write block to wait for. */
     struct gb_load loads[GB_LANES_MAX];
     uint64_t serials[GB_LANES_MAX];
-    size_t which; /* the change whose condition failed */
+    size_t which; /* index of the change whose condition failed, or NO_CHANGE */
 };
 
 static const struct goblin_put_options *options_of(const struct goblin_change *change)
@@ -79,7 +88,7 @@ static uint32_t key_len(const struct member *member)
     return (uint32_t)member->change->key.len;
 }
 
-/* ---- the changes ----------------------------------------------------------------------------- */
+/* ---- checking and collecting the changes ---------------------------------------------------- */
 
 static int check_change(const struct goblin *store, const struct goblin_change *change)
 {
@@ -100,8 +109,9 @@ static int check_change(const struct goblin *store, const struct goblin_change *
     return rc;
 }
 
-static int check(const struct goblin *store, const struct goblin_change *changes, size_t count,
-                 enum goblin_durability durability, size_t *which)
+/* Validates the arguments of a commit. Sets *which to the invalid change, or to NO_CHANGE. */
+static int check_arguments(const struct goblin *store, const struct goblin_change *changes,
+                           size_t count, enum goblin_durability durability, size_t *which)
 {
     *which = NO_CHANGE;
     if (gb_store_is_inherited(store)) {
@@ -125,7 +135,7 @@ static int check(const struct goblin *store, const struct goblin_change *changes
 
 uint64_t goblin_batch_room(const struct goblin *store)
 {
-    return gb_min(store->segments.segment_bytes / ROOM_SHARE, ROOM_MAX);
+    return gb_min(store->segments.segment_bytes / SEGMENT_SHARE, BATCH_BYTES_MAX);
 }
 
 static bool same_key(const struct member *a, const struct member *b)
@@ -134,7 +144,7 @@ static bool same_key(const struct member *a, const struct member *b)
            memcmp(a->change->key.data, b->change->key.data, a->change->key.len) == 0;
 }
 
-/* Where the key of the member stands in the table, or would stand. */
+/* Returns the table slot that holds the member's key, or the empty slot where the key belongs. */
 static uint16_t *find_key(const struct batch *batch, const struct member *member)
 {
     for (uint64_t at = member->locked.hash;; at++) {
@@ -145,8 +155,9 @@ static uint16_t *find_key(const struct batch *batch, const struct member *member
     }
 }
 
-/* From the last one backwards, so that the first of a key that is met is the one that counts. */
-static void leave_overruled_out(struct batch *batch)
+/* Keeps only the last change of each key. The walk runs backwards, so that is the first one
+ * seen. */
+static void drop_superseded(struct batch *batch)
 {
     uint32_t kept = batch->count;
     for (uint32_t i = batch->count; i > 0; i--) {
@@ -170,18 +181,19 @@ static void leave_overruled_out(struct batch *batch)
     batch->count = count;
 }
 
-/* What it takes of lanes and of RAM. */
-static int measure(struct batch *batch)
+/* Adds up the space that the members need in their lanes and in RAM. A batch of only deletes may
+ * use the segments reserved for deletes. Returns GOBLIN_ETOOBIG if the batch exceeds its limit. */
+static int measure_batch(struct batch *batch)
 {
     struct goblin *store = batch->store;
-    uint64_t room = 0;
+    uint64_t space = 0;
     batch->claim = GB_CLAIM_DELETE;
     /* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): release frees the members */
     for (uint32_t i = 0; i < batch->count; i++) {
         const struct member *member = &batch->members[i];
         uint64_t len = payload_len(member);
-        room += 2 * (uint64_t)key_len(member) + len + FIXED_BYTES +
-                (len > GB_PACKED_MAX ? GB_BLOCK : 0);
+        space += 2 * (uint64_t)key_len(member) + len + FIXED_BYTES +
+                 (len > GB_PACKED_MAX ? GB_BLOCK : 0);
         batch->bytes += key_len(member) + len;
         batch->lanes |= 1u << member->lane->number;
         gb_load_add(&batch->loads[member->lane->number], &member->record);
@@ -192,7 +204,7 @@ static int measure(struct batch *batch)
             batch->resident_bytes += resident;
         }
     }
-    return room > goblin_batch_room(store) ? GOBLIN_ETOOBIG : 0;
+    return space > goblin_batch_room(store) ? GOBLIN_ETOOBIG : 0;
 }
 
 static void fill_record(struct member *member)
@@ -215,7 +227,8 @@ static void fill_record(struct member *member)
     }
 }
 
-static int build(struct batch *batch)
+/* Creates the members from the caller's changes. Returns 0, -ENOMEM or GOBLIN_ETOOBIG. */
+static int build_members(struct batch *batch)
 {
     size_t count = batch->change_count;
     batch->members = calloc(count, sizeof(*batch->members));
@@ -236,11 +249,11 @@ static int build(struct batch *batch)
         gb_index_prefetch(batch->store->index, member->locked.hash);
         fill_record(member);
     }
-    leave_overruled_out(batch);
-    return measure(batch);
+    drop_superseded(batch);
+    return measure_batch(batch);
 }
 
-static void release(struct batch *batch)
+static void free_batch(struct batch *batch)
 {
     free(batch->members);
     free(batch->locks);
@@ -264,25 +277,27 @@ static void unlock_lanes(struct batch *batch)
     (void)pthread_mutex_unlock(&batch->store->batches.lock);
 }
 
-/* Returns a lane without room for its part, or NULL: each has it. */
+/* Takes the lock of the batches, then the batch's lanes in order. Returns a lane without space for
+ * its part, or NULL if all have space. The locks are held in both cases. */
 static struct gb_lane *lock_lanes(struct batch *batch)
 {
     struct goblin *store = batch->store;
-    struct gb_lane *poor = NULL;
+    struct gb_lane *full_lane = NULL;
     (void)pthread_mutex_lock(&store->batches.lock);
     for (unsigned i = 0; i < store->lane_count; i++) {
         if (has_lane(batch, i)) {
             struct gb_lane *lane = &store->lanes[i];
             gb_lane_lock(lane);
-            (void)gb_lane_rescue(lane); /* as before every append */
-            poor = gb_lane_takes(lane, &batch->loads[i], batch->claim) ? poor : lane;
+            (void)gb_lane_rescue(lane); /* first append the records of failed blocks again */
+            full_lane = gb_lane_takes(lane, &batch->loads[i], batch->claim) ? full_lane : lane;
         }
     }
-    return poor;
+    return full_lane;
 }
 
-/* With no lock held: the cleaner may need any. */
-static int wait_for_room(struct batch *batch, struct gb_lane *lane)
+/* Waits until the lane has space for its part. Call with no lock held: the cleaner may need any
+ * lane. */
+static int wait_for_space(struct batch *batch, struct gb_lane *lane)
 {
     const struct gb_load *load = &batch->loads[lane->number];
     gb_lane_lock(lane);
@@ -295,9 +310,9 @@ static int wait_for_room(struct batch *batch, struct gb_lane *lane)
     return rc;
 }
 
-/* ---- judging --------------------------------------------------------------------------------- */
+/* ---- conditions ----------------------------------------------------------------------------- */
 
-/* Evaluates the condition of `change`. *version is that of its key's item, or 0. */
+/* Evaluates the condition of `change`, and sets *version to that of the key's item, or to 0. */
 static int evaluate(struct goblin *store, const struct goblin_change *change, uint64_t *version)
 {
     const struct goblin_slice key = change->key;
@@ -308,31 +323,32 @@ static int evaluate(struct goblin *store, const struct goblin_change *change, ui
     if (old != NULL && gb_store_expired(store, gb_item_expiry(old))) {
         old = NULL;
     }
-    int answer = gb_check_condition(options_of(change), old);
+    int result = gb_check_condition(options_of(change), old);
     gb_index_unlock(&locked);
-    return answer;
+    return result;
 }
 
-/* Every condition counts, also that of a change which a later one overrules. The lanes are locked,
+/* Checks every condition, also that of a change which a later one supersedes. The lanes are locked,
  * so until the batch is published its keys can only expire or be evicted. */
 static int check_conditions(struct batch *batch)
 {
     for (size_t i = 0; i < batch->change_count; i++) {
         struct goblin_change *change = &batch->changes[i];
         uint64_t version = 0;
-        int answer = options_of(change)->condition == GOBLIN_ALWAYS
+        int result = options_of(change)->condition == GOBLIN_ALWAYS
                          ? GOBLIN_OK
                          : evaluate(batch->store, change, &version);
-        if (answer != GOBLIN_OK) {
+        if (result != GOBLIN_OK) {
             change->version = version;
             batch->which = i;
-            return answer;
+            return result;
         }
     }
     return GOBLIN_OK;
 }
 
-/* For each attempt. A delete's record names the version that it removes. */
+/* Resets the records for a new attempt. A tombstone gets the version of the object that it
+ * deletes. */
 static void prepare_records(struct batch *batch)
 {
     for (uint32_t i = 0; i < batch->count; i++) {
@@ -346,7 +362,8 @@ static void prepare_records(struct batch *batch)
 
 /* ---- items in RAM ---------------------------------------------------------------------------- */
 
-/* Until they are published their blocks must not be walked. */
+/* Adds `change` (1 or -1) to the holds on the item's arena block. The clock hand skips a held
+ * block, which protects items that are not in the index yet. */
 static void hold_block(struct goblin *store, const struct gb_item *item, int32_t change)
 {
     struct gb_block *block = gb_arena_block(&store->arena, gb_arena_place(&store->arena, item));
@@ -354,7 +371,7 @@ static void hold_block(struct goblin *store, const struct gb_item *item, int32_t
     atomic_fetch_add_explicit(&block->fillers, (uint32_t)change, memory_order_release);
 }
 
-static void let_items_go(struct batch *batch)
+static void release_items(struct batch *batch)
 {
     for (uint32_t i = 0; i < batch->count; i++) {
         struct member *member = &batch->members[i];
@@ -365,13 +382,14 @@ static void let_items_go(struct batch *batch)
     }
 }
 
-/* Bytes of the arena that blocks which are not walked may take. */
+/* Returns how much of the arena a batch may keep from the clock hand: a quarter. */
 static uint64_t share_of_ram(const struct goblin *store)
 {
     return (uint64_t)atomic_load(&store->arena.allowed) * store->arena.block_bytes / 4;
 }
 
-static struct gb_item *lay_item(struct goblin *store, const struct member *member, bool bare)
+/* Allocates the item of a put, without resident bytes if `bare`. Returns NULL if RAM is short. */
+static struct gb_item *alloc_item(struct goblin *store, const struct member *member, bool bare)
 {
     const struct goblin_put_options *options = member->options;
     const struct goblin_slice value = member->change->value;
@@ -388,8 +406,10 @@ static struct gb_item *lay_item(struct goblin *store, const struct member *membe
     return gb_publish_lay(store, &publication, &footprint);
 }
 
-/* One of many that does not fit is as good as none: what has been laid is dead. */
-static int lay_items(struct batch *batch)
+/* Allocates and holds the items of all puts, without resident bytes if those would exceed the
+ * batch's share of RAM. Returns -ENOMEM if any item does not fit; the items allocated so far are
+ * then dead, and the clock hand frees them. */
+static int alloc_items(struct batch *batch)
 {
     struct goblin *store = batch->store;
     bool bare = batch->bare_bytes + batch->resident_bytes > share_of_ram(store);
@@ -401,12 +421,12 @@ static int lay_items(struct batch *batch)
         if (member->change->remove) {
             continue;
         }
-        member->item = lay_item(store, member, bare);
+        member->item = alloc_item(store, member, bare);
         if (member->item == NULL && gb_ordered_give_up(store)) {
-            member->item = lay_item(store, member, bare);
+            member->item = alloc_item(store, member, bare);
         }
         if (member->item == NULL) {
-            let_items_go(batch);
+            release_items(batch);
             return -ENOMEM;
         }
         hold_block(store, member->item, 1);
@@ -416,7 +436,10 @@ static int lay_items(struct batch *batch)
 
 /* ---- records --------------------------------------------------------------------------------- */
 
-static int lay_record(struct batch *batch, struct member *member, uint64_t first, uint32_t number)
+/* Appends the record of member `number` of the batch `first`. Returns -EAGAIN if the lane would
+ * have to switch segments. */
+static int append_record(struct batch *batch, struct member *member, uint64_t first,
+                         uint32_t number)
 {
     const struct goblin_put_options *options = member->options;
     const struct goblin_slice value = member->change->value;
@@ -439,35 +462,37 @@ static int lay_record(struct batch *batch, struct member *member, uint64_t first
     if (rc < 0) {
         return rc;
     }
-    batch->laid_lanes |= 1u << member->lane->number;
+    batch->appended_lanes |= 1u << member->lane->number;
     member->place = gb_place(member->lane->segment->slot, append.layout.payload_offset);
     batch->serials[member->lane->number] = gb_lane_commit(member->lane, &append, record->sequence);
     return 0;
 }
 
-static void fail(struct batch *batch, uint64_t first)
+/* Registers the attempt as failed, so that the lanes that have some of its records get a VOID. */
+static void void_attempt(struct batch *batch, uint64_t first)
 {
-    if (batch->laid_lanes != 0) {
-        gb_batches_fail(batch->store, first, batch->laid_lanes);
+    if (batch->appended_lanes != 0) {
+        gb_batches_fail(batch->store, first, batch->appended_lanes);
     }
 }
 
-/* All of them, one after the other; *first is the number of the batch. */
-static int lay_records(struct batch *batch, uint64_t *first)
+/* Draws consecutive sequence numbers and appends all records. Sets *first to the first of those
+ * numbers, which identifies the batch. */
+static int append_records(struct batch *batch, uint64_t *first)
 {
     struct goblin *store = batch->store;
     *first = atomic_fetch_add_explicit(&store->sequence, batch->count, memory_order_relaxed) + 1;
-    batch->laid_lanes = 0;
+    batch->appended_lanes = 0;
     int rc = gb_batches_prepare(store);
     for (uint32_t i = 0; rc == 0 && i < batch->count; i++) {
-        rc = lay_record(batch, &batch->members[i], *first, i);
+        rc = append_record(batch, &batch->members[i], *first, i);
     }
     return rc;
 }
 
 /* ---- publishing ------------------------------------------------------------------------------ */
 
-static struct gb_item *find(struct member *member)
+static struct gb_item *find_item(struct member *member)
 {
     const struct goblin_slice key = member->change->key;
     return gb_index_find_locked(&member->locked, key.data, key.len);
@@ -478,15 +503,17 @@ static uint64_t place_in_ram(const struct batch *batch, const struct member *mem
     return gb_arena_place(&batch->store->arena, member->item);
 }
 
-/* New keys first: that is all that can fail. No reader sees it before the buckets are unlocked. */
-static int insert_new(struct batch *batch)
+/* Inserts the keys that are not in the index yet, and removes them again on an error. This comes
+ * first because it is the only step of publishing that can fail. No reader sees the keys before the
+ * buckets are unlocked. */
+static int insert_new_keys(struct batch *batch)
 {
     int rc = 0;
     uint32_t i = 0;
     for (; rc == 0 && i < batch->count; i++) {
         struct member *member = &batch->members[i];
         member->inserted = false;
-        if (member->item != NULL && find(member) == NULL) {
+        if (member->item != NULL && find_item(member) == NULL) {
             rc = gb_index_insert_locked(&member->locked, place_in_ram(batch, member));
             member->inserted = rc == 0;
         }
@@ -524,7 +551,7 @@ static void publish_put(struct batch *batch, struct member *member)
             gb_ordered_add(&store->ordered, member->change->key);
         }
     } else {
-        const struct gb_item *old = find(member);
+        const struct gb_item *old = find_item(member);
         GB_ASSERT(old != NULL);
         gb_index_replace_locked(&member->locked, place_in_ram(batch, member));
         gb_store_disk_replaced(store, old, item);
@@ -539,7 +566,7 @@ static void publish_put(struct batch *batch, struct member *member)
 
 static void publish_delete(struct batch *batch, struct member *member)
 {
-    const struct gb_item *old = find(member);
+    const struct gb_item *old = find_item(member);
     if (old != NULL) {
         gb_store_forget_locked(batch->store, &member->locked, old);
         gb_tally_add(&member->lane->tally, GB_COUNT_deletes, 1);
@@ -547,7 +574,8 @@ static void publish_delete(struct batch *batch, struct member *member)
     }
 }
 
-static int publish(struct batch *batch)
+/* Makes all changes visible at once, with all their buckets locked. An error changes nothing. */
+static int publish_batch(struct batch *batch)
 {
     struct gb_index *index = batch->store->index;
     for (uint32_t i = 0; i < batch->count; i++) {
@@ -559,7 +587,7 @@ static int publish(struct batch *batch)
         }
     }
     gb_index_lock_many(index, batch->locks, batch->count);
-    int rc = insert_new(batch);
+    int rc = insert_new_keys(batch);
     for (uint32_t i = 0; rc == 0 && i < batch->count; i++) {
         struct member *member = &batch->members[i];
         if (member->change->remove) {
@@ -574,25 +602,26 @@ static int publish(struct batch *batch)
 
 /* ---- commit ---------------------------------------------------------------------------------- */
 
-/* The lanes are locked and have room. -EAGAIN: a device failed meanwhile. */
+/* Makes one attempt; the lanes are locked and have space. Returns an enum goblin_answer or an
+ * error, which is -EAGAIN if a device failed meanwhile. */
 static int commit_locked(struct batch *batch)
 {
     struct goblin *store = batch->store;
-    int answer = check_conditions(batch);
-    if (answer != GOBLIN_OK) {
-        return answer;
+    int result = check_conditions(batch);
+    if (result != GOBLIN_OK) {
+        return result;
     }
     prepare_records(batch);
-    int rc = lay_items(batch);
+    int rc = alloc_items(batch);
     if (rc < 0) {
         return rc;
     }
     uint64_t first = 0;
-    rc = lay_records(batch, &first);
-    rc = rc < 0 ? rc : publish(batch);
-    let_items_go(batch);
+    rc = append_records(batch, &first);
+    rc = rc < 0 ? rc : publish_batch(batch);
+    release_items(batch);
     if (rc < 0) {
-        fail(batch, first);
+        void_attempt(batch, first);
         return rc;
     }
     gb_batches_laid(store, first, batch->count);
@@ -604,16 +633,17 @@ static int commit_locked(struct batch *batch)
     return GOBLIN_OK;
 }
 
-static int commit(struct batch *batch)
+/* Repeats the attempt up to TRIES times, and waits for space in between with the lanes unlocked. */
+static int commit_with_retries(struct batch *batch)
 {
     struct goblin *store = batch->store;
     int rc = -EAGAIN;
     for (unsigned i = 0; rc == -EAGAIN && i < TRIES; i++) {
-        struct gb_lane *poor = lock_lanes(batch);
-        rc = poor == NULL ? commit_locked(batch) : -EAGAIN;
+        struct gb_lane *full_lane = lock_lanes(batch);
+        rc = full_lane == NULL ? commit_locked(batch) : -EAGAIN;
         unlock_lanes(batch);
-        if (poor != NULL) {
-            int waited = wait_for_room(batch, poor);
+        if (full_lane != NULL) {
+            int waited = wait_for_space(batch, full_lane);
             rc = waited < 0 ? waited : rc;
         }
     }
@@ -623,7 +653,7 @@ static int commit(struct batch *batch)
     return rc;
 }
 
-/* All are on their way before one is waited for. */
+/* Waits for the requested durability. Starts the writes of all lanes before it waits for any. */
 static int make_durable(struct batch *batch, enum goblin_durability durability)
 {
     struct goblin *store = batch->store;
@@ -642,7 +672,9 @@ static int make_durable(struct batch *batch, enum goblin_durability durability)
     return rc;
 }
 
-static int carry_out(struct batch *batch, enum goblin_durability durability)
+/* Commits the batch and waits for its durability. First settles earlier batches if too many members
+ * have accumulated, and submits to throttling. */
+static int execute_batch(struct batch *batch, enum goblin_durability durability)
 {
     struct goblin *store = batch->store;
     int rc = gb_batches_overdue(store) ? gb_batches_settle(store) : 0;
@@ -652,20 +684,20 @@ static int carry_out(struct batch *batch, enum goblin_durability durability)
     if (batch->claim == GB_CLAIM_PLAIN) {
         gb_throttle_wait(store, batch->bytes);
     }
-    int answer = commit(batch);
-    answer = gb_put_purged(store, answer) ? commit(batch) : answer;
-    if (answer == GOBLIN_OK) {
+    int result = commit_with_retries(batch);
+    result = gb_put_purged(store, result) ? commit_with_retries(batch) : result;
+    if (result == GOBLIN_OK) {
         rc = make_durable(batch, durability);
     }
-    return rc < 0 ? rc : answer;
+    return rc < 0 ? rc : result;
 }
 
 int gb_native_batch_commit(struct goblin *store, struct goblin_change *changes, size_t count,
                            enum goblin_durability durability, size_t *which)
 {
-    size_t unwanted = 0;
-    which = which != NULL ? which : &unwanted;
-    int rc = check(store, changes, count, durability, which);
+    size_t unused = 0;
+    which = which != NULL ? which : &unused;
+    int rc = check_arguments(store, changes, count, durability, which);
     if (rc < 0 || count == 0) {
         return rc < 0 ? rc : GOBLIN_OK;
     }
@@ -676,11 +708,11 @@ int gb_native_batch_commit(struct goblin *store, struct goblin_change *changes, 
         .which = NO_CHANGE,
         .buffered = gb_pending_wants(store, durability),
     };
-    rc = build(&batch);
+    rc = build_members(&batch);
     if (rc == 0) {
-        rc = carry_out(&batch, durability);
+        rc = execute_batch(&batch, durability);
     }
     *which = batch.which;
-    release(&batch);
+    free_batch(&batch);
     return rc;
 }

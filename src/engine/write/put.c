@@ -1,4 +1,7 @@
-/* Put and stat, and how what is put is published. */
+/*
+ * Implements put and stat, and the publishing step that makes a new record the value of its key.
+ * "The write path" in ARCHITECTURE.md lists the steps.
+ */
 #include "engine/write/put.h"
 
 #include <errno.h>
@@ -50,6 +53,7 @@ int gb_check_put(const struct goblin *store, struct goblin_slice key, uint64_t v
          gb_put_durability(store, options->durability) > GOBLIN_DURABILITY_NONE)) {
         return -EINVAL;
     }
+    /* A value may fill at most 7/8 of the segments. */
     uint64_t usable = (store->segments.count - store->segments.count / 8) *
                       (store->segments.segment_bytes - GB_SEGMENT_HEADER - GB_SEGMENT_TRAILER);
     if (value_len > GB_SIZE_MASK - GOBLIN_META_MAX || value_len > usable) {
@@ -60,30 +64,32 @@ int gb_check_put(const struct goblin *store, struct goblin_slice key, uint64_t v
 
 /* ---- publishing ---------------------------------------------------------------------------- */
 
-/* Room in RAM for the new item, with fewer resident bytes if memory is short. */
 struct gb_item *gb_publish_lay(struct goblin *store, struct gb_publication *publication,
                                uint32_t *footprint)
 {
     struct gb_cursor *cursor = &publication->lane->cursor;
     const struct gb_record *record = &publication->append.record;
+    /* The item of a streamed object holds its list of extents between key and resident bytes. */
     uint32_t side = publication->form == GB_FORM_EXTENTS
                         ? GB_EXTENTS_HEADER + record->extent_count * GB_EXTENT_SIZE
                         : 0;
-    uint64_t at_hand = publication->resident_len[0] + publication->resident_len[1];
+    uint64_t available = publication->resident_len[0] + publication->resident_len[1];
     uint64_t wanted =
         gb_max(gb_residency_initial(store, publication->object_size), publication->resident_want);
-    uint32_t resident = (uint32_t)gb_min(wanted, at_hand);
+    uint32_t resident = (uint32_t)gb_min(wanted, available);
     if (resident >
         gb_arena_item_max(&store->arena) - GB_HEADER_WIDE_BYTES - record->key_len - side) {
-        /* An object that is moved out of a span has to earn another. */
-        resident = (uint32_t)gb_min(gb_residency_initial(store, publication->object_size), at_hand);
+        /* Too large for an arena block. A moved object loses its span and must be promoted
+         * again. */
+        resident =
+            (uint32_t)gb_min(gb_residency_initial(store, publication->object_size), available);
     }
     const struct gb_shape shape = {
         .size = publication->object_size,
         .key_len = record->key_len,
         .side_len = side,
         .resident = resident,
-        /* A relocation learns the object's state only when it publishes. */
+        /* A relocation learns its metadata only when it publishes, so it needs the wide header. */
         .plain = publication->relocates == 0 && gb_record_is_plain(record),
     };
     *footprint = gb_shape_footprint(&shape);
@@ -117,9 +123,11 @@ struct gb_item *gb_publish_lay(struct goblin *store, struct gb_publication *publ
     return item;
 }
 
-/* What the key's present item means for this publication. */
-static int judge(struct goblin *store, const struct gb_publication *publication,
-                 const struct gb_item *old)
+/* Returns GOBLIN_OK if the publication may replace `old`, the key's current item or NULL. A
+ * relocation requires the object that it copied. For a put's condition, an expired object counts as
+ * absent. */
+static int check_publication(struct goblin *store, const struct gb_publication *publication,
+                             const struct gb_item *old)
 {
     if (publication->relocates != 0) {
         bool same = old != NULL && atomic_load_explicit(&old->sequence, memory_order_relaxed) ==
@@ -132,6 +140,8 @@ static int judge(struct goblin *store, const struct gb_publication *publication,
     return gb_check_condition(publication->options, old);
 }
 
+/* Puts `item` in the place of `old` in the index, and updates the live bytes of the arena and the
+ * segments. The bucket is locked. */
 static void replace_old(struct goblin *store, const struct gb_publication *publication,
                         struct gb_locked *locked, const struct gb_item *old, struct gb_item *item)
 {
@@ -139,7 +149,7 @@ static void replace_old(struct goblin *store, const struct gb_publication *publi
     gb_arena_born(&store->arena, item);
     gb_departed_forget(&store->evictions.departed, publication->hash);
     if (old == NULL) {
-        gb_store_disk_born(store, item); /* inserted already */
+        gb_store_disk_born(store, item); /* the caller has inserted it into the index */
         return;
     }
     gb_index_replace_locked(locked, gb_arena_place(&store->arena, item));
@@ -150,26 +160,29 @@ static void replace_old(struct goblin *store, const struct gb_publication *publi
     }
 }
 
-/* Under the bucket lock: judge, stamp the item, swing the slot. */
-static int swing(struct goblin *store, struct gb_publication *publication, struct gb_item *item,
-                 uint64_t *sequence)
+/* Locks the key's bucket and checks the condition. If it holds, draws *sequence, completes the item
+ * and points the index at it, which makes the value visible. Returns an enum goblin_answer, or the
+ * error of inserting a new key. */
+static int update_index(struct goblin *store, struct gb_publication *publication,
+                        struct gb_item *item, uint64_t *sequence)
 {
     struct gb_append *append = &publication->append;
     struct gb_locked locked;
     gb_index_lock(store->index, publication->hash, &locked);
     struct gb_item *old = gb_index_find_locked(&locked, append->key, append->record.key_len);
-    int answer = judge(store, publication, old);
+    int result = check_publication(store, publication, old);
     publication->version =
         old != NULL ? atomic_load_explicit(&old->version, memory_order_relaxed) : 0;
-    if (answer == GOBLIN_OK) {
+    if (result == GOBLIN_OK) {
         *sequence = gb_store_next_sequence(store);
         if (publication->relocates == 0 && append->record.version == 0) {
             append->record.version = *sequence;
         }
-        uint8_t heat = 0;
+        uint8_t access_count = 0;
+        /* A relocation keeps the object's current metadata and access count. */
         if (publication->relocates != 0) {
             gb_item_tell(old, &append->record);
-            heat = atomic_load_explicit(&old->heat, memory_order_relaxed);
+            access_count = atomic_load_explicit(&old->heat, memory_order_relaxed);
         }
         uint64_t place = publication->ram_only ? GB_PLACE_RAM
                                                : gb_place(publication->lane->segment->slot,
@@ -180,22 +193,22 @@ static int swing(struct goblin *store, struct gb_publication *publication, struc
         atomic_init(&item->sequence, *sequence);
         gb_item_init_state(item, &append->record);
         gb_store_note_expiry(store, append->record.expires_ms);
-        atomic_init(&item->heat, heat);
+        atomic_init(&item->heat, access_count);
         publication->version = append->record.version;
         if (old == NULL) {
-            answer = gb_index_insert_locked(&locked, gb_arena_place(&store->arena, item));
-            answer = answer == 0 ? GOBLIN_OK : answer;
-            if (answer == GOBLIN_OK && gb_ordered_kept(&store->ordered)) {
+            result = gb_index_insert_locked(&locked, gb_arena_place(&store->arena, item));
+            result = result == 0 ? GOBLIN_OK : result;
+            if (result == GOBLIN_OK && gb_ordered_kept(&store->ordered)) {
                 gb_ordered_add(&store->ordered,
                                (struct goblin_slice){append->key, append->record.key_len});
             }
         }
-        if (answer == GOBLIN_OK) {
+        if (result == GOBLIN_OK) {
             replace_old(store, publication, &locked, old, item);
         }
     }
     gb_index_unlock(&locked);
-    return answer;
+    return result;
 }
 
 int gb_publish(struct goblin *store, struct gb_publication *publication)
@@ -206,6 +219,7 @@ int gb_publish(struct goblin *store, struct gb_publication *publication)
         .key = publication->append.key,
     };
     bool nowait = publication->options->nowait;
+    /* A RAM-only put appends a tombstone instead, and cancels it if it proves unnecessary. */
     struct gb_append *append = publication->ram_only ? &tombstone : &publication->append;
     append->nowait = nowait;
     int rc = gb_lane_begin(lane, append);
@@ -220,14 +234,15 @@ int gb_publish(struct goblin *store, struct gb_publication *publication)
     }
     if (item == NULL) {
         gb_lane_cancel(lane, append);
-        return nowait ? -EAGAIN : -ENOMEM; /* whoever may wait learns whether it helps */
+        /* Only a caller that may wait can find out whether waiting helps. */
+        return nowait ? -EAGAIN : -ENOMEM;
     }
     uint64_t sequence = 0;
-    int answer = swing(store, publication, item, &sequence);
-    if (answer != GOBLIN_OK) {
+    int result = update_index(store, publication, item, &sequence);
+    if (result != GOBLIN_OK) {
         gb_cursor_unlay(&lane->cursor, footprint);
         gb_lane_cancel(lane, append);
-        return answer;
+        return result;
     }
     if (publication->ram_only && !publication->buries) {
         gb_lane_cancel(lane, append);
@@ -249,16 +264,17 @@ int gb_would_wait(struct goblin *store)
     return -EAGAIN;
 }
 
-bool gb_put_purged(struct goblin *store, int answer)
+bool gb_put_purged(struct goblin *store, int result)
 {
-    if (answer != -ENOMEM || !atomic_load_explicit(&store->expiring, memory_order_relaxed)) {
+    if (result != -ENOMEM || !atomic_load_explicit(&store->expiring, memory_order_relaxed)) {
         return false;
     }
     store->purge(store);
     return true;
 }
 
-/* Whether a put of so many bytes may go on, with the lane locked. */
+/* Applies throttling for a put of `bytes` and locks the lane. With `nowait`, returns false and
+ * leaves the lane unlocked if either step would wait. */
 static bool enter_lane(struct goblin *store, struct gb_lane *lane, uint64_t bytes, bool nowait)
 {
     if (nowait) {
@@ -269,6 +285,7 @@ static bool enter_lane(struct goblin *store, struct gb_lane *lane, uint64_t byte
     return true;
 }
 
+/* Puts a value that fits in one record, and waits for the requested durability. */
 static int put_inline(struct goblin *store, struct gb_publication *publication, uint64_t *version)
 {
     struct gb_lane *lane = publication->lane;
@@ -279,24 +296,24 @@ static int put_inline(struct goblin *store, struct gb_publication *publication, 
     if (!enter_lane(store, lane, cost, nowait)) {
         return gb_would_wait(store);
     }
-    int answer = gb_admission_publish(store, publication);
-    gb_tally_add(&lane->tally, answer == GOBLIN_OK ? GB_COUNT_puts : GB_COUNT_puts_refused,
-                 answer >= 0);
-    gb_tally_add(&lane->tally, GB_COUNT_put_bytes, answer == GOBLIN_OK ? size : 0);
-    gb_tally_add(&lane->tally, GB_COUNT_put_key_bytes, answer == GOBLIN_OK ? record->key_len : 0);
+    int result = gb_admission_publish(store, publication);
+    gb_tally_add(&lane->tally, result == GOBLIN_OK ? GB_COUNT_puts : GB_COUNT_puts_refused,
+                 result >= 0);
+    gb_tally_add(&lane->tally, GB_COUNT_put_bytes, result == GOBLIN_OK ? size : 0);
+    gb_tally_add(&lane->tally, GB_COUNT_put_key_bytes, result == GOBLIN_OK ? record->key_len : 0);
     gb_lane_unlock(lane);
     if (version != NULL) {
         *version = publication->version;
     }
     if (nowait) {
-        gb_throttle_spend(store, answer == GOBLIN_OK ? cost : 0);
-        return answer == -EAGAIN ? gb_would_wait(store) : answer;
+        gb_throttle_spend(store, result == GOBLIN_OK ? cost : 0);
+        return result == -EAGAIN ? gb_would_wait(store) : result;
     }
     int rc = 0;
-    if (answer == GOBLIN_OK) {
+    if (result == GOBLIN_OK) {
         rc = gb_make_durable(store, lane, publication->serial, publication->options->durability);
     }
-    return rc < 0 ? rc : answer;
+    return rc < 0 ? rc : result;
 }
 
 int gb_native_put(struct goblin *store, struct goblin_slice key, struct goblin_slice value,
@@ -338,8 +355,9 @@ int gb_native_put(struct goblin *store, struct goblin_slice key, struct goblin_s
         .resident_len = {options->meta.len, value.len},
     };
     rc = put_inline(store, &publication, version);
-    bool again = rc < 0 && !options->nowait && publication.serial == 0 && gb_put_purged(store, rc);
-    return again ? put_inline(store, &publication, version) : rc;
+    /* Retry once if nothing was stored for lack of RAM, and expired objects may have held some. */
+    bool retry = rc < 0 && !options->nowait && publication.serial == 0 && gb_put_purged(store, rc);
+    return retry ? put_inline(store, &publication, version) : rc;
 }
 
 /* ---- stat ---------------------------------------------------------------------------------- */
@@ -355,15 +373,15 @@ int gb_native_stat(struct goblin *store, struct goblin_slice key, struct goblin_
     }
     uint64_t hash = gb_index_hash(store->index, key.data, key.len);
     int64_t now = gb_store_expiry_now_ms(store);
-    int answer = GOBLIN_MISS;
+    int result = GOBLIN_MISS;
     gb_rcu_read_lock();
-    struct gb_glimpse glimpse;
-    const struct gb_item *item = gb_index_find(store->index, hash, key.data, key.len, &glimpse);
+    struct gb_glimpse lookup;
+    const struct gb_item *item = gb_index_find(store->index, hash, key.data, key.len, &lookup);
     if (item != NULL) {
         gb_item_describe(item, info);
-        answer = gb_expired(info->expires_ms, now) ? GOBLIN_MISS : GOBLIN_OK;
+        result = gb_expired(info->expires_ms, now) ? GOBLIN_MISS : GOBLIN_OK;
         gb_store_export_info(store, info);
     }
     gb_rcu_read_unlock();
-    return answer;
+    return result;
 }

@@ -1,6 +1,7 @@
 /*
- * Publishing: how a new record becomes what a key means. Shared by put, the streaming writer and
- * whatever moves records on disk.
+ * Publishing: appending a PUT record and making it the current value of its key. Puts, the
+ * streaming writer, admission and garbage collection share this code. The header also declares the
+ * checks that all kinds of writes have in common.
  */
 #ifndef GB_ENGINE_PUT_H
 #define GB_ENGINE_PUT_H
@@ -8,52 +9,62 @@
 #include "engine/core/store.h"
 #include "engine/log/lane.h"
 
-/* One publication. */
+/* The arguments and results of gb_publish. */
 struct gb_publication {
     struct gb_lane *lane; /* locked by the caller */
     uint64_t hash;
     struct gb_append append;
     const struct goblin_put_options *options;
     enum gb_form form;
-    uint64_t object_size;          /* payload: metadata and value */
-    const void *resident_parts[2]; /* where the first bytes of the payload can be copied from */
+    uint64_t object_size;          /* size of the payload: metadata and value */
+    const void *resident_parts[2]; /* the first bytes of the payload, in up to two parts */
     size_t resident_len[2];
-    uint32_t resident_want; /* at least this many, besides what residency gives */
-    uint64_t relocates; /* publish only if the key still has this sequence; 0: not a relocation */
-    bool ram_only;      /* in RAM alone, without a record (see admission.h); all is at hand */
-    bool buries;        /* between: the log must be told that what it has of the key is gone */
-    uint64_t version;   /* out: of the object now */
-    uint64_t serial;    /* out: to wait for */
+    /* Keep at least this many bytes resident, whatever the residency policy. */
+    uint32_t resident_want;
+    /* Not 0: this is a relocation, a new record for an existing object. It is published only if the
+     * key's item still has this sequence, and takes over that item's metadata. */
+    uint64_t relocates;
+    /* Write no PUT record (admission.h). `resident_parts` must hold the whole payload. */
+    bool ram_only;
+    bool buries;      /* internal: the log may hold an older value of the key */
+    uint64_t version; /* out: the key's version after the call; 0: none, or not looked up */
+    uint64_t serial;  /* out: the write block to wait for */
 };
 
-/* Appends the record, checks the condition, draws the sequence and swings the slot. An answer of
- * enum goblin_answer, or a fault; on anything but GOBLIN_OK nothing was stored. */
+/* Appends the record and allocates the item. Then, under the bucket's lock, checks the condition,
+ * draws the sequence number and points the index at the item. Returns an enum goblin_answer or an
+ * error; nothing is stored unless the result is GOBLIN_OK. */
 int gb_publish(struct goblin *store, struct gb_publication *publication);
 
-/* Lays the item alone. NULL: no room in RAM. */
+/* Allocates the publication's item in the arena, and copies key, list of extents and resident bytes
+ * into it. Sets *footprint to the item's size. The lane is locked. Returns NULL if RAM is short. */
 struct gb_item *gb_publish_lay(struct goblin *store, struct gb_publication *publication,
                                uint32_t *footprint);
 
-/* goblin_put for a value too large for one record: through a writer. Options are checked. */
+/* Stores a value that is too large for one record, through a writer. The caller has checked the
+ * options. Returns as goblin_put. */
 int gb_put_streamed(struct goblin *store, struct goblin_slice key, struct goblin_slice value,
                     const struct goblin_put_options *options, uint64_t *version);
 
-/* Whether the condition holds for what is there (NULL: nothing). */
+/* Checks the options' condition against the key's item, which is NULL for an absent key. Returns
+ * GOBLIN_OK, GOBLIN_EXISTS, GOBLIN_MISS or GOBLIN_CHANGED. */
 int gb_check_condition(const struct goblin_put_options *options, const struct gb_item *item);
 
-/* After a change was refused with `answer`: whether it was for want of RAM that expired objects may
- * have held. They are gone then, and it is worth another try. No lock is held. */
-bool gb_put_purged(struct goblin *store, int answer);
+/* Removes all expired objects if a write has failed with the `result` -ENOMEM and such objects may
+ * hold RAM. Returns whether it did, in which case the write is worth another try. Call with no lock
+ * held. */
+bool gb_put_purged(struct goblin *store, int result);
 
-/* Takes `by_ms`, which is positive, from an expiry that is older than the open (gc/catch_up.h).
- * Returns as goblin_amend. */
+/* Subtracts `by_ms`, which is positive, from the key's expiry if that was set before the open
+ * (gc/catch_up.h). Returns as goblin_amend. */
 int gb_amend_shorten(struct goblin *store, struct goblin_slice key, int64_t by_ms, bool nowait);
 
-/* Counts what was to be done without waiting and cannot be; -EAGAIN. */
+/* Counts a `nowait` operation that would have had to wait, and returns -EAGAIN. */
 int gb_would_wait(struct goblin *store);
 
-/* A caller's expiry as a record holds it: before 1970 is as past as any, and the year 2527 is the
- * latest. */
+/* Converts a caller's expiry time to the form that records hold. A time before 1970 becomes 1,
+ * which is just as expired, and the latest time is in the year 2527. With `steady_expiry` the
+ * result is in the store's own time (core/steady.h). */
 static inline int64_t gb_put_expiry(const struct goblin *store, int64_t expires_ms)
 {
     expires_ms = expires_ms < 0 ? 1 : (int64_t)gb_min((uint64_t)expires_ms, GB_SIZE_MASK);
@@ -64,7 +75,8 @@ static inline int64_t gb_put_expiry(const struct goblin *store, int64_t expires_
     return gb_steady_import(steady, &store->options, expires_ms);
 }
 
-/* The options of a put, checked. */
+/* Checks that the store is writable, and that the key, the value's length and the options are
+ * valid. Returns 0 or the error for the caller. */
 int gb_check_put(const struct goblin *store, struct goblin_slice key, uint64_t value_len,
                  const struct goblin_put_options *options);
 

@@ -1,4 +1,7 @@
-/* Keeping the store's own versions apart from those that were passed in. */
+/*
+ * Advances the sequence number, so that the versions which the store assigns stay apart from those
+ * that callers have supplied, as in a restore.
+ */
 #include <errno.h>
 
 #include <goblin/backup.h>
@@ -15,8 +18,8 @@ int goblin_skip_versions(struct goblin *store, uint64_t version)
     if (version >= UINT64_C(1) << 62) {
         return -ERANGE;
     }
-    /* Two stores that are restored from one backup must not continue alike; each opened at a
-     * random sequence. */
+    /* Two stores that are restored from one backup must not assign the same versions afterwards.
+     * Each was opened at a random sequence number, which supplies an offset. */
     version += store->opening_sequence % SPREAD;
     uint64_t now = atomic_load(&store->sequence);
     while (now < version && !atomic_compare_exchange_weak(&store->sequence, &now, version)) {

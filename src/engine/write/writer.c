@@ -1,7 +1,17 @@
 /*
- * The streaming writer. A value that ends within its first block and fits in one record is
- * published like a put. Any other goes into extents (writer_extents.c); at commit one PUT record
- * lists them.
+ * The streaming writer (goblin_writer_*), which stores a value that arrives in pieces (ADR 6).
+ *
+ * Problem: A value may be larger than RAM or a segment, and its size may be unknown until its end.
+ * It must stay invisible until it is complete, and must not delay other writes.
+ *
+ * Method: The writer collects bytes in two blocks of its own. A value that ends within the first
+ * block and fits in one record is published like a put. Any other is written into extents: regions
+ * that the writer reserves in its lane's segments (writer_extents.c). The commit appends one PUT
+ * record that lists them.
+ *
+ * Invariants: All extents are on the device before that record is appended. Until the writer ends,
+ * each extent counts in the `pending` of its segment, which keeps the segment from being freed. The
+ * extents of a writer that does not commit are garbage.
  */
 #include <goblin/writer.h>
 
@@ -17,7 +27,8 @@
 
 /* ---- begin and end ------------------------------------------------------------------------- */
 
-/* What a writer needs of the budget. */
+/* A writer's two blocks, from the store's pool. The copy of the head is charged to the memory
+ * budget together with them. */
 struct buffers {
     void *blocks[2];
 };
@@ -33,10 +44,11 @@ static void give_buffers(struct goblin *store, const struct buffers *buffers)
     gb_store_rebudget(store);
 }
 
+/* Reserves a writer's memory. Returns false if writers already have their share of the budget. */
 static bool take_buffers(struct goblin *store, struct buffers *buffers)
 {
     *buffers = (struct buffers){.blocks = {NULL}};
-    /* First whether it will be refused: no room is made in RAM for what then cannot be had. */
+    /* Check the pool first, so that the arena does not shrink for a writer that is then refused. */
     if (!gb_pool_has(store, 2, store->options.head_bytes) ||
         !gb_store_take_memory(store, &store->budget.write, store->options.head_bytes,
                               store->budget.total / 4)) {
@@ -51,7 +63,7 @@ static bool take_buffers(struct goblin *store, struct buffers *buffers)
     return true;
 }
 
-static void destroy(struct goblin_writer *writer)
+static void free_writer(struct goblin_writer *writer)
 {
     struct goblin *store = writer->store;
     if (writer->queue != NULL) {
@@ -66,9 +78,11 @@ static void destroy(struct goblin_writer *writer)
     free(writer);
 }
 
-/* Owns: the buffers, also after a fault. */
-static int begin(struct goblin_writer **out, struct goblin *store, const struct buffers *buffers,
-                 struct goblin_slice key, uint64_t size, const struct goblin_put_options *options)
+/* Creates a writer for a value of `size` bytes, or GOBLIN_SIZE_UNKNOWN. Returns 0 or -ENOMEM.
+ * Owns: the buffers, also after an error. */
+static int create_writer(struct goblin_writer **out, struct goblin *store,
+                         const struct buffers *buffers, struct goblin_slice key, uint64_t size,
+                         const struct goblin_put_options *options)
 {
     struct goblin_writer *writer = calloc(1, sizeof(*writer) + key.len);
     void *head = malloc(gb_max(store->options.head_bytes, GOBLIN_META_MAX));
@@ -84,7 +98,8 @@ static int begin(struct goblin_writer **out, struct goblin *store, const struct 
     writer->blocks[1].data = buffers->blocks[1];
     writer->block_bytes = store->options.write_block_bytes;
     if (size != GOBLIN_SIZE_UNKNOWN && size > gb_lane_inline_max(store)) {
-        /* An extent holds whole blocks, so up to one is lost at the end of each segment. */
+        /* Limit the block size: an extent holds whole blocks, so up to one block is wasted at the
+         * end of each segment. */
         writer->block_bytes =
             (uint32_t)gb_min(writer->block_bytes, store->segments.segment_bytes / 8);
     }
@@ -97,7 +112,7 @@ static int begin(struct goblin_writer **out, struct goblin *store, const struct 
     writer->stream = atomic_fetch_add(&store->next_stream, 1) + 1;
     writer->key_len = (uint16_t)key.len;
     memcpy(writer->key, key.data, key.len);
-    /* Metadata is the payload's first part; it always fits the first block. */
+    /* Metadata is the first part of the payload, and always fits in the first block. */
     if (options->meta.len > 0) {
         memcpy(writer->blocks[0].data, options->meta.data, options->meta.len);
         memcpy(writer->head, options->meta.data, options->meta.len);
@@ -120,7 +135,7 @@ int gb_native_writer_begin(struct goblin_writer **out, struct goblin *store,
         return rc < 0 ? rc : -EINVAL;
     }
     struct buffers buffers;
-    return take_buffers(store, &buffers) ? begin(out, store, &buffers, key, size, options)
+    return take_buffers(store, &buffers) ? create_writer(out, store, &buffers, key, size, options)
                                          : -ENOMEM;
 }
 
@@ -167,8 +182,9 @@ int goblin_writer_write(struct goblin_writer *writer, const void *data, size_t l
 
 /* ---- commit and abort ---------------------------------------------------------------------- */
 
-/* Streams no longer hold their segments. */
-static void let_go(struct goblin_writer *writer)
+/* Releases the writer's hold on the segments of its extents, and its share of the space for
+ * streams. */
+static void release_extents(struct goblin_writer *writer)
 {
     struct goblin *store = writer->store;
     gb_writer_leave_room(writer);
@@ -179,7 +195,7 @@ static void let_go(struct goblin_writer *writer)
         atomic_fetch_sub(&store->streaming_bytes, extent.len);
         atomic_fetch_sub(&gb_segment_at(&store->segments, extent.place)->pending, 1);
     }
-    gb_store_wake(store, GB_SEALER); /* footers may have waited for this */
+    gb_store_wake(store, GB_SEALER); /* segments may have waited for this to get their footers */
 }
 
 static struct gb_segment *segment_of(const struct goblin_writer *writer, uint32_t number)
@@ -190,9 +206,10 @@ static struct gb_segment *segment_of(const struct goblin_writer *writer, uint32_
     return gb_segment_at(&writer->store->segments, extent.place);
 }
 
-/* The extents' bytes have come to the device: they are synced, or noted for whoever syncs next.
- * What was noted while the last of them were in flight may have been synced without them. */
-static int settle_extents(struct goblin_writer *writer)
+/* Syncs the segments of the written extents if the durability requires it, and otherwise flags them
+ * for the next sync. An earlier flag does not suffice: a sync may have cleared it while the last
+ * writes were in flight. Returns an error if a failed sync may have lost some of the bytes. */
+static int sync_or_flag_extents(struct goblin_writer *writer)
 {
     bool sync =
         gb_put_durability(writer->store, writer->options.durability) == GOBLIN_DURABILITY_SYNCED;
@@ -207,23 +224,25 @@ static int settle_extents(struct goblin_writer *writer)
         } else if (segment != last) {
             atomic_store(&segment->stream_dirty, true);
         }
-        /* Read last, because it is set before the segment becomes safe again. */
+        /* Read this last: gc/rewrite.c sets it before it marks the segment as safe again. */
         rc = rc < 0 ? rc : atomic_load(&segment->cleaning.stream_error);
         last = segment;
     }
     return rc;
 }
 
-/* All bytes on the device; when asked, synced, before the record that makes them count. */
+/* Writes the remaining bytes, closes the last extent, and syncs if required. This must precede the
+ * PUT record that makes the extents valid. */
 static int finish_extents(struct goblin_writer *writer)
 {
     int rc = gb_writer_drain(writer, true);
     rc = rc == 0 ? gb_writer_close_extent(writer) : rc;
-    return rc == 0 ? settle_extents(writer) : rc;
+    return rc == 0 ? sync_or_flag_extents(writer) : rc;
 }
 
-/* The cleaner may have emptied a segment whose sync failed while the stream was unfinished. The new
- * object makes that segment matter to the next sync again. The lane is locked. */
+/* Flags the extents' segments whose sync has failed, so that the next sync covers them. The cleaner
+ * may have emptied such a segment while the stream was unfinished, but the new object depends on it
+ * again. The lane is locked. */
 static void note_unsafe_extents(const struct goblin_writer *writer)
 {
     for (uint32_t i = 0; i < writer->extent_count; i++) {
@@ -234,7 +253,9 @@ static void note_unsafe_extents(const struct goblin_writer *writer)
     }
 }
 
-static int publish(struct goblin_writer *writer, bool extents, uint64_t *version)
+/* Appends the PUT record, with the list of extents or else with the value itself, and waits for the
+ * requested durability. Returns an enum goblin_answer or an error. */
+static int publish_value(struct goblin_writer *writer, bool extents, uint64_t *version)
 {
     struct goblin *store = writer->store;
     struct gb_lane *lane = writer->lane;
@@ -268,20 +289,20 @@ static int publish(struct goblin_writer *writer, bool extents, uint64_t *version
                                                                  : writer->taken},
     };
     gb_lane_lock(lane);
-    int answer =
+    int result =
         extents ? gb_publish(store, &publication) : gb_admission_publish(store, &publication);
-    gb_tally_add(&lane->tally, answer == GOBLIN_OK ? GB_COUNT_puts : GB_COUNT_puts_refused,
-                 answer >= 0);
-    gb_tally_add(&lane->tally, GB_COUNT_put_bytes, answer == GOBLIN_OK ? writer->taken : 0);
-    gb_tally_add(&lane->tally, GB_COUNT_put_key_bytes, answer == GOBLIN_OK ? writer->key_len : 0);
+    gb_tally_add(&lane->tally, result == GOBLIN_OK ? GB_COUNT_puts : GB_COUNT_puts_refused,
+                 result >= 0);
+    gb_tally_add(&lane->tally, GB_COUNT_put_bytes, result == GOBLIN_OK ? writer->taken : 0);
+    gb_tally_add(&lane->tally, GB_COUNT_put_key_bytes, result == GOBLIN_OK ? writer->key_len : 0);
     note_unsafe_extents(writer);
     gb_lane_unlock(lane);
     *version = publication.version;
     int rc = 0;
-    if (answer == GOBLIN_OK) {
+    if (result == GOBLIN_OK) {
         rc = gb_make_durable(store, lane, publication.serial, writer->options.durability);
     }
-    return rc < 0 ? rc : answer;
+    return rc < 0 ? rc : result;
 }
 
 int goblin_writer_amend(struct goblin_writer *writer, uint64_t version, int64_t expires_ms,
@@ -307,21 +328,23 @@ int goblin_writer_mark_damaged(struct goblin_writer *writer)
         writer->announced == GOBLIN_SIZE_UNKNOWN || writer->taken > writer->options.meta.len) {
         return -EINVAL;
     }
-    writer->head_capacity = writer->head_len = 0; /* resident bytes are served unverified */
+    /* Keep no head: resident bytes are served unverified. */
+    writer->head_capacity = writer->head_len = 0;
     for (uint64_t unit = 0; writer->fault == 0 && unit < gb_units(writer->announced); unit++) {
         writer->fault = gb_damaged_units_add(&writer->damaged, unit);
     }
     return writer->fault < 0 ? writer->fault : GOBLIN_OK;
 }
 
-static void end(struct goblin_writer *writer)
+static void end_writer(struct goblin_writer *writer)
 {
     (void)gb_writer_wait(writer);
-    let_go(writer);
-    destroy(writer);
+    release_extents(writer);
+    free_writer(writer);
 }
 
-static int commit(struct goblin_writer *writer, uint64_t *version)
+/* Finishes and publishes the value, and frees the writer whatever the result. */
+static int commit_writer(struct goblin_writer *writer, uint64_t *version)
 {
     int rc = writer->fault;
     if (rc == 0 && writer->announced != GOBLIN_SIZE_UNKNOWN && writer->taken != writer->announced) {
@@ -332,30 +355,33 @@ static int commit(struct goblin_writer *writer, uint64_t *version)
         rc = finish_extents(writer);
     }
     if (rc == 0) {
-        uint64_t now = 0; /* set once conditions have been judged: then it is not tried again */
-        rc = publish(writer, extents, &now);
-        rc = now == 0 && gb_put_purged(writer->store, rc) ? publish(writer, extents, &now) : rc;
+        uint64_t key_version =
+            0; /* set once the condition has been checked, which rules out a retry */
+        rc = publish_value(writer, extents, &key_version);
+        rc = key_version == 0 && gb_put_purged(writer->store, rc)
+                 ? publish_value(writer, extents, &key_version)
+                 : rc;
         if (version != NULL) {
-            *version = now;
+            *version = key_version;
         }
     }
-    end(writer);
+    end_writer(writer);
     return rc;
 }
 
 int goblin_writer_commit(struct goblin_writer *writer, uint64_t *version)
 {
-    return gb_store_is_inherited(writer->store) ? GOBLIN_EFORKED : commit(writer, version);
+    return gb_store_is_inherited(writer->store) ? GOBLIN_EFORKED : commit_writer(writer, version);
 }
 
 void goblin_writer_abort(struct goblin_writer *writer)
 {
     if (writer != NULL && !gb_store_is_inherited(writer->store)) {
-        end(writer);
+        end_writer(writer);
     }
 }
 
-/* ---- pieces that move ---------------------------------------------------------------------- */
+/* ---- writers that move part of a payload ---------------------------------------------------- */
 
 int gb_writer_begin_move(struct goblin_writer **out, struct goblin *store, struct goblin_slice key,
                          uint64_t len)
@@ -364,14 +390,14 @@ int gb_writer_begin_move(struct goblin_writer **out, struct goblin *store, struc
     struct buffers buffers = {.blocks = {NULL}};
     (void)gb_store_take_memory(store, &store->budget.write, store->options.head_bytes, UINT64_MAX);
     for (unsigned i = 0; i < 2; i++) {
-        /* Whoever waits for disk may hold all that writers share. */
+        /* Exceed the pool's limit: writers that wait for disk space may hold all its blocks. */
         buffers.blocks[i] = gb_pool_take_anyway(store);
     }
     if (buffers.blocks[0] == NULL || buffers.blocks[1] == NULL) {
         give_buffers(store, &buffers);
         return -ENOMEM;
     }
-    int rc = begin(out, store, &buffers, key, len, &none);
+    int rc = create_writer(out, store, &buffers, key, len, &none);
     if (rc < 0) {
         return rc;
     }
@@ -395,36 +421,37 @@ static int put_streamed_once(struct goblin *store, struct goblin_slice key,
                              struct goblin_slice value, const struct goblin_put_options *options,
                              uint64_t *version)
 {
-    /* A put waits for its turn at the buffers rather than fail. */
+    /* Unlike goblin_writer_begin, a put waits for buffers instead of failing. */
     struct buffers buffers;
     while (!take_buffers(store, &buffers)) {
         const struct timespec pause = {.tv_nsec = 500000};
         (void)nanosleep(&pause, NULL);
     }
     struct goblin_writer *writer = NULL;
-    int rc = begin(&writer, store, &buffers, key, value.len, options);
+    int rc = create_writer(&writer, store, &buffers, key, value.len, options);
     if (rc < 0) {
         return rc;
     }
     rc = goblin_writer_write(writer, value.data, value.len);
     if (rc < 0) {
-        end(writer);
+        end_writer(writer);
         return rc;
     }
-    return commit(writer, version);
+    return commit_writer(writer, version);
 }
 
 int gb_put_streamed(struct goblin *store, struct goblin_slice key, struct goblin_slice value,
                     const struct goblin_put_options *options, uint64_t *version)
 {
     int rc = -EIO;
-    uint64_t now = 0; /* set as soon as conditions have been judged: then it is not tried again */
-    /* The segments that failed are abandoned by then, and after a few their drive is. */
-    for (unsigned tries = 0; rc == -EIO && now == 0 && tries <= GB_DRIVE_FAILURES_MAX; tries++) {
-        rc = put_streamed_once(store, key, value, options, &now);
+    uint64_t key_version = 0; /* set once the condition has been checked, which rules out a retry */
+    /* Retry after a device error. Each failure abandons a segment, and a few retire the drive. */
+    for (unsigned tries = 0; rc == -EIO && key_version == 0 && tries <= GB_DRIVE_FAILURES_MAX;
+         tries++) {
+        rc = put_streamed_once(store, key, value, options, &key_version);
     }
     if (version != NULL) {
-        *version = now;
+        *version = key_version;
     }
     return rc;
 }

@@ -1,5 +1,12 @@
-/* Streams, extents: rooms in open segments that a writer fills by itself, block after block with
- * one in flight while the next gathers, each closed by its table of sums. */
+/*
+ * Writes a stream's bytes into extents. The writer reserves a region in its lane's open segment,
+ * and then fills it without the lane's lock, block by block: one block is in flight while the other
+ * collects bytes. Each extent ends with its table of checksums.
+ *
+ * Until the extent is closed, `writer->table` holds:
+ *
+ *     [ GB_BLOCK bytes for the payload's unaligned tail | a checksum for each unit written ]
+ */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,12 +17,13 @@
 #include "engine/write/admission.h"
 #include "engine/write/writer_internal.h"
 
-#define EXTENT_GROWTH (4 * GB_MIB) /* first region of a value of unknown size; then doubling */
+#define EXTENT_GROWTH (4 * GB_MIB) /* first region for a value of unknown size; later ones double */
 
-/* ---- room ---------------------------------------------------------------------------------- */
+/* ---- reserving regions ---------------------------------------------------------------------- */
 
-/* The uncommitted together may take half the store. A tool has no other clients to leave room for,
- * and may take all but what garbage collection needs. */
+/* Counts `bytes` against the space for uncommitted streams, which is half the store. A maintenance
+ * tool has no other clients, and may take all but what garbage collection needs. Returns -ENOSPC
+ * above the limit, except for a writer that moves data. */
 static int count_streaming(const struct goblin_writer *writer, uint64_t bytes)
 {
     struct goblin *store = writer->store;
@@ -47,6 +55,7 @@ int gb_writer_grow_extents(struct goblin_writer *writer, uint32_t count)
     return 0;
 }
 
+/* Makes writer->table large enough for the region just reserved. Its contents are not kept. */
 static int grow_table(struct goblin_writer *writer)
 {
     uint64_t table = GB_BLOCK + gb_align_up(gb_units(writer->room.len) * GB_SUM_SIZE + 8, GB_BLOCK);
@@ -65,6 +74,9 @@ static int grow_table(struct goblin_writer *writer)
     return 0;
 }
 
+/* Reserves the region for the next extent: for the rest of the value if its size is known. The lane
+ * may grant less than `want`, but not less than `min_len`. May wait for space. Returns 0 or an
+ * error. */
 static int open_extent(struct goblin_writer *writer)
 {
     struct goblin *store = writer->store;
@@ -77,17 +89,17 @@ static int open_extent(struct goblin_writer *writer)
     if (rc < 0) {
         return rc;
     }
-    uint64_t handed = writer->taken - writer->fill;
-    /* An extent lies in one segment: to ask for more would only count against the limit. */
+    uint64_t submitted = writer->taken - writer->fill;
+    /* An extent is within one segment, so a larger request would only count against the limit. */
     uint64_t want =
         gb_min(EXTENT_GROWTH << gb_min(writer->extent_count, 16), store->segments.segment_bytes);
     if (writer->announced != GOBLIN_SIZE_UNKNOWN) {
-        want = gb_max(writer->announced - handed, writer->fill);
+        want = gb_max(writer->announced - submitted, writer->fill);
     }
-    uint64_t least = gb_max(GB_EXTENT_LEAST, gb_min(want, gb_align_up(writer->fill, GB_UNIT)));
+    uint64_t min_len = gb_max(GB_EXTENT_LEAST, gb_min(want, gb_align_up(writer->fill, GB_UNIT)));
     rc = count_streaming(writer, want);
-    /* A value of unknown size may end well before what it asks for. */
-    while (rc < 0 && writer->announced == GOBLIN_SIZE_UNKNOWN && want / 2 >= least) {
+    /* A value of unknown size may need far less, so settle for less at the limit. */
+    while (rc < 0 && writer->announced == GOBLIN_SIZE_UNKNOWN && want / 2 >= min_len) {
         want /= 2;
         rc = count_streaming(writer, want);
     }
@@ -95,12 +107,12 @@ static int open_extent(struct goblin_writer *writer)
         return rc;
     }
     if (!writer->moves) {
-        gb_throttle_wait(store, least);
+        gb_throttle_wait(store, min_len);
     }
     gb_lane_lock(writer->lane);
     const struct goblin_slice key = {writer->key, writer->key_len};
     writer->room.claim = writer->claim;
-    rc = gb_lane_reserve(writer->lane, key, writer->stream, gb_max(want, least), least,
+    rc = gb_lane_reserve(writer->lane, key, writer->stream, gb_max(want, min_len), min_len,
                          &writer->room);
     gb_lane_unlock(writer->lane);
     atomic_fetch_sub(&store->streaming_bytes, want);
@@ -113,8 +125,8 @@ static int open_extent(struct goblin_writer *writer)
     return grow_table(writer);
 }
 
-/* The open extent is closed, or given up. */
-static void end_room(struct goblin_writer *writer)
+/* Forgets the open extent, which has been closed or abandoned. */
+static void reset_open_extent(struct goblin_writer *writer)
 {
     writer->room.segment = NULL;
     writer->room_used = 0;
@@ -130,11 +142,12 @@ void gb_writer_leave_room(struct goblin_writer *writer)
         atomic_fetch_sub(&writer->store->streaming_bytes, writer->room.len);
         atomic_fetch_sub(&writer->room.segment->pending, 1);
     }
-    end_room(writer);
+    reset_open_extent(writer);
 }
 
-/* Adds the open extent to the list. */
-static void note_extent(struct goblin_writer *writer)
+/* Adds the open extent to the list of closed ones, and stops counting its unused end against the
+ * space for streams. */
+static void add_extent_to_list(struct goblin_writer *writer)
 {
     struct gb_segment *segment = writer->room.segment;
     const struct gb_extent extent = {
@@ -147,23 +160,24 @@ static void note_extent(struct goblin_writer *writer)
     uint64_t rest = writer->room.len - writer->room_used;
     atomic_fetch_sub(&writer->store->streaming_bytes, rest);
     if (rest < GB_EXTENT_LEAST) {
-        /* Not dead bytes that could be won back: moved, it would have the same room again. */
+        /* Do not count a small rest as garbage: a moved copy would reserve as much again. */
         atomic_fetch_sub(&segment->laid_bytes, rest);
     }
-    end_room(writer);
+    reset_open_extent(writer);
 }
 
 /* ---- blocks -------------------------------------------------------------------------------- */
 
-static void note_failure(struct goblin_writer *writer, struct gb_segment *segment, uint64_t offset,
-                         int fault)
+static void note_write_error(struct goblin_writer *writer, struct gb_segment *segment,
+                             uint64_t offset, int error)
 {
     writer->refused = true;
     gb_tally_add_shared(&writer->store->tally, GB_COUNT_write_errors, 1);
-    gb_device_write_failed(writer->store, segment, offset, fault);
+    gb_device_write_failed(writer->store, segment, offset, error);
 }
 
-/* Waits until the block can be filled again. */
+/* Waits until the block's write has finished. A failed write sets `write_failed`; only a failure of
+ * the queue is returned. */
 static int wait_block(struct goblin_writer *writer, struct gb_writer_block *block)
 {
     while (block->in_flight) {
@@ -176,7 +190,7 @@ static int wait_block(struct goblin_writer *writer, struct gb_writer_block *bloc
             struct gb_writer_block *done = event.tag;
             done->in_flight = false;
             if (event.result < 0) {
-                note_failure(writer, done->segment, done->offset, event.result);
+                note_write_error(writer, done->segment, done->offset, event.result);
             }
         }
     }
@@ -190,8 +204,9 @@ int gb_writer_wait(struct goblin_writer *writer)
     return rc < 0 ? rc : other;
 }
 
-/* `len` bytes of the block, at the place that is noted in it. */
-static int write_out(struct goblin_writer *writer, struct gb_writer_block *block, uint32_t len)
+/* Submits a write of the block's first `len` bytes, to the segment and offset stored in the
+ * block. */
+static int submit_write(struct goblin_writer *writer, struct gb_writer_block *block, uint32_t len)
 {
     const struct gb_operation write = {
         .op = GB_OP_WRITE,
@@ -212,55 +227,58 @@ static int write_out(struct goblin_writer *writer, struct gb_writer_block *block
     return rc < 0 ? rc : 0;
 }
 
-/* The first `len` bytes of the filling block come next in the open extent. */
-static struct gb_writer_block *take_block(struct goblin_writer *writer, uint32_t len)
+/* Assigns the first `len` bytes of the filling block to the next position in the open extent, and
+ * adds their checksums to the table. Returns the block. */
+static struct gb_writer_block *assign_block(struct goblin_writer *writer, uint32_t len)
 {
     struct gb_writer_block *block = &writer->blocks[writer->filling];
     block->segment = writer->room.segment;
     block->offset = writer->room.offset + writer->room_used;
     block->len = len;
-    unsigned char *sums = writer->table + GB_BLOCK + writer->room_used / GB_UNIT * GB_SUM_SIZE;
-    gb_table_encode(block->data, len, block->segment->salt, block->offset, sums);
+    unsigned char *checksums = writer->table + GB_BLOCK + writer->room_used / GB_UNIT * GB_SUM_SIZE;
+    gb_table_encode(block->data, len, block->segment->salt, block->offset, checksums);
     (void)gb_damaged_units_mark(&writer->damaged, (writer->taken - writer->fill) / GB_UNIT,
-                                gb_units(len), sums);
+                                gb_units(len), checksums);
     writer->room_used += len;
     return block;
 }
 
-/* The last hand-over takes the table along in the same write if the block has room for it. */
+/* Returns whether the table of checksums fits in the block after `len` last bytes of the value. */
 static bool table_fits(const struct goblin_writer *writer, uint32_t len)
 {
     uint64_t units = gb_units(writer->room_used + len);
     return gb_align_up(gb_align_up(len, 8) + units * GB_SUM_SIZE, GB_BLOCK) <= writer->block_bytes;
 }
 
-static int hand_over_last(struct goblin_writer *writer)
+/* Submits the value's last bytes and the table of checksums in one write. */
+static int submit_last_block(struct goblin_writer *writer)
 {
     uint32_t len = writer->fill;
-    const unsigned char *sums = writer->table + GB_BLOCK;
-    struct gb_writer_block *block = take_block(writer, len);
-    uint64_t sums_len = gb_units(writer->room_used) * GB_SUM_SIZE;
+    const unsigned char *checksums = writer->table + GB_BLOCK;
+    struct gb_writer_block *block = assign_block(writer, len);
+    uint64_t checksums_len = gb_units(writer->room_used) * GB_SUM_SIZE;
     uint32_t at = (uint32_t)gb_align_up(len, 8);
-    uint32_t end = (uint32_t)gb_align_up(at + sums_len, GB_BLOCK);
+    uint32_t end = (uint32_t)gb_align_up(at + checksums_len, GB_BLOCK);
     memset(block->data + len, 0, at - len);
-    memcpy(block->data + at, sums, sums_len);
-    memset(block->data + at + sums_len, 0, end - at - sums_len);
+    memcpy(block->data + at, checksums, checksums_len);
+    memset(block->data + at + checksums_len, 0, end - at - checksums_len);
     writer->fill = 0;
     writer->tabled = true;
-    return write_out(writer, block, end);
+    return submit_write(writer, block, end);
 }
 
-/* Hands `len` bytes of the filling block to the open extent. Only the value's last hand-over is not
- * a multiple of the unit; its odd end waits in front of the table. */
-static int hand_over(struct goblin_writer *writer, uint32_t len)
+/* Submits `len` bytes of the filling block to the open extent, and switches to the other block.
+ * `len` is a multiple of the checksum unit, except at the end of the value. There, the bytes after
+ * the last GB_BLOCK boundary are saved in front of the table, and written with it. */
+static int submit_block(struct goblin_writer *writer, uint32_t len)
 {
-    struct gb_writer_block *block = take_block(writer, len);
-    uint32_t odd = len % GB_BLOCK;
-    if (odd > 0) {
-        memcpy(writer->table, block->data + len - odd, odd);
+    struct gb_writer_block *block = assign_block(writer, len);
+    uint32_t tail = len % GB_BLOCK;
+    if (tail > 0) {
+        memcpy(writer->table, block->data + len - tail, tail);
     }
-    int rc = len > odd ? write_out(writer, block, len - odd) : 0;
-    /* What was not taken moves to the other block. */
+    int rc = len > tail ? submit_write(writer, block, len - tail) : 0;
+    /* Move the remaining bytes to the other block, once its write has finished. */
     struct gb_writer_block *other = &writer->blocks[1 - writer->filling];
     if (rc == 0) {
         rc = wait_block(writer, other);
@@ -279,26 +297,28 @@ static int hand_over(struct goblin_writer *writer, uint32_t len)
 
 /* ---- closing ------------------------------------------------------------------------------- */
 
-/* Writes the table behind the payload. */
+/* Writes the payload's unaligned tail and the table of checksums. If that fails, moves the extent
+ * to another segment. */
 static int write_table(struct goblin_writer *writer)
 {
     struct gb_segment *segment = writer->room.segment;
     uint64_t end = writer->room.offset + writer->room_used;
-    uint32_t odd = (uint32_t)(writer->room_used % GB_BLOCK);
-    uint64_t sums_len = gb_units(writer->room_used) * GB_SUM_SIZE;
-    /* [odd end of the payload | pad to 8 | sums | pad]: move the sums up against it. */
-    uint32_t at = (uint32_t)gb_align_up(odd, 8);
-    memset(writer->table + odd, 0, at - odd);
-    memmove(writer->table + at, writer->table + GB_BLOCK, sums_len);
-    uint64_t len = gb_align_up(at + sums_len, GB_BLOCK);
-    memset(writer->table + at + sums_len, 0, len - at - sums_len);
-    int64_t n = segment->file->io->ops->file_write(segment->file, writer->table, len, end - odd);
+    uint32_t tail = (uint32_t)(writer->room_used % GB_BLOCK);
+    uint64_t checksums_len = gb_units(writer->room_used) * GB_SUM_SIZE;
+    /* Move the checksums up to the tail: [tail | pad to 8 | checksums | pad to GB_BLOCK]. */
+    uint32_t at = (uint32_t)gb_align_up(tail, 8);
+    memset(writer->table + tail, 0, at - tail);
+    memmove(writer->table + at, writer->table + GB_BLOCK, checksums_len);
+    uint64_t len = gb_align_up(at + checksums_len, GB_BLOCK);
+    memset(writer->table + at + checksums_len, 0, len - at - checksums_len);
+    int64_t n = segment->file->io->ops->file_write(segment->file, writer->table, len, end - tail);
     gb_store_count_write(writer->store, len, 0);
     if (n >= 0) {
         return 0;
     }
-    memmove(writer->table + GB_BLOCK, writer->table + at, sums_len); /* the bytes live by them */
-    note_failure(writer, segment, end - odd, (int)n);
+    /* Move the checksums back: the rescue verifies the extent's bytes with them. */
+    memmove(writer->table + GB_BLOCK, writer->table + at, checksums_len);
+    note_write_error(writer, segment, end - tail, (int)n);
     return gb_writer_rescue(writer);
 }
 
@@ -312,13 +332,14 @@ int gb_writer_close_extent(struct goblin_writer *writer)
         rc = write_table(writer);
     }
     if (rc == 0 && writer->room.segment != NULL) {
-        note_extent(writer);
+        add_extent_to_list(writer);
     }
     return rc;
 }
 
-/* The segment of the open extent has failed, though nothing of the stream's: it gets no more. */
-static int turn_away(struct goblin_writer *writer)
+/* Ends the open extent because its segment has failed, although no write of this stream did. Bytes
+ * already written there are kept. */
+static int leave_failed_segment(struct goblin_writer *writer)
 {
     if (writer->room_used > 0) {
         return gb_writer_close_extent(writer);
@@ -327,19 +348,20 @@ static int turn_away(struct goblin_writer *writer)
     return 0;
 }
 
-/* An extent with room for the next bytes. */
-static int ready_extent(struct goblin_writer *writer)
+/* Ensures that an extent in a healthy segment is open for the next bytes. */
+static int ensure_extent(struct goblin_writer *writer)
 {
     int rc = 0;
     const struct gb_segment *segment = writer->room.segment;
     if (segment != NULL &&
         (atomic_load(&segment->failing) || atomic_load(&segment->cleaning.stream_error) < 0)) {
-        rc = turn_away(writer);
+        rc = leave_failed_segment(writer);
     }
     return rc == 0 && writer->room.segment == NULL ? open_extent(writer) : rc;
 }
 
-/* Less than a unit is left of the extent, and that is not for the announced end of the value. */
+/* Returns whether the open extent is full: less than a checksum unit is left, and the declared rest
+ * of the value does not fit in that. */
 static bool is_used_up(const struct goblin_writer *writer)
 {
     uint64_t left = writer->room.len - writer->room_used;
@@ -351,24 +373,26 @@ int gb_writer_drain(struct goblin_writer *writer, bool last)
 {
     int rc = 0;
     while (rc == 0 && writer->fill > 0) {
-        rc = ready_extent(writer);
+        rc = ensure_extent(writer);
         if (rc < 0) {
             return rc;
         }
         uint64_t left = writer->room.len - writer->room_used;
         uint32_t len = (uint32_t)gb_min(writer->fill, left);
+        /* Only the very end of the value may be a partial checksum unit. */
         if (!last || len < writer->fill) {
             len = (uint32_t)gb_align_down(len, GB_UNIT);
         }
         if (last && len == writer->fill && table_fits(writer, len)) {
-            return hand_over_last(writer);
+            return submit_last_block(writer);
         }
         if (len == 0 && left >= writer->fill) {
-            return 0; /* less than a unit, and more may come */
+            return 0; /* less than a unit is buffered, and more bytes may follow */
         }
         if (len > 0) {
-            rc = hand_over(writer, len);
+            rc = submit_block(writer, len);
         }
+        /* Close a full extent, unless the value has ended: the caller closes the last one. */
         if (rc == 0 && (len == 0 || is_used_up(writer)) && !(last && writer->fill == 0)) {
             rc = gb_writer_close_extent(writer);
         }

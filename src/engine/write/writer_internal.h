@@ -1,11 +1,12 @@
 /*
- * What the files of the streaming writer share: writer.c (begin, write, commit), writer_extents.c
- * (the regions of segments that a stream fills) and writer_rescue.c (what is done about one that
- * fails).
+ * Declarations shared by the files of the streaming writer: writer.c (begin, write, commit),
+ * writer_extents.c (filling regions of segments), writer_read.c (reading back) and writer_rescue.c
+ * (recovering from a failed write).
  *
- * And writers for whoever moves objects on disk: a piece of a payload goes into extents of its own,
- * to be listed by the record that the caller then publishes. Between, goblin_writer_write; in the
- * end, whether it was published or not, goblin_writer_abort: what nobody lists is room to reclaim.
+ * Garbage collection also uses writers, to move part of a payload into new extents. It calls
+ * gb_writer_begin_move, goblin_writer_write and gb_writer_finish_move, and publishes a record that
+ * lists the extents. It always ends with goblin_writer_abort; extents that no record lists are
+ * garbage.
  */
 #ifndef GB_ENGINE_WRITER_INTERNAL_H
 #define GB_ENGINE_WRITER_INTERNAL_H
@@ -14,11 +15,12 @@
 
 #include "engine/log/lane.h"
 
+/* One of a writer's two buffers. */
 struct gb_writer_block {
     unsigned char *data;
-    struct gb_segment *segment; /* it was handed to */
-    uint64_t offset;            /* there */
-    uint32_t len;               /* payload bytes of it that belong there; 0: they are not here */
+    struct gb_segment *segment; /* destination of its last write */
+    uint64_t offset;            /* in that segment */
+    uint32_t len;               /* payload bytes at that offset which `data` still holds; 0: none */
     bool in_flight;
 };
 
@@ -26,32 +28,36 @@ struct goblin_writer {
     struct goblin *store;
     struct gb_lane *lane;
     uint64_t hash;
-    struct goblin_put_options options; /* meta.data is not valid: it went into the payload */
-    uint64_t announced;                /* payload bytes, or GOBLIN_SIZE_UNKNOWN */
-    uint64_t taken;                    /* payload bytes so far */
+    struct goblin_put_options options; /* meta.data is not valid: it was copied into the payload */
+    uint64_t announced;                /* declared size of the payload, or GOBLIN_SIZE_UNKNOWN */
+    uint64_t taken;                    /* payload bytes received so far, including metadata */
+    /* The stream's number, for its EXTENT records. */
     uint64_t stream;
+    /* The first error, which later writes and the commit return; 0: none. */
     int fault;
-    bool moves; /* a piece that moves on disk: its bytes are in the store already */
+    bool moves; /* moves bytes that are in the store already */
     enum gb_claim claim;
-    struct gb_damaged_units damaged; /* by their number in the payload or the piece that moves */
+    struct gb_damaged_units damaged; /* numbered from the first byte that this writer received */
 
     struct gb_writer_block blocks[2];
-    unsigned filling; /* index of the block that gathers */
+    unsigned filling; /* index of the block that collects bytes */
+    /* Bytes in that block. */
     uint32_t fill;
     uint32_t block_bytes;
+    /* For the writes of the blocks; NULL until the first extent is opened. */
     struct gb_queue *queue;
 
-    struct gb_room room;  /* of the open extent; segment NULL: none */
-    uint64_t room_used;   /* payload bytes handed to the device */
-    bool refused;         /* and not all taken by it: see gb_writer_rescue */
-    bool tabled;          /* the last of them took the table along */
-    unsigned char *table; /* its sums so far, behind room for a partial block */
+    struct gb_room room;  /* the region reserved for the open extent; segment NULL: none */
+    uint64_t room_used;   /* payload bytes submitted to that region */
+    bool refused;         /* one of those writes failed: see gb_writer_rescue */
+    bool tabled;          /* the last of those writes included the table */
+    unsigned char *table; /* checksums of the open extent; writer_extents.c shows the layout */
     uint64_t table_capacity;
-    unsigned char *extents; /* encoded list of closed ones: what they hold is on the device */
+    unsigned char *extents; /* encoded list of the closed extents, whose bytes are on the device */
     uint32_t extent_count;
     uint32_t extent_capacity;
 
-    unsigned char *head; /* copy of the first bytes, for RAM */
+    unsigned char *head; /* copy of the payload's first bytes, for the item */
     uint32_t head_len;
     uint32_t head_capacity;
 
@@ -61,44 +67,55 @@ struct goblin_writer {
 
 /* ---- writer_extents.c ---------------------------------------------------------------------- */
 
-/* Empties the filling block as far as whole units go; with `last`, entirely. */
+/* Submits the whole checksum units in the filling block, or with `last` all its bytes. Opens and
+ * closes extents as needed. Returns 0 or an error. */
 int gb_writer_drain(struct goblin_writer *writer, bool last);
 
-/* All bytes of the open extent on the device, its table too, and the extent in the list. */
+/* Waits for the open extent's writes, writes its table of checksums, and adds it to the list of
+ * closed extents. Returns 0 or an error. */
 int gb_writer_close_extent(struct goblin_writer *writer);
 
-/* Waits until nothing is in flight; what the device refused is noted in `refused`. */
+/* Waits until no write is in flight. A failed write sets `write_failed` and is not returned as an
+ * error. */
 int gb_writer_wait(struct goblin_writer *writer);
 
-/* Room in the list of extents for `count` more. */
+/* Makes space for `count` more entries in the list of extents. Returns 0, -ENOMEM, or
+ * GOBLIN_ETOOBIG if the enlarged list would not fit in a record. */
 int gb_writer_grow_extents(struct goblin_writer *writer, uint32_t count);
 
-/* Whatever is in the open extent is not needed there. */
+/* Gives up the open extent, if there is one. Its bytes become garbage. */
 void gb_writer_leave_room(struct goblin_writer *writer);
 
 /* ---- writer_rescue.c ----------------------------------------------------------------------- */
 
-/* The bytes of the open extent from `at` on as the blocks have them, and until where; NULL: only
- * the device has them, until there. */
+/* Looks for the open extent's byte `at` in the writer's blocks. Returns a pointer to it, and sets
+ * *until to the end of the buffered range. Returns NULL if only the device has the byte, and sets
+ * *until to the end of the range for which that is so. */
 const unsigned char *gb_writer_find_bytes(const struct goblin_writer *writer, uint64_t at,
                                           uint64_t *until);
 
-/* Whole units of the open extent from the device, each of which must match its sum. */
+/* Reads the whole units [at, until) of the open extent from the device, and verifies them. Returns
+ * 0, GOBLIN_ECORRUPT or the error of the read. */
 int gb_writer_read_back(const struct goblin_writer *writer, uint64_t at, uint64_t until,
                         unsigned char *buffer);
 
-/* The segment of the open extent has refused some of its bytes: all of them go to extents
- * elsewhere, and the stream can go on. -EIO: they cannot be had any more, or no drive is left, or
- * it is a piece that moves, of which the mover has more than these; -ENOSPC: there is no room. */
+/* Copies the open extent to extents in other segments after one of its writes has failed, so that
+ * the stream can continue. Returns 0 or an error:
+ * - -EIO if the bytes cannot be read back, or no drive is left;
+ * - -ENOSPC if there is no space;
+ * - the segment's error (gb_segment_fault) for a writer that moves data, whose caller still has the
+ *   source. */
 int gb_writer_rescue(struct goblin_writer *writer);
 
-/* ---- for movers ---------------------------------------------------------------------------- */
+/* ---- moving part of a payload --------------------------------------------------------------- */
 
-/* Takes memory and segments that users' writers have to leave alone. */
+/* Creates a writer for `len` bytes that are in the store already. It may use the memory and the
+ * reserved segments that users' writers may not. Returns 0 or -ENOMEM. */
 int gb_writer_begin_move(struct goblin_writer **out, struct goblin *store, struct goblin_slice key,
                          uint64_t len);
 
-/* All bytes are on the device, not yet synced. The list is the writer's. */
+/* Writes all remaining bytes to the device, and returns the encoded list of extents, which the
+ * writer still owns. The extents may not be synced yet. Returns 0 or an error. */
 int gb_writer_finish_move(struct goblin_writer *writer, const unsigned char **extents,
                           uint32_t *count);
 

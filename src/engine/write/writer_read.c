@@ -1,5 +1,7 @@
-/* Reading a value back while it is being written. Its bytes lie in closed extents, then in the open
- * one, then in the block that is filling. */
+/*
+ * Reads a value back while it is being written (goblin_writer_read). Its bytes are in three places,
+ * in this order: the closed extents, the open extent, and the block that is being filled.
+ */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -8,53 +10,59 @@
 #include "engine/disk/segment_reader.h"
 #include "engine/write/writer_internal.h"
 
-#define STEP_BYTES (256 * GB_KIB) /* read at once, in whole units */
+#define STEP_BYTES (256 * GB_KIB) /* read at once; a multiple of the checksum unit */
 
-/* Payload bytes [at, until) that are at hand. */
-struct stretch {
+/* The payload bytes [at, until), available in memory at `bytes`. */
+struct range {
     const unsigned char *bytes;
     uint64_t at;
     uint64_t until;
 };
 
-/* On entry `stretch` says which bytes of the extent are wanted. */
+/* Reads and verifies `range` of a closed extent. The range is relative to the extent, and is cut
+ * off at the extent's end. */
 static int read_closed(struct goblin_writer *writer, const struct gb_extent *extent,
-                       struct stretch *stretch, unsigned char *buffer)
+                       struct range *range, unsigned char *buffer)
 {
     struct gb_segments *segments = &writer->store->segments;
-    stretch->until = gb_min(stretch->until, extent->len);
-    const struct gb_part part = {gb_place_offset(extent->place), extent->len, stretch->at,
-                                 stretch->until, false};
-    struct gb_segment_reader tape;
-    int rc = gb_segment_reader_open_narrow(&tape, segments, gb_segment_at(segments, extent->place));
+    range->until = gb_min(range->until, extent->len);
+    const struct gb_part part = {gb_place_offset(extent->place), extent->len, range->at,
+                                 range->until, false};
+    struct gb_segment_reader reader;
+    int rc =
+        gb_segment_reader_open_narrow(&reader, segments, gb_segment_at(segments, extent->place));
     if (rc == 0) {
-        rc = gb_segment_reader_part(&tape, &part, buffer);
-        gb_segment_reader_close(&tape);
+        rc = gb_segment_reader_part(&reader, &part, buffer);
+        gb_segment_reader_close(&reader);
     }
     return rc;
 }
 
-static int read_open(struct goblin_writer *writer, struct stretch *stretch, unsigned char *buffer)
+/* Like read_closed, for the open extent. Bytes that a block still holds are not read; the range
+ * then points into that block. */
+static int read_open(struct goblin_writer *writer, struct range *range, unsigned char *buffer)
 {
     uint64_t until = 0;
-    const unsigned char *bytes = gb_writer_find_bytes(writer, stretch->at, &until);
-    stretch->until = gb_min(stretch->until, until);
+    const unsigned char *bytes = gb_writer_find_bytes(writer, range->at, &until);
+    range->until = gb_min(range->until, until);
     if (bytes != NULL) {
-        stretch->bytes = bytes;
+        range->bytes = bytes;
         return 0;
     }
-    return gb_writer_read_back(writer, stretch->at, stretch->until, buffer);
+    return gb_writer_read_back(writer, range->at, range->until, buffer);
 }
 
-/* A stretch that holds the byte `at`, and as much as comes with it up to `end`. */
-static int fetch(struct goblin_writer *writer, uint64_t at, uint64_t end, unsigned char *buffer,
-                 struct stretch *out)
+/* Sets *out to a range that contains the payload byte `at`, and as many of the bytes up to `end` as
+ * one step yields. Bytes from the device go to `buffer`. Returns 0 or the error of a read. */
+static int fetch_range(struct goblin_writer *writer, uint64_t at, uint64_t end,
+                       unsigned char *buffer, struct range *out)
 {
-    uint64_t handed = writer->taken - writer->fill;
-    if (at >= handed) {
-        *out = (struct stretch){writer->blocks[writer->filling].data, handed, writer->taken};
+    uint64_t submitted = writer->taken - writer->fill;
+    if (at >= submitted) {
+        *out = (struct range){writer->blocks[writer->filling].data, submitted, writer->taken};
         return 0;
     }
+    /* Find the extent with that byte; `start` becomes its offset in the payload. */
     uint64_t start = 0;
     struct gb_extent extent = {.len = 0};
     uint32_t number = 0;
@@ -66,8 +74,8 @@ static int fetch(struct goblin_writer *writer, uint64_t at, uint64_t end, unsign
         }
     }
     uint64_t from = gb_align_down(at - start, GB_UNIT);
-    *out = (struct stretch){buffer, from,
-                            gb_min(gb_align_up(end - start, GB_UNIT), from + STEP_BYTES)};
+    *out =
+        (struct range){buffer, from, gb_min(gb_align_up(end - start, GB_UNIT), from + STEP_BYTES)};
     int rc = number < writer->extent_count ? read_closed(writer, &extent, out, buffer)
                                            : read_open(writer, out, buffer);
     out->at += start;
@@ -94,11 +102,11 @@ int goblin_writer_read(struct goblin_writer *writer, uint64_t offset, void *data
     const uint64_t first = writer->options.meta.len + offset;
     int rc = 0;
     for (uint64_t at = first; rc == 0 && at < first + len;) {
-        struct stretch stretch;
-        rc = fetch(writer, at, first + len, buffer, &stretch);
+        struct range range;
+        rc = fetch_range(writer, at, first + len, buffer, &range);
         if (rc == 0) {
-            uint64_t n = gb_min(stretch.until, first + len) - at;
-            memcpy((unsigned char *)data + (at - first), stretch.bytes + (at - stretch.at), n);
+            uint64_t n = gb_min(range.until, first + len) - at;
+            memcpy((unsigned char *)data + (at - first), range.bytes + (at - range.at), n);
             at += n;
         }
     }

@@ -1,7 +1,8 @@
 /*
- * Streams, failed writes. What an extent was to hold is in the blocks as far as it was written
- * last, and on the device, with its sums still at hand, as far as that has taken it: a second
- * writer carries all of it to extents elsewhere. The segment is abandoned, as it is for a lane.
+ * Saves a stream after a write to its open extent has failed. The extent's latest bytes are still
+ * in the writer's blocks. The earlier ones are on the device, and the writer still has their
+ * checksums. A second writer, the carrier, copies all of them to extents in other segments. The
+ * failed segment is abandoned, as it is when a lane's write fails.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -11,7 +12,7 @@
 #include "engine/util/error_kinds.h"
 #include "engine/write/writer_internal.h"
 
-#define READ_BYTES (128 * GB_KIB) /* at once; in whole units */
+#define READ_BYTES (128 * GB_KIB) /* read at once; a multiple of the checksum unit */
 
 const unsigned char *gb_writer_find_bytes(const struct goblin_writer *writer, uint64_t at,
                                           uint64_t *until)
@@ -47,29 +48,31 @@ int gb_writer_read_back(const struct goblin_writer *writer, uint64_t at, uint64_
     if ((uint64_t)n < until - at) {
         return -EIO;
     }
-    const unsigned char *sums = writer->table + GB_BLOCK + at / GB_UNIT * GB_SUM_SIZE;
+    const unsigned char *checksums = writer->table + GB_BLOCK + at / GB_UNIT * GB_SUM_SIZE;
     for (uint64_t unit = 0; unit < until - at; unit += GB_UNIT) {
         if (gb_unit_sum(buffer + unit, GB_UNIT, segment->salt, offset + unit) !=
-            gb_load_le64(sums + unit / GB_UNIT * GB_SUM_SIZE)) {
+            gb_load_le64(checksums + unit / GB_UNIT * GB_SUM_SIZE)) {
             return GOBLIN_ECORRUPT;
         }
     }
     return 0;
 }
 
-/* What can be read of the extent no more is lost, and with it the stream. */
-static int lose(const struct goblin_writer *writer, int fault)
+/* Logs that the extent cannot be read back, which ends the stream. Returns the error for the
+ * caller. */
+static int report_loss(const struct goblin_writer *writer, int error)
 {
     gb_store_log(writer->store, GOBLIN_LOG_ERROR,
                  "segment %u: streamed bytes at offset %llu cannot be read back (%s): the value "
                  "must be written again",
                  writer->room.segment->slot, (unsigned long long)writer->room.offset,
-                 goblin_strerror(fault));
-    return gb_error_is_resource(fault) ? fault : -EIO;
+                 goblin_strerror(error));
+    return gb_error_is_resource(error) ? error : -EIO;
 }
 
-static int feed(const struct goblin_writer *writer, struct goblin_writer *carrier,
-                unsigned char *buffer, bool *lost)
+/* Writes all bytes of the open extent to the carrier. Sets *lost if some cannot be read back. */
+static int copy_to_carrier(const struct goblin_writer *writer, struct goblin_writer *carrier,
+                           unsigned char *buffer, bool *lost)
 {
     int rc = 0;
     for (uint64_t at = 0, until = 0; rc == 0 && at < writer->room_used; at = until) {
@@ -80,14 +83,14 @@ static int feed(const struct goblin_writer *writer, struct goblin_writer *carrie
             bytes = buffer;
             *lost = rc < 0;
         }
-        rc = rc == 0 ? goblin_writer_write(carrier, bytes, until - at) : lose(writer, rc);
+        rc = rc == 0 ? goblin_writer_write(carrier, bytes, until - at) : report_loss(writer, rc);
         rc = rc == GOBLIN_OK ? 0 : rc;
     }
     return rc;
 }
 
-/* The extents of the carrier are the writer's from here on. */
-static int take_over(struct goblin_writer *writer, struct goblin_writer *carrier)
+/* Transfers the carrier's extents to the writer, together with the holds on their segments. */
+static int adopt_extents(struct goblin_writer *writer, struct goblin_writer *carrier)
 {
     int rc = gb_writer_grow_extents(writer, carrier->extent_count);
     if (rc < 0) {
@@ -100,7 +103,8 @@ static int take_over(struct goblin_writer *writer, struct goblin_writer *carrier
     return 0;
 }
 
-static int carry(struct goblin_writer *writer, unsigned char *buffer, bool *lost)
+/* Makes one attempt to copy the open extent through a new carrier. */
+static int try_rescue(struct goblin_writer *writer, unsigned char *buffer, bool *lost)
 {
     struct goblin_writer *carrier = NULL;
     const struct goblin_slice key = {writer->key, writer->key_len};
@@ -108,11 +112,11 @@ static int carry(struct goblin_writer *writer, unsigned char *buffer, bool *lost
     if (rc < 0) {
         return rc;
     }
-    carrier->claim = writer->claim; /* the cleaner's last segment is not for streams */
-    rc = feed(writer, carrier, buffer, lost);
+    carrier->claim = writer->claim; /* a stream may not use the cleaner's last free segment */
+    rc = copy_to_carrier(writer, carrier, buffer, lost);
     rc = rc == 0 ? gb_writer_drain(carrier, true) : rc;
     rc = rc == 0 ? gb_writer_close_extent(carrier) : rc;
-    rc = rc == 0 ? take_over(writer, carrier) : rc;
+    rc = rc == 0 ? adopt_extents(writer, carrier) : rc;
     goblin_writer_abort(carrier);
     return rc;
 }
@@ -130,20 +134,21 @@ int gb_writer_rescue(struct goblin_writer *writer)
     if (posix_memalign(&buffer, GB_BLOCK, READ_BYTES) != 0) {
         return -ENOMEM;
     }
-    /* Each try but the last has met another segment that failed; so many, and all drives are
-     * retired. One stream at a time: it takes memory that is not in anybody's share. */
+    /* Each failed try has hit another failing segment, and after this many all drives are retired.
+     * Only one stream is rescued at a time, because the carrier's memory exceeds the writers'
+     * share. */
     unsigned tries = GB_DRIVE_FAILURES_MAX * store->drive_count;
     bool lost = false;
     (void)pthread_mutex_lock(&store->rescue_lock);
     do {
-        rc = carry(writer, buffer, &lost);
+        rc = try_rescue(writer, buffer, &lost);
     } while (rc == -EIO && !lost && tries-- > 0);
     (void)pthread_mutex_unlock(&store->rescue_lock);
     free(buffer);
     if (rc == 0) {
         gb_writer_leave_room(writer);
-        gb_store_wake(store,
-                      GB_SEALER | GB_CLEANER); /* nothing keeps the segment from being emptied */
+        /* The stream no longer keeps the failed segment from being emptied. */
+        gb_store_wake(store, GB_SEALER | GB_CLEANER);
         gb_tally_add_shared(&store->tally, GB_COUNT_streams_rescued, 1);
     }
     return rc;
