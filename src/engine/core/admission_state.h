@@ -1,4 +1,7 @@
-/* The state of admission, which the store embeds. write/admission.h has its operations. */
+/*
+ * The state of admission, which decides whether a cache writes a new value to disk or keeps it in
+ * RAM only. struct goblin embeds this state; write/admission.h declares the operations.
+ */
 #ifndef GB_ENGINE_ADMISSION_STATE_H
 #define GB_ENGINE_ADMISSION_STATE_H
 
@@ -8,29 +11,31 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* Keys that were asked for, back to back, each behind its length. */
+/* Keys of RAM-only objects that have been read and should now be written to disk. The keys are
+ * stored back to back, each after its length. */
 struct gb_asked {
     unsigned char *bytes;
     size_t len;
 };
 
 struct gb_admission {
-    uint64_t day_bytes;       /* the write budget; 0: none */
-    uint32_t ram_max;         /* the largest payload kept in RAM alone; 0: all is admitted */
-    bool second;              /* only what is asked for after its put */
+    uint64_t day_bytes;       /* daily write budget; 0: unlimited */
+    uint32_t ram_max;         /* largest RAM-only payload; 0: every value is written */
+    bool second;              /* write a new value only after it has been read */
     _Atomic int64_t left;     /* bytes that may be written now; negative: debt */
-    _Atomic uint64_t objects; /* in RAM alone */
+    _Atomic uint64_t objects; /* number of RAM-only objects */
 
-    pthread_mutex_t lock; /* guards the next three */
-    _Atomic int64_t refilled_ms;
-    double owed; /* a part of a byte, for the next refill */
+    pthread_mutex_t lock;        /* guards the next three fields */
+    _Atomic int64_t refilled_ms; /* when `left` was last refilled */
+    double owed;                 /* fraction of a byte left over for the next refill */
     struct gb_asked asked;
 
-    struct gb_asked taken; /* by the cleaner, which owns the rest */
+    struct gb_asked taken; /* the queue that the cleaner took over and is writing */
+    /* Offset of the next key in `taken`. Only the cleaner uses these two fields. */
     size_t taken_at;
 };
 
-/* Takes what went to the device from the budget. */
+/* Subtracts bytes that were written to the device from the write budget, if there is one. */
 static inline void gb_admission_charge(struct gb_admission *admission, uint64_t bytes)
 {
     if (admission->day_bytes != 0) {

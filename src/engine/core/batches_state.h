@@ -1,4 +1,7 @@
-/* The state of batches, which the store embeds. log/batches.h has its operations and lock order. */
+/*
+ * The state that makes batches atomic across a crash. struct goblin embeds this state;
+ * log/batches.h declares the operations and gives the lock order.
+ */
 #ifndef GB_ENGINE_BATCHES_STATE_H
 #define GB_ENGINE_BATCHES_STATE_H
 
@@ -11,13 +14,13 @@
 struct gb_seen;
 struct gb_pending;
 
-/* A batch of which something is in the log, and which counts for nothing. */
+/* A batch that has records in the log but must not take effect. */
 struct gb_reject {
     uint64_t batch;
-    bool drops; /* what its keys held before counts for nothing either */
+    bool drops; /* the values that its keys had before are invalid too */
 };
 
-/* In rising order. */
+/* A list of rejected batches, in ascending order of batch number. */
 struct gb_rejects {
     struct gb_reject *list;
     size_t count;
@@ -26,22 +29,25 @@ struct gb_rejects {
 
 struct gb_batches {
     pthread_mutex_t lock;
-    _Atomic uint64_t last;      /* the last one that was laid; changes under lock */
-    uint64_t unsettled_members; /* under lock: laid since the last note was begun */
-    struct gb_pending *pending; /* under lock: VOIDs that are still to be laid */
+    _Atomic uint64_t last; /* the last batch appended; changed under `lock` */
+    /* Under `lock`: member records appended since the last write of the file BATCHES began. */
+    uint64_t unsettled_members;
+    struct gb_pending *pending; /* under `lock`: VOID records that remain to be appended */
     size_t pending_count;
     size_t pending_capacity;
 
     pthread_mutex_t settling;
-    _Atomic uint64_t settled; /* by the note, which only `settling` changes */
-    bool named;               /* under settling: the file's name is safe */
-    int note_error; /* under settling: of the last attempt to write it, which was logged */
+    /* The last batch that the file BATCHES records as settled. Changed under `settling`. */
+    _Atomic uint64_t settled;
+    bool named; /* under `settling`: the file's directory entry is synced */
+    /* Under `settling`: the error, already logged, of the last attempt to write the file. */
+    int note_error;
 
     pthread_mutex_t rejects_lock;
     struct gb_rejects rejects;
 
-    /* While the store is being opened. */
-    uint64_t known; /* settled by note or checkpoint */
+    /* The remaining fields are used only while the store is being opened. */
+    uint64_t known; /* the last batch settled according to BATCHES or the checkpoint */
     struct gb_seen *seen;
     size_t seen_count;
     size_t seen_capacity;

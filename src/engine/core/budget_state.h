@@ -1,18 +1,19 @@
-/* The accounts of the memory budget. store.h takes from them and gives back. */
+/* The accounts of the memory budget. The functions that charge them are in store.h. */
 #ifndef GB_ENGINE_BUDGET_STATE_H
 #define GB_ENGINE_BUDGET_STATE_H
 
 #include <stdatomic.h>
 #include <stdint.h>
 
-/* What the memory budget is spent on besides the arena. Bytes. */
+/* The memory budget and its uses, in bytes. The index and the ordered set count their own memory,
+ * and the arena gets the remainder. */
 struct gb_budget {
     uint64_t total;
     _Atomic uint64_t write;
     _Atomic uint64_t read;
     _Atomic uint64_t other;
-    _Atomic uint64_t lent;   /* of `other`: what the application has borrowed */
-    _Atomic uint64_t coming; /* that the arena is making way for: in no account yet */
+    _Atomic uint64_t lent;   /* the part of `other` that the application has borrowed */
+    _Atomic uint64_t coming; /* being freed by the arena for an account; not yet charged */
 };
 
 #endif

@@ -1,21 +1,33 @@
-/* Residency, the claim: the keeper frees memory for one hot object at a time (ADR 33). */
+/*
+ * Claims: the maintenance thread frees memory for one hot object at a time (ADR 33).
+ *
+ * Problem: Promoting a large object may require freeing megabytes, which is too slow for a read on
+ * an event loop.
+ *
+ * Method: The read records a claim and returns. The maintenance thread then moves the clock hand
+ * and shortens items that are worth less than the object. Other promotions leave the claimed blocks
+ * free, and the object's next read takes them.
+ *
+ * Invariants: There is at most one claim, and it changes only under the residency lock. A claim
+ * expires after EXPIRY_MS, or when too many bytes have proved more valuable than the object.
+ */
 #include "engine/core/residency_internal.h"
 #include "engine/core/store.h"
 
-#define SOLE_MS       1000  /* until another object may claim */
-#define HELD_MS       10000 /* until the memory is free for all again */
-#define PATIENCE      8u    /* times the bytes wanted may survive before the claim is given up */
-#define BLOCKS_A_TURN 32u   /* the keeper has other work too */
+#define EXCLUSIVE_MS     1000  /* age at which another object may replace the claim */
+#define EXPIRY_MS        10000 /* age at which the claimed memory is open to all again */
+#define SURVIVOR_FACTOR  8u    /* give up when this many times the claimed bytes have survived */
+#define BLOCKS_PER_ROUND 32u   /* limits one call: the maintenance thread has other work too */
 
-static int64_t age_ms(struct goblin *store)
+static int64_t claim_age_ms(struct goblin *store)
 {
     int64_t age = gb_store_now_ms(store) - store->residency.claim.made_ms;
-    return age < 0 ? HELD_MS : age; /* the clock was set back */
+    return age < 0 ? EXPIRY_MS : age; /* negative: the clock was set back */
 }
 
 bool gb_ram_claim_is_vacant(struct goblin *store)
 {
-    return !store->residency.claim.made || age_ms(store) >= SOLE_MS;
+    return !store->residency.claim.made || claim_age_ms(store) >= EXCLUSIVE_MS;
 }
 
 void gb_ram_claim_make(struct goblin *store, uint64_t hash, uint32_t blocks,
@@ -26,7 +38,7 @@ void gb_ram_claim_make(struct goblin *store, uint64_t hash, uint32_t blocks,
     claim->hash = hash;
     claim->demand = *demand;
     claim->made_ms = gb_store_now_ms(store);
-    claim->patience_bytes = (int64_t)PATIENCE * (blocks + 1) * store->arena.block_bytes;
+    claim->patience_bytes = (int64_t)SURVIVOR_FACTOR * (blocks + 1) * store->arena.block_bytes;
     atomic_store(&claim->blocks, blocks);
     gb_store_wake(store, GB_MAINTENANCE);
 }
@@ -43,13 +55,14 @@ void gb_ram_claim_end(struct goblin *store)
     atomic_store(&store->residency.claim.blocks, 0);
 }
 
-/* Walks to the end of a block. False: nothing more is to be done for now. */
+/* Moves the clock hand to the end of one block on behalf of the claim. Returns false if there is
+ * nothing to do now: the claim has ended, enough memory is free, or no block can be walked. */
 static bool walk_for_claim(struct goblin *store)
 {
     struct gb_residency *residency = &store->residency;
     struct gb_ram_claim *claim = &residency->claim;
-    if (claim->patience_bytes < 0 || age_ms(store) >= HELD_MS) {
-        atomic_store(&claim->blocks, 0); /* it stays made, so the next one has to wait */
+    if (claim->patience_bytes < 0 || claim_age_ms(store) >= EXPIRY_MS) {
+        atomic_store(&claim->blocks, 0); /* `made` stays set, so the next claim must wait */
     }
     if (atomic_load(&claim->blocks) == 0 ||
         gb_arena_available(&store->arena) >= gb_residency_reserve(store)) {
@@ -63,7 +76,7 @@ static bool walk_for_claim(struct goblin *store)
             return false;
         }
     }
-    /* A span is not moved, so one that survives costs no more than a block. */
+    /* The hand never copies a span, so a surviving span counts as one block at most. */
     claim->patience_bytes -= (int64_t)gb_min(residency->walked_kept, store->arena.block_bytes);
     return true;
 }
@@ -71,7 +84,7 @@ static bool walk_for_claim(struct goblin *store)
 void gb_residency_serve_claim(struct goblin *store)
 {
     struct gb_residency *residency = &store->residency;
-    for (unsigned i = 0; i < BLOCKS_A_TURN; i++) {
+    for (unsigned i = 0; i < BLOCKS_PER_ROUND; i++) {
         if (atomic_load(&residency->claim.blocks) == 0) {
             return;
         }
@@ -83,5 +96,6 @@ void gb_residency_serve_claim(struct goblin *store)
         }
         gb_residency_release(store);
     }
+    /* The claim may need more blocks: continue in the next round, without a pause. */
     gb_store_wake(store, GB_MAINTENANCE);
 }

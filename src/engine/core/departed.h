@@ -1,8 +1,9 @@
 /*
- * Keys that recently expired or were cleared, so that a miss can be counted by its cause after the
- * object has left the index. A small table of hashes, in which newer ones displace older ones.
+ * Remembers keys that recently expired or were cleared, so that a miss can be counted by its cause
+ * after the object has left the index. The table is a small set-associative cache of key hashes, in
+ * which new entries displace old ones.
  *
- * Threads: any. Accesses are relaxed; a race costs at most a count.
+ * Threads: any. Accesses are relaxed; a race can at worst miscount a miss.
  */
 #ifndef GB_ENGINE_DEPARTED_H
 #define GB_ENGINE_DEPARTED_H
@@ -18,22 +19,24 @@ enum gb_departure {
     GB_DEPARTURE_NONE,
     GB_DEPARTURE_EXPIRED,
     GB_DEPARTURE_CLEARED,
-    GB_DEPARTURE_COUNTED, /* a miss has been put down to it already */
+    GB_DEPARTURE_COUNTED, /* a miss has already been attributed to this entry */
 };
 
 struct gb_departed {
+    /* Set by the first entry. Until then, lookups skip the table. */
     _Atomic bool used;
-    /* 30 bits of the hash, then an enum gb_departure; 0: empty. */
+    /* The upper 30 bits of the hash, then an enum gb_miss_cause in two bits; 0: empty. */
     _Atomic uint32_t slots[GB_DEPARTED_SETS][GB_DEPARTED_WAYS];
 };
 
-/* Does nothing if the key is noted already. */
-void gb_departed_note(struct gb_departed *departed, uint64_t hash, enum gb_departure why);
+/* Records why the key left the index. Does nothing if the key already has an entry. */
+void gb_departed_note(struct gb_departed *departed, uint64_t hash, enum gb_departure cause);
 
-/* The key has a value again. */
+/* Removes the key's entry, because the key has a value again. */
 void gb_departed_forget(struct gb_departed *departed, uint64_t hash);
 
-/* The cause of a miss, told once. `expired`: the index still has the object, and it has expired. */
+/* Returns the cause of a miss the first time, and GB_MISS_CAUSE_NONE afterwards or if the cause is
+ * unknown. `expired` means that the index still has the object, but the object has expired. */
 enum gb_departure gb_departed_ask(struct gb_departed *departed, uint64_t hash, bool expired);
 
 #endif

@@ -1,4 +1,4 @@
-/* Errors of the drives: see device.h. */
+/* Reports errors of the drives, and derives the store's health from them: see device.h. */
 #include "engine/core/device.h"
 
 #include "base/clock.h"
@@ -79,7 +79,7 @@ void gb_device_damaged(struct goblin *store, uint64_t place)
     }
 }
 
-/* ---- the whole store ----------------------------------------------------------------------- */
+/* ---- health of the whole store -------------------------------------------------------------- */
 
 static bool is_in_service(struct goblin *store, unsigned drive)
 {
@@ -105,6 +105,8 @@ int gb_device_read_error(const struct goblin *store)
     return error;
 }
 
+/* Returns whether the segment makes syncs fail: its data may not be durable, and the cleaner has
+ * failed to move that data elsewhere. */
 static bool blocks_syncs(void *arg, struct gb_segment *segment)
 {
     (void)arg;
@@ -115,7 +117,7 @@ static bool blocks_syncs(void *arg, struct gb_segment *segment)
 int gb_device_write_error(struct goblin *store, uint32_t reserve)
 {
     struct gb_segments *segments = &store->segments;
-    /* A retired drive is avoided by all lanes, and matters only if it is the last. */
+    /* All lanes avoid a retired drive, so its errors matter only if no other drive is left. */
     for (unsigned i = 0; i < store->drive_count; i++) {
         int error = gb_outage_error(&store->drives[i].write_outage);
         if (error < 0 && is_in_service(store, i)) {
@@ -136,7 +138,9 @@ int gb_device_write_error(struct goblin *store, uint32_t reserve)
                             : gb_segments_creation_error(segments, reserve);
 }
 
-static bool take_error(void *arg, struct gb_segment *segment)
+/* Segment visitor: stores the segment's last cleaning error in *arg, ignoring -ENOSPC. Stops the
+ * visit at the first error. */
+static bool find_cleaning_error(void *arg, struct gb_segment *segment)
 {
     int *error = arg;
     int last = gb_segment_is_log(segment) ? atomic_load(&segment->cleaning.error) : 0;
@@ -149,7 +153,7 @@ int gb_device_cleaning_error(struct goblin *store, uint32_t reserve)
     int error = gb_device_write_error(store, reserve);
     error = error < 0 ? error : gb_device_read_error(store);
     if (error == 0) {
-        (void)gb_segments_visit(&store->segments, 0, take_error, &error);
+        (void)gb_segments_visit(&store->segments, 0, find_cleaning_error, &error);
     }
     return error;
 }

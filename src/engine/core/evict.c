@@ -1,4 +1,4 @@
-/* Evictions: counted, and told to whoever watches. */
+/* Counts evictions, reports them to the application, and chooses the eviction horizon. */
 #include "engine/core/evict.h"
 
 #include <stdlib.h>
@@ -36,22 +36,23 @@ void goblin_watch_evictions_sized(struct goblin *store, goblin_evicted_fn evicte
     (void)pthread_mutex_unlock(&evictions->lock);
 }
 
-/* An eviction contains an info, so its layout depends on the release the embedder was built for. */
-static void call_resized(const struct gb_evictions *evictions, const struct goblin_eviction *own)
+/* Calls the callback of an application that was built for another release. struct goblin_eviction
+ * embeds a struct goblin_info, whose size may differ, so the fields after it are moved. */
+static void call_resized(const struct gb_evictions *evictions, const struct goblin_eviction *native)
 {
     union {
         struct goblin_eviction eviction;
-        unsigned char bytes[sizeof(*own) + INFO_SIZE_MAX];
-    } theirs = {.bytes = {0}};
+        unsigned char bytes[sizeof(*native) + INFO_SIZE_MAX];
+    } converted = {.bytes = {0}};
     size_t before = offsetof(struct goblin_eviction, info);
-    size_t behind = before + sizeof(own->info);
-    memcpy(theirs.bytes, own, before + gb_min(evictions->info_size, sizeof(own->info)));
-    memcpy(theirs.bytes + before + evictions->info_size, (const unsigned char *)own + behind,
-           sizeof(*own) - behind);
-    evictions->evicted(evictions->arg, &theirs.eviction);
+    size_t after = before + sizeof(native->info);
+    memcpy(converted.bytes, native, before + gb_min(evictions->info_size, sizeof(native->info)));
+    memcpy(converted.bytes + before + evictions->info_size, (const unsigned char *)native + after,
+           sizeof(*native) - after);
+    evictions->evicted(evictions->arg, &converted.eviction);
 }
 
-static void tell(struct goblin *store, const struct goblin_eviction *eviction)
+static void notify_application(struct goblin *store, const struct goblin_eviction *eviction)
 {
     struct gb_evictions *evictions = &store->evictions;
     (void)pthread_mutex_lock(&evictions->lock);
@@ -70,8 +71,9 @@ static int compare_sequences(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-/* A kill costs everything behind the horizon, so it does not follow the few objects in the block
- * that are far newer than the rest, such as those that garbage collection has just moved. */
+/* Recovery after a kill drops every object up to the horizon, so the horizon should stay low. This
+ * function samples the block's sequence numbers and ignores the few that are far newer than the
+ * rest, such as those of objects that garbage collection has just moved. */
 uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t block)
 {
     uint64_t base = (uint64_t)block << store->arena.block_shift;
@@ -83,6 +85,7 @@ uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t block)
         const struct gb_item *item = gb_arena_item(&store->arena, base + at);
         uint64_t sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
         newest = gb_max(newest, sequence);
+        /* Take the samples at evenly spaced offsets. */
         if (at >= (uint64_t)fill * count / SAMPLES) {
             samples[count++] = sequence;
         }
@@ -92,8 +95,9 @@ uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t block)
         return 0;
     }
     qsort(samples, count, sizeof(samples[0]), compare_sequences);
-    uint64_t upper = samples[count * 3 / 4];
-    return gb_min(newest, upper + 2 * (upper - samples[count / 2]));
+    /* Outliers are above the upper quartile by more than twice its distance from the median. */
+    uint64_t quartile = samples[count * 3 / 4];
+    return gb_min(newest, quartile + 2 * (quartile - samples[count / 2]));
 }
 
 bool gb_evict_is_allowed(const struct goblin *store, const struct gb_item *item)
@@ -124,7 +128,8 @@ void gb_evict_locked(struct goblin *store, struct gb_locked *locked, const struc
     gb_store_forget_locked(store, locked, item);
     gb_tally_add_shared(&store->tally, counters[cause], 1);
     if (atomic_load_explicit(&store->evictions.watched, memory_order_relaxed)) {
-        /* Its block cannot have been walked to the end while the bucket is locked. */
+        /* The item is still readable: the clock hand cannot finish walking its block while the
+         * bucket is locked. */
         struct goblin_eviction eviction = {
             .key = {gb_item_key(item), gb_item_key_len(item)},
             .now_ms = gb_store_clock_ms(store),
@@ -132,6 +137,6 @@ void gb_evict_locked(struct goblin *store, struct gb_locked *locked, const struc
         };
         gb_item_describe(item, &eviction.info);
         gb_store_export_info(store, &eviction.info);
-        tell(store, &eviction);
+        notify_application(store, &eviction);
     }
 }

@@ -1,4 +1,7 @@
-/* The state of a lane, which the store embeds. log/lane.h has its operations. */
+/*
+ * The state of a lane: one append stream of the disk log, with its open segment and its write
+ * blocks. struct goblin embeds the lanes; log/lane.h declares the operations.
+ */
 #ifndef GB_ENGINE_LANE_STATE_H
 #define GB_ENGINE_LANE_STATE_H
 
@@ -18,27 +21,31 @@
 struct goblin;
 
 #define GB_LANE_BLOCKS_MAX 6u
-#define GB_LANE_WRITES_MAX (GB_LANE_BLOCKS_MAX + 1u) /* in flight: a header too */
+#define GB_LANE_WRITES_MAX (GB_LANE_BLOCKS_MAX + 1u) /* in flight: all blocks and a header */
 #define GB_LANE_DIRTY_MAX  8u
 
+/* A block is HELD when it is full but cannot be written yet, because the header of one of its
+ * records has not been stamped. */
 enum gb_write_state { GB_WRITE_FREE, GB_WRITE_FILLING, GB_WRITE_HELD, GB_WRITE_IN_FLIGHT };
 
+/* A buffer that collects records and is written to a segment in one piece. */
 struct gb_write_block {
-    unsigned char *data; /* NULL: not made, or given back */
+    unsigned char *data; /* NULL: not allocated yet, or freed while idle */
     struct gb_segment *segment;
-    uint64_t offset; /* of data[0] in its segment */
+    uint64_t offset; /* position of data[0] in the segment */
     uint32_t fill;
     uint32_t state;
-    uint64_t serial;       /* rises with every block the lane starts */
-    uint64_t spills_from;  /* offset of the record that began in the block before; 0: none */
-    uint64_t first_record; /* offset of the first that begins here; 0: none */
-    int64_t since_ns;      /* when its first byte came */
-    uint64_t listed;       /* the lane's, when it was started */
+    uint64_t serial;      /* increases with every block that the lane starts */
+    uint64_t spills_from; /* offset of the record that continues from the previous block; 0: none */
+    uint64_t first_record; /* offset of the first record that begins in this block; 0: none */
+    int64_t since_ns;      /* when the first byte was appended */
+    uint64_t listed;       /* the lane's `listed` when this block was started */
 };
 
-/* A block that the device refused; see lane_rescue.c. */
+/* A write block whose write failed. It is kept until its records have been saved; see
+ * log/lane_rescue.c. Fields without a comment are copied from the struct gb_write_block. */
 struct gb_rescue {
-    struct gb_rescue *next; /* of a higher serial */
+    struct gb_rescue *next; /* the list is in ascending order of serial */
     unsigned char *data;
     struct gb_segment *segment;
     uint64_t offset;
@@ -46,38 +53,39 @@ struct gb_rescue {
     uint64_t serial;
     uint64_t spills_from;
     uint64_t first_record;
-    bool lost; /* some of it */
-    bool done; /* its records are elsewhere, or it has been written after all */
+    bool lost; /* some of its records could not be saved */
+    bool done; /* its records were appended elsewhere, or a retry of the write succeeded */
 };
 
-/* A segment that waits for its footer: everything is submitted, not all written. */
+/* A closed segment that needs its footer. All its writes are submitted, but some may be pending. */
 struct gb_sealing {
     struct gb_sealing *next;
     struct gb_segment *segment;
     struct gb_segment_footer footer;
-    bool whole; /* the summary is; without it there will be no footer, and recovery scans */
+    bool whole; /* false: the segment gets no footer, and recovery must scan it */
 };
 
+/* An entry of the change list that has not been written to the file yet. */
 struct gb_deferred_entry {
-    uint64_t index; /* in the file PENDING */
+    uint64_t index; /* position in the file PENDING */
     uint64_t hash;
     uint64_t sequence;
 };
 
-/* Entries that wait for goblin_list_changes: a ring, filled under the lane's lock. */
+/* A ring of change list entries that wait for goblin_list_changes. Filled under the lane's lock. */
 struct gb_deferred {
-    struct gb_deferred_entry *entries; /* NULL: they go to the file at once */
+    struct gb_deferred_entry *entries; /* NULL: entries are written to the file at once */
     uint32_t capacity;                 /* a power of two */
-    _Atomic uint32_t added;            /* release; pairs with the acquire of whoever writes them */
-    _Atomic uint32_t written;          /* release, under `lock` */
-    pthread_mutex_t lock;              /* held while they are written */
+    _Atomic uint32_t added;   /* stored with release; the thread that writes entries acquires it */
+    _Atomic uint32_t written; /* stored with release, under `lock` */
+    pthread_mutex_t lock;     /* held while entries are written to the file */
 };
 
-/* While the lane's holder waits for the file system, readers may copy from the write blocks under
- * this lock instead. */
+/* While the thread that holds the lane's lock waits for the file system, readers may copy from the
+ * write blocks under this lock instead. */
 struct gb_lane_stall {
     pthread_mutex_t lock;
-    unsigned depth; /* of nested waits; 0: the holder may be changing the lane */
+    unsigned depth; /* number of nested waits; 0: the lock holder may be changing the lane */
 };
 
 struct gb_lane {
@@ -86,52 +94,58 @@ struct gb_lane {
     struct goblin *store;
     unsigned number;
 
-    struct gb_segment *segment; /* open one, or NULL */
-    uint64_t position;          /* where the next byte goes in it */
-    unsigned kept_for; /* enum gb_claim: it was one of the last free ones, taken for such appends;
-                          others may not fill it yet */
-    unsigned refused_headers; /* segments in a row that were given back, their header unwritten */
-    unsigned futile_waits;    /* for space, in a row, while no drive took writes */
+    struct gb_segment *segment; /* the open segment, or NULL */
+    uint64_t position;          /* offset of the next byte in the open segment */
+    /* An enum gb_claim. If the open segment was one of the last free ones, it is reserved for
+     * appends of this priority or higher; other appends may not use it yet. */
+    unsigned kept_for;
+    /* Consecutive segments given back because their header write failed. */
+    unsigned refused_headers;
+    unsigned futile_waits; /* consecutive waits for space while no drive accepted writes */
     struct gb_write_block blocks[GB_LANE_BLOCKS_MAX];
-    unsigned block_count;          /* that it may have at once; made when needed, freed when idle */
-    struct gb_write_block *header; /* the second one of a segment, while the device takes it; NULL
-                                      until a put that must not wait turns to another segment */
-    struct gb_write_block *current; /* NULL: none */
+    unsigned block_count; /* maximum number of blocks; allocated on demand, freed when idle */
+    /* Holds a new segment's second header while it is being written. NULL until a `nowait` put
+     * first switches segments. */
+    struct gb_write_block *header;
+    struct gb_write_block *current; /* the block being filled, or NULL */
     uint64_t next_serial;
     struct gb_rescue *rescues;
+    /* Allocated in advance, so that recording a failed write needs no memory. */
     struct gb_rescue *spare_rescue;
-    struct gb_backoff rescue_backoff; /* of the maintenance thread */
-    _Atomic int rescue_error;         /* of the last rescue; 0: no block waits for another */
+    struct gb_backoff rescue_backoff; /* for the maintenance thread's rescue attempts */
+    _Atomic int rescue_error;         /* error of the last rescue; 0: no block waits for a retry */
     bool rescuing;
-    _Atomic uint64_t lost_serial; /* a block that could not be saved; 0: none */
-    _Atomic uint64_t moved_to;    /* what was to be in blocks up to here may be in this one */
+    _Atomic uint64_t lost_serial; /* the newest block that could not be saved; 0: none */
+    _Atomic uint64_t moved_to;    /* records of earlier blocks may have moved to this serial */
     struct gb_queue *queue;
 
-    unsigned char *summary; /* entries of the open segment since its last piece */
+    unsigned char *summary; /* summary entries of the open segment that are not yet in the log */
     uint32_t summary_len;
     uint32_t summary_count;
-    uint32_t piece_bytes;            /* of it, that make one record */
-    bool summary_failed;             /* some record is not in it */
-    struct gb_segment_footer footer; /* of the open segment, as it grows */
-    struct gb_sealing *sealing;
+    uint32_t piece_bytes;            /* summary bytes that are written together, as one record */
+    bool summary_failed;             /* some record is missing from the summary */
+    struct gb_segment_footer footer; /* the open segment's footer so far */
+    struct gb_sealing *sealing;      /* closed segments that still need their footer */
 
-    /* Its ring in the list of pending changes; see log/pending.h. */
-    uint64_t listed;         /* entries since open */
-    uint64_t listed_written; /* of them, at least so many are of records on the device */
-    uint32_t list_at;        /* where the next one goes */
+    /* The lane's ring in the change list; see log/pending.h. */
+    uint64_t listed;         /* entries added since open */
+    uint64_t listed_written; /* lower bound on the entries whose records are on the device */
+    uint32_t list_at;        /* ring position of the next entry */
+    /* The ring has overwritten entries that still matter, and the file is marked accordingly. */
     bool overflows;
     struct gb_deferred deferred;
 
-    struct gb_cursor cursor; /* where this lane's new items go in RAM */
+    struct gb_cursor cursor; /* allocates this lane's new items in the arena */
     struct gb_tally tally;
 
-    pthread_mutex_t sync_lock; /* guards the next three; never taken with `lock` held */
+    pthread_mutex_t sync_lock; /* guards the next three fields; never taken with `lock` held */
     pthread_cond_t sync_done;
     bool syncing;
-    uint64_t synced_serial; /* blocks up to here are safe */
+    uint64_t synced_serial; /* blocks up to this serial are durable */
 
-    /* Written to since their last sync; under `lock`. More than these have only the flag that all
-     * of them have. */
+    /* Segments written since their last sync; guarded by `lock`. If there are more than fit,
+     * dirty_overflow is set, and the others are found by the `dirty` flag that every segment
+     * has. */
     struct gb_segment *dirty[GB_LANE_DIRTY_MAX];
     unsigned dirty_count;
     bool dirty_beyond;

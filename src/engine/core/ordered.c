@@ -1,4 +1,4 @@
-/* The ordered set of keys: its states, and how it is built from the index. */
+/* The ordered set of keys: its state changes, and its incremental build from the index. */
 #include "engine/core/ordered.h"
 
 #include <errno.h>
@@ -6,13 +6,13 @@
 #include "base/assert.h"
 #include "engine/core/store.h"
 
-#define SLICE_BUCKETS 2048u /* of the index in one call of gb_ordered_build: some 9,000 keys */
+#define SLICE_BUCKETS 2048u /* index buckets per call of gb_ordered_build: about 9,000 keys */
 
 void gb_ordered_init(struct gb_ordered *ordered)
 {
     pthread_rwlockattr_t attributes;
     (void)pthread_rwlockattr_init(&attributes);
-    /* Scans that follow one another closely must not keep writers out. */
+    /* Prefer writers, so that back-to-back scans cannot starve them. */
     (void)pthread_rwlockattr_setkind_np(&attributes, PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP);
     (void)pthread_rwlock_init(&ordered->lock, &attributes);
     (void)pthread_rwlockattr_destroy(&attributes);
@@ -41,7 +41,7 @@ static unsigned state_of(const struct gb_ordered *ordered)
     return atomic_load_explicit(&ordered->state, memory_order_acquire);
 }
 
-/* Whether the state was `from`, and is `to` now. */
+/* Changes the state to `to` if it is `from`. Returns whether it did. */
 static bool change_state(struct gb_ordered *ordered, enum gb_ordered_state from,
                          enum gb_ordered_state to)
 {
@@ -54,7 +54,7 @@ static bool change_state(struct gb_ordered *ordered, enum gb_ordered_state from,
     return changes;
 }
 
-/* ---- one key ------------------------------------------------------------------------------- */
+/* ---- adding, removing and copying keys ------------------------------------------------------ */
 
 void gb_ordered_add(struct gb_ordered *ordered, struct goblin_slice key)
 {
@@ -69,22 +69,24 @@ void gb_ordered_remove(struct gb_ordered *ordered, struct goblin_slice key)
 {
     (void)pthread_rwlock_wrlock(&ordered->lock);
     if (gb_ordered_kept(ordered)) {
-        (void)gb_keytree_remove(&ordered->tree, key); /* not yet walked: not there */
+        /* The key is absent if the build has not reached its bucket yet. */
+        (void)gb_keytree_remove(&ordered->tree, key);
     }
     (void)pthread_rwlock_unlock(&ordered->lock);
 }
 
-bool gb_ordered_copy(struct gb_ordered *ordered, const struct gb_ordered_ask *ask)
+bool gb_ordered_copy(struct gb_ordered *ordered, const struct gb_ordered_ask *request)
 {
     (void)pthread_rwlock_rdlock(&ordered->lock);
-    bool whole = state_of(ordered) == GB_ORDERED_WHOLE;
-    if (whole && ask->reverse) {
-        gb_keytree_backward(&ordered->tree, ask->bound, ask->most, ask->batch);
-    } else if (whole) {
-        gb_keytree_forward(&ordered->tree, ask->bound, ask->behind, ask->most, ask->batch);
+    bool complete = state_of(ordered) == GB_ORDERED_WHOLE;
+    if (complete && request->reverse) {
+        gb_keytree_backward(&ordered->tree, request->bound, request->most, request->batch);
+    } else if (complete) {
+        gb_keytree_forward(&ordered->tree, request->bound, request->behind, request->most,
+                           request->batch);
     }
     (void)pthread_rwlock_unlock(&ordered->lock);
-    return whole;
+    return complete;
 }
 
 /* ---- building ------------------------------------------------------------------------------ */
@@ -98,8 +100,9 @@ static void add_item(void *arg, struct gb_locked *locked, struct gb_item *item)
     }
 }
 
-/* Frees what was given up; `building` is held, and nobody else looks at the tree in this state. */
-static void clear_away(struct goblin *store)
+/* Frees the tree of a dropped set and logs a warning. `building` must be held. No other thread uses
+ * the tree in this state. */
+static void free_dropped_tree(struct goblin *store)
 {
     struct gb_ordered *ordered = &store->ordered;
     if (gb_ordered_bytes(ordered) == 0) {
@@ -114,13 +117,14 @@ static void clear_away(struct goblin *store)
     gb_store_rebudget(store);
 }
 
-/* Makes an empty set of one that is not there, unless it is known not to fit. */
-static int begin(struct goblin *store)
+/* Starts a build with an empty tree. Returns -ENOMEM if the set was dropped and the number of
+ * objects has not fallen by a quarter since. */
+static int begin_build(struct goblin *store)
 {
     struct gb_ordered *ordered = &store->ordered;
     unsigned state = state_of(ordered);
     if (state == GB_ORDERED_GIVEN_UP) {
-        clear_away(store);
+        free_dropped_tree(store);
         if (gb_index_count(store->index) > ordered->too_many / 4 * 3) {
             return -ENOMEM;
         }
@@ -133,9 +137,9 @@ static int begin(struct goblin *store)
     return rc;
 }
 
-/* The arena gives way to what the set has grown by, but no object leaves: if headers and keys alone
- * would fill it, there is no room for the set. */
-static void make_room(struct goblin *store)
+/* Shrinks the arena by the memory that the set has gained. No object may be evicted for the set, so
+ * the set is dropped instead if headers and keys would fill three quarters of the arena. */
+static void shrink_arena_or_drop(struct goblin *store)
 {
     struct gb_arena *arena = &store->arena;
     gb_store_rebudget(store);
@@ -150,11 +154,13 @@ static void make_room(struct goblin *store)
     }
 }
 
+/* Adds the keys of the next SLICE_BUCKETS buckets, starting a build if necessary. Returns the same
+ * results as gb_ordered_build. `building` must be held. */
 static int build_slice(struct goblin *store)
 {
     struct gb_ordered *ordered = &store->ordered;
     if (!gb_ordered_kept(ordered)) {
-        int rc = begin(store);
+        int rc = begin_build(store);
         if (rc < 0) {
             return rc;
         }
@@ -165,13 +171,13 @@ static int build_slice(struct goblin *store)
             gb_index_scan_bucket(store->index, &ordered->cursor, add_item, ordered);
             buckets++;
         } while (ordered->cursor != 0 && buckets < SLICE_BUCKETS);
-        make_room(store);
+        shrink_arena_or_drop(store);
         if (ordered->cursor == 0) {
             (void)change_state(ordered, GB_ORDERED_BUILDING, GB_ORDERED_WHOLE);
         }
     }
     if (state_of(ordered) == GB_ORDERED_GIVEN_UP) {
-        clear_away(store);
+        free_dropped_tree(store);
         return -ENOMEM;
     }
     return state_of(ordered) == GB_ORDERED_WHOLE;
@@ -197,15 +203,15 @@ void gb_ordered_keep(struct goblin *store)
     if (state == GB_ORDERED_GIVEN_UP || (always && state != GB_ORDERED_WHOLE)) {
         (void)pthread_mutex_lock(&ordered->building);
         if (always) {
-            /* What does not fit has been logged, and is tried again. */
+            /* A set that does not fit has been logged, and a later round tries again. */
             more = build_slice(store) == 0;
         } else if (state_of(ordered) == GB_ORDERED_GIVEN_UP) {
-            clear_away(store);
+            free_dropped_tree(store);
         }
         (void)pthread_mutex_unlock(&ordered->building);
     }
     if (more) {
-        gb_store_wake(store, GB_MAINTENANCE); /* the next round comes at once */
+        gb_store_wake(store, GB_MAINTENANCE); /* start the next round without a pause */
     }
 }
 
@@ -217,7 +223,7 @@ bool gb_ordered_give_up(struct goblin *store)
         return false;
     }
     (void)pthread_mutex_lock(&ordered->building);
-    clear_away(store);
+    free_dropped_tree(store);
     (void)pthread_mutex_unlock(&ordered->building);
     return true;
 }

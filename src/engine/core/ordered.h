@@ -1,18 +1,20 @@
 /*
- * The ordered set: every key of the index once more, in order. It changes when a key appears or
- * disappears, and at no other time.
+ * The ordered set: a sorted copy of all keys in the index, for scans. It changes only when a key is
+ * added or removed.
  *
- * It is built from the index the first time that somebody scans, or from open on if the options say
- * so, and kept from then on. Building walks the index bucket by bucket and adds what it finds,
- * while whoever adds or removes a key does the same to the set, under the bucket's lock: so after
- * the walk the set holds what the index holds.
+ * Problem: The index is a hash table and has no order. The sorted copy must be built while writers
+ * continue, and its memory must never make a put fail.
  *
- * It may take half of `memory`. If it would need more, or if headers and keys alone fill memory and
- * it is in their way, it is given up as a whole: no put fails for it, and scans say so until
- * there are a quarter fewer objects than there were.
+ * Method: The first scan starts the build, or the open does if the options require it. The build
+ * walks the index bucket by bucket and inserts the keys that it finds. Meanwhile every writer that
+ * adds or removes a key does the same in the set, under the bucket's lock, and writers keep doing
+ * so after the build. The set is dropped completely if it would need more than half of the memory
+ * budget, or if it takes memory that headers and keys need. Scans then fail until the number of
+ * objects has fallen by a quarter.
  *
- * Lock order: building -> bucket -> the set's lock, which is a leaf. It is held for one key at a
- * time, or shared while one batch of keys is copied out.
+ * Invariants: In the state GB_ORDERED_COMPLETE, the set holds exactly the keys of the index. The
+ * lock order is building -> bucket -> the set's lock, which is a leaf. That lock is held
+ * exclusively to change one key, or shared while one batch of keys is copied out.
  */
 #ifndef GB_ENGINE_ORDERED_H
 #define GB_ENGINE_ORDERED_H
@@ -27,59 +29,62 @@
 #include "engine/index/keytree.h"
 
 enum gb_ordered_state {
-    GB_ORDERED_IDLE = 0,     /* there is none */
-    GB_ORDERED_BUILDING = 1, /* keys that come and go count, the index is being walked */
-    GB_ORDERED_WHOLE = 2,    /* it holds what the index holds */
-    GB_ORDERED_GIVEN_UP = 3, /* there was no room */
+    GB_ORDERED_IDLE = 0,     /* the set has not been built */
+    GB_ORDERED_BUILDING = 1, /* the index is being walked; writers update the set */
+    GB_ORDERED_WHOLE = 2,    /* the set holds every key of the index */
+    GB_ORDERED_GIVEN_UP = 3, /* there was not enough memory for the set */
 };
 
 struct gb_ordered {
-    pthread_rwlock_t lock; /* the tree, and every change of state */
+    pthread_rwlock_t lock; /* guards the tree and every change of state */
     struct gb_keytree tree;
     _Atomic unsigned state;   /* enum gb_ordered_state */
-    pthread_mutex_t building; /* what follows, and the making and freeing of the tree */
-    uint64_t cursor;          /* of the walk over the index */
-    uint64_t too_many;        /* objects for which there was no room; 0: not known */
+    pthread_mutex_t building; /* guards the next two fields, and creating and freeing the tree */
+    uint64_t cursor;          /* position of the walk over the index */
+    uint64_t too_many;        /* number of objects when the set was dropped; 0: unknown */
 };
 
 void gb_ordered_init(struct gb_ordered *ordered);
 void gb_ordered_fini(struct gb_ordered *ordered);
 
-/* Whether keys that come and go count now. Relaxed: under a bucket's lock the answer is right for
- * the keys of that bucket, because the walk that comes after takes the lock too. */
+/* Returns whether writers must update the set. A relaxed load suffices: under a bucket's lock the
+ * result is right for that bucket's keys, because a later walk takes the same lock. */
 static inline bool gb_ordered_kept(const struct gb_ordered *ordered)
 {
     unsigned state = atomic_load_explicit(&ordered->state, memory_order_relaxed);
     return state == GB_ORDERED_BUILDING || state == GB_ORDERED_WHOLE;
 }
 
-/* A key that came or went; its bucket is locked. Called only if gb_ordered_kept. Never fails. */
+/* Adds or removes one key. The key's bucket must be locked. Called only if gb_ordered_is_active.
+ * Neither fails: if the key does not fit, the set is dropped. */
 void gb_ordered_add(struct gb_ordered *ordered, struct goblin_slice key);
 void gb_ordered_remove(struct gb_ordered *ordered, struct goblin_slice key);
 
 uint64_t gb_ordered_bytes(const struct gb_ordered *ordered);
 uint64_t gb_ordered_count(const struct gb_ordered *ordered);
 
-/* Goes on building for some thousand keys. 1: the set is whole; 0: there is more to do;
- * -ENOMEM: there is no room for it. The caller holds no lock. */
+/* Starts or continues the build, for a few thousand keys. Returns 1 if the set is complete, 0 if
+ * more calls are needed, or -ENOMEM if the set does not fit. The caller must hold no lock. */
 int gb_ordered_build(struct goblin *store);
 
-/* The keeper's round: frees a set that was given up; builds if the options ask for it. */
+/* Frees a dropped set, and continues the build if the options always require the set. Threads: the
+ * maintenance thread, once per round. */
 void gb_ordered_keep(struct goblin *store);
 
-/* Gives the set up for the sake of memory. False: there was none. Holds no bucket. */
+/* Drops the set to free its memory. Returns false if there was no set. The caller must hold no
+ * bucket lock. */
 bool gb_ordered_give_up(struct goblin *store);
 
-/* Which keys to copy out, and where. */
+/* Selects the keys that gb_ordered_copy copies into `batch`. */
 struct gb_ordered_ask {
-    struct goblin_slice bound; /* forward: from it on; reverse: before it; empty: no bound */
-    bool behind;               /* forward: the bound itself is not wanted */
+    struct goblin_slice bound; /* forward: first key; reverse: keys before it; empty: no bound */
+    bool behind;               /* forward: skip a key equal to the bound */
     bool reverse;
     uint32_t most;
     struct gb_keybatch *batch;
 };
 
-/* False: the set is not whole. */
-bool gb_ordered_copy(struct gb_ordered *ordered, const struct gb_ordered_ask *ask);
+/* Copies one batch of keys out of the set. Returns false if the set is not complete. */
+bool gb_ordered_copy(struct gb_ordered *ordered, const struct gb_ordered_ask *request);
 
 #endif

@@ -1,4 +1,4 @@
-/* Writing entries of the file PENDING, and the horizons among them. */
+/* Writes entries of the file PENDING, and raises the horizons that are stored there. */
 #include "engine/core/pending_file.h"
 
 #include <endian.h>
@@ -16,17 +16,19 @@ void gb_pending_file_fini(struct gb_pending_list *pending)
     (void)pthread_mutex_destroy(&pending->horizons.lock);
 }
 
-void gb_pending_file_warn(struct goblin *store, int fault)
+void gb_pending_file_warn(struct goblin *store, int error)
 {
     if (!atomic_exchange(&store->pending.warned, true)) {
         gb_store_log(store, GOBLIN_LOG_WARN,
                      "the file " GB_PENDING_NAME " cannot be written (%s): if the process is "
                      "killed, keys changed in its last moments may show their older values",
-                     goblin_strerror(fault));
+                     goblin_strerror(error));
     }
 }
 
-/* The hash goes first: beside the old sequence it can only cost the key that is being changed. */
+/* Writes through the mapping if there is one, and with a system call if there is none or the
+ * mapping has failed. The hash is stored first: if the process is killed between the two stores,
+ * the new hash with the old sequence number can only drop the key that is being changed. */
 void gb_pending_file_put(struct goblin *store, uint64_t index, uint64_t hash, uint64_t sequence)
 {
     struct gb_pending_list *pending = &store->pending;
@@ -91,11 +93,12 @@ void gb_pending_file_raise_all(struct goblin *store, uint64_t sequence)
 
 void gb_pending_file_put_horizons(struct goblin *store)
 {
-    /* A file from a later state of the store must not cover what is stored from now on. */
-    uint64_t most = atomic_load(&store->sequence);
+    /* The file may come from a later state of the store than the log. Limit its horizons, so that
+     * they do not cover objects that are stored from now on. */
+    uint64_t last_sequence = atomic_load(&store->sequence);
     for (unsigned lane = 0; lane < store->lane_count; lane++) {
         _Atomic uint64_t *horizon = &store->pending.horizons.of_lane[lane];
-        atomic_store(horizon, gb_min(atomic_load(horizon), most));
+        atomic_store(horizon, gb_min(atomic_load(horizon), last_sequence));
         put_horizon(store, lane, atomic_load(horizon));
     }
 }

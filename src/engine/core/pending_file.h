@@ -1,13 +1,14 @@
 /*
- * The file PENDING of a running store (docs/adr/0031): what the open after a kill needs to know so
- * that no key returns to an older state. It holds the rings of buffered changes (log/pending.h) and
- * the horizons.
+ * Writes the file PENDING (docs/adr/0031). The open after a kill reads this file to make sure that
+ * no key returns to an older value. It holds the change list (log/pending.h) and the horizons.
  *
- * A lane's horizon is a sequence. Eviction writes no record, so an object may be evicted only if
- * the horizon has reached it, and an open that relies on the log drops everything up to there.
+ * Each lane has a horizon, which is a sequence number. Eviction writes no record, so recovery would
+ * find an evicted object in the log again. An object may therefore be evicted only after the
+ * horizon has reached its sequence number, and an open that replays the log drops all objects up to
+ * the horizon.
  *
- * Writing an entry may wait for the file system. It is never done under a bucket's lock or the
- * residency lock.
+ * Blocks: writing an entry may wait for the file system, so it is never done under a bucket lock or
+ * the residency lock.
  */
 #ifndef GB_ENGINE_PENDING_FILE_H
 #define GB_ENGINE_PENDING_FILE_H
@@ -21,16 +22,16 @@
 struct goblin;
 
 struct gb_horizons {
-    pthread_mutex_t lock; /* held while one is raised */
-    /* Stored (release) after the file has them. */
+    pthread_mutex_t lock; /* held while a horizon is raised */
+    /* Each is stored (release) only after it has been written to the file. */
     _Atomic uint64_t of_lane[GB_LANES_MAX];
-    _Atomic uint64_t of_all; /* no lane's is lower */
+    _Atomic uint64_t of_all; /* a lower bound on the horizons of all lanes */
 };
 
 struct gb_pending_list {
-    struct gb_file *file; /* NULL: nothing is listed */
+    struct gb_file *file; /* NULL: the store keeps no change list */
     struct gb_mapping mapping;
-    uint32_t ring; /* entries for each lane */
+    uint32_t ring; /* number of entries in each lane's ring */
     _Atomic bool warned;
     struct gb_horizons horizons;
 };
@@ -38,17 +39,17 @@ struct gb_pending_list {
 void gb_pending_file_init(struct gb_pending_list *pending);
 void gb_pending_file_fini(struct gb_pending_list *pending);
 
-/* Writes the entry at `index`. A failure is logged. */
+/* Writes the entry at position `index` of the file. A failure is logged. */
 void gb_pending_file_put(struct goblin *store, uint64_t index, uint64_t hash, uint64_t sequence);
 
-/* Logs, once, that the file cannot be written. */
-void gb_pending_file_warn(struct goblin *store, int fault);
+/* Logs that the file cannot be written, on the first call only. */
+void gb_pending_file_warn(struct goblin *store, int error);
 
 /* Raises the horizon of one lane, or of all, to at least `sequence`. */
 void gb_pending_file_raise(struct goblin *store, unsigned lane, uint64_t sequence);
 void gb_pending_file_raise_all(struct goblin *store, uint64_t sequence);
 
-/* Writes the horizons that recovery found or raised. Once the file is open. */
+/* Writes the horizons that recovery found or raised. Called once the file is open. */
 void gb_pending_file_put_horizons(struct goblin *store);
 
 #endif

@@ -1,4 +1,4 @@
-/* The pool of streams' blocks. */
+/* The pool of write buffers for streams: see pool.h. */
 #include "engine/core/pool.h"
 
 #include "engine/core/store.h"
@@ -10,14 +10,15 @@ void gb_pool_init(struct gb_pool *pool)
     (void)pthread_mutex_init(&pool->lock, NULL);
 }
 
-static void unmap(struct goblin *store, void *block)
+static void unmap_block(struct goblin *store, void *block)
 {
     uint32_t bytes = store->options.write_block_bytes;
     gb_iomem_unmap(block, bytes);
     atomic_fetch_sub(&store->budget.write, bytes);
 }
 
-static void *take(struct goblin *store, uint64_t most)
+/* Returns a spare block, or else maps a new one if write memory stays within `max_bytes`. */
+static void *take_block(struct goblin *store, uint64_t max_bytes)
 {
     struct gb_pool *pool = &store->pool;
     void *block = NULL;
@@ -28,7 +29,7 @@ static void *take(struct goblin *store, uint64_t most)
     }
     (void)pthread_mutex_unlock(&pool->lock);
     uint32_t bytes = store->options.write_block_bytes;
-    if (block != NULL || !gb_store_take_memory(store, &store->budget.write, bytes, most)) {
+    if (block != NULL || !gb_store_take_memory(store, &store->budget.write, bytes, max_bytes)) {
         return block;
     }
     block = gb_iomem_map(bytes);
@@ -51,12 +52,12 @@ bool gb_pool_has(struct goblin *store, unsigned count, uint64_t more_bytes)
 
 void *gb_pool_take(struct goblin *store)
 {
-    return take(store, store->budget.total / 4);
+    return take_block(store, store->budget.total / 4);
 }
 
 void *gb_pool_take_anyway(struct goblin *store)
 {
-    return take(store, UINT64_MAX);
+    return take_block(store, UINT64_MAX);
 }
 
 void gb_pool_give(struct goblin *store, void *block)
@@ -69,14 +70,14 @@ void gb_pool_give(struct goblin *store, void *block)
     }
     (void)pthread_mutex_unlock(&pool->lock);
     if (!keep) {
-        unmap(store, block);
+        unmap_block(store, block);
     }
 }
 
 static void unmap_locked(struct goblin *store, unsigned count)
 {
     for (unsigned i = 0; i < count; i++) {
-        unmap(store, store->pool.spare[--store->pool.count]);
+        unmap_block(store, store->pool.spare[--store->pool.count]);
     }
 }
 

@@ -1,10 +1,10 @@
 /*
- * Blocks of write_block_bytes that streams hand on to each other: mapped, so that those too many
- * really go back to the kernel, and kept a while, because a fresh mapping costs its page faults.
- * A block counts as write memory from its mapping
- * to its unmapping, spare or not.
+ * A pool of write buffers for streams, each of write_block_bytes. Every block is a mapping of its
+ * own, so that surplus blocks really return to the kernel. Free blocks are kept for a while,
+ * because a new mapping costs page faults. A block counts as write memory for as long as it is
+ * mapped, whether or not it is in use.
  *
- * Threads: any; `lock` guards all.
+ * Threads: any; `lock` guards all fields.
  */
 #ifndef GB_ENGINE_POOL_H
 #define GB_ENGINE_POOL_H
@@ -21,22 +21,24 @@ struct gb_pool {
     pthread_mutex_t lock;
     void *spare[GB_POOL_SPARE_MAX];
     unsigned count;
-    unsigned least; /* spare ones since the last trim: so many were not needed */
+    unsigned least; /* lowest `count` since the last trim: this many blocks were never needed */
 };
 
 void gb_pool_init(struct gb_pool *pool);
 void gb_pool_fini(struct goblin *store);
 
-/* Whether the budget has `count` blocks and so many bytes more for writing. Waits for nothing. */
+/* Returns whether `count` blocks and another `more_bytes` are available within the limit on write
+ * memory, a quarter of the budget. Does not wait. */
 bool gb_pool_has(struct goblin *store, unsigned count, uint64_t more_bytes);
 
-/* NULL: out of memory, or the budget has no more for writing. */
+/* Returns a block, or NULL if the system is out of memory or write memory is at its limit. */
 void *gb_pool_take(struct goblin *store);
-/* The same with the budget's last word unheard: NULL only if the system has none. */
+/* Like gb_pool_take, but ignores the limit: returns NULL only if the system is out of memory. */
 void *gb_pool_take_anyway(struct goblin *store);
+/* Returns a block to the pool, or unmaps it if the pool is full. */
 void gb_pool_give(struct goblin *store, void *block);
 
-/* Unmaps what nobody has needed since the last call. */
+/* Unmaps the spare blocks that have not been needed since the last call. */
 void gb_pool_trim(struct goblin *store);
 
 #endif

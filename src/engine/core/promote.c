@@ -1,4 +1,24 @@
-/* Residency, promotion: an object that was read from the device asks for room in RAM. */
+/*
+ * Promotion: gives more resident bytes to an object that is being read from the device (ADR 5, ADR
+ * 33). Warming uses the same mechanism to restore resident bytes after an open.
+ *
+ * Problem: When memory is full, promoting one object displaces bytes of others. That pays only if
+ * the object is worth more than they are, and the decision is made during a read, so it must be
+ * cheap and must not wait.
+ *
+ * Method: The object, called the *candidate*, takes free memory if there is any. Otherwise the
+ * reader moves the clock hand (residency.c), which cuts items worth less than the candidate, until
+ * the freed bytes pay for it. The candidate is refused after SURVIVORS_MAX more valuable items. Two
+ * more limits keep futile attempts cheap. *Small* candidates, which need no more than a minimum
+ * head, skip a growing number of attempts while they are refused. *Large* candidates share an
+ * allowance for copying that frees nothing. A hot candidate that still gets no memory makes a claim
+ * (claim.c). An admitted candidate gets a larger copy of its item, which the reader fills and
+ * gb_residency_finish publishes.
+ *
+ * Invariants: Promotions leave the blocks that are reserved for puts, the hand and the claim. A
+ * block has one *filler* for each unfinished copy in it, and the hand does not walk a block with
+ * fillers. A copy is published only if the object's sequence number is unchanged.
+ */
 #include <errno.h>
 #include <string.h>
 
@@ -7,43 +27,48 @@
 #include "engine/core/store.h"
 #include "engine/index/span.h"
 
-#define SURVIVORS_MAX 4u   /* worthier items met before a candidate is refused */
-#define TIDY_VAIN_MAX 8u   /* blocks tidied without a gain before memory counts as full */
-#define STEPS_MAX     256u /* items met at all */
-#define PAUSE_LEAST   3u   /* reads of small objects between two that ask, if memory is full */
-#define PAUSE_MOST    255u
-#define SPAN_COUNT    2u /* accesses from which an object gets a span if half the arena is free */
-#define CLAIM_COUNT   4u /* from which it takes any free memory, or claims some */
-#define FLOOR_COUNT   8u /* from which an object without its floor may take another's */
+#define SURVIVORS_MAX    4u   /* more valuable items met before a refusal */
+#define FUTILE_WALKS_MAX 8u   /* blocks compacted without a gain before memory counts as full */
+#define STEPS_MAX        256u /* steps of the hand for one candidate */
+/* Reads of small objects skipped between two attempts, if memory is full. */
+#define PAUSE_MIN        3u
+#define PAUSE_MAX        255u
+#define SPAN_COUNT       2u /* accesses needed to get a span while half the arena is free */
+#define CLAIM_COUNT      4u /* accesses needed to use any free memory, or to claim some */
+#define MIN_HEAD_COUNT   8u /* accesses needed to displace the minimum head of another object */
 
-/* Copying a floor frees nothing, so large candidates have an allowance for it. */
-#define ALLOWANCE_SHARE 8   /* each adds 1/8 of its size */
-#define ALLOWANCE_TIMES 16  /* and each freed byte adds this many */
-#define STEP_BYTES      256 /* take as long to copy as an item takes to look up */
+/* Copying an item that has only its minimum head takes time and frees nothing. Large candidates pay
+ * for such copying, and for each step of the hand, from a shared allowance of bytes. */
+#define ALLOWANCE_SHARE 8   /* each attempt adds 1/8 of the candidate's size */
+#define ALLOWANCE_TIMES 16  /* each freed byte adds 16 bytes */
+#define STEP_BYTES      256 /* the cost of a step: an index lookup takes as long as this copy */
 
-/* An object that asks for its first shape.resident bytes. */
+/* An object that is to have its first shape.resident bytes in RAM. */
 struct candidate {
     struct gb_shape shape;
     uint64_t hash;
-    uint32_t had;
-    unsigned count;
+    uint32_t old_resident; /* payload bytes that are resident now */
+    unsigned count;        /* the access count, including the current read */
 };
 
-/* Memory that nobody has asked for yet: a first read may promote, without the hand. */
-static bool has_slack(struct goblin *store)
+/* Returns whether there is unreserved free memory. Even an object's first read may then promote it,
+ * without moving the hand. */
+static bool has_free_memory(struct goblin *store)
 {
     return gb_arena_available(&store->arena) > gb_residency_reserve(store);
 }
 
-/* Deciding about as little as a floor costs a good part of reading it once more. What is popular is
- * read again soon, and asks then. Lossy, as heat is. */
-static bool may_ask(struct goblin *store, uint32_t resident, unsigned count)
+/* Returns whether this read should attempt a promotion to `resident` bytes. For an object within
+ * the minimum head, an attempt costs a large part of a disk read. Most such attempts are skipped: a
+ * popular object will soon be read again. Concurrent updates of the pause may be lost, like those
+ * of access counts. */
+static bool should_attempt(struct goblin *store, uint32_t resident, unsigned count)
 {
-    if (resident > store->options.head_bytes || has_slack(store)) {
+    if (resident > store->options.head_bytes || has_free_memory(store)) {
         return true;
     }
-    if (count < FLOOR_COUNT && gb_residency_within_hot_share(store, 0)) {
-        return false; /* floors fill the memory, and it could cut none */
+    if (count < MIN_HEAD_COUNT && gb_residency_within_hot_share(store, 0)) {
+        return false; /* minimum heads fill the memory, and this object may not cut any */
     }
     _Atomic uint32_t *pause = &store->residency.small_pause;
     uint32_t left = atomic_load_explicit(pause, memory_order_relaxed);
@@ -53,46 +78,55 @@ static bool may_ask(struct goblin *store, uint32_t resident, unsigned count)
     return left == 0;
 }
 
-/* Small objects ask less often while they are refused, as under uniform reads. */
-static void pause_small(struct gb_residency *residency, bool admitted)
+/* Sets the number of attempts that small objects skip. A refusal doubles the pause and an admission
+ * quarters it, so the hand nearly stops when promotion gains nothing, as under uniform reads. */
+static void update_small_pause(struct gb_residency *residency, bool admitted)
 {
     uint32_t last = residency->small_backoff;
     uint64_t next = admitted ? last / 4 : 2 * last + 1;
-    residency->small_backoff = (uint32_t)gb_min(gb_max(next, PAUSE_LEAST), PAUSE_MOST);
+    residency->small_backoff = (uint32_t)gb_min(gb_max(next, PAUSE_MIN), PAUSE_MAX);
     atomic_store_explicit(&residency->small_pause, residency->small_backoff, memory_order_relaxed);
 }
 
 static double worth_of(const struct goblin *store, const struct candidate *candidate)
 {
-    return gb_residency_worth(store, candidate->count, candidate->shape.size, candidate->had,
-                              candidate->shape.resident);
+    return gb_residency_worth(store, candidate->count, candidate->shape.size,
+                              candidate->old_resident, candidate->shape.resident);
 }
 
+/* Adds `bytes`, which may be negative, to the allowance of large candidates, up to its maximum. */
 static void add_allowance(struct goblin *store, int64_t bytes)
 {
     int64_t sum = store->residency.allowance_bytes + bytes;
-    int64_t most = (int64_t)store->arena.block_bytes * ALLOWANCE_TIMES;
-    store->residency.allowance_bytes = sum < most ? sum : most;
+    int64_t max_bytes = (int64_t)store->arena.block_bytes * ALLOWANCE_TIMES;
+    store->residency.allowance_bytes = sum < max_bytes ? sum : max_bytes;
 }
 
-/* Moves the hand until what it freed pays for the candidate. */
-static bool win_credit(struct goblin *store, const struct candidate *candidate)
+/* Moves the hand until the credit covers the candidate's footprint, then spends that much and
+ * returns true. The credit is the memory freed for candidates and not yet spent, so bytes freed by
+ * a refused attempt help the next one. Returns false if the candidate is refused. */
+static bool earn_credit(struct goblin *store, const struct candidate *candidate)
 {
     struct gb_residency *residency = &store->residency;
     int64_t bytes = gb_shape_footprint(&candidate->shape);
-    bool for_floor = candidate->shape.resident <= store->options.head_bytes &&
-                     candidate->count >= FLOOR_COUNT && gb_residency_within_hot_share(store, 0);
+    /* A small candidate with enough accesses may cut less valuable minimum heads, as long as
+     * promoted objects are within the hot share. */
+    bool for_min_head = candidate->shape.resident <= store->options.head_bytes &&
+                        candidate->count >= MIN_HEAD_COUNT &&
+                        gb_residency_within_hot_share(store, 0);
     const struct gb_demand demand = {worth_of(store, candidate),
-                                     for_floor ? GB_FLOORS_LESSER : GB_FLOORS_STAY, false};
+                                     for_min_head ? GB_FLOORS_LESSER : GB_FLOORS_STAY, false};
     unsigned survivors = 0;
-    bool large = candidate->shape.resident > store->options.head_bytes; /* small ones pause */
+    /* Small ones pause instead. */
+    bool large = candidate->shape.resident > store->options.head_bytes;
     add_allowance(store, large ? bytes / ALLOWANCE_SHARE : 0);
     for (unsigned steps = 0; residency->credit < bytes; steps++) {
         if (large && residency->allowance_bytes <= 0) {
             return false;
         }
         if (gb_arena_available(&store->arena) == 0) {
-            /* What survives takes blocks before those walked come back: not beyond the budget. */
+            /* Survivors take new blocks before the walked blocks are released. With no block
+             * available, walking further would exceed the budget. */
             gb_store_wake(store, GB_MAINTENANCE);
             return false;
         }
@@ -100,6 +134,7 @@ static bool win_credit(struct goblin *store, const struct candidate *candidate)
         enum gb_step step = gb_residency_step(store, &demand, &freed);
         residency->credit += freed;
         if (large) {
+            /* Freed bytes earn allowance; the step and the copy of a cut item cost some. */
             int64_t copied = step == GB_STEP_CUT ? residency->last_kept : 0;
             add_allowance(store, (int64_t)freed * ALLOWANCE_TIMES - copied - STEP_BYTES);
         }
@@ -112,14 +147,16 @@ static bool win_credit(struct goblin *store, const struct candidate *candidate)
     return true;
 }
 
-/* Whether it may displace the floors of objects that nobody reads. */
-static bool outranks_floors(const struct goblin *store, const struct candidate *candidate)
+/* Returns whether the candidate may displace the minimum heads of unread objects: its access count
+ * is saturated, and it fits in the hot share. */
+static bool outranks_min_heads(const struct goblin *store, const struct candidate *candidate)
 {
     return candidate->count == GB_HEAT_MAX &&
-           gb_residency_within_hot_share(store, candidate->shape.resident - candidate->had);
+           gb_residency_within_hot_share(store,
+                                         candidate->shape.resident - candidate->old_resident);
 }
 
-/* Whether dead items take an eighth of the arena and `bytes` more. */
+/* Returns whether dead items take more than an eighth of the used blocks plus `bytes`. */
 static bool has_garbage(const struct goblin *store, uint32_t bytes)
 {
     uint64_t live = 0;
@@ -129,26 +166,31 @@ static bool has_garbage(const struct goblin *store, uint32_t bytes)
     return live + bytes < used - used / 8;
 }
 
-static void claim(struct goblin *store, const struct candidate *candidate)
+/* Makes a claim for the candidate, unless another recent claim exists. */
+static void make_claim(struct goblin *store, const struct candidate *candidate)
 {
     if (!gb_ram_claim_is_vacant(store)) {
         return;
     }
-    bool outranks = outranks_floors(store, candidate);
+    bool outranks = outranks_min_heads(store, candidate);
     const struct gb_demand demand = {worth_of(store, candidate),
                                      outranks ? GB_FLOORS_UNREAD : GB_FLOORS_STAY, false};
     uint32_t bytes = gb_shape_footprint(&candidate->shape);
-    /* There must be something that it could cut, or it would only be in the way of other claims. */
+    /* Claim only if the hand can free something: unread minimum heads, promoted bytes beyond the
+     * hot share, or dead items. A futile claim would only block other claims. */
     if (outranks || !gb_residency_within_hot_share(store, 0) || has_garbage(store, bytes)) {
         gb_ram_claim_make(store, candidate->hash, gb_arena_span_blocks(&store->arena, bytes),
                           &demand);
     }
 }
 
-/* The place of a span with one filler, or 0. */
+/* Allocates a span for the candidate, and returns its place with one filler counted. Returns 0 if
+ * there is not enough free memory; a hot candidate then makes a claim. */
 static uint64_t place_in_span(struct goblin *store, const struct candidate *candidate)
 {
     bool claimed = gb_ram_claim_is_of(store, candidate->hash);
+    /* The claim's owner may use the claimed blocks and those kept for puts. A candidate with few
+     * accesses must leave half of the arena free. */
     uint32_t reserve = claimed ? GB_RESIDENCY_RESERVE : gb_residency_reserve(store);
     if (!claimed && candidate->count < CLAIM_COUNT) {
         reserve += atomic_load(&store->arena.allowed) / 2;
@@ -158,17 +200,21 @@ static uint64_t place_in_span(struct goblin *store, const struct candidate *cand
     if (place != 0 && claimed) {
         gb_ram_claim_end(store);
     } else if (place == 0 && candidate->count >= CLAIM_COUNT) {
-        claim(store, candidate);
+        make_claim(store, candidate);
     }
     return place;
 }
 
-static uint64_t lay_promotion(struct goblin *store, struct candidate *candidate, uint32_t reserve)
+/* Allocates the candidate's copy in a hot block, and counts a filler for that block. A new block is
+ * opened only if `reserve` blocks stay free. May shorten the candidate to fit the rest of the
+ * current block, if it still gains bytes. Returns the place, or 0. */
+static uint64_t allocate_promotion(struct goblin *store, struct candidate *candidate,
+                                   uint32_t reserve)
 {
     struct gb_cursor *cursor = &store->residency.hot;
     struct gb_shape shortened = candidate->shape;
     (void)gb_residency_fit(store, cursor, &shortened);
-    if (shortened.resident > candidate->had) {
+    if (shortened.resident > candidate->old_resident) {
         candidate->shape = shortened;
     }
     uint32_t bytes = gb_shape_footprint(&candidate->shape);
@@ -182,61 +228,66 @@ static uint64_t lay_promotion(struct goblin *store, struct candidate *candidate,
     return place;
 }
 
-/* A place in a block, which has one more filler, or 0. It may shorten the candidate. */
+/* Finds memory for the candidate in a block: from its own claim, from free memory, or by moving
+ * the hand, in that order. Returns the place with one filler counted, or 0. May shorten the
+ * candidate. */
 static uint64_t place_in_block(struct goblin *store, struct candidate *candidate)
 {
     uint32_t reserve = gb_residency_reserve(store);
     bool whole = candidate->shape.resident == candidate->shape.size;
     if (whole && gb_ram_claim_is_of(store, candidate->hash)) {
-        uint64_t place = lay_promotion(store, candidate, reserve - 1);
+        uint64_t place = allocate_promotion(store, candidate, reserve - 1);
         if (place != 0) {
             gb_ram_claim_end(store);
             return place;
         }
     }
-    if (has_slack(store)) {
-        return lay_promotion(store, candidate, reserve);
+    if (has_free_memory(store)) {
+        return allocate_promotion(store, candidate, reserve);
     }
-    bool admitted = candidate->count >= 1 && win_credit(store, candidate);
+    bool admitted = candidate->count >= 1 && earn_credit(store, candidate);
     if (candidate->shape.resident <= store->options.head_bytes) {
-        pause_small(&store->residency, admitted);
+        update_small_pause(&store->residency, admitted);
     }
-    uint64_t place = admitted ? lay_promotion(store, candidate, reserve) : 0;
+    uint64_t place = admitted ? allocate_promotion(store, candidate, reserve) : 0;
+    /* Leave a very hot object that was refused to the maintenance thread. */
     if (place == 0 && whole && candidate->shape.size > store->options.head_bytes &&
-        outranks_floors(store, candidate)) {
-        claim(store, candidate);
+        outranks_min_heads(store, candidate)) {
+        make_claim(store, candidate);
     }
     return place;
 }
 
-/* The most resident bytes that an item in that shape can have in a block. */
-static uint32_t block_takes(const struct goblin *store, const struct gb_shape *shape)
+/* Returns the maximum number of resident bytes that an item of this shape can have in a block. */
+static uint32_t max_resident_in_block(const struct goblin *store, const struct gb_shape *shape)
 {
-    uint32_t most = gb_arena_item_max(&store->arena) - gb_shape_fixed(shape) - 8;
-    return shape->size <= most ? (uint32_t)shape->size : (uint32_t)gb_align_down(most, GB_BLOCK);
+    uint32_t max_bytes = gb_arena_item_max(&store->arena) - gb_shape_fixed(shape) - 8;
+    return shape->size <= max_bytes ? (uint32_t)shape->size
+                                    : (uint32_t)gb_align_down(max_bytes, GB_BLOCK);
 }
 
-/* Whether the whole object needs a span, and may have one. */
+/* Returns whether the complete object is too large for a block, and is allowed to have a span. */
 static bool fits_span(const struct goblin *store, const struct gb_shape *shape)
 {
     return store->options.residency == GOBLIN_RESIDENCY_ADAPTIVE &&
-           shape->size > block_takes(store, shape) &&
+           shape->size > max_resident_in_block(store, shape) &&
            shape->size + gb_shape_fixed(shape) + 8 <= gb_arena_span_most(&store->arena);
 }
 
-/* Where memory is short, an object earns its cover first, and the rest by a later read. Returns
- * that cover, or 0 if it has most of it, or if `part` bytes are the better use of memory. */
+/* When memory is short, an object gets its cover first and the rest at a later read. Returns the
+ * cover if it should be the target of this promotion. Returns 0 if the object already has most of
+ * its cover, or if promoting it to `part` bytes is the better use of memory. */
 static uint32_t cover_first(struct goblin *store, const struct candidate *candidate, uint32_t part)
 {
     uint64_t size = candidate->shape.size;
-    uint32_t had = candidate->had;
+    uint32_t old_resident = candidate->old_resident;
     uint32_t cover = gb_cover_bytes(&store->residency.cover, size);
-    if (cover <= store->options.head_bytes || cover >= part || had > cover - cover / 4 ||
-        has_slack(store)) {
+    if (cover <= store->options.head_bytes || cover >= part || old_resident > cover - cover / 4 ||
+        has_free_memory(store)) {
         return 0;
     }
-    bool is_better = gb_residency_worth(store, 1, size, had, cover) >
-                     gb_residency_worth(store, 1, size, had, part);
+    bool is_better = gb_residency_worth(store, 1, size, old_resident, cover) >
+                     gb_residency_worth(store, 1, size, old_resident, part);
     return is_better ? cover : 0;
 }
 
@@ -245,17 +296,21 @@ bool gb_residency_admit(struct goblin *store, const struct gb_item *item, unsign
 {
     promotion->place = 0;
     uint64_t size = gb_item_size(item);
-    uint32_t had = gb_item_resident(item);
-    struct candidate candidate = {.shape = gb_shape_of(item, 0), .had = had, .count = count};
+    uint32_t old_resident = gb_item_resident(item);
+    struct candidate candidate = {
+        .shape = gb_shape_of(item, 0), .old_resident = old_resident, .count = count};
+    /* The target for a copy in a block: the minimum head, as much as fits, or the cover. */
     uint32_t part = store->options.residency == GOBLIN_RESIDENCY_FIXED
                         ? gb_residency_initial(store, size)
-                        : block_takes(store, &candidate.shape);
+                        : max_resident_in_block(store, &candidate.shape);
     uint32_t cover = cover_first(store, &candidate, part);
     part = cover > 0 ? cover : part;
-    bool for_block = part > had && (part == size || part - had >= part / 4);
-    bool for_span =
-        cover == 0 && had < size && count >= SPAN_COUNT && fits_span(store, &candidate.shape);
-    if (!(for_block || for_span) || !may_ask(store, part, count) ||
+    /* A partial copy pays only if at least a quarter of it is new. */
+    bool for_block = part > old_resident && (part == size || part - old_resident >= part / 4);
+    bool for_span = cover == 0 && old_resident < size && count >= SPAN_COUNT &&
+                    fits_span(store, &candidate.shape);
+    /* A read never waits for the residency lock; it skips the attempt instead. */
+    if (!(for_block || for_span) || !should_attempt(store, part, count) ||
         pthread_mutex_trylock(&store->residency.lock) != 0) {
         return false;
     }
@@ -273,31 +328,35 @@ bool gb_residency_admit(struct goblin *store, const struct gb_item *item, unsign
         gb_tally_add_shared(&store->tally, GB_COUNT_promotions_refused, 1);
         return false;
     }
+    /* Copy the header, the key and the resident bytes. The caller fills in the rest. */
     gb_item_copy_head(gb_arena_item(&store->arena, promotion->place), item, &candidate.shape);
     promotion->sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
     promotion->hash = candidate.hash;
     promotion->resident = candidate.shape.resident;
-    promotion->filled = had;
-    memcpy(gb_promotion_bytes(store, promotion), gb_item_bytes(item), had);
+    promotion->filled = old_resident;
+    memcpy(gb_promotion_bytes(store, promotion), gb_item_bytes(item), old_resident);
     return true;
 }
 
-/* Blocks, or a share of all: what warms up fast must not be in the way of who needs memory next. */
-#define RESTORE_LEAVES 4u
+/* Warming leaves this many blocks free, or 1/32 of the arena if that is more, so that fast warming
+ * does not delay the next thread that needs memory. */
+#define RESTORE_RESERVE 4u
 
-/* Lays a copy of `item` with room for `resident` bytes; memory must have a block to spare. */
-static int lay_restored(struct goblin *store, const struct gb_item *item, uint32_t resident,
-                        struct gb_promotion *promotion)
+/* Allocates a copy of `item` with space for `resident` bytes, from free memory only. Returns the
+ * same results as gb_residency_restore. The residency lock and the bucket's lock must be held. */
+static int allocate_restored(struct goblin *store, const struct gb_item *item, uint32_t resident,
+                             struct gb_promotion *promotion)
 {
     struct gb_residency *residency = &store->residency;
     uint64_t size = gb_item_size(item);
-    /* What is whole, if only by its floor, is the first to go when puts need room. */
+    /* A fully resident object goes to a hot block even if it is within the minimum head, so that it
+     * is cut first when puts need memory. */
     bool hot = resident > gb_residency_initial(store, size) || resident == size;
     struct gb_cursor *cursor = hot ? &residency->hot : &residency->cold;
     const struct gb_shape shape = gb_shape_of(item, resident);
     uint32_t bytes = gb_shape_footprint(&shape);
     uint32_t reserve = atomic_load(&residency->ahead) +
-                       (uint32_t)gb_max(RESTORE_LEAVES, atomic_load(&store->arena.allowed) / 32);
+                       (uint32_t)gb_max(RESTORE_RESERVE, atomic_load(&store->arena.allowed) / 32);
     if (bytes > gb_arena_item_max(&store->arena)) {
         bool spans = resident == size && fits_span(store, &shape);
         promotion->place = spans ? gb_arena_span_open(&store->arena, bytes, reserve) : 0;
@@ -317,6 +376,7 @@ static int lay_restored(struct goblin *store, const struct gb_item *item, uint32
     return 1;
 }
 
+/* Looks the key up, and allocates its copy if the object is unchanged and lacks the bytes. */
 static int try_restore(struct goblin *store, struct goblin_slice key, uint32_t resident,
                        struct gb_promotion *promotion)
 {
@@ -327,7 +387,7 @@ static int try_restore(struct goblin *store, struct goblin_slice key, uint32_t r
     const struct gb_item *item = gb_index_find_locked(&locked, key.data, key.len);
     if (item != NULL && resident <= gb_item_size(item) && gb_item_resident(item) < resident &&
         atomic_load_explicit(&item->sequence, memory_order_relaxed) == promotion->sequence) {
-        rc = lay_restored(store, item, resident, promotion);
+        rc = allocate_restored(store, item, resident, promotion);
     }
     gb_index_unlock(&locked);
     (void)pthread_mutex_unlock(&store->residency.lock);
@@ -340,15 +400,17 @@ int gb_residency_restore(struct goblin *store, struct goblin_slice key, uint64_t
     *promotion = (struct gb_promotion){.sequence = sequence,
                                        .hash = gb_index_hash(store->index, key.data, key.len)};
     int rc = try_restore(store, key, resident, promotion);
-    /* Restoring leaves bare items dead behind it: their blocks come first. Blocks with one large
-     * item each can be walked for ever and none comes back. */
+    /* Each restored object leaves its old item dead. If memory is full, compact those blocks and
+     * retry. Stop after several walks without a gain: blocks with one large item each can be walked
+     * endlessly without freeing any. */
     uint32_t used = atomic_load(&store->arena.used);
-    for (unsigned vain = 0; rc == -ENOMEM && vain < TIDY_VAIN_MAX && gb_residency_tidy(store);) {
+    for (unsigned futile = 0;
+         rc == -ENOMEM && futile < FUTILE_WALKS_MAX && gb_residency_tidy(store);) {
         gb_residency_release(store);
         rc = try_restore(store, key, resident, promotion);
         uint32_t before = used;
         used = atomic_load(&store->arena.used);
-        vain = used < before ? 0 : vain + 1;
+        futile = used < before ? 0 : futile + 1;
     }
     return rc;
 }
@@ -361,7 +423,7 @@ unsigned char *gb_promotion_bytes(struct goblin *store, const struct gb_promotio
 void gb_residency_drop(struct goblin *store, struct gb_promotion *promotion)
 {
     if (promotion->place != 0) {
-        /* Release: the walker's acquire load of 0 sees all that was filled in. */
+        /* Release: when the hand loads 0 with acquire, it sees all bytes that were filled in. */
         atomic_fetch_sub_explicit(&gb_arena_block(&store->arena, promotion->place)->fillers, 1,
                                   memory_order_release);
         promotion->place = 0;
@@ -373,20 +435,24 @@ void gb_residency_finish(struct goblin *store, struct gb_promotion *promotion)
     struct gb_item *copy = gb_arena_item(&store->arena, promotion->place);
     struct gb_locked locked;
     gb_index_lock(store->index, promotion->hash, &locked);
-    struct gb_item *now = gb_index_find_locked(&locked, gb_item_key(copy), gb_item_key_len(copy));
-    bool same = now != NULL &&
-                atomic_load_explicit(&now->sequence, memory_order_relaxed) == promotion->sequence;
+    struct gb_item *current =
+        gb_index_find_locked(&locked, gb_item_key(copy), gb_item_key_len(copy));
+    bool same = current != NULL && atomic_load_explicit(&current->sequence, memory_order_relaxed) ==
+                                       promotion->sequence;
+    /* A metadata update may have changed the item since it was copied. Carry that over, or discard
+     * the copy if its header is too short for the new metadata. */
     struct gb_record amended = {0};
     if (same) {
-        gb_item_tell(now, &amended);
+        gb_item_tell(current, &amended);
     }
-    if (same && gb_item_resident(now) < promotion->resident && gb_item_holds(copy, &amended)) {
+    if (same && gb_item_resident(current) < promotion->resident && gb_item_holds(copy, &amended)) {
         gb_item_amend(copy, &amended);
-        atomic_store_explicit(&copy->heat, atomic_load_explicit(&now->heat, memory_order_relaxed),
+        atomic_store_explicit(&copy->heat,
+                              atomic_load_explicit(&current->heat, memory_order_relaxed),
                               memory_order_relaxed);
         gb_arena_born(&store->arena, copy);
         gb_index_replace_locked(&locked, promotion->place);
-        gb_arena_died(&store->arena, now);
+        gb_arena_died(&store->arena, current);
         gb_tally_add_shared(&store->tally, GB_COUNT_promotions, 1);
     }
     gb_index_unlock(&locked);

@@ -1,5 +1,25 @@
-/* Residency, the hand: walking blocks, deciding what stays, making room. Promotion stands in
- * promote.c. */
+/*
+ * The clock hand, which frees memory in the arena (ADR 5). Promotion is in promote.c.
+ *
+ * Problem: The arena is a log of blocks, so a single item cannot be freed in place. Memory must be
+ * freed a block at a time, the most valuable bytes must survive, and copying them must stay cheap
+ * compared with reading them from the device.
+ *
+ * Method: The hand takes a sealed block, a sparsely filled one if there is any and otherwise the
+ * oldest, and visits each item. It skips dead items. It copies a live item to another block, either
+ * complete or *cut* to its cover or minimum head, or under pressure to its header and key. The
+ * worth of the item's bytes and the threshold of a struct gb_demand decide how much is kept. Access
+ * counts have four bits and halve about once per six requests per object. Surviving minimum heads
+ * and headers go to *cold* blocks, which are walked mainly when much in them is dead; other
+ * survivors go to *hot* blocks. For new objects, the threshold rises while walks free too little,
+ * and falls when they free much. If even the highest threshold frees too little because keys fill
+ * the memory, a cache evicts objects.
+ *
+ * Invariants: At most one block is being walked, and only the holder of the residency lock moves
+ * the hand. An item is replaced or removed under its bucket lock. A walked block waits in *limbo*
+ * until an RCU grace period has passed and no reader pins it. The hand can always allocate its
+ * copy, because the arena has address space beyond the budget.
+ */
 #include "engine/core/residency.h"
 
 #include <string.h>
@@ -12,25 +32,26 @@
 #include "engine/index/span.h"
 #include "engine/util/rcu.h"
 
-/* A device read costs about this much, whatever its size, and this much per byte. Only the ratio
- * matters: it says how many bytes weigh as much as one read. */
+/* The cost model of a device read: a fixed time, plus a time per byte. Only the ratio matters: it
+ * gives the number of bytes that cost as much as one more read. */
 #define READ_NS 55000.0
 #define BYTE_NS 0.4
 
-#define FLOOR_BONUS    4.0  /* a floor's byte hides latency as well as saving device time */
-#define GREEDY_LIVE    0.85 /* blocks with less of themselves alive are walked first */
-#define KEPT_MUCH      0.75 /* of a block that was walked: with more, too little was freed */
-#define EPOCH_REQUESTS 6u   /* per object, until heat is halved */
-#define AHEAD_MAX      8u   /* blocks kept available for puts at the most, however many they take */
-#define AHEAD_PART     8u   /* nor more than 1/8 of all */
-#define AHEAD_SHARE    32u  /* of all blocks, kept if puts have found none all the same */
-#define AHEAD_CALM     16u  /* rounds with more than enough, until there is one less */
-#define HOT_SHARE      4u
-#define GIVE_WAY_TRIES 16u
-#define RENEW_TRIES    32u
-#define PINNED_NS      100000 /* wait for blocks that readers hold */
-#define THRESHOLD_MIN  0.2    /* below what anything read since is worth */
-#define THRESHOLD_MAX  1e7    /* above what anything can be */
+#define MIN_HEAD_BONUS      4.0  /* multiplies a minimum head's worth: it also hides latency */
+#define GREEDY_LIVE         0.85 /* blocks with a smaller live fraction are walked first */
+#define KEPT_MUCH           0.75 /* a walk that keeps more of its block has freed too little */
+#define EPOCH_REQUESTS      6u   /* requests per object until access counts are halved */
+#define SPARE_MAX           8u   /* limits the spare blocks that follow from the rate of puts */
+#define SPARE_MAX_SHARE     8u   /* as does 1/8 of the arena */
+#define SPARE_STARVED_SHARE 32u  /* 1/32 of the arena may stay spare if puts still find no block */
+#define SPARE_CALM_ROUNDS   16u  /* rounds with a surplus until the target falls by one */
+/* The hot share is 1/4 of the arena; see gb_residency_within_hot_share. */
+#define HOT_SHARE           4u
+#define SHRINK_TRIES        16u
+#define RENEW_TRIES         32u
+#define PINNED_NS           100000 /* pause while readers pin the walked blocks */
+#define THRESHOLD_MIN       0.2    /* below the worth of anything that was read recently */
+#define THRESHOLD_MAX       1e7    /* above any possible worth */
 
 void gb_residency_init(struct gb_residency *residency)
 {
@@ -46,14 +67,14 @@ void gb_residency_fini(struct gb_residency *residency)
     (void)pthread_mutex_destroy(&residency->lock);
 }
 
-static uint32_t floor_of(const struct goblin *store, uint64_t size)
+static uint32_t min_head_of(const struct goblin *store, uint64_t size)
 {
     return (uint32_t)gb_min(size, store->options.head_bytes);
 }
 
 uint32_t gb_residency_initial(const struct goblin *store, uint64_t size)
 {
-    return floor_of(store, size);
+    return min_head_of(store, size);
 }
 
 double gb_residency_worth(const struct goblin *store, unsigned count, uint64_t size, uint64_t from,
@@ -62,6 +83,7 @@ double gb_residency_worth(const struct goblin *store, unsigned count, uint64_t s
     if (to <= from) {
         return 0;
     }
+    /* A fully resident object also saves the fixed cost of the read. */
     double saved = (double)(to - from) * BYTE_NS + (to >= size ? READ_NS : 0);
     saved += gb_cover_saved_ns(&store->residency.cover, size, from, to);
     return count * saved / (double)(to - from);
@@ -93,31 +115,34 @@ void gb_residency_tick(struct goblin *store, uint64_t requests)
     }
 }
 
-/* ---- which block --------------------------------------------------------------------------- */
+/* ---- choosing a block ----------------------------------------------------------------------- */
 
-/* Its live bytes. Headers and keys weigh more: it is items that take time to move, not bytes, and
- * that a block of nothing else frees little must not look like a want of memory. */
-static double weight_of(const struct gb_block *block)
+/* Returns the block's live bytes, with headers and keys weighted more than payload. The time to
+ * walk a block depends on its items rather than its bytes. The weight also keeps a block of mere
+ * headers from being chosen as sparse and then freeing so little that memory seems short. */
+static double weighted_live_bytes(const struct gb_block *block)
 {
     uint64_t live = atomic_load_explicit(&block->live, memory_order_relaxed);
     uint32_t resident = (uint32_t)(live >> 32);
     return resident + ((uint32_t)live - resident) * GREEDY_LIVE / KEPT_MUCH;
 }
 
+/* Which block to walk if no block is sparse. A sparse block is always preferred. */
 enum aim {
-    AIM_DEAD,   /* mostly dead blocks only */
-    AIM_BYTES,  /* then whatever holds more than floors */
-    AIM_FLOORS, /* then the oldest with resident bytes */
+    AIM_DEAD,      /* none */
+    AIM_BYTES,     /* the oldest, preferring hot blocks, which hold more than minimum heads */
+    AIM_MIN_HEADS, /* the oldest that is more than half payload; else as AIM_BYTES */
 };
 
-/* The sealed blocks that come first by each measure. */
-struct survey {
+/* The best sealed block by each criterion; GB_NO_BLOCK where none qualifies. */
+struct ranking {
+    /* The sparsest block, and its weighted live fraction. */
     uint32_t emptiest;
-    double least_live;
-    uint32_t oldest[2]; /* by enum gb_block_kind */
-    uint32_t oldest_filled;
-    uint32_t oldest_held; /* by a reader; the others leave those out */
-    uint32_t hot;
+    double min_live;
+    uint32_t oldest[2];     /* indexed by enum gb_block_kind */
+    uint32_t oldest_filled; /* the oldest block that is more than half live payload */
+    uint32_t oldest_pinned; /* pinned by a reader; the other criteria skip such blocks */
+    uint32_t hot;           /* the number of hot blocks; a span counts by its length */
 };
 
 static void note_older(const struct gb_arena *arena, uint32_t *oldest, uint32_t number)
@@ -127,65 +152,71 @@ static void note_older(const struct gb_arena *arena, uint32_t *oldest, uint32_t 
     }
 }
 
-static void survey_locked(const struct gb_arena *arena, uint32_t from, uint32_t to,
-                          struct survey *survey)
+/* Adds the blocks [from, to) to `best`, except those that a promotion is still filling. The arena's
+ * lock must be held. */
+static void rank_blocks_locked(const struct gb_arena *arena, uint32_t from, uint32_t to,
+                               struct ranking *best)
 {
     for (uint32_t i = from; i < to; i++) {
         const struct gb_block *block = &arena->blocks[i];
         if (block->state != GB_BLOCK_SEALED || atomic_load(&block->fillers) > 0) {
             continue;
         }
-        survey->hot += block->kind == GB_BLOCK_HOT ? block->length : 0;
+        best->hot += block->kind == GB_BLOCK_HOT ? block->length : 0;
         if (atomic_load_explicit(&block->pins, memory_order_relaxed) > 0 &&
             gb_block_live(block) > 0) {
-            note_older(arena, &survey->oldest_held, i); /* its items would be in RAM twice */
+            /* Walking a pinned block frees nothing yet, and its items would be in RAM twice. */
+            note_older(arena, &best->oldest_pinned, i);
             continue;
         }
-        double live = weight_of(block) / arena->block_bytes;
-        if (live < survey->least_live) {
-            survey->least_live = live;
-            survey->emptiest = i;
+        double live = weighted_live_bytes(block) / arena->block_bytes;
+        if (live < best->min_live) {
+            best->min_live = live;
+            best->emptiest = i;
         }
-        note_older(arena, &survey->oldest[block->kind], i);
+        note_older(arena, &best->oldest[block->kind], i);
         if (atomic_load_explicit(&block->live, memory_order_relaxed) >> 32 >
             arena->block_bytes / 2) {
-            note_older(arena, &survey->oldest_filled, i);
+            note_older(arena, &best->oldest_filled, i);
         }
     }
 }
 
-/* The block with the smallest live share if that is small; else the oldest of what is aimed at. */
+/* Returns the next block to walk: the sparsest one if its live fraction is below GREEDY_LIVE, and
+ * otherwise the one that `aim` selects. Returns GB_NO_BLOCK if there is none. */
 static uint32_t choose_block(struct goblin *store, enum aim aim)
 {
     struct gb_arena *arena = &store->arena;
-    struct survey survey = {.emptiest = GB_NO_BLOCK,
-                            .least_live = GREEDY_LIVE,
-                            .oldest = {GB_NO_BLOCK, GB_NO_BLOCK},
-                            .oldest_filled = GB_NO_BLOCK,
-                            .oldest_held = GB_NO_BLOCK};
+    struct ranking best = {.emptiest = GB_NO_BLOCK,
+                           .min_live = GREEDY_LIVE,
+                           .oldest = {GB_NO_BLOCK, GB_NO_BLOCK},
+                           .oldest_filled = GB_NO_BLOCK,
+                           .oldest_pinned = GB_NO_BLOCK};
     (void)pthread_mutex_lock(&arena->lock);
-    survey_locked(arena, 0, arena->never_used, &survey);
-    survey_locked(arena, arena->block_count, atomic_load(&arena->span_end), &survey);
+    rank_blocks_locked(arena, 0, arena->never_used, &best);
+    rank_blocks_locked(arena, arena->block_count, atomic_load(&arena->span_end), &best);
     uint32_t used = atomic_load(&arena->used);
     (void)pthread_mutex_unlock(&arena->lock);
-    store->residency.oldest_cold = survey.oldest[GB_BLOCK_COLD];
-    if (survey.emptiest != GB_NO_BLOCK || aim == AIM_DEAD) {
-        return survey.emptiest;
+    store->residency.oldest_cold = best.oldest[GB_BLOCK_COLD];
+    if (best.emptiest != GB_NO_BLOCK || aim == AIM_DEAD) {
+        return best.emptiest;
     }
-    if (aim == AIM_FLOORS && survey.oldest_filled != GB_NO_BLOCK) {
-        return survey.oldest_filled;
+    if (aim == AIM_MIN_HEADS && best.oldest_filled != GB_NO_BLOCK) {
+        return best.oldest_filled;
     }
-    /* Hot blocks are walked in turn; when few are left, what fills memory lies in cold ones. */
-    uint32_t hot = survey.oldest[GB_BLOCK_HOT];
-    uint32_t cold = survey.oldest[GB_BLOCK_COLD];
+    /* Walk hot blocks oldest first. Once they are at most an eighth of the used blocks, the cold
+     * blocks are what fills the memory, so walk those. A pinned block is the last resort. */
+    uint32_t hot = best.oldest[GB_BLOCK_HOT];
+    uint32_t cold = best.oldest[GB_BLOCK_COLD];
     if (hot == GB_NO_BLOCK && cold == GB_NO_BLOCK) {
-        return survey.oldest_held;
+        return best.oldest_pinned;
     }
-    return hot != GB_NO_BLOCK && (survey.hot > used / 8 || cold == GB_NO_BLOCK) ? hot : cold;
+    return hot != GB_NO_BLOCK && (best.hot > used / 8 || cold == GB_NO_BLOCK) ? hot : cold;
 }
 
-/* While readers hold what was walked, what survives takes blocks that do not come back: not beyond
- * the hand's own, unless a put has waited in vain. */
+/* Returns whether the hand may start on another block. While readers pin walked blocks, survivors
+ * take new blocks and none is freed in return. The hand then stays within its own share of the
+ * budget, unless an urgent caller has already waited without success. */
 static bool may_walk(struct goblin *store)
 {
     const struct gb_arena *arena = &store->arena;
@@ -198,6 +229,7 @@ static bool may_walk(struct goblin *store)
                           used < atomic_load(&arena->allowed) + GB_RESIDENCY_HAND);
 }
 
+/* Chooses a block and puts the hand at its first item. Returns false if none can be walked. */
 static bool begin_walk(struct goblin *store, enum aim aim)
 {
     struct gb_residency *residency = &store->residency;
@@ -209,6 +241,7 @@ static bool begin_walk(struct goblin *store, enum aim aim)
         return false;
     }
     residency->block = block;
+    /* The arena's first bytes hold no item, because place 0 means "none". */
     residency->offset = block == 0 ? 64 : 0;
     residency->ahead_first = residency->ahead_end = 0;
     residency->walked_live = gb_block_live(&store->arena.blocks[block]);
@@ -216,6 +249,7 @@ static bool begin_walk(struct goblin *store, enum aim aim)
     return true;
 }
 
+/* Finishes the current block. It goes to limbo, unless it is a span whose item stays in place. */
 static void end_walk(struct goblin *store)
 {
     struct gb_residency *residency = &store->residency;
@@ -234,19 +268,21 @@ uint32_t gb_residency_fit(struct goblin *store, const struct gb_cursor *cursor,
                           struct gb_shape *shape)
 {
     uint32_t fixed = gb_shape_fixed(shape);
-    uint32_t room = gb_cursor_room(&store->arena, cursor);
+    uint32_t space = gb_cursor_room(&store->arena, cursor);
     if (!gb_cursor_fits(&store->arena, cursor, gb_shape_footprint(shape)) &&
-        room > fixed + shape->resident / 2) {
-        shape->resident = (uint32_t)gb_align_down(room - fixed, GB_BLOCK);
+        space > fixed + shape->resident / 2) {
+        shape->resident = (uint32_t)gb_align_down(space - fixed, GB_BLOCK);
     }
     return gb_shape_footprint(shape);
 }
 
-/* Room for a copy in that shape, with fewer resident bytes if only that many fit. */
-static uint64_t lay_copy(struct goblin *store, const struct gb_item *item, struct gb_shape *shape)
+/* Allocates space for the copy of a surviving item, and returns its place or 0. May reduce
+ * shape->resident to fit the rest of the current hot block, except for a RAM-only item. */
+static uint64_t allocate_copy(struct goblin *store, const struct gb_item *item,
+                              struct gb_shape *shape)
 {
     struct gb_residency *residency = &store->residency;
-    bool hot = shape->resident > floor_of(store, shape->size);
+    bool hot = shape->resident > min_head_of(store, shape->size);
     struct gb_cursor *cursor = hot ? &residency->hot : &residency->cold;
     uint32_t bytes = hot && !gb_item_ram_only(item) ? gb_residency_fit(store, cursor, shape)
                                                     : gb_shape_footprint(shape);
@@ -257,7 +293,8 @@ static uint64_t lay_copy(struct goblin *store, const struct gb_item *item, struc
     return gb_cursor_lay(&store->arena, cursor, bytes);
 }
 
-/* An item from a span may have a cover that no block holds. */
+/* Returns whether the item can be cut to `resident` bytes. A RAM-only item cannot, and an item in a
+ * span may have a cover that is too large for a block. */
 static bool can_shorten(const struct goblin *store, const struct gb_item *item, uint32_t resident)
 {
     const struct gb_shape shape = gb_shape_of(item, resident);
@@ -265,56 +302,62 @@ static bool can_shorten(const struct goblin *store, const struct gb_item *item, 
            gb_shape_footprint(&shape) <= gb_arena_item_max(&store->arena);
 }
 
-/* Of the bytes above the floor, the cover and the rest are judged apart. 0: neither stays. */
-static uint32_t keep_above_floor(const struct goblin *store, const struct gb_item *item,
-                                 unsigned count, double threshold)
+/* Returns how many bytes an item keeps that has more than its minimum head: all of them, or its
+ * cover. The cover and the rest are evaluated separately. Returns 0 if neither is worth keeping. */
+static uint32_t keep_above_min_head(const struct goblin *store, const struct gb_item *item,
+                                    unsigned count, double threshold)
 {
     uint32_t resident = gb_item_resident(item);
     uint64_t size = gb_item_size(item);
-    uint32_t floor = floor_of(store, size);
+    uint32_t min_head = min_head_of(store, size);
     uint32_t cover = gb_cover_bytes(&store->residency.cover, size);
-    bool cuts = cover > floor && cover < resident && can_shorten(store, item, cover) &&
+    bool cuts = cover > min_head && cover < resident && can_shorten(store, item, cover) &&
                 gb_residency_worth(store, count, size, cover, resident) <= threshold;
     uint32_t keep = cuts ? cover : resident;
-    return gb_residency_worth(store, count, size, floor, keep) > threshold ? keep : 0;
+    return gb_residency_worth(store, count, size, min_head, keep) > threshold ? keep : 0;
 }
 
-/* How many bytes of a live item stay. */
-static uint32_t keep_of(const struct goblin *store, const struct gb_item *item,
-                        const struct gb_demand *demand)
+/* Returns how many payload bytes of a live item stay resident under `demand`. */
+static uint32_t bytes_to_keep(const struct goblin *store, const struct gb_item *item,
+                              const struct gb_demand *demand)
 {
     uint32_t resident = gb_item_resident(item);
     uint64_t size = gb_item_size(item);
-    uint32_t floor = (uint32_t)gb_min(floor_of(store, size), resident);
+    uint32_t min_head = (uint32_t)gb_min(min_head_of(store, size), resident);
     uint32_t epoch = atomic_load_explicit(&store->residency.epoch, memory_order_relaxed);
     unsigned count = gb_heat_count(atomic_load_explicit(&item->heat, memory_order_relaxed), epoch);
-    if (resident > floor) {
-        /* A saturated count understates the accesses by any amount. */
+    if (resident > min_head) {
+        /* A saturated count may understate the accesses by any amount, so within the hot share such
+         * an item is kept until the threshold is at its maximum. */
         bool spared = count == GB_HEAT_MAX && demand->threshold < THRESHOLD_MAX &&
                       gb_residency_within_hot_share(store, 0);
-        uint32_t keep = spared ? resident : keep_above_floor(store, item, count, demand->threshold);
+        uint32_t keep =
+            spared ? resident : keep_above_min_head(store, item, count, demand->threshold);
         if (keep > 0) {
             return keep;
         }
     }
-    if (demand->floors == GB_FLOORS_STAY || floor == 0) {
-        return floor;
+    /* At most the minimum head remains. Decide whether to cut that too. */
+    if (demand->floors == GB_FLOORS_STAY || min_head == 0) {
+        return min_head;
     }
     if (demand->floors == GB_FLOORS_UNREAD) {
-        return count > 0 ? floor : 0;
+        return count > 0 ? min_head : 0;
     }
-    double worth = FLOOR_BONUS * gb_residency_worth(store, count + 1, size, 0, floor);
-    return worth > demand->threshold ? floor : 0;
+    double worth = MIN_HEAD_BONUS * gb_residency_worth(store, count + 1, size, 0, min_head);
+    return worth > demand->threshold ? min_head : 0;
 }
 
+/* Returns whether the store may evict objects for lack of RAM. */
 static bool may_evict(const struct goblin *store)
 {
     return store->options.mode == GOBLIN_MODE_CACHE && !store->keeps_keys;
 }
 
-/* One item under its bucket lock: moved with what it keeps, or gone. Returns bytes it takes now. */
-static uint32_t settle_item(struct goblin *store, struct gb_locked *locked, struct gb_item *item,
-                            uint32_t keep)
+/* Removes a live item, or replaces it by a copy with about `keep` payload bytes. The item's bucket
+ * must be locked. Returns the bytes that the item now takes, or 0 if it was removed. */
+static uint32_t move_or_remove_item(struct goblin *store, struct gb_locked *locked,
+                                    struct gb_item *item, uint32_t keep)
 {
     struct gb_residency *residency = &store->residency;
     int64_t expires = gb_item_expiry(item);
@@ -325,15 +368,19 @@ static uint32_t settle_item(struct goblin *store, struct gb_locked *locked, stru
         gb_tally_add_shared(&store->tally, GB_COUNT_left_expired, 1);
         return 0;
     }
+    /* In store mode only the cleaner may remove an expired object. */
     if (residency->evicting && gb_store_expired(store, expires)) {
         atomic_store_explicit(&residency->clogged, true, memory_order_relaxed);
     }
+    /* A RAM-only value has no copy on disk, so it is evicted instead of being cut. */
     bool cut = keep < gb_item_size(item) || residency->evicting;
     if (gb_item_ram_only(item) && cut) {
         gb_evict_locked(store, locked, item, GOBLIN_EVICTION_ADMISSION);
         return 0;
     }
-    /* Of a tiny item, the value costs less than the header and key that would stay. */
+    /* A tiny item's value is smaller than the header and key that would remain, so cutting it gains
+     * little. A cache keeps it complete if it has been read, and otherwise evicts it if keys fill
+     * the memory. */
     uint32_t resident = gb_item_resident(item);
     bool tiny = resident <= gb_item_footprint(item) / 2;
     if (may_evict(store) && tiny && (residency->evicting || keep < resident)) {
@@ -345,12 +392,13 @@ static uint32_t settle_item(struct goblin *store, struct gb_locked *locked, stru
             return 0;
         }
     }
+    /* A span that keeps all its bytes is not copied. */
     if (gb_arena_is_span(&store->arena, residency->block) && keep == gb_item_resident(item)) {
         return gb_item_footprint(item);
     }
     struct gb_shape shape = gb_shape_of(item, keep);
-    uint64_t place = lay_copy(store, item, &shape);
-    GB_ASSERT(place != 0); /* gb_store_rebudget keeps spare addresses for the hand */
+    uint64_t place = allocate_copy(store, item, &shape);
+    GB_ASSERT(place != 0); /* gb_store_rebudget leaves extra address space for the hand */
     struct gb_item *copy = gb_arena_item(&store->arena, place);
     gb_item_copy(copy, item, &shape);
     gb_arena_born(&store->arena, copy);
@@ -360,9 +408,9 @@ static uint32_t settle_item(struct goblin *store, struct gb_locked *locked, stru
     return gb_item_footprint(copy);
 }
 
-/* Looks at the items that the hand comes to next, so that their buckets come from memory at
- * once. */
-static void look_at_next(struct goblin *store, uint64_t base)
+/* Hashes the keys of the next items in the block and prefetches their buckets, so that the cache
+ * misses overlap. `base` is the block's place in the arena. */
+static void prefetch_next_items(struct goblin *store, uint64_t base)
 {
     struct gb_residency *residency = &store->residency;
     uint32_t fill = store->arena.blocks[residency->block].fill;
@@ -370,7 +418,8 @@ static void look_at_next(struct goblin *store, uint64_t base)
     for (uint32_t at = residency->offset; residency->ahead_end < GB_RESIDENCY_AHEAD && at < fill;) {
         const struct gb_item *item = gb_arena_item(&store->arena, base + at);
         uint32_t bytes = gb_item_footprint(item);
-        /* Where an item ends is known when it has come; but neighbours are often of one size. */
+        /* An item's size is unknown until its header is loaded, but neighbours often have the same
+         * size. Prefetch where the items of the next batch would then be. */
         uint64_t guess = at + (uint64_t)GB_RESIDENCY_AHEAD * bytes;
         if (guess + 64 < fill) {
             __builtin_prefetch(gb_arena_item(&store->arena, base + guess));
@@ -383,13 +432,13 @@ static void look_at_next(struct goblin *store, uint64_t base)
     gb_index_prefetch_many(store->index, residency->ahead_hash, residency->ahead_end, false);
 }
 
-/* Of the block being walked. */
+/* Returns the item under the hand, and sets *hash to the hash of its key. */
 static struct gb_item *next_item(struct goblin *store, uint64_t *hash)
 {
     struct gb_residency *residency = &store->residency;
     uint64_t base = (uint64_t)residency->block << store->arena.block_shift;
     if (residency->ahead_first == residency->ahead_end) {
-        look_at_next(store, base);
+        prefetch_next_items(store, base);
     }
     *hash = residency->ahead_hash[residency->ahead_first++];
     return gb_arena_item(&store->arena, base + residency->offset);
@@ -400,9 +449,10 @@ enum gb_step gb_residency_step(struct goblin *store, const struct gb_demand *dem
 {
     struct gb_residency *residency = &store->residency;
     *freed = 0;
-    bool for_floors = demand->floors != GB_FLOORS_STAY && !demand->for_puts;
+    /* A promotion that may cut minimum heads needs the blocks that hold them. */
+    bool for_min_heads = demand->floors != GB_FLOORS_STAY && !demand->for_puts;
     if (residency->block == GB_NO_BLOCK &&
-        !begin_walk(store, for_floors ? AIM_FLOORS : AIM_BYTES)) {
+        !begin_walk(store, for_min_heads ? AIM_MIN_HEADS : AIM_BYTES)) {
         return GB_STEP_NOTHING;
     }
     const struct gb_block *block = &store->arena.blocks[residency->block];
@@ -418,25 +468,27 @@ enum gb_step gb_residency_step(struct goblin *store, const struct gb_demand *dem
     residency->offset += bytes;
     struct gb_locked locked;
     gb_index_lock(store->index, hash, &locked);
+    /* An item is dead if the index no longer points to it. */
     if (!gb_index_find_place_locked(&locked, place)) {
         gb_index_unlock(&locked);
         *freed = bytes;
         return GB_STEP_DEAD;
     }
-    uint32_t keep = keep_of(store, item, demand);
-    uint32_t safe = for_floors ? 0 : floor_of(store, gb_item_size(item));
-    uint32_t now = settle_item(store, &locked, item, keep);
+    uint32_t keep = bytes_to_keep(store, item, demand);
+    /* An item counts as a survivor only if it keeps more than these bytes. */
+    uint32_t protected_bytes = for_min_heads ? 0 : min_head_of(store, gb_item_size(item));
+    uint32_t new_bytes = move_or_remove_item(store, &locked, item, keep);
     gb_index_unlock(&locked);
-    residency->walked_kept += now;
-    residency->last_kept = now;
-    *freed = bytes > now ? bytes - now : 0;
-    if (now == 0) {
+    residency->walked_kept += new_bytes;
+    residency->last_kept = new_bytes;
+    *freed = bytes > new_bytes ? bytes - new_bytes : 0;
+    if (new_bytes == 0) {
         return GB_STEP_DEAD;
     }
-    return keep == resident && keep > safe ? GB_STEP_SURVIVED : GB_STEP_CUT;
+    return keep == resident && keep > protected_bytes ? GB_STEP_SURVIVED : GB_STEP_CUT;
 }
 
-/* ---- making room --------------------------------------------------------------------------- */
+/* ---- freeing memory ------------------------------------------------------------------------- */
 
 bool gb_residency_is_crowded(struct goblin *store)
 {
@@ -444,12 +496,13 @@ bool gb_residency_is_crowded(struct goblin *store)
     uint64_t resident = 0;
     gb_arena_count(&store->arena, &live, &resident);
     uint64_t capacity = (uint64_t)atomic_load(&store->arena.allowed) * store->arena.block_bytes;
-    uint64_t most = store->options.mode == GOBLIN_MODE_CACHE ? capacity / 2 : capacity / 4 * 3;
-    return live > resident && live - resident > most;
+    uint64_t max_bytes = store->options.mode == GOBLIN_MODE_CACHE ? capacity / 2 : capacity / 4 * 3;
+    return live > resident && live - resident > max_bytes;
 }
 
-/* Cutting values would free little. Eviction then goes on without a pause, in which the hand would
- * carry the oldest keys past newer ones. */
+/* Returns whether payload is less than a third of the live bytes, so that cutting values would free
+ * little. Eviction then continues without a pause, because during a pause the hand would copy the
+ * oldest keys past newer ones. */
 static bool holds_few_values(struct goblin *store)
 {
     uint64_t live = 0;
@@ -458,7 +511,8 @@ static bool holds_few_values(struct goblin *store)
     return resident < live / 3;
 }
 
-/* After a block walked for new objects: too little freed raises the threshold. */
+/* Adapts the threshold after a block was walked for new objects: doubles it if the walk freed too
+ * little, and lowers it if the walk freed more than half. Also starts or stops eviction. */
 static void adjust_threshold(struct goblin *store)
 {
     struct gb_residency *residency = &store->residency;
@@ -469,12 +523,13 @@ static void adjust_threshold(struct goblin *store)
     } else if (kept < 0.5 && residency->threshold > THRESHOLD_MIN) {
         residency->threshold *= 0.8;
     }
-    /* Some blocks hold nothing but headers; that is no want of memory while others hold more. */
+    /* Evict only if headers and keys crowd the whole arena. A single block of mere headers frees
+     * little, but does not mean that memory is short while other blocks hold payload. */
     bool stuck = kept > KEPT_MUCH && residency->threshold >= THRESHOLD_MAX;
-    bool goes_on = residency->evicting && may_evict(store) && holds_few_values(store);
-    bool evict = (stuck || goes_on) && gb_residency_is_crowded(store);
+    bool continues = residency->evicting && may_evict(store) && holds_few_values(store);
+    bool evict = (stuck || continues) && gb_residency_is_crowded(store);
     if (evict && !residency->told) {
-        residency->told = true; /* it may be so, and not, with every block */
+        residency->told = true; /* log once: `evicting` may change with every block */
         gb_store_log(store, GOBLIN_LOG_WARN,
                      "memory of %llu bytes is too small for the keys of this store: %s; increase "
                      "the memory limit or store fewer objects",
@@ -485,8 +540,9 @@ static void adjust_threshold(struct goblin *store)
     residency->evicting = evict;
 }
 
-/* Begins the next walk, and lets the horizon reach what it is to evict. The lock is released
- * meanwhile, because recording the horizon may wait for the file system. */
+/* While a cache is evicting, begins the next walk. If the walk is of the oldest cold block, raises
+ * the horizon over the items to be evicted. Releases the residency lock meanwhile, because writing
+ * the horizon may wait for the file system. */
 static void prepare_eviction(struct goblin *store)
 {
     struct gb_residency *residency = &store->residency;
@@ -500,6 +556,8 @@ static void prepare_eviction(struct goblin *store)
     (void)pthread_mutex_lock(&residency->lock);
 }
 
+/* Moves the hand to the end of a block to free memory for new objects. Returns false if no block
+ * can be walked. The residency lock must be held, and may be released temporarily. */
 static bool walk_block(struct goblin *store)
 {
     struct gb_residency *residency = &store->residency;
@@ -517,8 +575,8 @@ static bool walk_block(struct goblin *store)
     return true;
 }
 
-/* Whether the arena has more blocks than its share, the hand's own left aside. */
-static bool beyond(struct goblin *store)
+/* Returns whether the arena uses more blocks than its limit, which excludes the hand's own. */
+static bool is_over_limit(struct goblin *store)
 {
     return atomic_load(&store->arena.used) > atomic_load(&store->arena.allowed);
 }
@@ -526,14 +584,15 @@ static bool beyond(struct goblin *store)
 bool gb_residency_reclaim(struct goblin *store, uint32_t blocks)
 {
     struct gb_residency *residency = &store->residency;
-    /* Every pass may free nothing but raise the threshold; it doubles, so this many are enough. */
+    /* A pass may free nothing and only raise the threshold. The threshold doubles each time, so
+     * this number of passes is enough. */
     uint32_t passes = 2 * atomic_load(&store->arena.used) + 64;
     for (uint32_t i = 0; i < passes; i++) {
         if (gb_arena_available(&store->arena) + atomic_load(&store->arena.limbo) >= blocks) {
             return true;
         }
         (void)pthread_mutex_lock(&residency->lock);
-        if (beyond(store)) {
+        if (is_over_limit(store)) {
             gb_residency_release(store);
         }
         bool walked = walk_block(store);
@@ -545,19 +604,21 @@ bool gb_residency_reclaim(struct goblin *store, uint32_t blocks)
     return false;
 }
 
-/* Whether the arena would exceed its share even if readers released every block. */
-static bool exceeds_share(const struct gb_arena *arena)
+/* Returns whether the arena would exceed its limit even if all walked blocks were released. */
+static bool exceeds_limit_without_limbo(const struct gb_arena *arena)
 {
     return atomic_load(&arena->used) > atomic_load(&arena->allowed) + atomic_load(&arena->limbo);
 }
 
-/* Frees other blocks in place of those that readers hold, so that only these exceed the share. */
+/* Frees other blocks in place of those that readers have pinned, until only the pinned blocks
+ * exceed the arena's limit. */
 static void free_around_pins(struct goblin *store)
 {
     struct gb_residency *residency = &store->residency;
     atomic_fetch_add(&residency->pressed, 1);
     uint32_t passes = 2 * atomic_load(&store->arena.used) + 64;
-    for (bool walked = true; walked && passes > 0 && exceeds_share(&store->arena); passes--) {
+    for (bool walked = true; walked && passes > 0 && exceeds_limit_without_limbo(&store->arena);
+         passes--) {
         (void)pthread_mutex_lock(&residency->lock);
         walked = walk_block(store);
         gb_residency_release(store);
@@ -568,11 +629,11 @@ static void free_around_pins(struct goblin *store)
 
 void gb_residency_give_way(struct goblin *store)
 {
-    for (unsigned i = 0; i < GIVE_WAY_TRIES && beyond(store); i++) {
+    for (unsigned i = 0; i < SHRINK_TRIES && is_over_limit(store); i++) {
         (void)gb_residency_reclaim(store, GB_RESIDENCY_RESERVE);
         gb_residency_release(store);
     }
-    if (exceeds_share(&store->arena)) {
+    if (exceeds_limit_without_limbo(&store->arena)) {
         free_around_pins(store);
     }
 }
@@ -606,30 +667,35 @@ uint32_t gb_residency_look_ahead(struct goblin *store)
     struct gb_residency *residency = &store->residency;
     uint32_t taken = atomic_exchange(&residency->renewals, 0);
     bool starved = atomic_exchange(&residency->starved, false);
-    uint32_t ahead = atomic_load(&residency->ahead);
-    uint32_t share = atomic_load(&store->arena.allowed) / AHEAD_SHARE;
-    share = (uint32_t)gb_max(1, gb_min(share, UINT64_C(2) * AHEAD_MAX));
-    if (starved || taken >= ahead) {
-        /* Of a small arena what is kept free is missed. */
-        uint32_t most = (uint32_t)gb_max(2, atomic_load(&store->arena.allowed) / AHEAD_PART);
-        uint32_t wanted = (uint32_t)gb_min(gb_min(taken + 1, AHEAD_MAX), most);
-        uint32_t kept = (uint32_t)gb_min(starved ? 2 * ahead : ahead, share);
-        ahead = (uint32_t)gb_max(wanted, kept);
+    uint32_t target = atomic_load(&residency->ahead);
+    uint32_t share = atomic_load(&store->arena.allowed) / SPARE_STARVED_SHARE;
+    share = (uint32_t)gb_max(1, gb_min(share, UINT64_C(2) * SPARE_MAX));
+    /* If puts used up the spare blocks, aim at one more than they took, and double the target, up
+     * to `share`, if a put found none. Otherwise lower the target by one: at once if it is above
+     * `share`, else after SPARE_CALM_ROUNDS rounds. */
+    if (starved || taken >= target) {
+        /* A small arena cannot afford to keep many blocks free. */
+        uint32_t max_blocks =
+            (uint32_t)gb_max(2, atomic_load(&store->arena.allowed) / SPARE_MAX_SHARE);
+        uint32_t wanted = (uint32_t)gb_min(gb_min(taken + 1, SPARE_MAX), max_blocks);
+        uint32_t kept = (uint32_t)gb_min(starved ? 2 * target : target, share);
+        target = (uint32_t)gb_max(wanted, kept);
         residency->calm_rounds = 0;
-    } else if (ahead > share || ++residency->calm_rounds >= AHEAD_CALM) {
-        ahead = (uint32_t)gb_max(ahead - 1, 1);
+    } else if (target > share || ++residency->calm_rounds >= SPARE_CALM_ROUNDS) {
+        target = (uint32_t)gb_max(target - 1, 1);
         residency->calm_rounds = 0;
     }
-    atomic_store(&residency->ahead, ahead);
-    return ahead;
+    atomic_store(&residency->ahead, target);
+    return target;
 }
 
 bool gb_residency_try_renew(struct goblin *store, struct gb_cursor *cursor)
 {
     struct gb_residency *residency = &store->residency;
     atomic_fetch_add_explicit(&residency->renewals, 1, memory_order_relaxed);
-    /* What the index and the ordered set have grown by since the last block is the arena's loss; a
-     * keeper that gets no processor time must not make that an overrun. */
+    /* The index and the ordered set may have grown since the last block, at the arena's expense.
+     * Lower the limit here, so that the budget holds even if the maintenance thread gets no CPU
+     * time. */
     gb_store_tighten(store);
     bool renewed = gb_cursor_renew(&store->arena, cursor, 0);
     if (!renewed) {
@@ -641,22 +707,24 @@ bool gb_residency_try_renew(struct goblin *store, struct gb_cursor *cursor)
     return renewed;
 }
 
-/* Walks until there is a block; what readers hold comes back soon, as a rule. */
+/* Moves the hand until the cursor gets a new block. Waits briefly for pinned blocks, which readers
+ * usually release soon. Returns false after RENEW_TRIES attempts, or if walking cannot help. */
 static bool walk_and_renew(struct goblin *store, struct gb_cursor *cursor)
 {
     const struct timespec pause = {.tv_nsec = PINNED_NS};
-    uint32_t stuck = 0;
+    uint32_t pinned = 0;
     for (unsigned attempt = 0; attempt < RENEW_TRIES; attempt++) {
-        bool gained = gb_residency_reclaim(store, 2 + stuck);
+        /* Blocks that stayed in limbo after the last attempt are pinned; walk others instead. */
+        bool gained = gb_residency_reclaim(store, 2 + pinned);
         gb_residency_release(store);
         if (gb_cursor_renew(&store->arena, cursor, 0)) {
             return true;
         }
-        stuck = atomic_load(&store->arena.limbo);
-        if (stuck > 0) {
+        pinned = atomic_load(&store->arena.limbo);
+        if (pinned > 0) {
             (void)nanosleep(&pause, NULL);
         } else if (!gained && !may_evict(store) && gb_residency_is_crowded(store)) {
-            return false; /* keys fill the memory, and walking it again changes nothing */
+            return false; /* keys fill the memory, and another walk would change nothing */
         }
     }
     return false;
@@ -670,6 +738,7 @@ bool gb_residency_renew(struct goblin *store, struct gb_cursor *cursor)
     }
     bool renewed = walk_and_renew(store, cursor);
     if (!renewed) {
+        /* Try again, and let the hand exceed the budget if readers pin the walked blocks. */
         atomic_fetch_add(&residency->pressed, 1);
         renewed = walk_and_renew(store, cursor);
         atomic_fetch_sub(&residency->pressed, 1);

@@ -1,21 +1,19 @@
 /*
- * Residency: which bytes of which objects stay in RAM.
+ * Residency decides which bytes of which objects stay in RAM.
  *
- * Fixed: every object keeps a head of head_bytes as long as memory lasts. Adaptive: every object
- * keeps a floor of head_bytes, and what is left goes where it saves most device time per byte. The
- * worth of bytes is accesses x device time saved / bytes, accesses being a four-bit count that
- * halves about once per six requests per object. With a link rate, the link's idle time counts too,
- * and there is a step between the floor and the whole object (cover.h).
+ * With the fixed policy, every object keeps a head of head_bytes while memory lasts. With the
+ * adaptive policy that head is a minimum, and the remaining memory goes to the bytes with the
+ * highest *worth*: accesses x device time saved / bytes. With a link rate, the link's idle time
+ * counts as saved time too, and an object can also be resident up to its cover (cover.h).
  *
- * The hand walks the RAM log's blocks, oldest first. What it meets is dead (and gone), keeps its
- * bytes (laid again), or is cut down to its floor, under pressure to a bare header. It moves
- *  - for a candidate (an object just read from the device that would become whole): items worth
- *    less are cut until there is room, and after four that are worth more the candidate is refused;
- *  - for a claim (a hot candidate that needs more room than one read can wait for), on the keeper;
- *  - for new objects: against a threshold that rises while too little is freed and sinks again.
- * Floors and headers that survive move to cold blocks, walked only when much in them is dead.
+ * Three files implement this, and each explains its algorithm:
+ * - residency.c frees memory with a clock hand, which walks the arena's blocks and *cuts*
+ *   (shortens) the items that are worth least.
+ * - promote.c moves the hand for a *candidate*, an object that is being read from the device.
+ * - claim.c moves the hand on the maintenance thread, for a hot candidate that needs more memory
+ *   than one read can wait for.
  *
- * Lock order: residency -> bucket -> arena. Lanes may call in with their own lock held.
+ * Lock order: residency -> bucket -> arena. A caller may hold a lane's lock.
  */
 #ifndef GB_ENGINE_RESIDENCY_H
 #define GB_ENGINE_RESIDENCY_H
@@ -32,105 +30,117 @@
 
 struct goblin;
 
-/* Items that the hand looks at before it comes to them. */
+/* Number of upcoming items whose index buckets the clock hand prefetches. */
 #define GB_RESIDENCY_AHEAD 32u
 
-/* Which floors a walk may cut. */
+/* Selects the minimum heads that a walk may cut, leaving only the item's header and key. */
 enum gb_floors {
     GB_FLOORS_STAY,
-    GB_FLOORS_UNREAD, /* those of objects that nobody has read of late */
+    GB_FLOORS_UNREAD, /* those of objects that have not been read recently */
     GB_FLOORS_LESSER, /* those worth less than the threshold */
 };
 
-/* What the hand is moved for. */
+/* Selects the bytes that the clock hand may cut. */
 struct gb_demand {
-    double threshold; /* worth below which bytes go */
+    double threshold; /* bytes whose worth is no higher than this are cut */
     enum gb_floors floors;
-    bool for_puts;
+    bool for_puts; /* the memory is for new objects, not for a promotion */
 };
 
+/* The request of one hot object that the maintenance thread free memory for it; see claim.c. */
 struct gb_ram_claim {
-    _Atomic uint32_t blocks; /* that other promotions leave free; 0: none */
+    _Atomic uint32_t blocks; /* blocks that other promotions must leave free; 0: no active claim */
+    /* A claim was made and has not been fulfilled. Stays set after the claim expires. */
     bool made;
     uint64_t hash;
     int64_t made_ms;
-    int64_t patience_bytes;
+    int64_t patience_bytes; /* the claim expires when walks have kept this many more bytes */
     struct gb_demand demand;
 };
 
+/* The state of the clock hand and the policy. `lock` guards the fields that are not atomic, unless
+ * their comment names an owner. */
 struct gb_residency {
     pthread_mutex_t lock;
-    struct gb_cursor hot;
-    struct gb_cursor cold;
-    uint32_t block;       /* being walked; GB_NO_BLOCK: none */
-    uint32_t oldest_cold; /* when it was chosen */
-    uint32_t offset;
-    uint32_t ahead_first; /* hashes of the items from there on */
+    struct gb_cursor hot;  /* allocates items that have more than their minimum head */
+    struct gb_cursor cold; /* allocates surviving minimum heads and headers */
+    uint32_t block;        /* the block being walked; GB_NO_BLOCK: none */
+    uint32_t oldest_cold;  /* the oldest cold block at the time `block` was chosen */
+    uint32_t offset;       /* position of the next item in `block` */
+    /* [prefetch_first, prefetch_end) holds the key hashes of the next items. */
+    uint32_t ahead_first;
     uint32_t ahead_end;
     uint64_t ahead_hash[GB_RESIDENCY_AHEAD];
-    int64_t credit;       /* bytes freed by candidates' walks and not yet used */
-    double threshold;     /* worth below which bytes go, for new objects */
-    bool evicting;        /* bare headers alone are too many: cold objects leave */
-    bool told;            /* and that has been logged */
-    uint32_t walked_live; /* of the block being walked */
-    uint32_t walked_kept;
-    uint32_t last_kept;        /* bytes of the last live item that the hand met */
-    int64_t allowance_bytes;   /* of floors that large candidates may still have copied */
-    _Atomic uint32_t ahead;    /* blocks that the keeper keeps available for puts */
-    _Atomic uint32_t renewals; /* blocks that puts took since the keeper looked */
-    _Atomic bool
-        clogged; /* memory is short, and the hand has met what only the cleaner may expire */
-    _Atomic bool starved;         /* one found none since then */
-    _Atomic uint32_t pressed;     /* callers that would have the hand walk beyond the budget */
-    _Atomic uint32_t small_pause; /* reads of small objects that go by before one asks */
-    uint32_t small_backoff;       /* the last such pause */
+    int64_t credit;            /* bytes that walks for candidates have freed, not yet spent */
+    double threshold;          /* the worth up to which bytes are cut for new objects */
+    bool evicting;             /* headers and keys alone fill memory: a cache evicts cold objects */
+    bool told;                 /* the warning about `evicting` has been logged */
+    uint32_t walked_live;      /* live bytes of `block` when its walk began */
+    uint32_t walked_kept;      /* bytes of `block` that have survived so far */
+    uint32_t last_kept;        /* bytes kept of the last live item that the hand met */
+    int64_t allowance_bytes;   /* copying that large candidates may still cause; see promote.c */
+    _Atomic uint32_t ahead;    /* blocks that the maintenance thread keeps free for puts */
+    _Atomic uint32_t renewals; /* blocks that puts requested since the last maintenance round */
+    /* Memory is short, and the hand has met expired items that only the cleaner may remove. */
+    _Atomic bool clogged;
+    _Atomic bool starved;         /* a put found no free block since the last maintenance round */
+    _Atomic uint32_t pressed;     /* callers that need the hand to walk even beyond the budget */
+    _Atomic uint32_t small_pause; /* reads of small objects to skip before the next attempt */
+    uint32_t small_backoff;       /* the length of the last such pause */
     struct gb_ram_claim claim;
     struct gb_cover cover;
-    uint32_t calm_rounds;            /* the keeper's: since `ahead` was too few or changed */
-    _Atomic uint32_t epoch;          /* of the heat counters */
-    _Atomic uint64_t epoch_requests; /* requests since it began */
+    /* Maintenance rounds since spare_target was last too low or changed. Owned by that thread. */
+    uint32_t calm_rounds;
+    _Atomic uint32_t epoch;          /* each new epoch halves all access counts */
+    _Atomic uint64_t epoch_requests; /* requests since the epoch began */
 };
 
 void gb_residency_init(struct gb_residency *residency);
 void gb_residency_fini(struct gb_residency *residency);
 
-/* Headers and keys alone take more than half of what the arena may have; of a store, to which
- * that is no more than a warning, three quarters. */
+/* Returns whether headers and keys alone take more than half of the arena's limit. In store mode,
+ * where this only causes a warning, the bound is three quarters. */
 bool gb_residency_is_crowded(struct goblin *store);
 
-/* Blocks that promotions leave free beyond what the keeper keeps ahead of puts: what the hand may
- * hold at once while it walks a block (survivors with their bytes, survivors without). */
+/* Blocks that promotions leave free, in addition to spare_target. While it walks a block, the hand
+ * may need one hot and one cold block for the survivors. */
 #define GB_RESIDENCY_RESERVE 2u
 
-/* Blocks of the budget that are the hand's alone: what it picks up lies twice for a while. */
+/* Blocks of the budget that only the hand may use, because a moved item exists twice for a
+ * while. */
 #define GB_RESIDENCY_HAND 2u
 
-/* And one that nobody has: an account may grow while readers hold what would make room for it. */
+/* One more block of the budget stays unused, because an account may grow while readers still pin
+ * the blocks that would be freed for it. */
 #define GB_RESIDENCY_MARGIN 1u
 
-/* Blocks of addresses beyond the budget, so that the hand can always lay what it picks up. */
+/* Blocks of address space beyond the budget, so that the hand can always copy a surviving item. */
 #define GB_RESIDENCY_SPARE 16u
 
-/* Payload bytes a new object starts with in RAM. */
+/* Returns how many payload bytes of a new object are resident: its minimum head. */
 uint32_t gb_residency_initial(const struct goblin *store, uint64_t size);
 
-/* ---- heat ---------------------------------------------------------------------------------- */
+/* ---- access counts -------------------------------------------------------------------------- */
 
+/* An item's `heat` byte holds an access count in its upper four bits, and in its lower four bits
+ * the epoch in which the count was stored. The count saturates at this value. */
 #define GB_HEAT_MAX 15u
 
+/* Returns the access count, halved once for each epoch that has passed since it was stored. */
 static inline unsigned gb_heat_count(uint8_t heat, uint32_t epoch)
 {
     return (unsigned)(heat >> 4) >> ((epoch - heat) & 15u);
 }
 
-/* Counts an access; lossy. Returns the count with it. From `often` on it is only written down if
- * `sure`, so that most accesses leave the item's cache line as it was. */
-static inline unsigned gb_heat_touch_sparing(struct gb_item *item, uint32_t epoch, unsigned often,
-                                             bool sure)
+/* Counts an access and returns the new count. Concurrent updates may be lost. Once the count has
+ * reached `sample_from`, it is stored only if `sampled` is set, so that most accesses do not dirty
+ * the item's cache line. */
+static inline unsigned gb_heat_touch_sparing(struct gb_item *item, uint32_t epoch,
+                                             unsigned sample_from, bool sampled)
 {
     uint8_t heat = atomic_load_explicit(&item->heat, memory_order_relaxed);
     unsigned count = gb_heat_count(heat, epoch);
-    bool writes = count < often || sure;
+    bool writes = count < sample_from || sampled;
     count += count < 15;
     uint8_t next = (uint8_t)(count << 4 | (epoch & 15u));
     if (writes && next != heat) {
@@ -139,71 +149,82 @@ static inline unsigned gb_heat_touch_sparing(struct gb_item *item, uint32_t epoc
     return count;
 }
 
+/* Counts an access, without sampling, and returns the new count. */
 static inline unsigned gb_heat_touch(struct gb_item *item, uint32_t epoch)
 {
     return gb_heat_touch_sparing(item, epoch, 16, true);
 }
 
-/* Adds a batch of requests to the clock that ages heat. */
+/* Adds `requests` to the current epoch, and starts a new one after about six per object. */
 void gb_residency_tick(struct goblin *store, uint64_t requests);
 
-/* ---- making room --------------------------------------------------------------------------- */
+/* ---- freeing memory ------------------------------------------------------------------------- */
 
-/* How many blocks should be available, by what puts have taken of late. The keeper's, once a
- * round. */
+/* Adapts spare_target to the number of blocks that puts have taken recently, and returns it.
+ * Threads: the maintenance thread, once per round. */
 uint32_t gb_residency_look_ahead(struct goblin *store);
 
-/* Opens a block for a lane's cursor, walking the hand itself if the keeper is behind. May wait
- * for a grace period, so not inside a read-side critical section. False: no block to be had now. */
+/* Opens a new block for a lane's cursor, and moves the hand itself if the maintenance thread has
+ * fallen behind. Returns false if no block is available now.
+ * Blocks: may wait for an RCU grace period, so it must not be called in a read-side section. */
 bool gb_residency_renew(struct goblin *store, struct gb_cursor *cursor);
 
-/* The same without waiting or walking: false also where that would help. The keeper is woken. */
+/* Like gb_residency_renew, but never waits or moves the hand, so it can fail where that function
+ * would succeed. Wakes the maintenance thread if free blocks are short. */
 bool gb_residency_try_renew(struct goblin *store, struct gb_cursor *cursor);
 
-/* Walks until `blocks` are available or coming. False: nothing more can be freed. */
+/* Moves the hand until `blocks` blocks are free or only wait to be released. Returns false if no
+ * more can be freed. */
 bool gb_residency_reclaim(struct goblin *store, uint32_t blocks);
 
-/* Frees memory for the claim, if there is one. The keeper's. */
+/* Frees memory for the claim, if there is one. Threads: the maintenance thread. */
 void gb_residency_serve_claim(struct goblin *store);
 
-/* Walks one block that is mostly dead, if there is one, cutting nothing. True: it did. */
+/* Walks one sparsely filled block to free its dead items, cutting nothing. Returns false if there
+ * is no such block. */
 bool gb_residency_tidy(struct goblin *store);
 
-/* After the arena's share of the budget became smaller: gives back what is beyond it, except for
- * the blocks that readers hold. May wait for a grace period. */
+/* Frees the blocks above the arena's limit after that limit was lowered, except for blocks that
+ * readers have pinned. Blocks: may wait for an RCU grace period. */
 void gb_residency_give_way(struct goblin *store);
 
-/* Waits for a grace period and frees what was walked before. */
+/* Waits for an RCU grace period, then frees the unpinned blocks that were walked before it. */
 void gb_residency_release(struct goblin *store);
 
 /* ---- promotion ----------------------------------------------------------------------------- */
 
-/* An object on its way to having more bytes in RAM: laid, named by nothing, being filled. */
+/* A promotion in progress: a larger copy of an item, which is allocated in the arena and is being
+ * filled with payload. The index does not point to the copy yet. */
 struct gb_promotion {
-    uint64_t place; /* 0: none */
+    uint64_t place; /* location of the copy in the arena; 0: none */
+    /* The original item's sequence number, which reveals a change of the object. */
     uint64_t sequence;
     uint64_t hash;
+    /* Payload bytes that the copy will hold, and those that it holds so far. */
     uint32_t resident;
     uint32_t filled;
 };
 
-/* Asks for room to keep `item`'s first bytes (all if a block or a span takes them). `count`: its
- * accesses with this one. The caller has the item's block pinned. True: *promotion must be finished
- * or dropped. */
+/* Attempts to promote `item`, completely if it fits in a block or a span. `count` is its access
+ * count, including this access. The caller must have pinned the item's block. If this returns true,
+ * the caller must fill and finish *promotion, or drop it. */
 bool gb_residency_admit(struct goblin *store, const struct gb_item *item, unsigned count,
                         struct gb_promotion *promotion);
 
-/* Asks for room for the first `resident` bytes of an object that open found bare. 1: *promotion
- * must be finished or dropped; 0: the object is gone, changed, has them, or needs a span and gets
- * none; -ENOMEM: memory is full. */
+/* Allocates memory for the first `resident` bytes of an object that the open loaded without
+ * payload. Returns 1 if the caller must now fill and finish *promotion, or drop it. Returns 0 if
+ * the object is gone, has changed, already has those bytes, or needs a span and cannot get one.
+ * Returns -ENOMEM if memory is full. */
 int gb_residency_restore(struct goblin *store, struct goblin_slice key, uint64_t sequence,
                          uint32_t resident, struct gb_promotion *promotion);
 
-/* Where payload byte 0 goes. */
+/* Returns the address of the copy's first payload byte. */
 unsigned char *gb_promotion_bytes(struct goblin *store, const struct gb_promotion *promotion);
 
-/* All `resident` bytes are in place: swings the index to it, if the object is still the same. */
+/* Points the index to the copy, unless the object has changed. All `resident` bytes must have been
+ * filled in. */
 void gb_residency_finish(struct goblin *store, struct gb_promotion *promotion);
+/* Ends a promotion without publishing its copy. Does nothing if there is no copy. */
 void gb_residency_drop(struct goblin *store, struct gb_promotion *promotion);
 
 #endif

@@ -1,42 +1,51 @@
-/* What residency.c, promote.c and claim.c share. Under the residency lock unless said otherwise. */
+/*
+ * Declarations shared by residency.c, promote.c and claim.c. Functions that use the clock hand, a
+ * cursor or the claim require the residency lock.
+ */
 #ifndef GB_ENGINE_RESIDENCY_INTERNAL_H
 #define GB_ENGINE_RESIDENCY_INTERNAL_H
 
 #include "engine/core/residency.h"
 
+/* The result of one step of the clock hand. */
 enum gb_step {
     GB_STEP_NOTHING,  /* no block can be walked */
-    GB_STEP_BLOCK,    /* a block's end was reached */
-    GB_STEP_DEAD,     /* met an item that is gone now */
-    GB_STEP_CUT,      /* met one that has its floor or less now */
-    GB_STEP_SURVIVED, /* met one that kept bytes which the demand might have cut */
+    GB_STEP_BLOCK,    /* the hand reached the end of its block */
+    GB_STEP_DEAD,     /* the item was dead, or has now been removed */
+    GB_STEP_CUT,      /* the item was shortened, or had nothing that the demand may cut */
+    GB_STEP_SURVIVED, /* the item kept all its bytes, though the demand might have cut some */
 };
 
-/* Moves the hand over one item. *freed: bytes it gave up. */
+/* Moves the hand over one item, and chooses a block first if none is being walked. Sets *freed to
+ * the number of bytes that the item no longer takes. */
 enum gb_step gb_residency_step(struct goblin *store, const struct gb_demand *demand,
                                uint32_t *freed);
 
-/* Blocks that promotions leave free. Needs no lock. */
+/* Returns the number of blocks that promotions must leave free. Needs no lock. */
 uint32_t gb_residency_reserve(const struct goblin *store);
 
-/* Whether promoted objects, with `more` bytes, take at most a quarter of the arena. Within that
- * share the hottest of them rank above floors, although those are worth more per access. */
+/* Returns whether promoted objects, plus `more` bytes, take at most a quarter of the arena: the
+ * *hot share*. Within that share the hottest objects rank above minimum heads, although minimum
+ * heads are worth more per access. Needs no lock. */
 bool gb_residency_within_hot_share(const struct goblin *store, uint64_t more);
 
-/* There is one claim at a time: it asks the keeper to free `blocks` for the key with that hash. */
+/* Returns whether a new claim may be made. There is only one claim at a time. */
 bool gb_ram_claim_is_vacant(struct goblin *store);
+/* Requests that the maintenance thread free `blocks` blocks for the key with this hash. */
 void gb_ram_claim_make(struct goblin *store, uint64_t hash, uint32_t blocks,
                        const struct gb_demand *demand);
+/* Returns whether the key with this hash holds the active claim. */
 bool gb_ram_claim_is_of(const struct goblin *store, uint64_t hash);
+/* Ends the claim, because its object has taken the memory. */
 void gb_ram_claim_end(struct goblin *store);
 
-/* Nanoseconds of device and link time saved per byte by having [0, to) in RAM instead of [0, from).
- * */
+/* Returns the worth of keeping [0, to) of an object in RAM instead of [0, from): the nanoseconds of
+ * device and link time that `count` accesses save, per added byte. Needs no lock. */
 double gb_residency_worth(const struct goblin *store, unsigned count, uint64_t size, uint64_t from,
                           uint64_t to);
 
-/* Shortens a shape that the cursor has no room for, if the rest of its block takes a good part of
- * it. Returns its footprint. */
+/* Shortens a shape that does not fit in the cursor's block, if the rest of that block holds more
+ * than half of its payload. Returns the shape's footprint. */
 uint32_t gb_residency_fit(struct goblin *store, const struct gb_cursor *cursor,
                           struct gb_shape *shape);
 

@@ -1,4 +1,4 @@
-/* The mark of a restore that has begun and not finished. It is kept in the file STATE. */
+/* Sets and clears the mark of an unfinished restore. The mark is kept in the file STATE. */
 #include <errno.h>
 
 #include <goblin/backup.h>

@@ -1,4 +1,4 @@
-/* Write blocks in shared huge pages: see slab.h. */
+/* Allocates write blocks from shared huge pages: see slab.h. */
 #include "engine/core/slab.h"
 
 #include "base/assert.h"
@@ -18,7 +18,7 @@ void gb_slabs_fini(struct gb_slabs *slabs)
     (void)pthread_mutex_destroy(&slabs->lock);
 }
 
-static unsigned char *map(struct goblin *store, size_t bytes)
+static unsigned char *map_and_charge(struct goblin *store, size_t bytes)
 {
     unsigned char *memory = gb_iomem_map(bytes);
     if (memory != NULL) {
@@ -27,19 +27,21 @@ static unsigned char *map(struct goblin *store, size_t bytes)
     return memory;
 }
 
-static void unmap(struct goblin *store, unsigned char *memory, size_t bytes)
+static void unmap_and_refund(struct goblin *store, unsigned char *memory, size_t bytes)
 {
     gb_iomem_unmap(memory, bytes);
     atomic_fetch_sub(&store->budget.write, bytes);
 }
 
-static uint64_t slabs_most(const struct goblin_options *options)
+/* Returns the maximum number of slabs, or 0 if a huge page cannot hold two blocks. */
+static uint64_t max_slabs(const struct goblin_options *options)
 {
     bool shared = options->write_block_bytes <= GB_HUGE_PAGE / 2;
     return shared ? gb_min(options->memory_bytes / GB_SLABS_SHARE / GB_HUGE_PAGE, GB_SLABS_MAX) : 0;
 }
 
-/* From the first slab that has one, so that the last ones empty. NULL: all are full. */
+/* Takes a block from the first slab that has a free one, so that later slabs can become empty.
+ * Returns NULL if all slabs are full. */
 static unsigned char *take_locked(struct gb_slabs *slabs, size_t block_bytes)
 {
     for (struct gb_slab *slab = slabs->at; slab < slabs->at + GB_SLABS_MAX; slab++) {
@@ -52,12 +54,12 @@ static unsigned char *take_locked(struct gb_slabs *slabs, size_t block_bytes)
     return NULL;
 }
 
-/* The first block of a slab that is counted already. It is mapped without the lock, for making room
- * in the budget takes others. */
+/* Maps a new slab, which the caller has already added to `count`, and returns its first block, or
+ * NULL. The slab is mapped without the lock, because shrinking the arena takes other locks. */
 static unsigned char *add_slab(struct goblin *store)
 {
     struct gb_slabs *slabs = &store->slabs;
-    unsigned char *base = map(store, GB_HUGE_PAGE);
+    unsigned char *base = map_and_charge(store, GB_HUGE_PAGE);
     (void)pthread_mutex_lock(&slabs->lock);
     if (base == NULL) {
         slabs->count--;
@@ -78,16 +80,16 @@ unsigned char *gb_slabs_take(struct goblin *store)
     size_t block_bytes = store->options.write_block_bytes;
     (void)pthread_mutex_lock(&slabs->lock);
     unsigned char *block = take_locked(slabs, block_bytes);
-    bool adds = block == NULL && slabs->count < slabs_most(&store->options);
+    bool adds = block == NULL && slabs->count < max_slabs(&store->options);
     slabs->count += adds;
     (void)pthread_mutex_unlock(&slabs->lock);
     if (block != NULL) {
         return block;
     }
-    return adds ? add_slab(store) : map(store, block_bytes);
+    return adds ? add_slab(store) : map_and_charge(store, block_bytes);
 }
 
-/* NULL: the block was mapped by itself. */
+/* Returns the slab that contains the block, or NULL if the block was mapped individually. */
 static struct gb_slab *find_locked(struct gb_slabs *slabs, const unsigned char *block)
 {
     for (struct gb_slab *slab = slabs->at; slab < slabs->at + GB_SLABS_MAX; slab++) {
@@ -108,11 +110,11 @@ void gb_slabs_give(struct goblin *store, unsigned char *block)
     (void)pthread_mutex_lock(&slabs->lock);
     struct gb_slab *slab = find_locked(slabs, block);
     if (slab == NULL) {
-        unmap(store, block, block_bytes);
+        unmap_and_refund(store, block, block_bytes);
     } else {
         slab->taken &= ~(UINT64_C(1) << ((size_t)(block - slab->base) / block_bytes));
         if (slab->taken == 0) {
-            unmap(store, slab->base, GB_HUGE_PAGE);
+            unmap_and_refund(store, slab->base, GB_HUGE_PAGE);
             slab->base = NULL;
             slabs->count--;
         }

@@ -1,4 +1,4 @@
-/* The store's own time, and its distance from the clock. */
+/* Maintains store time and its skew from the wall clock: see steady.h. */
 #include "engine/core/steady.h"
 
 #include <stdlib.h>
@@ -7,9 +7,9 @@
 #include "engine/index/item.h"
 
 #define STEP_MS    250 /* a smaller change of the skew is ignored */
-#define READING_MS 2   /* the longest that a reading of both clocks may take */
+#define READING_MS 2   /* maximum time between the readings of the two clocks */
 
-/* Unlike CLOCK_MONOTONIC, it goes on while the machine is suspended. */
+/* Returns CLOCK_BOOTTIME. Unlike CLOCK_MONOTONIC, it advances while the machine is suspended. */
 static int64_t since_boot_ms(void)
 {
     struct timespec now;
@@ -17,7 +17,8 @@ static int64_t since_boot_ms(void)
     return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
-/* The clock minus the time since boot. A thread that is preempted between them reads again. */
+/* Returns the clock minus the time since boot, which changes only when the clock is stepped.
+ * Retries if the thread was preempted between the two readings. */
 static int64_t measure_boot_ms(const struct goblin_options *options)
 {
     for (;;) {
@@ -29,7 +30,10 @@ static int64_t measure_boot_ms(const struct goblin_options *options)
     }
 }
 
-/* A clock that has passed the time from which it was set back is taken to have been corrected. */
+/* Returns the skew with which a run starts. If the clock is earlier than its last recorded reading,
+ * the positive skew lets store time continue from that reading. If an earlier run found the clock
+ * set back, and the clock has now passed the time from which it was set back, it is taken to have
+ * been corrected, and the skew is negative. Otherwise the skew is 0. */
 static int64_t skew_at_open(const struct gb_state_clock *recorded, int64_t clock_ms)
 {
     if (recorded->last_ms != 0 && clock_ms < recorded->last_ms - STEP_MS) {
@@ -55,15 +59,19 @@ void gb_steady_init(struct gb_steady *steady, const struct goblin_options *optio
     atomic_init(&steady->phase, skew_ms > 0 ? GB_STEADY_BEHIND : GB_STEADY_SETTLED);
 }
 
+/* Measures the skew again after a suspected step of the clock. If the step corrects a clock that
+ * was behind at the open, also accounts for the downtime, which is now known. */
 static void follow_step_locked(struct gb_steady *steady, const struct goblin_options *options)
 {
     int64_t skew_ms = atomic_load(&steady->boot_ms) - measure_boot_ms(options);
     if (llabs(skew_ms - atomic_load(&steady->skew_ms)) <= STEP_MS - 2 * READING_MS) {
         return;
     }
+    /* Negative while the clock is still behind. */
     int64_t downtime_ms = steady->corrected_skew_ms - skew_ms;
     int phase = atomic_load(&steady->phase);
     if (downtime_ms >= 0 && phase == GB_STEADY_BEHIND) {
+        /* No expiry has been set since the open, so store time can jump forward. */
         atomic_fetch_add(&steady->boot_ms, downtime_ms);
         atomic_store(&steady->skew_ms, steady->corrected_skew_ms);
         atomic_store(&steady->phase, GB_STEADY_SETTLED);
@@ -103,6 +111,7 @@ int64_t gb_steady_import(struct gb_steady *steady, const struct goblin_options *
     bool settled = atomic_load(&steady->phase) == GB_STEADY_SETTLED;
     expires_ms =
         gb_steady_shift(expires_ms, atomic_load_explicit(&steady->skew_ms, memory_order_relaxed));
+    /* An odd value marks the expiry as set after the open. */
     return settled ? expires_ms : expires_ms | 1;
 }
 
@@ -115,6 +124,7 @@ int64_t gb_steady_snapshot(struct gb_steady *steady, const struct goblin_options
     int64_t behind_ms = skew_ms - steady->corrected_skew_ms;
     clock->last_ms = atomic_load(&steady->boot_ms) + since_boot_ms() - skew_ms;
     (void)pthread_mutex_unlock(&steady->lock);
+    /* Record only the part of the set-back that has not been corrected yet. */
     behind_ms = behind_ms < steady->set_back_ms ? behind_ms : steady->set_back_ms;
     clock->set_back_ms = behind_ms > STEP_MS ? behind_ms : 0;
     return skew_ms;

@@ -1,4 +1,7 @@
-/* Pieces of the store that every call shares: checks, logging, accounts, budget. */
+/*
+ * Helpers that all parts of the engine share: logging, waking the background threads, the memory
+ * budget, and the accounts of live bytes on disk.
+ */
 #include "engine/core/store.h"
 
 #include <errno.h>
@@ -31,20 +34,21 @@ void gb_store_count_identities(struct goblin *store)
     }
 }
 
-void gb_store_wake(struct goblin *store, uint32_t whom)
+void gb_store_wake(struct goblin *store, uint32_t threads)
 {
-    uint32_t news = whom & ~atomic_fetch_or(&store->poked, whom);
-    if (news == 0) {
+    /* A thread whose bit was already set has been signalled before. */
+    uint32_t new_bits = threads & ~atomic_fetch_or(&store->poked, threads);
+    if (new_bits == 0) {
         return;
     }
     (void)pthread_mutex_lock(&store->keeper_lock);
-    if ((news & GB_MAINTENANCE) != 0) {
+    if ((new_bits & GB_MAINTENANCE) != 0) {
         (void)pthread_cond_signal(&store->keeper.wake);
     }
-    if ((news & (GB_SEALER | GB_FLUSHER)) != 0) {
+    if ((new_bits & (GB_SEALER | GB_FLUSHER)) != 0) {
         (void)pthread_cond_signal(&store->sealer.wake);
     }
-    if ((news & GB_CLEANER) != 0) {
+    if ((new_bits & GB_CLEANER) != 0) {
         (void)pthread_cond_signal(&store->cleaner.wake);
     }
     (void)pthread_mutex_unlock(&store->keeper_lock);
@@ -60,26 +64,29 @@ bool gb_store_ask_cleaner(struct goblin *store)
     return store->cleaner.running;
 }
 
-/* What finding the objects takes: as it is, and as it will be once each lane has filled the block
- * that it lays objects in, until when nobody may look at the accounts. */
-static uint64_t finding_bytes(const struct goblin *store)
+/* Returns the memory to reserve for the index and the ordered set. That is their present size plus
+ * their expected growth until each lane has filled its current arena block, because no thread may
+ * check the budget before then. */
+static uint64_t index_reserve_bytes(const struct goblin *store)
 {
     uint64_t bytes = gb_index_bytes(store->index) + gb_ordered_bytes(&store->ordered);
     uint64_t used = gb_max(1, atomic_load(&store->arena.used));
     return bytes + bytes * gb_min(store->lane_count, used) / used;
 }
 
-/* Blocks that the arena may have, as the accounts stand. */
+/* Returns the number of blocks that the arena may use, given the current accounts. */
 static uint32_t arena_share(const struct goblin *store)
 {
     const struct gb_budget *budget = &store->budget;
-    uint64_t spent = atomic_load(&budget->coming); /* first: it becomes one of the others */
+    /* Read this first: its bytes move to another account, and must not be missed in both. */
+    uint64_t spent = atomic_load(&budget->coming);
     spent += atomic_load(&budget->write) + atomic_load(&budget->read) +
-             atomic_load(&budget->other) + finding_bytes(store);
+             atomic_load(&budget->other) + index_reserve_bytes(store);
     uint64_t left = budget->total > spent ? budget->total - spent : 0;
     uint64_t blocks = left / store->arena.block_bytes;
     blocks -= gb_min(blocks, GB_RESIDENCY_HAND + GB_RESIDENCY_MARGIN);
-    /* Below this nothing can move; gb_store_open refuses budgets that start here. */
+    /* With fewer blocks the clock hand cannot work. gb_store_open refuses a budget that starts so
+     * low. */
     blocks = gb_max(blocks, 8);
     return (uint32_t)gb_min(blocks, store->arena.block_count - GB_RESIDENCY_SPARE);
 }
@@ -99,26 +106,29 @@ void gb_store_tighten(struct goblin *store)
 }
 
 bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint64_t bytes,
-                          uint64_t most)
+                          uint64_t max_bytes)
 {
-    if (atomic_load(account) + bytes > most) {
+    if (atomic_load(account) + bytes > max_bytes) {
         return false;
     }
-    /* The arena gives way first, so that the accounts add up to no more than the budget. */
+    /* Shrink the arena before charging the account, so that the total never exceeds the budget. */
     atomic_fetch_add(&store->budget.coming, bytes);
     gb_store_rebudget(store);
     gb_residency_give_way(store);
     uint64_t taken = atomic_load(account);
-    while (taken + bytes <= most && !atomic_compare_exchange_weak(account, &taken, taken + bytes)) {
+    while (taken + bytes <= max_bytes &&
+           !atomic_compare_exchange_weak(account, &taken, taken + bytes)) {
     }
     atomic_fetch_sub(&store->budget.coming, bytes);
     gb_store_rebudget(store);
-    return taken + bytes <= most;
+    return taken + bytes <= max_bytes;
 }
 
-/* Calls `account` for the record and, for an object in extents, for each of them. */
-static void for_each_span(struct goblin *store, const struct gb_item *item,
-                          void (*account)(struct gb_segments *, uint64_t place, uint64_t span))
+/* Calls `account` with the disk location and size of the item's record and, for a streamed object,
+ * of each extent. */
+static void for_each_disk_range(struct goblin *store, const struct gb_item *item,
+                                void (*account)(struct gb_segments *, uint64_t place,
+                                                uint64_t span))
 {
     uint32_t key_len = gb_item_key_len(item);
     uint64_t place = atomic_load_explicit(&item->place, memory_order_relaxed);
@@ -126,6 +136,7 @@ static void for_each_span(struct goblin *store, const struct gb_item *item,
         account(&store->segments, place, gb_span(key_len, gb_item_size(item)));
         return;
     }
+    /* The extent list follows the key in the item, and starts with its count. */
     const unsigned char *side = gb_item_key(item) + key_len;
     uint64_t count = gb_load_le64(side);
     account(&store->segments, place, gb_span(key_len, count * GB_EXTENT_SIZE));
@@ -148,7 +159,7 @@ void gb_store_disk_born(struct goblin *store, const struct gb_item *item)
         atomic_fetch_add_explicit(&store->admission.objects, 1, memory_order_relaxed);
         return;
     }
-    for_each_span(store, item, gb_segments_born);
+    for_each_disk_range(store, item, gb_segments_born);
     atomic_fetch_add_explicit(&store->segments.live_user_bytes, user_bytes(item),
                               memory_order_relaxed);
 }
@@ -159,7 +170,7 @@ void gb_store_disk_died(struct goblin *store, const struct gb_item *item)
         atomic_fetch_sub_explicit(&store->admission.objects, 1, memory_order_relaxed);
         return;
     }
-    for_each_span(store, item, gb_segments_died);
+    for_each_disk_range(store, item, gb_segments_died);
     atomic_fetch_sub_explicit(&store->segments.live_user_bytes, user_bytes(item),
                               memory_order_relaxed);
 }
@@ -184,6 +195,7 @@ bool gb_store_amend_locked(struct goblin *store, struct gb_locked *locked, struc
         gb_item_amend(item, record);
         return true;
     }
+    /* The item has the short header. Replace it by a copy with the long one. */
     struct gb_shape shape = gb_shape_of(item, gb_item_resident(item));
     shape.plain = false;
     if (!gb_cursor_fits(arena, cursor, gb_shape_footprint(&shape))) {
@@ -207,11 +219,12 @@ void gb_store_disk_replaced(struct goblin *store, const struct gb_item *old,
         gb_store_disk_died(store, old);
         return;
     }
-    for_each_span(store, item, gb_segments_born);
-    for_each_span(store, old, gb_segments_died);
-    uint64_t more = user_bytes(item) - user_bytes(old); /* or fewer: it wraps */
-    if (more != 0) {
-        atomic_fetch_add_explicit(&store->segments.live_user_bytes, more, memory_order_relaxed);
+    for_each_disk_range(store, item, gb_segments_born);
+    for_each_disk_range(store, old, gb_segments_died);
+    /* Wraps around if the new object is smaller. */
+    uint64_t growth = user_bytes(item) - user_bytes(old);
+    if (growth != 0) {
+        atomic_fetch_add_explicit(&store->segments.live_user_bytes, growth, memory_order_relaxed);
     }
 }
 

@@ -1,6 +1,6 @@
 /*
- * The store: what ties index, RAM log, disk log and readers together. Internal to the engine.
- * ARCHITECTURE.md gives the order of its locks.
+ * struct goblin ties together the index, arena, disk log and readers of one open store. This header
+ * defines it, with the helpers that the engine shares. ARCHITECTURE.md gives the lock order.
  */
 #ifndef GB_ENGINE_STORE_H
 #define GB_ENGINE_STORE_H
@@ -38,32 +38,32 @@
 struct goblin_reader;
 struct gb_unwritten;
 
-/* See recovery/run_state.h. */
+/* Times of the current run, which the file STATE passes to the next; see recovery/run_state.h. */
 struct gb_uptime {
-    uint64_t downtime_ms; /* before this open; 0: not known */
-    bool counts;          /* the store's usual program has it open, and may write */
+    uint64_t downtime_ms; /* how long the store was closed before this run; 0: unknown */
+    bool counts;          /* a cache that is open for writing, and not by a maintenance tool */
     int64_t opened_ns;
-    uint64_t sequence; /* when it was last recorded as running */
+    uint64_t sequence; /* the sequence number when the store was last recorded as running */
     struct gb_steady steady;
-    pthread_mutex_t state_lock; /* for changing and writing the store's `state` while it is open */
+    pthread_mutex_t state_lock; /* held to change or write the store's `state` while it is open */
 };
 
 struct goblin {
-    struct goblin_options options; /* resolved: no zeros left; dirs and heads_dir not valid */
+    struct goblin_options options; /* defaults filled in; dirs and heads_dir are not valid */
     char *heads_dir;
     struct gb_io *io;
     struct gb_drive *drives;
     unsigned drive_count;
     struct gb_state_note state;
     struct gb_uptime uptime;
-    bool keeps_keys; /* a cache evicts nothing for lack of RAM; see run_state.h */
+    bool keeps_keys; /* a cache must not evict for lack of RAM; see recovery/run_state.h */
 
     struct gb_budget budget;
     struct gb_pool pool;
     struct gb_slabs slabs;
     struct gb_arena arena;
     struct gb_index *index;
-    unsigned forks; /* gb_forks_depth at open; here because every call reads both */
+    unsigned forks; /* gb_forks_depth at open; next to `index` because every call reads both */
     struct gb_ordered ordered;
     struct gb_segments segments;
     struct gb_residency residency;
@@ -74,19 +74,19 @@ struct goblin {
     struct gb_lane lanes[GB_LANES_MAX];
     unsigned lane_count;
     struct gb_pending_list pending;
-    struct gb_unwritten *unwritten; /* while it is being opened; see recovery/unwritten.h */
-    uint64_t checkpoint_sequence;   /* of the one that was loaded; 0: none */
-    bool closed_cleanly;            /* nothing was written after that */
+    struct gb_unwritten *unwritten; /* only during the open; see recovery/unwritten.h */
+    uint64_t checkpoint_sequence;   /* sequence number of the checkpoint that was loaded; 0: none */
+    bool closed_cleanly;            /* nothing was written after that checkpoint */
 
-    _Atomic uint64_t sequence;        /* the last one drawn */
-    _Atomic uint64_t next_stream;     /* numbers streams */
+    _Atomic uint64_t sequence;        /* the last sequence number assigned */
+    _Atomic uint64_t next_stream;     /* source of stream numbers */
     _Atomic uint64_t streaming_bytes; /* reserved by uncommitted streams */
     _Atomic uint64_t pinned_bytes;    /* copied by pins of values in RAM only */
-    pthread_mutex_t rescue_lock;      /* one stream is moved from a failed segment at a time */
+    pthread_mutex_t rescue_lock;      /* held while a stream is moved out of a failed segment */
     uint64_t epoch;
-    uint64_t opening_sequence; /* the last one before this epoch's */
+    uint64_t opening_sequence; /* the last sequence number before those of this epoch */
 
-    struct gb_tally tally; /* shared adds, and what ended readers had counted */
+    struct gb_tally tally; /* shared counters, including those of destroyed readers */
 
     pthread_mutex_t readers_lock;
     struct goblin_reader *readers;
@@ -96,32 +96,32 @@ struct goblin {
     struct gb_worker cleaner;
     struct gb_worker checkpointer;
     struct gb_worker warmer;
-    void (*round)(struct goblin *store); /* their work, for a store without them; set at open */
-    void (*purge)(struct goblin *store); /* removes all that has expired; the same */
-    pthread_mutex_t keeper_lock;         /* of what wakes them */
-    _Atomic bool keeper_stop;            /* of all */
-    _Atomic uint32_t poked;              /* one bit for each thread that has work */
+    void (*round)(struct goblin *store); /* gb_keeper_round, for a store without threads */
+    void (*purge)(struct goblin *store); /* gb_expire_all; both are set at open */
+    pthread_mutex_t keeper_lock;         /* the mutex for the threads' condition variables */
+    _Atomic bool keeper_stop;            /* all background threads must exit */
+    _Atomic uint32_t poked;              /* GB_MAINTENANCE etc.: the threads that have work */
     struct gb_throttle throttle;
     struct gb_cleaning cleaning;
     struct gb_footers footers;
-    _Atomic bool expiring;  /* an object has had an expiry since open */
-    _Atomic bool forgetful; /* the log may hold objects that the index has let go */
+    _Atomic bool expiring;  /* some object has had an expiry since the open */
+    _Atomic bool forgetful; /* the log may hold objects that have left the index */
     _Atomic bool warming;
-    pthread_mutex_t checkpoint_lock; /* one checkpoint at a time */
-    uint64_t heads_salt; /* of the heads file that goes with the checkpoint loaded; 0: none */
-    _Atomic uint64_t checkpoint_bytes; /* of the files that are there */
+    pthread_mutex_t checkpoint_lock; /* held while a checkpoint is written */
+    uint64_t heads_salt; /* salt of the heads file that matches the loaded checkpoint; 0: none */
+    _Atomic uint64_t checkpoint_bytes; /* size of the checkpoint files on disk */
     _Atomic uint64_t heads_bytes;
 };
 
-/* ---- shared pieces ------------------------------------------------------------------------- */
+/* ---- shared helpers ------------------------------------------------------------------------- */
 
-/* The time as callers and later openings count it. */
+/* Returns the wall-clock time, which callers and later runs use. */
 static inline int64_t gb_store_clock_ms(const struct goblin *store)
 {
     return store->options.clock(store->options.clock_arg);
 }
 
-/* The store's own time: see steady.h. */
+/* Returns store time, which steps of the clock may not affect; see steady.h. */
 static inline int64_t gb_store_now_ms(const struct goblin *store)
 {
     struct gb_steady *steady = (struct gb_steady *)(uintptr_t)&store->uptime.steady;
@@ -129,13 +129,13 @@ static inline int64_t gb_store_now_ms(const struct goblin *store)
                                         : gb_store_clock_ms(store);
 }
 
-/* As of the last gb_store_now_ms. */
+/* Returns store time minus the clock, as of the last gb_store_now_ms. */
 static inline int64_t gb_store_skew_ms(const struct goblin *store)
 {
     return atomic_load_explicit(&store->uptime.steady.skew_ms, memory_order_relaxed);
 }
 
-/* Turns the description of an item, once its expiry has been judged, into what callers get. */
+/* Converts info->expires_ms from store time to the caller's clock. Check for expiry first. */
 static inline void gb_store_export_info(const struct goblin *store, struct goblin_info *info)
 {
     if (info->expires_ms != 0 && gb_store_skew_ms(store) != 0) {
@@ -143,7 +143,7 @@ static inline void gb_store_export_info(const struct goblin *store, struct gobli
     }
 }
 
-/* The time by which expiry is judged. */
+/* Returns the time with which expiries are compared. With keep_expired, nothing expires. */
 static inline int64_t gb_store_expiry_now_ms(const struct goblin *store)
 {
     return store->options.keep_expired ? INT64_MIN : gb_store_now_ms(store);
@@ -159,7 +159,7 @@ static inline struct gb_lane *gb_store_lane(struct goblin *store, const void *ke
     return &store->lanes[gb_record_lane(key, key_len, store->lane_count)];
 }
 
-/* This is a child of the process that opened the store, and must not touch it. */
+/* Returns whether this process was forked after the open, and so must not use the store. */
 static inline bool gb_store_is_inherited(const struct goblin *store)
 {
     return store->forks != gb_forks_depth;
@@ -171,11 +171,11 @@ static inline const struct gb_drive *gb_store_drive(const struct goblin *store,
     return &store->drives[segment->drive];
 }
 
-/* What went to the device, or came from it, elsewhere than through a lane or a reader, which count
- * for themselves. `answer`: of the write; 0 where its failure is counted elsewhere. */
-static inline void gb_store_count_write(struct goblin *store, uint64_t bytes, int64_t answer)
+/* These count device I/O that bypasses lanes and readers, which have their own counters. `result`
+ * is the result of the write; pass 0 if a failure is counted elsewhere. */
+static inline void gb_store_count_write(struct goblin *store, uint64_t bytes, int64_t result)
 {
-    bool failed = answer < 0 && answer != -ENOSPC && answer != -EDQUOT;
+    bool failed = result < 0 && result != -ENOSPC && result != -EDQUOT;
     gb_tally_add_shared(&store->tally, GB_COUNT_write_errors, failed);
     gb_tally_add_shared(&store->tally, GB_COUNT_device_writes, 1);
     gb_tally_add_shared(&store->tally, GB_COUNT_device_write_bytes, bytes);
@@ -193,7 +193,7 @@ static inline void gb_store_count_read(struct goblin *store, uint64_t bytes)
     gb_tally_add_shared(&store->tally, GB_COUNT_device_read_bytes, bytes);
 }
 
-/* What has been written to identities of drives since it was last counted. */
+/* Adds the drives' superblock writes and syncs since the last call to the store's counters. */
 void gb_store_count_identities(struct goblin *store);
 
 static inline bool gb_expired(int64_t expires_ms, int64_t now_ms)
@@ -201,7 +201,7 @@ static inline bool gb_expired(int64_t expires_ms, int64_t now_ms)
     return expires_ms != 0 && expires_ms <= now_ms;
 }
 
-/* The clock is asked only about what expires at all. */
+/* Returns whether the expiry has passed. Reads the clock only if there is an expiry. */
 static inline bool gb_store_expired(const struct goblin *store, int64_t expires_ms)
 {
     return expires_ms != 0 && gb_expired(expires_ms, gb_store_expiry_now_ms(store));
@@ -220,33 +220,33 @@ static inline int gb_check_key(struct goblin_slice key)
 void gb_store_log(const struct goblin *store, enum goblin_log_level level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
-/* Opens over a given I/O backend, without background threads (see keeper.h); the tests' door.
- * Owns: io on success and on failure. */
+/* Opens a store on the given I/O backend without background threads (keeper.h), as tests need.
+ * Owns: io, on success and on failure. */
 int gb_store_open(struct goblin **out, const struct goblin_options *options, struct gb_io *io,
                   struct goblin_error *error);
 
-/* As a power cut or kill would: frees memory, writes nothing. The tests' other door. */
+/* Frees the store without writing anything, as a power cut or a kill would. Tests use this too. */
 void gb_store_abandon(struct goblin *store);
 
-/* The arena gets what the rest of the budget leaves. */
+/* Sets the arena's limit to the memory that the other accounts leave of the budget. */
 void gb_store_rebudget(struct goblin *store);
-/* The same, but never more than it has: what a thread finds that is overtaken while it counts gives
- * nothing away that others have just taken. */
+/* Like gb_store_rebudget, but only lowers the arena's limit, so outdated counts cannot release
+ * memory that another thread has just reserved. */
 void gb_store_tighten(struct goblin *store);
 
-/* Takes `bytes` for one of the budget's accounts, at the arena's cost; false if the account would
- * pass `most`. Given back by subtracting and gb_store_rebudget. May wait for a grace period. */
+/* Shrinks the arena and charges `bytes` to `account`; returns false if that would pass max_bytes.
+ * To refund, subtract and call gb_store_rebudget. Blocks: may wait for an RCU grace period. */
 bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint64_t bytes,
-                          uint64_t most);
+                          uint64_t max_bytes);
 
-/* Wakes background threads: they have work. */
-void gb_store_wake(struct goblin *store, uint32_t whom);
+/* Wakes the background threads in `threads`, a mask of GB_MAINTENANCE and its relatives. */
+void gb_store_wake(struct goblin *store, uint32_t threads);
 
-/* Free segments are needed. True: the cleaner has been woken. False: the store has no background
- * threads, and the caller has made their round. No lock is held. */
+/* Requests free segments. Wakes the cleaner and returns true; in a store without background
+ * threads, runs their round and returns false. The caller must hold no lock. */
 bool gb_store_ask_cleaner(struct goblin *store);
 
-/* For a damaged value, and for one that a cache reports as a miss because it cannot be read. */
+/* Calls on_loss for a damaged value, or for an unreadable one that a cache reports as a miss. */
 static inline void gb_store_tell_loss(const struct goblin *store, const void *key, size_t key_len)
 {
     if (store->options.on_loss != NULL) {
@@ -254,12 +254,12 @@ static inline void gb_store_tell_loss(const struct goblin *store, const void *ke
     }
 }
 
-/* Takes the item out of the index with all its accounts; the bucket is locked and `locked` has
- * found it. */
+/* Removes the item from the index, the ordered set and all accounts, without writing a record. The
+ * bucket must be locked, and `locked` must have found the item. */
 void gb_store_forget_locked(struct goblin *store, struct gb_locked *locked,
                             const struct gb_item *item);
 
-/* An object expires then from now on (0: never). Until one does nobody looks for the expired. */
+/* Notes a new expiry (0: never). The scan for expired objects starts only after the first. */
 static inline void gb_store_note_expiry(struct goblin *store, int64_t expires_ms)
 {
     if (expires_ms != 0 && !store->options.keep_expired &&
@@ -268,7 +268,7 @@ static inline void gb_store_note_expiry(struct goblin *store, int64_t expires_ms
     }
 }
 
-/* The item is about to be forgotten without a record that says so: the log may still hold it. */
+/* Notes that the item leaves the index without a tombstone, so the log may still hold it. */
 static inline void gb_store_forgetful(struct goblin *store, const struct gb_item *item)
 {
     if (!gb_item_ram_only(item)) {
@@ -276,19 +276,20 @@ static inline void gb_store_forgetful(struct goblin *store, const struct gb_item
     }
 }
 
-/* Live accounts on disk of an object's record and extents; or that it is in RAM alone. */
+/* These add or subtract the live bytes of the object's record and extents, or count a RAM-only
+ * object. */
 void gb_store_disk_born(struct goblin *store, const struct gb_item *item);
 void gb_store_disk_died(struct goblin *store, const struct gb_item *item);
 
-/* The object's record has been laid again: the item stays where it is and gets the new place of its
- * payload, `record` a fresh sequence and what amendments have made of it. The bucket is locked. */
+/* Points the item to `place`, where its record was appended again. Fills `record` with a new
+ * sequence number and the item's current metadata. The bucket must be locked. */
 void gb_store_move_locked(struct goblin *store, struct gb_item *item, uint64_t place,
                           struct gb_record *record);
-/* Gives the key's item the record's version, expiry, flags and marks; if its header is too short
- * for them, a copy that `cursor` lays replaces it. False: the cursor has no room for that. */
+/* Gives the item the record's version, expiry, flags and marks. If its header is too short for
+ * them, replaces it by a copy allocated from `cursor`; returns false if that does not fit. */
 bool gb_store_amend_locked(struct goblin *store, struct gb_locked *locked, struct gb_item *item,
                            const struct gb_record *record, struct gb_cursor *cursor);
-/* Born and died at once, without touching what an overwrite leaves as it was. */
+/* Counts `item` as live and `old` as dead, skipping totals that the overwrite leaves unchanged. */
 void gb_store_disk_replaced(struct goblin *store, const struct gb_item *old,
                             const struct gb_item *item);
 

@@ -1,4 +1,7 @@
-/* The state of the background threads and their work, which the store embeds. */
+/*
+ * The state of the store's background threads and of their work. struct goblin embeds it, and
+ * engine/keeper.c runs the threads.
+ */
 #ifndef GB_ENGINE_WORKERS_STATE_H
 #define GB_ENGINE_WORKERS_STATE_H
 
@@ -16,48 +19,48 @@ struct gb_worker {
     pthread_cond_t wake;
 };
 
-/* Who may be woken, as bits. */
+/* Bits that select the threads for gb_store_wake. */
 #define GB_MAINTENANCE 1u
 #define GB_SEALER      2u
 #define GB_CLEANER     4u
-#define GB_FLUSHER     8u /* the sealer, for gb_drive_caches_round */
+#define GB_FLUSHER     8u /* wakes the sealer, but only for gb_drive_caches_round */
 
-/* See footers.h. */
+/* The state for writing segment footers; see log/footers.h. */
 struct gb_footers {
-    pthread_mutex_t lock;     /* one round at a time; taken before those of lanes */
-    struct gb_queue *queue;   /* under it */
-    _Atomic uint32_t waiting; /* segments without theirs */
+    pthread_mutex_t lock;     /* allows one round at a time; taken before lane locks */
+    struct gb_queue *queue;   /* guarded by `lock` */
+    _Atomic uint32_t waiting; /* segments that still need their footer */
 };
 
-/* What the cleaner keeps from one segment to the next; see relocate.h. */
+/* Buffers that the cleaner reuses from one segment to the next; see gc/relocate.h. */
 struct gb_moving {
-    unsigned char *chunks; /* that are read ahead; NULL: not made */
-    unsigned char *buffer; /* for a payload on its way; made with them */
-    int64_t used_ns;       /* last */
+    unsigned char *chunks; /* read-ahead buffers; NULL: not allocated */
+    unsigned char *buffer; /* holds a payload that is being moved; allocated with `chunks` */
+    int64_t used_ns;       /* time of the last use */
 };
 
-/* Owned by the cleaner; others only read `failures`. */
+/* The cleaner's state. Other threads only read `failures`. */
 struct gb_cleaning {
     struct gb_queue *queue; /* for wiping headers and reading ahead */
     struct gb_moving moving;
-    struct gb_backoff prepare; /* after making a segment file failed */
-    struct gb_backoff records; /* after recording expiries, batches or files failed */
-    int64_t skipped_ms;        /* of back-offs, by a close */
-    uint64_t expire_cursor;    /* over the index */
-    _Atomic uint32_t failures; /* rises when there was nothing to reclaim */
-    _Atomic uint32_t waiting;  /* writers, for a free segment */
-    uint64_t room_objects;     /* when the size of a checkpoint was last estimated, */
-    uint64_t room_bytes;       /* and that size */
-    bool pile_turn;            /* see victim.c */
+    struct gb_backoff prepare; /* after creating a segment file failed */
+    struct gb_backoff records; /* after recording expiries, batches or the file list failed */
+    int64_t skipped_ms;        /* added to the back-off clock by a close, to skip pauses */
+    uint64_t expire_cursor;    /* position of the scan for expired objects in the index */
+    _Atomic uint32_t failures; /* counts the rounds that found nothing to reclaim */
+    _Atomic uint32_t waiting;  /* writers that are waiting for a free segment */
+    uint64_t room_objects;     /* number of objects at the last estimate of the checkpoint's size */
+    uint64_t room_bytes;       /* the result of that estimate */
+    bool pile_turn;            /* alternates: prefer lanes with many tombstones (gc/victim.c) */
 };
 
-/* See throttle.h. */
+/* The state that slows writers while free segments are short; see log/throttle.h. */
 struct gb_throttle {
-    _Atomic bool tight;        /* free segments are short */
-    _Atomic int64_t slack;     /* bytes that they may take in advance */
-    _Atomic int64_t waited_ns; /* when one of them last had to wait */
+    _Atomic bool tight;        /* free segments are short, so writers must spend credit */
+    _Atomic int64_t slack;     /* bytes that writers may append ahead of their credit */
+    _Atomic int64_t waited_ns; /* when a writer last had to wait */
     _Atomic int64_t credit;    /* bytes that writers may still append */
-    unsigned share;            /* of 100 bytes won, what they are credited; the cleaner's */
+    unsigned share; /* percentage of freed bytes credited to writers; set by the cleaner */
 };
 
 #endif
