@@ -1,4 +1,4 @@
-/* The rounds of the background threads. */
+/* The main loops of the background threads, and the work that they do in each round. */
 #include "engine/keeper.h"
 
 #include <errno.h>
@@ -26,17 +26,19 @@
 #include "engine/write/admission.h"
 
 #define ROUND_NS        50000000
-#define ROUND_NS_LEAST  1000000
+#define ROUND_MIN_NS    1000000
 #define SEAL_NS         200000000
-#define RECOVERY_ROUNDS 4u /* a probe, a rescue, a rewrite and garbage collection, in turn */
+#define RECOVERY_ROUNDS 4u /* one each for a probe, a rescue, a rewrite and garbage collection */
+/* Pins may keep 1/4 of the segments from being reused. */
 #define HELD_SHARE      4u
 #define SMALL_SEGMENT   (16 * GB_MIB)
-#define PREFAULT_BYTES  (32u << 20)         /* of RAM, beyond the blocks in use */
-#define IDLE_NS         INT64_C(2000000000) /* buffers unused for this long are given back */
+#define PREFAULT_BYTES  (32u << 20)         /* RAM to prefault ahead of the blocks in use */
+#define IDLE_NS         INT64_C(2000000000) /* buffers unused for this long are freed */
 
-static void keep_lanes(struct goblin *store)
+/* Flushes write blocks that have waited long enough, and frees idle ones. */
+static void maintain_lanes(struct goblin *store)
 {
-    /* Half the promised delay: a block waits at most one more round. */
+    /* Flush at half the promised delay, because a block may wait one more round. */
     int64_t age_ns = (int64_t)store->options.flush_ms * 1000000 / 2;
     for (unsigned i = 0; i < store->lane_count; i++) {
         (void)gb_lane_flush(&store->lanes[i], age_ns);
@@ -44,12 +46,13 @@ static void keep_lanes(struct goblin *store)
     }
 }
 
-static void keep_memory(struct goblin *store)
+/* Brings the arena within its limit, and frees blocks for future puts and for the claim. */
+static void maintain_memory(struct goblin *store)
 {
     gb_ordered_keep(store);
     gb_store_rebudget(store);
     if (atomic_load(&store->budget.lent) > 0) {
-        gb_residency_give_way(store); /* a borrower does not wait for it */
+        gb_residency_give_way(store); /* goblin_borrow_memory does not free the memory itself */
     }
     (void)gb_residency_reclaim(store, gb_residency_look_ahead(store));
     gb_residency_release(store);
@@ -58,7 +61,7 @@ static void keep_memory(struct goblin *store)
     gb_arena_prefault(&store->arena, PREFAULT_BYTES >> store->arena.block_shift);
 }
 
-/* A quarter of what lies in segments is dead. */
+/* Returns whether more than a quarter of the space in used segments is dead. */
 static bool has_garbage(struct goblin *store)
 {
     struct gb_segments *segments = &store->segments;
@@ -66,25 +69,31 @@ static bool has_garbage(struct goblin *store)
     return gb_segments_live_bytes(segments) < used * segments->segment_bytes / 4 * 3;
 }
 
-/* What waits for its footer may be what can be emptied. Before anything is evicted though there is
- * garbage, and before a store is called full, that is worth waiting for. */
-static int try_harder(struct goblin *store)
+/* The second attempt to free a segment, which may also evict. A segment cannot be collected before
+ * it has its footer, so pending footers are written first. Waiting for the device to finish all of
+ * them is worthwhile before a cache evicts despite having garbage, and before a store is declared
+ * full. Returns the result of gb_reclaim_some. */
+static int seal_and_reclaim(struct goblin *store)
 {
     bool all = store->options.mode == GOBLIN_MODE_STORE || has_garbage(store);
     for (unsigned i = 0; all && i < store->lane_count; i++) {
-        all = atomic_load(&store->lanes[i].rescue_error) == 0; /* else it would be retried now */
+        /* Do not wait if a lane's rescue has failed: waiting would retry it now, without a
+         * pause. */
+        all = atomic_load(&store->lanes[i].rescue_error) == 0;
     }
     (void)gb_footers_settle(store, all);
-    /* Emptied segments may wait for one that was sealed after this round's rewrites. */
+    /* Emptied segments may be waiting for the rewrite of a failing segment that was sealed after
+     * this round's rewrites. */
     if (atomic_load(&store->segments.failing_count) > 0) {
         gb_rewrite_round(store);
     }
     return gb_reclaim_some(store, GB_EFFORT_ANY);
 }
 
-/* Pins may keep a quarter of the segments from reuse, but none that a writer is waiting for when
- * there is nothing else to free. */
-static int take_from_pins(struct goblin *store, bool last_resort)
+/* Takes an emptied segment away from the pins that hold it; returns 1 if a segment was freed. Pins
+ * may hold a quarter of the segments. As the `last_resort`, when nothing else can be freed, they
+ * may hold none that writers need. */
+static int free_pinned_segment(struct goblin *store, bool last_resort)
 {
     struct gb_segments *segments = &store->segments;
     uint32_t held = atomic_load(&segments->held_count);
@@ -94,9 +103,9 @@ static int take_from_pins(struct goblin *store, bool last_resort)
     return due && gb_segments_release(segments, true) > 0;
 }
 
-/* Emptied segments count as free, but readers can keep them for long. While writers find none, some
- * more are therefore emptied. */
-static bool lacks_room(struct goblin *store)
+/* Returns whether fewer segments than the target are free. Emptied segments count as free, but
+ * readers can hold them for a long time, so the target doubles while writers are stalled. */
+static bool needs_segments(struct goblin *store)
 {
     struct gb_segments *segments = &store->segments;
     bool stalled =
@@ -105,8 +114,8 @@ static bool lacks_room(struct goblin *store)
     return gb_segments_coming_count(segments) < gb_reclaim_target(store) * (stalled ? 2 : 1);
 }
 
-/* Writers that wait for a segment give up after a few such rounds. */
-static void report_no_room(struct goblin *store)
+/* Records a round that could free nothing. Waiting writers give up after a few such rounds. */
+static void report_no_space(struct goblin *store)
 {
     atomic_fetch_add(&store->cleaning.failures, 1);
     if (store->options.mode == GOBLIN_MODE_STORE) {
@@ -114,20 +123,25 @@ static void report_no_room(struct goblin *store)
     }
 }
 
-/* One segment after the other until enough are free, or will be. */
-static void make_room(struct goblin *store)
+/* Collects segments one after another, until enough are free or will be once their readers finish.
+ * Writers are throttled meanwhile. */
+static void collect_garbage(struct goblin *store)
 {
     uint32_t freed = gb_release_drained(store);
     bool found = true;
-    uint32_t steps = 0; /* what wins nothing by itself may have to be done for each segment once */
-    while (found && steps++ < store->segments.count && lacks_room(store) &&
+    /* Bounds the loop. A collection that gains nothing by itself may be needed once for each
+     * segment. */
+    uint32_t steps = 0;
+    while (found && steps++ < store->segments.count && needs_segments(store) &&
            !atomic_load(&store->keeper_stop)) {
         gb_throttle_begin(store, gb_segments_free_count(&store->segments),
                           gb_reclaim_target(store));
-        int rc = take_from_pins(store, false);
+        /* Try the least harmful way first. Each returns 0 if it finds nothing to do. */
+        int rc = free_pinned_segment(store, false);
         rc = rc != 0 ? rc : gb_reclaim_some(store, GB_EFFORT_MOVE);
-        rc = rc != 0 ? rc : try_harder(store);
-        rc = rc != 0 ? rc : take_from_pins(store, true);
+        rc = rc != 0 ? rc : seal_and_reclaim(store);
+        rc = rc != 0 ? rc : free_pinned_segment(store, true);
+        /* There is no segment to move records into: reopen one that an error closed early. */
         if (rc <= 0 && atomic_load(&store->segments.failing_count) > 0 &&
             gb_segments_coming_count(&store->segments) == 0) {
             rc = gb_resume_after_errors(store);
@@ -135,13 +149,16 @@ static void make_room(struct goblin *store)
         found = rc > 0;
         freed += found;
     }
+    /* Report failure if the loop gave up, or if segments are short and none was freed. */
     if (!found || steps > store->segments.count ||
         (freed == 0 && gb_segments_free_count(&store->segments) < gb_reclaim_target(store))) {
-        report_no_room(store);
+        report_no_space(store);
     }
     gb_throttle_end(store);
 }
 
+/* Creates the files of free segments in advance. After a failure it backs off, unless a writer is
+ * waiting for a segment. */
 static void prepare_segments(struct goblin *store)
 {
     struct gb_backoff *backoff = &store->cleaning.prepare;
@@ -149,10 +166,11 @@ static void prepare_segments(struct goblin *store)
         !gb_backoff_is_due(backoff, gb_device_now_ms(store))) {
         return;
     }
-    /* Two for each lane beside those that they leave: who must not wait takes only such. Of small
-     * ones more, as a store that is filled for the first time needs one after the other. */
-    uint64_t each = store->segments.segment_bytes <= SMALL_SEGMENT ? 4 : 2;
-    uint64_t ahead = gb_max(each * store->lane_count, gb_reclaim_target(store));
+    /* Prepare two segments per lane, and at least the cleaner's target, because a `nowait` write
+     * can take only a prepared segment. Prepare more if segments are small, because a store that is
+     * being filled for the first time needs them in quick succession. */
+    uint64_t per_lane = store->segments.segment_bytes <= SMALL_SEGMENT ? 4 : 2;
+    uint64_t ahead = gb_max(per_lane * store->lane_count, gb_reclaim_target(store));
     int prepared = gb_segments_prepare(&store->segments, (uint32_t)ahead);
     if (prepared < 0) {
         gb_store_log(store, GOBLIN_LOG_ERROR, "preallocating segments failed: %s",
@@ -165,8 +183,9 @@ static void prepare_segments(struct goblin *store)
     }
 }
 
-/* The small things that the cleaner records. Each would be tried again in every round. */
-static void write_records(struct goblin *store)
+/* Does the cleaner's small writes: shortened expiries, removal of expired objects, settled batches
+ * and the file list. Backs off after an error, or each would be retried in every round. */
+static void write_housekeeping(struct goblin *store)
 {
     struct gb_backoff *backoff = &store->cleaning.records;
     if (backoff->pause_ms > 0 && !gb_backoff_is_due(backoff, gb_device_now_ms(store))) {
@@ -183,7 +202,8 @@ static void write_records(struct goblin *store)
     }
 }
 
-/* Without a footer, recovery would take a damaged value for a torn write, and discard its key. */
+/* Seals open segments in which a damaged value was found. Without a footer, recovery would mistake
+ * the damage for a torn write and discard the key. */
 static void seal_damaged(struct goblin *store)
 {
     for (unsigned i = 0; i < store->lane_count; i++) {
@@ -197,11 +217,12 @@ static void seal_damaged(struct goblin *store)
     (void)gb_footers_settle(store, true);
 }
 
-static void keep_disk(struct goblin *store)
+/* Runs one round of the cleaner. */
+static void maintain_disk(struct goblin *store)
 {
     gb_trial_round(store);
     if (!gb_device_can_write(store)) {
-        report_no_room(store);
+        report_no_space(store);
         return;
     }
     if (atomic_load(&store->segments.failing_count) > 0) {
@@ -212,12 +233,13 @@ static void keep_disk(struct goblin *store)
         seal_damaged(store);
     }
     prepare_segments(store);
-    write_records(store);
+    write_housekeeping(store);
+    /* Move all live records out of failing segments. */
     while (atomic_load(&store->segments.failing_count) > 0 && !atomic_load(&store->keeper_stop) &&
            gb_reclaim_some(store, GB_EFFORT_SAVE) > 0) {
-        /* the next one */
+        /* continue with the next segment */
     }
-    make_room(store);
+    collect_garbage(store);
     gb_checkpoint_keep_room(store);
     gb_mover_trim(store, IDLE_NS);
     gb_admission_round(store);
@@ -225,16 +247,18 @@ static void keep_disk(struct goblin *store)
 
 void gb_keeper_round(struct goblin *store)
 {
-    keep_memory(store);
-    keep_lanes(store);
+    maintain_memory(store);
+    maintain_lanes(store);
     (void)gb_footers_settle(store, false);
-    keep_disk(store);
+    maintain_disk(store);
 }
 
 /* ---- threads ------------------------------------------------------------------------------- */
 
-/* Returns what it was woken for, of `whom`. Not by the wall clock, which may be set back. */
-static uint32_t wait_round(struct goblin *store, struct gb_worker *worker, uint32_t whom,
+/* Sleeps until one of the `wanted` wake bits is set, the store stops, or `ns` have passed. Clears
+ * and returns the wanted bits that were set. The timeout uses the monotonic clock, because the wall
+ * clock may be set back. */
+static uint32_t wait_round(struct goblin *store, struct gb_worker *worker, uint32_t wanted,
                            int64_t ns)
 {
     int64_t until_ns = gb_now_ns() + ns;
@@ -242,33 +266,33 @@ static uint32_t wait_round(struct goblin *store, struct gb_worker *worker, uint3
                                    .tv_nsec = until_ns % 1000000000};
     (void)pthread_mutex_lock(&store->keeper_lock);
     int rc = 0;
-    while (rc == 0 && (atomic_load(&store->poked) & whom) == 0 &&
+    while (rc == 0 && (atomic_load(&store->poked) & wanted) == 0 &&
            !atomic_load(&store->keeper_stop)) {
         rc = pthread_cond_clockwait(&worker->wake, &store->keeper_lock, CLOCK_MONOTONIC, &until);
     }
-    uint32_t news = atomic_fetch_and(&store->poked, ~whom) & whom;
+    uint32_t woken_by = atomic_fetch_and(&store->poked, ~wanted) & wanted;
     (void)pthread_mutex_unlock(&store->keeper_lock);
-    return news;
+    return woken_by;
 }
 
-/* Woken for every few blocks of RAM, it looks at the lanes, whose locks puts need, only as often as
- * their time asks for. */
-static void *keep(void *arg)
+/* The maintenance thread. Puts wake it for every few arena blocks, but it visits the lanes only as
+ * often as flush_ms requires, because puts need their locks. */
+static void *run_maintenance(void *arg)
 {
     struct goblin *store = arg;
     int64_t trimmed = gb_now_ns();
-    int64_t kept = 0;
-    /* A block that is half its time old is met well before the other half is over. */
+    int64_t flushed = 0;
+    /* A block is due at half of flush_ms, and a round finds it well before the other half ends. */
     int64_t flush_ns = (int64_t)store->options.flush_ms * 1000000;
-    int64_t round_ns = (int64_t)gb_max(ROUND_NS_LEAST, gb_min(ROUND_NS, (uint64_t)flush_ns / 4));
+    int64_t round_ns = (int64_t)gb_max(ROUND_MIN_NS, gb_min(ROUND_NS, (uint64_t)flush_ns / 4));
     while (!atomic_load(&store->keeper_stop)) {
         (void)wait_round(store, &store->keeper, GB_MAINTENANCE, round_ns);
         int64_t now = gb_now_ns();
-        if (now - kept >= round_ns / 2) {
-            keep_lanes(store);
-            kept = now;
+        if (now - flushed >= round_ns / 2) {
+            maintain_lanes(store);
+            flushed = now;
         }
-        keep_memory(store);
+        maintain_memory(store);
         if (now - trimmed > IDLE_NS) {
             gb_pool_trim(store);
             trimmed = now;
@@ -277,40 +301,42 @@ static void *keep(void *arg)
     return NULL;
 }
 
-/* Woken when enough segments have been filled. Where enough wait all the same, for their last bytes
- * or for streams, it looks again soon, and then less and less often. In between it syncs drives. */
-static void *seal(void *arg)
+/* The sealer thread, which is woken when enough segments are full. If enough of them still lack a
+ * footer afterwards, because their last writes or streams are unfinished, it retries soon and then
+ * at growing intervals. Between these rounds it syncs the drives. */
+static void *run_sealer(void *arg)
 {
     struct goblin *store = arg;
     int64_t pause_ns = SEAL_NS;
     int64_t until_ns = gb_now_ns() + pause_ns;
     while (!atomic_load(&store->keeper_stop)) {
         int64_t left_ns = until_ns - gb_now_ns();
-        uint32_t news =
+        uint32_t woken_by =
             wait_round(store, &store->sealer, GB_SEALER | GB_FLUSHER, left_ns > 0 ? left_ns : 0);
         gb_drive_caches_round(store);
         gb_run_state_round(store);
-        if (news == GB_FLUSHER && gb_now_ns() < until_ns) {
+        /* Footers are not due if the thread was woken only to sync the drives. */
+        if (woken_by == GB_FLUSHER && gb_now_ns() < until_ns) {
             continue;
         }
-        int dealt = gb_footers_settle(store, false);
-        if (dealt > 0) {
-            gb_store_wake(store, GB_CLEANER); /* there is something to be emptied, perhaps */
+        int sealed = gb_footers_settle(store, false);
+        if (sealed > 0) {
+            gb_store_wake(store, GB_CLEANER); /* the sealed segments can now be collected */
         }
         bool due = gb_footers_due(store);
-        pause_ns = due && dealt > 0 ? ROUND_NS_LEAST : 2 * pause_ns;
+        pause_ns = due && sealed > 0 ? ROUND_MIN_NS : 2 * pause_ns;
         pause_ns = due && pause_ns < SEAL_NS ? pause_ns : SEAL_NS;
         until_ns = gb_now_ns() + pause_ns;
     }
     return NULL;
 }
 
-static void *clean(void *arg)
+static void *run_cleaner(void *arg)
 {
     struct goblin *store = arg;
     while (!atomic_load(&store->keeper_stop)) {
         (void)wait_round(store, &store->cleaner, GB_CLEANER, ROUND_NS);
-        keep_disk(store);
+        maintain_disk(store);
     }
     return NULL;
 }
@@ -322,7 +348,8 @@ static uint64_t written_bytes(struct goblin *store)
     return stats.device_write_bytes;
 }
 
-static void *write_checkpoints(void *arg)
+/* The checkpointer thread. Once per period, writes a checkpoint if the log has grown enough. */
+static void *run_checkpointer(void *arg)
 {
     struct goblin *store = arg;
     int64_t period_ns = (int64_t)store->options.checkpoint_s * 1000000000;
@@ -342,21 +369,21 @@ static void *write_checkpoints(void *arg)
     }
 }
 
-static void *warm(void *arg)
+static void *run_warmer(void *arg)
 {
     gb_warm(arg);
     return NULL;
 }
 
-static int start(struct gb_worker *worker, struct goblin *store, void *(*work)(void *),
-                 const char *name)
+static int start_worker(struct gb_worker *worker, struct goblin *store, void *(*work)(void *),
+                        const char *name)
 {
     int rc = gb_thread_start(&worker->thread, name, work, store);
     worker->running = rc == 0;
     return rc;
 }
 
-static void join(struct gb_worker *worker)
+static void join_worker(struct gb_worker *worker)
 {
     if (worker->running) {
         (void)pthread_join(worker->thread, NULL);
@@ -366,17 +393,18 @@ static void join(struct gb_worker *worker)
 
 int gb_keeper_start(struct goblin *store)
 {
-    int rc = start(&store->keeper, store, keep, "goblin-keeper");
-    rc = rc == 0 ? start(&store->sealer, store, seal, "goblin-sealer") : rc;
-    rc = rc == 0 ? start(&store->cleaner, store, clean, "goblin-cleaner") : rc;
+    int rc = start_worker(&store->keeper, store, run_maintenance, "goblin-keeper");
+    rc = rc == 0 ? start_worker(&store->sealer, store, run_sealer, "goblin-sealer") : rc;
+    rc = rc == 0 ? start_worker(&store->cleaner, store, run_cleaner, "goblin-cleaner") : rc;
     if (rc == 0 && store->options.checkpoint_s != UINT32_MAX) {
-        rc = start(&store->checkpointer, store, write_checkpoints, "goblin-checkpt");
+        rc = start_worker(&store->checkpointer, store, run_checkpointer, "goblin-checkpt");
     }
     if (rc == 0 && gb_index_count(store->index) > 0) {
-        atomic_store(&store->warming, true); /* until the warmer says that it is done */
-        rc = start(&store->warmer, store, warm, "goblin-warmer");
+        atomic_store(&store->warming, true); /* the warmer clears this when it has finished */
+        rc = start_worker(&store->warmer, store, run_warmer, "goblin-warmer");
     }
-    /* To have memory at hand, and files: others may fill the file system any time. */
+    /* Start a first round at once, to have memory and segment files ready: other programs may fill
+     * the file system at any time. */
     gb_store_wake(store, GB_MAINTENANCE | GB_CLEANER);
     return rc;
 }
@@ -390,11 +418,11 @@ void gb_keeper_stop(struct goblin *store)
     (void)pthread_cond_signal(&store->cleaner.wake);
     (void)pthread_cond_signal(&store->checkpointer.wake);
     (void)pthread_mutex_unlock(&store->keeper_lock);
-    join(&store->warmer);
-    join(&store->checkpointer);
-    join(&store->cleaner);
-    join(&store->sealer);
-    join(&store->keeper);
+    join_worker(&store->warmer);
+    join_worker(&store->checkpointer);
+    join_worker(&store->cleaner);
+    join_worker(&store->sealer);
+    join_worker(&store->keeper);
 }
 
 static bool has_write_errors(struct goblin *store)
@@ -408,6 +436,7 @@ static bool has_write_errors(struct goblin *store)
 
 void gb_keeper_recover(struct goblin *store)
 {
+    /* The rounds run on this thread, and would end early with the stop flag set. */
     atomic_store(&store->keeper_stop, false);
     for (unsigned i = 0; i < RECOVERY_ROUNDS && has_write_errors(store); i++) {
         store->cleaning.skipped_ms += GB_BACKOFF_MAX_MS;
@@ -420,6 +449,6 @@ void gb_keeper_finish(struct goblin *store)
 {
     gb_keeper_stop(store);
     atomic_store(&store->keeper_stop, false);
-    make_room(store);
+    collect_garbage(store);
     atomic_store(&store->keeper_stop, true);
 }

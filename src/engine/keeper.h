@@ -1,27 +1,35 @@
 /*
- * The background threads of a store. The keeper flushes write blocks that have waited long enough
- * and keeps blocks of RAM free ahead of need; nothing it does takes long, because what `flush_ms`
- * promises rests on it. The sealer writes footers. The cleaner makes segment files, deletes what
- * has expired, empties segments, and writes what admission kept in RAM and was asked for. Another
- * thread writes checkpoints. The warmer brings heads back after open and ends. A store without
- * them, as the simulation has it, makes its rounds by gb_keeper_round or when it runs out of
- * segments.
+ * The background threads of a store. "Keeper" in these names stands for all of them.
+ * - The maintenance thread flushes write blocks that have waited long enough, and keeps arena
+ *   blocks free for puts. It does nothing slow, because the guarantee of `flush_ms` depends on it.
+ * - The sealer syncs full segments and writes their footers.
+ * - The cleaner creates segment files, removes expired objects, collects garbage, and writes
+ *   RAM-only objects that have been read.
+ * - The checkpointer writes checkpoints.
+ * - The warmer reads heads back into RAM after an open, and then exits.
+ *
+ * A *round* is the work that a thread does each time it wakes. A store without threads, as in the
+ * simulator, runs the rounds when its owner calls gb_keeper_round or it runs out of segments.
  */
 #ifndef GB_ENGINE_KEEPER_H
 #define GB_ENGINE_KEEPER_H
 
 #include "engine/core/store.h"
 
+/* Starts the threads. Returns 0 or an error, after which the caller must still stop them. */
 int gb_keeper_start(struct goblin *store);
+/* Stops and joins the threads that are running. */
 void gb_keeper_stop(struct goblin *store);
 
-/* Stops the threads, and frees the segments that the cleaner had yet to free. Blocks. */
+/* Stops the threads, then frees the segments that the cleaner still had to free. Blocks. */
 void gb_keeper_finish(struct goblin *store);
 
-/* After gb_keeper_stop: if writes have failed, tries to recover now, without the pauses. Blocks. */
+/* If writes have failed, tries to recover at once, skipping the back-off pauses. Must be called
+ * after gb_keeper_stop. Blocks. */
 void gb_keeper_recover(struct goblin *store);
 
-/* What keeper and cleaner do each time they wake, but for checkpoints. Blocks. */
+/* Runs one round of the maintenance thread and the cleaner, and writes pending footers. Writes no
+ * checkpoint. Blocks. */
 void gb_keeper_round(struct goblin *store);
 
 #endif

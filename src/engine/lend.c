@@ -1,4 +1,4 @@
-/* Lending a part of the memory budget to the application. */
+/* Lends part of the memory budget to the application. */
 #include <errno.h>
 
 #include <goblin/goblin.h>
@@ -6,7 +6,9 @@
 #include "base/assert.h"
 #include "engine/core/store.h"
 
-/* Objects are evicted once their headers fill half of the arena, so a loan stops short of that. */
+/* Returns whether the arena can give up `bytes`. Objects are evicted once their headers and keys
+ * fill half of the arena, so a loan stops short of that. The arena also keeps at least a quarter of
+ * the budget. */
 static bool can_spare(struct goblin *store, uint64_t bytes)
 {
     uint64_t live = 0;
@@ -14,10 +16,10 @@ static bool can_spare(struct goblin *store, uint64_t bytes)
     gb_arena_count(&store->arena, &live, &resident);
     uint64_t headers = live > resident ? live - resident : 0;
     uint64_t capacity = (uint64_t)atomic_load(&store->arena.allowed) * store->arena.block_bytes;
-    uint64_t least = store->budget.total / 4;
-    /* Store mode cannot evict, so it also keeps room for the keys that arrive during the loan. */
-    uint64_t needed =
-        store->options.mode == GOBLIN_MODE_CACHE ? gb_max(2 * headers, least) : 2 * headers + least;
+    uint64_t min_bytes = store->budget.total / 4;
+    /* Store mode cannot evict, so it also keeps space for the keys that arrive during the loan. */
+    uint64_t needed = store->options.mode == GOBLIN_MODE_CACHE ? gb_max(2 * headers, min_bytes)
+                                                               : 2 * headers + min_bytes;
     return capacity > needed && capacity - needed >= bytes;
 }
 

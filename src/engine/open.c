@@ -1,4 +1,8 @@
-/* Opening and closing: directories and identities, then memory, then recovery, then the keeper. */
+/*
+ * Opens and closes a store. An open locks the directories and reads their superblocks, sets up
+ * memory, recovers the index, begins a new epoch and starts the background threads. It starts over
+ * if a drive turns out to be unwritable, or a batch incomplete.
+ */
 #include <errno.h>
 #include <limits.h>
 #include <stdlib.h>
@@ -30,13 +34,15 @@
 #include "engine/write/admission.h"
 
 #define LARGE_BLOCK (2 * GB_MIB)
+/* An internal result of build_store: the open must start over. */
 #define OPEN_AGAIN  INT_MIN
 
 /* ---- memory -------------------------------------------------------------------------------- */
 
-/* Large enough that what is left over at a block's end does not count and large objects fit; small
- * enough that the few that must stay free do not count either. Only hot objects get more of RAM
- * than a block takes, so it is 2 MiB as soon as there are still enough of them. */
+/* Returns the size of an arena block. A block should be large, so that the waste at its end is
+ * negligible and large objects fit. It should also be small, so that the few blocks that must stay
+ * free are negligible. Only hot objects can have more than one block in RAM, so the size is at
+ * least 2 MiB as soon as the memory holds 64 such blocks. */
 static uint32_t arena_block_bytes(const struct goblin_options *options)
 {
     bool fixed = options->residency == GOBLIN_RESIDENCY_FIXED;
@@ -102,7 +108,7 @@ static int build_lanes(struct goblin *store, struct goblin_error *error)
             return rc;
         }
     }
-    /* A lane's blocks come when it writes; it cannot do with fewer than two. */
+    /* A lane allocates its write blocks on demand, but needs at least two. */
     uint64_t blocks = 2 * (uint64_t)store->lane_count * store->options.write_block_bytes;
     uint64_t spent = blocks + atomic_load(&store->budget.other);
     if (spent > store->budget.total / 2) {
@@ -119,8 +125,8 @@ static int build_lanes(struct goblin *store, struct goblin_error *error)
     return 0;
 }
 
-/* Those of the background threads. Now, and not when they are first needed: that is under load,
- * when descriptors are shortest. */
+/* Creates the I/O queues of the background threads. They are not created on first use, because that
+ * happens under load, when descriptors are scarcest. */
 static int build_queues(struct goblin *store, struct goblin_error *error)
 {
     struct gb_io *io = store->io;
@@ -134,7 +140,8 @@ static int build_queues(struct goblin *store, struct goblin_error *error)
 
 /* ---- the store ----------------------------------------------------------------------------- */
 
-static void destroy(struct goblin *store)
+/* Frees the store, which may be only partly built. Writes nothing. */
+static void destroy_store(struct goblin *store)
 {
     for (unsigned i = 0; i < GB_LANES_MAX; i++) {
         gb_lane_fini(&store->lanes[i]);
@@ -186,8 +193,9 @@ static int copy_settings(struct goblin *store, const struct goblin_options *opti
     return 0;
 }
 
-/* What finding and entering the drives cost them, and what lies there besides segments. */
-static void count_opening(struct goblin *store)
+/* Adds the I/O that the open did on the drives' superblocks to the counters, and measures the heads
+ * file. */
+static void count_open_io(struct goblin *store)
 {
     for (unsigned i = 0; i < store->drive_count; i++) {
         gb_store_count_read(store, store->drives[i].read_bytes);
@@ -198,43 +206,46 @@ static void count_opening(struct goblin *store)
     }
 }
 
-/* Lanes with segments on other drives than their own. */
-static uint32_t find_strays(struct goblin *store)
+/* Returns a bit mask of the lanes that have segments outside their home drive, or will have because
+ * that drive is missing. */
+static uint32_t find_displaced_lanes(struct goblin *store)
 {
-    uint32_t strayed = 0;
+    uint32_t displaced = 0;
     for (unsigned lane = 0; lane < store->lane_count; lane++) {
         unsigned home = gb_segments_home(&store->segments, lane);
         bool away = home < store->drive_count && store->drives[home].missing;
-        strayed |= (uint32_t)away << lane;
+        displaced |= (uint32_t)away << lane;
     }
     for (uint32_t i = 0; i < store->segments.count; i++) {
         const struct gb_segment *segment = &store->segments.table[i];
         if (segment->status == GB_SEGMENT_SEALED &&
             gb_segments_home(&store->segments, segment->lane) != segment->drive) {
-            strayed |= 1u << segment->lane;
+            displaced |= 1u << segment->lane;
         }
     }
-    return strayed;
+    return displaced;
 }
 
-/* What was lost must not come back once this opening has changed anything. */
+/* Records a new epoch in the superblocks. If data has been lost since the last open, first sets the
+ * replay start and writes a checkpoint, so that the lost data cannot reappear once this run has
+ * changed anything. */
 static int begin_epoch(struct goblin *store, const struct gb_refusals *refusals,
                        struct goblin_error *error)
 {
-    struct gb_passage passage = {
+    struct gb_passage start = {
         .floor = store->drives[0].identity.floor,
         .beyond = gb_max(refusals->epoch, gb_epochs_beyond(store)),
-        .strayed = find_strays(store),
+        .strayed = find_displaced_lanes(store),
     };
     if (gb_drives_bereft(store->drives, store->drive_count) && store->epoch > 0) {
-        passage.floor = gb_store_next_sequence(store);
+        start.floor = gb_store_next_sequence(store);
         int rc = gb_checkpoint_write(store, GB_CHECKPOINT_OPENING);
         if (rc < 0) {
             gb_explain_set(error, "writing a checkpoint after data loss: %s", goblin_strerror(rc));
             return rc;
         }
     }
-    int rc = gb_drives_enter_epoch(store->drives, store->drive_count, &passage, error);
+    int rc = gb_drives_enter_epoch(store->drives, store->drive_count, &start, error);
     store->epoch = gb_drives_epoch(store->drives, store->drive_count);
     return rc;
 }
@@ -252,7 +263,9 @@ static void warn_of_buffering(const struct goblin *store)
     }
 }
 
-static int mend(struct goblin *store, struct goblin_error *error)
+/* Writes the corrections that recovery found necessary: repairs segment headers, reopens segments
+ * if none is free, and records the keys that were dropped. */
+static int apply_repairs(struct goblin *store, struct goblin_error *error)
 {
     int rc = gb_headers_mend(store);
     if (rc < 0) {
@@ -270,15 +283,23 @@ static int preallocate(struct goblin *store, struct goblin_error *error)
                   : 0;
 }
 
-static int build(struct goblin *store, const struct goblin_options *options,
-                 const struct gb_refusals *refusals, struct goblin_error *error)
+/*
+ * Opens the drives, builds the store's parts and recovers its contents. Returns 0, OPEN_AGAIN or an
+ * error; the caller destroys the store unless the result is 0.
+ *
+ * The options are resolved twice: first as given, in case the store has to be created, and again
+ * after adopting the settings that the drives record. If the memory is too small, a store that this
+ * call created is removed again.
+ */
+static int build_store(struct goblin *store, const struct goblin_options *options,
+                       const struct gb_refusals *refusals, struct goblin_error *error)
 {
     int rc = copy_settings(store, options);
     if (rc < 0) {
         gb_explain_set(error, "%s", goblin_strerror(rc));
         return rc;
     }
-    gb_config_resolve(&store->options); /* for a store that is made; adopted and resolved again */
+    gb_config_resolve(&store->options); /* in case the store is created */
     rc = gb_drives_open(&store->drives, &store->drive_count, store->io, &store->options, refusals,
                         error);
     if (rc < 0) {
@@ -321,13 +342,13 @@ static int build(struct goblin *store, const struct goblin_options *options,
     if (rc == 0 && !options->read_only) {
         rc = begin_epoch(store, refusals, error);
         gb_epochs_leap(store);
-        rc = rc == 0 ? mend(store, error) : rc;
+        rc = rc == 0 ? apply_repairs(store, error) : rc;
     }
     if (rc == 0 && options->preallocate && !options->read_only) {
         rc = preallocate(store, error);
     }
     gb_unwritten_free(store);
-    count_opening(store);
+    count_open_io(store);
     return rc;
 }
 
@@ -360,11 +381,12 @@ static struct goblin *create_store(struct gb_io *io)
     return store;
 }
 
-/* A drive that refuses to be written to is one that is missing. What has been read from it counts
- * for nothing then, so the opening begins again. So it does when the end of the log has told that
- * some of what was taken from it was a part of a batch. */
-static int open_with_what_is_there(struct goblin **out, const struct goblin_options *options,
-                                   struct gb_io *io, struct goblin_error *error)
+/* Builds the store, and starts over in two cases:
+ * - A drive refuses writes. It then counts as missing, so the data read from it must be discarded.
+ * - The end of the log shows that records which were already replayed belong to an incomplete
+ *   batch. The next attempt gets the list of such batches. */
+static int open_with_retries(struct goblin **out, const struct goblin_options *options,
+                             struct gb_io *io, struct goblin_error *error)
 {
     struct gb_refusals refusals = {.epoch = 0};
     struct gb_rejects rejects = {.list = NULL};
@@ -377,7 +399,7 @@ static int open_with_what_is_there(struct goblin **out, const struct goblin_opti
             return -ENOMEM;
         }
         store->batches.rejects = rejects;
-        int rc = build(store, options, &refusals, error);
+        int rc = build_store(store, options, &refusals, error);
         if (rc >= 0) {
             *out = store;
             return 0;
@@ -390,8 +412,9 @@ static int open_with_what_is_there(struct goblin **out, const struct goblin_opti
         } else {
             again = gb_drives_refused(store->drives, store->drive_count, rc, &refusals);
         }
+        /* The next attempt reuses the I/O backend, so destroy_store must not free it. */
         store->io = again ? NULL : io;
-        destroy(store);
+        destroy_store(store);
         if (!again) {
             return rc;
         }
@@ -401,7 +424,7 @@ static int open_with_what_is_there(struct goblin **out, const struct goblin_opti
 int gb_store_open(struct goblin **out, const struct goblin_options *options, struct gb_io *io,
                   struct goblin_error *error)
 {
-    int rc = open_with_what_is_there(out, options, io, error);
+    int rc = open_with_retries(out, options, io, error);
     if (rc < 0) {
         gb_explain_wrap(error, "open store");
         return rc;
@@ -409,7 +432,8 @@ int gb_store_open(struct goblin **out, const struct goblin_options *options, str
     gb_explain_set(error, "%s", "");
     gb_run_state_begin(*out);
     if ((*out)->options.ordered == GOBLIN_ORDERED_ALWAYS) {
-        (void)gb_ordered_build(*out); /* begins; the keeper goes on, and so does a scan */
+        /* Only start the build; the maintenance thread and scans continue it. */
+        (void)gb_ordered_build(*out);
     }
     return GOBLIN_OK;
 }
@@ -452,7 +476,7 @@ int goblin_close(struct goblin *store)
     if (gb_store_is_inherited(store)) {
         return GOBLIN_EFORKED;
     }
-    gb_keeper_stop(store); /* the warmer has a reader of its own */
+    gb_keeper_stop(store); /* first, because the warmer has a reader */
     GB_ASSERT(store->readers == NULL);
     int rc = 0;
     if (!store->options.read_only) {
@@ -460,7 +484,8 @@ int goblin_close(struct goblin *store)
         gb_keeper_recover(store);
         gb_catch_up_finish(store);
         gb_admission_round(store);
-        (void)gb_batches_ripe(store); /* so that the checkpoint has nothing to lay */
+        (void)gb_batches_ripe(store); /* so that the checkpoint has no records to append */
+        /* Seal every open segment, then write a clean checkpoint. Report the first error. */
         for (unsigned i = 0; i < store->lane_count; i++) {
             int rolled = gb_lane_roll(&store->lanes[i]);
             rc = rc < 0 ? rc : rolled;
@@ -472,12 +497,12 @@ int goblin_close(struct goblin *store)
         rc = rc < 0 ? rc : written;
         gb_run_state_end(store);
     }
-    destroy(store);
+    destroy_store(store);
     return rc < 0 ? rc : GOBLIN_OK;
 }
 
 void gb_store_abandon(struct goblin *store)
 {
     gb_keeper_stop(store);
-    destroy(store);
+    destroy_store(store);
 }

@@ -1,4 +1,7 @@
-/* Statistics: the sum of all tallies, and gauges. */
+/*
+ * Implements goblin_stats: adds up the counters of the store, its readers and its lanes, and
+ * computes the gauges.
+ */
 #include <goblin/stats.h>
 
 #include <string.h>
@@ -23,15 +26,15 @@ const struct goblin_stats_field *gb_native_stats_fields(size_t *count)
     return fields;
 }
 
-static void add(struct goblin_stats *stats, const struct gb_tally *tally)
+static void add_counters(struct goblin_stats *stats, const struct gb_tally *counters)
 {
-#define GOBLIN_X(name, help) stats->name += gb_tally_get(tally, GB_COUNT_##name);
+#define GOBLIN_X(name, help) stats->name += gb_tally_get(counters, GB_COUNT_##name);
     GOBLIN_COUNTERS(GOBLIN_X)
 #undef GOBLIN_X
 }
 
-/* What readers answered at once they count apart. */
-static void add_small(struct goblin_stats *stats, const struct goblin_reader *reader)
+/* Adds the small resident hits, which readers serve at once and count separately. */
+static void add_small_hits(struct goblin_stats *stats, const struct goblin_reader *reader)
 {
     uint64_t hits = atomic_load_explicit(&reader->small_hits, memory_order_relaxed);
     uint64_t bytes = atomic_load_explicit(&reader->small_bytes, memory_order_relaxed);
@@ -42,45 +45,49 @@ static void add_small(struct goblin_stats *stats, const struct goblin_reader *re
     stats->get_resident_bytes += bytes;
 }
 
-struct census {
+/* The argument of count_segment. */
+struct segment_counts {
     const struct goblin *store;
     struct goblin_stats *stats;
-    uint64_t made; /* free segments with a file */
-    uint64_t away; /* parked, or on drives that are missing */
+    uint64_t with_file;   /* free segments that have a file */
+    uint64_t unavailable; /* segments that are parked or on a missing drive */
 };
 
 static bool count_segment(void *arg, struct gb_segment *segment)
 {
-    struct census *census = arg;
-    census->made += segment->status == GB_SEGMENT_FREE && segment->file != NULL;
-    census->away +=
-        gb_store_drive(census->store, segment)->missing || segment->status == GB_SEGMENT_PARKED;
-    census->stats->segments_free = census->store->segments.free_count;
-    census->stats->segments_lost += segment->status == GB_SEGMENT_LOST;
-    census->stats->segments_failing += atomic_load(&segment->failing) && gb_segment_is_log(segment);
+    struct segment_counts *segment_counts = arg;
+    segment_counts->with_file += segment->status == GB_SEGMENT_FREE && segment->file != NULL;
+    segment_counts->unavailable += gb_store_drive(segment_counts->store, segment)->missing ||
+                                   segment->status == GB_SEGMENT_PARKED;
+    segment_counts->stats->segments_free = segment_counts->store->segments.free_count;
+    segment_counts->stats->segments_lost += segment->status == GB_SEGMENT_LOST;
+    segment_counts->stats->segments_failing +=
+        atomic_load(&segment->failing) && gb_segment_is_log(segment);
     return false;
 }
 
 static void count_segments(struct goblin *store, struct goblin_stats *stats)
 {
     struct gb_segments *segments = &store->segments;
-    struct census census = {.store = store, .stats = stats};
-    (void)gb_segments_visit(segments, 0, count_segment, &census);
+    struct segment_counts segment_counts = {.store = store, .stats = stats};
+    (void)gb_segments_visit(segments, 0, count_segment, &segment_counts);
     stats->segments = segments->count;
     stats->disk_bytes =
         gb_align_down(store->options.size_bytes / store->drive_count, segments->segment_bytes) *
         store->drive_count;
-    stats->disk_used_bytes =
-        (segments->count - stats->segments_free - census.away) * segments->segment_bytes;
+    stats->disk_used_bytes = (segments->count - stats->segments_free - segment_counts.unavailable) *
+                             segments->segment_bytes;
     stats->drives = store->drive_count;
     for (unsigned i = 0; i < store->drive_count; i++) {
         stats->drives_missing += store->drives[i].missing;
         stats->drives_retired += gb_segments_is_retired(segments, i);
     }
+    /* Add the files other than segments, including two superblock copies per drive. */
     stats->disk_used_bytes += atomic_load(&store->checkpoint_bytes) +
                               atomic_load(&store->heads_bytes) +
                               2 * (uint64_t)GB_BLOCK * (stats->drives - stats->drives_missing);
-    stats->disk_file_bytes = stats->disk_used_bytes + census.made * segments->segment_bytes;
+    stats->disk_file_bytes =
+        stats->disk_used_bytes + segment_counts.with_file * segments->segment_bytes;
     stats->live_bytes = gb_segments_live_bytes(segments);
     stats->live_user_bytes = atomic_load(&segments->live_user_bytes);
 }
@@ -90,11 +97,12 @@ static uint64_t permille(uint64_t part, uint64_t whole)
     return whole == 0 ? 0 : (uint64_t)(1000.0 * (double)part / (double)whole + 0.5);
 }
 
-/* Segments by what they offer to future puts. */
+/* Counts of segments by their use to future puts. */
 struct supply {
     const struct goblin *store;
+    /* Not lost, not on a retired drive, and not lacking a file on a full file system. */
     uint64_t usable;
-    uint64_t empty; /* of those: free, or free as soon as a writer needs them */
+    uint64_t empty; /* usable ones that are free, or will be when a writer needs them */
     uint64_t parked;
 };
 
@@ -112,8 +120,9 @@ static bool count_supply(void *arg, struct gb_segment *segment)
     return false;
 }
 
-/* A put is refused when its lane finds no free segment beyond the reserve and collecting gains
- * none. Open segments count as full, because no lane can use the rest of another's. */
+/* Returns how full the disk is, where 1000 means that puts are refused. A put is refused when its
+ * lane finds no free segment beyond the reserve, and garbage collection gains none. Open segments
+ * count as full, because no lane can use the rest of another lane's segment. */
 static uint64_t disk_fill_permille(struct goblin *store)
 {
     struct supply supply = {.store = store};
@@ -130,7 +139,7 @@ static uint64_t disk_fill_permille(struct goblin *store)
     return permille(gb_min(taken, capacity), capacity);
 }
 
-/* What the library holds, in bytes, by what for. */
+/* The memory that the library holds, in bytes, by purpose. */
 struct memory {
     uint64_t arena;
     uint64_t index;
@@ -152,9 +161,9 @@ static struct memory read_memory(struct goblin *store)
     };
 }
 
-/* Memory goes from one account to another while they are read: what was in both would count twice,
- * had this thread to wait in between. So they are read until they have not changed, or for so long
- * that the caller must have an answer. */
+/* Fills in the memory gauges. Memory can move from one account to another while the accounts are
+ * read, and would be counted twice if this thread were delayed in between. So they are read until
+ * two readings agree, or at most SNAPSHOT_TRIES times. */
 static void count_memory(struct goblin *store, struct goblin_stats *stats)
 {
     struct memory memory = read_memory(store);
@@ -183,15 +192,15 @@ void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
         return;
     }
     (void)pthread_mutex_lock(&store->readers_lock);
-    add(stats, &store->tally);
+    add_counters(stats, &store->tally);
     for (const struct goblin_reader *reader = store->readers; reader != NULL;
          reader = reader->next) {
-        add(stats, &reader->tally);
-        add_small(stats, reader);
+        add_counters(stats, &reader->tally);
+        add_small_hits(stats, reader);
     }
     (void)pthread_mutex_unlock(&store->readers_lock);
     for (unsigned i = 0; i < store->lane_count; i++) {
-        add(stats, &store->lanes[i].tally);
+        add_counters(stats, &store->lanes[i].tally);
     }
     count_segments(store, stats);
     stats->disk_fill_permille = disk_fill_permille(store);
