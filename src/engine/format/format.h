@@ -33,7 +33,7 @@
 #include "engine/format/format_checkpoint.h"
 
 #define GB_FORMAT_VERSION  2u
-#define GB_BLOCK           4096u /* size of superblocks, headers, footers; writes are padded to it */
+#define GB_BLOCK           4096u  /* size of headers and footers; writes are padded to it */
 #define GB_UNIT            16384u /* payload bytes per checksum */
 #define GB_PACKED_MAX      16384u /* largest payload that is not aligned to GB_BLOCK */
 #define GB_SUM_SIZE        8u
