@@ -6,16 +6,16 @@
 #include <stdint.h>
 
 #define GB_BACKOFF_FIRST_MS INT64_C(100)
-/* Recovery takes a few such steps in a row, and must be complete within 30 seconds. */
+/* Recovery from errors takes a few such pauses in a row, and must finish within 30 seconds. */
 #define GB_BACKOFF_MAX_MS   INT64_C(5000)
 
-/* All zero: the next attempt is due at once. */
+/* When zero-initialized, the next attempt is due at once. */
 struct gb_backoff {
-    int64_t since_ms; /* the last attempt */
+    int64_t since_ms; /* time of the last attempt */
     int64_t pause_ms;
 };
 
-/* Also true if the clock was set back. */
+/* Returns whether the pause has ended. Also returns true if the clock was set back. */
 static inline bool gb_backoff_is_due(const struct gb_backoff *backoff, int64_t now_ms)
 {
     return now_ms < backoff->since_ms || now_ms - backoff->since_ms >= backoff->pause_ms;

@@ -1,5 +1,8 @@
-/* Counters by name. A tally belongs to one thread or lock at a time (plain adds) or is shared
- * (atomic adds); goblin_stats sums them all. The names are GOBLIN_COUNTERS of the public header. */
+/*
+ * The engine's event counters, named by GOBLIN_COUNTERS in the public header. A struct gb_tally is
+ * one set of all counters. Either one thread or lock owns the set (gb_tally_add), or all threads
+ * share it (gb_tally_add_shared). goblin_stats adds up all sets.
+ */
 #ifndef GB_ENGINE_COUNTERS_H
 #define GB_ENGINE_COUNTERS_H
 
@@ -19,7 +22,8 @@ struct gb_tally {
     _Atomic uint64_t value[GB_COUNTERS];
 };
 
-/* The owner's add: no read-modify-write instruction, so it costs a load and a store. */
+/* Adds to a counter that only the caller may change. Costs a load and a store, and no atomic
+ * read-modify-write instruction. */
 static inline void gb_tally_add(struct gb_tally *tally, enum gb_counter counter, uint64_t amount)
 {
     uint64_t now = atomic_load_explicit(&tally->value[counter], memory_order_relaxed);

@@ -1,4 +1,4 @@
-/* Codes into sentences. */
+/* Converts result and error codes to messages. */
 #include <goblin/error.h>
 
 #include <string.h>

@@ -1,7 +1,8 @@
 /*
- * The two kinds of errno. Either the device failed, and what lies on it may be lost; or the process
- * lacks a right or a resource, which says nothing of the data. A lack is reported by its own name,
- * never drops an object, sets a segment aside or retires a drive, and ends when its cause does.
+ * Classifies errno values into two kinds (ADR 30). After a *device error*, data on the device may
+ * be lost. A *resource error* means that the process lacks a permission or a resource, and implies
+ * nothing about the data. A resource error is reported under its own errno and ends when its cause
+ * does. It never drops an object, sets a segment aside or retires a drive.
  */
 #ifndef GB_ENGINE_ERROR_KINDS_H
 #define GB_ENGINE_ERROR_KINDS_H
@@ -12,17 +13,17 @@
 
 #include <goblin/error.h>
 
-/* A lack of space in the file system. */
-static inline bool gb_error_is_no_space(int fault)
+/* Returns whether the error means that the file system or the quota is full. */
+static inline bool gb_error_is_no_space(int error)
 {
-    return fault == -ENOSPC || fault == -EDQUOT;
+    return error == -ENOSPC || error == -EDQUOT;
 }
 
-/* A lack that stops an operation before it reaches the file. After any other, a failed sync may
- * have dropped what it was to write. */
-static inline bool gb_error_is_no_access(int fault)
+/* Returns whether this is a resource error that stops an operation before it reaches the file.
+ * After any other error, a failed sync may have dropped the data that it should have written. */
+static inline bool gb_error_is_no_access(int error)
 {
-    switch (fault) {
+    switch (error) {
     case -EACCES:
     case -EPERM:
     case -EMFILE:
@@ -40,10 +41,11 @@ static inline bool gb_error_is_no_access(int fault)
     }
 }
 
-/* What is not listed counts against the device: -EIO, -ENXIO, -EUCLEAN, a file that is gone. */
-static inline bool gb_error_is_resource(int fault)
+/* Returns whether this is a resource error. Any errno that is not listed counts against the device,
+ * such as -EIO, -ENXIO, -EUCLEAN or a missing file. */
+static inline bool gb_error_is_resource(int error)
 {
-    switch (fault) {
+    switch (error) {
     case -EROFS:
     case -EFBIG:
     case -EMLINK:
@@ -57,25 +59,26 @@ static inline bool gb_error_is_resource(int fault)
     case -EOPNOTSUPP:
         return true;
     default:
-        return gb_error_is_no_space(fault) || gb_error_is_no_access(fault);
+        return gb_error_is_no_space(error) || gb_error_is_no_access(error);
     }
 }
 
-/* An error of the system, as opposed to a verdict on bytes that were read (GOBLIN_ECORRUPT,
- * ...). */
+/* Returns whether the result is an errno of the system, as opposed to one of Goblin's own codes,
+ * such as GOBLIN_ECORRUPT for bytes that were read but are invalid. */
 static inline bool gb_error_is_errno(int64_t result)
 {
     return result < 0 && result > GOBLIN_ENOTSTORE;
 }
 
-/* An error that a bad block can cause. A file that is gone may be on a volume that will return. */
-static inline bool gb_error_is_device(int64_t fault)
+/* Returns whether a bad block can cause this error. That excludes a missing file, which may be on a
+ * volume that will return. */
+static inline bool gb_error_is_device(int64_t error)
 {
-    return !gb_error_is_resource((int)fault) && fault != -ENOENT;
+    return !gb_error_is_resource((int)error) && error != -ENOENT;
 }
 
-/* The error of a failed read. Linux reports a medium error as -ENODATA, which within the engine
- * means that an offset is past the end of a segment. */
+/* Returns the error to report for a failed read. Linux reports a medium error as -ENODATA, but
+ * within the engine that code means that an offset is past the end of a segment. */
 static inline int gb_error_of_read(int64_t result)
 {
     return result == -ENODATA ? -EIO : (int)result;

@@ -1,7 +1,8 @@
 /*
- * The public calls that take extensible structs, for structs of this library's own layout. Each
- * behaves as the goblin_ call of the same name and is defined in the layer that does the work;
- * abi/sized.c converts for callers of other releases.
+ * The implementations of the public calls that take extensible structs (ADR 26). They expect the
+ * *native* struct layouts, those of this build of the library; abi/sized.c converts the structs of
+ * callers that were built for other releases. Each function behaves like the goblin_ call of the
+ * same name, and is defined in the layer that does the work.
  */
 #ifndef GB_ENGINE_NATIVE_H
 #define GB_ENGINE_NATIVE_H
@@ -42,8 +43,8 @@ void gb_native_stats(struct goblin *store, struct goblin_stats *stats);
 int gb_native_check(const struct goblin_check_options *options, struct goblin_check_result *result,
                     struct goblin_error *error);
 
-/* The library keeps pointers to the caller's requests, so these are not converted: they may end
- * behind `internal`. Those of gb_native_get_many are `stride` bytes apart. */
+/* Requests are not converted, because the library keeps pointers to them. A request may therefore
+ * end after its field `internal`. The requests of gb_native_get_many are `stride` bytes apart. */
 int gb_native_submit(struct goblin_reader *reader, struct goblin_request *request);
 int gb_native_submit_pinned(struct goblin_reader *reader, struct goblin_request *request,
                             const struct goblin_pin *pin);
@@ -51,7 +52,7 @@ int gb_native_get(struct goblin_reader *reader, struct goblin_request *request);
 int gb_native_get_many(struct goblin_reader *reader, struct goblin_request *requests, size_t count,
                        int *results, size_t stride);
 
-/* The fields of struct goblin_stats, in order. */
+/* Returns descriptions of the fields of struct goblin_stats, in order, and their *count. */
 const struct goblin_stats_field *gb_native_stats_fields(size_t *count);
 
 #endif

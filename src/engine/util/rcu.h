@@ -1,15 +1,16 @@
 /*
- * Read-copy-update for the engine: liburcu's "bulletproof" flavour under our names.
+ * Read-copy-update for the engine: wrappers around liburcu's "bulletproof" flavour.
  *
- * Threads need no registration (the first read-side section of a thread registers it, its exit
- * unregisters it), which is what a library inside someone else's process can ask for. Sections
- * nest, never block, and must not call gb_rcu_synchronize.
+ * Threads need no registration, which a library cannot demand of its application. A thread's first
+ * read-side section registers it, and its exit unregisters it. Read-side sections may nest, must
+ * not block, and must not call gb_rcu_synchronize.
  *
- * The read side is liburcu's inlines, which its authors offer to any program: calling its functions
- * instead cost a third of all gets per second, measured. The checkers get the functions, because
- * the inlines show them only half of liburcu's bookkeeping (which in 0.13 is also misaligned).
- * ThreadSanitizer sees neither, so the one edge that everything rests on (the end of a section
- * happens before the return of a later gb_rcu_synchronize) is told to it here.
+ * The read side uses liburcu's inline functions, which its authors allow in any program; calling
+ * the library instead was measured to cost a third of the get throughput. Sanitizers and the static
+ * analyzer get the library calls, because the inline functions show them only half of liburcu's
+ * bookkeeping (which is also misaligned in version 0.13). ThreadSanitizer sees liburcu's
+ * synchronization in neither case, so this file annotates the one ordering that the engine relies
+ * on: the end of a section happens before the return of a later gb_rcu_synchronize.
  */
 #ifndef GB_ENGINE_RCU_H
 #define GB_ENGINE_RCU_H
@@ -36,7 +37,7 @@
 #if GB_TSAN
 #include <sanitizer/tsan_interface.h>
 #define GB_RCU_CALLS 1
-/* An address that is the same for everybody. */
+/* The address for ThreadSanitizer's annotations; it must be the same in every file and thread. */
 #define GB_RCU_EDGE  ((void *)(uintptr_t)urcu_bp_synchronize_rcu)
 #endif
 #ifndef GB_RCU_CALLS
@@ -67,7 +68,8 @@ static inline void gb_rcu_read_unlock(void)
 #endif
 }
 
-/* Returns once every section that was open at the call has ended. Blocks: milliseconds. */
+/* Waits until every read-side section that was open at the call has ended: a *grace period*.
+ * Blocks: for milliseconds. */
 static inline void gb_rcu_synchronize(void)
 {
     urcu_bp_synchronize_rcu();
