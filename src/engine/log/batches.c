@@ -1,5 +1,7 @@
-/* Batches: settling, and what came to nothing. How they are judged at opening stands in
- * batches_judge.c. */
+/*
+ * Settles batches, and cancels failed ones with VOID records. batches.h describes the method, and
+ * batches_recover.c checks batches during recovery.
+ */
 #include "engine/log/batches.h"
 
 #include <errno.h>
@@ -14,10 +16,10 @@
 #include "engine/log/batches_internal.h"
 #include "engine/log/lane.h"
 
-#define MEMBER_BYTES  2048u /* of the store's memory, for each member that may be unsettled */
-#define MEMBERS_LEAST 4096u
-#define MEMBERS_MOST  65536u
-#define OVERDUE       4u /* times as many */
+#define MEMBER_BYTES     2048u /* one member may be unsettled per this many bytes of memory */
+#define MEMBER_LIMIT_MIN 4096u
+#define MEMBER_LIMIT_MAX 65536u
+#define OVERDUE_FACTOR   4u /* writers settle at this multiple of the limit */
 
 void gb_batches_init(struct gb_batches *batches)
 {
@@ -36,7 +38,7 @@ void gb_batches_fini(struct gb_batches *batches)
     (void)pthread_mutex_destroy(&batches->rejects_lock);
 }
 
-/* ---- what came to nothing -------------------------------------------------------------------- */
+/* ---- failed batches ------------------------------------------------------------------------- */
 
 const struct gb_reject *gb_rejects_find(const struct gb_rejects *rejects, uint64_t batch)
 {
@@ -86,6 +88,7 @@ int gb_batches_add_pending(struct gb_batches *batches, uint64_t batch, uint32_t 
 int gb_batches_prepare(struct goblin *store)
 {
     struct gb_batches *batches = &store->batches;
+    /* Add and remove a dummy element, which grows the array if necessary. */
     int rc = gb_batches_add_pending(batches, 0, 0);
     batches->pending_count -= rc == 0;
     if (rc == 0) {
@@ -130,7 +133,8 @@ void gb_batches_loosen(struct goblin *store, struct gb_record *record)
     }
 }
 
-static int lay_void(struct gb_lane *lane, uint64_t batch)
+/* Appends a VOID record for the batch to one lane. It may use the last free segment. */
+static int append_void(struct gb_lane *lane, uint64_t batch)
 {
     struct gb_append append = {
         .record = {.type = GB_RECORD_VOID, .link = batch},
@@ -145,8 +149,9 @@ static int lay_void(struct gb_lane *lane, uint64_t batch)
     return rc;
 }
 
-/* What finds no room stays, and no later batch is settled before it. */
-static void lay_pending(struct goblin *store)
+/* Appends the queued VOID records. Those that cannot be appended, as for lack of space, stay queued
+ * and keep later batches from being settled. */
+static void append_queued_voids(struct goblin *store)
 {
     struct gb_batches *batches = &store->batches;
     size_t kept = 0;
@@ -154,7 +159,7 @@ static void lay_pending(struct goblin *store)
         struct gb_pending pending = batches->pending[i];
         for (unsigned lane = 0; lane < store->lane_count; lane++) {
             if ((pending.lanes >> lane & 1) != 0 &&
-                lay_void(&store->lanes[lane], pending.batch) == 0) {
+                append_void(&store->lanes[lane], pending.batch) == 0) {
                 pending.lanes &= ~(1u << lane);
             }
         }
@@ -165,23 +170,25 @@ static void lay_pending(struct goblin *store)
     batches->pending_count = kept;
 }
 
-static uint64_t ripe_locked(struct goblin *store)
+/* Appends the queued VOID records. Returns the highest batch that may be settled: the last one, or
+ * the one before the first batch that still lacks a VOID. */
+static uint64_t prepare_settle_locked(struct goblin *store)
 {
     struct gb_batches *batches = &store->batches;
-    lay_pending(store);
-    uint64_t ripe = atomic_load(&batches->last);
+    append_queued_voids(store);
+    uint64_t settle_up_to = atomic_load(&batches->last);
     for (size_t i = 0; i < batches->pending_count; i++) {
-        ripe = gb_min(ripe, batches->pending[i].batch - 1);
+        settle_up_to = gb_min(settle_up_to, batches->pending[i].batch - 1);
     }
-    return ripe;
+    return settle_up_to;
 }
 
 uint64_t gb_batches_ripe(struct goblin *store)
 {
     (void)pthread_mutex_lock(&store->batches.lock);
-    uint64_t ripe = ripe_locked(store);
+    uint64_t settle_up_to = prepare_settle_locked(store);
     (void)pthread_mutex_unlock(&store->batches.lock);
-    return ripe;
+    return settle_up_to;
 }
 
 void gb_batches_laid(struct goblin *store, uint64_t batch, uint32_t members)
@@ -199,17 +206,17 @@ int gb_batches_secure(struct goblin *store, enum goblin_durability durability)
     if (gb_put_durability(store, durability) <= GOBLIN_DURABILITY_NONE) {
         return 0;
     }
-    bool whole = gb_batches_are_settled(batches);
+    bool all_settled = gb_batches_are_settled(batches);
     int rc = 0;
-    for (unsigned i = 0; !whole && i < store->lane_count; i++) {
+    for (unsigned i = 0; !all_settled && i < store->lane_count; i++) {
         struct gb_lane *lane = &store->lanes[i];
-        int made = gb_make_durable(store, lane, gb_lane_serial(lane), durability);
-        rc = rc < 0 ? rc : made;
+        int lane_rc = gb_make_durable(store, lane, gb_lane_serial(lane), durability);
+        rc = rc < 0 ? rc : lane_rc;
     }
     return rc;
 }
 
-/* ---- the note -------------------------------------------------------------------------------- */
+/* ---- settling and the file BATCHES ---------------------------------------------------------- */
 
 int gb_batches_path(const struct gb_drive *drive, char *path, size_t len)
 {
@@ -217,8 +224,10 @@ int gb_batches_path(const struct gb_drive *drive, char *path, size_t len)
     return n > 0 && (size_t)n < len ? 0 : -ENAMETOOLONG;
 }
 
-/* One block after the other, so that a crash spoils one at the most, and a device another day. */
-static int write_note(struct goblin *store, const struct gb_drive *drive, uint64_t settled)
+/* Writes both blocks of a drive's BATCHES file. The first is synced before the second is written,
+ * so a crash tears at most one. The second copy also protects against later damage to a block. The
+ * directory is synced too, until the file's name is known to be durable. */
+static int write_batches_file(struct goblin *store, const struct gb_drive *drive, uint64_t settled)
 {
     struct gb_io *io = store->io;
     char path[PATH_MAX];
@@ -229,9 +238,9 @@ static int write_note(struct goblin *store, const struct gb_drive *drive, uint64
         return rc;
     }
     unsigned char block[GB_BLOCK];
-    struct gb_settled note = {.settled = settled};
-    memcpy(note.store_id, store->segments.store_id, sizeof(note.store_id));
-    gb_settled_encode(&note, block);
+    struct gb_settled contents = {.settled = settled};
+    memcpy(contents.store_id, store->segments.store_id, sizeof(contents.store_id));
+    gb_settled_encode(&contents, block);
     for (unsigned copy = 0; rc >= 0 && copy < 2; copy++) {
         int64_t n = io->ops->file_write(file, block, sizeof(block), copy * (uint64_t)GB_BLOCK);
         gb_store_count_write(store, sizeof(block), n);
@@ -242,21 +251,22 @@ static int write_note(struct goblin *store, const struct gb_drive *drive, uint64
     return rc >= 0 && !store->batches.named ? io->ops->sync_dir(io, drive->dir) : rc;
 }
 
-/* On each drive, so that any may be lost. One that refuses is passed over. */
-static int write_notes(struct goblin *store, uint64_t settled)
+/* Writes BATCHES on every drive, so that it survives the loss of any of them. Drives that fail are
+ * skipped: the result is 0 if at least one succeeded. A repeated error is logged once. */
+static int write_batches_files(struct goblin *store, uint64_t settled)
 {
     int rc = -EIO;
-    bool all = true;
+    bool all_written = true;
     for (unsigned i = 0; i < store->drive_count; i++) {
         const struct gb_drive *drive = &store->drives[i];
         if (drive->missing) {
             continue;
         }
-        int wrote = write_note(store, drive, settled);
-        all &= wrote >= 0;
-        rc = rc >= 0 ? rc : wrote;
+        int drive_rc = write_batches_file(store, drive, settled);
+        all_written &= drive_rc >= 0;
+        rc = rc >= 0 ? rc : drive_rc;
     }
-    store->batches.named |= all;
+    store->batches.named |= all_written;
     if (rc < 0 && rc != store->batches.note_error) {
         gb_store_log(store, GOBLIN_LOG_WARN, "recording completed batches failed: %s",
                      goblin_strerror(rc));
@@ -265,38 +275,41 @@ static int write_notes(struct goblin *store, uint64_t settled)
     return rc < 0 ? rc : 0;
 }
 
-static void forget_rejects(struct gb_batches *batches, uint64_t settled)
+/* Removes the batches up to `settled` from the list of rejected batches. */
+static void remove_settled_rejects(struct gb_batches *batches, uint64_t settled)
 {
     (void)pthread_mutex_lock(&batches->rejects_lock);
     struct gb_rejects *rejects = &batches->rejects;
-    size_t gone = 0;
-    while (gone < rejects->count && rejects->list[gone].batch <= settled) {
-        gone++;
+    size_t removed = 0;
+    while (removed < rejects->count && rejects->list[removed].batch <= settled) {
+        removed++;
     }
-    rejects->count -= gone;
-    if (gone > 0) {
-        memmove(rejects->list, rejects->list + gone, rejects->count * sizeof(*rejects->list));
+    rejects->count -= removed;
+    if (removed > 0) {
+        memmove(rejects->list, rejects->list + removed, rejects->count * sizeof(*rejects->list));
     }
     (void)pthread_mutex_unlock(&batches->rejects_lock);
 }
 
-static int settle(struct goblin *store)
+/* Syncs the log and then records the new settled number. The caller holds `settling`. `lock` is
+ * released during the I/O, so new batches may be appended; they stay unsettled. */
+static int settle_locked(struct goblin *store)
 {
     struct gb_batches *batches = &store->batches;
     (void)pthread_mutex_lock(&batches->lock);
-    uint64_t ripe = ripe_locked(store);
+    uint64_t settle_up_to = prepare_settle_locked(store);
     uint64_t members = batches->unsettled_members;
     (void)pthread_mutex_unlock(&batches->lock);
-    if (ripe <= atomic_load(&batches->settled)) {
+    if (settle_up_to <= atomic_load(&batches->settled)) {
         return 0;
     }
     int rc = goblin_sync(store);
-    rc = rc < 0 ? rc : write_notes(store, ripe);
+    rc = rc < 0 ? rc : write_batches_files(store, settle_up_to);
     if (rc < 0) {
         return rc;
     }
-    atomic_store(&batches->settled, ripe);
-    forget_rejects(batches, ripe);
+    atomic_store(&batches->settled, settle_up_to);
+    remove_settled_rejects(batches, settle_up_to);
     (void)pthread_mutex_lock(&batches->lock);
     batches->unsettled_members -= members;
     (void)pthread_mutex_unlock(&batches->lock);
@@ -306,7 +319,7 @@ static int settle(struct goblin *store)
 int gb_batches_settle(struct goblin *store)
 {
     (void)pthread_mutex_lock(&store->batches.settling);
-    int rc = settle(store);
+    int rc = settle_locked(store);
     (void)pthread_mutex_unlock(&store->batches.settling);
     return rc;
 }
@@ -314,23 +327,23 @@ int gb_batches_settle(struct goblin *store)
 uint64_t gb_batches_members_max(const struct goblin *store)
 {
     uint64_t members = store->options.memory_bytes / MEMBER_BYTES;
-    return gb_min(gb_max(members, MEMBERS_LEAST), MEMBERS_MOST);
+    return gb_min(gb_max(members, MEMBER_LIMIT_MIN), MEMBER_LIMIT_MAX);
 }
 
-static bool exceeds(struct goblin *store, uint64_t members)
+static bool unsettled_exceeds(struct goblin *store, uint64_t members)
 {
     (void)pthread_mutex_lock(&store->batches.lock);
-    bool more = store->batches.unsettled_members > members;
+    bool exceeded = store->batches.unsettled_members > members;
     (void)pthread_mutex_unlock(&store->batches.lock);
-    return more;
+    return exceeded;
 }
 
 bool gb_batches_overdue(struct goblin *store)
 {
-    return exceeds(store, OVERDUE * gb_batches_members_max(store));
+    return unsettled_exceeds(store, OVERDUE_FACTOR * gb_batches_members_max(store));
 }
 
 int gb_batches_round(struct goblin *store)
 {
-    return exceeds(store, gb_batches_members_max(store)) ? gb_batches_settle(store) : 0;
+    return unsettled_exceeds(store, gb_batches_members_max(store)) ? gb_batches_settle(store) : 0;
 }

@@ -1,17 +1,23 @@
 /*
- * Batches: which of them count. docs/adr/0019-batches.md explains.
+ * Tracks which batches are complete, so that a batch survives a crash entirely or not at all
+ * (docs/adr/0019-batches.md). write/batch.c appends the records.
  *
- * Every record of a batch says which batch it belongs to, of how many members it is one, and which.
- * After a crash a batch counts if all of its members are found. That is so until it is *settled*:
- * everything of it is safe, and so is a note, in the file BATCHES, that all batches up to one are.
- * From then on its records count by themselves, and may be moved, replaced and freed as others.
+ * Problem: The keys of a batch belong to different lanes, and a crash may keep any subset of its
+ * records. Recovery must recognize a complete batch even after some of its records have been moved
+ * or replaced.
  *
- * Until then whoever lays a member again keeps its membership, and whoever lets one go leaves a
- * STANDIN for it. A batch that came to nothing gets a VOID in each lane that has something of it,
- * before any later batch is settled.
+ * Method: A batch is numbered with the sequence of its first record. Each record, a *member*,
+ * carries that number, the number of members and its own index. Recovery accepts a batch if it
+ * finds all members. This counting ends when the batch is *settled*: the log is synced, and then
+ * the file BATCHES durably records that all batches up to some number are complete. From then on
+ * the members are ordinary records, which may be moved, replaced and freed.
  *
- * Locks: `lock` comes before those of lanes, and is held while a batch is laid; `settling` before
- * that; `rejects_lock` is a leaf.
+ * Invariants: Until a batch is settled, a member that is appended again keeps its membership, and a
+ * member that is dropped leaves a STANDIN record. A failed batch gets a VOID record in each lane
+ * that holds one of its members, before any later batch is settled.
+ *
+ * Locks: `settling`, then `lock`, then the lanes' locks. `lock` is held while a batch is appended.
+ * `rejects_lock` is a leaf.
  */
 #ifndef GB_ENGINE_BATCHES_H
 #define GB_ENGINE_BATCHES_H
@@ -31,68 +37,83 @@ struct goblin;
 void gb_batches_init(struct gb_batches *batches);
 void gb_batches_fini(struct gb_batches *batches);
 
-/* Whether the record counts only with the rest of its batch, so that it must not be lost. */
+/* Returns whether the record is a member of a batch that is neither settled nor rejected. Such a
+ * record must not be lost, or recovery would discard the whole batch. */
 bool gb_batches_binds(struct goblin *store, const struct gb_record *record);
-/* Takes the membership off a record that does not need it any more. */
+/* Turns a member of a settled or rejected batch into an ordinary record. Leaves others
+ * unchanged. */
 void gb_batches_loosen(struct goblin *store, struct gb_record *record);
 
-/* ---- with `lock` ----------------------------------------------------------------------------- */
+/* ---- appending, with `lock` held ------------------------------------------------------------ */
 
-/* A batch has been laid whole. */
+/* Records that all members of a batch have been appended. Wakes the cleaner if it is time to
+ * settle. */
 void gb_batches_laid(struct goblin *store, uint64_t batch, uint32_t members);
-/* Of this one only a part, in these lanes (a bit for each), or it has come to nothing otherwise.
- * Room was made for that before: see gb_batches_prepare. */
+/* Rejects a batch that was appended only in part, or failed afterwards. `lanes` has a bit for each
+ * lane with a member. Cannot fail, because gb_batches_reserve_failure has allocated the memory. */
 void gb_batches_fail(struct goblin *store, uint64_t batch, uint32_t lanes);
-/* Room to note one more that fails. 0 or -ENOMEM. */
+/* Allocates the memory for one call of gb_batches_fail. Returns 0 or -ENOMEM. */
 int gb_batches_prepare(struct goblin *store);
 
+/* Returns whether every batch so far is settled. This and the next function need no lock. */
 static inline bool gb_batches_are_settled(const struct gb_batches *batches)
 {
     return atomic_load(&batches->last) <= atomic_load(&batches->settled);
 }
 
-/* Whether a crash may take a record of this sequence back that belongs to a batch. */
+/* Returns whether a record with this sequence may belong to an unsettled batch, which a crash could
+ * undo. */
 static inline bool gb_batches_may_undo(const struct gb_batches *batches, uint64_t sequence)
 {
     return sequence > atomic_load(&batches->settled) && !gb_batches_are_settled(batches);
 }
 
-/* What a call found, rather than laid, is to be as safe as that, and may be the work of a batch:
- * then all of that must be. Blocks: on the device. No lock is held. */
+/* Makes all lanes as durable as requested, if any batch is unsettled. For an operation that relies
+ * on the state it found, such as a delete of a missing key: a batch may have produced that state,
+ * which is then durable only if the whole batch is. Returns 0 or the first error.
+ * Blocks: on the device. Call it with no lock held. */
 int gb_batches_secure(struct goblin *store, enum goblin_durability durability);
 
 /* ---- settling -------------------------------------------------------------------------------- */
 
-/* Settles every batch that has been laid. Blocks: on the device. No lock is held. */
+/* Settles every batch that has been appended. Returns 0, or the error of syncing the log or of
+ * writing BATCHES.
+ * Blocks: on the device. Call it with no lock held. */
 int gb_batches_settle(struct goblin *store);
-/* The cleaner's: if so much is unsettled that opening would take long, or much memory. */
+/* Settles if so many members are unsettled that recovery would need much time or memory. Called by
+ * the cleaner. */
 int gb_batches_round(struct goblin *store);
-/* Whether a writer should do that himself. */
+/* Returns whether the cleaner is so far behind that a writer should settle the batches itself. */
 bool gb_batches_overdue(struct goblin *store);
 
-/* Lays what is to be said of batches that came to nothing, and says up to which one all are settled
- * as soon as everything has been synced. */
+/* Appends the outstanding VOID records. Returns the highest batch that may be declared settled once
+ * the log has been synced. */
 uint64_t gb_batches_ripe(struct goblin *store);
 
-/* ---- opening --------------------------------------------------------------------------------- */
+/* ---- recovery ------------------------------------------------------------------------------- */
 
-/* Reads the notes. */
+/* Reads the settled number from the BATCHES files of all drives. If the file exists but no copy is
+ * usable, all batches are assumed complete. Returns 0, or an error that fails the open. */
 int gb_batches_load(struct goblin *store);
-/* The checkpoint knows of these. */
+/* Records that the loaded checkpoint declares the batches up to `settled` complete. */
 void gb_batches_load_checkpoint(struct goblin *store, uint64_t settled);
 
+/* How recovery treats a record. */
 enum gb_verdict {
+    /* Apply it. */
     GB_VERDICT_COUNTS,
+    /* Ignore it. */
     GB_VERDICT_VOID,
-    GB_VERDICT_DROPS, /* as a delete of its key */
+    GB_VERDICT_DROPS, /* apply it as a delete of its key */
 };
 
-/* A record of the log with everything that belongs to it: notes it if it is a member or a VOID, and
- * says whether it counts. -ENOMEM. */
+/* Called for each replayed record whose payload is complete. Remembers members and VOID records for
+ * gb_batches_verify. Returns an enum gb_verdict or -ENOMEM. */
 int gb_batches_replay(struct goblin *store, const struct gb_record *record, unsigned lane);
 
-/* The log has been read. 1: batches that were taken to be whole are not: open again with what
- * `rejects` says then. 0: it is as it should be. `exact`: a checkpoint told of all there was. */
+/* Checks, after the replay, which batches are complete. Returns 0 if the replay was right; 1 if it
+ * applied incomplete batches, so that the store must be opened again with the list now in
+ * `rejects`; or -ENOMEM. `exact` means that the checkpoint was the last thing written. */
 int gb_batches_judge(struct goblin *store, bool exact);
 
 #endif

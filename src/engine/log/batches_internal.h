@@ -1,16 +1,17 @@
-/* What batches.c and batches_judge.c share. */
+/* Declarations shared by batches.c and batches_recover.c. */
 #ifndef GB_ENGINE_BATCHES_INTERNAL_H
 #define GB_ENGINE_BATCHES_INTERNAL_H
 
 #include "engine/disk/segment.h"
 #include "engine/log/batches.h"
 
+/* A failed batch whose VOID records have not all been appended. Unrelated to pending.h. */
 struct gb_pending {
     uint64_t batch;
-    uint32_t lanes; /* a bit for each that still has to be told */
+    uint32_t lanes; /* a bit for each lane that still needs a VOID */
 };
 
-/* A member that was met in the log. */
+/* A batch member that recovery found in the log. */
 struct gb_seen {
     uint64_t batch;
     uint32_t members;
@@ -18,18 +19,20 @@ struct gb_seen {
     uint32_t lane;
 };
 
+/* Returns the element for `batch`, or NULL. The list must be sorted. */
 const struct gb_reject *gb_rejects_find(const struct gb_rejects *rejects, uint64_t batch);
-/* Room for one more. */
+/* Makes space for one more element. Returns 0 or -ENOMEM. */
 int gb_rejects_reserve(struct gb_rejects *rejects);
+/* Queues a VOID record for each of the `lanes`, a bit mask. Returns 0 or -ENOMEM. */
 int gb_batches_add_pending(struct gb_batches *batches, uint64_t batch, uint32_t lanes);
 
-/* So many members may be unsettled. */
+/* Returns the number of unsettled members above which the cleaner settles. */
 uint64_t gb_batches_members_max(const struct goblin *store);
 
-/* What was noted of the log is of no more use. */
+/* Frees the lists of members and VOID records that the replay collected. */
 void gb_batches_forget_log(struct gb_batches *batches);
 
-/* Of the note on a drive. 0 or -ENAMETOOLONG. */
+/* Formats the path of a drive's BATCHES file. Returns 0 or -ENAMETOOLONG. */
 int gb_batches_path(const struct gb_drive *drive, char *path, size_t len);
 
 #endif

@@ -1,4 +1,10 @@
-/* Batches at opening: which of those that are not settled are whole. */
+/*
+ * Decides during recovery which unsettled batches are complete.
+ *
+ * The replay applies members as it finds them, and collects all members and VOID records.
+ * Afterwards gb_batches_verify counts the members of each batch and lists the batches to reject. If
+ * that list differs from the one the replay used, recovery starts again with the new list.
+ */
 #include <errno.h>
 #include <limits.h>
 #include <stdlib.h>
@@ -20,11 +26,13 @@ void gb_batches_forget_log(struct gb_batches *batches)
     batches->voided = (struct gb_rejects){.list = NULL};
 }
 
-/* ---- the notes ------------------------------------------------------------------------------- */
+/* ---- the file BATCHES ----------------------------------------------------------------------- */
 
-/* 1: it says something; 0: it is not there; GOBLIN_ECORRUPT: both copies are damaged or in bad
- * blocks; any other error ends the opening. */
-static int read_note(struct goblin *store, const struct gb_drive *drive, uint64_t *settled)
+/* Reads both blocks of a drive's BATCHES file, and raises *settled to the highest valid number.
+ * Returns 1 if a block is valid; 0 if the file is absent or was never completely written;
+ * GOBLIN_ECORRUPT if both copies are damaged or in bad blocks; or another error, which fails the
+ * open. */
+static int read_batches_file(struct goblin *store, const struct gb_drive *drive, uint64_t *settled)
 {
     struct gb_io *io = store->io;
     char path[PATH_MAX];
@@ -34,12 +42,14 @@ static int read_note(struct goblin *store, const struct gb_drive *drive, uint64_
     if (rc < 0) {
         return rc == -ENOENT ? 0 : rc;
     }
-    (void)io->ops->file_advise_away(file); /* the page cache may keep a note whose sync failed */
-    bool first = true; /* a crash was faster than the first note: the second block is begun when the
-                          first is safe */
+    (void)io->ops->file_advise_away(file); /* the page cache may hold data whose sync failed */
+    /* After the loop: whether the second block is empty. It is written only once the first is
+     * durable, so an invalid first block then means a crash during the very first write, not
+     * damage. */
+    bool never_completed = true;
     for (unsigned copy = 0; copy < 2; copy++) {
         unsigned char block[GB_BLOCK] = {0};
-        struct gb_settled note;
+        struct gb_settled contents;
         bool bad_block = false;
         int64_t got =
             gb_drive_read(drive, file, block, sizeof(block), copy * (uint64_t)GB_BLOCK, &bad_block);
@@ -48,37 +58,39 @@ static int read_note(struct goblin *store, const struct gb_drive *drive, uint64_
             return (int)got;
         }
         gb_store_count_read(store, got > 0 ? (uint64_t)got : 0);
-        first = got >= 0 && memcmp(block, (unsigned char[8]){0}, 8) == 0;
-        if (got >= 0 && gb_settled_decode(&note, block) == 0 &&
-            memcmp(note.store_id, store->segments.store_id, sizeof(note.store_id)) == 0) {
-            *settled = gb_max(*settled, note.settled);
+        never_completed = got >= 0 && memcmp(block, (unsigned char[8]){0}, 8) == 0;
+        if (got >= 0 && gb_settled_decode(&contents, block) == 0 &&
+            memcmp(contents.store_id, store->segments.store_id, sizeof(contents.store_id)) == 0) {
+            *settled = gb_max(*settled, contents.settled);
             rc = 1;
         }
     }
     io->ops->file_close(file);
-    return rc == 1 ? 1 : first ? 0 : GOBLIN_ECORRUPT;
+    return rc == 1 ? 1 : never_completed ? 0 : GOBLIN_ECORRUPT;
 }
 
 int gb_batches_load(struct goblin *store)
 {
     struct gb_batches *batches = &store->batches;
     uint64_t settled = 0;
-    bool told = false;
-    int fault = 0;
+    bool found_valid = false;
+    int error = 0;
     for (unsigned i = 0; i < store->drive_count; i++) {
-        int rc = store->drives[i].missing ? 0 : read_note(store, &store->drives[i], &settled);
+        int rc =
+            store->drives[i].missing ? 0 : read_batches_file(store, &store->drives[i], &settled);
         if (rc < 0 && rc != GOBLIN_ECORRUPT) {
             return rc;
         }
-        told |= rc == 1;
-        fault = rc < 0 ? rc : fault;
+        found_valid |= rc == 1;
+        error = rc < 0 ? rc : error;
     }
-    if (fault < 0 && !told) {
-        /* Of two evils: what was written together may come apart, but nothing old is lost. */
+    if (error < 0 && !found_valid) {
+        /* Choose the smaller harm. This may apply a part of an interrupted batch, whereas counting
+         * members would discard old batches whose records have since been freed. */
         gb_store_log(
             store, GOBLIN_LOG_WARN,
             "the record of completed batches cannot be read (%s): all batches are assumed complete",
-            goblin_strerror(fault));
+            goblin_strerror(error));
         batches->known = UINT64_MAX;
         return 0;
     }
@@ -95,9 +107,10 @@ void gb_batches_load_checkpoint(struct goblin *store, uint64_t settled)
     atomic_store(&batches->last, gb_max(atomic_load(&batches->last), settled));
 }
 
-/* ---- the log --------------------------------------------------------------------------------- */
+/* ---- replaying the log ---------------------------------------------------------------------- */
 
-static int note_member(struct gb_batches *batches, const struct gb_record *record, unsigned lane)
+static int remember_member(struct gb_batches *batches, const struct gb_record *record,
+                           unsigned lane)
 {
     if (batches->seen_count == batches->seen_capacity) {
         size_t capacity = 2 * batches->seen_capacity + 64;
@@ -113,7 +126,7 @@ static int note_member(struct gb_batches *batches, const struct gb_record *recor
     return 0;
 }
 
-static int note_void(struct gb_batches *batches, uint64_t batch)
+static int remember_void(struct gb_batches *batches, uint64_t batch)
 {
     int rc = gb_rejects_reserve(&batches->voided);
     if (rc == 0) {
@@ -126,13 +139,13 @@ int gb_batches_replay(struct goblin *store, const struct gb_record *record, unsi
 {
     struct gb_batches *batches = &store->batches;
     if (record->type == GB_RECORD_VOID) {
-        return note_void(batches, record->link);
+        return remember_void(batches, record->link);
     }
     if (!gb_record_is_member(record)) {
         return GB_VERDICT_COUNTS;
     }
     atomic_store(&batches->last, gb_max(atomic_load(&batches->last), record->link));
-    int rc = note_member(batches, record, lane);
+    int rc = remember_member(batches, record, lane);
     if (rc < 0) {
         return rc;
     }
@@ -140,9 +153,9 @@ int gb_batches_replay(struct goblin *store, const struct gb_record *record, unsi
     return reject == NULL ? GB_VERDICT_COUNTS : reject->drops ? GB_VERDICT_DROPS : GB_VERDICT_VOID;
 }
 
-/* ---- judging --------------------------------------------------------------------------------- */
+/* ---- counting members ----------------------------------------------------------------------- */
 
-static int by_member(const void *a, const void *b)
+static int compare_members(const void *a, const void *b)
 {
     const struct gb_seen *x = a;
     const struct gb_seen *y = b;
@@ -152,77 +165,87 @@ static int by_member(const void *a, const void *b)
     return (x->member > y->member) - (x->member < y->member);
 }
 
-static int by_batch(const void *a, const void *b)
+static int compare_rejects(const void *a, const void *b)
 {
     const struct gb_reject *x = a;
     const struct gb_reject *y = b;
     return (x->batch > y->batch) - (x->batch < y->batch);
 }
 
-/* What was met of one batch. */
-struct met {
+/* The members of one batch that the replay found. */
+struct batch_count {
     uint64_t batch;
+    /* The number that a complete batch has. */
     uint32_t members;
+    /* The number of distinct members found. */
     uint32_t found;
+    /* A bit for each lane with a member. */
     uint32_t lanes;
 };
 
-/* From seen[at] on; returns where the next batch begins. A member that was laid again counts
- * once. */
-static size_t count_members(const struct gb_batches *batches, size_t at, struct met *met)
+/* Counts the members of the batch that starts at seen[at], in the sorted list. A member that was
+ * appended twice counts once. Returns the index at which the next batch starts. */
+static size_t count_members(const struct gb_batches *batches, size_t at,
+                            struct batch_count *batch_count)
 {
     const struct gb_seen *seen = batches->seen;
-    *met = (struct met){.batch = seen[at].batch, .members = seen[at].members};
+    *batch_count = (struct batch_count){.batch = seen[at].batch, .members = seen[at].members};
     size_t i = at;
-    for (; i < batches->seen_count && seen[i].batch == met->batch; i++) {
-        met->found += i == at || seen[i].member != seen[i - 1].member;
-        met->lanes |= 1u << seen[i].lane;
+    for (; i < batches->seen_count && seen[i].batch == batch_count->batch; i++) {
+        batch_count->found += i == at || seen[i].member != seen[i - 1].member;
+        batch_count->lanes |= 1u << seen[i].lane;
     }
     return i;
 }
 
-/* Incomplete because of a lost drive, perhaps: a store keeps what there is, a cache what is
- * certain. */
-static bool is_rejected(struct goblin *store, const struct met *met, bool lossy, bool *drops)
+/* Returns whether a batch must be rejected: it has a VOID, or it is unsettled and lacks members.
+ * With `lossy`, the missing members may have been on a lost drive. Store mode then keeps the
+ * members that remain. A cache keeps only certain data, so it rejects the batch and sets *drops to
+ * delete its keys. */
+static bool is_rejected(struct goblin *store, const struct batch_count *batch_count, bool lossy,
+                        bool *drops)
 {
     const struct gb_batches *batches = &store->batches;
     *drops = false;
-    if (gb_rejects_find(&batches->voided, met->batch) != NULL) {
+    if (gb_rejects_find(&batches->voided, batch_count->batch) != NULL) {
         return true;
     }
-    if (met->found == met->members || met->batch <= batches->known) {
+    if (batch_count->found == batch_count->members || batch_count->batch <= batches->known) {
         return false;
     }
     *drops = lossy;
     return !lossy || store->options.mode == GOBLIN_MODE_CACHE;
 }
 
-static int judge(struct goblin *store, bool lossy, struct gb_rejects *rejects)
+/* Adds the batches that must be rejected to `rejects`, in ascending order, and queues their VOID
+ * records. Counts the unsettled members of the others. Returns 0 or -ENOMEM. */
+static int collect_rejects(struct goblin *store, bool lossy, struct gb_rejects *rejects)
 {
     struct gb_batches *batches = &store->batches;
     int rc = 0;
     for (size_t at = 0; rc == 0 && at < batches->seen_count;) {
-        struct met met;
-        at = count_members(batches, at, &met);
+        struct batch_count batch_count;
+        at = count_members(batches, at, &batch_count);
         bool drops = false;
-        if (!is_rejected(store, &met, lossy, &drops)) {
+        if (!is_rejected(store, &batch_count, lossy, &drops)) {
             batches->unsettled_members +=
-                met.batch > atomic_load(&batches->settled) ? met.found : 0;
+                batch_count.batch > atomic_load(&batches->settled) ? batch_count.found : 0;
             continue;
         }
         rc = gb_rejects_reserve(rejects);
         if (rc == 0) {
-            rejects->list[rejects->count++] = (struct gb_reject){met.batch, drops};
+            rejects->list[rejects->count++] = (struct gb_reject){batch_count.batch, drops};
         }
-        /* A VOID in one lane does not show that the other lanes had room for theirs. */
-        if (rc == 0 && !drops && met.batch > batches->known) {
-            rc = gb_batches_add_pending(batches, met.batch, met.lanes);
+        /* Queue the VOID records even if one was found: the other lanes may have had no space for
+         * theirs. */
+        if (rc == 0 && !drops && batch_count.batch > batches->known) {
+            rc = gb_batches_add_pending(batches, batch_count.batch, batch_count.lanes);
         }
     }
     return rc;
 }
 
-static bool are_the_same(const struct gb_rejects *a, const struct gb_rejects *b)
+static bool rejects_equal(const struct gb_rejects *a, const struct gb_rejects *b)
 {
     bool same = a->count == b->count;
     for (size_t i = 0; same && i < a->count; i++) {
@@ -243,15 +266,16 @@ int gb_batches_judge(struct goblin *store, bool exact)
     struct gb_batches *batches = &store->batches;
     bool lossy = !exact && gb_drives_bereft(store->drives, store->drive_count);
     struct gb_rejects rejects = {.list = NULL};
-    sort(batches->seen, batches->seen_count, sizeof(*batches->seen), by_member);
-    sort(batches->voided.list, batches->voided.count, sizeof(*batches->voided.list), by_batch);
-    int rc = judge(store, lossy, &rejects);
+    sort(batches->seen, batches->seen_count, sizeof(*batches->seen), compare_members);
+    sort(batches->voided.list, batches->voided.count, sizeof(*batches->voided.list),
+         compare_rejects);
+    int rc = collect_rejects(store, lossy, &rejects);
     if (rc < 0) {
         free(rejects.list);
         return rc;
     }
-    bool again = !are_the_same(&rejects, &batches->rejects);
-    if (again) {
+    bool must_replay = !rejects_equal(&rejects, &batches->rejects);
+    if (must_replay) {
         gb_store_log(
             store, GOBLIN_LOG_INFO,
             "%zu batches were incomplete or rolled back: reading the log again without them",
@@ -260,5 +284,5 @@ int gb_batches_judge(struct goblin *store, bool exact)
     free(batches->rejects.list);
     batches->rejects = rejects;
     gb_batches_forget_log(batches);
-    return again;
+    return must_replay;
 }

@@ -1,4 +1,7 @@
-/* When to sync drives. */
+/*
+ * Measures syncs, chooses each drive's step, and syncs the drives. drive_cache.h describes the
+ * method.
+ */
 #include "engine/log/drive_cache.h"
 
 #include <math.h>
@@ -10,38 +13,42 @@
 #include "engine/util/error_kinds.h"
 
 #define SECOND_NS       INT64_C(1000000000)
-#define PROBE_NS        (SECOND_NS / 32) /* between two at first; it doubles up to a second */
+#define PROBE_NS        (SECOND_NS / 32) /* first interval between probes; doubles up to 1 s */
 #define PROBE_DOUBLINGS 5u
 #define PAUSE_NS        30000
-#define BRIEF_NS        INT64_C(2000000)
-#define LARGER_MARGIN   1.25F /* a larger step makes the longest wait longer: it must pay */
+#define WAIT_MAX_NS     INT64_C(2000000)
+/* A larger step lengthens the longest wait, so it must win by this factor. */
+#define LARGER_MARGIN   1.25F
 #define MAJORITY        (GB_DRIVE_CACHE_SAMPLES / 2 + 1)
 
 void gb_drive_cache_wrote(struct goblin *store, unsigned drive, uint64_t bytes)
 {
     struct gb_drive_cache *cache = &store->drives[drive].cache;
     uint64_t before = atomic_fetch_add_explicit(&cache->bytes, bytes, memory_order_relaxed);
-    bool step = before / GB_DRIVE_CACHE_LEAST != (before + bytes) / GB_DRIVE_CACHE_LEAST;
-    if (step && gb_drive_cache_is_due(cache, before + bytes) && store->sealer.running) {
+    /* Wake the sealer at most once per GB_DRIVE_CACHE_LEAST bytes. */
+    bool crossed_boundary =
+        before / GB_DRIVE_CACHE_LEAST != (before + bytes) / GB_DRIVE_CACHE_LEAST;
+    if (crossed_boundary && gb_drive_cache_is_due(cache, before + bytes) && store->sealer.running) {
         gb_store_wake(store, GB_FLUSHER);
     }
 }
 
-/* ---- learning ------------------------------------------------------------------------------ */
+/* ---- choosing the step ---------------------------------------------------------------------- */
 
-/* The least that a majority keeps to; infinite while there is none. */
+/* Returns the median wait, or INFINITY with fewer than MAJORITY samples. It is computed as the
+ * smallest sample that a MAJORITY of the samples do not exceed. */
 static float median(const struct gb_drive_samples *samples)
 {
     uint64_t count = gb_min(samples->count, GB_DRIVE_CACHE_SAMPLES);
-    float least = INFINITY;
+    float result = INFINITY;
     for (unsigned i = 0; i < count; i++) {
         unsigned within = 0;
         for (unsigned j = 0; j < count; j++) {
             within += samples->waits[j] <= samples->waits[i];
         }
-        least = within >= MAJORITY && samples->waits[i] < least ? samples->waits[i] : least;
+        result = within >= MAJORITY && samples->waits[i] < result ? samples->waits[i] : result;
     }
-    return least;
+    return result;
 }
 
 static void end_probe(struct gb_drive_cache *cache)
@@ -54,7 +61,7 @@ static void end_probe(struct gb_drive_cache *cache)
 void gb_drive_cache_learn(struct gb_drive_cache *cache, uint64_t bytes, int64_t took_ns)
 {
     if (bytes < GB_DRIVE_CACHE_LEAST) {
-        return; /* another sync came first */
+        return; /* another sync has already flushed the data */
     }
     struct gb_drive_samples *samples = cache->probing ? &cache->tried : &cache->best;
     samples->bytes = bytes;
@@ -76,16 +83,20 @@ void gb_drive_cache_probe(struct gb_drive_cache *cache)
     if (best->count < MAJORITY) {
         return;
     }
-    unsigned turn = cache->probes++;
-    unsigned twice = 64 - (unsigned)__builtin_clzll(best->bytes / GB_DRIVE_CACHE_LEAST);
-    uint64_t order = turn % 2 == 0 ? turn / 2 % gb_max(best->order, 1)
-                                   : gb_min(twice, GB_DRIVE_CACHE_ORDERS - 1);
+    unsigned probe_number = cache->probes++;
+    /* Even probes cycle through the orders below the best. Odd probes try the smallest step above
+     * the size of the last sync, which may exceed the best step when writes are fast. */
+    unsigned larger_order = 64 - (unsigned)__builtin_clzll(best->bytes / GB_DRIVE_CACHE_LEAST);
+    uint64_t order = probe_number % 2 == 0 ? probe_number / 2 % gb_max(best->order, 1)
+                                           : gb_min(larger_order, GB_DRIVE_CACHE_ORDERS - 1);
     cache->tried = (struct gb_drive_samples){.order = (unsigned)order};
     cache->probing = order != best->order;
     atomic_store_explicit(&cache->step, GB_DRIVE_CACHE_LEAST << order, memory_order_relaxed);
 }
 
-static void keep_time(struct gb_drive_cache *cache, int64_t now_ns)
+/* Does the time-driven work for a drive with readers: counts `reading` down once a second, starts a
+ * probe when one is due, and abandons a probe that has had no sync for a second. */
+static void update_timers(struct gb_drive_cache *cache, int64_t now_ns)
 {
     if (now_ns - cache->faded_ns >= SECOND_NS) {
         cache->faded_ns = now_ns;
@@ -105,23 +116,24 @@ static void keep_time(struct gb_drive_cache *cache, int64_t now_ns)
         if (since_ns < SECOND_NS) {
             return;
         }
-        end_probe(cache); /* too little is written for such a step */
+        end_probe(cache); /* too little is being written to reach the probed step */
     }
     cache->probed_ns = now_ns;
 }
 
-/* ---- one thing at a time ------------------------------------------------------------------- */
+/* ---- one device operation at a time --------------------------------------------------------- */
 
+/* Polls until `busy` returns false, for at most WAIT_MAX_NS. */
 static void wait_briefly(struct goblin *store, bool (*busy)(struct goblin *store))
 {
     const struct timespec pause = {.tv_nsec = PAUSE_NS};
-    int64_t until_ns = gb_now_ns() + BRIEF_NS;
+    int64_t until_ns = gb_now_ns() + WAIT_MAX_NS;
     while (busy(store) && gb_now_ns() < until_ns) {
         (void)nanosleep(&pause, NULL);
     }
 }
 
-static bool is_writing(struct goblin *store)
+static bool any_lane_is_writing(struct goblin *store)
 {
     bool writing = false;
     for (unsigned i = 0; !writing && i < store->lane_count; i++) {
@@ -130,25 +142,28 @@ static bool is_writing(struct goblin *store)
     return writing;
 }
 
-static bool is_stepping(struct goblin *store)
+/* Returns whether a sync of some drive's step is due or in progress. */
+static bool any_step_in_progress(struct goblin *store)
 {
-    bool stepping = false;
-    for (unsigned i = 0; !stepping && i < store->drive_count; i++) {
+    bool in_progress = false;
+    for (unsigned i = 0; !in_progress && i < store->drive_count; i++) {
         const struct gb_drive_cache *cache = &store->drives[i].cache;
-        stepping = gb_drive_cache_is_due(cache, atomic_load(&cache->bytes)) ||
-                   atomic_load(&cache->syncing);
+        in_progress = gb_drive_cache_is_due(cache, atomic_load(&cache->bytes)) ||
+                      atomic_load(&cache->syncing);
     }
-    return stepping;
+    return in_progress;
 }
 
 void gb_drive_caches_yield(struct goblin *store)
 {
-    wait_briefly(store, is_stepping);
+    wait_briefly(store, any_step_in_progress);
 }
 
 /* ---- syncing ------------------------------------------------------------------------------- */
 
-static bool may_have_lost(struct gb_segments *segments, struct gb_segment *segment, unsigned drive)
+/* Returns whether the segment is on the drive and may hold data that is not yet durable. */
+static bool has_unsynced_data(struct gb_segments *segments, struct gb_segment *segment,
+                              unsigned drive)
 {
     enum gb_segment_status status = gb_segments_status(segments, segment);
     return segment->drive == drive && gb_segment_status_is_log(status) &&
@@ -156,8 +171,14 @@ static bool may_have_lost(struct gb_segments *segments, struct gb_segment *segme
             atomic_load(&segment->stream_dirty));
 }
 
-/* Any file of the drive does. Should it fail, the drive may have dropped whatever was not safe yet,
- * and the next sync may succeed: see gb_segment_sync. */
+/*
+ * Flushes the drive's cache, and learns from the time that this takes. Syncing any file of the
+ * drive flushes the cache, so the superblock's file is used.
+ *
+ * After a failure the drive may have dropped any data that was not yet durable, and the next sync
+ * may still succeed (see gb_segment_sync). All segments with such data are therefore marked as
+ * failing, unless the error only denied access.
+ */
 static void sync_drive(struct goblin *store, unsigned drive)
 {
     struct gb_segments *segments = &store->segments;
@@ -174,7 +195,8 @@ static void sync_drive(struct goblin *store, unsigned drive)
     }
     for (uint32_t i = 0; i < segments->count && !gb_error_is_no_access(rc); i++) {
         struct gb_segment *segment = &segments->table[i];
-        if (may_have_lost(segments, segment, drive) && !atomic_exchange(&segment->unsafe, true)) {
+        if (has_unsynced_data(segments, segment, drive) &&
+            !atomic_exchange(&segment->unsafe, true)) {
             (void)gb_segments_fail(segments, segment, rc);
         }
     }
@@ -186,10 +208,11 @@ void gb_drive_caches_round(struct goblin *store)
     for (unsigned i = 0; i < store->drive_count; i++) {
         struct gb_drive_cache *cache = &store->drives[i].cache;
         if (gb_drive_cache_is_read(cache)) {
-            keep_time(cache, now_ns);
+            update_timers(cache, now_ns);
         }
         if (gb_drive_cache_is_due(cache, atomic_load(&cache->bytes))) {
-            wait_briefly(store, is_writing); /* so that a request may come in between */
+            /* So that a read can get in between the write and the sync. */
+            wait_briefly(store, any_lane_is_writing);
             sync_drive(store, i);
         }
     }

@@ -1,4 +1,4 @@
-/* Footers of segments that have been filled. */
+/* Syncs full segments in groups and writes their footers: see footers.h. */
 #include "engine/log/footers.h"
 
 #include <errno.h>
@@ -9,23 +9,26 @@
 #include "engine/io/io_many.h"
 #include "engine/log/lane_internal.h"
 
-#define SCANNED_BYTES (64 * GB_MIB) /* of segments that wait, as long as one is smaller */
-#define WAITING_SHARE 16u           /* of all segments */
+#define WAITING_BYTES_MAX (64 * GB_MIB) /* footers are due when this many bytes of segments wait, */
+#define WAITING_SHARE     16u           /* or one in this many of all segments */
 
-/* Segments that are dealt with together. */
+/* Segments that are sealed together. `sealings` has all `sealing_count` of them. The other arrays
+ * have the `count` segments that get a footer. */
 struct group {
     struct gb_sealing *sealings[GB_IO_MANY_MAX];
-    struct gb_segment *segments[GB_IO_MANY_MAX]; /* that get a footer, by their slots */
+    struct gb_segment *segments[GB_IO_MANY_MAX]; /* sorted by slot, the order of their sync locks */
     const struct gb_segment_footer *footers[GB_IO_MANY_MAX];
     int results[GB_IO_MANY_MAX];
     unsigned sealing_count;
     unsigned count;
 };
 
-static void add(struct group *group, struct gb_sealing *sealing)
+/* Adds a segment to the group. It gets a footer only if its summary is complete and it is not
+ * failing; otherwise recovery will scan it. */
+static void add_to_group(struct group *group, struct gb_sealing *sealing)
 {
     group->sealings[group->sealing_count++] = sealing;
-    /* Of what was in flight when it was sealed something may have failed since. */
+    /* A write that was in flight when the lane closed the segment may have failed since. */
     if (!sealing->whole || atomic_load(&sealing->segment->failing)) {
         return;
     }
@@ -38,8 +41,8 @@ static void add(struct group *group, struct gb_sealing *sealing)
     group->footers[at] = &sealing->footer;
 }
 
-/* One of each lane in turn, until there is none or the group is full. */
-static void gather(struct goblin *store, struct group *group)
+/* Takes one ready segment from each lane in rotation, until none is left or the group is full. */
+static void gather_group(struct goblin *store, struct group *group)
 {
     bool more = true;
     *group = (struct group){.count = 0};
@@ -48,15 +51,16 @@ static void gather(struct goblin *store, struct group *group)
         for (unsigned i = 0; i < store->lane_count && group->sealing_count < GB_IO_MANY_MAX; i++) {
             struct gb_sealing *sealing = gb_lane_take_settled(&store->lanes[i]);
             if (sealing != NULL) {
-                add(group, sealing);
+                add_to_group(group, sealing);
                 more = true;
             }
         }
     }
 }
 
-/* A footer says that its records, and the streams that they list, are safe: synced first. */
-static void sync(struct goblin *store, struct group *group)
+/* Syncs the group's segments, and then all streamed data, because a footer asserts that its records
+ * and the extents that they list are durable. Stores errors in group->results. */
+static void sync_group(struct goblin *store, struct group *group)
 {
     gb_segments_sync_many(&store->segments, &store->footers.queue, group->segments, group->count,
                           group->results);
@@ -74,41 +78,44 @@ static void sync(struct goblin *store, struct group *group)
     }
 }
 
-/* Those that have no fault yet. */
+/* Writes the footers of the segments whose result is still 0, and stores errors in
+ * group->results. */
 static void write_footers(struct goblin *store, struct group *group)
 {
     struct gb_operation writes[GB_IO_MANY_MAX] = {{.file = NULL}};
     void *blocks = NULL;
-    bool room = posix_memalign(&blocks, GB_BLOCK, GB_IO_MANY_MAX * (size_t)GB_BLOCK) == 0;
-    bool asked[GB_IO_MANY_MAX] = {false};
+    bool allocated = posix_memalign(&blocks, GB_BLOCK, GB_IO_MANY_MAX * (size_t)GB_BLOCK) == 0;
+    bool submitted[GB_IO_MANY_MAX] = {false};
     for (unsigned i = 0; i < group->count; i++) {
         const struct gb_segment *segment = group->segments[i];
-        group->results[i] = group->results[i] == 0 && !room ? -ENOMEM : group->results[i];
-        asked[i] = group->results[i] == 0;
+        group->results[i] = group->results[i] == 0 && !allocated ? -ENOMEM : group->results[i];
+        submitted[i] = group->results[i] == 0;
         writes[i] = (struct gb_operation){
             .op = GB_OP_WRITE,
             .file = segment->file,
-            .buffer = room ? (unsigned char *)blocks + (size_t)i * GB_BLOCK : NULL,
+            .buffer = allocated ? (unsigned char *)blocks + (size_t)i * GB_BLOCK : NULL,
             .len = GB_BLOCK,
             .offset = store->segments.segment_bytes - GB_SEGMENT_FOOTER,
         };
-        if (asked[i]) {
+        if (submitted[i]) {
             gb_segment_footer_encode(group->footers[i], segment->salt, writes[i].buffer);
         }
     }
     gb_io_many(&store->footers.queue, writes, group->count, group->results);
     for (unsigned i = 0; i < group->count; i++) {
-        if (asked[i]) {
+        if (submitted[i]) {
             gb_store_count_write(store, GB_BLOCK, group->results[i]);
         }
     }
     free(blocks);
 }
 
-static int settle(struct goblin *store, struct group *group)
+/* Syncs the group, writes its footers and marks all its segments sealed, also those left without a
+ * footer. Frees the sealings. Returns 0 or the last error. */
+static int seal_group(struct goblin *store, struct group *group)
 {
     int rc = 0;
-    sync(store, group);
+    sync_group(store, group);
     write_footers(store, group);
     for (unsigned i = 0; i < group->count; i++) {
         if (group->results[i] < 0) {
@@ -129,14 +136,15 @@ static int settle(struct goblin *store, struct group *group)
 
 bool gb_footers_due(struct goblin *store)
 {
-    uint64_t most = gb_min(SCANNED_BYTES / store->segments.segment_bytes, GB_IO_MANY_MAX);
-    most = gb_min(most, store->segments.count / WAITING_SHARE);
-    /* What is synced while the cleaner moves on, it need not wait for afterwards. With direct I/O
-     * that wins nothing: its reads wait behind the sync instead. */
+    uint64_t threshold = gb_min(WAITING_BYTES_MAX / store->segments.segment_bytes, GB_IO_MANY_MAX);
+    threshold = gb_min(threshold, store->segments.count / WAITING_SHARE);
+    /* While writers are throttled, sync each segment at once: the sync then overlaps with the
+     * cleaner's moving of records, and the cleaner need not wait for it afterwards. This gains
+     * nothing with direct I/O, where the cleaner's reads would queue behind the sync. */
     if (store->options.caching == GOBLIN_CACHING_BUFFERED && atomic_load(&store->throttle.tight)) {
-        most = 1;
+        threshold = 1;
     }
-    return atomic_load(&store->footers.waiting) >= gb_max(most, 1);
+    return atomic_load(&store->footers.waiting) >= gb_max(threshold, 1);
 }
 
 void gb_footers_expect(struct goblin *store)
@@ -151,18 +159,18 @@ int gb_footers_settle(struct goblin *store, bool all)
 {
     int rc = 0;
     for (unsigned i = 0; all && i < store->lane_count; i++) {
-        int wrote = gb_lane_written(&store->lanes[i], gb_lane_serial(&store->lanes[i]));
-        rc = rc < 0 ? rc : wrote;
+        int lane_rc = gb_lane_written(&store->lanes[i], gb_lane_serial(&store->lanes[i]));
+        rc = rc < 0 ? rc : lane_rc;
     }
     (void)pthread_mutex_lock(&store->footers.lock);
-    int dealt = 0;
+    int sealed_count = 0;
     struct group group = {.sealing_count = GB_IO_MANY_MAX};
     while (group.sealing_count == GB_IO_MANY_MAX) {
-        gather(store, &group);
-        int settled = settle(store, &group);
-        rc = rc < 0 ? rc : settled;
-        dealt += (int)group.sealing_count;
+        gather_group(store, &group);
+        int group_rc = seal_group(store, &group);
+        rc = rc < 0 ? rc : group_rc;
+        sealed_count += (int)group.sealing_count;
     }
     (void)pthread_mutex_unlock(&store->footers.lock);
-    return rc < 0 ? rc : dealt;
+    return rc < 0 ? rc : sealed_count;
 }

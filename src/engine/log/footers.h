@@ -1,8 +1,10 @@
 /*
- * Footers. A segment that has been filled gets one when all of it is on the device: it says where
- * the summaries of its records are, so that an opening reads these instead of the data, and that
- * everything they list is safe. So it is written after a sync, and as a sync takes a busy device
- * many milliseconds, all segments that wait for theirs are synced together.
+ * Writes the footers of full segments.
+ *
+ * A footer lists the positions of a segment's summaries, which recovery reads instead of the
+ * records. It also asserts that all listed records are durable, so it is written only after the
+ * segment has been synced. A sync takes many milliseconds on a busy device, so the segments that
+ * await a footer are synced together (docs/adr/0020-shared-syncs.md).
  */
 #ifndef GB_ENGINE_FOOTERS_H
 #define GB_ENGINE_FOOTERS_H
@@ -11,16 +13,18 @@
 
 struct goblin;
 
-/* Writes the footers of the segments that wait for one, of every lane. With `all`, waits for the
- * device first, so that none is left but those with streams still running. Returns how many were
- * dealt with, or a fault. Blocks. No lock is held. Threads: any; one of them does it at a time. */
+/* Syncs the segments of all lanes that await a footer and are completely written, writes their
+ * footers and marks them sealed. With `all`, first waits for the lanes' writes, so that only
+ * segments with unfinished streams remain. Returns the number of segments sealed, or an error.
+ * Blocks: on the device. Call it with no lock held.
+ * Threads: any; concurrent calls run one after the other. */
 int gb_footers_settle(struct goblin *store, bool all);
 
-/* A segment has been filled: wakes the sealer if they are due. */
+/* Counts one more segment that awaits its footer, and wakes the sealer if footers are due. */
 void gb_footers_expect(struct goblin *store);
 
-/* Whether so many wait that they are worth a sync. More would have an opening after a crash take
- * long, and leave the cleaner without segments to empty. */
+/* Returns whether enough segments await a footer to justify a sync. Letting more accumulate would
+ * lengthen recovery after a crash, and leave the cleaner without segments to collect. */
 bool gb_footers_due(struct goblin *store);
 
 #endif

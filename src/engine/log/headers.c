@@ -1,4 +1,7 @@
-/* Segment headers, both of them: reading, judging, mending, wiping. */
+/*
+ * Classifies the two headers of each segment when a store opens, decides which segments are lost,
+ * and rewrites and wipes headers. headers.h gives the order of these steps.
+ */
 #include "engine/log/headers.h"
 
 #include <errno.h>
@@ -15,52 +18,53 @@
 #include "engine/io/io_many.h"
 #include "engine/util/error_kinds.h"
 
-#define MEND_BOTH ((1u << GB_HEADER_COPIES) - 1)
+#define REPAIR_BOTH ((1u << GB_HEADER_COPIES) - 1)
 
 static const alignas(GB_BLOCK) unsigned char zeros[GB_BLOCK];
 
-static uint64_t place_of(const struct goblin *store, unsigned copy)
+static uint64_t header_offset(const struct goblin *store, unsigned copy)
 {
     return gb_segment_header_at(store->segments.segment_bytes, copy);
 }
 
-/* ---- looking ------------------------------------------------------------------------------- */
+/* ---- reading one segment's headers ---------------------------------------------------------- */
 
-static bool belongs(const struct goblin *store, const struct gb_segment *segment,
-                    const struct gb_segment_header *header)
+/* Returns whether a decoded header was written for this slot of this store. */
+static bool header_matches(const struct goblin *store, const struct gb_segment *segment,
+                           const struct gb_segment_header *header)
 {
     return memcmp(header->store_id, store->segments.store_id, sizeof(header->store_id)) == 0 &&
            header->slot == segment->slot && header->lane < store->lane_count &&
            header->segment_bytes == store->segments.segment_bytes;
 }
 
-/* One copy; an enum gb_copy, or what ends the opening. *header is its own if it is good, *fault is
- * why it is of no use. */
-static int look_at(struct goblin *store, const struct gb_segment *segment, unsigned copy,
-                   struct gb_segment_header *header, int *fault)
+/* Reads one copy of the header. Returns an enum gb_copy, or an error that fails the open. Fills
+ * *header if the copy is good, and sets *error if it is torn, damaged or unreadable. */
+static int read_copy(struct goblin *store, const struct gb_segment *segment, unsigned copy,
+                     struct gb_segment_header *header, int *error)
 {
     alignas(GB_BLOCK) unsigned char block[GB_BLOCK];
     bool bad_block = false;
     int64_t n = gb_drive_read(gb_store_drive(store, segment), segment->file, block, GB_BLOCK,
-                              place_of(store, copy), &bad_block);
+                              header_offset(store, copy), &bad_block);
     if (n < 0) {
-        *fault = (int)n;
+        *error = (int)n;
         return bad_block ? GB_COPY_UNREADABLE : (int)n;
     }
     gb_store_count_read(store, (uint64_t)n);
-    /* A file that a crash left short reads as if it had been given its size. */
+    /* A crash may have left the file short. Treat the missing bytes as zeros. */
     memset(block + n, 0, GB_BLOCK - (size_t)n);
     int rc = gb_segment_header_decode(header, block);
     if (rc == GOBLIN_EFORMAT) {
-        return rc; /* whoever wrote it is not to be written over */
+        return rc; /* never overwrite data of another format version */
     }
-    if (rc == 0 && belongs(store, segment, header)) {
+    if (rc == 0 && header_matches(store, segment, header)) {
         return GB_COPY_GOOD;
     }
     if (memcmp(block, zeros, GB_BLOCK) == 0) {
         return GB_COPY_ZERO;
     }
-    *fault = GOBLIN_ECORRUPT;
+    *error = GOBLIN_ECORRUPT;
     return gb_segment_header_torn(block) ? GB_COPY_TORN : GB_COPY_DAMAGED;
 }
 
@@ -71,7 +75,7 @@ int gb_headers_look(struct goblin *store, const struct gb_segment *segment,
     struct gb_segment_header found[GB_HEADER_COPIES];
     int unreadable = 0;
     for (unsigned copy = 0; copy < GB_HEADER_COPIES; copy++) {
-        int rc = look_at(store, segment, copy, &found[copy], &headers->fault);
+        int rc = read_copy(store, segment, copy, &found[copy], &headers->fault);
         if (rc < 0) {
             return rc;
         }
@@ -86,7 +90,8 @@ int gb_headers_look(struct goblin *store, const struct gb_segment *segment,
     }
     headers->fault = unreadable < 0 ? unreadable : headers->fault;
     headers->empty &= !headers->good;
-    /* Two good ones differ where the device has lost a write: the older one is none. */
+    /* Two good copies differ if the device has lost a write. The older one then counts as
+     * damaged. */
     for (unsigned copy = 0; copy < GB_HEADER_COPIES; copy++) {
         if (headers->copies[copy] == GB_COPY_GOOD &&
             found[copy].generation != headers->header.generation) {
@@ -97,10 +102,11 @@ int gb_headers_look(struct goblin *store, const struct gb_segment *segment,
     return 0;
 }
 
-/* ---- opening ------------------------------------------------------------------------------- */
+/* ---- reading all segments at open ----------------------------------------------------------- */
 
-static void take_header(struct goblin *store, struct gb_segment *segment,
-                        const struct gb_segment_header *header)
+/* Enters a segment with a good header into the log, as sealed and completely used. */
+static void adopt_header(struct goblin *store, struct gb_segment *segment,
+                         const struct gb_segment_header *header)
 {
     segment->status = GB_SEGMENT_SEALED;
     segment->lane = (uint8_t)header->lane;
@@ -113,18 +119,19 @@ static void take_header(struct goblin *store, struct gb_segment *segment,
     atomic_store(&store->sequence, gb_max(atomic_load(&store->sequence), header->generation));
 }
 
-/* The segment is used on the word of one copy, or is free though something stands in the other. */
-static void note_mending(struct goblin *store, struct gb_segment *segment,
-                         const struct gb_headers *headers)
+/* Marks the copies that gb_headers_repair must write: in a used segment those that are not good,
+ * and in a free segment those that are not zero. Logs a used segment that depends on one copy. */
+static void schedule_repair(struct goblin *store, struct gb_segment *segment,
+                            const struct gb_headers *headers)
 {
-    bool hurt = false;
+    bool damaged = false;
     for (unsigned copy = 0; copy < GB_HEADER_COPIES; copy++) {
         enum gb_copy found = headers->copies[copy];
-        bool as_it_should_be = found == (headers->good ? GB_COPY_GOOD : GB_COPY_ZERO);
-        segment->mend |= as_it_should_be ? 0 : (uint8_t)(1u << copy);
-        hurt |= found == GB_COPY_DAMAGED || found == GB_COPY_UNREADABLE;
+        bool as_expected = found == (headers->good ? GB_COPY_GOOD : GB_COPY_ZERO);
+        segment->mend |= as_expected ? 0 : (uint8_t)(1u << copy);
+        damaged |= found == GB_COPY_DAMAGED || found == GB_COPY_UNREADABLE;
     }
-    if (hurt && headers->good) {
+    if (damaged && headers->good) {
         gb_tally_add_shared(&store->tally, GB_COUNT_headers_by_copy, 1);
         gb_store_log(store, GOBLIN_LOG_WARN,
                      "segment %u: one of its two headers %s (%s): using the other", segment->slot,
@@ -133,9 +140,9 @@ static void note_mending(struct goblin *store, struct gb_segment *segment,
     }
 }
 
-/* A crash may have left the file of a free segment without the room that it is to have: it is to be
- * made again, ahead of need. */
-static void let_go_if_short(struct goblin *store, struct gb_segment *segment)
+/* Closes the file of a free segment if a crash has left it shorter than a segment. The segment then
+ * counts as having no file, and is preallocated again before it is needed. */
+static void close_if_short(struct goblin *store, struct gb_segment *segment)
 {
     const struct gb_io_ops *ops = store->io->ops;
     uint64_t size = 0;
@@ -145,16 +152,18 @@ static void let_go_if_short(struct goblin *store, struct gb_segment *segment)
     }
 }
 
-/* 0, what ends the opening, or (*doubt) why nothing is known of the segment. */
-static int read_segment(struct goblin *store, struct gb_segment *segment, int *doubt)
+/* Opens a segment's file and reads its headers. Returns 0, or an error that fails the open. If
+ * it stays unknown whether the segment holds records, returns 0 and sets *header_error to the
+ * reason. */
+static int read_segment(struct goblin *store, struct gb_segment *segment, int *header_error)
 {
     struct gb_headers headers;
     int rc = gb_segment_open_file(&store->segments, segment, false);
     if (rc == -ENOENT) {
-        return 0; /* not made yet, unless confirm_absences finds it */
+        return 0; /* no file yet; confirm_absences checks that */
     }
     if (rc < 0) {
-        *doubt = rc;
+        *header_error = rc;
         return gb_error_is_resource(rc) ? rc : 0;
     }
     rc = gb_headers_look(store, segment, &headers);
@@ -162,37 +171,39 @@ static int read_segment(struct goblin *store, struct gb_segment *segment, int *d
         return rc;
     }
     if (headers.good) {
-        take_header(store, segment, &headers.header);
+        adopt_header(store, segment, &headers.header);
     } else if (!headers.empty) {
-        *doubt = headers.fault;
+        *header_error = headers.fault;
         return 0;
     }
-    note_mending(store, segment, &headers);
+    schedule_repair(store, segment, &headers);
     return 0;
 }
 
-static void lose(struct goblin *store, struct gb_segment *segment)
+static void mark_lost(struct goblin *store, struct gb_segment *segment)
 {
     segment->status = GB_SEGMENT_LOST;
     store->segments.free_count--;
 }
 
-static int read_or_lose(struct goblin *store, struct gb_segment *segment,
-                        struct goblin_error *error)
+/* Reads a segment's headers, and marks the segment lost if neither is usable. */
+static int read_or_mark_lost(struct goblin *store, struct gb_segment *segment,
+                             struct goblin_error *error)
 {
-    int doubt = 0;
-    int rc = read_segment(store, segment, &doubt);
+    int header_error = 0;
+    int rc = read_segment(store, segment, &header_error);
     if (rc < 0 && rc != GOBLIN_EFORMAT) {
         gb_explain_set(error, "%s/" GB_SEGMENT_NAME ": could not be read: %s",
                        gb_store_drive(store, segment)->dir, segment->slot, goblin_strerror(rc));
     }
-    if (rc == 0 && doubt < 0) {
-        lose(store, segment);
-        segment->doubt = doubt;
+    if (rc == 0 && header_error < 0) {
+        mark_lost(store, segment);
+        segment->doubt = header_error;
     }
     return rc;
 }
 
+/* Returns whether the segment is lost because of an I/O error, as opposed to damaged headers. */
 static bool was_unreadable(const struct gb_segment *segment)
 {
     return segment->doubt < 0 && segment->doubt != GOBLIN_ECORRUPT;
@@ -210,7 +221,7 @@ static bool can_open(struct goblin *store, const struct gb_segment *segment)
     return true;
 }
 
-/* Whether a segment file of the drive can be opened and read now. */
+/* Returns whether some segment file of the drive can be opened and read now. */
 static bool has_readable_segment(struct goblin *store, const struct gb_drive *drive)
 {
     for (uint32_t i = 0; i < drive->identity.slot_count; i++) {
@@ -225,15 +236,16 @@ static bool has_readable_segment(struct goblin *store, const struct gb_drive *dr
     return false;
 }
 
-/* An error can cover all segment files and spare the superblock. So a segment that could not be
- * read is lost only if it still cannot, right after another one could. */
+/* Reads an unreadable segment again. A temporary error can affect all segment files and spare the
+ * superblock, so a segment is lost only if it still fails right after another one could be read. If
+ * no segment of the drive can be read, a cache without `degraded` fails to open. */
 static int confirm_loss(struct goblin *store, struct gb_segment *segment,
                         struct goblin_error *error)
 {
     const struct gb_drive *drive = gb_store_drive(store, segment);
-    /* Store mode refuses any such loss later. */
-    bool asks = store->options.mode == GOBLIN_MODE_CACHE && !store->options.degraded;
-    if (!has_readable_segment(store, drive) && asks) {
+    /* Store mode needs no check here: gb_headers_check_lost refuses any such loss. */
+    bool needs_consent = store->options.mode == GOBLIN_MODE_CACHE && !store->options.degraded;
+    if (!has_readable_segment(store, drive) && needs_consent) {
         return gb_explain_fail(error, segment->doubt,
                                "%s: no segment file could be read (%s); if that is "
                                "permanent, open with `degraded` (--degraded)",
@@ -242,31 +254,34 @@ static int confirm_loss(struct goblin *store, struct gb_segment *segment,
     segment->doubt = 0;
     segment->status = GB_SEGMENT_FREE;
     store->segments.free_count++;
-    return read_or_lose(store, segment, error);
+    return read_or_mark_lost(store, segment, error);
 }
 
-struct absences {
+struct absence_check {
     struct goblin *store;
     const struct gb_drive *drive;
 };
 
+/* Callback for each name in a drive's directory. Returns -EAGAIN for a segment file that exists
+ * although opening it reported that it does not. */
 static int refuse_unopened(void *arg, const char *name)
 {
-    const struct absences *absences = arg;
+    const struct absence_check *absence_check = arg;
     uint32_t slot = 0;
-    if (!gb_drive_parse_segment_name(absences->drive, name, &slot)) {
+    if (!gb_drive_parse_segment_name(absence_check->drive, name, &slot)) {
         return 0;
     }
-    const struct gb_segment *segment = &absences->store->segments.table[slot];
+    const struct gb_segment *segment = &absence_check->store->segments.table[slot];
     return segment->status == GB_SEGMENT_FREE && segment->file == NULL ? -EAGAIN : 0;
 }
 
-/* A segment without a file counts as free, and would be overwritten. */
+/* Lists the drive's directory to confirm that the segment files which were not found really are
+ * absent. A segment without a file counts as free, so a mistake would overwrite its records. */
 static int confirm_absences(struct goblin *store, const struct gb_drive *drive,
                             struct goblin_error *error)
 {
-    struct absences absences = {store, drive};
-    int rc = drive->missing ? 0 : gb_drive_list(drive, refuse_unopened, &absences);
+    struct absence_check absence_check = {store, drive};
+    int rc = drive->missing ? 0 : gb_drive_list(drive, refuse_unopened, &absence_check);
     if (rc < 0) {
         gb_explain_set(error, "%s: the segment files could not be read: %s", drive->dir,
                        rc == -EAGAIN ? "some were not found, but may exist" : goblin_strerror(rc));
@@ -280,13 +295,14 @@ int gb_headers_read(struct goblin *store, struct goblin_error *error)
     for (uint32_t i = 0; rc == 0 && i < store->segments.count; i++) {
         struct gb_segment *segment = &store->segments.table[i];
         if (gb_store_drive(store, segment)->missing) {
-            lose(store, segment);
+            mark_lost(store, segment);
         } else {
-            rc = read_or_lose(store, segment, error);
+            rc = read_or_mark_lost(store, segment, error);
         }
     }
     for (uint32_t i = 0; rc == 0 && i < store->segments.count; i++) {
         struct gb_segment *segment = &store->segments.table[i];
+        /* Give each segment that had an I/O error a second chance. */
         rc = was_unreadable(segment) ? confirm_loss(store, segment, error) : 0;
     }
     for (unsigned i = 0; rc == 0 && i < store->drive_count; i++) {
@@ -295,38 +311,41 @@ int gb_headers_read(struct goblin *store, struct goblin_error *error)
     for (uint32_t i = 0; rc == 0 && !store->options.read_only && i < store->segments.count; i++) {
         struct gb_segment *segment = &store->segments.table[i];
         if (segment->status == GB_SEGMENT_FREE && segment->file != NULL) {
-            let_go_if_short(store, segment);
+            close_if_short(store, segment);
         }
     }
     return rc;
 }
 
-/* ---- what is lost -------------------------------------------------------------------------- */
+/* ---- lost segments -------------------------------------------------------------------------- */
 
-/* Nothing that counts was in it: to be wiped and used. */
-static void clear_up(struct goblin *store, struct gb_segment *segment)
+/* Frees a segment without usable headers that is known to hold nothing live. gb_headers_repair will
+ * wipe both headers. */
+static void free_unused(struct goblin *store, struct gb_segment *segment)
 {
     segment->doubt = 0;
     segment->status = GB_SEGMENT_FREE;
-    segment->mend = MEND_BOTH;
+    segment->mend = REPAIR_BOTH;
     store->segments.free_count++;
 }
 
-/* Whether the checkpoint, exact, says that the segment holds something, and it does not. */
-static bool is_gone(const struct goblin *store, const struct gb_segment *segment)
+/* Returns whether the checkpoint lists a segment that has turned out to be empty, on a drive that
+ * is not lost as a whole. Meaningful only if the checkpoint is exact. */
+static bool is_unexpectedly_empty(const struct goblin *store, const struct gb_segment *segment)
 {
     const struct gb_drive *drive = gb_store_drive(store, segment);
     return segment->named && segment->status == GB_SEGMENT_FREE && !drive->missing &&
            !drive->bereft;
 }
 
-static const char *condition_of(const struct gb_segment *segment)
+static const char *describe_headers(const struct gb_segment *segment)
 {
     return was_unreadable(segment) ? "could not be read" : "are damaged";
 }
 
-static int refuse(const struct goblin *store, const struct gb_segment *segment, unsigned count,
-                  struct goblin_error *error)
+/* Fails the open because `count` segments are lost, and names the first of them. */
+static int refuse_open(const struct goblin *store, const struct gb_segment *segment, unsigned count,
+                       struct goblin_error *error)
 {
     char path[256];
     if (gb_segment_path(&store->segments, segment->slot, path, sizeof(path)) < 0) {
@@ -336,7 +355,7 @@ static int refuse(const struct goblin *store, const struct gb_segment *segment, 
                    "%s%s: both headers of the segment %s (%s); without it its objects are lost, "
                    "and values that it replaced or deleted may reappear: fix the drive, accept the "
                    "loss with goblin check --repair%s, or open with `degraded` (--degraded)",
-                   path, count > 1 ? " and others" : "", condition_of(segment),
+                   path, count > 1 ? " and others" : "", describe_headers(segment),
                    goblin_strerror(segment->doubt), was_unreadable(segment) ? " --yes" : "");
     return GOBLIN_ESEGMENT;
 }
@@ -348,28 +367,31 @@ int gb_headers_judge(struct goblin *store, bool exact, struct goblin_error *erro
     for (uint32_t i = 0; i < store->segments.count; i++) {
         struct gb_segment *segment = &store->segments.table[i];
         struct gb_drive *drive = &store->drives[segment->drive];
-        /* What it deleted or replaced must not be found by a later opening. */
+        /* Mark the drive as having lost a segment, so that no later open revives the values that
+         * the segment's records deleted or replaced. */
         drive->pierced |= segment->doubt < 0 && (!exact || segment->named);
-        drive->pierced |= exact && is_gone(store, segment);
+        drive->pierced |= exact && is_unexpectedly_empty(store, segment);
+        /* There are three cases: unusable headers, but an exact checkpoint lists no object in the
+         * segment; unusable headers otherwise; and an empty segment that should hold objects. */
         if (segment->doubt < 0 && exact && !segment->held) {
-            clear_up(store, segment);
+            free_unused(store, segment);
         } else if (segment->doubt < 0) {
             first = first == NULL ? segment : first;
             count++;
             gb_store_log(store, GOBLIN_LOG_ERROR,
                          "segment %u: both of its headers %s (%s): its objects are unavailable", i,
-                         condition_of(segment), goblin_strerror(segment->doubt));
-        } else if (exact && segment->held && is_gone(store, segment)) {
+                         describe_headers(segment), goblin_strerror(segment->doubt));
+        } else if (exact && segment->held && is_unexpectedly_empty(store, segment)) {
             segment->gone = true;
             gb_store_log(store, GOBLIN_LOG_ERROR,
                          "segment %u is unexpectedly empty: its objects are lost", i);
         }
     }
-    bool stern = store->options.mode == GOBLIN_MODE_STORE && !store->options.degraded;
-    return count > 0 && stern ? refuse(store, first, count, error) : 0;
+    bool strict = store->options.mode == GOBLIN_MODE_STORE && !store->options.degraded;
+    return count > 0 && strict ? refuse_open(store, first, count, error) : 0;
 }
 
-/* ---- mending ------------------------------------------------------------------------------- */
+/* ---- writing, wiping and repairing ---------------------------------------------------------- */
 
 void gb_headers_encode(const struct gb_segments *segments, const struct gb_segment *segment,
                        unsigned char *block)
@@ -389,27 +411,28 @@ int gb_headers_write(struct goblin *store, const struct gb_segment *segment, uns
 {
     alignas(GB_BLOCK) unsigned char block[GB_BLOCK];
     gb_headers_encode(&store->segments, segment, block);
-    int64_t n = store->io->ops->file_write(segment->file, block, GB_BLOCK, place_of(store, copy));
+    int64_t n =
+        store->io->ops->file_write(segment->file, block, GB_BLOCK, header_offset(store, copy));
     gb_store_count_write(store, GB_BLOCK, n);
     return n < 0 ? (int)n : 0;
 }
 
-/* One operation on every segment that has no fault yet. */
-static void do_all(struct goblin *store, const struct gb_operation *operation,
-                   struct gb_segment *const *segments, unsigned count, int *results)
+/* Runs `operation` on the file of each segment whose result is still 0, and stores the results. */
+static void run_on_segments(struct goblin *store, const struct gb_operation *operation,
+                            struct gb_segment *const *segments, unsigned count, int *results)
 {
     struct gb_operation operations[GB_WIPES_MAX] = {{.file = NULL}};
-    bool asked[GB_WIPES_MAX] = {false};
+    bool submitted[GB_WIPES_MAX] = {false};
     for (unsigned i = 0; i < count; i++) {
         operations[i] = *operation;
         operations[i].file = segments[i]->file;
-        asked[i] = results[i] == 0;
+        submitted[i] = results[i] == 0;
     }
     gb_io_many(&store->cleaning.queue, operations, count, results);
     for (unsigned i = 0; i < count; i++) {
-        if (asked[i] && operation->op == GB_OP_WRITE) {
+        if (submitted[i] && operation->op == GB_OP_WRITE) {
             gb_store_count_write(store, GB_BLOCK, results[i]);
-        } else if (asked[i]) {
+        } else if (submitted[i]) {
             gb_store_count_sync(store);
         }
     }
@@ -422,13 +445,13 @@ void gb_headers_wipe_all(struct goblin *store, struct gb_segment *const *segment
     for (unsigned copy = 0; copy < GB_HEADER_COPIES; copy++) {
         const struct gb_operation write = {
             .op = GB_OP_WRITE,
-            .buffer = (void *)(uintptr_t)zeros, /* which is only read */
+            .buffer = (void *)(uintptr_t)zeros, /* a write only reads its buffer */
             .len = GB_BLOCK,
-            .offset = place_of(store, copy),
+            .offset = header_offset(store, copy),
         };
-        do_all(store, &write, segments, count, results);
+        run_on_segments(store, &write, segments, count, results);
     }
-    do_all(store, &(struct gb_operation){.op = GB_OP_SYNC}, segments, count, results);
+    run_on_segments(store, &(struct gb_operation){.op = GB_OP_SYNC}, segments, count, results);
 }
 
 int gb_headers_wipe(struct goblin *store, struct gb_segment *segment)
@@ -438,13 +461,15 @@ int gb_headers_wipe(struct goblin *store, struct gb_segment *segment)
     return rc;
 }
 
-static void write_anew(struct goblin *store, struct gb_segment *segment)
+/* Rewrites and syncs the bad header copies of a used segment. On an error, the segment becomes
+ * failing. */
+static void rewrite_headers(struct goblin *store, struct gb_segment *segment)
 {
     int rc = 0;
     uint64_t at = 0;
     for (unsigned copy = 0; rc == 0 && copy < GB_HEADER_COPIES; copy++) {
         if ((segment->mend >> copy & 1) != 0) {
-            at = place_of(store, copy);
+            at = header_offset(store, copy);
             rc = gb_headers_write(store, segment, copy);
         }
     }
@@ -454,8 +479,10 @@ static void write_anew(struct goblin *store, struct gb_segment *segment)
     }
 }
 
-/* Of a free segment, or of one that is lost for good. */
-static int wipe_anew(struct goblin *store, struct gb_segment *segment)
+/* Wipes the headers of a free segment, or of a lost one that is being abandoned. The segment is
+ * then free, or set aside if the wipe failed. Returns 0, or a resource error other than lack of
+ * space. */
+static int wipe_or_set_aside(struct goblin *store, struct gb_segment *segment)
 {
     int rc = gb_segment_open_file(&store->segments, segment, false);
     rc = rc < 0 ? rc : gb_headers_wipe(store, segment);
@@ -482,12 +509,13 @@ int gb_headers_mend(struct goblin *store)
     int rc = 0;
     for (uint32_t i = 0; rc == 0 && i < store->segments.count; i++) {
         struct gb_segment *segment = &store->segments.table[i];
-        /* A store keeps what it was opened without: its operator may find a way to it yet. */
-        bool given_up = segment->doubt < 0 && store->options.mode == GOBLIN_MODE_CACHE;
-        if (given_up || (segment->mend != 0 && segment->status == GB_SEGMENT_FREE)) {
-            rc = wipe_anew(store, segment);
+        /* Only a cache wipes lost segments. Store mode keeps them, because the operator may yet
+         * recover their data. */
+        bool abandoned = segment->doubt < 0 && store->options.mode == GOBLIN_MODE_CACHE;
+        if (abandoned || (segment->mend != 0 && segment->status == GB_SEGMENT_FREE)) {
+            rc = wipe_or_set_aside(store, segment);
         } else if (segment->mend != 0 && segment->status == GB_SEGMENT_SEALED) {
-            write_anew(store, segment);
+            rewrite_headers(store, segment);
         }
         segment->mend = 0;
     }

@@ -1,10 +1,15 @@
 /*
- * Segment headers: each stands twice in its segment, at the front and before the footer, so that
- * what a segment holds, its deletes above all, is not forgotten with one block.
- * docs/internals/format.md tells free segments from damaged ones, docs/adr/0012 says why.
+ * Reads, checks, repairs and wipes segment headers.
  *
- * Threads: opening is single-threaded; gb_headers_write and gb_headers_wipe by whoever has the
- * segment.
+ * Each segment has two copies of its header, at the start and before the footer, so that one bad
+ * block does not lose its records, above all its tombstones. docs/internals/format.md defines how
+ * free segments differ from damaged ones, and docs/adr/0012-two-headers.md gives the reasons.
+ *
+ * An open calls gb_headers_read, then gb_headers_check_lost and, if it is writable,
+ * gb_headers_repair.
+ *
+ * Threads: an open is single-threaded. gb_headers_write and gb_headers_wipe are called by the
+ * thread that owns the segment.
  */
 #ifndef GB_ENGINE_HEADERS_H
 #define GB_ENGINE_HEADERS_H
@@ -13,53 +18,59 @@
 #include "engine/format/format_headers.h"
 #include "engine/io/io_many.h"
 
-/* What one of a segment's two header blocks is. */
+/* The condition of one of a segment's two header blocks. */
 enum gb_copy {
     GB_COPY_GOOD,
     GB_COPY_ZERO,       /* wiped, or never written */
-    GB_COPY_TORN,       /* a crash in writing or wiping it left some of its sectors */
-    GB_COPY_DAMAGED,    /* anything else, another segment's header too */
-    GB_COPY_UNREADABLE, /* a bad block of a drive that can be read */
+    GB_COPY_TORN,       /* partly written or partly wiped when a crash occurred */
+    GB_COPY_DAMAGED,    /* anything else, including another segment's header */
+    GB_COPY_UNREADABLE, /* in a bad block of an otherwise readable drive */
 };
 
+/* The result of reading both headers of a segment. */
 struct gb_headers {
     enum gb_copy copies[GB_HEADER_COPIES];
-    int fault;                       /* of what could not be read, the last one */
-    bool good;                       /* at least one copy is */
-    bool empty;                      /* none is, and the segment is known to hold nothing */
-    struct gb_segment_header header; /* if one is good: the newest */
+    int fault;  /* why a copy is unusable, a read error in preference to damage; else 0 */
+    bool good;  /* at least one copy is good */
+    bool empty; /* no copy is good, and a zero or torn copy shows that the segment is free */
+    struct gb_segment_header header; /* if `good`: the newest good copy */
 };
 
-/* Reads both headers of a segment whose file is open. 0, or what ends the opening: GOBLIN_EFORMAT,
- * or a read error other than that of a bad block (drive_read.h). */
+/* Reads and classifies both headers of a segment whose file is open. Returns 0, or an error that
+ * fails the open: GOBLIN_EFORMAT, or a read error other than a bad block (drive_read.h). */
 int gb_headers_look(struct goblin *store, const struct gb_segment *segment,
                     struct gb_headers *headers);
 
-/* Opening, first: what every segment is. One with nothing to go by is lost and doubtful. */
+/* Reads the headers of all segments, as the first step of an open. A segment with a good header
+ * becomes sealed, and an empty one stays free. Any other is marked lost, with the reason saved for
+ * gb_headers_check_lost. Returns 0, or an error that fails the open. */
 int gb_headers_read(struct goblin *store, struct goblin_error *error);
 
-/* After the checkpoint has been loaded, or has not: what the doubtful ones mean. `exact`: it is the
- * last thing that was written, so that what it does not name holds nothing. A store in store mode
- * is refused unless `degraded`. */
+/* Decides what the segments without a usable header mean, once the checkpoint has been loaded or
+ * found unusable. `exact` means that the checkpoint was the last thing written, so a segment in
+ * which it lists no object is free. If a segment is lost, returns GOBLIN_ESEGMENT in store mode
+ * without `degraded`. Otherwise returns 0. */
 int gb_headers_judge(struct goblin *store, bool exact, struct goblin_error *error);
 
-/* When the new epoch is safe, and with it that what was lost stays lost: writes headers anew from
- * their copies and wipes what is to be free. What cannot be written is set aside. Returns 0,
- * or a lack that ends the opening; a full file system does not. */
+/* Rewrites bad headers from their good copies, and wipes the segments that are to be free. Call it
+ * once the new epoch is durable, which ensures that lost records stay lost. A segment that cannot
+ * be written is set aside. Returns 0, or a resource error that fails the open; a full file system
+ * is not such an error. */
 int gb_headers_mend(struct goblin *store);
 
-/* Encodes the header of a segment that has been taken. */
+/* Encodes the header of a segment that has been assigned to a lane. */
 void gb_headers_encode(const struct gb_segments *segments, const struct gb_segment *segment,
                        unsigned char *block);
 
-/* Writes one copy of the header, without a sync. */
+/* Writes one copy of the header, without a sync. Returns 0 or the write's error. */
 int gb_headers_write(struct goblin *store, const struct gb_segment *segment, unsigned copy);
 
-/* Wipes both copies, durably: then the segment is free. A crash between the two leaves one that is
- * good, and with it all records. */
+/* Zeroes both copies and syncs them, which makes the segment free on disk. A crash between the two
+ * writes leaves one good copy, and with it all records. Returns 0 or an error. */
 int gb_headers_wipe(struct goblin *store, struct gb_segment *segment);
 
-/* The same for several at once; results[i] is what became of segments[i]. The cleaner's. */
+/* Like gb_headers_wipe, for up to GB_WIPES_MAX segments at once; results[i] receives the result for
+ * segments[i]. Uses the cleaner's I/O queue. */
 #define GB_WIPES_MAX GB_IO_MANY_MAX
 void gb_headers_wipe_all(struct goblin *store, struct gb_segment *const *segments, unsigned count,
                          int *results);

@@ -1,6 +1,7 @@
-/* Lanes, appending: write blocks, records, summaries. When to turn to another segment, and waiting
- * for room, stand in lane_room.c, durability and reading back in lane_sync.c, what can be done
- * without waiting in lane_nowait.c. */
+/*
+ * Appends records to a lane: fills and submits write blocks, opens and closes segments, and builds
+ * their summaries. lane.h describes the method, and lane_internal.h lists the other files.
+ */
 #include "engine/log/lane.h"
 
 #include <errno.h>
@@ -19,13 +20,14 @@
 #include "engine/log/pending.h"
 #include "engine/util/error_kinds.h"
 
-#define LANE_UNITS_MAX 512u /* of a record: what fits into the largest write block */
-#define SUMMARY_PIECES 512u /* of a segment's size, one piece of the summary */
-#define PIECE_LEAST    (64 * GB_KIB)
+#define LANE_UNITS_MAX  512u /* most units in a record: those of the largest write block */
+#define SUMMARY_PIECES  512u /* a segment's size divided by this is the size of a SUMMARY record */
+#define PIECE_BYTES_MIN (64 * GB_KIB)
 
+/* Returns how many bytes of summary entries are gathered before they are appended as a record. */
 static uint32_t summary_piece_bytes(const struct gb_lane *lane)
 {
-    uint64_t bytes = gb_max(lane->store->segments.segment_bytes / SUMMARY_PIECES, PIECE_LEAST);
+    uint64_t bytes = gb_max(lane->store->segments.segment_bytes / SUMMARY_PIECES, PIECE_BYTES_MIN);
     return (uint32_t)gb_min(bytes, lane->store->options.write_block_bytes / 4);
 }
 
@@ -92,6 +94,7 @@ void gb_lane_fini(struct gb_lane *lane)
 
 /* ---- write blocks -------------------------------------------------------------------------- */
 
+/* Makes a free block the current one, at the lane's position and with the next serial. */
 static void start_block(struct gb_lane *lane, struct gb_write_block *block)
 {
     block->state = GB_WRITE_FILLING;
@@ -107,7 +110,7 @@ static void start_block(struct gb_lane *lane, struct gb_write_block *block)
     GB_ASSERT(block->offset % GB_BLOCK == 0);
 }
 
-static int make_block(struct gb_lane *lane, struct gb_write_block *block)
+static int allocate_block(struct gb_lane *lane, struct gb_write_block *block)
 {
     gb_lane_stall_begin(lane);
     unsigned char *data = gb_slabs_take(lane->store);
@@ -131,7 +134,7 @@ void gb_lane_trim(struct gb_lane *lane, int64_t min_age_ns)
     gb_lane_unlock(lane);
 }
 
-/* One with memory, if there is such; NULL: none is free. */
+/* Returns a free block, preferably one that has memory, or NULL if none is free. */
 static struct gb_write_block *find_free_block(struct gb_lane *lane)
 {
     struct gb_write_block *spare = NULL;
@@ -144,8 +147,9 @@ static struct gb_write_block *find_free_block(struct gb_lane *lane)
     return spare;
 }
 
-/* A free block at the lane's position: one that is there, a new one, or the first to come back. */
-static int next_block(struct gb_lane *lane)
+/* Starts a new current block. Prefers a free block that has memory, then allocates memory, and
+ * otherwise waits for a write to finish. Returns 0, -ENOMEM or the queue's error. */
+static int start_next_block(struct gb_lane *lane)
 {
     for (;;) {
         struct gb_write_block *spare = find_free_block(lane);
@@ -153,7 +157,7 @@ static int next_block(struct gb_lane *lane)
             (void)gb_lane_reap(lane, 0);
             spare = find_free_block(lane);
         }
-        if (spare != NULL && (spare->data != NULL || make_block(lane, spare) == 0)) {
+        if (spare != NULL && (spare->data != NULL || allocate_block(lane, spare) == 0)) {
             start_block(lane, spare);
             return 0;
         }
@@ -167,7 +171,9 @@ static int next_block(struct gb_lane *lane)
     }
 }
 
-/* A stall only where it waits: write_early submits while some bytes are in no block. */
+/* Submits a write. This counts as a stall only if the backend's submit blocks. Otherwise it must
+ * not, because write_early calls it while some bytes are in no block, where readers would miss
+ * them. */
 static int submit_write(struct gb_lane *lane, const struct gb_operation *write)
 {
     const struct gb_io_ops *ops = lane->queue->io->ops;
@@ -214,11 +220,11 @@ int gb_lane_submit(struct gb_lane *lane, struct gb_write_block *block)
     return rc < 0 ? rc : 0;
 }
 
-/* ---- laying bytes at the position ---------------------------------------------------------- */
+/* ---- appending bytes at the lane's position ------------------------------------------------- */
 
-/* Appends to the current block and, when that is full, to the next; the full one is held until its
- * open header is stamped. */
-static int lay_across(struct gb_lane *lane, const void *data, uint64_t len)
+/* Appends bytes to the current block, and continues in the next when it is full. The full block is
+ * held back, not submitted, until the open header in it has been written. */
+static int append_across_blocks(struct gb_lane *lane, const void *data, uint64_t len)
 {
     const unsigned char *from = data;
     uint32_t block_bytes = lane->store->options.write_block_bytes;
@@ -229,7 +235,7 @@ static int lay_across(struct gb_lane *lane, const void *data, uint64_t len)
                 block->state = GB_WRITE_HELD;
                 lane->current = NULL;
             }
-            int rc = next_block(lane);
+            int rc = start_next_block(lane);
             if (rc < 0) {
                 return rc;
             }
@@ -245,12 +251,12 @@ static int lay_across(struct gb_lane *lane, const void *data, uint64_t len)
     return 0;
 }
 
-/* The same, at once where there is room, as there nearly always is. */
-static inline int lay(struct gb_lane *lane, const void *data, uint64_t len)
+/* Appends bytes. This is the fast path for the usual case that they fit into the current block. */
+static inline int append_bytes(struct gb_lane *lane, const void *data, uint64_t len)
 {
     struct gb_write_block *block = lane->current;
     if (block == NULL || len > lane->store->options.write_block_bytes - block->fill) {
-        return lay_across(lane, data, len);
+        return append_across_blocks(lane, data, len);
     }
     if (len > 0) {
         memcpy(block->data + block->fill, data, len);
@@ -260,17 +266,18 @@ static inline int lay(struct gb_lane *lane, const void *data, uint64_t len)
     return 0;
 }
 
-/* Zeroes; never more than an alignment's worth. */
-static int lay_until(struct gb_lane *lane, uint64_t offset)
+/* Appends zeros up to `offset`, which is at most GB_BLOCK bytes ahead. */
+static int pad_to(struct gb_lane *lane, uint64_t offset)
 {
     static const unsigned char zeroes[GB_BLOCK];
     GB_ASSERT(offset >= lane->position && offset - lane->position <= sizeof(zeroes));
-    return lay(lane, zeroes, offset - lane->position);
+    return append_bytes(lane, zeroes, offset - lane->position);
 }
 
-/* The bytes [begin, end) of the payload, which may come from both of its parts. */
-static void find_bytes(const struct gb_append *append, uint64_t begin, uint64_t end,
-                       const unsigned char *piece[2], size_t size[2])
+/* Locates the bytes [begin, end) of the payload in its two parts. piece[i] and size[i] receive the
+ * bytes that part i contributes, which may be none. */
+static void locate_payload_range(const struct gb_append *append, uint64_t begin, uint64_t end,
+                                 const unsigned char *piece[2], size_t size[2])
 {
     uint64_t from = 0; /* where the part starts in the payload */
     for (unsigned i = 0; i < 2; i++) {
@@ -282,45 +289,46 @@ static void find_bytes(const struct gb_append *append, uint64_t begin, uint64_t 
     }
 }
 
-/* Lays one unit of the payload, which begins `at` bytes into it, and sums it while the processor
- * still has it at hand: as it came, because a sum over the block would wait for the stores. */
-static int lay_unit(struct gb_lane *lane, const struct gb_append *append, uint64_t at,
-                    unsigned char *sum)
+/* Appends the unit that starts `at` bytes into the payload, and stores its checksum. Hashing unit
+ * by unit keeps the bytes in the CPU cache for the copy. It hashes the caller's buffers, because
+ * hashing the write block would have to wait for the stores of the copy. */
+static int append_unit(struct gb_lane *lane, const struct gb_append *append, uint64_t at,
+                       unsigned char *checksum)
 {
     const struct gb_layout *layout = &append->layout;
     const unsigned char *piece[2];
     size_t size[2];
-    find_bytes(append, at, gb_min(at + GB_UNIT, layout->payload_len), piece, size);
-    gb_store_le64(sum, gb_unit_sum2(piece[0], size[0], piece[1], size[1], lane->segment->salt,
-                                    layout->payload_offset + at));
-    int rc = lay(lane, piece[0], size[0]);
-    return rc < 0 ? rc : lay(lane, piece[1], size[1]);
+    locate_payload_range(append, at, gb_min(at + GB_UNIT, layout->payload_len), piece, size);
+    gb_store_le64(checksum, gb_unit_sum2(piece[0], size[0], piece[1], size[1], lane->segment->salt,
+                                         layout->payload_offset + at));
+    int rc = append_bytes(lane, piece[0], size[0]);
+    return rc < 0 ? rc : append_bytes(lane, piece[1], size[1]);
 }
 
-/* Payload and table. */
-static int lay_payload(struct gb_lane *lane, const struct gb_append *append)
+/* Appends the payload and its checksum table, each with the padding that precedes it. */
+static int append_payload(struct gb_lane *lane, const struct gb_append *append)
 {
     unsigned char table[LANE_UNITS_MAX * GB_SUM_SIZE];
     const struct gb_layout *layout = &append->layout;
     uint64_t units = gb_units(layout->payload_len);
     GB_ASSERT(units <= LANE_UNITS_MAX &&
               layout->payload_len == append->part_len[0] + append->part_len[1]);
-    int rc = lay_until(lane, layout->payload_offset);
+    int rc = pad_to(lane, layout->payload_offset);
     for (uint64_t i = 0; rc == 0 && i < units; i++) {
-        rc = lay_unit(lane, append, i * GB_UNIT, table + i * GB_SUM_SIZE);
+        rc = append_unit(lane, append, i * GB_UNIT, table + i * GB_SUM_SIZE);
     }
     if (rc == 0) {
-        rc = lay_until(lane, layout->table_offset);
+        rc = pad_to(lane, layout->table_offset);
     }
     if (append->damaged != NULL && gb_damaged_units_mark(append->damaged, 0, units, table)) {
-        atomic_store(&lane->segment->marked_end, layout->end); /* before the item points here */
+        atomic_store(&lane->segment->marked_end, layout->end); /* before an item points here */
     }
-    return rc < 0 ? rc : lay(lane, table, units * GB_SUM_SIZE);
+    return rc < 0 ? rc : append_bytes(lane, table, units * GB_SUM_SIZE);
 }
 
-/* A current block with room for a header and key: they lie in one, so that they can be stamped in
- * place. */
-static int ready_block(struct gb_lane *lane, uint32_t head_len)
+/* Ensures that the current block has `head_len` bytes left for a header and key. They must be in
+ * one block, because they are encoded in place. */
+static int ensure_header_space(struct gb_lane *lane, uint32_t head_len)
 {
     int rc = 0;
     if (lane->current != NULL &&
@@ -328,16 +336,17 @@ static int ready_block(struct gb_lane *lane, uint32_t head_len)
         rc = gb_lane_submit(lane, lane->current);
     }
     if (rc == 0 && lane->current == NULL) {
-        rc = next_block(lane);
+        rc = start_next_block(lane);
     }
     return rc;
 }
 
-/* Header room and payload and table; on success the record ends at append->layout.end. */
-static int lay_record(struct gb_lane *lane, struct gb_append *append)
+/* Appends a record with an open header: skips the space for header and key, and copies the payload
+ * and checksums. On success the record ends at append->layout.end. */
+static int append_record(struct gb_lane *lane, struct gb_append *append)
 {
     uint32_t head_len = GB_RECORD_HEADER + append->record.key_len;
-    int rc = ready_block(lane, head_len);
+    int rc = ensure_header_space(lane, head_len);
     if (rc < 0) {
         return rc;
     }
@@ -353,11 +362,12 @@ static int lay_record(struct gb_lane *lane, struct gb_append *append)
     lane->current->fill += head_len;
     lane->position += head_len;
     if (append->layout.payload_len > 0) {
-        rc = lay_payload(lane, append);
+        rc = append_payload(lane, append);
     }
     if (rc == 0) {
-        rc = lay_until(lane, append->layout.end);
+        rc = pad_to(lane, append->layout.end);
     }
+    /* If the record continues in another block, a rescue of that block must find its start. */
     if (rc == 0 && lane->current != append->first) {
         lane->current->spills_from = append->offset;
     }
@@ -380,8 +390,9 @@ void gb_lane_cancel(struct gb_lane *lane, struct gb_append *append)
 
 /* ---- segments ------------------------------------------------------------------------------ */
 
-/* Should the drive be missing after a crash, its lane must not pass for one that kept away. */
-static void note_stray(struct gb_lane *lane, const struct gb_segment *segment)
+/* Records in the superblocks that the lane uses a segment outside its home drive. If that segment's
+ * drive is missing after a crash, recovery must know that the lane may have lost records. */
+static void record_foreign_drive(struct gb_lane *lane, const struct gb_segment *segment)
 {
     struct goblin *store = lane->store;
     unsigned home = gb_segments_home(&store->segments, lane->number);
@@ -401,7 +412,7 @@ static void note_stray(struct gb_lane *lane, const struct gb_segment *segment)
         if (rc == 0) {
             continue;
         }
-        gb_outage_suspect(&drive->write_outage, rc); /* a probe that passes writes it, too */
+        gb_outage_suspect(&drive->write_outage, rc); /* a successful probe rewrites it */
         if (gb_device_may_log(store, GB_LINES_WRITES)) {
             gb_store_log(store, GOBLIN_LOG_WARN,
                          "%s: recording the write position of lane %u failed: %s", drive->dir,
@@ -410,16 +421,18 @@ static void note_stray(struct gb_lane *lane, const struct gb_segment *segment)
     }
 }
 
-/* At once, so that whatever is in the segment later is as safe by either header. Where the device
- * refuses it the segment is failing, and the next append turns to another. During an outage the
- * header is also synced, so that no segments are used up for records that cannot become durable. */
+/* Writes the second header of a new segment and waits for it, so that either header protects all
+ * later records. If the device fails the write, the segment is failing and the next append switches
+ * to another. During an outage the header is also synced, so that segments are not used up for
+ * records that cannot become durable. Returns 0, except after a resource error, which frees the
+ * segment again. */
 static int write_second_header(struct gb_lane *lane)
 {
     struct goblin *store = lane->store;
     struct gb_segment *segment = lane->segment;
     struct gb_outage *outage = &store->drives[segment->drive].write_outage;
     gb_lane_stall_begin(lane);
-    note_stray(lane, segment);
+    record_foreign_drive(lane, segment);
     int rc = gb_headers_write(store, segment, 1);
     if (rc == 0 && gb_outage_error(outage) < 0) {
         rc = store->io->ops->file_sync(segment->file);
@@ -440,8 +453,8 @@ static int write_second_header(struct gb_lane *lane)
     return 0;
 }
 
-/* The same through the lane's queue, as a block that holds nothing else: whoever is told that a
- * record of the segment is safe has waited for it too. */
+/* Submits the second header without waiting, in a block of its own. Its serial precedes those of
+ * the segment's records, so a caller that waits for a record also waits for the header. */
 static void submit_second_header(struct gb_lane *lane)
 {
     struct goblin *store = lane->store;
@@ -462,8 +475,8 @@ static void submit_second_header(struct gb_lane *lane)
     };
     const struct gb_io_ops *ops = lane->queue->io->ops;
     int rc = ops->queue_prepare(lane->queue, &write);
-    GB_ASSERT(rc == 0);                   /* it has a place in the queue of its own */
-    (void)ops->queue_submit(lane->queue); /* or with the next block, or when events are taken */
+    GB_ASSERT(rc == 0);                   /* the queue has an extra slot for this write */
+    (void)ops->queue_submit(lane->queue); /* on failure, the next submit or reap sends it */
     gb_store_count_write(store, GB_BLOCK, 0);
 }
 
@@ -499,19 +512,21 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
         return rc;
     }
     lane->kept_for = claim;
-    gb_store_wake(store, GB_CLEANER); /* to make files, or room, for the next ones */
+    gb_store_wake(store, GB_CLEANER); /* to prepare or free the next segments */
     lane->position = 0;
     lane->footer = (struct gb_segment_footer){.generation = taking.generation};
     lane->summary_len = 0;
     lane->summary_count = 0;
     lane->summary_failed = false;
+    /* The first header is written with the first records. */
     unsigned char block[GB_BLOCK];
     gb_headers_encode(&store->segments, lane->segment, block);
-    return lay(lane, block, sizeof(block));
+    return append_bytes(lane, block, sizeof(block));
 }
 
-/* Stamps a header that lies open and notes its sequence in the footer. */
-static void stamp(struct gb_lane *lane, struct gb_append *append, uint64_t sequence)
+/* Encodes the open header and key, and updates the footer. Submits the record's first block if it
+ * was held back for this header. */
+static void stamp_header(struct gb_lane *lane, struct gb_append *append, uint64_t sequence)
 {
     append->record.sequence = sequence;
     gb_record_encode(&append->record, append->key, lane->segment->salt, append->offset,
@@ -523,13 +538,13 @@ static void stamp(struct gb_lane *lane, struct gb_append *append, uint64_t seque
         footer->min_sequence = sequence;
     }
     if (append->first != lane->current) {
-        /* A failure is the block's: whoever waits for its serial hears of it. */
+        /* An error is reported to the callers that wait for the block's serial. */
         (void)gb_lane_submit(lane, append->first);
     }
 }
 
-/* Writes what has gathered of the summary as a record of its own. */
-static int lay_summary(struct gb_lane *lane)
+/* Appends the gathered summary entries as a SUMMARY record, and lists it in the footer. */
+static int append_summary(struct gb_lane *lane)
 {
     if (lane->summary_len == 0) {
         return 0;
@@ -540,11 +555,11 @@ static int lay_summary(struct gb_lane *lane)
         .part_len = {lane->summary_len},
     };
     GB_ASSERT(lane->footer.piece_count < GB_PIECES_MAX);
-    int rc = lay_record(lane, &piece);
+    int rc = append_record(lane, &piece);
     if (rc < 0) {
         return rc;
     }
-    stamp(lane, &piece, gb_store_next_sequence(lane->store));
+    stamp_header(lane, &piece, gb_store_next_sequence(lane->store));
     lane->footer.pieces[lane->footer.piece_count++] = (uint32_t)(piece.offset >> 3);
     lane->footer.record_count += lane->summary_count;
     lane->summary_len = 0;
@@ -552,12 +567,13 @@ static int lay_summary(struct gb_lane *lane)
     return 0;
 }
 
-static int summarise(struct gb_lane *lane, const struct gb_append *append)
+/* Adds a committed record to the summary, and appends a SUMMARY record once enough has gathered. */
+static int add_to_summary(struct gb_lane *lane, const struct gb_append *append)
 {
     struct gb_entry entry = {.record = append->record, .key = append->key, .place = append->offset};
     lane->summary_len += (uint32_t)gb_entry_encode(&entry, lane->summary + lane->summary_len);
     lane->summary_count++;
-    return lane->summary_len >= lane->piece_bytes ? lay_summary(lane) : 0;
+    return lane->summary_len >= lane->piece_bytes ? append_summary(lane) : 0;
 }
 
 int gb_lane_seal(struct gb_lane *lane)
@@ -571,7 +587,7 @@ int gb_lane_seal(struct gb_lane *lane)
         return -ENOMEM;
     }
     bool failing = atomic_load(&segment->failing);
-    int rc = failing ? 0 : lay_summary(lane);
+    int rc = failing ? 0 : append_summary(lane);
     if (lane->current != NULL && failing) {
         gb_lane_detach(lane, lane->current);
     } else if (lane->current != NULL && rc == 0) {
@@ -589,9 +605,9 @@ int gb_lane_seal(struct gb_lane *lane)
     return rc;
 }
 
-/* Bytes that a segment must still have for a record and for being sealed after it, besides what has
- * gathered of the summary. */
-static uint64_t room_needed(const struct gb_append *append)
+/* Returns the bytes that a segment must have left for this record and for being sealed after it,
+ * not counting the summary entries gathered so far. */
+static uint64_t space_needed(const struct gb_append *append)
 {
     uint64_t payload = gb_record_inline_len(&append->record);
     uint64_t record = gb_span(append->record.key_len, payload) + 2 * (uint64_t)GB_BLOCK;
@@ -601,16 +617,19 @@ static uint64_t room_needed(const struct gb_append *append)
 
 /* ---- appending ----------------------------------------------------------------------------- */
 
-/* The cleaner appends in every round, so after a failed rescue it keeps to the back-off. */
+/* Returns whether this append should try to rescue failed blocks. The cleaner appends in every
+ * round, so after a failed rescue it observes the back-off. */
 static bool may_rescue(const struct gb_lane *lane, enum gb_claim claim)
 {
     return claim != GB_CLAIM_MOVE || atomic_load(&lane->rescue_error) == 0 ||
            gb_backoff_is_due(&lane->rescue_backoff, gb_device_now_ms(lane->store));
 }
 
-static int get_ready(struct gb_lane *lane, const struct gb_append *append)
+/* Ensures that the open segment has space for the append. Returns 0 or an error of
+ * gb_lane_begin. */
+static int prepare_append(struct gb_lane *lane, const struct gb_append *append)
 {
-    uint64_t need = room_needed(append);
+    uint64_t need = space_needed(append);
     if (append->nowait) {
         return !gb_lane_rescue_pending(lane, UINT64_MAX) && gb_pending_has_room(lane) &&
                        (gb_lane_has_room(lane, need, append->claim) ||
@@ -623,52 +642,54 @@ static int get_ready(struct gb_lane *lane, const struct gb_append *append)
         return gb_lane_has_room(lane, need, append->claim) ? 0 : -EAGAIN;
     }
     if (may_rescue(lane, append->claim)) {
-        (void)gb_lane_rescue(lane); /* if there is no room for it, there will be none for this */
+        (void)gb_lane_rescue(lane); /* if it lacks space, so will this append */
     }
     if (!gb_lane_has_room(lane, need, append->claim)) {
-        (void)gb_lane_turn_at_once(lane,
-                                   append->claim); /* so that others do not wait for the lane */
+        /* Prefer the switch that does not block, so that other threads do not wait for the lock. */
+        (void)gb_lane_turn_at_once(lane, append->claim);
     }
     return gb_lane_ready(lane, need, append->claim);
 }
 
 int gb_lane_begin(struct gb_lane *lane, struct gb_append *append)
 {
-    int rc = get_ready(lane, append);
+    int rc = prepare_append(lane, append);
     if (rc < 0) {
         return rc;
     }
-    rc = lay_record(lane, append);
+    rc = append_record(lane, append);
     if (rc < 0 && append->first != NULL) {
         gb_lane_cancel(lane, append);
     }
     return rc;
 }
 
-/* Hands the current block to the device before it is full, where that is better for reads. Without
- * padding: the end of the record just stamped spills into the next block, as from a full one. */
+/* Submits the current block before it is full, if it holds a step for a drive with readers
+ * (drive_cache.h). To avoid padding, the block is cut at a GB_BLOCK boundary inside the record just
+ * committed. The rest of that record moves to the next block, as if this block had been full. */
 static void write_early(struct gb_lane *lane, const struct gb_append *append)
 {
     struct gb_write_block *block = lane->current;
     const struct gb_drive *drive = gb_store_drive(lane->store, lane->segment);
-    uint32_t whole = (uint32_t)gb_align_down(block->fill, GB_BLOCK);
-    uint32_t rest = block->fill - whole;
-    if (!gb_drive_cache_is_due(&drive->cache, whole) || block != append->first ||
-        whole < append->first_fill + GB_RECORD_HEADER + append->record.key_len ||
+    uint32_t aligned_fill = (uint32_t)gb_align_down(block->fill, GB_BLOCK);
+    uint32_t rest = block->fill - aligned_fill;
+    /* The record must start in this block, with its header and key before the cut. */
+    if (!gb_drive_cache_is_due(&drive->cache, aligned_fill) || block != append->first ||
+        aligned_fill < append->first_fill + GB_RECORD_HEADER + append->record.key_len ||
         lane->queue->io->ops->submit_waits) {
         return;
     }
     (void)gb_lane_reap(lane, 0);
     struct gb_write_block *next = find_free_block(lane);
     if (lane->queue->io->ops->queue_in_flight(lane->queue) > 0 || next == NULL) {
-        return; /* the device is behind: full blocks help it most */
+        return; /* the device is behind, and full blocks are the most efficient */
     }
-    if (next->data == NULL && (append->nowait || make_block(lane, next) < 0)) {
+    if (next->data == NULL && (append->nowait || allocate_block(lane, next) < 0)) {
         return;
     }
-    block->fill = whole;
-    memcpy(next->data, block->data + whole, rest);
-    (void)gb_lane_submit(lane, block); /* a failure is the block's, as in stamp */
+    block->fill = aligned_fill;
+    memcpy(next->data, block->data + aligned_fill, rest);
+    (void)gb_lane_submit(lane, block); /* errors are reported as in stamp_header */
     start_block(lane, next);
     next->spills_from = rest > 0 ? append->offset : 0;
     next->fill = rest;
@@ -677,19 +698,20 @@ static void write_early(struct gb_lane *lane, const struct gb_append *append)
 
 uint64_t gb_lane_commit(struct gb_lane *lane, struct gb_append *append, uint64_t sequence)
 {
-    stamp(lane, append, sequence);
+    stamp_header(lane, append, sequence);
     write_early(lane, append);
     gb_segment_count_laid(lane->segment, &append->record);
     uint64_t serial = lane->current != NULL ? lane->current->serial : lane->next_serial - 1;
-    /* Room for it was made before the record was laid; a fault here is the device's, and the
-     * segment is then scanned instead of summarised. */
-    lane->summary_failed |= summarise(lane, append) < 0;
+    /* gb_lane_begin made space for the summary, so an error here comes from the device. The segment
+     * then gets no footer, and recovery scans it. */
+    lane->summary_failed |= add_to_summary(lane, append) < 0;
     return serial;
 }
 
-/* A stream writes past the lane's blocks, so nothing would rescue its bytes from a segment that
- * turns out to have no header: it gets room only once the second header is on the device. */
-static int ready_for_stream(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
+/* Like gb_lane_ensure_space, but also waits until the segment's second header is written. A stream
+ * bypasses the write blocks, so its bytes could not be rescued from a segment that turns out to
+ * have no header. */
+static int ensure_stream_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
 {
     int rc = gb_lane_ready(lane, need, claim);
     while (rc >= 0 && lane->header != NULL && lane->header->state == GB_WRITE_IN_FLIGHT &&
@@ -701,30 +723,30 @@ static int ready_for_stream(struct gb_lane *lane, uint64_t need, enum gb_claim c
 }
 
 int gb_lane_reserve(struct gb_lane *lane, struct goblin_slice key, uint64_t stream, uint64_t want,
-                    uint64_t least, struct gb_room *room)
+                    uint64_t min_len, struct gb_room *reservation)
 {
     struct gb_append extent = {
         .record = {.type = GB_RECORD_EXTENT,
                    .key_len = (uint16_t)key.len,
-                   .size = least,
+                   .size = min_len,
                    .link = stream},
         .key = key.data,
     };
-    /* The tables of a region and its padding come on top of what room_needed counts. */
-    uint64_t overhead = room_needed(&extent) - least;
+    /* The overhead is header, padding, the checksums for `min_len` bytes, and space for sealing. */
+    uint64_t overhead = space_needed(&extent) - min_len;
     (void)gb_lane_rescue(lane);
-    int rc = ready_for_stream(lane, least + overhead, room->claim);
+    int rc = ensure_stream_space(lane, min_len + overhead, reservation->claim);
     if (rc < 0) {
         return rc;
     }
-    overhead += gb_lane_summary_room(lane) + gb_lane_kept_end(lane, room->claim);
+    overhead += gb_lane_summary_room(lane) + gb_lane_kept_end(lane, reservation->claim);
     uint64_t left = lane->store->segments.segment_bytes - lane->position - overhead;
-    /* `overhead` holds the sums for `least`; more payload needs more of them. */
-    uint64_t most = left - gb_units(left) * GB_SUM_SIZE;
-    extent.record.size = gb_max(least, gb_min(want, most));
+    /* A longer payload needs more checksums than `overhead` includes. */
+    uint64_t max_len = left - gb_units(left) * GB_SUM_SIZE;
+    extent.record.size = gb_max(min_len, gb_min(want, max_len));
     GB_ASSERT(extent.record.size > GB_PACKED_MAX);
     uint32_t head_len = GB_RECORD_HEADER + (uint32_t)key.len;
-    rc = ready_block(lane, head_len);
+    rc = ensure_header_space(lane, head_len);
     if (rc < 0) {
         return rc;
     }
@@ -736,22 +758,23 @@ int gb_lane_reserve(struct gb_lane *lane, struct goblin_slice key, uint64_t stre
     }
     lane->current->fill += head_len;
     lane->position += head_len;
-    /* A region always starts on a block boundary, as a payload too large to be packed does. */
+    /* An extent starts on a block boundary, like every payload above GB_PACKED_MAX. */
     extent.layout.payload_offset = gb_align_up(lane->position, GB_BLOCK);
     extent.layout.end =
         gb_align_up(gb_table_offset(extent.layout.payload_offset, extent.record.size) +
                         gb_units(extent.record.size) * GB_SUM_SIZE,
                     GB_BLOCK);
-    stamp(lane, &extent, gb_store_next_sequence(lane->store));
+    stamp_header(lane, &extent, gb_store_next_sequence(lane->store));
     GB_ASSERT(lane->current == extent.first && extent.first != NULL);
-    (void)gb_lane_submit(lane, lane->current); /* a failure is the block's, as in stamp */
-    room->segment = lane->segment;
-    room->offset = extent.layout.payload_offset;
-    room->len = extent.record.size;
-    GB_ASSERT(lane->position == room->offset);
+    (void)gb_lane_submit(lane, lane->current); /* errors are reported as in stamp_header */
+    reservation->segment = lane->segment;
+    reservation->offset = extent.layout.payload_offset;
+    reservation->len = extent.record.size;
+    GB_ASSERT(lane->position == reservation->offset);
     atomic_fetch_add(&lane->segment->pending, 1);
+    /* Skip the reserved space. */
     lane->position = extent.layout.end;
     gb_segment_count_laid(lane->segment, &extent.record);
-    lane->summary_failed |= summarise(lane, &extent) < 0;
+    lane->summary_failed |= add_to_summary(lane, &extent) < 0;
     return 0;
 }

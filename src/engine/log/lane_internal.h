@@ -1,92 +1,113 @@
-/* What the files of a lane share. All with the lane locked. */
+/*
+ * Functions shared by the files of a lane. The caller holds the lane's lock, unless noted.
+ *
+ *     lane.c          write blocks, records and summaries
+ *     lane_space.c    when to switch segments; waiting for the cleaner
+ *     lane_nowait.c   appends that must not wait
+ *     lane_sync.c     finished writes, syncs, and reads from write blocks
+ *     lane_rescue.c   failed writes
+ *     lane_stall.c    reads while the lock's holder is blocked
+ */
 #ifndef GB_ENGINE_LANE_INTERNAL_H
 #define GB_ENGINE_LANE_INTERNAL_H
 
 #include "engine/log/lane.h"
 
-/* Hands a block to the device, padded to GB_BLOCK. */
+/* Pads a block to a multiple of GB_BLOCK and submits its write. Returns 0 or the queue's error. */
 int gb_lane_submit(struct gb_lane *lane, struct gb_write_block *block);
 
-/* Takes finished writes; timeout as in queue_reap. */
+/* Collects finished writes, frees their blocks, and queues the failed ones for rescue. `timeout_ms`
+ * is as for queue_reap. Returns the number of writes collected, or an error. */
 int gb_lane_reap(struct gb_lane *lane, int timeout_ms);
 
-/* The device refused the block, or shall not have it: its records are to go elsewhere. */
+/* Moves a block's data to the rescue list, because its write failed or its segment is failing.
+ * gb_lane_rescue will append its records elsewhere. */
 void gb_lane_detach(struct gb_lane *lane, struct gb_write_block *block);
-/* Appends them again; no append is open. Returns 0 if none waits any more. */
+/* Appends the records of the failed blocks again. No append may be open. Returns 0 if no block
+ * awaits rescue any more, or else an error. */
 int gb_lane_rescue(struct gb_lane *lane);
+/* Returns whether a block up to `serial` still awaits rescue. */
 bool gb_lane_rescue_pending(const struct gb_lane *lane, uint64_t serial);
-/* Why the blocks that wait for their rescue were refused. */
+/* Returns the error with which the first block that awaits rescue failed, or -EIO. */
 int gb_lane_refusal(const struct gb_lane *lane);
-/* Whether a block for the segment is still to be written or rescued. */
+/* Returns whether a block of the segment has yet to be written or rescued. */
 bool gb_lane_has_unwritten(const struct gb_lane *lane, const struct gb_segment *segment);
-/* Frees those whose records are elsewhere, once nobody can need their bytes. */
+/* Frees the rescued blocks whose bytes no reader and no other rescue can still need. */
 void gb_lane_forget_rescued(struct gb_lane *lane);
 void gb_lane_rescue_fini(struct gb_lane *lane);
 
-/* Copies bytes of which some are only in a block that failed. GB_PEEKED_MIXED, or the error of
- * reading the others. */
+/* Copies a range of which some bytes exist only in a failed block, and reads the rest from the
+ * device. Returns GB_PEEKED_MIXED or the error of that read. */
 int gb_lane_assemble(const struct gb_lane *lane, const struct gb_segment *segment, uint64_t offset,
                      void *to, uint32_t len);
 
-/* The segment has been written to since its last sync. */
+/* Records that the segment has been written to since its last sync. */
 void gb_lane_note_dirty(struct gb_lane *lane, struct gb_segment *segment);
 
-/* The segment, in which the lane writes no more, has been synced or holds nothing: it is no longer
- * among those to be synced. */
+/* Removes a segment from those to be synced. The lane must have stopped writing to it, and it must
+ * be synced or empty. */
 void gb_lane_clean(struct gb_lane *lane, struct gb_segment *segment);
 
-/* A failing segment of the lane holds nothing any more: it need not be synced. Locks the lane. */
+/* Reports that the cleaner has moved all records out of a failing segment, which therefore needs no
+ * sync. Locks the lane itself. */
 void gb_lane_saved(struct gb_lane *lane, struct gb_segment *segment);
 
-/* Recomputes how far a segment is written. */
+/* Recomputes segment->written, the offset below which readers may use the device. */
 void gb_lane_advance(struct gb_lane *lane, struct gb_segment *segment);
 
-/* Closes the open segment for appends; its footer follows, see footers.h. */
+/* Closes the open segment for appends, if there is one: appends the rest of its summary and submits
+ * its last block. The footer is written later (footers.h). Returns 0 or an error. */
 int gb_lane_seal(struct gb_lane *lane);
 
-/* Opens another one that leaves to others what the claim must leave. With `nowait`, for which
- * lane->header must be free, it does not wait for the device: -EAGAIN where it would have to. */
+/* Opens a new segment, leaving as many free ones as `claim` requires. With `nowait`, which needs
+ * lane->header to be free, it returns -EAGAIN rather than wait for the device. */
 int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait);
 
-/* Continues at `position` in a segment that recovery found unfinished, for the cleaner alone. Its
- * earlier records are in no summary, so it gets no footer. Locks the lane. False: the lane has
- * opened a newer segment. */
+/* Reopens, at `position`, a segment that recovery found unfinished, for the cleaner's moves only.
+ * The segment gets no footer, because no summary lists its earlier records. Locks the lane itself.
+ * Returns false if the lane has already opened a newer segment. */
 bool gb_lane_resume(struct gb_lane *lane, struct gb_segment *segment, uint64_t position);
 
-/* Whether to turn to another segment; see gb_lane_ready. */
+/* Returns whether an append with this claim may close the open segment and open another. */
 bool gb_lane_may_turn(struct gb_lane *lane, enum gb_claim claim);
 
-/* Turns to another segment if nothing of that waits for the device: there are write blocks for what
- * the old one still gets and for the new one's header, a free segment has a file, and the second
- * header before is written. */
+/* Switches to another segment if that needs no wait for the device, and returns whether it did.
+ * That requires write blocks for the old segment's summary and the new segment's header, a free
+ * segment that has a file, and that the previous write of a second header has finished. */
 bool gb_lane_turn_at_once(struct gb_lane *lane, enum gb_claim claim);
 
-/* Whether there are write blocks for it, and the device takes full ones without waiting. */
+/* Returns whether the append can get its write blocks, and submit full ones, without waiting. */
 bool gb_lane_has_blocks(struct gb_lane *lane, const struct gb_append *append);
 
-/* With what may lie in front of the payload, of its table and behind. */
+/* Returns an upper bound on a record's size, with the padding before its payload, before its
+ * checksum table and at its end. */
 uint64_t gb_lane_padded_span(uint32_t key_len, uint64_t payload_len);
-#define GB_LANE_ENTRY_BYTES 128u /* of an entry besides its key, at most */
+#define GB_LANE_ENTRY_BYTES 128u /* upper bound on a summary entry, without its key */
 
-/* What the rest of the summary takes; what others have appended while the lane was unlocked
- * counts. */
+/* Returns the bytes needed for the summary entries that are not yet in the segment. The result
+ * includes records that other threads appended while the lane was unlocked. */
 uint64_t gb_lane_summary_room(const struct gb_lane *lane);
-/* The end of the segment, which is left to deletes where the reserve has not one for each lane. */
+/* Returns the bytes at the end of each segment that this claim must leave for deletes. That is 0
+ * unless the reserve is too small to hold a segment for each lane. */
 uint64_t gb_lane_kept_end(const struct gb_lane *lane, enum gb_claim claim);
-/* Whether the open segment takes so many bytes more. */
+/* Returns whether an append with this claim may add `need` bytes to the open segment. */
 bool gb_lane_has_room(struct gb_lane *lane, uint64_t need, enum gb_claim claim);
 
-/* An open segment with `need` bytes left. May unlock and lock the lane. */
+/* Ensures that an open segment has `need` bytes left, switching segments if necessary. A plain
+ * claim unlocks the lane and waits for the cleaner if no segment is free. Returns 0, -ENOSPC or
+ * another error. */
 int gb_lane_ready(struct gb_lane *lane, uint64_t need, enum gb_claim claim);
 
-/* Waits, with the lane unlocked, until the cleaner has freed a segment for such appends, or has
- * found nothing: -ENOSPC. Not for the cleaner. */
+/* Unlocks the lane, waits until the cleaner has freed a segment that this claim may use, and locks
+ * the lane again. Returns 0, -ENOSPC if the cleaner found nothing to free, or an error of the
+ * drives. The cleaner itself must not call it. */
 int gb_lane_wait(struct gb_lane *lane, enum gb_claim claim);
 
-/* Free segments that such appends must leave. */
+/* Returns the number of free segments that appends with this claim must leave. Needs no lock. */
 uint32_t gb_lane_reserve_segments(const struct goblin *store, enum gb_claim claim);
 
-/* Copies bytes of the segment from write blocks. False: not all of them are there. */
+/* Copies a range of the segment from write blocks and failed blocks. Returns false unless they hold
+ * all of it. During a stall, the stall's lock suffices. */
 bool gb_lane_copy_blocks(const struct gb_lane *lane, const struct gb_segment *segment,
                          uint64_t offset, unsigned char *to, uint32_t len);
 

@@ -1,4 +1,19 @@
-/* Lanes, for who must not wait: whether an append can be done at once. */
+/*
+ * Decides whether an append can complete without waiting, for callers such as event loops.
+ *
+ * Problem: An append can block on the lane's lock, on a free write block, on a submit, or on
+ * opening a segment. Once the change is published it cannot be refused any more, so its commit must
+ * not block either.
+ *
+ * Method: Everything is checked before the first byte is copied, and the caller gets -EAGAIN if a
+ * check fails. The lock is tried only briefly. The free write blocks are compared with an upper
+ * bound on the bytes that the record and its commit append. A full segment is replaced only by one
+ * whose file exists, and the new segment's second header is queued instead of awaited.
+ *
+ * Invariants: The lane stays locked from the checks to the commit, so their results remain true.
+ * Only blocks that already have memory count as free. With a backend whose submit blocks, only
+ * appends that fit into the current block pass.
+ */
 #include <stdlib.h>
 
 #include "base/pause.h"
@@ -6,7 +21,7 @@
 #include "engine/io/iomem.h"
 #include "engine/log/lane_internal.h"
 
-#define LOCK_TRIES 200u /* some microseconds, which is what an append takes */
+#define LOCK_TRIES 200u /* a few microseconds, about the time of an append */
 
 bool gb_lane_try_lock(struct gb_lane *lane)
 {
@@ -34,9 +49,9 @@ uint64_t gb_lane_padded_span(uint32_t key_len, uint64_t payload_len)
     return gb_span(key_len, payload_len) + (payload_len > GB_PACKED_MAX ? GB_BLOCK : 0) + 24;
 }
 
-/* Bytes that the record takes in write blocks, at most, and the piece of the summary that its
- * commit may lay behind it. */
-static uint64_t bytes_to_lay(const struct gb_lane *lane, const struct gb_append *append)
+/* Returns an upper bound on the bytes that the append adds to write blocks: the record, and the
+ * SUMMARY record that its commit may append after it. */
+static uint64_t max_append_bytes(const struct gb_lane *lane, const struct gb_append *append)
 {
     uint32_t key_len = append->record.key_len;
     uint64_t bytes = gb_lane_padded_span(key_len, gb_record_inline_len(&append->record));
@@ -46,7 +61,7 @@ static uint64_t bytes_to_lay(const struct gb_lane *lane, const struct gb_append 
 
 bool gb_lane_has_blocks(struct gb_lane *lane, const struct gb_append *append)
 {
-    uint64_t bytes = bytes_to_lay(lane, append);
+    uint64_t bytes = max_append_bytes(lane, append);
     uint64_t block_bytes = lane->store->options.write_block_bytes;
     uint64_t left = lane->current != NULL ? block_bytes - lane->current->fill : 0;
     if (bytes <= left) {
@@ -55,7 +70,8 @@ bool gb_lane_has_blocks(struct gb_lane *lane, const struct gb_append *append)
     if (lane->queue->io->ops->submit_waits) {
         return false;
     }
-    /* Of each block a header that does not fit leaves the end empty. */
+    /* A header that does not fit leaves the end of a block empty. Allow for that with both the
+     * record and the SUMMARY record. */
     bytes += GB_RECORD_HEADER + append->record.key_len + GB_RECORD_HEADER;
     uint64_t need = (bytes - left + block_bytes - 1) / block_bytes;
     if (count_free_blocks(lane) < need) {
@@ -64,7 +80,7 @@ bool gb_lane_has_blocks(struct gb_lane *lane, const struct gb_append *append)
     return count_free_blocks(lane) >= need;
 }
 
-/* Made when it is first needed. */
+/* Returns whether the block for a segment's second header is free. Allocates it on first use. */
 static bool has_header_block(struct gb_lane *lane)
 {
     if (lane->header != NULL) {
@@ -94,10 +110,13 @@ bool gb_lane_turn_at_once(struct gb_lane *lane, enum gb_claim claim)
     for (unsigned i = 0; i < lane->store->drive_count; i++) {
         if (gb_outage_is_possible(&lane->store->drives[i].write_outage) &&
             !gb_segments_is_retired(&lane->store->segments, i)) {
-            return false; /* a header that is waited for tells whether the segment is of any use */
+            /* Only a header write that is awaited shows whether the segment is usable. */
+            return false;
         }
     }
     (void)gb_lane_reap(lane, 0);
+    /* The new segment needs one block, and the old segment's summary another if it does not fit
+     * into the current block. */
     uint64_t summary = lane->summary_len > 0 ? gb_lane_padded_span(0, lane->summary_len) : 0;
     uint64_t left =
         lane->current != NULL ? lane->store->options.write_block_bytes - lane->current->fill : 0;

@@ -1,12 +1,18 @@
 /*
- * Lanes, failed writes. A block that the device refused is taken out of the lane with all its
- * bytes, its segment is abandoned, and at the next moment at which no append is open the records
- * that still count are appended again, to another segment. Until then, and while requests that
- * began before may look for them, they are read from here.
+ * Rescues the records of write blocks whose write failed.
  *
- * That needs a free segment, and a read if a record began in the block before. Where either fails,
- * the block is written in its place again. If that fails too, it stays here for the next attempt:
- * a passing error loses nothing.
+ * Problem: The index already points to the records in a failed block, and their writers may have
+ * been acknowledged. The block may hold the only copy of them.
+ *
+ * Method: The block's data moves to the lane's rescue list, and its segment is abandoned. The next
+ * time no append is open, the records that are still current are appended again, to another
+ * segment. That needs a free segment, and a read if a record started in the preceding block. If
+ * either fails, the block is written to its original place again. If that fails too, the block
+ * stays on the list for the next attempt, so a temporary error loses nothing.
+ *
+ * Invariants: The list is sorted by serial. Reads are served from a failed block until it is
+ * rescued, and afterwards for as long as earlier requests may still use its old place. No caller is
+ * told that a block is durable while that block or an earlier one awaits rescue.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -20,7 +26,7 @@
 #include "engine/log/lane_internal.h"
 #include "engine/log/restate.h"
 
-/* ---- what failed --------------------------------------------------------------------------- */
+/* ---- the rescue list ------------------------------------------------------------------------ */
 
 void gb_lane_detach(struct gb_lane *lane, struct gb_write_block *block)
 {
@@ -30,7 +36,8 @@ void gb_lane_detach(struct gb_lane *lane, struct gb_write_block *block)
         rescue = malloc(sizeof(*rescue));
     }
     if (rescue == NULL) {
-        /* Without a note of it the bytes are lost, and whoever waits for them must know. */
+        /* Without a list element the bytes are lost. Callers that wait for them must get an
+         * error. */
         lane->lost_serial = gb_max(lane->lost_serial, block->serial);
         block->state = GB_WRITE_FREE;
         return;
@@ -44,7 +51,7 @@ void gb_lane_detach(struct gb_lane *lane, struct gb_write_block *block)
         .spills_from = block->spills_from,
         .first_record = block->first_record,
     };
-    /* In the order of their serials. */
+    /* Keep the list sorted by serial. */
     struct gb_rescue **at = &lane->rescues;
     while (*at != NULL && (*at)->serial < rescue->serial) {
         at = &(*at)->next;
@@ -81,18 +88,19 @@ bool gb_lane_rescue_pending(const struct gb_lane *lane, uint64_t serial)
     return false;
 }
 
-/* ---- appending again ----------------------------------------------------------------------- */
+/* ---- appending records again ---------------------------------------------------------------- */
 
-/* Makes the record of `append` say what holds now, draws its new sequence and, for an object, gives
- * the item its new place. False: nothing of it holds. The bucket is locked. */
-static bool restate(struct gb_lane *lane, struct gb_append *append, struct gb_item *item)
+/* Updates the record of `append` to its key's current state and gives it a new sequence. For a PUT,
+ * also points the item at the new place. Returns false if the record is obsolete. The caller holds
+ * the bucket's lock. */
+static bool refresh_record(struct gb_lane *lane, struct gb_append *append, struct gb_item *item)
 {
     struct goblin *store = lane->store;
     struct gb_record *record = &append->record;
     if (record->type != GB_RECORD_PUT) {
-        bool holds = gb_restate_record(record, item);
-        record->sequence = holds ? gb_store_next_sequence(store) : record->sequence;
-        return holds;
+        bool current = gb_restate_record(record, item);
+        record->sequence = current ? gb_store_next_sequence(store) : record->sequence;
+        return current;
     }
     if (item == NULL ||
         atomic_load_explicit(&item->sequence, memory_order_relaxed) != record->sequence) {
@@ -103,33 +111,37 @@ static bool restate(struct gb_lane *lane, struct gb_append *append, struct gb_it
     return true;
 }
 
-/* Whether it is a member of a batch over which another batch stands, which a crash may take back.
- * Then it is laid as it was, in its place before that. */
-static bool may_be_back(const struct goblin *store, const struct gb_record *record,
-                        const struct gb_item *item)
+/* Returns whether an obsolete batch member may become current again, because a later batch replaced
+ * it and a crash could undo that batch. Such a member is appended unchanged, with its old sequence,
+ * so that it still precedes its replacement. */
+static bool may_become_current(const struct goblin *store, const struct gb_record *record,
+                               const struct gb_item *item)
 {
     return gb_record_is_member(record) && item != NULL &&
            gb_batches_may_undo(&store->batches,
                                atomic_load_explicit(&item->sequence, memory_order_relaxed));
 }
 
+/* The result of appending a record again. */
 enum outcome {
-    LAID,
-    OUTDATED,  /* its key has something newer */
-    FORGOTTEN, /* its key has nothing at all */
+    APPENDED,
+    OUTDATED,    /* not appended: its key has a newer record */
+    NOT_INDEXED, /* not appended: its key is not in the index */
 };
 
-/* The record that is being appended again. */
+/* Buffers for the record that is being appended again. */
 struct salvage {
-    int64_t records; /* of the block, so far */
+    int64_t records; /* records of the block processed so far */
+    /* The payload's marked units, which stay marked in the copy. */
     struct gb_damaged_units damaged;
     unsigned char head[GB_RECORD_HEADER + GOBLIN_KEY_MAX];
     unsigned char payload[];
 };
 
-/* Returns an enum outcome, or an error. */
-static int append_again(struct gb_lane *lane, const struct gb_record *record,
-                        const struct salvage *salvage)
+/* Appends a copy of the record, and commits it only if the index shows that it is still needed.
+ * Returns an enum outcome or an error. */
+static int append_if_current(struct gb_lane *lane, const struct gb_record *record,
+                             const struct salvage *salvage)
 {
     const unsigned char *key = salvage->head + GB_RECORD_HEADER;
     uint64_t len = gb_record_inline_len(record);
@@ -145,17 +157,19 @@ static int append_again(struct gb_lane *lane, const struct gb_record *record,
     if (rc < 0) {
         return rc;
     }
-    enum outcome outcome = LAID; /* a CLEAR with its own sequence: it clears no more */
+    enum outcome outcome =
+        APPENDED; /* a CLEAR keeps its sequence, so that it clears nothing newer */
     if (record->key_len > 0) {
         struct gb_locked locked;
         gb_index_lock(lane->store->index, gb_index_hash(lane->store->index, key, record->key_len),
                       &locked);
         struct gb_item *item = gb_index_find_locked(&locked, key, record->key_len);
-        bool holds = restate(lane, &append, item) || may_be_back(lane->store, record, item);
-        outcome = holds ? LAID : item != NULL ? OUTDATED : FORGOTTEN;
+        bool current =
+            refresh_record(lane, &append, item) || may_become_current(lane->store, record, item);
+        outcome = current ? APPENDED : item != NULL ? OUTDATED : NOT_INDEXED;
         gb_index_unlock(&locked);
     }
-    if (outcome == LAID) {
+    if (outcome == APPENDED) {
         (void)gb_lane_commit(lane, &append, append.record.sequence);
     } else {
         gb_lane_cancel(lane, &append);
@@ -163,29 +177,33 @@ static int append_again(struct gb_lane *lane, const struct gb_record *record,
     return (int)outcome;
 }
 
-/* The same; and what was let go without a tombstone has one in its stead, or an older record of its
- * key would step forward. */
-static int lay_again(struct gb_lane *lane, struct gb_record *record, const struct salvage *salvage)
+/* Appends a record again if it is needed. If its key has left the index, possibly without a
+ * tombstone, appends a tombstone in its place; otherwise recovery could revive an older record of
+ * the key. The tombstone also keeps the record's batch complete. Returns 0 or an error. */
+static int append_record_or_tombstone(struct gb_lane *lane, struct gb_record *record,
+                                      const struct salvage *salvage)
 {
     gb_batches_loosen(lane->store, record);
     if (record->type == GB_RECORD_STANDIN && !gb_record_is_member(record)) {
         return 0;
     }
-    int rc = append_again(lane, record, salvage);
-    if (rc == FORGOTTEN && (gb_record_is_member(record) ||
-                            atomic_load_explicit(&lane->store->forgetful, memory_order_relaxed))) {
+    int rc = append_if_current(lane, record, salvage);
+    if (rc == NOT_INDEXED &&
+        (gb_record_is_member(record) ||
+         atomic_load_explicit(&lane->store->forgetful, memory_order_relaxed))) {
         struct gb_record tombstone = *record;
         tombstone.type = GB_RECORD_DELETE;
         (void)gb_restate_record(&tombstone, NULL);
-        rc = append_again(lane, &tombstone, salvage);
+        rc = append_if_current(lane, &tombstone, salvage);
     }
     return rc < 0 ? rc : 0;
 }
 
-/* Where the lane has the byte at `offset` of the segment, and how many from there on; NULL: it has
- * not. */
-static const unsigned char *find_bytes(const struct gb_lane *lane, const struct gb_segment *segment,
-                                       uint64_t offset, uint64_t *count)
+/* Finds the byte at `offset` of the segment in a failed block or a write block. Returns its address
+ * and sets *count to the bytes available from there, or returns NULL. */
+static const unsigned char *find_buffered_bytes(const struct gb_lane *lane,
+                                                const struct gb_segment *segment, uint64_t offset,
+                                                uint64_t *count)
 {
     for (const struct gb_rescue *rescue = lane->rescues; rescue != NULL; rescue = rescue->next) {
         uint64_t end = rescue->offset + rescue->fill;
@@ -206,16 +224,17 @@ static const unsigned char *find_bytes(const struct gb_lane *lane, const struct 
     return NULL;
 }
 
-/* The bytes of [offset, offset + len), from the lane's blocks or else from the device. */
-static int fetch(const struct gb_lane *lane, struct gb_segment_reader *tape, uint64_t offset,
-                 unsigned char *to, uint64_t len)
+/* Copies [offset, offset + len) of the reader's segment, from the lane's blocks where they have the
+ * bytes and otherwise from the device. Returns 0 or the read's error. */
+static int fetch_range(const struct gb_lane *lane, struct gb_segment_reader *reader,
+                       uint64_t offset, unsigned char *to, uint64_t len)
 {
     while (len > 0) {
         uint64_t n = 0;
-        const unsigned char *bytes = find_bytes(lane, tape->segment, offset, &n);
+        const unsigned char *bytes = find_buffered_bytes(lane, reader->segment, offset, &n);
         if (bytes == NULL) {
             n = GB_BLOCK - offset % GB_BLOCK;
-            int rc = gb_segment_reader_at(tape, offset, (uint32_t)n, &bytes);
+            int rc = gb_segment_reader_at(reader, offset, (uint32_t)n, &bytes);
             if (rc < 0) {
                 return rc;
             }
@@ -232,80 +251,92 @@ static int fetch(const struct gb_lane *lane, struct gb_segment_reader *tape, uin
 int gb_lane_assemble(const struct gb_lane *lane, const struct gb_segment *segment, uint64_t offset,
                      void *to, uint32_t len)
 {
-    struct gb_segment_reader tape;
-    int rc = gb_segment_reader_open(&tape, &lane->store->segments, segment);
+    struct gb_segment_reader reader;
+    int rc = gb_segment_reader_open(&reader, &lane->store->segments, segment);
     if (rc == 0) {
-        rc = fetch(lane, &tape, offset, to, len);
-        gb_segment_reader_close(&tape);
+        rc = fetch_range(lane, &reader, offset, to, len);
+        gb_segment_reader_close(&reader);
     }
     return rc < 0 ? rc : GB_PEEKED_MIXED;
 }
 
-static int fetch_payload(const struct gb_lane *lane, struct gb_segment_reader *tape,
+/* Copies a record's payload into `salvage` and verifies it. Marked units are added to
+ * salvage->damaged. Returns 0, GOBLIN_ECORRUPT for any other mismatch, or a read error. */
+static int fetch_payload(const struct gb_lane *lane, struct gb_segment_reader *reader,
                          const struct gb_layout *layout, struct salvage *salvage)
 {
     gb_damaged_units_fini(&salvage->damaged);
-    int rc = fetch(lane, tape, layout->payload_offset, salvage->payload, layout->payload_len);
+    int rc =
+        fetch_range(lane, reader, layout->payload_offset, salvage->payload, layout->payload_len);
     for (uint64_t at = 0; rc == 0 && at < layout->payload_len; at += GB_UNIT) {
         unsigned char stored[GB_SUM_SIZE];
-        uint64_t sum = gb_unit_sum(salvage->payload + at, gb_min(GB_UNIT, layout->payload_len - at),
-                                   tape->segment->salt, layout->payload_offset + at);
-        rc = fetch(lane, tape, layout->table_offset + at / GB_UNIT * GB_SUM_SIZE, stored,
-                   sizeof(stored));
-        if (rc == 0 && gb_load_le64(stored) == gb_marked_sum(sum)) {
+        uint64_t checksum =
+            gb_unit_sum(salvage->payload + at, gb_min(GB_UNIT, layout->payload_len - at),
+                        reader->segment->salt, layout->payload_offset + at);
+        rc = fetch_range(lane, reader, layout->table_offset + at / GB_UNIT * GB_SUM_SIZE, stored,
+                         sizeof(stored));
+        if (rc == 0 && gb_load_le64(stored) == gb_marked_sum(checksum)) {
             rc = gb_damaged_units_add(&salvage->damaged, at / GB_UNIT);
-        } else if (rc == 0 && gb_load_le64(stored) != sum) {
+        } else if (rc == 0 && gb_load_le64(stored) != checksum) {
             rc = GOBLIN_ECORRUPT;
         }
     }
     return rc;
 }
 
-/* A record is given up only if its bytes are wrong or in a bad block. Other errors pass. */
-static int read_result(const struct gb_lane *lane, const struct gb_segment_reader *tape,
-                       uint64_t offset, int error)
+/* Classifies an error of reading a record. Returns GOBLIN_ECORRUPT, which gives the record up, only
+ * if its bytes are wrong or in a bad block. Any other error may be temporary, and is reported and
+ * returned unchanged. */
+static int classify_read_error(const struct gb_lane *lane, const struct gb_segment_reader *reader,
+                               uint64_t offset, int error)
 {
-    if (error == GOBLIN_ECORRUPT || error == -ENODATA || tape->bad_block) {
+    if (error == GOBLIN_ECORRUPT || error == -ENODATA || reader->bad_block) {
         return GOBLIN_ECORRUPT;
     }
-    gb_device_read_failed(lane->store, gb_place(tape->segment->slot, offset), error);
+    gb_device_read_failed(lane->store, gb_place(reader->segment->slot, offset), error);
     return error;
 }
 
-/* The record at `offset`, if there is one; *end is then where it ends. GOBLIN_ECORRUPT: its bytes
- * cannot be had. */
-static int salvage_record(struct gb_lane *lane, struct gb_segment_reader *tape,
+/* Reads the record at `offset` and appends it again if it is needed. Sets *end to the record's end,
+ * or to 0 if no header could be decoded. Returns 0, GOBLIN_ECORRUPT if the record is unrecoverable,
+ * or another error. */
+static int salvage_record(struct gb_lane *lane, struct gb_segment_reader *reader,
                           struct salvage *salvage, uint64_t offset, uint64_t *end)
 {
     struct gb_record record;
     unsigned char *key = salvage->head + GB_RECORD_HEADER;
     *end = 0;
-    gb_segment_reader_forget(tape); /* appending the one before may have completed a write */
-    int rc = fetch(lane, tape, offset, salvage->head, GB_RECORD_HEADER);
+    /* Drop the reader's buffered bytes: appending the previous record may have completed a
+     * write. */
+    gb_segment_reader_forget(reader);
+    int rc = fetch_range(lane, reader, offset, salvage->head, GB_RECORD_HEADER);
     if (rc < 0) {
-        return read_result(lane, tape, offset, rc);
+        return classify_read_error(lane, reader, offset, rc);
     }
     uint32_t key_len = gb_record_peek_key_len(salvage->head);
-    rc = key_len > GOBLIN_KEY_MAX ? GOBLIN_ECORRUPT
-                                  : fetch(lane, tape, offset + GB_RECORD_HEADER, key, key_len);
-    if (rc < 0 || gb_record_decode(&record, tape->segment->salt, offset, salvage->head,
+    rc = key_len > GOBLIN_KEY_MAX
+             ? GOBLIN_ECORRUPT
+             : fetch_range(lane, reader, offset + GB_RECORD_HEADER, key, key_len);
+    if (rc < 0 || gb_record_decode(&record, reader->segment->salt, offset, salvage->head,
                                    GB_RECORD_HEADER + key_len) < 0) {
-        return read_result(lane, tape, offset, rc < 0 ? rc : GOBLIN_ECORRUPT);
+        return classify_read_error(lane, reader, offset, rc < 0 ? rc : GOBLIN_ECORRUPT);
     }
     struct gb_layout layout;
     gb_record_layout(&record, offset, &layout);
     *end = layout.end;
     if (record.type == GB_RECORD_SUMMARY || record.type == GB_RECORD_EXTENT) {
-        return 0; /* the listing is given up with the segment; rooms count by their PUT alone */
+        return 0; /* the summary is abandoned with its segment; extents count only through a PUT */
     }
     salvage->records++;
-    rc = fetch_payload(lane, tape, &layout, salvage);
-    return rc < 0 ? read_result(lane, tape, offset, rc) : lay_again(lane, &record, salvage);
+    rc = fetch_payload(lane, reader, &layout, salvage);
+    return rc < 0 ? classify_read_error(lane, reader, offset, rc)
+                  : append_record_or_tombstone(lane, &record, salvage);
 }
 
-/* The segment's first header again, or else its second if that failed too. Without either, blocks
- * that did reach the segment are safe only once the cleaner has moved their records. */
-static void save_header(struct gb_lane *lane, struct gb_rescue *rescue)
+/* Rewrites the segment's first header, which was in the failed block. If that fails and the second
+ * header is missing too, tries the second. Without either, recovery would ignore the segment, so
+ * its written blocks are durable only once the cleaner has moved their records. */
+static void rewrite_header(struct gb_lane *lane, struct gb_rescue *rescue)
 {
     struct gb_segment *segment = rescue->segment;
     if (gb_headers_write(lane->store, segment, 0) == 0) {
@@ -320,14 +351,15 @@ static void save_header(struct gb_lane *lane, struct gb_rescue *rescue)
     }
 }
 
-/* What cannot be had is lost, and the rest goes on; what has no room waits for some. */
-static int or_lost(struct gb_rescue *rescue, int rc)
+/* Notes an unrecoverable record in `rescue` and returns 0, so that the rescue continues. Returns
+ * other errors, such as lack of space, unchanged: the block then awaits another attempt. */
+static int skip_if_corrupt(struct gb_rescue *rescue, int rc)
 {
     rescue->lost |= rc == GOBLIN_ECORRUPT;
     return rc == GOBLIN_ECORRUPT ? 0 : rc;
 }
 
-/* All records with bytes in the block. */
+/* Appends again all needed records that have bytes in the failed block. Returns 0 or an error. */
 static int salvage_block(struct gb_lane *lane, struct gb_rescue *rescue)
 {
     struct salvage *salvage = malloc(sizeof(*salvage) + gb_lane_inline_max(lane->store));
@@ -336,34 +368,36 @@ static int salvage_block(struct gb_lane *lane, struct gb_rescue *rescue)
     }
     salvage->records = 0;
     salvage->damaged = (struct gb_damaged_units){.bits = NULL};
-    struct gb_segment_reader tape;
-    int rc = gb_segment_reader_open(&tape, &lane->store->segments, rescue->segment);
+    struct gb_segment_reader reader;
+    int rc = gb_segment_reader_open(&reader, &lane->store->segments, rescue->segment);
     if (rc == 0 && rescue->offset == 0) {
-        save_header(lane, rescue);
+        rewrite_header(lane, rescue);
     }
     if (rc == 0) {
         uint64_t end = 0;
         if (rescue->spills_from != 0) {
-            /* Its beginning may be on a device that fails. */
-            rc = salvage_record(lane, &tape, salvage, rescue->spills_from, &end);
-            rc = or_lost(rescue, rc);
+            /* This record starts in an earlier block, which may have to be read from the failing
+             * device. */
+            rc = salvage_record(lane, &reader, salvage, rescue->spills_from, &end);
+            rc = skip_if_corrupt(rescue, rc);
         }
         uint64_t offset = rescue->first_record;
         while (rc == 0 && offset != 0 && offset < rescue->offset + rescue->fill) {
-            rc = salvage_record(lane, &tape, salvage, offset, &end);
-            rc = or_lost(rescue, rc);
+            rc = salvage_record(lane, &reader, salvage, offset, &end);
+            rc = skip_if_corrupt(rescue, rc);
             offset = end;
         }
     }
+    /* The old segment is no longer expected to hold these records. */
     atomic_fetch_sub(&rescue->segment->records, rc == 0 ? salvage->records : 0);
-    gb_segment_reader_close(&tape);
+    gb_segment_reader_close(&reader);
     gb_damaged_units_fini(&salvage->damaged);
     free(salvage);
     return rc;
 }
 
-/* Repeats the write that failed. Records that were appended again in the meantime do no harm: they
- * are in a newer segment. */
+/* Repeats the failed write at its original place. Records that an incomplete rescue has already
+ * appended again do no harm, because their copies are in a newer segment. */
 static int write_in_place(struct gb_lane *lane, struct gb_rescue *rescue)
 {
     struct goblin *store = lane->store;
@@ -391,9 +425,10 @@ static int write_in_place(struct gb_lane *lane, struct gb_rescue *rescue)
     return 0;
 }
 
-/* Requests that looked the records up at their old place may still come; and a block beside it,
- * with which it shares a record, may still have to be rescued. */
-static bool is_needed(const struct gb_lane *lane, const struct gb_segment *segment)
+/* Returns whether the segment's failed blocks must be kept. Requests that looked up a record's
+ * old place may still read them, and a neighbouring block that shares a record may still need
+ * rescue. */
+static bool must_keep_blocks(const struct gb_lane *lane, const struct gb_segment *segment)
 {
     return atomic_load(&segment->readers) > 0 || gb_lane_has_unwritten(lane, segment);
 }
@@ -402,7 +437,7 @@ void gb_lane_forget_rescued(struct gb_lane *lane)
 {
     for (struct gb_rescue **at = &lane->rescues; *at != NULL;) {
         struct gb_rescue *rescue = *at;
-        if (is_needed(lane, rescue->segment)) {
+        if (must_keep_blocks(lane, rescue->segment)) {
             at = &rescue->next;
             continue;
         }
@@ -422,7 +457,8 @@ int gb_lane_rescue(struct gb_lane *lane)
         return 0;
     }
     lane->rescuing = true;
-    /* Blocks that fail during the rescue join the list, and could do so for ever. */
+    /* Limit the attempts, because blocks that fail during the rescue join the list, possibly
+     * without end. */
     unsigned attempts = EXTRA_ATTEMPTS;
     for (const struct gb_rescue *rescue = lane->rescues; rescue != NULL; rescue = rescue->next) {
         attempts += rescue->done ? 0 : 2;
@@ -441,6 +477,7 @@ int gb_lane_rescue(struct gb_lane *lane)
             if (rescue->lost) {
                 lane->lost_serial = gb_max(lane->lost_serial, rescue->serial);
             }
+            /* Callers that wait for this block must now wait for the blocks with the copies. */
             atomic_store(&lane->moved_to, lane->next_serial - 1);
             gb_tally_add(&lane->tally, GB_COUNT_blocks_rescued, 1);
         }
@@ -451,24 +488,27 @@ int gb_lane_rescue(struct gb_lane *lane)
     return rc;
 }
 
+/* Matches another failing segment of the same lane that the cleaner has not emptied yet. */
 static bool fails_in_same_lane(void *arg, struct gb_segment *segment)
 {
-    const struct gb_segment *saved = arg;
-    return segment != saved && segment->lane == saved->lane && atomic_load(&segment->failing) &&
-           gb_segment_is_log(segment) && segment->status != GB_SEGMENT_DRAINING &&
-           segment->cleaning.phase != GB_PHASE_EMPTIED;
+    const struct gb_segment *evacuated = arg;
+    return segment != evacuated && segment->lane == evacuated->lane &&
+           atomic_load(&segment->failing) && gb_segment_is_log(segment) &&
+           segment->status != GB_SEGMENT_DRAINING && segment->cleaning.phase != GB_PHASE_EMPTIED;
 }
 
 void gb_lane_saved(struct gb_lane *lane, struct gb_segment *segment)
 {
     gb_lane_lock(lane);
     gb_lane_clean(lane, segment);
-    /* It is in blocks that may still have to be written. */
+    /* The moved records are in blocks that may not be written yet. */
     atomic_store(&lane->moved_to, lane->next_serial - 1);
+    /* Once the lane's last failing segment is empty, waits for durability may succeed again. */
     if (gb_segments_visit(&lane->store->segments, 0, fails_in_same_lane, segment) == NULL) {
         lane->lost_serial = 0;
     }
-    /* A stream that was unfinished may have committed since; it does so with the lane locked. */
+    /* An unfinished stream may have committed in the meantime. Commits hold the lane's lock, so
+     * none can race with this check. */
     atomic_store(&segment->stream_dirty, atomic_load(&segment->live_bytes) > 0);
     gb_lane_unlock(lane);
 }

@@ -1,15 +1,23 @@
-/* Lanes, room: when a lane turns to another segment, what it leaves to others, and waiting for the
- * cleaner. */
+/*
+ * Finds space for appends: decides when a lane switches to another segment, protects the reserve of
+ * free segments, and waits for the cleaner.
+ *
+ * The last free segments are a reserve for the cleaner and for deletes, which both need space in
+ * order to free space (docs/adr/0016-room-for-deletes.md). An append's claim (enum gb_claim)
+ * determines how much of the reserve it may use.
+ */
 #include <errno.h>
 
 #include "engine/core/store.h"
 #include "engine/log/lane_internal.h"
 #include "engine/util/error_kinds.h"
 
-#define PATIENCE_PASSING 250u /* fruitless rounds of reclaiming, 20 ms or more each */
-#define FUTILE_WAITS_MAX 8u
-#define REFUSALS_MAX     3u  /* of headers in a row; then more free segments would not help */
-#define KEPT_END         32u /* of a segment's size, what puts leave to deletes */
+#define TEMPORARY_ROUNDS_MAX 250u /* failed rounds of the cleaner, 20 ms or more each */
+/* Consecutive waits while no drive accepts writes, before the write error is returned. */
+#define FUTILE_WAITS_MAX     8u
+/* Consecutive failed header writes, after which more free segments would not help. */
+#define HEADER_FAILURES_MAX  3u
+#define DELETE_RESERVE_SHARE 32u /* puts leave one part in this many of a segment to deletes */
 
 uint32_t gb_lane_reserve_segments(const struct goblin *store, enum gb_claim claim)
 {
@@ -19,7 +27,8 @@ uint32_t gb_lane_reserve_segments(const struct goblin *store, enum gb_claim clai
     if (claim == GB_CLAIM_DELETE || store->options.mode == GOBLIN_MODE_CACHE) {
         return 1;
     }
-    /* One for the cleaner and one for each lane's deletes, as far as that is a small part. */
+    /* One segment for the cleaner and one for each lane's deletes, but no more than an eighth of
+     * all segments, and at least two. */
     return (uint32_t)gb_min(gb_max(2, store->segments.count / 8), store->lane_count + 1);
 }
 
@@ -28,40 +37,45 @@ uint64_t gb_lane_summary_room(const struct gb_lane *lane)
     return lane->summary_len + gb_units(lane->summary_len) * GB_SUM_SIZE;
 }
 
-static int wait_for_room(struct gb_lane *lane, enum gb_claim claim)
+/* Unlocks the lane, waits until more segments are free than `claim` must leave, and locks the lane
+ * again. Returns 0, the error that stops the cleaner, or -ENOSPC once several rounds of the cleaner
+ * have freed nothing. */
+static int wait_for_free_segment(struct gb_lane *lane, enum gb_claim claim)
 {
     struct goblin *store = lane->store;
     struct gb_segments *segments = &store->segments;
-    if (lane->refused_headers >= REFUSALS_MAX) {
+    if (lane->refused_headers >= HEADER_FAILURES_MAX) {
         return -ENOSPC;
     }
     gb_lane_unlock(lane);
     uint32_t failures = atomic_load(&store->cleaning.failures);
     bool cache = store->options.mode == GOBLIN_MODE_CACHE;
-    uint32_t enough = gb_lane_reserve_segments(store, claim);
+    uint32_t reserve = gb_lane_reserve_segments(store, claim);
     int rc = -ENOSPC;
     atomic_fetch_add(&store->cleaning.waiting, 1);
     while (!atomic_load(&store->keeper_stop)) {
-        /* In this order, so that a segment that is freed in between is seen as one or the other. */
+        /* Read the counts in this order, so that a segment freed in between is seen as either
+         * draining or free. */
         uint32_t failed = atomic_load(&store->cleaning.failures) - failures;
         bool draining = gb_segments_draining_count(segments) > 0;
-        if (gb_segments_free_count(segments) > enough) {
+        if (gb_segments_free_count(segments) > reserve) {
             rc = 0;
             break;
         }
-        int error = failed > 2 ? gb_device_cleaning_error(store, enough) : 0;
+        int error = failed > 2 ? gb_device_cleaning_error(store, reserve) : 0;
         if (error < 0) {
             rc = error;
             break;
         }
-        /* Streams and readers that keep old segments end: a cache is never full for long, nor is a
-         * store that has emptied some. */
-        bool passing = store->cleaner.running && (cache || draining);
-        if (failed > (passing ? PATIENCE_PASSING : 2)) {
+        /* Wait much longer if the shortage is temporary. The streams and readers that hold old
+         * segments will finish, so a cache is never full for long, nor is a store with draining
+         * segments. */
+        bool temporary = store->cleaner.running && (cache || draining);
+        if (failed > (temporary ? TEMPORARY_ROUNDS_MAX : 2)) {
             break;
         }
         if (gb_store_ask_cleaner(store)) {
-            gb_segments_wait(segments, enough, 20000000);
+            gb_segments_wait(segments, reserve, 20000000);
         }
     }
     atomic_fetch_sub(&store->cleaning.waiting, 1);
@@ -71,17 +85,19 @@ static int wait_for_room(struct gb_lane *lane, enum gb_claim claim)
 
 int gb_lane_wait(struct gb_lane *lane, enum gb_claim claim)
 {
-    int rc = wait_for_room(lane, claim);
+    int rc = wait_for_free_segment(lane, claim);
     bool cache = lane->store->options.mode == GOBLIN_MODE_CACHE;
     if (rc == -ENOSPC && cache && lane->segment != NULL && lane->kept_for == GB_CLAIM_PLAIN &&
         atomic_load(&lane->segment->pending) == 0) {
-        /* It found nothing to evict: what the lane is filling is all that can leave. */
+        /* The cleaner found nothing to evict, so the open segment is the only candidate. Close
+         * it. */
         rc = gb_lane_seal(lane);
-        rc = rc < 0 ? rc : wait_for_room(lane, claim);
-        /* The segment into which the cleaner moved what stays will do as well. */
+        rc = rc < 0 ? rc : wait_for_free_segment(lane, claim);
+        /* If the cleaner has opened a segment for the records it kept, that one will serve too. */
         rc = rc == -ENOSPC && lane->segment != NULL ? 0 : rc;
     }
-    /* Segments whose writes fail are freed again at once, so the caller would retry for ever. */
+    /* Give up if no drive accepts writes. Segments whose writes fail are freed again at once, so
+     * the caller would otherwise retry forever. */
     lane->futile_waits = gb_device_can_write(lane->store) ? 0 : lane->futile_waits + 1;
     int error = lane->futile_waits > FUTILE_WAITS_MAX ? gb_device_write_error(lane->store, 0) : 0;
     return rc == 0 ? error : rc;
@@ -107,14 +123,14 @@ bool gb_lane_resume(struct gb_lane *lane, struct gb_segment *segment, uint64_t p
     return true;
 }
 
-/* Whether to turn to another segment. While there is none, one with something alive in it stays
- * open for the small records that still fit, such as deletes. */
+/* While no other segment is available, a segment with live data stays open for the small records
+ * that still fit, such as deletes. */
 bool gb_lane_may_turn(struct gb_lane *lane, enum gb_claim claim)
 {
     struct gb_segments *segments = &lane->store->segments;
     uint32_t reserve = gb_lane_reserve_segments(lane->store, claim);
     if (lane->segment == NULL || atomic_load(&lane->segment->failing)) {
-        return true; /* nobody can go on in it, whoever it was for */
+        return true; /* no append can continue in it, whatever its claim */
     }
     if (claim < lane->kept_for) {
         return false;
@@ -123,9 +139,10 @@ bool gb_lane_may_turn(struct gb_lane *lane, enum gb_claim claim)
            gb_segments_free_count(segments) > reserve;
 }
 
-/* The last free segments stay for what they were taken for, until there are as many again: what is
- * being emptied fits into the very last, and deletes into those before it; filled up by others,
- * they would free nothing ever. */
+/* Returns whether this claim may append to the open segment. A segment taken from the reserve is
+ * restricted to the claim that took it, and opens to lower claims as the reserve refills. The
+ * cleaner's moves fit into the last segment and deletes into those before it; if other appends
+ * filled them, no space could ever be freed. */
 static bool may_fill(struct gb_lane *lane, enum gb_claim claim)
 {
     while (claim < lane->kept_for &&
@@ -139,9 +156,9 @@ static bool may_fill(struct gb_lane *lane, enum gb_claim claim)
 uint64_t gb_lane_kept_end(const struct gb_lane *lane, enum gb_claim claim)
 {
     const struct goblin *store = lane->store;
-    bool keeps = claim == GB_CLAIM_PLAIN && store->options.mode == GOBLIN_MODE_STORE &&
-                 gb_lane_reserve_segments(store, claim) <= store->lane_count;
-    return keeps ? store->segments.segment_bytes / KEPT_END : 0;
+    bool applies = claim == GB_CLAIM_PLAIN && store->options.mode == GOBLIN_MODE_STORE &&
+                   gb_lane_reserve_segments(store, claim) <= store->lane_count;
+    return applies ? store->segments.segment_bytes / DELETE_RESERVE_SHARE : 0;
 }
 
 bool gb_lane_has_room(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
@@ -165,7 +182,8 @@ int gb_lane_ready(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
             rc = gb_lane_seal(lane);
             rc = rc < 0 ? rc : gb_lane_open_segment(lane, claim, false);
         }
-        /* Only the next probe can help, and "no space" would not name the cause. */
+        /* If no drive accepts writes, return their error. Only the next health probe can help, and
+         * -ENOSPC would hide the cause. */
         bool stopped = rc == -ENOSPC && !gb_device_can_write(store);
         int error = stopped ? gb_device_write_error(store, 0) : 0;
         if (error < 0 && !gb_error_is_resource(error)) {
@@ -173,7 +191,8 @@ int gb_lane_ready(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
         }
         if (rc == -ENOSPC && claim == GB_CLAIM_PLAIN) {
             rc = gb_lane_wait(lane, claim);
-            /* Without freeing a segment, the cleaner may have turned the lane to one with room. */
+            /* The cleaner may have switched the lane to a segment with space, without freeing
+             * one. */
             rc = rc == -ENOSPC && gb_lane_has_room(lane, need, claim) ? 0 : rc;
         }
         if (rc < 0) {
@@ -182,7 +201,7 @@ int gb_lane_ready(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
     }
 }
 
-/* ---- several records ------------------------------------------------------------------------- */
+/* ---- space for several records -------------------------------------------------------------- */
 
 void gb_load_add(struct gb_load *load, const struct gb_record *record)
 {
@@ -190,15 +209,17 @@ void gb_load_add(struct gb_load *load, const struct gb_record *record)
     load->entry_bytes += record->key_len + GB_LANE_ENTRY_BYTES;
 }
 
-static uint64_t pieces_of(const struct gb_lane *lane, const struct gb_load *load)
+/* Returns an upper bound on the SUMMARY records that the load and the gathered entries produce. */
+static uint64_t count_pieces(const struct gb_lane *lane, const struct gb_load *load)
 {
     return (load->entry_bytes + lane->summary_len) / lane->piece_bytes + 1;
 }
 
-/* Both ends of a piece and of a write block may be padded, and of a segment's last one. */
-static uint64_t need_of(const struct gb_lane *lane, const struct gb_load *load)
+/* Returns an upper bound on the segment space that the load needs. It allows for padding at both
+ * ends of each SUMMARY record, of each write block, and of the segment's last block. */
+static uint64_t load_space_needed(const struct gb_lane *lane, const struct gb_load *load)
 {
-    uint64_t pieces = pieces_of(lane, load);
+    uint64_t pieces = count_pieces(lane, load);
     uint64_t bytes = load->record_bytes + load->entry_bytes +
                      gb_units(load->entry_bytes) * GB_SUM_SIZE + pieces * 2 * GB_BLOCK;
     uint64_t blocks = bytes / lane->store->options.write_block_bytes + 2;
@@ -207,16 +228,16 @@ static uint64_t need_of(const struct gb_lane *lane, const struct gb_load *load)
 
 bool gb_lane_takes(struct gb_lane *lane, const struct gb_load *load, enum gb_claim claim)
 {
-    return gb_lane_has_room(lane, need_of(lane, load), claim) &&
-           lane->footer.piece_count + 2 + pieces_of(lane, load) < GB_PIECES_MAX;
+    return gb_lane_has_room(lane, load_space_needed(lane, load), claim) &&
+           lane->footer.piece_count + 2 + count_pieces(lane, load) < GB_PIECES_MAX;
 }
 
 int gb_lane_make_room(struct gb_lane *lane, const struct gb_load *load, enum gb_claim claim)
 {
     (void)gb_lane_rescue(lane);
     int rc = 0;
-    if (lane->footer.piece_count + 2 + pieces_of(lane, load) >= GB_PIECES_MAX) {
+    if (lane->footer.piece_count + 2 + count_pieces(lane, load) >= GB_PIECES_MAX) {
         rc = gb_lane_seal(lane);
     }
-    return rc < 0 ? rc : gb_lane_ready(lane, need_of(lane, load), claim);
+    return rc < 0 ? rc : gb_lane_ready(lane, load_space_needed(lane, load), claim);
 }

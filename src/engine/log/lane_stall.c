@@ -1,11 +1,17 @@
-/* Reading from a lane's write blocks while its writes, or the holder of its lock, are stalled. */
+/*
+ * Reads from a lane's write blocks without waiting for a stalled write or a blocked lock holder.
+ *
+ * The holder of the lane's lock declares a *stall* before a call that may block, and leaves the
+ * write blocks unchanged until the stall ends. Ending it takes stall.lock. A reader that holds
+ * stall.lock and sees a stall can therefore copy from the blocks safely.
+ */
 #include <string.h>
 #include <time.h>
 
 #include "engine/disk/segment_reader.h"
 #include "engine/log/lane_internal.h"
 
-#define PAUSE_NS 20000 /* between two tries for a lane whose holder is at work */
+#define PAUSE_NS 20000 /* between attempts to lock a lane that is busy but not stalled */
 
 void gb_lane_stall_begin(struct gb_lane *lane)
 {
@@ -29,8 +35,9 @@ bool gb_lane_renew_cursor(struct gb_lane *lane)
     return renewed;
 }
 
-/* Returns the lock that now keeps the write blocks as they are. */
-static pthread_mutex_t *hold_still(struct gb_lane *lane)
+/* Acquires a lock that keeps the write blocks from changing, and returns it: the lane's lock, or
+ * stall.lock if the lane's holder is stalled. */
+static pthread_mutex_t *lock_write_blocks(struct gb_lane *lane)
 {
     const struct timespec pause = {.tv_nsec = PAUSE_NS};
     while (!gb_lane_try_lock(lane)) {
@@ -44,12 +51,13 @@ static pthread_mutex_t *hold_still(struct gb_lane *lane)
     return &lane->lock;
 }
 
-/* What no write block has is on the device. */
+/* Copies a range in pieces of up to GB_BLOCK bytes, each from the write blocks or, if they do not
+ * have it, from the device. Returns GB_PEEKED_MIXED or an error. */
 static int copy_mixed(const struct gb_lane *lane, const struct gb_segment *segment, uint64_t offset,
                       unsigned char *to, uint32_t len)
 {
-    struct gb_segment_reader tape;
-    int rc = gb_segment_reader_open_narrow(&tape, &lane->store->segments, segment);
+    struct gb_segment_reader reader;
+    int rc = gb_segment_reader_open_narrow(&reader, &lane->store->segments, segment);
     if (rc < 0) {
         return rc;
     }
@@ -57,20 +65,20 @@ static int copy_mixed(const struct gb_lane *lane, const struct gb_segment *segme
         n = (uint32_t)gb_min(len - done, GB_BLOCK - (offset + done) % GB_BLOCK);
         if (!gb_lane_copy_blocks(lane, segment, offset + done, to + done, n)) {
             const unsigned char *bytes = NULL;
-            rc = gb_segment_reader_at(&tape, offset + done, n, &bytes);
+            rc = gb_segment_reader_at(&reader, offset + done, n, &bytes);
             if (rc == 0) {
                 memcpy(to + done, bytes, n);
             }
         }
     }
-    gb_segment_reader_close(&tape);
+    gb_segment_reader_close(&reader);
     return rc < 0 ? rc : GB_PEEKED_MIXED;
 }
 
 int gb_lane_peek(struct gb_lane *lane, struct gb_segment *segment, uint64_t offset, void *to,
                  uint32_t len, uint64_t end)
 {
-    pthread_mutex_t *lock = hold_still(lane);
+    pthread_mutex_t *lock = lock_write_blocks(lane);
     if (lock == &lane->lock && !lane->queue->io->ops->submit_waits) {
         (void)gb_lane_reap(lane, 0);
     }

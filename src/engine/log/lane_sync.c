@@ -1,5 +1,7 @@
-/* Lanes, durability: finished writes, group-committed syncs, and reading back what the device does
- * not have yet. */
+/*
+ * Makes a lane's records durable: collects finished writes, waits for writes, and shares syncs
+ * among concurrent callers (group commit). Also reads back bytes that the device does not have yet.
+ */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,7 +12,7 @@
 #include "engine/log/lane_internal.h"
 #include "engine/log/pending.h"
 
-#define RESCUES_MAX 8u /* abandoned segments in a row before a write is given up */
+#define RESCUES_MAX 8u /* consecutive rescues before a wait for a write fails */
 
 void gb_lane_advance(struct gb_lane *lane, struct gb_segment *segment)
 {
@@ -26,12 +28,12 @@ void gb_lane_advance(struct gb_lane *lane, struct gb_segment *segment)
             written = gb_min(written, rescue->offset);
         }
     }
-    /* Release: pairs with the acquire load of a reader that then reads the device. */
+    /* Release: pairs with the acquire load of a reader that then reads from the device. */
     atomic_store_explicit(&segment->written, written, memory_order_release);
 }
 
-/* A lane that seals faster than the sealer settles has more than the list takes: whoever syncs next
- * then looks through the lane's segments for the others. */
+/* The list of dirty segments overflows if the lane fills segments faster than the sealer syncs
+ * them. The next sync then finds the others by their flag, in the table of segments. */
 void gb_lane_note_dirty(struct gb_lane *lane, struct gb_segment *segment)
 {
     if (atomic_exchange(&segment->dirty, true)) {
@@ -70,8 +72,10 @@ int gb_lane_reap(struct gb_lane *lane, int timeout_ms)
             gb_tally_add(&lane->tally, GB_COUNT_write_errors, 1);
             gb_device_write_failed(lane->store, segment, block->offset, events[i].result);
         }
+        /* A failed second header needs no rescue. A block of records does if its write failed, or
+         * if its segment has no header by which recovery could find it. */
         if (block == lane->header) {
-            segment->unpaired = events[i].result < 0; /* the other header says the same */
+            segment->unpaired = events[i].result < 0; /* the first header has the same contents */
         } else if (events[i].result < 0 || segment->headless) {
             gb_lane_detach(lane, block);
         } else {
@@ -84,7 +88,8 @@ int gb_lane_reap(struct gb_lane *lane, int timeout_ms)
     return count;
 }
 
-/* Every write tries a rescue too, but no timer may do that in a tight loop. */
+/* Retries the rescue of failed blocks, with a back-off. Every write also tries a rescue, but a
+ * timer must not do so in a tight loop. */
 static void rescue_in_background(struct gb_lane *lane)
 {
     if (lane->rescues == NULL) {
@@ -151,8 +156,9 @@ static bool in_flight_up_to(const struct gb_lane *lane, uint64_t serial)
     return false;
 }
 
-/* Where what was begun in the block `serial` is now, at the latest. */
-static uint64_t moved(const struct gb_lane *lane, uint64_t serial)
+/* Returns the last block that may now hold the records first appended to block `serial`. It is a
+ * later block if records have since been moved because of a failed write. */
+static uint64_t serial_after_moves(const struct gb_lane *lane, uint64_t serial)
 {
     uint64_t moved_to = atomic_load(&lane->moved_to);
     return serial < moved_to ? moved_to : serial;
@@ -168,11 +174,13 @@ int gb_lane_refusal(const struct gb_lane *lane)
     return -EIO;
 }
 
+/* Waits until the records of all blocks up to `serial` are written. If a block fails, rescues its
+ * records and then waits for their copies. Returns 0 or an error. */
 static int written_locked(struct gb_lane *lane, uint64_t serial)
 {
     for (unsigned tries = 0; tries < RESCUES_MAX; tries++) {
         int rc = 0;
-        uint64_t until = moved(lane, serial);
+        uint64_t until = serial_after_moves(lane, serial);
         if (lane->current != NULL && lane->current->serial <= until) {
             rc = gb_lane_submit(lane, lane->current);
         }
@@ -180,12 +188,12 @@ static int written_locked(struct gb_lane *lane, uint64_t serial)
             rc = gb_lane_reap(lane, -1);
         }
         if (rc >= 0 && !gb_lane_rescue_pending(lane, until)) {
-            /* From the first block that was lost on, nobody can be told that all before his is
-             * safe. */
+            /* Once a block is lost, no caller that waits for it or a later block can be told that
+             * all earlier data is written. */
             return lane->lost_serial != 0 && lane->lost_serial <= until ? -EIO : 0;
         }
         if (rc < 0 || gb_lane_rescue(lane) < 0) {
-            return rc < 0 ? rc : gb_lane_refusal(lane); /* also for want of room to rescue it */
+            return rc < 0 ? rc : gb_lane_refusal(lane); /* also if the rescue lacked space */
         }
     }
     return gb_lane_refusal(lane);
@@ -199,19 +207,20 @@ int gb_lane_written(struct gb_lane *lane, uint64_t serial)
     return rc;
 }
 
-static bool take_if_dirty(void *arg, struct gb_segment *segment)
+static bool clear_if_dirty(void *arg, struct gb_segment *segment)
 {
     const unsigned *lane = arg;
     return segment->lane == *lane && gb_segment_is_log(segment) &&
            atomic_exchange(&segment->dirty, false);
 }
 
-/* A dirty segment of the lane that its list had no place for, from the slot *at on. */
-static struct gb_segment *take_beyond(const struct gb_lane *lane, uint32_t *at)
+/* Finds the next dirty segment that did not fit into the lane's list, from slot *at on. Clears its
+ * flag and advances *at. Returns NULL if there is none. */
+static struct gb_segment *next_unlisted_dirty(const struct gb_lane *lane, uint32_t *at)
 {
     struct gb_segments *segments = &lane->store->segments;
     unsigned number = lane->number;
-    struct gb_segment *found = gb_segments_visit(segments, *at, take_if_dirty, &number);
+    struct gb_segment *found = gb_segments_visit(segments, *at, clear_if_dirty, &number);
     *at = found != NULL ? found->slot + 1 : segments->count;
     return found;
 }
@@ -222,7 +231,8 @@ static bool is_emptied(struct gb_segments *segments, const struct gb_segment *se
     return status == GB_SEGMENT_DRAINING || !gb_segment_status_is_log(status);
 }
 
-/* With the lane unlocked: the cleaner may be done with the segment before the sync is. */
+/* Syncs a segment, with the lane unlocked. After an error the segment is marked dirty again, unless
+ * the cleaner has emptied it during the sync. */
 static int sync_segment(struct gb_lane *lane, struct gb_segment *segment)
 {
     int rc = gb_segment_sync(&lane->store->segments, segment);
@@ -236,32 +246,35 @@ static int sync_segment(struct gb_lane *lane, struct gb_segment *segment)
     return rc;
 }
 
-/* Syncs every segment with blocks on the device; returns the serial up to which they are safe. */
-static int sync_dirty(struct gb_lane *lane, uint64_t serial, uint64_t *safe)
+/* Waits for the writes up to `serial`, and syncs every segment written to since its last sync. Sets
+ * *durable_serial to the serial up to which all blocks are durable if the result is 0. */
+static int sync_dirty(struct gb_lane *lane, uint64_t serial, uint64_t *durable_serial)
 {
     gb_lane_lock(lane);
     int rc = written_locked(lane, serial);
+    /* Take over the list of dirty segments, to sync them without the lock. */
     struct gb_segment *dirty[GB_LANE_DIRTY_MAX];
     unsigned count = lane->dirty_count;
-    bool beyond = lane->dirty_beyond;
+    bool overflowed = lane->dirty_beyond;
     memcpy(dirty, lane->dirty, sizeof(dirty));
     for (unsigned i = 0; i < count; i++) {
         atomic_store(&dirty[i]->dirty, false);
     }
     lane->dirty_count = 0;
     lane->dirty_beyond = false;
-    *safe = lane->next_serial - 1;
+    /* The syncs cover all blocks before the first one that is unwritten or awaits rescue. */
+    *durable_serial = lane->next_serial - 1;
     if (lane->header != NULL && lane->header->state != GB_WRITE_FREE) {
-        *safe = gb_min(*safe, lane->header->serial - 1);
+        *durable_serial = gb_min(*durable_serial, lane->header->serial - 1);
     }
     for (unsigned i = 0; i < lane->block_count; i++) {
         if (lane->blocks[i].state != GB_WRITE_FREE) {
-            *safe = gb_min(*safe, lane->blocks[i].serial - 1);
+            *durable_serial = gb_min(*durable_serial, lane->blocks[i].serial - 1);
         }
     }
     for (const struct gb_rescue *rescue = lane->rescues; rescue != NULL; rescue = rescue->next) {
         if (!rescue->done) {
-            *safe = gb_min(*safe, rescue->serial - 1);
+            *durable_serial = gb_min(*durable_serial, rescue->serial - 1);
         }
     }
     gb_lane_unlock(lane);
@@ -270,30 +283,33 @@ static int sync_dirty(struct gb_lane *lane, uint64_t serial, uint64_t *safe)
         rc = rc < 0 ? rc : synced;
     }
     uint32_t at = 0;
-    for (struct gb_segment *segment = NULL; beyond && (segment = take_beyond(lane, &at)) != NULL;) {
+    for (struct gb_segment *segment = NULL;
+         overflowed && (segment = next_unlisted_dirty(lane, &at)) != NULL;) {
         int synced = sync_segment(lane, segment);
         rc = rc < 0 ? rc : synced;
     }
     return rc;
 }
 
+/* Group commit: one caller at a time syncs on behalf of all. The others wait for it, and sync
+ * themselves only if its sync did not cover their serial. */
 int gb_lane_synced(struct gb_lane *lane, uint64_t serial)
 {
     int rc = 0;
     (void)pthread_mutex_lock(&lane->sync_lock);
-    while (rc >= 0 && lane->synced_serial < moved(lane, serial)) {
+    while (rc >= 0 && lane->synced_serial < serial_after_moves(lane, serial)) {
         if (lane->syncing) {
             (void)pthread_cond_wait(&lane->sync_done, &lane->sync_lock);
             continue;
         }
         lane->syncing = true;
         (void)pthread_mutex_unlock(&lane->sync_lock);
-        uint64_t safe = 0;
-        rc = sync_dirty(lane, serial, &safe);
+        uint64_t durable_serial = 0;
+        rc = sync_dirty(lane, serial, &durable_serial);
         (void)pthread_mutex_lock(&lane->sync_lock);
         lane->syncing = false;
         if (rc >= 0) {
-            lane->synced_serial = gb_max(lane->synced_serial, safe);
+            lane->synced_serial = gb_max(lane->synced_serial, durable_serial);
         }
         (void)pthread_cond_broadcast(&lane->sync_done);
     }
@@ -347,7 +363,7 @@ struct gb_sealing *gb_lane_take_settled(struct gb_lane *lane)
     return found;
 }
 
-/* ---- reading back -------------------------------------------------------------------------- */
+/* ---- reading unwritten bytes ---------------------------------------------------------------- */
 
 bool gb_lane_copy_blocks(const struct gb_lane *lane, const struct gb_segment *segment,
                          uint64_t offset, unsigned char *to, uint32_t len)
@@ -361,18 +377,20 @@ bool gb_lane_copy_blocks(const struct gb_lane *lane, const struct gb_segment *se
                 continue;
             }
             uint64_t skip = offset - block->offset;
-            uint64_t there = block->state == GB_WRITE_IN_FLIGHT ? gb_align_up(block->fill, GB_BLOCK)
-                                                                : block->fill;
-            if (skip < there) {
-                n = (uint32_t)gb_min(len, there - skip);
+            /* A submitted block also holds its padding. */
+            uint64_t available = block->state == GB_WRITE_IN_FLIGHT
+                                     ? gb_align_up(block->fill, GB_BLOCK)
+                                     : block->fill;
+            if (skip < available) {
+                n = (uint32_t)gb_min(len, available - skip);
                 memcpy(to, block->data + skip, n);
             }
         }
         for (const struct gb_rescue *rescue = lane->rescues; rescue != NULL && n == 0;
              rescue = rescue->next) {
-            uint64_t there = rescue->offset + gb_align_up(rescue->fill, GB_BLOCK);
-            if (rescue->segment == segment && offset >= rescue->offset && offset < there) {
-                n = (uint32_t)gb_min(len, there - offset);
+            uint64_t available = rescue->offset + gb_align_up(rescue->fill, GB_BLOCK);
+            if (rescue->segment == segment && offset >= rescue->offset && offset < available) {
+                n = (uint32_t)gb_min(len, available - offset);
                 memcpy(to, rescue->data + (offset - rescue->offset), n);
             }
         }
@@ -396,13 +414,14 @@ int gb_lane_fetch(struct gb_lane *lane, struct gb_segment *segment, uint64_t off
         if (gb_lane_copy_blocks(lane, segment, offset, to, len)) {
             rc = GB_PEEKED_BLOCKS;
         } else {
-            /* Partly on the device: let it have the rest, if it takes it. If not, what it has and
-             * what is kept for it make the whole, unless something of that was lost. */
-            int wrote = written_locked(lane, lane->next_serial - 1);
+            /* Part of the range is already on the device, so wait until the rest is written too. If
+             * that write fails, assemble the range from the device and the failed blocks, unless a
+             * block was lost. */
+            int write_rc = written_locked(lane, lane->next_serial - 1);
             if (atomic_load(&segment->written) < end) {
-                rc = wrote == 0 || lane->lost_serial == 0
+                rc = write_rc == 0 || lane->lost_serial == 0
                          ? gb_lane_assemble(lane, segment, offset, to, len)
-                         : wrote;
+                         : write_rc;
             }
         }
     }
@@ -410,7 +429,7 @@ int gb_lane_fetch(struct gb_lane *lane, struct gb_segment *segment, uint64_t off
     return rc;
 }
 
-/* ---- durability as callers ask for it -------------------------------------------------------- */
+/* ---- entry points for durability ------------------------------------------------------------ */
 
 int gb_make_durable(struct goblin *store, struct gb_lane *lane, uint64_t serial,
                     enum goblin_durability durability)
@@ -432,7 +451,7 @@ int goblin_sync(struct goblin *store)
     if (gb_store_is_inherited(store)) {
         return GOBLIN_EFORKED;
     }
-    /* The bytes of streams before the records that name them. */
+    /* Sync streamed bytes before the records that refer to them. */
     int rc = gb_segments_sync_streams(&store->segments);
     for (unsigned i = 0; i < store->lane_count; i++) {
         int synced = gb_lane_synced(&store->lanes[i], gb_lane_serial(&store->lanes[i]));

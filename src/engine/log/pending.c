@@ -1,4 +1,7 @@
-/* Writing the list of pending changes. */
+/*
+ * Writes the change list: the lanes' rings, their overflow marks and the queues of deferred
+ * entries. pending.h describes the method.
+ */
 #include "engine/log/pending.h"
 
 #include <limits.h>
@@ -8,9 +11,9 @@
 #include "engine/disk/drive_files.h"
 #include "engine/format/format_pending.h"
 
-#define SMALLEST_RECORD (GB_RECORD_HEADER + 8u)
-#define DEFERRED_MAX    4096u /* entries of a lane */
-#define NOTE_ENTRIES    2u    /* that one change adds at most: its own and a mark */
+#define SMALLEST_RECORD    (GB_RECORD_HEADER + 8u)
+#define DEFERRED_MAX       4096u /* most deferred entries of a lane */
+#define ENTRIES_PER_CHANGE 2u    /* most entries per change: its own and an overflow mark */
 
 _Static_assert(GB_LANES_MAX <= GB_PENDING_MARKS, "every lane has a mark");
 
@@ -22,6 +25,8 @@ static uint32_t count_deferred(const struct gb_deferred *deferred)
     return atomic_load_explicit(&deferred->added, memory_order_acquire) - written;
 }
 
+/* Writes the lane's deferred entries to the file, in order. May block on the file system. It does
+ * not need the lane's lock, so more entries may be queued meanwhile. */
 static void write_deferred(struct gb_lane *lane)
 {
     struct gb_deferred *deferred = &lane->deferred;
@@ -38,6 +43,8 @@ static void write_deferred(struct gb_lane *lane)
     (void)pthread_mutex_unlock(&deferred->lock);
 }
 
+/* Like write_deferred, for the holder of the lane's lock: declares a stall, so that readers need
+ * not wait. */
 static void write_deferred_locked(struct gb_lane *lane)
 {
     if (count_deferred(&lane->deferred) > 0) {
@@ -47,7 +54,8 @@ static void write_deferred_locked(struct gb_lane *lane)
     }
 }
 
-/* With deferred listing every entry takes this way, so that the file gets them in order. */
+/* Writes the entry at `index` of the file, or queues it if listing is deferred. In that case every
+ * entry goes through the queue, so that the file receives them in order. */
 static void add_entry(struct gb_lane *lane, uint64_t index, uint64_t hash, uint64_t sequence)
 {
     struct gb_deferred *deferred = &lane->deferred;
@@ -68,7 +76,7 @@ bool gb_pending_has_room(const struct gb_lane *lane)
 {
     const struct gb_deferred *deferred = &lane->deferred;
     return deferred->entries == NULL ||
-           count_deferred(deferred) + NOTE_ENTRIES <= deferred->capacity;
+           count_deferred(deferred) + ENTRIES_PER_CHANGE <= deferred->capacity;
 }
 
 int goblin_list_changes(struct goblin *store, bool nowait)
@@ -88,7 +96,10 @@ int goblin_list_changes(struct goblin *store, bool nowait)
 
 /* ---- the rings ----------------------------------------------------------------------------- */
 
-/* How many of the lane's entries, from the first on, are of records that the device has. */
+/* Returns how many of the lane's entries, counted from the open, belong to records that are known
+ * to be written. Each block remembers the count at its start, so the oldest unwritten block sets
+ * the limit. The count does not advance while there are failed blocks, or unwritten blocks that may
+ * hold rescued records. */
 static uint64_t count_written(const struct gb_lane *lane)
 {
     uint64_t written = lane->rescues == NULL ? lane->listed : lane->listed_written;
@@ -102,9 +113,10 @@ static uint64_t count_written(const struct gb_lane *lane)
     return written;
 }
 
-/* Marks the lane while entries that matter are overwritten, which takes a stalled or failed write.
- * `listed`: the entries that it has, or is about to have. */
-static void judge_overflow(struct gb_lane *lane, uint64_t listed)
+/* Sets the lane's overflow mark while the ring is too short for the entries of unwritten records,
+ * and clears it otherwise. Only a stalled or failed write causes an overflow. `listed` is the
+ * lane's number of entries, including one that is about to be added. */
+static void update_overflow_mark(struct gb_lane *lane, uint64_t listed)
 {
     struct goblin *store = lane->store;
     lane->listed_written = count_written(lane);
@@ -121,8 +133,9 @@ void gb_pending_note(struct gb_lane *lane, const void *key, size_t key_len, uint
 {
     struct goblin *store = lane->store;
     uint32_t ring = store->pending.ring;
+    /* listed_written is a lower bound. Recompute it only when the ring appears to be full. */
     if (lane->listed - lane->listed_written >= ring) {
-        judge_overflow(lane, lane->listed + 1);
+        update_overflow_mark(lane, lane->listed + 1);
     }
     add_entry(lane, GB_PENDING_RINGS + (uint64_t)lane->number * ring + lane->list_at,
               gb_pending_hash(store->segments.store_id, key, key_len), sequence);
@@ -136,7 +149,7 @@ void gb_pending_note(struct gb_lane *lane, const void *key, size_t key_len, uint
 void gb_pending_keep(struct gb_lane *lane)
 {
     if (lane->store->pending.file != NULL) {
-        judge_overflow(lane, lane->listed);
+        update_overflow_mark(lane, lane->listed);
         write_deferred_locked(lane);
     }
 }
@@ -155,8 +168,9 @@ static int write_zeros(struct gb_file *file, uint64_t from, uint64_t len)
     return 0;
 }
 
-/* Every block is on the device first, so that no store into the mapping needs space. */
-static int map(struct goblin *store, uint64_t size)
+/* Resizes the file, whose present length is `size`, to fit the rings, and maps it. All its blocks
+ * are allocated first, so that a store into the mapping never needs disk space. */
+static int map_file(struct goblin *store, uint64_t size)
 {
     struct gb_pending_list *pending = &store->pending;
     const struct gb_io_ops *ops = store->io->ops;
@@ -164,7 +178,7 @@ static int map(struct goblin *store, uint64_t size)
     uint64_t len = gb_align_up(entries * GB_PENDING_ENTRY, GB_BLOCK);
     int rc = 0;
     if (size != len) {
-        uint64_t kept = gb_min(size, GB_BLOCK); /* with the horizons */
+        uint64_t kept = gb_min(size, GB_BLOCK); /* keep the block with the horizons */
         rc = ops->file_truncate(pending->file, kept);
         rc = rc < 0 ? rc : write_zeros(pending->file, kept, len);
         rc = rc < 0 ? rc : ops->file_sync(pending->file);
@@ -178,6 +192,7 @@ static int map(struct goblin *store, uint64_t size)
     return rc;
 }
 
+/* Opens or creates the file on the first drive that is present. */
 static int open_file(struct goblin *store)
 {
     const struct gb_drive *drive = store->drives;
@@ -191,8 +206,9 @@ static int open_file(struct goblin *store)
     return gb_drive_open_file(drive, path, GB_OPEN_CREATE, &store->pending.file);
 }
 
-/* A lane that gets no memory for it lists its changes at once. */
-static void begin_deferring(struct goblin *store)
+/* Allocates the queues of deferred entries. If that fails for a lane, the lane writes its entries
+ * immediately. */
+static void allocate_deferred_queues(struct goblin *store)
 {
     uint32_t capacity = DEFERRED_MAX;
     while (capacity > store->pending.ring / 4) {
@@ -221,11 +237,11 @@ void gb_pending_open(struct goblin *store)
     if (rc < 0) {
         gb_pending_file_warn(store, rc);
     } else if (!store->options.maintenance) {
-        (void)map(store, size); /* without it, each entry is a write */
+        (void)map_file(store, size); /* without a mapping, each entry costs a write call */
     }
     gb_pending_file_put_horizons(store);
     if (pending->file != NULL && store->options.defer_listing) {
-        begin_deferring(store);
+        allocate_deferred_queues(store);
     }
 }
 

@@ -1,41 +1,55 @@
 /*
- * The list of changes that a cache has acknowledged and may not have written (docs/adr/0031).
+ * The change list: the file PENDING, in which a cache lists the changes that it has acknowledged
+ * but may not have written (docs/adr/0031-pending-changes.md).
  *
- * Each lane has a ring of entries in the file PENDING, long enough for every record that its write
- * blocks can hold. The page cache keeps the file when the process dies, and the next open drops the
- * keys whose change the log lacks (recovery/unwritten.h). An entry is never taken back: its
- * sequence tells whether it still matters.
+ * Problem: With durability `none`, a change is acknowledged while its record is still in a write
+ * block. If the process is killed, the record is lost and recovery would serve the key's older
+ * value.
+ *
+ * Method: Before the acknowledgement, the key's hash and the change's sequence are stored in the
+ * lane's ring in the file. The page cache keeps the file when the process dies, and the next open
+ * drops the keys whose listed change is missing from the log (recovery/unwritten.h). A ring has an
+ * entry for every record that the lane's write blocks can hold. Writing to the file can block, so
+ * with `defer_listing` an event loop queues its entries in memory and writes them later.
+ *
+ * Invariants: An entry is never removed; its sequence shows whether it still matters. Entries reach
+ * the file in order. Before the entry of an unwritten record is overwritten, the lane sets its
+ * *overflow mark*, which makes recovery drop all objects.
  */
 #ifndef GB_ENGINE_PENDING_H
 #define GB_ENGINE_PENDING_H
 
 #include "engine/log/lane.h"
 
+/* Returns whether the store's options call for a change list. */
 static inline bool gb_pending_is_kept(const struct goblin *store)
 {
     return store->options.mode == GOBLIN_MODE_CACHE || store->options.never_stale;
 }
 
-/* Begins the list, once recovery has made use of the old one. A failure is logged. */
+/* Opens the list for writing. Call it after recovery has read the old entries. A failure is logged,
+ * and the store continues. */
 void gb_pending_open(struct goblin *store);
 void gb_pending_close(struct goblin *store);
 
-/* Whether a change that is acknowledged at this durability has to be listed. */
+/* Returns whether a change that is acknowledged at this durability must be listed. */
 static inline bool gb_pending_wants(const struct goblin *store, enum goblin_durability durability)
 {
     return store->pending.file != NULL &&
            gb_put_durability(store, durability) <= GOBLIN_DURABILITY_NONE;
 }
 
-/* Whether gb_pending_note can return without waiting. The lane is locked. */
+/* Returns whether the queue of deferred entries has space for one change, so that gb_pending_add
+ * with `nowait` need not write to the file. The lane must be locked. */
 bool gb_pending_has_room(const struct gb_lane *lane);
 
-/* After the change's record has been committed, with the lane still locked. With `nowait` and the
- * option `defer_listing`, the entry stays in memory until goblin_list_changes. */
+/* Lists a change. Call it after committing the record, with the lane still locked. With `nowait`
+ * and the option `defer_listing`, the entry stays in memory until goblin_list_changes. */
 void gb_pending_note(struct gb_lane *lane, const void *key, size_t key_len, uint64_t sequence,
                      bool nowait);
 
-/* Removes the lane's overflow mark if it no longer holds. The lane is locked. */
+/* Clears the lane's overflow mark once the records of the overwritten entries are written, and
+ * writes any deferred entries. The lane must be locked. */
 void gb_pending_keep(struct gb_lane *lane);
 
 #endif

@@ -1,24 +1,29 @@
-/* Brings a DELETE or META record up to date. */
+/* Brings a DELETE or META record up to date: see refresh.h. */
 #include "engine/log/restate.h"
 
 bool gb_restate_record(struct gb_record *record, const struct gb_item *item)
 {
     if (item == NULL || gb_item_ram_only(item)) {
-        /* Deleted, or expired by an expiry that must not be forgotten, or only RAM has a newer. */
-        const struct gb_record was = *record;
+        /* The log must hold no value for this key, so the record becomes a tombstone. The key was
+         * deleted, or it expired under an updated expiry that must not be forgotten, or its newer
+         * value is only in RAM. */
+        const struct gb_record original = *record;
         *record = (struct gb_record){
-            .type = GB_RECORD_DELETE, .key_len = was.key_len, .version = was.version};
-        if (gb_record_is_member(&was)) {
-            record->link = was.link;
-            record->members = was.members;
-            record->member = was.member;
+            .type = GB_RECORD_DELETE, .key_len = original.key_len, .version = original.version};
+        if (gb_record_is_member(&original)) {
+            record->link = original.link;
+            record->members = original.members;
+            record->member = original.member;
         }
         return true;
     }
+    /* A tombstone for a live key is obsolete, as is an update of a PUT that has been replaced. */
     if (record->type != GB_RECORD_META ||
         atomic_load_explicit(&item->sequence, memory_order_relaxed) != record->link) {
         return false;
     }
-    gb_item_tell(item, record); /* the last one counts, also when an earlier moves on behind it */
+    /* Copy the current metadata: an older update that is moved after a newer one must not undo
+     * it. */
+    gb_item_tell(item, record);
     return true;
 }

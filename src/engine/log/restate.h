@@ -1,4 +1,6 @@
-/* Brings a DELETE or META record up to date before it is appended again. */
+/*
+ * Brings a DELETE or META record up to date before garbage collection or a rescue appends it again.
+ */
 #ifndef GB_ENGINE_RESTATE_H
 #define GB_ENGINE_RESTATE_H
 
@@ -7,8 +9,9 @@
 #include "engine/format/format.h"
 #include "engine/index/item.h"
 
-/* Makes a DELETE or META say what holds of its key now that it is to be laid again; `item` is the
- * key's (NULL: it has none) and its bucket locked. False: it is needed no longer. */
+/* Rewrites a DELETE or META record to describe its key's current state. `item` is the key's item,
+ * or NULL if it has none; the caller holds the bucket's lock. Returns false if the record is no
+ * longer needed. */
 bool gb_restate_record(struct gb_record *record, const struct gb_item *item);
 
 #endif

@@ -1,4 +1,4 @@
-/* Credit of writers while free segments are short. */
+/* Keeps the writers' credit while free segments are short. throttle.h describes the method. */
 #include "engine/log/throttle.h"
 
 #include <time.h>
@@ -6,9 +6,10 @@
 #include "base/clock.h"
 #include "engine/log/lane_internal.h"
 
-#define STEP_NS   2000000L
-#define LATELY_NS INT64_C(50000000)
+#define SLEEP_NS  2000000L
+#define RECENT_NS INT64_C(50000000)
 
+/* Returns the bytes by which writers may overdraw the credit. */
 static int64_t slack(const struct goblin *store)
 {
     return atomic_load_explicit(&store->throttle.slack, memory_order_relaxed);
@@ -18,12 +19,12 @@ void gb_throttle_wait_slowly(struct goblin *store, uint64_t bytes)
 {
     struct gb_throttle *throttle = &store->throttle;
     if (!store->cleaner.running) {
-        return; /* a store that does its own rounds */
+        return; /* without a cleaner thread, no credit would be earned during the sleep */
     }
     int64_t left = atomic_fetch_sub(&throttle->credit, (int64_t)bytes) - (int64_t)bytes;
     bool waited = false;
-    for (unsigned ms = 0; ms < GB_THROTTLE_MS && left < -slack(store); ms += STEP_NS / 1000000) {
-        const struct timespec pause = {.tv_nsec = STEP_NS};
+    for (unsigned ms = 0; ms < GB_THROTTLE_MS && left < -slack(store); ms += SLEEP_NS / 1000000) {
+        const struct timespec pause = {.tv_nsec = SLEEP_NS};
         atomic_store_explicit(&throttle->waited_ns, gb_now_ns(), memory_order_relaxed);
         (void)nanosleep(&pause, NULL);
         waited = true;
@@ -48,12 +49,14 @@ void gb_throttle_begin(struct goblin *store, uint32_t free, uint32_t target)
 {
     struct gb_throttle *throttle = &store->throttle;
     uint32_t reserve = gb_lane_reserve_segments(store, GB_CLAIM_PLAIN);
-    uint64_t theirs = free > reserve ? free - reserve : 0;
-    uint64_t enough = store->options.mode == GOBLIN_MODE_STORE ? (target - reserve) / 2 : 0;
-    throttle->share = (unsigned)gb_min(100, 100 * (theirs + 1) / (enough + 1));
-    /* Writers may take half of the free segments that are theirs in advance. That is not called in
-     * when they have: they would stop until it is earned. */
-    int64_t advance = (int64_t)(theirs * store->segments.segment_bytes / 2);
+    /* The share falls below 100% when writers have fewer free segments than half of their target.
+     * The reserve counts towards neither number. */
+    uint64_t usable = free > reserve ? free - reserve : 0;
+    uint64_t half_target = store->options.mode == GOBLIN_MODE_STORE ? (target - reserve) / 2 : 0;
+    throttle->share = (unsigned)gb_min(100, 100 * (usable + 1) / (half_target + 1));
+    /* The slack is half of the free segments that writers may use. It is never lowered during
+     * throttling, because writers that have used it would stop until the difference is earned. */
+    int64_t advance = (int64_t)(usable * store->segments.segment_bytes / 2);
     bool tight = atomic_load(&throttle->tight);
     if (!tight || advance > slack(store)) {
         atomic_store(&throttle->slack, advance);
@@ -72,21 +75,21 @@ void gb_throttle_end(struct goblin *store)
 unsigned gb_throttle_left(struct goblin *store)
 {
     int64_t waited_ns = atomic_load_explicit(&store->throttle.waited_ns, memory_order_relaxed);
-    if (gb_now_ns() - waited_ns < LATELY_NS) {
+    if (gb_now_ns() - waited_ns < RECENT_NS) {
         return 0;
     }
-    int64_t most = slack(store);
-    int64_t left = most + atomic_load_explicit(&store->throttle.credit, memory_order_relaxed);
-    return left <= 0 ? 0 : left >= most ? 100 : (unsigned)(100 * left / most);
+    int64_t advance = slack(store);
+    int64_t left = advance + atomic_load_explicit(&store->throttle.credit, memory_order_relaxed);
+    return left <= 0 ? 0 : left >= advance ? 100 : (unsigned)(100 * left / advance);
 }
 
 void gb_throttle_earn(struct goblin *store, int64_t bytes)
 {
-    /* What nobody needs is not saved up: it would let a burst through later. */
-    int64_t most = (int64_t)store->segments.segment_bytes;
-    int64_t theirs = bytes * store->throttle.share / 100;
-    int64_t credit = atomic_fetch_add(&store->throttle.credit, theirs) + theirs;
-    if (credit > most) {
-        (void)atomic_compare_exchange_strong(&store->throttle.credit, &credit, most);
+    /* Cap the credit at one segment: more would let a burst of writes through later. */
+    int64_t max_credit = (int64_t)store->segments.segment_bytes;
+    int64_t earned = bytes * store->throttle.share / 100;
+    int64_t credit = atomic_fetch_add(&store->throttle.credit, earned) + earned;
+    if (credit > max_credit) {
+        (void)atomic_compare_exchange_strong(&store->throttle.credit, &credit, max_credit);
     }
 }

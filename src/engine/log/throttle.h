@@ -1,25 +1,35 @@
 /*
- * Writers beside a cleaner that makes room for them. Free segments come in large steps; a writer
- * that may go on until there are none stops for as long as the next one takes. So as soon as they
- * run short, writers spend credit, which the cleaner earns byte by byte as it passes what is dead,
- * and wait a little each when it is spent. While less than half of their segments are free they are
- * credited only a share: given all, they would keep the store at its last one for good. Not in a
- * cache, where the next free segment is never far.
+ * Slows writers down to the rate at which the cleaner frees space.
+ *
+ * Problem: Space becomes free a whole segment at a time. A writer that runs at full speed until no
+ * segment is free then stops for as long as collecting the next one takes.
+ *
+ * Method: While free segments are short, each write spends *credit*. The cleaner earns credit byte
+ * by byte, as it passes dead records. Writers may overdraw the credit by an advance, the *slack*;
+ * beyond that, each write sleeps briefly. While fewer than half of the writers' target of free
+ * segments are free, only a share of the freed bytes is credited. With full credit, writers would
+ * keep the store at its last free segment permanently. A cache always gives full credit, because it
+ * can free the next segment quickly.
+ *
+ * Invariants: The throttle delays a write by at most GB_THROTTLE_MS and never refuses it. Unused
+ * credit accumulates to about one segment at most. The slack does not shrink until throttling ends.
  */
 #ifndef GB_ENGINE_THROTTLE_H
 #define GB_ENGINE_THROTTLE_H
 
 #include "engine/core/store.h"
 
-/* What a record costs: with its entry in the summary, which has the key once more. */
-#define GB_THROTTLE_ENTRY_BYTES 24u /* of a usual one besides that, and padding */
+/* Estimates the log space that a record costs, including its summary entry, which repeats the
+ * key. */
+#define GB_THROTTLE_ENTRY_BYTES 24u /* a typical entry without its key, plus padding */
 static inline uint64_t gb_throttle_cost(uint32_t key_len, uint64_t payload_len)
 {
     uint64_t padding = payload_len > GB_PACKED_MAX ? GB_BLOCK / 2 : 0;
     return gb_span(key_len, payload_len) + padding + key_len + GB_THROTTLE_ENTRY_BYTES;
 }
 
-/* About to append `bytes`; no lock is held. Waits at most GB_THROTTLE_MS, if at all. */
+/* gb_throttle_wait spends credit for `bytes` that are about to be appended, and sleeps for up to
+ * GB_THROTTLE_MS while the credit is exhausted. Call it with no lock held. */
 #define GB_THROTTLE_MS 50u
 void gb_throttle_wait_slowly(struct goblin *store, uint64_t bytes);
 
@@ -30,7 +40,8 @@ static inline void gb_throttle_wait(struct goblin *store, uint64_t bytes)
     }
 }
 
-/* For a writer that must not wait: whether it would have to; and, having appended, that it did. */
+/* For a writer that must not wait: returns whether gb_throttle_wait would sleep. After appending,
+ * such a writer calls gb_throttle_spend. */
 bool gb_throttle_would_wait(struct goblin *store, uint64_t bytes);
 
 static inline void gb_throttle_spend(struct goblin *store, uint64_t bytes)
@@ -40,16 +51,18 @@ static inline void gb_throttle_spend(struct goblin *store, uint64_t bytes)
     }
 }
 
-/* The cleaner's: segments run short, or still do, `free` of the `target` that it is to keep;
- * there are enough again. */
+/* Start or update throttling, and end it once enough segments are free again. `free` segments
+ * are free, and the cleaner aims at `target`. Only the cleaner calls these and the next two
+ * functions. */
 void gb_throttle_begin(struct goblin *store, uint32_t free, uint32_t target);
 void gb_throttle_end(struct goblin *store);
 
-/* The cleaner's: how much of what writers may take in advance is left, of 100; 0: they wait, or
- * have lately. */
+/* Returns the percentage of the slack that writers have not used, or 0 if a writer is waiting or
+ * has waited recently. */
 unsigned gb_throttle_left(struct goblin *store);
 
-/* The cleaner's: so many bytes more than it moved are behind it. */
+/* Adds the writers' share of `bytes` to the credit. `bytes` is the space that the cleaner has
+ * passed minus the space of the records that it moved, and may be negative. */
 void gb_throttle_earn(struct goblin *store, int64_t bytes);
 
 #endif
