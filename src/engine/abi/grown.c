@@ -1,6 +1,7 @@
 /*
- * The symbols that GOBLIN_SYMBOL names in the headers: calls whose structs have grown, with the
- * layouts of release 0.4. The asm labels give these definitions their names.
+ * Exports the calls whose structs have grown since their first release, with the struct layouts of
+ * release 0.4 (ADR 26). In the public headers, GOBLIN_SYMBOL gives each of these calls an asm
+ * label, so the definitions here get other symbol names than those in released.c.
  */
 #define GOBLIN_NO_INLINE
 
@@ -12,7 +13,7 @@
 _Static_assert(GOBLIN_VERSION_NUMBER < GOBLIN_MAKE_VERSION(0, 5, 0),
                "0.4 is released: move its symbols to released.c, with fixed sizes");
 
-/* The calls that take only these structs have no such symbol. */
+/* Calls that take only the following structs have no second symbol, so these must not grow. */
 #define ASSERT_NOT_GROWN(name, first_size)                                                         \
     _Static_assert(sizeof(struct name) == (first_size), #name " has grown: use GOBLIN_SYMBOL")
 

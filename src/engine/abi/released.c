@@ -1,4 +1,7 @@
-/* The plain symbols. Each takes the struct layouts of the release that introduced it, for good. */
+/*
+ * Exports the public calls under their plain names, for existing binaries and for bindings (ADR
+ * 26). Each permanently uses the struct layouts of the release that introduced it.
+ */
 #define GOBLIN_NO_INLINE
 #define GOBLIN_SYMBOL(name)
 

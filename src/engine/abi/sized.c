@@ -1,5 +1,9 @@
-/* The _sized calls: they convert between the caller's struct layouts and the library's. With equal
- * sizes, the usual case, the calls on single objects copy nothing. */
+/*
+ * The goblin_*_sized calls, which convert between the caller's struct layouts and the library's
+ * (ADR 26). The public headers pass the size of each struct. New fields are only ever appended, and
+ * zero means the old behaviour, so a conversion truncates a struct or pads it with zeros. In the
+ * usual case of equal sizes, the calls on single objects copy nothing.
+ */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,16 +15,16 @@
 
 /* ---- converting ---------------------------------------------------------------------------- */
 
-/* Copies what both have and zeroes the rest. */
-static void resize(void *to, size_t to_size, const void *from, size_t from_size)
+/* Copies the bytes that both structs have, and zeroes the rest of `to`. */
+static void copy_resized(void *to, size_t to_size, const void *from, size_t from_size)
 {
     size_t common = gb_min(to_size, from_size);
     memcpy(to, from, common);
     memset((unsigned char *)to + common, 0, to_size - common);
 }
 
-/* -E2BIG if the caller has set a field that this library does not know. */
-static int check_tail(const void *theirs, size_t their_size, size_t own_size)
+/* Returns -E2BIG if the caller has set a field that this library does not know, and otherwise 0. */
+static int check_unknown_fields(const void *theirs, size_t their_size, size_t own_size)
 {
     const unsigned char *bytes = theirs;
     for (size_t i = own_size; i < their_size; i++) {
@@ -31,21 +35,22 @@ static int check_tail(const void *theirs, size_t their_size, size_t own_size)
     return 0;
 }
 
-/* Fills `own` from an input struct; NULL counts as all zero. */
-static int take(void *own, size_t own_size, const void *theirs, size_t their_size)
+/* Fills `own` from the caller's input struct; NULL counts as all zero. Returns 0 or -E2BIG. */
+static int import_struct(void *own, size_t own_size, const void *theirs, size_t their_size)
 {
     if (theirs == NULL) {
         memset(own, 0, own_size);
         return 0;
     }
-    resize(own, own_size, theirs, their_size);
-    return check_tail(theirs, their_size, own_size);
+    copy_resized(own, own_size, theirs, their_size);
+    return check_unknown_fields(theirs, their_size, own_size);
 }
 
-static int take_explained(void *own, size_t own_size, const void *theirs, size_t their_size,
+/* Like import_struct, but also describes a failure in `error`. */
+static int import_options(void *own, size_t own_size, const void *theirs, size_t their_size,
                           struct goblin_error *error)
 {
-    int rc = take(own, own_size, theirs, their_size);
+    int rc = import_struct(own, own_size, theirs, their_size);
     return rc == 0 ? 0
                    : gb_explain_fail(error, rc, "an option is set that libgoblin %s does not have",
                                      GOBLIN_VERSION_STRING);
@@ -62,7 +67,7 @@ int goblin_options_check_sized(const struct goblin_options *options, struct gobl
                                size_t options_size)
 {
     struct goblin_options own;
-    int rc = take_explained(&own, sizeof(own), options, options_size, error);
+    int rc = import_options(&own, sizeof(own), options, options_size, error);
     return rc < 0 ? rc : gb_native_options_check(&own, error);
 }
 
@@ -70,7 +75,7 @@ int goblin_open_sized(struct goblin **out, const struct goblin_options *options,
                       struct goblin_error *error, size_t options_size)
 {
     struct goblin_options own;
-    int rc = take_explained(&own, sizeof(own), options, options_size, error);
+    int rc = import_options(&own, sizeof(own), options, options_size, error);
     rc = rc < 0 ? rc : gb_resize_settle(&own, error);
     return rc < 0 ? rc : gb_native_open(out, &own, error);
 }
@@ -80,8 +85,8 @@ int goblin_resize_sized(const struct goblin_resize_options *options, struct gobl
 {
     struct goblin_resize_options own;
     struct goblin_options store;
-    int rc = take_explained(&own, sizeof(own), options, options_size, error);
-    rc = rc < 0 ? rc : take_explained(&store, sizeof(store), own.store, store_size, error);
+    int rc = import_options(&own, sizeof(own), options, options_size, error);
+    rc = rc < 0 ? rc : import_options(&store, sizeof(store), own.store, store_size, error);
     own.store = &store;
     return rc < 0 ? rc : gb_native_resize(&own, error);
 }
@@ -90,7 +95,7 @@ void goblin_stats_sized(struct goblin *store, struct goblin_stats *stats, size_t
 {
     struct goblin_stats own;
     gb_native_stats(store, &own);
-    resize(stats, stats_size, &own, sizeof(own));
+    copy_resized(stats, stats_size, &own, sizeof(own));
 }
 
 const struct goblin_stats_field *goblin_stats_fields_sized(size_t *count, size_t stats_size)
@@ -107,8 +112,8 @@ int goblin_check_sized(const struct goblin_check_options *options,
     struct goblin_check_options own;
     struct goblin_options store;
     struct goblin_check_result found = {0};
-    int rc = take_explained(&own, sizeof(own), options, options_size, error);
-    rc = rc < 0 ? rc : take_explained(&store, sizeof(store), own.store, store_size, error);
+    int rc = import_options(&own, sizeof(own), options, options_size, error);
+    rc = rc < 0 ? rc : import_options(&store, sizeof(store), own.store, store_size, error);
     own.store = &store;
     if (rc == 0) {
         int settled = gb_resize_settle(&store, error);
@@ -118,7 +123,7 @@ int goblin_check_sized(const struct goblin_check_options *options,
         return gb_native_check(&own, result, error);
     }
     rc = rc < 0 ? rc : gb_native_check(&own, &found, error);
-    resize(result, result_size, &found, sizeof(found));
+    copy_resized(result, result_size, &found, sizeof(found));
     return rc;
 }
 
@@ -132,7 +137,7 @@ int goblin_put_sized(struct goblin *store, struct goblin_slice key, struct gobli
         return gb_native_put(store, key, value, options, version);
     }
     struct goblin_put_options own;
-    int rc = take(&own, sizeof(own), options, options_size);
+    int rc = import_struct(&own, sizeof(own), options, options_size);
     return rc < 0 ? rc : gb_native_put(store, key, value, &own, version);
 }
 
@@ -143,7 +148,7 @@ int goblin_delete_sized(struct goblin *store, struct goblin_slice key,
         return gb_native_delete(store, key, options);
     }
     struct goblin_put_options own;
-    int rc = take(&own, sizeof(own), options, options_size);
+    int rc = import_struct(&own, sizeof(own), options, options_size);
     return rc < 0 ? rc : gb_native_delete(store, key, &own);
 }
 
@@ -156,10 +161,10 @@ int goblin_amend_sized(struct goblin *store, struct goblin_slice key,
     }
     struct goblin_amendment own;
     struct goblin_info info = {0};
-    int rc = take(&own, sizeof(own), amendment, amendment_size);
+    int rc = import_struct(&own, sizeof(own), amendment, amendment_size);
     rc = rc < 0 ? rc : gb_native_amend(store, key, &own, &info);
     if (before != NULL && (rc == GOBLIN_OK || rc == GOBLIN_CHANGED)) {
-        resize(before, info_size, &info, sizeof(info));
+        copy_resized(before, info_size, &info, sizeof(info));
     }
     return rc;
 }
@@ -169,7 +174,7 @@ int goblin_writer_begin_sized(struct goblin_writer **out, struct goblin *store,
                               const struct goblin_put_options *options, size_t options_size)
 {
     struct goblin_put_options own;
-    int rc = take(&own, sizeof(own), options, options_size);
+    int rc = import_struct(&own, sizeof(own), options, options_size);
     return rc < 0 ? rc : gb_native_writer_begin(out, store, key, size, &own);
 }
 
@@ -185,13 +190,16 @@ static struct goblin_change *change_at(struct goblin_change *changes, size_t siz
     return (void *)((unsigned char *)changes + number * size);
 }
 
-static int take_batch(struct batch *own, struct goblin_change *theirs, const size_t sizes[2],
-                      size_t *which)
+/* Converts all changes and their options. sizes[0] and sizes[1] are the caller's sizes of a change
+ * and of its options. Returns 0, or -E2BIG with the change's position in *which. */
+static int import_batch(struct batch *own, struct goblin_change *theirs, const size_t sizes[2],
+                        size_t *which)
 {
     for (size_t i = 0; i < own->count; i++) {
         struct goblin_change *change = &own->changes[i];
-        if (take(change, sizeof(*change), change_at(theirs, sizes[0], i), sizes[0]) < 0 ||
-            take(&own->options[i], sizeof(own->options[i]), change->options, sizes[1]) < 0) {
+        if (import_struct(change, sizeof(*change), change_at(theirs, sizes[0], i), sizes[0]) < 0 ||
+            import_struct(&own->options[i], sizeof(own->options[i]), change->options, sizes[1]) <
+                0) {
             if (which != NULL) {
                 *which = i;
             }
@@ -210,7 +218,8 @@ int goblin_batch_commit_sized(struct goblin *store, struct goblin_change *change
         return -EINVAL;
     }
     bool same = sizes[0] == sizeof(*changes) && sizes[1] == sizeof(*changes->options);
-    if (same || count == 0 || count > GOBLIN_BATCH_MAX) { /* the last two read no change */
+    /* With an empty or oversized batch, the native call reads none of the changes. */
+    if (same || count == 0 || count > GOBLIN_BATCH_MAX) {
         return gb_native_batch_commit(store, changes, count, durability, which);
     }
     struct batch own = {
@@ -218,7 +227,7 @@ int goblin_batch_commit_sized(struct goblin *store, struct goblin_change *change
         .options = calloc(count, sizeof(*own.options)),
         .count = count,
     };
-    int rc = own.changes != NULL && own.options != NULL ? take_batch(&own, changes, sizes, which)
+    int rc = own.changes != NULL && own.options != NULL ? import_batch(&own, changes, sizes, which)
                                                         : -ENOMEM;
     if (rc == 0) {
         rc = gb_native_batch_commit(store, own.changes, count, durability, which);
@@ -242,7 +251,7 @@ int goblin_stat_sized(struct goblin *store, struct goblin_slice key, struct gobl
     struct goblin_info own;
     int rc = gb_native_stat(store, key, &own);
     if (rc == GOBLIN_OK && info != NULL) {
-        resize(info, info_size, &own, sizeof(own));
+        copy_resized(info, info_size, &own, sizeof(own));
     }
     return rc;
 }
@@ -257,7 +266,7 @@ int goblin_load_sized(struct goblin_reader *reader, struct goblin_slice key,
     struct goblin_info own;
     int rc = gb_native_load(reader, key, buffer, &own, meta);
     if (rc == GOBLIN_OK) {
-        resize(info, info_size, &own, sizeof(own));
+        copy_resized(info, info_size, &own, sizeof(own));
     }
     return rc;
 }
@@ -266,13 +275,15 @@ int goblin_reader_create_sized(struct goblin_reader **out, struct goblin *store,
                                const struct goblin_reader_options *options, size_t options_size)
 {
     struct goblin_reader_options own;
-    int rc = take(&own, sizeof(own), options, options_size);
+    int rc = import_struct(&own, sizeof(own), options, options_size);
     return rc < 0 ? rc : gb_native_reader_create(out, store, &own);
 }
 
+/* Validates a request, which is used in place instead of being converted. */
 static int check_request(const struct goblin_request *request, size_t size)
 {
-    return size < GB_FIRST_REQUEST_SIZE ? -EINVAL : check_tail(request, size, sizeof(*request));
+    return size < GB_FIRST_REQUEST_SIZE ? -EINVAL
+                                        : check_unknown_fields(request, size, sizeof(*request));
 }
 
 int goblin_submit_sized(struct goblin_reader *reader, struct goblin_request *request,
@@ -310,7 +321,7 @@ int goblin_scan_sized(struct goblin *store, const struct goblin_range *range,
                       goblin_iterate_fn visit, void *arg, size_t range_size)
 {
     struct goblin_range own;
-    int rc = take(&own, sizeof(own), range, range_size);
+    int rc = import_struct(&own, sizeof(own), range, range_size);
     return rc < 0 ? rc : gb_native_scan(store, &own, visit, arg);
 }
 
@@ -318,6 +329,6 @@ int goblin_scan_values_sized(struct goblin_reader *reader, const struct goblin_r
                              unsigned flags, goblin_scan_fn visit, void *arg, size_t range_size)
 {
     struct goblin_range own;
-    int rc = take(&own, sizeof(own), range, range_size);
+    int rc = import_struct(&own, sizeof(own), range, range_size);
     return rc < 0 ? rc : gb_native_scan_values(reader, &own, flags, visit, arg);
 }

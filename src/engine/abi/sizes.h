@@ -4,7 +4,7 @@
 
 #include "engine/util/native.h"
 
-/* A struct that ended with `last` and was aligned as `widest`. */
+/* The size of a struct when its last field was `last` and its alignment that of `widest`. */
 #define GB_SIZE_THROUGH(name, last, widest)                                                        \
     ((offsetof(struct name, last) + sizeof(((struct name *)0)->last) + _Alignof(widest) - 1) /     \
      _Alignof(widest) * _Alignof(widest))
@@ -21,7 +21,7 @@
 #define GB_FIRST_CHECK_OPTIONS_SIZE  GB_SIZE_THROUGH(goblin_check_options, arg, size_t)
 #define GB_FIRST_CHECK_RESULT_SIZE   GB_SIZE_THROUGH(goblin_check_result, read_errors, uint64_t)
 
-/* For the calls that are new in release 0.2. */
+/* Sizes for the calls that release 0.2 introduced. */
 #define GB_SECOND_OPTIONS_SIZE        GB_SIZE_THROUGH(goblin_options, max_downtime_ms, uint64_t)
 #define GB_FIRST_BACKUP_OPTIONS_SIZE  GB_SIZE_THROUGH(goblin_backup_options, rate_bytes_s, uint64_t)
 #define GB_FIRST_RESTORE_OPTIONS_SIZE GB_SIZE_THROUGH(goblin_restore_options, reserved, uint64_t)
