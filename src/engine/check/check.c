@@ -1,5 +1,8 @@
-/* Checking: the store is opened for reading only and looked at, then, for a repair, opened for
- * writing without background threads, mended and closed. */
+/*
+ * Implements goblin_check. The store is first opened read-only and inspected, which yields a list
+ * of findings. For a repair, it is then opened for writing, without background threads, repaired
+ * and closed.
+ */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,15 +14,16 @@
 #include "engine/gc/trial.h"
 #include "engine/util/error_kinds.h"
 
-/* ---- words --------------------------------------------------------------------------------- */
+/* ---- reporting findings --------------------------------------------------------------------- */
 
+/* For each kind of problem: its description, its consequence and its remedy (NULL: none). */
 static const struct {
     enum goblin_part part;
     bool harmless;
     const char *what;
     const char *means;
     const char *remedy;
-} troubles[] = {
+} problems[] = {
     [GB_TROUBLE_DRIVE_GONE] = {GOBLIN_PART_DRIVE, false, "the drive is missing",
                                "its objects are unavailable; the others are intact", NULL},
     [GB_TROUBLE_DRIVE_OUTSIDE] =
@@ -109,64 +113,67 @@ const char *goblin_part_name(enum goblin_part part)
     return names[part];
 }
 
-static void tell(const struct gb_check *check, const struct gb_case *about,
-                 enum goblin_finding_state state, int fault)
+/* Passes a finding to the caller's on_finding callback, if there is one. */
+static void report_finding(const struct gb_check *check, const struct gb_case *finding,
+                           enum goblin_finding_state state, int error)
 {
-    const struct goblin_finding finding = {
-        .part = troubles[about->trouble].part,
+    const struct goblin_finding report = {
+        .part = problems[finding->trouble].part,
         .state = state,
-        .harmless = troubles[about->trouble].harmless,
-        .path = about->path,
-        .offset = about->offset,
-        .key = {about->key_len > 0 ? about->key : NULL, about->key_len},
-        .what = about->what,
-        .means = troubles[about->trouble].means,
-        .remedy = troubles[about->trouble].remedy,
-        .fault = fault,
+        .harmless = problems[finding->trouble].harmless,
+        .path = finding->path,
+        .offset = finding->offset,
+        .key = {finding->key_len > 0 ? finding->key : NULL, finding->key_len},
+        .what = finding->what,
+        .means = problems[finding->trouble].means,
+        .remedy = problems[finding->trouble].remedy,
+        .fault = error,
     };
     if (check->options->on_finding != NULL) {
-        check->options->on_finding(check->options->arg, &finding);
+        check->options->on_finding(check->options->arg, &report);
     }
 }
 
-void gb_check_found(struct gb_check *check, const struct gb_case *about, struct goblin_slice key)
+void gb_check_found(struct gb_check *check, const struct gb_case *finding, struct goblin_slice key)
 {
     struct gb_case *found = malloc(sizeof(*found) + key.len);
     if (found == NULL) {
         check->fault = -ENOMEM;
         return;
     }
-    *found = *about;
+    *found = *finding;
     found->next = NULL;
-    found->what = about->what != NULL ? about->what : troubles[about->trouble].what;
+    found->what = finding->what != NULL ? finding->what : problems[finding->trouble].what;
     found->key_len = key.len;
     if (key.len > 0) {
         memcpy(found->key, key.data, key.len);
     }
     *check->last = found;
     check->last = &found->next;
-    bool harmless = troubles[found->trouble].harmless;
+    bool harmless = problems[found->trouble].harmless;
     check->result->harmless += harmless;
     check->result->damaged += !harmless;
-    check->result->bad_objects += troubles[found->trouble].part == GOBLIN_PART_OBJECT;
-    tell(check, found, GOBLIN_FINDING_FOUND, 0);
+    check->result->bad_objects += problems[found->trouble].part == GOBLIN_PART_OBJECT;
+    report_finding(check, found, GOBLIN_FINDING_FOUND, 0);
 }
 
 bool gb_check_is_bad_block(struct gb_check *check, unsigned drive, int error)
 {
+    /* Probe the drive: if other reads work, only this block is bad. */
     int outage = gb_error_is_device(error) ? gb_trial_reads(check->store, drive) : error;
     check->fault = check->fault < 0 ? check->fault : outage;
     return outage == 0;
 }
 
-void gb_check_dealt(struct gb_check *check, const struct gb_case *about, bool repaired, int fault)
+void gb_check_dealt(struct gb_check *check, const struct gb_case *finding, bool repaired, int error)
 {
     check->result->repaired += repaired;
     check->result->unrepaired += !repaired;
-    tell(check, about, repaired ? GOBLIN_FINDING_REPAIRED : GOBLIN_FINDING_UNREPAIRED, fault);
+    report_finding(check, finding, repaired ? GOBLIN_FINDING_REPAIRED : GOBLIN_FINDING_UNREPAIRED,
+                   error);
 }
 
-/* ---- the order of things ------------------------------------------------------------------- */
+/* ---- checking and repairing ----------------------------------------------------------------- */
 
 static int open_store(struct gb_check *check, const struct goblin_options *options,
                       struct goblin_error *error)
@@ -177,7 +184,9 @@ static int open_store(struct gb_check *check, const struct goblin_options *optio
     return rc < 0 ? rc : gb_store_open(&check->store, options, io, error);
 }
 
-static int look(struct gb_check *check, struct goblin_error *error)
+/* Opens the store read-only, collects the findings and closes it. Returns 0, or the error that kept
+ * the check from finishing. */
+static int inspect_store(struct gb_check *check, struct goblin_error *error)
 {
     struct goblin_options options = *check->options->store;
     options.create = false;
@@ -199,6 +208,7 @@ static int look(struct gb_check *check, struct goblin_error *error)
     check->result->checksum_errors = stats.checksum_errors;
     check->result->read_errors = stats.read_errors;
     rc = goblin_close(check->store);
+    /* Objects that were evicted for lack of memory have not been checked. */
     if (check->fault == 0 && stats.left_ram > 0) {
         return gb_explain_fail(error, -ENOMEM,
                                "check: memory of %llu bytes is too small to look at every object: "
@@ -212,34 +222,36 @@ static int look(struct gb_check *check, struct goblin_error *error)
     return rc;
 }
 
-/* The first finding of something without which the store opens only with `degraded`, or NULL. With
- * `unread`, only of something that may be intact. */
-static const struct gb_case *find_loss(const struct gb_check *check, bool unread)
+/* Returns the first finding of a loss that requires the option `degraded` to open the store, or
+ * NULL. With `only_unreadable`, considers only data that could not be read and may be intact. */
+static const struct gb_case *find_loss(const struct gb_check *check, bool only_unreadable)
 {
-    for (const struct gb_case *about = check->first; about != NULL; about = about->next) {
-        enum gb_trouble trouble = about->trouble;
-        bool certain = trouble == GB_TROUBLE_DRIVE_GONE || trouble == GB_TROUBLE_DRIVE_OUTSIDE ||
-                       trouble == GB_TROUBLE_HEADERS || trouble == GB_TROUBLE_CHECKPOINT_LOST ||
-                       trouble == GB_TROUBLE_CHECKPOINT;
-        if (trouble == GB_TROUBLE_UNREADABLE || trouble == GB_TROUBLE_DRIVE_UNREADABLE ||
-            (certain && !unread)) {
-            return about;
+    for (const struct gb_case *finding = check->first; finding != NULL; finding = finding->next) {
+        enum gb_trouble problem = finding->trouble;
+        bool certain = problem == GB_TROUBLE_DRIVE_GONE || problem == GB_TROUBLE_DRIVE_OUTSIDE ||
+                       problem == GB_TROUBLE_HEADERS || problem == GB_TROUBLE_CHECKPOINT_LOST ||
+                       problem == GB_TROUBLE_CHECKPOINT;
+        if (problem == GB_TROUBLE_UNREADABLE || problem == GB_TROUBLE_DRIVE_UNREADABLE ||
+            (certain && !only_unreadable)) {
+            return finding;
         }
     }
     return NULL;
 }
 
-/* Opening for writing makes every loss permanent, so it may accept only those that were found. */
-static int mend(struct gb_check *check, struct goblin_error *error)
+/* Opens the store for writing, repairs the findings and closes it. A writable open makes every loss
+ * permanent, so `degraded` is set only if the check found a loss. Unreadable data is given up only
+ * with the caller's confirmation, readd_drives. */
+static int repair_store(struct gb_check *check, struct goblin_error *error)
 {
     struct goblin_options options = *check->options->store;
-    const struct gb_case *unread = find_loss(check, true);
-    if (unread != NULL && !options.readd_drives) {
+    const struct gb_case *unreadable = find_loss(check, true);
+    if (unreadable != NULL && !options.readd_drives) {
         return gb_explain_fail(
             error, -EIO,
             "repair: %s could not be read, so nothing was changed; fix the drive, "
             "or give up what it holds with --yes (readd_drives in the library)",
-            unread->path);
+            unreadable->path);
     }
     options.create = false;
     options.read_only = false;
@@ -265,9 +277,9 @@ int gb_native_check(const struct goblin_check_options *options, struct goblin_ch
     *result = (struct goblin_check_result){0};
     struct gb_check check = {.options = options, .result = result};
     check.last = &check.first;
-    int rc = look(&check, error);
+    int rc = inspect_store(&check, error);
     if (rc >= 0 && options->repair && check.first != NULL) {
-        rc = mend(&check, error);
+        rc = repair_store(&check, error);
     }
     while (check.first != NULL) {
         struct gb_case *next = check.first->next;

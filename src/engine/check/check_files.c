@@ -1,4 +1,7 @@
-/* Checking structures: directories, identities, checkpoints, and the frames of segments. */
+/*
+ * Checks the on-disk structures: directories, superblocks, checkpoints, and each segment's length,
+ * headers, footer, summary and record headers. Values are checked in check_objects.c.
+ */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,18 +20,18 @@
 
 static const struct goblin_slice no_key;
 
-/* Whether `rc` is the error of a read, rather than a verdict on bytes that were read. If so, it has
- * been dealt with: as a finding about the place `about`, or by ending the check. */
-static bool is_unread(struct gb_check *check, const struct gb_drive *drive, int64_t rc,
-                      const struct gb_case *about)
+/* Returns whether `rc` means that a read failed, as opposed to success or invalid bytes. Handles
+ * such a failure: either records a bad block at the location in `finding`, or ends the check. */
+static bool handle_read_error(struct gb_check *check, const struct gb_drive *drive, int64_t rc,
+                              const struct gb_case *finding)
 {
-    bool unread = gb_error_is_errno(rc) && rc != -ENODATA;
-    if (unread && gb_check_is_bad_block(check, (unsigned)(drive - check->store->drives), (int)rc)) {
-        struct gb_case block = *about;
+    bool failed = gb_error_is_errno(rc) && rc != -ENODATA;
+    if (failed && gb_check_is_bad_block(check, (unsigned)(drive - check->store->drives), (int)rc)) {
+        struct gb_case block = *finding;
         block.trouble = GB_TROUBLE_BAD_BLOCK;
         gb_check_found(check, &block, no_key);
     }
-    return unread;
+    return failed;
 }
 
 static void path_in(char *path, size_t len, const char *dir, const char *name)
@@ -45,13 +48,14 @@ struct listing {
     const struct gb_drive *drive;
 };
 
+/* Directory visitor: reports foreign files and unfinished checkpoints. */
 static int visit_name(void *arg, const char *name)
 {
     static const char *const own[] = {"GOBLIN",      GB_CHECKPOINT_NAME, GB_BATCHES_NAME,
                                       GB_STATE_NAME, GB_PENDING_NAME,    "HEADS",
                                       "ORIGIN",      "lost+found"};
     const struct listing *listing = arg;
-    struct gb_case about = {.trouble = GB_TROUBLE_STRANGER};
+    struct gb_case finding = {.trouble = GB_TROUBLE_STRANGER};
     for (size_t i = 0; i < sizeof(own) / sizeof(own[0]); i++) {
         if (strcmp(name, own[i]) == 0) {
             return 0;
@@ -62,10 +66,10 @@ static int visit_name(void *arg, const char *name)
         return 0;
     }
     if (strcmp(name, GB_CHECKPOINT_NAME GB_CHECKPOINT_NEW) == 0) {
-        about.trouble = GB_TROUBLE_CHECKPOINT_HALF;
+        finding.trouble = GB_TROUBLE_CHECKPOINT_HALF;
     }
-    path_in(about.path, sizeof(about.path), listing->drive->dir, name);
-    gb_check_found(listing->check, &about, no_key);
+    path_in(finding.path, sizeof(finding.path), listing->drive->dir, name);
+    gb_check_found(listing->check, &finding, no_key);
     return 0;
 }
 
@@ -76,90 +80,93 @@ static int ignore_name(void *arg, const char *name)
     return 0;
 }
 
+/* Reports a missing drive, by cause: it cannot be read, its directory is unusable, or the directory
+ * exists but is stale or empty. */
 static void check_missing(struct gb_check *check, const struct gb_drive *drive)
 {
     const struct gb_io *io = check->store->io;
     bool usable = io->ops->list(check->store->io, drive->dir, ignore_name, NULL) == 0;
-    struct gb_case about = {
+    struct gb_case finding = {
         .trouble = usable ? GB_TROUBLE_DRIVE_OUTSIDE : GB_TROUBLE_DRIVE_GONE,
         .slot = drive->identity.drive,
     };
     if (atomic_load(&drive->read_outage.error) < 0) {
-        about.trouble = GB_TROUBLE_DRIVE_UNREADABLE;
+        finding.trouble = GB_TROUBLE_DRIVE_UNREADABLE;
     }
-    (void)snprintf(about.path, sizeof(about.path), "%s", drive->dir);
-    gb_check_found(check, &about, no_key);
+    (void)snprintf(finding.path, sizeof(finding.path), "%s", drive->dir);
+    gb_check_found(check, &finding, no_key);
 }
 
-/* ---- identities and checkpoints ------------------------------------------------------------ */
+/* ---- superblocks and checkpoints ------------------------------------------------------------ */
 
-static void check_identity(struct gb_check *check, const struct gb_drive *drive)
+static void check_superblock(struct gb_check *check, const struct gb_drive *drive)
 {
     static const unsigned char zeros[GB_BLOCK];
     unsigned char blocks[2 * GB_BLOCK] = {0};
-    struct gb_case about = {.trouble = GB_TROUBLE_IDENTITY};
-    path_in(about.path, sizeof(about.path), drive->dir, "GOBLIN");
+    struct gb_case finding = {.trouble = GB_TROUBLE_IDENTITY};
+    path_in(finding.path, sizeof(finding.path), drive->dir, "GOBLIN");
     int64_t n = gb_drive_read(drive, drive->identity_file, blocks, sizeof(blocks), 0, NULL);
-    if (is_unread(check, drive, n, &about)) {
+    if (handle_read_error(check, drive, n, &finding)) {
         return;
     }
     for (unsigned i = 0; i < 2; i++) {
         const unsigned char *block = blocks + (size_t)i * GB_BLOCK;
         struct gb_identity identity;
-        /* One that was never written is as it should be; a store has had one epoch only then. */
+        /* In a store that is still in its first epoch, a copy may never have been written. */
         bool unwritten = drive->identity.epoch == 0 && memcmp(block, zeros, GB_BLOCK) == 0;
         if (!unwritten && gb_identity_decode(&identity, block) != 0) {
-            about.offset = i * (uint64_t)GB_BLOCK;
-            gb_check_found(check, &about, no_key);
+            finding.offset = i * (uint64_t)GB_BLOCK;
+            gb_check_found(check, &finding, no_key);
         }
     }
 }
 
-/* Returns whether the drive has one. */
+/* Verifies the drive's checkpoint. Returns whether the drive has one. */
 static bool check_checkpoint(struct gb_check *check, const struct gb_drive *drive)
 {
-    struct gb_case about = {.trouble = GB_TROUBLE_CHECKPOINT};
-    int rc = gb_checkpoint_verify(check->store, drive, &about.offset);
-    path_in(about.path, sizeof(about.path), drive->dir, GB_CHECKPOINT_NAME);
-    if (rc < 0 && rc != -ENOENT && !is_unread(check, drive, rc, &about)) {
-        gb_check_found(check, &about, no_key);
+    struct gb_case finding = {.trouble = GB_TROUBLE_CHECKPOINT};
+    int rc = gb_checkpoint_verify(check->store, drive, &finding.offset);
+    path_in(finding.path, sizeof(finding.path), drive->dir, GB_CHECKPOINT_NAME);
+    if (rc < 0 && rc != -ENOENT && !handle_read_error(check, drive, rc, &finding)) {
+        gb_check_found(check, &finding, no_key);
     }
     return rc != -ENOENT;
 }
 
 /* ---- segments ------------------------------------------------------------------------------ */
 
-static struct gb_case case_in(const struct gb_check *check, const struct gb_segment *segment,
-                              enum gb_trouble trouble, uint64_t offset)
+static struct gb_case make_finding(const struct gb_check *check, const struct gb_segment *segment,
+                                   enum gb_trouble problem, uint64_t offset)
 {
-    struct gb_case about = {
-        .trouble = trouble,
+    struct gb_case finding = {
+        .trouble = problem,
         .slot = segment->slot,
         .generation = segment->generation,
         .offset = offset,
     };
-    if (gb_segment_path(&check->store->segments, segment->slot, about.path, sizeof(about.path)) <
-        0) {
-        about.path[0] = '\0';
+    if (gb_segment_path(&check->store->segments, segment->slot, finding.path,
+                        sizeof(finding.path)) < 0) {
+        finding.path[0] = '\0';
     }
-    return about;
+    return finding;
 }
 
-static void found_in(struct gb_check *check, const struct gb_segment *segment,
-                     enum gb_trouble trouble, uint64_t offset)
+static void report_in_segment(struct gb_check *check, const struct gb_segment *segment,
+                              enum gb_trouble problem, uint64_t offset)
 {
-    const struct gb_case about = case_in(check, segment, trouble, offset);
-    gb_check_found(check, &about, no_key);
+    const struct gb_case finding = make_finding(check, segment, problem, offset);
+    gb_check_found(check, &finding, no_key);
 }
 
-static bool is_unread_in(struct gb_check *check, const struct gb_segment *segment, int rc,
-                         uint64_t offset)
+/* Like handle_read_error, for a read at `offset` in a segment. */
+static bool handle_segment_read_error(struct gb_check *check, const struct gb_segment *segment,
+                                      int rc, uint64_t offset)
 {
     if (rc >= 0) {
         return false;
     }
-    const struct gb_case about = case_in(check, segment, GB_TROUBLE_BAD_BLOCK, offset);
-    return is_unread(check, gb_store_drive(check->store, segment), rc, &about);
+    const struct gb_case finding = make_finding(check, segment, GB_TROUBLE_BAD_BLOCK, offset);
+    return handle_read_error(check, gb_store_drive(check->store, segment), rc, &finding);
 }
 
 static void check_length(struct gb_check *check, const struct gb_segment *segment)
@@ -167,33 +174,34 @@ static void check_length(struct gb_check *check, const struct gb_segment *segmen
     uint64_t bytes = 0;
     uint64_t whole = check->store->segments.segment_bytes;
     int rc = segment->file->io->ops->file_size(segment->file, &bytes);
-    if (is_unread_in(check, segment, rc, 0)) {
+    if (handle_segment_read_error(check, segment, rc, 0)) {
         return;
     }
     if (bytes < whole) {
         bool sealed = segment->status == GB_SEGMENT_SEALED;
-        found_in(check, segment, sealed ? GB_TROUBLE_SHORT : GB_TROUBLE_SHORT_FREE, bytes);
+        report_in_segment(check, segment, sealed ? GB_TROUBLE_SHORT : GB_TROUBLE_SHORT_FREE, bytes);
     } else if (bytes > whole) {
-        found_in(check, segment, GB_TROUBLE_LONG, whole);
+        report_in_segment(check, segment, GB_TROUBLE_LONG, whole);
     }
 }
 
-/* What is wrong with one header, the other one and the state of the segment being known. */
-static void judge_header(struct gb_check *check, const struct gb_segment *segment, unsigned number,
-                         const struct gb_headers *headers)
+/* Reports a problem with header copy `number`. A segment with a valid header should have two, and a
+ * segment without one is free, so both its copies should be zero. */
+static void check_header_copy(struct gb_check *check, const struct gb_segment *segment,
+                              unsigned number, const struct gb_headers *headers)
 {
     enum gb_copy copy = headers->copies[number];
     uint64_t at = gb_segment_header_at(check->store->segments.segment_bytes, number);
     bool left_by_crash = copy == GB_COPY_ZERO || copy == GB_COPY_TORN;
     if (headers->good && copy != GB_COPY_GOOD) {
-        struct gb_case about =
-            case_in(check, segment, left_by_crash ? GB_TROUBLE_HEADER_HALF : GB_TROUBLE_HEADER, at);
-        about.what = copy == GB_COPY_UNREADABLE
-                         ? "one of the segment's two headers could not be read"
-                         : NULL;
-        gb_check_found(check, &about, no_key);
+        struct gb_case finding = make_finding(
+            check, segment, left_by_crash ? GB_TROUBLE_HEADER_HALF : GB_TROUBLE_HEADER, at);
+        finding.what = copy == GB_COPY_UNREADABLE
+                           ? "one of the segment's two headers could not be read"
+                           : NULL;
+        gb_check_found(check, &finding, no_key);
     } else if (!headers->good && copy != GB_COPY_ZERO) {
-        found_in(check, segment, GB_TROUBLE_HEADER_FREE, at);
+        report_in_segment(check, segment, GB_TROUBLE_HEADER_FREE, at);
     }
 }
 
@@ -205,74 +213,82 @@ static void check_headers(struct gb_check *check, const struct gb_segment *segme
         check->fault = rc;
     } else if (segment->status == GB_SEGMENT_LOST) {
         bool damaged = segment->doubt == GOBLIN_ECORRUPT;
-        found_in(check, segment, damaged ? GB_TROUBLE_HEADERS : GB_TROUBLE_UNREADABLE, 0);
+        report_in_segment(check, segment, damaged ? GB_TROUBLE_HEADERS : GB_TROUBLE_UNREADABLE, 0);
     } else {
         for (unsigned i = 0; i < GB_HEADER_COPIES; i++) {
-            judge_header(check, segment, i, &headers);
+            check_header_copy(check, segment, i, &headers);
         }
     }
 }
 
-struct census {
+/* The state of checking one segment's records. */
+struct segment_check {
     struct gb_check *check;
     const struct gb_segment *segment;
-    struct gb_segment_reader tape;
-    bool sealed;
+    struct gb_segment_reader reader;
+    bool sealed; /* set by the reader: the records come from a valid summary, not from a scan */
 };
 
-static void found_record(const struct census *census, enum gb_trouble trouble,
-                         const struct gb_entry *entry)
+static void report_record(const struct segment_check *segment_check, enum gb_trouble problem,
+                          const struct gb_entry *entry)
 {
-    struct gb_check *check = census->check;
-    struct gb_case about = case_in(check, census->segment, trouble, entry->place);
-    about.record = entry->record;
-    gb_check_found(check, &about, (struct goblin_slice){entry->key, entry->record.key_len});
+    struct gb_check *check = segment_check->check;
+    struct gb_case finding = make_finding(check, segment_check->segment, problem, entry->place);
+    finding.record = entry->record;
+    gb_check_found(check, &finding, (struct goblin_slice){entry->key, entry->record.key_len});
 }
 
-static int judge_discard(void *arg, const struct gb_discard *discard)
+/* Called for a record that fails verification in a segment without a valid footer. Reports it if
+ * discarding it may expose an older value. */
+static int on_discarded_record(void *arg, const struct gb_discard *discard)
 {
-    const struct census *census = arg;
-    if (gb_discards_matters(census->check->store, discard)) {
-        found_record(census, discard->torn ? GB_TROUBLE_TORN : GB_TROUBLE_DISCARDED,
-                     &discard->entry);
+    const struct segment_check *segment_check = arg;
+    if (gb_discards_matters(segment_check->check->store, discard)) {
+        report_record(segment_check, discard->torn ? GB_TROUBLE_TORN : GB_TROUBLE_DISCARDED,
+                      &discard->entry);
     }
-    return census->check->fault;
+    return segment_check->check->fault;
 }
 
-/* The record of a stream verifies though its extents may not: then the index has an older one. */
-static int judge_scanned(void *arg, const struct gb_entry *entry)
+/* Called for each valid record of a segment without a valid footer. The commit record of a stream
+ * can be valid although its extents are not. The index then has an older value, which is reported
+ * as for a torn record. */
+static int on_scanned_record(void *arg, const struct gb_entry *entry)
 {
     bool stream = entry->record.type == GB_RECORD_PUT && entry->record.extent_count > 0;
-    return stream ? judge_discard(arg, &(struct gb_discard){*entry, true, true}) : 0;
+    return stream ? on_discarded_record(arg, &(struct gb_discard){*entry, true, true}) : 0;
 }
 
-/* A record of the summary against its own header. */
+/* Called for each entry of a segment's summary: compares the entry with the record's own header.
+ * Returns nonzero to stop, if the summary is unusable or the check has failed. */
 static int compare_record(void *arg, const struct gb_entry *entry)
 {
-    struct census *census = arg;
-    if (!census->sealed || census->check->fault < 0) {
+    struct segment_check *segment_check = arg;
+    if (!segment_check->sealed || segment_check->check->fault < 0) {
         return 1;
     }
     const unsigned char *bytes = NULL;
     struct gb_record record;
     uint32_t len = GB_RECORD_HEADER + entry->record.key_len;
-    int rc = gb_segment_reader_at(&census->tape, entry->place, len, &bytes);
+    int rc = gb_segment_reader_at(&segment_check->reader, entry->place, len, &bytes);
     if (rc == 0) {
-        rc = gb_record_decode(&record, census->segment->salt, entry->place, bytes, len);
+        rc = gb_record_decode(&record, segment_check->segment->salt, entry->place, bytes, len);
     }
     if (rc == 0 && record.sequence == entry->record.sequence && record.type == entry->record.type) {
         return 0;
     }
-    if (!is_unread_in(census->check, census->segment, rc, entry->place)) {
-        found_record(census, GB_TROUBLE_RECORD, entry);
+    if (!handle_segment_read_error(segment_check->check, segment_check->segment, rc,
+                                   entry->place)) {
+        report_record(segment_check, GB_TROUBLE_RECORD, entry);
     }
     return 0;
 }
 
 enum footer { FOOTER_NONE, FOOTER_GOOD, FOOTER_BAD };
 
-/* None is zero, or that of an earlier generation, or one that cannot be told from that. */
-static enum footer judge_footer(const unsigned char *block, const struct gb_segment *segment)
+/* Classifies a footer block. FOOTER_NONE means that the block is zero, or is a footer of an earlier
+ * generation of the segment, or cannot be distinguished from one. */
+static enum footer classify_footer(const unsigned char *block, const struct gb_segment *segment)
 {
     static const unsigned char zeros[GB_BLOCK];
     struct gb_segment_footer footer;
@@ -285,48 +301,52 @@ static enum footer judge_footer(const unsigned char *block, const struct gb_segm
     return stale || memcmp(block, zeros, GB_BLOCK) == 0 ? FOOTER_NONE : FOOTER_BAD;
 }
 
-static void check_sealed(struct gb_check *check, struct census *census)
+/* Checks the footer and the records of a sealed segment. */
+static void check_sealed(struct gb_check *check, struct segment_check *segment_check)
 {
-    const struct gb_segment *segment = census->segment;
+    const struct gb_segment *segment = segment_check->segment;
     uint64_t at = check->store->segments.segment_bytes - GB_SEGMENT_FOOTER;
     const unsigned char *block = NULL;
-    int rc = gb_segment_reader_at(&census->tape, at, GB_SEGMENT_FOOTER, &block);
-    if (is_unread_in(check, segment, rc, at)) {
+    int rc = gb_segment_reader_at(&segment_check->reader, at, GB_SEGMENT_FOOTER, &block);
+    if (handle_segment_read_error(check, segment, rc, at)) {
         return;
     }
-    enum footer footer = rc < 0 ? FOOTER_BAD : judge_footer(block, segment);
+    enum footer footer = rc < 0 ? FOOTER_BAD : classify_footer(block, segment);
     check->result->segments++;
     check->result->unsealed += footer == FOOTER_NONE;
     if (footer == FOOTER_BAD) {
-        found_in(check, segment, GB_TROUBLE_FOOTER, at);
+        report_in_segment(check, segment, GB_TROUBLE_FOOTER, at);
     }
+    /* With a valid footer, verify the summary's entries. Without one, the reader scans the records
+     * as recovery does. */
     uint64_t used = 0;
-    census->tape.discarded = footer == FOOTER_GOOD ? NULL : judge_discard;
-    rc = gb_segment_reader_records(&census->tape,
-                                   footer == FOOTER_GOOD ? compare_record : judge_scanned, census,
-                                   &used, &census->sealed);
-    if (check->fault < 0 || is_unread_in(check, segment, rc, used)) {
+    segment_check->reader.discarded = footer == FOOTER_GOOD ? NULL : on_discarded_record;
+    rc = gb_segment_reader_records(&segment_check->reader,
+                                   footer == FOOTER_GOOD ? compare_record : on_scanned_record,
+                                   segment_check, &used, &segment_check->sealed);
+    if (check->fault < 0 || handle_segment_read_error(check, segment, rc, used)) {
         return;
     }
-    if (footer == FOOTER_GOOD && !census->sealed) {
-        found_in(check, segment, census->tape.bad_block ? GB_TROUBLE_BAD_BLOCK : GB_TROUBLE_SUMMARY,
-                 at);
+    if (footer == FOOTER_GOOD && !segment_check->sealed) {
+        report_in_segment(
+            check, segment,
+            segment_check->reader.bad_block ? GB_TROUBLE_BAD_BLOCK : GB_TROUBLE_SUMMARY, at);
     }
 }
 
 static void check_segment(struct gb_check *check, const struct gb_segment *segment)
 {
     if (segment->gone) {
-        found_in(check, segment, GB_TROUBLE_GONE, 0);
+        report_in_segment(check, segment, GB_TROUBLE_GONE, 0);
     }
     if (segment->file == NULL) {
         if (segment->doubt < 0) {
-            found_in(check, segment, GB_TROUBLE_UNREADABLE, 0);
+            report_in_segment(check, segment, GB_TROUBLE_UNREADABLE, 0);
         }
-        return; /* not made yet */
+        return; /* the file has not been created yet */
     }
-    struct census census = {.check = check, .segment = segment};
-    int rc = gb_segment_reader_open(&census.tape, &check->store->segments, segment);
+    struct segment_check segment_check = {.check = check, .segment = segment};
+    int rc = gb_segment_reader_open(&segment_check.reader, &check->store->segments, segment);
     if (rc < 0) {
         check->fault = rc;
         return;
@@ -334,26 +354,26 @@ static void check_segment(struct gb_check *check, const struct gb_segment *segme
     check_length(check, segment);
     check_headers(check, segment);
     if (segment->status == GB_SEGMENT_SEALED) {
-        check_sealed(check, &census);
+        check_sealed(check, &segment_check);
     }
-    gb_segment_reader_close(&census.tape);
+    gb_segment_reader_close(&segment_check.reader);
 }
 
-static void found_in_store(struct gb_check *check, enum gb_trouble trouble)
+static void report_in_store(struct gb_check *check, enum gb_trouble problem)
 {
-    struct gb_case about = {.trouble = trouble};
-    (void)snprintf(about.path, sizeof(about.path), "%s", check->store->drives[0].dir);
-    gb_check_found(check, &about, no_key);
+    struct gb_case finding = {.trouble = problem};
+    (void)snprintf(finding.path, sizeof(finding.path), "%s", check->store->drives[0].dir);
+    gb_check_found(check, &finding, no_key);
 }
 
 void gb_check_files(struct gb_check *check)
 {
     struct goblin *store = check->store;
     if (store->state.copied) {
-        found_in_store(check, GB_TROUBLE_COPIED);
+        report_in_store(check, GB_TROUBLE_COPIED);
     }
     if (store->state.restoring) {
-        found_in_store(check, GB_TROUBLE_RESTORING);
+        report_in_store(check, GB_TROUBLE_RESTORING);
     }
     bool has_checkpoint = false;
     for (unsigned i = 0; i < store->drive_count && check->fault == 0; i++) {
@@ -363,12 +383,13 @@ void gb_check_files(struct gb_check *check)
             continue;
         }
         (void)store->io->ops->list(store->io, store->drives[i].dir, visit_name, &listing);
-        check_identity(check, &store->drives[i]);
+        check_superblock(check, &store->drives[i]);
         has_checkpoint |= check_checkpoint(check, &store->drives[i]);
     }
+    /* A replay start means that data was lost earlier, and only a checkpoint records which. */
     if (check->fault == 0 && !has_checkpoint && store->drives[0].identity.floor != 0 &&
         store->options.mode == GOBLIN_MODE_STORE) {
-        found_in_store(check, GB_TROUBLE_CHECKPOINT_LOST);
+        report_in_store(check, GB_TROUBLE_CHECKPOINT_LOST);
     }
     for (uint32_t i = 0; i < store->segments.count && check->fault == 0; i++) {
         const struct gb_segment *segment = &store->segments.table[i];

@@ -1,5 +1,7 @@
-/* What check.c (the order of things), check_files.c (structures), check_objects.c (bytes) and
- * check_mend.c (repairs) share. */
+/*
+ * Declarations shared by check.c (the overall sequence), check_files.c (on-disk structures),
+ * check_objects.c (values) and check_repair.c (repairs).
+ */
 #ifndef GB_ENGINE_CHECK_INTERNAL_H
 #define GB_ENGINE_CHECK_INTERNAL_H
 
@@ -7,80 +9,84 @@
 
 #include "engine/core/store.h"
 
-/* What is wrong, and so how it is mended; rows of a table in check.c. */
+/* The kind of a finding, which determines its repair. Indexes the table of texts in check.c. */
 enum gb_trouble {
-    GB_TROUBLE_DRIVE_GONE,      /* its directory cannot be used */
-    GB_TROUBLE_DRIVE_OUTSIDE,   /* its directory could take its place again */
-    GB_TROUBLE_COPIED,          /* while it was open */
+    GB_TROUBLE_DRIVE_GONE,      /* a missing drive whose directory cannot be used */
+    GB_TROUBLE_DRIVE_OUTSIDE,   /* a missing drive whose directory could be reused */
+    GB_TROUBLE_COPIED,          /* the store was copied while it was open */
     GB_TROUBLE_RESTORING,       /* a restore did not finish */
-    GB_TROUBLE_STRANGER,        /* a file that is none of the store's */
-    GB_TROUBLE_IDENTITY,        /* one block of two */
-    GB_TROUBLE_CHECKPOINT,      /* does not verify */
-    GB_TROUBLE_CHECKPOINT_HALF, /* left by a crash */
-    GB_TROUBLE_CHECKPOINT_LOST, /* after an earlier loss, which only it recorded */
+    GB_TROUBLE_STRANGER,        /* a file that does not belong to the store */
+    GB_TROUBLE_IDENTITY,        /* one of the two superblock copies is corrupt */
+    GB_TROUBLE_CHECKPOINT,      /* the checkpoint fails verification */
+    GB_TROUBLE_CHECKPOINT_HALF, /* an unfinished checkpoint, left by a crash */
+    GB_TROUBLE_CHECKPOINT_LOST, /* the only record of an earlier loss is missing */
     GB_TROUBLE_DRIVE_UNREADABLE,
-    GB_TROUBLE_UNREADABLE, /* a segment file, or both its headers */
-    GB_TROUBLE_BAD_BLOCK,  /* of any other structure */
-    GB_TROUBLE_SHORT,      /* a segment file with records */
-    GB_TROUBLE_SHORT_FREE, /* one without */
+    GB_TROUBLE_UNREADABLE, /* a segment file, or both its headers, cannot be read */
+    GB_TROUBLE_BAD_BLOCK,  /* a block of any other structure cannot be read */
+    GB_TROUBLE_SHORT,      /* a segment file with records is too short */
+    GB_TROUBLE_SHORT_FREE, /* the file of a free segment is too short */
     GB_TROUBLE_LONG,
-    GB_TROUBLE_HEADER,      /* one of two */
-    GB_TROUBLE_HEADER_HALF, /* one is there, the other one left empty by a crash */
-    GB_TROUBLE_HEADER_FREE, /* of a free segment */
-    GB_TROUBLE_HEADERS,     /* both */
-    GB_TROUBLE_GONE,        /* a segment that held something is empty */
+    GB_TROUBLE_HEADER,      /* one of a segment's two headers is corrupt */
+    GB_TROUBLE_HEADER_HALF, /* one header is valid; a crash left the other empty */
+    GB_TROUBLE_HEADER_FREE, /* a header of a free segment is not empty */
+    GB_TROUBLE_HEADERS,     /* both headers are corrupt */
+    GB_TROUBLE_GONE,        /* a segment that held data is empty */
     GB_TROUBLE_FOOTER,
     GB_TROUBLE_SUMMARY,
     GB_TROUBLE_RECORD,
-    GB_TROUBLE_DISCARDED,         /* a damaged record, and an older value shows */
-    GB_TROUBLE_TORN,              /* the same, where a crash can explain it */
-    GB_TROUBLE_OBJECT,            /* was read and is wrong */
-    GB_TROUBLE_OBJECT_UNREADABLE, /* may be intact */
+    GB_TROUBLE_DISCARDED,         /* a record is damaged, so an older value is visible */
+    GB_TROUBLE_TORN,              /* the same, but a crash can explain the damage */
+    GB_TROUBLE_OBJECT,            /* a value was read and is corrupt */
+    GB_TROUBLE_OBJECT_UNREADABLE, /* a value cannot be read, but may be intact */
 };
 
-/* A finding as it is kept until it is mended. */
+/* One finding, kept in a list until the repair. */
 struct gb_case {
     struct gb_case *next;
     enum gb_trouble trouble;
-    const char *what; /* static, or the table's */
+    const char *what; /* a static string; NULL selects the table's text */
     char path[4096];
-    uint32_t slot;
+    uint32_t slot;       /* the segment's slot, or the drive's number for a missing drive */
     uint64_t generation; /* of the segment */
     uint64_t offset;
-    uint64_t version; /* of an object */
+    uint64_t version; /* of the object */
     struct gb_record record;
     size_t key_len;
     unsigned char key[];
 };
 
+/* The state of one call of goblin_check. */
 struct gb_check {
     const struct goblin_check_options *options;
     struct goblin_check_result *result;
-    struct goblin *store; /* open for reading only while looking, for writing while mending */
+    struct goblin *store; /* read-only during the check, writable during the repair */
+    /* The findings in the order of discovery; `last` points to the final link. */
     struct gb_case *first;
     struct gb_case **last;
-    uint64_t total_bytes;
-    int fault; /* that ends the check */
+    uint64_t total_bytes; /* the size of all values, for progress reports */
+    int fault;            /* the error that ends the check; 0: none */
 };
 
-/* Notes a case, tells and counts it. Path, slot and so on as in `about`; a key may be given.
- * -ENOMEM ends the check. */
-void gb_check_found(struct gb_check *check, const struct gb_case *about, struct goblin_slice key);
+/* Adds a copy of `finding` and `key`, which may be empty, to the list. Counts the finding and
+ * reports it to the caller's callback. A lack of memory ends the check with -ENOMEM. */
+void gb_check_found(struct gb_check *check, const struct gb_case *finding, struct goblin_slice key);
 
-/* A read of the drive has failed with `error`. Returns true if that is a finding about this one
- * place; otherwise the drive cannot be read at present, and the check ends with the error. */
+/* Classifies a failed read of the drive. Returns true if the error concerns only that location,
+ * which is a finding. Returns false if the drive cannot be read at present; the check then ends
+ * with the error. */
 bool gb_check_is_bad_block(struct gb_check *check, unsigned drive, int error);
 
-/* Tells a case that has been dealt with. */
-void gb_check_dealt(struct gb_check *check, const struct gb_case *about, bool repaired, int fault);
+/* Counts and reports the outcome of a finding's repair. `error` is the repair's error, or 0. */
+void gb_check_dealt(struct gb_check *check, const struct gb_case *finding, bool repaired,
+                    int error);
 
-/* check_files.c */
+/* Checks directories, superblocks, checkpoints and the structure of every segment. */
 void gb_check_files(struct gb_check *check);
 
-/* check_objects.c */
+/* Reads and verifies the value of every object. */
 void gb_check_objects(struct gb_check *check);
 
-/* check_mend.c: mends all cases in a store that is open for writing. */
+/* Repairs all findings that have a remedy. The store must be open for writing. */
 void gb_check_mend(struct gb_check *check);
 
 #endif

@@ -1,5 +1,8 @@
-/* Mending: in a store that is open for writing, without background threads. First the tombstones,
- * so that nothing older comes back whatever is found again by scanning; then the files. */
+/*
+ * Repairs the findings of a check. The store is open for writing and has no background threads.
+ * Tombstones for damaged objects are written first, so that no older value reappears, whichever
+ * records a later scan finds. The files are repaired afterwards.
+ */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -9,11 +12,12 @@
 #include "engine/check/check_internal.h"
 #include "engine/log/headers.h"
 
-/* ---- pieces -------------------------------------------------------------------------------- */
+/* ---- single repairs ------------------------------------------------------------------------- */
 
-/* Writes `len` bytes at any offset of a segment, block by block as direct I/O wants it. */
-static int patch(const struct gb_segment *segment, uint64_t offset, const unsigned char *bytes,
-                 size_t len)
+/* Writes `len` bytes at any offset of a segment, and syncs the file. Reads, changes and writes
+ * whole blocks, as direct I/O requires. Returns 0 or an error. */
+static int patch_segment(const struct gb_segment *segment, uint64_t offset,
+                         const unsigned char *bytes, size_t len)
 {
     void *block = NULL;
     if (posix_memalign(&block, GB_BLOCK, GB_BLOCK) != 0) {
@@ -39,55 +43,58 @@ static int patch(const struct gb_segment *segment, uint64_t offset, const unsign
     return rc;
 }
 
-static int wipe(const struct gb_segment *segment, uint64_t offset)
+static int wipe_block(const struct gb_segment *segment, uint64_t offset)
 {
     static const unsigned char zeros[GB_BLOCK];
-    return patch(segment, offset, zeros, GB_BLOCK);
+    return patch_segment(segment, offset, zeros, GB_BLOCK);
 }
 
-static int rewrite_record(const struct gb_segment *segment, const struct gb_case *about)
+/* Rewrites a record's header and key from the summary entry that the finding holds. */
+static int rewrite_record(const struct gb_segment *segment, const struct gb_case *finding)
 {
     unsigned char bytes[GB_RECORD_HEADER + GOBLIN_KEY_MAX];
-    gb_record_encode(&about->record, about->key, segment->salt, about->offset, bytes);
-    return patch(segment, about->offset, bytes, GB_RECORD_HEADER + about->key_len);
+    gb_record_encode(&finding->record, finding->key, segment->salt, finding->offset, bytes);
+    return patch_segment(segment, finding->offset, bytes, GB_RECORD_HEADER + finding->key_len);
 }
 
-/* Whether the segment is still what it was when it was looked at: the log may have moved on. */
-static bool is_same(const struct gb_segment *segment, const struct gb_case *about)
+/* Returns whether the finding still applies to the segment. The writable open may have freed or
+ * reused the segment since the check. */
+static bool still_applies(const struct gb_segment *segment, const struct gb_case *finding)
 {
-    switch (about->trouble) {
+    switch (finding->trouble) {
     case GB_TROUBLE_SHORT_FREE:
     case GB_TROUBLE_HEADER_FREE:
     case GB_TROUBLE_UNREADABLE:
-    case GB_TROUBLE_HEADERS: /* a cache has freed it while it was opened */
+    case GB_TROUBLE_HEADERS: /* a cache frees such a segment during the open */
         return segment->status == GB_SEGMENT_FREE || segment->status == GB_SEGMENT_LOST;
     case GB_TROUBLE_LONG:
         return true;
     default:
-        return segment->status == GB_SEGMENT_SEALED && segment->generation == about->generation;
+        return segment->status == GB_SEGMENT_SEALED && segment->generation == finding->generation;
     }
 }
 
-/* One of two headers: opening has written it already, if it could. */
+/* Rewrites one of a segment's two headers. The open has already done so, if it could. */
 static int rewrite_header(struct goblin *store, const struct gb_segment *segment,
-                          const struct gb_case *about)
+                          const struct gb_case *finding)
 {
-    int rc = gb_headers_write(store, segment, about->offset == 0 ? 0 : 1);
+    int rc = gb_headers_write(store, segment, finding->offset == 0 ? 0 : 1);
     return rc < 0 ? rc : store->io->ops->file_sync(segment->file);
 }
 
-static int mend_segment(struct goblin *store, const struct gb_case *about)
+/* Repairs a finding in a segment file. Returns 0, also if there is nothing to do, or an error. */
+static int repair_segment(struct goblin *store, const struct gb_case *finding)
 {
-    struct gb_segment *segment = &store->segments.table[about->slot];
-    if (segment->file == NULL || !is_same(segment, about)) {
+    struct gb_segment *segment = &store->segments.table[finding->slot];
+    if (segment->file == NULL || !still_applies(segment, finding)) {
         bool headers =
-            about->trouble == GB_TROUBLE_HEADERS || about->trouble == GB_TROUBLE_UNREADABLE;
+            finding->trouble == GB_TROUBLE_HEADERS || finding->trouble == GB_TROUBLE_UNREADABLE;
         bool lost = headers && segment->status == GB_SEGMENT_LOST;
-        return lost ? -EIO : 0; /* or written anew meanwhile */
+        return lost ? -EIO : 0; /* otherwise the segment has been rewritten meanwhile */
     }
     const struct gb_io_ops *ops = store->io->ops;
     int rc = 0;
-    switch (about->trouble) {
+    switch (finding->trouble) {
     case GB_TROUBLE_SHORT:
     case GB_TROUBLE_SHORT_FREE:
         rc = ops->file_allocate(segment->file, store->segments.segment_bytes);
@@ -97,19 +104,20 @@ static int mend_segment(struct goblin *store, const struct gb_case *about)
         return rc < 0 ? rc : ops->file_sync(segment->file);
     case GB_TROUBLE_HEADER:
     case GB_TROUBLE_HEADER_HALF:
-        return rewrite_header(store, segment, about);
+        return rewrite_header(store, segment, finding);
     case GB_TROUBLE_HEADER_FREE:
     case GB_TROUBLE_UNREADABLE:
-    case GB_TROUBLE_HEADERS: /* opening has seen to it that what it held stays lost */
+    case GB_TROUBLE_HEADERS: /* the open has made sure that its contents stay lost */
         return gb_headers_wipe(store, segment);
     case GB_TROUBLE_FOOTER:
     case GB_TROUBLE_SUMMARY:
-        return wipe(segment, store->segments.segment_bytes - GB_SEGMENT_FOOTER);
+        return wipe_block(segment, store->segments.segment_bytes - GB_SEGMENT_FOOTER);
     case GB_TROUBLE_RECORD:
-        return rewrite_record(segment, about);
+        return rewrite_record(segment, finding);
     case GB_TROUBLE_DISCARDED:
     case GB_TROUBLE_TORN:
-        return patch(segment, about->offset, (const unsigned char[8]){0}, 8); /* its magic */
+        return patch_segment(segment, finding->offset, (const unsigned char[8]){0},
+                             8); /* erase its magic */
     case GB_TROUBLE_DRIVE_GONE:
     case GB_TROUBLE_DRIVE_OUTSIDE:
     case GB_TROUBLE_COPIED:
@@ -121,7 +129,7 @@ static int mend_segment(struct goblin *store, const struct gb_case *about)
     case GB_TROUBLE_CHECKPOINT_LOST:
     case GB_TROUBLE_DRIVE_UNREADABLE:
     case GB_TROUBLE_BAD_BLOCK:
-    case GB_TROUBLE_GONE: /* opening and closing do it */
+    case GB_TROUBLE_GONE: /* opening and closing the store repairs this */
     case GB_TROUBLE_OBJECT_UNREADABLE:
     case GB_TROUBLE_OBJECT:
     default:
@@ -129,33 +137,36 @@ static int mend_segment(struct goblin *store, const struct gb_case *about)
     }
 }
 
-/* A tombstone, unless the key has another value by now. */
-static int remove_object(struct goblin *store, const struct gb_case *about)
+/* Deletes a damaged object with a synced tombstone, unless the key has another value by now. */
+static int remove_object(struct goblin *store, const struct gb_case *finding)
 {
-    const struct goblin_slice key = {about->key, about->key_len};
+    const struct goblin_slice key = {finding->key, finding->key_len};
     const struct goblin_put_options options = {
         .condition = GOBLIN_IF_VERSION,
-        .if_version = about->version,
+        .if_version = finding->version,
         .durability = GOBLIN_DURABILITY_SYNCED,
     };
     int rc = gb_native_delete(store, key, &options);
     return rc < 0 ? rc : 0;
 }
 
-static bool has_remedy(const struct gb_check *check, const struct gb_case *about)
+/* Returns whether a repair can resolve the finding. */
+static bool has_remedy(const struct gb_check *check, const struct gb_case *finding)
 {
-    switch (about->trouble) {
-    case GB_TROUBLE_DRIVE_OUTSIDE: /* opening has taken it back, if it was to */
-        return !check->store->drives[about->slot].missing;
+    switch (finding->trouble) {
+    case GB_TROUBLE_DRIVE_OUTSIDE: /* the open has added the drive again, if that was confirmed */
+        return !check->store->drives[finding->slot].missing;
     case GB_TROUBLE_DRIVE_GONE:
     case GB_TROUBLE_STRANGER:
     case GB_TROUBLE_DRIVE_UNREADABLE:
     case GB_TROUBLE_BAD_BLOCK:
     case GB_TROUBLE_OBJECT_UNREADABLE:
         return false;
-    case GB_TROUBLE_IDENTITY:        /* two epochs, */
-    case GB_TROUBLE_CHECKPOINT:      /* and a checkpoint, */
-    case GB_TROUBLE_CHECKPOINT_HALF: /* under that name, come with opening and closing */
+    /* Opening and closing repair these. The new epochs rewrite both superblock copies, and the
+     * close writes a new checkpoint, which passes through the name of the unfinished one. */
+    case GB_TROUBLE_IDENTITY:
+    case GB_TROUBLE_CHECKPOINT:
+    case GB_TROUBLE_CHECKPOINT_HALF:
     case GB_TROUBLE_CHECKPOINT_LOST:
     case GB_TROUBLE_SHORT:
     case GB_TROUBLE_SHORT_FREE:
@@ -179,41 +190,45 @@ static bool has_remedy(const struct gb_check *check, const struct gb_case *about
     }
 }
 
-/* ---- one case after the other -------------------------------------------------------------- */
+/* ---- repairing all findings ----------------------------------------------------------------- */
 
-/* A copy of a checkpoint on a drive that gets none any more would stay as it is. */
-static int drop_half(struct goblin *store, const struct gb_case *about)
+/* Removes a corrupt or unfinished checkpoint file. The close may not write a checkpoint to this
+ * drive, in which case the file would remain. */
+static int remove_checkpoint(struct goblin *store, const struct gb_case *finding)
 {
-    int rc = store->io->ops->unlink(store->io, about->path);
+    int rc = store->io->ops->unlink(store->io, finding->path);
     return rc == -ENOENT ? 0 : rc;
 }
 
-static void mend_one(struct gb_check *check, const struct gb_case *about)
+static void repair_finding(struct gb_check *check, const struct gb_case *finding)
 {
     struct goblin *store = check->store;
     int rc = 0;
-    if (about->trouble == GB_TROUBLE_CHECKPOINT_HALF || about->trouble == GB_TROUBLE_CHECKPOINT) {
-        rc = drop_half(store, about);
-    } else if (about->trouble == GB_TROUBLE_COPIED) {
+    if (finding->trouble == GB_TROUBLE_CHECKPOINT_HALF ||
+        finding->trouble == GB_TROUBLE_CHECKPOINT) {
+        rc = remove_checkpoint(store, finding);
+    } else if (finding->trouble == GB_TROUBLE_COPIED) {
         store->state.copied = false;
         rc = gb_state_write(store->drives, store->drive_count, &store->state, true, true);
-    } else if (about->trouble == GB_TROUBLE_RESTORING) {
+    } else if (finding->trouble == GB_TROUBLE_RESTORING) {
         rc = goblin_mark_restoring(store, false);
-    } else if (about->trouble == GB_TROUBLE_OBJECT) {
-        rc = remove_object(store, about);
+    } else if (finding->trouble == GB_TROUBLE_OBJECT) {
+        rc = remove_object(store, finding);
         check->result->removed += rc >= 0;
     } else {
-        rc = mend_segment(store, about);
+        rc = repair_segment(store, finding);
     }
-    gb_check_dealt(check, about, has_remedy(check, about) && rc >= 0, rc < 0 ? rc : 0);
+    gb_check_dealt(check, finding, has_remedy(check, finding) && rc >= 0, rc < 0 ? rc : 0);
 }
 
 void gb_check_mend(struct gb_check *check)
 {
+    /* The first pass removes damaged objects, and the second repairs everything else. */
     for (unsigned pass = 0; pass < 2; pass++) {
-        for (const struct gb_case *about = check->first; about != NULL; about = about->next) {
-            if ((about->trouble == GB_TROUBLE_OBJECT) == (pass == 0)) {
-                mend_one(check, about);
+        for (const struct gb_case *finding = check->first; finding != NULL;
+             finding = finding->next) {
+            if ((finding->trouble == GB_TROUBLE_OBJECT) == (pass == 0)) {
+                repair_finding(check, finding);
             }
         }
     }

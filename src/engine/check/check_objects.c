@@ -1,4 +1,7 @@
-/* Checking objects: every byte of every one is read, a few at a time. */
+/*
+ * Checks the objects: reads every byte of every value through an ordinary reader, which verifies
+ * the checksums. A few objects are read concurrently.
+ */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,31 +13,32 @@
 #define READS_DEFAULT 4u
 #define READS_MAX     64u
 
-/* An object that is being read. */
-struct look {
+/* The state of reading one object. */
+struct object_read {
     struct goblin_request request;
-    struct tour *tour;
-    struct goblin_info info; /* as the index knows it */
-    uint64_t next;           /* offset of the byte that has to come */
+    struct pass *pass;
+    struct goblin_info info; /* from the index */
+    uint64_t next;           /* the offset at which the next chunk must start */
     bool out_of_order;
     bool busy;
     size_t key_len;
     unsigned char key[GOBLIN_KEY_MAX];
 };
 
-struct tour {
+/* The state of reading all objects, with `count` slots for concurrent reads. */
+struct pass {
     struct gb_check *check;
     struct goblin_reader *reader;
-    struct look *looks;
+    struct object_read *reads;
     unsigned count;
 };
 
-static int take_chunk(void *arg, const struct goblin_chunk *chunk)
+static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 {
-    struct look *look = arg;
-    struct gb_check *check = look->tour->check;
-    look->out_of_order |= chunk->offset != look->next;
-    look->next += chunk->len;
+    struct object_read *object = arg;
+    struct gb_check *check = object->pass->check;
+    object->out_of_order |= chunk->offset != object->next;
+    object->next += chunk->len;
     check->result->bytes += chunk->len;
     if (check->options->on_progress != NULL) {
         check->options->on_progress(check->options->arg, check->result->bytes, check->total_bytes);
@@ -42,13 +46,13 @@ static int take_chunk(void *arg, const struct goblin_chunk *chunk)
     return GOBLIN_CHUNK_DONE;
 }
 
-/* Where its record says that its payload, or the list of its extents, lies. */
-static uint64_t place_of(struct goblin *store, const struct look *look)
+/* Returns the disk location of the object's payload or extent list, or 0 if the key is absent. */
+static uint64_t place_of(struct goblin *store, const struct object_read *object)
 {
     uint64_t place = 0;
     struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(store->index, look->key, look->key_len), &locked);
-    const struct gb_item *item = gb_index_find_locked(&locked, look->key, look->key_len);
+    gb_index_lock(store->index, gb_index_hash(store->index, object->key, object->key_len), &locked);
+    const struct gb_item *item = gb_index_find_locked(&locked, object->key, object->key_len);
     if (item != NULL) {
         place = atomic_load_explicit(&item->place, memory_order_relaxed);
     }
@@ -56,99 +60,106 @@ static uint64_t place_of(struct goblin *store, const struct look *look)
     return place;
 }
 
-static void find_bad(struct look *look, enum gb_trouble trouble, const char *what)
+static void report_object(struct object_read *object, enum gb_trouble problem, const char *what)
 {
-    struct gb_check *check = look->tour->check;
-    uint64_t place = place_of(check->store, look);
-    struct gb_case about = {
-        .trouble = trouble,
+    struct gb_check *check = object->pass->check;
+    uint64_t place = place_of(check->store, object);
+    struct gb_case finding = {
+        .trouble = problem,
         .what = what,
         .slot = gb_place_slot(place),
         .offset = gb_place_offset(place),
-        .version = look->info.version,
+        .version = object->info.version,
     };
-    if (gb_segment_path(&check->store->segments, about.slot, about.path, sizeof(about.path)) < 0) {
-        about.path[0] = '\0';
+    if (gb_segment_path(&check->store->segments, finding.slot, finding.path, sizeof(finding.path)) <
+        0) {
+        finding.path[0] = '\0';
     }
-    gb_check_found(check, &about, (struct goblin_slice){look->key, look->key_len});
+    gb_check_found(check, &finding, (struct goblin_slice){object->key, object->key_len});
 }
 
-static void judge(void *arg, int result, const struct goblin_info *info)
+/* Completion callback of a read: counts the object, and reports it if it is damaged or
+ * unreadable. */
+static void on_read_done(void *arg, int result, const struct goblin_info *info)
 {
     (void)info;
-    struct look *look = arg;
-    struct gb_check *check = look->tour->check;
-    look->busy = false;
+    struct object_read *object = arg;
+    struct gb_check *check = object->pass->check;
+    object->busy = false;
     if (result == GOBLIN_MISS &&
-        gb_expired(look->info.expires_ms, gb_store_expiry_now_ms(check->store))) {
+        gb_expired(object->info.expires_ms, gb_store_expiry_now_ms(check->store))) {
         check->result->expired++;
         return;
     }
-    bool unread = result < 0 && result != GOBLIN_ECORRUPT;
+    bool unreadable = result < 0 && result != GOBLIN_ECORRUPT;
     unsigned drive =
-        unread ? gb_segment_at(&check->store->segments, place_of(check->store, look))->drive : 0;
+        unreadable ? gb_segment_at(&check->store->segments, place_of(check->store, object))->drive
+                   : 0;
     if (result == GOBLIN_ECANCELED) {
         check->fault = check->fault < 0 ? check->fault : result;
     }
-    if (result == GOBLIN_ECANCELED || (unread && !gb_check_is_bad_block(check, drive, result))) {
+    /* A cancelled read or a failing drive ends the check, and is no finding about this object. */
+    if (result == GOBLIN_ECANCELED ||
+        (unreadable && !gb_check_is_bad_block(check, drive, result))) {
         return;
     }
     check->result->objects++;
-    if (unread) {
-        find_bad(look, GB_TROUBLE_OBJECT_UNREADABLE, NULL);
-    } else if (result != GOBLIN_OK) { /* a cache answers damage with a miss */
-        find_bad(look, GB_TROUBLE_OBJECT, goblin_strerror(GOBLIN_ECORRUPT));
-    } else if (look->out_of_order || look->next != look->info.size) {
-        find_bad(look, GB_TROUBLE_OBJECT, "the bytes read do not match its size");
+    if (unreadable) {
+        report_object(object, GB_TROUBLE_OBJECT_UNREADABLE, NULL);
+    } else if (result != GOBLIN_OK) { /* a cache reports damage as a miss */
+        report_object(object, GB_TROUBLE_OBJECT, goblin_strerror(GOBLIN_ECORRUPT));
+    } else if (object->out_of_order || object->next != object->info.size) {
+        report_object(object, GB_TROUBLE_OBJECT, "the bytes read do not match its size");
     }
 }
 
-static struct look *find_free(struct tour *tour)
+/* Returns a free slot, waiting for a read to finish if necessary. Returns NULL after an error. */
+static struct object_read *wait_for_slot(struct pass *pass)
 {
-    while (tour->check->fault == 0) {
-        for (unsigned i = 0; i < tour->count; i++) {
-            if (!tour->looks[i].busy) {
-                return &tour->looks[i];
+    while (pass->check->fault == 0) {
+        for (unsigned i = 0; i < pass->count; i++) {
+            if (!pass->reads[i].busy) {
+                return &pass->reads[i];
             }
         }
-        int rc = goblin_poll(tour->reader, -1);
-        tour->check->fault = rc < 0 ? rc : tour->check->fault;
+        int rc = goblin_poll(pass->reader, -1);
+        pass->check->fault = rc < 0 ? rc : pass->check->fault;
     }
     return NULL;
 }
 
-/* Nonzero ends the iteration. */
-static int visit(void *arg, struct goblin_slice key, const struct goblin_info *info)
+/* Iteration callback: starts reading one object. Returns nonzero to end the iteration. */
+static int start_read(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
-    struct tour *tour = arg;
-    struct look *look = find_free(tour);
-    if (look == NULL) {
+    struct pass *pass = arg;
+    struct object_read *object = wait_for_slot(pass);
+    if (object == NULL) {
         return 1;
     }
-    memcpy(look->key, key.data, key.len);
-    look->key_len = key.len;
-    look->info = *info;
-    look->next = 0;
-    look->out_of_order = false;
-    look->busy = true;
-    look->request = (struct goblin_request){
-        .key = {look->key, look->key_len},
+    memcpy(object->key, key.data, key.len);
+    object->key_len = key.len;
+    object->info = *info;
+    object->next = 0;
+    object->out_of_order = false;
+    object->busy = true;
+    object->request = (struct goblin_request){
+        .key = {object->key, object->key_len},
         .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET,
-        .on_chunk = take_chunk,
-        .on_done = judge,
-        .arg = look,
+        .on_chunk = on_chunk,
+        .on_done = on_read_done,
+        .arg = object,
     };
-    int rc = gb_native_submit(tour->reader, &look->request);
+    int rc = gb_native_submit(pass->reader, &object->request);
     while (rc == -EAGAIN) {
-        /* One that has failed keeps its place until its other reads are in. */
-        rc = goblin_poll(tour->reader, -1);
-        rc = rc < 0 ? rc : gb_native_submit(tour->reader, &look->request);
+        /* A failed request keeps its slot in the reader until its other device reads complete. */
+        rc = goblin_poll(pass->reader, -1);
+        rc = rc < 0 ? rc : gb_native_submit(pass->reader, &object->request);
     }
     if (rc < 0) {
-        look->busy = false;
-        tour->check->fault = rc;
+        object->busy = false;
+        pass->check->fault = rc;
     }
-    return tour->check->fault < 0;
+    return pass->check->fault < 0;
 }
 
 static int add_size(void *arg, struct goblin_slice key, const struct goblin_info *info)
@@ -158,9 +169,9 @@ static int add_size(void *arg, struct goblin_slice key, const struct goblin_info
     return 0;
 }
 
-static int read_all(struct tour *tour)
+static int read_all(struct pass *pass)
 {
-    struct gb_check *check = tour->check;
+    struct gb_check *check = pass->check;
     uint64_t cursor = 0;
     if (check->options->on_progress != NULL) {
         int rc = goblin_iterate(check->store, &cursor, 0, add_size, &check->total_bytes);
@@ -168,28 +179,28 @@ static int read_all(struct tour *tour)
             return rc;
         }
     }
-    int rc = goblin_iterate(check->store, &cursor, 0, visit, tour);
-    while (rc >= 0 && (rc = goblin_poll(tour->reader, -1)) > 0) {
-        /* what is in flight comes in */
+    int rc = goblin_iterate(check->store, &cursor, 0, start_read, pass);
+    while (rc >= 0 && (rc = goblin_poll(pass->reader, -1)) > 0) {
+        /* wait for the remaining reads */
     }
     return rc;
 }
 
 void gb_check_objects(struct gb_check *check)
 {
-    struct tour tour = {.check = check, .count = check->options->reads};
-    tour.count = (unsigned)gb_min(tour.count != 0 ? tour.count : READS_DEFAULT, READS_MAX);
-    tour.looks = calloc(tour.count, sizeof(*tour.looks));
-    const struct goblin_reader_options options = {.requests = tour.count};
-    int rc = tour.looks != NULL ? gb_native_reader_create(&tour.reader, check->store, &options)
+    struct pass pass = {.check = check, .count = check->options->reads};
+    pass.count = (unsigned)gb_min(pass.count != 0 ? pass.count : READS_DEFAULT, READS_MAX);
+    pass.reads = calloc(pass.count, sizeof(*pass.reads));
+    const struct goblin_reader_options options = {.requests = pass.count};
+    int rc = pass.reads != NULL ? gb_native_reader_create(&pass.reader, check->store, &options)
                                 : -ENOMEM;
     if (rc >= 0) {
-        for (unsigned i = 0; i < tour.count; i++) {
-            tour.looks[i].tour = &tour;
+        for (unsigned i = 0; i < pass.count; i++) {
+            pass.reads[i].pass = &pass;
         }
-        rc = read_all(&tour);
-        goblin_reader_destroy(tour.reader);
+        rc = read_all(&pass);
+        goblin_reader_destroy(pass.reader);
     }
-    free(tour.looks);
+    free(pass.reads);
     check->fault = check->fault < 0 ? check->fault : rc < 0 ? rc : 0;
 }
