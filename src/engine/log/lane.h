@@ -135,7 +135,7 @@ int gb_lane_reserve(struct gb_lane *lane, struct goblin_slice key, uint64_t stre
 /* Submits the current block if it is older than `min_age_ns`, without waiting for the write. Also
  * collects finished writes and retries the rescue of failed ones. */
 int gb_lane_flush(struct gb_lane *lane, int64_t min_age_ns);
-/* Frees the memory of write blocks that have been free for `min_age_ns`. */
+/* Frees the memory of free write blocks that were last started at least `min_age_ns` ago. */
 void gb_lane_trim(struct gb_lane *lane, int64_t min_age_ns);
 /* Returns whether a write of the lane is in flight. */
 bool gb_lane_is_writing(struct gb_lane *lane);
