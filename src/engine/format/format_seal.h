@@ -1,5 +1,6 @@
 /*
- * Helpers that are private to the format module: the frame of sealed blocks, and range checks.
+ * Helpers of the format module: the frame of sealed blocks, and range checks. Outside the module,
+ * only disk/drive.c uses this header, to read the version of an unsupported superblock.
  *
  * A *sealed block* is GB_BLOCK bytes that start with a magic and a version and end with a checksum.
  * Superblocks, segment headers and footers, checkpoint heads and the files BATCHES and STATE use
