@@ -180,8 +180,9 @@ bool gb_residency_reclaim(struct goblin *store, uint32_t blocks);
 /* Frees memory for the claim, if there is one. Threads: the maintenance thread. */
 void gb_residency_serve_claim(struct goblin *store);
 
-/* Walks one sparsely filled block to free its dead items, cutting nothing. Returns false if there
- * is no such block. */
+/* Frees dead items by finishing the current walk, or else by walking one sparsely filled block.
+ * Cuts no minimum head, and other bytes only of objects whose access count is 0. Returns false if
+ * there is no such block. */
 bool gb_residency_tidy(struct goblin *store);
 
 /* Frees the blocks above the arena's limit after that limit was lowered, except for blocks that
