@@ -39,7 +39,7 @@ struct gb_moving {
     int64_t used_ns;       /* time of the last use */
 };
 
-/* The cleaner's state. Other threads only read `failures`. */
+/* The cleaner's state. Writers read `failures` and update `waiting`. */
 struct gb_cleaning {
     struct gb_queue *queue; /* for wiping headers and reading ahead */
     struct gb_moving moving;
