@@ -13,8 +13,8 @@
  * are wiped, and the segment is free (release.h).
  *
  * Invariants: An error never costs store mode an object: the segment stays, and is tried again with
- * back-off. After an error a cache drops an object only if it is damaged, or in a bad block of a
- * drive that can otherwise be read.
+ * back-off. Apart from expiry and eviction, a cache drops an object only if it is damaged, is in a
+ * bad block of a drive that can otherwise be read, or has too many extents to be moved.
  */
 #include "engine/gc/reclaim.h"
 

@@ -19,7 +19,7 @@ struct gb_emptied_group {
     struct gb_emptied {
         struct gb_victim victim;
         bool moved; /* records were copied out of it, and may not be durable yet */
-        /* Why the replacements could not be made durable; 0: they are. Set by gb_release_group. */
+        /* Set by gb_release_group: the error of the sync that keeps it in the log; 0: none. */
         int fault;
     } some[GB_WIPES_MAX / 2];
     unsigned count;
