@@ -126,9 +126,12 @@ int gb_writer_rescue(struct goblin_writer *writer)
     struct goblin *store = writer->store;
     int rc = gb_writer_wait(writer);
     writer->refused = false;
-    if (rc < 0 || writer->moves) {
+    if (rc < 0) {
+        return rc;
+    }
+    if (writer->moves) {
         const struct gb_segment *segment = writer->room.segment;
-        return rc < 0 ? rc : segment != NULL ? gb_segment_fault(segment) : -EIO;
+        return segment != NULL ? gb_segment_fault(segment) : -EIO;
     }
     void *buffer = NULL;
     if (posix_memalign(&buffer, GB_BLOCK, READ_BYTES) != 0) {
