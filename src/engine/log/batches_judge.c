@@ -66,7 +66,10 @@ static int read_batches_file(struct goblin *store, const struct gb_drive *drive,
         }
     }
     io->ops->file_close(file);
-    return rc == 1 ? 1 : never_completed ? 0 : GOBLIN_ECORRUPT;
+    if (rc == 1) {
+        return 1;
+    }
+    return never_completed ? 0 : GOBLIN_ECORRUPT;
 }
 
 int gb_batches_load(struct goblin *store)
@@ -150,7 +153,10 @@ int gb_batches_replay(struct goblin *store, const struct gb_record *record, unsi
         return rc;
     }
     const struct gb_reject *reject = gb_rejects_find(&batches->rejects, record->link);
-    return reject == NULL ? GB_VERDICT_COUNTS : reject->drops ? GB_VERDICT_DROPS : GB_VERDICT_VOID;
+    if (reject == NULL) {
+        return GB_VERDICT_COUNTS;
+    }
+    return reject->drops ? GB_VERDICT_DROPS : GB_VERDICT_VOID;
 }
 
 /* ---- counting members ----------------------------------------------------------------------- */

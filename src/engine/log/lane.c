@@ -631,12 +631,11 @@ static int prepare_append(struct gb_lane *lane, const struct gb_append *append)
 {
     uint64_t need = space_needed(append);
     if (append->nowait) {
-        return !gb_lane_rescue_pending(lane, UINT64_MAX) && gb_pending_has_room(lane) &&
-                       (gb_lane_has_room(lane, need, append->claim) ||
-                        gb_lane_turn_at_once(lane, append->claim)) &&
-                       gb_lane_has_blocks(lane, append)
-                   ? 0
-                   : -EAGAIN;
+        bool ready = !gb_lane_rescue_pending(lane, UINT64_MAX) && gb_pending_has_room(lane) &&
+                     (gb_lane_has_room(lane, need, append->claim) ||
+                      gb_lane_turn_at_once(lane, append->claim)) &&
+                     gb_lane_has_blocks(lane, append);
+        return ready ? 0 : -EAGAIN;
     }
     if (append->steady) {
         return gb_lane_has_room(lane, need, append->claim) ? 0 : -EAGAIN;

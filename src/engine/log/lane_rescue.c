@@ -166,7 +166,9 @@ static int append_if_current(struct gb_lane *lane, const struct gb_record *recor
         struct gb_item *item = gb_index_find_locked(&locked, key, record->key_len);
         bool current =
             refresh_record(lane, &append, item) || may_become_current(lane->store, record, item);
-        outcome = current ? APPENDED : item != NULL ? OUTDATED : NOT_INDEXED;
+        if (!current) {
+            outcome = item != NULL ? OUTDATED : NOT_INDEXED;
+        }
         gb_index_unlock(&locked);
     }
     if (outcome == APPENDED) {

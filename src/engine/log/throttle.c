@@ -80,7 +80,10 @@ unsigned gb_throttle_left(struct goblin *store)
     }
     int64_t advance = slack(store);
     int64_t left = advance + atomic_load_explicit(&store->throttle.credit, memory_order_relaxed);
-    return left <= 0 ? 0 : left >= advance ? 100 : (unsigned)(100 * left / advance);
+    if (left <= 0) {
+        return 0;
+    }
+    return left >= advance ? 100 : (unsigned)(100 * left / advance);
 }
 
 void gb_throttle_earn(struct goblin *store, int64_t bytes)
