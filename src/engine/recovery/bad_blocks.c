@@ -1,10 +1,15 @@
-/* Whether recovery may go on without a block: see bad_blocks.h. */
+/*
+ * The callbacks through which a segment reader lets recovery continue after a bad block. See
+ * bad_blocks.h.
+ */
 #include "engine/recovery/bad_blocks.h"
 
 #include "base/explain.h"
 #include "engine/gc/trial.h"
 
-static int give_up(void *arg, const struct gb_segment *segment, int error)
+/* Accepts the loss of a block and returns 0, or returns GOBLIN_ESEGMENT if the store must not open
+ * without the block. */
+static int on_bad_block(void *arg, const struct gb_segment *segment, int error)
 {
     struct gb_bad_blocks *blocks = arg;
     struct goblin *store = blocks->store;
@@ -27,16 +32,18 @@ static int give_up(void *arg, const struct gb_segment *segment, int error)
     return 0;
 }
 
-/* An error can cover all segment files and spare the superblock. */
-static int probe(void *arg, const struct gb_segment *segment)
+/* Returns 0 if other segment reads on the drive work, or else their error. Reading the superblock
+ * is not enough, because an error can affect all segment files but not the superblock. */
+static int probe_drive(void *arg, const struct gb_segment *segment)
 {
     const struct gb_bad_blocks *blocks = arg;
     return gb_trial_reads(blocks->store, segment->drive);
 }
 
-void gb_bad_blocks_watch(struct gb_bad_blocks *blocks, struct gb_segment_reader *tape)
+void gb_bad_blocks_watch(struct gb_bad_blocks *blocks, struct gb_segment_reader *reader)
 {
-    static const struct gb_segment_reader_losses losses = {.probe = probe, .give_up = give_up};
-    tape->losses = &losses;
-    tape->losses_arg = blocks;
+    static const struct gb_segment_reader_losses losses = {.probe = probe_drive,
+                                                           .give_up = on_bad_block};
+    reader->losses = &losses;
+    reader->losses_arg = blocks;
 }

@@ -1,4 +1,4 @@
-/* Bad blocks among the records that recovery has to read. */
+/* Decides what recovery does when it meets a bad block among the records that it has to read. */
 #ifndef GB_ENGINE_BAD_BLOCKS_H
 #define GB_ENGINE_BAD_BLOCKS_H
 
@@ -8,12 +8,12 @@
 struct gb_bad_blocks {
     struct goblin *store;
     struct goblin_error *error;
-    const struct gb_segment *reported; /* last */
+    const struct gb_segment *reported; /* the last segment logged, so that each is logged once */
 };
 
-/* Lets the tape go on without such a block, in a cache or with `degraded`. That counts like the
- * loss of a segment. Otherwise the read fails with GOBLIN_ESEGMENT, which is explained in
- * `error`. */
-void gb_bad_blocks_watch(struct gb_bad_blocks *blocks, struct gb_segment_reader *tape);
+/* Lets the segment reader skip bad blocks, in a cache or with the option `degraded`. A skipped
+ * block counts like the loss of a segment. In store mode without `degraded`, the read fails with
+ * GOBLIN_ESEGMENT, and `blocks->error` explains why. `blocks` must outlive the reader. */
+void gb_bad_blocks_watch(struct gb_bad_blocks *blocks, struct gb_segment_reader *reader);
 
 #endif

@@ -1,6 +1,21 @@
-/* Checkpoints: the index on disk, so that opening reads it instead of every summary; and beside a
- * clean one the resident bytes, hottest first. The file is written under another name, synced and
- * renamed, so it is whole or not there. */
+/*
+ * Writes and loads checkpoints. A checkpoint is a copy of the index on disk;
+ * docs/internals/format.md defines its bytes.
+ *
+ * Problem: Rebuilding the index from the log means reading the summaries of every segment. After
+ * the loss of a drive, the log also no longer shows which objects are current.
+ *
+ * Method: The writer lists the sealed segments that the checkpoint covers, and then scans the index
+ * one bucket at a time while the store keeps running. Both lists go into checksummed chunks, in a
+ * copy on each of up to two drives. The loader verifies the copies and loads the newest complete
+ * one. It takes only objects in covered segments; replay supplies the others. A clean close can
+ * also save the resident bytes, hottest first (heads.h).
+ *
+ * Invariants:
+ * - A copy is written under a temporary name, synced and renamed, so it is complete or absent.
+ * - The log is synced before the rename, so every record that a checkpoint refers to is durable.
+ * - A segment is covered only while it has the generation that the checkpoint lists.
+ */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,9 +33,9 @@
 #include "engine/util/error_kinds.h"
 
 #define CHUNK_TARGET (256 * GB_KIB)
-#define SYNC_BYTES   (8 * GB_MIB) /* so that other syncs find little to wait for */
+#define SYNC_BYTES   (8 * GB_MIB) /* sync this often, so that other syncs wait for little data */
 
-static int path_of(const struct gb_drive *drive, const char *suffix, char *path, size_t len)
+static int format_path(const struct gb_drive *drive, const char *suffix, char *path, size_t len)
 {
     int n = snprintf(path, len, "%s/" GB_CHECKPOINT_NAME "%s", drive->dir, suffix);
     return n > 0 && (size_t)n < len ? 0 : -ENAMETOOLONG;
@@ -28,64 +43,68 @@ static int path_of(const struct gb_drive *drive, const char *suffix, char *path,
 
 /* ---- writing ------------------------------------------------------------------------------- */
 
-/* A file that is being written. One that fails is given up, as long as another is left. */
+/* One copy of the checkpoint that is being written. A copy that fails is abandoned, and writing
+ * continues as long as another copy is left. */
 struct copy {
     const struct gb_drive *drive;
     struct gb_file *file;
-    int fault;
+    int error;
 };
 
+/* State of a checkpoint that is being written. All copies get the same bytes. */
 struct output {
     struct goblin *store;
     struct copy copies[GB_CHECKPOINT_COPIES];
     unsigned copy_count;
     uint64_t offset;
     uint64_t salt;
-    uint64_t settled; /* batches up to this one are whole; of others nothing is listed */
-    uint64_t floor;   /* the next open reads no segment of an older generation */
-    uint64_t number;  /* of the next chunk */
+    uint64_t settled;      /* batches up to this one are complete; later ones are left to replay */
+    uint64_t replay_start; /* the next open replays no segment of an older generation */
+    uint64_t number;       /* number of the chunk that is being filled */
     enum gb_chunk_kind kind;
-    uint64_t count;        /* elements in the chunk that gathers */
+    uint64_t count;        /* segments or objects in that chunk */
     unsigned char *buffer; /* chunk header, then body; write_locked frees it */
-    size_t len;            /* of the body */
+    size_t len;            /* bytes in the body */
     size_t capacity;
-    int fault;
+    int error;
 };
 
-/* 0 as long as one copy is whole, else the first one's fault. */
-static int any_whole(const struct output *output)
+/* Returns 0 if at least one copy has had no error, or else the error of the first copy. */
+static int check_copies(const struct output *output)
 {
     for (unsigned i = 0; i < output->copy_count; i++) {
-        if (output->copies[i].fault >= 0) {
+        if (output->copies[i].error >= 0) {
             return 0;
         }
     }
-    return output->copies[0].fault;
+    return output->copies[0].error;
 }
 
-static int put_bytes(struct output *output, const void *bytes, size_t len)
+/* Appends the bytes to every copy that has not failed. Returns an error once all have failed. */
+static int write_to_copies(struct output *output, const void *bytes, size_t len)
 {
     for (unsigned i = 0; i < output->copy_count; i++) {
         struct copy *copy = &output->copies[i];
-        if (copy->fault < 0) {
+        if (copy->error < 0) {
             continue;
         }
         int64_t n = copy->file->io->ops->file_write(copy->file, bytes, len, output->offset);
-        copy->fault = n < 0 ? (int)n : 0;
+        copy->error = n < 0 ? (int)n : 0;
         gb_store_count_write(output->store, len, n);
         if (n >= 0 && (output->offset + len) / SYNC_BYTES > output->offset / SYNC_BYTES) {
-            copy->fault = copy->file->io->ops->file_sync(copy->file);
+            copy->error = copy->file->io->ops->file_sync(copy->file);
             gb_store_count_sync(output->store);
             (void)copy->file->io->ops->file_advise_away(copy->file);
         }
     }
     output->offset += len;
-    return any_whole(output);
+    return check_copies(output);
 }
 
-static void end_chunk(struct output *output)
+/* Writes the current chunk and starts the next. Skips an empty chunk, except for the end chunk. */
+static void flush_chunk(struct output *output)
 {
-    if (output->fault < 0 || (output->count == 0 && output->kind != GB_CHUNK_END)) {
+    if (output->error < 0 || (output->count == 0 && output->kind != GB_CHUNK_END)) {
         return;
     }
     struct gb_chunk_header header = {
@@ -96,47 +115,51 @@ static void end_chunk(struct output *output)
     };
     gb_chunk_encode(&header, output->buffer + GB_CHUNK_HEADER, output->salt, output->buffer);
     /* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): write_locked frees the buffer */
-    output->fault = put_bytes(output, output->buffer, GB_CHUNK_HEADER + output->len);
+    output->error = write_to_copies(output, output->buffer, GB_CHUNK_HEADER + output->len);
     output->number++;
     output->count = 0;
     output->len = 0;
 }
 
-static void end_full_chunk(struct output *output)
+static void flush_chunk_if_full(struct output *output)
 {
     if (output->len >= CHUNK_TARGET) {
-        end_chunk(output);
+        flush_chunk(output);
     }
 }
 
-/* Room for `need` bytes in the chunk. Does no I/O: the caller may hold a lock. */
-static unsigned char *room_for(struct output *output, size_t need)
+/* Returns space for `need` more bytes at the end of the chunk, or NULL after an error. Does no I/O,
+ * because the caller may hold a lock. */
+static unsigned char *reserve_in_chunk(struct output *output, size_t need)
 {
     if (GB_CHUNK_HEADER + output->len + need > output->capacity) {
         size_t capacity = GB_CHUNK_HEADER + gb_max(CHUNK_TARGET, output->len + need);
         unsigned char *buffer = realloc(output->buffer, capacity);
         if (buffer == NULL) {
-            output->fault = -ENOMEM;
+            output->error = -ENOMEM;
             return NULL;
         }
         output->buffer = buffer;
         output->capacity = capacity;
     }
-    return output->fault < 0 ? NULL : output->buffer + GB_CHUNK_HEADER + output->len;
+    return output->error < 0 ? NULL : output->buffer + GB_CHUNK_HEADER + output->len;
 }
 
-static bool write_segment(void *arg, struct gb_segment *segment)
+/* Adds the segment to the chunk if the checkpoint covers it. Returns true to stop the visit after
+ * an error. */
+static bool add_segment(void *arg, struct gb_segment *segment)
 {
     struct output *output = arg;
-    /* Of an empty one that could not be wiped it must be known that nothing in it counts. */
+    /* List an emptied segment too: if its headers could not be wiped, recovery must know that none
+     * of its records is current. */
     bool empty = segment->status == GB_SEGMENT_DRAINING;
-    /* One with an unsettled batch is left to the replay, unless no replay will read it. */
-    bool replayed =
-        atomic_load(&segment->batch) > output->settled && segment->generation >= output->floor;
+    /* Leave a segment with an unsettled batch to replay, unless replay will never read it. */
+    bool replayed = atomic_load(&segment->batch) > output->settled &&
+                    segment->generation >= output->replay_start;
     if (!empty && (segment->status != GB_SEGMENT_SEALED || replayed)) {
         return false;
     }
-    unsigned char *to = room_for(output, GB_SEGMENT_STATE_SIZE);
+    unsigned char *to = reserve_in_chunk(output, GB_SEGMENT_STATE_SIZE);
     if (to == NULL) {
         return true;
     }
@@ -155,31 +178,34 @@ static bool write_segment(void *arg, struct gb_segment *segment)
 static void write_segments(struct output *output)
 {
     output->kind = GB_CHUNK_SEGMENTS;
-    (void)gb_segments_visit(&output->store->segments, 0, write_segment, output);
-    end_chunk(output);
+    (void)gb_segments_visit(&output->store->segments, 0, add_segment, output);
+    flush_chunk(output);
 }
 
-static uint32_t list_len(const struct gb_item *item)
+/* Returns the size in bytes of the item's encoded extent list, or 0 if it has no extents. */
+static uint32_t extent_list_bytes(const struct gb_item *item)
 {
     uint32_t side = gb_item_side_len(item);
     return side > 0 ? side - GB_EXTENTS_HEADER : 0;
 }
 
+/* Encodes the item as a PUT entry with its current attributes, without the extent list, and returns
+ * the length. `epoch` is the aging period of the access counts, not the store's epoch. */
 static size_t encode_item(const struct gb_item *item, uint32_t epoch, unsigned char *to)
 {
     uint64_t packed = gb_item_expiry_meta(item);
-    uint8_t heat = atomic_load_explicit(&item->heat, memory_order_relaxed);
+    uint8_t accesses = atomic_load_explicit(&item->heat, memory_order_relaxed);
     struct gb_entry entry = {
         .record = {.type = GB_RECORD_PUT,
                    .key_len = (uint16_t)gb_item_key_len(item),
                    .meta_len = (uint16_t)gb_meta_len_of(packed),
-                   .extent_count = list_len(item) / GB_EXTENT_SIZE,
+                   .extent_count = extent_list_bytes(item) / GB_EXTENT_SIZE,
                    .sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed),
                    .size = gb_item_size(item)},
         .key = gb_item_key(item),
         .place = atomic_load_explicit(&item->place, memory_order_relaxed),
         .resident = gb_item_resident(item),
-        .heat = (uint8_t)(gb_heat_count(heat, epoch) << 4), /* as of epoch 0 */
+        .heat = (uint8_t)(gb_heat_count(accesses, epoch) << 4), /* stored as of aging period 0 */
     };
     gb_item_tell(item, &entry.record);
     return gb_entry_encode(&entry, to);
@@ -188,30 +214,34 @@ static size_t encode_item(const struct gb_item *item, uint32_t epoch, unsigned c
 size_t gb_checkpoint_entry_bytes(const struct gb_item *item)
 {
     unsigned char scratch[GB_ENTRY_MAX];
-    return encode_item(item, 0, scratch) + list_len(item);
+    return encode_item(item, 0, scratch) + extent_list_bytes(item);
 }
 
-static void write_item(void *arg, struct gb_locked *locked, struct gb_item *item)
+/* Adds an object and its extent list to the chunk. Skips objects that are in RAM only. */
+static void add_item(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     (void)locked;
     struct output *output = arg;
-    uint32_t list = list_len(item);
-    unsigned char *to = gb_item_ram_only(item) ? NULL : room_for(output, GB_ENTRY_MAX + list);
+    uint32_t list_bytes = extent_list_bytes(item);
+    unsigned char *to =
+        gb_item_ram_only(item) ? NULL : reserve_in_chunk(output, GB_ENTRY_MAX + list_bytes);
     if (to == NULL) {
         return;
     }
     uint32_t epoch = atomic_load_explicit(&output->store->residency.epoch, memory_order_relaxed);
     size_t n = encode_item(item, epoch, to);
-    memcpy(to + n, gb_item_side(item) + GB_EXTENTS_HEADER, list);
-    output->len += n + list;
+    memcpy(to + n, gb_item_side(item) + GB_EXTENTS_HEADER, list_bytes);
+    output->len += n + list_bytes;
     output->count++;
 }
 
+/* Writes the head block, the segment chunks, the object chunks and the end chunk. */
 static int write_file(struct output *output, bool clean, bool heads)
 {
     struct goblin *store = output->store;
     unsigned char block[GB_BLOCK];
-    output->settled = gb_batches_ripe(store); /* before goblin_sync, and before what is listed */
+    /* This must precede both the listing below and the caller's goblin_sync. */
+    output->settled = gb_batches_ripe(store);
     struct gb_checkpoint_head head = {
         .sequence = atomic_load(&store->sequence),
         .salt = output->salt,
@@ -222,7 +252,7 @@ static int write_file(struct output *output, bool clean, bool heads)
     };
     memcpy(head.store_id, store->segments.store_id, sizeof(head.store_id));
     gb_checkpoint_head_encode(&head, block);
-    int rc = put_bytes(output, block, sizeof(block));
+    int rc = write_to_copies(output, block, sizeof(block));
     if (rc < 0) {
         return rc;
     }
@@ -230,40 +260,44 @@ static int write_file(struct output *output, bool clean, bool heads)
     output->kind = GB_CHUNK_OBJECTS;
     uint64_t cursor = 0;
     do {
-        gb_index_scan_bucket(store->index, &cursor, write_item, output);
-        end_full_chunk(output);
-    } while (cursor != 0 && output->fault == 0);
-    end_chunk(output);
+        gb_index_scan_bucket(store->index, &cursor, add_item, output);
+        /* Write only between buckets, when no bucket is locked. */
+        flush_chunk_if_full(output);
+    } while (cursor != 0 && output->error == 0);
+    flush_chunk(output);
     output->kind = GB_CHUNK_END;
-    if (output->fault == 0 && room_for(output, 8) != NULL) {
-        end_chunk(output);
+    if (output->error == 0 && reserve_in_chunk(output, 8) != NULL) {
+        flush_chunk(output);
     }
-    return output->fault;
+    return output->error;
 }
 
+/* Creates the temporary file of a copy. Removes the drive's old checkpoint first if both do not
+ * fit. */
 static int open_copy(struct goblin *store, struct copy *copy)
 {
     char path[4096];
     if (gb_checkpoint_must_replace(store, copy->drive) &&
-        path_of(copy->drive, "", path, sizeof(path)) == 0) {
-        (void)store->io->ops->unlink(store->io, path); /* a crash now costs a longer recovery */
+        format_path(copy->drive, "", path, sizeof(path)) == 0) {
+        (void)store->io->ops->unlink(store->io, path); /* a crash now means a longer recovery */
     }
-    int rc = path_of(copy->drive, GB_CHECKPOINT_NEW, path, sizeof(path));
+    int rc = format_path(copy->drive, GB_CHECKPOINT_NEW, path, sizeof(path));
     if (rc == 0) {
-        /* A file that an outage left behind would report that error at its next sync. */
+        /* Remove any file that an outage left: its next sync would report the old error. */
         (void)store->io->ops->unlink(store->io, path);
         rc = gb_drive_open_file(copy->drive, path, GB_OPEN_CREATE, &copy->file);
     }
     return rc == 0 ? store->io->ops->file_truncate(copy->file, 0) : rc;
 }
 
-/* Under its own name from here on. */
+/* Syncs and closes a copy, and durably renames it to its final name. A copy that has failed is only
+ * closed. Returns 0 or the copy's error. */
 static int finish_copy(struct goblin *store, struct copy *copy)
 {
     char path[4096];
     char path_new[4096];
     const struct gb_io_ops *ops = store->io->ops;
-    int rc = copy->fault;
+    int rc = copy->error;
     if (rc >= 0) {
         rc = ops->file_sync(copy->file);
         gb_store_count_sync(store);
@@ -273,15 +307,16 @@ static int finish_copy(struct goblin *store, struct copy *copy)
         ops->file_close(copy->file);
         copy->file = NULL;
     }
-    int named = path_of(copy->drive, GB_CHECKPOINT_NEW, path_new, sizeof(path_new));
-    if (rc == -ENOSPC && named == 0) {
-        (void)ops->unlink(store->io, path_new); /* the log needs its space more */
+    int path_rc = format_path(copy->drive, GB_CHECKPOINT_NEW, path_new, sizeof(path_new));
+    if (rc == -ENOSPC && path_rc == 0) {
+        (void)ops->unlink(store->io, path_new); /* free the space for the log */
     }
-    rc = rc < 0 ? rc : named < 0 ? named : path_of(copy->drive, "", path, sizeof(path));
+    rc = rc < 0 ? rc : path_rc < 0 ? path_rc : format_path(copy->drive, "", path, sizeof(path));
     rc = rc < 0 ? rc : ops->rename(store->io, path_new, path);
     return rc < 0 ? rc : ops->sync_dir(store->io, copy->drive->dir);
 }
 
+/* Opens a copy on each of the first GB_CHECKPOINT_COPIES drives that are present. */
 static void begin_copies(struct output *output)
 {
     struct goblin *store = output->store;
@@ -289,13 +324,14 @@ static void begin_copies(struct output *output)
         if (!store->drives[i].missing) {
             struct copy *copy = &output->copies[output->copy_count++];
             *copy = (struct copy){.drive = &store->drives[i]};
-            copy->fault = open_copy(store, copy);
+            copy->error = open_copy(store, copy);
         }
     }
 }
 
-/* Copies of an older time on other drives are of no use any more. */
-static void drop_others(const struct output *output)
+/* Removes older checkpoints from the drives that got no copy. A failure is harmless, because the
+ * loader prefers the newer checkpoint. */
+static void remove_older_copies(const struct output *output)
 {
     struct goblin *store = output->store;
     for (unsigned i = 0; i < store->drive_count; i++) {
@@ -305,32 +341,35 @@ static void drop_others(const struct output *output)
             written |= output->copies[c].drive == drive;
         }
         char path[4096];
-        if (!written && !drive->missing && path_of(drive, "", path, sizeof(path)) == 0) {
-            (void)store->io->ops->unlink(store->io, path); /* it loses against a newer one anyway */
+        if (!written && !drive->missing && format_path(drive, "", path, sizeof(path)) == 0) {
+            (void)store->io->ops->unlink(store->io, path);
         }
     }
 }
 
+/* Finishes every copy and logs the failures. Returns 0 if at least one copy is in place. */
 static int end_copies(struct output *output)
 {
     for (unsigned i = 0; i < output->copy_count; i++) {
         struct copy *copy = &output->copies[i];
-        copy->fault = finish_copy(output->store, copy);
-        if (copy->fault < 0 && gb_device_may_log(output->store, GB_LINES_WRITES)) {
+        copy->error = finish_copy(output->store, copy);
+        if (copy->error < 0 && gb_device_may_log(output->store, GB_LINES_WRITES)) {
             gb_store_log(output->store, GOBLIN_LOG_ERROR, "checkpoint in %s failed: %s",
-                         copy->drive->dir, goblin_strerror(copy->fault));
+                         copy->drive->dir, goblin_strerror(copy->error));
         }
     }
-    drop_others(output);
-    return any_whole(output);
+    remove_older_copies(output);
+    return check_copies(output);
 }
 
+/* Writes a checkpoint. The caller holds `checkpoint_lock`. */
 static int write_locked(struct goblin *store, enum gb_checkpoint_kind kind)
 {
-    /* An open writes its checkpoint just before it raises the floor above every segment. */
+    /* An open writes its checkpoint just before it raises the replay start above every segment. */
     struct output output = {
         .store = store,
-        .floor = kind == GB_CHECKPOINT_OPENING ? UINT64_MAX : store->drives[0].identity.floor,
+        .replay_start =
+            kind == GB_CHECKPOINT_OPENING ? UINT64_MAX : store->drives[0].identity.floor,
     };
     if (getrandom(&output.salt, sizeof(output.salt), 0) != sizeof(output.salt)) {
         return -EIO;
@@ -338,23 +377,24 @@ static int write_locked(struct goblin *store, enum gb_checkpoint_kind kind)
     bool heads = kind == GB_CHECKPOINT_CLEAN && store->heads_dir != NULL &&
                  gb_heads_write(store, output.salt) == 0;
     begin_copies(&output);
-    int rc = any_whole(&output);
+    int rc = check_copies(&output);
     if (rc == 0) {
         rc = write_file(&output, kind != GB_CHECKPOINT_RUNNING, heads);
     }
-    /* What the entries name must be as safe as they are. */
+    /* The records that the entries refer to must be durable before the checkpoint is. */
     if (rc == 0) {
         rc = goblin_sync(store);
     }
+    /* Mark all copies as failed, so that none is renamed. */
     for (unsigned i = 0; rc < 0 && i < output.copy_count; i++) {
-        output.copies[i].fault = output.copies[i].fault < 0 ? output.copies[i].fault : rc;
+        output.copies[i].error = output.copies[i].error < 0 ? output.copies[i].error : rc;
     }
     free(output.buffer);
     rc = end_copies(&output);
     if (rc >= 0) {
         uint64_t copies = 0;
         for (unsigned i = 0; i < output.copy_count; i++) {
-            copies += output.copies[i].fault >= 0;
+            copies += output.copies[i].error >= 0;
         }
         atomic_store(&store->checkpoint_bytes, copies * output.offset);
         gb_tally_add_shared(&store->tally, GB_COUNT_checkpoints, 1);
@@ -384,19 +424,22 @@ int goblin_checkpoint(struct goblin *store)
 
 /* ---- loading ------------------------------------------------------------------------------- */
 
+/* State of a checkpoint that is being verified or loaded. */
 struct input {
     struct goblin *store;
     const struct gb_drive *drive;
     struct gb_file *file;
-    int outage; /* the error of a read that failed other than at a bad block */
+    int outage; /* the error of a failed read, unless a bad block caused it; 0: none */
     uint64_t offset;
     struct gb_checkpoint_head head;
-    bool *covered;
+    bool *covered; /* see gb_checkpoint_load; NULL if the checkpoint is only verified */
     unsigned char *body;
     size_t capacity;
 };
 
-static int read_all(struct input *input, void *to, size_t len)
+/* Reads the next `len` bytes. Returns 0, GOBLIN_ECORRUPT if the file ends early, or a read
+ * error. */
+static int read_exactly(struct input *input, void *to, size_t len)
 {
     bool bad_block = false;
     int64_t n = gb_drive_read(input->drive, input->file, to, len, input->offset, &bad_block);
@@ -409,10 +452,11 @@ static int read_all(struct input *input, void *to, size_t len)
     return (size_t)n == len ? 0 : GOBLIN_ECORRUPT;
 }
 
+/* Reads the next chunk into `header` and `input->body`, and verifies its number and checksum. */
 static int read_chunk(struct input *input, uint64_t number, struct gb_chunk_header *header)
 {
     unsigned char encoded[GB_CHUNK_HEADER];
-    int rc = read_all(input, encoded, sizeof(encoded));
+    int rc = read_exactly(input, encoded, sizeof(encoded));
     if (rc == 0) {
         rc = gb_chunk_decode(header, encoded);
     }
@@ -427,14 +471,16 @@ static int read_chunk(struct input *input, uint64_t number, struct gb_chunk_head
         input->body = body;
         input->capacity = header->len;
     }
-    rc = read_all(input, input->body, header->len);
+    rc = read_exactly(input, input->body, header->len);
     if (rc == 0 && !gb_chunk_verify(header, input->body, input->head.salt)) {
         rc = GOBLIN_ECORRUPT;
     }
     return rc;
 }
 
-static int take_segments(struct input *input, const struct gb_chunk_header *header)
+/* Loads a chunk of segment states. A segment counts as covered if it still has the listed
+ * generation; otherwise it has been freed, reused or lost since the checkpoint. */
+static int load_segments(struct input *input, const struct gb_chunk_header *header)
 {
     struct gb_segments *segments = &input->store->segments;
     if (header->count * GB_SEGMENT_STATE_SIZE != header->len) {
@@ -452,24 +498,29 @@ static int take_segments(struct input *input, const struct gb_chunk_header *head
         if (segment->status == GB_SEGMENT_SEALED && segment->generation == state.generation) {
             input->covered[state.slot] = true;
             segment->used_bytes = state.used_bytes;
-            atomic_store(&segment->batch, input->head.settled); /* at most */
-            /* How much of it are records is not told; the rest is little. */
+            atomic_store(&segment->batch, input->head.settled); /* an upper bound */
+            /* The checkpoint does not record how many of the used bytes are records rather than
+             * padding. Assume that nearly all are. */
             atomic_store(&segment->laid_bytes, state.used_bytes - state.used_bytes / 32);
         }
     }
     return 0;
 }
 
+/* Adds a record to the segment's packing estimate (disk/packing.h). Its overhead also counts as
+ * uncertain, because load_segments estimated the record bytes from a size that includes
+ * overhead. */
 static void add_packing(struct gb_segment *segment, uint32_t key_len, uint64_t len, bool extent)
 {
     struct gb_packing *packing = &segment->packing;
     uint64_t before = packing->overhead_bytes;
     gb_packing_add(packing, key_len, len, extent);
-    /* An extent's margin is for cutting it again; it is not on the disk now. */
+    /* An extent's margin allows for splitting it later; it takes no disk space now. */
     packing->doubtful_bytes += packing->overhead_bytes - before - (extent ? GB_EXTENT_LEAST : 0);
 }
 
-/* A checkpoint lists live objects only, so these stand for all records of their segments. */
+/* Adds an object and its extents to the packing estimates of their segments. A checkpoint lists
+ * only live objects, so these have to represent all records of a segment. */
 static void count_packing(struct gb_segments *segments, const struct gb_entry *entry,
                           const unsigned char *extents)
 {
@@ -485,7 +536,8 @@ static void count_packing(struct gb_segments *segments, const struct gb_entry *e
     }
 }
 
-static int take_objects(struct input *input, const struct gb_chunk_header *header)
+/* Loads a chunk of objects into the index. Skips the objects of segments that are not covered. */
+static int load_objects(struct input *input, const struct gb_chunk_header *header)
 {
     size_t at = 0;
     for (uint64_t i = 0; i < header->count; i++) {
@@ -495,18 +547,18 @@ static int take_objects(struct input *input, const struct gb_chunk_header *heade
             return n;
         }
         at += (size_t)n;
-        size_t list = (size_t)entry.record.extent_count * GB_EXTENT_SIZE;
-        if (entry.record.type != GB_RECORD_PUT || list > header->len - at ||
+        size_t list_bytes = (size_t)entry.record.extent_count * GB_EXTENT_SIZE;
+        if (entry.record.type != GB_RECORD_PUT || list_bytes > header->len - at ||
             gb_place_slot(entry.place) >= input->store->segments.count) {
             return GOBLIN_ECORRUPT;
         }
-        const unsigned char *extents = list > 0 ? input->body + at : NULL;
-        at += list;
+        const unsigned char *extents = list_bytes > 0 ? input->body + at : NULL;
+        at += list_bytes;
         if (!input->covered[gb_place_slot(entry.place)]) {
             struct gb_segment *segment = gb_segment_at(&input->store->segments, entry.place);
             segment->held |= segment->status == GB_SEGMENT_SEALED;
             (void)gb_absent_note(input->store, gb_place_slot(entry.place));
-            continue; /* its segment is gone, or is replayed */
+            continue; /* its segment is gone or will be replayed */
         }
         count_packing(&input->store->segments, &entry, extents);
         entry.record.expires_ms =
@@ -519,8 +571,8 @@ static int take_objects(struct input *input, const struct gb_chunk_header *heade
     return at == header->len ? 0 : GOBLIN_ECORRUPT;
 }
 
-/* One pass over the chunks: verifying only, or taking them in. */
-static int pass(struct input *input, bool take)
+/* Reads and verifies all chunks up to the end chunk. With `load`, also loads their contents. */
+static int read_chunks(struct input *input, bool load)
 {
     input->offset = GB_BLOCK;
     for (uint64_t number = 0;; number++) {
@@ -532,10 +584,10 @@ static int pass(struct input *input, bool take)
         if (header.kind == GB_CHUNK_END) {
             return header.count == number ? 0 : GOBLIN_ECORRUPT;
         }
-        if (take && header.kind == GB_CHUNK_SEGMENTS) {
-            rc = take_segments(input, &header);
-        } else if (take && header.kind == GB_CHUNK_OBJECTS) {
-            rc = take_objects(input, &header);
+        if (load && header.kind == GB_CHUNK_SEGMENTS) {
+            rc = load_segments(input, &header);
+        } else if (load && header.kind == GB_CHUNK_OBJECTS) {
+            rc = load_objects(input, &header);
         }
         if (rc < 0) {
             return rc;
@@ -543,7 +595,8 @@ static int pass(struct input *input, bool take)
     }
 }
 
-/* Opens a drive's checkpoint and reads its head. */
+/* Opens a drive's checkpoint and decodes its head. Returns 0, -ENOENT if the drive has none, or
+ * another error. The caller calls close_input in every case. */
 static int open_input(struct input *input, const struct gb_drive *drive)
 {
     struct goblin *store = input->store;
@@ -551,7 +604,7 @@ static int open_input(struct input *input, const struct gb_drive *drive)
     unsigned char block[GB_BLOCK];
     input->offset = 0;
     input->drive = drive;
-    int rc = path_of(drive, "", path, sizeof(path));
+    int rc = format_path(drive, "", path, sizeof(path));
     if (rc == 0) {
         rc = gb_drive_open_file(drive, path, GB_OPEN_READ_ONLY, &input->file);
         if (rc < 0 && rc != -ENOENT && gb_drive_probe_read(drive) < 0) {
@@ -560,7 +613,7 @@ static int open_input(struct input *input, const struct gb_drive *drive)
     }
     if (rc == 0) {
         GB_ASSERT(input->file != NULL);
-        rc = read_all(input, block, sizeof(block));
+        rc = read_exactly(input, block, sizeof(block));
     }
     if (rc == 0) {
         rc = gb_checkpoint_head_decode(&input->head, block);
@@ -569,8 +622,9 @@ static int open_input(struct input *input, const struct gb_drive *drive)
         memcmp(input->head.store_id, store->segments.store_id, sizeof(input->head.store_id)) != 0) {
         rc = GOBLIN_EIDENTITY;
     }
+    /* `floor` in the superblock is the replay start. */
     if (rc == 0 && input->head.sequence < drive->identity.floor) {
-        rc = -ENOENT; /* of before something was lost: a crash may leave one, and it is none */
+        rc = -ENOENT; /* it predates a data loss and is invalid; a crash can leave such a file */
     }
     return rc;
 }
@@ -584,9 +638,10 @@ static void close_input(struct input *input)
     }
 }
 
-/* 0: the drive's checkpoint is whole, of the sequence `least` or a later one; 1: of an earlier one,
- * and not looked at. */
-static int examine(struct input *input, const struct gb_drive *drive, uint64_t least)
+/* Verifies a drive's checkpoint and adds its size to the store's statistics. Returns 0 if it is
+ * complete, 1 if its sequence is below `min_sequence` (its chunks are then not read), or an
+ * error. */
+static int verify_copy(struct input *input, const struct gb_drive *drive, uint64_t min_sequence)
 {
     uint64_t bytes = 0;
     int rc = open_input(input, drive);
@@ -597,7 +652,7 @@ static int examine(struct input *input, const struct gb_drive *drive, uint64_t l
         atomic_fetch_add(&input->store->checkpoint_bytes, bytes);
     }
     if (rc == 0) {
-        rc = input->head.sequence >= least ? pass(input, false) : 1;
+        rc = input->head.sequence >= min_sequence ? read_chunks(input, false) : 1;
     }
     close_input(input);
     return rc;
@@ -606,30 +661,30 @@ static int examine(struct input *input, const struct gb_drive *drive, uint64_t l
 int gb_checkpoint_verify(struct goblin *store, const struct gb_drive *drive, uint64_t *offset)
 {
     struct input input = {.store = store};
-    int rc = examine(&input, drive, 0);
+    int rc = verify_copy(&input, drive, 0);
     *offset = input.offset;
     free(input.body);
     return rc;
 }
 
-/* The drive with the newest checkpoint that verifies as a whole; NULL: none. *rc is what was wrong
- * with another one, or -ENOENT. */
+/* Returns the drive with the newest checkpoint that verifies completely, or NULL. Sets *rc to the
+ * error of an unusable checkpoint, or to -ENOENT if there was no such error. */
 static const struct gb_drive *find_newest(struct input *input, int *rc)
 {
     const struct goblin *store = input->store;
     const struct gb_drive *newest = NULL;
-    uint64_t least = 0;
+    uint64_t min_sequence = 0;
     *rc = -ENOENT;
     for (unsigned i = 0; i < store->drive_count; i++) {
         const struct gb_drive *drive = &store->drives[i];
-        int found = drive->missing ? -ENOENT : examine(input, drive, least);
+        int found = drive->missing ? -ENOENT : verify_copy(input, drive, min_sequence);
         if (gb_error_is_resource(found) || input->outage < 0) {
-            *rc = found; /* it may be the newest */
+            *rc = found; /* stop: the checkpoint that could not be read may be the newest */
             return NULL;
         }
         if (found == 0) {
             newest = drive;
-            least = input->head.sequence + 1;
+            min_sequence = input->head.sequence + 1;
         }
         *rc = found < 0 && found != -ENOENT ? found : *rc;
     }
@@ -648,23 +703,26 @@ int gb_checkpoint_load(struct goblin *store, bool *covered, bool *exact, int *un
                          gb_error_is_errno(rc) ? "could not be read" : "is damaged",
                          goblin_strerror(rc));
         }
-        /* Verified whole before any of it counts. */
+        /* The whole file has been verified, so this second pass can change the index. */
         rc = open_input(&input, drive);
-        rc = rc == 0 ? pass(&input, true) : rc;
+        rc = rc == 0 ? read_chunks(&input, true) : rc;
     }
     if (rc == 0) {
         atomic_store(&store->sequence, gb_max(atomic_load(&store->sequence), input.head.sequence));
         store->checkpoint_sequence = input.head.sequence;
         gb_batches_load_checkpoint(store, input.head.settled);
         store->heads_salt = input.head.heads ? input.head.salt : 0;
-        /* An odd epoch is one that drives went through together, before anything was written. */
+        /* A clean checkpoint is exact if no later epoch has written anything. Several drives
+         * pass through an odd epoch together before anything is written, so that epoch does not
+         * count. */
         uint64_t reached = gb_drives_epoch_reached(store->drives, store->drive_count);
         *exact |= input.head.clean &&
                   input.head.epoch + (store->drive_count > 1 && reached % 2 == 1) >= reached;
     }
     close_input(&input);
     free(input.body);
-    /* After such an error nothing is known to be wrong with it, and the log may know less. */
+    /* An outage or a resource error ends the open. The checkpoint may be intact, and the log alone
+     * may give less information. */
     bool fatal = input.outage < 0 || gb_error_is_resource(rc);
     *unusable = fatal ? 0 : rc;
     return fatal ? rc : 0;

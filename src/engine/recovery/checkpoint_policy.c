@@ -1,18 +1,22 @@
-/* When a checkpoint is worth writing, and the space that it takes from the store's size. */
+/*
+ * Decides when a checkpoint is worth writing, and reserves space for it within the store's size.
+ * The space comes from free segment slots, which are *parked*: kept without a file (docs/adr/0029).
+ */
 #include "engine/log/lane_internal.h"
 #include "engine/recovery/epochs.h"
 #include "engine/recovery/recover.h"
 
-#define LOG_TIMES      10u /* the log written since the last one, as a multiple of its size */
+#define LOG_GROWTH_FACTOR                                                                          \
+    10u /* the log must have grown by this multiple of the checkpoint's size */
 #define SAMPLE_OBJECTS 256u
-#define CHEAP_SHARE    32u /* of a drive: so much is kept for the next checkpoint in any case */
+#define CHEAP_DIVISOR  32u /* always reserve for two checkpoints if they fit in 1/32 of a drive */
 
 struct sample {
     uint64_t objects;
     uint64_t bytes;
 };
 
-static void add_item(void *arg, struct gb_locked *locked, struct gb_item *item)
+static void sample_item(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     (void)locked;
     struct sample *sample = arg;
@@ -20,14 +24,15 @@ static void add_item(void *arg, struct gb_locked *locked, struct gb_item *item)
     sample->bytes += gb_item_ram_only(item) ? 0 : gb_checkpoint_entry_bytes(item);
 }
 
-/* Of one copy, with a sixteenth to spare. */
+/* Estimates the size of one copy of a checkpoint from a sample of the index, with a margin of one
+ * sixteenth. */
 static uint64_t estimate_bytes(struct goblin *store)
 {
     struct sample sample = {.objects = 0};
     uint64_t cursor = 0;
     unsigned buckets = 0;
     do {
-        gb_index_scan_bucket(store->index, &cursor, add_item, &sample);
+        gb_index_scan_bucket(store->index, &cursor, sample_item, &sample);
     } while (cursor != 0 && sample.objects < SAMPLE_OBJECTS && ++buckets < 16 * SAMPLE_OBJECTS);
     uint64_t entries = sample.bytes * gb_index_count(store->index) / gb_max(sample.objects, 1);
     return GB_BLOCK + (uint64_t)store->segments.count * GB_SEGMENT_STATE_SIZE + entries / 16 * 17;
@@ -36,8 +41,9 @@ static uint64_t estimate_bytes(struct goblin *store)
 bool gb_checkpoint_is_due(struct goblin *store, uint64_t log_bytes, uint64_t sequences)
 {
     uint64_t copies = gb_min(store->drive_count, GB_CHECKPOINT_COPIES);
+    /* Many sequence numbers require a checkpoint even if little was written: see epochs.h. */
     return sequences >= GB_EPOCHS_MARGIN / 2 ||
-           (sequences > 0 && log_bytes >= LOG_TIMES * copies * estimate_bytes(store));
+           (sequences > 0 && log_bytes >= LOG_GROWTH_FACTOR * copies * estimate_bytes(store));
 }
 
 /* ---- space --------------------------------------------------------------------------------- */
@@ -47,27 +53,32 @@ static uint64_t drive_bytes(const struct goblin *store)
     return store->options.size_bytes / store->drive_count;
 }
 
-/* What the drive's size leaves beside all its slots. */
+/* Returns the part of the drive's share of the store size that its segment slots do not use. */
 static uint64_t slack_bytes(const struct goblin *store, const struct gb_drive *drive)
 {
     uint64_t slots = drive->identity.slot_count * store->segments.segment_bytes;
     return drive_bytes(store) - gb_min(drive_bytes(store), slots);
 }
 
-/* A store whose slots take its whole size was created with checkpoints outside it. */
+/* Returns whether checkpoints must fit within the store's size. A store whose slots take its
+ * whole size was created to keep checkpoints outside that size, and a preallocated store parks
+ * no slots. */
 static bool is_bounded(const struct goblin *store)
 {
     return slack_bytes(store, &store->drives[0]) >= store->segments.segment_bytes &&
            !store->options.preallocate;
 }
 
-/* For a checkpoint of `one` bytes. */
-static uint64_t slots_for(const struct goblin *store, const struct gb_drive *drive, uint64_t one)
+/* Returns how many slots the drive must park for a checkpoint of `copy_bytes`, and for its
+ * successor too if that is cheap. */
+static uint64_t slots_for(const struct goblin *store, const struct gb_drive *drive,
+                          uint64_t copy_bytes)
 {
-    uint64_t bytes = (2 * one <= drive_bytes(store) / CHEAP_SHARE ? 2 * one : one) +
-                     UINT64_C(8) * GB_BLOCK; /* the small files */
-    uint64_t short_bytes = bytes - gb_min(bytes, slack_bytes(store, drive));
-    return (short_bytes + store->segments.segment_bytes - 1) / store->segments.segment_bytes;
+    uint64_t bytes =
+        (2 * copy_bytes <= drive_bytes(store) / CHEAP_DIVISOR ? 2 * copy_bytes : copy_bytes) +
+        UINT64_C(8) * GB_BLOCK; /* for the store's small files */
+    uint64_t missing_bytes = bytes - gb_min(bytes, slack_bytes(store, drive));
+    return (missing_bytes + store->segments.segment_bytes - 1) / store->segments.segment_bytes;
 }
 
 uint64_t gb_checkpoint_slots(struct goblin *store, const struct gb_drive *drive)
@@ -78,8 +89,8 @@ uint64_t gb_checkpoint_slots(struct goblin *store, const struct gb_drive *drive)
 uint64_t gb_checkpoint_last_slots(const struct goblin *store)
 {
     uint64_t copies = gb_min(store->drive_count, GB_CHECKPOINT_COPIES);
-    uint64_t one = atomic_load(&store->checkpoint_bytes) / copies / 16 * 17;
-    return is_bounded(store) ? copies * slots_for(store, &store->drives[0], one) : 0;
+    uint64_t copy_bytes = atomic_load(&store->checkpoint_bytes) / copies / 16 * 17;
+    return is_bounded(store) ? copies * slots_for(store, &store->drives[0], copy_bytes) : 0;
 }
 
 void gb_checkpoint_keep_room(struct goblin *store)
@@ -90,6 +101,7 @@ void gb_checkpoint_keep_room(struct goblin *store)
     if (!is_bounded(store)) {
         return;
     }
+    /* Estimate again only if the number of objects has changed by more than 1/64. */
     if (gb_max(objects, counted) - gb_min(objects, counted) > counted / 64) {
         store->cleaning.room_objects = objects;
         store->cleaning.room_bytes = estimate_bytes(store);
@@ -106,33 +118,35 @@ void gb_checkpoint_keep_room(struct goblin *store)
     }
 }
 
-struct census {
+/* Result of a scan over all segments. */
+struct file_scan {
     unsigned drive;
-    uint64_t files;
-    bool failing;
+    uint64_t files; /* segment files on `drive` */
+    bool failing;   /* some segment of the store is lost or failing */
 };
 
 static bool count_file(void *arg, struct gb_segment *segment)
 {
-    struct census *census = arg;
-    bool unmade = segment->status == GB_SEGMENT_PARKED ||
-                  (segment->status == GB_SEGMENT_FREE && segment->file == NULL);
-    census->files += segment->drive == census->drive && !unmade;
-    census->failing |= segment->status == GB_SEGMENT_LOST || atomic_load(&segment->failing);
+    struct file_scan *scan = arg;
+    bool has_no_file = segment->status == GB_SEGMENT_PARKED ||
+                       (segment->status == GB_SEGMENT_FREE && segment->file == NULL);
+    scan->files += segment->drive == scan->drive && !has_no_file;
+    scan->failing |= segment->status == GB_SEGMENT_LOST || atomic_load(&segment->failing);
     return false;
 }
 
-/* After a loss, only the checkpoint knows which objects are current. */
+/* Never allows the removal after a loss or while a segment is failing, because only the checkpoint
+ * may then record which objects are current. */
 bool gb_checkpoint_must_replace(struct goblin *store, const struct gb_drive *drive)
 {
-    struct census census = {.drive = (unsigned)(drive - store->drives)};
+    struct file_scan scan = {.drive = (unsigned)(drive - store->drives)};
     if (!is_bounded(store) || drive->identity.floor != 0) {
         return false;
     }
-    (void)gb_segments_visit(&store->segments, 0, count_file, &census);
-    uint64_t old =
+    (void)gb_segments_visit(&store->segments, 0, count_file, &scan);
+    uint64_t old_bytes =
         atomic_load(&store->checkpoint_bytes) / gb_min(store->drive_count, GB_CHECKPOINT_COPIES);
-    return !census.failing &&
-           census.files * store->segments.segment_bytes + old + estimate_bytes(store) >
+    return !scan.failing &&
+           scan.files * store->segments.segment_bytes + old_bytes + estimate_bytes(store) >
                drive_bytes(store);
 }

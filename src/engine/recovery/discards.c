@@ -1,10 +1,10 @@
-/* Noting, judging and reporting discarded records. */
+/* Collects the records that recovery discards, and reports those that expose an older value. */
 #include "engine/recovery/discards.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-#define LINES_MAX 10u /* in the log, for one opening */
+#define LINES_MAX 10u /* log lines of each kind for one open */
 
 struct gb_discards {
     struct gb_discards *next;
@@ -40,16 +40,19 @@ bool gb_discards_matters(struct goblin *store, const struct gb_discard *discard)
     gb_index_lock(store->index, gb_index_hash(store->index, discard->entry.key, record->key_len),
                   &locked);
     const struct gb_item *item = gb_index_find_locked(&locked, discard->entry.key, record->key_len);
-    /* A copy that the cleaner made has the version of its original. */
-    bool matters = item == NULL ? !discard->verified && !discard->torn
+    /* If the key is absent, the record matters only if damage may have changed its key. If the key
+     * has an older object, the record matters unless it is a copy of that object made by the
+     * cleaner, which has the version of its original. */
+    bool reverts = item == NULL ? !discard->verified && !discard->torn
                                 : atomic_load(&item->sequence) < record->sequence &&
                                       (record->type != GB_RECORD_PUT ||
                                        atomic_load(&item->version) != record->version);
     gb_index_unlock(&locked);
-    return matters;
+    return reverts;
 }
 
-/* A value that is damaged rather than torn, and whose key is absent now. */
+/* Returns whether store mode may have lost a key: the value is damaged rather than torn, and its
+ * key is now absent. */
 static bool may_be_lost(struct goblin *store, const struct gb_discard *discard)
 {
     const struct gb_record *record = &discard->entry.record;
@@ -66,17 +69,17 @@ void gb_discards_report(struct goblin *store, const struct gb_discards *list)
     uint64_t lost = 0;
     for (; list != NULL; list = list->next) {
         const struct gb_discard *discard = &list->discard;
-        bool matters = gb_discards_matters(store, discard);
-        /* A crash can tear a record that was never acknowledged. */
-        gb_tally_add_shared(&store->tally, GB_COUNT_damage_at_open, matters && !discard->torn);
-        if (matters && count++ < LINES_MAX) {
+        bool reverts = gb_discards_matters(store, discard);
+        /* A torn record is not damage: a crash can tear a write that was never acknowledged. */
+        gb_tally_add_shared(&store->tally, GB_COUNT_damage_at_open, reverts && !discard->torn);
+        if (reverts && count++ < LINES_MAX) {
             gb_store_log(store, GOBLIN_LOG_WARN,
                          "segment %u, offset %llu: a %s record is discarded, so an older value of "
                          "its key %s served; goblin check lists such keys",
                          list->slot, (unsigned long long)discard->entry.place,
                          discard->torn ? "torn or damaged" : "damaged",
                          discard->verified ? "is" : "may be");
-        } else if (!matters && may_be_lost(store, discard) && lost++ < LINES_MAX) {
+        } else if (!reverts && may_be_lost(store, discard) && lost++ < LINES_MAX) {
             gb_store_log(store, GOBLIN_LOG_WARN,
                          "segment %u, offset %llu: a damaged value is discarded: its key is "
                          "lost, unless it had been deleted or was never synced",

@@ -1,8 +1,9 @@
 /*
- * Records that recovery discards because they do not verify, where that uncovers an older value.
+ * Reports records that recovery discards because they fail verification, if discarding them exposes
+ * an older value.
  *
- * In a segment without a footer, a torn write cannot always be told from damage to an acknowledged
- * one. Either way the older value is served, and either way that is reported.
+ * In a segment without a footer, a torn write cannot always be distinguished from damage to an
+ * acknowledged write. In both cases the store serves the older value and reports that.
  */
 #ifndef GB_ENGINE_DISCARDS_H
 #define GB_ENGINE_DISCARDS_H
@@ -10,19 +11,21 @@
 #include "engine/core/store.h"
 #include "engine/disk/segment_reader.h"
 
-/* A list of them, kept until the whole log has been read. NULL is the empty one. */
+/* A list of discarded records, kept until the whole log has been read. NULL is the empty list. */
 struct gb_discards;
 
-/* Copies what it needs. 0 or -ENOMEM. */
+/* Adds a copy of `discard` and its key to the list. Returns 0 or -ENOMEM. */
 int gb_discards_add(struct gb_discards **list, const struct gb_segment *segment,
                     const struct gb_discard *discard);
 
-/* Logs and counts those that matter. */
+/* Logs and counts the records that expose an older value. Also logs damaged values whose keys are
+ * now absent in store mode. */
 void gb_discards_report(struct goblin *store, const struct gb_discards *list);
 
 void gb_discards_free(struct gb_discards *list);
 
-/* Whether the store serves something that the record replaced or, if its key is in doubt, may. */
+/* Returns whether the store serves a value that the discarded record had replaced. If the record's
+ * key could not be verified, returns whether that is possible. */
 bool gb_discards_matters(struct goblin *store, const struct gb_discard *discard);
 
 #endif

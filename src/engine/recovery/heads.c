@@ -1,10 +1,13 @@
-/* The heads file. After one block of header, records back to back, 8-aligned:
+/*
+ * Writes and loads the heads file (see heads.h). One header block is followed by records, back to
+ * back and aligned to 8 bytes:
  *
- *   0      4         8          12     16         24    32    32 + key_len
- *   | magic | key_len | resident | zero | sequence | sum | key | resident bytes | pad to 8
+ *     0       4         8          12     16         24         32    32 + key_len
+ *     | magic | key_len | resident | zero | sequence | checksum | key | resident bytes | pad to 8
  *
- * The sum covers the first 24 bytes, the key and the bytes, seeded as a payload's unit with the
- * header's salt and the record's offset in the file. */
+ * The checksum covers the first 24 bytes, the key and the resident bytes. Like the checksum of a
+ * payload unit, it is seeded with a salt (from the header) and the record's offset in the file.
+ */
 #include "engine/recovery/heads.h"
 
 #include <errno.h>
@@ -17,14 +20,15 @@
 
 #define NAME      "HEADS"
 #define WINDOW    ((size_t)GB_MIB)
-#define HOT_COUNT 4u /* accesses that make an object go in the first pass */
+#define HOT_COUNT 4u /* objects with this many accesses are written in the first pass */
 
-static int path_of(const struct goblin *store, char *path, size_t len)
+static int format_path(const struct goblin *store, char *path, size_t len)
 {
     int n = snprintf(path, len, "%s/" NAME, store->heads_dir);
     return n > 0 && (size_t)n < len ? 0 : -ENAMETOOLONG;
 }
 
+/* Opens the file with direct I/O if the store uses that and the file system supports it. */
 static int open_file(const struct goblin *store, const char *path, unsigned flags,
                      struct gb_file **file)
 {
@@ -36,15 +40,15 @@ static int open_file(const struct goblin *store, const char *path, unsigned flag
     return rc;
 }
 
-/* ---- a stream through one aligned window --------------------------------------------------- */
+/* ---- sequential I/O through one aligned buffer ---------------------------------------------- */
 
 struct stream {
     struct goblin *store;
     struct gb_file *file;
     unsigned char *window;
-    uint64_t offset; /* of window[0] */
-    size_t len;      /* bytes in it */
-    size_t at;       /* reading: the next one */
+    uint64_t offset; /* file offset of window[0] */
+    size_t len;      /* valid bytes in the window */
+    size_t at;       /* when reading: index of the next byte in the window */
 };
 
 static int stream_init(struct stream *stream)
@@ -57,6 +61,7 @@ static int stream_init(struct stream *stream)
     return 0;
 }
 
+/* Writes the window, padded with zeros to whole blocks, and empties it. */
 static int write_window(struct stream *stream)
 {
     size_t len = gb_align_up(stream->len, GB_BLOCK);
@@ -87,7 +92,7 @@ static int stream_write(struct stream *stream, const unsigned char *bytes, size_
     return 0;
 }
 
-/* 0, or -ENODATA at the end of the file. */
+/* Reads the next `len` bytes. Returns 0, -ENODATA at the end of the file, or a read error. */
 static int stream_read(struct stream *stream, unsigned char *to, size_t len)
 {
     while (len > 0) {
@@ -117,20 +122,21 @@ struct dump {
     struct goblin *store;
     struct stream stream;
     uint64_t salt;
-    uint64_t position;
-    bool hot; /* this pass takes the hot ones */
-    int fault;
+    uint64_t position; /* file offset of the next record */
+    bool hot;          /* this pass writes the hot objects; the other pass writes the rest */
+    int error;
 };
 
+/* Writes the item's record, if it has resident bytes, is on disk and belongs to this pass. */
 static void dump_item(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     (void)locked;
     struct dump *dump = arg;
     uint32_t resident = gb_item_resident(item);
     uint32_t epoch = atomic_load_explicit(&dump->store->residency.epoch, memory_order_relaxed);
-    uint8_t heat = atomic_load_explicit(&item->heat, memory_order_relaxed);
-    if (dump->fault < 0 || resident == 0 || gb_item_ram_only(item) ||
-        (gb_heat_count(heat, epoch) >= HOT_COUNT) != dump->hot) {
+    uint8_t accesses = atomic_load_explicit(&item->heat, memory_order_relaxed);
+    if (dump->error < 0 || resident == 0 || gb_item_ram_only(item) ||
+        (gb_heat_count(accesses, epoch) >= HOT_COUNT) != dump->hot) {
         return;
     }
     struct gb_head head = {
@@ -143,19 +149,20 @@ static void dump_item(void *arg, struct gb_locked *locked, struct gb_item *item)
                    encoded);
     uint64_t len = GB_HEAD_SIZE + head.key_len + resident;
     static const unsigned char zeros[8];
-    dump->fault = stream_write(&dump->stream, encoded, sizeof(encoded));
-    if (dump->fault == 0) {
-        dump->fault = stream_write(&dump->stream, gb_item_key(item), head.key_len);
+    dump->error = stream_write(&dump->stream, encoded, sizeof(encoded));
+    if (dump->error == 0) {
+        dump->error = stream_write(&dump->stream, gb_item_key(item), head.key_len);
     }
-    if (dump->fault == 0) {
-        dump->fault = stream_write(&dump->stream, gb_item_bytes(item), resident);
+    if (dump->error == 0) {
+        dump->error = stream_write(&dump->stream, gb_item_bytes(item), resident);
     }
-    if (dump->fault == 0) {
-        dump->fault = stream_write(&dump->stream, zeros, gb_align_up(len, 8) - len);
+    if (dump->error == 0) {
+        dump->error = stream_write(&dump->stream, zeros, gb_align_up(len, 8) - len);
     }
     dump->position += gb_align_up(len, 8);
 }
 
+/* Writes the header and then scans the index twice, for the hot objects and for the others. */
 static int dump_all(struct dump *dump)
 {
     unsigned char block[GB_BLOCK];
@@ -167,8 +174,8 @@ static int dump_all(struct dump *dump)
         uint64_t cursor = 0;
         do {
             gb_index_scan_bucket(dump->store->index, &cursor, dump_item, dump);
-        } while (cursor != 0 && dump->fault == 0);
-        rc = dump->fault;
+        } while (cursor != 0 && dump->error == 0);
+        rc = dump->error;
     }
     if (rc == 0 && dump->stream.len > 0) {
         rc = write_window(&dump->stream);
@@ -181,7 +188,7 @@ int gb_heads_write(struct goblin *store, uint64_t salt)
     char path[4096];
     const struct gb_io_ops *ops = store->io->ops;
     struct dump dump = {.store = store, .stream = {.store = store}, .salt = salt};
-    int rc = path_of(store, path, sizeof(path));
+    int rc = format_path(store, path, sizeof(path));
     if (rc == 0) {
         rc = stream_init(&dump.stream);
     }
@@ -213,7 +220,7 @@ void gb_heads_measure(struct goblin *store)
     char path[4096];
     struct gb_file *file = NULL;
     uint64_t bytes = 0;
-    if (path_of(store, path, sizeof(path)) == 0 &&
+    if (format_path(store, path, sizeof(path)) == 0 &&
         store->io->ops->file_open(store->io, path, GB_OPEN_READ_ONLY, &file) == 0) {
         if (store->io->ops->file_size(file, &bytes) == 0) {
             atomic_store(&store->heads_bytes, bytes);
@@ -224,7 +231,7 @@ void gb_heads_measure(struct goblin *store)
 
 /* ---- loading ------------------------------------------------------------------------------- */
 
-static int skip(struct stream *stream, uint64_t len)
+static int stream_skip(struct stream *stream, uint64_t len)
 {
     unsigned char sink[4096];
     int rc = 0;
@@ -236,15 +243,17 @@ static int skip(struct stream *stream, uint64_t len)
     return rc;
 }
 
-/* One record. 0: go on; negative: the end, or damage. */
-static int load_one(struct goblin *store, struct stream *stream, uint64_t salt, uint64_t *position)
+/* Loads the record at *position and advances *position. Returns 0 to continue, or a negative reason
+ * to stop, as listed for gb_heads_load. */
+static int load_record(struct goblin *store, struct stream *stream, uint64_t salt,
+                       uint64_t *position)
 {
     unsigned char encoded[GB_HEAD_SIZE];
     unsigned char key[GOBLIN_KEY_MAX];
     struct gb_head head;
     int rc = stream_read(stream, encoded, sizeof(encoded));
     if (rc == 0 && gb_load_le32(encoded) == 0) {
-        return -ENODATA; /* what fills the last block */
+        return -ENODATA; /* the zeros that pad the last block */
     }
     if (rc == 0) {
         rc = gb_head_decode(&head, encoded);
@@ -259,14 +268,16 @@ static int load_one(struct goblin *store, struct stream *stream, uint64_t salt, 
     uint64_t pad = gb_align_up(len, 8) - len;
     uint64_t offset = *position;
     *position += len + pad;
+    /* Reserve arena space and read straight into it. The bytes become visible only after their
+     * checksum has been verified. */
     struct gb_promotion promotion;
     const struct goblin_slice slice = {key, head.key_len};
-    int room = gb_residency_restore(store, slice, head.sequence, head.resident, &promotion);
-    if (room < 0) {
-        return room; /* memory is full */
+    int reserved = gb_residency_restore(store, slice, head.sequence, head.resident, &promotion);
+    if (reserved < 0) {
+        return reserved; /* memory is full */
     }
-    if (room == 0) {
-        return skip(stream, head.resident + pad); /* gone, changed, or warm already */
+    if (reserved == 0) {
+        return stream_skip(stream, head.resident + pad); /* deleted, changed or already resident */
     }
     unsigned char *bytes = gb_promotion_bytes(store, &promotion);
     rc = stream_read(stream, bytes, head.resident);
@@ -278,14 +289,14 @@ static int load_one(struct goblin *store, struct stream *stream, uint64_t salt, 
         return rc;
     }
     gb_residency_finish(store, &promotion);
-    return skip(stream, pad);
+    return stream_skip(stream, pad);
 }
 
 int gb_heads_load(struct goblin *store, uint64_t salt)
 {
     char path[4096];
     struct stream stream = {.store = store};
-    int rc = path_of(store, path, sizeof(path));
+    int rc = format_path(store, path, sizeof(path));
     if (rc == 0) {
         rc = stream_init(&stream);
     }
@@ -300,7 +311,7 @@ int gb_heads_load(struct goblin *store, uint64_t salt)
         }
         uint64_t position = GB_BLOCK;
         while (rc == 0 && !atomic_load(&store->keeper_stop)) {
-            rc = load_one(store, &stream, salt, &position);
+            rc = load_record(store, &stream, salt, &position);
         }
         store->io->ops->file_close(stream.file);
     }

@@ -1,4 +1,4 @@
-/* Encoding and decoding of the heads file. */
+/* Encodes and decodes the header and the records of the heads file. */
 #include "engine/recovery/heads_codec.h"
 
 #include <string.h>
@@ -11,7 +11,8 @@
 #define FILE_MAGIC UINT64_C(0x31534441454847) /* "GHEADS1" */
 #define HEAD_MAGIC UINT32_C(0x44414547)       /* "GEAD" */
 
-/* Header: magic 8, store id 16, salt 8, sum of these 32 bytes 8, zeros. */
+/* The header has the magic (8 bytes), the store id (16), the salt (8), a checksum of those 32 bytes
+ * (8), and then zeros. */
 void gb_heads_header_encode(const unsigned char *store_id, uint64_t salt, unsigned char *block)
 {
     memset(block, 0, GB_BLOCK);
@@ -23,10 +24,10 @@ void gb_heads_header_encode(const unsigned char *store_id, uint64_t salt, unsign
 
 int gb_heads_header_decode(const unsigned char *store_id, uint64_t salt, const unsigned char *block)
 {
-    bool mine = gb_load_le64(block) == FILE_MAGIC && memcmp(block + 8, store_id, 16) == 0 &&
-                gb_load_le64(block + 24) == salt &&
-                gb_load_le64(block + 32) == gb_unit_sum(block, 32, salt, 0);
-    return mine ? 0 : GOBLIN_ECORRUPT;
+    bool valid = gb_load_le64(block) == FILE_MAGIC && memcmp(block + 8, store_id, 16) == 0 &&
+                 gb_load_le64(block + 24) == salt &&
+                 gb_load_le64(block + 32) == gb_unit_sum(block, 32, salt, 0);
+    return valid ? 0 : GOBLIN_ECORRUPT;
 }
 
 static void encode_fields(const struct gb_head *head, unsigned char *out)

@@ -1,4 +1,7 @@
-/* Bytes of the heads file (heads.c draws it). Decoders survive any bytes. */
+/*
+ * Encodes and decodes the heads file; heads.c shows the layout. The decoders accept untrusted
+ * bytes.
+ */
 #ifndef GB_ENGINE_HEADS_CODEC_H
 #define GB_ENGINE_HEADS_CODEC_H
 
@@ -8,23 +11,26 @@
 
 #define GB_HEAD_SIZE 32u
 
+/* The fixed part of a record, GB_HEAD_SIZE bytes when encoded. */
 struct gb_head {
     uint32_t key_len;
-    uint32_t resident;
+    uint32_t resident; /* number of resident bytes that follow the key */
     uint64_t sequence;
-    uint64_t sum;
+    uint64_t sum; /* checksum: see gb_head_checksum */
 };
 
 void gb_heads_header_encode(const unsigned char *store_id, uint64_t salt, unsigned char *block);
-/* 0 if the block is the header of this store's heads with this salt, else GOBLIN_ECORRUPT. */
+/* Returns 0 if `block` is a valid header with this store id and salt, or else GOBLIN_ECORRUPT. */
 int gb_heads_header_decode(const unsigned char *store_id, uint64_t salt,
                            const unsigned char *block);
 
+/* Returns the checksum of the record at file offset `offset`, whose resident bytes are `bytes`. */
 uint64_t gb_head_sum(const struct gb_head *head, const unsigned char *key,
                      const unsigned char *bytes, uint64_t salt, uint64_t offset);
-/* Also fills head->sum. */
+/* Computes head->sum and encodes the fixed part into `out`. */
 void gb_head_encode(struct gb_head *head, const unsigned char *key, const unsigned char *bytes,
                     uint64_t salt, uint64_t offset, unsigned char *out);
+/* Decodes the fixed part without verifying the checksum. Returns 0 or GOBLIN_ECORRUPT. */
 int gb_head_decode(struct gb_head *head, const unsigned char *in);
 
 #endif

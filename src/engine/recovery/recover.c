@@ -1,4 +1,25 @@
-/* Recovery: segment headers, then the checkpoint, then the log of whatever it does not cover. */
+/*
+ * Rebuilds the index from the segment headers, the checkpoint and the log. recover_all has the
+ * steps in order.
+ *
+ * Problem: The index exists only in RAM. After a crash, the checkpoint may be old or absent,
+ * segments without a footer may end in torn records, and a batch or a streamed value may be on disk
+ * only in part.
+ *
+ * Method: Load the checkpoint. Then replay each lane, oldest segment first, from its first segment
+ * that the checkpoint does not cover. Sealed segments are read from their summaries; the others are
+ * scanned with every payload verified. Whether a batch is complete is known only at the end of the
+ * log, so an incomplete batch makes the open start again with that batch rejected. Finally, drop
+ * the objects that may be outdated (losses.c, unwritten.h).
+ *
+ * Invariants:
+ * - A record replaces or deletes only an object with a lower sequence, so replaying a record that
+ *   the checkpoint already includes is harmless.
+ * - A key's records are all in one lane and in sequence order, so a deleted key needs no marker in
+ *   the index: no older record follows its tombstone.
+ * - An object enters the index only if all its extents are in segments of the expected generation.
+ * - A writable open syncs every replayed segment that has no footer.
+ */
 #include "engine/recovery/recover.h"
 
 #include <errno.h>
@@ -18,8 +39,9 @@
 
 /* ---- objects ------------------------------------------------------------------------------- */
 
-/* What does not hold because of a lost drive is counted. */
-static bool extents_hold(struct goblin *store, const unsigned char *list, uint32_t count)
+/* Returns whether every extent in the encoded list is valid and its segment still has the
+ * generation that it names. Counts the object as lost if a lost drive or segment is the cause. */
+static bool extents_exist(struct goblin *store, const unsigned char *list, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
         struct gb_extent extent;
@@ -36,11 +58,13 @@ static bool extents_hold(struct goblin *store, const unsigned char *list, uint32
     return true;
 }
 
-static struct gb_item *lay_bare(struct goblin *store, const struct gb_entry *entry,
-                                const unsigned char *extents)
+/* Allocates and fills an item that has no resident bytes, without adding it to the index. Returns
+ * NULL if the arena has no space. */
+static struct gb_item *alloc_bare_item(struct goblin *store, const struct gb_entry *entry,
+                                       const unsigned char *extents)
 {
     const struct gb_record *record = &entry->record;
-    struct gb_cursor *cursor = &store->residency.cold; /* where headers without bytes lie */
+    struct gb_cursor *cursor = &store->residency.cold; /* bare items go into cold blocks */
     uint32_t side = extents != NULL ? GB_EXTENTS_HEADER + record->extent_count * GB_EXTENT_SIZE : 0;
     const struct gb_shape shape = {.size = record->size,
                                    .key_len = record->key_len,
@@ -76,8 +100,8 @@ int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
     if (gb_unwritten_is_behind(store, entry->key, record->key_len, record->sequence)) {
         return 0;
     }
-    if (extents != NULL && !extents_hold(store, extents, record->extent_count)) {
-        /* It replaces what is there all the same. */
+    if (extents != NULL && !extents_exist(store, extents, record->extent_count)) {
+        /* The value is gone, but its record still supersedes any older object of the key. */
         struct gb_locked locked;
         gb_index_lock(store->index, gb_index_hash(store->index, entry->key, record->key_len),
                       &locked);
@@ -88,7 +112,8 @@ int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
         gb_index_unlock(&locked);
         return 0;
     }
-    struct gb_item *item = lay_bare(store, entry, extents);
+    /* Allocate before locking the bucket, and undo the allocation if the item is not used. */
+    struct gb_item *item = alloc_bare_item(store, entry, extents);
     if (item == NULL) {
         return GB_RECOVER_KEYS_DO_NOT_FIT;
     }
@@ -116,46 +141,50 @@ int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
 
 /* ---- replay -------------------------------------------------------------------------------- */
 
+/* State of the replay of one segment. */
 struct replay {
     struct goblin *store;
-    struct gb_segment_reader *tape;
+    struct gb_segment_reader *reader;
     struct gb_segment *segment;
     struct gb_discards **discards;
     struct gb_bad_blocks *bad_blocks;
     uint64_t max_sequence;
-    bool sealed; /* its records are known to be whole, with all they name */
+    bool sealed; /* it has a footer, so its records and their extents are known to be complete */
 };
 
-/* Through a tape of its own, so that the visitor's window stays. */
+/* Reads and verifies a payload in the segment that is being replayed. Uses a separate segment
+ * reader, because the current entry points into the window of the replay's own reader. */
 static int read_payload(struct replay *replay, uint64_t offset, uint64_t len, unsigned char *out)
 {
-    struct gb_segment_reader tape;
-    int rc = gb_segment_reader_open(&tape, &replay->store->segments, replay->segment);
+    struct gb_segment_reader reader;
+    int rc = gb_segment_reader_open(&reader, &replay->store->segments, replay->segment);
     if (rc == 0) {
-        gb_bad_blocks_watch(replay->bad_blocks, &tape);
-        rc = gb_segment_reader_payload(&tape, offset, len, out);
-        gb_segment_reader_close(&tape);
+        gb_bad_blocks_watch(replay->bad_blocks, &reader);
+        rc = gb_segment_reader_payload(&reader, offset, len, out);
+        gb_segment_reader_close(&reader);
     }
     return rc;
 }
 
-/* A footer is written only when its segment is durable, with all extents in it. An extent that
- * fails its checksums there has been damaged since, and its key must stay. */
+/* Verifies that an extent was written completely. Skips a segment that has a footer, because the
+ * footer is written only when all extents in the segment are durable. An extent that fails its
+ * checksums there was damaged later, and its key must stay. */
 static int verify_extent(struct replay *replay, const struct gb_extent *extent)
 {
     struct goblin *store = replay->store;
-    struct gb_segment_reader tape;
-    int rc = gb_segment_reader_open(&tape, &store->segments,
+    struct gb_segment_reader reader;
+    int rc = gb_segment_reader_open(&reader, &store->segments,
                                     gb_segment_at(&store->segments, extent->place));
-    rc = rc < 0 ? rc : gb_segment_reader_has_footer(&tape);
-    gb_bad_blocks_watch(replay->bad_blocks, &tape);
+    rc = rc < 0 ? rc : gb_segment_reader_has_footer(&reader);
+    gb_bad_blocks_watch(replay->bad_blocks, &reader);
     rc = rc != 0 ? rc
-                 : gb_segment_reader_complete(&tape, gb_place_offset(extent->place), extent->len);
-    gb_segment_reader_close(&tape);
+                 : gb_segment_reader_complete(&reader, gb_place_offset(extent->place), extent->len);
+    gb_segment_reader_close(&reader);
     return rc < 0 ? rc : 0;
 }
 
-/* The bytes of a streamed object count only if all of them came to the device. */
+/* Verifies that all extents of a streamed object reached the device; otherwise its PUT is invalid.
+ * Returns 0, GOBLIN_ECORRUPT or a read error. */
 static int verify_extents(struct replay *replay, const unsigned char *list, uint32_t count)
 {
     int rc = 0;
@@ -167,6 +196,7 @@ static int verify_extents(struct replay *replay, const unsigned char *list, uint
     return rc == -ENODATA ? GOBLIN_ECORRUPT : rc;
 }
 
+/* Removes the key's object from the index if it is older than the entry. */
 static void replay_delete(struct goblin *store, const struct gb_entry *entry)
 {
     const struct gb_record *record = &entry->record;
@@ -179,8 +209,9 @@ static void replay_delete(struct goblin *store, const struct gb_entry *entry)
     gb_index_unlock(&locked);
 }
 
-/* GB_VERDICT_COUNTS, or that there is nothing more to be done with the entry. */
-static int judge_member(struct replay *replay, const struct gb_entry *entry)
+/* Checks the record against the rejected batches. Returns GB_VERDICT_COUNTS if the caller must
+ * apply the record, another verdict if this function has handled it, or -ENOMEM. */
+static int check_batch(struct replay *replay, const struct gb_entry *entry)
 {
     int rc = gb_batches_replay(replay->store, &entry->record, replay->segment->lane);
     if (rc == GB_VERDICT_DROPS && entry->record.key_len > 0) {
@@ -193,22 +224,24 @@ static int judge_member(struct replay *replay, const struct gb_entry *entry)
     return rc;
 }
 
-static int note_discard(void *arg, const struct gb_discard *discard)
+static int on_discard(void *arg, const struct gb_discard *discard)
 {
     struct replay *replay = arg;
     return gb_discards_add(replay->discards, replay->segment, discard);
 }
 
+/* Replays a PUT without extents. `object` is `entry` with the location of the payload. */
 static int replay_direct(struct replay *replay, const struct gb_entry *entry,
                          const struct gb_entry *object)
 {
-    int rc = judge_member(replay, entry);
+    int rc = check_batch(replay, entry);
     rc = rc == GB_VERDICT_COUNTS ? gb_recover_object(replay->store, object, NULL) : rc;
     return rc < 0 ? rc : 0;
 }
 
-/* A cache forgets an expired object without a tombstone. Freeing its extents adds one, unless an
- * error has destroyed their EXTENT record. The older value must stay hidden even then. */
+/* Returns whether a PUT's extents may be missing because the object expired. A cache forgets an
+ * expired object without a tombstone. Freeing its extents writes one, unless an error has destroyed
+ * their EXTENT record. The key's older value must stay hidden even then. */
 static bool may_have_lost_extents_by_expiry(const struct goblin *store,
                                             const struct gb_record *record)
 {
@@ -216,6 +249,8 @@ static bool may_have_lost_extents_by_expiry(const struct goblin *store,
            gb_store_expired(store, record->expires_ms);
 }
 
+/* Replays a PUT. For a streamed object, reads the extent list and, in a segment without a footer,
+ * verifies the extents. A PUT that fails these checks is discarded. Returns 0 or an error. */
 static int replay_put(struct replay *replay, const struct gb_entry *entry)
 {
     struct gb_layout layout;
@@ -232,24 +267,25 @@ static int replay_put(struct replay *replay, const struct gb_entry *entry)
     int rc = read_payload(replay, layout.payload_offset, layout.payload_len, list);
     if (rc == GOBLIN_ECORRUPT && replay->sealed &&
         replay->store->options.mode == GOBLIN_MODE_STORE) {
-        /* The extents cannot be found. The damaged list stands for the value, so that the key stays
-         * and every read of it fails. */
+        /* The extent list is damaged, so the extents cannot be found. Treat the list itself as the
+         * value: the key then stays, and every read of it fails. */
         free(list);
         object.record.size = layout.payload_len;
         object.record.meta_len = 0;
         object.record.extent_count = 0;
         return replay_direct(replay, entry, &object);
     }
-    bool torn = false; /* rather than freed: the segments of its extents are all there */
+    bool torn = false; /* the extents are incomplete rather than freed: their segments all exist */
     if (rc == 0 && !replay->sealed) {
-        bool there = extents_hold(replay->store, list, entry->record.extent_count);
-        rc = there ? verify_extents(replay, list, entry->record.extent_count) : GOBLIN_ECORRUPT;
-        torn = there && rc == GOBLIN_ECORRUPT;
+        bool exist = extents_exist(replay->store, list, entry->record.extent_count);
+        rc = exist ? verify_extents(replay, list, entry->record.extent_count) : GOBLIN_ECORRUPT;
+        torn = exist && rc == GOBLIN_ECORRUPT;
     }
-    rc = rc == 0 ? judge_member(replay, entry) : rc;
+    rc = rc == 0 ? check_batch(replay, entry) : rc;
     if (rc == GB_VERDICT_COUNTS) {
         rc = gb_recover_object(replay->store, &object, list);
     }
+    /* Any other verdict means that check_batch has handled the record. */
     rc = rc > 0 ? 0 : rc;
     free(list);
     if (rc == GOBLIN_ECORRUPT && !torn &&
@@ -257,10 +293,13 @@ static int replay_put(struct replay *replay, const struct gb_entry *entry)
         replay_delete(replay->store, entry);
         return 0;
     }
-    return rc == GOBLIN_ECORRUPT ? note_discard(replay, &(struct gb_discard){*entry, true, true})
+    return rc == GOBLIN_ECORRUPT ? on_discard(replay, &(struct gb_discard){*entry, true, true})
                                  : rc;
 }
 
+/* Applies a metadata update if the key still has the PUT that the update names. An item whose
+ * header is too short for the update is copied; if the copy does not fit, this gets a new arena
+ * block and retries. */
 static int replay_meta(struct goblin *store, const struct gb_entry *entry)
 {
     const struct gb_record *record = &entry->record;
@@ -272,7 +311,7 @@ static int replay_meta(struct goblin *store, const struct gb_entry *entry)
         gb_index_lock(store->index, hash, &locked);
         struct gb_item *item = gb_index_find_locked(&locked, entry->key, record->key_len);
         bool applies = item != NULL && atomic_load(&item->sequence) == record->link;
-        /* A later one, if there is one, comes later. */
+        /* Updates are replayed in order, so the last one wins. */
         done = !applies || gb_store_amend_locked(store, &locked, item, record, cursor);
         if (applies && done) {
             gb_unwritten_amended(store, record, entry->key);
@@ -298,6 +337,7 @@ static void clear_item(void *arg, struct gb_locked *locked, struct gb_item *item
     }
 }
 
+/* Removes the objects of this lane that are older than the CLEAR record. */
 static void replay_clear(struct replay *replay, const struct gb_entry *entry)
 {
     struct clear clear = {
@@ -311,13 +351,14 @@ static void replay_clear(struct replay *replay, const struct gb_entry *entry)
     } while (cursor != 0);
 }
 
+/* Replays one record, after correcting its expiry for steps of the clock. Returns 0 or an error. */
 static int replay_entry(void *arg, const struct gb_entry *written)
 {
     struct replay *replay = arg;
-    struct gb_entry by_clock = *written;
-    by_clock.record.expires_ms =
+    struct gb_entry adjusted = *written;
+    adjusted.record.expires_ms =
         gb_run_state_expiry(replay->store, written->record.sequence, written->record.expires_ms);
-    const struct gb_entry *entry = &by_clock;
+    const struct gb_entry *entry = &adjusted;
     replay->max_sequence = gb_max(replay->max_sequence, entry->record.sequence);
     gb_segment_count_laid(replay->segment, &entry->record);
     int rc = 0;
@@ -325,7 +366,7 @@ static int replay_entry(void *arg, const struct gb_entry *written)
     case GB_RECORD_PUT:
         return replay_put(replay, entry);
     case GB_RECORD_DELETE:
-        rc = judge_member(replay, entry);
+        rc = check_batch(replay, entry);
         if (rc == GB_VERDICT_COUNTS) {
             replay_delete(replay->store, entry);
         }
@@ -336,12 +377,14 @@ static int replay_entry(void *arg, const struct gb_entry *written)
         replay_clear(replay, entry);
         return 0;
     case GB_RECORD_EXTENT:
+        /* The PUT that lists the extent creates the object. Only avoid reusing the stream
+         * number. */
         atomic_store(&replay->store->next_stream,
                      gb_max(atomic_load(&replay->store->next_stream), entry->record.link));
         return 0;
     case GB_RECORD_VOID:
     case GB_RECORD_STANDIN:
-        rc = judge_member(replay, entry);
+        rc = check_batch(replay, entry);
         return rc < 0 ? rc : 0;
     case GB_RECORD_SUMMARY:
     default:
@@ -349,51 +392,53 @@ static int replay_entry(void *arg, const struct gb_entry *written)
     }
 }
 
-/* What was found without a footer may be younger than its last sync; from here on it is taken for
- * as safe as the store says, and named in checkpoints. */
-static int make_safe(struct goblin *store, struct gb_segment *segment)
+/* Syncs a segment that has no footer. Its records may have been written after its last sync, but
+ * from now on the store treats them as durable and lists them in checkpoints. */
+static int sync_unsealed(struct goblin *store, struct gb_segment *segment)
 {
     return store->options.read_only ? 0 : gb_segment_sync(&store->segments, segment);
 }
 
+/* Replays all records of a segment, and recomputes its space accounting from them. */
 static int replay_segment(struct goblin *store, struct gb_segment *segment,
                           struct gb_discards **discards, struct gb_bad_blocks *bad_blocks)
 {
-    struct gb_segment_reader tape;
-    int rc = gb_segment_reader_open(&tape, &store->segments, segment);
+    struct gb_segment_reader reader;
+    int rc = gb_segment_reader_open(&reader, &store->segments, segment);
     if (rc < 0) {
         return rc;
     }
     struct replay replay = {.store = store,
-                            .tape = &tape,
+                            .reader = &reader,
                             .segment = segment,
                             .discards = discards,
                             .bad_blocks = bad_blocks};
-    gb_bad_blocks_watch(bad_blocks, &tape);
-    tape.discarded = note_discard;
-    /* If the last process saw a sync fail, the page cache may show records that the device
-     * lacks. */
+    gb_bad_blocks_watch(bad_blocks, &reader);
+    reader.discarded = on_discard;
+    /* Drop the cached pages. If a sync failed in the last run, the page cache may hold records that
+     * the device lacks. */
     (void)store->io->ops->file_advise_away(segment->file);
     atomic_store(&segment->laid_bytes, 0);
     segment->packing = (struct gb_packing){.overhead_bytes = 0};
     uint64_t used = 0;
-    rc = gb_segment_reader_records(&tape, replay_entry, &replay, &used, &replay.sealed);
+    rc = gb_segment_reader_records(&reader, replay_entry, &replay, &used, &replay.sealed);
     segment->used_bytes = gb_align_up(used, GB_BLOCK);
     atomic_store(&store->sequence, gb_max(atomic_load(&store->sequence), replay.max_sequence));
-    gb_segment_reader_close(&tape);
-    return rc == 0 && !replay.sealed ? make_safe(store, segment) : rc;
+    gb_segment_reader_close(&reader);
+    return rc == 0 && !replay.sealed ? sync_unsealed(store, segment) : rc;
 }
 
 /* ---- segments ------------------------------------------------------------------------------ */
 
-static int by_generation(const void *a, const void *b)
+static int compare_generations(const void *a, const void *b)
 {
     const struct gb_segment *x = *(struct gb_segment *const *)a;
     const struct gb_segment *y = *(struct gb_segment *const *)b;
     return (x->generation > y->generation) - (x->generation < y->generation);
 }
 
-/* Whether no object that the checkpoint lists has to come from the log. */
+/* Returns whether all segments in which the checkpoint lists objects are covered or gone, so that
+ * none of those objects has to come from the log. */
 static bool covers_its_objects(const struct gb_segments *segments, const bool *covered)
 {
     bool all = true;
@@ -404,28 +449,37 @@ static bool covers_its_objects(const struct gb_segments *segments, const bool *c
     return all;
 }
 
-/* Of a segment that the checkpoint does not cover. If that is `complete`, exact and in no need of
- * the log, it is of an opening that missed the segment and did not come to its end. Should another
- * part of its lane be lost now, nothing tells any more which of its objects had been replaced. */
-static bool counts(struct goblin *store, const struct gb_segment *segment, uint64_t floor,
-                   bool complete)
+/*
+ * Returns whether to replay a segment that the checkpoint does not cover. Segments below the replay
+ * start are skipped.
+ *
+ * `complete` means that the checkpoint is exact and needs nothing from the log. An uncovered
+ * segment then exists only because an earlier open missed it and was interrupted. If another part
+ * of its lane is lost now, nothing records which of its objects were replaced, so it is skipped
+ * too.
+ */
+static bool should_replay(struct goblin *store, const struct gb_segment *segment,
+                          uint64_t replay_start, bool complete)
 {
-    if (segment->generation >= floor && complete && gb_absent_touches(store, segment->lane)) {
+    if (segment->generation >= replay_start && complete &&
+        gb_absent_touches(store, segment->lane)) {
         gb_store_log(store, GOBLIN_LOG_WARN,
                      "segment %u was absent at an earlier open, and another drive or segment has "
                      "been lost since: its objects are dropped, because they may be out of date",
                      segment->slot);
         return false;
     }
-    return segment->generation >= floor;
+    return segment->generation >= replay_start;
 }
 
-/* Everything of a lane from its first uncovered segment on, oldest first: a covered one that is
- * newer may hold the delete of what an older, uncovered one brings back. */
-static int replay_uncovered(struct goblin *store, const bool *covered, uint64_t floor, bool exact,
-                            struct gb_discards **discards, struct goblin_error *error)
+/* Replays every lane from its first uncovered segment on, oldest segment first. Later segments are
+ * replayed even if they are covered, because they may hold tombstones for objects that the
+ * uncovered segment brings back. */
+static int replay_uncovered(struct goblin *store, const bool *covered, uint64_t replay_start,
+                            bool exact, struct gb_discards **discards, struct goblin_error *error)
 {
     struct gb_bad_blocks bad_blocks = {.store = store, .error = error};
+    /* The generation of each lane's first uncovered segment; UINT64_MAX: it has none. */
     uint64_t first[GB_LANES_MAX];
     for (unsigned i = 0; i < GB_LANES_MAX; i++) {
         first[i] = UINT64_MAX;
@@ -440,14 +494,14 @@ static int replay_uncovered(struct goblin *store, const bool *covered, uint64_t 
     for (uint32_t i = 0; i < segments->count; i++) {
         struct gb_segment *segment = &segments->table[i];
         if (segment->status == GB_SEGMENT_SEALED &&
-            (covered[i] || counts(store, segment, floor, complete))) {
+            (covered[i] || should_replay(store, segment, replay_start, complete))) {
             order[count++] = segment;
             if (!covered[i]) {
                 first[segment->lane] = gb_min(first[segment->lane], segment->generation);
             }
         }
     }
-    qsort(order, count, sizeof(struct gb_segment *), by_generation);
+    qsort(order, count, sizeof(struct gb_segment *), compare_generations);
     int rc = 0;
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
         if (order[i]->generation >= first[order[i]->lane]) {
@@ -458,12 +512,15 @@ static int replay_uncovered(struct goblin *store, const bool *covered, uint64_t 
     return rc;
 }
 
-/* Whether the log may be read below the floor when there is no checkpoint: then what a lost drive
- * held is forgotten, and with it what replaced or deleted older things. */
-static int judge_floor(struct goblin *store, uint64_t *floor, struct goblin_error *error)
+/* Chooses the replay start (`floor` in the superblock) for an open without a checkpoint. A nonzero
+ * replay start means that a drive or segment was lost earlier, perhaps with records that replaced
+ * or deleted older objects. A cache skips the log below that point. Store mode fails with
+ * GOBLIN_EDRIVE, or with `degraded` replays the whole log. */
+static int choose_replay_start(struct goblin *store, uint64_t *replay_start,
+                               struct goblin_error *error)
 {
-    *floor = store->drives[0].identity.floor;
-    if (*floor == 0) {
+    *replay_start = store->drives[0].identity.floor;
+    if (*replay_start == 0) {
         return 0;
     }
     if (store->options.mode == GOBLIN_MODE_CACHE) {
@@ -482,10 +539,11 @@ static int judge_floor(struct goblin *store, uint64_t *floor, struct goblin_erro
                  "a drive or segment and the following checkpoint are lost: replaced or deleted "
                  "values may reappear");
     gb_tally_add_shared(&store->tally, GB_COUNT_damage_at_open, 1);
-    *floor = 0;
+    *replay_start = 0;
     return 0;
 }
 
+/* Runs the steps of recovery. Returns as gb_recover does, or GB_RECOVER_KEYS_DO_NOT_FIT. */
 static int recover_all(struct goblin *store, bool *covered, struct goblin_error *error)
 {
     int rc = gb_headers_read(store, error);
@@ -497,32 +555,35 @@ static int recover_all(struct goblin *store, bool *covered, struct goblin_error 
         return gb_explain_fail(error, rc, GB_STATE_NAME ": could not be read: %s",
                                goblin_strerror(rc));
     }
+    /* A store that was never opened has nothing to recover, as if it had an exact checkpoint. */
     bool exact = store->epoch == 0;
-    uint64_t floor = store->drives[0].identity.floor;
+    uint64_t replay_start = store->drives[0].identity.floor;
     rc = gb_batches_load(store);
     if (rc < 0) {
         return gb_explain_fail(error, rc, GB_BATCHES_NAME ": %s", goblin_strerror(rc));
     }
-    int loaded = 0;
-    rc = gb_checkpoint_load(store, covered, &exact, &loaded);
+    int unusable = 0;
+    rc = gb_checkpoint_load(store, covered, &exact, &unusable);
     if (rc < 0) {
         return gb_explain_fail(error, rc, GB_CHECKPOINT_NAME ": %s", goblin_strerror(rc));
     }
-    if (loaded < 0 && loaded != -ENOENT) {
+    if (unusable < 0 && unusable != -ENOENT) {
         gb_store_log(store, GOBLIN_LOG_WARN,
                      "the checkpoint is not usable (%s): reading the log instead",
-                     goblin_strerror(loaded));
+                     goblin_strerror(unusable));
     }
-    if (loaded < 0) {
+    if (unusable < 0) {
         memset(covered, 0, store->segments.count * sizeof(*covered));
-        rc = judge_floor(store, &floor, error);
+        rc = choose_replay_start(store, &replay_start, error);
     }
+    /* Decide which segments are lost, read the change list, and replay the log. */
     rc = rc < 0 ? rc : gb_headers_judge(store, exact, error);
     store->closed_cleanly = exact;
     rc = rc < 0 ? rc : gb_unwritten_load(store);
     struct gb_discards *discards = NULL;
-    rc = rc < 0 ? rc : replay_uncovered(store, covered, floor, exact, &discards, error);
+    rc = rc < 0 ? rc : replay_uncovered(store, covered, replay_start, exact, &discards, error);
     rc = rc < 0 ? rc : gb_batches_judge(store, exact);
+    /* The replay is final. Count the losses, and drop the objects that may be outdated. */
     if (rc == 0) {
         gb_absent_count(store, exact);
         gb_absent_settle(store, exact);
@@ -533,17 +594,18 @@ static int recover_all(struct goblin *store, bool *covered, struct goblin_error 
     return rc;
 }
 
-/* Whether the log may hold objects that the index does not know: what a cache had let go for lack
- * of RAM is in no checkpoint, and segments that cannot be read now may be at the next opening. */
-static bool is_forgetful(const struct goblin *store)
+/* Returns whether the log may hold objects that are not in the index, in which case deleting an
+ * absent key must still write a tombstone. No checkpoint lists the objects that a cache evicted for
+ * lack of RAM, and a segment that is unreadable now may be readable at the next open. */
+static bool log_may_have_unindexed(const struct goblin *store)
 {
     const struct gb_segments *segments = &store->segments;
-    bool forgetful =
+    bool unindexed =
         store->options.mode == GOBLIN_MODE_CACHE && segments->free_count < segments->count;
     for (uint32_t i = 0; i < segments->count; i++) {
-        forgetful |= segments->table[i].status == GB_SEGMENT_LOST;
+        unindexed |= segments->table[i].status == GB_SEGMENT_LOST;
     }
-    return forgetful;
+    return unindexed;
 }
 
 int gb_recover(struct goblin *store, struct goblin_error *error)
@@ -567,7 +629,7 @@ int gb_recover(struct goblin *store, struct goblin_error *error)
     if (rc < 0) {
         gb_explain_wrap(error, "recovery");
     } else if (rc == 0) {
-        atomic_store(&store->forgetful, is_forgetful(store));
+        atomic_store(&store->forgetful, log_may_have_unindexed(store));
     }
     free(covered);
     return rc;

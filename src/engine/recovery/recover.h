@@ -1,90 +1,114 @@
-/* What opening a store rebuilds: the index, the state of every segment, and bare items in RAM. */
+/*
+ * Recovery: rebuilds the index and the state of every segment when a store opens. The objects come
+ * back as *bare* items, which have a header and a key but no resident bytes.
+ *
+ * This header also declares checkpoints, the reopening of unfinished segments, the handling of lost
+ * drives, and warming. docs/internals/recovery.md gives an overview.
+ *
+ * Two terms recur. A checkpoint is *exact* if nothing was written after it, as after a clean close.
+ * It *covers* a segment if it lists all live objects of that segment, so that replay can skip it.
+ */
 #ifndef GB_ENGINE_RECOVER_H
 #define GB_ENGINE_RECOVER_H
 
 #include "engine/core/store.h"
 #include "engine/disk/segment_reader.h"
 
-/* Reads segment headers, the checkpoint if there is a usable one, and replays what it does not
- * cover. Single-threaded, before the keeper runs. 1: all of it must be done again, see
- * gb_batches_judge. */
+/* Reads the segment headers, loads a usable checkpoint if there is one, and replays the part of the
+ * log that it does not cover. Returns 0; 1 if the open must start again without some incomplete
+ * batches (see gb_batches_verify); or an error that is explained in `error`.
+ * Threads: one, before the background threads start. */
 int gb_recover(struct goblin *store, struct goblin_error *error);
 
 /* The store's memory limit is reached, as opposed to -ENOMEM from the system. gb_recover explains
- * it and returns -ENOMEM. */
+ * this error and returns -ENOMEM for it. */
 #define GB_RECOVER_KEYS_DO_NOT_FIT (-ENOBUFS)
 
-/* Puts an object into the index as a bare item, unless something newer is there. `extents`: the
- * encoded list of an object in extents, else NULL. `place` as an item has it. */
+/* Adds an object to the index as a bare item, unless the key has a newer object or this one may
+ * have been evicted. `entry->place` is the location of the payload, as in an item. `extents` is the
+ * encoded extent list of a streamed object, or NULL. Returns 0, GB_RECOVER_KEYS_DO_NOT_FIT or
+ * another error. */
 int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
                       const unsigned char *extents);
 
 /* ---- checkpoint.c -------------------------------------------------------------------------- */
 
 enum gb_checkpoint_kind {
-    GB_CHECKPOINT_RUNNING,
-    GB_CHECKPOINT_OPENING, /* before the store has changed anything: it says all there is */
-    GB_CHECKPOINT_CLEAN,   /* the last thing a closing store does, with resident bytes beside it */
+    GB_CHECKPOINT_RUNNING, /* not exact: the store is in use */
+    GB_CHECKPOINT_OPENING, /* exact: written by an open before the store changes anything */
+    GB_CHECKPOINT_CLEAN,   /* exact: the last write of a close; may come with a heads file */
 };
 
 #define GB_CHECKPOINT_COPIES 2u
 
-/* What an object takes in a checkpoint; its bucket is locked. */
+/* Returns the size of the item's entry in a checkpoint. The caller has locked its bucket. */
 size_t gb_checkpoint_entry_bytes(const struct gb_item *item);
 
-/* checkpoint_policy.c: by what has been written and drawn since the last one. */
+/* Returns whether to write a checkpoint, given the bytes written and the sequences drawn since the
+ * last one. This and the next four functions are in checkpoint_policy.c. */
 bool gb_checkpoint_is_due(struct goblin *store, uint64_t log_bytes, uint64_t sequences);
-/* How many slots of the drive a checkpoint needs now. */
+/* Returns how many slots of the drive must stay without a file to leave space for a checkpoint. */
 uint64_t gb_checkpoint_slots(struct goblin *store, const struct gb_drive *drive);
-/* Keeps as many slots without a file as the checkpoint needs. Threads: the cleaner. */
+/* Parks or releases segment slots, so that a checkpoint fits within the store's size.
+ * Threads: the cleaner, or the closing thread. */
 void gb_checkpoint_keep_room(struct goblin *store);
-/* The slots of all drives that a checkpoint as large as the last one needs. Threads: any. */
+/* Returns the slots, on all drives together, that a checkpoint as large as the last one needs.
+ * Threads: any. */
 uint64_t gb_checkpoint_last_slots(const struct goblin *store);
-/* Whether the drive's checkpoint has to go before the next one fits within the store's size. */
+/* Returns whether the drive's checkpoint must be removed before the next one fits within the
+ * store's size. */
 bool gb_checkpoint_must_replace(struct goblin *store, const struct gb_drive *drive);
 
-/* Writes a checkpoint, on two drives if there are two, so that one may be lost. */
+/* Writes a checkpoint, on two drives if the store has two, so that it survives the loss of one.
+ * Returns 0 if at least one copy was written, or else an error. */
 int gb_checkpoint_write(struct goblin *store, enum gb_checkpoint_kind kind);
 
-/* Loads objects of the newest checkpoint that is whole, as far as their segments are still what
- * they were. `covered`: one flag per slot, set for segments that need no replay. *exact: nothing
- * was written after it. *unusable: 0 if one was loaded, -ENOENT if there is none, else what is
- * wrong with it. Returns 0, or an error that ends the opening. */
+/*
+ * Loads the newest complete checkpoint, except for objects whose segments have changed since.
+ * - `covered` has a flag for each slot, which is set if the checkpoint covers that segment.
+ * - *exact is set if nothing was written after the checkpoint, and is otherwise left unchanged.
+ * - *unusable becomes 0 if a checkpoint was loaded, -ENOENT if there is none, or else the reason
+ *   why it cannot be used.
+ *
+ * Returns 0, or an error that ends the open.
+ */
 int gb_checkpoint_load(struct goblin *store, bool *covered, bool *exact, int *unusable);
 
-/* Reads a drive's checkpoint. 0: it is whole; -ENOENT: there is none; else what is wrong, and
- * *offset says where. */
+/* Verifies a drive's checkpoint without loading it. Returns 0 if it is complete, -ENOENT if there
+ * is none, or else an error. *offset is the file offset at which reading stopped. */
 int gb_checkpoint_verify(struct goblin *store, const struct gb_drive *drive, uint64_t *offset);
 
 /* ---- resume.c ------------------------------------------------------------------------------ */
 
-/* If no segment is free, lets the cleaner continue in those that a crash left unfinished. After
- * recovery, before the background threads start. */
+/* If no segment is free, reopens the segments that a crash left unfinished, so that the cleaner can
+ * append to them. Call it after recovery, before the background threads start. */
 void gb_resume_if_stalled(struct goblin *store);
 
-/* The same for segments that an error closed early, once the drive works again. For the cleaner,
- * when it has no segment to move into. Returns whether it now has one. */
+/* Reopens segments that an error closed early, once their drive works again. The cleaner calls it
+ * when it has no segment to move records into. Returns whether a segment was reopened. */
 bool gb_resume_after_errors(struct goblin *store);
 
-/* ---- absent.c ------------------------------------------------------------------------------ */
+/* ---- losses.c ------------------------------------------------------------------------------- */
 
-/* An object, or a part of it, lay in this slot and is not found: counts it if that is because of a
- * drive. Returns whether it is. */
+/* Records that an object, or one of its extents, was not found in the segment at `slot`. If that
+ * segment or its drive is lost, counts the object as lost and returns true. */
 bool gb_absent_note(struct goblin *store, uint32_t slot);
 
-/* After the log has been read: counts what was lost with segments that are empty or missing. */
+/* Counts the losses from segments that are unexpectedly empty or missing. Call it after replay. */
 void gb_absent_count(struct goblin *store, bool exact);
 
-/* Whether the lane may have written to a drive or segment that has been lost. */
+/* Returns whether the lane may have written to a drive or segment that has been lost. */
 bool gb_absent_touches(const struct goblin *store, unsigned lane);
 
-/* After the log has been read without drives or segments lost since the last opening: a cache drops
- * what a record on them may have replaced, which an exact checkpoint would have told. */
+/* Handles drives and segments that were lost since the last open. Unless the checkpoint is exact, a
+ * cache drops the objects that a lost record may have replaced, and store mode logs a warning. Call
+ * it after replay. */
 void gb_absent_settle(struct goblin *store, bool exact);
 
-/* Installs resident bytes from the file that a clean close left, hottest first; what had none there
- * and is wanted comes from the log. In the background; ends early when memory is full or the store
- * closes. */
+/* Makes heads resident again after an open, hottest first: from the heads file of a clean close,
+ * and then from the log for the objects that still need them. Stops early when memory is full or
+ * the store closes. It is in warm.c.
+ * Threads: the warmer. */
 void gb_warm(struct goblin *store);
 
 #endif

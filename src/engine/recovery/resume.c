@@ -1,16 +1,24 @@
 /*
- * Reopening unfinished segments when none is free.
+ * Reopens unfinished segments when no segment is free.
  *
- * The cleaner may copy into the last free segment. If the process dies during that copy, recovery
- * finds both segments partly live and nowhere to copy to, so nothing could ever be freed again.
- * The cleaner then continues in the segment it had started. It does the same if a failed write or
- * sync has closed that segment.
+ * Problem: The cleaner may copy records into the last free segment. If the process dies during that
+ * copy, recovery finds both the source and the destination partly live, with no free segment to
+ * copy to. No segment could ever be freed again. The same happens if a failed write or sync closes
+ * the destination.
+ *
+ * Method: Reopen each lane's newest segment if it has no footer, so that the cleaner can append
+ * after its last record.
+ *
+ * Invariants: Only the newest segment of a lane is reopened, which keeps the lane's records in
+ * order. Nothing is appended while a checkpoint lists the segment as complete, because recovery
+ * would not replay the new records.
  */
 #include "engine/log/headers.h"
 #include "engine/log/lane_internal.h"
 #include "engine/recovery/recover.h"
 
-/* With a segment lost, nothing tells which one is the newest of a lane. */
+/* Returns whether all segments are sealed, so that none is free. Returns false if a segment is
+ * lost, because the newest segment of a lane is then unknown. */
 static bool is_stalled(const struct gb_segments *segments)
 {
     for (uint32_t i = 0; i < segments->count; i++) {
@@ -26,7 +34,7 @@ struct search {
     struct gb_segment *newest;
 };
 
-static bool note_if_newest(void *arg, struct gb_segment *segment)
+static bool keep_if_newest(void *arg, struct gb_segment *segment)
 {
     struct search *search = arg;
     if (gb_segment_is_log(segment) && segment->lane == search->lane &&
@@ -36,10 +44,11 @@ static bool note_if_newest(void *arg, struct gb_segment *segment)
     return false;
 }
 
-static struct gb_segment *newest_of(struct gb_segments *segments, unsigned lane)
+/* Returns the lane's segment with the highest generation, or NULL if it has none. */
+static struct gb_segment *find_newest(struct gb_segments *segments, unsigned lane)
 {
     struct search search = {.lane = lane};
-    (void)gb_segments_visit(segments, 0, note_if_newest, &search);
+    (void)gb_segments_visit(segments, 0, keep_if_newest, &search);
     return search.newest;
 }
 
@@ -50,31 +59,33 @@ static int skip_record(void *arg, const struct gb_entry *entry)
     return 0;
 }
 
-/* Where appending can continue; 0 if the segment has a footer or cannot be read. The scan goes to
- * the end of the file, so no valid record is stored behind that place. */
+/* Returns the offset at which appending can continue, or 0 if the segment has a footer or cannot be
+ * read. The scan runs to the end of the file, so no valid record is stored after that offset. */
 static uint64_t find_end(struct gb_segments *segments, const struct gb_segment *segment)
 {
-    struct gb_segment_reader tape;
-    if (gb_segment_reader_open(&tape, segments, segment) < 0) {
+    struct gb_segment_reader reader;
+    if (gb_segment_reader_open(&reader, segments, segment) < 0) {
         return 0;
     }
     uint64_t used = 0;
     bool sealed = false;
-    int rc = gb_segment_reader_records(&tape, skip_record, NULL, &used, &sealed);
-    gb_segment_reader_close(&tape);
+    int rc = gb_segment_reader_records(&reader, skip_record, NULL, &used, &sealed);
+    gb_segment_reader_close(&reader);
     return rc == 0 && !sealed ? gb_align_up(gb_max(used, segment->used_bytes), GB_BLOCK) : 0;
 }
 
-/* A lane's newest segment, and where appending can continue in it. */
+/* A lane's newest segment, and the offset at which appending can continue in it. */
 struct resumption {
     struct gb_segment *segment;
-    uint64_t end; /* 0: nowhere */
+    uint64_t end; /* 0: it was not reopened */
 };
 
+/* Marks the lane's newest segment as open, if it can be appended to. A segment below the replay
+ * start cannot, because recovery would never replay it. */
 static struct resumption reopen_newest(struct goblin *store, unsigned lane)
 {
     struct gb_segments *segments = &store->segments;
-    struct gb_segment *segment = newest_of(segments, lane);
+    struct gb_segment *segment = find_newest(segments, lane);
     if (segment == NULL || segment->generation < store->drives[0].identity.floor ||
         atomic_load(&segment->failing)) {
         return (struct resumption){.end = 0};
@@ -91,8 +102,8 @@ void gb_resume_if_stalled(struct goblin *store)
     if (!is_stalled(&store->segments)) {
         return;
     }
-    /* Recovery would not replay a segment that a checkpoint lists as complete. So all are reopened
-     * before a new checkpoint is written, which then lists none of them. */
+    /* Recovery would not replay a segment that a checkpoint lists as complete. So reopen all
+     * segments first, and then write a new checkpoint, which lists none of them. */
     struct resumption resumptions[GB_LANES_MAX];
     unsigned lanes = store->lane_count;
     bool listed = false;
@@ -102,16 +113,18 @@ void gb_resume_if_stalled(struct goblin *store)
     }
     bool stays_listed = listed && gb_checkpoint_write(store, GB_CHECKPOINT_RUNNING) < 0;
     for (unsigned i = 0; i < lanes; i++) {
-        const struct resumption *at = &resumptions[i];
-        if (at->end > 0 && stays_listed && at->segment->named) {
-            gb_segments_seal(&store->segments, at->segment);
-        } else if (at->end > 0) {
-            (void)gb_lane_resume(&store->lanes[i], at->segment, at->end);
+        /* If the new checkpoint failed, seal the segments that the old one lists again. */
+        const struct resumption *resumption = &resumptions[i];
+        if (resumption->end > 0 && stays_listed && resumption->segment->named) {
+            gb_segments_seal(&store->segments, resumption->segment);
+        } else if (resumption->end > 0) {
+            (void)gb_lane_resume(&store->lanes[i], resumption->segment, resumption->end);
         }
     }
 }
 
-/* An error closed it, and all that it holds is as it should be. */
+/* Returns whether an error closed the segment early and it can be resumed now. All its data must be
+ * written and safe, with no unfinished stream or lost block, and its drive must be working. */
 static bool was_interrupted(struct goblin *store, const struct gb_segment *segment)
 {
     const struct gb_drive *drive = gb_store_drive(store, segment);
@@ -126,6 +139,8 @@ static bool was_interrupted(struct goblin *store, const struct gb_segment *segme
            !gb_outage_is_possible(&drive->write_outage);
 }
 
+/* Writes both headers again, reopens the segment and gives it to its lane. Returns false, with the
+ * segment still sealed, if a step fails. */
 static bool resume_interrupted(struct goblin *store, struct gb_segment *segment)
 {
     struct gb_segments *segments = &store->segments;
@@ -136,7 +151,7 @@ static bool resume_interrupted(struct goblin *store, struct gb_segment *segment)
     }
     gb_segments_restore(segments, segment);
     gb_segments_reopen(segments, segment);
-    /* A checkpoint may list it as complete; a new one does not. */
+    /* A checkpoint may list the segment as complete, so write a new one that does not. */
     bool resumed = gb_checkpoint_write(store, GB_CHECKPOINT_RUNNING) >= 0 &&
                    gb_lane_resume(&store->lanes[segment->lane], segment, end);
     if (!resumed) {
@@ -150,7 +165,7 @@ bool gb_resume_after_errors(struct goblin *store)
 {
     bool resumed = false;
     for (unsigned i = 0; i < store->lane_count; i++) {
-        struct gb_segment *segment = newest_of(&store->segments, i);
+        struct gb_segment *segment = find_newest(&store->segments, i);
         int64_t now_ms = gb_device_now_ms(store);
         if (segment != NULL && was_interrupted(store, segment) &&
             gb_backoff_is_due(&segment->cleaning.rewrite, now_ms)) {

@@ -1,4 +1,10 @@
-/* The memory that a store is used to, the mark that it is open, and when it last ran. */
+/*
+ * Maintains the run state: the store's usual memory limit, the mark that it is open, the steps of
+ * the clock, and the time at which it last ran. See run_state.h.
+ *
+ * A run's *skew* is how far the store's own time is ahead of the clock (core/steady.h). The state
+ * lists the skew of recent runs, each with the last sequence that the run may have drawn.
+ */
 #include "engine/recovery/run_state.h"
 
 #include <string.h>
@@ -8,10 +14,11 @@
 #include "engine/disk/drive.h"
 #include "engine/disk/file_list.h"
 
-#define BEAT_MS       200                 /* between two records of the time, under a limit */
-#define LAZY_BEAT_MS  1000                /* and without one */
-#define CLOCK_STEP_MS 1000                /* backwards, that is put down to time keeping */
-#define SETTLE_NS     INT64_C(1000000000) /* an open that ends sooner was a failed start */
+#define RECORD_INTERVAL_MS 200  /* between two records of the time, with max_downtime_ms */
+#define LAZY_INTERVAL_MS   1000 /* the same without max_downtime_ms */
+#define CLOCK_STEP_MS      1000 /* a backward step up to this is taken for clock adjustment */
+/* A shorter run without changes counts as a failed start. */
+#define RUN_MIN_NS         INT64_C(1000000000)
 
 /* ---- steps of the clock -------------------------------------------------------------------- */
 
@@ -26,14 +33,16 @@ int64_t gb_run_state_expiry(const struct goblin *store, uint64_t sequence, int64
     return expires_ms;
 }
 
-/* NULL: every run has ended. */
+/* Returns the skew entry of the run that has no last sequence yet, or NULL if every run has
+ * ended. */
 static struct gb_state_skew *find_open_run(struct gb_state_skews *skews)
 {
     bool open = skews->count > 0 && skews->runs[skews->count - 1].last == UINT64_MAX;
     return open ? &skews->runs[skews->count - 1] : NULL;
 }
 
-/* Returns whether the state has changed. */
+/* Ends the previous run's skew entry just before this run's first sequence. Returns whether the
+ * state has changed. */
 static bool end_last_run(struct goblin *store)
 {
     struct gb_state_skew *run = find_open_run(&store->state.skews);
@@ -43,8 +52,9 @@ static bool end_last_run(struct goblin *store)
     return run != NULL;
 }
 
-/* Notes the clock too. Returns whether the skew has changed. The oldest run makes room. */
-static bool note_skew(struct goblin *store)
+/* Updates this run's skew entry and the recorded clock, in memory. If the list is full, drops the
+ * oldest entry. Returns whether the skew has changed. */
+static bool update_skew(struct goblin *store)
 {
     struct gb_state_skews *skews = &store->state.skews;
     struct gb_state_skew *run = find_open_run(skews);
@@ -61,15 +71,17 @@ static bool note_skew(struct goblin *store)
     return true;
 }
 
-/* Returns whether the state must be synced. An open without steady_expiry sets expiries by the
- * clock as it is, so a later open must not move them for a step that came before. */
-static bool note_clock_at_open(struct goblin *store)
+/* Updates the recorded clock at an open, and returns whether the state must be synced. An open
+ * without steady_expiry sets expiries by the clock as it is, so it erases the record if the clock
+ * has stepped. A later open would otherwise move those expiries for a step that preceded them. */
+static bool update_clock_at_open(struct goblin *store)
 {
     if (store->options.steady_expiry) {
-        return note_skew(store);
+        return update_skew(store);
     }
     struct gb_state_clock *clock = &store->state.clock;
     int64_t now_ms = clock->last_ms != 0 ? gb_store_clock_ms(store) : 0;
+    /* Either the clock was set back, or an earlier backward step has been corrected. */
     bool stepped = now_ms < clock->last_ms ||
                    (clock->set_back_ms > 0 && now_ms >= clock->last_ms + clock->set_back_ms);
     if (stepped) {
@@ -90,20 +102,24 @@ int gb_run_state_adopt(struct goblin *store, struct goblin_options *options,
     gb_steady_init(&store->uptime.steady, &store->options, &store->state.clock);
     uint64_t last = store->state.memory_bytes;
     if (options->memory_bytes == 0) {
-        bool exactly = options->maintenance && last != 0;
-        options->memory_bytes = exactly ? last : gb_max(last, GB_MEMORY_DEFAULT);
+        bool use_last = options->maintenance && last != 0;
+        options->memory_bytes = use_last ? last : gb_max(last, GB_MEMORY_DEFAULT);
     }
     bool fresh = gb_drives_epoch(store->drives, store->drive_count) == 0;
+    /* A maintenance tool that may have less memory than the usual program must not evict keys for
+     * lack of RAM (docs/adr/0030). */
     store->keeps_keys = options->maintenance && (last == 0 ? !fresh : options->memory_bytes < last);
     return 0;
 }
 
-/* Of a store that may have had more, memory that only just holds its keys is no measure. */
+/* Returns the memory limit to record. A maintenance tool's limit does not replace a higher one. If
+ * none is recorded, a limit that barely holds the keys is not recorded either, because the store
+ * may have had more. */
 static uint64_t memory_to_record(struct goblin *store)
 {
     uint64_t last = store->state.memory_bytes;
-    bool doubtful = store->keeps_keys && (last != 0 || gb_residency_is_crowded(store));
-    return doubtful ? last : store->options.memory_bytes;
+    bool keep_last = store->keeps_keys && (last != 0 || gb_residency_is_crowded(store));
+    return keep_last ? last : store->options.memory_bytes;
 }
 
 void gb_run_state_begin(struct goblin *store)
@@ -127,15 +143,16 @@ void gb_run_state_begin(struct goblin *store)
     }
     gb_file_list_begin(&store->segments);
     uint64_t memory_bytes = memory_to_record(store);
-    bool news = memory_bytes != store->state.memory_bytes || store->state.copied;
-    news |= end_last_run(store);
-    news |= note_clock_at_open(store);
+    bool must_sync = memory_bytes != store->state.memory_bytes || store->state.copied;
+    must_sync |= end_last_run(store);
+    must_sync |= update_clock_at_open(store);
     store->state.memory_bytes = memory_bytes;
     if (gb_index_count(store->index) == 0) {
         store->state.running_ms =
-            gb_store_clock_ms(store); /* nothing is left that could be stale */
+            /* An empty store has no object that could be stale, so its downtime restarts. */
+            gb_store_clock_ms(store);
     }
-    int rc = gb_state_write(store->drives, store->drive_count, &store->state, true, news);
+    int rc = gb_state_write(store->drives, store->drive_count, &store->state, true, must_sync);
     if (rc < 0) {
         gb_store_log(store, GOBLIN_LOG_WARN,
                      "the file STATE cannot be written (%s): the memory limit is not recorded, and "
@@ -147,16 +164,16 @@ void gb_run_state_begin(struct goblin *store)
 void gb_run_state_succeed(struct goblin *store, const struct goblin *old)
 {
     store->state = old->state;
-    store->state.skews.count = 0; /* the copies got their expiries by the clock */
+    store->state.skews.count = 0; /* the copied objects already have their expiries by the clock */
     store->keeps_keys = old->keeps_keys;
     (void)gb_state_write(store->drives, store->drive_count, &store->state, true, true);
 }
 
 void gb_run_state_end(struct goblin *store)
 {
-    bool stepped = store->options.steady_expiry && note_skew(store);
+    bool stepped = store->options.steady_expiry && update_skew(store);
     (void)gb_file_list_update(&store->segments);
-    /* A mark that stays looks like a crash. */
+    /* Errors are ignored: if the open mark stays, the next open only assumes a crash. */
     (void)gb_state_write(store->drives, store->drive_count, &store->state, false, stepped);
 }
 
@@ -167,6 +184,7 @@ bool gb_run_state_check_downtime(struct goblin *store)
     int64_t last = store->state.running_ms;
     int64_t now = last != 0 ? gb_store_clock_ms(store) : 0;
     bool known = last != 0 && now >= last - CLOCK_STEP_MS;
+    /* 0 means unknown, so a known downtime is at least 1. */
     store->uptime.downtime_ms = !known ? 0 : now > last ? (uint64_t)(now - last) : 1;
     int64_t limit = store->options.max_downtime_ms;
     return limit < 0 || (limit > 0 && (!known || store->uptime.downtime_ms > (uint64_t)limit));
@@ -179,23 +197,26 @@ void gb_run_state_serve(struct goblin *store)
     store->uptime.sequence = atomic_load(&store->sequence);
 }
 
-/* A server that fails soon after each start must not pass for one that is running. */
+/* Returns whether the cache counts as running: it has made a change or has been open long enough. A
+ * server that fails soon after each start must not count. */
 static bool is_running(const struct goblin *store)
 {
     return store->uptime.counts && (atomic_load(&store->sequence) != store->uptime.sequence ||
-                                    gb_now_ns() - store->uptime.opened_ns >= SETTLE_NS);
+                                    gb_now_ns() - store->uptime.opened_ns >= RUN_MIN_NS);
 }
 
-/* A step is recorded at once; the time only after changes, and if some object can expire. A cache
- * writes the state then anyway. */
+/* Records a step of the clock at once. Records the clock's reading only after changes, and only if
+ * some object can expire. A serving cache skips the latter, because it writes the state after
+ * changes anyway. */
 static void record_clock_locked(struct goblin *store)
 {
     struct gb_steady *steady = &store->uptime.steady;
-    bool stepped = note_skew(store);
+    bool stepped = update_skew(store);
     int64_t now_ms = store->state.clock.last_ms;
     uint64_t sequence = atomic_load(&store->sequence);
     bool due = !store->uptime.counts && atomic_load(&store->expiring) &&
-               sequence != store->uptime.sequence && now_ms >= steady->recorded_ms + LAZY_BEAT_MS;
+               sequence != store->uptime.sequence &&
+               now_ms >= steady->recorded_ms + LAZY_INTERVAL_MS;
     if (stepped || due) {
         steady->recorded_ms = now_ms;
         store->uptime.sequence = due ? sequence : store->uptime.sequence;
@@ -203,6 +224,7 @@ static void record_clock_locked(struct goblin *store)
     }
 }
 
+/* Implements gb_run_state_record_time. The caller holds `state_lock`. */
 static void record_time_locked(struct goblin *store)
 {
     if (store->options.steady_expiry) {
@@ -215,7 +237,7 @@ static void record_time_locked(struct goblin *store)
     }
     int64_t now = gb_store_clock_ms(store);
     int64_t last = store->state.running_ms;
-    if (now < last || now >= last + (limited ? BEAT_MS : LAZY_BEAT_MS)) {
+    if (now < last || now >= last + (limited ? RECORD_INTERVAL_MS : LAZY_INTERVAL_MS)) {
         store->state.running_ms = now;
         store->uptime.sequence = sequence;
         (void)gb_state_write(store->drives, store->drive_count, &store->state, true, false);

@@ -1,39 +1,50 @@
-/* What an opening makes of the file STATE (disk/state.h), and what it leaves there. */
+/*
+ * The run state: information that one run of a store passes to the next in the file STATE
+ * (disk/state.h). It has the memory limit, a mark that the store is open, the steps of the clock,
+ * and the time at which a cache last ran.
+ */
 #ifndef GB_ENGINE_RUN_STATE_H
 #define GB_ENGINE_RUN_STATE_H
 
 #include "engine/core/store.h"
 
-/* Once the drives are open: reads the state and gives `options`, which are not resolved yet, their
- * default memory. Returns 0 or the error of a read. */
+/* Reads the state, once the drives are open. `options` must not be resolved yet; if they have no
+ * memory limit, they get a default based on the last run's limit. Returns 0 or the error of a
+ * read. */
 int gb_run_state_adopt(struct goblin *store, struct goblin_options *options,
                        struct goblin_error *error);
 
-/* Once the store is open: warns of a copy, and marks it as open here. */
+/* Warns if the store was copied while open or holds an unfinished restore, and marks a writable
+ * store as open. Call it at the end of the open. */
 void gb_run_state_begin(struct goblin *store);
 
-/* `store` is to replace `old`, and takes over its state. Before the background threads start. */
+/* Copies the state of `old` to `store`, which replaces it in a resize. Call it before the
+ * background threads start. */
 void gb_run_state_succeed(struct goblin *store, const struct goblin *old);
 
-/* After the last write of a close: takes the mark away. */
+/* Removes the mark that the store is open. Call it after the last write of a close. */
 void gb_run_state_end(struct goblin *store);
 
-/* The expiry by the clock of one that was written at this sequence: see core/steady.h. */
+/* Converts a stored expiry, written at `sequence`, to the current clock by undoing the clock steps
+ * recorded since (see core/steady.h). */
 int64_t gb_run_state_expiry(const struct goblin *store, uint64_t sequence, int64_t expires_ms);
 
 /* ---- the downtime of a cache --------------------------------------------------------------- */
 
-/* After recovery: notes how long it was down. Returns whether that exceeds the options' limit. */
+/* Computes and records how long the cache was down. Returns whether it must drop all objects
+ * because of `max_downtime_ms`; an unknown downtime exceeds every limit. Call it after replay. */
 bool gb_run_state_check_downtime(struct goblin *store);
 
-/* From here on the store counts as running, unless a tool has opened it. */
+/* Starts to count a cache as running, unless a maintenance tool has opened it. */
 void gb_run_state_serve(struct goblin *store);
 
-/* Records the time, for the open after a kill: regularly under a limit, else only after changes,
- * so that an idle store writes nothing. Records a step of the clock too. Threads: the sealer. */
+/* Records the current time, from which the open after a kill computes the downtime. With
+ * `max_downtime_ms` it does so regularly, and otherwise only after changes, so that an idle store
+ * writes nothing. It also records steps of the clock.
+ * Threads: the sealer. */
 void gb_run_state_round(struct goblin *store);
 
-/* At the beginning of a close. */
+/* Notes the time at which the cache stopped running. Call it at the beginning of a close. */
 void gb_run_state_stop_serving(struct goblin *store);
 
 #endif

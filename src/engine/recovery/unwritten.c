@@ -1,4 +1,19 @@
-/* Dropping what a cache may hold in an outdated form. */
+/*
+ * Drops objects that may be outdated after a crash. See unwritten.h and docs/adr/0031.
+ *
+ * Problem: A cache acknowledges a change while its record is still in a write block, and evicts
+ * objects without writing a record. After a kill, replay alone would bring back the older values
+ * and the evicted objects.
+ *
+ * Method: The change list (the file PENDING) has a key hash and a sequence for each buffered
+ * change, and a horizon for each lane. Its entries are loaded into a hash table before replay.
+ * After replay, an object is dropped if the table has a later change of its key, or if the horizon
+ * has reached it. An overflow mark in the file means that entries were lost, so all objects are
+ * dropped.
+ *
+ * Invariants: The table keeps only the highest sequence for each key hash. The file is removed only
+ * after the drops have been recorded in the log.
+ */
 #include "engine/recovery/unwritten.h"
 
 #include <limits.h>
@@ -12,14 +27,15 @@
 #include "engine/log/pending.h"
 #include "engine/recovery/run_state.h"
 
-#define FILE_MAX  (256 * GB_MIB) /* more than the largest write blocks need */
+#define FILE_MAX  (256 * GB_MIB) /* more than the list for the largest write blocks needs */
 #define READ_STEP 16384
 
 struct change {
     uint64_t hash;
-    uint64_t sequence; /* the newest of its key; 0: the slot is empty */
+    uint64_t sequence; /* of the key's newest listed change; 0: the slot is empty */
 };
 
+/* A growable byte array. */
 struct bytes {
     unsigned char *data;
     size_t len;
@@ -30,16 +46,16 @@ struct gb_unwritten {
     struct change *table; /* open addressing, at most three quarters full */
     size_t slots;
     size_t count;
-    struct bytes sequences;          /* of all entries, as sorted uint64_t */
-    struct bytes keys;               /* that were dropped, each after its length as a uint16_t */
-    uint64_t horizons[GB_LANES_MAX]; /* as they were found */
+    struct bytes sequences; /* of all entries, as sorted uint64_t; used to look up batches */
+    struct bytes keys;      /* the dropped keys, each preceded by its length as a uint16_t */
+    uint64_t horizons[GB_LANES_MAX]; /* as read from the files */
     uint64_t dropped;
-    bool found; /* a drive has the file */
-    bool all;   /* everything goes */
-    int fault;
+    bool found; /* some drive has the file */
+    bool all;   /* all objects must be dropped */
+    int error;
 };
 
-static int append(struct bytes *to, const void *data, size_t len)
+static int append_bytes(struct bytes *to, const void *data, size_t len)
 {
     if (to->len + len > to->capacity) {
         size_t capacity = 2 * to->capacity + len;
@@ -57,7 +73,9 @@ static int append(struct bytes *to, const void *data, size_t len)
 
 /* ---- the newest change of each key --------------------------------------------------------- */
 
-static struct change *slot_of(struct change *table, size_t slots, uint64_t hash)
+/* Returns the slot that holds `hash`, or the empty slot where it belongs. `slots` is a power of
+ * two. */
+static struct change *find_slot(struct change *table, size_t slots, uint64_t hash)
 {
     size_t at = hash & (slots - 1);
     while (table[at].sequence != 0 && table[at].hash != hash) {
@@ -66,7 +84,7 @@ static struct change *slot_of(struct change *table, size_t slots, uint64_t hash)
     return &table[at];
 }
 
-static int grow(struct gb_unwritten *list)
+static int grow_table(struct gb_unwritten *list)
 {
     size_t slots = gb_max(2 * list->slots, 256);
     struct change *table = calloc(slots, sizeof(*table));
@@ -75,7 +93,7 @@ static int grow(struct gb_unwritten *list)
     }
     for (size_t i = 0; i < list->slots; i++) {
         if (list->table[i].sequence != 0) {
-            *slot_of(table, slots, list->table[i].hash) = list->table[i];
+            *find_slot(table, slots, list->table[i].hash) = list->table[i];
         }
     }
     free(list->table);
@@ -84,35 +102,38 @@ static int grow(struct gb_unwritten *list)
     return 0;
 }
 
-static int add(struct gb_unwritten *list, uint64_t hash, uint64_t sequence)
+/* Records a change, unless its key hash has a later one. Returns 0 or -ENOMEM. */
+static int add_change(struct gb_unwritten *list, uint64_t hash, uint64_t sequence)
 {
-    if (list->count >= list->slots / 4 * 3 && grow(list) < 0) {
+    if (list->count >= list->slots / 4 * 3 && grow_table(list) < 0) {
         return -ENOMEM;
     }
-    struct change *slot = slot_of(list->table, list->slots, hash);
+    struct change *slot = find_slot(list->table, list->slots, hash);
     list->count += slot->sequence == 0;
     *slot = (struct change){hash, gb_max(slot->sequence, sequence)};
     return 0;
 }
 
-/* NULL: the key has none. */
-static struct change *find(const struct goblin *store, const void *key, size_t key_len)
+/* Returns the newest listed change of the key, or NULL if it has none. */
+static struct change *find_change(const struct goblin *store, const void *key, size_t key_len)
 {
     const struct gb_unwritten *list = store->unwritten;
     if (list == NULL || list->count == 0) {
         return NULL;
     }
-    struct change *slot =
-        slot_of(list->table, list->slots, gb_pending_hash(store->segments.store_id, key, key_len));
+    struct change *slot = find_slot(list->table, list->slots,
+                                    gb_pending_hash(store->segments.store_id, key, key_len));
     return slot->sequence != 0 ? slot : NULL;
 }
 
 /* ---- reading the files --------------------------------------------------------------------- */
 
-static int take_entries(struct goblin *store, const unsigned char *bytes, size_t len)
+/* Parses entries of the file. Horizons and overflow marks are entries with reserved hashes
+ * (format/format_pending.h). Changes that the checkpoint already includes are ignored. */
+static int parse_entries(struct goblin *store, const unsigned char *bytes, size_t len)
 {
     struct gb_unwritten *list = store->unwritten;
-    uint64_t mark = gb_pending_hash(store->segments.store_id, "", 0);
+    uint64_t overflow_hash = gb_pending_hash(store->segments.store_id, "", 0);
     uint64_t first_horizon = gb_pending_horizon_hash(store->segments.store_id, 0);
     int rc = 0;
     for (size_t at = 0; rc == 0 && at + GB_PENDING_ENTRY <= len; at += GB_PENDING_ENTRY) {
@@ -125,14 +146,15 @@ static int take_entries(struct goblin *store, const unsigned char *bytes, size_t
                 gb_pending_file_raise(store, (unsigned)lane, sequence);
             }
         } else if (!store->closed_cleanly && sequence > store->checkpoint_sequence) {
-            list->all |= hash == mark;
-            rc = add(list, hash, sequence);
-            rc = rc < 0 ? rc : append(&list->sequences, &sequence, sizeof(sequence));
+            list->all |= hash == overflow_hash;
+            rc = add_change(list, hash, sequence);
+            rc = rc < 0 ? rc : append_bytes(&list->sequences, &sequence, sizeof(sequence));
         }
     }
     return rc;
 }
 
+/* Reads one drive's file. Returns 0, -ENOENT if it has none, or another error. */
 static int read_file(struct goblin *store, const struct gb_drive *drive, bool *bad_block)
 {
     struct gb_io *io = store->io;
@@ -147,17 +169,18 @@ static int read_file(struct goblin *store, const struct gb_drive *drive, bool *b
     }
     store->unwritten->found = true;
     int64_t n = READ_STEP;
-    uint64_t end = store->closed_cleanly ? READ_STEP : FILE_MAX; /* the horizons come first */
+    /* After a clean close only the horizons matter, and they are at the start of the file. */
+    uint64_t end = store->closed_cleanly ? READ_STEP : FILE_MAX;
     for (uint64_t at = 0; rc == 0 && n == READ_STEP && at < end; at += READ_STEP) {
         unsigned char bytes[READ_STEP];
         n = gb_drive_read(drive, file, bytes, sizeof(bytes), at, bad_block);
-        rc = n < 0 ? (int)n : take_entries(store, bytes, (size_t)n);
+        rc = n < 0 ? (int)n : parse_entries(store, bytes, (size_t)n);
     }
     io->ops->file_close(file);
     return rc;
 }
 
-static int by_value(const void *a, const void *b)
+static int compare_u64(const void *a, const void *b)
 {
     uint64_t x = *(const uint64_t *)a;
     uint64_t y = *(const uint64_t *)b;
@@ -166,6 +189,7 @@ static int by_value(const void *a, const void *b)
 
 int gb_unwritten_load(struct goblin *store)
 {
+    /* The simulated disk has no change list. */
     if (store->io->ops->file_fingerprint == NULL) {
         return 0;
     }
@@ -188,7 +212,7 @@ int gb_unwritten_load(struct goblin *store)
         }
     }
     if (list->sequences.len > 0) {
-        qsort(list->sequences.data, list->sequences.len / 8, 8, by_value);
+        qsort(list->sequences.data, list->sequences.len / 8, 8, compare_u64);
     }
     return 0;
 }
@@ -203,37 +227,43 @@ bool gb_unwritten_is_behind(struct goblin *store, const void *key, size_t key_le
            sequence <= list->horizons[gb_store_lane(store, key, key_len)->number];
 }
 
-/* An item keeps the sequence of its PUT, so it cannot tell that it has been amended. */
+/* An item keeps the sequence of its PUT, so it would look older than a listed metadata update that
+ * did reach the log. Cancel the listed change instead. */
 void gb_unwritten_amended(struct goblin *store, const struct gb_record *record, const void *key)
 {
-    struct change *change = find(store, key, record->key_len);
+    struct change *change = find_change(store, key, record->key_len);
     if (change != NULL && change->sequence <= record->sequence) {
-        change->sequence = 1; /* below every object's */
+        change->sequence = 1; /* not above any object's sequence; 0 would mark the slot as empty */
     }
 }
 
-static int is_in_batch(const void *member, const void *entry)
+/* Compares, for bsearch, the range of sequences of a member's batch with a listed sequence. */
+static int compare_with_batch(const void *member, const void *entry)
 {
     const struct gb_record *record = member;
     uint64_t sequence = *(const uint64_t *)entry;
     return sequence < record->link ? 1 : sequence - record->link < record->members ? 0 : -1;
 }
 
-/* The entry of a member that was written may be overwritten by now, but not that of one that is
- * missing. A batch without any was never acknowledged. */
+/* Treats the member as a listed change if the list has any member of its batch. The entry of a
+ * member that was written may have been overwritten by now, but not the entry of a missing member.
+ * A batch without any entry was never acknowledged. */
 int gb_unwritten_voided(struct goblin *store, const struct gb_record *record, const void *key)
 {
     struct gb_unwritten *list = store->unwritten;
     if (list == NULL || list->sequences.len == 0 || record->key_len == 0 ||
-        bsearch(record, list->sequences.data, list->sequences.len / 8, 8, is_in_batch) == NULL) {
+        bsearch(record, list->sequences.data, list->sequences.len / 8, 8, compare_with_batch) ==
+            NULL) {
         return 0;
     }
-    return add(list, gb_pending_hash(store->segments.store_id, key, record->key_len),
-               record->link + record->member);
+    return add_change(list, gb_pending_hash(store->segments.store_id, key, record->key_len),
+                      record->link + record->member);
 }
 
 /* ---- dropping ------------------------------------------------------------------------------ */
 
+/* Removes the item if it may have been evicted or has a later listed change. Saves the key in the
+ * latter case, because it needs a tombstone. */
 static void drop_if_outdated(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     struct goblin *store = arg;
@@ -245,13 +275,13 @@ static void drop_if_outdated(void *arg, struct gb_locked *locked, struct gb_item
         return;
     }
     if (!list->all) {
-        const struct change *change = find(store, gb_item_key(item), len);
+        const struct change *change = find_change(store, gb_item_key(item), len);
         if (change == NULL || change->sequence <= atomic_load(&item->sequence)) {
             return;
         }
-        if (append(&list->keys, &len, sizeof(len)) < 0 ||
-            append(&list->keys, gb_item_key(item), len) < 0) {
-            list->fault = -ENOMEM;
+        if (append_bytes(&list->keys, &len, sizeof(len)) < 0 ||
+            append_bytes(&list->keys, gb_item_key(item), len) < 0) {
+            list->error = -ENOMEM;
         }
     }
     gb_store_forget_locked(store, locked, item);
@@ -280,10 +310,11 @@ int gb_unwritten_drop(struct goblin *store)
                      "crash",
                      (unsigned long long)list->dropped);
     }
-    return list->fault;
+    return list->error;
 }
 
-/* Takes away overflow marks that have had their effect, or a list that is not continued. */
+/* Removes the file from every drive. This discards overflow marks that have had their effect, or a
+ * list that this run does not continue. */
 static void remove_files(struct goblin *store)
 {
     for (unsigned i = 0; i < store->drive_count; i++) {
@@ -295,8 +326,9 @@ static void remove_files(struct goblin *store)
     }
 }
 
-/* The store is forgetful, so a delete writes a tombstone although the index has no such key. */
-static int bury_keys(struct goblin *store, const struct bytes *keys)
+/* Writes and syncs a tombstone for each dropped key. The caller has set `log_has_unindexed`, so a
+ * delete writes a tombstone although the key is not in the index. */
+static int write_tombstones(struct goblin *store, const struct bytes *keys)
 {
     const struct goblin_put_options buffered = {.durability = GOBLIN_DURABILITY_NONE};
     int rc = 0;
@@ -316,19 +348,20 @@ void gb_unwritten_settle(struct goblin *store)
     if (list == NULL) {
         return;
     }
-    bool forgetful = atomic_load(&store->forgetful);
-    atomic_store(&store->forgetful, forgetful || list->dropped > 0);
+    bool had_unindexed = atomic_load(&store->forgetful);
+    atomic_store(&store->forgetful, had_unindexed || list->dropped > 0);
     int rc = 0;
     if (list->all) {
         rc = atomic_load(&store->forgetful) ? goblin_clear(store) : 0;
     } else if (list->keys.len > 0) {
-        rc = bury_keys(store, &list->keys);
+        rc = write_tombstones(store, &list->keys);
     }
     if (rc >= 0 && store->options.mode == GOBLIN_MODE_STORE) {
-        atomic_store(&store->forgetful, forgetful); /* the log says what was dropped */
+        atomic_store(&store->forgetful, had_unindexed); /* the log now records all drops */
     }
-    bool marked = list->all && list->count > 0;
-    if (rc >= 0 && (marked || (list->found && !gb_pending_is_kept(store)))) {
+    /* An overflow mark that stayed would make a later open drop everything again. */
+    bool overflowed = list->all && list->count > 0;
+    if (rc >= 0 && (overflowed || (list->found && !gb_pending_is_kept(store)))) {
         remove_files(store);
     }
     if (rc < 0) {

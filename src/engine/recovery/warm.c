@@ -1,9 +1,18 @@
 /*
- * Warming after open: heads from the file of a clean close, then from the log, hottest first.
+ * Warming: reads heads back into RAM after an open, from the heads file of a clean close and then
+ * from the log.
  *
- * From the log objects are taken in the order in which they lie there, as many as a batch holds.
- * Where small ones lie close together they are read together, front to back; the others in flights
- * of several reads at once.
+ * Problem: Recovery leaves every item without resident bytes. Reading the objects one by one, in
+ * index order, would take one random read for each.
+ *
+ * Method: Scan the index in three passes, which take the objects by access count, hottest first. A
+ * pass collects as many objects as fit in a batch, and sorts them by their location in the log.
+ * Small objects that are close together are read front to back through one segment reader. The
+ * others are read with ordinary gets, several at once.
+ *
+ * Invariants: The store is already serving, so any object may change or move after it was
+ * collected. Bytes become resident only if the object still has the collected sequence. Every
+ * promotion that is begun is finished or dropped.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -16,24 +25,27 @@
 #include "engine/recovery/recover.h"
 #include "engine/util/rcu.h"
 
-#define WARM_FLIGHTS 8u             /* objects read at once */
-#define BATCH_LEAST  (128 * GB_KIB) /* memory for what is wanted next, with keys, at least */
-#define BATCH_MOST   (64 * GB_MIB)
-#define BATCH_SHARE  32u           /* of the store's memory */
-#define NEAR_BYTES   (64 * GB_KIB) /* of an object, and from the first of some to the last */
-#define NEAR_COUNT   4u            /* so many there are read together */
+#define GETS_MAX        8u             /* gets in flight at once */
+#define BATCH_BYTES_MIN (128 * GB_KIB) /* memory for a batch and its keys */
+#define BATCH_BYTES_MAX (64 * GB_MIB)
+#define BATCH_DIVISOR   32u /* a batch takes 1/32 of the store's memory */
+/* Largest small object, and largest range that is read together. */
+#define NEAR_BYTES      (64 * GB_KIB)
+#define NEAR_COUNT_MIN  4u /* objects that a range needs to be read together */
 
-struct wanted {
+/* An object in the batch. */
+struct candidate {
     uint64_t place;
     uint64_t sequence;
-    uint32_t size; /* of a small payload in one piece; 0: it is neither */
-    uint32_t resident;
-    uint32_t key_at; /* in the batch */
+    uint32_t size;     /* payload size of a small object without extents; 0 for any other */
+    uint32_t resident; /* bytes to make resident */
+    uint32_t key_at;   /* offset of the key in the batch's buffer */
     uint32_t key_len;
 };
 
-/* An object on its way from the log into the room that was laid for it. */
-struct flight {
+/* A get in flight, which copies an object's head from the log into the arena space reserved for
+ * it. */
+struct warm_get {
     struct warming *warming;
     struct goblin_request request;
     struct gb_promotion promotion;
@@ -44,44 +56,49 @@ struct flight {
 struct warming {
     struct goblin *store;
     struct goblin_reader *reader;
-    unsigned least; /* accesses of the objects this pass takes */
-    unsigned most;
-    /* A batch: what is wanted from the front on, the keys from the end of the room downwards. */
-    struct wanted *wanted;
+    unsigned accesses_min; /* range of access counts that this pass takes */
+    unsigned accesses_max;
+    /* The batch, one buffer of `capacity` bytes. Entries grow from its start, and their keys grow
+     * from its end down to `keys_at`. */
+    struct candidate *batch;
     unsigned count;
-    uint32_t room;
+    uint32_t capacity;
     uint32_t keys_at;
-    struct flight flights[WARM_FLIGHTS];
-    /* Small objects: the segment being read, held by `readers`, and room for one payload. */
+    struct warm_get gets[GETS_MAX];
+    /* For small objects: the segment being read (NULL: none), which is held through its `readers`
+     * count, and a buffer for one payload. */
     struct gb_segment *segment;
-    struct gb_segment_reader tape;
+    struct gb_segment_reader segment_reader;
     unsigned char *payload;
 };
 
-/* ---- which --------------------------------------------------------------------------------- */
+/* ---- choosing objects ----------------------------------------------------------------------- */
 
-static uint32_t target_of(const struct goblin *store, const struct gb_item *item)
+/* Returns how many bytes of the object should be resident: the minimum head or, with adaptive
+ * residency, as many as before the close. The head must fit in an arena block, unless the whole
+ * object can get a span. */
+static uint32_t resident_target(const struct goblin *store, const struct gb_item *item)
 {
     uint64_t size = gb_item_size(item);
     uint64_t target = gb_residency_initial(store, size);
     if (store->options.residency == GOBLIN_RESIDENCY_ADAPTIVE) {
         target = gb_max(target, gb_item_warm(item));
     }
-    uint64_t most = gb_arena_item_max(&store->arena) - GB_HEADER_WIDE_BYTES -
-                    gb_item_key_len(item) - gb_item_side_len(item) - 8;
+    uint64_t max_bytes = gb_arena_item_max(&store->arena) - GB_HEADER_WIDE_BYTES -
+                         gb_item_key_len(item) - gb_item_side_len(item) - 8;
     bool spans = target == size && size <= gb_arena_span_most(&store->arena);
-    return (uint32_t)(target <= most || spans ? target : gb_align_down(most, GB_BLOCK));
+    return (uint32_t)(target <= max_bytes || spans ? target : gb_align_down(max_bytes, GB_BLOCK));
 }
 
-static size_t room_left(const struct warming *warming)
+static size_t batch_space_left(const struct warming *warming)
 {
-    return warming->keys_at - warming->count * sizeof(struct wanted);
+    return warming->keys_at - warming->count * sizeof(struct candidate);
 }
 
-static struct goblin_slice key_of(const struct warming *warming, const struct wanted *wanted)
+static struct goblin_slice key_of(const struct warming *warming, const struct candidate *candidate)
 {
-    return (struct goblin_slice){(const unsigned char *)warming->wanted + wanted->key_at,
-                                 wanted->key_len};
+    return (struct goblin_slice){(const unsigned char *)warming->batch + candidate->key_at,
+                                 candidate->key_len};
 }
 
 static bool is_small(const struct gb_item *item)
@@ -89,44 +106,48 @@ static bool is_small(const struct gb_item *item)
     return gb_item_form(item) == GB_FORM_DIRECT && gb_item_size(item) <= NEAR_BYTES;
 }
 
-static void want_item(void *arg, struct gb_locked *locked, struct gb_item *item)
+/* Adds the object to the batch if it lacks resident bytes, belongs to this pass and fits. */
+static void collect_item(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     (void)locked;
     struct warming *warming = arg;
-    uint32_t target = target_of(warming->store, item);
+    uint32_t target = resident_target(warming->store, item);
     uint32_t epoch = atomic_load_explicit(&warming->store->residency.epoch, memory_order_relaxed);
     unsigned count = gb_heat_count(atomic_load_explicit(&item->heat, memory_order_relaxed), epoch);
-    if (gb_item_resident(item) >= target || count < warming->least || count > warming->most ||
-        gb_item_ram_only(item) || room_left(warming) < sizeof(struct wanted) + GOBLIN_KEY_MAX) {
+    if (gb_item_resident(item) >= target || count < warming->accesses_min ||
+        count > warming->accesses_max || gb_item_ram_only(item) ||
+        batch_space_left(warming) < sizeof(struct candidate) + GOBLIN_KEY_MAX) {
         return;
     }
-    struct wanted *wanted = &warming->wanted[warming->count++];
-    *wanted = (struct wanted){
+    struct candidate *candidate = &warming->batch[warming->count++];
+    *candidate = (struct candidate){
         .place = atomic_load_explicit(&item->place, memory_order_relaxed),
         .sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed),
         .size = is_small(item) ? (uint32_t)gb_item_size(item) : 0,
         .resident = target,
         .key_len = gb_item_key_len(item),
     };
-    warming->keys_at -= wanted->key_len;
-    wanted->key_at = warming->keys_at;
-    memcpy((unsigned char *)warming->wanted + wanted->key_at, gb_item_key(item), wanted->key_len);
+    warming->keys_at -= candidate->key_len;
+    candidate->key_at = warming->keys_at;
+    memcpy((unsigned char *)warming->batch + candidate->key_at, gb_item_key(item),
+           candidate->key_len);
 }
 
-static int by_place(const void *a, const void *b)
+static int compare_places(const void *a, const void *b)
 {
-    const struct wanted *x = a;
-    const struct wanted *y = b;
+    const struct candidate *x = a;
+    const struct candidate *y = b;
     return (x->place > y->place) - (x->place < y->place);
 }
 
-/* How many of the wanted from `i` on, in order, lie within NEAR_BYTES and are small. */
+/* Returns the number of consecutive small objects, from entry `i` of the sorted batch on, that end
+ * within NEAR_BYTES of the start of the first. */
 static unsigned count_near(const struct warming *warming, unsigned i)
 {
-    const struct wanted *wanted = &warming->wanted[i];
+    const struct candidate *candidate = &warming->batch[i];
     unsigned n = 0;
-    while (i + n < warming->count && wanted[n].size > 0 &&
-           wanted[n].place + wanted[n].size <= wanted->place + NEAR_BYTES) {
+    while (i + n < warming->count && candidate[n].size > 0 &&
+           candidate[n].place + candidate[n].size <= candidate->place + NEAR_BYTES) {
         n++;
     }
     return n;
@@ -134,40 +155,42 @@ static unsigned count_near(const struct warming *warming, unsigned i)
 
 /* ---- reading ------------------------------------------------------------------------------- */
 
-static void take_bytes(struct flight *flight, uint64_t at, const void *bytes, size_t len)
+/* Copies bytes from payload offset `at` into the reserved space, and ignores any beyond it. */
+static void copy_into_head(struct warm_get *get, uint64_t at, const void *bytes, size_t len)
 {
-    if (len > 0 && at < flight->resident) {
-        memcpy(gb_promotion_bytes(flight->warming->store, &flight->promotion) + at, bytes,
-               gb_min(len, flight->resident - at));
+    if (len > 0 && at < get->resident) {
+        memcpy(gb_promotion_bytes(get->warming->store, &get->promotion) + at, bytes,
+               gb_min(len, get->resident - at));
     }
 }
 
-static int take_chunk(void *arg, const struct goblin_chunk *chunk)
+static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 {
-    struct flight *flight = arg;
-    take_bytes(flight, 0, chunk->meta.data, chunk->meta.len);
-    take_bytes(flight, chunk->info->meta_len + chunk->offset, chunk->data, chunk->len);
+    struct warm_get *get = arg;
+    copy_into_head(get, 0, chunk->meta.data, chunk->meta.len);
+    copy_into_head(get, chunk->info->meta_len + chunk->offset, chunk->data, chunk->len);
     return GOBLIN_CHUNK_DONE;
 }
 
-static void land(void *arg, int result, const struct goblin_info *info)
+static void on_done(void *arg, int result, const struct goblin_info *info)
 {
     (void)info;
-    struct flight *flight = arg;
+    struct warm_get *get = arg;
     if (result == GOBLIN_OK) {
-        gb_residency_finish(flight->warming->store, &flight->promotion);
+        gb_residency_finish(get->warming->store, &get->promotion);
     } else {
-        gb_residency_drop(flight->warming->store, &flight->promotion);
+        gb_residency_drop(get->warming->store, &get->promotion);
     }
-    flight->busy = false;
+    get->busy = false;
 }
 
-static int find_flight(struct warming *warming, struct flight **out)
+/* Finds an idle slot for a get, and waits for completions if all are busy. */
+static int wait_for_idle_get(struct warming *warming, struct warm_get **out)
 {
     for (;;) {
-        for (unsigned i = 0; i < WARM_FLIGHTS; i++) {
-            if (!warming->flights[i].busy) {
-                *out = &warming->flights[i];
+        for (unsigned i = 0; i < GETS_MAX; i++) {
+            if (!warming->gets[i].busy) {
+                *out = &warming->gets[i];
                 return 0;
             }
         }
@@ -178,41 +201,45 @@ static int find_flight(struct warming *warming, struct flight **out)
     }
 }
 
-static void let_segment_go(struct warming *warming)
+static void release_segment(struct warming *warming)
 {
     if (warming->segment != NULL) {
-        gb_segment_reader_close(&warming->tape);
+        gb_segment_reader_close(&warming->segment_reader);
         atomic_fetch_sub(&warming->segment->readers, 1);
         warming->segment = NULL;
     }
 }
 
-/* Holds the segment in which the object lies, if it still does, and all of it is on the device. */
-static bool hold_segment(struct warming *warming, const struct wanted *wanted)
+/* Holds the object's segment against reuse and opens the segment reader on it. Returns false if
+ * that fails, if the object has moved, or if the device does not have all of its payload yet. */
+static bool hold_segment(struct warming *warming, const struct candidate *candidate)
 {
     struct goblin *store = warming->store;
-    const struct goblin_slice key = key_of(warming, wanted);
-    struct gb_segment *segment = gb_segment_at(&store->segments, wanted->place);
-    uint64_t end = gb_table_offset(gb_place_offset(wanted->place), wanted->size) +
-                   gb_units(wanted->size) * GB_SUM_SIZE;
+    const struct goblin_slice key = key_of(warming, candidate);
+    struct gb_segment *segment = gb_segment_at(&store->segments, candidate->place);
+    uint64_t end = gb_table_offset(gb_place_offset(candidate->place), candidate->size) +
+                   gb_units(candidate->size) * GB_SUM_SIZE;
     if (segment != warming->segment) {
-        let_segment_go(warming);
-        struct gb_glimpse glimpse;
+        release_segment(warming);
+        /* A segment may be held only while the index still points into it. */
+        struct gb_glimpse lookup;
         gb_rcu_read_lock();
         const struct gb_item *item =
             gb_index_find(store->index, gb_index_hash(store->index, key.data, key.len), key.data,
-                          key.len, &glimpse);
-        bool there = item != NULL &&
-                     atomic_load_explicit(&item->place, memory_order_relaxed) == wanted->place &&
-                     gb_index_unchanged(&glimpse);
-        if (there) {
+                          key.len, &lookup);
+        bool unmoved =
+            item != NULL &&
+            atomic_load_explicit(&item->place, memory_order_relaxed) == candidate->place &&
+            gb_index_unchanged(&lookup);
+        if (unmoved) {
             atomic_fetch_add(&segment->readers, 1);
         }
         gb_rcu_read_unlock();
-        if (!there) {
+        if (!unmoved) {
             return false;
         }
-        if (gb_segment_reader_open_narrow(&warming->tape, &store->segments, segment) < 0) {
+        if (gb_segment_reader_open_narrow(&warming->segment_reader, &store->segments, segment) <
+            0) {
             atomic_fetch_sub(&segment->readers, 1);
             return false;
         }
@@ -221,147 +248,155 @@ static bool hold_segment(struct warming *warming, const struct wanted *wanted)
     return atomic_load_explicit(&segment->written, memory_order_acquire) >= end;
 }
 
-/* One small object, from the tape. 1: it is done with; 0: it must be read by itself. */
-static int warm_near(struct warming *warming, const struct wanted *wanted)
+/* Warms one small object through the segment reader. Returns 1 if the object is done, 0 if it needs
+ * a get of its own, or -ENOMEM if memory is full. */
+static int warm_from_segment(struct warming *warming, const struct candidate *candidate)
 {
     struct goblin *store = warming->store;
-    uint64_t offset = gb_place_offset(wanted->place);
+    uint64_t offset = gb_place_offset(candidate->place);
     const unsigned char *first = NULL;
-    if (!hold_segment(warming, wanted) ||
-        gb_segment_reader_at(&warming->tape, offset, 1, &first) < 0 ||
-        gb_segment_reader_payload(&warming->tape, offset, wanted->size, warming->payload) < 0) {
+    if (!hold_segment(warming, candidate) ||
+        gb_segment_reader_at(&warming->segment_reader, offset, 1, &first) < 0 ||
+        gb_segment_reader_payload(&warming->segment_reader, offset, candidate->size,
+                                  warming->payload) < 0) {
         return 0;
     }
     struct gb_promotion promotion;
-    int rc = gb_residency_restore(store, key_of(warming, wanted), wanted->sequence,
-                                  wanted->resident, &promotion);
+    int rc = gb_residency_restore(store, key_of(warming, candidate), candidate->sequence,
+                                  candidate->resident, &promotion);
     if (rc > 0) {
-        memcpy(gb_promotion_bytes(store, &promotion), warming->payload, wanted->resident);
+        memcpy(gb_promotion_bytes(store, &promotion), warming->payload, candidate->resident);
         gb_residency_finish(store, &promotion);
     }
     return rc < 0 ? rc : 1;
 }
 
-/* Starts reading one object's first bytes. Negative: stop warming. */
-static int warm_alone(struct warming *warming, const struct wanted *wanted)
+/* Starts a get for one object's head. Returns 0, or an error that ends warming. */
+static int warm_with_get(struct warming *warming, const struct candidate *candidate)
 {
-    struct flight *flight = NULL;
-    int rc = find_flight(warming, &flight);
+    struct warm_get *get = NULL;
+    int rc = wait_for_idle_get(warming, &get);
     if (rc < 0) {
         return rc;
     }
-    const struct goblin_slice key = key_of(warming, wanted);
+    const struct goblin_slice key = key_of(warming, candidate);
     struct goblin *store = warming->store;
-    uint32_t resident = wanted->resident;
-    rc = gb_residency_restore(store, key, wanted->sequence, resident, &flight->promotion);
+    uint32_t resident = candidate->resident;
+    rc = gb_residency_restore(store, key, candidate->sequence, resident, &get->promotion);
     if (rc == 0 && resident > store->options.head_bytes) {
-        resident = store->options.head_bytes; /* its span may have found no room */
-        rc = gb_residency_restore(store, key, wanted->sequence, resident, &flight->promotion);
+        /* A span may have been refused; try the minimum head. */
+        resident = store->options.head_bytes;
+        rc = gb_residency_restore(store, key, candidate->sequence, resident, &get->promotion);
     }
     if (rc <= 0) {
         return rc;
     }
-    flight->warming = warming;
-    flight->resident = resident;
-    flight->busy = true;
-    flight->request = (struct goblin_request){
+    get->warming = warming;
+    get->resident = resident;
+    get->busy = true;
+    get->request = (struct goblin_request){
         .key = key,
-        .length = resident, /* metadata comes on top; what is too much is not kept */
+        .length = resident, /* the metadata arrives in addition; any excess is ignored */
         .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET,
-        .on_chunk = take_chunk,
-        .on_done = land,
-        .arg = flight,
+        .on_chunk = on_chunk,
+        .on_done = on_done,
+        .arg = get,
     };
-    rc = gb_native_submit(warming->reader, &flight->request);
+    rc = gb_native_submit(warming->reader, &get->request);
     if (rc < 0) {
-        land(flight, rc, NULL);
+        on_done(get, rc, NULL);
     }
     return rc < 0 ? rc : 0;
 }
 
+/* Reads the batch in log order. Some gets may still be in flight on return. Returns 0, or an error
+ * that ends warming. */
 static int warm_batch(struct warming *warming)
 {
     int rc = 0;
-    unsigned together = 0; /* of those from `i` on */
-    qsort(warming->wanted, warming->count, sizeof(*warming->wanted), by_place);
+    unsigned together = 0; /* objects from `i` on that are read through the segment reader */
+    qsort(warming->batch, warming->count, sizeof(*warming->batch), compare_places);
     for (unsigned i = 0; rc >= 0 && i < warming->count; i++) {
-        const struct wanted *wanted = &warming->wanted[i];
+        const struct candidate *candidate = &warming->batch[i];
         if (atomic_load(&warming->store->keeper_stop)) {
             rc = -ECANCELED;
             break;
         }
         if (together == 0) {
             unsigned near = count_near(warming, i);
-            together = near >= NEAR_COUNT ? near : 0;
+            together = near >= NEAR_COUNT_MIN ? near : 0;
         }
-        rc = together > 0 ? warm_near(warming, wanted) : 0;
-        rc = rc == 0 ? warm_alone(warming, wanted) : rc;
+        rc = together > 0 ? warm_from_segment(warming, candidate) : 0;
+        rc = rc == 0 ? warm_with_get(warming, candidate) : rc;
         together -= together > 0;
     }
-    let_segment_go(warming);
+    release_segment(warming);
     return rc < 0 ? rc : 0;
 }
 
-/* What is in flight lands. */
-static void land_all(struct warming *warming)
+/* Waits until all gets in flight have completed. */
+static void wait_for_all_gets(struct warming *warming)
 {
     while (goblin_poll(warming->reader, -1) > 0) {
     }
 }
 
+/* Scans the whole index once, and warms the objects in the pass's range one batch at a time. */
 static int run_pass(struct warming *warming)
 {
     uint64_t cursor = 0;
     int rc = 0;
     do {
         warming->count = 0;
-        warming->keys_at = warming->room;
+        warming->keys_at = warming->capacity;
         do {
-            gb_index_scan_bucket(warming->store->index, &cursor, want_item, warming);
-        } while (cursor != 0 && room_left(warming) > BATCH_LEAST / 2);
+            gb_index_scan_bucket(warming->store->index, &cursor, collect_item, warming);
+        } while (cursor != 0 && batch_space_left(warming) > BATCH_BYTES_MIN / 2);
         rc = warm_batch(warming);
-        land_all(warming); /* their keys are in the batch */
+        wait_for_all_gets(warming); /* the gets point to keys in the batch */
     } while (rc == 0 && cursor != 0);
     return rc;
 }
 
-/* Memory for a batch: more of it, from the budget, if that is far from spent. */
-static uint32_t take_room(struct goblin *store, uint64_t *taken)
+/* Returns the size of the batch buffer. It is larger than the minimum only if the memory budget has
+ * plenty left. *taken is the amount charged to the budget, which the caller must give back. */
+static uint32_t reserve_batch_memory(struct goblin *store, uint64_t *taken)
 {
     const struct gb_arena *arena = &store->arena;
-    uint64_t share = gb_min(store->budget.total / BATCH_SHARE, BATCH_MOST);
+    uint64_t share = gb_min(store->budget.total / BATCH_DIVISOR, BATCH_BYTES_MAX);
     uint64_t allowed = atomic_load(&arena->allowed);
     uint64_t used = atomic_load(&arena->used);
     uint64_t left = allowed > used ? (allowed - used) * arena->block_bytes : 0;
     *taken = 0;
-    if (share > BATCH_LEAST && left > 4 * share &&
+    if (share > BATCH_BYTES_MIN && left > 4 * share &&
         gb_store_take_memory(store, &store->budget.write, share, UINT64_MAX)) {
         *taken = share;
     }
-    return (uint32_t)gb_align_down(gb_max(BATCH_LEAST, *taken), GB_BLOCK);
+    return (uint32_t)gb_align_down(gb_max(BATCH_BYTES_MIN, *taken), GB_BLOCK);
 }
 
 static void warm_from_log(struct goblin *store)
 {
+    /* The range of access counts of each pass. */
     static const unsigned bounds[][2] = {{8, 15}, {2, 7}, {0, 1}};
     struct warming warming = {.store = store};
     uint64_t taken = 0;
-    warming.room = take_room(store, &taken);
-    warming.wanted = malloc(warming.room);
+    warming.capacity = reserve_batch_memory(store, &taken);
+    warming.batch = malloc(warming.capacity);
     warming.payload = malloc(NEAR_BYTES);
-    const struct goblin_reader_options options = {.requests = 2 * WARM_FLIGHTS};
-    if (warming.wanted != NULL && warming.payload != NULL &&
+    const struct goblin_reader_options options = {.requests = 2 * GETS_MAX};
+    if (warming.batch != NULL && warming.payload != NULL &&
         gb_native_reader_create(&warming.reader, store, &options) >= 0) {
         int rc = 0;
         for (unsigned i = 0; rc == 0 && i < 3; i++) {
-            warming.least = bounds[i][0];
-            warming.most = bounds[i][1];
+            warming.accesses_min = bounds[i][0];
+            warming.accesses_max = bounds[i][1];
             rc = run_pass(&warming);
         }
     }
     goblin_reader_destroy(warming.reader);
     free(warming.payload);
-    free(warming.wanted);
+    free(warming.batch);
     atomic_fetch_sub(&store->budget.write, taken);
     gb_store_rebudget(store);
 }
