@@ -1,4 +1,18 @@
-/* The steps of a resize, and of settling one that was interrupted. */
+/*
+ * Runs a resize from start to finish, and finishes or undoes one that was interrupted.
+ *
+ * Problem: The segment layout follows from the store's size and drives, so it cannot change in
+ * place. The file system may be too full for a second copy, and the process may crash at any point.
+ *
+ * Method: Record a plan in every directory. Create a new store in the same directories under
+ * prefixed file names, and copy the objects into it. Then remove the old files and rename the new
+ * ones. If both stores do not fit, *consume* the old store: remove its segments as they are copied.
+ * The next writable open undoes a plan that is still tentative, and continues any other.
+ *
+ * Invariants: The old store is intact for as long as the plan is tentative. A later phase cannot be
+ * undone, so consuming begins only if the objects certainly fit. An old segment is removed only
+ * after its objects are durable in the new store.
+ */
 #include "engine/resize/resize.h"
 
 #include <stdlib.h>
@@ -9,15 +23,16 @@
 #include "engine/recovery/epochs.h"
 #include "engine/recovery/run_state.h"
 
-#define SURE_PERCENT   80u /* of a store is usable whatever the objects are */
+#define USABLE_PERCENT 80u /* of a store's size is usable, whatever the objects are */
 #define WORKING_MEMORY (8 * GB_MIB)
 
+/* State of one resize. */
 struct job {
     struct gb_plan plan;
-    struct gb_copy copy;
+    struct gb_copy_job copy;
     struct goblin_options target;
     struct goblin_resize_result result;
-    uint64_t sure_bytes; /* a size that surely holds the objects */
+    uint64_t safe_size_bytes; /* a store size that certainly holds the objects */
     bool threads;
     struct goblin_error *error;
 };
@@ -47,7 +62,7 @@ struct goblin_options gb_resize_plain_options(const struct goblin_options *optio
     };
 }
 
-static struct goblin_options plain_options(const struct job *job, const char *dirs[], bool old)
+static struct goblin_options options_for_drives(const struct job *job, const char *dirs[], bool old)
 {
     struct goblin_options options = gb_resize_plain_options(&job->target);
     options.dirs = dirs;
@@ -56,11 +71,12 @@ static struct goblin_options plain_options(const struct job *job, const char *di
     return options;
 }
 
-/* Segments that have been consumed count as lost, which is no news. */
+/* Opens the old store. While it is being consumed, its removed segments look lost. That is
+ * expected, so it is opened as `degraded` and without logging. */
 static int open_old(struct job *job, bool read_only)
 {
     const char *dirs[GB_DRIVES_MAX];
-    struct goblin_options options = plain_options(job, dirs, true);
+    struct goblin_options options = options_for_drives(job, dirs, true);
     options.read_only = read_only;
     if (job->plan.phase == GB_RESIZE_CONSUMING) {
         options.degraded = true;
@@ -69,12 +85,16 @@ static int open_old(struct job *job, bool read_only)
     return open_store(job, &job->copy.from, &options, "");
 }
 
+/* Creates the new store, or reopens it to continue an interrupted copy. It inherits the run state,
+ * epochs and sequences of the old store, which must be open. */
 static int open_new(struct job *job)
 {
     const char *dirs[GB_DRIVES_MAX];
     const struct goblin *old = job->copy.from;
-    struct goblin_options options = plain_options(job, dirs, false);
+    struct goblin_options options = options_for_drives(job, dirs, false);
     bool resumes = job->plan.phase == GB_RESIZE_CONSUMING;
+    /* Both stores are open at once. The new one gets the memory that the old one leaves, but at
+     * least 1.5 times as much as the old one uses, up to the limit. */
     uint64_t used = ((uint64_t)atomic_load(&old->arena.used) << old->arena.block_shift) +
                     gb_index_bytes(old->index);
     uint64_t total = old->options.memory_bytes;
@@ -95,6 +115,8 @@ static int open_new(struct job *job)
     return rc < 0 || !job->threads ? rc : gb_keeper_start(job->copy.to);
 }
 
+/* Closes the store cleanly or, if `rc` is an error, abandons it without writing. Returns `rc` if
+ * that is an error, and otherwise the result of the close. */
 static int close_store(struct goblin **store, int rc)
 {
     if (rc < 0 && *store != NULL) {
@@ -111,11 +133,13 @@ void gb_resize_count_losses(struct goblin_resize_result *result, struct goblin *
 {
     struct goblin_stats stats;
     gb_native_stats(store, &stats);
-    /* Whoever opens a store without one of its drives has accepted that loss. */
+    /* A caller that opens a store as `degraded` or without a drive has accepted that loss. */
     bool accepted = store->options.degraded;
     for (unsigned i = 0; i < store->drive_count; i++) {
         accepted |= store->drives[i].missing || store->drives[i].bereft;
     }
+    /* Each loss of unknown size counts as one object. The warning about a store that was copied
+     * while open does not count. */
     uint64_t unknown =
         accepted ? 0 : stats.damage_at_open - gb_min(stats.damage_at_open, store->state.copied);
     result->dropped +=
@@ -135,9 +159,10 @@ void gb_resize_report(const struct goblin_resize_result *result, const struct go
     }
 }
 
-/* ---- room ---------------------------------------------------------------------------------- */
+/* ---- space ---------------------------------------------------------------------------------- */
 
-/* The free space of a new drive, divided among the new drives on its file system. */
+/* Returns the free space of a new drive's file system, divided by the number of new drives on that
+ * file system. `ids` identifies the file system of each directory. */
 static uint64_t free_share(const struct gb_plan *plan, const uint64_t ids[], unsigned dir)
 {
     uint64_t bytes = 0;
@@ -149,14 +174,14 @@ static uint64_t free_share(const struct gb_plan *plan, const uint64_t ids[], uns
     return bytes / sharers;
 }
 
-/* What the new store can take of its directories; with `consumes`, also what the old one has
- * there. */
-static uint64_t room_bytes(const struct job *job, bool consumes)
+/* Returns the space that the new store can get in its directories, up to its size. With `consumes`,
+ * includes the space of the old store's segment files there. */
+static uint64_t available_bytes(const struct job *job, bool consumes)
 {
     const struct gb_plan *plan = &job->plan;
     const struct gb_segments *old = &job->copy.from->segments;
     uint64_t ids[GB_PLAN_DIRS_MAX] = {0};
-    uint64_t room = 0;
+    uint64_t available = 0;
     for (unsigned i = 0; plan->io->ops->space_id != NULL && i < plan->count; i++) {
         (void)plan->io->ops->space_id(plan->io, plan->dirs[i].path, &ids[i]);
     }
@@ -169,55 +194,64 @@ static uint64_t room_bytes(const struct job *job, bool consumes)
         }
         uint64_t share = job->target.size_bytes / job->target.dir_count;
         bool usable = plan->dirs[i].to != 0 && bytes >= job->target.segment_bytes;
-        room += usable ? gb_min(bytes, share) : 0;
+        available += usable ? gb_min(bytes, share) : 0;
     }
-    return room;
+    return available;
 }
 
-static int refuse(const struct job *job, const char *what, uint64_t bytes)
+/* Returns -ENOSPC, explained by `reason` and the size that would be needed. */
+static int fail_no_space(const struct job *job, const char *reason, uint64_t bytes)
 {
     char text[GB_UNITS_TEXT];
     (void)gb_units_format_size(text, sizeof(text), bytes);
-    return gb_explain_fail(job->error, -ENOSPC, "%s about %s; nothing was changed", what, text);
+    return gb_explain_fail(job->error, -ENOSPC, "%s about %s; nothing was changed", reason, text);
 }
 
-/* Consuming cannot be undone, so it begins only if the objects that are to stay surely fit. */
-static int choose_way(struct job *job)
+/* Decides whether the old store stays intact or is consumed, and sets copy.consumes. Returns 0, or
+ * -ENOSPC if neither is possible. Consuming cannot be undone, so it is chosen only if the objects
+ * that must be kept certainly fit. */
+static int choose_method(struct job *job)
 {
     struct goblin *old = job->copy.from;
     const struct goblin_options *target = &job->target;
-    const struct gb_need need = gb_resize_need(old);
-    uint64_t sure = need.bytes / SURE_PERCENT * 100;
-    job->sure_bytes = sure;
+    const struct gb_need estimate = gb_resize_need(old);
+    uint64_t safe_size = estimate.bytes / USABLE_PERCENT * 100;
+    job->safe_size_bytes = safe_size;
+    /* Space for the new store's open and spare segments. */
     uint64_t working = (2 * (uint64_t)target->lanes + 2) * target->segment_bytes;
     uint64_t live = gb_segments_live_bytes(&old->segments);
     bool cache = target->mode == GOBLIN_MODE_CACHE;
     if (!cache && live > target->size_bytes) {
-        return refuse(job, "the objects do not fit: they need a size of", sure);
+        return fail_no_space(job, "the objects do not fit: they need a size of", safe_size);
     }
-    uint64_t whole = target->size_bytes / target->dir_count * target->dir_count;
-    uint64_t room = room_bytes(job, false);
-    job->copy.consumes = room < gb_min(sure + working, whole);
+    uint64_t target_bytes = target->size_bytes / target->dir_count * target->dir_count;
+    uint64_t available = available_bytes(job, false);
+    job->copy.consumes = available < gb_min(safe_size + working, target_bytes);
     if (!job->copy.consumes) {
         return 0;
     }
+    /* Consuming frees space in steps, so one step and the largest object must fit in advance. */
     working += (old->segments.count / GB_RESIZE_STEPS + 1) * old->segments.segment_bytes +
-               need.largest_bytes;
+               estimate.largest_bytes;
     /* A cache that shrinks removes its oldest segments before it copies anything. */
     uint64_t skipped = live - gb_min(live, target->size_bytes + old->segments.segment_bytes);
-    if (room + skipped < gb_min(working, whole)) {
-        return refuse(job, "the file system is too full: resizing needs free space of", working);
+    if (available + skipped < gb_min(working, target_bytes)) {
+        return fail_no_space(job, "the file system is too full: resizing needs free space of",
+                             working);
     }
-    uint64_t kept = cache ? gb_min(sure, whole) : sure;
-    return room_bytes(job, true) < kept
-               ? refuse(job,
-                        "without room for a second copy, resizing needs a size, and space on the "
-                        "file system, of",
-                        kept)
+    uint64_t kept = cache ? gb_min(safe_size, target_bytes) : safe_size;
+    return available_bytes(job, true) < kept
+               ? fail_no_space(
+                     job,
+                     "without room for a second copy, resizing needs a size, and space on the "
+                     "file system, of",
+                     kept)
                : 0;
 }
 
-/* Only a clean checkpoint tells which objects are current once segments are missing. */
+/* Reopens the old store for writing and closes it, which writes a clean checkpoint, and then
+ * reopens it read-only. Once segments are missing, only that checkpoint shows which objects are
+ * current. */
 static int prepare_to_consume(struct job *job)
 {
     int rc = close_store(&job->copy.from, 0);
@@ -228,6 +262,8 @@ static int prepare_to_consume(struct job *job)
 
 /* ---- steps --------------------------------------------------------------------------------- */
 
+/* Opens both stores, copies the objects and closes the stores. Continues an interrupted copy if the
+ * plan is already in the consuming phase. */
 static int copy_objects(struct job *job)
 {
     bool resumes = job->plan.phase == GB_RESIZE_CONSUMING;
@@ -235,7 +271,7 @@ static int copy_objects(struct job *job)
     int rc = open_old(job, true);
     if (rc >= 0 && !resumes) {
         gb_resize_count_losses(&job->result, job->copy.from);
-        rc = choose_way(job);
+        rc = choose_method(job);
     }
     rc = rc < 0 || resumes || !job->copy.consumes ? rc : prepare_to_consume(job);
     rc = rc < 0 ? rc : open_new(job);
@@ -248,8 +284,8 @@ static int copy_objects(struct job *job)
             gb_resize_count_losses(&job->result, job->copy.to);
             gb_resize_report(&job->result, job->copy.to, job->copy.options);
         } else if ((rc == -ENOSPC || rc == GOBLIN_ETOOBIG) && !job->copy.consumes && !cache) {
-            rc = refuse(job, "the objects do not fit: they need a size of",
-                        gb_max(job->sure_bytes, job->target.size_bytes / 8 * 9));
+            rc = fail_no_space(job, "the objects do not fit: they need a size of",
+                               gb_max(job->safe_size_bytes, job->target.size_bytes / 8 * 9));
         } else if (rc == GOBLIN_ECORRUPT) {
             gb_explain_set(job->error, "an object is damaged: goblin check --repair removes it");
         }
@@ -258,8 +294,9 @@ static int copy_objects(struct job *job)
     return close_store(&job->copy.from, rc);
 }
 
-/* Gives the error a text if it has none, and says what state the store is in. */
-static int conclude(struct job *job, int rc)
+/* Frees the job and returns GOBLIN_OK or the error `rc`. Gives the error a text if it has none, and
+ * adds whether the resize is unfinished. */
+static int finish_job(struct job *job, int rc)
 {
     if (rc < 0 && job->error != NULL && job->error->text[0] == '\0') {
         gb_explain_set(job->error, "%s",
@@ -293,6 +330,8 @@ static struct job *create_job(struct gb_io *io, const struct goblin_resize_optio
     return job;
 }
 
+/* Undoes an interrupted resize that is still tentative, and finishes any other. Finishing needs all
+ * directories, unless only the plan is left to remove. */
 static int continue_plan(struct job *job)
 {
     struct gb_plan *plan = &job->plan;
@@ -320,36 +359,37 @@ int gb_resize_settle_on(struct gb_io *io, const struct goblin_resize_options *op
         return -ENOMEM;
     }
     int rc = gb_plan_load(&job->plan, dirs, count);
-    return conclude(job, rc == -ENOENT ? 0 : rc < 0 ? rc : continue_plan(job));
+    return finish_job(job, rc == -ENOENT ? 0 : rc < 0 ? rc : continue_plan(job));
 }
 
 int gb_resize_on(struct gb_io *io, const struct goblin_resize_options *options, bool threads,
                  struct goblin_error *error)
 {
-    struct gb_survey survey;
+    struct gb_survey inspection;
     int rc = gb_resize_settle_on(io, options, threads, error);
-    if (rc >= 0 && options->from_dirs != NULL) { /* an earlier attempt may have come through */
+    /* An earlier attempt may have finished, or have left its plan only in the new directories. */
+    if (rc >= 0 && options->from_dirs != NULL) {
         const struct goblin_resize_options done = {
             .store = options->store, .mode = options->mode, .result = options->result};
         rc = gb_resize_settle_on(io, &done, threads, error);
-        if (rc >= 0 && gb_resize_survey(&survey, io, &done, NULL) == GOBLIN_EXISTS &&
-            survey.identity.drive_count != options->from_dir_count) {
+        if (rc >= 0 && gb_resize_survey(&inspection, io, &done, NULL) == GOBLIN_EXISTS &&
+            inspection.identity.drive_count != options->from_dir_count) {
             return GOBLIN_EXISTS;
         }
     }
-    rc = rc < 0 ? rc : gb_resize_survey(&survey, io, options, error);
-    if (rc == GOBLIN_OK && survey.work == GB_RESIZE_MODE_ONLY) {
-        return gb_resize_mode(io, &survey, options, error);
+    rc = rc < 0 ? rc : gb_resize_survey(&inspection, io, options, error);
+    if (rc == GOBLIN_OK && inspection.work == GB_RESIZE_MODE_ONLY) {
+        return gb_resize_mode(io, &inspection, options, error);
     }
     struct job *job = rc == GOBLIN_OK ? create_job(io, options, threads, error) : NULL;
     if (job == NULL) {
         return rc == GOBLIN_OK ? -ENOMEM : rc;
     }
-    job->target = survey.target;
-    rc = gb_plan_create(&job->plan, &survey);
+    job->target = inspection.target;
+    rc = gb_plan_create(&job->plan, &inspection);
     rc = rc < 0 ? rc : copy_objects(job);
     if (rc < 0 && job->plan.phase == GB_RESIZE_TENTATIVE) {
         (void)gb_resize_undo(&job->plan);
     }
-    return conclude(job, rc < 0 ? rc : gb_resize_replace(&job->plan));
+    return finish_job(job, rc < 0 ? rc : gb_resize_replace(&job->plan));
 }

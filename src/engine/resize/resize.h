@@ -1,4 +1,8 @@
-/* Resizing: what its files share, and its entry points. docs/adr/0029 has the design. */
+/*
+ * Changes a store's size, drives, geometry or mode. This header has the entry points and the
+ * declarations that the files of this folder share. resize.c gives an overview, and docs/adr/0029
+ * has the design.
+ */
 #ifndef GB_ENGINE_RESIZE_H
 #define GB_ENGINE_RESIZE_H
 
@@ -8,65 +12,73 @@
 
 #include "engine/core/store.h"
 
-#define GB_RESIZE_STEPS  128u /* in which a consumed store is removed */
+#define GB_RESIZE_STEPS  128u /* rounds in which the old store's copied segments are removed */
 #define GB_RESIZE_NAME   "RESIZE"
 #define GB_RESIZE_PREFIX "new." /* of the new store's files, until they replace the old ones */
 
 /* ---- resize_native.c, resize.c ------------------------------------------------------------- */
 
+/* Implements goblin_resize. */
 int gb_native_resize(const struct goblin_resize_options *options, struct goblin_error *error);
-/* Before a store is opened: finishes or undoes a resize that was interrupted. */
+/* Finishes or undoes an interrupted resize. Call it before opening a store. Returns GOBLIN_OK or an
+ * error; -EINPROGRESS if there is such a resize and `options` are read-only. */
 int gb_resize_settle(const struct goblin_options *options, struct goblin_error *error);
 
-/* The same two on a given disk, with absolute paths. `threads`: the new store has its own. */
+/* Like the two functions above, but on the given disk and with absolute paths. `threads` starts the
+ * background threads of the new store. */
 int gb_resize_on(struct gb_io *io, const struct goblin_resize_options *options, bool threads,
                  struct goblin_error *error);
 int gb_resize_settle_on(struct gb_io *io, const struct goblin_resize_options *options, bool threads,
                         struct goblin_error *error);
 
-/* Those of the caller's options that apply to the stores which a resize opens; no directories. */
+/* Returns the subset of the caller's options that applies to the stores which a resize opens. The
+ * directories are not set. */
 struct goblin_options gb_resize_plain_options(const struct goblin_options *options);
-/* Adds the objects that a store has evicted or lost since it was opened. */
+/* Adds to `result` the objects that `store` has evicted or lost since it was opened. */
 void gb_resize_count_losses(struct goblin_resize_result *result, struct goblin *store);
-/* Gives the result to the caller, or else to the store's log. */
+/* Adds `result` to options->result, or logs it if the caller passed none. */
 void gb_resize_report(const struct goblin_resize_result *result, const struct goblin *store,
                       const struct goblin_resize_options *options);
 
-/* ---- resize_survey.c ----------------------------------------------------------------------- */
+/* ---- resize_inspect.c ----------------------------------------------------------------------- */
 
 enum gb_resize_work { GB_RESIZE_COPY, GB_RESIZE_MODE_ONLY };
 
+/* The store as found in its superblocks, and the store that the caller wants. */
 struct gb_survey {
     enum gb_resize_work work;
-    const char *from[GB_DRIVES_MAX];
+    const char *from[GB_DRIVES_MAX]; /* the store's current directories, in drive order */
     size_t from_count;
-    struct gb_identity identity;  /* the newest of its drives */
-    struct goblin_options target; /* with its size, segment size, lanes and mode */
+    struct gb_identity identity;  /* the newest superblock among them */
+    struct goblin_options target; /* with the resulting size, segment size, lanes and mode */
 };
 
-/* Reads the superblocks without a lock. GOBLIN_OK: a change is needed; GOBLIN_EXISTS; an error. */
-int gb_resize_survey(struct gb_survey *survey, struct gb_io *io,
+/* Reads the superblocks, without a lock, and compares them with the options. Returns GOBLIN_OK if a
+ * change is needed, GOBLIN_EXISTS if not, or an error. */
+int gb_resize_survey(struct gb_survey *inspection, struct gb_io *io,
                      const struct goblin_resize_options *options, struct goblin_error *error);
 
 /* ---- resize_mode.c ------------------------------------------------------------------------- */
 
-int gb_resize_mode(struct gb_io *io, const struct gb_survey *survey,
+/* Changes the store's mode in place, without a copy. Returns GOBLIN_OK or an error. */
+int gb_resize_mode(struct gb_io *io, const struct gb_survey *inspection,
                    const struct goblin_resize_options *options, struct goblin_error *error);
 
 /* ---- resize_plan.c ------------------------------------------------------------------------- */
 
-/* Each phase is recorded in every directory before its work begins. */
+/* Each phase is recorded in every directory before its work begins. The phase never goes back. */
 enum gb_resize_phase {
-    GB_RESIZE_TENTATIVE, /* the old store is whole; a crash undoes the resize */
-    GB_RESIZE_CONSUMING, /* old segments are removed once they are copied */
-    GB_RESIZE_REMOVING,
-    GB_RESIZE_RENAMING,
-    GB_RESIZE_DONE,
+    GB_RESIZE_TENTATIVE, /* the old store is intact; after a crash the resize is undone */
+    GB_RESIZE_CONSUMING, /* old segments are removed as soon as they have been copied */
+    GB_RESIZE_REMOVING,  /* the copy is complete, and the old store's files are removed */
+    GB_RESIZE_RENAMING,  /* the new store's files lose their prefix */
+    GB_RESIZE_DONE,      /* only the RESIZE files are left to remove */
 };
 
 #define GB_PLAN_DIRS_MAX (2 * GB_DRIVES_MAX)
 
-/* Zero it first, and set `io`. */
+/* The plan of a resize: its old and new directories and its phase. Every directory has a copy in
+ * the file RESIZE. Zero the struct and set `io` before use. */
 struct gb_plan {
     struct gb_io *io;
     uint64_t id;
@@ -74,52 +86,61 @@ struct gb_plan {
     unsigned count;
     struct gb_plan_dir {
         char *path;
-        unsigned from; /* its place among the old drives, from 1; 0: it is added */
-        unsigned to;
-        struct gb_file *file; /* holds the lock; NULL: there is none */
-        uint64_t len;         /* of the plan in it, without the phase */
+        unsigned from;        /* among the old drives, from 1; 0: it is being added */
+        unsigned to;          /* among the new drives, from 1; 0: it is being removed */
+        struct gb_file *file; /* its RESIZE file, locked; NULL: it has none */
+        uint64_t len;         /* bytes of that file before the phase byte */
     } dirs[GB_PLAN_DIRS_MAX];
 };
 
-/* Locks the directories, making those that are absent, and records the plan in each. */
-int gb_plan_create(struct gb_plan *plan, const struct gb_survey *survey);
-/* Locks and reads the plan that any of these directories has.
- * Errors: -ENOENT: there is none; -EBUSY: the resize is running. */
+/* Creates the directories that are absent, and writes and locks the plan in every directory.
+ * Returns 0, -EBUSY if a plan exists already, or another error. */
+int gb_plan_create(struct gb_plan *plan, const struct gb_survey *inspection);
+/* Locks and reads the plan that any of these directories has, and then its other copies.
+ * Errors: -ENOENT if there is no plan; -EBUSY if the resize is still running. */
 int gb_plan_load(struct gb_plan *plan, const char *const *dirs, size_t count);
-/* Fills a zeroed plan from the bytes of its file; *self is the directory that has this copy.
- * Returns the length without the phase, GOBLIN_ECORRUPT or -ENOMEM. */
+/* Fills a zeroed plan from the bytes of a RESIZE file. *self is the index of the directory that
+ * holds this copy. Returns the length without the phase byte, GOBLIN_ECORRUPT or -ENOMEM. */
 int64_t gb_plan_decode(struct gb_plan *plan, struct goblin_slice bytes, unsigned *self);
+/* Sets the phase and syncs it in every directory that has the plan. Returns 0 or an error. */
 int gb_plan_enter(struct gb_plan *plan, enum gb_resize_phase phase);
-/* Fills `dirs` with the old or the new drives, and returns their number. */
+/* Fills `dirs` with the old or the new drives, in order, and returns their number. */
 size_t gb_plan_list(const struct gb_plan *plan, bool old, const char *dirs[GB_DRIVES_MAX]);
+/* Releases the locks and frees the paths. The files stay. */
 void gb_plan_fini(struct gb_plan *plan);
 
 /* ---- resize_files.c ------------------------------------------------------------------------ */
 
-/* A view of `disk` that a store can own, in which every file name has `prefix`. NULL: no memory. */
+/* Returns an I/O backend that forwards to `disk` and puts `prefix` before every file name, or NULL
+ * if out of memory. A store can own the view: destroying it does not destroy `disk`. */
 struct gb_io *gb_resize_view(struct gb_io *disk, const char *prefix);
+/* Joins `dir` and `name`. Returns 0 or -ENAMETOOLONG. */
 int gb_resize_path(char path[PATH_MAX], const char *dir, const char *name);
 bool gb_resize_has(struct gb_io *io, const char *dir, const char *name);
-/* Undoes a tentative plan, or replaces the old store's files by the new one's; ends the plan. */
+/* Removes the new store's files and then the plan, which must be in the tentative phase. */
 int gb_resize_undo(struct gb_plan *plan);
+/* Replaces the old store's files with the new store's, continuing from the plan's phase, and then
+ * removes the plan. */
 int gb_resize_replace(struct gb_plan *plan);
 
 /* ---- resize_copy.c ------------------------------------------------------------------------- */
 
-struct gb_copy {
+struct gb_copy_job {
     struct goblin *from; /* read-only; objects leave its index as they are copied */
     struct goblin *to;
-    bool consumes;
+    bool consumes; /* remove the segment files of `from` once they have been copied */
     const struct goblin_resize_options *options;
     struct goblin_resize_result *result; /* counts the objects that are not copied */
 };
 
 struct gb_need {
-    uint64_t bytes; /* that the objects and their checkpoint take at most, in full segments */
-    uint64_t largest_bytes;
+    uint64_t bytes;         /* upper bound for objects and checkpoint, in full segments */
+    uint64_t largest_bytes; /* the largest payload */
 };
 
+/* Estimates the disk space that a copy of the store's objects needs. */
 struct gb_need gb_resize_need(struct goblin *store);
-int gb_resize_copy(const struct gb_copy *copy);
+/* Copies all objects. Returns 0 or an error. */
+int gb_resize_copy(const struct gb_copy_job *copy);
 
 #endif

@@ -1,6 +1,10 @@
 /*
- * Copies the objects of one store into another, segment by segment, oldest first. That reads the
- * device in order, lets a smaller cache keep the newest objects, and empties whole files early.
+ * Copies the objects of one store into another, segment by segment, oldest first. That order reads
+ * the device sequentially, lets a smaller cache keep the newest objects, and empties whole files
+ * early so that they can be removed.
+ *
+ * Each copied object is removed from the old store's index, in memory only. A segment's live bytes
+ * therefore show whether anything in it is left to copy.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -10,45 +14,48 @@
 #include "engine/gc/trial.h"
 #include "engine/resize/resize.h"
 
-#define SMALL_BYTES (256 * GB_KIB) /* up to here a payload is read from the tape */
-#define ENTRY_BYTES 32u            /* beside the key, in a summary or a checkpoint */
+#define SMALL_BYTES (256 * GB_KIB) /* larger payloads are streamed instead of read in one piece */
+#define ENTRY_BYTES 32u            /* per entry in a summary or checkpoint, without the key */
 
+/* State of a copy in progress. */
 struct copying {
-    const struct gb_copy *copy;
+    const struct gb_copy_job *copy;
     struct goblin_reader *reader;
+    /* The segment that is being copied, and a reader for the small payloads in it. */
     struct gb_segment *segment;
     struct gb_segment_reader payloads;
     struct goblin_writer *writer;
-    struct goblin_slice key; /* of the object at hand */
-    int write_fault;
-    int fault;  /* that ended the walk of a segment */
-    bool skips; /* a smaller cache would evict the objects of this segment anyway */
+    struct goblin_slice key; /* of the object that is being copied */
+    int write_error;         /* result of writing that object to the new store */
+    int error;               /* the error that ended the walk over a segment */
+    bool skips; /* drop this segment's objects: the smaller cache would evict them anyway */
     unsigned char buffer[SMALL_BYTES];
 };
 
-static int add_need(void *arg, struct goblin_slice key, const struct goblin_info *info)
+static int add_to_estimate(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     uint64_t payload = info->size + info->meta_len;
-    struct gb_need *need = arg;
-    need->largest_bytes = gb_max(need->largest_bytes, payload);
-    need->bytes += gb_span((uint32_t)key.len, payload) + (payload > GB_UNIT ? GB_BLOCK : 8) +
-                   2 * (key.len + ENTRY_BYTES);
+    struct gb_need *estimate = arg;
+    estimate->largest_bytes = gb_max(estimate->largest_bytes, payload);
+    estimate->bytes += gb_span((uint32_t)key.len, payload) + (payload > GB_UNIT ? GB_BLOCK : 8) +
+                       2 * (key.len + ENTRY_BYTES);
     return 0;
 }
 
 struct gb_need gb_resize_need(struct goblin *store)
 {
-    struct gb_need need = {.bytes = 0};
+    struct gb_need estimate = {.bytes = 0};
     uint64_t cursor = 0;
-    if (goblin_iterate(store, &cursor, 0, add_need, &need) < 0) {
-        need.bytes = store->options.size_bytes;
+    if (goblin_iterate(store, &cursor, 0, add_to_estimate, &estimate) < 0) {
+        estimate.bytes = store->options.size_bytes;
     }
-    return need;
+    return estimate;
 }
 
 /* ---- one object ---------------------------------------------------------------------------- */
 
-static struct goblin_put_options options_of(const struct goblin_info *info, const void *meta)
+/* Returns put options that preserve the object's metadata, expiry, version, flags and marks. */
+static struct goblin_put_options put_options_for(const struct goblin_info *info, const void *meta)
 {
     return (struct goblin_put_options){.meta = {meta, info->meta_len},
                                        .expires_ms = info->expires_ms,
@@ -57,56 +64,61 @@ static struct goblin_put_options options_of(const struct goblin_info *info, cons
                                        .marks = info->marks};
 }
 
-static int take_chunk(void *arg, const struct goblin_chunk *chunk)
+/* Writes a chunk of a large object to the new store. The first chunk begins the stream. */
+static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 {
     struct copying *copying = arg;
     int rc = 0;
     if (copying->writer == NULL) {
-        const struct goblin_put_options options = options_of(chunk->info, chunk->meta.data);
+        const struct goblin_put_options options = put_options_for(chunk->info, chunk->meta.data);
         rc = gb_native_writer_begin(&copying->writer, copying->copy->to, copying->key,
                                     chunk->info->size, &options);
     }
     rc = rc < 0 ? rc : goblin_writer_write(copying->writer, chunk->data, chunk->len);
-    copying->write_fault = rc < 0 ? rc : 0;
+    copying->write_error = rc < 0 ? rc : 0;
     return rc < 0 ? GOBLIN_CHUNK_STOP : GOBLIN_CHUNK_DONE;
 }
 
-/* These two return what reading gave, and leave what writing gave in write_fault. */
+/* Streams a large object to the new store. Returns the result of reading it, and leaves the result
+ * of writing it in `write_error`. */
 static int copy_large(struct copying *copying)
 {
     struct goblin_request request = {.key = copying->key,
                                      .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET,
-                                     .on_chunk = take_chunk,
+                                     .on_chunk = on_chunk,
                                      .arg = copying};
     int rc = gb_native_get(copying->reader, &request);
-    if (rc == GOBLIN_OK && copying->write_fault == 0) {
-        copying->write_fault = goblin_writer_commit(copying->writer, NULL);
+    if (rc == GOBLIN_OK && copying->write_error == 0) {
+        copying->write_error = goblin_writer_commit(copying->writer, NULL);
     } else {
         goblin_writer_abort(copying->writer);
     }
     copying->writer = NULL;
+    /* A miss means that the object has expired meanwhile or, if it still exists, is damaged. */
     struct goblin_info info;
     bool has_expired = gb_native_stat(copying->copy->from, copying->key, &info) == GOBLIN_MISS;
     return rc != GOBLIN_MISS ? rc : has_expired ? 0 : GOBLIN_ECORRUPT;
 }
 
+/* Copies a payload of at most SMALL_BYTES at `offset`. Reports its results as copy_large does. */
 static int copy_small(struct copying *copying, const struct goblin_info *info, uint64_t offset)
 {
     int rc = gb_segment_reader_payload(&copying->payloads, offset, info->meta_len + info->size,
                                        copying->buffer);
     if (rc == 0) {
-        const struct goblin_put_options options = options_of(info, copying->buffer);
+        const struct goblin_put_options options = put_options_for(info, copying->buffer);
         const struct goblin_slice value = {copying->buffer + info->meta_len, info->size};
-        copying->write_fault =
+        copying->write_error =
             gb_native_put(copying->copy->to, copying->key, value, &options, NULL);
     }
     return rc;
 }
 
-/* The key and its attributes, with a value that fails every read. */
+/* Stores the key and its attributes with a value of zeros that is marked as damaged, so that every
+ * read of it fails. */
 static int copy_as_damaged(struct copying *copying, const struct goblin_info *info)
 {
-    const struct goblin_put_options options = options_of(info, copying->buffer);
+    const struct goblin_put_options options = put_options_for(info, copying->buffer);
     struct goblin_writer *writer = NULL;
     memset(copying->buffer, 0, SMALL_BYTES);
     int rc = gb_native_writer_begin(&writer, copying->copy->to, copying->key, info->size, &options);
@@ -122,39 +134,43 @@ static int copy_as_damaged(struct copying *copying, const struct goblin_info *in
     return rc < 0 ? rc : 0;
 }
 
-/* A cache goes on without an object that is damaged or too large for it. A store that can no longer
- * go back keeps a damaged one as such. A full file system stops both. */
-static int judge(struct copying *copying, const struct goblin_info *info, int read, bool bad_block)
+/* Decides whether the copy continues after an object, and returns 0 if so. A cache drops an object
+ * that is damaged or too large for it. In store mode, a damaged object fails the resize, unless the
+ * resize can no longer be undone; it is then copied as damaged. A full file system fails both
+ * modes. */
+static int handle_copy_result(struct copying *copying, const struct goblin_info *info, int read_rc,
+                              bool bad_block)
 {
-    const struct gb_copy *copy = copying->copy;
-    int written = copying->write_fault;
+    const struct gb_copy_job *copy = copying->copy;
+    int write_rc = copying->write_error;
     bool cache = copy->to->options.mode == GOBLIN_MODE_CACHE;
-    if (written < 0) {
-        bool too_large = written == GOBLIN_ETOOBIG ||
-                         (written == -ENOSPC && info->size > copy->to->options.size_bytes / 4);
+    if (write_rc < 0) {
+        bool too_large = write_rc == GOBLIN_ETOOBIG ||
+                         (write_rc == -ENOSPC && info->size > copy->to->options.size_bytes / 4);
         copy->result->dropped += cache && too_large;
-        return cache && too_large ? 0 : written;
+        return cache && too_large ? 0 : write_rc;
     }
-    if (read == GOBLIN_ECORRUPT && !cache && copy->consumes) {
+    if (read_rc == GOBLIN_ECORRUPT && !cache && copy->consumes) {
         return copy_as_damaged(copying, info);
     }
-    if (cache && (read == GOBLIN_ECORRUPT || bad_block)) {
+    if (cache && (read_rc == GOBLIN_ECORRUPT || bad_block)) {
         gb_store_log(copy->to, GOBLIN_LOG_ERROR, "an object cannot be copied (%s) and is dropped",
-                     goblin_strerror(read));
+                     goblin_strerror(read_rc));
         copy->result->dropped++;
         copy->result->damaged++;
         return 0;
     }
-    return read < 0 ? read : 0;
+    return read_rc < 0 ? read_rc : 0;
 }
 
-/* The old store is this thread's alone, so an item stays valid without its lock. */
-static struct gb_item *find(struct goblin *store, struct goblin_slice key, bool forgets)
+/* Returns the key's item or NULL, and with `remove` takes it out of the index. Only this thread
+ * uses the old store, so the item stays valid after its bucket is unlocked. */
+static struct gb_item *find_item(struct goblin *store, struct goblin_slice key, bool remove)
 {
     struct gb_locked locked;
     gb_index_lock(store->index, gb_index_hash(store->index, key.data, key.len), &locked);
     struct gb_item *item = gb_index_find_locked(&locked, key.data, key.len);
-    if (item != NULL && forgets) {
+    if (item != NULL && remove) {
         gb_store_forget_locked(store, &locked, item);
     }
     gb_index_unlock(&locked);
@@ -164,17 +180,18 @@ static struct gb_item *find(struct goblin *store, struct goblin_slice key, bool 
 static int copy_value(struct copying *copying, const struct gb_item *item,
                       const struct goblin_info *info)
 {
-    copying->write_fault = 0;
+    copying->write_error = 0;
     return gb_item_form(item) != GB_FORM_EXTENTS && gb_item_size(item) <= SMALL_BYTES
                ? copy_small(copying, info, gb_place_offset(atomic_load(&item->place)))
                : copy_large(copying);
 }
 
-/* Copies the object of a key if it has anything in the segment at hand. */
+/* Copies the key's object if its record or one of its extents is in the current segment, and then
+ * removes it from the old index. An expired object is only removed. */
 static int copy_object(struct copying *copying, struct goblin_slice key)
 {
     struct goblin *from = copying->copy->from;
-    const struct gb_item *item = find(from, key, false);
+    const struct gb_item *item = find_item(from, key, false);
     if (item == NULL || !gb_relocate_is_in(item, copying->segment->slot)) {
         return 0;
     }
@@ -186,61 +203,67 @@ static int copy_object(struct copying *copying, struct goblin_slice key)
         copying->copy->result->dropped++;
     } else if (current) {
         rc = copy_value(copying, item, &info);
-        /* As in drive_read.h: a block is bad only if it fails again after other reads worked. */
+        /* As in drive_read.h, a block is bad only if it fails again after other reads worked. */
         bool drive_works = rc == -EIO && gb_trial_reads(from, copying->segment->drive) == 0;
         rc = drive_works ? copy_value(copying, item, &info) : rc;
-        rc = judge(copying, &info, rc, drive_works && rc == -EIO);
+        rc = handle_copy_result(copying, &info, rc, drive_works && rc == -EIO);
     }
     if (rc == 0) {
-        (void)find(from, key, true);
+        (void)find_item(from, key, true);
     }
     return rc;
 }
 
 /* ---- one segment --------------------------------------------------------------------------- */
 
-static int take_entry(void *arg, const struct gb_entry *entry)
+static int on_record(void *arg, const struct gb_entry *entry)
 {
     struct copying *copying = arg;
     if (entry->record.type == GB_RECORD_PUT || entry->record.type == GB_RECORD_EXTENT) {
-        copying->fault =
+        copying->error =
             copy_object(copying, (struct goblin_slice){entry->key, entry->record.key_len});
     }
-    return copying->fault < 0 ? -ECANCELED : 0;
+    return copying->error < 0 ? -ECANCELED : 0;
 }
 
-struct stray {
+/* An object that an index scan has found in the segment at `slot`; `len` is 0 if there is none. */
+struct unlisted {
     uint32_t slot;
     size_t len;
     unsigned char key[GOBLIN_KEY_MAX];
 };
 
-static void note_stray(void *arg, struct gb_locked *locked, struct gb_item *item)
+static void find_unlisted(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     (void)locked;
-    struct stray *stray = arg;
-    if (gb_relocate_is_in(item, stray->slot)) {
-        stray->len = gb_item_key_len(item);
-        memcpy(stray->key, gb_item_key(item), stray->len);
+    struct unlisted *unlisted = arg;
+    if (gb_relocate_is_in(item, unlisted->slot)) {
+        unlisted->len = gb_item_key_len(item);
+        memcpy(unlisted->key, gb_item_key(item), unlisted->len);
     }
 }
 
-/* Objects that the segment's own listing has missed, because it is damaged. */
-static int copy_strays(struct copying *copying)
+/* Copies the objects that the segment's own list of records missed because it is damaged. Finds
+ * them by scanning the index. The scan holds a bucket's lock, so it only notes one key; that object
+ * is copied afterwards, and the same bucket is scanned again. */
+static int copy_unlisted(struct copying *copying)
 {
-    struct stray stray = {.slot = copying->segment->slot};
+    struct unlisted unlisted = {.slot = copying->segment->slot};
     uint64_t cursor = 0;
     int rc = 0;
     do {
         uint64_t next = cursor;
-        stray.len = 0;
-        gb_index_scan_bucket(copying->copy->from->index, &next, note_stray, &stray);
-        rc = stray.len > 0 ? copy_object(copying, (struct goblin_slice){stray.key, stray.len}) : 0;
-        cursor = stray.len > 0 ? cursor : next;
-    } while (rc == 0 && (cursor != 0 || stray.len > 0));
+        unlisted.len = 0;
+        gb_index_scan_bucket(copying->copy->from->index, &next, find_unlisted, &unlisted);
+        rc = unlisted.len > 0
+                 ? copy_object(copying, (struct goblin_slice){unlisted.key, unlisted.len})
+                 : 0;
+        cursor = unlisted.len > 0 ? cursor : next;
+    } while (rc == 0 && (cursor != 0 || unlisted.len > 0));
     return rc;
 }
 
+/* Copies every object that has its record or an extent in the segment. */
 static int copy_segment(struct copying *copying, struct gb_segment *segment)
 {
     struct gb_segments *segments = &copying->copy->from->segments;
@@ -252,20 +275,22 @@ static int copy_segment(struct copying *copying, struct gb_segment *segment)
     if (rc < 0) {
         return rc;
     }
+    /* A failure to list the records is ignored, because copy_unlisted finds the objects too. */
     if (gb_segment_reader_open(&records, segments, segment) == 0) {
-        (void)gb_segment_reader_records(&records, take_entry, copying, &used, &sealed);
+        (void)gb_segment_reader_records(&records, on_record, copying, &used, &sealed);
         gb_segment_reader_close(&records);
     }
-    rc = copying->fault;
-    rc = rc == 0 && atomic_load(&segment->live_bytes) > 0 ? copy_strays(copying) : rc;
+    rc = copying->error;
+    rc = rc == 0 && atomic_load(&segment->live_bytes) > 0 ? copy_unlisted(copying) : rc;
     gb_segment_reader_close(&copying->payloads);
     return rc;
 }
 
 /* ---- all segments -------------------------------------------------------------------------- */
 
-/* Removes the files of the segments that hold nothing any more, once their copies are durable. */
-static int release(const struct gb_copy *copy)
+/* Syncs the new store, and then removes the files of the old segments that have nothing left to
+ * copy. */
+static int remove_copied_segments(const struct gb_copy_job *copy)
 {
     struct gb_segments *segments = &copy->from->segments;
     struct gb_io *io = segments->io;
@@ -280,34 +305,37 @@ static int release(const struct gb_copy *copy)
             rc = rc < 0 ? rc : io->ops->unlink(io, path);
         }
     }
+    /* Let the new store retry drives that were full. */
     gb_segments_hope(&copy->to->segments);
     return rc < 0 ? rc : 0;
 }
 
-static int by_age(const void *a, const void *b)
+static int compare_generations(const void *a, const void *b)
 {
     uint64_t x = (*(struct gb_segment *const *)a)->generation;
     uint64_t y = (*(struct gb_segment *const *)b)->generation;
     return (x > y) - (x < y);
 }
 
+/* Copies all segments, oldest first. `order` is scratch space with an entry for each segment. */
 static int copy_in_order(struct copying *copying, struct gb_segment **order)
 {
-    const struct gb_copy *copy = copying->copy;
+    const struct gb_copy_job *copy = copying->copy;
     struct gb_segments *segments = &copy->from->segments;
     for (uint32_t i = 0; i < segments->count; i++) {
         order[i] = &segments->table[i];
     }
-    qsort(order, segments->count, sizeof(struct gb_segment *), by_age);
+    qsort(order, segments->count, sizeof(struct gb_segment *), compare_generations);
     const uint64_t total = gb_segments_live_bytes(segments);
     int rc = 0;
     for (uint32_t i = 0; rc == 0 && i < segments->count; i++) {
         if (copy->consumes && i % (segments->count / GB_RESIZE_STEPS + 1) == 0) {
-            rc = release(copy);
+            rc = remove_copied_segments(copy);
         }
         if (rc < 0 || atomic_load(&order[i]->live_bytes) == 0) {
             continue;
         }
+        /* A cache skips old segments until the rest is about as small as its new size. */
         uint64_t left = gb_segments_live_bytes(segments);
         copying->skips = copy->to->options.mode == GOBLIN_MODE_CACHE &&
                          left > copy->to->options.size_bytes + segments->segment_bytes;
@@ -319,7 +347,7 @@ static int copy_in_order(struct copying *copying, struct gb_segment **order)
     return rc;
 }
 
-int gb_resize_copy(const struct gb_copy *copy)
+int gb_resize_copy(const struct gb_copy_job *copy)
 {
     const struct goblin_reader_options options = {.buffers = 4, .requests = 1};
     struct copying *copying = calloc(1, sizeof(*copying));

@@ -1,4 +1,8 @@
-/* The new store's files beside the old one's: how it sees them, and how they take over. */
+/*
+ * File handling for a resize. The new store shares its directories with the old one through a
+ * *view*, an I/O backend that adds a prefix to every file name. At the end, the new files replace
+ * the old ones, or are removed if the resize is undone.
+ */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -31,6 +35,7 @@ bool gb_resize_has(struct gb_io *io, const char *dir, const char *name)
 
 struct view {
     struct gb_io base;
+    /* The operations of `disk`, with those that take a path or the backend replaced. */
     struct gb_io_ops ops;
     struct gb_io *disk;
     const char *prefix;
@@ -41,8 +46,9 @@ static struct gb_io *disk_of(struct gb_io *io)
     return ((struct view *)io)->disk;
 }
 
-/* A name that is too long stays so, and the disk refuses it. */
-static const char *translate(struct gb_io *io, const char *path, char out[PATH_MAX + NAME_BYTES])
+/* Writes `path` to `out` with the prefix before its last component, and returns `out`. The buffer
+ * exceeds PATH_MAX, so a truncated path is still too long and the disk refuses it. */
+static const char *add_prefix(struct gb_io *io, const char *path, char out[PATH_MAX + NAME_BYTES])
 {
     const char *slash = strrchr(path, '/');
     const char *name = slash != NULL ? slash + 1 : path;
@@ -59,20 +65,20 @@ static void view_destroy(struct gb_io *io)
 static int view_open(struct gb_io *io, const char *path, unsigned flags, struct gb_file **out)
 {
     char real[PATH_MAX + NAME_BYTES];
-    return disk_of(io)->ops->file_open(disk_of(io), translate(io, path, real), flags, out);
+    return disk_of(io)->ops->file_open(disk_of(io), add_prefix(io, path, real), flags, out);
 }
 
 static int view_rename(struct gb_io *io, const char *from, const char *to)
 {
     char real[2][PATH_MAX + NAME_BYTES];
-    return disk_of(io)->ops->rename(disk_of(io), translate(io, from, real[0]),
-                                    translate(io, to, real[1]));
+    return disk_of(io)->ops->rename(disk_of(io), add_prefix(io, from, real[0]),
+                                    add_prefix(io, to, real[1]));
 }
 
 static int view_unlink(struct gb_io *io, const char *path)
 {
     char real[PATH_MAX + NAME_BYTES];
-    return disk_of(io)->ops->unlink(disk_of(io), translate(io, path, real));
+    return disk_of(io)->ops->unlink(disk_of(io), add_prefix(io, path, real));
 }
 
 struct listing {
@@ -81,7 +87,8 @@ struct listing {
     void *arg;
 };
 
-static int visit_own(void *arg, const char *name)
+/* Passes on only the names that have the prefix, and removes it from them. */
+static int visit_if_prefixed(void *arg, const char *name)
 {
     const struct listing *listing = arg;
     size_t len = strlen(listing->prefix);
@@ -91,7 +98,7 @@ static int visit_own(void *arg, const char *name)
 static int view_list(struct gb_io *io, const char *dir, gb_list_fn visit, void *arg)
 {
     struct listing listing = {((struct view *)io)->prefix, visit, arg};
-    return disk_of(io)->ops->list(disk_of(io), dir, visit_own, &listing);
+    return disk_of(io)->ops->list(disk_of(io), dir, visit_if_prefixed, &listing);
 }
 
 static int view_make_dir(struct gb_io *io, const char *path)
@@ -135,7 +142,7 @@ struct gb_io *gb_resize_view(struct gb_io *disk, const char *prefix)
 
 /* ---- removing and renaming ----------------------------------------------------------------- */
 
-static bool is_of_a_store(const char *name)
+static bool is_store_file(const char *name)
 {
     static const char *const names[] = {"GOBLIN",           GB_STATE_NAME,
                                         GB_PENDING_NAME,    GB_BATCHES_NAME,
@@ -153,24 +160,27 @@ struct names {
     char list[NAMES_AT_ONCE][NAME_BYTES];
 };
 
-static int gather(void *arg, const char *name)
+/* Collects the names of store files that have the prefix. Stops the listing when the list is
+ * full. */
+static int collect_name(void *arg, const char *name)
 {
     struct names *names = arg;
     size_t len = strlen(names->prefix);
-    if (strncmp(name, names->prefix, len) == 0 && is_of_a_store(name + len)) {
+    if (strncmp(name, names->prefix, len) == 0 && is_store_file(name + len)) {
         (void)snprintf(names->list[names->count++], NAME_BYTES, "%s", name);
     }
     return names->count == NAMES_AT_ONCE;
 }
 
-/* Removes the files of the store whose names have `prefix`, or renames them without it; durably. */
-static int clear(struct gb_io *io, const char *dir, const char *prefix, bool renames)
+/* Durably removes the store files in `dir` whose names have `prefix`, or with `renames` strips the
+ * prefix from them. Lists the directory repeatedly until no such file is left. */
+static int remove_or_rename(struct gb_io *io, const char *dir, const char *prefix, bool renames)
 {
     struct names names = {.prefix = prefix};
     int rc = 0;
     do {
         names.count = 0;
-        rc = io->ops->list(io, dir, gather, &names);
+        rc = io->ops->list(io, dir, collect_name, &names);
         for (unsigned i = 0; rc >= 0 && i < names.count; i++) {
             char from[PATH_MAX];
             char to[PATH_MAX];
@@ -182,8 +192,9 @@ static int clear(struct gb_io *io, const char *dir, const char *prefix, bool ren
     return rc < 0 ? rc : io->ops->sync_dir(io, dir);
 }
 
-/* Last from the directories that stay in use, whose next open would otherwise not see the rest. */
-static int end_plan(struct gb_plan *plan, bool keeps_old)
+/* Removes the RESIZE files, in two passes. The directories that stay in use come last: after a
+ * crash, the next open finds the remaining copies only through theirs. */
+static int remove_plan(struct gb_plan *plan, bool keeps_old)
 {
     struct gb_io *io = plan->io;
     int rc = 0;
@@ -205,12 +216,14 @@ int gb_resize_undo(struct gb_plan *plan)
     int rc = 0;
     for (unsigned i = 0; rc >= 0 && i < plan->count; i++) {
         if (plan->dirs[i].file != NULL) {
-            rc = clear(plan->io, plan->dirs[i].path, GB_RESIZE_PREFIX, false);
+            rc = remove_or_rename(plan->io, plan->dirs[i].path, GB_RESIZE_PREFIX, false);
         }
     }
-    return rc < 0 ? rc : end_plan(plan, true);
+    return rc < 0 ? rc : remove_plan(plan, true);
 }
 
+/* Records the phase and does its work, unless the plan is already past it. Repeating a phase after
+ * a crash is harmless. */
 static int run_phase(struct gb_plan *plan, enum gb_resize_phase phase)
 {
     if (plan->phase > phase) {
@@ -220,9 +233,9 @@ static int run_phase(struct gb_plan *plan, enum gb_resize_phase phase)
     for (unsigned i = 0; rc >= 0 && i < plan->count; i++) {
         const struct gb_plan_dir *dir = &plan->dirs[i];
         if (phase == GB_RESIZE_REMOVING && dir->from != 0) {
-            rc = clear(plan->io, dir->path, "", false);
+            rc = remove_or_rename(plan->io, dir->path, "", false);
         } else if (phase == GB_RESIZE_RENAMING && dir->to != 0) {
-            rc = clear(plan->io, dir->path, GB_RESIZE_PREFIX, true);
+            rc = remove_or_rename(plan->io, dir->path, GB_RESIZE_PREFIX, true);
         }
     }
     return rc;
@@ -233,5 +246,5 @@ int gb_resize_replace(struct gb_plan *plan)
     int rc = run_phase(plan, GB_RESIZE_REMOVING);
     rc = rc < 0 ? rc : run_phase(plan, GB_RESIZE_RENAMING);
     rc = rc < 0 ? rc : run_phase(plan, GB_RESIZE_DONE);
-    return rc < 0 ? rc : end_plan(plan, false);
+    return rc < 0 ? rc : remove_plan(plan, false);
 }

@@ -1,9 +1,10 @@
 /*
- * Changing the mode of a store in place.
+ * Changes the mode of a store in place.
  *
- * The log of a store is a valid log of a cache, but not the reverse: a cache drops keys without a
- * tombstone, and in store mode they could return. Those records are collected first. Every step
- * before the superblocks are rewritten is ordinary garbage collection, so a crash loses nothing.
+ * A log written in store mode is valid for a cache, but not the reverse: a cache drops keys without
+ * a tombstone, and those keys could return in store mode. The segments that hold such records are
+ * therefore garbage-collected first. Every step before the superblocks are rewritten is ordinary
+ * garbage collection, so a crash loses nothing.
  */
 #include <stdlib.h>
 
@@ -15,13 +16,15 @@
 #include "engine/log/lane.h"
 #include "engine/resize/resize.h"
 
-/* A segment to collect. Its slot may be freed and reused before its turn. */
+/* A segment to collect. The generation shows whether its slot has been freed and reused since it
+ * was listed. */
 struct stale {
     struct gb_segment *segment;
     uint64_t generation;
     unsigned lane;
 };
 
+/* Ends the walk with -ECANCELED at a PUT or EXTENT record whose key is not in the index. */
 static int stop_at_absent_key(void *arg, const struct gb_entry *entry)
 {
     struct goblin *store = arg;
@@ -36,8 +39,9 @@ static int stop_at_absent_key(void *arg, const struct gb_entry *entry)
     return absent ? -ECANCELED : 0;
 }
 
-/* A segment that cannot be listed may hold anything. One without live data goes too: until it
- * does, a later one with a CLEAR record cannot. */
+/* Returns whether the segment must be collected because it may hold a dropped key. That includes a
+ * segment whose records cannot be listed. It also includes a segment without live data, because a
+ * later segment with a CLEAR record cannot be freed before it. */
 static bool is_stale(struct goblin *store, struct gb_segment *segment)
 {
     struct gb_segment_reader records;
@@ -52,9 +56,9 @@ static bool is_stale(struct goblin *store, struct gb_segment *segment)
     return rc < 0;
 }
 
-/* One lane at a time, so that few free segments are enough; oldest first, which needs the fewest
- * tombstones. */
-static int by_lane_and_age(const void *a, const void *b)
+/* Sorts by lane, so that few free segments are enough, and then oldest first, which needs the
+ * fewest tombstones. */
+static int compare_lane_and_age(const void *a, const void *b)
 {
     const struct stale *x = a;
     const struct stale *y = b;
@@ -64,8 +68,8 @@ static int by_lane_and_age(const void *a, const void *b)
     return (x->generation > y->generation) - (x->generation < y->generation);
 }
 
-static int collect(struct goblin *store, const struct stale *list, uint32_t count,
-                   const struct goblin_resize_options *options)
+static int collect_segments(struct goblin *store, const struct stale *list, uint32_t count,
+                            const struct goblin_resize_options *options)
 {
     uint64_t segment_bytes = store->segments.segment_bytes;
     int rc = 0;
@@ -82,14 +86,15 @@ static int collect(struct goblin *store, const struct stale *list, uint32_t coun
     return rc;
 }
 
-/* The store has no threads, so its segments can be inspected without their lock. */
+/* Garbage-collects every segment that may hold a key which the cache dropped, and syncs. The store
+ * has no background threads, so its segments can be inspected without their lock. */
 static int remove_dropped_keys(struct goblin *store, const struct goblin_resize_options *options)
 {
     struct gb_segments *segments = &store->segments;
     struct stale *list = calloc(segments->count, sizeof(*list));
     uint32_t count = 0;
     int rc = list != NULL ? 0 : -ENOMEM;
-    /* Recovery may have continued in an unfinished segment. */
+    /* Recovery may have reopened unfinished segments. Seal them, so that they can be collected. */
     for (unsigned i = 0; rc >= 0 && i < store->lane_count; i++) {
         rc = gb_lane_roll(&store->lanes[i]);
     }
@@ -101,8 +106,8 @@ static int remove_dropped_keys(struct goblin *store, const struct goblin_resize_
         }
     }
     if (rc >= 0) {
-        qsort(list, count, sizeof(*list), by_lane_and_age);
-        rc = collect(store, list, count, options);
+        qsort(list, count, sizeof(*list), compare_lane_and_age);
+        rc = collect_segments(store, list, count, options);
     }
     free(list);
     return rc < 0 ? rc : goblin_sync(store);
@@ -124,7 +129,7 @@ static int open_store(struct goblin **out, struct gb_io *io, const struct goblin
     return gb_store_open(out, &options, view, error);
 }
 
-static int explain(int rc, struct goblin_error *error)
+static int explain_error(int rc, struct goblin_error *error)
 {
     return gb_explain_fail(error, rc, "changing the mode: %s%s", goblin_strerror(rc),
                            rc == -ENOSPC ? "; free space on the file system, or give a larger size"
@@ -132,12 +137,12 @@ static int explain(int rc, struct goblin_error *error)
                                            : "");
 }
 
-int gb_resize_mode(struct gb_io *io, const struct gb_survey *survey,
+int gb_resize_mode(struct gb_io *io, const struct gb_survey *inspection,
                    const struct goblin_resize_options *options, struct goblin_error *error)
 {
-    enum goblin_mode mode = survey->target.mode;
+    enum goblin_mode mode = inspection->target.mode;
     struct goblin *store = NULL;
-    int rc = open_store(&store, io, &survey->target, error);
+    int rc = open_store(&store, io, &inspection->target, error);
     if (rc < 0) {
         return rc;
     }
@@ -148,11 +153,11 @@ int gb_resize_mode(struct gb_io *io, const struct gb_survey *survey,
     rc = rc < 0 ? rc : gb_drives_note_mode(store->drives, store->drive_count, mode);
     if (rc < 0) {
         gb_store_abandon(store);
-        return explain(rc, error);
+        return explain_error(rc, error);
     }
     struct goblin_resize_result result = {.dropped = 0};
     gb_resize_count_losses(&result, store);
     gb_resize_report(&result, store, options);
     rc = goblin_close(store);
-    return rc < 0 ? explain(rc, error) : GOBLIN_OK;
+    return rc < 0 ? explain_error(rc, error) : GOBLIN_OK;
 }

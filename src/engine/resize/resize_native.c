@@ -1,4 +1,7 @@
-/* Resizing on the real disk: absolute paths, and the choice of an I/O backend. */
+/*
+ * The entry points for resizing on real file systems. They make the paths absolute, choose an I/O
+ * backend and call resize.c.
+ */
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -8,6 +11,8 @@
 #include "engine/disk/drive.h"
 #include "engine/resize/resize.h"
 
+/* Returns whether any of the directories has a RESIZE file: a resize is running or was
+ * interrupted. */
 static bool is_interrupted(struct gb_io *io, const char *const *dirs, size_t count)
 {
     bool found = false;
@@ -21,7 +26,7 @@ int gb_resize_settle(const struct goblin_options *options, struct goblin_error *
 {
     struct gb_io *io = NULL;
     if (gb_native_options_check(options, NULL) < 0 || gb_io_sync_create(&io) < 0) {
-        return GOBLIN_OK; /* opening says what is wrong */
+        return GOBLIN_OK; /* the open will report the error */
     }
     bool interrupted = is_interrupted(io, options->dirs, options->dir_count);
     io->ops->destroy(io);
@@ -43,18 +48,20 @@ int gb_resize_settle(const struct goblin_options *options, struct goblin_error *
     return rc;
 }
 
-/* The plan outlives the working directory, and equal directories must have equal names. */
-static int resolve(char *out[], const char *const *dirs, size_t count)
+/* Fills `out` with absolute paths, which the caller frees. The plan may be read from another
+ * working directory, and directories are compared by name. A directory that does not exist yet
+ * cannot be canonicalized, so its path is only made absolute. */
+static int resolve_paths(char *out[], const char *const *dirs, size_t count)
 {
-    char here[PATH_MAX];
+    char cwd[PATH_MAX];
     for (size_t i = 0; i < count; i++) {
         out[i] = realpath(dirs[i], NULL);
         if (out[i] != NULL) {
             continue;
         }
         bool absolute = dirs[i][0] == '/';
-        if ((!absolute && getcwd(here, sizeof(here)) == NULL) ||
-            asprintf(&out[i], "%s%s%s", absolute ? "" : here, absolute ? "" : "/", dirs[i]) < 0) {
+        if ((!absolute && getcwd(cwd, sizeof(cwd)) == NULL) ||
+            asprintf(&out[i], "%s%s%s", absolute ? "" : cwd, absolute ? "" : "/", dirs[i]) < 0) {
             out[i] = NULL;
             return -errno;
         }
@@ -62,10 +69,11 @@ static int resolve(char *out[], const char *const *dirs, size_t count)
     return 0;
 }
 
-/* The I/O backend is chosen, and its warnings logged, only if there is work for it. */
+/* Inspects the store with plain I/O first, so that the real I/O backend is chosen, and its warnings
+ * are logged, only if there is work to do. */
 static int resize_if_needed(const struct goblin_resize_options *options, struct goblin_error *error)
 {
-    struct gb_survey survey;
+    struct gb_survey inspection;
     struct gb_io *io = NULL;
     int rc = gb_io_sync_create(&io);
     if (rc < 0) {
@@ -73,7 +81,7 @@ static int resize_if_needed(const struct goblin_resize_options *options, struct 
     }
     bool interrupted = is_interrupted(io, options->store->dirs, options->store->dir_count) ||
                        is_interrupted(io, options->from_dirs, options->from_dir_count);
-    rc = interrupted ? GOBLIN_OK : gb_resize_survey(&survey, io, options, error);
+    rc = interrupted ? GOBLIN_OK : gb_resize_survey(&inspection, io, options, error);
     io->ops->destroy(io);
     if (options->check_only || (rc != GOBLIN_OK && options->from_dirs == NULL)) {
         return rc;
@@ -101,8 +109,8 @@ int gb_native_resize(const struct goblin_resize_options *options, struct goblin_
     if (rc >= 0 && options->from_dirs != NULL) {
         rc = gb_config_check_dirs("from_dirs", options->from_dirs, from_count, error);
     }
-    rc = rc < 0 ? rc : resolve(paths[0], options->from_dirs, from_count);
-    rc = rc < 0 ? rc : resolve(paths[1], store.dirs, store.dir_count);
+    rc = rc < 0 ? rc : resolve_paths(paths[0], options->from_dirs, from_count);
+    rc = rc < 0 ? rc : resolve_paths(paths[1], store.dirs, store.dir_count);
     store.dirs = (const char *const *)paths[1];
     resolved.store = &store;
     resolved.from_dirs = from_count > 0 ? (const char *const *)paths[0] : NULL;

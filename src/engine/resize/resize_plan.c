@@ -1,5 +1,9 @@
-/* The file RESIZE in every directory of a resize: its lock, the drives before and after, and the
- * phase. docs/internals/format.md has the bytes. */
+/*
+ * Reads, writes and locks the plan of a resize: the file RESIZE in each of its directories. The
+ * file lists the drives before and after the resize, followed by one byte for the phase. That byte
+ * is outside the checksum, so that it can be overwritten alone. docs/internals/format.md defines
+ * the bytes.
+ */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,7 +16,7 @@
 #include "engine/resize/resize.h"
 
 #define MAGIC       "GOBLINRS"
-#define SUM_AT      8u
+#define CHECKSUM_AT 8u
 #define LEN_AT      16u
 #define ID_AT       20u
 #define SELF_AT     28u
@@ -36,16 +40,16 @@ size_t gb_plan_list(const struct gb_plan *plan, bool old, const char *dirs[GB_DR
 {
     size_t count = 0;
     for (unsigned i = 0; i < plan->count; i++) {
-        unsigned place = old ? plan->dirs[i].from : plan->dirs[i].to;
-        if (place != 0) {
-            dirs[place - 1] = plan->dirs[i].path;
+        unsigned position = old ? plan->dirs[i].from : plan->dirs[i].to;
+        if (position != 0) {
+            dirs[position - 1] = plan->dirs[i].path;
             count++;
         }
     }
     return count;
 }
 
-/* NULL: out of memory. */
+/* Appends a directory to the plan and returns it, or NULL if out of memory. */
 static struct gb_plan_dir *add_dir(struct gb_plan *plan, const char *path)
 {
     struct gb_plan_dir *dir = &plan->dirs[plan->count];
@@ -54,7 +58,9 @@ static struct gb_plan_dir *add_dir(struct gb_plan *plan, const char *path)
     return dir->path != NULL ? dir : NULL;
 }
 
-static int lock(struct gb_io *io, struct gb_plan_dir *dir, unsigned flags)
+/* Opens and locks the directory's RESIZE file. Returns 0, -EBUSY if another process keeps the lock,
+ * or another error; dir->file is then NULL. */
+static int lock_plan_file(struct gb_io *io, struct gb_plan_dir *dir, unsigned flags)
 {
     char path[PATH_MAX];
     int rc = gb_resize_path(path, dir->path, GB_RESIZE_NAME);
@@ -67,15 +73,17 @@ static int lock(struct gb_io *io, struct gb_plan_dir *dir, unsigned flags)
         (void)nanosleep(&(struct timespec){.tv_nsec = 10000000}, NULL);
         rc = io->ops->file_lock(dir->file, false);
     }
-    struct gb_file *again = NULL; /* its holder may have finished meanwhile, and removed it */
-    rc = rc < 0 ? rc : io->ops->file_open(io, path, GB_OPEN_READ_ONLY, &again);
-    io->ops->file_close(rc < 0 ? dir->file : again);
+    /* Check that the file still exists: the previous holder may have finished and removed it. */
+    struct gb_file *reopened = NULL;
+    rc = rc < 0 ? rc : io->ops->file_open(io, path, GB_OPEN_READ_ONLY, &reopened);
+    io->ops->file_close(rc < 0 ? dir->file : reopened);
     dir->file = rc < 0 ? NULL : dir->file;
     return rc == -EWOULDBLOCK ? -EBUSY : rc;
 }
 
 /* ---- writing ------------------------------------------------------------------------------- */
 
+/* Writes and syncs the plan in its directory number `self`. No phase byte means tentative. */
 static int write_copy(struct gb_plan *plan, unsigned self)
 {
     size_t len = HEADER;
@@ -96,7 +104,7 @@ static int write_copy(struct gb_plan *plan, unsigned self)
         *at++ = (unsigned char)plan->dirs[i].to;
         at = (unsigned char *)stpcpy((char *)at, plan->dirs[i].path) + 1;
     }
-    gb_store_le64(bytes + SUM_AT, XXH3_64bits(bytes + LEN_AT, len - LEN_AT));
+    gb_store_le64(bytes + CHECKSUM_AT, XXH3_64bits(bytes + LEN_AT, len - LEN_AT));
     struct gb_plan_dir *dir = &plan->dirs[self];
     int64_t rc = plan->io->ops->file_write(dir->file, bytes, len, 0);
     free(bytes);
@@ -105,12 +113,14 @@ static int write_copy(struct gb_plan *plan, unsigned self)
     return rc < 0 ? (int)rc : plan->io->ops->sync_dir(plan->io, dir->path);
 }
 
-static int list_dirs(struct gb_plan *plan, const struct gb_survey *survey)
+/* Adds the old and then the new directories to the plan. A directory that is both gets one entry
+ * with both positions. */
+static int add_all_dirs(struct gb_plan *plan, const struct gb_survey *inspection)
 {
-    for (size_t i = 0; i < survey->from_count + survey->target.dir_count; i++) {
-        bool old = i < survey->from_count;
-        size_t place = old ? i : i - survey->from_count;
-        const char *path = old ? survey->from[place] : survey->target.dirs[place];
+    for (size_t i = 0; i < inspection->from_count + inspection->target.dir_count; i++) {
+        bool old = i < inspection->from_count;
+        size_t position = old ? i : i - inspection->from_count;
+        const char *path = old ? inspection->from[position] : inspection->target.dirs[position];
         unsigned at = 0;
         while (at < plan->count && strcmp(plan->dirs[at].path, path) != 0) {
             at++;
@@ -118,7 +128,7 @@ static int list_dirs(struct gb_plan *plan, const struct gb_survey *survey)
         if (at == plan->count && add_dir(plan, path) == NULL) {
             return -ENOMEM;
         }
-        *(old ? &plan->dirs[at].from : &plan->dirs[at].to) = (unsigned)place + 1;
+        *(old ? &plan->dirs[at].from : &plan->dirs[at].to) = (unsigned)position + 1;
     }
     return 0;
 }
@@ -129,13 +139,14 @@ static int make_dir(struct gb_io *io, const char *dir)
     return rc < 0 && rc != -EEXIST ? rc : gb_drive_sync_parents(io, dir);
 }
 
-/* New files get the owner of the first file that is locked. */
-static void adopt_owner(struct gb_io *io, const struct gb_survey *survey)
+/* Briefly locks the old superblocks, because the I/O backend gives new files the owner of the first
+ * file that it has locked. */
+static void adopt_owner(struct gb_io *io, const struct gb_survey *inspection)
 {
-    for (size_t i = 0; i < survey->from_count; i++) {
+    for (size_t i = 0; i < inspection->from_count; i++) {
         char path[PATH_MAX];
         struct gb_file *file = NULL;
-        if (gb_resize_path(path, survey->from[i], "GOBLIN") == 0 &&
+        if (gb_resize_path(path, inspection->from[i], "GOBLIN") == 0 &&
             io->ops->file_open(io, path, GB_OPEN_READ_ONLY, &file) == 0) {
             (void)io->ops->file_lock(file, true);
             io->ops->file_close(file);
@@ -143,14 +154,15 @@ static void adopt_owner(struct gb_io *io, const struct gb_survey *survey)
     }
 }
 
-int gb_plan_create(struct gb_plan *plan, const struct gb_survey *survey)
+int gb_plan_create(struct gb_plan *plan, const struct gb_survey *inspection)
 {
-    adopt_owner(plan->io, survey);
-    int rc = getrandom(&plan->id, sizeof(plan->id), 0) < 0 ? -errno : list_dirs(plan, survey);
+    adopt_owner(plan->io, inspection);
+    int rc =
+        getrandom(&plan->id, sizeof(plan->id), 0) < 0 ? -errno : add_all_dirs(plan, inspection);
     for (unsigned i = 0; rc >= 0 && i < plan->count; i++) {
         struct gb_plan_dir *dir = &plan->dirs[i];
         rc = dir->from != 0 ? 0 : make_dir(plan->io, dir->path);
-        rc = rc < 0 ? rc : lock(plan->io, dir, GB_OPEN_CREATE | GB_OPEN_EXCLUSIVE);
+        rc = rc < 0 ? rc : lock_plan_file(plan->io, dir, GB_OPEN_CREATE | GB_OPEN_EXCLUSIVE);
         rc = rc < 0 ? rc : write_copy(plan, i);
     }
     return rc == -EEXIST ? -EBUSY : rc;
@@ -172,7 +184,7 @@ int gb_plan_enter(struct gb_plan *plan, enum gb_resize_phase phase)
 
 /* ---- reading ------------------------------------------------------------------------------- */
 
-/* The places are 1 to some n, each once. */
+/* Returns whether the old (or new) positions are 1 to some n, each used once. */
 static bool is_complete(const struct gb_plan *plan, bool old)
 {
     const char *dirs[GB_DRIVES_MAX] = {NULL};
@@ -188,8 +200,8 @@ int64_t gb_plan_decode(struct gb_plan *plan, struct goblin_slice bytes, unsigned
 {
     const unsigned char *data = bytes.data;
     size_t len = bytes.len >= HEADER ? gb_load_le32(data + LEN_AT) : 0;
-    if (len < HEADER || len > bytes.len || memcmp(data, MAGIC, SUM_AT) != 0 ||
-        gb_load_le64(data + SUM_AT) != XXH3_64bits(data + LEN_AT, len - LEN_AT)) {
+    if (len < HEADER || len > bytes.len || memcmp(data, MAGIC, CHECKSUM_AT) != 0 ||
+        gb_load_le64(data + CHECKSUM_AT) != XXH3_64bits(data + LEN_AT, len - LEN_AT)) {
         return GOBLIN_ECORRUPT;
     }
     for (size_t at = HEADER; at < len;) {
@@ -213,9 +225,11 @@ int64_t gb_plan_decode(struct gb_plan *plan, struct goblin_slice bytes, unsigned
     return valid ? (int64_t)len : GOBLIN_ECORRUPT;
 }
 
-/* Takes the locked `found` into the plan, under the path by which it was found: the store may have
- * been moved. GOBLIN_ECORRUPT: it holds no copy of this plan. */
-static int adopt(struct gb_plan *plan, struct gb_plan_dir *found)
+/* Reads the locked file of `found` and merges it into the plan, which then owns the file. The first
+ * copy defines the plan, and the highest phase of any copy counts. The directory keeps the path
+ * under which it was found, because the store may have been moved. Returns 0, GOBLIN_ECORRUPT if
+ * the file is not a copy of this plan, or another error. */
+static int merge_copy(struct gb_plan *plan, struct gb_plan_dir *found)
 {
     struct gb_plan *copy = calloc(1, sizeof(*copy));
     unsigned char *bytes = malloc(PLAN_MAX);
@@ -224,6 +238,7 @@ static int adopt(struct gb_plan *plan, struct gb_plan_dir *found)
     rc = rc < 0 ? rc : plan->io->ops->file_read(found->file, bytes, PLAN_MAX, 0);
     rc = rc < 0 ? rc : gb_plan_decode(copy, (struct goblin_slice){bytes, (size_t)rc}, &self);
     free(bytes);
+    /* This is the first copy, so the plan takes over its paths. */
     if (rc >= 0 && plan->count == 0) {
         copy->io = plan->io;
         *plan = *copy;
@@ -247,19 +262,20 @@ static int adopt(struct gb_plan *plan, struct gb_plan_dir *found)
     return rc < 0 ? (int)rc : path != NULL ? 0 : -ENOMEM;
 }
 
-/* A file without a plan is all that an interrupted start has left in its directory. */
-static int visit(struct gb_plan *plan, const char *dir)
+/* Locks the directory's RESIZE file, if it has one, and merges it into the plan. An invalid file
+ * without a new store next to it is left from an interrupted start, and is removed. */
+static int load_from_dir(struct gb_plan *plan, const char *dir)
 {
     struct gb_io *io = plan->io;
     char name[PATH_MAX];
     char path[PATH_MAX];
     (void)snprintf(name, sizeof(name), "%s", dir);
     struct gb_plan_dir found = {.path = name};
-    int rc = lock(io, &found, 0);
+    int rc = lock_plan_file(io, &found, 0);
     if (rc < 0) {
         return rc == -ENOENT || rc == -ENOTDIR ? 0 : rc;
     }
-    rc = adopt(plan, &found);
+    rc = merge_copy(plan, &found);
     if (rc == GOBLIN_ECORRUPT && !gb_resize_has(io, name, GB_RESIZE_PREFIX "GOBLIN")) {
         (void)gb_resize_path(path, name, GB_RESIZE_NAME);
         rc = io->ops->unlink(io, path);
@@ -274,10 +290,11 @@ int gb_plan_load(struct gb_plan *plan, const char *const *dirs, size_t count)
 {
     int rc = 0;
     for (size_t i = 0; rc >= 0 && i < count; i++) {
-        rc = visit(plan, dirs[i]);
+        rc = load_from_dir(plan, dirs[i]);
     }
+    /* The plan may name directories that the caller did not give. */
     for (unsigned i = 0; rc >= 0 && i < plan->count; i++) {
-        rc = plan->dirs[i].file == NULL ? visit(plan, plan->dirs[i].path) : 0;
+        rc = plan->dirs[i].file == NULL ? load_from_dir(plan, plan->dirs[i].path) : 0;
     }
     return rc >= 0 && plan->count == 0 ? -ENOENT : rc;
 }
