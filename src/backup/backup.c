@@ -1,4 +1,4 @@
-/* The pages of a backup. */
+/* Encodes and decodes the pages of a backup. See backup.h. */
 #include "backup/backup.h"
 
 #include <string.h>
@@ -13,7 +13,8 @@
 #define LENGTH_AT    9u
 #define CHECKSUM_AT  13u
 
-/* The seed keeps a damaged version byte from turning one format into the other. */
+/* Returns the checksum of the `len` bytes after the prefix. The version is the seed, so that a
+ * damaged version byte cannot turn one format into the other. */
 static uint64_t checksum(const unsigned char *prefix, size_t len)
 {
     return XXH3_64bits_withSeed(prefix + GB_BACKUP_PREFIX, len, prefix[VERSION_AT] - 1u);
@@ -24,6 +25,7 @@ static const struct goblin_slice offset_key = {GB_KV_INTERNAL_PREFIX "t",
 
 struct gb_effect gb_backup_offset_effect(int64_t offset_ms)
 {
+    /* The bias makes the version positive for a negative offset too. */
     return (struct gb_effect){.kind = GB_EFFECT_DELETE,
                               .key = offset_key,
                               .info = {.version = (uint64_t)(offset_ms + GB_TIME_MS_MAX + 1)}};
@@ -58,6 +60,7 @@ void gb_backup_encode(struct gb_outbuf *out, const struct gb_backup_page *page)
     size_t start = out->len;
     gb_codec_put_raw(out, (struct goblin_slice){MAGIC, VERSION_AT});
     gb_codec_put(out, page->of_store ? STORE_FORMAT : GB_CLUSTER_FORMAT, 1);
+    /* Leave space for the length and the checksum, which are filled in last. */
     (void)gb_codec_extend(out, GB_BACKUP_PREFIX - LENGTH_AT);
     gb_codec_put(out, page->id, 8);
     gb_codec_put(out, page->number, 8);
@@ -105,20 +108,21 @@ int gb_backup_decode_next(struct gb_backup_page *page, struct goblin_slice bytes
     }
     struct gb_inbuf in = {.at = prefix + GB_BACKUP_PREFIX, .left = len - GB_BACKUP_PREFIX};
     in.failed = checksum(prefix, in.left) != gb_load_le64(prefix + CHECKSUM_AT);
-    struct gb_backup_page read = {.id = gb_codec_get(&in, 8)};
-    read.number = gb_codec_get(&in, 8);
-    read.next = gb_codec_get_to(&in, 4, INT32_MAX);
-    gb_effect_decode_state(&in, &read.state);
-    read.of_store = prefix[VERSION_AT] == STORE_FORMAT;
-    read.unreadable = read.of_store ? gb_codec_get(&in, 8) : 0;
-    read.effects = (struct goblin_slice){in.at, in.left};
-    bool follows = page->id == 0
-                       ? read.id != 0 && read.number == 0
-                       : page->next != 0 && read.id == page->id &&
-                             read.of_store == page->of_store && read.number == page->number + 1;
+    struct gb_backup_page decoded = {.id = gb_codec_get(&in, 8)};
+    decoded.number = gb_codec_get(&in, 8);
+    decoded.next = gb_codec_get_to(&in, 4, INT32_MAX);
+    gb_effect_decode_state(&in, &decoded.state);
+    decoded.of_store = prefix[VERSION_AT] == STORE_FORMAT;
+    decoded.unreadable = decoded.of_store ? gb_codec_get(&in, 8) : 0;
+    decoded.effects = (struct goblin_slice){in.at, in.left};
+    /* The first page has number 0. Every other page continues the same unfinished backup. */
+    bool follows = page->id == 0 ? decoded.id != 0 && decoded.number == 0
+                                 : page->next != 0 && decoded.id == page->id &&
+                                       decoded.of_store == page->of_store &&
+                                       decoded.number == page->number + 1;
     if (!follows || !has_valid_effects(in)) {
         return GOBLIN_ECORRUPT;
     }
-    *page = read;
+    *page = decoded;
     return GOBLIN_OK;
 }

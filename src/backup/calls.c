@@ -1,4 +1,7 @@
-/* The calls of <goblin/backup.h>. */
+/*
+ * Implements goblin_backup and goblin_restore of <goblin/backup.h>, by connecting the caller's
+ * callbacks to dump.h and restore.h.
+ */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,17 +15,18 @@
 #define PAGE_BYTES GB_MIB
 #define READ_BYTES (256 * GB_KIB)
 
-/* `own` is zeroed. */
-static int take_options(void *own, size_t own_size, const void *theirs, size_t their_size,
-                        struct goblin_error *error)
+/* Copies the caller's options, which may have the size of another release, into the zeroed `own`.
+ * Returns -E2BIG if they set a field that this release does not have (docs/adr/0026). */
+static int import_options(void *own, size_t own_size, const void *user, size_t user_size,
+                          struct goblin_error *error)
 {
     gb_explain_set(error, "%s", "");
-    if (theirs == NULL) {
+    if (user == NULL) {
         return 0;
     }
-    memcpy(own, theirs, gb_min(own_size, their_size));
-    for (size_t i = own_size; i < their_size; i++) {
-        if (((const unsigned char *)theirs)[i] != 0) {
+    memcpy(own, user, gb_min(own_size, user_size));
+    for (size_t i = own_size; i < user_size; i++) {
+        if (((const unsigned char *)user)[i] != 0) {
             return gb_explain_fail(error, -E2BIG,
                                    "an option is set that libgoblin %s does not have",
                                    GOBLIN_VERSION_STRING);
@@ -31,30 +35,33 @@ static int take_options(void *own, size_t own_size, const void *theirs, size_t t
     return 0;
 }
 
-static int give_result(void *theirs, size_t their_size, const struct goblin_backup_result *own,
-                       int rc)
+/* Copies the result into the caller's struct, which may be NULL or have another size. Returns `rc`
+ * if it is an error, and otherwise GOBLIN_OK. */
+static int export_result(void *user, size_t user_size, const struct goblin_backup_result *own,
+                         int rc)
 {
-    if (theirs != NULL) {
-        memset(theirs, 0, their_size);
-        memcpy(theirs, own, gb_min(their_size, sizeof(*own)));
+    if (user != NULL) {
+        memset(user, 0, user_size);
+        memcpy(user, own, gb_min(user_size, sizeof(*own)));
     }
     return rc < 0 ? rc : GOBLIN_OK;
 }
 
+/* Produces the store's pages and passes them to the `write` callback, at the requested rate. */
 static int write_pages(struct goblin *store, const struct goblin_backup_options *options,
                        struct goblin_backup_result *result, struct goblin_error *error)
 {
     struct gb_rate rate = {.bytes_s = options->rate_bytes_s};
     struct gb_backup_page page = {.next = 1};
     struct gb_dump *dump = NULL;
-    int written = 0;
+    int write_rc = 0;
     int rc = gb_dump_create(&dump, store, PAGE_BYTES);
-    while (rc >= 0 && written >= 0 && page.next != 0) {
+    while (rc >= 0 && write_rc >= 0 && page.next != 0) {
         struct goblin_slice bytes;
         rc = gb_dump_next(dump, &bytes, &page);
         if (rc >= 0) {
             gb_rate_wait(&rate, bytes.len);
-            written = options->write(options->arg, bytes.data, bytes.len);
+            write_rc = options->write(options->arg, bytes.data, bytes.len);
             result->bytes += bytes.len;
         }
         if (options->on_progress != NULL) {
@@ -62,10 +69,10 @@ static int write_pages(struct goblin *store, const struct goblin_backup_options 
         }
     }
     gb_dump_destroy(dump);
-    if (rc < 0 || written < 0) {
-        return gb_explain_fail(error, rc < 0 ? rc : written, "%s: %s",
+    if (rc < 0 || write_rc < 0) {
+        return gb_explain_fail(error, rc < 0 ? rc : write_rc, "%s: %s",
                                rc < 0 ? "reading the store" : "writing the backup",
-                               goblin_strerror(rc < 0 ? rc : written));
+                               goblin_strerror(rc < 0 ? rc : write_rc));
     }
     result->objects = page.state.totals.keys;
     result->unreadable = page.unreadable;
@@ -78,16 +85,17 @@ int goblin_backup_sized(struct goblin *store, const struct goblin_backup_options
 {
     struct goblin_backup_options own = {.write = NULL};
     struct goblin_backup_result found = {0};
-    int rc = take_options(&own, sizeof(own), options, options_size, error);
+    int rc = import_options(&own, sizeof(own), options, options_size, error);
     if (rc == 0) {
         rc = store != NULL && own.write != NULL
                  ? write_pages(store, &own, &found, error)
                  : gb_explain_fail(error, -EINVAL, "a backup needs a store and `write`");
     }
-    return give_result(result, result_size, &found, rc);
+    return export_result(result, result_size, &found, rc);
 }
 
-static int read_pages(struct gb_intake *intake, const struct goblin_restore_options *options,
+/* Feeds the parser from the `read` callback until the input ends, at the requested rate. */
+static int read_pages(struct gb_intake *parser, const struct goblin_restore_options *options,
                       struct goblin_error *error)
 {
     struct gb_rate rate = {.bytes_s = options->rate_bytes_s};
@@ -100,9 +108,9 @@ static int read_pages(struct gb_intake *intake, const struct goblin_restore_opti
             break;
         }
         gb_rate_wait(&rate, got);
-        rc = gb_intake_feed(intake, (struct goblin_slice){buffer, got}, error);
+        rc = gb_intake_feed(parser, (struct goblin_slice){buffer, got}, error);
         if (options->on_progress != NULL) {
-            options->on_progress(options->arg, intake->bytes, intake->page.state.totals.bytes);
+            options->on_progress(options->arg, parser->bytes, parser->page.state.totals.bytes);
         }
     }
     free(buffer);
@@ -115,7 +123,7 @@ int goblin_restore_sized(struct goblin *store, const struct goblin_restore_optio
 {
     struct goblin_restore_options own = {.read = NULL};
     struct goblin_backup_result found = {0};
-    int rc = take_options(&own, sizeof(own), options, options_size, error);
+    int rc = import_options(&own, sizeof(own), options, options_size, error);
     if (rc == 0 && own.read == NULL) {
         rc = gb_explain_fail(error, -EINVAL, "a restore needs `read`");
     } else if (rc == 0) {
@@ -125,5 +133,5 @@ int goblin_restore_sized(struct goblin *store, const struct goblin_restore_optio
         rc = rc < 0 ? rc : gb_restore_finish(&restore, &found, error);
         gb_restore_fini(&restore);
     }
-    return give_result(result, result_size, &found, rc);
+    return export_result(result, result_size, &found, rc);
 }

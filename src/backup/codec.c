@@ -1,4 +1,4 @@
-/* Little-endian fields in and out of byte buffers. */
+/* Writes and reads little-endian fields in byte buffers. See codec.h. */
 #include "backup/codec.h"
 
 #include <stdlib.h>
@@ -6,14 +6,14 @@
 
 #include "base/bits.h"
 
-#define CAPACITY_LEAST 128u
-#define CAPACITY_KEPT  (512 * GB_KIB)
+#define CAPACITY_MIN  128u
+/* gb_codec_reset frees larger buffers. */
+#define CAPACITY_KEPT (512 * GB_KIB)
 
 unsigned char *gb_codec_extend(struct gb_outbuf *out, size_t len)
 {
     if (!out->failed && (out->data == NULL || len > out->capacity - out->len)) {
-        size_t capacity =
-            gb_max(out->len + len + CAPACITY_LEAST, out->capacity + out->capacity / 2);
+        size_t capacity = gb_max(out->len + len + CAPACITY_MIN, out->capacity + out->capacity / 2);
         unsigned char *data = realloc(out->data, capacity);
         out->failed = data == NULL;
         if (data != NULL) {
@@ -86,10 +86,10 @@ uint64_t gb_codec_get(struct gb_inbuf *in, unsigned bytes)
     return value;
 }
 
-uint64_t gb_codec_get_to(struct gb_inbuf *in, unsigned bytes, uint64_t most)
+uint64_t gb_codec_get_to(struct gb_inbuf *in, unsigned bytes, uint64_t max)
 {
     uint64_t value = gb_codec_get(in, bytes);
-    in->failed |= value > most;
+    in->failed |= value > max;
     return in->failed ? 0 : value;
 }
 

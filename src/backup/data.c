@@ -1,10 +1,11 @@
-/* A store as a node or a restore uses it. */
+/* Applies effects to a store, and reads its objects as effects. See data.h. */
 #include "backup/data.h"
 
 #include <errno.h>
 
 #include "backup/restore.h"
 
+/* Keys that a walk fetches at once. */
 #define WALK_OBJECTS 256u
 
 void gb_data_count(struct gb_data *data, struct goblin_slice key, const struct goblin_info *before,
@@ -22,7 +23,7 @@ static int count_object(void *arg, struct goblin_slice key, const struct goblin_
     return 0;
 }
 
-static int recount(struct gb_data *data)
+static int compute_totals(struct gb_data *data)
 {
     uint64_t cursor = 0;
     int rc = goblin_iterate(data->store, &cursor, 0, count_object, data);
@@ -34,13 +35,13 @@ int gb_data_init(struct gb_data *data, struct goblin *store)
     const struct goblin_reader_options options = {.buffers = 2, .requests = 2};
     *data = (struct gb_data){.store = store};
     int rc = goblin_reader_create(&data->reader, store, &options);
-    return rc < 0 ? rc : recount(data);
+    return rc < 0 ? rc : compute_totals(data);
 }
 
-void gb_data_abort(struct gb_data_run *run)
+void gb_data_abort(struct gb_data_run *partial)
 {
-    goblin_writer_abort(run->writer);
-    run->writer = NULL;
+    goblin_writer_abort(partial->writer);
+    partial->writer = NULL;
 }
 
 void gb_data_fini(struct gb_data *data)
@@ -54,7 +55,7 @@ void gb_data_fini(struct gb_data *data)
 
 /* ---- applying ------------------------------------------------------------------------------ */
 
-static int put(struct gb_data *data, const struct gb_effect *effect)
+static int apply_put(struct gb_data *data, const struct gb_effect *effect)
 {
     const struct goblin_put_options options = {
         .meta = effect->meta,
@@ -67,7 +68,7 @@ static int put(struct gb_data *data, const struct gb_effect *effect)
     return goblin_put(data->store, effect->key, effect->value, &options, NULL);
 }
 
-static int amend(struct gb_data *data, const struct gb_effect *effect)
+static int apply_amend(struct gb_data *data, const struct gb_effect *effect)
 {
     const struct goblin_amendment amendment = {
         .what = GOBLIN_AMEND_EXPIRES | GOBLIN_AMEND_FLAGS | GOBLIN_AMEND_VERSION,
@@ -81,23 +82,26 @@ static int amend(struct gb_data *data, const struct gb_effect *effect)
     return goblin_amend(data->store, effect->key, &amendment, NULL);
 }
 
-static struct gb_data_run *run_of(struct gb_data *data, const struct gb_effect *effect)
+static struct gb_data_run *partial_for(struct gb_data *data, const struct gb_effect *effect)
 {
     return effect->kind == GB_EFFECT_PART ? &data->parts : &data->pieces;
 }
 
-static int commit(struct gb_data_run *run, const struct goblin_info *info)
+/* Commits a long value, with the attributes of its last effect. */
+static int commit_partial(struct gb_data_run *partial, const struct goblin_info *info)
 {
-    struct goblin_writer *writer = run->writer;
+    struct goblin_writer *writer = partial->writer;
     int rc = goblin_writer_amend(writer, info->version, info->expires_ms, info->flags, info->marks);
     if (rc < 0) {
         return rc;
     }
-    run->writer = NULL;
+    partial->writer = NULL;
     return goblin_writer_commit(writer, NULL);
 }
 
-static int change(struct gb_data *data, const struct gb_effect *effect)
+/* Makes an effect visible in the store and updates the totals. For a PART or PIECE, all bytes of
+ * the value must have been written. */
+static int apply_change(struct gb_data *data, const struct gb_effect *effect)
 {
     struct goblin_info before = {.version = 0};
     struct goblin_info after = effect->info;
@@ -110,15 +114,15 @@ static int change(struct gb_data *data, const struct gb_effect *effect)
     }
     int rc = 0;
     if (effect->kind == GB_EFFECT_PUT) {
-        rc = put(data, effect);
+        rc = apply_put(data, effect);
     } else if (gb_effect_is_partial(effect)) {
-        rc = commit(run_of(data, effect), &effect->info);
+        rc = commit_partial(partial_for(data, effect), &effect->info);
     } else if (effect->kind == GB_EFFECT_DELETE) {
         rc = goblin_delete(data->store, effect->key, NULL);
     } else {
         after.size = before.size;
         after.meta_len = before.meta_len;
-        rc = amend(data, effect);
+        rc = apply_amend(data, effect);
     }
     if (rc < 0) {
         return rc;
@@ -128,25 +132,29 @@ static int change(struct gb_data *data, const struct gb_effect *effect)
     return 0;
 }
 
-/* A run with a gap is dropped; the totals then tell that an object is missing. */
-static int extend(struct gb_data *data, const struct gb_effect *effect)
+/* Appends a PART or PIECE to its value, and commits the value after its last bytes. Offset 0 begins
+ * a new value. A value with a gap is discarded without an error; the totals then show that an
+ * object is missing. */
+static int apply_partial(struct gb_data *data, const struct gb_effect *effect)
 {
     const struct goblin_put_options options = {.meta = effect->meta,
                                                .durability = GOBLIN_DURABILITY_NONE};
-    struct gb_data_run *run = run_of(data, effect);
+    struct gb_data_run *partial = partial_for(data, effect);
     int rc = 0;
     if (effect->offset == 0) {
-        gb_data_abort(run);
-        *run = (struct gb_data_run){.size = effect->info.size};
-        rc = goblin_writer_begin(&run->writer, data->store, effect->key, run->size, &options);
+        gb_data_abort(partial);
+        *partial = (struct gb_data_run){.size = effect->info.size};
+        rc = goblin_writer_begin(&partial->writer, data->store, effect->key, partial->size,
+                                 &options);
     }
-    if (run->writer == NULL || run->len != effect->offset || run->size != effect->info.size) {
-        gb_data_abort(run);
+    if (partial->writer == NULL || partial->len != effect->offset ||
+        partial->size != effect->info.size) {
+        gb_data_abort(partial);
         return rc < 0 ? rc : 0;
     }
-    run->len += effect->value.len;
-    rc = goblin_writer_write(run->writer, effect->value.data, effect->value.len);
-    return rc < 0 ? rc : gb_effect_ends_value(effect) ? change(data, effect) : 0;
+    partial->len += effect->value.len;
+    rc = goblin_writer_write(partial->writer, effect->value.data, effect->value.len);
+    return rc < 0 ? rc : gb_effect_ends_value(effect) ? apply_change(data, effect) : 0;
 }
 
 int gb_data_apply_one(struct gb_data *data, const struct gb_effect *effect)
@@ -155,7 +163,7 @@ int gb_data_apply_one(struct gb_data *data, const struct gb_effect *effect)
         gb_data_abort(&data->parts);
         return 0;
     }
-    return gb_effect_is_partial(effect) ? extend(data, effect) : change(data, effect);
+    return gb_effect_is_partial(effect) ? apply_partial(data, effect) : apply_change(data, effect);
 }
 
 int gb_data_apply(struct gb_data *data, struct gb_inbuf *effects)
@@ -185,7 +193,7 @@ struct reading {
     bool started;
 };
 
-static int take_chunk(void *arg, const struct goblin_chunk *chunk)
+static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 {
     struct reading *reading = arg;
     if (!reading->started) {
@@ -197,6 +205,8 @@ static int take_chunk(void *arg, const struct goblin_chunk *chunk)
     return GOBLIN_CHUNK_DONE;
 }
 
+/* Reads an object's metadata and a range of its value into `buffer`, and describes them as a PUT.
+ * `length` 0 reads to the end. */
 static int read_range(struct goblin_reader *reader, struct gb_outbuf *buffer,
                       struct goblin_slice key, uint64_t offset, uint64_t length,
                       struct gb_effect *object)
@@ -207,10 +217,11 @@ static int read_range(struct goblin_reader *reader, struct gb_outbuf *buffer,
         .offset = offset,
         .length = length,
         .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET,
-        .on_chunk = take_chunk,
+        .on_chunk = on_chunk,
         .arg = &reading,
     };
     gb_codec_reset(buffer);
+    /* Allocate the buffer, so that the slices of an empty object are not NULL. */
     (void)gb_codec_extend(buffer, 0);
     int rc = goblin_get(reader, &request);
     if (rc != GOBLIN_OK || buffer->failed) {
@@ -230,16 +241,17 @@ static int read_range(struct goblin_reader *reader, struct gb_outbuf *buffer,
 int gb_data_read_into(struct goblin_reader *reader, struct gb_outbuf *buffer,
                       struct goblin_slice key, bool with_value, struct gb_effect *object)
 {
+    /* A range beyond the end of the value reads only the metadata. */
     return read_range(reader, buffer, key, with_value ? 0 : UINT64_MAX, 0, object);
 }
 
-int gb_data_read_piece(struct gb_data *data, struct goblin_slice key, uint64_t offset, size_t most,
-                       struct gb_effect *piece)
+int gb_data_read_piece(struct gb_data *data, struct goblin_slice key, uint64_t offset,
+                       size_t max_bytes, struct gb_effect *piece)
 {
-    int rc = read_range(data->reader, &data->buffer, key, offset, most, piece);
+    int rc = read_range(data->reader, &data->buffer, key, offset, max_bytes, piece);
     if (rc == GOBLIN_OK && offset > 0 && offset >= piece->info.size) {
         offset = 0;
-        rc = read_range(data->reader, &data->buffer, key, offset, most, piece);
+        rc = read_range(data->reader, &data->buffer, key, offset, max_bytes, piece);
     }
     if (rc == GOBLIN_OK && piece->value.len < piece->info.size) {
         piece->kind = GB_EFFECT_PIECE;
@@ -256,30 +268,33 @@ int gb_data_read(struct gb_data *data, struct goblin_slice key, bool with_value,
 
 /* ---- walking ------------------------------------------------------------------------------- */
 
-static int note_key(void *arg, struct goblin_slice key, const struct goblin_info *info)
+static int collect_key(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     (void)info;
     gb_codec_put_sized(arg, key);
     return 0;
 }
 
-static int find_keys(struct gb_data *data, struct gb_walk *walk)
+/* Replaces the walk's keys with the next ones from the store. */
+static int fetch_keys(struct gb_data *data, struct gb_walk *walk)
 {
     gb_codec_reset(&walk->keys);
     walk->keys_at = 0;
-    int rc = goblin_iterate(data->store, &walk->cursor, WALK_OBJECTS, note_key, &walk->keys);
+    int rc = goblin_iterate(data->store, &walk->cursor, WALK_OBJECTS, collect_key, &walk->keys);
     walk->has_last_keys = walk->cursor == 0;
     return walk->keys.failed ? -ENOMEM : rc;
 }
 
-/* An object that is replaced between two of its pieces is read again from its start. */
+/* Appends the next PUT or PIECE of the current key to `out`, and moves to the next key once the
+ * value is complete or the key is gone. An object that was replaced between two of its pieces is
+ * read again from its start. */
 static int add_object(struct gb_data *data, struct gb_walk *walk, struct gb_outbuf *out,
-                      size_t most)
+                      size_t max_bytes)
 {
     struct gb_inbuf in = {.at = walk->keys.data + walk->keys_at,
                           .left = walk->keys.len - walk->keys_at};
     struct gb_effect object;
-    int rc = gb_data_read_piece(data, gb_codec_get_sized(&in), walk->offset, most, &object);
+    int rc = gb_data_read_piece(data, gb_codec_get_sized(&in), walk->offset, max_bytes, &object);
     if (rc < 0) {
         return rc;
     }
@@ -318,7 +333,7 @@ int gb_data_walk(struct gb_data *data, struct gb_walk *walk, struct gb_outbuf *o
     int rc = 0;
     while (rc >= 0 && !walk->ended && out->len < first_len + bytes &&
            (out->len == first_len || data->is_late == NULL || !data->is_late(data->arg))) {
-        rc = walk->keys_at == walk->keys.len ? find_keys(data, walk)
+        rc = walk->keys_at == walk->keys.len ? fetch_keys(data, walk)
                                              : add_object(data, walk, out, bytes);
         walk->ended = walk->has_last_keys && walk->keys_at == walk->keys.len;
     }

@@ -1,7 +1,9 @@
 /*
- * A store as a node or a restore uses it: effects in, objects out, and the totals of what it holds.
+ * Accesses a store in terms of effects (effect.h), for a cluster node or a restore. It applies
+ * effects, reads objects as effects, and maintains the totals of the store's objects.
  *
- * Threads: one at a time. Blocks: on the device.
+ * Threads: one at a time.
+ * Blocks: on the device.
  */
 #ifndef GB_BACKUP_DATA_H
 #define GB_BACKUP_DATA_H
@@ -11,71 +13,84 @@
 
 #include "backup/effect.h"
 
-/* A value of which some PARTs or PIECEs have been applied. */
+/* A long value of which some PARTs or PIECEs have been applied. It is streamed into the store, and
+ * becomes visible with its last bytes. */
 struct gb_data_run {
-    struct goblin_writer *writer; /* NULL: none */
-    uint64_t len;
-    uint64_t size;
+    struct goblin_writer *writer; /* NULL: no value is in progress */
+    uint64_t len;                 /* bytes written so far */
+    uint64_t size;                /* of the whole value */
 };
 
 struct gb_data {
     struct goblin *store;
     struct goblin_reader *reader;
     struct gb_totals totals;
-    struct gb_totals internal; /* of them, the keys that a cluster reserves */
-    struct gb_outbuf buffer;
+    struct gb_totals internal; /* the part of `totals` for the keys that a cluster reserves */
+    struct gb_outbuf buffer;   /* holds the object that was read last */
     struct gb_data_run parts;
     struct gb_data_run pieces;
-    /* Told of each change of an object before it is made. May be NULL. */
+    /* Called before each change of an object. May be NULL. */
     void (*on_change)(void *arg, const struct gb_effect *effect);
-    /* Ends a gb_data_walk early. May be NULL. */
+    /* Returns true to end a gb_data_walk early. May be NULL. */
     bool (*is_late)(void *arg);
     void *arg;
 };
 
-/* Walks the whole store for its totals. Borrows the store. Fini also after a failure. */
+/* Borrows the store and iterates over all of it to compute the totals. Returns 0 or an error. Call
+ * gb_data_fini even after a failure. */
 int gb_data_init(struct gb_data *data, struct goblin *store);
 void gb_data_fini(struct gb_data *data);
 
-/* 0 or an error. It needs only `store` to be set. */
+/* Applies one effect without syncing, and updates the totals. A delete or metadata update of an
+ * absent key does nothing. This works without gb_data_init if `store` is set and the other fields
+ * are zero. Returns 0 or an error. */
 int gb_data_apply_one(struct gb_data *data, const struct gb_effect *effect);
-/* Applies all effects of the input. 0 or an error. */
+/* Applies all encoded effects. Returns 0, GOBLIN_EFORMAT if they are malformed, or the store's
+ * error. */
 int gb_data_apply(struct gb_data *data, struct gb_inbuf *effects);
+/* Removes all objects and unfinished values, and zeroes the totals. */
 int gb_data_clear(struct gb_data *data);
-void gb_data_abort(struct gb_data_run *run);
-/* As gb_effect_count, for a change that the caller makes to the store. */
+/* Discards the unfinished value, if there is one. */
+void gb_data_abort(struct gb_data_run *partial);
+/* Updates the totals as gb_effect_update_totals does, for a change that the caller makes to the
+ * store directly. */
 void gb_data_count(struct gb_data *data, struct goblin_slice key, const struct goblin_info *before,
                    const struct goblin_info *after);
 
-/* An object as a PUT; it lives until the next read. GOBLIN_OK, GOBLIN_MISS or an error. */
+/* Reads an object as a PUT, whose bytes stay valid until the next read. Returns GOBLIN_OK,
+ * GOBLIN_MISS or an error. */
 int gb_data_read(struct gb_data *data, struct goblin_slice key, bool with_value,
                  struct gb_effect *object);
-/* The same with any reader and buffer. */
+/* Like gb_data_read, but with the caller's reader and buffer. */
 int gb_data_read_into(struct goblin_reader *reader, struct gb_outbuf *buffer,
                       struct goblin_slice key, bool with_value, struct gb_effect *object);
 
-/* As gb_data_read, but of a value longer than `most` bytes it gives the PIECE from `offset` on.
- * A value that does not reach beyond `offset` is read from its start. */
-int gb_data_read_piece(struct gb_data *data, struct goblin_slice key, uint64_t offset, size_t most,
-                       struct gb_effect *piece);
+/* Like gb_data_read, but for a value longer than `max_bytes`, returns a PIECE of at most that
+ * length from `offset` on. A value that does not extend beyond `offset` is read from its start. */
+int gb_data_read_piece(struct gb_data *data, struct goblin_slice key, uint64_t offset,
+                       size_t max_bytes, struct gb_effect *piece);
 
-/* A walk that meets every object that stays in the store meanwhile. Zero it; free `keys`. */
+/* A resumable walk over a store that may change meanwhile. It visits every object that exists
+ * throughout. Zero it before use, and free `keys` afterwards. */
 struct gb_walk {
     uint64_t cursor;
-    struct gb_outbuf keys; /* found and not read, from keys_at on */
+    /* The last keys found, with their lengths; those from keys_at on are unread. */
+    struct gb_outbuf keys;
     size_t keys_at;
-    uint64_t offset;  /* in the value of that key, */
-    uint64_t version; /* and its version while the offset is not 0 */
-    bool has_last_keys;
+    uint64_t offset;    /* bytes already read of the value of the key at keys_at */
+    uint64_t version;   /* that value's version, while `offset` is not 0 */
+    bool has_last_keys; /* no keys follow those in `keys` */
     bool ended;
 };
 
-/* Adds about `bytes` more to `out`, or what is left of the walk: PUTs, and PIECEs of values that
- * are longer than that. If `is_late` says so, it adds less, but something. After the error of a
- * read, the walk stays at that object. */
+/* Appends about `bytes` bytes of effects to `out`, or fewer at the end of the walk: PUTs, and
+ * PIECEs of values that are longer than `bytes`. If `should_stop` returns true, it stops early, but
+ * only after it has appended something. Returns 0 or an error. After a failed read, the walk stays
+ * at that object. */
 int gb_data_walk(struct gb_data *data, struct gb_walk *walk, struct gb_outbuf *out, size_t bytes);
-/* The key of that object, and a way to go on without it. */
+/* Returns the key of the object at which the walk has failed. */
 struct goblin_slice gb_data_walk_key(const struct gb_walk *walk);
+/* Moves the walk past that object. */
 void gb_data_walk_skip(struct gb_walk *walk);
 
 #endif

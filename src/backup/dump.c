@@ -1,4 +1,19 @@
-/* The pages of a store's backup. */
+/*
+ * Produces the pages of a single store's backup. See dump.h.
+ *
+ * Problem: The store keeps changing during the backup, and a value may be far larger than the
+ * memory that a backup may use.
+ *
+ * Method: Fetch the keys a few at a time. Read the small objects among them in groups, and each
+ * becomes a PUT. Read every other object with one streaming request that stays active across pages;
+ * a value longer than a page becomes PIECEs. Holding the request's chunks pauses it while a page's
+ * worth of bytes is buffered. A failed object is read again from its start, and is left out after
+ * ATTEMPTS failures of one version.
+ *
+ * Invariants: The effect that completes a value is written only after its request has succeeded, so
+ * a restore never commits a partly read value. The totals in the last page count exactly the
+ * complete values in the stream.
+ */
 #include "backup/dump.h"
 
 #include <errno.h>
@@ -13,25 +28,25 @@
 #include "base/clock.h"
 #include "base/rng.h"
 
-#define AHEAD         4u /* chunks of a large object */
+#define AHEAD         4u /* chunks of a large object that are read ahead */
 #define HOLDS_MAX     (2 * AHEAD)
 #define SMALL_BYTES   (8 * GB_KIB)
 #define SMALL_AT_ONCE 16u
 #define KEYS_AT_ONCE  64u
 #define ATTEMPTS      3u /* to read one version of an object */
 
-/* The object that is being read. */
+/* The streaming read of one object. */
 struct reading {
     struct goblin_request request;
-    struct goblin_info info; /* from the first chunk on */
-    uint64_t offset;         /* of dump->value in the whole value */
+    struct goblin_info info; /* valid once `started` */
+    uint64_t offset;         /* of dump->value within the whole value */
     int result;
-    bool active;
-    bool started;
-    bool done;
+    bool active;  /* the object is neither completely in the pages nor given up */
+    bool started; /* the first chunk has arrived */
+    bool done;    /* the request has finished, with `result` */
 };
 
-/* A small object that is read together with others. */
+/* A small object that is read in a group with others. */
 struct small {
     struct goblin_info info;
     struct gb_outbuf bytes; /* metadata, then value */
@@ -41,29 +56,33 @@ struct gb_dump {
     struct goblin *store;
     struct goblin_reader *reader;
     size_t page_bytes;
-    struct gb_backup_page page; /* the next one; its totals are the estimate */
-    struct gb_totals written;
-    uint64_t left_bad; /* the store's counter, as far as it is accounted for */
+    struct gb_backup_page page; /* fields of the next page; its totals are an estimate */
+    struct gb_totals written;   /* of the complete values in the pages so far */
+    uint64_t left_bad; /* how much of the store's counter of this name is in page.unreadable */
 
+    /* The iteration over the store, and the keys that it returned last. */
     uint64_t cursor;
     bool has_last_keys;
     struct gb_outbuf small_keys;
-    struct gb_inbuf small_waiting; /* of `small_keys` */
+    struct gb_inbuf small_waiting; /* the unread part of `small_keys` */
     struct small small[SMALL_AT_ONCE];
-    struct gb_outbuf keys;   /* of the other objects */
-    struct gb_inbuf waiting; /* of `keys` */
+    struct gb_outbuf keys;   /* of the objects that are read singly */
+    struct gb_inbuf waiting; /* the unread part of `keys` */
 
     struct reading reading;
-    unsigned failures;
+    unsigned failures; /* consecutive failed reads of `failed_version` of the current object */
     uint64_t failed_version;
-    uint64_t holds[HOLDS_MAX];
+    uint64_t holds[HOLDS_MAX]; /* chunks that are held to pause the request */
     unsigned hold_count;
+    /* The current object's metadata, and the bytes of its value that are not yet in a page. */
     struct gb_outbuf meta;
     struct gb_outbuf value;
+    /* The effects of the current page, and the encoded page. */
     struct gb_outbuf effects;
     struct gb_outbuf bytes;
 };
 
+/* Returns how many objects the store has dropped because they could not be read. */
 static uint64_t count_bad(struct goblin *store)
 {
     struct goblin_stats stats;
@@ -76,7 +95,7 @@ uint64_t gb_dump_losses(const struct goblin_stats *stats)
     return stats->left_drive + stats->left_bad + stats->damage_at_open + stats->restore_unfinished;
 }
 
-static int estimate(void *arg, struct goblin_slice key, const struct goblin_info *info)
+static int add_to_estimate(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     gb_effect_count(arg, key, NULL, info);
     return 0;
@@ -96,6 +115,7 @@ int gb_dump_create(struct gb_dump **out, struct goblin *store, size_t page_bytes
     dump->page = (struct gb_backup_page){.id = gb_rng_mix(gb_clock_ns()) | 1,
                                          .of_store = true,
                                          .unreadable = gb_dump_losses(&stats)};
+    /* If the store's memory is short, try again with fewer read buffers. */
     int rc = -ENOMEM;
     for (unsigned buffers = page_bytes < GB_MIB ? AHEAD : SMALL_AT_ONCE;
          rc == -ENOMEM && buffers > 0; buffers /= 2) {
@@ -104,7 +124,7 @@ int gb_dump_create(struct gb_dump **out, struct goblin *store, size_t page_bytes
         rc = goblin_reader_create(&dump->reader, store, &options);
     }
     uint64_t cursor = 0;
-    rc = rc < 0 ? rc : goblin_iterate(store, &cursor, 0, estimate, &dump->page.state.totals);
+    rc = rc < 0 ? rc : goblin_iterate(store, &cursor, 0, add_to_estimate, &dump->page.state.totals);
     if (rc < 0) {
         gb_dump_destroy(dump);
         return rc;
@@ -144,8 +164,9 @@ void gb_dump_destroy(struct gb_dump *dump)
 
 /* ---- one object ---------------------------------------------------------------------------- */
 
-/* Chunks are held only to stop the reader from running ahead of the pages. */
-static int take_chunk(void *arg, const struct goblin_chunk *chunk)
+/* Copies a chunk into the value buffer. Once a page's worth is buffered, it also holds the chunk,
+ * only to keep the request from running ahead of the pages. */
+static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 {
     struct gb_dump *dump = arg;
     if (!dump->reading.started) {
@@ -165,11 +186,12 @@ static int take_chunk(void *arg, const struct goblin_chunk *chunk)
     return GOBLIN_CHUNK_HOLD;
 }
 
-static void take_result(void *arg, int result, const struct goblin_info *info)
+static void on_done(void *arg, int result, const struct goblin_info *info)
 {
     struct gb_dump *dump = arg;
     (void)info;
     dump->reading.done = true;
+    /* on_chunk stops a request only when an allocation fails. */
     dump->reading.result = result == GOBLIN_ECANCELED ? -ENOMEM : result;
 }
 
@@ -181,21 +203,24 @@ static int begin_object(struct gb_dump *dump, struct goblin_slice key)
     dump->reading = (struct reading){.request = {.key = key,
                                                  .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET,
                                                  .ahead = AHEAD,
-                                                 .on_chunk = take_chunk,
-                                                 .on_done = take_result,
+                                                 .on_chunk = on_chunk,
+                                                 .on_done = on_done,
                                                  .arg = dump}};
     int rc = goblin_submit(dump->reader, &dump->reading.request);
     dump->reading.active = rc >= 0;
     return rc;
 }
 
-/* The object was deleted, was replaced and its space reused, or is damaged. */
+/* Handles a read that ended in a miss or in corruption: the object was deleted, was replaced and
+ * its space reused, or is damaged. Reads it again if it still exists, up to ATTEMPTS times for one
+ * version. Counts it as unreadable if it is given up. */
 static int retry_object(struct gb_dump *dump)
 {
     const struct goblin_slice key = dump->reading.request.key;
     struct goblin_info info;
     dump->reading.active = false;
     if (goblin_stat(dump->store, key, &info) != GOBLIN_OK) {
+        /* The key is gone. That is a loss only if the store has dropped an unreadable object. */
         bool was_bad = count_bad(dump->store) > dump->left_bad;
         dump->page.unreadable += was_bad;
         dump->left_bad += was_bad;
@@ -210,7 +235,8 @@ static int retry_object(struct gb_dump *dump)
     return begin_object(dump, key);
 }
 
-static void encode(struct gb_dump *dump, const struct gb_effect *effect)
+/* Appends an effect to the page, and counts its object if the effect completes the value. */
+static void append_effect(struct gb_dump *dump, const struct gb_effect *effect)
 {
     gb_effect_encode(&dump->effects, effect);
     if (gb_effect_ends_value(effect)) {
@@ -219,7 +245,9 @@ static void encode(struct gb_dump *dump, const struct gb_effect *effect)
     }
 }
 
-static void add_effect(struct gb_dump *dump)
+/* Moves up to a page's worth of the buffered value into the page, as a PUT if that is the whole
+ * value and otherwise as a PIECE. */
+static void flush_value(struct gb_dump *dump)
 {
     struct reading *reading = &dump->reading;
     size_t len = gb_min(dump->value.len, dump->page_bytes);
@@ -231,7 +259,7 @@ static void add_effect(struct gb_dump *dump)
         .info = reading->info,
         .offset = reading->offset,
     };
-    encode(dump, &effect);
+    append_effect(dump, &effect);
     reading->offset += len;
     dump->value.len -= len;
     if (dump->value.len > 0) {
@@ -240,9 +268,11 @@ static void add_effect(struct gb_dump *dump)
     reading->active = !gb_effect_ends_value(&effect);
 }
 
+/* Waits for more of the current object, and adds its next effect to the page. */
 static int continue_object(struct gb_dump *dump)
 {
     struct reading *reading = &dump->reading;
+    /* Wait for a page's worth of bytes. Before the last bytes, also wait for the result. */
     while (!reading->done && (dump->value.len < dump->page_bytes ||
                               reading->offset + dump->value.len == reading->info.size)) {
         release_holds(dump);
@@ -252,16 +282,16 @@ static int continue_object(struct gb_dump *dump)
         }
     }
     if (reading->done && reading->result != GOBLIN_OK) {
-        bool is_of_object = reading->result == GOBLIN_MISS || reading->result == GOBLIN_ECORRUPT;
-        return is_of_object ? retry_object(dump) : reading->result;
+        bool is_object_error = reading->result == GOBLIN_MISS || reading->result == GOBLIN_ECORRUPT;
+        return is_object_error ? retry_object(dump) : reading->result;
     }
-    add_effect(dump);
+    flush_value(dump);
     return 0;
 }
 
 /* ---- small objects ------------------------------------------------------------------------- */
 
-static int take_small(void *arg, const struct goblin_chunk *chunk)
+static int on_small_chunk(void *arg, const struct goblin_chunk *chunk)
 {
     struct small *small = arg;
     if (small->bytes.len == 0) {
@@ -272,8 +302,9 @@ static int take_small(void *arg, const struct goblin_chunk *chunk)
     return GOBLIN_CHUNK_DONE;
 }
 
-/* One that fails, or has grown since it was found, joins those that are read singly. */
-static int add_small(struct gb_dump *dump)
+/* Reads the next group of small objects and adds them to the page. An object that fails, or has
+ * grown since its key was fetched, joins those that are read singly. */
+static int read_small_objects(struct gb_dump *dump)
 {
     struct goblin_request requests[SMALL_AT_ONCE];
     int results[SMALL_AT_ONCE];
@@ -284,7 +315,7 @@ static int add_small(struct gb_dump *dump)
         requests[count] = (struct goblin_request){.key = gb_codec_get_sized(&dump->small_waiting),
                                                   .length = SMALL_BYTES,
                                                   .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET,
-                                                  .on_chunk = take_small,
+                                                  .on_chunk = on_small_chunk,
                                                   .arg = &dump->small[count]};
     }
     release_holds(dump);
@@ -296,18 +327,21 @@ static int add_small(struct gb_dump *dump)
             gb_codec_put_sized(&dump->keys, requests[i].key);
             continue;
         }
-        encode(dump, &(struct gb_effect){.kind = GB_EFFECT_PUT,
-                                         .key = requests[i].key,
-                                         .meta = {small->bytes.data, info->meta_len},
-                                         .value = {small->bytes.data + info->meta_len, info->size},
-                                         .info = *info});
+        append_effect(dump,
+                      &(struct gb_effect){.kind = GB_EFFECT_PUT,
+                                          .key = requests[i].key,
+                                          .meta = {small->bytes.data, info->meta_len},
+                                          .value = {small->bytes.data + info->meta_len, info->size},
+                                          .info = *info});
     }
     return rc;
 }
 
 /* ---- all objects --------------------------------------------------------------------------- */
 
-static int note_key(void *arg, struct goblin_slice key, const struct goblin_info *info)
+/* Queues a key by the size of its object. Skips the server's note of a delayed clear
+ * (base/clear_note.h). */
+static int queue_key(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     struct gb_dump *dump = arg;
     if (!gb_clear_note_is(key.data, key.len, info->marks)) {
@@ -316,18 +350,19 @@ static int note_key(void *arg, struct goblin_slice key, const struct goblin_info
     return 0;
 }
 
-static int find_keys(struct gb_dump *dump)
+static int fetch_keys(struct gb_dump *dump)
 {
     dump->keys.len = 0;
     dump->small_keys.len = 0;
-    int rc = goblin_iterate(dump->store, &dump->cursor, KEYS_AT_ONCE, note_key, dump);
+    int rc = goblin_iterate(dump->store, &dump->cursor, KEYS_AT_ONCE, queue_key, dump);
     dump->has_last_keys = dump->cursor == 0;
     dump->small_waiting = gb_codec_reader(gb_codec_slice(&dump->small_keys));
     return rc;
 }
 
-/* Of the keys that were found together, the small objects go first. */
-static int step(struct gb_dump *dump)
+/* Does the next piece of work. Of the keys that were fetched together, the small objects go first,
+ * because reading them can add to `keys`. */
+static int advance_dump(struct gb_dump *dump)
 {
     if (dump->reading.active) {
         return continue_object(dump);
@@ -336,7 +371,7 @@ static int step(struct gb_dump *dump)
         dump->failures = 0;
         return begin_object(dump, gb_codec_get_sized(&dump->waiting));
     }
-    int rc = dump->small_waiting.left > 0 ? add_small(dump) : find_keys(dump);
+    int rc = dump->small_waiting.left > 0 ? read_small_objects(dump) : fetch_keys(dump);
     dump->waiting = gb_codec_reader(gb_codec_slice(&dump->keys));
     return dump->keys.failed || dump->small_keys.failed ? -ENOMEM : rc;
 }
@@ -352,7 +387,7 @@ int gb_dump_next(struct gb_dump *dump, struct goblin_slice *bytes, struct gb_bac
     int rc = 0;
     dump->effects.len = 0;
     while (rc >= 0 && !has_ended(dump) && dump->effects.len < dump->page_bytes) {
-        rc = step(dump);
+        rc = advance_dump(dump);
         rc = dump->effects.failed ? -ENOMEM : rc;
     }
     if (rc < 0) {
@@ -362,7 +397,8 @@ int gb_dump_next(struct gb_dump *dump, struct goblin_slice *bytes, struct gb_bac
     page->effects = gb_codec_slice(&dump->effects);
     page->next = !has_ended(dump);
     if (page->next == 0) {
-        /* Dropped by other readers before the backup came to their keys. */
+        /* Count the objects that other readers found unreadable, and the store dropped, before the
+         * backup reached their keys. */
         page->unreadable += count_bad(dump->store) - dump->left_bad;
         page->state.totals = dump->written;
     }

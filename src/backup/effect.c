@@ -1,11 +1,12 @@
-/* Encodings of effects and states, and the totals. */
+/* Encodes and decodes effects and states, and computes the totals. */
 #include "backup/effect.h"
 
 #include <xxhash.h>
 
 #include "base/bits.h"
 
-#define OBJECT_BYTES  256u /* record header, checksums and summary entry */
+#define OBJECT_BYTES  256u /* estimate for the record header, checksums and summary entry */
+/* A larger payload is aligned on disk, which takes up to ALIGNED_BYTES of padding. */
 #define ALIGNED_FROM  (16 * GB_KIB)
 #define ALIGNED_BYTES (4 * GB_KIB)
 
@@ -31,7 +32,8 @@ void gb_effect_encode(struct gb_outbuf *out, const struct gb_effect *effect)
     gb_codec_put_raw(out, effect->value);
 }
 
-static bool decode(struct gb_inbuf *in, struct gb_effect *effect, uint64_t pieces_bytes)
+/* Implements gb_effect_next, for PIECEs of values of up to `piece_size_max` bytes. */
+static bool decode_effect(struct gb_inbuf *in, struct gb_effect *effect, uint64_t piece_size_max)
 {
     if (in->failed || in->left == 0) {
         return false;
@@ -51,9 +53,9 @@ static bool decode(struct gb_inbuf *in, struct gb_effect *effect, uint64_t piece
     info->expires_ms = (int64_t)gb_codec_get_to(in, 8, GB_TIME_MS_MAX);
     info->size = value_len;
     if (gb_effect_is_partial(effect)) {
-        uint64_t most = effect->kind == GB_EFFECT_PIECE ? pieces_bytes : GB_KV_LONG_MAX;
-        effect->offset = gb_codec_get_to(in, 8, most);
-        info->size = gb_codec_get_to(in, 8, most);
+        uint64_t size_max = effect->kind == GB_EFFECT_PIECE ? piece_size_max : GB_KV_LONG_MAX;
+        effect->offset = gb_codec_get_to(in, 8, size_max);
+        info->size = gb_codec_get_to(in, 8, size_max);
         in->failed |= value_len == 0 || effect->offset + value_len > info->size;
     }
     effect->key = gb_codec_get_raw(in, key_len);
@@ -65,19 +67,20 @@ static bool decode(struct gb_inbuf *in, struct gb_effect *effect, uint64_t piece
 
 bool gb_effect_next(struct gb_inbuf *in, struct gb_effect *effect)
 {
-    return decode(in, effect, GB_KV_LONG_MAX);
+    return decode_effect(in, effect, GB_KV_LONG_MAX);
 }
 
 bool gb_effect_next_long(struct gb_inbuf *in, struct gb_effect *effect)
 {
-    return decode(in, effect, UINT64_C(1) << 50);
+    return decode_effect(in, effect, UINT64_C(1) << 50);
 }
 
 /* ---- totals -------------------------------------------------------------------------------- */
 
-/* `sign` is 1, or UINT64_MAX to subtract. */
-static void count(struct gb_totals *totals, struct goblin_slice key, const struct goblin_info *info,
-                  uint64_t sign)
+/* Adds an object to the totals if `sign` is 1, or subtracts it if `sign` is UINT64_MAX, which is -1
+ * in unsigned arithmetic. */
+static void add_to_totals(struct gb_totals *totals, struct goblin_slice key,
+                          const struct goblin_info *info, uint64_t sign)
 {
     unsigned char fields[32];
     gb_store_le64(fields, info->size);
@@ -100,10 +103,10 @@ void gb_effect_count(struct gb_totals *totals, struct goblin_slice key,
                      const struct goblin_info *before, const struct goblin_info *after)
 {
     if (before != NULL) {
-        count(totals, key, before, UINT64_MAX);
+        add_to_totals(totals, key, before, UINT64_MAX);
     }
     if (after != NULL) {
-        count(totals, key, after, 1);
+        add_to_totals(totals, key, after, 1);
     }
 }
 

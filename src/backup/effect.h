@@ -1,6 +1,7 @@
 /*
- * Effects, the changes to objects that backups and a cluster's log consist of, and the state after
- * them. docs/internals/cluster-format.md has the bytes.
+ * Effects are the changes to objects of which backups and a cluster's log consist. This header
+ * encodes them, and the state of the data after them. docs/internals/cluster-format.md defines the
+ * bytes.
  */
 #ifndef GB_BACKUP_EFFECT_H
 #define GB_BACKUP_EFFECT_H
@@ -9,29 +10,30 @@
 #include "proto/kv/kv.h"
 
 #define GB_CLUSTER_FORMAT 1u
-#define GB_TIME_MS_MAX    ((INT64_C(1) << 44) - 1) /* the engine's latest expiry */
+#define GB_TIME_MS_MAX    ((INT64_C(1) << 44) - 1) /* the latest expiry that a store can hold */
 
-/* A long value is a run of PARTs, with other effects between them. The one at offset 0 drops any
- * unfinished run, and the one that reaches the size is a PUT of the whole. PIECEs are the same for
- * an object read from a store; a backup may have one run of each at a time. */
+/* A long value is written as a series of PARTs, which may have other effects between them. The PART
+ * at offset 0 discards any unfinished series, and the PART that reaches the value's size acts as a
+ * PUT of the whole value. PIECEs work the same way, for an object that is read from a store. A
+ * backup may have one unfinished series of each kind at a time. */
 enum gb_effect_kind {
     GB_EFFECT_PUT = 1,
     GB_EFFECT_DELETE = 2,
     GB_EFFECT_AMEND = 3,
     GB_EFFECT_PART = 4,
     GB_EFFECT_PIECE = 5,
-    GB_EFFECT_ABORT = 6, /* drops an unfinished run of PARTs; it has no other field */
+    GB_EFFECT_ABORT = 6, /* discards an unfinished series of PARTs; has no other field */
 };
 
-/* Of `info`: version, expiry, flags and marks, and for a PART or PIECE the size of the whole value.
- * Decoding always sets size and meta_len. */
+/* An effect. Encoding takes the version, expiry, flags and marks from `info`, and for a PART or
+ * PIECE also the size of the whole value. Decoding always sets info.size and info.meta_len too. */
 struct gb_effect {
     enum gb_effect_kind kind;
     struct goblin_slice key;
     struct goblin_slice meta;
     struct goblin_slice value;
     struct goblin_info info;
-    uint64_t offset; /* of `value` in the whole */
+    uint64_t offset; /* of `value` within the whole value */
 };
 
 static inline bool gb_effect_is_partial(const struct gb_effect *effect)
@@ -39,35 +41,39 @@ static inline bool gb_effect_is_partial(const struct gb_effect *effect)
     return effect->kind == GB_EFFECT_PART || effect->kind == GB_EFFECT_PIECE;
 }
 
-/* For a PUT, PART or PIECE. */
+/* Returns whether a PUT, PART or PIECE has the last bytes of its value. */
 static inline bool gb_effect_ends_value(const struct gb_effect *effect)
 {
     return effect->offset + effect->value.len == effect->info.size;
 }
 
 void gb_effect_encode(struct gb_outbuf *out, const struct gb_effect *effect);
-/* False at the end of the input, or if it is malformed: then in->failed. */
+/* Decodes the next effect, whose slices point into the input. Returns false at the end of the
+ * input, or if it is malformed; the latter sets in->failed. */
 bool gb_effect_next(struct gb_inbuf *in, struct gb_effect *effect);
-/* The same, but PIECEs may be of values beyond a cluster's limit. */
+/* Like gb_effect_next, but accepts PIECEs of values that exceed a cluster's size limit. */
 bool gb_effect_next_long(struct gb_inbuf *in, struct gb_effect *effect);
 
-/* Sums over all objects, expired ones included. Two stores with equal totals are taken as equal. */
+/* Totals over all objects, including expired ones. Two stores with equal totals are assumed to hold
+ * the same objects. */
 struct gb_totals {
     uint64_t keys;
     uint64_t key_bytes;
-    uint64_t bytes;    /* an upper estimate of the disk they take */
+    uint64_t bytes;    /* an upper estimate of their disk space */
     uint64_t expiring; /* objects with an expiry */
-    uint64_t sum;      /* of a hash of each key with its info */
+    uint64_t sum;      /* adds up a hash of each key and its attributes, modulo 2^64 */
 };
 
-/* Either may be NULL: the key was, or is, absent. */
+/* Updates the totals for a change of one key. `before` is NULL if the key was absent, and `after`
+ * is NULL if it is absent now. */
 void gb_effect_count(struct gb_totals *totals, struct goblin_slice key,
                      const struct goblin_info *before, const struct goblin_info *after);
 
-/* As of the end of an entry. It heads the effects of each GB_ENTRY_EFFECTS. */
+/* The state of the data at the end of a log entry or a backup page. It precedes the effects in each
+ * page and in each GB_ENTRY_EFFECTS. */
 struct gb_state {
-    int64_t time_ms; /* cluster time, since 1970 */
-    uint64_t version;
+    int64_t time_ms;  /* cluster time, in ms since 1970 */
+    uint64_t version; /* at least the highest version of any object so far */
     struct gb_totals totals;
 };
 
@@ -80,7 +86,8 @@ static inline bool gb_effect_is_expired(const struct goblin_info *info, int64_t 
     return info->expires_ms != 0 && info->expires_ms <= time_ms;
 }
 
-/* Moves an expiry from one clock to another. It stays an expiry that a store can hold. */
+/* Moves an expiry from one clock to another. The result stays within the range that a store can
+ * hold, and never becomes 0 (no expiry). */
 static inline void gb_effect_shift_expiry(struct goblin_info *info, int64_t offset_ms)
 {
     if (info->expires_ms != 0 && offset_ms != 0) {

@@ -1,4 +1,4 @@
-/* Checking the bytes of a backup as they arrive. */
+/* Parses and verifies the bytes of a backup as they arrive. See backup_parser.h. */
 #include "backup/intake.h"
 
 #include <errno.h>
@@ -8,87 +8,92 @@
 #include "base/bits.h"
 #include "base/explain.h"
 
-static int explain(const struct gb_intake *intake, int rc, struct goblin_error *error)
+/* Explains an error and returns it. After the first page, a wrong magic or version means damage. */
+static int explain_error(const struct gb_intake *parser, int rc, struct goblin_error *error)
 {
     if (rc == -ENOMEM) {
         return gb_explain_fail(error, rc, "%s", goblin_strerror(rc));
     }
-    if (intake->pages == 0 && rc == GOBLIN_ENOTSTORE) {
+    if (parser->pages == 0 && rc == GOBLIN_ENOTSTORE) {
         return gb_explain_fail(error, rc, "not a Goblin backup");
     }
-    if (intake->pages == 0 && rc == GOBLIN_EFORMAT) {
+    if (parser->pages == 0 && rc == GOBLIN_EFORMAT) {
         return gb_explain_fail(error, rc, "the backup is of a later release");
     }
     return gb_explain_fail(error, GOBLIN_ECORRUPT, "the backup is damaged in page %" PRIu64,
-                           intake->pages);
+                           parser->pages);
 }
 
-static bool has_ended(const struct gb_intake *intake)
+static bool has_ended(const struct gb_intake *parser)
 {
-    return intake->pages > 0 && intake->page.next == 0;
+    return parser->pages > 0 && parser->page.next == 0;
 }
 
-/* Whether a store's backup may have this effect here. */
-static bool count(struct gb_intake *intake, const struct gb_effect *effect)
+/* Returns whether the effect is valid at this point of a single store's backup, which has only PUTs
+ * and consecutive PIECEs. Adds each complete value to the totals. */
+static bool check_and_count(struct gb_intake *parser, const struct gb_effect *effect)
 {
     if (effect->kind == GB_EFFECT_PIECE) {
-        if (effect->offset != 0 && effect->offset != intake->run_bytes) {
+        if (effect->offset != 0 && effect->offset != parser->run_bytes) {
             return false;
         }
-        intake->run_bytes = gb_effect_ends_value(effect) ? 0 : effect->offset + effect->value.len;
+        parser->run_bytes = gb_effect_ends_value(effect) ? 0 : effect->offset + effect->value.len;
     } else if (effect->kind != GB_EFFECT_PUT) {
         return false;
     }
     if (gb_effect_ends_value(effect)) {
-        gb_effect_count(&intake->counted, effect->key, NULL, &effect->info);
+        gb_effect_count(&parser->counted, effect->key, NULL, &effect->info);
     }
     return true;
 }
 
-static int take_page(struct gb_intake *intake, struct goblin_error *error)
+/* Verifies the complete page in the buffer, passes on its effects and empties the buffer. */
+static int parse_page(struct gb_intake *parser, struct goblin_error *error)
 {
-    struct gb_backup_page *page = &intake->page;
-    int rc = gb_backup_decode_next(page, gb_codec_slice(&intake->buffer));
+    struct gb_backup_page *page = &parser->page;
+    int rc = gb_backup_decode_next(page, gb_codec_slice(&parser->buffer));
     if (rc < 0) {
-        return explain(intake, rc, error);
+        return explain_error(parser, rc, error);
     }
     struct gb_inbuf in = gb_codec_reader(page->effects);
     struct gb_effect effect;
     page->effects = (struct goblin_slice){NULL, 0};
     while (gb_effect_next_long(&in, &effect)) {
-        if (page->of_store && !count(intake, &effect)) {
-            return explain(intake, GOBLIN_ECORRUPT, error);
+        if (page->of_store && !check_and_count(parser, &effect)) {
+            return explain_error(parser, GOBLIN_ECORRUPT, error);
         }
-        gb_backup_find_offset(&effect, &intake->clock_offset_ms);
+        gb_backup_find_offset(&effect, &parser->clock_offset_ms);
         gb_backup_find_loss(&effect, &page->unreadable);
-        rc = intake->on_effect != NULL ? intake->on_effect(intake->arg, &effect, error) : 0;
+        rc = parser->on_effect != NULL ? parser->on_effect(parser->arg, &effect, error) : 0;
         if (rc < 0) {
             return rc;
         }
     }
+    /* The last page of a single store's backup has the totals of the whole stream. */
     if (page->of_store && page->next == 0 &&
-        memcmp(&intake->counted, &page->state.totals, sizeof(intake->counted)) != 0) {
-        return explain(intake, GOBLIN_ECORRUPT, error);
+        memcmp(&parser->counted, &page->state.totals, sizeof(parser->counted)) != 0) {
+        return explain_error(parser, GOBLIN_ECORRUPT, error);
     }
-    intake->pages++;
-    intake->buffer.len = 0;
+    parser->pages++;
+    parser->buffer.len = 0;
     return 0;
 }
 
-int gb_intake_feed(struct gb_intake *intake, struct goblin_slice bytes, struct goblin_error *error)
+int gb_intake_feed(struct gb_intake *parser, struct goblin_slice bytes, struct goblin_error *error)
 {
-    struct gb_outbuf *buffer = &intake->buffer;
+    struct gb_outbuf *buffer = &parser->buffer;
     struct gb_inbuf in = gb_codec_reader(bytes);
-    intake->bytes += bytes.len;
+    parser->bytes += bytes.len;
     for (;;) {
+        /* Fill the buffer to `len`: first the prefix, and then the page whose length it gives. */
         size_t len = GB_BACKUP_PREFIX;
         int rc = buffer->len < len ? 0 : gb_backup_measure(buffer->data, &len);
-        rc = buffer->failed ? -ENOMEM : has_ended(intake) && in.left > 0 ? GOBLIN_ECORRUPT : rc;
+        rc = buffer->failed ? -ENOMEM : has_ended(parser) && in.left > 0 ? GOBLIN_ECORRUPT : rc;
         if (rc < 0) {
-            return explain(intake, rc, error);
+            return explain_error(parser, rc, error);
         }
         if (buffer->len == len) {
-            rc = take_page(intake, error);
+            rc = parse_page(parser, error);
             if (rc < 0) {
                 return rc;
             }
@@ -100,26 +105,26 @@ int gb_intake_feed(struct gb_intake *intake, struct goblin_slice bytes, struct g
     }
 }
 
-int gb_intake_finish(const struct gb_intake *intake, struct goblin_backup_result *result,
+int gb_intake_finish(const struct gb_intake *parser, struct goblin_backup_result *result,
                      struct goblin_error *error)
 {
-    if (intake->bytes < GB_BACKUP_PREFIX) {
-        return explain(intake, GOBLIN_ENOTSTORE, error);
+    if (parser->bytes < GB_BACKUP_PREFIX) {
+        return explain_error(parser, GOBLIN_ENOTSTORE, error);
     }
-    if (!has_ended(intake)) {
+    if (!has_ended(parser)) {
         return gb_explain_fail(error, -ENODATA,
                                "the backup is incomplete: it ends after %" PRIu64 " bytes",
-                               intake->bytes);
+                               parser->bytes);
     }
     if (result != NULL) {
-        *result = (struct goblin_backup_result){.objects = intake->page.state.totals.keys,
-                                                .bytes = intake->bytes,
-                                                .unreadable = intake->page.unreadable};
+        *result = (struct goblin_backup_result){.objects = parser->page.state.totals.keys,
+                                                .bytes = parser->bytes,
+                                                .unreadable = parser->page.unreadable};
     }
     return 0;
 }
 
-void gb_intake_fini(struct gb_intake *intake)
+void gb_intake_fini(struct gb_intake *parser)
 {
-    gb_codec_free(&intake->buffer);
+    gb_codec_free(&parser->buffer);
 }

@@ -1,6 +1,7 @@
 /*
- * Takes the bytes of a backup in any portions, checks them, and hands over the effects of each page
- * that was found whole. Only gb_intake_finish tells that the backup was complete.
+ * An incremental parser for backups. It accepts the bytes in portions of any size, and passes on
+ * the effects of each page once that page has been verified. Only gb_backup_parser_finish shows
+ * whether the backup was complete.
  */
 #ifndef GB_BACKUP_INTAKE_H
 #define GB_BACKUP_INTAKE_H
@@ -9,26 +10,28 @@
 
 #include "backup/backup.h"
 
-/* Zero it, and set the first two if effects are wanted. */
+/* Zero it before use, and set `on_effect` and `arg` to receive the effects. */
 struct gb_intake {
-    /* Returns 0, or an error that it has explained. */
+    /* Returns 0, or an error that it has explained in `error`. */
     int (*on_effect)(void *arg, const struct gb_effect *effect, struct goblin_error *error);
     void *arg;
 
-    struct gb_backup_page page; /* the last whole one, without its effects */
+    struct gb_backup_page page; /* the last verified page, without its effects */
     uint64_t pages;
     uint64_t bytes;
-    struct gb_outbuf buffer;
-    struct gb_totals counted; /* of a store's backup */
-    uint64_t run_bytes;       /* of the value whose PIECEs are arriving */
+    struct gb_outbuf buffer;  /* the bytes of the page that is arriving */
+    struct gb_totals counted; /* of the complete values so far, in a single store's backup */
+    uint64_t run_bytes;       /* offset that the next PIECE of the current value must have */
     int64_t clock_offset_ms;  /* see gb_backup_offset_effect */
 };
 
-/* 0 or an explained error, after which only gb_intake_fini is left. */
-int gb_intake_feed(struct gb_intake *intake, struct goblin_slice bytes, struct goblin_error *error);
-/* The input has ended. Returns as above; `result` may be NULL. */
-int gb_intake_finish(const struct gb_intake *intake, struct goblin_backup_result *result,
+/* Parses more bytes. Returns 0, or an error that is explained in `error`. After an error, only
+ * gb_backup_parser_fini may be called. */
+int gb_intake_feed(struct gb_intake *parser, struct goblin_slice bytes, struct goblin_error *error);
+/* Checks, at the end of the input, that the last page has arrived. Returns 0 or an explained error;
+ * -ENODATA if the backup is incomplete. `result` may be NULL. */
+int gb_intake_finish(const struct gb_intake *parser, struct goblin_backup_result *result,
                      struct goblin_error *error);
-void gb_intake_fini(struct gb_intake *intake);
+void gb_intake_fini(struct gb_intake *parser);
 
 #endif

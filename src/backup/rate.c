@@ -1,4 +1,4 @@
-/* Holding a transfer to a rate. */
+/* Limits the rate of a transfer by sleeping. See rate.h. */
 #include "backup/rate.h"
 
 #include <time.h>

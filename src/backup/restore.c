@@ -1,4 +1,4 @@
-/* Restoring a backup into a single store. */
+/* Restores a backup into a single store, by applying each effect that the parser delivers. */
 #include "backup/restore.h"
 
 #include <errno.h>
@@ -11,8 +11,9 @@
 #include "base/bits.h"
 #include "base/explain.h"
 
-/* The source went on after its backup, and clients may remember those versions too. */
-#define VERSIONS_AFTER (UINT64_C(1) << 40)
+/* The margin between restored versions and new ones. The source kept running after its backup, and
+ * clients may remember those later versions too. */
+#define VERSION_MARGIN (UINT64_C(1) << 40)
 
 bool gb_restore_is_internal(struct goblin_slice key)
 {
@@ -20,6 +21,7 @@ bool gb_restore_is_internal(struct goblin_slice key)
     return key.len >= len && memcmp(key.data, GB_KV_INTERNAL_PREFIX, len) == 0;
 }
 
+/* Returns how many objects the store has evicted, dropped as unreadable or declined to write. */
 static uint64_t count_dropped(struct goblin *store)
 {
     struct goblin_stats stats;
@@ -27,23 +29,28 @@ static uint64_t count_dropped(struct goblin *store)
     return stats.left_disk + stats.left_ram + stats.left_bad + stats.admission_refused;
 }
 
+/* Makes the store number its later writes well above `version`. Ignores versions that are too high
+ * for the store's own numbers to reach. */
 static int skip_versions(struct gb_restore *restore, uint64_t version)
 {
-    if (version <= restore->skipped || version > UINT64_MAX - 2 * VERSIONS_AFTER) {
+    if (version <= restore->skipped || version > UINT64_MAX - 2 * VERSION_MARGIN) {
         return 0;
     }
-    int rc = goblin_skip_versions(restore->data.store, version + VERSIONS_AFTER);
+    int rc = goblin_skip_versions(restore->data.store, version + VERSION_MARGIN);
     restore->skipped = rc < 0 ? restore->skipped : version;
     return rc == -ERANGE ? 0 : rc;
 }
 
-static int apply(void *arg, const struct gb_effect *effect, struct goblin_error *error)
+/* Applies one effect of the backup, with its expiry converted to wall-clock time. Skips a cluster's
+ * internal keys. */
+static int on_effect(void *arg, const struct gb_effect *effect, struct goblin_error *error)
 {
     struct gb_restore *restore = arg;
     const struct gb_backup_page *page = &restore->intake.page;
     if (!page->of_store && gb_restore_is_internal(effect->key)) {
         return 0;
     }
+    /* Durably mark the restore as unfinished before the first write. Later calls do no I/O. */
     int rc = restore->was_empty ? goblin_mark_restoring(restore->data.store, true) : 0;
     if (rc < 0) {
         return gb_explain_fail(error, rc, "marking the store: %s", goblin_strerror(rc));
@@ -58,7 +65,8 @@ static int apply(void *arg, const struct gb_effect *effect, struct goblin_error 
                                      effect->info.size, goblin_strerror(rc));
 }
 
-static int find_object(void *arg, struct goblin_slice key, const struct goblin_info *info)
+/* Ends the iteration with -EEXIST at the first object that has not expired. */
+static int stop_at_live_object(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     (void)key;
     return gb_effect_is_expired(info, *(const int64_t *)arg) ? 0 : -EEXIST;
@@ -71,11 +79,11 @@ int gb_restore_init(struct gb_restore *restore, struct goblin *store, bool overw
     if (store == NULL) {
         return 0;
     }
-    restore->intake = (struct gb_intake){.on_effect = apply, .arg = restore};
+    restore->intake = (struct gb_intake){.on_effect = on_effect, .arg = restore};
     restore->dropped = count_dropped(store);
     uint64_t cursor = 0;
     int64_t now_ms = (int64_t)time(NULL) * 1000;
-    int rc = goblin_iterate(store, &cursor, 0, find_object, &now_ms);
+    int rc = goblin_iterate(store, &cursor, 0, stop_at_live_object, &now_ms);
     restore->was_empty = rc >= 0;
     return rc >= 0 || (rc == -EEXIST && overwrite)
                ? 0

@@ -1,7 +1,10 @@
 /*
- * Restoring a backup into a single store: begin, feed `intake`, finish.
+ * Restores a backup into a single store. Call gb_restore_init, feed the bytes to `parser`, and then
+ * call gb_restore_finish.
  *
- * Threads: one at a time. Blocks: as the store's writes. Errors are explained.
+ * Threads: one at a time.
+ * Blocks: as the store's writes do.
+ * Errors: each is explained in `error`.
  */
 #ifndef GB_BACKUP_RESTORE_H
 #define GB_BACKUP_RESTORE_H
@@ -12,20 +15,23 @@
 struct gb_restore {
     struct gb_intake intake;
     struct gb_data data;
-    uint64_t dropped; /* by the store, before the restore */
-    uint64_t skipped; /* the store's own versions are above this */
-    bool was_empty;   /* so that a part of the backup could pass for all of it */
+    uint64_t dropped; /* objects that the store had dropped before the restore */
+    uint64_t skipped; /* the store's own versions are known to be above this one */
+    /* The store gets a mark, because a part of the backup could pass for all of it. */
+    bool was_empty;
 };
 
-/* With `store` NULL the backup is only checked. Fini also after a failure. */
+/* Prepares a restore. With `store` NULL, the backup is only checked. Returns -EEXIST if the store
+ * has unexpired objects and `overwrite` is false. Call gb_restore_fini even after a failure. */
 int gb_restore_init(struct gb_restore *restore, struct goblin *store, bool overwrite,
                     struct goblin_error *error);
-/* The input has ended. 0 means that all of the backup is in the store, and synced. */
+/* Completes the restore at the end of the input. Returns 0 only if the whole backup is in the store
+ * and synced. */
 int gb_restore_finish(struct gb_restore *restore, struct goblin_backup_result *result,
                       struct goblin_error *error);
 void gb_restore_fini(struct gb_restore *restore);
 
-/* Whether the key is one that a cluster keeps for itself. */
+/* Returns whether the key is one that a cluster reserves for its own use. */
 bool gb_restore_is_internal(struct goblin_slice key);
 
 #endif
