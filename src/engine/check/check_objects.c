@@ -202,5 +202,7 @@ void gb_check_objects(struct gb_check *check)
         goblin_reader_destroy(pass.reader);
     }
     free(pass.reads);
-    check->fault = check->fault < 0 ? check->fault : rc < 0 ? rc : 0;
+    if (check->fault >= 0) {
+        check->fault = rc < 0 ? rc : 0;
+    }
 }

@@ -53,5 +53,8 @@ double gb_cover_saved_ns(const struct gb_cover *cover, uint64_t size, uint64_t f
      * is much higher. */
     double idle_ns = latency_of(cover) - (double)from * cover->byte_ns;
     double max_ns = (double)(to - from) * (to < size ? cover->byte_ns : BYTE_MAX_NS);
-    return idle_ns <= 0 ? 0 : idle_ns < max_ns ? idle_ns : max_ns;
+    if (idle_ns <= 0) {
+        return 0;
+    }
+    return idle_ns < max_ns ? idle_ns : max_ns;
 }

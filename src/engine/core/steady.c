@@ -137,5 +137,8 @@ int64_t gb_steady_shift(int64_t expires_ms, int64_t by_ms)
         return expires_ms;
     }
     int64_t moved_ms = expires_ms + by_ms;
-    return moved_ms < 1 ? 1 : moved_ms > latest_ms ? latest_ms : moved_ms;
+    if (moved_ms < 1) {
+        return 1;
+    }
+    return moved_ms > latest_ms ? latest_ms : moved_ms;
 }
