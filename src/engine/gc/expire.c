@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "engine/log/batches.h"
 #include "engine/log/lane.h"
 
@@ -101,6 +102,7 @@ static int expire_with_tombstone(struct goblin *store, const unsigned char *key,
  * (cache mode). */
 static void expire_without_record(struct goblin *store, const unsigned char *key, uint32_t key_len)
 {
+    GB_DEV_ASSERT(store->options.mode == GOBLIN_MODE_CACHE);
     struct gb_locked locked;
     gb_index_lock(store->index, gb_index_hash(store->index, key, key_len), &locked);
     const struct gb_item *item = gb_index_find_locked(&locked, key, key_len);
@@ -129,6 +131,7 @@ static int expire_from(struct goblin *store, uint64_t *cursor)
     for (size_t at = 0; rc == 0 && at < found.len;) {
         uint32_t key_len = 0;
         memcpy(&key_len, found.bytes + at, sizeof(key_len));
+        GB_DEV_ASSERT(at + sizeof(key_len) + key_len <= found.len);
         const unsigned char *key = found.bytes + at + sizeof(key_len);
         if (store->options.mode == GOBLIN_MODE_CACHE) {
             expire_without_record(store, key, key_len);

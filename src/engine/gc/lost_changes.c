@@ -1,6 +1,8 @@
 /* Writes lost deletes and metadata updates again: see lost_changes.h. */
 #include "engine/gc/lost_changes.h"
 
+#include "base/assert.h"
+
 static bool same_metadata(const struct gb_record *a, const struct gb_record *b)
 {
     return a->version == b->version && a->expires_ms == b->expires_ms && a->flags == b->flags &&
@@ -47,6 +49,7 @@ static bool is_same_or_older(void *arg, struct gb_segment *segment)
 int gb_lost_changes_restate(struct gb_mover *mover)
 {
     struct gb_segments *segments = &mover->store->segments;
+    GB_DEV_ASSERT(gb_segments_status(segments, mover->segment) == GB_SEGMENT_RECLAIMING);
     struct gb_segment *segment = gb_segments_visit(segments, 0, is_same_or_older, mover->segment);
     int rc = 0;
     while (rc == 0 && segment != NULL) {

@@ -23,6 +23,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/assert.h"
 #include "base/clock.h"
 #include "engine/core/evict.h"
 #include "engine/gc/lost_changes.h"
@@ -78,6 +79,7 @@ struct reclaim {
 static void drop_item_locked(struct goblin *store, struct gb_locked *locked,
                              const struct gb_item *item, enum gb_counter reason)
 {
+    GB_DEV_ASSERT(reason == GB_COUNT_left_expired || store->options.mode == GOBLIN_MODE_CACHE);
     if (reason != GB_COUNT_left_expired) {
         atomic_store_explicit(&store->forgetful, true, memory_order_relaxed);
     }
@@ -96,6 +98,7 @@ static void drop_item_locked(struct goblin *store, struct gb_locked *locked,
  * This must precede the eviction, because the log holds the object until the segment is wiped. */
 static void raise_horizon(struct reclaim *reclaim, struct goblin_slice key)
 {
+    GB_DEV_ASSERT(reclaim->victim.evict);
     struct goblin *store = reclaim->store;
     const struct gb_segment *segment = reclaim->victim.segment;
     uint64_t hash = gb_index_hash(store->index, key.data, key.len);
@@ -275,6 +278,7 @@ static int collect_object(struct reclaim *reclaim, const struct gb_entry *entry)
  * bytes that had to be moved. */
 static void credit_writers(struct reclaim *reclaim, uint64_t position)
 {
+    GB_DEV_ASSERT(reclaim->charged_bytes <= reclaim->mover.cost_bytes);
     uint64_t passed = position > reclaim->position ? position - reclaim->position : 0;
     uint64_t moved = reclaim->mover.cost_bytes - reclaim->charged_bytes;
     gb_throttle_earn(reclaim->store, (int64_t)passed - (int64_t)moved);
@@ -292,6 +296,7 @@ static void pace_cleaner(struct reclaim *reclaim)
         return;
     }
     int64_t reserve = gb_lane_reserve_segments(store, GB_CLAIM_PLAIN);
+    GB_DEV_ASSERT(reclaim->target > reserve);
     int64_t spare = (int64_t)gb_segments_free_count(&store->segments) - reserve;
     int64_t slack = spare * gb_throttle_left(store) / (reclaim->target - reserve); /* percent */
     int64_t busy_ns = gb_now_ns() - reclaim->resumed_ns;
@@ -326,6 +331,7 @@ static void note_progress(struct reclaim *reclaim, uint64_t position)
 static uint32_t on_preview(void *arg, const struct gb_entry *entries, size_t count)
 {
     struct reclaim *reclaim = arg;
+    GB_DEV_ASSERT(!gb_record_is_member(&reclaim->mover.member));
     note_progress(reclaim, entries[0].place);
     return gb_relocate_several(&reclaim->mover, entries, count, !reclaim->victim.evict);
 }
@@ -473,6 +479,7 @@ static int walk_victim(struct reclaim *reclaim, gb_segment_reader_fn visit)
 {
     struct goblin *store = reclaim->store;
     struct gb_segment *segment = reclaim->victim.segment;
+    GB_DEV_ASSERT(segment->cleaning.phase != GB_PHASE_EMPTIED);
     struct gb_segment_reader records;
     int rc = gb_segment_reader_open_narrow(&records, &store->segments, segment);
     if (rc < 0) {
@@ -537,6 +544,7 @@ static int keep_victim(const struct reclaim *reclaim, int rc)
 {
     struct goblin *store = reclaim->store;
     struct gb_segment *segment = reclaim->victim.segment;
+    GB_DEV_ASSERT(gb_segments_status(&store->segments, segment) == GB_SEGMENT_RECLAIMING);
     gb_segments_keep(&store->segments, segment);
     if (reclaim->obstacle == BAD_BLOCK) {
         if (segment->cleaning.phase != GB_PHASE_UNREADABLE) {
@@ -566,6 +574,9 @@ static int reclaim_victim(struct goblin *store, const struct gb_victim *victim,
                           struct gb_emptied_group *group)
 {
     struct gb_segment *segment = victim->segment;
+    GB_DEV_ASSERT(gb_segments_status(&store->segments, segment) == GB_SEGMENT_RECLAIMING);
+    GB_DEV_ASSERT(!victim->evict || !victim->streaming);
+    GB_DEV_ASSERT(group->count < sizeof(group->some) / sizeof(group->some[0]));
     struct reclaim reclaim = {
         .store = store,
         .victim = *victim,

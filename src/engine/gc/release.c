@@ -60,6 +60,8 @@ static void sync_replacements(struct goblin *store, struct gb_emptied_group *gro
     int errors[GB_LANES_MAX] = {0};
     for (unsigned i = 0; i < group->count; i++) {
         struct gb_segment *segment = group->some[i].victim.segment;
+        GB_DEV_ASSERT(group->some[i].victim.streaming ||
+                      segment->cleaning.phase == GB_PHASE_EMPTIED);
         bool failing = atomic_load(&segment->failing);
         if (failing) {
             /* Its unsynced records have been moved, so the lane need not sync it any more. */
@@ -111,6 +113,7 @@ static int tombstone_entry(void *arg, const struct gb_entry *entry)
  * one now. The store is flagged so that objects dropped later get one too. */
 static void tombstone_all_keys(struct goblin *store, struct gb_segment *segment, int error)
 {
+    GB_DEV_ASSERT(gb_segments_status(&store->segments, segment) == GB_SEGMENT_DRAINING);
     atomic_store_explicit(&store->forgetful, true, memory_order_relaxed);
     segment->cleaning.phase = GB_PHASE_BURIED;
     gb_store_log(store, GOBLIN_LOG_ERROR, "segment %u could not be freed (%s): it is set aside",
@@ -135,6 +138,11 @@ static void tombstone_all_keys(struct goblin *store, struct gb_segment *segment,
 static uint32_t wipe_and_free(struct goblin *store, struct gb_segment *const *drained,
                               unsigned count)
 {
+    GB_DEV_ASSERT(count <= GB_WIPES_MAX);
+    for (unsigned i = 0; i < count; i++) {
+        GB_DEV_ASSERT(gb_segments_status(&store->segments, drained[i]) == GB_SEGMENT_DRAINING);
+        GB_DEV_ASSERT(atomic_load(&drained[i]->live_bytes) == 0);
+    }
     int results[GB_WIPES_MAX];
     uint32_t freed = 0;
     gb_headers_wipe_all(store, drained, count, results);
@@ -188,10 +196,13 @@ static void begin_draining(struct goblin *store, struct gb_segment *segment)
 
 int gb_release_group(struct goblin *store, struct gb_emptied_group *group)
 {
+    GB_DEV_ASSERT(group->count > 0);
     int rc = 0;
     sync_replacements(store, group);
     for (unsigned i = 0; i < group->count; i++) {
         const struct gb_emptied *emptied = &group->some[i];
+        GB_DEV_ASSERT(gb_segments_status(&store->segments, emptied->victim.segment) ==
+                      GB_SEGMENT_RECLAIMING);
         if (emptied->fault < 0) {
             gb_segments_keep(&store->segments, emptied->victim.segment);
             gb_victim_defer(store, emptied->victim.segment, emptied->fault);

@@ -64,6 +64,8 @@ static int alloc_buffers(struct goblin *store)
 
 int gb_mover_init(struct gb_mover *mover, struct goblin *store, struct gb_segment *segment)
 {
+    GB_DEV_ASSERT((store->cleaning.moving.chunks == NULL) ==
+                  (store->cleaning.moving.buffer == NULL));
     int rc = store->cleaning.moving.chunks == NULL ? alloc_buffers(store) : 0;
     *mover = (struct gb_mover){
         .store = store,
@@ -124,6 +126,7 @@ bool gb_relocate_is_in(const struct gb_item *item, uint32_t slot)
 
 bool gb_relocate_touches(const struct gb_item *item, uint32_t slot)
 {
+    GB_DEV_ASSERT(gb_item_form(item) == GB_FORM_EXTENTS);
     const unsigned char *side = gb_item_side(item);
     uint64_t count = gb_load_le64(side);
     for (uint64_t i = 0; i < count; i++) {
@@ -231,6 +234,8 @@ static void count_moved(struct gb_mover *mover, uint32_t key_len, uint64_t paylo
 static bool repoint_item(struct gb_mover *mover, const struct source *source, struct gb_lane *lane,
                          struct gb_append *append)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
+    GB_DEV_ASSERT(lane->segment != mover->segment);
     struct goblin *store = mover->store;
     struct gb_locked locked;
     gb_index_lock(store->index, source->hash, &locked);
@@ -250,6 +255,8 @@ static bool repoint_item(struct gb_mover *mover, const struct source *source, st
 static int append_object_locked(struct gb_mover *mover, const struct source *source,
                                 struct gb_lane *lane, const unsigned char *payload)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
+    GB_DEV_ASSERT(source->form == GB_FORM_DIRECT);
     struct gb_append append = {
         .record = {.type = GB_RECORD_PUT,
                    .key_len = (uint16_t)source->key.len,
@@ -293,6 +300,7 @@ static int read_part(struct gb_mover *mover, const struct source *source,
                      struct gb_damaged_units *damaged, uint64_t first_unit)
 {
     struct goblin *store = mover->store;
+    GB_DEV_ASSERT(part->from <= part->to && part->to - part->from <= buffer_bytes(store));
     unsigned char *buffer = store->cleaning.moving.buffer;
     uint64_t place = gb_place(mover->segment->slot, part->offset);
     int rc = gb_segment_reader_part(&mover->payloads, part, buffer);
@@ -413,6 +421,7 @@ static void move_group(struct gb_mover *mover, struct small_group *group)
 uint32_t gb_relocate_several(struct gb_mover *mover, const struct gb_entry *entries, size_t count,
                              bool may_move)
 {
+    GB_DEV_ASSERT(count <= GB_SEGMENT_READER_PREVIEW);
     struct goblin *store = mover->store;
     uint64_t hashes[GB_SEGMENT_READER_PREVIEW] = {0};
     for (size_t i = 0; i < count; i++) {
@@ -430,6 +439,7 @@ uint32_t gb_relocate_several(struct gb_mover *mover, const struct gb_entry *entr
     /* The items are not pinned, so copy their bytes before leaving the read-side section. */
     for (unsigned i = 0; i < group.count; i++) {
         const struct small *small = &group.objects[i];
+        GB_DEV_ASSERT(small->source.resident_len <= small->source.size);
         memcpy(small->payload, small->source.resident, small->source.resident_len);
     }
     gb_rcu_read_unlock();
@@ -549,6 +559,7 @@ static int move_run(struct gb_mover *mover, const struct source *source, uint32_
          end++) {
         len += source->extents[end].len;
     }
+    GB_DEV_ASSERT(end > *at);
     uint64_t start = 0;
     for (uint32_t i = 0; i < *at; i++) {
         start += source->extents[i].len;
@@ -624,6 +635,7 @@ int gb_relocate_object(struct gb_mover *mover, struct goblin_slice key)
 
 int gb_relocate_amendment(struct gb_mover *mover, const struct gb_entry *entry)
 {
+    GB_DEV_ASSERT(entry->record.type == GB_RECORD_DELETE || entry->record.type == GB_RECORD_META);
     struct goblin *store = mover->store;
     uint64_t hash = gb_index_hash(store->index, entry->key, entry->record.key_len);
     struct gb_lane *lane = gb_store_lane(store, entry->key, entry->record.key_len);
@@ -666,6 +678,8 @@ int gb_relocate_bury(struct gb_mover *mover, struct goblin_slice key)
 
 int gb_relocate_keyless(struct gb_mover *mover, const struct gb_record *record)
 {
+    GB_DEV_ASSERT(record->type == GB_RECORD_CLEAR || record->type == GB_RECORD_VOID ||
+                  record->type == GB_RECORD_STANDIN);
     struct goblin *store = mover->store;
     struct gb_lane *lane = &store->lanes[mover->segment->lane];
     struct gb_append append = {.record = *record, .claim = GB_CLAIM_MOVE};

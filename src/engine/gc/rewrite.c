@@ -1,6 +1,7 @@
 /* Writes a segment again in place after a failed sync, and verifies it: see rewrite.h. */
 #include "engine/gc/rewrite.h"
 
+#include "base/assert.h"
 #include "engine/disk/segment_reader.h"
 #include "engine/gc/victim.h"
 #include "engine/log/headers.h"
@@ -9,6 +10,7 @@
 
 bool gb_rewrite_applies(const struct goblin *store, const struct gb_segment *segment)
 {
+    GB_ASSERT_LOCKED(&store->segments.lock);
     const struct gb_drive *drive = gb_store_drive(store, segment);
     return segment->status == GB_SEGMENT_SEALED && gb_segment_is_in_doubt(segment) &&
            segment->cleaning.phase != GB_PHASE_EMPTIED &&
@@ -106,6 +108,8 @@ static int verify_segment(struct goblin *store, const struct gb_segment *segment
  * back-off. */
 static void rewrite_segment(struct goblin *store, struct gb_segment *segment)
 {
+    GB_DEV_ASSERT(gb_segments_status(&store->segments, segment) == GB_SEGMENT_SEALED);
+    GB_DEV_ASSERT(atomic_load(&segment->unsafe));
     /* Unfinished streams with bytes in this segment fail at their commit. */
     atomic_store(&segment->cleaning.stream_error, gb_segment_fault(segment));
     struct gb_segment_reader reader;

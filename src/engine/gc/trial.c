@@ -22,6 +22,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "engine/disk/drive.h"
 #include "engine/disk/drive_read.h"
 #include "engine/gc/victim.h"
@@ -114,6 +115,8 @@ static int write_and_read(struct goblin *store, const struct gb_segment *segment
 
 static int probe_empty_segment(struct goblin *store, const struct gb_segment *segment)
 {
+    /* The probe overwrites the start of the segment. */
+    GB_DEV_ASSERT(!gb_segment_status_is_log(gb_segments_status(&store->segments, segment)));
     uint64_t capacity = gb_segment_header_at(store->segments.segment_bytes, 1) - GB_SEGMENT_HEADER;
     uint64_t len = gb_min(PROBE_BYTES, gb_align_down(capacity, GB_BLOCK));
     void *buffer = NULL;

@@ -20,6 +20,7 @@
  */
 #include "engine/gc/victim.h"
 
+#include "base/assert.h"
 #include "engine/gc/rewrite.h"
 
 #define STORE_GARBAGE_SHARE 32u /* store mode collects a segment once 1/32 of it can be gained */
@@ -131,6 +132,7 @@ static bool can_be_emptied(const struct overview *overview, const struct gb_segm
 static struct gb_victim victim_of(const struct overview *overview, struct gb_segment *segment,
                                   bool evict)
 {
+    GB_DEV_ASSERT(!evict || overview->store->options.mode == GOBLIN_MODE_CACHE);
     /* The tombstones of an urgent segment move even if it is the oldest, because its lane counts as
      * durable again before the segment is wiped. */
     bool oldest = is_oldest(overview, segment) && (evict || !is_urgent(overview->store, segment));
@@ -158,6 +160,7 @@ static bool has_write_only_drive(const struct goblin *store)
 static bool is_available(const struct overview *overview, struct gb_segment *segment, bool evict)
 {
     const struct goblin *store = overview->store;
+    GB_ASSERT_LOCKED(&store->segments.lock);
     const struct gb_drive *drive = gb_store_drive(store, segment);
     if (!can_be_emptied(overview, segment) ||
         !gb_backoff_is_due(&segment->cleaning.collect, overview->obstacles.now_ms)) {
@@ -216,6 +219,8 @@ struct yield {
 static struct yield yield_of(const struct goblin *store, const struct overview *overview,
                              const struct gb_segment *segment)
 {
+    GB_ASSERT_LOCKED(&store->segments.lock);
+    GB_DEV_ASSERT(segment->status == GB_SEGMENT_SEALED);
     uint64_t kept = is_oldest(overview, segment) ? 0 : atomic_load(&segment->kept_bytes);
     uint64_t move_bytes = atomic_load(&segment->live_bytes) + kept;
     uint64_t appended = atomic_load(&segment->laid_bytes);
@@ -235,6 +240,7 @@ static struct yield yield_of(const struct goblin *store, const struct overview *
 static double score_segment(const struct goblin *store, const struct overview *overview,
                             const struct gb_segment *segment)
 {
+    GB_DEV_ASSERT(segment->generation <= overview->newest);
     uint64_t whole = store->segments.segment_bytes;
     const struct yield yield = yield_of(store, overview, segment);
     uint64_t move_bytes = yield.move_bytes;
@@ -344,6 +350,8 @@ void gb_victim_retry_all(struct goblin *store)
 
 void gb_victim_defer(struct goblin *store, struct gb_segment *segment, int error)
 {
+    GB_DEV_ASSERT(error < 0);
+    GB_DEV_ASSERT(gb_segments_status(&store->segments, segment) == GB_SEGMENT_SEALED);
     atomic_store(&segment->cleaning.error, error);
     if (segment->cleaning.failures++ > 0) {
         gb_backoff_extend(&segment->cleaning.collect, gb_device_now_ms(store));
