@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "engine/log/lane_internal.h"
 #include "engine/util/rcu.h"
 #include "engine/write/put.h"
@@ -118,6 +119,8 @@ static bool is_known(struct goblin *store, uint64_t hash, const void *key, size_
 
 int gb_admission_publish(struct goblin *store, struct gb_publication *publication)
 {
+    GB_ASSERT_LOCKED(&publication->lane->lock);
+    GB_DEV_ASSERT(publication->form == GB_FORM_DIRECT && publication->relocates == 0);
     const struct gb_admission *admission = &store->admission;
     enum goblin_durability durability = publication->options->durability;
     if (admission->ram_max == 0 || gb_put_durability(store, durability) > GOBLIN_DURABILITY_NONE) {
@@ -266,6 +269,7 @@ static void mark_unqueued(struct goblin *store, struct goblin_slice key)
 /* Swaps the queue that gets have filled with the cleaner's finished one. */
 static void swap_queues(struct gb_admission *admission)
 {
+    GB_DEV_ASSERT(admission->taken_at == admission->taken.len);
     (void)pthread_mutex_lock(&admission->lock);
     struct gb_asked empty = {.bytes = admission->taken.bytes};
     admission->taken = admission->asked;
@@ -291,6 +295,7 @@ void gb_admission_round(struct goblin *store)
         memcpy(&len, at, sizeof(len));
         const struct goblin_slice key = {at + sizeof(len), len};
         admission->taken_at += sizeof(len) + len;
+        GB_DEV_ASSERT(admission->taken_at <= admission->taken.len);
         /* Use the claim of a delete: a plain append would wait for space, which only the cleaner
          * itself can free. */
         if (write_object(store, key, GB_CLAIM_DELETE) < 0) {

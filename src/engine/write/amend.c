@@ -5,6 +5,7 @@
  */
 #include <errno.h>
 
+#include "base/assert.h"
 #include "engine/log/batches.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/pending.h"
@@ -146,6 +147,7 @@ static int begin_append(struct gb_lane *lane, struct gb_append *append)
  * false if none is available. */
 static bool renew_cursor(struct goblin *store, struct gb_lane *lane, const struct change *change)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
     if (change->append.nowait) {
         return gb_residency_try_renew(store, change->cursor);
     }
@@ -173,6 +175,7 @@ static void forget_unrecorded(struct goblin *store, uint64_t hash, const struct 
 static int append_change(struct goblin *store, struct gb_lane *lane, uint64_t hash,
                          struct change *change, uint64_t *serial)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
     bool erase = change->amendment == NULL;
     struct gb_append *append = &change->append;
     int rc = begin_append(lane, append);
@@ -192,6 +195,7 @@ static int append_change(struct goblin *store, struct gb_lane *lane, uint64_t ha
         gb_index_unlock(&locked);
     } while (result == -ENOMEM && renew_cursor(store, lane, change));
     result = result == -ENOMEM && append->nowait ? -EAGAIN : result;
+    GB_DEV_ASSERT(result >= 0 || change->sequence == 0);
     if (change->sequence != 0) {
         *serial = gb_lane_commit(lane, append, change->sequence);
         if (gb_pending_wants(store, change->options->durability)) {
@@ -309,6 +313,7 @@ int gb_native_amend(struct goblin *store, struct goblin_slice key,
 
 int gb_amend_shorten(struct goblin *store, struct goblin_slice key, int64_t by_ms, bool nowait)
 {
+    GB_DEV_ASSERT(by_ms > 0);
     static const struct goblin_amendment nothing;
     const struct goblin_put_options options = {.durability = GOBLIN_DURABILITY_NONE,
                                                .nowait = nowait};

@@ -159,6 +159,7 @@ static uint16_t *find_key(const struct batch *batch, const struct member *member
  * seen. */
 static void drop_superseded(struct batch *batch)
 {
+    GB_DEV_ASSERT(2 * (uint64_t)batch->count <= batch->table_mask + 1);
     uint32_t kept = batch->count;
     for (uint32_t i = batch->count; i > 0; i--) {
         uint16_t *number = find_key(batch, &batch->members[i - 1]);
@@ -178,6 +179,7 @@ static void drop_superseded(struct batch *batch)
             batch->members[count++] = batch->members[i];
         }
     }
+    GB_DEV_ASSERT(count == kept);
     batch->count = count;
 }
 
@@ -367,6 +369,7 @@ static void prepare_records(struct batch *batch)
 static void hold_block(struct goblin *store, const struct gb_item *item, int32_t change)
 {
     struct gb_block *block = gb_arena_block(&store->arena, gb_arena_place(&store->arena, item));
+    GB_DEV_ASSERT(change > 0 || atomic_load(&block->fillers) > 0);
     /* Release: pairs with the acquire load in gb_arena_walk. */
     atomic_fetch_add_explicit(&block->fillers, (uint32_t)change, memory_order_release);
 }
@@ -418,6 +421,7 @@ static int alloc_items(struct batch *batch)
     }
     for (uint32_t i = 0; i < batch->count; i++) {
         struct member *member = &batch->members[i];
+        GB_DEV_ASSERT(member->item == NULL);
         if (member->change->remove) {
             continue;
         }
@@ -441,6 +445,7 @@ static int alloc_items(struct batch *batch)
 static int append_record(struct batch *batch, struct member *member, uint64_t first,
                          uint32_t number)
 {
+    GB_ASSERT_LOCKED(&member->lane->lock);
     const struct goblin_put_options *options = member->options;
     const struct goblin_slice value = member->change->value;
     bool put = !member->change->remove;
@@ -471,6 +476,8 @@ static int append_record(struct batch *batch, struct member *member, uint64_t fi
 /* Registers the attempt as failed, so that the lanes that have some of its records get a VOID. */
 static void void_attempt(struct batch *batch, uint64_t first)
 {
+    GB_ASSERT_LOCKED(&batch->store->batches.lock);
+    GB_DEV_ASSERT((batch->appended_lanes & ~batch->lanes) == 0);
     if (batch->appended_lanes != 0) {
         gb_batches_fail(batch->store, first, batch->appended_lanes);
     }
@@ -580,6 +587,7 @@ static int publish_batch(struct batch *batch)
     struct gb_index *index = batch->store->index;
     for (uint32_t i = 0; i < batch->count; i++) {
         struct member *member = &batch->members[i];
+        GB_DEV_ASSERT(member->change->remove == (member->item == NULL));
         batch->locks[i] = &member->locked;
         gb_index_prefetch_item(index, member->locked.hash);
         if (member->item != NULL) {
@@ -607,6 +615,7 @@ static int publish_batch(struct batch *batch)
 static int commit_locked(struct batch *batch)
 {
     struct goblin *store = batch->store;
+    GB_ASSERT_LOCKED(&store->batches.lock);
     int result = check_conditions(batch);
     if (result != GOBLIN_OK) {
         return result;

@@ -67,6 +67,7 @@ int gb_check_put(const struct goblin *store, struct goblin_slice key, uint64_t v
 struct gb_item *gb_publish_lay(struct goblin *store, struct gb_publication *publication,
                                uint32_t *footprint)
 {
+    GB_ASSERT_LOCKED(&publication->lane->lock);
     struct gb_cursor *cursor = &publication->lane->cursor;
     const struct gb_record *record = &publication->append.record;
     /* The item of a streamed object holds its list of extents between key and resident bytes. */
@@ -214,6 +215,9 @@ static int update_index(struct goblin *store, struct gb_publication *publication
 int gb_publish(struct goblin *store, struct gb_publication *publication)
 {
     struct gb_lane *lane = publication->lane;
+    GB_ASSERT_LOCKED(&lane->lock);
+    GB_DEV_ASSERT(
+        lane == gb_store_lane(store, publication->append.key, publication->append.record.key_len));
     struct gb_append tombstone = {
         .record = {.type = GB_RECORD_DELETE, .key_len = publication->append.record.key_len},
         .key = publication->append.key,
@@ -237,6 +241,7 @@ int gb_publish(struct goblin *store, struct gb_publication *publication)
         /* Only a caller that may wait can find out whether waiting helps. */
         return nowait ? -EAGAIN : -ENOMEM;
     }
+    GB_DEV_ASSERT(!publication->ram_only || gb_item_resident(item) == publication->object_size);
     uint64_t sequence = 0;
     int result = update_index(store, publication, item, &sequence);
     if (result != GOBLIN_OK) {

@@ -192,6 +192,8 @@ static void release_extents(struct goblin_writer *writer)
         struct gb_extent extent;
         int rc = gb_extent_decode(&extent, writer->extents + (size_t)i * GB_EXTENT_SIZE);
         GB_ASSERT(rc == 0);
+        GB_DEV_ASSERT(atomic_load(&store->streaming_bytes) >= extent.len);
+        GB_DEV_ASSERT(atomic_load(&gb_segment_at(&store->segments, extent.place)->pending) > 0);
         atomic_fetch_sub(&store->streaming_bytes, extent.len);
         atomic_fetch_sub(&gb_segment_at(&store->segments, extent.place)->pending, 1);
     }
@@ -206,11 +208,26 @@ static struct gb_segment *segment_of(const struct goblin_writer *writer, uint32_
     return gb_segment_at(&writer->store->segments, extent.place);
 }
 
+/* Returns the payload bytes in the closed extents. */
+static uint64_t extents_len(const struct goblin_writer *writer)
+{
+    uint64_t len = 0;
+    for (uint32_t i = 0; i < writer->extent_count; i++) {
+        struct gb_extent extent;
+        int rc = gb_extent_decode(&extent, writer->extents + (size_t)i * GB_EXTENT_SIZE);
+        GB_ASSERT(rc == 0);
+        len += extent.len;
+    }
+    return len;
+}
+
 /* Syncs the segments of the written extents if the durability requires it, and otherwise flags them
  * for the next sync. An earlier flag does not suffice: a sync may have cleared it while the last
  * writes were in flight. Returns an error if a failed sync may have lost some of the bytes. */
 static int sync_or_flag_extents(struct goblin_writer *writer)
 {
+    GB_DEV_ASSERT(writer->room.segment == NULL && writer->fill == 0);
+    GB_DEV_ASSERT(extents_len(writer) == writer->taken);
     bool sync =
         gb_put_durability(writer->store, writer->options.durability) == GOBLIN_DURABILITY_SYNCED;
     struct gb_segment *last = NULL;
@@ -245,6 +262,7 @@ static int finish_extents(struct goblin_writer *writer)
  * again. The lane is locked. */
 static void note_unsafe_extents(const struct goblin_writer *writer)
 {
+    GB_ASSERT_LOCKED(&writer->lane->lock);
     for (uint32_t i = 0; i < writer->extent_count; i++) {
         struct gb_segment *segment = segment_of(writer, i);
         if (atomic_load(&segment->unsafe)) {

@@ -79,6 +79,7 @@ static int grow_table(struct goblin_writer *writer)
  * error. */
 static int open_extent(struct goblin_writer *writer)
 {
+    GB_DEV_ASSERT(writer->room.segment == NULL);
     struct goblin *store = writer->store;
     bool first = writer->queue == NULL && !writer->moves;
     int rc = first ? gb_admission_allow(store, writer->options.durability) : 0;
@@ -139,6 +140,8 @@ static void reset_open_extent(struct goblin_writer *writer)
 void gb_writer_leave_room(struct goblin_writer *writer)
 {
     if (writer->room.segment != NULL) {
+        GB_DEV_ASSERT(atomic_load(&writer->store->streaming_bytes) >= writer->room.len);
+        GB_DEV_ASSERT(atomic_load(&writer->room.segment->pending) > 0);
         atomic_fetch_sub(&writer->store->streaming_bytes, writer->room.len);
         atomic_fetch_sub(&writer->room.segment->pending, 1);
     }
@@ -149,6 +152,8 @@ void gb_writer_leave_room(struct goblin_writer *writer)
  * space for streams. */
 static void add_extent_to_list(struct goblin_writer *writer)
 {
+    GB_DEV_ASSERT(writer->extent_count < writer->extent_capacity);
+    GB_DEV_ASSERT(!writer->blocks[0].in_flight && !writer->blocks[1].in_flight && !writer->refused);
     struct gb_segment *segment = writer->room.segment;
     const struct gb_extent extent = {
         .place = gb_place(segment->slot, writer->room.offset),
@@ -208,6 +213,8 @@ int gb_writer_wait(struct goblin_writer *writer)
  * block. */
 static int submit_write(struct goblin_writer *writer, struct gb_writer_block *block, uint32_t len)
 {
+    GB_DEV_ASSERT(len <= writer->block_bytes && len % GB_BLOCK == 0 &&
+                  block->offset % GB_BLOCK == 0);
     const struct gb_operation write = {
         .op = GB_OP_WRITE,
         .file = block->segment->file,
@@ -232,6 +239,8 @@ static int submit_write(struct goblin_writer *writer, struct gb_writer_block *bl
 static struct gb_writer_block *assign_block(struct goblin_writer *writer, uint32_t len)
 {
     struct gb_writer_block *block = &writer->blocks[writer->filling];
+    GB_DEV_ASSERT(!block->in_flight && len <= writer->fill);
+    GB_DEV_ASSERT(writer->room_used % GB_UNIT == 0 && writer->room_used + len <= writer->room.len);
     block->segment = writer->room.segment;
     block->offset = writer->room.offset + writer->room_used;
     block->len = len;

@@ -105,6 +105,7 @@ int goblin_writer_read(struct goblin_writer *writer, uint64_t offset, void *data
         struct range range;
         rc = fetch_range(writer, at, first + len, buffer, &range);
         if (rc == 0) {
+            GB_DEV_ASSERT(range.at <= at && at < range.until);
             uint64_t n = gb_min(range.until, first + len) - at;
             memcpy((unsigned char *)data + (at - first), range.bytes + (at - range.at), n);
             at += n;

@@ -106,6 +106,8 @@ static int adopt_extents(struct goblin_writer *writer, struct goblin_writer *car
 /* Makes one attempt to copy the open extent through a new carrier. */
 static int try_rescue(struct goblin_writer *writer, unsigned char *buffer, bool *lost)
 {
+    GB_ASSERT_LOCKED(&writer->store->rescue_lock);
+    GB_DEV_ASSERT(!writer->moves);
     struct goblin_writer *carrier = NULL;
     const struct goblin_slice key = {writer->key, writer->key_len};
     int rc = gb_writer_begin_move(&carrier, writer->store, key, writer->room_used);
