@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <time.h>
 
+#include "base/assert.h"
 #include "base/clock.h"
 #include "base/thread.h"
 
@@ -378,6 +379,7 @@ static void *run_warmer(void *arg)
 static int start_worker(struct gb_worker *worker, struct goblin *store, void *(*work)(void *),
                         const char *name)
 {
+    GB_DEV_ASSERT(!worker->running);
     int rc = gb_thread_start(&worker->thread, name, work, store);
     worker->running = rc == 0;
     return rc;
@@ -436,6 +438,7 @@ static bool has_write_errors(struct goblin *store)
 
 void gb_keeper_recover(struct goblin *store)
 {
+    GB_DEV_ASSERT(!store->keeper.running && !store->cleaner.running);
     /* The rounds run on this thread, and would end early with the stop flag set. */
     atomic_store(&store->keeper_stop, false);
     for (unsigned i = 0; i < RECOVERY_ROUNDS && has_write_errors(store); i++) {

@@ -143,6 +143,8 @@ static int build_queues(struct goblin *store, struct goblin_error *error)
 /* Frees the store, which may be only partly built. Writes nothing. */
 static void destroy_store(struct goblin *store)
 {
+    GB_DEV_ASSERT(!store->keeper.running && !store->sealer.running && !store->cleaner.running);
+    GB_DEV_ASSERT(!store->checkpointer.running && !store->warmer.running);
     for (unsigned i = 0; i < GB_LANES_MAX; i++) {
         gb_lane_fini(&store->lanes[i]);
     }

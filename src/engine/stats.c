@@ -6,6 +6,7 @@
 
 #include <string.h>
 
+#include "base/assert.h"
 #include "engine/core/store.h"
 #include "engine/gc/victim.h"
 #include "engine/log/lane_internal.h"
@@ -134,6 +135,7 @@ static uint64_t disk_fill_permille(struct goblin *store)
         return 1000;
     }
     uint64_t capacity = (supply.usable - set_aside) * segment_bytes;
+    GB_DEV_ASSERT(supply.empty <= supply.usable);
     uint64_t taken = (supply.usable - supply.empty) * segment_bytes;
     taken -= gb_min(taken, gb_victim_gains_bytes(store));
     return permille(gb_min(taken, capacity), capacity);

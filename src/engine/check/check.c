@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/explain.h"
 #include "engine/check/check_internal.h"
 #include "engine/disk/config.h"
@@ -148,6 +149,7 @@ void gb_check_found(struct gb_check *check, const struct gb_case *finding, struc
     if (key.len > 0) {
         memcpy(found->key, key.data, key.len);
     }
+    GB_DEV_ASSERT(*check->last == NULL);
     *check->last = found;
     check->last = &found->next;
     bool harmless = problems[found->trouble].harmless;

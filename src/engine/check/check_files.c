@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "engine/check/check_internal.h"
 #include "engine/disk/drive_files.h"
 #include "engine/disk/drive_read.h"
@@ -368,6 +369,7 @@ static void report_in_store(struct gb_check *check, enum gb_trouble problem)
 
 void gb_check_files(struct gb_check *check)
 {
+    GB_DEV_ASSERT(check->store->options.read_only);
     struct goblin *store = check->store;
     if (store->state.copied) {
         report_in_store(check, GB_TROUBLE_COPIED);

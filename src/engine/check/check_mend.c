@@ -9,6 +9,7 @@
 
 #include <goblin/backup.h>
 
+#include "base/assert.h"
 #include "engine/check/check_internal.h"
 #include "engine/log/headers.h"
 
@@ -223,6 +224,7 @@ static void repair_finding(struct gb_check *check, const struct gb_case *finding
 
 void gb_check_mend(struct gb_check *check)
 {
+    GB_DEV_ASSERT(!check->store->options.read_only && !check->store->cleaner.running);
     /* The first pass removes damaged objects, and the second repairs everything else. */
     for (unsigned pass = 0; pass < 2; pass++) {
         for (const struct gb_case *finding = check->first; finding != NULL;

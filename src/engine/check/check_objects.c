@@ -8,6 +8,7 @@
 
 #include <goblin/reader.h>
 
+#include "base/assert.h"
 #include "engine/check/check_internal.h"
 
 #define READS_DEFAULT 4u
@@ -85,6 +86,7 @@ static void on_read_done(void *arg, int result, const struct goblin_info *info)
     (void)info;
     struct object_read *object = arg;
     struct gb_check *check = object->pass->check;
+    GB_DEV_ASSERT(object->busy);
     object->busy = false;
     if (result == GOBLIN_MISS &&
         gb_expired(object->info.expires_ms, gb_store_expiry_now_ms(check->store))) {
@@ -188,6 +190,7 @@ static int read_all(struct pass *pass)
 
 void gb_check_objects(struct gb_check *check)
 {
+    GB_DEV_ASSERT(check->store->options.read_only);
     struct pass pass = {.check = check, .count = check->options->reads};
     pass.count = (unsigned)gb_min(pass.count != 0 ? pass.count : READS_DEFAULT, READS_MAX);
     pass.reads = calloc(pass.count, sizeof(*pass.reads));

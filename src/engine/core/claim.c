@@ -11,6 +11,7 @@
  * Invariants: There is at most one claim, and it changes only under the residency lock. A claim
  * expires after EXPIRY_MS, or when too many bytes have proved more valuable than the object.
  */
+#include "base/assert.h"
 #include "engine/core/residency_internal.h"
 #include "engine/core/store.h"
 
@@ -27,12 +28,14 @@ static int64_t claim_age_ms(struct goblin *store)
 
 bool gb_ram_claim_is_vacant(struct goblin *store)
 {
+    GB_ASSERT_LOCKED(&store->residency.lock);
     return !store->residency.claim.made || claim_age_ms(store) >= EXCLUSIVE_MS;
 }
 
 void gb_ram_claim_make(struct goblin *store, uint64_t hash, uint32_t blocks,
                        const struct gb_demand *demand)
 {
+    GB_ASSERT_LOCKED(&store->residency.lock);
     struct gb_ram_claim *claim = &store->residency.claim;
     claim->made = true;
     claim->hash = hash;
@@ -45,12 +48,15 @@ void gb_ram_claim_make(struct goblin *store, uint64_t hash, uint32_t blocks,
 
 bool gb_ram_claim_is_of(const struct goblin *store, uint64_t hash)
 {
+    GB_ASSERT_LOCKED(&store->residency.lock);
     const struct gb_ram_claim *claim = &store->residency.claim;
     return atomic_load(&claim->blocks) > 0 && claim->hash == hash;
 }
 
 void gb_ram_claim_end(struct goblin *store)
 {
+    GB_ASSERT_LOCKED(&store->residency.lock);
+    GB_DEV_ASSERT(store->residency.claim.made);
     store->residency.claim.made = false;
     atomic_store(&store->residency.claim.blocks, 0);
 }
@@ -59,6 +65,7 @@ void gb_ram_claim_end(struct goblin *store)
  * nothing to do now: the claim has ended, enough memory is free, or no block can be walked. */
 static bool walk_for_claim(struct goblin *store)
 {
+    GB_ASSERT_LOCKED(&store->residency.lock);
     struct gb_residency *residency = &store->residency;
     struct gb_ram_claim *claim = &residency->claim;
     if (claim->patience_bytes < 0 || claim_age_ms(store) >= EXPIRY_MS) {

@@ -1,6 +1,7 @@
 /* Estimates the read latency, and from it the head length that keeps a link busy: see cover.h. */
 #include "engine/core/cover.h"
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "engine/format/format.h"
 
@@ -45,6 +46,7 @@ uint32_t gb_cover_bytes(const struct gb_cover *cover, uint64_t size)
 
 double gb_cover_saved_ns(const struct gb_cover *cover, uint64_t size, uint64_t from, uint64_t to)
 {
+    GB_DEV_ASSERT(from <= to);
     if (!gb_cover_has_link(cover)) {
         return 0;
     }

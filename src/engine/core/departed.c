@@ -3,6 +3,8 @@
 
 #include <stddef.h>
 
+#include "base/assert.h"
+
 #define CAUSE_MASK 3u
 
 static uint32_t tag_of(uint64_t hash)
@@ -33,6 +35,7 @@ static _Atomic uint32_t *find_slot(struct gb_departed *departed, uint64_t hash)
 
 void gb_departed_note(struct gb_departed *departed, uint64_t hash, enum gb_departure cause)
 {
+    GB_DEV_ASSERT(cause == GB_DEPARTURE_EXPIRED || cause == GB_DEPARTURE_CLEARED);
     if (find_slot(departed, hash) != NULL) {
         return;
     }

@@ -76,6 +76,8 @@ static int compare_sequences(const void *a, const void *b)
  * rest, such as those of objects that garbage collection has just moved. */
 uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t block)
 {
+    GB_ASSERT_LOCKED(&store->residency.lock);
+    GB_DEV_ASSERT(block == store->residency.block);
     uint64_t base = (uint64_t)block << store->arena.block_shift;
     uint32_t fill = store->arena.blocks[block].fill;
     uint64_t samples[SAMPLES];

@@ -104,6 +104,7 @@ static void add_item(void *arg, struct gb_locked *locked, struct gb_item *item)
  * the tree in this state. */
 static void free_dropped_tree(struct goblin *store)
 {
+    GB_ASSERT_LOCKED(&store->ordered.building);
     struct gb_ordered *ordered = &store->ordered;
     if (gb_ordered_bytes(ordered) == 0) {
         return;
@@ -121,8 +122,10 @@ static void free_dropped_tree(struct goblin *store)
  * objects has not fallen by a quarter since. */
 static int begin_build(struct goblin *store)
 {
+    GB_ASSERT_LOCKED(&store->ordered.building);
     struct gb_ordered *ordered = &store->ordered;
     unsigned state = state_of(ordered);
+    GB_DEV_ASSERT(state == GB_ORDERED_IDLE || state == GB_ORDERED_GIVEN_UP);
     if (state == GB_ORDERED_GIVEN_UP) {
         free_dropped_tree(store);
         if (gb_index_count(store->index) > ordered->too_many / 4 * 3) {
@@ -141,6 +144,7 @@ static int begin_build(struct goblin *store)
  * the set is dropped instead if headers and keys would fill three quarters of the arena. */
 static void shrink_arena_or_drop(struct goblin *store)
 {
+    GB_ASSERT_LOCKED(&store->ordered.building);
     struct gb_arena *arena = &store->arena;
     gb_store_rebudget(store);
     uint64_t allowed = (uint64_t)atomic_load(&arena->allowed) * arena->block_bytes;
@@ -158,6 +162,7 @@ static void shrink_arena_or_drop(struct goblin *store)
  * results as gb_ordered_build. `building` must be held. */
 static int build_slice(struct goblin *store)
 {
+    GB_ASSERT_LOCKED(&store->ordered.building);
     struct gb_ordered *ordered = &store->ordered;
     if (!gb_ordered_kept(ordered)) {
         int rc = begin_build(store);

@@ -3,6 +3,7 @@
 
 #include <endian.h>
 
+#include "base/assert.h"
 #include "engine/core/store.h"
 #include "engine/format/format_pending.h"
 
@@ -61,6 +62,7 @@ static void put_horizon(struct goblin *store, unsigned lane, uint64_t sequence)
 
 static void raise_locked(struct goblin *store, unsigned lane, uint64_t sequence)
 {
+    GB_ASSERT_LOCKED(&store->pending.horizons.lock);
     _Atomic uint64_t *horizon = &store->pending.horizons.of_lane[lane];
     if (sequence > atomic_load_explicit(horizon, memory_order_relaxed)) {
         put_horizon(store, lane, sequence);

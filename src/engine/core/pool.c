@@ -1,6 +1,7 @@
 /* The pool of write buffers for streams: see pool.h. */
 #include "engine/core/pool.h"
 
+#include "base/assert.h"
 #include "engine/core/store.h"
 #include "engine/io/iomem.h"
 
@@ -76,6 +77,7 @@ void gb_pool_give(struct goblin *store, void *block)
 
 static void unmap_locked(struct goblin *store, unsigned count)
 {
+    GB_DEV_ASSERT(count <= store->pool.count);
     for (unsigned i = 0; i < count; i++) {
         unmap_block(store, store->pool.spare[--store->pool.count]);
     }

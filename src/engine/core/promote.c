@@ -107,6 +107,8 @@ static void add_allowance(struct goblin *store, int64_t bytes)
  * a refused attempt help the next one. Returns false if the candidate is refused. */
 static bool earn_credit(struct goblin *store, const struct candidate *candidate)
 {
+    GB_ASSERT_LOCKED(&store->residency.lock);
+    GB_DEV_ASSERT(store->residency.credit >= 0);
     struct gb_residency *residency = &store->residency;
     int64_t bytes = gb_shape_footprint(&candidate->shape);
     /* A small candidate with enough accesses may cut less valuable minimum heads, as long as
@@ -188,6 +190,7 @@ static void make_claim(struct goblin *store, const struct candidate *candidate)
  * there is not enough free memory; a hot candidate then makes a claim. */
 static uint64_t place_in_span(struct goblin *store, const struct candidate *candidate)
 {
+    GB_ASSERT_LOCKED(&store->residency.lock);
     bool claimed = gb_ram_claim_is_of(store, candidate->hash);
     /* The claim's owner may use the claimed blocks and those kept for puts. A candidate with few
      * accesses must leave half of the arena free. */
@@ -211,6 +214,7 @@ static uint64_t place_in_span(struct goblin *store, const struct candidate *cand
 static uint64_t allocate_promotion(struct goblin *store, struct candidate *candidate,
                                    uint32_t reserve)
 {
+    GB_ASSERT_LOCKED(&store->residency.lock);
     struct gb_cursor *cursor = &store->residency.hot;
     struct gb_shape shortened = candidate->shape;
     (void)gb_residency_fit(store, cursor, &shortened);
@@ -328,6 +332,7 @@ bool gb_residency_admit(struct goblin *store, const struct gb_item *item, unsign
         gb_tally_add_shared(&store->tally, GB_COUNT_promotions_refused, 1);
         return false;
     }
+    GB_DEV_ASSERT(candidate.shape.resident > old_resident && candidate.shape.resident <= size);
     /* Copy the header, the key and the resident bytes. The caller fills in the rest. */
     gb_item_copy_head(gb_arena_item(&store->arena, promotion->place), item, &candidate.shape);
     promotion->sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
@@ -347,6 +352,7 @@ bool gb_residency_admit(struct goblin *store, const struct gb_item *item, unsign
 static int allocate_restored(struct goblin *store, const struct gb_item *item, uint32_t resident,
                              struct gb_promotion *promotion)
 {
+    GB_ASSERT_LOCKED(&store->residency.lock);
     struct gb_residency *residency = &store->residency;
     uint64_t size = gb_item_size(item);
     /* A fully resident object goes to a hot block even if it is within the minimum head, so that it
@@ -423,6 +429,7 @@ unsigned char *gb_promotion_bytes(struct goblin *store, const struct gb_promotio
 void gb_residency_drop(struct goblin *store, struct gb_promotion *promotion)
 {
     if (promotion->place != 0) {
+        GB_DEV_ASSERT(atomic_load(&gb_arena_block(&store->arena, promotion->place)->fillers) > 0);
         /* Release: when the hand loads 0 with acquire, it sees all bytes that were filled in. */
         atomic_fetch_sub_explicit(&gb_arena_block(&store->arena, promotion->place)->fillers, 1,
                                   memory_order_release);

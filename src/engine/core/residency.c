@@ -157,6 +157,7 @@ static void note_older(const struct gb_arena *arena, uint32_t *oldest, uint32_t 
 static void rank_blocks_locked(const struct gb_arena *arena, uint32_t from, uint32_t to,
                                struct ranking *best)
 {
+    GB_ASSERT_LOCKED(&arena->lock);
     for (uint32_t i = from; i < to; i++) {
         const struct gb_block *block = &arena->blocks[i];
         if (block->state != GB_BLOCK_SEALED || atomic_load(&block->fillers) > 0) {
@@ -232,6 +233,8 @@ static bool may_walk(struct goblin *store)
 /* Chooses a block and puts the hand at its first item. Returns false if none can be walked. */
 static bool begin_walk(struct goblin *store, enum aim aim)
 {
+    GB_ASSERT_LOCKED(&store->residency.lock);
+    GB_DEV_ASSERT(store->residency.block == GB_NO_BLOCK);
     struct gb_residency *residency = &store->residency;
     if (!may_walk(store)) {
         return false;
@@ -252,6 +255,7 @@ static bool begin_walk(struct goblin *store, enum aim aim)
 /* Finishes the current block. It goes to limbo, unless it is a span whose item stays in place. */
 static void end_walk(struct goblin *store)
 {
+    GB_DEV_ASSERT(store->residency.block != GB_NO_BLOCK);
     struct gb_residency *residency = &store->residency;
     if (gb_arena_is_span(&store->arena, residency->block) &&
         gb_block_live(&store->arena.blocks[residency->block]) > 0) {
@@ -267,6 +271,7 @@ static void end_walk(struct goblin *store)
 uint32_t gb_residency_fit(struct goblin *store, const struct gb_cursor *cursor,
                           struct gb_shape *shape)
 {
+    GB_ASSERT_LOCKED(&store->residency.lock);
     uint32_t fixed = gb_shape_fixed(shape);
     uint32_t space = gb_cursor_room(&store->arena, cursor);
     if (!gb_cursor_fits(&store->arena, cursor, gb_shape_footprint(shape)) &&
@@ -359,6 +364,7 @@ static bool may_evict(const struct goblin *store)
 static uint32_t move_or_remove_item(struct goblin *store, struct gb_locked *locked,
                                     struct gb_item *item, uint32_t keep)
 {
+    GB_DEV_ASSERT(keep <= gb_item_resident(item));
     struct gb_residency *residency = &store->residency;
     int64_t expires = gb_item_expiry(item);
     bool cache = store->options.mode == GOBLIN_MODE_CACHE;
@@ -440,6 +446,7 @@ static struct gb_item *next_item(struct goblin *store, uint64_t *hash)
     if (residency->ahead_first == residency->ahead_end) {
         prefetch_next_items(store, base);
     }
+    GB_DEV_ASSERT(residency->ahead_first < residency->ahead_end);
     *hash = residency->ahead_hash[residency->ahead_first++];
     return gb_arena_item(&store->arena, base + residency->offset);
 }
@@ -447,6 +454,7 @@ static struct gb_item *next_item(struct goblin *store, uint64_t *hash)
 enum gb_step gb_residency_step(struct goblin *store, const struct gb_demand *demand,
                                uint32_t *freed)
 {
+    GB_ASSERT_LOCKED(&store->residency.lock);
     struct gb_residency *residency = &store->residency;
     *freed = 0;
     /* A promotion that may cut minimum heads needs the blocks that hold them. */
@@ -515,6 +523,7 @@ static bool holds_few_values(struct goblin *store)
  * little, and lowers it if the walk freed more than half. Also starts or stops eviction. */
 static void adjust_threshold(struct goblin *store)
 {
+    GB_ASSERT_LOCKED(&store->residency.lock);
     struct gb_residency *residency = &store->residency;
     double kept = (double)residency->walked_kept / store->arena.block_bytes;
     if (kept > KEPT_MUCH) {
@@ -545,6 +554,7 @@ static void adjust_threshold(struct goblin *store)
  * the horizon may wait for the file system. */
 static void prepare_eviction(struct goblin *store)
 {
+    GB_ASSERT_LOCKED(&store->residency.lock);
     struct gb_residency *residency = &store->residency;
     if (!may_evict(store) || !residency->evicting || residency->block != GB_NO_BLOCK ||
         !begin_walk(store, AIM_BYTES) || residency->block != residency->oldest_cold) {

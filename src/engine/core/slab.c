@@ -44,6 +44,7 @@ static uint64_t max_slabs(const struct goblin_options *options)
  * Returns NULL if all slabs are full. */
 static unsigned char *take_locked(struct gb_slabs *slabs, size_t block_bytes)
 {
+    GB_ASSERT_LOCKED(&slabs->lock);
     for (struct gb_slab *slab = slabs->at; slab < slabs->at + GB_SLABS_MAX; slab++) {
         unsigned number = (unsigned)__builtin_ctzll(~slab->taken);
         if (slab->base != NULL && number < GB_HUGE_PAGE / block_bytes) {
@@ -61,6 +62,7 @@ static unsigned char *add_slab(struct goblin *store)
     struct gb_slabs *slabs = &store->slabs;
     unsigned char *base = map_and_charge(store, GB_HUGE_PAGE);
     (void)pthread_mutex_lock(&slabs->lock);
+    GB_DEV_ASSERT(slabs->count > 0 && slabs->count <= GB_SLABS_MAX);
     if (base == NULL) {
         slabs->count--;
     } else {
@@ -92,6 +94,7 @@ unsigned char *gb_slabs_take(struct goblin *store)
 /* Returns the slab that contains the block, or NULL if the block was mapped individually. */
 static struct gb_slab *find_locked(struct gb_slabs *slabs, const unsigned char *block)
 {
+    GB_ASSERT_LOCKED(&slabs->lock);
     for (struct gb_slab *slab = slabs->at; slab < slabs->at + GB_SLABS_MAX; slab++) {
         if (slab->base != NULL && (uintptr_t)block - (uintptr_t)slab->base < GB_HUGE_PAGE) {
             return slab;
@@ -112,7 +115,9 @@ void gb_slabs_give(struct goblin *store, unsigned char *block)
     if (slab == NULL) {
         unmap_and_refund(store, block, block_bytes);
     } else {
-        slab->taken &= ~(UINT64_C(1) << ((size_t)(block - slab->base) / block_bytes));
+        uint64_t bit = UINT64_C(1) << ((size_t)(block - slab->base) / block_bytes);
+        GB_DEV_ASSERT((slab->taken & bit) != 0);
+        slab->taken &= ~bit;
         if (slab->taken == 0) {
             unmap_and_refund(store, slab->base, GB_HUGE_PAGE);
             slab->base = NULL;

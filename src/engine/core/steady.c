@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "base/assert.h"
 #include "engine/index/item.h"
 
 #define STEP_MS    250 /* a smaller change of the skew is ignored */
@@ -63,6 +64,7 @@ void gb_steady_init(struct gb_steady *steady, const struct goblin_options *optio
  * was behind at the open, also accounts for the downtime, which is now known. */
 static void follow_step_locked(struct gb_steady *steady, const struct goblin_options *options)
 {
+    GB_ASSERT_LOCKED(&steady->lock);
     int64_t skew_ms = atomic_load(&steady->boot_ms) - measure_boot_ms(options);
     if (llabs(skew_ms - atomic_load(&steady->skew_ms)) <= STEP_MS - 2 * READING_MS) {
         return;

@@ -8,6 +8,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/assert.h"
+
 void gb_store_log(const struct goblin *store, enum goblin_log_level level, const char *format, ...)
 {
     if (store->options.log == NULL) {
@@ -167,6 +169,7 @@ void gb_store_disk_born(struct goblin *store, const struct gb_item *item)
 void gb_store_disk_died(struct goblin *store, const struct gb_item *item)
 {
     if (gb_item_ram_only(item)) {
+        GB_DEV_ASSERT(atomic_load(&store->admission.objects) > 0);
         atomic_fetch_sub_explicit(&store->admission.objects, 1, memory_order_relaxed);
         return;
     }
