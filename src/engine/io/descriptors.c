@@ -1,4 +1,19 @@
-/* The pool of descriptors: a ring with a hand that passes over what was used of late. */
+/*
+ * The pool of file descriptors (see descriptors.h).
+ *
+ * Problem: a store may have more files than descriptors, and every read and write needs its file to
+ * stay open for the duration, preferably without taking a lock.
+ *
+ * Method: the open descriptors form a ring, from which the CLOCK algorithm picks one to close: the
+ * hand clears `recent` as it passes, and closes the first descriptor that is neither recent nor
+ * acquired. Acquiring an open file is one compare-and-swap on `users`. Only opening and closing
+ * take the pool's lock.
+ *
+ * Invariants: a descriptor with a path is in the ring exactly when `users` is not
+ * GB_DESCRIPTOR_CLOSED. `users` changes to or from that value only under the pool's lock, and the
+ * hand closes a descriptor only if `users` is 0. A pool exceeds its share rather than wait for an
+ * acquired descriptor.
+ */
 #include "engine/io/descriptors.h"
 
 #include <errno.h>
@@ -13,12 +28,14 @@
 #include "base/low_fds.h"
 
 #define FILE_MODE   0640
+/* BUDGET_* bound the descriptors of all pools together; SHARE_MIN is the minimum for one pool. */
 #define BUDGET_MIN  8u
 #define BUDGET_MAX  (1u << 20)
 #define SHARE_MIN   4u
-#define STORE_FILES 8u /* about what a store keeps open outside its pool: locks, rings and lists */
+/* Approximate descriptors of a store outside its pool: locks, rings, lists. */
+#define STORE_FILES 8u
 
-/* All pools of the process, because the limit is the process's. Its lock comes before a pool's. */
+/* All pools of the process, which share one RLIMIT_NOFILE. Take this lock before a pool's lock. */
 static struct {
     pthread_mutex_t lock;
     struct gb_descriptors *first;
@@ -29,7 +46,9 @@ static bool evict_locked(struct gb_descriptors *pool);
 
 /* ---- sharing the limit --------------------------------------------------------------------- */
 
-static unsigned share_of(unsigned pool_count)
+/* Returns the descriptors for each of `pool_count` pools: an equal part of half the limit, after
+ * subtracting STORE_FILES for every store but the first. */
+static unsigned share_per_pool(unsigned pool_count)
 {
     struct rlimit limit;
     uint64_t budget = BUDGET_MAX;
@@ -40,9 +59,11 @@ static unsigned share_of(unsigned pool_count)
     return (unsigned)gb_max(budget / pool_count, SHARE_MIN);
 }
 
+/* Sets the share of every pool, and closes idle descriptors above it. The caller holds
+ * pools.lock. */
 static void rebalance_locked(void)
 {
-    unsigned share = pools.count > 0 ? share_of(pools.count) : 0;
+    unsigned share = pools.count > 0 ? share_per_pool(pools.count) : 0;
     for (struct gb_descriptors *pool = pools.first; pool != NULL; pool = pool->next) {
         (void)pthread_mutex_lock(&pool->lock);
         pool->most = share;
@@ -52,7 +73,8 @@ static void rebalance_locked(void)
     }
 }
 
-/* A child must not touch its parent's pools: threads that it does not have may hold their locks. */
+/* Empties the list of pools after fork(). A child must not touch its parent's pools, because
+ * threads that do not exist in the child may hold their locks. */
 static void forget_pools_in_child(void)
 {
     (void)pthread_mutex_init(&pools.lock, NULL);
@@ -68,7 +90,7 @@ static void install_fork_handler(void)
 unsigned gb_descriptors_most(void)
 {
     (void)pthread_mutex_lock(&pools.lock);
-    unsigned share = share_of(pools.count > 0 ? pools.count : 1);
+    unsigned share = share_per_pool(pools.count > 0 ? pools.count : 1);
     (void)pthread_mutex_unlock(&pools.lock);
     return share;
 }
@@ -124,9 +146,9 @@ int gb_descriptors_base(struct gb_descriptors *pool, const char *path)
     return atomic_load(&pool->base);
 }
 
-/* ---- the ring, with the lock held ---------------------------------------------------------- */
+/* ---- the ring; the caller holds the pool's lock --------------------------------------------- */
 
-/* Behind the hand, so that it comes by last. */
+/* Inserts the descriptor just before the clock hand, so that the hand reaches it last. */
 static void link_locked(struct gb_descriptors *pool, struct gb_descriptor *descriptor)
 {
     if (pool->hand == NULL) {
@@ -151,30 +173,34 @@ static void unlink_locked(struct gb_descriptors *pool, struct gb_descriptor *des
     pool->open--;
 }
 
-/* Closes one that nobody uses; false: all are in use. */
+/* Closes one descriptor that is not acquired. Returns false if all are in use. Two rounds are
+ * enough, because the first clears every `recent` flag. */
 static bool evict_locked(struct gb_descriptors *pool)
 {
     unsigned steps = 2 * pool->open;
     for (struct gb_descriptor *descriptor = pool->hand; descriptor != NULL && steps > 0; steps--) {
-        struct gb_descriptor *passed = descriptor;
+        struct gb_descriptor *candidate = descriptor;
         descriptor = descriptor->next;
         pool->hand = descriptor;
         int unused = 0;
-        if (atomic_exchange_explicit(&passed->recent, false, memory_order_relaxed)) {
+        if (atomic_exchange_explicit(&candidate->recent, false, memory_order_relaxed)) {
             continue;
         }
         /* Acquire: pairs with the release of the last user. */
-        if (atomic_compare_exchange_strong_explicit(&passed->users, &unused, GB_DESCRIPTOR_CLOSED,
-                                                    memory_order_acquire, memory_order_relaxed)) {
-            unlink_locked(pool, passed);
-            (void)close(passed->fd);
+        if (atomic_compare_exchange_strong_explicit(&candidate->users, &unused,
+                                                    GB_DESCRIPTOR_CLOSED, memory_order_acquire,
+                                                    memory_order_relaxed)) {
+            unlink_locked(pool, candidate);
+            (void)close(candidate->fd);
             return true;
         }
     }
     return false;
 }
 
-/* Creating a file waits while the file system is frozen, so the lock is released meanwhile. */
+/* Calls openat(2), and closes idle files to retry if the process or system is out of descriptors.
+ * Returns the descriptor or a negative errno. Releases the pool's lock while it creates a file,
+ * because creation blocks while the file system is frozen. */
 static int open_path_locked(struct gb_descriptors *pool, const char *path, int flags)
 {
     bool creates = (flags & O_CREAT) != 0 || (flags & O_TMPFILE) == O_TMPFILE;
@@ -195,6 +221,8 @@ static int open_path_locked(struct gb_descriptors *pool, const char *path, int f
     return fd;
 }
 
+/* Opens a closed descriptor, adds it to the ring and leaves it acquired once. Returns the file
+ * descriptor or a negative errno. */
 static int open_locked(struct gb_descriptors *pool, struct gb_descriptor *descriptor, int flags)
 {
     while (pool->open >= pool->most && evict_locked(pool)) {
@@ -205,7 +233,7 @@ static int open_locked(struct gb_descriptors *pool, struct gb_descriptor *descri
     }
     descriptor->fd = fd;
     link_locked(pool, descriptor);
-    /* Release: whoever sees a user sees the descriptor. */
+    /* Release: a thread that sees the new count also sees `fd`. */
     atomic_store_explicit(&descriptor->users, 1, memory_order_release);
     return fd;
 }
@@ -245,7 +273,8 @@ void gb_descriptors_adopt(struct gb_descriptor *descriptor, int fd)
 
 void gb_descriptors_close(struct gb_descriptors *pool, struct gb_descriptor *descriptor)
 {
-    /* Whatever close says, the descriptor is gone; what must last was synced before. */
+    /* Errors of close(2) are ignored: the descriptor is released in any case, and data that must be
+     * durable has been synced before. */
     if (descriptor->path == NULL) {
         (void)close(descriptor->fd);
         return;
@@ -261,6 +290,7 @@ void gb_descriptors_close(struct gb_descriptors *pool, struct gb_descriptor *des
 
 int gb_descriptors_acquire(struct gb_descriptors *pool, struct gb_descriptor *descriptor)
 {
+    /* Fast path: the file is open, so count one more user without the lock. */
     int users = atomic_load_explicit(&descriptor->users, memory_order_relaxed);
     while (users != GB_DESCRIPTOR_CLOSED) {
         /* Acquire: pairs with the release in open_locked. */
@@ -275,7 +305,8 @@ int gb_descriptors_acquire(struct gb_descriptors *pool, struct gb_descriptor *de
     if (atomic_load(&descriptor->users) == GB_DESCRIPTOR_CLOSED) {
         fd = open_locked(pool, descriptor, descriptor->flags);
     } else {
-        /* Opened by another thread meanwhile; only the lock's holder could close it again. */
+        /* Another thread has opened the file meanwhile. It stays open, because closing needs the
+         * lock that this thread holds. */
         (void)atomic_fetch_add(&descriptor->users, 1);
         fd = descriptor->fd;
     }
@@ -285,7 +316,7 @@ int gb_descriptors_acquire(struct gb_descriptors *pool, struct gb_descriptor *de
 
 void gb_descriptors_release(struct gb_descriptor *descriptor)
 {
-    /* Release: what was done with the descriptor comes before its closing. */
+    /* Release: this thread's use of the descriptor happens before the clock hand closes it. */
     int users = atomic_fetch_sub_explicit(&descriptor->users, 1, memory_order_release);
     GB_ASSERT(users > 0);
 }

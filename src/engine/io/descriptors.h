@@ -1,10 +1,11 @@
 /*
- * Descriptors of files that are more than the process may have open at once.
+ * A pool of file descriptors, which lets a store use more files than the process may keep open.
  *
- * A store has a file for each segment and a large one has thousands, while RLIMIT_NOFILE is often
- * 1024. So a file's descriptor is closed when others need one and opened again by its path when the
- * file is used next. While it is acquired it stays. The stores of a process divide half of the
- * limit equally among their pools; the rest is the embedder's.
+ * A store has one file for each segment, and a large store has thousands, while RLIMIT_NOFILE is
+ * often 1024. The pool therefore closes an idle file when it needs a descriptor for another, and
+ * reopens the file by its path on the next use. A descriptor is never closed while it is acquired.
+ * The stores of a process divide half of the limit equally among their pools; the other half is
+ * left to the application.
  *
  * Threads: any.
  */
@@ -16,53 +17,60 @@
 #include <stdbool.h>
 
 struct gb_descriptor {
-    char *path; /* NULL: it has none and is never closed on the way */
-    int flags;  /* of open(2), to open it again */
+    char *path; /* NULL: the file has no path, so the pool never closes it to save a descriptor */
+    int flags;  /* open(2) flags for reopening the file */
     int fd;     /* changes only under the pool's lock, while `users` is GB_DESCRIPTOR_CLOSED */
+    /* The number of acquisitions that have not been released, or GB_DESCRIPTOR_CLOSED. */
     _Atomic int users;
-    _Atomic bool recent;        /* used since the hand came by */
-    struct gb_descriptor *next; /* the ring of those open; under the pool's lock */
+    _Atomic bool recent;        /* acquired since the clock hand last passed */
+    struct gb_descriptor *next; /* ring of the open descriptors; guarded by the pool's lock */
     struct gb_descriptor *previous;
 };
 
-#define GB_DESCRIPTOR_CLOSED (-1) /* of `users` */
+#define GB_DESCRIPTOR_CLOSED (-1) /* value of `users` while the file is closed */
 
 struct gb_descriptors {
     pthread_mutex_t lock;
-    struct gb_descriptor *hand;  /* into the ring; NULL: it is empty */
-    unsigned open;               /* in the ring */
-    unsigned most;               /* its share; changes when a pool is added or removed */
-    struct gb_descriptors *next; /* of the process's pools; under their lock */
-    _Atomic int base;            /* see gb_descriptors_base; AT_FDCWD until it is needed */
+    struct gb_descriptor *hand; /* the clock hand: next candidate for closing; NULL: empty ring */
+    unsigned open;              /* number of descriptors in the ring */
+    /* Maximum for `open`: the pool's share; changes when a pool is added or removed. */
+    unsigned most;
+    struct gb_descriptors *next; /* list of all pools in the process; guarded by the list's lock */
+    _Atomic int base;            /* see gb_descriptors_base_dir; AT_FDCWD until it is needed */
 };
 
-/* How many a pool keeps open, by the limit and the number of pools as they are now. */
+/* Returns how many descriptors one pool may keep open, given the current RLIMIT_NOFILE and the
+ * current number of pools. */
 unsigned gb_descriptors_most(void);
 
 void gb_descriptors_init(struct gb_descriptors *pool);
-/* For a pool that will never hold a file. */
+/* Gives the pool's share of the limit to the other pools. For a pool that will never hold a
+ * file. */
 void gb_descriptors_give_up_share(struct gb_descriptors *pool);
-/* All must have been closed. */
+/* Destroys the pool. The caller must have closed all of its descriptors. */
 void gb_descriptors_fini(struct gb_descriptors *pool);
 
-/* The directory to give to openat(2) and its kin with `path`. The embedder may change its working
- * directory, so the first relative path pins it. */
+/* Returns the directory descriptor to pass to openat(2) and similar calls together with `path`. The
+ * application may change its working directory, so the pool opens that directory when it sees the
+ * first relative path, and resolves all later ones against it. */
 int gb_descriptors_base(struct gb_descriptors *pool, const char *path);
 
-/* Opens a path for a moment, outside the pool, which gives way if descriptors are short. Returns
- * the descriptor, which is the caller's to close, or a negative errno. */
+/* Opens a path for brief use, without adding it to the pool. If the process is out of descriptors,
+ * closes idle files of the pool and retries. Returns the descriptor, which the caller must close,
+ * or a negative errno. */
 int gb_descriptors_open_plain(struct gb_descriptors *pool, const char *path, int flags);
 
-/* Opens a path, with flags of open(2), for a descriptor not in use yet, and leaves it acquired.
- * Returns the descriptor or a negative errno. */
+/* Initializes an unused `descriptor`, opens `path` with the open(2) `flags`, and leaves the file
+ * acquired. Returns the file descriptor or a negative errno. */
 int gb_descriptors_open(struct gb_descriptors *pool, struct gb_descriptor *descriptor,
                         const char *path, int flags);
-/* Takes a descriptor that has no path and stays open. */
+/* Initializes `descriptor` with an open `fd` that has no path. It stays open until
+ * gb_descriptors_close. */
 void gb_descriptors_adopt(struct gb_descriptor *descriptor, int fd);
 void gb_descriptors_close(struct gb_descriptors *pool, struct gb_descriptor *descriptor);
 
-/* Keeps the file open until the release. Returns its descriptor, or a negative errno: what
- * open(2) says of the path. */
+/* Keeps the file open until gb_descriptors_release, and reopens it first if the pool has closed it.
+ * Returns its file descriptor, or the negative errno from open(2). */
 int gb_descriptors_acquire(struct gb_descriptors *pool, struct gb_descriptor *descriptor);
 void gb_descriptors_release(struct gb_descriptor *descriptor);
 

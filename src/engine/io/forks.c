@@ -8,52 +8,53 @@
 
 unsigned gb_forks_depth;
 
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* of the list; a leaf */
-static struct gb_withheld *withheld;
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards the list; a leaf lock */
+static struct gb_withheld *registered;
 
-/* Without liburcu's handlers, a child that opens a store of its own would wait for read-side
- * sections of threads that it does not have. */
+/* Locks the list, so that the child inherits it in a consistent state. Also runs liburcu's handler:
+ * without it, a child that opens its own store would wait for the read-side sections of threads
+ * that exist only in the parent. */
 static void before_fork(void)
 {
     urcu_bp_before_fork();
     (void)pthread_mutex_lock(&lock);
 }
 
-static void in_parent(void)
+static void after_fork_in_parent(void)
 {
     (void)pthread_mutex_unlock(&lock);
     urcu_bp_after_fork_parent();
 }
 
-static void in_child(void)
+static void after_fork_in_child(void)
 {
     gb_forks_depth++;
-    for (; withheld != NULL; withheld = withheld->next) {
-        (void)close(withheld->fd);
+    for (; registered != NULL; registered = registered->next) {
+        (void)close(registered->fd);
     }
     (void)pthread_mutex_unlock(&lock);
     urcu_bp_after_fork_child();
 }
 
-static void install(void)
+static void install_handlers(void)
 {
-    (void)pthread_atfork(before_fork, in_parent, in_child);
+    (void)pthread_atfork(before_fork, after_fork_in_parent, after_fork_in_child);
 }
 
 void gb_forks_watch(void)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
-    (void)pthread_once(&once, install);
+    (void)pthread_once(&once, install_handlers);
 }
 
 void gb_forks_withhold(struct gb_withheld *entry, int fd)
 {
     (void)pthread_mutex_lock(&lock);
-    *entry = (struct gb_withheld){.fd = fd, .next = withheld, .link = &withheld};
-    if (withheld != NULL) {
-        withheld->link = &entry->next;
+    *entry = (struct gb_withheld){.fd = fd, .next = registered, .link = &registered};
+    if (registered != NULL) {
+        registered->link = &entry->next;
     }
-    withheld = entry;
+    registered = entry;
     (void)pthread_mutex_unlock(&lock);
 }
 

@@ -1,27 +1,30 @@
 /*
- * What fork() does to open stores. The child shares the parent's files and rings but has none of
- * its threads, so it must not use them, and it must not keep their locks alive either.
+ * Fork handlers for open stores. A child process inherits the parent's files and io_uring rings but
+ * none of its threads. The child therefore must not use the parent's stores, and it must close the
+ * descriptors that would keep their file locks held.
  *
- * The state is global, as fork handlers are. Threads: any.
+ * The state is global, because fork handlers are. Threads: any.
  */
 #ifndef GB_ENGINE_FORKS_H
 #define GB_ENGINE_FORKS_H
 
-/* How many forks lie between this process and the one that first opened a store. Written only in a
- * child, while it has one thread. */
+/* The number of forks between the process that first opened a store and this one. A store detects
+ * use in a child by comparing it with the value at open. Written only in a child, while the child
+ * has one thread. */
 extern unsigned gb_forks_depth __attribute__((visibility("hidden")));
 
-/* A descriptor that children close. */
+/* A descriptor that a child process closes right after fork(). An element of a global list. */
 struct gb_withheld {
     int fd;
     struct gb_withheld *next;
-    struct gb_withheld **link; /* what points to it */
+    struct gb_withheld **link; /* the pointer that points to this entry */
 };
 
-/* Installs the fork handlers, once. */
+/* Installs the fork handlers. Later calls do nothing. */
 void gb_forks_watch(void);
 
-/* `entry` is borrowed until gb_forks_release, which must come before the descriptor is closed. */
+/* Makes child processes close `fd`. Borrows `entry` until gb_forks_unregister, which the caller
+ * must call before it closes the descriptor. */
 void gb_forks_withhold(struct gb_withheld *entry, int fd);
 void gb_forks_release(struct gb_withheld *entry);
 

@@ -1,4 +1,8 @@
-/* Blocking file and name operations, shared by the sync and the uring backend. */
+/*
+ * Blocking system calls on files and directories, shared by the sync and uring backends. Files get
+ * their descriptors from a pool (descriptors.h), so each operation acquires the descriptor first.
+ * This file also gives new files the store's owner, and keeps the list of file locks.
+ */
 #include "engine/io/io_file.h"
 
 #include <dirent.h>
@@ -25,46 +29,46 @@
 
 #define DIR_MODE 0750
 
-/* What direct I/O may need where the kernel does not say (before Linux 6.1, and file systems that
- * do not fill it in): no logical block in use is larger. */
+/* The alignment assumed for direct I/O if the kernel does not report one (before Linux 6.1, and on
+ * some file systems). No device in use has a larger logical block. */
 #define DIRECT_ALIGNMENT_UNKNOWN 4096u
 
 struct real_file {
     struct gb_file base;
     struct gb_descriptor descriptor;
-    struct gb_alignment alignment; /* 1 and 1 without GB_OPEN_DIRECT; fixed at open */
-    bool locked;                   /* the descriptor is among those of the locks */
-    struct gb_withheld withheld;   /* while it is */
+    struct gb_alignment alignment;    /* {1, 1} without GB_OPEN_DIRECT; fixed at open */
+    bool locked;                      /* holds a file lock, so its descriptor is in gb_locks.fds */
+    struct gb_withheld close_on_fork; /* registered while `locked` is set */
 };
 
-static struct real_file *real(struct gb_file *file)
+static struct real_file *as_real_file(struct gb_file *file)
 {
     return (struct real_file *)file;
 }
 
-static const struct real_file *real_const(const struct gb_file *file)
+static const struct real_file *as_const_real_file(const struct gb_file *file)
 {
     return (const struct real_file *)file;
 }
 
-static struct gb_real_io *real_io(struct gb_io *io)
+static struct gb_real_io *as_real_io(struct gb_io *io)
 {
     return (struct gb_real_io *)io;
 }
 
 static struct gb_descriptors *pool_of(const struct gb_file *file)
 {
-    return &real_io(file->io)->descriptors;
+    return &as_real_io(file->io)->descriptors;
 }
 
-static int base_of(struct gb_io *io, const char *path)
+static int base_dir_for(struct gb_io *io, const char *path)
 {
-    return gb_descriptors_base(&real_io(io)->descriptors, path);
+    return gb_descriptors_base(&as_real_io(io)->descriptors, path);
 }
 
-static int open_plain(struct gb_io *io, const char *path, int flags)
+static int open_unpooled(struct gb_io *io, const char *path, int flags)
 {
-    return gb_descriptors_open_plain(&real_io(io)->descriptors, path, flags);
+    return gb_descriptors_open_plain(&as_real_io(io)->descriptors, path, flags);
 }
 
 void gb_io_file_init(struct gb_real_io *io)
@@ -87,44 +91,45 @@ void gb_io_file_fini(struct gb_real_io *io)
 
 int gb_io_file_acquire(struct gb_file *file)
 {
-    return gb_descriptors_acquire(pool_of(file), &real(file)->descriptor);
+    return gb_descriptors_acquire(pool_of(file), &as_real_file(file)->descriptor);
 }
 
 void gb_io_file_release(struct gb_file *file)
 {
-    gb_descriptors_release(&real(file)->descriptor);
+    gb_descriptors_release(&as_real_file(file)->descriptor);
 }
 
-static struct gb_alignment ask_direct_alignment(int fd)
+static struct gb_alignment query_direct_alignment(int fd)
 {
-    struct gb_alignment answer = {DIRECT_ALIGNMENT_UNKNOWN, DIRECT_ALIGNMENT_UNKNOWN};
+    struct gb_alignment alignment = {DIRECT_ALIGNMENT_UNKNOWN, DIRECT_ALIGNMENT_UNKNOWN};
 #ifdef STATX_DIOALIGN
     struct statx status;
-    /* Zeros mean that the file takes O_DIRECT only in name: nothing to learn from them. */
+    /* Zeros mean that the file accepts O_DIRECT but does no direct I/O; keep the defaults then. */
     if (statx(fd, "", AT_EMPTY_PATH, STATX_DIOALIGN, &status) == 0 &&
         (status.stx_mask & STATX_DIOALIGN) != 0 && status.stx_dio_mem_align != 0 &&
         status.stx_dio_offset_align != 0) {
-        answer.memory = status.stx_dio_mem_align;
-        answer.offset = status.stx_dio_offset_align;
+        alignment.memory = status.stx_dio_mem_align;
+        alignment.offset = status.stx_dio_offset_align;
     }
 #else
     (void)fd;
 #endif
-    return answer;
+    return alignment;
 }
 
-static struct gb_owner owner_of(struct gb_io *io)
+static struct gb_owner get_owner(struct gb_io *io)
 {
-    struct gb_locks *locks = &real_io(io)->locks;
+    struct gb_locks *locks = &as_real_io(io)->locks;
     (void)pthread_mutex_lock(&locks->lock);
     struct gb_owner owner = locks->owner;
     (void)pthread_mutex_unlock(&locks->lock);
     return owner;
 }
 
-static void note_owner(struct gb_io *io, int fd)
+/* Remembers the owner and permissions of the first file that is opened. New files inherit them. */
+static void remember_owner(struct gb_io *io, int fd)
 {
-    struct gb_locks *locks = &real_io(io)->locks;
+    struct gb_locks *locks = &as_real_io(io)->locks;
     struct stat status;
     (void)pthread_mutex_lock(&locks->lock);
     if (!locks->owner.known && fstat(fd, &status) == 0) {
@@ -134,21 +139,24 @@ static void note_owner(struct gb_io *io, int fd)
     (void)pthread_mutex_unlock(&locks->lock);
 }
 
-/* A store that root makes belongs to whoever has the directory. */
-static void give_to_directory(struct gb_io *io, int fd, const char *path)
+/* If the process runs as root, gives a new file to the owner of its directory, so that a store that
+ * root creates belongs to that user. */
+static void inherit_directory_owner(struct gb_io *io, int fd, const char *path)
 {
     char dir[PATH_MAX];
     const char *slash = strrchr(path, '/');
     (void)snprintf(dir, sizeof(dir), "%.*s.", slash == NULL ? 0 : (int)(slash - path + 1), path);
     struct stat status;
-    if (geteuid() == 0 && fstatat(base_of(io, dir), dir, &status, 0) == 0 && status.st_uid != 0) {
+    if (geteuid() == 0 && fstatat(base_dir_for(io, dir), dir, &status, 0) == 0 &&
+        status.st_uid != 0) {
         (void)!fchown(fd, status.st_uid, status.st_gid);
     }
 }
 
-/* Only what has just been made is given away, and by its descriptor: a name in another user's
- * directory may lead anywhere. Who may not change the user can still set the group. */
-static void give_to_owner(int fd, const struct gb_owner *owner, mode_t mode)
+/* Sets the owner, group and permissions of a file or directory, ignoring failures. Call it only for
+ * one that was just created. It works on the descriptor, because a path in another user's directory
+ * may be redirected to any file. A process that may not change the user can still set the group. */
+static void set_owner(int fd, const struct gb_owner *owner, mode_t mode)
 {
     struct stat status;
     if (fstat(fd, &status) != 0) {
@@ -163,7 +171,8 @@ static void give_to_owner(int fd, const struct gb_owner *owner, mode_t mode)
     }
 }
 
-/* O_EXCL tells whether the file is new. */
+/* Opens the file's descriptor and, if that creates the file, sets its owner. Tries O_EXCL first to
+ * learn whether the file is new. Returns the acquired descriptor or a negative errno. */
 static int open_descriptor(struct real_file *file, const char *path, int flags)
 {
     struct gb_descriptors *pool = pool_of(&file->base);
@@ -174,11 +183,11 @@ static int open_descriptor(struct real_file *file, const char *path, int flags)
     if (fd == -EEXIST && (flags & O_EXCL) == 0) {
         return gb_descriptors_open(pool, &file->descriptor, path, flags & ~O_CREAT);
     }
-    const struct gb_owner owner = owner_of(file->base.io);
+    const struct gb_owner owner = get_owner(file->base.io);
     if (fd >= 0 && owner.known) {
-        give_to_owner(fd, &owner, owner.mode);
+        set_owner(fd, &owner, owner.mode);
     } else if (fd >= 0) {
-        give_to_directory(file->base.io, fd, path);
+        inherit_directory_owner(file->base.io, fd, path);
     }
     return fd;
 }
@@ -207,27 +216,27 @@ int gb_io_file_open(struct gb_io *io, const char *path, unsigned flags, struct g
         free(file);
         return fd;
     }
-    note_owner(io, fd);
+    remember_owner(io, fd);
     if ((flags & GB_OPEN_DIRECT) != 0) {
-        file->alignment = ask_direct_alignment(fd);
+        file->alignment = query_direct_alignment(fd);
     }
     gb_descriptors_release(&file->descriptor);
     *out = &file->base;
     return 0;
 }
 
-/* For file systems without O_TMPFILE. */
+/* Creates a file with a unique name and unlinks it at once, for file systems without O_TMPFILE. */
 static int open_and_unlink(struct gb_io *io, const char *dir, int os_flags)
 {
-    static atomic_uint serial; /* relaxed: only makes names differ within the process */
+    static atomic_uint serial; /* relaxed: only makes names unique within the process */
     char path[PATH_MAX];
     int len = snprintf(path, sizeof(path), "%s/.goblin-probe-%ld-%u", dir, (long)getpid(),
                        atomic_fetch_add_explicit(&serial, 1, memory_order_relaxed));
     if (len < 0 || (size_t)len >= sizeof(path)) {
         return -ENAMETOOLONG;
     }
-    int fd = open_plain(io, path, os_flags | O_CREAT | O_EXCL);
-    if (fd >= 0 || fd == -EINVAL) { /* O_DIRECT may be refused after the name was made */
+    int fd = open_unpooled(io, path, os_flags | O_CREAT | O_EXCL);
+    if (fd >= 0 || fd == -EINVAL) { /* open may reject O_DIRECT after it has created the file */
         (void)gb_io_file_unlink(io, path);
     }
     return fd;
@@ -245,7 +254,7 @@ int gb_io_file_open_nameless(struct gb_io *io, const char *dir, unsigned flags,
                              struct gb_file **out)
 {
     int os_flags = O_RDWR | ((flags & GB_OPEN_DIRECT) != 0 ? O_DIRECT : 0);
-    int fd = dir == NULL ? open_in_memory() : open_plain(io, dir, os_flags | O_TMPFILE);
+    int fd = dir == NULL ? open_in_memory() : open_unpooled(io, dir, os_flags | O_TMPFILE);
     if (dir != NULL && (fd == -EOPNOTSUPP || fd == -EISDIR || fd == -EINVAL)) {
         fd = open_and_unlink(io, dir, os_flags);
     }
@@ -260,7 +269,7 @@ int gb_io_file_open_nameless(struct gb_io *io, const char *dir, unsigned flags,
     bool direct = (flags & GB_OPEN_DIRECT) != 0;
     file->base.io = io;
     file->locked = false;
-    file->alignment = direct ? ask_direct_alignment(fd) : (struct gb_alignment){1, 1};
+    file->alignment = direct ? query_direct_alignment(fd) : (struct gb_alignment){1, 1};
     gb_descriptors_adopt(&file->descriptor, fd);
     *out = &file->base;
     return 0;
@@ -268,40 +277,42 @@ int gb_io_file_open_nameless(struct gb_io *io, const char *dir, unsigned flags,
 
 static struct gb_locks *locks_of(struct gb_file *file)
 {
-    return &real_io(file->io)->locks;
+    return &as_real_io(file->io)->locks;
 }
 
-static void forget_lock(struct gb_file *file)
+/* Releases the file's lock and removes its descriptor from the list of locks. */
+static void unregister_lock(struct gb_file *file)
 {
     struct gb_locks *locks = locks_of(file);
     (void)pthread_mutex_lock(&locks->lock);
     for (unsigned i = 0; i < locks->count; i++) {
-        if (locks->fds[i] == real(file)->descriptor.fd) {
+        if (locks->fds[i] == as_real_file(file)->descriptor.fd) {
             locks->fds[i] = locks->fds[--locks->count];
             break;
         }
     }
     (void)pthread_mutex_unlock(&locks->lock);
-    /* A child that has not run the fork handlers shares the lock, and would keep it. */
-    (void)flock(real(file)->descriptor.fd, LOCK_UN);
-    gb_forks_release(&real(file)->withheld);
+    /* Unlock explicitly: a child that has not run the fork handlers shares the lock, and would keep
+     * it after the close. */
+    (void)flock(as_real_file(file)->descriptor.fd, LOCK_UN);
+    gb_forks_release(&as_real_file(file)->close_on_fork);
 }
 
 void gb_io_file_close(struct gb_file *file)
 {
-    if (real(file)->locked) {
-        forget_lock(file);
+    if (as_real_file(file)->locked) {
+        unregister_lock(file);
     }
-    gb_descriptors_close(pool_of(file), &real(file)->descriptor);
+    gb_descriptors_close(pool_of(file), &as_real_file(file)->descriptor);
     free(file);
 }
 
 bool gb_io_file_is_stuck(const struct gb_file *file, uint64_t offset)
 {
-    return offset % real_const(file)->alignment.offset != 0;
+    return offset % as_const_real_file(file)->alignment.offset != 0;
 }
 
-static int size_of(int fd, uint64_t *bytes)
+static int get_size(int fd, uint64_t *bytes)
 {
     struct stat status;
     if (fstat(fd, &status) != 0) {
@@ -317,12 +328,12 @@ int gb_io_file_size(struct gb_file *file, uint64_t *bytes)
     if (fd < 0) {
         return fd;
     }
-    int rc = size_of(fd, bytes);
+    int rc = get_size(fd, bytes);
     gb_io_file_release(file);
     return rc;
 }
 
-/* Not the device's number, which may change with every boot. */
+/* The fingerprint omits the device number, which may change at every boot. */
 int gb_io_file_fingerprint(struct gb_file *file, struct gb_fingerprint *out)
 {
     int fd = gb_io_file_acquire(file);
@@ -332,10 +343,11 @@ int gb_io_file_fingerprint(struct gb_file *file, struct gb_fingerprint *out)
     struct stat status;
     int rc = fstat(fd, &status) != 0 ? -errno : 0;
     *out = (struct gb_fingerprint){.inode = rc == 0 ? status.st_ino : 0};
-    struct statx more;
-    if (statx(fd, "", AT_EMPTY_PATH, STATX_BTIME, &more) == 0 &&
-        (more.stx_mask & STATX_BTIME) != 0) {
-        out->born_ns = (uint64_t)more.stx_btime.tv_sec * 1000000000 + more.stx_btime.tv_nsec;
+    struct statx extended;
+    if (statx(fd, "", AT_EMPTY_PATH, STATX_BTIME, &extended) == 0 &&
+        (extended.stx_mask & STATX_BTIME) != 0) {
+        out->born_ns =
+            (uint64_t)extended.stx_btime.tv_sec * 1000000000 + extended.stx_btime.tv_nsec;
     }
     gb_io_file_release(file);
     return rc;
@@ -343,7 +355,7 @@ int gb_io_file_fingerprint(struct gb_file *file, struct gb_fingerprint *out)
 
 int gb_io_file_alignment(struct gb_file *file, struct gb_alignment *out)
 {
-    *out = real(file)->alignment;
+    *out = as_real_file(file)->alignment;
     return 0;
 }
 
@@ -367,7 +379,9 @@ int gb_io_file_truncate(struct gb_file *file, uint64_t bytes)
     return rc;
 }
 
-static int allocate(int fd, uint64_t bytes)
+/* Preallocates the file and returns 0. If fallocate is not available, extends the file with a hole
+ * instead and returns 1. */
+static int allocate_or_extend(int fd, uint64_t bytes)
 {
     int rc;
     do {
@@ -376,11 +390,11 @@ static int allocate(int fd, uint64_t bytes)
     if (rc == 0) {
         return 0;
     }
-    if (errno != EOPNOTSUPP && errno != ENOSYS && errno != EPERM) { /* EPERM: a sandbox's no */
+    if (errno != EOPNOTSUPP && errno != ENOSYS && errno != EPERM) { /* EPERM: denied by a sandbox */
         return -errno;
     }
     uint64_t size = 0;
-    rc = size_of(fd, &size);
+    rc = get_size(fd, &size);
     if (rc == 0 && size < bytes) {
         rc = truncate_to(fd, bytes);
     }
@@ -396,7 +410,7 @@ int gb_io_file_allocate(struct gb_file *file, uint64_t bytes)
     if (fd < 0) {
         return fd;
     }
-    int rc = allocate(fd, bytes);
+    int rc = allocate_or_extend(fd, bytes);
     gb_io_file_release(file);
     return rc;
 }
@@ -443,17 +457,19 @@ void gb_io_deadline(struct timespec *deadline, int timeout_ms)
     }
 }
 
-static int note_lock(struct gb_file *file, int fd)
+/* Adds a file that was just locked to the list of locks. The list keeps the caller's acquisition of
+ * `fd`. Returns 0, or -ENOLCK if the list is full. */
+static int register_lock(struct gb_file *file, int fd)
 {
     struct gb_locks *locks = locks_of(file);
     int rc = 0;
     (void)pthread_mutex_lock(&locks->lock);
-    if (real(file)->locked) {
-        gb_io_file_release(file); /* it has been acquired for its lock before */
+    if (as_real_file(file)->locked) {
+        gb_io_file_release(file); /* the earlier lock call already keeps it acquired */
     } else if (locks->count < GB_LOCKS_MAX) {
         locks->fds[locks->count++] = fd;
-        real(file)->locked = true;
-        gb_forks_withhold(&real(file)->withheld, fd);
+        as_real_file(file)->locked = true;
+        gb_forks_withhold(&as_real_file(file)->close_on_fork, fd);
     } else {
         rc = -ENOLCK;
     }
@@ -463,7 +479,8 @@ static int note_lock(struct gb_file *file, int fd)
 
 int gb_io_file_lock(struct gb_file *file, bool shared)
 {
-    int fd = gb_io_file_acquire(file); /* kept, once locked: the lock would go with it */
+    /* On success the descriptor stays acquired, because closing it would release the lock. */
+    int fd = gb_io_file_acquire(file);
     if (fd < 0) {
         return fd;
     }
@@ -471,7 +488,7 @@ int gb_io_file_lock(struct gb_file *file, bool shared)
     do {
         rc = flock(fd, (shared ? LOCK_SH : LOCK_EX) | LOCK_NB);
     } while (rc != 0 && errno == EINTR);
-    rc = rc != 0 ? -errno : note_lock(file, fd);
+    rc = rc != 0 ? -errno : register_lock(file, fd);
     if (rc != 0) {
         gb_io_file_release(file);
     }
@@ -489,6 +506,7 @@ int gb_io_file_advise_away(struct gb_file *file)
     return rc;
 }
 
+/* Reads until `len` bytes or the end of the file. Returns the bytes read or a negative errno. */
 static int64_t read_at(const struct gb_file *file, int fd, unsigned char *to, size_t len,
                        uint64_t offset)
 {
@@ -520,6 +538,8 @@ int64_t gb_io_file_read(struct gb_file *file, void *buffer, size_t len, uint64_t
     return n;
 }
 
+/* Writes all `len` bytes. Returns `len` or a negative errno; -EIO if a short write cannot be
+ * continued. */
 static int64_t write_at(const struct gb_file *file, int fd, const unsigned char *from, size_t len,
                         uint64_t offset)
 {
@@ -553,24 +573,24 @@ int64_t gb_io_file_write(struct gb_file *file, const void *buffer, size_t len, u
 
 int gb_io_file_rename(struct gb_io *io, const char *from, const char *to)
 {
-    return renameat(base_of(io, from), from, base_of(io, to), to) != 0 ? -errno : 0;
+    return renameat(base_dir_for(io, from), from, base_dir_for(io, to), to) != 0 ? -errno : 0;
 }
 
 int gb_io_file_unlink(struct gb_io *io, const char *path)
 {
-    return unlinkat(base_of(io, path), path, 0) != 0 ? -errno : 0;
+    return unlinkat(base_dir_for(io, path), path, 0) != 0 ? -errno : 0;
 }
 
 int gb_io_file_make_dir(struct gb_io *io, const char *path)
 {
-    if (mkdirat(base_of(io, path), path, DIR_MODE) != 0) {
+    if (mkdirat(base_dir_for(io, path), path, DIR_MODE) != 0) {
         return -errno;
     }
-    const struct gb_owner owner = owner_of(io);
-    int fd = owner.known ? open_plain(io, path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW) : -1;
+    const struct gb_owner owner = get_owner(io);
+    int fd = owner.known ? open_unpooled(io, path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW) : -1;
     if (fd >= 0) {
-        /* Who may read the files may search the directory. */
-        give_to_owner(fd, &owner, owner.mode | (owner.mode & (S_IRUSR | S_IRGRP | S_IROTH)) >> 2);
+        /* Add search (x) permission for each of user, group and others that has read permission. */
+        set_owner(fd, &owner, owner.mode | (owner.mode & (S_IRUSR | S_IRGRP | S_IROTH)) >> 2);
         close(fd);
     }
     return 0;
@@ -578,15 +598,15 @@ int gb_io_file_make_dir(struct gb_io *io, const char *path)
 
 int gb_io_file_list(struct gb_io *io, const char *dir, gb_list_fn visit, void *arg)
 {
-    int fd = open_plain(io, dir, O_RDONLY | O_DIRECTORY);
+    int fd = open_unpooled(io, dir, O_RDONLY | O_DIRECTORY);
     if (fd < 0) {
         return fd;
     }
     DIR *stream = fdopendir(fd);
     if (stream == NULL) {
-        int fault = -errno;
+        int error = -errno;
         close(fd);
-        return fault;
+        return error;
     }
     int rc = 0;
     while (rc == 0) {
@@ -606,7 +626,7 @@ int gb_io_file_list(struct gb_io *io, const char *dir, gb_list_fn visit, void *a
 
 int gb_io_file_sync_dir(struct gb_io *io, const char *dir)
 {
-    int fd = open_plain(io, dir, O_RDONLY | O_DIRECTORY);
+    int fd = open_unpooled(io, dir, O_RDONLY | O_DIRECTORY);
     if (fd < 0) {
         return fd;
     }
@@ -621,7 +641,7 @@ int gb_io_file_sync_dir(struct gb_io *io, const char *dir)
 
 int gb_io_file_free_space(struct gb_io *io, const char *dir, uint64_t *bytes)
 {
-    int fd = open_plain(io, dir, O_PATH);
+    int fd = open_unpooled(io, dir, O_PATH);
     if (fd < 0) {
         return fd;
     }
@@ -634,13 +654,14 @@ int gb_io_file_free_space(struct gb_io *io, const char *dir, uint64_t *bytes)
     return rc;
 }
 
-/* Subvolumes of Btrfs and datasets of ZFS have device numbers of their own but draw on one pool.
- * Only their free space shows that. */
+/* The id is normally the device number. Btrfs subvolumes and ZFS datasets have their own device
+ * numbers but share one pool of space. Only their equal free space reveals that, so their id is
+ * derived from the free MiB. */
 int gb_io_file_space_id(struct gb_io *io, const char *dir, uint64_t *id)
 {
     const uint32_t btrfs = 0x9123683e;
     const uint32_t zfs = 0x2fc12fc1;
-    int fd = open_plain(io, dir, O_PATH);
+    int fd = open_unpooled(io, dir, O_PATH);
     if (fd < 0) {
         return fd;
     }

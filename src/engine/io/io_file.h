@@ -1,6 +1,7 @@
 /*
- * Blocking file and name operations of the kernel, shared by the two real backends of io.h. Each
- * function is the entry of struct gb_io_ops that its name says, with the contract given there.
+ * Blocking system calls on files and directories, shared by the sync and uring backends. Most
+ * functions implement the member of struct gb_io_ops with the matching name; io.h has their
+ * contracts.
  */
 #ifndef GB_ENGINE_IO_FILE_H
 #define GB_ENGINE_IO_FILE_H
@@ -12,8 +13,9 @@
 #include "engine/io/descriptors.h"
 #include "engine/io/io.h"
 
-#define GB_LOCKS_MAX 255u /* one for each drive */
+#define GB_LOCKS_MAX 255u /* one file lock for each drive */
 
+/* The user, group and permissions that new files and directories get. */
 struct gb_owner {
     bool known;
     uid_t user;
@@ -21,15 +23,16 @@ struct gb_owner {
     mode_t mode;
 };
 
-/* Descriptors that hold a lock. */
+/* The descriptors that hold a file lock, which io_uring rings must also hold (see io_uring.c). */
 struct gb_locks {
+    /* Guards the other members. */
     pthread_mutex_t lock;
     int fds[GB_LOCKS_MAX];
     unsigned count;
     struct gb_owner owner; /* of the first file that was opened */
 };
 
-/* Both backends' structs begin with this. */
+/* The first member of both backends' structs. */
 struct gb_real_io {
     struct gb_io base;
     struct gb_descriptors descriptors;
@@ -48,10 +51,11 @@ int gb_io_file_allocate(struct gb_file *file, uint64_t bytes);
 int gb_io_file_truncate(struct gb_file *file, uint64_t bytes);
 int gb_io_file_sync(struct gb_file *file);
 
-/* Carries an operation out by its file's blocking calls; its result. */
+/* Executes an operation with the blocking calls of its file's backend. Returns the result as in
+ * struct gb_event. */
 int32_t gb_io_carry_out(const struct gb_operation *operation);
 
-/* The moment by the monotonic clock that is so far away. */
+/* Sets *deadline to `timeout_ms` from now on the monotonic clock. */
 void gb_io_deadline(struct timespec *deadline, int timeout_ms);
 int gb_io_file_lock(struct gb_file *file, bool shared);
 int gb_io_file_advise_away(struct gb_file *file);
@@ -66,7 +70,7 @@ int gb_io_file_sync_dir(struct gb_io *io, const char *dir);
 int gb_io_file_free_space(struct gb_io *io, const char *dir, uint64_t *bytes);
 int gb_io_file_space_id(struct gb_io *io, const char *dir, uint64_t *id);
 
-/* The part of a struct gb_io_ops that is the same for both. */
+/* Initializers for the members of struct gb_io_ops that both backends share. */
 #define GB_IO_FILE_OPS                                                                             \
     .file_open = gb_io_file_open, .file_close = gb_io_file_close, .file_size = gb_io_file_size,    \
     .file_fingerprint = gb_io_file_fingerprint, .file_alignment = gb_io_file_alignment,            \
@@ -77,18 +81,18 @@ int gb_io_file_space_id(struct gb_io *io, const char *dir, uint64_t *id);
     .make_dir = gb_io_file_make_dir, .list = gb_io_file_list, .sync_dir = gb_io_file_sync_dir,     \
     .free_space = gb_io_file_free_space, .space_id = gb_io_file_space_id
 
-/* Opens a file of `dir` that has no name (or has lost it before this returns), or one in memory
- * if `dir` is NULL. Takes only
- * GB_OPEN_DIRECT of the flags. Owns: *out until gb_io_file_close. */
+/* Creates a file in `dir` that has no name, or is unlinked before this returns. If `dir` is NULL,
+ * creates the file in memory. The only flag that counts is GB_OPEN_DIRECT. Owns: the caller owns
+ * *out until gb_io_file_close. */
 int gb_io_file_open_nameless(struct gb_io *io, const char *dir, unsigned flags,
                              struct gb_file **out);
 
-/* The file's descriptor, which stays the file's until it is released; negative errno. */
+/* Returns the file's descriptor, which stays open until gb_io_file_release, or a negative errno. */
 int gb_io_file_acquire(struct gb_file *file);
 void gb_io_file_release(struct gb_file *file);
 
-/* Whether the transfer that stopped short at `offset` cannot go on from there, because direct I/O
- * may not start at such an offset. A read that stops so has met the end of the file. */
+/* Returns whether direct I/O cannot start at `offset`, so that a short transfer that stopped there
+ * cannot be continued. A read that stops at such an offset has reached the end of the file. */
 bool gb_io_file_is_stuck(const struct gb_file *file, uint64_t offset);
 
 #endif

@@ -1,4 +1,4 @@
-/* Several operations at once. */
+/* Runs several I/O operations concurrently and waits for all of them (see io_many.h). */
 #include "engine/io/io_many.h"
 
 #include <errno.h>
@@ -6,9 +6,12 @@
 
 #include "base/assert.h"
 
-enum { UNTOLD = 1 };
+/* Marks an element of `results` whose operation has not completed. Real results are 0 or
+ * negative. */
+enum { PENDING = 1 };
 
-static int carry_out(const struct gb_operation *operation)
+/* Executes one operation without a queue. Returns 0 or a negative errno. */
+static int execute_blocking(const struct gb_operation *operation)
 {
     const struct gb_io_ops *ops = operation->file->io->ops;
     int64_t rc = -EINVAL;
@@ -26,7 +29,9 @@ static int carry_out(const struct gb_operation *operation)
     return rc < 0 ? (int)rc : 0;
 }
 
-static int take_results(struct gb_queue *queue)
+/* Reaps all operations in flight, and stores each result in the int that its tag points to. Returns
+ * 0, or the error of the queue itself. */
+static int reap_all(struct gb_queue *queue)
 {
     const struct gb_io_ops *ops = queue->io->ops;
     while (ops->queue_in_flight(queue) > 0) {
@@ -55,24 +60,25 @@ void gb_io_many(struct gb_queue **queue, const struct gb_operation *operations, 
                 int *results)
 {
     GB_ASSERT(count <= GB_IO_MANY_MAX);
-    bool alone = *queue == NULL || count < 2;
+    bool sequential = *queue == NULL || count < 2;
     int rc = 0;
     for (unsigned i = 0; i < count; i++) {
-        if (results[i] == 0 && alone) {
-            results[i] = carry_out(&operations[i]);
+        if (results[i] == 0 && sequential) {
+            results[i] = execute_blocking(&operations[i]);
         } else if (results[i] == 0) {
-            struct gb_operation one = operations[i];
-            one.tag = &results[i];
-            results[i] = UNTOLD;
-            rc = rc < 0 ? rc : (*queue)->io->ops->queue_prepare(*queue, &one);
+            struct gb_operation tagged = operations[i];
+            tagged.tag = &results[i];
+            results[i] = PENDING;
+            rc = rc < 0 ? rc : (*queue)->io->ops->queue_prepare(*queue, &tagged);
         }
     }
-    int taken = alone ? 0 : take_results(*queue);
-    rc = rc < 0 ? rc : taken;
+    int reap_rc = sequential ? 0 : reap_all(*queue);
+    rc = rc < 0 ? rc : reap_rc;
     if (rc < 0) {
-        gb_io_many_end(queue); /* waits for what is still under way */
+        gb_io_many_end(queue); /* waits for the operations still in flight */
     }
     for (unsigned i = 0; i < count; i++) {
-        results[i] = results[i] == UNTOLD ? rc : results[i];
+        /* Operations without an event get the error of the queue. */
+        results[i] = results[i] == PENDING ? rc : results[i];
     }
 }

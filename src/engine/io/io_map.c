@@ -1,4 +1,4 @@
-/* Mapping files, and the optional handler for faults in them. */
+/* Maps files into memory, and provides the optional SIGBUS handler for those mappings. */
 #include "engine/io/io_map.h"
 
 #include <errno.h>
@@ -11,10 +11,14 @@
 
 #define GUARDED_MAX 64u
 
+/* The mappings that the handler protects; NULL is a free entry. */
 static struct gb_mapping *_Atomic guarded[GUARDED_MAX];
-static struct sigaction previous;
+/* The SIGBUS action that the handler replaced. */
+static struct sigaction previous_action;
 static bool installed;
 
+/* If `address` is inside the mapping, marks the mapping as failed and replaces it with anonymous
+ * memory, so that the interrupted write succeeds when it is retried. Returns whether it did. */
 static bool replace_if_inside(struct gb_mapping *mapping, const void *address)
 {
     if (mapping == NULL || (uintptr_t)address - (uintptr_t)mapping->bytes >= mapping->len) {
@@ -25,6 +29,8 @@ static bool replace_if_inside(struct gb_mapping *mapping, const void *address)
                 MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED, -1, 0) != MAP_FAILED;
 }
 
+/* Handles a SIGBUS in a guarded mapping, and passes any other to the previous action. A positive
+ * si_code means that the kernel raised the signal, so si_addr is valid. */
 static void on_sigbus(int number, siginfo_t *info, void *context)
 {
     for (unsigned i = 0; info->si_code > 0 && i < GUARDED_MAX; i++) {
@@ -32,27 +38,29 @@ static void on_sigbus(int number, siginfo_t *info, void *context)
             return;
         }
     }
-    if ((previous.sa_flags & SA_SIGINFO) != 0) {
-        previous.sa_sigaction(number, info, context);
-    } else if (previous.sa_handler != SIG_DFL && previous.sa_handler != SIG_IGN) {
-        previous.sa_handler(number);
+    if ((previous_action.sa_flags & SA_SIGINFO) != 0) {
+        previous_action.sa_sigaction(number, info, context);
+    } else if (previous_action.sa_handler != SIG_DFL && previous_action.sa_handler != SIG_IGN) {
+        previous_action.sa_handler(number);
     } else {
-        (void)sigaction(SIGBUS, &previous, NULL);
+        (void)sigaction(SIGBUS, &previous_action, NULL);
         (void)raise(SIGBUS);
     }
 }
 
-static void install(void)
+static void install_handler(void)
 {
     const struct sigaction action = {.sa_sigaction = on_sigbus,
                                      .sa_flags = SA_SIGINFO | SA_ONSTACK};
-    installed = sigaction(SIGBUS, &action, &previous) == 0;
+    installed = sigaction(SIGBUS, &action, &previous_action) == 0;
 }
 
-static bool guard(struct gb_mapping *mapping)
+/* Registers the mapping with the handler, which is installed on first use. Returns false if the
+ * installation failed or the table is full. */
+static bool guard_mapping(struct gb_mapping *mapping)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
-    (void)pthread_once(&once, install);
+    (void)pthread_once(&once, install_handler);
     for (unsigned i = 0; installed && i < GUARDED_MAX; i++) {
         struct gb_mapping *none = NULL;
         if (atomic_compare_exchange_strong(&guarded[i], &none, mapping)) {
@@ -62,8 +70,9 @@ static bool guard(struct gb_mapping *mapping)
     return false;
 }
 
-/* These need neither the device nor free space to make a resident, allocated page writable. */
-static bool never_faults(int fd)
+/* Returns whether the file is on ext4 or tmpfs. These need neither the device nor free space to
+ * make a resident, allocated page writable. */
+static bool never_raises_sigbus(int fd)
 {
     struct statfs system;
     return fstatfs(fd, &system) == 0 &&
@@ -78,14 +87,14 @@ int gb_io_map(struct gb_file *file, size_t len, bool catch_sigbus, struct gb_map
     }
     void *bytes = mmap(NULL, len, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     int rc = bytes == MAP_FAILED ? -errno : 0;
-    bool safe = rc == 0 && mlock(bytes, len) == 0 && never_faults(fd);
+    bool safe = rc == 0 && mlock(bytes, len) == 0 && never_raises_sigbus(fd);
     gb_io_file_release(file);
     if (rc < 0) {
         return rc;
     }
     mapping->bytes = bytes;
     mapping->len = len;
-    if ((catch_sigbus && guard(mapping)) || safe) {
+    if ((catch_sigbus && guard_mapping(mapping)) || safe) {
         return 0;
     }
     gb_io_unmap(mapping);
@@ -98,8 +107,8 @@ void gb_io_unmap(struct gb_mapping *mapping)
         return;
     }
     for (unsigned i = 0; i < GUARDED_MAX; i++) {
-        struct gb_mapping *own = mapping;
-        (void)atomic_compare_exchange_strong(&guarded[i], &own, NULL);
+        struct gb_mapping *expected = mapping;
+        (void)atomic_compare_exchange_strong(&guarded[i], &expected, NULL);
     }
     (void)munmap(mapping->bytes, mapping->len);
     mapping->bytes = NULL;

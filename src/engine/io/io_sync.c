@@ -1,5 +1,7 @@
-/* The backend that needs nothing but pread and pwrite: queues carry out what they are given in the
- * thread that submits, in the order of preparation. */
+/*
+ * The sync backend, which needs only pread and pwrite. A queue executes its operations in the
+ * thread that submits them, in the order in which they were prepared.
+ */
 #include <errno.h>
 #include <stdlib.h>
 
@@ -12,13 +14,13 @@ struct sync_slot {
     int32_t result;
 };
 
-/* A ring of slots under three counters that only grow: [taken, carried_out) have their events
- * waiting, [carried_out, prepared) are still to do. */
+/* A ring of slots, indexed modulo `depth` by three counters that only grow. Operations in [reaped,
+ * executed) have an event to be reaped; those in [executed, prepared) have yet to run. */
 struct sync_queue {
     struct gb_queue base;
     unsigned depth;
-    uint64_t taken;
-    uint64_t carried_out;
+    uint64_t reaped;
+    uint64_t executed;
     uint64_t prepared;
     struct sync_slot slots[];
 };
@@ -52,7 +54,7 @@ static int queue_prepare(struct gb_queue *base, const struct gb_operation *opera
 {
     struct sync_queue *queue = sync_of(base);
     GB_ASSERT(operation->tag != NULL && operation->len <= INT32_MAX);
-    if (queue->prepared - queue->taken == queue->depth) {
+    if (queue->prepared - queue->reaped == queue->depth) {
         return -EAGAIN;
     }
     queue->slots[queue->prepared % queue->depth].operation = *operation;
@@ -63,10 +65,10 @@ static int queue_prepare(struct gb_queue *base, const struct gb_operation *opera
 static int queue_submit(struct gb_queue *base)
 {
     struct sync_queue *queue = sync_of(base);
-    while (queue->carried_out < queue->prepared) {
-        struct sync_slot *slot = &queue->slots[queue->carried_out % queue->depth];
+    while (queue->executed < queue->prepared) {
+        struct sync_slot *slot = &queue->slots[queue->executed % queue->depth];
         slot->result = gb_io_carry_out(&slot->operation);
-        queue->carried_out++;
+        queue->executed++;
     }
     return 0;
 }
@@ -77,11 +79,11 @@ static int queue_reap(struct gb_queue *base, struct gb_event *events, unsigned m
     struct sync_queue *queue = sync_of(base);
     queue_submit(base);
     unsigned count = 0;
-    while (count < max && queue->taken < queue->carried_out) {
-        const struct sync_slot *slot = &queue->slots[queue->taken % queue->depth];
+    while (count < max && queue->reaped < queue->executed) {
+        const struct sync_slot *slot = &queue->slots[queue->reaped % queue->depth];
         events[count].tag = slot->operation.tag;
         events[count].result = slot->result;
-        queue->taken++;
+        queue->reaped++;
         count++;
     }
     return (int)count;
@@ -96,7 +98,7 @@ static int queue_eventfd(struct gb_queue *queue)
 static unsigned queue_in_flight(const struct gb_queue *base)
 {
     const struct sync_queue *queue = (const struct sync_queue *)base;
-    return (unsigned)(queue->prepared - queue->taken);
+    return (unsigned)(queue->prepared - queue->reaped);
 }
 
 static void destroy(struct gb_io *io)

@@ -1,5 +1,10 @@
-/* Queues that threads of their own carry out, by the blocking calls of their files: the owner never
- * waits for the device, though there is no ring. */
+/*
+ * Queues whose operations run on worker threads, through the blocking calls of their files. The
+ * thread that owns the queue then does not block on the device, even without io_uring.
+ *
+ * Each operation has a slot, which moves through the lists free -> prepared -> submitted -> done ->
+ * free. It is on no list while a worker executes it.
+ */
 #include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -18,31 +23,34 @@ struct slot {
     struct slot *next;
 };
 
-/* Slots in a row, oldest first. */
-struct row {
+/* A FIFO list of slots. */
+struct slot_list {
     struct slot *first;
+    /* The link to which the next slot is appended. */
     struct slot **last;
 };
 
 struct thread_queue {
-    struct gb_queue base; /* of `io`, which is this queue's alone */
+    struct gb_queue base; /* base.io points to `io`, which serves only this queue */
     struct gb_io io;
-    unsigned in_flight; /* these three are the owner's */
+    unsigned in_flight; /* this and the next two are used only by the owning thread */
     struct slot *free;
-    struct row prepared;
+    struct slot_list prepared;
 
-    pthread_mutex_t lock; /* of all below; a leaf */
-    pthread_cond_t come;  /* for the threads: something was submitted, or the queue ends */
-    pthread_cond_t gone;  /* for the owner: something is done */
-    struct row submitted;
-    struct row done;
-    unsigned waiting; /* submitted, and taken by no thread */
+    pthread_mutex_t lock; /* guards all members below; a leaf lock */
+    pthread_cond_t
+        work_available;       /* wakes workers: an operation was submitted, or `stopping` set */
+    pthread_cond_t work_done; /* wakes the owner: an operation is done */
+    struct slot_list submitted;
+    struct slot_list done;
+    unsigned waiting; /* length of `submitted` */
+    /* Workers that wait for an operation, workers started, and the limit for the latter. */
     unsigned idle;
     unsigned threads;
-    unsigned threads_most;
+    unsigned threads_max;
     pthread_t ids[GB_IO_THREADS_MAX];
-    int event_fd; /* -1 until asked for */
-    bool ending;
+    int event_fd; /* readable while `done` is not empty; -1 until queue_eventfd creates it */
+    bool stopping;
 
     struct slot slots[];
 };
@@ -52,72 +60,74 @@ static struct thread_queue *queue_of(struct gb_queue *queue)
     return (struct thread_queue *)queue;
 }
 
-/* ---- rows ---------------------------------------------------------------------------------- */
+/* ---- lists of slots ------------------------------------------------------------------------- */
 
-static void row_init(struct row *row)
+static void list_init(struct slot_list *list)
 {
-    row->first = NULL;
-    row->last = &row->first;
+    list->first = NULL;
+    list->last = &list->first;
 }
 
-static void row_add(struct row *row, struct slot *slot)
+static void list_append(struct slot_list *list, struct slot *slot)
 {
     slot->next = NULL;
-    *row->last = slot;
-    row->last = &slot->next;
+    *list->last = slot;
+    list->last = &slot->next;
 }
 
-/* Of a row that is not empty. */
-static struct slot *row_take(struct row *row)
+/* Removes and returns the oldest slot. The list must not be empty. */
+static struct slot *list_pop(struct slot_list *list)
 {
-    struct slot *slot = row->first;
-    row->first = slot->next;
-    if (row->first == NULL) {
-        row->last = &row->first;
+    struct slot *slot = list->first;
+    list->first = slot->next;
+    if (list->first == NULL) {
+        list->last = &list->first;
     }
     return slot;
 }
 
-/* ---- threads ------------------------------------------------------------------------------- */
+/* ---- worker threads ------------------------------------------------------------------------- */
 
-static void signal_locked(const struct thread_queue *queue)
+/* Makes the eventfd readable, if there is one. */
+static void signal_eventfd_locked(const struct thread_queue *queue)
 {
     static const uint64_t one = 1;
     if (queue->event_fd >= 0) {
         ssize_t n = write(queue->event_fd, &one, sizeof(one));
-        GB_ASSERT(n == (ssize_t)sizeof(one)); /* a counter that only ever stands at a few */
+        GB_ASSERT(n == (ssize_t)sizeof(one)); /* the counter stays small, so it cannot overflow */
     }
 }
 
-/* Carries out what was submitted first. The lock is given up meanwhile. */
-static void carry_out_locked(struct thread_queue *queue)
+/* Executes the oldest submitted operation and moves it to `done`. Releases the lock meanwhile. */
+static void execute_next_locked(struct thread_queue *queue)
 {
-    struct slot *slot = row_take(&queue->submitted);
+    struct slot *slot = list_pop(&queue->submitted);
     queue->waiting--;
     (void)pthread_mutex_unlock(&queue->lock);
     slot->result = gb_io_carry_out(&slot->operation);
     (void)pthread_mutex_lock(&queue->lock);
     if (queue->done.first == NULL) {
-        signal_locked(queue);
+        signal_eventfd_locked(queue);
     }
-    row_add(&queue->done, slot);
-    (void)pthread_cond_signal(&queue->gone);
+    list_append(&queue->done, slot);
+    (void)pthread_cond_signal(&queue->work_done);
 }
 
-static void *work(void *arg)
+/* Runs a worker thread: executes operations until the queue is stopping and none is left. */
+static void *run_worker(void *arg)
 {
     struct thread_queue *queue = arg;
     (void)pthread_mutex_lock(&queue->lock);
     for (;;) {
-        while (queue->submitted.first == NULL && !queue->ending) {
+        while (queue->submitted.first == NULL && !queue->stopping) {
             queue->idle++;
-            (void)pthread_cond_wait(&queue->come, &queue->lock);
+            (void)pthread_cond_wait(&queue->work_available, &queue->lock);
             queue->idle--;
         }
         if (queue->submitted.first == NULL) {
             break;
         }
-        carry_out_locked(queue);
+        execute_next_locked(queue);
     }
     (void)pthread_mutex_unlock(&queue->lock);
     return NULL;
@@ -125,19 +135,19 @@ static void *work(void *arg)
 
 static void start_thread_locked(struct thread_queue *queue)
 {
-    if (gb_thread_start(&queue->ids[queue->threads], "goblin-reads", work, queue) == 0) {
+    if (gb_thread_start(&queue->ids[queue->threads], "goblin-reads", run_worker, queue) == 0) {
         queue->threads++;
     }
 }
 
-/* ---- the table ----------------------------------------------------------------------------- */
+/* ---- the functions of struct gb_io_ops ------------------------------------------------------ */
 
 static void queue_destroy(struct gb_queue *base)
 {
     struct thread_queue *queue = queue_of(base);
     (void)pthread_mutex_lock(&queue->lock);
-    queue->ending = true;
-    (void)pthread_cond_broadcast(&queue->come);
+    queue->stopping = true;
+    (void)pthread_cond_broadcast(&queue->work_available);
     (void)pthread_mutex_unlock(&queue->lock);
     for (unsigned i = 0; i < queue->threads; i++) {
         (void)pthread_join(queue->ids[i], NULL);
@@ -145,8 +155,8 @@ static void queue_destroy(struct gb_queue *base)
     if (queue->event_fd >= 0) {
         (void)close(queue->event_fd);
     }
-    (void)pthread_cond_destroy(&queue->gone);
-    (void)pthread_cond_destroy(&queue->come);
+    (void)pthread_cond_destroy(&queue->work_done);
+    (void)pthread_cond_destroy(&queue->work_available);
     (void)pthread_mutex_destroy(&queue->lock);
     free(queue);
 }
@@ -162,7 +172,7 @@ static int queue_prepare(struct gb_queue *base, const struct gb_operation *opera
     queue->free = slot->next;
     queue->in_flight++;
     slot->operation = *operation;
-    row_add(&queue->prepared, slot);
+    list_append(&queue->prepared, slot);
     return 0;
 }
 
@@ -174,33 +184,34 @@ static int queue_submit(struct gb_queue *base)
     }
     (void)pthread_mutex_lock(&queue->lock);
     while (queue->prepared.first != NULL) {
-        row_add(&queue->submitted, row_take(&queue->prepared));
+        list_append(&queue->submitted, list_pop(&queue->prepared));
         queue->waiting++;
-        if (queue->waiting > queue->idle && queue->threads < queue->threads_most) {
-            start_thread_locked(queue); /* else those there are do it, later */
+        if (queue->waiting > queue->idle && queue->threads < queue->threads_max) {
+            start_thread_locked(queue); /* if this fails, the existing workers do it later */
         }
-        (void)pthread_cond_signal(&queue->come);
+        (void)pthread_cond_signal(&queue->work_available);
     }
     while (queue->threads == 0 && queue->submitted.first != NULL) {
-        carry_out_locked(queue); /* nobody else will */
+        execute_next_locked(queue); /* no worker could be started */
     }
     (void)pthread_mutex_unlock(&queue->lock);
     return 0;
 }
 
-/* Until something is done, or that time is over. */
-static void wait_locked(struct thread_queue *queue, int timeout_ms)
+/* Waits until an operation is done or the timeout has passed. A negative timeout never passes. */
+static void wait_for_done_locked(struct thread_queue *queue, int timeout_ms)
 {
     struct timespec until;
     gb_io_deadline(&until, timeout_ms);
     int rc = 0;
     while (queue->done.first == NULL && rc == 0) {
-        rc = timeout_ms < 0 ? pthread_cond_wait(&queue->gone, &queue->lock)
-                            : pthread_cond_timedwait(&queue->gone, &queue->lock, &until);
+        rc = timeout_ms < 0 ? pthread_cond_wait(&queue->work_done, &queue->lock)
+                            : pthread_cond_timedwait(&queue->work_done, &queue->lock, &until);
     }
 }
 
-static void drain_locked(const struct thread_queue *queue)
+/* Resets the eventfd, if there is one, so that it is no longer readable. */
+static void reset_eventfd_locked(const struct thread_queue *queue)
 {
     uint64_t count = 0;
     if (queue->event_fd >= 0) {
@@ -219,17 +230,17 @@ static int queue_reap(struct gb_queue *base, struct gb_event *events, unsigned m
     unsigned count = 0;
     (void)pthread_mutex_lock(&queue->lock);
     if (timeout_ms != 0) {
-        wait_locked(queue, timeout_ms);
+        wait_for_done_locked(queue, timeout_ms);
     }
-    bool some = queue->done.first != NULL;
+    bool had_events = queue->done.first != NULL;
     while (count < max && queue->done.first != NULL) {
-        struct slot *slot = row_take(&queue->done);
+        struct slot *slot = list_pop(&queue->done);
         events[count++] = (struct gb_event){slot->operation.tag, slot->result};
         slot->next = queue->free;
         queue->free = slot;
     }
-    if (some && queue->done.first == NULL) {
-        drain_locked(queue);
+    if (had_events && queue->done.first == NULL) {
+        reset_eventfd_locked(queue);
     }
     (void)pthread_mutex_unlock(&queue->lock);
     queue->in_flight -= count;
@@ -246,7 +257,7 @@ static int queue_eventfd(struct gb_queue *base)
         queue->event_fd = fd;
         fd = fd < 0 ? -errno : fd;
         if (queue->done.first != NULL) {
-            signal_locked(queue);
+            signal_eventfd_locked(queue);
         }
     }
     (void)pthread_mutex_unlock(&queue->lock);
@@ -258,7 +269,8 @@ static unsigned queue_in_flight(const struct gb_queue *base)
     return ((const struct thread_queue *)base)->in_flight;
 }
 
-/* Of queues alone: it has no files, and is made with its queue. */
+/* Has only the queue functions: this backend has no files, and is created as a part of its
+ * queue. */
 static const struct gb_io_ops thread_ops = {
     .name = "threads",
     .queue_destroy = queue_destroy,
@@ -275,8 +287,8 @@ static void init_locks(struct thread_queue *queue)
     (void)pthread_condattr_init(&monotonic);
     (void)pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
     (void)pthread_mutex_init(&queue->lock, NULL);
-    (void)pthread_cond_init(&queue->come, NULL);
-    (void)pthread_cond_init(&queue->gone, &monotonic);
+    (void)pthread_cond_init(&queue->work_available, NULL);
+    (void)pthread_cond_init(&queue->work_done, &monotonic);
     (void)pthread_condattr_destroy(&monotonic);
 }
 
@@ -291,11 +303,11 @@ int gb_io_threads_queue_create(unsigned depth, unsigned threads, struct gb_queue
     }
     queue->io.ops = &thread_ops;
     queue->base.io = &queue->io;
-    queue->threads_most = threads;
+    queue->threads_max = threads;
     queue->event_fd = -1;
-    row_init(&queue->prepared);
-    row_init(&queue->submitted);
-    row_init(&queue->done);
+    list_init(&queue->prepared);
+    list_init(&queue->submitted);
+    list_init(&queue->done);
     for (unsigned i = 0; i < depth; i++) {
         queue->slots[i].next = queue->free;
         queue->free = &queue->slots[i];

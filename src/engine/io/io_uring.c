@@ -1,13 +1,19 @@
 /*
- * The io_uring backend: one small ring per queue.
+ * The io_uring backend: one small ring for each queue.
  *
- * Operations live in the queue's slots. Prepared ones, and those to be started again after a short
- * transfer, wait in a list in memory; a flush moves them into the submission ring and enters the
- * kernel once. The completion ring has room for a whole queue, so it never overflows.
+ * Problem: io.h promises complete transfers and up to `depth` operations in flight. The kernel may
+ * transfer fewer bytes or cancel an operation, and the submission ring may be smaller than `depth`.
  *
- * SINGLE_ISSUER and DEFER_TASKRUN are not asked for: a queue may be handed to another thread. Nor
- * is COOP_TASKRUN: it gained nothing measurable, and would make whoever a queue was handed to wait
- * for the next tick of the thread that submitted.
+ * Method: each operation occupies a slot of its queue. Prepared operations wait in a list in
+ * memory. A submit moves them into the submission ring and enters the kernel once. After a short
+ * transfer or a transient error, the slot returns to the list, to continue where it stopped.
+ *
+ * Invariants: the completion ring has an entry for every slot, so it never overflows. An operation
+ * keeps its file's descriptor acquired from prepare until its event is reaped.
+ *
+ * The rings do not use SINGLE_ISSUER or DEFER_TASKRUN, because a queue may be passed to another
+ * thread. They do not use COOP_TASKRUN either: it gained nothing measurable, and would make a
+ * queue's new owner wait for the next scheduler tick of the thread that submitted.
  */
 #include <errno.h>
 #include <liburing.h>
@@ -28,14 +34,14 @@
 #include "engine/io/io_file.h"
 #include "engine/util/error_kinds.h"
 
-/* Entries of a submission ring at most: 8 KiB, and one syscall for as many operations. */
+/* Maximum entries in a submission ring. They take 8 KiB, and one system call submits them all. */
 #define SUBMISSIONS_MAX 128u
 
-/* After so many refusals to carry out one operation it is done by a blocking call. */
-#define REFUSALS_MAX 8u
+/* After this many transient errors, an operation is executed by a blocking call instead. */
+#define TRANSIENT_ERRORS_MAX 8u
 
-/* After so many refusals to take submissions, with the processor given up in between, the caller
- * hears of it. */
+/* After the kernel has accepted no submission this many times in a row, with a sched_yield between
+ * the attempts, queue_submit returns -EAGAIN. */
 #define SUBMIT_TRIES_MAX 64u
 
 #define FLAGS_WANTED (IORING_SETUP_CQSIZE | IORING_SETUP_SUBMIT_ALL)
@@ -45,30 +51,30 @@
 
 struct uring_io {
     struct gb_real_io real;
-    _Atomic unsigned queues; /* that live */
-    struct gb_io *plain;     /* whose queues do where a ring is not to be had; NULL: none may */
-    _Atomic bool told;       /* that one had to */
+    _Atomic unsigned queues; /* number of existing queues with a ring */
+    struct gb_io *fallback;  /* supplies queues when the kernel refuses a ring; NULL: not allowed */
+    _Atomic bool fallback_logged; /* the first use of `fallback` has been logged */
     goblin_log_fn log;
     void *log_arg;
 };
 
 struct slot {
     struct gb_operation operation;
-    int fd;        /* acquired for as long as the operation is in flight; or why it could not be */
-    uint32_t done; /* bytes */
-    uint32_t refusals;
+    int fd; /* acquired while the operation is in flight; negative: the errno from acquiring it */
+    uint32_t done; /* bytes transferred so far */
+    uint32_t transient_errors;
     struct slot *next; /* in the free list or the waiting list */
 };
 
-/* Owner: whichever thread the queue belongs to. */
+/* Used only by the thread that currently owns the queue. */
 struct uring_queue {
     struct gb_queue base;
     struct io_uring ring;
-    struct gb_withheld withheld; /* the ring holds the locks */
-    int event_fd;                /* -1 until asked for */
+    struct gb_withheld close_on_fork; /* because the ring holds the store's file locks */
+    int event_fd;                     /* -1 until queue_eventfd creates it */
     unsigned in_flight;
     struct slot *free;
-    struct slot *waiting; /* to go into the submission ring, oldest first */
+    struct slot *waiting; /* operations not yet in the submission ring, oldest first */
     struct slot **waiting_end;
     struct slot slots[];
 };
@@ -80,7 +86,8 @@ static struct uring_queue *uring_of(struct gb_queue *queue)
 
 /* ---- creation ------------------------------------------------------------------------------ */
 
-/* Old kernels count rings against RLIMIT_MEMLOCK and do not know all flags: ask for less then. */
+/* Creates a ring for `depth` operations. Old kernels do not know all flags, and count rings against
+ * RLIMIT_MEMLOCK; retries with fewer flags or a smaller submission ring then. */
 static int ring_init(struct io_uring *ring, unsigned depth)
 {
     unsigned entries = (unsigned)gb_min(depth, SUBMISSIONS_MAX);
@@ -105,27 +112,30 @@ static struct uring_io *io_of(struct gb_io *io)
     return (struct uring_io *)io;
 }
 
-/* A queue without a ring, if that is allowed: limits count rings one by one, so that the first may
- * be granted and a later one refused. */
-static int do_without(struct uring_io *io, unsigned depth, int refusal, struct gb_queue **out)
+/* Creates a queue of the sync backend after the kernel has refused a ring with `ring_error`.
+ * Returns that error if the fallback is not enabled. Limits count each ring, so the kernel may
+ * grant the first ring and refuse a later one. */
+static int create_fallback_queue(struct uring_io *io, unsigned depth, int ring_error,
+                                 struct gb_queue **out)
 {
-    if (io->plain == NULL) {
-        return refusal;
+    if (io->fallback == NULL) {
+        return ring_error;
     }
-    if (io->log != NULL && !atomic_exchange(&io->told, true)) {
+    if (io->log != NULL && !atomic_exchange(&io->fallback_logged, true)) {
         char line[160];
         snprintf(line, sizeof(line),
                  "cannot create more io_uring rings (%s%s): new queues use plain reads and writes",
-                 strerror(-refusal),
-                 refusal == -ENOMEM ? ", RLIMIT_MEMLOCK is too low for them" : "");
+                 strerror(-ring_error),
+                 ring_error == -ENOMEM ? ", RLIMIT_MEMLOCK is too low for them" : "");
         io->log(io->log_arg, GOBLIN_LOG_WARN, line);
     }
-    return io->plain->ops->queue_create(io->plain, depth, out);
+    return io->fallback->ops->queue_create(io->fallback, depth, out);
 }
 
-/* When the process is killed the kernel ends what a ring has in flight after the process itself,
- * with no word to anybody. A ring that knows the descriptors of the locks keeps them locked until
- * then, so that nobody opens a store on which writes still land. */
+/* Registers the descriptors of the store's file locks with the ring. When the process is killed,
+ * the kernel finishes the ring's operations after the process has exited, without any notification.
+ * The registration keeps the locks held until then, so that no other process opens the store while
+ * those writes still reach the disk. */
 static int hold_locks(struct uring_io *io, struct io_uring *ring)
 {
     struct gb_locks *locks = &io->real.locks;
@@ -146,17 +156,17 @@ static int queue_create(struct gb_io *io, unsigned depth, struct gb_queue **out)
     }
     int rc = ring_init(&queue->ring, depth);
     if (rc == 0) {
-        gb_forks_withhold(&queue->withheld, queue->ring.ring_fd);
-        (void)io_uring_ring_dontfork(&queue->ring); /* a mapping keeps a ring alive too */
+        gb_forks_withhold(&queue->close_on_fork, queue->ring.ring_fd);
+        (void)io_uring_ring_dontfork(&queue->ring); /* a child's mapping would also keep it alive */
         rc = hold_locks(io_of(io), &queue->ring);
         if (rc != 0) {
-            gb_forks_release(&queue->withheld);
+            gb_forks_release(&queue->close_on_fork);
             io_uring_queue_exit(&queue->ring);
         }
     }
     if (rc != 0) {
         free(queue);
-        return do_without(io_of(io), depth, rc, out);
+        return create_fallback_queue(io_of(io), depth, rc, out);
     }
     /* Acquire: pairs with the release in queue_destroy. The kernel may give this ring the
      * addresses of one that another thread has just unmapped. */
@@ -174,7 +184,7 @@ static int queue_create(struct gb_io *io, unsigned depth, struct gb_queue **out)
 
 /* ---- submission ---------------------------------------------------------------------------- */
 
-static void wait_in_line(struct uring_queue *queue, struct slot *slot)
+static void append_waiting(struct uring_queue *queue, struct slot *slot)
 {
     slot->next = NULL;
     *queue->waiting_end = slot;
@@ -193,46 +203,46 @@ static int queue_prepare(struct gb_queue *base, const struct gb_operation *opera
     slot->operation = *operation;
     slot->fd = gb_io_file_acquire(operation->file);
     slot->done = 0;
-    slot->refusals = 0;
-    wait_in_line(queue, slot);
+    slot->transient_errors = 0;
+    append_waiting(queue, slot);
     queue->in_flight++;
     return 0;
 }
 
-/* What is still to do of a read or write. */
-struct rest {
+/* The part of a read or write that has not been transferred yet. */
+struct remainder {
     unsigned char *buffer;
     uint32_t len;
     uint64_t offset;
 };
 
-static struct rest rest_of(const struct slot *slot)
+static struct remainder remainder_of(const struct slot *slot)
 {
     const struct gb_operation *operation = &slot->operation;
-    struct rest rest = {operation->buffer, operation->len, operation->offset};
+    struct remainder remaining = {operation->buffer, operation->len, operation->offset};
     if (slot->done > 0) {
-        rest.buffer += slot->done;
-        rest.len -= slot->done;
-        rest.offset += slot->done;
+        remaining.buffer += slot->done;
+        remaining.len -= slot->done;
+        remaining.offset += slot->done;
     }
-    return rest;
+    return remaining;
 }
 
 static void fill_sqe(struct io_uring_sqe *sqe, struct slot *slot)
 {
     int fd = slot->fd;
-    struct rest rest = rest_of(slot);
+    struct remainder remaining = remainder_of(slot);
     if (fd < 0) {
-        io_uring_prep_nop(sqe); /* its event says what was wrong */
+        io_uring_prep_nop(sqe); /* its completion will report the error in slot->fd */
         io_uring_sqe_set_data(sqe, slot);
         return;
     }
     switch (slot->operation.op) {
     case GB_OP_READ:
-        io_uring_prep_read(sqe, fd, rest.buffer, rest.len, rest.offset);
+        io_uring_prep_read(sqe, fd, remaining.buffer, remaining.len, remaining.offset);
         break;
     case GB_OP_WRITE:
-        io_uring_prep_write(sqe, fd, rest.buffer, rest.len, rest.offset);
+        io_uring_prep_write(sqe, fd, remaining.buffer, remaining.len, remaining.offset);
         break;
     case GB_OP_SYNC:
         io_uring_prep_fsync(sqe, fd, IORING_FSYNC_DATASYNC);
@@ -241,7 +251,7 @@ static void fill_sqe(struct io_uring_sqe *sqe, struct slot *slot)
     io_uring_sqe_set_data(sqe, slot);
 }
 
-/* Moves waiting operations into the submission ring while it has room. */
+/* Moves waiting operations into the submission ring until the ring is full. */
 static void fill_ring(struct uring_queue *queue)
 {
     while (queue->waiting != NULL) {
@@ -258,8 +268,8 @@ static void fill_ring(struct uring_queue *queue)
     }
 }
 
-/* Gives the kernel everything that waits: one syscall unless it is more than a ring holds. What a
- * fault leaves behind stays in the submission ring and in line. */
+/* Submits all waiting operations, with one system call unless they exceed the ring. After an error,
+ * the unsubmitted operations stay in the submission ring and the waiting list. */
 static int queue_submit(struct gb_queue *base)
 {
     struct uring_queue *queue = uring_of(base);
@@ -286,51 +296,56 @@ static int queue_submit(struct gb_queue *base)
 
 /* ---- completion ---------------------------------------------------------------------------- */
 
-/* Whether an answer says nothing about the operation itself. When the thread that submitted it
- * ends, the kernel cancels what that thread was to carry on, or tries it without the thread's
- * memory. */
-static bool is_refusal(int32_t answer)
+/* Returns whether a completion's result only means that the operation must be retried. When the
+ * submitting thread exits, the kernel cancels the work left for that thread (-ECANCELED), or
+ * attempts it without the thread's memory (-EFAULT). */
+static bool is_transient_error(int32_t res)
 {
-    return answer == -EAGAIN || answer == -EINTR || answer == -ECANCELED || answer == -EFAULT;
+    return res == -EAGAIN || res == -EINTR || res == -ECANCELED || res == -EFAULT;
 }
 
-static int32_t carry_out_blocking(const struct slot *slot)
+/* Executes the remainder of an operation with a blocking call. Returns the result for its event. */
+static int32_t execute_blocking(const struct slot *slot)
 {
     const struct gb_operation *operation = &slot->operation;
     if (operation->op == GB_OP_SYNC) {
         return gb_io_file_sync(operation->file);
     }
-    struct rest rest = rest_of(slot);
-    int64_t n = operation->op == GB_OP_READ
-                    ? gb_io_file_read(operation->file, rest.buffer, rest.len, rest.offset)
-                    : gb_io_file_write(operation->file, rest.buffer, rest.len, rest.offset);
+    struct remainder remaining = remainder_of(slot);
+    int64_t n =
+        operation->op == GB_OP_READ
+            ? gb_io_file_read(operation->file, remaining.buffer, remaining.len, remaining.offset)
+            : gb_io_file_write(operation->file, remaining.buffer, remaining.len, remaining.offset);
     return n < 0 ? (int32_t)n : (int32_t)(slot->done + n);
 }
 
-/* What the kernel's answer means for the operation: true if it has ended, with its result; false
- * if it is to be started again from where it stands. */
-static bool settle(struct slot *slot, int32_t answer, int32_t *result)
+/* Applies the result of one completion, `res`, to its operation. Returns true if the operation
+ * has finished, and sets *result for its event. Returns false if the remainder must be submitted
+ * again. */
+static bool apply_completion(struct slot *slot, int32_t res, int32_t *result)
 {
     const struct gb_operation *operation = &slot->operation;
     if (slot->fd < 0) {
         *result = slot->fd;
         return true;
     }
-    if (is_refusal(answer)) {
-        if (++slot->refusals < REFUSALS_MAX) {
+    if (is_transient_error(res)) {
+        if (++slot->transient_errors < TRANSIENT_ERRORS_MAX) {
             return false;
         }
-        *result = carry_out_blocking(slot);
+        *result = execute_blocking(slot);
         return true;
     }
-    if (answer < 0 || operation->op == GB_OP_SYNC) {
-        *result = answer;
+    if (res < 0 || operation->op == GB_OP_SYNC) {
+        *result = res;
         return true;
     }
-    slot->done += (uint32_t)answer;
+    slot->done += (uint32_t)res;
     if (slot->done < operation->len) {
-        bool stuck = gb_io_file_is_stuck(operation->file, operation->offset + slot->done);
-        if (answer > 0 && !stuck) {
+        /* A short transfer. Continue it if it made progress and stopped at an aligned offset.
+         * Otherwise a write has failed, and a read has reached the end of the file. */
+        bool misaligned = gb_io_file_is_stuck(operation->file, operation->offset + slot->done);
+        if (res > 0 && !misaligned) {
             return false;
         }
         if (operation->op == GB_OP_WRITE) {
@@ -342,30 +357,31 @@ static bool settle(struct slot *slot, int32_t answer, int32_t *result)
     return true;
 }
 
-static void let_go(const struct slot *slot)
+static void release_file(const struct slot *slot)
 {
     if (slot->fd >= 0) {
         gb_io_file_release(slot->operation.file);
     }
 }
 
-/* Takes what the completion ring holds. No syscall. */
-static unsigned collect(struct uring_queue *queue, struct gb_event *events, unsigned max)
+/* Turns entries of the completion ring into up to `max` events, without entering the ring.
+ * Unfinished operations return to the waiting list. Returns the number of events. */
+static unsigned collect_events(struct uring_queue *queue, struct gb_event *events, unsigned max)
 {
     unsigned count = 0;
     struct io_uring_cqe *cqe;
     while (count < max && io_uring_cq_ready(&queue->ring) > 0 &&
            io_uring_peek_cqe(&queue->ring, &cqe) == 0) {
         struct slot *slot = io_uring_cqe_get_data(cqe);
-        int32_t answer = cqe->res;
+        int32_t res = cqe->res;
         io_uring_cqe_seen(&queue->ring, cqe);
-        if (!settle(slot, answer, &events[count].result)) {
-            wait_in_line(queue, slot);
+        if (!apply_completion(slot, res, &events[count].result)) {
+            append_waiting(queue, slot);
             continue;
         }
         events[count].tag = slot->operation.tag;
         count++;
-        let_go(slot);
+        release_file(slot);
         slot->next = queue->free;
         queue->free = slot;
         queue->in_flight--;
@@ -373,7 +389,9 @@ static unsigned collect(struct uring_queue *queue, struct gb_event *events, unsi
     return count;
 }
 
-/* Submits and waits for a completion in one syscall. Returns 0 also when interrupted. */
+/* Submits and waits for a completion, in one system call if the ring holds all waiting operations.
+ * A NULL `deadline` means no limit. Returns 0 (also when interrupted), -ETIME at the deadline, or
+ * another negative errno. */
 static int enter_and_wait(struct uring_queue *queue, const struct timespec *deadline)
 {
     fill_ring(queue);
@@ -405,12 +423,14 @@ static int enter_and_wait(struct uring_queue *queue, const struct timespec *dead
     return rc == -EINTR || rc > 0 ? 0 : rc;
 }
 
-/* Makes the eventfd unreadable, then looks once more for what came before that. */
-static unsigned drain(struct uring_queue *queue, struct gb_event *events, unsigned max)
+/* Resets the eventfd, then collects again: the reset also erases the notification of a completion
+ * that arrived since the last collection. */
+static unsigned reset_eventfd_and_collect(struct uring_queue *queue, struct gb_event *events,
+                                          unsigned max)
 {
     eventfd_t ignored;
     (void)eventfd_read(queue->event_fd, &ignored);
-    return collect(queue, events, max);
+    return collect_events(queue, events, max);
 }
 
 static int queue_reap(struct gb_queue *base, struct gb_event *events, unsigned max, int timeout_ms)
@@ -420,10 +440,10 @@ static int queue_reap(struct gb_queue *base, struct gb_event *events, unsigned m
     if (timeout_ms > 0) {
         gb_io_deadline(&deadline, timeout_ms);
     }
-    unsigned count = collect(queue, events, max);
+    unsigned count = collect_events(queue, events, max);
     while (count == 0 && timeout_ms != 0 && queue->in_flight > 0 && max > 0) {
         int waited = enter_and_wait(queue, timeout_ms > 0 ? &deadline : NULL);
-        count = collect(queue, events, max);
+        count = collect_events(queue, events, max);
         if (waited == -ETIME) {
             break;
         }
@@ -431,13 +451,15 @@ static int queue_reap(struct gb_queue *base, struct gb_event *events, unsigned m
             return waited;
         }
     }
+    /* Fewer than `max` events mean that the completion ring was emptied. */
     if (count < max && queue->event_fd >= 0) {
-        count += drain(queue, events + count, max - count);
+        count += reset_eventfd_and_collect(queue, events + count, max - count);
     }
+    /* Submit the operations that are still prepared or have to be continued. */
     int rc = 0;
     while (rc == 0 && (queue->waiting != NULL || io_uring_sq_ready(&queue->ring) > 0)) {
         rc = queue_submit(base);
-        count += collect(queue, events + count, max - count);
+        count += collect_events(queue, events + count, max - count);
     }
     return count == 0 ? rc : (int)count;
 }
@@ -448,7 +470,8 @@ static int queue_eventfd(struct gb_queue *base)
     if (queue->event_fd >= 0) {
         return queue->event_fd;
     }
-    /* Readable from the start if something has come already: only later completions ring it. */
+    /* The eventfd starts out readable, because the kernel signals it only for later completions,
+     * and some may have arrived already. */
     int fd = gb_low_fds_eventfd(1, EFD_CLOEXEC | EFD_NONBLOCK);
     if (fd < 0) {
         return -errno;
@@ -470,18 +493,20 @@ static unsigned queue_in_flight(const struct gb_queue *queue)
 static void queue_destroy(struct gb_queue *base)
 {
     struct uring_queue *queue = uring_of(base);
+    /* Drop the operations that have not been submitted, then wait for the others. */
     for (; queue->waiting != NULL; queue->waiting = queue->waiting->next) {
-        let_go(queue->waiting);
+        release_file(queue->waiting);
         queue->in_flight--;
     }
     queue->waiting_end = &queue->waiting;
-    struct gb_event event; /* nobody's any more */
+    struct gb_event event; /* discarded */
     while (queue->in_flight > 0 && queue_reap(base, &event, 1, -1) >= 0) {
     }
-    /* By itself the kernel would let go of the locks some time after the ring. */
+    /* Without this, the kernel would release the file locks only some time after the ring is
+     * closed. */
     (void)io_uring_unregister_files(&queue->ring);
     (void)atomic_fetch_sub_explicit(&io_of(base->io)->queues, 1, memory_order_release);
-    gb_forks_release(&queue->withheld);
+    gb_forks_release(&queue->close_on_fork);
     io_uring_queue_exit(&queue->ring);
     if (queue->event_fd >= 0) {
         close(queue->event_fd);
@@ -492,8 +517,8 @@ static void queue_destroy(struct gb_queue *base)
 static void destroy(struct gb_io *io)
 {
     GB_ASSERT(atomic_load_explicit(&io_of(io)->queues, memory_order_relaxed) == 0);
-    if (io_of(io)->plain != NULL) {
-        io_of(io)->plain->ops->destroy(io_of(io)->plain);
+    if (io_of(io)->fallback != NULL) {
+        io_of(io)->fallback->ops->destroy(io_of(io)->fallback);
     }
     gb_io_file_fini(&io_of(io)->real);
     free(io);
@@ -514,20 +539,23 @@ static const struct gb_io_ops uring_ops = {
 
 /* ---- the self-test ------------------------------------------------------------------------- */
 
-static void explain(char *why, size_t why_len, const char *step, int rc)
+/* Writes the failed step of the self-test and its error to `why`, with a likely cause if one is
+ * known. */
+static void explain_failure(char *why, size_t why_len, const char *step, int rc)
 {
     const char *hint = "";
-    bool of_the_ring = strstr(step, "io_uring") != NULL; /* else the file system's */
-    if (of_the_ring && (rc == -EPERM || rc == -EACCES)) {
+    bool from_ring = strstr(step, "io_uring") != NULL; /* otherwise the file system failed */
+    if (from_ring && (rc == -EPERM || rc == -EACCES)) {
         hint = " (seccomp or kernel.io_uring_disabled)";
-    } else if (of_the_ring && rc == -ENOSYS) {
+    } else if (from_ring && rc == -ENOSYS) {
         hint = " (not in this kernel, or hidden by seccomp)";
-    } else if (of_the_ring && rc == -ENOMEM) {
+    } else if (from_ring && rc == -ENOMEM) {
         hint = " (RLIMIT_MEMLOCK or memory too small for a ring)";
     }
     snprintf(why, why_len, "%s: %s%s", step, strerror(-rc), hint);
 }
 
+/* Executes one operation through the ring and waits for it. A short transfer counts as -EIO. */
 static int run_one(struct gb_queue *queue, const struct gb_operation *operation)
 {
     int rc = queue_prepare(queue, operation);
@@ -546,7 +574,8 @@ static int run_one(struct gb_queue *queue, const struct gb_operation *operation)
     return (uint32_t)event.result == operation->len ? 0 : -EIO;
 }
 
-/* Writes, syncs and reads back a pattern. `buffer` has room for PROBE_BYTES. */
+/* Writes, syncs and reads back a pattern. `buffer` holds PROBE_BYTES. On an error, *step names the
+ * step that failed. */
 static int probe_file(struct gb_queue *queue, struct gb_file *file, unsigned char *buffer,
                       const char **step)
 {
@@ -580,7 +609,8 @@ static int probe_file(struct gb_queue *queue, struct gb_file *file, unsigned cha
     return 0;
 }
 
-/* The probe through the page cache, then past it where the file system allows that. */
+/* Tests a temporary file in `dir` through the page cache, then with direct I/O if the file system
+ * supports that. If `dir` is NULL, tests one file in memory. */
 static int probe_dir_files(struct gb_io *io, struct gb_queue *queue, const char *dir,
                            const char **step)
 {
@@ -589,13 +619,13 @@ static int probe_dir_files(struct gb_io *io, struct gb_queue *queue, const char 
         *step = "probe buffer";
         return -ENOMEM;
     }
-    static const unsigned ways[] = {0, GB_OPEN_DIRECT};
+    static const unsigned open_flags[] = {0, GB_OPEN_DIRECT};
     int rc = 0;
     for (unsigned i = 0; i < (dir != NULL ? 2u : 1u) && rc == 0; i++) {
         struct gb_file *file;
         *step = "probe file";
-        rc = gb_io_file_open_nameless(io, dir, ways[i], &file);
-        if (rc == -EINVAL && ways[i] == GB_OPEN_DIRECT) {
+        rc = gb_io_file_open_nameless(io, dir, open_flags[i], &file);
+        if (rc == -EINVAL && open_flags[i] == GB_OPEN_DIRECT) {
             rc = 0;
             break;
         }
@@ -608,24 +638,26 @@ static int probe_dir_files(struct gb_io *io, struct gb_queue *queue, const char 
     return rc;
 }
 
-/* A directory that is full or may not be written says nothing of rings. */
-static int probe(struct gb_io *io, struct gb_queue *queue, const char *dir, const char **step)
+/* Runs the self-test in `dir`. After a resource error, repeats it in memory: a full or unwritable
+ * directory does not mean that io_uring is unusable. */
+static int run_self_test(struct gb_io *io, struct gb_queue *queue, const char *dir,
+                         const char **step)
 {
     int rc = probe_dir_files(io, queue, dir, step);
-    bool again = dir != NULL && gb_error_is_resource(rc) && queue_in_flight(queue) == 0;
-    return again ? probe_dir_files(io, queue, NULL, step) : rc;
+    bool retry_in_memory = dir != NULL && gb_error_is_resource(rc) && queue_in_flight(queue) == 0;
+    return retry_in_memory ? probe_dir_files(io, queue, NULL, step) : rc;
 }
 
 int gb_io_uring_create(struct gb_io **out, const char *probe_dir, char *why, size_t why_len)
 {
-    struct uring_io *made = calloc(1, sizeof(*made));
-    if (made == NULL) {
-        explain(why, why_len, "io_uring", -ENOMEM);
+    struct uring_io *uring = calloc(1, sizeof(*uring));
+    if (uring == NULL) {
+        explain_failure(why, why_len, "io_uring", -ENOMEM);
         return -ENOMEM;
     }
-    struct gb_io *io = &made->real.base;
+    struct gb_io *io = &uring->real.base;
     io->ops = &uring_ops;
-    gb_io_file_init(&made->real);
+    gb_io_file_init(&uring->real);
     struct gb_queue *queue;
     const char *step = "io_uring_setup";
     int rc = queue_create(io, 1, &queue);
@@ -637,9 +669,9 @@ int gb_io_uring_create(struct gb_io **out, const char *probe_dir, char *why, siz
         rc = -ENOSYS;
     } else {
         static const int none = -1;
-        step = "io_uring_register"; /* locks rest on it */
+        step = "io_uring_register"; /* hold_locks depends on it */
         rc = io_uring_register_files(&uring_of(queue)->ring, &none, 1);
-        rc = rc == 0 ? probe(io, queue, probe_dir, &step) : rc;
+        rc = rc == 0 ? run_self_test(io, queue, probe_dir, &step) : rc;
     }
     queue_destroy(queue);
     if (rc != 0) {
@@ -649,21 +681,21 @@ int gb_io_uring_create(struct gb_io **out, const char *probe_dir, char *why, siz
     return 0;
 
 free_io:
-    explain(why, why_len, step, rc);
-    gb_io_file_fini(&made->real);
-    free(made);
+    explain_failure(why, why_len, step, rc);
+    gb_io_file_fini(&uring->real);
+    free(uring);
     return rc;
 }
 
 int gb_io_uring_do_without(struct gb_io *io, goblin_log_fn log, void *log_arg)
 {
-    struct uring_io *made = io_of(io);
-    made->log = log;
-    made->log_arg = log_arg;
-    int rc = gb_io_sync_create(&made->plain);
+    struct uring_io *uring = io_of(io);
+    uring->log = log;
+    uring->log_arg = log_arg;
+    int rc = gb_io_sync_create(&uring->fallback);
     if (rc == 0) {
-        /* It only supplies queues, for the files of this one. */
-        gb_descriptors_give_up_share(&((struct gb_real_io *)made->plain)->descriptors);
+        /* The fallback backend only supplies queues; the files belong to the uring backend. */
+        gb_descriptors_give_up_share(&((struct gb_real_io *)uring->fallback)->descriptors);
     }
     return rc;
 }

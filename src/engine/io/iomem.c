@@ -1,4 +1,4 @@
-/* Mappings for device I/O. */
+/* Allocates buffers for device I/O (see iomem.h). */
 #include "engine/io/iomem.h"
 
 #include <stdint.h>
@@ -7,16 +7,16 @@
 #include "base/bits.h"
 #include "engine/format/format.h"
 
-#define WASTE_SHARE 32u /* of the budget, what rounding up may cost */
+#define WASTE_SHARE 32u /* rounding up may waste at most 1/32 of the budget */
 
 size_t gb_iomem_size(size_t bytes, uint64_t budget)
 {
     size_t huge = gb_align_up(bytes, GB_HUGE_PAGE);
-    bool worth = bytes > GB_HUGE_PAGE / 2 && huge - bytes <= budget / WASTE_SHARE;
-    return worth ? huge : gb_align_up(bytes, GB_BLOCK);
+    bool use_huge = bytes > GB_HUGE_PAGE / 2 && huge - bytes <= budget / WASTE_SHARE;
+    return use_huge ? huge : gb_align_up(bytes, GB_BLOCK);
 }
 
-/* A mapping of `bytes` on a huge page's boundary: more is mapped and the ends are cut off. */
+/* Maps `bytes` at a huge page boundary, by mapping one huge page more and unmapping both ends. */
 static void *map_aligned(size_t bytes)
 {
     unsigned char *raw = mmap(NULL, bytes + GB_HUGE_PAGE, PROT_READ | PROT_WRITE,

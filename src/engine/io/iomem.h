@@ -1,7 +1,8 @@
 /*
- * Memory that the device reads into and writes from: mapped, so that it goes back to the system
- * when it is given back, and in huge pages where they fit, because a virtual drive pays for every
- * piece of memory that is not contiguous (a direct read of 256 KiB takes half the time).
+ * Buffers for device I/O. They are allocated with mmap, so that freeing them returns the memory to
+ * the system. They use huge pages where those fit, because a virtual drive has a cost for every
+ * physically discontiguous piece of a buffer: with huge pages, a direct read of 256 KiB takes half
+ * the time.
  */
 #ifndef GB_ENGINE_IOMEM_H
 #define GB_ENGINE_IOMEM_H
@@ -11,14 +12,16 @@
 
 #define GB_HUGE_PAGE ((size_t)2 << 20)
 
-/* Bytes to map for `bytes` out of a budget of `budget`: whole huge pages if more than half of one
- * is needed and the budget can afford the rest, else whole pages. */
+/* Returns the size to map for a buffer of `bytes`, given a memory budget of `budget` bytes. Rounds
+ * up to whole huge pages if more than half of one is needed and the waste is a small part of the
+ * budget; otherwise rounds up to whole pages. */
 size_t gb_iomem_size(size_t bytes, uint64_t budget);
 
-/* Maps what gb_iomem_size said, aligned to a page or a huge page. NULL: out of memory. */
+/* Maps `size` bytes, a result of gb_iomem_size, aligned to a page or a huge page. Returns NULL if
+ * out of memory. */
 void *gb_iomem_map(size_t size);
 
-/* NULL is fine. */
+/* Frees a buffer from gb_iomem_map. `memory` may be NULL. */
 void gb_iomem_unmap(void *memory, size_t size);
 
 #endif

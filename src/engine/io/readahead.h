@@ -1,9 +1,9 @@
 /*
- * Read-ahead for the cleaner: while it moves what one chunk of a segment holds, the device brings
- * the next ones. As in the page cache, more is asked for the longer reading has gone forward, and
- * nothing after a leap, so that what is dead or lies in RAM is not read for nothing.
+ * Read-ahead for the cleaner: while it moves the records in one chunk of a segment, the device
+ * reads the next chunks. readahead.c describes the algorithm.
  *
- * It is a help and no more: what it cannot give, for whatever reason, its caller reads himself.
+ * Read-ahead is only an optimization. If it cannot supply some bytes, for any reason, the caller
+ * reads them itself.
  *
  * Threads: the cleaner. Blocks: on the device.
  */
@@ -12,38 +12,42 @@
 
 #include "engine/io/io_many.h"
 
-#define GB_READAHEAD_CHUNK  (UINT64_C(128) << 10) /* requests wait longer behind larger reads */
+/* Larger reads would delay client requests more. */
+#define GB_READAHEAD_CHUNK  (UINT64_C(128) << 10)
 #define GB_READAHEAD_CHUNKS GB_IO_MANY_MAX
 
 struct gb_tally;
 
 struct gb_readahead {
-    /* Set by the owner, and left as they are between begin and end. */
+    /* The owner sets these four, and does not change them between begin and end. */
     struct gb_queue **queue; /* as in gb_io_many */
-    struct gb_tally *tally;  /* where reads are counted */
-    unsigned char *memory;   /* aligned, for `count` chunks */
+    struct gb_tally *tally;  /* the counters to which device reads are added */
+    unsigned char *memory;   /* aligned buffer for `count` chunks */
     unsigned count;          /* 1 to GB_READAHEAD_CHUNKS */
 
-    bool gentle; /* the owner's, at any time: nothing is read before it is asked for */
+    /* Read only the chunk that is needed, none ahead; the owner may change it at any time. */
+    bool gentle;
 
     struct gb_file *file;
-    uint64_t end;   /* of what may be read */
-    uint64_t last;  /* number of the chunk that was asked for last */
-    unsigned depth; /* chunks behind that one which are read too */
+    uint64_t end;   /* offset at which reading must stop */
+    uint64_t last;  /* number of the chunk that was requested last */
+    unsigned depth; /* how many chunks after `last` are read ahead */
     struct gb_readahead_chunk {
-        uint64_t number; /* in the file; modulo `count` it is its place here */
-        int32_t len;     /* that it has, or a fault */
+        uint64_t number; /* offset in the file, in chunks; its index here is number % count */
+        int32_t len;     /* bytes read, or a negative errno */
         bool in_flight;
     } chunks[GB_READAHEAD_CHUNKS];
 };
 
-/* For the bytes [0, end) of a file that does not change meanwhile; `end` is aligned. */
+/* Starts read-ahead for the bytes [0, end) of a file, which must not change until gb_readahead_end.
+ * `end` must be aligned for direct I/O. */
 void gb_readahead_begin(struct gb_readahead *ahead, struct gb_file *file, uint64_t end);
 
-/* False: they are not to be had here, and `to` holds anything. */
+/* Copies `len` bytes at `offset` to `to`, waiting for their chunks if necessary. Returns false if
+ * they are unavailable; the contents of `to` are then undefined. */
 bool gb_readahead_copy(struct gb_readahead *ahead, uint64_t offset, uint32_t len, void *to);
 
-/* Waits for what is in flight: queue and memory are the owner's again. */
+/* Waits for the reads in flight. Afterwards the owner may use the queue and the memory again. */
 void gb_readahead_end(struct gb_readahead *ahead);
 
 #endif
