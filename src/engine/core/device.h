@@ -3,7 +3,7 @@
  *
  * A failed read changes nothing stored. A checksum mismatch is logged, and only a cache drops the
  * object. A failed write abandons its segment. disk/outage.h describes how single errors become an
- * outage, which ends when one of the cleaner's health probes succeeds.
+ * outage, and gc/trial.c how a health probe ends it.
  *
  * Threads: any.
  */
