@@ -1,4 +1,4 @@
-/* Options: the validator that explains, and the defaults. */
+/* Validates a store's options, with a message for each mistake, and computes their defaults. */
 #include "engine/disk/config.h"
 
 #include <sched.h>
@@ -12,21 +12,23 @@
 #include "base/units.h"
 #include "engine/util/native.h"
 
-#define MEMORY_LEAST   (8 * GB_MIB)
-#define MEMORY_MOST    (UINT64_C(1) << 40) /* so that places in the RAM log fit an index entry */
-#define SEGMENTS_LEAST 8u
-#define SLOTS_FEW      32u
-#define LANE_MEMORY    (32 * GB_MIB) /* for each lane beyond four */
-#define LANE_SLOTS     30u
-#define BUDGET_MOST    (UINT64_C(1) << 45)
+#define MEMORY_MIN       (8 * GB_MIB)
+#define MEMORY_MAX       (UINT64_C(1) << 40) /* so that arena locations fit in an index entry */
+#define SEGMENTS_MIN     8u
+#define SLOTS_FEW        32u
+#define LANE_MEMORY      (32 * GB_MIB) /* memory needed per lane, for more than four lanes */
+/* Slots needed per lane, for more than four lanes. */
+#define LANE_SLOTS       30u
+#define WRITE_BUDGET_MAX (UINT64_C(1) << 45)
 
-/* One row of the validator: a value that is 0 (default) or must lie in [least, most]. */
+/* One numeric option to validate. Its value must be 0 (the default) or within [min, max]. */
 struct range {
     const char *name;
     uint64_t value;
-    uint64_t least;
-    uint64_t most;
-    uint64_t multiple; /* of this; 0: a power of two; 1: anything */
+    uint64_t min;
+    uint64_t max;
+    /* The value must be a multiple of this; 0: a power of two; 1: no constraint. */
+    uint64_t multiple;
 };
 
 static bool is_size(const char *name)
@@ -34,7 +36,7 @@ static bool is_size(const char *name)
     return strstr(name, "_bytes") != NULL;
 }
 
-/* An option's value as one would type it: "64M", "4". */
+/* Formats an option's value as a user would type it, such as "64M" or "4". Returns `text`. */
 static const char *format_value(char text[GB_UNITS_TEXT], const char *name, uint64_t value)
 {
     if (is_size(name)) {
@@ -44,7 +46,8 @@ static const char *format_value(char text[GB_UNITS_TEXT], const char *name, uint
     return text;
 }
 
-/* Messages begin with the field's name, which the command line replaces with its flag. */
+/* Checks one numeric option. Messages begin with the field's name, which the command line tool
+ * replaces with the flag. */
 static int check_range(const struct range *range, struct goblin_error *error)
 {
     if (range->value == 0) {
@@ -52,13 +55,12 @@ static int check_range(const struct range *range, struct goblin_error *error)
     }
     const char *name = range->name;
     char value[GB_UNITS_TEXT];
-    char least[GB_UNITS_TEXT];
-    char most[GB_UNITS_TEXT];
+    char min[GB_UNITS_TEXT];
+    char max[GB_UNITS_TEXT];
     (void)format_value(value, name, range->value);
-    if (range->value < range->least || range->value > range->most) {
+    if (range->value < range->min || range->value > range->max) {
         gb_explain_set(error, "%s %s: must be between %s and %s", name, value,
-                       format_value(least, name, range->least),
-                       format_value(most, name, range->most));
+                       format_value(min, name, range->min), format_value(max, name, range->max));
         return GOBLIN_EOPTION;
     }
     if (range->multiple == 0 && !gb_is_power_of_two(range->value)) {
@@ -67,7 +69,7 @@ static int check_range(const struct range *range, struct goblin_error *error)
     }
     if (range->multiple > 1 && range->value % range->multiple != 0) {
         gb_explain_set(error, "%s %s: must be a multiple of %s", name, value,
-                       format_value(least, name, range->multiple));
+                       format_value(min, name, range->multiple));
         return GOBLIN_EOPTION;
     }
     return GOBLIN_OK;
@@ -78,7 +80,7 @@ static int check_enums(const struct goblin_options *options, struct goblin_error
     const struct {
         const char *name;
         unsigned value;
-        unsigned most;
+        unsigned max;
     } enums[] = {
         {"mode", (unsigned)options->mode, GOBLIN_MODE_STORE},
         {"residency", (unsigned)options->residency, GOBLIN_RESIDENCY_FIXED},
@@ -89,16 +91,16 @@ static int check_enums(const struct goblin_options *options, struct goblin_error
         {"ordered", (unsigned)options->ordered, GOBLIN_ORDERED_OFF},
     };
     for (size_t i = 0; i < sizeof(enums) / sizeof(enums[0]); i++) {
-        if (enums[i].value > enums[i].most) {
+        if (enums[i].value > enums[i].max) {
             gb_explain_set(error, "%s is %u: the largest value is %u", enums[i].name,
-                           enums[i].value, enums[i].most);
+                           enums[i].value, enums[i].max);
             return GOBLIN_EOPTION;
         }
     }
     return GOBLIN_OK;
 }
 
-/* What must lie safe on disk may not be kept from it. */
+/* Rejects, in store mode, the options that let a cache leave values unwritten or drop them. */
 static int check_admission(const struct goblin_options *options, enum goblin_mode mode,
                            struct goblin_error *error)
 {
@@ -140,16 +142,16 @@ int gb_native_options_check(const struct goblin_options *options, struct goblin_
         return GOBLIN_EOPTION;
     }
     const struct range ranges[] = {
-        {"size_bytes", options->size_bytes, SEGMENTS_LEAST * GB_MIB, UINT64_C(1) << 50, 1},
+        {"size_bytes", options->size_bytes, SEGMENTS_MIN * GB_MIB, UINT64_C(1) << 50, 1},
         {"segment_bytes", options->segment_bytes, GB_MIB, GB_GIB, 0},
         {"lanes", options->lanes, 1, GB_LANES_MAX, 1},
-        {"memory_bytes", options->memory_bytes, MEMORY_LEAST, MEMORY_MOST, 1},
+        {"memory_bytes", options->memory_bytes, MEMORY_MIN, MEMORY_MAX, 1},
         {"head_bytes", options->head_bytes, GB_BLOCK, 64 * GB_KIB, GB_BLOCK},
         {"chunk_bytes", options->chunk_bytes, GB_UNIT, 4 * GB_MIB, GB_UNIT},
         {"first_chunk_bytes", options->first_chunk_bytes, GB_UNIT, 4 * GB_MIB, GB_UNIT},
         {"depth", options->depth, 1, 64, 1},
         {"write_block_bytes", options->write_block_bytes, 64 * GB_KIB, 8 * GB_MIB, 0},
-        {"write_budget_day_bytes", options->write_budget_day_bytes, GB_MIB, BUDGET_MOST, 1},
+        {"write_budget_day_bytes", options->write_budget_day_bytes, GB_MIB, WRITE_BUDGET_MAX, 1},
     };
     for (size_t i = 0; i < sizeof(ranges) / sizeof(ranges[0]); i++) {
         int rc = check_range(&ranges[i], error);
@@ -163,10 +165,10 @@ int gb_native_options_check(const struct goblin_options *options, struct goblin_
     }
     if (options->size_bytes != 0 && options->segment_bytes != 0 &&
         gb_config_slots(options->size_bytes, options->segment_bytes, (unsigned)options->dir_count) <
-            SEGMENTS_LEAST) {
+            SEGMENTS_MIN) {
         gb_explain_set(error,
                        "size_bytes: too small; each drive needs space for at least %u segments",
-                       SEGMENTS_LEAST);
+                       SEGMENTS_MIN);
         return GOBLIN_EOPTION;
     }
     if (options->link_rate_bps != 0 &&
@@ -185,9 +187,9 @@ static uint64_t power_of_two_below(uint64_t value)
     return value == 0 ? 0 : UINT64_C(1) << (63 - __builtin_clzll(value));
 }
 
-static uint64_t clamp(uint64_t value, uint64_t least, uint64_t most)
+static uint64_t clamp(uint64_t value, uint64_t min, uint64_t max)
 {
-    return gb_min(gb_max(value, least), most);
+    return gb_min(gb_max(value, min), max);
 }
 
 static int64_t real_clock(void *arg)
@@ -198,7 +200,8 @@ static int64_t real_clock(void *arg)
 
 uint32_t gb_config_slots(uint64_t size_bytes, uint64_t segment_bytes, unsigned drives)
 {
-    /* One slot's space is left to checkpoints and the small files, unless slots are few. */
+    /* Leave the space of one slot to checkpoints and the small files, unless there are few
+     * slots. */
     uint64_t slots = size_bytes / drives / segment_bytes;
     return (uint32_t)gb_min(slots - (slots > SLOTS_FEW), GB_SLOTS_MAX / drives);
 }
@@ -213,11 +216,12 @@ static unsigned usable_cpus(void)
 unsigned gb_config_lanes(const struct goblin_options *options, unsigned cpus)
 {
     const struct goblin_options *o = options;
-    uint64_t per_drive = o->segment_bytes == 0 ? SEGMENTS_LEAST
+    uint64_t per_drive = o->segment_bytes == 0 ? SEGMENTS_MIN
                                                : gb_config_slots(o->size_bytes, o->segment_bytes,
                                                                  (unsigned)o->dir_count);
     uint64_t slots = per_drive * o->dir_count;
-    /* Each lane holds write blocks and arena blocks, and keeps a segment free and one unfilled. */
+    /* Each lane holds write blocks and arena blocks, and needs one free and one partly filled
+     * segment. Memory and slots therefore limit the number of lanes. */
     uint64_t affordable = gb_min(o->memory_bytes / LANE_MEMORY, slots / LANE_SLOTS);
     uint64_t lanes = clamp(power_of_two_below(gb_min(cpus, affordable)), 4, GB_LANES_MAX);
     if (o->memory_bytes < 32 * GB_MIB || slots < 32) {
@@ -226,12 +230,13 @@ unsigned gb_config_lanes(const struct goblin_options *options, unsigned cpus)
     if (o->size_bytes >= 64 * GB_MIB && o->size_bytes < 192 * GB_MIB) {
         lanes = o->size_bytes < 96 * GB_MIB ? 1 : 2;
     }
-    /* As many for each drive, so that each lane can keep to one. */
-    uint64_t dealt = (lanes + o->dir_count - 1) / o->dir_count * o->dir_count;
-    if (dealt > GB_LANES_MAX && o->dir_count <= GB_LANES_MAX) {
-        dealt -= o->dir_count;
+    /* Round up to a multiple of the number of drives, so that each lane can stay on one drive.
+     * Round down if that exceeds GB_LANES_MAX. */
+    uint64_t rounded = (lanes + o->dir_count - 1) / o->dir_count * o->dir_count;
+    if (rounded > GB_LANES_MAX && o->dir_count <= GB_LANES_MAX) {
+        rounded -= o->dir_count;
     }
-    return (unsigned)(dealt <= GB_LANES_MAX ? dealt : lanes);
+    return (unsigned)(rounded <= GB_LANES_MAX ? rounded : lanes);
 }
 
 void gb_config_resolve(struct goblin_options *options)
@@ -240,8 +245,8 @@ void gb_config_resolve(struct goblin_options *options)
     bool fixed = o->residency == GOBLIN_RESIDENCY_FIXED;
     o->memory_bytes = o->memory_bytes != 0 ? o->memory_bytes : GB_MEMORY_DEFAULT;
     if (o->segment_bytes == 0 && o->size_bytes != 0) {
-        /* A few hundred segments, so that one is a small part of the store; but not so many files
-         * that a large store runs out of descriptors. */
+        /* Aim at a few hundred segments per drive: each is then a small part of the store, and a
+         * large store does not run out of descriptors. */
         uint64_t wanted = power_of_two_below(o->size_bytes / o->dir_count / 256);
         o->segment_bytes = clamp(wanted, GB_MIB, 256 * GB_MIB);
         if (o->size_bytes > 256 * GB_GIB) {
@@ -267,29 +272,32 @@ void gb_config_resolve(struct goblin_options *options)
     o->clock = o->clock != NULL ? o->clock : real_clock;
 }
 
-static int disagree(struct goblin_error *error, const char *name, const char *flag, uint64_t asked,
-                    uint64_t made)
+/* Reports that the option `name` differs from the value that the store was created with. Returns
+ * GOBLIN_EOPTION. */
+static int report_conflict(struct goblin_error *error, const char *name, const char *flag,
+                           uint64_t requested, uint64_t actual)
 {
-    char asked_text[GB_UNITS_TEXT];
-    char made_text[GB_UNITS_TEXT];
-    const char *value = format_value(asked_text, name, asked);
+    char requested_text[GB_UNITS_TEXT];
+    char actual_text[GB_UNITS_TEXT];
+    const char *value = format_value(requested_text, name, requested);
     return gb_explain_option(
         error, "%s %s: the store was created with %s; keep that, or use goblin resize --%s %s",
-        name, value, format_value(made_text, name, made), flag, value);
+        name, value, format_value(actual_text, name, actual), flag, value);
 }
 
 int gb_config_adopt(struct goblin_options *options, const struct gb_identity *identity,
                     struct goblin_error *error)
 {
     if (options->size_bytes != 0 && options->size_bytes != identity->size_bytes) {
-        return disagree(error, "size_bytes", "size", options->size_bytes, identity->size_bytes);
+        return report_conflict(error, "size_bytes", "size", options->size_bytes,
+                               identity->size_bytes);
     }
     if (options->segment_bytes != 0 && options->segment_bytes != identity->segment_bytes) {
-        return disagree(error, "segment_bytes", "segment", options->segment_bytes,
-                        identity->segment_bytes);
+        return report_conflict(error, "segment_bytes", "segment", options->segment_bytes,
+                               identity->segment_bytes);
     }
     if (options->lanes != 0 && options->lanes != identity->lanes) {
-        return disagree(error, "lanes", "lanes", options->lanes, identity->lanes);
+        return report_conflict(error, "lanes", "lanes", options->lanes, identity->lanes);
     }
     if (options->mode == GOBLIN_MODE_STORE && identity->mode == GOBLIN_MODE_CACHE) {
         return gb_explain_option(error, "mode store: the store is a cache; omit the option, or "

@@ -1,4 +1,6 @@
-/* Options with every default filled in. */
+/*
+ * Validates a store's options, fills in their defaults, and reconciles them with an existing store.
+ */
 #ifndef GB_ENGINE_CONFIG_H
 #define GB_ENGINE_CONFIG_H
 
@@ -10,18 +12,22 @@
 
 #define GB_MEMORY_DEFAULT (UINT64_C(256) << 20)
 
-/* Replaces the zeros of checked options by defaults, those that depend on each other included. */
+/* Replaces each zero in the options by its default, including defaults that depend on other
+ * options. The options must have passed gb_native_options_check. */
 void gb_config_resolve(struct goblin_options *options);
 
-/* The lanes of a new store whose memory and segment size are resolved. */
+/* Returns the default number of lanes for a new store. memory_bytes and segment_bytes must already
+ * be resolved. */
 unsigned gb_config_lanes(const struct goblin_options *options, unsigned cpus);
 
-/* Takes what was fixed at creation from a drive's identity. GOBLIN_EOPTION and a text when the
- * options ask for something else. */
+/* Copies the settings that were fixed at creation (size, segment size, lanes and mode) from a
+ * drive's superblock into the options. Returns GOBLIN_EOPTION, with an explanation, if the options
+ * conflict with them. */
 int gb_config_adopt(struct goblin_options *options, const struct gb_identity *identity,
                     struct goblin_error *error);
 
-/* Segments a store of `size_bytes` has on each of `drives` drives. */
+/* Returns the number of segment slots on each drive of a store of `size_bytes` with `drives`
+ * drives. */
 uint32_t gb_config_slots(uint64_t size_bytes, uint64_t segment_bytes, unsigned drives);
 
 /* Checks a list of directories, one per drive. Returns 0, or GOBLIN_EOPTION with an explanation

@@ -1,4 +1,7 @@
-/* One drive: who its directory belongs to, the lock on it, and how it is emptied. */
+/*
+ * Operations on one drive: choosing the I/O backend, locking the directory, reading and writing the
+ * superblock, and erasing the drive. drives.c combines them for all drives of a store.
+ */
 #include "engine/disk/drive_internal.h"
 
 #include <errno.h>
@@ -28,24 +31,25 @@ static int path_in(const char *dir, const char *name, char *path, size_t len)
     return n > 0 && (size_t)n < len ? 0 : -ENAMETOOLONG;
 }
 
-/* ---- the backend --------------------------------------------------------------------------- */
+/* ---- choosing the backend ------------------------------------------------------------------- */
 
-/* The directory or, if it is still to be made, its nearest ancestor. */
-static void probe_place(const char *dir, char *place, size_t len)
+/* Copies `dir` to `existing` if it exists, or else its nearest ancestor that does. */
+static void find_existing_dir(const char *dir, char *existing, size_t len)
 {
-    (void)snprintf(place, len, "%s", dir);
+    (void)snprintf(existing, len, "%s", dir);
     struct stat info;
-    while (stat(place, &info) != 0) {
-        char *slash = strrchr(place, '/');
-        if (slash == NULL || slash == place) {
-            (void)snprintf(place, len, "%s", slash == NULL ? "." : "/");
+    while (stat(existing, &info) != 0) {
+        char *slash = strrchr(existing, '/');
+        if (slash == NULL || slash == existing) {
+            (void)snprintf(existing, len, "%s", slash == NULL ? "." : "/");
             return;
         }
         *slash = '\0';
     }
 }
 
-static const char *first_present(const struct goblin_options *options)
+/* Returns the first of the store's directories that exists, or the first one if none does. */
+static const char *first_existing_dir(const struct goblin_options *options)
 {
     struct stat info;
     for (size_t i = 0; i < options->dir_count; i++) {
@@ -60,14 +64,15 @@ int gb_drives_choose_io(struct gb_io **io, const struct goblin_options *options,
                         struct goblin_error *error)
 {
     if (options->io != GOBLIN_IO_SYNC) {
-        char place[PATH_MAX];
+        char probe_dir[PATH_MAX];
         char why[256] = "";
-        probe_place(first_present(options), place, sizeof(place));
-        int rc = gb_io_uring_create(io, options->read_only ? NULL : place, why, sizeof(why));
+        find_existing_dir(first_existing_dir(options), probe_dir, sizeof(probe_dir));
+        int rc = gb_io_uring_create(io, options->read_only ? NULL : probe_dir, why, sizeof(why));
         if (rc >= 0 && (options->io == GOBLIN_IO_URING ||
                         gb_io_uring_do_without(*io, options->log, options->log_arg) == 0)) {
             return 0;
         }
+        /* io_uring works, but its fallback backend could not be allocated. */
         if (rc >= 0) {
             (*io)->ops->destroy(*io);
             gb_explain_set(error, "%s", goblin_strerror(-ENOMEM));
@@ -92,7 +97,8 @@ int gb_drives_choose_io(struct gb_io **io, const struct goblin_options *options,
 
 /* ---- one directory ------------------------------------------------------------------------- */
 
-static int count_strangers(void *arg, const char *name)
+/* Counts the names in a directory other than the superblock and lost+found. */
+static int count_other_files(void *arg, const char *name)
 {
     if (strcmp(name, NAME) != 0 && strcmp(name, "lost+found") != 0) {
         ++*(unsigned *)arg;
@@ -100,6 +106,7 @@ static int count_strangers(void *arg, const char *name)
     return 0;
 }
 
+/* Creates `dir` and its missing ancestors, like mkdir -p. */
 static int make_dirs(struct gb_io *io, const char *dir)
 {
     char path[PATH_MAX];
@@ -121,7 +128,7 @@ static int make_dirs(struct gb_io *io, const char *dir)
     return rc == -EEXIST ? 0 : rc;
 }
 
-/* Directories that may not be read were not made here. */
+/* Ignores ancestors that may not be read or synced, because Goblin cannot have created those. */
 int gb_drive_sync_parents(struct gb_io *io, const char *dir)
 {
     char path[PATH_MAX];
@@ -151,22 +158,26 @@ static bool is_zero(const unsigned char *bytes, size_t len)
     return memcmp(bytes, zeros, len) == 0;
 }
 
-/* Of an identity, which fills the first sector and ends with a sum, some of the sectors. */
+/* Returns whether `block` may be a superblock of which only some sectors, or none, were written. A
+ * superblock has its fields in the first sector, its checksum in the last 8 bytes, and zeros
+ * between. */
 static bool is_torn(const unsigned char *block)
 {
     return (memcmp(block, GB_IDENTITY_MAGIC, 8) == 0 || is_zero(block, 512)) &&
            is_zero(block + 512, GB_BLOCK - 512 - sizeof(uint64_t));
 }
 
-/* What crashes may leave of the first identities of a drive: one that takes another's place has its
- * own in the second block, and what could not be finished is begun again over it. */
+/* Returns whether a superblock file of `len` bytes may be the remains of crashes while a drive's
+ * first superblock was written. Both blocks can be torn: a replacement drive starts with the second
+ * block, and an interrupted attempt is repeated over the remains. */
 static bool is_unfinished(const unsigned char *blocks, int64_t len)
 {
     return len <= 2 * (int64_t)GB_BLOCK && is_torn(blocks) && is_torn(blocks + GB_BLOCK);
 }
 
-/* The newer of two identities: GB_CLAIM_BARE if there is one, else GB_CLAIM_EMPTY (`alone`: nothing
- * lies beside it) or what is wrong. */
+/* Reads both blocks of the superblock file, and stores the newer valid one in drive->identity.
+ * Returns GB_CLAIM_BARE if one is valid. Otherwise returns GB_CLAIM_EMPTY if the file was never
+ * completed and the directory has no other files (`alone`), or else an error. */
 static int read_identity(struct gb_drive *drive, bool alone)
 {
     unsigned char blocks[2 * GB_BLOCK] = {0};
@@ -175,30 +186,31 @@ static int read_identity(struct gb_drive *drive, bool alone)
         return (int)n;
     }
     drive->read_bytes = (uint64_t)n;
-    int answers[2];
+    int results[2];
     bool found = false;
     for (unsigned i = 0; i < 2; i++) {
         struct gb_identity identity;
         const unsigned char *block = blocks + (size_t)i * GB_BLOCK;
-        answers[i] = gb_identity_decode(&identity, block);
-        if (answers[i] == GOBLIN_EFORMAT) {
+        results[i] = gb_identity_decode(&identity, block);
+        if (results[i] == GOBLIN_EFORMAT) {
             drive->identity.version = gb_load_le32(block + GB_SEAL_VERSION_AT);
             return GOBLIN_EFORMAT;
         }
-        if (answers[i] == 0 && (!found || identity.epoch > drive->identity.epoch)) {
+        if (results[i] == 0 && (!found || identity.epoch > drive->identity.epoch)) {
             drive->identity = identity;
             found = true;
         }
     }
     if (found) {
-        drive->one_block = answers[0] < 0 || answers[1] < 0;
+        drive->one_block = results[0] < 0 || results[1] < 0;
         return GB_CLAIM_BARE;
     }
-    return alone && is_unfinished(blocks, n) ? GB_CLAIM_EMPTY : answers[0];
+    return alone && is_unfinished(blocks, n) ? GB_CLAIM_EMPTY : results[0];
 }
 
-/* A process that was killed keeps its lock until what it had in flight has come to rest. */
-static int take_lock(struct gb_drive *drive, bool shared)
+/* Locks the superblock file. Retries for a second, because a killed process keeps its lock until
+ * its I/O has completed. Returns -EBUSY if the lock is still held then. */
+static int lock_superblock(struct gb_drive *drive, bool shared)
 {
     const struct timespec pause = {.tv_nsec = 10000000};
     int rc = drive->identity_file->io->ops->file_lock(drive->identity_file, shared);
@@ -210,38 +222,38 @@ static int take_lock(struct gb_drive *drive, bool shared)
 }
 
 int gb_drive_claim(struct gb_drive *drive, struct gb_io *io, const struct goblin_options *options,
-                   bool make)
+                   bool create)
 {
     char path[PATH_MAX];
     int rc = path_in(drive->dir, NAME, path, sizeof(path));
-    if (rc == 0 && make) {
+    if (rc == 0 && create) {
         rc = make_dirs(io, drive->dir);
     }
     if (rc < 0) {
         return rc;
     }
-    unsigned strangers = 0;
-    rc = io->ops->list(io, drive->dir, count_strangers, &strangers);
+    unsigned other_files = 0;
+    rc = io->ops->list(io, drive->dir, count_other_files, &other_files);
     if (rc < 0) {
         return rc;
     }
-    unsigned flags = make && strangers == 0 ? GB_OPEN_CREATE : 0u;
+    unsigned flags = create && other_files == 0 ? GB_OPEN_CREATE : 0u;
     drive->io = io;
     drive->read_only = options->read_only;
     flags |= drive->read_only ? GB_OPEN_READ_ONLY : 0u;
     rc = io->ops->file_open(io, path, flags, &drive->identity_file);
     if (rc == -ENOENT) {
-        return strangers > 0 ? GOBLIN_ENOTSTORE : GB_CLAIM_EMPTY;
+        return other_files > 0 ? GOBLIN_ENOTSTORE : GB_CLAIM_EMPTY;
     }
     if (rc < 0) {
         return rc;
     }
-    rc = take_lock(drive, options->read_only);
+    rc = lock_superblock(drive, options->read_only);
     if (rc < 0) {
         return rc;
     }
-    rc = read_identity(drive, strangers == 0);
-    return rc == GB_CLAIM_BARE && strangers > 0 ? GB_CLAIM_STORE : rc;
+    rc = read_identity(drive, other_files == 0);
+    return rc == GB_CLAIM_BARE && other_files > 0 ? GB_CLAIM_STORE : rc;
 }
 
 void gb_drive_release(struct gb_drive *drive)
@@ -252,6 +264,8 @@ void gb_drive_release(struct gb_drive *drive)
     }
 }
 
+/* Writes `identity` to block `number` of the superblock file, then syncs the file and its
+ * directory. */
 static int write_block(struct gb_drive *drive, const struct gb_identity *identity, unsigned number)
 {
     unsigned char block[GB_BLOCK];
@@ -282,7 +296,8 @@ int gb_drive_write_fallback(struct gb_drive *drive)
     return write_block(drive, &fallback, fallback.epoch % 2);
 }
 
-static int remove_name(struct gb_drive *drive, const char *name)
+/* Removes a file from the drive's directory. A missing file is not an error. */
+static int remove_file(struct gb_drive *drive, const char *name)
 {
     char path[PATH_MAX];
     struct gb_io *io = drive->io;
@@ -295,7 +310,7 @@ void gb_drives_unmake(struct gb_drive *drives, unsigned count)
 {
     for (unsigned i = 0; i < count; i++) {
         if (drives[i].made) {
-            (void)remove_name(&drives[i], NAME);
+            (void)remove_file(&drives[i], NAME);
         }
     }
 }
@@ -307,14 +322,15 @@ int gb_drive_empty(struct gb_drive *drive)
     for (uint32_t i = 0; rc >= 0 && i < identity->slot_count; i++) {
         char name[16];
         (void)snprintf(name, sizeof(name), GB_SEGMENT_NAME, identity->first_slot + i);
-        rc = remove_name(drive, name);
+        rc = remove_file(drive, name);
     }
-    rc = rc < 0 ? rc : remove_name(drive, GB_CHECKPOINT_NAME);
-    rc = rc < 0 ? rc : remove_name(drive, GB_CHECKPOINT_NAME GB_CHECKPOINT_NEW);
-    rc = rc < 0 ? rc : remove_name(drive, GB_BATCHES_NAME);
+    rc = rc < 0 ? rc : remove_file(drive, GB_CHECKPOINT_NAME);
+    rc = rc < 0 ? rc : remove_file(drive, GB_CHECKPOINT_NAME GB_CHECKPOINT_NEW);
+    rc = rc < 0 ? rc : remove_file(drive, GB_BATCHES_NAME);
     if (rc >= 0 && drive->io->ops->file_fingerprint != NULL) {
-        rc = remove_name(drive, GB_STATE_NAME); /* other backends have none */
-        rc = rc < 0 ? rc : remove_name(drive, GB_PENDING_NAME);
+        /* Backends without fingerprints have neither file. */
+        rc = remove_file(drive, GB_STATE_NAME);
+        rc = rc < 0 ? rc : remove_file(drive, GB_PENDING_NAME);
     }
     struct gb_io *io = drive->io;
     return rc < 0 ? rc : io->ops->sync_dir(io, drive->dir);

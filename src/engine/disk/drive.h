@@ -1,4 +1,10 @@
-/* Drives: the directories of a store, their identities and locks, and the I/O backend over them. */
+/*
+ * Opens and closes the drives of a store, chooses their I/O backend, and updates their superblocks.
+ *
+ * A drive is one directory of the store. Its file GOBLIN carries the lock and holds the superblock
+ * (*identity* in the code), in two alternating blocks. The *epoch* in the superblock rises at every
+ * writable open, which reveals a drive that was absent. drives.c describes the protocol.
+ */
 #ifndef GB_ENGINE_DRIVE_H
 #define GB_ENGINE_DRIVE_H
 
@@ -6,72 +12,87 @@
 
 #include "engine/disk/segment.h"
 
-/* Chooses the backend that options->io asks for, probing io_uring in the first directory that
- * exists. Owns: *io is the caller's. */
+/* Creates the I/O backend that options->io selects. Tests io_uring in the first directory that
+ * exists; unless io_uring is required, falls back to the sync backend. Owns: the caller owns
+ * *io. */
 int gb_drives_choose_io(struct gb_io **io, const struct goblin_options *options,
                         struct goblin_error *error);
 
-/* Drives that did not take their new identity: the opening begins again without them. */
+/* The drives on which the superblock of the new epoch could not be written. The open starts again
+ * without them. */
 struct gb_refusals {
-    int faults[GB_DRIVES_MAX]; /* 0: none */
-    uint64_t epoch;            /* the greatest that any of them may have noted nevertheless */
+    int errors[GB_DRIVES_MAX]; /* the write error of each drive; 0: none */
+    uint64_t epoch; /* the greatest epoch that one of them may have stored despite the error */
 };
 
-/* Opens every directory and locks it; makes the store if they are empty and options->create is set.
- * A directory that holds anything else is never touched. Drives that cannot be used are marked as
- * missing, if at least one is there and the store may do without; one that missed an opening is
- * emptied before it counts as there. `options` resolved. On a fault nothing stays open. Owns:
- * *drives until gb_drives_close. Those in `refusals` are missing. */
+/*
+ * Opens and locks every directory. Creates the store if all are empty and options->create is set.
+ * Never changes a directory that holds other files. `options` must be resolved (gb_config_resolve).
+ *
+ * Marks the drives in `refusals`, and others that cannot be used, as missing, provided that one
+ * drive is present and the store may run without the rest. A stale drive is erased before it is
+ * used again.
+ *
+ * Errors: nothing stays open. Owns: the caller owns *drives until gb_drives_close.
+ */
 int gb_drives_open(struct gb_drive **drives, unsigned *count, struct gb_io *io,
                    const struct goblin_options *options, const struct gb_refusals *refusals,
                    struct goblin_error *error);
 void gb_drives_close(struct gb_drive *drives, unsigned count);
 
-/* Removes the superblocks of a store that gb_drives_open has just made, and that is still empty. */
+/* Removes the superblocks of a store that gb_drives_open has just created and that is still
+ * empty. */
 void gb_drives_unmake(struct gb_drive *drives, unsigned count);
 
-/* Something that lay on a drive has been lost since the store was last opened: with it, or with a
- * segment of it. */
+/* Returns whether data has been lost since the store was last opened: a whole drive, or a
+ * segment. */
 bool gb_drives_bereft(const struct gb_drive *drives, unsigned count);
 
-/* The newest epoch of the drives. */
+/* Returns the newest epoch among the drives. */
 uint64_t gb_drives_epoch(const struct gb_drive *drives, unsigned count);
 
-/* The newest epoch in which the store may have been written. It is one more than gb_drives_epoch
- * if gb_drives_note_again may have torn the newest superblock of every current drive. */
+/* Returns the newest epoch in which the store may have been written. That is one more than
+ * gb_drives_epoch if gb_drives_note_again may have torn the newest superblock of every current
+ * drive. */
 uint64_t gb_drives_epoch_reached(const struct gb_drive *drives, unsigned count);
 
-/* What an epoch begins with, besides the drives that are missing. */
+/* The values that a new epoch records in the superblocks, in addition to the missing drives. */
 struct gb_passage {
+    /* The replay start: the sequence below which the log counts only through a checkpoint. */
     uint64_t floor;
-    uint64_t beyond; /* the new epoch is greater than this one */
+    uint64_t beyond; /* the new epoch must exceed this one */
+    /* A bit for each lane that may have segments outside its home drive. */
     uint32_t strayed;
 };
 
-/* Notes a new epoch on every drive. One drive: the next number. Several go from an even one to the
- * next even one, all of them passing the odd one between together, so that drives which are one
- * apart have met a crash here, and one that is further behind missed an opening. A drive that does
- * not take its identity is marked as `refused`. */
-int gb_drives_enter_epoch(struct gb_drive *drives, unsigned count, const struct gb_passage *passage,
+/* Writes the superblock of a new epoch to every drive that is present. A single drive takes the
+ * next number. Several drives move from one even epoch to the next, and all reach the odd one
+ * between before any continues. A difference of one thus means a crash in this function, and a
+ * greater one means a stale drive. If a write fails, marks the drive as `refused` and returns the
+ * error. */
+int gb_drives_enter_epoch(struct gb_drive *drives, unsigned count, const struct gb_passage *params,
                           struct goblin_error *error);
 
-/* Adds the drives that have refused their identity. Returns whether there is one, and others are
- * left. */
-bool gb_drives_refused(const struct gb_drive *drives, unsigned count, int fault,
+/* Adds the drives that gb_drives_enter_epoch marked as `refused`, with its `error`, to `refusals`.
+ * Returns whether the open should start again: a drive was added, and others remain. */
+bool gb_drives_refused(const struct gb_drive *drives, unsigned count, int error,
                        struct gb_refusals *refusals);
 
-/* Gives the drive of a store that has just been created another epoch. */
+/* Sets and durably writes the epoch of a drive, in a store that has just been created. */
 int gb_drives_note_epoch(struct gb_drive *drive, uint64_t epoch);
 
-/* Writes the identity of a drive once more, with all that has been noted. The same. */
+/* Writes the drive's superblock again within the current epoch, including strayed lanes that an
+ * earlier write failed to record. The caller holds gb_segments.superblock_lock. */
 int gb_drives_note_again(struct gb_drive *drive);
 
-/* Records another mode on every drive. After a crash, the first drive with the newest epoch
- * decides. The caller keeps others out. */
+/* Writes a new mode to the superblock of every drive. If a crash interrupts that, the mode of
+ * the first drive with the newest epoch applies. The caller must exclude other writers of
+ * superblocks. */
 int gb_drives_note_mode(struct gb_drive *drives, unsigned count, enum goblin_mode mode);
 
-/* Records on the drive that the lane has a segment away from its own drive. A write that failed
- * in an earlier call is repeated only with `retry`. The caller holds the strays' lock. */
+/* Records in the drive's superblock that `lane` has *strayed*: it has a segment outside its home
+ * drive. If an earlier call failed to write that, tries again only with `retry`. The caller holds
+ * gb_segments.superblock_lock. */
 int gb_drives_note_stray(struct gb_drive *drive, unsigned lane, bool retry);
 
 #endif

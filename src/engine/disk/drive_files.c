@@ -31,18 +31,19 @@ int gb_drive_list(const struct gb_drive *drive, gb_list_fn visit, void *arg)
 
 bool gb_drive_parse_segment_name(const struct gb_drive *drive, const char *name, uint32_t *slot)
 {
-    char again[32];
+    char canonical[32];
     const struct gb_identity *identity = &drive->identity;
     unsigned long number = strtoul(name, NULL, 10);
     if (number < identity->first_slot || number - identity->first_slot >= identity->slot_count) {
         return false;
     }
     *slot = (uint32_t)number;
-    (void)snprintf(again, sizeof(again), GB_SEGMENT_NAME, *slot);
-    return strcmp(name, again) == 0;
+    (void)snprintf(canonical, sizeof(canonical), GB_SEGMENT_NAME, *slot);
+    return strcmp(name, canonical) == 0;
 }
 
-/* Returns 0 if the directory holds the superblock that the drive has open. */
+/* Returns 0 if the directory holds the same superblock file that the drive has open; -ENOENT if it
+ * holds none or another; or some other error. */
 static int check_mounted(const struct gb_drive *drive)
 {
     const struct gb_io_ops *ops = drive->io->ops;
@@ -66,9 +67,10 @@ static int check_mounted(const struct gb_drive *drive)
     return rc == 0 && (found.inode != own.inode || found.born_ns != own.born_ns) ? -ENOENT : rc;
 }
 
-/* The second check covers an unmount between the first and the open. */
-static int create(const struct gb_drive *drive, const char *path, unsigned flags,
-                  struct gb_file **out)
+/* Opens or creates a file, if the drive is still mounted at its directory. The second check detects
+ * an unmount between the first check and the open. */
+static int create_if_mounted(const struct gb_drive *drive, const char *path, unsigned flags,
+                             struct gb_file **out)
 {
     struct gb_file *file = NULL;
     int rc = check_mounted(drive);
@@ -85,7 +87,8 @@ static int create(const struct gb_drive *drive, const char *path, unsigned flags
     return 0;
 }
 
-static int is_file_of(void *path, const char *name)
+/* Stops the listing, by returning 1, when `name` is the last component of *path. */
+static int matches_file_name(void *path, const char *name)
 {
     return strcmp(strrchr(*(const char **)path, '/') + 1, name) == 0;
 }
@@ -94,10 +97,11 @@ int gb_drive_open_file(const struct gb_drive *drive, const char *path, unsigned 
                        struct gb_file **file)
 {
     if ((flags & GB_OPEN_CREATE) != 0) {
-        return create(drive, path, flags, file);
+        return create_if_mounted(drive, path, flags, file);
     }
     int rc = drive->io->ops->file_open(drive->io, path, flags, file);
-    int listed = rc == -ENOENT ? gb_drive_list(drive, is_file_of, (void *)&path) : 0;
+    /* Confirm -ENOENT with a listing. If the listing shows the file after all, try once more. */
+    int listed = rc == -ENOENT ? gb_drive_list(drive, matches_file_name, (void *)&path) : 0;
     if (listed <= 0) {
         return listed < 0 ? listed : rc;
     }

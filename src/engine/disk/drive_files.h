@@ -1,9 +1,10 @@
 /*
- * Files in a drive's directory, which may not be there at the moment.
+ * Opens and lists the files of a drive whose directory may be unavailable at the moment.
  *
- * A volume can be unmounted under an open store, and a network file system can fail to find a file
- * that exists. So a file counts as absent only if a listing shows the superblock and not the file,
- * and a file is created only beside the drive's own superblock.
+ * A volume can be unmounted while the store is open, and a network file system can fail to find a
+ * file that exists. A file therefore counts as absent only if a directory listing shows the
+ * superblock but not the file, and a file is created only in a directory that holds the drive's own
+ * superblock.
  *
  * Threads: any.
  */
@@ -14,16 +15,18 @@
 
 #define GB_SUPERBLOCK_NAME "GOBLIN"
 
-/* As the backend's file_open.
- * Errors: -ENOENT: the file is absent or, with GB_OPEN_CREATE, the directory is not the drive's;
- *         -EAGAIN: the file was not found, but may exist. */
+/* Opens a file in the drive's directory, like the backend's file_open. Errors:
+ * - -ENOENT: the file is absent or, with GB_OPEN_CREATE, the directory is no longer this drive;
+ * - -EAGAIN: the file was not found, but may exist. */
 int gb_drive_open_file(const struct gb_drive *drive, const char *path, unsigned flags,
                        struct gb_file **file);
 
-/* As the backend's list. -EAGAIN: the directory or its superblock is gone. */
+/* Lists the drive's directory, like the backend's list. Returns -EAGAIN if the directory or its
+ * superblock is gone. */
 int gb_drive_list(const struct gb_drive *drive, gb_list_fn visit, void *arg);
 
-/* Whether `name` is that of one of the drive's segment files, and of which. */
+/* Returns whether `name` is the name of one of the drive's segment files. If so, *slot is its
+ * slot. */
 bool gb_drive_parse_segment_name(const struct gb_drive *drive, const char *name, uint32_t *slot);
 
 #endif

@@ -1,41 +1,46 @@
-/* One directory at a time: what drives.c, which sees all of them, asks of drive.c. */
+/* The operations on a single drive (drive.c), from which drives.c builds those on all drives. */
 #ifndef GB_ENGINE_DRIVE_INTERNAL_H
 #define GB_ENGINE_DRIVE_INTERNAL_H
 
 #include "engine/disk/drive.h"
 
+/* The contents that gb_drive_claim found in a directory. */
 enum gb_claim {
-    GB_CLAIM_EMPTY, /* nothing there, or what a crash left of a first identity */
-    GB_CLAIM_BARE,  /* an identity and nothing else */
+    GB_CLAIM_EMPTY, /* nothing, or only a first superblock that a crash left incomplete */
+    GB_CLAIM_BARE,  /* a valid superblock and no other files */
+    /* A valid superblock and other files. */
     GB_CLAIM_STORE,
 };
 
-/* Opens and locks the identity file of drive->dir and reads it; with `make`, makes directory and
- * file if they are absent. An enum gb_claim, or what is wrong; GOBLIN_EFORMAT leaves the version
- * that was found in drive->identity. Owns: the file is the drive's, also after a fault. */
+/* Opens, locks and reads the superblock file in drive->dir. With `create`, creates the directory
+ * and the file if they are absent. Returns an enum gb_claim or a negative error; after
+ * GOBLIN_EFORMAT, drive->identity.version is the version that was found. Owns: the drive keeps the
+ * file until gb_drive_release, even after an error. */
 int gb_drive_claim(struct gb_drive *drive, struct gb_io *io, const struct goblin_options *options,
-                   bool make);
+                   bool create);
 
-/* Closes the identity file, which gives the lock up. */
+/* Closes the superblock file, which releases the lock. */
 void gb_drive_release(struct gb_drive *drive);
 
-/* Writes the identity durably, into the block that its epoch says. */
+/* Durably writes the superblock to the block of its epoch (epoch % 2). */
 int gb_drive_write_identity(struct gb_drive *drive);
-/* Writes it durably into block 0 or 1. */
+/* Durably writes the superblock to block `number`, 0 or 1. */
 int gb_drive_write_block(struct gb_drive *drive, unsigned number);
-/* Writes it durably into the other block, under the epoch before its own. */
+/* Durably writes a copy of the superblock, with the previous epoch, to the other block. */
 int gb_drive_write_fallback(struct gb_drive *drive);
 
-/* Makes the names of the directory and of those above it durable. */
+/* Syncs all ancestors of `dir`, so that the path to it survives a power cut. */
 int gb_drive_sync_parents(struct gb_io *io, const char *dir);
 
-/* Removes the segments and checkpoints of the drive's slots, durably. */
+/* Durably removes the drive's segments, checkpoints and other data files, but not its
+ * superblock. */
 int gb_drive_empty(struct gb_drive *drive);
 
-/* Direct I/O, if the file system takes it, and the alignment it wants. */
+/* Sets drive->direct if the options select direct I/O and the file system supports it, and sets
+ * drive->alignment. */
 void gb_drive_probe_direct(struct gb_drive *drive, const struct goblin_options *options);
 
-/* Says what gb_drive_claim found wrong. */
+/* Writes a message for the error `rc` from gb_drive_claim to `error`. */
 void gb_drive_explain(const struct gb_drive *drive, int rc, struct goblin_error *error);
 
 #endif

@@ -12,62 +12,72 @@
 
 #define GB_DRIVE_CACHE_SAMPLES 5u
 
-/* See log/drive_cache.h. All zero at first. An order is how often the least step is doubled. */
+/* Measurements that decide how often the drive is synced while it is being read; log/drive_cache.h
+ * has the algorithm. The *step* is the number of bytes written between two syncs. A step of *order*
+ * n is the minimum step doubled n times. All members start at zero. */
 struct gb_drive_cache {
     _Atomic uint64_t bytes;   /* written since the last sync began */
-    _Atomic uint64_t step;    /* bytes; 0: the least */
-    _Atomic unsigned reading; /* seconds until nobody counts as reading from the drive */
-    _Atomic bool syncing;     /* by the sealer */
+    _Atomic uint64_t step;    /* in bytes; 0: the minimum */
+    _Atomic unsigned reading; /* seconds until the drive no longer counts as being read */
+    _Atomic bool syncing;     /* the sealer is syncing the drive */
     struct gb_drive_samples {
-        unsigned order;                      /* of the step that was asked for */
-        float waits[GB_DRIVE_CACHE_SAMPLES]; /* t^2 / d, in a ring */
-        uint64_t bytes; /* the last d: more than the step, if writes are fast */
+        unsigned order;                      /* of the step that these samples measure */
+        float waits[GB_DRIVE_CACHE_SAMPLES]; /* t^2 / d for syncs of d bytes that took t; a ring */
+        uint64_t bytes;                      /* the last d; exceeds the step if writes are fast */
+        /* Samples taken; the next one goes to waits[count % GB_DRIVE_CACHE_SAMPLES]. */
         uint64_t count;
     } best, tried;
-    bool probing;      /* the step is that of `tried` */
-    unsigned probes;   /* since the best is that, and the drive is read */
+    bool probing;      /* the step of `tried` is in use instead of that of `best` */
+    unsigned probes;   /* probes since `best` changed or the drive was last idle */
     int64_t probed_ns; /* when a probe last began, synced or ended */
-    int64_t faded_ns;  /* when `reading` was last counted down */
+    int64_t faded_ns;  /* when `reading` was last decremented */
 };
 
-/* A sync of the drive begins. */
+/* Resets the count of unsynced bytes. Call it when a sync of the drive begins. */
 static inline void gb_drive_cache_emptied(struct gb_drive_cache *cache)
 {
     atomic_store_explicit(&cache->bytes, 0, memory_order_relaxed);
 }
 
+/* One drive of a store. The "identity" is the drive's superblock. Members marked (S) are guarded by
+ * gb_segments.lock, and those marked (B) by gb_segments.superblock_lock. */
 struct gb_drive {
     char *dir;
-    struct gb_io *io;              /* for names: it may be a view, which its files do not know */
-    struct gb_file *identity_file; /* holds the lock */
+    /* For operations on paths. It may be a view that maps file names, unlike the `io` of its
+     * files. */
+    struct gb_io *io;
+    struct gb_file *identity_file; /* the superblock file, which holds the lock */
     struct gb_identity identity;
-    uint32_t strays_unwritten; /* bits of identity.strayed that it lacks; under the strays' lock */
-    bool rewrite_failed;       /* its newest superblock may be torn; the same */
-    bool one_block;            /* only one of its superblocks was valid when it was claimed */
+    uint32_t strays_unwritten; /* bits of identity.strayed not yet written to this drive (B) */
+    bool rewrite_failed;       /* a rewrite failed, so the newest superblock may be torn (B) */
+    bool one_block;            /* only one of the two superblocks was valid at open */
     struct gb_alignment alignment;
+    /* Segment files are opened for direct I/O. */
     bool direct;
-    bool read_only; /* and so its files are opened */
-    bool full; /* had no room for the last file; tried again at need. Under the segments' lock */
-    int lack_told;    /* any other error of making a file, as full_told */
-    int create_error; /* of the last file that was to be made, unless for lack of space; the same */
-    bool full_told;   /* by gb_segments_prepare; the same */
-    uint64_t writes;  /* of one block each, to the identity, that are not counted yet */
-    uint64_t syncs;   /* of the identity; the same */
-    uint64_t read_bytes;         /* of the identity, in one read */
-    uint32_t parked;             /* slots; the cleaner's */
-    unsigned failures;           /* segments on it that failed; under the lock of the segments */
-    bool retired;                /* too many have: it is not written to until a trial succeeds */
-    uint32_t returns;            /* times that its failed segments were released; as failures */
-    _Atomic uint32_t names;      /* files made on it, beginning with 1 for those that were there */
-    _Atomic uint32_t names_safe; /* of these, whose names are still there after a power cut */
+    bool read_only;      /* files are opened read-only */
+    bool full;           /* the last new file did not fit; retried when a file is needed (S) */
+    int lack_told;       /* the error that gb_segments_prepare last reported; 0: none (S) */
+    int create_error;    /* from creating the last file; 0: none, or out of space (S) */
+    bool full_told;      /* gb_segments_prepare has reported `full` (S) */
+    uint64_t writes;     /* superblock writes, of one block each, not yet added to the counters */
+    uint64_t syncs;      /* superblock syncs not yet added to the counters */
+    uint64_t read_bytes; /* size of the one superblock read at open */
+    uint32_t parked;     /* number of parked slots; owned by the cleaner */
+    unsigned failures;   /* segments that failed with a device error (S) */
+    bool retired;        /* too many failures: not written until a health probe passes (S) */
+    uint32_t returns;    /* calls of gb_segments_reinstate_drive (S) */
+    /* Serial number of the newest segment file. The files that existed at open all have number
+     * 1. */
+    _Atomic uint32_t names;
+    _Atomic uint32_t names_safe; /* files up to this number have durable directory entries */
     struct gb_outage read_outage;
     struct gb_outage write_outage;
     struct gb_drive_cache cache;
-    bool made;    /* by this opening */
-    bool refused; /* it did not take the identity of `identity.epoch` while being opened */
-    bool missing; /* it is not there: its identity is deduced, its segments are lost */
-    bool bereft;  /* what it held before this opening is lost, and was not lost before */
-    bool pierced; /* a segment of it is: its file or both headers */
+    bool made;    /* this open created the drive */
+    bool refused; /* writing the superblock of identity.epoch failed during this open */
+    bool missing; /* unavailable: `identity` is derived from other drives, segments are lost */
+    bool bereft;  /* its earlier contents are lost, and no superblock recorded that before */
+    bool pierced; /* a segment is lost: its file or both of its headers */
 };
 
 #endif

@@ -1,5 +1,20 @@
-/* The drives of a store together: making them, which belong, which are missing, and the epochs that
- * tell who missed what. docs/adr/0008 says why. */
+/*
+ * Opens the drives of a store together: creates them, checks that they belong together, finds those
+ * that are missing or stale, and advances their epoch. See ADR 8 and docs/internals/format.md.
+ *
+ * Problem: a drive that was absent while the store was written may hold values that have since been
+ * replaced or deleted. The next open must detect that, even if a crash interrupts the update of the
+ * superblocks at any point.
+ *
+ * Method: every writable open raises the epoch in the superblock of each drive that is present, and
+ * records which drives are absent. Several drives advance in two steps, from even to odd to even,
+ * and all finish a step before any takes the next. A drive that is more than one epoch behind, or
+ * is recorded as absent, is stale: it is erased before it is used again.
+ *
+ * Invariants: the superblock of epoch E is stored in block E % 2, and no write overwrites a drive's
+ * only valid block. No records are written until all present drives have taken the last step. Only
+ * that step changes the replay start and the set of absent drives.
+ */
 #include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -17,25 +32,25 @@
 #include "engine/disk/drive_read.h"
 #include "engine/util/error_kinds.h"
 
-#define FIRST_EPOCH 2u /* of several drives, in which anything is written */
+#define FIRST_EPOCH 2u /* the first writable epoch of a store with several drives */
 
-/* All drives while they are being opened. */
-struct party {
+/* The state of gb_drives_open. */
+struct drive_set {
     struct gb_drive *drives;
     unsigned count;
     struct gb_io *io;
     const struct goblin_options *options;
     const struct gb_refusals *refusals;
-    struct gb_identity newest; /* what the drives that are there say of the store */
+    struct gb_identity newest; /* the newest superblock of the drives that are present */
     struct goblin_error *error;
 };
 
-static void warn(const struct party *party, const char *format, ...)
+static void warn(const struct drive_set *set, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
-static void warn(const struct party *party, const char *format, ...)
+static void warn(const struct drive_set *set, const char *format, ...)
 {
-    if (party->options->log == NULL) {
+    if (set->options->log == NULL) {
         return;
     }
     char line[512];
@@ -43,18 +58,19 @@ static void warn(const struct party *party, const char *format, ...)
     va_start(args, format);
     (void)vsnprintf(line, sizeof(line), format, args);
     va_end(args);
-    party->options->log(party->options->log_arg, GOBLIN_LOG_WARN, line);
+    set->options->log(set->options->log_arg, GOBLIN_LOG_WARN, line);
 }
 
-/* ---- making -------------------------------------------------------------------------------- */
+/* ---- creating a store ----------------------------------------------------------------------- */
 
-static int make_identities(struct party *party)
+/* Generates a store id, and writes the first superblock, of epoch 0, to every drive. */
+static int create_superblocks(struct drive_set *set)
 {
-    const struct goblin_options *options = party->options;
+    const struct goblin_options *options = set->options;
     struct gb_identity identity = {
         .version = GB_FORMAT_VERSION,
-        .drive_count = party->count,
-        .slot_count = gb_config_slots(options->size_bytes, options->segment_bytes, party->count),
+        .drive_count = set->count,
+        .slot_count = gb_config_slots(options->size_bytes, options->segment_bytes, set->count),
         .lanes = options->lanes,
         .mode = (uint32_t)options->mode,
         .segment_bytes = options->segment_bytes,
@@ -65,192 +81,210 @@ static int make_identities(struct party *party)
         (ssize_t)sizeof(identity.store_id)) {
         return -EIO;
     }
-    for (unsigned i = 0; i < party->count; i++) {
-        struct gb_drive *drive = &party->drives[i];
+    for (unsigned i = 0; i < set->count; i++) {
+        struct gb_drive *drive = &set->drives[i];
         drive->made = true;
         drive->identity = identity;
         drive->identity.drive = i;
         drive->identity.first_slot = i * identity.slot_count;
-        int rc = gb_drive_sync_parents(party->io, drive->dir);
+        int rc = gb_drive_sync_parents(set->io, drive->dir);
         rc = rc == 0 ? gb_drive_write_identity(drive) : rc;
         if (rc < 0) {
-            gb_explain_set(party->error, "%s: %s", drive->dir, goblin_strerror(rc));
+            gb_explain_set(set->error, "%s: %s", drive->dir, goblin_strerror(rc));
             return rc;
         }
     }
     return 0;
 }
 
+/* Returns whether the drive belongs to a store that has been opened before, and may thus hold data.
+ * `claim` is the result of gb_drive_claim. */
 static bool was_opened(const struct gb_drive *drive, int claim)
 {
     return claim == GB_CLAIM_STORE || (claim == GB_CLAIM_BARE && drive->identity.epoch > 0);
 }
 
-/* Also of what a crash left of making it. */
-static int make_store(struct party *party)
+/* Creates a store in directories that are empty, or hold only the remains of an interrupted
+ * creation. */
+static int create_store(struct drive_set *set)
 {
-    for (unsigned i = 0; i < party->count; i++) {
-        struct gb_drive *drive = &party->drives[i];
+    for (unsigned i = 0; i < set->count; i++) {
+        struct gb_drive *drive = &set->drives[i];
         gb_drive_release(drive);
         drive->missing = false;
-        int rc = gb_drive_claim(drive, party->io, party->options, true);
+        int rc = gb_drive_claim(drive, set->io, set->options, true);
         if (was_opened(drive, rc)) {
-            return gb_explain_fail(party->error, -EAGAIN,
+            return gb_explain_fail(set->error, -EAGAIN,
                                    "%s: holds a store that was not found a moment ago", drive->dir);
         }
         if (rc < 0) {
-            gb_drive_explain(drive, rc, party->error);
+            gb_drive_explain(drive, rc, set->error);
             return rc;
         }
     }
-    return make_identities(party);
+    return create_superblocks(set);
 }
 
-/* ---- who is missing ------------------------------------------------------------------------ */
+/* ---- missing and stale drives --------------------------------------------------------------- */
 
-/* Faults that are no drive's: they end the opening, whatever the other drives say. */
-static bool is_final(int rc)
+/* Returns whether an error ends the open, whatever the state of the other drives. These errors do
+ * not indicate a failed drive, so they must not make it count as missing. */
+static bool is_fatal(int rc)
 {
-    static const int finals[] = {-EBUSY, GOBLIN_ENOTSTORE, GOBLIN_EFORMAT, -EINVAL};
-    for (size_t i = 0; i < sizeof(finals) / sizeof(finals[0]); i++) {
-        if (finals[i] == rc) {
+    static const int fatal_errors[] = {-EBUSY, GOBLIN_ENOTSTORE, GOBLIN_EFORMAT, -EINVAL};
+    for (size_t i = 0; i < sizeof(fatal_errors) / sizeof(fatal_errors[0]); i++) {
+        if (fatal_errors[i] == rc) {
             return true;
         }
     }
     return gb_error_is_resource(rc);
 }
 
-/* What the others say of a drive that cannot say it itself. */
-static void deduce_identity(const struct party *party, struct gb_drive *drive)
+/* Derives the superblock of a drive that has no usable one from the newest superblock of the
+ * store. */
+static void derive_identity(const struct drive_set *set, struct gb_drive *drive)
 {
-    drive->identity = party->newest;
-    drive->identity.drive = (uint32_t)(drive - party->drives);
+    drive->identity = set->newest;
+    drive->identity.drive = (uint32_t)(drive - set->drives);
     drive->identity.first_slot = drive->identity.drive * drive->identity.slot_count;
     memset(drive->identity.absent, 0, sizeof(drive->identity.absent));
 }
 
-/* Goes on without the drive, if that is allowed. `advice` is what would bring it back. */
-static int do_without(struct party *party, struct gb_drive *drive, const char *why,
-                      const char *advice)
+/* Marks the drive as missing. Returns 0 after logging a warning, or GOBLIN_EDRIVE in store mode
+ * without `degraded`. `why` describes the problem, and `advice` how to get the drive back. */
+static int continue_without(struct drive_set *set, struct gb_drive *drive, const char *why,
+                            const char *advice)
 {
     gb_drive_release(drive);
-    deduce_identity(party, drive);
+    derive_identity(set, drive);
     drive->missing = true;
     unsigned number = drive->identity.drive + 1;
-    if (party->newest.mode == GOBLIN_MODE_STORE && !party->options->degraded) {
+    if (set->newest.mode == GOBLIN_MODE_STORE && !set->options->degraded) {
         gb_explain_set(
-            party->error,
+            set->error,
             "%s: drive %u of %u %s; %s, or open the store without it using `degraded` "
             "(--degraded): its objects will be missing, permanently after the first write",
-            drive->dir, number, party->count, why, advice);
+            drive->dir, number, set->count, why, advice);
         return GOBLIN_EDRIVE;
     }
-    warn(party, "%s: drive %u of %u %s: its objects are lost, the others are served; %s",
-         drive->dir, number, party->count, why, advice);
+    warn(set, "%s: drive %u of %u %s: its objects are lost, the others are served; %s", drive->dir,
+         number, set->count, why, advice);
     return 0;
 }
 
-static bool may_readd(const struct party *party)
+/* Returns whether this open may put a stale or replaced drive back into use. */
+static bool may_readd(const struct drive_set *set)
 {
-    return !party->options->read_only &&
-           (party->newest.mode == GOBLIN_MODE_CACHE || party->options->readd_drives);
+    return !set->options->read_only &&
+           (set->newest.mode == GOBLIN_MODE_CACHE || set->options->readd_drives);
 }
 
-/* The identity of a drive that is used again, or of another in its place. Until the new epoch says
- * that something was lost with it, it counts as one that missed an opening: its own is long past.
- * It lies in the block of odd epochs, as the new one will not. What lies there already stays: the
- * other block may be torn, and then this one is all that tells whose the drive is. */
-static int renew_identity(const struct party *party, struct gb_drive *drive)
+/*
+ * Gives an erased or replacement drive a provisional superblock with a stale epoch. The drive thus
+ * still counts as stale if a crash occurs before the new epoch has recorded the loss of its
+ * contents.
+ *
+ * The provisional superblock goes into block 1, because the new epoch is even and will go into
+ * block 0. If the drive's newest superblock is in block 1 already, it stays: block 0 may be torn,
+ * and then only block 1 identifies the drive.
+ */
+static int write_provisional_superblock(const struct drive_set *set, struct gb_drive *drive)
 {
-    uint64_t present = gb_align_down(party->newest.epoch, 2);
-    bool lies_there = drive->identity.epoch % 2 == 1;
-    deduce_identity(party, drive);
-    drive->identity.epoch = present >= 4 ? present - 3 : 0;
-    return lies_there ? 0 : gb_drive_write_block(drive, 1);
+    uint64_t even_epoch = gb_align_down(set->newest.epoch, 2);
+    bool in_odd_block = drive->identity.epoch % 2 == 1;
+    derive_identity(set, drive);
+    drive->identity.epoch = even_epoch >= 4 ? even_epoch - 3 : 0;
+    return in_odd_block ? 0 : gb_drive_write_block(drive, 1);
 }
 
-/* A drive that missed an opening holds what may have been deleted or replaced since. */
-static int take_back(struct party *party, struct gb_drive *drive)
+/* Erases a stale drive and puts it back into use, because it may hold values that have since been
+ * deleted or replaced. If that is not allowed or fails, continues without the drive. */
+static int reuse_stale_drive(struct drive_set *set, struct gb_drive *drive)
 {
     char why[96];
     (void)snprintf(
         why, sizeof(why), "is stale: the store was opened without it (epoch %llu, not %llu)",
-        (unsigned long long)drive->identity.epoch, (unsigned long long)party->newest.epoch);
+        (unsigned long long)drive->identity.epoch, (unsigned long long)set->newest.epoch);
     static const char advice[] = "goblin check --repair --yes erases and reuses it";
-    if (!may_readd(party)) {
-        return do_without(party, drive, why, advice);
+    if (!may_readd(set)) {
+        return continue_without(set, drive, why, advice);
     }
     int rc = gb_drive_empty(drive);
-    rc = rc < 0 ? rc : renew_identity(party, drive);
+    rc = rc < 0 ? rc : write_provisional_superblock(set, drive);
     if (rc < 0) {
-        char fault[160];
-        (void)snprintf(fault, sizeof(fault), "%s and cannot be erased: %s", why,
+        char reason[160];
+        (void)snprintf(reason, sizeof(reason), "%s and cannot be erased: %s", why,
                        goblin_strerror(rc));
-        return do_without(party, drive, fault, "repair or replace it");
+        return continue_without(set, drive, reason, "repair or replace it");
     }
-    warn(party, "%s: drive %u of %u %s; it has been erased and is in use again", drive->dir,
-         drive->identity.drive + 1, party->count, why);
+    warn(set, "%s: drive %u of %u %s; it has been erased and is in use again", drive->dir,
+         drive->identity.drive + 1, set->count, why);
     return 0;
 }
 
-/* An empty directory where a drive was. Without being asked it stays as it is: it may be where a
- * file system should have been mounted. */
-static int take_replacement(struct party *party, struct gb_drive *drive)
+/* Uses an empty directory in place of a lost drive, if the options request that. Otherwise
+ * continues without the drive and leaves the directory alone: it may be the mount point of a file
+ * system that is not mounted. */
+static int use_replacement_drive(struct drive_set *set, struct gb_drive *drive)
 {
-    bool asked = party->options->create || party->options->readd_drives;
-    if (!may_readd(party) || !asked) {
-        return do_without(party, drive, "is an empty directory",
-                          "goblin check --repair --yes uses it in place of the drive");
+    bool requested = set->options->create || set->options->readd_drives;
+    if (!may_readd(set) || !requested) {
+        return continue_without(set, drive, "is an empty directory",
+                                "goblin check --repair --yes uses it in place of the drive");
     }
     gb_drive_release(drive);
-    int rc = gb_drive_claim(drive, party->io, party->options, true);
-    rc = rc < 0 ? rc : gb_drive_sync_parents(party->io, drive->dir);
-    rc = rc < 0 ? rc : renew_identity(party, drive);
-    /* Both blocks, so that the next write cannot tear the only one. */
+    int rc = gb_drive_claim(drive, set->io, set->options, true);
+    rc = rc < 0 ? rc : gb_drive_sync_parents(set->io, drive->dir);
+    rc = rc < 0 ? rc : write_provisional_superblock(set, drive);
+    /* Write both blocks, so that the next write cannot tear the only valid one. */
     rc = rc < 0 ? rc : gb_drive_write_block(drive, 0);
     if (rc < 0) {
-        return do_without(party, drive, goblin_strerror(rc), "repair or replace it");
+        return continue_without(set, drive, goblin_strerror(rc), "repair or replace it");
     }
-    warn(party, "%s: an empty directory replaces drive %u of %u, whose objects are lost",
-         drive->dir, drive->identity.drive + 1, party->count);
+    warn(set, "%s: an empty directory replaces drive %u of %u, whose objects are lost", drive->dir,
+         drive->identity.drive + 1, set->count);
     return 0;
 }
 
-/* ---- who belongs --------------------------------------------------------------------------- */
+/* ---- checking the drives against each other ------------------------------------------------- */
 
-static int check_membership(const struct party *party, const struct gb_drive *drive,
+/* Checks that `drive` belongs to the same store as `other`, and was given at its original position
+ * in the list of directories. Returns 0 or GOBLIN_EIDENTITY. */
+static int check_membership(const struct drive_set *set, const struct gb_drive *drive,
                             const struct gb_drive *other)
 {
     const struct gb_identity *identity = &drive->identity;
-    unsigned place = (unsigned)(drive - party->drives);
+    unsigned position = (unsigned)(drive - set->drives);
     if (memcmp(identity->store_id, other->identity.store_id, sizeof(identity->store_id)) != 0) {
-        gb_explain_set(party->error, "%s: this drive belongs to a different store than %s",
+        gb_explain_set(set->error, "%s: this drive belongs to a different store than %s",
                        drive->dir, other->dir);
         return GOBLIN_EIDENTITY;
     }
-    if (identity->drive != place || identity->drive_count != party->count ||
-        identity->first_slot != place * identity->slot_count) {
-        gb_explain_set(party->error,
-                       "%s: this is drive %u of %u, but it was given as drive %u of %u", drive->dir,
-                       identity->drive + 1, identity->drive_count, place + 1, party->count);
+    if (identity->drive != position || identity->drive_count != set->count ||
+        identity->first_slot != position * identity->slot_count) {
+        gb_explain_set(set->error, "%s: this is drive %u of %u, but it was given as drive %u of %u",
+                       drive->dir, identity->drive + 1, identity->drive_count, position + 1,
+                       set->count);
         return GOBLIN_EIDENTITY;
     }
     return 0;
 }
 
-/* Finds the newest identity; all that are there must be of one store. */
-static int compare_identities(struct party *party, const int *claims)
+/* Checks that all drives with a superblock belong to one store, and sets set->newest to the newest
+ * superblock, with the strayed lanes of all drives. claims[i] is the result of gb_drive_claim for
+ * drive i. */
+static int find_newest_superblock(struct drive_set *set, const int *claims)
 {
     const struct gb_drive *first = NULL;
     const struct gb_drive *newest = NULL;
     uint32_t strayed = 0;
-    for (unsigned i = 0; i < party->count; i++) {
-        const struct gb_drive *drive = &party->drives[i];
+    for (unsigned i = 0; i < set->count; i++) {
+        const struct gb_drive *drive = &set->drives[i];
         if (claims[i] < GB_CLAIM_BARE) {
             continue;
         }
         first = first == NULL ? drive : first;
-        int rc = check_membership(party, drive, first);
+        int rc = check_membership(set, drive, first);
         if (rc < 0) {
             return rc;
         }
@@ -260,53 +294,56 @@ static int compare_identities(struct party *party, const int *claims)
         strayed |= drive->identity.strayed;
     }
     GB_ASSERT(newest != NULL);
-    party->newest = newest->identity;
-    party->newest.strayed = strayed;
+    set->newest = newest->identity;
+    set->newest.strayed = strayed;
     return 0;
 }
 
-static int judge_drive(struct party *party, struct gb_drive *drive, int claim)
+/* Handles a drive that is unreadable, empty or stale, and copies the store-wide fields of the
+ * newest superblock to the drive. `claim` is the result of gb_drive_claim. */
+static int evaluate_drive(struct drive_set *set, struct gb_drive *drive, int claim)
 {
-    const struct gb_identity *newest = &party->newest;
-    bool known_lost = gb_identity_absent(newest, (unsigned)(drive - party->drives));
-    bool behind = claim >= GB_CLAIM_BARE && drive->identity.epoch + 1 < newest->epoch;
+    const struct gb_identity *newest = &set->newest;
+    bool known_lost = gb_identity_absent(newest, (unsigned)(drive - set->drives));
+    bool stale = claim >= GB_CLAIM_BARE && drive->identity.epoch + 1 < newest->epoch;
     int rc = 0;
-    drive->bereft = (claim < GB_CLAIM_BARE || behind) && !known_lost;
+    drive->bereft = (claim < GB_CLAIM_BARE || stale) && !known_lost;
     if (claim < 0) {
-        rc = do_without(party, drive, goblin_strerror(claim), "restore or replace it");
+        rc = continue_without(set, drive, goblin_strerror(claim), "restore or replace it");
     } else if (claim == GB_CLAIM_EMPTY) {
-        rc = take_replacement(party, drive);
-    } else if (behind || known_lost) {
-        rc = take_back(party, drive);
+        rc = use_replacement_drive(set, drive);
+    } else if (stale || known_lost) {
+        rc = reuse_stale_drive(set, drive);
     }
     drive->identity.strayed = newest->strayed;
     drive->identity.floor = newest->floor;
-    drive->identity.mode = newest->mode; /* a crash may have interrupted gb_drives_note_mode */
+    drive->identity.mode = newest->mode; /* a crash may have interrupted gb_drives_write_mode */
     return rc;
 }
 
-/* An outage of all drives must not pass for the loss of those that it happened to hit. So a drive
- * is given up only if it fails again, between two reads of another drive that succeed. Returns 0 or
- * the error that ends the opening. */
-static int claim_again(struct party *party, int *claims)
+/* Claims each drive that could not be read once more, and updates `claims`. An outage of all drives
+ * must not be mistaken for the loss of those that it happened to hit. A drive is therefore given up
+ * only if it fails again between two successful reads of another drive, the control. Returns 0, or
+ * the error that ends the open. */
+static int retry_failed_claims(struct drive_set *set, int *claims)
 {
     const struct gb_drive *control = NULL;
-    for (unsigned i = 0; i < party->count; i++) {
-        control = claims[i] >= GB_CLAIM_BARE ? &party->drives[i] : control;
+    for (unsigned i = 0; i < set->count; i++) {
+        control = claims[i] >= GB_CLAIM_BARE ? &set->drives[i] : control;
     }
-    for (unsigned i = 0; control != NULL && i < party->count; i++) {
-        struct gb_drive *drive = &party->drives[i];
-        if (claims[i] >= 0 || claims[i] == -ENOENT || party->refusals->faults[i] != 0) {
+    for (unsigned i = 0; control != NULL && i < set->count; i++) {
+        struct gb_drive *drive = &set->drives[i];
+        if (claims[i] >= 0 || claims[i] == -ENOENT || set->refusals->errors[i] != 0) {
             continue;
         }
         int rc = gb_drive_probe_read(control);
         if (rc == 0) {
             gb_drive_release(drive);
-            claims[i] = gb_drive_claim(drive, party->io, party->options, false);
-            rc = is_final(claims[i]) ? claims[i] : gb_drive_probe_read(control);
+            claims[i] = gb_drive_claim(drive, set->io, set->options, false);
+            rc = is_fatal(claims[i]) ? claims[i] : gb_drive_probe_read(control);
         }
         if (rc < 0) {
-            gb_drive_explain(drive, rc, party->error);
+            gb_drive_explain(drive, rc, set->error);
             return rc;
         }
         atomic_store(&drive->read_outage.error, gb_error_is_errno(claims[i]) ? claims[i] : 0);
@@ -314,40 +351,42 @@ static int claim_again(struct party *party, int *claims)
     return 0;
 }
 
-static int open_all(struct party *party)
+/* Claims every directory, then creates the store or checks its drives against each other. */
+static int open_all(struct drive_set *set)
 {
     int claims[GB_DRIVES_MAX] = {0};
-    unsigned there = 0;
-    bool opened = false; /* the store was, before */
-    unsigned blamed = 0;
-    for (unsigned i = 0; i < party->count; i++) {
-        struct gb_drive *drive = &party->drives[i];
-        drive->dir = strdup(party->options->dirs[i]);
-        claims[i] = drive->dir == NULL ? -ENOMEM : party->refusals->faults[i];
+    unsigned present_count = 0;
+    bool opened = false; /* the store has been opened before */
+    /* The last drive that exists but could not be claimed; 0 if there is none. */
+    unsigned failed = 0;
+    for (unsigned i = 0; i < set->count; i++) {
+        struct gb_drive *drive = &set->drives[i];
+        drive->dir = strdup(set->options->dirs[i]);
+        claims[i] = drive->dir == NULL ? -ENOMEM : set->refusals->errors[i];
         if (claims[i] == 0) {
-            claims[i] = gb_drive_claim(drive, party->io, party->options, false);
+            claims[i] = gb_drive_claim(drive, set->io, set->options, false);
         }
-        if (claims[i] < 0 && (is_final(claims[i]) || party->count == 1) && claims[i] != -ENOENT) {
-            gb_drive_explain(drive, claims[i], party->error);
+        if (claims[i] < 0 && (is_fatal(claims[i]) || set->count == 1) && claims[i] != -ENOENT) {
+            gb_drive_explain(drive, claims[i], set->error);
             return claims[i];
         }
-        blamed = claims[i] < 0 && claims[i] != -ENOENT ? i : blamed;
-        there += claims[i] >= GB_CLAIM_BARE;
+        failed = claims[i] < 0 && claims[i] != -ENOENT ? i : failed;
+        present_count += claims[i] >= GB_CLAIM_BARE;
         opened |= was_opened(drive, claims[i]);
     }
-    /* A drive that could not be read may hold a store. */
-    if (party->options->create && !opened && (claims[blamed] >= 0 || claims[blamed] == -ENOENT)) {
-        return make_store(party);
+    /* Do not create a store if a drive could not be read, because that drive may hold one. */
+    if (set->options->create && !opened && (claims[failed] >= 0 || claims[failed] == -ENOENT)) {
+        return create_store(set);
     }
-    if (there == 0) {
-        int rc = claims[blamed] < 0 ? claims[blamed] : -ENOENT;
-        gb_drive_explain(&party->drives[blamed], rc, party->error);
+    if (present_count == 0) {
+        int rc = claims[failed] < 0 ? claims[failed] : -ENOENT;
+        gb_drive_explain(&set->drives[failed], rc, set->error);
         return rc;
     }
-    int rc = claim_again(party, claims);
-    rc = rc < 0 ? rc : compare_identities(party, claims);
-    for (unsigned i = 0; rc == 0 && i < party->count; i++) {
-        rc = judge_drive(party, &party->drives[i], claims[i]);
+    int rc = retry_failed_claims(set, claims);
+    rc = rc < 0 ? rc : find_newest_superblock(set, claims);
+    for (unsigned i = 0; rc == 0 && i < set->count; i++) {
+        rc = evaluate_drive(set, &set->drives[i], claims[i]);
     }
     return rc;
 }
@@ -356,30 +395,30 @@ int gb_drives_open(struct gb_drive **drives, unsigned *count, struct gb_io *io,
                    const struct goblin_options *options, const struct gb_refusals *refusals,
                    struct goblin_error *error)
 {
-    struct party party = {
+    struct drive_set set = {
         .count = (unsigned)options->dir_count,
         .io = io,
         .options = options,
         .refusals = refusals,
         .error = error,
     };
-    party.drives = calloc(party.count, sizeof(*party.drives));
-    if (party.drives == NULL) {
+    set.drives = calloc(set.count, sizeof(*set.drives));
+    if (set.drives == NULL) {
         gb_explain_set(error, "%s", goblin_strerror(-ENOMEM));
         return -ENOMEM;
     }
-    int rc = open_all(&party);
+    int rc = open_all(&set);
     if (rc < 0) {
-        gb_drives_close(party.drives, party.count);
+        gb_drives_close(set.drives, set.count);
         return rc;
     }
-    for (unsigned i = 0; i < party.count; i++) {
-        if (!party.drives[i].missing) {
-            gb_drive_probe_direct(&party.drives[i], options);
+    for (unsigned i = 0; i < set.count; i++) {
+        if (!set.drives[i].missing) {
+            gb_drive_probe_direct(&set.drives[i], options);
         }
     }
-    *drives = party.drives;
-    *count = party.count;
+    *drives = set.drives;
+    *count = set.count;
     return 0;
 }
 
@@ -413,6 +452,8 @@ uint64_t gb_drives_epoch(const struct gb_drive *drives, unsigned count)
 uint64_t gb_drives_epoch_reached(const struct gb_drive *drives, unsigned count)
 {
     uint64_t newest = gb_drives_epoch(drives, count);
+    /* A torn rewrite of the even epoch leaves one valid block, with the odd epoch before it. If
+     * every current drive looks like that, the even epoch may have been used. */
     bool torn = count > 1 && newest % 2 == 1;
     for (unsigned i = 0; i < count; i++) {
         const struct gb_drive *drive = &drives[i];
@@ -425,7 +466,8 @@ uint64_t gb_drives_epoch_reached(const struct gb_drive *drives, unsigned count)
 
 /* ---- epochs -------------------------------------------------------------------------------- */
 
-static int write_one(struct gb_drive *drive, struct goblin_error *error)
+/* Writes the drive's superblock. On an error, marks the drive as `refused`. */
+static int write_or_mark_refused(struct gb_drive *drive, struct goblin_error *error)
 {
     int rc = gb_drive_write_identity(drive);
     if (rc < 0) {
@@ -435,40 +477,42 @@ static int write_one(struct gb_drive *drive, struct goblin_error *error)
     return rc;
 }
 
-bool gb_drives_refused(const struct gb_drive *drives, unsigned count, int fault,
+bool gb_drives_refused(const struct gb_drive *drives, unsigned count, int error,
                        struct gb_refusals *refusals)
 {
     bool any = false;
-    unsigned left = 0;
+    unsigned remaining = 0;
     for (unsigned i = 0; i < count; i++) {
-        /* A store that is being made wants all of them. */
-        bool made = drives[i].identity.epoch > FIRST_EPOCH;
-        if (drives[i].refused && made && !is_final(fault) && refusals->faults[i] == 0) {
-            refusals->faults[i] = fault;
+        /* A store that is being created needs all of its drives. */
+        bool established = drives[i].identity.epoch > FIRST_EPOCH;
+        if (drives[i].refused && established && !is_fatal(error) && refusals->errors[i] == 0) {
+            refusals->errors[i] = error;
             refusals->epoch = gb_max(refusals->epoch, drives[i].identity.epoch);
             any = true;
         } else {
-            left += !drives[i].missing;
+            remaining += !drives[i].missing;
         }
     }
-    return any && left > 0;
+    return any && remaining > 0;
 }
 
-/* What only the last step says: until all that are there have come to it, nothing is written. */
-static void complete(struct gb_drive *drives, unsigned count, struct gb_identity *identity,
-                     const struct gb_passage *passage)
+/* Sets the fields that only the last step of an epoch change records. Nothing else is written until
+ * all present drives have taken that step. */
+static void set_final_fields(struct gb_drive *drives, unsigned count, struct gb_identity *identity,
+                             const struct gb_passage *params)
 {
-    identity->strayed = passage->strayed;
-    identity->floor = passage->floor;
+    identity->strayed = params->strayed;
+    identity->floor = params->floor;
     memset(identity->absent, 0, sizeof(identity->absent));
     for (unsigned i = 0; i < count; i++) {
         identity->absent[i / 8] |= (unsigned char)(drives[i].missing << i % 8);
     }
 }
 
-/* The greatest epoch that a drive may have noted which is lost: `newest` is that of those that are
- * there, and a crash may have met a lost one a step ahead of them, the last one even. */
-static uint64_t lost_epoch(const struct gb_drive *drives, unsigned count, uint64_t newest)
+/* Returns the greatest epoch that any drive, including a lost one, may have stored. `newest` is the
+ * greatest on the present drives. A crash may have left a lost drive one step ahead of them, and
+ * that may even have been the last step. */
+static uint64_t max_possible_epoch(const struct gb_drive *drives, unsigned count, uint64_t newest)
 {
     bool lost = false;
     for (unsigned i = 0; i < count; i++) {
@@ -477,50 +521,58 @@ static uint64_t lost_epoch(const struct gb_drive *drives, unsigned count, uint64
     return lost ? newest + 1 : newest;
 }
 
-/* A drive that came to the last step at once has an old identity in its other block, by which it
- * would be emptied should the newest be torn when a strayed lane is noted in it. */
-static int back_up(struct gb_drive *drive, uint64_t epoch, struct goblin_error *error)
+/* Writes the drive's superblock under the earlier `epoch`, which puts it into the other block. A
+ * drive that skipped to the last step still has a stale superblock there. If recording a strayed
+ * lane later tore the newest block, the next open would find the stale one and erase the drive. */
+static int write_other_block(struct gb_drive *drive, uint64_t epoch, struct goblin_error *error)
 {
     uint64_t newest = drive->identity.epoch;
     drive->identity.epoch = epoch;
-    int rc = write_one(drive, error);
+    int rc = write_or_mark_refused(drive, error);
     drive->identity.epoch = newest;
     return rc;
 }
 
-int gb_drives_enter_epoch(struct gb_drive *drives, unsigned count, const struct gb_passage *passage,
+int gb_drives_enter_epoch(struct gb_drive *drives, unsigned count, const struct gb_passage *params,
                           struct goblin_error *error)
 {
-    uint64_t least = UINT64_MAX;
-    uint64_t most = 0;
+    uint64_t min_epoch = UINT64_MAX;
+    uint64_t max_epoch = 0;
     for (unsigned i = 0; i < count; i++) {
         if (!drives[i].missing) {
-            least = gb_min(least, drives[i].identity.epoch);
-            most = gb_max(most, drives[i].identity.epoch);
+            min_epoch = gb_min(min_epoch, drives[i].identity.epoch);
+            max_epoch = gb_max(max_epoch, drives[i].identity.epoch);
         }
     }
-    most = gb_max(passage->beyond, lost_epoch(drives, count, most));
-    most = gb_max(most, gb_drives_epoch_reached(drives, count));
-    uint64_t last = count == 1 ? most + 1 : gb_align_down(most, 2) + 2;
-    for (uint64_t epoch = least + 1; epoch <= last; epoch++) {
+    /* The new epoch, `last`, must exceed every epoch that any drive may have stored. */
+    max_epoch = gb_max(params->beyond, max_possible_epoch(drives, count, max_epoch));
+    max_epoch = gb_max(max_epoch, gb_drives_epoch_reached(drives, count));
+    uint64_t last = count == 1 ? max_epoch + 1 : gb_align_down(max_epoch, 2) + 2;
+    /* Advance all drives together, one epoch at a time. */
+    for (uint64_t epoch = min_epoch + 1; epoch <= last; epoch++) {
         for (unsigned i = 0; i < count; i++) {
-            /* What lay on a drive that is bereft is known to be lost only with the last step. */
-            bool waits = drives[i].bereft && epoch != last;
-            if (drives[i].missing || drives[i].identity.epoch >= epoch || waits) {
+            /* A drive with newly lost contents must stay stale until the last step records that
+             * loss. */
+            bool skips = drives[i].bereft && epoch != last;
+            if (drives[i].missing || drives[i].identity.epoch >= epoch || skips) {
                 continue;
             }
             drives[i].identity.epoch = epoch;
             if (epoch == last) {
-                complete(drives, count, &drives[i].identity, passage);
+                set_final_fields(drives, count, &drives[i].identity, params);
             }
-            int rc = write_one(&drives[i], error);
+            int rc = write_or_mark_refused(&drives[i], error);
             if (rc < 0) {
                 return rc;
             }
         }
     }
     for (unsigned i = 0; i < count; i++) {
-        int rc = drives[i].missing || !drives[i].bereft ? 0 : back_up(&drives[i], last - 1, error);
+        /* A drive that skipped the earlier steps needs a current superblock in its other block
+         * too. */
+        int rc = drives[i].missing || !drives[i].bereft
+                     ? 0
+                     : write_other_block(&drives[i], last - 1, error);
         if (rc < 0) {
             return rc;
         }
@@ -537,6 +589,7 @@ int gb_drives_note_stray(struct gb_drive *drive, unsigned lane, bool retry)
     }
     drive->identity.strayed |= bit;
     drive->strays_unwritten |= bit;
+    /* Try twice. */
     return gb_drives_note_again(drive) == 0 ? 0 : gb_drives_note_again(drive);
 }
 
@@ -548,7 +601,7 @@ int gb_drives_note_mode(struct gb_drive *drives, unsigned count, enum goblin_mod
         drive->identity.mode = (uint32_t)mode;
         if (!drive->missing) {
             /* Both blocks, so that damage to the newer one cannot restore the old mode. */
-            rc = back_up(drive, drive->identity.epoch - 1, NULL);
+            rc = write_other_block(drive, drive->identity.epoch - 1, NULL);
             rc = rc < 0 ? rc : gb_drive_write_identity(drive);
         }
     }
@@ -561,8 +614,9 @@ int gb_drives_note_epoch(struct gb_drive *drive, uint64_t epoch)
     return gb_drive_write_identity(drive);
 }
 
-/* The write may tear the newest block, so the other one must first have the floor and the absent
- * drives of this epoch. After a failed write that one may be the only valid block, and stays. */
+/* The write may tear the newest block, so the other block first gets this epoch's replay start and
+ * absent drives. After a failed write, that other block may be the only valid one, so it is not
+ * overwritten. */
 int gb_drives_note_again(struct gb_drive *drive)
 {
     int rc = drive->rewrite_failed ? 0 : gb_drive_write_fallback(drive);

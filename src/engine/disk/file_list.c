@@ -4,12 +4,14 @@
 #include "base/bits.h"
 #include "engine/disk/state.h"
 
+/* Returns how many of the drive's slots the list covers. It has a fixed number of bits. */
 static uint32_t listable_count(const struct gb_drive *drive)
 {
     return (uint32_t)gb_min(drive->identity.slot_count, GB_STATE_FILES_MAX);
 }
 
-static struct gb_segment *first_of(struct gb_segments *segments, const struct gb_drive *drive)
+static struct gb_segment *first_segment_of(struct gb_segments *segments,
+                                           const struct gb_drive *drive)
 {
     return &segments->table[drive->identity.first_slot];
 }
@@ -18,7 +20,7 @@ int gb_file_list_read(struct gb_segments *segments)
 {
     for (unsigned d = 0; d < segments->drive_count; d++) {
         const struct gb_drive *drive = &segments->drives[d];
-        struct gb_segment *own = first_of(segments, drive);
+        struct gb_segment *drive_segments = first_segment_of(segments, drive);
         struct gb_state_files files;
         int found = drive->bereft ? 0 : gb_state_read_files(drive, &files);
         if (found < 0) {
@@ -26,25 +28,27 @@ int gb_file_list_read(struct gb_segments *segments)
         }
         for (uint32_t i = 0; found > 0 && i < listable_count(drive); i++) {
             if ((files.bits[i / 8] >> i % 8 & 1) != 0) {
-                atomic_store(&own[i].listing, GB_FILE_LISTED);
+                atomic_store(&drive_segments[i].listing, GB_FILE_LISTED);
             }
         }
     }
     return 0;
 }
 
+/* Writes the drive's list with all files that are synced or already listed, and marks them as
+ * listed. */
 static int write_list(struct gb_segments *segments, const struct gb_drive *drive, bool sync)
 {
-    struct gb_segment *own = first_of(segments, drive);
+    struct gb_segment *drive_segments = first_segment_of(segments, drive);
     struct gb_state_files files = {.epoch = drive->identity.epoch};
     for (uint32_t i = 0; i < listable_count(drive); i++) {
-        bool lasts = atomic_load(&own[i].listing) != GB_FILE_UNLISTED;
-        files.bits[i / 8] |= (unsigned char)(lasts << i % 8);
+        bool durable = atomic_load(&drive_segments[i].listing) != GB_FILE_UNLISTED;
+        files.bits[i / 8] |= (unsigned char)(durable << i % 8);
     }
     int rc = gb_state_write_files(drive, &files, sync);
     for (uint32_t i = 0; rc >= 0 && i < listable_count(drive); i++) {
         if ((files.bits[i / 8] >> i % 8 & 1) != 0) {
-            atomic_store(&own[i].listing, GB_FILE_LISTED);
+            atomic_store(&drive_segments[i].listing, GB_FILE_LISTED);
         }
     }
     return rc;
@@ -57,7 +61,8 @@ void gb_file_list_begin(struct gb_segments *segments)
         if (segment->file == NULL) {
             atomic_store(&segment->listing, GB_FILE_UNLISTED);
         } else if (segment->named && gb_segment_is_log(segment)) {
-            atomic_store(&segment->listing, GB_FILE_SYNCED); /* before its checkpoint */
+            /* It was synced before the checkpoint was written. */
+            atomic_store(&segment->listing, GB_FILE_SYNCED);
         }
     }
     for (unsigned d = 0; d < segments->drive_count; d++) {
@@ -70,10 +75,10 @@ int gb_file_list_update(struct gb_segments *segments)
     int error = 0;
     for (unsigned d = 0; d < segments->drive_count; d++) {
         const struct gb_drive *drive = &segments->drives[d];
-        const struct gb_segment *own = first_of(segments, drive);
+        const struct gb_segment *drive_segments = first_segment_of(segments, drive);
         bool changed = false;
         for (uint32_t i = 0; !changed && i < listable_count(drive); i++) {
-            changed = atomic_load(&own[i].listing) == GB_FILE_SYNCED;
+            changed = atomic_load(&drive_segments[i].listing) == GB_FILE_SYNCED;
         }
         int rc = changed ? write_list(segments, drive, false) : 0;
         error = rc < 0 ? rc : error;

@@ -1,30 +1,35 @@
 /*
- * The list of segment files that must exist, in the second block of each drive's STATE.
+ * The list of segment files that must exist, kept in the second block of each drive's file STATE.
  *
- * Segment files are created on demand, so a missing one looks like one that was never needed. A
- * clean checkpoint tells them apart; this list does so after a crash or without a checkpoint. A
- * file is listed only after it has been synced, and is taken off the list before it is removed.
+ * Segment files are created on demand, so a lost file looks like one that was never needed. The
+ * checkpoint of a clean close distinguishes the two; this list does so after a crash or without a
+ * checkpoint. A file is added to the list only after it has been synced, and is taken off the list
+ * before it is removed.
  *
- * Threads: the cleaner, or whoever opens or closes the store.
+ * Threads: the cleaner, or the thread that opens or closes the store.
  */
 #ifndef GB_ENGINE_FILE_LIST_H
 #define GB_ENGINE_FILE_LIST_H
 
 #include "engine/disk/segment.h"
 
+/* The state of a segment's file: not in the list; synced and waiting to be added; or in the
+ * list. */
 enum gb_file_listing { GB_FILE_UNLISTED, GB_FILE_SYNCED, GB_FILE_LISTED };
 
-/* Marks the segments that the last writable open has listed. Before the next epoch begins.
- * Returns 0 or the error of a read. */
+/* Marks the segments that the last writable run listed as GB_FILE_LISTED. Call it before the next
+ * epoch begins. Returns 0 or the error of a read. */
 int gb_file_list_read(struct gb_segments *segments);
 
-/* Writes the list of a new epoch. It leaves out the files that are missing. */
+/* Writes the list for a new epoch, leaving out the files that are missing. */
 void gb_file_list_begin(struct gb_segments *segments);
 
-/* Adds the files that have been synced since. A failure leaves them for the next call. */
+/* Adds the files that have been synced since the list was last written. After an error, the next
+ * call tries them again. */
 int gb_file_list_update(struct gb_segments *segments);
 
-/* Before the segment's file is removed. Nobody may sync the segment any more. */
+/* Durably takes the segment off the list. Call it before removing the segment's file, when no
+ * thread can sync the segment any more. */
 void gb_file_list_remove(struct gb_segments *segments, struct gb_segment *segment);
 
 #endif

@@ -1,11 +1,11 @@
 /*
- * Whether a drive fails all reads, or all writes, at present.
+ * Tracks an outage: a period in which a drive fails all reads, or all writes.
  *
- * One failed operation proves nothing: it may be a bad block, or already past. So any thread that
- * meets an error only marks the drive as suspected, and the cleaner decides with a probe
- * (gc/trial.c). It repeats the probe until the outage has ended.
+ * One failed operation does not prove an outage: the cause may be a bad block, or may have passed.
+ * A thread that gets an error therefore only marks the outage as suspected. The cleaner decides
+ * with a health probe (gc/health_probe.c), and repeats the probe until the outage has ended.
  *
- *   none -> suspected -> none | confirmed        confirmed -> (ending ->) none
+ *     none -> suspected -> none | confirmed        confirmed -> (ending ->) none
  */
 #ifndef GB_ENGINE_OUTAGE_H
 #define GB_ENGINE_OUTAGE_H
@@ -16,19 +16,20 @@
 
 enum gb_outage_state {
     GB_OUTAGE_NONE,
-    GB_OUTAGE_SUSPECTED, /* an operation has failed; the next round of the cleaner probes */
-    GB_OUTAGE_CONFIRMED, /* so has the probe */
+    GB_OUTAGE_SUSPECTED, /* an operation has failed; the cleaner probes in its next round */
+    GB_OUTAGE_CONFIRMED, /* the probe has failed too */
     GB_OUTAGE_ENDING,    /* confirmed, but an operation has succeeded since; probed at once */
 };
 
 struct gb_outage {
-    _Atomic int state;         /* enum gb_outage_state; stored after the next two */
-    _Atomic int error;         /* the latest */
-    _Atomic uint64_t place;    /* of the read that failed last */
-    struct gb_backoff backoff; /* of the probes; owned by the cleaner */
-    bool logged;               /* its start; the same */
+    _Atomic int state;         /* enum gb_outage_state; stored after `error` and `place` */
+    _Atomic int error;         /* the latest error */
+    _Atomic uint64_t place;    /* slot and offset of the read that failed last */
+    struct gb_backoff backoff; /* delay between probes; owned by the cleaner */
+    bool logged;               /* the start of the outage has been logged; owned by the cleaner */
 };
 
+/* Records a failed operation. Does nothing if the outage is already confirmed. */
 static inline void gb_outage_suspect(struct gb_outage *outage, int error)
 {
     int none = GB_OUTAGE_NONE;
@@ -38,6 +39,7 @@ static inline void gb_outage_suspect(struct gb_outage *outage, int error)
     }
 }
 
+/* Records a successful operation, so that a confirmed outage is probed without delay. */
 static inline void gb_outage_note_success(struct gb_outage *outage)
 {
     int confirmed = GB_OUTAGE_CONFIRMED;
@@ -49,7 +51,7 @@ static inline bool gb_outage_is_possible(const struct gb_outage *outage)
     return atomic_load(&outage->state) != GB_OUTAGE_NONE;
 }
 
-/* The error of a confirmed outage, or 0. */
+/* Returns the error of a confirmed outage, or 0. */
 static inline int gb_outage_error(const struct gb_outage *outage)
 {
     return atomic_load(&outage->state) >= GB_OUTAGE_CONFIRMED ? atomic_load(&outage->error) : 0;

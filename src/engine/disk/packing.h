@@ -1,8 +1,9 @@
 /*
- * An upper estimate of the space that a segment's records need beyond their spans when they are
- * appended back to back. Garbage collection compares it with the size of the segment to find space
- * that holds no record: the padding of small flushes, and the end of a segment that was sealed
- * early. Estimating too low would make the cleaner copy full segments for ever.
+ * An upper estimate of the space that a segment's records need, in addition to their own bytes
+ * (gb_span), when they are appended back to back. Garbage collection compares the total with the
+ * size of the segment to find space that holds no record: the padding after small flushes, and the
+ * end of a segment that was sealed early. Too low an estimate would make the cleaner copy full
+ * segments endlessly. See ADR 25.
  */
 #ifndef GB_ENGINE_PACKING_H
 #define GB_ENGINE_PACKING_H
@@ -13,14 +14,16 @@
 #include "base/bits.h"
 #include "engine/format/format.h"
 
-#define GB_EXTENT_LEAST (64 * GB_KIB) /* shorter regions are not worth a record */
+#define GB_EXTENT_LEAST (64 * GB_KIB) /* a shorter extent is not worth an EXTENT record */
 
 struct gb_packing {
     uint64_t overhead_bytes; /* summary entries and alignment */
     uint64_t largest_bytes;  /* key and payload of the largest record */
-    uint64_t doubtful_bytes; /* overhead that laid_bytes may include, if a checkpoint gave it */
+    /* Overhead that appended_bytes may include, if set from a checkpoint. */
+    uint64_t doubtful_bytes;
 };
 
+/* Adds one record, or one extent of a stream, to the estimate. */
 static inline void gb_packing_add(struct gb_packing *packing, uint32_t key_len,
                                   uint64_t payload_len, bool extent)
 {

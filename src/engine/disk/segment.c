@@ -1,4 +1,7 @@
-/* The table of segments: files, states, who is free and who is oldest. */
+/*
+ * The table of segments: creates their files, hands free ones to lanes, syncs them, and tracks
+ * failures. segment_state.h describes the states and their invariants.
+ */
 #include "engine/disk/segment.h"
 
 #include <errno.h>
@@ -14,7 +17,7 @@
 #include "engine/io/io_many.h"
 #include "engine/util/error_kinds.h"
 
-#define PARKED_SINCE (-EIDRM) /* of a sync that was asked for before its segment was freed */
+#define ALREADY_PARKED (-EIDRM) /* internal result: the segment was parked before its sync began */
 
 int gb_segments_init(struct gb_segments *segments, struct gb_io *io, struct gb_drive *drives,
                      unsigned drive_count)
@@ -90,14 +93,15 @@ int gb_segment_open_file(struct gb_segments *segments, struct gb_segment *segmen
         }
         unsigned flags = (create ? GB_OPEN_CREATE : 0u) | (drive->direct ? GB_OPEN_DIRECT : 0u);
         flags |= drive->read_only ? GB_OPEN_READ_ONLY : 0u;
-        /* Opening a store looks for all segment files, and lists the directory only once. */
+        /* Without `create` this is the scan at open, which lists the directory once for all
+         * files. */
         rc = create ? gb_drive_open_file(drive, path, flags, &segment->file)
                     : segments->io->ops->file_open(segments->io, path, flags, &segment->file);
     }
     if (rc < 0 || !create) {
         return rc;
     }
-    /* A new file is empty, and a crash may have left an old one shorter than it was made. */
+    /* Preallocate a new file, or an old one that a crash has left too short. */
     uint64_t size = 0;
     rc = segments->io->ops->file_size(segment->file, &size);
     if (rc == 0 && size < segments->segment_bytes) {
@@ -111,32 +115,32 @@ int gb_segment_open_file(struct gb_segments *segments, struct gb_segment *segmen
     return rc < 0 ? rc : 0;
 }
 
-/* On a drive, the first free slot whose file is there (`made`) or is not. */
+/* Returns the drive's first free segment that has a file (`with_file`) or has none; or NULL. */
 static struct gb_segment *find_on_drive_locked(struct gb_segments *segments, unsigned drive,
-                                               bool made)
+                                               bool with_file)
 {
     const struct gb_identity *identity = &segments->drives[drive].identity;
     for (uint32_t i = 0; i < identity->slot_count; i++) {
         struct gb_segment *segment = &segments->table[identity->first_slot + i];
-        if (segment->status == GB_SEGMENT_FREE && (segment->file != NULL) == made) {
+        if (segment->status == GB_SEGMENT_FREE && (segment->file != NULL) == with_file) {
             return segment;
         }
     }
     return NULL;
 }
 
-/* Round robin over the drives, so that all of them work; for a file that is to be made, those that
- * others have filled come last. */
-static struct gb_segment *find_free_locked(struct gb_segments *segments, bool made)
+/* Like find_on_drive_locked, but takes the drives round robin to spread the load. If a file must be
+ * created, the first pass skips full drives, and the second tries only those. */
+static struct gb_segment *find_free_locked(struct gb_segments *segments, bool with_file)
 {
     unsigned count = segments->drive_count;
     for (unsigned d = 0; d < 2 * count; d++) {
         unsigned drive = (segments->next_drive + d) % count;
         bool full = d >= count;
-        if (!made && segments->drives[drive].full != full) {
+        if (!with_file && segments->drives[drive].full != full) {
             continue;
         }
-        struct gb_segment *segment = find_on_drive_locked(segments, drive, made);
+        struct gb_segment *segment = find_on_drive_locked(segments, drive, with_file);
         if (segment != NULL) {
             segments->next_drive = drive + 1;
             return segment;
@@ -145,49 +149,50 @@ static struct gb_segment *find_free_locked(struct gb_segments *segments, bool ma
     return NULL;
 }
 
-/* Files that are there first, if some may be taken; but a lane leaves its own drive only when that
- * is full. */
+/* Returns a free segment for a lane, or NULL. Prefers one with a file, if `with_file` allows that.
+ * The lane leaves its home drive only when that drive is full. */
 static struct gb_segment *find_for_lane_locked(struct gb_segments *segments, unsigned lane,
-                                               bool made)
+                                               bool with_file)
 {
     unsigned home = gb_segments_home(segments, lane);
     struct gb_segment *segment = NULL;
     if (home < segments->drive_count) {
-        segment = made ? find_on_drive_locked(segments, home, true) : NULL;
+        segment = with_file ? find_on_drive_locked(segments, home, true) : NULL;
         if (segment == NULL && !segments->drives[home].full) {
             segment = find_on_drive_locked(segments, home, false);
         }
     }
-    if (segment == NULL && made) {
+    if (segment == NULL && with_file) {
         segment = find_free_locked(segments, true);
     }
     return segment != NULL ? segment : find_free_locked(segments, false);
 }
 
-static uint32_t count_made_locked(const struct gb_segments *segments)
+static uint32_t count_ready_locked(const struct gb_segments *segments)
 {
-    uint32_t made = 0;
+    uint32_t count = 0;
     for (uint32_t i = 0; i < segments->count; i++) {
-        made += segments->table[i].status == GB_SEGMENT_FREE && segments->table[i].file != NULL;
+        count += segments->table[i].status == GB_SEGMENT_FREE && segments->table[i].file != NULL;
     }
-    return made;
+    return count;
 }
 
-/* The file of a slot could not be made. The slot stays free, unless a lane needs it now and the
- * error may be that of this one file: then it is set aside. Without space for the file, only slots
- * with a file count on its drive from here on. Returns the error, or 0 if it has been reported. */
-static int give_up(struct gb_segments *segments, struct gb_segment *segment, int fault)
+/* Handles the failure to create a segment's file. The slot stays free, unless its drive is retired,
+ * or a lane was taking it and the error may be specific to this file: then it is set aside. After a
+ * lack of space, only slots with a file count as free on the drive. Returns the error, or 0 if
+ * gb_segments_prepare has already reported it. */
+static int on_create_failed(struct gb_segments *segments, struct gb_segment *segment, int error)
 {
-    bool no_room = gb_error_is_no_space(fault);
+    bool no_space = gb_error_is_no_space(error);
     (void)pthread_mutex_lock(&segments->lock);
-    bool was_free = segment->status == GB_SEGMENT_PREPARING; /* and is counted so */
+    bool was_free = segment->status == GB_SEGMENT_PREPARING; /* still in free_count */
     struct gb_drive *drive = &segments->drives[segment->drive];
-    bool told = no_room ? drive->full_told : was_free && drive->lack_told == fault;
-    drive->lack_told = was_free ? fault : drive->lack_told;
-    drive->create_error = no_room ? 0 : fault;
-    drive->full |= no_room;
-    drive->full_told |= no_room && was_free; /* the keeper tells, who makes files ahead */
-    bool usable = (was_free || gb_error_is_resource(fault)) && !drive->retired;
+    bool reported = no_space ? drive->full_told : was_free && drive->lack_told == error;
+    drive->lack_told = was_free ? error : drive->lack_told;
+    drive->create_error = no_space ? 0 : error;
+    drive->full |= no_space;
+    drive->full_told |= no_space && was_free; /* only gb_segments_prepare reports it */
+    bool usable = (was_free || gb_error_is_resource(error)) && !drive->retired;
     segment->status = usable ? GB_SEGMENT_FREE : GB_SEGMENT_LOST;
     segment->spare = !usable;
     if (usable && !was_free) {
@@ -196,10 +201,10 @@ static int give_up(struct gb_segments *segments, struct gb_segment *segment, int
         segments->free_count--;
     }
     (void)pthread_mutex_unlock(&segments->lock);
-    return told ? 0 : no_room ? -ENOSPC : fault;
+    return reported ? 0 : no_space ? -ENOSPC : error;
 }
 
-/* It was kept from the lanes, and counted as free. */
+/* Makes a PREPARING segment free again, or sets it aside if its drive was retired meanwhile. */
 static void end_preparing_locked(struct gb_segments *segments, struct gb_segment *segment)
 {
     if (segment->status == GB_SEGMENT_PREPARING) {
@@ -210,8 +215,8 @@ static void end_preparing_locked(struct gb_segments *segments, struct gb_segment
     }
 }
 
-/* Its file is made. */
-static void has_room(struct gb_segments *segments, struct gb_segment *segment)
+/* Clears the drive's creation errors after the segment's file has been created. */
+static void on_file_created(struct gb_segments *segments, struct gb_segment *segment)
 {
     (void)pthread_mutex_lock(&segments->lock);
     struct gb_drive *drive = &segments->drives[segment->drive];
@@ -223,6 +228,7 @@ static void has_room(struct gb_segments *segments, struct gb_segment *segment)
     (void)pthread_mutex_unlock(&segments->lock);
 }
 
+/* Returns free_count without the slots on full drives that have no file. */
 static uint32_t free_count_locked(const struct gb_segments *segments)
 {
     uint32_t count = segments->free_count;
@@ -241,7 +247,7 @@ int gb_segments_prepare(struct gb_segments *segments, uint32_t ahead)
     for (;;) {
         (void)pthread_mutex_lock(&segments->lock);
         struct gb_segment *segment =
-            count_made_locked(segments) < ahead ? find_free_locked(segments, false) : NULL;
+            count_ready_locked(segments) < ahead ? find_free_locked(segments, false) : NULL;
         if (segment != NULL) {
             segment->status = GB_SEGMENT_PREPARING;
         }
@@ -251,21 +257,21 @@ int gb_segments_prepare(struct gb_segments *segments, uint32_t ahead)
         }
         int rc = gb_segment_open_file(segments, segment, true);
         if (rc < 0) {
-            rc = give_up(segments, segment, rc);
+            rc = on_create_failed(segments, segment, rc);
             return rc < 0 ? rc : 1;
         }
-        has_room(segments, segment);
+        on_file_created(segments, segment);
     }
 }
 
-static bool is_spare(const struct gb_segment *segment)
+static bool is_set_aside(const struct gb_segment *segment)
 {
     return segment->status == GB_SEGMENT_LOST && segment->spare;
 }
 
-static bool lacks_file(const struct gb_segment *segment)
+static bool needs_file(const struct gb_segment *segment)
 {
-    return (segment->status == GB_SEGMENT_FREE || is_spare(segment)) && segment->file == NULL;
+    return (segment->status == GB_SEGMENT_FREE || is_set_aside(segment)) && segment->file == NULL;
 }
 
 int gb_segments_creation_error(struct gb_segments *segments, uint32_t reserve)
@@ -274,31 +280,31 @@ int gb_segments_creation_error(struct gb_segments *segments, uint32_t reserve)
     (void)pthread_mutex_lock(&segments->lock);
     for (unsigned d = 0; error == 0 && d < segments->drive_count; d++) {
         const struct gb_drive *drive = &segments->drives[d];
-        const struct gb_segment *own = &segments->table[drive->identity.first_slot];
+        const struct gb_segment *first = &segments->table[drive->identity.first_slot];
         uint32_t count =
             drive->create_error < 0 && !drive->retired ? drive->identity.slot_count : 0;
         for (uint32_t i = 0; error == 0 && i < count; i++) {
-            error = lacks_file(&own[i]) ? drive->create_error : 0;
+            error = needs_file(&first[i]) ? drive->create_error : 0;
         }
     }
-    error = error < 0 && count_made_locked(segments) <= reserve ? error : 0;
+    error = error < 0 && count_ready_locked(segments) <= reserve ? error : 0;
     (void)pthread_mutex_unlock(&segments->lock);
     return error;
 }
 
-/* For who must not wait: with a file, and on the lane's own drive. */
-static struct gb_segment *find_at_hand_locked(struct gb_segments *segments, unsigned lane,
-                                              uint32_t reserve)
+/* Finds a segment for a caller that must not block: with a file, and on the lane's home drive. */
+static struct gb_segment *find_nowait_locked(struct gb_segments *segments, unsigned lane,
+                                             uint32_t reserve)
 {
     unsigned home = gb_segments_home(segments, lane);
-    if (count_made_locked(segments) <= reserve) {
+    if (count_ready_locked(segments) <= reserve) {
         return NULL;
     }
     return home < segments->drive_count ? find_on_drive_locked(segments, home, true)
                                         : find_free_locked(segments, true);
 }
 
-/* Forgets the segment's last generation. */
+/* Clears the state of the segment's previous generation. */
 static void reset_locked(struct gb_segment *segment)
 {
     segment->used_bytes = 0;
@@ -326,56 +332,57 @@ static void reset_locked(struct gb_segment *segment)
     atomic_store(&segment->cleaning.stream_error, 0);
 }
 
-int gb_segments_take(struct gb_segments *segments, const struct gb_taking *taking,
+int gb_segments_take(struct gb_segments *segments, const struct gb_taking *request,
                      struct gb_segment **out)
 {
-    unsigned lane = taking->lane;
-    uint32_t reserve = taking->reserve;
+    unsigned lane = request->lane;
+    uint32_t reserve = request->reserve;
     uint64_t salt = 0;
     if (getrandom(&salt, sizeof(salt), 0) != (ssize_t)sizeof(salt)) {
         return -EIO;
     }
     (void)pthread_mutex_lock(&segments->lock);
     struct gb_segment *segment = NULL;
-    if (segments->free_count > reserve && taking->at_hand) {
-        segment = find_at_hand_locked(segments, lane, reserve);
+    if (segments->free_count > reserve && request->at_hand) {
+        segment = find_nowait_locked(segments, lane, reserve);
     } else if (segments->free_count > reserve) {
-        segment = find_for_lane_locked(segments, lane, count_made_locked(segments) > reserve);
+        segment = find_for_lane_locked(segments, lane, count_ready_locked(segments) > reserve);
     }
-    /* The cleaner would ask a full file system in every round; gb_segments_prepare backs off. */
+    /* With no reserve, the caller is the cleaner. It would retry a full file system in every round,
+     * so leave the retries to gb_segments_prepare, which backs off. */
     if (segment == NULL ||
         (reserve == 0 && segment->file == NULL && segments->drives[segment->drive].full)) {
         (void)pthread_mutex_unlock(&segments->lock);
         return -ENOSPC;
     }
-    bool bare = segment->file == NULL;
+    bool had_no_file = segment->file == NULL;
     segments->free_count--;
     segment->status = GB_SEGMENT_OPEN;
     segment->lane = (uint8_t)lane;
-    segment->generation = taking->generation;
+    segment->generation = request->generation;
     segment->salt = salt;
     reset_locked(segment);
     (void)pthread_mutex_unlock(&segments->lock);
 
     int rc = gb_segment_open_file(segments, segment, true);
     if (rc < 0) {
-        int fault = give_up(segments, segment, rc);
-        return fault == 0 ? -ENOSPC : fault;
+        int error = on_create_failed(segments, segment, rc);
+        return error == 0 ? -ENOSPC : error;
     }
-    if (bare) {
-        has_room(segments, segment);
+    if (had_no_file) {
+        on_file_created(segments, segment);
     }
     *out = segment;
     return 0;
 }
 
-int gb_segments_give_back(struct gb_segments *segments, struct gb_segment *segment, int fault)
+int gb_segments_give_back(struct gb_segments *segments, struct gb_segment *segment, int error)
 {
     segments->io->ops->file_close(segment->file);
     segment->file = NULL;
-    gb_outage_suspect(&segments->drives[segment->drive].write_outage, fault);
-    int rest = give_up(segments, segment, fault);
-    return rest == 0 ? -ENOSPC : rest;
+    gb_outage_suspect(&segments->drives[segment->drive].write_outage, error);
+    int rc = on_create_failed(segments, segment, error);
+    return rc == 0 ? -ENOSPC : rc;
 }
 
 void gb_segments_seal(struct gb_segments *segments, struct gb_segment *segment)
@@ -395,59 +402,63 @@ void gb_segments_reopen(struct gb_segments *segments, struct gb_segment *segment
     (void)pthread_mutex_unlock(&segments->lock);
 }
 
-/* A file that was made since its directory was synced may be gone after a power cut. */
-static int sync_name(struct gb_segments *segments, const struct gb_segment *segment)
+/* Syncs the drive's directory if the segment's file was created after the last such sync, because a
+ * power cut could otherwise lose the file. */
+static int sync_dir_entry(struct gb_segments *segments, const struct gb_segment *segment)
 {
     struct gb_drive *drive = &segments->drives[segment->drive];
-    uint32_t names = atomic_load(&drive->names);
+    uint32_t created = atomic_load(&drive->names);
     if (segment->name <= atomic_load(&drive->names_safe)) {
         return 0;
     }
     int rc = segments->io->ops->sync_dir(segments->io, drive->dir);
     if (rc >= 0) {
-        atomic_store(&drive->names_safe, names); /* or fewer, and then it is synced once more */
+        /* A race may lower it, which costs one more sync. */
+        atomic_store(&drive->names_safe, created);
     }
     return rc < 0 ? rc : 0;
 }
 
 void gb_segments_sync_many(struct gb_segments *segments, struct gb_queue **queue,
-                           struct gb_segment *const *some, unsigned count, int *results)
+                           struct gb_segment *const *list, unsigned count, int *results)
 {
     struct gb_operation syncs[GB_IO_MANY_MAX] = {{.file = NULL}};
-    uint64_t asked = 0;
+    uint64_t requested = 0;
     for (unsigned i = 0; i < count; i++) {
-        (void)pthread_mutex_lock(&some[i]->sync_lock);
-        results[i] = atomic_load(&some[i]->unsafe) ? gb_segment_fault(some[i])
-                                                   : sync_name(segments, some[i]);
-        results[i] = some[i]->file == NULL ? PARKED_SINCE : results[i];
-        syncs[i] = (struct gb_operation){.op = GB_OP_SYNC, .file = some[i]->file};
-        asked += results[i] == 0;
-        gb_drive_cache_emptied(&segments->drives[some[i]->drive].cache);
+        /* A nonzero result makes gb_io_many skip the segment. */
+        (void)pthread_mutex_lock(&list[i]->sync_lock);
+        results[i] = atomic_load(&list[i]->unsafe) ? gb_segment_fault(list[i])
+                                                   : sync_dir_entry(segments, list[i]);
+        results[i] = list[i]->file == NULL ? ALREADY_PARKED : results[i];
+        syncs[i] = (struct gb_operation){.op = GB_OP_SYNC, .file = list[i]->file};
+        requested += results[i] == 0;
+        gb_drive_cache_emptied(&segments->drives[list[i]->drive].cache);
     }
     gb_io_many(queue, syncs, count, results);
     if (segments->tally != NULL) {
-        gb_tally_add_shared(segments->tally, GB_COUNT_device_syncs, asked);
+        gb_tally_add_shared(segments->tally, GB_COUNT_device_syncs, requested);
     }
     for (unsigned i = 0; i < count; i++) {
-        if (results[i] == 0 && atomic_load(&some[i]->listing) == GB_FILE_UNLISTED) {
-            atomic_store(&some[i]->listing, GB_FILE_SYNCED);
+        if (results[i] == 0 && atomic_load(&list[i]->listing) == GB_FILE_UNLISTED) {
+            atomic_store(&list[i]->listing, GB_FILE_SYNCED);
         }
-        results[i] = results[i] == PARKED_SINCE ? 0 : results[i];
-        bool doubtful = results[i] < 0 && !gb_error_is_no_access(results[i]);
-        if (doubtful && !atomic_exchange(&some[i]->unsafe, true)) {
-            (void)gb_segments_fail(segments, some[i], results[i]);
-        } else if (results[i] < 0 && !doubtful) {
-            gb_outage_suspect(&segments->drives[some[i]->drive].write_outage, results[i]);
+        results[i] = results[i] == ALREADY_PARKED ? 0 : results[i];
+        /* Any error may have dropped written data, unless the sync never reached the file. */
+        bool may_have_lost = results[i] < 0 && !gb_error_is_no_access(results[i]);
+        if (may_have_lost && !atomic_exchange(&list[i]->unsafe, true)) {
+            (void)gb_segments_fail(segments, list[i], results[i]);
+        } else if (results[i] < 0 && !may_have_lost) {
+            gb_outage_suspect(&segments->drives[list[i]->drive].write_outage, results[i]);
         }
     }
     for (unsigned i = 0; i < count; i++) {
-        (void)pthread_mutex_unlock(&some[i]->sync_lock);
+        (void)pthread_mutex_unlock(&list[i]->sync_lock);
     }
 }
 
 int gb_segment_sync(struct gb_segments *segments, struct gb_segment *segment)
 {
-    struct gb_queue *queue = NULL; /* one alone needs none */
+    struct gb_queue *queue = NULL; /* a single sync needs no queue */
     int rc = 0;
     gb_segments_sync_many(segments, &queue, &segment, 1, &rc);
     return rc;
@@ -456,7 +467,8 @@ int gb_segment_sync(struct gb_segments *segments, struct gb_segment *segment)
 int gb_segments_sync_streams(struct gb_segments *segments)
 {
     int rc = 0;
-    /* A flag that another thread has just taken down is not synced before that thread is done. */
+    /* The lock makes this call wait for another thread that has cleared a flag and is still
+     * syncing. */
     (void)pthread_mutex_lock(&segments->streams_lock);
     for (uint32_t i = 0; rc >= 0 && i < segments->count; i++) {
         struct gb_segment *segment = &segments->table[i];
@@ -473,6 +485,7 @@ int gb_segments_sync_streams(struct gb_segments *segments)
     return rc < 0 ? rc : 0;
 }
 
+/* Stops writes to a drive: sets its free segments aside, and marks its open ones as failing. */
 static void retire_locked(struct gb_segments *segments, unsigned drive)
 {
     segments->drives[drive].retired = true;
@@ -490,21 +503,22 @@ static void retire_locked(struct gb_segments *segments, unsigned drive)
     }
 }
 
-bool gb_segments_fail(struct gb_segments *segments, struct gb_segment *segment, int fault)
+bool gb_segments_fail(struct gb_segments *segments, struct gb_segment *segment, int error)
 {
     bool retired = false;
-    bool lack = gb_error_is_resource(fault);
+    bool is_resource = gb_error_is_resource(error);
     (void)pthread_mutex_lock(&segments->lock);
     struct gb_drive *drive = &segments->drives[segment->drive];
-    bool news = !atomic_load(&segment->failing);
-    bool blameless = news || atomic_load(&segment->lack) < 0; /* so far */
-    atomic_store(&segment->lack, blameless && lack ? fault : 0);
+    /* A segment counts against its drive once, at its first device error. */
+    bool first_failure = !atomic_load(&segment->failing);
+    bool no_device_error = first_failure || atomic_load(&segment->lack) < 0; /* so far */
+    atomic_store(&segment->lack, no_device_error && is_resource ? error : 0);
     atomic_store(&segment->failing, true);
-    atomic_fetch_add(&segments->failing_count, news);
-    gb_outage_suspect(&drive->write_outage, fault);
-    if (blameless) {
+    atomic_fetch_add(&segments->failing_count, first_failure);
+    gb_outage_suspect(&drive->write_outage, error);
+    if (no_device_error) {
         segment->failed_in = drive->returns;
-        drive->failures += !lack;
+        drive->failures += !is_resource;
         if (drive->failures >= GB_DRIVE_FAILURES_MAX && !drive->retired) {
             retire_locked(segments, segment->drive);
             retired = true;
@@ -593,7 +607,7 @@ bool gb_segments_has_set_aside(struct gb_segments *segments, unsigned drive)
     (void)pthread_mutex_lock(&segments->lock);
     for (uint32_t i = 0; !found && i < identity->slot_count; i++) {
         const struct gb_segment *segment = &segments->table[identity->first_slot + i];
-        found = is_spare(segment) || segment->stuck;
+        found = is_set_aside(segment) || segment->stuck;
     }
     (void)pthread_mutex_unlock(&segments->lock);
     return found;
@@ -605,7 +619,7 @@ struct gb_segment *gb_segments_borrow(struct gb_segments *segments, unsigned dri
     (void)pthread_mutex_lock(&segments->lock);
     for (uint32_t i = first; found == NULL && i < segments->count; i++) {
         struct gb_segment *segment = &segments->table[i];
-        bool empty = is_spare(segment) || segment->status == GB_SEGMENT_FREE;
+        bool empty = is_set_aside(segment) || segment->status == GB_SEGMENT_FREE;
         found = empty && segment->drive == drive ? segment : NULL;
     }
     if (found != NULL && found->status == GB_SEGMENT_FREE) {
@@ -630,7 +644,7 @@ void gb_segments_return(struct gb_segments *segments, unsigned drive)
     segments->drives[drive].returns++;
     for (uint32_t i = 0; i < segments->count; i++) {
         struct gb_segment *segment = &segments->table[i];
-        if (segment->drive == drive && is_spare(segment)) {
+        if (segment->drive == drive && is_set_aside(segment)) {
             segment->status = GB_SEGMENT_FREE;
             segment->spare = false;
             atomic_store(&segment->failing, false);

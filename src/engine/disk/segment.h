@@ -1,16 +1,14 @@
 /*
- * Segments: the files of the disk log, over one or more drives.
+ * The table of segments, the files that make up the disk log.
  *
- * Slots are numbered through all drives; each is a file of fixed size in its drive's directory,
- * made when first needed. A segment is taken for one lane, filled front to back, sealed, and freed
- * when nothing in it lives.
+ * A *slot* is the number of a segment, counted across all drives. Its file has a fixed size and is
+ * created in the drive's directory when first needed. A lane takes a free segment and fills it from
+ * front to back. The segment is then sealed, and freed once it has no live records. segment_state.h
+ * describes the states.
  *
- *   free -> open -> sealed -> reclaiming -> draining -> free
- *
- * A draining one is empty; requests that began before may still read it.
- *
- * Threads: any. `lock` guards states and the free list; the numbers that readers and lanes touch
- * are atomics. `generation`, `salt` and `file` of a segment do not change while a reader holds it.
+ * Threads: any. `lock` guards each segment's status and the counts of them; the numbers that
+ * readers and lanes update are atomic. A segment's `generation`, `salt` and `file` do not change
+ * while a reader holds it.
  */
 #ifndef GB_ENGINE_SEGMENT_H
 #define GB_ENGINE_SEGMENT_H
@@ -27,14 +25,14 @@
 #include "engine/io/io.h"
 #include "engine/util/counters.h"
 
-/* Names in a drive's directory. */
+/* File names in a drive's directory. */
 #define GB_SEGMENT_NAME    "%08u.seg"
 #define GB_CHECKPOINT_NAME "CHECKPOINT"
-#define GB_CHECKPOINT_NEW  ".new" /* behind it while it is being written */
+#define GB_CHECKPOINT_NEW  ".new" /* suffix while the checkpoint is being written */
 
 struct gb_segments {
     struct gb_io *io;
-    struct gb_tally *tally; /* of the store, for tapes and syncs; may be NULL */
+    struct gb_tally *tally; /* for segment readers and syncs; may be NULL */
     struct gb_drive *drives;
     unsigned drive_count;
     uint64_t segment_bytes;
@@ -43,18 +41,18 @@ struct gb_segments {
     struct gb_segment *table;
 
     pthread_mutex_t lock;         /* taken in segment*.c only */
-    pthread_cond_t freed;         /* a slot has become free */
-    pthread_mutex_t streams_lock; /* one gb_segments_sync_streams at a time */
-    pthread_mutex_t strays_lock;  /* a leaf: over the drives' identities while the store is open */
+    pthread_cond_t freed;         /* signalled when a segment becomes free */
+    pthread_mutex_t streams_lock; /* serializes gb_segments_sync_streams */
+    pthread_mutex_t strays_lock;  /* guards the drives' superblocks after open; a leaf */
     uint32_t free_count;
     uint32_t draining_count;
     _Atomic uint32_t held_count;
     _Atomic uint32_t failing_count;   /* segments that have failed since open */
-    unsigned next_drive;              /* where the search for a free slot begins */
-    _Atomic uint64_t live_user_bytes; /* keys, metadata and values of what lives */
+    unsigned next_drive;              /* where the search for a free segment begins */
+    _Atomic uint64_t live_user_bytes; /* keys, metadata and values of live objects */
 };
 
-/* Builds the table from the drives' identities. Borrows io and drives for life. */
+/* Builds the table from the drives' superblocks. Borrows `io` and `drives` until the fini. */
 int gb_segments_init(struct gb_segments *segments, struct gb_io *io, struct gb_drive *drives,
                      unsigned drive_count);
 void gb_segments_fini(struct gb_segments *segments);
@@ -64,8 +62,8 @@ static inline struct gb_segment *gb_segment_at(struct gb_segments *segments, uin
     return &segments->table[gb_place_slot(place)];
 }
 
-/* The drive that a lane keeps to while there is room, so that all records of a key lie on one;
- * drive_count: none, where the lanes cannot be dealt evenly. */
+/* Returns the drive that a lane uses while it has space, so that all records of a key are on one
+ * drive. Returns drive_count (none) if the lanes do not divide evenly among the drives. */
 static inline unsigned gb_segments_home(const struct gb_segments *segments, unsigned lane)
 {
     unsigned lanes = segments->drives[0].identity.lanes;
@@ -73,48 +71,53 @@ static inline unsigned gb_segments_home(const struct gb_segments *segments, unsi
     return even ? lane % segments->drive_count : segments->drive_count;
 }
 
-/* The path of a slot's file. */
+/* Writes the path of a slot's file to `path`. Returns 0 or -ENAMETOOLONG. */
 int gb_segment_path(const struct gb_segments *segments, uint32_t slot, char *path, size_t len);
 
-/* Opens the file of a slot, making it with `create`; its name is safe once it has been synced. */
+/* Opens the segment's file, unless it is open. With `create`, also creates and preallocates the
+ * file if necessary; its directory entry becomes durable with the segment's first sync. */
 int gb_segment_open_file(struct gb_segments *segments, struct gb_segment *segment, bool create);
 
+/* The arguments of gb_segments_take. */
 struct gb_taking {
     unsigned lane;
-    uint64_t generation; /* its number from now on */
-    uint32_t reserve;    /* free ones to leave, and as many with a file unless more can be made */
-    bool at_hand;        /* only one with a file, and on the lane's own drive if it has one */
+    uint64_t generation; /* for the segment that is taken */
+    /* Free segments to leave; as many must keep a file, unless more can be created. */
+    uint32_t reserve;
+    bool at_hand; /* take only one that has a file, on the lane's home drive if any */
 };
 
-/* Takes a free segment for a lane, file open and preallocated. -ENOSPC: none free, or no room for
- * its file; a fault of the file system otherwise (unless it is a lack, the slot is set aside). */
-int gb_segments_take(struct gb_segments *segments, const struct gb_taking *taking,
+/* Takes a free segment for a lane, with its file open and preallocated. Returns -ENOSPC if none is
+ * free or its file does not fit, or another error of the file system. Except after a resource
+ * error, the failed slot is set aside. */
+int gb_segments_take(struct gb_segments *segments, const struct gb_taking *request,
                      struct gb_segment **out);
 
-/* For a lack the segment that was taken cannot be used: it is free again, as if its file
- * could not be made. What gb_segments_take says then. */
-int gb_segments_give_back(struct gb_segments *segments, struct gb_segment *segment, int fault);
+/* Returns a segment that was just taken but is unusable because of the resource error `error`, as
+ * if creating its file had failed. Returns the error that gb_segments_take would have returned. */
+int gb_segments_give_back(struct gb_segments *segments, struct gb_segment *segment, int error);
 
-/* Makes files ahead, so that `ahead` free segments have one and gb_segments_take need not wait for
- * the file system. Returns 0; a negative error; or 1 if it failed with the same error as the
- * last time, which has been reported. */
+/* Creates files until `ahead` free segments have one, so that gb_segments_take need not wait for
+ * the file system. Returns 0, a negative error, or 1 for an error that an earlier call returned. */
 int gb_segments_prepare(struct gb_segments *segments, uint32_t ahead);
-/* The error that keeps lanes from getting a segment: files cannot be made, other than for lack of
- * space, and no more than `reserve` free segments have one. Otherwise 0. */
+/* Returns the error that prevents lanes from getting a segment: files cannot be created, for a
+ * reason other than space, and at most `reserve` free segments have one. Otherwise returns 0. */
 int gb_segments_creation_error(struct gb_segments *segments, uint32_t reserve);
 
-/* Parks or frees slots of a drive until `count` are parked, as far as `reserve` stay free. Threads:
- * the cleaner. */
+/* Parks or unparks slots of a drive until `count` are parked, but leaves `reserve` segments free.
+ * Threads: the cleaner. */
 void gb_segments_park(struct gb_segments *segments, unsigned drive, uint32_t count,
                       uint32_t reserve);
-/* Space has been freed on the file systems: drives that were full are tried again. */
+/* Clears `full` on all drives. Call it after freeing space in their file systems. */
 void gb_segments_hope(struct gb_segments *segments);
 
+/* Moves a segment from open to sealed. */
 void gb_segments_seal(struct gb_segments *segments, struct gb_segment *segment);
-/* The reverse, for a segment that recovery found without a footer. */
+/* Undoes gb_segments_seal, for a segment that recovery found without a footer. */
 void gb_segments_reopen(struct gb_segments *segments, struct gb_segment *segment);
 
-/* Holds records: what is older than a tombstone must not be there any more when that leaves. */
+/* Returns whether a segment with this status is part of the log, so that recovery may read it. A
+ * tombstone may be dropped only when no such segment holds an older record of its key. */
 static inline bool gb_segment_status_is_log(enum gb_segment_status status)
 {
     return status == GB_SEGMENT_OPEN || status == GB_SEGMENT_SEALED ||
@@ -126,91 +129,100 @@ static inline bool gb_segment_is_log(const struct gb_segment *segment)
     return gb_segment_status_is_log(segment->status);
 }
 
-/* fdatasync, and the directory's if the file has been made since that was synced. One at a time: of
- * several at once the kernel may tell but one that writing back has failed. Once it has, what was
- * written before may be lost though later ones succeed; so all later ones fail too; the segment is
- * failing, until the cleaner has written its data again or moved it. */
+/*
+ * Syncs the segment's file, and its directory if the file is newer than the directory's last sync.
+ *
+ * Syncs of one segment run one at a time, because the kernel may report a writeback error to only
+ * one of several. After such an error, earlier writes may be lost even if later syncs succeed. The
+ * segment is therefore marked as failing, and all its syncs fail until the cleaner has rewritten or
+ * moved its data.
+ */
 int gb_segment_sync(struct gb_segments *segments, struct gb_segment *segment);
 
-/* The same for up to GB_IO_MANY_MAX at once, in the order of their slots; results[i] is that of
- * some[i]. `queue` as in gb_io_many. Only who holds the lock of the footers asks for several. */
+/* Like gb_segment_sync, for up to GB_IO_MANY_MAX segments in slot order; results[i] is the
+ * result for list[i]. `queue` is as in gb_io_many. To pass several, the caller must hold the
+ * footers lock. */
 void gb_segments_sync_many(struct gb_segments *segments, struct gb_queue **queue,
-                           struct gb_segment *const *some, unsigned count, int *results);
+                           struct gb_segment *const *list, unsigned count, int *results);
 
-/* Syncs every segment that streams wrote to since its last sync. */
+/* Syncs every segment that streams have written to since its last sync. Stops at the first
+ * error. */
 int gb_segments_sync_streams(struct gb_segments *segments);
 
-/* A write or sync failed in the segment: it takes no more records, and the cleaner empties it. Its
- * drive is retired after GB_DRIVE_FAILURES_MAX such segments; returns whether that happened now. A
- * `fault` that is a lack counts against neither: the segment is free again once it is empty. */
+/* Marks a segment as failing after a write or sync error: it takes no more records, and the cleaner
+ * empties it. Retires the drive after GB_DRIVE_FAILURES_MAX such segments, and returns whether this
+ * call did so. A resource error is not counted, and the segment is reused once it is empty. */
 #define GB_DRIVE_FAILURES_MAX 3u
-bool gb_segments_fail(struct gb_segments *segments, struct gb_segment *segment, int fault);
-/* The reverse, for a sealed segment whose data is known to be durable. */
+bool gb_segments_fail(struct gb_segments *segments, struct gb_segment *segment, int error);
+/* Clears the failure of a sealed segment whose data is known to be durable. */
 void gb_segments_restore(struct gb_segments *segments, struct gb_segment *segment);
 
-/* What to tell whoever waits for a failing segment. */
+/* Returns the error for callers that wait for a failing segment. */
 static inline int gb_segment_fault(const struct gb_segment *segment)
 {
-    int lack = atomic_load(&segment->lack);
-    return lack < 0 ? lack : -EIO;
+    int error = atomic_load(&segment->lack);
+    return error < 0 ? error : -EIO;
 }
 
-/* Nothing names it any more, but readers may hold it still. */
+/* Moves a segment from reclaiming to draining: the index no longer refers to it, but readers
+ * may. */
 void gb_segments_drain(struct gb_segments *segments, struct gb_segment *segment);
-/* Its header could not be wiped: it stays as it is, until gb_segments_return. */
+/* Keeps a draining segment whose headers could not be wiped, until its drive is reinstated. */
 void gb_segments_strand(struct gb_segments *segments, struct gb_segment *segment);
-/* No reader holds it: free again or, if it was failing, set aside until
- * gb_segments_return. False: it is held instead. */
+/* Frees a draining segment or, if it was failing, sets it aside until its drive is reinstated.
+ * Returns false if the segment still has pins or readers, and is held instead. */
 bool gb_segments_free(struct gb_segments *segments, struct gb_segment *segment);
-/* Nothing can be freed now: wakes whoever waits for a free segment, to look again or give up. Not
- * while readers hold an empty one: that is worth waiting for. */
+/* Wakes the threads in gb_segments_wait when nothing can be freed, so that they retry or give up.
+ * Does nothing while a segment is draining, because that one is worth waiting for. */
 void gb_segments_none(struct gb_segments *segments);
-/* Back to sealed: it could not be emptied. */
+/* Moves a segment that could not be emptied from reclaiming back to sealed. */
 void gb_segments_keep(struct gb_segments *segments, struct gb_segment *segment);
 
-/* Whether every drive that is there has been retired. */
+/* Returns whether every drive that is present has been retired. */
 bool gb_segments_retired(struct gb_segments *segments);
 bool gb_segments_is_retired(struct gb_segments *segments, unsigned drive);
-/* Whether gb_segments_return has anything to release on the drive. */
+/* Returns whether the drive has segments that are set aside or stuck. */
 bool gb_segments_has_set_aside(struct gb_segments *segments, unsigned drive);
-/* Lends the first empty segment of the drive from slot `first` on, for a probe: one that is free or
- * set aside. NULL: there is none. */
+/* Returns the drive's first segment from slot `first` on that is free or set aside, or NULL. A
+ * health probe may use it until gb_segments_end_borrow. */
 struct gb_segment *gb_segments_borrow(struct gb_segments *segments, unsigned drive, uint32_t first);
 void gb_segments_end_borrow(struct gb_segments *segments, struct gb_segment *segment);
-/* The drive has passed a probe: it is written to again, and what was set aside is released. */
+/* Makes a drive writable after it has passed a probe, and releases its set-aside or stuck
+ * segments. */
 void gb_segments_return(struct gb_segments *segments, unsigned drive);
 
-/* Free ones that can be taken: where others have filled the file system, those with a file. */
+/* Returns the number of free segments that can be taken. On a full drive, these need a file. */
 uint32_t gb_segments_free_count(struct gb_segments *segments);
-/* Those that are not free, whether they can be taken or not. */
+/* Returns the number of segments that are not free. Unusable free ones count as free. */
 uint32_t gb_segments_used_count(struct gb_segments *segments);
-/* Free ones and those that will be when their readers are done. */
+/* Returns gb_segments_free_count plus the draining segments, which will soon be free. */
 uint32_t gb_segments_coming_count(struct gb_segments *segments);
 
-/* Those that are empty but still held by readers. */
+/* Returns the number of segments that are empty but may still have readers. */
 uint32_t gb_segments_draining_count(struct gb_segments *segments);
 /* Waits until a segment is freed or `wait_ns` have passed, unless more than `count` are free. */
 void gb_segments_wait(struct gb_segments *segments, uint32_t count, int64_t wait_ns);
 
 enum gb_segment_status gb_segments_status(struct gb_segments *segments,
                                           const struct gb_segment *segment);
-/* Calls `visit` for the segments from slot `first` on while no state can change, until it returns
- * true. Returns that segment, or NULL. `visit` must not call into `segments`. */
+/* Calls `visit` for each segment from slot `first` on, under the table's lock, until it returns
+ * true. Returns that segment, or NULL. `visit` must not call functions that take the lock. */
 typedef bool (*gb_segment_fn)(void *arg, struct gb_segment *segment);
 struct gb_segment *gb_segments_visit(struct gb_segments *segments, uint32_t first,
                                      gb_segment_fn visit, void *arg);
-/* The cleaner starts to empty a sealed one. */
+/* Moves a segment from sealed to reclaiming: the cleaner starts to empty it. */
 void gb_segments_claim(struct gb_segments *segments, struct gb_segment *segment);
 
-/* ---- accounts ------------------------------------------------------------------------------- */
+/* ---- space accounting ----------------------------------------------------------------------- */
 
-/* Bytes that a record with such a key and payload counts for (without alignment). */
+/* Returns the bytes that a record counts for: header, key, payload and checksums, without
+ * padding. */
 static inline uint64_t gb_span(uint32_t key_len, uint64_t payload_len)
 {
     return GB_RECORD_HEADER + key_len + payload_len + gb_units(payload_len) * GB_SUM_SIZE;
 }
 
-/* A record was laid, or room for a piece of a stream; the lane is locked. */
+/* Counts a record or extent that was appended to the segment. The caller holds the lane's lock. */
 static inline void gb_segment_count_laid(struct gb_segment *segment, const struct gb_record *record)
 {
     bool extent = record->type == GB_RECORD_EXTENT;
@@ -218,7 +230,7 @@ static inline void gb_segment_count_laid(struct gb_segment *segment, const struc
     uint64_t span = gb_span(record->key_len, payload);
     atomic_fetch_add_explicit(&segment->laid_bytes, span, memory_order_relaxed);
     segment->has_rooms |= extent;
-    /* No other thread changes it: this avoids a second atomic addition for each put. */
+    /* No other thread changes `records`, so a load and a store save an atomic addition per put. */
     int64_t records = atomic_load_explicit(&segment->records, memory_order_relaxed);
     atomic_store_explicit(&segment->records, records + !extent, memory_order_relaxed);
     gb_packing_add(&segment->packing, record->key_len, payload, extent);
@@ -230,9 +242,11 @@ static inline void gb_segment_count_laid(struct gb_segment *segment, const struc
     }
 }
 
-/* Sums over all segments, which is how the sum is kept off the path of every put. */
+/* Adds up the live bytes of all segments. A running total would be extra work for every put. */
 uint64_t gb_segments_live_bytes(const struct gb_segments *segments);
 
+/* These two add a record's span to, or subtract it from, the live bytes of the segment at
+ * `place`. */
 static inline void gb_segments_born(struct gb_segments *segments, uint64_t place, uint64_t span)
 {
     atomic_fetch_add_explicit(&gb_segment_at(segments, place)->live_bytes, span,

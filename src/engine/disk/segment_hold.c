@@ -1,16 +1,21 @@
-/* The last steps of an emptied segment: held while pins name it, then free. */
+/* The last states of an emptied segment: held while it has pins or readers, then free. */
 #include "engine/disk/segment_hold.h"
 
 #include "base/assert.h"
 
+/* segment->pins has the count in its low PIN_BITS bits, and the low bits of a generation above
+ * them. */
 #define PIN_BITS 24u
 
+/* Frees an empty segment and wakes the waiters. Sets the segment aside instead if its drive is
+ * retired, or if it failed with a device error and the drive has not passed a health probe
+ * since. */
 static void free_locked(struct gb_segments *segments, struct gb_segment *segment)
 {
     const struct gb_drive *drive = &segments->drives[segment->drive];
-    bool well = !atomic_load(&segment->failing) || atomic_load(&segment->lack) < 0 ||
-                segment->failed_in < drive->returns;
-    if (drive->retired || !well) {
+    bool healthy = !atomic_load(&segment->failing) || atomic_load(&segment->lack) < 0 ||
+                   segment->failed_in < drive->returns;
+    if (drive->retired || !healthy) {
         segment->status = GB_SEGMENT_LOST;
         segment->spare = true;
     } else {
@@ -21,9 +26,9 @@ static void free_locked(struct gb_segments *segments, struct gb_segment *segment
     (void)pthread_cond_broadcast(&segments->freed);
 }
 
-/* The count shares its word with the low bits of its generation, so that a pin that has lost a
- * segment does not hold what is written there next. */
-static uint64_t pins_of(uint64_t word, uint64_t generation)
+/* Returns the count in `word` if the word belongs to `generation`, or else 0. Because of the
+ * generation, a pin whose segment was freed by force does not hold the segment's next contents. */
+static uint64_t pin_count(uint64_t word, uint64_t generation)
 {
     return word >> PIN_BITS == generation << PIN_BITS >> PIN_BITS ? word % (1u << PIN_BITS) : 0;
 }
@@ -33,7 +38,7 @@ void gb_segment_count_pin(struct gb_segment *segment, uint64_t generation, bool 
     uint64_t word = atomic_load(&segment->pins);
     uint64_t next = 0;
     do {
-        uint64_t count = pins_of(word, generation);
+        uint64_t count = pin_count(word, generation);
         if (!add && count == 0) {
             return;
         }
@@ -41,9 +46,10 @@ void gb_segment_count_pin(struct gb_segment *segment, uint64_t generation, bool 
     } while (!atomic_compare_exchange_weak(&segment->pins, &word, next));
 }
 
+/* Returns whether pins hold the segment. They do not hold a failing one. */
 static bool is_pinned(const struct gb_segment *segment)
 {
-    return pins_of(atomic_load(&segment->pins), segment->generation) > 0 &&
+    return pin_count(atomic_load(&segment->pins), segment->generation) > 0 &&
            !atomic_load(&segment->failing);
 }
 

@@ -1,11 +1,15 @@
-/* Parking: slots that are kept without a file, so that their space is left to checkpoints. */
+/*
+ * Parks slots: takes them out of use and removes their files, which leaves their disk space to
+ * checkpoints.
+ */
 #include <limits.h>
 
 #include "engine/disk/file_list.h"
 
-/* One without a file if there is any. */
-static struct gb_segment *find_locked(struct gb_segments *segments, const struct gb_drive *drive,
-                                      enum gb_segment_status status)
+/* Returns a segment of the drive with the given status, preferably one without a file, or NULL. */
+static struct gb_segment *find_by_status_locked(struct gb_segments *segments,
+                                                const struct gb_drive *drive,
+                                                enum gb_segment_status status)
 {
     struct gb_segment *found = NULL;
     for (uint32_t i = 0; i < drive->identity.slot_count; i++) {
@@ -17,10 +21,12 @@ static struct gb_segment *find_locked(struct gb_segments *segments, const struct
     return found;
 }
 
-/* Its headers have been wiped durably, so the file may as well come back after a crash. */
+/* Closes and removes the file of a parked segment. The removal is not synced: the headers have been
+ * wiped durably, so it is harmless if the file reappears after a crash. */
 static void remove_file(struct gb_segments *segments, struct gb_segment *segment)
 {
     char path[PATH_MAX];
+    /* Detach the file under the locks that syncs hold, so that no sync is using it. */
     (void)pthread_mutex_lock(&segments->streams_lock);
     atomic_store(&segment->stream_dirty, false);
     (void)pthread_mutex_lock(&segment->sync_lock);
@@ -35,12 +41,15 @@ static void remove_file(struct gb_segments *segments, struct gb_segment *segment
     }
 }
 
+/* Parks a free slot of the drive and returns it. Returns NULL if the drive has none, or if no more
+ * than `reserve` are free in the whole store. */
 static struct gb_segment *park_one(struct gb_segments *segments, struct gb_drive *drive,
                                    uint32_t reserve)
 {
     (void)pthread_mutex_lock(&segments->lock);
-    struct gb_segment *segment =
-        segments->free_count > reserve ? find_locked(segments, drive, GB_SEGMENT_FREE) : NULL;
+    struct gb_segment *segment = segments->free_count > reserve
+                                     ? find_by_status_locked(segments, drive, GB_SEGMENT_FREE)
+                                     : NULL;
     if (segment != NULL) {
         segment->status = GB_SEGMENT_PARKED;
         segments->free_count--;
@@ -50,10 +59,11 @@ static struct gb_segment *park_one(struct gb_segments *segments, struct gb_drive
     return segment;
 }
 
+/* Frees one parked slot of the drive, or sets it aside if the drive is retired. */
 static void unpark_one(struct gb_segments *segments, struct gb_drive *drive)
 {
     (void)pthread_mutex_lock(&segments->lock);
-    struct gb_segment *segment = find_locked(segments, drive, GB_SEGMENT_PARKED);
+    struct gb_segment *segment = find_by_status_locked(segments, drive, GB_SEGMENT_PARKED);
     segment->status = drive->retired ? GB_SEGMENT_LOST : GB_SEGMENT_FREE;
     segment->spare = drive->retired;
     segments->free_count += !drive->retired;
@@ -65,12 +75,12 @@ static void unpark_one(struct gb_segments *segments, struct gb_drive *drive)
 void gb_segments_park(struct gb_segments *segments, unsigned drive, uint32_t count,
                       uint32_t reserve)
 {
-    struct gb_drive *own = &segments->drives[drive];
-    while (own->parked > count) {
-        unpark_one(segments, own);
+    struct gb_drive *target = &segments->drives[drive];
+    while (target->parked > count) {
+        unpark_one(segments, target);
     }
-    while (own->parked < count) {
-        struct gb_segment *segment = park_one(segments, own, reserve);
+    while (target->parked < count) {
+        struct gb_segment *segment = park_one(segments, target, reserve);
         if (segment == NULL) {
             return;
         }

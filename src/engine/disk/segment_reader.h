@@ -1,6 +1,7 @@
 /*
- * A tape: reading one segment file front to back (or in any order) through one aligned window,
- * decoding what lies in it. For recovery, reclaiming and checks; not for serving.
+ * The segment reader: reads one segment file through one aligned buffer, the *window*, and decodes
+ * and verifies its records. It is fastest from front to back, but allows any order. Recovery,
+ * garbage collection and checks use it; gets have their own read path.
  *
  * Threads: one at a time. Blocks: on the device.
  */
@@ -11,18 +12,19 @@
 #include "engine/format/format.h"
 #include "engine/io/readahead.h"
 
-/* A record that a scan passes over because it does not verify. */
+/* A record that a scan skips because it fails verification. */
 struct gb_discard {
-    struct gb_entry entry; /* `place` is its offset; only as good as its header */
-    bool verified;         /* the header and key are: the payload is what is wrong */
-    bool torn;             /* an interrupted write can explain it */
+    struct gb_entry entry; /* `place` is the record's offset; unreliable unless `verified` */
+    bool verified;         /* header and key are valid, and only the payload is damaged */
+    bool torn;             /* an interrupted write can explain the damage */
 };
 
-/* For going on without a bad block in a scan or a payload. Both return 0, or the error that ends
- * the read. */
+/* Callbacks that let a scan or a payload read continue past a bad block. Both return 0, or an error
+ * that ends the read. `probe` checks that other reads work. `give_up` accepts the loss of one
+ * block, which then reads as zeros. */
 struct gb_segment_reader_losses {
-    int (*probe)(void *arg, const struct gb_segment *segment); /* whether other reads work */
-    int (*give_up)(void *arg, const struct gb_segment *segment, int error); /* it reads as zeros */
+    int (*probe)(void *arg, const struct gb_segment *segment);
+    int (*give_up)(void *arg, const struct gb_segment *segment, int error);
 };
 
 struct gb_segment_reader {
@@ -30,74 +32,80 @@ struct gb_segment_reader {
     const struct gb_drive *drive;
     uint64_t segment_bytes;
     unsigned char *window;
-    uint64_t window_bytes; /* read at once, besides what was asked for */
+    uint64_t window_bytes; /* nominal size of one read; the buffer has some slack beyond it */
+    /* The range of the file that the window holds; a length of 0 means none. */
     uint64_t window_offset;
     uint64_t window_len;
-    bool bad_block; /* the last read that failed did so on a drive that can be read: drive_read.h */
+    bool bad_block; /* the last failed read hit a bad block, not an outage (drive_read.h) */
     const struct gb_segment_reader_losses *losses; /* NULL: a bad block is an error */
     void *losses_arg;
-    struct gb_tally *tally;     /* where reads are counted, or NULL */
-    struct gb_readahead *ahead; /* that is asked first, or NULL */
-    /* Shown the entries of a summary several at a time, before they are visited; NULL: nobody is.
-     * Returns a bit for each that needs no visit any more. */
+    struct gb_tally *tally;     /* where device reads are counted, or NULL */
+    struct gb_readahead *ahead; /* tried before the file itself, or NULL */
+    /* If not NULL, receives the entries of a summary in groups, before they are visited. Returns a
+     * mask with bit i set if entries[i] needs no visit. */
     uint32_t (*preview)(void *arg, const struct gb_entry *entries, size_t count);
-    /* Told of what a scan discards, with the visitor's `arg`; NULL: nobody is. A fault stops. */
+    /* If not NULL, is called for each record that a scan discards, with the visitor's `arg`. A
+     * negative result stops the scan. */
     int (*discarded)(void *arg, const struct gb_discard *discard);
 };
 
-#define GB_SEGMENT_READER_PREVIEW 32u /* entries at once, at most */
+#define GB_SEGMENT_READER_PREVIEW 32u /* maximum entries for one call of `preview` */
 
-int gb_segment_reader_open(struct gb_segment_reader *tape, const struct gb_segments *segments,
+/* Initializes a reader for the segment, with a window of 1 MiB. Returns 0 or -ENOMEM. */
+int gb_segment_reader_open(struct gb_segment_reader *reader, const struct gb_segments *segments,
                            const struct gb_segment *segment);
-/* In small reads: for work beside requests, which wait longer behind large ones than it gains by
- * them. */
-int gb_segment_reader_open_narrow(struct gb_segment_reader *tape,
+/* Like gb_segment_reader_open, with a window of 128 KiB. For background work while the store serves
+ * requests: large reads would delay those by more than the background work gains. */
+int gb_segment_reader_open_narrow(struct gb_segment_reader *reader,
                                   const struct gb_segments *segments,
                                   const struct gb_segment *segment);
-/* Reads through `ahead` from now on, which is the tape's until it is closed. */
-void gb_segment_reader_read_ahead(struct gb_segment_reader *tape, struct gb_readahead *ahead);
-void gb_segment_reader_close(struct gb_segment_reader *tape);
+/* Makes the reader use `ahead`, which it borrows until it is closed. */
+void gb_segment_reader_read_ahead(struct gb_segment_reader *reader, struct gb_readahead *ahead);
+void gb_segment_reader_close(struct gb_segment_reader *reader);
 
-/* The segment has been written to since: the window is read anew. */
-void gb_segment_reader_forget(struct gb_segment_reader *tape);
+/* Discards the contents of the window. Call it after the segment has been written to. */
+void gb_segment_reader_forget(struct gb_segment_reader *reader);
 
-/* `len` (at most 64 KiB) bytes at `offset`. The pointer lives until the next call. Negative errno;
- * -ENODATA past the end of the segment. */
-int gb_segment_reader_at(struct gb_segment_reader *tape, uint64_t offset, uint32_t len,
+/* Points *bytes at the `len` bytes (at most 64 KiB) at `offset`. The pointer is valid until the
+ * next call on this reader. Returns 0 or a negative errno; -ENODATA past the end of the segment. */
+int gb_segment_reader_at(struct gb_segment_reader *reader, uint64_t offset, uint32_t len,
                          const unsigned char **bytes);
 
-/* Verifies a payload and, if `out` is not NULL, copies it there. 0, GOBLIN_ECORRUPT or errno. */
-int gb_segment_reader_payload(struct gb_segment_reader *tape, uint64_t offset, uint64_t len,
+/* Verifies the checksums of the payload at `offset` and, if `out` is not NULL, copies the payload
+ * there. Returns 0, GOBLIN_ECORRUPT or a negative errno. */
+int gb_segment_reader_payload(struct gb_segment_reader *reader, uint64_t offset, uint64_t len,
                               unsigned char *out);
 
-/* Whether a payload was written completely: like gb_segment_reader_payload, but a marked unit
- * (damaged_units.h) passes. */
-int gb_segment_reader_complete(struct gb_segment_reader *tape, uint64_t offset, uint64_t len);
+/* Checks that a payload was written completely. Like gb_segment_reader_payload, but accepts units
+ * that are marked as damaged (damaged_units.h). */
+int gb_segment_reader_complete(struct gb_segment_reader *reader, uint64_t offset, uint64_t len);
 
-/* Whether the segment has a valid footer: 1, 0, or a negative errno. */
-int gb_segment_reader_has_footer(struct gb_segment_reader *tape);
+/* Returns 1 if the segment has a valid footer, 0 if it has none, or a negative errno. */
+int gb_segment_reader_has_footer(struct gb_segment_reader *reader);
 
-/* A stretch of a payload, in whole units. */
+/* The byte range [from, to) of a payload, in whole checksum units. */
 struct gb_part {
     uint64_t offset; /* of the payload in the segment */
-    uint64_t len;    /* of the payload */
-    uint64_t from;   /* of the stretch in the payload, a multiple of GB_UNIT */
-    uint64_t to;     /* a multiple of GB_UNIT, or len */
+    uint64_t len;    /* of the whole payload */
+    uint64_t from;   /* relative to the payload; a multiple of GB_UNIT */
+    uint64_t to;     /* a multiple of GB_UNIT, or `len` */
+    /* Units that are marked as damaged count as valid. */
     bool marks_pass;
 };
 
-/* The same for a part: its first byte comes to out[0]. */
-int gb_segment_reader_part(struct gb_segment_reader *tape, const struct gb_part *part,
+/* Like gb_segment_reader_payload, for a part of a payload. The byte at `from` goes to out[0]. */
+int gb_segment_reader_part(struct gb_segment_reader *reader, const struct gb_part *part,
                            unsigned char *out);
 
-/* Called for every record that counts, in the order of the log; entry->place is its offset. Nonzero
- * stops. */
+/* Called for each valid record, in log order; entry->place is the record's offset in the segment. A
+ * nonzero result stops the visit. */
 typedef int (*gb_segment_reader_fn)(void *arg, const struct gb_entry *entry);
 
-/* Visits the records of a segment: by its summary if it has a valid footer, else by scanning it
- * with every payload verified. *used_bytes: end of the last record; *sealed (set
- * before the first visit): it had a footer. */
-int gb_segment_reader_records(struct gb_segment_reader *tape, gb_segment_reader_fn visit, void *arg,
-                              uint64_t *used_bytes, bool *sealed);
+/* Visits the records of a segment. Reads them from its summaries if it has a valid footer;
+ * otherwise scans the segment and verifies every inline payload. Sets *used_bytes to the end of the
+ * last record and, before the first visit, *sealed to whether the footer is used. Returns 0, the
+ * visitor's nonzero result, or an error. */
+int gb_segment_reader_records(struct gb_segment_reader *reader, gb_segment_reader_fn visit,
+                              void *arg, uint64_t *used_bytes, bool *sealed);
 
 #endif

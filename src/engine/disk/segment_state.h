@@ -1,4 +1,20 @@
-/* The state of one segment. segment.h has the table of segments, its lock and its operations. */
+/*
+ * The state of one segment. segment.h has the table of segments, its lock and its operations.
+ *
+ * Problem: lanes need preallocated segments without waiting for the file system, readers may still
+ * use a segment that the cleaner has emptied, and a failing drive must stop receiving writes.
+ *
+ * Method: each segment has a status, which changes under the lock of the table. The normal cycle is
+ *
+ *     free -> open -> sealed -> reclaiming -> draining -> (held ->) free
+ *
+ * The cleaner creates files for free segments in advance. An empty segment that has failed, or
+ * whose drive is retired, is *set aside*: its status is LOST until the drive passes a health probe.
+ *
+ * Invariants: in the table, free_count is the number of FREE and PREPARING segments, draining_count
+ * that of DRAINING segments that are not stuck, and held_count that of HELD ones. A segment's
+ * headers are durably wiped before it is reused.
+ */
 #ifndef GB_ENGINE_SEGMENT_STATE_H
 #define GB_ENGINE_SEGMENT_STATE_H
 
@@ -13,85 +29,96 @@
 
 enum gb_segment_status {
     GB_SEGMENT_FREE,
+    /* A lane has taken it, and it has no footer yet. */
     GB_SEGMENT_OPEN,
+    /* It takes no more records. */
     GB_SEGMENT_SEALED,
+    /* The cleaner is moving its live records out. */
     GB_SEGMENT_RECLAIMING,
+    /* It has no live records, but earlier requests may still read it. */
     GB_SEGMENT_DRAINING,
-    GB_SEGMENT_PREPARING, /* its file is being made */
+    GB_SEGMENT_PREPARING, /* counted as free, but its file is being created or probed */
     GB_SEGMENT_LOST,      /* its drive is missing, or it could not be read or written */
     GB_SEGMENT_PARKED,    /* it has no file, and its space is left to checkpoints */
-    GB_SEGMENT_HELD,      /* it is out of the log, and kept for pins: see segment_hold.h */
+    GB_SEGMENT_HELD,      /* out of the log, but kept for pins: see segment_hold.h */
 };
 
-/* How far the cleaner has come with a segment that is in the log. */
+/* The cleaner's progress with a segment that is in the log. */
 enum gb_segment_phase {
     GB_PHASE_NONE,
     GB_PHASE_REWRITTEN,  /* a sync failed, and its data was written again in place: see rewrite.h */
-    GB_PHASE_UNREADABLE, /* a bad block has kept some of its records from being moved */
+    GB_PHASE_UNREADABLE, /* a bad block prevented some of its records from being moved */
     GB_PHASE_EMPTIED,    /* its records were moved; it is freed when the copies are durable */
     GB_PHASE_BURIED,     /* its headers could not be wiped, so its keys got tombstones elsewhere */
 };
 
-/* Owned by the cleaner; other threads read only the errors. */
+/* Owned by the cleaner; other threads read only `error` and `stream_error`. */
 struct gb_segment_cleaning {
     enum gb_segment_phase phase;
-    unsigned failures;         /* to collect it */
-    struct gb_backoff collect; /* from the second failure on */
-    struct gb_backoff rewrite; /* after writing it again failed */
-    _Atomic int error;         /* why collecting it failed last; 0: it did not */
-    _Atomic int stream_error;  /* for the streams that were unfinished when it was written again */
+    unsigned failures;         /* failed attempts to collect the segment */
+    struct gb_backoff collect; /* delays collection, from the second failure on */
+    struct gb_backoff rewrite; /* delays the next rewrite after one has failed */
+    _Atomic int error;         /* why the last collection failed; 0: it did not */
+    _Atomic int stream_error;  /* reported to streams that were unfinished at a rewrite; 0: none */
 };
 
 struct gb_segment {
-    struct gb_file *file; /* NULL: not made yet */
+    struct gb_file *file; /* NULL: the file has not been created */
+    /* The sequence number drawn when a lane took the segment. */
     uint64_t generation;
+    /* Random seed of the checksums in this generation. */
     uint64_t salt;
-    _Atomic uint64_t live_bytes; /* spans of records and extents that the index names */
-    _Atomic uint64_t laid_bytes; /* spans of all records and rooms, dead ones too */
-    _Atomic uint64_t batch;      /* the last one of which it has a member; 0: none */
-    _Atomic uint64_t kept_bytes; /* of these, deletes and new expiries: they move on while anything
-                                    older is there */
-    _Atomic uint64_t written;    /* the device has everything below this offset */
-    _Atomic uint64_t marked_end; /* no record that marks a damaged unit ends after this offset */
-    _Atomic int64_t records;     /* that it must hold, without EXTENT and SUMMARY */
+    _Atomic uint64_t live_bytes; /* gb_span of the records and extents that the index refers to */
+    _Atomic uint64_t laid_bytes; /* gb_span of all records and extents, live or dead */
+    _Atomic uint64_t batch;      /* the latest batch with a record here; 0: none */
+    /* The part of appended_bytes in deletes, metadata updates and other records that hold no value.
+     * Garbage collection must move them while the lane has an older segment. */
+    _Atomic uint64_t kept_bytes;
+    _Atomic uint64_t written;    /* all bytes below this offset have been written to the device */
+    _Atomic uint64_t marked_end; /* no record with a marked (damaged) unit ends after this offset */
+    _Atomic int64_t records;     /* records that it must contain, excluding EXTENT and SUMMARY */
     uint64_t used_bytes;         /* end of the last record; final once sealed */
-    struct gb_packing packing;   /* under its lane's lock; final once sealed */
-    _Atomic uint32_t readers;    /* requests that may read it */
-    _Atomic uint64_t pins;       /* see segment_hold.c */
+    struct gb_packing packing;   /* guarded by its lane's lock; final once sealed */
+    _Atomic uint32_t readers;    /* requests that may be reading it */
+    _Atomic uint64_t pins;       /* pin count and generation: see segment_hold.c */
     _Atomic uint32_t pending;    /* extents still being streamed */
-    _Atomic bool stream_dirty;   /* streams wrote to it since it was last synced */
-    _Atomic bool dirty;          /* its lane did: see gb_lane_clean */
-    _Atomic bool unsafe;         /* a sync failed: see gb_segment_sync */
-    _Atomic bool failing;        /* a write or sync failed: it takes no more records */
-    _Atomic bool damaged;        /* a value in it has failed its checksum */
-    _Atomic int lack; /* why it is failing, if not for the device (error_kinds.h); else 0 */
+    _Atomic bool stream_dirty;   /* has unsynced writes of streams */
+    _Atomic bool dirty;          /* has unsynced writes of its lane: see gb_lane_clean */
+    _Atomic bool unsafe;  /* a sync failed, so all later ones fail too: see gb_segment_sync */
+    _Atomic bool failing; /* a write or sync failed: it takes no more records */
+    _Atomic bool damaged; /* a value in it has failed its checksum */
+    _Atomic int lack;     /* why it is failing, if for a resource error; otherwise 0 */
     uint32_t slot;
-    uint32_t name; /* `names` of its drive when the file was made */
+    uint32_t name; /* the drive's files_created when this file was created */
     uint8_t drive;
     uint8_t lane;
+    /* An enum gb_segment_status; guarded by the lock of the table. */
     uint8_t status;
     _Atomic uint8_t listing; /* enum gb_file_listing */
     bool guarded;            /* holds a CLEAR that older segments of its lane still need */
-    bool stuck;              /* it is empty, but could not be wiped: retried after a probe */
-    bool cramped;            /* emptying it failed for lack of a free segment; the cleaner's */
-    bool named;              /* the checkpoint that was loaded tells of it */
-    bool held;               /* and of objects in it */
-    bool has_rooms;          /* of streams, or may have; under its lane's lock */
-    bool outlived;           /* what replaced all of its contents is safe; the cleaner's */
-    bool gone;               /* an exact one did, though it is free: they are lost */
-    bool unpaired;           /* its second header could not be written; under its lane's lock */
-    bool headless;           /* nor its first: no opening will find what is in it; the same */
-    bool landed;             /* a block of records has reached it; the same */
-    bool spare; /* of a lost one: it is empty all the same, its headers wiped or never written */
-    uint32_t failed_in; /* its drive's `returns` when it failed */
-    uint32_t unfound;   /* while opening: objects that were to be in it and are not */
-    uint8_t mend;       /* while opening: a bit for each header to be written, or wiped, anew */
+    bool stuck;     /* draining, but wiping its headers failed; retried after a health probe */
+    bool cramped;   /* collecting it failed for lack of a free segment; owned by the cleaner */
+    bool named;     /* the checkpoint that was loaded lists this segment */
+    bool held;      /* that checkpoint also lists objects in it */
+    bool has_rooms; /* may contain extents of streams; guarded by its lane's lock */
+    /* The records that replaced all of its contents are synced; owned by the cleaner. */
+    bool outlived;
+    /* Found empty at open, although a checkpoint or the file list shows that it was in use. */
+    bool gone;
+    bool unpaired; /* its second header could not be written; guarded by its lane's lock */
+    bool headless; /* the first header failed too, so recovery cannot find its records; same lock */
+    bool landed;   /* a block of records has been written to it; same lock */
+    bool spare;    /* LOST, but known to be empty: its headers were wiped or never written */
+    uint32_t failed_in; /* the drive's `reinstatements` when the segment failed */
+    uint32_t unfound;   /* during open: objects that should be in it but were not found */
+    uint8_t mend;       /* during open: a bit for each header that must be rewritten or wiped */
     struct gb_segment_cleaning cleaning;
-    pthread_mutex_t sync_lock; /* one sync at a time; segments' lock comes after it */
-    int doubt; /* negative: at opening neither header could be read, nothing is known of it */
+    pthread_mutex_t sync_lock; /* serializes its syncs; taken before gb_segments.lock */
+    int doubt; /* negative: neither header was usable at open, so its contents are unknown */
 };
 
-/* A sync failed, and what it was to make durable has not been written again or moved. */
+/* Returns whether a sync has failed, and the data that it covered has not been rewritten or
+ * moved. */
 static inline bool gb_segment_is_in_doubt(const struct gb_segment *segment)
 {
     return atomic_load(&segment->unsafe) &&

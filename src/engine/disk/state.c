@@ -1,4 +1,7 @@
-/* Reading and writing the file STATE. */
+/*
+ * Reads and writes the file STATE (see state.h). Its first block holds the run state, and its
+ * second block the list of segment files.
+ */
 #include "engine/disk/state.h"
 
 #include <errno.h>
@@ -17,9 +20,9 @@ static bool has_state(const struct gb_drive *drive)
     return !drive->missing && drive->io->ops->file_fingerprint != NULL;
 }
 
-/* Also takes the fingerprint of the drive's superblock. */
+/* Opens the drive's STATE, and gets the fingerprint of the drive's superblock file. */
 static int open_state(const struct gb_drive *drive, unsigned flags, struct gb_file **file,
-                      struct gb_fingerprint *print)
+                      struct gb_fingerprint *fingerprint)
 {
     struct gb_io *io = drive->io;
     char path[PATH_MAX];
@@ -27,16 +30,17 @@ static int open_state(const struct gb_drive *drive, unsigned flags, struct gb_fi
     if (n < 0 || (size_t)n >= sizeof(path)) {
         return -ENAMETOOLONG;
     }
-    int rc = io->ops->file_fingerprint(drive->identity_file, print);
+    int rc = io->ops->file_fingerprint(drive->identity_file, fingerprint);
     return rc < 0 ? rc : gb_drive_open_file(drive, path, flags, file);
 }
 
-/* 1: read; 0: there is no such block; or an error. */
+/* Reads the block of STATE at `offset`. Returns 1, 0 if the file or the block does not exist, or an
+ * error. */
 static int read_block(const struct gb_drive *drive, uint64_t offset, unsigned char *block,
-                      struct gb_fingerprint *print)
+                      struct gb_fingerprint *fingerprint)
 {
     struct gb_file *file = NULL;
-    int rc = open_state(drive, GB_OPEN_READ_ONLY, &file, print);
+    int rc = open_state(drive, GB_OPEN_READ_ONLY, &file, fingerprint);
     if (rc < 0) {
         return rc == -ENOENT ? 0 : rc;
     }
@@ -45,7 +49,7 @@ static int read_block(const struct gb_drive *drive, uint64_t offset, unsigned ch
     return n < 0 ? (int)n : n == GB_BLOCK;
 }
 
-/* Closes the file. */
+/* Writes one block of STATE, durably if `sync` is set, and closes the file. */
 static int write_block(const struct gb_drive *drive, struct gb_file *file, uint64_t offset,
                        const unsigned char *block, bool sync)
 {
@@ -56,22 +60,28 @@ static int write_block(const struct gb_drive *drive, struct gb_file *file, uint6
     return rc == 0 && sync ? io->ops->sync_dir(io, drive->dir) : rc;
 }
 
-static int read_one(const struct gb_drive *drive, struct gb_state_note *state)
+/* Merges the run state of one drive into `state`. Ignores a block that is absent, invalid or from
+ * another store. */
+static int merge_drive_state(const struct gb_drive *drive, struct gb_state_note *state)
 {
-    struct gb_fingerprint print = {0};
+    struct gb_fingerprint fingerprint = {0};
     unsigned char block[GB_BLOCK];
     struct gb_state_block found;
-    int rc = read_block(drive, 0, block, &print);
+    int rc = read_block(drive, 0, block, &fingerprint);
     if (rc <= 0 || gb_state_block_decode(&found, block) < 0 ||
         memcmp(found.store_id, drive->identity.store_id, sizeof(found.store_id)) != 0) {
         return rc < 0 ? rc : 0;
     }
-    bool dated = found.born_ns != 0 && print.born_ns != 0;
-    bool same = found.inode == print.inode && (!dated || found.born_ns == print.born_ns);
-    state->copied |= found.copied || (found.open && !same);
+    /* The store was copied while open if the superblock is no longer the file that STATE
+     * recorded. */
+    bool have_birth_times = found.born_ns != 0 && fingerprint.born_ns != 0;
+    bool same_file = found.inode == fingerprint.inode &&
+                     (!have_birth_times || found.born_ns == fingerprint.born_ns);
+    state->copied |= found.copied || (found.open && !same_file);
     state->restoring = state->restoring || found.restoring;
     state->memory_bytes = gb_max(state->memory_bytes, found.memory_bytes);
     state->running_ms = (int64_t)gb_max((uint64_t)state->running_ms, found.running_ms);
+    /* Use the clock fields of the drive with the most skews or, among those, the latest time. */
     if (found.skews.count > state->skews.count ||
         (found.skews.count == state->skews.count && found.clock.last_ms > state->clock.last_ms)) {
         state->skews = found.skews;
@@ -85,7 +95,7 @@ int gb_state_read(const struct gb_drive *drives, unsigned count, struct gb_state
 {
     *state = (struct gb_state_note){.memory_bytes = 0};
     for (unsigned i = 0; i < count; i++) {
-        int rc = has_state(&drives[i]) ? read_one(&drives[i], state) : 0;
+        int rc = has_state(&drives[i]) ? merge_drive_state(&drives[i], state) : 0;
         if (rc < 0) {
             return gb_explain_fail(error, rc,
                                    "%s/" GB_STATE_NAME ": could not be read: %s; if that persists, "
@@ -96,18 +106,18 @@ int gb_state_read(const struct gb_drive *drives, unsigned count, struct gb_state
     return 0;
 }
 
-static int write_one(const struct gb_drive *drive, struct gb_state_block *state, bool sync)
+static int write_drive_state(const struct gb_drive *drive, struct gb_state_block *state, bool sync)
 {
     struct gb_file *file = NULL;
-    struct gb_fingerprint print = {0};
-    int rc = open_state(drive, GB_OPEN_CREATE, &file, &print);
+    struct gb_fingerprint fingerprint = {0};
+    int rc = open_state(drive, GB_OPEN_CREATE, &file, &fingerprint);
     if (rc < 0) {
         return rc;
     }
     unsigned char block[GB_BLOCK];
     memcpy(state->store_id, drive->identity.store_id, sizeof(state->store_id));
-    state->inode = print.inode;
-    state->born_ns = print.born_ns;
+    state->inode = fingerprint.inode;
+    state->born_ns = fingerprint.born_ns;
     gb_state_block_encode(state, block);
     return write_block(drive, file, 0, block, sync);
 }
@@ -125,19 +135,19 @@ int gb_state_write(const struct gb_drive *drives, unsigned count, const struct g
         .running_ms =
             state->running_ms > 0 ? gb_min((uint64_t)state->running_ms, GB_STATE_TIME_MAX) : 0,
     };
-    int fault = 0;
+    int error = 0;
     for (unsigned i = 0; i < count; i++) {
-        int rc = has_state(&drives[i]) ? write_one(&drives[i], &block, sync) : 0;
-        fault = rc < 0 ? rc : fault;
+        int rc = has_state(&drives[i]) ? write_drive_state(&drives[i], &block, sync) : 0;
+        error = rc < 0 ? rc : error;
     }
-    return fault;
+    return error;
 }
 
 int gb_state_read_files(const struct gb_drive *drive, struct gb_state_files *files)
 {
-    struct gb_fingerprint print = {0};
+    struct gb_fingerprint fingerprint = {0};
     unsigned char block[GB_BLOCK];
-    int rc = has_state(drive) ? read_block(drive, GB_BLOCK, block, &print) : 0;
+    int rc = has_state(drive) ? read_block(drive, GB_BLOCK, block, &fingerprint) : 0;
     if (rc <= 0) {
         return rc;
     }
@@ -151,8 +161,8 @@ int gb_state_write_files(const struct gb_drive *drive, struct gb_state_files *fi
         return 0;
     }
     struct gb_file *file = NULL;
-    struct gb_fingerprint print = {0};
-    int rc = open_state(drive, GB_OPEN_CREATE, &file, &print);
+    struct gb_fingerprint fingerprint = {0};
+    int rc = open_state(drive, GB_OPEN_CREATE, &file, &fingerprint);
     if (rc < 0) {
         return rc;
     }

@@ -1,11 +1,11 @@
 /*
- * What one opening tells the next through the file STATE on each drive: how much memory the store
- * had, and whether it is open. A store that is marked open has crashed or, if its superblock is not
- * the file that it was, has been copied while open.
+ * Reads and writes the file STATE on each drive, which carries the run state to the next open: for
+ * example, how much memory the store had, and whether it is open. A store that is still marked as
+ * open has crashed or, if its superblock file has another fingerprint, was copied while it was
+ * open.
  *
- * The file is advice. One that is absent or damaged says nothing, and a backend without
- * fingerprints has none. One that cannot be read ends the opening, which would otherwise overwrite
- * it.
+ * The file is advisory. An absent or damaged one is ignored, and a backend without fingerprints has
+ * none. An unreadable one makes the open fail, because the open would otherwise overwrite it.
  */
 #ifndef GB_ENGINE_STATE_H
 #define GB_ENGINE_STATE_H
@@ -13,28 +13,32 @@
 #include "engine/disk/drive_state.h"
 #include "engine/format/format_state.h"
 
+/* The run state, merged from the files of all drives. docs/internals/format.md defines the
+ * fields. */
 struct gb_state_note {
-    uint64_t memory_bytes;  /* 0: not known */
-    int64_t running_ms;     /* when a cache was last known to run; 0: not known */
-    bool copied;            /* while it was open; stays until a repair accepts it */
-    _Atomic bool restoring; /* see goblin_mark_restoring; orders nothing else */
+    uint64_t memory_bytes; /* the store's last memory limit; 0: unknown */
+    int64_t running_ms;    /* when a cache was last known to run; 0: unknown */
+    bool copied; /* the store was copied while open; stays set until a repair accepts that */
+    _Atomic bool restoring; /* see goblin_mark_restoring; does not order other accesses */
     struct gb_state_skews skews;
     struct gb_state_clock clock;
 };
 
-/* Returns 0, or the error of a read, which is explained in `error`. */
+/* Reads and merges the state of all drives. Returns 0, or a read error that is explained in
+ * `error`. */
 int gb_state_read(const struct gb_drive *drives, unsigned count, struct gb_state_note *state,
                   struct goblin_error *error);
 
-/* On every drive that is there. `sync`: it must survive a power cut, which a stale mark need not.
- * Returns 0 or the last fault. */
+/* Writes the state to every drive that is present, with `open` as the mark that the store is open.
+ * With `sync` the write survives a power cut, which is unnecessary if an outdated mark is harmless.
+ * Returns 0 or the last error. */
 int gb_state_write(const struct gb_drive *drives, unsigned count, const struct gb_state_note *state,
                    bool open, bool sync);
 
-/* The drive's list of segment files (file_list.h). 1: read; 0: it has none of its current epoch; or
- * the error of a read. */
+/* Reads the drive's list of segment files (file_list.h). Returns 1, 0 if the drive has no list of
+ * its current epoch, or a read error. */
 int gb_state_read_files(const struct gb_drive *drive, struct gb_state_files *files);
-/* Fills in the store's id. */
+/* Writes the drive's list of segment files, after filling in files->store_id. */
 int gb_state_write_files(const struct gb_drive *drive, struct gb_state_files *files, bool sync);
 
 #endif
