@@ -254,7 +254,9 @@ void gb_config_resolve(struct goblin_options *options)
         }
     }
     o->lanes = o->lanes != 0 ? o->lanes : gb_config_lanes(o, usable_cpus());
-    o->head_bytes = o->head_bytes != 0 ? o->head_bytes : (uint32_t)((fixed ? 16 : 8) * GB_KIB);
+    if (o->head_bytes == 0) {
+        o->head_bytes = (uint32_t)((fixed ? 16 : 8) * GB_KIB);
+    }
     o->chunk_bytes = o->chunk_bytes != 0 ? o->chunk_bytes : (uint32_t)(256 * GB_KIB);
     o->first_chunk_bytes =
         o->first_chunk_bytes != 0 ? o->first_chunk_bytes : (uint32_t)(64 * GB_KIB);

@@ -138,8 +138,9 @@ int gb_drive_sync_parents(struct gb_io *io, const char *dir)
     }
     for (;;) {
         char *slash = strrchr(path, '/');
-        const char *parent = slash == NULL ? "." : slash == path ? "/" : path;
+        const char *parent = ".";
         if (slash != NULL) {
+            parent = slash == path ? "/" : path;
             *slash = '\0';
         }
         int rc = io->ops->sync_dir(io, parent);

@@ -201,7 +201,10 @@ static int on_create_failed(struct gb_segments *segments, struct gb_segment *seg
         segments->free_count--;
     }
     (void)pthread_mutex_unlock(&segments->lock);
-    return reported ? 0 : no_space ? -ENOSPC : error;
+    if (reported) {
+        return 0;
+    }
+    return no_space ? -ENOSPC : error;
 }
 
 /* Makes a PREPARING segment free again, or sets it aside if its drive was retired meanwhile. */

@@ -322,7 +322,10 @@ int gb_segment_reader_has_footer(struct gb_segment_reader *reader)
 {
     struct gb_segment_footer footer;
     int rc = read_footer(reader, &footer);
-    return rc == GOBLIN_ECORRUPT ? 0 : rc < 0 ? rc : 1;
+    if (rc == GOBLIN_ECORRUPT) {
+        return 0;
+    }
+    return rc < 0 ? rc : 1;
 }
 
 /* Visits the records that the footer's summaries list. Loads all pieces before the first visit, so

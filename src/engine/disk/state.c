@@ -55,7 +55,10 @@ static int write_block(const struct gb_drive *drive, struct gb_file *file, uint6
 {
     struct gb_io *io = drive->io;
     int64_t n = io->ops->file_write(file, block, GB_BLOCK, offset);
-    int rc = n < 0 ? (int)n : sync ? io->ops->file_sync(file) : 0;
+    int rc = n < 0 ? (int)n : 0;
+    if (rc == 0 && sync) {
+        rc = io->ops->file_sync(file);
+    }
     io->ops->file_close(file);
     return rc == 0 && sync ? io->ops->sync_dir(io, drive->dir) : rc;
 }
