@@ -139,8 +139,8 @@ static int make_dir(struct gb_io *io, const char *dir)
     return rc < 0 && rc != -EEXIST ? rc : gb_drive_sync_parents(io, dir);
 }
 
-/* Briefly locks the old superblocks, because the I/O backend gives new files the owner of the first
- * file that it has locked. */
+/* Opens the old superblocks before any file is created, because the I/O backend gives new files the
+ * owner of the first file that it has opened. */
 static void adopt_owner(struct gb_io *io, const struct gb_survey *inspection)
 {
     for (size_t i = 0; i < inspection->from_count; i++) {
