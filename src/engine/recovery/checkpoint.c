@@ -311,7 +311,8 @@ static int finish_copy(struct goblin *store, struct copy *copy)
     if (rc == -ENOSPC && path_rc == 0) {
         (void)ops->unlink(store->io, path_new); /* free the space for the log */
     }
-    rc = rc < 0 ? rc : path_rc < 0 ? path_rc : format_path(copy->drive, "", path, sizeof(path));
+    rc = rc < 0 ? rc : path_rc;
+    rc = rc < 0 ? rc : format_path(copy->drive, "", path, sizeof(path));
     rc = rc < 0 ? rc : ops->rename(store->io, path_new, path);
     return rc < 0 ? rc : ops->sync_dir(store->io, copy->drive->dir);
 }

@@ -184,8 +184,12 @@ bool gb_run_state_check_downtime(struct goblin *store)
     int64_t last = store->state.running_ms;
     int64_t now = last != 0 ? gb_store_clock_ms(store) : 0;
     bool known = last != 0 && now >= last - CLOCK_STEP_MS;
-    /* 0 means unknown, so a known downtime is at least 1. */
-    store->uptime.downtime_ms = !known ? 0 : now > last ? (uint64_t)(now - last) : 1;
+    if (known) {
+        /* 0 means unknown, so a known downtime is at least 1. */
+        store->uptime.downtime_ms = now > last ? (uint64_t)(now - last) : 1;
+    } else {
+        store->uptime.downtime_ms = 0;
+    }
     int64_t limit = store->options.max_downtime_ms;
     return limit < 0 || (limit > 0 && (!known || store->uptime.downtime_ms > (uint64_t)limit));
 }

@@ -242,7 +242,10 @@ static int compare_with_batch(const void *member, const void *entry)
 {
     const struct gb_record *record = member;
     uint64_t sequence = *(const uint64_t *)entry;
-    return sequence < record->link ? 1 : sequence - record->link < record->members ? 0 : -1;
+    if (sequence < record->link) {
+        return 1;
+    }
+    return sequence - record->link < record->members ? 0 : -1;
 }
 
 /* Treats the member as a listed change if the list has any member of its batch. The entry of a
