@@ -359,7 +359,10 @@ int gb_resize_settle_on(struct gb_io *io, const struct goblin_resize_options *op
         return -ENOMEM;
     }
     int rc = gb_plan_load(&job->plan, dirs, count);
-    return finish_job(job, rc == -ENOENT ? 0 : rc < 0 ? rc : continue_plan(job));
+    if (rc == -ENOENT) {
+        return finish_job(job, 0); /* no resize was interrupted */
+    }
+    return finish_job(job, rc < 0 ? rc : continue_plan(job));
 }
 
 int gb_resize_on(struct gb_io *io, const struct goblin_resize_options *options, bool threads,

@@ -97,7 +97,10 @@ static int copy_large(struct copying *copying)
     /* A miss means that the object has expired meanwhile or, if it still exists, is damaged. */
     struct goblin_info info;
     bool has_expired = gb_native_stat(copying->copy->from, copying->key, &info) == GOBLIN_MISS;
-    return rc != GOBLIN_MISS ? rc : has_expired ? 0 : GOBLIN_ECORRUPT;
+    if (rc != GOBLIN_MISS) {
+        return rc;
+    }
+    return has_expired ? 0 : GOBLIN_ECORRUPT;
 }
 
 /* Copies a payload of at most SMALL_BYTES at `offset`. Reports its results as copy_large does. */

@@ -186,7 +186,9 @@ static int remove_or_rename(struct gb_io *io, const char *dir, const char *prefi
             char to[PATH_MAX];
             (void)gb_resize_path(to, dir, names.list[i] + strlen(prefix));
             rc = gb_resize_path(from, dir, names.list[i]);
-            rc = rc < 0 ? rc : renames ? io->ops->rename(io, from, to) : io->ops->unlink(io, from);
+            if (rc >= 0) {
+                rc = renames ? io->ops->rename(io, from, to) : io->ops->unlink(io, from);
+            }
         }
     } while (rc >= 0 && names.count > 0);
     return rc < 0 ? rc : io->ops->sync_dir(io, dir);

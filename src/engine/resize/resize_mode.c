@@ -131,10 +131,13 @@ static int open_store(struct goblin **out, struct gb_io *io, const struct goblin
 
 static int explain_error(int rc, struct goblin_error *error)
 {
-    return gb_explain_fail(error, rc, "changing the mode: %s%s", goblin_strerror(rc),
-                           rc == -ENOSPC ? "; free space on the file system, or give a larger size"
-                           : rc == -ENOMEM ? "; increase the memory limit"
-                                           : "");
+    const char *advice = "";
+    if (rc == -ENOSPC) {
+        advice = "; free space on the file system, or give a larger size";
+    } else if (rc == -ENOMEM) {
+        advice = "; increase the memory limit";
+    }
+    return gb_explain_fail(error, rc, "changing the mode: %s%s", goblin_strerror(rc), advice);
 }
 
 int gb_resize_mode(struct gb_io *io, const struct gb_survey *inspection,

@@ -259,7 +259,10 @@ static int merge_copy(struct gb_plan *plan, struct gb_plan_dir *found)
         gb_plan_fini(copy);
     }
     free(copy);
-    return rc < 0 ? (int)rc : path != NULL ? 0 : -ENOMEM;
+    if (rc < 0) {
+        return (int)rc;
+    }
+    return path != NULL ? 0 : -ENOMEM;
 }
 
 /* Locks the directory's RESIZE file, if it has one, and merges it into the plan. An invalid file

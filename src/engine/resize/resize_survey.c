@@ -205,9 +205,10 @@ static int compare_modes(const struct inspect_context *context)
     changed.mode = (uint32_t)context->inspection->target.mode;
     int rc = gb_config_adopt(&context->inspection->target, &changed, context->error);
     context->inspection->work = GB_RESIZE_MODE_ONLY;
-    return rc < 0                                               ? rc
-           : changed.mode == context->inspection->identity.mode ? GOBLIN_EXISTS
-                                                                : GOBLIN_OK;
+    if (rc < 0) {
+        return rc;
+    }
+    return changed.mode == context->inspection->identity.mode ? GOBLIN_EXISTS : GOBLIN_OK;
 }
 
 /* Decides what has to change, and completes the target options. Returns as gb_resize_inspect
