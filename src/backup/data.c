@@ -154,7 +154,10 @@ static int apply_partial(struct gb_data *data, const struct gb_effect *effect)
     }
     partial->len += effect->value.len;
     rc = goblin_writer_write(partial->writer, effect->value.data, effect->value.len);
-    return rc < 0 ? rc : gb_effect_ends_value(effect) ? apply_change(data, effect) : 0;
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_effect_ends_value(effect) ? apply_change(data, effect) : 0;
 }
 
 int gb_data_apply_one(struct gb_data *data, const struct gb_effect *effect)

@@ -91,8 +91,12 @@ static inline bool gb_effect_is_expired(const struct goblin_info *info, int64_t 
 static inline void gb_effect_shift_expiry(struct goblin_info *info, int64_t offset_ms)
 {
     if (info->expires_ms != 0 && offset_ms != 0) {
-        int64_t at_ms = info->expires_ms + offset_ms;
-        info->expires_ms = at_ms < 1 ? 1 : at_ms > GB_TIME_MS_MAX ? GB_TIME_MS_MAX : at_ms;
+        info->expires_ms += offset_ms;
+        if (info->expires_ms < 1) {
+            info->expires_ms = 1;
+        } else if (info->expires_ms > GB_TIME_MS_MAX) {
+            info->expires_ms = GB_TIME_MS_MAX;
+        }
     }
 }
 

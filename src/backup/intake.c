@@ -88,7 +88,11 @@ int gb_intake_feed(struct gb_intake *parser, struct goblin_slice bytes, struct g
         /* Fill the buffer to `len`: first the prefix, and then the page whose length it gives. */
         size_t len = GB_BACKUP_PREFIX;
         int rc = buffer->len < len ? 0 : gb_backup_measure(buffer->data, &len);
-        rc = buffer->failed ? -ENOMEM : has_ended(parser) && in.left > 0 ? GOBLIN_ECORRUPT : rc;
+        if (buffer->failed) {
+            rc = -ENOMEM;
+        } else if (has_ended(parser) && in.left > 0) {
+            rc = GOBLIN_ECORRUPT; /* bytes follow the last page */
+        }
         if (rc < 0) {
             return explain_error(parser, rc, error);
         }

@@ -85,10 +85,11 @@ int gb_restore_init(struct gb_restore *restore, struct goblin *store, bool overw
     int64_t now_ms = (int64_t)time(NULL) * 1000;
     int rc = goblin_iterate(store, &cursor, 0, stop_at_live_object, &now_ms);
     restore->was_empty = rc >= 0;
-    return rc >= 0 || (rc == -EEXIST && overwrite)
-               ? 0
-               : gb_explain_fail(error, rc, "%s",
-                                 rc == -EEXIST ? "the store is not empty" : goblin_strerror(rc));
+    if (rc >= 0 || (rc == -EEXIST && overwrite)) {
+        return 0;
+    }
+    return gb_explain_fail(error, rc, "%s",
+                           rc == -EEXIST ? "the store is not empty" : goblin_strerror(rc));
 }
 
 int gb_restore_finish(struct gb_restore *restore, struct goblin_backup_result *result,
