@@ -87,6 +87,7 @@ int gb_batches_add_pending(struct gb_batches *batches, uint64_t batch, uint32_t 
 
 int gb_batches_prepare(struct goblin *store)
 {
+    GB_ASSERT_LOCKED(&store->batches.lock);
     struct gb_batches *batches = &store->batches;
     /* Add and remove a dummy element, which grows the array if necessary. */
     int rc = gb_batches_add_pending(batches, 0, 0);
@@ -101,6 +102,7 @@ int gb_batches_prepare(struct goblin *store)
 
 void gb_batches_fail(struct goblin *store, uint64_t batch, uint32_t lanes)
 {
+    GB_ASSERT_LOCKED(&store->batches.lock);
     struct gb_batches *batches = &store->batches;
     int rc = gb_batches_add_pending(batches, batch, lanes);
     GB_ASSERT(rc == 0);
@@ -174,6 +176,7 @@ static void append_queued_voids(struct goblin *store)
  * the one before the first batch that still lacks a VOID. */
 static uint64_t prepare_settle_locked(struct goblin *store)
 {
+    GB_ASSERT_LOCKED(&store->batches.lock);
     struct gb_batches *batches = &store->batches;
     append_queued_voids(store);
     uint64_t settle_up_to = atomic_load(&batches->last);
@@ -193,6 +196,7 @@ uint64_t gb_batches_ripe(struct goblin *store)
 
 void gb_batches_laid(struct goblin *store, uint64_t batch, uint32_t members)
 {
+    GB_ASSERT_LOCKED(&store->batches.lock);
     atomic_store(&store->batches.last, batch);
     store->batches.unsettled_members += members;
     if (store->batches.unsettled_members > gb_batches_members_max(store)) {
@@ -255,6 +259,8 @@ static int write_batches_file(struct goblin *store, const struct gb_drive *drive
  * skipped: the result is 0 if at least one succeeded. A repeated error is logged once. */
 static int write_batches_files(struct goblin *store, uint64_t settled)
 {
+    GB_ASSERT_LOCKED(&store->batches.settling);
+    GB_DEV_ASSERT(settled > atomic_load(&store->batches.settled));
     int rc = -EIO;
     bool all_written = true;
     for (unsigned i = 0; i < store->drive_count; i++) {
@@ -295,6 +301,7 @@ static void remove_settled_rejects(struct gb_batches *batches, uint64_t settled)
  * released during the I/O, so new batches may be appended; they stay unsettled. */
 static int settle_locked(struct goblin *store)
 {
+    GB_ASSERT_LOCKED(&store->batches.settling);
     struct gb_batches *batches = &store->batches;
     (void)pthread_mutex_lock(&batches->lock);
     uint64_t settle_up_to = prepare_settle_locked(store);
@@ -311,6 +318,7 @@ static int settle_locked(struct goblin *store)
     atomic_store(&batches->settled, settle_up_to);
     remove_settled_rejects(batches, settle_up_to);
     (void)pthread_mutex_lock(&batches->lock);
+    GB_DEV_ASSERT(batches->unsettled_members >= members);
     batches->unsettled_members -= members;
     (void)pthread_mutex_unlock(&batches->lock);
     return 0;

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "engine/core/store.h"
 #include "engine/disk/drive.h"
 #include "engine/disk/drive_files.h"
@@ -194,6 +195,7 @@ struct batch_count {
 static size_t count_members(const struct gb_batches *batches, size_t at,
                             struct batch_count *batch_count)
 {
+    GB_DEV_ASSERT(at < batches->seen_count);
     const struct gb_seen *seen = batches->seen;
     *batch_count = (struct batch_count){.batch = seen[at].batch, .members = seen[at].members};
     size_t i = at;
@@ -238,6 +240,8 @@ static int collect_rejects(struct goblin *store, bool lossy, struct gb_rejects *
                 batch_count.batch > atomic_load(&batches->settled) ? batch_count.found : 0;
             continue;
         }
+        GB_DEV_ASSERT(rejects->count == 0 ||
+                      rejects->list[rejects->count - 1].batch < batch_count.batch);
         rc = gb_rejects_reserve(rejects);
         if (rc == 0) {
             rejects->list[rejects->count++] = (struct gb_reject){batch_count.batch, drops};

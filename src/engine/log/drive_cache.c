@@ -6,6 +6,7 @@
 
 #include <math.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "base/clock.h"
 #include "engine/core/store.h"
@@ -53,6 +54,7 @@ static float median(const struct gb_drive_samples *samples)
 
 static void end_probe(struct gb_drive_cache *cache)
 {
+    GB_DEV_ASSERT(cache->probing && cache->best.order < GB_DRIVE_CACHE_ORDERS);
     cache->probing = false;
     atomic_store_explicit(&cache->step, GB_DRIVE_CACHE_LEAST << cache->best.order,
                           memory_order_relaxed);
@@ -89,6 +91,7 @@ void gb_drive_cache_probe(struct gb_drive_cache *cache)
     unsigned larger_order = 64 - (unsigned)__builtin_clzll(best->bytes / GB_DRIVE_CACHE_LEAST);
     uint64_t order = probe_number % 2 == 0 ? probe_number / 2 % gb_max(best->order, 1)
                                            : gb_min(larger_order, GB_DRIVE_CACHE_ORDERS - 1);
+    GB_DEV_ASSERT(order < GB_DRIVE_CACHE_ORDERS);
     cache->tried = (struct gb_drive_samples){.order = (unsigned)order};
     cache->probing = order != best->order;
     atomic_store_explicit(&cache->step, GB_DRIVE_CACHE_LEAST << order, memory_order_relaxed);

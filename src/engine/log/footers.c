@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "engine/core/store.h"
 #include "engine/io/io_many.h"
 #include "engine/log/lane_internal.h"
@@ -27,6 +28,7 @@ struct group {
  * failing; otherwise recovery will scan it. */
 static void add_to_group(struct group *group, struct gb_sealing *sealing)
 {
+    GB_DEV_ASSERT(group->count <= group->sealing_count && group->sealing_count < GB_IO_MANY_MAX);
     group->sealings[group->sealing_count++] = sealing;
     /* A write that was in flight when the lane closed the segment may have failed since. */
     if (!sealing->whole || atomic_load(&sealing->segment->failing)) {
@@ -114,6 +116,8 @@ static void write_footers(struct goblin *store, struct group *group)
  * footer. Frees the sealings. Returns 0 or the last error. */
 static int seal_group(struct goblin *store, struct group *group)
 {
+    GB_ASSERT_LOCKED(&store->footers.lock);
+    GB_DEV_ASSERT(atomic_load(&store->footers.waiting) >= group->sealing_count);
     int rc = 0;
     sync_group(store, group);
     write_footers(store, group);

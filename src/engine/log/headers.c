@@ -24,6 +24,7 @@ static const alignas(GB_BLOCK) unsigned char zeros[GB_BLOCK];
 
 static uint64_t header_offset(const struct goblin *store, unsigned copy)
 {
+    GB_DEV_ASSERT(copy < GB_HEADER_COPIES);
     return gb_segment_header_at(store->segments.segment_bytes, copy);
 }
 
@@ -108,6 +109,7 @@ int gb_headers_look(struct goblin *store, const struct gb_segment *segment,
 static void adopt_header(struct goblin *store, struct gb_segment *segment,
                          const struct gb_segment_header *header)
 {
+    GB_DEV_ASSERT(segment->status == GB_SEGMENT_FREE && store->segments.free_count > 0);
     segment->status = GB_SEGMENT_SEALED;
     segment->lane = (uint8_t)header->lane;
     segment->generation = header->generation;
@@ -182,6 +184,7 @@ static int read_segment(struct goblin *store, struct gb_segment *segment, int *h
 
 static void mark_lost(struct goblin *store, struct gb_segment *segment)
 {
+    GB_DEV_ASSERT(segment->status == GB_SEGMENT_FREE && store->segments.free_count > 0);
     segment->status = GB_SEGMENT_LOST;
     store->segments.free_count--;
 }
@@ -242,6 +245,7 @@ static bool has_readable_segment(struct goblin *store, const struct gb_drive *dr
 static int confirm_loss(struct goblin *store, struct gb_segment *segment,
                         struct goblin_error *error)
 {
+    GB_DEV_ASSERT(segment->status == GB_SEGMENT_LOST);
     const struct gb_drive *drive = gb_store_drive(store, segment);
     /* Store mode needs no check here: gb_headers_check_lost refuses any such loss. */
     bool needs_consent = store->options.mode == GOBLIN_MODE_CACHE && !store->options.degraded;
@@ -323,6 +327,7 @@ int gb_headers_read(struct goblin *store, struct goblin_error *error)
  * wipe both headers. */
 static void free_unused(struct goblin *store, struct gb_segment *segment)
 {
+    GB_DEV_ASSERT(segment->status == GB_SEGMENT_LOST);
     segment->doubt = 0;
     segment->status = GB_SEGMENT_FREE;
     segment->mend = REPAIR_BOTH;
@@ -441,6 +446,7 @@ static void run_on_segments(struct goblin *store, const struct gb_operation *ope
 void gb_headers_wipe_all(struct goblin *store, struct gb_segment *const *segments, unsigned count,
                          int *results)
 {
+    GB_DEV_ASSERT(count <= GB_WIPES_MAX);
     memset(results, 0, count * sizeof(*results));
     for (unsigned copy = 0; copy < GB_HEADER_COPIES; copy++) {
         const struct gb_operation write = {

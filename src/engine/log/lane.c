@@ -97,6 +97,7 @@ void gb_lane_fini(struct gb_lane *lane)
 /* Makes a free block the current one, at the lane's position and with the next serial. */
 static void start_block(struct gb_lane *lane, struct gb_write_block *block)
 {
+    GB_DEV_ASSERT(block->state == GB_WRITE_FREE && lane->current == NULL);
     block->state = GB_WRITE_FILLING;
     block->segment = lane->segment;
     block->offset = lane->position;
@@ -192,6 +193,7 @@ static int submit_write(struct gb_lane *lane, const struct gb_operation *write)
 
 int gb_lane_submit(struct gb_lane *lane, struct gb_write_block *block)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
     GB_ASSERT(block->state == GB_WRITE_FILLING || block->state == GB_WRITE_HELD);
     uint32_t len = (uint32_t)gb_align_up(block->fill, GB_BLOCK);
     memset(block->data + block->fill, 0, len - block->fill);
@@ -376,6 +378,7 @@ static int append_record(struct gb_lane *lane, struct gb_append *append)
 
 void gb_lane_cancel(struct gb_lane *lane, struct gb_append *append)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
     if (lane->current != NULL && lane->current != append->first) {
         lane->current->state = GB_WRITE_FREE;
     }
@@ -457,6 +460,7 @@ static int write_second_header(struct gb_lane *lane)
  * the segment's records, so a caller that waits for a record also waits for the header. */
 static void submit_second_header(struct gb_lane *lane)
 {
+    GB_DEV_ASSERT(lane->header->state == GB_WRITE_FREE);
     struct goblin *store = lane->store;
     struct gb_write_block *header = lane->header;
     header->state = GB_WRITE_IN_FLIGHT;
@@ -482,6 +486,8 @@ static void submit_second_header(struct gb_lane *lane)
 
 int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
+    GB_DEV_ASSERT(lane->segment == NULL);
     struct goblin *store = lane->store;
     const struct gb_taking taking = {
         .lane = lane->number,
@@ -578,6 +584,7 @@ static int add_to_summary(struct gb_lane *lane, const struct gb_append *append)
 
 int gb_lane_seal(struct gb_lane *lane)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
     struct gb_segment *segment = lane->segment;
     if (segment == NULL) {
         return 0;
@@ -652,6 +659,7 @@ static int prepare_append(struct gb_lane *lane, const struct gb_append *append)
 
 int gb_lane_begin(struct gb_lane *lane, struct gb_append *append)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
     int rc = prepare_append(lane, append);
     if (rc < 0) {
         return rc;
@@ -697,6 +705,9 @@ static void write_early(struct gb_lane *lane, const struct gb_append *append)
 
 uint64_t gb_lane_commit(struct gb_lane *lane, struct gb_append *append, uint64_t sequence)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
+    GB_DEV_ASSERT(lane->position == append->layout.end);
+    GB_DEV_ASSERT(append->layout.end <= lane->store->segments.segment_bytes - GB_SEGMENT_TRAILER);
     stamp_header(lane, append, sequence);
     write_early(lane, append);
     gb_segment_count_laid(lane->segment, &append->record);
@@ -724,6 +735,7 @@ static int ensure_stream_space(struct gb_lane *lane, uint64_t need, enum gb_clai
 int gb_lane_reserve(struct gb_lane *lane, struct goblin_slice key, uint64_t stream, uint64_t want,
                     uint64_t min_len, struct gb_room *reservation)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
     struct gb_append extent = {
         .record = {.type = GB_RECORD_EXTENT,
                    .key_len = (uint16_t)key.len,

@@ -16,6 +16,7 @@
  */
 #include <stdlib.h>
 
+#include "base/assert.h"
 #include "base/pause.h"
 #include "engine/core/store.h"
 #include "engine/io/iomem.h"
@@ -61,6 +62,7 @@ static uint64_t max_append_bytes(const struct gb_lane *lane, const struct gb_app
 
 bool gb_lane_has_blocks(struct gb_lane *lane, const struct gb_append *append)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
     uint64_t bytes = max_append_bytes(lane, append);
     uint64_t block_bytes = lane->store->options.write_block_bytes;
     uint64_t left = lane->current != NULL ? block_bytes - lane->current->fill : 0;
@@ -102,6 +104,7 @@ static bool has_header_block(struct gb_lane *lane)
 
 bool gb_lane_turn_at_once(struct gb_lane *lane, enum gb_claim claim)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
     const struct gb_segment *segment = lane->segment;
     if (lane->queue->io->ops->submit_waits || !gb_lane_may_turn(lane, claim) ||
         (segment != NULL && atomic_load(&segment->failing))) {

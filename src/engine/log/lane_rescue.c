@@ -143,6 +143,7 @@ struct salvage {
 static int append_if_current(struct gb_lane *lane, const struct gb_record *record,
                              const struct salvage *salvage)
 {
+    GB_DEV_ASSERT(record->type != GB_RECORD_SUMMARY && record->type != GB_RECORD_EXTENT);
     const unsigned char *key = salvage->head + GB_RECORD_HEADER;
     uint64_t len = gb_record_inline_len(record);
     struct gb_append append = {
@@ -364,6 +365,7 @@ static int skip_if_corrupt(struct gb_rescue *rescue, int rc)
 /* Appends again all needed records that have bytes in the failed block. Returns 0 or an error. */
 static int salvage_block(struct gb_lane *lane, struct gb_rescue *rescue)
 {
+    GB_DEV_ASSERT(lane->rescuing && !rescue->done);
     struct salvage *salvage = malloc(sizeof(*salvage) + gb_lane_inline_max(lane->store));
     if (salvage == NULL) {
         return -ENOMEM;
@@ -402,6 +404,7 @@ static int salvage_block(struct gb_lane *lane, struct gb_rescue *rescue)
  * appended again do no harm, because their copies are in a newer segment. */
 static int write_in_place(struct gb_lane *lane, struct gb_rescue *rescue)
 {
+    GB_DEV_ASSERT(!rescue->done);
     struct goblin *store = lane->store;
     struct gb_segment *segment = rescue->segment;
     if (gb_segments_is_retired(&store->segments, segment->drive)) {
@@ -437,12 +440,14 @@ static bool must_keep_blocks(const struct gb_lane *lane, const struct gb_segment
 
 void gb_lane_forget_rescued(struct gb_lane *lane)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
     for (struct gb_rescue **at = &lane->rescues; *at != NULL;) {
         struct gb_rescue *rescue = *at;
         if (must_keep_blocks(lane, rescue->segment)) {
             at = &rescue->next;
             continue;
         }
+        GB_DEV_ASSERT(rescue->done);
         *at = rescue->next;
         struct gb_segment *segment = rescue->segment;
         gb_slabs_give(lane->store, rescue->data);
@@ -455,6 +460,7 @@ void gb_lane_forget_rescued(struct gb_lane *lane)
 
 int gb_lane_rescue(struct gb_lane *lane)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
     if (lane->rescues == NULL || lane->rescuing) {
         return 0;
     }

@@ -8,6 +8,7 @@
  */
 #include <errno.h>
 
+#include "base/assert.h"
 #include "engine/core/store.h"
 #include "engine/log/lane_internal.h"
 #include "engine/util/error_kinds.h"
@@ -42,6 +43,8 @@ uint64_t gb_lane_summary_room(const struct gb_lane *lane)
  * have freed nothing. */
 static int wait_for_free_segment(struct gb_lane *lane, enum gb_claim claim)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
+    GB_DEV_ASSERT(claim != GB_CLAIM_MOVE);
     struct goblin *store = lane->store;
     struct gb_segments *segments = &store->segments;
     if (lane->refused_headers >= HEADER_FAILURES_MAX) {
@@ -127,6 +130,7 @@ bool gb_lane_resume(struct gb_lane *lane, struct gb_segment *segment, uint64_t p
  * that still fit, such as deletes. */
 bool gb_lane_may_turn(struct gb_lane *lane, enum gb_claim claim)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
     struct gb_segments *segments = &lane->store->segments;
     uint32_t reserve = gb_lane_reserve_segments(lane->store, claim);
     if (lane->segment == NULL || atomic_load(&lane->segment->failing)) {
@@ -163,6 +167,7 @@ uint64_t gb_lane_kept_end(const struct gb_lane *lane, enum gb_claim claim)
 
 bool gb_lane_has_room(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
     return lane->segment != NULL && !atomic_load(&lane->segment->failing) &&
            may_fill(lane, claim) &&
            lane->position + need + gb_lane_summary_room(lane) + gb_lane_kept_end(lane, claim) <=
@@ -234,6 +239,7 @@ bool gb_lane_takes(struct gb_lane *lane, const struct gb_load *load, enum gb_cla
 
 int gb_lane_make_room(struct gb_lane *lane, const struct gb_load *load, enum gb_claim claim)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
     (void)gb_lane_rescue(lane);
     int rc = 0;
     if (lane->footer.piece_count + 2 + count_pieces(lane, load) >= GB_PIECES_MAX) {

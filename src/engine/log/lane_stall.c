@@ -8,6 +8,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/assert.h"
 #include "engine/disk/segment_reader.h"
 #include "engine/log/lane_internal.h"
 
@@ -23,12 +24,14 @@ void gb_lane_stall_begin(struct gb_lane *lane)
 void gb_lane_stall_end(struct gb_lane *lane)
 {
     (void)pthread_mutex_lock(&lane->stall.lock);
+    GB_DEV_ASSERT(lane->stall.depth > 0);
     lane->stall.depth--;
     (void)pthread_mutex_unlock(&lane->stall.lock);
 }
 
 bool gb_lane_renew_cursor(struct gb_lane *lane)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
     gb_lane_stall_begin(lane);
     bool renewed = gb_residency_renew(lane->store, &lane->cursor);
     gb_lane_stall_end(lane);

@@ -48,6 +48,7 @@ void gb_lane_note_dirty(struct gb_lane *lane, struct gb_segment *segment)
 
 void gb_lane_clean(struct gb_lane *lane, struct gb_segment *segment)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
     unsigned kept = 0;
     for (unsigned i = 0; i < lane->dirty_count; i++) {
         if (lane->dirty[i] != segment) {
@@ -67,6 +68,7 @@ int gb_lane_reap(struct gb_lane *lane, int timeout_ms)
     gb_lane_stall_end(lane);
     for (int i = 0; i < count; i++) {
         struct gb_write_block *block = events[i].tag;
+        GB_DEV_ASSERT(block->state == GB_WRITE_IN_FLIGHT);
         struct gb_segment *segment = block->segment;
         if (events[i].result < 0) {
             gb_tally_add(&lane->tally, GB_COUNT_write_errors, 1);
@@ -178,6 +180,7 @@ int gb_lane_refusal(const struct gb_lane *lane)
  * records and then waits for their copies. Returns 0 or an error. */
 static int written_locked(struct gb_lane *lane, uint64_t serial)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
     for (unsigned tries = 0; tries < RESCUES_MAX; tries++) {
         int rc = 0;
         uint64_t until = serial_after_moves(lane, serial);
@@ -307,6 +310,7 @@ int gb_lane_synced(struct gb_lane *lane, uint64_t serial)
         uint64_t durable_serial = 0;
         rc = sync_dirty(lane, serial, &durable_serial);
         (void)pthread_mutex_lock(&lane->sync_lock);
+        GB_DEV_ASSERT(lane->syncing);
         lane->syncing = false;
         if (rc >= 0) {
             lane->synced_serial = gb_max(lane->synced_serial, durable_serial);
@@ -332,6 +336,7 @@ int gb_lane_roll(struct gb_lane *lane)
 
 bool gb_lane_has_unwritten(const struct gb_lane *lane, const struct gb_segment *segment)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
     bool unwritten = lane->header != NULL && lane->header->state != GB_WRITE_FREE &&
                      lane->header->segment == segment;
     for (unsigned i = 0; i < lane->block_count; i++) {

@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/assert.h"
 #include "engine/disk/drive_files.h"
 #include "engine/format/format_pending.h"
 
@@ -47,6 +48,7 @@ static void write_deferred(struct gb_lane *lane)
  * not wait. */
 static void write_deferred_locked(struct gb_lane *lane)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
     if (count_deferred(&lane->deferred) > 0) {
         gb_lane_stall_begin(lane);
         write_deferred(lane);
@@ -66,6 +68,7 @@ static void add_entry(struct gb_lane *lane, uint64_t index, uint64_t hash, uint6
     if (count_deferred(deferred) == deferred->capacity) {
         write_deferred_locked(lane);
     }
+    GB_DEV_ASSERT(count_deferred(deferred) < deferred->capacity);
     uint32_t at = atomic_load_explicit(&deferred->added, memory_order_relaxed);
     deferred->entries[at & (deferred->capacity - 1)] =
         (struct gb_deferred_entry){index, hash, sequence};
@@ -74,6 +77,7 @@ static void add_entry(struct gb_lane *lane, uint64_t index, uint64_t hash, uint6
 
 bool gb_pending_has_room(const struct gb_lane *lane)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
     const struct gb_deferred *deferred = &lane->deferred;
     return deferred->entries == NULL ||
            count_deferred(deferred) + ENTRIES_PER_CHANGE <= deferred->capacity;
@@ -120,6 +124,7 @@ static void update_overflow_mark(struct gb_lane *lane, uint64_t listed)
 {
     struct goblin *store = lane->store;
     lane->listed_written = count_written(lane);
+    GB_DEV_ASSERT(lane->listed_written <= listed);
     bool overflows = listed - lane->listed_written > store->pending.ring;
     if (overflows != lane->overflows) {
         lane->overflows = overflows;
@@ -131,6 +136,7 @@ static void update_overflow_mark(struct gb_lane *lane, uint64_t listed)
 void gb_pending_note(struct gb_lane *lane, const void *key, size_t key_len, uint64_t sequence,
                      bool nowait)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
     struct goblin *store = lane->store;
     uint32_t ring = store->pending.ring;
     /* listed_written is a lower bound. Recompute it only when the ring appears to be full. */
@@ -148,6 +154,7 @@ void gb_pending_note(struct gb_lane *lane, const void *key, size_t key_len, uint
 
 void gb_pending_keep(struct gb_lane *lane)
 {
+    GB_ASSERT_LOCKED(&lane->lock);
     if (lane->store->pending.file != NULL) {
         update_overflow_mark(lane, lane->listed);
         write_deferred_locked(lane);
