@@ -71,6 +71,7 @@ _Static_assert(SEGMENT_BYTES_MAX >> 3 <= UINT64_C(1) << 32, "a piece is named in
 
 void gb_format_seal_begin(unsigned char *block, const char *magic, uint32_t version)
 {
+    GB_DEV_ASSERT(strlen(magic) == GB_SEAL_VERSION_AT);
     memset(block, 0, GB_BLOCK);
     memcpy(block, magic, 8);
     gb_store_le32(block + GB_SEAL_VERSION_AT, version);
@@ -97,6 +98,7 @@ int gb_format_seal_check(const unsigned char *block, const char *magic, uint64_t
 
 bool gb_format_seal_is_zero(const unsigned char *block, uint32_t from)
 {
+    GB_DEV_ASSERT(from >= GB_SEAL_BODY_AT && from <= GB_SEAL_SUM_AT);
     unsigned char any = 0;
     for (uint32_t i = from; i < GB_SEAL_SUM_AT; i++) {
         any |= block[i];

@@ -130,6 +130,7 @@ static unsigned presence_bits(const struct gb_entry *entry)
 static unsigned char *put_optional_fields(unsigned char *at, unsigned present,
                                           const struct gb_entry *entry)
 {
+    GB_DEV_ASSERT(((present & HAS_MORE) != 0) == (present > 0xff));
     const struct gb_record *record = &entry->record;
     at = put_optional(at, present, HAS_VERSION, record->version);
     at = put_optional(at, present, HAS_EXPIRY, (uint64_t)record->expires_ms);

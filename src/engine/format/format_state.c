@@ -6,6 +6,7 @@
 
 #include <goblin/error.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "engine/format/format_seal.h"
 
@@ -41,6 +42,7 @@ _Static_assert(FILES_BITS + GB_STATE_FILES_BYTES == GB_SEAL_SUM_AT, "the bits fi
 
 static void encode_skews(const struct gb_state_skews *skews, unsigned char *block)
 {
+    GB_DEV_ASSERT(skews->count <= GB_STATE_SKEWS);
     gb_store_le64(block + STATE_SKEW_COUNT, skews->count);
     for (size_t i = 0; i < skews->count; i++) {
         unsigned char *at = block + STATE_SKEWS + i * SKEW_SIZE;
@@ -53,6 +55,7 @@ static void encode_skews(const struct gb_state_skews *skews, unsigned char *bloc
  * out of range, or if an unused element is not zero. */
 static bool decode_skews(struct gb_state_skews *skews, const unsigned char *block)
 {
+    GB_DEV_ASSERT(skews->count == 0);
     uint64_t count = gb_load_le64(block + STATE_SKEW_COUNT);
     bool valid = count <= GB_STATE_SKEWS;
     for (; valid && skews->count < count; skews->count++) {
