@@ -63,6 +63,7 @@ static unsigned share_per_pool(unsigned pool_count)
  * pools.lock. */
 static void rebalance_locked(void)
 {
+    GB_ASSERT_LOCKED(&pools.lock);
     unsigned share = pools.count > 0 ? share_per_pool(pools.count) : 0;
     for (struct gb_descriptors *pool = pools.first; pool != NULL; pool = pool->next) {
         (void)pthread_mutex_lock(&pool->lock);
@@ -151,6 +152,8 @@ int gb_descriptors_base(struct gb_descriptors *pool, const char *path)
 /* Inserts the descriptor just before the clock hand, so that the hand reaches it last. */
 static void link_locked(struct gb_descriptors *pool, struct gb_descriptor *descriptor)
 {
+    GB_ASSERT_LOCKED(&pool->lock);
+    GB_DEV_ASSERT((pool->hand == NULL) == (pool->open == 0));
     if (pool->hand == NULL) {
         descriptor->next = descriptor->previous = descriptor;
         pool->hand = descriptor;
@@ -165,6 +168,8 @@ static void link_locked(struct gb_descriptors *pool, struct gb_descriptor *descr
 
 static void unlink_locked(struct gb_descriptors *pool, struct gb_descriptor *descriptor)
 {
+    GB_ASSERT_LOCKED(&pool->lock);
+    GB_DEV_ASSERT(pool->open > 0 && descriptor->path != NULL);
     descriptor->previous->next = descriptor->next;
     descriptor->next->previous = descriptor->previous;
     if (pool->hand == descriptor) {
@@ -177,6 +182,7 @@ static void unlink_locked(struct gb_descriptors *pool, struct gb_descriptor *des
  * enough, because the first clears every `recent` flag. */
 static bool evict_locked(struct gb_descriptors *pool)
 {
+    GB_ASSERT_LOCKED(&pool->lock);
     unsigned steps = 2 * pool->open;
     for (struct gb_descriptor *descriptor = pool->hand; descriptor != NULL && steps > 0; steps--) {
         struct gb_descriptor *candidate = descriptor;
@@ -203,6 +209,7 @@ static bool evict_locked(struct gb_descriptors *pool)
  * because creation blocks while the file system is frozen. */
 static int open_path_locked(struct gb_descriptors *pool, const char *path, int flags)
 {
+    GB_ASSERT_LOCKED(&pool->lock);
     bool creates = (flags & O_CREAT) != 0 || (flags & O_TMPFILE) == O_TMPFILE;
     int fd;
     do {
@@ -225,6 +232,8 @@ static int open_path_locked(struct gb_descriptors *pool, const char *path, int f
  * descriptor or a negative errno. */
 static int open_locked(struct gb_descriptors *pool, struct gb_descriptor *descriptor, int flags)
 {
+    GB_ASSERT_LOCKED(&pool->lock);
+    GB_DEV_ASSERT(atomic_load(&descriptor->users) == GB_DESCRIPTOR_CLOSED);
     while (pool->open >= pool->most && evict_locked(pool)) {
     }
     int fd = open_path_locked(pool, descriptor->path, flags);

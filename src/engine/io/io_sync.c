@@ -65,6 +65,7 @@ static int queue_prepare(struct gb_queue *base, const struct gb_operation *opera
 static int queue_submit(struct gb_queue *base)
 {
     struct sync_queue *queue = sync_of(base);
+    GB_DEV_ASSERT(queue->reaped <= queue->executed && queue->executed <= queue->prepared);
     while (queue->executed < queue->prepared) {
         struct sync_slot *slot = &queue->slots[queue->executed % queue->depth];
         slot->result = gb_io_carry_out(&slot->operation);

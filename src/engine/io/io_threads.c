@@ -91,6 +91,7 @@ static struct slot *list_pop(struct slot_list *list)
 /* Makes the eventfd readable, if there is one. */
 static void signal_eventfd_locked(const struct thread_queue *queue)
 {
+    GB_ASSERT_LOCKED(&queue->lock);
     static const uint64_t one = 1;
     if (queue->event_fd >= 0) {
         ssize_t n = write(queue->event_fd, &one, sizeof(one));
@@ -101,6 +102,8 @@ static void signal_eventfd_locked(const struct thread_queue *queue)
 /* Executes the oldest submitted operation and moves it to `done`. Releases the lock meanwhile. */
 static void execute_next_locked(struct thread_queue *queue)
 {
+    GB_ASSERT_LOCKED(&queue->lock);
+    GB_DEV_ASSERT(queue->waiting > 0);
     struct slot *slot = list_pop(&queue->submitted);
     queue->waiting--;
     (void)pthread_mutex_unlock(&queue->lock);
@@ -135,6 +138,8 @@ static void *run_worker(void *arg)
 
 static void start_thread_locked(struct thread_queue *queue)
 {
+    GB_ASSERT_LOCKED(&queue->lock);
+    GB_DEV_ASSERT(queue->threads < queue->threads_max);
     if (gb_thread_start(&queue->ids[queue->threads], "goblin-reads", run_worker, queue) == 0) {
         queue->threads++;
     }
@@ -152,6 +157,7 @@ static void queue_destroy(struct gb_queue *base)
     for (unsigned i = 0; i < queue->threads; i++) {
         (void)pthread_join(queue->ids[i], NULL);
     }
+    GB_DEV_ASSERT(queue->submitted.first == NULL && queue->waiting == 0);
     if (queue->event_fd >= 0) {
         (void)close(queue->event_fd);
     }
@@ -201,6 +207,7 @@ static int queue_submit(struct gb_queue *base)
 /* Waits until an operation is done or the timeout has passed. A negative timeout never passes. */
 static void wait_for_done_locked(struct thread_queue *queue, int timeout_ms)
 {
+    GB_ASSERT_LOCKED(&queue->lock);
     struct timespec until;
     gb_io_deadline(&until, timeout_ms);
     int rc = 0;
@@ -213,6 +220,8 @@ static void wait_for_done_locked(struct thread_queue *queue, int timeout_ms)
 /* Resets the eventfd, if there is one, so that it is no longer readable. */
 static void reset_eventfd_locked(const struct thread_queue *queue)
 {
+    GB_ASSERT_LOCKED(&queue->lock);
+    GB_DEV_ASSERT(queue->done.first == NULL);
     uint64_t count = 0;
     if (queue->event_fd >= 0) {
         ssize_t n = read(queue->event_fd, &count, sizeof(count));
@@ -243,6 +252,7 @@ static int queue_reap(struct gb_queue *base, struct gb_event *events, unsigned m
         reset_eventfd_locked(queue);
     }
     (void)pthread_mutex_unlock(&queue->lock);
+    GB_DEV_ASSERT(count <= queue->in_flight);
     queue->in_flight -= count;
     return (int)count;
 }

@@ -186,6 +186,7 @@ static int queue_create(struct gb_io *io, unsigned depth, struct gb_queue **out)
 
 static void append_waiting(struct uring_queue *queue, struct slot *slot)
 {
+    GB_DEV_ASSERT((queue->waiting == NULL) == (queue->waiting_end == &queue->waiting));
     slot->next = NULL;
     *queue->waiting_end = slot;
     queue->waiting_end = &slot->next;
@@ -384,6 +385,7 @@ static unsigned collect_events(struct uring_queue *queue, struct gb_event *event
         release_file(slot);
         slot->next = queue->free;
         queue->free = slot;
+        GB_DEV_ASSERT(queue->in_flight > 0);
         queue->in_flight--;
     }
     return count;
@@ -428,6 +430,7 @@ static int enter_and_wait(struct uring_queue *queue, const struct timespec *dead
 static unsigned reset_eventfd_and_collect(struct uring_queue *queue, struct gb_event *events,
                                           unsigned max)
 {
+    GB_DEV_ASSERT(queue->event_fd >= 0);
     eventfd_t ignored;
     (void)eventfd_read(queue->event_fd, &ignored);
     return collect_events(queue, events, max);

@@ -15,6 +15,7 @@
 
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "engine/util/counters.h"
 
@@ -22,6 +23,7 @@
 
 void gb_readahead_begin(struct gb_readahead *ahead, struct gb_file *file, uint64_t end)
 {
+    GB_DEV_ASSERT(ahead->count >= 1 && ahead->count <= GB_READAHEAD_CHUNKS);
     ahead->file = file;
     ahead->end = end;
     ahead->last = NO_CHUNK;
@@ -120,6 +122,7 @@ bool gb_readahead_copy(struct gb_readahead *ahead, uint64_t offset, uint32_t len
         if (wait_for_chunk(ahead, chunk) == NULL || chunk->len < (int64_t)(skip + n)) {
             return false;
         }
+        GB_DEV_ASSERT(chunk->number == number && !chunk->in_flight);
         memcpy((unsigned char *)to + (at - offset), chunk_buffer(ahead, number) + skip, n);
         at += n;
     }
