@@ -13,6 +13,7 @@
 #include <sys/stat.h>
 #include <time.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "base/explain.h"
 #include "engine/disk/config.h"
@@ -225,6 +226,7 @@ static int lock_superblock(struct gb_drive *drive, bool shared)
 int gb_drive_claim(struct gb_drive *drive, struct gb_io *io, const struct goblin_options *options,
                    bool create)
 {
+    GB_DEV_ASSERT(drive->identity_file == NULL);
     char path[PATH_MAX];
     int rc = path_in(drive->dir, NAME, path, sizeof(path));
     if (rc == 0 && create) {
@@ -269,6 +271,7 @@ void gb_drive_release(struct gb_drive *drive)
  * directory. */
 static int write_block(struct gb_drive *drive, const struct gb_identity *identity, unsigned number)
 {
+    GB_DEV_ASSERT(number < 2 && !drive->missing);
     unsigned char block[GB_BLOCK];
     struct gb_io *io = drive->io;
     gb_identity_encode(identity, block);

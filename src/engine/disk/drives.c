@@ -501,6 +501,7 @@ bool gb_drives_refused(const struct gb_drive *drives, unsigned count, int error,
 static void set_final_fields(struct gb_drive *drives, unsigned count, struct gb_identity *identity,
                              const struct gb_passage *params)
 {
+    GB_DEV_ASSERT(count == 1 || identity->epoch % 2 == 0);
     identity->strayed = params->strayed;
     identity->floor = params->floor;
     memset(identity->absent, 0, sizeof(identity->absent));
@@ -583,6 +584,7 @@ int gb_drives_enter_epoch(struct gb_drive *drives, unsigned count, const struct 
 
 int gb_drives_note_stray(struct gb_drive *drive, unsigned lane, bool retry)
 {
+    GB_DEV_ASSERT(lane < GB_LANES_MAX && !drive->missing);
     uint32_t bit = 1u << lane;
     if ((drive->identity.strayed & bit) != 0) {
         return retry && (drive->strays_unwritten & bit) != 0 ? gb_drives_note_again(drive) : 0;

@@ -119,6 +119,7 @@ int gb_segment_open_file(struct gb_segments *segments, struct gb_segment *segmen
 static struct gb_segment *find_on_drive_locked(struct gb_segments *segments, unsigned drive,
                                                bool with_file)
 {
+    GB_ASSERT_LOCKED(&segments->lock);
     const struct gb_identity *identity = &segments->drives[drive].identity;
     for (uint32_t i = 0; i < identity->slot_count; i++) {
         struct gb_segment *segment = &segments->table[identity->first_slot + i];
@@ -133,6 +134,7 @@ static struct gb_segment *find_on_drive_locked(struct gb_segments *segments, uns
  * created, the first pass skips full drives, and the second tries only those. */
 static struct gb_segment *find_free_locked(struct gb_segments *segments, bool with_file)
 {
+    GB_ASSERT_LOCKED(&segments->lock);
     unsigned count = segments->drive_count;
     for (unsigned d = 0; d < 2 * count; d++) {
         unsigned drive = (segments->next_drive + d) % count;
@@ -154,6 +156,7 @@ static struct gb_segment *find_free_locked(struct gb_segments *segments, bool wi
 static struct gb_segment *find_for_lane_locked(struct gb_segments *segments, unsigned lane,
                                                bool with_file)
 {
+    GB_ASSERT_LOCKED(&segments->lock);
     unsigned home = gb_segments_home(segments, lane);
     struct gb_segment *segment = NULL;
     if (home < segments->drive_count) {
@@ -170,6 +173,7 @@ static struct gb_segment *find_for_lane_locked(struct gb_segments *segments, uns
 
 static uint32_t count_ready_locked(const struct gb_segments *segments)
 {
+    GB_ASSERT_LOCKED(&segments->lock);
     uint32_t count = 0;
     for (uint32_t i = 0; i < segments->count; i++) {
         count += segments->table[i].status == GB_SEGMENT_FREE && segments->table[i].file != NULL;
@@ -185,6 +189,7 @@ static int on_create_failed(struct gb_segments *segments, struct gb_segment *seg
 {
     bool no_space = gb_error_is_no_space(error);
     (void)pthread_mutex_lock(&segments->lock);
+    GB_DEV_ASSERT(segment->status == GB_SEGMENT_PREPARING || segment->status == GB_SEGMENT_OPEN);
     bool was_free = segment->status == GB_SEGMENT_PREPARING; /* still in free_count */
     struct gb_drive *drive = &segments->drives[segment->drive];
     bool reported = no_space ? drive->full_told : was_free && drive->lack_told == error;
@@ -210,6 +215,7 @@ static int on_create_failed(struct gb_segments *segments, struct gb_segment *seg
 /* Makes a PREPARING segment free again, or sets it aside if its drive was retired meanwhile. */
 static void end_preparing_locked(struct gb_segments *segments, struct gb_segment *segment)
 {
+    GB_ASSERT_LOCKED(&segments->lock);
     if (segment->status == GB_SEGMENT_PREPARING) {
         bool retired = segments->drives[segment->drive].retired;
         segment->status = retired ? GB_SEGMENT_LOST : GB_SEGMENT_FREE;
@@ -234,6 +240,7 @@ static void on_file_created(struct gb_segments *segments, struct gb_segment *seg
 /* Returns free_count without the slots on full drives that have no file. */
 static uint32_t free_count_locked(const struct gb_segments *segments)
 {
+    GB_ASSERT_LOCKED(&segments->lock);
     uint32_t count = segments->free_count;
     for (unsigned d = 0; d < segments->drive_count; d++) {
         const struct gb_identity *identity = &segments->drives[d].identity;
@@ -242,6 +249,7 @@ static uint32_t free_count_locked(const struct gb_segments *segments)
             count -= segment->status == GB_SEGMENT_FREE && segment->file == NULL;
         }
     }
+    GB_DEV_ASSERT(count <= segments->count);
     return count;
 }
 
@@ -299,6 +307,7 @@ int gb_segments_creation_error(struct gb_segments *segments, uint32_t reserve)
 static struct gb_segment *find_nowait_locked(struct gb_segments *segments, unsigned lane,
                                              uint32_t reserve)
 {
+    GB_ASSERT_LOCKED(&segments->lock);
     unsigned home = gb_segments_home(segments, lane);
     if (count_ready_locked(segments) <= reserve) {
         return NULL;
@@ -358,6 +367,7 @@ int gb_segments_take(struct gb_segments *segments, const struct gb_taking *reque
         (void)pthread_mutex_unlock(&segments->lock);
         return -ENOSPC;
     }
+    GB_DEV_ASSERT(segment->status == GB_SEGMENT_FREE);
     bool had_no_file = segment->file == NULL;
     segments->free_count--;
     segment->status = GB_SEGMENT_OPEN;
@@ -381,6 +391,7 @@ int gb_segments_take(struct gb_segments *segments, const struct gb_taking *reque
 
 int gb_segments_give_back(struct gb_segments *segments, struct gb_segment *segment, int error)
 {
+    GB_DEV_ASSERT(gb_error_is_resource(error));
     segments->io->ops->file_close(segment->file);
     segment->file = NULL;
     gb_outage_suspect(&segments->drives[segment->drive].write_outage, error);
@@ -425,10 +436,12 @@ static int sync_dir_entry(struct gb_segments *segments, const struct gb_segment 
 void gb_segments_sync_many(struct gb_segments *segments, struct gb_queue **queue,
                            struct gb_segment *const *list, unsigned count, int *results)
 {
+    GB_DEV_ASSERT(count <= GB_IO_MANY_MAX);
     struct gb_operation syncs[GB_IO_MANY_MAX] = {{.file = NULL}};
     uint64_t requested = 0;
     for (unsigned i = 0; i < count; i++) {
         /* A nonzero result makes gb_io_many skip the segment. */
+        GB_DEV_ASSERT(i == 0 || list[i - 1]->slot < list[i]->slot); /* the lock order */
         (void)pthread_mutex_lock(&list[i]->sync_lock);
         results[i] = atomic_load(&list[i]->unsafe) ? gb_segment_fault(list[i])
                                                    : sync_dir_entry(segments, list[i]);
@@ -491,12 +504,15 @@ int gb_segments_sync_streams(struct gb_segments *segments)
 /* Stops writes to a drive: sets its free segments aside, and marks its open ones as failing. */
 static void retire_locked(struct gb_segments *segments, unsigned drive)
 {
+    GB_ASSERT_LOCKED(&segments->lock);
+    GB_DEV_ASSERT(!segments->drives[drive].retired);
     segments->drives[drive].retired = true;
     for (uint32_t i = 0; i < segments->count; i++) {
         struct gb_segment *segment = &segments->table[i];
         if (segment->drive == drive && segment->status == GB_SEGMENT_FREE) {
             segment->status = GB_SEGMENT_LOST;
             segment->spare = true;
+            GB_DEV_ASSERT(segments->free_count > 0);
             segments->free_count--;
         } else if (segment->drive == drive && segment->status == GB_SEGMENT_OPEN &&
                    !atomic_exchange(&segment->failing, true)) {
@@ -555,6 +571,8 @@ void gb_segments_drain(struct gb_segments *segments, struct gb_segment *segment)
 void gb_segments_strand(struct gb_segments *segments, struct gb_segment *segment)
 {
     (void)pthread_mutex_lock(&segments->lock);
+    GB_DEV_ASSERT(segment->status == GB_SEGMENT_DRAINING && !segment->stuck);
+    GB_DEV_ASSERT(segments->draining_count > 0);
     segment->stuck = true;
     segments->draining_count--;
     (void)pthread_mutex_unlock(&segments->lock);
@@ -572,6 +590,7 @@ void gb_segments_none(struct gb_segments *segments)
 void gb_segments_keep(struct gb_segments *segments, struct gb_segment *segment)
 {
     (void)pthread_mutex_lock(&segments->lock);
+    GB_DEV_ASSERT(segment->status == GB_SEGMENT_RECLAIMING);
     segment->status = GB_SEGMENT_SEALED;
     (void)pthread_mutex_unlock(&segments->lock);
 }
@@ -653,6 +672,7 @@ void gb_segments_return(struct gb_segments *segments, unsigned drive)
             atomic_store(&segment->failing, false);
             segments->free_count++;
         } else if (segment->drive == drive && segment->stuck) {
+            GB_DEV_ASSERT(segment->status == GB_SEGMENT_DRAINING);
             segment->stuck = false;
             segments->draining_count++;
         }

@@ -12,6 +12,8 @@
  * since. */
 static void free_locked(struct gb_segments *segments, struct gb_segment *segment)
 {
+    GB_ASSERT_LOCKED(&segments->lock);
+    GB_DEV_ASSERT(segment->status == GB_SEGMENT_DRAINING || segment->status == GB_SEGMENT_HELD);
     const struct gb_drive *drive = &segments->drives[segment->drive];
     bool healthy = !atomic_load(&segment->failing) || atomic_load(&segment->lack) < 0 ||
                    segment->failed_in < drive->returns;
@@ -57,6 +59,7 @@ bool gb_segments_free(struct gb_segments *segments, struct gb_segment *segment)
 {
     (void)pthread_mutex_lock(&segments->lock);
     GB_ASSERT(segment->status == GB_SEGMENT_DRAINING);
+    GB_DEV_ASSERT(!segment->stuck && segments->draining_count > 0);
     segments->draining_count--;
     bool held = is_pinned(segment) || atomic_load(&segment->readers) > 0;
     if (held) {
@@ -104,6 +107,7 @@ uint32_t gb_segments_release(struct gb_segments *segments, bool force)
         free_locked(segments, oldest);
         freed++;
     }
+    GB_DEV_ASSERT(freed <= atomic_load(&segments->held_count));
     atomic_fetch_sub(&segments->held_count, freed);
     (void)pthread_mutex_unlock(&segments->lock);
     return freed;

@@ -4,6 +4,7 @@
  */
 #include <limits.h>
 
+#include "base/assert.h"
 #include "engine/disk/file_list.h"
 
 /* Returns a segment of the drive with the given status, preferably one without a file, or NULL. */
@@ -11,6 +12,7 @@ static struct gb_segment *find_by_status_locked(struct gb_segments *segments,
                                                 const struct gb_drive *drive,
                                                 enum gb_segment_status status)
 {
+    GB_ASSERT_LOCKED(&segments->lock);
     struct gb_segment *found = NULL;
     for (uint32_t i = 0; i < drive->identity.slot_count; i++) {
         struct gb_segment *segment = &segments->table[drive->identity.first_slot + i];
@@ -64,6 +66,7 @@ static void unpark_one(struct gb_segments *segments, struct gb_drive *drive)
 {
     (void)pthread_mutex_lock(&segments->lock);
     struct gb_segment *segment = find_by_status_locked(segments, drive, GB_SEGMENT_PARKED);
+    GB_DEV_ASSERT(segment != NULL && drive->parked > 0);
     segment->status = drive->retired ? GB_SEGMENT_LOST : GB_SEGMENT_FREE;
     segment->spare = drive->retired;
     segments->free_count += !drive->retired;

@@ -102,6 +102,8 @@ void gb_segment_reader_forget(struct gb_segment_reader *reader)
  * Returns `len` or an error. */
 static int64_t read_around_bad_blocks(struct gb_segment_reader *reader, uint64_t from, uint64_t len)
 {
+    GB_DEV_ASSERT(from % GB_BLOCK == 0 && len % GB_BLOCK == 0);
+    GB_DEV_ASSERT(len <= reader->window_bytes + WINDOW_SLACK);
     memset(reader->window, 0, len);
     int64_t n = 0;
     for (uint64_t at = 0; n >= 0 && at < len; at += GB_BLOCK) {
@@ -164,6 +166,7 @@ int gb_segment_reader_at(struct gb_segment_reader *reader, uint64_t offset, uint
             gb_tally_add_shared(reader->tally, GB_COUNT_device_read_bytes, (uint64_t)n);
         }
     }
+    GB_DEV_ASSERT(offset + len <= reader->window_offset + reader->window_len);
     *bytes = reader->window + (offset - reader->window_offset);
     return 0;
 }
@@ -173,6 +176,7 @@ int gb_segment_reader_at(struct gb_segment_reader *reader, uint64_t offset, uint
 static int compare_checksums(struct gb_segment_reader *reader, const struct gb_part *part,
                              uint64_t first, const uint64_t *checksums, uint32_t count)
 {
+    GB_DEV_ASSERT(count > 0 && count <= CHECKSUMS_AT_ONCE);
     const unsigned char *bytes = NULL;
     uint64_t table = gb_table_offset(part->offset, part->len);
     int rc = gb_segment_reader_at(reader, table + first * GB_SUM_SIZE, count * GB_SUM_SIZE, &bytes);
@@ -384,6 +388,7 @@ static int decode_header_at(struct gb_segment_reader *reader, uint64_t offset,
  * there. */
 static int find_magic(struct gb_segment_reader *reader, uint64_t *offset)
 {
+    GB_DEV_ASSERT(*offset % 8 == 0);
     for (uint64_t at = *offset + 8;;) {
         uint64_t end = gb_align_down(at, GB_BLOCK) + GB_BLOCK;
         const unsigned char *bytes = NULL;
