@@ -1,4 +1,19 @@
-/* Blocks of the RAM log: free list, cursors, pins, limbo. See arena.h for a block's life. */
+/*
+ * The arena's blocks: free lists, allocation cursors, pins and reclamation.
+ *
+ * Problem: Items of many sizes are created and replaced all the time, within a fixed memory budget.
+ * Readers use them without a lock, so memory cannot be reused as soon as its item is dead.
+ *
+ * Method: The arena is managed as a log. A cursor allocates items one after another in an open
+ * block, and seals the block when it is full. Items are never freed singly. To free memory, the
+ * clock hand (residency.c) walks a sealed block from front to back and copies the items worth
+ * keeping to another block. The emptied block waits in limbo until an RCU grace period has passed
+ * and no reader pins it, and then joins a free list.
+ *
+ * Invariants: A block enters limbo only when it has no live items. A reader that has found an item
+ * may use its bytes until the reader leaves its read-side section or, if it pinned the block, until
+ * it unpins. `used` counts every block that is not free. No item has place 0.
+ */
 #include "engine/index/arena.h"
 
 #include <errno.h>
@@ -10,15 +25,16 @@
 #include "engine/index/span.h"
 
 #define DONTNEED_LOCKED 24  /* MADV_DONTNEED_LOCKED, which older headers lack */
-#define FIRST_PLACE     64u /* places are never 0: block 0 starts here */
+#define FIRST_PLACE     64u /* block 0 is filled from this offset, so that no place is 0 */
 
-/* Reserves addresses for the blocks, and for `span_slots` more that are not accessible yet. */
-static int map(struct gb_arena *arena, uint32_t span_slots)
+/* Reserves address space for the blocks, followed by `span_slots` slots that stay inaccessible
+ * until a span uses them. Returns 0 or -ENOMEM. */
+static int reserve_addresses(struct gb_arena *arena, uint32_t span_slots)
 {
     uint64_t block_range = (uint64_t)arena->block_count << arena->block_shift;
     uint64_t span_range = (uint64_t)span_slots << arena->block_shift;
     uint64_t bytes = block_range + span_range;
-    /* Huge pages want 2 MiB alignment: map more and cut. */
+    /* Huge pages need 2 MiB alignment, so map extra space and unmap the excess at both ends. */
     uint64_t slack = 2 * GB_MIB;
     unsigned char *raw =
         mmap(NULL, bytes + slack, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
@@ -35,14 +51,16 @@ static int map(struct gb_arena *arena, uint32_t span_slots)
         return -ENOMEM;
     }
     (void)madvise(base, block_range, MADV_HUGEPAGE);
-    (void)madvise(base + block_range, span_range, MADV_NOHUGEPAGE); /* they count by the page */
+    /* The memory of spans is accounted in small pages. */
+    (void)madvise(base + block_range, span_range, MADV_NOHUGEPAGE);
     arena->base = base;
     arena->reserved_bytes = bytes;
     arena->span_slots = span_slots;
     return 0;
 }
 
-/* Spans double the addresses. Under a limit on them, other mappings have the better use. */
+/* Returns whether the process has a limit on its address space. The arena then does without spans:
+ * their slots would double its range, and other mappings need the space more. */
 static bool addresses_are_limited(void)
 {
     struct rlimit limit;
@@ -65,7 +83,7 @@ int gb_arena_init(struct gb_arena *arena, uint64_t reserve, uint32_t block_bytes
     if (arena->blocks == NULL) {
         return -ENOMEM;
     }
-    int rc = map(arena, span_slots);
+    int rc = reserve_addresses(arena, span_slots);
     if (rc < 0) {
         free(arena->blocks);
         arena->blocks = NULL;
@@ -100,7 +118,8 @@ static void seal_locked(struct gb_arena *arena, uint32_t number, uint32_t fill)
     block->stamp = ++arena->next_stamp;
 }
 
-static void leave_block_locked(struct gb_arena *arena, struct gb_cursor *cursor)
+/* Makes the cursor's current block its gap block, and seals the previous gap block. */
+static void retire_block_locked(struct gb_arena *arena, struct gb_cursor *cursor)
 {
     if (cursor->block == GB_NO_BLOCK) {
         return;
@@ -131,7 +150,8 @@ static uint32_t pop_locked(struct gb_arena *arena, struct gb_free_list *list)
     return number;
 }
 
-/* Blocks in huge pages first. */
+/* Takes a free block, preferring those that are still in huge pages, then those that were used
+ * before. Returns GB_NO_BLOCK if there is none. */
 static uint32_t take_free_locked(struct gb_arena *arena)
 {
     if (arena->whole.count > 0) {
@@ -143,7 +163,7 @@ static uint32_t take_free_locked(struct gb_arena *arena)
     return arena->never_used < arena->block_count ? arena->never_used++ : GB_NO_BLOCK;
 }
 
-static void give_free_locked(struct gb_arena *arena, uint32_t number)
+static void add_free_locked(struct gb_arena *arena, uint32_t number)
 {
     struct gb_block *block = &arena->blocks[number];
     block->state = GB_BLOCK_FREE;
@@ -155,7 +175,8 @@ bool gb_arena_discard(void *at, uint64_t bytes)
     return madvise(at, bytes, MADV_DONTNEED) == 0 || madvise(at, bytes, DONTNEED_LOCKED) == 0;
 }
 
-static void give_back_locked(struct gb_arena *arena, uint32_t number)
+/* Returns the memory of a free block to the system. */
+static void discard_block_locked(struct gb_arena *arena, uint32_t number)
 {
     struct gb_block *block = &arena->blocks[number];
     block->bare = block->loose = true;
@@ -167,37 +188,41 @@ void gb_arena_trim(struct gb_arena *arena, uint32_t spare)
 {
     (void)pthread_mutex_lock(&arena->lock);
     uint32_t used = atomic_load(&arena->used);
-    uint32_t most = atomic_load(&arena->allowed) + spare;
-    uint32_t keep = used < most ? most - used : 0;
-    uint32_t free = arena->whole.count + arena->loose.count;
-    uint32_t excess = free > keep ? free - keep : 0;
-    uint32_t touched_most = arena->never_used + (keep > free ? keep - free : 0);
-    if (arena->prefaulted > touched_most) {
-        (void)gb_arena_discard(arena->base + ((uint64_t)touched_most << arena->block_shift),
-                               (uint64_t)(arena->prefaulted - touched_most) << arena->block_shift);
-        arena->prefaulted = touched_most;
+    uint32_t max_blocks = atomic_load(&arena->allowed) + spare;
+    /* `keep` free blocks may keep their memory; `excess` free blocks must give it up. */
+    uint32_t keep = used < max_blocks ? max_blocks - used : 0;
+    uint32_t free_blocks = arena->whole.count + arena->loose.count;
+    uint32_t excess = free_blocks > keep ? free_blocks - keep : 0;
+    /* Prefaulted blocks have memory too. Keep only as many as the free lists leave of `keep`. */
+    uint32_t prefault_limit = arena->never_used + (keep > free_blocks ? keep - free_blocks : 0);
+    if (arena->prefaulted > prefault_limit) {
+        (void)gb_arena_discard(arena->base + ((uint64_t)prefault_limit << arena->block_shift),
+                               (uint64_t)(arena->prefaulted - prefault_limit)
+                                   << arena->block_shift);
+        arena->prefaulted = prefault_limit;
     }
+    /* Choose first the blocks whose huge pages are split already. */
     for (uint32_t number = arena->loose.head; number != GB_NO_BLOCK && excess > 0;
          number = arena->blocks[number].next_free) {
         if (!arena->blocks[number].bare) {
-            give_back_locked(arena, number);
+            discard_block_locked(arena, number);
         }
         excess--;
     }
     for (; excess > 0; excess--) {
         uint32_t number = pop_locked(arena, &arena->whole);
-        give_back_locked(arena, number);
+        discard_block_locked(arena, number);
         push_locked(arena, &arena->loose, number);
     }
     (void)pthread_mutex_unlock(&arena->lock);
 }
 
-/* ---- laying items -------------------------------------------------------------------------- */
+/* ---- allocating items ----------------------------------------------------------------------- */
 
 bool gb_cursor_renew(struct gb_arena *arena, struct gb_cursor *cursor, uint32_t reserve)
 {
     (void)pthread_mutex_lock(&arena->lock);
-    leave_block_locked(arena, cursor);
+    retire_block_locked(arena, cursor);
     uint32_t used = atomic_load(&arena->used);
     uint32_t number = GB_NO_BLOCK;
     if (reserve == GB_RENEW_FORCED || used + reserve < atomic_load(&arena->allowed)) {
@@ -236,7 +261,8 @@ void gb_cursor_unlay(struct gb_cursor *cursor, uint32_t bytes)
     *fill -= bytes;
 }
 
-static uint64_t live_of(const struct gb_item *item)
+/* Returns the item's contribution to gb_block.live. */
+static uint64_t pack_live_bytes(const struct gb_item *item)
 {
     return (uint64_t)gb_item_resident(item) << 32 | gb_item_footprint(item);
 }
@@ -244,7 +270,7 @@ static uint64_t live_of(const struct gb_item *item)
 void gb_arena_born(struct gb_arena *arena, const struct gb_item *item)
 {
     struct gb_block *block = gb_arena_block(arena, gb_arena_place(arena, item));
-    atomic_fetch_add_explicit(&block->live, live_of(item), memory_order_relaxed);
+    atomic_fetch_add_explicit(&block->live, pack_live_bytes(item), memory_order_relaxed);
     uint32_t resident = gb_item_resident(item);
     if (resident > arena->floor_bytes) {
         atomic_fetch_add_explicit(&arena->promoted_bytes, resident, memory_order_relaxed);
@@ -253,12 +279,12 @@ void gb_arena_born(struct gb_arena *arena, const struct gb_item *item)
 
 void gb_arena_died(struct gb_arena *arena, const struct gb_item *item)
 {
-    uint64_t gone = live_of(item);
+    uint64_t removed = pack_live_bytes(item);
     struct gb_block *block = gb_arena_block(arena, gb_arena_place(arena, item));
-    uint64_t before = atomic_fetch_sub_explicit(&block->live, gone, memory_order_relaxed);
-    GB_ASSERT((uint32_t)before >= (uint32_t)gone && before >= gone);
-    if (gone >> 32 > arena->floor_bytes) {
-        atomic_fetch_sub_explicit(&arena->promoted_bytes, gone >> 32, memory_order_relaxed);
+    uint64_t before = atomic_fetch_sub_explicit(&block->live, removed, memory_order_relaxed);
+    GB_ASSERT((uint32_t)before >= (uint32_t)removed && before >= removed);
+    if (removed >> 32 > arena->floor_bytes) {
+        atomic_fetch_sub_explicit(&arena->promoted_bytes, removed >> 32, memory_order_relaxed);
     }
 }
 
@@ -280,6 +306,7 @@ bool gb_arena_pin(struct gb_arena *arena, uint64_t place)
     if (pins > 0) {
         return true;
     }
+    /* This is the block's first pin, so the block now counts against the limit on pinned blocks. */
     uint32_t pinned =
         atomic_fetch_add_explicit(&arena->pinned, block->length, memory_order_relaxed) +
         block->length;
@@ -293,8 +320,9 @@ bool gb_arena_pin(struct gb_arena *arena, uint64_t place)
 void gb_arena_unpin(struct gb_arena *arena, uint64_t place)
 {
     struct gb_block *block = gb_arena_block(arena, place);
-    uint32_t length = block->length; /* the block may be reused once the pin is gone */
-    /* Release: the reader's last look at the bytes comes before the reclaimer's acquire load. */
+    uint32_t length = block->length; /* read first: the block may be reused after the unpin */
+    /* Release: orders the reader's last access to the bytes before the acquire load in
+     * gb_block_is_releasable. */
     uint32_t pins = atomic_fetch_sub_explicit(&block->pins, 1, memory_order_release);
     GB_ASSERT(pins > 0);
     if (pins == 1) {
@@ -341,7 +369,7 @@ uint32_t gb_arena_release(struct gb_arena *arena, uint64_t before)
     (void)pthread_mutex_lock(&arena->lock);
     for (uint32_t i = 0; i < arena->never_used && atomic_load(&arena->limbo) > 0; i++) {
         if (gb_block_is_releasable(&arena->blocks[i], before)) {
-            give_free_locked(arena, i);
+            add_free_locked(arena, i);
             atomic_fetch_sub(&arena->limbo, 1);
             atomic_fetch_sub(&arena->used, 1);
             freed++;
@@ -358,13 +386,16 @@ uint32_t gb_arena_available(struct gb_arena *arena)
     return used < allowed ? allowed - used : 0;
 }
 
-/* The next block to prefault, or GB_NO_BLOCK. */
-static uint32_t next_untouched(struct gb_arena *arena, uint32_t blocks)
+/* Returns the next block to prefault and counts it as prefaulted, or returns GB_NO_BLOCK. The block
+ * is among the first `blocks` unused ones, and only as many qualify as the budget allows in
+ * addition to the free lists. */
+static uint32_t next_block_to_prefault(struct gb_arena *arena, uint32_t blocks)
 {
     (void)pthread_mutex_lock(&arena->lock);
-    uint32_t free = arena->whole.count + arena->loose.count;
+    uint32_t free_blocks = arena->whole.count + arena->loose.count;
     uint32_t available = gb_arena_available(arena);
-    uint64_t end = arena->never_used + gb_min(blocks, available > free ? available - free : 0);
+    uint64_t end =
+        arena->never_used + gb_min(blocks, available > free_blocks ? available - free_blocks : 0);
     uint32_t next = (uint32_t)gb_max(arena->never_used, arena->prefaulted);
     bool wanted = next < gb_min(end, arena->block_count);
     arena->prefaulted = wanted ? next + 1 : arena->prefaulted;
@@ -374,11 +405,12 @@ static uint32_t next_untouched(struct gb_arena *arena, uint32_t blocks)
 
 void gb_arena_prefault(struct gb_arena *arena, uint32_t blocks)
 {
-    /* Changes nothing that is there, so a block may be opened meanwhile. One at a time: who maps
-     * memory waits for the call to end, and 32 MiB take 50 ms. Kernels before 5.14 do not know it,
-     * and then the first touch pays. */
+    /* MADV_POPULATE_WRITE does not change existing contents, so another thread may open the block
+     * meanwhile. Populate one block per call, because threads that map memory wait for the call to
+     * end, and 32 MiB take 50 ms. Kernels before 5.14 lack this advice; there the first access
+     * takes the page fault. */
     for (uint32_t i = 0; i < blocks; i++) {
-        uint32_t number = next_untouched(arena, blocks);
+        uint32_t number = next_block_to_prefault(arena, blocks);
         if (number == GB_NO_BLOCK) {
             return;
         }

@@ -1,17 +1,17 @@
 /*
- * The RAM log's ground: one reserved range of addresses cut into blocks of equal size.
+ * The arena: the memory that holds all items. It is one reserved address range, divided into blocks
+ * of equal size. This module manages the blocks; residency.c decides which block to reclaim and
+ * which of its items to keep. The top of arena.c describes the method.
  *
- * Items are laid into a block by a cursor (bump pointer); a sealed block is walked from front to
- * back when its memory is wanted, what deserves to stay is laid elsewhere, and the block is free
- * again after a grace period and when no reader pins it. Which block is walked, and what deserves
- * to stay, is decided in residency.c; this module only keeps the blocks.
+ * A *place* is an item's byte offset from the arena's base. A block passes through these states:
  *
- *   free -> open (a cursor's) -> sealed -> walking -> limbo -> free
+ *     free -> open -> sealed -> walking -> limbo -> free
  *
- * Behind the blocks lie the slots of spans (span.h), which share the table and the states.
+ * The blocks are followed by block-sized slots for spans (span.h), which use the same table of
+ * struct gb_block and the same states.
  *
- * Threads: any. `lock` guards the states and the list of free blocks; live, pins and fillers are
- * atomics. A cursor belongs to whoever holds the lock its owner names.
+ * Threads: any. `lock` guards the block states and the free lists; `live`, `pins` and `fillers` are
+ * atomics. Each cursor is guarded by a lock that its owner chooses.
  */
 #ifndef GB_ENGINE_ARENA_H
 #define GB_ENGINE_ARENA_H
@@ -25,36 +25,45 @@
 
 enum gb_block_state {
     GB_BLOCK_FREE,
+    /* A cursor allocates items in the block. */
     GB_BLOCK_OPEN,
+    /* The block takes no more items. */
     GB_BLOCK_SEALED,
+    /* The clock hand is moving the live items out. */
     GB_BLOCK_WALKING,
+    /* No item is live, but readers may remain until an RCU grace period and all pins have ended. */
     GB_BLOCK_LIMBO,
 };
 
 enum gb_block_kind {
-    GB_BLOCK_HOT,  /* new items, and survivors with more than their floor */
-    GB_BLOCK_COLD, /* headers and floors that survived a pass */
+    GB_BLOCK_HOT,  /* new items, and moved items that keep more than the minimum head */
+    GB_BLOCK_COLD, /* moved items that keep at most the minimum head */
 };
 
 struct gb_block {
-    /* Of items that an index slot names: payload bytes in the upper half, bytes in the lower. One
-     * word, so that an item's birth or death is one atomic step; goblin_stats adds blocks up. */
+    /* Totals of the block's live items, those that an index slot points to: resident payload bytes
+     * in the upper 32 bits, footprint in the lower 32. They share a word so that adding or removing
+     * an item is one atomic operation. goblin_stats adds up all blocks. */
     _Atomic uint64_t live;
-    _Atomic uint32_t pins; /* readers that look at its bytes */
-    /* Promotions and batches with unpublished items: not walked before 0. */
+    _Atomic uint32_t pins; /* readers that are using the block's bytes */
+    /* Promotions and batches that have an unpublished item in the block. The block is not walked
+     * until this count is 0. */
     _Atomic uint32_t fillers;
-    uint32_t fill; /* bytes laid, final once sealed */
+    uint32_t fill; /* bytes allocated; set when the block is sealed */
     uint32_t next_free;
-    uint32_t length; /* of a span, in slots; 1 for a block */
+    uint32_t length; /* slots that a span covers; 1 for a block */
     uint8_t state;
     uint8_t kind;
-    bool bare;      /* its memory was given back and it has not been opened since */
-    bool loose;     /* its memory was given back once: what is around it lies in small pages */
-    uint64_t stamp; /* order of sealing */
+    /* The block's memory was returned to the system, and the block has not been opened since. */
+    bool bare;
+    /* The block's memory was returned at least once, which split its huge page into small pages. */
+    bool loose;
+    uint64_t stamp; /* orders the blocks by when they were sealed or entered limbo */
 };
 
 #define GB_NO_BLOCK UINT32_MAX
 
+/* A stack of free blocks, linked by `next_free`. */
 struct gb_free_list {
     uint32_t head;
     uint32_t count;
@@ -65,27 +74,30 @@ struct gb_arena {
     uint64_t reserved_bytes;
     uint32_t block_bytes;
     unsigned block_shift;
-    uint32_t block_count; /* reserved */
-    uint32_t span_slots;  /* reserved behind them; 0 where addresses are short */
+    uint32_t block_count; /* blocks in the reserved range */
+    uint32_t span_slots;  /* slots after the blocks; 0 if the address space is limited */
     uint32_t floor_bytes; /* an item with more resident bytes counts as promoted */
     struct gb_block *blocks;
 
     pthread_mutex_t lock;
+    /* Free blocks that were never returned to the system, and those that were (`loose`). */
     struct gb_free_list whole;
     struct gb_free_list loose;
-    uint32_t never_used; /* blocks from here on have not been opened */
-    uint32_t prefaulted; /* nor touched, from here on */
+    uint32_t never_used; /* first block that has never been opened */
+    uint32_t prefaulted; /* first block that has not been prefaulted */
+    /* Memory of all spans, in whole pages. */
     uint64_t span_bytes;
-    _Atomic uint32_t span_end; /* slots from here on have not been used */
+    _Atomic uint32_t span_end; /* first span slot that has never been used */
     uint64_t next_stamp;
-    _Atomic uint32_t allowed; /* blocks that the memory budget has room for */
-    _Atomic uint32_t used;    /* blocks not free, and the spans' bytes in blocks */
-    _Atomic uint32_t limbo;   /* a span counts as one */
+    _Atomic uint32_t allowed; /* blocks that the memory budget allows */
+    _Atomic uint32_t used;    /* blocks that are not free, plus span_bytes in blocks */
+    _Atomic uint32_t limbo;   /* blocks in limbo; a span counts as one */
     _Atomic uint32_t pinned;  /* blocks with pins; a span counts by its length */
     _Atomic uint64_t promoted_bytes;
 };
 
-/* `reserve`: addresses, a multiple of block_bytes; no memory is touched. */
+/* Reserves `reserve` bytes of address space, a multiple of block_bytes, without touching any
+ * memory. Returns 0 or -ENOMEM. */
 int gb_arena_init(struct gb_arena *arena, uint64_t reserve, uint32_t block_bytes);
 void gb_arena_fini(struct gb_arena *arena);
 
@@ -109,16 +121,16 @@ static inline bool gb_arena_is_span(const struct gb_arena *arena, uint32_t numbe
     return number >= arena->block_count;
 }
 
-/* ---- laying items -------------------------------------------------------------------------- */
+/* ---- allocating items ----------------------------------------------------------------------- */
 
-/* Two blocks: the one being filled, and the gap at the end of the one before, where smaller items
- * still fit. */
+/* A bump allocator with up to two open blocks: the current block, and the previous one (the *gap*
+ * block), whose unused end can still take smaller items. */
 struct gb_cursor {
     uint32_t block; /* GB_NO_BLOCK: none */
     uint32_t fill;
     uint32_t gap_block;
     uint32_t gap_fill;
-    bool in_gap;  /* where the last item went */
+    bool in_gap;  /* the last allocation came from the gap block */
     uint8_t kind; /* enum gb_block_kind */
 };
 
@@ -128,10 +140,10 @@ static inline void gb_cursor_init(struct gb_cursor *cursor, enum gb_block_kind k
         (struct gb_cursor){.block = GB_NO_BLOCK, .gap_block = GB_NO_BLOCK, .kind = (uint8_t)kind};
 }
 
-/* The largest item a block can take. */
+/* Returns the footprint of the largest item that fits in a block. */
 uint32_t gb_arena_item_max(const struct gb_arena *arena);
 
-/* Bytes left in the cursor's block. */
+/* Returns the bytes left in the cursor's current block. */
 static inline uint32_t gb_cursor_room(const struct gb_arena *arena, const struct gb_cursor *cursor)
 {
     return cursor->block == GB_NO_BLOCK ? 0 : arena->block_bytes - cursor->fill;
@@ -143,7 +155,7 @@ static inline bool gb_cursor_fits_gap(const struct gb_arena *arena, const struct
     return cursor->gap_block != GB_NO_BLOCK && bytes <= arena->block_bytes - cursor->gap_fill;
 }
 
-/* Whether an item of `bytes` has room, in the block or in the gap. */
+/* Returns whether an item of `bytes` fits in the current block or in the gap block. */
 static inline bool gb_cursor_fits(const struct gb_arena *arena, const struct gb_cursor *cursor,
                                   uint32_t bytes)
 {
@@ -152,66 +164,75 @@ static inline bool gb_cursor_fits(const struct gb_arena *arena, const struct gb_
 
 #define GB_RENEW_FORCED UINT32_MAX
 
-/* Makes the cursor's block the gap, seals the gap before, and opens a free one, leaving at least
- * `reserve` blocks allowed to others; GB_RENEW_FORCED may pass what is allowed by a few blocks,
- * which is how the hand makes room. False: none to be had; the cursor has no block then. */
+/* Gives the cursor a new current block. The old current block becomes the gap block, and the old
+ * gap block is sealed. At least `reserve` of the allowed blocks are left for other users. With
+ * GB_RENEW_FORCED the arena may exceed `allowed` by a few blocks: the clock hand needs them to move
+ * items into. Returns false if no block is available; the cursor then has no current block. */
 bool gb_cursor_renew(struct gb_arena *arena, struct gb_cursor *cursor, uint32_t reserve);
 
-/* Lays `bytes` (a multiple of 8), which must fit. Returns the place. */
+/* Allocates `bytes`, which must be a multiple of 8 and fit (gb_cursor_fits). Returns the place. */
 uint64_t gb_cursor_lay(struct gb_arena *arena, struct gb_cursor *cursor, uint32_t bytes);
 
-/* Takes back the last lay, if its item was never published. */
+/* Undoes the cursor's last allocation. The item must never have been published in the index. */
 void gb_cursor_unlay(struct gb_cursor *cursor, uint32_t bytes);
 
-/* ---- life of an item ----------------------------------------------------------------------- */
+/* ---- live items and pins -------------------------------------------------------------------- */
 
+/* Returns the total footprint of the block's live items. */
 static inline uint32_t gb_block_live(const struct gb_block *block)
 {
     return (uint32_t)atomic_load_explicit(&block->live, memory_order_relaxed);
 }
 
-/* Sums over all blocks. */
+/* Adds up the footprints and the resident payload bytes of all live items. */
 void gb_arena_count(const struct gb_arena *arena, uint64_t *live_bytes, uint64_t *resident_bytes);
 
-/* An index slot names (no longer names) the item. Under its bucket lock. */
+/* Count an item as live when an index slot is pointed at it, and as dead when the slot no longer
+ * points to it. The caller holds the item's bucket lock. */
 void gb_arena_born(struct gb_arena *arena, const struct gb_item *item);
 void gb_arena_died(struct gb_arena *arena, const struct gb_item *item);
 
-/* Keeps the block's bytes in place. Inside the RCU read-side section in which the item was found;
- * the unpin from anywhere. Fails (false) when a quarter of the allowed blocks are pinned. */
+/* Pins the block that contains `place`, so that the block is not reused. Call it inside the RCU
+ * read-side section in which the item was found; gb_arena_unpin may be called anywhere. Returns
+ * false if the block is not pinned yet and a quarter of the allowed blocks are. */
 bool gb_arena_pin(struct gb_arena *arena, uint64_t place);
 void gb_arena_unpin(struct gb_arena *arena, uint64_t place);
 
-/* ---- reclaiming ---------------------------------------------------------------------------- */
+/* ---- reclaiming blocks ---------------------------------------------------------------------- */
 
-/* Under the arena's lock. Acquire: pairs with the release in gb_arena_unpin. */
+/* Returns whether the block entered limbo by the stamp `before` and has no pins. The caller holds
+ * the arena's lock. The acquire load pairs with the release in gb_arena_unpin. */
 static inline bool gb_block_is_releasable(const struct gb_block *block, uint64_t before)
 {
     return block->state == GB_BLOCK_LIMBO && block->stamp <= before &&
            atomic_load_explicit(&block->pins, memory_order_acquire) == 0;
 }
 
-/* Takes a sealed block for walking; false if it is not sealed or still being filled. */
+/* Begins the walk of a block. Returns false if the block is not sealed or still has fillers. */
 bool gb_arena_walk(struct gb_arena *arena, uint32_t number);
-/* The walk is over: nothing in it is named by the index. */
+/* Ends the walk and puts the block in limbo. The index must no longer point into the block. */
 void gb_arena_walked(struct gb_arena *arena, uint32_t number);
-/* After a grace period that began after `before` (a stamp taken by gb_arena_limbo_stamp): frees
- * what was walked by then and is not pinned. Returns blocks freed. */
+/* To free the blocks in limbo, get a stamp from gb_arena_limbo_stamp, wait for an RCU grace period,
+ * and pass the stamp to gb_arena_release. That function frees the unpinned blocks and spans that
+ * were in limbo at the stamp, and returns their number. */
 uint64_t gb_arena_limbo_stamp(struct gb_arena *arena);
 uint32_t gb_arena_release(struct gb_arena *arena, uint64_t before);
 
-/* Blocks that may still be opened within `allowed`. */
+/* Returns how many more blocks may be opened within `allowed`. */
 uint32_t gb_arena_available(struct gb_arena *arena);
 
-/* Has the system provide memory for the next `blocks` blocks that nobody has used yet, as far as
- * they are allowed, so that laying the first items in them does not wait for it. The keeper's. */
+/* Populates the memory of up to `blocks` blocks that have never been used, within `allowed`, so
+ * that the first items written there do not wait for page faults. The maintenance thread calls
+ * it. */
 void gb_arena_prefault(struct gb_arena *arena, uint32_t blocks);
 
-/* Returns pages to the system. False: they are locked (mlockall) and the kernel predates 5.18. */
+/* Returns pages to the system. Fails (false) if they are locked by mlockall and the kernel is older
+ * than 5.18. */
 bool gb_arena_discard(void *at, uint64_t bytes);
 
-/* Gives memory of free blocks beyond `allowed` and `spare` more back to the system. Of a huge page
- * only small ones are left then, so it does that to the same few blocks rather than to others. */
+/* Returns the memory of free blocks to the system, until at most `allowed` + `spare` blocks have
+ * memory or no free block has any. Returning a block splits its huge page into small pages, so the
+ * blocks that were returned before are chosen first. */
 void gb_arena_trim(struct gb_arena *arena, uint32_t spare);
 
 #endif

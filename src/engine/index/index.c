@@ -1,4 +1,20 @@
-/* The index: finding, locking and changing the entries of one bucket. */
+/*
+ * The index (index.h): creation, prefetching, lookups, bucket locks, and changes to single entries.
+ * index_grow.c grows the table.
+ *
+ * Problem: Every get starts with a lookup, so lookups must take no lock, although writers change
+ * entries and split buckets at the same time.
+ *
+ * Method: The word of each home bucket is a seqlock for the bucket and its chain of overflow nodes.
+ * A writer sets the lock bit, changes slots, and increments the version as it unlocks. A reader
+ * waits until the bucket is unlocked, searches the chain, and retries if the word has changed. A
+ * split can move a key to another bucket, so a writer after locking, and a reader after a miss,
+ * check that the bucket is still the key's home.
+ *
+ * Invariants: A chain changes only under the lock of its home bucket, and stays dense
+ * (index_internal.h). Slots are stored with release order, so a reader that loads a slot sees the
+ * item's key. RCU keeps that item readable even if the slot changes.
+ */
 #include "engine/index/index_look.h"
 
 #include <errno.h>
@@ -12,8 +28,9 @@
 #include "base/assert.h"
 
 #define HUGE_PAGE_BYTES (2 * GB_MIB)
-/* From here on, huge pages: 4 to 7 % more looks per second in a table of 128 MiB, nothing in one of
- * 32 MiB. Two of them may be half used, which must be little beside what the range may come to. */
+/* A reserved range of at least this size uses huge pages. They give 4 to 7 % more lookups per
+ * second in a table of 128 MiB, and none in a table of 32 MiB. Two huge pages may be only partly
+ * used, and that waste must be small compared with the range. */
 #define HUGE_FROM_BYTES (256 * GB_MIB)
 
 int gb_index_create(struct gb_index **out, const unsigned char *arena, uint64_t max_bytes)
@@ -39,7 +56,7 @@ int gb_index_create(struct gb_index **out, const unsigned char *arena, uint64_t 
     uintptr_t start = (uintptr_t)index->range;
     if (huge) {
         start = gb_align_up(start, HUGE_PAGE_BYTES);
-        /* Advice only: without huge pages the table is as right, and slower. */
+        /* This is only advice: without huge pages the table works too, but more slowly. */
         (void)madvise((void *)start, table_bytes, MADV_HUGEPAGE);
     }
     index->table = (struct gb_bucket *)start;
@@ -65,6 +82,7 @@ void gb_index_destroy(struct gb_index *index)
 
 void gb_index_reset(struct gb_index *index)
 {
+    /* Discarding the pages zeroes them. If that fails, zero the used parts by hand. */
     if (madvise(index->range, index->range_bytes, MADV_DONTNEED) != 0) {
         memset(index->table, 0, atomic_load(&index->buckets) * sizeof(struct gb_bucket));
         uint64_t nodes = atomic_load(&index->nodes);
@@ -108,8 +126,8 @@ void gb_index_prefetch_item(const struct gb_index *index, uint64_t hash)
     }
 }
 
-/* Back to back: a prefetch that misses the TLB holds the processor up, and only those within its
- * window have their page tables walked meanwhile. */
+/* Issues the prefetches back to back. A prefetch that misses the TLB stalls the CPU, and only
+ * prefetches within its out-of-order window have their page tables walked during that stall. */
 static void prefetch_all(const void *const *lines, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
@@ -117,7 +135,7 @@ static void prefetch_all(const void *const *lines, size_t count)
     }
 }
 
-/* The first item in the bucket that may be the key's, or NULL. */
+/* Returns the first item in the bucket whose tag matches `hash`, or NULL. Keys are not compared. */
 static const char *guess_item(const struct gb_index *index, const struct gb_bucket *bucket,
                               uint64_t hash)
 {
@@ -142,6 +160,7 @@ void gb_index_prefetch_many(const struct gb_index *index, const uint64_t *hashes
         __builtin_prefetch(homes[i]);
     }
     for (size_t i = 0; i < count; i++) {
+        /* If no tag matches in the home bucket, the key may be in the first overflow node. */
         const char *item = guess_item(index, homes[i], hashes[i]);
         const struct gb_bucket *node = item == NULL ? gb_index_next(index, homes[i]) : NULL;
         if (node != NULL) {
@@ -170,26 +189,27 @@ uint64_t gb_index_bytes(const struct gb_index *index)
     return sizeof(*index) + buckets * sizeof(struct gb_bucket);
 }
 
-/* ---- looking ------------------------------------------------------------------------------- */
+/* ---- lookups without a lock ----------------------------------------------------------------- */
 
-bool gb_index_unchanged(const struct gb_glimpse *glimpse)
+bool gb_index_unchanged(const struct gb_glimpse *lookup)
 {
-    return gb_index_look_holds(glimpse);
+    return gb_index_look_holds(lookup);
 }
 
-/* The nodes behind the glimpsed bucket. Nodes move between chains, so the home bucket must be
- * unchanged before each step, or the walk might stray into other chains for ever. */
-static const struct gb_item *find_in_nodes(const struct gb_look *look,
-                                           const struct gb_glimpse *glimpse)
+/* Searches the overflow nodes of the home bucket in `lookup`. Returns the item, or NULL if the key
+ * was not found or the bucket has changed. Nodes move between chains, so the home bucket is checked
+ * before each step; otherwise the search could follow other chains endlessly. */
+static const struct gb_item *find_in_nodes(const struct gb_look *query,
+                                           const struct gb_glimpse *lookup)
 {
-    const struct gb_bucket *node = gb_index_node(look->index, glimpse->version);
+    const struct gb_bucket *node = gb_index_node(query->index, lookup->version);
     while (node != NULL) {
         uint64_t value;
-        if (gb_index_look_bucket(look, node, &value) != NULL) {
-            return gb_index_item(look->index, value);
+        if (gb_index_look_bucket(query, node, &value) != NULL) {
+            return gb_index_item(query->index, value);
         }
-        node = gb_index_next(look->index, node);
-        if (!gb_index_unchanged(glimpse)) {
+        node = gb_index_next(query->index, node);
+        if (!gb_index_unchanged(lookup)) {
             break;
         }
     }
@@ -198,29 +218,29 @@ static const struct gb_item *find_in_nodes(const struct gb_look *look,
 
 const struct gb_item *gb_index_look_patiently(const struct gb_index *index, uint64_t hash,
                                               const void *key, size_t len,
-                                              struct gb_glimpse *glimpse)
+                                              struct gb_glimpse *lookup)
 {
-    const struct gb_look look = {index, key, len, hash, GB_INDEX_LOOK_BYTES};
-    for (unsigned turns = 0;; gb_index_wait(&turns)) {
-        uint64_t buckets = gb_index_look_home(index, hash, glimpse);
-        if ((glimpse->version & GB_WORD_LOCKED) != 0) {
+    const struct gb_look query = {index, key, len, hash, GB_INDEX_LOOK_BYTES};
+    for (unsigned spins = 0;; gb_index_wait(&spins)) {
+        uint64_t buckets = gb_index_look_home(index, hash, lookup);
+        if ((lookup->version & GB_WORD_LOCKED) != 0) {
             continue;
         }
         uint64_t value;
-        if (gb_index_look_bucket(&look, glimpse->bucket, &value) != NULL) {
+        if (gb_index_look_bucket(&query, lookup->bucket, &value) != NULL) {
             return gb_index_item(index, value);
         }
-        const struct gb_item *item = find_in_nodes(&look, glimpse);
-        if (item != NULL || gb_index_look_missing(index, hash, buckets, glimpse)) {
+        const struct gb_item *item = find_in_nodes(&query, lookup);
+        if (item != NULL || gb_index_look_missing(index, hash, buckets, lookup)) {
             return item;
         }
     }
 }
 
 const struct gb_item *gb_index_find(const struct gb_index *index, uint64_t hash, const void *key,
-                                    size_t len, struct gb_glimpse *glimpse)
+                                    size_t len, struct gb_glimpse *lookup)
 {
-    return gb_index_look(index, hash, key, len, glimpse);
+    return gb_index_look(index, hash, key, len, lookup);
 }
 
 /* ---- locking ------------------------------------------------------------------------------- */
@@ -228,13 +248,14 @@ const struct gb_item *gb_index_find(const struct gb_index *index, uint64_t hash,
 bool gb_index_bucket_try_lock(struct gb_bucket *bucket)
 {
     uint64_t word = atomic_load_explicit(&bucket->word, memory_order_relaxed);
-    /* Acquire: pairs with gb_index_bucket_unlock; we see what the last holder did. */
+    /* Acquire: pairs with gb_index_bucket_unlock, so the previous holder's changes are visible. */
     if ((word & GB_WORD_LOCKED) != 0 ||
         !atomic_compare_exchange_weak_explicit(&bucket->word, &word, word | GB_WORD_LOCKED,
                                                memory_order_acquire, memory_order_relaxed)) {
         return false;
     }
-    /* Pairs with the fence in gb_index_unchanged: no store that follows is seen before the lock. */
+    /* Pairs with the fence in gb_index_unchanged: a reader that sees any later store also sees the
+     * lock bit. */
     gb_index_fence_release();
     return true;
 }
@@ -242,12 +263,14 @@ bool gb_index_bucket_try_lock(struct gb_bucket *bucket)
 void gb_index_bucket_unlock(struct gb_bucket *bucket)
 {
     uint64_t word = atomic_load_explicit(&bucket->word, memory_order_relaxed);
-    /* Release: pairs with the acquire loads in gb_index_find and gb_index_bucket_try_lock. */
+    /* Clear the lock bit and increment the version. Release: pairs with the acquire loads in
+     * gb_index_find and gb_index_bucket_try_lock. */
     atomic_store_explicit(&bucket->word, word + GB_WORD_VERSION - GB_WORD_LOCKED,
                           memory_order_release);
 }
 
-/* 1: locked; 0: someone else has it; -1: it was split meanwhile. */
+/* Tries once to lock the home bucket of `hash`. Returns 1 on success, 0 if another thread holds the
+ * lock, and -1 if a split has just given `hash` another home bucket. */
 static int try_lock_home(struct gb_index *index, uint64_t hash, struct gb_locked *locked)
 {
     uint64_t buckets = atomic_load_explicit(&index->buckets, memory_order_acquire);
@@ -266,19 +289,19 @@ static int try_lock_home(struct gb_index *index, uint64_t hash, struct gb_locked
 
 void gb_index_lock(struct gb_index *index, uint64_t hash, struct gb_locked *locked)
 {
-    unsigned turns = 0;
+    unsigned spins = 0;
     while (try_lock_home(index, hash, locked) != 1) {
-        gb_index_wait(&turns);
+        gb_index_wait(&spins);
     }
 }
 
 bool gb_index_try_lock(struct gb_index *index, uint64_t hash, struct gb_locked *locked)
 {
-    int got;
+    int result;
     do {
-        got = try_lock_home(index, hash, locked);
-    } while (got < 0);
-    return got == 1;
+        result = try_lock_home(index, hash, locked);
+    } while (result < 0);
+    return result == 1;
 }
 
 void gb_index_unlock(struct gb_locked *locked)
@@ -287,16 +310,16 @@ void gb_index_unlock(struct gb_locked *locked)
     gb_index_grow(locked->index, locked->hash);
 }
 
-/* ---- with the lock ------------------------------------------------------------------------- */
+/* ---- with the bucket lock ------------------------------------------------------------------- */
 
 struct gb_item *gb_index_find_locked(struct gb_locked *locked, const void *key, size_t len)
 {
     const struct gb_index *index = locked->index;
-    const struct gb_look look = {index, key, len, locked->hash, GB_INDEX_LOOK_HEAD};
+    const struct gb_look query = {index, key, len, locked->hash, GB_INDEX_LOOK_HEAD};
     for (struct gb_bucket *bucket = locked->bucket; bucket != NULL;
          bucket = gb_index_next(index, bucket)) {
         uint64_t value;
-        const _Atomic uint64_t *slot = gb_index_look_bucket(&look, bucket, &value);
+        const _Atomic uint64_t *slot = gb_index_look_bucket(&query, bucket, &value);
         if (slot != NULL) {
             locked->slot = &bucket->slots[slot - bucket->slots];
             return gb_index_item(index, value);
@@ -322,46 +345,48 @@ bool gb_index_find_place_locked(struct gb_locked *locked, uint64_t place)
     return false;
 }
 
-/* The last bucket of the chain, the one before it (NULL: none), and how many slots it uses. */
-struct tail {
+/* The end of a chain: its last bucket, the preceding bucket (NULL: none), and the number of used
+ * slots in the last bucket. */
+struct chain_end {
     struct gb_bucket *bucket;
     struct gb_bucket *before;
     unsigned used;
 };
 
-static struct tail find_tail(const struct gb_index *index, struct gb_bucket *home)
+static struct chain_end find_chain_end(const struct gb_index *index, struct gb_bucket *home)
 {
-    struct tail tail = {.bucket = home};
+    struct chain_end chain_end = {.bucket = home};
     for (;;) {
-        struct gb_bucket *next = gb_index_next(index, tail.bucket);
+        struct gb_bucket *next = gb_index_next(index, chain_end.bucket);
         if (next == NULL) {
             break;
         }
-        tail.before = tail.bucket;
-        tail.bucket = next;
+        chain_end.before = chain_end.bucket;
+        chain_end.bucket = next;
     }
-    while (tail.used < GB_BUCKET_SLOTS && gb_index_slot(tail.bucket, tail.used) != 0) {
-        tail.used++;
+    while (chain_end.used < GB_BUCKET_SLOTS &&
+           gb_index_slot(chain_end.bucket, chain_end.used) != 0) {
+        chain_end.used++;
     }
-    return tail;
+    return chain_end;
 }
 
 int gb_index_insert_locked(struct gb_locked *locked, uint64_t place)
 {
     GB_ASSERT(place != 0 && (place & ~GB_PLACE_MASK) == 0);
     struct gb_index *index = locked->index;
-    struct tail tail = find_tail(index, locked->bucket);
+    struct chain_end chain_end = find_chain_end(index, locked->bucket);
     uint64_t value = gb_index_marks(locked->hash) | place;
-    if (tail.used == GB_BUCKET_SLOTS) {
+    if (chain_end.used == GB_BUCKET_SLOTS) {
         struct gb_bucket *node = gb_index_grow_take(index);
         if (node == NULL) {
             return -ENOMEM;
         }
         locked->slot = &node->slots[0];
         gb_index_set_slot(locked->slot, value);
-        gb_index_link(index, tail.bucket, node);
+        gb_index_link(index, chain_end.bucket, node);
     } else {
-        locked->slot = &tail.bucket->slots[tail.used];
+        locked->slot = &chain_end.bucket->slots[chain_end.used];
         gb_index_set_slot(locked->slot, value);
     }
     (void)atomic_fetch_add_explicit(&gb_index_stripe(index, locked->hash)->count, 1,
@@ -380,14 +405,15 @@ void gb_index_remove_locked(struct gb_locked *locked)
 {
     GB_ASSERT(locked->slot != NULL);
     struct gb_index *index = locked->index;
-    /* The last entry of the chain fills the hole. */
-    struct tail tail = find_tail(index, locked->bucket);
-    _Atomic uint64_t *last = &tail.bucket->slots[tail.used - 1];
+    /* Keep the chain dense: move its last entry into the hole, and free the last node if that
+     * leaves it empty. */
+    struct chain_end chain_end = find_chain_end(index, locked->bucket);
+    _Atomic uint64_t *last = &chain_end.bucket->slots[chain_end.used - 1];
     gb_index_set_slot(locked->slot, atomic_load_explicit(last, memory_order_relaxed));
     gb_index_set_slot(last, 0);
-    if (tail.used == 1 && tail.before != NULL) {
-        gb_index_link(index, tail.before, NULL);
-        gb_index_grow_give(index, tail.bucket);
+    if (chain_end.used == 1 && chain_end.before != NULL) {
+        gb_index_link(index, chain_end.before, NULL);
+        gb_index_grow_give(index, chain_end.bucket);
     }
     locked->slot = NULL;
     (void)atomic_fetch_sub_explicit(&gb_index_stripe(index, locked->hash)->count, 1,

@@ -1,18 +1,33 @@
-/* The index as a whole: its nodes, its growth by splitting, and the walk over all of it. */
+/*
+ * Operations on the index as a whole: allocating overflow nodes, growing the table, and scanning
+ * all buckets.
+ *
+ * Problem: The table must grow with the number of objects, without a pause to rehash and without a
+ * second copy (ADR 2).
+ *
+ * Method: Linear hashing. With 2^level + n home buckets, the next bucket to split is bucket n. The
+ * split appends one home bucket and moves to it the entries whose hash has bit `level` set. A
+ * writer that has just unlocked a bucket performs up to two splits if the table is too full, and
+ * gives up rather than wait for a lock.
+ *
+ * Invariants: Only the holder of `growing` splits. A split holds the old bucket's lock, and
+ * publishes the new number of buckets before it unlocks. It allocates no nodes, so it cannot fail
+ * halfway.
+ */
 #include "engine/index/index_internal.h"
 
 #include "base/assert.h"
 
-/* An unlock adds at most one entry, so that two splits per unlock always catch up. */
+/* At most one entry is added per unlock, so two splits per unlock always catch up. */
 #define SPLITS_PER_UNLOCK 2
 
-/* ---- nodes --------------------------------------------------------------------------------- */
+/* ---- overflow nodes ------------------------------------------------------------------------- */
 
 static void lock_nodes(struct gb_index *index)
 {
-    unsigned turns = 0;
+    unsigned spins = 0;
     while (atomic_flag_test_and_set_explicit(&index->nodes_lock, memory_order_acquire)) {
-        gb_index_wait(&turns);
+        gb_index_wait(&spins);
     }
 }
 
@@ -33,6 +48,7 @@ struct gb_bucket *gb_index_grow_take(struct gb_index *index)
     struct gb_bucket *node = NULL;
     lock_nodes(index);
     uint64_t nodes = atomic_load_explicit(&index->nodes, memory_order_relaxed);
+    /* Reuse a free node, or else extend the nodes downwards from the end of the range. */
     if (index->free_node != 0) {
         node = index->end - index->free_node;
         struct gb_bucket *next = gb_index_next(index, node);
@@ -50,8 +66,8 @@ struct gb_bucket *gb_index_grow_take(struct gb_index *index)
     return node;
 }
 
-/* The node's slots must be empty: stale readers may still be looking, and what they find in a node
- * they follow to an item. */
+/* The node's slots must be empty: a reader with an outdated view may still search the node, and
+ * would follow any entry there to an item. */
 void gb_index_grow_give(struct gb_index *index, struct gb_bucket *node)
 {
     lock_nodes(index);
@@ -65,13 +81,14 @@ void gb_index_grow_give(struct gb_index *index, struct gb_bucket *node)
 /* A chain under construction. */
 struct chain {
     struct gb_bucket *tail;
-    unsigned used; /* slots of the tail */
+    unsigned used; /* used slots in `tail` */
 };
 
-/* A split only redistributes entries, and two dense chains never need more nodes together than
- * the one they came from, so it lives on the nodes it has already read: `spare`. */
-static void append(struct gb_index *index, struct chain *chain, uint64_t value,
-                   struct gb_bucket **spare)
+/* Appends the entry `value` to a chain, taking a node from the list `spare` if the chain is full.
+ * That list holds the nodes that the split has already emptied. They always suffice, because two
+ * dense chains never need more nodes than the one chain that held their entries. */
+static void append_entry(struct gb_index *index, struct chain *chain, uint64_t value,
+                         struct gb_bucket **spare)
 {
     if (chain->used == GB_BUCKET_SLOTS) {
         struct gb_bucket *node = *spare;
@@ -84,19 +101,21 @@ static void append(struct gb_index *index, struct chain *chain, uint64_t value,
     gb_index_set_slot(&chain->tail->slots[chain->used++], value);
 }
 
-static uint64_t hash_of(const struct gb_index *index, uint64_t value)
+/* Recomputes the hash of the key that the slot contents `value` point to. */
+static uint64_t rehash_entry(const struct gb_index *index, uint64_t value)
 {
     const struct gb_item *item = gb_index_item(index, value);
     return gb_index_hash(index, gb_item_key(item), gb_item_key_len(item));
 }
 
-/* Reads and empties one bucket; starts fetching the items if they will be asked. */
-static unsigned drain(const struct gb_index *index, struct gb_bucket *bucket, bool ask,
-                      uint64_t values[static GB_BUCKET_SLOTS])
+/* Moves the entries of one bucket into `values` and returns their number. With `prefetch_keys`,
+ * also prefetches the items, whose keys the caller will hash. */
+static unsigned drain_bucket(const struct gb_index *index, struct gb_bucket *bucket,
+                             bool prefetch_keys, uint64_t values[static GB_BUCKET_SLOTS])
 {
     unsigned used = 0;
     while (used < GB_BUCKET_SLOTS && (values[used] = gb_index_slot(bucket, used)) != 0) {
-        if (ask) {
+        if (prefetch_keys) {
             const struct gb_item *item = gb_index_item(index, values[used]);
             __builtin_prefetch(&item->shape);
             __builtin_prefetch((const unsigned char *)item + GB_HEADER_WIDE_BYTES);
@@ -107,20 +126,22 @@ static unsigned drain(const struct gb_index *index, struct gb_bucket *bucket, bo
     return used;
 }
 
-/* Moves to `fresh` the entries of `old` whose hash has the bit `level`. `old` is locked, so its
- * items stay where they are; nobody else knows `fresh` yet. */
+/* Moves the entries of `old` whose hash has bit `level` set to `fresh`. The caller has locked
+ * `old`, so its items do not move. No other thread can reach `fresh` yet. */
 static void redistribute(struct gb_index *index, struct gb_bucket *old, struct gb_bucket *fresh,
                          unsigned level)
 {
-    uint64_t mark = gb_index_split_mark(level);
+    /* If the slots do not store that bit of the hash (mask 0), the keys must be hashed again. */
+    uint64_t mask = gb_index_split_mark(level);
     struct chain stay = {.tail = old};
-    struct chain go = {.tail = fresh};
+    struct chain move = {.tail = fresh};
     struct gb_bucket *spare = NULL;
     struct gb_bucket *bucket = old;
+    /* Empty the old chain one bucket at a time, and append each entry to one of the new chains. */
     while (bucket != NULL) {
         uint64_t values[GB_BUCKET_SLOTS];
         struct gb_bucket *next = gb_index_next(index, bucket);
-        unsigned used = drain(index, bucket, mark == 0, values);
+        unsigned used = drain_bucket(index, bucket, mask == 0, values);
         if (bucket == old) {
             gb_index_link(index, old, NULL);
         } else {
@@ -128,9 +149,9 @@ static void redistribute(struct gb_index *index, struct gb_bucket *old, struct g
             spare = bucket;
         }
         for (unsigned i = 0; i < used; i++) {
-            bool goes =
-                mark != 0 ? (values[i] & mark) != 0 : (hash_of(index, values[i]) >> level & 1) != 0;
-            append(index, goes ? &go : &stay, values[i], &spare);
+            bool moves = mask != 0 ? (values[i] & mask) != 0
+                                   : (rehash_entry(index, values[i]) >> level & 1) != 0;
+            append_entry(index, moves ? &move : &stay, values[i], &spare);
         }
         bucket = next;
     }
@@ -141,48 +162,53 @@ static void redistribute(struct gb_index *index, struct gb_bucket *old, struct g
     }
 }
 
-/* Home buckets and nodes grow towards each other: a claim keeps the next home bucket out of the
- * nodes' reach until the split that fills it is published. */
-static bool claim_bucket(struct gb_index *index)
+/* Reserves the address of the next home bucket; returns false if the range is full. Home buckets
+ * and nodes grow towards each other, and the reservation is there to keep a node from being
+ * allocated at that address before the split is published. */
+static bool reserve_bucket(struct gb_index *index)
 {
     lock_nodes(index);
-    bool room = index->claimed + atomic_load_explicit(&index->nodes, memory_order_relaxed) <
-                index->max_buckets;
-    index->claimed += room ? 1 : 0;
+    bool has_space = index->claimed + atomic_load_explicit(&index->nodes, memory_order_relaxed) <
+                     index->max_buckets;
+    index->claimed += has_space ? 1 : 0;
     unlock_nodes(index);
-    return room;
+    return has_space;
 }
 
-static void disclaim_bucket(struct gb_index *index)
+static void unreserve_bucket(struct gb_index *index)
 {
     lock_nodes(index);
     index->claimed--;
     unlock_nodes(index);
 }
 
-/* Under `growing`. False: someone holds the bucket, or the range is full. */
+/* Splits the next bucket in order. The caller holds `growing`. Returns false if that bucket is
+ * locked or the range is full. */
 static bool split_next(struct gb_index *index)
 {
     uint64_t buckets = atomic_load_explicit(&index->buckets, memory_order_relaxed);
     unsigned level = 63 - (unsigned)__builtin_clzll(buckets);
     uint64_t half = UINT64_C(1) << level;
     struct gb_bucket *old = &index->table[buckets - half];
-    if (!claim_bucket(index)) {
+    if (!reserve_bucket(index)) {
         return false;
     }
     if (!gb_index_bucket_try_lock(old)) {
-        disclaim_bucket(index);
+        unreserve_bucket(index);
         return false;
     }
     redistribute(index, old, &index->table[buckets], level);
-    /* Release: pairs with the acquire loads of `buckets`; the fresh bucket's contents are there.
-     * Before the unlock, so that whoever sees the thinned bucket sees the new number too. */
+    /* Release: pairs with the acquire loads of `buckets`, and publishes the new bucket's contents.
+     * The store precedes the unlock, so a thread that sees the old bucket without the moved entries
+     * also sees the new number of buckets. */
     atomic_store_explicit(&index->buckets, buckets + 1, memory_order_release);
     gb_index_bucket_unlock(old);
     return true;
 }
 
-static bool wants_split(struct gb_index *index, uint64_t hash)
+/* Returns whether the table is too full and has space to grow. The number of entries is estimated
+ * from the stripe of `hash` alone. */
+static bool should_split(struct gb_index *index, uint64_t hash)
 {
     uint64_t count =
         atomic_load_explicit(&gb_index_stripe(index, hash)->count, memory_order_relaxed);
@@ -193,11 +219,11 @@ static bool wants_split(struct gb_index *index, uint64_t hash)
 
 void gb_index_grow(struct gb_index *index, uint64_t hash)
 {
-    if (!wants_split(index, hash) ||
+    if (!should_split(index, hash) ||
         atomic_flag_test_and_set_explicit(&index->growing, memory_order_acquire)) {
         return;
     }
-    for (unsigned i = 0; i < SPLITS_PER_UNLOCK && wants_split(index, hash); i++) {
+    for (unsigned i = 0; i < SPLITS_PER_UNLOCK && should_split(index, hash); i++) {
         if (!split_next(index)) {
             break;
         }
@@ -205,7 +231,7 @@ void gb_index_grow(struct gb_index *index, uint64_t hash)
     atomic_flag_clear_explicit(&index->growing, memory_order_release);
 }
 
-/* ---- the walk ------------------------------------------------------------------------------ */
+/* ---- scanning the table --------------------------------------------------------------------- */
 
 static uint64_t reverse_bits(uint64_t x)
 {
@@ -226,6 +252,7 @@ static unsigned chain_length(const struct gb_index *index, const struct gb_bucke
     return length;
 }
 
+/* Returns slot `i` of the chain that begins at `bucket`, counting across its nodes. */
 static _Atomic uint64_t *chain_slot(const struct gb_index *index, struct gb_bucket *bucket,
                                     unsigned i)
 {
@@ -235,11 +262,10 @@ static _Atomic uint64_t *chain_slot(const struct gb_index *index, struct gb_buck
     return &bucket->slots[i];
 }
 
-/*
- * Read backwards, the bits that choose a bucket are the leading bits of a number, and the buckets
- * cut the range of that number into intervals, which a split halves. The cursor walks the range
- * from 0: what lies before it has been visited, however the intervals are cut meanwhile.
- */
+/* A key's position is its hash with the bits reversed. The low bits that select a bucket thus
+ * become the leading bits, so each bucket covers one interval of positions, and a split cuts an
+ * interval in half. The cursor moves up from 0. All keys before it have been visited, whichever
+ * buckets are split during the scan. */
 uint64_t gb_index_scan_position(const struct gb_index *index, const void *key, size_t key_len)
 {
     return reverse_bits(gb_index_hash(index, key, key_len));
@@ -250,12 +276,14 @@ void gb_index_scan_bucket(struct gb_index *index, uint64_t *cursor, gb_index_vis
 {
     struct gb_locked locked;
     gb_index_lock(index, reverse_bits(*cursor), &locked);
-    /* Backwards: a removal fills its hole with the last entry, which has been visited. */
+    /* Go backwards, because `visit` may remove the entry. The chain's last entry then fills the
+     * hole, and that entry has been visited already. */
     for (unsigned i = chain_length(index, locked.bucket); i-- > 0;) {
         locked.slot = chain_slot(index, locked.bucket, i);
         uint64_t value = atomic_load_explicit(locked.slot, memory_order_relaxed);
         visit(arg, &locked, gb_index_item(index, value));
     }
+    /* Advance the cursor to the end of this bucket's interval. It wraps to 0 after the last. */
     uint64_t buckets = atomic_load_explicit(&index->buckets, memory_order_relaxed);
     uint64_t home = (uint64_t)(locked.bucket - index->table);
     uint64_t width = UINT64_C(1) << (64 - gb_index_level(buckets, home));

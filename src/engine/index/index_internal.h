@@ -1,9 +1,10 @@
 /*
- * What the files of the index share: the bucket, the table and the arithmetic between them.
+ * The layout of the index's buckets and table, and the helpers that the index's files share.
  *
- * Chains are dense: a home bucket fills from slot 0, its nodes (overflow buckets) are full except
- * the last, and no node is empty. So a scan ends at the first zero, and a chain never holds more
- * nodes than its entries need. The home bucket's lock covers the whole chain.
+ * A *chain* is a home bucket followed by its *nodes* (overflow buckets). Chains are dense: every
+ * bucket fills from slot 0, all buckets but the last are full, and no node is empty. A search can
+ * therefore stop at the first empty slot, and a chain never has more nodes than its entries need.
+ * The home bucket's lock covers the whole chain.
  */
 #ifndef GB_ENGINE_INDEX_INTERNAL_H
 #define GB_ENGINE_INDEX_INTERNAL_H
@@ -18,10 +19,8 @@
 
 #define GB_BUCKET_SLOTS 7
 
-/*
- * The word of a bucket, from the top: 35 bits of version, 28 bits that number the next node (0:
- * none), one bit that says locked. An unlock adds one to the version; a carry falls off the top.
- */
+/* A bucket's word holds, from the top: 35 bits of version, 28 bits with the number of the next node
+ * (0: none), and the lock bit. Each unlock increments the version, which wraps around. */
 #define GB_WORD_LOCKED   UINT64_C(1)
 #define GB_WORD_NODE_LOW UINT64_C(2)
 #define GB_WORD_NODE_MAX ((UINT64_C(1) << 28) - 1)
@@ -29,17 +28,22 @@
 #define GB_WORD_VERSION  (UINT64_C(1) << 29)
 
 /*
- * A slot: from bit 48 on the tag, the hash's own upper bits; below it the place, of which 41 bits
- * are used and the lowest three are zero. What that leaves holds the bits of the hash by which
- * tables of 2^13 to 2^23 buckets split, so that a split need not look at items that have long left
- * the processor's caches.
+ * A slot holds, from the top:
+ *
+ *     bits 48-63   the tag: the top 16 bits of the hash
+ *     bits 41-47   bits 13-19 of the hash
+ *     bits  3-40   the place, whose lowest three bits are always zero
+ *     bits  0-2    bits 20-22 of the hash
+ *
+ * Hash bits 13 to 22 decide the splits in tables of 2^13 to 2^23 buckets. With them in the slot, a
+ * split need not read the keys from items, which have long left the CPU caches.
  */
 #define GB_TAG_LOW     48
 #define GB_PLACE_BITS  41
 #define GB_PLACE_MASK  (((UINT64_C(1) << GB_PLACE_BITS) - 1) & ~UINT64_C(7))
-#define GB_SPLIT_LEAST 13 /* first bit of the hash that is kept */
-#define GB_SPLIT_HIGH  7  /* bits kept above the place */
-#define GB_SPLIT_LOW   3  /* and, above those, in its lowest */
+#define GB_SPLIT_LEAST 13 /* first hash bit that is stored for splits */
+#define GB_SPLIT_HIGH  7  /* hash bits stored above the place */
+#define GB_SPLIT_LOW   3  /* further hash bits, stored below the place */
 
 struct gb_bucket {
     alignas(64) _Atomic uint64_t word;
@@ -48,47 +52,51 @@ struct gb_bucket {
 
 _Static_assert(sizeof(struct gb_bucket) == 64, "a bucket is a cache line");
 
-/* Entries are counted by the low bits of their hash, so that writers rarely share a line, and each
- * counter alone is a fair sample of how full the table is. */
+/* The count of entries is divided into stripes by the low bits of the hash. Writers thus rarely
+ * share a cache line, and each stripe alone is a fair sample of how full the table is. */
 #define GB_INDEX_STRIPES 8
 
-/* The smallest table; no fewer than the stripes, so that a bucket lies in one stripe. */
+/* The initial number of buckets. It is at least the number of stripes, so that all entries of a
+ * bucket belong to one stripe. */
 #define GB_INDEX_FIRST_BUCKETS 64
 
-/* Entries per bucket at which the table grows, in sixteenths. See docs/adr/0002-index.md. */
+/* The average number of entries per bucket at which the table grows, in sixteenths. See
+ * docs/adr/0002-index.md. */
 #define GB_INDEX_LOAD_SIXTEENTHS 76
 
 struct gb_stripe {
     alignas(64) _Atomic uint64_t count;
 };
 
-/* Home buckets fill the reserved range from its start, nodes from its end: node i is end[-i]. */
+/* Home buckets fill the reserved range from its start, and nodes from its end: node i is
+ * end[-i]. */
 struct gb_index {
     struct gb_bucket *table;
     struct gb_bucket *end;
     const unsigned char *arena;
     uint64_t seed;
-    void *range; /* as mapped */
+    void *range; /* the mapping, before alignment */
     size_t range_bytes;
-    uint64_t max_buckets; /* home buckets and nodes together */
+    uint64_t max_buckets; /* capacity for home buckets and nodes together */
 
-    /* How many home buckets there are; this alone is the state of linear hashing. Stored with
-     * release under `growing`; the acquire load that finds a bucket sees its contents. */
+    /* The number of home buckets, which is the only state of linear hashing. It is stored with
+     * release order under `growing`, so a thread that loads it with acquire order sees the contents
+     * of the newest bucket. */
     _Atomic uint64_t buckets;
 
-    alignas(64) atomic_flag growing; /* held by whoever splits; taken before a bucket's lock */
+    alignas(64) atomic_flag growing; /* held during splits; taken before a bucket's lock */
 
-    /* Nodes. The lock is innermost and is held for a few instructions. */
+    /* Allocation of nodes. This lock is the innermost, and is held for only a few instructions. */
     alignas(64) atomic_flag nodes_lock;
-    uint64_t free_node;     /* under nodes_lock: head of the free list, linked by the words */
-    uint64_t claimed;       /* under nodes_lock: `buckets`, and one more during a split */
+    uint64_t free_node;     /* under nodes_lock: first free node (0: none), linked by `word` */
+    uint64_t claimed;       /* under nodes_lock: `buckets`, plus one during a split */
     _Atomic uint64_t nodes; /* written under nodes_lock: nodes ever taken from the range */
 
     struct gb_stripe stripes[GB_INDEX_STRIPES];
 };
 
-/* The seqlock's fences. ThreadSanitizer has no model of fences (gcc refuses them under it); the
- * accesses they order are all atomic, so that it has nothing to report without them either. */
+/* The fences of the seqlock. ThreadSanitizer does not model fences, and gcc rejects them when it is
+ * enabled. All accesses that they order are atomic, so it reports nothing without them. */
 static inline void gb_index_fence_acquire(void)
 {
 #if GB_TSAN
@@ -107,20 +115,20 @@ static inline void gb_index_fence_release(void)
 #endif
 }
 
-/* One turn of waiting for a lock: the processor's pause at first, then the rest of the slice. */
-static inline void gb_index_wait(unsigned *turns)
+/* Waits briefly for a lock: with the CPU's pause instruction for the first 64 calls, then by
+ * yielding the time slice. *spins counts the calls and starts at 0. */
+static inline void gb_index_wait(unsigned *spins)
 {
-    if (++*turns > 64) {
+    if (++*spins > 64) {
         (void)sched_yield();
         return;
     }
     gb_pause();
 }
 
-/*
- * Linear hashing with `buckets` = 2^level + split: a hash belongs to the bucket that its low
- * level + 1 bits number if there is one, else to the one its low level bits number.
- */
+/* Returns the number of the home bucket of `hash`. With 2^level <= `buckets` < 2^(level + 1),
+ * this is the low level + 1 bits of the hash if that bucket exists, and otherwise its low
+ * `level` bits. */
 static inline uint64_t gb_index_home(uint64_t buckets, uint64_t hash)
 {
     uint64_t mask = UINT64_MAX >> __builtin_clzll(buckets);
@@ -128,7 +136,7 @@ static inline uint64_t gb_index_home(uint64_t buckets, uint64_t hash)
     return home < buckets ? home : home & mask >> 1;
 }
 
-/* How many low bits of the hash the entries of bucket `home` share. */
+/* Returns how many low bits of the hash all entries of bucket `home` have in common. */
 static inline unsigned gb_index_level(uint64_t buckets, uint64_t home)
 {
     unsigned level = 63 - (unsigned)__builtin_clzll(buckets);
@@ -136,6 +144,7 @@ static inline unsigned gb_index_level(uint64_t buckets, uint64_t home)
     return home >= half || home < buckets - half ? level + 1 : level;
 }
 
+/* Returns the next node that a bucket's word names, or NULL. */
 static inline struct gb_bucket *gb_index_node(const struct gb_index *index, uint64_t word)
 {
     uint64_t number = (word & GB_WORD_NODE) / GB_WORD_NODE_LOW;
@@ -148,8 +157,8 @@ static inline struct gb_bucket *gb_index_next(const struct gb_index *index,
     return gb_index_node(index, atomic_load_explicit(&bucket->word, memory_order_relaxed));
 }
 
-/* Links `node` (NULL: nothing) behind `bucket`; version and lock bit stay. Relaxed: readers of the
- * chain learn from the home bucket's version that it changed. */
+/* Makes `node` (NULL: none) the successor of `bucket`, keeping the version and the lock bit.
+ * Relaxed order suffices, because readers detect the change by the home bucket's version. */
 static inline void gb_index_link(const struct gb_index *index, struct gb_bucket *bucket,
                                  const struct gb_bucket *node)
 {
@@ -165,7 +174,8 @@ static inline uint64_t gb_index_slot(const struct gb_bucket *bucket, unsigned i)
     return atomic_load_explicit(&bucket->slots[i], memory_order_relaxed);
 }
 
-/* What the slot of an item with such a hash holds beside the place. */
+/* Returns the bits of `hash` that a slot stores (its "marks"), in their positions in the slot. They
+ * are unrelated to the marks of an object. */
 static inline uint64_t gb_index_marks(uint64_t hash)
 {
     uint64_t split = hash >> GB_SPLIT_LEAST;
@@ -174,14 +184,15 @@ static inline uint64_t gb_index_marks(uint64_t hash)
     return hash >> GB_TAG_LOW << GB_TAG_LOW | high << GB_PLACE_BITS | low;
 }
 
-/* Where the bit of the hash that splits a table of 2^level buckets stands in a slot; 0: nowhere. */
+/* Returns the mask of the slot bit that stores bit `level` of the hash, which decides the splits in
+ * a table of 2^level buckets. Returns 0 if slots do not store that bit. */
 static inline uint64_t gb_index_split_mark(unsigned level)
 {
     return gb_index_marks(UINT64_C(1) << level) & ~(UINT64_MAX << GB_TAG_LOW);
 }
 
-/* Release: a reader that acquires the slot sees the item it points at, and sees the lock that was
- * taken before the store when it reads the version again. */
+/* Stores a slot with release order. A reader that loads the slot with acquire order sees the item's
+ * contents and, when it checks the version again, the lock taken before this store. */
 static inline void gb_index_set_slot(_Atomic uint64_t *slot, uint64_t value)
 {
     atomic_store_explicit(slot, value, memory_order_release);
@@ -205,12 +216,12 @@ void gb_index_bucket_unlock(struct gb_bucket *bucket);
 
 /* ---- index_grow.c -------------------------------------------------------------------------- */
 
-/* A node with empty slots that follows nothing, or NULL when the range is full. */
+/* Returns an empty node without a successor, or NULL if the reserved range is full. */
 struct gb_bucket *gb_index_grow_take(struct gb_index *index);
 void gb_index_grow_give(struct gb_index *index, struct gb_bucket *node);
 
-/* Splits the next bucket, or a few, if the stripe of `hash` says that the table is too full.
- * The caller holds no lock. Gives up where it would have to wait. */
+/* Splits up to two buckets if the stripe of `hash` shows that the table is too full. The caller
+ * holds no lock. Gives up instead of waiting. */
 void gb_index_grow(struct gb_index *index, uint64_t hash);
 
 #endif

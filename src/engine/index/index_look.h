@@ -1,9 +1,10 @@
 /*
- * One look into the index, inline: index.c builds gb_index_find of it, and where a hit must cost as
- * little as it can (get_small.c) it stands in the caller.
+ * The lock-free index lookup, as inline functions. index.c builds gb_index_find from them, and
+ * get_small.c inlines them, because its hits must cost as little as possible.
  *
- * Fewer instructions are worth more here than they seem: a get waits for the memory of the bucket
- * and then of the item, and what is left of the processor's window reaches into the next one.
+ * Saving instructions matters more here than usual. A get waits for two cache misses, the bucket
+ * and then the item. The fewer instructions it has, the further the CPU's out-of-order window
+ * reaches into the next get during those waits.
  */
 #ifndef GB_ENGINE_INDEX_LOOK_H
 #define GB_ENGINE_INDEX_LOOK_H
@@ -17,17 +18,18 @@
 #include "base/bits.h"
 #include "engine/index/index_internal.h"
 
-/* For what is used more than once and worth its bytes each time. */
+/* For functions that have several callers and are worth the code size in each. */
 #define GB_ALWAYS_INLINE inline __attribute__((always_inline))
 
-/* Lines of an item that are fetched at once: header, key and some 400 bytes for whoever wants the
- * bytes; header and key for whoever replaces it. */
+/* Cache lines of an item to prefetch: header, key and about 400 bytes of value for a reader; only
+ * header and key for a writer that replaces the item. */
 #define GB_INDEX_LOOK_BYTES 8u
 #define GB_INDEX_LOOK_HEAD  2u
 
-/* ---- is it there? -------------------------------------------------------------------------- */
+/* ---- searching a bucket --------------------------------------------------------------------- */
 
-/* A key of usual length in whole words, the last one overlapping. */
+/* Returns whether two keys of `len` bytes are equal. Keys of the usual lengths, 8 to 64 bytes, are
+ * compared in 8-byte words, of which the last may overlap the previous one. */
 static inline bool gb_index_look_equal(const unsigned char *a, const unsigned char *b, size_t len)
 {
     if (len < 8 || len > 64) {
@@ -46,12 +48,11 @@ static inline bool gb_index_look_key(const struct gb_item *item, const void *key
     return gb_item_key_len(item) == len && gb_index_look_equal(gb_item_key(item), key, len);
 }
 
-/*
- * Which slots of the bucket have the tag of `hash`: bit 2 * i + 2 for slot i. Only a hint, because
- * the caller reads a slot again before it believes it. So plain loads will do where the machine
- * has them wide (an aligned load of 16 bytes tears at most between slots), and a look that takes
- * fewer instructions lets the processor see further ahead: a third more gets, measured.
- */
+/* gb_index_match_tags returns a mask of the bucket's slots that have the tag of `hash`: bit 2 * i +
+ * 2 for slot i. The mask is only a hint, since the caller loads a slot again before using it. The
+ * SSE2 version may therefore use plain loads; an aligned 16-byte load can tear only between slots.
+ * It needs fewer instructions, and was measured to serve a third more gets. Its helper
+ * gb_index_match_pair compares the tags of two of the bucket's eight words. */
 #if defined(__SSE2__) && !GB_TSAN
 static inline __m128i gb_index_look_pair(const struct gb_bucket *bucket, unsigned pair, __m128i tag)
 {
@@ -66,8 +67,8 @@ static inline unsigned gb_index_look_tags(const struct gb_bucket *bucket, uint64
         _mm_packs_epi32(gb_index_look_pair(bucket, 0, tag), gb_index_look_pair(bucket, 1, tag));
     __m128i high =
         _mm_packs_epi32(gb_index_look_pair(bucket, 2, tag), gb_index_look_pair(bucket, 3, tag));
-    /* Two bits per word: of its lower half's and its upper half's comparison, which is of zeros.
-     * The bucket's own word goes out too. */
+    /* The mask has two bits per word. The low bit is the comparison of the tag; the high bit only
+     * compares zeros. 0x5554 drops the high bits, and the bit of the bucket's version word. */
     return (unsigned)_mm_movemask_epi8(_mm_packs_epi16(low, high)) & 0x5554;
 }
 #else
@@ -82,8 +83,9 @@ static inline unsigned gb_index_look_tags(const struct gb_bucket *bucket, uint64
 }
 #endif
 
-/* All lines that will be needed are asked for at once, rather than after the key has come and was
- * compared. */
+/* Prefetches the first `lines` cache lines of the item in the slot contents `value`, except the
+ * very first, which the caller reads next. The misses then overlap, instead of starting after the
+ * key has been loaded and compared. */
 static inline void gb_index_look_prefetch(const struct gb_index *index, uint64_t value,
                                           unsigned lines)
 {
@@ -94,94 +96,101 @@ static inline void gb_index_look_prefetch(const struct gb_index *index, uint64_t
     }
 }
 
+/* The arguments of one lookup. */
 struct gb_look {
     const struct gb_index *index;
     const void *key;
     size_t len;
     uint64_t hash;
-    unsigned lines; /* to fetch */
+    unsigned lines; /* cache lines to prefetch of each candidate item */
 };
 
-/* The slot of the key in one bucket, or NULL; and what it held. */
-static GB_ALWAYS_INLINE const _Atomic uint64_t *gb_index_look_bucket(const struct gb_look *look,
+/* Searches one bucket or node. Returns the key's slot and sets *value to the slot's contents, or
+ * returns NULL. */
+static GB_ALWAYS_INLINE const _Atomic uint64_t *gb_index_look_bucket(const struct gb_look *query,
                                                                      const struct gb_bucket *bucket,
                                                                      uint64_t *value)
 {
-    for (unsigned matches = gb_index_look_tags(bucket, look->hash); matches != 0;
+    for (unsigned matches = gb_index_look_tags(bucket, query->hash); matches != 0;
          matches &= matches - 1) {
         const _Atomic uint64_t *slot = &bucket->slots[(unsigned)__builtin_ctz(matches) / 2 - 1];
-        /* Acquire: pairs with gb_index_set_slot, so that the item's key is there. A slot may have
-         * emptied, or be empty while the tag looked for is 0. */
+        /* Acquire: pairs with gb_index_set_slot, so that the item's key is visible. The slot may be
+         * 0: it may have been emptied meanwhile, and every empty slot matches a tag of 0. */
         *value = atomic_load_explicit(slot, memory_order_acquire);
-        gb_index_look_prefetch(look->index, *value, look->lines);
+        gb_index_look_prefetch(query->index, *value, query->lines);
         if (*value != 0 &&
-            gb_index_look_key(gb_index_item(look->index, *value), look->key, look->len)) {
+            gb_index_look_key(gb_index_item(query->index, *value), query->key, query->len)) {
             return slot;
         }
     }
     return NULL;
 }
 
-/* ---- is what was seen still so? ------------------------------------------------------------ */
+/* ---- validating a lookup -------------------------------------------------------------------- */
 
-/* Takes the glimpse. Acquire: pairs with the store in gb_index_bucket_unlock; the chain and its
- * items are as that writer left them, or newer. */
+/* Records the home bucket of `hash` and its word in `lookup`, and returns the number of buckets.
+ * Acquire: pairs with the store in gb_index_bucket_unlock, so the chain and its items are at least
+ * as new as the last writer left them. */
 static inline uint64_t gb_index_look_home(const struct gb_index *index, uint64_t hash,
-                                          struct gb_glimpse *glimpse)
+                                          struct gb_glimpse *lookup)
 {
     uint64_t buckets = atomic_load_explicit(&index->buckets, memory_order_acquire);
-    glimpse->bucket = &index->table[gb_index_home(buckets, hash)];
-    glimpse->version = atomic_load_explicit(&glimpse->bucket->word, memory_order_acquire);
+    lookup->bucket = &index->table[gb_index_home(buckets, hash)];
+    lookup->version = atomic_load_explicit(&lookup->bucket->word, memory_order_acquire);
     return buckets;
 }
 
-static inline bool gb_index_look_holds(const struct gb_glimpse *glimpse)
+/* Returns whether the bucket has not been locked or changed since gb_index_begin_lookup. */
+static inline bool gb_index_look_holds(const struct gb_glimpse *lookup)
 {
-    /* Pairs with the fence in gb_index_bucket_try_lock: whoever read what a writer stored after
-     * locking sees the lock, or a later version, here. */
+    /* Pairs with the fence in gb_index_bucket_try_lock: a reader that has seen a store made under
+     * the lock now sees the lock bit or a later version. */
     gb_index_fence_acquire();
-    return atomic_load_explicit(&glimpse->bucket->word, memory_order_relaxed) == glimpse->version;
+    return atomic_load_explicit(&lookup->bucket->word, memory_order_relaxed) == lookup->version;
 }
 
-/* A miss counts if the bucket did not change and is still the key's. If it had been split before
- * we read its word, that word's unlock came after the new number of buckets, which we therefore
- * see. */
+/* Returns whether a search that found nothing is a true miss: the bucket is unchanged and is still
+ * the key's home. `buckets` is the result of gb_index_begin_lookup. A split that ended before the
+ * word was read stored the new number of buckets before its unlock, so the load below sees that
+ * number. */
 static inline bool gb_index_look_missing(const struct gb_index *index, uint64_t hash,
-                                         uint64_t buckets, const struct gb_glimpse *glimpse)
+                                         uint64_t buckets, const struct gb_glimpse *lookup)
 {
-    if (!gb_index_look_holds(glimpse)) {
+    if (!gb_index_look_holds(lookup)) {
         return false;
     }
     uint64_t now = atomic_load_explicit(&index->buckets, memory_order_relaxed);
-    return now == buckets || &index->table[gb_index_home(now, hash)] == glimpse->bucket;
+    return now == buckets || &index->table[gb_index_home(now, hash)] == lookup->bucket;
 }
 
-/* ---- both ---------------------------------------------------------------------------------- */
+/* ---- the complete lookup -------------------------------------------------------------------- */
 
-/* What gb_index_look does when its one quick look was not enough. Kept apart, so that the quick
- * look stays in registers. In index.c. */
+/* Looks the key up when the first attempt of gb_index_find_inline is not enough: waits for a locked
+ * bucket, searches the overflow nodes, and retries. It is out of line, in index.c, so that the fast
+ * path keeps its variables in registers. */
 const struct gb_item *gb_index_look_patiently(const struct gb_index *index, uint64_t hash,
                                               const void *key, size_t len,
-                                              struct gb_glimpse *glimpse);
+                                              struct gb_glimpse *lookup);
 
-/* As gb_index_find. */
+/* Does the same as gb_index_find. The fast path handles a hit in an unlocked home bucket, and a
+ * miss in a bucket without overflow nodes. */
 static GB_ALWAYS_INLINE const struct gb_item *gb_index_look(const struct gb_index *index,
                                                             uint64_t hash, const void *key,
-                                                            size_t len, struct gb_glimpse *glimpse)
+                                                            size_t len, struct gb_glimpse *lookup)
 {
-    const struct gb_look look = {index, key, len, hash, GB_INDEX_LOOK_BYTES};
-    uint64_t buckets = gb_index_look_home(index, hash, glimpse);
-    if ((glimpse->version & GB_WORD_LOCKED) == 0) {
+    const struct gb_look query = {index, key, len, hash, GB_INDEX_LOOK_BYTES};
+    uint64_t buckets = gb_index_look_home(index, hash, lookup);
+    if ((lookup->version & GB_WORD_LOCKED) == 0) {
         uint64_t value;
-        if (gb_index_look_bucket(&look, glimpse->bucket, &value) != NULL) {
+        if (gb_index_look_bucket(&query, lookup->bucket, &value) != NULL) {
             return gb_index_item(index, value);
         }
-        if ((glimpse->version & GB_WORD_NODE) == 0 &&
-            gb_index_look_missing(index, hash, buckets, glimpse)) {
+        if ((lookup->version & GB_WORD_NODE) == 0 &&
+            gb_index_look_missing(index, hash, buckets, lookup)) {
             return NULL;
         }
     }
-    return gb_index_look_patiently(index, hash, key, len, glimpse);
+    return gb_index_look_patiently(index, hash, key, len, lookup);
 }
 
 #endif

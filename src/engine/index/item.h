@@ -1,25 +1,23 @@
 /*
- * An item: what RAM holds of one object. Its header is short or wide.
+ * The layout and accessors of an item, an object's entry in the arena. Its header is short or wide:
  *
- *           0       8          16        24      27     28
- *   short   | place | sequence | version | shape | heat | key | resident bytes
+ *     short   place:8 sequence:8 version:8 shape:2 key_low:1 accesses:1            28 bytes
+ *     wide    the short header, then flags:4 size_resident:8 expiry_meta:8         48 bytes
  *
- *                                                       28      32               40       48
- *   wide    | place | sequence | version | shape | heat | flags | size, resident | expiry | key | …
+ * The header is followed by the key, the extent list of a streamed object, and the resident bytes
+ * of the *payload* (the object's metadata, then its value). All are contiguous, so a hit on a small
+ * object costs two cache misses: bucket and item. Items are packed into blocks, 8-byte aligned.
  *
- * The short header serves an object below 16 KiB with a key of up to 256 bytes that is resident
- * whole or not at all, and is *plain*: without expiry, flags, marks and metadata. An item keeps its
- * header for life; gb_store_amend_locked replaces a short one that must hold more.
+ * The short header serves an object below 16 KiB with a key of up to 256 bytes, if it is resident
+ * either fully or not at all, and is *plain*: without expiry, flags, marks and metadata. An item
+ * never changes its kind of header; gb_store_amend_locked replaces a short item by a wide copy.
  *
- * Items lie back to back in the blocks of the RAM log, 8-aligned, header and key and resident
- * bytes contiguous, so that a hit on a small object costs two cache misses (bucket, item).
- *
- * `place`, `sequence` and what an amendment changes (`version`, `expiry_meta`, `flags`) change only
- * under the bucket lock of the key and are read without it, so they are atomics: relaxed, because
- * the bucket's version orders them for those who look at it; for those who do not, `version` is
- * stored last and loaded first, so that what they see with a version is never older than it. But a
- * get turns GB_PLACE_RAM into GB_PLACE_ASKED without a lock. `heat` is a lossy counter that anyone
- * bumps. All else is written before publication and never after.
+ * `place`, `sequence`, `version`, `expiry_meta` and `flags` change only under the key's bucket
+ * lock, but are read without it, so they are atomics. Relaxed order suffices for a reader that
+ * checks the bucket's version. For other readers, `version` is stored last and loaded first, so the
+ * other fields are never older than it. Two changes need no lock: a get turns GB_PLACE_RAM into
+ * GB_PLACE_RAM_READ, and any thread increments the lossy counter `accesses`. Everything else is
+ * written before the item is published, and never afterwards.
  */
 #ifndef GB_ENGINE_ITEM_H
 #define GB_ENGINE_ITEM_H
@@ -35,21 +33,25 @@
 #include "engine/format/format.h"
 
 struct gb_item {
-    _Atomic uint64_t place;    /* gb_place of the payload on disk, or one of GB_PLACE_* */
-    _Atomic uint64_t sequence; /* of the record that recovery would take */
-    _Atomic uint64_t version;  /* what users see */
-    uint16_t shape;            /* from bit 0: enum gb_header, 2 bits; then, if short, payload bytes:
-                                  14; if wide, high bits of key length - 1: 4; form: 1; warm: 1;
-                                  high bits of resident: 8 */
-    uint8_t key_low;           /* of key length - 1 */
-    _Atomic uint8_t heat;      /* accesses: 4 bits; epoch of the last one: 4 bits */
-    _Atomic uint32_t flags;    /* the user's, in a wide header; a short one ends before it */
+    /* The payload's location on disk (gb_place), or GB_PLACE_*. This is not the item's own place in
+     * the arena. */
+    _Atomic uint64_t place;
+    _Atomic uint64_t sequence; /* of the record from which recovery would restore the object */
+    _Atomic uint64_t version;  /* the version that users see */
+    /* Bits 0-1: enum gb_header. In a short header, bits 2-15 are the payload size. In a wide
+     * header, bits 2-5 are the high bits of key length - 1, bit 6 is GB_SHAPE_EXTENTS, bit 7 is
+     * GB_SHAPE_WARM, and bits 8-15 are the high bits of the resident length. */
+    uint16_t shape;
+    uint8_t key_low;        /* low 8 bits of key length - 1 */
+    _Atomic uint8_t heat;   /* high 4 bits: access count; low 4: epoch of the last access */
+    _Atomic uint32_t flags; /* the user's flags; not part of a short header */
 };
 
 struct gb_item_wide {
     struct gb_item item;
-    uint64_t size_resident;       /* payload bytes: 44 bits; low bits of resident: 20 */
-    _Atomic uint64_t expiry_meta; /* expiry in ms since 1970: 44 bits; meta length: 13; marks: 7 */
+    uint64_t size_resident; /* from bit 0: payload size (44), low bits of resident length (20) */
+    /* From bit 0: expiry in ms since 1970 (44 bits), metadata length (13), marks (7). */
+    _Atomic uint64_t expiry_meta;
 };
 
 #define GB_HEADER_SHORT_BYTES ((uint32_t)offsetof(struct gb_item, flags))
@@ -57,17 +59,19 @@ struct gb_item_wide {
 
 _Static_assert(GB_HEADER_SHORT_BYTES == 28 && GB_HEADER_WIDE_BYTES == 48, "headers have no gaps");
 
-/* A *warm* item has nothing resident, and remembers what it had before the last close. */
+/* A *warm* item has no resident bytes, but records how many it had before the store was last
+ * closed, so that warming can read them back. */
 enum gb_header {
-    GB_HEADER_BARE,  /* short, nothing resident */
-    GB_HEADER_WARM,  /* the same, and was whole */
-    GB_HEADER_WHOLE, /* short, all resident */
+    GB_HEADER_BARE,  /* short; nothing is resident */
+    GB_HEADER_WARM,  /* short; nothing is resident, but the whole payload was */
+    GB_HEADER_WHOLE, /* short; the whole payload is resident */
     GB_HEADER_WIDE,
 };
 
-/* Of an object in RAM alone (admission.h); no payload lies that near a segment's start. */
+/* Values of `place` for an object that is in RAM only (admission.h). They cannot be real locations,
+ * because no payload is stored that close to the start of a segment. */
 #define GB_PLACE_RAM   UINT64_C(0)
-#define GB_PLACE_ASKED UINT64_C(1) /* and a get has found it: it is to be written */
+#define GB_PLACE_ASKED UINT64_C(1) /* a get has found it and queued it for writing */
 
 #define GB_SIZE_BITS     44
 #define GB_SIZE_MASK     ((UINT64_C(1) << GB_SIZE_BITS) - 1)
@@ -79,9 +83,10 @@ enum gb_header {
 #define GB_SHAPE_WARM    (1u << 7)
 
 enum gb_form {
-    GB_FORM_DIRECT = 0,  /* `place` is where the payload lies, in one piece */
-    GB_FORM_EXTENTS = 1, /* in several; the list lies between key and resident bytes, `place` is
-                            where it lies on disk */
+    GB_FORM_DIRECT = 0, /* the payload is contiguous on disk, at `place` */
+    /* The payload is in several extents. Their list is stored between the key and the resident
+     * bytes, and `place` is the location of that list on disk. */
+    GB_FORM_EXTENTS = 1,
 };
 
 static inline bool gb_item_is_wide(const struct gb_item *item)
@@ -89,7 +94,7 @@ static inline bool gb_item_is_wide(const struct gb_item *item)
     return (item->shape & 3) == GB_HEADER_WIDE;
 }
 
-/* Of an item that is wide. As strchr, this and gb_item_key leave constness to the caller. */
+/* Casts an item with a wide header. Like strchr, this function and gb_item_key drop const. */
 static inline struct gb_item_wide *gb_item_wide(const struct gb_item *item)
 {
     return (struct gb_item_wide *)(uintptr_t)item;
@@ -118,7 +123,8 @@ static inline enum gb_form gb_item_form(const struct gb_item *item)
                                                                           : GB_FORM_DIRECT;
 }
 
-/* Payload bytes that are resident (`warm` false) or were before the last close (true). */
+/* Returns the number of payload bytes that are resident or, with `warm`, that were resident before
+ * the last close. An item stores only one of the two numbers; the other is 0. */
 static inline uint32_t gb_item_kept(const struct gb_item *item, bool warm)
 {
     if (!gb_item_is_wide(item)) {
@@ -145,7 +151,7 @@ static inline bool gb_item_ram_only(const struct gb_item *item)
     return atomic_load_explicit(&item->place, memory_order_relaxed) <= GB_PLACE_ASKED;
 }
 
-/* ---- what changes while the bytes stay ----------------------------------------------------- */
+/* ---- the fields that a metadata update changes ---------------------------------------------- */
 
 static inline uint64_t gb_item_pack_expiry(int64_t expires_ms, uint32_t meta_len, uint8_t marks)
 {
@@ -185,7 +191,7 @@ static inline uint32_t gb_item_flags(const struct gb_item *item)
     return gb_item_is_wide(item) ? atomic_load_explicit(&item->flags, memory_order_relaxed) : 0;
 }
 
-/* A record about the object says how it is now. The bucket is locked. */
+/* Copies the item's version, flags, expiry and marks to `record`. The bucket must be locked. */
 static inline void gb_item_tell(const struct gb_item *item, struct gb_record *record)
 {
     uint64_t packed = gb_item_expiry_meta(item);
@@ -195,15 +201,15 @@ static inline void gb_item_tell(const struct gb_item *item, struct gb_record *re
     record->marks = gb_marks_of(packed);
 }
 
-/* Whether the item's header has room for what gb_item_amend takes from the record. */
+/* Returns whether the item's header can store the fields that gb_item_amend sets from `record`. */
 static inline bool gb_item_holds(const struct gb_item *item, const struct gb_record *record)
 {
     return gb_item_is_wide(item) ||
            (record->expires_ms == 0 && record->flags == 0 && record->marks == 0);
 }
 
-/* Behind the key of a GB_FORM_EXTENTS item: a little-endian count (8 bytes), then the extents as
- * they are encoded on disk. */
+/* The *side* data after the key of a GB_FORM_EXTENTS item is a little-endian count of this many
+ * bytes, followed by the extents in their disk encoding. */
 #define GB_EXTENTS_HEADER 8u
 
 static inline unsigned char *gb_item_side(const struct gb_item *item)
@@ -211,7 +217,7 @@ static inline unsigned char *gb_item_side(const struct gb_item *item)
     return gb_item_key(item) + gb_item_key_len(item);
 }
 
-/* Bytes between key and resident bytes. */
+/* Returns the length of the side data, between the key and the resident bytes. */
 static inline uint32_t gb_item_side_len(const struct gb_item *item)
 {
     if (gb_item_form(item) != GB_FORM_EXTENTS) {
@@ -220,20 +226,22 @@ static inline uint32_t gb_item_side_len(const struct gb_item *item)
     return GB_EXTENTS_HEADER + (uint32_t)gb_load_le64(gb_item_side(item)) * GB_EXTENT_SIZE;
 }
 
+/* Returns the item's resident bytes. */
 static inline unsigned char *gb_item_bytes(const struct gb_item *item)
 {
     return gb_item_side(item) + gb_item_side_len(item);
 }
 
-/* Bytes an item takes in its block. */
+/* Returns the bytes that the item occupies in its block. */
 static inline uint32_t gb_item_footprint(const struct gb_item *item)
 {
     size_t fixed = (size_t)(gb_item_bytes(item) - (const unsigned char *)item);
     return (uint32_t)gb_align_up(fixed + gb_item_resident(item), 8);
 }
 
-/* A public view of an item. Acquire: pairs with the release store in gb_item_amend; beside a
- * version nothing is older than it, so that whoever swaps by version has not judged by the past. */
+/* Fills in the public description of an item. The acquire load pairs with the release store in
+ * gb_item_amend: no field is older than the version, so a compare-and-swap on that version is never
+ * based on outdated fields. */
 static inline void gb_item_describe(const struct gb_item *item, struct goblin_info *info)
 {
     uint64_t version = atomic_load_explicit(&item->version, memory_order_acquire);

@@ -1,4 +1,7 @@
-/* Making and changing items: a shape decides the header and the size, before there is room. */
+/*
+ * Creating, copying and updating items. The caller first describes the new item in a struct
+ * gb_shape, which determines the kind of header and the bytes to allocate.
+ */
 #ifndef GB_ENGINE_ITEM_MAKE_H
 #define GB_ENGINE_ITEM_MAKE_H
 
@@ -11,11 +14,14 @@
 #define GB_SHORT_KEY_MAX  256u
 
 struct gb_shape {
-    uint64_t size; /* of the payload */
+    uint64_t size; /* payload bytes */
     uint32_t key_len;
-    uint32_t side_len; /* 0: GB_FORM_DIRECT */
+    uint32_t side_len; /* bytes of the extent list; 0: GB_FORM_DIRECT */
     uint32_t resident;
-    uint32_t warm; /* counts if nothing is resident; a short header keeps only "all" */
+    /* Bytes that were resident before the last close. Used only if `resident` is 0. A short header
+     * can record only that the whole payload was resident. */
+    uint32_t warm;
+    /* The object has no expiry, flags, marks or metadata. */
     bool plain;
 };
 
@@ -25,8 +31,8 @@ static inline bool gb_record_is_plain(const struct gb_record *record)
            record->meta_len == 0;
 }
 
-/* The shape of a copy of the item with `resident` bytes. Without the bucket lock, `plain` may be
- * out of date at once. */
+/* Returns the shape of a copy of the item with `resident` resident bytes. Unless the caller holds
+ * the bucket lock, a metadata update can make `plain` outdated at any time. */
 static inline struct gb_shape gb_shape_of(const struct gb_item *item, uint32_t resident)
 {
     return (struct gb_shape){
@@ -45,7 +51,7 @@ static inline bool gb_shape_is_short(const struct gb_shape *shape)
            shape->side_len == 0 && (shape->resident == 0 || shape->resident == shape->size);
 }
 
-/* What lies before the resident bytes, at the most. */
+/* Returns an upper bound on the bytes before the resident bytes: header, key and extent list. */
 static inline uint32_t gb_shape_fixed(const struct gb_shape *shape)
 {
     return GB_HEADER_WIDE_BYTES + shape->key_len + shape->side_len;
@@ -57,7 +63,7 @@ static inline uint32_t gb_shape_footprint(const struct gb_shape *shape)
     return (uint32_t)gb_align_up(header + shape->key_len + shape->side_len + shape->resident, 8);
 }
 
-/* The first step in making an item; the accessors of item.h depend on it. */
+/* Encodes the shape in the item's header. Call it first: the accessors of item.h depend on it. */
 static inline void gb_item_init_shape(struct gb_item *item, const struct gb_shape *shape)
 {
     bool warm = shape->resident == 0 && shape->warm > 0;
@@ -74,7 +80,8 @@ static inline void gb_item_init_shape(struct gb_item *item, const struct gb_shap
     gb_item_wide(item)->size_resident = shape->size | (uint64_t)kept << GB_SIZE_BITS;
 }
 
-/* Of an item that nobody sees yet: what its record says. */
+/* Sets the version, expiry, metadata length, marks and flags of an unpublished item from
+ * `record`. */
 static inline void gb_item_init_state(struct gb_item *item, const struct gb_record *record)
 {
     atomic_init(&item->version, record->version);
@@ -87,8 +94,9 @@ static inline void gb_item_init_state(struct gb_item *item, const struct gb_reco
     atomic_init(&item->flags, record->flags);
 }
 
-/* Header, key and extents of `from`, in a shape that gb_shape_of gave; the resident bytes are the
- * caller's to fill in. The copy is exact if the bucket has been locked since then. */
+/* Copies the header, key and extent list of `from`, using a shape from gb_shape_of. The caller
+ * fills in the resident bytes. The copy is exact only if the bucket has been locked since the call
+ * to gb_shape_of. */
 static inline void gb_item_copy_head(struct gb_item *to, const struct gb_item *from,
                                      const struct gb_shape *shape)
 {
@@ -104,7 +112,7 @@ static inline void gb_item_copy_head(struct gb_item *to, const struct gb_item *f
     memcpy(gb_item_key(to), gb_item_key(from), shape->key_len + shape->side_len);
 }
 
-/* The same with the resident bytes, of which `from` has at least as many. */
+/* Copies an item with the first shape->resident of its resident bytes, which `from` must have. */
 static inline void gb_item_copy(struct gb_item *to, const struct gb_item *from,
                                 const struct gb_shape *shape)
 {
@@ -112,7 +120,8 @@ static inline void gb_item_copy(struct gb_item *to, const struct gb_item *from,
     memcpy(gb_item_bytes(to), gb_item_bytes(from), shape->resident);
 }
 
-/* The object is from now on as the record says, which the item holds. The bucket is locked. */
+/* Applies a metadata update: sets the item's expiry, marks, flags and version from `record`.
+ * gb_item_can_hold must be true, and the bucket must be locked. */
 static inline void gb_item_amend(struct gb_item *item, const struct gb_record *record)
 {
     GB_ASSERT(gb_item_holds(item, record));

@@ -1,4 +1,4 @@
-/* Units of memory for the nodes of the ordered set. */
+/* A first-fit bitmap allocator for the nodes of the ordered set; see keypages.h. */
 #include "engine/index/keypages.h"
 
 #include <errno.h>
@@ -13,10 +13,10 @@
 #define WORD_BYTES ((uint64_t)WORD_UNITS * GB_KEYPAGES_UNIT)
 #define WORDS_MAX  (UINT32_MAX / WORD_UNITS)
 
-int gb_keypages_init(struct gb_keypages *pages, uint64_t bytes_most)
+int gb_keypages_init(struct gb_keypages *pages, uint64_t max_bytes)
 {
-    /* Twice the addresses: runs of several units leave gaps. */
-    uint64_t words = gb_min(2 * (bytes_most / WORD_BYTES) + 2, WORDS_MAX);
+    /* Reserve twice the address space, because runs of several units leave gaps. */
+    uint64_t words = gb_min(2 * (max_bytes / WORD_BYTES) + 2, WORDS_MAX);
     uint64_t bits_bytes = gb_align_up(words * sizeof(uint64_t), WORD_BYTES);
     uint64_t bytes = words * WORD_BYTES + bits_bytes;
     if (bytes > SIZE_MAX / 2) {
@@ -27,10 +27,10 @@ int gb_keypages_init(struct gb_keypages *pages, uint64_t bytes_most)
     if (range == MAP_FAILED) {
         return -ENOMEM;
     }
-    /* Advice only: with huge pages more memory would be held than is counted. */
+    /* This is only advice. With huge pages the process would hold more memory than is counted. */
     (void)madvise(range, bytes, MADV_NOHUGEPAGE);
     memset(pages->search, 0, sizeof(pages->search));
-    pages->bytes_most = bytes_most;
+    pages->bytes_most = max_bytes;
     pages->base = range;
     pages->used = (uint64_t *)(void *)(pages->base + words * WORD_BYTES);
     pages->range_bytes = bytes;
@@ -57,13 +57,14 @@ uint64_t gb_keypages_bytes(const struct gb_keypages *pages)
     return atomic_load_explicit(&pages->bytes, memory_order_relaxed) + words * sizeof(uint64_t);
 }
 
+/* Returns a mask of `units` consecutive bits, starting at `bit`. */
 static uint64_t run_mask(uint32_t bit, uint32_t units)
 {
     return (units == WORD_UNITS ? UINT64_MAX : (UINT64_C(1) << units) - 1) << bit;
 }
 
-/* The bits where a run of free units that long begins. */
-static uint64_t free_runs(uint64_t used, uint32_t units)
+/* Returns a mask of the positions in the bitmap word `used` at which `units` free units begin. */
+static uint64_t find_free_runs(uint64_t used, uint32_t units)
 {
     uint64_t starts = ~used;
     for (uint32_t i = 1; i < units; i++) {
@@ -72,9 +73,11 @@ static uint64_t free_runs(uint64_t used, uint32_t units)
     return starts;
 }
 
-/* Of the pages that the run touches, how many bytes have nothing else in them. */
-static uint64_t lone_bytes(const struct gb_keypages *pages, uint64_t others, uint32_t bit,
-                           uint32_t units)
+/* Returns the bytes of those pages that the run at `bit` overlaps and that contain none of the
+ * units in the bitmap word `others`. Allocating the run adds this much memory, and freeing the run
+ * releases it. */
+static uint64_t unshared_page_bytes(const struct gb_keypages *pages, uint64_t others, uint32_t bit,
+                                    uint32_t units)
 {
     uint64_t bytes = 0;
     uint32_t first = bit - bit % pages->page_units;
@@ -91,7 +94,7 @@ uint32_t gb_keypages_take(struct gb_keypages *pages, uint32_t units)
     GB_ASSERT(units >= 1 && units <= GB_KEYPAGES_RUN_MAX);
     uint32_t word = pages->search[units];
     uint64_t starts = 0;
-    while (word < pages->words && (starts = free_runs(pages->used[word], units)) == 0) {
+    while (word < pages->words && (starts = find_free_runs(pages->used[word], units)) == 0) {
         word++;
     }
     pages->search[units] = word;
@@ -99,7 +102,7 @@ uint32_t gb_keypages_take(struct gb_keypages *pages, uint32_t units)
         return GB_KEYPAGES_NONE;
     }
     uint32_t bit = (uint32_t)__builtin_ctzll(starts);
-    uint64_t grown = lone_bytes(pages, pages->used[word], bit, units);
+    uint64_t grown = unshared_page_bytes(pages, pages->used[word], bit, units);
     uint64_t bytes = atomic_load_explicit(&pages->bytes, memory_order_relaxed) + grown;
     if (bytes > pages->bytes_most) {
         return GB_KEYPAGES_NONE;
@@ -122,12 +125,12 @@ void gb_keypages_give(struct gb_keypages *pages, uint32_t first, uint32_t units)
     for (uint32_t i = 1; i <= GB_KEYPAGES_RUN_MAX; i++) {
         pages->search[i] = (uint32_t)gb_min(pages->search[i], word);
     }
-    uint64_t freed = lone_bytes(pages, pages->used[word], bit, units);
+    uint64_t freed = unshared_page_bytes(pages, pages->used[word], bit, units);
     uint32_t page = bit - bit % pages->page_units;
     for (uint32_t i = page; freed > 0 && i < bit + units; i += pages->page_units) {
         if ((pages->used[word] & run_mask(i, pages->page_units)) == 0) {
-            /* Cannot fail on a private mapping of our own that nobody has locked; if somebody has,
-             * the page is used again before any other. */
+            /* On a private mapping this fails only if the application has locked its memory. The
+             * page then stays, and is reused before any other. */
             (void)madvise(gb_keypages_at(pages, word * WORD_UNITS + i),
                           (size_t)pages->page_units * GB_KEYPAGES_UNIT, MADV_DONTNEED);
         }

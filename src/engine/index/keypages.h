@@ -1,9 +1,10 @@
 /*
- * Memory for the nodes of the ordered set: units of 512 bytes out of a reserved range of addresses,
- * taken in short runs, numbered by 32 bits. A page of the machine is given back as soon as nothing
- * in it is used, so what is counted is what the process holds.
+ * The allocator for the nodes of the ordered set (keytree.h). It divides a reserved address range
+ * into 512-byte units with 32-bit numbers, and allocates short runs of consecutive units. A memory
+ * page is returned to the system as soon as all its units are free, so the bytes counted are the
+ * bytes that the process really holds.
  *
- * Threads: the caller's lock, but for gb_keypages_bytes. Blocks: never.
+ * Threads: the caller serializes all calls except gb_keypages_bytes. Blocks: never.
  */
 #ifndef GB_ENGINE_KEYPAGES_H
 #define GB_ENGINE_KEYPAGES_H
@@ -15,29 +16,30 @@
 #define GB_KEYPAGES_UNIT 512u
 #define GB_KEYPAGES_NONE UINT32_MAX
 
-/* The longest run that can be taken, in units. */
+/* The longest run that can be allocated, in units. */
 #define GB_KEYPAGES_RUN_MAX 64u
 
 struct gb_keypages {
     unsigned char *base; /* NULL: nothing is reserved */
-    uint64_t *used;      /* a bit per unit, set: taken; lies behind the units */
+    uint64_t *used;      /* bitmap of allocated units; stored after the units */
     size_t range_bytes;
-    uint32_t words;      /* of `used`; a run lies within one */
-    uint32_t page_units; /* units that the machine gives and takes together */
-    /* By length: no word before this one has a free run so long. */
+    uint32_t words;      /* 64-bit words in `used`; a run never crosses a word */
+    uint32_t page_units; /* units per memory page */
+    /* Where to start searching: no word before search[n] has a free run of n units. */
     uint32_t search[GB_KEYPAGES_RUN_MAX + 1];
     uint64_t bytes_most;
-    _Atomic uint64_t bytes;      /* pages in use */
-    _Atomic uint32_t words_used; /* words ever touched, from the first */
+    _Atomic uint64_t bytes;      /* bytes of the pages that contain allocated units */
+    _Atomic uint32_t words_used; /* leading words of `used` that have ever been written */
 };
 
-/* Reserves addresses for `bytes_most` of nodes (no memory); `pages` is zero or has been ended. 0 or
- * -ENOMEM. */
-int gb_keypages_init(struct gb_keypages *pages, uint64_t bytes_most);
-/* Gives everything back. Harmless if nothing is reserved. */
+/* Reserves address space for `max_bytes` of nodes, without using memory. `pages` must be zeroed or
+ * have been through gb_keypages_fini. Returns 0 or -ENOMEM. */
+int gb_keypages_init(struct gb_keypages *pages, uint64_t max_bytes);
+/* Unmaps the range. Harmless if nothing is reserved. */
 void gb_keypages_fini(struct gb_keypages *pages);
 
-/* A run of `units`, zeroed or as it was left; GB_KEYPAGES_NONE: it does not fit. */
+/* Allocates a run of `units`, which may contain old data. Returns the number of its first unit, or
+ * GB_KEYPAGES_NONE if the range is full or `max_bytes` would be exceeded. */
 uint32_t gb_keypages_take(struct gb_keypages *pages, uint32_t units);
 void gb_keypages_give(struct gb_keypages *pages, uint32_t first, uint32_t units);
 
@@ -46,7 +48,7 @@ static inline void *gb_keypages_at(const struct gb_keypages *pages, uint32_t uni
     return pages->base + (size_t)unit * GB_KEYPAGES_UNIT;
 }
 
-/* Memory in use, the bits included. Threads: any. */
+/* Returns the memory in use, including the bitmap. Threads: any. */
 uint64_t gb_keypages_bytes(const struct gb_keypages *pages);
 
 #endif

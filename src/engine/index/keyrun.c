@@ -1,4 +1,4 @@
-/* Runs of front-coded keys. */
+/* Searching and editing runs of front-coded keys. keyrun.h describes the encoding. */
 #include "engine/index/keyrun.h"
 
 #include <string.h>
@@ -6,17 +6,17 @@
 #include "base/assert.h"
 #include "base/bits.h"
 
-static uint32_t number_size(uint32_t value)
+static uint32_t length_size(uint32_t value)
 {
     return value < 0x80 ? 1 : 2;
 }
 
 static uint32_t header_size(uint32_t shared, uint32_t rest)
 {
-    return number_size(shared) + number_size(rest);
+    return length_size(shared) + length_size(rest);
 }
 
-static unsigned char *put_number(unsigned char *to, uint32_t value)
+static unsigned char *put_length(unsigned char *to, uint32_t value)
 {
     if (value < 0x80) {
         *to = (unsigned char)value;
@@ -29,11 +29,11 @@ static unsigned char *put_number(unsigned char *to, uint32_t value)
 
 static unsigned char *put_header(unsigned char *to, uint32_t shared, uint32_t rest)
 {
-    return put_number(put_number(to, shared), rest);
+    return put_length(put_length(to, shared), rest);
 }
 
-static inline uint32_t common(const unsigned char *a, uint32_t a_len, const unsigned char *b,
-                              uint32_t b_len)
+static inline uint32_t common_prefix_len(const unsigned char *a, uint32_t a_len,
+                                         const unsigned char *b, uint32_t b_len)
 {
     uint32_t n = a_len < b_len ? a_len : b_len;
     uint32_t i = 0;
@@ -43,36 +43,47 @@ static inline uint32_t common(const unsigned char *a, uint32_t a_len, const unsi
     return i;
 }
 
+/* Scans the run from its start without reconstructing any key. All entries passed so far are less
+ * than `key`, and position.shared is the length of the prefix that `key` shares with the last of
+ * them. The next entry's `shared` then often decides the comparison:
+ * - If it is larger, the entry has the same smaller byte where its predecessor differs from `key`,
+ *   so the entry is less than `key` too.
+ * - If it is smaller, the entry exceeds its predecessor at a byte where `key` still equals the
+ *   predecessor, so the entry is greater than `key`.
+ * - Only if the two are equal must the remaining bytes be compared. */
 struct gb_keyrun_spot gb_keyrun_seek(const struct gb_keyrun *run, struct goblin_slice key)
 {
     const unsigned char *bytes = key.data;
     uint32_t len = (uint32_t)key.len;
-    struct gb_keyrun_spot spot = {.before = GB_KEYRUN_NONE};
-    while (spot.at < run->used) {
-        struct gb_keyrun_entry entry = gb_keyrun_entry(run, spot.at);
-        if (entry.shared < spot.shared) {
-            spot.next_shared = entry.shared; /* it leaves the key's side where the key does not */
-            return spot;
+    struct gb_keyrun_spot position = {.before = GB_KEYRUN_NONE};
+    while (position.at < run->used) {
+        struct gb_keyrun_entry entry = gb_keyrun_entry(run, position.at);
+        if (entry.shared < position.shared) {
+            position.next_shared = entry.shared; /* the entry is greater than the key */
+            return position;
         }
-        if (entry.shared == spot.shared) {
+        if (entry.shared == position.shared) {
             const unsigned char *rest = run->bytes + entry.key;
-            uint32_t n = common(rest, entry.rest, bytes + spot.shared, len - spot.shared);
-            uint32_t whole = spot.shared + n;
-            if (n < entry.rest && (whole == len || rest[n] > bytes[whole])) {
-                spot.next_shared = whole;
-                return spot;
+            uint32_t n =
+                common_prefix_len(rest, entry.rest, bytes + position.shared, len - position.shared);
+            uint32_t matched = position.shared + n;
+            /* The entry is greater if the key is a proper prefix of it, or has the smaller byte
+             * where they first differ. */
+            if (n < entry.rest && (matched == len || rest[n] > bytes[matched])) {
+                position.next_shared = matched;
+                return position;
             }
-            if (n == entry.rest && whole == len) {
-                spot.next_shared = len;
-                spot.found = true;
-                return spot;
+            if (n == entry.rest && matched == len) {
+                position.next_shared = len;
+                position.found = true;
+                return position;
             }
-            spot.shared = whole;
+            position.shared = matched;
         }
-        spot.before = spot.at;
-        spot.at = entry.next;
+        position.before = position.at;
+        position.at = entry.next;
     }
-    return spot;
+    return position;
 }
 
 uint32_t gb_keyrun_child(const struct gb_keyrun *run, uint32_t at)
@@ -87,28 +98,32 @@ void gb_keyrun_set_child(struct gb_keyrun *run, uint32_t at, uint32_t child)
     gb_store_le32(run->bytes + entry.key + entry.rest, child);
 }
 
-/* What inserting does to the entry that then follows: its header and the bytes it now shares go,
- * a new header comes. */
-struct follower {
-    uint32_t gone;
+/* The effect of an insertion on the entry that follows the new key. That entry may share a longer
+ * prefix with the new key than with its old predecessor, so it is encoded again: `removed` bytes
+ * (its old header and the newly shared key bytes) are replaced by a new header of `header` bytes,
+ * which holds `shared` and `rest`. */
+struct successor_change {
+    uint32_t removed;
     uint32_t shared;
     uint32_t rest;
     uint32_t header;
 };
 
-static struct follower follow(const struct gb_keyrun *run, const struct gb_keyrun_spot *spot)
+/* Returns the effect of an insertion at `position` on the next entry; all zero if there is none. */
+static struct successor_change plan_successor_change(const struct gb_keyrun *run,
+                                                     const struct gb_keyrun_spot *position)
 {
-    if (spot->at == run->used) {
-        return (struct follower){0};
+    if (position->at == run->used) {
+        return (struct successor_change){0};
     }
-    struct gb_keyrun_entry next = gb_keyrun_entry(run, spot->at);
-    uint32_t dropped = spot->next_shared - next.shared;
+    struct gb_keyrun_entry next = gb_keyrun_entry(run, position->at);
+    uint32_t dropped = position->next_shared - next.shared;
     uint32_t rest = next.rest - dropped;
-    return (struct follower){
-        .gone = next.key - spot->at + dropped,
-        .shared = spot->next_shared,
+    return (struct successor_change){
+        .removed = next.key - position->at + dropped,
+        .shared = position->next_shared,
         .rest = rest,
-        .header = header_size(spot->next_shared, rest),
+        .header = header_size(position->next_shared, rest),
     };
 }
 
@@ -118,31 +133,31 @@ static uint32_t entry_size(const struct gb_keyrun *run, uint32_t shared, uint32_
     return header_size(shared, rest) + rest + run->payload;
 }
 
-uint32_t gb_keyrun_growth(const struct gb_keyrun *run, const struct gb_keyrun_spot *spot,
+uint32_t gb_keyrun_growth(const struct gb_keyrun *run, const struct gb_keyrun_spot *position,
                           uint32_t key_len)
 {
-    struct follower next = follow(run, spot);
-    return entry_size(run, spot->shared, key_len) + next.header - next.gone;
+    struct successor_change next = plan_successor_change(run, position);
+    return entry_size(run, position->shared, key_len) + next.header - next.removed;
 }
 
-void gb_keyrun_insert(struct gb_keyrun *run, const struct gb_keyrun_spot *spot,
+void gb_keyrun_insert(struct gb_keyrun *run, const struct gb_keyrun_spot *position,
                       struct goblin_slice key, uint32_t child)
 {
-    GB_ASSERT(!spot->found);
-    struct follower next = follow(run, spot);
-    uint32_t size = entry_size(run, spot->shared, (uint32_t)key.len);
-    unsigned char *to = run->bytes + spot->at;
-    memmove(to + size + next.header, to + next.gone, run->used - spot->at - next.gone);
+    GB_ASSERT(!position->found);
+    struct successor_change next = plan_successor_change(run, position);
+    uint32_t size = entry_size(run, position->shared, (uint32_t)key.len);
+    unsigned char *to = run->bytes + position->at;
+    memmove(to + size + next.header, to + next.removed, run->used - position->at - next.removed);
     if (next.header > 0) {
         (void)put_header(to + size, next.shared, next.rest);
     }
-    uint32_t rest = (uint32_t)key.len - spot->shared;
-    to = put_header(to, spot->shared, rest);
-    memcpy(to, (const unsigned char *)key.data + spot->shared, rest);
+    uint32_t rest = (uint32_t)key.len - position->shared;
+    to = put_header(to, position->shared, rest);
+    memcpy(to, (const unsigned char *)key.data + position->shared, rest);
     if (run->payload > 0) {
         gb_store_le32(to + rest, child);
     }
-    run->used += size + next.header - next.gone;
+    run->used += size + next.header - next.removed;
 }
 
 void gb_keyrun_remove(struct gb_keyrun *run, uint32_t at)
@@ -156,7 +171,8 @@ void gb_keyrun_remove(struct gb_keyrun *run, uint32_t at)
     unsigned char *to = run->bytes + at;
     uint32_t from = entry.next;
     if (next.shared > entry.shared) {
-        /* It keeps what only the entry between had in common with it. */
+        /* The next entry shares more with the removed key than with its new predecessor, so it must
+         * now store those `kept` bytes itself. */
         uint32_t kept = next.shared - entry.shared;
         uint32_t header = header_size(entry.shared, kept + next.rest);
         memmove(to + header, run->bytes + entry.key, kept);
@@ -190,12 +206,12 @@ uint32_t gb_keyrun_previous(const struct gb_keyrun *run, uint32_t at)
     return here;
 }
 
-uint32_t gb_keyrun_middle(const struct gb_keyrun *run, uint32_t count, uint32_t least)
+uint32_t gb_keyrun_middle(const struct gb_keyrun *run, uint32_t count, uint32_t min_entries)
 {
-    GB_ASSERT(count >= 2 * least);
+    GB_ASSERT(count >= 2 * min_entries);
     uint32_t at = 0;
-    for (uint32_t i = 0; i < count - least; i++) {
-        if (i >= least && at >= run->used / 2) {
+    for (uint32_t i = 0; i < count - min_entries; i++) {
+        if (i >= min_entries && at >= run->used / 2) {
             break;
         }
         at = gb_keyrun_entry(run, at).next;
@@ -208,6 +224,8 @@ void gb_keyrun_append(struct gb_keyrun *to, const struct gb_keyrun *from, uint32
     unsigned char last[GOBLIN_KEY_MAX];
     unsigned char first[GOBLIN_KEY_MAX];
     uint32_t last_len = 0;
+    /* Decode the last key of `to`. Only the first appended key is encoded again, relative to that
+     * key; the later entries are copied unchanged. */
     for (uint32_t here = 0; here < to->used;) {
         struct gb_keyrun_entry entry = gb_keyrun_entry(to, here);
         memcpy(last + entry.shared, to->bytes + entry.key, entry.rest);
@@ -218,12 +236,12 @@ void gb_keyrun_append(struct gb_keyrun *to, const struct gb_keyrun *from, uint32
         return;
     }
     uint32_t len = gb_keyrun_key(from, at, first);
-    uint32_t shared = common(last, last_len, first, len);
+    uint32_t shared = common_prefix_len(last, last_len, first, len);
     struct gb_keyrun_entry entry = gb_keyrun_entry(from, at);
     unsigned char *out = put_header(to->bytes + to->used, shared, len - shared);
     memcpy(out, first + shared, len - shared);
     out += len - shared;
-    uint32_t rest = entry.key + entry.rest; /* its payload, and all that follows */
+    uint32_t rest = entry.key + entry.rest; /* the first entry's payload, and all later entries */
     memcpy(out, from->bytes + rest, from->used - rest);
     to->used = (uint32_t)(out - to->bytes) + from->used - rest;
 }

@@ -1,19 +1,20 @@
 /*
- * A run of keys: ascending keys back to back in one buffer, each written as what it does not share
- * with the one before it (front coding).
+ * A key run: ascending keys stored back to back in one buffer, as the contents of a B+tree node.
+ * Keys are front-coded: an entry omits the prefix that its key shares with the previous key.
  *
- *   +--------+------+------------+---------+
- *   | shared | rest | rest bytes | payload |     shared, rest: one byte below 128, else two, the
- *   +--------+------+------------+---------+     low seven bits first, the top bit set
+ *     +--------+------+------------+---------+
+ *     | shared | rest | rest bytes | payload |
+ *     +--------+------+------------+---------+
  *
- * `shared` is exactly how many leading bytes the key has in common with the one before; the first
- * key shares none. All entries of a run carry the same number of payload bytes, none or four. Keys
- * are compared as unsigned bytes, a prefix before what it begins. The first key may be empty.
+ * `shared` is the exact length of the common prefix, 0 for the first key. `rest` is the number of
+ * key bytes after that prefix. Each takes one byte if it is below 128. Otherwise it takes two: the
+ * low seven bits with the top bit set, then the remaining bits. The payload is empty in a leaf, and
+ * a 4-byte child number in an inner node.
  *
- * Finding a place is one walk from the start that compares bytes only where an entry could decide:
- * one that shares more with its predecessor than the key does lies on the same side of the key.
+ * Keys are compared as unsigned bytes, and a prefix sorts before the keys that begin with it. The
+ * first key may be empty. Entries are identified by their byte offset from the start of the run.
  *
- * Threads: the caller's lock. Blocks: never. Offsets are in bytes from the start of the run.
+ * Threads: the caller serializes access. Blocks: never.
  */
 #ifndef GB_ENGINE_KEYRUN_H
 #define GB_ENGINE_KEYRUN_H
@@ -25,13 +26,13 @@
 
 #define GB_KEYRUN_NONE UINT32_MAX
 
-/* The most an entry adds to a run, its successor's header included. */
+/* The maximum growth of a run by one entry, including a change of the next entry's header. */
 #define GB_KEYRUN_ENTRY_MAX (GOBLIN_KEY_MAX + 12u)
 
 struct gb_keyrun {
     unsigned char *bytes;
     uint32_t used;
-    uint32_t payload; /* bytes: 0 or 4 */
+    uint32_t payload; /* bytes per entry: 0 or 4 */
 };
 
 /* One entry, decoded. */
@@ -42,15 +43,16 @@ struct gb_keyrun_entry {
     uint32_t next; /* offset of the next entry */
 };
 
-/* Where a key is, or would be. */
+/* The position in a run at which a key is stored, or would be inserted. */
 struct gb_keyrun_spot {
-    uint32_t at;          /* the first entry that is not less than the key; the end if none is */
-    uint32_t before;      /* the entry before it, or GB_KEYRUN_NONE */
-    uint32_t shared;      /* leading bytes in common with that entry */
-    uint32_t next_shared; /* and with the entry at `at` */
-    bool found;           /* the entry at `at` is the key */
+    uint32_t at;          /* the first entry that is not less than the key; `used` if none is */
+    uint32_t before;      /* the previous entry, or GB_KEYRUN_NONE */
+    uint32_t shared;      /* length of the key's common prefix with the entry at `before` */
+    uint32_t next_shared; /* length of its common prefix with the entry at `at` */
+    bool found;           /* the entry at `at` equals the key */
 };
 
+/* Decodes a one- or two-byte length into *value. Returns a pointer to the next byte. */
 static inline const unsigned char *gb_keyrun_number(const unsigned char *from, uint32_t *value)
 {
     *value = from[0];
@@ -71,32 +73,36 @@ static inline struct gb_keyrun_entry gb_keyrun_entry(const struct gb_keyrun *run
     return entry;
 }
 
+/* Returns the position of `key` in the run. */
 struct gb_keyrun_spot gb_keyrun_seek(const struct gb_keyrun *run, struct goblin_slice key);
 
-/* The child number that the entry at `at` carries. */
+/* Returns the child number in the payload of the entry at `at`. */
 uint32_t gb_keyrun_child(const struct gb_keyrun *run, uint32_t at);
 void gb_keyrun_set_child(struct gb_keyrun *run, uint32_t at, uint32_t child);
 
-/* By how much the run grows if the key goes to its spot, which did not find it. */
-uint32_t gb_keyrun_growth(const struct gb_keyrun *run, const struct gb_keyrun_spot *spot,
+/* Returns the bytes by which the run grows if a key that is not in it is inserted at `position`. */
+uint32_t gb_keyrun_growth(const struct gb_keyrun *run, const struct gb_keyrun_spot *position,
                           uint32_t key_len);
-/* Puts it there; the buffer has room. `child` counts if the run has payloads. */
-void gb_keyrun_insert(struct gb_keyrun *run, const struct gb_keyrun_spot *spot,
+/* Inserts the key at `position`. The buffer must have space for the growth. `child` is ignored if
+ * the run has no payloads. */
+void gb_keyrun_insert(struct gb_keyrun *run, const struct gb_keyrun_spot *position,
                       struct goblin_slice key, uint32_t child);
-/* Takes the entry at `at` out. The run never grows by it. */
+/* Removes the entry at `at`. This never makes the run longer. */
 void gb_keyrun_remove(struct gb_keyrun *run, uint32_t at);
 
-/* Writes the whole key of the entry at `at` to `key` (GOBLIN_KEY_MAX bytes); returns its length. */
+/* Decodes the whole key of the entry at `at` into `key`, a buffer of GOBLIN_KEY_MAX bytes. Returns
+ * the key's length. */
 uint32_t gb_keyrun_key(const struct gb_keyrun *run, uint32_t at, unsigned char *key);
 
-/* The entry before the one at `at`, which is not the first. */
+/* Returns the entry before offset `at`, which must not be 0. Pass `used` to get the last entry. */
 uint32_t gb_keyrun_previous(const struct gb_keyrun *run, uint32_t at);
 
-/* Of `count` entries the one nearest to the middle by bytes that leaves `least` on either side. */
-uint32_t gb_keyrun_middle(const struct gb_keyrun *run, uint32_t count, uint32_t least);
+/* Returns the entry at which to split a run of `count` entries: the one nearest to the middle by
+ * bytes that leaves at least `min_entries` on each side. */
+uint32_t gb_keyrun_middle(const struct gb_keyrun *run, uint32_t count, uint32_t min_entries);
 
-/* Appends the entries of `from` that begin at `at` to `to`, behind all of whose keys they lie. The
- * two do not overlap. */
+/* Appends the entries of `from`, from offset `at` on, to `to`. Their keys must be greater than all
+ * keys in `to`, and the two buffers must not overlap. */
 void gb_keyrun_append(struct gb_keyrun *to, const struct gb_keyrun *from, uint32_t at);
 
 #endif

@@ -1,4 +1,21 @@
-/* The B+tree of keys: coming and going. Copying out stands in keytree_copy.c. */
+/*
+ * Insertion and removal in the B+tree of keys. keytree_copy.c reads keys out of it.
+ *
+ * Problem: Scans need the keys in order, which the hash index does not provide. The ordered copy of
+ * the keys must take little memory, even if the keys are long (ADR 11).
+ *
+ * Method: A node is a run of front-coded keys (keyrun.h) of up to 512 bytes. A node whose first key
+ * is long may be larger: that key plus 256 bytes. Leaves hold the keys. Inner nodes hold
+ * separators, each shortened to the prefix that distinguishes two children and followed by a
+ * child's number. A full node is split in the middle by bytes. If the new key is its last, the node
+ * is split at the end instead, so keys that arrive in order leave full nodes. A nearly empty leaf
+ * is merged with a neighbour, and an empty one is freed at once. Inner nodes, about a hundredth of
+ * the tree, are not merged, only freed when empty.
+ *
+ * Invariants: No node is empty, and all leaves have the same depth. A child holds the keys from its
+ * separator up to, but excluding, the next. The first separator of an inner node is empty, so its
+ * child covers all keys less than the second.
+ */
 #include "engine/index/keytree.h"
 
 #include <errno.h>
@@ -9,25 +26,30 @@
 #include "base/bits.h"
 #include "engine/index/keytree_internal.h"
 
-/* A leaf with less than this joins a neighbour if the two then leave room for more. */
-#define FEW_BYTES    (GB_KEYTREE_NODE / 4)
-#define JOINED_BYTES (GB_KEYTREE_NODE / 4 * 3)
+/* A leaf with less than UNDERFULL_BYTES is merged with a neighbour if together they take at most
+ * MERGED_BYTES_MAX, which leaves space for more keys. */
+#define UNDERFULL_BYTES  (GB_KEYTREE_NODE / 4)
+#define MERGED_BYTES_MAX (GB_KEYTREE_NODE / 4 * 3)
 
-/* The largest content a node is ever given: three long separators and one that comes, laid out
- * again behind a first key in full. */
-#define DESK_BYTES (6 * GB_KEYRUN_ENTRY_MAX)
+/* The largest contents of a node before it is split: three long separators and a new one, encoded
+ * again with the first key in full. */
+#define SCRATCH_BYTES (6 * GB_KEYRUN_ENTRY_MAX)
 
+/* Work buffers, allocated once per tree. */
 struct gb_keytree_desk {
-    unsigned char whole[DESK_BYTES];
-    unsigned char right[DESK_BYTES];
+    /* An overfull node with its new entry, and the right half after the split. */
+    unsigned char whole[SCRATCH_BYTES];
+    unsigned char right[SCRATCH_BYTES];
+    /* The separator that is being inserted into a parent, and the one from the parent's own
+     * split. */
     unsigned char separator[GOBLIN_KEY_MAX];
     unsigned char next_separator[GOBLIN_KEY_MAX];
-    unsigned char last[GOBLIN_KEY_MAX]; /* the greatest key, while tree->last_leaf is known */
+    unsigned char last[GOBLIN_KEY_MAX]; /* the greatest key; valid while tree->last_leaf is known */
     uint32_t last_len;
-    uint32_t last_at; /* of its entry in the leaf */
+    uint32_t last_at; /* offset of that key's entry in its leaf */
 };
 
-int gb_keytree_init(struct gb_keytree *tree, uint64_t bytes_most)
+int gb_keytree_init(struct gb_keytree *tree, uint64_t max_bytes)
 {
     tree->root = GB_KEYPAGES_NONE;
     tree->last_leaf = GB_KEYPAGES_NONE;
@@ -35,7 +57,7 @@ int gb_keytree_init(struct gb_keytree *tree, uint64_t bytes_most)
     if (tree->desk == NULL) {
         return -ENOMEM;
     }
-    int rc = gb_keypages_init(&tree->pages, bytes_most);
+    int rc = gb_keypages_init(&tree->pages, max_bytes);
     if (rc < 0) {
         gb_keytree_fini(tree);
         return rc;
@@ -66,8 +88,9 @@ uint64_t gb_keytree_bytes(const struct gb_keytree *tree)
            atomic_load_explicit(&tree->desk_bytes, memory_order_relaxed);
 }
 
-/* Only the lock's holder changes it. */
-static void count_key(struct gb_keytree *tree, uint64_t change)
+/* Adds `change` to the number of keys; UINT64_MAX subtracts one. A load and a store suffice,
+ * because only the holder of the tree's lock changes the count. */
+static void add_to_count(struct gb_keytree *tree, uint64_t change)
 {
     atomic_store_explicit(&tree->count, gb_keytree_count(tree) + change, memory_order_relaxed);
 }
@@ -85,7 +108,8 @@ static uint32_t units_for(uint32_t used)
                       GB_KEYPAGES_UNIT);
 }
 
-/* Fills a node of its own with the run. GB_KEYPAGES_NONE: no room. */
+/* Allocates a node and copies the run into it. Returns its number, or GB_KEYPAGES_NONE if memory
+ * has run out. */
 static uint32_t make_node(struct gb_keytree *tree, const struct gb_keyrun *run, uint32_t count,
                           uint32_t level)
 {
@@ -107,9 +131,9 @@ static void free_node(struct gb_keytree *tree, uint32_t number)
     gb_keypages_give(&tree->pages, number, gb_keytree_node(tree, number)->units);
 }
 
-/* Where the number of the path's node `depth` stands. */
-static void set_number(struct gb_keytree *tree, const struct gb_keypath *path, uint32_t depth,
-                       uint32_t number)
+/* Points the parent of the path's node at `depth`, or else the tree's root, at node `number`. */
+static void relink_node(struct gb_keytree *tree, const struct gb_keypath *path, uint32_t depth,
+                        uint32_t number)
 {
     if (depth == 0) {
         tree->root = number;
@@ -120,9 +144,10 @@ static void set_number(struct gb_keytree *tree, const struct gb_keypath *path, u
     gb_keyrun_set_child(&parent, step->at, number);
 }
 
-/* The node's content becomes `run`, in place or, if it does not fit there, elsewhere. */
-static int refill(struct gb_keytree *tree, struct gb_keypath *path, uint32_t depth,
-                  const struct gb_keyrun *run, uint32_t count)
+/* Replaces the contents of the path's node at `depth` by `run`. If that needs a different number of
+ * units, the node is reallocated, and the path and the parent are updated. Returns 0 or -ENOMEM. */
+static int rewrite_node(struct gb_keytree *tree, struct gb_keypath *path, uint32_t depth,
+                        const struct gb_keyrun *run, uint32_t count)
 {
     uint32_t old = path->steps[depth].number;
     struct gb_keynode *node = gb_keytree_node(tree, old);
@@ -138,17 +163,17 @@ static int refill(struct gb_keytree *tree, struct gb_keypath *path, uint32_t dep
     }
     free_node(tree, old);
     path->steps[depth].number = number;
-    set_number(tree, path, depth, number);
+    relink_node(tree, path, depth, number);
     return 0;
 }
 
-/* ---- the way down -------------------------------------------------------------------------- */
+/* ---- searching ------------------------------------------------------------------------------ */
 
-/* The entry whose child covers the key: the last one that is not greater. */
-static uint32_t covering(const struct gb_keyrun *run, struct goblin_slice key)
+/* Returns the entry of an inner node whose child covers the key: the last that is not greater. */
+static uint32_t find_covering_entry(const struct gb_keyrun *run, struct goblin_slice key)
 {
-    struct gb_keyrun_spot spot = gb_keyrun_seek(run, key);
-    return spot.found ? spot.at : spot.before;
+    struct gb_keyrun_spot position = gb_keyrun_seek(run, key);
+    return position.found ? position.at : position.before;
 }
 
 struct gb_keynode *gb_keytree_descend(const struct gb_keytree *tree, struct goblin_slice key,
@@ -165,23 +190,26 @@ struct gb_keynode *gb_keytree_descend(const struct gb_keytree *tree, struct gobl
             return node;
         }
         struct gb_keyrun run = gb_keytree_run(node);
-        step->at = covering(&run, key);
+        step->at = find_covering_entry(&run, key);
         number = gb_keyrun_child(&run, step->at);
         path->depth++;
     }
 }
 
-/* ---- coming -------------------------------------------------------------------------------- */
+/* ---- insertion ------------------------------------------------------------------------------ */
 
-/* An entry that is to come to a node of the path. */
-struct arrival {
+/* An entry to insert into a node of the path: first a key for the leaf, then after each split a
+ * separator and the new child for the parent. */
+struct insertion {
     struct goblin_slice key;
     uint32_t child;
-    uint32_t depth; /* of the node; below 0 there is none: the root was cut */
+    uint32_t depth; /* of the target node; 0 is the root */
 };
 
-/* How much a node may hold: what its first real key takes must leave room for others. */
-static uint32_t most_of(const struct gb_keyrun *run)
+/* Returns the maximum bytes that a node with this run may hold before it is split. A long first key
+ * raises the limit, so that other keys still fit. The empty first separator of an inner node does
+ * not count as that key. */
+static uint32_t max_node_bytes(const struct gb_keyrun *run)
 {
     uint32_t first = gb_keyrun_entry(run, 0).next;
     if (run->payload > 0 && first < run->used) {
@@ -191,20 +219,22 @@ static uint32_t most_of(const struct gb_keyrun *run)
     return (uint32_t)gb_max(node, first + GB_KEYTREE_NODE / 2);
 }
 
-/* Where to cut: at its end if that is where the new key went, for more will go there. */
-static uint32_t choose_cut(const struct gb_keyrun *run, uint32_t count, bool at_end)
+/* Returns the offset of the first entry of the right half. If the new key went to the end of the
+ * node (`at_end`), the split is as far right as possible, because more keys are likely to follow
+ * there. Each half gets at least one key, or two children. */
+static uint32_t choose_split(const struct gb_keyrun *run, uint32_t count, bool at_end)
 {
-    uint32_t least = run->payload > 0 ? 2 : 1;
+    uint32_t min_entries = run->payload > 0 ? 2 : 1;
     if (!at_end) {
-        return gb_keyrun_middle(run, count, least);
+        return gb_keyrun_middle(run, count, min_entries);
     }
-    uint32_t cut = run->used;
+    uint32_t split_at = run->used;
     uint32_t at = 0;
     for (uint32_t i = 0; i < count; i++) {
-        cut = i == count - least ? at : cut;
+        split_at = i == count - min_entries ? at : split_at;
         at = gb_keyrun_entry(run, at).next;
     }
-    return cut;
+    return split_at;
 }
 
 static uint32_t count_entries(const struct gb_keyrun *run)
@@ -216,45 +246,48 @@ static uint32_t count_entries(const struct gb_keyrun *run)
     return count;
 }
 
-/* Cuts `whole`: the node keeps what lies before `cut`, a new one gets the rest, and `arrival` says
- * what the parent must be told. */
-static int cut_node(struct gb_keytree *tree, struct gb_keypath *path, struct gb_keyrun *whole,
-                    uint32_t cut, struct arrival *arrival)
+/* Splits the overfull run `whole`. The path's node keeps the entries before `split_at`, and a new
+ * node gets the rest. Sets the key and child of `insertion` to the entry that the parent needs for
+ * the new node. Returns 0 or -ENOMEM. */
+static int split_node(struct gb_keytree *tree, struct gb_keypath *path, struct gb_keyrun *whole,
+                      uint32_t split_at, struct insertion *insertion)
 {
-    struct gb_keytree_desk *desk = tree->desk;
-    struct gb_keyrun right = {.bytes = desk->right, .payload = whole->payload};
-    struct gb_keyrun_entry entry = gb_keyrun_entry(whole, cut);
-    uint32_t len = gb_keyrun_key(whole, cut, desk->next_separator);
+    struct gb_keytree_desk *scratch = tree->desk;
+    struct gb_keyrun right = {.bytes = scratch->right, .payload = whole->payload};
+    struct gb_keyrun_entry entry = gb_keyrun_entry(whole, split_at);
+    uint32_t len = gb_keyrun_key(whole, split_at, scratch->next_separator);
     if (whole->payload > 0) {
-        /* The key moves up; its child becomes the first of the right half, under an empty one. */
+        /* Inner node: the separator at the split moves up to the parent. Its child becomes the
+         * first child of the right half, under an empty separator. */
         const struct gb_keyrun_spot first = {.before = GB_KEYRUN_NONE};
-        gb_keyrun_insert(&right, &first, (struct goblin_slice){"", 0}, gb_keyrun_child(whole, cut));
+        gb_keyrun_insert(&right, &first, (struct goblin_slice){"", 0},
+                         gb_keyrun_child(whole, split_at));
         gb_keyrun_append(&right, whole, entry.next);
     } else {
-        gb_keyrun_append(&right, whole, cut);
-        len = entry.shared + 1; /* enough to be greater than what lies left */
+        gb_keyrun_append(&right, whole, split_at);
+        len = entry.shared + 1; /* the shortest prefix that is greater than the left half's keys */
     }
-    whole->used = cut;
-    uint32_t level = gb_keytree_node(tree, path->steps[arrival->depth].number)->level;
+    whole->used = split_at;
+    uint32_t level = gb_keytree_node(tree, path->steps[insertion->depth].number)->level;
     uint32_t number = make_node(tree, &right, count_entries(&right), level);
     if (number == GB_KEYPAGES_NONE ||
-        refill(tree, path, arrival->depth, whole, count_entries(whole)) < 0) {
+        rewrite_node(tree, path, insertion->depth, whole, count_entries(whole)) < 0) {
         return -ENOMEM;
     }
-    memcpy(desk->separator, desk->next_separator, len);
-    arrival->key = (struct goblin_slice){desk->separator, len};
-    arrival->child = number;
+    memcpy(scratch->separator, scratch->next_separator, len);
+    insertion->key = (struct goblin_slice){scratch->separator, len};
+    insertion->child = number;
     return 0;
 }
 
-/* The root was cut: a new one above its two halves. */
-static int raise_root(struct gb_keytree *tree, const struct arrival *arrival)
+/* Adds a new root above the two halves of the old root, after a split. Returns 0 or -ENOMEM. */
+static int raise_root(struct gb_keytree *tree, const struct insertion *insertion)
 {
     struct gb_keyrun run = {.bytes = tree->desk->whole, .payload = GB_KEYTREE_CHILD};
     const struct gb_keyrun_spot first = {.before = GB_KEYRUN_NONE};
     gb_keyrun_insert(&run, &first, (struct goblin_slice){"", 0}, tree->root);
-    struct gb_keyrun_spot spot = gb_keyrun_seek(&run, arrival->key);
-    gb_keyrun_insert(&run, &spot, arrival->key, arrival->child);
+    struct gb_keyrun_spot position = gb_keyrun_seek(&run, insertion->key);
+    gb_keyrun_insert(&run, &position, insertion->key, insertion->child);
     uint32_t level = gb_keytree_node(tree, tree->root)->level + 1u;
     uint32_t number = make_node(tree, &run, 2, level);
     if (number == GB_KEYPAGES_NONE) {
@@ -264,57 +297,62 @@ static int raise_root(struct gb_keytree *tree, const struct arrival *arrival)
     return 0;
 }
 
-/* The entry does not fit into the node as it is. 1: the parent is to be told of `arrival` now. */
-static int overflow(struct gb_keytree *tree, struct gb_keypath *path,
-                    const struct gb_keyrun_spot *spot, struct arrival *arrival)
+/* Inserts an entry that does not fit into the node's present allocation, by enlarging or splitting
+ * the node. Returns 0 if it was enlarged, 1 if it was split and `insertion` now describes the entry
+ * for the parent, or -ENOMEM. */
+static int grow_or_split(struct gb_keytree *tree, struct gb_keypath *path,
+                         const struct gb_keyrun_spot *position, struct insertion *insertion)
 {
-    const struct gb_keynode *node = gb_keytree_node(tree, path->steps[arrival->depth].number);
+    const struct gb_keynode *node = gb_keytree_node(tree, path->steps[insertion->depth].number);
     struct gb_keyrun whole = {
         .bytes = tree->desk->whole,
         .used = node->used,
         .payload = node->level > 0 ? GB_KEYTREE_CHILD : 0,
     };
     memcpy(whole.bytes, node->bytes, node->used);
-    bool at_end = spot->at == whole.used;
-    gb_keyrun_insert(&whole, spot, arrival->key, arrival->child);
+    bool at_end = position->at == whole.used;
+    gb_keyrun_insert(&whole, position, insertion->key, insertion->child);
     uint32_t count = node->count + 1u;
-    uint32_t least = node->level > 0 ? 4 : 2;
-    if (count < least || whole.used <= most_of(&whole)) {
-        return refill(tree, path, arrival->depth, &whole, count);
+    uint32_t min_entries = node->level > 0 ? 4 : 2;
+    if (count < min_entries || whole.used <= max_node_bytes(&whole)) {
+        return rewrite_node(tree, path, insertion->depth, &whole, count);
     }
-    uint32_t cut = choose_cut(&whole, count, at_end);
-    int rc = cut_node(tree, path, &whole, cut, arrival);
+    uint32_t split_at = choose_split(&whole, count, at_end);
+    int rc = split_node(tree, path, &whole, split_at, insertion);
     return rc < 0 ? rc : 1;
 }
 
-static int arrive(struct gb_keytree *tree, struct gb_keypath *path, struct gb_keyrun_spot spot,
-                  struct arrival *arrival)
+/* Inserts an entry at `position` of the path's node at insertion->depth, and propagates splits
+ * towards the root. Returns 0 or -ENOMEM. */
+static int insert_entry(struct gb_keytree *tree, struct gb_keypath *path,
+                        struct gb_keyrun_spot position, struct insertion *insertion)
 {
     for (;;) {
-        struct gb_keynode *node = gb_keytree_node(tree, path->steps[arrival->depth].number);
+        struct gb_keynode *node = gb_keytree_node(tree, path->steps[insertion->depth].number);
         struct gb_keyrun run = gb_keytree_run(node);
-        uint32_t growth = gb_keyrun_growth(&run, &spot, (uint32_t)arrival->key.len);
+        uint32_t growth = gb_keyrun_growth(&run, &position, (uint32_t)insertion->key.len);
         if (node->used + growth <= capacity(node)) {
-            gb_keyrun_insert(&run, &spot, arrival->key, arrival->child);
+            gb_keyrun_insert(&run, &position, insertion->key, insertion->child);
             node->used = (uint16_t)run.used;
             node->count++;
             return 0;
         }
-        int rc = overflow(tree, path, &spot, arrival);
+        int rc = grow_or_split(tree, path, &position, insertion);
         if (rc <= 0) {
             return rc;
         }
-        if (arrival->depth == 0) {
-            return raise_root(tree, arrival);
+        if (insertion->depth == 0) {
+            return raise_root(tree, insertion);
         }
-        arrival->depth--;
-        node = gb_keytree_node(tree, path->steps[arrival->depth].number);
+        insertion->depth--;
+        node = gb_keytree_node(tree, path->steps[insertion->depth].number);
         run = gb_keytree_run(node);
-        spot = gb_keyrun_seek(&run, arrival->key);
+        position = gb_keyrun_seek(&run, insertion->key);
     }
 }
 
-static int plant(struct gb_keytree *tree, struct goblin_slice key)
+/* Creates the root leaf of an empty tree, with one key. Returns 0 or -ENOMEM. */
+static int create_root(struct gb_keytree *tree, struct goblin_slice key)
 {
     struct gb_keyrun run = {.bytes = tree->desk->whole};
     const struct gb_keyrun_spot first = {.before = GB_KEYRUN_NONE};
@@ -334,65 +372,71 @@ static bool is_last_leaf(const struct gb_keytree *tree, const struct gb_keypath 
     return true;
 }
 
+/* Records the greatest key and its location, for try_append. */
 static void remember_last(struct gb_keytree *tree, uint32_t leaf, uint32_t at,
                           struct goblin_slice key)
 {
-    struct gb_keytree_desk *desk = tree->desk;
-    memcpy(desk->last, key.data, key.len);
-    desk->last_len = (uint32_t)key.len;
-    desk->last_at = at;
+    struct gb_keytree_desk *scratch = tree->desk;
+    memcpy(scratch->last, key.data, key.len);
+    scratch->last_len = (uint32_t)key.len;
+    scratch->last_at = at;
     tree->last_leaf = leaf;
 }
 
-/* A key behind all others goes to the end of the last leaf without a way down: so keys that come in
- * order cost little. False: it is not known to be one, or there is no room. */
-static bool append(struct gb_keytree *tree, struct goblin_slice key)
+/* Appends a key that is greater than all others to the last leaf, without a descent, so that keys
+ * which arrive in order cost little. Returns false if the key is not known to be the greatest, or
+ * does not fit in that leaf. */
+static bool try_append(struct gb_keytree *tree, struct goblin_slice key)
 {
-    const struct gb_keytree_desk *desk = tree->desk;
+    const struct gb_keytree_desk *scratch = tree->desk;
     if (tree->last_leaf == GB_KEYPAGES_NONE) {
         return false;
     }
     const unsigned char *bytes = key.data;
     uint32_t shared = 0;
-    while (shared < desk->last_len && shared < key.len && desk->last[shared] == bytes[shared]) {
+    while (shared < scratch->last_len && shared < key.len &&
+           scratch->last[shared] == bytes[shared]) {
         shared++;
     }
-    bool behind =
-        shared < key.len && (shared == desk->last_len || bytes[shared] > desk->last[shared]);
+    bool is_greatest =
+        shared < key.len && (shared == scratch->last_len || bytes[shared] > scratch->last[shared]);
     struct gb_keynode *leaf = gb_keytree_node(tree, tree->last_leaf);
     struct gb_keyrun run = gb_keytree_run(leaf);
-    const struct gb_keyrun_spot spot = {.at = run.used, .before = desk->last_at, .shared = shared};
-    if (!behind || run.used + gb_keyrun_growth(&run, &spot, (uint32_t)key.len) > capacity(leaf)) {
+    const struct gb_keyrun_spot position = {
+        .at = run.used, .before = scratch->last_at, .shared = shared};
+    if (!is_greatest ||
+        run.used + gb_keyrun_growth(&run, &position, (uint32_t)key.len) > capacity(leaf)) {
         return false;
     }
-    gb_keyrun_insert(&run, &spot, key, 0);
+    gb_keyrun_insert(&run, &position, key, 0);
     leaf->used = (uint16_t)run.used;
     leaf->count++;
-    remember_last(tree, tree->last_leaf, spot.at, key);
+    remember_last(tree, tree->last_leaf, position.at, key);
     return true;
 }
 
-/* 1: added, 0: it was there. */
-static int add(struct gb_keytree *tree, struct goblin_slice key)
+/* Inserts a key into a non-empty tree by descending from the root. Returns 1 if it was added, 0 if
+ * it was present, or -ENOMEM. */
+static int insert_by_descent(struct gb_keytree *tree, struct goblin_slice key)
 {
     struct gb_keypath path;
     struct gb_keynode *leaf = gb_keytree_descend(tree, key, &path);
     struct gb_keyrun run = gb_keytree_run(leaf);
     uint32_t count = leaf->count;
-    struct gb_keyrun_spot spot = gb_keyrun_seek(&run, key);
-    if (spot.found) {
+    struct gb_keyrun_spot position = gb_keyrun_seek(&run, key);
+    if (position.found) {
         return 0;
     }
     tree->last_leaf = GB_KEYPAGES_NONE;
-    bool last = spot.at == run.used && is_last_leaf(tree, &path);
-    struct arrival arrival = {.key = key, .depth = path.depth};
-    int rc = arrive(tree, &path, spot, &arrival);
+    bool last = position.at == run.used && is_last_leaf(tree, &path);
+    struct insertion insertion = {.key = key, .depth = path.depth};
+    int rc = insert_entry(tree, &path, position, &insertion);
     if (rc < 0) {
         return rc;
     }
     uint32_t number = path.steps[path.depth].number;
-    if (last && gb_keytree_node(tree, number)->count == count + 1) { /* it was not cut */
-        remember_last(tree, number, spot.at, key);
+    if (last && gb_keytree_node(tree, number)->count == count + 1) { /* the leaf was not split */
+        remember_last(tree, number, position.at, key);
     }
     return 1;
 }
@@ -401,22 +445,23 @@ int gb_keytree_insert(struct gb_keytree *tree, struct goblin_slice key)
 {
     int rc = 1;
     if (tree->root == GB_KEYPAGES_NONE) {
-        rc = plant(tree, key);
+        rc = create_root(tree, key);
         rc = rc < 0 ? rc : 1;
-    } else if (!append(tree, key)) {
-        rc = add(tree, key);
+    } else if (!try_append(tree, key)) {
+        rc = insert_by_descent(tree, key);
     }
     if (rc == 1) {
-        count_key(tree, 1);
+        add_to_count(tree, 1);
     }
     return rc;
 }
 
-/* ---- going --------------------------------------------------------------------------------- */
+/* ---- removal -------------------------------------------------------------------------------- */
 
-/* Takes the child at `at` out of the path's node `depth`, and what becomes empty by it. */
-static void drop_child(struct gb_keytree *tree, const struct gb_keypath *path, uint32_t depth,
-                       uint32_t at)
+/* Removes the entry at `at` from the path's inner node at `depth`. If it was the only entry, frees
+ * the node and removes it from its own parent in the same way. The caller frees the child. */
+static void remove_child(struct gb_keytree *tree, const struct gb_keypath *path, uint32_t depth,
+                         uint32_t at)
 {
     uint32_t number = path->steps[depth].number;
     struct gb_keynode *node = gb_keytree_node(tree, number);
@@ -425,13 +470,14 @@ static void drop_child(struct gb_keytree *tree, const struct gb_keypath *path, u
         if (depth == 0) {
             tree->root = GB_KEYPAGES_NONE;
         } else {
-            drop_child(tree, path, depth - 1, path->steps[depth - 1].at);
+            remove_child(tree, path, depth - 1, path->steps[depth - 1].at);
         }
         return;
     }
     struct gb_keyrun run = gb_keytree_run(node);
     if (at == 0) {
-        /* The next child takes the place under the empty key. */
+        /* The empty first separator must stay, so give it the second child and remove the second
+         * entry instead. */
         at = gb_keyrun_entry(&run, 0).next;
         gb_keyrun_set_child(&run, 0, gb_keyrun_child(&run, at));
     }
@@ -440,6 +486,7 @@ static void drop_child(struct gb_keytree *tree, const struct gb_keypath *path, u
     node->count--;
 }
 
+/* Replaces the root by its child as long as it has only one. */
 static void lower_root(struct gb_keytree *tree)
 {
     while (tree->root != GB_KEYPAGES_NONE) {
@@ -454,9 +501,9 @@ static void lower_root(struct gb_keytree *tree)
     }
 }
 
-/* The child at `at` moves to the lowest free unit, if that lies lower: of a tree that shrinks,
- * whole pages become free. */
-static void settle(struct gb_keytree *tree, struct gb_keyrun *parent, uint32_t at)
+/* Moves the parent's child at `at` to the lowest free units, if they are lower than its present
+ * ones. A shrinking tree thus frees whole pages. */
+static void move_to_lower_units(struct gb_keytree *tree, struct gb_keyrun *parent, uint32_t at)
 {
     uint32_t old = gb_keyrun_child(parent, at);
     const struct gb_keynode *node = gb_keytree_node(tree, old);
@@ -473,16 +520,17 @@ static void settle(struct gb_keytree *tree, struct gb_keyrun *parent, uint32_t a
     free_node(tree, old);
 }
 
-/* The leaf at `right` of the parent's entries goes into the one at `left`, if they fit. */
-static bool join(struct gb_keytree *tree, const struct gb_keypath *path, uint32_t left,
-                 uint32_t right)
+/* Merges two adjacent leaves, the children of the entries `left` and `right` in the parent of the
+ * path's leaf, into the left one. Returns false if together they are too large. */
+static bool merge_leaves(struct gb_keytree *tree, const struct gb_keypath *path, uint32_t left,
+                         uint32_t right)
 {
     uint32_t depth = path->depth - 1;
     struct gb_keyrun parent = gb_keytree_run(gb_keytree_node(tree, path->steps[depth].number));
     uint32_t from_number = gb_keyrun_child(&parent, right);
     struct gb_keynode *to = gb_keytree_node(tree, gb_keyrun_child(&parent, left));
     struct gb_keynode *from = gb_keytree_node(tree, from_number);
-    if ((uint32_t)to->used + from->used > JOINED_BYTES) {
+    if ((uint32_t)to->used + from->used > MERGED_BYTES_MAX) {
         return false;
     }
     struct gb_keyrun to_run = gb_keytree_run(to);
@@ -491,18 +539,19 @@ static bool join(struct gb_keytree *tree, const struct gb_keypath *path, uint32_
     to->used = (uint16_t)to_run.used;
     to->count = (uint16_t)(to->count + from->count);
     free_node(tree, from_number);
-    settle(tree, &parent, left);
-    drop_child(tree, path, depth, right);
+    move_to_lower_units(tree, &parent, left);
+    remove_child(tree, path, depth, right);
     return true;
 }
 
-static void join_neighbour(struct gb_keytree *tree, const struct gb_keypath *path)
+/* Tries to merge the path's leaf with its right sibling, or else with its left sibling. */
+static void merge_with_neighbour(struct gb_keytree *tree, const struct gb_keypath *path)
 {
     const struct gb_keystep *step = &path->steps[path->depth - 1];
     struct gb_keyrun parent = gb_keytree_run(gb_keytree_node(tree, step->number));
     uint32_t next = gb_keyrun_entry(&parent, step->at).next;
-    if ((next == parent.used || !join(tree, path, step->at, next)) && step->at > 0) {
-        (void)join(tree, path, gb_keyrun_previous(&parent, step->at), step->at);
+    if ((next == parent.used || !merge_leaves(tree, path, step->at, next)) && step->at > 0) {
+        (void)merge_leaves(tree, path, gb_keyrun_previous(&parent, step->at), step->at);
     }
 }
 
@@ -514,26 +563,26 @@ bool gb_keytree_remove(struct gb_keytree *tree, struct goblin_slice key)
     struct gb_keypath path;
     struct gb_keynode *leaf = gb_keytree_descend(tree, key, &path);
     struct gb_keyrun run = gb_keytree_run(leaf);
-    struct gb_keyrun_spot spot = gb_keyrun_seek(&run, key);
-    if (!spot.found) {
+    struct gb_keyrun_spot position = gb_keyrun_seek(&run, key);
+    if (!position.found) {
         return false;
     }
-    count_key(tree, UINT64_MAX);
+    add_to_count(tree, UINT64_MAX);
     tree->last_leaf = GB_KEYPAGES_NONE;
     if (leaf->count == 1) {
-        /* As a node's only child it takes the node with it. */
+        /* The leaf becomes empty. Free it, and any ancestors that have no other child. */
         free_node(tree, path.steps[path.depth].number);
         if (path.depth == 0) {
             tree->root = GB_KEYPAGES_NONE;
         } else {
-            drop_child(tree, &path, path.depth - 1, path.steps[path.depth - 1].at);
+            remove_child(tree, &path, path.depth - 1, path.steps[path.depth - 1].at);
         }
     } else {
-        gb_keyrun_remove(&run, spot.at);
+        gb_keyrun_remove(&run, position.at);
         leaf->used = (uint16_t)run.used;
         leaf->count--;
-        if (leaf->used < FEW_BYTES && path.depth > 0) {
-            join_neighbour(tree, &path);
+        if (leaf->used < UNDERFULL_BYTES && path.depth > 0) {
+            merge_with_neighbour(tree, &path);
         }
     }
     lower_root(tree);

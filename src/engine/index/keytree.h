@@ -1,17 +1,9 @@
 /*
- * A B+tree of keys alone: 1 to 4096 bytes, any bytes, each at most once.
+ * The B+tree behind the ordered set. It stores only keys: distinct strings of 1 to 4096 arbitrary
+ * bytes. The top of keytree.c describes the method.
  *
- * A node is a run of front-coded keys (keyrun.h) of up to 512 bytes, or one whose first key is long
- * and that has half as much besides. Leaves hold the keys; above them lie separators, cut to what
- * tells two children apart, with the number of the child behind each. The first separator of a node
- * is empty: it stands for everything below the second.
- *
- * A full node is cut in two by bytes, but where keys come in order, at its end: then it stays full.
- * A leaf of which little is left joins a neighbour, an empty one leaves at once. Inner nodes, a
- * hundredth of the whole, only leave when they are empty.
- *
- * Threads: one lock for all calls, shared for those that take a const tree; the two numbers below
- * may be read without. Blocks: never.
+ * Threads: the caller holds one lock for all calls, and may hold it shared for those that take a
+ * const tree. gb_keytree_count and gb_keytree_bytes need no lock. Blocks: never.
  */
 #ifndef GB_ENGINE_KEYTREE_H
 #define GB_ENGINE_KEYTREE_H
@@ -28,27 +20,27 @@ struct gb_keytree_desk;
 
 struct gb_keytree {
     struct gb_keypages pages;
-    struct gb_keytree_desk *desk; /* where nodes are taken apart */
-    uint32_t root;                /* GB_KEYPAGES_NONE: empty */
-    uint32_t last_leaf;           /* what the desk's last key is in; GB_KEYPAGES_NONE: not known */
+    struct gb_keytree_desk *desk; /* buffers for splitting nodes, and the greatest key */
+    uint32_t root;                /* GB_KEYPAGES_NONE: the tree is empty */
+    uint32_t last_leaf;           /* leaf with the greatest key; GB_KEYPAGES_NONE: unknown */
     _Atomic uint64_t count;
     _Atomic uint64_t desk_bytes;
 };
 
-/* An empty tree that takes up to `bytes_most`, out of one that is zero or has been ended. 0, or
- * -ENOMEM and there is nothing to end. */
-int gb_keytree_init(struct gb_keytree *tree, uint64_t bytes_most);
-/* Frees everything. Harmless on what is zero or has been ended. */
+/* Initializes an empty tree whose nodes may take up to `max_bytes`. `tree` must be zeroed or have
+ * been through gb_keytree_fini. Returns 0, or -ENOMEM with nothing left to free. */
+int gb_keytree_init(struct gb_keytree *tree, uint64_t max_bytes);
+/* Frees the tree's memory. Harmless on a tree that is zeroed or already freed. */
 void gb_keytree_fini(struct gb_keytree *tree);
 
-/* 1: added, 0: it was there. -ENOMEM: it does not fit, and the tree is good for nothing any more
- * but gb_keytree_fini. */
+/* Inserts a key. Returns 1 if it was added, 0 if it was present, or -ENOMEM. After -ENOMEM the tree
+ * may be inconsistent, and only gb_keytree_fini may be called. */
 int gb_keytree_insert(struct gb_keytree *tree, struct goblin_slice key);
-/* Whether it was there. */
+/* Removes a key. Returns whether it was present. */
 bool gb_keytree_remove(struct gb_keytree *tree, struct goblin_slice key);
 
 uint64_t gb_keytree_count(const struct gb_keytree *tree);
-/* Memory in use. */
+/* Returns the memory in use. */
 uint64_t gb_keytree_bytes(const struct gb_keytree *tree);
 
 /* ---- copying keys out ---------------------------------------------------------------------- */
@@ -56,7 +48,7 @@ uint64_t gb_keytree_bytes(const struct gb_keytree *tree);
 #define GB_KEYBATCH_KEYS  128u
 #define GB_KEYBATCH_BYTES (32u * 1024)
 
-/* Keys in the order of the walk. */
+/* Keys copied out of the tree, in scan order. Key i is stored at bytes + keys[i].at. */
 struct gb_keybatch {
     uint32_t count;
     uint32_t len;
@@ -72,12 +64,14 @@ static inline struct goblin_slice gb_keybatch_key(const struct gb_keybatch *batc
     return (struct goblin_slice){batch->bytes + batch->keys[i].at, batch->keys[i].len};
 }
 
-/* The first keys that are not less than `from`, or with `behind` greater; an empty `from`: the very
- * first. At most `most`, at least one unless there is none. */
-void gb_keytree_forward(const struct gb_keytree *tree, struct goblin_slice from, bool behind,
-                        uint32_t most, struct gb_keybatch *batch);
-/* The last keys that are less than `to`, greatest first; an empty `to`: the very last. */
-void gb_keytree_backward(const struct gb_keytree *tree, struct goblin_slice to, uint32_t most,
+/* Fills `batch` with the first keys that are not less than `from` or, with `exclusive`, greater
+ * than it. An empty `from` selects the start of the tree. Copies at most `max_keys`, and at least
+ * one if any key qualifies. */
+void gb_keytree_forward(const struct gb_keytree *tree, struct goblin_slice from, bool exclusive,
+                        uint32_t max_keys, struct gb_keybatch *batch);
+/* Fills `batch` with the last keys that are less than `to`, greatest first. An empty `to` selects
+ * the end of the tree. Copies at most `max_keys`, all from one leaf. */
+void gb_keytree_backward(const struct gb_keytree *tree, struct goblin_slice to, uint32_t max_keys,
                          struct gb_keybatch *batch);
 
 #endif

@@ -1,15 +1,18 @@
-/* Copying keys out of the B+tree, in either direction. */
+/*
+ * Copies batches of keys out of the B+tree, in ascending or descending order. Leaves have no links
+ * to their siblings, so a scan moves between them along its path from the root.
+ */
 #include <string.h>
 
 #include "base/bits.h"
 #include "engine/index/keytree_internal.h"
 
-/* ---- from leaf to leaf --------------------------------------------------------------------- */
+/* ---- moving between leaves ------------------------------------------------------------------ */
 
-/* From the entry chosen in the path's node `depth` down to a leaf: the first below it or the last.
- */
-static struct gb_keynode *go_down(const struct gb_keytree *tree, struct gb_keypath *path,
-                                  uint32_t depth, bool last)
+/* Descends from the selected entry of the path's node at `depth` to the first leaf below it or,
+ * with `last`, the last. Completes the path and returns the leaf. */
+static struct gb_keynode *descend_to_edge(const struct gb_keytree *tree, struct gb_keypath *path,
+                                          uint32_t depth, bool last)
 {
     for (;;) {
         struct gb_keyrun run = gb_keytree_run(gb_keytree_node(tree, path->steps[depth].number));
@@ -26,6 +29,7 @@ static struct gb_keynode *go_down(const struct gb_keytree *tree, struct gb_keypa
     }
 }
 
+/* Moves the path to the next leaf and returns it, or returns NULL at the end of the tree. */
 static struct gb_keynode *next_leaf(const struct gb_keytree *tree, struct gb_keypath *path)
 {
     for (uint32_t depth = path->depth; depth-- > 0;) {
@@ -34,12 +38,13 @@ static struct gb_keynode *next_leaf(const struct gb_keytree *tree, struct gb_key
         uint32_t next = gb_keyrun_entry(&run, step->at).next;
         if (next < run.used) {
             step->at = next;
-            return go_down(tree, path, depth, false);
+            return descend_to_edge(tree, path, depth, false);
         }
     }
     return NULL;
 }
 
+/* Moves the path to the previous leaf and returns it, or returns NULL at the start of the tree. */
 static struct gb_keynode *previous_leaf(const struct gb_keytree *tree, struct gb_keypath *path)
 {
     for (uint32_t depth = path->depth; depth-- > 0;) {
@@ -47,7 +52,7 @@ static struct gb_keynode *previous_leaf(const struct gb_keytree *tree, struct gb
         struct gb_keyrun run = gb_keytree_run(gb_keytree_node(tree, step->number));
         if (step->at > 0) {
             step->at = gb_keyrun_previous(&run, step->at);
-            return go_down(tree, path, depth, true);
+            return descend_to_edge(tree, path, depth, true);
         }
     }
     return NULL;
@@ -63,19 +68,20 @@ static struct gb_keynode *last_leaf(const struct gb_keytree *tree, struct gb_key
     }
     struct gb_keyrun run = gb_keytree_run(root);
     path->steps[0].at = gb_keyrun_previous(&run, run.used);
-    return go_down(tree, path, 0, true);
+    return descend_to_edge(tree, path, 0, true);
 }
 
 /* ---- copying ------------------------------------------------------------------------------- */
 
-static bool has_room(const struct gb_keybatch *batch, uint32_t most, uint32_t len)
+static bool has_space(const struct gb_keybatch *batch, uint32_t max_keys, uint32_t len)
 {
-    return batch->count < most && batch->len + len <= GB_KEYBATCH_BYTES;
+    return batch->count < max_keys && batch->len + len <= GB_KEYBATCH_BYTES;
 }
 
-/* Appends the entry's key: the bytes it shares from `shared_from`, its own from the run. */
-static void take(struct gb_keybatch *batch, const struct gb_keyrun *run,
-                 const struct gb_keyrun_entry *entry, const unsigned char *shared_from)
+/* Appends the entry's key to the batch: the shared prefix from `shared_from`, and the remaining
+ * bytes from the run. */
+static void copy_key(struct gb_keybatch *batch, const struct gb_keyrun *run,
+                     const struct gb_keyrun_entry *entry, const unsigned char *shared_from)
 {
     unsigned char *to = batch->bytes + batch->len;
     memcpy(to, shared_from, entry->shared);
@@ -86,11 +92,11 @@ static void take(struct gb_keybatch *batch, const struct gb_keyrun *run,
     batch->len += entry->shared + entry->rest;
 }
 
-/* Entries from `begin` to before `end`, as many as there is room for; false if there are more. The
- * first one's shared bytes are built up from the run's start, the others' are those of the key
- * taken last. */
-static bool take_entries(struct gb_keybatch *batch, const struct gb_keyrun *run, uint32_t begin,
-                         uint32_t end, uint32_t most)
+/* Appends the keys of the entries in [begin, end) to the batch. Returns false if the batch fills up
+ * before `end`. The first key is decoded from the start of the run; each later key takes its prefix
+ * from the key copied before it. */
+static bool copy_entries(struct gb_keybatch *batch, const struct gb_keyrun *run, uint32_t begin,
+                         uint32_t end, uint32_t max_keys)
 {
     unsigned char first[GOBLIN_KEY_MAX];
     if (begin == end) {
@@ -100,35 +106,35 @@ static bool take_entries(struct gb_keybatch *batch, const struct gb_keyrun *run,
     const unsigned char *last = first;
     for (uint32_t at = begin; at < end;) {
         struct gb_keyrun_entry entry = gb_keyrun_entry(run, at);
-        if (!has_room(batch, most, entry.shared + entry.rest)) {
+        if (!has_space(batch, max_keys, entry.shared + entry.rest)) {
             return false;
         }
-        take(batch, run, &entry, last);
+        copy_key(batch, run, &entry, last);
         last = batch->bytes + batch->keys[batch->count - 1].at;
         at = entry.next;
     }
     return true;
 }
 
-void gb_keytree_forward(const struct gb_keytree *tree, struct goblin_slice from, bool behind,
-                        uint32_t most, struct gb_keybatch *batch)
+void gb_keytree_forward(const struct gb_keytree *tree, struct goblin_slice from, bool exclusive,
+                        uint32_t max_keys, struct gb_keybatch *batch)
 {
     batch->count = 0;
     batch->len = 0;
     if (tree->root == GB_KEYPAGES_NONE) {
         return;
     }
-    most = (uint32_t)gb_min(most, GB_KEYBATCH_KEYS);
+    max_keys = (uint32_t)gb_min(max_keys, GB_KEYBATCH_KEYS);
     struct gb_keypath path;
     from.data = from.len > 0 ? from.data : "";
     struct gb_keynode *leaf = gb_keytree_descend(tree, from, &path);
     struct gb_keyrun run = gb_keytree_run(leaf);
     uint32_t begin = 0;
     if (from.len > 0) {
-        struct gb_keyrun_spot spot = gb_keyrun_seek(&run, from);
-        begin = spot.found && behind ? gb_keyrun_entry(&run, spot.at).next : spot.at;
+        struct gb_keyrun_spot position = gb_keyrun_seek(&run, from);
+        begin = position.found && exclusive ? gb_keyrun_entry(&run, position.at).next : position.at;
     }
-    while (take_entries(batch, &run, begin, run.used, most)) {
+    while (copy_entries(batch, &run, begin, run.used, max_keys)) {
         leaf = next_leaf(tree, &path);
         if (leaf == NULL) {
             return;
@@ -138,21 +144,21 @@ void gb_keytree_forward(const struct gb_keytree *tree, struct goblin_slice from,
     }
 }
 
-/* The last `most` entries before `end` begin here. */
-static uint32_t last_entries(const struct gb_keyrun *run, uint32_t end, uint32_t most)
+/* Returns the offset at which the last `max_keys` entries before `end` begin. */
+static uint32_t find_last_entries(const struct gb_keyrun *run, uint32_t end, uint32_t max_keys)
 {
     uint32_t count = 0;
     for (uint32_t at = 0; at < end; at = gb_keyrun_entry(run, at).next) {
         count++;
     }
     uint32_t begin = 0;
-    for (; count > most; count--) {
+    for (; count > max_keys; count--) {
         begin = gb_keyrun_entry(run, begin).next;
     }
     return begin;
 }
 
-static void turn_round(struct gb_keybatch *batch)
+static void reverse_batch(struct gb_keybatch *batch)
 {
     for (uint32_t i = 0; i < batch->count / 2; i++) {
         uint32_t j = batch->count - 1 - i;
@@ -164,7 +170,7 @@ static void turn_round(struct gb_keybatch *batch)
     }
 }
 
-void gb_keytree_backward(const struct gb_keytree *tree, struct goblin_slice to, uint32_t most,
+void gb_keytree_backward(const struct gb_keytree *tree, struct goblin_slice to, uint32_t max_keys,
                          struct gb_keybatch *batch)
 {
     batch->count = 0;
@@ -172,7 +178,7 @@ void gb_keytree_backward(const struct gb_keytree *tree, struct goblin_slice to, 
     if (tree->root == GB_KEYPAGES_NONE) {
         return;
     }
-    most = (uint32_t)gb_min(most, GB_KEYBATCH_KEYS);
+    max_keys = (uint32_t)gb_min(max_keys, GB_KEYBATCH_KEYS);
     struct gb_keypath path;
     struct gb_keynode *leaf =
         to.len > 0 ? gb_keytree_descend(tree, to, &path) : last_leaf(tree, &path);
@@ -186,13 +192,14 @@ void gb_keytree_backward(const struct gb_keytree *tree, struct goblin_slice to, 
         run = gb_keytree_run(leaf);
         end = run.used;
     }
-    /* Runs are read forwards only: if the last ones are too long to be taken together, fewer. */
-    uint32_t wanted = most;
-    while (!take_entries(batch, &run, last_entries(&run, end, wanted), end, most)) {
+    /* A run can only be decoded forwards, so copy its last keys in ascending order and then reverse
+     * them. If they do not all fit, the greatest would be missing: start again with fewer. */
+    uint32_t wanted = max_keys;
+    while (!copy_entries(batch, &run, find_last_entries(&run, end, wanted), end, max_keys)) {
         wanted = (uint32_t)gb_min(wanted, batch->count + 1) / 2;
         wanted = (uint32_t)gb_max(wanted, 1);
         batch->count = 0;
         batch->len = 0;
     }
-    turn_round(batch);
+    reverse_batch(batch);
 }

@@ -1,12 +1,14 @@
 /*
- * What the files of the key tree share: the node and the way down to one.
+ * The layout of a B+tree node, and the path from the root to a leaf, for the key tree's files.
  *
- *   0       2       4       5       6       8
- *   +-------+-------+-------+-------+-------+------------
- *   | used  | count | units | level |   0   | run …
- *   +-------+-------+-------+-------+-------+------------
+ *     0       2       4       5       6       8
+ *     +-------+-------+-------+-------+-------+------------
+ *     | used  | count | units | level |   0   | key run ...
+ *     +-------+-------+-------+-------+-------+------------
  *
- * Level 0 is a leaf. The run of a node above has the number of a child behind each key.
+ * `units` is the node's size in units of keypages.h, and the number of its first unit identifies
+ * it. A leaf has level 0. In an inner node, each key of the run is followed by the number of a
+ * child.
  */
 #ifndef GB_ENGINE_KEYTREE_INTERNAL_H
 #define GB_ENGINE_KEYTREE_INTERNAL_H
@@ -18,10 +20,10 @@
 #include "engine/index/keytree.h"
 
 #define GB_KEYTREE_NODE  GB_KEYPAGES_UNIT /* bytes of an ordinary node */
-#define GB_KEYTREE_CHILD 4u               /* payload bytes above the leaves */
-#define GB_KEYTREE_DEPTH                                                                           \
-    40u /* every node above the leaves is made with two children,
-                                             and nodes are numbered by 32 bits */
+#define GB_KEYTREE_CHILD 4u               /* payload bytes of an inner node's entry */
+/* A bound on the depth: every inner node is created with at least two children, and node numbers
+ * have 32 bits. */
+#define GB_KEYTREE_DEPTH 40u
 
 struct gb_keynode {
     uint16_t used;  /* bytes of the run */
@@ -34,14 +36,14 @@ struct gb_keynode {
 
 _Static_assert(sizeof(struct gb_keynode) == 8, "a node's header is 8 bytes");
 
-/* A node on the way down, and which of its entries was taken. */
+/* A node on the path, and the offset of the entry that leads to the next node. */
 struct gb_keystep {
     uint32_t number;
     uint32_t at;
 };
 
 struct gb_keypath {
-    uint32_t depth; /* of the leaf */
+    uint32_t depth; /* steps[0] is the root, and steps[depth] the leaf */
     struct gb_keystep steps[GB_KEYTREE_DEPTH];
 };
 
@@ -59,7 +61,8 @@ static inline struct gb_keyrun gb_keytree_run(struct gb_keynode *node)
     };
 }
 
-/* The leaf that holds the key or would; an empty key: the first leaf. The tree is not empty. */
+/* Returns the leaf that holds the key or would hold it, and fills in `path`. An empty key selects
+ * the first leaf. The tree must not be empty. */
 struct gb_keynode *gb_keytree_descend(const struct gb_keytree *tree, struct goblin_slice key,
                                       struct gb_keypath *path);
 

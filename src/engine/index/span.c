@@ -1,4 +1,4 @@
-/* Spans: finding addresses for them, and accounting for their pages. */
+/* Spans (span.h): allocating their slots, and accounting for their pages. */
 #include "engine/index/span.h"
 
 #include <sys/mman.h>
@@ -6,9 +6,10 @@
 
 #include "base/assert.h"
 
+/* One span may take at most 1/SHARE of the allowed blocks. */
 #define SHARE 5u
 
-static uint64_t in_pages(uint32_t bytes)
+static uint64_t round_up_to_pages(uint32_t bytes)
 {
     return gb_align_up(bytes, (uint64_t)sysconf(_SC_PAGESIZE));
 }
@@ -26,7 +27,7 @@ static uint32_t blocks_of(const struct gb_arena *arena, uint64_t bytes)
 
 uint32_t gb_arena_span_blocks(const struct gb_arena *arena, uint32_t bytes)
 {
-    return blocks_of(arena, in_pages(bytes));
+    return blocks_of(arena, round_up_to_pages(bytes));
 }
 
 static unsigned char *address_of(const struct gb_arena *arena, uint32_t number)
@@ -34,14 +35,17 @@ static unsigned char *address_of(const struct gb_arena *arena, uint32_t number)
     return arena->base + ((uint64_t)number << arena->block_shift);
 }
 
-static void account_locked(struct gb_arena *arena, uint64_t span_bytes)
+/* Sets the total memory of all spans, and adjusts the arena's `used` to match. */
+static void set_span_bytes_locked(struct gb_arena *arena, uint64_t span_bytes)
 {
     uint32_t before = blocks_of(arena, arena->span_bytes);
     arena->span_bytes = span_bytes;
-    atomic_fetch_add(&arena->used, blocks_of(arena, span_bytes) - before); /* wraps if fewer */
+    /* A decrease wraps around, which subtracts. */
+    atomic_fetch_add(&arena->used, blocks_of(arena, span_bytes) - before);
 }
 
-/* The first run of `length` free slots, or GB_NO_BLOCK. */
+/* Returns the first of `length` consecutive free slots (first fit), or GB_NO_BLOCK. All slots from
+ * span_end on are free. */
 static uint32_t find_slots_locked(const struct gb_arena *arena, uint32_t length)
 {
     uint32_t end = atomic_load(&arena->span_end);
@@ -56,21 +60,23 @@ static uint32_t find_slots_locked(const struct gb_arena *arena, uint32_t length)
     return first + length <= arena->block_count + arena->span_slots ? first : GB_NO_BLOCK;
 }
 
-/* Slots are inaccessible until first used, so that the system does not commit memory to them. */
-static bool reach_locked(struct gb_arena *arena, uint32_t end)
+/* Makes the slots before `end` accessible; returns false on failure. Slots are inaccessible until
+ * their first use, so that the system does not commit memory to them. */
+static bool enable_slots_locked(struct gb_arena *arena, uint32_t end)
 {
-    uint32_t reached = atomic_load(&arena->span_end);
-    if (end <= reached) {
+    uint32_t old_end = atomic_load(&arena->span_end);
+    if (end <= old_end) {
         return true;
     }
-    if (mprotect(address_of(arena, reached), (uint64_t)(end - reached) << arena->block_shift,
+    if (mprotect(address_of(arena, old_end), (uint64_t)(end - old_end) << arena->block_shift,
                  PROT_READ | PROT_WRITE) != 0) {
         return false;
     }
-    if (reached == arena->block_count && arena->block_bytes < 2 * GB_MIB) {
-        /* Spans take the memory of free blocks. The kernel would fill those holes again to make
-         * huge pages, beyond the budget. */
-        (void)madvise(arena->base, (uint64_t)reached << arena->block_shift, MADV_NOHUGEPAGE);
+    if (old_end == arena->block_count && arena->block_bytes < 2 * GB_MIB) {
+        /* This is the first span. Spans get their memory by discarding free blocks, which leaves
+         * holes in huge pages. The kernel would fill the holes to form huge pages again and so
+         * exceed the budget. Turn huge pages off for the blocks. */
+        (void)madvise(arena->base, (uint64_t)old_end << arena->block_shift, MADV_NOHUGEPAGE);
     }
     atomic_store(&arena->span_end, end);
     return true;
@@ -84,9 +90,10 @@ uint64_t gb_arena_span_open(struct gb_arena *arena, uint32_t bytes, uint32_t res
     if (atomic_load(&arena->used) + length + reserve <= atomic_load(&arena->allowed)) {
         number = find_slots_locked(arena, length);
     }
-    /* Pages that could not be given back would add to the blocks' memory for good. */
-    bool opened = number != GB_NO_BLOCK && reach_locked(arena, number + length) &&
-                  gb_arena_discard(address_of(arena, number), in_pages(1));
+    /* Test with one page that the span's memory can be discarded. If it cannot, it would stay
+     * allocated permanently, in addition to the memory of the blocks. */
+    bool opened = number != GB_NO_BLOCK && enable_slots_locked(arena, number + length) &&
+                  gb_arena_discard(address_of(arena, number), round_up_to_pages(1));
     if (opened) {
         struct gb_block *span = &arena->blocks[number];
         span->state = GB_BLOCK_SEALED;
@@ -95,12 +102,13 @@ uint64_t gb_arena_span_open(struct gb_arena *arena, uint32_t bytes, uint32_t res
         span->fill = bytes;
         span->length = length;
         atomic_store(&span->fillers, 1);
-        account_locked(arena, arena->span_bytes + in_pages(bytes));
+        set_span_bytes_locked(arena, arena->span_bytes + round_up_to_pages(bytes));
     }
     (void)pthread_mutex_unlock(&arena->lock);
     if (!opened) {
         return 0;
     }
+    /* Pay for the span by returning the memory of free blocks. */
     gb_arena_trim(arena, 0);
     return (uint64_t)number << arena->block_shift;
 }
@@ -124,14 +132,15 @@ uint32_t gb_arena_span_release(struct gb_arena *arena, uint64_t before)
         if (!gb_block_is_releasable(span, before)) {
             continue;
         }
-        /* Unmapping takes milliseconds, which puts must not wait for. */
-        uint64_t bytes = in_pages(span->fill);
+        /* Discarding the pages takes milliseconds, and puts must not wait for that, so drop the
+         * lock. GB_BLOCK_OPEN keeps other threads from reusing or freeing the span meanwhile. */
+        uint64_t bytes = round_up_to_pages(span->fill);
         span->state = GB_BLOCK_OPEN;
         (void)pthread_mutex_unlock(&arena->lock);
         (void)gb_arena_discard(address_of(arena, i), bytes);
         (void)pthread_mutex_lock(&arena->lock);
         span->state = GB_BLOCK_FREE;
-        account_locked(arena, arena->span_bytes - bytes);
+        set_span_bytes_locked(arena, arena->span_bytes - bytes);
         atomic_fetch_sub(&arena->limbo, 1);
         freed++;
     }
