@@ -1,4 +1,21 @@
-/* Requests: from the lookup to the last chunk. */
+/*
+ * The life of a read request, from the index lookup to its last chunk. get_small.c has the fast
+ * path for small resident objects, and tail.c does the device reads.
+ *
+ * Problem: A request delivers one value in order, the head from RAM and the tail from disk.
+ * Meanwhile the key may be overwritten, its item moved, and its segment collected. Callbacks may
+ * hold chunks, and may submit or cancel requests.
+ *
+ * Method: The lookup runs in an RCU read-side section. Before leaving it, the get pins the item's
+ * arena block, or copies the item if pinning is refused, and counts itself as a reader of the
+ * value's segments. It delivers the resident bytes at once. gb_get_advance then alternates between
+ * delivering verified pieces and planning more reads. If the object is being promoted, the pieces
+ * are also copied into its new item.
+ *
+ * Invariants: Chunks are delivered in order, without gaps, and on_done is called exactly once. A
+ * request can end while its reads are in flight, so ending it (gb_get_end) is separate from
+ * releasing its get (gb_get_recycle). The pin, the segments and the buffers are kept until then.
+ */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,10 +27,11 @@
 #include "engine/util/rcu.h"
 #include "engine/write/admission.h"
 
-/* ---- the end of a request ------------------------------------------------------------------ */
+/* ---- ending a request ----------------------------------------------------------------------- */
 
-/* Adds `delta` to the readers of every segment that the object lies in. */
-static void count_reader(const struct gb_get *get, uint32_t delta)
+/* Adds `delta` to the reader count of each segment that holds the object, from first_extent on. A
+ * segment with readers is not reused. */
+static void add_segment_readers(const struct gb_get *get, uint32_t delta)
 {
     struct gb_segments *segments = &get->reader->store->segments;
     if (gb_item_form(get->item) != GB_FORM_EXTENTS) {
@@ -32,14 +50,14 @@ static void count_reader(const struct gb_get *get, uint32_t delta)
 static void hold_segments(struct gb_get *get)
 {
     get->holds_segments = true;
-    count_reader(get, 1);
+    add_segment_readers(get, 1);
 }
 
-static void let_segments_go(struct gb_get *get)
+static void release_segments(struct gb_get *get)
 {
     if (get->holds_segments) {
         get->holds_segments = false;
-        count_reader(get, UINT32_MAX); /* one fewer */
+        add_segment_readers(get, UINT32_MAX); /* adds -1 */
     }
 }
 
@@ -52,9 +70,10 @@ void gb_get_recycle(struct gb_get *get)
     while (get->piece_count > 0) {
         gb_tail_release(get, &get->pieces[get->piece_head], false);
     }
+    /* Buffers that the caller still holds stay in use, but no longer count against this get. */
     for (unsigned i = 0; get->held > 0 && i < reader->buffer_count; i++) {
         if (reader->buffers[i].holder == get) {
-            reader->buffers[i].holder = NULL; /* stays with the caller, on nobody's account */
+            reader->buffers[i].holder = NULL;
             get->held--;
         }
     }
@@ -62,7 +81,7 @@ void gb_get_recycle(struct gb_get *get)
         get->windows[i].used = false;
         get->windows[i].refs = 0;
     }
-    let_segments_go(get);
+    release_segments(get);
     if (get->pinned != 0) {
         gb_arena_unpin(&reader->store->arena, get->pinned);
         get->pinned = 0;
@@ -70,6 +89,8 @@ void gb_get_recycle(struct gb_get *get)
     free(get->meta);
     get->meta = NULL;
     get->item = NULL;
+    /* A held chunk may point into `clone` or `small`. The get then only leaves the active list;
+     * gb_get_release_hold calls this function again to free it. */
     if (get->holds == 0) {
         free(get->clone);
         get->clone = NULL;
@@ -111,10 +132,12 @@ void gb_get_end(struct gb_get *get, int result)
     }
 }
 
-/* ---- handing over -------------------------------------------------------------------------- */
+/* ---- delivering chunks ---------------------------------------------------------------------- */
 
-/* One callback. False: the caller stopped the request, which has ended. */
-static bool call_back(struct gb_get *get, struct goblin_chunk *chunk)
+/* Passes one chunk to the request's on_chunk. Returns false if the callback stopped or cancelled
+ * the request, which has then ended. Sets chunk->hold to UINT64_MAX unless the callback holds the
+ * chunk. */
+static bool call_on_chunk(struct gb_get *get, struct goblin_chunk *chunk)
 {
     struct goblin_reader *reader = get->reader;
     struct goblin_request *request = get->request;
@@ -127,28 +150,29 @@ static bool call_back(struct gb_get *get, struct goblin_chunk *chunk)
     gb_tally_add(&reader->tally, GB_COUNT_get_bytes, chunk->len);
     gb_tally_add(&reader->tally, GB_COUNT_get_resident_bytes, chunk->resident ? chunk->len : 0);
     get->busy = true;
-    int answer = request->on_chunk(request->arg, chunk);
+    int action = request->on_chunk(request->arg, chunk);
     get->busy = false;
-    if (answer == GOBLIN_CHUNK_HOLD) {
+    if (action == GOBLIN_CHUNK_HOLD) {
         if (chunk->hold % GB_HOLD_KINDS == GB_HOLD_BLOCK) {
-            /* The request's own pin keeps the block while the second one is taken. */
+            /* Give the held chunk a pin of its own. The get's pin protects the block meanwhile. */
             atomic_fetch_add(&gb_arena_block(&reader->store->arena, get->pinned)->pins, 1);
         } else if (chunk->hold % GB_HOLD_KINDS == GB_HOLD_SMALL) {
             get->holds++;
         }
     }
-    if (answer < 0 && get->request != NULL) {
+    if (action < 0 && get->request != NULL) {
         gb_get_end(get, GOBLIN_ECANCELED);
     }
-    /* Tells take_piece whether the buffer stays with the embedder. */
-    chunk->hold = answer == GOBLIN_CHUNK_HOLD ? chunk->hold : UINT64_MAX;
+    /* deliver_piece checks this to learn whether the caller keeps the buffer. */
+    chunk->hold = action == GOBLIN_CHUNK_HOLD ? chunk->hold : UINT64_MAX;
     return get->request != NULL;
 }
 
-/* Hands over payload [from, from + len): metadata is gathered, what lies outside the range
- * dropped. */
-static bool hand_over(struct gb_get *get, uint64_t from, const unsigned char *bytes, uint64_t len,
-                      struct goblin_chunk *chunk)
+/* Delivers the part of the payload range [from, from + len) that the request wants next, and
+ * saves any requested metadata from it. Other bytes are skipped. Returns false if the request
+ * has ended. */
+static bool deliver_range(struct gb_get *get, uint64_t from, const unsigned char *bytes,
+                          uint64_t len, struct goblin_chunk *chunk)
 {
     if (get->want_meta && from < get->meta_len) {
         memcpy(get->meta + from, bytes, gb_min(len, get->meta_len - from));
@@ -162,9 +186,11 @@ static bool hand_over(struct gb_get *get, uint64_t from, const unsigned char *by
     chunk->len = end - begin;
     chunk->offset = begin - get->meta_len;
     get->deliver_at = end;
-    return call_back(get, chunk);
+    return call_on_chunk(get, chunk);
 }
 
+/* Copies the bytes of a verified piece that a pending promotion needs next, and finishes the
+ * promotion when its item is complete. */
 static void fill_promotion(struct gb_get *get, const struct gb_piece *piece,
                            const unsigned char *bytes)
 {
@@ -182,8 +208,9 @@ static void fill_promotion(struct gb_get *get, const struct gb_piece *piece,
     }
 }
 
-/* An empty range or value still gives one chunk. */
-static bool hand_empty(struct gb_get *get)
+/* Delivers an empty chunk if none has been delivered: even an empty range or value yields one
+ * chunk. Returns false if the callback ended the request. */
+static bool ensure_one_chunk(struct gb_get *get)
 {
     if (get->handed) {
         return true;
@@ -194,10 +221,10 @@ static bool hand_empty(struct gb_get *get)
         .offset = get->start - get->meta_len,
         .hold = gb_hold_token(GB_HOLD_SMALL, get->number),
     };
-    return call_back(get, &chunk);
+    return call_on_chunk(get, &chunk);
 }
 
-/* A cache forgets a damaged object, unless its key has been written since. */
+/* Removes a damaged object from a cache, unless its key has been written since the lookup. */
 static void drop_damaged(struct gb_get *get)
 {
     struct goblin *store = get->reader->store;
@@ -213,9 +240,9 @@ static void drop_damaged(struct gb_get *get)
     gb_index_unlock(&locked);
 }
 
-/* Ends the request because the value is damaged (GOBLIN_ECORRUPT) or could not be read (any other
- * `reason`). `piece` is where, if that is known. */
-static void fail(struct gb_get *get, const struct gb_piece *piece, int reason)
+/* Ends the request because the value is damaged (`reason` is GOBLIN_ECORRUPT) or could not be read
+ * (any other error), and records that against the drive. `piece` is the failed piece, or NULL. */
+static void fail_request(struct gb_get *get, const struct gb_piece *piece, int reason)
 {
     struct goblin *store = get->reader->store;
     uint64_t place = piece != NULL ? gb_place(piece->segment->slot, piece->at) : get->place;
@@ -225,57 +252,65 @@ static void fail(struct gb_get *get, const struct gb_piece *piece, int reason)
     } else if (piece != NULL || reason != -ENOMEM) {
         gb_device_read_failed(store, place, reason);
     }
-    /* A cache's clients fetch a missing value again. A tool must learn that it was not read. */
-    bool misses = store->options.mode == GOBLIN_MODE_CACHE &&
-                  (damaged || (!gb_error_is_resource(reason) && !store->options.maintenance));
-    if (damaged || misses) {
+    /* A cache reports a miss, so that its client fetches the value again. It reports the error
+     * instead if the value may be intact and either a resource was lacking or the store is open for
+     * maintenance: a tool must learn that the value was not read. */
+    bool reports_miss = store->options.mode == GOBLIN_MODE_CACHE &&
+                        (damaged || (!gb_error_is_resource(reason) && !store->options.maintenance));
+    if (damaged || reports_miss) {
         gb_store_tell_loss(store, get->key.data, get->key.len);
     }
-    if (damaged && misses && !store->options.read_only) {
+    if (damaged && reports_miss && !store->options.read_only) {
         drop_damaged(get);
     }
-    bool delivered = get->handed && get->load == NULL; /* goblin_load has shown nothing yet */
-    gb_get_end(get, misses && !delivered ? GOBLIN_MISS : reason);
+    /* A miss cannot follow chunks that the caller has seen. The caller of goblin_load sees none
+     * before the call returns. */
+    bool delivered = get->handed && get->load == NULL;
+    gb_get_end(get, reports_miss && !delivered ? GOBLIN_MISS : reason);
 }
 
-/* A read for several has failed, perhaps not for this one's bytes. */
-static void read_alone(struct gb_get *get, struct gb_piece *piece)
+/* Drops a piece whose shared read failed, so that it is planned again as a read of its own. The
+ * error may have been in another value's bytes. */
+static void replan_unshared(struct gb_get *get, struct gb_piece *piece)
 {
     get->plan_at = piece->from;
     gb_tail_release(get, piece, false);
 }
 
-/* The oldest piece has come. True: the request goes on. */
-static bool take_piece(struct gb_get *get)
+/* Verifies and delivers the oldest piece, whose reads have completed, or else retries it or fails
+ * the request. Returns false if the request has ended. */
+static bool deliver_piece(struct gb_get *get)
 {
     struct gb_piece *piece = &get->pieces[get->piece_head];
     int rc = gb_tail_verify(get, piece);
     if (rc < 0 && piece->run != NULL) {
-        read_alone(get, piece);
+        replan_unshared(get, piece);
         return true;
     }
     if (rc < 0 && rc != GOBLIN_ECORRUPT && gb_tail_retry(get, piece)) {
         return true;
     }
     if (rc < 0) {
-        fail(get, piece, rc);
+        fail_request(get, piece, rc);
         return false;
     }
     unsigned buffer = piece->buffer;
     const unsigned char *bytes = piece->data + piece->skew;
     struct goblin_chunk chunk = {.hold = gb_hold_token(GB_HOLD_BUFFER, buffer)};
     uint64_t before = get->deliver_at;
-    bool on = hand_over(get, piece->from, bytes, piece->to - piece->from, &chunk);
+    bool continues = deliver_range(get, piece->from, bytes, piece->to - piece->from, &chunk);
     bool held = get->deliver_at != before && chunk.hold != UINT64_MAX;
-    if (on) {
+    if (continues) {
         fill_promotion(get, piece, bytes);
     }
     gb_tail_release(get, piece, held);
     get->tail_handed = true;
-    return on;
+    return continues;
 }
 
-static bool piece_ready(const struct gb_get *get)
+/* Returns whether the oldest piece can be delivered: the get is not paused, and the reads of the
+ * piece's bytes and checksums have completed. */
+static bool is_piece_ready(const struct gb_get *get)
 {
     const struct gb_piece *piece = &get->pieces[get->piece_head];
     if (get->piece_count == 0 || get->waits) {
@@ -289,10 +324,11 @@ static bool piece_ready(const struct gb_get *get)
 
 bool gb_get_advance(struct gb_get *get)
 {
-    /* Again when what was planned came from a write block: no event will tell of it. */
+    /* Loop because a newly planned piece may have been copied from a write block. It is then ready
+     * at once, and no completion event will announce it. */
     do {
-        while (get->request != NULL && !get->busy && piece_ready(get)) {
-            if (!take_piece(get)) {
+        while (get->request != NULL && !get->busy && is_piece_ready(get)) {
+            if (!deliver_piece(get)) {
                 break;
             }
         }
@@ -301,25 +337,28 @@ bool gb_get_advance(struct gb_get *get)
         }
         int rc = gb_tail_plan(get);
         if (rc < 0) {
-            fail(get, NULL, rc);
+            fail_request(get, NULL, rc);
         } else if (!get->waits && get->deliver_at >= get->end && get->piece_count == 0 &&
-                   get->plan_at >= get->end && hand_empty(get)) {
+                   get->plan_at >= get->end && ensure_one_chunk(get)) {
             gb_get_end(get, GOBLIN_OK);
         }
-    } while (get->request != NULL && piece_ready(get));
+    } while (get->request != NULL && is_piece_ready(get));
     if (get->request == NULL) {
         gb_get_recycle(get);
         return true;
     }
+    /* If only the read of its last piece is outstanding, polls can skip this get until it
+     * completes. */
     get->dormant = get->plan_at >= get->end && get->piece_count == 1 && get->in_flight > 0;
     return false;
 }
 
-/* ---- the beginning ------------------------------------------------------------------------- */
+/* ---- starting a request --------------------------------------------------------------------- */
 
+/* Makes the get use a heap copy of the item's header, key and extent list. Returns 0 or -ENOMEM. */
 static int clone_item(struct gb_get *get, const struct gb_item *item)
 {
-    /* What is in RAM alone can be read from nowhere else. */
+    /* Copy the payload too if the object is in RAM only, since it cannot be read from disk. */
     uint32_t resident = gb_item_ram_only(item) ? gb_item_resident(item) : 0;
     const struct gb_shape shape = gb_shape_of(item, resident);
     get->clone = malloc(gb_shape_footprint(&shape));
@@ -332,6 +371,7 @@ static int clone_item(struct gb_get *get, const struct gb_item *item)
     return 0;
 }
 
+/* Clamps the request's range to the value, and converts it to payload positions. */
 static void set_range(struct gb_get *get, const struct goblin_request *request)
 {
     uint64_t size = get->info.size;
@@ -343,12 +383,14 @@ static void set_range(struct gb_get *get, const struct goblin_request *request)
     get->want_meta = (request->flags & GOBLIN_GET_META) != 0 && get->meta_len > 0;
 }
 
-/* Inside the read-side section, with a consistent look at the item: takes hold of what the request
- * will need. */
-static int take_item(struct gb_get *get, const struct gb_item *item,
+/* Keeps the item and its data readable after the RCU read-side section, in which the caller has
+ * just read the item consistently. Pins or clones the item, and holds its segments if bytes must be
+ * read from disk. Returns 0 or -ENOMEM. */
+static int hold_item(struct gb_get *get, const struct gb_item *item,
                      const struct goblin_request *request)
 {
-    bool whole = get->end <= get->resident && (!get->want_meta || get->meta_len <= get->resident);
+    bool all_resident =
+        get->end <= get->resident && (!get->want_meta || get->meta_len <= get->resident);
     uint64_t place = gb_arena_place(&get->reader->store->arena, item);
     get->item = item;
     get->extent_count = 1;
@@ -363,57 +405,60 @@ static int take_item(struct gb_get *get, const struct gb_item *item,
         get->pinned = place;
     } else {
         rc = clone_item(get, item);
-        whole = gb_item_ram_only(item);
+        all_resident = gb_item_ram_only(item);
     }
     get->key = (struct goblin_slice){gb_item_key(get->item), gb_item_key_len(item)};
-    if (rc == 0 && !whole && (request->flags & GOBLIN_GET_RESIDENT) == 0) {
+    if (rc == 0 && !all_resident && (request->flags & GOBLIN_GET_RESIDENT) == 0) {
         hold_segments(get);
     }
     return rc;
 }
 
-/* A lookup has found nothing, or an expired object. `by_key`: it was not for a pin. */
-static void count_absent(struct gb_get *get, uint64_t hash, bool by_key, bool expired)
+/* Counts why a lookup missed, if the object expired or was cleared. `expired`: the index still has
+ * the expired object. Lookups for a pin (`by_key` is false) are not counted. */
+static void count_miss_cause(struct gb_get *get, uint64_t hash, bool by_key, bool expired)
 {
     if (by_key) {
         struct gb_departed *departed = &get->reader->store->evictions.departed;
-        enum gb_departure why = gb_departed_ask(departed, hash, expired);
-        gb_tally_add(&get->reader->tally, GB_COUNT_misses_expired, why == GB_DEPARTURE_EXPIRED);
-        gb_tally_add(&get->reader->tally, GB_COUNT_misses_cleared, why == GB_DEPARTURE_CLEARED);
+        enum gb_departure cause = gb_departed_ask(departed, hash, expired);
+        gb_tally_add(&get->reader->tally, GB_COUNT_misses_expired, cause == GB_DEPARTURE_EXPIRED);
+        gb_tally_add(&get->reader->tally, GB_COUNT_misses_cleared, cause == GB_DEPARTURE_CLEARED);
     }
 }
 
-/* What a request through a pin accepts of the index; see gb_pin_matches. */
-struct wanted {
+/* The item that a request through a pin accepts from the index; see gb_pin_matches. */
+struct match {
     const struct goblin_pin *pin;
     bool exactly;
 };
 
-/* Looks the key up and takes hold of it: 0, a fault, or GOBLIN_ECANCELED as "not there". `wanted`
- * is NULL for a request by key. */
+/* Looks the key up, counts the access, and holds the item. `match` is NULL except for a request
+ * through a pin. Returns 0, -ENOMEM, or GOBLIN_ECANCELED, which here means that no acceptable item
+ * was found. */
 static int look_up(struct gb_get *get, const struct goblin_request *request, uint64_t hash,
-                   const struct wanted *wanted)
+                   const struct match *match)
 {
     struct goblin *store = get->reader->store;
     const struct goblin_slice key = request->key;
     int rc = GOBLIN_ECANCELED;
     gb_rcu_read_lock();
     for (;;) {
-        struct gb_glimpse glimpse;
-        const struct gb_item *item = gb_index_find(store->index, hash, key.data, key.len, &glimpse);
+        struct gb_glimpse lookup;
+        const struct gb_item *item = gb_index_find(store->index, hash, key.data, key.len, &lookup);
         if (item == NULL) {
-            count_absent(get, hash, wanted == NULL, false);
+            count_miss_cause(get, hash, match == NULL, false);
             break;
         }
         get->place = atomic_load_explicit(&item->place, memory_order_relaxed);
         get->sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
         gb_item_describe(item, &get->info);
-        if (!gb_index_unchanged(&glimpse)) {
+        if (!gb_index_unchanged(&lookup)) {
             continue;
         }
-        if (wanted != NULL ? !gb_pin_matches(wanted->pin, get, wanted->exactly)
-                           : gb_store_expired(store, get->info.expires_ms)) {
-            count_absent(get, hash, wanted == NULL, true);
+        /* A pinned value stays readable after it has expired. */
+        if (match != NULL ? !gb_pin_matches(match->pin, get, match->exactly)
+                          : gb_store_expired(store, get->info.expires_ms)) {
+            count_miss_cause(get, hash, match == NULL, true);
             break;
         }
         gb_store_export_info(store, &get->info);
@@ -428,15 +473,15 @@ static int look_up(struct gb_get *get, const struct goblin_request *request, uin
                 gb_admission_ask(store, (struct gb_item *)(uintptr_t)item);
             }
         }
-        rc = take_item(get, item, request);
+        rc = hold_item(get, item, request);
         break;
     }
     gb_rcu_read_unlock();
     return rc;
 }
 
-/* The resident part of a held item. */
-static bool answer_head(struct gb_get *get)
+/* Delivers the resident part of the requested range. Returns false if the request has ended. */
+static bool deliver_head(struct gb_get *get)
 {
     if (get->want_meta) {
         get->meta = malloc(get->meta_len);
@@ -449,20 +494,22 @@ static bool answer_head(struct gb_get *get)
     struct goblin_chunk chunk = {.resident = true,
                                  .hold = gb_hold_token(GB_HOLD_BLOCK, get->pinned)};
     if (get->pinned == 0) {
-        chunk.hold = gb_hold_token(GB_HOLD_SMALL, get->number); /* the bytes are a copy */
+        chunk.hold = gb_hold_token(GB_HOLD_SMALL, get->number); /* the bytes are in `clone` */
     }
-    uint64_t have = get->resident;
-    if (get->want_meta && have < get->meta_len) {
-        memcpy(get->meta, bytes, have);
-        return true; /* no chunk before the metadata is there */
+    uint64_t resident = get->resident;
+    if (get->want_meta && resident < get->meta_len) {
+        memcpy(get->meta, bytes, resident);
+        return true; /* the first chunk must wait for the rest of the metadata */
     }
-    if (have > 0 && !hand_over(get, 0, bytes, have, &chunk)) {
+    if (resident > 0 && !deliver_range(get, 0, bytes, resident, &chunk)) {
         return false;
     }
     return true;
 }
 
-static void admit(struct gb_get *get, const struct goblin_request *request)
+/* Offers the object for promotion, if the request reads the whole value, counts as an access, and
+ * has the item pinned. */
+static void try_promote(struct gb_get *get, const struct goblin_request *request)
 {
     bool all = request->offset == 0 && get->end == get->size;
     if (all && get->request != NULL && get->pinned != 0 &&
@@ -471,7 +518,8 @@ static void admit(struct gb_get *get, const struct goblin_request *request)
     }
 }
 
-/* Reads that are left to the next poll go to the device together, in one system call. */
+/* Submits the prepared reads, unless the next poll or goblin_get_many will submit them together
+ * with others, in one system call. */
 static void submit_reads(struct goblin_reader *reader, bool later)
 {
     if (!later && !reader->gathers) {
@@ -479,10 +527,12 @@ static void submit_reads(struct goblin_reader *reader, bool later)
     }
 }
 
-/* Whether anything has to be read, and from where on. */
-static bool has_tail(struct gb_get *get, const struct goblin_request *request)
+/* Sets plan_at to the first position to read from disk. Returns false if nothing is to be read. */
+static bool find_tail_start(struct gb_get *get, const struct goblin_request *request)
 {
     get->plan_at = gb_max(get->start, get->resident);
+    /* Start directly after the resident bytes if metadata is missing, or if the request begins at
+     * offset 0: a promotion needs the payload without gaps. */
     if ((get->want_meta && get->resident < get->meta_len) || request->offset == 0) {
         get->plan_at = get->resident;
     }
@@ -493,20 +543,24 @@ static bool has_tail(struct gb_get *get, const struct goblin_request *request)
     return false;
 }
 
-/* What is not resident: plan, submit, and while the device works ask for room in RAM. */
+/* Continues a request after its head. Ends it if nothing is to be read. Otherwise plans and submits
+ * the first reads, and tries to promote the object while the device works. */
 static void read_tail(struct gb_get *get, const struct goblin_request *request)
 {
     struct goblin_reader *reader = get->reader;
-    if (!has_tail(get, request)) {
-        bool whole = get->deliver_at >= get->end;
-        gb_tally_add(&reader->tally, GB_COUNT_hits_resident, whole);
-        if (!whole || hand_empty(get)) {
-            gb_get_end(get, whole || get->handed ? GOBLIN_OK : GOBLIN_MISS);
+    if (!find_tail_start(get, request)) {
+        /* With GOBLIN_GET_RESIDENT the range may be incomplete. That is a miss if no chunk at all
+         * was delivered. */
+        bool complete = get->deliver_at >= get->end;
+        gb_tally_add(&reader->tally, GB_COUNT_hits_resident, complete);
+        if (!complete || ensure_one_chunk(get)) {
+            gb_get_end(get, complete || get->handed ? GOBLIN_OK : GOBLIN_MISS);
         }
         gb_get_recycle(get);
         return;
     }
     bool later = (request->flags & GOBLIN_GET_LATER) != 0;
+    /* Return at once, so that the caller can send the head. The next poll plans the reads. */
     if (later && get->handed && get->load == NULL) {
         get->put_off = reader->put_off = true;
         return;
@@ -519,13 +573,13 @@ static void read_tail(struct gb_get *get, const struct goblin_request *request)
     }
     rc = gb_tail_plan(get);
     if (rc < 0) {
-        fail(get, NULL, rc);
+        fail_request(get, NULL, rc);
         gb_get_recycle(get);
         return;
     }
     submit_reads(reader, later);
-    admit(get, request);
-    if (piece_ready(get)) {
+    try_promote(get, request);
+    if (is_piece_ready(get)) {
         (void)gb_get_advance(get);
         submit_reads(reader, later);
     }
@@ -536,20 +590,21 @@ void gb_get_admit_put_off(struct goblin_reader *reader)
     reader->put_off = false;
     for (struct gb_get *get = reader->active; get != NULL; get = get->next) {
         if (get->put_off && !get->tail_handed && get->request != NULL) {
-            admit(get, get->request);
+            try_promote(get, get->request);
         }
         get->put_off = false;
     }
 }
 
-static struct gb_get *take_get(struct goblin_reader *reader, struct goblin_request *request,
-                               int *answer, struct goblin_buffer *load)
+/* Takes a get from the free list, resets it for `request`, and adds it to the active list. */
+static struct gb_get *activate_get(struct goblin_reader *reader, struct goblin_request *request,
+                                   int *result, struct goblin_buffer *load)
 {
     struct gb_get *get = reader->free_gets;
     reader->free_gets = get->next;
     get->free = false;
     get->request = request;
-    get->answer = answer;
+    get->answer = result;
     get->load = load;
     get->handed = false;
     get->first_planned = false;
@@ -576,8 +631,9 @@ static struct gb_get *take_get(struct goblin_reader *reader, struct goblin_reque
     return get;
 }
 
-/* `rc`: of the lookup. */
-static void begin(struct gb_get *get, const struct goblin_request *request, int rc)
+/* Serves a request whose lookup returned `rc`: ends it, or delivers the head and starts on the
+ * tail. */
+static void serve_request(struct gb_get *get, const struct goblin_request *request, int rc)
 {
     gb_tally_add(&get->reader->tally, GB_COUNT_gets, (request->flags & GOBLIN_GET_QUIET) == 0);
     if (rc < 0) {
@@ -585,7 +641,7 @@ static void begin(struct gb_get *get, const struct goblin_request *request, int 
         gb_get_recycle(get);
         return;
     }
-    if (!answer_head(get)) {
+    if (!deliver_head(get)) {
         gb_get_recycle(get);
         return;
     }
@@ -593,15 +649,16 @@ static void begin(struct gb_get *get, const struct goblin_request *request, int 
 }
 
 void gb_get_start(struct goblin_reader *reader, struct goblin_request *request, uint64_t hash,
-                  int *answer, struct goblin_buffer *load)
+                  int *result, struct goblin_buffer *load)
 {
-    struct gb_get *get = take_get(reader, request, answer, load);
-    begin(get, request, look_up(get, request, hash, NULL));
+    struct gb_get *get = activate_get(reader, request, result, load);
+    serve_request(get, request, look_up(get, request, hash, NULL));
 }
 
-/* Takes hold of the value where the pin found it; answers as look_up does. */
-static int take_pinned(struct gb_get *get, const struct goblin_request *request,
-                       const struct goblin_pin *pin)
+/* Sets the get up to read the value from the pin's disk location, or from the pin's copy of a value
+ * that was in RAM only. Returns 0, -ENOMEM, or GOBLIN_ECANCELED if the value is no longer there. */
+static int hold_pinned_value(struct gb_get *get, const struct goblin_request *request,
+                             const struct goblin_pin *pin)
 {
     get->info = pin->info;
     get->place = pin->place;
@@ -625,25 +682,29 @@ static int take_pinned(struct gb_get *get, const struct goblin_request *request,
     return GOBLIN_ECANCELED;
 }
 
-/* The index comes first, because it has the resident bytes. */
+/* Tries three sources in order:
+ * 1. The index, if the key still has the pinned record. It comes first because it has the resident
+ *    bytes.
+ * 2. The location or copy that the pin recorded.
+ * 3. The index again, accepting a value that garbage collection may have moved. */
 void gb_get_start_pinned(struct goblin_reader *reader, struct goblin_request *request,
                          const struct goblin_pin *pin)
 {
-    struct gb_get *get = take_get(reader, request, NULL, NULL);
+    struct gb_get *get = activate_get(reader, request, NULL, NULL);
     uint64_t hash = gb_index_hash(reader->store->index, request->key.data, request->key.len);
-    int rc = look_up(get, request, hash, &(struct wanted){pin, true});
-    rc = rc == GOBLIN_ECANCELED ? take_pinned(get, request, pin) : rc;
-    rc = rc == GOBLIN_ECANCELED ? look_up(get, request, hash, &(struct wanted){pin, false}) : rc;
+    int rc = look_up(get, request, hash, &(struct match){pin, true});
+    rc = rc == GOBLIN_ECANCELED ? hold_pinned_value(get, request, pin) : rc;
+    rc = rc == GOBLIN_ECANCELED ? look_up(get, request, hash, &(struct match){pin, false}) : rc;
     get->info = pin->info;
-    begin(get, request, rc);
+    serve_request(get, request, rc);
 }
 
 /* ---- requests of a scan --------------------------------------------------------------------- */
 
 void gb_get_start_ahead(struct goblin_reader *reader, struct goblin_request *request, uint64_t hash,
-                        struct gb_run *run)
+                        struct gb_run *shared)
 {
-    struct gb_get *get = take_get(reader, request, NULL, NULL);
+    struct gb_get *get = activate_get(reader, request, NULL, NULL);
     gb_tally_add(&reader->tally, GB_COUNT_gets, (request->flags & GOBLIN_GET_QUIET) == 0);
     get->waits = true;
     int rc = look_up(get, request, hash, NULL);
@@ -652,19 +713,20 @@ void gb_get_start_ahead(struct goblin_reader *reader, struct goblin_request *req
         gb_get_recycle(get);
         return;
     }
-    if (!has_tail(get, request)) {
+    if (!find_tail_start(get, request)) {
         return;
     }
     get->reads = true;
-    get->run = run;
+    get->run = shared;
     rc = gb_tail_plan(get);
     get->run = NULL;
     if (rc < 0) {
-        fail(get, NULL, rc);
+        fail_request(get, NULL, rc);
         gb_get_recycle(get);
-    } else if (run == NULL || !run->shared) {
-        /* Of a run that brings others, too, no read is saved by having this one in RAM. */
-        admit(get, request);
+    } else if (shared == NULL || !shared->shared) {
+        /* Promote only objects that need a read of their own. If the shared read also fetches other
+         * values, having this one in RAM would save no read. */
+        try_promote(get, request);
     }
 }
 
@@ -678,7 +740,7 @@ void gb_get_take_turn(struct goblin_request *request)
 {
     struct gb_get *get = request->internal;
     get->waits = false;
-    if (!answer_head(get)) {
+    if (!deliver_head(get)) {
         gb_get_recycle(get);
     } else if (!get->reads) {
         read_tail(get, request);

@@ -1,21 +1,24 @@
-/* Many gets in one call. Keys are taken in groups: memory is asked for all buckets of a group, then
- * for all items, then each request is started; what the group needs of the device is submitted at
- * once. */
+/*
+ * goblin_get_many: runs many requests in one blocking call. The keys are handled in groups, so that
+ * their cache misses and device reads overlap. For each group it prefetches all buckets, then all
+ * items, starts the requests, and submits their device reads together.
+ */
 #include <errno.h>
 
 #include "engine/read/reader_internal.h"
 
-#define AT_ONCE GB_INDEX_PREFETCH_MAX
-#define PENDING INT32_MAX /* no result */
+#define GROUP_SIZE GB_INDEX_PREFETCH_MAX
+#define PENDING    INT32_MAX /* in `results`: the request has not ended */
 
+/* The state of one call. */
 struct many {
     struct goblin_reader *reader;
     struct goblin_request *requests;
     size_t stride; /* bytes from one request to the next */
     int *results;
     size_t count;
-    size_t started; /* requests before this one are, or have ended */
-    size_t ended;   /* requests before this one have */
+    size_t started; /* number of requests that have been started */
+    size_t ended;   /* all requests before this index have ended */
 };
 
 static struct goblin_request *request_at(const struct many *many, size_t number)
@@ -23,7 +26,7 @@ static struct goblin_request *request_at(const struct many *many, size_t number)
     return (void *)((unsigned char *)many->requests + number * many->stride);
 }
 
-static int check(const struct many *many)
+static int check_requests(const struct many *many)
 {
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < many->count; i++) {
@@ -33,7 +36,9 @@ static int check(const struct many *many)
     return rc;
 }
 
-static int start(struct many *many, uint64_t hash)
+/* Starts the next request, first waiting for a free get if necessary. Returns 0 or an error of
+ * gb_reader_wait. */
+static int start_next(struct many *many, uint64_t hash)
 {
     struct goblin_reader *reader = many->reader;
     int rc = 0;
@@ -47,11 +52,11 @@ static int start(struct many *many, uint64_t hash)
     struct goblin_request *request = request_at(many, many->started);
     int *result = &many->results[many->started];
     many->started++;
-    int answer = gb_get_small(reader, request, hash);
-    if (answer == GB_GET_NOT_SMALL) {
+    int small_result = gb_get_small(reader, request, hash);
+    if (small_result == GB_GET_NOT_SMALL) {
         gb_get_start(reader, request, hash, result, NULL);
     } else {
-        *result = answer;
+        *result = small_result;
     }
     return 0;
 }
@@ -60,7 +65,7 @@ static int start_group(struct many *many, size_t count)
 {
     struct goblin_reader *reader = many->reader;
     const struct gb_index *index = reader->store->index;
-    uint64_t hash[AT_ONCE];
+    uint64_t hash[GROUP_SIZE];
     for (size_t i = 0; i < count; i++) {
         const struct goblin_slice key = request_at(many, many->started + i)->key;
         hash[i] = gb_index_hash(index, key.data, key.len);
@@ -69,10 +74,11 @@ static int start_group(struct many *many, size_t count)
     int rc = 0;
     reader->gathers = true;
     for (size_t i = 0; rc == 0 && i < count; i++) {
-        rc = start(many, hash[i]);
+        rc = start_next(many, hash[i]);
     }
     reader->gathers = false;
-    (void)reader->queue->io->ops->queue_submit(reader->queue); /* a poll tries again */
+    /* On failure, the next poll submits again. */
+    (void)reader->queue->io->ops->queue_submit(reader->queue);
     return rc;
 }
 
@@ -84,8 +90,9 @@ static bool all_ended(struct many *many)
     return many->ended == many->count;
 }
 
-/* Nothing in the reader may point to the results any more. */
-static void abandon(struct many *many)
+/* Cancels all unfinished requests after an error, including those not started yet. The reader must
+ * keep no pointer into `results` once the call returns. */
+static void cancel_pending(struct many *many)
 {
     for (size_t i = many->ended; i < many->count; i++) {
         struct goblin_request *request = request_at(many, i);
@@ -114,7 +121,7 @@ int gb_native_get_many(struct goblin_reader *reader, struct goblin_request *requ
                         .stride = stride,
                         .results = results,
                         .count = count};
-    int rc = check(&many);
+    int rc = check_requests(&many);
     if (rc < 0) {
         return rc;
     }
@@ -122,14 +129,15 @@ int gb_native_get_many(struct goblin_reader *reader, struct goblin_request *requ
         results[i] = PENDING;
     }
     while (rc == 0 && many.started < count) {
-        rc = start_group(&many, gb_min(count - many.started, AT_ONCE));
+        rc = start_group(&many, gb_min(count - many.started, GROUP_SIZE));
     }
     while (rc == 0 && !all_ended(&many)) {
         rc = gb_reader_wait(reader);
+        /* A poll can end the last requests without any device read; -EAGAIN is then no error. */
         rc = rc == -EAGAIN && all_ended(&many) ? 0 : rc;
     }
     if (rc < 0) {
-        abandon(&many);
+        cancel_pending(&many);
     }
     return rc < 0 ? rc : GOBLIN_OK;
 }

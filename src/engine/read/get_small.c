@@ -1,5 +1,8 @@
-/* Gets of small resident objects, most of what a cache is asked: bytes are copied out within the
- * read-side section and handed over after it, without state, lists or pins. */
+/*
+ * The fast path for gets of small resident objects, which are most of a cache's requests. The bytes
+ * are copied out inside the RCU read-side section and delivered after it, so the request needs no
+ * pin, no state and no entry in the active list.
+ */
 #include <string.h>
 
 #include "engine/index/index_look.h"
@@ -9,15 +12,16 @@
 
 #define TICK_REQUESTS 256u
 
-/* What a small resident object answers, copied out of its block. */
-struct quick {
+/* A hit whose bytes have been copied out of the arena. */
+struct hit {
     struct goblin_info info;
     uint64_t from;  /* payload position of the first byte copied */
-    uint64_t start; /* payload range asked for */
+    uint64_t start; /* the requested payload range is [start, end) */
     uint64_t end;
 };
 
-static inline void tick(struct goblin_reader *reader)
+/* Counts a request towards the ageing of access counts, which is advanced in batches. */
+static inline void count_request(struct goblin_reader *reader)
 {
     if (++reader->ticks == TICK_REQUESTS) {
         reader->ticks = 0;
@@ -25,8 +29,9 @@ static inline void tick(struct goblin_reader *reader)
     }
 }
 
-/* A small object is worth its bytes after a few accesses; beyond them one in four counts. */
-static inline void touch(const struct goblin_reader *reader, struct gb_item *item)
+/* Counts an access, and queues an object that is in RAM only for writing. A few accesses make a
+ * small object worth its memory, so from the fourth on only one request in four is recorded. */
+static inline void count_access(const struct goblin_reader *reader, struct gb_item *item)
 {
     uint32_t epoch = atomic_load_explicit(&reader->store->residency.epoch, memory_order_relaxed);
     (void)gb_heat_touch_sparing(item, epoch, 4, reader->ticks % 4 == 0);
@@ -35,22 +40,25 @@ static inline void touch(const struct goblin_reader *reader, struct gb_item *ite
     }
 }
 
-static inline void count(struct goblin_reader *reader, uint64_t bytes)
+/* Counts a hit. Only the reader's thread writes these counters, so no atomic addition is needed. */
+static inline void count_hit(struct goblin_reader *reader, uint64_t bytes)
 {
     uint64_t hits = atomic_load_explicit(&reader->small_hits, memory_order_relaxed);
-    uint64_t sum = atomic_load_explicit(&reader->small_bytes, memory_order_relaxed);
+    uint64_t total = atomic_load_explicit(&reader->small_bytes, memory_order_relaxed);
     atomic_store_explicit(&reader->small_hits, hits + 1, memory_order_relaxed);
-    atomic_store_explicit(&reader->small_bytes, sum + bytes, memory_order_relaxed);
+    atomic_store_explicit(&reader->small_bytes, total + bytes, memory_order_relaxed);
 }
 
-/* Inside the read-side section: the key's item, described, or NULL. */
-static GB_ALWAYS_INLINE struct gb_item *find(const struct goblin_reader *reader,
-                                             struct goblin_slice key, uint64_t hash,
-                                             struct goblin_info *info)
+/* Returns the key's item and fills in `info`, or returns NULL if the key is absent or expired. Call
+ * it inside the read-side section. The bucket's version is not checked again: gb_item_describe
+ * orders its own loads, and an item's bytes never change. */
+static GB_ALWAYS_INLINE struct gb_item *find_item(const struct goblin_reader *reader,
+                                                  struct goblin_slice key, uint64_t hash,
+                                                  struct goblin_info *info)
 {
     struct goblin *store = reader->store;
-    struct gb_glimpse glimpse;
-    const struct gb_item *item = gb_index_look(store->index, hash, key.data, key.len, &glimpse);
+    struct gb_glimpse lookup;
+    const struct gb_item *item = gb_index_look(store->index, hash, key.data, key.len, &lookup);
     if (item == NULL) {
         return NULL;
     }
@@ -62,65 +70,67 @@ static GB_ALWAYS_INLINE struct gb_item *find(const struct goblin_reader *reader,
     return (struct gb_item *)(uintptr_t)item;
 }
 
-/* Inside the read-side section: true if all that is asked for is resident and small. */
+/* Copies the requested range to `to` and counts the access. Returns false if the range is not
+ * resident or not small, or the request may be pinned. Call it inside the read-side section. */
 static inline bool copy_range(struct goblin_reader *reader, const struct goblin_request *request,
-                              struct gb_item *item, struct quick *quick, unsigned char *to)
+                              struct gb_item *item, struct hit *hit, unsigned char *to)
 {
-    uint32_t meta_len = quick->info.meta_len;
-    uint64_t size = quick->info.size;
+    uint32_t meta_len = hit->info.meta_len;
+    uint64_t size = hit->info.size;
     uint64_t start = gb_min(request->offset, size);
     uint64_t len = size - start;
     if (request->length != 0) {
         len = gb_min(len, request->length);
     }
-    quick->start = start + meta_len;
-    quick->end = quick->start + len;
-    /* Metadata, if it is asked for, lies in front and is copied with all between. */
+    hit->start = start + meta_len;
+    hit->end = hit->start + len;
+    /* Requested metadata precedes the value, so copy everything from the start of the payload. */
     bool want_meta = (request->flags & GOBLIN_GET_META) != 0;
-    quick->from = want_meta && meta_len > 0 ? 0 : quick->start;
-    if (quick->end > gb_item_resident(item) || quick->end - quick->from > GB_SMALL_MAX ||
+    hit->from = want_meta && meta_len > 0 ? 0 : hit->start;
+    if (hit->end > gb_item_resident(item) || hit->end - hit->from > GB_SMALL_MAX ||
         (request->flags & GOBLIN_GET_PIN) != 0) {
         return false;
     }
-    memcpy(to, gb_item_bytes(item) + quick->from, quick->end - quick->from);
+    memcpy(to, gb_item_bytes(item) + hit->from, hit->end - hit->from);
     if ((request->flags & GOBLIN_GET_QUIET) == 0) {
-        touch(reader, item);
+        count_access(reader, item);
     }
     return true;
 }
 
-/* Hands a copied answer over. `get` lends its buffer, and is off the list meanwhile, so that
- * requests which the callback submits take others. */
-static inline int hand_over(struct gb_get *get, struct goblin_request *request,
-                            const struct quick *quick)
+/* Delivers a copied hit as one chunk, from the `small` buffer of the first free get. The get is off
+ * the free list during the callback, so that requests submitted by the callback use other gets, and
+ * stays off while the chunk is held. Returns GOBLIN_OK or GOBLIN_ECANCELED. */
+static inline int deliver_hit(struct gb_get *get, struct goblin_request *request,
+                              const struct hit *hit)
 {
     struct goblin_reader *reader = get->reader;
     struct goblin_chunk chunk = {
-        .data = get->small + (quick->start - quick->from),
-        .len = quick->end - quick->start,
-        .offset = quick->start - quick->info.meta_len,
-        .info = &quick->info,
+        .data = get->small + (hit->start - hit->from),
+        .len = hit->end - hit->start,
+        .offset = hit->start - hit->info.meta_len,
+        .info = &hit->info,
         .resident = true,
         .last = true,
         .hold = gb_hold_token(GB_HOLD_SMALL, get->number),
     };
     if ((request->flags & GOBLIN_GET_META) != 0) {
-        chunk.meta = (struct goblin_slice){get->small, quick->info.meta_len};
+        chunk.meta = (struct goblin_slice){get->small, hit->info.meta_len};
     }
     reader->free_gets = get->next;
-    int told = request->on_chunk(request->arg, &chunk);
-    if (told == GOBLIN_CHUNK_HOLD) {
+    int action = request->on_chunk(request->arg, &chunk);
+    if (action == GOBLIN_CHUNK_HOLD) {
         get->free = false;
         get->holds = 1;
     } else {
         get->next = reader->free_gets;
         reader->free_gets = get;
     }
-    if (told < 0) {
+    if (action < 0) {
         return GOBLIN_ECANCELED;
     }
     if ((request->flags & GOBLIN_GET_QUIET) == 0) {
-        count(reader, chunk.len);
+        count_hit(reader, chunk.len);
     }
     return GOBLIN_OK;
 }
@@ -128,23 +138,25 @@ static inline int hand_over(struct gb_get *get, struct goblin_request *request,
 int gb_get_small(struct goblin_reader *reader, struct goblin_request *request, uint64_t hash)
 {
     struct gb_get *get = reader->free_gets;
-    struct quick quick;
-    tick(reader);
+    struct hit hit;
+    count_request(reader);
     gb_rcu_read_lock();
-    struct gb_item *item = find(reader, request->key, hash, &quick.info);
-    bool done = item != NULL && copy_range(reader, request, item, &quick, get->small);
+    struct gb_item *item = find_item(reader, request->key, hash, &hit.info);
+    bool done = item != NULL && copy_range(reader, request, item, &hit, get->small);
     gb_rcu_read_unlock();
     if (!done) {
         return GB_GET_NOT_SMALL;
     }
-    int answer = hand_over(get, request, &quick);
+    int result = deliver_hit(get, request, &hit);
     if (request->on_done != NULL) {
-        request->on_done(request->arg, answer, answer == GOBLIN_OK ? &quick.info : NULL);
+        request->on_done(request->arg, result, result == GOBLIN_OK ? &hit.info : NULL);
     }
-    return answer;
+    return result;
 }
 
-/* Inside the read-side section: the whole payload into buffers that are large enough. */
+/* Copies the value to into[0] and the metadata to into[1], if given. Returns false unless the
+ * payload is small and resident and the buffers are large enough. Call it inside the read-side
+ * section. */
 static inline bool copy_whole(const struct gb_item *item, const struct goblin_info *info,
                               struct goblin_buffer *const into[2])
 {
@@ -170,18 +182,18 @@ bool gb_get_small_load(struct goblin_reader *reader, struct goblin_slice key, ui
                        struct goblin_buffer *const into[2], struct goblin_info *info)
 {
     struct goblin_info found;
-    tick(reader);
+    count_request(reader);
     gb_rcu_read_lock();
-    struct gb_item *item = find(reader, key, hash, &found);
+    struct gb_item *item = find_item(reader, key, hash, &found);
     bool done = item != NULL && copy_whole(item, &found, into);
     if (done) {
-        touch(reader, item);
+        count_access(reader, item);
     }
     gb_rcu_read_unlock();
     if (!done) {
         return false;
     }
-    count(reader, found.size);
+    count_hit(reader, found.size);
     if (info != NULL) {
         *info = found;
     }

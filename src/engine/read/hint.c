@@ -1,13 +1,17 @@
-/* Keys that come next. Buckets are asked for first and items after all of them: one wait for memory
- * serves many keys. */
+/*
+ * goblin_hint: prefetches the index buckets and items of keys that the caller will use soon. All
+ * buckets of a group are prefetched before its items, so that the cache misses of many keys
+ * overlap.
+ */
 #include "engine/core/store.h"
 
-static void hint_some(const struct goblin *store, const struct goblin_slice *keys, size_t count)
+static void prefetch_group(const struct goblin *store, const struct goblin_slice *keys,
+                           size_t count)
 {
     uint64_t hash[GB_INDEX_PREFETCH_MAX];
     for (size_t i = 0; i < count; i++) {
-        bool good = gb_check_key(keys[i]) == 0;
-        hash[i] = good ? gb_index_hash(store->index, keys[i].data, keys[i].len) : 0;
+        bool valid = gb_check_key(keys[i]) == 0;
+        hash[i] = valid ? gb_index_hash(store->index, keys[i].data, keys[i].len) : 0;
     }
     gb_index_prefetch_many(store->index, hash, count, true);
 }
@@ -15,9 +19,9 @@ static void hint_some(const struct goblin *store, const struct goblin_slice *key
 void goblin_hint(const struct goblin *store, const struct goblin_slice *keys, size_t count)
 {
     while (count > 0) {
-        size_t some = gb_min(count, GB_INDEX_PREFETCH_MAX);
-        hint_some(store, keys, some);
-        keys += some;
-        count -= some;
+        size_t group_size = gb_min(count, GB_INDEX_PREFETCH_MAX);
+        prefetch_group(store, keys, group_size);
+        keys += group_size;
+        count -= group_size;
     }
 }

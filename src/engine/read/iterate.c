@@ -1,4 +1,7 @@
-/* Iteration over all keys, and clear. */
+/*
+ * The two operations that walk the whole index: goblin_iterate, which visits every object in hash
+ * order, and goblin_clear, which deletes every object.
+ */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -9,8 +12,9 @@
 #include "engine/core/store.h"
 #include "engine/log/lane_internal.h"
 
-#define CLEAR_PATIENCE 50u /* looks for room for a clear, 20 ms apart */
+#define CLEAR_RETRIES 50u /* retries of a clear that finds no disk space, 20 ms apart */
 
+/* One copied object. Its key is at `key_offset` in the `keys` of struct bucket_copy. */
 struct entry {
     struct goblin_info info;
     uint64_t position; /* see gb_index_scan_position */
@@ -18,10 +22,10 @@ struct entry {
     uint32_t key_len;
 };
 
-/* The objects of one bucket, copied so that callbacks run without its lock. */
+/* The objects of one bucket, copied so that the callbacks can run without the bucket's lock. */
 struct bucket_copy {
     struct goblin *store;
-    uint64_t from;         /* objects before this position have been visited */
+    uint64_t from;         /* objects before this position were visited earlier */
     struct entry *entries; /* ordered by position */
     size_t count;
     size_t entries_capacity_bytes;
@@ -31,8 +35,9 @@ struct bucket_copy {
     int error;
 };
 
-/* Returns `memory` with room for `bytes`, or NULL; it is then unchanged. */
-static void *reserve(void *memory, size_t *capacity, size_t bytes)
+/* Grows `memory` to at least `bytes` and returns it. On failure returns NULL, and `memory` stays
+ * valid. */
+static void *grow_array(void *memory, size_t *capacity, size_t bytes)
 {
     if (bytes <= *capacity) {
         return memory;
@@ -42,16 +47,17 @@ static void *reserve(void *memory, size_t *capacity, size_t bytes)
     return grown;
 }
 
+/* Adds an entry and its key to the copy, keeping the entries sorted. Returns 0 or -ENOMEM. */
 static int add_entry(struct bucket_copy *copy, const struct entry *entry, const void *key)
 {
-    struct entry *entries =
-        reserve(copy->entries, &copy->entries_capacity_bytes, (copy->count + 1) * sizeof(*entry));
+    struct entry *entries = grow_array(copy->entries, &copy->entries_capacity_bytes,
+                                       (copy->count + 1) * sizeof(*entry));
     if (entries == NULL) {
         return -ENOMEM;
     }
     copy->entries = entries;
     unsigned char *keys =
-        reserve(copy->keys, &copy->keys_capacity, copy->keys_len + entry->key_len);
+        grow_array(copy->keys, &copy->keys_capacity, copy->keys_len + entry->key_len);
     if (keys == NULL) {
         return -ENOMEM;
     }
@@ -66,6 +72,7 @@ static int add_entry(struct bucket_copy *copy, const struct entry *entry, const 
     return 0;
 }
 
+/* Copies an item of the locked bucket, unless it has expired or was visited earlier. */
 static void copy_item(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     (void)locked;
@@ -81,7 +88,8 @@ static void copy_item(void *arg, struct gb_locked *locked, struct gb_item *item)
     copy->error = add_entry(copy, &entry, gb_item_key(item));
 }
 
-/* Visits the rest of the cursor's bucket. The cursor then names the first object not visited. */
+/* Visits the objects of the cursor's bucket, from the cursor on, and moves the cursor to the first
+ * object not visited. Returns 0, -ENOMEM, or the callback's nonzero result. */
 static int visit_bucket(struct bucket_copy *copy, uint64_t *cursor, goblin_iterate_fn visit,
                         void *arg)
 {
@@ -123,6 +131,7 @@ int goblin_iterate(struct goblin *store, uint64_t *cursor, size_t limit, goblin_
 
 /* ---- clear --------------------------------------------------------------------------------- */
 
+/* A pass over the index that removes the objects with a sequence number below `before`. */
 struct sweep {
     struct goblin *store;
     uint64_t before;
@@ -141,8 +150,9 @@ static void sweep_item(void *arg, struct gb_locked *locked, struct gb_item *item
     }
 }
 
-/* One CLEAR record in every lane, because each lane's segments leave by themselves: in all of
- * them or in none. Every lane is locked. */
+/* Appends a CLEAR record to every lane, or to none if one lane fails. Each lane needs its own,
+ * because the lanes' segments are collected independently. The caller has called lock_lanes. Sets
+ * `serials` to the values for gb_lane_synced. Returns 0 or the error. */
 static int append_clears(struct goblin *store, uint64_t serials[GB_LANES_MAX])
 {
     struct gb_append appends[GB_LANES_MAX];
@@ -156,6 +166,7 @@ static int append_clears(struct goblin *store, uint64_t serials[GB_LANES_MAX])
         gb_lane_stall_begin(&store->lanes[begun]);
         begun += rc == 0;
     }
+    /* Commit the records only if all lanes had space; otherwise cancel those that were begun. */
     for (unsigned i = 0; i < begun; i++) {
         gb_lane_stall_end(&store->lanes[i]);
         if (rc == 0) {
@@ -169,7 +180,9 @@ static int append_clears(struct goblin *store, uint64_t serials[GB_LANES_MAX])
     return rc;
 }
 
-/* A lane counts as stalled except while it is appended to: another may make all of them wait. */
+/* Locks all lanes and marks them as stalled, which lets readers copy from their write blocks. An
+ * append to one lane may wait for the disk while all are locked, so a lane is unmarked only during
+ * its own append. */
 static void lock_lanes(struct goblin *store)
 {
     for (unsigned i = 0; i < store->lane_count; i++) {
@@ -186,8 +199,9 @@ static void unlock_lanes(struct goblin *store)
     }
 }
 
-/* A full store may have fewer free segments than lanes. Each lane then gets room as for a delete,
- * which leaves the cleaner the segment that it needs to serve the next one. */
+/* Tries to give each lane an open segment before all are locked, because a full store may have
+ * fewer free segments than lanes. Each lane obtains space as for a delete, which leaves the cleaner
+ * the segment that it needs to free one for the next lane. */
 static void prepare_lanes(struct goblin *store)
 {
     const struct gb_load nothing = {.record_bytes = 0};
@@ -215,11 +229,12 @@ int goblin_clear(struct goblin *store)
     uint64_t serials[GB_LANES_MAX] = {0};
     struct sweep sweep = {.store = store};
     prepare_lanes(store);
-    /* With the lanes held nothing is published between the records and the sweep. */
+    /* While all lanes are locked, no object can be published between the CLEAR records and the
+     * sweep. */
     lock_lanes(store);
     int rc = append_clears(store, serials);
-    for (unsigned i = 0; rc == -ENOSPC && i < CLEAR_PATIENCE; i++) {
-        /* The cleaner needs the lanes to make room. */
+    for (unsigned i = 0; rc == -ENOSPC && i < CLEAR_RETRIES; i++) {
+        /* Unlock, because the cleaner needs the lanes to free space. */
         unlock_lanes(store);
         const struct timespec pause = {.tv_nsec = 20000000};
         if (gb_store_ask_cleaner(store)) {
@@ -238,7 +253,7 @@ int goblin_clear(struct goblin *store)
     }
     unlock_lanes(store);
     int error = rc == -ENOSPC ? gb_device_cleaning_error(store, 0) : 0;
-    rc = error < 0 ? error : rc; /* the reason why there is no room */
+    rc = error < 0 ? error : rc; /* report the error that keeps the cleaner from freeing space */
     for (unsigned i = 0; rc == 0 && i < store->lane_count; i++) {
         rc = gb_lane_synced(&store->lanes[i], serials[i]);
     }

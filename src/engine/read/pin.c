@@ -1,4 +1,4 @@
-/* Taking and dropping pins. Requests through them start in get.c. */
+/* Creates and frees pins (pin.h). Requests through a pin start in get.c. */
 #include "engine/read/pin.h"
 
 #include <stdlib.h>
@@ -7,9 +7,10 @@
 #include "base/assert.h"
 #include "engine/disk/segment_hold.h"
 
-#define KEPT_SHARE 16u /* of the memory, for copies of values that are in RAM only */
+/* The pins' copies of values that are in RAM only may take 1/COPY_SHARE of the memory budget. */
+#define COPY_SHARE 16u
 
-/* A value that is not in extents counts as one. */
+/* Returns extent `number` of the pinned value. A contiguous value counts as one extent. */
 static struct gb_extent extent_of(const struct goblin_pin *pin, uint32_t number)
 {
     const struct gb_item *item = pin->item;
@@ -23,6 +24,7 @@ static struct gb_extent extent_of(const struct goblin_pin *pin, uint32_t number)
     return extent;
 }
 
+/* Adds the pin to, or removes it from, the pin count of each segment that holds the value. */
 static void count_pin(struct goblin *store, const struct goblin_pin *pin, bool add)
 {
     for (uint32_t i = 0; pin->on_disk && i < pin->extent_count; i++) {
@@ -31,10 +33,11 @@ static void count_pin(struct goblin *store, const struct goblin_pin *pin, bool a
     }
 }
 
-/* Takes the memory for a copy of the value; 0: there is none. */
-static uint32_t take_memory(struct goblin *store, uint32_t bytes)
+/* Charges a copy of `bytes` to the memory budget. Returns `bytes`, or 0 if copies have used up
+ * their share. */
+static uint32_t charge_memory(struct goblin *store, uint32_t bytes)
 {
-    if (atomic_fetch_add(&store->pinned_bytes, bytes) + bytes > store->budget.total / KEPT_SHARE) {
+    if (atomic_fetch_add(&store->pinned_bytes, bytes) + bytes > store->budget.total / COPY_SHARE) {
         atomic_fetch_sub(&store->pinned_bytes, bytes);
         return 0;
     }
@@ -42,7 +45,7 @@ static uint32_t take_memory(struct goblin *store, uint32_t bytes)
     return bytes;
 }
 
-static void give_memory(struct goblin *store, uint32_t bytes)
+static void refund_memory(struct goblin *store, uint32_t bytes)
 {
     if (bytes > 0) {
         atomic_fetch_sub(&store->budget.read, bytes);
@@ -53,6 +56,7 @@ static void give_memory(struct goblin *store, uint32_t bytes)
 int goblin_pin(struct goblin_reader *reader, const struct goblin_request *request,
                struct goblin_pin **out)
 {
+    /* Find the request's get. A pin may be taken only from inside its on_chunk. */
     const struct gb_get *get = reader->active;
     while (get != NULL && !(get->request == request && get->busy)) {
         get = get->next;
@@ -62,11 +66,11 @@ int goblin_pin(struct goblin_reader *reader, const struct goblin_request *reques
     }
     struct goblin *store = reader->store;
     bool on_disk = get->place > GB_PLACE_ASKED;
-    uint32_t kept = on_disk ? 0 : take_memory(store, get->resident);
-    const struct gb_shape shape = gb_shape_of(get->item, kept);
+    uint32_t copied = on_disk ? 0 : charge_memory(store, get->resident);
+    const struct gb_shape shape = gb_shape_of(get->item, copied);
     struct goblin_pin *pin = malloc(sizeof(*pin) + gb_shape_footprint(&shape));
     if (pin == NULL) {
-        give_memory(store, kept);
+        refund_memory(store, copied);
         return -ENOMEM;
     }
     *pin = (struct goblin_pin){
@@ -75,7 +79,7 @@ int goblin_pin(struct goblin_reader *reader, const struct goblin_request *reques
         .sequence = get->sequence,
         .generation = get->generation,
         .extent_count = get->extent_count,
-        .kept_bytes = kept,
+        .kept_bytes = copied,
         .on_disk = on_disk,
         .item = (struct gb_item *)(void *)(pin + 1),
     };
@@ -90,7 +94,7 @@ void goblin_unpin(struct goblin_reader *reader, struct goblin_pin *pin)
 {
     if (pin != NULL) {
         count_pin(reader->store, pin, false);
-        give_memory(reader->store, pin->kept_bytes);
+        refund_memory(reader->store, pin->kept_bytes);
         free(pin);
     }
 }
@@ -105,6 +109,8 @@ bool gb_pin_matches(const struct goblin_pin *pin, const struct gb_get *get, bool
 bool gb_pin_enter(const struct goblin_pin *pin, struct gb_get *get)
 {
     struct gb_segments *segments = &get->reader->store->segments;
+    /* Skip the extents before the range. A request for the metadata, or from offset 0, reads from
+     * the start of the payload. */
     uint64_t from = get->want_meta || get->start == get->meta_len ? 0 : get->start;
     uint32_t first = 0;
     for (uint64_t end = extent_of(pin, 0).len; end <= from && first + 1 < pin->extent_count;) {

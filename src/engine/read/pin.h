@@ -1,4 +1,8 @@
-/* Pins: what it takes to read one value of a key again, whatever has become of the key. */
+/*
+ * Pins (ADR 32): a pin records where one value is stored, so that later requests can read that
+ * value even after its key has been overwritten or deleted. Unlike gb_arena_pin, it holds no arena
+ * block.
+ */
 #ifndef GB_ENGINE_PIN_H
 #define GB_ENGINE_PIN_H
 
@@ -6,21 +10,22 @@
 
 struct goblin_pin {
     struct goblin_info info;
-    uint64_t place; /* as the item had them */
+    uint64_t place; /* the item's disk location and sequence when it was pinned */
     uint64_t sequence;
     uint64_t generation; /* of the segment at `place` */
     uint32_t extent_count;
-    uint32_t kept_bytes; /* of a value that was in RAM only, and is in `item` now */
+    uint32_t kept_bytes; /* payload bytes copied into `item`, of a value in RAM only */
     bool on_disk;
-    struct gb_item *item; /* header, key and extents; in the same allocation */
+    struct gb_item *item; /* copy of header, key and extents, in the same allocation */
 };
 
-/* Whether the key's present item is the pinned value. `exactly`: the very record, rather than what
- * may be the same value moved by garbage collection. */
+/* Returns whether the item that `get` has found in the index is the pinned value. With `exactly` it
+ * must be the same record. Otherwise equal version and sizes suffice, as for a value that garbage
+ * collection has moved. */
 bool gb_pin_matches(const struct goblin_pin *pin, const struct gb_get *get, bool exactly);
 
-/* Counts `get`, whose range is set, as a reader of the segments that it needs, unless one of them
- * has been reused. Sets get->first_extent. */
+/* Counts `get`, whose range is set, as a reader of the segments from the range's first extent on,
+ * and sets get->first_extent. Returns false, holding none, if one of them has been reused. */
 bool gb_pin_enter(const struct goblin_pin *pin, struct gb_get *get);
 
 #endif

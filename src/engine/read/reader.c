@@ -1,4 +1,7 @@
-/* Readers: their buffers and rings, and the public calls. */
+/*
+ * Readers: their creation, their chunk buffers, and the public calls that submit, poll and wait for
+ * requests. reader_internal.h introduces the terms.
+ */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,11 +13,14 @@
 
 #define DEFAULT_REQUESTS 64u
 #define REQUESTS_MAX     65536u
-#define EVENTS_AT_ONCE   32u
-#define HUGE_PAGES_SHARE 16u /* of the budget, for readers that are rounded up */
+#define EVENT_BATCH      32u
+#define HUGE_PAGES_SHARE 16u /* huge pages are used while readers take under 1/16 of the budget */
 
-/* ---- life ---------------------------------------------------------------------------------- */
+/* ---- creation and buffers ------------------------------------------------------------------- */
 
+/* Creates the reader's I/O queue, deep enough for its buffers, two windows per get and the shared
+ * reads. If submitting to that queue would block and `threads` is not 0, replaces it by a queue
+ * that reads on that many threads. */
 static int make_queue(struct goblin_reader *reader, unsigned threads)
 {
     struct gb_io *io = reader->store->io;
@@ -32,13 +38,15 @@ static int make_queue(struct goblin_reader *reader, unsigned threads)
     return rc;
 }
 
-/* Rounding up to huge pages can double a reader's size, so only the first readers get them. */
+/* Returns the size of the mapping for `bytes` of buffers. Rounding up to huge pages can double a
+ * reader's memory, so only the first readers get them. */
 static size_t mapping_bytes(struct goblin *store, size_t bytes)
 {
-    bool few = atomic_load(&store->budget.read) < store->budget.total / HUGE_PAGES_SHARE;
-    return gb_iomem_size(bytes, few ? store->budget.total : 0);
+    bool within_share = atomic_load(&store->budget.read) < store->budget.total / HUGE_PAGES_SHARE;
+    return gb_iomem_size(bytes, within_share ? store->budget.total : 0);
 }
 
+/* Allocates the chunk buffers and the gets. On -ENOMEM the caller frees the partial result. */
 static int make_buffers(struct goblin_reader *reader)
 {
     reader->buffers = calloc(reader->buffer_count, sizeof(*reader->buffers));
@@ -66,7 +74,7 @@ static int make_buffers(struct goblin_reader *reader)
     return 0;
 }
 
-static void destroy(struct goblin_reader *reader)
+static void free_reader(struct goblin_reader *reader)
 {
     struct goblin *store = reader->store;
     if (reader->queue != NULL) {
@@ -118,7 +126,7 @@ int gb_native_reader_create(struct goblin_reader **out, struct goblin *store,
         rc = make_queue(reader, options != NULL ? options->threads : 0);
     }
     if (rc < 0) {
-        destroy(reader);
+        free_reader(reader);
         return rc;
     }
     (void)pthread_mutex_lock(&store->readers_lock);
@@ -138,6 +146,7 @@ void goblin_reader_destroy(struct goblin_reader *reader)
     for (struct gb_get *get = reader->active; get != NULL; get = get->next) {
         gb_get_end(get, GOBLIN_ECANCELED);
     }
+    /* Wait for the reads in flight, which write into the reader's buffers. */
     while (reader->active != NULL) {
         struct gb_get *next = NULL;
         for (struct gb_get *get = reader->active; get != NULL; get = next) {
@@ -154,6 +163,7 @@ void goblin_reader_destroy(struct goblin_reader *reader)
         at = &(*at)->next;
     }
     *at = reader->next;
+    /* Move the reader's counters to the store, so that the statistics keep them. */
     uint64_t hits = atomic_load(&reader->small_hits);
     uint64_t bytes = atomic_load(&reader->small_bytes);
     gb_tally_add(&reader->tally, GB_COUNT_gets, hits);
@@ -165,7 +175,7 @@ void goblin_reader_destroy(struct goblin_reader *reader)
         gb_tally_add_shared(&store->tally, i, gb_tally_get(&reader->tally, i));
     }
     (void)pthread_mutex_unlock(&store->readers_lock);
-    destroy(reader);
+    free_reader(reader);
 }
 
 unsigned char *gb_reader_take_buffer(struct goblin_reader *reader, uint32_t *number)
@@ -218,7 +228,9 @@ void gb_reader_give_buffer(struct goblin_reader *reader, unsigned number)
 
 /* ---- requests ------------------------------------------------------------------------------ */
 
-static int check(const struct goblin_reader *reader, const struct goblin_request *request)
+/* Returns 0 if the request can start now, -EAGAIN if no get is free, or the error that makes the
+ * request invalid. */
+static int check_request(const struct goblin_reader *reader, const struct goblin_request *request)
 {
     if (gb_store_is_inherited(reader->store)) {
         return GOBLIN_EFORKED;
@@ -235,7 +247,7 @@ static int check(const struct goblin_reader *reader, const struct goblin_request
 
 int gb_native_submit(struct goblin_reader *reader, struct goblin_request *request)
 {
-    int rc = check(reader, request);
+    int rc = check_request(reader, request);
     if (rc < 0) {
         return rc;
     }
@@ -249,7 +261,7 @@ int gb_native_submit(struct goblin_reader *reader, struct goblin_request *reques
 int gb_native_submit_pinned(struct goblin_reader *reader, struct goblin_request *request,
                             const struct goblin_pin *pin)
 {
-    int rc = check(reader, request);
+    int rc = check_request(reader, request);
     if (rc < 0) {
         return rc;
     }
@@ -261,8 +273,9 @@ int gb_native_submit_pinned(struct goblin_reader *reader, struct goblin_request 
     return GOBLIN_OK;
 }
 
-/* Every active request once. Callbacks change the list: a request that was to be next may have been
- * recycled, then the walk starts again and passes over those that had their turn. */
+/* Advances every active get once, except dormant ones. Callbacks can change the list. If the next
+ * get has been recycled, the loop restarts at the head and uses `pass` to skip the gets that it has
+ * visited. */
 static void advance_each(struct goblin_reader *reader)
 {
     uint32_t pass = ++reader->pass;
@@ -280,9 +293,9 @@ static void advance_each(struct goblin_reader *reader)
     }
 }
 
-/* Delivers and plans, until no request waits for a buffer that another has given back: it has
- * nothing in flight, so no event would remember it. */
-static void advance_all(struct goblin_reader *reader)
+/* Advances all gets, and repeats while one of them lacks a buffer although another has freed one.
+ * Such a get may have no read in flight, so no completion event would wake it. */
+static void advance_until_stable(struct goblin_reader *reader)
 {
     do {
         reader->starved = false;
@@ -296,15 +309,19 @@ int goblin_poll(struct goblin_reader *reader, int timeout_ms)
         return GOBLIN_EFORKED;
     }
     const struct gb_io_ops *ops = reader->queue->io->ops;
-    struct gb_event events[EVENTS_AT_ONCE];
-    advance_all(reader); /* what a write block already gave, and held buffers that came back */
+    struct gb_event events[EVENT_BATCH];
+    /* This delivers pieces that were copied from write blocks, plans the reads of deferred gets,
+     * and uses buffers that the caller has released. */
+    advance_until_stable(reader);
     if (reader->put_off) {
-        (void)ops->queue_submit(reader->queue); /* or when events are taken */
+        (void)ops->queue_submit(reader->queue); /* on failure, queue_reap submits again */
         gb_get_admit_put_off(reader);
     }
+    /* Process completions in batches until a batch is not full. Only the first batch may wait, and
+     * only if a read is in flight. */
     for (;;) {
-        bool nothing = ops->queue_in_flight(reader->queue) == 0;
-        int n = ops->queue_reap(reader->queue, events, EVENTS_AT_ONCE, nothing ? 0 : timeout_ms);
+        bool idle = ops->queue_in_flight(reader->queue) == 0;
+        int n = ops->queue_reap(reader->queue, events, EVENT_BATCH, idle ? 0 : timeout_ms);
         if (n < 0) {
             return n;
         }
@@ -312,10 +329,10 @@ int goblin_poll(struct goblin_reader *reader, int timeout_ms)
             gb_tail_complete(events[i].tag, events[i].result);
         }
         if (n > 0) {
-            advance_all(reader);
+            advance_until_stable(reader);
             (void)ops->queue_submit(reader->queue);
         }
-        if (n < (int)EVENTS_AT_ONCE) {
+        if (n < (int)EVENT_BATCH) {
             return (int)reader->active_count;
         }
         timeout_ms = 0;
@@ -363,32 +380,36 @@ void goblin_release(struct goblin_reader *reader, uint64_t hold)
     gb_get_release_hold(reader, hold);
 }
 
-static int wait_for(struct goblin_reader *reader, struct goblin_request *request, uint64_t hash,
-                    struct goblin_buffer *load)
+/* Starts a request and polls until it has ended. `load` is goblin_load's buffer, or NULL. Returns
+ * the request's result, or an error of gb_reader_wait. */
+static int run_blocking(struct goblin_reader *reader, struct goblin_request *request, uint64_t hash,
+                        struct goblin_buffer *load)
 {
-    int answer = INT32_MAX;
+    /* INT32_MAX means that the request has not ended. */
+    int result = INT32_MAX;
     int rc = 0;
-    gb_get_start(reader, request, hash, &answer, load);
-    while (rc >= 0 && answer == INT32_MAX) {
+    gb_get_start(reader, request, hash, &result, load);
+    while (rc >= 0 && result == INT32_MAX) {
         rc = gb_reader_wait(reader);
-        rc = rc == -EAGAIN && answer != INT32_MAX ? 0 : rc;
+        rc = rc == -EAGAIN && result != INT32_MAX ? 0 : rc;
     }
     if (rc < 0) {
-        goblin_cancel(reader, request); /* nothing in the reader may point here any more */
+        goblin_cancel(reader, request); /* the get must keep no pointer to this stack frame */
     }
-    /* The caller has his buffer back when nothing is on its way there, also after a fault. */
+    /* A request that failed may still have reads in flight into the caller's buffer. Wait for them
+     * before the caller gets the buffer back. */
     const struct gb_get *get = load != NULL ? request->internal : NULL;
     while (rc >= 0 && get != NULL && get->load == load && get->in_flight > 0) {
         rc = goblin_poll(reader, -1);
     }
-    return rc < 0 ? rc : answer;
+    return rc < 0 ? rc : result;
 }
 
-/* A request that ended early keeps its place until its reads are in. A blocking call waits for
- * that, so that it is not refused because of the error before it. */
+/* Like check_request, but waits for a free get if an ended request occupies one only until its
+ * reads complete. A blocking call is thus not refused because the previous call failed. */
 static int check_blocking(struct goblin_reader *reader, const struct goblin_request *request)
 {
-    int rc = check(reader, request);
+    int rc = check_request(reader, request);
     while (rc == -EAGAIN) {
         const struct gb_get *get = reader->active;
         while (get != NULL && (get->request != NULL || get->in_flight == 0)) {
@@ -398,7 +419,7 @@ static int check_blocking(struct goblin_reader *reader, const struct goblin_requ
             break;
         }
         rc = goblin_poll(reader, -1);
-        rc = rc < 0 ? rc : check(reader, request);
+        rc = rc < 0 ? rc : check_request(reader, request);
     }
     return rc;
 }
@@ -411,10 +432,10 @@ int gb_native_get(struct goblin_reader *reader, struct goblin_request *request)
     }
     uint64_t hash = gb_index_hash(reader->store->index, request->key.data, request->key.len);
     rc = gb_get_small(reader, request, hash);
-    return rc == GB_GET_NOT_SMALL ? wait_for(reader, request, hash, NULL) : rc;
+    return rc == GB_GET_NOT_SMALL ? run_blocking(reader, request, hash, NULL) : rc;
 }
 
-/* ---- load ---------------------------------------------------------------------------------- */
+/* ---- goblin_load ---------------------------------------------------------------------------- */
 
 void goblin_buffer_free(struct goblin_buffer *buffer)
 {
@@ -424,7 +445,7 @@ void goblin_buffer_free(struct goblin_buffer *buffer)
 
 int gb_buffer_reserve(struct goblin_buffer *buffer, uint64_t bytes)
 {
-    /* The last read is rounded up, and may bring the sums along. */
+    /* The last read is rounded up to the alignment, and may include the checksums. */
     size_t capacity =
         gb_align_up(bytes + gb_units(bytes) * GB_SUM_SIZE + 2 * (uint64_t)GB_BLOCK, GB_BLOCK);
     if (capacity <= buffer->capacity) {
@@ -439,32 +460,36 @@ int gb_buffer_reserve(struct goblin_buffer *buffer, uint64_t bytes)
     return 0;
 }
 
+/* The state of one goblin_load. */
 struct load {
     struct goblin_buffer *buffer;
     struct goblin_buffer *meta;
     struct goblin_info info;
-    int fault;
+    int error;
 };
 
+/* Stores a chunk of goblin_load in the caller's buffer. The first chunk sizes the buffers and
+ * supplies the metadata. */
 static int load_chunk(void *arg, const struct goblin_chunk *chunk)
 {
     struct load *load = arg;
     if (chunk->offset == 0) {
         load->info = *chunk->info;
-        load->fault = gb_buffer_reserve(load->buffer, chunk->info->size);
-        if (load->fault == 0 && load->meta != NULL) {
-            load->fault = gb_buffer_reserve(load->meta, chunk->meta.len);
-            if (load->fault == 0 && chunk->meta.len > 0) {
+        load->error = gb_buffer_reserve(load->buffer, chunk->info->size);
+        if (load->error == 0 && load->meta != NULL) {
+            load->error = gb_buffer_reserve(load->meta, chunk->meta.len);
+            if (load->error == 0 && chunk->meta.len > 0) {
                 memcpy(load->meta->data, chunk->meta.data, chunk->meta.len);
             }
             load->meta->len = chunk->meta.len;
         }
-        if (load->fault < 0) {
+        if (load->error < 0) {
             return GOBLIN_CHUNK_STOP;
         }
         load->buffer->len = chunk->info->size;
     }
     unsigned char *to = load->buffer->data + chunk->offset;
+    /* An aligned tail read has put its bytes at their final offset already. */
     if (chunk->data != to) {
         memcpy(to, chunk->data, chunk->len);
     }
@@ -490,12 +515,12 @@ int gb_native_load(struct goblin_reader *reader, struct goblin_slice key,
     if (gb_get_small_load(reader, key, hash, (struct goblin_buffer *[]){buffer, meta}, info)) {
         return GOBLIN_OK;
     }
-    rc = wait_for(reader, &request, hash, buffer);
-    if (load.fault < 0) {
-        return load.fault;
+    rc = run_blocking(reader, &request, hash, buffer);
+    if (load.error < 0) {
+        return load.error;
     }
     if (rc != GOBLIN_OK) {
-        buffer->len = 0; /* of a head that has no tail nothing is told */
+        buffer->len = 0; /* do not return a head without its tail */
     } else if (info != NULL) {
         *info = load.info;
     }

@@ -1,11 +1,12 @@
 /*
- * Inside a reader: requests in progress (struct gb_get), the pieces of tail they have in flight,
- * and the windows of checksums that verify them. reader.c keeps the reader, get_small.c answers
- * what is small and resident, get.c starts all other requests and hands bytes over, get_many.c
- * starts many, tail.c plans and verifies device reads, run.c has those that several requests share.
- * What one request is of a scan (scan_values.c), it reads ahead and waits for its turn.
+ * The internals of a reader. Each request in progress has a *get* (struct gb_get). A get reads the
+ * object's tail in *pieces*, one device read each, and verifies them with checksums that arrive
+ * with the piece or in a separately read *window*. reader.c has the public calls and the buffers;
+ * get_small.c serves small resident hits; get.c runs all other requests; tail.c plans and verifies
+ * their reads. get_many.c and scan_values.c start many requests, and shared_read.c merges the reads
+ * of a scan.
  *
- * Positions inside a request are payload positions: metadata first, then the value.
+ * Positions in a request are offsets in the payload: the metadata, followed by the value.
  */
 #ifndef GB_ENGINE_READER_INTERNAL_H
 #define GB_ENGINE_READER_INTERNAL_H
@@ -16,11 +17,12 @@
 #include "engine/read/run.h"
 
 #define GB_SMALL_MAX    2048u /* resident payloads up to this are copied rather than pinned */
-#define GB_WINDOW_BYTES 8192u /* checksums read at once */
+#define GB_WINDOW_BYTES 8192u /* bytes of checksums in one window */
 #define GB_DEPTH_MAX    64u
 #define GB_NO_BUFFER    UINT32_MAX
 
-/* Tokens of held chunks: what kind, and which. */
+/* A callback may *hold* a chunk to keep its bytes until goblin_release. The chunk's token encodes
+ * the kind of memory and a value: an arena place, a buffer's number, or a get's number. */
 #define GB_HOLD_KINDS 4u
 enum gb_hold_kind { GB_HOLD_BLOCK, GB_HOLD_BUFFER, GB_HOLD_SMALL };
 
@@ -31,16 +33,16 @@ static inline uint64_t gb_hold_token(enum gb_hold_kind kind, uint64_t value)
 
 struct gb_get;
 
-/* Sums of units [first, first + count) of one extent. */
+/* The checksums of the checksum units [first, first + count) of one extent, read from disk. */
 struct gb_window {
     struct gb_get *get;
-    unsigned char *data;       /* aligned; NULL until first used */
-    const unsigned char *sums; /* of unit `first` */
+    unsigned char *data;       /* aligned read buffer; NULL until first used */
+    const unsigned char *sums; /* in `data`: the checksum of unit `first` */
     uint32_t extent;
-    uint32_t refs; /* pieces that will be verified by it */
+    uint32_t refs; /* pieces that still need these checksums */
     uint64_t first;
     uint64_t count;
-    uint64_t offset; /* of the read in the segment */
+    uint64_t offset; /* of the read, in the segment */
     uint32_t len;
     int32_t result;
     bool used;
@@ -49,104 +51,106 @@ struct gb_window {
 
 enum gb_piece_state { GB_PIECE_READING, GB_PIECE_READY };
 
-/* A stretch of payload on its way from the device. */
+/* A range of the payload that one device read fetches. */
 struct gb_piece {
     struct gb_get *get;
-    struct gb_window *window; /* NULL: the sums came with the bytes, or none are needed */
-    struct gb_run *run;       /* where its bytes come; NULL: it is read by itself */
+    struct gb_window *window; /* NULL: the checksums are in `data`, or not needed */
+    struct gb_run *run;       /* supplies the bytes; NULL: the piece has its own read */
     struct gb_segment *segment;
-    uint64_t from; /* payload positions; from the first byte read to one behind the last */
+    uint64_t from; /* the piece covers payload positions [from, to) */
     uint64_t to;
     uint64_t at;         /* offset of `from` in the segment */
-    uint64_t queued_ns;  /* if the read is timed for the cover; else 0 */
-    uint32_t skew;       /* where `from` lies in the buffer */
-    uint32_t sums;       /* where its sums lie in the buffer, if window is NULL */
-    uint32_t len;        /* bytes read */
-    uint32_t buffer;     /* GB_NO_BUFFER: it lands in a run, or where goblin_load wants it */
-    unsigned char *data; /* where the read lands */
+    uint64_t queued_ns;  /* start time, if the read is timed for the cover; else 0 */
+    uint32_t skew;       /* offset of `from` in `data`, due to alignment */
+    uint32_t sums;       /* offset of its checksums in `data`, if window is NULL */
+    uint32_t len;        /* length of the aligned read */
+    uint32_t buffer;     /* chunk buffer; GB_NO_BUFFER: in a shared read or `load` */
+    unsigned char *data; /* destination of the read */
     int32_t result;
     uint8_t state;
     uint8_t retries;
-    bool trusted; /* came from a write block in RAM */
+    bool trusted; /* copied from write blocks; needs no further check */
 };
 
 struct gb_get {
-    struct gb_get *next;  /* in the reader's list of active ones, or of free ones */
-    struct gb_get **link; /* what points to it among the active ones; NULL: it is not one */
-    uint32_t pass;        /* of the reader's walks, the last that met it */
-    bool free;            /* on the reader's list of free ones */
-    bool dormant;         /* only a read of its own that ends moves it on: walks pass over it */
+    struct gb_get *next;  /* in the reader's active list or free list */
+    struct gb_get **link; /* the active list's pointer to this get, or NULL */
+    uint32_t pass;        /* the last reader->pass that visited this get */
+    bool free;            /* on the reader's free list */
+    bool dormant;         /* polls skip it until one of its own reads completes */
     struct goblin_reader *reader;
-    struct goblin_request *request; /* NULL: ended; only the device is still busy with it */
-    int *answer;                    /* goblin_get's; NULL for a submitted one */
-    struct goblin_buffer *load;     /* goblin_load's: tail reads land in it; else NULL */
+    struct goblin_request *request; /* NULL: ended, but reads may still be in flight */
+    int *answer;                    /* a blocking call's result; NULL if submitted */
+    struct goblin_buffer *load;     /* goblin_load's buffer, for tail reads; else NULL */
     struct goblin_info info;
-    struct goblin_slice key; /* of `item` */
+    struct goblin_slice key; /* points into `item` */
 
-    const struct gb_item *item; /* pinned, or `clone` */
-    uint64_t pinned;            /* its place; 0: not pinned */
-    struct gb_item *clone;      /* heap copy of header, key, extents when pinning was refused */
-    uint64_t place;             /* consistent with sequence */
+    const struct gb_item *item; /* the pinned item in the arena, or `clone` */
+    uint64_t pinned;            /* arena place of the pinned item; 0: not pinned */
+    struct gb_item *clone;      /* heap copy of the item, if it could not be pinned */
+    uint64_t place;             /* on disk; read consistently with `sequence` */
     uint64_t sequence;
     uint64_t generation; /* of the segment at `place` */
-    uint64_t size;       /* payload */
+    uint64_t size;       /* payload bytes */
     uint32_t resident;
     uint32_t meta_len;
-    uint32_t extent_count; /* 1 for a direct object */
-    uint32_t first_extent; /* of those whose segments it holds */
+    uint32_t extent_count; /* 1 for GB_FORM_DIRECT */
+    uint32_t first_extent; /* segments are held from this extent on */
     bool holds_segments;
 
-    uint64_t start; /* payload range asked for */
+    uint64_t start; /* the requested payload range is [start, end) */
     uint64_t end;
-    uint64_t deliver_at; /* next payload position to hand over */
-    uint64_t plan_at;    /* next one to read */
-    bool handed;         /* a chunk has been handed over */
-    bool waits;          /* for its turn: it may read, and hands nothing over */
-    bool reads;          /* and it does, or did, while it waited */
-    bool put_off;        /* nothing is planned: the next poll does that */
-    bool busy;           /* its callback is running */
-    unsigned accesses;   /* of the object, this one counted */
+    uint64_t deliver_at; /* next payload position to deliver */
+    uint64_t plan_at;    /* next payload position to read */
+    bool handed;         /* a chunk has been delivered */
+    bool waits;          /* in a scan: may read, but not deliver yet */
+    bool reads;          /* it had a tail to read while paused */
+    bool put_off;        /* GOBLIN_GET_LATER: the next poll plans its reads */
+    bool busy;           /* on_chunk is running */
+    unsigned accesses;   /* the object's access count, including this get */
 
-    unsigned char *meta; /* gathers the metadata when asked for and not at hand */
+    unsigned char *meta; /* collects the metadata for GOBLIN_GET_META */
     bool want_meta;
 
+    /* A ring of the planned pieces, in payload order. */
     struct gb_piece pieces[GB_DEPTH_MAX];
     unsigned piece_head;
     unsigned piece_count;
-    unsigned in_flight; /* device reads, windows included */
-    unsigned ahead;     /* the request's; 0: no limit */
-    unsigned held;      /* buffers that the caller holds */
+    unsigned in_flight; /* its own device reads, including windows */
+    unsigned ahead;     /* the request's `ahead`; 0: no limit */
+    unsigned held;      /* whole chunk buffers that the caller holds */
     bool first_planned;
-    bool tail_handed; /* the first piece has been handed over */
+    bool tail_handed; /* the first piece has been delivered */
     struct gb_window windows[2];
     struct gb_run *run; /* planned for its first piece; NULL: none */
 
     struct gb_promotion promotion;
 
-    uint32_t number; /* among the reader's */
-    uint32_t holds;  /* of `small` by the caller */
+    uint32_t number; /* index in reader->gets */
+    uint32_t holds;  /* held chunks in `small` or `clone` */
     unsigned char small[GB_SMALL_MAX];
 };
 
+/* A read buffer. Either one read uses all of it, or several short reads use a *slice* each. */
 struct gb_chunk_buffer {
     unsigned char *data;
-    struct gb_get *holder; /* the request that counts it as held */
-    uint32_t slices;       /* that are in use; 0: it is taken whole, or free */
+    struct gb_get *holder; /* the get whose held_buffers counts it, or NULL */
+    uint32_t slices;       /* slices in use; 0: used whole, or free */
     bool used;
 };
 
 struct goblin_reader {
-    struct goblin_reader *next; /* in the store's list */
+    struct goblin_reader *next; /* in the store's list of readers */
     struct goblin *store;
     struct gb_queue *queue;
-    unsigned char *memory; /* of all chunk buffers */
+    unsigned char *memory; /* one mapping for all chunk buffers */
     size_t memory_bytes;
     struct gb_chunk_buffer *buffers;
     unsigned buffer_count;
     unsigned buffers_free;
     uint32_t buffer_bytes;
-    uint32_t filling; /* the buffer that slices are cut from; GB_NO_BUFFER: none */
-    uint32_t fill;    /* bytes of it that are taken */
+    uint32_t filling; /* source of new slices; GB_NO_BUFFER: none */
+    uint32_t fill;    /* bytes allocated from that buffer */
     unsigned depth;
     struct gb_get *gets;
     unsigned get_count;
@@ -155,115 +159,118 @@ struct goblin_reader {
     unsigned active_count;
     uint64_t budget_bytes;
     struct gb_tally tally;
-    _Atomic uint64_t small_hits; /* gets answered at once; goblin_stats adds them to the tally */
+    _Atomic uint64_t small_hits; /* hits in get_small.c; added up by goblin_stats */
     _Atomic uint64_t small_bytes;
     uint32_t ticks;
     uint32_t pass;
-    bool starved; /* a request found no buffer for what it could read */
-    bool gathers; /* reads are prepared, and submitted for several requests at once */
-    bool put_off; /* some request is */
-    struct gb_value_scan *values; /* NULL until its first scan of values */
-    struct gb_runs *runs;         /* of those scans */
+    bool starved;                 /* a get could not read for lack of a buffer */
+    bool gathers;                 /* goblin_get_many will submit the prepared reads */
+    bool put_off;                 /* some get is `deferred` */
+    struct gb_value_scan *values; /* NULL until the first scan of values */
+    struct gb_runs *runs;         /* part of `value_scan` */
 };
 
 /* ---- tail.c -------------------------------------------------------------------------------- */
 
-/* Starts as many reads as depth and buffers allow; they go to the device at the next submit of the
- * queue. A fault ends the request's reading. */
+/* Prepares as many reads as the depth and the buffers allow; the queue's next submit sends them to
+ * the device. Returns 0, or an error with which the caller must end the request. */
 int gb_tail_plan(struct gb_get *get);
 
-/* Whether the piece's bytes are what was written: 0, GOBLIN_ECORRUPT, or the error of a read. */
+/* Verifies a completed piece. Returns 0, GOBLIN_ECORRUPT, or the error of a failed read. */
 int gb_tail_verify(const struct gb_get *get, const struct gb_piece *piece);
 
-/* Repeats the failed reads of a piece. False: it has had all its tries. */
+/* Repeats the failed reads of a piece. Returns false if it has no tries left or cannot be
+ * queued. */
 bool gb_tail_retry(struct gb_get *get, struct gb_piece *piece);
 
-/* What a read's tag points at. */
+/* A read's tag is a pointer to its owner, with the owner's type in the two lowest bits. */
 enum gb_tag { GB_TAG_PIECE, GB_TAG_WINDOW, GB_TAG_RUN, GB_TAGS = 4 };
 
-static inline void *gb_tail_tag(void *what, enum gb_tag tag)
+static inline void *gb_tail_tag(void *owner, enum gb_tag tag)
 {
-    return (unsigned char *)what + tag;
+    return (unsigned char *)owner + tag;
 }
 
-/* An event of the reader's queue. */
+/* Records the completion of the read with this tag. */
 void gb_tail_complete(void *tag, int32_t result);
 
-/* The piece is done with. */
+/* Removes the get's oldest piece. With `keep_buffer`, the caller of the request holds its
+ * buffer. */
 void gb_tail_release(struct gb_get *get, struct gb_piece *piece, bool keep_buffer);
 
 /* ---- reader.c ------------------------------------------------------------------------------ */
 
-/* Makes room for a value of `bytes` and for what a direct read may write behind it. */
+/* Ensures capacity for a value of `bytes`, plus the extra bytes that a direct read may write after
+ * it. Does not preserve the contents. Returns 0 or -ENOMEM. */
 int gb_buffer_reserve(struct goblin_buffer *buffer, uint64_t bytes);
 
-/* A whole chunk buffer, whose number is put in *number. NULL: none is free. */
+/* Allocates a whole chunk buffer and sets *number. Returns NULL if none is free. */
 unsigned char *gb_reader_take_buffer(struct goblin_reader *reader, uint32_t *number);
-/* The same for `bytes` of one that is shared, so that many short reads can be in flight. */
+/* Allocates a slice of a chunk buffer instead, so that many short reads can be in flight. */
 unsigned char *gb_reader_take_slice(struct goblin_reader *reader, uint32_t bytes, uint32_t *number);
-/* Gives back either. A shared buffer is free with its last slice. */
+/* Frees a buffer or one slice of it. A sliced buffer becomes free with its last slice. */
 void gb_reader_give_buffer(struct goblin_reader *reader, unsigned number);
-/* Polls for a blocking call. Returns 0, an error of the ring, or -EAGAIN if the device was idle
- * before and after: then the requests that have not ended wait for chunks that the caller holds. */
+/* Polls once for a blocking call. Returns 0, an error of the ring, or -EAGAIN if no read was in
+ * flight before or after: any unfinished requests then wait for chunks that the caller holds. */
 int gb_reader_wait(struct goblin_reader *reader);
 
 /* ---- get.c --------------------------------------------------------------------------------- */
 
-/* Hands over what is ready; ends the request when all is. True if it ended. */
+/* Delivers the completed pieces and plans further reads. Returns true if the request has ended. */
 bool gb_get_advance(struct gb_get *get);
-/* What was put off has been submitted: objects of which nothing more was handed over may ask to be
- * whole in RAM, while the device works. */
+/* Tries to promote the objects of deferred gets that have not delivered a piece yet. Called once
+ * their reads are submitted, so that the work overlaps with the I/O. */
 void gb_get_admit_put_off(struct goblin_reader *reader);
 
-/* The request is over with `result`; the get is recycled when the device is done with it. */
+/* Ends the request with `result` and calls on_done, once. The get must be recycled separately. */
 void gb_get_end(struct gb_get *get, int result);
 
-/* Back on the free list if nothing uses it any more. */
+/* Frees an ended get, unless a read, a running callback or a held chunk still uses it. */
 void gb_get_recycle(struct gb_get *get);
 
 void gb_get_release_hold(struct goblin_reader *reader, uint64_t hold);
 
-/* `hash`: the key's; `answer`: where the result goes, for a caller that waits; `load`: where the
- * bytes shall land. Both may be NULL. */
+/* Starts a request, for which a get must be free. `hash` is the key's hash. A blocking call passes
+ * `result` to receive the result, and goblin_load passes its buffer; both may be NULL. */
 void gb_get_start(struct goblin_reader *reader, struct goblin_request *request, uint64_t hash,
-                  int *answer, struct goblin_buffer *load);
+                  int *result, struct goblin_buffer *load);
 
-/* The same for a request through a pin. */
+/* Starts a request for the value of `pin`. */
 void gb_get_start_pinned(struct goblin_reader *reader, struct goblin_request *request,
                          const struct goblin_pin *pin);
 
-/* The same for a request that hands nothing over before its turn, and reads meanwhile. `run`: the
- * one planned for it, or NULL. What it reads goes to the device at the next submit of the queue. */
+/* Starts a paused request for a scan: it prepares its reads for the queue's next submit, but
+ * delivers nothing before gb_get_start_delivery. `shared` is its planned shared read, or NULL. */
 void gb_get_start_ahead(struct goblin_reader *reader, struct goblin_request *request, uint64_t hash,
-                        struct gb_run *run);
+                        struct gb_run *shared);
 
-/* For requests that have not ended. */
+/* The next three functions require a request that has not ended. */
 
-/* Whether all that it will read is on its way. */
+/* Returns whether all of the request's reads have been prepared. */
 bool gb_get_planned(const struct goblin_request *request);
 
-/* It is its turn. */
+/* Lets a paused request deliver its chunks. */
 void gb_get_take_turn(struct goblin_request *request);
 
-/* Whether it has something to read, no buffer for it, and nothing on its way. */
+/* Returns whether the request has bytes to read, but no piece in progress and no free buffer. */
 bool gb_get_starves(const struct goblin_request *request);
 
 /* ---- scan_values.c ------------------------------------------------------------------------- */
 
-/* Frees what the reader's scans have kept for the next one. */
+/* Frees the scan state that the reader keeps between scans. */
 void gb_value_scan_free(struct goblin_reader *reader);
 
 /* ---- get_small.c --------------------------------------------------------------------------- */
 
 #define GB_GET_NOT_SMALL INT32_MAX
 
-/* A hit on a small resident object, which is most of what a cache is asked: no state, no lists.
- * Every request comes here first and is counted towards the ageing of heat. Returns what the
- * request answered, or GB_GET_NOT_SMALL: it is for gb_get_start, nothing was handed over. */
+/* Serves a hit on a small resident object. Every request tries this first, and is counted towards
+ * the ageing of access counts. Returns the request's result, or GB_GET_NOT_SMALL if nothing was
+ * delivered and the caller must use gb_get_start. */
 int gb_get_small(struct goblin_reader *reader, struct goblin_request *request, uint64_t hash);
 
-/* The same for goblin_load: copies straight into into[0] (and the metadata into into[1], which may
- * be NULL) if they are large enough already. */
+/* Serves such a hit for goblin_load: copies the value to into[0] and the metadata to into[1], which
+ * may be NULL. Returns false if it is no such hit, or a buffer is too small. */
 bool gb_get_small_load(struct goblin_reader *reader, struct goblin_slice key, uint64_t hash,
                        struct goblin_buffer *const into[2], struct goblin_info *info);
 

@@ -1,87 +1,94 @@
-/* Runs: planning, slices of buffers, and who still needs one. */
+/*
+ * Shared reads (shared_read.h): merging planned ranges, starting the reads, and counting their
+ * users.
+ */
 #include "engine/read/run.h"
 
 #include "base/assert.h"
 #include "engine/log/drive_cache.h"
 #include "engine/read/reader_internal.h"
 
-#define NEAR      16u            /* runs, the last ones planned, that may grow */
-#define RUN_BYTES (128 * GB_KIB) /* more come in several reads at once */
+#define MERGE_CANDIDATES 16u /* only this many of the latest shared reads are tried for a merge */
+#define READ_BYTES_MAX   (128 * GB_KIB) /* larger ranges take several concurrent reads */
 /* The widest gap between two values that is read rather than skipped. It is less than a SUMMARY
  * record of 16 KiB, which would more than double the bytes that a short scan reads. */
-#define GAP_BYTES (12 * GB_KIB)
+#define GAP_BYTES        (12 * GB_KIB)
 
-void gb_runs_init(struct gb_runs *runs)
+void gb_runs_init(struct gb_runs *reads)
 {
-    *runs = (struct gb_runs){.last = 0};
+    *reads = (struct gb_runs){.last = 0};
 }
 
-void gb_runs_fini(struct gb_runs *runs)
+void gb_runs_fini(struct gb_runs *reads)
 {
     for (uint32_t i = 0; i < GB_RUNS_MAX; i++) {
-        if (runs->runs[i].segment != NULL) {
-            atomic_fetch_sub(&runs->runs[i].segment->readers, 1);
-            runs->runs[i].segment = NULL;
+        if (reads->runs[i].segment != NULL) {
+            atomic_fetch_sub(&reads->runs[i].segment->readers, 1);
+            reads->runs[i].segment = NULL;
         }
     }
 }
 
-/* Nobody needs it, and nothing is on its way to it: it is gone. */
-static void let_go(struct gb_run *run)
+/* Frees the shared read, with its slice and its hold on the segment, once it has no plans and no
+ * pieces and is not in flight. */
+static void free_if_unused(struct gb_run *shared)
 {
-    if (run->plans > 0 || run->pieces > 0 || run->reading) {
+    if (shared->plans > 0 || shared->pieces > 0 || shared->reading) {
         return;
     }
-    if (run->data != NULL) {
-        gb_reader_give_buffer(run->reader, run->buffer);
+    if (shared->data != NULL) {
+        gb_reader_give_buffer(shared->reader, shared->buffer);
     } else {
-        run->reader->runs->waiting--;
+        shared->reader->runs->waiting--;
     }
-    atomic_fetch_sub(&run->segment->readers, 1);
-    run->segment = NULL;
+    atomic_fetch_sub(&shared->segment->readers, 1);
+    shared->segment = NULL;
 }
 
 /* ---- planning ------------------------------------------------------------------------------ */
 
-static bool covers(const struct gb_run *run, const struct gb_segment *segment, uint64_t from,
+static bool covers(const struct gb_run *shared, const struct gb_segment *segment, uint64_t from,
                    uint64_t to)
 {
-    return run->segment == segment && run->from <= from && to <= run->to;
+    return shared->segment == segment && shared->from <= from && to <= shared->to;
 }
 
-/* Whether the planned run reaches [from, to) too now. */
-static bool extend(struct gb_run *run, uint64_t from, uint64_t to, uint64_t most)
+/* Extends a planned read to cover [from, to). Returns false if the gap between the two is too wide,
+ * or the read would exceed `max_bytes`. */
+static bool try_extend(struct gb_run *shared, uint64_t from, uint64_t to, uint64_t max_bytes)
 {
-    uint64_t low = gb_min(run->from, from);
-    uint64_t high = gb_max(run->to, to);
-    if (from > run->to + GAP_BYTES || run->from > to + GAP_BYTES || high - low > most) {
+    uint64_t low = gb_min(shared->from, from);
+    uint64_t high = gb_max(shared->to, to);
+    if (from > shared->to + GAP_BYTES || shared->from > to + GAP_BYTES || high - low > max_bytes) {
         return false;
     }
-    run->from = low;
-    run->to = high;
+    shared->from = low;
+    shared->to = high;
     return true;
 }
 
-static struct gb_run *find_near(struct gb_runs *runs, const struct gb_segment *segment,
-                                uint64_t from, uint64_t to, uint64_t most)
+/* Returns a recent shared read that covers [from, to) or has been extended to cover it, or NULL. */
+static struct gb_run *merge_with_recent(struct gb_runs *reads, const struct gb_segment *segment,
+                                        uint64_t from, uint64_t to, uint64_t max_bytes)
 {
-    for (uint32_t i = 0; i < NEAR; i++) {
-        struct gb_run *run = &runs->runs[(runs->last - i) % GB_RUNS_MAX];
-        if (covers(run, segment, from, to) ||
-            (run->segment == segment && run->data == NULL && extend(run, from, to, most))) {
-            return run;
+    for (uint32_t i = 0; i < MERGE_CANDIDATES; i++) {
+        struct gb_run *shared = &reads->runs[(reads->last - i) % GB_RUNS_MAX];
+        if (covers(shared, segment, from, to) ||
+            (shared->segment == segment && shared->data == NULL &&
+             try_extend(shared, from, to, max_bytes))) {
+            return shared;
         }
     }
     return NULL;
 }
 
-static struct gb_run *find_free(struct gb_runs *runs)
+static struct gb_run *alloc_slot(struct gb_runs *reads)
 {
     for (uint32_t i = 1; i <= GB_RUNS_MAX; i++) {
-        uint32_t at = (runs->last + i) % GB_RUNS_MAX;
-        if (runs->runs[at].segment == NULL) {
-            runs->last = at;
-            return &runs->runs[at];
+        uint32_t at = (reads->last + i) % GB_RUNS_MAX;
+        if (reads->runs[at].segment == NULL) {
+            reads->last = at;
+            return &reads->runs[at];
         }
     }
     return NULL;
@@ -90,58 +97,63 @@ static struct gb_run *find_free(struct gb_runs *runs)
 struct gb_run *gb_run_plan(struct goblin_reader *reader, struct gb_segment *segment, uint64_t from,
                            uint64_t to)
 {
-    struct gb_runs *runs = reader->runs;
-    uint64_t most = gb_min(RUN_BYTES, gb_align_down(reader->buffer_bytes, GB_BLOCK));
-    /* Acquire: as where a request reads for itself. What is taken from a run was there before. */
-    if (to - from > most || atomic_load_explicit(&segment->written, memory_order_acquire) < to) {
+    struct gb_runs *reads = reader->runs;
+    uint64_t max_bytes = gb_min(READ_BYTES_MAX, gb_align_down(reader->buffer_bytes, GB_BLOCK));
+    /* Share only bytes that the device already has. Acquire: as in tail.c, the write of those bytes
+     * precedes this read. */
+    if (to - from > max_bytes ||
+        atomic_load_explicit(&segment->written, memory_order_acquire) < to) {
         return NULL;
     }
-    struct gb_run *run = find_near(runs, segment, from, to, most);
-    if (run == NULL) {
-        run = find_free(runs);
-        if (run == NULL) {
+    struct gb_run *shared = merge_with_recent(reads, segment, from, to, max_bytes);
+    if (shared == NULL) {
+        shared = alloc_slot(reads);
+        if (shared == NULL) {
             return NULL;
         }
-        *run = (struct gb_run){.segment = segment, .from = from, .to = to, .reader = reader};
+        *shared = (struct gb_run){.segment = segment, .from = from, .to = to, .reader = reader};
         atomic_fetch_add(&segment->readers, 1);
-        runs->waiting++;
+        reads->waiting++;
     }
-    run->shared = run->plans + run->pieces > 0;
-    run->plans++;
-    return run;
+    shared->shared = shared->plans + shared->pieces > 0;
+    shared->plans++;
+    return shared;
 }
 
-void gb_run_unplan(struct gb_run *run)
+void gb_run_unplan(struct gb_run *shared)
 {
-    GB_ASSERT(run->plans > 0);
-    run->plans--;
-    let_go(run);
+    GB_ASSERT(shared->plans > 0);
+    shared->plans--;
+    free_if_unused(shared);
 }
 
 /* ---- reading ------------------------------------------------------------------------------- */
 
-static bool start(struct gb_run *run)
+/* Allocates a slice and prepares the device read. Returns false, with nothing changed, if no buffer
+ * is free or the queue refuses the read. */
+static bool start_read(struct gb_run *shared)
 {
-    struct goblin_reader *reader = run->reader;
-    run->data = gb_reader_take_slice(reader, (uint32_t)(run->to - run->from), &run->buffer);
-    if (run->data == NULL) {
+    struct goblin_reader *reader = shared->reader;
+    shared->data =
+        gb_reader_take_slice(reader, (uint32_t)(shared->to - shared->from), &shared->buffer);
+    if (shared->data == NULL) {
         return false;
     }
     const struct gb_operation read = {
         .op = GB_OP_READ,
-        .file = run->segment->file,
-        .buffer = run->data,
-        .len = (uint32_t)(run->to - run->from),
-        .offset = run->from,
-        .tag = gb_tail_tag(run, GB_TAG_RUN),
+        .file = shared->segment->file,
+        .buffer = shared->data,
+        .len = (uint32_t)(shared->to - shared->from),
+        .offset = shared->from,
+        .tag = gb_tail_tag(shared, GB_TAG_RUN),
     };
     if (reader->queue->io->ops->queue_prepare(reader->queue, &read) < 0) {
-        gb_reader_give_buffer(reader, run->buffer);
-        run->data = NULL;
+        gb_reader_give_buffer(reader, shared->buffer);
+        shared->data = NULL;
         return false;
     }
-    gb_drive_cache_read(&reader->store->drives[run->segment->drive].cache);
-    run->reading = true;
+    gb_drive_cache_read(&reader->store->drives[shared->segment->drive].cache);
+    shared->reading = true;
     reader->runs->waiting--;
     reader->runs->reading++;
     gb_tally_add(&reader->tally, GB_COUNT_device_reads, 1);
@@ -151,53 +163,53 @@ static bool start(struct gb_run *run)
 
 void gb_runs_start(struct goblin_reader *reader)
 {
-    struct gb_runs *runs = reader->runs;
-    /* In the order in which they were planned, which is that in which they will be needed. */
-    for (uint32_t i = 1; runs->waiting > 0 && i <= GB_RUNS_MAX; i++) {
-        struct gb_run *run = &runs->runs[(runs->last + i) % GB_RUNS_MAX];
-        if (run->segment != NULL && run->data == NULL &&
-            (runs->reading == GB_RUNS_READING || !start(run))) {
+    struct gb_runs *reads = reader->runs;
+    /* Start the reads in the order of planning, which is the order in which they are needed. */
+    for (uint32_t i = 1; reads->waiting > 0 && i <= GB_RUNS_MAX; i++) {
+        struct gb_run *shared = &reads->runs[(reads->last + i) % GB_RUNS_MAX];
+        if (shared->segment != NULL && shared->data == NULL &&
+            (reads->reading == GB_RUNS_READING || !start_read(shared))) {
             return;
         }
     }
 }
 
-bool gb_run_take(struct gb_run *run, struct gb_piece *piece, uint64_t read_from)
+bool gb_run_take(struct gb_run *shared, struct gb_piece *piece, uint64_t read_from)
 {
-    if (run == NULL || run->data == NULL ||
-        !covers(run, piece->segment, read_from, read_from + piece->len)) {
+    if (shared == NULL || shared->data == NULL ||
+        !covers(shared, piece->segment, read_from, read_from + piece->len)) {
         return false;
     }
-    run->pieces++;
-    piece->run = run;
+    shared->pieces++;
+    piece->run = shared;
     piece->buffer = GB_NO_BUFFER;
-    piece->data = run->data + (read_from - run->from);
+    piece->data = shared->data + (read_from - shared->from);
     return true;
 }
 
 int32_t gb_run_result(const struct gb_piece *piece)
 {
-    const struct gb_run *run = piece->run;
-    int32_t before = (int32_t)(piece->data - run->data);
-    if (run->result < 0) {
-        return run->result;
+    const struct gb_run *shared = piece->run;
+    int32_t before = (int32_t)(piece->data - shared->data);
+    if (shared->result < 0) {
+        return shared->result;
     }
-    return run->result > before ? run->result - before : 0;
+    return shared->result > before ? shared->result - before : 0;
 }
 
-void gb_run_complete(struct gb_run *run, int32_t result)
+void gb_run_complete(struct gb_run *shared, int32_t result)
 {
-    run->reading = false;
-    run->result = result;
-    run->reader->runs->reading--;
-    let_go(run);
+    shared->reading = false;
+    shared->result = result;
+    shared->reader->runs->reading--;
+    free_if_unused(shared);
 }
 
 void gb_run_release(struct gb_piece *piece)
 {
-    struct gb_run *run = piece->run;
-    GB_ASSERT(run->pieces > 0);
-    run->pieces--;
+    struct gb_run *shared = piece->run;
+    GB_ASSERT(shared->pieces > 0);
+    shared->pieces--;
     piece->run = NULL;
-    let_go(run);
+    free_if_unused(shared);
 }

@@ -1,16 +1,17 @@
 /*
- * Runs: device reads that several requests of a scan share.
+ * Shared reads: device reads that serve several requests of a scan (ADR 18 calls them runs).
  *
- * Values of neighbouring keys often lie side by side on disk. A scan that looks ahead plans which
- * stretches of segments it will need, has them read in one go, and lets each request take its bytes
- * from there. The request verifies them as ever. A run that cannot be read is nobody's fault: each
- * request then reads by itself.
+ * Values of neighbouring keys are often adjacent on disk. A scan that reads ahead plans the segment
+ * ranges that it will need, and nearby ranges are merged into one read. Each request then takes its
+ * bytes from that read, and verifies them as usual. The failure of a shared read fails no request:
+ * each repeats the read for its own bytes.
  *
- * Runs lie in slices of chunk buffers, many small ones in one buffer. One is there while somebody
- * plans to use it or has a piece in it, and holds its segment meanwhile, so that what it has read
- * is what the places of objects in that segment stand for.
+ * A shared read is first planned, and can grow until it is started. It then occupies a slice of a
+ * chunk buffer, so many small ones fit in one buffer. It exists while it has plans or attached
+ * pieces, or is in flight. All that time it counts as a reader of its segment, so the segment is
+ * not reused and the bytes read still match the locations of the objects.
  *
- * Threads: the reader's. Blocks: only where submitting does.
+ * Threads: the thread that uses the reader. Blocks: only where submitting to the queue does.
  */
 #ifndef GB_ENGINE_RUN_H
 #define GB_ENGINE_RUN_H
@@ -25,57 +26,60 @@ struct gb_get;
 struct gb_piece;
 
 #define GB_RUNS_MAX     128u
-#define GB_RUNS_READING 64u /* at once */
+#define GB_RUNS_READING 64u /* maximum number in flight */
 
 struct gb_run {
-    struct gb_segment *segment; /* NULL: not in use */
-    uint64_t from;              /* in the segment; aligned as its drive wants it */
+    struct gb_segment *segment; /* NULL: this slot is free */
+    uint64_t from;              /* segment range [from, to), aligned for the drive */
     uint64_t to;
-    unsigned char *data; /* NULL: planned, not asked for yet */
+    unsigned char *data; /* NULL: planned, but not started */
     struct goblin_reader *reader;
-    uint32_t buffer; /* that it has a slice of */
-    uint32_t plans;  /* to take something from it */
-    uint32_t pieces; /* that do */
+    uint32_t buffer; /* the chunk buffer that contains `data` */
+    uint32_t plans;  /* scan entries that plan to use it */
+    uint32_t pieces; /* pieces attached to it */
     int32_t result;
     bool reading;
-    bool shared; /* more than one had a plan for it */
+    bool shared; /* more than one request planned to use it */
 };
 
+/* The shared reads of one reader, in a ring of slots. */
 struct gb_runs {
-    uint32_t last; /* the run planned last */
+    uint32_t last; /* the slot allocated last */
     uint32_t reading;
-    uint32_t waiting; /* planned, not asked for yet */
+    uint32_t waiting; /* number planned, but not started */
     struct gb_run runs[GB_RUNS_MAX];
 };
 
-void gb_runs_init(struct gb_runs *runs);
-/* Lets go of all; the device is done with them. */
-void gb_runs_fini(struct gb_runs *runs);
+void gb_runs_init(struct gb_runs *reads);
+/* Releases the segments of all remaining shared reads. The device must have finished with them. */
+void gb_runs_fini(struct gb_runs *reads);
 
-/* Plans to take [from, to) of the segment from a run: one that has it, one close by that is not
- * asked for yet and now reaches further, or a new one. NULL: better read by itself. In the
- * read-side section in which an object was found to lie there. */
+/* Plans to get the range [from, to) of the segment from a shared read: one that covers the range, a
+ * nearby one that has not started and can be extended, or a new one. Returns NULL if the range is
+ * too long or not yet on the device, or no slot is free; the request then reads for itself. Call it
+ * in the RCU read-side section in which the object was found at that location. */
 struct gb_run *gb_run_plan(struct goblin_reader *reader, struct gb_segment *segment, uint64_t from,
                            uint64_t to);
 
-/* The plan has been carried out, or is given up. */
-void gb_run_unplan(struct gb_run *run);
+/* Drops one plan, after its request has started or the plan is abandoned. */
+void gb_run_unplan(struct gb_run *shared);
 
-/* Asks for what has been planned, as far as there is room; it goes to the device at the next submit
- * of the queue. */
+/* Prepares the planned reads, as far as buffers and depth allow. The queue's next submit sends them
+ * to the device. */
 void gb_runs_start(struct goblin_reader *reader);
 
-/* Has the piece's bytes, piece->len of them from `read_from` on, come from the run planned for its
- * request. False: that does not have them. */
-bool gb_run_take(struct gb_run *run, struct gb_piece *piece, uint64_t read_from);
+/* Points the piece at its piece->len bytes from segment offset `read_from` in the shared read.
+ * Returns false if `shared` is NULL, has not started, or does not cover those bytes. */
+bool gb_run_take(struct gb_run *shared, struct gb_piece *piece, uint64_t read_from);
 
-/* What has come of the piece: bytes from its first one on, or a fault. */
+/* Returns the result of the completed shared read as the piece sees it: the number of bytes read
+ * from piece->data on, or a negative error. */
 int32_t gb_run_result(const struct gb_piece *piece);
 
-/* An event of the reader's queue. */
-void gb_run_complete(struct gb_run *run, int32_t result);
+/* Records the completion of the read. */
+void gb_run_complete(struct gb_run *shared, int32_t result);
 
-/* The piece needs its run no more. */
+/* Detaches the piece from its shared read. */
 void gb_run_release(struct gb_piece *piece);
 
 #endif

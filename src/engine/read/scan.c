@@ -1,5 +1,7 @@
-/* Scans over the ordered set: a batch of keys is copied out, then each is looked up and handed over
- * without a lock, then the next batch begins behind the last key. */
+/*
+ * Scans of a key range in the ordered set. A scan copies a batch of keys out of the set, looks up
+ * and visits each without holding a lock, and then continues after the batch's last key.
+ */
 #include <goblin/scan.h>
 
 #include <errno.h>
@@ -8,18 +10,20 @@
 
 #include "engine/read/scan_internal.h"
 
-static bool is_bound(struct goblin_slice slice)
+static bool is_valid_bound(struct goblin_slice slice)
 {
     return slice.len <= GOBLIN_KEY_MAX && (slice.len == 0 || slice.data != NULL);
 }
 
-/* What comes before what. */
-static int compare(struct goblin_slice a, struct goblin_slice b)
+/* Compares two keys in byte order, like memcmp. A prefix sorts before the keys that begin with
+ * it. */
+static int compare_keys(struct goblin_slice a, struct goblin_slice b)
 {
     int order = memcmp(a.data, b.data, a.len < b.len ? a.len : b.len);
     return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
 }
 
+/* Copies the slice's bytes to `buffer`, and points the slice at the copy. */
 static void copy_slice(unsigned char *buffer, struct goblin_slice *slice)
 {
     if (slice->len > 0) {
@@ -28,10 +32,10 @@ static void copy_slice(unsigned char *buffer, struct goblin_slice *slice)
     slice->data = buffer;
 }
 
-/* The first key behind all that begin with the prefix: its last byte that can be raised, raised.
- * False: there is none. */
-static bool behind_prefix(struct goblin_slice prefix, unsigned char *buffer,
-                          struct goblin_slice *out)
+/* Sets *out to the smallest key after all keys with this prefix: the prefix up to its last byte
+ * below 0xff, with that byte incremented. Returns false if the prefix has no such byte. */
+static bool find_prefix_end(struct goblin_slice prefix, unsigned char *buffer,
+                            struct goblin_slice *out)
 {
     const unsigned char *bytes = prefix.data;
     size_t len = prefix.len;
@@ -47,26 +51,27 @@ static bool behind_prefix(struct goblin_slice prefix, unsigned char *buffer,
     return true;
 }
 
-/* One lower and one upper bound out of all that the range sets. */
-static void settle_bounds(struct gb_scan *scan, const struct goblin_range *range)
+/* Reduces the range's `from`, `to`, `prefix` and `after` to one lower and one upper bound. */
+static void set_bounds(struct gb_scan *scan, const struct goblin_range *range)
 {
     struct goblin_slice low = range->from;
     struct goblin_slice high = range->to;
-    struct goblin_slice behind;
+    struct goblin_slice prefix_end;
     unsigned char buffer[GOBLIN_KEY_MAX];
     scan->behind = false;
     if (range->prefix.len > 0) {
-        if (low.len == 0 || compare(low, range->prefix) < 0) {
+        if (low.len == 0 || compare_keys(low, range->prefix) < 0) {
             low = range->prefix;
         }
-        if (behind_prefix(range->prefix, buffer, &behind) &&
-            (high.len == 0 || compare(behind, high) < 0)) {
-            high = behind;
+        if (find_prefix_end(range->prefix, buffer, &prefix_end) &&
+            (high.len == 0 || compare_keys(prefix_end, high) < 0)) {
+            high = prefix_end;
         }
     }
+    /* `after` is an exclusive bound on the side where the scan starts. */
     if (range->after.len > 0 && range->reverse) {
-        high = high.len == 0 || compare(range->after, high) < 0 ? range->after : high;
-    } else if (range->after.len > 0 && (low.len == 0 || compare(low, range->after) <= 0)) {
+        high = high.len == 0 || compare_keys(range->after, high) < 0 ? range->after : high;
+    } else if (range->after.len > 0 && (low.len == 0 || compare_keys(low, range->after) <= 0)) {
         low = range->after;
         scan->behind = true;
     }
@@ -81,33 +86,33 @@ int gb_scan_init(struct gb_scan *scan, struct goblin *store, const struct goblin
     if (store->options.ordered == GOBLIN_ORDERED_OFF) {
         return GOBLIN_EUNORDERED;
     }
-    if (!is_bound(range->from) || !is_bound(range->to) || !is_bound(range->prefix) ||
-        !is_bound(range->after)) {
+    if (!is_valid_bound(range->from) || !is_valid_bound(range->to) ||
+        !is_valid_bound(range->prefix) || !is_valid_bound(range->after)) {
         return GOBLIN_EKEY;
     }
     scan->store = store;
     scan->reverse = range->reverse;
     scan->ended = false;
-    settle_bounds(scan, range);
+    set_bounds(scan, range);
     return 0;
 }
 
-/* The keys of the batch that lie in the range. */
-static uint32_t within(const struct gb_scan *scan, const struct gb_keybatch *batch)
+/* Returns how many leading keys of the batch are within the bound at which the scan ends. */
+static uint32_t count_within_range(const struct gb_scan *scan, const struct gb_keybatch *batch)
 {
     uint32_t count = batch->count;
     for (; count > 0; count--) {
         struct goblin_slice key = gb_keybatch_key(batch, count - 1);
-        if (scan->reverse ? scan->low.len == 0 || compare(key, scan->low) >= 0
-                          : scan->high.len == 0 || compare(key, scan->high) < 0) {
+        if (scan->reverse ? scan->low.len == 0 || compare_keys(key, scan->low) >= 0
+                          : scan->high.len == 0 || compare_keys(key, scan->high) < 0) {
             break;
         }
     }
     return count;
 }
 
-/* The next batch begins behind the last key of this one. */
-static void go_on(struct gb_scan *scan, const struct gb_keybatch *batch)
+/* Moves the bound at which the scan starts, so that the next batch follows this one's last key. */
+static void advance_bound(struct gb_scan *scan, const struct gb_keybatch *batch)
 {
     struct goblin_slice last = gb_keybatch_key(batch, batch->count - 1);
     struct goblin_slice *bound = scan->reverse ? &scan->high : &scan->low;
@@ -117,20 +122,21 @@ static void go_on(struct gb_scan *scan, const struct gb_keybatch *batch)
     scan->behind = true;
 }
 
-int gb_scan_next(struct gb_scan *scan, struct gb_keybatch *batch, size_t most)
+int gb_scan_next(struct gb_scan *scan, struct gb_keybatch *batch, size_t max_keys)
 {
-    struct gb_ordered_ask ask = {
+    struct gb_ordered_ask query = {
         .bound = scan->reverse ? scan->high : scan->low,
         .behind = scan->behind,
         .reverse = scan->reverse,
-        .most = (uint32_t)gb_min(most, GB_KEYBATCH_KEYS),
+        .most = (uint32_t)gb_min(max_keys, GB_KEYBATCH_KEYS),
         .batch = batch,
     };
     batch->count = 0;
-    if (ask.most == 0 || scan->ended) {
+    if (query.most == 0 || scan->ended) {
         return 0;
     }
-    while (!gb_ordered_copy(&scan->store->ordered, &ask)) {
+    /* The copy fails if the ordered set has not been built yet, or has been dropped. */
+    while (!gb_ordered_copy(&scan->store->ordered, &query)) {
         int rc = gb_ordered_build(scan->store);
         if (rc < 0) {
             return rc;
@@ -141,38 +147,41 @@ int gb_scan_next(struct gb_scan *scan, struct gb_keybatch *batch, size_t most)
         scan->ended = true;
         return 0;
     }
-    go_on(scan, batch);
-    batch->count = within(scan, batch);
-    scan->ended = batch->count < count; /* the rest lies beyond the range */
+    advance_bound(scan, batch);
+    batch->count = count_within_range(scan, batch);
+    scan->ended = batch->count < count; /* the other keys are beyond the range */
     return (int)batch->count;
 }
 
-/* ---- keys with what is known of their objects ---------------------------------------------- */
+/* ---- goblin_scan: keys with their object information ---------------------------------------- */
 
-struct tour {
+/* The state of one goblin_scan. */
+struct info_scan {
     struct gb_scan scan;
     struct gb_keybatch batch;
-    size_t left; /* objects still wanted */
+    size_t left; /* objects still to visit, within the range's limit */
 };
 
-static int visit_batch(struct tour *tour, goblin_iterate_fn visit, void *arg)
+/* Looks up and visits each key of the batch, after prefetching all their buckets. Returns 0 or the
+ * callback's nonzero result. */
+static int visit_batch(struct info_scan *info_scan, goblin_iterate_fn visit, void *arg)
 {
-    struct goblin *store = tour->scan.store;
-    for (uint32_t i = 0; i < tour->batch.count; i++) {
-        struct goblin_slice key = gb_keybatch_key(&tour->batch, i);
+    struct goblin *store = info_scan->scan.store;
+    for (uint32_t i = 0; i < info_scan->batch.count; i++) {
+        struct goblin_slice key = gb_keybatch_key(&info_scan->batch, i);
         gb_index_prefetch(store->index, gb_index_hash(store->index, key.data, key.len));
     }
-    for (uint32_t i = 0; i < tour->batch.count; i++) {
-        struct goblin_slice key = gb_keybatch_key(&tour->batch, i);
+    for (uint32_t i = 0; i < info_scan->batch.count; i++) {
+        struct goblin_slice key = gb_keybatch_key(&info_scan->batch, i);
         struct goblin_info info;
         if (gb_native_stat(store, key, &info) != GOBLIN_OK) {
-            continue; /* gone since it was copied */
+            continue; /* the object has gone since its key was copied */
         }
         int rc = visit(arg, key, &info);
         if (rc != 0) {
             return rc;
         }
-        tour->left--;
+        info_scan->left--;
     }
     return 0;
 }
@@ -185,21 +194,21 @@ int gb_native_scan(struct goblin *store, const struct goblin_range *range, gobli
     }
     static const struct goblin_range all;
     range = range != NULL ? range : &all;
-    struct tour *tour = malloc(sizeof(*tour));
-    if (tour == NULL) {
+    struct info_scan *info_scan = malloc(sizeof(*info_scan));
+    if (info_scan == NULL) {
         return -ENOMEM;
     }
-    atomic_fetch_add(&store->budget.other, sizeof(*tour));
-    tour->left = gb_scan_limit(range);
-    int rc = gb_scan_init(&tour->scan, store, range);
+    atomic_fetch_add(&store->budget.other, sizeof(*info_scan));
+    info_scan->left = gb_scan_limit(range);
+    int rc = gb_scan_init(&info_scan->scan, store, range);
     while (rc == 0) {
-        rc = gb_scan_next(&tour->scan, &tour->batch, tour->left);
+        rc = gb_scan_next(&info_scan->scan, &info_scan->batch, info_scan->left);
         if (rc <= 0) {
             break;
         }
-        rc = visit_batch(tour, visit, arg);
+        rc = visit_batch(info_scan, visit, arg);
     }
-    atomic_fetch_sub(&store->budget.other, sizeof(*tour));
-    free(tour);
+    atomic_fetch_sub(&store->budget.other, sizeof(*info_scan));
+    free(info_scan);
     return rc != 0 ? rc : GOBLIN_OK;
 }

@@ -1,7 +1,7 @@
 /*
- * A scan as the engine goes through it: batches of keys, each copied out of the ordered set under
- * its lock and then the caller's to look up, in any way it likes. goblin_scan asks the index what
- * is known of each; a scan that reads values takes the same batches.
+ * A cursor over a key range, shared by goblin_scan (scan.c) and the scan of values (scan_values.c).
+ * It yields batches of keys, each copied out of the ordered set under the set's lock. The caller
+ * then looks the keys up in the index, without that lock.
  *
  * Threads: one at a time per scan.
  */
@@ -16,22 +16,25 @@ struct gb_scan {
     struct goblin *store;
     bool reverse;
     bool ended;
-    bool behind; /* the lower bound itself is not wanted */
+    bool behind; /* `low` itself is not in the range */
+    /* The rest of the range; `high` is exclusive. An empty slice means no bound. The slices point
+     * into the arrays below. */
     struct goblin_slice low;
     struct goblin_slice high;
     unsigned char low_bytes[GOBLIN_KEY_MAX];
     unsigned char high_bytes[GOBLIN_KEY_MAX];
 };
 
-/* 0, or what goblin_scan says of a store or a range with which it cannot begin. The range is
- * copied; there is nothing to end. */
+/* Starts a scan of `range`, which is copied. There is nothing to free afterwards. Returns 0,
+ * GOBLIN_EUNORDERED if the store keeps no ordered set, or GOBLIN_EKEY for an invalid bound. */
 int gb_scan_init(struct gb_scan *scan, struct goblin *store, const struct goblin_range *range);
 
-/* Fills `batch` with the next keys, `most` of them at most. Returns how many; 0: the range is at
- * its end, or `most` is 0. Blocks: while the set is built. */
-int gb_scan_next(struct gb_scan *scan, struct gb_keybatch *batch, size_t most);
+/* Fills `batch` with up to `max_keys` next keys. Returns their number, which is 0 at the end of the
+ * range or if `max_keys` is 0, or an error of gb_ordered_build.
+ * Blocks: while the ordered set is being built. */
+int gb_scan_next(struct gb_scan *scan, struct gb_keybatch *batch, size_t max_keys);
 
-/* What is left of a scan's limit: of `limit` 0, everything. */
+/* Returns the maximum number of objects to visit. A `limit` of 0 means no limit. */
 static inline size_t gb_scan_limit(const struct goblin_range *range)
 {
     return range->limit != 0 ? range->limit : SIZE_MAX;

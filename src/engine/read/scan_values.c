@@ -1,14 +1,18 @@
 /*
- * Scans that hand values over, through the requests of a reader.
+ * goblin_scan_values: delivers the values of a key range in order, through a reader's requests.
  *
- * Keys come in batches, of which there are two: the one being handed over, and the one behind it.
- * What is small and in RAM is handed over when its turn comes, and that is all there is to it. The
- * first entry that is not has the scan read ahead: of the entries behind it those that need the
- * device are found, neighbours on disk are joined to runs (run.h), and each gets a request that
- * reads and waits for its turn.
+ * Problem: Reading one value after another would wait for the device once per key, and would read
+ * neighbouring values separately (ADR 18).
  *
- * Nobody waits for a buffer that somebody behind him has: a request is begun only when all of what
- * those before it will read is on its way.
+ * Method: The scan keeps two batches of keys, the one being delivered and the next. Each key has an
+ * *entry*. A small resident value is delivered directly when its entry becomes current. Any other
+ * entry makes the scan read ahead. It finds the following entries that need the device, merges
+ * those that are neighbours on disk into shared reads (shared_read.h), and starts a paused request
+ * for each. A paused request reads, but delivers nothing until its entry is current.
+ *
+ * Invariants: An entry must not wait for a buffer that a later entry has. A request is therefore
+ * started ahead only when all reads of the earlier ones have been prepared. If the current entry
+ * still finds no buffer or no get, the read-ahead is cancelled.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -19,33 +23,35 @@
 #include "engine/read/scan_internal.h"
 #include "engine/util/rcu.h"
 
-#define WAITING_MOST 8u  /* requests: each may pin a block of RAM, and puts need those */
-#define AHEAD_FIRST  16u /* entries */
-#define AHEAD_MOST   (UINT64_C(2) * GB_KEYBATCH_KEYS)
-#define HINTED       16u                       /* entries that memory is asked for at once */
-#define SHARED_MOST  (GB_PACKED_MAX + GB_UNIT) /* payload still on disk that goes into a run */
+/* Maximum number of started requests. Each may pin an arena block, and puts need those blocks. */
+#define REQUESTS_MAX     8u
+#define AHEAD_FIRST      16u /* entries in the first read-ahead; doubles each time */
+#define AHEAD_MAX        (UINT64_C(2) * GB_KEYBATCH_KEYS)
+#define PREFETCH_ENTRIES 16u /* entries whose buckets and items are prefetched together */
+/* The longest tail that may use a shared read. */
+#define SHARED_TAIL_MAX  (GB_PACKED_MAX + GB_UNIT)
 
 struct entry {
     struct goblin_request request;
     struct gb_value_scan *scan;
     struct goblin_slice key;
     uint64_t hash;
-    struct gb_run *run;
+    struct gb_run *shared_read;
     int result;
-    bool wanted; /* from the device, as it looked a moment ago */
-    bool begun;
+    bool needs_read; /* a lookup during read-ahead found bytes that are not resident */
+    bool started;
     bool ended;
-    bool handed; /* some of it */
+    bool delivered; /* at least one chunk reached the callback */
 };
 
-/* A batch of keys, and what has become of each. */
-struct stretch {
+/* A batch of keys with their entries. The four numbers are indexes of entries. */
+struct batch {
     struct gb_keybatch keys;
     struct entry entries[GB_KEYBATCH_KEYS];
-    uint32_t next;   /* to hand over */
-    uint32_t hinted; /* those before it are */
-    uint32_t looked; /* those before it were looked at for reading ahead */
-    uint32_t begun;  /* and those that needed it have been begun */
+    uint32_t next;       /* the next to deliver */
+    uint32_t prefetched; /* the first not prefetched */
+    uint32_t inspected;  /* the first not inspected for read-ahead */
+    uint32_t next_start; /* the first not yet considered for a paused request */
 };
 
 struct gb_value_scan {
@@ -53,18 +59,18 @@ struct gb_value_scan {
     goblin_scan_fn visit;
     void *arg;
     unsigned flags;
-    int answer;     /* the callback's */
-    int error;      /* of the first value that could not be delivered */
-    size_t left;    /* objects still wanted */
-    uint32_t ahead; /* entries that reading ahead may reach */
-    uint32_t begun; /* requests that have not ended */
+    int visit_result; /* the last result of `visit`; nonzero stops the scan */
+    int error;        /* of the first value that could not be delivered */
+    size_t left;      /* objects still to deliver, within the range's limit */
+    uint32_t ahead;   /* how many entries the read-ahead may inspect */
+    uint32_t active;  /* started requests that have not ended */
     bool running;
-    struct entry *turn; /* whose it is; NULL: nobody's */
-    struct entry *last; /* begun ahead; NULL: none */
-    unsigned at;        /* the stretch being handed over */
+    struct entry *current;      /* being delivered by a request; NULL: none */
+    struct entry *last_started; /* the last entry started ahead; NULL: none */
+    unsigned batch_index;       /* index of the batch being delivered */
     struct gb_scan scan;
-    struct gb_runs runs;
-    struct stretch stretches[2];
+    struct gb_runs shared_reads;
+    struct batch batches[2];
 };
 
 /* ---- memory -------------------------------------------------------------------------------- */
@@ -79,14 +85,17 @@ void gb_value_scan_free(struct goblin_reader *reader)
     reader->runs = NULL;
 }
 
-static int take_memory(struct goblin_reader *reader)
+/* Allocates the reader's scan state on first use. Returns 0, -ENOMEM, or -EBUSY if the reader is
+ * already in a scan. */
+static int alloc_scan(struct goblin_reader *reader)
 {
     struct goblin *store = reader->store;
     struct gb_value_scan *scan = reader->values;
     if (scan != NULL) {
         return scan->running ? -EBUSY : 0;
     }
-    /* Beyond the half that readers may take: whoever has one can scan with it. */
+    /* Readers may take half of the budget. Allow more here, so that every existing reader can
+     * scan. */
     if (!gb_store_take_memory(store, &store->budget.read, sizeof(*scan),
                               store->budget.total / 4 * 3)) {
         return -ENOMEM;
@@ -99,90 +108,92 @@ static int take_memory(struct goblin_reader *reader)
     }
     scan->reader = reader;
     scan->running = false;
-    gb_runs_init(&scan->runs);
+    gb_runs_init(&scan->shared_reads);
     reader->values = scan;
-    reader->runs = &scan->runs;
+    reader->runs = &scan->shared_reads;
     reader->budget_bytes += sizeof(*scan);
     return 0;
 }
 
-/* ---- keys ---------------------------------------------------------------------------------- */
+/* ---- batches of keys ------------------------------------------------------------------------ */
 
-static int hand_chunk(void *arg, const struct goblin_chunk *chunk)
+static int on_entry_chunk(void *arg, const struct goblin_chunk *chunk)
 {
     struct entry *entry = arg;
     struct gb_value_scan *scan = entry->scan;
-    entry->handed = true;
-    scan->answer = scan->visit(scan->arg, entry->key, chunk);
-    return scan->answer != 0 ? GOBLIN_CHUNK_STOP : GOBLIN_CHUNK_DONE;
+    entry->delivered = true;
+    scan->visit_result = scan->visit(scan->arg, entry->key, chunk);
+    return scan->visit_result != 0 ? GOBLIN_CHUNK_STOP : GOBLIN_CHUNK_DONE;
 }
 
-static void note_end(void *arg, int result, const struct goblin_info *info)
+static void on_entry_done(void *arg, int result, const struct goblin_info *info)
 {
     struct entry *entry = arg;
     (void)info;
     entry->result = result;
     entry->ended = true;
-    entry->scan->begun -= entry->begun;
+    entry->scan->active -= entry->started;
 }
 
-static uint32_t remaining(const struct stretch *stretch)
+static uint32_t remaining(const struct batch *batch)
 {
-    return stretch->keys.count - stretch->next;
+    return batch->keys.count - batch->next;
 }
 
-/* Has the next keys in `stretch`, none if there are none or enough are at hand. Negative: a fault.
- */
-static int fill(struct gb_value_scan *scan, struct stretch *stretch)
+/* Refills `batch` with the next keys, but no more than the limit needs in addition to those left in
+ * the other batch. Returns their number, possibly 0, or a negative error. */
+static int refill_batch(struct gb_value_scan *scan, struct batch *batch)
 {
-    const struct stretch *other = &scan->stretches[stretch == &scan->stretches[0]];
-    size_t most = scan->left - gb_min(scan->left, remaining(other));
-    int count = gb_scan_next(&scan->scan, &stretch->keys, most);
-    if (scan->last >= stretch->entries && scan->last < stretch->entries + GB_KEYBATCH_KEYS) {
-        scan->last = NULL; /* it has had its turn */
+    const struct batch *other = &scan->batches[batch == &scan->batches[0]];
+    size_t max_keys = scan->left - gb_min(scan->left, remaining(other));
+    int count = gb_scan_next(&scan->scan, &batch->keys, max_keys);
+    if (scan->last_started >= batch->entries &&
+        scan->last_started < batch->entries + GB_KEYBATCH_KEYS) {
+        scan->last_started = NULL; /* that entry has been delivered, and is overwritten now */
     }
-    stretch->next = 0;
-    stretch->hinted = 0;
-    stretch->looked = 0;
-    stretch->begun = 0;
+    batch->next = 0;
+    batch->prefetched = 0;
+    batch->inspected = 0;
+    batch->next_start = 0;
     for (int i = 0; i < count; i++) {
-        struct entry *entry = &stretch->entries[i];
-        *entry = (struct entry){.scan = scan, .key = gb_keybatch_key(&stretch->keys, (uint32_t)i)};
+        struct entry *entry = &batch->entries[i];
+        *entry = (struct entry){.scan = scan, .key = gb_keybatch_key(&batch->keys, (uint32_t)i)};
         entry->hash = gb_index_hash(scan->reader->store->index, entry->key.data, entry->key.len);
         entry->request = (struct goblin_request){
             .key = entry->key,
             .flags = scan->flags,
-            .on_chunk = hand_chunk,
-            .on_done = note_end,
+            .on_chunk = on_entry_chunk,
+            .on_done = on_entry_done,
             .arg = entry,
         };
     }
     return count;
 }
 
-/* Bucket and item of entry `i` and of some behind it are on their way from memory. */
-static void hint(const struct gb_value_scan *scan, struct stretch *stretch, uint32_t i)
+/* Prefetches the buckets and items of entry `i` and the following entries, unless `i` has been
+ * prefetched. */
+static void prefetch_entries(const struct gb_value_scan *scan, struct batch *batch, uint32_t i)
 {
     const struct gb_index *index = scan->reader->store->index;
-    if (i < stretch->hinted) {
+    if (i < batch->prefetched) {
         return;
     }
-    uint32_t end = (uint32_t)gb_min(i + HINTED, stretch->keys.count);
+    uint32_t end = (uint32_t)gb_min(i + PREFETCH_ENTRIES, batch->keys.count);
     for (uint32_t j = i; j < end; j++) {
-        gb_index_prefetch(index, stretch->entries[j].hash);
+        gb_index_prefetch(index, batch->entries[j].hash);
     }
     for (uint32_t j = i; j < end; j++) {
-        gb_index_prefetch_item(index, stretch->entries[j].hash);
+        gb_index_prefetch_item(index, batch->entries[j].hash);
     }
-    stretch->hinted = end;
+    batch->prefetched = end;
 }
 
 /* ---- reading ahead ------------------------------------------------------------------------- */
 
-/* Inside the read-side section: the run that brings what is not resident, if others may need the
- * same stretch. */
-static struct gb_run *plan(struct goblin_reader *reader, uint64_t place, uint64_t size,
-                           uint32_t resident)
+/* Plans a shared read for the non-resident bytes and the checksums of the payload at `place`.
+ * Returns NULL if the request must read for itself. Call it inside the read-side section. */
+static struct gb_run *plan_shared_read(struct goblin_reader *reader, uint64_t place, uint64_t size,
+                                       uint32_t resident)
 {
     struct goblin *store = reader->store;
     struct gb_segment *segment = gb_segment_at(&store->segments, place);
@@ -193,200 +204,219 @@ static struct gb_run *plan(struct goblin_reader *reader, uint64_t place, uint64_
                        gb_align_up(end, alignment));
 }
 
-/* Whether the entry needs the device, and where from. Only a guess: the request looks again. */
-static void foresee(struct gb_value_scan *scan, struct entry *entry)
+/* Looks the entry up to predict whether it needs the device, and plans a shared read for a short,
+ * contiguous tail. The prediction may become outdated: the request does its own lookup. */
+static void predict_read(struct gb_value_scan *scan, struct entry *entry)
 {
     struct goblin *store = scan->reader->store;
-    struct gb_glimpse glimpse;
+    struct gb_glimpse lookup;
     gb_rcu_read_lock();
     const struct gb_item *item =
-        gb_index_find(store->index, entry->hash, entry->key.data, entry->key.len, &glimpse);
+        gb_index_find(store->index, entry->hash, entry->key.data, entry->key.len, &lookup);
     if (item != NULL && !gb_item_ram_only(item)) {
         uint64_t place = atomic_load_explicit(&item->place, memory_order_relaxed);
         uint64_t size = gb_item_size(item);
         uint32_t resident = gb_item_resident(item);
         bool direct = gb_item_form(item) == GB_FORM_DIRECT;
-        entry->wanted = gb_index_unchanged(&glimpse) && resident < size;
-        if (entry->wanted && direct && size - resident <= SHARED_MOST) {
-            entry->run = plan(scan->reader, place, size, resident);
+        entry->needs_read = gb_index_unchanged(&lookup) && resident < size;
+        if (entry->needs_read && direct && size - resident <= SHARED_TAIL_MAX) {
+            entry->shared_read = plan_shared_read(scan->reader, place, size, resident);
         }
     }
     gb_rcu_read_unlock();
 }
 
-static void give_plan_up(struct entry *entry)
+static void drop_plan(struct entry *entry)
 {
-    if (entry->run != NULL) {
-        gb_run_unplan(entry->run);
-        entry->run = NULL;
+    if (entry->shared_read != NULL) {
+        gb_run_unplan(entry->shared_read);
+        entry->shared_read = NULL;
     }
 }
 
-/* Requests that the scan may still begin. */
-static bool has_request(const struct gb_value_scan *scan)
+/* Returns whether the scan may start another request. It uses at most REQUESTS_MAX gets, and leaves
+ * a quarter of the reader's gets to other requests, but may always use one. */
+static bool can_start_request(const struct gb_value_scan *scan)
 {
     const struct goblin_reader *reader = scan->reader;
-    unsigned most = (unsigned)gb_min(WAITING_MOST, reader->get_count - reader->get_count / 4);
-    return reader->free_gets != NULL && (scan->begun < most || scan->begun == 0);
+    unsigned max_requests =
+        (unsigned)gb_min(REQUESTS_MAX, reader->get_count - reader->get_count / 4);
+    return reader->free_gets != NULL && (scan->active < max_requests || scan->active == 0);
 }
 
-static void begin(struct gb_value_scan *scan, struct entry *entry)
+/* Starts the entry's paused request, which replaces the entry's plan by an attached piece if it
+ * can. */
+static void start_request(struct gb_value_scan *scan, struct entry *entry)
 {
-    entry->begun = true;
-    scan->begun++;
-    gb_get_start_ahead(scan->reader, &entry->request, entry->hash, entry->run);
-    give_plan_up(entry);
+    entry->started = true;
+    scan->active++;
+    gb_get_start_ahead(scan->reader, &entry->request, entry->hash, entry->shared_read);
+    drop_plan(entry);
 }
 
-/* Whether what the last one begun will read is not all on its way. */
-static bool is_held_up(const struct gb_value_scan *scan)
+/* Returns whether the request last started ahead still has reads to prepare. */
+static bool has_unplanned_reads(const struct gb_value_scan *scan)
 {
-    return scan->last != NULL && !scan->last->ended && !gb_get_planned(&scan->last->request);
+    return scan->last_started != NULL && !scan->last_started->ended &&
+           !gb_get_planned(&scan->last_started->request);
 }
 
-static void look_ahead(struct gb_value_scan *scan, struct stretch *stretch, uint32_t end)
+/* Predicts the reads of the batch's entries before `end` that have not been inspected yet. */
+static void inspect_ahead(struct gb_value_scan *scan, struct batch *batch, uint32_t end)
 {
-    stretch->looked = (uint32_t)gb_max(stretch->looked, stretch->next);
-    for (; stretch->looked < gb_min(end, stretch->keys.count); stretch->looked++) {
-        hint(scan, stretch, stretch->looked);
-        foresee(scan, &stretch->entries[stretch->looked]);
+    batch->inspected = (uint32_t)gb_max(batch->inspected, batch->next);
+    for (; batch->inspected < gb_min(end, batch->keys.count); batch->inspected++) {
+        prefetch_entries(scan, batch, batch->inspected);
+        predict_read(scan, &batch->entries[batch->inspected]);
     }
 }
 
-/* False: no more can be begun now. */
-static bool begin_ahead(struct gb_value_scan *scan, struct stretch *stretch)
+/* Starts requests, in order, for the inspected entries that need the device. Returns false if it
+ * had to stop at an entry that cannot start yet. */
+static bool start_ahead(struct gb_value_scan *scan, struct batch *batch)
 {
-    stretch->begun = (uint32_t)gb_max(stretch->begun, stretch->next);
-    for (; stretch->begun < stretch->looked; stretch->begun++) {
-        struct entry *entry = &stretch->entries[stretch->begun];
-        bool late = entry->run != NULL && entry->run->data == NULL; /* not asked for yet */
-        if (entry->wanted && (late || is_held_up(scan) || !has_request(scan))) {
+    batch->next_start = (uint32_t)gb_max(batch->next_start, batch->next);
+    for (; batch->next_start < batch->inspected; batch->next_start++) {
+        struct entry *entry = &batch->entries[batch->next_start];
+        /* The entry's shared read has not started. */
+        bool late = entry->shared_read != NULL && entry->shared_read->data == NULL;
+        if (entry->needs_read && (late || has_unplanned_reads(scan) || !can_start_request(scan))) {
             return false;
         }
-        if (entry->wanted) {
-            begin(scan, entry);
-            scan->last = entry;
+        if (entry->needs_read) {
+            start_request(scan, entry);
+            scan->last_started = entry;
         }
     }
     return true;
 }
 
-/* Looks ahead, further each time, once half of what was looked at before has been handed over; and
- * begins of it what can be begun. */
+/* Extends the read-ahead if it is running low, then starts and submits as many reads and requests
+ * as possible. Returns 0 or an error of gb_scan_next. */
 static int read_ahead(struct gb_value_scan *scan)
 {
     struct goblin_reader *reader = scan->reader;
-    struct stretch *stretch = &scan->stretches[scan->at];
-    struct stretch *other = &scan->stretches[!scan->at];
-    uint32_t looked = stretch->looked - (uint32_t)gb_min(stretch->next, stretch->looked);
-    looked += remaining(other) > 0 ? other->looked : 0;
+    struct batch *batch = &scan->batches[scan->batch_index];
+    struct batch *other = &scan->batches[!scan->batch_index];
+    /* Count the entries that have been inspected but not delivered. */
+    uint32_t inspected = batch->inspected - (uint32_t)gb_min(batch->next, batch->inspected);
+    inspected += remaining(other) > 0 ? other->inspected : 0;
     if ((scan->flags & GOBLIN_GET_RESIDENT) != 0) {
         return 0;
     }
-    if (looked <= scan->ahead / 2) {
-        scan->ahead = (uint32_t)gb_min(UINT64_C(2) * scan->ahead, AHEAD_MOST);
-        look_ahead(scan, stretch, stretch->next + scan->ahead);
-        uint32_t more = scan->ahead - (uint32_t)gb_min(scan->ahead, remaining(stretch));
+    /* When they have shrunk to half the read-ahead distance, double the distance and inspect up to
+     * it, continuing in the other batch if this one is too short. */
+    if (inspected <= scan->ahead / 2) {
+        scan->ahead = (uint32_t)gb_min(UINT64_C(2) * scan->ahead, AHEAD_MAX);
+        inspect_ahead(scan, batch, batch->next + scan->ahead);
+        uint32_t more = scan->ahead - (uint32_t)gb_min(scan->ahead, remaining(batch));
         if (more > 0) {
-            int rc = remaining(other) == 0 ? fill(scan, other) : 0;
+            int rc = remaining(other) == 0 ? refill_batch(scan, other) : 0;
             if (rc < 0) {
                 return rc;
             }
-            look_ahead(scan, other, more);
+            inspect_ahead(scan, other, more);
         }
     }
     gb_runs_start(reader);
-    if (begin_ahead(scan, stretch) && remaining(other) > 0) {
-        (void)begin_ahead(scan, other);
+    if (start_ahead(scan, batch) && remaining(other) > 0) {
+        (void)start_ahead(scan, other);
     }
     (void)reader->queue->io->ops->queue_submit(reader->queue);
     return 0;
 }
 
-/* Takes back what was begun and planned for entries that have not had their turn. */
-static void take_back(struct gb_value_scan *scan)
+/* Drops the plans of all undelivered entries and cancels their requests, except the current entry's
+ * request. This frees their gets and buffers; the entries can be started again later. */
+static void cancel_read_ahead(struct gb_value_scan *scan)
 {
     for (unsigned i = 0; i < 2; i++) {
-        struct stretch *stretch = &scan->stretches[i];
-        for (uint32_t j = stretch->next; j < stretch->keys.count; j++) {
-            struct entry *entry = &stretch->entries[j];
-            give_plan_up(entry);
-            if (entry != scan->turn && entry->begun && !entry->ended) {
+        struct batch *batch = &scan->batches[i];
+        for (uint32_t j = batch->next; j < batch->keys.count; j++) {
+            struct entry *entry = &batch->entries[j];
+            drop_plan(entry);
+            if (entry != scan->current && entry->started && !entry->ended) {
                 goblin_cancel(scan->reader, &entry->request);
-                entry->begun = false;
+                entry->started = false;
                 entry->ended = false;
             }
         }
     }
-    scan->last = NULL;
+    scan->last_started = NULL;
 }
 
-/* ---- handing over -------------------------------------------------------------------------- */
+/* ---- delivering values ---------------------------------------------------------------------- */
 
-/* Waits for a request to be there, if that can be. */
-static int await_request(struct gb_value_scan *scan)
+/* Waits until the scan may start a request. Returns 0, an error of the ring, or -EAGAIN if no get
+ * is available and no read in flight could free one. */
+static int wait_for_get(struct gb_value_scan *scan)
 {
     struct goblin_reader *reader = scan->reader;
-    while (!has_request(scan)) {
-        take_back(scan); /* those behind it have them all, or others than the scan */
+    while (!can_start_request(scan)) {
+        /* Later entries may have all the gets, unless requests outside the scan do. */
+        cancel_read_ahead(scan);
         bool idle = reader->queue->io->ops->queue_in_flight(reader->queue) == 0;
         int rc = goblin_poll(reader, -1);
         if (rc < 0) {
             return rc;
         }
-        if (idle && !has_request(scan)) {
+        if (idle && !can_start_request(scan)) {
             return -EAGAIN;
         }
     }
     return 0;
 }
 
-/* Not small, or not in RAM: by a request. */
-static int hand_over_slowly(struct gb_value_scan *scan, struct entry *entry)
+/* Delivers a value that is not small or not resident: reads ahead, starts the entry's request if
+ * necessary, and polls until it ends. Returns 0 or an error that ends the scan; the request's own
+ * result is in entry->result. */
+static int deliver_by_request(struct gb_value_scan *scan, struct entry *entry)
 {
     int rc = read_ahead(scan);
-    if (rc == 0 && !entry->begun) {
-        rc = await_request(scan);
+    if (rc == 0 && !entry->started) {
+        rc = wait_for_get(scan);
     }
     if (rc < 0) {
         return rc;
     }
-    if (!entry->begun) {
-        begin(scan, entry);
+    if (!entry->started) {
+        start_request(scan, entry);
     }
     if (!entry->ended) {
         gb_get_take_turn(&entry->request);
     }
     while (rc >= 0 && !entry->ended) {
         if (gb_get_starves(&entry->request)) {
-            take_back(scan); /* those behind it have its buffers */
+            cancel_read_ahead(scan); /* later entries have the buffers that it needs */
         }
         bool starved = gb_get_starves(&entry->request);
         rc = gb_reader_wait(scan->reader);
+        /* An idle device is an error only if the request still lacks a buffer. */
         rc = rc == -EAGAIN && (!starved || entry->ended) ? 0 : rc;
     }
     return rc;
 }
 
-/* 0: go on with the next; else the scan is at its end. */
-static int hand_over(struct gb_value_scan *scan, struct stretch *stretch)
+/* Delivers the batch's next entry. Returns 0 to continue, or the result that ends the scan: an
+ * error or the callback's nonzero result. A value that cannot be read only sets scan->error. */
+static int deliver_next(struct gb_value_scan *scan, struct batch *batch)
 {
-    struct entry *entry = &stretch->entries[stretch->next];
-    hint(scan, stretch, stretch->next);
+    struct entry *entry = &batch->entries[batch->next];
+    prefetch_entries(scan, batch, batch->next);
     int rc = 0;
-    if (entry->begun || scan->reader->free_gets == NULL ||
+    if (entry->started || scan->reader->free_gets == NULL ||
         gb_get_small(scan->reader, &entry->request, entry->hash) == GB_GET_NOT_SMALL) {
-        scan->turn = entry;
-        rc = hand_over_slowly(scan, entry);
-        scan->turn = NULL;
+        scan->current = entry;
+        rc = deliver_by_request(scan, entry);
+        scan->current = NULL;
     }
-    if (rc < 0 || scan->answer != 0) {
-        return rc < 0 ? rc : scan->answer;
+    if (rc < 0 || scan->visit_result != 0) {
+        return rc < 0 ? rc : scan->visit_result;
     }
-    give_plan_up(entry);
-    stretch->next++;
-    scan->left -= entry->handed;
-    /* A cache has dropped a damaged value, as if it had been evicted. */
+    drop_plan(entry);
+    batch->next++;
+    scan->left -= entry->delivered;
+    /* In a cache a damaged value is no error: it has been dropped, as if evicted. */
     bool dropped =
         entry->result == GOBLIN_ECORRUPT && scan->reader->store->options.mode == GOBLIN_MODE_CACHE;
     if (entry->result < 0 && !dropped && scan->error == 0) {
@@ -395,28 +425,30 @@ static int hand_over(struct gb_value_scan *scan, struct stretch *stretch)
     return 0;
 }
 
-static int hand_over_all(struct gb_value_scan *scan)
+/* Delivers entries, switching between the two batches, until the range or its limit ends (0), or
+ * deliver_next returns a nonzero result. */
+static int deliver_all(struct gb_value_scan *scan)
 {
     while (scan->left > 0) {
-        struct stretch *stretch = &scan->stretches[scan->at];
-        if (remaining(stretch) > 0) {
-            int rc = hand_over(scan, stretch);
+        struct batch *batch = &scan->batches[scan->batch_index];
+        if (remaining(batch) > 0) {
+            int rc = deliver_next(scan, batch);
             if (rc != 0) {
                 return rc;
             }
             continue;
         }
-        scan->at = !scan->at;
-        stretch = &scan->stretches[scan->at];
-        int count = remaining(stretch) > 0 ? 1 : fill(scan, stretch);
+        scan->batch_index = !scan->batch_index;
+        batch = &scan->batches[scan->batch_index];
+        int count = remaining(batch) > 0 ? 1 : refill_batch(scan, batch);
         if (count <= 0) {
             return count;
         }
     }
-    return 0; /* no more are wanted */
+    return 0; /* the limit has been reached */
 }
 
-/* ---- the whole ----------------------------------------------------------------------------- */
+/* ---- the public call ------------------------------------------------------------------------ */
 
 int gb_native_scan_values(struct goblin_reader *reader, const struct goblin_range *range,
                           unsigned flags, goblin_scan_fn visit, void *arg)
@@ -426,7 +458,7 @@ int gb_native_scan_values(struct goblin_reader *reader, const struct goblin_rang
     }
     static const struct goblin_range all;
     range = range != NULL ? range : &all;
-    int rc = take_memory(reader);
+    int rc = alloc_scan(reader);
     if (rc < 0) {
         return rc;
     }
@@ -438,24 +470,25 @@ int gb_native_scan_values(struct goblin_reader *reader, const struct goblin_rang
     scan->visit = visit;
     scan->arg = arg;
     scan->flags = flags;
-    scan->answer = 0;
+    scan->visit_result = 0;
     scan->error = 0;
     scan->left = gb_scan_limit(range);
     scan->ahead = AHEAD_FIRST / 2;
-    scan->begun = 0;
-    scan->turn = NULL;
-    scan->last = NULL;
-    scan->at = 0;
+    scan->active = 0;
+    scan->current = NULL;
+    scan->last_started = NULL;
+    scan->batch_index = 0;
     for (unsigned i = 0; i < 2; i++) {
-        scan->stretches[i].keys.count = 0;
-        scan->stretches[i].next = 0;
-        scan->stretches[i].looked = 0;
+        scan->batches[i].keys.count = 0;
+        scan->batches[i].next = 0;
+        scan->batches[i].inspected = 0;
     }
     scan->running = true;
-    rc = hand_over_all(scan);
-    take_back(scan);
+    rc = deliver_all(scan);
+    cancel_read_ahead(scan);
     scan->running = false;
-    /* Also if the callback has stopped the scan: its caller would resume after the lost value. */
+    /* Report a lost value even if the callback stopped the scan. Otherwise the caller would resume
+     * after that value without knowing of it. */
     rc = scan->error < 0 ? scan->error : rc;
     return rc != 0 ? rc : GOBLIN_OK;
 }

@@ -1,4 +1,20 @@
-/* Reading tails: which stretches, with which sums, and whether they are what was written. */
+/*
+ * Plans and verifies the device reads for the tail of an object. get.c delivers the results.
+ *
+ * Problem: The tail should follow the head as soon as possible, and no damaged byte may be
+ * delivered. Reads must be aligned for the drive, checksums cover whole 16 KiB units, and a recent
+ * value may not have reached the device yet.
+ *
+ * Method: The tail is cut into pieces at unit boundaries. The first piece is short, so that it
+ * arrives early, and up to `depth` are in progress. An extent's checksums are stored in a table
+ * after its payload. A piece that reaches the extent's end reads them in the same operation if they
+ * fit; other pieces use one of the get's two windows on the table. A piece that the device does not
+ * have yet is copied from the lane's write blocks.
+ *
+ * Invariants: A piece stays within one extent. It begins at a unit boundary or at the end of the
+ * resident bytes, which then complete its first unit. Pieces are released in the order of planning.
+ * A window is not reused while it is being read or a piece refers to it.
+ */
 #include <errno.h>
 #include <stdlib.h>
 
@@ -10,10 +26,11 @@
 #include "engine/read/reader_internal.h"
 #include "engine/util/error_kinds.h"
 
-#define LONG_TAIL    (512 * GB_KIB)
-#define SLICES_LEAST 8u /* that fit a buffer, for a read to share one */
+/* If more than this remains after the first piece, that piece is read alone. */
+#define LONG_TAIL  (512 * GB_KIB)
+#define SLICES_MIN 8u /* a read uses a slice only if this many such reads fit in a buffer */
 
-/* One stretch of payload that lies in one piece on disk. */
+/* A part of the payload that is contiguous on disk: one extent, or all of a direct object. */
 struct extent_view {
     uint32_t number;
     uint64_t start; /* payload position of its first byte */
@@ -22,6 +39,8 @@ struct extent_view {
     uint64_t offset; /* of its first byte in the segment */
 };
 
+/* Describes the extent that contains payload position `position`. Returns 0, or an error if the
+ * extent list is invalid or the extent's segment has been reused. */
 static int find_extent(const struct gb_get *get, uint64_t position, struct extent_view *view)
 {
     struct gb_segments *segments = &get->reader->store->segments;
@@ -56,7 +75,7 @@ static int find_extent(const struct gb_get *get, uint64_t position, struct exten
     return GOBLIN_ECORRUPT;
 }
 
-/* ---- what to read -------------------------------------------------------------------------- */
+/* ---- planning reads ------------------------------------------------------------------------- */
 
 static int queue_read(struct gb_get *get, const struct gb_operation *read)
 {
@@ -106,8 +125,9 @@ static int start_piece(struct gb_get *get, struct gb_piece *piece)
     return rc;
 }
 
-/* A window that holds the sums of units [first, first + count): one that is there, or a new read.
- * 0: *out is set; -EAGAIN: both windows are in use. */
+/* Sets *out to a window with the checksums of the extent's units [first, first + count), and adds a
+ * reference to it. Prepares a read if neither window covers them. Returns 0, -EAGAIN if both
+ * windows are in use, -ENOMEM, or an error of the queue. */
 static int get_window(struct gb_get *get, const struct extent_view *view, uint64_t first,
                       uint64_t count, struct gb_window **out)
 {
@@ -136,14 +156,17 @@ static int get_window(struct gb_get *get, const struct extent_view *view, uint64
         get->reader->budget_bytes += GB_WINDOW_BYTES;
         atomic_fetch_add(&get->reader->store->budget.read, GB_WINDOW_BYTES);
     }
+    /* Read as much of the table as fits, from the aligned offset before the first checksum, so that
+     * later pieces can use the same window. */
     uint32_t alignment = alignment_of(get, view->segment);
     uint64_t table = gb_table_offset(view->offset, view->len);
     uint64_t from = gb_align_down(table + first * GB_SUM_SIZE, alignment);
     uint32_t skew = (uint32_t)(table + first * GB_SUM_SIZE - from);
-    uint64_t most = gb_min((GB_WINDOW_BYTES - skew) / GB_SUM_SIZE, gb_units(view->len) - first);
-    GB_ASSERT(most >= count);
+    uint64_t max_count =
+        gb_min((GB_WINDOW_BYTES - skew) / GB_SUM_SIZE, gb_units(view->len) - first);
+    GB_ASSERT(max_count >= count);
     spare->offset = from;
-    spare->len = (uint32_t)gb_align_up(skew + most * GB_SUM_SIZE, alignment);
+    spare->len = (uint32_t)gb_align_up(skew + max_count * GB_SUM_SIZE, alignment);
     int rc = start_window(get, spare, view->segment);
     if (rc < 0) {
         return rc;
@@ -152,66 +175,70 @@ static int get_window(struct gb_get *get, const struct extent_view *view, uint64
     spare->used = true;
     spare->extent = view->number;
     spare->first = first;
-    spare->count = most;
+    spare->count = max_count;
     spare->sums = spare->data + skew;
     spare->refs = 1;
     *out = spare;
     return 0;
 }
 
-/* Where the piece lands: at its final place in the buffer of goblin_load if that is aligned, else
- * in one of the reader's. A request's last read shares that if it is short; no other does, because
- * `ahead` counts whole buffers. False: there is no room. */
-static bool place_piece(struct gb_get *get, struct gb_piece *piece, uint32_t alignment)
+/* Chooses the destination of the piece's read: its final offset in goblin_load's buffer if that is
+ * aligned, or else a chunk buffer. A request's last read takes only a slice if it is short. Other
+ * reads never do, because the `ahead` limit counts whole buffers. Returns false if no buffer is
+ * free. */
+static bool choose_destination(struct gb_get *get, struct gb_piece *piece, uint32_t alignment)
 {
     struct goblin_reader *reader = get->reader;
     piece->buffer = GB_NO_BUFFER;
     if (get->load != NULL && piece->skew == 0 && piece->from >= get->meta_len) {
         uint64_t at = piece->from - get->meta_len;
-        /* Only behind the value's end may a read bring more than payload: sums, padding. */
+        /* A read that includes checksums or padding may go there only at the end of the value,
+         * where the extra bytes overwrite no other piece. */
         bool exact = piece->len == piece->to - piece->from || piece->to == get->size;
         if (exact && at % alignment == 0 && at + piece->len <= get->load->capacity) {
             piece->data = get->load->data + at;
             return true;
         }
     }
-    bool shares = piece->to >= get->end && piece->len <= reader->buffer_bytes / SLICES_LEAST;
-    piece->data = shares ? gb_reader_take_slice(reader, piece->len, &piece->buffer)
-                         : gb_reader_take_buffer(reader, &piece->buffer);
+    bool use_slice = piece->to >= get->end && piece->len <= reader->buffer_bytes / SLICES_MIN;
+    piece->data = use_slice ? gb_reader_take_slice(reader, piece->len, &piece->buffer)
+                            : gb_reader_take_buffer(reader, &piece->buffer);
     return piece->data != NULL;
 }
 
-/* How far one read goes from `from`, inside the extent and the range. */
+/* Returns the payload position at which the piece that begins at `from` ends. The piece stays
+ * within the extent, and within the requested range rounded up to a whole unit. */
 static uint64_t choose_end(const struct gb_get *get, const struct extent_view *view, uint64_t from)
 {
     const struct goblin_options *options = &get->reader->store->options;
     uint64_t limit = gb_min(view->start + view->len, gb_align_up(get->end, GB_UNIT));
     uint64_t chunk = get->first_planned ? options->chunk_bytes : options->first_chunk_bytes;
-    /* A little more than a chunk is not worth another read. */
+    /* Include a remainder of up to half a chunk, which is not worth another read. */
     if (limit - from <= gb_min(chunk + chunk / 2, options->chunk_bytes)) {
         return limit;
     }
     return gb_align_down(from + chunk, GB_UNIT);
 }
 
+/* Compares each unit of the piece with its entry in `checksums`. Returns 0 or GOBLIN_ECORRUPT. */
 static int verify_units(const struct gb_get *get, const struct gb_piece *piece,
-                        const struct extent_view *view, const unsigned char *sums)
+                        const struct extent_view *view, const unsigned char *checksums)
 {
     const unsigned char *bytes = piece->data + piece->skew;
-    for (uint64_t at = piece->from; at < piece->to; sums += GB_SUM_SIZE) {
+    for (uint64_t at = piece->from; at < piece->to; checksums += GB_SUM_SIZE) {
         uint64_t unit = gb_align_down(at, GB_UNIT);
         uint64_t end = gb_min(unit + GB_UNIT, piece->to);
         uint64_t offset = view->offset + (unit - view->start);
         size_t len = (size_t)(end - at);
-        uint64_t sum = 0;
+        uint64_t checksum = 0;
         if (at == unit) {
-            sum = gb_unit_sum(bytes, len, piece->segment->salt, offset);
+            checksum = gb_unit_sum(bytes, len, piece->segment->salt, offset);
         } else {
-            /* The unit's first bytes are resident. */
-            sum = gb_unit_sum2(gb_item_bytes(get->item) + unit, (size_t)(at - unit), bytes, len,
-                               piece->segment->salt, offset);
+            /* The piece begins inside this unit; the unit's first bytes are resident. */
+            checksum = gb_unit_sum2(gb_item_bytes(get->item) + unit, (size_t)(at - unit), bytes,
+                                    len, piece->segment->salt, offset);
         }
-        if (sum != gb_load_le64(sums)) {
+        if (checksum != gb_load_le64(checksums)) {
             return GOBLIN_ECORRUPT;
         }
         bytes += len;
@@ -220,8 +247,9 @@ static int verify_units(const struct gb_get *get, const struct gb_piece *piece,
     return 0;
 }
 
-/* Copies bytes that the device may not have yet. Only a blocking request waits for a write: the
- * thread of a submitted one has others to serve. Returns an enum gb_lane_peeked, or an error. */
+/* Copies bytes of the segment that the device may not have yet. `need` is the offset at which their
+ * checksums end. Only a blocking request waits for a write, because the thread of a submitted
+ * request has other requests to serve. Returns an enum gb_lane_peeked, or an error. */
 static int copy_unwritten(const struct gb_get *get, struct gb_segment *segment, uint64_t offset,
                           void *to, uint64_t len, uint64_t need)
 {
@@ -230,24 +258,27 @@ static int copy_unwritten(const struct gb_get *get, struct gb_segment *segment, 
                                : gb_lane_fetch(lane, segment, offset, to, (uint32_t)len, need);
 }
 
-/* 1: the piece is right; 0: it has to be read from the device after all. */
+/* Verifies a piece that was copied from the lane, by copying its checksums in the same way. Returns
+ * 1 if it is intact, 0 if it must be read from the device after all, or an error. */
 static int verify_unwritten(struct gb_get *get, const struct gb_piece *piece,
                             const struct extent_view *view, uint64_t need)
 {
-    unsigned char sums[GB_WINDOW_BYTES];
+    unsigned char checksums[GB_WINDOW_BYTES];
     uint64_t first = (piece->from - view->start) / GB_UNIT;
     uint64_t len = (gb_units(piece->to - view->start) - first) * GB_SUM_SIZE;
-    GB_ASSERT(len <= sizeof(sums));
+    GB_ASSERT(len <= sizeof(checksums));
     uint64_t table = gb_table_offset(view->offset, view->len);
-    int rc = copy_unwritten(get, view->segment, table + first * GB_SUM_SIZE, sums, len, need);
+    int rc = copy_unwritten(get, view->segment, table + first * GB_SUM_SIZE, checksums, len, need);
     if (rc < 0 || rc == GB_PEEKED_NOTHING) {
         return rc;
     }
-    rc = verify_units(get, piece, view, sums);
+    rc = verify_units(get, piece, view, checksums);
     return rc < 0 ? rc : 1;
 }
 
-/* Bytes that the device does not have yet come from the lane's blocks. 1: done. */
+/* Fills the piece from the lane's write blocks, if the device does not have the segment up to
+ * offset `need` yet. Returns 1 if the piece is now ready, 0 if it must be read from the device, or
+ * an error. */
 static int fetch_unwritten(struct gb_get *get, struct gb_piece *piece,
                            const struct extent_view *view, uint64_t need)
 {
@@ -261,7 +292,8 @@ static int fetch_unwritten(struct gb_get *get, struct gb_piece *piece,
     if (rc < 0 || rc == GB_PEEKED_NOTHING) {
         return rc;
     }
-    /* A write block is trusted, unless garbage collection has moved a damaged value into it. */
+    /* Bytes from write blocks need no verification, unless they may belong to a damaged value that
+     * garbage collection has moved. Such records end at or before `marked_end`. */
     bool trusted = rc == GB_PEEKED_BLOCKS && piece->at >= atomic_load(&segment->marked_end);
     rc = trusted ? 1 : verify_unwritten(get, piece, view, need);
     if (rc == 1) {
@@ -272,11 +304,13 @@ static int fetch_unwritten(struct gb_get *get, struct gb_piece *piece,
     return rc;
 }
 
-/* Chooses the stretch from the next position on that one read brings. True: its sums come along. */
+/* Describes in `piece` the next read, from get->plan_at on, and sets *read_from to its aligned
+ * offset in the segment. Returns true if the read includes the piece's checksums. */
 static bool choose_piece(struct gb_get *get, const struct extent_view *view, struct gb_piece *piece,
                          uint64_t *read_from)
 {
     uint32_t alignment = alignment_of(get, view->segment);
+    /* Go back to the start of the checksum unit, but do not read resident bytes again. */
     uint64_t from = gb_max(gb_align_down(get->plan_at, GB_UNIT), get->resident);
     uint64_t to = choose_end(get, view, from);
     uint64_t at = view->offset + (from - view->start);
@@ -285,10 +319,12 @@ static bool choose_piece(struct gb_get *get, const struct extent_view *view, str
     uint64_t table = gb_table_offset(view->offset, view->len);
     uint64_t table_end = table + gb_units(to - view->start) * GB_SUM_SIZE;
     *read_from = gb_align_down(at, alignment);
-    /* A stretch up to the extent's end brings its sums along if they fit. */
-    bool along = to == view->start + view->len && !get->windows[0].used &&
-                 gb_align_up(table_end, alignment) - *read_from <= get->reader->buffer_bytes;
-    uint64_t read_end = gb_align_up(along ? table_end : payload_end, alignment);
+    /* A piece that reaches the extent's end also reads the checksums after it, if they fit in the
+     * buffer and the get does not use a window yet. */
+    bool with_checksums =
+        to == view->start + view->len && !get->windows[0].used &&
+        gb_align_up(table_end, alignment) - *read_from <= get->reader->buffer_bytes;
+    uint64_t read_end = gb_align_up(with_checksums ? table_end : payload_end, alignment);
     *piece = (struct gb_piece){
         .get = get,
         .segment = view->segment,
@@ -301,13 +337,14 @@ static bool choose_piece(struct gb_get *get, const struct extent_view *view, str
         .state = GB_PIECE_READING,
     };
     GB_ASSERT(piece->len <= get->reader->buffer_bytes);
-    return along;
+    return with_checksums;
 }
 
-/* Reads the piece that was chosen, and its sums if they do not come along, for this request alone.
- */
+/* Fills a piece that has its buffer and uses no shared read: copies it from write blocks, or
+ * prepares its device read and, unless `with_checksums`, gets a window. Returns 0, or an error
+ * after releasing the buffer and the window. */
 static int read_piece(struct gb_get *get, const struct extent_view *view, struct gb_piece *piece,
-                      bool along)
+                      bool with_checksums)
 {
     struct goblin_reader *reader = get->reader;
     uint64_t first_unit = (piece->from - view->start) / GB_UNIT;
@@ -315,10 +352,11 @@ static int read_piece(struct gb_get *get, const struct extent_view *view, struct
     uint64_t table_end = gb_table_offset(view->offset, view->len) + unit_end * GB_SUM_SIZE;
     int rc =
         fetch_unwritten(get, piece, view, gb_align_up(table_end, alignment_of(get, view->segment)));
-    if (rc == 0 && !along) {
+    if (rc == 0 && !with_checksums) {
         rc = get_window(get, view, first_unit, unit_end - first_unit, &piece->window);
     }
     if (rc == 0) {
+        /* Time the first read of the tail: its latency determines the length of the cover. */
         if (!get->first_planned && gb_cover_has_link(&reader->store->residency.cover)) {
             piece->queued_ns = gb_clock_ns();
         }
@@ -337,27 +375,32 @@ static int read_piece(struct gb_get *get, const struct extent_view *view, struct
     return 0;
 }
 
-/* 1: there is no buffer for it. */
+/* Plans the next piece, from the get's shared read if possible. Returns 0, 1 if no buffer is free,
+ * or an error. */
 static int plan_piece(struct gb_get *get, const struct extent_view *view, struct gb_piece *piece)
 {
     uint64_t read_from = 0;
-    bool along = choose_piece(get, view, piece, &read_from);
-    if (along && gb_run_take(get->run, piece, read_from)) {
+    bool with_checksums = choose_piece(get, view, piece, &read_from);
+    if (with_checksums && gb_run_take(get->run, piece, read_from)) {
         return 0;
     }
     uint32_t alignment = gb_store_drive(get->reader->store, view->segment)->alignment.memory;
-    return place_piece(get, piece, alignment) ? read_piece(get, view, piece, along) : 1;
+    return choose_destination(get, piece, alignment) ? read_piece(get, view, piece, with_checksums)
+                                                     : 1;
 }
 
-/* A long tail's first chunk goes to the device alone: beside the others it would come much later,
- * and the bytes that follow the head are the ones that somebody waits for. */
-static bool waits_for_first(const struct gb_get *get)
+/* Returns whether further reads must wait for the first piece of a long tail. That piece is read
+ * alone: together with the others it would arrive much later, and the client is waiting for the
+ * bytes that follow the head. */
+static bool must_wait_for_first(const struct gb_get *get)
 {
     return get->first_planned && get->piece_count > 0 && !get->tail_handed &&
            get->end - get->plan_at > LONG_TAIL;
 }
 
-static bool may_read_on(const struct gb_get *get)
+/* Returns whether bytes remain to be read, and the reader's depth and the request's `ahead` allow
+ * another piece. */
+static bool may_plan_more(const struct gb_get *get)
 {
     return get->plan_at < get->end && get->piece_count < get->reader->depth &&
            (get->ahead == 0 || get->piece_count + get->held < get->ahead);
@@ -366,8 +409,8 @@ static bool may_read_on(const struct gb_get *get)
 int gb_tail_plan(struct gb_get *get)
 {
     struct goblin_reader *reader = get->reader;
-    while (may_read_on(get)) {
-        if (waits_for_first(get)) {
+    while (may_plan_more(get)) {
+        if (must_wait_for_first(get)) {
             return 0;
         }
         struct extent_view view;
@@ -378,6 +421,8 @@ int gb_tail_plan(struct gb_get *get)
         unsigned slot = (get->piece_head + get->piece_count) % GB_DEPTH_MAX;
         struct gb_piece *piece = &get->pieces[slot];
         rc = plan_piece(get, &view, piece);
+        /* Both windows are in use, or the queue is full. Planning resumes when an earlier read or
+         * piece of this get finishes. If there is none, the request could never continue. */
         if (rc == -EAGAIN) {
             return get->in_flight > 0 || get->piece_count > 0 ? 0 : -EIO;
         }
@@ -391,7 +436,8 @@ int gb_tail_plan(struct gb_get *get)
         get->piece_count++;
         get->first_planned = true;
         get->plan_at = piece->to;
-        /* Metadata that lies apart from the range is read first. */
+        /* The metadata has now been planned. If the range begins later, skip the bytes in
+         * between. */
         if (get->want_meta && get->plan_at < get->start && piece->to >= get->meta_len) {
             get->plan_at = get->start;
         }
@@ -399,14 +445,14 @@ int gb_tail_plan(struct gb_get *get)
     return 0;
 }
 
-/* ---- what came ----------------------------------------------------------------------------- */
+/* ---- completed reads ------------------------------------------------------------------------ */
 
 void gb_tail_complete(void *tag, int32_t result)
 {
-    unsigned char *what = (unsigned char *)tag - (uintptr_t)tag % GB_TAGS;
+    unsigned char *owner = (unsigned char *)tag - (uintptr_t)tag % GB_TAGS;
     switch ((enum gb_tag)((uintptr_t)tag % GB_TAGS)) {
     case GB_TAG_WINDOW: {
-        struct gb_window *window = (struct gb_window *)(void *)what;
+        struct gb_window *window = (struct gb_window *)(void *)owner;
         window->reading = false;
         window->result = result;
         window->get->in_flight--;
@@ -414,10 +460,10 @@ void gb_tail_complete(void *tag, int32_t result)
         break;
     }
     case GB_TAG_RUN:
-        gb_run_complete((struct gb_run *)(void *)what, result);
+        gb_run_complete((struct gb_run *)(void *)owner, result);
         break;
     default: {
-        struct gb_piece *piece = (struct gb_piece *)(void *)what;
+        struct gb_piece *piece = (struct gb_piece *)(void *)owner;
         piece->state = GB_PIECE_READY;
         piece->result = result;
         if (piece->queued_ns != 0) {
@@ -436,20 +482,22 @@ static int32_t result_of(const struct gb_piece *piece)
     return piece->run != NULL ? gb_run_result(piece) : piece->result;
 }
 
-/* The sum of the piece's first unit, and those of the others behind it; NULL if they did not all
- * come. A file may end with the record, short of what the read's alignment asked for. */
-static const unsigned char *find_sums(const struct gb_piece *piece, const struct extent_view *view)
+/* Returns the checksums of the piece's units, or NULL if their read failed or ended before them. A
+ * short read is not an error in itself: the file may end with the record, before the aligned end of
+ * the read. */
+static const unsigned char *find_checksums(const struct gb_piece *piece,
+                                           const struct extent_view *view)
 {
     const struct gb_window *window = piece->window;
     uint64_t first_unit = (piece->from - view->start) / GB_UNIT;
     uint64_t count = gb_units(piece->to - view->start) - first_unit;
     const unsigned char *from = window == NULL ? piece->data : window->data;
-    const unsigned char *sums = window == NULL
-                                    ? from + piece->sums
-                                    : window->sums + (first_unit - window->first) * GB_SUM_SIZE;
+    const unsigned char *checksums =
+        window == NULL ? from + piece->sums
+                       : window->sums + (first_unit - window->first) * GB_SUM_SIZE;
     int32_t result = window == NULL ? result_of(piece) : window->result;
-    uint64_t end = (uint64_t)(sums - from) + count * GB_SUM_SIZE;
-    return result >= 0 && (uint64_t)result >= end ? sums : NULL;
+    uint64_t end = (uint64_t)(checksums - from) + count * GB_SUM_SIZE;
+    return result >= 0 && (uint64_t)result >= end ? checksums : NULL;
 }
 
 int gb_tail_verify(const struct gb_get *get, const struct gb_piece *piece)
@@ -462,16 +510,16 @@ int gb_tail_verify(const struct gb_get *get, const struct gb_piece *piece)
     if (rc < 0) {
         return rc;
     }
-    const unsigned char *sums = find_sums(piece, &view);
+    const unsigned char *checksums = find_checksums(piece, &view);
     int32_t result = result_of(piece);
-    int32_t sums_result = piece->window != NULL ? piece->window->result : 0;
-    if (result < 0 || sums_result < 0) {
-        return gb_error_of_read(result < 0 ? result : sums_result);
+    int32_t window_result = piece->window != NULL ? piece->window->result : 0;
+    if (result < 0 || window_result < 0) {
+        return gb_error_of_read(result < 0 ? result : window_result);
     }
-    if (sums == NULL || (uint64_t)result < piece->skew + (piece->to - piece->from)) {
+    if (checksums == NULL || (uint64_t)result < piece->skew + (piece->to - piece->from)) {
         return GOBLIN_ECORRUPT; /* the file has been truncated */
     }
-    return verify_units(get, piece, &view, sums);
+    return verify_units(get, piece, &view, checksums);
 }
 
 bool gb_tail_retry(struct gb_get *get, struct gb_piece *piece)
