@@ -128,8 +128,8 @@ static inline enum gb_form gb_item_form(const struct gb_item *item)
 static inline uint32_t gb_item_kept(const struct gb_item *item, bool warm)
 {
     if (!gb_item_is_wide(item)) {
-        return (item->shape & 3) == (warm ? GB_HEADER_WARM : GB_HEADER_WHOLE) ? item->shape >> 2
-                                                                              : 0;
+        int header = warm ? GB_HEADER_WARM : GB_HEADER_WHOLE;
+        return (item->shape & 3) == header ? item->shape >> 2 : 0;
     }
     uint32_t low = (uint32_t)(gb_item_wide(item)->size_resident >> GB_SIZE_BITS);
     uint32_t high = (uint32_t)item->shape >> 8;
