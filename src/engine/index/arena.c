@@ -112,7 +112,9 @@ uint32_t gb_arena_item_max(const struct gb_arena *arena)
 
 static void seal_locked(struct gb_arena *arena, uint32_t number, uint32_t fill)
 {
+    GB_ASSERT_LOCKED(&arena->lock);
     struct gb_block *block = &arena->blocks[number];
+    GB_DEV_ASSERT(block->state == GB_BLOCK_OPEN && fill <= arena->block_bytes);
     block->fill = fill;
     block->state = GB_BLOCK_SEALED;
     block->stamp = ++arena->next_stamp;
@@ -121,6 +123,7 @@ static void seal_locked(struct gb_arena *arena, uint32_t number, uint32_t fill)
 /* Makes the cursor's current block its gap block, and seals the previous gap block. */
 static void retire_block_locked(struct gb_arena *arena, struct gb_cursor *cursor)
 {
+    GB_ASSERT_LOCKED(&arena->lock);
     if (cursor->block == GB_NO_BLOCK) {
         return;
     }
@@ -137,6 +140,7 @@ static void retire_block_locked(struct gb_arena *arena, struct gb_cursor *cursor
 
 static void push_locked(struct gb_arena *arena, struct gb_free_list *list, uint32_t number)
 {
+    GB_ASSERT_LOCKED(&arena->lock);
     arena->blocks[number].next_free = list->head;
     list->head = number;
     list->count++;
@@ -144,6 +148,8 @@ static void push_locked(struct gb_arena *arena, struct gb_free_list *list, uint3
 
 static uint32_t pop_locked(struct gb_arena *arena, struct gb_free_list *list)
 {
+    GB_ASSERT_LOCKED(&arena->lock);
+    GB_DEV_ASSERT(list->count > 0);
     uint32_t number = list->head;
     list->head = arena->blocks[number].next_free;
     list->count--;
@@ -154,6 +160,7 @@ static uint32_t pop_locked(struct gb_arena *arena, struct gb_free_list *list)
  * before. Returns GB_NO_BLOCK if there is none. */
 static uint32_t take_free_locked(struct gb_arena *arena)
 {
+    GB_ASSERT_LOCKED(&arena->lock);
     if (arena->whole.count > 0) {
         return pop_locked(arena, &arena->whole);
     }
@@ -166,6 +173,7 @@ static uint32_t take_free_locked(struct gb_arena *arena)
 static void add_free_locked(struct gb_arena *arena, uint32_t number)
 {
     struct gb_block *block = &arena->blocks[number];
+    GB_DEV_ASSERT(block->state == GB_BLOCK_LIMBO);
     block->state = GB_BLOCK_FREE;
     push_locked(arena, block->loose ? &arena->loose : &arena->whole, number);
 }
@@ -178,7 +186,9 @@ bool gb_arena_discard(void *at, uint64_t bytes)
 /* Returns the memory of a free block to the system. */
 static void discard_block_locked(struct gb_arena *arena, uint32_t number)
 {
+    GB_ASSERT_LOCKED(&arena->lock);
     struct gb_block *block = &arena->blocks[number];
+    GB_DEV_ASSERT(block->state == GB_BLOCK_FREE);
     block->bare = block->loose = true;
     (void)gb_arena_discard(arena->base + ((uint64_t)number << arena->block_shift),
                            arena->block_bytes);
@@ -230,6 +240,7 @@ bool gb_cursor_renew(struct gb_arena *arena, struct gb_cursor *cursor, uint32_t 
     }
     if (number != GB_NO_BLOCK) {
         struct gb_block *block = &arena->blocks[number];
+        GB_DEV_ASSERT(block->state == GB_BLOCK_FREE);
         block->state = GB_BLOCK_OPEN;
         block->kind = cursor->kind;
         block->bare = false;
@@ -370,6 +381,7 @@ uint32_t gb_arena_release(struct gb_arena *arena, uint64_t before)
     for (uint32_t i = 0; i < arena->never_used && atomic_load(&arena->limbo) > 0; i++) {
         if (gb_block_is_releasable(&arena->blocks[i], before)) {
             add_free_locked(arena, i);
+            GB_DEV_ASSERT(atomic_load(&arena->used) > 0);
             atomic_fetch_sub(&arena->limbo, 1);
             atomic_fetch_sub(&arena->used, 1);
             freed++;

@@ -262,6 +262,7 @@ bool gb_index_bucket_try_lock(struct gb_bucket *bucket)
 
 void gb_index_bucket_unlock(struct gb_bucket *bucket)
 {
+    GB_DEV_ASSERT(gb_index_bucket_is_locked(bucket));
     uint64_t word = atomic_load_explicit(&bucket->word, memory_order_relaxed);
     /* Clear the lock bit and increment the version. Release: pairs with the acquire loads in
      * gb_index_find and gb_index_bucket_try_lock. */
@@ -314,6 +315,7 @@ void gb_index_unlock(struct gb_locked *locked)
 
 struct gb_item *gb_index_find_locked(struct gb_locked *locked, const void *key, size_t len)
 {
+    GB_DEV_ASSERT(gb_index_bucket_is_locked(locked->bucket));
     const struct gb_index *index = locked->index;
     const struct gb_look query = {index, key, len, locked->hash, GB_INDEX_LOOK_HEAD};
     for (struct gb_bucket *bucket = locked->bucket; bucket != NULL;
@@ -331,6 +333,7 @@ struct gb_item *gb_index_find_locked(struct gb_locked *locked, const void *key, 
 
 bool gb_index_find_place_locked(struct gb_locked *locked, uint64_t place)
 {
+    GB_DEV_ASSERT(gb_index_bucket_is_locked(locked->bucket));
     GB_ASSERT(place != 0);
     for (struct gb_bucket *bucket = locked->bucket; bucket != NULL;
          bucket = gb_index_next(locked->index, bucket)) {
@@ -373,6 +376,7 @@ static struct chain_end find_chain_end(const struct gb_index *index, struct gb_b
 
 int gb_index_insert_locked(struct gb_locked *locked, uint64_t place)
 {
+    GB_DEV_ASSERT(gb_index_bucket_is_locked(locked->bucket));
     GB_ASSERT(place != 0 && (place & ~GB_PLACE_MASK) == 0);
     struct gb_index *index = locked->index;
     struct chain_end chain_end = find_chain_end(index, locked->bucket);
@@ -396,6 +400,7 @@ int gb_index_insert_locked(struct gb_locked *locked, uint64_t place)
 
 void gb_index_replace_locked(struct gb_locked *locked, uint64_t place)
 {
+    GB_DEV_ASSERT(gb_index_bucket_is_locked(locked->bucket));
     GB_ASSERT(locked->slot != NULL && place != 0 && (place & ~GB_PLACE_MASK) == 0);
     uint64_t old = atomic_load_explicit(locked->slot, memory_order_relaxed);
     gb_index_set_slot(locked->slot, (old & ~GB_PLACE_MASK) | place);
@@ -403,11 +408,13 @@ void gb_index_replace_locked(struct gb_locked *locked, uint64_t place)
 
 void gb_index_remove_locked(struct gb_locked *locked)
 {
+    GB_DEV_ASSERT(gb_index_bucket_is_locked(locked->bucket));
     GB_ASSERT(locked->slot != NULL);
     struct gb_index *index = locked->index;
     /* Keep the chain dense: move its last entry into the hole, and free the last node if that
      * leaves it empty. */
     struct chain_end chain_end = find_chain_end(index, locked->bucket);
+    GB_DEV_ASSERT(chain_end.used > 0);
     _Atomic uint64_t *last = &chain_end.bucket->slots[chain_end.used - 1];
     gb_index_set_slot(locked->slot, atomic_load_explicit(last, memory_order_relaxed));
     gb_index_set_slot(last, 0);

@@ -70,6 +70,7 @@ struct gb_bucket *gb_index_grow_take(struct gb_index *index)
  * would follow any entry there to an item. */
 void gb_index_grow_give(struct gb_index *index, struct gb_bucket *node)
 {
+    GB_DEV_ASSERT(gb_index_slot(node, 0) == 0);
     lock_nodes(index);
     gb_index_link(index, node, index->free_node == 0 ? NULL : index->end - index->free_node);
     index->free_node = (uint64_t)(index->end - node);
@@ -131,6 +132,7 @@ static unsigned drain_bucket(const struct gb_index *index, struct gb_bucket *buc
 static void redistribute(struct gb_index *index, struct gb_bucket *old, struct gb_bucket *fresh,
                          unsigned level)
 {
+    GB_DEV_ASSERT(gb_index_bucket_is_locked(old));
     /* If the slots do not store that bit of the hash (mask 0), the keys must be hashed again. */
     uint64_t mask = gb_index_split_mark(level);
     struct chain stay = {.tail = old};
@@ -168,6 +170,7 @@ static void redistribute(struct gb_index *index, struct gb_bucket *old, struct g
 static bool reserve_bucket(struct gb_index *index)
 {
     lock_nodes(index);
+    GB_DEV_ASSERT(index->claimed == atomic_load(&index->buckets));
     bool has_space = index->claimed + atomic_load_explicit(&index->nodes, memory_order_relaxed) <
                      index->max_buckets;
     index->claimed += has_space ? 1 : 0;
@@ -178,6 +181,7 @@ static bool reserve_bucket(struct gb_index *index)
 static void unreserve_bucket(struct gb_index *index)
 {
     lock_nodes(index);
+    GB_DEV_ASSERT(index->claimed == atomic_load(&index->buckets) + 1);
     index->claimed--;
     unlock_nodes(index);
 }

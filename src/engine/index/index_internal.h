@@ -169,6 +169,12 @@ static inline void gb_index_link(const struct gb_index *index, struct gb_bucket 
     atomic_store_explicit(&bucket->word, word, memory_order_relaxed);
 }
 
+/* Returns whether some thread holds the bucket's lock. For assertions. */
+static inline bool gb_index_bucket_is_locked(const struct gb_bucket *bucket)
+{
+    return (atomic_load_explicit(&bucket->word, memory_order_relaxed) & GB_WORD_LOCKED) != 0;
+}
+
 static inline uint64_t gb_index_slot(const struct gb_bucket *bucket, unsigned i)
 {
     return atomic_load_explicit(&bucket->slots[i], memory_order_relaxed);

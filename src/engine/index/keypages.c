@@ -136,5 +136,6 @@ void gb_keypages_give(struct gb_keypages *pages, uint32_t first, uint32_t units)
         }
     }
     uint64_t bytes = atomic_load_explicit(&pages->bytes, memory_order_relaxed);
+    GB_DEV_ASSERT(bytes >= freed);
     atomic_store_explicit(&pages->bytes, bytes - freed, memory_order_relaxed);
 }

@@ -144,6 +144,7 @@ void gb_keyrun_insert(struct gb_keyrun *run, const struct gb_keyrun_spot *positi
                       struct goblin_slice key, uint32_t child)
 {
     GB_ASSERT(!position->found);
+    GB_DEV_ASSERT(position->at <= run->used && position->shared <= key.len);
     struct successor_change next = plan_successor_change(run, position);
     uint32_t size = entry_size(run, position->shared, (uint32_t)key.len);
     unsigned char *to = run->bytes + position->at;
@@ -162,6 +163,7 @@ void gb_keyrun_insert(struct gb_keyrun *run, const struct gb_keyrun_spot *positi
 
 void gb_keyrun_remove(struct gb_keyrun *run, uint32_t at)
 {
+    GB_DEV_ASSERT(at < run->used);
     struct gb_keyrun_entry entry = gb_keyrun_entry(run, at);
     if (entry.next == run->used) {
         run->used = at;
@@ -185,6 +187,7 @@ void gb_keyrun_remove(struct gb_keyrun *run, uint32_t at)
 
 uint32_t gb_keyrun_key(const struct gb_keyrun *run, uint32_t at, unsigned char *key)
 {
+    GB_DEV_ASSERT(at < run->used);
     for (uint32_t here = 0;;) {
         struct gb_keyrun_entry entry = gb_keyrun_entry(run, here);
         memcpy(key + entry.shared, run->bytes + entry.key, entry.rest);
@@ -221,6 +224,7 @@ uint32_t gb_keyrun_middle(const struct gb_keyrun *run, uint32_t count, uint32_t 
 
 void gb_keyrun_append(struct gb_keyrun *to, const struct gb_keyrun *from, uint32_t at)
 {
+    GB_DEV_ASSERT(to->payload == from->payload && at <= from->used);
     unsigned char last[GOBLIN_KEY_MAX];
     unsigned char first[GOBLIN_KEY_MAX];
     uint32_t last_len = 0;

@@ -113,6 +113,7 @@ static uint32_t units_for(uint32_t used)
 static uint32_t make_node(struct gb_keytree *tree, const struct gb_keyrun *run, uint32_t count,
                           uint32_t level)
 {
+    GB_DEV_ASSERT(count > 0);
     uint32_t units = units_for(run->used);
     uint32_t number = gb_keypages_take(&tree->pages, units);
     if (number != GB_KEYPAGES_NONE) {
@@ -173,6 +174,7 @@ static int rewrite_node(struct gb_keytree *tree, struct gb_keypath *path, uint32
 static uint32_t find_covering_entry(const struct gb_keyrun *run, struct goblin_slice key)
 {
     struct gb_keyrun_spot position = gb_keyrun_seek(run, key);
+    GB_DEV_ASSERT(position.found || position.before != GB_KEYRUN_NONE);
     return position.found ? position.at : position.before;
 }
 
@@ -252,6 +254,7 @@ static uint32_t count_entries(const struct gb_keyrun *run)
 static int split_node(struct gb_keytree *tree, struct gb_keypath *path, struct gb_keyrun *whole,
                       uint32_t split_at, struct insertion *insertion)
 {
+    GB_DEV_ASSERT(split_at > 0 && split_at < whole->used);
     struct gb_keytree_desk *scratch = tree->desk;
     struct gb_keyrun right = {.bytes = scratch->right, .payload = whole->payload};
     struct gb_keyrun_entry entry = gb_keyrun_entry(whole, split_at);
@@ -465,6 +468,7 @@ static void remove_child(struct gb_keytree *tree, const struct gb_keypath *path,
 {
     uint32_t number = path->steps[depth].number;
     struct gb_keynode *node = gb_keytree_node(tree, number);
+    GB_DEV_ASSERT(node->level > 0 && at < node->used);
     if (node->count == 1) {
         free_node(tree, number);
         if (depth == 0) {
@@ -530,12 +534,14 @@ static bool merge_leaves(struct gb_keytree *tree, const struct gb_keypath *path,
     uint32_t from_number = gb_keyrun_child(&parent, right);
     struct gb_keynode *to = gb_keytree_node(tree, gb_keyrun_child(&parent, left));
     struct gb_keynode *from = gb_keytree_node(tree, from_number);
+    GB_DEV_ASSERT(to->level == 0 && from->level == 0);
     if ((uint32_t)to->used + from->used > MERGED_BYTES_MAX) {
         return false;
     }
     struct gb_keyrun to_run = gb_keytree_run(to);
     struct gb_keyrun from_run = gb_keytree_run(from);
     gb_keyrun_append(&to_run, &from_run, 0);
+    GB_DEV_ASSERT(to_run.used <= capacity(to));
     to->used = (uint16_t)to_run.used;
     to->count = (uint16_t)(to->count + from->count);
     free_node(tree, from_number);

@@ -4,6 +4,7 @@
  */
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "engine/index/keytree_internal.h"
 
@@ -98,6 +99,7 @@ static void copy_key(struct gb_keybatch *batch, const struct gb_keyrun *run,
 static bool copy_entries(struct gb_keybatch *batch, const struct gb_keyrun *run, uint32_t begin,
                          uint32_t end, uint32_t max_keys)
 {
+    GB_DEV_ASSERT(begin <= end && end <= run->used);
     unsigned char first[GOBLIN_KEY_MAX];
     if (begin == end) {
         return true;

@@ -38,6 +38,7 @@ static unsigned char *address_of(const struct gb_arena *arena, uint32_t number)
 /* Sets the total memory of all spans, and adjusts the arena's `used` to match. */
 static void set_span_bytes_locked(struct gb_arena *arena, uint64_t span_bytes)
 {
+    GB_ASSERT_LOCKED(&arena->lock);
     uint32_t before = blocks_of(arena, arena->span_bytes);
     arena->span_bytes = span_bytes;
     /* A decrease wraps around, which subtracts. */
@@ -48,6 +49,7 @@ static void set_span_bytes_locked(struct gb_arena *arena, uint64_t span_bytes)
  * span_end on are free. */
 static uint32_t find_slots_locked(const struct gb_arena *arena, uint32_t length)
 {
+    GB_ASSERT_LOCKED(&arena->lock);
     uint32_t end = atomic_load(&arena->span_end);
     uint32_t first = arena->block_count;
     for (uint32_t at = first; at < end && at - first < length;) {
@@ -64,6 +66,7 @@ static uint32_t find_slots_locked(const struct gb_arena *arena, uint32_t length)
  * their first use, so that the system does not commit memory to them. */
 static bool enable_slots_locked(struct gb_arena *arena, uint32_t end)
 {
+    GB_ASSERT_LOCKED(&arena->lock);
     uint32_t old_end = atomic_load(&arena->span_end);
     if (end <= old_end) {
         return true;
@@ -96,6 +99,7 @@ uint64_t gb_arena_span_open(struct gb_arena *arena, uint32_t bytes, uint32_t res
                   gb_arena_discard(address_of(arena, number), round_up_to_pages(1));
     if (opened) {
         struct gb_block *span = &arena->blocks[number];
+        GB_DEV_ASSERT(span->state == GB_BLOCK_FREE);
         span->state = GB_BLOCK_SEALED;
         span->kind = GB_BLOCK_HOT;
         span->stamp = ++arena->next_stamp;
@@ -139,6 +143,7 @@ uint32_t gb_arena_span_release(struct gb_arena *arena, uint64_t before)
         (void)pthread_mutex_unlock(&arena->lock);
         (void)gb_arena_discard(address_of(arena, i), bytes);
         (void)pthread_mutex_lock(&arena->lock);
+        GB_DEV_ASSERT(span->state == GB_BLOCK_OPEN && arena->span_bytes >= bytes);
         span->state = GB_BLOCK_FREE;
         set_span_bytes_locked(arena, arena->span_bytes - bytes);
         atomic_fetch_sub(&arena->limbo, 1);
