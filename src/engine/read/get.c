@@ -49,6 +49,7 @@ static void add_segment_readers(const struct gb_get *get, uint32_t delta)
 
 static void hold_segments(struct gb_get *get)
 {
+    GB_DEV_ASSERT(!get->holds_segments);
     get->holds_segments = true;
     add_segment_readers(get, 1);
 }
@@ -101,6 +102,7 @@ void gb_get_recycle(struct gb_get *get)
             get->next->link = get->link;
         }
         get->link = NULL;
+        GB_DEV_ASSERT(reader->active_count > 0);
         reader->active_count--;
     }
     if (get->holds == 0) {
@@ -139,6 +141,7 @@ void gb_get_end(struct gb_get *get, int result)
  * chunk. */
 static bool call_on_chunk(struct gb_get *get, struct goblin_chunk *chunk)
 {
+    GB_DEV_ASSERT(!get->busy && !get->waits);
     struct goblin_reader *reader = get->reader;
     struct goblin_request *request = get->request;
     chunk->info = &get->info;
@@ -282,6 +285,7 @@ static void replan_unshared(struct gb_get *get, struct gb_piece *piece)
 static bool deliver_piece(struct gb_get *get)
 {
     struct gb_piece *piece = &get->pieces[get->piece_head];
+    GB_DEV_ASSERT(get->piece_count > 0 && piece->from <= get->deliver_at);
     int rc = gb_tail_verify(get, piece);
     if (rc < 0 && piece->run != NULL) {
         replan_unshared(get, piece);
@@ -601,6 +605,7 @@ static struct gb_get *activate_get(struct goblin_reader *reader, struct goblin_r
                                    int *result, struct goblin_buffer *load)
 {
     struct gb_get *get = reader->free_gets;
+    GB_DEV_ASSERT(get->free && get->in_flight == 0 && get->pinned == 0);
     reader->free_gets = get->next;
     get->free = false;
     get->request = request;
@@ -739,6 +744,7 @@ bool gb_get_planned(const struct goblin_request *request)
 void gb_get_take_turn(struct goblin_request *request)
 {
     struct gb_get *get = request->internal;
+    GB_DEV_ASSERT(get->request == request && get->waits);
     get->waits = false;
     if (!deliver_head(get)) {
         gb_get_recycle(get);

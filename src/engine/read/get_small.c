@@ -5,6 +5,7 @@
  */
 #include <string.h>
 
+#include "base/assert.h"
 #include "engine/index/index_look.h"
 #include "engine/read/reader_internal.h"
 #include "engine/util/rcu.h"
@@ -104,6 +105,7 @@ static inline bool copy_range(struct goblin_reader *reader, const struct goblin_
 static inline int deliver_hit(struct gb_get *get, struct goblin_request *request,
                               const struct hit *hit)
 {
+    GB_DEV_ASSERT(get->free && get->holds == 0);
     struct goblin_reader *reader = get->reader;
     struct goblin_chunk chunk = {
         .data = get->small + (hit->start - hit->from),

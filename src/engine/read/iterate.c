@@ -9,6 +9,7 @@
 
 #include <goblin/backup.h>
 
+#include "base/assert.h"
 #include "engine/core/store.h"
 #include "engine/log/lane_internal.h"
 
@@ -159,6 +160,7 @@ static int append_clears(struct goblin *store, uint64_t serials[GB_LANES_MAX])
     int rc = 0;
     unsigned begun = 0;
     while (rc == 0 && begun < store->lane_count) {
+        GB_ASSERT_LOCKED(&store->lanes[begun].lock);
         appends[begun] =
             (struct gb_append){.record = {.type = GB_RECORD_CLEAR}, .claim = GB_CLAIM_MOVE};
         gb_lane_stall_end(&store->lanes[begun]);

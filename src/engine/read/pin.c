@@ -48,6 +48,7 @@ static uint32_t charge_memory(struct goblin *store, uint32_t bytes)
 static void refund_memory(struct goblin *store, uint32_t bytes)
 {
     if (bytes > 0) {
+        GB_DEV_ASSERT(atomic_load(&store->pinned_bytes) >= bytes);
         atomic_fetch_sub(&store->budget.read, bytes);
         atomic_fetch_sub(&store->pinned_bytes, bytes);
     }

@@ -182,6 +182,7 @@ unsigned char *gb_reader_take_buffer(struct goblin_reader *reader, uint32_t *num
 {
     for (unsigned i = 0; reader->buffers_free > 0 && i < reader->buffer_count; i++) {
         if (!reader->buffers[i].used) {
+            GB_DEV_ASSERT(reader->buffers[i].slices == 0);
             reader->buffers[i].used = true;
             reader->buffers_free--;
             *number = i;
@@ -194,6 +195,7 @@ unsigned char *gb_reader_take_buffer(struct goblin_reader *reader, uint32_t *num
 unsigned char *gb_reader_take_slice(struct goblin_reader *reader, uint32_t bytes, uint32_t *number)
 {
     bytes = (uint32_t)gb_align_up(bytes, GB_BLOCK);
+    GB_DEV_ASSERT(bytes <= reader->buffer_bytes);
     if (reader->filling == GB_NO_BUFFER || reader->fill + bytes > reader->buffer_bytes) {
         if (gb_reader_take_buffer(reader, &reader->filling) == NULL) {
             return NULL;
@@ -219,10 +221,12 @@ void gb_reader_give_buffer(struct goblin_reader *reader, unsigned number)
         reader->filling = GB_NO_BUFFER;
     }
     if (buffer->holder != NULL) {
+        GB_DEV_ASSERT(buffer->holder->held > 0);
         buffer->holder->held--;
         buffer->holder = NULL;
     }
     buffer->used = false;
+    GB_DEV_ASSERT(reader->buffers_free < reader->buffer_count);
     reader->buffers_free++;
 }
 

@@ -39,6 +39,7 @@ static void free_if_unused(struct gb_run *shared)
     if (shared->data != NULL) {
         gb_reader_give_buffer(shared->reader, shared->buffer);
     } else {
+        GB_DEV_ASSERT(shared->reader->runs->waiting > 0);
         shared->reader->runs->waiting--;
     }
     atomic_fetch_sub(&shared->segment->readers, 1);
@@ -57,6 +58,7 @@ static bool covers(const struct gb_run *shared, const struct gb_segment *segment
  * or the read would exceed `max_bytes`. */
 static bool try_extend(struct gb_run *shared, uint64_t from, uint64_t to, uint64_t max_bytes)
 {
+    GB_DEV_ASSERT(shared->data == NULL);
     uint64_t low = gb_min(shared->from, from);
     uint64_t high = gb_max(shared->to, to);
     if (from > shared->to + GAP_BYTES || shared->from > to + GAP_BYTES || high - low > max_bytes) {
@@ -190,6 +192,7 @@ bool gb_run_take(struct gb_run *shared, struct gb_piece *piece, uint64_t read_fr
 int32_t gb_run_result(const struct gb_piece *piece)
 {
     const struct gb_run *shared = piece->run;
+    GB_DEV_ASSERT(!shared->reading);
     int32_t before = (int32_t)(piece->data - shared->data);
     if (shared->result < 0) {
         return shared->result;
@@ -199,6 +202,7 @@ int32_t gb_run_result(const struct gb_piece *piece)
 
 void gb_run_complete(struct gb_run *shared, int32_t result)
 {
+    GB_DEV_ASSERT(shared->reading && shared->reader->runs->reading > 0);
     shared->reading = false;
     shared->result = result;
     shared->reader->runs->reading--;

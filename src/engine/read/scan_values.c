@@ -19,6 +19,7 @@
 
 #include <goblin/scan.h>
 
+#include "base/assert.h"
 #include "engine/read/reader_internal.h"
 #include "engine/read/scan_internal.h"
 #include "engine/util/rcu.h"
@@ -130,6 +131,7 @@ static void on_entry_done(void *arg, int result, const struct goblin_info *info)
 {
     struct entry *entry = arg;
     (void)info;
+    GB_DEV_ASSERT(!entry->ended && (!entry->started || entry->scan->active > 0));
     entry->result = result;
     entry->ended = true;
     entry->scan->active -= entry->started;
@@ -144,6 +146,7 @@ static uint32_t remaining(const struct batch *batch)
  * the other batch. Returns their number, possibly 0, or a negative error. */
 static int refill_batch(struct gb_value_scan *scan, struct batch *batch)
 {
+    GB_DEV_ASSERT(remaining(batch) == 0);
     const struct batch *other = &scan->batches[batch == &scan->batches[0]];
     size_t max_keys = scan->left - gb_min(scan->left, remaining(other));
     int count = gb_scan_next(&scan->scan, &batch->keys, max_keys);
@@ -248,6 +251,7 @@ static bool can_start_request(const struct gb_value_scan *scan)
  * can. */
 static void start_request(struct gb_value_scan *scan, struct entry *entry)
 {
+    GB_DEV_ASSERT(!entry->started);
     entry->started = true;
     scan->active++;
     gb_get_start_ahead(scan->reader, &entry->request, entry->hash, entry->shared_read);

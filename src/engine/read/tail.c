@@ -453,6 +453,7 @@ void gb_tail_complete(void *tag, int32_t result)
     switch ((enum gb_tag)((uintptr_t)tag % GB_TAGS)) {
     case GB_TAG_WINDOW: {
         struct gb_window *window = (struct gb_window *)(void *)owner;
+        GB_DEV_ASSERT(window->reading && window->get->in_flight > 0);
         window->reading = false;
         window->result = result;
         window->get->in_flight--;
@@ -464,6 +465,7 @@ void gb_tail_complete(void *tag, int32_t result)
         break;
     default: {
         struct gb_piece *piece = (struct gb_piece *)(void *)owner;
+        GB_DEV_ASSERT(piece->state == GB_PIECE_READING && piece->get->in_flight > 0);
         piece->state = GB_PIECE_READY;
         piece->result = result;
         if (piece->queued_ns != 0) {
@@ -502,6 +504,7 @@ static const unsigned char *find_checksums(const struct gb_piece *piece,
 
 int gb_tail_verify(const struct gb_get *get, const struct gb_piece *piece)
 {
+    GB_DEV_ASSERT(piece->window == NULL || !piece->window->reading);
     if (piece->trusted) {
         return 0;
     }
@@ -536,7 +539,9 @@ bool gb_tail_retry(struct gb_get *get, struct gb_piece *piece)
 void gb_tail_release(struct gb_get *get, struct gb_piece *piece, bool keep_buffer)
 {
     GB_ASSERT(piece == &get->pieces[get->piece_head]);
+    GB_DEV_ASSERT(get->piece_count > 0);
     if (piece->window != NULL) {
+        GB_DEV_ASSERT(piece->window->refs > 0);
         piece->window->refs--;
     }
     if (piece->run != NULL) {
