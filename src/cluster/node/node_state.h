@@ -2,6 +2,9 @@
 #ifndef GB_CLUSTER_NODE_STATE_H
 #define GB_CLUSTER_NODE_STATE_H
 
+#include "cluster/node/contact_state.h"
+#include "cluster/node/copy_state.h"
+#include "cluster/node/leader_state.h"
 #include "cluster/node/node.h"
 #include "cluster/node/outage_state.h"
 #include "cluster/node/repair_state.h"
@@ -10,36 +13,6 @@
 #include "cluster/store/journal.h"
 #include "cluster/store/overlay.h"
 #include "cluster/store/roster.h"
-
-#define GB_PEER_ASKS    4u
-#define GB_CONTACTS_MAX (2 * GB_KV_MEMBERS_MAX)
-
-/* What a leader knows of another member, in its own term. */
-struct gb_peer {
-    uint64_t id;
-
-    /* replicate.c: entries that the core has ordered sent. They are read when the peer has room. */
-    bool has_append;
-    uint64_t previous;
-    uint64_t previous_term;
-    uint64_t send_to;
-    uint64_t commit_sent;
-    uint64_t sent_from; /* the entries after this one, up to `sent_to`, are on their way */
-    uint64_t sent_to;
-    uint64_t sent_ticket; /* the first round after the first of them */
-
-    /* read.c */
-    uint64_t confirmed; /* the highest ticket */
-    int64_t heard_ms;
-    int64_t wall_ahead_ms; /* its wall clock less our monotonic one */
-    int64_t time_ahead_ms; /* the same for its estimate of cluster time */
-    bool ready;
-    struct gb_peer_ask {
-        uint64_t theirs; /* tickets */
-        uint64_t ours;
-    } asks[GB_PEER_ASKS];
-    unsigned ask_count;
-};
 
 #define GB_READ_ROUNDS 8u
 
@@ -58,78 +31,6 @@ struct gb_reads {
     struct gb_calls unapplied;   /* wait for their index, version or readiness */
 };
 
-/* The long value whose parts a leader is logging. */
-struct gb_parts {
-    uint64_t upload; /* 0: none */
-    uint64_t offset;
-    uint64_t size;
-    uint64_t from;       /* the node that forwards it; 0: none */
-    uint64_t indexes[2]; /* of its last part but one, and of its last */
-    int64_t heard_ms;
-    uint64_t first_index; /* 0: the log has no unfinished value */
-    uint64_t log_bytes;   /* of all entries since */
-};
-
-struct gb_leading {
-    uint64_t term;         /* 0: this node does not lead */
-    uint64_t first_ticket; /* of this term */
-    int64_t since_ms;
-    uint64_t time_term; /* of the last entry before its own that tells the time */
-    uint64_t barrier;
-    uint64_t first_stamp;     /* its first entry of effects; 0: none yet */
-    struct gb_state state;    /* after all decisions; valid once `deciding` */
-    struct gb_totals answers; /* of its totals, those of stored answers */
-    bool deciding;
-    int64_t stamped_ms; /* when the last entry of effects was closed */
-    int64_t refused_ms; /* when the quota last refused a write */
-    int64_t sweep_at_ms;
-    uint64_t sweep_cursor;
-    struct gb_outbuf open; /* the entry after the journal's last; empty: none */
-    uint64_t window_bytes; /* of entries closed and not applied */
-    struct gb_parts parts;
-    uint64_t quota_index; /* of the last quota that it has logged */
-    uint64_t handing_to;
-    int64_t handing_until_ms;
-    bool transferred; /* it has told a node to take over, and uses no lease any more */
-    struct gb_peer peers[GB_KV_MEMBERS_MAX];
-    unsigned peer_count;
-};
-
-/* The copy that this node receives. */
-struct gb_copying {
-    uint64_t id; /* 0: none is asked for */
-    uint64_t source;
-    uint64_t walk_id;
-    uint64_t chunks;
-    uint64_t index; /* no key that has arrived is older than this entry */
-    uint64_t unsynced_bytes;
-    int64_t progress_ms;
-    bool complete;          /* all chunks are there; the store is being synced */
-    uint64_t valid_through; /* a fresh copy serves any floor up to this index; 0: none is fresh */
-    int64_t asked_ms;
-    uint64_t offered_index;   /* a floor that the log does not reach, */
-    int64_t offered_until_ms; /* and until when the leader is taken to need it */
-};
-
-/* The copy that this node sends. */
-struct gb_copy_out {
-    uint64_t to; /* 0: nobody */
-    uint64_t id;
-    uint64_t walk_id;
-    bool logged;          /* the chunks have the log's effects, */
-    uint64_t index;       /* up to this entry; else the walk began after it */
-    uint64_t floor_index; /* at the last chunk */
-    uint64_t sent;
-    uint64_t acknowledged;
-    uint64_t window; /* of chunks in flight */
-    uint64_t match;
-    int64_t progress_ms;
-    int64_t offered_ms;
-    int64_t paused_until_ms; /* after a failed read */
-    bool takes_damage;       /* the receiver can store an object as damaged */
-    struct gb_walk walk;
-};
-
 /* This node's estimate of cluster time. */
 struct gb_clock {
     int64_t ahead_ms; /* of the monotonic clock */
@@ -137,48 +38,6 @@ struct gb_clock {
     int64_t heard_ms;
     struct gb_journal_clock saved;
     int64_t majority_offset_ms; /* turns cluster time into the time of most wall clocks */
-};
-
-enum gb_contact_state {
-    GB_CONTACT_GOOD,
-    GB_CONTACT_SILENT,    /* it is connected and sends nothing */
-    GB_CONTACT_STRANGER,  /* another incarnation is known under its id */
-    GB_CONTACT_WITHDRAWN, /* it says that it takes no part */
-};
-
-/* Whether a sender with the id of a removed member is known to be of this cluster. */
-enum gb_contact_origin {
-    GB_CONTACT_UNPROVEN,
-    GB_CONTACT_PROVEN, /* this process has heard it as a member, or it knows of its removal */
-};
-
-/* The nodes that this process has heard from. */
-struct gb_contacts {
-    struct gb_contact {
-        struct gb_sender sender; /* id 0: unused */
-        int64_t heard_ms;
-        enum gb_contact_state state;
-        enum gb_contact_origin origin;
-    } list[GB_CONTACTS_MAX];
-    int64_t tell_at_ms;
-    uint64_t removed_at;   /* an entry as of which a peer says that this node is no member, */
-    uint64_t removed_term; /* and its term */
-};
-
-/* What the other members have last said of themselves. */
-struct gb_reports {
-    struct gb_report {
-        uint64_t id; /* 0: unused */
-        int64_t heard_ms;
-        bool ready;
-        uint64_t last_index;
-        uint64_t lag; /* when it arrived */
-        struct gb_quota offered;
-        struct gb_message_reach reach;
-    } list[GB_KV_MEMBERS_MAX];
-    struct gb_message_reach own_reach;
-    int64_t tell_at_ms;
-    bool told_ready;
 };
 
 enum gb_health_state {
@@ -204,16 +63,6 @@ struct gb_evidence {
         stored_version; /* the highest in the store at the start; 0: applied or cleared since */
     uint64_t logged_version; /* at the end of the journal, while the former is not 0 */
     bool is_estimate;        /* that entry could not be read, so it may be higher */
-};
-
-/* The backup that is being served; a new one replaces it. */
-struct gb_backing {
-    uint64_t id;    /* 0: none */
-    uint64_t epoch; /* of the view */
-    uint64_t pages;
-    uint64_t index;           /* of the last entry that a page had */
-    struct gb_outbuf omitted; /* sized keys whose values are lost */
-    struct gb_walk walk;
 };
 
 enum gb_data_sync { GB_DATA_SYNC_NONE, GB_DATA_SYNC_FLOOR, GB_DATA_SYNC_COPY, GB_DATA_SYNC_VOID };
