@@ -16,6 +16,7 @@
 #include <errno.h>
 #include <limits.h>
 
+#include "base/assert.h"
 #include "engine/disk/drive.h"
 #include "engine/disk/drive_files.h"
 #include "engine/disk/file_list.h"
@@ -23,6 +24,7 @@
 
 bool gb_absent_note(struct goblin *store, uint32_t slot)
 {
+    GB_DEV_ASSERT(slot < store->segments.count);
     struct gb_segment *segment = &store->segments.table[slot];
     segment->unfound++;
     /* The segment is lost if both its headers are unusable or its whole drive is lost. */
@@ -108,6 +110,7 @@ void gb_absent_count(struct goblin *store, bool exact)
 
 bool gb_absent_touches(const struct goblin *store, unsigned lane)
 {
+    GB_DEV_ASSERT(lane < store->lane_count);
     unsigned home = gb_segments_home(&store->segments, lane);
     bool strayed = (store->drives[0].identity.strayed >> lane & 1) != 0;
     /* A lane that has no home drive, or that has left it, may have written to any drive. */
@@ -127,6 +130,7 @@ struct drop_scan {
 static void drop_if_lane_affected(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     struct drop_scan *scan = arg;
+    GB_DEV_ASSERT(scan->store->options.mode == GOBLIN_MODE_CACHE);
     if (scan->lanes[gb_store_lane(scan->store, gb_item_key(item), gb_item_key_len(item))->number]) {
         gb_store_forget_locked(scan->store, locked, item);
         scan->count++;

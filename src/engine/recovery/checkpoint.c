@@ -72,6 +72,7 @@ struct output {
 /* Returns 0 if at least one copy has had no error, or else the error of the first copy. */
 static int check_copies(const struct output *output)
 {
+    GB_DEV_ASSERT(output->copy_count > 0 && output->copy_count <= GB_CHECKPOINT_COPIES);
     for (unsigned i = 0; i < output->copy_count; i++) {
         if (output->copies[i].error >= 0) {
             return 0;
@@ -107,6 +108,8 @@ static void flush_chunk(struct output *output)
     if (output->error < 0 || (output->count == 0 && output->kind != GB_CHUNK_END)) {
         return;
     }
+    GB_DEV_ASSERT((output->count == 0) == (output->len == 0));
+    GB_DEV_ASSERT(GB_CHUNK_HEADER + output->len <= output->capacity);
     struct gb_chunk_header header = {
         .kind = output->kind,
         .len = (uint32_t)output->len,
@@ -150,6 +153,8 @@ static unsigned char *reserve_in_chunk(struct output *output, size_t need)
 static bool add_segment(void *arg, struct gb_segment *segment)
 {
     struct output *output = arg;
+    GB_ASSERT_LOCKED(&output->store->segments.lock);
+    GB_DEV_ASSERT(output->kind == GB_CHUNK_SEGMENTS);
     /* List an emptied segment too: if its headers could not be wiped, recovery must know that none
      * of its records is current. */
     bool empty = segment->status == GB_SEGMENT_DRAINING;
@@ -193,6 +198,7 @@ static uint32_t extent_list_bytes(const struct gb_item *item)
  * the length. `epoch` is the aging period of the access counts, not the store's epoch. */
 static size_t encode_item(const struct gb_item *item, uint32_t epoch, unsigned char *to)
 {
+    GB_DEV_ASSERT(!gb_item_ram_only(item));
     uint64_t packed = gb_item_expiry_meta(item);
     uint8_t accesses = atomic_load_explicit(&item->heat, memory_order_relaxed);
     struct gb_entry entry = {
@@ -222,6 +228,7 @@ static void add_item(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     (void)locked;
     struct output *output = arg;
+    GB_DEV_ASSERT(output->kind == GB_CHUNK_OBJECTS);
     uint32_t list_bytes = extent_list_bytes(item);
     unsigned char *to =
         gb_item_ram_only(item) ? NULL : reserve_in_chunk(output, GB_ENTRY_MAX + list_bytes);
@@ -230,6 +237,7 @@ static void add_item(void *arg, struct gb_locked *locked, struct gb_item *item)
     }
     uint32_t epoch = atomic_load_explicit(&output->store->residency.epoch, memory_order_relaxed);
     size_t n = encode_item(item, epoch, to);
+    GB_DEV_ASSERT(n <= GB_ENTRY_MAX);
     memcpy(to + n, gb_item_side(item) + GB_EXTENTS_HEADER, list_bytes);
     output->len += n + list_bytes;
     output->count++;
@@ -276,6 +284,7 @@ static int write_file(struct output *output, bool clean, bool heads)
  * fit. */
 static int open_copy(struct goblin *store, struct copy *copy)
 {
+    GB_ASSERT_LOCKED(&store->checkpoint_lock);
     char path[4096];
     if (gb_checkpoint_must_replace(store, copy->drive) &&
         format_path(copy->drive, "", path, sizeof(path)) == 0) {
@@ -351,6 +360,8 @@ static void remove_older_copies(const struct output *output)
 /* Finishes every copy and logs the failures. Returns 0 if at least one copy is in place. */
 static int end_copies(struct output *output)
 {
+    /* Only a complete file may replace the last checkpoint. */
+    GB_ASSERT(check_copies(output) < 0 || (output->kind == GB_CHUNK_END && output->error == 0));
     for (unsigned i = 0; i < output->copy_count; i++) {
         struct copy *copy = &output->copies[i];
         copy->error = finish_copy(output->store, copy);
@@ -366,6 +377,8 @@ static int end_copies(struct output *output)
 /* Writes a checkpoint. The caller holds `checkpoint_lock`. */
 static int write_locked(struct goblin *store, enum gb_checkpoint_kind kind)
 {
+    GB_ASSERT_LOCKED(&store->checkpoint_lock);
+    GB_DEV_ASSERT(!store->options.read_only);
     /* An open writes its checkpoint just before it raises the replay start above every segment. */
     struct output output = {
         .store = store,
@@ -600,6 +613,7 @@ static int read_chunks(struct input *input, bool load)
  * another error. The caller calls close_input in every case. */
 static int open_input(struct input *input, const struct gb_drive *drive)
 {
+    GB_DEV_ASSERT(input->file == NULL);
     struct goblin *store = input->store;
     char path[4096];
     unsigned char block[GB_BLOCK];
@@ -695,6 +709,8 @@ static const struct gb_drive *find_newest(struct input *input, int *rc)
 /* NOLINTNEXTLINE(readability-non-const-parameter): written through `input` */
 int gb_checkpoint_load(struct goblin *store, bool *covered, bool *exact, int *unusable)
 {
+    /* The horizons are loaded later: they must not filter the objects of a checkpoint. */
+    GB_DEV_ASSERT(gb_index_count(store->index) == 0 && store->unwritten == NULL);
     struct input input = {.store = store, .covered = covered};
     int rc = 0;
     const struct gb_drive *drive = find_newest(&input, &rc);

@@ -2,6 +2,7 @@
  * Decides when a checkpoint is worth writing, and reserves space for it within the store's size.
  * The space comes from free segment slots, which are *parked*: kept without a file (docs/adr/0029).
  */
+#include "base/assert.h"
 #include "engine/log/lane_internal.h"
 #include "engine/recovery/epochs.h"
 #include "engine/recovery/recover.h"
@@ -74,6 +75,7 @@ static bool is_bounded(const struct goblin *store)
 static uint64_t slots_for(const struct goblin *store, const struct gb_drive *drive,
                           uint64_t copy_bytes)
 {
+    GB_DEV_ASSERT(is_bounded(store));
     uint64_t bytes =
         (2 * copy_bytes <= drive_bytes(store) / CHEAP_DIVISOR ? 2 * copy_bytes : copy_bytes) +
         UINT64_C(8) * GB_BLOCK; /* for the store's small files */
@@ -139,6 +141,7 @@ static bool count_file(void *arg, struct gb_segment *segment)
  * may then record which objects are current. */
 bool gb_checkpoint_must_replace(struct goblin *store, const struct gb_drive *drive)
 {
+    GB_ASSERT_LOCKED(&store->checkpoint_lock);
     struct file_scan scan = {.drive = (unsigned)(drive - store->drives)};
     if (!is_bounded(store) || drive->identity.floor != 0) {
         return false;

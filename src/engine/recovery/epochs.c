@@ -1,6 +1,7 @@
 /* Converts between epochs and their ranges of sequence numbers. See epochs.h. */
 #include "engine/recovery/epochs.h"
 
+#include "base/assert.h"
 #include "base/rng.h"
 #include "engine/disk/drive.h"
 
@@ -47,6 +48,7 @@ uint64_t gb_epochs_beyond(const struct goblin *store)
  * margin plus an amount that differs at each open. */
 void gb_epochs_leap(struct goblin *store)
 {
+    GB_DEV_ASSERT(!store->options.read_only && !store->sealer.running);
     uint64_t found = atomic_load(&store->sequence);
     uint64_t begin = range_start(store);
     if (found > begin) {
@@ -58,6 +60,7 @@ void gb_epochs_leap(struct goblin *store)
 
 int gb_epochs_succeed(struct goblin *store, const struct goblin *old)
 {
+    GB_DEV_ASSERT(!store->options.read_only && !store->sealer.running);
     uint64_t reached = gb_max(atomic_load(&old->sequence), range_start(old));
     uint64_t last = gb_max(old->epoch, last_used_epoch(store, reached));
     /* Choose an even epoch above all that `old` may have used. Each drive gets the epoch before it

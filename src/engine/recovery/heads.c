@@ -64,6 +64,7 @@ static int stream_init(struct stream *stream)
 /* Writes the window, padded with zeros to whole blocks, and empties it. */
 static int write_window(struct stream *stream)
 {
+    GB_DEV_ASSERT(stream->len <= WINDOW && stream->offset % GB_BLOCK == 0);
     size_t len = gb_align_up(stream->len, GB_BLOCK);
     memset(stream->window + stream->len, 0, len - stream->len);
     int64_t n =
@@ -95,6 +96,7 @@ static int stream_write(struct stream *stream, const unsigned char *bytes, size_
 /* Reads the next `len` bytes. Returns 0, -ENODATA at the end of the file, or a read error. */
 static int stream_read(struct stream *stream, unsigned char *to, size_t len)
 {
+    GB_DEV_ASSERT(stream->at <= stream->len);
     while (len > 0) {
         if (stream->at == stream->len) {
             stream->offset += stream->len;
@@ -139,6 +141,8 @@ static void dump_item(void *arg, struct gb_locked *locked, struct gb_item *item)
         (gb_heat_count(accesses, epoch) >= HOT_COUNT) != dump->hot) {
         return;
     }
+    GB_DEV_ASSERT(dump->position == dump->stream.offset + dump->stream.len);
+    GB_DEV_ASSERT(dump->position % 8 == 0);
     struct gb_head head = {
         .key_len = gb_item_key_len(item),
         .resident = resident,
@@ -248,6 +252,7 @@ static int stream_skip(struct stream *stream, uint64_t len)
 static int load_record(struct goblin *store, struct stream *stream, uint64_t salt,
                        uint64_t *position)
 {
+    GB_DEV_ASSERT(*position == stream->offset + stream->at);
     unsigned char encoded[GB_HEAD_SIZE];
     unsigned char key[GOBLIN_KEY_MAX];
     struct gb_head head;

@@ -5,6 +5,7 @@
 
 #include <goblin/goblin.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "engine/index/item.h"
 
@@ -42,6 +43,7 @@ static void encode_fields(const struct gb_head *head, unsigned char *out)
 uint64_t gb_head_sum(const struct gb_head *head, const unsigned char *key,
                      const unsigned char *bytes, uint64_t salt, uint64_t offset)
 {
+    GB_DEV_ASSERT(head->key_len <= GOBLIN_KEY_MAX);
     unsigned char first[24 + GOBLIN_KEY_MAX];
     encode_fields(head, first);
     memcpy(first + 24, key, head->key_len);

@@ -97,6 +97,8 @@ int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
                       const unsigned char *extents)
 {
     const struct gb_record *record = &entry->record;
+    GB_DEV_ASSERT(record->type == GB_RECORD_PUT);
+    GB_DEV_ASSERT((extents != NULL) == (record->extent_count > 0));
     if (gb_unwritten_is_behind(store, entry->key, record->key_len, record->sequence)) {
         return 0;
     }
@@ -172,6 +174,7 @@ static int read_payload(struct replay *replay, uint64_t offset, uint64_t len, un
 static int verify_extent(struct replay *replay, const struct gb_extent *extent)
 {
     struct goblin *store = replay->store;
+    GB_DEV_ASSERT(gb_segment_at(&store->segments, extent->place)->generation == extent->generation);
     struct gb_segment_reader reader;
     int rc = gb_segment_reader_open(&reader, &store->segments,
                                     gb_segment_at(&store->segments, extent->place));
@@ -187,6 +190,7 @@ static int verify_extent(struct replay *replay, const struct gb_extent *extent)
  * Returns 0, GOBLIN_ECORRUPT or a read error. */
 static int verify_extents(struct replay *replay, const unsigned char *list, uint32_t count)
 {
+    GB_DEV_ASSERT(!replay->sealed);
     int rc = 0;
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
         struct gb_extent extent;
@@ -403,6 +407,7 @@ static int sync_unsealed(struct goblin *store, struct gb_segment *segment)
 static int replay_segment(struct goblin *store, struct gb_segment *segment,
                           struct gb_discards **discards, struct gb_bad_blocks *bad_blocks)
 {
+    GB_DEV_ASSERT(segment->status == GB_SEGMENT_SEALED && segment->lane < store->lane_count);
     struct gb_segment_reader reader;
     int rc = gb_segment_reader_open(&reader, &store->segments, segment);
     if (rc < 0) {
@@ -493,6 +498,7 @@ static int replay_uncovered(struct goblin *store, const bool *covered, uint64_t 
     uint32_t count = 0;
     for (uint32_t i = 0; i < segments->count; i++) {
         struct gb_segment *segment = &segments->table[i];
+        GB_DEV_ASSERT(!covered[i] || segment->status == GB_SEGMENT_SEALED);
         if (segment->status == GB_SEGMENT_SEALED &&
             (covered[i] || should_replay(store, segment, replay_start, complete))) {
             order[count++] = segment;
@@ -519,6 +525,7 @@ static int replay_uncovered(struct goblin *store, const bool *covered, uint64_t 
 static int choose_replay_start(struct goblin *store, uint64_t *replay_start,
                                struct goblin_error *error)
 {
+    GB_DEV_ASSERT(store->checkpoint_sequence == 0);
     *replay_start = store->drives[0].identity.floor;
     if (*replay_start == 0) {
         return 0;
@@ -608,8 +615,18 @@ static bool log_may_have_unindexed(const struct goblin *store)
     return unindexed;
 }
 
+static uint32_t count_free_segments(const struct gb_segments *segments)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < segments->count; i++) {
+        count += segments->table[i].status == GB_SEGMENT_FREE;
+    }
+    return count;
+}
+
 int gb_recover(struct goblin *store, struct goblin_error *error)
 {
+    GB_DEV_ASSERT(gb_index_count(store->index) == 0 && !store->cleaner.running);
     bool *covered = calloc(store->segments.count, sizeof(*covered));
     gb_explain_set(error, "%s", "");
     int rc = covered != NULL ? recover_all(store, covered, error) : -ENOMEM;
@@ -629,6 +646,7 @@ int gb_recover(struct goblin *store, struct goblin_error *error)
     if (rc < 0) {
         gb_explain_wrap(error, "recovery");
     } else if (rc == 0) {
+        GB_DEV_ASSERT(count_free_segments(&store->segments) == store->segments.free_count);
         atomic_store(&store->forgetful, log_may_have_unindexed(store));
     }
     free(covered);

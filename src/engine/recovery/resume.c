@@ -13,6 +13,7 @@
  * order. Nothing is appended while a checkpoint lists the segment as complete, because recovery
  * would not replay the new records.
  */
+#include "base/assert.h"
 #include "engine/log/headers.h"
 #include "engine/log/lane_internal.h"
 #include "engine/recovery/recover.h"
@@ -92,6 +93,7 @@ static struct resumption reopen_newest(struct goblin *store, unsigned lane)
     }
     uint64_t end = find_end(segments, segment);
     if (end > 0) {
+        GB_DEV_ASSERT(end >= segment->used_bytes && end % GB_BLOCK == 0);
         gb_segments_reopen(segments, segment);
     }
     return (struct resumption){segment, end};
@@ -99,6 +101,7 @@ static struct resumption reopen_newest(struct goblin *store, unsigned lane)
 
 void gb_resume_if_stalled(struct goblin *store)
 {
+    GB_DEV_ASSERT(!store->options.read_only && !store->cleaner.running);
     if (!is_stalled(&store->segments)) {
         return;
     }
@@ -149,6 +152,7 @@ static bool resume_interrupted(struct goblin *store, struct gb_segment *segment)
         gb_headers_write(store, segment, 1) < 0) {
         return false;
     }
+    GB_DEV_ASSERT(end >= segment->used_bytes && end % GB_BLOCK == 0);
     gb_segments_restore(segments, segment);
     gb_segments_reopen(segments, segment);
     /* A checkpoint may list the segment as complete, so write a new one that does not. */

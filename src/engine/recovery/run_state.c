@@ -9,6 +9,7 @@
 
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/clock.h"
 #include "engine/disk/config.h"
 #include "engine/disk/drive.h"
@@ -66,6 +67,7 @@ static bool update_skew(struct goblin *store)
     if (run == NULL && skews->count == GB_STATE_SKEWS) {
         memmove(skews->runs, skews->runs + 1, --skews->count * sizeof(skews->runs[0]));
     }
+    GB_DEV_ASSERT(run != NULL || skews->count < GB_STATE_SKEWS);
     run = run != NULL ? run : &skews->runs[skews->count++];
     *run = (struct gb_state_skew){UINT64_MAX, skew_ms};
     return true;
@@ -124,6 +126,7 @@ static uint64_t memory_to_record(struct goblin *store)
 
 void gb_run_state_begin(struct goblin *store)
 {
+    GB_DEV_ASSERT(!store->sealer.running);
     if (store->state.copied) {
         gb_store_log(store, GOBLIN_LOG_WARN,
                      "%s: the store was copied while it was open, so objects may be missing or out "
@@ -163,6 +166,7 @@ void gb_run_state_begin(struct goblin *store)
 
 void gb_run_state_succeed(struct goblin *store, const struct goblin *old)
 {
+    GB_DEV_ASSERT(!store->sealer.running);
     store->state = old->state;
     store->state.skews.count = 0; /* the copied objects already have their expiries by the clock */
     store->keeps_keys = old->keeps_keys;
@@ -171,6 +175,7 @@ void gb_run_state_succeed(struct goblin *store, const struct goblin *old)
 
 void gb_run_state_end(struct goblin *store)
 {
+    GB_DEV_ASSERT(!store->options.read_only && !store->sealer.running);
     bool stepped = store->options.steady_expiry && update_skew(store);
     (void)gb_file_list_update(&store->segments);
     /* Errors are ignored: if the open mark stays, the next open only assumes a crash. */
@@ -181,6 +186,7 @@ void gb_run_state_end(struct goblin *store)
 
 bool gb_run_state_check_downtime(struct goblin *store)
 {
+    GB_DEV_ASSERT(store->options.mode == GOBLIN_MODE_CACHE);
     int64_t last = store->state.running_ms;
     int64_t now = last != 0 ? gb_store_clock_ms(store) : 0;
     bool known = last != 0 && now >= last - CLOCK_STEP_MS;
@@ -196,6 +202,7 @@ bool gb_run_state_check_downtime(struct goblin *store)
 
 void gb_run_state_serve(struct goblin *store)
 {
+    GB_DEV_ASSERT(!store->options.read_only && !store->sealer.running);
     store->uptime.counts = store->options.mode == GOBLIN_MODE_CACHE && !store->options.maintenance;
     store->uptime.opened_ns = gb_now_ns();
     store->uptime.sequence = atomic_load(&store->sequence);
@@ -214,6 +221,7 @@ static bool is_running(const struct goblin *store)
  * changes anyway. */
 static void record_clock_locked(struct goblin *store)
 {
+    GB_ASSERT_LOCKED(&store->uptime.state_lock);
     struct gb_steady *steady = &store->uptime.steady;
     bool stepped = update_skew(store);
     int64_t now_ms = store->state.clock.last_ms;
@@ -231,6 +239,7 @@ static void record_clock_locked(struct goblin *store)
 /* Implements gb_run_state_record_time. The caller holds `state_lock`. */
 static void record_time_locked(struct goblin *store)
 {
+    GB_ASSERT_LOCKED(&store->uptime.state_lock);
     if (store->options.steady_expiry) {
         record_clock_locked(store);
     }
@@ -257,6 +266,7 @@ void gb_run_state_round(struct goblin *store)
 
 void gb_run_state_stop_serving(struct goblin *store)
 {
+    GB_DEV_ASSERT(!store->sealer.running);
     if (is_running(store)) {
         store->state.running_ms = gb_store_clock_ms(store);
     }

@@ -21,6 +21,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "engine/disk/drive_files.h"
 #include "engine/disk/drive_read.h"
 #include "engine/format/format_pending.h"
@@ -77,6 +78,7 @@ static int append_bytes(struct bytes *to, const void *data, size_t len)
  * two. */
 static struct change *find_slot(struct change *table, size_t slots, uint64_t hash)
 {
+    GB_DEV_ASSERT(slots > 0 && (slots & (slots - 1)) == 0);
     size_t at = hash & (slots - 1);
     while (table[at].sequence != 0 && table[at].hash != hash) {
         at = (at + 1) & (slots - 1);
@@ -111,6 +113,7 @@ static int add_change(struct gb_unwritten *list, uint64_t hash, uint64_t sequenc
     struct change *slot = find_slot(list->table, list->slots, hash);
     list->count += slot->sequence == 0;
     *slot = (struct change){hash, gb_max(slot->sequence, sequence)};
+    GB_DEV_ASSERT(list->count <= list->slots / 4 * 3);
     return 0;
 }
 
@@ -189,6 +192,7 @@ static int compare_u64(const void *a, const void *b)
 
 int gb_unwritten_load(struct goblin *store)
 {
+    GB_DEV_ASSERT(store->unwritten == NULL);
     /* The simulated disk has no change list. */
     if (store->io->ops->file_fingerprint == NULL) {
         return 0;
@@ -231,6 +235,7 @@ bool gb_unwritten_is_behind(struct goblin *store, const void *key, size_t key_le
  * did reach the log. Cancel the listed change instead. */
 void gb_unwritten_amended(struct goblin *store, const struct gb_record *record, const void *key)
 {
+    GB_DEV_ASSERT(record->type == GB_RECORD_META);
     struct change *change = find_change(store, key, record->key_len);
     if (change != NULL && change->sequence <= record->sequence) {
         change->sequence = 1; /* not above any object's sequence; 0 would mark the slot as empty */
@@ -253,6 +258,7 @@ static int compare_with_batch(const void *member, const void *entry)
  * A batch without any entry was never acknowledged. */
 int gb_unwritten_voided(struct goblin *store, const struct gb_record *record, const void *key)
 {
+    GB_DEV_ASSERT(gb_record_is_member(record));
     struct gb_unwritten *list = store->unwritten;
     if (list == NULL || list->sequences.len == 0 || record->key_len == 0 ||
         bsearch(record, list->sequences.data, list->sequences.len / 8, 8, compare_with_batch) ==
@@ -333,12 +339,14 @@ static void remove_files(struct goblin *store)
  * delete writes a tombstone although the key is not in the index. */
 static int write_tombstones(struct goblin *store, const struct bytes *keys)
 {
+    GB_DEV_ASSERT(atomic_load(&store->forgetful));
     const struct goblin_put_options buffered = {.durability = GOBLIN_DURABILITY_NONE};
     int rc = 0;
     for (size_t at = 0; rc >= 0 && at < keys->len;) {
         uint16_t len = 0;
         memcpy(&len, keys->data + at, sizeof(len));
         at += sizeof(len);
+        GB_DEV_ASSERT(len <= keys->len - at);
         rc = gb_native_delete(store, (struct goblin_slice){keys->data + at, len}, &buffered);
         at += len;
     }
@@ -347,6 +355,7 @@ static int write_tombstones(struct goblin *store, const struct bytes *keys)
 
 void gb_unwritten_settle(struct goblin *store)
 {
+    GB_DEV_ASSERT(!store->options.read_only && !store->cleaner.running);
     const struct gb_unwritten *list = store->unwritten;
     if (list == NULL) {
         return;

@@ -18,6 +18,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "engine/disk/segment_reader.h"
 #include "engine/index/span.h"
 #include "engine/read/reader_internal.h"
@@ -92,6 +93,8 @@ static uint32_t resident_target(const struct goblin *store, const struct gb_item
 
 static size_t batch_space_left(const struct warming *warming)
 {
+    GB_DEV_ASSERT(warming->count * sizeof(struct candidate) <= warming->keys_at);
+    GB_DEV_ASSERT(warming->keys_at <= warming->capacity);
     return warming->keys_at - warming->count * sizeof(struct candidate);
 }
 
@@ -158,6 +161,7 @@ static unsigned count_near(const struct warming *warming, unsigned i)
 /* Copies bytes from payload offset `at` into the reserved space, and ignores any beyond it. */
 static void copy_into_head(struct warm_get *get, uint64_t at, const void *bytes, size_t len)
 {
+    GB_DEV_ASSERT(get->busy && get->promotion.place != 0);
     if (len > 0 && at < get->resident) {
         memcpy(gb_promotion_bytes(get->warming->store, &get->promotion) + at, bytes,
                gb_min(len, get->resident - at));
@@ -176,6 +180,7 @@ static void on_done(void *arg, int result, const struct goblin_info *info)
 {
     (void)info;
     struct warm_get *get = arg;
+    GB_DEV_ASSERT(get->busy);
     if (result == GOBLIN_OK) {
         gb_residency_finish(get->warming->store, &get->promotion);
     } else {
@@ -204,6 +209,7 @@ static int wait_for_idle_get(struct warming *warming, struct warm_get **out)
 static void release_segment(struct warming *warming)
 {
     if (warming->segment != NULL) {
+        GB_DEV_ASSERT(atomic_load(&warming->segment->readers) > 0);
         gb_segment_reader_close(&warming->segment_reader);
         atomic_fetch_sub(&warming->segment->readers, 1);
         warming->segment = NULL;
@@ -252,6 +258,7 @@ static bool hold_segment(struct warming *warming, const struct candidate *candid
  * a get of its own, or -ENOMEM if memory is full. */
 static int warm_from_segment(struct warming *warming, const struct candidate *candidate)
 {
+    GB_DEV_ASSERT(candidate->size > 0 && candidate->size <= NEAR_BYTES);
     struct goblin *store = warming->store;
     uint64_t offset = gb_place_offset(candidate->place);
     const unsigned char *first = NULL;
@@ -265,6 +272,7 @@ static int warm_from_segment(struct warming *warming, const struct candidate *ca
     int rc = gb_residency_restore(store, key_of(warming, candidate), candidate->sequence,
                                   candidate->resident, &promotion);
     if (rc > 0) {
+        GB_DEV_ASSERT(candidate->resident <= candidate->size);
         memcpy(gb_promotion_bytes(store, &promotion), warming->payload, candidate->resident);
         gb_residency_finish(store, &promotion);
     }
@@ -313,6 +321,7 @@ static int warm_with_get(struct warming *warming, const struct candidate *candid
  * that ends warming. */
 static int warm_batch(struct warming *warming)
 {
+    GB_DEV_ASSERT(warming->segment == NULL);
     int rc = 0;
     unsigned together = 0; /* objects from `i` on that are read through the segment reader */
     qsort(warming->batch, warming->count, sizeof(*warming->batch), compare_places);
