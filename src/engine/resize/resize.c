@@ -17,6 +17,7 @@
 
 #include <stdlib.h>
 
+#include "base/assert.h"
 #include "base/explain.h"
 #include "base/units.h"
 #include "engine/keeper.h"
@@ -75,6 +76,8 @@ static struct goblin_options options_for_drives(const struct job *job, const cha
  * expected, so it is opened as `degraded` and without logging. */
 static int open_old(struct job *job, bool read_only)
 {
+    GB_DEV_ASSERT(job->copy.from == NULL);
+    GB_DEV_ASSERT(read_only || job->plan.phase == GB_RESIZE_TENTATIVE);
     const char *dirs[GB_DRIVES_MAX];
     struct goblin_options options = options_for_drives(job, dirs, true);
     options.read_only = read_only;
@@ -89,6 +92,7 @@ static int open_old(struct job *job, bool read_only)
  * epochs and sequences of the old store, which must be open. */
 static int open_new(struct job *job)
 {
+    GB_DEV_ASSERT(job->copy.to == NULL && job->copy.from->options.read_only);
     const char *dirs[GB_DRIVES_MAX];
     const struct goblin *old = job->copy.from;
     struct goblin_options options = options_for_drives(job, dirs, false);
@@ -202,6 +206,7 @@ static uint64_t available_bytes(const struct job *job, bool consumes)
 /* Returns -ENOSPC, explained by `reason` and the size that would be needed. */
 static int fail_no_space(const struct job *job, const char *reason, uint64_t bytes)
 {
+    GB_DEV_ASSERT(job->plan.phase == GB_RESIZE_TENTATIVE);
     char text[GB_UNITS_TEXT];
     (void)gb_units_format_size(text, sizeof(text), bytes);
     return gb_explain_fail(job->error, -ENOSPC, "%s about %s; nothing was changed", reason, text);
@@ -212,6 +217,7 @@ static int fail_no_space(const struct job *job, const char *reason, uint64_t byt
  * that must be kept certainly fit. */
 static int choose_method(struct job *job)
 {
+    GB_DEV_ASSERT(job->plan.phase == GB_RESIZE_TENTATIVE);
     struct goblin *old = job->copy.from;
     const struct goblin_options *target = &job->target;
     const struct gb_need estimate = gb_resize_need(old);
@@ -266,6 +272,7 @@ static int prepare_to_consume(struct job *job)
  * plan is already in the consuming phase. */
 static int copy_objects(struct job *job)
 {
+    GB_DEV_ASSERT(job->plan.phase <= GB_RESIZE_CONSUMING);
     bool resumes = job->plan.phase == GB_RESIZE_CONSUMING;
     job->copy.consumes = resumes;
     int rc = open_old(job, true);
@@ -277,6 +284,7 @@ static int copy_objects(struct job *job)
     rc = rc < 0 ? rc : open_new(job);
     rc = rc < 0 || !job->copy.consumes ? rc : gb_plan_enter(&job->plan, GB_RESIZE_CONSUMING);
     if (rc >= 0) {
+        GB_DEV_ASSERT(job->copy.consumes == (job->plan.phase == GB_RESIZE_CONSUMING));
         rc = gb_resize_copy(&job->copy);
         bool cache = job->copy.to->options.mode == GOBLIN_MODE_CACHE;
         if (rc >= 0) {
@@ -298,6 +306,7 @@ static int copy_objects(struct job *job)
  * adds whether the resize is unfinished. */
 static int finish_job(struct job *job, int rc)
 {
+    GB_DEV_ASSERT(job->copy.from == NULL && job->copy.to == NULL);
     if (rc < 0 && job->error != NULL && job->error->text[0] == '\0') {
         gb_explain_set(job->error, "%s",
                        rc == -EBUSY ? "another process is resizing the store"

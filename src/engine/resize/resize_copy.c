@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "engine/disk/segment_reader.h"
 #include "engine/gc/relocate.h"
 #include "engine/gc/trial.h"
@@ -83,6 +84,7 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
  * of writing it in `write_error`. */
 static int copy_large(struct copying *copying)
 {
+    GB_DEV_ASSERT(copying->writer == NULL);
     struct goblin_request request = {.key = copying->key,
                                      .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET,
                                      .on_chunk = on_chunk,
@@ -106,6 +108,7 @@ static int copy_large(struct copying *copying)
 /* Copies a payload of at most SMALL_BYTES at `offset`. Reports its results as copy_large does. */
 static int copy_small(struct copying *copying, const struct goblin_info *info, uint64_t offset)
 {
+    GB_DEV_ASSERT(info->meta_len + info->size <= SMALL_BYTES);
     int rc = gb_segment_reader_payload(&copying->payloads, offset, info->meta_len + info->size,
                                        copying->buffer);
     if (rc == 0) {
@@ -285,6 +288,7 @@ static int copy_segment(struct copying *copying, struct gb_segment *segment)
     }
     rc = copying->error;
     rc = rc == 0 && atomic_load(&segment->live_bytes) > 0 ? copy_unlisted(copying) : rc;
+    GB_DEV_ASSERT(rc != 0 || atomic_load(&segment->live_bytes) == 0);
     gb_segment_reader_close(&copying->payloads);
     return rc;
 }
@@ -295,6 +299,7 @@ static int copy_segment(struct copying *copying, struct gb_segment *segment)
  * copy. */
 static int remove_copied_segments(const struct gb_copy_job *copy)
 {
+    GB_ASSERT(copy->consumes);
     struct gb_segments *segments = &copy->from->segments;
     struct gb_io *io = segments->io;
     int rc = goblin_sync(copy->to);
@@ -340,6 +345,7 @@ static int copy_in_order(struct copying *copying, struct gb_segment **order)
         }
         /* A cache skips old segments until the rest is about as small as its new size. */
         uint64_t left = gb_segments_live_bytes(segments);
+        GB_DEV_ASSERT(left <= total);
         copying->skips = copy->to->options.mode == GOBLIN_MODE_CACHE &&
                          left > copy->to->options.size_bytes + segments->segment_bytes;
         if (copy->options->on_progress != NULL) {
@@ -347,11 +353,13 @@ static int copy_in_order(struct copying *copying, struct gb_segment **order)
         }
         rc = copy_segment(copying, order[i]);
     }
+    GB_DEV_ASSERT(rc != 0 || gb_index_count(copy->from->index) == 0);
     return rc;
 }
 
 int gb_resize_copy(const struct gb_copy_job *copy)
 {
+    GB_DEV_ASSERT(copy->from->options.read_only && !copy->to->options.read_only);
     const struct goblin_reader_options options = {.buffers = 4, .requests = 1};
     struct copying *copying = calloc(1, sizeof(*copying));
     struct gb_segment **order = calloc(copy->from->segments.count, sizeof(struct gb_segment *));

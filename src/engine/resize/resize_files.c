@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "engine/format/format_pending.h"
 #include "engine/format/format_state.h"
 #include "engine/resize/resize.h"
@@ -165,6 +166,7 @@ struct names {
 static int collect_name(void *arg, const char *name)
 {
     struct names *names = arg;
+    GB_DEV_ASSERT(names->count < NAMES_AT_ONCE);
     size_t len = strlen(names->prefix);
     if (strncmp(name, names->prefix, len) == 0 && is_store_file(name + len)) {
         (void)snprintf(names->list[names->count++], NAME_BYTES, "%s", name);
@@ -176,6 +178,7 @@ static int collect_name(void *arg, const char *name)
  * prefix from them. Lists the directory repeatedly until no such file is left. */
 static int remove_or_rename(struct gb_io *io, const char *dir, const char *prefix, bool renames)
 {
+    GB_DEV_ASSERT(!renames || prefix[0] != '\0');
     struct names names = {.prefix = prefix};
     int rc = 0;
     do {
@@ -198,6 +201,7 @@ static int remove_or_rename(struct gb_io *io, const char *dir, const char *prefi
  * crash, the next open finds the remaining copies only through theirs. */
 static int remove_plan(struct gb_plan *plan, bool keeps_old)
 {
+    GB_DEV_ASSERT(plan->phase == (keeps_old ? GB_RESIZE_TENTATIVE : GB_RESIZE_DONE));
     struct gb_io *io = plan->io;
     int rc = 0;
     for (unsigned i = 0; rc >= 0 && i < 2 * plan->count; i++) {
@@ -215,6 +219,7 @@ static int remove_plan(struct gb_plan *plan, bool keeps_old)
 
 int gb_resize_undo(struct gb_plan *plan)
 {
+    GB_DEV_ASSERT(plan->phase == GB_RESIZE_TENTATIVE);
     int rc = 0;
     for (unsigned i = 0; rc >= 0 && i < plan->count; i++) {
         if (plan->dirs[i].file != NULL) {
@@ -231,6 +236,8 @@ static int run_phase(struct gb_plan *plan, enum gb_resize_phase phase)
     if (plan->phase > phase) {
         return 0;
     }
+    /* Only the consuming phase may be skipped. */
+    GB_DEV_ASSERT(phase == GB_RESIZE_REMOVING || plan->phase + 1 >= phase);
     int rc = gb_plan_enter(plan, phase);
     for (unsigned i = 0; rc >= 0 && i < plan->count; i++) {
         const struct gb_plan_dir *dir = &plan->dirs[i];

@@ -8,6 +8,7 @@
  */
 #include <stdlib.h>
 
+#include "base/assert.h"
 #include "base/explain.h"
 #include "engine/disk/drive.h"
 #include "engine/disk/segment_reader.h"
@@ -90,6 +91,7 @@ static int collect_segments(struct goblin *store, const struct stale *list, uint
  * has no background threads, so its segments can be inspected without their lock. */
 static int remove_dropped_keys(struct goblin *store, const struct goblin_resize_options *options)
 {
+    GB_DEV_ASSERT(store->options.mode == GOBLIN_MODE_STORE && !store->cleaner.running);
     struct gb_segments *segments = &store->segments;
     struct stale *list = calloc(segments->count, sizeof(*list));
     uint32_t count = 0;
@@ -143,6 +145,7 @@ static int explain_error(int rc, struct goblin_error *error)
 int gb_resize_mode(struct gb_io *io, const struct gb_survey *inspection,
                    const struct goblin_resize_options *options, struct goblin_error *error)
 {
+    GB_DEV_ASSERT(inspection->work == GB_RESIZE_MODE_ONLY);
     enum goblin_mode mode = inspection->target.mode;
     struct goblin *store = NULL;
     int rc = open_store(&store, io, &inspection->target, error);

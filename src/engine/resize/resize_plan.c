@@ -12,6 +12,7 @@
 
 #include <xxhash.h>
 
+#include "base/assert.h"
 #include "engine/disk/drive_internal.h"
 #include "engine/resize/resize.h"
 
@@ -52,6 +53,7 @@ size_t gb_plan_list(const struct gb_plan *plan, bool old, const char *dirs[GB_DR
 /* Appends a directory to the plan and returns it, or NULL if out of memory. */
 static struct gb_plan_dir *add_dir(struct gb_plan *plan, const char *path)
 {
+    GB_DEV_ASSERT(plan->count < GB_PLAN_DIRS_MAX);
     struct gb_plan_dir *dir = &plan->dirs[plan->count];
     *dir = (struct gb_plan_dir){.path = strdup(path)};
     plan->count += dir->path != NULL;
@@ -62,6 +64,7 @@ static struct gb_plan_dir *add_dir(struct gb_plan *plan, const char *path)
  * or another error; dir->file is then NULL. */
 static int lock_plan_file(struct gb_io *io, struct gb_plan_dir *dir, unsigned flags)
 {
+    GB_DEV_ASSERT(dir->file == NULL);
     char path[PATH_MAX];
     int rc = gb_resize_path(path, dir->path, GB_RESIZE_NAME);
     rc = rc < 0 ? rc : io->ops->file_open(io, path, flags, &dir->file);
@@ -86,6 +89,7 @@ static int lock_plan_file(struct gb_io *io, struct gb_plan_dir *dir, unsigned fl
 /* Writes and syncs the plan in its directory number `self`. No phase byte means tentative. */
 static int write_copy(struct gb_plan *plan, unsigned self)
 {
+    GB_DEV_ASSERT(self < plan->count && plan->phase == GB_RESIZE_TENTATIVE);
     size_t len = HEADER;
     for (unsigned i = 0; i < plan->count; i++) {
         len += 2 + strlen(plan->dirs[i].path) + 1;
@@ -156,6 +160,7 @@ static void adopt_owner(struct gb_io *io, const struct gb_survey *inspection)
 
 int gb_plan_create(struct gb_plan *plan, const struct gb_survey *inspection)
 {
+    GB_DEV_ASSERT(plan->count == 0 && inspection->work == GB_RESIZE_COPY);
     adopt_owner(plan->io, inspection);
     int rc =
         getrandom(&plan->id, sizeof(plan->id), 0) < 0 ? -errno : add_all_dirs(plan, inspection);
@@ -170,6 +175,7 @@ int gb_plan_create(struct gb_plan *plan, const struct gb_survey *inspection)
 
 int gb_plan_enter(struct gb_plan *plan, enum gb_resize_phase phase)
 {
+    GB_DEV_ASSERT(phase > GB_RESIZE_TENTATIVE && phase >= plan->phase);
     int64_t rc = 0;
     plan->phase = phase;
     for (unsigned i = 0; rc >= 0 && i < plan->count; i++) {
@@ -198,6 +204,7 @@ static bool is_complete(const struct gb_plan *plan, bool old)
 
 int64_t gb_plan_decode(struct gb_plan *plan, struct goblin_slice bytes, unsigned *self)
 {
+    GB_DEV_ASSERT(plan->count == 0);
     const unsigned char *data = bytes.data;
     size_t len = bytes.len >= HEADER ? gb_load_le32(data + LEN_AT) : 0;
     if (len < HEADER || len > bytes.len || memcmp(data, MAGIC, CHECKSUM_AT) != 0 ||

@@ -5,6 +5,7 @@
  */
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/explain.h"
 #include "engine/disk/config.h"
 #include "engine/disk/drive_internal.h"
@@ -75,6 +76,7 @@ static int inspect_dir(struct gb_io *io, const char *dir, struct gb_identity *id
  * taken, so that a missing drive keeps its position. */
 static int find_drives(const struct inspect_context *context, const char *const *dirs, size_t count)
 {
+    GB_DEV_ASSERT(count <= GB_DRIVES_MAX);
     struct gb_survey *inspection = context->inspection;
     for (size_t i = 0; i < count; i++) {
         struct gb_identity identity = {.epoch = 0};
