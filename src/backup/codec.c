@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 
 #define CAPACITY_MIN  128u
@@ -12,6 +13,7 @@
 
 unsigned char *gb_codec_extend(struct gb_outbuf *out, size_t len)
 {
+    GB_DEV_ASSERT(out->len <= out->capacity);
     if (!out->failed && (out->data == NULL || len > out->capacity - out->len)) {
         size_t capacity = gb_max(out->len + len + CAPACITY_MIN, out->capacity + out->capacity / 2);
         unsigned char *data = realloc(out->data, capacity);
@@ -30,6 +32,7 @@ unsigned char *gb_codec_extend(struct gb_outbuf *out, size_t len)
 
 void gb_codec_put(struct gb_outbuf *out, uint64_t value, unsigned bytes)
 {
+    GB_DEV_ASSERT(bytes <= sizeof(value));
     unsigned char *to = gb_codec_extend(out, bytes);
     for (unsigned i = 0; to != NULL && i < bytes; i++) {
         to[i] = (unsigned char)(value >> (8 * i));
@@ -78,6 +81,7 @@ struct goblin_slice gb_codec_get_raw(struct gb_inbuf *in, size_t len)
 
 uint64_t gb_codec_get(struct gb_inbuf *in, unsigned bytes)
 {
+    GB_DEV_ASSERT(bytes <= sizeof(uint64_t));
     const struct goblin_slice raw = gb_codec_get_raw(in, bytes);
     uint64_t value = 0;
     for (size_t i = 0; i < raw.len; i++) {

@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "backup/restore.h"
+#include "base/assert.h"
 
 /* Keys that a walk fetches at once. */
 #define WALK_OBJECTS 256u
@@ -84,12 +85,14 @@ static int apply_amend(struct gb_data *data, const struct gb_effect *effect)
 
 static struct gb_data_run *partial_for(struct gb_data *data, const struct gb_effect *effect)
 {
+    GB_DEV_ASSERT(gb_effect_is_partial(effect));
     return effect->kind == GB_EFFECT_PART ? &data->parts : &data->pieces;
 }
 
 /* Commits a long value, with the attributes of its last effect. */
 static int commit_partial(struct gb_data_run *partial, const struct goblin_info *info)
 {
+    GB_ASSERT(partial->len == partial->size);
     struct goblin_writer *writer = partial->writer;
     int rc = goblin_writer_amend(writer, info->version, info->expires_ms, info->flags, info->marks);
     if (rc < 0) {
@@ -103,6 +106,7 @@ static int commit_partial(struct gb_data_run *partial, const struct goblin_info 
  * the value must have been written. */
 static int apply_change(struct gb_data *data, const struct gb_effect *effect)
 {
+    GB_DEV_ASSERT(effect->kind != GB_EFFECT_ABORT);
     struct goblin_info before = {.version = 0};
     struct goblin_info after = effect->info;
     bool found = goblin_stat(data->store, effect->key, &before) == GOBLIN_OK;
@@ -231,6 +235,7 @@ static int read_range(struct goblin_reader *reader, struct gb_outbuf *buffer,
         return buffer->failed ? -ENOMEM : rc;
     }
     size_t meta_len = reading.info.meta_len;
+    GB_DEV_ASSERT(reading.started && meta_len <= buffer->len);
     *object = (struct gb_effect){
         .kind = GB_EFFECT_PUT,
         .key = key,
@@ -251,6 +256,7 @@ int gb_data_read_into(struct goblin_reader *reader, struct gb_outbuf *buffer,
 int gb_data_read_piece(struct gb_data *data, struct goblin_slice key, uint64_t offset,
                        size_t max_bytes, struct gb_effect *piece)
 {
+    GB_DEV_ASSERT(max_bytes > 0);
     int rc = read_range(data->reader, &data->buffer, key, offset, max_bytes, piece);
     if (rc == GOBLIN_OK && offset > 0 && offset >= piece->info.size) {
         offset = 0;
@@ -260,6 +266,7 @@ int gb_data_read_piece(struct gb_data *data, struct goblin_slice key, uint64_t o
         piece->kind = GB_EFFECT_PIECE;
         piece->offset = offset;
     }
+    GB_DEV_ASSERT(rc != GOBLIN_OK || piece->value.len <= max_bytes);
     return rc;
 }
 
@@ -281,6 +288,7 @@ static int collect_key(void *arg, struct goblin_slice key, const struct goblin_i
 /* Replaces the walk's keys with the next ones from the store. */
 static int fetch_keys(struct gb_data *data, struct gb_walk *walk)
 {
+    GB_DEV_ASSERT(walk->keys_at == walk->keys.len && walk->offset == 0 && !walk->has_last_keys);
     gb_codec_reset(&walk->keys);
     walk->keys_at = 0;
     int rc = goblin_iterate(data->store, &walk->cursor, WALK_OBJECTS, collect_key, &walk->keys);
@@ -294,6 +302,7 @@ static int fetch_keys(struct gb_data *data, struct gb_walk *walk)
 static int add_object(struct gb_data *data, struct gb_walk *walk, struct gb_outbuf *out,
                       size_t max_bytes)
 {
+    GB_DEV_ASSERT(walk->keys_at < walk->keys.len);
     struct gb_inbuf in = {.at = walk->keys.data + walk->keys_at,
                           .left = walk->keys.len - walk->keys_at};
     struct gb_effect object;
@@ -325,6 +334,7 @@ struct goblin_slice gb_data_walk_key(const struct gb_walk *walk)
 
 void gb_data_walk_skip(struct gb_walk *walk)
 {
+    GB_DEV_ASSERT(walk->keys_at < walk->keys.len);
     walk->keys_at += sizeof(uint32_t) + gb_data_walk_key(walk).len;
     walk->offset = 0;
     walk->ended = walk->has_last_keys && walk->keys_at == walk->keys.len;

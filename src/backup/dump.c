@@ -23,6 +23,7 @@
 #include <goblin/reader.h>
 #include <goblin/stats.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "base/clear_note.h"
 #include "base/clock.h"
@@ -169,6 +170,8 @@ void gb_dump_destroy(struct gb_dump *dump)
 static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 {
     struct gb_dump *dump = arg;
+    GB_DEV_ASSERT(!dump->reading.done);
+    GB_DEV_ASSERT(chunk->len == 0 || chunk->offset == dump->reading.offset + dump->value.len);
     if (!dump->reading.started) {
         dump->reading.started = true;
         dump->reading.info = *chunk->info;
@@ -190,6 +193,7 @@ static void on_done(void *arg, int result, const struct goblin_info *info)
 {
     struct gb_dump *dump = arg;
     (void)info;
+    GB_DEV_ASSERT(!dump->reading.done);
     dump->reading.done = true;
     /* on_chunk stops a request only when an allocation fails. */
     dump->reading.result = result == GOBLIN_ECANCELED ? -ENOMEM : result;
@@ -197,6 +201,7 @@ static void on_done(void *arg, int result, const struct goblin_info *info)
 
 static int begin_object(struct gb_dump *dump, struct goblin_slice key)
 {
+    GB_DEV_ASSERT(!dump->reading.active);
     release_holds(dump);
     dump->meta.len = 0;
     dump->value.len = 0;
@@ -216,6 +221,7 @@ static int begin_object(struct gb_dump *dump, struct goblin_slice key)
  * version. Counts it as unreadable if it is given up. */
 static int retry_object(struct gb_dump *dump)
 {
+    GB_DEV_ASSERT(dump->reading.done && dump->failures < ATTEMPTS);
     const struct goblin_slice key = dump->reading.request.key;
     struct goblin_info info;
     dump->reading.active = false;
@@ -250,6 +256,7 @@ static void append_effect(struct gb_dump *dump, const struct gb_effect *effect)
 static void flush_value(struct gb_dump *dump)
 {
     struct reading *reading = &dump->reading;
+    GB_DEV_ASSERT(reading->started && reading->offset + dump->value.len <= reading->info.size);
     size_t len = gb_min(dump->value.len, dump->page_bytes);
     const struct gb_effect effect = {
         .kind = len == reading->info.size ? GB_EFFECT_PUT : GB_EFFECT_PIECE,
@@ -259,6 +266,8 @@ static void flush_value(struct gb_dump *dump)
         .info = reading->info,
         .offset = reading->offset,
     };
+    GB_DEV_ASSERT(!gb_effect_ends_value(&effect) ||
+                  (reading->done && reading->result == GOBLIN_OK));
     append_effect(dump, &effect);
     reading->offset += len;
     dump->value.len -= len;
@@ -306,6 +315,7 @@ static int on_small_chunk(void *arg, const struct goblin_chunk *chunk)
  * grown since its key was fetched, joins those that are read singly. */
 static int read_small_objects(struct gb_dump *dump)
 {
+    GB_DEV_ASSERT(!dump->reading.active);
     struct goblin_request requests[SMALL_AT_ONCE];
     int results[SMALL_AT_ONCE];
     size_t count = 0;
@@ -327,6 +337,7 @@ static int read_small_objects(struct gb_dump *dump)
             gb_codec_put_sized(&dump->keys, requests[i].key);
             continue;
         }
+        GB_DEV_ASSERT(small->bytes.len == info->meta_len + info->size);
         append_effect(dump,
                       &(struct gb_effect){.kind = GB_EFFECT_PUT,
                                           .key = requests[i].key,
@@ -352,6 +363,10 @@ static int queue_key(void *arg, struct goblin_slice key, const struct goblin_inf
 
 static int fetch_keys(struct gb_dump *dump)
 {
+    /* The waiting keys and the active request point into the buffers that are reused here. */
+    GB_DEV_ASSERT(dump->small_waiting.left == 0 && dump->waiting.left == 0 &&
+                  !dump->reading.active);
+    GB_DEV_ASSERT(!dump->has_last_keys);
     dump->keys.len = 0;
     dump->small_keys.len = 0;
     int rc = goblin_iterate(dump->store, &dump->cursor, KEYS_AT_ONCE, queue_key, dump);

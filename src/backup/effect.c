@@ -3,6 +3,7 @@
 
 #include <xxhash.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 
 #define OBJECT_BYTES  256u /* estimate for the record header, checksums and summary entry */
@@ -112,6 +113,7 @@ void gb_effect_count(struct gb_totals *totals, struct goblin_slice key,
 
 void gb_effect_encode_state(struct gb_outbuf *out, const struct gb_state *state)
 {
+    const size_t start = out->len;
     gb_codec_put(out, GB_CLUSTER_FORMAT, 1);
     gb_codec_put(out, (uint64_t)state->time_ms, 8);
     gb_codec_put(out, state->version, 8);
@@ -120,6 +122,7 @@ void gb_effect_encode_state(struct gb_outbuf *out, const struct gb_state *state)
     gb_codec_put(out, state->totals.bytes, 8);
     gb_codec_put(out, state->totals.expiring, 8);
     gb_codec_put(out, state->totals.sum, 8);
+    GB_DEV_ASSERT(out->failed || out->len - start == GB_STATE_BYTES);
 }
 
 void gb_effect_decode_state(struct gb_inbuf *in, struct gb_state *state)

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "base/explain.h"
 
@@ -50,6 +51,7 @@ static bool check_and_count(struct gb_intake *parser, const struct gb_effect *ef
 /* Verifies the complete page in the buffer, passes on its effects and empties the buffer. */
 static int parse_page(struct gb_intake *parser, struct goblin_error *error)
 {
+    GB_DEV_ASSERT(!has_ended(parser));
     struct gb_backup_page *page = &parser->page;
     int rc = gb_backup_decode_next(page, gb_codec_slice(&parser->buffer));
     if (rc < 0) {
@@ -69,6 +71,8 @@ static int parse_page(struct gb_intake *parser, struct goblin_error *error)
             return rc;
         }
     }
+    /* gb_backup_decode_next has validated all effects. */
+    GB_DEV_ASSERT(gb_codec_is_done(&in));
     /* The last page of a single store's backup has the totals of the whole stream. */
     if (page->of_store && page->next == 0 &&
         memcmp(&parser->counted, &page->state.totals, sizeof(parser->counted)) != 0) {
@@ -96,6 +100,7 @@ int gb_intake_feed(struct gb_intake *parser, struct goblin_slice bytes, struct g
         if (rc < 0) {
             return explain_error(parser, rc, error);
         }
+        GB_DEV_ASSERT(buffer->len <= len);
         if (buffer->len == len) {
             rc = parse_page(parser, error);
             if (rc < 0) {
