@@ -20,7 +20,7 @@
 #define HUGE_PAGE      (2 * GB_MIB) /* the engine may round a reader's buffers up to it */
 #define READ_THREADS   8u           /* per loop, where there is no io_uring */
 
-#define LOOP_FILES       12u /* libuv 6, the reader 2, two HTTP daemons 2 each */
+#define LOOP_FILES       12u /* 6 for libuv, 2 for the reader, 4 spare */
 #define ORIGIN_FILES     4u  /* per loop: libcurl's wake-up pair and connections */
 #define ADDRESS_FILES    2u  /* per loop: an IPv4 and an IPv6 socket */
 #define STORE_FILES      512u

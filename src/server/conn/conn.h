@@ -7,7 +7,7 @@
  * (gb_conn_pause), while more than limits.output_bytes are unsent or limits.sends objects are
  * under way, or while the network budget has no room.
  *
- * Output is a list of owned blocks and of held chunks of the reader, written with writev. An object
+ * Output is a list of owned blocks and of held chunks of the reader, sent with sendmsg. An object
  * (gb_conn_send) takes its place in the output when it is asked for; objects are read at the same
  * time and go out in order. What the socket does not take within limits.hold_ms leaves the reader's
  * buffers: a short rest is copied, anything else is dropped and read again from that byte on, when

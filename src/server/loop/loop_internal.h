@@ -23,7 +23,7 @@ struct gb_acceptor {
     const struct gb_listener *listener;
     unsigned service;   /* number of the protocol's, the same on all loops */
     int fd;             /* -1: closed */
-    int kept_fd;        /* accepted while another loop took the last place; -1: none */
+    int kept_fd;        /* accepted, and waiting for capacity; -1: none */
     bool stopped;       /* counted in the limits: its last client found no room */
     bool lacks_files;   /* its last accept found no descriptor */
     int64_t pressed_ms; /* libuv's time since when it has been short of room; 0: it is not */
