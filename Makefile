@@ -116,9 +116,9 @@ cluster-sim: need-test ## SEEDS (10,000) runs of a simulated cluster, from a fre
 cluster-chaos: need-test-all ## CHAOS_ROUNDS (200) faults under load, then operators' changes; SEED=
 	@scripts/build dev goblin
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(CHAOS_ROUNDS) \
-	    $(SOAK) bash tests/e2e/cluster/cluster_chaos.sh
+	    $(SOAK) bash tests/e2e/cluster/faults/cluster_chaos.sh
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(CHAOS_ROUNDS) \
-	    $(SOAK) bash tests/e2e/cluster/cluster_operators.sh
+	    $(SOAK) bash tests/e2e/cluster/membership/cluster_operators.sh
 
 proxy-traffic: need-test ## TRAFFIC_ROUNDS (1000) rounds of concurrent clients through --proxy; SEED=
 	@scripts/build dev goblin

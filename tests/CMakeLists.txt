@@ -217,10 +217,10 @@ add_executable(confine fault/confine.c)
 add_executable(faultdamage fault/faultdamage.c)
 target_link_libraries(faultdamage PRIVATE goblin_testlib)
 
-# For e2e/cluster/cluster_client.sh. They use the shared library, as an application does.
-add_executable(cluster_client_test e2e/cluster/client_test.c)
+# For e2e/cluster/clients/cluster_client.sh. They use the shared library, as an application does.
+add_executable(cluster_client_test e2e/cluster/clients/client_test.c)
 add_executable(cluster_client_example ${CMAKE_SOURCE_DIR}/examples/cluster_client.c)
-add_executable(cluster_ranges_test e2e/cluster/client_ranges_test.c)
+add_executable(cluster_ranges_test e2e/cluster/clients/client_ranges_test.c)
 foreach(target cluster_ranges_test cluster_client_test cluster_client_example)
     target_include_directories(${target} PRIVATE ${CMAKE_SOURCE_DIR}/include)
     target_link_libraries(${target} PRIVATE libgoblin_client PkgConfig::CMOCKA Threads::Threads)
@@ -228,12 +228,12 @@ foreach(target cluster_ranges_test cluster_client_test cluster_client_example)
 endforeach()
 add_dependencies(quick cluster_ranges_test)
 
-# Preloaded by e2e/cluster/cluster_promises.sh, ahead of any sanitizer's library.
-add_library(wrong_clock MODULE e2e/cluster/wrong_clock.c)
+# Preloaded by e2e/cluster/data/cluster_promises.sh, ahead of any sanitizer's library.
+add_library(wrong_clock MODULE e2e/cluster/rig/wrong_clock.c)
 set_target_properties(wrong_clock PROPERTIES COMPILE_OPTIONS -fno-sanitize=all LINK_OPTIONS -fno-sanitize=all)
 
-# The same for e2e/cluster/cluster_outages.sh.
-add_library(failing_reads MODULE e2e/cluster/failing_reads.c)
+# The same for e2e/cluster/faults/cluster_outages.sh.
+add_library(failing_reads MODULE e2e/cluster/rig/failing_reads.c)
 set_target_properties(failing_reads PROPERTIES COMPILE_OPTIONS -fno-sanitize=all LINK_OPTIONS -fno-sanitize=all)
 add_dependencies(quick failing_reads)
 

@@ -1,10 +1,12 @@
 # shellcheck shell=bash
-# Runs a program of tests/e2e/cluster in a scratch directory. To be sourced.
+# Runs a program below tests/e2e/cluster in a scratch directory, with the modules of rig/ on its
+# path. To be sourced.
 # shellcheck source=tests/lib/skip.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../../lib/skip.sh"
 [ -x "${GOBLIN:-}" ] || { echo "GOBLIN must name the program" >&2; exit 1; }
 [ -x /usr/bin/python3 ] || skip 'there is no /usr/bin/python3'
 programs=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+export PYTHONPATH=$programs/rig${PYTHONPATH:+:$PYTHONPATH}
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-cluster.XXXXXX")
 group=
 launcher=() # a command that the program is run under
@@ -14,11 +16,11 @@ trap '[ -z "$group" ] || kill -KILL -- "-$group" 2>/dev/null; rm -rf "$work"' EX
 need_grpc() { # files of src/rpc...
     /usr/bin/python3 -c 'import grpc, google.protobuf' || skip 'there is no python3-grpcio'
     protoc -I"$programs/../../../src/rpc" --python_out="$work" "$@" || exit 1
-    export PYTHONPATH=$work
+    PYTHONPATH=$work:$PYTHONPATH
 }
 
 # The program gets a process group of its own, so that what a failure leaves running ends with it.
-run_cluster_test() { # program, its arguments...
+run_cluster_test() { # FOLDER/PROGRAM, its arguments...
     local program=$1 status
     shift
     setsid "${launcher[@]}" /usr/bin/python3 -B "$programs/$program" "$GOBLIN" "$work" "$@" &
