@@ -1,11 +1,10 @@
 #!/usr/bin/env bash
 # goblin-bench checkpoint at a tiny size: every stretch has puts, and no scratch data stays.
 set -euo pipefail
-# shellcheck source=tests/lib/skip.sh
-. "$(dirname "$0")/../../lib/skip.sh"
+# shellcheck source=tests/lib/script.sh
+. "$(dirname "$0")/../../lib/script.sh"
 [ -n "${GOBLIN_BENCH:-}" ] || skip 'goblin-bench is not built'
-work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-checkpoint.XXXXXX")
-trap 'rm -rf "$work"' EXIT
+scratch checkpoint
 
 out=$("$GOBLIN_BENCH" checkpoint --dir "$work" --objects 20000 --rounds 2)
 echo "$out"

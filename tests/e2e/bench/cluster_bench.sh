@@ -1,10 +1,9 @@
 #!/usr/bin/env bash
 # goblin-bench cluster runs every case on both systems, briefly, and writes its reports.
 set -euo pipefail
-# shellcheck source=tests/lib/skip.sh
-. "$(dirname "$0")/../../lib/skip.sh"
-work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-cluster-bench.XXXXXX")
-trap 'rm -rf "$work"' EXIT
+# shellcheck source=tests/lib/script.sh
+. "$(dirname "$0")/../../lib/script.sh"
+scratch cluster-bench
 
 ends_with() { # exit code, part of the message, flags...
     local wanted=$1 message=$2 code=0

@@ -1,14 +1,12 @@
 #!/usr/bin/env bash
 # goblin resize, a server that resizes its cache, and --check-config against the store.
 set -uo pipefail
-work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-resize.XXXXXX")
+# shellcheck source=tests/lib/script.sh
+. "$(dirname "$0")/../../lib/script.sh"
 pid=
-trap '[ -z "$pid" ] || kill -9 "$pid"; rm -rf "$work"' EXIT
+kill_server() { [ -z "$pid" ] || kill -9 "$pid"; }
+scratch resize kill_server
 cd "$work" || exit 1
-die() {
-    echo "FAILED: $*"
-    exit 1
-}
 
 refuses() { # exit code, message, arguments...
     local code=$1 message=$2
@@ -29,10 +27,7 @@ serve() { # options...
     rm -f ports
     "$GOBLIN" serve --quiet --http 127.0.0.1:0 --port-file ports "$@" 2>err &
     pid=$!
-    until [ -s ports ]; do
-        kill -0 "$pid" 2>/dev/null || die "serve $*: $(cat err)"
-        sleep 0.02
-    done
+    await_ports "$pid" || die "serve $*: $(cat err)"
 }
 
 stop() {

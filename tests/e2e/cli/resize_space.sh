@@ -1,20 +1,15 @@
 #!/usr/bin/env bash
 # goblin resize on small file systems, in a mount namespace of its own.
 set -uo pipefail
-# shellcheck source=tests/lib/skip.sh
-. "$(dirname "$0")/../../lib/skip.sh"
+# shellcheck source=tests/lib/script.sh
+. "$(dirname "$0")/../../lib/script.sh"
 if [ "${1:-}" != inside ]; then
     unshare -rm true || skip "no mount namespaces"
-    work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-space.XXXXXX")
-    trap 'rm -rf "$work"' EXIT
+    scratch space
     unshare -rm "$0" inside "$work"
     exit
 fi
 cd "$2" || exit 1
-die() {
-    echo "FAILED: $*"
-    exit 1
-}
 
 drive() { # name, size
     { mkdir "$1" && mount -t tmpfs -o "size=$2" none "$1"; } || die "mounting $1"

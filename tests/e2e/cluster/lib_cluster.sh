@@ -1,16 +1,25 @@
 # shellcheck shell=bash
-# Runs a program below tests/e2e/cluster in a scratch directory, with the modules of rig/ on its
-# path. To be sourced.
-# shellcheck source=tests/lib/skip.sh
-. "$(dirname "${BASH_SOURCE[0]}")/../../lib/skip.sh"
-[ -x "${GOBLIN:-}" ] || { echo "GOBLIN must name the program" >&2; exit 1; }
+# Runs a program below tests/e2e/cluster in a scratch directory, with the modules of rig/ and
+# tests/e2e/lib on its path. To be sourced.
+# shellcheck source=tests/lib/script.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../../lib/script.sh"
+need_goblin
 [ -x /usr/bin/python3 ] || skip 'there is no /usr/bin/python3'
 programs=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-export PYTHONPATH=$programs/rig${PYTHONPATH:+:$PYTHONPATH}
-work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-cluster.XXXXXX")
+export PYTHONPATH=$programs/rig:$programs/../lib${PYTHONPATH:+:$PYTHONPATH}
 group=
 launcher=() # a command that the program is run under
-trap '[ -z "$group" ] || kill -KILL -- "-$group" 2>/dev/null; rm -rf "$work"' EXIT
+end_group() { [ -z "$group" ] || kill -KILL -- "-$group" 2>/dev/null; }
+scratch cluster end_group
+
+# If the probe succeeds in new namespaces, the program will run in new ones too. Otherwise fails.
+isolate() { # unshare's options as one word, the probe...
+    launcher=(unshare "$1")
+    [ "$(id -u)" -eq 0 ] || launcher+=(--map-root-user)
+    "${launcher[@]}" "${@:2}" && return
+    launcher=()
+    return 1
+}
 
 # Makes the Python modules of these .proto files, or skips the test.
 need_grpc() { # files of src/rpc...

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # What a comparison with memcached cannot show: see memcache/sessions.py.
 set -uo pipefail
-[ -x "${GOBLIN:-}" ] || { echo "GOBLIN must name the program" >&2; exit 1; }
-work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-sessions.XXXXXX")
-trap 'rm -rf "$work"' EXIT
+# shellcheck source=tests/lib/script.sh
+. "$(dirname "$0")/../../lib/script.sh"
+need_goblin
+scratch sessions
 python3 -B "$(dirname "$0")/sessions.py" "$GOBLIN" "$work"

@@ -2,20 +2,16 @@
 # Other projects can use libgoblin in every way that docs/install.md describes: as a CMake subproject,
 # and installed, through find_package or pkg-config, shared or static. Each runs the README's example.
 set -euo pipefail
-work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-consumers.XXXXXX")
-trap 'rm -rf "$work"' EXIT
+# shellcheck source=tests/lib/script.sh
+. "$(dirname "$0")/../../lib/script.sh"
+scratch consumers
 cd "$work"
 unset CFLAGS CMAKE_BUILD_TYPE LD_LIBRARY_PATH DESTDIR
 export CMAKE_BUILD_PARALLEL_LEVEL=${JOBS:-2}
 ! command -v ninja >/dev/null || export CMAKE_GENERATOR=Ninja
 
-fail() {
-    echo "FAILED: $*"
-    exit 1
-}
-
 quietly() {
-    "$@" >"$work/log" 2>&1 || fail "$*: $(tail -n 30 "$work/log")"
+    "$@" >"$work/log" 2>&1 || die "$*: $(tail -n 30 "$work/log")"
 }
 
 readme() { # language: the block of the README's section on the library
@@ -24,7 +20,7 @@ readme() { # language: the block of the README's section on the library
 }
 
 greets() { # what, command...
-    [ "$("${@:2}")" = hello ] || fail "$1"
+    [ "$("${@:2}")" = hello ] || die "$1"
     rm -r hello.store
     echo "works: $1"
 }
@@ -32,7 +28,7 @@ greets() { # what, command...
 links() { # program, the libraries of Goblin and liburing that it must load
     local found
     found=$(readelf -d "$1" | sed -nE 's/.*NEEDED.*\[(libgoblin|liburing)\.so.*/\1/p' | xargs)
-    [ "$found" = "$2" ] || fail "$1 loads '$found', not '$2'"
+    [ "$found" = "$2" ] || die "$1 loads '$found', not '$2'"
 }
 
 app() { # directory, the lines that provide goblin::goblin
@@ -82,15 +78,15 @@ FetchContent_MakeAvailable(goblin)"
 build_app parent FetchContent liburing -DCMAKE_EXPORT_COMPILE_COMMANDS=ON
 
 commands=parent/build/compile_commands.json
-grep -q 'command.*src/engine/' $commands || fail 'the library has no compile commands'
-! grep -E -- '-Werror| -O| -g ' $commands || fail 'Goblin chose a build type or -Werror'
+grep -q 'command.*src/engine/' $commands || die 'the library has no compile commands'
+! grep -E -- '-Werror| -O| -g ' $commands || die 'Goblin chose a build type or -Werror'
 ! grep -E -- '(-W|-D|-std|/src).*hello\.c"' <(grep '"command"' $commands | sed "s|$work||g") ||
-    fail "Goblin's flags reached the parent"
+    die "Goblin's flags reached the parent"
 ! grep -E '^CMAKE_(BUILD_TYPE:.*=.|INSTALL_LIBDIR)' parent/build/CMakeCache.txt ||
-    fail "Goblin changed the parent's settings"
-[[ $(ctest --test-dir parent/build -N) == *'Total Tests: 0'* ]] || fail 'Goblin added tests'
+    die "Goblin changed the parent's settings"
+[[ $(ctest --test-dir parent/build -N) == *'Total Tests: 0'* ]] || die 'Goblin added tests'
 quietly cmake --install parent/build --prefix parent/usr
-[ "$(find parent/usr ! -type d)" = parent/usr/bin/hello ] || fail 'Goblin added install rules'
+[ "$(find parent/usr ! -type d)" = parent/usr/bin/hello ] || die 'Goblin added install rules'
 
 # With the directories of FetchContent, so that the objects are not compiled again.
 app parent 'add_subdirectory(build/_deps/goblin-src _deps/goblin-build)'
@@ -103,9 +99,9 @@ quietly cmake -S origin -B alone -DGOBLIN_PROGRAMS=OFF
 compiled() { # build directory
     sed -nE 's#.*"file": ".*/(origin|goblin-src)/([^"]*)".*#\2#p' "$1/compile_commands.json" | sort
 }
-compiled alone | grep -x src/engine/open.c >/dev/null || fail 'GOBLIN_PROGRAMS=OFF has no engine'
-diff <(compiled alone) <(compiled parent/build) || fail 'GOBLIN_PROGRAMS=OFF builds other files'
-grep -q goblinConfig.cmake alone/cmake_install.cmake || fail 'GOBLIN_PROGRAMS=OFF installs nothing'
+compiled alone | grep -x src/engine/open.c >/dev/null || die 'GOBLIN_PROGRAMS=OFF has no engine'
+diff <(compiled alone) <(compiled parent/build) || die 'GOBLIN_PROGRAMS=OFF builds other files'
+grep -q goblinConfig.cmake alone/cmake_install.cmake || die 'GOBLIN_PROGRAMS=OFF installs nothing'
 
 # ---- installed -----------------------------------------------------------------------------------
 install_library() { # library directory
@@ -133,7 +129,7 @@ for libdir in lib lib64 "lib/$(cc -dumpmachine)"; do
     DESTDIR=$work/stage install_library "$libdir"
     rm -rf user && mkdir user
     mv "stage$work/configured" "$prefix"
-    [ ! -e "$prefix/bin" ] || fail 'programs were installed'
+    [ ! -e "$prefix/bin" ] || die 'programs were installed'
 
     with_pkg_config "$prefix/$libdir"
     if [[ $libdir != */* ]]; then
@@ -146,8 +142,8 @@ for libdir in lib lib64 "lib/$(cc -dumpmachine)"; do
 done
 
 app finder 'find_package(goblin 999 REQUIRED)'
-! cmake finder/build >log 2>&1 || fail 'find_package accepted a version that is too old'
-grep -q 'requested version "999"' <(tr -s ' \n' ' ' <log) || fail "$(cat log)"
+! cmake finder/build >log 2>&1 || die 'find_package accepted a version that is too old'
+grep -q 'requested version "999"' <(tr -s ' \n' ' ' <log) || die "$(cat log)"
 
 install_library "$work/absolute"
 with_pkg_config "$work/absolute"

@@ -3,7 +3,5 @@
 set -uo pipefail
 # shellcheck source=tests/e2e/cluster/lib_cluster.sh
 . "$(dirname "$0")/../lib_cluster.sh"
-launcher=(unshare --mount)
-[ "$(id -u)" -eq 0 ] || launcher+=(--map-root-user)
-"${launcher[@]}" mount -t tmpfs probe "$work" || skip 'cannot mount in a namespace'
+isolate -m mount -t tmpfs probe "$work" || skip 'cannot mount in a namespace'
 run_cluster_test data/space.py

@@ -2,7 +2,8 @@
 # Runs the README's server and cluster examples. tests/e2e/packaging/install.sh runs its C example.
 # The name begins with "cluster" so that a build without cluster support leaves it out.
 set -euo pipefail
-work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-readme-test.XXXXXX")
+# shellcheck source=tests/lib/script.sh
+. "$(dirname "$0")/../../../lib/script.sh"
 pid=
 stop() {
     if [ -n "$pid" ]; then
@@ -10,7 +11,7 @@ stop() {
     fi
     pid=
 }
-trap 'stop || true; rm -rf "$work"' EXIT
+scratch readme-test 'stop || true'
 cd "$work"
 PATH=$(dirname "$GOBLIN"):$PATH
 
@@ -26,10 +27,7 @@ start() { # a command that writes the file `ports` when it is ready
     rm -f ports
     bash -c "exec $1" >log 2>&1 &
     pid=$!
-    until [ -s ports ]; do
-        kill -0 "$pid" 2>/dev/null || { cat log && exit 1; }
-        sleep 0.05
-    done
+    await_ports "$pid" || die "$1: $(cat log)"
 }
 
 prints_hello() { # commands

@@ -10,12 +10,9 @@ export GRPC_ENABLE_FORK_SUPPORT=0 # the children only exec
 
 options=(--seed "${GOBLIN_SEED:-1}" --rounds "${GOBLIN_ROUNDS:-7}"
     --leader-reads "${GOBLIN_LEADER_READS:-quorum}")
-launcher=(unshare --mount)
-[ "$(id -u)" -eq 0 ] || launcher+=(--map-root-user)
-if "${launcher[@]}" mount -t tmpfs probe "$work"; then
+if isolate -m mount -t tmpfs probe "$work"; then
     options+=(--may-mount)
 else
-    launcher=()
     skip_part 'the full disk: cannot mount in a namespace'
 fi
 run_cluster_test faults/chaos.py "${options[@]}"

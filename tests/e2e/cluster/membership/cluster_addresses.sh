@@ -4,10 +4,8 @@ set -uo pipefail
 # shellcheck source=tests/e2e/cluster/lib_cluster.sh
 . "$(dirname "$0")/../lib_cluster.sh"
 options=(--isolated)
-launcher=(unshare --net)
-[ "$(id -u)" -eq 0 ] || launcher+=(--map-root-user)
-if ! "${launcher[@]}" ip link set lo up; then
-    options=() launcher=()
+if ! isolate -n ip link set lo up; then
+    options=()
     skip_part 'a host that has lost its address: cannot make a network namespace'
 fi
 run_cluster_test membership/addresses.py "${options[@]}"

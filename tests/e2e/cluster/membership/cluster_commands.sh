@@ -6,12 +6,9 @@ set -uo pipefail
 need_grpc goblin_kv.proto
 export GRPC_ENABLE_FORK_SUPPORT=0 # the children only exec
 options=()
-launcher=(unshare --mount)
-[ "$(id -u)" -eq 0 ] || launcher+=(--map-root-user)
-if "${launcher[@]}" mount -t tmpfs probe "$work"; then
+if isolate -m mount -t tmpfs probe "$work"; then
     options+=(--may-mount)
 else
-    launcher=()
     skip_part 'the full disk: cannot mount in a namespace'
 fi
 if [ "$(id -u)" -eq 0 ]; then

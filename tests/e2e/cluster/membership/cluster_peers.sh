@@ -5,12 +5,9 @@ set -uo pipefail
 # shellcheck source=tests/e2e/cluster/lib_cluster.sh
 . "$(dirname "$0")/../lib_cluster.sh"
 options=()
-launcher=(unshare --mount --net)
-[ "$(id -u)" -eq 0 ] || launcher+=(--map-root-user)
-if "${launcher[@]}" ip link set lo up; then
+if isolate -mn ip link set lo up; then
     options+=(--isolated)
 else
-    launcher=()
     skip_part 'dead host names: no namespaces'
 fi
 run_cluster_test membership/peers.py "${options[@]}"
