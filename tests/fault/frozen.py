@@ -8,7 +8,7 @@ import subprocess
 import time
 import unittest
 
-from harness import GOBLIN, PATIENCE_S, Case, read, wait_for
+from harness import PATIENCE_S, Case, read
 
 DISK = os.environ["DISK"]
 RECENT = "r" * 100000  # longer than its head, so most of it is in a write block
@@ -29,16 +29,12 @@ class Frozen(Case):
         self.dir = os.path.join(DISK, "run")
         os.mkdir(self.dir)
         self.addCleanup(shutil.rmtree, self.dir)
-        ports = os.path.join(self.work, "ports")
-        self.process = subprocess.Popen([
-            GOBLIN, "serve", "--store", f"{self.dir}/store", "--store-size", "256M", "--memory", "64M", "--threads", "1",
-            "--memcache", "127.0.0.1:0", "--http", "127.0.0.1:0", "--port-file", ports, "--slow", "1ms",
-            "--log-file", f"{self.dir}/events", "--access-log", f"{self.dir}/access", *options],
+        self.process = self.spawn(
+            "--store", f"{self.dir}/store", "--store-size", "256M", "--memory", "64M", "--threads", "1",
+            "--memcache", "127.0.0.1:0", "--http", "127.0.0.1:0", "--slow", "1ms",
+            "--log-file", f"{self.dir}/events", "--access-log", f"{self.dir}/access", *options,
             stdout=subprocess.DEVNULL)
-        self.addCleanup(self.process.wait)
-        self.addCleanup(self.process.kill)
-        wait_for(lambda: os.path.exists(ports) or self.process.poll() is not None, "the server")
-        self.ports = {line.split()[0]: int(line.rsplit(":", 1)[1]) for line in read(ports).splitlines()}
+        self.ports = self.process.ports
 
     def request(self, method, path, body=None):
         connection = http.client.HTTPConnection("127.0.0.1", self.ports["http"], PATIENCE_S)
@@ -85,8 +81,7 @@ class Frozen(Case):
         self.assertEqual({text: client.line() for text, client in clients.items()}, answers)
         self.assertEqual({put.getresponse().status for put in puts}, {201})
         self.check_reads()
-        self.process.terminate()
-        self.assertEqual(self.process.wait(PATIENCE_S), 0)
+        self.process.stop()
         self.assertIn("key=large39", read(f"{self.dir}/access"))
 
     def test_cache(self):

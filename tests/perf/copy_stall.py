@@ -19,7 +19,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from scaling import has_keys, metric, start, wait_for_lines
+from scaling import has_keys, metric, start
 
 STORED_VALUES = 1150
 WRITERS = 4
@@ -68,8 +68,8 @@ def under_load(title: str, address: str, action: list[str] | None, node: str,
 
 def measure(goblin: str, work: str, rounds: int, stack: contextlib.ExitStack) -> None:
     cluster = start(stack, goblin, "cluster", "dev", "--dir", f"{work}/cluster", "--size", "2560M",
-                    "--port-file", f"{work}/ports")
-    lines = wait_for_lines(cluster, f"{work}/ports")
+                    port_file=f"{work}/ports")
+    lines = cluster.lines
     ports = {(line[0], line[2]): line[3] for line in lines}
     leader = str(json.loads(subprocess.check_output(
         [goblin, "cluster", "status", "--server", ports["1", "http"], "--json"]))["leader"])

@@ -21,6 +21,9 @@ import time
 import urllib.error
 import urllib.request
 
+sys.path.append(os.path.join(os.path.dirname(__file__), "../e2e/lib"))
+from launch import FOREVER, Process, metric_in
+
 SERVER_OBJECTS = (250_000, 1_000_000)
 CLUSTER_OBJECTS = (120_000, 240_000)
 VALUE_BYTES = 1024
@@ -28,19 +31,10 @@ CONNECTIONS = 100
 Figures = dict[str, float]
 
 
-def wait_for_lines(process: subprocess.Popen, path: str) -> list[list[str]]:
-    while not os.path.exists(path):
-        if process.poll() is not None:
-            sys.exit(f"{process.args} ended with {process.returncode}")
-        time.sleep(0.002)
-    with open(path) as file:
-        lines = [line.split() for line in file]
-    os.remove(path)
-    return lines
-
-
-def start(stack: contextlib.ExitStack, *command: str) -> subprocess.Popen:
-    process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+def start(stack: contextlib.ExitStack, *command: str, port_file: str = "") -> subprocess.Popen:
+    quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+    process = (Process([*command, "--port-file", port_file], port_file, FOREVER, **quiet)
+               if port_file else subprocess.Popen(command, **quiet))
     stack.callback(process.wait)
     stack.callback(process.terminate)
     return process
@@ -53,7 +47,7 @@ def fetch(address: str, path: str) -> str:
 
 
 def metric(address: str, name: str) -> float:
-    return float(re.findall(rf"^goblin_{name} (\S+)$", fetch(address, "/metrics"), re.M)[0])
+    return metric_in(fetch(address, "/metrics"), f"goblin_{name}")
 
 
 def store_objects(address: str, count: int) -> None:
@@ -87,8 +81,8 @@ def measure_server(goblin: str, work: str, count: int) -> Figures:
             began = time.monotonic()
             process = start(stack, goblin, "serve", "--store", f"{work}/store", "--store-size", "2G",
                             "--store-mode", "store", "--memory", "128M", "--http", "127.0.0.1:0",
-                            "--memcache", "127.0.0.1:0", "--port-file", f"{work}/ports")
-            ports = {line[0]: line[1] for line in wait_for_lines(process, f"{work}/ports")}
+                            "--memcache", "127.0.0.1:0", port_file=f"{work}/ports")
+            ports = process.addresses
             if step:
                 figures[step] = time.monotonic() - began
                 if metric(ports["http"], "objects") != count:
@@ -131,8 +125,8 @@ def has_keys(address: str, count: int) -> bool:
 def measure_cluster(goblin: str, work: str, count: int, nodes: int) -> Figures:
     with contextlib.ExitStack() as stack:
         cluster = start(stack, goblin, "cluster", "dev", "--dir", f"{work}/cluster", "--nodes",
-                        str(nodes), "--port-file", f"{work}/ports")
-        lines = wait_for_lines(cluster, f"{work}/ports")
+                        str(nodes), port_file=f"{work}/ports")
+        lines = cluster.lines
         pids = {line[0]: line[1] for line in lines}
         ports = {(line[0], line[2]): line[3] for line in lines}
         status = json.loads(subprocess.check_output(

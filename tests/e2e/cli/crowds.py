@@ -14,8 +14,10 @@ import socket
 import ssl
 import subprocess
 import sys
-import tempfile
 import time
+
+sys.path.append(os.path.join(os.path.dirname(__file__), "../lib"))
+from launch import FOREVER, Process, scratch, until
 
 MIB = 1 << 20
 IDLE, SLOW, LIMIT_MS = 5000, 1000, 100
@@ -70,28 +72,23 @@ def gauge(metrics, name):
 
 @contextlib.contextmanager
 def serve(*options):
-    with tempfile.TemporaryDirectory(dir=os.environ.get("TMPDIR", "/var/tmp")) as d:
+    with scratch("crowds") as d:
         subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt",
                         "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=localhost", "-keyout",
                         d + "/key", "-out", d + "/pem"], check=True, capture_output=True)
         any_port = "127.0.0.1:0"
-        process = subprocess.Popen(
+        process = Process(
             [os.environ["GOBLIN"], "serve", "--quiet", "--store", d + "/store", "--store-size", "1G",
              "--memcache", any_port, "--http", any_port, "--https", any_port, "--certificate",
              f"{d}/pem:{d}/key", "--port-file", d + "/ports", "--drain-timeout", "1s",
-             "--log-file", d + "/log", *options])
+             "--log-file", d + "/log", *options], d + "/ports", FOREVER)
         try:
-            while not os.path.exists(d + "/ports"):
-                assert process.poll() is None, "the server did not start"
-                time.sleep(0.01)
-            with open(d + "/ports") as ports:
-                server = Server(process.pid, [int(line.rsplit(":", 1)[1]) for line in ports])
+            server = Server(process.pid, process.all_ports)
             assert server.ask("PUT", "/big", VALUE).status == 201
             assert server.ask("PUT", "/object", VALUE[:MIB]).status == 201
             yield server
         finally:
-            process.terminate()
-            assert process.wait() == 0
+            process.stop(patience_s=None)
 
 
 def head(method, path, length=0):
@@ -257,10 +254,8 @@ def crowds_keep_nobody_out():
             client.finish()
         for s in idle + [client.socket for client in slow]:
             s.close()
-        deadline = time.monotonic() + 60
-        while gauge(server.metrics(), "_network_budget_bytes") > MEMORY / 8:
-            assert time.monotonic() < deadline, "the store's memory was not returned"
-            time.sleep(0.01)
+        until(lambda: gauge(server.metrics(), "_network_budget_bytes") <= MEMORY / 8,
+              "the store's memory to be returned")
 
 
 def fill_memcached_port(server, held, waits):

@@ -63,18 +63,12 @@ class Failures(Case):
 
     def serve(self, *options):
         with open(self.path("log"), "w") as log:
-            server = subprocess.Popen(
-                [GOBLIN, "serve", "--quiet", "--store", "s", "--io", "sync", "--threads", "1",
-                 "--residency", "fixed", "--http", "127.0.0.1:0", "--memcache", "127.0.0.1:0",
-                 "--port-file", "ports", *options], cwd=self.work, stderr=log, env=self.environment())
-        self.server = server
-        self.addCleanup(server.wait)
-        self.addCleanup(server.kill)
-        wait_for(lambda: os.path.exists(self.path("ports")) or server.poll() is not None, "the server")
-        self.assertIsNone(server.poll(), read(self.path("log")))
-        addresses = dict(line.split() for line in read(self.path("ports")).splitlines())
-        self.address = addresses["http"]
-        self.memcache_port = int(addresses["memcache"].rsplit(":", 1)[1])
+            self.server = self.spawn(
+                "--quiet", "--store", "s", "--io", "sync", "--threads", "1", "--residency", "fixed",
+                "--http", "127.0.0.1:0", "--memcache", "127.0.0.1:0", *options,
+                stderr=log, env=self.environment())
+        self.address = self.server.addresses["http"]
+        self.memcache_port = self.server.ports["memcache"]
         wait_for(lambda: self.metric("goblin_warming") == 0, "the heads")
 
     def connect(self):
@@ -186,9 +180,7 @@ class DamagedMetadata(Failures):
         self.etag = self.ask("PUT", "key", "value", {"X-Meta-Note": "MARKER"})[2]["ETag"]
 
     def restart_damaged(self, *options):
-        self.server.terminate()
-        self.assertEqual(self.server.wait(), 0)
-        os.unlink(self.path("ports"))
+        self.server.stop(patience_s=None)
         self.damage("MARKER")
         self.serve(*options)
 

@@ -28,17 +28,9 @@ class Settings(Case):
 
     def serve(self, *options):
         """Returns the process and its address."""
-        ports = os.path.join(self.work, "ports")
         with open(os.path.join(self.work, "log"), "w") as log:
-            server = subprocess.Popen([GOBLIN, "serve", "--quiet", "--http", "127.0.0.1:0",
-                                       "--port-file", ports, *options], cwd=self.work, stderr=log)
-        self.addCleanup(server.wait)
-        self.addCleanup(server.kill)
-        wait_for(lambda: os.path.exists(ports) or server.poll() is not None, "the server")
-        self.assertIsNone(server.poll(), self.log())
-        address = read(ports).split()[1]
-        os.unlink(ports)
-        return server, address
+            server = self.spawn("--quiet", "--http", "127.0.0.1:0", *options, stderr=log)
+        return server, server.lines[0][1]
 
     def log(self):
         return read(os.path.join(self.work, "log"))

@@ -6,9 +6,11 @@ import os
 import resource
 import socket
 import subprocess
-import tempfile
-import time
+import sys
 import unittest
+
+sys.path.append(os.path.join(os.path.dirname(__file__), "../lib"))
+from launch import FOREVER, Process, scratch
 
 GOBLIN = os.environ["GOBLIN"]
 BENCH = os.environ["GOBLIN_BENCH"]
@@ -29,29 +31,20 @@ def restrict(files=None, closed=()):
 
 class Case(unittest.TestCase):
     def setUp(self):
-        work = tempfile.TemporaryDirectory(prefix="goblin-startup.",
-                                           dir=os.environ.get("TMPDIR", "/var/tmp"))
-        self.addCleanup(work.cleanup)
+        work = self.enterContext(scratch("startup"))
         self.addCleanup(os.chdir, "/")
-        os.chmod(work.name, 0o777)  # memcached gives up root
-        os.chdir(work.name)
+        os.chmod(work, 0o777)  # memcached gives up root
+        os.chdir(work)
 
     @contextlib.contextmanager
     def server(self, arguments, **limits):
         """Yields the process and its ports, then checks that SIGTERM ends it cleanly."""
-        with contextlib.suppress(FileNotFoundError):
-            os.remove("ports")
         environment = dict(os.environ, MEMCACHED_PORT_FILENAME="ports", TMPDIR=os.getcwd())
         with open("log", "w") as log:
-            process = subprocess.Popen([GOBLIN, *arguments], stdout=log, stderr=log,
-                                       env=environment, preexec_fn=restrict(**limits))
+            process = Process([GOBLIN, *arguments], "ports", FOREVER, stdout=log, stderr=log,
+                              env=environment, preexec_fn=restrict(**limits))
         try:
-            while not os.path.exists("ports"):
-                self.assertIsNone(process.poll(), self.log())
-                time.sleep(0.01)
-            with open("ports") as lines:
-                ports = {line.split()[0]: int(line.rsplit(":", 1)[1]) for line in lines}
-            yield process, ports
+            yield process, process.ports
         finally:
             process.terminate()
             process.wait()

@@ -10,6 +10,9 @@ import subprocess
 import sys
 import time
 
+sys.path.append(os.path.join(os.path.dirname(__file__), '../lib'))
+from launch import until
+
 import wire
 
 GOBLIN, WORK = sys.argv[1:]
@@ -18,13 +21,6 @@ STORE = f'{WORK}/store'
 
 def expect(got, wanted):
     assert got == wanted, f'{got!r:.300}, not {wanted!r:.300}'
-
-
-def until(condition):
-    deadline = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline, 'waited for a minute'
-        time.sleep(0.01)
 
 
 def start(*options, size='128M'):

@@ -11,11 +11,11 @@ import random
 import shutil
 import signal
 import struct
-import subprocess
 import sys
 
 from disks import flip_a_bit
 from nodes import PATIENCE_S, Node, Program, expect, free_ports, settle, until
+from setups import start_dev
 
 sys.path.append(os.path.join(os.path.dirname(__file__), '..', '..', 'memcache'))
 import wire
@@ -30,24 +30,10 @@ class Cluster:
         self.ports = free_ports()
 
     def start_dev(self):
-        path = f'{self.work}/ports'
-        if os.path.exists(path):
-            os.remove(path)
-        with open(f'{self.work}/dev.log', 'ab') as log:
-            self.dev = subprocess.Popen(
-                [self.program.path, 'cluster', 'dev', '--nodes', '3', '--dir', f'{self.work}/dev',
-                 '--port-file', path], stdout=log, stderr=log)
-        until('the port file', lambda: os.path.exists(path) or self.dev.poll() is not None)
-        self.nodes = [Node(self.program, i, f'{self.work}/dev/node-{i}') for i in (1, 2, 3)]
-        with open(path, encoding='utf-8') as file:
-            for number, pid, protocol, address in map(str.split, file):
-                node = self.nodes[int(number) - 1]
-                node.pid = int(pid)
-                node.ports[protocol] = int(address.removeprefix('127.0.0.1:'))
+        self.dev, self.nodes = start_dev(self.program, self.work, '--nodes', '3')
 
     def stop_dev(self):
-        self.dev.terminate()
-        expect(self.dev.wait(PATIENCE_S), 0)
+        self.dev.stop(PATIENCE_S)
 
     def running(self):
         return [node for node in self.nodes if node.pid is not None]

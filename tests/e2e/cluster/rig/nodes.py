@@ -6,7 +6,8 @@ import signal
 import socket
 import struct
 import subprocess
-import time
+
+import launch
 
 PATIENCE_S = 120  # only ends a test that hangs
 ELECTION = '300ms'
@@ -19,16 +20,7 @@ def expect(got, wanted):
 
 def until(what, attempt):
     """Returns the first true result of attempt(). Network errors count as false."""
-    deadline = time.monotonic() + PATIENCE_S
-    while True:
-        try:
-            result = attempt()
-            if result:
-                return result
-        except NETWORK_ERRORS:
-            pass
-        assert time.monotonic() < deadline, f'gave up waiting for {what}'
-        time.sleep(0.02)
+    return launch.until(attempt, what, PATIENCE_S, pause_s=0.02, ignore=NETWORK_ERRORS)
 
 
 def free_ports():

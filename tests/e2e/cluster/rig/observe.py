@@ -1,6 +1,7 @@
 """What an operator sees of a node: its log and its metrics."""
 import re
 
+from launch import metric_in
 from nodes import until
 
 
@@ -23,5 +24,4 @@ def default_log_level(node):
 
 
 def metric(node, name):
-    text = node.request('GET', '/metrics')[1].decode()
-    return float(re.search(rf'^{name} (\S+)$', text, re.MULTILINE)[1])
+    return metric_in(node.request('GET', '/metrics')[1].decode(), name)

@@ -1,30 +1,34 @@
 """The set-ups that the tests of gRPC and of the C client run against."""
 import contextlib
-import os
 import signal
 import subprocess
 
-from nodes import ELECTION, PATIENCE_S, Node, expect, free_ports, settle, until
+from launch import Process
+from nodes import ELECTION, PATIENCE_S, Node, expect, free_ports, settle
 
 TOKENS = {role: f'{role}-0123456789abcdef' for role in ('read', 'write', 'admin')}
+
+
+def start_dev(program, work, *options):
+    """The process of `goblin cluster dev`, and its three nodes in the order of their ids."""
+    port_file = f'{work}/ports'
+    with open(f'{work}/dev.log', 'ab') as log:
+        dev = Process([program.path, 'cluster', 'dev', '--dir', f'{work}/dev', '--port-file',
+                       port_file, *options], port_file, PATIENCE_S, stdout=log, stderr=log)
+    nodes = [Node(program, number, f'{work}/dev/node-{number}') for number in (1, 2, 3)]
+    for number, pid, protocol, address in dev.lines:
+        node = nodes[int(number) - 1]
+        node.pid = int(pid)
+        node.ports[protocol] = int(address.removeprefix('127.0.0.1:'))
+    return dev, nodes
 
 
 @contextlib.contextmanager
 def dev_cluster(program, work, election=ELECTION):
     """Three ready nodes of `goblin cluster dev`, the leader first."""
-    port_file = f'{work}/ports'
-    with open(f'{work}/dev.log', 'wb') as log:
-        dev = subprocess.Popen([program.path, 'cluster', 'dev', '--dir', f'{work}/dev',
-                                '--port-file', port_file, '--election-timeout', election],
-                               stdout=log, stderr=log)
-    until('the port file', lambda: os.path.exists(port_file) or dev.poll() is not None)
-    nodes = {number: Node(program, number, f'{work}/dev/node-{number}') for number in (1, 2, 3)}
-    with open(port_file, encoding='utf-8') as file:
-        for number, pid, protocol, address in map(str.split, file):
-            nodes[int(number)].pid = int(pid)
-            nodes[int(number)].ports[protocol] = int(address.split(':')[1])
-    leader = settle(list(nodes.values()))
-    yield sorted(nodes.values(), key=lambda node: node is not leader)
+    dev, nodes = start_dev(program, work, '--election-timeout', election)
+    leader = settle(nodes)
+    yield sorted(nodes, key=lambda node: node is not leader)
     dev.terminate()
     dev.wait(PATIENCE_S)
 

@@ -148,7 +148,7 @@ class Admin(Case):
         self.assertFalse(self.is_cached(port, "/slow"))
 
         ask(port, "/" + '"' * 4000, {"X-Forwarded-For": '"' * 2000 + ", 192.0.2.8"})
-        self.stop(server)
+        server.stop()
         with open(self.work + "/log", encoding="ascii") as log:
             asked = {(line.get("forwarded_for", "")[-13:], line["target"][:20])
                      for line in map(json.loads, log)}
@@ -180,7 +180,7 @@ class Cluster(Case):
             self.assertEqual(keys(admin), ["r"])
             self.assertEqual(ask(admin, "/_cluster").status, 200)
             self.assertEqual(ask(admin, "/_cluster/backup", None, "PUT").status, 404)
-            self.stop(node)
+            node.stop()
         self.assertEqual(len(tags), 2)
 
 
@@ -214,7 +214,7 @@ class Store(Case):
             new = put(port, target)
             self.assertEqual(ask(port, target).getheader("ETag"), new)
             self.assertEqual(listing(port)["objects"][-1]["etag"], new)
-            self.stop(server)
+            server.stop()
             return old, new
 
         first = tag_after("one")[1]

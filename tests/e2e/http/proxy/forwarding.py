@@ -244,7 +244,7 @@ class Operating(Servers):
                 until(lambda: ask(port, "/page", ONLY).body == expected)
             ask(port, "/own", {"If-None-Match": "*"}, "PUT", options[0].encode())
             self.assertEqual(ask(port, "/own").body.decode(), a)
-            self.stop(server)
+            server.stop()
         self.assertEqual(len(self.logged("origin_changed")), 3)
 
     def test_a_damaged_record_of_the_origin_is_another_origin(self):
@@ -252,7 +252,7 @@ class Operating(Servers):
         server, port = self.start("--proxy", url)
         ask(port, "/page")
         until(lambda: ask(port, "/page", ONLY).status == 200)
-        self.stop(server)
+        server.stop()
         self.assertNotIn("ORIGIN", subprocess.check_output(
             [os.environ["GOBLIN"], "check", self.work + "/store"], text=True))
         os.truncate(self.work + "/store/ORIGIN", 9)
@@ -300,7 +300,7 @@ class Operating(Servers):
             server, port = self.start("--proxy", *options)
             for _ in range(10):
                 self.assertIn(ask(port, "/?secret").status, (502, 504))
-            self.stop(server)
+            server.stop()
             self.assertIn(len(self.logged("origin_failed", "reason=" + reason)), range(1, 10))
         self.assertEqual(self.logged("secret"), [])
 

@@ -75,9 +75,6 @@ class Paged(Rig):
         seen = [self.seen.pop(0) for _ in range(len(self.seen))]
         return [name(method, fields["Range"]) for method, path, fields in seen if path == self.path]
 
-    def metric(self, name):
-        return int(re.search(rf"^goblin_{name} (\d+)", self.ask("/metrics", port=1).body.decode(), re.M)[1])
-
 
 class Pages(Paged):
     def test_ranges_cost_their_pages_once(self):

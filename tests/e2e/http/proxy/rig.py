@@ -2,12 +2,12 @@
 import http.client
 import http.server
 import os
-import shutil
-import subprocess
-import tempfile
+import sys
 import threading
-import time
 import unittest
+
+sys.path.append(os.path.join(os.path.dirname(__file__), "../../lib"))
+from launch import FOREVER, Process, metric_in, scratch, until
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -68,11 +68,11 @@ class Rig(unittest.TestCase):
     """One server for each class; every test uses paths of its own."""
     mode, base, more = "--proxy", "", ()
     size_option = "256M"
+    until = staticmethod(until)
 
     @classmethod
     def setUpClass(cls):
-        cls.work = tempfile.mkdtemp(prefix="goblin-proxy.", dir=os.environ.get("TMPDIR", "/var/tmp"))
-        cls.addClassCleanup(shutil.rmtree, cls.work)
+        cls.work = cls.enterClassContext(scratch("proxy"))
         cls.origin = Origin(("127.0.0.1", 0), Handler)
         threading.Thread(target=cls.origin.serve_forever, daemon=True).start()
         cls.there = f"http://127.0.0.1:{cls.origin.server_port}"
@@ -81,22 +81,16 @@ class Rig(unittest.TestCase):
 
     @classmethod
     def start(cls, *more):
-        if os.path.exists(cls.work + "/ports"):
-            os.remove(cls.work + "/ports")
-        cls.server = subprocess.Popen(
+        cls.server = Process(
             [os.environ["GOBLIN"], "serve", "--quiet", "--store", cls.work + "/store",
              "--store-size", cls.size_option, "--memory", "64M", "--http", "127.0.0.1:0",
-             "--port-file", cls.work + "/ports", cls.mode, cls.there + cls.base, *more])
-        while not os.path.exists(cls.work + "/ports"):
-            assert cls.server.poll() is None, "the server did not start"
-            time.sleep(0.02)
-        with open(cls.work + "/ports", encoding="ascii") as ports:
-            cls.ports = [int(line.rsplit(":", 1)[1]) for line in ports if "/" not in line]
+             "--port-file", cls.work + "/ports", cls.mode, cls.there + cls.base, *more],
+            cls.work + "/ports", FOREVER)
+        cls.ports = cls.server.all_ports
 
     @classmethod
     def stop(cls):
-        cls.server.terminate()
-        assert cls.server.wait(60) == 0, "the server did not stop cleanly"
+        cls.server.stop()
 
     def script(self, answer):
         self.seen = self.origin.seen = []
@@ -113,11 +107,8 @@ class Rig(unittest.TestCase):
         response.body = response.read()
         return response
 
-    def until(self, holds):
-        end = time.time() + 60
-        while not holds():
-            self.assertLess(time.time(), end, "it did not come true")
-            time.sleep(0.01)
+    def metric(self, name):
+        return int(metric_in(self.ask("/metrics", port=1).body.decode(), "goblin_" + name))
 
     def stored(self, target, fields=None):
         """Waits until the fill of the target is over, and returns the hit."""

@@ -74,7 +74,7 @@ class Rolling(Servers):
         try:
             for name in "ab":
                 until(lambda name=name: served[name] > 10)
-                self.stop(servers[name])
+                servers[name].stop()
                 before = served[name]
                 servers[name] = self.start(name, ports[name])
                 until(lambda name=name, before=before: served[name] > before + 10)

@@ -1,11 +1,14 @@
 """Servers that a test starts and stops itself."""
 import http.client
 import os
-import shutil
 import subprocess
-import tempfile
-import time
+import sys
 import unittest
+
+sys.path.append(os.path.join(os.path.dirname(__file__), "../../lib"))
+from launch import Process, scratch, until
+
+__all__ = ["Servers", "ask", "until"]
 
 
 def ask(port, target, fields=None, method="GET", body=None):
@@ -19,17 +22,9 @@ def ask(port, target, fields=None, method="GET", body=None):
         connection.close()
 
 
-def until(holds):
-    end = time.time() + 60
-    while not holds():
-        assert time.time() < end, "it did not come true"
-        time.sleep(0.01)
-
-
 class Servers(unittest.TestCase):
     def setUp(self):
-        self.work = tempfile.mkdtemp(prefix="goblin-http.", dir=os.environ.get("TMPDIR", "/var/tmp"))
-        self.addCleanup(shutil.rmtree, self.work)
+        self.work = self.enterContext(scratch("http"))
 
     def run_goblin(self, *words):
         subprocess.run([os.environ["GOBLIN"], *words], cwd=self.work, check=True,
@@ -40,18 +35,8 @@ class Servers(unittest.TestCase):
         return self.launch("--store", store, *size, "--memory", "64M", *more)
 
     def launch(self, *options):
-        """Returns the process, with `addresses` and `ports` by the names in its port file."""
         path = self.work + "/ports"
-        server = subprocess.Popen([os.environ["GOBLIN"], "serve", "--quiet", "--threads", "2",
-                                   "--port-file", path, *options], cwd=self.work)
-        self.addCleanup(self.stop, server)
-        until(lambda: os.path.exists(path) or server.poll() is not None)
-        with open(path, encoding="ascii") as lines:
-            server.addresses = dict(map(str.split, lines))
-        os.remove(path)
-        server.ports = {name: int(at.rsplit(":", 1)[1]) for name, at in server.addresses.items()}
+        server = Process([os.environ["GOBLIN"], "serve", "--quiet", "--threads", "2",
+                          "--port-file", path, *options], path, cwd=self.work)
+        self.addCleanup(server.stop)
         return server
-
-    def stop(self, server):
-        server.terminate()
-        self.assertEqual(server.wait(60), 0)

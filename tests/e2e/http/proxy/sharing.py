@@ -1,6 +1,5 @@
 """Which clients share a response or a fetch, and that each gets all of it."""
 import os
-import re
 import socket
 import threading
 import unittest
@@ -18,8 +17,7 @@ class Shared:
     """What --proxy and --origin both do. Both send User-Agent, so that names the user."""
 
     def collapsed(self):
-        text = self.ask("/metrics", port=1).body.decode()
-        return int(re.search(r"^goblin_\w*origin_collapsed\w* (\d+)", text, re.M)[1])
+        return self.metric(r"\w*origin_collapsed\w*")
 
     def herd(self, target, answer, first, others):
         """The origin answers once all the others wait for the first. Returns their responses."""
@@ -129,8 +127,7 @@ class Shared:
         self.assertTrue(stalled.read() == LARGE * 3)
 
     def fetched(self):
-        text = self.ask("/metrics", port=1).body.decode()
-        return int(re.search(r"^goblin_\w*origin_\w*bytes\w* (\d+)", text, re.M)[1])
+        return self.metric(r"\w*origin_\w*bytes\w*")
 
     def setUp(self):
         self.start = self.fetched()

@@ -12,9 +12,7 @@ import os
 import random
 import re
 import socket
-import subprocess
 import sys
-import tempfile
 import threading
 import time
 import urllib.request
@@ -22,6 +20,8 @@ import uuid
 import zlib
 from concurrent.futures import ThreadPoolExecutor
 
+sys.path.append(os.path.join(os.path.dirname(__file__), "../../lib"))
+from launch import Process, scratch
 from traffic_origin import KINDS, SigningOrigin, body_of, etag_of, kind_of, page_for, page_of
 
 SEED = int(os.environ.get("GOBLIN_SEED", "1"))
@@ -269,21 +269,18 @@ def check_end(site, admin_port):
 def main(page):
     origin = SigningOrigin(SEED)
     threading.Thread(target=origin.serve_forever, daemon=True).start()
-    with tempfile.TemporaryDirectory(prefix="goblin-traffic.",
-                                     dir=os.environ.get("TMPDIR", "/var/tmp")) as work:
-        with subprocess.Popen(
+    with scratch("traffic") as work:
+        with Process(
                 [os.environ["GOBLIN"], "serve", "--quiet", "--store", f"{work}/store",
                  "--store-size", "64M", "--memory", "128M", "--threads", "2",
                  "--origin-page", page, *["--origin-object", "1M"] * (page != "0"),
                  "--http", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--port-file", f"{work}/ports",
-                 "--proxy", f"http://127.0.0.1:{origin.server_port}"]) as server:
+                 "--proxy", f"http://127.0.0.1:{origin.server_port}"],
+                f"{work}/ports", PATIENCE_S) as server:
             try:
-                until("the server", lambda: os.path.exists(f"{work}/ports") or server.poll())
-                with open(f"{work}/ports", encoding="ascii") as file:
-                    ports = {line.split()[0]: int(line.rsplit(":", 1)[1]) for line in file}
-                site = Site(origin, ports["http"], page != "0")
+                site = Site(origin, server.ports["http"], page != "0")
                 run_rounds(site)
-                check_end(site, ports["admin"])
+                check_end(site, server.ports["admin"])
             finally:
                 server.terminate()
     return server.returncode

@@ -5,10 +5,11 @@ import os
 import shutil
 import signal
 import socket
-import subprocess
-import tempfile
-import time
+import sys
 import unittest
+
+sys.path.append(os.path.join(os.path.dirname(__file__), "../../lib"))
+from launch import Process, scratch, until
 
 GOBLIN = os.path.abspath(os.environ["GOBLIN"])
 OURS = [GOBLIN, "memcached"]
@@ -17,11 +18,7 @@ NUMBERS = itertools.count()
 
 
 def wait_for(condition, what):
-    end = time.monotonic() + PATIENCE_S
-    while not (result := condition()):
-        assert time.monotonic() < end, f"waited in vain for {what}"
-        time.sleep(0.005)
-    return result
+    return until(condition, what, PATIENCE_S, pause_s=0.005)
 
 
 def find_tool(name):
@@ -95,13 +92,10 @@ class Server:
         environment = dict(os.environ, MEMCACHED_PORT_FILENAME=ports, TMPDIR=case.tmp)
         environment.update(how.pop("environment", {}))
         with open(os.path.join(self.dir, "log"), "w") as log:
-            self.process = subprocess.Popen(command, stdout=log, stderr=log, cwd=self.dir,
-                                            env=environment, **how)
+            self.process = Process(command, ports, may_end=True, stdout=log, stderr=log,
+                                   cwd=self.dir, env=environment, **how)
         case.addCleanup(self.stop, signal.SIGKILL)
-        wait_for(lambda: os.path.exists(ports) or self.process.poll() is not None, command)
-        lines = read(ports).splitlines() if os.path.exists(ports) else []
-        found = [int(line.rsplit(":", 1)[1]) for line in lines if not line.startswith("UDP")]
-        self.port = found[0] if found else None
+        self.port = next(iter(self.process.all_ports), None)
 
     def log(self):
         return read(os.path.join(self.dir, "log"))
@@ -113,11 +107,8 @@ class Server:
 
 class Case(unittest.TestCase):
     def setUp(self):
-        work = tempfile.TemporaryDirectory(prefix="goblin-dropin.",
-                                           dir=os.environ.get("TMPDIR", "/var/tmp"))
-        self.addCleanup(work.cleanup)
+        self.work = self.enterContext(scratch("dropin"))
         self.addCleanup(lambda: wait_for(lambda: not os.listdir(self.tmp), "an empty TMPDIR"))
-        self.work = work.name
         self.tmp = os.path.join(self.work, "tmp")
         os.chmod(self.work, 0o755)
         os.mkdir(self.tmp)
@@ -139,6 +130,13 @@ class Case(unittest.TestCase):
         server = self.launch(*options, **how)
         self.assertIsNotNone(server.port, server.log())
         return server
+
+    def spawn(self, *options, **how):
+        """Starts `goblin serve` in the test's directory, and kills it when the test ends."""
+        ports = os.path.join(self.work, "ports")
+        process = Process([GOBLIN, "serve", "--port-file", ports, *options], ports, cwd=self.work, **how)
+        self.addCleanup(process.end)
+        return process
 
     def connect(self, address):
         client = Client(address)
