@@ -1,4 +1,4 @@
-/* Rate limits for the log's lines about connections. */
+/* Rate limits for recurring warnings in the log. */
 #include "cluster/peer/complaint.h"
 
 #include <string.h>
@@ -10,31 +10,31 @@ static uint64_t hash_of(const char *text)
     return XXH3_64bits(text, strlen(text));
 }
 
-bool gb_complaint_raise(struct gb_complaint *complaint, const char *cause, int64_t now_ms)
+bool gb_complaint_raise(struct gb_complaint *warning, const char *cause, int64_t now_ms)
 {
     uint64_t hash = hash_of(cause);
-    bool repeats = complaint->state == GB_COMPLAINT_STANDING && complaint->cause == hash;
-    int64_t gap_ms = repeats ? GB_COMPLAINT_REPEAT_MS : GB_COMPLAINT_CHANGE_MS;
-    if (complaint->state != GB_COMPLAINT_NONE && now_ms - complaint->logged_ms < gap_ms) {
+    bool repeats = warning->state == GB_COMPLAINT_STANDING && warning->cause == hash;
+    int64_t interval_ms = repeats ? GB_COMPLAINT_REPEAT_MS : GB_COMPLAINT_CHANGE_MS;
+    if (warning->state != GB_COMPLAINT_NONE && now_ms - warning->logged_ms < interval_ms) {
         return false;
     }
-    *complaint = (struct gb_complaint){GB_COMPLAINT_STANDING, now_ms, hash};
+    *warning = (struct gb_complaint){GB_COMPLAINT_STANDING, now_ms, hash};
     return true;
 }
 
-bool gb_complaint_withdraw(struct gb_complaint *complaint)
+bool gb_complaint_withdraw(struct gb_complaint *warning)
 {
-    bool stood = complaint->state == GB_COMPLAINT_STANDING;
-    complaint->state = stood ? GB_COMPLAINT_WITHDRAWN : complaint->state;
-    return stood;
+    bool was_active = warning->state == GB_COMPLAINT_STANDING;
+    warning->state = was_active ? GB_COMPLAINT_WITHDRAWN : warning->state;
+    return was_active;
 }
 
-bool gb_complaint_raise_among(struct gb_complaint complaints[GB_COMPLAINT_STRANGERS],
+bool gb_complaint_raise_among(struct gb_complaint warnings[GB_COMPLAINT_STRANGERS],
                               const char *text, int64_t now_ms)
 {
     uint64_t hash = hash_of(text);
     struct gb_complaint *vacant = NULL;
-    for (struct gb_complaint *at = complaints; at < complaints + GB_COMPLAINT_STRANGERS; at++) {
+    for (struct gb_complaint *at = warnings; at < warnings + GB_COMPLAINT_STRANGERS; at++) {
         if (at->state == GB_COMPLAINT_NONE || now_ms - at->logged_ms >= GB_COMPLAINT_REPEAT_MS) {
             vacant = at;
         } else if (at->cause == hash) {

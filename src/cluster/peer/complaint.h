@@ -1,8 +1,8 @@
 /*
- * Limits how often the log repeats that a connection fails. Each subject has a limit of its own, so
- * a noisy one hides no other.
+ * Limits how often a recurring warning, such as a failing connection, is logged. Each subject has
+ * its own struct gb_warning and its own limit, so a noisy subject does not hide another.
  *
- * Threads: the owner's.
+ * Threads: only the thread that owns the struct.
  */
 #ifndef GB_CLUSTER_COMPLAINT_H
 #define GB_CLUSTER_COMPLAINT_H
@@ -10,25 +10,30 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define GB_COMPLAINT_CHANGE_MS 5000  /* before another cause is logged, or a relapse */
-#define GB_COMPLAINT_REPEAT_MS 60000 /* before the same cause is logged again */
+/* The wait before logging another cause, or a cleared warning again. */
+#define GB_COMPLAINT_CHANGE_MS 5000
+#define GB_COMPLAINT_REPEAT_MS 60000 /* the wait before logging the same cause again */
 #define GB_COMPLAINT_STRANGERS 16u
 
 enum gb_complaint_state { GB_COMPLAINT_NONE, GB_COMPLAINT_STANDING, GB_COMPLAINT_WITHDRAWN };
 
-/* About one subject. Zero it first. */
+/* The warning last logged about one subject. Initialize the struct with zeros. */
 struct gb_complaint {
     enum gb_complaint_state state;
     int64_t logged_ms;
-    uint64_t cause; /* a hash */
+    uint64_t cause; /* the hash of the text of the cause */
 };
 
-/* True: it is to be logged now. */
-bool gb_complaint_raise(struct gb_complaint *complaint, const char *cause, int64_t now_ms);
-/* True: the log's last word on the subject was a complaint. */
-bool gb_complaint_withdraw(struct gb_complaint *complaint);
-/* As gb_complaint_raise, where each text is a subject. Texts that find no room are dropped. */
-bool gb_complaint_raise_among(struct gb_complaint complaints[GB_COMPLAINT_STRANGERS],
+/* Returns whether a warning with this cause should be logged now, and if so records it as
+ * logged. */
+bool gb_complaint_raise(struct gb_complaint *warning, const char *cause, int64_t now_ms);
+/* Marks the problem as resolved. Returns true if a warning was active, so that the caller can log
+ * the recovery. */
+bool gb_complaint_withdraw(struct gb_complaint *warning);
+/* Like gb_warning_raise, for subjects that have no struct of their own: each distinct text is a
+ * subject, and takes a slot in `warnings` for GB_WARNING_REPEAT_MS. While all slots are taken,
+ * returns false for new texts. */
+bool gb_complaint_raise_among(struct gb_complaint warnings[GB_COMPLAINT_STRANGERS],
                               const char *text, int64_t now_ms);
 
 #endif

@@ -1,4 +1,4 @@
-/* One connection between two nodes. */
+/* Framing and TLS for one connection between two nodes. */
 #include "cluster/peer/link.h"
 
 #include <errno.h>
@@ -16,22 +16,25 @@
 
 #define FRAME_HEADER 12u
 #define READ_BYTES   (256 * GB_KIB)
-#define RECORD_BYTES (16 * GB_KIB) /* of TLS */
+#define RECORD_BYTES (16 * GB_KIB) /* the maximum payload of a TLS record */
 #define PRIORITIES   "NORMAL:-VERS-ALL:+VERS-TLS1.3"
 
 struct gb_link_identity {
     gnutls_certificate_credentials_t credentials;
     struct gb_link_expiry expiry;
-    unsigned users;
+    unsigned references;
 };
 
+/* Returns the earlier of `so_far_s` and the certificate's expiry. 0 means that no expiry is
+ * known. */
 static uint64_t earlier_expiry(uint64_t so_far_s, gnutls_x509_crt_t certificate)
 {
     time_t end = gnutls_x509_crt_get_expiration_time(certificate);
     return end <= 0 || (so_far_s != 0 && so_far_s < (uint64_t)end) ? so_far_s : (uint64_t)end;
 }
 
-/* From what was loaded: the files may have changed since. */
+/* Finds the earliest expiries in the loaded credentials. It does not read the files, which may have
+ * changed since they were loaded. */
 static struct gb_link_expiry find_expiry(gnutls_certificate_credentials_t credentials)
 {
     struct gb_link_expiry expiry = {0};
@@ -69,7 +72,7 @@ int gb_link_load_identity(struct gb_link_identity **out, const char *cert, const
         free(identity);
         return gb_explain_fail(error, -ENOMEM, "%s", goblin_strerror(-ENOMEM));
     }
-    identity->users = 1;
+    identity->references = 1;
     int own =
         gnutls_certificate_set_x509_key_file(identity->credentials, cert, key, GNUTLS_X509_FMT_PEM);
     int trusted =
@@ -88,7 +91,7 @@ int gb_link_load_identity(struct gb_link_identity **out, const char *cert, const
 
 void gb_link_release_identity(struct gb_link_identity *identity)
 {
-    if (identity != NULL && --identity->users == 0) {
+    if (identity != NULL && --identity->references == 0) {
         gnutls_certificate_free_credentials(identity->credentials);
         free(identity);
     }
@@ -100,7 +103,7 @@ void gb_link_open(struct gb_link *link, int fd, struct gb_link_identity *identit
     if (identity == NULL) {
         return;
     }
-    identity->users++;
+    identity->references++;
     unsigned flags = (host != NULL ? GNUTLS_CLIENT : GNUTLS_SERVER) | GNUTLS_NONBLOCK |
                      GNUTLS_NO_SIGNAL | GNUTLS_NO_TICKETS;
     link->broken =
@@ -136,14 +139,15 @@ short gb_link_events(const struct gb_link *link)
     return (short)(POLLIN | (writes ? POLLOUT : 0));
 }
 
-/* What can be wrong with a certificate, in the words of the side that checks it and of its owner,
- * who learns of it by the alert. The last row takes whatever is left. */
-static const struct flaw {
+/* Maps each certificate problem to a TLS alert and two messages. The side that rejects a
+ * certificate sends the alert and logs `theirs`. The certificate's owner receives the alert and
+ * logs `ours`. The last row matches any other problem. */
+static const struct cert_problem {
     unsigned status;
     gnutls_alert_description_t alert;
     const char *theirs;
     const char *ours;
-} flaws[] = {
+} cert_problems[] = {
     {GNUTLS_CERT_SIGNER_NOT_FOUND | GNUTLS_CERT_SIGNATURE_FAILURE, GNUTLS_A_UNKNOWN_CA,
      "it has a foreign certificate, which is not from the authority in --peer-ca",
      "it takes this node's certificate for a foreign one, which is not from its authority"},
@@ -160,20 +164,25 @@ static const struct flaw {
      "it does not accept this node's certificate"},
 };
 
+/* Returns a static message for a fatal GnuTLS error. If this side rejected the peer's certificate,
+ * also sends the alert from which the peer learns the reason. */
 static const char *explain_tls(gnutls_session_t session, int error)
 {
-    for (const struct flaw *flaw = flaws; flaw < flaws + sizeof(flaws) / sizeof(flaws[0]); flaw++) {
+    for (const struct cert_problem *cert_problem = cert_problems;
+         cert_problem < cert_problems + sizeof(cert_problems) / sizeof(cert_problems[0]);
+         cert_problem++) {
         if (error == GNUTLS_E_CERTIFICATE_VERIFICATION_ERROR &&
-            (gnutls_session_get_verify_cert_status(session) & flaw->status) != 0) {
-            (void)gnutls_alert_send(session, GNUTLS_AL_FATAL, flaw->alert);
-            return flaw->theirs;
+            (gnutls_session_get_verify_cert_status(session) & cert_problem->status) != 0) {
+            (void)gnutls_alert_send(session, GNUTLS_AL_FATAL, cert_problem->alert);
+            return cert_problem->theirs;
         }
-        if (error == GNUTLS_E_FATAL_ALERT_RECEIVED && gnutls_alert_get(session) == flaw->alert) {
-            return flaw->ours;
+        if (error == GNUTLS_E_FATAL_ALERT_RECEIVED &&
+            gnutls_alert_get(session) == cert_problem->alert) {
+            return cert_problem->ours;
         }
     }
     if (error == GNUTLS_E_CERTIFICATE_REQUIRED || error == GNUTLS_E_NO_CERTIFICATE_FOUND) {
-        (void)gnutls_alert_send(session, GNUTLS_AL_FATAL, flaws[0].alert);
+        (void)gnutls_alert_send(session, GNUTLS_AL_FATAL, cert_problems[0].alert);
         return "it has a foreign certificate, or none";
     }
     bool is_plain = error == GNUTLS_E_UNEXPECTED_PACKET ||
@@ -182,43 +191,48 @@ static const char *explain_tls(gnutls_session_t session, int error)
     return is_plain ? "it does not use TLS" : gnutls_strerror(error);
 }
 
-/* Bytes moved; 0: none now, or the link has broken. */
-static size_t settle(struct gb_link *link, ssize_t moved)
+/* Interprets the result of a socket or GnuTLS call, and returns the number of bytes transferred.
+ * Returns 0 if the call should be retried later, and also after an error or the end of the stream,
+ * which break the link. */
+static size_t check_io_result(struct gb_link *link, ssize_t transferred)
 {
-    if (moved > 0) {
-        return (size_t)moved;
+    if (transferred > 0) {
+        return (size_t)transferred;
     }
     bool plain = link->session == NULL;
-    if (moved < 0 &&
-        (plain ? errno == EAGAIN || errno == EINTR : !gnutls_error_is_fatal((int)moved))) {
+    if (transferred < 0 &&
+        (plain ? errno == EAGAIN || errno == EINTR : !gnutls_error_is_fatal((int)transferred))) {
         return 0;
     }
     link->broken = true;
-    if (moved == 0 || (!plain && moved == GNUTLS_E_PREMATURE_TERMINATION)) {
+    /* The peer closed the connection, which needs no explanation. */
+    if (transferred == 0 || (!plain && transferred == GNUTLS_E_PREMATURE_TERMINATION)) {
         return 0;
     }
-    if (plain || moved == GNUTLS_E_PUSH_ERROR || moved == GNUTLS_E_PULL_ERROR) {
+    if (plain || transferred == GNUTLS_E_PUSH_ERROR || transferred == GNUTLS_E_PULL_ERROR) {
         link->error = errno;
     } else {
-        link->why = explain_tls(link->session, (int)moved);
+        link->why = explain_tls(link->session, (int)transferred);
     }
     return 0;
 }
 
-static bool is_usable(struct gb_link *link)
+/* Continues a pending TLS handshake. Returns whether the link can carry data. */
+static bool advance_handshake(struct gb_link *link)
 {
     if (link->shaking && !link->broken) {
         int rc = gnutls_handshake(link->session);
         link->shaking = rc < 0;
         if (rc < 0) {
-            (void)settle(link, rc);
+            (void)check_io_result(link, rc);
         }
     }
     return !link->shaking && !link->broken;
 }
 
-/* Drops what lies before `*at`. */
-static void compact(struct gb_outbuf *buffer, size_t *at)
+/* Drops the consumed bytes before `*at`. To limit copying, waits until they fill at least half of
+ * the buffer. */
+static void compact_buffer(struct gb_outbuf *buffer, size_t *at)
 {
     if (*at == buffer->len) {
         gb_codec_reset(buffer);
@@ -232,27 +246,28 @@ static void compact(struct gb_outbuf *buffer, size_t *at)
 
 void gb_link_read(struct gb_link *link)
 {
-    compact(&link->in, &link->in_at);
+    compact_buffer(&link->in, &link->in_at);
     size_t len = link->in.len;
-    if (!is_usable(link)) {
+    if (!advance_handshake(link)) {
         return;
     }
     unsigned char *to = gb_codec_extend(&link->in, READ_BYTES);
     size_t got = 0;
     link->broken = to == NULL;
     if (to != NULL && link->session == NULL) {
-        got = settle(link, recv(link->fd, to, READ_BYTES, 0));
+        got = check_io_result(link, recv(link->fd, to, READ_BYTES, 0));
     }
-    /* Whole records, so that GnuTLS keeps nothing that poll(2) would not tell of. */
+    /* Always offer space for a whole TLS record. Otherwise GnuTLS would buffer the rest of the
+     * record, and poll(2) would not report those bytes. */
     for (size_t more = 1;
          to != NULL && link->session != NULL && more > 0 && got + RECORD_BYTES <= READ_BYTES;
          got += more) {
-        more = settle(link, gnutls_record_recv(link->session, to + got, RECORD_BYTES));
+        more = check_io_result(link, gnutls_record_recv(link->session, to + got, RECORD_BYTES));
     }
     link->in.len = len + got;
 }
 
-bool gb_link_next(struct gb_link *link, size_t most, struct goblin_slice *frame)
+bool gb_link_next(struct gb_link *link, size_t max_len, struct goblin_slice *frame)
 {
     size_t left = link->in.len - link->in_at;
     if (left < FRAME_HEADER) {
@@ -260,10 +275,10 @@ bool gb_link_next(struct gb_link *link, size_t most, struct goblin_slice *frame)
     }
     const unsigned char *at = link->in.data + link->in_at;
     size_t len = gb_load_le32(at);
-    if (len <= most && left - FRAME_HEADER < len) {
+    if (len <= max_len && left - FRAME_HEADER < len) {
         return false;
     }
-    if (len > most || XXH3_64bits(at + FRAME_HEADER, len) != gb_load_le64(at + 4)) {
+    if (len > max_len || XXH3_64bits(at + FRAME_HEADER, len) != gb_load_le64(at + 4)) {
         link->broken = true;
         link->why = "it does not speak the peer protocol, or only one side uses TLS";
         return false;
@@ -290,18 +305,20 @@ void gb_link_queue(struct gb_link *link, struct goblin_slice header, struct gobl
 
 void gb_link_flush(struct gb_link *link)
 {
-    size_t moved = 1;
-    while (moved > 0 && is_usable(link) && gb_link_unsent(link) > 0) {
+    size_t transferred = 1;
+    while (transferred > 0 && advance_handshake(link) && gb_link_unsent(link) > 0) {
         const unsigned char *from = link->out.data + link->out_at;
         size_t len = gb_link_unsent(link);
         if (link->session == NULL) {
-            moved = settle(link, send(link->fd, from, len, MSG_NOSIGNAL));
+            transferred = check_io_result(link, send(link->fd, from, len, MSG_NOSIGNAL));
         } else {
-            moved = settle(link, link->interrupted ? gnutls_record_send(link->session, NULL, 0)
-                                                   : gnutls_record_send(link->session, from, len));
-            link->interrupted = moved == 0;
+            /* GnuTLS resumes an interrupted send when it is called without data. */
+            transferred = check_io_result(link, link->interrupted
+                                                    ? gnutls_record_send(link->session, NULL, 0)
+                                                    : gnutls_record_send(link->session, from, len));
+            link->interrupted = transferred == 0;
         }
-        link->out_at += moved;
+        link->out_at += transferred;
     }
-    compact(&link->out, &link->out_at);
+    compact_buffer(&link->out, &link->out_at);
 }

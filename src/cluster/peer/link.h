@@ -1,8 +1,10 @@
 /*
- * One connection between two nodes: frames over TCP, with or without mutual TLS. Nothing waits.
- * A frame is its length (4), an XXH3 checksum of its bytes (8), and the bytes.
+ * One connection between two nodes, which carries frames over TCP, with or without mutual TLS. A
+ * frame is the payload's length (4 bytes), its XXH3 checksum (8 bytes) and the payload.
  *
- * Threads: the node's.
+ * Threads: only the node's thread.
+ * Blocks: never on the network.
+ * Errors: a link that fails sets `broken`, and its owner must then close it.
  */
 #ifndef GB_CLUSTER_LINK_H
 #define GB_CLUSTER_LINK_H
@@ -11,15 +13,20 @@
 
 #include "backup/codec.h"
 
-/* A certificate with its key, and the authority that peers' certificates must come from. */
+/* Reference-counted TLS credentials: this node's certificate and key, and the authority that must
+ * have signed the certificates of peers. */
 struct gb_link_identity;
 
+/* Loads an identity from three PEM files. On failure, leaves *out unchanged and returns an error
+ * with a message in `error`. */
 int gb_link_load_identity(struct gb_link_identity **out, const char *cert, const char *key,
                           const char *ca, struct goblin_error *error);
-/* It is freed when its last link has closed. NULL is fine. */
+/* Drops a reference. Each open link holds one too, so the identity is freed after its last link has
+ * closed. Accepts NULL. */
 void gb_link_release_identity(struct gb_link_identity *identity);
 
-/* When the first certificate of each file expires, in seconds since 1970. */
+/* The earliest expiry in this node's certificate chain and among the authority's certificates, in
+ * seconds since 1970. */
 struct gb_link_expiry {
     uint64_t own_s;
     uint64_t authority_s;
@@ -31,30 +38,39 @@ struct gb_link {
     int fd;
     struct gb_link_identity *identity; /* NULL: no TLS */
     gnutls_session_t session;
+    /* The TLS handshake is in progress. */
     bool shaking;
-    bool interrupted; /* GnuTLS holds a record that the socket has not taken */
+    bool interrupted; /* GnuTLS holds a record that the socket has not accepted yet */
     bool broken;
-    const char *why; /* of a broken one, if it is worth telling; static */
-    int error;       /* the errno that broke it, or 0 */
+    const char *why; /* a static text that explains why the link broke, or NULL */
+    int error;       /* the errno that broke the link, or 0 */
     struct gb_outbuf in;
+    /* The offset in `in` of the next frame to return. */
     size_t in_at;
     struct gb_outbuf out;
+    /* The offset in `out` of the next byte to send. */
     size_t out_at;
 };
 
-/* Over a non-blocking socket, which may still be connecting. `host`: the name that was dialled,
- * which the certificate must have and which must outlive the link; NULL: it was accepted.
- * Owns: fd. */
+/* Opens a link over a non-blocking socket, which may still be connecting. For an outgoing
+ * connection, `host` is the name that was dialled; the peer's certificate must match it, and it
+ * must outlive the link. For an accepted connection, `host` is NULL.
+ * Owns: the link takes over `fd`. */
 void gb_link_open(struct gb_link *link, int fd, struct gb_link_identity *identity,
                   const char *host);
 void gb_link_close(struct gb_link *link);
 
-/* The events of poll(2) that it waits for. */
+/* Returns the poll(2) events that the link waits for. */
 short gb_link_events(const struct gb_link *link);
+/* Continues the TLS handshake, and reads available bytes into the input buffer. */
 void gb_link_read(struct gb_link *link);
-/* The next whole frame, which lives until the next read. One above `most` breaks the link. */
-bool gb_link_next(struct gb_link *link, size_t most, struct goblin_slice *frame);
+/* Sets *frame to the payload of the next complete frame, which is valid until the next
+ * gb_link_read. Returns false if there is none. A payload longer than `max_len`, or a wrong
+ * checksum, breaks the link. */
+bool gb_link_next(struct gb_link *link, size_t max_len, struct goblin_slice *frame);
+/* Queues one frame whose payload is `header` followed by `body`. */
 void gb_link_queue(struct gb_link *link, struct goblin_slice header, struct goblin_slice body);
+/* Continues the TLS handshake, and sends as many queued bytes as the socket accepts. */
 void gb_link_flush(struct gb_link *link);
 
 static inline size_t gb_link_unsent(const struct gb_link *link)

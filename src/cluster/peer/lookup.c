@@ -1,4 +1,4 @@
-/* Resolving peer addresses. */
+/* Resolves the addresses of nodes, either blocking or on a background thread. */
 #include "cluster/peer/lookup.h"
 
 #include <stdatomic.h>
@@ -10,12 +10,15 @@
 
 struct gb_lookup {
     struct gb_lookup_result result;
-    _Atomic unsigned references; /* the thread drops its own when it has written the result */
+    /* One for the owner, and one for the thread until it has written the result. So the owner knows
+     * that the result is ready when only one is left. */
+    _Atomic unsigned references;
 };
 
 static void split_address(struct gb_lookup_result *result, const char *address)
 {
-    struct gb_address parts = {.host = "", .port = "-"}; /* which resolves to nothing */
+    /* If the address is malformed, these defaults make getaddrinfo fail. */
+    struct gb_address parts = {.host = "", .port = "-"};
     (void)gb_address_split(&parts, address, strlen(address));
     (void)snprintf(result->host, sizeof(result->host), "%.*s", parts.host_len, parts.host);
     (void)snprintf(result->port, sizeof(result->port), "%s", parts.port);

@@ -1,8 +1,8 @@
 /*
- * Finds the socket addresses of a HOST:PORT. A numeric address is known at once. Each name is
- * resolved by a thread of its own that nobody waits for, since getaddrinfo cannot be interrupted.
+ * Resolves a HOST:PORT to socket addresses. A numeric address is resolved at once. Each name is
+ * resolved on a detached thread of its own, because getaddrinfo blocks and cannot be interrupted.
  *
- * Threads: the owner's.
+ * Threads: only the thread that owns the lookup.
  */
 #ifndef GB_CLUSTER_LOOKUP_H
 #define GB_CLUSTER_LOOKUP_H
@@ -14,20 +14,23 @@
 struct gb_lookup_result {
     char host[GB_KV_ADDRESS_MAX];
     char port[8];
-    int error;              /* of getaddrinfo */
-    struct addrinfo *found; /* without an error */
+    int error;              /* the result of getaddrinfo; 0: success */
+    struct addrinfo *found; /* valid only if `error` is 0 */
 };
 
-/* Blocks. The caller frees `found` with freeaddrinfo. */
+/* Resolves `address` on the calling thread, and blocks until that is done. On success, the caller
+ * frees `result->addresses` with freeaddrinfo. */
 void gb_lookup_wait(struct gb_lookup_result *result, const char *address);
 
 struct gb_lookup;
 
-/* NULL: out of memory. */
+/* Starts resolving `address` without blocking. Returns NULL if memory or a thread is
+ * unavailable. */
 struct gb_lookup *gb_lookup_create(const char *address);
-/* NULL while it is under way. The result lives as long as the lookup. */
+/* Returns the result, or NULL while the lookup is in progress. The result is valid until the lookup
+ * is destroyed. */
 const struct gb_lookup_result *gb_lookup_poll(const struct gb_lookup *lookup);
-/* Does not wait. NULL is fine. */
+/* Releases the lookup without waiting for its thread. Accepts NULL. */
 void gb_lookup_destroy(struct gb_lookup *lookup);
 
 bool gb_lookup_is_loopback(const struct sockaddr *address);

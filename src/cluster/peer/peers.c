@@ -1,4 +1,4 @@
-/* The connections to other nodes: listening, dialling, and the greeting that opens each. */
+/* Listens for other nodes, dials them, exchanges greetings, and picks a connection per message. */
 #include "cluster/peer/peers.h"
 
 #include <errno.h>
@@ -16,30 +16,33 @@
 #include "cluster/peer/complaint.h"
 #include "cluster/peer/link.h"
 
-#define ROOM_BYTES     (512 * GB_KIB) /* unsent, up to which a peer is given bulk */
-#define UNSENT_MAX     (8 * GB_MIB)   /* beyond it every message is dropped */
-#define DEAD_ELECTIONS 3              /* without an acknowledgement, or without a greeting */
-#define LINE_BYTES     1024u
+#define BULK_LIMIT_BYTES (512 * GB_KIB) /* unsent bytes at which bulk data pauses */
+#define UNSENT_MAX       (8 * GB_MIB)   /* unsent bytes at which every message is dropped */
+/* Election timeouts without a TCP ACK, or without a greeting, until a connection is closed. */
+#define DEAD_ELECTIONS   3
+#define LINE_BYTES       1024u
 
-#define ELECTION_MS_LEAST   100u
+#define ELECTION_MS_MIN     100u
 #define ELECTION_MS_DEFAULT 1000u
-#define ELECTION_MS_MOST    60000u
+#define ELECTION_MS_MAX     60000u
 
 enum origin {
     ORIGIN_ACCEPTED,
     ORIGIN_DIALLED,
-    ORIGIN_OUTDATED, /* dialled at the member's former address; it serves until the new one does */
+    ORIGIN_OUTDATED, /* dialled at the member's former address; used until the new address works */
 };
 
 struct connection {
-    struct gb_link link; /* fd -1: unused */
-    uint64_t id;         /* 0: accepted, and not greeted yet */
+    struct gb_link link; /* `link.fd` is -1 in an unused slot */
+    uint64_t id; /* the peer's id; 0 for an incoming connection until its greeting is accepted */
     enum origin origin;
-    struct gb_greeting greeting; /* of the other side; format 0: none has come */
-    bool greeted;                /* and it was accepted */
+    struct gb_greeting greeting; /* the peer's greeting; `sender.format` is 0 until it arrives */
+    bool greeted;                /* the peer's greeting has been accepted */
+    /* The node knows no other incarnation under the peer's id. */
     bool trusted;
-    size_t partial_bytes; /* of the message that is arriving */
+    size_t partial_bytes; /* the bytes of an incomplete message at the last gb_peers_deliver */
     int64_t since_ms;
+    /* The name that was dialled, or the numeric address of an incoming connection. */
     char host[GB_KV_ADDRESS_MAX];
 };
 
@@ -48,10 +51,12 @@ struct target {
     struct gb_kv_member member;
     int64_t dialled_ms; /* when the last attempt began */
     unsigned attempts;
-    struct gb_lookup *lookup;        /* NULL: none is under way */
-    char resolved[INET6_ADDRSTRLEN]; /* what its name led to; empty if it has none */
-    enum { SITE_UNKNOWN, SITE_THIS_HOST, SITE_OTHER_HOST } site; /* where it last answered */
-    struct gb_complaint complaint;
+    struct gb_lookup *lookup; /* NULL: no lookup is in progress */
+    /* For the log: the IP address of its name. Empty if it has no name or the lookup failed. */
+    char resolved[INET6_ADDRSTRLEN];
+    /* Where the member was when it was last reached. */
+    enum { SITE_UNKNOWN, SITE_THIS_HOST, SITE_OTHER_HOST } site;
+    struct gb_complaint warning;
 };
 
 struct gb_peers {
@@ -61,11 +66,12 @@ struct gb_peers {
     int64_t now_ms;
     unsigned target_count;
     struct target targets[GB_KV_MEMBERS_MAX];
-    struct gb_complaint strangers[GB_COMPLAINT_STRANGERS];
+    /* Rate limits for the warnings about connections that belong to no target. */
+    struct gb_complaint other_warnings[GB_COMPLAINT_STRANGERS];
     struct connection connections[GB_PEERS_LINKS];
 };
 
-static int64_t patience_ms(const struct gb_peers *peers)
+static int64_t timeout_ms(const struct gb_peers *peers)
 {
     return DEAD_ELECTIONS * (int64_t)peers->options.settings->election_ms;
 }
@@ -85,13 +91,13 @@ static struct target *find_target(struct gb_peers *peers, uint64_t id)
     return NULL;
 }
 
-/* ---- the log ------------------------------------------------------------------------------- */
+/* ---- reporting failures --------------------------------------------------------------------- */
 
 static void log_unreachable(struct gb_peers *peers, struct target *target, const char *why)
 {
     char text[LINE_BYTES];
     bool named = target->resolved[0] != '\0';
-    if (gb_complaint_raise(&target->complaint, why, peers->now_ms)) {
+    if (gb_complaint_raise(&target->warning, why, peers->now_ms)) {
         (void)snprintf(text, sizeof(text), "cannot reach node %llu at %s%s%s%s: %s",
                        (unsigned long long)target->member.id, target->member.peer,
                        named ? " (" : "", target->resolved, named ? ")" : "", why);
@@ -108,26 +114,28 @@ static void report_unreachable(struct gb_peers *peers, struct target *target, co
 static void report_reached(struct gb_peers *peers, struct target *target)
 {
     char text[LINE_BYTES];
-    if (gb_complaint_withdraw(&target->complaint)) {
+    if (gb_complaint_withdraw(&target->warning)) {
         (void)snprintf(text, sizeof(text), "node %llu at %s is reachable again",
                        (unsigned long long)target->member.id, target->member.peer);
         peers->options.log(peers->options.arg, GOBLIN_LOG_INFO, text);
     }
 }
 
-/* A connection that simply ends is not reported: the next attempt tells why, if it fails. */
+/* Reports why a connection is being closed. An established connection that simply ends is not
+ * reported; if the next attempt fails, that attempt gives the reason. */
 static void report_broken(struct gb_peers *peers, const struct connection *connection)
 {
     const struct gb_link *link = &connection->link;
     struct target *target =
         connection->origin == ORIGIN_DIALLED ? find_target(peers, connection->id) : NULL;
+    /* The peer's greeting arrived, but this node did not accept it. */
     bool refused = connection->greeting.sender.format != 0 && !connection->greeted;
     bool ended = link->error == 0 || link->error == ECONNRESET || link->error == EPIPE;
     char text[LINE_BYTES];
     if (target == NULL && link->why != NULL) {
         (void)snprintf(text, sizeof(text), "no connection with %s: %s", connection->host,
                        link->why);
-        if (gb_complaint_raise_among(peers->strangers, text, peers->now_ms)) {
+        if (gb_complaint_raise_among(peers->other_warnings, text, peers->now_ms)) {
             peers->options.log(peers->options.arg, GOBLIN_LOG_WARN, text);
         }
     } else if (target != NULL && refused) {
@@ -145,14 +153,16 @@ static void report_broken(struct gb_peers *peers, const struct connection *conne
 
 /* ---- addresses ----------------------------------------------------------------------------- */
 
+/* Returns whether peers may use this address. Without TLS or --peer-plain, only loopback is. */
 static bool is_allowed(const struct gb_cluster_options *settings, const struct addrinfo *address)
 {
     return settings->peer_cert != NULL || settings->peer_plain ||
            gb_lookup_is_loopback(address->ai_addr);
 }
 
-/* A connection to one of this host's own addresses has that address at both ends. */
-static bool leaves_host(int fd)
+/* Returns whether the connected socket leads to another host. A connection to one of this host's
+ * own addresses has that same address at both ends. */
+static bool is_remote(int fd)
 {
     union {
         struct sockaddr any;
@@ -163,7 +173,8 @@ static bool leaves_host(int fd)
     if (getsockname(fd, &near.any, &len) != 0 || getpeername(fd, &far.any, &len) != 0) {
         return false;
     }
-    near.v4.sin_port = far.v4.sin_port; /* both families have it in the same place */
+    /* Ignore the port, which has the same offset in both families. */
+    near.v4.sin_port = far.v4.sin_port;
     return !gb_lookup_is_loopback(&far.any) && memcmp(&near.any, &far.any, len) != 0;
 }
 
@@ -180,7 +191,7 @@ static void set_option(int fd, int level, int name, int value)
     (void)setsockopt(fd, level, name, &value, sizeof(value));
 }
 
-/* A socket that is bound to `address`, or an explained error. */
+/* Returns a socket bound to the first address in `lookup`, or an error that names `address`. */
 static int bind_address(const struct gb_cluster_options *settings, const char *address,
                         const struct gb_lookup_result *lookup, struct goblin_error *error)
 {
@@ -262,8 +273,9 @@ static int open_listener(struct gb_peers *peers, struct goblin_error *error)
 
 /* ---- connections --------------------------------------------------------------------------- */
 
-/* A free one, else the oldest of a stranger: they cannot keep members out. */
-static struct connection *take_connection(struct gb_peers *peers)
+/* Returns a free connection slot, or NULL. If all are in use, closes the oldest incoming connection
+ * that has not identified itself, so that unknown clients cannot keep members out. */
+static struct connection *claim_slot(struct gb_peers *peers)
 {
     struct connection *oldest = NULL;
     for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
@@ -281,7 +293,7 @@ static struct connection *take_connection(struct gb_peers *peers)
     return oldest;
 }
 
-static void greet(struct gb_peers *peers, struct gb_link *link)
+static void send_greeting(struct gb_peers *peers, struct gb_link *link)
 {
     struct gb_greeting greeting;
     struct gb_outbuf out = {.data = NULL};
@@ -294,16 +306,17 @@ static void greet(struct gb_peers *peers, struct gb_link *link)
     gb_codec_free(&out);
 }
 
-/* `id` 0: it was accepted. */
+/* Adds a connection for the socket and queues this node's greeting. `id` is the member that was
+ * dialled, or 0 for an incoming connection. Closes `fd` if no slot is available. */
 static void add_connection(struct gb_peers *peers, int fd, uint64_t id, const char *host)
 {
-    struct connection *connection = take_connection(peers);
+    struct connection *connection = claim_slot(peers);
     if (connection == NULL) {
         (void)close(fd);
         return;
     }
     set_option(fd, IPPROTO_TCP, TCP_NODELAY, 1);
-    set_option(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, (int)patience_ms(peers));
+    set_option(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, (int)timeout_ms(peers));
     set_option(fd, SOL_SOCKET, SO_KEEPALIVE, 1);
     set_option(fd, IPPROTO_TCP, TCP_KEEPIDLE, 2);
     set_option(fd, IPPROTO_TCP, TCP_KEEPINTVL, 1);
@@ -311,10 +324,10 @@ static void add_connection(struct gb_peers *peers, int fd, uint64_t id, const ch
         .id = id, .origin = id != 0 ? ORIGIN_DIALLED : ORIGIN_ACCEPTED, .since_ms = peers->now_ms};
     (void)snprintf(connection->host, sizeof(connection->host), "%s", host);
     gb_link_open(&connection->link, fd, peers->identity, id != 0 ? connection->host : NULL);
-    greet(peers, &connection->link);
+    send_greeting(peers, &connection->link);
 }
 
-/* Why the other side is refused, or NULL. */
+/* Returns why the peer's greeting must be refused, or NULL if it is acceptable. */
 static const char *check_greeting(const struct gb_peers *peers, const struct connection *connection)
 {
     const struct gb_cluster_options *settings = peers->options.settings;
@@ -337,7 +350,9 @@ static const char *check_greeting(const struct gb_peers *peers, const struct con
     return NULL;
 }
 
-static bool replaces(const struct connection *newer, const struct connection *older)
+/* Returns whether a new connection replaces an older one to the same node: both are incoming and
+ * from the same incarnation, or the new one was dialled and the older one is outdated. */
+static bool supersedes(const struct connection *newer, const struct connection *older)
 {
     if (newer->origin == ORIGIN_ACCEPTED) {
         return older->origin == ORIGIN_ACCEPTED &&
@@ -346,9 +361,10 @@ static bool replaces(const struct connection *newer, const struct connection *ol
     return older->origin == ORIGIN_OUTDATED;
 }
 
-/* Returns why the other side is refused, or NULL. */
-static const char *take_greeting(struct gb_peers *peers, struct connection *connection,
-                                 struct goblin_slice frame)
+/* Handles a connection's first frame. An acceptable greeting establishes the connection and ends
+ * those that it supersedes. Returns NULL, or the reason for refusing the peer. */
+static const char *handle_greeting(struct gb_peers *peers, struct connection *connection,
+                                   struct goblin_slice frame)
 {
     struct gb_greeting greeting;
     if (!gb_greeting_decode(&greeting, frame)) {
@@ -365,21 +381,23 @@ static const char *take_greeting(struct gb_peers *peers, struct connection *conn
     uint64_t id = greeting.sender.id;
     for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
         struct connection *older = &peers->connections[i];
-        older->link.broken |= older->link.fd >= 0 && older->id == id && replaces(connection, older);
+        older->link.broken |=
+            older->link.fd >= 0 && older->id == id && supersedes(connection, older);
     }
     connection->id = id;
     connection->greeted = true;
     connection->trusted = peers->options.greeted(peers->options.arg, &greeting.sender);
     struct target *target = connection->origin == ORIGIN_DIALLED ? find_target(peers, id) : NULL;
     if (target != NULL) {
-        target->site = leaves_host(connection->link.fd) ? SITE_OTHER_HOST : SITE_THIS_HOST;
+        target->site = is_remote(connection->link.fd) ? SITE_OTHER_HOST : SITE_THIS_HOST;
         peers->options.attempted(peers->options.arg, id, &greeting, NULL);
         report_reached(peers, target);
     }
     return NULL;
 }
 
-static void accept_some(struct gb_peers *peers)
+/* Accepts waiting connections, up to a limit for each tick. */
+static void accept_connections(struct gb_peers *peers)
 {
     for (unsigned i = 0; i < GB_KV_MEMBERS_MAX; i++) {
         struct sockaddr_storage from;
@@ -396,7 +414,7 @@ static void accept_some(struct gb_peers *peers)
 
 /* ---- dialling ------------------------------------------------------------------------------ */
 
-/* Of several addresses of a name, each attempt takes another. */
+/* Returns the address to dial, and sets `resolved`. Attempts rotate through a name's addresses. */
 static const struct addrinfo *choose_address(struct target *target,
                                              const struct gb_lookup_result *lookup)
 {
@@ -417,8 +435,9 @@ static const struct addrinfo *choose_address(struct target *target,
     return address;
 }
 
-static void connect_found(struct gb_peers *peers, struct target *target,
-                          const struct gb_lookup_result *lookup)
+/* Starts connecting to the target after its lookup has finished, or reports why it cannot. */
+static void connect_resolved(struct gb_peers *peers, struct target *target,
+                             const struct gb_lookup_result *lookup)
 {
     if (lookup->error != 0) {
         char why[128];
@@ -444,6 +463,8 @@ static void connect_found(struct gb_peers *peers, struct target *target,
     }
 }
 
+/* Returns whether an outgoing connection to the member's current address exists, established or
+ * not. */
 static bool is_dialled(const struct gb_peers *peers, uint64_t id)
 {
     for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
@@ -456,6 +477,9 @@ static bool is_dialled(const struct gb_peers *peers, uint64_t id)
     return false;
 }
 
+/* Dials a target without blocking: starts a lookup if an attempt is due and no outgoing
+ * connection exists, and connects once the lookup has finished. A slow lookup is reported but
+ * keeps running. */
 static void dial(struct gb_peers *peers, struct target *target)
 {
     if (target->lookup == NULL) {
@@ -472,23 +496,23 @@ static void dial(struct gb_peers *peers, struct target *target)
     }
     const struct gb_lookup_result *result = gb_lookup_poll(target->lookup);
     if (result != NULL) {
-        connect_found(peers, target, result);
+        connect_resolved(peers, target, result);
         gb_lookup_destroy(target->lookup);
         target->lookup = NULL;
-    } else if (peers->now_ms - target->dialled_ms >= patience_ms(peers) &&
-               target->complaint.state != GB_COMPLAINT_STANDING) {
+    } else if (peers->now_ms - target->dialled_ms >= timeout_ms(peers) &&
+               target->warning.state != GB_COMPLAINT_STANDING) {
         report_unreachable(peers, target, "unknown name (the look-up timed out)");
     }
 }
 
-/* ---- life ---------------------------------------------------------------------------------- */
+/* ---- creating and configuring --------------------------------------------------------------- */
 
 int gb_peers_settle_options(struct gb_cluster_options *options, struct goblin_error *error)
 {
     int files =
         (options->peer_cert != NULL) + (options->peer_key != NULL) + (options->peer_ca != NULL);
     options->election_ms = options->election_ms != 0 ? options->election_ms : ELECTION_MS_DEFAULT;
-    if (options->election_ms < ELECTION_MS_LEAST || options->election_ms > ELECTION_MS_MOST) {
+    if (options->election_ms < ELECTION_MS_MIN || options->election_ms > ELECTION_MS_MAX) {
         return gb_explain_option(error, "--election-timeout must be between 100 ms and 60 s");
     }
     if (files != 3) {
@@ -503,6 +527,8 @@ int gb_peers_settle_options(struct gb_cluster_options *options, struct goblin_er
     return rc;
 }
 
+/* Loads or reloads the certificates, if TLS is configured. After an error, the old identity
+ * remains. */
 static int load_identity(struct gb_peers *peers, struct goblin_error *error)
 {
     const struct gb_cluster_options *settings = peers->options.settings;
@@ -572,6 +598,7 @@ struct gb_link_expiry gb_peers_expiry(const struct gb_peers *peers)
     return peers->identity != NULL ? gb_link_expiry(peers->identity) : (struct gb_link_expiry){0};
 }
 
+/* Marks the connections dialled to a moved or removed member, and ends the unestablished ones. */
 static void outdate_connections(struct gb_peers *peers, uint64_t id)
 {
     for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
@@ -584,7 +611,7 @@ static void outdate_connections(struct gb_peers *peers, uint64_t id)
     }
 }
 
-/* A member that keeps its address keeps its look-up and its complaint. */
+/* A member whose address is unchanged keeps its target, with its lookup and its warning state. */
 void gb_peers_set_members(struct gb_peers *peers, const struct gb_kv_members *members)
 {
     for (unsigned i = peers->target_count; i > 0; i--) {
@@ -605,7 +632,7 @@ void gb_peers_set_members(struct gb_peers *peers, const struct gb_kv_members *me
     }
 }
 
-/* ---- a round ------------------------------------------------------------------------------- */
+/* ---- the steps of a tick -------------------------------------------------------------------- */
 
 void gb_peers_watch(struct gb_peers *peers, struct pollfd fds[GB_PEERS_FDS])
 {
@@ -624,13 +651,13 @@ void gb_peers_read(struct gb_peers *peers, const struct pollfd fds[GB_PEERS_FDS]
         if ((fds[i].revents & ~POLLOUT) != 0) {
             gb_link_read(&connection->link);
         } else if (connection->link.fd >= 0 && !connection->greeted &&
-                   now_ms - connection->since_ms >= patience_ms(peers)) {
+                   now_ms - connection->since_ms >= timeout_ms(peers)) {
             connection->link.broken = true;
             connection->link.error = ETIMEDOUT;
         }
     }
     if (fds[GB_PEERS_LINKS].revents != 0) {
-        accept_some(peers);
+        accept_connections(peers);
     }
     for (unsigned i = 0; i < peers->target_count; i++) {
         dial(peers, &peers->targets[i]);
@@ -648,12 +675,14 @@ void gb_peers_deliver(struct gb_peers *peers)
                             connection->greeted ? GB_MESSAGE_BYTES_MAX : GB_GREETING_BYTES_MAX,
                             &frame)) {
             if (!connection->greeted) {
-                link->why = take_greeting(peers, connection, frame);
+                link->why = handle_greeting(peers, connection, frame);
             } else if (!peers->options.receive(peers->options.arg, &connection->greeting.sender,
                                                frame)) {
                 link->why = "it sent a malformed message";
             }
         }
+        /* Heartbeats queue behind a long message, so report its progress as a sign that the sender
+         * is alive. */
         size_t partial_bytes = link->fd >= 0 ? link->in.len - link->in_at : 0;
         if (connection->greeted && partial_bytes > 0 &&
             partial_bytes != connection->partial_bytes) {
@@ -665,21 +694,21 @@ void gb_peers_deliver(struct gb_peers *peers)
 
 bool gb_peers_flush(struct gb_peers *peers)
 {
-    bool relieved = false;
+    bool has_space_again = false;
     for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
         struct gb_link *link = &peers->connections[i].link;
         if (link->fd < 0) {
             continue;
         }
-        bool full = gb_link_unsent(link) >= ROOM_BYTES;
+        bool full = gb_link_unsent(link) >= BULK_LIMIT_BYTES;
         gb_link_flush(link);
-        relieved |= full && gb_link_unsent(link) < ROOM_BYTES;
+        has_space_again |= full && gb_link_unsent(link) < BULK_LIMIT_BYTES;
         if (link->broken || link->why != NULL) {
             report_broken(peers, &peers->connections[i]);
             gb_link_close(link);
         }
     }
-    return relieved;
+    return has_space_again;
 }
 
 static bool is_open(const struct connection *connection)
@@ -687,8 +716,10 @@ static bool is_open(const struct connection *connection)
     return connection->link.fd >= 0 && connection->greeted && !connection->link.broken;
 }
 
-/* Both sides prefer the connection that the lower id dialled, so acknowledgements ride on data.
- * The other waits a moment for it, because a change of connection lets messages overtake. */
+/* Returns the best connection to node `to`, or NULL. One to the known incarnation ranks highest.
+ * Next, both sides prefer the connection that the lower id dialled, so that TCP acknowledgements
+ * travel with data. A new connection in the other direction is unused for a short time, while the
+ * preferred one may still come up, because switching connections can reorder messages. */
 static struct gb_link *find_link(struct gb_peers *peers, uint64_t to)
 {
     struct gb_link *found = NULL;
@@ -746,7 +777,7 @@ bool gb_peers_is_dialled_by_any(const struct gb_peers *peers)
 bool gb_peers_can_send(struct gb_peers *peers, uint64_t to)
 {
     const struct gb_link *link = find_link(peers, to);
-    return link != NULL && gb_link_unsent(link) < ROOM_BYTES;
+    return link != NULL && gb_link_unsent(link) < BULK_LIMIT_BYTES;
 }
 
 void gb_peers_send(struct gb_peers *peers, uint64_t to, struct goblin_slice header,

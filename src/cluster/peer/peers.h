@@ -1,9 +1,17 @@
 /*
- * The connections to other nodes. A node dials every member it knows and accepts any node of its
- * cluster; a message takes whichever connection is up. Names are resolved at every attempt.
- * A member that cannot be reached is logged with the cause, and again when it is reached.
+ * Manages a node's connections to other nodes.
  *
- * Threads: the node's.
+ * A node dials every member that it knows, and accepts any node of its cluster, so two members
+ * usually have two connections. A message is sent over whichever is up. Both sides of a new
+ * connection first send a greeting (wire/greeting.h), and messages flow only after the other side's
+ * greeting has been accepted.
+ *
+ * A failure only marks a connection. gb_peers_flush then closes it, and the member is dialled
+ * again, with a new lookup of its name. A member that cannot be reached is logged with the cause,
+ * and logged again once it is reached.
+ *
+ * Threads: only the node's thread.
+ * Errors: a function with an `error` parameter writes a message to it when it fails.
  */
 #ifndef GB_CLUSTER_PEERS_H
 #define GB_CLUSTER_PEERS_H
@@ -15,70 +23,89 @@
 #include "cluster/peer/lookup.h"
 #include "cluster/wire/greeting.h"
 
+/* The maximum number of connections. The listener needs one more entry in the poll array. */
 #define GB_PEERS_LINKS 32u
 #define GB_PEERS_FDS   (GB_PEERS_LINKS + 1)
 
 struct gb_peers_options {
-    const struct gb_cluster_options *settings; /* with election_ms set */
-    const char *listen;                        /* used only during creation */
-    /* The host need not have the address `listen`: the node may learn of another by dialling. */
+    const struct gb_cluster_options *settings; /* `election_ms` must be set */
+    const char *listen; /* the HOST:PORT to listen at; used only during gb_peers_create */
+    /* Start without a listener if `listen` does not resolve or is not an address of this host. The
+     * node may learn its new address from the members that it dials. */
     bool may_have_moved;
     uint64_t cluster_id; /* 0: every peer is refused after its greeting */
     uint64_t id;
     void *arg;
-    /* Fills this side's greeting, apart from what `settings` has. */
+    /* Fills in this side's greeting, except for the fields taken from `settings`. */
     void (*introduce)(void *arg, struct gb_greeting *greeting);
-    /* The result of dialling a member. `greeting` NULL: none came. `why` NULL: it was accepted. */
+    /* Reports the result of dialling member `id`. `greeting` is NULL if none arrived. `why` is the
+     * reason for a failure, or NULL if the connection was accepted. */
     void (*attempted)(void *arg, uint64_t id, const struct gb_greeting *greeting, const char *why);
-    /* A node that dialled this one was refused after its greeting. May be NULL. */
+    /* Reports that an incoming connection was refused after its greeting. May be NULL. */
     void (*turned_away)(void *arg, const struct gb_greeting *greeting);
-    /* False: another incarnation is known under this id, whose connections are preferred. */
+    /* Reports an accepted greeting. Returns false if another incarnation is known under the
+     * sender's id; connections to the known incarnation are then preferred. */
     bool (*greeted)(void *arg, const struct gb_sender *from);
-    /* More bytes of a message have arrived, but not all. */
+    /* Reports that more bytes of a message have arrived, but not yet the whole message. */
     void (*expect)(void *arg, const struct gb_sender *from);
-    /* False: the message is malformed, and its connection is closed. */
+    /* Delivers a message. Returns false if the message is malformed, which closes its
+     * connection. */
     bool (*receive)(void *arg, const struct gb_sender *from, struct goblin_slice message);
     void (*log)(void *arg, enum goblin_log_level level, const char *text);
 };
 
 struct gb_peers;
 
-/* Fills in the defaults, and checks the timeout and the certificates. Errors are explained. */
+/* Fills in the default election timeout, and checks the timeout and the certificate files. */
 int gb_peers_settle_options(struct gb_cluster_options *options, struct goblin_error *error);
-/* Whether a node could listen there. An address in use passes. Errors are explained. */
+/* Checks that a node could listen at `address`. An address that is in use passes. */
 int gb_peers_check_address(const struct gb_cluster_options *settings, const char *address,
                            struct goblin_error *error);
 
-/* Listens. Errors are explained. */
+/* Loads the certificates and starts listening. Dialling starts after gb_peers_set_members. */
 int gb_peers_create(struct gb_peers **out, const struct gb_peers_options *options,
                     struct goblin_error *error);
 void gb_peers_destroy(struct gb_peers *peers);
-/* Moves the listener to `address`, as `lookup` has resolved it. After an error, which is explained,
- * the listener is where it was. */
+/* Moves the listener to `address`, which `lookup` has resolved. After an error, the old listener
+ * remains. */
 int gb_peers_listen(struct gb_peers *peers, const char *address,
                     const struct gb_lookup_result *lookup, struct goblin_error *error);
-/* All zero without a listener. */
+/* Returns the address of the listener, or all zeros if there is none. */
 struct sockaddr_storage gb_peers_listener(const struct gb_peers *peers);
-/* Reads the certificates again, for connections from now on. */
+/* Reads the certificate files again, for new connections. After an error, which is logged, the old
+ * certificates remain in use. */
 void gb_peers_reload(struct gb_peers *peers);
-/* All zero without TLS. */
+/* Returns when the certificates expire, or all zeros without TLS. */
 struct gb_link_expiry gb_peers_expiry(const struct gb_peers *peers);
+/* Sets the members to dial. `members` may include this node. */
 void gb_peers_set_members(struct gb_peers *peers, const struct gb_kv_members *members);
 
-/* One round: watch, poll(2), read, deliver, the node's turn, flush. */
+/* In each tick, the caller runs these steps in order:
+ * 1. gb_peers_fill_pollfds, and then poll(2);
+ * 2. gb_peers_read, which reads, accepts, dials and detects timeouts;
+ * 3. gb_peers_deliver, which passes greetings and messages to the callbacks;
+ * 4. the node's own work, which queues messages;
+ * 5. gb_peers_flush. */
 void gb_peers_watch(struct gb_peers *peers, struct pollfd fds[GB_PEERS_FDS]);
 void gb_peers_read(struct gb_peers *peers, const struct pollfd fds[GB_PEERS_FDS], int64_t now_ms);
 void gb_peers_deliver(struct gb_peers *peers);
-/* True: a peer that could not be sent to has room again. */
+/* Sends queued bytes and closes broken connections. Returns true if a connection that was too
+ * congested for gb_peers_can_send has space again. */
 bool gb_peers_flush(struct gb_peers *peers);
 
+/* Returns whether a connection in either direction can carry messages to node `id`. */
 bool gb_peers_is_connected(struct gb_peers *peers, uint64_t id);
-/* Whether the member has answered at its present address, and is still connected there. */
+/* Returns whether this node has dialled the member at its current address, and that connection is
+ * established. */
 bool gb_peers_reaches(const struct gb_peers *peers, uint64_t id);
-/* Whether a member answered on another host when it was last reached. */
+/* Returns whether any member was on another host when it was last reached. */
 bool gb_peers_span_hosts(const struct gb_peers *peers);
+/* Returns whether any peer has an established connection to this node's listener. */
 bool gb_peers_is_dialled_by_any(const struct gb_peers *peers);
+/* Returns whether node `to` is connected and has few enough unsent bytes to be sent bulk data. */
 bool gb_peers_can_send(struct gb_peers *peers, uint64_t to);
+/* Queues a message of two parts. Drops it if node `to` is not connected or has too many unsent
+ * bytes. */
 void gb_peers_send(struct gb_peers *peers, uint64_t to, struct goblin_slice header,
                    struct goblin_slice body);
 
