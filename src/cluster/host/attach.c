@@ -1,4 +1,7 @@
-/* Puts a node under a server. */
+/*
+ * Attaches a node to a server: the server opens the node's data store as its own store, and uses
+ * the node as its backend. Also checks a node's configuration without starting the node.
+ */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -12,6 +15,7 @@
 #include "cluster/peer/peers.h"
 #include "server/server.h"
 
+/* Starts the node. The server calls this once it has opened the data store, `store`. */
 static int create_backend(struct gb_backend **out, void *arg, struct goblin *store,
                           struct gb_log *log, struct goblin_error *error)
 {
@@ -29,8 +33,9 @@ static int create_backend(struct gb_backend **out, void *arg, struct goblin *sto
     return GOBLIN_OK;
 }
 
-/* What the operator chose for reading and for the device stays. */
-static void take_store(struct gb_cluster *cluster, struct gb_server_options *server)
+/* Points the server's options at the node's data store and backend. The operator's options for
+ * reads and for the device are kept, and the journal inherits the I/O and caching modes. */
+static void configure_server(struct gb_cluster *cluster, struct gb_server_options *server)
 {
     const struct goblin_options *data = &cluster->plan.data;
     struct goblin_options *store = &server->store;
@@ -75,11 +80,12 @@ int gb_cluster_attach(struct gb_cluster **out, const struct gb_cluster_options *
         gb_cluster_destroy(cluster);
         return rc;
     }
-    take_store(cluster, server);
+    configure_server(cluster, server);
     *out = cluster;
     return GOBLIN_OK;
 }
 
+/* Fails if the cluster's quota exceeds the capacity of this node. */
 static int check_quota(const struct gb_quota *quota, const struct gb_quota *capacity,
                        struct goblin_error *error)
 {
@@ -97,14 +103,16 @@ int gb_cluster_check(const struct gb_cluster *cluster, struct goblin_error *erro
 {
     const struct gb_layout_plan *plan = &cluster->plan;
     const char *listen = cluster->options.peer_listen;
-    struct gb_survey survey;
+    struct gb_survey summary;
     if (faccessat(AT_FDCWD, plan->journal_dir, W_OK, AT_EACCESS) != 0) {
         return gb_explain_fail(error, -errno, "%s: %s", plan->journal_dir, strerror(errno));
     }
-    int rc = gb_survey_take(&survey, plan, cluster->options.dir, error);
+    int rc = gb_survey_take(&summary, plan, cluster->options.dir, error);
+    /* GOBLIN_MISS means a running node without a summary file. Its quota and recorded address are
+     * then unknown, and only an explicit --peer-listen is checked. */
     if (rc == GOBLIN_OK) {
-        rc = check_quota(&survey.quota, &plan->capacity, error);
-        rc = rc < 0 ? rc : gb_survey_listen_address(&listen, &survey, &cluster->options, error);
+        rc = check_quota(&summary.quota, &plan->capacity, error);
+        rc = rc < 0 ? rc : gb_survey_listen_address(&listen, &summary, &cluster->options, error);
     }
     return rc < 0 || listen == NULL ? rc : gb_peers_check_address(&cluster->options, listen, error);
 }

@@ -1,4 +1,7 @@
-/* The server's table on a node: look-ups in the local store, administration and status. */
+/*
+ * The table of backend operations that a node gives to the server. This file implements key lookups
+ * in the local store, administration, status and shutdown; the other operations are in backend_*.c.
+ */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,21 +13,28 @@
 
 /* ---- reads --------------------------------------------------------------------------------- */
 
+/* Returns whether clients may see the object: it is neither internal nor expired at cluster time
+ * `time_ms`. */
 static bool is_visible(struct goblin_slice key, const struct goblin_info *info, int64_t time_ms)
 {
     return !gb_kv_is_internal(key) && !gb_effect_is_expired(info, time_ms);
 }
 
-static bool visible(struct gb_backend *backend, struct goblin_slice key, struct goblin_info *info)
+/* Like is_visible at the current cluster time. Also converts the expiry in `info` to this node's
+ * wall clock. */
+static bool check_visible(struct gb_backend *backend, struct goblin_slice key,
+                          struct goblin_info *info)
 {
     const struct gb_view *view = &gb_run_cluster_of(backend)->view;
-    bool shown = is_visible(key, info, view->time_ms);
+    bool is_shown = is_visible(key, info, view->time_ms);
     gb_effect_shift_expiry(info, view->clock_offset_ms);
-    return shown;
+    return is_shown;
 }
 
-static int look(struct gb_backend *backend, struct gb_loop *loop, struct goblin_slice key,
-                struct goblin_info *info)
+/* Like goblin_stat, but reports invisible objects as misses. Returns GB_KV_EUNAVAILABLE unless the
+ * node was ready during the whole lookup. */
+static int stat_key(struct gb_backend *backend, struct gb_loop *loop, struct goblin_slice key,
+                    struct goblin_info *info)
 {
     const struct gb_view *view = &gb_run_cluster_of(backend)->view;
     const struct gb_view_mark mark = gb_view_mark(view);
@@ -41,17 +51,19 @@ static int look(struct gb_backend *backend, struct gb_loop *loop, struct goblin_
 
 /* ---- administration ------------------------------------------------------------------------ */
 
-static void end_admin(struct gb_local_call *order)
+/* Decodes the response to an administrative request and passes it to the caller. The value of the
+ * first result is a page of a backup on success, and the error message otherwise. */
+static void on_admin_done(struct gb_local_call *local_call)
 {
-    struct gb_admin *admin = order->owner;
+    struct gb_admin *admin = local_call->owner;
     struct gb_call_scratch scratch = {.items = {.data = NULL}};
-    struct gb_kv_response answer;
+    struct gb_kv_response response;
     char why[256];
-    int rc = gb_call_decode_answer(&answer, gb_codec_slice(&order->call.response), &scratch);
-    rc = rc < 0 ? GB_KV_EUNKNOWN : answer.status;
+    int rc = gb_call_decode_answer(&response, gb_codec_slice(&local_call->call.response), &scratch);
+    rc = rc < 0 ? GB_KV_EUNKNOWN : response.status;
     (void)snprintf(why, sizeof(why), "%s", gb_backend_strerror(rc));
-    if (rc == answer.status && answer.result_count > 0) {
-        const struct goblin_slice text = answer.results[0].value;
+    if (rc == response.status && response.result_count > 0) {
+        const struct goblin_slice text = response.results[0].value;
         if (rc == GOBLIN_OK) {
             admin->page = text;
         } else {
@@ -60,19 +72,19 @@ static void end_admin(struct gb_local_call *order)
     }
     admin->done(admin, rc, why);
     gb_call_scratch_free(&scratch);
-    gb_run_destroy_order(order);
+    gb_run_destroy_order(local_call);
 }
 
 static int begin_admin(struct gb_loop *loop, struct gb_admin *admin)
 {
-    struct gb_local_call *order = gb_run_create_order(loop, end_admin, admin);
-    if (order == NULL) {
+    struct gb_local_call *local_call = gb_run_create_order(loop, on_admin_done, admin);
+    if (local_call == NULL) {
         return -ENOMEM;
     }
-    int rc = gb_call_init_admin(&order->call, &admin->request);
-    rc = rc < 0 ? rc : gb_run_send(order);
+    int rc = gb_call_init_admin(&local_call->call, &admin->request);
+    rc = rc < 0 ? rc : gb_run_send(local_call);
     if (rc != GB_PENDING) {
-        gb_run_destroy_order(order);
+        gb_run_destroy_order(local_call);
     }
     return rc;
 }
@@ -99,19 +111,21 @@ static void count_streams(struct gb_backend *backend, unsigned *active, unsigned
     *waiting = 0;
 }
 
-/* ---- the end ------------------------------------------------------------------------------- */
+/* ---- reload and shutdown -------------------------------------------------------------------- */
 
 static void reload(struct gb_backend *backend)
 {
     gb_run_cluster_of(backend)->reload = true;
 }
 
+/* Requests that the node's thread hand leadership over to another node. */
 static void drain(struct gb_backend *backend)
 {
     gb_run_cluster_of(backend)->retire = true;
     gb_run_wake(gb_run_cluster_of(backend));
 }
 
+/* Returns whether another voter is ready, and so could take over as leader. */
 static bool has_successor(const struct gb_kv_status *status)
 {
     bool found = false;
@@ -122,7 +136,8 @@ static bool has_successor(const struct gb_kv_status *status)
     return found;
 }
 
-/* A leader stays until its successor has its vote, for two election timeouts at most. */
+/* Stops the node. After `drain`, a leader first keeps running until it has stepped down, so that
+ * its successor gets its vote. It waits for at most two election timeouts. */
 static void stop(struct gb_backend *backend)
 {
     struct gb_cluster *cluster = gb_run_cluster_of(backend);
@@ -147,7 +162,7 @@ static const struct gb_replicated_ops replicated_ops = {
     .unwatch = unwatch,
     .fence = gb_backend_cluster_fence,
     .admin = begin_admin,
-    .visible = visible,
+    .visible = check_visible,
     .route_version = route_version,
     .status = read_status,
     .drain = drain,
@@ -163,7 +178,7 @@ const struct gb_backend_ops gb_backend_cluster_ops = {
     .stream_commit = gb_backend_spool_commit,
     .stream_abort = gb_backend_spool_abort,
     .read = gb_backend_cluster_read,
-    .stat = look,
+    .stat = stat_key,
     .count_streams = count_streams,
     .destroy = destroy,
     .replicated = &replicated_ops,

@@ -1,4 +1,7 @@
-/* The changes of memcached and HTTP, as transactions of one operation. */
+/*
+ * Executes a change (a put, delete or metadata update from memcached or HTTP) as a transaction with
+ * one operation.
+ */
 #include <errno.h>
 #include <stdlib.h>
 
@@ -33,6 +36,7 @@ static struct gb_kv_op op_of_amendment(const struct gb_loop *loop,
 struct gb_kv_op gb_backend_op_of(const struct gb_loop *loop, const struct gb_change *change)
 {
     const struct goblin_put_options *options = &change->options;
+    /* Start with the operation for a touch, which only sets the TTL. */
     struct gb_kv_op op = {.kind = GB_KV_AMEND, .options = GB_KV_SET_TTL};
     op.ttl_ms = gb_backend_ttl_of(loop, options->expires_ms);
     if (change->kind == GB_CHANGE_AMEND) {
@@ -47,6 +51,7 @@ struct gb_kv_op gb_backend_op_of(const struct gb_loop *loop, const struct gb_cha
         op.meta = options->meta;
         op.flags = options->flags;
         op.marks = options->marks;
+        /* A leader that reads only format 1 does not know GB_KV_KEEP_TTL. */
         if (change->keeps_expiry && gb_run_cluster_of(loop->backend)->view.leader_format > 1) {
             op.options |= GB_KV_KEEP_TTL;
         }
@@ -55,23 +60,24 @@ struct gb_kv_op gb_backend_op_of(const struct gb_loop *loop, const struct gb_cha
     return op;
 }
 
-void gb_backend_take_answer(struct gb_change *change, const struct gb_kv_response *answer)
+void gb_backend_take_answer(struct gb_change *change, const struct gb_kv_response *response)
 {
-    change->result = answer->status < 0 ? answer->status : GB_KV_EUNKNOWN;
-    if (answer->status == GOBLIN_OK && answer->result_count == 1) {
-        change->result = answer->results[0].result;
-        change->version = answer->results[0].info.version;
-        change->before = answer->results[0].info;
+    change->result = response->status < 0 ? response->status : GB_KV_EUNKNOWN;
+    if (response->status == GOBLIN_OK && response->result_count == 1) {
+        change->result = response->results[0].result;
+        change->version = response->results[0].info.version;
+        change->before = response->results[0].info;
         gb_effect_shift_expiry(&change->before,
                                gb_run_cluster_of(change->loop->backend)->view.clock_offset_ms);
     }
 }
 
-static void end_change(struct gb_transaction *transaction, const struct gb_kv_response *answer)
+static void on_change_done(struct gb_transaction *transaction,
+                           const struct gb_kv_response *response)
 {
     struct gb_change *change = transaction->arg;
     free(transaction);
-    gb_backend_take_answer(change, answer);
+    gb_backend_take_answer(change, response);
     change->done(change);
 }
 
@@ -81,7 +87,8 @@ int gb_backend_cluster_change(struct gb_backend *backend, struct gb_loop *loop,
     (void)backend;
     change->loop = loop;
     if (change->kind == GB_CHANGE_SYNC || change->kind == GB_CHANGE_CLEAR) {
-        /* Every acknowledged write is synced on a majority. */
+        /* A sync has nothing to do, because every acknowledged write is already synced on a
+         * majority. A cluster does not support a clear. */
         change->result = change->kind == GB_CHANGE_SYNC ? GOBLIN_OK : -ENOTSUP;
         return change->result;
     }
@@ -90,7 +97,7 @@ int gb_backend_cluster_change(struct gb_backend *backend, struct gb_loop *loop,
     int rc = -ENOMEM;
     if (transaction != NULL) {
         *transaction = (struct gb_transaction){
-            .request = {.ops = &op, .op_count = 1}, .done = end_change, .arg = change};
+            .request = {.ops = &op, .op_count = 1}, .done = on_change_done, .arg = change};
         rc = gb_backend_transact(loop, transaction);
     }
     if (rc != GB_PENDING) {

@@ -1,8 +1,13 @@
 /*
- * Edits on a node. One with a rule is decided by the leader, as a transaction; its `decide` then
- * sees the object that the leader found, and so learns the outcome. An edit that the leader cannot
- * make, because the value is too long or the leader is of format 1, is read here and stored under
- * a condition.
+ * Executes an edit (increment, decrement, append or prepend) on a node, in one of two ways.
+ *
+ * An edit that has a `rule` is sent to the leader as a transaction, and the leader computes the new
+ * value. Afterwards the edit's `decide` callback is called with the object that the leader found,
+ * so that the protocol learns the outcome.
+ *
+ * Otherwise the edit runs locally: this node reads the value and stores the new one on the
+ * condition that the version is unchanged. That is also the fallback when the leader cannot make
+ * the edit, because the value is too long or the leader reads only format 1.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -12,6 +17,7 @@
 #include "cluster/host/run.h"
 #include "server/backend/backend_local.h"
 
+/* The state of one edit while it waits for the leader or for a fence. */
 struct node_edit {
     struct gb_edit *edit;
     struct gb_loop *loop;
@@ -19,45 +25,52 @@ struct node_edit {
     struct gb_transaction transaction;
 };
 
-/* ---- here ---------------------------------------------------------------------------------- */
+/* ---- editing locally ------------------------------------------------------------------------ */
 
-static void edit_after_fence(struct gb_fence *fence, int result)
+static void on_fence_done(struct gb_fence *fence, int result)
 {
-    const struct node_edit at = *(struct node_edit *)fence->arg;
+    const struct node_edit saved = *(struct node_edit *)fence->arg;
     free(fence->arg);
-    at.edit->result = result;
-    if (result < 0 || gb_local_edit(at.loop->backend, at.loop, at.edit) != GB_PENDING) {
-        at.edit->done(at.edit);
+    saved.edit->result = result;
+    if (result < 0 || gb_local_edit(saved.loop->backend, saved.loop, saved.edit) != GB_PENDING) {
+        saved.edit->done(saved.edit);
     }
 }
 
-/* Takes `work`. Returns as gb_backend_edit. */
-static int edit_here(struct node_edit *work)
+/* Runs the edit on this node, after a fence so that it reads the latest value. Takes ownership of
+ * `work`. Returns the same results as gb_backend_edit. */
+static int edit_locally(struct node_edit *work)
 {
-    const struct node_edit at = *work;
-    work->fence = (struct gb_fence){edit_after_fence, work};
-    int rc = gb_backend_cluster_fence(at.loop, &work->fence);
+    const struct node_edit saved = *work;
+    work->fence = (struct gb_fence){on_fence_done, work};
+    int rc = gb_backend_cluster_fence(saved.loop, &work->fence);
     if (rc == GB_PENDING) {
         return rc;
     }
     free(work);
-    at.edit->result = rc;
-    return rc < 0 ? rc : gb_local_edit(at.loop->backend, at.loop, at.edit);
+    saved.edit->result = rc;
+    return rc < 0 ? rc : gb_local_edit(saved.loop->backend, saved.loop, saved.edit);
 }
 
-/* ---- at the leader ------------------------------------------------------------------------- */
+/* ---- editing at the leader ------------------------------------------------------------------ */
 
-/* False: the leader stored nothing, though `decide` would. */
-static bool take_results(struct node_edit *work, const struct gb_kv_response *answer)
+/* Passes the object that the leader found to `decide`, and sets the edit's result and version. The
+ * first result belongs to the edit, and the second to the put that creates a missing object.
+ * Returns false if the leader stored nothing although `decide` would store a value; the edit must
+ * then run locally. */
+static bool apply_leader_results(struct node_edit *work, const struct gb_kv_response *response)
 {
     struct gb_edit *edit = work->edit;
-    const struct gb_kv_result *found = &answer->results[0];
+    const struct gb_kv_result *found = &response->results[0];
     struct goblin_info info = found->info;
     bool missed = found->result == GOBLIN_MISS;
     bool stored = found->result == GOBLIN_OK || (missed && edit->rule->creates);
+    /* The leader stored a value, so the version condition held. Show `decide` a version that passes
+     * it too. */
     info.version = edit->rule->if_version != 0 && stored ? edit->rule->if_version : info.version;
     bool has_value = found->value.len > 0 && found->value.len == info.size;
     gb_effect_shift_expiry(&info, gb_run_cluster_of(work->loop->backend)->view.clock_offset_ms);
+    /* `decide` may overwrite the value, so it gets a copy. */
     edit->scratch = has_value ? malloc(found->value.len) : NULL;
     if (has_value && edit->scratch == NULL) {
         edit->result = stored ? GB_KV_EUNKNOWN : -ENOMEM;
@@ -68,35 +81,42 @@ static bool take_results(struct node_edit *work, const struct gb_kv_response *an
         value =
             (struct goblin_slice){memcpy(edit->scratch, found->value.data, info.size), info.size};
     }
-    bool stores = edit->decide(edit, missed ? NULL : &info, (struct goblin_slice){NULL, 0},
-                               value) != GB_EDIT_LEAVE;
+    bool wants_store = edit->decide(edit, missed ? NULL : &info, (struct goblin_slice){NULL, 0},
+                                    value) != GB_EDIT_LEAVE;
     free(edit->scratch);
     edit->scratch = NULL;
     edit->result = missed && !stored ? GOBLIN_MISS : GOBLIN_OK;
-    edit->version = stored && missed ? answer->results[1].info.version : found->info.version;
-    return stored || !stores;
+    edit->version = stored && missed ? response->results[1].info.version : found->info.version;
+    return stored || !wants_store;
 }
 
-static void end_at_leader(struct gb_transaction *transaction, const struct gb_kv_response *answer)
+/* Finishes the edit with the leader's response, or falls back to editing locally if the leader does
+ * not support the edit or declined it. */
+static void on_leader_response(struct gb_transaction *transaction,
+                               const struct gb_kv_response *response)
 {
     struct node_edit *work = transaction->arg;
     struct gb_edit *edit = work->edit;
-    bool whole = answer->status == GOBLIN_OK && answer->result_count == 1u + edit->rule->creates;
-    edit->result = answer->status < 0 ? answer->status : GB_KV_EUNKNOWN;
-    if (whole ? take_results(work, answer) : answer->status != -ENOTSUP) {
+    bool has_all_results =
+        response->status == GOBLIN_OK && response->result_count == 1u + edit->rule->creates;
+    edit->result = response->status < 0 ? response->status : GB_KV_EUNKNOWN;
+    if (has_all_results ? apply_leader_results(work, response) : response->status != -ENOTSUP) {
         free(work);
-    } else if (edit_here(work) == GB_PENDING) {
+    } else if (edit_locally(work) == GB_PENDING) {
         return;
     }
     edit->done(edit);
 }
 
-/* A second operation creates the object if the rule says so. */
+/* Sends the edit's rule to the leader. If the rule creates missing objects, a second operation puts
+ * the initial value if the key is absent. Returns GB_PENDING or an error. */
 static int edit_at_leader(struct node_edit *work)
 {
     const struct gb_edit_rule *rule = work->edit->rule;
     unsigned char amount[8];
     gb_store_le64(amount, rule->amount);
+    /* enum gb_edit_kind and the edit operations of enum gb_kv_op_kind have the same order. In those
+     * operations, `flags` limits the length of the old value. */
     struct gb_kv_op ops[2] = {{
         .kind = (enum gb_kv_op_kind)(GB_KV_INCREASE + rule->kind),
         .options = rule->sets_expiry ? GB_KV_SET_TTL : 0,
@@ -118,7 +138,7 @@ static int edit_at_leader(struct node_edit *work)
     };
     work->transaction =
         (struct gb_transaction){.request = {.ops = ops, .op_count = 1u + rule->creates},
-                                .done = end_at_leader,
+                                .done = on_leader_response,
                                 .arg = work};
     int rc = gb_backend_transact(work->loop, &work->transaction);
     work->transaction.request.ops = NULL;
@@ -134,9 +154,10 @@ int gb_backend_cluster_edit(struct gb_backend *backend, struct gb_loop *loop, st
         return edit->result;
     }
     *work = (struct node_edit){.edit = edit, .loop = loop};
+    /* An edit without a rule runs locally, like an edit that is too large for a request. */
     int rc = edit->rule != NULL ? edit_at_leader(work) : GOBLIN_ETOOBIG;
     if (rc == GOBLIN_ETOOBIG) {
-        return edit_here(work);
+        return edit_locally(work);
     }
     if (rc != GB_PENDING) {
         free(work);

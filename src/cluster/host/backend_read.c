@@ -1,4 +1,10 @@
-/* Reads of the local store on a loop: what they must not show, and how long they may take. */
+/*
+ * Reads the local data store on an event loop. Each read is wrapped in a filter, which:
+ * - hides internal and expired objects;
+ * - fails the read unless the node stayed ready until the first chunk or the miss;
+ * - converts expiry times from cluster time to this node's wall clock;
+ * - detects a read that hangs, and cancels it.
+ */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -6,23 +12,27 @@
 #include "base/bits.h"
 #include "cluster/host/run.h"
 
-#define CHECK_MS_MOST 1000u
+/* The longest interval between two checks of a read's progress. */
+#define CHECK_MS_MAX 1000u
 
-/* Stands between the engine and the callbacks of a request, which keeps its address. */
+/* Intercepts the engine's callbacks for one request. The callbacks are replaced in the caller's own
+ * struct, so the request keeps its address. */
 struct filter {
     struct goblin_request *request;
+    /* A copy of the request with the caller's callbacks. */
     struct goblin_request original;
     struct gb_view *view;
+    /* The node's readiness and the cluster time when the read began. */
     struct gb_view_mark mark;
     bool internal;
-    int verdict; /* GOBLIN_OK: the object is passed on */
-    bool judged;
-    struct goblin_info info; /* with the expiry on this node's clock */
+    int verdict; /* if `has_verdict`: GOBLIN_OK to pass the object on, or else the read's result */
+    bool has_verdict;
+    struct goblin_info info; /* with the expiry converted to this node's clock */
 
     struct gb_loop *loop;
     struct gb_deadline check;
-    int64_t moved_ms; /* when it began, or delivered its last chunk */
-    uint64_t offset;  /* of the next chunk */
+    int64_t progress_ms; /* when the read began or delivered its latest chunk */
+    uint64_t offset;     /* the offset of the next chunk */
     size_t key_len;
     unsigned char key[];
 };
@@ -30,20 +40,23 @@ struct filter {
 static void arm_check(struct filter *filter)
 {
     struct gb_loop *loop = filter->loop;
-    uint64_t gap_ms = gb_min(gb_run_cluster_of(loop->backend)->options.election_ms, CHECK_MS_MOST);
-    gb_loop_arm(loop, &filter->check, loop->now_ms + (int64_t)gap_ms);
+    uint64_t interval_ms =
+        gb_min(gb_run_cluster_of(loop->backend)->options.election_ms, CHECK_MS_MAX);
+    gb_loop_arm(loop, &filter->check, loop->now_ms + (int64_t)interval_ms);
 }
 
-/* The read has made no progress since the deadline was armed. */
+/* Handles a read that has made no progress since its deadline was armed. Cancels the read once it
+ * has timed out; until then, has the stall monitor probe the same bytes. */
 static void check_progress(struct gb_deadline *deadline)
 {
     struct filter *filter = (void *)((char *)deadline - offsetof(struct filter, check));
     struct gb_loop *loop = filter->loop;
     struct gb_stall *stall = &gb_run_cluster_of(loop->backend)->stall;
-    /* After its first chunk a read may be waiting for its client, so the probe must tell. */
-    if (loop->now_ms - filter->moved_ms >= GB_REPLICATED_TIMEOUT_MS &&
-        (!filter->judged || gb_stall_is_on(stall))) {
-        filter->judged = true;
+    /* After its first chunk, a read may only be waiting for a slow client. It is then cancelled
+     * only if the monitor has found the disk stalled. */
+    if (loop->now_ms - filter->progress_ms >= GB_REPLICATED_TIMEOUT_MS &&
+        (!filter->has_verdict || gb_stall_is_on(stall))) {
+        filter->has_verdict = true;
         filter->verdict = GB_KV_EUNAVAILABLE;
         goblin_cancel(loop->reader, filter->request);
         gb_loop_touch_reader(loop);
@@ -53,23 +66,25 @@ static void check_progress(struct gb_deadline *deadline)
     arm_check(filter);
 }
 
+/* Decides at the first chunk whether the client may see the object, and if so passes every chunk
+ * on. */
 static int filter_chunk(void *arg, const struct goblin_chunk *chunk)
 {
     struct filter *filter = arg;
-    if (!filter->judged) {
+    if (!filter->has_verdict) {
         bool hidden = filter->internal || gb_effect_is_expired(chunk->info, filter->mark.time_ms);
         filter->verdict = hidden ? GOBLIN_MISS : GOBLIN_OK;
         if (!gb_view_holds(filter->view, filter->mark)) {
             filter->verdict = GB_KV_EUNAVAILABLE;
         }
-        filter->judged = true;
+        filter->has_verdict = true;
         filter->info = *chunk->info;
         gb_effect_shift_expiry(&filter->info, filter->view->clock_offset_ms);
     }
     if (filter->verdict != GOBLIN_OK) {
         return GOBLIN_CHUNK_STOP;
     }
-    filter->moved_ms = filter->loop->now_ms;
+    filter->progress_ms = filter->loop->now_ms;
     filter->offset = chunk->offset + chunk->len;
     if (!chunk->last) {
         arm_check(filter);
@@ -79,6 +94,7 @@ static int filter_chunk(void *arg, const struct goblin_chunk *chunk)
     return filter->original.on_chunk(filter->original.arg, &shown);
 }
 
+/* Restores the caller's callbacks in the request, and frees the filter. */
 static void remove_filter(struct filter *filter)
 {
     filter->request->on_chunk = filter->original.on_chunk;
@@ -88,16 +104,20 @@ static void remove_filter(struct filter *filter)
     free(filter);
 }
 
-/* An object that the store cannot read may be one that clients must not see. */
-static int explain_failure(struct filter *filter, int error)
+/* Reports a failed read to the repair queue, and returns the result for the client. If the
+ * unreadable object is internal or expired, the result is a miss, as it would be for a readable
+ * one. */
+static int translate_read_error(struct filter *filter, int error)
 {
     const struct goblin_slice key = {filter->key, filter->key_len};
     int status = gb_repair_queue_report(&filter->view->repairs, key, error);
     struct goblin_info info;
+    /* The error does not concern the stored value. */
     if (status == error && error != GOBLIN_ECORRUPT) {
         return error;
     }
-    bool hidden = !filter->judged && goblin_stat(filter->loop->store, key, &info) == GOBLIN_OK &&
+    bool hidden = !filter->has_verdict &&
+                  goblin_stat(filter->loop->store, key, &info) == GOBLIN_OK &&
                   (filter->internal || gb_effect_is_expired(&info, filter->mark.time_ms));
     if (!gb_view_holds(filter->view, filter->mark)) {
         return GB_KV_EUNAVAILABLE;
@@ -105,16 +125,17 @@ static int explain_failure(struct filter *filter, int error)
     return hidden ? GOBLIN_MISS : status;
 }
 
+/* Frees the filter, and calls the caller's on_done with the filtered result. */
 static void filter_done(void *arg, int result, const struct goblin_info *info)
 {
     struct filter *filter = arg;
     const struct goblin_request original = filter->original;
-    if (filter->judged && filter->verdict != GOBLIN_OK) {
+    if (filter->has_verdict && filter->verdict != GOBLIN_OK) {
         result = filter->verdict;
     } else if (result == GOBLIN_MISS && !gb_view_holds(filter->view, filter->mark)) {
         result = GB_KV_EUNAVAILABLE;
     } else if (result < 0) {
-        result = explain_failure(filter, result);
+        result = translate_read_error(filter, result);
     }
     struct goblin_info shown = {.size = 0};
     if (result == GOBLIN_OK) {
@@ -143,7 +164,7 @@ int gb_backend_cluster_read(struct gb_backend *backend, struct gb_loop *loop,
                               .internal = gb_kv_is_internal(request->key),
                               .loop = loop,
                               .check.fire = check_progress,
-                              .moved_ms = loop->now_ms,
+                              .progress_ms = loop->now_ms,
                               .offset = request->offset,
                               .key_len = request->key.len};
     if (request->key.len > 0) {

@@ -1,6 +1,7 @@
 /*
- * Streams on a node. The value is gathered before any of it is replicated, so a slow client holds
- * up nobody: a short one in memory, a longer one in a nameless file in the node's directory.
+ * Implements streamed puts on a node. The whole value is spooled before any of it is replicated, so
+ * a slow client delays no other write. A short value is spooled in memory, and a longer one in an
+ * unlinked file in the node's directory (spool_file.h).
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -9,23 +10,27 @@
 #include "base/clock.h"
 #include "cluster/host/run.h"
 
+/* The longest value that is spooled in memory. */
 #define MEMORY_BYTES  (256 * GB_KIB)
-#define LOG_PERIOD_NS INT64_C(10000000000) /* has one line for failed spools */
+#define LOG_PERIOD_NS INT64_C(10000000000) /* spool failures are logged once per period */
 
+/* The values of `state` in struct gb_stream. */
 enum spool_state {
     SPOOL_IDLE,
-    SPOOL_PENDING, /* `done` is to come */
-    SPOOL_ENDING,  /* the same, and then the stream is over */
+    SPOOL_PENDING, /* an operation is in progress; the stream's `done` will be called */
+    SPOOL_ENDING,  /* likewise, and the stream ends with that operation */
 };
 
 struct spool {
+    /* The put that commits the stream. */
     struct gb_change change;
-    uint64_t room;
+    uint64_t max_len;
     uint64_t len;
-    struct gb_outbuf bytes; /* until there is a file */
+    struct gb_outbuf bytes; /* the value so far, until it moves to `file` */
     struct gb_spool_file *file;
 };
 
+/* Frees the in-memory part of the value, and returns its bytes to the call budget. */
 static void release_bytes(struct gb_stream *stream)
 {
     struct spool *spool = stream->spool;
@@ -33,7 +38,9 @@ static void release_bytes(struct gb_stream *stream)
     gb_codec_free(&spool->bytes);
 }
 
-static void tell(struct gb_stream *stream)
+/* Completes the stream's current operation by calling `done`, or `gone` after an abort. Frees the
+ * spool first if the stream has ended. */
+static void complete_operation(struct gb_stream *stream)
 {
     if (stream->spool != NULL && (stream->aborted || stream->state == SPOOL_ENDING)) {
         struct gb_cluster *cluster = gb_run_cluster_of(stream->loop->backend);
@@ -48,50 +55,54 @@ static void tell(struct gb_stream *stream)
     (stream->aborted ? stream->gone : stream->done)(stream);
 }
 
-static void tell_posted(struct gb_post *post)
+static void on_completion_posted(struct gb_post *post)
 {
-    tell((void *)((char *)post - offsetof(struct gb_stream, job.post)));
+    complete_operation((void *)((char *)post - offsetof(struct gb_stream, job.post)));
 }
 
-static void tell_later(struct gb_stream *stream, int result, enum spool_state state)
+/* Completes the current operation with `result` from a post to the loop, because `done` must not
+ * run during the call that started the operation. */
+static void complete_later(struct gb_stream *stream, int result, enum spool_state state)
 {
     stream->result = result;
     stream->state = (uint8_t)state;
-    stream->job.post.run = tell_posted;
+    stream->job.post.run = on_completion_posted;
     gb_loop_post(stream->loop, &stream->job.post);
 }
 
-static uint64_t room_of(struct gb_cluster *cluster, const struct gb_stream *stream)
+/* Returns the longest value that the stream may store, in one request or in parts. */
+static uint64_t max_value_bytes(struct gb_cluster *cluster, const struct gb_stream *stream)
 {
-    uint64_t whole = gb_backend_whole_max(stream->key, stream->options.meta);
+    uint64_t single_put_max = gb_backend_whole_max(stream->key, stream->options.meta);
     (void)pthread_mutex_lock(&cluster->lock);
     uint64_t longest = cluster->status.max_value_bytes;
     (void)pthread_mutex_unlock(&cluster->lock);
-    return gb_max(whole, longest);
+    return gb_max(single_put_max, longest);
 }
 
 void gb_backend_spool_begin(struct gb_backend *backend, struct gb_loop *loop,
                             struct gb_stream *stream)
 {
     (void)loop;
-    uint64_t room = room_of(gb_run_cluster_of(backend), stream);
-    bool fits = stream->size == GOBLIN_SIZE_UNKNOWN || stream->size <= room;
+    uint64_t max_len = max_value_bytes(gb_run_cluster_of(backend), stream);
+    bool fits = stream->size == GOBLIN_SIZE_UNKNOWN || stream->size <= max_len;
     struct spool *spool = fits ? malloc(sizeof(*spool)) : NULL;
     stream->aborted = false;
     stream->spool = spool;
     if (spool == NULL) {
-        tell_later(stream, fits ? -ENOMEM : GOBLIN_ETOOBIG, SPOOL_ENDING);
+        complete_later(stream, fits ? -ENOMEM : GOBLIN_ETOOBIG, SPOOL_ENDING);
         return;
     }
-    *spool = (struct spool){.room = room};
+    *spool = (struct spool){.max_len = max_len};
     gb_run_cluster_of(backend)->streams++;
-    tell_later(stream, GOBLIN_OK, SPOOL_PENDING);
+    complete_later(stream, GOBLIN_OK, SPOOL_PENDING);
 }
 
-/* ---- the file ------------------------------------------------------------------------------ */
+/* ---- the spool file ------------------------------------------------------------------------- */
 
-/* To clients, -ENOSPC would mean the quota. */
-static void wrote_file(void *arg, int result, struct goblin_slice bytes)
+/* Completes a write to the spool file. A file error is logged and reported as -EBUSY, because
+ * clients would take -ENOSPC to mean that the cluster's quota is used up. */
+static void on_file_written(void *arg, int result, struct goblin_slice bytes)
 {
     (void)bytes;
     struct gb_stream *stream = arg;
@@ -106,11 +117,13 @@ static void wrote_file(void *arg, int result, struct goblin_slice bytes)
         stream->result = -EBUSY;
     }
     release_bytes(stream);
-    tell(stream);
+    complete_operation(stream);
 }
 
 /* ---- writing ------------------------------------------------------------------------------- */
 
+/* Returns whether the value can remain in memory: it is short, and less than half of the call
+ * budget is in use. */
 static bool stays_in_memory(const struct gb_cluster *cluster, const struct spool *spool)
 {
     return spool->file == NULL && spool->len <= MEMORY_BYTES &&
@@ -122,33 +135,34 @@ void gb_backend_spool_write(struct gb_backend *backend, struct gb_stream *stream
     struct gb_cluster *cluster = gb_run_cluster_of(backend);
     struct spool *spool = stream->spool;
     spool->len += stream->len;
-    if (spool->len > spool->room) {
-        tell_later(stream, GOBLIN_ETOOBIG, SPOOL_PENDING);
+    if (spool->len > spool->max_len) {
+        complete_later(stream, GOBLIN_ETOOBIG, SPOOL_PENDING);
         return;
     }
     if (stays_in_memory(cluster, spool)) {
         gb_codec_put_raw(&spool->bytes, (struct goblin_slice){stream->data, stream->len});
         cluster->call_bytes += spool->bytes.failed ? 0 : stream->len;
-        tell_later(stream, spool->bytes.failed ? -ENOMEM : GOBLIN_OK, SPOOL_PENDING);
+        complete_later(stream, spool->bytes.failed ? -ENOMEM : GOBLIN_OK, SPOOL_PENDING);
         return;
     }
+    /* Append to the file, beginning with any bytes that were spooled in memory. */
     int rc = spool->file != NULL ? GOBLIN_OK : gb_spool_file_create(&spool->file, stream->loop);
     if (rc < 0) {
-        tell_later(stream, rc, SPOOL_PENDING);
+        complete_later(stream, rc, SPOOL_PENDING);
         return;
     }
     const struct goblin_slice parts[] = {gb_codec_slice(&spool->bytes),
                                          {stream->data, stream->len}};
     stream->state = SPOOL_PENDING;
-    gb_spool_file_append(spool->file, parts, wrote_file, stream);
+    gb_spool_file_append(spool->file, parts, on_file_written, stream);
 }
 
-static void committed(struct gb_change *change)
+static void on_committed(struct gb_change *change)
 {
     struct gb_stream *stream = change->arg;
     stream->result = change->result;
     stream->version = change->version;
-    tell(stream);
+    complete_operation(stream);
 }
 
 void gb_backend_spool_commit(struct gb_backend *backend, struct gb_stream *stream)
@@ -161,11 +175,11 @@ void gb_backend_spool_commit(struct gb_backend *backend, struct gb_stream *strea
         .value = gb_codec_slice(&spool->bytes),
         .options = stream->options,
         .keeps_expiry = stream->keeps_expiry,
-        .done = committed,
+        .done = on_committed,
         .arg = stream,
         .loop = stream->loop,
     };
-    /* The order counts the bytes from here on. */
+    /* From here on, the local call that carries a copy of these bytes counts them. */
     cluster->call_bytes -= spool->bytes.len;
     int rc = GOBLIN_ESIZE;
     if (stream->size == GOBLIN_SIZE_UNKNOWN || stream->size == spool->len) {
@@ -176,7 +190,7 @@ void gb_backend_spool_commit(struct gb_backend *backend, struct gb_stream *strea
     gb_codec_free(&spool->bytes);
     stream->state = SPOOL_ENDING;
     if (rc != GB_PENDING) {
-        tell_later(stream, rc, SPOOL_ENDING);
+        complete_later(stream, rc, SPOOL_ENDING);
     }
 }
 
@@ -184,7 +198,8 @@ void gb_backend_spool_abort(struct gb_backend *backend, struct gb_stream *stream
 {
     (void)backend;
     stream->aborted = true;
+    /* If an operation is in progress, its completion frees the spool. */
     if (stream->state == SPOOL_IDLE) {
-        tell(stream);
+        complete_operation(stream);
     }
 }

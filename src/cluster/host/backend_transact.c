@@ -1,5 +1,10 @@
-/* Transactions and fences from a loop. A read of one key needs only a fence from the node, and
- * then runs on the loop's own reader; all else runs on the node's thread. */
+/*
+ * Starts transactions and fences on an event loop, and delivers their responses.
+ *
+ * A fence completes when the local data store has every write that was acknowledged before the
+ * fence began. A read of one key needs only a fence from the node, and then runs on the loop's own
+ * reader. Every other transaction is sent to the node's thread as a local call.
+ */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,11 +16,11 @@
 
 /* ---- fences -------------------------------------------------------------------------------- */
 
-static void end_fence(struct gb_local_call *order)
+static void on_fence_done(struct gb_local_call *local_call)
 {
-    struct gb_fence *fence = order->owner;
-    int status = gb_call_status(&order->call);
-    gb_run_destroy_order(order);
+    struct gb_fence *fence = local_call->owner;
+    int status = gb_call_status(&local_call->call);
+    gb_run_destroy_order(local_call);
     fence->done(fence, status);
 }
 
@@ -27,55 +32,59 @@ int gb_backend_cluster_fence(struct gb_loop *loop, struct gb_fence *fence)
     if (gb_run_passes(gb_run_cluster_of(loop->backend), &call)) {
         return GOBLIN_OK;
     }
-    struct gb_local_call *order = gb_run_create_order(loop, end_fence, fence);
-    if (order == NULL) {
+    struct gb_local_call *local_call = gb_run_create_order(loop, on_fence_done, fence);
+    if (local_call == NULL) {
         return -ENOMEM;
     }
-    order->call = call;
-    int rc = gb_run_send(order);
+    local_call->call = call;
+    int rc = gb_run_send(local_call);
     if (rc != GB_PENDING) {
-        gb_run_destroy_order(order);
+        gb_run_destroy_order(local_call);
     }
     return rc;
 }
 
-/* ---- transactions on the node -------------------------------------------------------------- */
+/* ---- transactions on the node's thread ------------------------------------------------------ */
 
-/* A later page of a prefix leaves its watcher to the watch's owner. */
-static void drop_new_watcher(struct gb_local_call *order)
+/* Destroys the watcher of a failed transaction if that transaction created it. When a later page of
+ * a prefix watch fails, the watcher is already active, and the watch's owner destroys it. */
+static void drop_new_watcher(struct gb_local_call *local_call)
 {
-    const struct gb_transaction *transaction = order->owner;
-    if (order->watcher != NULL && transaction->watch->internal == NULL) {
-        gb_watch_destroy(order->watcher);
+    const struct gb_transaction *transaction = local_call->owner;
+    if (local_call->watcher != NULL && transaction->watch->internal == NULL) {
+        gb_watch_destroy(local_call->watcher);
     }
 }
 
-static void end_transaction(struct gb_local_call *order)
+/* Decodes the response, activates the watch on success, and calls the transaction's `done`. If the
+ * response cannot be decoded, a write's outcome is unknown. */
+static void on_transaction_done(struct gb_local_call *local_call)
 {
-    struct gb_transaction *transaction = order->owner;
+    struct gb_transaction *transaction = local_call->owner;
     struct gb_call_scratch scratch = {.items = {.data = NULL}};
-    struct gb_kv_response answer;
-    if (gb_call_decode_answer(&answer, gb_codec_slice(&order->call.response), &scratch) < 0) {
-        answer = (struct gb_kv_response){
-            .status = order->call.kind == GB_CALL_WRITE ? GB_KV_EUNKNOWN : -ENOMEM};
+    struct gb_kv_response response;
+    if (gb_call_decode_answer(&response, gb_codec_slice(&local_call->call.response), &scratch) <
+        0) {
+        response = (struct gb_kv_response){
+            .status = local_call->call.kind == GB_CALL_WRITE ? GB_KV_EUNKNOWN : -ENOMEM};
     }
-    if (answer.status != GOBLIN_OK) {
-        drop_new_watcher(order);
-    } else if (order->watcher != NULL) {
-        transaction->watch->internal = order->watcher;
+    if (response.status != GOBLIN_OK) {
+        drop_new_watcher(local_call);
+    } else if (local_call->watcher != NULL) {
+        transaction->watch->internal = local_call->watcher;
     }
-    transaction->done(transaction, &answer);
+    transaction->done(transaction, &response);
     gb_call_scratch_free(&scratch);
-    gb_run_destroy_order(order);
+    gb_run_destroy_order(local_call);
 }
 
 /* ---- ranges -------------------------------------------------------------------------------- */
 
-/* A store's first scan sorts all its keys. That would keep the node from its heartbeats, so a
- * worker makes a scan before each range. */
-struct sorting {
-    struct gb_job job; /* first */
-    struct gb_local_call *order;
+/* A job that scans one key on a worker before a range is sent to the node. A store's first scan
+ * sorts all its keys, which on the node's thread would delay heartbeats. */
+struct sort_job {
+    struct gb_job job; /* must be first */
+    struct gb_local_call *local_call;
     int result;
 };
 
@@ -89,54 +98,61 @@ static int skip_key(void *arg, struct goblin_slice key, const struct goblin_info
 
 static void sort_keys(struct gb_job *job)
 {
-    struct sorting *sorting = (void *)job;
-    sorting->result = goblin_scan(sorting->order->cluster->data, &(struct goblin_range){.limit = 1},
-                                  skip_key, NULL);
+    struct sort_job *sort_job = (void *)job;
+    sort_job->result = goblin_scan(sort_job->local_call->cluster->data,
+                                   &(struct goblin_range){.limit = 1}, skip_key, NULL);
 }
 
+/* Sends the range to the node after the worker's scan. Runs on the loop. */
 static void send_range(struct gb_job *job)
 {
-    struct sorting *sorting = (void *)job;
-    struct gb_local_call *order = sorting->order;
-    int rc = sorting->result < 0 ? GOBLIN_EUNORDERED : gb_run_send(order);
-    free(sorting);
+    struct sort_job *sort_job = (void *)job;
+    struct gb_local_call *local_call = sort_job->local_call;
+    int rc = sort_job->result < 0 ? GOBLIN_EUNORDERED : gb_run_send(local_call);
+    free(sort_job);
     if (rc != GB_PENDING) {
-        gb_call_set_status(&order->call, rc);
-        end_transaction(order);
+        gb_call_set_status(&local_call->call, rc);
+        on_transaction_done(local_call);
     }
 }
 
-static int begin_range(struct gb_local_call *order)
+static int begin_range(struct gb_local_call *local_call)
 {
-    struct sorting *sorting = malloc(sizeof(*sorting));
-    if (sorting == NULL) {
+    struct sort_job *sort_job = malloc(sizeof(*sort_job));
+    if (sort_job == NULL) {
         return -ENOMEM;
     }
-    *sorting = (struct sorting){.job = {.run = sort_keys, .done = send_range}, .order = order};
-    gb_work_submit(order->loop->work, order->loop, &sorting->job);
+    *sort_job =
+        (struct sort_job){.job = {.run = sort_keys, .done = send_range}, .local_call = local_call};
+    gb_work_submit(local_call->loop->work, local_call->loop, &sort_job->job);
     return GB_PENDING;
 }
 
-/* ---- one key on the loop ------------------------------------------------------------------- */
+/* ---- reading one key on the loop ------------------------------------------------------------ */
 
+/* A read of one key: first a fence, then a read of the local store. */
 struct get {
-    struct gb_post post; /* first */
-    struct gb_local_call *order;
+    struct gb_post post; /* must be first */
+    struct gb_local_call *local_call;
     struct goblin_request request;
+    /* Queues the read while the loop's reader has no free request. */
     struct gb_waiter waiter;
     struct gb_transaction *transaction;
     struct gb_kv_result result;
-    struct gb_outbuf bytes; /* metadata, then the value */
+    struct gb_outbuf bytes; /* the metadata, followed by the value */
+    /* The first chunk has arrived. */
     bool started;
+    /* begin_get is still running, so the transaction's `done` must not be called yet. */
     bool submitting;
     unsigned char key[];
 };
 
-static void deliver(struct get *get)
+/* Builds the response, passes it to the transaction's `done`, and frees `get`. */
+static void deliver_response(struct get *get)
 {
-    const struct gb_view *view = &get->order->cluster->view;
+    const struct gb_view *view = &get->local_call->cluster->view;
     struct gb_kv_result *result = &get->result;
-    struct gb_kv_response answer = {
+    struct gb_kv_response response = {
         .status = result->result < 0 ? result->result : GOBLIN_OK,
         .latest_version = view->version,
         .leader = view->leader,
@@ -150,49 +166,53 @@ static void deliver(struct get *get)
     } else {
         *result = (struct gb_kv_result){.result = GOBLIN_MISS};
     }
-    get->transaction->done(get->transaction, &answer);
-    gb_run_destroy_order(get->order);
+    get->transaction->done(get->transaction, &response);
+    gb_run_destroy_order(get->local_call);
     gb_codec_free(&get->bytes);
     free(get);
 }
 
 static void deliver_posted(struct gb_post *post)
 {
-    deliver((struct get *)(void *)post);
+    deliver_response((struct get *)(void *)post);
 }
 
-static void finish_later(struct get *get, int result)
+static void finish_get_later(struct get *get, int result)
 {
     get->result.result = result;
     get->post.run = deliver_posted;
-    gb_loop_post(get->order->loop, &get->post);
+    gb_loop_post(get->local_call->loop, &get->post);
 }
 
-/* By a post, it also comes after the events of watches that the read may have seen. */
-static void finish(struct get *get, int result)
+/* Delivers the result, at once if possible. If the node has watchers, the result goes through a
+ * post, so that it arrives after the watch events for the changes that the read may have seen. */
+static void finish_get(struct get *get, int result)
 {
-    if (get->submitting || get->order->cluster->watcher_count > 0) {
-        finish_later(get, result);
+    if (get->submitting || get->local_call->cluster->watcher_count > 0) {
+        finish_get_later(get, result);
     } else {
         get->result.result = result;
-        deliver(get);
+        deliver_response(get);
     }
 }
 
-static int take_chunk(void *arg, const struct goblin_chunk *chunk)
+/* Appends a chunk to the response. At the first chunk, reserves memory for the whole response, and
+ * stops the read if the value is too large or the call budget is used up. */
+static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 {
     struct get *get = arg;
     if (!get->started) {
         uint64_t bytes = chunk->meta.len + (get->request.offset == 0 ? chunk->info->size : 0);
         bool fits = bytes <= GB_KV_BYTES_MAX + GOBLIN_META_MAX;
-        if (!fits || !gb_run_take_bytes(get->order->cluster, bytes)) {
+        if (!fits || !gb_run_take_bytes(get->local_call->cluster, bytes)) {
             get->result.result = fits ? -EBUSY : GOBLIN_ETOOBIG;
             return GOBLIN_CHUNK_STOP;
         }
-        get->order->counted_bytes += bytes;
+        get->local_call->counted_bytes += bytes;
         get->started = true;
         get->result.info = *chunk->info;
         get->result.meta.len = chunk->meta.len;
+        /* Allocate the whole buffer once. */
         (void)gb_codec_extend(&get->bytes, bytes);
         get->bytes.len = 0;
         gb_codec_put_raw(&get->bytes, chunk->meta);
@@ -201,79 +221,85 @@ static int take_chunk(void *arg, const struct goblin_chunk *chunk)
     return GOBLIN_CHUNK_DONE;
 }
 
-static void end_read(void *arg, int result, const struct goblin_info *info)
+static void on_read_done(void *arg, int result, const struct goblin_info *info)
 {
     (void)info;
     struct get *get = arg;
-    gb_loop_request_ended(get->order->loop);
+    gb_loop_request_ended(get->local_call->loop);
     if (get->result.result < 0 || get->bytes.failed) {
         result = get->bytes.failed ? -ENOMEM : get->result.result;
     } else if (result < 0 && result != GOBLIN_ECORRUPT && result != GB_KV_EREAD) {
         result = GB_KV_EUNAVAILABLE; /* the node is stopping, or repairing the value */
     }
-    finish(get, result);
+    finish_get(get, result);
 }
 
-static void submit(struct gb_waiter *waiter)
+/* Submits the read, or waits until the loop's reader has a free request. */
+static void submit_read(struct gb_waiter *waiter)
 {
     struct get *get = (void *)((char *)waiter - offsetof(struct get, waiter));
-    struct gb_loop *loop = get->order->loop;
+    struct gb_loop *loop = get->local_call->loop;
     int rc = gb_backend_read(loop, &get->request);
     if (rc == -EAGAIN) {
-        get->waiter.wake = submit;
+        get->waiter.wake = submit_read;
         gb_loop_wait(&loop->request_line, &get->waiter);
     } else if (rc < 0) {
-        finish_later(get, rc);
+        finish_get_later(get, rc);
     }
 }
 
-static void after_fence(struct gb_local_call *order)
+static void on_get_fence_done(struct gb_local_call *local_call)
 {
-    struct get *get = order->owner;
-    get->order = order; /* it may be a stand-in */
-    int status = gb_call_status(&order->call);
+    struct get *get = local_call->owner;
+    get->local_call = local_call; /* after a timeout, this is a substitute for the original call */
+    int status = gb_call_status(&local_call->call);
     if (status == GOBLIN_OK) {
-        submit(&get->waiter);
+        submit_read(&get->waiter);
     } else {
-        finish(get, status);
+        finish_get(get, status);
     }
 }
 
+/* Starts a read of one key. Returns GB_PENDING or an error. */
 static int begin_get(struct gb_loop *loop, struct gb_transaction *transaction)
 {
     const struct gb_kv_op *op = &transaction->request.ops[0];
     struct get *get = calloc(1, sizeof(*get) + op->key.len);
-    struct gb_local_call *order = get != NULL ? gb_run_create_order(loop, after_fence, get) : NULL;
-    if (order == NULL) {
+    struct gb_local_call *local_call =
+        get != NULL ? gb_run_create_order(loop, on_get_fence_done, get) : NULL;
+    if (local_call == NULL) {
         free(get);
         return -ENOMEM;
     }
     memcpy(get->key, op->key.data, op->key.len);
-    get->order = order;
+    get->local_call = local_call;
     get->transaction = transaction;
+    /* If the value is not wanted, read from beyond its end, which yields only the object's
+     * attributes and metadata. */
     get->request = (struct goblin_request){
         .key = {get->key, op->key.len},
         .offset = (op->options & GB_KV_WANT_VALUE) != 0 ? 0 : UINT64_MAX,
         .flags = (op->options & GB_KV_WANT_META) != 0 ? GOBLIN_GET_META : 0,
-        .on_chunk = take_chunk,
-        .on_done = end_read,
+        .on_chunk = on_chunk,
+        .on_done = on_read_done,
         .arg = get,
     };
-    gb_call_init_fence(&order->call, &transaction->request);
-    if (gb_run_passes(order->cluster, &order->call)) {
+    gb_call_init_fence(&local_call->call, &transaction->request);
+    if (gb_run_passes(local_call->cluster, &local_call->call)) {
         get->submitting = true;
-        submit(&get->waiter);
+        submit_read(&get->waiter);
         get->submitting = false;
         return GB_PENDING;
     }
-    int rc = gb_run_send(order);
+    int rc = gb_run_send(local_call);
     if (rc != GB_PENDING) {
-        gb_run_destroy_order(order);
+        gb_run_destroy_order(local_call);
         free(get);
     }
     return rc;
 }
 
+/* Returns whether the transaction is one unconditional get without a watch. */
 static bool is_single_get(const struct gb_transaction *transaction)
 {
     const struct gb_kv_request *request = &transaction->request;
@@ -291,23 +317,24 @@ int gb_backend_transact(struct gb_loop *loop, struct gb_transaction *transaction
     if (is_single_get(transaction)) {
         return begin_get(loop, transaction);
     }
-    struct gb_local_call *order = gb_run_create_order(loop, end_transaction, transaction);
-    if (order == NULL) {
+    struct gb_local_call *local_call = gb_run_create_order(loop, on_transaction_done, transaction);
+    if (local_call == NULL) {
         return -ENOMEM;
     }
-    rc = gb_call_init(&order->call, request);
+    rc = gb_call_init(&local_call->call, request);
+    /* The first page of a watch creates its watcher, and later pages reuse that watcher. */
     if (rc == 0 && transaction->watch != NULL) {
         struct gb_watch *watch = transaction->watch;
-        order->watcher =
+        local_call->watcher =
             watch->internal != NULL ? watch->internal : gb_watch_create(loop, watch, request);
-        rc = order->watcher == NULL ? -ENOMEM : 0;
+        rc = local_call->watcher == NULL ? -ENOMEM : 0;
     }
     if (rc == 0) {
-        rc = request->range != NULL ? begin_range(order) : gb_run_send(order);
+        rc = request->range != NULL ? begin_range(local_call) : gb_run_send(local_call);
     }
     if (rc != GB_PENDING) {
-        drop_new_watcher(order);
-        gb_run_destroy_order(order);
+        drop_new_watcher(local_call);
+        gb_run_destroy_order(local_call);
     }
     return rc;
 }

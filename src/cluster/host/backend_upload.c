@@ -1,7 +1,10 @@
 /*
- * Puts a value that has been gathered in a file: as one request if it fits, else in parts. A worker
- * reads the file. Until the last part is sent nothing is written, so an upload that loses its turn
- * or its leader starts again.
+ * Puts a value that has been spooled to a file. A worker thread reads the file.
+ *
+ * A value that fits one request is sent whole. A longer one is sent in parts, each after the
+ * response to the previous one. The first part is empty: it waits until the leader admits this
+ * upload. Nothing is written until the last part is sent, so an upload that the leader drops, or
+ * whose leader changes, starts again under a new id.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -10,21 +13,22 @@
 #include "base/bits.h"
 #include "cluster/host/run.h"
 
-#define PART_BYTES  (512 * GB_KIB)
-#define PATIENCE_MS 60000
+#define PART_BYTES         (512 * GB_KIB)
+/* An upload is not restarted once it is this old. */
+#define RESTART_TIMEOUT_MS 60000
 
 struct upload {
     struct gb_loop *loop;
     struct gb_change *change;
     struct gb_spool_file *file;
-    struct gb_call_part part; /* upload 0: the value is sent whole */
-    size_t len;               /* of the part at hand */
-    int64_t until_ms;
+    struct gb_call_part part; /* the current part; `part.upload` is 0 if the value is sent whole */
+    size_t len;               /* the length of the current part */
+    int64_t deadline_ms;
 };
 
-static void take_answer(struct gb_local_call *order);
+static void on_response(struct gb_local_call *local_call);
 
-static void finish(struct upload *upload, int result)
+static void finish_upload(struct upload *upload, int result)
 {
     struct gb_change *change = upload->change;
     change->result = result;
@@ -32,11 +36,12 @@ static void finish(struct upload *upload, int result)
     change->done(change);
 }
 
-/* GB_PENDING or an error. */
+/* Sends `bytes` to the node, as the whole value or as the current part. Returns GB_PENDING or an
+ * error. */
 static int send_bytes(struct upload *upload, struct goblin_slice bytes)
 {
-    struct gb_local_call *order = gb_run_create_order(upload->loop, take_answer, upload);
-    if (order == NULL) {
+    struct gb_local_call *local_call = gb_run_create_order(upload->loop, on_response, upload);
+    if (local_call == NULL) {
         return -ENOMEM;
     }
     upload->change->value = bytes;
@@ -44,42 +49,47 @@ static int send_bytes(struct upload *upload, struct goblin_slice bytes)
     const struct gb_kv_request request = {.ops = &op, .op_count = 1};
     int rc = gb_kv_check(&request);
     if (rc >= 0) {
-        rc = upload->part.upload != 0 ? gb_call_init_part(&order->call, &upload->part, &request)
-                                      : gb_call_init(&order->call, &request);
+        rc = upload->part.upload != 0
+                 ? gb_call_init_part(&local_call->call, &upload->part, &request)
+                 : gb_call_init(&local_call->call, &request);
     }
-    rc = rc < 0 ? rc : gb_run_send(order);
+    rc = rc < 0 ? rc : gb_run_send(local_call);
     if (rc != GB_PENDING) {
-        gb_run_destroy_order(order);
+        gb_run_destroy_order(local_call);
     }
     return rc;
 }
 
-static void have_bytes(void *arg, int result, struct goblin_slice bytes)
+static void on_bytes_read(void *arg, int result, struct goblin_slice bytes)
 {
     struct upload *upload = arg;
     int rc = result < 0 ? result : send_bytes(upload, bytes);
     if (rc != GB_PENDING) {
-        finish(upload, rc);
+        finish_upload(upload, rc);
     }
 }
 
-static int send_next(struct upload *upload, size_t len)
+/* Starts reading the next `len` bytes of the file; on_bytes_read sends them. Returns GB_PENDING, or
+ * -EBUSY if the call budget is used up. */
+static int read_next_part(struct upload *upload, size_t len)
 {
     if (gb_run_is_busy(gb_run_cluster_of(upload->loop->backend))) {
         return -EBUSY;
     }
     upload->len = len;
-    gb_spool_file_read(upload->file, upload->part.offset, len, have_bytes, upload);
+    gb_spool_file_read(upload->file, upload->part.offset, len, on_bytes_read, upload);
     return GB_PENDING;
 }
 
-static int ask_for_turn(struct upload *upload)
+/* Starts or restarts an upload in parts: draws a new id and sends the empty first part. Returns
+ * GB_PENDING or an error. */
+static int begin_parts(struct upload *upload)
 {
     uint64_t id = 0;
     if (gb_stall_is_on(&gb_run_cluster_of(upload->loop->backend)->stall)) {
         return GB_KV_EUNAVAILABLE;
     }
-    if (gb_run_now_ms() > upload->until_ms || getrandom(&id, sizeof(id), 0) < 0) {
+    if (gb_run_now_ms() > upload->deadline_ms || getrandom(&id, sizeof(id), 0) < 0) {
         return -EBUSY;
     }
     upload->part.upload = id | 1;
@@ -88,35 +98,39 @@ static int ask_for_turn(struct upload *upload)
     return send_bytes(upload, GOBLIN_LITERAL(""));
 }
 
-/* GB_PENDING, or the result of the change. */
-static int go_on(struct upload *upload, const struct gb_kv_response *answer)
+/* Takes the next step after the response to a part. Returns GB_PENDING if the upload continues, and
+ * otherwise the result of the change. */
+static int advance_upload(struct upload *upload, const struct gb_kv_response *response)
 {
     struct gb_call_part *part = &upload->part;
     part->offset += upload->len;
     bool was_last = part->offset == part->size;
-    if (answer->status == -EAGAIN || (answer->status == GB_KV_EUNKNOWN && !was_last)) {
-        return ask_for_turn(upload);
+    /* Restart only if nothing can have been written. After the last part, an unknown outcome goes
+     * to the client. */
+    if (response->status == -EAGAIN || (response->status == GB_KV_EUNKNOWN && !was_last)) {
+        return begin_parts(upload);
     }
-    if (answer->status == GOBLIN_OK && !was_last) {
-        return send_next(upload, gb_min(part->size - part->offset, PART_BYTES));
+    if (response->status == GOBLIN_OK && !was_last) {
+        return read_next_part(upload, gb_min(part->size - part->offset, PART_BYTES));
     }
-    gb_backend_take_answer(upload->change, answer);
+    gb_backend_take_answer(upload->change, response);
     return upload->change->result;
 }
 
-static void take_answer(struct gb_local_call *order)
+static void on_response(struct gb_local_call *local_call)
 {
-    struct upload *upload = order->owner;
+    struct upload *upload = local_call->owner;
     struct gb_call_scratch scratch = {.items = {.data = NULL}};
-    struct gb_kv_response answer;
-    if (gb_call_decode_answer(&answer, gb_codec_slice(&order->call.response), &scratch) < 0) {
-        answer = (struct gb_kv_response){.status = GB_KV_EUNKNOWN};
+    struct gb_kv_response response;
+    if (gb_call_decode_answer(&response, gb_codec_slice(&local_call->call.response), &scratch) <
+        0) {
+        response = (struct gb_kv_response){.status = GB_KV_EUNKNOWN};
     }
-    int rc = go_on(upload, &answer);
+    int rc = advance_upload(upload, &response);
     gb_call_scratch_free(&scratch);
-    gb_run_destroy_order(order);
+    gb_run_destroy_order(local_call);
     if (rc != GB_PENDING) {
-        finish(upload, rc);
+        finish_upload(upload, rc);
     }
 }
 
@@ -131,10 +145,10 @@ int gb_backend_upload(struct gb_loop *loop, struct gb_change *change, struct gb_
                               .change = change,
                               .file = file,
                               .part = {.size = size},
-                              .until_ms = gb_run_now_ms() + PATIENCE_MS};
+                              .deadline_ms = gb_run_now_ms() + RESTART_TIMEOUT_MS};
     int rc = size <= gb_backend_whole_max(change->key, change->options.meta)
-                 ? send_next(upload, size)
-                 : ask_for_turn(upload);
+                 ? read_next_part(upload, size)
+                 : begin_parts(upload);
     if (rc != GB_PENDING) {
         free(upload);
     }

@@ -1,11 +1,18 @@
 /*
- * Before a node is created: asks the listed hosts whether to found a cluster or to join one.
+ * Decides, before a node is created, whether it should found a cluster or join one (ADR 48).
  *
- * The host greets as GB_PHASE_BLANK, which every node refuses after sending its own greeting. So
- * the hosts learn of each other, and no node records anything about this one.
+ * Problem: a host with an empty directory does not know whether its cluster exists already. If a
+ * majority of such hosts founded a cluster, an empty cluster would run next to the real one.
  *
- * The list may be older than the cluster. So the host also listens for a while before it founds:
- * the members of a cluster keep dialling every address that it has recorded.
+ * Method: the host dials the other listed hosts and reads their greetings. It joins if one of them
+ * is a member of a cluster of this name. It founds if all of them are new and propose the same
+ * cluster id. Otherwise it waits. The list may be older than the cluster's membership, so the host
+ * also listens for a while before it founds: members keep dialling every address that their cluster
+ * has recorded.
+ *
+ * Invariants: the host greets as GB_PHASE_BLANK, which every node refuses after sending its own
+ * greeting. The hosts therefore learn of each other, but no node records anything about this host.
+ * The host neither founds nor joins under a node id that it learns has run in that cluster before.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -19,30 +26,35 @@
 #include "cluster/peer/peers.h"
 
 #define POLL_MS          20
-#define LISTEN_ELECTIONS 3 /* after which a member gives up a silent connection and dials again */
+/* The minimum time to listen before founding, in election timeouts. After this long, a member gives
+ * up a silent connection and dials again. */
+#define LISTEN_ELECTIONS 3
 
-enum host_state { HOST_UNTRIED, HOST_SILENT, HOST_ANSWERED };
+enum host_state { HOST_UNTRIED, HOST_UNREACHED, HOST_RESPONDED };
 
-/* With the result of the latest attempt to reach it. */
+/* Another host, with the result of the latest attempt to reach it. */
 struct host {
-    const struct gb_kv_member *member; /* NULL: it is not listed, and has dialled this host */
+    const struct gb_kv_member *member; /* NULL: the host is not listed, but has dialled this host */
     enum host_state state;
     struct gb_greeting greeting;
-    char why[160]; /* of a silent one */
+    char why[160]; /* in HOST_UNREACHED: why the attempt failed */
 };
 
-struct canvass {
+struct discovery {
+    /* The greeting that this host sends. */
     struct gb_greeting own;
     const struct gb_kv_members *listed;
     unsigned count;
-    struct host hosts[GB_KV_MEMBERS_MAX]; /* the other listed ones, and at most one caller */
+    /* The other listed hosts, then at most one unlisted host. */
+    struct host hosts[GB_KV_MEMBERS_MAX];
 };
 
 enum choice { CHOICE_WAIT, CHOICE_FOUND, CHOICE_JOIN };
 
-/* ---- choosing ------------------------------------------------------------------------------ */
+/* ---- choosing between founding and joining -------------------------------------------------- */
 
-static bool has_used(const struct gb_greeting *greeting, uint64_t id)
+/* Returns whether the greeting shows that a node with this id has been created or has run. */
+static bool knows_id(const struct gb_greeting *greeting, uint64_t id)
 {
     bool used = greeting->phase != GB_PHASE_BLANK && greeting->sender.id == id;
     for (unsigned i = 0; i < greeting->used_count; i++) {
@@ -51,14 +63,14 @@ static bool has_used(const struct gb_greeting *greeting, uint64_t id)
     return used;
 }
 
-/* Why this host stands in the way of founding, or NULL. */
-static const char *find_obstacle(const struct canvass *canvass, const struct host *host)
+/* Returns why this listed host prevents founding, or NULL if it agrees on the cluster to found. */
+static const char *find_obstacle(const struct discovery *discovery, const struct host *host)
 {
     const struct gb_greeting *greeting = &host->greeting;
-    if (host->state == HOST_SILENT) {
+    if (host->state == HOST_UNREACHED) {
         return host->why;
     }
-    if (!gb_greeting_may_be_named(greeting, canvass->own.name_hash)) {
+    if (!gb_greeting_may_be_named(greeting, discovery->own.name_hash)) {
         return "it was given another --name";
     }
     if (greeting->phase == GB_PHASE_UNTOLD) {
@@ -68,7 +80,7 @@ static const char *find_obstacle(const struct canvass *canvass, const struct hos
         return "it waits to join a cluster, of which no member answers";
     }
     uint64_t id = greeting->phase == GB_PHASE_BLANK ? greeting->proposed_id : greeting->cluster_id;
-    if (id != canvass->own.proposed_id) {
+    if (id != discovery->own.proposed_id) {
         return greeting->phase == GB_PHASE_BLANK
                    ? "it was given other hosts, ports or sizes"
                    : "its node was created with other hosts, ports or sizes; give this host the "
@@ -77,28 +89,33 @@ static const char *find_obstacle(const struct canvass *canvass, const struct hos
     return greeting->sender.id != host->member->id ? "it has another id than expected" : NULL;
 }
 
-static bool is_member(const struct canvass *canvass, const struct host *host)
+/* Returns whether the host is a member of an existing cluster that may have this cluster's name. */
+static bool is_member(const struct discovery *discovery, const struct host *host)
 {
-    return host->state == HOST_ANSWERED && host->greeting.phase == GB_PHASE_MEMBER &&
-           gb_greeting_may_be_named(&host->greeting, canvass->own.name_hash);
+    return host->state == HOST_RESPONDED && host->greeting.phase == GB_PHASE_MEMBER &&
+           gb_greeting_may_be_named(&host->greeting, discovery->own.name_hash);
 }
 
-static bool is_id_used(const struct canvass *canvass, uint64_t cluster_id)
+/* Returns whether a host of the cluster `cluster_id` knows an earlier node with this host's id. */
+static bool is_id_used(const struct discovery *discovery, uint64_t cluster_id)
 {
     bool used = false;
-    for (const struct host *host = canvass->hosts; host < canvass->hosts + canvass->count; host++) {
-        used |= host->state == HOST_ANSWERED && host->greeting.cluster_id == cluster_id &&
-                has_used(&host->greeting, canvass->own.sender.id);
+    for (const struct host *host = discovery->hosts; host < discovery->hosts + discovery->count;
+         host++) {
+        used |= host->state == HOST_RESPONDED && host->greeting.cluster_id == cluster_id &&
+                knows_id(&host->greeting, discovery->own.sender.id);
     }
     return used;
 }
 
-/* Sets *running to the cluster that the hosts are members of, or 0. False: there are several. */
-static bool find_running(const struct canvass *canvass, uint64_t *running)
+/* Sets *running to the id of the cluster that the hosts are members of, or to 0 if none is a
+ * member. Returns false if they are members of different clusters. */
+static bool find_running_cluster(const struct discovery *discovery, uint64_t *running)
 {
     *running = 0;
-    for (const struct host *host = canvass->hosts; host < canvass->hosts + canvass->count; host++) {
-        if (is_member(canvass, host)) {
+    for (const struct host *host = discovery->hosts; host < discovery->hosts + discovery->count;
+         host++) {
+        if (is_member(discovery, host)) {
             if (*running != 0 && *running != host->greeting.cluster_id) {
                 return false;
             }
@@ -108,29 +125,34 @@ static bool find_running(const struct canvass *canvass, uint64_t *running)
     return true;
 }
 
-/* `why` gets the reason to wait, unless a first attempt is still under way. */
-static enum choice choose(const struct canvass *canvass, uint64_t *running,
-                          struct goblin_error *why)
+/* Chooses from the greetings received so far. For CHOICE_JOIN, *running is the cluster to join. For
+ * CHOICE_WAIT, `why` receives the reason, unless the first attempt to reach some host is still in
+ * progress. */
+static enum choice choose_action(const struct discovery *discovery, uint64_t *running,
+                                 struct goblin_error *why)
 {
-    const struct host *end = canvass->hosts + canvass->count;
-    for (const struct host *host = canvass->hosts; host < end; host++) {
+    const struct host *end = discovery->hosts + discovery->count;
+    for (const struct host *host = discovery->hosts; host < end; host++) {
         if (host->state == HOST_UNTRIED) {
             return CHOICE_WAIT;
         }
     }
-    if (!find_running(canvass, running)) {
+    if (!find_running_cluster(discovery, running)) {
         gb_explain_set(why, "waiting: the hosts belong to different clusters of this name");
         return CHOICE_WAIT;
     }
-    if (is_id_used(canvass, *running != 0 ? *running : canvass->own.proposed_id)) {
+    if (is_id_used(discovery, *running != 0 ? *running : discovery->own.proposed_id)) {
         gb_explain_set(why,
                        "waiting: node %" PRIu64 " has run before, and its directory is gone. Put "
                        "that back, or remove the member and list this host under an unused id, "
                        "as ID=HOST",
-                       canvass->own.sender.id);
+                       discovery->own.sender.id);
         return CHOICE_WAIT;
     }
-    for (const struct host *host = canvass->hosts; *running == 0 && host < end; host++) {
+    /* No host is known to be a member. Founding needs the agreement of every host. */
+    for (const struct host *host = discovery->hosts; *running == 0 && host < end; host++) {
+        /* An unlisted host that does not count as a member runs an older release, whose greeting
+         * has no phase. */
         if (host->member == NULL) {
             gb_explain_set(why,
                            "waiting: node %" PRIu64 " of an older release counts this host as a "
@@ -138,7 +160,7 @@ static enum choice choose(const struct canvass *canvass, uint64_t *running,
                            host->greeting.sender.id);
             return CHOICE_WAIT;
         }
-        const char *obstacle = find_obstacle(canvass, host);
+        const char *obstacle = find_obstacle(discovery, host);
         if (obstacle != NULL) {
             gb_explain_set(why, "waiting for node %" PRIu64 " at %.200s: %s", host->member->id,
                            host->member->peer, obstacle);
@@ -148,53 +170,63 @@ static enum choice choose(const struct canvass *canvass, uint64_t *running,
     return *running != 0 ? CHOICE_JOIN : CHOICE_FOUND;
 }
 
-/* ---- asking -------------------------------------------------------------------------------- */
+/* ---- contacting the hosts ------------------------------------------------------------------- */
 
-static void introduce(void *arg, struct gb_greeting *greeting)
+static void fill_greeting(void *arg, struct gb_greeting *greeting)
 {
-    *greeting = ((const struct canvass *)arg)->own;
+    *greeting = ((const struct discovery *)arg)->own;
 }
 
-static void attempted(void *arg, uint64_t id, const struct gb_greeting *greeting, const char *why)
+/* Records the result of dialling host `id`. Every greeting counts as a response, although the
+ * connection is then refused. */
+static void on_dial_result(void *arg, uint64_t id, const struct gb_greeting *greeting,
+                           const char *why)
 {
-    struct canvass *canvass = arg;
-    for (struct host *host = canvass->hosts; host < canvass->hosts + canvass->count; host++) {
+    struct discovery *discovery = arg;
+    for (struct host *host = discovery->hosts; host < discovery->hosts + discovery->count; host++) {
         bool dialled = host->member != NULL && host->member->id == id;
         if (dialled && greeting != NULL) {
-            host->state = HOST_ANSWERED;
+            host->state = HOST_RESPONDED;
             host->greeting = *greeting;
         } else if (dialled) {
-            host->state = HOST_SILENT;
+            host->state = HOST_UNREACHED;
             (void)snprintf(host->why, sizeof(host->why), "%s", why);
         }
     }
 }
 
-/* A caller is remembered when it falls silent. Listed hosts are asked instead. */
-static void turned_away(void *arg, const struct gb_greeting *greeting)
+/* Records an unlisted node that has dialled this host and may be a member of its cluster. The
+ * record stays even if that node stops dialling. Listed hosts are ignored here, because this host
+ * dials them itself. */
+static void on_refused(void *arg, const struct gb_greeting *greeting)
 {
-    struct canvass *canvass = arg;
-    unsigned slot = canvass->listed->count - 1;
+    struct discovery *discovery = arg;
+    /* The listed hosts, less this one, fill the slots before this slot. */
+    unsigned slot = discovery->listed->count - 1;
     if ((greeting->phase == GB_PHASE_MEMBER || greeting->phase == GB_PHASE_UNTOLD) &&
-        gb_greeting_may_be_named(greeting, canvass->own.name_hash) &&
-        gb_effect_find_member(canvass->listed, greeting->sender.id) == NULL) {
-        canvass->hosts[slot] = (struct host){.state = HOST_ANSWERED, .greeting = *greeting};
-        canvass->count = slot + 1;
+        gb_greeting_may_be_named(greeting, discovery->own.name_hash) &&
+        gb_effect_find_member(discovery->listed, greeting->sender.id) == NULL) {
+        discovery->hosts[slot] = (struct host){.state = HOST_RESPONDED, .greeting = *greeting};
+        discovery->count = slot + 1;
     }
 }
 
-/* Refusals are the normal case here, and `choose` explains those that matter. */
-static void ignore_line(void *arg, enum goblin_log_level level, const char *text)
+/* Discards the log messages of peers.c. Refused connections are normal here, and choose_action
+ * explains those that matter. */
+static void ignore_log(void *arg, enum goblin_log_level level, const char *text)
 {
     (void)arg;
     (void)level;
     (void)text;
 }
 
-static int ask(struct canvass *canvass, struct gb_peers *peers, int64_t listen_ms,
-               struct gb_cluster_init_options *options, void (*say)(const char *text))
+/* Polls the peer connections until it is safe to join, or until it is safe to found and `listen_ms`
+ * has passed. Stores the choice in `options`. Returns GOBLIN_OK or -EINTR. */
+static int poll_until_decided(struct discovery *discovery, struct gb_peers *peers,
+                              int64_t listen_ms, struct gb_cluster_init_options *options,
+                              void (*report)(const char *text))
 {
-    struct gb_complaint complaint = {.state = GB_COMPLAINT_NONE};
+    struct gb_complaint warning = {.state = GB_COMPLAINT_NONE};
     int64_t found_at_ms = gb_clock_read_ms(CLOCK_BOOTTIME) + listen_ms;
     while (options->interrupted == NULL || *options->interrupted == 0) {
         struct pollfd fds[GB_PEERS_FDS];
@@ -206,14 +238,14 @@ static int ask(struct canvass *canvass, struct gb_peers *peers, int64_t listen_m
         gb_peers_read(peers, fds, now_ms);
         gb_peers_deliver(peers);
         (void)gb_peers_flush(peers);
-        enum choice choice = choose(canvass, &running, &why);
+        enum choice choice = choose_action(discovery, &running, &why);
         if (choice == CHOICE_JOIN || (choice == CHOICE_FOUND && now_ms >= found_at_ms)) {
             options->join = running;
             options->await_all = choice == CHOICE_FOUND;
             return GOBLIN_OK;
         }
-        if (why.text[0] != '\0' && gb_complaint_raise(&complaint, why.text, now_ms)) {
-            say(why.text);
+        if (why.text[0] != '\0' && gb_complaint_raise(&warning, why.text, now_ms)) {
+            report(why.text);
         }
     }
     return -EINTR;
@@ -223,35 +255,37 @@ int gb_cluster_canvass(struct gb_cluster_init_options *options,
                        const struct gb_cluster_options *node, void (*say)(const char *text),
                        struct goblin_error *error)
 {
-    struct canvass canvass = {.listed = &options->members};
+    struct discovery discovery = {.listed = &options->members};
     struct gb_cluster_options settings = *node;
     int rc = gb_directory_check_vacant(options->dir, error);
     if (rc == -EEXIST) {
         return GOBLIN_EXISTS;
     }
     rc = rc < 0 ? rc : gb_directory_check_no_store(options->dir, error);
-    rc = rc < 0 ? rc : gb_setup_propose(&canvass.own, options, error);
+    rc = rc < 0 ? rc : gb_setup_propose(&discovery.own, options, error);
     rc = rc < 0 ? rc : gb_peers_settle_options(&settings, error);
-    const struct gb_peers_options how = {.settings = &settings,
-                                         .listen = settings.peer_listen,
-                                         .id = options->id,
-                                         .arg = &canvass,
-                                         .introduce = introduce,
-                                         .attempted = attempted,
-                                         .turned_away = turned_away,
-                                         .log = ignore_line};
+    /* The cluster id stays 0, so every connection is closed after the greetings. */
+    const struct gb_peers_options peer_options = {.settings = &settings,
+                                                  .listen = settings.peer_listen,
+                                                  .id = options->id,
+                                                  .arg = &discovery,
+                                                  .introduce = fill_greeting,
+                                                  .attempted = on_dial_result,
+                                                  .turned_away = on_refused,
+                                                  .log = ignore_log};
     struct gb_peers *peers = NULL;
-    rc = rc < 0 ? rc : gb_peers_create(&peers, &how, error);
+    rc = rc < 0 ? rc : gb_peers_create(&peers, &peer_options, error);
     if (rc < 0) {
         return rc;
     }
     for (unsigned i = 0; i < options->members.count; i++) {
         if (options->members.list[i].id != options->id) {
-            canvass.hosts[canvass.count++].member = &options->members.list[i];
+            discovery.hosts[discovery.count++].member = &options->members.list[i];
         }
     }
     gb_peers_set_members(peers, &options->members);
-    rc = ask(&canvass, peers, LISTEN_ELECTIONS * (int64_t)settings.election_ms, options, say);
+    rc = poll_until_decided(&discovery, peers, LISTEN_ELECTIONS * (int64_t)settings.election_ms,
+                            options, say);
     gb_peers_destroy(peers);
     return rc < 0 ? gb_explain_fail(error, rc, "interrupted") : GOBLIN_OK;
 }

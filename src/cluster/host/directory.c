@@ -1,4 +1,7 @@
-/* Creating a node's directory. Root may work in another user's, so no link in it is followed. */
+/*
+ * Creates and locks a node's directory. Root may run these functions in another user's directory,
+ * so they follow no symbolic link inside it.
+ */
 #include "cluster/host/directory.h"
 
 #include <dirent.h>
@@ -16,23 +19,25 @@
 #define UNFINISHED   GB_LAYOUT_SIZE ".unfinished"
 #define DIR_FLAGS    (O_RDONLY | O_DIRECTORY | O_CLOEXEC)
 #define DIR_MODE     0750
-#define LOCK_TRIES   200u /* a killed creation may still be exiting */
+#define LOCK_TRIES   200u /* a killed command that holds the lock may still be exiting */
 #define LOCK_STEP_NS 10000000
 
-static int fail(struct goblin_error *error, int rc, const char *path)
+static int fail_with_path(struct goblin_error *error, int rc, const char *path)
 {
     return gb_explain_fail(error, rc, "%s: %s", path, strerror(-rc));
 }
 
-static bool has(int dir_fd, const char *name)
+static bool has_file(int dir_fd, const char *name)
 {
     struct stat status;
     return fstatat(dir_fd, name, &status, AT_SYMLINK_NOFOLLOW) == 0;
 }
 
-/* ---- owners -------------------------------------------------------------------------------- */
+/* ---- ownership ------------------------------------------------------------------------------ */
 
-static void give_like(int at_fd, const char *model, int fd)
+/* If the process runs as root, gives `fd` the owner and group of the file `model`, a path relative
+ * to `at_fd`. */
+static void copy_owner(int at_fd, const char *model, int fd)
 {
     struct stat status;
     if (geteuid() == 0 && fstatat(at_fd, model, &status, 0) == 0) {
@@ -42,19 +47,19 @@ static void give_like(int at_fd, const char *model, int fd)
 
 void gb_directory_give(const char *path, int fd)
 {
-    give_like(AT_FDCWD, path, fd);
+    copy_owner(AT_FDCWD, path, fd);
 }
 
-/* Makes it durably, with the owner of its parent. 0 or an errno. */
+/* Creates a directory durably, with the owner of its parent. Returns 0 or a negative errno. */
 static int make_directory(int at_fd, const char *name)
 {
     int fd = mkdirat(at_fd, name, DIR_MODE) == 0 ? openat(at_fd, name, DIR_FLAGS | O_NOFOLLOW) : -1;
     if (fd < 0) {
         return -errno;
     }
-    give_like(fd, "..", fd);
+    copy_owner(fd, "..", fd);
     int parent_fd = openat(fd, "..", DIR_FLAGS);
-    if (parent_fd >= 0) { /* it need not be readable */
+    if (parent_fd >= 0) { /* the parent may be unreadable */
         (void)fsync(parent_fd);
         (void)close(parent_fd);
     }
@@ -67,13 +72,13 @@ int gb_directory_renew_data(const char *path, struct goblin_error *error)
     char data[PATH_MAX];
     (void)snprintf(data, sizeof(data), "%s/" GB_LAYOUT_DATA, path);
     int rc = make_directory(AT_FDCWD, data);
-    return rc < 0 && rc != -EEXIST ? fail(error, rc, data) : GOBLIN_OK;
+    return rc < 0 && rc != -EEXIST ? fail_with_path(error, rc, data) : GOBLIN_OK;
 }
 
 /* ---- removing ------------------------------------------------------------------------------ */
 
-/* docs/internals/format.md lists them. */
-static bool is_of_a_store(const char *name)
+/* Returns whether a store has files of this name. docs/internals/format.md lists them. */
+static bool is_store_file(const char *name)
 {
     static const char *const names[] = {"GOBLIN",  "STATE",      "PENDING",
                                         "BATCHES", "CHECKPOINT", "CHECKPOINT.new"};
@@ -84,7 +89,8 @@ static bool is_of_a_store(const char *name)
     return known;
 }
 
-/* Any other file stays, and with it the directory. */
+/* Removes the store directory `name`. Deletes only a store's own files; if any other file is there,
+ * the directory stays and an error is returned. */
 static int remove_store(int dir_fd, const char *name)
 {
     int fd = openat(dir_fd, name, DIR_FLAGS | O_NOFOLLOW);
@@ -97,7 +103,7 @@ static int remove_store(int dir_fd, const char *name)
         return -ENOMEM;
     }
     for (const struct dirent *entry = NULL; (entry = readdir(listing)) != NULL;) {
-        if (is_of_a_store(entry->d_name)) {
+        if (is_store_file(entry->d_name)) {
             (void)unlinkat(fd, entry->d_name, 0);
         }
     }
@@ -105,10 +111,11 @@ static int remove_store(int dir_fd, const char *name)
     return unlinkat(dir_fd, name, AT_REMOVEDIR) == 0 ? 0 : -errno;
 }
 
-/* The mark goes last, so that this can be interrupted too. */
-static int remove_remains(int dir_fd)
+/* Removes the stores of an unfinished creation, if the marker exists. The marker is removed last,
+ * so this function too can be interrupted safely. */
+static int remove_unfinished(int dir_fd)
 {
-    if (!has(dir_fd, UNFINISHED)) {
+    if (!has_file(dir_fd, UNFINISHED)) {
         return 0;
     }
     int journal = remove_store(dir_fd, GB_LAYOUT_JOURNAL);
@@ -123,9 +130,9 @@ static int remove_remains(int dir_fd)
 
 static int check_vacant(int dir_fd, const char *path, struct goblin_error *error)
 {
-    bool has_size = has(dir_fd, GB_LAYOUT_SIZE);
-    bool has_journal = has(dir_fd, GB_LAYOUT_JOURNAL);
-    if (!has_size && has(dir_fd, UNFINISHED)) {
+    bool has_size = has_file(dir_fd, GB_LAYOUT_SIZE);
+    bool has_journal = has_file(dir_fd, GB_LAYOUT_JOURNAL);
+    if (!has_size && has_file(dir_fd, UNFINISHED)) {
         return GOBLIN_OK;
     }
     if (has_journal) {
@@ -136,7 +143,7 @@ static int check_vacant(int dir_fd, const char *path, struct goblin_error *error
             error, -EEXIST,
             "%s holds other data, or a node that has lost its journal: " GB_LAYOUT_NEW_ID, path);
     }
-    return has(dir_fd, GB_LAYOUT_DATA)
+    return has_file(dir_fd, GB_LAYOUT_DATA)
                ? gb_explain_fail(error, -EEXIST, "%s holds other data: use an empty directory",
                                  path)
                : GOBLIN_OK;
@@ -146,7 +153,7 @@ int gb_directory_check_vacant(const char *path, struct goblin_error *error)
 {
     int fd = open(path, DIR_FLAGS);
     if (fd < 0) {
-        return errno == ENOENT ? GOBLIN_OK : fail(error, -errno, path);
+        return errno == ENOENT ? GOBLIN_OK : fail_with_path(error, -errno, path);
     }
     int rc = check_vacant(fd, path, error);
     (void)close(fd);
@@ -155,21 +162,22 @@ int gb_directory_check_vacant(const char *path, struct goblin_error *error)
 
 int gb_directory_check_no_store(const char *path, struct goblin_error *error)
 {
-    char identity[PATH_MAX];
-    (void)snprintf(identity, sizeof(identity), "%s/GOBLIN", path);
-    return has(AT_FDCWD, identity)
+    char superblock[PATH_MAX];
+    (void)snprintf(superblock, sizeof(superblock), "%s/GOBLIN", path);
+    return has_file(AT_FDCWD, superblock)
                ? gb_explain_fail(error, -ENOTEMPTY, "%s holds a store, not a cluster node", path)
                : GOBLIN_OK;
 }
 
-static int lock(const struct gb_directory *directory, struct goblin_error *error)
+/* Locks the directory, retrying for about two seconds. Returns -EBUSY if it stays locked. */
+static int lock_directory(const struct gb_directory *directory, struct goblin_error *error)
 {
     for (unsigned i = 0; i < LOCK_TRIES; i++) {
         if (flock(directory->fd, LOCK_EX | LOCK_NB) == 0) {
             return GOBLIN_OK;
         }
         if (errno != EWOULDBLOCK) {
-            return fail(error, -errno, directory->path);
+            return fail_with_path(error, -errno, directory->path);
         }
         (void)nanosleep(&(struct timespec){.tv_nsec = LOCK_STEP_NS}, NULL);
     }
@@ -180,22 +188,23 @@ int gb_directory_lock(struct gb_directory *directory, const char *path, struct g
 {
     *directory = (struct gb_directory){.path = path, .fd = open(path, DIR_FLAGS)};
     if (directory->fd < 0) {
-        return fail(error, -errno, path);
+        return fail_with_path(error, -errno, path);
     }
-    int rc = lock(directory, error);
+    int rc = lock_directory(directory, error);
     if (rc < 0) {
         (void)close(directory->fd);
     }
     return rc;
 }
 
-static int lay_out(int dir_fd)
+/* Creates the marker durably, and only then the directories of the two stores. */
+static int create_marker_and_dirs(int dir_fd)
 {
     int fd = openat(dir_fd, UNFINISHED, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0640);
     if (fd < 0) {
         return -errno;
     }
-    give_like(dir_fd, ".", fd);
+    copy_owner(dir_fd, ".", fd);
     (void)close(fd);
     int rc = fsync(dir_fd) == 0 ? make_directory(dir_fd, GB_LAYOUT_DATA) : -errno;
     return rc < 0 ? rc : make_directory(dir_fd, GB_LAYOUT_JOURNAL);
@@ -205,29 +214,29 @@ int gb_directory_begin(struct gb_directory *directory, const char *path, struct 
 {
     int rc = make_directory(AT_FDCWD, path);
     if (rc < 0 && rc != -EEXIST) {
-        return fail(error, rc, path);
+        return fail_with_path(error, rc, path);
     }
     *directory =
         (struct gb_directory){.path = path, .fd = open(path, DIR_FLAGS), .is_new = rc == 0};
     if (directory->fd < 0) {
-        return fail(error, -errno, path);
+        return fail_with_path(error, -errno, path);
     }
-    rc = lock(directory, error);
+    rc = lock_directory(directory, error);
     rc = rc < 0 ? rc : check_vacant(directory->fd, path, error);
     if (rc < 0) {
         (void)close(directory->fd);
         return rc;
     }
-    rc = remove_remains(directory->fd);
+    rc = remove_unfinished(directory->fd);
     if (rc < 0) {
         (void)close(directory->fd);
         return gb_explain_fail(error, rc, "%s holds an unfinished node that cannot be removed: %s",
                                path, strerror(-rc));
     }
-    rc = lay_out(directory->fd);
+    rc = create_marker_and_dirs(directory->fd);
     if (rc < 0) {
         gb_directory_abort(directory);
-        return fail(error, rc, path);
+        return fail_with_path(error, rc, path);
     }
     return GOBLIN_OK;
 }
@@ -241,6 +250,8 @@ int gb_directory_commit(struct gb_directory *directory, const struct gb_layout_p
     if (fd >= 0) {
         (void)close(fd);
     }
+    /* If the rename cannot be made durable, rename the marker back, so that the abort removes the
+     * stores. */
     if (rc >= 0 && renameat(dir_fd, UNFINISHED, dir_fd, GB_LAYOUT_SIZE) != 0) {
         rc = -errno;
     } else if (rc >= 0 && fsync(dir_fd) != 0) {
@@ -249,7 +260,7 @@ int gb_directory_commit(struct gb_directory *directory, const struct gb_layout_p
     }
     if (rc < 0) {
         gb_directory_abort(directory);
-        return fail(error, rc, directory->path);
+        return fail_with_path(error, rc, directory->path);
     }
     (void)close(dir_fd);
     return GOBLIN_OK;
@@ -257,7 +268,7 @@ int gb_directory_commit(struct gb_directory *directory, const struct gb_layout_p
 
 void gb_directory_abort(struct gb_directory *directory)
 {
-    if (remove_remains(directory->fd) == 0 && directory->is_new) {
+    if (remove_unfinished(directory->fd) == 0 && directory->is_new) {
         (void)rmdir(directory->path);
     }
     (void)close(directory->fd);

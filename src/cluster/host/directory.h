@@ -1,10 +1,13 @@
 /*
- * Creating a node's directory so that it is either whole or out of the way.
+ * Creates a node's directory so that an interrupted creation is never mistaken for a node and does
+ * not block the next attempt.
  *
- * The file `size.unfinished` is made before the stores and renamed to `size` after them. While it
- * exists without `size`, the stores are known to be the remains of a creation and may be removed.
+ * The marker file `size.unfinished` is created before the stores, and renamed to `size` once they
+ * are complete. While the marker exists without `size`, the stores are known to be left from an
+ * unfinished creation and may be removed.
  *
- * Threads: one at a time. Errors are explained.
+ * Threads: one at a time.
+ * Errors: a negative code, with a message in `error`.
  */
 #ifndef GB_CLUSTER_DIRECTORY_H
 #define GB_CLUSTER_DIRECTORY_H
@@ -13,31 +16,38 @@
 
 struct gb_directory {
     const char *path; /* borrowed */
-    int fd;           /* locked, so that two creations do not meet */
+    int fd;           /* locked with flock, to exclude other commands */
+    /* gb_directory_begin created the directory, so an abort removes it. */
     bool is_new;
 };
 
-/* -EEXIST: `path` holds a node, or something else in the place of one. Changes nothing. */
+/* Checks that a node can be created in `path`. Returns -EEXIST if `path` holds a node, or other
+ * files with the names that a node uses. Changes nothing. */
 int gb_directory_check_vacant(const char *path, struct goblin_error *error);
 
-/* -ENOTEMPTY: `path` is the directory of a store, standalone or of a node. */
+/* Returns -ENOTEMPTY if `path` is the directory of a store, either standalone or within a node. */
 int gb_directory_check_no_store(const char *path, struct goblin_error *error);
 
-/* Removes what an earlier creation left, and makes empty directories for the stores. After success,
- * gb_directory_commit or gb_directory_abort is due. */
+/* Begins a creation: locks `path`, creating it if needed, removes the remains of an unfinished
+ * creation, and makes the marker and empty directories for the stores. After success, the caller
+ * must call gb_directory_commit or gb_directory_abort. */
 int gb_directory_begin(struct gb_directory *directory, const char *path,
                        struct goblin_error *error);
-/* Aborts if it fails. */
+/* Writes the sizes in `plan` to the marker and renames it, which completes the node. Aborts the
+ * creation on failure. Unlocks the directory in either case. */
 int gb_directory_commit(struct gb_directory *directory, const struct gb_layout_plan *plan,
                         struct goblin_error *error);
+/* Removes the stores and the marker, and unlocks the directory. */
 void gb_directory_abort(struct gb_directory *directory);
 
-/* Locks the directory of an existing node against other commands. The caller closes `fd`. */
+/* Locks the directory of an existing node against other commands. The caller unlocks it by closing
+ * `directory->fd`. */
 int gb_directory_lock(struct gb_directory *directory, const char *path, struct goblin_error *error);
 
-/* Makes the directory of the data store if it is missing. */
+/* Creates the directory of the data store if it is missing. */
 int gb_directory_renew_data(const char *path, struct goblin_error *error);
-/* Under root, gives what has just been created in the directory `path` to its owner. */
+/* If the process runs as root, gives the new file `fd` the owner and group of the directory
+ * `path`. */
 void gb_directory_give(const char *path, int fd);
 
 #endif

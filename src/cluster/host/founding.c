@@ -1,4 +1,7 @@
-/* The conditions under which a new node helps to found its cluster. */
+/*
+ * Decides when a new node may take part in its cluster's first election. founding.h describes the
+ * method.
+ */
 #include "cluster/host/founding.h"
 
 #include <errno.h>
@@ -11,9 +14,9 @@
 
 #define AWAIT_ALL "await-all"
 
-/* ---- the file ------------------------------------------------------------------------------ */
+/* ---- the file `await-all` ------------------------------------------------------------------- */
 
-static const char *path_of(char path[PATH_MAX], const char *dir)
+static const char *await_all_path(char path[PATH_MAX], const char *dir)
 {
     (void)snprintf(path, PATH_MAX, "%s/" AWAIT_ALL, dir);
     return path;
@@ -38,7 +41,7 @@ int gb_founding_require_all(const char *dir)
 bool gb_founding_requires_all(const char *dir)
 {
     char path[PATH_MAX];
-    return access(path_of(path, dir), F_OK) == 0 || errno != ENOENT;
+    return access(await_all_path(path, dir), F_OK) == 0 || errno != ENOENT;
 }
 
 void gb_founding_init(struct gb_founding *founding, const char *dir, const struct gb_greeting *own,
@@ -63,13 +66,13 @@ void gb_founding_end(struct gb_founding *founding)
 {
     char path[PATH_MAX];
     if (founding->rule == GB_FOUNDING_AWAIT_ALL) {
-        (void)unlink(path_of(path, founding->dir));
+        (void)unlink(await_all_path(path, founding->dir));
     }
     founding->rule = GB_FOUNDING_OVER;
     founding->count = 0;
 }
 
-/* ---- replies ------------------------------------------------------------------------------- */
+/* ---- the state of the other members --------------------------------------------------------- */
 
 static struct gb_founding_peer *find_peer(struct gb_founding *founding, uint64_t id)
 {
@@ -81,6 +84,7 @@ static struct gb_founding_peer *find_peer(struct gb_founding *founding, uint64_t
     return NULL;
 }
 
+/* Returns the first member in the state `reply`, or NULL. */
 static const struct gb_founding_peer *find_reply(const struct gb_founding *founding,
                                                  enum gb_founding_reply reply)
 {
@@ -92,13 +96,16 @@ static const struct gb_founding_peer *find_reply(const struct gb_founding *found
     return NULL;
 }
 
-static bool is_rival(const struct gb_founding *founding, const struct gb_greeting *greeting)
+/* Returns whether the greeting comes from a node of another cluster that may have the same name. */
+static bool is_other_cluster(const struct gb_founding *founding, const struct gb_greeting *greeting)
 {
     return greeting != NULL && greeting->phase != GB_PHASE_BLANK &&
            greeting->cluster_id != founding->cluster_id &&
            gb_greeting_may_be_named(greeting, founding->name_hash);
 }
 
+/* Switches to GB_FOUNDING_AWAIT_ALL and records that in the directory. Returns 0 or a negative
+ * errno. */
 static int await_all(struct gb_founding *founding)
 {
     bool recorded = founding->rule == GB_FOUNDING_AWAIT_ALL;
@@ -106,7 +113,6 @@ static int await_all(struct gb_founding *founding)
     return recorded ? 0 : gb_founding_require_all(founding->dir);
 }
 
-/* A rival that stops answering stays a rival. */
 int gb_founding_note_attempt(struct gb_founding *founding, uint64_t id,
                              const struct gb_greeting *greeting, bool accepted)
 {
@@ -114,16 +120,18 @@ int gb_founding_note_attempt(struct gb_founding *founding, uint64_t id,
     if (peer == NULL) {
         return 0;
     }
-    if (is_rival(founding, greeting)) {
+    if (is_other_cluster(founding, greeting)) {
         peer->reply = GB_FOUNDING_RIVAL;
         peer->rival_id = greeting->cluster_id;
         return await_all(founding);
     }
+    /* A later attempt does not undo what a roster has shown. A member of another cluster that stops
+     * responding still counts as a member of that cluster. */
     if (peer->reply == GB_FOUNDING_OURS || peer->reply == GB_FOUNDING_REMOVED ||
         (peer->reply == GB_FOUNDING_RIVAL && greeting == NULL)) {
         return 0;
     }
-    if (accepted && greeting != NULL) { /* format 1 has no roster to wait for */
+    if (accepted && greeting != NULL) { /* a peer of format 1 sends no roster */
         peer->reply = greeting->sender.format == 1 ? GB_FOUNDING_OURS : GB_FOUNDING_PENDING;
     } else {
         peer->reply = GB_FOUNDING_SILENT;
@@ -131,8 +139,10 @@ int gb_founding_note_attempt(struct gb_founding *founding, uint64_t id,
     return 0;
 }
 
-/* A roster has a hint if the receiver is no member, and an entry if it once was removed. */
-static bool tells_of_removal(const struct gb_message *roster, uint64_t id)
+/* Returns whether a roster shows that node `id`, its receiver, was removed. The roster's `hint` is
+ * nonzero if the receiver is not a member now, and an entry's `since` is nonzero if that id was
+ * removed at some time. */
+static bool reports_removal(const struct gb_message *roster, uint64_t id)
 {
     bool removed = roster->hint != 0;
     struct gb_inbuf in = gb_codec_reader(roster->body);
@@ -151,7 +161,7 @@ int gb_founding_note_message(struct gb_founding *founding, const struct gb_sende
     if (peer == NULL || !gb_message_decode(&message, bytes) || message.type != GB_MESSAGE_ROSTER) {
         return 0;
     }
-    bool removed = tells_of_removal(&message, founding->id);
+    bool removed = reports_removal(&message, founding->id);
     peer->reply = removed ? GB_FOUNDING_REMOVED : GB_FOUNDING_OURS;
     return removed ? await_all(founding) : 0;
 }
@@ -159,6 +169,7 @@ int gb_founding_note_message(struct gb_founding *founding, const struct gb_sende
 bool gb_founding_admits(const struct gb_founding *founding, struct goblin_slice bytes)
 {
     struct gb_message message;
+    /* A malformed message passes, so that the node rejects it. */
     if (founding->rule == GB_FOUNDING_OVER || !gb_message_decode(&message, bytes) ||
         message.type == GB_MESSAGE_ROSTER) {
         return true;
@@ -166,40 +177,42 @@ bool gb_founding_admits(const struct gb_founding *founding, struct goblin_slice 
     if (find_reply(founding, GB_FOUNDING_RIVAL) != NULL) {
         return false;
     }
-    /* A leader, or a candidate with a log, shows that the others have founded the cluster. */
-    bool founds =
+    /* Only the messages of a first election are held back. A message from a leader, or from a
+     * candidate whose log goes beyond index 1, shows that the other members have founded the
+     * cluster. */
+    bool is_first_election =
         message.type == GB_MESSAGE_VOTED || (message.type == GB_MESSAGE_VOTE && message.index <= 1);
-    return !founds || (find_reply(founding, GB_FOUNDING_PENDING) == NULL &&
-                       find_reply(founding, GB_FOUNDING_REMOVED) == NULL &&
-                       gb_founding_wait(founding).cause == GB_KV_WAIT_NONE);
+    return !is_first_election || (find_reply(founding, GB_FOUNDING_PENDING) == NULL &&
+                                  find_reply(founding, GB_FOUNDING_REMOVED) == NULL &&
+                                  gb_founding_wait(founding).cause == GB_KV_WAIT_NONE);
 }
 
-/* ---- reasons ------------------------------------------------------------------------------- */
+/* ---- reasons for waiting -------------------------------------------------------------------- */
 
 struct gb_kv_wait gb_founding_wait(const struct gb_founding *founding)
 {
-    const struct gb_founding_peer *rival = find_reply(founding, GB_FOUNDING_RIVAL);
-    const struct gb_founding_peer *silent = find_reply(founding, GB_FOUNDING_SILENT);
-    if (rival != NULL) {
-        return (struct gb_kv_wait){GB_KV_WAIT_RIVAL, rival->id};
+    const struct gb_founding_peer *other = find_reply(founding, GB_FOUNDING_RIVAL);
+    const struct gb_founding_peer *unreached = find_reply(founding, GB_FOUNDING_SILENT);
+    if (other != NULL) {
+        return (struct gb_kv_wait){GB_KV_WAIT_RIVAL, other->id};
     }
-    return silent != NULL && founding->rule == GB_FOUNDING_AWAIT_ALL
-               ? (struct gb_kv_wait){GB_KV_WAIT_ANSWER, silent->id}
+    return unreached != NULL && founding->rule == GB_FOUNDING_AWAIT_ALL
+               ? (struct gb_kv_wait){GB_KV_WAIT_ANSWER, unreached->id}
                : (struct gb_kv_wait){GB_KV_WAIT_NONE, 0};
 }
 
 bool gb_founding_explain(struct gb_founding *founding, int64_t now_ms, char *text, size_t size)
 {
     const struct gb_kv_wait wait = gb_founding_wait(founding);
-    const struct gb_founding_peer *rival = find_reply(founding, GB_FOUNDING_RIVAL);
+    const struct gb_founding_peer *other = find_reply(founding, GB_FOUNDING_RIVAL);
     bool removed = find_reply(founding, GB_FOUNDING_REMOVED) != NULL;
-    if (rival != NULL) {
+    if (other != NULL) {
         (void)snprintf(text, size,
                        "not founding a cluster: node %" PRIu64 " belongs to another cluster of "
                        "this name, %016" PRIx64 ". To join that one, create this node again with "
                        "--join and an unused id, and add it. If both are new, create them with "
                        "the same members and sizes",
-                       rival->id, rival->rival_id);
+                       other->id, other->rival_id);
     } else if (removed) {
         (void)snprintf(text, size,
                        "not founding a cluster: it exists already, and has removed node %" PRIu64

@@ -1,13 +1,22 @@
 /*
- * Keeps a new founding member from forking a cluster that exists already.
+ * Keeps a new founding member from founding a second copy of a cluster that exists already (ADR
+ * 48).
  *
- * Until it has followed a leader, such a node hears no votes before it has tried to reach every
- * other member, and none while one of them belongs to another cluster of the same name. Once it has
- * met such a cluster, or if `cluster start` created it, every member must have answered as its own.
- * A file in its directory keeps that rule across restarts. The same holds when a member of its own
- * cluster says that this node's id was removed.
+ * Problem: a node that is created again with the original member list looks like a founding member.
+ * A majority of such nodes could elect a leader with an empty log, next to the real cluster.
  *
- * Threads: the node's.
+ * Method: the host filters the node's incoming messages until the node has followed a leader. It
+ * drops the votes and vote requests of a first election until it has tried to reach every other
+ * member. It drops every message except rosters while a member belongs to another cluster of the
+ * same name. (A roster is the message that lists the incarnations and removals that its sender
+ * knows.) A stricter rule requires every member to have responded as a node of this cluster. That
+ * rule applies if `cluster start` created the node, once the node has met another cluster of its
+ * name, and once a member has reported that this node's id was removed.
+ *
+ * Invariants: the file `await-all` in the node's directory keeps the stricter rule across restarts.
+ * The rule is lifted only by gb_founding_end.
+ *
+ * Threads: only the node's thread, once the node runs.
  */
 #ifndef GB_CLUSTER_FOUNDING_H
 #define GB_CLUSTER_FOUNDING_H
@@ -15,18 +24,25 @@
 #include "cluster/peer/complaint.h"
 #include "cluster/wire/greeting.h"
 
+/* The condition on which the node may take part in a first election. */
 enum gb_founding_rule {
-    GB_FOUNDING_OVER, /* the node is not, or no longer, a new founding member */
+    GB_FOUNDING_OVER, /* none: the node is not, or no longer, a new founding member */
+    /* Every other member has been dialled, successfully or not. */
     GB_FOUNDING_TRY_ALL,
+    /* Every other member has responded as a node of this cluster. */
     GB_FOUNDING_AWAIT_ALL,
 };
 
+/* The outcome of contacting another founding member. */
 enum gb_founding_reply {
+    /* The first attempt has not ended, or the member's roster has not arrived yet. */
     GB_FOUNDING_PENDING,
-    GB_FOUNDING_SILENT, /* it was not reached, or is no node of a cluster of this name */
-    GB_FOUNDING_OURS,   /* and it has told whether it knows an earlier node with this node's id */
+    GB_FOUNDING_SILENT, /* it was not reached, or is not a node of a cluster of this name */
+    /* It is in this cluster, and has reported any earlier node with this node's id. */
+    GB_FOUNDING_OURS,
+    /* It belongs to another cluster of the same name. */
     GB_FOUNDING_RIVAL,
-    GB_FOUNDING_REMOVED, /* it knows that the cluster exists, and has removed this node's id */
+    GB_FOUNDING_REMOVED, /* it reports that the cluster exists and has removed this node's id */
 };
 
 struct gb_founding {
@@ -35,37 +51,45 @@ struct gb_founding {
     uint64_t id;
     uint64_t cluster_id;
     uint64_t name_hash;
+    /* The number of `peers`, the other founding members. */
     unsigned count;
     struct gb_founding_peer {
         uint64_t id;
         enum gb_founding_reply reply;
-        uint64_t rival_id; /* its cluster's */
+        uint64_t rival_id; /* for GB_FOUNDING_OTHER_CLUSTER: the id of that cluster */
     } peers[GB_KV_MEMBERS_MAX];
     struct gb_complaint complaint;
 };
 
-/* Makes the node in `dir` wait for every member. Durable. 0 or an errno. */
+/* Durably records that the node in `dir` must wait for every member. Returns 0 or a negative
+ * errno. */
 int gb_founding_require_all(const char *dir);
-/* Whether it still does. Such a node has never seen its cluster commit anything. */
+/* Returns whether the node in `dir` must still wait for every member. Such a node has never seen
+ * its cluster commit an entry. */
 bool gb_founding_requires_all(const char *dir);
 
+/* Chooses the rule from the node's own greeting and its directory. `members` includes the node. */
 void gb_founding_init(struct gb_founding *founding, const char *dir, const struct gb_greeting *own,
                       const struct gb_kv_members *members);
-/* The node has followed a leader, or is one. */
+/* Ends the filtering, and removes the file. Call it once the node has followed a leader or is
+ * one. */
 void gb_founding_end(struct gb_founding *founding);
 
-/* As `attempted` of gb_peers_options. 0, or the errno of a failure to record a rival. */
+/* Records the result of dialling member `id`; see `on_dial_result` in gb_peers_options. Returns 0,
+ * or a negative errno if meeting another cluster could not be recorded in the directory. */
 int gb_founding_note_attempt(struct gb_founding *founding, uint64_t id,
                              const struct gb_greeting *greeting, bool accepted);
-/* Learns from a message. 0, or the errno of a failure to record a removal. */
+/* Updates the sender's state if the message is a roster. Returns 0, or a negative errno if this
+ * node's removal could not be recorded in the directory. */
 int gb_founding_note_message(struct gb_founding *founding, const struct gb_sender *from,
                              struct goblin_slice bytes);
-/* Whether the node may be given this message. */
+/* Returns whether the message may be passed to the node. */
 bool gb_founding_admits(const struct gb_founding *founding, struct goblin_slice bytes);
 
-/* What the node is known to wait for. */
+/* Returns the member that is known to delay the founding, and the cause; or GB_KV_WAIT_NONE. */
 struct gb_kv_wait gb_founding_wait(const struct gb_founding *founding);
-/* True: `text` is a line that is due in the log. */
+/* Writes the reason why the node is not founding its cluster to `text`. Returns true if there is a
+ * reason and the rate limit allows logging it now. */
 bool gb_founding_explain(struct gb_founding *founding, int64_t now_ms, char *text, size_t size);
 
 #endif

@@ -5,54 +5,54 @@
 
 #include "base/thread.h"
 
-static void *serve(void *arg)
+static void *run_helper(void *arg)
 {
-    struct gb_helper_thread *errand = arg;
+    struct gb_helper_thread *helper = arg;
     for (;;) {
-        if (sem_wait(&errand->asked) != 0) {
+        if (sem_wait(&helper->asked) != 0) {
             continue;
         }
-        if (errand->stop) {
+        if (helper->stop) {
             return NULL;
         }
-        errand->result = errand->run(errand->arg);
-        errand->done = true;
-        (void)eventfd_write(errand->wake_fd, 1);
+        helper->result = helper->run(helper->arg);
+        helper->done = true;
+        (void)eventfd_write(helper->wake_fd, 1);
     }
 }
 
-int gb_helper_thread_start(struct gb_helper_thread *errand, const char *name)
+int gb_helper_thread_start(struct gb_helper_thread *helper, const char *name)
 {
-    (void)sem_init(&errand->asked, 0, 0);
-    int rc = gb_thread_start(&errand->thread, name, serve, errand);
-    errand->started = rc == 0;
+    (void)sem_init(&helper->asked, 0, 0);
+    int rc = gb_thread_start(&helper->thread, name, run_helper, helper);
+    helper->started = rc == 0;
     return rc;
 }
 
-void gb_helper_thread_stop(struct gb_helper_thread *errand)
+void gb_helper_thread_stop(struct gb_helper_thread *helper)
 {
-    if (errand->started) {
-        errand->stop = true;
-        (void)sem_post(&errand->asked);
-        (void)pthread_join(errand->thread, NULL);
-        (void)sem_destroy(&errand->asked);
-        errand->started = false;
+    if (helper->started) {
+        helper->stop = true;
+        (void)sem_post(&helper->asked);
+        (void)pthread_join(helper->thread, NULL);
+        (void)sem_destroy(&helper->asked);
+        helper->started = false;
     }
 }
 
-void gb_helper_thread_begin(struct gb_helper_thread *errand)
+void gb_helper_thread_begin(struct gb_helper_thread *helper)
 {
-    errand->busy = true;
-    (void)sem_post(&errand->asked);
+    helper->busy = true;
+    (void)sem_post(&helper->asked);
 }
 
-bool gb_helper_thread_take(struct gb_helper_thread *errand, int *result)
+bool gb_helper_thread_take(struct gb_helper_thread *helper, int *result)
 {
-    if (!errand->done) {
+    if (!helper->done) {
         return false;
     }
-    errand->done = false;
-    errand->busy = false;
-    *result = errand->result;
+    helper->done = false;
+    helper->busy = false;
+    *result = helper->result;
     return true;
 }

@@ -1,8 +1,9 @@
 /*
- * A thread that runs one blocking function on request, so that the node's thread never waits for a
- * sync.
+ * A thread that runs one blocking function on request, so that its owner never blocks. The node's
+ * thread uses helper threads for syncs, and the stall monitor uses one for its probe.
  *
- * Threads: all calls are the owner's. Between begin and take, `arg` belongs to the function.
+ * Threads: one owner calls all these functions. From gb_helper_thread_begin until
+ * gb_helper_thread_poll returns true, `arg` belongs to the running function.
  */
 #ifndef GB_CLUSTER_HELPER_THREAD_H
 #define GB_CLUSTER_HELPER_THREAD_H
@@ -13,25 +14,30 @@
 #include <stdbool.h>
 
 struct gb_helper_thread {
-    int (*run)(void *arg); /* the owner sets these three */
+    int (*run)(void *arg); /* the owner sets this field and the next two before the start */
     void *arg;
-    int wake_fd; /* an eventfd, written when the function has returned */
+    int wake_fd; /* an eventfd, written each time `run` has returned */
 
     pthread_t thread;
+    /* Posted to request a run, or the thread's exit. */
     sem_t asked;
     bool started;
+    /* A run has begun, and the owner has not collected its result yet. */
     bool busy;
     int result;
-    _Atomic bool done; /* publishes `result` */
+    _Atomic bool done; /* set after `result` is written */
     _Atomic bool stop;
 };
 
-int gb_helper_thread_start(struct gb_helper_thread *errand, const char *name);
-/* Waits for the function. Harmless for one that is zeroed and was not started. */
-void gb_helper_thread_stop(struct gb_helper_thread *errand);
-/* Not while it is busy. */
-void gb_helper_thread_begin(struct gb_helper_thread *errand);
-/* True once after each run. */
-bool gb_helper_thread_take(struct gb_helper_thread *errand, int *result);
+/* Starts the thread, which waits for requests. Returns 0 or a negative errno. */
+int gb_helper_thread_start(struct gb_helper_thread *helper, const char *name);
+/* Waits for a running function to return, and ends the thread. Does nothing for a zeroed struct
+ * that was never started. */
+void gb_helper_thread_stop(struct gb_helper_thread *helper);
+/* Requests one run of the function. The helper must not be busy. */
+void gb_helper_thread_begin(struct gb_helper_thread *helper);
+/* Returns true, once for each run, when the function has returned, and stores its result in
+ * *result. Does not block. */
+bool gb_helper_thread_take(struct gb_helper_thread *helper, int *result);
 
 #endif

@@ -1,9 +1,17 @@
 /*
- * Orders: calls on their way from a loop to the node's thread and back.
+ * Carries local calls from an event loop to the node's thread, and their responses back.
  *
- * The node answers each call by its deadline, unless its thread is blocked. So the loop keeps a
- * deadline too. When that passes, an order that is still queued is taken back. One that the node
- * holds is abandoned: its owner gets a stand-in with the error, and the node frees the original.
+ * Problem: the node responds to each call by the call's deadline, but cannot while its thread is
+ * blocked on the disk. The client needs a response then too, and the loop cannot free a call that
+ * the node still uses.
+ *
+ * Method: the loop keeps a slightly later deadline of its own. If the call is still queued when
+ * that deadline passes, the loop removes the call from the queue and fails it. If the node holds
+ * the call, the loop abandons it: the call's owner gets a substitute call that carries the error,
+ * and the node frees the original when it is done.
+ *
+ * Invariants: a call leaves the queue only under the cluster's lock. A held call becomes either
+ * complete or abandoned, by one compare-and-swap, so the owner's `done` runs exactly once.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -11,128 +19,142 @@
 #include "base/assert.h"
 #include "cluster/host/run.h"
 
-#define GRACE_MS 500 /* for the node's own answer, which is more exact */
+#define GRACE_MS 500 /* extra time for the node's own timeout response, which is more precise */
 
 struct gb_local_call *gb_run_create_order(struct gb_loop *loop,
-                                          void (*done)(struct gb_local_call *order), void *owner)
+                                          void (*done)(struct gb_local_call *local_call),
+                                          void *owner)
 {
-    struct gb_local_call *order = calloc(1, sizeof(*order));
-    if (order != NULL) {
-        order->cluster = gb_run_cluster_of(loop->backend);
-        order->loop = loop;
-        order->done = done;
-        order->owner = owner;
+    struct gb_local_call *local_call = calloc(1, sizeof(*local_call));
+    if (local_call != NULL) {
+        local_call->cluster = gb_run_cluster_of(loop->backend);
+        local_call->loop = loop;
+        local_call->done = done;
+        local_call->owner = owner;
     }
-    return order;
+    return local_call;
 }
 
-void gb_run_destroy_order(struct gb_local_call *order)
+void gb_run_destroy_order(struct gb_local_call *local_call)
 {
-    GB_ASSERT(!gb_wheel_is_armed(&order->deadline));
-    order->cluster->call_bytes -= order->counted_bytes;
-    gb_call_fini(&order->call);
-    free(order);
+    GB_ASSERT(!gb_wheel_is_armed(&local_call->deadline));
+    local_call->cluster->call_bytes -= local_call->counted_bytes;
+    gb_call_fini(&local_call->call);
+    free(local_call);
 }
 
-/* ---- the loop's side ----------------------------------------------------------------------- */
+/* ---- on the event loop ---------------------------------------------------------------------- */
 
-static void refuse(struct gb_local_call *order, int status)
+/* Completes the call with the error `status`, and counts that error for the node's status. */
+static void fail_call(struct gb_local_call *local_call, int status)
 {
-    struct gb_cluster *cluster = order->cluster;
+    struct gb_cluster *cluster = local_call->cluster;
     (void)pthread_mutex_lock(&cluster->lock);
     cluster->refusals.unavailable += status == GB_KV_EUNAVAILABLE;
     cluster->refusals.unknown += status == GB_KV_EUNKNOWN;
     (void)pthread_mutex_unlock(&cluster->lock);
-    gb_call_set_status(&order->call, status);
-    order->done(order);
+    gb_call_set_status(&local_call->call, status);
+    local_call->done(local_call);
 }
 
-static bool take_back(struct gb_local_call *order)
+/* Removes the call from the queue. Returns false if the node has already taken it. */
+static bool remove_if_queued(struct gb_local_call *local_call)
 {
-    struct gb_cluster *cluster = order->cluster;
+    struct gb_cluster *cluster = local_call->cluster;
     (void)pthread_mutex_lock(&cluster->lock);
-    bool queued = order->state == GB_LOCAL_CALL_QUEUED;
+    bool queued = local_call->state == GB_LOCAL_CALL_QUEUED;
     if (queued) {
-        TAILQ_REMOVE(&cluster->orders, order, queue);
+        TAILQ_REMOVE(&cluster->orders, local_call, queue);
     }
     (void)pthread_mutex_unlock(&cluster->lock);
     return queued;
 }
 
-static void lapse(struct gb_deadline *deadline)
+/* Fails a call whose deadline on the loop has passed. */
+static void on_timeout(struct gb_deadline *deadline)
 {
-    struct gb_local_call *order =
+    struct gb_local_call *local_call =
         (void *)((char *)deadline - offsetof(struct gb_local_call, deadline));
-    if (take_back(order)) {
-        refuse(order, GB_KV_EUNAVAILABLE);
+    if (remove_if_queued(local_call)) {
+        fail_call(local_call, GB_KV_EUNAVAILABLE);
         return;
     }
-    struct gb_local_call *stand_in = gb_run_create_order(order->loop, order->done, order->owner);
-    if (stand_in == NULL) {
-        gb_loop_arm(order->loop, deadline, order->loop->now_ms + GRACE_MS);
+    /* The node has taken the call. Allocate the substitute before abandoning the call; without
+     * memory, try again later. */
+    struct gb_local_call *substitute =
+        gb_run_create_order(local_call->loop, local_call->done, local_call->owner);
+    if (substitute == NULL) {
+        gb_loop_arm(local_call->loop, deadline, local_call->loop->now_ms + GRACE_MS);
         return;
     }
-    stand_in->call.kind = stand_in->kind = order->kind;
-    stand_in->watcher = order->watcher;
+    substitute->call.kind = substitute->kind = local_call->kind;
+    substitute->watcher = local_call->watcher;
     enum gb_local_call_state held = GB_LOCAL_CALL_HELD;
-    if (atomic_compare_exchange_strong(&order->state, &held, GB_LOCAL_CALL_ABANDONED)) {
-        refuse(stand_in, gb_call_only_reads(stand_in->kind) ? GB_KV_EUNAVAILABLE : GB_KV_EUNKNOWN);
+    /* Once the call is abandoned, the node may free it at any time. An abandoned write may still be
+     * committed, so its outcome is unknown. */
+    if (atomic_compare_exchange_strong(&local_call->state, &held, GB_LOCAL_CALL_ABANDONED)) {
+        fail_call(substitute,
+                  gb_call_only_reads(substitute->kind) ? GB_KV_EUNAVAILABLE : GB_KV_EUNKNOWN);
     } else {
-        gb_run_destroy_order(stand_in); /* the answer is on its way */
+        gb_run_destroy_order(substitute); /* the node has just completed the call */
     }
 }
 
-int gb_run_send(struct gb_local_call *order)
+int gb_run_send(struct gb_local_call *local_call)
 {
-    struct gb_cluster *cluster = order->cluster;
-    int64_t due_ms = order->loop->now_ms + order->call.timeout_ms + GRACE_MS;
-    uint64_t bytes = sizeof(*order) + order->call.request.capacity;
-    bool taken = gb_run_take_bytes(cluster, bytes);
-    order->counted_bytes += taken ? bytes : 0;
-    order->kind = order->call.kind;
+    struct gb_cluster *cluster = local_call->cluster;
+    int64_t due_ms = local_call->loop->now_ms + local_call->call.timeout_ms + GRACE_MS;
+    uint64_t bytes = sizeof(*local_call) + local_call->call.request.capacity;
+    bool reserved = gb_run_take_bytes(cluster, bytes);
+    local_call->counted_bytes += reserved ? bytes : 0;
+    local_call->kind = local_call->call.kind;
     (void)pthread_mutex_lock(&cluster->lock);
-    int rc = cluster->closed ? GB_KV_EUNAVAILABLE : taken ? GB_PENDING : -EBUSY;
+    int rc = cluster->closed ? GB_KV_EUNAVAILABLE : reserved ? GB_PENDING : -EBUSY;
+    /* If the queue is not empty, the sender of an earlier call wakes the node. */
     bool wakes = rc == GB_PENDING && TAILQ_EMPTY(&cluster->orders);
     if (rc == GB_PENDING) {
-        atomic_store_explicit(&order->state, GB_LOCAL_CALL_QUEUED, memory_order_relaxed);
-        TAILQ_INSERT_TAIL(&cluster->orders, order, queue);
+        atomic_store_explicit(&local_call->state, GB_LOCAL_CALL_QUEUED, memory_order_relaxed);
+        TAILQ_INSERT_TAIL(&cluster->orders, local_call, queue);
     }
-    cluster->refusals.overload += !taken;
+    cluster->refusals.overload += !reserved;
     (void)pthread_mutex_unlock(&cluster->lock);
     if (wakes) {
         gb_run_wake(cluster);
     }
     if (rc == GB_PENDING) {
-        order->deadline.fire = lapse;
-        gb_loop_arm(order->loop, &order->deadline, due_ms);
+        local_call->deadline.fire = on_timeout;
+        gb_loop_arm(local_call->loop, &local_call->deadline, due_ms);
     }
     return rc;
 }
 
-static void come_back(struct gb_post *post)
+/* Passes the node's response to the call's owner. A read that succeeded is failed if the node is
+ * stalled by now, because a stalled node serves no reads. */
+static void on_response_posted(struct gb_post *post)
 {
-    struct gb_local_call *order = (void *)((char *)post - offsetof(struct gb_local_call, post));
-    gb_wheel_drop(&order->loop->wheel, &order->deadline);
-    if (gb_call_only_reads(order->kind) && gb_stall_is_on(&order->cluster->stall) &&
-        gb_call_status(&order->call) == GOBLIN_OK) {
-        refuse(order, GB_KV_EUNAVAILABLE);
+    struct gb_local_call *local_call =
+        (void *)((char *)post - offsetof(struct gb_local_call, post));
+    gb_wheel_drop(&local_call->loop->wheel, &local_call->deadline);
+    if (gb_call_only_reads(local_call->kind) && gb_stall_is_on(&local_call->cluster->stall) &&
+        gb_call_status(&local_call->call) == GOBLIN_OK) {
+        fail_call(local_call, GB_KV_EUNAVAILABLE);
     } else {
-        order->done(order);
+        local_call->done(local_call);
     }
 }
 
-/* ---- the node's side ----------------------------------------------------------------------- */
+/* ---- on the node's thread ------------------------------------------------------------------- */
 
 struct gb_call *gb_local_call_take_all(struct gb_cluster *cluster, bool last)
 {
     struct gb_call *first = NULL;
     struct gb_call **end = &first;
     (void)pthread_mutex_lock(&cluster->lock);
-    for (struct gb_local_call *order = TAILQ_FIRST(&cluster->orders); order != NULL;
-         order = TAILQ_NEXT(order, queue)) {
-        atomic_store_explicit(&order->state, GB_LOCAL_CALL_HELD, memory_order_relaxed);
-        *end = &order->call;
-        end = &order->call.next;
+    for (struct gb_local_call *local_call = TAILQ_FIRST(&cluster->orders); local_call != NULL;
+         local_call = TAILQ_NEXT(local_call, queue)) {
+        atomic_store_explicit(&local_call->state, GB_LOCAL_CALL_HELD, memory_order_relaxed);
+        *end = &local_call->call;
+        end = &local_call->call.next;
     }
     *end = NULL;
     TAILQ_INIT(&cluster->orders);
@@ -144,23 +166,24 @@ struct gb_call *gb_local_call_take_all(struct gb_cluster *cluster, bool last)
 void gb_local_call_complete(void *arg, struct gb_call *call)
 {
     struct gb_cluster *cluster = arg;
-    struct gb_local_call *order = (void *)call;
+    struct gb_local_call *local_call = (void *)call;
     enum gb_local_call_state state = GB_LOCAL_CALL_HELD;
-    if (!atomic_compare_exchange_strong(&order->state, &state, GB_LOCAL_CALL_COMPLETE)) {
+    if (!atomic_compare_exchange_strong(&local_call->state, &state, GB_LOCAL_CALL_COMPLETE)) {
         GB_ASSERT(state == GB_LOCAL_CALL_ABANDONED);
-        gb_run_destroy_order(order);
+        gb_run_destroy_order(local_call);
         return;
     }
-    order->counted_bytes += call->response.len;
+    local_call->counted_bytes += call->response.len;
     cluster->call_bytes += call->response.len;
-    order->post.run = come_back;
-    if (order->watcher == NULL || gb_call_status(call) != GOBLIN_OK) {
-        gb_loop_post(order->loop, &order->post);
+    local_call->post.run = on_response_posted;
+    if (local_call->watcher == NULL || gb_call_status(call) != GOBLIN_OK) {
+        gb_loop_post(local_call->loop, &local_call->post);
         return;
     }
-    /* The monitor must not post the watch's end ahead of its answer. */
+    /* The stall monitor ends watches under this lock. Holding the lock keeps the monitor from
+     * posting the end of this watch before the response that starts it. */
     (void)pthread_mutex_lock(&cluster->stall.lock);
-    gb_watch_start(order->watcher, call);
-    gb_loop_post(order->loop, &order->post);
+    gb_watch_start(local_call->watcher, call);
+    gb_loop_post(local_call->loop, &local_call->post);
     (void)pthread_mutex_unlock(&cluster->stall.lock);
 }

@@ -1,4 +1,7 @@
-/* Whether a node listens at its recorded addresses. */
+/*
+ * Checks whether a node listens at its recorded addresses, by resolving each address and comparing
+ * the result with the bound sockets.
+ */
 #include "cluster/host/placement.h"
 
 #include <netinet/in.h>
@@ -9,15 +12,17 @@
 #include "cluster/host/run.h"
 #include "server/server.h"
 
+/* The interval between two lookups of an address, in election timeouts. */
 #define RECHECK_ELECTIONS 3
 #define LINE_BYTES        1024u
 
 /* ---- socket addresses ---------------------------------------------------------------------- */
 
+/* An IPv4 or IPv6 socket address, in a form that can be compared field by field. */
 struct endpoint {
     int family;
     in_port_t port;
-    struct in6_addr host; /* IPv4 takes the first bytes */
+    struct in6_addr host; /* an IPv4 address fills the first four bytes */
 };
 
 static struct endpoint endpoint_of(const void *address)
@@ -35,7 +40,8 @@ static struct endpoint endpoint_of(const void *address)
     return endpoint;
 }
 
-/* A socket can be bound only to an address of this host. */
+/* Returns whether the address belongs to this host. Tests that by binding a socket to it, which
+ * succeeds only for a local address. */
 static bool is_local(const struct addrinfo *address)
 {
     union {
@@ -44,18 +50,19 @@ static bool is_local(const struct addrinfo *address)
         struct sockaddr_in6 v6;
     } any_port = {.v6 = {.sin6_port = 0}};
     memcpy(&any_port, address->ai_addr, address->ai_addrlen);
-    any_port.v4.sin_port = 0; /* both families have it in the same place */
+    any_port.v4.sin_port = 0; /* the port has the same offset in both families */
     int fd = socket(address->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     if (fd < 0) {
-        return true; /* out of descriptors, which is no evidence */
+        return true; /* out of descriptors; do not report the address as wrong for that */
     }
     bool local = bind(fd, &any_port.any, address->ai_addrlen) == 0;
     (void)close(fd);
     return local;
 }
 
-/* Whether a listener accepts connections to one of the addresses. */
-static bool accepts(const struct sockaddr_storage *listener, const struct addrinfo *addresses)
+/* Returns whether the listener accepts connections to one of `addresses`: it is bound either to
+ * that address, or to the wildcard address and the address is local. */
+static bool listens_at(const struct sockaddr_storage *listener, const struct addrinfo *addresses)
 {
     const struct endpoint bound = endpoint_of(listener);
     for (const struct addrinfo *each = addresses; each != NULL; each = each->ai_next) {
@@ -97,10 +104,12 @@ static void end_lookup(struct gb_placement_check *check)
     check->lookup = NULL;
 }
 
-/* The result of a look-up of `address`, when one is due and has ended; end_lookup follows. A name
- * that stops resolving leaves the check as it was. */
-static const struct gb_lookup_result *resolve(const struct gb_cluster *cluster,
-                                              struct gb_placement_check *check, const char *address)
+/* Advances the periodic lookup of `address`, and resets the check if the address has changed.
+ * Returns the result when a lookup has finished, after which the caller must call end_lookup;
+ * otherwise returns NULL. */
+static const struct gb_lookup_result *poll_lookup(const struct gb_cluster *cluster,
+                                                  struct gb_placement_check *check,
+                                                  const char *address)
 {
     int64_t now_ms = gb_run_now_ms();
     if (strcmp(check->address, address) != 0) {
@@ -114,6 +123,7 @@ static const struct gb_lookup_result *resolve(const struct gb_cluster *cluster,
     }
     const struct gb_lookup_result *result =
         check->lookup != NULL ? gb_lookup_poll(check->lookup) : NULL;
+    /* If a name that was correct stops resolving, keep the previous result of the check. */
     if (result != NULL && result->error != 0 && check->result >= GB_PLACEMENT_LOOPBACK) {
         end_lookup(check);
         return NULL;
@@ -121,24 +131,26 @@ static const struct gb_lookup_result *resolve(const struct gb_cluster *cluster,
     return result;
 }
 
-static void complain(const struct gb_cluster *cluster, struct gb_placement_check *check,
-                     const char *what, const char *why)
+/* Logs, subject to the rate limit, that the node does not do `action` at the checked address. */
+static void warn_misplaced(const struct gb_cluster *cluster, struct gb_placement_check *check,
+                           const char *action, const char *why)
 {
     char text[LINE_BYTES];
     if (gb_complaint_raise(&check->complaint, why, gb_run_now_ms())) {
         (void)snprintf(text, sizeof(text), "this node does not %s at its recorded address %s: %s",
-                       what, check->address, why);
+                       action, check->address, why);
         gb_run_log(cluster, GOBLIN_LOG_WARN, text);
     }
 }
 
+/* Returns the best result that any gRPC listener achieves for `addresses`. */
 static enum gb_placement_result match_grpc(const struct gb_placement *placement,
                                            const struct addrinfo *addresses)
 {
     enum gb_placement_result result = GB_PLACEMENT_WRONG;
     for (unsigned i = 0; i < placement->grpc_count && result != GB_PLACEMENT_RIGHT; i++) {
         const struct sockaddr_storage *listener = &placement->grpc_listeners[i];
-        if (accepts(listener, addresses)) {
+        if (listens_at(listener, addresses)) {
             result = gb_lookup_is_loopback((const void *)listener) ? GB_PLACEMENT_LOOPBACK
                                                                    : GB_PLACEMENT_RIGHT;
         }
@@ -146,12 +158,16 @@ static enum gb_placement_result match_grpc(const struct gb_placement *placement,
     return result;
 }
 
+/* Returns whether the operator has declared, with --grpc-forwarded, that this address leads to this
+ * node. */
 static bool is_forwarded(const struct gb_cluster *cluster, const char *grpc_address)
 {
     const char *forwarded = cluster->options.grpc_forwarded;
     return forwarded != NULL && strcmp(forwarded, grpc_address) == 0;
 }
 
+/* Returns whether clients can reach this node at its recorded gRPC address. A member without such
+ * an address passes. Otherwise the result is false until the first check has finished. */
 static bool serves_grpc(struct gb_cluster *cluster, const char *address)
 {
     struct gb_placement *placement = &cluster->placement;
@@ -162,45 +178,48 @@ static bool serves_grpc(struct gb_cluster *cluster, const char *address)
     if (is_forwarded(cluster, address) && placement->grpc_count > 0) {
         return true;
     }
-    const struct gb_lookup_result *lookup = resolve(cluster, check, address);
+    const struct gb_lookup_result *lookup = poll_lookup(cluster, check, address);
     if (lookup != NULL) {
         check->result =
             lookup->error == 0 ? match_grpc(placement, lookup->found) : GB_PLACEMENT_WRONG;
         if (check->result == GB_PLACEMENT_WRONG) {
-            complain(cluster, check, "serve gRPC",
-                     lookup->error != 0 ? gai_strerror(lookup->error)
-                                        : "change --grpc or --grpc-tls, readdress the member, or "
-                                          "give --grpc-forwarded if that address leads here");
+            warn_misplaced(cluster, check, "serve gRPC",
+                           lookup->error != 0
+                               ? gai_strerror(lookup->error)
+                               : "change --grpc or --grpc-tls, readdress the member, or "
+                                 "give --grpc-forwarded if that address leads here");
         }
         end_lookup(check);
     }
+    /* A loopback listener suffices only while all members are on this host. */
     if (check->result == GB_PLACEMENT_LOOPBACK && gb_peers_span_hosts(cluster->peers)) {
-        complain(cluster, check, "serve gRPC",
-                 "it listens only on loopback, but other members are on other hosts; correct "
-                 "/etc/hosts, or give --grpc or --grpc-tls an address that they reach");
+        warn_misplaced(cluster, check, "serve gRPC",
+                       "it listens only on loopback, but other members are on other hosts; correct "
+                       "/etc/hosts, or give --grpc or --grpc-tls an address that they reach");
         return false;
     }
     return check->result >= GB_PLACEMENT_LOOPBACK;
 }
 
-/* Returns whether the node listens there afterwards. */
-static bool follow_peer_address(struct gb_cluster *cluster, const struct gb_lookup_result *lookup)
+/* Moves the peer listener to the resolved address, unless it is there already or --peer-listen
+ * fixes it. Returns whether the node listens at that address afterwards. */
+static bool move_peer_listener(struct gb_cluster *cluster, const struct gb_lookup_result *lookup)
 {
     struct gb_placement_check *check = &cluster->placement.peer;
     const struct sockaddr_storage listener = gb_peers_listener(cluster->peers);
     struct goblin_error error;
-    if (lookup->error == 0 && accepts(&listener, lookup->found)) {
+    if (lookup->error == 0 && listens_at(&listener, lookup->found)) {
         return true;
     }
     if (cluster->options.peer_listen != NULL) {
         if (check->result == GB_PLACEMENT_WRONG && !gb_peers_is_dialled_by_any(cluster->peers)) {
-            complain(cluster, check, "accept peers",
-                     "change --peer-listen, or readdress the member");
+            warn_misplaced(cluster, check, "accept peers",
+                           "change --peer-listen, or readdress the member");
         }
         return false;
     }
     if (gb_peers_listen(cluster->peers, check->address, lookup, &error) < 0) {
-        complain(cluster, check, "accept peers", error.text);
+        warn_misplaced(cluster, check, "accept peers", error.text);
         return false;
     }
     char text[LINE_BYTES];
@@ -209,8 +228,10 @@ static bool follow_peer_address(struct gb_cluster *cluster, const struct gb_look
     return true;
 }
 
-/* The address may be forwarded to the listener, which a peer's connection shows. An only member has
- * no peer to show it, so there the operator's word on the gRPC address counts for both. */
+/* Returns whether peers can reach this node at its recorded peer address. That address may be
+ * forwarded to a different listening address, so an incoming connection from a peer also counts as
+ * proof. A sole member has no peers to give that proof; there, --grpc-forwarded is taken to cover
+ * the peer address too. */
 static bool accepts_peers(struct gb_cluster *cluster, const struct gb_kv_member *self)
 {
     struct gb_placement_check *check = &cluster->placement.peer;
@@ -218,10 +239,10 @@ static bool accepts_peers(struct gb_cluster *cluster, const struct gb_kv_member 
         is_forwarded(cluster, self->grpc)) {
         return true;
     }
-    const struct gb_lookup_result *lookup = resolve(cluster, check, self->peer);
+    const struct gb_lookup_result *lookup = poll_lookup(cluster, check, self->peer);
     if (lookup != NULL) {
         check->result =
-            follow_peer_address(cluster, lookup) ? GB_PLACEMENT_RIGHT : GB_PLACEMENT_WRONG;
+            move_peer_listener(cluster, lookup) ? GB_PLACEMENT_RIGHT : GB_PLACEMENT_WRONG;
         end_lookup(check);
     }
     return check->result == GB_PLACEMENT_RIGHT || gb_peers_is_dialled_by_any(cluster->peers);

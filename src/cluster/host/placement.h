@@ -1,8 +1,9 @@
 /*
- * Compares where a node listens with the addresses that the cluster has recorded for it, and moves
- * the peer listener when its address changes. Names are resolved again from time to time.
+ * Checks that a node listens at the peer and gRPC addresses that the cluster has recorded for it,
+ * and moves the peer listener when the peer address changes. Host names are resolved again
+ * periodically.
  *
- * Threads: the node's, except gb_placement_set_server.
+ * Threads: only the node's thread, except for gb_placement_set_server.
  */
 #ifndef GB_CLUSTER_PLACEMENT_H
 #define GB_CLUSTER_PLACEMENT_H
@@ -18,34 +19,38 @@
 struct gb_cluster;
 struct gb_server;
 
+/* Whether the node listens at a recorded address. The code compares these values by order. */
 enum gb_placement_result {
     GB_PLACEMENT_UNCHECKED,
     GB_PLACEMENT_WRONG,
-    GB_PLACEMENT_LOOPBACK, /* right only for clients on this host */
+    GB_PLACEMENT_LOOPBACK, /* it does, but only clients on this host can connect */
     GB_PLACEMENT_RIGHT,
 };
 
-/* Of one recorded address. */
+/* The periodic check of one recorded address. */
 struct gb_placement_check {
     char address[GB_KV_ADDRESS_MAX];
     enum gb_placement_result result;
-    struct gb_lookup *lookup; /* NULL: none is under way */
+    struct gb_lookup *lookup; /* NULL: no lookup is in progress */
+    /* When the next lookup may start. */
     int64_t due_ms;
     struct gb_complaint complaint;
 };
 
-/* Zero it first. */
+/* The checks of both addresses. Initialize the struct with zeros. */
 struct gb_placement {
     struct gb_placement_check peer;
     struct gb_placement_check grpc;
-    _Atomic bool has_server; /* publishes the next two */
+    _Atomic bool has_server; /* set after the next two fields are written */
     unsigned grpc_count;
     struct sockaddr_storage grpc_listeners[GB_PLACEMENT_LISTENERS_MAX];
 };
 
-/* As `on_ready` of gb_server_options, with the struct gb_placement. */
+/* Records the addresses of the server's gRPC listeners. This is the `on_ready` callback of
+ * gb_server_options, and `arg` is the struct gb_placement. */
 void gb_placement_set_server(void *arg, struct gb_server *server);
-/* Advances the checks, and tells the node what is out of reach. */
+/* Advances the checks without blocking. Reports to the node which of its own addresses are wrong,
+ * and which members it cannot reach. */
 void gb_placement_turn(struct gb_cluster *cluster);
 void gb_placement_fini(struct gb_placement *placement);
 

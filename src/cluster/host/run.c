@@ -1,4 +1,7 @@
-/* The host of a real node: its thread, its clocks and its status. */
+/*
+ * Hosts a real node: runs the node's thread, implements the callbacks through which the node uses
+ * the network, the disk and the clocks, and publishes the node's status to other threads.
+ */
 #include "cluster/host/run.h"
 
 #include <errno.h>
@@ -15,9 +18,10 @@
 #include "base/thread.h"
 #include "cluster/peer/peers.h"
 
+/* The size at which the node closes a log entry or a message. */
 #define BATCH_BYTES (64 * GB_KIB)
-#define EXPIRED_MAX 40000u /* passing them takes about 20 ms */
-#define EXIT_FAILED 3      /* as for any other error of a store */
+#define EXPIRED_MAX 40000u /* expired keys that one range may skip, which takes about 20 ms */
+#define EXIT_FAILED 3      /* the same exit status as for any other error of a store */
 
 int64_t gb_run_now_ms(void)
 {
@@ -74,7 +78,7 @@ bool gb_run_take_bytes(struct gb_cluster *cluster, uint64_t bytes)
     return true;
 }
 
-/* ---- what the node asks for ---------------------------------------------------------------- */
+/* ---- callbacks of the node (gb_node_host) --------------------------------------------------- */
 
 static bool is_connected(void *arg, uint64_t to)
 {
@@ -97,11 +101,11 @@ static void send_message(void *arg, uint64_t to, struct goblin_slice header,
     }
 }
 
-static void flush(void *arg)
+static void flush_peers(void *arg)
 {
     struct gb_cluster *cluster = arg;
     if (gb_peers_flush(cluster->peers)) {
-        gb_run_wake(cluster); /* a peer has room again */
+        gb_run_wake(cluster); /* a congested peer can take more messages now */
     }
 }
 
@@ -116,12 +120,12 @@ static void begin_sync(void *arg, enum gb_node_store store)
     gb_helper_thread_begin(&((struct gb_cluster *)arg)->syncs[store]);
 }
 
-static void changed(void *arg, const struct gb_effect *effect)
+static void on_changed(void *arg, const struct gb_effect *effect)
 {
     gb_watch_tell(arg, effect);
 }
 
-static void passed(void *arg, int64_t time_ms)
+static void on_entry_applied(void *arg, int64_t time_ms)
 {
     gb_watch_pass(arg, time_ms);
 }
@@ -135,11 +139,12 @@ static void set_members(void *arg, const struct gb_kv_members *members)
     }
 }
 
-static void log_line(void *arg, enum goblin_log_level level, const char *text)
+static void log_peer_message(void *arg, enum goblin_log_level level, const char *text)
 {
     gb_run_log(arg, level, text);
 }
 
+/* Pauses before the node retries a failing disk. Returns false if the node should stop instead. */
 static bool wait_for_disk(void *arg)
 {
     const struct gb_cluster *cluster = arg;
@@ -148,8 +153,10 @@ static bool wait_for_disk(void *arg)
     return !cluster->stop;
 }
 
-/* A node whose stores fail must not go on; what it had acknowledged is in its journal. */
-static void log_node(void *arg, enum goblin_log_level level, const char *text, bool fatal)
+/* Logs a message from the node, and exits the process after a fatal error of a running node. A
+ * node whose stores fail must not continue, and everything that it has acknowledged is in its
+ * journal. */
+static void log_node_message(void *arg, enum goblin_log_level level, const char *text, bool fatal)
 {
     const struct gb_cluster *cluster = arg;
     gb_run_log(cluster, level, text);
@@ -158,14 +165,17 @@ static void log_node(void *arg, enum goblin_log_level level, const char *text, b
     }
 }
 
-static void introduce(void *arg, struct gb_greeting *greeting)
+/* ---- callbacks of the peer connections (gb_peers_options) ----------------------------------- */
+
+static void fill_greeting(void *arg, struct gb_greeting *greeting)
 {
     const struct gb_cluster *cluster = arg;
     gb_node_introduce(cluster->node, greeting);
     greeting->name_hash = cluster->plan.record.name_hash;
 }
 
-static void attempted(void *arg, uint64_t id, const struct gb_greeting *greeting, const char *why)
+static void on_dial_result(void *arg, uint64_t id, const struct gb_greeting *greeting,
+                           const char *why)
 {
     struct gb_cluster *cluster = arg;
     if (gb_founding_note_attempt(&cluster->founding, id, greeting, why == NULL) < 0) {
@@ -174,17 +184,19 @@ static void attempted(void *arg, uint64_t id, const struct gb_greeting *greeting
     }
 }
 
-static bool greeted(void *arg, const struct gb_sender *from)
+static bool on_greeting(void *arg, const struct gb_sender *from)
 {
     return gb_node_greet(((struct gb_cluster *)arg)->node, from);
 }
 
-static void expect(void *arg, const struct gb_sender *from)
+static void on_partial_message(void *arg, const struct gb_sender *from)
 {
     gb_node_expect(((struct gb_cluster *)arg)->node, from);
 }
 
-static bool receive(void *arg, const struct gb_sender *from, struct goblin_slice message)
+/* Passes a message to the node, unless the founding rules drop it. Returns false if the node finds
+ * the message malformed. */
+static bool on_message(void *arg, const struct gb_sender *from, struct goblin_slice message)
 {
     struct gb_cluster *cluster = arg;
     if (gb_founding_note_message(&cluster->founding, from, message) < 0) {
@@ -195,21 +207,23 @@ static bool receive(void *arg, const struct gb_sender *from, struct goblin_slice
            gb_node_receive(cluster->node, from, message);
 }
 
-/* ---- the thread ---------------------------------------------------------------------------- */
+/* ---- the node's thread ---------------------------------------------------------------------- */
 
-static struct gb_survey survey_of(const struct gb_cluster *cluster)
+static struct gb_survey summary_of(const struct gb_cluster *cluster)
 {
     const struct gb_kv_member *self = gb_effect_find_member(&cluster->members, cluster->status.id);
-    struct gb_survey survey = {.quota = {cluster->status.quota_keys, cluster->status.quota_bytes},
-                               .id = cluster->status.id,
-                               .cluster_id = cluster->status.cluster_id};
+    struct gb_survey summary = {.quota = {cluster->status.quota_keys, cluster->status.quota_bytes},
+                                .id = cluster->status.id,
+                                .cluster_id = cluster->status.cluster_id};
     if (self != NULL) {
-        memcpy(survey.peer, self->peer, sizeof(survey.peer));
+        memcpy(summary.peer, self->peer, sizeof(summary.peer));
     }
-    return survey;
+    return summary;
 }
 
-static void follow_founding(struct gb_cluster *cluster)
+/* Ends the founding rules once the cluster has committed an entry after its initial snapshot at
+ * index 1. Until then, logs why the node waits. */
+static void update_founding(struct gb_cluster *cluster)
 {
     char text[512];
     if (cluster->status.commit_index > 1) {
@@ -219,6 +233,7 @@ static void follow_founding(struct gb_cluster *cluster)
     }
 }
 
+/* Updates the status that other threads read, and the summary file if its contents have changed. */
 static void publish_status(struct gb_cluster *cluster)
 {
     const struct gb_link_expiry expiry =
@@ -231,12 +246,14 @@ static void publish_status(struct gb_cluster *cluster)
     cluster->lacks_keys &= !cluster->status.ready;
     cluster->status.complete &= !cluster->lacks_keys;
     (void)pthread_mutex_unlock(&cluster->lock);
-    const struct gb_survey survey = survey_of(cluster);
-    gb_survey_publish(&cluster->summary, &survey, cluster->options.dir);
+    const struct gb_survey summary = summary_of(cluster);
+    gb_survey_publish(&cluster->summary, &summary, cluster->options.dir);
 }
 
-/* The clock is read after all that this round handles has arrived: leases rest on that. */
-static void hand_over_events(struct gb_cluster *cluster, bool last)
+/* Gives the node the time, followed by this tick's events: finished syncs, peer messages, local
+ * calls and the server's requests. `last` closes the queue of local calls. The clock is read after
+ * all of this tick's messages and calls have arrived; leases depend on that order. */
+static void deliver_events(struct gb_cluster *cluster, bool last)
 {
     struct gb_call *calls = gb_local_call_take_all(cluster, last);
     gb_node_set_time(cluster->node, gb_run_now_ms(), gb_wall_ms());
@@ -260,14 +277,16 @@ static void hand_over_events(struct gb_cluster *cluster, bool last)
     }
 }
 
-static void *run(void *arg)
+/* Runs the node's thread. Each iteration is one tick: it waits for input, passes the input to the
+ * node, lets the node work, and sends the output. */
+static void *run_node(void *arg)
 {
     struct gb_cluster *cluster = arg;
     struct pollfd fds[GB_PEERS_FDS + 1];
     struct pollfd *wake = &fds[GB_PEERS_FDS];
     int64_t published_ms = 0;
     bool more = true;
-    bool stale = false; /* the status lacks the last round */
+    bool stale = false; /* the published status does not include the latest tick */
     for (bool last = false; !last;) {
         eventfd_t count = 0;
         gb_peers_watch(cluster->peers, fds);
@@ -279,23 +298,26 @@ static void *run(void *arg)
         int64_t now_ms = gb_run_now_ms();
         last = cluster->stop;
         gb_peers_read(cluster->peers, fds, now_ms);
-        hand_over_events(cluster, last);
+        deliver_events(cluster, last);
         more = gb_node_turn(cluster->node);
         gb_watch_flush(cluster);
         more |= gb_peers_flush(cluster->peers);
+        /* Publish at most once per millisecond. While the status is stale, the next poll waits for
+         * at most a millisecond. */
         stale = now_ms == published_ms;
         if (!stale) {
             published_ms = now_ms;
             gb_placement_turn(cluster);
             publish_status(cluster);
-            follow_founding(cluster);
+            update_founding(cluster);
         }
+        /* Show the stall monitor that this thread is making progress. */
         cluster->stall.round++;
     }
     return NULL;
 }
 
-/* ---- life ---------------------------------------------------------------------------------- */
+/* ---- starting and stopping ------------------------------------------------------------------ */
 
 static int sync_store(void *arg)
 {
@@ -307,8 +329,8 @@ static int create_node(struct gb_cluster *cluster, struct goblin_error *error)
     const struct gb_layout_plan *plan = &cluster->plan;
     struct gb_node_options options = {
         .host = {cluster, is_connected, can_send, send_message, begin_sync, gb_local_call_complete,
-                 gb_run_is_busy, changed, passed, set_members, log_node, wait_for_disk, now_us,
-                 flush},
+                 gb_run_is_busy, on_changed, on_entry_applied, set_members, log_node_message,
+                 wait_for_disk, now_us, flush_peers},
         .journal = cluster->journal,
         .data = cluster->data,
         .view = &cluster->view,
@@ -327,16 +349,19 @@ static int create_node(struct gb_cluster *cluster, struct goblin_error *error)
     if (getrandom(&options.seed, sizeof(options.seed), 0) != (ssize_t)sizeof(options.seed)) {
         return -errno;
     }
-    options.version_base = options.seed >> 12; /* versions stay exact as doubles */
+    options.version_base = options.seed >> 12; /* 52 bits, so that versions stay exact as doubles */
     return gb_node_create(&cluster->node, &options, error);
 }
 
+/* Sets up the founding rules, opens the peer listener and names the members to dial. */
 static int create_peers(struct gb_cluster *cluster, struct goblin_error *error)
 {
-    const struct gb_survey survey = survey_of(cluster);
+    const struct gb_survey summary = summary_of(cluster);
     struct gb_greeting own;
-    introduce(cluster, &own);
+    fill_greeting(cluster, &own);
     gb_founding_init(&cluster->founding, cluster->options.dir, &own, &cluster->members);
+    /* An established member may start on a host that lacks its recorded address, because the other
+     * members can give it a new address. */
     struct gb_peers_options options = {
         .settings = &cluster->options,
         .may_have_moved = cluster->options.peer_listen == NULL && own.phase == GB_PHASE_MEMBER &&
@@ -344,14 +369,14 @@ static int create_peers(struct gb_cluster *cluster, struct goblin_error *error)
         .cluster_id = cluster->status.cluster_id,
         .id = cluster->status.id,
         .arg = cluster,
-        .introduce = introduce,
-        .attempted = attempted,
-        .greeted = greeted,
-        .expect = expect,
-        .receive = receive,
-        .log = log_line,
+        .introduce = fill_greeting,
+        .attempted = on_dial_result,
+        .greeted = on_greeting,
+        .expect = on_partial_message,
+        .receive = on_message,
+        .log = log_peer_message,
     };
-    int rc = gb_survey_listen_address(&options.listen, &survey, &cluster->options, error);
+    int rc = gb_survey_listen_address(&options.listen, &summary, &cluster->options, error);
     rc = rc < 0 ? rc : gb_peers_create(&cluster->peers, &options, error);
     if (rc >= 0) {
         gb_peers_set_members(cluster->peers, &cluster->members);
@@ -367,21 +392,21 @@ int gb_run_start(struct gb_cluster *cluster, struct goblin_error *error)
     int rc = cluster->wake_fd < 0
                  ? -errno
                  : gb_survey_open_journal(&cluster->journal, &cluster->plan.journal, error);
-    cluster->summary.quota.keys = UINT64_MAX; /* so that the first one is written */
+    cluster->summary.quota.keys = UINT64_MAX; /* forces the first write of the summary file */
     cluster->lacks_keys = rc >= 0 && gb_survey_lacks_keys(cluster->journal, cluster->data);
     for (unsigned store = GB_NODE_JOURNAL; rc >= 0 && store <= GB_NODE_DATA; store++) {
-        struct gb_helper_thread *errand = &cluster->syncs[store];
-        errand->run = sync_store;
-        errand->arg = store == GB_NODE_JOURNAL ? cluster->journal : cluster->data;
-        errand->wake_fd = cluster->wake_fd;
-        rc = gb_helper_thread_start(errand, names[store]);
+        struct gb_helper_thread *helper = &cluster->syncs[store];
+        helper->run = sync_store;
+        helper->arg = store == GB_NODE_JOURNAL ? cluster->journal : cluster->data;
+        helper->wake_fd = cluster->wake_fd;
+        rc = gb_helper_thread_start(helper, names[store]);
     }
     rc = rc < 0 ? rc : create_node(cluster, error);
     if (rc >= 0) {
         publish_status(cluster);
         rc = create_peers(cluster, error);
     }
-    rc = rc < 0 ? rc : gb_thread_start(&cluster->thread, "goblin-node", run, cluster);
+    rc = rc < 0 ? rc : gb_thread_start(&cluster->thread, "goblin-node", run_node, cluster);
     cluster->running = rc >= 0;
     return rc < 0 ? rc : gb_stall_start(cluster);
 }
@@ -400,11 +425,12 @@ void gb_run_stop(struct gb_cluster *cluster)
     gb_node_destroy(cluster->node);
     cluster->node = NULL;
     if (cluster->peers != NULL) {
-        (void)gb_peers_flush(cluster->peers); /* the answers to other nodes */
+        (void)gb_peers_flush(cluster->peers); /* send the last responses to other nodes */
     }
     gb_placement_fini(&cluster->placement);
     gb_peers_destroy(cluster->peers);
     cluster->peers = NULL;
-    (void)goblin_close(cluster->journal); /* all that counts was synced before */
+    /* An error is harmless: all that matters was synced earlier. */
+    (void)goblin_close(cluster->journal);
     cluster->journal = NULL;
 }

@@ -1,8 +1,10 @@
 /*
- * A running node, and the server's backend on top of it.
+ * The host of a running node, and the server backend that is built on it. The host supplies the
+ * threads, sockets and clocks that node.h leaves out.
  *
- * run.c owns the node's thread. The loops of the server hand it orders,
- * and get them back by posts (local_call.c). backend*.c and watch.c are the loops' side.
+ * run.c runs the node's thread. The server's event loops send local calls to that thread, and get
+ * them back through posts (local_call.c). backend*.c implements the backend's operations on the
+ * loops, and watch.c carries watch events from the node's thread to the loops.
  */
 #ifndef GB_CLUSTER_RUN_H
 #define GB_CLUSTER_RUN_H
@@ -22,76 +24,90 @@
 #include "cluster/store/watchers.h"
 #include "server/backend/replicated.h"
 
-/* An order leaves the queue under the cluster's lock. Then the node and the loop race for it. */
+/* The state of a local call that has been sent. It leaves the queue under the cluster's lock. After
+ * that, the node and the loop's timeout race to move it out of GB_LOCAL_CALL_HELD. */
 enum gb_local_call_state {
     GB_LOCAL_CALL_QUEUED,
+    /* The node has taken the call from the queue. */
     GB_LOCAL_CALL_HELD,
+    /* The node has responded, and posts the call to its loop. */
     GB_LOCAL_CALL_COMPLETE,
+    /* The loop has timed out, and the node must free the call. */
     GB_LOCAL_CALL_ABANDONED
 };
 
-/* A call on its way from a loop and back. */
+/* A call that an event loop sends to the node's thread. */
 struct gb_local_call {
-    struct gb_call call;    /* first */
-    enum gb_call_kind kind; /* the call's, for the loop to read while the node holds that */
+    struct gb_call call; /* must be first */
+    /* A copy of `call.kind`, which the loop may read while the node holds `call`. */
+    enum gb_call_kind kind;
     _Atomic enum gb_local_call_state state;
     TAILQ_ENTRY(gb_local_call) queue;
-    struct gb_deadline deadline; /* the loop's */
+    struct gb_deadline deadline; /* the timeout on the loop */
     struct gb_post post;
     struct gb_cluster *cluster;
     struct gb_loop *loop;
+    /* The bytes that this call has added to the cluster's `call_bytes`. */
     uint64_t counted_bytes;
-    /* On the loop, with the order that was sent or a stand-in for it. It frees that. */
-    void (*done)(struct gb_local_call *order);
+    /* Called on the loop, with the call that was sent or, after a timeout, with a substitute. It
+     * must destroy the call that it receives. */
+    void (*done)(struct gb_local_call *local_call);
     void *owner;
-    struct gb_watcher *watcher; /* to be started with the answer, or NULL */
+    struct gb_watcher *watcher; /* started if the response is a success; may be NULL */
 };
 
-/* Errors that orders got from the host, not from the node. */
+/* Counts the local calls that the host itself failed, without a response from the node. */
 struct gb_refusals {
     uint64_t overload;
     uint64_t unavailable;
     uint64_t unknown;
 };
 
-/* The log entry whose changes are being told. */
+/* The watch events of the log entry that is being applied. */
 struct gb_watch_entry {
-    struct gb_watcher *told; /* a list of those with a batch; it holds a reference to each */
+    /* The watchers that have a batch of events; the list holds a reference to each. */
+    struct gb_watcher *told;
     uint64_t events;
 };
 
 struct gb_cluster {
-    struct gb_backend backend; /* first */
+    struct gb_backend backend; /* must be first */
     struct gb_cluster_options options;
     struct gb_layout_plan plan;
     struct gb_log *log;
     struct goblin *journal;
     struct goblin *data;
     struct gb_view view;
-    _Atomic uint64_t call_bytes; /* of orders, spools and watch events */
+    /* The memory used by local calls, spools and watch events. Its limit, `plan.call_bytes`, is the
+     * call budget. */
+    _Atomic uint64_t call_bytes;
     _Atomic unsigned streams;
     _Atomic unsigned spool_files;
-    _Atomic int64_t spool_logged; /* the last period in which a failure was */
-    _Atomic bool retire;          /* these three are requests to the node's thread */
+    _Atomic int64_t spool_logged; /* the latest period in which a spool failure was logged */
+    /* Requests to the node's thread: hand over leadership, reload the certificates, exit. */
+    _Atomic bool retire;
     _Atomic bool reload;
     _Atomic bool stop;
+    /* An eventfd that wakes the node's thread. */
     int wake_fd;
 
-    pthread_mutex_t lock; /* of the next four; a leaf */
+    pthread_mutex_t lock; /* guards the next four fields; a leaf lock */
     TAILQ_HEAD(gb_orders, gb_local_call) orders;
+    /* The node's thread accepts no more calls. */
     bool closed;
     struct gb_refusals refusals;
     struct gb_kv_status status;
 
-    pthread_mutex_t watch_lock; /* of the next two; taken before a loop's posts */
+    /* Guards the next two fields; taken before the lock of a loop's posts. */
+    pthread_mutex_t watch_lock;
     struct gb_watchers watchers;
     struct gb_prefixes prefixes;
     _Atomic unsigned watcher_count;
-    struct gb_watch_entry entry; /* the node's thread's */
+    struct gb_watch_entry entry; /* used only by the node's thread */
 
     struct gb_stall stall;
 
-    /* The node's thread. */
+    /* The node's thread, and the state that only it uses while it runs. */
     pthread_t thread;
     bool running;
     struct gb_node *node;
@@ -99,9 +115,10 @@ struct gb_cluster {
     struct gb_kv_members members;
     struct gb_founding founding;
     struct gb_placement placement;
-    struct gb_survey summary; /* as last written */
-    bool lacks_keys; /* the data store did at the start, and the node has not been ready since */
-    struct gb_helper_thread syncs[2]; /* by enum gb_node_store */
+    struct gb_survey summary; /* the contents last written to the summary file */
+    /* The data store lacked keys at the start, and the node has not been ready since. */
+    bool lacks_keys;
+    struct gb_helper_thread syncs[2]; /* indexed by enum gb_node_store */
 };
 
 static inline struct gb_cluster *gb_run_cluster_of(struct gb_backend *backend)
@@ -111,42 +128,57 @@ static inline struct gb_cluster *gb_run_cluster_of(struct gb_backend *backend)
 
 /* ---- run.c. Threads: any ------------------------------------------------------------------- */
 
-/* CLOCK_BOOTTIME: a lease must not outlast a suspend. */
+/* Returns the time on CLOCK_BOOTTIME. That clock runs during a suspend, so a lease cannot outlast
+ * one. */
 int64_t gb_run_now_ms(void);
+/* Opens the journal, creates the node and its peer connections, and starts the threads. After a
+ * failure, the caller must still call gb_run_stop. */
 int gb_run_start(struct gb_cluster *cluster, struct goblin_error *error);
-/* Answers every order. Harmless twice, and after a failed start. */
+/* Stops the node, which responds to every pending call. May be called twice, and after a failed
+ * start. */
 void gb_run_stop(struct gb_cluster *cluster);
 void gb_run_wake(struct gb_cluster *cluster);
-/* These lines are rare and explain outages, so the default level shows those of INFO too. */
+/* Logs a cluster message. Such messages are rare and explain outages, so those of level INFO are
+ * shown at the default level too. */
 void gb_run_log(const struct gb_cluster *cluster, enum goblin_log_level level, const char *text);
-/* That of a stalled node claims nothing. */
+/* Copies the node's latest status. A stalled node is reported as a follower that is not ready and
+ * knows no leader. */
 void gb_run_status(struct gb_cluster *cluster, struct gb_kv_status *status);
 
-/* As `is_busy` of gb_node_host: the budget of calls is used up. */
+/* Returns whether the call budget is used up. This is the `is_busy` callback of gb_node_host. */
 bool gb_run_is_busy(void *arg);
-/* Takes from the budget of calls, unless it is used up. */
+/* Charges `bytes` to the call budget, which may then be exceeded. Returns false, and charges
+ * nothing, if the budget is already used up. */
 bool gb_run_take_bytes(struct gb_cluster *cluster, uint64_t bytes);
-/* Whether a fence may pass without the node. */
+/* Returns whether the data store may be read at once, without sending this fence to the node. */
 bool gb_run_passes(const struct gb_cluster *cluster, const struct gb_call *fence);
 
-/* ---- local_call.c. Threads: the loop's ------------------------------------------------------ */
+/* ---- local_call.c. Threads: the call's event loop ------------------------------------------- */
 
-/* NULL: out of memory. */
+/* Allocates a local call, whose `call` the caller then initializes. Returns NULL if out of
+ * memory. */
 struct gb_local_call *gb_run_create_order(struct gb_loop *loop,
-                                          void (*done)(struct gb_local_call *order), void *owner);
-void gb_run_destroy_order(struct gb_local_call *order);
-/* GB_PENDING; or -EBUSY or GB_KV_EUNAVAILABLE, and the order is still the caller's. */
-int gb_run_send(struct gb_local_call *order);
+                                          void (*done)(struct gb_local_call *local_call),
+                                          void *owner);
+void gb_run_destroy_order(struct gb_local_call *local_call);
+/* Queues the call for the node's thread and returns GB_PENDING. Returns -EBUSY if the call
+ * budget is used up, or GB_KV_EUNAVAILABLE if the node has stopped; the caller then still owns
+ * the call. */
+int gb_run_send(struct gb_local_call *local_call);
 
-/* The queued calls, oldest first. After the `last` time, none is accepted. Threads: the node's. */
+/* Takes all queued calls, and returns them as a list, oldest first. If `last` is set, later calls
+ * are refused. Threads: the node's thread. */
 struct gb_call *gb_local_call_take_all(struct gb_cluster *cluster, bool last);
-/* As `answer` of gb_node_host. Threads: the node's. */
+/* Returns a call with its response to its loop, or frees an abandoned call. This is the callback
+ * through which the node responds (gb_node_host). Threads: the node's thread. */
 void gb_local_call_complete(void *arg, struct gb_call *call);
 
 /* ---- backend*.c ---------------------------------------------------------------------------- */
 
 extern const struct gb_backend_ops gb_backend_cluster_ops;
 
+/* These functions, and gb_backend_spool_* below, implement the operations that
+ * server/backend/backend.h and replicated.h describe. Threads: the loop that is passed in. */
 int gb_backend_cluster_read(struct gb_backend *backend, struct gb_loop *loop,
                             struct goblin_request *request);
 int gb_backend_transact(struct gb_loop *loop, struct gb_transaction *transaction);
@@ -155,17 +187,19 @@ int gb_backend_cluster_fence(struct gb_loop *loop, struct gb_fence *fence);
 int gb_backend_cluster_change(struct gb_backend *backend, struct gb_loop *loop,
                               struct gb_change *change);
 int gb_backend_cluster_edit(struct gb_backend *backend, struct gb_loop *loop, struct gb_edit *edit);
-/* An expiry travels as a length: this node's clock may differ from the cluster's. */
+/* Converts an expiry time to a TTL, because this node's clock may differ from cluster time. Returns
+ * 0 for no expiry, and -1 for a time that has passed. */
 int64_t gb_backend_ttl_of(const struct gb_loop *loop, int64_t expires_ms);
+/* Returns the operation that performs a put, delete, touch or metadata update. */
 struct gb_kv_op gb_backend_op_of(const struct gb_loop *loop, const struct gb_change *change);
-/* Sets the result of a change from the answer to its operation. */
-void gb_backend_take_answer(struct gb_change *change, const struct gb_kv_response *answer);
-/* Puts the first `size` bytes of a file as the value of `change`, whose `done` follows unless this
- * fails. Borrows the file. */
+/* Sets the result fields of a change from the response to its operation. */
+void gb_backend_take_answer(struct gb_change *change, const struct gb_kv_response *response);
+/* Puts the first `size` bytes of `file` as the value of `change`. Returns GB_PENDING, after which
+ * the change's `done` is called, or an error. Borrows the file. */
 int gb_backend_upload(struct gb_loop *loop, struct gb_change *change, struct gb_spool_file *file,
                       uint64_t size);
 
-/* The longest value that a single request can put with this key and metadata. */
+/* Returns the longest value that a single request can put with this key and metadata. */
 static inline uint64_t gb_backend_whole_max(struct goblin_slice key, struct goblin_slice meta)
 {
     return GB_KV_BYTES_MAX - key.len - meta.len;
@@ -179,19 +213,24 @@ void gb_backend_spool_abort(struct gb_backend *backend, struct gb_stream *stream
 
 /* ---- watch.c ------------------------------------------------------------------------------- */
 
-/* For the keys that the request reads, or the prefix of its range. NULL: out of memory.
- * Threads: the loop's. */
+/* Creates a watcher for the keys that the request reads, or for the prefix of its range. Returns
+ * NULL if out of memory. Threads: the watcher's loop. */
 struct gb_watcher *gb_watch_create(struct gb_loop *loop, struct gb_watch *watch,
                                    const struct gb_kv_request *request);
-/* Also for one that never started. Threads: the loop's. */
+/* Ends a watcher, even if it was never started. Threads: the watcher's loop. */
 void gb_watch_destroy(struct gb_watcher *watcher);
-/* With each successful answer for the watch, which it may turn into an error.
- * Threads: the node's, between two entries. */
+/* Registers the watcher's keys, or the page of its prefix in the call's response. Called for each
+ * successful response of a watch, which it may replace with an error. Threads: the node's thread,
+ * between two entries. */
 void gb_watch_start(struct gb_watcher *watcher, struct gb_call *call);
-/* As `changed` and `passed` of gb_node_host. */
+/* Notifies the watchers of a change; `changed` in gb_node_host. With a NULL effect it ends all
+ * watches, for which the stall monitor also calls it. */
 void gb_watch_tell(struct gb_cluster *cluster, const struct gb_effect *effect);
+/* Reports the keys that have expired by `time_ms`, and posts the events of the entry that was just
+ * applied; `passed` in gb_node_host. */
 void gb_watch_pass(struct gb_cluster *cluster, int64_t time_ms);
-/* Posts the changes of an entry that has not passed, as after a failed read. */
+/* Posts the events collected so far, even if their entry was not applied to its end, as after a
+ * failed read. */
 void gb_watch_flush(struct gb_cluster *cluster);
 
 #endif

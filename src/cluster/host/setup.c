@@ -1,4 +1,7 @@
-/* Creating a node, empty or from a backup, and making a new cluster of one that is left. */
+/*
+ * Creates a node, either empty or from a backup (gb_cluster_init), and turns a surviving node into
+ * a new cluster (gb_cluster_recover).
+ */
 #include "cluster/host/setup.h"
 
 #include <errno.h>
@@ -21,33 +24,39 @@
 #include "cluster/store/found.h"
 #include "cluster/store/layout.h"
 
-#define BACKUP_PERCENT 110u /* of the quota: stored answers may go beyond it */
+/* A backup may need this percentage of the quota, because the responses that are stored for retries
+ * may exceed the quota. */
+#define BACKUP_PERCENT 110u
 
-static int by_id(const void *a, const void *b)
+static int compare_member_ids(const void *a, const void *b)
 {
     uint64_t x = ((const struct gb_kv_member *)a)->id;
     uint64_t y = ((const struct gb_kv_member *)b)->id;
     return (x > y) - (x < y);
 }
 
-/* Every cluster is born from a floor at index 1: libraft mishandles a log that starts with an
- * entry. The id is a hash of that floor, so founders that were set up differently stay apart. */
-static int found(struct gb_journal_head *head, const struct gb_cluster_init_options *options,
-                 const struct gb_quota *quota, struct goblin_error *error)
+/* Fills in the journal head of a founding member. Every cluster starts from a snapshot at index 1,
+ * because libraft mishandles a log that starts with an entry. The cluster's id is a hash of that
+ * snapshot and the name, so founders that were configured differently do not form one cluster. */
+static int init_founding_head(struct gb_journal_head *head,
+                              const struct gb_cluster_init_options *options,
+                              const struct gb_quota *quota, struct goblin_error *error)
 {
-    struct gb_snapshot *floor = &head->floor;
+    struct gb_snapshot *snapshot = &head->floor;
     const char *name = options->name != NULL ? options->name : "";
     head->term = 1;
-    *floor = (struct gb_snapshot){
+    *snapshot = (struct gb_snapshot){
         .index = 1, .term = 1, .members_index = 1, .members = options->members, .quota = *quota};
-    qsort(floor->members.list, floor->members.count, sizeof(floor->members.list[0]), by_id);
-    if (gb_effect_find_member(&floor->members, options->id) == NULL) {
+    qsort(snapshot->members.list, snapshot->members.count, sizeof(snapshot->members.list[0]),
+          compare_member_ids);
+    if (gb_effect_find_member(&snapshot->members, options->id) == NULL) {
         return gb_explain_option(error, "id %llu is not among the members",
                                  (unsigned long long)options->id);
     }
+    /* Encode the snapshot to hash it, and decode it again to validate the members. */
     struct gb_outbuf out = {.data = NULL};
     struct gb_snapshot decoded;
-    gb_effect_encode_floor(&out, floor);
+    gb_effect_encode_floor(&out, snapshot);
     struct gb_inbuf in = gb_codec_reader(gb_codec_slice(&out));
     gb_effect_decode_floor(&in, &decoded);
     head->cluster_id = XXH3_64bits_withSeed(out.data, out.len, XXH3_64bits(name, strlen(name))) | 1;
@@ -55,6 +64,7 @@ static int found(struct gb_journal_head *head, const struct gb_cluster_init_opti
     return in.failed ? gb_explain_option(error, "members need distinct ids and peer addresses") : 0;
 }
 
+/* Draws a random nonzero id. Returns 0 or a negative errno. */
 static int draw_id(uint64_t *id)
 {
     int rc = getrandom(id, sizeof(*id), 0) == (ssize_t)sizeof(*id) ? 0 : -errno;
@@ -72,6 +82,7 @@ struct backup_source {
     int fd;
 };
 
+/* Reads from the backup for fopencookie. Fails with EINTR once the command is interrupted. */
 static ssize_t read_unless_interrupted(void *arg, char *to, size_t len)
 {
     const struct backup_source *source = arg;
@@ -79,6 +90,8 @@ static ssize_t read_unless_interrupted(void *arg, char *to, size_t len)
     return is_interrupted(source->options) ? -1 : read(source->fd, to, len);
 }
 
+/* Reads the whole backup into `data`, or only verifies it if `data` is NULL. `last` receives the
+ * backup's last page, which has the cluster's state. */
 static int read_backup(const struct gb_cluster_init_options *options, struct gb_data *data,
                        struct gb_backup_page *last, struct goblin_error *error)
 {
@@ -102,35 +115,38 @@ static int read_backup(const struct gb_cluster_init_options *options, struct gb_
     return rc;
 }
 
-/* Checks the backup before anything is created, and lets the floor continue from it. */
+/* Verifies the backup and checks that it fits the quota, before anything is created. Copies the
+ * backup's state into the initial snapshot, with a raised version, and gives the cluster a random
+ * id. */
 static int adopt_backup(struct gb_journal_head *head, const struct gb_cluster_init_options *options,
                         struct goblin_error *error)
 {
-    struct gb_snapshot *floor = &head->floor;
-    const struct gb_totals *totals = &floor->state.totals;
+    struct gb_snapshot *snapshot = &head->floor;
+    const struct gb_totals *totals = &snapshot->state.totals;
     struct gb_backup_page last = {.id = 0};
     int rc = read_backup(options, NULL, &last, error);
-    floor->state = last.state;
+    snapshot->state = last.state;
     if (options->lacking != NULL) {
         *options->lacking = last.unreadable;
     }
     uint64_t keys = gb_max(totals->keys, totals->key_bytes / GB_QUOTA_KEY_BYTES);
-    if (rc == 0 && (keys > floor->quota.keys * BACKUP_PERCENT / 100 ||
-                    totals->bytes > floor->quota.bytes * BACKUP_PERCENT / 100)) {
+    if (rc == 0 && (keys > snapshot->quota.keys * BACKUP_PERCENT / 100 ||
+                    totals->bytes > snapshot->quota.bytes * BACKUP_PERCENT / 100)) {
         return gb_explain_option(error,
                                  "the backup needs a quota of %llu keys and %llu bytes, but "
                                  "--memory and --size give %llu keys and %llu bytes",
                                  (unsigned long long)keys, (unsigned long long)totals->bytes,
-                                 (unsigned long long)floor->quota.keys,
-                                 (unsigned long long)floor->quota.bytes);
+                                 (unsigned long long)snapshot->quota.keys,
+                                 (unsigned long long)snapshot->quota.bytes);
     }
     rc = rc < 0 ? rc : draw_id(&head->cluster_id);
-    floor->state.version = gb_found_version(&floor->state, gb_wall_ms());
+    snapshot->state.version = gb_found_version(&snapshot->state, gb_wall_ms());
     return rc;
 }
 
-static int fill(struct goblin *store, const struct gb_cluster_init_options *options,
-                struct gb_backup_page *last, struct goblin_error *error)
+/* Loads the backup into the new data store. */
+static int load_backup(struct goblin *store, const struct gb_cluster_init_options *options,
+                       struct gb_backup_page *last, struct goblin_error *error)
 {
     struct gb_data data;
     int rc = gb_data_init(&data, store);
@@ -140,6 +156,8 @@ static int fill(struct goblin *store, const struct gb_cluster_init_options *opti
     return rc;
 }
 
+/* Creates the data store, loads the backup if there is one, and then creates the journal with
+ * `head` and a new incarnation. */
 static int create_stores(struct gb_layout_plan *plan, struct gb_journal_head *head,
                          const struct gb_cluster_init_options *options, struct goblin_error *error)
 {
@@ -149,7 +167,7 @@ static int create_stores(struct gb_layout_plan *plan, struct gb_journal_head *he
         return rc;
     }
     struct gb_backup_page last = {.id = 0};
-    rc = options->backup != NULL ? fill(store, options, &last, error) : 0;
+    rc = options->backup != NULL ? load_backup(store, options, &last, error) : 0;
     head->floor.state.totals = last.state.totals;
     int closed = goblin_close(store);
     if (rc == 0 && closed < 0) {
@@ -169,8 +187,11 @@ static int create_stores(struct gb_layout_plan *plan, struct gb_journal_head *he
                   : 0;
 }
 
-static int create(struct gb_layout_plan *plan, struct gb_journal_head *head,
-                  const struct gb_cluster_init_options *options, struct goblin_error *error)
+/* Creates the node's directory and stores. Removes the stores again after an error or an
+ * interruption. */
+static int create_node_dir(struct gb_layout_plan *plan, struct gb_journal_head *head,
+                           const struct gb_cluster_init_options *options,
+                           struct goblin_error *error)
 {
     struct gb_directory directory;
     int rc = gb_directory_begin(&directory, options->dir, error);
@@ -192,51 +213,57 @@ static int create(struct gb_layout_plan *plan, struct gb_journal_head *head,
     return gb_directory_commit(&directory, plan, error);
 }
 
-/* A cluster's id follows from its first addresses and sizes, which may have changed since. So its
- * name counts too, or for a node without a recorded name, that node's address. */
-static bool is_same_cluster(const struct gb_layout_plan *plan, const struct gb_survey *survey,
+/* Returns whether the existing node in `summary` belongs to the cluster that `head` describes. A
+ * cluster's id is derived from its first addresses and sizes, which may have changed since. So for
+ * a founding member an equal name also counts, or an equal peer address if the node has no recorded
+ * name. */
+static bool is_same_cluster(const struct gb_layout_plan *plan, const struct gb_survey *summary,
                             const struct gb_journal_head *head, uint64_t name_hash)
 {
     const struct gb_kv_member *self = gb_effect_find_member(&head->floor.members, head->id);
-    if (survey->cluster_id == head->cluster_id || self == NULL) {
-        return survey->cluster_id == head->cluster_id;
+    if (summary->cluster_id == head->cluster_id || self == NULL) {
+        return summary->cluster_id == head->cluster_id;
     }
     return plan->record.name_hash != 0 ? plan->record.name_hash == name_hash
-                                       : strcmp(self->peer, survey->peer) == 0;
+                                       : strcmp(self->peer, summary->peer) == 0;
 }
 
-/* GOBLIN_EXISTS if `dir` holds the node that `head` describes, which gets its cluster's id. */
-static int recognize(const char *dir, struct gb_journal_head *head, uint64_t name_hash,
-                     struct goblin_error *error)
+/* Returns GOBLIN_EXISTS if `dir` holds the node that `head` describes, and stores that node's
+ * cluster id in `head`. Otherwise returns an error that describes the directory's contents. */
+static int match_existing_node(const char *dir, struct gb_journal_head *head, uint64_t name_hash,
+                               struct goblin_error *error)
 {
     struct gb_layout_plan plan = {.size_bytes = 0};
-    struct gb_survey survey = {.id = 0};
+    struct gb_survey summary = {.id = 0};
     int rc = gb_layout_load(&plan, dir, 0, error);
     if (rc == -ENOENT) {
         return gb_explain_fail(error, -EEXIST, "%s holds other data: use an empty directory", dir);
     }
+    /* After an unfinished resize, the journal has either its old or its new size. Opening it for
+     * writing, with any size accepted, resolves which. */
     if (rc >= 0 && gb_layout_check_settled(dir, error) < 0) {
         struct goblin *journal = NULL;
-        plan.journal.size_bytes = plan.journal.segment_bytes = 0;    /* it has the old or the new */
-        rc = gb_survey_open_journal(&journal, &plan.journal, error); /* settles which */
+        plan.journal.size_bytes = plan.journal.segment_bytes = 0;
+        rc = gb_survey_open_journal(&journal, &plan.journal, error);
         (void)goblin_close(journal);
     }
-    rc = rc < 0 ? rc : gb_survey_take(&survey, &plan, dir, error);
+    rc = rc < 0 ? rc : gb_survey_take(&summary, &plan, dir, error);
     if (rc < 0) {
         return rc;
     }
-    if (survey.id == 0) {
+    /* The node is running, and no summary file gives its id. */
+    if (summary.id == 0) {
         return gb_explain_fail(error, -EBUSY, "%s is in use: stop its node first", dir);
     }
-    if (survey.id != head->id || !is_same_cluster(&plan, &survey, head, name_hash)) {
-        return gb_explain_fail(error, -EEXIST,
-                               "%s holds node %llu of cluster %016llx, which is not %s", dir,
-                               (unsigned long long)survey.id, (unsigned long long)survey.cluster_id,
-                               survey.id != head->id ? "the node that --id names"
-                               : name_hash == 0      ? "the cluster that --join names"
-                                                : "the cluster that --name and --member describe");
+    if (summary.id != head->id || !is_same_cluster(&plan, &summary, head, name_hash)) {
+        return gb_explain_fail(
+            error, -EEXIST, "%s holds node %llu of cluster %016llx, which is not %s", dir,
+            (unsigned long long)summary.id, (unsigned long long)summary.cluster_id,
+            summary.id != head->id ? "the node that --id names"
+            : name_hash == 0       ? "the cluster that --join names"
+                                   : "the cluster that --name and --member describe");
     }
-    head->cluster_id = survey.cluster_id;
+    head->cluster_id = summary.cluster_id;
     return GOBLIN_EXISTS;
 }
 
@@ -252,6 +279,7 @@ static int check_addresses(const struct gb_kv_members *members, struct goblin_er
     return GOBLIN_OK;
 }
 
+/* Returns a nonzero hash of a cluster's name, or 0 for NULL. */
 static uint64_t hash_name(const char *name)
 {
     return name != NULL ? XXH3_64bits(name, strlen(name)) | 1 : 0;
@@ -263,7 +291,7 @@ int gb_setup_propose(struct gb_greeting *greeting, const struct gb_cluster_init_
     struct gb_layout_plan plan;
     struct gb_journal_head head = {.id = options->id};
     int rc = gb_layout_make(&plan, options->dir, options->size_bytes, options->memory_bytes, error);
-    rc = rc < 0 ? rc : found(&head, options, &plan.capacity, error);
+    rc = rc < 0 ? rc : init_founding_head(&head, options, &plan.capacity, error);
     *greeting = (struct gb_greeting){.sender.id = options->id,
                                      .phase = GB_PHASE_BLANK,
                                      .name_hash = hash_name(options->name),
@@ -281,15 +309,16 @@ int gb_cluster_init(const struct gb_cluster_init_options *options, uint64_t *clu
     if (rc >= 0 && (options->id == 0 || options->id > INT32_MAX)) {
         rc = gb_explain_option(error, "a node's id must be between 1 and %d", INT32_MAX);
     }
-    rc = rc < 0 || options->join != 0 ? rc : found(&head, options, &plan.capacity, error);
+    rc = rc < 0 || options->join != 0 ? rc
+                                      : init_founding_head(&head, options, &plan.capacity, error);
     plan.record.name_hash = hash_name(options->name);
     rc = rc < 0 ? rc : gb_directory_check_vacant(options->dir, error);
     rc = rc < 0 || !options->if_absent ? rc : gb_directory_check_no_store(options->dir, error);
     rc = rc < 0 ? rc : check_addresses(&head.floor.members, error);
     rc = rc < 0 || options->backup == NULL ? rc : adopt_backup(&head, options, error);
-    rc = rc < 0 ? rc : create(&plan, &head, options, error);
+    rc = rc < 0 ? rc : create_node_dir(&plan, &head, options, error);
     if (rc == -EEXIST && options->if_absent) {
-        rc = recognize(options->dir, &head, plan.record.name_hash, error);
+        rc = match_existing_node(options->dir, &head, plan.record.name_hash, error);
     }
     if (cluster_id != NULL) {
         *cluster_id = head.cluster_id;
@@ -299,6 +328,7 @@ int gb_cluster_init(const struct gb_cluster_init_options *options, uint64_t *clu
 
 /* ---- recovering ---------------------------------------------------------------------------- */
 
+/* Runs gb_found_recover with a new cluster id and incarnation, and explains its errors. */
 static int recover_stores(struct goblin *journal, struct goblin *data,
                           struct gb_cluster_recovery *recovery, struct goblin_error *error)
 {
@@ -344,13 +374,15 @@ int gb_cluster_recover(struct gb_cluster_recovery *recovery, struct goblin_error
     struct goblin *journal = NULL;
     struct goblin *data = NULL;
     int rc = gb_layout_load(&plan, recovery->dir, 0, error);
+    /* The memory that the node ran with is not given here, so allow the data store a generous
+     * budget. */
     plan.data.memory_bytes = gb_max(plan.data.memory_bytes, gb_min(plan.size_bytes, 256 * GB_GIB));
     rc = rc < 0 ? rc : gb_layout_check_settled(recovery->dir, error);
     rc = rc < 0 ? rc : gb_survey_open_journal(&journal, &plan.journal, error);
     rc = rc < 0 ? rc : gb_directory_renew_data(recovery->dir, error);
     rc = rc < 0 ? rc : goblin_open(&data, &plan.data, error);
     rc = rc < 0 ? rc : recover_stores(journal, data, recovery, error);
-    (void)goblin_close(data); /* both were synced */
+    (void)goblin_close(data); /* errors are harmless: both stores were synced */
     (void)goblin_close(journal);
     return rc;
 }

@@ -1,4 +1,4 @@
-/* Measuring, releasing and allocating the disk space of a node's stores. */
+/* Measures, releases and allocates the disk space of a node's stores. */
 #include "cluster/host/space.h"
 
 #include <dirent.h>
@@ -14,9 +14,11 @@
 #include "base/explain.h"
 #include "base/units.h"
 
-#define SPARE_BYTES (4 * GB_MIB) /* for checkpoints and small files, which lie outside the size */
+/* For checkpoints and small files, which a store's size excludes. */
+#define SPARE_BYTES (4 * GB_MIB)
 
-/* Calls `visit` for each segment file of a store. Returns its first error. */
+/* Opens each segment file of a store and calls `visit` for it. Returns the first error, or 0. A
+ * missing directory is not an error. */
 static int visit_segments(const char *store_dir, int open_flags,
                           int (*visit)(int fd, const struct stat *status, void *arg), void *arg)
 {
@@ -43,10 +45,12 @@ static int visit_segments(const char *store_dir, int open_flags,
 
 /* ---- measuring ----------------------------------------------------------------------------- */
 
+/* The space that a store needs, and the space that its file system offers. */
 struct demand {
     dev_t device;
     uint64_t device_bytes;
     uint64_t free_bytes;
+    /* The space allocated to the store's segments now. */
     uint64_t held_bytes;
     uint64_t wanted_bytes;
 };
@@ -58,9 +62,10 @@ static int add_blocks(int fd, const struct stat *status, void *arg)
     return 0;
 }
 
-/* A store that was deleted will be created in the node's directory. */
-static int measure(struct demand *demand, const struct goblin_options *store, const char *dir,
-                   struct goblin_error *error)
+/* Fills in `demand` for one store. If the store was deleted, measures the file system of the node's
+ * directory `dir`, where the store will be created. */
+static int measure_store(struct demand *demand, const struct goblin_options *store, const char *dir,
+                         struct goblin_error *error)
 {
     const char *path = access(store->dirs[0], F_OK) == 0 ? store->dirs[0] : dir;
     struct stat status;
@@ -81,7 +86,7 @@ static int check_demand(const struct demand *demand, const char *dir, struct gob
     char needed[GB_UNITS_TEXT];
     char available[GB_UNITS_TEXT];
     uint64_t total_bytes = demand->wanted_bytes + SPARE_BYTES;
-    bool unknown = demand->device_bytes == 0; /* as on a tmpfs without a limit */
+    bool unknown = demand->device_bytes == 0; /* for example, a tmpfs without a size limit */
     if (unknown || total_bytes <= demand->held_bytes + demand->free_bytes) {
         return GOBLIN_OK;
     }
@@ -96,8 +101,9 @@ int gb_space_check(const struct gb_layout_plan *plan, const char *dir, struct go
 {
     struct demand journal = {.device = 0};
     struct demand data = {.device = 0};
-    int rc = measure(&journal, &plan->journal, dir, error);
-    rc = rc < 0 ? rc : measure(&data, &plan->data, dir, error);
+    int rc = measure_store(&journal, &plan->journal, dir, error);
+    rc = rc < 0 ? rc : measure_store(&data, &plan->data, dir, error);
+    /* Two stores on one file system share its free space. */
     if (rc >= 0 && journal.device == data.device) {
         data.held_bytes += journal.held_bytes;
         data.wanted_bytes += journal.wanted_bytes;
@@ -109,7 +115,8 @@ int gb_space_check(const struct gb_layout_plan *plan, const char *dir, struct go
 
 /* ---- releasing and allocating -------------------------------------------------------------- */
 
-/* Allocated but unwritten space counts as a hole, unless it is in the page cache. */
+/* Deallocates every hole of a segment file. SEEK_HOLE reports allocated but unwritten space as a
+ * hole unless it is in the page cache, so the file's cached pages are dropped first. */
 static int punch_holes(int fd, const struct stat *status, void *arg)
 {
     (void)arg;
@@ -132,14 +139,18 @@ void gb_space_release(const struct gb_layout_plan *plan)
     (void)visit_segments(plan->data_dir, O_RDWR, punch_holes, NULL);
 }
 
+/* Allocates the holes of a segment file, if the file system supports fallocate. */
 static int fill_holes(int fd, const struct stat *status, void *arg)
 {
     (void)arg;
-    bool whole = status->st_blocks * 512 >= status->st_size;
-    return whole || fallocate(fd, 0, 0, status->st_size) == 0 || errno == EOPNOTSUPP ? 0 : -errno;
+    bool is_allocated = status->st_blocks * 512 >= status->st_size;
+    return is_allocated || fallocate(fd, 0, 0, status->st_size) == 0 || errno == EOPNOTSUPP
+               ? 0
+               : -errno;
 }
 
-/* Opening a store creates the segments that it lacks. */
+/* Opens and closes a store, which creates its missing segments. Skips a store that does not
+ * exist. */
 static int allocate_store(const struct goblin_options *options, struct goblin_error *error)
 {
     const char *dir = options->dirs[0];

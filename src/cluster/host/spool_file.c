@@ -1,4 +1,7 @@
-/* An upload's file, and the deadlines of its jobs. */
+/*
+ * Runs the I/O of a spool file as jobs on worker threads. Each job has two deadlines on the loop:
+ * at the first it counts as a disk stall (stall.h), and at the second its operation fails.
+ */
 #include "cluster/host/spool_file.h"
 
 #include <errno.h>
@@ -13,28 +16,29 @@
 #include "cluster/host/run.h"
 
 #define FILES_MAX   128u
-#define PIECE_BYTES (32 * GB_KIB) /* of an append, copied for one job */
+#define PIECE_BYTES (32 * GB_KIB) /* an append is copied and written in jobs of this size */
 
 enum file_state {
     FILE_IDLE,
+    /* A job has been submitted. */
     FILE_WORKING,
-    FILE_OVERDUE,  /* from here on the job counts as a stall */
-    FILE_LAPSED,   /* the owner has its error */
-    FILE_ORPHANED, /* and has destroyed the file */
+    FILE_OVERDUE,   /* the first deadline has passed; from now on the job counts as a stall */
+    FILE_TIMED_OUT, /* the second has passed, and the owner has received its error */
+    FILE_ORPHANED,  /* the owner has since destroyed the file; the end of the job frees it */
 };
 
 struct gb_spool_file {
-    struct gb_job job; /* first */
+    struct gb_job job; /* must be first */
     struct gb_deadline deadline;
     struct gb_cluster *cluster;
     struct gb_loop *loop;
     enum file_state state;
     int64_t began_ms;
-    struct goblin_slice rest[2]; /* of an append */
+    struct goblin_slice rest[2]; /* the bytes of an append that no job has taken yet */
     gb_spool_file_fn done;
     void *arg;
 
-    /* The worker's, during a job. */
+    /* During a job, only the worker uses these fields. */
     int fd;
     uint64_t offset;
     struct gb_outbuf bytes;
@@ -48,7 +52,8 @@ static struct gb_spool_file *file_of(struct gb_job *job)
 
 /* ---- on a worker --------------------------------------------------------------------------- */
 
-static int create_nameless(const char *dir)
+/* Creates a temporary file in `dir` and unlinks it. Returns its descriptor or a negative errno. */
+static int create_unlinked(const char *dir)
 {
     char path[PATH_MAX];
     (void)snprintf(path, sizeof(path), "%s/.XXXXXX", dir);
@@ -64,7 +69,7 @@ static void write_bytes(struct gb_job *job)
 {
     struct gb_spool_file *file = file_of(job);
     if (file->fd < 0) {
-        file->fd = create_nameless(file->cluster->options.dir);
+        file->fd = create_unlinked(file->cluster->options.dir);
     }
     file->result = file->bytes.failed ? -ENOMEM
                    : file->fd < 0     ? file->fd
@@ -88,7 +93,8 @@ static void close_file(struct gb_job *job)
 
 /* ---- jobs ---------------------------------------------------------------------------------- */
 
-static void check_job(struct gb_deadline *deadline)
+/* Handles the first or the second deadline of the running job. */
+static void on_deadline(struct gb_deadline *deadline)
 {
     struct gb_spool_file *file =
         (void *)((char *)deadline - offsetof(struct gb_spool_file, deadline));
@@ -97,14 +103,16 @@ static void check_job(struct gb_deadline *deadline)
         file->cluster->stall.overdue_jobs++;
         gb_loop_arm(file->loop, deadline, file->began_ms + GB_REPLICATED_TIMEOUT_MS);
     } else {
-        file->state = FILE_LAPSED;
+        file->state = FILE_TIMED_OUT;
         file->done(file->arg, GB_KV_EUNAVAILABLE, (struct goblin_slice){NULL, 0});
     }
 }
 
 static void append_piece(struct gb_spool_file *file);
 
-static void end_job(struct gb_job *job)
+/* Handles the end of a job, on the loop. Continues an unfinished append or calls `done`, unless the
+ * operation has already timed out. */
+static void on_job_done(struct gb_job *job)
 {
     struct gb_spool_file *file = file_of(job);
     enum file_state state = file->state;
@@ -116,29 +124,32 @@ static void end_job(struct gb_job *job)
     file->state = FILE_IDLE;
     if (state == FILE_ORPHANED) {
         gb_spool_file_destroy(file);
-    } else if (state != FILE_LAPSED && file->result >= 0 &&
+    } else if (state != FILE_TIMED_OUT && file->result >= 0 &&
                file->rest[0].len + file->rest[1].len > 0) {
         append_piece(file);
-    } else if (state != FILE_LAPSED) {
+    } else if (state != FILE_TIMED_OUT) {
         file->done(file->arg, file->result, gb_codec_slice(&bytes));
     }
     gb_codec_free(&bytes);
 }
 
+/* Submits `run` to a worker, arms the first deadline, and charges the job's buffer to the call
+ * budget. */
 static void begin_job(struct gb_spool_file *file, void (*run)(struct gb_job *job))
 {
-    uint64_t patience_ms = gb_min(GB_STALL_ELECTIONS * (uint64_t)file->cluster->options.election_ms,
-                                  GB_REPLICATED_TIMEOUT_MS);
+    uint64_t stall_ms = gb_min(GB_STALL_ELECTIONS * (uint64_t)file->cluster->options.election_ms,
+                               GB_REPLICATED_TIMEOUT_MS);
     file->state = FILE_WORKING;
     file->began_ms = file->loop->now_ms;
     file->cluster->call_bytes += file->bytes.len;
     file->job.run = run;
-    file->job.done = end_job;
-    file->deadline.fire = check_job;
-    gb_loop_arm(file->loop, &file->deadline, file->began_ms + (int64_t)patience_ms);
+    file->job.done = on_job_done;
+    file->deadline.fire = on_deadline;
+    gb_loop_arm(file->loop, &file->deadline, file->began_ms + (int64_t)stall_ms);
     gb_work_submit(file->loop->work, file->loop, &file->job);
 }
 
+/* Copies the next piece of the append to the file's own buffer, and starts a job that writes it. */
 static void append_piece(struct gb_spool_file *file)
 {
     struct goblin_slice *rest = &file->rest[file->rest[0].len == 0];
@@ -172,16 +183,16 @@ void gb_spool_file_read(struct gb_spool_file *file, uint64_t offset, size_t len,
     begin_job(file, read_bytes);
 }
 
-/* ---- life ---------------------------------------------------------------------------------- */
+/* ---- creating and destroying ---------------------------------------------------------------- */
 
 int gb_spool_file_create(struct gb_spool_file **out, struct gb_loop *loop)
 {
     struct gb_cluster *cluster = gb_run_cluster_of(loop->backend);
-    bool has_room = ++cluster->spool_files <= FILES_MAX;
-    struct gb_spool_file *file = has_room ? malloc(sizeof(*file)) : NULL;
+    bool is_below_limit = ++cluster->spool_files <= FILES_MAX;
+    struct gb_spool_file *file = is_below_limit ? malloc(sizeof(*file)) : NULL;
     if (file == NULL) {
         cluster->spool_files--;
-        return has_room ? -ENOMEM : -EBUSY;
+        return is_below_limit ? -ENOMEM : -EBUSY;
     }
     *file = (struct gb_spool_file){.cluster = cluster, .loop = loop, .fd = -1};
     *out = file;
@@ -199,7 +210,7 @@ void gb_spool_file_destroy(struct gb_spool_file *file)
     if (file == NULL) {
         return;
     }
-    if (file->state == FILE_LAPSED) {
+    if (file->state == FILE_TIMED_OUT) {
         file->state = FILE_ORPHANED;
         return;
     }

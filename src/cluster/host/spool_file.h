@@ -1,10 +1,13 @@
 /*
- * The nameless file in which an upload waits. Workers do all its I/O, closing included, on buffers
- * of the file's own. So its owner can be given an error, and leave, while the disk holds a worker.
+ * The unlinked temporary file that holds a streamed value until it is replicated.
  *
- * One operation at a time; after an error, only destroying. `done` never runs during the call.
+ * Worker threads do all its I/O, including the close, and use only buffers that belong to the file.
+ * So if the disk blocks a worker, the owner can still get a timeout error and free its own memory.
  *
- * Threads: the loop's.
+ * Only one operation may be in progress. After an error, the file can only be destroyed. `done`
+ * never runs during the call that starts the operation.
+ *
+ * Threads: only the event loop that created the file.
  */
 #ifndef GB_CLUSTER_SPOOL_FILE_H
 #define GB_CLUSTER_SPOOL_FILE_H
@@ -13,18 +16,22 @@
 
 struct gb_spool_file;
 
-/* `result` is 0, an errno, or GB_KV_EUNAVAILABLE if the disk has not answered in time. The bytes
- * are those of a read, and live during the call. */
+/* Receives the result of an operation: 0, a negative errno, or GB_KV_EUNAVAILABLE if the disk has
+ * not responded in time. After a read, `bytes` holds the data, which is valid only during the
+ * callback. */
 typedef void (*gb_spool_file_fn)(void *arg, int result, struct goblin_slice bytes);
 
-/* Errors: -ENOMEM; -EBUSY: the node has too many. */
+/* Allocates a spool file. The file on disk is created by the first append.
+ * Errors: -ENOMEM; -EBUSY if the node has too many spool files. */
 int gb_spool_file_create(struct gb_spool_file **out, struct gb_loop *loop);
-/* Not while `done` is to come. NULL is fine. */
+/* Closes and frees the file in the background. Must not be called while a `done` is outstanding.
+ * Accepts NULL. */
 void gb_spool_file_destroy(struct gb_spool_file *file);
 
-/* Appends both parts, which are borrowed until `done`. */
+/* Appends both parts, which are borrowed until `done` is called. */
 void gb_spool_file_append(struct gb_spool_file *file, const struct goblin_slice parts[2],
                           gb_spool_file_fn done, void *arg);
+/* Reads exactly `len` bytes at `offset`, and passes them to `done`. */
 void gb_spool_file_read(struct gb_spool_file *file, uint64_t offset, size_t len,
                         gb_spool_file_fn done, void *arg);
 

@@ -1,4 +1,4 @@
-/* The monitor of a node's disk. */
+/* The monitor thread that detects a hung disk, and its read probe. stall.h describes the method. */
 #include "cluster/host/stall.h"
 
 #include <errno.h>
@@ -11,10 +11,11 @@
 #include "base/thread.h"
 #include "cluster/host/run.h"
 
-#define TICK_MS     25
+/* The interval between two checks of the monitor. */
+#define CHECK_MS    25
 #define PROBE_BYTES (64 * GB_KIB)
 
-static const char *const complaints[] = {
+static const char *const stall_messages[] = {
     [GB_STALL_ROUND] = "the disk does not answer and blocks the node: it serves nothing",
     [GB_STALL_SYNC] = "the disk does not answer a sync: the node serves no reads",
     [GB_STALL_READ] = "the disk does not answer a read: the node serves no reads",
@@ -44,7 +45,8 @@ static int ignore_chunk(void *arg, const struct goblin_chunk *chunk)
     return GOBLIN_CHUNK_DONE;
 }
 
-/* Any result shows that the disk answers. */
+/* Reads the probed range with a reader of its own, on the helper thread. Any result, even an error,
+ * shows that the disk responds. */
 static int run_probe(void *arg)
 {
     struct gb_cluster *cluster = arg;
@@ -62,8 +64,9 @@ static int run_probe(void *arg)
     return rc;
 }
 
-/* True: the probe of the last tick is still running. */
-static bool turn_probe_locked(struct gb_probe *probe)
+/* Starts a requested probe, or collects a finished one. Returns true if a probe that an earlier
+ * check started is still running. */
+static bool advance_probe_locked(struct gb_probe *probe)
 {
     int result = 0;
     if (probe->state == GB_PROBE_ASKED) {
@@ -79,27 +82,31 @@ static bool turn_probe_locked(struct gb_probe *probe)
 
 /* ---- the monitor --------------------------------------------------------------------------- */
 
-/* For how long each sign has shown. */
-struct signs {
-    int64_t round_ms;
+/* How long the node's thread and the probe have been without progress, counted in whole checks. */
+struct durations {
+    int64_t tick_ms;
     int64_t probe_ms;
 };
 
-static enum gb_stall_cause judge_locked(struct gb_cluster *cluster, struct signs *signs)
+/* Updates the durations, and returns the cause of a stall or GB_STALL_NONE. */
+static enum gb_stall_cause find_cause_locked(struct gb_cluster *cluster,
+                                             struct durations *durations)
 {
     struct gb_stall *stall = &cluster->stall;
     int64_t limit_ms = GB_STALL_ELECTIONS * (int64_t)cluster->options.election_ms;
-    uint64_t round = stall->round;
-    signs->round_ms = round == stall->stuck_round ? signs->round_ms + TICK_MS : 0;
-    signs->probe_ms = turn_probe_locked(&stall->probe) ? signs->probe_ms + TICK_MS : 0;
-    if (signs->round_ms >= limit_ms) {
+    uint64_t ticks = stall->round;
+    durations->tick_ms = ticks == stall->stuck_round ? durations->tick_ms + CHECK_MS : 0;
+    durations->probe_ms = advance_probe_locked(&stall->probe) ? durations->probe_ms + CHECK_MS : 0;
+    if (durations->tick_ms >= limit_ms) {
         return GB_STALL_ROUND;
     }
     if (stall->cause == GB_STALL_ROUND) {
-        stall->cause = GB_STALL_NONE; /* or the new round would seem stuck for a moment */
+        /* Clear the cause before `seen_ticks` is updated. Otherwise gb_stall_is_active would
+         * briefly take the new tick for a stuck one. */
+        stall->cause = GB_STALL_NONE;
     }
-    stall->stuck_round = round;
-    if (signs->probe_ms >= limit_ms) {
+    stall->stuck_round = ticks;
+    if (durations->probe_ms >= limit_ms) {
         return GB_STALL_READ;
     }
     (void)pthread_mutex_lock(&cluster->lock);
@@ -108,41 +115,43 @@ static enum gb_stall_cause judge_locked(struct gb_cluster *cluster, struct signs
     return syncing ? GB_STALL_SYNC : stall->overdue_jobs > 0 ? GB_STALL_SPOOL : GB_STALL_NONE;
 }
 
-static void tick_locked(struct gb_cluster *cluster, struct signs *signs)
+/* Runs one check. Publishes the cause, ends all watches during a stall, and logs when a stall
+ * begins or ends. */
+static void check_locked(struct gb_cluster *cluster, struct durations *durations)
 {
-    bool was_on = cluster->stall.cause != GB_STALL_NONE;
-    enum gb_stall_cause cause = judge_locked(cluster, signs);
+    bool was_stalled = cluster->stall.cause != GB_STALL_NONE;
+    enum gb_stall_cause cause = find_cause_locked(cluster, durations);
     cluster->stall.cause = cause;
     if (cause != GB_STALL_NONE) {
         gb_watch_tell(cluster, NULL);
     }
-    if (cause != GB_STALL_NONE && !was_on) {
-        gb_run_log(cluster, GOBLIN_LOG_ERROR, complaints[cause]);
-    } else if (cause == GB_STALL_NONE && was_on) {
+    if (cause != GB_STALL_NONE && !was_stalled) {
+        gb_run_log(cluster, GOBLIN_LOG_ERROR, stall_messages[cause]);
+    } else if (cause == GB_STALL_NONE && was_stalled) {
         gb_run_log(cluster, GOBLIN_LOG_INFO, "the disk answers again");
     }
 }
 
-static void *monitor(void *arg)
+static void *run_monitor(void *arg)
 {
     struct gb_cluster *cluster = arg;
     struct gb_stall *stall = &cluster->stall;
-    struct signs signs = {0};
-    gb_log_never_wait(); /* the log may be on that disk */
+    struct durations durations = {0};
+    gb_log_never_wait(); /* the log file may be on the hung disk */
     (void)pthread_mutex_lock(&stall->lock);
     while (!stall->ending) {
-        int64_t until_ns = gb_now_ns() + TICK_MS * INT64_C(1000000);
+        int64_t until_ns = gb_now_ns() + CHECK_MS * INT64_C(1000000);
         const struct timespec until = {until_ns / 1000000000, until_ns % 1000000000};
         if (pthread_cond_clockwait(&stall->changed, &stall->lock, CLOCK_MONOTONIC, &until) ==
             ETIMEDOUT) {
-            tick_locked(cluster, &signs);
+            check_locked(cluster, &durations);
         }
     }
     (void)pthread_mutex_unlock(&stall->lock);
     return NULL;
 }
 
-/* ---- life ---------------------------------------------------------------------------------- */
+/* ---- starting and stopping ------------------------------------------------------------------ */
 
 void gb_stall_init(struct gb_stall *stall)
 {
@@ -163,7 +172,7 @@ int gb_stall_start(struct gb_cluster *cluster)
     stall->probe.errand =
         (struct gb_helper_thread){.run = run_probe, .arg = cluster, .wake_fd = cluster->wake_fd};
     int rc = gb_helper_thread_start(&stall->probe.errand, "goblin-probe");
-    rc = rc < 0 ? rc : gb_thread_start(&stall->thread, "goblin-monitor", monitor, cluster);
+    rc = rc < 0 ? rc : gb_thread_start(&stall->thread, "goblin-monitor", run_monitor, cluster);
     stall->started = rc >= 0;
     return rc;
 }

@@ -1,11 +1,17 @@
 /*
- * Notices that the node's disk has stopped answering, whichever thread it holds up.
+ * Detects that the node's disk has stopped responding.
  *
- * A monitor thread that never touches the disk looks at four signs. While one of them shows, the
- * node is stalled: it claims to be neither ready nor led, serves no reads, and ends its watches.
- * The monitor counts its own ticks, not time, so a process that was paused is not stalled.
+ * Problem: a hung disk returns no error, and may block any thread, including the node's thread,
+ * which could otherwise report the problem.
  *
- * Threads: any, unless said otherwise.
+ * Method: a monitor thread periodically checks for the four symptoms in enum gb_stall_cause. While
+ * any of them is present, the node is stalled: it reports that it is not ready and knows no leader,
+ * serves no reads, and ends its watches.
+ *
+ * Invariants: the monitor never touches the disk. It measures durations by counting its own checks
+ * and not by a clock, so a process that was merely paused does not count as stalled.
+ *
+ * Threads: any, unless noted.
  */
 #ifndef GB_CLUSTER_STALL_H
 #define GB_CLUSTER_STALL_H
@@ -14,36 +20,39 @@
 
 #include "cluster/host/helper_thread.h"
 
-#define GB_STALL_ELECTIONS 3 /* election timeouts without an answer */
+#define GB_STALL_ELECTIONS 3 /* election timeouts without progress that make a stall */
 
 struct gb_cluster;
 
 enum gb_stall_cause {
     GB_STALL_NONE,
-    GB_STALL_ROUND, /* the node's thread does not finish its round */
-    GB_STALL_SYNC,  /* the node says so in its status */
-    GB_STALL_READ,  /* the probe does not return */
-    GB_STALL_SPOOL, /* a job on an upload's file is overdue */
+    GB_STALL_ROUND, /* the node's thread does not finish its tick */
+    GB_STALL_SYNC,  /* a sync does not finish, as the node reports in its status */
+    GB_STALL_READ,  /* the probe's read does not return */
+    GB_STALL_SPOOL, /* a job on a spool file is overdue */
 };
 
 enum gb_probe_state { GB_PROBE_IDLE, GB_PROBE_ASKED, GB_PROBE_RUNNING };
 
-/* Repeats a read that makes no progress, to tell a hung disk from a slow client. */
+/* Repeats a client's read that makes no progress, to distinguish a hung disk from a slow client. */
 struct gb_probe {
     enum gb_probe_state state;
-    struct gb_helper_thread errand; /* the monitor's; it reads the rest while the probe runs */
+    /* Driven by the monitor. While the probe runs, the helper thread reads the fields below without
+     * the lock. */
+    struct gb_helper_thread errand;
     uint64_t offset;
     size_t key_len;
     unsigned char key[GOBLIN_KEY_MAX];
 };
 
 struct gb_stall {
-    _Atomic enum gb_stall_cause cause; /* the monitor writes it, after the next one */
+    _Atomic enum gb_stall_cause cause; /* written by the monitor, after `seen_ticks` */
+    /* The value of `ticks` at the monitor's latest check. */
     _Atomic uint64_t stuck_round;
-    _Atomic unsigned overdue_jobs; /* the loops count them */
+    _Atomic unsigned overdue_jobs; /* the number of overdue spool jobs; updated by the loops */
 
-    /* Of `ending` and the probe. The monitor ends watches under it, so it comes before the watch
-     * lock. */
+    /* Guards `stopping` and the probe. The monitor ends watches while it holds this lock, so it is
+     * taken before the watch lock. */
     pthread_mutex_t lock;
     pthread_cond_t changed;
     pthread_t thread;
@@ -51,22 +60,26 @@ struct gb_stall {
     bool ending;
     struct gb_probe probe;
 
-    _Atomic uint64_t round; /* the node's thread counts them */
+    _Atomic uint64_t round; /* the number of ticks that the node's thread has finished */
 };
 
 void gb_stall_init(struct gb_stall *stall);
 void gb_stall_fini(struct gb_stall *stall);
-/* Threads: the main one. Stopping waits for the probe, and is harmless twice. */
+/* These two start and stop the monitor and the probe's thread. Stopping waits for a running probe,
+ * and may be repeated. Threads: the main thread. */
 int gb_stall_start(struct gb_cluster *cluster);
 void gb_stall_stop(struct gb_stall *stall);
 
+/* Returns whether the node is stalled. GB_STALL_TICK ends as soon as the node's thread finishes a
+ * tick, without waiting for the monitor's next check. */
 static inline bool gb_stall_is_on(const struct gb_stall *stall)
 {
     enum gb_stall_cause cause = stall->cause;
     return cause == GB_STALL_ROUND ? stall->round == stall->stuck_round : cause != GB_STALL_NONE;
 }
 
-/* Has the object read from `offset` on, unless a probe is under way. */
+/* Requests a probe that reads the object from `offset`. Does nothing if a probe is already
+ * pending. */
 void gb_stall_probe(struct gb_stall *stall, struct goblin_slice key, uint64_t offset);
 
 #endif

@@ -1,4 +1,4 @@
-/* Looking at a node's journal, or at its summary. */
+/* Reads a node's summary from its journal, and reads and writes the summary file. */
 #include "cluster/host/survey.h"
 
 #include <errno.h>
@@ -17,16 +17,18 @@
 #include "cluster/store/data.h"
 #include "cluster/store/journal.h"
 
-#define SUMMARY "summary" /* docs/internals/cluster-format.md has its two lines */
+#define SUMMARY "summary" /* docs/internals/cluster-format.md defines its two lines */
 
 /* ---- the journal --------------------------------------------------------------------------- */
 
-static int advise(int rc, const char *dir, struct goblin_error *error)
+/* If `rc` means that the journal in `dir` is lost or damaged, adds advice on replacing the node to
+ * `error`. Returns `rc`. */
+static int add_journal_advice(int rc, const char *dir, struct goblin_error *error)
 {
     char superblock[PATH_MAX];
     (void)snprintf(superblock, sizeof(superblock), "%s/GOBLIN", dir);
     if (rc == -ENOENT && access(superblock, F_OK) == 0) {
-        return rc; /* the error of a read */
+        return rc; /* the store exists, so this error came from a read */
     }
     if (rc == -ENOENT) {
         gb_explain_set(error, "%s is missing or empty", dir);
@@ -41,33 +43,36 @@ static int advise(int rc, const char *dir, struct goblin_error *error)
 int gb_survey_open_journal(struct goblin **out, const struct goblin_options *options,
                            struct goblin_error *error)
 {
-    return advise(goblin_open(out, options, error), options->dirs[0], error);
+    return add_journal_advice(goblin_open(out, options, error), options->dirs[0], error);
 }
 
 int gb_survey_find_journal(const struct gb_layout_plan *plan, struct goblin_error *error)
 {
+    /* A resize with `check_only` compares the options with the superblock and takes no lock. */
     const struct goblin_resize_options check = {
         .store = &plan->journal, .check_only = true, .caches_only = true};
-    return advise(goblin_resize(&check, error), plan->journal_dir, error);
+    return add_journal_advice(goblin_resize(&check, error), plan->journal_dir, error);
 }
 
-int gb_survey_journal(struct gb_survey *survey, struct gb_journal *journal)
+int gb_survey_journal(struct gb_survey *summary, struct gb_journal *journal)
 {
-    struct gb_snapshot at = journal->head.floor;
+    struct gb_snapshot snapshot = journal->head.floor;
     int rc = 0;
-    for (uint64_t index = at.index + 1; rc >= 0 && index <= journal->last; index++) {
+    /* Apply the later changes of members and quota to a copy of the snapshot. */
+    for (uint64_t index = snapshot.index + 1; rc >= 0 && index <= journal->last; index++) {
         enum gb_entry_type type = gb_journal_slot(journal, index)->type;
         if (type == GB_ENTRY_MEMBERS || type == GB_ENTRY_QUOTA) {
             struct gb_message_entry entry;
             rc = gb_journal_read(journal, index, &entry);
-            rc = rc < 0 ? rc : gb_data_apply_entry(NULL, type, entry.term, entry.payload, &at);
+            rc =
+                rc < 0 ? rc : gb_data_apply_entry(NULL, type, entry.term, entry.payload, &snapshot);
         }
     }
-    survey->id = journal->head.id;
-    survey->cluster_id = journal->head.cluster_id;
-    const struct gb_kv_member *self = gb_effect_find_member(&at.members, journal->head.id);
-    survey->quota = at.quota;
-    (void)snprintf(survey->peer, sizeof(survey->peer), "%s", self != NULL ? self->peer : "");
+    summary->id = journal->head.id;
+    summary->cluster_id = journal->head.cluster_id;
+    const struct gb_kv_member *self = gb_effect_find_member(&snapshot.members, journal->head.id);
+    summary->quota = snapshot.quota;
+    (void)snprintf(summary->peer, sizeof(summary->peer), "%s", self != NULL ? self->peer : "");
     return rc;
 }
 
@@ -86,7 +91,8 @@ static uint64_t count_deletes(const struct gb_message_entry *entry)
     return count;
 }
 
-/* The store had the floor's keys when it was synced, and only later deletes can have taken any. */
+/* The store had all of the snapshot's keys when it was synced, and only deletes in later entries
+ * can have removed any. So keys are missing if the present keys plus those deletes are too few. */
 bool gb_survey_lacks_keys(struct goblin *journal_store, struct goblin *data)
 {
     struct gb_journal journal;
@@ -94,39 +100,40 @@ bool gb_survey_lacks_keys(struct goblin *journal_store, struct goblin *data)
     goblin_stats(data, &stats);
     int rc = gb_journal_init(&journal, journal_store, 0);
     uint64_t needed = journal.head.floor.state.totals.keys;
-    uint64_t explained = stats.objects;
+    uint64_t accounted = stats.objects;
     for (uint64_t index = journal.head.floor.index + 1;
-         rc >= 0 && index <= journal.last && explained < needed; index++) {
+         rc >= 0 && index <= journal.last && accounted < needed; index++) {
         struct gb_message_entry entry;
         rc = gb_journal_read(&journal, index, &entry);
-        explained += rc < 0 ? 0 : count_deletes(&entry);
+        accounted += rc < 0 ? 0 : count_deletes(&entry);
     }
     gb_journal_fini(&journal);
-    return rc >= 0 && explained < needed;
+    return rc >= 0 && accounted < needed;
 }
 
-/* ---- the summary --------------------------------------------------------------------------- */
+/* ---- the summary file ----------------------------------------------------------------------- */
 
-void gb_survey_publish(struct gb_survey *written, const struct gb_survey *survey, const char *dir)
+void gb_survey_publish(struct gb_survey *written, const struct gb_survey *summary, const char *dir)
 {
-    if (written->quota.keys == survey->quota.keys && written->quota.bytes == survey->quota.bytes &&
-        strcmp(written->peer, survey->peer) == 0) {
+    if (written->quota.keys == summary->quota.keys &&
+        written->quota.bytes == summary->quota.bytes && strcmp(written->peer, summary->peer) == 0) {
         return;
     }
     char path[PATH_MAX];
     struct gb_publish out;
-    *written = *survey;
+    *written = *summary;
     (void)snprintf(path, sizeof(path), "%s/" SUMMARY, dir);
     if (gb_publish_open(&out, path) == 0) {
         gb_directory_give(dir, fileno(out.file));
         (void)fprintf(out.file, "%" PRIu64 " %" PRIu64 " %s\n%" PRIu64 " %" PRIu64 "\n",
-                      survey->quota.keys, survey->quota.bytes, survey->peer, survey->id,
-                      survey->cluster_id);
+                      summary->quota.keys, summary->quota.bytes, summary->peer, summary->id,
+                      summary->cluster_id);
         (void)gb_publish_close(&out);
     }
 }
 
-static int read_summary(struct gb_survey *survey, const char *dir)
+/* Parses the summary file. Returns GOBLIN_MISS if it is absent or malformed. */
+static int read_summary(struct gb_survey *summary, const char *dir)
 {
     char path[PATH_MAX];
     char line[GB_KV_ADDRESS_MAX + 128] = "";
@@ -138,21 +145,22 @@ static int read_summary(struct gb_survey *survey, const char *dir)
     bool got = fread(line, 1, sizeof(line) - 1, file) > 0;
     (void)fclose(file);
     char *at = line;
-    survey->quota.keys = strtoull(at, &at, 10);
-    survey->quota.bytes = strtoull(at, &at, 10);
+    summary->quota.keys = strtoull(at, &at, 10);
+    summary->quota.bytes = strtoull(at, &at, 10);
     if (!got || *at != ' ' || strchr(at, '\n') == NULL) {
         return GOBLIN_MISS;
     }
-    (void)snprintf(survey->peer, sizeof(survey->peer), "%.*s", (int)strcspn(at + 1, "\n"), at + 1);
+    (void)snprintf(summary->peer, sizeof(summary->peer), "%.*s", (int)strcspn(at + 1, "\n"),
+                   at + 1);
     at += strcspn(at, "\n");
-    survey->id = strtoull(at, &at, 10);
-    survey->cluster_id = strtoull(at, &at, 10);
+    summary->id = strtoull(at, &at, 10);
+    summary->cluster_id = strtoull(at, &at, 10);
     return GOBLIN_OK;
 }
 
-/* ---- both ---------------------------------------------------------------------------------- */
+/* ---- reading from either source ------------------------------------------------------------- */
 
-int gb_survey_take(struct gb_survey *survey, const struct gb_layout_plan *plan, const char *dir,
+int gb_survey_take(struct gb_survey *summary, const struct gb_layout_plan *plan, const char *dir,
                    struct goblin_error *error)
 {
     struct goblin_options options = plan->journal;
@@ -161,25 +169,26 @@ int gb_survey_take(struct gb_survey *survey, const struct gb_layout_plan *plan, 
     options.preallocate = false;
     int rc = gb_survey_open_journal(&store, &options, error);
     if (rc < 0) {
-        return rc == -EBUSY ? read_summary(survey, dir) : rc;
+        return rc == -EBUSY ? read_summary(summary, dir) : rc;
     }
     struct gb_journal journal;
-    rc = gb_journal_init(&journal, store, 0); /* it writes only when it has checked everything */
-    rc = rc < 0 && rc != -EROFS ? rc : gb_survey_journal(survey, &journal);
+    /* -EROFS is harmless: gb_journal_init writes only after it has checked everything. */
+    rc = gb_journal_init(&journal, store, 0);
+    rc = rc < 0 && rc != -EROFS ? rc : gb_survey_journal(summary, &journal);
     gb_journal_fini(&journal);
     (void)goblin_close(store);
     if (rc < 0) {
         gb_explain_set(error, "%s: %s", plan->journal_dir, goblin_strerror(rc));
-        return advise(rc, plan->journal_dir, error);
+        return add_journal_advice(rc, plan->journal_dir, error);
     }
     return GOBLIN_OK;
 }
 
-int gb_survey_listen_address(const char **out, const struct gb_survey *survey,
+int gb_survey_listen_address(const char **out, const struct gb_survey *summary,
                              const struct gb_cluster_options *options, struct goblin_error *error)
 {
-    *out = options->peer_listen != NULL ? options->peer_listen : survey->peer;
-    if (options->peer_listen == NULL && survey->peer[0] == '\0') {
+    *out = options->peer_listen != NULL ? options->peer_listen : summary->peer;
+    if (options->peer_listen == NULL && summary->peer[0] == '\0') {
         return gb_explain_option(error, "this node does not know its peer address, because it has "
                                         "not joined yet or was removed: give --peer-listen");
     }

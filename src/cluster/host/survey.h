@@ -1,10 +1,12 @@
 /*
- * What can be learnt of a node from its directory, without running it.
+ * Reads a node's identity, quota and peer address from its directory, without running the node.
  *
- * A running node holds its journal locked. So it copies the few facts that --check-config and
- * `init --if-absent` need into the file `summary`, which may be deleted.
+ * These facts normally come from the journal, but a running node keeps its journal locked. It
+ * therefore copies them to the file `summary`, for --check-config and `init --if-absent`. That file
+ * is optional and may be deleted.
  *
- * Threads: one at a time. Errors are explained.
+ * Threads: one at a time.
+ * Errors: a negative code, with a message in `error` where a function has that parameter.
  */
 #ifndef GB_CLUSTER_SURVEY_H
 #define GB_CLUSTER_SURVEY_H
@@ -14,31 +16,38 @@
 #include "cluster/store/layout.h"
 
 struct gb_survey {
-    uint64_t id; /* 0: a running node of release 0.2 does not tell this and the next */
+    /* This and `cluster_id` are 0 for a running node of release 0.2, which omits them. */
+    uint64_t id;
     uint64_t cluster_id;
     struct gb_quota quota;
-    char peer[GB_KV_ADDRESS_MAX]; /* the node's own address; empty: it is not a member */
+    char peer[GB_KV_ADDRESS_MAX]; /* the node's own peer address; empty if it is not a member */
 };
 
-/* Opens the journal. If that is lost, the error tells how to replace the node. */
+/* Opens the journal's store. If the journal is lost, the error message explains how to replace the
+ * node. */
 int gb_survey_open_journal(struct goblin **out, const struct goblin_options *options,
                            struct goblin_error *error);
-/* Whether the journal's store is there. Locks nothing. */
+/* Checks that the journal's store exists, without locking it. */
 int gb_survey_find_journal(const struct gb_layout_plan *plan, struct goblin_error *error);
 
-/* With the newest members and quota in the journal, committed or not. 0 or an error. */
-int gb_survey_journal(struct gb_survey *survey, struct gb_journal *journal);
-/* Changes nothing. GOBLIN_MISS: the node is running, and has left no summary. */
-int gb_survey_take(struct gb_survey *survey, const struct gb_layout_plan *plan, const char *dir,
+/* Fills in `summary` from an open journal, with the newest members and quota in it, whether
+ * committed or not. Returns 0 or an error. */
+int gb_survey_journal(struct gb_survey *summary, struct gb_journal *journal);
+/* Fills in `summary` from the journal, or from the summary file if the node is running. Changes
+ * nothing. Returns GOBLIN_MISS if the node is running and has no usable summary file. */
+int gb_survey_take(struct gb_survey *summary, const struct gb_layout_plan *plan, const char *dir,
                    struct goblin_error *error);
-/* Rewrites the summary if `survey` differs from `written`. A failure only weakens the checks. */
-void gb_survey_publish(struct gb_survey *written, const struct gb_survey *survey, const char *dir);
+/* Rewrites the summary file if the quota or address in `summary` differs from `written`, and
+ * updates `written`. Errors are ignored, because they only weaken the checks that use the file. */
+void gb_survey_publish(struct gb_survey *written, const struct gb_survey *summary, const char *dir);
 
-/* Where the node is to accept peers. */
-int gb_survey_listen_address(const char **out, const struct gb_survey *survey,
+/* Sets *out to the address at which the node should accept peers: --peer-listen, or else its
+ * recorded address. Fails if there is neither. */
+int gb_survey_listen_address(const char **out, const struct gb_survey *summary,
                              const struct gb_cluster_options *options, struct goblin_error *error);
 
-/* Whether `data` has too few keys for the journal's entries to complete it. */
+/* Returns whether the store `data` has so few keys that replaying the journal cannot complete
+ * it. */
 bool gb_survey_lacks_keys(struct goblin *journal, struct goblin *data);
 
 #endif

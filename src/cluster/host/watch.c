@@ -1,32 +1,44 @@
 /*
- * Watches of keys and of prefixes. The node's thread finds the watchers of each key that changes
- * and, at the end of the log entry, posts each watcher's changes to its loop in one batch. A
- * watcher lives until its loop has destroyed it and has run all of its posts.
+ * Delivers the changes of watched keys and prefixes from the node's thread to the event loops.
+ *
+ * Problem: the node's thread applies changes, but each watch belongs to a loop. Many watchers, or a
+ * slow loop, must neither delay the node nor use unbounded memory.
+ *
+ * Method: for each changed key, the node's thread makes one reference-counted copy of the change,
+ * and adds it to the batch of every watcher of that key. At the end of the log entry, it posts each
+ * batch to its watcher's loop. A watcher whose change cannot be queued is marked as lost, and gets
+ * a final NULL event.
+ *
+ * Invariants: a watcher receives changes in log order, and none after its loss. It is freed only
+ * after its loop has destroyed it and has run all of its posts.
  */
 #include <stdlib.h>
 #include <string.h>
 
 #include "cluster/host/run.h"
 
-/* Of one entry, whose changes are told without a pause. More would hold up heartbeats. */
+/* The maximum number of events for one log entry. An entry's events are queued without a pause, so
+ * more would delay heartbeats. */
 #define ENTRY_EVENTS_MAX 500000u
 
 struct gb_watcher {
-    struct gb_post loss; /* first */
+    struct gb_post loss; /* the post that reports a loss; must be first */
     struct gb_cluster *cluster;
     struct gb_loop *loop;
-    struct gb_watch *watch; /* the loop's; NULL: destroyed */
+    /* Used only by the loop; NULL once the watcher is destroyed. */
+    struct gb_watch *watch;
     _Atomic unsigned references;
-    bool lost;           /* under the watch lock, as the next two */
-    uint64_t told;       /* the change that it was last told of: a key may be watched twice */
-    struct batch *batch; /* not posted yet */
-    struct gb_watcher *next_told;  /* in gb_watch_entry */
-    struct gb_prefix_watch prefix; /* its owner is NULL in a watch of keys */
+    bool lost; /* it has missed a change. The watch lock guards this field and the next two. */
+    /* The number of its latest change, to skip duplicates if it watches a key twice. */
+    uint64_t last_number;
+    struct batch *batch;              /* the events that have not been posted yet, or NULL */
+    struct gb_watcher *next_notified; /* the link in the list of struct gb_watch_entry */
+    struct gb_prefix_watch prefix;    /* `prefix.owner` is NULL in a watch of keys */
     size_t count;
-    struct gb_watched keys[]; /* their bytes follow, or those of the prefix */
+    struct gb_watched keys[]; /* followed by the bytes of the keys, or of the prefix */
 };
 
-/* Shared by the events of all watchers of the key. */
+/* A copy of one change, shared by all watchers of its key. `bytes` holds the key and the value. */
 struct change {
     _Atomic unsigned references;
     size_t size;
@@ -34,8 +46,9 @@ struct change {
     unsigned char bytes[];
 };
 
+/* The events of one log entry for one watcher. */
 struct batch {
-    struct gb_post post; /* first */
+    struct gb_post post; /* must be first */
     struct gb_watcher *watcher;
     size_t count;
     size_t capacity;
@@ -86,6 +99,8 @@ struct gb_watcher *gb_watch_create(struct gb_loop *loop, struct gb_watch *watch,
     return watcher;
 }
 
+/* Adds a prefix watcher to the watched prefixes unless it is there already, and tracks the expiries
+ * of the keys in the call's response. Returns 0 or the error for that call. */
 static int add_page_locked(struct gb_watcher *watcher, const struct gb_call *call)
 {
     struct gb_cluster *cluster = watcher->cluster;
@@ -133,9 +148,9 @@ void gb_watch_destroy(struct gb_watcher *watcher)
     release_watcher(watcher);
 }
 
-/* ---- telling ------------------------------------------------------------------------------- */
+/* ---- queueing and delivering events --------------------------------------------------------- */
 
-static void deliver(struct gb_watcher *watcher, const struct gb_watch_event *event)
+static void deliver_event(struct gb_watcher *watcher, const struct gb_watch_event *event)
 {
     if (watcher->watch != NULL) {
         watcher->watch->on_event(watcher->watch, event);
@@ -145,7 +160,7 @@ static void deliver(struct gb_watcher *watcher, const struct gb_watch_event *eve
 static void deliver_loss(struct gb_post *post)
 {
     struct gb_watcher *watcher = (void *)post;
-    deliver(watcher, NULL);
+    deliver_event(watcher, NULL);
     release_watcher(watcher);
 }
 
@@ -157,21 +172,24 @@ static void release_change(struct gb_cluster *cluster, struct change *change)
     }
 }
 
-/* Events may take as much again as the budget of calls, which writers alone can fill. */
-static bool take_bytes(struct gb_cluster *cluster, uint64_t bytes)
+/* Charges `bytes` for events to the call budget, or returns false. Events may use up to twice the
+ * budget, because writers alone can fill the budget itself. */
+static bool reserve_event_bytes(struct gb_cluster *cluster, uint64_t bytes)
 {
     bool fits = cluster->call_bytes < 2 * cluster->plan.call_bytes;
     cluster->call_bytes += fits ? bytes : 0;
     return fits;
 }
 
+/* Copies an effect into a change with one reference. The value is omitted if it was put in parts.
+ * Returns NULL if memory or the budget is exhausted. */
 static struct change *create_change(struct gb_cluster *cluster, const struct gb_effect *effect)
 {
     bool deleted = effect->kind == GB_EFFECT_DELETE;
     size_t value_len = deleted || gb_effect_is_partial(effect) ? 0 : effect->value.len;
     size_t size = sizeof(struct change) + effect->key.len + value_len;
     struct change *change = malloc(size);
-    if (change == NULL || !take_bytes(cluster, size)) {
+    if (change == NULL || !reserve_event_bytes(cluster, size)) {
         free(change);
         return NULL;
     }
@@ -195,12 +213,13 @@ static size_t batch_bytes(size_t capacity)
     return sizeof(struct batch) + capacity * sizeof(struct change *);
 }
 
+/* Passes a batch's events to the watch and frees the batch. Runs on the watcher's loop. */
 static void deliver_batch(struct gb_post *post)
 {
     struct batch *batch = (void *)post;
     struct gb_watcher *watcher = batch->watcher;
     for (size_t i = 0; i < batch->count; i++) {
-        deliver(watcher, &batch->changes[i]->event);
+        deliver_event(watcher, &batch->changes[i]->event);
         release_change(watcher->cluster, batch->changes[i]);
     }
     watcher->cluster->call_bytes -= batch_bytes(batch->capacity);
@@ -208,6 +227,8 @@ static void deliver_batch(struct gb_post *post)
     release_watcher(watcher);
 }
 
+/* Posts the watcher's batch, if it has one, to its loop. The post holds a reference to the
+ * watcher. */
 static void post_batch(struct gb_watcher *watcher)
 {
     if (watcher->batch != NULL) {
@@ -217,8 +238,9 @@ static void post_batch(struct gb_watcher *watcher)
     }
 }
 
-/* False: memory is short. */
-static bool make_room(struct gb_watcher *watcher)
+/* Makes space for one more event in the watcher's batch. Creating the batch also adds the watcher
+ * to the list that gb_watch_flush posts. Returns false if memory or the budget is exhausted. */
+static bool grow_batch(struct gb_watcher *watcher)
 {
     struct gb_cluster *cluster = watcher->cluster;
     struct batch *batch = watcher->batch;
@@ -227,7 +249,7 @@ static bool make_room(struct gb_watcher *watcher)
     }
     size_t capacity = batch != NULL ? 4 * batch->capacity : 2;
     size_t more = batch_bytes(capacity) - (batch != NULL ? batch_bytes(batch->capacity) : 0);
-    if (!take_bytes(cluster, more)) {
+    if (!reserve_event_bytes(cluster, more)) {
         return false;
     }
     struct batch *grown = realloc(batch, batch_bytes(capacity));
@@ -238,7 +260,7 @@ static bool make_room(struct gb_watcher *watcher)
     if (watcher->batch == NULL) {
         *grown = (struct batch){.post.run = deliver_batch, .watcher = watcher};
         watcher->references++;
-        watcher->next_told = cluster->entry.told;
+        watcher->next_notified = cluster->entry.told;
         cluster->entry.told = watcher;
     }
     grown->capacity = capacity;
@@ -246,14 +268,15 @@ static bool make_room(struct gb_watcher *watcher)
     return true;
 }
 
-/* `change` NULL: it is lost. */
-static void post(struct gb_watcher *watcher, struct change *change)
+/* Adds a change to the watcher's batch. If `change` is NULL or exceeds a limit, posts the events so
+ * far followed by the loss, and marks the watcher as lost. */
+static void queue_change(struct gb_watcher *watcher, struct change *change)
 {
     if (watcher->lost) {
         return;
     }
     if (change != NULL && watcher->cluster->entry.events++ < ENTRY_EVENTS_MAX &&
-        make_room(watcher)) {
+        grow_batch(watcher)) {
         watcher->batch->changes[watcher->batch->count++] = change;
         change->references++;
         return;
@@ -265,87 +288,94 @@ static void post(struct gb_watcher *watcher, struct change *change)
     gb_loop_post(watcher->loop, &watcher->loss);
 }
 
-/* The change that is being told, which its watchers share. */
-struct telling {
+/* The context for the callbacks of gb_watchers and gb_prefixes. It caches the current change, so
+ * that all of its watchers share one copy. */
+struct notifier {
     struct gb_cluster *cluster;
+    /* The number of `change`; 0 before the first change. */
     uint64_t number;
     struct change *change;
 };
 
-/* `effect` NULL: the watcher has lost changes. */
-static void tell(struct telling *telling, struct gb_watcher *watcher,
-                 const struct gb_effect *effect)
+/* Queues an effect for one watcher, at most once. A NULL effect means that the watcher has missed
+ * changes. */
+static void notify_watcher(struct notifier *notifier, struct gb_watcher *watcher,
+                           const struct gb_effect *effect)
 {
-    const struct gb_cluster *cluster = telling->cluster;
+    const struct gb_cluster *cluster = notifier->cluster;
     uint64_t number = cluster->watchers.changes + cluster->prefixes.changes;
-    if (effect != NULL && telling->number != number) {
-        release_change(telling->cluster, telling->change);
-        telling->number = number;
-        telling->change = create_change(telling->cluster, effect);
+    if (effect != NULL && notifier->number != number) {
+        release_change(notifier->cluster, notifier->change);
+        notifier->number = number;
+        notifier->change = create_change(notifier->cluster, effect);
     }
-    if (effect == NULL || watcher->told != number) {
-        watcher->told = number;
-        post(watcher, effect != NULL ? telling->change : NULL);
+    if (effect == NULL || watcher->last_number != number) {
+        watcher->last_number = number;
+        queue_change(watcher, effect != NULL ? notifier->change : NULL);
     }
 }
 
-/* The events of a watch of keys cannot leave out a long value. A lost watcher is skipped from now
- * on: its loop cannot remove it during a burst of changes, and the burst would hold up the node. */
-static void tell_key(void *arg, struct gb_watched *watched, const struct gb_effect *effect)
+/* Notifies the watcher of a key. Such a watcher's events must include the value, so a value that
+ * was put in parts counts as a loss. A lost watcher's key is removed here at once: its loop
+ * cannot remove the key during a burst of changes, and visiting it for each change would delay
+ * the node. */
+static void notify_key(void *arg, struct gb_watched *watched, const struct gb_effect *effect)
 {
-    struct telling *telling = arg;
+    struct notifier *notifier = arg;
     struct gb_watcher *watcher = watched->owner;
-    tell(telling, watcher, effect != NULL && gb_effect_is_partial(effect) ? NULL : effect);
+    notify_watcher(notifier, watcher,
+                   effect != NULL && gb_effect_is_partial(effect) ? NULL : effect);
     if (watcher->lost) {
-        gb_watchers_remove(&telling->cluster->watchers, watched);
+        gb_watchers_remove(&notifier->cluster->watchers, watched);
     }
 }
 
-static void tell_prefix(void *arg, struct gb_prefix_watch *watch, const struct gb_effect *effect)
+static void notify_prefix(void *arg, struct gb_prefix_watch *watch, const struct gb_effect *effect)
 {
     struct gb_watcher *watcher = watch->owner;
-    tell(arg, watcher, effect);
+    notify_watcher(arg, watcher, effect);
     if (watcher->lost) {
         gb_prefixes_mute(watch);
     }
 }
 
-static void begin_telling(struct telling *telling)
+/* Takes the watch lock, and installs the callbacks that queue events. */
+static void begin_notifying(struct notifier *notifier)
 {
-    (void)pthread_mutex_lock(&telling->cluster->watch_lock);
-    telling->cluster->watchers.tell = tell_key;
-    telling->cluster->watchers.arg = telling;
-    telling->cluster->prefixes.tell = tell_prefix;
-    telling->cluster->prefixes.arg = telling;
+    (void)pthread_mutex_lock(&notifier->cluster->watch_lock);
+    notifier->cluster->watchers.tell = notify_key;
+    notifier->cluster->watchers.arg = notifier;
+    notifier->cluster->prefixes.tell = notify_prefix;
+    notifier->cluster->prefixes.arg = notifier;
 }
 
-static void end_telling(struct telling *telling)
+static void end_notifying(struct notifier *notifier)
 {
-    telling->cluster->watchers.arg = NULL;
-    telling->cluster->prefixes.arg = NULL;
-    (void)pthread_mutex_unlock(&telling->cluster->watch_lock);
-    release_change(telling->cluster, telling->change);
+    notifier->cluster->watchers.arg = NULL;
+    notifier->cluster->prefixes.arg = NULL;
+    (void)pthread_mutex_unlock(&notifier->cluster->watch_lock);
+    release_change(notifier->cluster, notifier->change);
 }
 
 void gb_watch_tell(struct gb_cluster *cluster, const struct gb_effect *effect)
 {
-    struct telling telling = {.cluster = cluster};
+    struct notifier notifier = {.cluster = cluster};
     if (cluster->watcher_count > 0) {
-        begin_telling(&telling);
+        begin_notifying(&notifier);
         gb_watchers_change(&cluster->watchers, effect);
         gb_prefixes_change(&cluster->prefixes, effect);
-        end_telling(&telling);
+        end_notifying(&notifier);
     }
 }
 
 void gb_watch_pass(struct gb_cluster *cluster, int64_t time_ms)
 {
-    struct telling telling = {.cluster = cluster};
+    struct notifier notifier = {.cluster = cluster};
     if (cluster->watcher_count > 0) {
-        begin_telling(&telling);
+        begin_notifying(&notifier);
         gb_watchers_pass(&cluster->watchers, time_ms);
         gb_prefixes_pass(&cluster->prefixes, time_ms);
-        end_telling(&telling);
+        end_notifying(&notifier);
     }
     gb_watch_flush(cluster);
 }
@@ -359,7 +389,7 @@ void gb_watch_flush(struct gb_cluster *cluster)
     }
     (void)pthread_mutex_lock(&cluster->watch_lock);
     while (watcher != NULL) {
-        struct gb_watcher *next = watcher->next_told;
+        struct gb_watcher *next = watcher->next_notified;
         post_batch(watcher);
         release_watcher(watcher);
         watcher = next;
