@@ -14,13 +14,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/bits.h"
 #include "proto/cache/origin_url.h"
+#include "server/http/proxy/http_reuse.h"
 #include "server/loop/context.h"
-#include "server/origin/origin_source.h"
-
-/* A range that begins no further than this beyond what has come is waited for. */
-#define NEAR_BYTES GB_MIB
 
 /* How often what it finds may send a request back to the start before it asks for itself alone. */
 #define TRIES_MOST 4u
@@ -159,28 +155,6 @@ static enum gb_http_outcome serve_stale(struct gb_http_conn *conn)
     return serve(conn);
 }
 
-/* Fetches or validates the whole object in the background. The client's request is unaffected. */
-static void ask_behind(struct gb_http_conn *conn)
-{
-    struct gb_http_origin *origin = conn->request.origin;
-    struct gb_origin_follower *own = origin->follower;
-    const enum gb_http_cache_use use = origin->use;
-    const enum gb_http_origin_scope scope = origin->scope;
-    if (use >= GB_HTTP_CACHE_UNSTORED) {
-        return;
-    }
-    origin->follower = NULL;
-    origin->scope = GB_HTTP_SCOPE_WHOLE;
-    origin->use = GB_HTTP_CACHE_SHARED;
-    if (gb_http_origin_ask(conn) >= 0) {
-        gb_origin_set_background(origin->follower);
-        gb_http_origin_leave(origin);
-    }
-    origin->follower = own;
-    origin->scope = scope;
-    origin->use = use;
-}
-
 /* Which object is meant depends on the request. `marker` may be NULL: then it is not stored. */
 static enum gb_http_outcome choose_variant(struct gb_http_conn *conn, struct gb_http_text vary,
                                            const struct gb_origin_kept *marker)
@@ -212,26 +186,6 @@ static bool is_variant(const struct gb_http_origin *origin, struct gb_http_text 
                               (struct gb_http_text){origin->variant.bytes, origin->variant.len});
 }
 
-/* The metadata has a lifetime, but only the lines tell whether the origin gave it. */
-static bool is_heuristic(const struct gb_origin_kept *kept)
-{
-    struct gb_origin_head head;
-    gb_origin_head_read(&head, kept->cache.status, kept->lines, kept->birth_s, kept->birth_s);
-    gb_origin_head_for_gateway(&head);
-    return gb_cache_control_is_heuristic(&head.cache);
-}
-
-/* Whether a stored answer is one to this request at all. If not, it is not even validated: a date
- * does not tell one user's page from another's. Earlier releases stored parts as the whole,
- * and pages of another encoding or variant than their record. */
-static bool applies(const struct gb_http_conn *conn, const struct gb_origin_kept *kept)
-{
-    return gb_origin_source_owns(conn->http->origin, kept) &&
-           (kept->record.id == 0 || kept->record_is_checked) &&
-           !(kept->cache.status == 200 && gb_origin_head_has_range(kept->lines)) &&
-           !(conn->request.origin->client.has_cookie && is_heuristic(kept));
-}
-
 static enum gb_http_outcome judge(struct gb_http_conn *conn, const struct gb_origin_kept *kept)
 {
     struct gb_http_origin *origin = conn->request.origin;
@@ -247,7 +201,7 @@ static enum gb_http_outcome judge(struct gb_http_conn *conn, const struct gb_ori
             break;
         }
         if (remember_stale(conn) >= 0) {
-            ask_behind(conn);
+            gb_http_origin_fetch_in_background(conn);
         }
         return serve_stale(conn);
     case GB_CACHE_IMPOSSIBLE:
@@ -315,7 +269,7 @@ static enum gb_http_outcome decide(struct gb_http_conn *conn)
         return own ? serve(conn) : miss(conn);
     }
     if (!is_variant(origin, kept.variant) || (!kept.is_old && kept.lines.at == NULL) ||
-        !applies(conn, &kept)) {
+        !gb_http_reuse_applies(conn, &kept)) {
         return miss(conn);
     }
     if (kept.record.id != 0 && !gb_http_pages_are_usable(conn)) {
@@ -334,17 +288,6 @@ static enum gb_http_outcome decide(struct gb_http_conn *conn)
 }
 
 /* ---- what the origin says ------------------------------------------------------------------ */
-
-static bool stale_will_do(const struct gb_http_conn *conn, bool offline)
-{
-    const struct gb_http_origin *origin = conn->request.origin;
-    const struct gb_cache_control *request = &conn->request.fields.cache_control;
-    int64_t now_s = conn->http->loop->wall_ms / 1000;
-    return origin->stored.state == GB_HTTP_STORED_STALE && origin->stored.stand_in == 0 &&
-           (gb_cache_control_use_on_error(&origin->stored.kept.cache, request, now_s) ||
-            (offline && gb_origin_is_proxy(conn->http->origin) &&
-             gb_cache_control_use_offline(&origin->stored.kept.cache, request, now_s)));
-}
 
 static enum gb_http_outcome look_again(struct gb_http_conn *conn)
 {
@@ -403,84 +346,6 @@ static bool is_error(int status)
     return status == 500 || status == 502 || status == 503 || status == 504;
 }
 
-/* Whether another's answer is the variant that this request selects. */
-static bool is_ours(const struct gb_http_origin *origin, const struct gb_origin_facts *facts)
-{
-    struct gb_origin_variant own;
-    return facts->variant.len == 0 ||
-           (gb_origin_select(facts->vary, origin->headers.lines, false, &own) &&
-            gb_http_text_equal((struct gb_http_text){own.bytes, own.len}, facts->variant));
-}
-
-static bool is_usable(const struct gb_http_conn *conn, const struct gb_cache_response *cache)
-{
-    enum gb_cache_use use = gb_cache_control_use(cache, &conn->request.fields.cache_control,
-                                                 conn->http->loop->wall_ms / 1000);
-    return use == GB_CACHE_FRESH || use == GB_CACHE_BEHIND;
-}
-
-/* Another's answer does only if the store could serve it without validation. With --origin, those
- * who waited also share an error. */
-static bool may_share(const struct gb_http_conn *conn, const struct gb_origin_facts *facts)
-{
-    const struct gb_http_origin *origin = conn->request.origin;
-    const struct gb_origin_head *head = gb_origin_head(origin->follower);
-    if (head->cache.status >= 400 && !head->gateway && !facts->late) {
-        return true;
-    }
-    return is_usable(conn, &head->cache) &&
-           !(origin->client.has_cookie && gb_cache_control_is_heuristic(&head->cache));
-}
-
-/* Whether the origin would bring the client's range sooner than another's fill, or differently. */
-static bool is_far(const struct gb_http_conn *conn, const struct gb_origin_facts *facts)
-{
-    const struct gb_origin_head *head = gb_origin_head(conn->request.origin->follower);
-    struct gb_http_ranges ranges;
-    if (head->cache.status == 200 && !facts->unranged &&
-        gb_http_origin_is_encoded_range(conn, head->lines)) {
-        return true;
-    }
-    if (conn->request.origin->headers.range.len == 0 || head->cache.status != 200 ||
-        facts->unranged || facts->whole ||
-        gb_http_text_same_name(conn->request.fields.range, GB_HTTP_TEXT("bytes=0-")) ||
-        gb_http_text_same_name(gb_origin_head_find(head->lines, GB_HTTP_TEXT("Accept-Ranges")),
-                               GB_HTTP_TEXT("none"))) {
-        return false;
-    }
-    return head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN ||
-           (gb_http_range_resolve(conn->request.fields.range, head->length, &ranges) ==
-                GB_HTTP_RANGE_PART &&
-            (ranges.count > 1 || ranges.at[0].first > facts->come + NEAR_BYTES));
-}
-
-/* The client's range or condition has been answered: the whole is fetched for the next one, unless
- * it has been stored meanwhile. */
-static void fetch_whole(struct gb_http_conn *conn, const struct gb_origin_facts *facts)
-{
-    struct gb_http_request *request = &conn->request;
-    struct gb_http_origin *origin = request->origin;
-    unsigned char key[GOBLIN_KEY_MAX + GB_ORIGIN_KEY_MORE];
-    struct goblin_info info;
-    if (!gb_origin_would_keep(origin->follower) || !gb_http_origin_may_widen(conn)) {
-        return;
-    }
-    memcpy(key, request->key, request->key_len);
-    size_t len = facts->variant.len == 0
-                     ? request->key_len
-                     : gb_origin_variant_key(key, origin->base_len, facts->variant.at);
-    const enum gb_http_stored_state stored = origin->stored.state;
-    origin->paging = GB_HTTP_PAGING_OFF;
-    origin->stored.state = GB_HTTP_STORED_NONE; /* the range has replaced it */
-    if (gb_backend_stat(conn->http->loop, (struct goblin_slice){key, len}, &info) != GOBLIN_OK) {
-        origin->stored.version = 0;
-        ask_behind(conn);
-    } else if (origin->phase == GB_HTTP_ORIGIN_UNLISTED || info.version == origin->stored.version) {
-        ask_behind(conn);
-    }
-    origin->stored.state = stored;
-}
-
 /* It is as good as stored, and revalidating it costs less than fetching it again. */
 static enum gb_http_outcome await_stored(struct gb_http_conn *conn)
 {
@@ -529,17 +394,6 @@ static bool is_unusable(const struct gb_http_conn *conn, const struct gb_origin_
            (head->cache.status == 206 || head->cache.status == 416 || head->partial);
 }
 
-/* Whether a conditional request could allow the client to read along with another's fill. */
-static bool may_confirm(const struct gb_http_conn *conn, const struct gb_origin_facts *facts)
-{
-    const struct gb_http_origin *origin = conn->request.origin;
-    const struct gb_origin_head *head = gb_origin_head(origin->follower);
-    return facts->keeps && head->cache.status == 200 && head->etag.len > 0 &&
-           head->etag.at[0] == '"' && origin->client.signs == GB_ORIGIN_SIGNED_NOTHING &&
-           !(origin->client.has_cookie && gb_cache_control_is_heuristic(&head->cache)) &&
-           !is_far(conn, facts);
-}
-
 /* The response to another client's request must be validated before this one may have it. */
 static enum gb_http_outcome validate_shared(struct gb_http_conn *conn,
                                             const struct gb_origin_facts *facts)
@@ -548,7 +402,7 @@ static enum gb_http_outcome validate_shared(struct gb_http_conn *conn,
     if (facts->keeps && facts->whole) {
         return await_stored(conn);
     }
-    if (!may_confirm(conn, facts) ||
+    if (!gb_http_reuse_may_confirm(conn, facts) ||
         gb_http_origin_ask_again(conn, gb_origin_head(origin->follower)->etag) < 0) {
         return ask_alone(conn);
     }
@@ -592,14 +446,14 @@ static enum gb_http_outcome answered(struct gb_http_conn *conn)
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
     int status = gb_origin_head(origin->follower)->cache.status;
     origin->status.forward_status = status;
-    if (is_error(status) && stale_will_do(conn, false)) {
+    if (is_error(status) && gb_http_reuse_allows_stale(conn, false)) {
         return fall_back(conn);
     }
     if (origin->tries + 1 < TRIES_MOST && gb_http_origin_make_room(conn)) {
         gb_http_resume_after(conn, (int64_t)CLOSE_PAUSE_MS << 2 * origin->tries);
         return reset(conn);
     }
-    if (!facts.first && !is_ours(origin, &facts)) {
+    if (!facts.first && !gb_http_reuse_matches_variant(origin, &facts)) {
         struct gb_origin_follower *others = origin->follower;
         origin->follower = NULL;
         count_try(origin);
@@ -614,7 +468,8 @@ static enum gb_http_outcome answered(struct gb_http_conn *conn)
     if (origin->confirmation == GB_HTTP_CONFIRMING) {
         return ask_alone(conn); /* the object has changed again, or is not this client's */
     }
-    if (!facts.first && origin->confirmation != GB_HTTP_CONFIRMED && !may_share(conn, &facts)) {
+    if (!facts.first && origin->confirmation != GB_HTTP_CONFIRMED &&
+        !gb_http_reuse_may_share(conn, &facts)) {
         return validate_shared(conn, &facts);
     }
     if (facts.role == GB_ORIGIN_ROLE_RECORD) {
@@ -625,13 +480,14 @@ static enum gb_http_outcome answered(struct gb_http_conn *conn)
         origin->stored.state = GB_HTTP_STORED_NONE;
         return ask_alone(conn);
     }
-    if ((!facts.first || origin->scope == GB_HTTP_SCOPE_WHOLE) && is_far(conn, &facts)) {
+    if ((!facts.first || origin->scope == GB_HTTP_SCOPE_WHOLE) &&
+        gb_http_reuse_needs_own_range(conn, &facts)) {
         gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSTORED);
         origin->stored.state = GB_HTTP_STORED_NONE;
         return ask_alone(conn);
     }
     if (status == 206 || status == 304 || gb_origin_head(origin->follower)->partial) {
-        fetch_whole(conn, &facts);
+        gb_http_origin_prefetch_whole(conn, &facts);
     }
     return gb_http_origin_answer(conn);
 }
@@ -647,7 +503,8 @@ static enum gb_http_outcome validated(struct gb_http_conn *conn)
         return start_over(conn);
     }
     if (!facts.first &&
-        !(is_ours(origin, &facts) && applies(conn, &kept) && is_usable(conn, &kept.cache))) {
+        !(gb_http_reuse_matches_variant(origin, &facts) && gb_http_reuse_applies(conn, &kept) &&
+          gb_http_reuse_is_usable(conn, &kept.cache))) {
         return ask_alone(conn);
     }
     if (remember(origin, facts.meta, facts.expires_ms) >= 0) {
@@ -698,7 +555,7 @@ static enum gb_http_outcome follow(struct gb_http_conn *conn)
     case GB_ORIGIN_FAILED:
         break;
     }
-    if (stale_will_do(conn, true)) {
+    if (gb_http_reuse_allows_stale(conn, true)) {
         return fall_back(conn);
     }
     return gb_http_origin_answer_failure(conn);

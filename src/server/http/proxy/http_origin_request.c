@@ -276,6 +276,55 @@ int gb_http_origin_ask_again(struct gb_http_conn *conn, struct gb_http_text etag
     return gb_http_origin_fetch(conn, &ask, &origin->follower);
 }
 
+/* Fetches or validates the whole object in the background. The client's request is unaffected. */
+void gb_http_origin_fetch_in_background(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    struct gb_origin_follower *own = origin->follower;
+    const enum gb_http_cache_use use = origin->use;
+    const enum gb_http_origin_scope scope = origin->scope;
+    if (use >= GB_HTTP_CACHE_UNSTORED) {
+        return;
+    }
+    origin->follower = NULL;
+    origin->scope = GB_HTTP_SCOPE_WHOLE;
+    origin->use = GB_HTTP_CACHE_SHARED;
+    if (gb_http_origin_ask(conn) >= 0) {
+        gb_origin_set_background(origin->follower);
+        gb_http_origin_leave(origin);
+    }
+    origin->follower = own;
+    origin->scope = scope;
+    origin->use = use;
+}
+
+/* The client's range or condition has been answered: the whole is fetched for the next one, unless
+ * it has been stored meanwhile. */
+void gb_http_origin_prefetch_whole(struct gb_http_conn *conn, const struct gb_origin_facts *facts)
+{
+    struct gb_http_request *request = &conn->request;
+    struct gb_http_origin *origin = request->origin;
+    unsigned char key[GOBLIN_KEY_MAX + GB_ORIGIN_KEY_MORE];
+    struct goblin_info info;
+    if (!gb_origin_would_keep(origin->follower) || !gb_http_origin_may_widen(conn)) {
+        return;
+    }
+    memcpy(key, request->key, request->key_len);
+    size_t len = facts->variant.len == 0
+                     ? request->key_len
+                     : gb_origin_variant_key(key, origin->base_len, facts->variant.at);
+    const enum gb_http_stored_state stored = origin->stored.state;
+    origin->paging = GB_HTTP_PAGING_OFF;
+    origin->stored.state = GB_HTTP_STORED_NONE; /* the range has replaced it */
+    if (gb_backend_stat(conn->http->loop, (struct goblin_slice){key, len}, &info) != GOBLIN_OK) {
+        origin->stored.version = 0;
+        gb_http_origin_fetch_in_background(conn);
+    } else if (origin->phase == GB_HTTP_ORIGIN_UNLISTED || info.version == origin->stored.version) {
+        gb_http_origin_fetch_in_background(conn);
+    }
+    origin->stored.state = stored;
+}
+
 bool gb_http_origin_matches_parked(const struct gb_http_conn *conn)
 {
     const struct gb_http_origin *origin = conn->request.origin;

@@ -8,10 +8,10 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "server/http/proxy/http_origin.h"
+#include "server/http/proxy/http_s3_copy.h"
 #include "server/http/proxy/http_s3_rules.h"
 #include "server/http/proxy/http_s3_versions.h"
 #include "server/origin/origin_grant.h"
-#include "server/origin/origin_source.h"
 
 #define FETCHES_MAX 4u /* that a request joins or starts before it is forwarded */
 
@@ -90,24 +90,6 @@ static struct gb_http_text reader_of(const struct gb_http_s3_read *read)
 static struct goblin_slice meta_of(const struct gb_http_object *object)
 {
     return (struct goblin_slice){object->meta, object->info.meta_len};
-}
-
-/* Puts the grant's headers in look.object. `info` is that of the bytes; `record` may be NULL. */
-static bool describe(struct gb_http_s3_read *read, struct goblin_info info,
-                     const struct gb_origin_record *record)
-{
-    unsigned char meta[GB_ORIGIN_KEPT_MAX + 128];
-    struct gb_http_object *object = &read->conn->request.look.object;
-    struct gb_http_meta_writer writer;
-    gb_http_meta_begin_copy(
-        &writer, meta, sizeof(meta),
-        (struct gb_http_text){(const char *)read->grant.meta, read->grant.meta_len});
-    if (record != NULL) {
-        (void)gb_origin_kept_write_pages(record, &writer);
-    }
-    info.expires_ms = read->grant.expires_ms;
-    gb_http_object_fill(object, &info, (struct goblin_slice){meta, writer.len});
-    return !writer.full && object->meta != NULL;
 }
 
 /* ---- asking for a grant -------------------------------------------------------------------- */
@@ -263,39 +245,6 @@ static enum gb_http_outcome start(struct gb_http_s3_read *read)
     return enter(read, PHASE_MARKER);
 }
 
-static void wake(void *conn)
-{
-    gb_http_resume(conn);
-}
-
-/* Follows the fill that is streaming this copy to the store, whatever its request named. */
-static struct gb_origin_follower *follow_writer(struct gb_http_conn *conn, const char *id)
-{
-    const struct goblin_slice base = base_key(conn);
-    conn->request.key_len = gb_origin_variant_key(conn->request.key, base.len, id);
-    struct gb_origin_follower *follower =
-        gb_origin_follow_writer(conn->http->origin, conn->http->loop, base,
-                                (struct goblin_slice){conn->request.key, conn->request.key_len});
-    if (follower != NULL) {
-        gb_origin_set_wake(follower, wake, conn);
-    }
-    return follower;
-}
-
-static bool may_have_copy(const struct gb_http_s3_read *read)
-{
-    struct gb_http_conn *conn = read->conn;
-    struct goblin_info info;
-    if (read->marker.count != 1) {
-        return read->marker.count > 1;
-    }
-    struct gb_origin_follower *writer = follow_writer(conn, read->marker.ids[0]);
-    const bool is_being_stored = writer != NULL;
-    gb_origin_leave(writer);
-    const struct goblin_slice key = {conn->request.key, conn->request.key_len};
-    return is_being_stored || gb_backend_stat(conn->http->loop, key, &info) == GOBLIN_OK;
-}
-
 static bool is_suffix(struct gb_http_text range)
 {
     return range.len > 0 && memmem(range.at, range.len, "=-", 2) != NULL;
@@ -307,7 +256,7 @@ static enum gb_http_outcome consult_origin(struct gb_http_s3_read *read)
     const struct gb_http_request *request = &read->conn->request;
     gb_origin_grant_clear(&read->grant);
     read->source = GRANT_NONE;
-    if (request->method == GB_HTTP_HEAD || may_have_copy(read) ||
+    if (request->method == GB_HTTP_HEAD || gb_http_s3_copy_may_exist(read->conn, &read->marker) ||
         is_suffix(request->fields.range) || request->fields.conditions.if_none_match.at != NULL ||
         request->fields.conditions.if_modified_since.at != NULL) {
         return ask(read, PHASE_HEAD);
@@ -391,7 +340,8 @@ static enum gb_http_outcome answer_without_copy(struct gb_http_s3_read *read)
 {
     struct gb_http_conn *conn = read->conn;
     struct gb_http_ranges ranges;
-    if (!describe(read, (struct goblin_info){.size = read->grant.size}, NULL)) {
+    if (!gb_http_s3_copy_apply_grant(conn, &read->grant,
+                                     (struct goblin_info){.size = read->grant.size}, NULL)) {
         return gb_http_respond_error(conn, -ENOMEM);
     }
     conn->request.origin->phase = GB_HTTP_ORIGIN_SERVE;
@@ -411,7 +361,8 @@ static bool contradicts_grant(struct gb_http_s3_read *read)
     struct gb_http_ranges ranges;
     return gb_http_range_resolve(conn->request.fields.range, read->grant.size, &ranges) ==
                GB_HTTP_RANGE_NONE ||
-           (gb_http_has_conditions(conn) && describe(read, (struct goblin_info){0}, NULL) &&
+           (gb_http_has_conditions(conn) &&
+            gb_http_s3_copy_apply_grant(conn, &read->grant, (struct goblin_info){0}, NULL) &&
             gb_http_judge(conn, &conn->request.look.object, true) == GB_HTTP_PRECONDITION_FAILED);
 }
 
@@ -439,48 +390,12 @@ static enum gb_http_outcome use_grant(struct gb_http_s3_read *read)
                                                    : enter(read, PHASE_COPY);
 }
 
-/* Whether the object that was looked up has the bytes of the grant's version. */
-static bool is_copy(const struct gb_http_s3_read *read)
-{
-    const struct gb_http_conn *conn = read->conn;
-    const struct gb_http_object *object = &conn->request.look.object;
-    struct gb_origin_kept kept;
-    struct gb_origin_variant version;
-    if (conn->request.look.result != GOBLIN_OK) {
-        return false;
-    }
-    gb_origin_kept_read(&kept, object->meta, object->info.meta_len, 0);
-    if (!kept.is_object || kept.cache.status != 200 ||
-        !gb_origin_source_owns(conn->http->origin, &kept) ||
-        (kept.record.id != 0 && !gb_http_pages_are_usable(conn))) {
-        return false;
-    }
-    const struct gb_origin_representation stored = gb_origin_match_kept(&kept, object->info.size);
-    return gb_http_text_equal(kept.variant, read->grant.kept.variant) ||
-           (gb_origin_grant_version(&stored, &version) &&
-            gb_http_text_equal((struct gb_http_text){version.bytes, version.len},
-                               read->grant.kept.variant));
-}
-
-static bool lacks_pages(const struct gb_http_conn *conn)
-{
-    const struct gb_origin_record *record = &conn->request.look.object.record;
-    struct gb_http_ranges ranges;
-    if (gb_http_range_resolve(conn->request.fields.range, record->size, &ranges) !=
-        GB_HTTP_RANGE_PART) {
-        ranges.at[0] = (struct gb_http_range){0, record->size};
-    }
-    return record->id != 0 &&
-           !gb_http_pages_are_stored(conn->http->loop, record, ranges.at[0].first,
-                                     ranges.at[0].first + ranges.at[0].len);
-}
-
 /* The ranges that follow a HEAD would meet the origin's version in any missing page. So a stored
  * grant answers it only if no page is missing. */
 static enum gb_http_outcome answer_head_if_complete(struct gb_http_s3_read *read, bool found)
 {
     struct gb_http_conn *conn = read->conn;
-    if (found && !lacks_pages(conn)) {
+    if (found && !gb_http_s3_copy_lacks_pages(conn)) {
         return answer_without_copy(read);
     }
     return gb_http_origin_forget(conn) ? ask(read, PHASE_HEAD) : GB_HTTP_PENDING;
@@ -500,7 +415,8 @@ static enum gb_http_outcome find_copy(struct gb_http_s3_read *read)
     if (!gb_http_look(conn, gb_http_wants_body(conn))) {
         return suspend(conn);
     }
-    const bool found = is_copy(read) && !(tried > 0 && tried <= old_copies && lacks_pages(conn));
+    const bool found = gb_http_s3_copy_matches(conn, &read->grant) &&
+                       !(tried > 0 && tried <= old_copies && gb_http_s3_copy_lacks_pages(conn));
     if (!found && tried < 2 * old_copies) {
         read->old_copies_tried += gb_http_origin_forget(conn);
         return GB_HTTP_PENDING;
@@ -514,8 +430,9 @@ static enum gb_http_outcome find_copy(struct gb_http_s3_read *read)
     const struct gb_origin_record record = object->record;
     gb_metrics_add(conn->http->loop->metrics, GB_METRICS_origin_revalidated,
                    read->source == GRANT_ORIGIN);
-    return describe(read, object->info, &record) ? enter(read, PHASE_SERVE)
-                                                 : gb_http_respond_error(conn, -ENOMEM);
+    return gb_http_s3_copy_apply_grant(conn, &read->grant, object->info, &record)
+               ? enter(read, PHASE_SERVE)
+               : gb_http_respond_error(conn, -ENOMEM);
 }
 
 static enum gb_http_outcome serve(struct gb_http_s3_read *read)
@@ -632,7 +549,7 @@ static enum gb_http_outcome fetch(struct gb_http_s3_read *read)
     }
     origin->status.forward = "uri-miss";
     if (read->source != GRANT_NONE && read->fetches == 0) {
-        origin->follower = follow_writer(conn, read->grant.kept.variant.at);
+        origin->follower = gb_http_s3_copy_follow_writer(conn, read->grant.kept.variant.at);
         read->fetches += origin->follower != NULL;
     }
     int rc = origin->follower != NULL ? GOBLIN_OK : begin_fetch(read);
@@ -685,8 +602,9 @@ static enum gb_http_outcome use_fetch(struct gb_http_s3_read *read)
     }
     origin->status.stored = facts.keeps;
     origin->status.collapsed = !facts.first;
-    if (!describe(read, (struct goblin_info){.size = read->grant.size},
-                  is_record ? &facts.record : NULL)) {
+    if (!gb_http_s3_copy_apply_grant(conn, &read->grant,
+                                     (struct goblin_info){.size = read->grant.size},
+                                     is_record ? &facts.record : NULL)) {
         return gb_http_respond_error(conn, -ENOMEM);
     }
     if (!is_record) {

@@ -1,0 +1,103 @@
+/* Whether a response may be reused for a request: see http_reuse.h. */
+#include "server/http/proxy/http_reuse.h"
+
+#include "base/bits.h"
+#include "server/origin/origin_source.h"
+
+/* A range that begins no further than this beyond what has come is waited for. */
+#define NEAR_BYTES GB_MIB
+
+/* The metadata has a lifetime, but only the lines tell whether the origin gave it. */
+static bool is_heuristic(const struct gb_origin_kept *kept)
+{
+    struct gb_origin_head head;
+    gb_origin_head_read(&head, kept->cache.status, kept->lines, kept->birth_s, kept->birth_s);
+    gb_origin_head_for_gateway(&head);
+    return gb_cache_control_is_heuristic(&head.cache);
+}
+
+/* Whether a stored answer is one to this request at all. If not, it is not even validated: a date
+ * does not tell one user's page from another's. Earlier releases stored parts as the whole,
+ * and pages of another encoding or variant than their record. */
+bool gb_http_reuse_applies(const struct gb_http_conn *conn, const struct gb_origin_kept *kept)
+{
+    return gb_origin_source_owns(conn->http->origin, kept) &&
+           (kept->record.id == 0 || kept->record_is_checked) &&
+           !(kept->cache.status == 200 && gb_origin_head_has_range(kept->lines)) &&
+           !(conn->request.origin->client.has_cookie && is_heuristic(kept));
+}
+
+bool gb_http_reuse_allows_stale(const struct gb_http_conn *conn, bool offline)
+{
+    const struct gb_http_origin *origin = conn->request.origin;
+    const struct gb_cache_control *request = &conn->request.fields.cache_control;
+    int64_t now_s = conn->http->loop->wall_ms / 1000;
+    return origin->stored.state == GB_HTTP_STORED_STALE && origin->stored.stand_in == 0 &&
+           (gb_cache_control_use_on_error(&origin->stored.kept.cache, request, now_s) ||
+            (offline && gb_origin_is_proxy(conn->http->origin) &&
+             gb_cache_control_use_offline(&origin->stored.kept.cache, request, now_s)));
+}
+
+/* Whether another's answer is the variant that this request selects. */
+bool gb_http_reuse_matches_variant(const struct gb_http_origin *origin,
+                                   const struct gb_origin_facts *facts)
+{
+    struct gb_origin_variant own;
+    return facts->variant.len == 0 ||
+           (gb_origin_select(facts->vary, origin->headers.lines, false, &own) &&
+            gb_http_text_equal((struct gb_http_text){own.bytes, own.len}, facts->variant));
+}
+
+bool gb_http_reuse_is_usable(const struct gb_http_conn *conn, const struct gb_cache_response *cache)
+{
+    enum gb_cache_use use = gb_cache_control_use(cache, &conn->request.fields.cache_control,
+                                                 conn->http->loop->wall_ms / 1000);
+    return use == GB_CACHE_FRESH || use == GB_CACHE_BEHIND;
+}
+
+/* Another's answer does only if the store could serve it without validation. With --origin, those
+ * who waited also share an error. */
+bool gb_http_reuse_may_share(const struct gb_http_conn *conn, const struct gb_origin_facts *facts)
+{
+    const struct gb_http_origin *origin = conn->request.origin;
+    const struct gb_origin_head *head = gb_origin_head(origin->follower);
+    if (head->cache.status >= 400 && !head->gateway && !facts->late) {
+        return true;
+    }
+    return gb_http_reuse_is_usable(conn, &head->cache) &&
+           !(origin->client.has_cookie && gb_cache_control_is_heuristic(&head->cache));
+}
+
+/* Whether the origin would bring the client's range sooner than another's fill, or differently. */
+bool gb_http_reuse_needs_own_range(const struct gb_http_conn *conn,
+                                   const struct gb_origin_facts *facts)
+{
+    const struct gb_origin_head *head = gb_origin_head(conn->request.origin->follower);
+    struct gb_http_ranges ranges;
+    if (head->cache.status == 200 && !facts->unranged &&
+        gb_http_origin_is_encoded_range(conn, head->lines)) {
+        return true;
+    }
+    if (conn->request.origin->headers.range.len == 0 || head->cache.status != 200 ||
+        facts->unranged || facts->whole ||
+        gb_http_text_same_name(conn->request.fields.range, GB_HTTP_TEXT("bytes=0-")) ||
+        gb_http_text_same_name(gb_origin_head_find(head->lines, GB_HTTP_TEXT("Accept-Ranges")),
+                               GB_HTTP_TEXT("none"))) {
+        return false;
+    }
+    return head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN ||
+           (gb_http_range_resolve(conn->request.fields.range, head->length, &ranges) ==
+                GB_HTTP_RANGE_PART &&
+            (ranges.count > 1 || ranges.at[0].first > facts->come + NEAR_BYTES));
+}
+
+/* Whether a conditional request could allow the client to read along with another's fill. */
+bool gb_http_reuse_may_confirm(const struct gb_http_conn *conn, const struct gb_origin_facts *facts)
+{
+    const struct gb_http_origin *origin = conn->request.origin;
+    const struct gb_origin_head *head = gb_origin_head(origin->follower);
+    return facts->keeps && head->cache.status == 200 && head->etag.len > 0 &&
+           head->etag.at[0] == '"' && origin->client.signs == GB_ORIGIN_SIGNED_NOTHING &&
+           !(origin->client.has_cookie && gb_cache_control_is_heuristic(&head->cache)) &&
+           !gb_http_reuse_needs_own_range(conn, facts);
+}

@@ -1,0 +1,89 @@
+/* The stored copy of an S3 object: see http_s3_copy.h. */
+#include "server/http/proxy/http_s3_copy.h"
+
+#include "server/http/proxy/http_origin.h"
+#include "server/origin/origin_source.h"
+
+static void wake(void *conn)
+{
+    gb_http_resume(conn);
+}
+
+/* Follows the fill that is streaming this copy to the store, whatever its request named. */
+struct gb_origin_follower *gb_http_s3_copy_follow_writer(struct gb_http_conn *conn, const char *id)
+{
+    const struct goblin_slice base = {conn->request.key, conn->request.origin->base_len};
+    conn->request.key_len = gb_origin_variant_key(conn->request.key, base.len, id);
+    struct gb_origin_follower *follower =
+        gb_origin_follow_writer(conn->http->origin, conn->http->loop, base,
+                                (struct goblin_slice){conn->request.key, conn->request.key_len});
+    if (follower != NULL) {
+        gb_origin_set_wake(follower, wake, conn);
+    }
+    return follower;
+}
+
+bool gb_http_s3_copy_may_exist(struct gb_http_conn *conn, const struct gb_origin_marker *marker)
+{
+    struct goblin_info info;
+    if (marker->count != 1) {
+        return marker->count > 1;
+    }
+    struct gb_origin_follower *writer = gb_http_s3_copy_follow_writer(conn, marker->ids[0]);
+    const bool is_being_stored = writer != NULL;
+    gb_origin_leave(writer);
+    const struct goblin_slice key = {conn->request.key, conn->request.key_len};
+    return is_being_stored || gb_backend_stat(conn->http->loop, key, &info) == GOBLIN_OK;
+}
+
+/* Whether the object that was looked up has the bytes of the grant's version. */
+bool gb_http_s3_copy_matches(const struct gb_http_conn *conn, const struct gb_origin_grant *grant)
+{
+    const struct gb_http_object *object = &conn->request.look.object;
+    struct gb_origin_kept kept;
+    struct gb_origin_variant version;
+    if (conn->request.look.result != GOBLIN_OK) {
+        return false;
+    }
+    gb_origin_kept_read(&kept, object->meta, object->info.meta_len, 0);
+    if (!kept.is_object || kept.cache.status != 200 ||
+        !gb_origin_source_owns(conn->http->origin, &kept) ||
+        (kept.record.id != 0 && !gb_http_pages_are_usable(conn))) {
+        return false;
+    }
+    const struct gb_origin_representation stored = gb_origin_match_kept(&kept, object->info.size);
+    return gb_http_text_equal(kept.variant, grant->kept.variant) ||
+           (gb_origin_grant_version(&stored, &version) &&
+            gb_http_text_equal((struct gb_http_text){version.bytes, version.len},
+                               grant->kept.variant));
+}
+
+bool gb_http_s3_copy_lacks_pages(const struct gb_http_conn *conn)
+{
+    const struct gb_origin_record *record = &conn->request.look.object.record;
+    struct gb_http_ranges ranges;
+    if (gb_http_range_resolve(conn->request.fields.range, record->size, &ranges) !=
+        GB_HTTP_RANGE_PART) {
+        ranges.at[0] = (struct gb_http_range){0, record->size};
+    }
+    return record->id != 0 &&
+           !gb_http_pages_are_stored(conn->http->loop, record, ranges.at[0].first,
+                                     ranges.at[0].first + ranges.at[0].len);
+}
+
+/* Puts the grant's headers in look.object. `info` is that of the bytes; `record` may be NULL. */
+bool gb_http_s3_copy_apply_grant(struct gb_http_conn *conn, const struct gb_origin_grant *grant,
+                                 struct goblin_info info, const struct gb_origin_record *record)
+{
+    unsigned char meta[GB_ORIGIN_KEPT_MAX + 128];
+    struct gb_http_object *object = &conn->request.look.object;
+    struct gb_http_meta_writer writer;
+    gb_http_meta_begin_copy(&writer, meta, sizeof(meta),
+                            (struct gb_http_text){(const char *)grant->meta, grant->meta_len});
+    if (record != NULL) {
+        (void)gb_origin_kept_write_pages(record, &writer);
+    }
+    info.expires_ms = grant->expires_ms;
+    gb_http_object_fill(object, &info, (struct goblin_slice){meta, writer.len});
+    return !writer.full && object->meta != NULL;
+}
