@@ -1,4 +1,8 @@
-/* The origin: its options, and the table of fills. See origin.h. */
+/*
+ * Validates the origin's options, and keeps the table of fills. Requests use the table to find a
+ * fill that they can join, and purges use it to stop the fills of a key. It is hashed by base key,
+ * so all variants of a key are in one bucket. See origin.h.
+ */
 #include "server/origin/origin.h"
 
 #include <inttypes.h>
@@ -32,7 +36,7 @@ static bool has_part(CURLU *url, CURLUPart part)
     return has;
 }
 
-static bool is_web(CURLU *url)
+static bool has_http_scheme(CURLU *url)
 {
     char *scheme = NULL;
     bool web = curl_url_get(url, CURLUPART_SCHEME, &scheme, 0) == CURLUE_OK &&
@@ -48,7 +52,7 @@ static int check_url(const char *flag, const char *text, struct goblin_error *er
     if (url == NULL) {
         return -ENOMEM;
     }
-    if (curl_url_set(url, CURLUPART_URL, text, 0) != CURLUE_OK || !is_web(url)) {
+    if (curl_url_set(url, CURLUPART_URL, text, 0) != CURLUE_OK || !has_http_scheme(url)) {
         rc = gb_explain_option(error, "%s %.200s: expected http://HOST[:PORT][/PATH] or https://…",
                                flag, text);
     } else if (has_part(url, CURLUPART_QUERY) || has_part(url, CURLUPART_FRAGMENT)) {
@@ -113,6 +117,7 @@ static int check_s3(const struct gb_origin_options *options, struct goblin_error
                                      options->s3_domains.names[i]);
         }
     }
+    /* The keys are loaded only to validate them. */
     struct gb_s3_keys *keys = NULL;
     int rc = gb_s3_keys_load(&keys, error);
     gb_s3_keys_unref(keys);
@@ -140,7 +145,9 @@ int gb_origin_check(const struct gb_origin_options *options, struct goblin_error
     return rc;
 }
 
-static int choose(struct gb_origin *origin, const struct gb_origin_options *options)
+/* Copies the options with their defaults applied, parses them, and draws the server's random
+ * name. */
+static int apply_options(struct gb_origin *origin, const struct gb_origin_options *options)
 {
     origin->options = *options;
     if (options->timeout_ms == 0) {
@@ -186,7 +193,7 @@ static int choose(struct gb_origin *origin, const struct gb_origin_options *opti
 int gb_origin_create(struct gb_origin **out, const struct gb_origin_options *options,
                      unsigned loops, struct goblin_error *error)
 {
-    /* Before anything else of libcurl's; what it holds is the process's to the end. */
+    /* This must precede every other libcurl call. Its state is kept until the process exits. */
     if (curl_global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK) {
         return -ENOMEM;
     }
@@ -202,13 +209,14 @@ int gb_origin_create(struct gb_origin **out, const struct gb_origin_options *opt
     (void)pthread_mutex_init(&origin->downloads.lock, NULL);
     origin->loop_count = loops;
     origin->loops = calloc(loops, sizeof(struct gb_origin_loop *));
-    rc = origin->loops == NULL ? -ENOMEM : choose(origin, options);
+    rc = origin->loops == NULL ? -ENOMEM : apply_options(origin, options);
     if (rc < 0) {
         gb_origin_destroy(origin);
         return rc;
     }
-    /* Otherwise every worker that has stored a page keeps a heap of its own, outside the budget,
-     * and each heap keeps the most windows that it has ever held. */
+    /* Limit malloc's heaps. Otherwise every worker that has stored a page keeps a heap of its own
+     * outside the memory budget, and each heap retains the memory of as many windows as it has ever
+     * held. */
     if (origin->options.page_bytes > 0) {
         (void)mallopt(M_ARENA_MAX, (int)loops + 1);
         (void)mallopt(M_MMAP_THRESHOLD, 128 * GB_KIB);
@@ -265,7 +273,7 @@ struct gb_http_text gb_origin_base(const struct gb_origin *origin)
     return gb_http_text_of(origin->base);
 }
 
-/* ---- the table ----------------------------------------------------------------------------- */
+/* ---- the table of fills --------------------------------------------------------------------- */
 
 uint64_t gb_origin_hash(struct goblin_slice key)
 {
@@ -289,26 +297,32 @@ uint64_t gb_origin_epoch(struct gb_origin *origin, struct goblin_slice base)
     return atomic_load(&origin->epochs[gb_origin_hash(base) % GB_ORIGIN_BUCKETS]);
 }
 
-static bool has_answered(struct gb_origin_fill *fill)
+static bool has_responded(struct gb_origin_fill *fill)
 {
     (void)pthread_mutex_lock(&fill->lock);
-    bool answered = fill->audience.state == GB_ORIGIN_ANSWERED;
+    bool responded = fill->audience.state == GB_ORIGIN_ANSWERED;
     (void)pthread_mutex_unlock(&fill->lock);
-    return answered;
+    return responded;
 }
 
-/* Nobody waits for an answer that is unlikely to do. One that has come costs no wait, and may be
- * worth validating once it is stored. */
+/*
+ * Returns a fill of the same key that the request may join, or NULL. The caller holds the table's
+ * lock.
+ *
+ * A request does not wait for a response that it probably cannot use: because it has no-cache, or
+ * because the key's last response was not shared. It still joins a fill whose headers have arrived,
+ * since that costs no wait and the response may be worth validating once it is stored.
+ */
 static struct gb_origin_fill *find_locked(struct gb_origin *origin,
-                                          const struct gb_origin_fetch_args *ask)
+                                          const struct gb_origin_fetch_args *args)
 {
-    bool waits =
-        !ask->control.no_cache && !gb_origin_is_unshared(origin, ask->key, ask->with_cookie);
-    struct gb_origin_fill *fill = *gb_origin_bucket(origin, ask->base);
+    bool may_wait =
+        !args->control.no_cache && !gb_origin_is_unshared(origin, args->key, args->with_cookie);
+    struct gb_origin_fill *fill = *gb_origin_bucket(origin, args->base);
     while (fill != NULL && (fill->entry.listing != GB_ORIGIN_LISTED_SHARED ||
-                            fill->request.key.len != ask->key.len ||
-                            memcmp(fill->request.key.data, ask->key.data, ask->key.len) != 0 ||
-                            !(waits || has_answered(fill)))) {
+                            fill->request.key.len != args->key.len ||
+                            memcmp(fill->request.key.data, args->key.data, args->key.len) != 0 ||
+                            !(may_wait || has_responded(fill)))) {
         fill = fill->entry.chain;
     }
     return fill;
@@ -321,12 +335,13 @@ void gb_origin_unshare_locked(struct gb_origin_fill *fill)
     }
 }
 
-bool gb_origin_doom(struct gb_origin *origin, struct goblin_slice key, bool whole,
+bool gb_origin_doom(struct gb_origin *origin, struct goblin_slice key, bool exact,
                     struct gb_origin_cutoff *cutoff)
 {
-    struct gb_origin_fill **bucket = whole ? gb_origin_bucket(origin, key) : origin->buckets;
-    struct gb_origin_fill **end = whole ? bucket + 1 : bucket + GB_ORIGIN_BUCKETS;
-    bool waits = false;
+    /* The keys with a given prefix can be in any bucket. */
+    struct gb_origin_fill **bucket = exact ? gb_origin_bucket(origin, key) : origin->buckets;
+    struct gb_origin_fill **end = exact ? bucket + 1 : bucket + GB_ORIGIN_BUCKETS;
+    bool must_wait = false;
     (void)pthread_mutex_lock(&origin->lock);
     if (cutoff->first_later == 0) {
         cutoff->first_later = origin->entered + 1;
@@ -334,42 +349,45 @@ bool gb_origin_doom(struct gb_origin *origin, struct goblin_slice key, bool whol
     for (; bucket < end; bucket++) {
         (void)atomic_fetch_add(&origin->epochs[bucket - origin->buckets], 1);
         for (struct gb_origin_fill *fill = *bucket; fill != NULL; fill = fill->entry.chain) {
-            if ((whole ? fill->request.base.len == key.len : fill->request.base.len >= key.len) &&
+            if ((exact ? fill->request.base.len == key.len : fill->request.base.len >= key.len) &&
                 (key.len == 0 || memcmp(fill->request.base.data, key.data, key.len) == 0)) {
                 gb_origin_unshare_locked(fill);
                 atomic_store(&fill->entry.doomed, true);
-                waits = waits || fill->entry.claim == GB_ORIGIN_CLAIM_COMMIT ||
-                        (fill->entry.claim == GB_ORIGIN_CLAIM_WRITE &&
-                         fill->entry.number < cutoff->first_later);
+                /* Wait for a commit, and for other writes only of fills older than the purge. */
+                must_wait = must_wait || fill->entry.claim == GB_ORIGIN_CLAIM_COMMIT ||
+                            (fill->entry.claim == GB_ORIGIN_CLAIM_WRITE &&
+                             fill->entry.number < cutoff->first_later);
             }
         }
     }
     (void)pthread_mutex_unlock(&origin->lock);
-    return waits;
+    return must_wait;
 }
 
-/* Requests with cookies may get other answers than those without. */
-static uint64_t note_of(struct goblin_slice key, bool with_cookie)
+/* Returns the hash under which origin->unshared lists a key. Requests with cookies are listed
+ * separately, because they may get other responses than those without. */
+static uint64_t unshared_hash(struct goblin_slice key, bool with_cookie)
 {
     return gb_origin_hash(key) ^ with_cookie;
 }
 
 void gb_origin_note_sharing(struct gb_origin_fill *fill, bool shared)
 {
-    uint64_t hash = note_of(fill->request.key, fill->request.with_cookie);
-    _Atomic uint64_t *note = &fill->origin->unshared[hash % GB_ORIGIN_BUCKETS];
-    if (!shared || atomic_load(note) == hash) {
-        atomic_store(note, shared ? 0 : hash);
+    uint64_t hash = unshared_hash(fill->request.key, fill->request.with_cookie);
+    _Atomic uint64_t *slot = &fill->origin->unshared[hash % GB_ORIGIN_BUCKETS];
+    /* Clear the slot only if it lists this key. */
+    if (!shared || atomic_load(slot) == hash) {
+        atomic_store(slot, shared ? 0 : hash);
     }
 }
 
 bool gb_origin_is_unshared(struct gb_origin *origin, struct goblin_slice key, bool with_cookie)
 {
-    uint64_t hash = note_of(key, with_cookie);
+    uint64_t hash = unshared_hash(key, with_cookie);
     return atomic_load(&origin->unshared[hash % GB_ORIGIN_BUCKETS]) == hash;
 }
 
-static void enter_locked(struct gb_origin_fill *fill, bool shared)
+static void insert_locked(struct gb_origin_fill *fill, bool shared)
 {
     struct gb_origin_fill **bucket = gb_origin_bucket(fill->origin, fill->request.base);
     fill->entry.listing = shared ? GB_ORIGIN_LISTED_SHARED : GB_ORIGIN_LISTED_PRIVATE;
@@ -382,7 +400,7 @@ static void enter_locked(struct gb_origin_fill *fill, bool shared)
 void gb_origin_enter_table(struct gb_origin_fill *fill)
 {
     (void)pthread_mutex_lock(&fill->origin->lock);
-    enter_locked(fill, true);
+    insert_locked(fill, true);
     (void)pthread_mutex_unlock(&fill->origin->lock);
 }
 
@@ -390,18 +408,18 @@ void gb_origin_leave_table(struct gb_origin_fill *fill)
 {
     struct gb_origin *origin = fill->origin;
     (void)pthread_mutex_lock(&origin->lock);
-    bool was_in = fill->entry.listing != GB_ORIGIN_UNLISTED;
-    if (was_in) {
+    bool was_listed = fill->entry.listing != GB_ORIGIN_UNLISTED;
+    if (was_listed) {
         const struct goblin_slice base = fill->request.base;
-        struct gb_origin_fill **way = gb_origin_bucket(origin, base);
-        while (*way != fill) {
-            way = &(*way)->entry.chain;
+        struct gb_origin_fill **link = gb_origin_bucket(origin, base);
+        while (*link != fill) {
+            link = &(*link)->entry.chain;
         }
-        *way = fill->entry.chain;
+        *link = fill->entry.chain;
         fill->entry.listing = GB_ORIGIN_UNLISTED;
     }
     (void)pthread_mutex_unlock(&origin->lock);
-    if (was_in) {
+    if (was_listed) {
         gb_origin_unref(fill, fill->loop);
     }
 }
@@ -413,7 +431,8 @@ void gb_origin_ref(struct gb_origin_fill *fill)
 
 void gb_origin_unref(struct gb_origin_fill *fill, struct gb_loop *loop)
 {
-    /* Release and acquire: what others wrote is seen by whoever frees. */
+    /* Release and acquire, so that the thread which frees the fill sees the writes of all
+     * others. */
     if (atomic_fetch_sub_explicit(&fill->refs, 1, memory_order_acq_rel) == 1) {
         uint64_t bytes = fill->window.size + fill->transfer.body.capacity + fill->s3.body_capacity;
         goblin_unpin(loop->reader, fill->object.pin);
@@ -422,33 +441,40 @@ void gb_origin_unref(struct gb_origin_fill *fill, struct gb_loop *loop)
     }
 }
 
-/* A fill leaves the table after its put, so under the table's lock a page is in one or the
- * other. */
-static bool is_stored_page(struct gb_loop *loop, const struct gb_origin_fetch_args *ask)
+/* Returns whether the request is for a page that need not be fetched because it is stored. A fill
+ * leaves the table only after its put, so a caller that holds the table's lock finds a fetched page
+ * either in the table or in the store. */
+static bool is_stored_page(struct gb_loop *loop, const struct gb_origin_fetch_args *args)
 {
     struct goblin_info info;
-    return ask->role == GB_ORIGIN_ROLE_PAGE && ask->page.need != GB_ORIGIN_NEED_AGAIN &&
-           gb_backend_stat(loop, ask->key, &info) == GOBLIN_OK;
+    return args->role == GB_ORIGIN_ROLE_PAGE && args->page.need != GB_ORIGIN_NEED_AGAIN &&
+           gb_backend_stat(loop, args->key, &info) == GOBLIN_OK;
 }
 
-/* A new fill, or the one that there is, and a follower: under the table's lock, so that whoever
- * made the fill is its first. Without memory for a follower, only a new fill may be used. */
-static int find_or_create(struct gb_origin_loop *at, const struct gb_origin_fetch_args *ask,
+/*
+ * Finds a fill to join or creates one, and adds a follower to it. Both happen under the table's
+ * lock, so that the request which created a fill is its first follower.
+ *
+ * If there is no memory for the follower, *follower is NULL although the result is GOBLIN_OK. The
+ * caller then has no reference of its own, and may use *out only if the fill is new.
+ */
+static int find_or_create(struct gb_origin_loop *home, const struct gb_origin_fetch_args *args,
                           struct gb_origin_fill **out, struct gb_origin_follower **follower,
                           bool *is_new)
 {
-    struct gb_origin *origin = at->origin;
+    struct gb_origin *origin = home->origin;
     int rc = GOBLIN_OK;
     (void)pthread_mutex_lock(&origin->lock);
-    struct gb_origin_fill *fill = ask->alone ? NULL : find_locked(origin, ask);
+    struct gb_origin_fill *fill = args->alone ? NULL : find_locked(origin, args);
     *is_new = fill == NULL;
     if (fill == NULL) {
-        rc = is_stored_page(at->loop, ask) ? -EEXIST : gb_origin_fill_create(&fill, at, ask);
-        if (rc >= 0 && ask->method == NULL) {
-            enter_locked(fill, !ask->alone);
+        rc = is_stored_page(home->loop, args) ? -EEXIST : gb_origin_fill_create(&fill, home, args);
+        /* A request that is only forwarded stores nothing, so it is not listed. */
+        if (rc >= 0 && args->method == NULL) {
+            insert_locked(fill, !args->alone);
         }
     }
-    *follower = rc >= 0 ? gb_origin_follower_create(fill, at->loop) : NULL;
+    *follower = rc >= 0 ? gb_origin_follower_create(fill, home->loop) : NULL;
     if (*follower != NULL) {
         gb_origin_ref(fill);
     }
@@ -458,25 +484,26 @@ static int find_or_create(struct gb_origin_loop *at, const struct gb_origin_fetc
 }
 
 int gb_origin_follow(struct gb_origin *origin, struct gb_loop *loop,
-                     const struct gb_origin_fetch_args *ask, struct gb_origin_follower **out)
+                     const struct gb_origin_fetch_args *args, struct gb_origin_follower **out)
 {
-    struct gb_origin_loop *at = origin->loops[loop->number];
+    struct gb_origin_loop *home = origin->loops[loop->number];
     struct gb_origin_fill *fill = NULL;
     bool is_new = false;
-    if (at == NULL) {
+    if (home == NULL) {
         return GOBLIN_ECLOSED;
     }
     struct gb_origin_follower *follower = NULL;
-    int rc = find_or_create(at, ask, &fill, &follower, &is_new);
+    int rc = find_or_create(home, args, &fill, &follower, &is_new);
     if (rc < 0) {
         return rc;
     }
+    /* If a new fill cannot start, its follower sees GB_ORIGIN_FAILED. */
     if (is_new) {
-        rc = follower != NULL ? gb_origin_fill_start(fill, ask) : -ENOMEM;
+        rc = follower != NULL ? gb_origin_fill_start(fill, args) : -ENOMEM;
         if (rc < 0) {
             gb_origin_fill_end(fill, rc);
         }
-    } else if (ask->role != GB_ORIGIN_ROLE_PAGE) {
+    } else if (args->role != GB_ORIGIN_ROLE_PAGE) {
         gb_metrics_add(loop->metrics, GB_METRICS_origin_collapsed, 1);
     }
     if (follower == NULL) {

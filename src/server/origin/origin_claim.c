@@ -1,4 +1,7 @@
-/* Which of several fills of one key may store it: see origin_claim.h. */
+/*
+ * Decides which of several fills of one key may store it. See origin_claim.h. The functions named
+ * `_locked` need the table's lock.
+ */
 #include "server/origin/origin_claim.h"
 
 #include <string.h>
@@ -11,13 +14,16 @@ static bool is_streaming_locked(const struct gb_origin_fill *fill, struct goblin
            memcmp(fill->object.key, key.data, key.len) == 0;
 }
 
-static bool is_rival_locked(const struct gb_origin_fill *fill, const struct gb_origin_fill *other)
+/* Returns whether `other` is another fill that streams to the key that `fill` wants to store. */
+static bool is_competitor_locked(const struct gb_origin_fill *fill,
+                                 const struct gb_origin_fill *other)
 {
     return other != fill && is_streaming_locked(other, (struct goblin_slice){fill->object.key,
                                                                              fill->object.key_len});
 }
 
-static bool differs(const struct gb_origin_fill *fill, const struct gb_origin_head *b)
+/* Returns whether the fill's response and `b` show different versions of the object. */
+static bool is_other_version(const struct gb_origin_fill *fill, const struct gb_origin_head *b)
 {
     const struct gb_origin_head *a = &fill->head;
     uint64_t length =
@@ -26,23 +32,26 @@ static bool differs(const struct gb_origin_fill *fill, const struct gb_origin_he
            a->cache.modified_s != b->cache.modified_s || !gb_http_text_equal(a->etag, b->etag);
 }
 
-static bool outranks_rivals_locked(const struct gb_origin_fill *fill)
+/* Dooms the competing streams that this fill supersedes: all of them if its request has no-cache,
+ * otherwise those of another version. Returns whether the fill may write, which requires that every
+ * competitor is doomed and none is already committing. */
+static bool displace_competitors_locked(const struct gb_origin_fill *fill)
 {
     const struct goblin_slice base = fill->request.base;
-    bool outranks = true;
+    bool may_write = true;
     for (struct gb_origin_fill *other = *gb_origin_bucket(fill->origin, base); other != NULL;
          other = other->entry.chain) {
-        if (!is_rival_locked(fill, other)) {
+        if (!is_competitor_locked(fill, other)) {
             continue;
         }
-        if (fill->request.control.no_cache || differs(fill, &other->head)) {
+        if (fill->request.control.no_cache || is_other_version(fill, &other->head)) {
             gb_origin_unshare_locked(other);
             atomic_store(&other->entry.doomed, true);
         }
-        outranks =
-            outranks && gb_origin_is_doomed(other) && other->entry.claim != GB_ORIGIN_CLAIM_COMMIT;
+        may_write =
+            may_write && gb_origin_is_doomed(other) && other->entry.claim != GB_ORIGIN_CLAIM_COMMIT;
     }
-    return outranks;
+    return may_write;
 }
 
 bool gb_origin_claim_take(struct gb_origin_fill *fill, enum gb_origin_claim wanted)
@@ -50,13 +59,15 @@ bool gb_origin_claim_take(struct gb_origin_fill *fill, enum gb_origin_claim want
     (void)pthread_mutex_lock(&fill->origin->lock);
     bool granted = !gb_origin_is_doomed(fill);
     if (granted) {
-        granted = fill->entry.claim == GB_ORIGIN_CLAIM_STREAM || outranks_rivals_locked(fill);
+        /* A fill that is already streaming has won the key before. */
+        granted = fill->entry.claim == GB_ORIGIN_CLAIM_STREAM || displace_competitors_locked(fill);
         fill->entry.claim = granted ? wanted : GB_ORIGIN_CLAIM_YIELDED;
     }
     (void)pthread_mutex_unlock(&fill->origin->lock);
     return granted;
 }
 
+/* Returns the fill that streams to `key` and is not doomed, or NULL. */
 static struct gb_origin_fill *find_writer_locked(struct gb_origin *origin, struct goblin_slice base,
                                                  struct goblin_slice key)
 {
@@ -87,28 +98,28 @@ struct gb_origin_follower *gb_origin_follow_writer(struct gb_origin *origin, str
     return follower;
 }
 
-struct gb_origin_follower *gb_origin_follow_rival(const struct gb_origin_follower *own)
+struct gb_origin_follower *gb_origin_follow_rival(const struct gb_origin_follower *follower)
 {
-    const struct gb_origin_fill *fill = own->fill;
+    const struct gb_origin_fill *fill = follower->fill;
     const struct goblin_slice key = {fill->object.key, fill->object.key_len};
-    struct gb_origin_follower *follower = NULL;
+    struct gb_origin_follower *duplicate = NULL;
     (void)pthread_mutex_lock(&fill->origin->lock);
-    struct gb_origin_fill *rival = find_writer_locked(fill->origin, fill->request.base, key);
-    if (rival != NULL) {
-        const struct gb_http_text variant = {rival->response.variant.bytes,
-                                             rival->response.variant.len};
-        const struct gb_origin_part whole = {.of = gb_origin_match_head(&rival->head, variant),
+    struct gb_origin_fill *writer = find_writer_locked(fill->origin, fill->request.base, key);
+    if (writer != NULL) {
+        const struct gb_http_text variant = {writer->response.variant.bytes,
+                                             writer->response.variant.len};
+        const struct gb_origin_part whole = {.of = gb_origin_match_head(&writer->head, variant),
                                              .request = fill->request.lines};
         if (gb_origin_match(&fill->origin->options, &whole, &fill->head) ==
             GB_ORIGIN_ANSWER_WHOLE) {
-            follower = join_locked(rival, own->loop);
+            duplicate = join_locked(writer, follower->loop);
         }
     }
     (void)pthread_mutex_unlock(&fill->origin->lock);
-    if (follower != NULL) {
-        gb_origin_set_wake(follower, own->wake, own->arg);
+    if (duplicate != NULL) {
+        gb_origin_set_wake(duplicate, follower->wake, follower->arg);
     }
-    return follower;
+    return duplicate;
 }
 
 void gb_origin_claim_update(struct gb_origin_fill *fill)

@@ -1,11 +1,13 @@
 /*
- * Which of several fills of one key may store it.
+ * Decides which of several fills of one key may store it. A fill acquires a *claim* before it
+ * writes.
  *
- * Followers who have fallen behind a streamed fill read on from the store, through a pin that the
- * fill takes when its commit has come back. Until then nothing may replace or delete the object. So
- * a key is streamed by one fill at a time, the others pass their bytes on, and purges wait for a
- * commit that is under way. They also wait for any other write that has begun, which would bring
- * the purged response back.
+ * Followers that have fallen behind a streamed fill continue from the store, through a pin. The
+ * fill can take that pin only when the result of its commit has reached its loop, and until then
+ * nothing may replace or delete the object. So only one fill at a time streams a key, the others
+ * just pass their bytes to their clients, and a purge waits for a pending commit. A purge also
+ * waits for any other write that has begun, because that write would bring the purged response
+ * back.
  *
  * Threads: the fill's home loop.
  */
@@ -19,13 +21,13 @@ struct gb_origin_fill;
 enum gb_origin_claim {
     GB_ORIGIN_CLAIM_NONE,
     GB_ORIGIN_CLAIM_YIELDED, /* another fill stores the key */
-    GB_ORIGIN_CLAIM_WRITE,   /* a put at once, or an update; it excludes no other fill */
+    GB_ORIGIN_CLAIM_WRITE,   /* a single put or an update; it excludes no other fill */
     GB_ORIGIN_CLAIM_STREAM,
-    GB_ORIGIN_CLAIM_COMMIT, /* until the object is pinned */
+    GB_ORIGIN_CLAIM_COMMIT, /* the stream is committing; lasts until the object is pinned */
 };
 
-/* Asks to go on storing at `put_key`. A stream of another version of the object is doomed for it.
- * False: the fill is doomed, or has to yield. */
+/* Acquires the claim `wanted` on object.key. Dooms any fill that streams another version of the
+ * object to that key. Returns false if this fill is doomed or has to yield to another. */
 bool gb_origin_claim_take(struct gb_origin_fill *fill, enum gb_origin_claim wanted);
 /* Replaces any claim by GB_ORIGIN_CLAIM_WRITE, which lasts until the fill leaves the table. */
 void gb_origin_claim_update(struct gb_origin_fill *fill);

@@ -1,71 +1,76 @@
-/* S3 downloads that may be in progress: see origin_downloads.h. */
+/* Tracks S3 downloads that may be in progress. See origin_downloads.h. */
 #include "server/origin/origin_downloads.h"
 
 #include "server/origin/origin_internal.h"
 
-#define NOTE_MS 60000
+#define ENTRY_LIFETIME_MS 60000
 
-/* The GB_ORIGIN_DOWNLOAD_WAYS places for the notes of this reader and object. */
-static struct gb_origin_download *places_of(struct gb_origin *origin,
-                                            const struct gb_origin_download *part)
+/* Returns the set of GB_ORIGIN_DOWNLOAD_WAYS entries for this reader and object. */
+static struct gb_origin_download *find_set(struct gb_origin *origin,
+                                           const struct gb_origin_download *part)
 {
     const size_t sets = GB_ORIGIN_DOWNLOADS / GB_ORIGIN_DOWNLOAD_WAYS;
     return &origin->downloads.notes[(part->object ^ part->reader) % sets * GB_ORIGIN_DOWNLOAD_WAYS];
 }
 
-static bool concerns(const struct gb_origin_download *note, const struct gb_origin_download *part)
+/* Returns whether the entry is for the request's reader and object, and has not expired. */
+static bool is_same_download(const struct gb_origin_download *entry,
+                             const struct gb_origin_download *part)
 {
-    return note->object == part->object && note->reader == part->reader &&
-           part->at_ms < note->at_ms + NOTE_MS;
+    return entry->object == part->object && entry->reader == part->reader &&
+           part->at_ms < entry->at_ms + ENTRY_LIFETIME_MS;
 }
 
-static bool is_complete(const struct gb_origin_download *note)
+static bool is_complete(const struct gb_origin_download *entry)
 {
-    return note->announced > 0 && note->announced == note->delivered;
+    return entry->announced > 0 && entry->announced == entry->delivered;
 }
 
-static void add_earlier(struct gb_origin_download *note, const struct gb_origin_download *earlier)
+/* Adds an earlier entry for the same version to `entry`, unless its downloads are complete. */
+static void add_earlier(struct gb_origin_download *entry, const struct gb_origin_download *earlier)
 {
     if (is_complete(earlier)) {
         return;
     }
-    note->first = earlier->first == note->first ? note->first : GB_ORIGIN_DOWNLOAD_ANY;
-    /* After bytes that no HEAD had announced, later HEADs do not count. */
-    note->announced =
-        earlier->delivered > earlier->announced ? 0 : note->announced + earlier->announced;
-    note->delivered += earlier->delivered;
+    entry->first = earlier->first == entry->first ? entry->first : GB_ORIGIN_DOWNLOAD_ANY;
+    /* Once bytes were delivered that no HEAD had announced, later HEADs are not counted. */
+    entry->announced =
+        earlier->delivered > earlier->announced ? 0 : entry->announced + earlier->announced;
+    entry->delivered += earlier->delivered;
     if (earlier->source == GB_ORIGIN_DOWNLOAD_REMEMBERED) {
-        note->source = earlier->source;
+        entry->source = earlier->source;
     }
 }
 
 void gb_origin_downloads_note(struct gb_origin *origin, const struct gb_origin_download *part)
 {
-    struct gb_origin_download *notes = places_of(origin, part);
-    struct gb_origin_download *place = notes;
-    struct gb_origin_download note = *part;
+    struct gb_origin_download *set = find_set(origin, part);
+    struct gb_origin_download *slot = set;
+    struct gb_origin_download entry = *part;
     (void)pthread_mutex_lock(&origin->downloads.lock);
+    /* Merge with the entry for this version if there is one; otherwise replace the oldest entry. */
     for (size_t i = 0; i < GB_ORIGIN_DOWNLOAD_WAYS; i++) {
-        if (concerns(&notes[i], part) && notes[i].version == part->version) {
-            place = &notes[i];
-            add_earlier(&note, place);
+        if (is_same_download(&set[i], part) && set[i].version == part->version) {
+            slot = &set[i];
+            add_earlier(&entry, slot);
             break;
         }
-        place = notes[i].at_ms < place->at_ms ? &notes[i] : place;
+        slot = set[i].at_ms < slot->at_ms ? &set[i] : slot;
     }
-    *place = note;
+    *slot = entry;
     (void)pthread_mutex_unlock(&origin->downloads.lock);
 }
 
 bool gb_origin_downloads_would_mix(struct gb_origin *origin, const struct gb_origin_download *part)
 {
-    const struct gb_origin_download *notes = places_of(origin, part);
+    const struct gb_origin_download *set = find_set(origin, part);
     bool mixes = false;
     (void)pthread_mutex_lock(&origin->downloads.lock);
     for (size_t i = 0; i < GB_ORIGIN_DOWNLOAD_WAYS && !mixes; i++) {
-        mixes = concerns(&notes[i], part) && notes[i].version != part->version &&
-                notes[i].first != part->first && notes[i].source == GB_ORIGIN_DOWNLOAD_REMEMBERED &&
-                !is_complete(&notes[i]);
+        /* If `first` is equal, the reader is repeating the only range that it has read. */
+        mixes = is_same_download(&set[i], part) && set[i].version != part->version &&
+                set[i].first != part->first && set[i].source == GB_ORIGIN_DOWNLOAD_REMEMBERED &&
+                !is_complete(&set[i]);
     }
     (void)pthread_mutex_unlock(&origin->downloads.lock);
     return mixes;

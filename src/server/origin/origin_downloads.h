@@ -1,19 +1,22 @@
 /*
- * S3 downloads that may be in progress, so that --s3-ttl does not make one mix two versions.
+ * Tracks S3 downloads that may be in progress, so that --s3-ttl does not make one mix two versions.
  *
- * A download is a HEAD and many ranges, often without If-Match. If one part was served from a
- * stored grant and a later part gets another version, the client would join both without noticing.
- * So each version that a reader got in this way is noted for a minute, during which its ranges of
- * any other version are refused. Neither a refusal nor a new HEAD ends a note: a reader may run
- * several downloads, and their requests look alike. Only a reader that has read one range and
- * nothing else may read it again, since that replaces all that it has.
+ * Problem: A download is a HEAD and many range requests, often without If-Match. If one part was
+ * served under a stored grant and a later part gets another version, the client joins both without
+ * noticing.
  *
- * A note does end when the reader has got as many bytes as its HEADs announced: all its downloads
- * are then complete. Ranges without a HEAD never add up to that.
+ * Method: The table has an entry for each version that a reader has received. For a minute after a
+ * part was served under a stored grant, that reader's ranges of any other version are refused. The
+ * exception is a reader that has read only one range: it may read the same range again, since that
+ * replaces all that it has. The table has a fixed size and is set-associative; a new entry
+ * displaces the oldest of its set.
  *
- * The table has a fixed size, and a new note displaces the oldest of its set.
+ * Invariants: Neither a refusal nor a new HEAD ends an entry, because a reader may run several
+ * downloads whose requests look alike. An entry does end when the reader has received as many bytes
+ * as its HEADs announced, since all its downloads are then complete. Ranges without a HEAD never
+ * count as complete.
  *
- * Threads: any; it has its own lock.
+ * Threads: any; the table has its own lock.
  */
 #ifndef GB_SERVER_ORIGIN_DOWNLOADS_H
 #define GB_SERVER_ORIGIN_DOWNLOADS_H
@@ -27,19 +30,20 @@
 #define GB_ORIGIN_DOWNLOAD_ANY  UINT64_MAX
 
 enum gb_origin_download_source {
-    GB_ORIGIN_DOWNLOAD_ASKED,      /* the origin has just named the version */
-    GB_ORIGIN_DOWNLOAD_REMEMBERED, /* only this can mix versions that the origin would not */
+    GB_ORIGIN_DOWNLOAD_ASKED,      /* the origin has just confirmed the version */
+    GB_ORIGIN_DOWNLOAD_REMEMBERED, /* a stored grant; only this adds a risk of mixing */
 };
 
-/* One request of a download; in a note, all requests for that version. */
+/* One request of a download or, as a table entry, the total of a reader's requests for a
+ * version. */
 struct gb_origin_download {
-    uint64_t object; /* gb_origin_hash of its key */
-    uint64_t reader; /* a hash too */
+    uint64_t object; /* gb_origin_hash of the object's key */
+    uint64_t reader; /* a hash that identifies the client */
     uint64_t version;
-    uint64_t first; /* of the range; GB_ORIGIN_DOWNLOAD_ANY for a HEAD or several ranges */
+    uint64_t first; /* the range's start; GB_ORIGIN_DOWNLOAD_ANY: a HEAD, or several ranges */
     int64_t at_ms;
-    uint64_t announced; /* by a HEAD: the object's size */
-    uint64_t delivered; /* bytes of the object */
+    uint64_t announced; /* the object's size, for a HEAD */
+    uint64_t delivered; /* bytes of the object that were sent */
     enum gb_origin_download_source source;
 };
 
@@ -48,13 +52,14 @@ struct gb_origin_downloads {
     struct gb_origin_download notes[GB_ORIGIN_DOWNLOADS];
 };
 
-/* The request has been served. */
+/* Records a request that has been served. */
 void gb_origin_downloads_note(struct gb_origin *origin, const struct gb_origin_download *part);
 
-/* Whether the range may continue a download of another version. */
+/* Returns whether the range request may continue a download of another version. */
 bool gb_origin_downloads_would_mix(struct gb_origin *origin, const struct gb_origin_download *part);
 
-/* The object has been written through the cache. Its writer expects the new version at once. */
+/* Drops the entries of an object that was written through the cache, because the writer expects to
+ * read the new version at once. */
 void gb_origin_downloads_forget(struct gb_origin *origin, struct goblin_slice key);
 
 #endif

@@ -1,4 +1,25 @@
-/* One request to the origin: its head, its bytes, its end. See origin.h. */
+/*
+ * The life of a fill: starts its request, receives the headers and the body from libcurl, publishes
+ * the response to the followers, and ends the transfer. origin.h defines the terms.
+ *
+ * Problem: Many clients may want one response at once, on several loops and at different speeds.
+ * The response may be far larger than RAM, and the store shows a streamed value only after its
+ * commit. See docs/adr/0015-filling-from-an-origin.md.
+ *
+ * Method: libcurl writes the body into the window, and is paused while that is full. While the
+ * response is being stored, the window advances with the store (origin_store.c). A slower follower
+ * falls behind; the fill reads its bytes back from the stream, and after the commit it continues
+ * from the store. So no follower delays a stored response, and the fill continues even without
+ * followers (origin_orphan.h). A response that is not stored advances with its slowest follower,
+ * and ends when the last one leaves. If the store fails, the fill continues as one that is not
+ * stored. If the origin fails in mid-response, the followers fail and nothing is stored.
+ *
+ * Invariants: A fill goes through the phases TRANSFER, STORE and FINISHED, in this order and on its
+ * home loop. The published state changes once, from GB_ORIGIN_REQUESTING to the outcome, and only
+ * when no purge is pending. The window holds the last `size` bytes received, and bytes that the
+ * stream has yet to write are never overwritten. The window is allocated before any follower sees
+ * the response, so a fill never waits for memory that its own clients hold.
+ */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -7,14 +28,15 @@
 #include "base/bits.h"
 #include "server/origin/origin_internal.h"
 
+/* Returns the fill that contains `member` at this offset. */
 static struct gb_origin_fill *fill_of(void *member, size_t offset)
 {
     return (struct gb_origin_fill *)(void *)((char *)member - offset);
 }
 
-/* ---- making -------------------------------------------------------------------------------- */
+/* ---- creation ------------------------------------------------------------------------------- */
 
-/* Copies to *end, and advances it. */
+/* Copies `data` to *end, advances *end, and returns the copy. */
 static struct goblin_slice append(char **end, const void *data, size_t len)
 {
     const struct goblin_slice copy = {*end, len};
@@ -24,71 +46,73 @@ static struct goblin_slice append(char **end, const void *data, size_t len)
     return copy;
 }
 
-static int copy_request(struct gb_origin_request *request, const struct gb_origin_fetch_args *ask)
+/* Copies the request's texts into one allocation, and decides which conditions will be sent. */
+static int copy_request(struct gb_origin_request *request, const struct gb_origin_fetch_args *args)
 {
-    char *end = malloc(ask->key.len + ask->base.len + ask->lines.len + ask->meta.len + 1);
+    char *end = malloc(args->key.len + args->base.len + args->lines.len + args->meta.len + 1);
     if (end == NULL) {
         return -ENOMEM;
     }
     *request = (struct gb_origin_request){
         .memory = end,
-        .old_version = ask->version,
-        .control = ask->control,
-        .authorized = ask->authorized,
-        .with_cookie = ask->with_cookie,
+        .old_version = args->version,
+        .control = args->control,
+        .authorized = args->authorized,
+        .with_cookie = args->with_cookie,
     };
-    request->key = append(&end, ask->key.data, ask->key.len);
-    request->base = append(&end, ask->base.data, ask->base.len);
+    request->key = append(&end, args->key.data, args->key.len);
+    request->base = append(&end, args->base.data, args->base.len);
     request->lines =
-        (struct gb_http_text){append(&end, ask->lines.at, ask->lines.len).data, ask->lines.len};
-    request->old_meta = append(&end, ask->meta.data, ask->meta.len);
+        (struct gb_http_text){append(&end, args->lines.at, args->lines.len).data, args->lines.len};
+    request->old_meta = append(&end, args->meta.data, args->meta.len);
     gb_origin_kept_read(&request->old, request->old_meta.data, request->old_meta.len, 0);
-    /* An object of release 0.1 lacks headers that a 304 would not bring back. */
-    if (!ask->verbatim && request->old.lines.at != NULL &&
+    /* Revalidate the stale response if it has a validator. An object of release 0.1 is not
+     * revalidated, because it lacks headers that a 304 would not supply. */
+    if (!args->verbatim && request->old.lines.at != NULL &&
         (request->old.etag.at != NULL || request->old.modified_ms >= 0)) {
         request->conditions = GB_ORIGIN_CONDITIONS_STORED;
-    } else if (ask->conditions.len > 0) {
+    } else if (args->conditions.len > 0) {
         request->conditions = GB_ORIGIN_CONDITIONS_CLIENT;
     }
-    if (gb_origin_head_find(ask->range, GB_HTTP_TEXT("If-Range")).at != NULL) {
+    if (gb_origin_head_find(args->range, GB_HTTP_TEXT("If-Range")).at != NULL) {
         request->range = GB_ORIGIN_RANGE_IF;
-    } else if (ask->range.len > 0) {
+    } else if (args->range.len > 0) {
         request->range = GB_ORIGIN_RANGE_PLAIN;
     }
     return GOBLIN_OK;
 }
 
-int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *at,
-                          const struct gb_origin_fetch_args *ask)
+int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *home,
+                          const struct gb_origin_fetch_args *args)
 {
     struct gb_origin_fill *fill = calloc(1, sizeof(*fill));
     if (fill == NULL) {
         return -ENOMEM;
     }
     (void)pthread_mutex_init(&fill->lock, NULL);
-    fill->at = at;
-    fill->loop = at->loop;
-    fill->origin = at->origin;
-    fill->window.mode = ask->method != NULL ? GB_ORIGIN_MODE_PASS : GB_ORIGIN_MODE_GATHER;
-    fill->storing = ask->unstored ? GB_ORIGIN_STORING_FORBIDDEN : GB_ORIGIN_STORING_ALLOWED;
-    fill->invalidation = ask->unsafe ? GB_ORIGIN_INVALIDATION_DUE : GB_ORIGIN_INVALIDATION_NONE;
+    fill->at = home;
+    fill->loop = home->loop;
+    fill->origin = home->origin;
+    fill->window.mode = args->method != NULL ? GB_ORIGIN_MODE_PASS : GB_ORIGIN_MODE_GATHER;
+    fill->storing = args->unstored ? GB_ORIGIN_STORING_FORBIDDEN : GB_ORIGIN_STORING_ALLOWED;
+    fill->invalidation = args->unsafe ? GB_ORIGIN_INVALIDATION_DUE : GB_ORIGIN_INVALIDATION_NONE;
     atomic_init(&fill->refs, 1);
     fill->response.bytes = malloc(GB_ORIGIN_HEAD_MAX);
-    int rc = fill->response.bytes == NULL ? -ENOMEM : copy_request(&fill->request, ask);
+    int rc = fill->response.bytes == NULL ? -ENOMEM : copy_request(&fill->request, args);
     fill->transfer.orphan.object =
-        gb_origin_hash(ask->role == GB_ORIGIN_ROLE_PAGE ? ask->page.base : ask->base);
-    fill->request.epoch = gb_origin_epoch(fill->origin, ask->base);
-    rc = rc < 0 ? rc : gb_origin_paging_init(fill, ask);
+        gb_origin_hash(args->role == GB_ORIGIN_ROLE_PAGE ? args->page.base : args->base);
+    fill->request.epoch = gb_origin_epoch(fill->origin, args->base);
+    rc = rc < 0 ? rc : gb_origin_paging_init(fill, args);
     if (rc < 0) {
         gb_origin_fill_free(fill);
         return rc;
     }
-    fill->next = at->fills;
+    fill->next = home->fills;
     if (fill->next != NULL) {
         fill->next->prev = fill;
     }
-    at->fills = fill;
-    at->refs++;
+    home->fills = fill;
+    home->refs++;
     *out = fill;
     return GOBLIN_OK;
 }
@@ -108,9 +132,9 @@ void gb_origin_fill_free(struct gb_origin_fill *fill)
     free(fill);
 }
 
-/* ---- its bytes ----------------------------------------------------------------------------- */
+/* ---- the body ------------------------------------------------------------------------------- */
 
-static void timed_out(struct gb_deadline *deadline)
+static void on_timeout(struct gb_deadline *deadline)
 {
     struct gb_origin_fill *fill =
         fill_of(deadline, offsetof(struct gb_origin_fill, transfer.deadline));
@@ -122,10 +146,10 @@ void gb_origin_fill_progress(struct gb_origin_fill *fill)
 {
     struct gb_loop *loop = fill->loop;
     const struct gb_origin_options *options = &fill->origin->options;
-    bool writes = fill->transfer.attempt.once && fill->transfer.attempt.sent;
-    fill->transfer.deadline.fire = timed_out;
+    bool is_sent_write = fill->transfer.attempt.once && fill->transfer.attempt.sent;
+    fill->transfer.deadline.fire = on_timeout;
     gb_loop_arm(loop, &fill->transfer.deadline,
-                loop->now_ms + (writes ? options->write_timeout_ms : options->timeout_ms));
+                loop->now_ms + (is_sent_write ? options->write_timeout_ms : options->timeout_ms));
 }
 
 bool gb_origin_fill_allocate_window(struct gb_origin_fill *fill, size_t bytes)
@@ -139,8 +163,9 @@ bool gb_origin_fill_allocate_window(struct gb_origin_fill *fill, size_t bytes)
     return true;
 }
 
-/* Before anybody hears of the head: who follows takes bytes of the budget too, and waits for this.
- * So a fill never waits for its window, but has a small one when bytes are short. */
+/* Must be called before the headers are published: followers take memory from the same budget, and
+ * wait for the fill. So a fill never waits for its window; when memory is short it takes a small
+ * one regardless of the budget. */
 bool gb_origin_fill_make_window(struct gb_origin_fill *fill)
 {
     struct gb_limits *limits = fill->loop->limits;
@@ -154,8 +179,9 @@ bool gb_origin_fill_make_window(struct gb_origin_fill *fill)
     return gb_origin_fill_allocate_window(fill, bytes);
 }
 
-/* Puts bytes into the window. 0: there is no room yet; -1: nobody wants them. */
-static int put_bytes(struct gb_origin_fill *fill, const char *bytes, size_t len)
+/* Appends all `len` bytes to the window, or none. Returns 1 on success, 0 if there is not enough
+ * space yet, and -1 if neither the store nor a follower wants the body. */
+static int append_to_window(struct gb_origin_fill *fill, const char *bytes, size_t len)
 {
     int result = 1;
     (void)pthread_mutex_lock(&fill->lock);
@@ -166,9 +192,9 @@ static int put_bytes(struct gb_origin_fill *fill, const char *bytes, size_t len)
         fill->window.flow = GB_ORIGIN_FLOW_PAUSED;
         result = 0;
     } else {
-        size_t at = (size_t)(fill->window.received % fill->window.size);
-        size_t first = gb_min(len, fill->window.size - at);
-        memcpy(fill->window.bytes + at, bytes, first);
+        size_t offset = (size_t)(fill->window.received % fill->window.size);
+        size_t first = gb_min(len, fill->window.size - offset);
+        memcpy(fill->window.bytes + offset, bytes, first);
         memcpy(fill->window.bytes, bytes + first, len - first);
         fill->window.received += len;
         gb_origin_wake_locked(fill);
@@ -177,20 +203,22 @@ static int put_bytes(struct gb_origin_fill *fill, const char *bytes, size_t len)
     return result;
 }
 
-/* CURLOPT_WRITEFUNCTION */
+/* Receives body bytes (CURLOPT_WRITEFUNCTION). Returning any count other than the one offered makes
+ * libcurl end the transfer. After a pause, libcurl offers the same bytes again. */
 static size_t on_bytes(char *bytes, size_t size, size_t count, void *arg)
 {
     struct gb_origin_fill *fill = ((struct gb_origin_handle *)arg)->fill;
     size_t len = size * count;
     if (!gb_origin_has_head(fill) || fill->paging.role == GB_ORIGIN_ROLE_RECORD) {
-        return len; /* of a redirect, or the byte that a check has asked for */
+        return len; /* discard a redirect's body, or the byte that a check requested */
     }
+    /* If the origin sent the whole object for a page, discard the bytes before the page. */
     const size_t skipped = gb_min(len, fill->paging.skip);
     len -= skipped;
-    if (fill->paging.role == GB_ORIGIN_ROLE_PAGE) { /* taking less ends the transfer */
+    if (fill->paging.role == GB_ORIGIN_ROLE_PAGE) { /* stop at the end of the page */
         len = gb_min(len, fill->head.length - fill->window.received);
     }
-    switch (put_bytes(fill, bytes + skipped, len)) {
+    switch (append_to_window(fill, bytes + skipped, len)) {
     case 1:
         fill->paging.skip -= skipped;
         len += skipped;
@@ -199,7 +227,8 @@ static size_t on_bytes(char *bytes, size_t size, size_t count, void *arg)
         gb_origin_store_pump(fill);
         return len;
     case 0:
-        /* It is not the origin that is slow, unless it answers before it takes the body. */
+        /* The delay is due to the full window, so stop the origin's timeout. The exception is an
+         * origin that responds before it has taken the whole request body. */
         if (fill->transfer.body.bytes == NULL || fill->transfer.body.ended ||
             fill->head.cache.status >= 300) {
             gb_wheel_drop(&fill->loop->wheel, &fill->transfer.deadline);
@@ -212,8 +241,10 @@ static size_t on_bytes(char *bytes, size_t size, size_t count, void *arg)
     }
 }
 
-/* An unsafe request that was sent whole is heard out: its answer tells when to invalidate. */
-static bool is_forsaken_locked(const struct gb_origin_fill *fill)
+/* Returns whether the transfer has become useless: it is not stored and has no follower. An unsafe
+ * request that was sent completely is still awaited, because its response determines when to
+ * invalidate. */
+static bool is_unwanted_locked(const struct gb_origin_fill *fill)
 {
     bool awaited = fill->invalidation == GB_ORIGIN_INVALIDATION_DUE &&
                    (!gb_origin_has_head(fill) || gb_origin_s3_is_pending(fill)) &&
@@ -228,33 +259,36 @@ void gb_origin_fill_go_on(struct gb_origin_fill *fill)
         return;
     }
     (void)pthread_mutex_lock(&fill->lock);
-    bool forsaken = is_forsaken_locked(fill);
-    bool goes = fill->window.flow == GB_ORIGIN_FLOW_PAUSED &&
-                gb_origin_room_locked(fill) >= fill->window.size / 4;
-    if (goes) {
+    bool unwanted = is_unwanted_locked(fill);
+    /* Resume only when a quarter of the window is free. */
+    bool resumes = fill->window.flow == GB_ORIGIN_FLOW_PAUSED &&
+                   gb_origin_room_locked(fill) >= fill->window.size / 4;
+    if (resumes) {
         fill->window.flow = GB_ORIGIN_FLOW_RUNNING;
     }
     (void)pthread_mutex_unlock(&fill->lock);
-    if (forsaken) {
+    if (unwanted) {
         gb_origin_fill_end(fill, -ECANCELED);
-    } else if (goes) {
+    } else if (resumes) {
         gb_origin_fill_progress(fill);
         (void)curl_easy_pause(fill->transfer.easy, CURLPAUSE_CONT);
     }
 }
 
-static void poked(struct gb_post *post)
+/* Runs on the home loop after gb_origin_fill_wake_home_locked, typically because a follower has
+ * read bytes, requested a backlog or left. Drops the reference that the post held. */
+static void on_home_wake(struct gb_post *post)
 {
     struct gb_origin_fill *fill = fill_of(post, offsetof(struct gb_origin_fill, audience.post));
     struct gb_loop *loop = fill->loop;
     (void)pthread_mutex_lock(&fill->lock);
-    bool over = fill->audience.mailbox == GB_ORIGIN_MAILBOX_CLOSED;
-    if (!over) {
+    bool finished = fill->audience.mailbox == GB_ORIGIN_MAILBOX_CLOSED;
+    if (!finished) {
         fill->audience.mailbox = GB_ORIGIN_MAILBOX_EMPTY;
     }
     bool orphaned = fill->audience.followers == NULL && fill->window.mode != GB_ORIGIN_MODE_PASS;
     (void)pthread_mutex_unlock(&fill->lock);
-    if (!over) {
+    if (!finished) {
         gb_origin_store_attend(fill);
         gb_origin_fill_go_on(fill);
     }
@@ -268,13 +302,13 @@ void gb_origin_fill_poke_locked(struct gb_origin_fill *fill)
 {
     if (fill->audience.mailbox == GB_ORIGIN_MAILBOX_EMPTY) {
         fill->audience.mailbox = GB_ORIGIN_MAILBOX_POSTED;
-        fill->audience.post.run = poked;
+        fill->audience.post.run = on_home_wake;
         gb_origin_ref(fill);
         gb_loop_post(fill->loop, &fill->audience.post);
     }
 }
 
-/* ---- its head ------------------------------------------------------------------------------ */
+/* ---- the response's headers ----------------------------------------------------------------- */
 
 void gb_origin_fill_tell(struct gb_origin_fill *fill)
 {
@@ -288,23 +322,30 @@ void gb_origin_fill_tell(struct gb_origin_fill *fill)
 
 void gb_origin_fill_note_use(struct gb_origin_fill *fill, const struct gb_origin_head *head)
 {
-    struct gb_cache_control plain;
-    gb_cache_control_init(&plain);
-    enum gb_cache_use use = gb_cache_control_use(&head->cache, &plain, head->cache.received_s);
-    /* One that comes stale may yet be made fresh by its first validation. */
+    struct gb_cache_control no_directives;
+    gb_cache_control_init(&no_directives);
+    enum gb_cache_use use =
+        gb_cache_control_use(&head->cache, &no_directives, head->cache.received_s);
+    /* Waiting is futile only if the response needs validation although it replaces or confirms a
+     * stored one. A first response that arrives stale may still be made fresh by its first
+     * validation. */
     gb_origin_note_sharing(fill, use != GB_CACHE_VALIDATE || !fill->request.old.is_object ||
                                      (head->cache.status >= 400 && !head->gateway));
 }
 
-/* Whether other clients may get the response. The next requests for the key go by that too. */
-static bool judge_sharing(struct gb_origin_fill *fill)
+/* Returns whether other clients may get the response, and records that as a prediction for the next
+ * requests of the key. */
+static bool evaluate_sharing(struct gb_origin_fill *fill)
 {
     bool shared = gb_origin_head_may_share(&fill->head, &fill->request.control) &&
                   fill->paging.role != GB_ORIGIN_ROLE_HEAD &&
                   (!fill->head.varies || fill->response.variant.len > 0);
-    /* What is not stored moves at the pace of its slowest client. */
+    /* A response that is not stored moves at the pace of its slowest client. So it is shared only
+     * if it fits the window or is an error. */
     shared = shared && (fill->storing == GB_ORIGIN_STORING_CHOSEN ||
                         fill->head.length <= fill->window.size || fill->head.cache.status >= 400);
+    /* A response that is unshared because of its own request, or is a server error, predicts
+     * nothing about other requests. */
     if (shared) {
         gb_origin_fill_note_use(fill, &fill->head);
     } else if (!gb_origin_is_particular(fill) && !gb_origin_is_unstored(fill) &&
@@ -314,17 +355,18 @@ static bool judge_sharing(struct gb_origin_fill *fill)
     return shared;
 }
 
-/* Nobody hears of an answer while what it makes invalid can still be served. */
+/* The purges start before the outcome is published, so no client sees the response while an object
+ * that it invalidates can still be served. */
 void gb_origin_fill_tell_head(struct gb_origin_fill *fill)
 {
     bool shared = fill->paging.role == GB_ORIGIN_ROLE_PAGE ? !gb_origin_is_unstored(fill)
-                                                           : judge_sharing(fill);
+                                                           : evaluate_sharing(fill);
     if (fill->storing != GB_ORIGIN_STORING_CHOSEN) {
         gb_origin_leave_table(fill);
         gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_unstored, 1);
     }
     if (fill->storing != GB_ORIGIN_STORING_CHOSEN || fill->paging.role != GB_ORIGIN_ROLE_PAGE) {
-        gb_origin_paging_release(fill); /* it may last as long as its client likes */
+        gb_origin_paging_release(fill); /* the transfer may last as long as its client likes */
     }
     (void)pthread_mutex_lock(&fill->lock);
     if (fill->storing != GB_ORIGIN_STORING_CHOSEN) {
@@ -358,6 +400,7 @@ void gb_origin_fill_read(const struct gb_origin_fill *fill, struct gb_origin_hea
 
 bool gb_origin_fill_select(struct gb_origin_fill *fill, const struct gb_origin_head *head)
 {
+    /* For S3 the variant is the object's version, whatever Vary names. */
     if (fill->origin->options.s3) {
         const struct gb_origin_representation object = gb_origin_match_head(head, GB_HTTP_TEXT(""));
         return gb_origin_grant_version(&object, &fill->response.variant);
@@ -374,7 +417,8 @@ bool gb_origin_fill_select(struct gb_origin_fill *fill, const struct gb_origin_h
                              fill->request.lines, false, &fill->response.variant));
 }
 
-/* A line whose name begins with a blank is passed over. */
+/* Overwrites the first character of each such name with a blank, which makes the parser skip the
+ * line. */
 void gb_origin_fill_omit_lines(struct gb_origin_fill *fill, bool (*omits)(struct gb_http_text name))
 {
     struct gb_http_text rest = fill->head.lines;
@@ -392,8 +436,8 @@ static bool is_content_range(struct gb_http_text name)
     return gb_http_text_same_name(name, GB_HTTP_TEXT("Content-Range"));
 }
 
-/* A range that is all of the object is stored like a 200, unless If-Range has let the origin leave
- * fields out (RFC 9110, 15.3.7). */
+/* A range that covers the whole object is stored like a 200. on_head does not do so after If-Range,
+ * which allows the origin to omit headers (RFC 9110, 15.3.7). */
 void gb_origin_fill_take_as_whole(struct gb_origin_fill *fill)
 {
     gb_origin_fill_omit_lines(fill, is_content_range);
@@ -404,20 +448,23 @@ void gb_origin_fill_take_as_whole(struct gb_origin_fill *fill)
     }
 }
 
-/* libcurl would drop such a response's body, and pool the connection in the middle of the request.
- * So the transfer is ended at the head. */
+/* Returns whether the origin responded 417 to Expect: 100-continue. libcurl would drop the body of
+ * such a response, and put the connection in its pool in the middle of the request. So the fill
+ * ends the transfer after the headers. */
 static bool is_expectation_refused(const struct gb_origin_fill *fill)
 {
     return fill->head.cache.status == 417 && fill->transfer.body.expects;
 }
 
-/* False: there is no use in going on. */
-static bool take_head(struct gb_origin_fill *fill, int status)
+/* Handles the complete headers of the final response: decides how it is stored, and publishes it.
+ * Returns false if the transfer should be aborted. */
+static bool on_head(struct gb_origin_fill *fill, int status)
 {
     struct gb_origin_head *head = &fill->head;
     gb_origin_fill_read(fill, head, status,
                         (struct gb_http_text){fill->response.bytes, fill->response.len});
     head->length = is_expectation_refused(fill) ? 0 : head->length;
+    /* A 304 for the stale response is applied when the transfer ends. */
     if (gb_origin_is_renewal(fill)) {
         return true;
     }
@@ -434,8 +481,9 @@ static bool take_head(struct gb_origin_fill *fill, int status)
     if (verdict != GB_ORIGIN_PAGING_PLAIN) {
         return verdict == GB_ORIGIN_PAGING_TAKEN;
     }
-    bool invited = gb_origin_is_particular(fill) || gb_origin_is_unstored(fill);
-    if (head->bad || (fill->head.cache.status == 304 && !invited) ||
+    /* A 304 is valid here only if the client's request may have been conditional. */
+    bool expects_304 = gb_origin_is_particular(fill) || gb_origin_is_unstored(fill);
+    if (head->bad || (fill->head.cache.status == 304 && !expects_304) ||
         !gb_origin_fill_make_window(fill)) {
         return false;
     }
@@ -444,7 +492,8 @@ static bool take_head(struct gb_origin_fill *fill, int status)
     return true;
 }
 
-/* libcurl follows whatever has a Location. */
+/* Returns whether libcurl will follow this response, as it does any 3xx with a Location when
+ * redirects are enabled. */
 static bool will_be_followed(const struct gb_origin_fill *fill, long status)
 {
     const struct gb_http_text lines = {fill->response.bytes, fill->response.len};
@@ -457,16 +506,18 @@ static bool is_blank(const char *bytes, size_t len)
     return len == 0 || bytes[0] == '\n' || (len > 1 && bytes[0] == '\r' && bytes[1] == '\n');
 }
 
-/* CURLOPT_HEADERFUNCTION: a line at a time, those of answers before the last too, and of what
- * follows the body. */
+/* Collects the response's headers, one line per call (CURLOPT_HEADERFUNCTION). libcurl also passes
+ * the lines of interim responses, of redirects and of trailers. Returning 0 ends the transfer. */
 static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
 {
     struct gb_origin_fill *fill = ((struct gb_origin_handle *)arg)->fill;
     size_t len = size * count;
     gb_origin_fill_progress(fill);
+    /* Ignore trailers. */
     if (gb_origin_has_head(fill)) {
         return len;
     }
+    /* A status line starts a new response. */
     if (len > 5 && memcmp(bytes, "HTTP/", 5) == 0) {
         fill->response.len = 0;
         return len;
@@ -477,7 +528,7 @@ static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
         }
         while ((bytes[0] == ' ' || bytes[0] == '\t') && fill->response.len > 0 &&
                is_blank(fill->response.bytes + fill->response.len - 1, 1)) {
-            fill->response.len--; /* a folded line goes on where the last one ended */
+            fill->response.len--; /* unfold: remove the line end before a continuation line */
             fill->response.len -=
                 fill->response.len > 0 && fill->response.bytes[fill->response.len - 1] == '\r';
         }
@@ -485,6 +536,7 @@ static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
         fill->response.len += len;
         return len;
     }
+    /* A blank line ends the headers. */
     long status = 0;
     (void)curl_easy_getinfo(fill->transfer.easy, CURLINFO_RESPONSE_CODE, &status);
     if (status > 101 && status < 200 && !fill->origin->options.drop_1xx) {
@@ -495,12 +547,12 @@ static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
         return len;
     }
     gb_origin_ref(fill);
-    bool goes_on = take_head(fill, (int)status) && !is_expectation_refused(fill);
+    bool continues = on_head(fill, (int)status) && !is_expectation_refused(fill);
     gb_origin_unref(fill, fill->loop);
-    return goes_on ? len : 0;
+    return continues ? len : 0;
 }
 
-/* ---- asking -------------------------------------------------------------------------------- */
+/* ---- starting the request ------------------------------------------------------------------- */
 
 void gb_origin_fill_attach(struct gb_origin_handle *handle)
 {
@@ -510,16 +562,16 @@ void gb_origin_fill_attach(struct gb_origin_handle *handle)
     (void)curl_easy_setopt(handle->easy, CURLOPT_WRITEDATA, handle);
 }
 
-int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *ask)
+int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args)
 {
     struct gb_loop *loop = fill->loop;
-    int rc = gb_origin_request_prepare(fill, ask);
+    int rc = gb_origin_request_prepare(fill, args);
     if (rc < 0) {
         return rc;
     }
     gb_origin_fill_progress(fill);
-    if (ask->unsafe && fill->origin->options.s3) {
-        gb_origin_s3_begin_write(fill, ask);
+    if (args->unsafe && fill->origin->options.s3) {
+        gb_origin_s3_begin_write(fill, args);
     }
     fill->request.sent_s = loop->wall_ms / 1000;
     gb_metrics_add(loop->metrics, GB_METRICS_origin_requests, 1);
@@ -527,8 +579,9 @@ int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_fet
                                                                                    : -ENOMEM;
 }
 
-/* ---- its end ------------------------------------------------------------------------------- */
+/* ---- ending --------------------------------------------------------------------------------- */
 
+/* Cancels the transfer's deadlines, and releases its queue slot and its libcurl handle. */
 static void close_transfer(struct gb_origin_fill *fill)
 {
     struct gb_loop *loop = fill->loop;
@@ -543,13 +596,13 @@ static void close_transfer(struct gb_origin_fill *fill)
 
 void gb_origin_fill_finish(struct gb_origin_fill *fill)
 {
-    struct gb_origin_loop *at = fill->at;
+    struct gb_origin_loop *home = fill->at;
     gb_wheel_drop(&fill->loop->wheel, &fill->stream.deadline);
     gb_origin_leave_table(fill);
     if (fill->prev != NULL) {
         fill->prev->next = fill->next;
     } else {
-        at->fills = fill->next;
+        home->fills = fill->next;
     }
     if (fill->next != NULL) {
         fill->next->prev = fill->prev;
@@ -561,16 +614,18 @@ void gb_origin_fill_finish(struct gb_origin_fill *fill)
     }
     gb_origin_wake_locked(fill);
     (void)pthread_mutex_unlock(&fill->lock);
+    /* Followers may keep the fill alive for long. If clients wait for memory, free the window
+     * now. */
     if (atomic_load(&fill->loop->limits->waiters) > 0) {
         gb_origin_yield(fill, fill->loop);
     }
     gb_origin_unref(fill, fill->loop);
-    gb_origin_loop_unref(at);
+    gb_origin_loop_unref(home);
 }
 
-void gb_origin_fill_end(struct gb_origin_fill *fill, int fault)
+void gb_origin_fill_end(struct gb_origin_fill *fill, int error)
 {
-    if (fill->phase != GB_ORIGIN_PHASE_TRANSFER && fault != GOBLIN_ECLOSED) {
+    if (fill->phase != GB_ORIGIN_PHASE_TRANSFER && error != GOBLIN_ECLOSED) {
         return;
     }
     bool was_ending = fill->phase != GB_ORIGIN_PHASE_TRANSFER;
@@ -581,15 +636,17 @@ void gb_origin_fill_end(struct gb_origin_fill *fill, int fault)
     gb_origin_leave_table(fill);
     gb_origin_invalidate(fill);
     (void)pthread_mutex_lock(&fill->lock);
+    /* Before the headers, followers get a failure status. Afterwards they get the error when they
+     * read past the bytes that did arrive. */
     if (fill->outcome == GB_ORIGIN_ASKING) {
         fill->outcome = GB_ORIGIN_FAILED;
-        fill->audience.failure = fault == -ETIMEDOUT ? 504 : 502;
+        fill->audience.failure = error == -ETIMEDOUT ? 504 : 502;
     } else if (fill->window.flow != GB_ORIGIN_FLOW_COMPLETE) {
-        fill->window.error = fault;
+        fill->window.error = error;
     }
     (void)pthread_mutex_unlock(&fill->lock);
     gb_origin_fill_tell(fill);
-    if (!was_ending && fault != -ECANCELED) {
+    if (!was_ending && error != -ECANCELED) {
         gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_failures, 1);
     }
     gb_origin_store_abort(fill);
@@ -597,6 +654,8 @@ void gb_origin_fill_end(struct gb_origin_fill *fill, int fault)
 
 void gb_origin_fill_done(struct gb_origin_fill *fill, CURLcode code)
 {
+    /* A page must have its full length. For a page cut from a 200, on_bytes ended the transfer on
+     * purpose, so libcurl's error is ignored. */
     if (fill->paging.role == GB_ORIGIN_ROLE_PAGE && fill->outcome == GB_ORIGIN_ANSWERED) {
         bool full = fill->window.received == fill->head.length;
         code = full && fill->head.cache.status == 200 ? CURLE_OK
@@ -604,28 +663,30 @@ void gb_origin_fill_done(struct gb_origin_fill *fill, CURLcode code)
                                                       : code;
     }
     code = is_expectation_refused(fill) ? CURLE_OK : code;
-    bool renews = gb_origin_is_renewal(fill);
+    bool revalidated = gb_origin_is_renewal(fill);
     (void)pthread_mutex_lock(&fill->lock);
-    bool whole = code == CURLE_OK && (renews || fill->outcome == GB_ORIGIN_ANSWERED);
-    bool forsaken =
+    bool complete = code == CURLE_OK && (revalidated || fill->outcome == GB_ORIGIN_ANSWERED);
+    /* The fill itself ended the transfer if no client wants the body, or if the response to a page
+     * request did not match. Neither is logged as a failure of the origin. */
+    bool unwanted =
         (fill->window.mode == GB_ORIGIN_MODE_PASS && fill->audience.followers == NULL) ||
         (fill->outcome == GB_ORIGIN_ASKING && fill->paging.answer != GB_ORIGIN_ANSWER_ERROR);
-    if (whole && !renews) {
+    if (complete && !revalidated) {
         fill->window.flow = GB_ORIGIN_FLOW_COMPLETE;
     }
     (void)pthread_mutex_unlock(&fill->lock);
-    if (!whole) {
-        if (!forsaken) {
+    if (!complete) {
+        if (!unwanted) {
             gb_origin_report(fill, code);
         }
-        int error = code == CURLE_OPERATION_TIMEDOUT ? -ETIMEDOUT : -EPIPE;
-        gb_origin_fill_end(fill, forsaken ? -ECANCELED : error);
+        int cause = code == CURLE_OPERATION_TIMEDOUT ? -ETIMEDOUT : -EPIPE;
+        gb_origin_fill_end(fill, unwanted ? -ECANCELED : cause);
         return;
     }
     fill->phase = GB_ORIGIN_PHASE_STORE;
     close_transfer(fill);
     gb_origin_invalidate(fill);
-    if (renews) {
+    if (revalidated) {
         gb_origin_renew(fill);
         return;
     }

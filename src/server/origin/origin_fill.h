@@ -1,7 +1,7 @@
 /*
- * The state of a fill: one request to the origin, and what becomes of its response.
+ * The state of a fill: one request to the origin, and the storing and sharing of its response.
  *
- * Each part says who may touch it. The *home loop* is the loop that started the fill.
+ * Each struct states which thread may use it. The *home loop* is the loop that started the fill.
  */
 #ifndef GB_SERVER_ORIGIN_FILL_H
 #define GB_SERVER_ORIGIN_FILL_H
@@ -30,12 +30,12 @@ enum gb_origin_range {
 enum gb_origin_conditions {
     GB_ORIGIN_CONDITIONS_NONE,
     GB_ORIGIN_CONDITIONS_CLIENT,
-    GB_ORIGIN_CONDITIONS_STORED, /* the validators of `old` */
+    GB_ORIGIN_CONDITIONS_STORED, /* the validators of the stale response, `old` */
 };
 
-/* What was requested; see gb_origin_fetch_args. Constant once followers have been told of the response. */
+/* A copy of gb_origin_fetch_args. Constant once the response has been published to followers. */
 struct gb_origin_request {
-    void *memory; /* owned: holds the next four */
+    void *memory; /* owned: holds the bytes of the next four fields */
     struct goblin_slice key;
     struct goblin_slice base;
     struct gb_http_text lines;
@@ -48,36 +48,36 @@ struct gb_origin_request {
     bool authorized;
     bool with_cookie;
     int64_t sent_s;
-    uint64_t epoch; /* of `base`, before the request was sent */
+    uint64_t epoch; /* gb_origin_epoch of `base` before the request was sent */
 };
 
 enum gb_origin_listing {
     GB_ORIGIN_UNLISTED,
-    GB_ORIGIN_LISTED_PRIVATE, /* purges find it, but nobody can join it */
+    GB_ORIGIN_LISTED_PRIVATE, /* purges find the fill, but no request can join it */
     GB_ORIGIN_LISTED_SHARED,
 };
 
-/* The fill's entry in the table. Under the table's lock. */
+/* The fill's entry in the table of fills (origin.c). Guarded by the table's lock. */
 struct gb_origin_entry {
     struct gb_origin_fill *chain;
-    uint64_t number; /* in the order of entering, from 1 */
+    uint64_t number; /* in the order of insertion, from 1 */
     enum gb_origin_listing listing;
-    enum gb_origin_claim claim; /* written by the home loop alone */
-    _Atomic bool doomed; /* its key was purged, so it stores nothing; read without the lock */
+    enum gb_origin_claim claim; /* only the home loop writes it */
+    _Atomic bool doomed;        /* must store nothing, as after a purge; read without the lock */
 };
 
-/* Bytes of a request's body on their way to libcurl. */
+/* Buffers a request body between gb_origin_send and libcurl. */
 struct gb_origin_body {
-    unsigned char *bytes; /* owned; NULL: it has no body */
-    size_t capacity;      /* charged */
+    unsigned char *bytes; /* owned; NULL: the request has no body */
+    size_t capacity;      /* charged to the network budget */
     size_t at;
     size_t len;
-    bool starved; /* libcurl waits for more */
+    bool starved; /* libcurl is paused until more bytes arrive */
     bool ended;
-    bool expects; /* 100-continue */
+    bool expects; /* the request has Expect: 100-continue */
 };
 
-/* The exchange with the origin. Owned by the home loop. */
+/* The HTTP exchange with the origin. Owned by the home loop. */
 struct gb_origin_transfer {
     CURL *easy; /* NULL: not started, finished, or moved to another fill */
     struct curl_slist *fields;
@@ -88,7 +88,7 @@ struct gb_origin_transfer {
     struct gb_deadline pace_deadline;
 };
 
-/* Written by the home loop before the state is GB_ORIGIN_ANSWERED, and constant afterwards. */
+/* Written by the home loop before the state is GB_ORIGIN_RESPONDED, and constant afterwards. */
 struct gb_origin_response {
     char *bytes; /* owned: the header lines */
     size_t len;
@@ -97,10 +97,10 @@ struct gb_origin_response {
     struct gb_origin_variant variant;
 };
 
-/* Whether the response goes to the store. Constant once the state is GB_ORIGIN_ANSWERED. */
+/* Whether the response goes to the store. Constant once the state is GB_ORIGIN_RESPONDED. */
 enum gb_origin_storing {
     GB_ORIGIN_STORING_FORBIDDEN,
-    GB_ORIGIN_STORING_ALLOWED, /* by the request; the response decides */
+    GB_ORIGIN_STORING_ALLOWED, /* by the request; the response may still rule it out */
     GB_ORIGIN_STORING_CHOSEN,
 };
 
@@ -110,7 +110,7 @@ enum gb_origin_stream_state {
     GB_ORIGIN_STREAM_OPENING,
     GB_ORIGIN_STREAM_IDLE,
     GB_ORIGIN_STREAM_WRITING,
-    GB_ORIGIN_STREAM_READING, /* a backlog, for a slow follower */
+    GB_ORIGIN_STREAM_READING, /* reading back a backlog for a slow follower */
     GB_ORIGIN_STREAM_COMMITTING,
 };
 
@@ -118,26 +118,26 @@ struct gb_origin_stream {
     struct gb_stream backend;
     enum gb_origin_stream_state state;
     enum gb_origin_stream_state previous; /* the last read or write; they alternate */
-    struct gb_origin_backlog *backlog;    /* being read; NULL: none */
-    struct gb_deadline deadline;          /* for getting a stream */
+    struct gb_origin_backlog *backlog;    /* the buffer of the pending read; NULL: none */
+    struct gb_deadline deadline;          /* limits the wait for the stream to open */
 };
 
-/* The pending change of the store. Those after the put run in this order (origin_update.c). */
+/* The pending write to the store. The steps run in this order (origin_update.c). */
 enum gb_origin_write_step {
     GB_ORIGIN_WRITE_NONE,
     GB_ORIGIN_WRITE_PUT,
-    GB_ORIGIN_WRITE_HEAD,
-    GB_ORIGIN_WRITE_POINTER,
-    GB_ORIGIN_WRITE_MARKER,
+    GB_ORIGIN_WRITE_HEAD,    /* stores the headers as a separate object */
+    GB_ORIGIN_WRITE_POINTER, /* after a 304: sets the expiry and GB_ORIGIN_HEAD_APART */
+    GB_ORIGIN_WRITE_MARKER,  /* lists the variant in the marker */
 };
 
 /* The object that the fill stores. Owned by the home loop; followers read it once it is stored. */
 struct gb_origin_object {
-    unsigned char *key; /* owned */
+    unsigned char *key; /* owned; has space for a suffix */
     size_t key_len;
     unsigned char *kept; /* owned: the metadata with all headers, however long */
     size_t kept_len;
-    unsigned char meta[GOBLIN_META_MAX]; /* the metadata as it is put; then the marker's */
+    unsigned char meta[GOBLIN_META_MAX]; /* the metadata for the put; reused for the marker */
     size_t meta_len;
     int64_t expires_ms;
     uint64_t version;
@@ -145,17 +145,18 @@ struct gb_origin_object {
     enum gb_origin_write_step step;
     struct gb_change change;
     struct gb_edit edit;
-    unsigned char tie[8]; /* the version, as the metadata of headers that are stored apart */
+    unsigned char tie[8]; /* `version`, as the metadata of separately stored headers */
     uint64_t displaced;   /* the id of the variant that the marker dropped; 0: none */
 };
 
-/* What frees space in the window. */
+/* Where the body goes, and therefore who frees space in the window. */
 enum gb_origin_mode {
-    GB_ORIGIN_MODE_PASS,   /* the slowest follower */
-    GB_ORIGIN_MODE_GATHER, /* nothing yet: a body that ends within the window is put at once */
-    GB_ORIGIN_MODE_STREAM, /* the store */
+    GB_ORIGIN_MODE_PASS,   /* not stored: the slowest follower frees space */
+    GB_ORIGIN_MODE_GATHER, /* no space is freed: a body that fits is stored by one put */
+    GB_ORIGIN_MODE_STREAM, /* streamed: each write to the store frees space */
 };
 
+/* Whether followers that have fallen behind will find the body in the store. */
 enum gb_origin_store_result {
     GB_ORIGIN_STORE_PENDING,
     GB_ORIGIN_STORE_DONE,
@@ -168,45 +169,45 @@ enum gb_origin_flow {
     GB_ORIGIN_FLOW_COMPLETE,
 };
 
-/* A ring with the latest bytes of the body. Under the fill's lock; only the home loop writes. */
+/* A ring buffer of the latest body bytes. Guarded by the fill's lock; the home loop writes it. */
 struct gb_origin_window {
     unsigned char *bytes;
     size_t size;
-    uint64_t received; /* from the origin */
-    uint64_t stored;   /* of these, in the stream */
-    size_t writing;    /* of the rest, lent to a pending write */
+    uint64_t received; /* body bytes so far; byte N is at N % size */
+    uint64_t stored;   /* how many of them have been written to the stream */
+    size_t writing;    /* bytes after `stored` that a pending write is using */
     enum gb_origin_mode mode;
     enum gb_origin_flow flow;
     enum gb_origin_store_result result;
-    int error; /* the body ended early; 0: it did not */
+    int error; /* why the body ended early; 0: it did not */
 };
 
 enum gb_origin_access {
-    GB_ORIGIN_ACCESS_NEW, /* the next follower is the first */
+    GB_ORIGIN_ACCESS_NEW, /* the fill has never had a follower */
     GB_ORIGIN_ACCESS_ALL,
-    GB_ORIGIN_ACCESS_FIRST, /* the response is for the first follower alone */
+    GB_ORIGIN_ACCESS_FIRST, /* only the first follower may read the response */
 };
 
 enum gb_origin_mailbox {
     GB_ORIGIN_MAILBOX_EMPTY,
     GB_ORIGIN_MAILBOX_POSTED,
-    GB_ORIGIN_MAILBOX_CLOSED, /* the fill has finished */
+    GB_ORIGIN_MAILBOX_CLOSED, /* the fill has finished and accepts no posts */
 };
 
-/* The followers, and what they have been told. Under the fill's lock. */
+/* The followers and the state that they see. Guarded by the fill's lock. */
 struct gb_origin_audience {
     struct gb_origin_follower *followers;
     enum gb_origin_access access;
     enum gb_origin_state state;
-    int failure;         /* the status for GB_ORIGIN_FAILED */
-    uint64_t tickets;    /* issued for backlogs */
-    struct gb_post post; /* from a follower to the home loop */
+    int failure;         /* the HTTP status for GB_ORIGIN_FAILED */
+    uint64_t tickets;    /* the last ticket issued for a backlog; 0: none waits */
+    struct gb_post post; /* wakes the home loop; `mailbox` is its state */
     enum gb_origin_mailbox mailbox;
 };
 
 enum gb_origin_phase {
     GB_ORIGIN_PHASE_TRANSFER,
-    GB_ORIGIN_PHASE_STORE, /* the transfer has ended; changes of the store may be pending */
+    GB_ORIGIN_PHASE_STORE, /* the transfer has ended; writes to the store may be pending */
     GB_ORIGIN_PHASE_FINISHED,
 };
 
@@ -216,10 +217,10 @@ enum gb_origin_invalidation {
 };
 
 struct gb_origin_fill {
-    /* Constant. */
+    /* Constant after creation. */
     struct gb_origin *origin;
-    struct gb_origin_loop *at; /* home; valid until the fill has finished */
-    struct gb_loop *loop;      /* home's */
+    struct gb_origin_loop *at; /* valid until the fill has finished */
+    struct gb_loop *loop;      /* the home loop */
     struct gb_origin_request request;
 
     _Atomic unsigned refs;
@@ -230,16 +231,16 @@ struct gb_origin_fill {
     struct gb_origin_fill *prev;
     enum gb_origin_phase phase;
     enum gb_origin_invalidation invalidation;
-    unsigned purges;              /* pending */
-    enum gb_origin_state outcome; /* what followers are told once no purge is pending */
+    unsigned purges;              /* how many purges are pending */
+    enum gb_origin_state outcome; /* the state to publish once no purge is pending */
     struct gb_origin_transfer transfer;
     struct gb_origin_s3_write s3;
     struct gb_origin_stream stream;
     struct gb_origin_object object;
 
-    /* Constant once the state is GB_ORIGIN_ANSWERED. */
+    /* Constant once the state is GB_ORIGIN_RESPONDED. */
     struct gb_origin_response response;
-    struct gb_origin_head head; /* parsed from `response`; its status is 0 until it has arrived */
+    struct gb_origin_head head; /* parsed from `response`; status 0 until it has arrived */
     struct gb_origin_paging paging;
     enum gb_origin_storing storing;
 
@@ -253,21 +254,21 @@ static inline bool gb_origin_has_head(const struct gb_origin_fill *fill)
     return fill->head.cache.status != 0;
 }
 
-/* Whether the request had a range that the response may not fill the whole of. */
+/* Returns whether the request had a range that is not known to cover the whole object. */
 static inline bool gb_origin_is_ranged(const struct gb_origin_fill *fill)
 {
     return fill->request.range == GB_ORIGIN_RANGE_PLAIN ||
            fill->request.range == GB_ORIGIN_RANGE_IF;
 }
 
-/* Whether the request had a range, or its client's conditions. */
+/* Returns whether the request had a range or the client's own conditions. */
 static inline bool gb_origin_is_particular(const struct gb_origin_fill *fill)
 {
     return fill->request.range != GB_ORIGIN_RANGE_NONE ||
            fill->request.conditions == GB_ORIGIN_CONDITIONS_CLIENT;
 }
 
-/* Whether the origin has confirmed the stale response. */
+/* Returns whether the origin confirmed the stale response with a 304. */
 static inline bool gb_origin_is_renewal(const struct gb_origin_fill *fill)
 {
     return fill->head.cache.status == 304 &&

@@ -1,4 +1,11 @@
-/* Who reads along with a fill: see origin.h. */
+/*
+ * Followers: the clients that read a fill's response, each on its own loop and at its own pace.
+ *
+ * A follower copies bytes from the fill's window. If the bytes that it needs have left the window,
+ * it takes a ticket and waits for a *backlog*, which the home loop reads back from the store's
+ * stream. After the commit it reads the stored object instead. Functions named `_locked` need the
+ * fill's lock. See origin.h and origin_fill.c.
+ */
 #include <stdlib.h>
 #include <string.h>
 
@@ -8,7 +15,9 @@
 
 /* ---- waking -------------------------------------------------------------------------------- */
 
-static void woken(struct gb_post *post)
+/* Runs on the follower's loop. Calls `wake`, or frees a follower that left while its post was
+ * queued. */
+static void on_wake(struct gb_post *post)
 {
     struct gb_origin_follower *follower =
         (struct gb_origin_follower *)(void *)((char *)post -
@@ -27,12 +36,13 @@ static void woken(struct gb_post *post)
     }
 }
 
+/* Posts a wake-up to the follower's loop if the follower waits. Runs on the fill's home loop. */
 static void wake_one_locked(struct gb_origin_follower *follower)
 {
     if (follower->waits && !follower->queued) {
         follower->waits = false;
         follower->queued = true;
-        follower->post.run = woken;
+        follower->post.run = on_wake;
         (follower->loop == follower->fill->loop ? gb_loop_defer : gb_loop_post)(follower->loop,
                                                                                 &follower->post);
     }
@@ -40,20 +50,22 @@ static void wake_one_locked(struct gb_origin_follower *follower)
 
 void gb_origin_wake_locked(struct gb_origin_fill *fill)
 {
-    for (struct gb_origin_follower *at = fill->audience.followers; at != NULL; at = at->next) {
-        wake_one_locked(at);
+    for (struct gb_origin_follower *follower = fill->audience.followers; follower != NULL;
+         follower = follower->next) {
+        wake_one_locked(follower);
     }
 }
 
 void gb_origin_refuse_locked(struct gb_origin_fill *fill)
 {
     fill->audience.access = GB_ORIGIN_ACCESS_FIRST;
-    for (struct gb_origin_follower *at = fill->audience.followers; at != NULL; at = at->next) {
-        at->refused = !at->first;
+    for (struct gb_origin_follower *follower = fill->audience.followers; follower != NULL;
+         follower = follower->next) {
+        follower->refused = !follower->first;
     }
 }
 
-/* ---- coming and going ---------------------------------------------------------------------- */
+/* ---- joining and leaving -------------------------------------------------------------------- */
 
 struct gb_origin_follower *gb_origin_follower_create(struct gb_origin_fill *fill,
                                                      struct gb_loop *loop)
@@ -131,17 +143,17 @@ void gb_origin_leave(struct gb_origin_follower *follower)
     struct gb_origin_backlog *backlog = follower->backlog;
     if (fill->window.mode == GB_ORIGIN_MODE_PASS || gb_origin_is_doomed(fill) ||
         (fill->audience.followers == NULL && fill->window.flow != GB_ORIGIN_FLOW_COMPLETE)) {
-        gb_origin_fill_poke_locked(fill); /* it was the slowest, or the last */
+        gb_origin_fill_poke_locked(fill); /* it may have been the slowest follower, or the last */
     }
     (void)pthread_mutex_unlock(&fill->lock);
     gb_origin_free_backlog(loop, backlog);
     if (!queued) {
         free(follower);
         gb_origin_unref(fill, loop);
-    } /* else its post does it */
+    } /* otherwise on_wake frees the follower */
 }
 
-/* ---- looking ------------------------------------------------------------------------------- */
+/* ---- queries -------------------------------------------------------------------------------- */
 
 enum gb_origin_state gb_origin_state(struct gb_origin_follower *follower)
 {
@@ -167,6 +179,7 @@ struct gb_origin_facts gb_origin_facts(const struct gb_origin_follower *follower
 {
     struct gb_origin_fill *fill = follower->fill;
     (void)pthread_mutex_lock(&fill->lock);
+    /* The home loop writes object.version without the lock until one of these holds. */
     bool is_final = fill->audience.state == GB_ORIGIN_SAME ||
                     fill->audience.mailbox == GB_ORIGIN_MAILBOX_CLOSED;
     const struct gb_origin_facts facts = {
@@ -194,23 +207,25 @@ bool gb_origin_is_over(struct gb_origin_follower *follower)
 {
     struct gb_origin_fill *fill = follower->fill;
     (void)pthread_mutex_lock(&fill->lock);
-    bool over = fill->audience.mailbox == GB_ORIGIN_MAILBOX_CLOSED ||
-                fill->window.mode == GB_ORIGIN_MODE_PASS || gb_origin_is_doomed(fill);
-    follower->waits = !over;
+    bool finished = fill->audience.mailbox == GB_ORIGIN_MAILBOX_CLOSED ||
+                    fill->window.mode == GB_ORIGIN_MODE_PASS || gb_origin_is_doomed(fill);
+    follower->waits = !finished;
     (void)pthread_mutex_unlock(&fill->lock);
-    return over;
+    return finished;
 }
 
-/* Whether the answer to a plain request would be stored, as far as this one tells. */
-static bool whole_is_kept(const struct gb_origin_fill *fill, bool with_cookie)
+/* Returns whether the response to a request without range or conditions would be stored, as far as
+ * the fill's response shows. */
+static bool would_store_whole(const struct gb_origin_fill *fill, bool with_cookie)
 {
     struct gb_origin_head whole = fill->head;
     bool part = fill->head.cache.status == 206 || whole.partial;
     whole.cache.with_cookie = with_cookie;
     whole.cache.status = part || fill->head.cache.status == 304 ? 200 : fill->head.cache.status;
     whole.partial = false;
-    if (fill->head.cache.status ==
-        304) { /* it need not repeat the validators that make it worth keeping */
+    /* A 304 need not repeat the validators that make a response worth storing, so only the rules
+     * that forbid storing are checked. */
+    if (fill->head.cache.status == 304) {
         const struct goblin_slice key = fill->request.key;
         return !whole.sets_cookie &&
                gb_cache_control_may_store(&whole.cache, &fill->request.control) &&
@@ -224,7 +239,7 @@ bool gb_origin_would_keep(const struct gb_origin_follower *follower)
 {
     const struct gb_origin_fill *fill = follower->fill;
     return gb_origin_is_particular(fill) && !gb_origin_is_unstored(fill) &&
-           whole_is_kept(fill, fill->request.with_cookie);
+           would_store_whole(fill, fill->request.with_cookie);
 }
 
 bool gb_origin_may_regroup(const struct gb_origin_follower *follower, bool with_cookie)
@@ -236,7 +251,7 @@ bool gb_origin_may_regroup(const struct gb_origin_follower *follower, bool with_
     }
     return (gb_origin_is_particular(fill) || fill->request.with_cookie != with_cookie) &&
            !gb_origin_is_unstored(fill) && !fill->head.cache.control.no_cache &&
-           whole_is_kept(fill, with_cookie);
+           would_store_whole(fill, with_cookie);
 }
 
 enum gb_origin_answer gb_origin_page_answer(const struct gb_origin_follower *follower)
@@ -255,7 +270,8 @@ int gb_origin_failure(const struct gb_origin_follower *follower)
 
 /* ---- reading ------------------------------------------------------------------------------- */
 
-static uint64_t tail_of(const struct gb_origin_fill *fill)
+/* Returns the body position of the oldest byte that is still in the window. */
+static uint64_t window_start(const struct gb_origin_fill *fill)
 {
     return fill->window.received > fill->window.size ? fill->window.received - fill->window.size
                                                      : 0;
@@ -263,7 +279,8 @@ static uint64_t tail_of(const struct gb_origin_fill *fill)
 
 void gb_origin_yield(struct gb_origin_fill *fill, struct gb_loop *loop)
 {
-    /* Nobody else looks at the pin while the window holds all of the object. */
+    /* Setting the pin needs no lock: no follower uses it while the window holds the whole
+     * object. */
     if (fill->window.result == GB_ORIGIN_STORE_DONE && fill->window.received <= fill->window.size) {
         fill->object.pin = gb_origin_pin(fill, loop, NULL);
     }
@@ -281,36 +298,43 @@ void gb_origin_yield(struct gb_origin_fill *fill, struct gb_loop *loop)
 
 size_t gb_origin_room_locked(const struct gb_origin_fill *fill)
 {
-    uint64_t floor = 0;
+    /* The position of the oldest byte that must not be overwritten. */
+    uint64_t oldest_needed = 0;
     if (fill->window.mode == GB_ORIGIN_MODE_STREAM) {
-        floor = fill->window.stored;
+        oldest_needed = fill->window.stored;
     } else if (fill->window.mode == GB_ORIGIN_MODE_PASS) {
-        floor = fill->window.received;
-        for (const struct gb_origin_follower *at = fill->audience.followers; at != NULL;
-             at = at->next) {
-            /* Who has fallen behind before the store failed cannot be helped. */
-            if (!at->refused && !at->dropped && at->position >= tail_of(fill)) {
-                floor = gb_min(floor, at->position);
+        oldest_needed = fill->window.received;
+        for (const struct gb_origin_follower *follower = fill->audience.followers; follower != NULL;
+             follower = follower->next) {
+            /* A follower that fell behind the window before the store failed has lost its bytes
+             * already, so the fill does not wait for it. */
+            if (!follower->refused && !follower->dropped &&
+                follower->position >= window_start(fill)) {
+                oldest_needed = gb_min(oldest_needed, follower->position);
             }
         }
     }
+    /* A pending write uses its bytes even after the stream has been aborted. */
     if (fill->window.writing > 0) {
-        floor = gb_min(floor, fill->window.stored);
+        oldest_needed = gb_min(oldest_needed, fill->window.stored);
     }
-    return fill->window.size - (size_t)(fill->window.received - floor);
+    return fill->window.size - (size_t)(fill->window.received - oldest_needed);
 }
 
+/* Copies bytes from the window, from a position within it. Returns their number. */
 static size_t copy_locked(const struct gb_origin_fill *fill, uint64_t position, void *to,
-                          size_t most)
+                          size_t max_bytes)
 {
-    size_t len = (size_t)gb_min(most, fill->window.received - position);
-    size_t at = (size_t)(position % fill->window.size);
-    size_t first = gb_min(len, fill->window.size - at);
-    memcpy(to, fill->window.bytes + at, first);
+    size_t len = (size_t)gb_min(max_bytes, fill->window.received - position);
+    size_t offset = (size_t)(position % fill->window.size);
+    size_t first = gb_min(len, fill->window.size - offset);
+    memcpy(to, fill->window.bytes + offset, first);
     memcpy((unsigned char *)to + first, fill->window.bytes, len - first);
     return len;
 }
 
+/* Handles a read of bytes that have left the window. While the stream is open, queues the follower
+ * for a backlog. Returns as gb_origin_read does. */
 static ssize_t read_behind_locked(struct gb_origin_follower *follower)
 {
     struct gb_origin_fill *fill = follower->fill;
@@ -331,29 +355,31 @@ static ssize_t read_behind_locked(struct gb_origin_follower *follower)
     return GB_ORIGIN_WAIT;
 }
 
+/* Reads from the follower's backlog or from the window. Returns as gb_origin_read does. */
 static ssize_t read_locked(struct gb_origin_follower *follower, uint64_t position, void *to,
-                           size_t most)
+                           size_t max_bytes)
 {
     struct gb_origin_fill *fill = follower->fill;
     const struct gb_origin_backlog *backlog = follower->backlog;
     if (backlog != NULL && position - backlog->position < backlog->len) {
-        size_t len = (size_t)gb_min(most, backlog->position + backlog->len - position);
+        size_t len = (size_t)gb_min(max_bytes, backlog->position + backlog->len - position);
         memcpy(to, backlog->bytes + (position - backlog->position), len);
         follower->position = position + len;
         return (ssize_t)len;
     }
-    if (position < tail_of(fill)) {
+    if (position < window_start(fill)) {
         return read_behind_locked(follower);
     }
-    if (gb_origin_s3_is_pending(fill)) { /* the last byte waits for the purge */
+    /* Withhold the last byte of the response to an S3 write until its keys have been purged. */
+    if (gb_origin_s3_is_pending(fill)) {
         if (position >= fill->window.received || position + 1 >= fill->head.length) {
             follower->waits = true;
             return GB_ORIGIN_WAIT;
         }
-        most = gb_min(most, fill->head.length - 1 - position);
+        max_bytes = gb_min(max_bytes, fill->head.length - 1 - position);
     }
     if (position < fill->window.received) {
-        size_t len = copy_locked(fill, position, to, most);
+        size_t len = copy_locked(fill, position, to, max_bytes);
         follower->position = position + len;
         return (ssize_t)len;
     }
@@ -368,62 +394,67 @@ static ssize_t read_locked(struct gb_origin_follower *follower, uint64_t positio
 }
 
 ssize_t gb_origin_read(struct gb_origin_follower *follower, uint64_t position, void *to,
-                       size_t most)
+                       size_t max_bytes)
 {
     struct gb_origin_fill *fill = follower->fill;
     (void)pthread_mutex_lock(&fill->lock);
     follower->position = gb_max(follower->position, position);
-    ssize_t result = read_locked(follower, position, to, most);
-    /* A quarter of the window at a time, not every few bytes. */
+    ssize_t result = read_locked(follower, position, to, max_bytes);
+    /* Have a paused transfer resumed once a quarter of the window is free, not after every few
+     * bytes. */
     if (fill->window.mode == GB_ORIGIN_MODE_PASS && fill->window.flow == GB_ORIGIN_FLOW_PAUSED &&
         gb_origin_room_locked(fill) >= fill->window.size / 4) {
         gb_origin_fill_poke_locked(fill);
     }
-    struct gb_origin_backlog *spent = follower->backlog;
-    if (spent != NULL && follower->position < spent->position + spent->len) {
-        spent = NULL;
+    /* Free the backlog once the follower has read past its end. */
+    struct gb_origin_backlog *consumed = follower->backlog;
+    if (consumed != NULL && follower->position < consumed->position + consumed->len) {
+        consumed = NULL;
     }
-    follower->backlog = spent != NULL ? NULL : follower->backlog;
-    if (spent != NULL && gb_origin_is_doomed(fill)) {
-        gb_origin_fill_poke_locked(fill); /* the stream may have been kept for this follower */
+    follower->backlog = consumed != NULL ? NULL : follower->backlog;
+    if (consumed != NULL && gb_origin_is_doomed(fill)) {
+        /* The stream may have stayed open only for this follower. */
+        gb_origin_fill_poke_locked(fill);
     }
     (void)pthread_mutex_unlock(&fill->lock);
-    gb_origin_free_backlog(follower->loop, spent);
+    gb_origin_free_backlog(follower->loop, consumed);
     return result;
 }
 
-struct pinning {
+struct pin_request {
     struct goblin_request request;
     struct goblin_reader *reader;
     uint64_t version;
     struct goblin_pin *pin;
 };
 
-static int take_pin(void *arg, const struct goblin_chunk *chunk)
+/* Pins the object that the lookup found, if it has the expected version. */
+static int pin_if_same_version(void *arg, const struct goblin_chunk *chunk)
 {
-    struct pinning *pinning = arg;
-    if (chunk->info->version != pinning->version ||
-        goblin_pin(pinning->reader, &pinning->request, &pinning->pin) < 0) {
-        pinning->pin = NULL;
+    struct pin_request *pin_request = arg;
+    if (chunk->info->version != pin_request->version ||
+        goblin_pin(pin_request->reader, &pin_request->request, &pin_request->pin) < 0) {
+        pin_request->pin = NULL;
     }
     return GOBLIN_CHUNK_DONE;
 }
 
-/* A request for no bytes is over when the call returns. */
+/* A read request for no bytes completes within the submit call, so its state can be on the
+ * stack. */
 struct goblin_pin *gb_origin_pin(const struct gb_origin_fill *fill, struct gb_loop *loop,
                                  const struct goblin_pin *from)
 {
-    struct pinning pinning = {.reader = loop->reader, .version = fill->object.version};
-    pinning.request = (struct goblin_request){
+    struct pin_request pin_request = {.reader = loop->reader, .version = fill->object.version};
+    pin_request.request = (struct goblin_request){
         .key = {fill->object.key, fill->object.key_len},
         .offset = UINT64_MAX,
         .flags = GOBLIN_GET_PIN | GOBLIN_GET_QUIET | GOBLIN_GET_RESIDENT,
-        .on_chunk = take_pin,
-        .arg = &pinning,
+        .on_chunk = pin_if_same_version,
+        .arg = &pin_request,
     };
-    int rc = from != NULL ? goblin_submit_pinned(loop->reader, &pinning.request, from)
-                          : goblin_submit(loop->reader, &pinning.request);
-    return rc < 0 ? NULL : pinning.pin;
+    int rc = from != NULL ? goblin_submit_pinned(loop->reader, &pin_request.request, from)
+                          : goblin_submit(loop->reader, &pin_request.request);
+    return rc < 0 ? NULL : pin_request.pin;
 }
 
 struct goblin_pin *gb_origin_stored(struct gb_origin_follower *follower, struct goblin_slice *key,
@@ -444,23 +475,24 @@ struct goblin_pin *gb_origin_stored(struct gb_origin_follower *follower, struct 
 bool gb_origin_has_laggard(struct gb_origin_fill *fill)
 {
     (void)pthread_mutex_lock(&fill->lock);
-    const struct gb_origin_follower *at = fill->audience.followers;
-    while (at != NULL && (at->dropped || at->position >= tail_of(fill))) {
-        at = at->next;
+    const struct gb_origin_follower *follower = fill->audience.followers;
+    while (follower != NULL && (follower->dropped || follower->position >= window_start(fill))) {
+        follower = follower->next;
     }
     (void)pthread_mutex_unlock(&fill->lock);
-    return at != NULL;
+    return follower != NULL;
 }
 
 bool gb_origin_next_laggard(struct gb_origin_fill *fill, uint64_t *position)
 {
     struct gb_origin_follower *next = NULL;
     (void)pthread_mutex_lock(&fill->lock);
-    for (struct gb_origin_follower *at = fill->audience.followers;
-         fill->audience.tickets > 0 && at != NULL; at = at->next) {
-        at->fetches = false;
-        if (at->ticket != 0 && (next == NULL || at->ticket < next->ticket)) {
-            next = at;
+    /* Find the lowest ticket. The list is not searched if no ticket has been issued. */
+    for (struct gb_origin_follower *follower = fill->audience.followers;
+         fill->audience.tickets > 0 && follower != NULL; follower = follower->next) {
+        follower->fetches = false;
+        if (follower->ticket != 0 && (next == NULL || follower->ticket < next->ticket)) {
+            next = follower;
         }
     }
     if (next != NULL) {
@@ -477,16 +509,16 @@ bool gb_origin_next_laggard(struct gb_origin_fill *fill, uint64_t *position)
 void gb_origin_hand_backlog(struct gb_origin_fill *fill, struct gb_origin_backlog *backlog)
 {
     (void)pthread_mutex_lock(&fill->lock);
-    struct gb_origin_follower *at = backlog != NULL ? fill->audience.followers : NULL;
-    while (at != NULL && !at->fetches) {
-        at = at->next;
+    struct gb_origin_follower *follower = backlog != NULL ? fill->audience.followers : NULL;
+    while (follower != NULL && !follower->fetches) {
+        follower = follower->next;
     }
-    if (at != NULL) {
-        GB_ASSERT(at->backlog == NULL);
-        at->fetches = false;
-        at->backlog = backlog;
+    if (follower != NULL) {
+        GB_ASSERT(follower->backlog == NULL);
+        follower->fetches = false;
+        follower->backlog = backlog;
         backlog = NULL;
-        wake_one_locked(at);
+        wake_one_locked(follower);
     }
     (void)pthread_mutex_unlock(&fill->lock);
     gb_origin_free_backlog(fill->loop, backlog);

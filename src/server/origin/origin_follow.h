@@ -1,4 +1,7 @@
-/* Followers, as the rest of the origin sees them: see origin_internal.h. */
+/*
+ * The state of a follower, and the functions by which a fill wakes and feeds its followers.
+ * origin.h has the functions that a client calls.
+ */
 #ifndef GB_SERVER_ORIGIN_FOLLOW_H
 #define GB_SERVER_ORIGIN_FOLLOW_H
 
@@ -6,7 +9,8 @@
 
 struct gb_origin_fill;
 
-/* Bytes of a fill that were read back from its stream; charged to the network budget. */
+/* Body bytes that were read back from the fill's stream for a follower that has fallen behind the
+ * window. Charged to the network budget. */
 struct gb_origin_backlog {
     uint64_t position;
     size_t len;
@@ -19,44 +23,48 @@ struct gb_origin_follower {
     void (*wake)(void *arg);
     gb_origin_interim_fn interim;
     void *arg;
-    struct gb_post post;
+    struct gb_post post; /* runs `wake` on the follower's loop */
 
-    /* Under the fill's lock. */
+    /* Guarded by the fill's lock. */
     struct gb_origin_follower *next;
     struct gb_origin_follower *prev;
-    uint64_t position;
+    uint64_t position;                 /* of the next body byte that it needs */
     struct gb_origin_backlog *backlog; /* owned; NULL: none */
-    uint64_t ticket; /* its place among those who wait for a backlog; 0: it does not */
-    bool fetches;    /* the one that is being read is for it */
-    bool first;      /* who began the fill */
-    bool late;
-    bool refused;
-    bool dropped; /* the fill does not wait for it (origin_pace.h) */
-    bool waits;   /* wants to be woken */
-    bool queued;  /* its post is on its way */
-    bool left;
+    uint64_t ticket;                   /* its place in the line for a backlog; 0: not waiting */
+    bool fetches;                      /* the backlog that is being read is for this follower */
+    bool first;                        /* it started the fill */
+    bool late;                         /* it joined after the outcome was published */
+    bool refused;                      /* the response is for the first follower only */
+    bool dropped;                      /* the fill does not wait for it (origin_pace.h) */
+    bool waits;                        /* it was made to wait, so the next event wakes it */
+    bool queued;                       /* `post` is queued on its loop */
+    bool left;                         /* it has left; if `post` is queued, that frees it */
 };
 
-/* Passes a 1xx response to the follower who began the fill, and so is on its loop. */
+/* Passes a 1xx response to the first follower, which runs on the home loop. */
 void gb_origin_pass_interim(struct gb_origin_fill *fill, int status, struct gb_http_text lines);
-/* Wakes who waits. Under the lock, on the home loop. */
+/* Wakes the followers that wait. The caller is the home loop and holds the fill's lock. */
 void gb_origin_wake_locked(struct gb_origin_fill *fill);
-/* Refuses all but the first, who began it. Under the lock. */
+/* Excludes all present and future followers except the first. The caller holds the fill's lock. */
 void gb_origin_refuse_locked(struct gb_origin_fill *fill);
-/* How many bytes may still come. Under the lock. */
+/* Returns how many more bytes the window can accept. The caller holds the fill's lock. */
 size_t gb_origin_room_locked(const struct gb_origin_fill *fill);
-/* Whether a follower still needs bytes that have left the window. */
+/* Returns whether a follower still needs bytes that have left the window. */
 bool gb_origin_has_laggard(struct gb_origin_fill *fill);
-/* The follower who has waited longest for a backlog, and where it is to begin; false: none. */
+/* Selects the follower that has waited longest for a backlog, and sets *position to the first byte
+ * that it needs. Returns false if none waits. */
 bool gb_origin_next_laggard(struct gb_origin_fill *fill, uint64_t *position);
-/* Gives it to that follower, or frees it. NULL is fine. */
+/* Gives the backlog to the selected follower, or frees it if that one has left. Accepts NULL. */
 void gb_origin_hand_backlog(struct gb_origin_fill *fill, struct gb_origin_backlog *backlog);
 void gb_origin_free_backlog(struct gb_loop *loop, struct gb_origin_backlog *backlog);
-/* Pins the fill's object, or what `from` pins. NULL: it cannot be had, and is read by key. */
+/* Pins the fill's stored object, or the value that `from` pins. Returns NULL if that fails; the
+ * object is then read by its key. */
 struct goblin_pin *gb_origin_pin(const struct gb_origin_fill *fill, struct gb_loop *loop,
                                  const struct goblin_pin *from);
-/* Gives the window back if all of it is in the store, and pinned there. */
+/* Frees the window early, if the whole body is in the store and can be pinned there. */
 void gb_origin_yield(struct gb_origin_fill *fill, struct gb_loop *loop);
+/* Adds a follower on `loop`. The caller must add a reference to the fill for it. Returns NULL if
+ * out of memory. */
 struct gb_origin_follower *gb_origin_follower_create(struct gb_origin_fill *fill,
                                                      struct gb_loop *loop);
 

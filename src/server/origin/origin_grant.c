@@ -1,4 +1,7 @@
-/* Copies, grants and markers of S3 objects: see origin_grant.h. */
+/*
+ * Encodes and decodes the grants and markers of S3 objects, and writes them to the store. See
+ * origin_grant.h.
+ */
 #include "server/origin/origin_grant.h"
 
 #include <stdlib.h>
@@ -7,7 +10,7 @@
 #include "base/bits.h"
 #include "server/origin/origin_internal.h"
 
-/* The entry GB_HTTP_META_GRANT, by its offsets. */
+/* Byte offsets in the metadata entry GB_HTTP_META_GRANT. Numbers are little-endian. */
 enum {
     AT_SIZE = 0,
     AT_EXPIRES = 8,
@@ -18,7 +21,7 @@ enum {
     ENTRY_BYTES = AT_READER + READER_BYTES,
 };
 
-/* In place of a marker's Vary. Release 0.3 wrote the headers that selected its copies. */
+/* Stored in a marker in place of Vary. Release 0.3 stored the headers that selected its copies. */
 #define MARKER_VARY "Goblin-Version"
 
 #define KEEP_MS (GB_ORIGIN_COPY_KEEP_S * 1000)
@@ -59,8 +62,8 @@ void gb_origin_grant_clear(struct gb_origin_grant *grant)
     *grant = (struct gb_origin_grant){0};
 }
 
-/* Turns the headers of a range into those of the whole: a line that begins with a blank is skipped
- * when it is read. */
+/* Converts the headers of a range response to those of the whole object, by hiding Content-Range
+ * and the checksums. The parser skips a line that begins with a blank. */
 static void omit_range_lines(char *lines, size_t len)
 {
     struct gb_http_text name;
@@ -134,147 +137,163 @@ bool gb_origin_grant_from_store(struct gb_origin_grant *grant, const struct gb_o
 
 /* ---- storing ------------------------------------------------------------------------------- */
 
-struct writing {
+/* The state of one gb_origin_grant_store: an edit of the marker, followed by a put of the grant. */
+struct grant_write {
     struct gb_origin *origin;
     struct gb_loop *loop;
-    struct gb_origin_grant_update update; /* without its grant, marker and reader */
+    struct gb_origin_grant_update update; /* its grant, marker and reader must not be used */
     char id[GB_ORIGIN_KEPT_ID_BYTES];
-    uint64_t displaced;      /* the id that the marker has dropped; 0: none */
-    uint64_t marker_version; /* as it was read, and then as it was edited */
+    uint64_t displaced;      /* the id that the marker dropped; 0: none */
+    uint64_t marker_version; /* as first read; after the edit, the new version */
     struct gb_edit edit;
     struct gb_change change;
     unsigned char marker[GB_ORIGIN_KEPT_VARIANTS * GB_ORIGIN_KEPT_ID_BYTES + 64];
-    unsigned char grant[GOBLIN_META_MAX]; /* its last entry is GB_HTTP_META_GRANT */
-    size_t grant_len;                     /* 0: it is not stored */
+    unsigned char grant[GOBLIN_META_MAX]; /* metadata; its last entry is GB_HTTP_META_GRANT */
+    size_t grant_len;                     /* 0: the grant is not stored */
     int64_t grant_expires_ms;
     unsigned char key[];
 };
 
+/* Returns the index of `id` in the marker, or marker->count if it is not listed. */
 static size_t find_id(const struct gb_origin_marker *marker, const char *id)
 {
-    size_t at = 0;
-    while (at < marker->count && memcmp(marker->ids[at], id, GB_ORIGIN_KEPT_ID_BYTES) != 0) {
-        at++;
+    size_t index = 0;
+    while (index < marker->count && memcmp(marker->ids[index], id, GB_ORIGIN_KEPT_ID_BYTES) != 0) {
+        index++;
     }
-    return at;
+    return index;
 }
 
-/* The marker must outlive a copy that is stored now. */
+/* Returns whether the marker needs no change: it lists the version, last if it is the current one,
+ * and will outlive a copy that is stored now. */
 static bool is_listed(const struct gb_origin_marker *marker, const char *id, bool is_current,
                       int64_t now_ms)
 {
-    const size_t at = find_id(marker, id);
-    return at < marker->count && (!is_current || at + 1 == marker->count) &&
+    const size_t index = find_id(marker, id);
+    return index < marker->count && (!is_current || index + 1 == marker->count) &&
            marker->expires_ms >= now_ms + KEEP_MS;
 }
 
-static void remove_id(struct gb_origin_marker *marker, size_t at)
+static void remove_id(struct gb_origin_marker *marker, size_t index)
 {
     marker->count--;
-    memmove(marker->ids[at], marker->ids[at + 1], (marker->count - at) * GB_ORIGIN_KEPT_ID_BYTES);
+    memmove(marker->ids[index], marker->ids[index + 1],
+            (marker->count - index) * GB_ORIGIN_KEPT_ID_BYTES);
 }
 
-/* A named version goes before the current one. */
-static void list_id(struct writing *writing, struct gb_origin_marker *marker)
+/* Adds or moves the grant's version in the marker's list, and drops the oldest id if the list is
+ * full. The current version goes last; a version that was requested by name goes just before it. */
+static void list_id(struct grant_write *grant_write, struct gb_origin_marker *marker)
 {
-    size_t at = find_id(marker, writing->id);
-    bool goes_last = writing->update.is_current || at + 1 == marker->count;
-    if (at < marker->count) {
-        remove_id(marker, at);
+    size_t index = find_id(marker, grant_write->id);
+    bool goes_last = grant_write->update.is_current || index + 1 == marker->count;
+    if (index < marker->count) {
+        remove_id(marker, index);
     } else if (marker->count == GB_ORIGIN_KEPT_VARIANTS) {
-        memcpy(&writing->displaced, marker->ids[0], GB_ORIGIN_KEPT_ID_BYTES);
+        memcpy(&grant_write->displaced, marker->ids[0], GB_ORIGIN_KEPT_ID_BYTES);
         remove_id(marker, 0);
     }
-    at = marker->count++;
-    if (!goes_last && at > 0) {
-        memcpy(marker->ids[at], marker->ids[at - 1], GB_ORIGIN_KEPT_ID_BYTES);
-        at--;
+    index = marker->count++;
+    if (!goes_last && index > 0) {
+        memcpy(marker->ids[index], marker->ids[index - 1], GB_ORIGIN_KEPT_ID_BYTES);
+        index--;
     }
-    memcpy(marker->ids[at], writing->id, GB_ORIGIN_KEPT_ID_BYTES);
+    memcpy(marker->ids[index], grant_write->id, GB_ORIGIN_KEPT_ID_BYTES);
 }
 
+/* Builds the new marker from the stored one. The backend calls it again if the marker changes
+ * before the write. */
 static enum gb_edit_answer edit_marker(struct gb_edit *edit, const struct goblin_info *info,
                                        struct goblin_slice meta, struct goblin_slice value)
 {
-    struct writing *writing = edit->arg;
-    const int64_t now_ms = writing->loop->wall_ms;
+    struct grant_write *grant_write = edit->arg;
+    const int64_t now_ms = grant_write->loop->wall_ms;
     struct gb_origin_marker marker;
     struct gb_http_meta_writer writer;
     (void)value;
-    writing->displaced = 0;
+    grant_write->displaced = 0;
     gb_origin_grant_read_marker(&marker, info, meta);
-    if (is_listed(&marker, writing->id, writing->update.is_current, now_ms)) {
+    if (is_listed(&marker, grant_write->id, grant_write->update.is_current, now_ms)) {
         return GB_EDIT_LEAVE;
     }
-    if (writing->update.is_current && marker.version != 0 &&
-        marker.version != writing->marker_version &&
-        find_id(&marker, writing->id) + 1 != marker.count) {
-        /* Another answer has come meanwhile, and either may be the newer. Neither is remembered. */
-        writing->update.is_current = false;
-        writing->grant_len = 0;
+    if (grant_write->update.is_current && marker.version != 0 &&
+        marker.version != grant_write->marker_version &&
+        find_id(&marker, grant_write->id) + 1 != marker.count) {
+        /* Another response has changed the current version meanwhile, and either response may be
+         * the newer. Keep neither grant: this one is not stored, and rewriting the marker ends the
+         * other. */
+        grant_write->update.is_current = false;
+        grant_write->grant_len = 0;
     }
-    list_id(writing, &marker);
-    gb_http_meta_begin(&writer, writing->marker, sizeof(writing->marker));
+    list_id(grant_write, &marker);
+    gb_http_meta_begin(&writer, grant_write->marker, sizeof(grant_write->marker));
     (void)gb_origin_kept_write_marker(
         marker.has_old_ids ? GB_HTTP_TEXT(GB_ORIGIN_S3_IDENTITY) : GB_HTTP_TEXT(MARKER_VARY),
         (struct gb_http_text){marker.ids[0], marker.count * GB_ORIGIN_KEPT_ID_BYTES}, &writer);
-    edit->options = (struct goblin_put_options){.meta = {writing->marker, writer.len},
+    edit->options = (struct goblin_put_options){.meta = {grant_write->marker, writer.len},
                                                 .expires_ms = now_ms + 2 * KEEP_MS};
     edit->value = GOBLIN_LITERAL("");
     return GB_EDIT_STORE;
 }
 
-static void finish(struct writing *writing)
+static void finish_write(struct grant_write *grant_write)
 {
-    writing->update.done(writing->update.arg);
-    free(writing);
+    grant_write->update.done(grant_write->update.arg);
+    free(grant_write);
 }
 
 static void on_grant_stored(struct gb_change *change)
 {
-    finish(change->arg);
+    finish_write(change->arg);
 }
 
-/* The epoch is compared after the marker has been written. Any later purge deletes that marker, and
- * so ends the grant. Returns whether the put is pending. */
-static bool put_grant(struct writing *writing)
+/*
+ * Stores the grant, unless the key has been purged. Returns whether the put is pending.
+ *
+ * The epoch is compared after the marker has been written. Any later purge deletes that marker, and
+ * so ends the grant.
+ */
+static bool put_grant(struct grant_write *grant_write)
 {
-    if (writing->grant_len == 0 || writing->marker_version == 0 ||
-        gb_origin_epoch(writing->origin, writing->update.key) != writing->update.epoch) {
+    if (grant_write->grant_len == 0 || grant_write->marker_version == 0 ||
+        gb_origin_epoch(grant_write->origin, grant_write->update.key) !=
+            grant_write->update.epoch) {
         return false;
     }
-    unsigned char *entry = writing->grant + writing->grant_len - ENTRY_BYTES;
-    gb_store_le64(entry + AT_MARKER, writing->marker_version);
-    writing->change = (struct gb_change){
+    unsigned char *entry = grant_write->grant + grant_write->grant_len - ENTRY_BYTES;
+    gb_store_le64(entry + AT_MARKER, grant_write->marker_version);
+    grant_write->change = (struct gb_change){
         .kind = GB_CHANGE_PUT,
-        .key = {writing->key,
-                gb_origin_grant_key(writing->key, writing->update.key.len, entry + AT_READER)},
+        .key = {grant_write->key, gb_origin_grant_key(grant_write->key, grant_write->update.key.len,
+                                                      entry + AT_READER)},
         .value = GOBLIN_LITERAL(""),
-        .options = {.meta = {writing->grant, writing->grant_len},
-                    .expires_ms = writing->grant_expires_ms},
+        .options = {.meta = {grant_write->grant, grant_write->grant_len},
+                    .expires_ms = grant_write->grant_expires_ms},
         .done = on_grant_stored,
-        .arg = writing,
+        .arg = grant_write,
     };
-    return gb_backend_change(writing->loop, &writing->change) == GB_PENDING;
+    return gb_backend_change(grant_write->loop, &grant_write->change) == GB_PENDING;
 }
 
-static void take_marker(struct writing *writing)
+/* Records the marker's new version after the edit, and purges the copy that the marker dropped. */
+static void apply_marker_result(struct grant_write *grant_write)
 {
-    writing->marker_version = writing->edit.result == GOBLIN_OK ? writing->edit.version : 0;
-    if (writing->marker_version != 0 && writing->displaced != 0) {
-        size_t len =
-            gb_origin_variant_key(writing->key, writing->update.key.len, &writing->displaced);
-        const struct gb_origin_purge purge = {.key = {writing->key, len}};
-        (void)gb_origin_purge(writing->origin, writing->loop, &purge);
+    grant_write->marker_version =
+        grant_write->edit.result == GOBLIN_OK ? grant_write->edit.version : 0;
+    if (grant_write->marker_version != 0 && grant_write->displaced != 0) {
+        size_t len = gb_origin_variant_key(grant_write->key, grant_write->update.key.len,
+                                           &grant_write->displaced);
+        const struct gb_origin_purge purge = {.key = {grant_write->key, len}};
+        (void)gb_origin_purge(grant_write->origin, grant_write->loop, &purge);
     }
 }
 
 static void on_marker_edited(struct gb_edit *edit)
 {
-    struct writing *writing = edit->arg;
-    take_marker(writing);
-    if (!put_grant(writing)) {
-        finish(writing);
+    struct grant_write *grant_write = edit->arg;
+    apply_marker_result(grant_write);
+    if (!put_grant(grant_write)) {
+        finish_write(grant_write);
     }
 }
 
@@ -284,13 +303,16 @@ static bool has_lifetime(const struct gb_origin_kept *kept, int64_t now_ms)
            (kept->birth_s + kept->lifetime_s) * 1000 > now_ms;
 }
 
-/* A grant whose headers do not fit into an object's metadata is not stored. */
-static void encode_grant(struct writing *writing, const struct gb_origin_grant_update *update)
+/* Encodes the grant for the store, except for the marker's version, which put_grant fills in.
+ * Leaves grant_len at 0 if the grant has no lifetime or its headers do not fit an object's
+ * metadata. */
+static void encode_grant(struct grant_write *grant_write,
+                         const struct gb_origin_grant_update *update)
 {
     const struct gb_origin_grant *grant = update->grant;
     char entry[ENTRY_BYTES] = {0};
-    if (!has_lifetime(&grant->kept, writing->loop->wall_ms) ||
-        grant->meta_len > sizeof(writing->grant) || update->reader.len != READER_BYTES) {
+    if (!has_lifetime(&grant->kept, grant_write->loop->wall_ms) ||
+        grant->meta_len > sizeof(grant_write->grant) || update->reader.len != READER_BYTES) {
         return;
     }
     gb_store_le64(entry + AT_SIZE, grant->size);
@@ -298,11 +320,11 @@ static void encode_grant(struct writing *writing, const struct gb_origin_grant_u
     entry[AT_SCOPE] = (char)grant->scope;
     memcpy(entry + AT_READER, update->reader.at, READER_BYTES);
     struct gb_http_meta_writer writer;
-    gb_http_meta_begin_copy(&writer, writing->grant, sizeof(writing->grant),
+    gb_http_meta_begin_copy(&writer, grant_write->grant, sizeof(grant_write->grant),
                             (struct gb_http_text){(const char *)grant->meta, grant->meta_len});
     gb_http_meta_entry(&writer, GB_HTTP_META_GRANT, (struct gb_http_text){entry, sizeof(entry)});
-    writing->grant_len = writer.full ? 0 : writer.len;
-    writing->grant_expires_ms = (grant->kept.birth_s + grant->kept.lifetime_s) * 1000;
+    grant_write->grant_len = writer.full ? 0 : writer.len;
+    grant_write->grant_expires_ms = (grant->kept.birth_s + grant->kept.lifetime_s) * 1000;
 }
 
 int gb_origin_grant_store(struct gb_origin *origin, struct gb_loop *loop,
@@ -313,38 +335,39 @@ int gb_origin_grant_store(struct gb_origin *origin, struct gb_loop *loop,
     if (listed && !has_lifetime(&update->grant->kept, loop->wall_ms)) {
         return GOBLIN_OK;
     }
-    struct writing *writing = calloc(1, sizeof(*writing) + update->key.len + GB_ORIGIN_KEY_MORE);
-    if (writing == NULL) {
+    struct grant_write *grant_write =
+        calloc(1, sizeof(*grant_write) + update->key.len + GB_ORIGIN_KEY_MORE);
+    if (grant_write == NULL) {
         return GOBLIN_OK;
     }
-    writing->origin = origin;
-    writing->loop = loop;
-    writing->update = *update;
-    writing->update.key.data = memcpy(writing->key, update->key.data, update->key.len);
-    writing->marker_version = update->marker->version;
-    memcpy(writing->id, id, sizeof(writing->id));
-    encode_grant(writing, update);
+    grant_write->origin = origin;
+    grant_write->loop = loop;
+    grant_write->update = *update;
+    grant_write->update.key.data = memcpy(grant_write->key, update->key.data, update->key.len);
+    grant_write->marker_version = update->marker->version;
+    memcpy(grant_write->id, id, sizeof(grant_write->id));
+    encode_grant(grant_write, update);
     if (!listed) {
-        writing->edit = (struct gb_edit){.key = writing->update.key,
-                                         .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET,
-                                         .decide = edit_marker,
-                                         .done = on_marker_edited,
-                                         .arg = writing};
-        if (gb_backend_edit(loop, &writing->edit) == GB_PENDING) {
+        grant_write->edit = (struct gb_edit){.key = grant_write->update.key,
+                                             .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET,
+                                             .decide = edit_marker,
+                                             .done = on_marker_edited,
+                                             .arg = grant_write};
+        if (gb_backend_edit(loop, &grant_write->edit) == GB_PENDING) {
             return GB_PENDING;
         }
-        take_marker(writing);
+        apply_marker_result(grant_write);
     }
-    if (put_grant(writing)) {
+    if (put_grant(grant_write)) {
         return GB_PENDING;
     }
-    free(writing);
+    free(grant_write);
     return GOBLIN_OK;
 }
 
-/* ---- ending -------------------------------------------------------------------------------- */
+/* ---- ending grants -------------------------------------------------------------------------- */
 
-struct ending {
+struct grant_ending {
     struct gb_origin_grant_end end;
     char id[GB_ORIGIN_KEPT_ID_BYTES];
     struct gb_edit edit;
@@ -352,54 +375,54 @@ struct ending {
     unsigned char key[];
 };
 
-/* Storing the marker unchanged gives it a new store version. */
+/* Stores the marker unchanged. That gives it a new store version, which ends all stored grants. */
 static enum gb_edit_answer rewrite_marker(struct gb_edit *edit, const struct goblin_info *info,
                                           struct goblin_slice meta, struct goblin_slice value)
 {
-    struct ending *ending = edit->arg;
+    struct grant_ending *grant_ending = edit->arg;
     struct gb_origin_marker marker;
     (void)value;
     gb_origin_grant_read_marker(&marker, info, meta);
-    if (marker.version == 0 ||
-        (ending->end.unless_current != NULL && find_id(&marker, ending->id) + 1 == marker.count)) {
+    if (marker.version == 0 || (grant_ending->end.unless_current != NULL &&
+                                find_id(&marker, grant_ending->id) + 1 == marker.count)) {
         return GB_EDIT_LEAVE;
     }
-    edit->options =
-        (struct goblin_put_options){.meta = {memcpy(ending->meta, meta.data, meta.len), meta.len},
-                                    .expires_ms = marker.expires_ms};
+    edit->options = (struct goblin_put_options){
+        .meta = {memcpy(grant_ending->meta, meta.data, meta.len), meta.len},
+        .expires_ms = marker.expires_ms};
     edit->value = GOBLIN_LITERAL("");
     return GB_EDIT_STORE;
 }
 
 static void on_ended(struct gb_edit *edit)
 {
-    struct ending *ending = edit->arg;
-    if (ending->end.done != NULL) {
-        ending->end.done(ending->end.arg, edit->result);
+    struct grant_ending *grant_ending = edit->arg;
+    if (grant_ending->end.done != NULL) {
+        grant_ending->end.done(grant_ending->end.arg, edit->result);
     }
-    free(ending);
+    free(grant_ending);
 }
 
 int gb_origin_grant_end(struct gb_loop *loop, const struct gb_origin_grant_end *end)
 {
-    struct ending *ending = calloc(1, sizeof(*ending) + end->key.len);
-    if (ending == NULL) {
+    struct grant_ending *grant_ending = calloc(1, sizeof(*grant_ending) + end->key.len);
+    if (grant_ending == NULL) {
         return -ENOMEM;
     }
-    ending->end = *end;
+    grant_ending->end = *end;
     if (end->unless_current != NULL) {
-        memcpy(ending->id, end->unless_current, sizeof(ending->id));
+        memcpy(grant_ending->id, end->unless_current, sizeof(grant_ending->id));
     }
-    ending->edit = (struct gb_edit){
-        .key = {memcpy(ending->key, end->key.data, end->key.len), end->key.len},
+    grant_ending->edit = (struct gb_edit){
+        .key = {memcpy(grant_ending->key, end->key.data, end->key.len), end->key.len},
         .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET,
         .decide = rewrite_marker,
         .done = on_ended,
-        .arg = ending,
+        .arg = grant_ending,
     };
-    int rc = gb_backend_edit(loop, &ending->edit);
+    int rc = gb_backend_edit(loop, &grant_ending->edit);
     if (rc != GB_PENDING) {
-        free(ending);
+        free(grant_ending);
     }
     return rc;
 }

@@ -1,30 +1,32 @@
 /*
- * The origin from the inside.
+ * The shared state and internal functions of the origin module.
  *
- *     origin.c         options, the table of fills
- *     origin_loop.c    the loop's sockets and timer for libcurl
- *     origin_fill.c    one request to the origin: its head, its bytes, its end
- *     origin_request.c what is sent: fields and body
- *     origin_store.c   what becomes of the bytes: one put, or a stream
- *     origin_update.c  what else changes in the store: heads, markers, what becomes invalid
- *     origin_keys.c    variants and their keys
- *     origin_purge.c   deleting a key with all that belongs to it
- *     origin_follow.c  who reads along
- *     origin_orphan.c  fills that nobody follows any more
- *     origin_pace.c    slow followers that hold up others
- *     origin_paging.c  records and pages
- *     origin_match.c   whether a response may supply bytes of a record
- *     origin_queue.c   page fetches that wait for memory
- *     origin_s3.c      what differs for S3
- *     origin_grant.c   the copies of S3 objects, and who may read them
+ *     origin.c            options, and the table of fills
+ *     origin_loop.c       libcurl's sockets and timer on an event loop
+ *     origin_fill.c       the life of a fill: start, headers, body, end
+ *     origin_request.c    the headers and body that are sent
+ *     origin_store.c      storing the body, by one put or as a stream
+ *     origin_update.c     other writes: separate headers, markers, invalidation, 304s
+ *     origin_keys.c       variants and their keys
+ *     origin_purge.c      deleting a key with its variants and headers
+ *     origin_follow.c     followers, which read a fill's response
+ *     origin_orphan.c     fills that have lost all followers
+ *     origin_pace.c       slow followers that delay others
+ *     origin_paging.c     records and pages
+ *     origin_match.c      whether a response may supply bytes of a record
+ *     origin_queue.c      page fetches that wait for memory
+ *     origin_s3.c         freshness and invalidation for S3
+ *     origin_grant.c      the copies of S3 objects, and who may read them
  *     origin_downloads.c  S3 downloads that must not mix versions
- *     origin_claim.c   which of several fills of a key may store it
- *     origin_source.c  which origin the stored answers belong to
- *     origin_report.c  why the origin failed, for the log
+ *     origin_claim.c      which of several fills of a key may store it
+ *     origin_source.c     which origin the stored responses belong to
+ *     origin_report.c     logging why the origin failed
  *
- * Locks: the table's, then a fill's, then a loop's of its posts. A fill is in the table until its
- * answer is stored, or is known to be for nobody else. References: the home loop's until it is
- * over, the table's, and one per follower. Nothing is posted to the home loop once it has finished.
+ * Locks: first the table's lock, then a fill's lock, then the lock of a loop's posts.
+ *
+ * A fill stays in the table until its response is stored, or is known to be useless to other
+ * clients. It is reference counted: the home loop holds one reference until the fill has finished,
+ * the table holds one, and so does each follower. A finished fill posts nothing to its home loop.
  */
 #ifndef GB_SERVER_ORIGIN_INTERNAL_H
 #define GB_SERVER_ORIGIN_INTERNAL_H
@@ -42,106 +44,128 @@
 #include "server/util/cidr.h"
 #include "server/util/metrics.h"
 
-#define GB_ORIGIN_WINDOW_BYTES 262144u /* what a fill holds at the most */
-#define GB_ORIGIN_WINDOW_LEAST 32768u  /* when bytes are short: two pieces of libcurl's */
-#define GB_ORIGIN_PIECE_BYTES  65536u  /* what is written to the store at once, if there is more */
+#define GB_ORIGIN_WINDOW_BYTES 262144u /* the window's size, unless the body is shorter */
+#define GB_ORIGIN_WINDOW_LEAST 32768u  /* when memory is short: two chunks from libcurl */
+#define GB_ORIGIN_PIECE_BYTES  65536u  /* unwritten bytes that trigger a write to the stream */
 #define GB_ORIGIN_BUCKETS      1024u
 
 struct gb_origin {
     struct gb_origin_options options;
-    char *base; /* of every URL, without a last slash */
+    char *base; /* the prefix of every URL, without a trailing slash */
+    /* Random; see gb_origin_name. */
     char name[32];
+    /* By loop number; an entry is NULL while that loop is not started. */
     struct gb_origin_loop **loops;
     unsigned loop_count;
     struct gb_origin_source source;
     struct gb_origin_reports reports;
-    struct gb_cidr *trusted; /* owned: the options' trusted proxies */
+    struct gb_cidr *trusted; /* owned: the parsed trusted_proxies */
     struct gb_origin_s3_unsettled unsettled;
     struct gb_origin_downloads downloads;
 
-    pthread_mutex_t lock; /* of the table */
+    pthread_mutex_t lock; /* the table's lock */
     struct gb_origin_fill *buckets[GB_ORIGIN_BUCKETS];
-    uint64_t entered; /* fills so far */
-    /* Hashes of keys whose last answer was for one client alone: nobody waits for another's. */
+    uint64_t entered; /* fills inserted so far */
+    /* Hashes of keys whose last response could not be shared. Requests for such a key do not wait
+     * for each other. A collision overwrites the slot. */
     _Atomic uint64_t unshared[GB_ORIGIN_BUCKETS];
     struct gb_origin_paging_note unpaged[GB_ORIGIN_BUCKETS]; /* see gb_origin_is_unpaged */
     _Atomic uint64_t epochs[GB_ORIGIN_BUCKETS];              /* see gb_origin_epoch */
-    _Atomic int64_t ahead_from_ms;                           /* no page is read ahead before */
+    _Atomic int64_t ahead_from_ms; /* no page is read ahead before this time */
 };
 
 /* ---- origin.c ------------------------------------------------------------------------------ */
 
+/* Inserts the fill as one that requests may join. The table takes a reference. */
 void gb_origin_enter_table(struct gb_origin_fill *fill);
-/* Lets nobody else join the fill. Under the table's lock. */
+/* Prevents further requests from joining the fill. The caller holds the table's lock. */
 void gb_origin_unshare_locked(struct gb_origin_fill *fill);
+/* Removes the fill and drops the table's reference. Does nothing if it is not in the table. */
 void gb_origin_leave_table(struct gb_origin_fill *fill);
-/* Fills whose base is `key`, or with `whole` false begins with it, are doomed and not shared.
- * True: the purge has to wait for one of them (origin_claim.h). */
-bool gb_origin_doom(struct gb_origin *origin, struct goblin_slice key, bool whole,
+/* Marks the fills whose base key is `key` (or, unless `exact`, begins with it) as *doomed*: they
+ * store nothing and accept no new followers. Returns true if the purge has to wait for a write that
+ * one of them has begun (origin_claim.h). */
+bool gb_origin_doom(struct gb_origin *origin, struct goblin_slice key, bool exact,
                     struct gb_origin_cutoff *cutoff);
-/* Where the table has the fills of all variants of `base`. */
+/* Returns the table's bucket for the fills of all variants of `base`. */
 struct gb_origin_fill **gb_origin_bucket(struct gb_origin *origin, struct goblin_slice base);
+/* Returns whether the last response for the key could not be shared. */
 bool gb_origin_is_unshared(struct gb_origin *origin, struct goblin_slice key, bool with_cookie);
-/* Notes whether the next requests for the fill's key should wait for each other. */
+/* Records whether the next requests for the fill's key should wait for each other. */
 void gb_origin_note_sharing(struct gb_origin_fill *fill, bool shared);
-/* Takes `loop`, the caller's. */
+/* Drops a reference, and frees the fill with the last. `loop` is the caller's loop. */
 void gb_origin_unref(struct gb_origin_fill *fill, struct gb_loop *loop);
 void gb_origin_ref(struct gb_origin_fill *fill);
 
 /* ---- origin_fill.c ------------------------------------------------------------------------- */
 
-int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *at,
-                          const struct gb_origin_fetch_args *ask);
-/* Asks. A fault leaves it as it was. */
-int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *ask);
+/* Creates a fill, with one reference for its home loop. Sends nothing yet.
+ * Errors: -ENOMEM; -EAGAIN if a page or a probe has to wait. */
+int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *home,
+                          const struct gb_origin_fetch_args *args);
+/* Hands the request to libcurl. After an error the fill still exists, and the caller aborts it. */
+int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args);
 void gb_origin_fill_free(struct gb_origin_fill *fill);
-/* The origin has done something: its time limit begins anew. */
+/* Restarts the timeout, because the transfer has made progress. */
 void gb_origin_fill_progress(struct gb_origin_fill *fill);
-/* Reads the head of an answer to the fill's request. */
+/* Parses response headers into `head`, with the adjustments for a proxy or for S3. */
 void gb_origin_fill_read(const struct gb_origin_fill *fill, struct gb_origin_head *head, int status,
                          struct gb_http_text lines);
-/* Notes for the next requests whether the store could serve such an answer as it is. */
+/* Records, for the next requests of the key, whether the store could serve a response with these
+ * headers without validation. */
 void gb_origin_fill_note_use(struct gb_origin_fill *fill, const struct gb_origin_head *head);
-/* Sets `vary` and `variant` by such a head. False: no variant can be told. */
+/* Sets response.vary and response.variant from these headers. Returns false if the variant cannot
+ * be determined. */
 bool gb_origin_fill_select(struct gb_origin_fill *fill, const struct gb_origin_head *head);
-/* Gives a new handle the callbacks for a response. */
+/* Installs the header and body callbacks in a new handle. */
 void gb_origin_fill_attach(struct gb_origin_handle *handle);
-/* Makes the window, of `bytes` that were taken from the budget, or of the usual size. */
+/* Allocates a window of `bytes` that the caller has taken from the network budget. If malloc fails,
+ * returns the bytes to the budget and returns false. */
 bool gb_origin_fill_allocate_window(struct gb_origin_fill *fill, size_t bytes);
+/* Allocates a window of the usual size and charges it to the budget. Returns false on failure. */
 bool gb_origin_fill_make_window(struct gb_origin_fill *fill);
+/* Hides the response headers for whose names `omits` returns true. */
 void gb_origin_fill_omit_lines(struct gb_origin_fill *fill,
                                bool (*omits)(struct gb_http_text name));
+/* Rewrites the status and headers of a range response as those of a 200. */
 void gb_origin_fill_take_as_whole(struct gb_origin_fill *fill);
+/* Decides whether the response is shared, starts the purges that it calls for, and publishes it.
+ * Call gb_origin_store_begin first. */
 void gb_origin_fill_tell_head(struct gb_origin_fill *fill);
-/* Tells followers of `outcome`, if there is one and no purge is under way. */
+/* Makes `outcome` the state that followers see, unless a purge is pending, and wakes them. */
 void gb_origin_fill_tell(struct gb_origin_fill *fill);
-/* libcurl is through with it. */
+/* Handles the end of the transfer, which libcurl has reported with `code`. */
 void gb_origin_fill_done(struct gb_origin_fill *fill, CURLcode code);
-/* Ends it in any state: nothing more is stored. */
-void gb_origin_fill_end(struct gb_origin_fill *fill, int fault);
-/* There may be room in the window again. */
+/* Ends the fill with an error, in any state; nothing more is stored. After the transfer has ended,
+ * only GOBLIN_ECLOSED has an effect. The fill may be freed on return. */
+void gb_origin_fill_end(struct gb_origin_fill *fill, int error);
+/* Resumes a paused transfer if the window has space again, or aborts a transfer that has become
+ * useless. */
 void gb_origin_fill_go_on(struct gb_origin_fill *fill);
-/* All is done: the home loop lets go of it. */
+/* Releases the fill from its home loop, once the transfer and all writes have ended. */
 void gb_origin_fill_finish(struct gb_origin_fill *fill);
-/* Has the home loop look at it. Under the lock; does nothing once it is over. */
+/* Makes the home loop examine the fill again, unless it has finished. The caller holds the fill's
+ * lock. Threads: any. */
 void gb_origin_fill_poke_locked(struct gb_origin_fill *fill);
 
 /* ---- origin_store.c ------------------------------------------------------------------------ */
 
-/* The head has come: decides whether, where and how it is stored. */
+/* Decides from the headers whether, where and how the response is stored, and sets `storing`. */
 void gb_origin_store_begin(struct gb_origin_fill *fill);
-/* Bytes have come, or all of them. */
+/* Starts the next call on the store, after bytes have arrived or the body has ended. */
 void gb_origin_store_pump(struct gb_origin_fill *fill);
+/* Stops storing the response, and aborts its stream. */
 void gb_origin_store_abort(struct gb_origin_fill *fill);
-/* Followers have asked for a backlog, or left. */
+/* Advances an open stream after followers have requested a backlog or left. */
 void gb_origin_store_attend(struct gb_origin_fill *fill);
+/* Finishes the fill if its transfer has ended and no write is pending. That may free it. */
 void gb_origin_store_maybe_finish(struct gb_origin_fill *fill);
 
 /* ---- origin_request.c ---------------------------------------------------------------------- */
 
-/* Makes `easy`. */
-int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *ask);
-/* Takes `easy` out of libcurl, in any state. */
+/* Creates and configures transfer.easy. Errors: -ENOMEM. */
+int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args);
+/* Removes transfer.easy from libcurl, in any state, and sets it to NULL. */
 void gb_origin_request_close(struct gb_origin_fill *fill);
 /* Hands a running transfer over to a fill that has none. */
 void gb_origin_request_move(struct gb_origin_fill *to, struct gb_origin_fill *from);

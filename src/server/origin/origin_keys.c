@@ -1,4 +1,7 @@
-/* Variants, and the keys of what is stored beside an answer: see origin_keys.h. */
+/*
+ * Computes variants, and the keys of the objects that are stored with a response. See
+ * origin_keys.h.
+ */
 #include "server/origin/origin_keys.h"
 
 #include <inttypes.h>
@@ -10,9 +13,10 @@
 #include "base/bits.h"
 #include "server/origin/origin_internal.h"
 
-#define MARK         "\n#"
-#define DIGEST_BYTES 32u
-#define OLD_PLACES   64u
+#define MARK              "\n#"
+#define DIGEST_BYTES      32u
+/* Release 0.1 hashed the variants of a key into this many keys. */
+#define OLD_VARIANT_SLOTS 64u
 
 bool gb_origin_select(struct gb_http_text vary, struct gb_http_text lines, bool old,
                       struct gb_origin_variant *out)
@@ -20,10 +24,10 @@ bool gb_origin_select(struct gb_http_text vary, struct gb_http_text lines, bool 
     char text[GB_ORIGIN_HEAD_MAX + GB_ORIGIN_VARY_MAX];
     int64_t len = old ? gb_origin_head_variant(vary, lines, out->bytes, sizeof(out->bytes))
                       : gb_origin_head_variant(vary, lines, text, sizeof(text));
-    bool told =
+    bool selected =
         len > 0 && (old || gnutls_hash_fast(GNUTLS_DIG_SHA256, text, (size_t)len, out->bytes) == 0);
-    out->len = !told ? 0 : old ? (size_t)len : DIGEST_BYTES;
-    return told;
+    out->len = !selected ? 0 : old ? (size_t)len : DIGEST_BYTES;
+    return selected;
 }
 
 bool gb_origin_digest(const struct gb_http_text *texts, size_t count, struct gb_origin_variant *out)
@@ -56,7 +60,7 @@ size_t gb_origin_old_variant_key(unsigned char *key, size_t len,
     uint64_t hash = gb_origin_hash((struct goblin_slice){key, len}) ^
                     gb_origin_hash((struct goblin_slice){variant->bytes, variant->len});
     return len + (size_t)snprintf((char *)key + len, GB_ORIGIN_KEY_MORE, MARK "%u",
-                                  (unsigned)(hash % OLD_PLACES));
+                                  (unsigned)(hash % OLD_VARIANT_SLOTS));
 }
 
 size_t gb_origin_grant_key(unsigned char *key, size_t len, const void *reader)

@@ -1,15 +1,16 @@
 /*
- * The keys under which an origin's answers are stored, and removing them.
+ * The keys under which an origin's responses are stored, and how they are purged.
  *
- *     KEY               the answer or, if it varies, a marker that lists its variants
- *     KEY \n# ID        a variant; it counts only while the marker lists it
- *     either, \n#h      the head of that object, if the object has the flag GB_ORIGIN_HEAD_APART
+ *     KEY               the response or, if it has Vary, a *marker* that lists its variants
+ *     KEY \n# ID        a variant; it is valid only while the marker lists it
+ *     either, \n#h      that object's headers, if the object has the flag GB_ORIGIN_HEAD_APART
  *     KEY \n#g READER   with --s3: a grant (origin_grant.h)
  *     \n#p ID NUMBER    a page of the object whose record has this id (origin_paging.h)
  *
- * A head lies apart when it does not fit the object's metadata, or when a 304 has updated it: then
- * the body need not be written again. Its value is what the metadata would be (origin_kept.h), and
- * its metadata is the object's version.
+ * Headers are stored in a separate object when they do not fit the object's metadata, or when a 304
+ * has updated them, so that the body need not be written again. The value of that second object has
+ * the format of the metadata (origin_kept.h). Its own metadata is the store version of the first
+ * object, which ties the two together.
  */
 #ifndef GB_SERVER_ORIGIN_KEYS_H
 #define GB_SERVER_ORIGIN_KEYS_H
@@ -19,68 +20,74 @@
 #include "server/origin/origin.h"
 
 #define GB_ORIGIN_HEAD_APART   1u
-#define GB_ORIGIN_KEY_MORE     24u /* bytes that those keys have beyond KEY, at most */
+#define GB_ORIGIN_KEY_MORE     24u /* space needed after KEY for any suffix above */
 #define GB_ORIGIN_PAGE_KEY_MAX 40u
-#define GB_ORIGIN_VARY_MAX     3072u /* of the list of names in Vary */
+#define GB_ORIGIN_VARY_MAX     3072u /* longest list of names in Vary, in bytes */
 #define GB_ORIGIN_VARIANT_MAX  1024u
 
-/* What tells a variant from the others: a SHA-256 of the request's fields that Vary names, which
- * begins with its id. Under an old marker, the fields themselves. */
+/* Identifies a variant: the SHA-256 of the request headers that Vary names. Its first bytes are the
+ * variant's id. Under a marker of release 0.1 it is the text of those headers instead. */
 struct gb_origin_variant {
-    size_t len; /* 0: there is none */
+    size_t len; /* 0: there is no variant */
     char bytes[GB_ORIGIN_VARIANT_MAX];
 };
 
-/* The variant that a request with these `lines` selects. False: no variant can be told. */
+/* Computes the variant that a request with the headers `lines` selects, in the form of release 0.1
+ * if `old` is set. Returns false if the variant cannot be determined. */
 bool gb_origin_select(struct gb_http_text vary, struct gb_http_text lines, bool old,
                       struct gb_origin_variant *out);
 
+/* Returns an unseeded, non-cryptographic hash. Stored data depends on its values. */
 uint64_t gb_origin_hash(struct goblin_slice key);
 
-/* A SHA-256 over the texts and their lengths. False: out of memory. */
+/* Computes a SHA-256 over the texts and their lengths. Returns false if out of memory. */
 bool gb_origin_digest(const struct gb_http_text *texts, size_t count,
                       struct gb_origin_variant *out);
 
-/* These append to a key of `len` bytes, and return the new length. */
+/* These functions append a suffix to a key of `len` bytes, and return the new length. */
 size_t gb_origin_variant_key(unsigned char *key, size_t len, const void *id);
 size_t gb_origin_old_variant_key(unsigned char *key, size_t len,
                                  const struct gb_origin_variant *variant);
 size_t gb_origin_grant_key(unsigned char *key, size_t len, const void *reader);
 size_t gb_origin_head_key(unsigned char *key, size_t len);
 
+/* Writes the key of a page into `key`, and returns it. */
 struct goblin_slice gb_origin_page_key(char key[GB_ORIGIN_PAGE_KEY_MAX],
                                        const struct gb_origin_record *record, uint64_t page);
 
-/* Whether it has the form of a variant's, a page's or a head's key. */
+/* Returns whether the key contains "\n#", as the keys of variants, headers, grants and pages do. */
 bool gb_origin_is_own_key(struct goblin_slice key);
 
-/* Where a purge began among the fills, so that later ones cannot keep it waiting. Zeroed before its
- * first try, and kept for the others. */
+/* Separates the fills that existed when a purge began from later ones, so that later fills cannot
+ * keep the purge waiting. Zero it before the first attempt, and pass it unchanged to retries. */
 struct gb_origin_cutoff {
+    /* The entry number of the first fill that started after the purge. */
     uint64_t first_later;
 };
 
 struct gb_origin_purge {
     struct goblin_slice key; /* copied */
-    uint64_t version;        /* only if the key still has this one; 0: whatever it has */
-    bool
-        keeps_key; /* the caller has stopped the fills, and deletes the key right after this call */
-    /* May be NULL. Not called when gb_origin_purge answered at once. */
+    uint64_t version;        /* delete only this store version; 0: any */
+    /* The caller has stopped the fills, and deletes the key itself right after this call. */
+    bool keeps_key;
+    /* May be NULL. Called only if gb_origin_purge returns GB_PENDING. */
     void (*done)(void *arg, int result);
     void *arg;
 };
 
-/* Deletes a key with its variants and heads. Without `version`, fills of it that are under way
- * store nothing. Returns GOBLIN_OK, GOBLIN_MISS if the key had nothing, a fault, or GB_PENDING. */
+/* Deletes a key with its variants and separate headers. If `version` is 0, running fills of the key
+ * store nothing. Returns GOBLIN_OK, GOBLIN_MISS if the key was absent, an error, or GB_PENDING. */
 int gb_origin_purge(struct gb_origin *origin, struct gb_loop *loop,
                     const struct gb_origin_purge *purge);
 
-/* Makes the fills of `key`, or with `whole` false of all keys that begin with it, store nothing,
- * before the caller deletes those keys. False: one is writing already (origin_claim.h); call again
- * after a pause. Threads: any. */
-bool gb_origin_purge_fills(struct gb_origin *origin, struct goblin_slice key, bool whole,
+/* Makes the fills of `key` (or, unless `exact`, of all keys that begin with it) store nothing. Call
+ * it before deleting those keys. Returns false if one of the fills is already writing
+ * (origin_claim.h); then call again after a pause.
+ * Threads: any. */
+bool gb_origin_purge_fills(struct gb_origin *origin, struct goblin_slice key, bool exact,
                            struct gb_origin_cutoff *cutoff);
-/* A job's `run` that makes such a pause. The write needs a worker too, so none may wait for it. */
+/* Sleeps briefly; use it as a job's `run` for that pause. The fill's write needs a worker too, so a
+ * worker must not block until the write has finished. */
 void gb_origin_purge_pause(struct gb_job *job);
 
 #endif

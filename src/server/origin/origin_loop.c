@@ -1,4 +1,7 @@
-/* libcurl on an event loop: see origin_loop.h. */
+/*
+ * Connects libcurl's multi interface to a libuv loop. origin_loop.h explains kept sockets and
+ * duplicate descriptors.
+ */
 #include "server/origin/origin_loop.h"
 
 #include <fcntl.h>
@@ -11,14 +14,16 @@
 #include "server/loop/loop_internal.h"
 #include "server/origin/origin_internal.h"
 
+/* A socket of libcurl that the loop polls. */
 struct gb_origin_socket {
     uv_poll_t poll;
     struct gb_origin_loop *at;
-    struct gb_origin_socket *chain; /* of by_port */
+    struct gb_origin_socket *chain; /* next in the chain of by_port */
     int local_port;
-    curl_socket_t fd; /* libcurl's */
+    curl_socket_t fd; /* libcurl's descriptor */
     int poll_fd;      /* `fd` if the socket is kept, else a duplicate that we own */
-    int wanted;       /* events, by libcurl */
+    int wanted;       /* the libuv events that libcurl wants; 0: none */
+    /* The events that libuv is polling for. */
     int polled;
 };
 
@@ -29,22 +34,25 @@ struct gb_origin_handle *gb_origin_loop_handle(CURL *easy)
     return (struct gb_origin_handle *)(void *)handle;
 }
 
-static bool restart(struct gb_origin_loop *at, struct gb_origin_handle *handle)
+/* Restarts a transfer on a new connection. Returns false if libcurl does not accept it. */
+static bool restart_transfer(struct gb_origin_loop *home, struct gb_origin_handle *handle)
 {
     handle->connection = GB_ORIGIN_CONNECTION_NEW;
-    (void)curl_multi_remove_handle(at->multi, handle->easy);
+    (void)curl_multi_remove_handle(home->multi, handle->easy);
     (void)curl_easy_setopt(handle->easy, CURLOPT_FRESH_CONNECT, 1L);
-    return curl_multi_add_handle(at->multi, handle->easy) == CURLM_OK;
+    return curl_multi_add_handle(home->multi, handle->easy) == CURLM_OK;
 }
 
-static void take_messages(struct gb_origin_loop *at)
+/* Reports each finished transfer to its fill. A transfer that was stopped because its connection
+ * was dead is restarted instead. */
+static void handle_finished_transfers(struct gb_origin_loop *home)
 {
     int left = 0;
-    for (CURLMsg *message = NULL; (message = curl_multi_info_read(at->multi, &left)) != NULL;) {
+    for (CURLMsg *message = NULL; (message = curl_multi_info_read(home->multi, &left)) != NULL;) {
         struct gb_origin_handle *handle = gb_origin_loop_handle(message->easy_handle);
         const CURLcode code = message->data.result;
         if (message->msg != CURLMSG_DONE ||
-            (handle->connection == GB_ORIGIN_CONNECTION_DEAD && restart(at, handle))) {
+            (handle->connection == GB_ORIGIN_CONNECTION_DEAD && restart_transfer(home, handle))) {
             continue;
         }
         memcpy(handle->fill->transfer.attempt.error, handle->error, sizeof(handle->error));
@@ -52,17 +60,18 @@ static void take_messages(struct gb_origin_loop *at)
     }
 }
 
-static void act(struct gb_origin_loop *at, curl_socket_t fd, int events)
+/* Lets libcurl handle events on `fd`, or its timeouts, and then handles the finished transfers. */
+static void run_curl(struct gb_origin_loop *home, curl_socket_t fd, int events)
 {
     int running = 0;
-    gb_loop_refresh(at->loop);
-    (void)curl_multi_socket_action(at->multi, fd, events, &running);
-    take_messages(at);
+    gb_loop_refresh(home->loop);
+    (void)curl_multi_socket_action(home->multi, fd, events, &running);
+    handle_finished_transfers(home);
 }
 
-static void timed(uv_timer_t *timer)
+static void on_timer(uv_timer_t *timer)
 {
-    act(timer->data, CURL_SOCKET_TIMEOUT, 0);
+    run_curl(timer->data, CURL_SOCKET_TIMEOUT, 0);
 }
 
 static void on_events(uv_poll_t *poll, int status, int events);
@@ -71,11 +80,14 @@ static void poll_for(struct gb_origin_socket *socket, int events)
 {
     if (events != socket->polled) {
         socket->polled = events;
-        (void)uv_poll_start(&socket->poll, events, on_events); /* no events: it stops */
+        /* With no events, this stops polling. */
+        (void)uv_poll_start(&socket->poll, events, on_events);
     }
 }
 
-/* A transfer can be paused before libcurl has named its socket. */
+/* Returns whether the socket may belong to a running transfer that is only paused. A transfer can
+ * be paused before libcurl has identified its socket, so any paused fill without a known socket
+ * counts. */
 static bool is_paused(const struct gb_origin_socket *socket)
 {
     for (const struct gb_origin_fill *fill = socket->at->fills; fill != NULL; fill = fill->next) {
@@ -88,13 +100,16 @@ static bool is_paused(const struct gb_origin_socket *socket)
     return false;
 }
 
+/* Returns whether the socket is open and has no bytes to read. */
 static bool is_quiet(const struct gb_origin_socket *socket)
 {
     char byte = 0;
     return recv(socket->fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT) < 0 && errno == EAGAIN;
 }
 
-/* The event may be for bytes that the last transfer has read since. */
+/* Handles an event on a kept socket that libcurl is not polling. An idle connection with unexpected
+ * bytes is shut down. The socket is checked first, because the event may be for bytes that the last
+ * transfer has read since. */
 static void on_unwanted_event(struct gb_origin_socket *socket)
 {
     if (is_paused(socket)) {
@@ -110,8 +125,8 @@ static void on_unwanted_event(struct gb_origin_socket *socket)
 static void on_events(uv_poll_t *poll, int status, int events)
 {
     struct gb_origin_socket *socket = poll->data;
-    /* Told of an error, libcurl would not read a response that came before the reset. libuv has
-     * stopped polling. */
+    /* After a socket error, report the socket as ready instead: given the error, libcurl would not
+     * read a response that arrived before the reset. libuv has stopped polling. */
     if (status < 0) {
         events = (socket->wanted & UV_READABLE) != 0 ? UV_READABLE : UV_WRITABLE;
         socket->polled = 0;
@@ -123,12 +138,12 @@ static void on_events(uv_poll_t *poll, int status, int events)
     poll_for(socket, socket->wanted);
     int what = (events & UV_READABLE) != 0 ? CURL_CSELECT_IN : 0;
     what |= (events & UV_WRITABLE) != 0 ? CURL_CSELECT_OUT : 0;
-    act(socket->at, socket->fd, what);
+    run_curl(socket->at, socket->fd, what);
 }
 
-static struct gb_origin_socket *find(const struct gb_origin_loop *at, curl_socket_t fd)
+static struct gb_origin_socket *find_socket(const struct gb_origin_loop *home, curl_socket_t fd)
 {
-    return (size_t)fd < at->sockets.count ? at->sockets.by_fd[fd] : NULL;
+    return (size_t)fd < home->sockets.count ? home->sockets.by_fd[fd] : NULL;
 }
 
 static bool is_kept(const struct gb_origin_socket *socket)
@@ -136,6 +151,7 @@ static bool is_kept(const struct gb_origin_socket *socket)
     return socket != NULL && socket->poll_fd == socket->fd;
 }
 
+/* Grows the table by_fd to include `fd`. Returns false if out of memory. */
 static bool reserve_slot(struct gb_origin_sockets *sockets, curl_socket_t fd)
 {
     if ((size_t)fd < sockets->count) {
@@ -153,49 +169,52 @@ static bool reserve_slot(struct gb_origin_sockets *sockets, curl_socket_t fd)
     return true;
 }
 
-static struct gb_origin_socket *open_socket(struct gb_origin_loop *at, curl_socket_t fd,
+/* Registers libcurl's descriptor `fd`, to be polled through `poll_fd`. Returns NULL on failure. */
+static struct gb_origin_socket *open_socket(struct gb_origin_loop *home, curl_socket_t fd,
                                             int poll_fd)
 {
     struct gb_origin_socket *socket =
-        reserve_slot(&at->sockets, fd) ? calloc(1, sizeof(*socket)) : NULL;
-    if (socket == NULL || uv_poll_init_socket(&at->loop->uv, &socket->poll, poll_fd) != 0) {
+        reserve_slot(&home->sockets, fd) ? calloc(1, sizeof(*socket)) : NULL;
+    if (socket == NULL || uv_poll_init_socket(&home->loop->uv, &socket->poll, poll_fd) != 0) {
         free(socket);
         return NULL;
     }
-    socket->at = at;
+    socket->at = home;
     socket->fd = fd;
     socket->poll_fd = poll_fd;
     socket->poll.data = socket;
-    at->sockets.by_fd[fd] = socket;
+    home->sockets.by_fd[fd] = socket;
     return socket;
 }
 
-static struct gb_origin_socket *open_duplicate(struct gb_origin_loop *at, curl_socket_t fd)
+static struct gb_origin_socket *open_duplicate(struct gb_origin_loop *home, curl_socket_t fd)
 {
     const int duplicate = fcntl(fd, F_DUPFD_CLOEXEC, 0);
-    struct gb_origin_socket *socket = duplicate >= 0 ? open_socket(at, fd, duplicate) : NULL;
+    struct gb_origin_socket *socket = duplicate >= 0 ? open_socket(home, fd, duplicate) : NULL;
     if (socket == NULL && duplicate >= 0) {
         (void)close(duplicate);
     }
     return socket;
 }
 
-static void socket_closed(uv_handle_t *handle)
+static void on_socket_closed(uv_handle_t *handle)
 {
     free(handle->data);
 }
 
+/* Stops polling the socket and closes our duplicate, if any. libcurl's descriptor stays open. */
 static void close_socket(struct gb_origin_socket *socket)
 {
     socket->at->sockets.by_fd[socket->fd] = NULL;
-    uv_close((uv_handle_t *)&socket->poll, socket_closed);
+    uv_close((uv_handle_t *)&socket->poll, on_socket_closed);
     if (!is_kept(socket)) {
         (void)close(socket->poll_fd);
     }
 }
 
-/* A socket that cannot be polled (NULL) never moves: its transfer ends by its deadline. */
-static void want(struct gb_origin_socket *socket, int events)
+/* Sets the events that libcurl wants. `socket` is NULL if it could not be registered; its transfer
+ * then makes no progress and ends by its timeout. */
+static void set_wanted_events(struct gb_origin_socket *socket, int events)
 {
     if (socket != NULL) {
         socket->wanted = events;
@@ -203,22 +222,23 @@ static void want(struct gb_origin_socket *socket, int events)
     }
 }
 
-void gb_origin_loop_watch_idle(struct gb_origin_loop *at, curl_socket_t fd)
+void gb_origin_loop_watch_idle(struct gb_origin_loop *home, curl_socket_t fd)
 {
-    struct gb_origin_socket *socket = find(at, fd);
+    struct gb_origin_socket *socket = find_socket(home, fd);
     if (is_kept(socket) && socket->wanted == 0) {
         poll_for(socket, UV_READABLE);
     }
 }
 
-static size_t chain_of(const struct gb_origin_sockets *sockets, int local_port)
+static size_t port_bucket(const struct gb_origin_sockets *sockets, int local_port)
 {
     return (size_t)local_port % (sizeof(sockets->by_port) / sizeof(struct gb_origin_socket *));
 }
 
-bool gb_origin_loop_is_dead(const struct gb_origin_loop *at, int local_port)
+bool gb_origin_loop_is_dead(const struct gb_origin_loop *home, int local_port)
 {
-    const struct gb_origin_socket *socket = at->sockets.by_port[chain_of(&at->sockets, local_port)];
+    const struct gb_origin_socket *socket =
+        home->sockets.by_port[port_bucket(&home->sockets, local_port)];
     for (; socket != NULL; socket = socket->chain) {
         if (socket->local_port == local_port && !is_quiet(socket)) {
             return true;
@@ -227,41 +247,46 @@ bool gb_origin_loop_is_dead(const struct gb_origin_loop *at, int local_port)
     return false;
 }
 
-static void keep(struct gb_origin_loop *at, curl_socket_t fd, int local_port)
+/* Registers a connected socket as kept: polled through libcurl's own descriptor until libcurl
+ * closes it. */
+static void keep_socket(struct gb_origin_loop *home, curl_socket_t fd, int local_port)
 {
-    struct gb_origin_socket *socket = open_socket(at, fd, fd);
+    struct gb_origin_socket *socket = open_socket(home, fd, fd);
     if (socket != NULL) {
-        struct gb_origin_socket **chain = &at->sockets.by_port[chain_of(&at->sockets, local_port)];
+        struct gb_origin_socket **chain =
+            &home->sockets.by_port[port_bucket(&home->sockets, local_port)];
         socket->local_port = local_port;
         socket->chain = *chain;
         *chain = socket;
     }
 }
 
-/* CURLOPT_SOCKOPTFUNCTION. After a failed attempt, the socket for the origin's next address may get
- * the same number, and libcurl 7.88 then reports no change. */
+/* Called for each new socket (CURLOPT_SOCKOPTFUNCTION). After a failed connection attempt, the
+ * socket for the origin's next address may get the same number, and libcurl 7.88 then reports no
+ * change. So replace the duplicate, which still refers to the old socket. */
 static int open_connection(void *arg, curl_socket_t fd, curlsocktype purpose)
 {
-    struct gb_origin_loop *at = arg;
-    struct gb_origin_socket *previous = find(at, fd);
+    struct gb_origin_loop *home = arg;
+    struct gb_origin_socket *previous = find_socket(home, fd);
     (void)purpose;
     if (previous != NULL) {
         const int wanted = previous->wanted;
         GB_ASSERT(!is_kept(previous));
         close_socket(previous);
-        want(open_duplicate(at, fd), wanted);
+        set_wanted_events(open_duplicate(home, fd), wanted);
     }
     return CURL_SOCKOPT_OK;
 }
 
-/* CURLOPT_CLOSESOCKETFUNCTION */
+/* Closes a socket for libcurl, and first unregisters it if it was kept
+ * (CURLOPT_CLOSESOCKETFUNCTION). */
 static int close_connection(void *arg, curl_socket_t fd)
 {
-    struct gb_origin_loop *at = arg;
-    struct gb_origin_socket *socket = find(at, fd);
+    struct gb_origin_loop *home = arg;
+    struct gb_origin_socket *socket = find_socket(home, fd);
     if (is_kept(socket)) {
         struct gb_origin_socket **link =
-            &at->sockets.by_port[chain_of(&at->sockets, socket->local_port)];
+            &home->sockets.by_port[port_bucket(&home->sockets, socket->local_port)];
         while (*link != socket) {
             link = &(*link)->chain;
         }
@@ -271,7 +296,7 @@ static int close_connection(void *arg, curl_socket_t fd)
     return close(fd);
 }
 
-struct gb_origin_handle *gb_origin_loop_create_handle(struct gb_origin_loop *at)
+struct gb_origin_handle *gb_origin_loop_create_handle(struct gb_origin_loop *home)
 {
     struct gb_origin_handle *handle = calloc(1, sizeof(*handle));
     CURL *easy = handle != NULL ? curl_easy_init() : NULL;
@@ -283,9 +308,9 @@ struct gb_origin_handle *gb_origin_loop_create_handle(struct gb_origin_loop *at)
     (void)curl_easy_setopt(easy, CURLOPT_PRIVATE, handle);
     (void)curl_easy_setopt(easy, CURLOPT_ERRORBUFFER, handle->error);
     (void)curl_easy_setopt(easy, CURLOPT_SOCKOPTFUNCTION, open_connection);
-    (void)curl_easy_setopt(easy, CURLOPT_SOCKOPTDATA, at);
+    (void)curl_easy_setopt(easy, CURLOPT_SOCKOPTDATA, home);
     (void)curl_easy_setopt(easy, CURLOPT_CLOSESOCKETFUNCTION, close_connection);
-    (void)curl_easy_setopt(easy, CURLOPT_CLOSESOCKETDATA, at);
+    (void)curl_easy_setopt(easy, CURLOPT_CLOSESOCKETDATA, home);
     return handle;
 }
 
@@ -295,11 +320,13 @@ void gb_origin_loop_destroy_handle(struct gb_origin_handle *handle)
     free(handle);
 }
 
-static void unwatch(struct gb_origin_socket *socket, CURL *easy)
+/* Handles libcurl's request to stop polling a socket. A socket that has carried a response becomes
+ * or stays kept; any other duplicate is closed. */
+static void unwatch_socket(struct gb_origin_socket *socket, CURL *easy)
 {
     const struct gb_origin_handle *handle = gb_origin_loop_handle(easy);
     struct gb_origin_fill *fill = handle != NULL ? handle->fill : NULL;
-    struct gb_origin_loop *at = socket->at;
+    struct gb_origin_loop *home = socket->at;
     const curl_socket_t fd = socket->fd;
     bool has_response = fill != NULL && gb_origin_has_head(fill);
     if (has_response) {
@@ -309,103 +336,103 @@ static void unwatch(struct gb_origin_socket *socket, CURL *easy)
     if (!is_kept(socket)) {
         close_socket(socket);
         if (has_response) {
-            keep(at, fd, handle->local_port);
+            keep_socket(home, fd, handle->local_port);
         }
     }
 }
 
-/* CURLMOPT_SOCKETFUNCTION */
-static int watch(CURL *easy, curl_socket_t fd, int what, void *arg, void *unused)
+/* Updates the events for which a socket is polled (CURLMOPT_SOCKETFUNCTION). */
+static int watch_socket(CURL *easy, curl_socket_t fd, int what, void *arg, void *unused)
 {
-    struct gb_origin_loop *at = arg;
-    struct gb_origin_socket *socket = find(at, fd);
+    struct gb_origin_loop *home = arg;
+    struct gb_origin_socket *socket = find_socket(home, fd);
     (void)unused;
     if (what != CURL_POLL_REMOVE) {
         const int in = (what & CURL_POLL_IN) != 0 ? UV_READABLE : 0;
         const int out = (what & CURL_POLL_OUT) != 0 ? UV_WRITABLE : 0;
-        want(socket != NULL ? socket : open_duplicate(at, fd), in | out);
+        set_wanted_events(socket != NULL ? socket : open_duplicate(home, fd), in | out);
     } else if (socket != NULL) {
-        unwatch(socket, easy);
+        unwatch_socket(socket, easy);
     }
     return 0;
 }
 
-/* CURLMOPT_TIMERFUNCTION */
+/* Starts libcurl's timer, or stops it if the timeout is negative (CURLMOPT_TIMERFUNCTION). */
 static int set_timer(CURLM *multi, long timeout_ms, void *arg)
 {
-    struct gb_origin_loop *at = arg;
+    struct gb_origin_loop *home = arg;
     (void)multi;
-    if (at->stopped) {
+    if (home->stopped) {
         return 0;
     }
     if (timeout_ms < 0) {
-        (void)uv_timer_stop(&at->timer);
+        (void)uv_timer_stop(&home->timer);
     } else {
-        (void)uv_timer_start(&at->timer, timed, (uint64_t)timeout_ms, 0);
+        (void)uv_timer_start(&home->timer, on_timer, (uint64_t)timeout_ms, 0);
     }
     return 0;
 }
 
 int gb_origin_start(struct gb_origin *origin, struct gb_loop *loop)
 {
-    struct gb_origin_loop *at = calloc(1, sizeof(*at));
-    if (at == NULL) {
+    struct gb_origin_loop *home = calloc(1, sizeof(*home));
+    if (home == NULL) {
         return -ENOMEM;
     }
-    at->origin = origin;
-    at->loop = loop;
-    at->multi = curl_multi_init();
-    if (at->multi == NULL) {
-        free(at);
+    home->origin = origin;
+    home->loop = loop;
+    home->multi = curl_multi_init();
+    if (home->multi == NULL) {
+        free(home);
         return -ENOMEM;
     }
     unsigned share = (origin->options.connections + origin->loop_count - 1) / origin->loop_count;
-    (void)curl_multi_setopt(at->multi, CURLMOPT_MAX_TOTAL_CONNECTIONS, (long)share);
-    (void)curl_multi_setopt(at->multi, CURLMOPT_MAXCONNECTS, (long)share);
-    (void)curl_multi_setopt(at->multi, CURLMOPT_SOCKETFUNCTION, watch);
-    (void)curl_multi_setopt(at->multi, CURLMOPT_SOCKETDATA, at);
-    (void)curl_multi_setopt(at->multi, CURLMOPT_TIMERFUNCTION, set_timer);
-    (void)curl_multi_setopt(at->multi, CURLMOPT_TIMERDATA, at);
-    (void)uv_timer_init(&loop->uv, &at->timer);
-    at->timer.data = at;
-    at->refs = 1;
-    gb_origin_queue_init(&at->queue, loop, origin->loop_count);
-    origin->loops[loop->number] = at;
+    (void)curl_multi_setopt(home->multi, CURLMOPT_MAX_TOTAL_CONNECTIONS, (long)share);
+    (void)curl_multi_setopt(home->multi, CURLMOPT_MAXCONNECTS, (long)share);
+    (void)curl_multi_setopt(home->multi, CURLMOPT_SOCKETFUNCTION, watch_socket);
+    (void)curl_multi_setopt(home->multi, CURLMOPT_SOCKETDATA, home);
+    (void)curl_multi_setopt(home->multi, CURLMOPT_TIMERFUNCTION, set_timer);
+    (void)curl_multi_setopt(home->multi, CURLMOPT_TIMERDATA, home);
+    (void)uv_timer_init(&loop->uv, &home->timer);
+    home->timer.data = home;
+    home->refs = 1;
+    gb_origin_queue_init(&home->queue, loop, origin->loop_count);
+    origin->loops[loop->number] = home;
     return GOBLIN_OK;
 }
 
-void gb_origin_loop_unref(struct gb_origin_loop *at)
+void gb_origin_loop_unref(struct gb_origin_loop *home)
 {
-    GB_ASSERT(at->refs > 0);
-    if (--at->refs == 0) {
-        free(at->sockets.by_fd);
-        free(at);
+    GB_ASSERT(home->refs > 0);
+    if (--home->refs == 0) {
+        free(home->sockets.by_fd);
+        free(home);
     }
 }
 
-static void timer_closed(uv_handle_t *handle)
+static void on_timer_closed(uv_handle_t *handle)
 {
     gb_origin_loop_unref(handle->data);
 }
 
 void gb_origin_stop(struct gb_origin *origin, struct gb_loop *loop)
 {
-    struct gb_origin_loop *at = origin->loops[loop->number];
-    if (at == NULL) {
+    struct gb_origin_loop *home = origin->loops[loop->number];
+    if (home == NULL) {
         return;
     }
     origin->loops[loop->number] = NULL;
-    at->stopped = true;
-    for (struct gb_origin_fill *fill = at->fills; fill != NULL;) {
+    home->stopped = true;
+    for (struct gb_origin_fill *fill = home->fills; fill != NULL;) {
         struct gb_origin_fill *next = fill->next;
         gb_origin_fill_end(fill, GOBLIN_ECLOSED);
         fill = next;
     }
-    while (at->spare.count > 0) {
-        gb_origin_loop_destroy_handle(at->spare.handles[--at->spare.count]);
+    while (home->spare.count > 0) {
+        gb_origin_loop_destroy_handle(home->spare.handles[--home->spare.count]);
     }
-    gb_origin_queue_fini(&at->queue);
-    (void)uv_timer_stop(&at->timer);
-    (void)curl_multi_cleanup(at->multi);
-    uv_close((uv_handle_t *)&at->timer, timer_closed);
+    gb_origin_queue_fini(&home->queue);
+    (void)uv_timer_stop(&home->timer);
+    (void)curl_multi_cleanup(home->multi);
+    uv_close((uv_handle_t *)&home->timer, on_timer_closed);
 }

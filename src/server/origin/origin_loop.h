@@ -1,15 +1,16 @@
 /*
- * libcurl on an event loop: its timer and its sockets.
+ * Runs libcurl on an event loop: polls its sockets, runs its timer and tracks its connections.
  *
- * libcurl gives up a socket after every request. One that has carried a response is *kept* in the
- * loop's poll set until libcurl closes it, which saves five system calls a request. If bytes arrive
- * on it while it is idle, it is shut down: libcurl 7.88 would take them for the next response.
- * Not every libcurl checks a connection before it reuses it, so requests check for themselves.
+ * libcurl asks us to stop polling a socket after every request. A socket that has carried a
+ * response is instead *kept* in the loop's poll set until libcurl closes it, which saves five
+ * system calls per request. If bytes arrive on a kept socket while it is idle, it is shut down,
+ * because libcurl 7.88 would take them for the next response. Not every libcurl checks a connection
+ * before it reuses it, so each request checks for itself (gb_origin_loop_is_dead).
  *
  * Any other socket is polled through a duplicate descriptor. libcurl 7.88 closes a socket that has
- * not connected before it tells us, and by then its number may belong to another thread.
+ * not connected before it notifies us, and by then the number may belong to another thread.
  *
- * Threads: the loop's.
+ * Threads: the loop's own thread.
  */
 #ifndef GB_SERVER_ORIGIN_LOOP_H
 #define GB_SERVER_ORIGIN_LOOP_H
@@ -19,33 +20,36 @@
 #include "server/origin/origin_queue.h"
 
 struct gb_origin_sockets {
-    struct gb_origin_socket **by_fd; /* owned */
+    struct gb_origin_socket **by_fd; /* owned; `count` entries, indexed by libcurl's descriptor */
     size_t count;
-    struct gb_origin_socket *by_port[256]; /* kept ones; libcurl names a connection by port */
+    /* Hash chains of the kept sockets by local port, which is how libcurl identifies a
+     * connection. */
+    struct gb_origin_socket *by_port[256];
 };
 
 enum gb_origin_connection {
     GB_ORIGIN_CONNECTION_ANY,
-    GB_ORIGIN_CONNECTION_DEAD, /* libcurl chose a closed one, and was stopped before it sent */
-    GB_ORIGIN_CONNECTION_NEW,  /* the transfer has been restarted */
+    GB_ORIGIN_CONNECTION_DEAD, /* libcurl chose a closed one; stopped before sending */
+    GB_ORIGIN_CONNECTION_NEW,  /* the transfer has been restarted on a new one */
 };
 
-/* An easy handle and the data of its callbacks. No option may be set during a transfer, so what
- * changes then is kept here. */
+/* A libcurl easy handle and the argument of its callbacks. No libcurl option may be set during a
+ * transfer, so the data that changes during one is kept here. */
 struct gb_origin_handle {
     CURL *easy;
-    struct gb_origin_fill *fill; /* NULL: it is spare */
+    struct gb_origin_fill *fill; /* NULL: the handle is spare */
     enum gb_origin_connection connection;
     int local_port;
     char error[CURL_ERROR_SIZE];
 };
 
-/* Handles of finished transfers, with the options that all requests share. */
+/* Handles of finished transfers, for reuse. They keep the options that all requests share. */
 struct gb_origin_spare_handles {
     struct gb_origin_handle *handles[32];
     unsigned count;
 };
 
+/* The origin's state on one event loop. */
 struct gb_origin_loop {
     struct gb_origin *origin;
     struct gb_loop *loop;
@@ -54,20 +58,21 @@ struct gb_origin_loop {
     struct gb_origin_sockets sockets;
     struct gb_origin_spare_handles spare;
     struct gb_origin_queue queue;
+    /* The list of unfinished fills whose home is this loop. */
     struct gb_origin_fill *fills;
-    unsigned refs; /* the timer's, and one per fill */
+    unsigned refs; /* one for the timer, and one per fill or pending purge */
     bool stopped;
 };
 
-/* A handle whose connections the loop tracks; NULL if memory is short. */
-struct gb_origin_handle *gb_origin_loop_create_handle(struct gb_origin_loop *at);
+/* Creates a handle whose connections the loop tracks. Returns NULL if out of memory. */
+struct gb_origin_handle *gb_origin_loop_create_handle(struct gb_origin_loop *home);
 void gb_origin_loop_destroy_handle(struct gb_origin_handle *handle);
-/* NULL for an easy handle of libcurl's own. */
+/* Returns the handle that wraps `easy`, or NULL if libcurl created `easy` for itself. */
 struct gb_origin_handle *gb_origin_loop_handle(CURL *easy);
-/* Whether the kept connection from this port has been closed, or has unexpected bytes. */
-bool gb_origin_loop_is_dead(const struct gb_origin_loop *at, int local_port);
-/* A transfer has ended whose socket this was, or CURL_SOCKET_BAD. */
-void gb_origin_loop_watch_idle(struct gb_origin_loop *at, curl_socket_t fd);
-void gb_origin_loop_unref(struct gb_origin_loop *at);
+/* Returns whether the kept connection from this port has been closed, or has unexpected bytes. */
+bool gb_origin_loop_is_dead(const struct gb_origin_loop *home, int local_port);
+/* Polls the socket of a finished transfer for unexpected bytes. Accepts CURL_SOCKET_BAD. */
+void gb_origin_loop_watch_idle(struct gb_origin_loop *home, curl_socket_t fd);
+void gb_origin_loop_unref(struct gb_origin_loop *home);
 
 #endif

@@ -1,4 +1,4 @@
-/* Whether a response may supply bytes of a stored object: see origin_match.h. */
+/* Decides whether a response may supply bytes of a stored object. See origin_match.h. */
 #include "server/origin/origin_match.h"
 
 #include <inttypes.h>
@@ -6,7 +6,7 @@
 
 #include "server/origin/origin_keys.h"
 
-#define ENCODINGS_MAX 256u /* bytes of all Content-Encoding lines */
+#define ENCODINGS_MAX 256u /* limit for all Content-Encoding values together, in bytes */
 
 struct gb_origin_representation gb_origin_match_kept(const struct gb_origin_kept *kept,
                                                      uint64_t size)
@@ -46,8 +46,10 @@ struct gb_http_text gb_origin_match_encoding(struct gb_http_text lines)
     return GB_HTTP_TEXT("");
 }
 
-static struct gb_http_text join(struct gb_http_text lines, struct gb_http_text name, char *out,
-                                size_t size)
+/* Returns the values of all headers with this name as one list in `out`. Its pointer is NULL if the
+ * list does not fit. */
+static struct gb_http_text join_values(struct gb_http_text lines, struct gb_http_text name,
+                                       char *out, size_t size)
 {
     int64_t len = gb_origin_head_join(lines, name, out, size);
     return (struct gb_http_text){len < 0 ? NULL : out, len < 0 ? 0 : (size_t)len};
@@ -59,8 +61,8 @@ static bool has_same_encoding(struct gb_http_text a, struct gb_http_text b)
         return true;
     }
     char buffers[2][ENCODINGS_MAX];
-    a = join(a, GB_HTTP_TEXT("Content-Encoding"), buffers[0], ENCODINGS_MAX);
-    b = join(b, GB_HTTP_TEXT("Content-Encoding"), buffers[1], ENCODINGS_MAX);
+    a = join_values(a, GB_HTTP_TEXT("Content-Encoding"), buffers[0], ENCODINGS_MAX);
+    b = join_values(b, GB_HTTP_TEXT("Content-Encoding"), buffers[1], ENCODINGS_MAX);
     return a.len > 0 && gb_http_text_same_name(a, b);
 }
 
@@ -77,18 +79,18 @@ static bool is_listed(struct gb_http_text list, struct gb_http_text name)
 bool gb_origin_match_varies_by(struct gb_http_text lines, struct gb_http_text name)
 {
     char buffer[GB_ORIGIN_VARY_MAX];
-    return is_listed(join(lines, GB_HTTP_TEXT("Vary"), buffer, sizeof(buffer)), name);
+    return is_listed(join_values(lines, GB_HTTP_TEXT("Vary"), buffer, sizeof(buffer)), name);
 }
 
-/* The response may depend only on headers that select the stored variant, and the request must
- * have that variant's values. */
+/* Returns whether the response belongs to the stored variant. Its Vary may name only headers that
+ * also select the stored variant, and the request must have that variant's values for them. */
 static bool has_same_variant(const struct gb_origin_part *part, struct gb_http_text response)
 {
     char buffers[2][GB_ORIGIN_VARY_MAX];
     const struct gb_http_text stored =
-        join(part->of.lines, GB_HTTP_TEXT("Vary"), buffers[0], GB_ORIGIN_VARY_MAX);
+        join_values(part->of.lines, GB_HTTP_TEXT("Vary"), buffers[0], GB_ORIGIN_VARY_MAX);
     struct gb_http_text names =
-        join(response, GB_HTTP_TEXT("Vary"), buffers[1], GB_ORIGIN_VARY_MAX);
+        join_values(response, GB_HTTP_TEXT("Vary"), buffers[1], GB_ORIGIN_VARY_MAX);
     if (stored.at == NULL || names.at == NULL) {
         return false;
     }
@@ -104,12 +106,15 @@ static bool has_same_variant(const struct gb_origin_part *part, struct gb_http_t
                                part->of.variant));
 }
 
+/* Returns whether the response carries the representation of `part`: the same strong ETag, size and
+ * encoding and, except for S3, the same variant and no other date. */
 static bool is_same_representation(const struct gb_origin_options *options,
                                    const struct gb_origin_part *part,
                                    const struct gb_origin_head *response)
 {
     const struct gb_origin_representation *old = &part->of;
     const struct gb_origin_representation new = gb_origin_match_head(response, old->variant);
+    /* An unknown size is acceptable only for a whole object without an encoding. */
     bool is_measurable = old->size != GB_ORIGIN_HEAD_LENGTH_UNKNOWN ||
                          (part->end == 0 && gb_origin_match_encoding(old->lines).len == 0);
     if (old->etag.len == 0 || old->etag.at[0] != '"' || !gb_http_text_equal(old->etag, new.etag) ||
@@ -122,9 +127,14 @@ static bool is_same_representation(const struct gb_origin_options *options,
     return options->s3 || (!dates_differ && has_same_variant(part, new.lines));
 }
 
-/* A chunked body is measured as it arrives. If it is also encoded, the origin may have compressed
- * the range by itself, and its bytes would be no part of the encoded whole. */
-static bool is_exactly(const struct gb_origin_part *part, const struct gb_origin_head *response)
+/*
+ * Returns whether the response's body is exactly the requested range.
+ *
+ * A chunked body has no length yet, and is measured as it arrives. It is rejected if it is also
+ * encoded: the origin may have compressed just the range, and those bytes would not be part of the
+ * encoded object.
+ */
+static bool is_exact_range(const struct gb_origin_part *part, const struct gb_origin_head *response)
 {
     char range[80];
     (void)snprintf(range, sizeof(range), "bytes %" PRIu64 "-%" PRIu64 "/%" PRIu64, part->first,
@@ -164,5 +174,5 @@ enum gb_origin_answer gb_origin_match(const struct gb_origin_options *options,
     if (status == 200 && !response->partial) {
         return GB_ORIGIN_ANSWER_WHOLE;
     }
-    return is_exactly(part, response) ? GB_ORIGIN_ANSWER_PART : GB_ORIGIN_ANSWER_OTHER_VERSION;
+    return is_exact_range(part, response) ? GB_ORIGIN_ANSWER_PART : GB_ORIGIN_ANSWER_OTHER_VERSION;
 }

@@ -1,10 +1,11 @@
-/* Ending fills that nobody follows any more: see origin_orphan.h. */
+/* Ends fills that have lost all followers. See origin_orphan.h. */
 #include "server/origin/origin_orphan.h"
 
 #include "server/origin/origin_internal.h"
 
-/* Ends the fill unless somebody has joined it. Joining needs the table's lock. */
-static void abandon(struct gb_origin_fill *fill)
+/* Aborts the fill unless a follower has joined it meanwhile. Joining needs the table's lock, so
+ * none can join between the check and the unsharing. */
+static void abort_unless_followed(struct gb_origin_fill *fill)
 {
     (void)pthread_mutex_lock(&fill->origin->lock);
     (void)pthread_mutex_lock(&fill->lock);
@@ -19,7 +20,10 @@ static void abandon(struct gb_origin_fill *fill)
     }
 }
 
-static void fired(struct gb_deadline *deadline)
+/* Checks an orphan's progress. It survives another period if its length is known, if it is paused
+ * by a full window, if it is a background fill without headers yet, or if it has received enough
+ * bytes. */
+static void on_deadline(struct gb_deadline *deadline)
 {
     struct gb_origin_fill *fill =
         (void *)((char *)deadline - offsetof(struct gb_origin_fill, transfer.orphan.deadline));
@@ -31,45 +35,51 @@ static void fired(struct gb_deadline *deadline)
         fill->window.received - fill->transfer.orphan.come >= GB_LIMITS_PROGRESS_BYTES) {
         gb_origin_orphan_watch(fill);
     } else {
-        abandon(fill);
+        abort_unless_followed(fill);
     }
 }
 
 void gb_origin_orphan_watch(struct gb_origin_fill *fill)
 {
     const struct goblin_slice key = fill->request.key;
+    /* Do not wait for headers if the request was not sent yet or the response is unlikely to be
+     * stored. */
     const bool is_useless =
         !gb_origin_has_head(fill) && !fill->transfer.orphan.background &&
         (!fill->transfer.attempt.sent || gb_origin_is_unstored(fill) || fill->request.authorized ||
          gb_origin_is_unshared(fill->origin, key, fill->request.with_cookie));
     if (is_useless || atomic_load(&fill->transfer.orphan.fate) == GB_ORIGIN_ORPHAN_UNWANTED) {
-        abandon(fill);
+        abort_unless_followed(fill);
         return;
     }
     fill->transfer.orphan.come = fill->window.received;
-    fill->transfer.orphan.deadline.fire = fired;
+    fill->transfer.orphan.deadline.fire = on_deadline;
     gb_loop_arm(fill->loop, &fill->transfer.orphan.deadline,
                 fill->loop->now_ms + GB_ORIGIN_ORPHAN_MS);
 }
 
-/* Under the table's lock. True: the fill will end once it has no follower.
+/*
+ * Marks the fill to end once it has no follower, if it may be the reason for a refusal with
+ * `status`. Returns whether it was marked. The caller holds the table's lock.
  *
- * A client's departure shows only at the next write to it. So an origin that says it is busy also
- * dismisses responses that are still being followed. A 403 is more likely to be final. */
-static bool dismiss_locked(struct gb_origin_fill *fill, int status)
+ * The server notices that a client has left only at the next write to it. So if the origin reports
+ * that it is busy (429 or 503), responses that still have followers are marked too. A 403 is more
+ * likely to be final, and marks only orphans that are receiving a body.
+ */
+static bool mark_unwanted_locked(struct gb_origin_fill *fill, int status)
 {
     (void)pthread_mutex_lock(&fill->lock);
     const bool is_orphan = fill->audience.followers == NULL;
     const bool is_sending =
         fill->audience.state == GB_ORIGIN_ANSWERED && fill->head.cache.status < 300;
-    const bool is_dismissed = fill->window.flow != GB_ORIGIN_FLOW_COMPLETE &&
-                              (status == 403 ? is_orphan && is_sending : is_orphan || is_sending);
-    if (is_dismissed) {
+    const bool is_unwanted = fill->window.flow != GB_ORIGIN_FLOW_COMPLETE &&
+                             (status == 403 ? is_orphan && is_sending : is_orphan || is_sending);
+    if (is_unwanted) {
         atomic_store(&fill->transfer.orphan.fate, GB_ORIGIN_ORPHAN_UNWANTED);
         gb_origin_fill_poke_locked(fill);
     }
     (void)pthread_mutex_unlock(&fill->lock);
-    return is_dismissed;
+    return is_unwanted;
 }
 
 bool gb_origin_may_be_limited(const struct gb_origin_follower *follower)
@@ -85,10 +95,11 @@ bool gb_origin_end_orphans(const struct gb_origin_follower *follower)
     const int status = refused->head.cache.status;
     bool found = false;
     (void)pthread_mutex_lock(&origin->lock);
-    for (size_t i = 0; i < GB_ORIGIN_BUCKETS; i++) { /* pages are in buckets of their own */
-        for (struct gb_origin_fill *at = origin->buckets[i]; at != NULL; at = at->entry.chain) {
-            if (at->transfer.orphan.object == refused->transfer.orphan.object) {
-                found = dismiss_locked(at, status) || found;
+    for (size_t i = 0; i < GB_ORIGIN_BUCKETS; i++) { /* pages can be in any bucket */
+        for (struct gb_origin_fill *fill = origin->buckets[i]; fill != NULL;
+             fill = fill->entry.chain) {
+            if (fill->transfer.orphan.object == refused->transfer.orphan.object) {
+                found = mark_unwanted_locked(fill, status) || found;
             }
         }
     }

@@ -1,13 +1,14 @@
 /*
- * Ending fills that nobody follows any more.
+ * Decides when to end an *orphan*: a fill whose followers have all left.
  *
- * A response of known length is fetched to its end, for the store. A long poll or an endless stream
- * would keep its connection to the origin for nothing. So without a length, a fill that has no
- * follower must receive GB_LIMITS_PROGRESS_BYTES within GB_ORIGIN_ORPHAN_MS. A request that has not
+ * A response of known length is fetched to its end, for the store. But a long poll or an endless
+ * stream would hold its connection to the origin to no purpose. So an orphan of unknown length must
+ * receive GB_LIMITS_PROGRESS_BYTES in every GB_ORIGIN_ORPHAN_MS. An orphan whose request has not
  * been sent yet, or whose response is unlikely to be stored, ends at once.
  *
- * An origin may limit a client's connections, and count such a fill. So when it refuses a request,
- * those of the same object are ended too (gb_origin_end_orphans).
+ * An origin may limit the connections of a client, and orphans count towards that limit. So when
+ * the origin refuses a request, the orphans of the same object are ended too
+ * (gb_origin_end_orphans).
  *
  * Threads: the fill's home loop.
  */
@@ -22,18 +23,18 @@ struct gb_origin_fill;
 
 enum gb_origin_orphan_fate {
     GB_ORIGIN_ORPHAN_KEPT,
-    GB_ORIGIN_ORPHAN_UNWANTED, /* it ends as soon as it has no follower */
+    GB_ORIGIN_ORPHAN_UNWANTED, /* the fill ends as soon as it has no follower */
 };
 
 struct gb_origin_orphan {
-    uint64_t object; /* gb_origin_hash of the base key, for a page its record's; constant */
-    _Atomic enum gb_origin_orphan_fate fate; /* set from any loop, before a poke */
+    uint64_t object; /* gb_origin_hash of the base key (for a page, that of its record); constant */
+    _Atomic enum gb_origin_orphan_fate fate; /* set by any loop, which then wakes the home loop */
     struct gb_deadline deadline;
-    uint64_t come;   /* of the fill, when the deadline was armed */
-    bool background; /* it was started for the store, so it waits for its head */
+    uint64_t come;   /* window.received when the deadline was armed */
+    bool background; /* started only for the store, so it waits for the headers in any case */
 };
 
-/* The last follower has left. This may end the fill. */
+/* Ends the fill, or arms its progress deadline. Called when the last follower has left. */
 void gb_origin_orphan_watch(struct gb_origin_fill *fill);
 
 #endif

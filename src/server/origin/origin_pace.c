@@ -1,21 +1,27 @@
-/* Slow followers that hold up others: see origin_pace.h. */
+/* Keeps slow followers from delaying fast ones. See origin_pace.h. */
 #include "server/origin/origin_pace.h"
 
 #include "server/origin/origin_internal.h"
 
+/* Stops waiting for the followers that are more than half a window behind, but only if another
+ * follower has read everything. The caller holds the fill's lock. */
 static void drop_slow_locked(struct gb_origin_fill *fill)
 {
-    const struct gb_origin_follower *eager = fill->audience.followers;
-    while (eager != NULL && (eager->refused || eager->position < fill->window.received)) {
-        eager = eager->next;
+    const struct gb_origin_follower *caught_up = fill->audience.followers;
+    while (caught_up != NULL &&
+           (caught_up->refused || caught_up->position < fill->window.received)) {
+        caught_up = caught_up->next;
     }
-    for (struct gb_origin_follower *at = fill->audience.followers; eager != NULL && at != NULL;
-         at = at->next) {
-        at->dropped = at->dropped || at->position + fill->window.size / 2 < fill->window.received;
+    for (struct gb_origin_follower *follower = fill->audience.followers;
+         caught_up != NULL && follower != NULL; follower = follower->next) {
+        follower->dropped =
+            follower->dropped || follower->position + fill->window.size / 2 < fill->window.received;
     }
 }
 
-static void fired(struct gb_deadline *deadline)
+/* Checks the followers while the window stays full. Followers delay the fill only if it is no
+ * longer stored, or has outgrown object_bytes and is about to stop being stored. */
+static void on_deadline(struct gb_deadline *deadline)
 {
     struct gb_origin_fill *fill =
         (void *)((char *)deadline - offsetof(struct gb_origin_fill, transfer.pace_deadline));
@@ -34,12 +40,13 @@ static void fired(struct gb_deadline *deadline)
 
 void gb_origin_pace_watch(struct gb_origin_fill *fill)
 {
+    /* A dropped follower must be able to fetch the rest of the same version by itself. */
     bool resumable =
         fill->paging.role == GB_ORIGIN_ROLE_PAGE ||
         (fill->head.cache.status == 200 && fill->head.etag.len > 0 && fill->head.etag.at[0] == '"');
     if (fill->storing == GB_ORIGIN_STORING_CHOSEN && resumable &&
         !gb_wheel_is_armed(&fill->transfer.pace_deadline)) {
-        fill->transfer.pace_deadline.fire = fired;
+        fill->transfer.pace_deadline.fire = on_deadline;
         gb_loop_arm(fill->loop, &fill->transfer.pace_deadline,
                     fill->loop->now_ms + GB_ORIGIN_PACE_MS);
     }

@@ -1,9 +1,10 @@
 /*
- * Slow followers that hold up others.
+ * Keeps slow followers from delaying fast ones.
  *
- * A fill that stops being stored moves with its slowest follower. Every GB_ORIGIN_PACE_MS, if one
- * follower is waiting for bytes, those far behind it stop counting. They fetch the rest for
- * themselves, which needs a strong ETag; without one, all keep the slowest pace.
+ * When a fill stops being stored, its window advances only with its slowest follower. Every
+ * GB_ORIGIN_PACE_MS, if one follower is waiting for new bytes, the fill stops waiting for the
+ * followers that are far behind. Those fetch the rest for themselves, which needs a strong ETag.
+ * Without one, all followers keep the pace of the slowest.
  *
  * Threads: the fill's home loop.
  */
@@ -14,7 +15,7 @@
 
 struct gb_origin_fill;
 
-/* The window is full. */
+/* Starts the periodic check, if it applies to this fill. Called when the window is full. */
 void gb_origin_pace_watch(struct gb_origin_fill *fill);
 
 #endif

@@ -1,4 +1,19 @@
-/* Fills that store an object in pages: see origin_paging.h. */
+/*
+ * Turns responses into records and pages. See origin_paging.h and docs/adr/0036-pages.md.
+ *
+ * Problem: Fetching a whole object to serve a small range wastes the origin's bandwidth, and an
+ * object above object_bytes cannot be stored whole. But parts that are fetched at different times
+ * must not mix two versions.
+ *
+ * Method: The object's key holds a record with the headers, the size and an id. Each page is stored
+ * under that id and its number, by a fill of its own. A response that begins a paged object is
+ * split into two fills. The original fill stores the record and keeps the followers, which then
+ * read pages. A new fill takes over the transfer and stores the page.
+ *
+ * Invariants: A response supplies a page only if it matches the record (origin_match.h). The id is
+ * a digest of the representation and of the key's purge epoch, so concurrent fills agree on it, and
+ * a purge makes the old pages unreachable.
+ */
 #include "server/origin/origin_paging.h"
 
 #include <stdlib.h>
@@ -6,43 +21,46 @@
 #include "base/bits.h"
 #include "server/origin/origin_internal.h"
 
+/* How long read-ahead pauses after the store did not take a page. */
 #define STORE_PAUSE_MS 5000
-#define WINDOW_MARGIN  8u /* whole windows leave this fraction of the budget to other fills */
+#define WINDOW_MARGIN  8u /* whole-page windows leave 1/8 of the budget to other fills */
 #define UNPAGED_MS     600000
-#define DOUBTS_MAX     3u
+#define MISMATCHES_MAX 3u
 
-/* ---- what is known of the origin and the store ---------------------------------------------- */
+/* ---- suspending paging and read-ahead ------------------------------------------------------- */
 
-/* Returns how many doubts the key has now. A record's `version` counts once; 0 always counts. */
-static unsigned add_doubts(struct gb_origin *origin, struct goblin_slice base, int64_t now_ms,
-                           unsigned more, uint64_t version)
+/* Adds `more`, which may be 0, to the key's count of mismatches, and returns the count. The record
+ * with store version `version` is counted only once in a row; version 0 always counts. The count
+ * expires UNPAGED_MS after its last increase. */
+static unsigned add_mismatches(struct gb_origin *origin, struct goblin_slice base, int64_t now_ms,
+                               unsigned more, uint64_t version)
 {
     uint64_t hash = gb_origin_hash(base);
-    struct gb_origin_paging_note *note = &origin->unpaged[hash % GB_ORIGIN_BUCKETS];
+    struct gb_origin_paging_note *entry = &origin->unpaged[hash % GB_ORIGIN_BUCKETS];
     (void)pthread_mutex_lock(&origin->lock);
-    unsigned doubts = note->hash == hash && now_ms < note->until_ms ? note->doubts : 0;
-    if (more > 0 && (doubts == 0 || version == 0 || version != note->doubted_version)) {
-        doubts += more;
-        *note = (struct gb_origin_paging_note){hash, now_ms + UNPAGED_MS, doubts, version};
+    unsigned count = entry->hash == hash && now_ms < entry->until_ms ? entry->doubts : 0;
+    if (more > 0 && (count == 0 || version == 0 || version != entry->doubted_version)) {
+        count += more;
+        *entry = (struct gb_origin_paging_note){hash, now_ms + UNPAGED_MS, count, version};
     }
     (void)pthread_mutex_unlock(&origin->lock);
-    return doubts;
+    return count;
 }
 
 bool gb_origin_is_unpaged(struct gb_origin *origin, struct goblin_slice base, int64_t now_ms)
 {
-    return add_doubts(origin, base, now_ms, 0, 0) >= DOUBTS_MAX;
+    return add_mismatches(origin, base, now_ms, 0, 0) >= MISMATCHES_MAX;
 }
 
 void gb_origin_stop_paging(struct gb_origin *origin, struct goblin_slice base, int64_t now_ms)
 {
-    (void)add_doubts(origin, base, now_ms, DOUBTS_MAX, 0);
+    (void)add_mismatches(origin, base, now_ms, MISMATCHES_MAX, 0);
 }
 
 void gb_origin_doubt_pages(struct gb_origin *origin, struct goblin_slice base, uint64_t version,
                            int64_t now_ms)
 {
-    (void)add_doubts(origin, base, now_ms, 1, version);
+    (void)add_mismatches(origin, base, now_ms, 1, version);
 }
 
 void gb_origin_paging_note_unstored(struct gb_origin_fill *fill)
@@ -55,6 +73,7 @@ void gb_origin_paging_note_unstored(struct gb_origin_fill *fill)
 
 /* ---- pages --------------------------------------------------------------------------------- */
 
+/* Returns the length of the fill's page. The last page of an object may be short. */
 static uint64_t page_len(const struct gb_origin_paging *paging)
 {
     const struct gb_origin_record *record = &paging->record;
@@ -67,7 +86,8 @@ static bool can_spare(const struct gb_limits *limits, uint64_t bytes)
            bytes + gb_limits_budget(limits) / WINDOW_MARGIN;
 }
 
-/* A window for the whole page, so that it is put at once. */
+/* Allocates a window for the whole page, so that one put can store it. Returns false if memory is
+ * short. */
 static bool reserve_window(struct gb_origin_fill *fill)
 {
     size_t bytes = page_len(&fill->paging);
@@ -76,17 +96,18 @@ static bool reserve_window(struct gb_origin_fill *fill)
            gb_origin_fill_allocate_window(fill, bytes);
 }
 
-int gb_origin_paging_init(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *ask)
+int gb_origin_paging_init(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args)
 {
     struct gb_origin_paging *paging = &fill->paging;
-    bool is_page = ask->role == GB_ORIGIN_ROLE_PAGE;
-    bool is_ahead = ask->page.need == GB_ORIGIN_NEED_LATER;
+    bool is_page = args->role == GB_ORIGIN_ROLE_PAGE;
+    bool is_ahead = args->page.need == GB_ORIGIN_NEED_LATER;
     *paging = (struct gb_origin_paging){
-        .role = ask->role, .page = ask->page.number, .need = ask->page.need};
+        .role = args->role, .page = args->page.number, .need = args->page.need};
     if (is_page) {
         paging->record = fill->request.old.record;
     }
-    if ((!is_page && ask->role != GB_ORIGIN_ROLE_PROBE) || ask->path == NULL) {
+    /* Only pages and probes are queued. A fill without a path sends no request (see clone_fill). */
+    if ((!is_page && args->role != GB_ORIGIN_ROLE_PROBE) || args->path == NULL) {
         return GOBLIN_OK;
     }
     fill->transfer.orphan.background = is_ahead;
@@ -95,11 +116,12 @@ int gb_origin_paging_init(struct gb_origin_fill *fill, const struct gb_origin_fe
          !can_spare(fill->loop->limits, page_len(paging) + GB_ORIGIN_QUEUE_FETCH_BYTES))) {
         return -EAGAIN;
     }
-    if (!gb_origin_queue_enter(&fill->at->queue, is_ahead ? NULL : ask->page.ticket)) {
+    if (!gb_origin_queue_enter(&fill->at->queue, is_ahead ? NULL : args->page.ticket)) {
         return -EAGAIN;
     }
     paging->place = GB_ORIGIN_PLACE_HELD;
-    if (is_page && !ask->unstored) {
+    /* If this fails, begin_page tries again when the headers arrive. */
+    if (is_page && !args->unstored) {
         (void)reserve_window(fill);
     }
     return GOBLIN_OK;
@@ -113,15 +135,19 @@ void gb_origin_paging_release(struct gb_origin_fill *fill)
     }
 }
 
-/* Compares the fill's response with `len` bytes of a representation, or as many as it has. */
-static enum gb_origin_answer match(const struct gb_origin_fill *fill,
-                                   struct gb_origin_representation of, uint64_t first, uint64_t len)
+/* Matches the fill's response against the `len` bytes of a representation from `first` on, or fewer
+ * at its end. */
+static enum gb_origin_answer match_range(const struct gb_origin_fill *fill,
+                                         struct gb_origin_representation of, uint64_t first,
+                                         uint64_t len)
 {
     const struct gb_origin_part part = {of, first, gb_min(first + len, of.size),
                                         fill->request.lines};
     return gb_origin_match(&fill->origin->options, &part, &fill->head);
 }
 
+/* Starts storing the body as a page, and publishes the response. Uses a whole-page window if
+ * possible, and otherwise an ordinary one. Returns false if out of memory. */
 static bool begin_page(struct gb_origin_fill *fill)
 {
     fill->head.length = page_len(&fill->paging);
@@ -134,28 +160,31 @@ static bool begin_page(struct gb_origin_fill *fill)
     return true;
 }
 
-static bool may_keep_whole(const struct gb_origin_fill *fill)
+/* Returns whether the response's headers would allow storing it if it were a 200. */
+static bool may_store_whole(const struct gb_origin_fill *fill)
 {
     struct gb_origin_head whole = fill->head;
     whole.cache.status = 200;
     return gb_origin_head_may_keep(&whole, &fill->request.control);
 }
 
-/* Every page inside a 200 costs the bytes before it, so reading ahead does not wait for them. */
-static enum gb_origin_paging_verdict take_page(struct gb_origin_fill *fill)
+/* Handles the response to a page request. It must be that page, or the whole of the same version,
+ * from which the page is then cut. */
+static enum gb_origin_paging_verdict on_page_head(struct gb_origin_fill *fill)
 {
     struct gb_origin_paging *paging = &fill->paging;
     const uint64_t first = paging->page * paging->record.page_bytes;
-    paging->answer =
-        match(fill, gb_origin_match_kept(&fill->request.old, 0), first, paging->record.page_bytes);
+    paging->answer = match_range(fill, gb_origin_match_kept(&fill->request.old, 0), first,
+                                 paging->record.page_bytes);
+    /* Cutting a page from a 200 costs all bytes before it, so read-ahead accepts only page 0. */
     if (paging->answer == GB_ORIGIN_ANSWER_WHOLE &&
         first <= (paging->need == GB_ORIGIN_NEED_LATER ? 0 : GB_ORIGIN_SKIP_MAX_BYTES)) {
         paging->skip = first;
     } else if (paging->answer != GB_ORIGIN_ANSWER_PART) {
         return GB_ORIGIN_PAGING_ABORT;
     }
-    /* The record may be for everybody, and this page still for one client alone. */
-    if (!may_keep_whole(fill)) {
+    /* The record may be public while this page's own headers restrict it to one client. */
+    if (!may_store_whole(fill)) {
         fill->storing = GB_ORIGIN_STORING_FORBIDDEN;
     }
     if (!begin_page(fill)) {
@@ -173,7 +202,7 @@ static struct gb_origin_representation representation_of(const struct gb_origin_
     return gb_origin_match_head(&fill->head, (struct gb_http_text){variant->bytes, variant->len});
 }
 
-/* Whether the response shows that the origin serves ranges of the object. */
+/* Returns whether the response shows that the origin serves ranges of the object. */
 static bool shows_ranges(const struct gb_origin_fill *fill)
 {
     const struct gb_origin_head *head = &fill->head;
@@ -186,16 +215,18 @@ static bool shows_ranges(const struct gb_origin_fill *fill)
     }
     switch (fill->paging.role) {
     case GB_ORIGIN_ROLE_PROBE:
-        return match(fill, representation_of(fill), fill->paging.page * page_bytes, page_bytes) ==
-               GB_ORIGIN_ANSWER_PART;
+        return match_range(fill, representation_of(fill), fill->paging.page * page_bytes,
+                           page_bytes) == GB_ORIGIN_ANSWER_PART;
     case GB_ORIGIN_ROLE_CHECK:
-        return match(fill, representation_of(fill), 0, 1) == GB_ORIGIN_ANSWER_PART;
-    default: /* the client's own range, which the origin may have compressed by itself */
+        return match_range(fill, representation_of(fill), 0, 1) == GB_ORIGIN_ANSWER_PART;
+    default: /* the client's own range, which the origin may have compressed separately */
         return fill->request.range == GB_ORIGIN_RANGE_PLAIN &&
                gb_origin_match_encoding(head->lines).len == 0;
     }
 }
 
+/* Returns whether the object qualifies for paging: it may be stored, has a strong ETag, and has a
+ * known size of more than one page. */
 static bool may_page(const struct gb_origin_fill *fill, struct gb_origin_representation object)
 {
     const struct gb_origin_options *options = &fill->origin->options;
@@ -203,12 +234,13 @@ static bool may_page(const struct gb_origin_fill *fill, struct gb_origin_represe
     return (head->cache.status == 200 || head->cache.status == 206) && !head->bad &&
            !gb_origin_is_unstored(fill) && object.etag.len > 0 && object.etag.at[0] == '"' &&
            object.size > options->page_bytes && object.size <= options->paged_object_bytes &&
-           fill->request.base.len + GB_ORIGIN_KEY_MORE <= GOBLIN_KEY_MAX && may_keep_whole(fill) &&
+           fill->request.base.len + GB_ORIGIN_KEY_MORE <= GOBLIN_KEY_MAX && may_store_whole(fill) &&
            (!head->varies || object.variant.len > 0);
 }
 
-/* Concurrent fills of one representation get the same id, and so share its pages. A purge or a
- * restart changes the id, even if the origin keeps its ETag. 0: out of memory. */
+/* Returns the id for a new record, or 0 if out of memory. Concurrent fills of one representation
+ * get the same id, and so share its pages. A purge or a restart changes the id, even if the origin
+ * keeps its ETag. */
 static uint64_t choose_id(const struct gb_origin_fill *fill, struct gb_origin_representation object)
 {
     const struct gb_origin_options *options = &fill->origin->options;
@@ -228,8 +260,8 @@ static uint64_t choose_id(const struct gb_origin_fill *fill, struct gb_origin_re
                : 0;
 }
 
-/* The record for the response, with an id of 0 if its object cannot be paged. An unchanged object
- * keeps its record, and so its pages. */
+/* Returns the record for the response, with an id of 0 if the object cannot be paged. An unchanged
+ * object keeps its old record, and so its pages. */
 static struct gb_origin_record choose_record(const struct gb_origin_fill *fill)
 {
     const struct gb_origin_kept *old = &fill->request.old;
@@ -240,8 +272,8 @@ static struct gb_origin_record choose_record(const struct gb_origin_fill *fill)
     }
     if (fill->paging.role == GB_ORIGIN_ROLE_CHECK && old->record.page_bytes == page_bytes &&
         gb_http_text_equal(old->variant, object.variant)) {
-        enum gb_origin_answer answer = match(fill, gb_origin_match_kept(old, 0), 0, 1);
-        if (answer == GB_ORIGIN_ANSWER_PART || answer == GB_ORIGIN_ANSWER_WHOLE) {
+        enum gb_origin_answer result = match_range(fill, gb_origin_match_kept(old, 0), 0, 1);
+        if (result == GB_ORIGIN_ANSWER_PART || result == GB_ORIGIN_ANSWER_WHOLE) {
             return old->record;
         }
     }
@@ -249,12 +281,13 @@ static struct gb_origin_record choose_record(const struct gb_origin_fill *fill)
     return (struct gb_origin_record){id, object.size, page_bytes};
 }
 
-/* A fill without a transfer that has the response's head. NULL: out of memory. */
-static struct gb_origin_fill *spawn(const struct gb_origin_fill *from,
-                                    const struct gb_origin_fetch_args *ask)
+/* Creates a fill with a copy of the response headers of `from`, but without a transfer or
+ * followers, and inserts it in the table. Returns NULL if out of memory. */
+static struct gb_origin_fill *clone_fill(const struct gb_origin_fill *from,
+                                         const struct gb_origin_fetch_args *args)
 {
     struct gb_origin_fill *fill = NULL;
-    if (gb_origin_fill_create(&fill, from->at, ask) < 0) {
+    if (gb_origin_fill_create(&fill, from->at, args) < 0) {
         return NULL;
     }
     fill->response.len = from->response.len;
@@ -267,7 +300,7 @@ static struct gb_origin_fill *spawn(const struct gb_origin_fill *from,
     return fill;
 }
 
-/* Makes the head that of the whole object, and stores it without a body. */
+/* Makes the fill store a record: the headers of the whole object, without a body. */
 static void store_record(struct gb_origin_fill *fill, struct gb_origin_record record)
 {
     if (fill->head.cache.status == 206) {
@@ -279,15 +312,16 @@ static void store_record(struct gb_origin_fill *fill, struct gb_origin_record re
     fill->head.length = 0;
     gb_origin_store_begin(fill);
     gb_origin_fill_tell_head(fill);
+    /* Without a transfer, libcurl will not report an end. */
     if (fill->transfer.easy == NULL) {
         gb_origin_fill_done(fill, CURLE_OK);
     }
 }
 
-/* The response itself goes to its client. */
-static void leave_record(struct gb_origin_fill *from, struct gb_origin_record record)
+/* Stores the record through a second fill. The response of `from` goes to its client unstored. */
+static void store_record_separately(struct gb_origin_fill *from, struct gb_origin_record record)
 {
-    const struct gb_origin_fetch_args ask = {
+    const struct gb_origin_fetch_args args = {
         .key = from->request.key,
         .base = from->request.base,
         .lines = from->request.lines,
@@ -295,7 +329,7 @@ static void leave_record(struct gb_origin_fill *from, struct gb_origin_record re
         .authorized = from->request.authorized,
         .with_cookie = from->request.with_cookie,
     };
-    struct gb_origin_fill *fill = spawn(from, &ask);
+    struct gb_origin_fill *fill = clone_fill(from, &args);
     from->storing = GB_ORIGIN_STORING_FORBIDDEN;
     from->paging.record = record;
     if (fill == NULL) {
@@ -314,17 +348,19 @@ bool gb_origin_has_left_record(const struct gb_origin_follower *follower)
     return follower->fill->paging.record.id != 0;
 }
 
-static enum gb_origin_paging_verdict split(struct gb_origin_fill *fill,
-                                           struct gb_origin_record record)
+/* Splits the fill in two: a new fill takes over the transfer and the queue slot and stores the
+ * page, and `fill` stores the record. */
+static enum gb_origin_paging_verdict split_fill(struct gb_origin_fill *fill,
+                                                struct gb_origin_record record)
 {
     char key[GB_ORIGIN_PAGE_KEY_MAX];
-    struct gb_origin_fetch_args ask = {
+    struct gb_origin_fetch_args args = {
         .key = gb_origin_page_key(key, &record, fill->paging.page),
         .role = GB_ORIGIN_ROLE_PAGE,
         .page = {.base = fill->request.base, .number = fill->paging.page},
     };
-    ask.base = ask.key;
-    struct gb_origin_fill *page = spawn(fill, &ask);
+    args.base = args.key;
+    struct gb_origin_fill *page = clone_fill(fill, &args);
     if (page == NULL) {
         return GB_ORIGIN_PAGING_ABORT;
     }
@@ -345,7 +381,7 @@ enum gb_origin_paging_verdict gb_origin_paging_take_head(struct gb_origin_fill *
     const enum gb_origin_role role = fill->paging.role;
     const int status = fill->head.cache.status;
     if (role == GB_ORIGIN_ROLE_PAGE) {
-        return take_page(fill);
+        return on_page_head(fill);
     }
     bool fits_whole = status == 200 && !fill->head.partial &&
                       fill->head.length <= fill->origin->options.object_bytes;
@@ -354,25 +390,29 @@ enum gb_origin_paging_verdict gb_origin_paging_take_head(struct gb_origin_fill *
     }
     const struct gb_origin_record record = choose_record(fill);
     if (record.id == 0) {
+        /* The object cannot be paged, so further probes would be wasted. */
         if (role == GB_ORIGIN_ROLE_PROBE && status < 300) {
             gb_origin_stop_paging(fill->origin, fill->request.base, fill->loop->now_ms);
         }
         return GB_ORIGIN_PAGING_PLAIN;
     }
+    /* A check has fetched only one byte, so there is no page to store. */
     if (role == GB_ORIGIN_ROLE_CHECK && status == 206) {
         store_record(fill, record);
         return GB_ORIGIN_PAGING_TAKEN;
     }
-    /* An origin that compresses on the fly sends ranges that are no part of this body. So the pages
-     * of an encoded record come only from responses to page requests. */
+    /* The client's own range is not a page. Nor is an encoded body cut into pages: an origin that
+     * compresses on the fly sends ranges that are not part of this body, so the pages of an encoded
+     * record come only from responses to page requests. */
     const bool is_encoded =
         !fill->origin->options.s3 && gb_origin_match_encoding(fill->head.lines).len > 0;
     if (role == GB_ORIGIN_ROLE_GET && (status == 206 || is_encoded)) {
-        leave_record(fill, record);
+        store_record_separately(fill, record);
         return GB_ORIGIN_PAGING_PLAIN;
     }
+    /* The body starts at page 0, whichever page was requested. */
     if (status == 200) {
         fill->paging.page = 0;
     }
-    return split(fill, record);
+    return split_fill(fill, record);
 }

@@ -1,10 +1,9 @@
 /*
- * Fills that store an object in pages. docs/adr/0036-pages.md has the design.
+ * Fills that store an object in pages. origin_paging.c describes the method, and
+ * docs/adr/0036-pages.md the reasons.
  *
  * The object's key holds a *record*: an empty object with the response's headers and a
- * gb_origin_record. A response that begins a paged object becomes two fills. One stores the record
- * and keeps the followers, who then read pages; the other takes over the transfer, and stores a
- * page.
+ * gb_origin_record. Each page is an object of its own, stored by a fill of its own.
  *
  * Threads: the fill's home loop.
  */
@@ -15,46 +14,52 @@
 
 struct gb_origin_fill;
 
-/* Why a key is not paged for a while. Under the table's lock. */
+/* Counts the records of a key that pages did not match; too many suspend paging for the key.
+ * Guarded by the table's lock. */
 struct gb_origin_paging_note {
     uint64_t hash;
+    /* When the count expires. */
     int64_t until_ms;
     unsigned doubts;
-    uint64_t doubted_version; /* the latest record, which counts only once */
+    uint64_t doubted_version; /* store version of the last record counted; each counts once */
 };
 
 enum gb_origin_place {
     GB_ORIGIN_PLACE_NONE,
-    GB_ORIGIN_PLACE_HELD, /* of the loop's queue */
+    GB_ORIGIN_PLACE_HELD, /* the fill holds a slot of the loop's queue (origin_queue.h) */
 };
 
-/* Followers may read `role`, `record` and `answer` once they have been told of the outcome. */
+/* A fill's paging state. Followers may read `role`, `record` and `match` once the outcome has been
+ * published. */
 struct gb_origin_paging {
     enum gb_origin_role role;
-    struct gb_origin_record record; /* that it stores, renews, or has a page of */
+    /* The record that the fill stores, revalidates or fetches a page of. */
+    struct gb_origin_record record;
     uint64_t page;
     enum gb_origin_need need;
-    enum gb_origin_answer answer; /* to a page request */
-    uint64_t skip;                /* bytes of a 200 that are still to come before the page */
+    enum gb_origin_answer answer; /* how the response to a page request matched */
+    uint64_t skip; /* bytes of a 200 response still to discard before the page begins */
     enum gb_origin_place place;
 };
 
-/* Before the fill starts. Errors: -EAGAIN if a page or a probe has to wait. */
-int gb_origin_paging_init(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *ask);
+/* Initializes the paging state before the fill starts, and takes a slot in the queue for a page or
+ * a probe. Errors: -EAGAIN if that fetch has to wait. */
+int gb_origin_paging_init(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args);
 
-/* Gives up its place in the queue of page fetches, if it has one. */
+/* Releases the fill's slot in the queue of page fetches, if it holds one. */
 void gb_origin_paging_release(struct gb_origin_fill *fill);
 
 enum gb_origin_paging_verdict {
-    GB_ORIGIN_PAGING_PLAIN, /* the response is handled like any other */
-    GB_ORIGIN_PAGING_TAKEN, /* the followers have been told; the transfer may be another fill's */
+    GB_ORIGIN_PAGING_PLAIN, /* the caller handles the response like any other */
+    GB_ORIGIN_PAGING_TAKEN, /* already published; the transfer may have moved to another fill */
     GB_ORIGIN_PAGING_ABORT,
 };
 
-/* The head has been read. The caller holds a reference to the fill. */
+/* Decides from the response's headers whether it supplies a page or a record, and starts storing
+ * those. The caller holds a reference to the fill. */
 enum gb_origin_paging_verdict gb_origin_paging_take_head(struct gb_origin_fill *fill);
 
-/* The store did not take the fill's page: reading ahead pauses. */
+/* If the fill is for a page: reports that the store did not take it, which pauses read-ahead. */
 void gb_origin_paging_note_unstored(struct gb_origin_fill *fill);
 
 #endif

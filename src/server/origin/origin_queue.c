@@ -1,53 +1,58 @@
-/* The queue of page fetches: see origin_queue.h. */
+/* Queues page fetches while memory is short. See origin_queue.h. */
 #include "server/origin/origin_queue.h"
 
 #include "base/assert.h"
 #include "base/bits.h"
 
-#define GUARANTEED_IN_ALL   8u
+/* Guaranteed slots: the total that the loops divide, and the minimum for each loop. */
+#define GUARANTEED_TOTAL    8u
 #define GUARANTEED_LOOP_MIN 2u
-#define CALL_VALID_MS       1000
+#define WAKE_VALID_MS       1000
 
 static bool is_empty(const struct gb_origin_queue *queue)
 {
     return queue->ends.next == &queue->ends;
 }
 
-static bool has_spare_place(const struct gb_origin_queue *queue)
+/* Returns whether spare memory covers one more fetch, after those of the woken tickets. */
+static bool has_spare_slot(const struct gb_origin_queue *queue)
 {
     return gb_limits_spare(queue->loop->limits, GB_LIMITS_FOR_COPY) >=
            (uint64_t)(queue->called + 1) * GB_ORIGIN_QUEUE_FETCH_BYTES;
 }
 
-static bool has_place(const struct gb_origin_queue *queue)
+static bool has_slot(const struct gb_origin_queue *queue)
 {
-    return queue->running + queue->called < queue->guaranteed || has_spare_place(queue);
+    return queue->running + queue->called < queue->guaranteed || has_spare_slot(queue);
 }
 
-static void arm(struct gb_origin_queue *queue)
+/* Schedules the next tick if tickets are waiting or slots are reserved. */
+static void arm_tick(struct gb_origin_queue *queue)
 {
     if (!gb_wheel_is_armed(&queue->tick) && (!is_empty(queue) || queue->called > 0)) {
         gb_loop_arm(queue->loop, &queue->tick, queue->loop->now_ms + GB_WHEEL_TICK_MS);
     }
 }
 
-static void call_waiters(struct gb_origin_queue *queue)
+/* Wakes tickets in order while slots are available, and reserves a slot for each. */
+static void wake_waiters(struct gb_origin_queue *queue)
 {
-    while (!is_empty(queue) && has_place(queue)) {
+    while (!is_empty(queue) && has_slot(queue)) {
         struct gb_origin_ticket *ticket = queue->ends.next;
         gb_origin_queue_cancel(ticket);
-        ticket->called_until_ms = queue->loop->now_ms + CALL_VALID_MS;
+        ticket->called_until_ms = queue->loop->now_ms + WAKE_VALID_MS;
         queue->called++;
         ticket->wake(ticket->arg);
     }
-    arm(queue);
+    arm_tick(queue);
 }
 
+/* Drops the reservations that woken tickets have not used, and wakes further tickets. */
 static void on_tick(struct gb_deadline *tick)
 {
     struct gb_origin_queue *queue = (void *)((char *)tick - offsetof(struct gb_origin_queue, tick));
     queue->called = 0;
-    call_waiters(queue);
+    wake_waiters(queue);
 }
 
 void gb_origin_queue_init(struct gb_origin_queue *queue, struct gb_loop *loop, unsigned loops)
@@ -56,7 +61,7 @@ void gb_origin_queue_init(struct gb_origin_queue *queue, struct gb_loop *loop, u
         .loop = loop,
         .ends = {.next = &queue->ends, .prev = &queue->ends},
         .tick = {.fire = on_tick},
-        .guaranteed = (unsigned)gb_max(GUARANTEED_LOOP_MIN, GUARANTEED_IN_ALL / loops),
+        .guaranteed = (unsigned)gb_max(GUARANTEED_LOOP_MIN, GUARANTEED_TOTAL / loops),
     };
 }
 
@@ -67,17 +72,19 @@ void gb_origin_queue_fini(struct gb_origin_queue *queue)
     gb_wheel_drop(&queue->loop->wheel, &queue->tick);
 }
 
-static bool admit(struct gb_origin_queue *queue, struct gb_origin_ticket *ticket)
+/* Returns whether the fetch may start now. If not, appends its ticket, if any, to the queue. */
+static bool admit_or_enqueue(struct gb_origin_queue *queue, struct gb_origin_ticket *ticket)
 {
     if (ticket == NULL) {
-        return is_empty(queue) && has_spare_place(queue);
+        return is_empty(queue) && has_spare_slot(queue);
     }
+    /* A ticket that was woken recently goes first, even if a tick has dropped its reservation. */
     if (queue->loop->now_ms < ticket->called_until_ms) {
         ticket->called_until_ms = 0;
         queue->called -= queue->called > 0;
         return true;
     }
-    if (is_empty(queue) && has_place(queue)) {
+    if (is_empty(queue) && has_slot(queue)) {
         return true;
     }
     if (ticket->next == NULL) {
@@ -85,14 +92,14 @@ static bool admit(struct gb_origin_queue *queue, struct gb_origin_ticket *ticket
         ticket->prev = queue->ends.prev;
         ticket->prev->next = ticket;
         queue->ends.prev = ticket;
-        arm(queue);
+        arm_tick(queue);
     }
     return false;
 }
 
 bool gb_origin_queue_enter(struct gb_origin_queue *queue, struct gb_origin_ticket *ticket)
 {
-    if (!admit(queue, ticket)) {
+    if (!admit_or_enqueue(queue, ticket)) {
         return false;
     }
     gb_limits_take_anyway(queue->loop->limits, GB_ORIGIN_QUEUE_FETCH_BYTES);
@@ -105,7 +112,7 @@ void gb_origin_queue_release(struct gb_origin_queue *queue)
     GB_ASSERT(queue->running > 0);
     queue->running--;
     gb_loop_give_bytes(queue->loop, GB_ORIGIN_QUEUE_FETCH_BYTES);
-    call_waiters(queue);
+    wake_waiters(queue);
 }
 
 void gb_origin_queue_cancel(struct gb_origin_ticket *ticket)

@@ -1,14 +1,15 @@
 /*
- * The queue of page fetches that wait for memory.
+ * Limits the page fetches of a loop to the memory that is available, and queues the rest.
  *
- * Each fetch costs GB_ORIGIN_QUEUE_FETCH_BYTES of the network budget. A few run on every loop
- * however short the budget is. Further ones wait in the order of their arrival, and a new fetch
- * never passes a waiting one, so a stream of pages cannot starve other clients.
+ * Each running fetch holds a *slot*, which costs GB_ORIGIN_QUEUE_FETCH_BYTES of the network budget.
+ * Every loop has a few guaranteed slots, however short the budget is. Further fetches wait in the
+ * order of their arrival, and a new fetch never passes a waiting one, so a stream of pages cannot
+ * starve other clients.
  *
- * A waiting request is called, not handed its place: it may no longer need one, or its client may
- * have stopped reading. The place is held for it until the next timer tick.
+ * A waiting request is woken to try again, rather than given a slot: it may no longer need one, or
+ * its client may have stopped reading. The slot is reserved for it until the next timer tick.
  *
- * Threads: one queue belongs to one loop.
+ * Threads: each queue belongs to one loop.
  */
 #ifndef GB_SERVER_ORIGIN_QUEUE_H
 #define GB_SERVER_ORIGIN_QUEUE_H
@@ -17,33 +18,36 @@
 
 #define GB_ORIGIN_QUEUE_FETCH_BYTES 131072u /* a fill with its headers, and libcurl's buffers */
 
-/* A request's place in the queue. Embedded; initially zero, apart from `wake` and `arg`. */
+/* A request's position in the queue. The request embeds it, zeroed except for `wake` and `arg`. */
 struct gb_origin_ticket {
-    struct gb_origin_ticket *next; /* NULL: it does not wait */
+    struct gb_origin_ticket *next; /* NULL: the request is not waiting */
     struct gb_origin_ticket *prev;
-    int64_t called_until_ms; /* it may pass the queue until then */
-    void (*wake)(void *arg); /* must not call the queue */
+    int64_t called_until_ms; /* after a wake, it may bypass the queue until this time */
+    void (*wake)(void *arg); /* must not call the queue's functions */
     void *arg;
 };
 
 struct gb_origin_queue {
     struct gb_loop *loop;
-    struct gb_origin_ticket ends; /* head of a circular list */
-    struct gb_deadline tick;      /* memory that others free is noticed by polling */
+    struct gb_origin_ticket ends; /* the sentinel of a circular list */
+    struct gb_deadline tick;      /* polls for memory that other code has freed */
+    /* How many slots are granted even without spare memory. */
     unsigned guaranteed;
     unsigned running;
-    unsigned called; /* since the last tick, and not yet running */
+    unsigned called; /* tickets woken since the last tick that have not taken a slot yet */
 };
 
 void gb_origin_queue_init(struct gb_origin_queue *queue, struct gb_loop *loop, unsigned loops);
-/* No ticket may wait any more. */
+/* Stops the queue's timer. No ticket may be waiting. */
 void gb_origin_queue_fini(struct gb_origin_queue *queue);
 
-/* Takes a place for a fetch. False: the ticket waits, and will be woken to try again. Without a
- * ticket the caller does not wait, and gets a place only if memory is spare. */
+/* Takes a slot for a fetch. Returns false if there is none: the ticket then waits, and is woken to
+ * try again. With a NULL ticket the caller does not wait, and gets a slot only if no ticket waits
+ * and memory is spare. */
 bool gb_origin_queue_enter(struct gb_origin_queue *queue, struct gb_origin_ticket *ticket);
+/* Frees a slot, and wakes waiting tickets. */
 void gb_origin_queue_release(struct gb_origin_queue *queue);
-/* Harmless for a ticket that does not wait. */
+/* Removes the ticket from its queue. Does nothing if it is not waiting. */
 void gb_origin_queue_cancel(struct gb_origin_ticket *ticket);
 
 #endif

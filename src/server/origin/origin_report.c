@@ -1,4 +1,6 @@
-/* Why the origin failed: see origin_report.h. */
+/*
+ * Classifies failed requests to the origin, and logs them at a limited rate. See origin_report.h.
+ */
 #include "server/origin/origin_report.h"
 
 #include <stdio.h>
@@ -7,9 +9,9 @@
 #include "server/loop/log.h"
 #include "server/origin/origin_internal.h"
 
-#define PAUSE_MS 10000
+#define LOG_INTERVAL_MS 10000
 
-static const char *const names[GB_ORIGIN_REASONS] = {
+static const char *const reason_names[GB_ORIGIN_REASONS] = {
     [GB_ORIGIN_REASON_REFUSED] = "refused",
     [GB_ORIGIN_REASON_UNREACHABLE] = "unreachable",
     [GB_ORIGIN_REASON_NAME] = "unknown_name",
@@ -21,13 +23,13 @@ static const char *const names[GB_ORIGIN_REASONS] = {
     [GB_ORIGIN_REASON_STATUS] = "error_status",
 };
 
-static enum gb_origin_reason reason_of(CURL *easy, CURLcode code)
+static enum gb_origin_reason classify_failure(CURL *easy, CURLcode code)
 {
-    long fault = 0;
+    long os_error = 0;
     switch (code) {
     case CURLE_COULDNT_CONNECT:
-        (void)curl_easy_getinfo(easy, CURLINFO_OS_ERRNO, &fault);
-        return fault == ECONNREFUSED ? GB_ORIGIN_REASON_REFUSED : GB_ORIGIN_REASON_UNREACHABLE;
+        (void)curl_easy_getinfo(easy, CURLINFO_OS_ERRNO, &os_error);
+        return os_error == ECONNREFUSED ? GB_ORIGIN_REASON_REFUSED : GB_ORIGIN_REASON_UNREACHABLE;
     case CURLE_COULDNT_RESOLVE_HOST:
         return GB_ORIGIN_REASON_NAME;
     case CURLE_PEER_FAILED_VERIFICATION:
@@ -49,8 +51,9 @@ static enum gb_origin_reason reason_of(CURL *easy, CURLcode code)
     }
 }
 
-/* libcurl's words, unless they are about a callback of ours. */
-static const char *explain(const struct gb_origin_fill *fill, CURLcode code)
+/* Returns the text for the log: libcurl's message, unless that would only report that one of our
+ * callbacks ended the transfer. */
+static const char *describe_failure(const struct gb_origin_fill *fill, CURLcode code)
 {
     switch (code) {
     case CURLE_ABORTED_BY_CALLBACK:
@@ -65,26 +68,27 @@ static const char *explain(const struct gb_origin_fill *fill, CURLcode code)
     }
 }
 
-/* The target is left out: it may hold a signature or a session. */
+/* The log line omits the request target, which may contain a signature or a session id. */
 void gb_origin_report(struct gb_origin_fill *fill, CURLcode code)
 {
     struct gb_origin_reports *reports = &fill->origin->reports;
     const int status = fill->head.cache.status;
     const enum gb_origin_reason reason = fill->paging.role == GB_ORIGIN_ROLE_PAGE && status >= 400
                                              ? GB_ORIGIN_REASON_STATUS
-                                             : reason_of(fill->transfer.easy, code);
+                                             : classify_failure(fill->transfer.easy, code);
     int64_t now_ms = fill->loop->now_ms;
     int64_t next_ms = atomic_load(&reports->next_ms[reason]);
     (void)atomic_fetch_add(&reports->unreported[reason], 1);
-    if (now_ms < next_ms ||
-        !atomic_compare_exchange_strong(&reports->next_ms[reason], &next_ms, now_ms + PAUSE_MS)) {
+    /* Of the loops that find a line due, only the one that advances the time logs it. */
+    if (now_ms < next_ms || !atomic_compare_exchange_strong(&reports->next_ms[reason], &next_ms,
+                                                            now_ms + LOG_INTERVAL_MS)) {
         return;
     }
     char text[64];
     (void)snprintf(text, sizeof(text), "the origin responded with status %d", status);
-    const char *error = reason == GB_ORIGIN_REASON_STATUS ? text : explain(fill, code);
+    const char *error = reason == GB_ORIGIN_REASON_STATUS ? text : describe_failure(fill, code);
     const struct gb_log_field fields[] = {
-        GB_LOG_TEXT("reason", names[reason]),
+        GB_LOG_TEXT("reason", reason_names[reason]),
         GB_LOG_TEXT("error", error),
         GB_LOG_NUMBER("requests", atomic_exchange(&reports->unreported[reason], 0)),
     };

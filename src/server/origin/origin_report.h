@@ -1,7 +1,7 @@
 /*
- * Why the origin failed, for the log: a line per reason every ten seconds at most.
+ * Logs why requests to the origin fail: at most one line for each reason every ten seconds.
  *
- * Threads: the fill's home loop. The counts are shared by all loops, and order nothing.
+ * Threads: the fill's home loop. All loops share the counters, which guard no other data.
  */
 #ifndef GB_SERVER_ORIGIN_REPORT_H
 #define GB_SERVER_ORIGIN_REPORT_H
@@ -23,25 +23,27 @@ enum gb_origin_reason {
     GB_ORIGIN_REASON_TIMEOUT,
     GB_ORIGIN_REASON_DISCONNECTED,
     GB_ORIGIN_REASON_INVALID,
-    GB_ORIGIN_REASON_STATUS, /* of a page, which no client gets to see */
+    GB_ORIGIN_REASON_STATUS, /* an error status for a page, which no client sees */
     GB_ORIGIN_REASONS,
 };
 
 struct gb_origin_reports {
+    /* For each reason: the earliest time of the next line, and the failures since the last. */
     _Atomic int64_t next_ms[GB_ORIGIN_REASONS];
     _Atomic uint64_t unreported[GB_ORIGIN_REASONS];
 };
 
-/* How a fill's request has fared. */
+/* How far a fill's request has got, and libcurl's error text if it failed. */
 struct gb_origin_attempt {
-    bool once;            /* it may not be repeated */
-    bool sent;            /* it may have reached the origin */
-    bool plain;           /* a GET without a body, tried once so far: another can have its handle */
-    curl_socket_t socket; /* of the response, once libcurl has given it up; or CURL_SOCKET_BAD */
+    bool once;  /* the request is unsafe, so it must not be sent twice */
+    bool sent;  /* the request may have reached the origin */
+    bool plain; /* a GET without a body that was not retried: its handle may be reused */
+    /* The response's socket, once libcurl has stopped polling it; otherwise CURL_SOCKET_BAD. */
+    curl_socket_t socket;
     char error[CURL_ERROR_SIZE];
 };
 
-/* Before the transfer is closed. */
+/* Counts a failure, and logs it if a line is due. Call it before the transfer is closed. */
 void gb_origin_report(struct gb_origin_fill *fill, CURLcode code);
 
 #endif

@@ -1,4 +1,7 @@
-/* The request of a fill, as libcurl sends it: fields, options, and a body if it has one. */
+/*
+ * Builds a fill's request for libcurl: its headers, its options and its body, if it has one. Also
+ * recycles libcurl's handles.
+ */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -8,15 +11,16 @@
 #include "proto/http/http_date.h"
 #include "server/origin/origin_internal.h"
 
-#define BODY_BYTES 65536u /* on their way from the client */
-#define BODY_LEAST 4096u
+#define BODY_BYTES 65536u /* the buffer for a request body; BODY_MIN if memory is short */
+#define BODY_MIN   4096u
 
-/* What libcurl receives at once. It copies as much when a full window pauses it, which never
- * happens to a page whose window was reserved. */
+/* The size of libcurl's receive buffer. libcurl copies up to this much when a full window pauses
+ * it. That never happens to a page with a whole-page window, which therefore gets a larger
+ * buffer. */
 #define RECEIVE_BYTES      32768L
 #define PAGE_RECEIVE_BYTES 65536L
 
-/* ---- fields -------------------------------------------------------------------------------- */
+/* ---- headers -------------------------------------------------------------------------------- */
 
 static int add_text(struct gb_origin_fill *fill, const char *text)
 {
@@ -28,7 +32,7 @@ static int add_text(struct gb_origin_fill *fill, const char *text)
     return GOBLIN_OK;
 }
 
-/* To libcurl "Name:" means no such field, and "Name;" an empty one. */
+/* Adds one header. To libcurl, "Name:" means to omit the header, and "Name;" to send it empty. */
 static int add_field(struct gb_origin_fill *fill, struct gb_http_text name,
                      struct gb_http_text value)
 {
@@ -42,6 +46,7 @@ static int add_field(struct gb_origin_fill *fill, struct gb_http_text name,
     return rc;
 }
 
+/* Adds all headers in `lines`, except the internal one with an S3 client's access key. */
 static int add_lines(struct gb_origin_fill *fill, struct gb_http_text lines)
 {
     struct gb_http_text name;
@@ -56,8 +61,9 @@ static int add_lines(struct gb_origin_fill *fill, struct gb_http_text lines)
     return rc;
 }
 
-/* The date goes back as it came: some origins compare the text. Pages go by the ETag alone,
- * since a date misses a second change within its second. */
+/* Adds the conditions that revalidate the stale response. The date is sent exactly as it was
+ * received, because some origins compare the text. A record is validated by its ETag alone, since a
+ * date misses a second change within the same second. */
 static int add_validators(struct gb_origin_fill *fill)
 {
     const struct gb_http_text date =
@@ -73,42 +79,45 @@ static int add_validators(struct gb_origin_fill *fill)
     return rc;
 }
 
-static int add_fields(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *ask)
+static int add_fields(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args)
 {
-    int rc = add_lines(fill, ask->lines);
-    rc = rc < 0 ? rc : add_lines(fill, ask->extra);
-    rc = rc < 0 ? rc : add_lines(fill, ask->range);
+    int rc = add_lines(fill, args->lines);
+    rc = rc < 0 ? rc : add_lines(fill, args->extra);
+    rc = rc < 0 ? rc : add_lines(fill, args->range);
     if (rc >= 0) {
         rc = fill->request.conditions == GB_ORIGIN_CONDITIONS_STORED
                  ? add_validators(fill)
-                 : add_lines(fill, ask->conditions);
+                 : add_lines(fill, args->conditions);
     }
+    /* Suppress the Accept and Expect headers that libcurl would add by itself. */
     if (rc >= 0 && fill->origin->options.proxy &&
-        gb_origin_head_find(ask->lines, GB_HTTP_TEXT("Accept")).at == NULL) {
+        gb_origin_head_find(args->lines, GB_HTTP_TEXT("Accept")).at == NULL) {
         rc = add_text(fill, "Accept:");
     }
-    bool expects = gb_origin_head_find(ask->lines, GB_HTTP_TEXT("Expect")).at != NULL;
-    fill->transfer.body.expects = expects && ask->has_body;
+    bool expects = gb_origin_head_find(args->lines, GB_HTTP_TEXT("Expect")).at != NULL;
+    fill->transfer.body.expects = expects && args->has_body;
     return rc < 0 || expects ? rc : add_text(fill, "Expect:");
 }
 
 /* ---- the body ------------------------------------------------------------------------------ */
 
-/* CURLOPT_READFUNCTION */
-static size_t give_body(char *to, size_t size, size_t count, void *arg)
+/* Gives buffered body bytes to libcurl, or pauses the upload until the client sends more
+ * (CURLOPT_READFUNCTION). */
+static size_t on_read_body(char *to, size_t size, size_t count, void *arg)
 {
     struct gb_origin_fill *fill = arg;
     struct gb_origin_body *body = &fill->transfer.body;
     size_t len = gb_min(size * count, body->len - body->at);
     if (len == 0 && !body->ended) {
         body->starved = true;
-        gb_wheel_drop(&fill->loop->wheel,
-                      &fill->transfer.deadline); /* it is not the origin that is slow */
+        /* The delay is due to the client, so stop the origin's timeout. */
+        gb_wheel_drop(&fill->loop->wheel, &fill->transfer.deadline);
         return CURL_READFUNC_PAUSE;
     }
     memcpy(to, body->bytes + body->at, len);
     body->at += len;
     gb_origin_fill_progress(fill);
+    /* The buffer is empty again: wake the client to refill it. */
     if (body->at == body->len) {
         body->at = body->len = 0;
         (void)pthread_mutex_lock(&fill->lock);
@@ -118,12 +127,13 @@ static size_t give_body(char *to, size_t size, size_t count, void *arg)
     return len;
 }
 
+/* Allocates the buffer for a request body of `length` bytes, and makes libcurl upload from it. */
 static int prepare_body(struct gb_origin_fill *fill, uint64_t length)
 {
     struct gb_limits *limits = fill->loop->limits;
     size_t bytes = (size_t)gb_max(1, gb_min(length, BODY_BYTES));
     if (!gb_limits_take_spare(limits, bytes, GB_LIMITS_FOR_SPEED)) {
-        bytes = gb_min(bytes, BODY_LEAST);
+        bytes = gb_min(bytes, BODY_MIN);
         gb_limits_take_anyway(limits, bytes);
     }
     fill->transfer.body.bytes = malloc(bytes);
@@ -132,13 +142,14 @@ static int prepare_body(struct gb_origin_fill *fill, uint64_t length)
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_UPLOAD_BUFFERSIZE, (long)bytes);
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_INFILESIZE_LARGE,
                            length > INT64_MAX ? (curl_off_t)-1 : (curl_off_t)length);
-    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_READFUNCTION, give_body);
+    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_READFUNCTION, on_read_body);
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_READDATA, fill);
     fill->transfer.body.ended = length == 0;
     return fill->transfer.body.bytes != NULL ? GOBLIN_OK : -ENOMEM;
 }
 
-static void feed(struct gb_origin_fill *fill)
+/* Resumes an upload that was paused for lack of body bytes. */
+static void resume_upload(struct gb_origin_fill *fill)
 {
     if (fill->transfer.body.starved && fill->transfer.easy != NULL) {
         fill->transfer.body.starved = false;
@@ -156,7 +167,7 @@ size_t gb_origin_send(struct gb_origin_follower *follower, const void *data, siz
 {
     struct gb_origin_fill *fill = follower->fill;
     struct gb_origin_body *body = &fill->transfer.body;
-    /* After a refusal libcurl sends no more. */
+    /* Drop the bytes if the transfer has ended. After a refusal, too, libcurl sends no more. */
     if (fill->transfer.easy == NULL || gb_origin_refuses_body(follower)) {
         return len;
     }
@@ -169,22 +180,27 @@ size_t gb_origin_send(struct gb_origin_follower *follower, const void *data, siz
         follower->waits = true;
         (void)pthread_mutex_unlock(&fill->lock);
     }
-    feed(fill);
+    resume_upload(fill);
     return len;
 }
 
 void gb_origin_send_end(struct gb_origin_follower *follower)
 {
     follower->fill->transfer.body.ended = true;
-    feed(follower->fill);
+    resume_upload(follower->fill);
 }
 
 /* ---- options ------------------------------------------------------------------------------- */
 
-/* CURLOPT_PREREQFUNCTION: the request is about to be sent. When a kept connection closes without an
- * answer libcurl sends it again, whatever its method, though the origin may have carried it out.
- * libcurl 7.88 and 8.22 also pick idle connections that are already closed. The transfer is then
- * stopped before it has sent anything, and the loop restarts it on a new connection. */
+/*
+ * Runs just before each attempt to send the request (CURLOPT_PREREQFUNCTION), and aborts the
+ * attempt in two cases:
+ *
+ * - When a reused connection closes without a response, libcurl sends the request again, whatever
+ *   its method, although the origin may have executed it. An unsafe request fails instead.
+ * - libcurl 7.88 and 8.22 also pick idle connections that are already closed. The transfer is then
+ *   stopped before it has sent anything, and the loop restarts it on a new connection.
+ */
 /* NOLINTNEXTLINE(readability-non-const-parameter): the signature is libcurl's */
 static int before_sending(void *arg, char *peer, char *local, int peer_port, int local_port)
 {
@@ -203,6 +219,7 @@ static int before_sending(void *arg, char *peer, char *local, int peer_port, int
             return CURL_PREREQFUNC_ABORT;
         }
     }
+    /* Restart only once, and not if an earlier attempt may have consumed part of the body. */
     bool may_restart = handle->connection == GB_ORIGIN_CONNECTION_ANY &&
                        (!attempt->sent || fill->transfer.body.bytes == NULL);
     if (may_restart && gb_origin_loop_is_dead(fill->at, local_port)) {
@@ -212,14 +229,15 @@ static int before_sending(void *arg, char *peer, char *local, int peer_port, int
     }
     attempt->sent = true;
     if (attempt->once) {
-        gb_origin_fill_progress(fill); /* a write may have a longer time limit from now on */
+        gb_origin_fill_progress(fill); /* a write may have a longer timeout from now on */
     }
     return CURL_PREREQFUNC_OK;
 }
 
-/* libcurl keeps the certificates of a file for a loop's later connections, but only if it is given
- * no directory beside the file. */
-static void set_authorities(CURL *easy, const char *file)
+/* Sets the certificates to trust: `file`, or libcurl's default bundle. libcurl caches a file's
+ * certificates for the loop's later connections only if no certificate directory is set, so the
+ * directory is cleared whenever there is a file. */
+static void set_trusted_certificates(CURL *easy, const char *file)
 {
     char *bundle = NULL;
     if (file != NULL) {
@@ -230,46 +248,48 @@ static void set_authorities(CURL *easy, const char *file)
     (void)curl_easy_setopt(easy, CURLOPT_CAPATH, NULL);
 }
 
-/* Those that all requests share. */
+/* Sets the options that all requests share. */
 static void set_options(const struct gb_origin_options *options, struct gb_origin_handle *handle)
 {
     CURL *easy = handle->easy;
     (void)curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L);
     (void)curl_easy_setopt(easy, CURLOPT_PATH_AS_IS, 1L);
-    (void)curl_easy_setopt(easy, CURLOPT_PROXY, ""); /* whatever the environment says */
+    (void)curl_easy_setopt(easy, CURLOPT_PROXY, ""); /* ignore proxy variables in the environment */
     (void)curl_easy_setopt(easy, CURLOPT_HTTP_VERSION, CURL_HTTP_VERSION_1_1);
-    if (options->redirects > 0) { /* otherwise the scheme is the origin's, which was checked */
+    if (options->redirects > 0) { /* otherwise only the origin's checked scheme is used */
         (void)curl_easy_setopt(easy, CURLOPT_REDIR_PROTOCOLS_STR, "http,https");
         (void)curl_easy_setopt(easy, CURLOPT_FOLLOWLOCATION, 1L);
     }
     (void)curl_easy_setopt(easy, CURLOPT_MAXREDIRS, (long)options->redirects);
     (void)curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, (long)options->timeout_ms);
 #if LIBCURL_VERSION_NUM >= 0x075700
-    /* Without it, ending a transfer waits for the thread that resolves its name. */
+    /* Without this option, ending a transfer waits for the thread that resolves its host name. */
     (void)curl_easy_setopt(easy, CURLOPT_QUICK_EXIT, 1L);
 #endif
-    (void)curl_easy_setopt(easy, CURLOPT_EXPECT_100_TIMEOUT_MS, 1L); /* the body is coming anyway */
+    /* Do not wait for a 100 Continue: the client is sending the body anyway. */
+    (void)curl_easy_setopt(easy, CURLOPT_EXPECT_100_TIMEOUT_MS, 1L);
     (void)curl_easy_setopt(easy, CURLOPT_PREREQFUNCTION, before_sending);
     (void)curl_easy_setopt(easy, CURLOPT_PREREQDATA, handle);
-    set_authorities(easy, options->ca_file);
+    set_trusted_certificates(easy, options->ca_file);
     gb_origin_fill_attach(handle);
 }
 
-/* libcurl would escape or refuse some targets that a proxy has to pass on as they came. */
+/* Sets the request's URL. A proxy sets the request target separately, because libcurl would escape
+ * or refuse some targets that a proxy must forward unchanged. */
 static int set_target(struct gb_origin_fill *fill, const char *path)
 {
     const struct gb_origin *origin = fill->origin;
-    const char *front = origin->base;
+    const char *prefix = origin->base;
     CURLoption option = CURLOPT_URL;
     if (origin->options.proxy) {
         if (curl_easy_setopt(fill->transfer.easy, CURLOPT_URL, origin->base) != CURLE_OK) {
             return -ENOMEM;
         }
-        front = strcmp(path, "*") == 0 ? "" : gb_origin_url_path(gb_origin_base(origin)).at;
+        prefix = strcmp(path, "*") == 0 ? "" : gb_origin_url_path(gb_origin_base(origin)).at;
         option = CURLOPT_REQUEST_TARGET;
     }
     char *text = NULL;
-    if (asprintf(&text, "%s%s", front, path) < 0) {
+    if (asprintf(&text, "%s%s", prefix, path) < 0) {
         return -ENOMEM;
     }
     CURLcode code = curl_easy_setopt(fill->transfer.easy, option, text);
@@ -277,20 +297,20 @@ static int set_target(struct gb_origin_fill *fill, const char *path)
     return code == CURLE_OK ? GOBLIN_OK : -ENOMEM;
 }
 
-const char *gb_origin_method(const struct gb_origin_fetch_args *ask)
+const char *gb_origin_method(const struct gb_origin_fetch_args *args)
 {
-    return ask->method != NULL ? ask->method : ask->role == GB_ORIGIN_ROLE_HEAD ? "HEAD" : "GET";
+    return args->method != NULL ? args->method : args->role == GB_ORIGIN_ROLE_HEAD ? "HEAD" : "GET";
 }
 
-/* Returns NULL if memory is short. */
-static CURL *take_handle(struct gb_origin_fill *fill)
+/* Assigns a spare or new handle to the fill. Returns its easy handle, or NULL if out of memory. */
+static CURL *acquire_handle(struct gb_origin_fill *fill)
 {
-    struct gb_origin_loop *at = fill->at;
+    struct gb_origin_loop *home = fill->at;
     struct gb_origin_handle *handle = NULL;
-    if (at->spare.count > 0) {
-        handle = at->spare.handles[--at->spare.count];
-    } else if ((handle = gb_origin_loop_create_handle(at)) != NULL) {
-        set_options(&at->origin->options, handle);
+    if (home->spare.count > 0) {
+        handle = home->spare.handles[--home->spare.count];
+    } else if ((handle = gb_origin_loop_create_handle(home)) != NULL) {
+        set_options(&home->origin->options, handle);
     } else {
         return NULL;
     }
@@ -298,29 +318,29 @@ static CURL *take_handle(struct gb_origin_fill *fill)
     return handle->easy;
 }
 
-int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *ask)
+int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args)
 {
-    fill->transfer.easy = take_handle(fill);
-    int rc = fill->transfer.easy == NULL ? -ENOMEM : add_fields(fill, ask);
-    rc = rc < 0 ? rc : set_target(fill, ask->path);
-    if (rc >= 0 && ask->has_body) {
-        rc = prepare_body(fill, ask->body_bytes);
+    fill->transfer.easy = acquire_handle(fill);
+    int rc = fill->transfer.easy == NULL ? -ENOMEM : add_fields(fill, args);
+    rc = rc < 0 ? rc : set_target(fill, args->path);
+    if (rc >= 0 && args->has_body) {
+        rc = prepare_body(fill, args->body_bytes);
     }
     if (rc < 0) {
         return rc;
     }
-    fill->transfer.attempt.once = ask->unsafe;
+    fill->transfer.attempt.once = args->unsafe;
     fill->transfer.attempt.socket = CURL_SOCKET_BAD;
-    fill->transfer.attempt.plain = ask->method == NULL && ask->role != GB_ORIGIN_ROLE_HEAD;
+    fill->transfer.attempt.plain = args->method == NULL && args->role != GB_ORIGIN_ROLE_HEAD;
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FORBID_REUSE,
-                           (long)(ask->afterwards == GB_ORIGIN_CLOSE_CONNECTION));
+                           (long)(args->afterwards == GB_ORIGIN_CLOSE_CONNECTION));
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_HTTPHEADER, fill->transfer.fields);
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_BUFFERSIZE,
                            fill->window.bytes != NULL ? PAGE_RECEIVE_BYTES : RECEIVE_BYTES);
-    if (strcmp(gb_origin_method(ask), "HEAD") == 0) {
+    if (strcmp(gb_origin_method(args), "HEAD") == 0) {
         (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_NOBODY, 1L);
-    } else if (ask->method != NULL && curl_easy_setopt(fill->transfer.easy, CURLOPT_CUSTOMREQUEST,
-                                                       ask->method) != CURLE_OK) {
+    } else if (args->method != NULL && curl_easy_setopt(fill->transfer.easy, CURLOPT_CUSTOMREQUEST,
+                                                        args->method) != CURLE_OK) {
         return -ENOMEM;
     }
     return GOBLIN_OK;
@@ -331,6 +351,7 @@ void gb_origin_request_close(struct gb_origin_fill *fill)
     struct gb_origin_spare_handles *spare = &fill->at->spare;
     struct gb_origin_handle *handle = gb_origin_loop_handle(fill->transfer.easy);
     (void)curl_multi_remove_handle(fill->at->multi, fill->transfer.easy);
+    /* Reuse the handle only after a plain GET that completed. */
     if (fill->transfer.attempt.plain && fill->window.flow == GB_ORIGIN_FLOW_COMPLETE &&
         spare->count < sizeof(spare->handles) / sizeof(struct gb_origin_handle *)) {
         handle->fill = NULL;

@@ -1,4 +1,7 @@
-/* What differs for an S3 origin: see origin_s3.h. */
+/*
+ * Applies --s3-ttl to responses, and purges the keys that an S3 write may have changed. See
+ * origin_s3.h.
+ */
 #include "server/origin/origin_s3.h"
 
 #include <stdlib.h>
@@ -24,10 +27,12 @@ void gb_origin_s3_adjust(const struct gb_origin_options *options, struct gb_orig
     cache->control.max_age_s = lifetime_s;
     cache->control.no_cache = lifetime_s == 0;
     cache->control.must_revalidate = true;
-    cache->control.stale_if_error_s = GB_ORIGIN_COPY_KEEP_S; /* only keeps it: see the line above */
+    /* This only keeps the copy in the store: must_revalidate prevents serving it stale. */
+    cache->control.stale_if_error_s = GB_ORIGIN_COPY_KEEP_S;
     cache->control.no_store = given.no_store || (cache->status != 200 && cache->status != 206);
     head->varies = head->gateway = true;
-    head->sets_cookie = false; /* readers share only the body */
+    /* Readers share only the body, so a cookie does not prevent storing. */
+    head->sets_cookie = false;
 }
 
 void gb_origin_s3_limit(const struct gb_origin_options *options, struct gb_cache_response *cache)
@@ -51,16 +56,20 @@ static _Atomic int64_t *unsettled_until(struct gb_origin *origin, const char *ke
 bool gb_origin_s3_may_cache(struct gb_origin *origin, struct gb_http_text path, int64_t now_ms)
 {
     const size_t prefix_len = gb_min(gb_s3_target_bucket_len(path) + 1, path.len);
+    /* A raw `+` is ambiguous: Amazon reads it as a blank, and MinIO as a plus. */
     if (gb_s3_target_has_plus(path)) {
         return false;
     }
-    /* Without a TTL the origin is asked anyway. For the slashes, see purge_object. */
+    /* Without a TTL every read is checked with the origin anyway. With one, bypass the cache for
+     * unsettled keys and buckets, and for keys that begin with two slashes, which purge_object does
+     * not always cover. */
     return origin->options.s3_ttl_ms == 0 ||
            ((path.len < prefix_len + 2 || memcmp(path.at + prefix_len, "//", 2) != 0) &&
             now_ms >= atomic_load(unsettled_until(origin, path.at, path.len)) &&
             now_ms >= atomic_load(unsettled_until(origin, path.at, prefix_len)));
 }
 
+/* Returns whether the request ended before its body was complete, and without a response. */
 static bool is_cut_short(const struct gb_origin_fill *fill)
 {
     return !gb_origin_has_head(fill) && fill->transfer.body.bytes != NULL &&
@@ -72,7 +81,8 @@ static bool is_bodiless(const struct gb_origin_fill *fill)
     return fill->head.length == 0 || fill->head.cache.status == 204;
 }
 
-/* The origin may still be at work if its response is missing or cut off, or a gateway gave up. */
+/* Marks the key as unsettled if the origin may still be executing the write: its response is
+ * missing or cut off, or a gateway gave up on it (502 or 504). */
 static void unsettle_if_unknown(const struct gb_origin_fill *fill, const char *key, size_t len)
 {
     const int status = fill->head.cache.status;
@@ -93,48 +103,51 @@ static size_t bucket_len(const struct gb_origin_fill *fill)
         (struct gb_http_text){fill->request.base.data, fill->request.base.len});
 }
 
-/* Any write to a bucket but creating it may change its objects, or who may read them. */
-static enum gb_origin_s3_scope scope_of(const struct gb_origin_fill *fill,
-                                        const struct gb_origin_fetch_args *ask)
+/* Returns which keys an unsafe request may change. Any write to a bucket, except creating it, may
+ * change its objects or who may read them. */
+static enum gb_origin_s3_scope find_scope(const struct gb_origin_fill *fill,
+                                          const struct gb_origin_fetch_args *args)
 {
-    const char *query = strchrnul(ask->path, '?');
+    const char *query = strchrnul(args->path, '?');
+    /* The path names an object, not just a bucket. */
     if (fill->request.base.len > bucket_len(fill) + 1) {
-        /* With these, MinIO deletes a whole prefix, or unpacks an archive. */
-        bool spreads =
-            gb_origin_head_find(ask->lines, GB_HTTP_TEXT("x-minio-force-delete")).at != NULL ||
-            gb_origin_head_find(ask->lines, GB_HTTP_TEXT("x-amz-meta-snowball-auto-extract")).at !=
+        /* With these headers, MinIO deletes a whole prefix or unpacks an archive. */
+        bool affects_many =
+            gb_origin_head_find(args->lines, GB_HTTP_TEXT("x-minio-force-delete")).at != NULL ||
+            gb_origin_head_find(args->lines, GB_HTTP_TEXT("x-amz-meta-snowball-auto-extract")).at !=
                 NULL;
-        return spreads && bucket_len(fill) < GOBLIN_KEY_MAX ? GB_ORIGIN_S3_BUCKET
-                                                            : GB_ORIGIN_S3_OBJECT;
+        return affects_many && bucket_len(fill) < GOBLIN_KEY_MAX ? GB_ORIGIN_S3_BUCKET
+                                                                 : GB_ORIGIN_S3_OBJECT;
     }
     if (fill->request.base.len >= GOBLIN_KEY_MAX ||
-        (query[0] == '\0' && strcmp(ask->method, "PUT") == 0)) {
+        (query[0] == '\0' && strcmp(args->method, "PUT") == 0)) {
         return GB_ORIGIN_S3_NOTHING;
     }
-    if (query[0] == '\0' && strcmp(ask->method, "POST") == 0) {
+    if (query[0] == '\0' && strcmp(args->method, "POST") == 0) {
         return GB_ORIGIN_S3_FORM;
     }
     return strncmp(query, "?delete=", strlen("?delete=")) == 0 &&
-                   ask->body_bytes <= GB_S3_BATCH_BODY_MAX
+                   args->body_bytes <= GB_S3_BATCH_BODY_MAX
                ? GB_ORIGIN_S3_BATCH
                : GB_ORIGIN_S3_BUCKET;
 }
 
-static void keep(struct gb_origin_s3_write *write, const void *data, size_t len)
+/* Appends bytes to write->body, as far as they fit. */
+static void append_body(struct gb_origin_s3_write *write, const void *data, size_t len)
 {
     len = gb_min(len, write->body_capacity - write->body_len);
     memcpy(write->body + write->body_len, data, len);
     write->body_len += len;
 }
 
-void gb_origin_s3_begin_write(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *ask)
+void gb_origin_s3_begin_write(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args)
 {
     struct gb_origin_s3_write *write = &fill->s3;
-    const struct gb_http_text path = {ask->path, strcspn(ask->path, "?")};
-    write->scope = scope_of(fill, ask);
-    size_t bytes = write->scope == GB_ORIGIN_S3_BATCH ? ask->body_bytes
+    const struct gb_http_text path = {args->path, strcspn(args->path, "?")};
+    write->scope = find_scope(fill, args);
+    size_t bytes = write->scope == GB_ORIGIN_S3_BATCH ? args->body_bytes
                    : write->scope == GB_ORIGIN_S3_FORM
-                       ? gb_min(ask->body_bytes, GB_S3_FORM_HEAD_MAX)
+                       ? gb_min(args->body_bytes, GB_S3_FORM_HEAD_MAX)
                    : write->scope == GB_ORIGIN_S3_OBJECT && gb_s3_target_has_plus(path) ? path.len
                                                                                         : 0;
     if (bytes == 0) {
@@ -144,18 +157,19 @@ void gb_origin_s3_begin_write(struct gb_origin_fill *fill, const struct gb_origi
         write->body_capacity = bytes;
         write->body = malloc(bytes);
     }
+    /* Without a copy the keys will be unknown, so the whole bucket has to be purged. */
     if (write->body == NULL) {
         write->scope =
             bucket_len(fill) < GOBLIN_KEY_MAX ? GB_ORIGIN_S3_BUCKET : GB_ORIGIN_S3_NOTHING;
     } else if (write->scope == GB_ORIGIN_S3_OBJECT) {
-        keep(write, path.at, path.len);
+        append_body(write, path.at, path.len);
     }
 }
 
 void gb_origin_s3_note_body(struct gb_origin_fill *fill, const void *data, size_t len)
 {
     if (fill->s3.body != NULL) {
-        keep(&fill->s3, data, len);
+        append_body(&fill->s3, data, len);
     }
 }
 
@@ -165,7 +179,7 @@ bool gb_origin_s3_is_pending(const struct gb_origin_fill *fill)
            (fill->invalidation == GB_ORIGIN_INVALIDATION_DUE || fill->purges > 0);
 }
 
-/* Writes "/bucket/", and returns its length. */
+/* Writes "/bucket/" to `key`, and returns its length. */
 static size_t write_prefix(const struct gb_origin_fill *fill, char key[GOBLIN_KEY_MAX])
 {
     size_t len = bucket_len(fill);
@@ -174,6 +188,7 @@ static size_t write_prefix(const struct gb_origin_fill *fill, char key[GOBLIN_KE
     return len + 1;
 }
 
+/* Purges one key, and marks it as unsettled if the write's outcome is unknown. */
 static void purge_exactly(struct gb_origin_fill *fill, const char *key, size_t len)
 {
     unsettle_if_unknown(fill, key, len);
@@ -183,8 +198,9 @@ static void purge_exactly(struct gb_origin_fill *fill, const char *key, size_t l
     gb_origin_update_purge(fill, (struct goblin_slice){key, len}, 0);
 }
 
-/* MinIO ignores slashes at the start of a key. So the key is purged with none and with one, and
- * also as it came. */
+/* Purges an object under each spelling of its path. MinIO ignores slashes at the start of an
+ * object's key. So the key is purged with no leading slash, with one, and also as it was
+ * written. */
 static void purge_object(struct gb_origin_fill *fill, struct gb_http_text path)
 {
     char key[GOBLIN_KEY_MAX + 2];
@@ -206,7 +222,7 @@ static void purge_object(struct gb_origin_fill *fill, struct gb_http_text path)
     }
 }
 
-/* Purges each object that a canonical path may name. */
+/* Purges each object that a canonical path may name: a raw `+` can mean a plus or a blank. */
 static void purge_path(struct gb_origin_fill *fill, struct gb_http_text path)
 {
     char key[3 * GOBLIN_KEY_MAX];
@@ -218,6 +234,7 @@ static void purge_path(struct gb_origin_fill *fill, struct gb_http_text path)
     }
 }
 
+/* Purges the object that the request names. `body` holds its path if that has a raw `+`. */
 static void purge_target(struct gb_origin_fill *fill)
 {
     const struct gb_origin_s3_write *write = &fill->s3;
@@ -226,7 +243,8 @@ static void purge_target(struct gb_origin_fill *fill)
                          : (struct gb_http_text){fill->request.base.data, fill->request.base.len});
 }
 
-/* The source is "bucket/key", perhaps with a first slash and a query. */
+/* Purges the source of a copy request, given as "bucket/key" with an optional leading slash and
+ * query. */
 static void purge_copy_source(struct gb_origin_fill *fill, struct gb_http_text source)
 {
     char text[GOBLIN_KEY_MAX] = "/";
@@ -244,8 +262,8 @@ static void purge_copy_source(struct gb_origin_fill *fill, struct gb_http_text s
     }
 }
 
-/* A failed condition or a conflict shows that the cache's copy may be outdated. Amazon answers
- * If-Match on a deleted object with 404. */
+/* Purges after a 4xx response to a write of one object. A failed condition or a conflict shows that
+ * the cached copy may be outdated. Amazon responds 404 to If-Match on a deleted object. */
 static void purge_after_refusal(struct gb_origin_fill *fill)
 {
     const struct gb_http_text lines = fill->request.lines;
@@ -261,7 +279,7 @@ static void purge_after_refusal(struct gb_origin_fill *fill)
     }
 }
 
-/* `name` is not escaped. */
+/* Purges the object `name`, which is not escaped, in the bucket of the fill `arg`. */
 static void purge_key(void *arg, struct gb_http_text name)
 {
     char key[GOBLIN_KEY_MAX];
@@ -272,7 +290,8 @@ static void purge_key(void *arg, struct gb_http_text name)
     }
 }
 
-/* False: the body does not tell which keys the write changes. */
+/* Purges the keys that the body of a batch delete or a form upload names. Returns false if the body
+ * does not show which keys the write changes. */
 static bool purge_keys_in_body(struct gb_origin_fill *fill)
 {
     const struct gb_http_text body = {fill->s3.body, fill->s3.body_len};
@@ -303,7 +322,8 @@ static int delete_key(void *store, struct goblin_slice key, const struct goblin_
     return rc < 0 ? rc : 0;
 }
 
-/* On a worker. A store that cannot list its keys loses all of them. */
+/* Deletes all keys of the bucket; runs on a worker. If the store cannot list its keys, the whole
+ * store is cleared. */
 static void purge_bucket(struct gb_job *job)
 {
     const struct gb_origin_fill *fill = fill_of(job);
@@ -315,11 +335,13 @@ static void purge_bucket(struct gb_job *job)
     }
 }
 
-static void bucket_purged(struct gb_job *job)
+static void on_bucket_purged(struct gb_job *job)
 {
     gb_origin_update_purged(fill_of(job), GOBLIN_OK);
 }
 
+/* Dooms the bucket's fills and submits purge_bucket to a worker. While one of those fills is still
+ * writing, pauses and runs again. */
 static void begin_bucket_purge(struct gb_job *job)
 {
     struct gb_origin_fill *fill = fill_of(job);
@@ -327,12 +349,13 @@ static void begin_bucket_purge(struct gb_job *job)
     char key[GOBLIN_KEY_MAX];
     const struct goblin_slice prefix = {key, write_prefix(fill, key)};
     *job = gb_origin_purge_fills(fill->origin, prefix, false, &fill->s3.cutoff)
-               ? (struct gb_job){.run = purge_bucket, .done = bucket_purged}
+               ? (struct gb_job){.run = purge_bucket, .done = on_bucket_purged}
                : (struct gb_job){.run = gb_origin_purge_pause, .done = begin_bucket_purge};
     gb_work_submit(loop->work, loop, job);
 }
 
-/* The origin has not received the whole of a batch or a form, so it has changed nothing. */
+/* Returns whether the origin responded 503 before it had the whole body of a batch or a form. It
+ * has then changed nothing. */
 static bool is_throttled_early(const struct gb_origin_fill *fill)
 {
     return fill->head.cache.status == 503 && fill->s3.body_len < fill->s3.body_capacity;
@@ -342,6 +365,7 @@ void gb_origin_s3_invalidate(struct gb_origin_fill *fill)
 {
     struct gb_origin_s3_write *write = &fill->s3;
     const bool refused = fill->head.cache.status >= 400 && fill->head.cache.status < 500;
+    /* Wait for the end of the transfer, unless the headers already show the final result. */
     if (fill->invalidation != GB_ORIGIN_INVALIDATION_DUE ||
         !(fill->phase != GB_ORIGIN_PHASE_TRANSFER || is_bodiless(fill) || refused)) {
         return;
@@ -355,6 +379,7 @@ void gb_origin_s3_invalidate(struct gb_origin_fill *fill)
     } else if (write->scope == GB_ORIGIN_S3_OBJECT) {
         purge_target(fill);
     } else if (!is_cut_short(fill) && !purge_keys_in_body(fill) && !is_throttled_early(fill)) {
+        /* The write may have changed any key of the bucket. */
         char prefix[GOBLIN_KEY_MAX];
         unsettle_if_unknown(fill, prefix, write_prefix(fill, prefix));
         fill->purges++;

@@ -1,12 +1,12 @@
 /*
- * What differs for an S3 origin: freshness, variants, and when a write invalidates.
+ * The rules that differ for an S3 origin: freshness, variants, and invalidation by writes.
  *
  * S3 may send a write's status long before the write takes effect. So the cache is purged when the
- * response ends, whether or not its client is still there, and the client gets the end only then.
- * If the response never ends, the write may still take effect. Its keys are then *unsettled* for a
- * time, in which reads of them pass through.
+ * response ends, even if the client has left, and the client gets the end of the response only
+ * after the purge. If the response never ends, the write may still take effect later. Its keys are
+ * then *unsettled* for a time, during which reads of them bypass the cache.
  *
- * Threads: the fill's home loop, which is also that of a write's only follower.
+ * Threads: the fill's home loop, on which the only follower of a write also runs.
  */
 #ifndef GB_SERVER_ORIGIN_S3_H
 #define GB_SERVER_ORIGIN_S3_H
@@ -17,48 +17,58 @@
 #include "server/origin/origin.h"
 #include "server/origin/origin_keys.h"
 
-/* A request line with the verified access key id. It selects the grant, and is not sent. */
+/* An internal request header with the verified access key id. It selects the grant, and is not sent
+ * to the origin. */
 #define GB_ORIGIN_S3_IDENTITY "Goblin-Access-Key"
 
 struct gb_origin_fill;
 
+/* The keys that a write invalidates. */
 enum gb_origin_s3_scope {
     GB_ORIGIN_S3_NOTHING,
     GB_ORIGIN_S3_OBJECT,
-    GB_ORIGIN_S3_BATCH, /* the keys in `body`, or the bucket if they cannot be found */
-    GB_ORIGIN_S3_FORM,  /* the same */
+    /* A batch delete: the keys in `body`; if they cannot be found, the bucket. */
+    GB_ORIGIN_S3_BATCH,
+    GB_ORIGIN_S3_FORM, /* a form upload: likewise */
     GB_ORIGIN_S3_BUCKET,
 };
 
-/* Until when, by the hash of a key or of "/bucket/". Shared by all loops, and orders nothing. */
+/* The time until which a key, or all of "/bucket/", is unsettled; indexed by its hash. All loops
+ * share the table, which guards no other data. */
 struct gb_origin_s3_unsettled {
     _Atomic int64_t until_ms[4096];
 };
 
+/* The state that a fill needs to invalidate the keys of an S3 write. */
 struct gb_origin_s3_write {
     enum gb_origin_s3_scope scope;
     char *body; /* owned: a batch delete, the start of a form, or a path with a raw `+` */
     size_t body_len;
-    size_t body_capacity; /* charged */
+    size_t body_capacity; /* charged to the network budget */
+    /* For the purge of a whole bucket. */
     struct gb_origin_cutoff cutoff;
     struct gb_job job;
 };
 
-/* Replaces a response's freshness by what --s3-ttl allows, and forbids storing errors. */
+/* Limits a response's freshness to --s3-ttl, and forbids storing error responses. */
 void gb_origin_s3_adjust(const struct gb_origin_options *options, struct gb_origin_head *head);
 
-/* Applies --s3-ttl to a stored grant, which an earlier run may have given a longer one. */
+/* Applies --s3-ttl to a stored grant, to which an earlier run may have given a longer lifetime. */
 void gb_origin_s3_limit(const struct gb_origin_options *options, struct gb_cache_response *cache);
 
-/* Whether every write that changes the object at this canonical path also purges that path, so that
- * a read may use the cache. Threads: any. */
+/* Returns whether a read of this canonical path may use the cache. That requires every write which
+ * changes the object to purge this same path.
+ * Threads: any. */
 bool gb_origin_s3_may_cache(struct gb_origin *origin, struct gb_http_text path, int64_t now_ms);
 
-void gb_origin_s3_begin_write(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *ask);
+/* Determines which keys an unsafe request may change, and allocates `body` if that is needed. */
+void gb_origin_s3_begin_write(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args);
+/* Copies request body bytes that may name the keys to invalidate. */
 void gb_origin_s3_note_body(struct gb_origin_fill *fill, const void *data, size_t len);
-/* Whether the fill is a write that has yet to invalidate. */
+/* Returns whether the fill is a write whose invalidation has not finished. */
 bool gb_origin_s3_is_pending(const struct gb_origin_fill *fill);
-/* As gb_origin_invalidate. It acts only once the response has ended or failed. */
+/* Implements gb_origin_invalidate for S3. Does nothing until the response has ended, failed or
+ * refused the write. */
 void gb_origin_s3_invalidate(struct gb_origin_fill *fill);
 
 #endif

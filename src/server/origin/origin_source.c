@@ -1,4 +1,7 @@
-/* Which origin the stored answers belong to: see origin_source.h. */
+/*
+ * Reads and writes the file ORIGIN, which records the origin that the stored responses belong to.
+ * See origin_source.h.
+ */
 #include "server/origin/origin_source.h"
 
 #include <fcntl.h>
@@ -10,17 +13,19 @@
 #include "server/origin/origin_internal.h"
 
 #define NAME       "ORIGIN"
-#define DRAFT      "ORIGIN.new"
+#define TEMP_NAME  "ORIGIN.new"
 #define MAGIC      UINT64_C(0x524f4e494c424f47) /* "GOBLINOR" */
 #define BODY_BYTES 32u
 #define FILE_BYTES 40u
 
+/* The contents of an ORIGIN file. */
 struct record {
-    uint64_t url; /* its hash; 0: the file is damaged */
+    uint64_t url; /* the hash of the URL; 0: the file is damaged */
     struct gb_origin_source source;
 };
 
-/* The same for every spelling of a URL, and whatever its password. Never 0. */
+/* Hashes a URL to a value that is never 0. The hash ignores the password, the case of the host,
+ * trailing slashes, and whether the default port is written. Errors: -ENOMEM. */
 static int hash_url(const char *text, uint64_t *out)
 {
     static const CURLUPart parts[] = {CURLUPART_SCHEME, CURLUPART_USER, CURLUPART_HOST,
@@ -55,7 +60,8 @@ static void encode(const struct record *record, unsigned char bytes[FILE_BYTES])
     gb_store_le64(bytes + BODY_BYTES, gb_origin_hash((struct goblin_slice){bytes, BODY_BYTES}));
 }
 
-/* False: the directory has no such file. */
+/* Reads the directory's file. Returns false if there is none. If the file is damaged or unreadable,
+ * returns true with out->url set to 0. */
 static bool read_record(const char *dir, struct record *out)
 {
     char path[PATH_MAX];
@@ -78,31 +84,34 @@ static bool read_record(const char *dir, struct record *out)
     return true;
 }
 
+/* Replaces the directory's file atomically and durably. Returns GOBLIN_OK or a negative errno. */
 static int write_record(const char *dir, const struct record *record)
 {
     unsigned char bytes[FILE_BYTES];
     encode(record, bytes);
-    int at = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (at < 0) {
+    int dir_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (dir_fd < 0) {
         return -errno;
     }
-    errno = ENOSPC; /* what a short write means */
-    int fd = openat(at, DRAFT, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
+    errno = ENOSPC; /* reported after a short write, which sets no errno */
+    int fd = openat(dir_fd, TEMP_NAME, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
     bool done = fd >= 0 && write(fd, bytes, sizeof(bytes)) == (ssize_t)sizeof(bytes) &&
-                fsync(fd) == 0 && renameat(at, DRAFT, at, NAME) == 0 && fsync(at) == 0;
+                fsync(fd) == 0 && renameat(dir_fd, TEMP_NAME, dir_fd, NAME) == 0 &&
+                fsync(dir_fd) == 0;
     int rc = done ? GOBLIN_OK : -errno;
     if (fd >= 0) {
         (void)close(fd);
     }
-    (void)close(at);
+    (void)close(dir_fd);
     return rc;
 }
 
-static void keep_record(const char *dir, const struct record *record, struct gb_log *log)
+/* Writes the record unless the directory has it already. Logs a failure. */
+static void update_record(const char *dir, const struct record *record, struct gb_log *log)
 {
-    struct record there;
-    (void)read_record(dir, &there);
-    bool same = there.url == record->url && there.source.number == record->source.number;
+    struct record existing;
+    (void)read_record(dir, &existing);
+    bool same = existing.url == record->url && existing.source.number == record->source.number;
     int rc = same ? GOBLIN_OK : write_record(dir, record);
     if (rc < 0) {
         const struct gb_log_field fields[] = {GB_LOG_TEXT("directory", dir),
@@ -121,11 +130,14 @@ int gb_origin_source_settle(struct gb_origin *origin, const char *const *dirs, s
         hash_url(moved_from != NULL ? moved_from : origin->base, &former) < 0) {
         return -ENOMEM;
     }
-    if (origin->options.s3) { /* what one mode has stored must not reach the clients of the other */
+    /* Treat --s3 as another origin: objects stored in one mode must not reach the clients of the
+     * other. */
+    if (origin->options.s3) {
         url = ~url | 1;
         former = ~former | 1;
     }
-    /* The first source follows from the URL, so that a restored backup's answers are known. */
+    /* Use the first intact file. If there is no file, the source is derived from the URL, so that
+     * the responses in a restored backup are recognized. */
     struct record record = {url, {former, !origin->options.s3}};
     for (size_t i = 0; i < dir_count; i++) {
         struct record found;
@@ -136,6 +148,7 @@ int gb_origin_source_settle(struct gb_origin *origin, const char *const *dirs, s
             }
         }
     }
+    /* The origin has changed. A new random source makes all stored responses misses. */
     if (record.url != url && record.url != former) {
         const struct goblin_slice random = {origin->name, strlen(origin->name)};
         const struct gb_log_field text[] = {GB_LOG_TEXT(
@@ -145,7 +158,7 @@ int gb_origin_source_settle(struct gb_origin *origin, const char *const *dirs, s
     }
     record.url = url;
     for (size_t i = 0; i < dir_count; i++) {
-        keep_record(dirs[i], &record, log);
+        update_record(dirs[i], &record, log);
     }
     origin->source = record.source;
     return GOBLIN_OK;

@@ -1,14 +1,14 @@
 /*
- * Which origin the stored answers belong to.
+ * Tracks which origin the stored responses belong to.
  *
- * Each answer carries a number, its *source*. The file ORIGIN in each of the store's directories
- * says which number counts, and for which URL. Another URL gets another number, so the former
- * origin's answers become misses without being read or deleted.
+ * Each stored response carries a number, its *source*. The file ORIGIN in each of the store's
+ * directories holds the valid number and identifies its URL. Another URL gets another number, so
+ * the responses of the former origin become misses without being read or deleted. The file:
  *
- *     0          8               16         24                 32              40
+ *     0          8               16         24                   32            40
  *     "GOBLINOR" hash of the URL the source 1 if it adopts, or 0 hash of 0..31
  *
- * Numbers are little-endian. A file that is damaged counts as one of another origin.
+ * Numbers are little-endian. A damaged file is treated as belonging to another origin.
  */
 #ifndef GB_SERVER_ORIGIN_SOURCE_H
 #define GB_SERVER_ORIGIN_SOURCE_H
@@ -18,16 +18,18 @@
 
 struct gb_origin_source {
     uint64_t number;
-    bool adopts; /* it is the store's first origin: answers without a source are its own */
+    bool adopts; /* this is the store's first origin, so it owns responses without a source */
 };
 
-/* Compares the origin with the one that the open store remembers, and records it. A file that
- * cannot be written is logged: the next start then decides again.
- * Threads: before the loops run. Blocks: on the disk. Errors: -ENOMEM. */
+/* Sets origin->source by comparing the origin's URL with the one recorded in `dirs`, and records
+ * the result there. If a file cannot be written, that is logged and the next start decides again.
+ * Threads: before the loops run.
+ * Blocks: on the disk.
+ * Errors: -ENOMEM. */
 int gb_origin_source_settle(struct gb_origin *origin, const char *const *dirs, size_t dir_count,
                             struct gb_log *log);
 
-/* Whether a stored answer came from this origin. */
+/* Returns whether a stored response came from this origin. */
 bool gb_origin_source_owns(const struct gb_origin *origin, const struct gb_origin_kept *kept);
 
 #endif

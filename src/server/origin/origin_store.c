@@ -1,8 +1,13 @@
 /*
- * What becomes of an answer's bytes: see origin.h.
+ * Moves the body of a response from the fill's window into the store. See origin_fill.c.
  *
- * An answer that ends within the window is put at once, a longer one is streamed. Of one whose
- * length nobody told, that is known when the window is full.
+ * A body that fits the window is stored by one put when it is complete. A longer one is streamed.
+ * If the response states no length, the fill buffers it and switches to a stream when the window is
+ * full.
+ *
+ * A stream accepts one call at a time. The fill alternates between writing new bytes and reading
+ * old ones back for slow followers, and commits after the last byte. If the store fails, the fill
+ * stops storing and only passes the body to its followers.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -11,11 +16,12 @@
 #include "base/bits.h"
 #include "server/origin/origin_internal.h"
 
-/* How long followers wait, with the window full, for the store to have a stream for them. */
-#define LINE_MS 1000
+/* How long a fill with a full window, and so its followers, wait for the store to open a stream. */
+#define OPEN_TIMEOUT_MS 1000
 
+/* The size of one read for a slow follower: normally, and when memory is short. */
 #define BACKLOG_BYTES 262144u
-#define BACKLOG_LEAST 16384u
+#define BACKLOG_MIN   16384u
 
 void gb_origin_store_maybe_finish(struct gb_origin_fill *fill)
 {
@@ -26,8 +32,9 @@ void gb_origin_store_maybe_finish(struct gb_origin_fill *fill)
     }
 }
 
-/* It is not stored after all. */
-static void give_up(struct gb_origin_fill *fill)
+/* Switches a fill that was to be stored to passing its body on. The caller aborts any open
+ * stream. */
+static void stop_storing(struct gb_origin_fill *fill)
 {
     gb_origin_leave_table(fill);
     gb_origin_drop_old(fill);
@@ -37,18 +44,18 @@ static void give_up(struct gb_origin_fill *fill)
     fill->window.mode = GB_ORIGIN_MODE_PASS;
     fill->window.result = GB_ORIGIN_STORE_NEVER;
     gb_origin_wake_locked(fill);
-    gb_origin_fill_poke_locked(fill); /* the window moves with the followers now */
+    gb_origin_fill_poke_locked(fill); /* followers now free the window's space */
     (void)pthread_mutex_unlock(&fill->lock);
 }
 
-/* ---- afterwards ---------------------------------------------------------------------------- */
+/* ---- after the put or commit ---------------------------------------------------------------- */
 
-static bool is_at(const struct gb_origin_fill *fill, struct goblin_slice key)
+static bool has_key(const struct gb_origin_fill *fill, struct goblin_slice key)
 {
     return fill->object.key_len == key.len && memcmp(fill->object.key, key.data, key.len) == 0;
 }
 
-/* Of what stands at its place now; 0: nothing. */
+/* Returns the version that the store now has under the fill's key, or 0 if it has none. */
 static uint64_t stored_version(const struct gb_origin_fill *fill)
 {
     const struct goblin_slice key = {fill->object.key, fill->object.key_len};
@@ -56,15 +63,18 @@ static uint64_t stored_version(const struct gb_origin_fill *fill)
     return gb_backend_stat(fill->loop, key, &info) == GOBLIN_OK ? info.version : 0;
 }
 
-/* The store has taken it, or not. */
-static void settle(struct gb_origin_fill *fill, int result, uint64_t version)
+/* Handles the result of the put or the stream. On success, notifies the followers and starts the
+ * remaining writes (origin_update.c). */
+static void on_store_result(struct gb_origin_fill *fill, int result, uint64_t version)
 {
     if (result != GOBLIN_OK) {
-        give_up(fill);
+        stop_storing(fill);
         gb_origin_store_maybe_finish(fill);
         return;
     }
     fill->object.version = version;
+    /* If bytes have left the window, slow followers need the stored object. Pin it for them;
+     * without a pin they can read it by key only if it has not been replaced. */
     bool outgrown = fill->window.received > fill->window.size;
     fill->object.pin = outgrown ? gb_origin_pin(fill, fill->loop, NULL) : NULL;
     bool readable = !outgrown || fill->object.pin != NULL || stored_version(fill) == version;
@@ -75,7 +85,7 @@ static void settle(struct gb_origin_fill *fill, int result, uint64_t version)
     gb_origin_update(fill);
 }
 
-/* ---- at once ------------------------------------------------------------------------------- */
+/* ---- storing by one put --------------------------------------------------------------------- */
 
 static struct goblin_put_options put_options(const struct gb_origin_fill *fill)
 {
@@ -84,26 +94,28 @@ static struct goblin_put_options put_options(const struct gb_origin_fill *fill)
         .expires_ms = fill->object.expires_ms,
         .flags = fill->object.kept_len > GOBLIN_META_MAX ? GB_ORIGIN_HEAD_APART : 0,
     };
-    /* What somebody else has put there meanwhile is newer than what was asked for before. */
+    /* With --origin, clients can put the key themselves. Such an object is newer than a response
+     * that was requested earlier, so the fill must not overwrite it. */
     if (!fill->origin->options.proxy && fill->response.variant.len == 0 &&
-        is_at(fill, fill->request.key)) {
+        has_key(fill, fill->request.key)) {
         options.condition = fill->request.old_version == 0 ? GOBLIN_IF_ABSENT : GOBLIN_IF_VERSION;
         options.if_version = fill->request.old_version;
     }
     return options;
 }
 
-static void put_over(struct gb_change *change)
+static void on_put_done(struct gb_change *change)
 {
     struct gb_origin_fill *fill = change->arg;
     fill->object.step = GB_ORIGIN_WRITE_NONE;
-    settle(fill, change->result, change->version);
+    on_store_result(fill, change->result, change->version);
 }
 
+/* Stores a complete body that fits the window. A record has no window and an empty value. */
 static void put_whole(struct gb_origin_fill *fill)
 {
     if (!gb_origin_claim_take(fill, GB_ORIGIN_CLAIM_WRITE)) {
-        settle(fill, GOBLIN_CHANGED, 0);
+        on_store_result(fill, GOBLIN_CHANGED, 0);
         return;
     }
     fill->object.change = (struct gb_change){
@@ -112,18 +124,19 @@ static void put_whole(struct gb_origin_fill *fill)
         .value = {fill->window.bytes != NULL ? fill->window.bytes : fill->object.meta,
                   fill->window.received},
         .options = put_options(fill),
-        .done = put_over,
+        .done = on_put_done,
         .arg = fill,
     };
     fill->object.step = GB_ORIGIN_WRITE_PUT;
     if (gb_backend_change(fill->loop, &fill->object.change) != GB_PENDING) {
-        put_over(&fill->object.change);
+        on_put_done(&fill->object.change);
     }
 }
 
 /* ---- streaming ----------------------------------------------------------------------------- */
 
-static void stream_gone(struct gb_stream *stream)
+/* Cleans up after an aborted stream, once the backend no longer uses its buffers. */
+static void on_stream_gone(struct gb_stream *stream)
 {
     struct gb_origin_fill *fill = stream->arg;
     (void)pthread_mutex_lock(&fill->lock);
@@ -136,15 +149,16 @@ static void stream_gone(struct gb_stream *stream)
     gb_origin_store_maybe_finish(fill);
 }
 
-/* It may be over with the fill when this returns. */
-static void drop_stream(struct gb_origin_fill *fill)
+/* Aborts the stream, if there is one. The fill may be finished and freed when this returns. */
+static void abort_stream(struct gb_origin_fill *fill)
 {
     if (fill->stream.state != GB_ORIGIN_STREAM_NONE) {
         gb_backend_stream_abort(&fill->stream.backend);
     }
 }
 
-static void stream_done(struct gb_stream *stream)
+/* Handles the result of any call on the stream, and starts the next call. */
+static void on_stream_done(struct gb_stream *stream)
 {
     struct gb_origin_fill *fill = stream->arg;
     struct gb_loop *loop = fill->loop;
@@ -155,13 +169,14 @@ static void stream_done(struct gb_stream *stream)
     fill->window.stored += stream->result < 0 ? 0 : fill->window.writing;
     fill->window.writing = 0;
     (void)pthread_mutex_unlock(&fill->lock);
+    /* A commit or a failed open ends the stream. After any other error it must be aborted. */
     if (call == GB_ORIGIN_STREAM_COMMITTING ||
         (call == GB_ORIGIN_STREAM_OPENING && stream->result < 0)) {
         fill->stream.state = GB_ORIGIN_STREAM_NONE;
-        settle(fill, stream->result, stream->version);
+        on_store_result(fill, stream->result, stream->version);
     } else if (stream->result < 0) {
-        give_up(fill);
-        drop_stream(fill);
+        stop_storing(fill);
+        abort_stream(fill);
     } else {
         gb_origin_hand_backlog(fill, fill->stream.backlog);
         fill->stream.backlog = NULL;
@@ -171,8 +186,9 @@ static void stream_done(struct gb_stream *stream)
     gb_origin_unref(fill, loop);
 }
 
-/* Other streams may last for as long as their clients or origins like. */
-static void waited_in_line(struct gb_deadline *deadline)
+/* Stops storing if the stream is still not open and the window is full. The wait must be limited,
+ * because other streams can last as long as their clients or origins like. */
+static void on_open_timeout(struct gb_deadline *deadline)
 {
     struct gb_origin_fill *fill =
         (struct gb_origin_fill *)(void *)((char *)deadline -
@@ -182,17 +198,17 @@ static void waited_in_line(struct gb_deadline *deadline)
         return;
     }
     if (fill->window.flow != GB_ORIGIN_FLOW_PAUSED) {
-        gb_loop_arm(fill->loop, deadline, fill->loop->now_ms + LINE_MS);
+        gb_loop_arm(fill->loop, deadline, fill->loop->now_ms + OPEN_TIMEOUT_MS);
         return;
     }
-    give_up(fill);
-    drop_stream(fill);
+    stop_storing(fill);
+    abort_stream(fill);
 }
 
 static void begin_stream(struct gb_origin_fill *fill)
 {
-    fill->stream.deadline.fire = waited_in_line;
-    gb_loop_arm(fill->loop, &fill->stream.deadline, fill->loop->now_ms + LINE_MS);
+    fill->stream.deadline.fire = on_open_timeout;
+    gb_loop_arm(fill->loop, &fill->stream.deadline, fill->loop->now_ms + OPEN_TIMEOUT_MS);
     (void)pthread_mutex_lock(&fill->lock);
     fill->window.mode = GB_ORIGIN_MODE_STREAM;
     (void)pthread_mutex_unlock(&fill->lock);
@@ -201,25 +217,28 @@ static void begin_stream(struct gb_origin_fill *fill)
         .size = fill->head.length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN ? GOBLIN_SIZE_UNKNOWN
                                                                    : fill->head.length,
         .options = put_options(fill),
-        .done = stream_done,
-        .gone = stream_gone,
+        .done = on_stream_done,
+        .gone = on_stream_gone,
         .arg = fill,
     };
     fill->stream.state = GB_ORIGIN_STREAM_OPENING;
     gb_backend_stream_begin(fill->loop, &fill->stream.backend);
 }
 
-static void write_stream(struct gb_origin_fill *fill, uint64_t waiting)
+/* Writes the `unwritten` bytes of the window to the stream, up to the end of the ring. */
+static void write_stream(struct gb_origin_fill *fill, uint64_t unwritten)
 {
-    size_t at = (size_t)(fill->window.stored % fill->window.size);
+    size_t offset = (size_t)(fill->window.stored % fill->window.size);
     (void)pthread_mutex_lock(&fill->lock);
-    fill->window.writing = (size_t)gb_min(waiting, fill->window.size - at);
+    fill->window.writing = (size_t)gb_min(unwritten, fill->window.size - offset);
     (void)pthread_mutex_unlock(&fill->lock);
     fill->stream.state = fill->stream.previous = GB_ORIGIN_STREAM_WRITING;
-    gb_backend_stream_write(&fill->stream.backend, fill->window.bytes + at, fill->window.writing);
+    gb_backend_stream_write(&fill->stream.backend, fill->window.bytes + offset,
+                            fill->window.writing);
 }
 
-/* Reads back for a follower who has fallen behind the window. False: none is waiting. */
+/* Starts reading a backlog for a follower that has fallen behind the window. Returns false if no
+ * follower waits for one, or if out of memory. */
 static bool read_stream(struct gb_origin_fill *fill)
 {
     struct gb_limits *limits = fill->loop->limits;
@@ -229,13 +248,13 @@ static bool read_stream(struct gb_origin_fill *fill)
     }
     size_t len = (size_t)gb_min(fill->window.stored - position, BACKLOG_BYTES);
     if (!gb_limits_take_spare(limits, len, GB_LIMITS_FOR_SPEED)) {
-        len = gb_min(len, BACKLOG_LEAST);
+        len = gb_min(len, BACKLOG_MIN);
         gb_limits_take_anyway(limits, len);
     }
     fill->stream.backlog = malloc(sizeof(*fill->stream.backlog) + len);
     if (fill->stream.backlog == NULL) {
         gb_loop_give_bytes(fill->loop, len);
-        return false; /* the follower waits for the commit */
+        return false; /* the follower then waits for the commit */
     }
     *fill->stream.backlog = (struct gb_origin_backlog){.position = position, .len = len};
     fill->stream.state = fill->stream.previous = GB_ORIGIN_STREAM_READING;
@@ -243,19 +262,21 @@ static bool read_stream(struct gb_origin_fill *fill)
     return true;
 }
 
-static void doom(struct gb_origin_fill *fill)
+static void doom_fill(struct gb_origin_fill *fill)
 {
     atomic_store(&fill->entry.doomed, true);
     gb_origin_leave_table(fill);
 }
 
-/* A doomed stream is never committed, but stays for as long as followers may need it. */
+/* Commits the stream after the last byte. A doomed stream is never committed, but stays open for as
+ * long as followers may need to read from it. */
 static void end_stream(struct gb_origin_fill *fill)
 {
-    /* A commit that fails its condition would take the bytes away from them. */
+    /* Check the commit's condition first: a commit that fails would discard bytes that followers
+     * still need. */
     if (fill->stream.backend.options.condition != GOBLIN_ALWAYS &&
         stored_version(fill) != fill->request.old_version) {
-        doom(fill);
+        doom_fill(fill);
     }
     if (gb_origin_claim_take(fill, GB_ORIGIN_CLAIM_COMMIT)) {
         fill->stream.state = GB_ORIGIN_STREAM_COMMITTING;
@@ -264,30 +285,33 @@ static void end_stream(struct gb_origin_fill *fill)
     }
     (void)pthread_mutex_lock(&fill->lock);
     bool followed = fill->audience.followers != NULL;
-    gb_origin_wake_locked(fill); /* those who wait for it to be over */
+    gb_origin_wake_locked(fill); /* they may wait in gb_origin_is_finished */
     (void)pthread_mutex_unlock(&fill->lock);
     if (followed) {
         (void)read_stream(fill);
     } else {
-        give_up(fill);
-        drop_stream(fill);
+        stop_storing(fill);
+        abort_stream(fill);
     }
 }
 
-/* Reads and writes take turns. */
+/* Starts the next call if the stream is idle: a write, a read for a slow follower, or the commit.
+ * When both a read and a write are due, they alternate. */
 static void pump_stream(struct gb_origin_fill *fill)
 {
-    uint64_t waiting = fill->window.received - fill->window.stored;
+    uint64_t unwritten = fill->window.received - fill->window.stored;
     if (fill->stream.state != GB_ORIGIN_STREAM_IDLE) {
         return;
     }
-    bool due = waiting >= GB_ORIGIN_PIECE_BYTES ||
-               (waiting > 0 && fill->window.flow != GB_ORIGIN_FLOW_RUNNING);
-    if (fill->window.flow == GB_ORIGIN_FLOW_COMPLETE && !due) {
+    /* Write once enough bytes have collected, or when the transfer is paused or complete. */
+    bool write_due = unwritten >= GB_ORIGIN_PIECE_BYTES ||
+                     (unwritten > 0 && fill->window.flow != GB_ORIGIN_FLOW_RUNNING);
+    if (fill->window.flow == GB_ORIGIN_FLOW_COMPLETE && !write_due) {
         end_stream(fill);
-    } else if (((due && fill->stream.previous == GB_ORIGIN_STREAM_READING) || !read_stream(fill)) &&
-               due) {
-        write_stream(fill, waiting);
+    } else if (((write_due && fill->stream.previous == GB_ORIGIN_STREAM_READING) ||
+                !read_stream(fill)) &&
+               write_due) {
+        write_stream(fill, unwritten);
     }
 }
 
@@ -300,19 +324,21 @@ void gb_origin_store_attend(struct gb_origin_fill *fill)
 
 void gb_origin_store_pump(struct gb_origin_fill *fill)
 {
+    /* A body of unknown length has turned out too large to store. */
     if (fill->window.mode != GB_ORIGIN_MODE_PASS && fill->paging.role != GB_ORIGIN_ROLE_PAGE &&
         fill->window.received > fill->origin->options.object_bytes) {
-        doom(fill);
-        /* Nothing more is written, so the origin waits until all followers are in the window. */
+        doom_fill(fill);
+        /* Keep the stream until all followers have caught up with the window. Nothing more is
+         * written, so the origin waits meanwhile. */
         if (fill->stream.state != GB_ORIGIN_STREAM_NONE && gb_origin_has_laggard(fill)) {
             if (fill->stream.state == GB_ORIGIN_STREAM_IDLE) {
                 (void)read_stream(fill);
             }
             return;
         }
-        give_up(fill);
+        stop_storing(fill);
         if (fill->stream.state != GB_ORIGIN_STREAM_NONE) {
-            drop_stream(fill);
+            abort_stream(fill);
             return;
         }
     }
@@ -327,7 +353,7 @@ void gb_origin_store_pump(struct gb_origin_fill *fill)
                    gb_origin_claim_take(fill, GB_ORIGIN_CLAIM_STREAM)) {
             begin_stream(fill);
         } else if (fill->window.flow == GB_ORIGIN_FLOW_PAUSED) {
-            give_up(fill);
+            stop_storing(fill);
         }
         break;
     case GB_ORIGIN_MODE_STREAM:
@@ -339,23 +365,24 @@ void gb_origin_store_pump(struct gb_origin_fill *fill)
 void gb_origin_store_abort(struct gb_origin_fill *fill)
 {
     (void)pthread_mutex_lock(&fill->lock);
-    bool was_settled = fill->window.result != GB_ORIGIN_STORE_PENDING;
+    bool was_decided = fill->window.result != GB_ORIGIN_STORE_PENDING;
     fill->window.mode = GB_ORIGIN_MODE_PASS;
-    if (!was_settled) {
+    if (!was_decided) {
         fill->window.result = GB_ORIGIN_STORE_NEVER;
     }
     (void)pthread_mutex_unlock(&fill->lock);
-    if (!was_settled && fill->stream.state != GB_ORIGIN_STREAM_NONE) {
-        drop_stream(fill);
+    if (!was_decided && fill->stream.state != GB_ORIGIN_STREAM_NONE) {
+        abort_stream(fill);
         return;
     }
     gb_origin_store_maybe_finish(fill);
 }
 
-/* ---- deciding ------------------------------------------------------------------------------ */
+/* ---- deciding whether to store -------------------------------------------------------------- */
 
-/* Where it goes. False: nowhere. */
-static bool choose_place(struct gb_origin_fill *fill)
+/* Sets object.key to the base key, or to the variant's key. Returns false if that key is too long
+ * or out of memory. */
+static bool choose_key(struct gb_origin_fill *fill)
 {
     fill->object.key = malloc(fill->request.base.len + GB_ORIGIN_KEY_MORE);
     if (fill->object.key == NULL) {
@@ -377,12 +404,13 @@ static bool is_event_stream(const struct gb_origin_head *head)
     return gb_http_text_same_name(type, events);
 }
 
-/* A server error never replaces what is stored. */
-static bool is_kept(struct gb_origin_fill *fill)
+/* Returns whether the response is to be stored, and if so prepares its key and metadata. A server
+ * error never replaces a stored response that is not one itself. */
+static bool prepare_to_store(struct gb_origin_fill *fill)
 {
     const struct gb_origin_head *head = &fill->head;
     if (fill->paging.role == GB_ORIGIN_ROLE_PAGE) {
-        return !gb_origin_is_unstored(fill) && choose_place(fill);
+        return !gb_origin_is_unstored(fill) && choose_key(fill);
     }
     bool fits = head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN
                     ? !is_event_stream(head)
@@ -390,7 +418,7 @@ static bool is_kept(struct gb_origin_fill *fill)
     bool displaces = fill->head.cache.status >= 500 && fill->request.old.is_object &&
                      fill->request.old.cache.status < 500;
     return !gb_origin_is_unstored(fill) && fits && !displaces &&
-           gb_origin_head_may_keep(head, &fill->request.control) && choose_place(fill) &&
+           gb_origin_head_may_keep(head, &fill->request.control) && choose_key(fill) &&
            gb_origin_describe(fill, head);
 }
 
@@ -398,7 +426,8 @@ void gb_origin_store_begin(struct gb_origin_fill *fill)
 {
     bool streams =
         fill->head.length != GB_ORIGIN_HEAD_LENGTH_UNKNOWN && fill->head.length > fill->window.size;
-    if (!is_kept(fill) || (streams && !gb_origin_claim_take(fill, GB_ORIGIN_CLAIM_STREAM))) {
+    if (!prepare_to_store(fill) ||
+        (streams && !gb_origin_claim_take(fill, GB_ORIGIN_CLAIM_STREAM))) {
         return;
     }
     fill->storing = GB_ORIGIN_STORING_CHOSEN;

@@ -1,5 +1,8 @@
-/* What a fill changes in the store besides putting its answer: heads that lie apart, markers, and
- * what the answer makes invalid. origin_keys.h draws the keys. */
+/*
+ * Makes the changes to the store that accompany a response: writes separate headers and markers,
+ * applies 304 responses, and purges the keys that a response invalidates. origin_keys.h shows the
+ * keys.
+ */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -9,7 +12,7 @@
 #include "proto/cache/origin_url.h"
 #include "server/origin/origin_internal.h"
 
-/* A marker outlives its variants by so much, so that revalidating them need not rewrite it. */
+/* A marker outlives its variants by this long, so that revalidating them need not rewrite it. */
 #define MARKER_GRACE_MS (INT64_C(4000) * GB_ORIGIN_HEAD_KEEP_S)
 
 static struct gb_http_text variant_of(const struct gb_origin_fill *fill)
@@ -27,6 +30,7 @@ bool gb_origin_describe(struct gb_origin_fill *fill, const struct gb_origin_head
     if (fill->object.kept == NULL) {
         return false;
     }
+    /* First the full metadata, with all headers. */
     gb_http_meta_begin(&writer, fill->object.kept, size);
     const uint64_t source = fill->origin->source.number;
     bool fits = gb_origin_kept_write(head, variant_of(fill), true, &writer) &&
@@ -34,6 +38,8 @@ bool gb_origin_describe(struct gb_origin_fill *fill, const struct gb_origin_head
                 gb_origin_kept_write_pages(&fill->paging.record, &writer);
     fill->object.kept_len = writer.len;
     fill->object.expires_ms = (gb_origin_head_birth_s(head) + gb_origin_head_kept_s(head)) * 1000;
+    /* Then the metadata for the put. It omits the headers if they do not fit; put_head then stores
+     * the full metadata separately. */
     gb_http_meta_begin(&writer, fill->object.meta, sizeof(fill->object.meta));
     fits = fits &&
            gb_origin_kept_write(head, variant_of(fill), fill->object.kept_len <= GOBLIN_META_MAX,
@@ -69,14 +75,16 @@ void gb_origin_update_purge(struct gb_origin_fill *fill, struct goblin_slice key
 
 void gb_origin_drop_old(struct gb_origin_fill *fill)
 {
-    /* A page's `old` is its record, and only another version discards that. */
+    /* For a page, `old` is its record. A record is kept after a refusal or an error; only another
+     * version discards it. */
     if (fill->paging.role == GB_ORIGIN_ROLE_PAGE ||
         (fill->request.old.record.id != 0 && fill->head.cache.status >= 300 &&
          fill->head.cache.status != 304 &&
          gb_origin_match_status(fill->head.cache.status) != GB_ORIGIN_ANSWER_OTHER_VERSION)) {
         return;
     }
-    /* A failed range or condition says nothing about it, and a rival fill will replace it. */
+    /* A server error or a failed range or condition does not show that the stale response is
+     * outdated. If this fill yielded, the fill that stores the key will replace it. */
     if (fill->request.old.is_object && fill->head.cache.status < 500 &&
         fill->head.cache.status != 416 && fill->head.cache.status != 412 &&
         fill->entry.claim != GB_ORIGIN_CLAIM_YIELDED) {
@@ -84,22 +92,24 @@ void gb_origin_drop_old(struct gb_origin_fill *fill)
     }
 }
 
+/* Returns the length of the scheme and host at the start of the key; 0 without --preserve-host. */
 static size_t site_len(const struct gb_origin_fill *fill)
 {
     return gb_origin_site_len(
         (struct gb_http_text){fill->request.base.data, fill->request.base.len});
 }
 
-/* Purges the first `front` bytes of the fill's key with `rest` behind them, under both schemes. */
-static void purge_target(struct gb_origin_fill *fill, size_t front, struct gb_http_text rest)
+/* Purges the key made of the first `prefix_len` bytes of the fill's base key, followed by `rest`. A
+ * key that begins with a site is purged for both http and https. */
+static void purge_target(struct gb_origin_fill *fill, size_t prefix_len, struct gb_http_text rest)
 {
     char key[GOBLIN_KEY_MAX + 1];
-    size_t len = front + rest.len;
+    size_t len = prefix_len + rest.len;
     if (len > GOBLIN_KEY_MAX) {
         return;
     }
-    memcpy(key, fill->request.base.data, front);
-    memcpy(key + front, rest.at, rest.len);
+    memcpy(key, fill->request.base.data, prefix_len);
+    memcpy(key + prefix_len, rest.at, rest.len);
     if (rest.len > 0) {
         len =
             site_len(fill) + gb_origin_url_remove_dots(key + site_len(fill), len - site_len(fill));
@@ -111,8 +121,11 @@ static void purge_target(struct gb_origin_fill *fill, size_t front, struct gb_ht
     }
 }
 
-/* As gb_origin_url_below, for the origin's own name or the one that the client used. */
-static struct gb_http_text below(const struct gb_origin_fill *fill, struct gb_http_text url)
+/* Returns the part of `url` below the origin's URL, as gb_origin_url_below does. The URL may use
+ * the origin's own name, or the name that the client used, with either scheme. The result's pointer
+ * is NULL for any other URL. */
+static struct gb_http_text path_below_origin(const struct gb_origin_fill *fill,
+                                             struct gb_http_text url)
 {
     const struct gb_http_text base = gb_origin_base(fill->origin);
     struct gb_http_text rest = gb_origin_url_below(base, url);
@@ -121,16 +134,16 @@ static struct gb_http_text below(const struct gb_origin_fill *fill, struct gb_ht
                        (const char *)fill->request.base.data, gb_origin_url_path(base).at);
     if (rest.at == NULL && site_len(fill) > 0 && (size_t)len < sizeof(public) - 1) {
         rest = gb_origin_url_below((struct gb_http_text){public, (size_t)len}, url);
-        size_t other = gb_origin_site_switch(public, (size_t)len);
-        rest =
-            rest.at != NULL ? rest : gb_origin_url_below((struct gb_http_text){public, other}, url);
+        size_t other_len = gb_origin_site_switch(public, (size_t)len);
+        rest = rest.at != NULL ? rest
+                               : gb_origin_url_below((struct gb_http_text){public, other_len}, url);
     }
     return rest;
 }
 
-/* The key of a proxy's object is its target, after its site if it has one. A reference that is
- * neither absolute nor begins with a slash is taken to name a neighbour. */
-static void purge_named(struct gb_origin_fill *fill, const char *name)
+/* Purges the key that the response header `name` refers to (RFC 9111, 4.4). A proxy's key is the
+ * request target, after the site if it has one. */
+static void purge_from_header(struct gb_origin_fill *fill, const char *name)
 {
     struct gb_http_text named = gb_origin_head_find(fill->head.lines, gb_http_text_of(name));
     const char *fragment = named.len == 0 ? NULL : memchr(named.at, '#', named.len);
@@ -139,17 +152,19 @@ static void purge_named(struct gb_origin_fill *fill, const char *name)
         return;
     }
     const size_t site = site_len(fill);
-    const struct gb_http_text rest = below(fill, named);
+    const struct gb_http_text rest = path_below_origin(fill, named);
     if (rest.at != NULL) {
         purge_target(fill, site + (rest.len == 0 || rest.at[0] != '/'), rest);
     } else if (named.at[0] != '/' && memchr(named.at, ':', named.len) == NULL) {
+        /* A reference that is neither absolute nor begins with a slash replaces the target's last
+         * path segment, or only its query if it begins with '?'. */
         const char *base = fill->request.base.data;
         const char *query = memchr(base, '?', fill->request.base.len);
-        size_t front = query != NULL ? (size_t)(query - base) : fill->request.base.len;
-        while (front > site + 1 && named.at[0] != '?' && base[front - 1] != '/') {
-            front--;
+        size_t prefix_len = query != NULL ? (size_t)(query - base) : fill->request.base.len;
+        while (prefix_len > site + 1 && named.at[0] != '?' && base[prefix_len - 1] != '/') {
+            prefix_len--;
         }
-        purge_target(fill, front, named);
+        purge_target(fill, prefix_len, named);
     }
 }
 
@@ -166,13 +181,15 @@ void gb_origin_invalidate(struct gb_origin_fill *fill)
     fill->invalidation = GB_ORIGIN_INVALIDATION_NONE;
     purge_target(fill, fill->request.base.len, GB_HTTP_TEXT(""));
     if (gb_origin_has_head(fill)) {
-        purge_named(fill, "Location");
-        purge_named(fill, "Content-Location");
+        purge_from_header(fill, "Location");
+        purge_from_header(fill, "Content-Location");
     }
 }
 
 /* ---- markers ------------------------------------------------------------------------------- */
 
+/* Builds the marker that lists the fill's variant (the `decide` callback of an edit). The old list
+ * is kept only if Vary is unchanged, and a full list drops its oldest variant. */
 static enum gb_edit_answer list_variant(struct gb_edit *edit, const struct goblin_info *info,
                                         struct goblin_slice meta, struct goblin_slice value)
 {
@@ -185,6 +202,8 @@ static enum gb_edit_answer list_variant(struct gb_edit *edit, const struct gobli
     bool same = info != NULL && old.is_vary && !old.is_old && gb_http_text_equal(old.vary, vary);
     bool listed = same && gb_origin_kept_lists(&old, fill->response.variant.bytes);
     fill->object.displaced = 0;
+    /* Leave the key alone if a client has put an object there, if the fill is doomed, or if the
+     * marker already lists the variant and outlives it. */
     if ((put_meanwhile && !fill->origin->options.proxy) || gb_origin_is_doomed(fill) ||
         (listed && info->expires_ms >= fill->object.expires_ms)) {
         return GB_EDIT_LEAVE;
@@ -203,7 +222,7 @@ static enum gb_edit_answer list_variant(struct gb_edit *edit, const struct gobli
     }
     struct gb_http_meta_writer writer;
     gb_http_meta_begin(&writer, fill->object.meta, sizeof(fill->object.meta));
-    (void)gb_origin_kept_write_marker(vary, list, &writer); /* see GB_ORIGIN_VARY_MAX */
+    (void)gb_origin_kept_write_marker(vary, list, &writer); /* GB_ORIGIN_VARY_MAX makes it fit */
     int64_t expires_ms = fill->object.expires_ms + MARKER_GRACE_MS;
     edit->options = (struct goblin_put_options){
         .meta = {fill->object.meta, writer.len},
@@ -214,25 +233,28 @@ static enum gb_edit_answer list_variant(struct gb_edit *edit, const struct gobli
 
 /* ---- the steps after a put or a 304 -------------------------------------------------------- */
 
-static void step(struct gb_origin_fill *fill);
+static void run_steps(struct gb_origin_fill *fill);
 
-static void changed(struct gb_change *change)
+static void on_change_done(struct gb_change *change)
 {
-    step(change->arg);
+    run_steps(change->arg);
 }
 
-static void edited(struct gb_edit *edit)
+static void on_edit_done(struct gb_edit *edit)
 {
-    step(edit->arg);
+    run_steps(edit->arg);
 }
 
-static bool change(struct gb_origin_fill *fill)
+/* Submits object.change. Returns whether it is pending. */
+static bool submit_change(struct gb_origin_fill *fill)
 {
-    fill->object.change.done = changed;
+    fill->object.change.done = on_change_done;
     fill->object.change.arg = fill;
     return gb_backend_change(fill->loop, &fill->object.change) == GB_PENDING;
 }
 
+/* Stores the full metadata as a separate object, tied to the response by its version. Returns
+ * whether the put is pending. */
 static bool put_head(struct gb_origin_fill *fill)
 {
     gb_store_le64(fill->object.tie, fill->object.version);
@@ -243,9 +265,11 @@ static bool put_head(struct gb_origin_fill *fill)
         .options = {.meta = {fill->object.tie, sizeof(fill->object.tie)},
                     .expires_ms = fill->object.expires_ms},
     };
-    return change(fill);
+    return submit_change(fill);
 }
 
+/* After a 304, sets the response's new expiry and flags its headers as stored separately, without
+ * rewriting its body. Returns whether the update is pending. */
 static bool point_to_head(struct gb_origin_fill *fill)
 {
     fill->object.change = (struct gb_change){
@@ -257,7 +281,7 @@ static bool point_to_head(struct gb_origin_fill *fill)
                       .condition = GOBLIN_IF_VERSION,
                       .if_version = fill->object.version},
     };
-    return change(fill);
+    return submit_change(fill);
 }
 
 static bool edit_marker(struct gb_origin_fill *fill)
@@ -265,12 +289,13 @@ static bool edit_marker(struct gb_origin_fill *fill)
     fill->object.edit = (struct gb_edit){.key = fill->request.base,
                                          .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET,
                                          .decide = list_variant,
-                                         .done = edited,
+                                         .done = on_edit_done,
                                          .arg = fill};
     return gb_backend_edit(fill->loop, &fill->object.edit) == GB_PENDING;
 }
 
-static void tidy_up(struct gb_origin_fill *fill)
+/* Purges the variant that the marker dropped, and the fill's own object if it must not stay. */
+static void purge_leftovers(struct gb_origin_fill *fill)
 {
     if (fill->object.displaced != 0 && fill->object.edit.result == GOBLIN_OK) {
         unsigned char key[GOBLIN_KEY_MAX + GB_ORIGIN_KEY_MORE];
@@ -278,28 +303,31 @@ static void tidy_up(struct gb_origin_fill *fill)
         size_t len = gb_origin_variant_key(key, fill->request.base.len, &fill->object.displaced);
         gb_origin_update_purge(fill, (struct goblin_slice){key, len}, 0);
     }
-    if (gb_origin_is_doomed(fill)) { /* by a purge or a rival, during the put */
+    if (gb_origin_is_doomed(fill)) { /* by a purge or another fill, during the put */
         gb_origin_update_purge(fill, (struct goblin_slice){fill->object.key, fill->object.key_len},
                                fill->object.version);
     }
 }
 
-/* True: it is under way, and calls step when it is done. */
+/* Starts the current step, if this response needs it. Returns true if a write is pending; its
+ * callback then calls run_steps. */
 static bool begin_step(struct gb_origin_fill *fill)
 {
-    bool renews = fill->head.cache.status == 304;
+    bool revalidated = fill->head.cache.status == 304;
     switch (fill->object.step) {
     case GB_ORIGIN_WRITE_HEAD:
-        return (fill->object.kept_len > GOBLIN_META_MAX || renews) && put_head(fill);
+        return (fill->object.kept_len > GOBLIN_META_MAX || revalidated) && put_head(fill);
     case GB_ORIGIN_WRITE_POINTER:
-        return renews && fill->object.change.result == GOBLIN_OK && point_to_head(fill);
+        return revalidated && fill->object.change.result == GOBLIN_OK && point_to_head(fill);
     default:
         /* The marker of an S3 object is written with its grant. */
         return fill->response.variant.len > 0 && !fill->origin->options.s3 && edit_marker(fill);
     }
 }
 
-static void step(struct gb_origin_fill *fill)
+/* Runs the remaining steps until one is pending. After the last, publishes the outcome of a 304 and
+ * lets the fill finish. */
+static void run_steps(struct gb_origin_fill *fill)
 {
     while (fill->object.step < GB_ORIGIN_WRITE_MARKER) {
         fill->object.step++;
@@ -307,7 +335,7 @@ static void step(struct gb_origin_fill *fill)
             return;
         }
     }
-    tidy_up(fill);
+    purge_leftovers(fill);
     fill->object.step = GB_ORIGIN_WRITE_NONE;
     if (fill->head.cache.status == 304) {
         gb_origin_leave_table(fill);
@@ -321,11 +349,12 @@ void gb_origin_update(struct gb_origin_fill *fill)
 {
     gb_origin_claim_update(fill);
     fill->object.step = GB_ORIGIN_WRITE_PUT;
-    step(fill);
+    run_steps(fill);
 }
 
-/* ---- a 304 --------------------------------------------------------------------------------- */
+/* ---- applying a 304 ------------------------------------------------------------------------- */
 
+/* Selects the variant by the updated headers, and returns whether their Vary is unchanged. */
 static bool varies_as_before(struct gb_origin_fill *fill, const struct gb_origin_head *head)
 {
     char before[GB_ORIGIN_VARY_MAX];
@@ -342,8 +371,9 @@ static bool is_strong(struct gb_http_text etag)
     return etag.len > 0 && etag.at[0] == '"';
 }
 
-/* Some origins send 304 when the date matches, even if the ETag does not. A record with a new date
- * would accept pages of that date in addition to its old ones. */
+/* Returns whether the 304 describes another version than the stored one. Some origins send 304 when
+ * the date matches, even if the ETag does not. For a record a new date counts too, because the
+ * record would then accept pages of that date in addition to its old ones. */
 static bool is_of_another_version(const struct gb_origin_fill *fill)
 {
     const struct gb_origin_kept *old = &fill->request.old;
@@ -354,8 +384,9 @@ static bool is_of_another_version(const struct gb_origin_fill *fill)
             modified_s != old->modified_ms / 1000);
 }
 
-/* False: as the 304 has updated it, the answer may not be stored. */
-static bool merge(struct gb_origin_fill *fill)
+/* Merges the headers of the 304 into the stored ones (RFC 9111, 3.2), and builds the new metadata.
+ * Returns false if the updated response may not be stored. */
+static bool merge_headers(struct gb_origin_fill *fill)
 {
     char lines[GB_ORIGIN_HEAD_MAX];
     int64_t len =
@@ -367,7 +398,7 @@ static bool merge(struct gb_origin_fill *fill)
     gb_origin_fill_read(fill, &head, fill->request.old.cache.status,
                         (struct gb_http_text){lines, (size_t)len});
     struct gb_cache_control request = fill->request.control;
-    request.no_store = false; /* that is about this request's answer, not about what is there */
+    request.no_store = false; /* it concerns only this request's response, not the stored one */
     fill->object.key = malloc(fill->request.key.len + GB_ORIGIN_KEY_MORE);
     if (fill->object.key == NULL) {
         return false;
@@ -382,7 +413,7 @@ static bool merge(struct gb_origin_fill *fill)
 
 void gb_origin_renew(struct gb_origin_fill *fill)
 {
-    if (merge(fill)) {
+    if (merge_headers(fill)) {
         gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_revalidated, 1);
         fill->object.version = fill->request.old_version;
         gb_origin_update(fill);

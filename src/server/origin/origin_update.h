@@ -1,4 +1,8 @@
-/* What a fill changes in the store besides putting its response. Threads: the home loop. */
+/*
+ * The changes that a fill makes to the store in addition to putting its response.
+ *
+ * Threads: the fill's home loop.
+ */
 #ifndef GB_SERVER_ORIGIN_UPDATE_H
 #define GB_SERVER_ORIGIN_UPDATE_H
 
@@ -6,20 +10,25 @@
 
 struct gb_origin_fill;
 
-/* Makes the metadata and the expiry of an answer. False: it cannot be stored. */
+/* Builds the metadata and the expiry of the response in fill->object. Returns false if the response
+ * cannot be stored. */
 bool gb_origin_describe(struct gb_origin_fill *fill, const struct gb_origin_head *head);
-/* The answer has been put, as `version`. */
+/* Writes the separate headers and the marker, where needed, after the response has been stored as
+ * object.version. Then lets the fill finish. */
 void gb_origin_update(struct gb_origin_fill *fill);
-/* The origin said 304. */
+/* Updates the stored response with the headers of a 304, or discards it if that is not possible. */
 void gb_origin_renew(struct gb_origin_fill *fill);
-/* The answer is not stored: unless it is a server error, the stale one goes all the same. */
+/* Deletes the stale response when the new one is not stored. Keeps it if the new response, such as
+ * a server error, does not supersede it. */
 void gb_origin_drop_old(struct gb_origin_fill *fill);
-/* An unsafe request has been answered, or may have been carried out without an answer. */
+/* Purges the keys that an unsafe request invalidates, once the origin has accepted the request or
+ * may have executed it without responding. Does nothing for other fills, or a second time. */
 void gb_origin_invalidate(struct gb_origin_fill *fill);
 
-/* As gb_origin_purge. While it is under way it counts in `purges`, and holds a reference. */
+/* Calls gb_origin_purge. A pending purge counts in fill->purges and holds a reference to the
+ * fill. */
 void gb_origin_update_purge(struct gb_origin_fill *fill, struct goblin_slice key, uint64_t version);
-/* The end of such a purge; `arg` is the fill. */
+/* Completes such a purge; `arg` is the fill. */
 void gb_origin_update_purged(void *arg, int result);
 
 #endif
