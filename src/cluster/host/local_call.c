@@ -109,7 +109,10 @@ int gb_run_send(struct gb_local_call *local_call)
     local_call->counted_bytes += reserved ? bytes : 0;
     local_call->kind = local_call->call.kind;
     (void)pthread_mutex_lock(&cluster->lock);
-    int rc = cluster->closed ? GB_KV_EUNAVAILABLE : reserved ? GB_PENDING : -EBUSY;
+    int rc = reserved ? GB_PENDING : -EBUSY;
+    if (cluster->closed) {
+        rc = GB_KV_EUNAVAILABLE;
+    }
     /* If the queue is not empty, the sender of an earlier call wakes the node. */
     bool wakes = rc == GB_PENDING && TAILQ_EMPTY(&cluster->orders);
     if (rc == GB_PENDING) {

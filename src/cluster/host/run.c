@@ -291,7 +291,8 @@ static void *run_node(void *arg)
         eventfd_t count = 0;
         gb_peers_watch(cluster->peers, fds);
         *wake = (struct pollfd){.fd = cluster->wake_fd, .events = POLLIN};
-        (void)poll(fds, GB_PEERS_FDS + 1, more ? 0 : stale ? 1 : GB_NODE_TICK_MS);
+        int idle_ms = stale ? 1 : GB_NODE_TICK_MS;
+        (void)poll(fds, GB_PEERS_FDS + 1, more ? 0 : idle_ms);
         if (wake->revents != 0) {
             (void)eventfd_read(cluster->wake_fd, &count);
         }

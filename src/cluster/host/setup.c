@@ -256,12 +256,15 @@ static int match_existing_node(const char *dir, struct gb_journal_head *head, ui
         return gb_explain_fail(error, -EBUSY, "%s is in use: stop its node first", dir);
     }
     if (summary.id != head->id || !is_same_cluster(&plan, &summary, head, name_hash)) {
+        const char *expected = "the cluster that --name and --member describe";
+        if (summary.id != head->id) {
+            expected = "the node that --id names";
+        } else if (name_hash == 0) {
+            expected = "the cluster that --join names";
+        }
         return gb_explain_fail(
             error, -EEXIST, "%s holds node %llu of cluster %016llx, which is not %s", dir,
-            (unsigned long long)summary.id, (unsigned long long)summary.cluster_id,
-            summary.id != head->id ? "the node that --id names"
-            : name_hash == 0       ? "the cluster that --join names"
-                                   : "the cluster that --name and --member describe");
+            (unsigned long long)summary.id, (unsigned long long)summary.cluster_id, expected);
     }
     head->cluster_id = summary.cluster_id;
     return GOBLIN_EXISTS;

@@ -71,9 +71,13 @@ static void write_bytes(struct gb_job *job)
     if (file->fd < 0) {
         file->fd = create_unlinked(file->cluster->options.dir);
     }
-    file->result = file->bytes.failed ? -ENOMEM
-                   : file->fd < 0     ? file->fd
-                                      : gb_write_all(file->fd, file->bytes.data, file->bytes.len);
+    if (file->bytes.failed) {
+        file->result = -ENOMEM;
+    } else if (file->fd < 0) {
+        file->result = file->fd;
+    } else {
+        file->result = gb_write_all(file->fd, file->bytes.data, file->bytes.len);
+    }
 }
 
 static void read_bytes(struct gb_job *job)
@@ -81,7 +85,11 @@ static void read_bytes(struct gb_job *job)
     struct gb_spool_file *file = file_of(job);
     size_t len = file->bytes.len;
     ssize_t got = pread(file->fd, file->bytes.data, len, (off_t)file->offset);
-    file->result = file->bytes.failed ? -ENOMEM : got != (ssize_t)len ? -EIO : 0;
+    if (file->bytes.failed) {
+        file->result = -ENOMEM;
+    } else {
+        file->result = got != (ssize_t)len ? -EIO : 0;
+    }
 }
 
 static void close_file(struct gb_job *job)

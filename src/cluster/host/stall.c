@@ -112,7 +112,10 @@ static enum gb_stall_cause find_cause_locked(struct gb_cluster *cluster,
     (void)pthread_mutex_lock(&cluster->lock);
     bool syncing = cluster->status.stalled != 0;
     (void)pthread_mutex_unlock(&cluster->lock);
-    return syncing ? GB_STALL_SYNC : stall->overdue_jobs > 0 ? GB_STALL_SPOOL : GB_STALL_NONE;
+    if (syncing) {
+        return GB_STALL_SYNC;
+    }
+    return stall->overdue_jobs > 0 ? GB_STALL_SPOOL : GB_STALL_NONE;
 }
 
 /* Runs one check. Publishes the cause, ends all watches during a stall, and logs when a stall

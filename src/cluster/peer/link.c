@@ -83,10 +83,12 @@ int gb_link_load_identity(struct gb_link_identity **out, const char *cert, const
         return GOBLIN_OK;
     }
     gb_link_release_identity(identity);
-    return own < 0 ? gb_explain_option(error, "peer certificate %s with key %s: %s", cert, key,
-                                       gnutls_strerror(own))
-                   : gb_explain_option(error, "peer authority %s: %s", ca,
-                                       trusted < 0 ? gnutls_strerror(trusted) : "no certificate");
+    if (own < 0) {
+        return gb_explain_option(error, "peer certificate %s with key %s: %s", cert, key,
+                                 gnutls_strerror(own));
+    }
+    return gb_explain_option(error, "peer authority %s: %s", ca,
+                             trusted < 0 ? gnutls_strerror(trusted) : "no certificate");
 }
 
 void gb_link_release_identity(struct gb_link_identity *identity)
