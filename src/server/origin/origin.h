@@ -161,9 +161,10 @@ enum gb_origin_state {
     GB_ORIGIN_FAILED,   /* the origin did not respond */
 };
 
-/* Creates a follower of the key's fill, and starts that fill if there is none to join.
- * Errors: -ENOMEM, -EINVAL, GOBLIN_ECLOSED; -EEXIST if a page is stored already; -EAGAIN if a page
- * or a probe has to wait (origin_queue.h). */
+/* Creates a follower of the key's fill, and starts that fill if there is none to join. If the
+ * request cannot be sent, the follower sees GB_ORIGIN_FAILED.
+ * Errors: -ENOMEM, GOBLIN_ECLOSED; -EEXIST if a page is stored already; -EAGAIN if a page or a
+ * probe has to wait (origin_queue.h). */
 int gb_origin_follow(struct gb_origin *origin, struct gb_loop *loop,
                      const struct gb_origin_fetch_args *args, struct gb_origin_follower **out);
 /* Follows the fill of `base` that is streaming its response to `key`. Returns NULL if none is. */
