@@ -136,8 +136,11 @@ int gb_origin_check(const struct gb_origin_options *options, struct goblin_error
     if (rc < 0 || options->url == NULL) {
         return rc;
     }
-    rc = options->s3 ? check_s3(options, error)
-                     : check_url(options->proxy ? "--proxy" : "--origin", options->url, error);
+    if (options->s3) {
+        rc = check_s3(options, error);
+    } else {
+        rc = check_url(options->proxy ? "--proxy" : "--origin", options->url, error);
+    }
     if (rc >= 0 && options->ca_file != NULL && access(options->ca_file, R_OK) != 0) {
         rc = gb_explain_option(error, "--origin-ca %.200s: the file cannot be read",
                                options->ca_file);

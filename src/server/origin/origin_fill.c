@@ -658,9 +658,11 @@ void gb_origin_fill_done(struct gb_origin_fill *fill, CURLcode code)
      * purpose, so libcurl's error is ignored. */
     if (fill->paging.role == GB_ORIGIN_ROLE_PAGE && fill->outcome == GB_ORIGIN_ANSWERED) {
         bool full = fill->window.received == fill->head.length;
-        code = full && fill->head.cache.status == 200 ? CURLE_OK
-               : !full && code == CURLE_OK            ? CURLE_PARTIAL_FILE
-                                                      : code;
+        if (full && fill->head.cache.status == 200) {
+            code = CURLE_OK;
+        } else if (!full && code == CURLE_OK) {
+            code = CURLE_PARTIAL_FILE;
+        }
     }
     code = is_expectation_refused(fill) ? CURLE_OK : code;
     bool revalidated = gb_origin_is_renewal(fill);

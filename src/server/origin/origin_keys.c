@@ -26,8 +26,12 @@ bool gb_origin_select(struct gb_http_text vary, struct gb_http_text lines, bool 
                       : gb_origin_head_variant(vary, lines, text, sizeof(text));
     bool selected =
         len > 0 && (old || gnutls_hash_fast(GNUTLS_DIG_SHA256, text, (size_t)len, out->bytes) == 0);
-    out->len = !selected ? 0 : old ? (size_t)len : DIGEST_BYTES;
-    return selected;
+    if (!selected) {
+        out->len = 0;
+        return false;
+    }
+    out->len = old ? (size_t)len : DIGEST_BYTES;
+    return true;
 }
 
 bool gb_origin_digest(const struct gb_http_text *texts, size_t count, struct gb_origin_variant *out)

@@ -299,7 +299,10 @@ static int set_target(struct gb_origin_fill *fill, const char *path)
 
 const char *gb_origin_method(const struct gb_origin_fetch_args *args)
 {
-    return args->method != NULL ? args->method : args->role == GB_ORIGIN_ROLE_HEAD ? "HEAD" : "GET";
+    if (args->method != NULL) {
+        return args->method;
+    }
+    return args->role == GB_ORIGIN_ROLE_HEAD ? "HEAD" : "GET";
 }
 
 /* Assigns a spare or new handle to the fill. Returns its easy handle, or NULL if out of memory. */

@@ -86,10 +86,12 @@ static bool is_bodiless(const struct gb_origin_fill *fill)
 static void unsettle_if_unknown(const struct gb_origin_fill *fill, const char *key, size_t len)
 {
     const int status = fill->head.cache.status;
-    const bool unknown = !gb_origin_has_head(fill) ? !is_cut_short(fill)
-                         : status < 300
-                             ? !is_bodiless(fill) && fill->window.flow != GB_ORIGIN_FLOW_COMPLETE
-                             : status == 502 || status == 504;
+    bool unknown = status == 502 || status == 504;
+    if (!gb_origin_has_head(fill)) {
+        unknown = !is_cut_short(fill);
+    } else if (status < 300) {
+        unknown = !is_bodiless(fill) && fill->window.flow != GB_ORIGIN_FLOW_COMPLETE;
+    }
     if (unknown) {
         atomic_store(unsettled_until(fill->origin, key, len), fill->loop->now_ms + UNSETTLED_MS);
     }
@@ -145,11 +147,14 @@ void gb_origin_s3_begin_write(struct gb_origin_fill *fill, const struct gb_origi
     struct gb_origin_s3_write *write = &fill->s3;
     const struct gb_http_text path = {args->path, strcspn(args->path, "?")};
     write->scope = find_scope(fill, args);
-    size_t bytes = write->scope == GB_ORIGIN_S3_BATCH ? args->body_bytes
-                   : write->scope == GB_ORIGIN_S3_FORM
-                       ? gb_min(args->body_bytes, GB_S3_FORM_HEAD_MAX)
-                   : write->scope == GB_ORIGIN_S3_OBJECT && gb_s3_target_has_plus(path) ? path.len
-                                                                                        : 0;
+    size_t bytes = 0;
+    if (write->scope == GB_ORIGIN_S3_BATCH) {
+        bytes = args->body_bytes;
+    } else if (write->scope == GB_ORIGIN_S3_FORM) {
+        bytes = gb_min(args->body_bytes, GB_S3_FORM_HEAD_MAX);
+    } else if (write->scope == GB_ORIGIN_S3_OBJECT && gb_s3_target_has_plus(path)) {
+        bytes = path.len;
+    }
     if (bytes == 0) {
         return;
     }
