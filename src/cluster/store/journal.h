@@ -1,6 +1,6 @@
 /*
  * The Raft log, term, vote and floor, in a store of their own: one object for each entry, and a
- * head under two keys. docs/internals/format.md has the bytes.
+ * head under two keys. docs/internals/cluster-format.md has the bytes.
  *
  * Appends are not synced here: the owner calls goblin_sync from another thread and then raises
  * `synced`. Everything else is durable when it returns. After the error of a write the
