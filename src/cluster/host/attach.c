@@ -9,6 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/assert.h"
 #include "base/explain.h"
 #include "cluster/host/directory.h"
 #include "cluster/host/run.h"
@@ -127,6 +128,7 @@ void gb_cluster_destroy(struct gb_cluster *cluster)
     if (cluster == NULL) {
         return;
     }
+    GB_DEV_ASSERT(!cluster->running && TAILQ_EMPTY(&cluster->orders));
     if (cluster->wake_fd >= 0) {
         (void)close(cluster->wake_fd);
     }

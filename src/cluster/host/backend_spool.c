@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "base/clock.h"
 #include "cluster/host/run.h"
@@ -34,6 +35,7 @@ struct spool {
 static void release_bytes(struct gb_stream *stream)
 {
     struct spool *spool = stream->spool;
+    GB_DEV_ASSERT(gb_run_cluster_of(stream->loop->backend)->call_bytes >= spool->bytes.len);
     gb_run_cluster_of(stream->loop->backend)->call_bytes -= spool->bytes.len;
     gb_codec_free(&spool->bytes);
 }
@@ -47,6 +49,7 @@ static void complete_operation(struct gb_stream *stream)
         struct spool *spool = stream->spool;
         release_bytes(stream);
         gb_spool_file_destroy(spool->file);
+        GB_DEV_ASSERT(cluster->streams > 0);
         cluster->streams--;
         free(spool);
         stream->spool = NULL;
@@ -106,6 +109,7 @@ static void on_file_written(void *arg, int result, struct goblin_slice bytes)
 {
     (void)bytes;
     struct gb_stream *stream = arg;
+    GB_DEV_ASSERT(stream->state == SPOOL_PENDING);
     stream->result = result;
     if (result < 0 && result != GB_KV_EUNAVAILABLE) {
         struct gb_cluster *cluster = gb_run_cluster_of(stream->loop->backend);
@@ -132,6 +136,7 @@ static bool stays_in_memory(const struct gb_cluster *cluster, const struct spool
 
 void gb_backend_spool_write(struct gb_backend *backend, struct gb_stream *stream)
 {
+    GB_DEV_ASSERT(stream->state == SPOOL_IDLE);
     struct gb_cluster *cluster = gb_run_cluster_of(backend);
     struct spool *spool = stream->spool;
     spool->len += stream->len;
@@ -160,6 +165,7 @@ void gb_backend_spool_write(struct gb_backend *backend, struct gb_stream *stream
 static void on_committed(struct gb_change *change)
 {
     struct gb_stream *stream = change->arg;
+    GB_DEV_ASSERT(stream->state == SPOOL_ENDING);
     stream->result = change->result;
     stream->version = change->version;
     complete_operation(stream);
@@ -167,6 +173,7 @@ static void on_committed(struct gb_change *change)
 
 void gb_backend_spool_commit(struct gb_backend *backend, struct gb_stream *stream)
 {
+    GB_DEV_ASSERT(stream->state == SPOOL_IDLE);
     struct gb_cluster *cluster = gb_run_cluster_of(backend);
     struct spool *spool = stream->spool;
     spool->change = (struct gb_change){

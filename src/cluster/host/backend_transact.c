@@ -11,6 +11,7 @@
 
 #include <goblin/scan.h>
 
+#include "base/assert.h"
 #include "cluster/host/run.h"
 #include "server/loop/work.h"
 
@@ -150,6 +151,7 @@ struct get {
 /* Builds the response, passes it to the transaction's `done`, and frees `get`. */
 static void deliver_response(struct get *get)
 {
+    GB_DEV_ASSERT(!get->submitting);
     const struct gb_view *view = &get->local_call->cluster->view;
     struct gb_kv_result *result = &get->result;
     struct gb_kv_response response = {
@@ -160,6 +162,7 @@ static void deliver_response(struct get *get)
         .result_count = result->result >= 0,
     };
     if (result->result == GOBLIN_OK) {
+        GB_DEV_ASSERT(result->meta.len <= get->bytes.len);
         result->meta.data = get->bytes.data;
         result->value = (struct goblin_slice){get->bytes.data + result->meta.len,
                                               get->bytes.len - result->meta.len};

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <sys/random.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "cluster/host/run.h"
 
@@ -73,6 +74,7 @@ static void on_bytes_read(void *arg, int result, struct goblin_slice bytes)
  * -EBUSY if the call budget is used up. */
 static int read_next_part(struct upload *upload, size_t len)
 {
+    GB_DEV_ASSERT(upload->part.offset + len <= upload->part.size);
     if (gb_run_is_busy(gb_run_cluster_of(upload->loop->backend))) {
         return -EBUSY;
     }
@@ -104,6 +106,7 @@ static int advance_upload(struct upload *upload, const struct gb_kv_response *re
 {
     struct gb_call_part *part = &upload->part;
     part->offset += upload->len;
+    GB_DEV_ASSERT(part->offset <= part->size);
     bool was_last = part->offset == part->size;
     /* Restart only if nothing can have been written. After the last part, an unknown outcome goes
      * to the client. */

@@ -18,6 +18,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/assert.h"
 #include "base/clock.h"
 #include "base/explain.h"
 #include "cluster/host/directory.h"
@@ -240,6 +241,7 @@ static int poll_until_decided(struct discovery *discovery, struct gb_peers *peer
         (void)gb_peers_flush(peers);
         enum choice choice = choose_action(discovery, &running, &why);
         if (choice == CHOICE_JOIN || (choice == CHOICE_FOUND && now_ms >= found_at_ms)) {
+            GB_DEV_ASSERT((choice == CHOICE_JOIN) == (running != 0));
             options->join = running;
             options->await_all = choice == CHOICE_FOUND;
             return GOBLIN_OK;

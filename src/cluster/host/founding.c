@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "base/assert.h"
 #include "cluster/host/directory.h"
 
 #define AWAIT_ALL "await-all"
@@ -108,6 +109,7 @@ static bool is_other_cluster(const struct gb_founding *founding, const struct gb
  * errno. */
 static int await_all(struct gb_founding *founding)
 {
+    GB_DEV_ASSERT(founding->rule != GB_FOUNDING_OVER);
     bool recorded = founding->rule == GB_FOUNDING_AWAIT_ALL;
     founding->rule = GB_FOUNDING_AWAIT_ALL;
     return recorded ? 0 : gb_founding_require_all(founding->dir);

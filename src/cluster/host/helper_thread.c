@@ -3,6 +3,7 @@
 
 #include <sys/eventfd.h>
 
+#include "base/assert.h"
 #include "base/thread.h"
 
 static void *run_helper(void *arg)
@@ -42,6 +43,7 @@ void gb_helper_thread_stop(struct gb_helper_thread *helper)
 
 void gb_helper_thread_begin(struct gb_helper_thread *helper)
 {
+    GB_DEV_ASSERT(!helper->busy);
     helper->busy = true;
     (void)sem_post(&helper->asked);
 }
@@ -51,6 +53,7 @@ bool gb_helper_thread_take(struct gb_helper_thread *helper, int *result)
     if (!helper->done) {
         return false;
     }
+    GB_DEV_ASSERT(helper->busy);
     helper->done = false;
     helper->busy = false;
     *result = helper->result;

@@ -38,6 +38,7 @@ struct gb_local_call *gb_run_create_order(struct gb_loop *loop,
 void gb_run_destroy_order(struct gb_local_call *local_call)
 {
     GB_ASSERT(!gb_wheel_is_armed(&local_call->deadline));
+    GB_DEV_ASSERT(local_call->cluster->call_bytes >= local_call->counted_bytes);
     local_call->cluster->call_bytes -= local_call->counted_bytes;
     gb_call_fini(&local_call->call);
     free(local_call);
@@ -75,6 +76,7 @@ static void on_timeout(struct gb_deadline *deadline)
 {
     struct gb_local_call *local_call =
         (void *)((char *)deadline - offsetof(struct gb_local_call, deadline));
+    GB_DEV_ASSERT(local_call->state != GB_LOCAL_CALL_ABANDONED);
     if (remove_if_queued(local_call)) {
         fail_call(local_call, GB_KV_EUNAVAILABLE);
         return;
@@ -102,6 +104,7 @@ static void on_timeout(struct gb_deadline *deadline)
 
 int gb_run_send(struct gb_local_call *local_call)
 {
+    GB_DEV_ASSERT(!gb_wheel_is_armed(&local_call->deadline));
     struct gb_cluster *cluster = local_call->cluster;
     int64_t due_ms = local_call->loop->now_ms + local_call->call.timeout_ms + GRACE_MS;
     uint64_t bytes = sizeof(*local_call) + local_call->call.request.capacity;
@@ -137,6 +140,7 @@ static void on_response_posted(struct gb_post *post)
 {
     struct gb_local_call *local_call =
         (void *)((char *)post - offsetof(struct gb_local_call, post));
+    GB_DEV_ASSERT(local_call->state == GB_LOCAL_CALL_COMPLETE);
     gb_wheel_drop(&local_call->loop->wheel, &local_call->deadline);
     if (gb_call_only_reads(local_call->kind) && gb_stall_is_on(&local_call->cluster->stall) &&
         gb_call_status(&local_call->call) == GOBLIN_OK) {
@@ -153,8 +157,10 @@ struct gb_call *gb_local_call_take_all(struct gb_cluster *cluster, bool last)
     struct gb_call *first = NULL;
     struct gb_call **end = &first;
     (void)pthread_mutex_lock(&cluster->lock);
+    GB_DEV_ASSERT(!cluster->closed);
     for (struct gb_local_call *local_call = TAILQ_FIRST(&cluster->orders); local_call != NULL;
          local_call = TAILQ_NEXT(local_call, queue)) {
+        GB_DEV_ASSERT(local_call->state == GB_LOCAL_CALL_QUEUED);
         atomic_store_explicit(&local_call->state, GB_LOCAL_CALL_HELD, memory_order_relaxed);
         *end = &local_call->call;
         end = &local_call->call.next;

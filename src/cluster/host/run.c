@@ -12,6 +12,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "base/clock.h"
 #include "base/explain.h"
@@ -389,6 +390,7 @@ static int create_peers(struct gb_cluster *cluster, struct goblin_error *error)
 int gb_run_start(struct gb_cluster *cluster, struct goblin_error *error)
 {
     static const char *const names[] = {"goblin-journal", "goblin-floor"};
+    GB_DEV_ASSERT(!cluster->running && cluster->node == NULL);
     cluster->wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
     int rc = cluster->wake_fd < 0
                  ? -errno

@@ -106,6 +106,7 @@ static void on_deadline(struct gb_deadline *deadline)
 {
     struct gb_spool_file *file =
         (void *)((char *)deadline - offsetof(struct gb_spool_file, deadline));
+    GB_DEV_ASSERT(file->state == FILE_WORKING || file->state == FILE_OVERDUE);
     if (file->state == FILE_WORKING) {
         file->state = FILE_OVERDUE;
         file->cluster->stall.overdue_jobs++;
@@ -125,6 +126,9 @@ static void on_job_done(struct gb_job *job)
     struct gb_spool_file *file = file_of(job);
     enum file_state state = file->state;
     struct gb_outbuf bytes = file->bytes;
+    GB_DEV_ASSERT(state != FILE_IDLE);
+    GB_DEV_ASSERT(state == FILE_WORKING || file->cluster->stall.overdue_jobs > 0);
+    GB_DEV_ASSERT(file->cluster->call_bytes >= bytes.len);
     gb_wheel_drop(&file->loop->wheel, &file->deadline);
     file->cluster->stall.overdue_jobs -= state != FILE_WORKING;
     file->cluster->call_bytes -= bytes.len;
@@ -145,6 +149,7 @@ static void on_job_done(struct gb_job *job)
  * budget. */
 static void begin_job(struct gb_spool_file *file, void (*run)(struct gb_job *job))
 {
+    GB_DEV_ASSERT(file->state == FILE_IDLE);
     uint64_t stall_ms = gb_min(GB_STALL_ELECTIONS * (uint64_t)file->cluster->options.election_ms,
                                GB_REPLICATED_TIMEOUT_MS);
     file->state = FILE_WORKING;
@@ -209,6 +214,7 @@ int gb_spool_file_create(struct gb_spool_file **out, struct gb_loop *loop)
 
 static void free_file(struct gb_job *job)
 {
+    GB_DEV_ASSERT(file_of(job)->cluster->spool_files > 0);
     file_of(job)->cluster->spool_files--;
     free(file_of(job));
 }

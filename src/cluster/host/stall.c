@@ -68,6 +68,7 @@ static int run_probe(void *arg)
  * check started is still running. */
 static bool advance_probe_locked(struct gb_probe *probe)
 {
+    GB_DEV_ASSERT(probe->errand.busy == (probe->state == GB_PROBE_RUNNING));
     int result = 0;
     if (probe->state == GB_PROBE_ASKED) {
         probe->state = GB_PROBE_RUNNING;
@@ -92,6 +93,7 @@ struct durations {
 static enum gb_stall_cause find_cause_locked(struct gb_cluster *cluster,
                                              struct durations *durations)
 {
+    GB_ASSERT_LOCKED(&cluster->stall.lock);
     struct gb_stall *stall = &cluster->stall;
     int64_t limit_ms = GB_STALL_ELECTIONS * (int64_t)cluster->options.election_ms;
     uint64_t ticks = stall->round;
@@ -122,6 +124,7 @@ static enum gb_stall_cause find_cause_locked(struct gb_cluster *cluster,
  * begins or ends. */
 static void check_locked(struct gb_cluster *cluster, struct durations *durations)
 {
+    GB_ASSERT_LOCKED(&cluster->stall.lock);
     bool was_stalled = cluster->stall.cause != GB_STALL_NONE;
     enum gb_stall_cause cause = find_cause_locked(cluster, durations);
     cluster->stall.cause = cause;

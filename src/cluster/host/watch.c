@@ -15,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "cluster/host/run.h"
 
 /* The maximum number of events for one log entry. An entry's events are queued without a pause, so
@@ -57,6 +58,7 @@ struct batch {
 
 static void release_watcher(struct gb_watcher *watcher)
 {
+    GB_DEV_ASSERT(watcher->references > 0);
     if (--watcher->references == 0) {
         free(watcher);
     }
@@ -103,6 +105,7 @@ struct gb_watcher *gb_watch_create(struct gb_loop *loop, struct gb_watch *watch,
  * of the keys in the call's response. Returns 0 or the error for that call. */
 static int add_page_locked(struct gb_watcher *watcher, const struct gb_call *call)
 {
+    GB_ASSERT_LOCKED(&watcher->cluster->watch_lock);
     struct gb_cluster *cluster = watcher->cluster;
     struct gb_call_scratch scratch = {.items = {.data = NULL}};
     struct gb_kv_response page;
@@ -120,6 +123,7 @@ static int add_page_locked(struct gb_watcher *watcher, const struct gb_call *cal
 void gb_watch_start(struct gb_watcher *watcher, struct gb_call *call)
 {
     struct gb_cluster *cluster = watcher->cluster;
+    GB_ASSERT_LOCKED(&cluster->stall.lock);
     (void)pthread_mutex_lock(&cluster->watch_lock);
     int rc = watcher->prefix.owner != NULL ? add_page_locked(watcher, call) : 0;
     if (rc < 0) {
@@ -137,6 +141,7 @@ void gb_watch_destroy(struct gb_watcher *watcher)
     if (watcher == NULL) {
         return;
     }
+    GB_DEV_ASSERT(watcher->watch != NULL && watcher->cluster->watcher_count > 0);
     (void)pthread_mutex_lock(&watcher->cluster->watch_lock);
     for (size_t i = 0; i < watcher->count; i++) {
         gb_watchers_remove(&watcher->cluster->watchers, &watcher->keys[i]);
@@ -167,6 +172,7 @@ static void deliver_loss(struct gb_post *post)
 static void release_change(struct gb_cluster *cluster, struct change *change)
 {
     if (change != NULL && --change->references == 0) {
+        GB_DEV_ASSERT(cluster->call_bytes >= change->size);
         cluster->call_bytes -= change->size;
         free(change);
     }
@@ -222,6 +228,7 @@ static void deliver_batch(struct gb_post *post)
         deliver_event(watcher, &batch->changes[i]->event);
         release_change(watcher->cluster, batch->changes[i]);
     }
+    GB_DEV_ASSERT(watcher->cluster->call_bytes >= batch_bytes(batch->capacity));
     watcher->cluster->call_bytes -= batch_bytes(batch->capacity);
     free(batch);
     release_watcher(watcher);
@@ -231,6 +238,7 @@ static void deliver_batch(struct gb_post *post)
  * watcher. */
 static void post_batch(struct gb_watcher *watcher)
 {
+    GB_ASSERT_LOCKED(&watcher->cluster->watch_lock);
     if (watcher->batch != NULL) {
         watcher->references++;
         gb_loop_post(watcher->loop, &watcher->batch->post);
@@ -272,11 +280,13 @@ static bool grow_batch(struct gb_watcher *watcher)
  * far followed by the loss, and marks the watcher as lost. */
 static void queue_change(struct gb_watcher *watcher, struct change *change)
 {
+    GB_ASSERT_LOCKED(&watcher->cluster->watch_lock);
     if (watcher->lost) {
         return;
     }
     if (change != NULL && watcher->cluster->entry.events++ < ENTRY_EVENTS_MAX &&
         grow_batch(watcher)) {
+        GB_DEV_ASSERT(watcher->batch->count < watcher->batch->capacity);
         watcher->batch->changes[watcher->batch->count++] = change;
         change->references++;
         return;

@@ -11,6 +11,7 @@
 #include <gnutls/x509.h>
 #include <xxhash.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "base/explain.h"
 
@@ -236,6 +237,7 @@ static bool advance_handshake(struct gb_link *link)
  * the buffer. */
 static void compact_buffer(struct gb_outbuf *buffer, size_t *at)
 {
+    GB_DEV_ASSERT(*at <= buffer->len);
     if (*at == buffer->len) {
         gb_codec_reset(buffer);
         *at = 0;
@@ -271,6 +273,7 @@ void gb_link_read(struct gb_link *link)
 
 bool gb_link_next(struct gb_link *link, size_t max_len, struct goblin_slice *frame)
 {
+    GB_DEV_ASSERT(link->in_at <= link->in.len);
     size_t left = link->in.len - link->in_at;
     if (left < FRAME_HEADER) {
         return false;
@@ -292,6 +295,7 @@ bool gb_link_next(struct gb_link *link, size_t max_len, struct goblin_slice *fra
 
 void gb_link_queue(struct gb_link *link, struct goblin_slice header, struct goblin_slice body)
 {
+    GB_DEV_ASSERT(link->fd >= 0);
     size_t start = link->out.len;
     size_t len = header.len + body.len;
     gb_codec_put(&link->out, len, 4);

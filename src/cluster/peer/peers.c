@@ -130,6 +130,7 @@ static void report_broken(struct gb_peers *peers, const struct connection *conne
         connection->origin == ORIGIN_DIALLED ? find_target(peers, connection->id) : NULL;
     /* The peer's greeting arrived, but this node did not accept it. */
     bool refused = connection->greeting.sender.format != 0 && !connection->greeted;
+    GB_DEV_ASSERT(!refused || link->why != NULL);
     bool ended = link->error == 0 || link->error == ECONNRESET || link->error == EPIPE;
     char text[LINE_BYTES];
     if (target == NULL && link->why != NULL) {
@@ -315,6 +316,7 @@ static void add_connection(struct gb_peers *peers, int fd, uint64_t id, const ch
         (void)close(fd);
         return;
     }
+    GB_DEV_ASSERT(connection->link.fd < 0);
     set_option(fd, IPPROTO_TCP, TCP_NODELAY, 1);
     set_option(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, (int)timeout_ms(peers));
     set_option(fd, SOL_SOCKET, SO_KEEPALIVE, 1);
@@ -366,6 +368,7 @@ static bool supersedes(const struct connection *newer, const struct connection *
 static const char *handle_greeting(struct gb_peers *peers, struct connection *connection,
                                    struct goblin_slice frame)
 {
+    GB_DEV_ASSERT(!connection->greeted);
     struct gb_greeting greeting;
     if (!gb_greeting_decode(&greeting, frame)) {
         return "it does not speak the peer protocol";
@@ -496,6 +499,7 @@ static void dial(struct gb_peers *peers, struct target *target)
     }
     const struct gb_lookup_result *result = gb_lookup_poll(target->lookup);
     if (result != NULL) {
+        GB_DEV_ASSERT(!is_dialled(peers, target->member.id));
         connect_resolved(peers, target, result);
         gb_lookup_destroy(target->lookup);
         target->lookup = NULL;
