@@ -1,4 +1,23 @@
-/* From committed entries to the data store: applying, readiness, the floor and trimming. */
+/*
+ * Applies committed entries to the data store, decides when the node is ready, takes snapshots and
+ * trims the journal.
+ *
+ * Problem: Entries are applied without a sync, so after a crash the data store may hold any subset
+ * of the recent effects. The node must bring the store back to a known state before it serves
+ * reads, and must keep the journal from growing without limit.
+ *
+ * Method: To take a snapshot (Raft paper, section 7), the node syncs the data store and records the
+ * applied index, members and totals in the journal; no objects are copied. Earlier entries may then
+ * be trimmed. After a restart, the node applies all entries after the snapshot again, which is
+ * harmless because effects are idempotent. It becomes *ready* when it has applied up to a fresh
+ * read index (read.c) and the store's totals equal those in the log. If they differ, the store is
+ * *damaged* and needs a full copy.
+ *
+ * Invariants: Entries are applied in order, and only after they are committed (Raft paper, section
+ * 5.3). The snapshot's index never exceeds the applied index, and is never between the parts of a
+ * long value. The journal keeps every entry after the snapshot. A damaged node is not ready and
+ * applies nothing.
+ */
 #include <errno.h>
 #include <string.h>
 
@@ -7,12 +26,18 @@
 #include "cluster/node/consensus.h"
 #include "cluster/node/slice.h"
 
-#define TURN_BATCHES   8u /* of batch_bytes applied in a turn, so that peers are not kept waiting */
-#define FLOOR_BYTES    (64 * GB_MIB)
-#define KEPT_PERCENT   50u /* of the journal's limit stays, for followers that lag */
-#define NEEDED_PERCENT 80u /* and up to this much for a copy */
+/* A tick applies at most this many times batch_bytes, so that peers are not kept waiting. */
+#define TICK_BATCHES   8u
+/* A snapshot is due after this much of the journal has been applied, at the latest. */
+#define SNAPSHOT_BYTES (64 * GB_MIB)
+/* Trimming keeps this share of the journal's limit, for followers that lag. */
+#define KEPT_PERCENT   50u
+#define NEEDED_PERCENT 80u /* the share kept if an outgoing copy needs the entries */
+/* From this share on, snapshots and trimming no longer wait. */
 #define FULL_PERCENT   90u
-#define RECOVERED_BITS 40u /* of a version, which a route's version leaves out */
+/* The route version omits these low bits of the object version. Its high bits make it rise when a
+ * cluster is recovered, which raises the object version. */
+#define RECOVERED_BITS 40u
 
 bool gb_apply_journal_is_at(const struct gb_node *node, unsigned percent)
 {
@@ -44,10 +69,12 @@ void gb_apply_damaged(struct gb_node *node, const char *why)
     gb_propose_close(node);
     gb_apply_set_ready(node, false);
     node->damaged = true;
+    /* A running sync must no longer complete a snapshot or a copy. */
     node->data_sync = node->data_sync == GB_DATA_SYNC_NONE ? GB_DATA_SYNC_NONE : GB_DATA_SYNC_VOID;
 }
 
-static void publish(struct gb_node *node)
+/* Publishes the applied state in the view, for the event loops. */
+static void publish_applied(struct gb_node *node)
 {
     const struct gb_snapshot *applied = &node->applied;
     node->view->time_ms = applied->state.time_ms;
@@ -70,13 +97,15 @@ void gb_apply_rewind(struct gb_node *node)
     gb_data_abort(&node->data.parts);
     node->applied = node->journal.head.floor;
     node->unfloored_bytes = 0;
+    /* Cancel a pending snapshot, which describes the state before the rewind. */
     node->data_sync = node->data_sync == GB_DATA_SYNC_FLOOR ? GB_DATA_SYNC_VOID : node->data_sync;
     node->view->applying = node->applied.index;
     node->view->version = node->applied.state.version;
-    publish(node);
+    publish_applied(node);
 }
 
-/* Before the read index, the store may be ahead of the entries that are replayed. */
+/* Compares the store's totals with those in the log, and makes the node ready or damaged. The check
+ * starts at the read index: before that, the store may be ahead of the entries being replayed. */
 static void check_store(struct gb_node *node)
 {
     if (node->damaged || node->failed || gb_health_is_out(node)) {
@@ -94,20 +123,23 @@ static void check_store(struct gb_node *node)
     }
 }
 
-/* ---- the floor ----------------------------------------------------------------------------- */
+/* ---- snapshots and trimming ----------------------------------------------------------------- */
 
 const struct gb_snapshot *gb_apply_boundary(const struct gb_node *node)
 {
     return node->data.parts.writer != NULL ? &node->before_parts : &node->applied;
 }
 
+/* Returns the first entry that trimming keeps. Old entries are dropped until the journal is within
+ * its share of the limit and the damaged entry is gone, but never an entry after the snapshot. */
 static uint64_t first_to_keep(const struct gb_node *node)
 {
     const struct gb_journal *journal = &node->journal;
     uint64_t first = journal->first;
     uint64_t bytes = journal->bytes;
     uint64_t needed = gb_copy_first_needed(node);
-    /* The core looks entries up when it hears that they are synced. */
+    /* Unsynced entries stay too, because libraft looks them up when it learns that they are
+     * synced. */
     while (first <= gb_min(journal->head.floor.index, journal->synced)) {
         uint64_t percent = first < needed ? KEPT_PERCENT : NEEDED_PERCENT;
         if (first > node->damaged_entry && bytes * 100 <= node->options.journal_bytes * percent &&
@@ -119,7 +151,7 @@ static uint64_t first_to_keep(const struct gb_node *node)
     return first;
 }
 
-static void trim(struct gb_node *node)
+static void trim_journal(struct gb_node *node)
 {
     if (gb_node_check(node, gb_journal_trim(&node->journal, first_to_keep(node)),
                       "trimming the journal")) {
@@ -144,16 +176,18 @@ void gb_apply_synced(struct gb_node *node)
     } else if (purpose == GB_DATA_SYNC_FLOOR) {
         GB_ASSERT(node->next_floor.index > node->journal.head.floor.index);
         node->journal.head.floor = node->next_floor;
-        trim(node);
+        trim_journal(node);
     }
 }
 
-/* While the journal has room, a floor waits for a copy's receiver to take the present one. */
-static void raise_floor(struct gb_node *node)
+/* Trims the journal if it is nearly full or has a damaged entry, or else starts a snapshot if one
+ * is due. While the journal has space, a new snapshot waits until the receiver of a copy has
+ * installed the current one. */
+static void maybe_snapshot(struct gb_node *node)
 {
     uint64_t entries = gb_apply_boundary(node)->index - node->journal.head.floor.index;
     bool full = gb_apply_journal_is_at(node, FULL_PERCENT);
-    bool due = node->unfloored_bytes >= gb_min(FLOOR_BYTES, node->options.journal_bytes / 4) ||
+    bool due = node->unfloored_bytes >= gb_min(SNAPSHOT_BYTES, node->options.journal_bytes / 4) ||
                entries >= node->options.journal_entries / 4 || node->floor_asked || full;
     if (node->data_sync != GB_DATA_SYNC_NONE || node->failed) {
         return;
@@ -161,7 +195,7 @@ static void raise_floor(struct gb_node *node)
     bool drops_damage = node->damaged_entry >= node->journal.first &&
                         node->damaged_entry <= node->journal.head.floor.index;
     if (drops_damage || (full && first_to_keep(node) > node->journal.first)) {
-        trim(node);
+        trim_journal(node);
     } else if (due && entries > 0 && !node->damaged && (full || !gb_copy_holds_floor(node))) {
         node->next_floor = *gb_apply_boundary(node);
         node->unfloored_bytes = 0;
@@ -190,11 +224,14 @@ int gb_apply_add_effects(struct gb_node *node, uint64_t *index, size_t bytes)
     return 0;
 }
 
+/* Applies one entry, and advances node->applied even if that fails. Returns 0 or an error. */
 static int apply_entry(struct gb_node *node, const struct gb_message_entry *entry)
 {
     struct gb_snapshot *applied = &node->applied;
     if (entry->type == GB_ENTRY_QUOTA) {
-        node->floor_asked = true; /* so that a new member learns the quota before it takes a copy */
+        /* Take a snapshot, so that its offer shows a new member the quota before it receives a
+         * copy. */
+        node->floor_asked = true;
         int rc = gb_data_apply_entry(NULL, entry->type, entry->term, entry->payload, applied);
         return gb_quota_check(node, &applied->quota) ? rc : -ENOSPC;
     }
@@ -207,18 +244,21 @@ static int apply_entry(struct gb_node *node, const struct gb_message_entry *entr
     return rc;
 }
 
-/* Back to the last entry that left no value unfinished. The store is ahead of it, as in a
+/* Moves the applied state back to the last entry that left no long value unfinished, so that the
+ * entries after it are applied again. The store is then ahead of the applied state, as in a
  * replay. */
-static void step_back(struct gb_node *node)
+static void rewind_to_boundary(struct gb_node *node)
 {
     gb_apply_doubt(node);
     gb_data_abort(&node->data.parts);
     node->applied = node->before_parts;
     node->view->applying = node->applied.index;
     node->view->version = node->applied.state.version;
-    publish(node);
+    publish_applied(node);
 }
 
+/* Reads and applies the next committed entry. Returns the bytes to charge to the tick's budget, or
+ * 0 if the entry could not be read. */
 static size_t apply_next(struct gb_node *node)
 {
     struct gb_message_entry entry;
@@ -227,6 +267,7 @@ static size_t apply_next(struct gb_node *node)
     if (!gb_journal_outage_read(node, index, &entry)) {
         return 0;
     }
+    /* Announce the entry before the store changes; the event loops read the store concurrently. */
     node->view->applying = index;
     if (entry.type == GB_ENTRY_EFFECTS) {
         struct gb_inbuf in = gb_codec_reader(entry.payload);
@@ -235,26 +276,29 @@ static size_t apply_next(struct gb_node *node)
         node->view->version = state.version;
         node->leading.window_bytes -= gb_min(node->leading.window_bytes, entry.payload.len);
     }
+    /* Once an entry is applied to a received copy, the copy can no longer skip to a snapshot. */
     node->copying.valid_through = 0;
-    bool was_whole = node->data.parts.writer == NULL;
+    bool at_boundary = node->data.parts.writer == NULL;
     const struct gb_state state_before = node->applied.state;
     uint64_t term_before = node->applied.term;
     int rc = apply_entry(node, &entry);
     bool deferred =
         rc < 0 && entry.type == GB_ENTRY_EFFECTS && gb_data_outage_defers(node, index, rc);
-    if (was_whole && (node->data.parts.writer != NULL || deferred)) {
+    /* If this entry starts a long value or must be retried, save the state before it. An entry of
+     * effects changes only the index, the term and `state`. */
+    if (at_boundary && (node->data.parts.writer != NULL || deferred)) {
         node->before_parts = node->applied;
         node->before_parts.index = index - 1;
         node->before_parts.term = term_before;
         node->before_parts.state = state_before;
     }
     if (deferred) {
-        step_back(node);
+        rewind_to_boundary(node);
     } else if (gb_node_check(node, rc, "applying an entry")) {
         if (node->ready) {
             node->options.host.passed(node->options.host.arg, node->applied.state.time_ms);
         }
-        publish(node);
+        publish_applied(node);
         gb_overlay_drop(&node->overlay, index);
         node->unfloored_bytes += gb_journal_cost(entry.payload.len);
         node->counts.applied_entries++;
@@ -262,7 +306,9 @@ static size_t apply_next(struct gb_node *node)
     return entry.payload.len + GB_STATE_BYTES;
 }
 
-/* Replaying on a fresh copy takes keys back in time, after which it could not skip to a floor. */
+/* Returns whether the next entry can be applied now. A node with a fresh copy waits for the
+ * leader's snapshot offer: replaying old entries would set keys back to older values, and the node
+ * could then no longer skip ahead to the snapshot. */
 static bool can_apply(const struct gb_node *node)
 {
     bool awaits_offer =
@@ -275,13 +321,13 @@ bool gb_apply_turn(struct gb_node *node)
 {
     check_store(node);
     gb_slice_begin(node, GB_SLICE_US);
-    for (size_t bytes = 0; bytes < TURN_BATCHES * node->options.batch_bytes && can_apply(node);) {
+    for (size_t bytes = 0; bytes < TICK_BATCHES * node->options.batch_bytes && can_apply(node);) {
         bytes += apply_next(node);
         check_store(node);
         if (gb_slice_is_over(node)) {
             break;
         }
     }
-    raise_floor(node);
+    maybe_snapshot(node);
     return can_apply(node);
 }

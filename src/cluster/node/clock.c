@@ -1,11 +1,17 @@
 /*
- * Cluster time, which alone ends a TTL.
+ * Maintains cluster time, the only clock that ends a TTL.
  *
- * It runs with the leader's monotonic clock and never steps while any key has an expiry. Every
- * node keeps an estimate that is not ahead of it: the leader's last word plus the time since, and
- * across a restart the wall clock less a saved offset. A new leader continues from its own
- * estimate if it has not restarted, or from the one that a majority has reached. So wall clocks
- * count only for downtime, and only by majority.
+ * Problem: All nodes must agree on when a key expires, across elections and restarts. Wall clocks
+ * differ and can jump, and following them could shorten a TTL (ADR 27).
+ *
+ * Method: Cluster time runs with the leader's monotonic clock, and is stamped on entries and
+ * confirmation rounds. Every other node keeps an estimate: the leader's last timestamp plus the
+ * time since, or after a restart the wall clock minus a saved offset. A new leader continues from
+ * the estimate that a majority has reached, or from its own if that is later and it has not
+ * restarted since. Wall clocks therefore count only for downtime, and only by majority.
+ *
+ * Invariants: An estimate is not ahead of cluster time. Cluster time never jumps while any key has
+ * an expiry. Timestamps in the log never decrease.
  */
 #include <stdlib.h>
 
@@ -13,6 +19,8 @@
 #include "base/bits.h"
 #include "cluster/node/node_internal.h"
 
+/* Tolerances: for the error of the saved offset; for a forward jump of the wall clock, beyond which
+ * the offset is synced at once; and for the error of the offsets that clients see. */
 #define SAVED_WITHIN_MS 2
 #define STEP_MS         50
 #define SHOWN_WITHIN_MS 500
@@ -23,8 +31,10 @@ int64_t gb_clock_time_ms(const struct gb_node *node)
     return time_ms < 1 ? 1 : time_ms;
 }
 
-/* Reported times stay the same on all nodes, and from day to day, while the clocks nearly agree. */
-static int64_t steadied(int64_t shown_ms, int64_t offset_ms)
+/* Returns the offset to show to clients, given the one shown so far and the measured one. Small
+ * changes are ignored and small offsets become 0, so that reported times stay the same on all
+ * nodes, and from day to day, while the clocks nearly agree. */
+static int64_t stable_offset(int64_t shown_ms, int64_t offset_ms)
 {
     if (llabs(offset_ms - shown_ms) < SHOWN_WITHIN_MS) {
         return shown_ms;
@@ -36,20 +46,22 @@ void gb_clock_init(struct gb_node *node)
 {
     struct gb_clock *clock = &node->clock;
     clock->saved = node->journal.clock;
+    /* Subtract the possible error of the saved offset, so that the estimate is not ahead. */
     clock->ahead_ms = node->wall_ms - clock->saved.offset_ms - SAVED_WITHIN_MS - node->now_ms;
-    clock->majority_offset_ms = steadied(0, clock->saved.offset_ms);
+    clock->majority_offset_ms = stable_offset(0, clock->saved.offset_ms);
     gb_clock_publish(node);
 }
 
 void gb_clock_publish(struct gb_node *node)
 {
     int64_t shown_ms = node->view->clock_offset_ms;
-    int64_t offset_ms = steadied(shown_ms, node->wall_ms - gb_clock_time_ms(node));
+    int64_t offset_ms = stable_offset(shown_ms, node->wall_ms - gb_clock_time_ms(node));
     if (offset_ms != shown_ms) {
         node->view->clock_offset_ms = offset_ms;
     }
 }
 
+/* Returns the term of the leader from which the estimate derives. */
 static uint64_t source_term(const struct gb_clock *clock)
 {
     return clock->term != 0 ? clock->term : clock->saved.term;
@@ -72,7 +84,8 @@ void gb_clock_save(struct gb_node *node)
     }
 }
 
-/* Cluster time may have lost ground at a later election, so an older estimate can be ahead. */
+/* Cluster time may have fallen back at an election, so an estimate from an older term can be ahead
+ * of it. */
 int64_t gb_clock_vouch(const struct gb_node *node, uint64_t term)
 {
     return source_term(&node->clock) >= term ? gb_clock_time_ms(node) : 1;
@@ -90,6 +103,7 @@ uint64_t gb_clock_last_term(const struct gb_node *node)
 
 /* ---- following ----------------------------------------------------------------------------- */
 
+/* The first timestamp of a term replaces the estimate. Later ones only advance it. */
 void gb_clock_take_stamp(struct gb_node *node, int64_t time_ms)
 {
     struct gb_clock *clock = &node->clock;
@@ -99,8 +113,10 @@ void gb_clock_take_stamp(struct gb_node *node, int64_t time_ms)
     }
 }
 
-/* A round may have waited for hours in a socket, so it takes the estimate back only as far as
- * this node's clock can have run ahead since the round before. */
+/* A round may have waited for hours in a socket, so its time does not simply replace the estimate.
+ * Instead, the estimate is set back by as much as this node's clock can have run ahead since the
+ * previous round (half the interval, counting at most one heartbeat), and then advanced to the
+ * round's time if that is later. */
 void gb_clock_take_round(struct gb_node *node, int64_t time_ms, int64_t wall_ms)
 {
     struct gb_clock *clock = &node->clock;
@@ -114,19 +130,23 @@ void gb_clock_take_round(struct gb_node *node, int64_t time_ms, int64_t wall_ms)
 
 /* ---- leading ------------------------------------------------------------------------------- */
 
-static uint64_t time_of(const struct gb_node *node, const struct gb_peer *peer)
+/* Returns a peer's estimate of cluster time, or 0 if the peer is not live. */
+static uint64_t peer_cluster_time(const struct gb_node *node, const struct gb_peer *peer)
 {
     return gb_read_is_live(node, peer) ? (uint64_t)(node->now_ms + peer->time_ahead_ms) : 0;
 }
 
-static uint64_t wall_of(const struct gb_node *node, const struct gb_peer *peer)
+/* Returns a peer's wall clock, or 0 if the peer is not live. */
+static uint64_t peer_wall_time(const struct gb_node *node, const struct gb_peer *peer)
 {
     return gb_read_is_live(node, peer) ? (uint64_t)(node->now_ms + peer->wall_ahead_ms) : 0;
 }
 
-static uint64_t wall_left_of(const struct gb_node *node, const struct gb_peer *peer)
+/* Returns GB_TIME_MS_MAX minus a peer's wall clock, or 0 if the peer is not live. With this
+ * reversed order, gb_read_majority_value finds the earliest time that a majority has not passed. */
+static uint64_t peer_wall_time_left(const struct gb_node *node, const struct gb_peer *peer)
 {
-    return gb_read_is_live(node, peer) ? GB_TIME_MS_MAX - wall_of(node, peer) : 0;
+    return gb_read_is_live(node, peer) ? GB_TIME_MS_MAX - peer_wall_time(node, peer) : 0;
 }
 
 bool gb_clock_is_leading(const struct gb_node *node)
@@ -141,10 +161,12 @@ bool gb_clock_lead(struct gb_node *node)
         return true;
     }
     uint64_t own_ms = (uint64_t)gb_clock_vouch(node, node->leading.time_term);
-    uint64_t time_ms = gb_read_majority(node, own_ms, time_of);
+    uint64_t time_ms = gb_read_majority(node, own_ms, peer_cluster_time);
     if (time_ms == 0) {
         return false;
     }
+    /* Trust this node's own estimate by itself only if this process has received it from a leader.
+     * After a restart it depends on one wall clock. */
     time_ms = gb_max(time_ms, node->clock.term != 0 ? own_ms : 0);
     time_ms = gb_max(time_ms, (uint64_t)node->applied.state.time_ms);
     node->clock.ahead_ms = (int64_t)time_ms - node->now_ms;
@@ -152,23 +174,26 @@ bool gb_clock_lead(struct gb_node *node)
     return true;
 }
 
-/* Without an expiry anywhere, cluster time may catch up with the wall clocks. */
+/* Cluster time counts as behind only if a majority of the wall clocks is later, and as ahead only
+ * if a majority is earlier. */
 void gb_clock_compare(struct gb_node *node)
 {
     if (!node->leading.deciding) {
         return;
     }
     uint64_t wall_ms = (uint64_t)node->wall_ms;
-    uint64_t left_ms = gb_read_majority(node, GB_TIME_MS_MAX - wall_ms, wall_left_of);
-    int64_t reached_ms = (int64_t)gb_read_majority(node, wall_ms, wall_of);
+    uint64_t left_ms = gb_read_majority(node, GB_TIME_MS_MAX - wall_ms, peer_wall_time_left);
+    int64_t reached_ms = (int64_t)gb_read_majority(node, wall_ms, peer_wall_time);
     int64_t behind_ms = reached_ms - gb_clock_time_ms(node);
     int64_t ahead_ms = gb_clock_time_ms(node) - (GB_TIME_MS_MAX - (int64_t)left_ms);
+    /* Without an expiry on any key, cluster time may jump forward to the wall clocks. */
     if (behind_ms > 0 && node->leading.state.totals.expiring == 0) {
         node->clock.ahead_ms += behind_ms;
         behind_ms = 0;
     }
     int64_t offset_ms = behind_ms > 0 ? behind_ms : ahead_ms > 0 ? -ahead_ms : 0;
+    /* `left_ms` is 0 if no majority is live. */
     if (left_ms != 0) {
-        node->clock.majority_offset_ms = steadied(node->clock.majority_offset_ms, offset_ms);
+        node->clock.majority_offset_ms = stable_offset(node->clock.majority_offset_ms, offset_ms);
     }
 }

@@ -1,4 +1,18 @@
-/* Steps libraft's core and carries out what it asks for. */
+/*
+ * Passes events to libraft and executes the actions that it returns.
+ *
+ * Problem: libraft implements Raft's elections, log matching and commit rules (Raft paper, sections
+ * 5.2 to 5.4), but leaves all storage and messages to its caller. Version 0.22.1 also has defects.
+ *
+ * Method: Every event goes through gb_consensus_step. It calls raft_step, saves the term and vote,
+ * writes new entries to the journal, updates the node's state, and then sends the messages. Entries
+ * for followers are only scheduled here; replicate.c sends them. Each defect has a workaround,
+ * called a guard (enum gb_node_guard).
+ *
+ * Invariants: The term and vote are on disk before any message that depends on them is sent (Raft
+ * paper, figure 2). A committed entry is never removed from the end of the log. node->commit never
+ * decreases.
+ */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -8,9 +22,10 @@
 #include "base/bits.h"
 #include "cluster/node/consensus_internal.h"
 
-/* ---- members as the core has them ---------------------------------------------------------- */
+/* ---- members in libraft's form -------------------------------------------------------------- */
 
-/* A server's address is the member's text form, so the core keeps the addresses too. */
+/* The address of each libraft server is the member's whole text form, so libraft's configuration
+ * preserves all of the member's addresses. */
 bool gb_consensus_configure(struct gb_node *node, struct raft_configuration *configuration,
                             const struct gb_kv_members *members)
 {
@@ -27,11 +42,11 @@ bool gb_consensus_configure(struct gb_node *node, struct raft_configuration *con
 }
 
 void gb_consensus_convert(struct gb_node *node, struct raft_entry *entry,
-                          const struct gb_message_entry *whole)
+                          const struct gb_message_entry *full)
 {
-    *entry = (struct raft_entry){.term = whole->term, .type = RAFT_COMMAND};
-    if (whole->type == GB_ENTRY_MEMBERS) {
-        struct gb_inbuf in = gb_codec_reader(whole->payload);
+    *entry = (struct raft_entry){.term = full->term, .type = RAFT_COMMAND};
+    if (full->type == GB_ENTRY_MEMBERS) {
+        struct gb_inbuf in = gb_codec_reader(full->payload);
         struct gb_kv_members members;
         struct raft_configuration configuration;
         gb_effect_decode_members(&in, &members);
@@ -44,8 +59,11 @@ void gb_consensus_convert(struct gb_node *node, struct raft_entry *entry,
     }
 }
 
-/* A cut may replace one uncommitted configuration by another at the same index. */
-static void take_members(struct gb_node *node, bool entries_changed)
+/* Copies libraft's latest configuration to node->members if it has changed. A configuration takes
+ * effect as soon as it is in the log (Raft thesis, section 4.1). Comparing indexes is not enough
+ * after entries have changed: a truncation may replace one uncommitted configuration by another at
+ * the same index. */
+static void update_members(struct gb_node *node, bool entries_changed)
 {
     const struct raft *raft = &node->consensus->raft;
     uint64_t index =
@@ -64,19 +82,22 @@ static void take_members(struct gb_node *node, bool entries_changed)
     node->options.host.members(node->options.host.arg, &node->members);
 }
 
-static struct raft_snapshot_metadata describe_floor(struct gb_node *node)
+/* Returns the journal's snapshot in libraft's form. The caller owns its configuration. */
+static struct raft_snapshot_metadata describe_snapshot(struct gb_node *node)
 {
-    const struct gb_snapshot *floor = &node->journal.head.floor;
-    struct raft_snapshot_metadata metadata = {
-        .index = floor->index, .term = floor->term, .configuration_index = floor->members_index};
-    (void)gb_consensus_configure(node, &metadata.configuration, &floor->members);
+    const struct gb_snapshot *snapshot = &node->journal.head.floor;
+    struct raft_snapshot_metadata metadata = {.index = snapshot->index,
+                                              .term = snapshot->term,
+                                              .configuration_index = snapshot->members_index};
+    (void)gb_consensus_configure(node, &metadata.configuration, &snapshot->members);
     return metadata;
 }
 
-/* ---- what the core asks for ---------------------------------------------------------------- */
+/* ---- executing libraft's actions ------------------------------------------------------------ */
 
-/* A follower's estimate must follow the leader's time before it acknowledges a TTL. */
-static void take_time(struct gb_node *node, const struct gb_message_entry *entry)
+/* Updates a follower's estimate of cluster time from an entry of the current leader. This must
+ * happen before the follower acknowledges an entry that may set a TTL. */
+static void follow_entry_time(struct gb_node *node, const struct gb_message_entry *entry)
 {
     if (entry->type == GB_ENTRY_EFFECTS && entry->term == node->journal.head.term &&
         !gb_node_leads(node)) {
@@ -87,33 +108,40 @@ static void take_time(struct gb_node *node, const struct gb_message_entry *entry
     }
 }
 
+/* Writes the entries that libraft wants stored to the journal, without syncing them. */
 static void write_entries(struct gb_node *node, const struct gb_step *step,
                           const struct raft_update *update)
 {
     struct gb_journal *journal = &node->journal;
     int rc = 0;
+    /* Remove the conflicting entries first (Raft paper, section 5.3). The running sync does not
+     * cover their replacements. A conflict with a committed entry is fatal. */
     if (update->entries.index <= journal->last) {
         node->journal_sync_to = gb_min(node->journal_sync_to, update->entries.index - 1);
         rc = update->entries.index > node->commit ? gb_journal_cut(journal, update->entries.index)
                                                   : -EPROTO;
     }
-    if (step->entries == NULL) { /* the core's own barrier */
+    /* Without entries in the event, this is the no-op entry that libraft appends after an
+     * election. */
+    if (step->entries == NULL) {
         const struct gb_message_entry barrier = {.type = GB_ENTRY_BARRIER,
                                                  .term = update->entries.batch->term};
         raft_free(update->entries.batch->batch);
         rc = rc < 0 ? rc : gb_journal_append(journal, &barrier);
     }
+    /* libraft's batch points into step->entries, which is parallel to step->full_entries. */
     for (unsigned i = 0; rc == 0 && step->entries != NULL && i < update->entries.n; i++) {
         const struct gb_message_entry *entry =
             &step->wholes[update->entries.batch - step->entries + i];
         rc = gb_journal_append(journal, entry);
-        take_time(node, entry);
+        follow_entry_time(node, entry);
     }
     if (gb_node_check(node, rc, "writing the journal")) {
         gb_evidence_follow_log(node);
     }
 }
 
+/* Sends a snapshot offer: InstallSnapshot (Raft paper, section 7) without the objects. */
 static void send_offer(struct gb_node *node, uint64_t to, uint64_t term)
 {
     gb_codec_reset(&node->body);
@@ -125,11 +153,12 @@ static void send_offer(struct gb_node *node, uint64_t to, uint64_t term)
     }
 }
 
-static struct gb_message appended(const struct gb_node *node, const struct gb_step *step,
-                                  const struct raft_append_entries_result *result)
+static struct gb_message make_append_response(const struct gb_node *node,
+                                              const struct gb_step *step,
+                                              const struct raft_append_entries_result *result)
 {
     struct gb_message message = {.type = GB_MESSAGE_APPENDED, .term = result->term};
-    /* The answer to an older term holds an uninitialised index. */
+    /* Guard: libraft's response to a leader of an older term holds an uninitialised index. */
     if (!step->stale || !gb_consensus_guards(node, GB_GUARD_STALE_ANSWER)) {
         message.index = result->rejected;
         message.hint = result->last_log_index;
@@ -137,10 +166,11 @@ static struct gb_message appended(const struct gb_node *node, const struct gb_st
     return message;
 }
 
-static struct gb_message voted(const struct gb_node *node,
-                               const struct raft_request_vote_result *result)
+static struct gb_message make_vote_response(const struct gb_node *node,
+                                            const struct raft_request_vote_result *result)
 {
-    /* A refused pre-vote repeats the candidate's term, which may hide a higher one for good. */
+    /* Guard: libraft's refusal of a pre-vote repeats the candidate's term, so the candidate might
+     * never learn of a higher one (Raft paper, section 5.1). */
     bool raise = gb_consensus_guards(node, GB_GUARD_PRE_VOTE_TERM);
     return (struct gb_message){
         .type = GB_MESSAGE_VOTED,
@@ -150,7 +180,8 @@ static struct gb_message voted(const struct gb_node *node,
     };
 }
 
-/* A lower bound must not be 0, which tells the voter nothing. */
+/* Returns the latest object version in this node's log, for a vote request (see log_gap.c). A lower
+ * bound is raised to 1, because 0 means that the candidate reports no version. */
 static uint64_t version_for_vote(struct gb_node *node)
 {
     uint64_t version = 0;
@@ -158,30 +189,32 @@ static uint64_t version_for_vote(struct gb_node *node)
     return gb_min(known ? version : gb_max(version, 1), INT64_MAX);
 }
 
+/* Translates a message from libraft and sends it. An AppendEntries is only scheduled. */
 static void send_message(struct gb_node *node, const struct gb_step *step,
-                         const struct raft_message *from)
+                         const struct raft_message *out)
 {
-    const struct raft_append_entries *append = &from->append_entries;
-    const struct raft_request_vote *vote = &from->request_vote;
+    const struct raft_append_entries *append = &out->append_entries;
+    const struct raft_request_vote *vote = &out->request_vote;
     struct gb_message message = {.type = GB_MESSAGE_TAKE_OVER};
-    switch (from->type) {
+    switch (out->type) {
     case RAFT_APPEND_ENTRIES:
-        /* The core takes a floor at index 1 for an entry, and never offers it to a new node. */
+        /* Guard: libraft treats a snapshot at index 1 as an entry, and never offers it to a new
+         * node. */
         if (append->prev_log_index == 0 && gb_consensus_guards(node, GB_GUARD_FIRST_FLOOR)) {
-            send_offer(node, from->server_id, append->term);
+            send_offer(node, out->server_id, append->term);
         }
         message.index = append->prev_log_index;
         message.log_term = append->prev_log_term;
-        gb_replicate_order(node, from->server_id, &message, append->n_entries);
+        gb_replicate_order(node, out->server_id, &message, append->n_entries);
         return;
     case RAFT_INSTALL_SNAPSHOT:
-        send_offer(node, from->server_id, from->install_snapshot.term);
+        send_offer(node, out->server_id, out->install_snapshot.term);
         return;
     case RAFT_APPEND_ENTRIES_RESULT:
-        message = appended(node, step, &from->append_entries_result);
+        message = make_append_response(node, step, &out->append_entries_result);
         break;
     case RAFT_REQUEST_VOTE_RESULT:
-        message = voted(node, &from->request_vote_result);
+        message = make_vote_response(node, &out->request_vote_result);
         break;
     case RAFT_REQUEST_VOTE:
         message.type = GB_MESSAGE_VOTE;
@@ -193,12 +226,12 @@ static void send_message(struct gb_node *node, const struct gb_step *step,
         message.hint = version_for_vote(node);
         break;
     case RAFT_TIMEOUT_NOW:
-        message.term = from->timeout_now.term;
-        message.index = from->timeout_now.last_log_index;
-        message.log_term = from->timeout_now.last_log_term;
+        message.term = out->timeout_now.term;
+        message.index = out->timeout_now.last_log_index;
+        message.log_term = out->timeout_now.last_log_term;
         break;
     }
-    gb_node_send(node, from->server_id, &message);
+    gb_node_send(node, out->server_id, &message);
 }
 
 static unsigned count_voters(const struct raft *raft)
@@ -210,13 +243,15 @@ static unsigned count_voters(const struct raft *raft)
     return voters;
 }
 
-/* Term and vote are on disk before any message of the step leaves. */
+/* Saves the term and vote durably if they have changed. This precedes all messages of the step, so
+ * that a node cannot vote twice in a term (Raft thesis, section 3.8). */
 static void save_vote(struct gb_node *node)
 {
     struct raft *raft = &node->consensus->raft;
     struct gb_journal_head *head = &node->journal.head;
-    /* A sole voter makes itself the leader without a new term. After a crash it could then write
-     * another entry under an index and term that a standby already has. */
+    /* Guard: libraft makes a sole voter the leader without starting a new term. After a crash, it
+     * could then write a different entry under an index and term that a standby already has, which
+     * breaks the Log Matching Property (Raft paper, section 5.3). */
     if (raft_state(raft) == RAFT_LEADER && !gb_node_leads(node) && count_voters(raft) == 1 &&
         gb_consensus_guards(node, GB_GUARD_SOLE_VOTER_TERM)) {
         raft->current_term++;
@@ -229,13 +264,15 @@ static void save_vote(struct gb_node *node)
     }
 }
 
-static void install(struct gb_node *node, const struct gb_snapshot *floor,
-                    const struct raft_snapshot_metadata *metadata)
+/* Replaces the whole log by an offered snapshot (Raft paper, section 7), and reports to libraft
+ * that the snapshot is stored. The objects have already arrived as a copy. */
+static void install_snapshot(struct gb_node *node, const struct gb_snapshot *snapshot,
+                             const struct raft_snapshot_metadata *metadata)
 {
     struct gb_step step = {.event = {.type = RAFT_PERSISTED_SNAPSHOT,
                                      .persisted_snapshot = {.metadata = *metadata, .last = true}}};
     node->journal_sync_to = 0;
-    if (gb_node_check(node, gb_journal_restart(&node->journal, floor), "installing a floor")) {
+    if (gb_node_check(node, gb_journal_restart(&node->journal, snapshot), "installing a floor")) {
         gb_apply_rewind(node);
         gb_evidence_follow_log(node);
     }
@@ -259,11 +296,12 @@ void gb_consensus_step(struct gb_node *node, struct gb_step *step)
         step->stored_count = update.entries.n;
         write_entries(node, step, &update);
     }
+    /* install_snapshot runs another step, which updates the node and sends the response. */
     if ((update.flags & (RAFT_UPDATE_SNAPSHOT)) != 0) {
-        install(node, step->offer, &update.snapshot.metadata);
+        install_snapshot(node, step->offer, &update.snapshot.metadata);
         return;
     }
-    /* A follower's commit index can fall. */
+    /* Guard: libraft can lower a follower's commit index. */
     bool highest = gb_consensus_guards(node, GB_GUARD_HIGHEST_COMMIT);
     node->commit = gb_max(raft_commit_index(raft), highest ? node->commit : 0);
     node->view->commit = node->commit;
@@ -271,11 +309,12 @@ void gb_consensus_step(struct gb_node *node, struct gb_step *step)
     const char *address = NULL;
     raft_leader(raft, &leader, &address);
     node->leader = raft_state(raft) == RAFT_LEADER ? node->id : leader;
-    take_members(node, entries_changed);
+    update_members(node, entries_changed);
     gb_node_observe(node);
     for (unsigned i = 0; i < update.messages.n; i++) {
         send_message(node, step, &update.messages.batch[i]);
     }
+    /* libraft must be notified when its latest configuration has been committed. */
     uint64_t change = raft->configuration_uncommitted_index;
     if (change != 0 && change <= node->commit && !node->failed) {
         gb_consensus_confirm(node);
@@ -293,21 +332,23 @@ void gb_consensus_confirm(struct gb_node *node)
     }
 }
 
-/* ---- events of the node's own -------------------------------------------------------------- */
+/* ---- local events --------------------------------------------------------------------------- */
 
-static void start_from(struct gb_node *node, struct raft_entry *entries)
+/* Passes the journal's term, vote, snapshot and entries to libraft. Only the payloads of membership
+ * entries are read. `entries` is scratch space for all entries. */
+static void start_from_journal(struct gb_node *node, struct raft_entry *entries)
 {
     struct gb_journal *journal = &node->journal;
     unsigned count = 0;
     for (uint64_t index = journal->first; index <= journal->last && !node->failed; index++) {
         const struct gb_journal_slot *slot = gb_journal_slot(journal, index);
-        struct gb_message_entry whole = {.type = slot->type, .term = slot->term};
+        struct gb_message_entry full = {.type = slot->type, .term = slot->term};
         if (slot->type != GB_ENTRY_MEMBERS ||
-            gb_node_check(node, gb_journal_read(journal, index, &whole), "reading the journal")) {
-            gb_consensus_convert(node, &entries[count++], &whole);
+            gb_node_check(node, gb_journal_read(journal, index, &full), "reading the journal")) {
+            gb_consensus_convert(node, &entries[count++], &full);
         }
     }
-    struct raft_snapshot_metadata metadata = describe_floor(node);
+    struct raft_snapshot_metadata metadata = describe_snapshot(node);
     struct gb_step step = {.event = {.type = RAFT_START}};
     step.event.start.term = journal->head.term;
     step.event.start.voted_for = journal->head.vote;
@@ -339,13 +380,14 @@ void gb_consensus_start(struct gb_node *node)
     struct raft *raft = &consensus->raft;
     node->consensus = consensus;
     raft_seed(raft, (unsigned)node->options.seed);
+    /* Pre-votes keep a rejoining node from deposing the leader (Raft thesis, section 9.6). */
     raft_set_pre_vote(raft, true);
     raft_set_election_timeout(raft, node->options.election_ms);
     raft_set_heartbeat_timeout(raft, (unsigned)gb_node_heartbeat_ms(node));
     raft_set_install_snapshot_timeout(raft, node->options.election_ms);
     raft_set_max_inflight_entries(raft, GB_CONSENSUS_INFLIGHT);
     raft_set_capacity_threshold(raft, 0);
-    start_from(node, entries);
+    start_from_journal(node, entries);
     free(entries);
 }
 
@@ -358,14 +400,16 @@ void gb_consensus_stop(struct gb_node *node)
     }
 }
 
-/* A node without data campaigns late, but it does: it may hold the only complete log. */
+/* Returns whether this node may start an election. It must not if it has lost votes or entries, or
+ * while the leader may hold a lease. A node that is damaged, retiring or unable to read waits
+ * longer than the others, but does campaign: it may hold the only complete log. */
 static bool may_campaign(const struct gb_node *node)
 {
-    bool reluctant = node->damaged || node->retiring || gb_node_cannot_read(node);
-    int64_t patience_ms = reluctant ? 4 * node->options.election_ms : 0;
+    bool unfit = node->damaged || node->retiring || gb_node_cannot_read(node);
+    int64_t delay_ms = unfit ? 4 * node->options.election_ms : 0;
     return gb_contacts_exclusion(node) == NULL && !gb_evidence_lacks_entries(node) &&
            node->now_ms >= node->reads.promised_until_ms &&
-           node->now_ms - node->leader_heard_ms >= patience_ms;
+           node->now_ms - node->leader_heard_ms >= delay_ms;
 }
 
 void gb_consensus_tick(struct gb_node *node)
@@ -387,15 +431,16 @@ void gb_consensus_floored(struct gb_node *node)
 {
     struct gb_step step = {.event = {.type = RAFT_SNAPSHOT}};
     struct raft_trail *trail = &node->consensus->raft.trail;
-    /* The journal may be trimmed again below the same floor. The core asserts that a snapshot is
-     * new, and has no other way to drop entries. The step sets the index again. */
+    /* The journal may be trimmed again under the same snapshot. libraft drops entries only at a
+     * snapshot event, and asserts that the snapshot is new. So lower its snapshot index first,
+     * unless it has no entries left to drop; the step restores the index. */
     if (trail->snapshot.index == node->journal.head.floor.index) {
         if (trail->offset == trail->snapshot.index) {
             return;
         }
         trail->snapshot.index = trail->offset;
     }
-    step.event.snapshot.metadata = describe_floor(node);
+    step.event.snapshot.metadata = describe_snapshot(node);
     step.event.snapshot.trailing =
         (unsigned)(node->journal.head.floor.index + 1 - node->journal.first);
     gb_consensus_step(node, &step);
@@ -403,13 +448,13 @@ void gb_consensus_floored(struct gb_node *node)
 
 void gb_consensus_submit(struct gb_node *node, enum gb_entry_type type, struct goblin_slice payload)
 {
-    const struct gb_message_entry whole = {type, node->leading.term, payload};
+    const struct gb_message_entry full = {type, node->leading.term, payload};
     struct raft_entry entry;
     GB_ASSERT(gb_node_leads(node));
     struct gb_step step = {
-        .event = {.type = RAFT_SUBMIT, .submit = {&entry, 1}}, .entries = &entry, .wholes = &whole};
-    gb_consensus_convert(node, &entry, &whole);
-    entry.batch = &entry; /* the core requires one, and leaves it to us */
+        .event = {.type = RAFT_SUBMIT, .submit = {&entry, 1}}, .entries = &entry, .wholes = &full};
+    gb_consensus_convert(node, &entry, &full);
+    entry.batch = &entry; /* libraft requires a batch pointer, but does not free it here */
     if (!node->failed) {
         gb_consensus_step(node, &step);
     }
@@ -428,7 +473,7 @@ void gb_consensus_offer(struct gb_node *node, uint64_t to)
     send_offer(node, to, node->leading.term);
 }
 
-/* ---- questions ----------------------------------------------------------------------------- */
+/* ---- queries -------------------------------------------------------------------------------- */
 
 enum gb_kv_role gb_consensus_role(const struct gb_node *node)
 {

@@ -1,36 +1,47 @@
 /*
- * libraft's core, driven by raft_step alone. It sees terms and members, never other payloads.
- * Each call carries out what the core asks for: it writes the journal, sends messages, and updates
- * the node's commit index, leader and members.
+ * The node's interface to libraft, which decides elections and commits (Raft paper, section 5).
+ * Only raft_step is used, so libraft does no I/O. It sees the terms of entries and the members, but
+ * no other payloads.
+ *
+ * Each function that passes an event to libraft also executes the resulting actions: it writes the
+ * journal, sends messages, and updates the node's commit index, leader and members.
  */
 #ifndef GB_CLUSTER_CONSENSUS_H
 #define GB_CLUSTER_CONSENSUS_H
 
 #include "cluster/node/node_internal.h"
 
-/* From the journal. A failure ends the node. */
+/* Starts libraft from the contents of the journal. An error fails the node. */
 void gb_consensus_start(struct gb_node *node);
 void gb_consensus_stop(struct gb_node *node);
 
+/* Handles a Raft message: an append, a vote request, their responses, a snapshot offer, or the
+ * instruction to take over. */
 void gb_consensus_receive(struct gb_node *node, uint64_t from, const struct gb_message *message);
-/* A message is arriving, and heartbeats wait behind it. */
+/* Prevents timeouts while a long message is arriving and heartbeats are queued after it. */
 void gb_consensus_expect(struct gb_node *node, uint64_t from);
+/* Runs libraft's timer if it is due: a leader sends heartbeats, and a follower campaigns. */
 void gb_consensus_tick(struct gb_node *node);
+/* Reports that the journal is synced up to `index`. */
 void gb_consensus_persisted(struct gb_node *node, uint64_t index);
-/* The journal has a new floor, or was trimmed. */
+/* Reports that the journal has a new snapshot, or was trimmed. */
 void gb_consensus_floored(struct gb_node *node);
 
-/* Of a leader that is not transferring. */
+/* Appends an entry to the log. This node must lead, and not be transferring leadership. */
 void gb_consensus_submit(struct gb_node *node, enum gb_entry_type type,
                          struct goblin_slice payload);
+/* Makes the voter `to` start an election at once (Raft thesis, section 3.10). This node must lead,
+ * and not be transferring leadership already. */
 void gb_consensus_transfer(struct gb_node *node, uint64_t to);
+/* Sends a snapshot offer with the journal's snapshot to a member. This node must lead. */
 void gb_consensus_offer(struct gb_node *node, uint64_t to);
 
 enum gb_kv_role gb_consensus_role(const struct gb_node *node);
-/* The last entry that a member is known to have; 0 unless this node leads. */
+/* Returns the last entry that a member is known to have (Raft's matchIndex), or 0 if this node does
+ * not lead. */
 uint64_t gb_consensus_match(const struct gb_node *node, uint64_t id);
 bool gb_consensus_is_transferring(const struct gb_node *node);
-/* The latest change of the members is not committed. */
+/* Returns whether the latest membership change is not committed yet. */
 bool gb_consensus_is_changing(const struct gb_node *node);
 
 #endif

@@ -1,4 +1,7 @@
-/* What consensus.c, which steps the core, shares with consensus_receive.c, which feeds it. */
+/*
+ * Declarations shared by consensus.c, which steps libraft, and consensus_receive.c, which passes it
+ * the messages of peers.
+ */
 #ifndef GB_CLUSTER_CONSENSUS_INTERNAL_H
 #define GB_CLUSTER_CONSENSUS_INTERNAL_H
 
@@ -8,37 +11,43 @@
 
 _Static_assert(RAFT_VERSION_NUMBER == 2201, "the guards are those of libraft 0.22.1");
 
-#define GB_CONSENSUS_INFLIGHT 512u /* entries for each follower; also the most in a message */
+/* The limit on unacknowledged entries for each follower, and on the entries in one step. */
+#define GB_CONSENSUS_INFLIGHT 512u
 
 struct gb_consensus {
     struct raft raft;
-    uint64_t members_index; /* of the configuration that the node's members were taken from */
+    uint64_t members_index; /* the index of the configuration in node->members */
 };
 
-/* An event, and what belongs to it that the core does not carry. */
+/* An event for libraft, with the context that libraft does not keep. */
 struct gb_step {
     struct raft_event event;
-    const struct raft_entry *entries;      /* those in the event, */
-    const struct gb_message_entry *wholes; /* and the same with their payloads */
+    const struct raft_entry *entries;      /* the event's entries, in libraft's form */
+    const struct gb_message_entry *wholes; /* the same entries with their payloads */
+    /* The snapshot, if the event is a snapshot offer. */
     const struct gb_snapshot *offer;
     bool stale;            /* the message is from the leader of an older term */
-    unsigned stored_count; /* set by the step: the entries that the core has asked to store */
+    unsigned stored_count; /* output: the number of entries that libraft wanted stored */
 };
 
+/* Returns whether a guard is enabled. Only tests disable guards. */
 static inline bool gb_consensus_guards(const struct gb_node *node, enum gb_node_guard guard)
 {
     return (node->options.without_guards & guard) == 0;
 }
 
+/* Passes one event to libraft and executes the resulting actions. An error fails the node. */
 void gb_consensus_step(struct gb_node *node, struct gb_step *step);
-/* Tells the core that its uncommitted configuration is committed. */
+/* Notifies libraft that its uncommitted configuration is committed. */
 void gb_consensus_confirm(struct gb_node *node);
 
-/* The caller closes `configuration`, unless the core takes it. False: the node has ended. */
+/* Converts members to libraft's form. The caller closes `configuration`, unless libraft takes
+ * ownership of it. Returns false if the node has failed. */
 bool gb_consensus_configure(struct gb_node *node, struct raft_configuration *configuration,
                             const struct gb_kv_members *members);
-/* The caller frees entry->buf.base with raft_free. */
+/* Converts an entry to libraft's form, in which only a membership change has a payload. The caller
+ * frees entry->buf.base with raft_free. */
 void gb_consensus_convert(struct gb_node *node, struct raft_entry *entry,
-                          const struct gb_message_entry *whole);
+                          const struct gb_message_entry *full);
 
 #endif

@@ -1,10 +1,15 @@
-/* Feeds the messages of peers to libraft's core, behind the guards that it needs. */
+/*
+ * Translates the Raft messages of peers into libraft's events. It filters or adjusts the messages
+ * that libraft 0.22.1 would mishandle (enum gb_node_guard), and enforces the node's own
+ * restrictions on votes.
+ */
 #include <errno.h>
 
 #include "base/bits.h"
 #include "base/rng.h"
 #include "cluster/node/consensus_internal.h"
 
+/* A follower accepts no more effects once its journal holds this share of a leader's limit. */
 #define FOLLOWER_FULL_PERCENT 150u
 #define RESULT_VERSION        2u
 
@@ -19,25 +24,28 @@ static void deliver(struct gb_node *node, struct gb_step *step, uint64_t from,
 
 /* ---- appends ------------------------------------------------------------------------------- */
 
-/* The core gives a change of the members the index of the first new entry of its message. So a
- * part ends before each change. */
-static unsigned take_part(const struct gb_node *node, struct gb_inbuf *in,
-                          struct gb_message_entry *wholes)
+/* Decodes the next run of entries from an append, and returns their number. Guard: libraft gives a
+ * membership change the index of the first new entry in its message. So a run ends before each
+ * change, and the change starts the next run. */
+static unsigned decode_run(const struct gb_node *node, struct gb_inbuf *in,
+                           struct gb_message_entry *full_entries)
 {
     bool split = gb_consensus_guards(node, GB_GUARD_SPLIT_APPEND);
     unsigned count = 0;
     struct gb_inbuf ahead = *in;
-    while (count < GB_CONSENSUS_INFLIGHT && gb_message_next_entry(&ahead, &wholes[count]) &&
-           (count == 0 || wholes[count].type != GB_ENTRY_MEMBERS || !split)) {
+    while (count < GB_CONSENSUS_INFLIGHT && gb_message_next_entry(&ahead, &full_entries[count]) &&
+           (count == 0 || full_entries[count].type != GB_ENTRY_MEMBERS || !split)) {
         *in = ahead;
         count++;
     }
     return count;
 }
 
-/* Cutting a change off would also undo an earlier one that the core does not know is committed.
- * It is committed, or no leader would have logged the next. */
-static void confirm_earlier(struct gb_node *node, const struct gb_message *at)
+/* Marks the pending membership change as committed, before the next change is appended at `at`.
+ * Guard: if that next change were truncated later, libraft would also undo the earlier one, unless
+ * it knows that it is committed. The earlier change is committed, because a leader logs a change
+ * only after the previous one has committed (Raft thesis, section 4.1). */
+static void commit_earlier_change(struct gb_node *node, const struct gb_message *at)
 {
     uint64_t change = node->consensus->raft.configuration_uncommitted_index;
     if (change != 0 && change <= at->index &&
@@ -47,8 +55,9 @@ static void confirm_earlier(struct gb_node *node, const struct gb_message *at)
     }
 }
 
-/* The core requires the entries to name a batch of memory, which it frees unless it asks to store
- * some of them. Their payloads stay ours, so the batch is a placeholder. */
+/* Delivers an append. libraft requires its entries to point to a batch of memory, and frees that
+ * batch unless it wants some of them stored. The node keeps the payloads, so the batch is a
+ * placeholder of one byte. */
 static void deliver_entries(struct gb_node *node, struct gb_step *step, uint64_t from,
                             struct raft_message *message)
 {
@@ -66,18 +75,19 @@ static void deliver_entries(struct gb_node *node, struct gb_step *step, uint64_t
     }
 }
 
-/* Delivers the next entries, perhaps none, and moves `at` behind them. */
-static void append_part(struct gb_node *node, uint64_t from, struct gb_message *at,
-                        struct gb_inbuf *in)
+/* Delivers the next run of entries, which may be empty, and advances `at` past them. `at` holds the
+ * index and term of the preceding entry, for the consistency check (Raft paper, section 5.3). */
+static void append_run(struct gb_node *node, uint64_t from, struct gb_message *at,
+                       struct gb_inbuf *in)
 {
-    struct gb_message_entry wholes[GB_CONSENSUS_INFLIGHT];
+    struct gb_message_entry full_entries[GB_CONSENSUS_INFLIGHT];
     struct raft_entry entries[GB_CONSENSUS_INFLIGHT];
-    unsigned count = take_part(node, in, wholes);
-    if (count > 0 && wholes[0].type == GB_ENTRY_MEMBERS) {
-        confirm_earlier(node, at);
+    unsigned count = decode_run(node, in, full_entries);
+    if (count > 0 && full_entries[0].type == GB_ENTRY_MEMBERS) {
+        commit_earlier_change(node, at);
     }
     for (unsigned i = 0; i < count; i++) {
-        gb_consensus_convert(node, &entries[i], &wholes[i]);
+        gb_consensus_convert(node, &entries[i], &full_entries[i]);
     }
     struct raft_message message = {
         .type = RAFT_APPEND_ENTRIES,
@@ -89,31 +99,32 @@ static void append_part(struct gb_node *node, uint64_t from, struct gb_message *
                            .n_entries = count},
     };
     struct gb_step step = {
-        .entries = entries, .wholes = wholes, .stale = at->term < node->journal.head.term};
+        .entries = entries, .wholes = full_entries, .stale = at->term < node->journal.head.term};
     if (!node->failed) {
         deliver_entries(node, &step, from, &message);
     }
     for (unsigned i = 0; i < count; i++) {
         raft_free(entries[i].buf.base);
         at->index++;
-        at->log_term = wholes[i].term;
+        at->log_term = full_entries[i].term;
     }
 }
 
-/* The core rejects an append behind an entry that was trimmed, and the leader would go back ever
- * further. Entries up to the floor are committed, so they match. */
+/* Skips the entries of an append that this node's snapshot covers. Guard: libraft rejects an append
+ * whose preceding entry was trimmed, and the leader would then go further and further back. Entries
+ * up to the snapshot are committed, so they match the leader's (Raft paper, section 5.4). */
 static void skip_trimmed(const struct gb_node *node, struct gb_message *at, struct gb_inbuf *in)
 {
-    const struct gb_snapshot *floor = &node->journal.head.floor;
-    if (at->index >= floor->index || !gb_consensus_guards(node, GB_GUARD_TRIMMED_PREFIX)) {
+    const struct gb_snapshot *snapshot = &node->journal.head.floor;
+    if (at->index >= snapshot->index || !gb_consensus_guards(node, GB_GUARD_TRIMMED_PREFIX)) {
         return;
     }
     struct gb_message_entry entry;
-    while (at->index < floor->index && gb_message_next_entry(in, &entry)) {
+    while (at->index < snapshot->index && gb_message_next_entry(in, &entry)) {
         at->index++;
     }
-    at->index = floor->index;
-    at->log_term = floor->term;
+    at->index = snapshot->index;
+    at->log_term = snapshot->term;
 }
 
 static void receive_append(struct gb_node *node, uint64_t from, const struct gb_message *message)
@@ -121,7 +132,9 @@ static void receive_append(struct gb_node *node, uint64_t from, const struct gb_
     struct gb_message at = *message;
     struct gb_inbuf in = gb_codec_reader(message->body);
     skip_trimmed(node, &at, &in);
-    /* Every log starts with a floor. A full one still takes all but effects, and a new tail. */
+    /* Reduce the append to a heartbeat in two cases. A full journal takes no further effects at its
+     * end, though it accepts other entries and the replacement of its tail. And an append at index
+     * 0 is unusable, because every log starts with a snapshot. */
     struct gb_inbuf peek = in;
     struct gb_message_entry first;
     bool full = gb_apply_journal_is_at(node, FOLLOWER_FULL_PERCENT) &&
@@ -131,29 +144,32 @@ static void receive_append(struct gb_node *node, uint64_t from, const struct gb_
         in.left = 0;
     }
     do {
-        append_part(node, from, &at, &in);
+        append_run(node, from, &at, &in);
     } while (in.left > 0 && !node->failed);
 }
 
+/* Handles a snapshot offer (InstallSnapshot; Raft paper, section 7). */
 static void receive_offer(struct gb_node *node, uint64_t from, const struct gb_message *offer)
 {
-    struct gb_snapshot floor;
+    struct gb_snapshot snapshot;
     struct gb_inbuf in = gb_codec_reader(offer->body);
-    gb_effect_decode_floor(&in, &floor);
-    struct gb_step step = {.offer = &floor, .stale = offer->term < node->journal.head.term};
-    bool reached = floor.index <= node->journal.head.floor.index ||
-                   gb_journal_term(&node->journal, floor.index) == floor.term;
-    if (!step.stale && !reached && !gb_copy_covers(node, &floor)) {
+    gb_effect_decode_floor(&in, &snapshot);
+    struct gb_step step = {.offer = &snapshot, .stale = offer->term < node->journal.head.term};
+    bool reached = snapshot.index <= node->journal.head.floor.index ||
+                   gb_journal_term(&node->journal, snapshot.index) == snapshot.term;
+    /* If the log does not reach the snapshot, libraft would install it. Allow that only once the
+     * store holds a suitable copy; until then, ignore the offer. */
+    if (!step.stale && !reached && !gb_copy_covers(node, &snapshot)) {
         return;
     }
     struct raft_message message = {
         .type = RAFT_INSTALL_SNAPSHOT,
         .install_snapshot = {.term = offer->term,
-                             .last_index = floor.index,
-                             .last_term = floor.term,
-                             .conf_index = floor.members_index},
+                             .last_index = snapshot.index,
+                             .last_term = snapshot.term,
+                             .conf_index = snapshot.members_index},
     };
-    if (gb_consensus_configure(node, &message.install_snapshot.conf, &floor.members)) {
+    if (gb_consensus_configure(node, &message.install_snapshot.conf, &snapshot.members)) {
         deliver(node, &step, from, &message);
     } else {
         raft_configuration_close(&message.install_snapshot.conf);
@@ -162,7 +178,8 @@ static void receive_offer(struct gb_node *node, uint64_t from, const struct gb_m
 
 /* ---- votes --------------------------------------------------------------------------------- */
 
-static struct raft_server *own_standby(struct raft *raft)
+/* Returns this node's record in libraft's configuration if it is a standby, or NULL. */
+static struct raft_server *find_own_standby(struct raft *raft)
 {
     for (unsigned i = 0; i < raft->configuration.n; i++) {
         struct raft_server *server = &raft->configuration.servers[i];
@@ -173,35 +190,46 @@ static struct raft_server *own_standby(struct raft *raft)
     return NULL;
 }
 
-static bool is_behind(const struct gb_node *node, const struct gb_message *vote)
+/* Returns whether the candidate's log is less up to date than ours (Raft paper, section 5.4.1). */
+static bool has_outdated_log(const struct gb_node *node, const struct gb_message *vote)
 {
     uint64_t last_term = gb_journal_term(&node->journal, node->journal.last);
     return vote->log_term < last_term ||
            (vote->log_term == last_term && vote->index < node->journal.last);
 }
 
-/* A candidate with a shorter log gets no vote, so it may depose no leader: it was told to take
- * over long ago. If it was removed since, not even its term counts. */
+/*
+ * Handles a request for a vote or pre-vote (Raft paper, section 5.2).
+ *
+ * A node that hears from its leader refuses candidates, unless they have the flag
+ * GB_MESSAGE_DISRUPT of a leadership transfer (Raft thesis, section 4.2.3). A candidate with an
+ * outdated log gets no vote, so its flag is ignored and it cannot depose the leader: it was
+ * instructed to take over long ago.
+ */
 static void receive_vote(struct gb_node *node, uint64_t from, const struct gb_message *vote)
 {
     struct raft *raft = &node->consensus->raft;
-    /* The core keeps the flag through later elections; only the first was asked for. */
-    bool asked = (vote->flags & GB_MESSAGE_DISRUPT) != 0 && !is_behind(node, vote);
+    /* While the leader may hold a lease, only the election that it has requested may proceed. That
+     * is the one in the next term; libraft keeps the flag set in later elections too. */
+    bool is_transfer = (vote->flags & GB_MESSAGE_DISRUPT) != 0 && !has_outdated_log(node, vote);
     if (node->now_ms < node->reads.promised_until_ms &&
-        !(asked && vote->term == node->reads.promised_term + 1)) {
+        !(is_transfer && vote->term == node->reads.promised_term + 1)) {
         return;
     }
-    if (is_behind(node, vote) && gb_effect_find_member(&node->members, from) == NULL) {
+    /* Ignore even the term of an outdated candidate that has been removed. */
+    if (has_outdated_log(node, vote) && gb_effect_find_member(&node->members, from) == NULL) {
         return;
     }
-    if (!is_behind(node, vote) && !gb_evidence_allows(node, vote)) {
+    /* Ignore a candidate that lacks committed writes which this node's data store holds. */
+    if (!has_outdated_log(node, vote) && !gb_evidence_allows(node, vote)) {
         return;
     }
-    /* A standby may have been promoted without knowing it, and must then vote. The core forgets a
-     * silent leader only when it campaigns, which a standby never does. */
+    /* Guard: a standby may have been promoted without knowing it, and must then vote (Raft thesis,
+     * section 4.1). So it poses as a voter for this step. It also forgets a silent leader here,
+     * because libraft does that only when it campaigns, which a standby never does. */
     struct raft_server *self = NULL;
     if (raft_state(raft) == RAFT_FOLLOWER && gb_consensus_guards(node, GB_GUARD_STANDBY_VOTES)) {
-        self = own_standby(raft);
+        self = find_own_standby(raft);
         if (node->now_ms - node->leader_heard_ms >= node->options.election_ms) {
             raft->follower_state.current_leader.id = 0;
         }
@@ -213,7 +241,7 @@ static void receive_vote(struct gb_node *node, uint64_t from, const struct gb_me
                          .candidate_id = from,
                          .last_log_index = vote->index,
                          .last_log_term = vote->log_term,
-                         .disrupt_leader = asked,
+                         .disrupt_leader = is_transfer,
                          .pre_vote = (vote->flags & GB_MESSAGE_PRE_VOTE) != 0},
     };
     struct gb_step step = {.stale = false};
@@ -226,20 +254,27 @@ static void receive_vote(struct gb_node *node, uint64_t from, const struct gb_me
     }
 }
 
-/* The core looks at its candidate's state, part of a union, in any role. A follower may then adopt
- * the term that it had only proposed in a pre-vote, which deposes a working leader. */
+/* Returns whether this is a vote response for a node that is no longer a candidate. Guard: libraft
+ * would read its candidate state, which is part of a union, in any role. A follower might then
+ * adopt the term that it had only proposed in a pre-vote, and so depose a working leader. */
 static bool is_late_vote(const struct gb_node *node, const struct gb_message *message)
 {
     return message->type == GB_MESSAGE_VOTED && gb_consensus_role(node) != GB_KV_CANDIDATE &&
            gb_consensus_guards(node, GB_GUARD_LATE_VOTE);
 }
 
-/* ---- the rest ------------------------------------------------------------------------------ */
+/* ---- responses, timeouts and dispatch ------------------------------------------------------- */
 
-/* A rejection that was overtaken can point below what the follower has acknowledged since. The core
- * asserts that it does not. One that is wholly outdated only shows that the follower is alive. */
-static struct raft_append_entries_result result_of(const struct gb_node *node, uint64_t from,
-                                                   const struct gb_message *in)
+/*
+ * Translates the response to an append. `in->index` is the rejected index, or 0 on success.
+ *
+ * A delayed rejection can point below the entries that the follower has acknowledged since, and
+ * libraft asserts that this never happens. So the follower's last index is raised to the match
+ * index. A rejection at or below the match index is reduced to a sign that the follower is alive.
+ */
+static struct raft_append_entries_result make_append_result(const struct gb_node *node,
+                                                            uint64_t from,
+                                                            const struct gb_message *in)
 {
     struct raft_append_entries_result result = {.version = RESULT_VERSION,
                                                 .term = in->term,
@@ -253,7 +288,9 @@ static struct raft_append_entries_result result_of(const struct gb_node *node, u
     return result;
 }
 
-static void receive_plain(struct gb_node *node, uint64_t from, const struct gb_message *in)
+/* Handles the messages without a body: responses to appends and vote requests, and the instruction
+ * to take over (TimeoutNow; Raft thesis, section 3.10). */
+static void receive_bodyless(struct gb_node *node, uint64_t from, const struct gb_message *in)
 {
     struct raft_message message = {
         .type = RAFT_TIMEOUT_NOW,
@@ -262,14 +299,14 @@ static void receive_plain(struct gb_node *node, uint64_t from, const struct gb_m
                         .last_log_term = in->log_term},
     };
     if (in->type != GB_MESSAGE_TAKE_OVER && gb_effect_find_member(&node->members, from) == NULL) {
-        return; /* the term of a removed node does not count */
+        return; /* ignore the term of a removed node */
     }
     if (in->type == GB_MESSAGE_APPENDED && in->index != 0 && in->term == node->leading.term) {
         gb_replicate_rejected(node, from);
     }
     if (in->type == GB_MESSAGE_APPENDED) {
         message.type = RAFT_APPEND_ENTRIES_RESULT;
-        message.append_entries_result = result_of(node, from, in);
+        message.append_entries_result = make_append_result(node, from, in);
     } else if (in->type == GB_MESSAGE_VOTED) {
         message.type = RAFT_REQUEST_VOTE_RESULT;
         message.request_vote_result = (struct raft_request_vote_result){
@@ -279,7 +316,8 @@ static void receive_plain(struct gb_node *node, uint64_t from, const struct gb_m
             .pre_vote = (in->flags & GB_MESSAGE_PRE_VOTE) != 0,
         };
     }
-    /* Votes for itself would end the promise of a node that has confirmed its leader. */
+    /* Ignore votes for this node while its promise to the leader lasts (read.c). Continuing its own
+     * election would break that promise. */
     bool promised = in->type == GB_MESSAGE_VOTED && node->now_ms < node->reads.promised_until_ms &&
                     node->journal.head.term == node->reads.promised_term;
     struct gb_step step = {.stale = false};
@@ -288,20 +326,23 @@ static void receive_plain(struct gb_node *node, uint64_t from, const struct gb_m
     }
 }
 
-/* The core lets a follower keep its random timeout from term to term. Every election takes the
- * shortest one away, so failovers would grow slower. */
+/* Draws a follower's random election timeout for the current term (Raft paper, section 5.2).
+ * libraft would keep the same timeout from term to term. Each election removes the shortest one
+ * from the followers, so failovers would become slower and slower. */
 static void redraw_timeout(struct gb_node *node)
 {
     struct raft *raft = &node->consensus->raft;
-    uint32_t least_ms = node->options.election_ms;
+    uint32_t min_ms = node->options.election_ms;
     if (raft_state(raft) == RAFT_FOLLOWER) {
         uint64_t random = gb_rng_mix(node->options.seed + node->journal.head.term);
-        raft->follower_state.randomized_election_timeout = least_ms + (unsigned)(random % least_ms);
+        raft->follower_state.randomized_election_timeout = min_ms + (unsigned)(random % min_ms);
     }
 }
 
-/* Neither side may take the other for dead meanwhile. What is committed matches the leader's log,
- * so acknowledging that much again says nothing new. */
+/* While the leader's message arrives, neither node may conclude that the other is dead. The
+ * follower restarts its election timer, and once per heartbeat interval acknowledges its
+ * committed and synced entries again. That is safe, because committed entries always match the
+ * leader's log. */
 void gb_consensus_expect(struct gb_node *node, uint64_t from)
 {
     struct raft *raft = &node->consensus->raft;
@@ -322,11 +363,11 @@ void gb_consensus_expect(struct gb_node *node, uint64_t from)
 
 void gb_consensus_receive(struct gb_node *node, uint64_t from, const struct gb_message *message)
 {
-    bool leads = message->type == GB_MESSAGE_APPEND || message->type == GB_MESSAGE_OFFER;
-    if (leads && message->term == node->leading.term) {
-        return; /* no other node leads this term, and the core does not expect one */
+    bool from_leader = message->type == GB_MESSAGE_APPEND || message->type == GB_MESSAGE_OFFER;
+    if (from_leader && message->term == node->leading.term) {
+        return; /* this node leads that term, and libraft does not expect a second leader */
     }
-    if (leads && message->term >= node->journal.head.term) {
+    if (from_leader && message->term >= node->journal.head.term) {
         node->leader_heard_ms = node->now_ms;
         redraw_timeout(node);
     }
@@ -337,6 +378,6 @@ void gb_consensus_receive(struct gb_node *node, uint64_t from, const struct gb_m
     } else if (message->type == GB_MESSAGE_VOTE) {
         receive_vote(node, from, message);
     } else {
-        receive_plain(node, from, message);
+        receive_bodyless(node, from, message);
     }
 }

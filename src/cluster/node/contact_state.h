@@ -8,15 +8,15 @@
 
 enum gb_contact_state {
     GB_CONTACT_GOOD,
-    GB_CONTACT_SILENT,    /* it is connected and sends nothing */
+    GB_CONTACT_SILENT,    /* connected, but sends nothing */
     GB_CONTACT_STRANGER,  /* another incarnation is known under its id */
-    GB_CONTACT_WITHDRAWN, /* it says that it takes no part */
+    GB_CONTACT_WITHDRAWN, /* reports that it has lost entries or votes, and takes no part */
 };
 
-/* Whether a sender with the id of a removed member is known to be of this cluster. */
+/* Whether a sender with the id of a removed member is known to belong to this cluster. */
 enum gb_contact_origin {
     GB_CONTACT_UNPROVEN,
-    GB_CONTACT_PROVEN, /* this process has heard it as a member, or it knows of its removal */
+    GB_CONTACT_PROVEN, /* this process has seen it as a member, or it knows of its removal */
 };
 
 /* The nodes that this process has heard from. */
@@ -28,18 +28,20 @@ struct gb_contacts {
         enum gb_contact_origin origin;
     } list[GB_CONTACTS_MAX];
     int64_t tell_at_ms;
-    uint64_t removed_at;   /* an entry as of which a peer says that this node is no member, */
-    uint64_t removed_term; /* and its term */
+    /* A peer has reported that this node is not a member as of the entry with this index and term.
+     * 0: no such report. */
+    uint64_t removed_at;
+    uint64_t removed_term;
 };
 
-/* What the other members have last said of themselves. */
+/* The latest report from each other member (reports.c). */
 struct gb_reports {
     struct gb_report {
         uint64_t id; /* 0: unused */
         int64_t heard_ms;
         bool ready;
         uint64_t last_index;
-        uint64_t lag; /* when it arrived */
+        uint64_t lag; /* committed entries that the member lacked when the report arrived */
         struct gb_quota offered;
         struct gb_message_reach reach;
     } list[GB_KV_MEMBERS_MAX];

@@ -1,19 +1,27 @@
 /*
- * Who the other nodes are: the formats that they read, and whether they still are the nodes that
- * the cluster counts on.
+ * Tracks the identity of the other nodes and the message formats that they read, and keeps out
+ * nodes that have lost their state.
  *
- * A node that has forgotten its votes or entries must not take part. Peers know one that was
- * created again by its incarnation. One that was started from an old copy of its directory learns
- * that from the leader, who knows what it has acknowledged. Both kinds of news, and that of a
- * removal, travel in ROSTER messages, which are repeated and so may be lost.
+ * Problem: Raft is safe only if a node never forgets its votes or acknowledged entries (Raft
+ * thesis, section 3.8). An operator can break this by creating a node again under its old id, or by
+ * starting it from an old copy of its directory. Also, removed founders that are created again can
+ * found a second cluster with this cluster's id.
  *
- * Removed founders that are created again can found a second cluster with this one's id. So a
- * sender under a removed id is heard only if it knows of the removal, as one that was added again
- * does, and nobody here tells it.
+ * Method: Each node keeps a durable *roster* (roster.h) with every id's incarnation and the index
+ * of its last removal, and a *contact* in memory for each sender. Peers recognise a recreated node
+ * by its incarnation. A node that was started from an old copy learns this from the leader, which
+ * knows the entries that the node has acknowledged. Both facts, and a node's removal, are spread by
+ * GB_MESSAGE_ROSTER. That message is repeated every election timeout, so its loss is harmless.
+ *
+ * Invariants: Only rosters are accepted from a sender with the wrong incarnation. Of two reports on
+ * an id, the one with the later removal wins. A sender with a removed id must show that it belongs
+ * to this cluster (enum gb_contact_origin), normally by knowing of the removal, as a node that was
+ * added again does. So the roster entry with that removal is never sent to such a sender.
  */
 #include "base/assert.h"
 #include "cluster/node/consensus.h"
 
+/* A connected member is reported as silent after this many election timeouts without a message. */
 #define SILENT_ELECTIONS 5
 #define REMEDY           "remove it from the cluster, and add a new node under a new id"
 
@@ -27,8 +35,9 @@ static struct gb_roster_entry *find_entry(struct gb_roster *roster, uint64_t id)
     return NULL;
 }
 
-/* A full roster gives up the entry that was removed first. */
-static struct gb_roster_entry *take_entry(struct gb_node *node, uint64_t id)
+/* Returns the roster's entry for an id, adding it if necessary. A full roster reuses the entry of
+ * the non-member that was removed first. */
+static struct gb_roster_entry *find_or_add_entry(struct gb_node *node, uint64_t id)
 {
     struct gb_roster *roster = &node->roster;
     struct gb_roster_entry *entry = find_entry(roster, id);
@@ -48,8 +57,8 @@ static struct gb_roster_entry *take_entry(struct gb_node *node, uint64_t id)
     return entry;
 }
 
-/* The others hear of the change in this turn. */
-static void save(struct gb_node *node)
+/* Saves the roster durably, and has it sent to the other nodes in this tick. */
+static void save_roster(struct gb_node *node)
 {
     int rc = gb_roster_save(&node->roster, node->journal.store, node->journal.head.cluster_id);
     (void)gb_node_check(node, rc, "writing the journal");
@@ -61,18 +70,20 @@ void gb_contacts_init(struct gb_node *node)
     if (node->roster.serial != 0) {
         return;
     }
-    for (unsigned i = 0; i < node->members.count; i++) { /* the first start after an upgrade */
-        take_entry(node, node->members.list[i].id)->known = true;
+    /* There is no saved roster, so this is the first start after an upgrade from format 1. All
+     * current members get incarnation 0. */
+    for (unsigned i = 0; i < node->members.count; i++) {
+        find_or_add_entry(node, node->members.list[i].id)->known = true;
     }
-    save(node);
+    save_roster(node);
 }
 
 void gb_contacts_forget(struct gb_node *node, uint64_t id, uint64_t index)
 {
-    struct gb_roster_entry *entry = take_entry(node, id);
+    struct gb_roster_entry *entry = find_or_add_entry(node, id);
     if (entry->since < index) {
         *entry = (struct gb_roster_entry){.id = id, .since = index};
-        save(node);
+        save_roster(node);
     }
 }
 
@@ -91,7 +102,9 @@ const char *gb_contacts_exclusion(const struct gb_node *node)
 
 /* ---- contacts ------------------------------------------------------------------------------ */
 
-static struct gb_contact *take_contact(struct gb_node *node, const struct gb_sender *sender)
+/* Returns the contact for the sender's id and incarnation. A new contact replaces the one that has
+ * been silent longest. */
+static struct gb_contact *find_or_add_contact(struct gb_node *node, const struct gb_sender *sender)
 {
     struct gb_contact *list = node->contacts.list;
     struct gb_contact *contact = list;
@@ -105,6 +118,7 @@ static struct gb_contact *take_contact(struct gb_node *node, const struct gb_sen
     return contact;
 }
 
+/* Returns the most recently heard contact with this id, or NULL. */
 static const struct gb_contact *latest_contact(const struct gb_node *node, uint64_t id)
 {
     const struct gb_contact *latest = NULL;
@@ -129,7 +143,8 @@ bool gb_contacts_is_excluded(const struct gb_node *node, uint64_t id)
     return contact != NULL && contact->state >= GB_CONTACT_STRANGER;
 }
 
-static bool is_stranger(struct gb_node *node, const struct gb_sender *sender)
+/* Returns whether the roster has a different incarnation for the sender's id. */
+static bool is_recreated(struct gb_node *node, const struct gb_sender *sender)
 {
     const struct gb_roster_entry *entry = find_entry(&node->roster, sender->id);
     return entry != NULL && entry->known && entry->incarnation != sender->incarnation;
@@ -141,6 +156,7 @@ static bool is_removed(struct gb_node *node, uint64_t id)
     return entry != NULL && entry->since > 0 && gb_effect_find_member(&node->members, id) == NULL;
 }
 
+/* Sets a contact's state, and logs the change. */
 static void set_state(struct gb_node *node, struct gb_contact *contact, enum gb_contact_state state)
 {
     unsigned long long id = contact->sender.id;
@@ -162,11 +178,12 @@ static void set_state(struct gb_node *node, struct gb_contact *contact, enum gb_
 
 bool gb_contacts_admit(struct gb_node *node, const struct gb_sender *sender)
 {
-    struct gb_contact *contact = take_contact(node, sender);
+    struct gb_contact *contact = find_or_add_contact(node, sender);
     contact->sender.format = sender->format;
     contact->heard_ms = node->now_ms;
-    if (is_stranger(node, sender)) {
-        if (sender->format == 1) { /* it sends no ROSTER */
+    if (is_recreated(node, sender)) {
+        /* Format 1 has no roster message, in which gb_contacts_receive would set the state. */
+        if (sender->format == 1) {
             set_state(node, contact, GB_CONTACT_STRANGER);
         }
         return false;
@@ -174,19 +191,21 @@ bool gb_contacts_admit(struct gb_node *node, const struct gb_sender *sender)
     const struct gb_roster_entry *known = find_entry(&node->roster, sender->id);
     bool is_member = gb_effect_find_member(&node->members, sender->id) != NULL;
     contact->origin = is_member ? GB_CONTACT_PROVEN : contact->origin;
-    bool learns = is_member && (known == NULL || !known->known);
-    if (learns || (sender->format == 1 && (known == NULL || !known->met_old))) {
-        struct gb_roster_entry *entry = take_entry(node, sender->id);
-        entry->known |= learns;
+    /* Record a member's incarnation at the first contact, and that a sender has run format 1. */
+    bool is_first_contact = is_member && (known == NULL || !known->known);
+    if (is_first_contact || (sender->format == 1 && (known == NULL || !known->met_old))) {
+        struct gb_roster_entry *entry = find_or_add_entry(node, sender->id);
+        entry->known |= is_first_contact;
         entry->incarnation = sender->incarnation;
         entry->met_old |= sender->format == 1;
-        save(node);
+        save_roster(node);
     }
+    /* A removed id may belong to a second cluster. A sender of format 1 cannot prove its origin. */
     return contact->origin == GB_CONTACT_PROVEN || sender->format == 1 ||
            !is_removed(node, sender->id);
 }
 
-/* ---- telling ------------------------------------------------------------------------------- */
+/* ---- sending the roster --------------------------------------------------------------------- */
 
 void gb_node_introduce(const struct gb_node *node, struct gb_greeting *greeting)
 {
@@ -205,16 +224,18 @@ void gb_node_introduce(const struct gb_node *node, struct gb_greeting *greeting)
     }
 }
 
-/* An incarnation of 0 may be a guess, so only the node that it is about hears of it. */
-static void tell(struct gb_node *node, const struct gb_sender *to)
+/* Sends the roster to one node. An incarnation of 0 may be a guess made at an upgrade, so it is
+ * reported as known only to the node that it describes. A removed node gets only this node's own
+ * entry. */
+static void send_roster(struct gb_node *node, const struct gb_sender *to)
 {
     const struct gb_roster_entry *theirs = find_entry(&node->roster, to->id);
-    bool withholds = is_removed(node, to->id);
+    bool removed = is_removed(node, to->id);
     gb_codec_reset(&node->body);
     for (unsigned i = 0; i < node->roster.count; i++) {
         struct gb_roster_entry entry = node->roster.list[i];
         entry.known &= entry.incarnation != 0 || entry.id == to->id;
-        if (!withholds || entry.id == node->id) {
+        if (!removed || entry.id == node->id) {
             gb_roster_put_entry(&node->body, &entry);
         }
     }
@@ -224,7 +245,9 @@ static void tell(struct gb_node *node, const struct gb_sender *to)
                  (gb_contacts_exclusion(node) != NULL ? GB_MESSAGE_WITHDRAWN : 0u),
         .body = gb_codec_slice(&node->body),
     };
-    if (gb_node_peer(node, to->id) != NULL && !is_stranger(node, to)) {
+    /* A leader adds the last entry that the receiver has acknowledged (see has_lost_entries). A
+     * non-member instead gets this node's applied index, from which it can infer its removal. */
+    if (gb_node_peer(node, to->id) != NULL && !is_recreated(node, to)) {
         message.term = node->leading.term;
         message.index = gb_consensus_match(node, to->id);
         message.log_term = gb_journal_term(&node->journal, message.index);
@@ -238,8 +261,9 @@ static void tell(struct gb_node *node, const struct gb_sender *to)
     }
 }
 
-/* The host reports the peers that it cannot connect to. */
-static void notice_silence(struct gb_node *node, struct gb_contact *contact)
+/* Warns about a member that is connected but sends nothing. The host reports the peers that it
+ * cannot connect to. */
+static void check_silence(struct gb_node *node, struct gb_contact *contact)
 {
     const struct gb_kv_member *member = gb_effect_find_member(&node->members, contact->sender.id);
     if (member != NULL && contact->state == GB_CONTACT_GOOD &&
@@ -265,39 +289,49 @@ void gb_contacts_turn(struct gb_node *node)
             continue;
         }
         if (host->is_connected(host->arg, to->id)) {
-            notice_silence(node, contact);
-            tell(node, to);
+            check_silence(node, contact);
+            send_roster(node, to);
         } else if (node->now_ms - contact->heard_ms < gb_node_heartbeat_ms(node) * 2) {
-            node->contacts.tell_at_ms = node->now_ms + GB_NODE_TICK_MS; /* it has just greeted */
+            /* The peer has just sent a greeting, so try again soon. */
+            node->contacts.tell_at_ms = node->now_ms + GB_NODE_TICK_MS;
         }
     }
 }
 
-/* ---- being told ---------------------------------------------------------------------------- */
+/* ---- receiving a roster --------------------------------------------------------------------- */
 
-/* What follows a later removal wins; else what was known first. But this node believes a peer that
- * knows it as another, unless the peer only guesses after an upgrade that this node saw. */
-static bool merge(struct gb_node *node, const struct gb_roster_entry *told, bool met_old)
+/*
+ * Merges one entry of a peer's roster, and returns whether the roster has changed.
+ *
+ * The entry with the later removal wins. For equal removals, the incarnation that was known first
+ * stays. The exception is this node's own entry: the node believes a peer that knows it by another
+ * incarnation, and thereby excludes itself. But it ignores incarnation 0 if it has met that peer in
+ * format 1 (`met_old`), because the peer has only guessed that value at its upgrade.
+ */
+static bool merge_entry(struct gb_node *node, const struct gb_roster_entry *reported, bool met_old)
 {
-    const struct gb_roster_entry *own = find_entry(&node->roster, told->id);
-    bool about_self = told->id == node->id;
-    bool known = told->known && !(about_self && met_old && told->incarnation == 0);
+    const struct gb_roster_entry *own = find_entry(&node->roster, reported->id);
+    bool about_self = reported->id == node->id;
+    bool known = reported->known && !(about_self && met_old && reported->incarnation == 0);
     uint64_t since = own != NULL ? own->since : 0;
-    bool news = own == NULL || !own->known ||
-                (about_self && own->incarnation == node->roster.own &&
-                 told->incarnation != own->incarnation);
-    bool has_room = own != NULL || about_self || node->roster.count < GB_ROSTER_MAX;
-    if (!has_room || told->since < since || (told->since == since && !(known && news))) {
+    bool differs = own == NULL || !own->known ||
+                   (about_self && own->incarnation == node->roster.own &&
+                    reported->incarnation != own->incarnation);
+    bool has_space = own != NULL || about_self || node->roster.count < GB_ROSTER_MAX;
+    if (!has_space || reported->since < since ||
+        (reported->since == since && !(known && differs))) {
         return false;
     }
-    struct gb_roster_entry *entry = take_entry(node, told->id);
-    entry->since = told->since;
+    struct gb_roster_entry *entry = find_or_add_entry(node, reported->id);
+    entry->since = reported->since;
     entry->known = known;
-    entry->incarnation = told->incarnation;
+    entry->incarnation = reported->incarnation;
     return true;
 }
 
-/* Only a leader of a later term may cut off an entry that this node has acknowledged. */
+/* Returns whether this node's log lacks the entry that, according to the leader's roster, it has
+ * acknowledged. Only a leader of a later term may truncate such an entry (Raft paper, section 5.3),
+ * so the roster counts only if this node has seen no later term. */
 static bool has_lost_entries(const struct gb_node *node, const struct gb_message *roster)
 {
     uint64_t term = gb_journal_term(&node->journal, roster->index);
@@ -306,29 +340,33 @@ static bool has_lost_entries(const struct gb_node *node, const struct gb_message
             (term != 0 && roster->log_term != 0 && term != roster->log_term));
 }
 
-/* Whether a committed entry comes after all that this node's log can still contribute. */
+/* Returns whether a committed entry is more up to date than the end of this node's log (Raft paper,
+ * section 5.4.1). The cluster then needs nothing from this log. */
 static bool is_beyond_log(const struct gb_node *node, uint64_t index, uint64_t term)
 {
     uint64_t last_term = gb_journal_term(&node->journal, node->journal.last);
     return term > last_term || (term == last_term && index > node->journal.last);
 }
 
-/* Whether the sender was removed without knowing it. It may be left over from an earlier cluster of
- * the same id, and would then take every member for a node that was created again. */
+/* Returns whether the sender was removed and its roster does not show that removal. It may be
+ * left over from an earlier cluster with the same id, and would then report every member as
+ * recreated. */
 static bool is_left_over(const struct gb_node *node, const struct gb_roster_entry *theirs,
                          const struct gb_message *roster)
 {
     bool left_over = theirs != NULL && theirs->since > 0 &&
                      gb_effect_find_member(&node->members, theirs->id) == NULL;
     struct gb_inbuf in = gb_codec_reader(roster->body);
-    struct gb_roster_entry told;
-    while (left_over && gb_roster_next_entry(&in, &told)) {
-        left_over = told.id != theirs->id || told.since < theirs->since;
+    struct gb_roster_entry reported;
+    while (left_over && gb_roster_next_entry(&in, &reported)) {
+        left_over = reported.id != theirs->id || reported.since < theirs->since;
     }
     return left_over;
 }
 
-static bool take_news(struct gb_node *node, uint64_t from, const struct gb_message *roster)
+/* Merges a peer's roster, and checks whether it shows that this node has lost entries or was
+ * removed. Returns whether the roster must be saved. */
+static bool merge_roster(struct gb_node *node, uint64_t from, const struct gb_message *roster)
 {
     const struct gb_roster_entry *theirs = find_entry(&node->roster, from);
     if (is_left_over(node, theirs, roster)) {
@@ -337,14 +375,15 @@ static bool take_news(struct gb_node *node, uint64_t from, const struct gb_messa
     bool met_old = theirs != NULL && theirs->met_old;
     bool changed = false;
     struct gb_inbuf in = gb_codec_reader(roster->body);
-    struct gb_roster_entry told;
-    while (gb_roster_next_entry(&in, &told)) {
-        changed |= merge(node, &told, met_old);
+    struct gb_roster_entry reported;
+    while (gb_roster_next_entry(&in, &reported)) {
+        changed |= merge_entry(node, &reported, met_old);
     }
     if (node->roster.standing == GB_STANDING_GOOD && has_lost_entries(node, roster)) {
         node->roster.standing = GB_STANDING_ROLLED_BACK;
         changed = true;
     }
+    /* `hint` is set if the sender does not count this node as a member (see send_roster). */
     if (roster->hint != 0 && is_beyond_log(node, roster->hint, roster->log_term) &&
         gb_effect_find_member(&node->members, node->id) != NULL) {
         node->contacts.removed_at = roster->hint;
@@ -353,9 +392,12 @@ static bool take_news(struct gb_node *node, uint64_t from, const struct gb_messa
     return changed;
 }
 
-/* A stranger that knows of a later removal of its id has been added again since. */
-static bool corrects_guess(struct gb_node *node, const struct gb_sender *sender,
-                           const struct gb_message *roster)
+/* Accepts the incarnation of a sender that appears recreated, if its roster explains the
+ * difference. Either the recorded 0 was a guess and the sender has known this node since format 1,
+ * or the sender knows of a later removal of its id and so has been added again. Returns whether the
+ * roster has changed. */
+static bool correct_incarnation(struct gb_node *node, const struct gb_sender *sender,
+                                const struct gb_message *roster)
 {
     struct gb_roster_entry *entry = find_entry(&node->roster, sender->id);
     if ((roster->flags & GB_MESSAGE_MET_OLD) != 0 && entry->incarnation == 0) {
@@ -363,22 +405,23 @@ static bool corrects_guess(struct gb_node *node, const struct gb_sender *sender,
         return true;
     }
     struct gb_inbuf in = gb_codec_reader(roster->body);
-    struct gb_roster_entry told;
-    while (gb_roster_next_entry(&in, &told)) {
-        if (told.id == sender->id && told.since > entry->since) {
-            return merge(node, &told, false);
+    struct gb_roster_entry reported;
+    while (gb_roster_next_entry(&in, &reported)) {
+        if (reported.id == sender->id && reported.since > entry->since) {
+            return merge_entry(node, &reported, false);
         }
     }
     return false;
 }
 
+/* Returns whether the sender's roster shows a removal of its own id. */
 static bool knows_of_removal(const struct gb_sender *sender, const struct gb_message *roster)
 {
     bool knows = false;
     struct gb_inbuf in = gb_codec_reader(roster->body);
-    struct gb_roster_entry told;
-    while (gb_roster_next_entry(&in, &told)) {
-        knows |= told.id == sender->id && told.since > 0;
+    struct gb_roster_entry reported;
+    while (gb_roster_next_entry(&in, &reported)) {
+        knows |= reported.id == sender->id && reported.since > 0;
     }
     return knows;
 }
@@ -386,18 +429,18 @@ static bool knows_of_removal(const struct gb_sender *sender, const struct gb_mes
 void gb_contacts_receive(struct gb_node *node, const struct gb_sender *sender,
                          const struct gb_message *roster)
 {
-    bool changed = is_stranger(node, sender) && corrects_guess(node, sender, roster);
+    bool changed = is_recreated(node, sender) && correct_incarnation(node, sender, roster);
     enum gb_contact_state state = GB_CONTACT_STRANGER;
-    if (!is_stranger(node, sender)) {
+    if (!is_recreated(node, sender)) {
         bool withdrawn = (roster->flags & GB_MESSAGE_WITHDRAWN) != 0;
         state = withdrawn ? GB_CONTACT_WITHDRAWN : GB_CONTACT_GOOD;
-        changed |= take_news(node, sender->id, roster);
+        changed |= merge_roster(node, sender->id, roster);
     }
-    struct gb_contact *contact = take_contact(node, sender);
+    struct gb_contact *contact = find_or_add_contact(node, sender);
     contact->origin = knows_of_removal(sender, roster) ? GB_CONTACT_PROVEN : contact->origin;
     set_state(node, contact, state);
     if (changed) {
-        save(node);
+        save_roster(node);
     }
 }
 

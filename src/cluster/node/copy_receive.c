@@ -1,80 +1,95 @@
 /*
- * A node that is new, damaged or behind the leader's journal receives a full copy of the data.
+ * Requests and receives a full copy of the data, at a node that is new, damaged or behind the
+ * leader's journal. copy_send.c describes the method.
  *
- * Each key arrives as it was at some moment from the last chunk's index on. Replaying the log from
- * any floor up to that index repairs that. Chunks are numbered; after a lost one the copy stalls
- * and starts again.
+ * The first chunk clears the store. Chunks are numbered; after a lost chunk, the copy stalls and
+ * starts again. After the last chunk the store is synced, and the node can install the leader's
+ * snapshot or continue from its own.
+ *
+ * Each key arrives with the value that it had at the last chunk's index or at some later moment.
+ * Replaying the log from any snapshot up to that index makes the store consistent.
  */
 #include "base/bits.h"
 #include "cluster/node/consensus.h"
 
+/* A copy has stalled after this many election timeouts without progress. */
 #define STALL_ELECTIONS 5
-#define SYNC_BATCHES    256u /* of batch_bytes between two syncs, so that the last one is short */
+/* The store is synced after this many times batch_bytes, so that the final sync is short. */
+#define SYNC_BATCHES    256u
 
 bool gb_copy_has_stalled(const struct gb_node *node, int64_t progress_ms)
 {
     return node->now_ms - progress_ms >= STALL_ELECTIONS * (int64_t)node->options.election_ms;
 }
 
-bool gb_copy_covers(struct gb_node *node, const struct gb_snapshot *floor)
+bool gb_copy_covers(struct gb_node *node, const struct gb_snapshot *snapshot)
 {
-    struct gb_copying *copying = &node->copying;
-    if (!gb_quota_check(node, &floor->quota)) {
+    struct gb_copying *copy = &node->copying;
+    if (!gb_quota_check(node, &snapshot->quota)) {
         return false;
     }
-    bool covers = !node->damaged && floor->index <= copying->valid_through;
-    copying->offered_until_ms = covers ? 0 : node->now_ms + 2 * (int64_t)node->options.election_ms;
-    copying->offered_index = floor->index;
+    bool covers = !node->damaged && snapshot->index <= copy->valid_through;
+    /* Record an offer that cannot be installed yet, so that needs_copy sees it. */
+    copy->offered_until_ms = covers ? 0 : node->now_ms + 2 * (int64_t)node->options.election_ms;
+    copy->offered_index = snapshot->index;
     return covers;
 }
 
+/* Returns whether the store is damaged, or the leader has recently offered a snapshot that neither
+ * the log nor a fresh copy reaches. */
 static bool needs_copy(const struct gb_node *node)
 {
-    const struct gb_copying *copying = &node->copying;
-    return node->damaged || (node->now_ms < copying->offered_until_ms &&
-                             copying->offered_index > gb_max(copying->valid_through, node->commit));
+    const struct gb_copying *copy = &node->copying;
+    return node->damaged || (node->now_ms < copy->offered_until_ms &&
+                             copy->offered_index > gb_max(copy->valid_through, node->commit));
 }
 
-static void ask(struct gb_node *node)
+/* Requests a copy from the leader if one is needed and none is making progress. The request is
+ * repeated once per heartbeat interval until the first chunk arrives. */
+static void request_copy(struct gb_node *node)
 {
-    struct gb_copying *copying = &node->copying;
-    if (copying->complete) {
+    struct gb_copying *copy = &node->copying;
+    if (copy->complete) {
         return;
     }
-    if (copying->chunks > 0 && !gb_copy_has_stalled(node, copying->progress_ms)) {
+    if (copy->chunks > 0 && !gb_copy_has_stalled(node, copy->progress_ms)) {
         return;
     }
-    if (copying->chunks > 0 || !needs_copy(node)) {
-        copying->id = 0;
-        copying->chunks = 0;
+    /* Abandon a copy that has stalled, or a request that is no longer needed. */
+    if (copy->chunks > 0 || !needs_copy(node)) {
+        copy->id = 0;
+        copy->chunks = 0;
     }
     if (!needs_copy(node) || !gb_route_has_leader(node) ||
-        node->now_ms - copying->progress_ms < gb_node_heartbeat_ms(node)) {
+        node->now_ms - copy->progress_ms < gb_node_heartbeat_ms(node)) {
         return;
     }
-    /* The first answer to this id may be lost; then the source has to start again. */
-    if (copying->id == 0 || copying->source != node->leader ||
-        gb_copy_has_stalled(node, copying->asked_ms)) {
-        copying->id = node->next_id++;
-        copying->source = node->leader;
-        copying->asked_ms = node->now_ms;
+    /* The source ignores repeated requests with the same id. If its first chunk was lost, only a
+     * new id makes it start again. */
+    if (copy->id == 0 || copy->source != node->leader ||
+        gb_copy_has_stalled(node, copy->asked_ms)) {
+        copy->id = node->next_id++;
+        copy->source = node->leader;
+        copy->asked_ms = node->now_ms;
     }
-    copying->progress_ms = node->now_ms;
+    copy->progress_ms = node->now_ms;
     const struct gb_message message = {
         .type = GB_MESSAGE_ASK_COPY,
-        .flags = gb_contacts_format(node, copying->source) > 1
-                     ? GB_MESSAGE_LOGGED | GB_MESSAGE_DAMAGE
-                     : GB_MESSAGE_DAMAGE,
-        .id = copying->id,
+        .flags = gb_contacts_format(node, copy->source) > 1 ? GB_MESSAGE_LOGGED | GB_MESSAGE_DAMAGE
+                                                            : GB_MESSAGE_DAMAGE,
+        .id = copy->id,
         .hint = node->journal.head.floor.index,
     };
-    gb_node_send(node, copying->source, &message);
+    gb_node_send(node, copy->source, &message);
 }
 
-static int clear(struct gb_node *node)
+/* Empties the store for the first chunk. The journal first records that the store is incomplete, so
+ * that the node is still damaged after a crash. Returns 0 or an error. */
+static int clear_store(struct gb_node *node)
 {
     gb_node_log(node, GOBLIN_LOG_INFO, "receiving a copy of the data from node %llu",
                 (unsigned long long)node->copying.source);
+    /* Setting the flag first keeps gb_apply_mark_damaged from logging an error. */
     node->damaged = true;
     gb_apply_damaged(node, "a copy has begun");
     node->copying.valid_through = 0;
@@ -87,7 +102,8 @@ static int clear(struct gb_node *node)
     return rc;
 }
 
-/* The log's effects may have brought the value already. */
+/* Stores an object whose value is damaged at the source, and queues it for repair. Does nothing if
+ * the log's effects have already delivered that version. */
 static int store_damaged(struct gb_node *node, const struct gb_effect *object)
 {
     struct goblin_info info;
@@ -99,6 +115,7 @@ static int store_damaged(struct gb_node *node, const struct gb_effect *object)
     return gb_data_put_damaged(&node->data, object->key, &object->info);
 }
 
+/* Applies a chunk's effects. With GB_MESSAGE_DAMAGE, the last one describes a damaged object. */
 static int store_chunk(struct gb_node *node, const struct gb_message *chunk)
 {
     struct gb_inbuf in = gb_codec_reader(chunk->body);
@@ -115,43 +132,46 @@ static int store_chunk(struct gb_node *node, const struct gb_message *chunk)
     return rc;
 }
 
-/* A late request can make the source begin another walk under the same id. */
-static bool is_of_another_walk(const struct gb_copying *copying, const struct gb_message *chunk)
+/* Returns whether the chunk belongs to a different walk than the earlier chunks. A delayed request
+ * can make the source start another walk under the same id. `term` identifies the walk; a source of
+ * format 1 sends 0 there, and its start index (`hint`) is compared instead. */
+static bool is_of_another_walk(const struct gb_copying *copy, const struct gb_message *chunk)
 {
     return chunk->step > 0 &&
-           (chunk->term != copying->walk_id || (chunk->term == 0 && chunk->hint != copying->index));
+           (chunk->term != copy->walk_id || (chunk->term == 0 && chunk->hint != copy->index));
 }
 
 void gb_copy_take_chunk(struct gb_node *node, uint64_t from, const struct gb_message *chunk)
 {
-    struct gb_copying *copying = &node->copying;
-    if (copying->id == 0 || chunk->id != copying->id || from != copying->source ||
-        chunk->step != copying->chunks || copying->complete || is_of_another_walk(copying, chunk)) {
+    struct gb_copying *copy = &node->copying;
+    if (copy->id == 0 || chunk->id != copy->id || from != copy->source ||
+        chunk->step != copy->chunks || copy->complete || is_of_another_walk(copy, chunk)) {
         return;
     }
     if (chunk->hint < node->journal.head.floor.index) {
-        copying->id = 0; /* the floor has risen since the question */
+        /* The snapshot has advanced past the copy since the request, so request a new copy. */
+        copy->id = 0;
         return;
     }
-    int rc = chunk->step == 0 ? clear(node) : 0;
+    int rc = chunk->step == 0 ? clear_store(node) : 0;
     if (!gb_node_check(node, rc < 0 ? rc : store_chunk(node, chunk), "storing a copy")) {
         return;
     }
-    copying->chunks++;
-    copying->walk_id = chunk->term;
-    copying->index = chunk->hint;
-    copying->unsynced_bytes += chunk->body.len;
-    copying->progress_ms = node->now_ms;
-    copying->complete = (chunk->flags & GB_MESSAGE_LAST) != 0;
+    copy->chunks++;
+    copy->walk_id = chunk->term;
+    copy->index = chunk->hint;
+    copy->unsynced_bytes += chunk->body.len;
+    copy->progress_ms = node->now_ms;
+    copy->complete = (chunk->flags & GB_MESSAGE_LAST) != 0;
     node->counts.copy_received_bytes += chunk->body.len;
     const struct gb_message message = {
-        .type = GB_MESSAGE_COPIED, .id = copying->id, .step = copying->chunks};
+        .type = GB_MESSAGE_COPIED, .id = copy->id, .step = copy->chunks};
     gb_node_send(node, from, &message);
 }
 
 void gb_copy_synced(struct gb_node *node)
 {
-    struct gb_copying *copying = &node->copying;
+    struct gb_copying *copy = &node->copying;
     gb_data_abort(&node->data.pieces);
     node->journal.head.data_is_empty = false;
     if (gb_node_check(node, gb_journal_save(&node->journal), "ending a copy")) {
@@ -159,22 +179,21 @@ void gb_copy_synced(struct gb_node *node)
         node->counts.copies++;
         gb_node_log(node, GOBLIN_LOG_INFO, "received a copy of the data, with %llu keys",
                     (unsigned long long)(node->data.totals.keys - node->data.internal.keys));
-        copying->valid_through = copying->index;
-        copying->complete = false;
-        copying->id = 0;
-        copying->chunks = 0;
+        copy->valid_through = copy->index;
+        copy->complete = false;
+        copy->id = 0;
+        copy->chunks = 0;
         gb_apply_rewind(node);
     }
 }
 
 void gb_copy_receive_turn(struct gb_node *node)
 {
-    struct gb_copying *copying = &node->copying;
-    ask(node);
-    bool due =
-        copying->complete || copying->unsynced_bytes >= SYNC_BATCHES * node->options.batch_bytes;
+    struct gb_copying *copy = &node->copying;
+    request_copy(node);
+    bool due = copy->complete || copy->unsynced_bytes >= SYNC_BATCHES * node->options.batch_bytes;
     if (due && node->data_sync == GB_DATA_SYNC_NONE && !node->failed) {
-        copying->unsynced_bytes = 0;
-        gb_apply_sync(node, copying->complete ? GB_DATA_SYNC_COPY : GB_DATA_SYNC_VOID);
+        copy->unsynced_bytes = 0;
+        gb_apply_sync(node, copy->complete ? GB_DATA_SYNC_COPY : GB_DATA_SYNC_VOID);
     }
 }

@@ -1,28 +1,41 @@
 /*
- * A leader sends a full copy of its data, to one node at a time.
+ * Sends a full copy of the leader's data, to one node at a time.
  *
- * Each chunk has the effects applied since the chunk before, then the next objects of a walk over
- * the store, as a page of a backup has. So the receiver ends up with the data as of the last chunk,
- * and the journal need only reach back one chunk. A receiver of format 1 gets the walk alone, and
- * needs a floor from before its start. Writes never wait for either: the copy starts again instead.
+ * Problem: A follower that the journal no longer reaches needs the whole state (InstallSnapshot;
+ * Raft paper, section 7). But a snapshot here holds no objects, and writes must continue during the
+ * copy.
  *
- * After a failed read the copy pauses and goes on from there. An object with a damaged value is
- * sent as such, and the receiver asks the other nodes for the value.
+ * Method: Each chunk has the effects applied since the previous chunk, followed by the next objects
+ * of a walk over the live store, like a page of a backup. The receiver thus ends up with the data
+ * as of the last chunk, and the journal need only reach back one chunk. The leader then offers its
+ * snapshot, and normal replication resumes. A receiver of format 1 gets only the walk, and needs a
+ * snapshot from before the walk's start. After a failed read, the copy pauses and resumes at the
+ * same place. An object with a damaged value is sent marked as damaged, and the receiver fetches
+ * the value from other nodes (ADR 45).
+ *
+ * Invariants: Writes never wait for a copy; a copy that falls behind the journal starts again.
+ * Objects are added to a chunk only after its effects have caught up with the applied index.
  */
 #include "base/assert.h"
 #include "base/bits.h"
 #include "cluster/node/consensus.h"
 #include "cluster/node/slice.h"
 
-#define CHUNK_BATCHES   4u /* of batch_bytes: of effects in a chunk, and as much of objects */
-#define CHUNKS_LEAST    2u /* in flight on a slow link, so that heartbeats get through in time */
-#define CHUNKS_AHEAD    8u
+/* A chunk has up to this many times batch_bytes of effects, and as much of objects. */
+#define CHUNK_BATCHES   4u
+/* Limits on the chunks in flight. A slow link gets the minimum, so that heartbeats arrive in
+ * time. */
+#define WINDOW_MIN      2u
+#define WINDOW_MAX      8u
+/* After this many election timeouts, a leader that is not ready may send a copy to a voter. */
 #define STUCK_ELECTIONS 3
-#define CAUGHT_UP       16u /* entries that the receiver may lag when the copy is over */
+/* The number of entries by which the receiver may lag when the copy ends. */
+#define CAUGHT_UP       16u
 
-/* A leader becomes ready by a commit, which may itself need a voter that only a copy can help.
- * After a while that voter gets the unverified store; both check their totals when they can. */
-static bool can_give(struct gb_node *node, uint64_t to)
+/* Returns whether this leader may send a copy to the member. Normally the leader must be ready. But
+ * it becomes ready through a commit, which may depend on a voter that needs a copy first. So after
+ * a while, such a voter gets the unverified store; both nodes check their totals when they can. */
+static bool can_send_copy(struct gb_node *node, uint64_t to)
 {
     const struct gb_kv_member *member = gb_effect_find_member(&node->members, to);
     if (gb_node_peer(node, to) == NULL || member == NULL) {
@@ -34,27 +47,29 @@ static bool can_give(struct gb_node *node, uint64_t to)
            (member->voter && stuck && !node->damaged && !gb_data_outage_blocks(node));
 }
 
-static void begin(struct gb_node *node, uint64_t to, const struct gb_message *question)
+/* Starts a copy. The request is ignored if the leader has not applied up to the receiver's snapshot
+ * (`hint`), if a copy to another node is running, or if it repeats the current request. */
+static void begin_copy(struct gb_node *node, uint64_t to, const struct gb_message *request)
 {
     struct gb_copy_out *out = &node->copy_out;
-    if (!can_give(node, to) || node->applied.index < question->hint ||
-        (out->to != 0 && (out->to != to || out->id == question->id))) {
+    if (!can_send_copy(node, to) || node->applied.index < request->hint ||
+        (out->to != 0 && (out->to != to || out->id == request->id))) {
         return;
     }
     if (out->to != 0) {
         gb_node_log(node, GOBLIN_LOG_INFO, "node %llu asks for its copy again",
                     (unsigned long long)to);
     }
-    bool logged = (question->flags & GB_MESSAGE_LOGGED) != 0;
+    bool with_log = (request->flags & GB_MESSAGE_LOGGED) != 0;
     gb_codec_free(&out->walk.keys);
     *out = (struct gb_copy_out){
         .to = to,
-        .id = question->id,
+        .id = request->id,
         .walk_id = node->next_id++,
-        .logged = logged,
-        .takes_damage = (question->flags & GB_MESSAGE_DAMAGE) != 0,
-        .window = CHUNKS_AHEAD,
-        .index = logged ? gb_apply_boundary(node)->index : node->applied.index,
+        .logged = with_log,
+        .takes_damage = (request->flags & GB_MESSAGE_DAMAGE) != 0,
+        .window = WINDOW_MAX,
+        .index = with_log ? gb_apply_boundary(node)->index : node->applied.index,
         .progress_ms = node->now_ms,
     };
     gb_node_log(node, GOBLIN_LOG_INFO, "sending a copy of the data to node %llu",
@@ -65,20 +80,22 @@ void gb_copy_send_receive(struct gb_node *node, uint64_t from, const struct gb_m
 {
     struct gb_copy_out *out = &node->copy_out;
     if (message->type == GB_MESSAGE_ASK_COPY) {
-        begin(node, from, message);
+        begin_copy(node, from, message);
     } else if (from == out->to && message->id == out->id && message->step > out->acknowledged &&
                message->step <= out->sent) {
         bool slow = node->now_ms - out->progress_ms > gb_node_heartbeat_ms(node);
-        out->window = slow ? CHUNKS_LEAST : gb_min(out->window + 1, CHUNKS_AHEAD);
+        out->window = slow ? WINDOW_MIN : gb_min(out->window + 1, WINDOW_MAX);
         out->acknowledged = message->step;
         out->progress_ms = node->now_ms;
     }
 }
 
-/* ---- what the copy needs of the journal ---------------------------------------------------- */
+/* ---- the copy's needs for the journal ------------------------------------------------------- */
 
-/* A receiver can take one floor, and none beyond its copy: else it would ask for another copy. */
-static bool lacks_floor(const struct gb_node *node)
+/* Returns whether the receiver has yet to install a snapshot, and can install the current one.
+ * It can install only one snapshot, and none beyond its copy; otherwise it would request another
+ * copy. */
+static bool lacks_snapshot(const struct gb_node *node)
 {
     const struct gb_copy_out *out = &node->copy_out;
     return gb_consensus_match(node, out->to) < out->floor_index &&
@@ -88,7 +105,7 @@ static bool lacks_floor(const struct gb_node *node)
 bool gb_copy_holds_floor(const struct gb_node *node)
 {
     const struct gb_copy_out *out = &node->copy_out;
-    return out->to != 0 && (out->logged ? out->walk.ended && lacks_floor(node) : true);
+    return out->to != 0 && (out->logged ? out->walk.ended && lacks_snapshot(node) : true);
 }
 
 uint64_t gb_copy_first_needed(const struct gb_node *node)
@@ -100,6 +117,8 @@ uint64_t gb_copy_first_needed(const struct gb_node *node)
     if (!out->walk.ended) {
         return out->index + 1;
     }
+    /* After the walk, the receiver needs the entries after its log, if the journal still has
+     * them. */
     uint64_t match = gb_consensus_match(node, out->to);
     return match + 1 >= node->journal.first ? match + 1 : UINT64_MAX;
 }
@@ -112,17 +131,20 @@ bool gb_copy_carries_log(struct gb_node *node, uint64_t to)
 
 /* ---- sending ------------------------------------------------------------------------------- */
 
-/* The core offers its floor too seldom, and not at all while its log still reaches the receiver. */
-static void offer_floor(struct gb_node *node)
+/* Offers the snapshot if the receiver needs it. libraft offers it too seldom, and not at all while
+ * its log still reaches the receiver. */
+static void offer_snapshot(struct gb_node *node)
 {
-    if (lacks_floor(node)) {
+    if (lacks_snapshot(node)) {
         node->copy_out.offered_ms = node->now_ms;
         gb_consensus_offer(node, node->copy_out.to);
     }
 }
 
-/* The walk stands at an object that it has failed to read. Returns as fill_chunk. */
-static int pass_failed_object(struct gb_node *node, int error)
+/* Handles the object that the walk has failed to read. If its value is damaged and the receiver
+ * accepts that, adds it as a damaged object and returns GB_MESSAGE_DAMAGE. Otherwise returns an
+ * error, and the walk stays at the object. */
+static int handle_failed_object(struct gb_node *node, int error)
 {
     struct gb_copy_out *out = &node->copy_out;
     const struct goblin_slice key = gb_data_walk_key(&out->walk);
@@ -137,7 +159,8 @@ static int pass_failed_object(struct gb_node *node, int error)
     return GB_MESSAGE_DAMAGE;
 }
 
-/* Returns the flags that the body needs, or the error at which it has ended early. */
+/* Builds the next chunk in node->body. Returns the message flags that the chunk needs, or the error
+ * that ended it early. */
 static int fill_chunk(struct gb_node *node)
 {
     struct gb_copy_out *out = &node->copy_out;
@@ -150,16 +173,18 @@ static int fill_chunk(struct gb_node *node)
     GB_ASSERT(!out->logged || out->index == node->applied.index);
     gb_slice_begin(node, gb_slice_bulk_us(node));
     rc = gb_data_walk(&node->data, &out->walk, &node->body, bytes);
-    return rc < 0 && !node->body.failed && !out->walk.keys.failed ? pass_failed_object(node, rc)
+    return rc < 0 && !node->body.failed && !out->walk.keys.failed ? handle_failed_object(node, rc)
                                                                   : rc;
 }
 
-/* A chunk that has ended early is sent too, so that the receiver keeps waiting. */
+/* Builds and sends a chunk. A chunk that a failed read has cut short is sent too, so that the
+ * receiver keeps waiting. Returns false if memory ran out. */
 static bool send_chunk(struct gb_node *node)
 {
     struct gb_copy_out *out = &node->copy_out;
     out->floor_index = node->journal.head.floor.index;
-    offer_floor(node); /* ahead of the last chunk, so that the receiver waits for the floor */
+    /* The offer must precede the last chunk, so that the receiver waits for the snapshot. */
+    offer_snapshot(node);
     int rc = fill_chunk(node);
     if (node->body.failed || out->walk.keys.failed) {
         return false;
@@ -168,7 +193,7 @@ static bool send_chunk(struct gb_node *node)
         out->paused_until_ms = node->now_ms + gb_node_heartbeat_ms(node);
     }
     if (rc < 0 && out->sent == 0 && node->body.len == 0) {
-        return true; /* the first chunk would erase the receiver's data */
+        return true; /* an empty first chunk would only erase the receiver's data */
     }
     const struct gb_message message = {
         .type = GB_MESSAGE_COPY,
@@ -185,11 +210,12 @@ static bool send_chunk(struct gb_node *node)
     return true;
 }
 
-/* Returns how the copy has ended, or NULL. It lasts until the receiver has caught up. */
-static const char *outcome(struct gb_node *node)
+/* Returns a text for the log if the copy has ended, or NULL if it continues. A copy lasts beyond
+ * its last chunk, until the receiver's log has caught up. */
+static const char *check_end(struct gb_node *node)
 {
     struct gb_copy_out *out = &node->copy_out;
-    if (!can_give(node, out->to)) {
+    if (!can_send_copy(node, out->to)) {
         return "was interrupted";
     }
     uint64_t match = gb_consensus_match(node, out->to);
@@ -198,7 +224,7 @@ static const char *outcome(struct gb_node *node)
         out->match = match;
         out->progress_ms = node->now_ms;
     }
-    if (delivered && !lacks_floor(node) && match + CAUGHT_UP >= node->journal.last) {
+    if (delivered && !lacks_snapshot(node) && match + CAUGHT_UP >= node->journal.last) {
         return "is complete";
     }
     if (!out->walk.ended && (out->logged ? out->index + 1 < node->journal.first
@@ -215,7 +241,7 @@ bool gb_copy_send_turn(struct gb_node *node)
     if (out->to == 0) {
         return false;
     }
-    const char *end = outcome(node);
+    const char *end = check_end(node);
     if (end == NULL && !out->walk.ended && out->sent - out->acknowledged < out->window &&
         node->now_ms >= out->paused_until_ms && host->can_send(host->arg, out->to)) {
         if (send_chunk(node)) {
@@ -229,7 +255,7 @@ bool gb_copy_send_turn(struct gb_node *node)
         gb_codec_free(&out->walk.keys);
         out->to = 0;
     } else if (out->walk.ended && node->now_ms - out->offered_ms >= gb_node_heartbeat_ms(node)) {
-        offer_floor(node);
+        offer_snapshot(node);
     }
     return false;
 }

@@ -6,46 +6,52 @@
 
 /* The copy that this node receives. */
 struct gb_copying {
-    uint64_t id; /* 0: none is asked for */
+    uint64_t id; /* of the request; 0: no copy is requested */
     uint64_t source;
     uint64_t walk_id;
+    /* The number of chunks received. All must have the same `walk_id`. */
     uint64_t chunks;
-    uint64_t index; /* no key that has arrived is older than this entry */
+    uint64_t index; /* every key received is at least as new as this entry */
     uint64_t unsynced_bytes;
     int64_t progress_ms;
-    bool complete;          /* all chunks are there; the store is being synced */
-    uint64_t valid_through; /* a fresh copy serves any floor up to this index; 0: none is fresh */
+    bool complete; /* all chunks have arrived, and the store is being synced */
+    /* A finished copy can continue from any snapshot up to this index. Reset to 0 as soon as an
+     * entry is applied to the copy. */
+    uint64_t valid_through;
     int64_t asked_ms;
-    uint64_t offered_index;   /* a floor that the log does not reach, */
-    int64_t offered_until_ms; /* and until when the leader is taken to need it */
+    uint64_t offered_index;   /* an offered snapshot that the log does not reach */
+    int64_t offered_until_ms; /* until when that offer counts as current */
 };
 
 /* The copy that this node sends. */
 struct gb_copy_out {
-    uint64_t to; /* 0: nobody */
+    uint64_t to; /* the receiver; 0: no copy is being sent */
     uint64_t id;
     uint64_t walk_id;
-    bool logged;          /* the chunks have the log's effects, */
-    uint64_t index;       /* up to this entry; else the walk began after it */
-    uint64_t floor_index; /* at the last chunk */
+    bool logged; /* the chunks include the log's effects */
+    /* With `with_log`, the last entry included so far. Otherwise the applied index at the start. */
+    uint64_t index;
+    uint64_t floor_index; /* the leader's snapshot when the last chunk was sent */
+    /* The numbers of chunks sent and acknowledged. */
     uint64_t sent;
     uint64_t acknowledged;
-    uint64_t window; /* of chunks in flight */
+    uint64_t window; /* the limit on chunks in flight */
+    /* The receiver's last known log index, to detect progress after the last chunk. */
     uint64_t match;
     int64_t progress_ms;
     int64_t offered_ms;
-    int64_t paused_until_ms; /* after a failed read */
+    int64_t paused_until_ms; /* set after a failed read */
     bool takes_damage;       /* the receiver can store an object as damaged */
     struct gb_walk walk;
 };
 
-/* The backup that is being served; a new one replaces it. */
+/* The backup that this node serves. A new backup replaces it. */
 struct gb_backing {
     uint64_t id;    /* 0: none */
-    uint64_t epoch; /* of the view */
+    uint64_t epoch; /* the view's epoch at the start; a change interrupts the backup */
     uint64_t pages;
-    uint64_t index;           /* of the last entry that a page had */
-    struct gb_outbuf omitted; /* sized keys whose values are lost */
+    uint64_t index;           /* the last entry whose effects the pages include */
+    struct gb_outbuf omitted; /* the keys whose values are lost, each with a length prefix */
     struct gb_walk walk;
 };
 

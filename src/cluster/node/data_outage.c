@@ -1,8 +1,9 @@
 /*
- * Read outages of the data store, which its own probes detect.
+ * Tracks read outages of the data store, which the store detects with its health probes.
  *
- * After an election timeout the node is not ready, and a leader hands over. Garbage collection
- * needs reads too, so applying an entry can fail for lack of space. It is then repeated.
+ * When an outage has lasted an election timeout, the node reports that it is not ready, and a
+ * leader transfers leadership. Garbage collection needs reads too, so applying an entry can fail
+ * for lack of space during an outage. The entry is then applied again later.
  */
 #include <goblin/stats.h>
 

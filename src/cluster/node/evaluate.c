@@ -1,4 +1,18 @@
-/* From a request to its effects and answer: all of it, or nothing. */
+/*
+ * Evaluates a request, which yields its response and, for a write, its effects.
+ *
+ * Problem: A write's conditions, version and expiry must be decided once, so that every node
+ * applies the same change. The leader cannot wait for each write to be applied before it evaluates
+ * the next.
+ *
+ * Method: The leader looks keys up in the overlay, which holds the effects that are not applied
+ * yet, and then in the data store. Each new effect is added to the open entry (propose.c), the
+ * overlay and the leader's totals, so later operations and requests see it. A read uses the same
+ * code on the applied state only.
+ *
+ * Invariants: A request yields all of its effects or none: an error restores the open entry, the
+ * overlay and the totals. All puts of one request have the same version.
+ */
 #include "cluster/node/evaluate.h"
 
 #include <errno.h>
@@ -6,33 +20,35 @@
 #include "base/assert.h"
 #include "cluster/node/slice.h"
 
-bool gb_evaluate_find(struct gb_evaluation *decision, struct goblin_slice key,
+bool gb_evaluate_find(struct gb_evaluation *eval, struct goblin_slice key,
                       struct gb_overlay_object *object)
 {
-    struct gb_node *node = decision->node;
-    if (!decision->writes || !gb_overlay_find(&node->overlay, key, object)) {
+    struct gb_node *node = eval->node;
+    if (!eval->writes || !gb_overlay_find(&node->overlay, key, object)) {
         *object = (struct gb_overlay_object){.put_index = 0};
         object->stored = goblin_stat(node->data.store, key, &object->info) == GOBLIN_OK;
     }
-    return object->stored && !gb_effect_is_expired(&object->info, decision->time_ms);
+    return object->stored && !gb_effect_is_expired(&object->info, eval->time_ms);
 }
 
-int gb_evaluate_fetch(struct gb_evaluation *decision, struct goblin_slice key,
+int gb_evaluate_fetch(struct gb_evaluation *eval, struct goblin_slice key,
                       const struct gb_overlay_object *object, bool with_value,
                       struct gb_effect *put)
 {
-    struct gb_node *node = decision->node;
+    struct gb_node *node = eval->node;
+    /* The bytes are in the data store if their put has been applied. */
     if (object->put_index <= node->applied.index) {
-        /* The last part of a long value cannot be postponed, and has only one key. */
-        int rc = decision->part.upload != 0
-                     ? gb_data_read(&node->data, key, with_value, put)
-                     : gb_slice_read(node, key, &object->info, with_value, put);
+        /* The last part of a long value cannot be postponed, so it bypasses the time slice. It has
+         * only one key. */
+        int rc = eval->part.upload != 0 ? gb_data_read(&node->data, key, with_value, put)
+                                        : gb_slice_read(node, key, &object->info, with_value, put);
         if (rc == GOBLIN_OK || rc == GB_SLICE_INTERRUPTED || rc == -EBUSY) {
             return rc == GOBLIN_OK ? 0 : rc;
         }
         return rc == GOBLIN_MISS ? GB_KV_EUNAVAILABLE
                                  : gb_repair_queue_report(&node->view->repairs, key, rc);
     }
+    /* Otherwise they are in the open entry, or in a journal entry that is not applied yet. */
     struct gb_message_entry entry = {.payload = gb_codec_slice(&node->leading.open)};
     if (object->put_index <= node->journal.last &&
         !gb_journal_outage_read(node, object->put_index, &entry)) {
@@ -43,26 +59,29 @@ int gb_evaluate_fetch(struct gb_evaluation *decision, struct goblin_slice key,
     if (!gb_effect_next(&in, put)) {
         return -ENOMEM;
     }
+    /* The entry holds only the last part of a long value. */
     return with_value && gb_effect_is_partial(put) ? GOBLIN_ETOOBIG : 0;
 }
 
-static int emit(struct gb_evaluation *decision, struct gb_effect *effect,
-                const struct gb_overlay_object *before)
+/* Adds one effect to the totals, the open entry and the overlay. Returns 0 or -ENOMEM. */
+static int add_effect(struct gb_evaluation *eval, struct gb_effect *effect,
+                      const struct gb_overlay_object *before)
 {
-    struct gb_node *node = decision->node;
+    struct gb_node *node = eval->node;
     struct gb_leading *leading = &node->leading;
     struct gb_overlay_object after = *before;
-    GB_ASSERT(decision->writes && (leading->deciding || node->failed) && effect->info.version != 0);
+    GB_ASSERT(eval->writes && (leading->deciding || node->failed) && effect->info.version != 0);
     if (effect->kind == GB_EFFECT_PUT) {
         effect->info.size = effect->value.len;
         effect->info.meta_len = (uint16_t)effect->meta.len;
         after.put_index = node->journal.last + 1;
         after.put_offset = (uint32_t)leading->open.len;
     }
-    if (decision->part.upload != 0 && effect->kind == GB_EFFECT_PUT) {
+    /* The put that ends an upload is logged as the last part of its long value. */
+    if (eval->part.upload != 0 && effect->kind == GB_EFFECT_PUT) {
         effect->kind = GB_EFFECT_PART;
-        effect->offset = decision->part.offset;
-        effect->info.size = decision->part.size;
+        effect->offset = eval->part.offset;
+        effect->info.size = eval->part.size;
     }
     after.stored = effect->kind != GB_EFFECT_DELETE;
     after.info = effect->info;
@@ -78,42 +97,44 @@ static int emit(struct gb_evaluation *decision, struct gb_effect *effect,
                : gb_overlay_add(&node->overlay, effect->key, node->journal.last + 1, &after);
 }
 
-/* Watchers must hear of an expiry before the key's next put. Only the leader can tell that order:
- * an entry has the time of its last decision alone. */
-int gb_evaluate_emit(struct gb_evaluation *decision, struct gb_effect *effect,
+/* A put over an expired object is preceded by a delete, because watchers must see the expiry before
+ * the key's next put. Only the leader knows that order: an entry records only the time of its last
+ * evaluation. */
+int gb_evaluate_emit(struct gb_evaluation *eval, struct gb_effect *effect,
                      const struct gb_overlay_object *before)
 {
     if (effect->kind != GB_EFFECT_PUT || !before->stored || gb_kv_is_internal(effect->key) ||
-        !gb_effect_is_expired(&before->info, decision->time_ms)) {
-        return emit(decision, effect, before);
+        !gb_effect_is_expired(&before->info, eval->time_ms)) {
+        return add_effect(eval, effect, before);
     }
     struct gb_effect removal = {.kind = GB_EFFECT_DELETE, .key = effect->key, .info = before->info};
-    decision->expiries++;
-    int rc = emit(decision, &removal, before);
-    return rc < 0 ? rc : emit(decision, effect, &(struct gb_overlay_object){.stored = false});
+    eval->expiries++;
+    int rc = add_effect(eval, &removal, before);
+    return rc < 0 ? rc : add_effect(eval, effect, &(struct gb_overlay_object){.stored = false});
 }
 
-/* ---- a request ----------------------------------------------------------------------------- */
+/* ---- requests ------------------------------------------------------------------------------- */
 
-/* GOBLIN_OK or GOBLIN_CHANGED, with the answer in the call; or an error. */
-static int judge(struct gb_evaluation *decision)
+/* Checks the conditions, and if they hold evaluates the operations in order. Returns GOBLIN_OK or
+ * GOBLIN_CHANGED, with the response in the call, or an error. */
+static int evaluate_request(struct gb_evaluation *eval)
 {
-    int status = gb_evaluate_conditions(decision);
-    gb_call_set_status(decision->call, status);
-    for (size_t i = 0; status == GOBLIN_OK && i < decision->request->op_count; i++) {
-        int rc = gb_evaluate_op(decision, i);
+    int status = gb_evaluate_conditions(eval);
+    gb_call_set_status(eval->call, status);
+    for (size_t i = 0; status == GOBLIN_OK && i < eval->request->op_count; i++) {
+        int rc = gb_evaluate_op(eval, i);
         status = rc < 0 ? rc : status;
     }
-    return decision->call->response.failed ? -ENOMEM : status;
+    return eval->call->response.failed ? -ENOMEM : status;
 }
 
 void gb_evaluate_read(struct gb_node *node, struct gb_call *call)
 {
     struct gb_kv_request request;
-    struct gb_evaluation decision = {
+    struct gb_evaluation eval = {
         .node = node, .call = call, .request = &request, .time_ms = node->applied.state.time_ms};
     int rc = gb_call_decode(&request, gb_codec_slice(&call->request), &node->scratch);
-    rc = rc < 0 ? rc : judge(&decision);
+    rc = rc < 0 ? rc : evaluate_request(&eval);
     if (rc < 0) {
         gb_call_set_status(call, rc);
     }
@@ -121,22 +142,26 @@ void gb_evaluate_read(struct gb_node *node, struct gb_call *call)
 
 /* ---- writes -------------------------------------------------------------------------------- */
 
-static int decide_once(struct gb_evaluation *decision, const struct gb_usage *before)
+/* Evaluates a write and checks the quota, unless the write is a retry. The response to a request
+ * with a client id is stored, so that a retry gets it again (Raft paper, section 8). Returns a
+ * negative error, or at least 0 if the call has its response. */
+static int evaluate_once(struct gb_evaluation *eval, const struct gb_usage *before)
 {
     unsigned char key_bytes[GB_ANSWER_KEY_MAX];
-    bool identified = decision->request->client.len > 0;
-    const struct goblin_slice key = gb_evaluate_response_key(key_bytes, decision->request);
-    int rc = identified ? gb_evaluate_recall(decision, key) : 0;
+    bool has_client_id = eval->request->client.len > 0;
+    const struct goblin_slice key = gb_evaluate_response_key(key_bytes, eval->request);
+    int rc = has_client_id ? gb_evaluate_recall(eval, key) : 0;
     if (rc != 0) {
-        /* Without its stored answer, a request cannot be told from a retry. */
+        /* If the stored response is lost, a new request cannot be distinguished from a retry. */
         return rc == GOBLIN_ECORRUPT ? GB_KV_EUNKNOWN : rc;
     }
-    rc = judge(decision);
-    rc = rc >= 0 && identified ? gb_evaluate_remember(decision, key) : rc;
-    return rc < 0 ? rc : gb_evaluate_check_quota(decision->node, before);
+    rc = evaluate_request(eval);
+    rc = rc >= 0 && has_client_id ? gb_evaluate_remember(eval, key) : rc;
+    return rc < 0 ? rc : gb_evaluate_check_quota(eval->node, before);
 }
 
-static struct gb_evaluation next_decision(struct gb_node *node)
+/* Returns the context for the leader's next write, with the current time and the next version. */
+static struct gb_evaluation next_evaluation(struct gb_node *node)
 {
     uint64_t latest = node->leading.state.version;
     return (struct gb_evaluation){
@@ -150,22 +175,26 @@ static struct gb_evaluation next_decision(struct gb_node *node)
 bool gb_evaluate_write(struct gb_node *node, struct gb_call *call)
 {
     struct gb_leading *leading = &node->leading;
+    /* Save the state that an error must restore. */
     const struct gb_usage usage = gb_evaluate_usage(node);
     size_t len = leading->open.len;
     uint64_t records = node->overlay.last;
     struct gb_kv_request request;
-    struct gb_evaluation decision = next_decision(node);
-    decision.call = call;
-    decision.request = &request;
+    struct gb_evaluation eval = next_evaluation(node);
+    eval.call = call;
+    eval.request = &request;
     const struct goblin_slice bytes = gb_codec_slice(&call->request);
     int rc = call->kind == GB_CALL_PART
-                 ? gb_call_decode_part(&decision.part, &request, bytes, &node->scratch)
+                 ? gb_call_decode_part(&eval.part, &request, bytes, &node->scratch)
                  : gb_call_decode(&request, bytes, &node->scratch);
-    rc = rc < 0 ? rc : decide_once(&decision, &usage);
-    if (rc >= 0 && decision.expiries > 0 && leading->open.len - len > 2 * (size_t)GB_KV_BYTES_MAX) {
-        rc = -EBUSY; /* the entry would fit no message until the sweep has made those deletes */
+    rc = rc < 0 ? rc : evaluate_once(&eval, &usage);
+    if (rc >= 0 && eval.expiries > 0 && leading->open.len - len > 2 * (size_t)GB_KV_BYTES_MAX) {
+        /* With the added deletes, the entry would not fit in a message. The request can succeed
+         * once the sweep has deleted the expired objects. */
+        rc = -EBUSY;
     }
     if (rc < 0) {
+        /* Undo the request's effects. */
         leading->state.totals = usage.all;
         leading->answers = usage.answers;
         leading->refused_ms = rc == -ENOSPC || rc == -EBUSY ? node->now_ms : leading->refused_ms;
@@ -173,22 +202,23 @@ bool gb_evaluate_write(struct gb_node *node, struct gb_call *call)
         leading->open.failed &= len == 0;
         gb_overlay_undo(&node->overlay, records);
         gb_call_set_status(call, rc);
+        /* Local failures can be reported at once. Other errors may depend on uncommitted writes. */
         return rc != -ENOMEM && rc != GB_KV_EUNAVAILABLE && rc != GB_KV_EREAD &&
                rc != GB_SLICE_INTERRUPTED;
     }
-    leading->state.version = decision.wrote ? decision.version : leading->state.version;
+    leading->state.version = eval.wrote ? eval.version : leading->state.version;
     gb_call_stamp(call, leading->state.version, node->id);
     return true;
 }
 
 void gb_evaluate_sweep(struct gb_node *node, struct goblin_slice key)
 {
-    struct gb_evaluation decision = next_decision(node);
+    struct gb_evaluation eval = next_evaluation(node);
     struct gb_overlay_object object;
-    if (!gb_evaluate_find(&decision, key, &object) && object.stored) {
+    if (!gb_evaluate_find(&eval, key, &object) && object.stored) {
         struct gb_effect effect = {.kind = GB_EFFECT_DELETE, .key = key, .info = object.info};
-        (void)gb_node_check(node, gb_evaluate_emit(&decision, &effect, &object), "expiring a key");
+        (void)gb_node_check(node, gb_evaluate_emit(&eval, &effect, &object), "expiring a key");
     } else if (gb_kv_is_internal(key)) {
-        (void)gb_node_check(node, gb_evaluate_trim_response(&decision, key), "trimming an answer");
+        (void)gb_node_check(node, gb_evaluate_trim_response(&eval, key), "trimming an answer");
     }
 }

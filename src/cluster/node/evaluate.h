@@ -1,4 +1,4 @@
-/* One request being judged: what evaluate.c shares with decide_*.c. */
+/* The evaluation of one request: declarations shared by evaluate.c and evaluate_*.c. */
 #ifndef GB_CLUSTER_EVALUATE_H
 #define GB_CLUSTER_EVALUATE_H
 
@@ -8,57 +8,73 @@ struct gb_evaluation {
     struct gb_node *node;
     struct gb_call *call;
     const struct gb_kv_request *request;
-    struct gb_call_part part; /* with an upload: the request's value is the end of a long one */
-    bool writes;              /* judged after all earlier decisions, not at the applied state */
+    /* If part.upload is not 0, the request's value is the last part of a long value. */
+    struct gb_call_part part;
+    /* True for a write, which sees all earlier evaluations through the overlay. A read sees the
+     * applied state. */
+    bool writes;
     int64_t time_ms;
-    uint64_t version; /* that its writes take */
+    uint64_t version; /* the version that the request's writes get */
     bool wrote;
-    unsigned expiries;                        /* deletes of expired objects that it puts again */
-    uint64_t read_bytes;                      /* in its answer */
-    unsigned char skips[GB_KV_ITEMS_MAX / 8]; /* a bit for each operation */
+    /* Deletes that were added for expired objects before their keys were put again. */
+    unsigned expiries;
+    uint64_t read_bytes; /* bytes of values and metadata read so far; limits the response */
+    /* A bit for each operation: a put that a failed metadata condition skips. */
+    unsigned char skips[GB_KV_ITEMS_MAX / 8];
 };
 
-/* Whether the key has an object that has not expired. */
-bool gb_evaluate_find(struct gb_evaluation *decision, struct goblin_slice key,
+/* Looks up a key, and returns whether it has an object that has not expired. `object` is filled in
+ * either case, and describes an expired object too. */
+bool gb_evaluate_find(struct gb_evaluation *eval, struct goblin_slice key,
                       struct gb_overlay_object *object);
-/* The bytes of an object that was found; they live until the next fetch or effect. 0 or an
- * error. */
-int gb_evaluate_fetch(struct gb_evaluation *decision, struct goblin_slice key,
+/* Reads the metadata, and optionally the value, of an object that gb_evaluate_find has found. The
+ * bytes stay valid until the next fetch or effect. Returns 0 or an error. */
+int gb_evaluate_fetch(struct gb_evaluation *eval, struct goblin_slice key,
                       const struct gb_overlay_object *object, bool with_value,
                       struct gb_effect *put);
-/* Adds an effect to the open entry. `before` is what gb_evaluate_find gave for its key. */
-int gb_evaluate_emit(struct gb_evaluation *decision, struct gb_effect *effect,
+/* Adds an effect to the open entry, the overlay and the leader's totals. `before` is the result of
+ * gb_evaluate_find for its key. Returns 0 or -ENOMEM. */
+int gb_evaluate_emit(struct gb_evaluation *eval, struct gb_effect *effect,
                      const struct gb_overlay_object *before);
 
-/* GOBLIN_OK, GOBLIN_CHANGED or an error. Marks the puts that are skipped. */
-int gb_evaluate_conditions(struct gb_evaluation *decision);
-/* Carries an operation out and adds its result to the answer. 0 or an error. */
-int gb_evaluate_op(struct gb_evaluation *decision, size_t number);
-/* The same for an edit whose condition holds of `object`. */
-int gb_evaluate_edit(struct gb_evaluation *decision, const struct gb_kv_op *op,
+/* Checks the request's conditions, and marks the puts that are to be skipped. Returns GOBLIN_OK,
+ * GOBLIN_CHANGED if a condition fails the request, or an error. */
+int gb_evaluate_conditions(struct gb_evaluation *eval);
+/* Evaluates the operation at position `number`, and adds its result to the response. Returns 0 or
+ * an error. */
+int gb_evaluate_op(struct gb_evaluation *eval, size_t number);
+/* Like gb_evaluate_op, for an edit of an existing `object` that meets the operation's condition. */
+int gb_evaluate_edit(struct gb_evaluation *eval, const struct gb_kv_op *op,
                      const struct gb_overlay_object *object);
-int64_t gb_evaluate_expiry(const struct gb_evaluation *decision, int64_t ttl_ms);
+/* Returns the expiry time for a TTL: 0 (never) for 0, and a time in the past for a negative TTL. */
+int64_t gb_evaluate_expiry(const struct gb_evaluation *eval, int64_t ttl_ms);
 
 /* ---- evaluate_responses.c ------------------------------------------------------------------- */
 
 #define GB_ANSWER_KEY_MAX (sizeof(GB_KV_INTERNAL_PREFIX) + 4 + GB_KV_CLIENT_MAX)
 
+/* The totals of all objects, and the part of them that stored responses take. */
 struct gb_usage {
     struct gb_totals all;
     struct gb_totals answers;
 };
 
-/* After all decisions so far. */
+/* Returns the usage after all evaluations so far. */
 struct gb_usage gb_evaluate_usage(const struct gb_node *node);
-/* Of the growth since `earlier`. -ENOSPC: the quota is used up; -EBUSY: answers take the room. */
+/* Checks the growth since `earlier` against the quota. Returns 0, -ENOSPC if the users' keys exceed
+ * the quota, or -EBUSY if stored responses take the space. */
 int gb_evaluate_check_quota(const struct gb_node *node, const struct gb_usage *earlier);
 
+/* Builds the internal key that holds the last response for the request's client id and slot. */
 struct goblin_slice gb_evaluate_response_key(unsigned char key[GB_ANSWER_KEY_MAX],
                                              const struct gb_kv_request *request);
-/* 1: the request was decided before, and the call has that answer. Else 0 or an error. */
-int gb_evaluate_recall(struct gb_evaluation *decision, struct goblin_slice key);
-int gb_evaluate_remember(struct gb_evaluation *decision, struct goblin_slice key);
-/* Shortens or deletes an old answer if room is short. 0 or an error. */
-int gb_evaluate_trim_response(struct gb_evaluation *decision, struct goblin_slice key);
+/* Checks for a retry. Returns 1 if this request or a later one of its slot was evaluated before;
+ * the call then has the stored response or GB_KV_ESERIAL. Returns 0 for a new request, or an
+ * error. */
+int gb_evaluate_recall(struct gb_evaluation *eval, struct goblin_slice key);
+/* Adds an effect that stores the call's response under `key`. Returns 0 or an error. */
+int gb_evaluate_remember(struct gb_evaluation *eval, struct goblin_slice key);
+/* Shortens or deletes an old stored response if space is short. Returns 0 or an error. */
+int gb_evaluate_trim_response(struct gb_evaluation *eval, struct goblin_slice key);
 
 #endif

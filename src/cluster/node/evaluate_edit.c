@@ -1,4 +1,7 @@
-/* Values that the leader makes from the ones before: memcached's incr, decr, append and prepend. */
+/*
+ * Evaluates edits, which derive a new value from the old one: memcached's incr, decr, append and
+ * prepend. The effect is an ordinary put of the new value.
+ */
 #include <errno.h>
 #include <string.h>
 
@@ -6,10 +9,11 @@
 #include "cluster/node/evaluate.h"
 #include "proto/memcache/mc_write.h"
 
-/* A number that fits the old value is padded to its length and keeps the marks, as in memcached.
- * False: the old value is no number. */
-static bool count(struct gb_outbuf *out, const struct gb_kv_op *op, struct goblin_slice old,
-                  struct goblin_info *info)
+/* Appends the increased or decreased number to `out`. An increase wraps around, and a decrease
+ * stops at 0. As in memcached, a number that fits in the old value is padded to its length and
+ * keeps the marks. Returns false if the old value is not a number. */
+static bool write_number(struct gb_outbuf *out, const struct gb_kv_op *op, struct goblin_slice old,
+                         struct goblin_info *info)
 {
     uint64_t number = 0;
     uint64_t delta = gb_load_le64(op->value.data);
@@ -28,55 +32,59 @@ static bool count(struct gb_outbuf *out, const struct gb_kv_op *op, struct gobli
     return true;
 }
 
-static void join(struct gb_outbuf *out, const struct gb_kv_op *op, struct goblin_slice old,
-                 struct goblin_info *info)
+static void concatenate(struct gb_outbuf *out, const struct gb_kv_op *op, struct goblin_slice old,
+                        struct goblin_info *info)
 {
     gb_codec_put_raw(out, op->kind == GB_KV_PREPEND ? op->value : old);
     gb_codec_put_raw(out, op->kind == GB_KV_PREPEND ? old : op->value);
     info->marks = 0;
 }
 
-/* The old bytes may lie in the open entry, so the new ones are built apart from it. */
-int gb_evaluate_edit(struct gb_evaluation *decision, const struct gb_kv_op *op,
+/* The old bytes may be in the open entry, which moves when it grows. So the new metadata and value
+ * are built in node->body. */
+int gb_evaluate_edit(struct gb_evaluation *eval, const struct gb_kv_op *op,
                      const struct gb_overlay_object *object)
 {
-    struct gb_outbuf *out = &decision->node->body;
+    struct gb_outbuf *out = &eval->node->body;
     struct gb_kv_result result = {.result = GOBLIN_EXISTS, .info = object->info};
     struct gb_effect effect = {.kind = GB_EFFECT_PUT, .key = op->key, .info = object->info};
     struct gb_effect old;
-    bool counts = op->kind <= GB_KV_DECREASE;
+    bool is_arithmetic = op->kind <= GB_KV_DECREASE;
     uint64_t bytes = object->info.size + op->key.len + object->info.meta_len + op->value.len;
-    if (object->info.size > op->flags || decision->read_bytes + bytes > GB_KV_BYTES_MAX) {
-        gb_call_add_result(decision->call, &result);
+    /* For an edit, op->flags limits the old value's size. Beyond a limit, the result is
+     * GOBLIN_EXISTS. */
+    if (object->info.size > op->flags || eval->read_bytes + bytes > GB_KV_BYTES_MAX) {
+        gb_call_add_result(eval->call, &result);
         return 0;
     }
-    decision->read_bytes += bytes;
-    int rc = gb_evaluate_fetch(decision, op->key, object, true, &old);
+    eval->read_bytes += bytes;
+    int rc = gb_evaluate_fetch(eval, op->key, object, true, &old);
     if (rc < 0) {
         return rc;
     }
     gb_codec_reset(out);
     gb_codec_put_raw(out, old.meta);
-    if (!counts) {
-        join(out, op, old.value, &effect.info);
+    if (!is_arithmetic) {
+        concatenate(out, op, old.value, &effect.info);
     }
-    if (!counts || count(out, op, old.value, &effect.info)) {
+    if (!is_arithmetic || write_number(out, op, old.value, &effect.info)) {
         result.result = GOBLIN_OK;
-        result.info.version = decision->version;
+        result.info.version = eval->version;
     }
-    result.value = counts ? old.value : result.value;
-    gb_call_add_result(decision->call, &result);
+    /* An increase or decrease returns the old value. */
+    result.value = is_arithmetic ? old.value : result.value;
+    gb_call_add_result(eval->call, &result);
     if (result.result != GOBLIN_OK || out->failed) {
         return out->failed ? -ENOMEM : 0;
     }
     effect.meta = (struct goblin_slice){out->data, old.meta.len};
     effect.value = (struct goblin_slice){out->data + old.meta.len, out->len - old.meta.len};
-    effect.info.version = decision->version;
+    effect.info.version = eval->version;
     if ((op->options & GB_KV_SET_TTL) != 0) {
-        effect.info.expires_ms = gb_evaluate_expiry(decision, op->ttl_ms);
+        effect.info.expires_ms = gb_evaluate_expiry(eval, op->ttl_ms);
     }
-    decision->wrote = true;
-    rc = gb_evaluate_emit(decision, &effect, object);
+    eval->wrote = true;
+    rc = gb_evaluate_emit(eval, &effect, object);
     gb_codec_reset(out);
     return rc;
 }

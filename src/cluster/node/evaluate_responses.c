@@ -1,8 +1,19 @@
 /*
- * The answers that are stored for retries, and the quota that they must leave to the users' keys.
+ * Stores responses for retries, and enforces the quota.
  *
- * Answers may take a tenth of the quota on top of it, and half of what is free. Where that is too
- * little, long answers give way to a note that the request was decided, and then old answers go.
+ * Problem: A client that gets no response repeats its write, which must not be applied twice (Raft
+ * paper, section 8; Raft thesis, section 6.3). The stored responses that prevent this must not take
+ * the quota away from the users' keys.
+ *
+ * Method: The last response for each client id and slot is an object under an internal key. It is
+ * written in the same entry as the request's effects, and expires after KEPT_MS. Stored responses
+ * have an *allowance*: a tenth of the quota on top of it, plus half of the quota that is unused.
+ * When that is too little, long responses are replaced by a marker that the request was evaluated,
+ * and then old responses are deleted.
+ *
+ * Invariants: A request is not evaluated again while its response or marker is stored. Neither is
+ * deleted before it is KEPT_MIN_MS old. A write that does not increase the usage is never refused
+ * for the quota.
  */
 #include <errno.h>
 #include <string.h>
@@ -11,13 +22,14 @@
 #include "cluster/node/evaluate.h"
 
 #define KEPT_MS       (INT64_C(1000) * 60 * 10)
-#define KEPT_LEAST_MS (INT64_C(1000) * 30) /* longer than any request waits at a node */
+#define KEPT_MIN_MS   (INT64_C(1000) * 30) /* longer than any request waits at a node */
+/* A longer response may be replaced by a marker. */
 #define LONG_BYTES    1024u
 #define EXTRA_PERCENT 10u
 
 /* ---- the quota ----------------------------------------------------------------------------- */
 
-/* What counts against a quota: keys, key bytes and bytes, each with its limit. */
+/* The usage and limit in one of the quota's three measures: keys, key bytes and bytes. */
 struct measure {
     uint64_t all;
     uint64_t answers;
@@ -25,8 +37,8 @@ struct measure {
 };
 #define MEASURES 3u
 
-static void measure(const struct gb_node *node, const struct gb_usage *usage,
-                    struct measure out[MEASURES])
+static void fill_measures(const struct gb_node *node, const struct gb_usage *usage,
+                          struct measure out[MEASURES])
 {
     const struct gb_quota *quota = &node->applied.quota;
     out[0] = (struct measure){usage->all.keys, usage->answers.keys, quota->keys};
@@ -35,6 +47,7 @@ static void measure(const struct gb_node *node, const struct gb_usage *usage,
     out[2] = (struct measure){usage->all.bytes, usage->answers.bytes, quota->bytes};
 }
 
+/* Returns how much of this measure the stored responses may take. */
 static uint64_t allowance_of(const struct measure *at)
 {
     uint64_t free = at->quota - gb_min(at->all - at->answers, at->quota);
@@ -51,11 +64,13 @@ int gb_evaluate_check_quota(const struct gb_node *node, const struct gb_usage *e
     const struct gb_usage usage = gb_evaluate_usage(node);
     struct measure before[MEASURES];
     struct measure after[MEASURES];
-    measure(node, earlier, before);
-    measure(node, &usage, after);
+    fill_measures(node, earlier, before);
+    fill_measures(node, &usage, after);
     int rc = 0;
     for (unsigned i = 0; i < MEASURES; i++) {
         const struct measure *at = &after[i];
+        /* Only growth is refused: of the users' objects beyond the quota, of the responses beyond
+         * their allowance, or of both together beyond the quota plus EXTRA_PERCENT. */
         uint64_t used = at->all - at->answers;
         if (used > before[i].all - before[i].answers && used > at->quota) {
             return -ENOSPC;
@@ -68,20 +83,21 @@ int gb_evaluate_check_quota(const struct gb_node *node, const struct gb_usage *e
     return rc;
 }
 
-/* How much of their allowance the answers take: in the fullest measure, */
+/* Returns the percentage of their allowance that stored responses take, in the fullest measure. */
 static uint64_t percent_taken(const struct gb_node *node)
 {
     const struct gb_usage usage = gb_evaluate_usage(node);
     struct measure at[MEASURES];
-    uint64_t most = 0;
-    measure(node, &usage, at);
+    uint64_t highest = 0;
+    fill_measures(node, &usage, at);
     for (unsigned i = 0; i < MEASURES; i++) {
-        most = gb_max(most, at[i].answers * 100 / gb_max(allowance_of(&at[i]), 1));
+        highest = gb_max(highest, at[i].answers * 100 / gb_max(allowance_of(&at[i]), 1));
     }
-    return most;
+    return highest;
 }
 
-/* and in bytes, with so many more. */
+/* Returns the percentage of their byte allowance that stored responses would take with `more`
+ * additional bytes. */
 static uint64_t percent_of_bytes(const struct gb_node *node, uint64_t more)
 {
     const struct gb_usage usage = gb_evaluate_usage(node);
@@ -106,85 +122,89 @@ struct goblin_slice gb_evaluate_response_key(unsigned char key[GB_ANSWER_KEY_MAX
     return (struct goblin_slice){key, prefix + 4 + request->client.len};
 }
 
-/* The serial number is the metadata of the stored answer. */
-int gb_evaluate_recall(struct gb_evaluation *decision, struct goblin_slice key)
+/* The stored response's metadata is the serial number of its request. */
+int gb_evaluate_recall(struct gb_evaluation *eval, struct goblin_slice key)
 {
     struct gb_overlay_object object;
     struct gb_effect put;
-    if (!gb_evaluate_find(decision, key, &object)) {
+    if (!gb_evaluate_find(eval, key, &object)) {
         return 0;
     }
-    int rc = gb_evaluate_fetch(decision, key, &object, false, &put);
+    int rc = gb_evaluate_fetch(eval, key, &object, false, &put);
     uint64_t serial = rc == 0 && put.meta.len == 8 ? gb_load_le64(put.meta.data) : 0;
-    if (rc < 0 || serial < decision->request->serial) {
+    if (rc < 0 || serial < eval->request->serial) {
         return rc;
     }
-    if (serial > decision->request->serial) {
-        gb_call_set_status(decision->call, GB_KV_ESERIAL);
+    if (serial > eval->request->serial) {
+        gb_call_set_status(eval->call, GB_KV_ESERIAL);
         return 1;
     }
-    rc = gb_evaluate_fetch(decision, key, &object, true, &put);
+    rc = gb_evaluate_fetch(eval, key, &object, true, &put);
     if (rc == 0) {
-        gb_codec_reset(&decision->call->response);
-        gb_codec_put_raw(&decision->call->response, put.value);
+        gb_codec_reset(&eval->call->response);
+        gb_codec_put_raw(&eval->call->response, put.value);
     }
     return rc < 0 ? rc : 1;
 }
 
-/* Without `answer`, a retry is told that the outcome is unknown, and is not applied again. */
-static int store(struct gb_evaluation *decision, struct gb_effect *effect, uint64_t serial,
-                 const struct gb_outbuf *answer)
+/* Emits the put of a stored response. If `response` is NULL, stores the marker instead: a retry
+ * then gets GB_KV_EUNKNOWN, and is not applied again. */
+static int emit_response(struct gb_evaluation *eval, struct gb_effect *effect, uint64_t serial,
+                         const struct gb_outbuf *response)
 {
     unsigned char meta[8];
-    struct gb_call note = {.next = NULL};
+    struct gb_call marker = {.next = NULL};
     struct gb_overlay_object before;
-    if (answer == NULL) {
-        gb_call_set_status(&note, GB_KV_EUNKNOWN);
-        answer = &note.response;
+    if (response == NULL) {
+        gb_call_set_status(&marker, GB_KV_EUNKNOWN);
+        response = &marker.response;
     }
     gb_store_le64(meta, serial);
     effect->kind = GB_EFFECT_PUT;
     effect->meta = (struct goblin_slice){meta, sizeof(meta)};
-    effect->value = gb_codec_slice(answer);
-    (void)gb_evaluate_find(decision, effect->key, &before);
-    int rc = answer->failed ? -ENOMEM : gb_evaluate_emit(decision, effect, &before);
+    effect->value = gb_codec_slice(response);
+    (void)gb_evaluate_find(eval, effect->key, &before);
+    int rc = response->failed ? -ENOMEM : gb_evaluate_emit(eval, effect, &before);
     effect->meta = effect->value = (struct goblin_slice){NULL, 0};
-    gb_call_fini(&note);
+    gb_call_fini(&marker);
     return rc;
 }
 
-/* Also an answer that wrote nothing: a late duplicate must not be judged again. */
-int gb_evaluate_remember(struct gb_evaluation *decision, struct goblin_slice key)
+/* The response to a request that wrote nothing is stored too, because a late duplicate must not be
+ * evaluated again. */
+int gb_evaluate_remember(struct gb_evaluation *eval, struct goblin_slice key)
 {
-    const struct gb_outbuf *answer = &decision->call->response;
+    const struct gb_outbuf *response = &eval->call->response;
     struct gb_effect effect = {
         .key = key,
-        .info = {.version = decision->version, .expires_ms = decision->time_ms + KEPT_MS},
+        .info = {.version = eval->version, .expires_ms = eval->time_ms + KEPT_MS},
     };
-    bool fits = answer->len <= LONG_BYTES || percent_of_bytes(decision->node, answer->len) <= 50;
-    return store(decision, &effect, decision->request->serial, fits ? answer : NULL);
+    bool fits = response->len <= LONG_BYTES || percent_of_bytes(eval->node, response->len) <= 50;
+    return emit_response(eval, &effect, eval->request->serial, fits ? response : NULL);
 }
 
+/* Returns whether a response has been stored for at least KEPT_MIN_MS. */
 static bool is_old(const struct goblin_info *info, int64_t time_ms)
 {
-    return info->expires_ms - KEPT_MS + KEPT_LEAST_MS <= time_ms;
+    return info->expires_ms - KEPT_MS + KEPT_MIN_MS <= time_ms;
 }
 
-int gb_evaluate_trim_response(struct gb_evaluation *decision, struct goblin_slice key)
+int gb_evaluate_trim_response(struct gb_evaluation *eval, struct goblin_slice key)
 {
     struct gb_overlay_object object;
-    if (!gb_evaluate_find(decision, key, &object) || !is_old(&object.info, decision->time_ms)) {
+    if (!gb_evaluate_find(eval, key, &object) || !is_old(&object.info, eval->time_ms)) {
         return 0;
     }
     struct gb_effect effect = {.kind = GB_EFFECT_DELETE, .key = key, .info = object.info};
-    if (object.info.size <= LONG_BYTES || percent_of_bytes(decision->node, 0) < 25) {
-        return gb_evaluate_is_crowded(decision->node) ? gb_evaluate_emit(decision, &effect, &object)
-                                                      : 0;
+    /* A long response becomes a marker once responses take a quarter of their byte allowance. Any
+     * other response is deleted if the allowance is mostly used. */
+    if (object.info.size <= LONG_BYTES || percent_of_bytes(eval->node, 0) < 25) {
+        return gb_evaluate_is_crowded(eval->node) ? gb_evaluate_emit(eval, &effect, &object) : 0;
     }
     struct gb_effect put;
-    if (gb_evaluate_fetch(decision, key, &object, false, &put) < 0 || put.meta.len != 8) {
+    if (gb_evaluate_fetch(eval, key, &object, false, &put) < 0 || put.meta.len != 8) {
         return 0;
     }
-    effect.info.version = decision->version;
-    return store(decision, &effect, gb_load_le64(put.meta.data), NULL);
+    effect.info.version = eval->version;
+    return emit_response(eval, &effect, gb_load_le64(put.meta.data), NULL);
 }

@@ -1,10 +1,17 @@
 /*
- * What the data store proves about the log.
+ * Detects committed entries that are missing from the journal, by comparing it with the data store,
+ * and restricts the node's votes accordingly.
  *
- * The store holds only committed writes. If it has a later version than the journal, the journal
- * lacks committed entries. That is harmless if the node had applied or copied them without
- * acknowledging them, but it cannot tell this from damage. So it does not stand for election, and
- * votes only for a log that reaches that version. Every rightful leader's log does.
+ * Problem: Raft's election restriction (Raft paper, section 5.4.1) assumes that a voter's log has
+ * all the entries that it has acknowledged. A damaged journal may have lost its last entries.
+ *
+ * Method: The store holds only committed writes. If it has a later object version than the journal,
+ * the journal lacks committed entries. That is harmless if the node had applied or copied them
+ * without acknowledging them, but the node cannot distinguish this case from damage. So it does not
+ * campaign, and votes only for a candidate whose log reaches that version.
+ *
+ * Invariants: The restriction never blocks a rightful leader, whose log has all committed entries
+ * (Raft paper, section 5.4.3). It ends when the journal reaches the store's version.
  */
 #include "base/bits.h"
 #include "cluster/node/node_internal.h"
@@ -28,8 +35,9 @@ bool gb_evidence_logged_version(struct gb_node *node, uint64_t *version)
     return known;
 }
 
-/* A stored answer can have a version that no write has taken yet. */
-static int note_version(void *arg, struct goblin_slice key, const struct goblin_info *info)
+/* Tracks the highest version of the users' objects. Internal keys are skipped, because a stored
+ * response can have a version that no write has taken yet. */
+static int track_version(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     uint64_t *highest = arg;
     *highest = gb_kv_is_internal(key) ? *highest : gb_max(*highest, info->version);
@@ -38,12 +46,12 @@ static int note_version(void *arg, struct goblin_slice key, const struct goblin_
 
 void gb_evidence_init(struct gb_node *node)
 {
-    struct gb_evidence *evidence = &node->evidence;
+    struct gb_evidence *gap = &node->evidence;
     uint64_t cursor = 0;
-    int rc = goblin_iterate(node->data.store, &cursor, 0, note_version, &evidence->stored_version);
+    int rc = goblin_iterate(node->data.store, &cursor, 0, track_version, &gap->stored_version);
     (void)gb_node_check(node, rc, "reading the data");
     gb_evidence_follow_log(node);
-    if (gb_evidence_lacks_entries(node) && !evidence->is_estimate) {
+    if (gb_evidence_lacks_entries(node) && !gap->is_estimate) {
         gb_node_log(node, GOBLIN_LOG_WARN,
                     "the data has writes that the journal lacks: this node waits for a leader "
                     "that has them, and votes for no other");
@@ -52,12 +60,12 @@ void gb_evidence_init(struct gb_node *node)
 
 void gb_evidence_follow_log(struct gb_node *node)
 {
-    struct gb_evidence *evidence = &node->evidence;
-    if (evidence->stored_version <= node->applied.state.version) {
-        evidence->stored_version = 0;
-        evidence->is_estimate = false;
+    struct gb_evidence *gap = &node->evidence;
+    if (gap->stored_version <= node->applied.state.version) {
+        gap->stored_version = 0;
+        gap->is_estimate = false;
     } else {
-        evidence->is_estimate = !gb_evidence_logged_version(node, &evidence->logged_version);
+        gap->is_estimate = !gb_evidence_logged_version(node, &gap->logged_version);
     }
 }
 
@@ -71,10 +79,12 @@ bool gb_evidence_allows(const struct gb_node *node, const struct gb_message *vot
     if (!gb_evidence_lacks_entries(node)) {
         return true;
     }
+    /* `hint` is the latest version in the candidate's log. */
     if (vote->hint != 0) {
         return vote->hint >= node->evidence.stored_version;
     }
-    /* The candidate names no version, so all that is certain is that an equal log is too short. */
+    /* The candidate reports no version. The only certainty is that a log equal to ours is too
+     * short. */
     return vote->index != node->journal.last ||
            vote->log_term != gb_journal_term(&node->journal, node->journal.last);
 }

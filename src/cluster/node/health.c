@@ -1,16 +1,20 @@
-/* Whether a node can serve, and the log lines that tell an operator of each change. */
+/*
+ * Determines whether a node can serve (enum gb_health_state), and logs each change of that state
+ * and of the members for the operator.
+ */
 #include <string.h>
 
 #include "cluster/node/consensus.h"
 
-#define PATIENCE_ELECTIONS 3
+/* A missing quorum, commit or sync counts as a failure after this many election timeouts. */
+#define TIMEOUT_ELECTIONS 3
 
-static int64_t patience_ms(const struct gb_node *node)
+static int64_t timeout_ms(const struct gb_node *node)
 {
-    return PATIENCE_ELECTIONS * (int64_t)node->options.election_ms;
+    return TIMEOUT_ELECTIONS * (int64_t)node->options.election_ms;
 }
 
-/* A sync of the data may take long, and does no harm until the journal is full. */
+/* A sync of the data store may take long. It holds the node up only once the journal is full. */
 int64_t gb_health_stalled_ms(const struct gb_node *node)
 {
     if (node->journal_syncing) {
@@ -25,8 +29,9 @@ static bool has_quorum(struct gb_node *node)
     return gb_node_leads(node) ? gb_read_has_majority(node, 0) : gb_route_has_leader(node);
 }
 
-/* A majority may answer and yet be unable to sync. Only entries of the present term tell, and only
- * at a node that follows the log. */
+/* Returns whether an entry is waiting to be committed. This detects a majority that responds but
+ * cannot sync. Only entries of the current term show that (Raft paper, section 5.4.2), and only at
+ * a node that is keeping up with the log. */
 static bool awaits_commit(const struct gb_node *node)
 {
     const struct gb_journal *journal = &node->journal;
@@ -34,6 +39,8 @@ static bool awaits_commit(const struct gb_node *node)
            gb_journal_term(journal, journal->last) == journal->head.term;
 }
 
+/* Updates the times of the last quorum and commit, and returns the most serious state that
+ * applies. */
 static enum gb_health_state find_state(struct gb_node *node)
 {
     struct gb_health *health = &node->health;
@@ -48,18 +55,19 @@ static enum gb_health_state find_state(struct gb_node *node)
         health->commit = node->commit;
         health->commit_ms = node->now_ms;
     }
-    if (gb_health_stalled_ms(node) >= patience_ms(node)) {
+    if (gb_health_stalled_ms(node) >= timeout_ms(node)) {
         return GB_HEALTH_STALLED;
     }
     if (gb_node_cannot_read(node)) {
         return GB_HEALTH_UNREADABLE;
     }
-    if (node->now_ms - health->quorum_ms >= patience_ms(node)) {
+    if (node->now_ms - health->quorum_ms >= timeout_ms(node)) {
         return GB_HEALTH_CUT_OFF;
     }
-    return node->now_ms - health->commit_ms >= patience_ms(node) ? GB_HEALTH_STUCK : GB_HEALTH_GOOD;
+    return node->now_ms - health->commit_ms >= timeout_ms(node) ? GB_HEALTH_STUCK : GB_HEALTH_GOOD;
 }
 
+/* Logs the change from node->health.state to `state`. */
 static void log_state(struct gb_node *node, enum gb_health_state state)
 {
     switch (state) {
@@ -81,7 +89,7 @@ static void log_state(struct gb_node *node, enum gb_health_state state)
                         "check the other voters and their disks");
         }
         break;
-    case GB_HEALTH_STALLED:    /* the host logs it, with the stalls that only it can see */
+    case GB_HEALTH_STALLED:    /* the host logs stalls, including those that only it can see */
     case GB_HEALTH_UNREADABLE: /* the first failed read was logged */
         break;
     case GB_HEALTH_REMOVED:
@@ -110,18 +118,19 @@ void gb_health_turn(struct gb_node *node)
             gb_apply_doubt(node);
         }
     }
-    if (state != GB_HEALTH_GOOD && node->ready) { /* a stale read may have begun another watch */
+    /* End all watches in every tick, because a stale read may have started a new one. */
+    if (state != GB_HEALTH_GOOD && node->ready) {
         node->options.host.changed(node->options.host.arg, NULL);
     }
 }
 
-/* ---- changes of the members ---------------------------------------------------------------- */
+/* ---- membership changes --------------------------------------------------------------------- */
 
-static void log_member(struct gb_node *node, const struct gb_kv_member *member, const char *what)
+static void log_member(struct gb_node *node, const struct gb_kv_member *member, const char *event)
 {
-    if (node->ready) { /* else the entry is being replayed */
+    if (node->ready) { /* otherwise the entry is being replayed */
         gb_node_log(node, GOBLIN_LOG_INFO, "member %llu (%s) %s", (unsigned long long)member->id,
-                    member->peer, what);
+                    member->peer, event);
     }
 }
 

@@ -1,8 +1,9 @@
 /*
- * Reads of the journal while its device fails them.
+ * Reads journal entries, and handles a device that fails those reads.
  *
- * A failed read is not fatal: the caller retries, and the device is read at most once a heartbeat.
- * If the failures persist, the node is not ready and hands over leadership.
+ * A failed read is not fatal: the caller retries, and the device is read at most once per heartbeat
+ * interval. If the failures persist, the node reports that it is not ready and transfers
+ * leadership. A damaged entry is dropped if it has been applied, and is fatal otherwise.
  */
 #include <errno.h>
 
@@ -10,8 +11,10 @@
 
 #include "cluster/node/node_internal.h"
 
-#define QUIET_HEARTBEATS     3 /* without a failure end an outage */
-#define BAD_SECTOR_ELECTIONS 5 /* after which an applied entry that stays unreadable is dropped */
+/* An outage ends after this many heartbeat intervals without a failure. */
+#define QUIET_HEARTBEATS     3
+/* An applied entry that stays unreadable for this many election timeouts is dropped. */
+#define BAD_SECTOR_ELECTIONS 5
 
 bool gb_journal_outage_blocks(const struct gb_node *node, uint64_t index)
 {
@@ -25,7 +28,7 @@ bool gb_journal_outage_persists(const struct gb_node *node)
            node->outage.failed_ms - node->outage.since_ms >= (int64_t)node->options.election_ms;
 }
 
-static void note_failure(struct gb_node *node, int error)
+static void record_failure(struct gb_node *node, int error)
 {
     struct gb_journal_outage *outage = &node->outage;
     if (outage->error == 0) {
@@ -37,9 +40,10 @@ static void note_failure(struct gb_node *node, int error)
     outage->failed_ms = node->now_ms;
 }
 
-/* An entry that the data store has is dropped with those before it, once a floor covers it. A
- * follower that lacks it then takes a full copy. */
-static void note_damage(struct gb_node *node, uint64_t index)
+/* Handles an entry that is permanently unreadable. If the data store has its effects, it is trimmed
+ * together with the earlier entries, once a snapshot covers it. A follower that lacks the entry
+ * then needs a full copy. If the node still has to apply the entry, it fails. */
+static void handle_damaged_entry(struct gb_node *node, uint64_t index)
 {
     if (index > (node->damaged ? node->journal.head.floor.index : node->applied.index)) {
         gb_node_log(node, GOBLIN_LOG_ERROR, "%s", GB_NODE_JOURNAL_DAMAGED);
@@ -54,18 +58,19 @@ static void note_damage(struct gb_node *node, uint64_t index)
     }
 }
 
-static bool drive_fails(const struct gb_node *node)
+static bool is_drive_failing(const struct gb_node *node)
 {
     struct goblin_stats stats;
     goblin_stats(node->options.journal, &stats);
     return stats.reads_failing != 0;
 }
 
-/* Dropping an applied entry costs a follower a full copy, and loses nothing. */
+/* Returns whether an applied entry has long been unreadable while the rest of the drive works.
+ * Dropping such an entry loses nothing, but may cost a follower a full copy. */
 static bool is_on_bad_sector(struct gb_node *node, uint64_t index)
 {
     struct gb_journal_outage *outage = &node->outage;
-    if (outage->index != index || drive_fails(node)) {
+    if (outage->index != index || is_drive_failing(node)) {
         outage->index = index;
         outage->index_since_ms = node->now_ms;
     }
@@ -82,9 +87,9 @@ bool gb_journal_outage_read(struct gb_node *node, uint64_t index, struct gb_mess
     int rc = gb_journal_read(&node->journal, index, entry);
     node->outage.index = rc == 0 && node->outage.index == index ? 0 : node->outage.index;
     if (rc == GOBLIN_ECORRUPT || (rc == -EIO && is_on_bad_sector(node, index))) {
-        note_damage(node, index);
+        handle_damaged_entry(node, index);
     } else if (rc < 0) {
-        note_failure(node, rc);
+        record_failure(node, rc);
     }
     return rc == 0;
 }
@@ -96,8 +101,9 @@ void gb_journal_outage_turn(struct gb_node *node)
         node->now_ms - outage->failed_ms < QUIET_HEARTBEATS * gb_node_heartbeat_ms(node)) {
         return;
     }
-    /* A leader that has handed over reads no more, but the store's probes go on. */
-    if (drive_fails(node)) {
+    /* A leader that has stepped down no longer reads old entries, so the absence of failures proves
+     * nothing. The store's health probes continue, and decide whether the outage has ended. */
+    if (is_drive_failing(node)) {
         outage->failed_ms = node->now_ms - gb_node_heartbeat_ms(node);
         outage->index = 0;
     } else {

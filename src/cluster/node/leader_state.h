@@ -6,66 +6,79 @@
 
 #define GB_PEER_ASKS 4u
 
-/* What a leader knows of another member, in its own term. */
+/* The leader's state for another member, during one term. */
 struct gb_peer {
     uint64_t id;
 
-    /* replicate.c: entries that the core has ordered sent. They are read when the peer has room. */
+    /* replicate.c: libraft has scheduled the entries after `previous`, up to `send_to`. They are
+     * read when the peer's connection can take them. An empty range with `has_append` is a
+     * heartbeat. */
     bool has_append;
     uint64_t previous;
     uint64_t previous_term;
     uint64_t send_to;
+    /* The commit index that the peer can infer from the last append. */
     uint64_t commit_sent;
-    uint64_t sent_from; /* the entries after this one, up to `sent_to`, are on their way */
+    uint64_t sent_from; /* the entries after this one, up to `sent_to`, are in flight */
     uint64_t sent_to;
-    uint64_t sent_ticket; /* the first round after the first of them */
+    uint64_t sent_ticket; /* the first round issued after the first of those entries was sent */
 
     /* read.c */
-    uint64_t confirmed; /* the highest ticket */
+    uint64_t confirmed; /* the highest ticket that the peer has confirmed; 0: none */
     int64_t heard_ms;
-    int64_t wall_ahead_ms; /* its wall clock less our monotonic one */
-    int64_t time_ahead_ms; /* the same for its estimate of cluster time */
+    int64_t wall_ahead_ms; /* the peer's wall clock minus our monotonic clock */
+    int64_t time_ahead_ms; /* its estimate of cluster time minus our monotonic clock */
     bool ready;
+    /* The peer's pending queries for the read index, oldest first. */
     struct gb_peer_ask {
-        uint64_t theirs; /* tickets */
+        uint64_t theirs; /* the ticket of the query */
+        /* The round that must be confirmed before the leader responds. */
         uint64_t ours;
-    } asks[GB_PEER_ASKS];
-    unsigned ask_count;
+    } queries[GB_PEER_ASKS];
+    unsigned query_count;
 };
 
 /* The long value whose parts a leader is logging. */
 struct gb_parts {
-    uint64_t upload; /* 0: none */
+    uint64_t upload; /* the id of the upload; 0: none */
     uint64_t offset;
     uint64_t size;
-    uint64_t from;       /* the node that forwards it; 0: none */
-    uint64_t indexes[2]; /* of its last part but one, and of its last */
+    uint64_t from;       /* the node that forwards the parts; 0: this node */
+    uint64_t indexes[2]; /* the entries of the last two parts, older first */
     int64_t heard_ms;
-    uint64_t first_index; /* 0: the log has no unfinished value */
-    uint64_t log_bytes;   /* of all entries since */
+    uint64_t first_index; /* the entry of the first part; 0: the log has no unfinished value */
+    uint64_t log_bytes;   /* the journal space of all entries since the first part */
 };
 
+/* The leader's state for one term. It is zeroed when the node stops leading. */
 struct gb_leading {
     uint64_t term;         /* 0: this node does not lead */
-    uint64_t first_ticket; /* of this term */
+    uint64_t first_ticket; /* the first confirmation round of this term */
     int64_t since_ms;
-    uint64_t time_term; /* of the last entry before its own that tells the time */
+    uint64_t time_term; /* the term of the last timestamp in the log when this term began */
+    /* An entry at the start of this term. Once it is committed, so are all earlier ones. 0: none
+     * yet. */
     uint64_t barrier;
-    uint64_t first_stamp;     /* its first entry of effects; 0: none yet */
-    struct gb_state state;    /* after all decisions; valid once `deciding` */
-    struct gb_totals answers; /* of its totals, those of stored answers */
+    /* This term's first entry of effects, which has a timestamp; 0: none yet. */
+    uint64_t first_stamp;
+    struct gb_state state;    /* after all evaluated requests; valid if `evaluating` */
+    struct gb_totals answers; /* the part of state.totals that stored responses take */
     bool deciding;
     int64_t stamped_ms; /* when the last entry of effects was closed */
     int64_t refused_ms; /* when the quota last refused a write */
+    /* When and where the sweep for expired objects continues. */
     int64_t sweep_at_ms;
     uint64_t sweep_cursor;
-    struct gb_outbuf open; /* the entry after the journal's last; empty: none */
-    uint64_t window_bytes; /* of entries closed and not applied */
+    /* The open entry, which collects effects and will follow the journal's last entry. Empty: there
+     * is none. */
+    struct gb_outbuf open;
+    uint64_t window_bytes; /* the size of the entries that are closed but not applied */
     struct gb_parts parts;
-    uint64_t quota_index; /* of the last quota that it has logged */
+    uint64_t quota_index; /* the last quota entry that this leader has logged */
+    /* The voter that is catching up to take over leadership; 0: none. */
     uint64_t handing_to;
     int64_t handing_until_ms;
-    bool transferred; /* it has told a node to take over, and uses no lease any more */
+    bool transferred; /* a node was instructed to take over, so this term has no more leases */
     struct gb_peer peers[GB_KV_MEMBERS_MAX];
     unsigned peer_count;
 };

@@ -1,4 +1,19 @@
-/* Administration: changes of the members, one at a time, and handing leadership over. */
+/*
+ * Handles administrative calls: membership changes, leadership transfers, and requests for a
+ * snapshot or a backup.
+ *
+ * Problem: A membership change must not allow two disjoint majorities, and should not leave the
+ * cluster without a working majority.
+ *
+ * Method: Members change one at a time (Raft thesis, section 4.1). A new node joins as a standby
+ * and is promoted once it is ready (section 4.2.1). Before the voters change, a majority of the new
+ * voters must sync a probe entry. A leader that is to be demoted or removed first transfers
+ * leadership (section 4.2.2). For a transfer, it stops evaluating, waits until the successor has
+ * the whole log, and makes the successor start an election (section 3.10).
+ *
+ * Invariants: At most one membership change is uncommitted. A leader never logs the loss of its own
+ * vote.
+ */
 #include <errno.h>
 #include <string.h>
 
@@ -10,18 +25,21 @@ static const char no_majority[] = "the change would leave no majority of ready v
 static const char no_successor[] = "no other voter is ready to take over";
 static const char no_such_successor[] = "no such voter is ready to take over";
 
-/* What the leader knows of its peers is a heartbeat old, so a member gets time to say that it is
- * ready, and to sync a probe. */
-static void refuse(struct gb_node *node, struct gb_call *call, const char *why)
+/* Refuses a call with the reason `why`. If the reason is one of the four above, which may be
+ * temporary, the call is first retried for up to an election timeout. The leader's knowledge of
+ * its peers is a heartbeat old, so a member gets time to report that it is ready, and to sync a
+ * probe. */
+static void retry_or_refuse(struct gb_node *node, struct gb_call *call, const char *why)
 {
-    bool may_pass =
+    bool is_temporary =
         why == not_ready || why == no_majority || why == no_successor || why == no_such_successor;
     if (call->refuse_at_ms == 0) {
         call->refuse_at_ms =
             node->now_ms + (int64_t)gb_min(node->options.election_ms, call->timeout_ms / 2);
+        /* A new round makes the peers report their readiness. */
         (void)gb_read_ticket(node);
     }
-    if (may_pass && node->now_ms < call->refuse_at_ms) {
+    if (is_temporary && node->now_ms < call->refuse_at_ms) {
         gb_route_wait(node, call);
     } else {
         gb_route_explain(node, call, -EINVAL, why);
@@ -36,7 +54,8 @@ static bool is_ready(struct gb_node *node, uint64_t id)
 
 /* ---- changes ------------------------------------------------------------------------------- */
 
-/* Whether most voters are ready, and have synced the log up to `index`. */
+/* Returns whether a majority of the voters in `members` is ready and has synced the log up to
+ * `index`. */
 static bool has_live_majority(struct gb_node *node, const struct gb_kv_members *members,
                               uint64_t index)
 {
@@ -51,8 +70,9 @@ static bool has_live_majority(struct gb_node *node, const struct gb_kv_members *
     return live > voters / 2;
 }
 
-/* A voter that has just died, or whose disk hangs, still seems ready. So a majority of the new
- * voters must sync a probe: an empty entry that is logged after the call has arrived. */
+/* Returns whether a majority of the new voters has synced the call's probe, an empty entry that is
+ * logged after the call has arrived. Logs the probe if this term has none yet. Readiness alone is
+ * not enough: a voter that has just died, or whose disk hangs, still seems ready. */
 static bool passes_probe(struct gb_node *node, struct gb_call *call,
                          const struct gb_kv_members *members)
 {
@@ -68,7 +88,8 @@ static bool passes_probe(struct gb_node *node, struct gb_call *call,
     return has_live_majority(node, members, call->probe.index);
 }
 
-static const char *add(struct gb_kv_members *members, const struct gb_kv_member *member)
+/* Adds a member as a standby. Returns the reason for a refusal, or NULL. */
+static const char *add_member(struct gb_kv_members *members, const struct gb_kv_member *member)
 {
     for (unsigned i = 0; i < members->count; i++) {
         if (members->list[i].id == member->id || strcmp(members->list[i].peer, member->peer) == 0) {
@@ -87,13 +108,15 @@ static const char *add(struct gb_kv_members *members, const struct gb_kv_member 
     return NULL;
 }
 
-/* A gRPC address that stays is not checked: earlier releases let two members share one. */
-static const char *readdress(struct gb_kv_members *members, size_t at,
-                             const struct gb_kv_member *to)
+/* Changes the addresses of the member at position `at`; an empty gRPC address keeps the old one.
+ * Returns the reason for a refusal, or NULL. An unchanged gRPC address is not compared with those
+ * of other members, because earlier releases let two members share one. */
+static const char *change_addresses(struct gb_kv_members *members, size_t at,
+                                    const struct gb_kv_member *to)
 {
     struct gb_kv_member *member = &members->list[at];
     struct gb_kv_member next = *to;
-    const struct gb_kv_members nobody = {.count = 0};
+    const struct gb_kv_members no_members = {.count = 0};
     if (to->grpc[0] == '\0') {
         memcpy(next.grpc, member->grpc, sizeof(next.grpc));
     }
@@ -104,7 +127,7 @@ static const char *readdress(struct gb_kv_members *members, size_t at,
     if (strcmp(next.grpc, member->grpc) == 0) {
         changed.grpc[0] = '\0';
     }
-    const char *conflict = gb_kv_member_conflict(&next, &nobody);
+    const char *conflict = gb_kv_member_conflict(&next, &no_members);
     conflict = conflict != NULL ? conflict : gb_kv_member_conflict(&changed, members);
     if (conflict == NULL) {
         next.voter = member->voter;
@@ -113,20 +136,22 @@ static const char *readdress(struct gb_kv_members *members, size_t at,
     return conflict;
 }
 
-/* The core lets only a node vote that finds itself among the members. A standby can be ready before
- * it has synced the entry that added it, and a power cut could then make it forget that. */
-static bool can_vote(struct gb_node *node, uint64_t id)
+/* Returns whether a standby may be promoted. libraft lets a node vote only if it finds itself among
+ * the members. A standby can be ready before it has synced the entry that added it, and a power cut
+ * could then make it forget that entry. */
+static bool can_promote(struct gb_node *node, uint64_t id)
 {
     return is_ready(node, id) && gb_effect_find_member(&node->applied.members, id) != NULL &&
            gb_consensus_match(node, id) >= node->applied.members_index;
 }
 
-/* Returns why the change is refused, or NULL. */
-static const char *change(struct gb_node *node, struct gb_call *call, struct gb_kv_members *members,
-                          const struct gb_kv_admin *admin)
+/* Applies the requested change to `members`, a copy of the current list. Returns the reason for a
+ * refusal, or NULL. */
+static const char *change_members(struct gb_node *node, struct gb_call *call,
+                                  struct gb_kv_members *members, const struct gb_kv_admin *admin)
 {
     if (admin->kind == GB_KV_ADMIN_ADD) {
-        return add(members, &admin->member);
+        return add_member(members, &admin->member);
     }
     const struct gb_kv_member *found = gb_effect_find_member(members, admin->member.id);
     if (found == NULL) {
@@ -134,10 +159,10 @@ static const char *change(struct gb_node *node, struct gb_call *call, struct gb_
     }
     size_t at = (size_t)(found - members->list);
     if (admin->kind == GB_KV_ADMIN_READDRESS) {
-        return readdress(members, at, &admin->member);
+        return change_addresses(members, at, &admin->member);
     }
     bool was_voter = found->voter;
-    if (admin->kind == GB_KV_ADMIN_PROMOTE && !was_voter && !can_vote(node, found->id)) {
+    if (admin->kind == GB_KV_ADMIN_PROMOTE && !was_voter && !can_promote(node, found->id)) {
         return not_ready;
     }
     members->list[at].voter = admin->kind == GB_KV_ADMIN_PROMOTE;
@@ -149,6 +174,7 @@ static const char *change(struct gb_node *node, struct gb_call *call, struct gb_
     return !concerns_voter || passes_probe(node, call, members) ? NULL : no_majority;
 }
 
+/* Logs the new members, and queues the call until that entry is applied. */
 static void submit_members(struct gb_node *node, struct gb_call *call,
                            const struct gb_kv_members *members)
 {
@@ -167,9 +193,10 @@ static void submit_members(struct gb_node *node, struct gb_call *call,
     gb_codec_free(&payload);
 }
 
-/* ---- handing over -------------------------------------------------------------------------- */
+/* ---- leadership transfer -------------------------------------------------------------------- */
 
-/* The ready voter with the longest log, of all or only `wanted`; 0: none. */
+/* Returns the ready voter with the longest log, other than this node, or 0 if there is none. If
+ * `wanted` is not 0, only that member is considered. */
 static uint64_t choose_successor(struct gb_node *node, uint64_t wanted)
 {
     uint64_t best = 0;
@@ -184,7 +211,9 @@ static uint64_t choose_successor(struct gb_node *node, uint64_t wanted)
     return best;
 }
 
-static bool begin_handing(struct gb_node *node, uint64_t wanted)
+/* Chooses a successor, and stops evaluating requests for up to an election timeout so that it can
+ * catch up. Returns false if there is no successor. */
+static bool begin_transfer(struct gb_node *node, uint64_t wanted)
 {
     uint64_t successor = choose_successor(node, wanted);
     if (successor != 0) {
@@ -195,15 +224,17 @@ static bool begin_handing(struct gb_node *node, uint64_t wanted)
     return successor != 0;
 }
 
-/* The core is asked only when the successor has every entry and all calls are answered. */
-static void hand_over(struct gb_node *node)
+/* Advances a leadership transfer, and starts one if this node is retiring, damaged or has a failing
+ * disk. libraft is involved only when the successor has every entry and all are committed, so that
+ * no call is left with an unknown outcome. */
+static void advance_transfer(struct gb_node *node)
 {
     struct gb_leading *leading = &node->leading;
     bool disk_fails =
         gb_health_stalled_ms(node) >= node->options.election_ms || gb_node_cannot_read(node);
     if (leading->handing_to == 0 && !gb_consensus_is_transferring(node) &&
         (node->retiring || node->damaged || disk_fails) && leading->barrier != 0) {
-        (void)begin_handing(node, 0);
+        (void)begin_transfer(node, 0);
     }
     uint64_t to = leading->handing_to;
     if (to == 0) {
@@ -222,14 +253,15 @@ static void hand_over(struct gb_node *node)
 
 /* ---- calls --------------------------------------------------------------------------------- */
 
-/* A leader does not give up its own vote: until that is committed, the others may need it to
- * stand for election, which the core allows only to voters. */
+/* Transfers leadership and requeues the call, so that the next leader demotes or removes this node.
+ * A leader does not give up its own vote: until that change is committed, the others may need it to
+ * campaign, which libraft allows only to voters. */
 static void leave_to_successor(struct gb_node *node, struct gb_call *call)
 {
-    if (begin_handing(node, 0)) {
+    if (begin_transfer(node, 0)) {
         gb_route_wait(node, call);
     } else {
-        refuse(node, call, no_successor);
+        retry_or_refuse(node, call, no_successor);
     }
 }
 
@@ -242,7 +274,8 @@ bool gb_members_call_locally(struct gb_node *node, struct gb_call *call)
         return true;
     }
     if (admin.kind == GB_KV_ADMIN_BACKUP) {
-        call->allow_stale = admin.member.id != 0; /* its first page is a linearizable read */
+        /* Only the first page of a backup is a linearizable read. */
+        call->allow_stale = admin.member.id != 0;
         gb_read_call(node, call);
         return true;
     }
@@ -264,15 +297,15 @@ void gb_members_call(struct gb_node *node, struct gb_call *call)
     (void)gb_call_decode_admin(&admin, gb_codec_slice(&call->request));
     if (admin.kind == GB_KV_ADMIN_TRANSFER && admin.member.id == node->id) {
         gb_route_refuse(node, call, GOBLIN_OK);
-    } else if (admin.kind == GB_KV_ADMIN_TRANSFER && !begin_handing(node, admin.member.id)) {
-        refuse(node, call, no_such_successor);
+    } else if (admin.kind == GB_KV_ADMIN_TRANSFER && !begin_transfer(node, admin.member.id)) {
+        retry_or_refuse(node, call, no_such_successor);
     } else if (admin.kind == GB_KV_ADMIN_TRANSFER) {
         call->term = node->leading.term;
         gb_route_push(&node->pending, call);
     } else if (gb_consensus_is_changing(node)) {
         gb_route_explain(node, call, -EBUSY, "another change of the members is not committed yet");
-    } else if ((why = change(node, call, &members, &admin)) != NULL) {
-        refuse(node, call, why);
+    } else if ((why = change_members(node, call, &members, &admin)) != NULL) {
+        retry_or_refuse(node, call, why);
     } else if (admin.member.id == node->id &&
                (admin.kind == GB_KV_ADMIN_DEMOTE || admin.kind == GB_KV_ADMIN_REMOVE)) {
         leave_to_successor(node, call);
@@ -281,13 +314,14 @@ void gb_members_call(struct gb_node *node, struct gb_call *call)
     }
 }
 
-/* A pending call waits for a floor if its term is 0, else for the leader after that term. */
+/* Completes the pending calls. One with term 0 waits for a snapshot that reaches its index. Any
+ * other waits until a leader of a later term is known. */
 void gb_members_turn(struct gb_node *node)
 {
     if (gb_node_leads(node)) {
-        hand_over(node);
+        advance_transfer(node);
     }
-    bool handing = node->leading.handing_to != 0 || gb_consensus_is_transferring(node);
+    bool transferring = node->leading.handing_to != 0 || gb_consensus_is_transferring(node);
     struct gb_calls all = node->pending;
     node->pending = (struct gb_calls){.first = NULL};
     for (struct gb_call *call = NULL; (call = gb_route_pop(&all)) != NULL;) {
@@ -296,7 +330,7 @@ void gb_members_turn(struct gb_node *node)
                         : node->journal.head.term > call->term && gb_route_has_leader(node);
         if (done) {
             gb_route_refuse(node, call, GOBLIN_OK);
-        } else if (call->term != 0 && gb_node_leads(node) && !handing) {
+        } else if (call->term != 0 && gb_node_leads(node) && !transferring) {
             gb_route_explain(node, call, GB_KV_EUNAVAILABLE,
                              "the other node did not take over in time");
         } else {

@@ -1,4 +1,7 @@
-/* A node's life and turns, and what it notices of its role. */
+/*
+ * Creates and destroys a node, dispatches its events, runs its ticks, tracks whether it leads, and
+ * reports its status. gb_node_tick shows the order in which the other files run.
+ */
 #include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -44,7 +47,7 @@ void gb_node_send(struct gb_node *node, uint64_t to, const struct gb_message *me
     }
 }
 
-/* ---- the role ------------------------------------------------------------------------------ */
+/* ---- leadership ----------------------------------------------------------------------------- */
 
 struct gb_peer *gb_node_peer(struct gb_node *node, uint64_t id)
 {
@@ -56,7 +59,8 @@ struct gb_peer *gb_node_peer(struct gb_node *node, uint64_t id)
     return NULL;
 }
 
-static void match_peers(struct gb_node *node)
+/* Makes the leader's list of peers match the current members. */
+static void update_peers(struct gb_node *node)
 {
     struct gb_leading *leading = &node->leading;
     for (unsigned i = leading->peer_count; i > 0; i--) {
@@ -72,7 +76,8 @@ static void match_peers(struct gb_node *node)
     }
 }
 
-/* Calls in the open entry are told apart from the others by gb_route_settle. */
+/* Discards the leader's state, including the open entry. Calls in that entry stay queued:
+ * gb_route_complete_writes will find that another leader has used their index, and requeue them. */
 static void stop_leading(struct gb_node *node)
 {
     gb_node_log(node, GOBLIN_LOG_INFO, "no longer the leader of term %llu",
@@ -87,6 +92,7 @@ static void stop_leading(struct gb_node *node)
 
 void gb_node_observe(struct gb_node *node)
 {
+    /* The term in which this node leads, or 0. */
     uint64_t term = gb_consensus_role(node) == GB_KV_LEADER ? node->journal.head.term : 0;
     if (gb_node_leads(node) && node->leading.term != term) {
         stop_leading(node);
@@ -100,7 +106,7 @@ void gb_node_observe(struct gb_node *node)
         gb_node_log(node, GOBLIN_LOG_INFO, "elected leader of term %llu", (unsigned long long)term);
     }
     if (term != 0) {
-        match_peers(node);
+        update_peers(node);
     }
     if (node->view->leader != node->leader) {
         node->view->leader_format = gb_contacts_format(node, node->leader);
@@ -108,9 +114,10 @@ void gb_node_observe(struct gb_node *node)
     }
 }
 
-/* ---- life ---------------------------------------------------------------------------------- */
+/* ---- creation and destruction --------------------------------------------------------------- */
 
-static void tell_change(void *arg, const struct gb_effect *effect)
+/* Runs before each change of an object in the data store. */
+static void on_data_change(void *arg, const struct gb_effect *effect)
 {
     struct gb_node *node = arg;
     gb_repair_changed(node, effect);
@@ -120,11 +127,13 @@ static void tell_change(void *arg, const struct gb_effect *effect)
     }
 }
 
-static bool is_slice_over(void *node)
+static bool has_slice_expired(void *node)
 {
     return gb_slice_is_over(node);
 }
 
+/* Loads the journal and the roster, checks that the node can hold the quota, and computes the data
+ * store's totals. */
 static int open_stores(struct gb_node *node, struct goblin_error *error)
 {
     const struct gb_node_options *options = &node->options;
@@ -148,8 +157,8 @@ static int open_stores(struct gb_node *node, struct goblin_error *error)
                                (unsigned long long)options->capacity.bytes);
     }
     rc = gb_data_init(&node->data, options->data);
-    node->data.on_change = tell_change;
-    node->data.is_late = is_slice_over;
+    node->data.on_change = on_data_change;
+    node->data.is_late = has_slice_expired;
     node->data.arg = node;
     return rc < 0 ? gb_explain_fail(error, rc, "reading the data: %s", goblin_strerror(rc)) : 0;
 }
@@ -213,7 +222,7 @@ void gb_node_destroy(struct gb_node *node)
 void gb_node_set_time(struct gb_node *node, int64_t now_ms, int64_t wall_ms)
 {
     node->now_ms = now_ms;
-    /* Far enough from the end of time for any TTL. */
+    /* Clamp the wall clock, so that adding any TTL stays below GB_TIME_MS_MAX. */
     node->wall_ms = wall_ms < 0 ? 0 : (int64_t)gb_min((uint64_t)wall_ms, GB_TIME_MS_MAX / 2);
 }
 
@@ -222,11 +231,11 @@ bool gb_node_greet(struct gb_node *node, const struct gb_sender *from)
     if (from->id == node->id || from->id == 0 || node->failed) {
         return false;
     }
-    bool known = gb_contacts_admit(node, from);
+    bool admitted = gb_contacts_admit(node, from);
     node->contacts.tell_at_ms = 0;
     gb_reports_greeted(node, from->id);
     node->view->leader_format = gb_contacts_format(node, node->leader);
-    return known;
+    return admitted;
 }
 
 void gb_node_expect(struct gb_node *node, const struct gb_sender *from)
@@ -247,10 +256,12 @@ bool gb_node_receive(struct gb_node *node, const struct gb_sender *sender,
     if (node->failed) {
         return true;
     }
-    bool known = gb_contacts_admit(node, sender);
+    /* A roster is always handled, since it can correct this node's view of the sender. Other
+     * messages are ignored if either node is excluded. The ranges follow enum gb_message_type. */
+    bool admitted = gb_contacts_admit(node, sender);
     if (message.type == GB_MESSAGE_ROSTER) {
         gb_contacts_receive(node, sender, &message);
-    } else if (!known || gb_contacts_exclusion(node) != NULL) {
+    } else if (!admitted || gb_contacts_exclusion(node) != NULL) {
         return true;
     } else if (message.type == GB_MESSAGE_REPORT) {
         gb_reports_receive(node, from, &message);
@@ -293,6 +304,8 @@ void gb_node_synced(struct gb_node *node, enum gb_node_store store, int result)
     GB_ASSERT(node->journal_syncing);
     node->journal_syncing = false;
     node->journal_sync_ms = node->now_ms;
+    /* Only now may the entries be acknowledged, or counted towards a commit (Raft thesis, section
+     * 3.8). */
     if (gb_node_check(node, result, "syncing the journal") &&
         node->journal_sync_to > node->journal.synced) {
         node->journal.synced = node->journal_sync_to;
@@ -300,6 +313,9 @@ void gb_node_synced(struct gb_node *node, enum gb_node_store store, int result)
     }
 }
 
+/* Starts a sync of the journal if entries are unsynced or the clock's offset must be saved. An idle
+ * journal instead records how far it is synced, so that later damage to its last entries is not
+ * mistaken for a torn write (ADR 27). */
 static void sync_journal(struct gb_node *node)
 {
     struct gb_journal *journal = &node->journal;
@@ -330,7 +346,9 @@ bool gb_node_turn(struct gb_node *node)
     if (node->failed) {
         return false;
     }
-    sync_journal(node); /* of what has just been received, while this turn applies */
+    /* Start to sync the entries just received, so that the disk works while this tick applies. */
+    sync_journal(node);
+    /* Run the timers, and update the node's health and clock. */
     gb_journal_outage_turn(node);
     gb_data_outage_turn(node);
     if (node->evidence.is_estimate) {
@@ -341,16 +359,19 @@ bool gb_node_turn(struct gb_node *node)
     gb_health_turn(node);
     gb_clock_compare(node);
     gb_clock_publish(node);
+    /* Apply committed entries, and respond to the calls that waited for them. */
     bool more = gb_apply_turn(node);
     more |= gb_repair_turn(node);
     gb_route_settle(node);
     gb_members_turn(node);
+    /* Send reports, and evaluate or forward new calls. */
     gb_reports_turn(node);
     gb_quota_turn(node);
     gb_parts_admit(node);
     more |= gb_route_turn(node);
     gb_propose_turn(node);
     sync_journal(node);
+    /* New entries are sent while the leader's own sync runs (Raft thesis, section 10.2.1). */
     more |= gb_replicate_turn(node);
     more |= gb_read_turn(node);
     gb_copy_receive_turn(node);
@@ -366,6 +387,8 @@ void gb_node_retire(struct gb_node *node)
     node->retiring = true;
 }
 
+/* Fills in the members and, at a leader, their progress. A damaged node applies nothing, so it
+ * lists the latest members in its log. A removed node omits itself. */
 static void describe_members(const struct gb_node *node, struct gb_kv_status *status)
 {
     const struct gb_kv_members *members = node->damaged ? &node->members : &node->applied.members;
@@ -398,12 +421,13 @@ bool gb_node_is_led(const struct gb_node *node)
 
 void gb_node_status(const struct gb_node *node, struct gb_kv_status *status)
 {
-    bool led = gb_node_is_led(node);
+    bool has_leader = gb_node_is_led(node);
     *status = node->counts;
     status->cluster_id = node->journal.head.cluster_id;
     status->id = node->id;
-    status->leader = led ? node->leader : 0;
-    status->role = (gb_node_leads(node) && !led) || gb_health_is_out(node)
+    status->leader = has_leader ? node->leader : 0;
+    /* A leader without a majority, and a withdrawn node, report themselves as followers. */
+    status->role = (gb_node_leads(node) && !has_leader) || gb_health_is_out(node)
                        ? GB_KV_FOLLOWER
                        : gb_consensus_role(node);
     status->ready = node->ready && status->leader != 0;

@@ -1,11 +1,17 @@
 /*
- * A node without threads, sockets or clocks: events go in, and the host is asked to do the rest.
- * run.c is the host of a real node; the simulator hosts a whole cluster in one thread.
+ * The logic of a cluster node, without threads, sockets or clocks. Its *host* passes events in, and
+ * sends messages and runs syncs through the callbacks of struct gb_node_host. run.c is the host of
+ * a real node; the simulator hosts a whole cluster in one thread.
  *
- * The host sets the time, hands over what has happened, then calls gb_node_turn; it does so at
+ * The host sets the time, delivers the pending events, and then calls gb_node_tick. It does so at
  * least every GB_NODE_TICK_MS.
  *
- * Threads: one at a time. Blocks: on the two stores.
+ * Comments in this folder cite the "Raft paper" (Ongaro and Ousterhout, In Search of an
+ * Understandable Consensus Algorithm, extended version, 2014) and the "Raft thesis" (Ongaro,
+ * Consensus: Bridging Theory and Practice, 2014) by section. ADR 27 explains the design.
+ *
+ * Threads: one at a time.
+ * Blocks: on the journal and the data store.
  */
 #ifndef GB_CLUSTER_NODE_H
 #define GB_CLUSTER_NODE_H
@@ -17,37 +23,46 @@
 
 enum gb_node_store { GB_NODE_JOURNAL, GB_NODE_DATA };
 
-/* None of these may call into the node. */
+/* The host's callbacks. None of them may call back into the node. */
 struct gb_node_host {
     void *arg;
     bool (*is_connected)(void *arg, uint64_t to);
-    /* The peer is connected, and little is waiting for it. */
+    /* Returns whether the peer is connected and little output is queued for it. */
     bool (*can_send)(void *arg, uint64_t to);
-    /* A message in two parts. It may be lost or overtaken; a FORWARD must not be duplicated. */
+    /* Sends a message. The network may lose or reorder messages, but must not duplicate a
+     * GB_MESSAGE_FORWARD. */
     void (*send)(void *arg, uint64_t to, struct goblin_slice header, struct goblin_slice body);
-    /* Starts a goblin_sync elsewhere; gb_node_synced follows. One at a time for each store. */
+    /* Starts a goblin_sync in the background; the host calls gb_node_synced when it ends. The node
+     * starts one sync at a time for each store. */
     void (*sync)(void *arg, enum gb_node_store store);
-    /* The call is the host's again. A read is answered between two entries. */
+    /* Returns a finished local call to the host. For a read, this happens between the application
+     * of two entries. */
     void (*answer)(void *arg, struct gb_call *call);
-    /* Answers take too much memory: reads are refused. */
+    /* Returns whether pending responses take too much memory. The node then refuses reads. */
     bool (*is_busy)(void *arg);
-    /* An object is about to change; NULL: changes are skipped from here on. */
+    /* Reports that an object is about to change. NULL means that changes will be missed from here
+     * on, so watches must end. */
     void (*changed)(void *arg, const struct gb_effect *effect);
-    /* An entry has been applied, and cluster time is now this. */
+    /* Reports that an entry has been applied, and the cluster time as of that entry. */
     void (*passed)(void *arg, int64_t time_ms);
+    /* Reports the latest members in the log, committed or not. */
     void (*members)(void *arg, const struct gb_kv_members *members);
-    /* After a line of GOBLIN_LOG_ERROR with `fatal`, the node does nothing more. */
+    /* Logs a line. `fatal` is set with GOBLIN_LOG_ERROR when the node has failed and does no
+     * further work. */
     void (*log)(void *arg, enum goblin_log_level level, const char *text, bool fatal);
-    /* The journal cannot be written until reads work again. Pauses, during which the node counts as
-     * stalled; false: it is to end instead. May be NULL. */
+    /* Pauses because the journal cannot be written until reads work again. The node counts as
+     * stalled meanwhile. Returns true to retry the write, or false to fail the node. May be
+     * NULL. */
     bool (*wait_for_disk)(void *arg);
-    /* A monotonic clock that also advances within a turn. It only bounds the turn's work. */
+    /* Reads a monotonic clock that also advances within a tick. It only limits the tick's work. */
     int64_t (*now_us)(void *arg);
-    /* Reads are about to be served: the messages so far should leave first. May be NULL. */
+    /* Sends the queued messages now, because the node is about to spend time on reads. May be
+     * NULL. */
     void (*flush)(void *arg);
 };
 
-/* The defects of libraft 0.22.1 that consensus.c guards against. */
+/* The workarounds for defects of libraft 0.22.1. Each is explained where consensus.c or
+ * consensus_receive.c applies it. */
 enum gb_node_guard {
     GB_GUARD_STALE_ANSWER = 1u << 0,
     GB_GUARD_SPLIT_APPEND = 1u << 1,
@@ -63,54 +78,66 @@ enum gb_node_guard {
 
 struct gb_node_options {
     struct gb_node_host host;
-    struct goblin *journal; /* borrowed, as `data` and `view` */
+    struct goblin *journal; /* borrowed, like `data` and `view` */
     struct goblin *data;
     struct gb_view *view;
     uint64_t seed;
-    /* The cluster's versions count from here if this node decides its first write. */
+    /* The cluster's versions count from here if this node evaluates the first write. */
     uint64_t version_base;
     int64_t now_ms;
     int64_t wall_ms;
 
+    /* The minimum election timeout. Most other timeouts are multiples of it. */
     uint32_t election_ms;
     bool lease_reads;
-    struct gb_quota capacity;   /* what the data store surely holds */
-    struct gb_quota offered;    /* of that, what the quota may rise to; 0: nothing */
-    uint64_t journal_bytes;     /* that a leader lets the journal take; a follower, half more */
-    uint64_t journal_entries;   /* the same */
-    uint64_t window_bytes;      /* decided and not applied; as much of the journal is cached */
-    uint64_t batch_bytes;       /* at which an entry or a message closes */
-    uint64_t range_expired_max; /* expired keys that a range may pass; else it awaits the sweep */
-    unsigned without_guards;    /* enum gb_node_guard, for the tests that prove them necessary */
+    struct gb_quota capacity; /* the largest quota that the data store is certain to hold */
+    struct gb_quota offered;  /* the part of `capacity` to which the quota may rise; 0: none */
+    uint64_t journal_bytes;   /* a leader's limit for its journal; a follower allows 50% more */
+    uint64_t journal_entries; /* the same limit, in entries */
+    /* Limits the effects that are evaluated but not applied, and also the journal's cache. */
+    uint64_t window_bytes;
+    uint64_t batch_bytes; /* the size at which an entry closes; the unit of message sizes */
+    /* The number of expired keys that a range read may skip. With more, it waits for the sweep to
+     * delete them. */
+    uint64_t range_expired_max;
+    /* Bits of enum gb_node_guard to disable, for the tests that prove the guards necessary. */
+    unsigned without_guards;
 };
 
 struct gb_node;
 
-/* Errors are explained. */
+/* Creates a node from its two open stores. Returns GOBLIN_OK, or an error that is explained in
+ * `error`. */
 int gb_node_create(struct gb_node **out, const struct gb_node_options *options,
                    struct goblin_error *error);
-/* Answers all calls. Writes nothing. NULL is fine. */
+/* Responds to all pending calls and frees the node, without writing anything. Accepts NULL. */
 void gb_node_destroy(struct gb_node *node);
 
-/* `now_ms` is monotonic and counts while the host is suspended. It is read after the events that
- * follow have arrived. */
+/* Sets the node's clocks. `now_ms` is monotonic and keeps counting while the machine is suspended.
+ * The host must read it after the arrival of the events that it delivers next. */
 void gb_node_set_time(struct gb_node *node, int64_t now_ms, int64_t wall_ms);
-/* A connection to a peer has opened. False: the node knows another incarnation of it. */
+/* Reports that a connection to a peer has opened. Returns false if the peer is not admitted, as
+ * when the node knows another incarnation under its id. */
 bool gb_node_greet(struct gb_node *node, const struct gb_sender *from);
-/* More bytes of a message have arrived, but not all. */
+/* Reports that more bytes of a message have arrived, but not all of them. */
 void gb_node_expect(struct gb_node *node, const struct gb_sender *from);
-/* False: the message is malformed, and was ignored. */
-bool gb_node_receive(struct gb_node *node, const struct gb_sender *from, struct goblin_slice bytes);
+/* Handles a message from a peer. Returns false if it is malformed and was ignored. */
+bool gb_node_receive(struct gb_node *node, const struct gb_sender *sender,
+                     struct goblin_slice bytes);
+/* Accepts a call. The node owns it until it has responded. */
 void gb_node_call(struct gb_node *node, struct gb_call *call);
+/* Reports the result of a sync that the node has started through its host. */
 void gb_node_synced(struct gb_node *node, enum gb_node_store store, int result);
-/* True: there is more to do at once. */
+/* Runs one tick, in which each kind of pending work advances. Returns true if more work can be done
+ * at once. */
 bool gb_node_turn(struct gb_node *node);
 
-/* From now on the node gives leadership away. */
+/* Makes the node transfer leadership away from now on, and avoid being elected. */
 void gb_node_retire(struct gb_node *node);
-/* Fills a greeting with all but the name and the options. */
+/* Fills in a greeting, except for the cluster's name and the options. */
 void gb_node_introduce(const struct gb_node *node, struct gb_greeting *greeting);
-/* What the host has found by checking the members that it was last given. */
+/* Reports the result of the host's check of the addresses, for the members that it was last
+ * given. */
 void gb_node_set_reach(struct gb_node *node, const struct gb_kv_reach *reach);
 void gb_node_status(const struct gb_node *node, struct gb_kv_status *status);
 

@@ -1,4 +1,7 @@
-/* The functions that move data between the log, the data store and other nodes. */
+/*
+ * The functions that move data between the log, the data store and other nodes. node_internal.h
+ * includes this file.
+ */
 #ifndef GB_CLUSTER_NODE_DATA_H
 #define GB_CLUSTER_NODE_DATA_H
 
@@ -6,60 +9,72 @@
 
 /* ---- apply.c, copy_*.c, repair.c, backup_source.c, replicate.c ----------------------------- */
 
-/* True: more can be applied at once. */
+/* Applies committed entries and takes snapshots. Returns true if more can be applied at once. */
 bool gb_apply_turn(struct gb_node *node);
+/* Starts a sync of the data store. No other sync of that store may be running. */
 void gb_apply_sync(struct gb_node *node, enum gb_data_sync purpose);
 void gb_apply_synced(struct gb_node *node);
 void gb_apply_set_ready(struct gb_node *node, bool ready);
+/* Stops serving and applying until the node has received a full copy. Logs `why` the first time. */
 void gb_apply_damaged(struct gb_node *node, const char *why);
-/* The node is not ready until it has checked its store at a new read index. */
+/* Makes the node not ready until it has checked its store at a new read index. */
 void gb_apply_doubt(struct gb_node *node);
-/* The last applied state that is not inside a long value: replaying can start after it. */
+/* Returns the last applied state at which no long value was unfinished. A replay can start after
+ * it. */
 const struct gb_snapshot *gb_apply_boundary(const struct gb_node *node);
-/* Applying continues after the journal's floor. */
+/* Resets the applied state to the journal's snapshot, so that the entries after it are applied
+ * again. The node is not ready until it has checked its store. */
 void gb_apply_rewind(struct gb_node *node);
-/* Whether the journal holds `percent` of what a leader lets it take. */
+/* Returns whether the journal holds at least `percent` of a leader's limit, in bytes or entries. */
 bool gb_apply_journal_is_at(const struct gb_node *node, unsigned percent);
-/* Adds the effects of applied entries after *index to the node's body until that has `bytes`, and
- * moves *index on. 0, or GB_KV_EREAD if it has stopped at an entry that cannot be read. */
+/* Appends the effects of the applied entries after *index to node->body, until that has at least
+ * `bytes` bytes, and advances *index. Returns 0, or GB_KV_EREAD if it stopped at an entry that
+ * cannot be read. */
 int gb_apply_add_effects(struct gb_node *node, uint64_t *index, size_t bytes);
 
-/* Whether the store can continue from a floor that the log does not reach. If not, a copy is
- * asked for. */
-bool gb_copy_covers(struct gb_node *node, const struct gb_snapshot *floor);
+/* Returns whether the store can continue from an offered snapshot that the log does not reach. If
+ * it cannot, the node will request a full copy. */
+bool gb_copy_covers(struct gb_node *node, const struct gb_snapshot *snapshot);
 void gb_copy_take_chunk(struct gb_node *node, uint64_t from, const struct gb_message *chunk);
+/* Finishes a received copy, after the data store has been synced. */
 void gb_copy_synced(struct gb_node *node);
 void gb_copy_receive_turn(struct gb_node *node);
 bool gb_copy_has_stalled(const struct gb_node *node, int64_t progress_ms);
 
-/* An ASK_COPY or a COPIED. */
+/* Handles a request for a copy, or the acknowledgement of a chunk. */
 void gb_copy_send_receive(struct gb_node *node, uint64_t from, const struct gb_message *message);
-/* True: more can be sent at once. */
+/* Sends the next chunk, or ends the copy. Returns true if more can be sent at once. */
 bool gb_copy_send_turn(struct gb_node *node);
-/* What the copy being sent needs, as long as the journal has room: the present floor, and the
- * entries from this one on (UINT64_MAX: none). */
+/* Returns whether the outgoing copy needs the current snapshot to stay. This is honoured only while
+ * the journal has space. */
 bool gb_copy_holds_floor(const struct gb_node *node);
+/* Returns the first entry that the outgoing copy needs, or UINT64_MAX if it needs none. This too is
+ * honoured only while the journal has space. */
 uint64_t gb_copy_first_needed(const struct gb_node *node);
-/* The peer gets the log with its copy, and no commit needs it to get entries as well. */
+/* Returns whether the peer receives the log's effects within its copy, and commits do not depend on
+ * it. Entries need not be sent to such a peer. */
 bool gb_copy_carries_log(struct gb_node *node, uint64_t to);
 
 void gb_repair_receive(struct gb_node *node, uint64_t from, const struct gb_message *message);
-/* True: there is more to do at once. */
+/* Advances the current repair, or starts one. Returns true if more work can be done at once. */
 bool gb_repair_turn(struct gb_node *node);
-/* An object is about to change. */
+/* Cancels the repair of an object that is about to be replaced or deleted. */
 void gb_repair_changed(struct gb_node *node, const struct gb_effect *effect);
-/* The store has been cleared. */
+/* Cancels all repairs, because the store is being cleared. */
 void gb_repair_forget(struct gb_node *node);
 
-/* Answers a GB_KV_ADMIN_BACKUP from the applied state, or lets it wait for a repair. */
+/* Responds to a GB_KV_ADMIN_BACKUP with a page from the applied state, or requeues the call to wait
+ * for a repair. */
 void gb_backup_source_serve(struct gb_node *node, struct gb_call *call);
-/* An object is about to change. */
+/* Stops counting an object as lost if it is about to be replaced or deleted. */
 void gb_backup_source_changed(struct gb_node *node, const struct gb_effect *effect);
 
+/* Schedules `count` entries after append->index to be sent to a peer; 0 entries is a heartbeat. */
 void gb_replicate_order(struct gb_node *node, uint64_t to, const struct gb_message *append,
                         uint64_t count);
+/* Handles a peer's rejection of an append, so that lost entries can be sent again. */
 void gb_replicate_rejected(struct gb_node *node, uint64_t from);
-/* True: more can be sent at once. */
+/* Sends the scheduled entries. Returns true if more can be sent at once. */
 bool gb_replicate_turn(struct gb_node *node);
 
 #endif

@@ -1,4 +1,7 @@
-/* What the files of a node call of each other. */
+/*
+ * The functions that the files of a node share. Those for calls are in node_calls.h, and those for
+ * applying and copying data in node_data.h. Functions named *_tick run once in each gb_node_tick.
+ */
 #ifndef GB_CLUSTER_NODE_INTERNAL_H
 #define GB_CLUSTER_NODE_INTERNAL_H
 
@@ -15,13 +18,18 @@
 __attribute__((format(printf, 3, 4))) void gb_node_log(struct gb_node *node,
                                                        enum goblin_log_level level,
                                                        const char *format, ...);
-/* Ends the node if `rc` is an error. Returns whether it goes on. */
+/* Fails the node if `rc` is negative: logs that `what` failed, and stops all further work
+ * permanently. Returns false if the node has failed, now or earlier. */
 bool gb_node_check(struct gb_node *node, int rc, const char *what);
+/* Sends a message to another node, unless this node has failed. */
 void gb_node_send(struct gb_node *node, uint64_t to, const struct gb_message *message);
-/* Whether a majority follows a leader that this node is, or hears. */
+/* Returns whether this node is healthy, and either leads a majority or is connected to a leader
+ * that it has heard from within an election timeout. */
 bool gb_node_is_led(const struct gb_node *node);
+/* Returns the leader's state for another member. Returns NULL for this node's own id, for a
+ * non-member, and if this node does not lead. */
 struct gb_peer *gb_node_peer(struct gb_node *node, uint64_t id);
-/* The role, the term or the members may have changed. */
+/* Updates `leading` after libraft may have changed the role, the term or the members. */
 void gb_node_observe(struct gb_node *node);
 
 static inline int64_t gb_node_heartbeat_ms(const struct gb_node *node)
@@ -36,26 +44,29 @@ static inline bool gb_node_leads(const struct gb_node *node)
 
 /* ---- journal_outage.c ---------------------------------------------------------------------- */
 
-/* As gb_journal_read. False: try again later, unless the node has ended. */
+/* Reads an entry like gb_journal_read, and tracks failures. Returns false if the read failed; the
+ * caller tries again later, unless the node has failed. */
 bool gb_journal_outage_read(struct gb_node *node, uint64_t index, struct gb_message_entry *entry);
-/* Whether that would fail at once. */
+/* Returns whether a read of the entry would be refused at once, because of a recent failure. */
 bool gb_journal_outage_blocks(const struct gb_node *node, uint64_t index);
-/* Whether reads have been failing for an election timeout. */
+/* Returns whether reads of the journal have been failing for an election timeout. */
 bool gb_journal_outage_persists(const struct gb_node *node);
 void gb_journal_outage_turn(struct gb_node *node);
 
 /* ---- data_outage.c ------------------------------------------------------------------------- */
 
 void gb_data_outage_turn(struct gb_node *node);
-/* Applying the entry has failed. True: that was for failed reads, and it is to be repeated. */
+/* Handles the error with which applying entry `index` has failed. Returns true if failing reads
+ * caused it; the entry is then to be applied again later. */
 bool gb_data_outage_defers(struct gb_node *node, uint64_t index, int error);
 
+/* Returns whether applying must still wait before it retries a deferred entry. */
 static inline bool gb_data_outage_blocks(const struct gb_node *node)
 {
     return node->data_outage.blocked_index != 0 && node->now_ms < node->data_outage.retry_at_ms;
 }
 
-/* Whether reads of either store have been failing for an election timeout. */
+/* Returns whether reads of either store have been failing for an election timeout. */
 static inline bool gb_node_cannot_read(const struct gb_node *node)
 {
     return gb_journal_outage_persists(node) || node->data_outage.state == GB_DATA_UNREADABLE;
@@ -64,58 +75,75 @@ static inline bool gb_node_cannot_read(const struct gb_node *node)
 /* ---- clock.c ------------------------------------------------------------------------------- */
 
 void gb_clock_init(struct gb_node *node);
-/* Cluster time at a leader that decides; else an estimate that is not ahead of it. */
+/* Returns cluster time, at a leader that is evaluating requests. Other nodes return an estimate
+ * that is not ahead of cluster time. */
 int64_t gb_clock_time_ms(const struct gb_node *node);
-/* The estimate, if it comes from the leader of `term` or a later one; else 1. */
+/* Returns the estimate if it derives from the leader of `term` or a later one. Otherwise returns 1,
+ * the earliest possible time. */
 int64_t gb_clock_vouch(const struct gb_node *node, uint64_t term);
-/* Of the journal's last entry that tells the time, or a later one. */
+/* Returns the term of the last entry that has a timestamp (an entry of effects). If the journal has
+ * none, returns the snapshot's term, which may be later. */
 uint64_t gb_clock_last_term(const struct gb_node *node);
+/* Publishes the offset from cluster time to this node's wall clock in the view. */
 void gb_clock_publish(struct gb_node *node);
-/* Whether a restart would take a step of the wall clock for downtime. */
+/* Returns whether the wall clock has jumped forward since the offset was saved. A restart would
+ * mistake that jump for downtime. */
 bool gb_clock_has_stepped(const struct gb_node *node);
-/* Before a sync of the journal. */
+/* Writes the offset to the journal if it has changed. Call it before a sync of the journal. */
 void gb_clock_save(struct gb_node *node);
-/* From the present term's leader: the time of an entry, and the times of a round. */
+/* Updates the estimate from a timestamp of the current term's leader. */
 void gb_clock_take_stamp(struct gb_node *node, int64_t time_ms);
+/* Updates the estimate from the times in a confirmation round of the current term's leader. */
 void gb_clock_take_round(struct gb_node *node, int64_t time_ms, int64_t wall_ms);
-/* Sets the time of a leader that has applied its log. False: a majority has not told theirs. */
+/* Sets cluster time at a new leader that has applied its whole log. Returns false if no majority
+ * has reported its estimate yet. */
 bool gb_clock_lead(struct gb_node *node);
+/* Returns whether this node leads and has set cluster time for its term. */
 bool gb_clock_is_leading(const struct gb_node *node);
-/* A leader compares cluster time with the wall clocks. */
+/* Compares cluster time with the voters' wall clocks, at a leader. Updates majority_offset_ms, and
+ * lets cluster time catch up if no key has an expiry. */
 void gb_clock_compare(struct gb_node *node);
 
-/* ---- contacts.c, evidence.c, health.c ------------------------------------------------------ */
+/* ---- contacts.c, log_gap.c, health.c -------------------------------------------------------- */
 
 void gb_contacts_init(struct gb_node *node);
-/* For every greeting and message. False: the sender is not the node known under its id. */
+/* Records a greeting or message from `sender`. Returns false if the sender must be ignored, because
+ * it is not the node that the cluster knows under its id. */
 bool gb_contacts_admit(struct gb_node *node, const struct gb_sender *sender);
+/* Handles a GB_MESSAGE_ROSTER, even from a sender that was not admitted. */
 void gb_contacts_receive(struct gb_node *node, const struct gb_sender *sender,
                          const struct gb_message *roster);
 void gb_contacts_turn(struct gb_node *node);
-/* The entry at `index` has removed the member. */
+/* Records that the entry at `index` has removed the member, and forgets its incarnation. */
 void gb_contacts_forget(struct gb_node *node, uint64_t id, uint64_t index);
+/* Returns the latest message format that a node reads, or 1 if it has not been heard from. */
 unsigned gb_contacts_format(const struct gb_node *node, uint64_t id);
+/* Returns whether another node is known to have lost its votes or entries. */
 bool gb_contacts_is_excluded(const struct gb_node *node, uint64_t id);
-/* Why this node must take no part, with the remedy; or NULL. */
+/* Returns a text that explains why this node must not vote or serve, with the remedy. Returns NULL
+ * if the node may take part. */
 const char *gb_contacts_exclusion(const struct gb_node *node);
+/* Returns whether a peer has shown that this node was removed from the cluster. */
 bool gb_contacts_is_removed(const struct gb_node *node);
 
 void gb_evidence_init(struct gb_node *node);
-/* The end of the journal has changed. */
+/* Compares the store with the journal again, after the end of the journal has changed. */
 void gb_evidence_follow_log(struct gb_node *node);
-/* The latest version as of the journal's last entry. False: it is a lower bound. */
+/* Sets *version to the latest object version as of the journal's last entry. Returns false if the
+ * entry could not be read; *version is then a lower bound. */
 bool gb_evidence_logged_version(struct gb_node *node, uint64_t *version);
-/* Whether the store has committed writes that the journal lacks. */
+/* Returns whether the data store has committed writes that the journal lacks. */
 bool gb_evidence_lacks_entries(const struct gb_node *node);
-/* False: the candidate lacks them too. */
+/* Returns false if the candidate's log lacks those writes too, so that it must get no vote. */
 bool gb_evidence_allows(const struct gb_node *node, const struct gb_message *vote);
 
 void gb_health_turn(struct gb_node *node);
-/* How long the disk has kept the node waiting. */
+/* Returns how long the node has been held up by a running sync, or 0. */
 int64_t gb_health_stalled_ms(const struct gb_node *node);
+/* Logs the differences and records removals, after a membership entry was applied. */
 void gb_health_members_applied(struct gb_node *node, const struct gb_kv_members *before);
 
-/* Waiting will not make the node serve. */
+/* Returns whether the node was removed or excluded, so that waiting will not make it serve. */
 static inline bool gb_health_is_out(const struct gb_node *node)
 {
     return node->health.state >= GB_HEALTH_REMOVED;
@@ -123,17 +151,17 @@ static inline bool gb_health_is_out(const struct gb_node *node)
 
 /* ---- reports.c, quota.c -------------------------------------------------------------------- */
 
-/* The peer has connected, and may have been resized. */
+/* Forgets the capacity of a peer that has just connected, since it may have been resized. */
 void gb_reports_greeted(struct gb_node *node, uint64_t id);
 void gb_reports_receive(struct gb_node *node, uint64_t from, const struct gb_message *message);
 void gb_reports_turn(struct gb_node *node);
-/* NULL unless the member is connected and has reported lately. */
+/* Returns a member's report, or NULL unless the member is connected and has reported recently. */
 const struct gb_report *gb_reports_current(const struct gb_node *node, uint64_t id);
-/* Fills in the sightings of a status that is otherwise complete. */
+/* Fills in the health, lag and capacity of each member, in a status that is otherwise complete. */
 void gb_reports_describe(const struct gb_node *node, struct gb_kv_status *status);
 
 void gb_quota_turn(struct gb_node *node);
-/* Ends the node if it cannot hold the quota. Returns whether it goes on. */
+/* Fails the node if it cannot hold the quota. Returns false if the node has failed. */
 bool gb_quota_check(struct gb_node *node, const struct gb_quota *quota);
 
 #endif

@@ -1,4 +1,4 @@
-/* The state of a node. All of it belongs to one thread. */
+/* The state of a node. Only the node's thread uses it. */
 #ifndef GB_CLUSTER_NODE_STATE_H
 #define GB_CLUSTER_NODE_STATE_H
 
@@ -16,75 +16,91 @@
 
 #define GB_READ_ROUNDS 8u
 
-/* Tickets number the rounds of a leader and the questions of a follower. */
+/* The state of read.c. Tickets number a leader's confirmation rounds and a follower's queries for
+ * the read index. */
 struct gb_reads {
-    uint64_t first; /* of this process; random */
+    uint64_t first; /* the first ticket of this process; random */
     uint64_t next;
-    uint64_t wanted;    /* the highest that somebody waits for */
-    uint64_t confirmed; /* as the leader, in this term; 0: none */
-    uint64_t answered;  /* the highest with a read index */
+    uint64_t wanted;    /* the highest ticket that a read or other work waits for */
+    uint64_t confirmed; /* the highest that a majority confirmed in this term as leader; 0: none */
+    uint64_t answered;  /* the highest ticket that has received a read index */
+    /* When the latest tickets were sent, indexed by ticket modulo GB_READ_ROUNDS. */
     int64_t sent_ms[GB_READ_ROUNDS];
-    uint64_t lease_from;       /* earlier rounds give no lease */
-    int64_t promised_until_ms; /* no vote and no campaign before */
+    uint64_t lease_from; /* rounds with lower tickets grant no lease */
+    /* Until then, the node neither votes nor campaigns, because the leader of `promised_term` may
+     * hold a lease. */
+    int64_t promised_until_ms;
     uint64_t promised_term;
-    struct gb_calls unconfirmed; /* by ticket */
-    struct gb_calls unapplied;   /* wait for their index, version or readiness */
+    struct gb_calls unconfirmed; /* reads that wait for a read index, in ticket order */
+    struct gb_calls unapplied;   /* reads that wait for their index, version or readiness */
 };
 
 /* This node's estimate of cluster time. */
 struct gb_clock {
-    int64_t ahead_ms; /* of the monotonic clock */
-    uint64_t term;    /* whose leader this process took it from; 0: it comes from `saved` */
+    int64_t ahead_ms; /* the estimate minus the monotonic clock */
+    /* The term of the leader that supplied the estimate; 0: it derives from `saved`. */
+    uint64_t term;
+    /* When the leader's last round arrived. */
     int64_t heard_ms;
     struct gb_journal_clock saved;
-    int64_t majority_offset_ms; /* turns cluster time into the time of most wall clocks */
+    int64_t majority_offset_ms; /* add it to cluster time to get the time of most wall clocks */
 };
 
 enum gb_health_state {
     GB_HEALTH_GOOD,
+    /* The node reaches no leader, or leads and reaches no majority. */
     GB_HEALTH_CUT_OFF,
-    GB_HEALTH_STUCK, /* entries wait, and none commits */
+    GB_HEALTH_STUCK, /* entries are waiting, but none commits */
+    /* A sync does not finish. */
     GB_HEALTH_STALLED,
     GB_HEALTH_UNREADABLE, /* reads of the journal or of the data keep failing */
     GB_HEALTH_REMOVED,
-    GB_HEALTH_EXCLUDED, /* it has forgotten votes or entries */
+    GB_HEALTH_EXCLUDED, /* the node has lost its votes or acknowledged entries */
 };
 
 struct gb_health {
     enum gb_health_state state;
-    int64_t quorum_ms; /* when it last had a leader, or led a majority */
+    int64_t quorum_ms; /* when the node last had a leader, or led a majority */
     uint64_t commit;
-    int64_t commit_ms; /* when that last rose, or no entry waited */
-    uint64_t term;     /* whose leader has been logged */
+    int64_t commit_ms; /* when `commit` last rose, or no entry was waiting */
+    uint64_t term;     /* the last term whose leader was reported in the log output */
 };
 
+/* The state of log_gap.c: compares the latest object versions in the data store and the journal. */
 struct gb_evidence {
-    uint64_t
-        stored_version; /* the highest in the store at the start; 0: applied or cleared since */
-    uint64_t logged_version; /* at the end of the journal, while the former is not 0 */
-    bool is_estimate;        /* that entry could not be read, so it may be higher */
+    /* The highest version in the store at startup. 0: the log has been applied that far, or the
+     * store was cleared. */
+    uint64_t stored_version;
+    /* The version at the journal's end; valid if stored_version is not 0. */
+    uint64_t logged_version;
+    bool is_estimate; /* the entry could not be read, so logged_version is a lower bound */
 };
 
+/* The purpose of the running sync of the data store: to take a snapshot, or to finish a received
+ * copy. A plain sync has no follow-up action. A snapshot or copy is cancelled by making its sync
+ * plain. */
 enum gb_data_sync { GB_DATA_SYNC_NONE, GB_DATA_SYNC_FLOOR, GB_DATA_SYNC_COPY, GB_DATA_SYNC_VOID };
 
 struct gb_node {
     struct gb_node_options options;
     struct gb_view *view;
     uint64_t id;
+    /* Set permanently by gb_node_check after a fatal error. The node then sends nothing. */
     bool failed;
     bool retiring;
     int64_t now_ms;
     int64_t wall_ms;
-    int64_t expired_ms; /* when deadlines were last looked at */
+    int64_t expired_ms; /* when the deadlines of calls were last checked */
     struct gb_kv_status counts;
 
     struct gb_journal journal;
     bool journal_syncing;
+    /* The last entry that the running sync makes durable. */
     uint64_t journal_sync_to;
-    int64_t journal_sync_ms; /* when it began; between two, when the last one ended */
+    int64_t journal_sync_ms; /* when the running sync began, or else when the last one ended */
     struct gb_journal_outage outage;
     struct gb_data_outage data_outage;
-    uint64_t damaged_entry; /* an applied one; the journal is to begin after it */
+    uint64_t damaged_entry; /* an applied entry that is unreadable and must be trimmed; 0: none */
 
     struct gb_roster roster;
     struct gb_contacts contacts;
@@ -93,25 +109,30 @@ struct gb_node {
     struct gb_clock clock;
 
     struct gb_consensus *consensus;
-    struct gb_kv_members members; /* the latest in the log, committed or not */
+    struct gb_kv_members members; /* the latest membership in the log, committed or not */
     uint64_t commit;
     uint64_t leader;
     int64_t leader_heard_ms;
-    int64_t leader_assured_ms; /* when it was last told that a long message is arriving */
+    int64_t leader_assured_ms; /* when the leader was last notified that its message is arriving */
 
     struct gb_data data;
     struct gb_evidence evidence;
+    /* The cluster's state as of the last applied entry. */
     struct gb_snapshot applied;
-    struct gb_snapshot before_parts; /* while data.parts has a writer */
+    struct gb_snapshot before_parts; /* the state before the unfinished value in data.parts */
     uint64_t unfloored_bytes;
     enum gb_data_sync data_sync;
-    int64_t data_sync_ms; /* when it began */
+    int64_t data_sync_ms; /* when the running sync began */
+    /* Becomes the journal's snapshot when a GB_DATA_SYNC_SNAPSHOT ends. */
     struct gb_snapshot next_floor;
     bool floor_asked;
-    bool damaged; /* the store needs a copy, or is receiving one */
+    bool damaged; /* the data store needs a full copy, or is receiving one */
+    /* The data store has been checked against the log, so it may be read. To become ready, the node
+     * obtains the read index for `ready_ticket`, applies up to it, and compares the totals
+     * (apply.c). */
     bool ready;
     uint64_t ready_ticket;
-    uint64_t ready_index; /* 0: not known yet */
+    uint64_t ready_index; /* the read index for ready_ticket; 0: not known yet */
 
     struct gb_slices slices;
     struct gb_reads reads;
@@ -122,17 +143,17 @@ struct gb_node {
     struct gb_backing backing;
     struct gb_repair repair;
 
-    struct gb_calls waiting;   /* writes, not decided or forwarded yet */
-    struct gb_calls urgent;    /* the same for administration and parts, which go first */
-    struct gb_calls uploads;   /* long values that wait for their turn */
-    struct gb_calls decided;   /* by index */
-    struct gb_calls forwarded; /* by id */
-    struct gb_calls pending;   /* administration that waits for a transfer or a floor */
-    uint64_t next_id;          /* of forwarded calls and copies; random at first */
-    uint64_t guest_bytes;      /* of calls from other nodes */
+    struct gb_calls waiting;   /* writes that are not evaluated or forwarded yet */
+    struct gb_calls urgent;    /* likewise administrative calls and parts, which go first */
+    struct gb_calls uploads;   /* uploads of long values that wait for the current one to end */
+    struct gb_calls decided;   /* calls that wait for their entry to be applied, in index order */
+    struct gb_calls forwarded; /* calls that wait for the leader's response, in id order */
+    struct gb_calls pending;   /* administrative calls that wait for a transfer or a snapshot */
+    uint64_t next_id;     /* for forwarded calls, copies, repairs and backups; starts at random */
+    uint64_t guest_bytes; /* memory charged for calls that other nodes have forwarded here */
 
     struct gb_call_scratch scratch;
-    struct gb_outbuf body; /* of a message being built */
+    struct gb_outbuf body; /* scratch buffer, mostly for the body of an outgoing message */
 };
 
 #endif

@@ -1,22 +1,34 @@
 /*
- * A leader logs a long value in parts between other entries, one value at a time.
+ * Logs a long value in parts, at the leader. The series of calls for one value is an *upload*
+ * (struct gb_call_part).
  *
- * No floor lies inside a long value, so every member's journal must hold all entries from the
- * first part to the last. Members may differ in size; the limits here follow from the quota, which
- * the smallest of them can hold.
+ * Problem: A value can be too long for one entry, and other writes must continue while it is
+ * logged. No snapshot can be taken between its parts, so every member's journal must hold all
+ * entries from the first part to the last. These entries are the value's *span*.
+ *
+ * Method: The leader accepts one upload at a time, and logs each part in an entry, with other
+ * entries in between. It paces the other writes, so that they leave enough of the span for the rest
+ * of the value. An upload that stalls or exceeds the span is aborted. Members may differ in size,
+ * so the limits derive from the quota, which the smallest member can hold.
+ *
+ * Invariants: The log has at most one unfinished value. Its parts are logged in order, and only the
+ * last one makes the value visible.
  */
 #include <errno.h>
 
 #include "base/bits.h"
 #include "cluster/node/node_internal.h"
 
-#define JOURNAL_BYTES   (112 * GB_MIB) /* that a node has at least, */
-#define QUOTA_PERCENT   30u            /* or this much of the byte quota */
-#define JOURNAL_ENTRIES 16384u         /* that a node has at least */
-#define SPAN_PERCENT    90u            /* of the journal */
-#define VALUE_PERCENT   70u            /* of the span; the rest is for the writes in between */
-#define IDLE_ELECTIONS                                                                             \
-    2 /* that an upload waits for its turn; its next part may take three times as long */
+/* Every member's journal is assumed to hold JOURNAL_BYTES or QUOTA_PERCENT of the byte quota,
+ * whichever is less, and JOURNAL_ENTRIES entries. */
+#define JOURNAL_BYTES   (112 * GB_MIB)
+#define QUOTA_PERCENT   30u
+#define JOURNAL_ENTRIES 16384u
+#define SPAN_PERCENT    90u /* the share of such a journal that a span may take */
+#define VALUE_PERCENT   70u /* the value's share of the span; the rest is for other writes */
+/* An upload waits this many election timeouts for the previous one to end. It may then take three
+ * times as long for each part. */
+#define IDLE_ELECTIONS  2
 
 static uint64_t span_bytes(const struct gb_node *node)
 {
@@ -29,7 +41,7 @@ static uint64_t span_entries(const struct gb_node *node)
     return gb_min(node->options.journal_entries, JOURNAL_ENTRIES) * SPAN_PERCENT / 100;
 }
 
-static int64_t patience_ms(const struct gb_node *node)
+static int64_t wait_limit_ms(const struct gb_node *node)
 {
     return IDLE_ELECTIONS * (int64_t)node->options.election_ms;
 }
@@ -40,8 +52,9 @@ uint64_t gb_parts_max_value(const struct gb_node *node)
     return gb_min(gb_max(bytes, GB_KV_BYTES_MAX), GB_KV_LONG_MAX);
 }
 
-/* The other writes get their part of the span as the value advances, and an eighth at once.
- * They do not wait for a part that is late: the value may then lose its room instead. */
+/* Other writes may use an eighth of the span's spare space at once, and another three quarters in
+ * proportion to the value's progress. They do not wait for a part that is late; the value may then
+ * run out of space instead. */
 bool gb_parts_has_room(const struct gb_node *node, uint64_t bytes)
 {
     const struct gb_parts *parts = &node->leading.parts;
@@ -58,19 +71,20 @@ bool gb_parts_has_room(const struct gb_node *node, uint64_t bytes)
            (node->journal.last + 1 - parts->first_index) * 1000 <= span_entries(node) * per_mille;
 }
 
-/* Other writes queue behind the parts in flight, so those are two at most. */
+/* Other writes queue after the uncommitted parts, so at most two of those are allowed. */
 bool gb_parts_can_go_on(const struct gb_node *node)
 {
     return node->commit >= node->leading.parts.indexes[0];
 }
 
-static bool is_free(const struct gb_parts *parts)
+static bool is_idle(const struct gb_parts *parts)
 {
     return parts->upload == 0 && parts->first_index == 0;
 }
 
-/* After the last part has been put, the abort does nothing. */
-static void end_value(struct gb_node *node)
+/* Ends the current upload, and logs an abort if any part was logged. After the last part, that
+ * abort has no effect. */
+static void end_upload(struct gb_node *node)
 {
     if (node->leading.parts.first_index != 0) {
         gb_propose_effect(node, &(struct gb_effect){.kind = GB_EFFECT_ABORT});
@@ -86,38 +100,44 @@ void gb_parts_watch(struct gb_node *node)
                                     node->journal.last >= parts->first_index + span_entries(node));
     const struct gb_node_host *host = &node->options.host;
     bool idle =
-        node->urgent.first == NULL && node->now_ms - parts->heard_ms > 3 * patience_ms(node);
+        node->urgent.first == NULL && node->now_ms - parts->heard_ms > 3 * wait_limit_ms(node);
     bool gone = parts->from != 0 && !host->is_connected(host->arg, parts->from);
+    /* Without an upload, this aborts any value that an earlier leader has left unfinished. */
     if (parts->upload == 0 || too_long || idle || gone) {
-        end_value(node);
+        end_upload(node);
     }
 }
 
 void gb_parts_admit(struct gb_node *node)
 {
-    if (node->uploads.first != NULL && is_free(&node->leading.parts)) {
-        gb_route_push(&node->waiting, gb_route_pop(&node->uploads)); /* behind the other writes */
+    if (node->uploads.first != NULL && is_idle(&node->leading.parts)) {
+        /* Queue the upload after the writes that are already waiting. */
+        gb_route_push(&node->waiting, gb_route_pop(&node->uploads));
     }
 }
 
-static void begin(struct gb_node *node, struct gb_call *call, const struct gb_call_part *part)
+/* Handles the first call of an upload, which has no bytes. Starts the upload, or queues the call
+ * until the current upload ends. */
+static void begin_upload(struct gb_node *node, struct gb_call *call,
+                         const struct gb_call_part *part)
 {
     if (part->size > gb_parts_max_value(node)) {
         gb_route_refuse(node, call, GOBLIN_ETOOBIG);
-    } else if (is_free(&node->leading.parts)) {
+    } else if (is_idle(&node->leading.parts)) {
         node->leading.parts = (struct gb_parts){.upload = part->upload,
                                                 .size = part->size,
                                                 .from = call->from,
                                                 .heard_ms = node->now_ms};
         gb_route_refuse(node, call, GOBLIN_OK);
     } else {
-        int64_t soon_ms = node->now_ms + patience_ms(node);
+        int64_t soon_ms = node->now_ms + wait_limit_ms(node);
         call->deadline_ms = soon_ms < call->deadline_ms ? soon_ms : call->deadline_ms;
         gb_route_push(&node->uploads, call);
     }
 }
 
-/* A part before the last promises nothing, so its answer need not wait for a commit. */
+/* Logs a part. The last part is evaluated as a write. An earlier part promises the client nothing,
+ * so its response need not wait for a commit. */
 static void log_part(struct gb_node *node, struct gb_call *call, const struct gb_call_part *part,
                      const struct gb_kv_op *op)
 {
@@ -140,7 +160,7 @@ static void log_part(struct gb_node *node, struct gb_call *call, const struct gb
     parts->heard_ms = node->now_ms;
     if (gb_effect_ends_value(&effect)) {
         gb_propose_call(node, call);
-        end_value(node);
+        end_upload(node);
     } else {
         gb_propose_effect(node, &effect);
         gb_route_refuse(node, call, GOBLIN_OK);
@@ -156,9 +176,10 @@ void gb_parts_call(struct gb_node *node, struct gb_call *call)
     if (rc < 0) {
         gb_route_refuse(node, call, rc);
     } else if (request.ops[0].value.len == 0) {
-        begin(node, call, &part);
+        begin_upload(node, call, &part);
     } else if (part.upload != parts->upload || part.offset != parts->offset ||
                part.size != parts->size) {
+        /* The upload was aborted, or began under another leader. The sender starts again. */
         gb_route_refuse(node, call, -EAGAIN);
     } else {
         log_part(node, call, &part, request.ops);

@@ -1,4 +1,20 @@
-/* A leader's entries: when it may decide, the time of an entry, when one closes, and expiry. */
+/*
+ * Builds a leader's entries, and sweeps expired objects.
+ *
+ * Problem: Each entry costs a sync and a round trip, so requests should share entries (Raft thesis,
+ * section 10.2.2). A new leader also cannot evaluate requests until it knows the state at the end
+ * of its log.
+ *
+ * Method: A new leader logs a *barrier*, an empty entry whose commit also commits all earlier
+ * entries (Raft paper, sections 5.4.2 and 8). Once it has applied its whole log and set cluster
+ * time, it starts evaluating. Effects collect in the *open entry*, which is closed (submitted to
+ * the log) when it is full, or at the end of a tick if few entries are uncommitted. The *window*
+ * limits the memory of effects that are not applied yet.
+ *
+ * Invariants: The open entry will have the index after the journal's last, so it is closed before
+ * any other entry is submitted. Each entry of effects starts with the time, version and totals as
+ * of its end.
+ */
 #include <errno.h>
 #include <string.h>
 
@@ -7,12 +23,17 @@
 #include "cluster/node/consensus.h"
 #include "cluster/node/slice.h"
 
-#define ENTRIES_IN_FLIGHT 6u /* beyond them an entry waits until it is full */
+/* With this many uncommitted entries, the open entry is closed only when it is full. */
+#define ENTRIES_IN_FLIGHT 6u
+/* The most objects that one step of the sweep visits, and the longest interval between
+ * timestamps. */
 #define SWEEP_OBJECTS     8192u
-#define STAMP_MS_MOST     250
-#define EFFECT_BYTES      128u /* of overlay, which the window counts too */
+#define STAMP_MS_MAX      250
+/* The overlay's memory for each effect, which counts against the window. */
+#define EFFECT_BYTES      128u
 
-static uint64_t window_of(const struct gb_node *node)
+/* Returns the memory used by effects that are evaluated but not applied. */
+static uint64_t window_used(const struct gb_node *node)
 {
     return node->leading.window_bytes + node->leading.open.len +
            (node->overlay.last - node->overlay.dropped) * EFFECT_BYTES;
@@ -21,6 +42,8 @@ static uint64_t window_of(const struct gb_node *node)
 bool gb_propose_is_deciding(struct gb_node *node)
 {
     struct gb_leading *leading = &node->leading;
+    /* The leader must be ready and not transferring leadership. Its barrier must be applied, and a
+     * majority must have confirmed a round of this term. */
     if (!gb_node_leads(node) || !node->ready || leading->handing_to != 0 ||
         gb_consensus_is_transferring(node) || leading->barrier == 0 ||
         node->applied.index < leading->barrier || node->reads.confirmed < leading->first_ticket) {
@@ -36,6 +59,7 @@ bool gb_propose_is_deciding(struct gb_node *node)
         leading->answers = node->data.internal;
         gb_clock_compare(node);
         gb_overlay_drop(&node->overlay, UINT64_MAX);
+        /* If the log ends in an unfinished value, gb_parts_abort_if_stuck will abort it. */
         leading->parts = (struct gb_parts){
             .first_index = node->data.parts.writer != NULL ? node->before_parts.index + 1 : 0};
     }
@@ -44,11 +68,12 @@ bool gb_propose_is_deciding(struct gb_node *node)
 
 bool gb_propose_can_decide(struct gb_node *node)
 {
-    return gb_propose_is_deciding(node) && window_of(node) < node->options.window_bytes &&
+    return gb_propose_is_deciding(node) && window_used(node) < node->options.window_bytes &&
            !gb_apply_journal_is_at(node, 100);
 }
 
-/* Each decision takes the present time, however long the entry has been open. */
+/* Opens an entry if none is open, and advances the leader's time. Each evaluation thus uses the
+ * current time, however long the entry has been open. */
 static void open_entry(struct gb_node *node)
 {
     struct gb_leading *leading = &node->leading;
@@ -68,7 +93,7 @@ void gb_propose_close(struct gb_node *node)
     if (len == 0 || !gb_node_check(node, open->failed ? -ENOMEM : 0, "building an entry")) {
         return;
     }
-    open->len = 0; /* the state at its end replaces that at its start */
+    open->len = 0; /* Overwrite the state at the start of the entry with the final state. */
     gb_effect_encode_state(open, &leading->state);
     gb_consensus_submit(node, GB_ENTRY_EFFECTS, (struct goblin_slice){open->data, len});
     gb_codec_reset(open);
@@ -79,7 +104,8 @@ void gb_propose_close(struct gb_node *node)
     node->counts.proposed_entries++;
 }
 
-/* Even an answer that writes nothing waits for its entry: a deposed leader must not give it. */
+/* Even a response without effects waits for its entry to commit. Otherwise a deposed leader could
+ * respond from outdated data (Raft paper, section 8). */
 void gb_propose_call(struct gb_node *node, struct gb_call *call)
 {
     open_entry(node);
@@ -115,7 +141,8 @@ static int sweep_object(void *arg, struct goblin_slice key, const struct goblin_
     return 0;
 }
 
-/* Expired objects are invisible at once; this frees their space. */
+/* Visits the next objects of the store, deletes the expired ones and trims stored responses.
+ * Expired objects are invisible at once; this frees their space. */
 static void sweep(struct gb_node *node)
 {
     struct gb_leading *leading = &node->leading;
@@ -129,11 +156,13 @@ static void sweep(struct gb_node *node)
     }
 }
 
-/* While any key can expire, entries tell the time. The sweep hurries while room is short. */
-static void keep_time(struct gb_node *node)
+/* Logs timestamps and runs the sweep. A key expires only when an entry with a later time is
+ * applied, so an entry is opened periodically while any key has an expiry, and once at the start of
+ * the term. The sweep runs more often while it finds work or space is short. */
+static void stamp_and_sweep(struct gb_node *node)
 {
     struct gb_leading *leading = &node->leading;
-    int64_t period_ms = (int64_t)gb_min(node->options.election_ms / 4, STAMP_MS_MOST);
+    int64_t period_ms = (int64_t)gb_min(node->options.election_ms / 4, STAMP_MS_MAX);
     bool expiring = leading->state.totals.expiring > 0;
     if (leading->first_stamp == 0 ||
         (expiring && node->now_ms - leading->stamped_ms >= period_ms)) {
@@ -147,26 +176,29 @@ static void keep_time(struct gb_node *node)
     size_t len = leading->open.len;
     sweep(node);
     bool found = leading->open.len > len;
-    bool hurries = found || gb_evaluate_is_crowded(node) ||
-                   node->now_ms - leading->refused_ms < (int64_t)node->options.election_ms;
+    bool urgent = found || gb_evaluate_is_crowded(node) ||
+                  node->now_ms - leading->refused_ms < (int64_t)node->options.election_ms;
+    /* If the entry was opened only for a sweep that found nothing, discard it. */
     leading->open.len = found ? leading->open.len : len_before;
-    leading->sweep_at_ms = node->now_ms + (hurries ? GB_NODE_TICK_MS : period_ms);
+    leading->sweep_at_ms = node->now_ms + (urgent ? GB_NODE_TICK_MS : period_ms);
 }
 
 void gb_propose_turn(struct gb_node *node)
 {
     struct gb_leading *leading = &node->leading;
+    /* Log the term's barrier, unless libraft has already appended an entry in this term. */
     if (gb_node_leads(node) && leading->barrier == 0 && !node->failed) {
         if (gb_journal_term(&node->journal, node->journal.last) != leading->term) {
             gb_consensus_submit(node, GB_ENTRY_BARRIER, (struct goblin_slice){"", 0});
         }
         leading->barrier = node->journal.last;
     }
-    if (gb_propose_is_deciding(node)) { /* also with a full journal, which only this may relieve */
+    /* This also runs with a full journal, which perhaps only an abort can relieve. */
+    if (gb_propose_is_deciding(node)) {
         gb_parts_watch(node);
     }
     if (gb_propose_can_decide(node)) {
-        keep_time(node);
+        stamp_and_sweep(node);
     }
     if (node->journal.last - node->commit < ENTRIES_IN_FLIGHT ||
         leading->open.len >= node->options.batch_bytes) {

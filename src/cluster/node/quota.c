@@ -1,4 +1,7 @@
-/* The quota rises to what the smallest member offers, and never falls. */
+/*
+ * Raises the quota to the capacity of the smallest member, at the leader. The quota never falls
+ * (ADR 39).
+ */
 #include <errno.h>
 
 #include "base/bits.h"
@@ -11,10 +14,12 @@ bool gb_quota_check(struct gb_node *node, const struct gb_quota *quota)
                          "it more with 'goblin cluster resize' and 'serve --memory'; joining");
 }
 
-/* Only a node that reads the entry sends reports, so a member of format 1 holds the quota back. */
-static struct gb_quota least_offer(const struct gb_node *node)
+/* Returns the smallest capacity that the members offer, or zero unless all have recently reported
+ * that they are ready. A member of format 1 cannot read a quota entry, and sends no reports, so it
+ * keeps the quota from rising. */
+static struct gb_quota smallest_offer(const struct gb_node *node)
 {
-    struct gb_quota least = node->options.offered;
+    struct gb_quota smallest = node->options.offered;
     for (unsigned i = 0; i < node->members.count; i++) {
         uint64_t id = node->members.list[i].id;
         if (id == node->id) {
@@ -24,25 +29,27 @@ static struct gb_quota least_offer(const struct gb_node *node)
         if (report == NULL || !report->ready) {
             return (struct gb_quota){0, 0};
         }
-        least.keys = gb_min(least.keys, report->offered.keys);
-        least.bytes = gb_min(least.bytes, report->offered.bytes);
+        smallest.keys = gb_min(smallest.keys, report->offered.keys);
+        smallest.bytes = gb_min(smallest.bytes, report->offered.bytes);
     }
-    return least;
+    return smallest;
 }
 
 void gb_quota_turn(struct gb_node *node)
 {
     const struct gb_quota *quota = &node->applied.quota;
+    /* The quota can rise only if this leader offers more, and no quota or membership change is
+     * pending. */
     if (!gb_node_leads(node) || gb_quota_fits(&node->options.offered, quota) ||
         node->leading.quota_index > node->applied.index || gb_consensus_is_changing(node)) {
         return;
     }
-    const struct gb_quota least = least_offer(node);
-    if (gb_quota_fits(&least, quota) || !gb_propose_can_decide(node)) {
+    const struct gb_quota smallest = smallest_offer(node);
+    if (gb_quota_fits(&smallest, quota) || !gb_propose_can_decide(node)) {
         return;
     }
-    const struct gb_quota raised = {gb_max(least.keys, quota->keys),
-                                    gb_max(least.bytes, quota->bytes)};
+    const struct gb_quota raised = {gb_max(smallest.keys, quota->keys),
+                                    gb_max(smallest.bytes, quota->bytes)};
     struct gb_outbuf payload = {.data = NULL};
     gb_effect_encode_quota(&payload, &raised);
     if (!payload.failed) {

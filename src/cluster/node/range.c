@@ -1,30 +1,36 @@
-/* Range reads. They run between two entries, so an answer is of one moment. */
+/*
+ * Serves range reads. A range is read between the application of two entries, so its response shows
+ * the data at one moment.
+ */
 #include <errno.h>
 
 #include <goblin/scan.h>
 
 #include "cluster/node/slice.h"
 
-#define FULL (GOBLIN_OK + 1) /* ends the scan */
+#define STOP_SCAN (GOBLIN_OK + 1) /* returned by the callback to end the scan */
 
 struct listing {
     struct gb_node *node;
     struct gb_call *call;
     struct gb_kv_range range;
     size_t count;
-    uint64_t expired; /* keys that it has passed */
+    uint64_t expired; /* the number of expired keys skipped */
     uint64_t bytes;
-    size_t last_at; /* where the answer has its last result */
+    size_t last_at; /* the offset of the last result in the response */
     int error;
 };
 
+/* Adds one key of the scan to the response. The result's `meta` holds the key, and `skipped` means
+ * that the value is omitted. Returns 0 to continue, or STOP_SCAN at a limit or with listing->error
+ * set. */
 static int add_key(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     struct listing *listing = arg;
     struct gb_node *node = listing->node;
     if (gb_effect_is_expired(info, node->applied.state.time_ms)) {
         listing->error = ++listing->expired > node->options.range_expired_max ? -EAGAIN : 0;
-        return listing->error < 0 ? FULL : 0;
+        return listing->error < 0 ? STOP_SCAN : 0;
     }
     if (gb_kv_is_internal(key)) {
         return 0;
@@ -36,24 +42,26 @@ static int add_key(void *arg, struct goblin_slice key, const struct goblin_info 
         .meta = key,
     };
     listing->bytes += GB_KV_RANGE_ENTRY_BYTES + key.len + (result.skipped ? 0 : info->size);
+    /* At a limit, GOBLIN_EXISTS in the last result shows the client that more keys follow. */
     if (listing->count == listing->range.keys.limit ||
         (listing->count > 0 && listing->bytes > listing->range.most_bytes)) {
         gb_call_set_result(listing->call, listing->last_at, GOBLIN_EXISTS);
-        return FULL;
+        return STOP_SCAN;
     }
     struct gb_effect put = {.value = {NULL, 0}};
     int rc = result.skipped ? GOBLIN_OK : gb_slice_read(node, key, info, true, &put);
     if (rc == GB_SLICE_INTERRUPTED || rc == -EBUSY) {
         listing->error = rc;
-        return FULL;
+        return STOP_SCAN;
     }
-    /* The other keys are served without waiting for a repair; a get tells the rest. */
+    /* Omit a damaged value, so that the other keys need not wait for its repair. A get of the key
+     * returns the value or the error. */
     result.skipped |= rc == GOBLIN_ECORRUPT;
     rc = gb_repair_queue_report(&node->view->repairs, key, rc);
     result.skipped |= rc == GOBLIN_ECORRUPT;
     if (rc != GOBLIN_OK && !result.skipped) {
         listing->error = rc < 0 ? rc : GB_KV_EUNAVAILABLE;
-        return FULL;
+        return STOP_SCAN;
     }
     result.value = result.skipped ? (struct goblin_slice){NULL, 0} : put.value;
     listing->count++;
@@ -62,13 +70,14 @@ static int add_key(void *arg, struct goblin_slice key, const struct goblin_info 
     return 0;
 }
 
-static int list(struct listing *listing)
+/* Scans the range into the response. Returns 0 or an error. */
+static int scan_range(struct listing *listing)
 {
-    const struct gb_kv_keys *asked = &listing->range.keys;
+    const struct gb_kv_keys *requested = &listing->range.keys;
     const struct goblin_range keys = {
-        /* without the limit, for which hidden keys would count */
-        .from = asked->from,   .to = asked->to,           .prefix = asked->prefix,
-        .after = asked->after, .reverse = asked->reverse,
+        /* The limit is not passed on, because expired and internal keys would count towards it. */
+        .from = requested->from,   .to = requested->to,           .prefix = requested->prefix,
+        .after = requested->after, .reverse = requested->reverse,
     };
     int rc = goblin_scan(listing->node->data.store, &keys, add_key, listing);
     if (rc < 0) {
@@ -82,7 +91,7 @@ void gb_range_read(struct gb_node *node, struct gb_call *call)
     struct listing listing = {.node = node, .call = call};
     gb_call_set_status(call, GOBLIN_OK);
     int rc = gb_call_decode_range(&listing.range, gb_codec_slice(&call->request));
-    rc = rc < 0 ? rc : list(&listing);
+    rc = rc < 0 ? rc : scan_range(&listing);
     if (rc < 0) {
         gb_call_set_status(call, rc);
     }

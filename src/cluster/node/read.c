@@ -1,9 +1,23 @@
 /*
- * Read indexes and leases.
+ * Serves linearizable reads, with read indexes and leases.
  *
- * A read takes the ticket that is issued next. A leader issues a ticket as a round that a majority
- * must confirm, a follower as a question to its leader. The answer to a ticket, which is the
- * leader's commit index, serves every earlier one too, so lost messages need no bookkeeping.
+ * Problem: A read must see every write that was acknowledged before it began. A follower may lag,
+ * and a leader may have been deposed without knowing it (Raft paper, section 8).
+ *
+ * Method: A read waits for a *read index*, which is the commit index of a leader that a majority
+ * has confirmed after the read arrived. It is served once the node has applied that index (Raft
+ * thesis, section 6.4). A leader sends a *round* for its peers to confirm; a follower sends a
+ * *query* to its leader. Both are numbered by *tickets*, and a read takes the ticket that is sent
+ * next. The read index for one ticket also serves all earlier tickets, so lost messages need no
+ * bookkeeping.
+ *
+ * With lease reads (Raft thesis, section 6.4.1), a node that confirms a round promises not to vote
+ * or campaign for an election timeout. For half that time after it sent a confirmed round, the
+ * leader needs no further round. Rounds also carry cluster time (clock.c), and their responses
+ * report each peer's readiness.
+ *
+ * Invariants: Without a lease, a read's ticket is sent after the read has arrived. A leader gives
+ * out no read index before an entry of its own term is committed.
  */
 #include <errno.h>
 
@@ -12,15 +26,18 @@
 #include "cluster/node/consensus.h"
 #include "cluster/node/slice.h"
 
+/* With this many tickets outstanding, the next one is sent only at the next heartbeat. */
 #define ROUNDS_IN_FLIGHT 4u
 
 void gb_read_init(struct gb_node *node)
 {
     struct gb_reads *reads = &node->reads;
-    /* An answer to an earlier process must not pass for one to this. */
+    /* Start at a random ticket, so that a response to an earlier process matches none of this
+     * one's. */
     reads->first = (gb_rng_mix(node->options.seed) >> 2) + 1;
     reads->next = reads->first;
     reads->answered = reads->first - 1;
+    /* The previous process may have made a promise just before it ended. */
     if (node->options.lease_reads) {
         reads->promised_until_ms = node->now_ms + node->options.election_ms;
         reads->promised_term = node->journal.head.term;
@@ -69,6 +86,7 @@ uint64_t gb_read_majority(struct gb_node *node, uint64_t own,
         }
         const struct gb_peer *peer = gb_node_peer(node, member->id);
         uint64_t value = peer != NULL ? of_peer(node, peer) : own;
+        /* Insert the value in descending order. */
         unsigned at = count++;
         for (; at > 0 && sorted[at - 1] < value; at--) {
             sorted[at] = sorted[at - 1];
@@ -98,20 +116,22 @@ bool gb_read_has_majority(struct gb_node *node, uint64_t without)
     return live > voters / 2;
 }
 
-/* ---- answers to tickets -------------------------------------------------------------------- */
+/* ---- resolving tickets ---------------------------------------------------------------------- */
 
-static void answer_readiness(struct gb_node *node, uint64_t ticket, uint64_t index)
+/* Sets the index that the node must apply to become ready, if it is waiting for this ticket. */
+static void resolve_readiness(struct gb_node *node, uint64_t ticket, uint64_t index)
 {
     if (node->ready_index == 0 && node->ready_ticket <= ticket) {
         node->ready_index = index;
     }
 }
 
-static void answer_ticket(struct gb_node *node, uint64_t ticket, uint64_t index)
+/* Assigns the read index to all reads with tickets up to `ticket`. */
+static void resolve_ticket(struct gb_node *node, uint64_t ticket, uint64_t index)
 {
     struct gb_reads *reads = &node->reads;
     reads->answered = gb_max(reads->answered, ticket);
-    answer_readiness(node, ticket, index);
+    resolve_readiness(node, ticket, index);
     while (reads->unconfirmed.first != NULL && reads->unconfirmed.first->ticket <= ticket) {
         struct gb_call *call = gb_route_pop(&reads->unconfirmed);
         call->index = index;
@@ -119,24 +139,29 @@ static void answer_ticket(struct gb_node *node, uint64_t ticket, uint64_t index)
     }
 }
 
-static void answer_peer(struct gb_node *node, struct gb_peer *peer)
+/* Sends the read index for the peer's latest query whose round is confirmed. That response covers
+ * the peer's earlier queries too. */
+static void respond_to_queries(struct gb_node *node, struct gb_peer *peer)
 {
     unsigned done = 0;
-    while (done < peer->ask_count && peer->asks[done].ours <= node->reads.confirmed) {
+    while (done < peer->query_count && peer->queries[done].ours <= node->reads.confirmed) {
         done++;
     }
     if (done == 0) {
         return;
     }
-    const struct gb_message message = {
-        .type = GB_MESSAGE_READ_INDEX, .id = peer->asks[done - 1].theirs, .commit = node->commit};
+    const struct gb_message message = {.type = GB_MESSAGE_READ_INDEX,
+                                       .id = peer->queries[done - 1].theirs,
+                                       .commit = node->commit};
     gb_node_send(node, peer->id, &message);
-    peer->ask_count -= done;
-    for (unsigned i = 0; i < peer->ask_count; i++) {
-        peer->asks[i] = peer->asks[done + i];
+    peer->query_count -= done;
+    for (unsigned i = 0; i < peer->query_count; i++) {
+        peer->queries[i] = peer->queries[done + i];
     }
 }
 
+/* Extends the lease to half an election timeout after the last confirmed round was sent. The round
+ * must be later than the last revocation, and recent enough to be in sent_ms. */
 static void extend_lease(struct gb_node *node)
 {
     struct gb_reads *reads = &node->reads;
@@ -147,10 +172,17 @@ static void extend_lease(struct gb_node *node)
     }
 }
 
-/* The commit index is the latest only once the barrier has committed. Reads also wait for the
- * term's first time stamp, so that nothing is served that expired while no node led; a leader that
- * cannot write one leaves that to its successor, which must be able to get ready. */
-static void lead(struct gb_node *node)
+/*
+ * Finds the highest round that a majority has confirmed, and gives the commit index to the reads
+ * and queries that waited for it.
+ *
+ * The commit index is known to be the latest only once the barrier has committed (Raft paper,
+ * section 8). Reads also wait for the term's first timestamp, so that no object is served that
+ * expired while there was no leader. A leader that is damaged or cannot read its journal cannot log
+ * that timestamp. It does not wait for one, because its successor needs a read index to become
+ * ready.
+ */
+static void resolve_as_leader(struct gb_node *node)
 {
     const struct gb_leading *leading = &node->leading;
     struct gb_reads *reads = &node->reads;
@@ -160,27 +192,30 @@ static void lead(struct gb_node *node)
         reads->confirmed < leading->first_ticket) {
         return;
     }
-    answer_readiness(node, reads->confirmed, node->commit);
+    resolve_readiness(node, reads->confirmed, node->commit);
     if (!node->damaged && !gb_journal_outage_persists(node) &&
         (leading->first_stamp == 0 || node->commit < leading->first_stamp)) {
         return;
     }
     extend_lease(node);
-    answer_ticket(node, reads->confirmed, node->commit);
+    resolve_ticket(node, reads->confirmed, node->commit);
     for (unsigned i = 0; i < leading->peer_count; i++) {
-        answer_peer(node, &node->leading.peers[i]);
+        respond_to_queries(node, &node->leading.peers[i]);
     }
 }
 
 /* ---- messages ------------------------------------------------------------------------------ */
 
-/* Far enough from the end of time for any TTL. */
-static int64_t time_of(uint64_t number)
+/* Clamps a time from a message, so that adding any TTL stays below GB_TIME_MS_MAX. */
+static int64_t clamp_time(uint64_t number)
 {
     return (int64_t)gb_min(number, GB_TIME_MS_MAX / 2);
 }
 
-static void confirm(struct gb_node *node, uint64_t from, const struct gb_message *round)
+/* Confirms a round from the leader of this node's term, and reports this node's readiness and
+ * clocks. In the round, `hint` is cluster time and `step` the majority's wall clock. If the leader
+ * has no cluster time yet, `hint` is 0 and `step` is the oldest term whose estimate it accepts. */
+static void confirm_round(struct gb_node *node, uint64_t from, const struct gb_message *round)
 {
     if (round->term != node->journal.head.term) {
         return;
@@ -190,7 +225,7 @@ static void confirm(struct gb_node *node, uint64_t from, const struct gb_message
         node->reads.promised_term = round->term;
     }
     if (round->hint != 0 && !gb_node_leads(node)) {
-        gb_clock_take_round(node, time_of(round->hint), time_of(round->step));
+        gb_clock_take_round(node, clamp_time(round->hint), clamp_time(round->step));
     }
     bool ready = node->ready && !node->retiring && node->health.state != GB_HEALTH_STALLED &&
                  !gb_node_cannot_read(node);
@@ -210,42 +245,46 @@ static bool is_issued(const struct gb_reads *reads, uint64_t ticket)
     return ticket >= reads->first && ticket < reads->next;
 }
 
-static void take_question(struct gb_node *node, struct gb_peer *peer, uint64_t theirs)
+/* Handles a follower's query: responds at once under a lease, or else after the next round. */
+static void receive_query(struct gb_node *node, struct gb_peer *peer, uint64_t peer_ticket)
 {
     if (node->now_ms < node->view->lease_until_ms) {
         const struct gb_message message = {
-            .type = GB_MESSAGE_READ_INDEX, .id = theirs, .commit = node->commit};
+            .type = GB_MESSAGE_READ_INDEX, .id = peer_ticket, .commit = node->commit};
         gb_node_send(node, peer->id, &message);
         return;
     }
-    peer->ask_count -= peer->ask_count == GB_PEER_ASKS;
-    peer->asks[peer->ask_count++] = (struct gb_peer_ask){theirs, gb_read_ticket(node)};
+    /* If the list is full, replace the newest query. The response to this one will cover it. */
+    peer->query_count -= peer->query_count == GB_PEER_ASKS;
+    peer->queries[peer->query_count++] = (struct gb_peer_ask){peer_ticket, gb_read_ticket(node)};
 }
 
 void gb_read_receive(struct gb_node *node, uint64_t from, const struct gb_message *message)
 {
     struct gb_peer *peer = gb_node_peer(node, from);
     if (message->type == GB_MESSAGE_CONFIRM) {
-        confirm(node, from, message);
+        confirm_round(node, from, message);
     } else if (message->type == GB_MESSAGE_READ_INDEX && is_issued(&node->reads, message->id)) {
-        answer_ticket(node, message->id, message->commit);
+        resolve_ticket(node, message->id, message->commit);
     } else if (message->type == GB_MESSAGE_ASK_INDEX && peer != NULL) {
-        take_question(node, peer, message->id);
+        receive_query(node, peer, message->id);
     } else if (message->type == GB_MESSAGE_CONFIRMED && peer != NULL &&
                message->term == node->leading.term && is_issued(&node->reads, message->id) &&
                message->id > peer->confirmed) {
         peer->confirmed = message->id;
         peer->heard_ms = node->now_ms;
-        peer->wall_ahead_ms = time_of(message->hint) - node->now_ms;
-        /* To a node of format 1, cluster time is its wall clock. */
+        peer->wall_ahead_ms = clamp_time(message->hint) - node->now_ms;
+        /* A node of format 1 sends no estimate; it uses its wall clock as cluster time. */
         peer->time_ahead_ms =
-            message->step != 0 ? time_of(message->step) - node->now_ms : peer->wall_ahead_ms;
+            message->step != 0 ? clamp_time(message->step) - node->now_ms : peer->wall_ahead_ms;
         peer->ready = (message->flags & GB_MESSAGE_READY) != 0;
     }
 }
 
-/* A leader also asks at every heartbeat: that renews its lease and tells of its peers. */
-static void issue(struct gb_node *node)
+/* Sends the next ticket if one is wanted: a round from a leader, or a query from a follower. A
+ * leader also sends a round at every heartbeat, which renews its lease and refreshes its knowledge
+ * of the peers. A follower repeats its query at every heartbeat while a response is missing. */
+static void send_ticket(struct gb_node *node)
 {
     struct gb_reads *reads = &node->reads;
     bool leads = gb_node_leads(node);
@@ -282,17 +321,19 @@ static void issue(struct gb_node *node)
 
 /* ---- serving ------------------------------------------------------------------------------- */
 
-static bool is_elsewhere(struct gb_node *node, const struct gb_call *call)
+/* Returns whether the call must be served by the leader, and another node leads. */
+static bool must_redirect(struct gb_node *node, const struct gb_call *call)
 {
     return call->leader_only && !gb_node_leads(node) && gb_route_has_leader(node);
 }
 
-static void redirect(struct gb_node *node)
+/* Refuses the unconfirmed reads that only the leader may serve, once another node leads. */
+static void redirect_reads(struct gb_node *node)
 {
     struct gb_calls all = node->reads.unconfirmed;
     node->reads.unconfirmed = (struct gb_calls){.first = NULL};
     for (struct gb_call *call = NULL; (call = gb_route_pop(&all)) != NULL;) {
-        if (is_elsewhere(node, call)) {
+        if (must_redirect(node, call)) {
             gb_route_refuse(node, call, GB_KV_ENOTLEADER);
         } else {
             gb_route_push(&node->reads.unconfirmed, call);
@@ -308,11 +349,11 @@ static bool can_serve(const struct gb_node *node, const struct gb_call *call)
            (!call->leader_only || gb_node_leads(node));
 }
 
-/* A call that cannot be served yet goes back to the queue. */
-static void serve(struct gb_node *node, struct gb_call *call)
+/* Serves a read, or returns it to the queue if it cannot be served yet. */
+static void serve_read(struct gb_node *node, struct gb_call *call)
 {
     const struct gb_node_host *host = &node->options.host;
-    if (is_elsewhere(node, call)) {
+    if (must_redirect(node, call)) {
         gb_route_refuse(node, call, GB_KV_ENOTLEADER);
     } else if (!can_serve(node, call)) {
         gb_route_push(&node->reads.unapplied, call);
@@ -329,6 +370,7 @@ static void serve(struct gb_node *node, struct gb_call *call)
         } else {
             gb_evaluate_read(node, call);
         }
+        /* A range with too many expired keys is retried after the sweep has had some time. */
         if (gb_call_status(call) == -EAGAIN) {
             gb_codec_free(&call->response);
             call->not_before_ms = node->now_ms + gb_node_heartbeat_ms(node);
@@ -339,36 +381,40 @@ static void serve(struct gb_node *node, struct gb_call *call)
     }
 }
 
-/* Fences cost nothing, so they are answered also after the slice. True: calls are left over. */
+/* Serves the queued reads for one time slice. A fence only permits an event loop to read the store
+ * and costs nothing, so fences are served after the slice too. Returns true if calls that could be
+ * served remain. */
 static bool serve_queue(struct gb_node *node)
 {
     struct gb_calls all = node->reads.unapplied;
-    bool over = false;
-    bool left = false;
+    bool expired = false;
+    bool more = false;
     node->reads.unapplied = (struct gb_calls){.first = NULL};
     gb_slice_begin(node, GB_SLICE_US);
     for (struct gb_call *call = NULL; (call = gb_route_pop(&all)) != NULL;) {
         const enum gb_call_kind kind = call->kind;
         if (kind == GB_CALL_FENCE || !can_serve(node, call)) {
-            serve(node, call);
-        } else if (over) {
+            serve_read(node, call);
+        } else if (expired) {
             gb_route_push(&node->reads.unapplied, call);
-            left = true;
+            more = true;
         } else {
-            serve(node, call);
-            over = kind == GB_CALL_ADMIN || gb_slice_is_over(node); /* a backup has its own slice */
+            serve_read(node, call);
+            /* A page of a backup takes a whole slice of its own. */
+            expired = kind == GB_CALL_ADMIN || gb_slice_is_over(node);
         }
     }
-    return left;
+    return more;
 }
 
+/* Gives the first long call another attempt if it is a read. Returns whether it did. */
 static bool resume_long_read(struct gb_node *node)
 {
     const struct gb_call *call = node->slices.long_calls.first;
     if (call == NULL || call->kind == GB_CALL_WRITE) {
         return false;
     }
-    gb_slice_resume(node, serve);
+    gb_slice_resume(node, serve_read);
     return true;
 }
 
@@ -376,12 +422,12 @@ bool gb_read_turn(struct gb_node *node)
 {
     const struct gb_node_host *host = &node->options.host;
     if (!gb_node_leads(node)) {
-        redirect(node);
+        redirect_reads(node);
     }
-    issue(node);
+    send_ticket(node);
     if (gb_node_leads(node)) {
-        lead(node);
-        issue(node); /* a confirmed round has made room for the next */
+        resolve_as_leader(node);
+        send_ticket(node); /* a confirmed round may allow the next one to be sent */
     }
     if (node->reads.unapplied.first == NULL && node->slices.long_calls.first == NULL) {
         return false;
@@ -389,6 +435,6 @@ bool gb_read_turn(struct gb_node *node)
     if (host->flush != NULL) {
         host->flush(host->arg);
     }
-    bool left = serve_queue(node);
-    return resume_long_read(node) || left;
+    bool more = serve_queue(node);
+    return resume_long_read(node) || more;
 }

@@ -1,30 +1,41 @@
 /*
- * Damaged values are fetched from other nodes, one at a time, while the node serves and applies.
+ * Repairs damaged values with bytes from other nodes, while the node keeps serving and applying
+ * (ADR 45).
  *
- * An attempt first reads the value again. If that fails, it asks the other members in turn for each
- * piece, and takes only the version that the store has. So a repair changes bytes and nothing else,
- * and one that fails leaves the key as it was. A put or delete of the key ends the attempt.
+ * Problem: A value may fail its checksum or be unreadable on this node, while other members have it
+ * intact. A full copy would erase this node's other values, which may be the last intact ones.
  *
- * A peer that is replaying its log may hold later bytes under an earlier version. After a piece
- * from a peer that is not ready, this node therefore catches up with the log before it serves.
+ * Method: Failed reads put their keys into the repair queue (repair_queue.h), and one key is
+ * attempted at a time. An attempt first reads the value again. If that fails, it fetches the value
+ * piece by piece, trying the other members one after another. A put or delete of the key ends the
+ * attempt. A peer that is replaying its log may hold later bytes under an earlier version. So after
+ * a piece from a peer that is not ready, this node catches up with the log before it serves again.
+ *
+ * Invariants: Only the version that the store already has is accepted. A repair therefore changes
+ * the bytes and nothing else, and a failed repair leaves the key as it was.
  */
 #include "base/bits.h"
 #include "cluster/node/node_internal.h"
 
-#define PIECE_BATCHES    4u /* of batch_bytes */
-#define ROUNDS           2u /* over the members for a piece: a peer may lag at the first question */
-/* Failed attempts, which are half an election timeout apart, */
-#define LOST_AFTER       5u  /* until a damaged value counts as lost although a member is silent */
-#define BAD_SECTOR_AFTER 60u /* until a value that the device cannot read is fetched too */
+#define PIECE_BATCHES    4u /* the size of a piece, in units of batch_bytes */
+/* How often each member is tried for a piece. A peer may still lag at the first request. */
+#define TRIES_PER_MEMBER 2u
+/* Numbers of failed attempts, which are half an election timeout apart. After LOST_AFTER, a damaged
+ * value counts as lost even though some member has not responded. After BAD_SECTOR_AFTER, a value
+ * that the device cannot read is fetched like a damaged one. */
+#define LOST_AFTER       5u
+#define BAD_SECTOR_AFTER 60u
 
-#define LOST_BYTES         (128 * GB_KIB) /* fetched for lost values per election timeout */
-#define LOST_ELECTIONS_MAX 20u            /* between two of them */
+/* Attempts at lost values are paced: they fetch about LOST_BYTES per election timeout, but are at
+ * most LOST_ELECTIONS_MAX election timeouts apart. */
+#define LOST_BYTES         (128 * GB_KIB)
+#define LOST_ELECTIONS_MAX 20u
 
 #define LOST_TEXT                                                                                  \
     ", and no other node supplies it: reads of it fail until one does, or until the key is put "   \
     "again or deleted"
 
-static struct goblin_slice key_of(const struct gb_repair *repair)
+static struct goblin_slice current_key(const struct gb_repair *repair)
 {
     return (struct goblin_slice){repair->item.key, repair->item.key_len};
 }
@@ -38,7 +49,8 @@ static int read_piece(struct gb_node *node, struct goblin_slice key, uint64_t of
 
 /* ---- the end of an attempt ----------------------------------------------------------------- */
 
-static void stop(struct gb_node *node)
+/* Ends the attempt, and discards the pieces of an unfinished value. */
+static void end_attempt(struct gb_node *node)
 {
     if (node->repair.phase == GB_REPAIR_FETCHING) {
         gb_data_abort(&node->data.pieces);
@@ -46,24 +58,26 @@ static void stop(struct gb_node *node)
     node->repair.phase = GB_REPAIR_IDLE;
 }
 
-static void succeed(struct gb_node *node)
+static void complete_attempt(struct gb_node *node)
 {
-    gb_repair_queue_remove(&node->view->repairs, key_of(&node->repair));
-    stop(node);
+    gb_repair_queue_remove(&node->view->repairs, current_key(&node->repair));
+    end_attempt(node);
 }
 
-static void log_key(struct gb_node *node, enum goblin_log_level level, const char *what)
+/* Logs an event for the current key, which is truncated and made printable. */
+static void log_key(struct gb_node *node, enum goblin_log_level level, const char *event)
 {
     const struct gb_repair_item *item = &node->repair.item;
     char key[81] = "";
     for (size_t i = 0; i < gb_min(item->key_len, sizeof(key) - 1); i++) {
         key[i] = (char)(item->key[i] >= ' ' && item->key[i] <= '~' ? item->key[i] : '?');
     }
-    gb_node_log(node, level, "the value of '%s' %s", key, what);
+    gb_node_log(node, level, "the value of '%s' %s", key, event);
 }
 
-/* `everywhere`: all other members have said that theirs is damaged too. */
-static void fail(struct gb_node *node, bool everywhere)
+/* Ends a failed attempt, updates the key's state and moves it to the end of the queue. `everywhere`
+ * means that all other members have reported their value as damaged too, so it is lost at once. */
+static void fail_attempt(struct gb_node *node, bool everywhere)
 {
     struct gb_repair_item *item = &node->repair.item;
     item->failures = (uint8_t)gb_min(item->failures + 1u, UINT8_MAX);
@@ -80,12 +94,13 @@ static void fail(struct gb_node *node, bool everywhere)
                                                : "is damaged" LOST_TEXT);
     }
     if (item->state == GB_REPAIR_LOST) {
-        /* Each attempt at a long value reads and writes its intact start again. */
+        /* Each attempt at a long value reads and writes its intact start again, so pause in
+         * proportion. */
         uint64_t elections = gb_min(node->repair.offset / LOST_BYTES, LOST_ELECTIONS_MAX);
         node->repair.lost_at_ms = node->now_ms + (int64_t)(elections * node->options.election_ms);
     }
     gb_repair_queue_defer(&node->view->repairs, item);
-    stop(node);
+    end_attempt(node);
 }
 
 void gb_repair_changed(struct gb_node *node, const struct gb_effect *effect)
@@ -95,20 +110,21 @@ void gb_repair_changed(struct gb_node *node, const struct gb_effect *effect)
     }
     gb_repair_queue_remove(&node->view->repairs, effect->key);
     if (node->repair.phase != GB_REPAIR_IDLE &&
-        gb_codec_equal(effect->key, key_of(&node->repair))) {
-        stop(node);
+        gb_codec_equal(effect->key, current_key(&node->repair))) {
+        end_attempt(node);
     }
 }
 
 void gb_repair_forget(struct gb_node *node)
 {
     gb_repair_queue_clear(&node->view->repairs);
-    stop(node);
+    end_attempt(node);
 }
 
-/* ---- asking -------------------------------------------------------------------------------- */
+/* ---- fetching ------------------------------------------------------------------------------- */
 
-static void ask(struct gb_node *node, uint64_t source)
+/* Requests the current piece from one member. */
+static void request_piece(struct gb_node *node, uint64_t source)
 {
     struct gb_repair *repair = &node->repair;
     repair->id = node->next_id++;
@@ -120,28 +136,30 @@ static void ask(struct gb_node *node, uint64_t source)
         .id = repair->id,
         .step = repair->offset,
         .hint = repair->index,
-        .body = key_of(repair),
+        .body = current_key(repair),
     };
     gb_node_send(node, source, &message);
 }
 
-static void ask_another(struct gb_node *node)
+/* Requests the current piece from the next member that is connected and has not reported it as
+ * damaged. Fails the attempt once every member has been tried TRIES_PER_MEMBER times. */
+static void try_next_member(struct gb_node *node)
 {
     const struct gb_node_host *host = &node->options.host;
     const struct gb_kv_members *members = &node->members;
     struct gb_repair *repair = &node->repair;
-    while (repair->tries++ < ROUNDS * members->count) {
+    while (repair->tries++ < TRIES_PER_MEMBER * members->count) {
         repair->member = (repair->member + 1) % members->count;
         uint64_t id = members->list[repair->member].id;
         if (id == node->id) {
             repair->lacking |= 1u << repair->member;
         } else if ((repair->lacking >> repair->member & 1) == 0 &&
                    host->is_connected(host->arg, id)) {
-            ask(node, id);
+            request_piece(node, id);
             return;
         }
     }
-    fail(node, repair->lacking == (1u << members->count) - 1);
+    fail_attempt(node, repair->lacking == (1u << members->count) - 1);
 }
 
 static void begin_piece(struct gb_repair *repair, uint64_t offset)
@@ -151,7 +169,8 @@ static void begin_piece(struct gb_repair *repair, uint64_t offset)
     repair->lacking = 0;
 }
 
-/* Watchers are not told: the object stays the same. */
+/* Writes a piece to the store, and returns false if the node has failed. Watchers are not notified,
+ * because the object stays the same. */
 static bool store_piece(struct gb_node *node, const struct gb_effect *piece)
 {
     void (*on_change)(void *, const struct gb_effect *) = node->data.on_change;
@@ -161,15 +180,16 @@ static bool store_piece(struct gb_node *node, const struct gb_effect *piece)
     return gb_node_check(node, rc, "repairing a value");
 }
 
-/* Whether the answer is the next piece of the stored version. It then gets the stored expiry, flags
- * and marks, which the peer may have changed already. */
-static bool decode_piece(struct gb_node *node, const struct gb_message *answer,
+/* Decodes a response, and returns whether it is the next piece of the stored version. The piece
+ * gets the stored expiry, flags and marks, which the peer may already have changed. */
+static bool decode_piece(struct gb_node *node, const struct gb_message *response,
                          struct gb_effect *piece)
 {
     const struct gb_repair *repair = &node->repair;
-    struct gb_inbuf in = gb_codec_reader(answer->body);
+    struct gb_inbuf in = gb_codec_reader(response->body);
     struct goblin_info info;
-    if (!gb_effect_next(&in, piece) || in.left > 0 || !gb_codec_equal(piece->key, key_of(repair)) ||
+    if (!gb_effect_next(&in, piece) || in.left > 0 ||
+        !gb_codec_equal(piece->key, current_key(repair)) ||
         goblin_stat(node->data.store, piece->key, &info) != GOBLIN_OK) {
         return false;
     }
@@ -179,17 +199,20 @@ static bool decode_piece(struct gb_node *node, const struct gb_message *answer,
     return matches;
 }
 
-static void take_answer(struct gb_node *node, const struct gb_message *answer)
+/* Stores a fetched piece, and requests the next one from the same peer. After an unusable response,
+ * tries another member. */
+static void receive_piece(struct gb_node *node, const struct gb_message *response)
 {
     struct gb_repair *repair = &node->repair;
     struct gb_effect piece;
-    if (!decode_piece(node, answer, &piece)) {
-        repair->lacking |= (answer->flags & GB_MESSAGE_DAMAGE) != 0 ? 1u << repair->member : 0;
-        ask_another(node);
+    if (!decode_piece(node, response, &piece)) {
+        repair->lacking |= (response->flags & GB_MESSAGE_DAMAGE) != 0 ? 1u << repair->member : 0;
+        try_next_member(node);
         return;
     }
-    repair->unverified |= (answer->flags & GB_MESSAGE_READY) == 0;
+    repair->unverified |= (response->flags & GB_MESSAGE_READY) == 0;
     bool last = gb_effect_ends_value(&piece);
+    /* Stop serving before bytes become visible that may be ahead of this node's applied state. */
     if (last && repair->unverified) {
         gb_apply_doubt(node);
     }
@@ -200,17 +223,19 @@ static void take_answer(struct gb_node *node, const struct gb_message *answer)
         log_key(node, GOBLIN_LOG_INFO, "was repaired from another node");
         node->counts.repairs++;
         repair->unsynced = true;
-        succeed(node);
+        complete_attempt(node);
     } else {
         begin_piece(repair, piece.offset + piece.value.len);
-        ask(node, repair->source);
+        request_piece(node, repair->source);
     }
 }
 
 /* ---- the steps of an attempt --------------------------------------------------------------- */
 
-/* New damage comes first. A round then tries one lost key, and each of the others once. */
-static bool choose(struct gb_node *node)
+/* Chooses the next key to attempt, and returns false if none is due. Newly damaged keys go first.
+ * The others are retried in rounds, half an election timeout apart, unless the whole drive is
+ * failing. A round tries one lost key, and each failed or unreadable key once. */
+static bool choose_key(struct gb_node *node)
 {
     struct gb_repair *repair = &node->repair;
     struct gb_repair_queue *queue = &node->view->repairs;
@@ -234,10 +259,10 @@ static bool choose(struct gb_node *node)
                                        &repair->item);
 }
 
-static void begin(struct gb_node *node)
+static void begin_attempt(struct gb_node *node)
 {
     struct gb_repair *repair = &node->repair;
-    if (choose(node)) {
+    if (choose_key(node)) {
         repair->phase = GB_REPAIR_READING;
         repair->index = node->applied.index;
         repair->unverified = false;
@@ -245,76 +270,83 @@ static void begin(struct gb_node *node)
     }
 }
 
-/* One piece per call, so that a long value does not delay heartbeats. */
+/* Reads the local value again, and starts to fetch it if it is still damaged. Reads one piece per
+ * call, so that a long value does not delay heartbeats. */
 static void read_again(struct gb_node *node)
 {
     struct gb_repair *repair = &node->repair;
     struct gb_repair_item *item = &repair->item;
     struct gb_effect piece;
-    int rc = read_piece(node, key_of(repair), repair->offset, &piece);
+    int rc = read_piece(node, current_key(repair), repair->offset, &piece);
     if (rc == GOBLIN_OK && !gb_effect_ends_value(&piece)) {
         repair->offset = piece.offset + piece.value.len;
         return;
     }
     if (rc >= 0) {
-        succeed(node);
+        complete_attempt(node);
         return;
     }
+    /* The device now returns bytes, but wrong ones. Treat the key as newly damaged. */
     if (rc == GOBLIN_ECORRUPT && item->state == GB_REPAIR_UNREADABLE) {
         item->state = GB_REPAIR_NEW;
         item->failures = 0;
     }
+    /* After a device error the bytes may be intact, so only retry the read at first. */
     if (item->state == GB_REPAIR_UNREADABLE && item->failures < BAD_SECTOR_AFTER) {
-        fail(node, false);
+        fail_attempt(node, false);
         return;
     }
     repair->phase = GB_REPAIR_FETCHING;
     begin_piece(repair, 0);
-    ask_another(node);
+    try_next_member(node);
 }
 
 bool gb_repair_turn(struct gb_node *node)
 {
     struct gb_repair *repair = &node->repair;
     if (repair->unsynced && node->data_sync == GB_DATA_SYNC_NONE && !node->failed) {
-        repair->unsynced = false; /* no replay of the journal would repeat the repair */
+        /* Sync a finished repair, because no replay of the journal would repeat it. */
+        repair->unsynced = false;
         gb_apply_sync(node, GB_DATA_SYNC_VOID);
     }
     if (!node->ready) {
-        stop(node);
+        end_attempt(node);
         return false;
     }
     if (repair->phase == GB_REPAIR_READING) {
         read_again(node);
     } else if (repair->phase == GB_REPAIR_FETCHING &&
                node->now_ms - repair->asked_ms >= 2 * gb_node_heartbeat_ms(node)) {
-        ask_another(node);
+        try_next_member(node);
     }
     if (repair->phase == GB_REPAIR_IDLE) {
-        begin(node);
+        begin_attempt(node);
     }
     return repair->phase == GB_REPAIR_READING;
 }
 
-/* ---- answering ----------------------------------------------------------------------------- */
+/* ---- serving other nodes -------------------------------------------------------------------- */
 
-/* A read that the device fails gets no response: the value may be intact. */
-static void answer(struct gb_node *node, uint64_t to, const struct gb_message *question)
+/* Responds to a request for a piece. `step` is the offset, and `hint` the index that this node
+ * must have applied. An empty body means that the key is absent, or with GB_MESSAGE_DAMAGE that
+ * the value is damaged. A read that the device fails gets no response, because the value may be
+ * intact. */
+static void serve_fetch(struct gb_node *node, uint64_t to, const struct gb_message *request)
 {
     struct gb_effect piece;
-    if (node->journal.head.data_is_empty || node->applied.index < question->hint) {
+    if (node->journal.head.data_is_empty || node->applied.index < request->hint) {
         return;
     }
     struct gb_message message = {.type = GB_MESSAGE_FETCHED,
                                  .flags = node->ready ? GB_MESSAGE_READY : 0u,
-                                 .id = question->id,
-                                 .step = question->step};
-    int rc = read_piece(node, question->body, question->step, &piece);
-    (void)gb_repair_queue_report(&node->view->repairs, question->body, rc);
+                                 .id = request->id,
+                                 .step = request->step};
+    int rc = read_piece(node, request->body, request->step, &piece);
+    (void)gb_repair_queue_report(&node->view->repairs, request->body, rc);
     gb_codec_reset(&node->body);
     if (rc == GOBLIN_OK) {
         gb_effect_encode(&node->body, &piece);
-    } else if (rc == GOBLIN_ECORRUPT && (question->flags & GB_MESSAGE_DAMAGE) != 0) {
+    } else if (rc == GOBLIN_ECORRUPT && (request->flags & GB_MESSAGE_DAMAGE) != 0) {
         message.flags |= GB_MESSAGE_DAMAGE;
     } else if (rc < 0 || node->damaged) {
         return;
@@ -329,9 +361,9 @@ void gb_repair_receive(struct gb_node *node, uint64_t from, const struct gb_mess
 {
     const struct gb_repair *repair = &node->repair;
     if (message->type == GB_MESSAGE_FETCH) {
-        answer(node, from, message);
+        serve_fetch(node, from, message);
     } else if (repair->phase == GB_REPAIR_FETCHING && message->id == repair->id &&
                from == repair->source && node->ready) {
-        take_answer(node, message);
+        receive_piece(node, message);
     }
 }

@@ -1,10 +1,18 @@
 /*
- * Sends entries to followers. The core orders entries by count, whatever their size; the orders
- * are kept as one range for each peer and turned into messages only as its socket takes them. So a
- * slow follower costs no memory, and the orders of one turn share a message.
+ * Sends a leader's entries to its peers (AppendEntries; Raft paper, section 5.3).
  *
- * The core repeats its orders whenever answers are late. Entries that are on their way are not sent
- * again: a heartbeat behind them is rejected if they were lost.
+ * Problem: libraft schedules entries by count, whatever their size, and schedules them again
+ * whenever a response is late. Sending each of its messages as it is would queue much memory for a
+ * slow follower, and repeat entries that are still in flight.
+ *
+ * Method: libraft's messages are merged into one scheduled range for each peer. Entries are read
+ * from the journal only when the peer's connection can take them. A slow follower thus costs no
+ * memory, and the entries of one tick share a message (Raft thesis, section 10.2.2). Entries in
+ * flight are not sent again; the peer gets a heartbeat that follows them, and rejects it if they
+ * were lost.
+ *
+ * Invariants: For each peer, previous <= send_to <= the journal's last index. A membership change
+ * is sent only after the leader has synced it, and to a standby only after it is committed.
  */
 #include <errno.h>
 
@@ -12,7 +20,7 @@
 #include "base/bits.h"
 #include "cluster/node/consensus.h"
 
-#define MESSAGE_BATCHES 4u /* of batch_bytes in a message */
+#define MESSAGE_BATCHES 4u /* a message ends when it reaches this many times batch_bytes */
 
 void gb_replicate_order(struct gb_node *node, uint64_t to, const struct gb_message *append,
                         uint64_t count)
@@ -24,10 +32,12 @@ void gb_replicate_order(struct gb_node *node, uint64_t to, const struct gb_messa
     uint64_t previous = append->index;
     uint64_t previous_term = append->log_term;
     uint64_t sent_term = gb_journal_term(&node->journal, peer->sent_to);
+    /* Skip the entries that are in flight. */
     if (previous >= peer->sent_from && previous < peer->sent_to && sent_term != 0) {
         previous = peer->sent_to;
         previous_term = sent_term;
     }
+    /* Extend the scheduled range if the new one starts within it. Otherwise replace it. */
     if (!peer->has_append || previous < peer->previous || previous > peer->send_to) {
         peer->previous = peer->send_to = previous;
         peer->previous_term = previous_term;
@@ -38,7 +48,9 @@ void gb_replicate_order(struct gb_node *node, uint64_t to, const struct gb_messa
               (peer->send_to <= node->journal.last || node->failed));
 }
 
-/* Until the peer has confirmed a later round, a rejection may be of an earlier message. */
+/* Forgets the entries in flight, so that they can be sent again. That waits until the peer has
+ * confirmed a round sent after the first of them: before then, the rejection may refer to an
+ * earlier message. */
 void gb_replicate_rejected(struct gb_node *node, uint64_t from)
 {
     struct gb_peer *peer = gb_node_peer(node, from);
@@ -48,10 +60,14 @@ void gb_replicate_rejected(struct gb_node *node, uint64_t from)
     }
 }
 
-/* A node that cannot stand must not get a change of the members that the others may lose: they
- * could need its vote, which its longer log denies them. So the leader syncs a change before it
- * sends it, and a standby gets it only once it is committed. */
-static bool is_held(const struct gb_node *node, const struct gb_peer *peer)
+/*
+ * Returns whether the peer's next entry is a membership change that must not be sent yet.
+ *
+ * A node that cannot campaign must not receive a change that the others may lose. They could need
+ * its vote, which it would refuse because its log is longer (Raft paper, section 5.4.1). So the
+ * leader syncs a change before it sends it, and a standby gets it only once it is committed.
+ */
+static bool must_hold_back(const struct gb_node *node, const struct gb_peer *peer)
 {
     uint64_t next = peer->previous + 1;
     if (next > peer->send_to || next < node->journal.first ||
@@ -62,8 +78,8 @@ static bool is_held(const struct gb_node *node, const struct gb_peer *peer)
     return next > node->journal.synced || (next > node->commit && !member->voter);
 }
 
-/* Leaves a heartbeat of what is ordered. */
-static void drop_entries(struct gb_node *node, struct gb_peer *peer)
+/* Reduces the scheduled range to a heartbeat, at the peer's match index if the journal has it. */
+static void reduce_to_heartbeat(struct gb_node *node, struct gb_peer *peer)
 {
     uint64_t match = gb_consensus_match(node, peer->id);
     uint64_t term = gb_journal_term(&node->journal, match);
@@ -74,7 +90,8 @@ static void drop_entries(struct gb_node *node, struct gb_peer *peer)
     peer->send_to = peer->previous;
 }
 
-static void send_some(struct gb_node *node, struct gb_peer *peer)
+/* Sends one append with the next scheduled entries, or a heartbeat if there are none. */
+static void send_append(struct gb_node *node, struct gb_peer *peer)
 {
     struct gb_message message = {
         .type = GB_MESSAGE_APPEND,
@@ -84,20 +101,22 @@ static void send_some(struct gb_node *node, struct gb_peer *peer)
         .commit = node->commit,
     };
     if (peer->previous + 1 < node->journal.first) {
-        peer->send_to = peer->previous; /* trimmed meanwhile; the core will offer its floor */
+        /* The entries were trimmed meanwhile. libraft will offer its snapshot. */
+        peer->send_to = peer->previous;
     }
     gb_codec_reset(&node->body);
-    while (peer->previous < peer->send_to && !is_held(node, peer) &&
+    while (peer->previous < peer->send_to && !must_hold_back(node, peer) &&
            node->body.len < MESSAGE_BATCHES * node->options.batch_bytes) {
         struct gb_message_entry entry;
         if (!gb_journal_outage_read(node, peer->previous + 1, &entry)) {
-            peer->send_to = peer->previous; /* the core will order the rest again */
+            peer->send_to = peer->previous; /* libraft will schedule the rest again */
             break;
         }
         gb_message_put_entry(&node->body, &entry);
         peer->previous++;
         peer->previous_term = entry.term;
     }
+    /* Start a new in-flight range, unless these entries continue the current one. */
     if (node->body.len > 0 && message.index != peer->sent_to) {
         peer->sent_from = message.index;
         peer->sent_ticket = gb_read_ticket(node);
@@ -111,7 +130,8 @@ static void send_some(struct gb_node *node, struct gb_peer *peer)
     }
 }
 
-/* The core tells of a commit only with the next entries or heartbeat. Reads at the follower would
+/* Schedules a heartbeat if the peer has entries that it does not know to be committed. libraft
+ * would report the commit only with its next entries or heartbeat, and reads at the follower would
  * wait for that. */
 static void announce_commit(struct gb_node *node, struct gb_peer *peer)
 {
@@ -132,10 +152,11 @@ bool gb_replicate_turn(struct gb_node *node)
         struct gb_peer *peer = &node->leading.peers[i];
         announce_commit(node, peer);
         if (peer->has_append && gb_copy_carries_log(node, peer->id)) {
-            drop_entries(node, peer);
+            reduce_to_heartbeat(node, peer);
         }
-        if (peer->has_append && !is_held(node, peer) && host->can_send(host->arg, peer->id)) {
-            send_some(node, peer);
+        if (peer->has_append && !must_hold_back(node, peer) &&
+            host->can_send(host->arg, peer->id)) {
+            send_append(node, peer);
             more |= peer->has_append;
         }
     }

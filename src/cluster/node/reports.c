@@ -1,17 +1,21 @@
 /*
- * Every member tells every other whether it is ready, how long its log is and what quota it can
- * hold, and which recorded addresses do not work. So any node can describe the cluster, and the
- * leader knows when the quota can rise. Reports are repeated and so may be lost.
+ * Exchanges reports between members. Each member periodically reports to all others whether it is
+ * ready, how long its log is, the quota that it can hold, and the recorded addresses that do not
+ * work. So any node can describe the cluster, and the leader knows when the quota can rise. Reports
+ * are repeated, so their loss is harmless.
  */
 #include <string.h>
 
 #include "base/bits.h"
 #include "cluster/node/consensus.h"
 
+/* The number of reports per election timeout, and the election timeouts for which one is
+ * current. */
 #define REPORTS_PER_ELECTION 2
 #define CURRENT_ELECTIONS    2
 
-static int find(const struct gb_node *node, uint64_t id)
+/* Returns the position of a member's report, or -1. */
+static int find_report(const struct gb_node *node, uint64_t id)
 {
     for (int i = 0; i < (int)GB_KV_MEMBERS_MAX; i++) {
         if (node->reports.list[i].id == id) {
@@ -33,7 +37,7 @@ static uint64_t lag_behind(const struct gb_node *node, uint64_t index)
 
 void gb_reports_greeted(struct gb_node *node, uint64_t id)
 {
-    int at = find(node, id);
+    int at = find_report(node, id);
     if (at >= 0) {
         node->reports.list[at].offered = (struct gb_quota){0, 0};
     }
@@ -44,8 +48,10 @@ void gb_reports_receive(struct gb_node *node, uint64_t from, const struct gb_mes
     if (gb_effect_find_member(&node->members, from) == NULL) {
         return;
     }
-    int at = find(node, from);
-    for (int i = 0; at < 0; i++) { /* this node has no report, so a place is free */
+    int at = find_report(node, from);
+    /* Take a slot that belongs to no member. There is one, because this node needs none for
+     * itself. */
+    for (int i = 0; at < 0; i++) {
         at = gb_effect_find_member(&node->members, node->reports.list[i].id) == NULL ? i : -1;
     }
     node->reports.list[at] = (struct gb_report){
@@ -69,7 +75,8 @@ static bool is_unreached(const struct gb_kv_reach *reach, uint64_t id)
     return found;
 }
 
-/* A connection is not enough: a member that sends reports must be heard, too. */
+/* A connection is not enough: a member whose format has reports counts as unreached unless it has a
+ * current report. */
 void gb_node_set_reach(struct gb_node *node, const struct gb_kv_reach *reach)
 {
     struct gb_message_reach *own = &node->reports.own_reach;
@@ -108,6 +115,7 @@ void gb_reports_turn(struct gb_node *node)
         uint64_t id = node->members.list[i].id;
         unsigned format = gb_contacts_format(node, id);
         if (id != node->id && format > 1 && is_connected(node, id) && !node->body.failed) {
+            /* Reports have a body only from format 3 on. */
             message.body =
                 format > 2 ? gb_codec_slice(&node->body) : (struct goblin_slice){NULL, 0};
             gb_node_send(node, id, &message);
@@ -117,7 +125,7 @@ void gb_reports_turn(struct gb_node *node)
 
 const struct gb_report *gb_reports_current(const struct gb_node *node, uint64_t id)
 {
-    int at = find(node, id);
+    int at = find_report(node, id);
     bool current = at >= 0 && is_connected(node, id) &&
                    node->now_ms - node->reports.list[at].heard_ms <
                        CURRENT_ELECTIONS * (int64_t)node->options.election_ms;
@@ -126,8 +134,9 @@ const struct gb_report *gb_reports_current(const struct gb_node *node, uint64_t 
 
 /* ---- the status ---------------------------------------------------------------------------- */
 
-static enum gb_kv_health health_of(const struct gb_node *node, const struct gb_kv_status *status,
-                                   unsigned i)
+/* Returns the health of another member, at position `i` of the status, as this node sees it. */
+static enum gb_kv_health peer_health(const struct gb_node *node, const struct gb_kv_status *status,
+                                     unsigned i)
 {
     uint64_t id = status->members.list[i].id;
     const struct gb_report *report = gb_reports_current(node, id);
@@ -139,11 +148,14 @@ static enum gb_kv_health health_of(const struct gb_node *node, const struct gb_k
         return GB_KV_HEALTH_UNREACHABLE;
     }
     if (report != NULL) {
+        /* A member that has checked an older membership than ours does not count as ready yet. */
         uint64_t checked = report->reach.members_index;
         bool behind = checked != 0 && checked < node->applied.members_index;
         bool ready = report->ready && !behind && (!leads || status->member_ready[i]);
         return ready ? GB_KV_HEALTH_GOOD : GB_KV_HEALTH_NOT_READY;
     }
+    /* There is no current report. A member of format 1 sends none, so only a leader knows its
+     * state. */
     if (status->member_ready[i] || id == status->leader) {
         return GB_KV_HEALTH_GOOD;
     }
@@ -153,25 +165,27 @@ static enum gb_kv_health health_of(const struct gb_node *node, const struct gb_k
     return leads ? GB_KV_HEALTH_NOT_READY : GB_KV_HEALTH_UNKNOWN;
 }
 
-static struct gb_kv_sighting sight_peer(const struct gb_node *node,
-                                        const struct gb_kv_status *status, unsigned i)
+/* Returns the health, lag and capacity of another member. A leader takes the lag from the match
+ * index, and other nodes from the member's report. */
+static struct gb_kv_sighting describe_peer(const struct gb_node *node,
+                                           const struct gb_kv_status *status, unsigned i)
 {
-    struct gb_kv_sighting sighting = {.health = health_of(node, status, i)};
-    int at = find(node, status->members.list[i].id);
+    struct gb_kv_sighting description = {.health = peer_health(node, status, i)};
+    int at = find_report(node, status->members.list[i].id);
     if (at >= 0) {
         const struct gb_report *report = &node->reports.list[at];
         bool current = gb_reports_current(node, report->id) != NULL;
-        sighting.has_lag = true;
-        sighting.lag = current ? report->lag : lag_behind(node, report->last_index);
-        sighting.capacity_keys = report->offered.keys;
-        sighting.capacity_bytes = report->offered.bytes;
-        sighting.reach = current ? report->reach.found : sighting.reach;
+        description.has_lag = true;
+        description.lag = current ? report->lag : lag_behind(node, report->last_index);
+        description.capacity_keys = report->offered.keys;
+        description.capacity_bytes = report->offered.bytes;
+        description.reach = current ? report->reach.found : description.reach;
     }
     if (status->role == GB_KV_LEADER) {
-        sighting.has_lag = true;
-        sighting.lag = lag_behind(node, status->match_index[i]);
+        description.has_lag = true;
+        description.lag = lag_behind(node, status->match_index[i]);
     }
-    return sighting;
+    return description;
 }
 
 void gb_reports_describe(const struct gb_node *node, struct gb_kv_status *status)
@@ -186,10 +200,11 @@ void gb_reports_describe(const struct gb_node *node, struct gb_kv_status *status
         .reach = node->reports.own_reach.found,
     };
     for (unsigned i = 0; i < status->members.count; i++) {
-        struct gb_kv_sighting *sighting = &status->sightings[i];
-        *sighting = status->members.list[i].id == node->id ? own : sight_peer(node, status, i);
-        if (sighting->health == GB_KV_HEALTH_GOOD && sighting->reach.misplaced != 0) {
-            sighting->health = GB_KV_HEALTH_MISADDRESSED;
+        struct gb_kv_sighting *description = &status->sightings[i];
+        *description =
+            status->members.list[i].id == node->id ? own : describe_peer(node, status, i);
+        if (description->health == GB_KV_HEALTH_GOOD && description->reach.misplaced != 0) {
+            description->health = GB_KV_HEALTH_MISADDRESSED;
         }
     }
 }

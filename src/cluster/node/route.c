@@ -1,4 +1,18 @@
-/* The way of a write: it waits, is decided here or forwarded to the leader, and is answered. */
+/*
+ * Routes writes and administrative calls, and delivers the responses of all calls.
+ *
+ * Problem: A write can arrive at any node, but only the leader can evaluate it, and the leader can
+ * change at any time.
+ *
+ * Method: A call waits in `waiting` or `urgent`. A follower forwards it to the leader (Raft thesis,
+ * section 6.2) and keeps it in `forwarded`. A leader evaluates it and keeps it in `proposed` until
+ * its entry is applied. A call that certainly has not been written returns to its queue. A call
+ * that reaches its deadline gets an error.
+ *
+ * Invariants: A call is in at most one queue, and gets one response. A forwarded call is not
+ * forwarded further. A write that may have been committed is never repeated here; if its outcome
+ * cannot be determined, its status is GB_KV_EUNKNOWN.
+ */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -8,8 +22,9 @@
 #include "cluster/node/consensus.h"
 #include "cluster/node/slice.h"
 
+/* A leader counts as live for this many heartbeat intervals after its last message. */
 #define LIVE_HEARTBEATS 3
-#define CALL_BYTES      512u /* that a call from another node counts for, besides its request */
+#define CALL_BYTES      512u /* charged for a call from another node, in addition to its request */
 
 void gb_route_push(struct gb_calls *calls, struct gb_call *call)
 {
@@ -18,7 +33,7 @@ void gb_route_push(struct gb_calls *calls, struct gb_call *call)
     calls->last = call;
 }
 
-/* `before` is the call's predecessor; NULL: it is the first. */
+/* Removes a call from a queue. `before` is its predecessor, or NULL if it is the first. */
 static void unlink_call(struct gb_calls *calls, struct gb_call *before, const struct gb_call *call)
 {
     *(before != NULL ? &before->next : &calls->first) = call->next;
@@ -39,9 +54,10 @@ void gb_route_wait(struct gb_node *node, struct gb_call *call)
     gb_route_push(call->kind == GB_CALL_WRITE ? &node->waiting : &node->urgent, call);
 }
 
-/* ---- answers ------------------------------------------------------------------------------- */
+/* ---- responses ------------------------------------------------------------------------------ */
 
-static void answer_guest(struct gb_node *node, struct gb_call *call)
+/* Sends the response to the node that forwarded the call, and frees the call. */
+static void respond_to_peer(struct gb_node *node, struct gb_call *call)
 {
     const struct gb_message message = {
         .type = GB_MESSAGE_FORWARDED, .id = call->ticket, .body = gb_codec_slice(&call->response)};
@@ -58,7 +74,7 @@ void gb_route_answer(struct gb_node *node, struct gb_call *call)
 {
     gb_call_stamp(call, node->applied.state.version, node->leader);
     if (call->from != 0) {
-        answer_guest(node, call);
+        respond_to_peer(node, call);
         return;
     }
     int status = gb_call_status(call);
@@ -85,7 +101,7 @@ void gb_route_end_attempt(struct gb_node *node, struct gb_call *call)
     }
 }
 
-/* The explanation travels as the value of a result. */
+/* The explanation is sent as the value of a result. */
 void gb_route_explain(struct gb_node *node, struct gb_call *call, int status, const char *why)
 {
     const struct gb_kv_result result = {.value = {why, strlen(why)}};
@@ -94,7 +110,8 @@ void gb_route_explain(struct gb_node *node, struct gb_call *call, int status, co
     gb_route_answer(node, call);
 }
 
-static void expire(struct gb_node *node, struct gb_calls *calls, int64_t now_ms, int status)
+/* Responds with `status` to the calls in one queue that have reached their deadline. */
+static void expire_queue(struct gb_node *node, struct gb_calls *calls, int64_t now_ms, int status)
 {
     struct gb_calls all = *calls;
     *calls = (struct gb_calls){.first = NULL};
@@ -109,8 +126,8 @@ static void expire(struct gb_node *node, struct gb_calls *calls, int64_t now_ms,
 
 void gb_route_expire(struct gb_node *node, int64_t now_ms)
 {
-    /* The answer of a leader that has been replaced comes at once, if it can be reached, or
-     * never. */
+    /* A replaced leader responds at once if it can be reached, and otherwise never. So shorten the
+     * deadlines of the calls that were forwarded in an earlier term. */
     const struct gb_node_host *host = &node->options.host;
     for (struct gb_call *call = node->forwarded.first; call != NULL; call = call->next) {
         int64_t soon_ms = node->now_ms + LIVE_HEARTBEATS * gb_node_heartbeat_ms(node);
@@ -118,29 +135,32 @@ void gb_route_expire(struct gb_node *node, int64_t now_ms)
             call->deadline_ms = host->can_send(host->arg, call->to) ? soon_ms : node->now_ms;
         }
     }
+    /* The read cache belongs to the first long call, and must not outlive it. */
     const struct gb_call *long_call = node->slices.long_calls.first;
     if (long_call != NULL && long_call->deadline_ms <= now_ms) {
         gb_slice_clear_cache(node);
     }
-    expire(node, &node->slices.long_calls, now_ms, GB_KV_EUNAVAILABLE);
-    expire(node, &node->waiting, now_ms, GB_KV_EUNAVAILABLE);
-    expire(node, &node->urgent, now_ms, GB_KV_EUNAVAILABLE);
-    expire(node, &node->uploads, now_ms, -EAGAIN);
-    expire(node, &node->reads.unconfirmed, now_ms, GB_KV_EUNAVAILABLE);
-    expire(node, &node->reads.unapplied, now_ms, GB_KV_EUNAVAILABLE);
-    expire(node, &node->pending, now_ms, GB_KV_EUNAVAILABLE);
-    expire(node, &node->decided, now_ms, GB_KV_EUNKNOWN);
-    expire(node, &node->forwarded, now_ms, GB_KV_EUNKNOWN);
+    expire_queue(node, &node->slices.long_calls, now_ms, GB_KV_EUNAVAILABLE);
+    expire_queue(node, &node->waiting, now_ms, GB_KV_EUNAVAILABLE);
+    expire_queue(node, &node->urgent, now_ms, GB_KV_EUNAVAILABLE);
+    expire_queue(node, &node->uploads, now_ms, -EAGAIN);
+    expire_queue(node, &node->reads.unconfirmed, now_ms, GB_KV_EUNAVAILABLE);
+    expire_queue(node, &node->reads.unapplied, now_ms, GB_KV_EUNAVAILABLE);
+    expire_queue(node, &node->pending, now_ms, GB_KV_EUNAVAILABLE);
+    expire_queue(node, &node->decided, now_ms, GB_KV_EUNKNOWN);
+    expire_queue(node, &node->forwarded, now_ms, GB_KV_EUNKNOWN);
 }
 
-/* A call is written if the committed entry at its index is of its term. It never will be if that
- * entry, or one before it, is of a later term. A node without data answers at the commit. */
+/* A call has been written if the committed entry at its index has its term (Log Matching Property;
+ * Raft paper, section 5.3). It will never be written if that entry, or an earlier committed one,
+ * has a later term; it can then be retried. A damaged node applies nothing, so it responds at the
+ * commit. */
 void gb_route_settle(struct gb_node *node)
 {
-    uint64_t settled = node->damaged ? node->commit : node->applied.index;
+    uint64_t final_index = node->damaged ? node->commit : node->applied.index;
     while (node->decided.first != NULL && !node->failed) {
         struct gb_call *call = node->decided.first;
-        uint64_t index = gb_min(call->index, settled);
+        uint64_t index = gb_min(call->index, final_index);
         uint64_t term = gb_journal_term(&node->journal, index);
         if (index < call->index && term <= call->term) {
             return;
@@ -149,7 +169,8 @@ void gb_route_settle(struct gb_node *node)
         if (term == call->term) {
             gb_route_answer(node, call);
         } else if (term == 0) {
-            gb_route_refuse(node, call, GB_KV_EUNKNOWN); /* a copy has skipped it */
+            /* A copy has skipped the entry, so its term is unknown. */
+            gb_route_refuse(node, call, GB_KV_EUNKNOWN);
         } else {
             gb_route_wait(node, call);
         }
@@ -166,7 +187,7 @@ bool gb_route_has_leader(struct gb_node *node)
            host->is_connected(host->arg, node->leader);
 }
 
-static void forward(struct gb_node *node, struct gb_call *call)
+static void forward_call(struct gb_node *node, struct gb_call *call)
 {
     call->ticket = node->next_id++;
     call->to = node->leader;
@@ -177,28 +198,31 @@ static void forward(struct gb_node *node, struct gb_call *call)
     gb_route_push(&node->forwarded, call);
 }
 
-static void pass_on(struct gb_node *node, struct gb_calls *calls)
+/* Forwards the calls of a queue to the leader, as far as possible. Refuses those that must not be
+ * forwarded, and those that the leader's message format cannot express. */
+static void forward_queue(struct gb_node *node, struct gb_calls *calls)
 {
     const struct gb_node_host *host = &node->options.host;
     struct gb_calls all = *calls;
-    bool led = all.first != NULL && gb_route_has_leader(node);
+    bool has_leader = all.first != NULL && gb_route_has_leader(node);
     *calls = (struct gb_calls){.first = NULL};
     for (struct gb_call *call = NULL; (call = gb_route_pop(&all)) != NULL;) {
-        if (call->from != 0 || (call->leader_only && led)) {
+        if (call->from != 0 || (call->leader_only && has_leader)) {
             gb_route_refuse(node, call, GB_KV_ENOTLEADER);
-        } else if (led && call->format > node->view->leader_format) {
+        } else if (has_leader && call->format > node->view->leader_format) {
             gb_route_refuse(node, call, -ENOTSUP);
-        } else if (led && node->now_ms >= call->not_before_ms &&
+        } else if (has_leader && node->now_ms >= call->not_before_ms &&
                    host->can_send(host->arg, node->leader)) {
-            forward(node, call);
+            forward_call(node, call);
         } else {
             gb_route_push(calls, call);
         }
     }
 }
 
-/* Administration needs no room: it may be what relieves a full journal. */
-static void decide_urgent(struct gb_node *node)
+/* Handles the administrative calls and parts that can proceed, at a leader. Administrative calls do
+ * not wait for space, because they may be the remedy for a full journal. */
+static void evaluate_urgent(struct gb_node *node)
 {
     struct gb_calls all = node->urgent;
     node->urgent = (struct gb_calls){.first = NULL};
@@ -214,20 +238,22 @@ static void decide_urgent(struct gb_node *node)
     }
 }
 
-static bool can_decide(struct gb_node *node, const struct gb_call *call)
+static bool can_evaluate(struct gb_node *node, const struct gb_call *call)
 {
     return call != NULL && gb_propose_can_decide(node) &&
            gb_parts_has_room(node, call->request.len);
 }
 
-/* It goes before the other writes, which could take all the room in every turn. */
+/* Gives the first long call another attempt if it is a write, or requeues it if this node is no
+ * longer evaluating. Returns whether it did either. It runs before the other writes, which could
+ * otherwise take all the space in every tick. */
 static bool resume_long_write(struct gb_node *node)
 {
     const struct gb_call *call = node->slices.long_calls.first;
     if (call == NULL || call->kind != GB_CALL_WRITE) {
         return false;
     }
-    if (can_decide(node, call)) {
+    if (can_evaluate(node, call)) {
         gb_slice_resume(node, gb_propose_call);
     } else if (!gb_propose_is_deciding(node)) {
         gb_slice_resume(node, gb_route_wait);
@@ -241,13 +267,13 @@ bool gb_route_turn(struct gb_node *node)
 {
     bool more = resume_long_write(node);
     if (!gb_node_leads(node)) {
-        pass_on(node, &node->urgent);
-        pass_on(node, &node->waiting);
+        forward_queue(node, &node->urgent);
+        forward_queue(node, &node->waiting);
         return more;
     }
-    decide_urgent(node);
+    evaluate_urgent(node);
     gb_slice_begin(node, GB_SLICE_US);
-    while (can_decide(node, node->waiting.first)) {
+    while (can_evaluate(node, node->waiting.first)) {
         struct gb_call *call = gb_route_pop(&node->waiting);
         if (call->kind == GB_CALL_PART) {
             gb_parts_call(node, call);
@@ -261,7 +287,10 @@ bool gb_route_turn(struct gb_node *node)
     return more;
 }
 
-static void take_guest(struct gb_node *node, uint64_t from, const struct gb_message *message)
+/* Accepts a call that another node has forwarded. Such calls may take window_bytes of memory;
+ * administrative calls and parts are accepted up to twice that. */
+static void receive_forwarded_call(struct gb_node *node, uint64_t from,
+                                   const struct gb_message *message)
 {
     struct gb_call *call = calloc(1, sizeof(*call));
     if (call == NULL) {
@@ -275,13 +304,16 @@ static void take_guest(struct gb_node *node, uint64_t from, const struct gb_mess
     call->ticket = message->id;
     node->guest_bytes += CALL_BYTES + call->request.len;
     if (rc < 0) {
-        gb_route_refuse(node, call, rc == -EBUSY ? GB_KV_ENOTLEADER : rc); /* that is retried */
+        /* Report overload as GB_KV_ENOTLEADER, which makes the sender retry. */
+        gb_route_refuse(node, call, rc == -EBUSY ? GB_KV_ENOTLEADER : rc);
     } else {
         gb_node_call(node, call);
     }
 }
 
-static void take_answer(struct gb_node *node, const struct gb_message *message)
+/* Completes a call that this node has forwarded, or requeues it if the receiver refused it with
+ * GB_KV_ENOTLEADER. The response is ignored if the call has expired. */
+static void receive_response(struct gb_node *node, const struct gb_message *message)
 {
     struct gb_call *before = NULL;
     struct gb_call *call = node->forwarded.first;
@@ -307,8 +339,8 @@ static void take_answer(struct gb_node *node, const struct gb_message *message)
 void gb_route_receive(struct gb_node *node, uint64_t from, const struct gb_message *message)
 {
     if (message->type == GB_MESSAGE_FORWARD) {
-        take_guest(node, from, message);
+        receive_forwarded_call(node, from, message);
     } else {
-        take_answer(node, message);
+        receive_response(node, message);
     }
 }

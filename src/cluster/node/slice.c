@@ -1,17 +1,19 @@
 /*
- * Time slices: the bound on the client work of one turn.
+ * Limits the client work of one tick with time slices.
  *
- * The node's thread also sends heartbeats and votes, so clients must not keep it. Each kind of work
- * (applying, deciding, reading) gets one slice a turn, does at least one item, and leaves the rest
- * to the next turn.
+ * Problem: The node's thread also sends heartbeats and votes, so clients must not occupy it for
+ * long. Even one call can take too long: a range or a transaction may read thousands of values from
+ * the disk, and its response must show the data at one moment.
  *
- * One call can be too long by itself: a range or a transaction reads thousands of values from the
- * disk, and its answer must show one moment. When an attempt has waited a slice for the disk, it is
- * undone and the call joins the queue of long calls. The first of them gets another attempt in each
- * turn. The values that it has read are cached by key and version, so each attempt gets further,
- * and the last one runs from start to end between two entries. Short calls overtake long ones.
+ * Method: Each kind of work (applying, evaluating, reading) gets one slice per tick, handles at
+ * least one item, and leaves the rest to the next tick. When an attempt at a call has waited a
+ * whole slice for the disk, it is undone and the call joins the queue of *long calls*. The first
+ * long call gets another attempt in each tick. The values that it reads are cached by key and
+ * version, so each attempt gets further, and the last one runs from start to end between two
+ * entries. Short calls overtake long ones.
  *
- * Invariant: only the first long call adds to the cache, which is emptied when that call leaves.
+ * Invariants: Only the first long call adds to the cache, which is emptied when that call leaves
+ * the queue for the last time.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -24,7 +26,7 @@
 #define CACHE_BYTES (2 * (uint64_t)GB_KV_BYTES_MAX)
 
 struct gb_cached_value {
-    struct gb_key_entry entry; /* first */
+    struct gb_key_entry entry; /* must be the first member */
     LIST_ENTRY(gb_cached_value) link;
     uint64_t version;
     size_t size; /* of this allocation */
@@ -50,12 +52,13 @@ bool gb_slice_is_over(const struct gb_node *node)
 
 /* ---- the cache ----------------------------------------------------------------------------- */
 
-static struct gb_cached_value *find(const struct gb_read_cache *cache, struct goblin_slice key)
+static struct gb_cached_value *find_cached(const struct gb_read_cache *cache,
+                                           struct goblin_slice key)
 {
     return (struct gb_cached_value *)(void *)gb_key_table_find(&cache->table, key);
 }
 
-static void drop(struct gb_read_cache *cache, struct gb_cached_value *cached)
+static void drop_cached(struct gb_read_cache *cache, struct gb_cached_value *cached)
 {
     gb_key_table_remove(&cache->table, &cached->entry);
     LIST_REMOVE(cached, link);
@@ -69,7 +72,7 @@ void gb_slice_clear_cache(struct gb_node *node)
     for (struct gb_cached_value *at = LIST_FIRST(&cache->values), *next = NULL; at != NULL;
          at = next) {
         next = LIST_NEXT(at, link);
-        drop(cache, at);
+        drop_cached(cache, at);
     }
     GB_ASSERT(cache->bytes == 0);
 }
@@ -84,11 +87,13 @@ static struct goblin_slice copy_to(unsigned char **at, struct goblin_slice from)
     return copy;
 }
 
-static int add(struct gb_read_cache *cache, const struct gb_effect *put, bool with_value)
+/* Copies an object into the cache, replacing any older copy. Returns GOBLIN_OK, -EBUSY if the cache
+ * is full, or -ENOMEM. */
+static int add_cached(struct gb_read_cache *cache, const struct gb_effect *put, bool with_value)
 {
-    struct gb_cached_value *older = find(cache, put->key);
+    struct gb_cached_value *older = find_cached(cache, put->key);
     if (older != NULL) {
-        drop(cache, older);
+        drop_cached(cache, older);
     }
     size_t size = sizeof(*older) + put->key.len + put->meta.len + put->value.len;
     if (cache->bytes + size > CACHE_BYTES) {
@@ -125,11 +130,12 @@ int gb_slice_read(struct gb_node *node, struct goblin_slice key, const struct go
                   bool with_value, struct gb_effect *put)
 {
     struct gb_slices *slices = &node->slices;
-    /* A stored answer can change and keep its version. A call reads only its own. */
+    /* Bypass the cache for a stored response, which can change without a new version. A call reads
+     * only its own response, so this takes little time. */
     if (gb_kv_is_internal(key)) {
         return gb_data_read(&node->data, key, with_value, put);
     }
-    const struct gb_cached_value *cached = find(&slices->cache, key);
+    const struct gb_cached_value *cached = find_cached(&slices->cache, key);
     if (cached != NULL && cached->version == info->version &&
         (cached->value.data != NULL || !with_value)) {
         *put = (struct gb_effect){.kind = GB_EFFECT_PUT,
@@ -150,7 +156,7 @@ int gb_slice_read(struct gb_node *node, struct goblin_slice key, const struct go
     }
     slices->waited_us += took_us;
     return rc == GOBLIN_OK && slices->attempt == GB_ATTEMPT_RESUMED
-               ? add(&slices->cache, put, with_value)
+               ? add_cached(&slices->cache, put, with_value)
                : rc;
 }
 
@@ -159,6 +165,7 @@ void gb_slice_postpone(struct gb_node *node, struct gb_call *call)
     struct gb_slices *slices = &node->slices;
     struct gb_calls *calls = &slices->long_calls;
     gb_codec_free(&call->response);
+    /* A resumed call returns to the front of the queue, because the cache holds its values. */
     if (slices->attempt == GB_ATTEMPT_RESUMED && calls->first != NULL) {
         call->next = calls->first;
         calls->first = call;
@@ -168,7 +175,9 @@ void gb_slice_postpone(struct gb_node *node, struct gb_call *call)
     slices->attempt = GB_ATTEMPT_FIRST;
 }
 
-/* Under lasting overload, each call would begin just before its deadline, and none would finish. */
+/* Refuses the first long calls while they have less than half of their timeout left, except for the
+ * last call in the queue. Otherwise, under lasting overload, each call would start just before its
+ * deadline and none would finish. */
 static void shed_load(struct gb_node *node)
 {
     struct gb_calls *calls = &node->slices.long_calls;
@@ -183,7 +192,7 @@ void gb_slice_resume(struct gb_node *node, void (*attempt)(struct gb_node *, str
     struct gb_slices *slices = &node->slices;
     slices->attempt = GB_ATTEMPT_RESUMED;
     attempt(node, gb_route_pop(&slices->long_calls));
-    if (slices->attempt == GB_ATTEMPT_RESUMED) { /* it was not postponed again */
+    if (slices->attempt == GB_ATTEMPT_RESUMED) { /* the call was not postponed again */
         slices->attempt = GB_ATTEMPT_FIRST;
         gb_slice_clear_cache(node);
         shed_load(node);

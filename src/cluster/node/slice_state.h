@@ -1,4 +1,4 @@
-/* The state of slice.c. */
+/* The state of slice.c, and the queue type for calls. */
 #ifndef GB_CLUSTER_SLICE_STATE_H
 #define GB_CLUSTER_SLICE_STATE_H
 
@@ -7,6 +7,7 @@
 #include "cluster/store/key_table.h"
 #include "cluster/wire/call.h"
 
+/* A FIFO queue of calls, linked through their `next` fields. */
 struct gb_calls {
     struct gb_call *first;
     struct gb_call *last;
@@ -21,13 +22,13 @@ struct gb_read_cache {
 
 enum gb_attempt {
     GB_ATTEMPT_FIRST,
-    GB_ATTEMPT_RESUMED, /* of the first long call, which is not in the queue meanwhile */
+    GB_ATTEMPT_RESUMED, /* an attempt of the first long call, which has left the queue for it */
 };
 
 struct gb_slices {
     int64_t until_us; /* the end of the current slice */
     enum gb_attempt attempt;
-    int64_t waited_us; /* for the disk, in this attempt */
+    int64_t waited_us; /* the time that this attempt has spent on disk reads */
     struct gb_calls long_calls;
     struct gb_read_cache cache;
 };
