@@ -2,6 +2,7 @@
  * Functions shared by the files of a lane. The caller holds the lane's lock, unless noted.
  *
  *     lane.c          write blocks, records and summaries
+ *     lane_header.c   the second header of a new segment
  *     lane_space.c    when to switch segments; waiting for the cleaner
  *     lane_nowait.c   appends that must not wait
  *     lane_sync.c     finished writes, syncs, and reads from write blocks
@@ -58,6 +59,17 @@ void gb_lane_advance(struct gb_lane *lane, struct gb_segment *segment);
 /* Closes the open segment for appends, if there is one: appends the rest of its summary and submits
  * its last block. The footer is written later (footers.h). Returns 0 or an error. */
 int gb_lane_seal(struct gb_lane *lane);
+
+/* Writes the second header of a new segment and waits for it, so that either header protects all
+ * later records. If the device fails the write, the segment is failing and the next append switches
+ * to another. During an outage the header is also synced, so that segments are not used up for
+ * records that cannot become durable. Returns 0, except after a resource error, which frees the
+ * segment again. */
+int gb_lane_write_second_header(struct gb_lane *lane);
+
+/* Submits the second header without waiting, in a block of its own. Its serial precedes those of
+ * the segment's records, so a caller that waits for a record also waits for the header. */
+void gb_lane_submit_second_header(struct gb_lane *lane);
 
 /* Opens a new segment, leaving as many free ones as `claim` requires. With `nowait`, which needs
  * lane->header to be free, it returns -EAGAIN rather than wait for the device. */
