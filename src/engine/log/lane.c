@@ -148,9 +148,9 @@ static struct gb_write_block *find_free_block(struct gb_lane *lane)
     return spare;
 }
 
-/* Starts a new current block. Prefers a free block that has memory, then allocates memory, and
- * otherwise waits for a write to finish. Returns 0, -ENOMEM or the queue's error. */
-static int start_next_block(struct gb_lane *lane)
+/* Finds a free block that has memory. Allocates memory if necessary, and otherwise waits for a
+ * write to finish. Returns 0, -ENOMEM or the queue's error. */
+static int await_free_block(struct gb_lane *lane, struct gb_write_block **out)
 {
     for (;;) {
         struct gb_write_block *spare = find_free_block(lane);
@@ -159,7 +159,7 @@ static int start_next_block(struct gb_lane *lane)
             spare = find_free_block(lane);
         }
         if (spare != NULL && (spare->data != NULL || allocate_block(lane, spare) == 0)) {
-            start_block(lane, spare);
+            *out = spare;
             return 0;
         }
         if (spare != NULL && lane->queue->io->ops->queue_in_flight(lane->queue) == 0) {
@@ -170,6 +170,17 @@ static int start_next_block(struct gb_lane *lane)
             return rc;
         }
     }
+}
+
+/* Starts a new current block. Errors: as await_free_block. */
+static int start_next_block(struct gb_lane *lane)
+{
+    struct gb_write_block *block = NULL;
+    int rc = await_free_block(lane, &block);
+    if (rc == 0) {
+        start_block(lane, block);
+    }
+    return rc;
 }
 
 /* Submits a write. This counts as a stall only if the backend's submit blocks. Otherwise it must
@@ -398,13 +409,19 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
     GB_ASSERT_LOCKED(&lane->lock);
     GB_DEV_ASSERT(lane->segment == NULL);
     struct goblin *store = lane->store;
+    /* Get the block for the first header now, so that no segment is left open without one. */
+    struct gb_write_block *first = NULL;
+    int rc = await_free_block(lane, &first);
+    if (rc < 0) {
+        return rc;
+    }
     const struct gb_taking taking = {
         .lane = lane->number,
         .generation = gb_store_next_sequence(store),
         .reserve = gb_lane_reserve_segments(store, claim),
         .at_hand = nowait,
     };
-    int rc = -EIO;
+    rc = -EIO;
     gb_lane_stall_begin(lane);
     for (unsigned tries = 0; rc < 0 && !gb_error_is_resource(rc) && tries < GB_DRIVE_FAILURES_MAX;
          tries++) {
@@ -436,6 +453,7 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
     /* The first header is written with the first records. */
     unsigned char block[GB_BLOCK];
     gb_headers_encode(&store->segments, lane->segment, block);
+    start_block(lane, first);
     return append_bytes(lane, block, sizeof(block));
 }
 
@@ -458,7 +476,8 @@ static void stamp_header(struct gb_lane *lane, struct gb_append *append, uint64_
     }
 }
 
-/* Appends the gathered summary entries as a SUMMARY record, and lists it in the footer. */
+/* Appends the gathered summary entries as a SUMMARY record, and lists it in the footer. After an
+ * error the entries are dropped, and the segment must get no footer. */
 static int append_summary(struct gb_lane *lane)
 {
     if (lane->summary_len == 0) {
@@ -471,15 +490,16 @@ static int append_summary(struct gb_lane *lane)
     };
     GB_ASSERT(lane->footer.piece_count < GB_PIECES_MAX);
     int rc = append_record(lane, &piece);
-    if (rc < 0) {
-        return rc;
+    if (rc == 0) {
+        stamp_header(lane, &piece, gb_store_next_sequence(lane->store));
+        lane->footer.pieces[lane->footer.piece_count++] = (uint32_t)(piece.offset >> 3);
+        lane->footer.record_count += lane->summary_count;
+    } else if (piece.first != NULL) {
+        gb_lane_cancel(lane, &piece);
     }
-    stamp_header(lane, &piece, gb_store_next_sequence(lane->store));
-    lane->footer.pieces[lane->footer.piece_count++] = (uint32_t)(piece.offset >> 3);
-    lane->footer.record_count += lane->summary_count;
     lane->summary_len = 0;
     lane->summary_count = 0;
-    return 0;
+    return rc;
 }
 
 /* Adds a committed record to the summary, and appends a SUMMARY record once enough has gathered. */
@@ -506,8 +526,9 @@ int gb_lane_seal(struct gb_lane *lane)
     int rc = failing ? 0 : append_summary(lane);
     if (lane->current != NULL && failing) {
         gb_lane_detach(lane, lane->current);
-    } else if (lane->current != NULL && rc == 0) {
-        rc = gb_lane_submit(lane, lane->current);
+    } else if (lane->current != NULL) {
+        int submitted = gb_lane_submit(lane, lane->current);
+        rc = rc < 0 ? rc : submitted;
     }
     segment->used_bytes = lane->position;
     sealing->segment = segment;
@@ -621,8 +642,8 @@ uint64_t gb_lane_commit(struct gb_lane *lane, struct gb_append *append, uint64_t
     write_early(lane, append);
     gb_segment_count_laid(lane->segment, &append->record);
     uint64_t serial = lane->current != NULL ? lane->current->serial : lane->next_serial - 1;
-    /* gb_lane_begin made space for the summary, so an error here comes from the device. The segment
-     * then gets no footer, and recovery scans it. */
+    /* gb_lane_begin made space for the summary, so an error here comes from the device or from a
+     * lack of memory. The segment then gets no footer, and recovery scans it. */
     lane->summary_failed |= add_to_summary(lane, append) < 0;
     return serial;
 }

@@ -30,6 +30,10 @@
 
 void gb_lane_detach(struct gb_lane *lane, struct gb_write_block *block)
 {
+    if (block == lane->current) {
+        lane->position = block->offset + gb_align_up(block->fill, GB_BLOCK);
+        lane->current = NULL;
+    }
     struct gb_rescue *rescue = lane->spare_rescue;
     lane->spare_rescue = NULL;
     if (rescue == NULL) {
@@ -60,10 +64,6 @@ void gb_lane_detach(struct gb_lane *lane, struct gb_write_block *block)
     *at = rescue;
     block->data = NULL;
     block->state = GB_WRITE_FREE;
-    if (block == lane->current) {
-        lane->position = block->offset + gb_align_up(block->fill, GB_BLOCK);
-        lane->current = NULL;
-    }
 }
 
 void gb_lane_rescue_fini(struct gb_lane *lane)
