@@ -43,7 +43,8 @@ int gb_writer_grow_extents(struct goblin_writer *writer, uint32_t count)
         return 0;
     }
     uint64_t capacity = gb_max(gb_max(8, need), 2 * (uint64_t)writer->extent_capacity);
-    if (capacity * GB_EXTENT_SIZE > gb_lane_inline_max(writer->store)) {
+    capacity = gb_min(capacity, gb_lane_inline_max(writer->store) / GB_EXTENT_SIZE);
+    if (need > capacity) {
         return GOBLIN_ETOOBIG;
     }
     unsigned char *extents = realloc(writer->extents, (size_t)capacity * GB_EXTENT_SIZE);
