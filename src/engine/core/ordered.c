@@ -228,7 +228,9 @@ bool gb_ordered_give_up(struct goblin *store)
         return false;
     }
     (void)pthread_mutex_lock(&ordered->building);
-    free_dropped_tree(store);
+    if (state_of(ordered) == GB_ORDERED_GIVEN_UP) { /* unless another thread has begun a build */
+        free_dropped_tree(store);
+    }
     (void)pthread_mutex_unlock(&ordered->building);
     return true;
 }
