@@ -53,9 +53,7 @@ struct gb_bucket *gb_index_grow_take(struct gb_index *index)
         node = index->end - index->free_node;
         struct gb_bucket *next = gb_index_next(index, node);
         index->free_node = next == NULL ? 0 : (uint64_t)(index->end - next);
-    } else if (nodes < GB_WORD_NODE_MAX &&
-               nodes + atomic_load_explicit(&index->buckets, memory_order_relaxed) <
-                   index->max_buckets) {
+    } else if (nodes < GB_WORD_NODE_MAX && nodes + index->claimed < index->max_buckets) {
         node = index->end - (nodes + 1);
         atomic_store_explicit(&index->nodes, nodes + 1, memory_order_relaxed);
     }
