@@ -273,6 +273,22 @@ static int visit_piece(const struct gb_segment_reader *reader, const unsigned ch
     return 0;
 }
 
+/* Returns 0 if all entries decode and name records within the segment, or else GOBLIN_ECORRUPT. */
+static int check_entries(const struct gb_segment_reader *reader, const unsigned char *entries,
+                         uint64_t len)
+{
+    for (uint64_t at = 0; at < len;) {
+        struct gb_entry entry;
+        int n = gb_entry_decode(&entry, entries + at, len - at);
+        if (n < 0 || entry.place >= reader->segment_bytes ||
+            gb_record_inline_len(&entry.record) > reader->segment_bytes - entry.place) {
+            return GOBLIN_ECORRUPT;
+        }
+        at += (uint64_t)n;
+    }
+    return 0;
+}
+
 /* Reads and verifies the payload of the SUMMARY record at `offset`. The caller frees *entries, even
  * after an error. */
 static int load_piece(struct gb_segment_reader *reader, uint64_t offset, unsigned char **entries,
@@ -295,7 +311,8 @@ static int load_piece(struct gb_segment_reader *reader, uint64_t offset, unsigne
     if (*entries == NULL) {
         return -ENOMEM;
     }
-    return gb_segment_reader_payload(reader, layout.payload_offset, layout.payload_len, *entries);
+    rc = gb_segment_reader_payload(reader, layout.payload_offset, layout.payload_len, *entries);
+    return rc < 0 ? rc : check_entries(reader, *entries, *len);
 }
 
 /* Returns whether `rc` means that a footer or summary is corrupt or in a bad block, so that only a
