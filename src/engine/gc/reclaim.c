@@ -409,12 +409,14 @@ static int on_live_record(void *arg, const struct gb_entry *entry)
 
 /* ---- objects missing from the victim's list of records -------------------------------------- */
 
-#define UNLISTED_BYTES (64 * GB_KIB) /* buffer for the keys that are collected at a time */
+#define UNLISTED_BYTES (32 * GB_KIB) /* keys are moved once this many bytes of them have gathered */
 
 struct unlisted {
     const struct reclaim *reclaim;
     unsigned char *bytes; /* each key as a uint32_t length followed by its bytes */
     size_t len;
+    size_t capacity;
+    int error;
 };
 
 /* Index visitor: adds the item's key to the list if the object has a part in the victim. */
@@ -424,12 +426,22 @@ static void collect_unlisted_key(void *arg, struct gb_locked *locked, struct gb_
     struct unlisted *unlisted = arg;
     uint32_t slot = unlisted->reclaim->victim.segment->slot;
     uint32_t key_len = gb_item_key_len(item);
-    if (gb_relocate_is_in(item, slot) &&
-        unlisted->len + sizeof(key_len) + key_len <= UNLISTED_BYTES) {
-        memcpy(unlisted->bytes + unlisted->len, &key_len, sizeof(key_len));
-        memcpy(unlisted->bytes + unlisted->len + sizeof(key_len), gb_item_key(item), key_len);
-        unlisted->len += sizeof(key_len) + key_len;
+    if (!gb_relocate_is_in(item, slot)) {
+        return;
     }
+    const size_t len = unlisted->len + sizeof(key_len) + key_len;
+    if (len > unlisted->capacity) {
+        unsigned char *bytes = realloc(unlisted->bytes, len + UNLISTED_BYTES);
+        if (bytes == NULL) {
+            unlisted->error = -ENOMEM;
+            return;
+        }
+        unlisted->bytes = bytes;
+        unlisted->capacity = len + UNLISTED_BYTES;
+    }
+    memcpy(unlisted->bytes + unlisted->len, &key_len, sizeof(key_len));
+    memcpy(unlisted->bytes + unlisted->len + sizeof(key_len), gb_item_key(item), key_len);
+    unlisted->len = len;
 }
 
 static int move_unlisted_keys(struct reclaim *reclaim, const struct unlisted *unlisted,
@@ -451,10 +463,7 @@ static int move_unlisted_keys(struct reclaim *reclaim, const struct unlisted *un
 static int move_unlisted_objects(struct reclaim *reclaim)
 {
     struct goblin *store = reclaim->store;
-    struct unlisted unlisted = {.reclaim = reclaim, .bytes = malloc(UNLISTED_BYTES)};
-    if (unlisted.bytes == NULL) {
-        return -ENOMEM;
-    }
+    struct unlisted unlisted = {.reclaim = reclaim};
     uint64_t cursor = 0;
     uint64_t count = 0;
     int rc = 0;
@@ -462,8 +471,8 @@ static int move_unlisted_objects(struct reclaim *reclaim)
         unlisted.len = 0;
         do {
             gb_index_scan_bucket(store->index, &cursor, collect_unlisted_key, &unlisted);
-        } while (cursor != 0 && unlisted.len < UNLISTED_BYTES / 2);
-        rc = move_unlisted_keys(reclaim, &unlisted, &count);
+        } while (cursor != 0 && unlisted.len < UNLISTED_BYTES);
+        rc = unlisted.error < 0 ? unlisted.error : move_unlisted_keys(reclaim, &unlisted, &count);
     } while (rc == 0 && cursor != 0);
     free(unlisted.bytes);
     gb_store_log(store, GOBLIN_LOG_WARN, "segment %u: %llu objects were missing from its summary",
