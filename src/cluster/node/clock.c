@@ -191,7 +191,12 @@ void gb_clock_compare(struct gb_node *node)
         node->clock.ahead_ms += behind_ms;
         behind_ms = 0;
     }
-    int64_t offset_ms = behind_ms > 0 ? behind_ms : ahead_ms > 0 ? -ahead_ms : 0;
+    int64_t offset_ms = 0;
+    if (behind_ms > 0) {
+        offset_ms = behind_ms;
+    } else if (ahead_ms > 0) {
+        offset_ms = -ahead_ms;
+    }
     /* `left_ms` is 0 if no majority is live. */
     if (left_ms != 0) {
         node->clock.majority_offset_ms = stable_offset(node->clock.majority_offset_ms, offset_ms);

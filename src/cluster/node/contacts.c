@@ -133,8 +133,11 @@ static const struct gb_contact *latest_contact(const struct gb_node *node, uint6
 
 unsigned gb_contacts_format(const struct gb_node *node, uint64_t id)
 {
+    if (id == node->id) {
+        return GB_MESSAGE_FORMAT;
+    }
     const struct gb_contact *contact = latest_contact(node, id);
-    return id == node->id ? GB_MESSAGE_FORMAT : contact != NULL ? contact->sender.format : 1;
+    return contact != NULL ? contact->sender.format : 1;
 }
 
 bool gb_contacts_is_excluded(const struct gb_node *node, uint64_t id)
@@ -207,14 +210,20 @@ bool gb_contacts_admit(struct gb_node *node, const struct gb_sender *sender)
 
 /* ---- sending the roster --------------------------------------------------------------------- */
 
+static enum gb_phase own_phase(const struct gb_node *node)
+{
+    if (node->members.count == 0) {
+        return GB_PHASE_JOINING;
+    }
+    return node->journal.last <= 1 ? GB_PHASE_FOUNDING : GB_PHASE_MEMBER;
+}
+
 void gb_node_introduce(const struct gb_node *node, struct gb_greeting *greeting)
 {
     *greeting = (struct gb_greeting){
         .sender = {node->id, node->roster.own, GB_MESSAGE_FORMAT},
         .cluster_id = node->journal.head.cluster_id,
-        .phase = node->members.count == 0  ? GB_PHASE_JOINING
-                 : node->journal.last <= 1 ? GB_PHASE_FOUNDING
-                                           : GB_PHASE_MEMBER,
+        .phase = own_phase(node),
     };
     for (unsigned i = 0; i < node->roster.count; i++) {
         const struct gb_roster_entry *entry = &node->roster.list[i];

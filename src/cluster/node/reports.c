@@ -188,12 +188,18 @@ static struct gb_kv_sighting describe_peer(const struct gb_node *node,
     return description;
 }
 
+static enum gb_kv_health own_health(const struct gb_kv_status *status)
+{
+    if (status->withdrawn != 0) {
+        return GB_KV_HEALTH_WITHDRAWN;
+    }
+    return status->ready ? GB_KV_HEALTH_GOOD : GB_KV_HEALTH_NOT_READY;
+}
+
 void gb_reports_describe(const struct gb_node *node, struct gb_kv_status *status)
 {
     const struct gb_kv_sighting own = {
-        .health = status->withdrawn != 0 ? GB_KV_HEALTH_WITHDRAWN
-                  : status->ready        ? GB_KV_HEALTH_GOOD
-                                         : GB_KV_HEALTH_NOT_READY,
+        .health = own_health(status),
         .has_lag = status->leader != 0,
         .capacity_keys = node->options.offered.keys,
         .capacity_bytes = node->options.offered.bytes,

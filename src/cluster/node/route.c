@@ -297,9 +297,8 @@ static void receive_forwarded_call(struct gb_node *node, uint64_t from,
         return;
     }
     bool is_write = message->body.len > 0 && *(const char *)message->body.data == GB_CALL_WRITE;
-    int rc = node->guest_bytes < (is_write ? 1 : 2) * node->options.window_bytes
-                 ? gb_call_init_forwarded(call, message->body)
-                 : -EBUSY;
+    uint64_t limit = (is_write ? 1 : 2) * node->options.window_bytes;
+    int rc = node->guest_bytes < limit ? gb_call_init_forwarded(call, message->body) : -EBUSY;
     call->from = from;
     call->ticket = message->id;
     node->guest_bytes += CALL_BYTES + call->request.len;
