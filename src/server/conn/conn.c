@@ -1,4 +1,14 @@
-/* A connection's life: opening, what the socket says, closing. */
+/*
+ * Opens, schedules and closes connections.
+ *
+ * A connection gets an iteration (conn_input.c) when its socket has an event, or from the loop's
+ * ready list if it has work that no socket event would announce. Output produced outside an
+ * iteration puts it on the dirty list, which the loop flushes before it sleeps. Each of these paths
+ * ends in gb_conn_update_state, which closes a finished connection or selects its next poll events.
+ *
+ * Almost any call can abort the connection. Callers therefore hold a reference and test `closed`
+ * afterwards; the memory is freed with the last reference.
+ */
 #include "server/conn/conn_internal.h"
 
 #include <arpa/inet.h>
@@ -16,10 +26,13 @@
 
 _Static_assert(GB_CONN_END_COUNT <= GB_METRICS_ENDS, "every way to end is counted");
 
-#define UNREAD_LINGER_MS 5000 /* for the rest of a request that has its response already */
+/* Time to discard the rest of a request that already has its response. */
+#define UNREAD_LINGER_MS 5000
 
 /* ---- pools --------------------------------------------------------------------------------- */
 
+/* Creates the loop's empty pools. The block pool and the send pool may each keep about 1/32 of this
+ * loop's part of the network budget. */
 static int create_pools(struct gb_loop *loop)
 {
     struct gb_conn_pools *pools = calloc(1, sizeof(*pools));
@@ -37,7 +50,7 @@ static int create_pools(struct gb_loop *loop)
     return 0;
 }
 
-/* Returns the bytes that are to be given back to the budget. */
+/* Frees all pooled memory. Returns the bytes that the caller must return to the budget. */
 static uint64_t empty_pools(struct gb_loop *loop)
 {
     uint64_t bytes = 0;
@@ -75,9 +88,10 @@ static void destroy_pools(struct gb_loop *loop)
     loop->pools = NULL;
 }
 
-/* ---- what there is to do ------------------------------------------------------------------- */
+/* ---- scheduling ----------------------------------------------------------------------------- */
 
-static void go_on(struct gb_conn *conn, bool readable)
+/* Does the connection's next step: the handshake, a read, or an iteration over buffered input. */
+static void run_conn(struct gb_conn *conn, bool readable)
 {
     gb_loop_idle_end(conn->loop, &conn->idler);
     if (conn->shaking) {
@@ -89,7 +103,7 @@ static void go_on(struct gb_conn *conn, bool readable)
     }
 }
 
-/* ---- lists of the loop --------------------------------------------------------------------- */
+/* ---- the ready and dirty lists -------------------------------------------------------------- */
 
 void gb_conn_mark_ready(struct gb_conn *conn)
 {
@@ -108,6 +122,8 @@ void gb_conn_mark_ready(struct gb_conn *conn)
     pools->ready_last = conn;
 }
 
+/* Runs each ready connection once. A connection that becomes ready again waits for the next
+ * call. */
 static void run_ready(struct gb_loop *loop)
 {
     struct gb_conn_pools *pools = loop->pools;
@@ -117,7 +133,7 @@ static void run_ready(struct gb_loop *loop)
         struct gb_conn *next = conn->next_ready;
         conn->is_ready = false;
         if (!conn->closed) {
-            go_on(conn, false);
+            run_conn(conn, false);
         }
         gb_conn_unref(conn);
         conn = next;
@@ -146,17 +162,20 @@ void gb_conn_flush_soon(struct gb_conn *conn)
     gb_conn_mark_dirty(conn);
 }
 
+/* Calls on_flush and writes the output of each dirty connection. Returns whether there was any. */
 static bool run_dirty(struct gb_loop *loop)
 {
     struct gb_conn_pools *pools = loop->pools;
     struct gb_conn *conn = pools->dirty;
-    bool some = conn != NULL;
+    bool had_dirty = conn != NULL;
     pools->dirty = NULL;
     while (conn != NULL) {
         struct gb_conn *next = conn->next_dirty;
         if (!conn->closed && conn->ops->on_flush != NULL) {
             conn->ops->on_flush(conn);
         }
+        /* Cleared after on_flush, so that output appended there does not queue the connection
+         * again. */
         conn->is_dirty = false;
         if (!conn->closed) {
             gb_conn_flush(conn);
@@ -168,7 +187,7 @@ static bool run_dirty(struct gb_loop *loop)
         gb_conn_unref(conn);
         conn = next;
     }
-    return some;
+    return had_dirty;
 }
 
 /* ---- opening and closing ------------------------------------------------------------------- */
@@ -192,7 +211,8 @@ static void describe_peer(struct gb_conn *conn)
     }
 }
 
-static void note_while_working(struct gb_conn *conn, int events)
+/* Records a socket event during GB_CONN_WORKING, so that input_events stops polling for it. */
+static void record_working_event(struct gb_conn *conn, int events)
 {
     if ((events & UV_DISCONNECT) != 0) {
         conn->seen = GB_CONN_SEEN_HANGUP;
@@ -202,10 +222,11 @@ static void note_while_working(struct gb_conn *conn, int events)
     }
 }
 
-static void happened(uv_poll_t *poll, int status, int events)
+static void on_socket_event(uv_poll_t *poll, int status, int events)
 {
     struct gb_conn *conn = poll->data;
     gb_loop_refresh(conn->loop);
+    /* See input_events for UV_PRIORITIZED. */
     if (status < 0 || (events & UV_PRIORITIZED) != 0) {
         gb_conn_cut(conn, GB_CONN_END_client);
         return;
@@ -216,20 +237,20 @@ static void happened(uv_poll_t *poll, int status, int events)
         gb_conn_flush(conn);
     }
     if (!conn->closed && conn->stage == GB_CONN_WORKING) {
-        note_while_working(conn, events);
-        gb_conn_mark_dirty(conn); /* for on_flush, and to settle */
+        record_working_event(conn, events);
+        gb_conn_mark_dirty(conn); /* runs on_flush and gb_conn_update_state */
         gb_conn_unref(conn);
         return;
     }
     if (!conn->closed) {
-        go_on(conn, (events & UV_READABLE) != 0);
+        run_conn(conn, (events & UV_READABLE) != 0);
     }
     gb_conn_unref(conn);
 }
 
-/* NULL without memory. */
-static struct gb_conn *create(struct gb_loop *loop, int fd, const struct gb_conn_ops *ops,
-                              struct gb_tls *tls)
+/* Allocates a connection with its TLS session and poll handle. Returns NULL on failure. */
+static struct gb_conn *create_conn(struct gb_loop *loop, int fd, const struct gb_conn_ops *ops,
+                                   struct gb_tls *tls)
 {
     size_t bytes = sizeof(struct gb_conn) + ops->state_bytes;
     struct gb_conn *conn = calloc(1, bytes);
@@ -253,11 +274,12 @@ static struct gb_conn *create(struct gb_loop *loop, int fd, const struct gb_conn
     return conn;
 }
 
-static void start(struct gb_conn *conn, const struct gb_listener *listener)
+/* Links a new connection into its loop, starts its deadlines and calls on_open. */
+static void start_conn(struct gb_conn *conn, const struct gb_listener *listener)
 {
     struct gb_loop *loop = conn->loop;
     conn->listener = listener;
-    conn->refs = 2; /* the socket's, and its handle's */
+    conn->refs = 2; /* one is dropped by gb_conn_abort, the other by on_handle_closed */
     conn->poll.data = conn;
     gb_conn_deadline_start(conn);
     describe_peer(conn);
@@ -272,13 +294,13 @@ static void start(struct gb_conn *conn, const struct gb_listener *listener)
         gb_conn_cut(conn, GB_CONN_END_session);
         return;
     }
-    gb_conn_mark_ready(conn); /* polls; often the first command is there already */
+    gb_conn_mark_ready(conn); /* starts polling; often the first command has already arrived */
 }
 
 int gb_conn_open(struct gb_loop *loop, const struct gb_listener *listener, int fd,
                  const struct gb_conn_ops *ops, struct gb_tls *tls)
 {
-    struct gb_conn *conn = create(loop, fd, ops, tls);
+    struct gb_conn *conn = create_conn(loop, fd, ops, tls);
     if (conn == NULL) {
         (void)close(fd);
         gb_limits_end(loop->limits, listener->number);
@@ -288,11 +310,12 @@ int gb_conn_open(struct gb_loop *loop, const struct gb_listener *listener, int f
         conn->charge = 0;
     }
     gb_limits_take_fixed(loop->limits, conn->charge);
-    start(conn, listener);
+    start_conn(conn, listener);
     return GOBLIN_OK;
 }
 
-static void give_charge(struct gb_loop *loop, uint64_t charge)
+/* Returns a connection's fixed bytes to the budget. */
+static void release_charge(struct gb_loop *loop, uint64_t charge)
 {
     gb_limits_unfix(loop->limits, charge);
     gb_loop_give_bytes(loop, charge);
@@ -306,15 +329,15 @@ bool gb_conn_open_refused(struct gb_loop *loop, const struct gb_listener *listen
     if (!gb_limits_begin_refusal(loop->limits, charge)) {
         return false;
     }
-    struct gb_conn *conn = create(loop, fd, ops, tls);
+    struct gb_conn *conn = create_conn(loop, fd, ops, tls);
     if (conn == NULL) {
-        give_charge(loop, charge);
+        release_charge(loop, charge);
         gb_limits_end_refusal(loop->limits);
         return false;
     }
     GB_ASSERT(conn->charge == charge);
     conn->place = GB_CONN_PLACE_REFUSED;
-    start(conn, listener);
+    start_conn(conn, listener);
     return true;
 }
 
@@ -343,10 +366,11 @@ void gb_conn_unref(struct gb_conn *conn)
     struct gb_loop *loop = conn->loop;
     uint64_t charge = conn->charge;
     free(conn);
-    give_charge(loop, charge);
+    release_charge(loop, charge);
 }
 
-static void release_place(struct gb_conn *conn)
+/* Closes the socket and removes the connection from the limits' counts. May be called twice. */
+static void release_slot(struct gb_conn *conn)
 {
     if (conn->place == GB_CONN_PLACE_RELEASED) {
         return;
@@ -360,7 +384,7 @@ static void release_place(struct gb_conn *conn)
     conn->place = GB_CONN_PLACE_RELEASED;
 }
 
-static void handle_closed(uv_handle_t *handle)
+static void on_handle_closed(uv_handle_t *handle)
 {
     struct gb_conn *conn = handle->data;
     struct gb_loop *loop = conn->loop;
@@ -370,11 +394,11 @@ static void handle_closed(uv_handle_t *handle)
     if (loop->conns == NULL) {
         gb_loop_give_bytes(loop, empty_pools(loop));
     }
-    release_place(conn);
+    release_slot(conn);
     gb_conn_unref(conn);
 }
 
-static void leave_list(struct gb_conn *conn)
+static void unlink_conn(struct gb_conn *conn)
 {
     if (conn->prev != NULL) {
         conn->prev->next = conn->next;
@@ -393,15 +417,17 @@ void gb_conn_cut(struct gb_conn *conn, enum gb_conn_end why)
         return;
     }
     struct gb_loop *loop = conn->loop;
-    bool says_why =
+    /* Let the session send a last message, unless unfinished sends would precede it. */
+    bool notify_session =
         why == GB_CONN_END_idle || why == GB_CONN_END_request || why == GB_CONN_END_drained;
-    if (says_why && conn->ops->on_cut != NULL && conn->sends == NULL) {
+    if (notify_session && conn->ops->on_cut != NULL && conn->sends == NULL) {
         conn->ops->on_cut(conn, why);
         gb_conn_flush(conn);
         if (conn->closed) {
             return;
         }
     }
+    /* Leave every timer, queue and list, then drop the output and the upload. */
     conn->closed = true;
     conn->why = why;
     gb_metrics_end(loop->metrics, why);
@@ -412,19 +438,20 @@ void gb_conn_cut(struct gb_conn *conn, enum gb_conn_end why)
     gb_loop_leave(&loop->bytes_line, &conn->waiter);
     gb_loop_leave_listing(loop, &conn->listed);
     gb_loop_idle_end(loop, &conn->idler);
-    leave_list(conn);
+    unlink_conn(conn);
     gb_conn_send_close(conn);
     (void)gb_conn_drop_pieces(conn, &conn->main);
     gb_conn_upload_close(conn);
-    /* A response that is cut off must not look complete. */
+    /* Send the TLS close alert, except in the middle of a response: a truncated response must not
+     * look complete. */
     if (conn->tls != NULL && !conn->shaking && !conn->lingering && conn->stage != GB_CONN_WORKING) {
         gb_tls_finish(conn->tls);
     }
-    uv_close((uv_handle_t *)&conn->poll, handle_closed);
+    uv_close((uv_handle_t *)&conn->poll, on_handle_closed);
     if (conn->ops->on_close != NULL) {
         conn->ops->on_close(conn);
     }
-    GB_ASSERT(conn->refs > 1); /* its handle's is left */
+    GB_ASSERT(conn->refs > 1); /* the poll handle's reference remains */
     conn->refs--;
 }
 
@@ -456,9 +483,9 @@ void gb_conn_listen(struct gb_conn *conn)
     conn->listens = true;
 }
 
-/* ---- what it waits for --------------------------------------------------------------------- */
+/* ---- deciding whether to close, and which events to poll for -------------------------------- */
 
-/* Nothing has been asked for that is not answered and sent. */
+/* Returns whether every request so far has its response, and all output has been written. */
 static bool is_quiet(const struct gb_conn *conn)
 {
     return conn->sends == NULL && conn->main.first == NULL && conn->pauses == 0 &&
@@ -471,7 +498,9 @@ bool gb_conn_is_busy(const struct gb_conn *conn)
     return conn->ops->is_busy != NULL && conn->ops->is_busy(conn);
 }
 
-static bool is_through(const struct gb_conn *conn)
+/* Returns whether the connection should close: it is quiet, and the session has finished it, the
+ * peer's input has ended, or the server is draining and no request has begun. */
+static bool should_close(const struct gb_conn *conn)
 {
     if (!is_quiet(conn)) {
         return false;
@@ -479,14 +508,15 @@ static bool is_through(const struct gb_conn *conn)
     if (conn->finishing) {
         return true;
     }
-    /* What is left of the input is not a whole command, or it would have been taken. */
+    /* Any remaining input is an incomplete command, or it would have been dispatched. */
     bool stuck = !conn->is_ready && !conn->waiting && !gb_conn_can_take(conn);
     return (conn->ended && stuck) ||
            (conn->loop->draining && stuck && conn->len == 0 && conn->swallow == 0 &&
             conn->stage == GB_CONN_BETWEEN && !gb_conn_is_busy(conn));
 }
 
-static void discard(uv_poll_t *poll, int status, int events)
+/* Discards the input of a lingering connection, and closes it at end of file or on an error. */
+static void discard_input(uv_poll_t *poll, int status, int events)
 {
     (void)events;
     struct gb_conn *conn = poll->data;
@@ -497,9 +527,13 @@ static void discard(uv_poll_t *poll, int status, int events)
     }
 }
 
-/* TCP answers what is said to a closed socket with a reset, and forgets what it had still to send.
- * So towards a peer who goes on talking only our half is closed at first. False: there is no
- * need. */
+/*
+ * Starts or continues a lingering close. Returns false if the caller should close at once.
+ *
+ * TCP responds to input on a closed socket with a reset, and discards the output that it has not
+ * yet delivered. So if the peer may still be sending, this function shuts down only our half, and
+ * input is discarded until the peer closes or a deadline passes (RFC 9112, section 9.6).
+ */
 static bool linger(struct gb_conn *conn)
 {
     struct gb_loop *loop = conn->loop;
@@ -511,6 +545,7 @@ static bool linger(struct gb_conn *conn)
     if (conn->lingering) {
         return true;
     }
+    /* Lingering is unnecessary if no input is left over or the peer has received all output. */
     if (!unread && !unsent &&
         (conn->len == 0 || gb_conn_delivered(conn) >= (int64_t)conn->bytes_out)) {
         return false;
@@ -521,35 +556,40 @@ static bool linger(struct gb_conn *conn)
     }
     gb_conn_deadline_close_after(conn, unread ? UNREAD_LINGER_MS : loop->limits->set.stall_ms);
     return shutdown(conn->fd, SHUT_WR) == 0 &&
-           uv_poll_start(&conn->poll, UV_READABLE, discard) == 0;
+           uv_poll_start(&conn->poll, UV_READABLE, discard_input) == 0;
 }
 
-/* The acceptor checks the limits again before libuv has closed the handle. */
-static bool evict(struct gb_idler *idler)
+/* Closes an idle connection to admit a new one. Returns false if input has arrived meanwhile. The
+ * slot and the charge are released here, because the acceptor checks the limits again before libuv
+ * has closed the handle. */
+static bool evict_idle(struct gb_idler *entry)
 {
-    struct gb_conn *conn = (void *)((char *)idler - offsetof(struct gb_conn, idler));
+    struct gb_conn *conn = (void *)((char *)entry - offsetof(struct gb_conn, idler));
     char byte = 0;
     if (gb_conn_tls_has_more(conn) || recv(conn->fd, &byte, 1, MSG_PEEK) > 0) {
         return false;
     }
     gb_conn_cut(conn, GB_CONN_END_evicted);
-    release_place(conn);
-    give_charge(conn->loop, conn->charge);
+    release_slot(conn);
+    release_charge(conn->loop, conn->charge);
     conn->charge = 0;
     return true;
 }
 
-static void note_idle(struct gb_conn *conn)
+/* Adds the connection to the loop's idle list if it may be evicted now. */
+static void mark_if_idle(struct gb_conn *conn)
 {
     if (conn->ops->evictable && conn->idler.next == NULL && conn->stage == GB_CONN_BETWEEN &&
         conn->place == GB_CONN_PLACE_ADMITTED && conn->len == 0 && is_quiet(conn)) {
-        conn->idler.close = evict;
+        conn->idler.close = evict_idle;
         gb_loop_idle_begin(conn->loop, &conn->idler);
     }
 }
 
-/* Changing the events costs a system call, so a working session keeps them until one occurs. libuv
- * needs some event to report a reset with, and nothing else raises UV_PRIORITIZED. */
+/* Returns the input events to poll for. Changing the events costs a system call, so in
+ * GB_CONN_WORKING each event stays enabled until it occurs. After a hangup only UV_PRIORITIZED
+ * remains: libuv needs some enabled event to report a reset with, and nothing else raises that
+ * one. */
 static int input_events(const struct gb_conn *conn)
 {
     int readable = UV_READABLE | (conn->ops->on_hangup != NULL ? UV_DISCONNECT : 0);
@@ -563,10 +603,11 @@ static int input_events(const struct gb_conn *conn)
 
 void gb_conn_settle(struct gb_conn *conn)
 {
+    /* An iteration calls this function itself when it ends. */
     if (conn->closed || conn->in_turn) {
         return;
     }
-    if (conn->lingering || is_through(conn)) {
+    if (conn->lingering || should_close(conn)) {
         if (linger(conn)) {
             return;
         }
@@ -575,10 +616,11 @@ void gb_conn_settle(struct gb_conn *conn)
                                           : GB_CONN_END_drained);
         return;
     }
+    /* Input that is already buffered raises no socket event. */
     if (gb_conn_can_take(conn) || (gb_conn_tls_has_more(conn) && gb_conn_wants_input(conn))) {
         gb_conn_mark_ready(conn);
     }
-    note_idle(conn);
+    mark_if_idle(conn);
     int events = input_events(conn);
     if (conn->blocked) {
         events |= UV_WRITABLE;
@@ -586,14 +628,15 @@ void gb_conn_settle(struct gb_conn *conn)
     if (events == conn->events) {
         return;
     }
-    int rc = events == 0 ? uv_poll_stop(&conn->poll) : uv_poll_start(&conn->poll, events, happened);
+    int rc = events == 0 ? uv_poll_stop(&conn->poll)
+                         : uv_poll_start(&conn->poll, events, on_socket_event);
     conn->events = events;
     if (rc < 0) {
         gb_conn_cut(conn, GB_CONN_END_client);
     }
 }
 
-/* ---- all of a loop ------------------------------------------------------------------------- */
+/* ---- all connections of a loop -------------------------------------------------------------- */
 
 static void drain_all(struct gb_loop *loop)
 {
@@ -604,7 +647,7 @@ static void drain_all(struct gb_loop *loop)
     }
 }
 
-static void cut_all(struct gb_loop *loop)
+static void abort_all(struct gb_loop *loop)
 {
     while (loop->conns != NULL) {
         gb_conn_cut(loop->conns, GB_CONN_END_drained);
@@ -618,10 +661,10 @@ const struct gb_loop_conn_hooks gb_conn_hooks = {
     .run_dirty = run_dirty,
     .is_idle = is_idle,
     .drain_all = drain_all,
-    .cut_all = cut_all,
+    .cut_all = abort_all,
 };
 
-/* ---- what sessions ask --------------------------------------------------------------------- */
+/* ---- getters -------------------------------------------------------------------------------- */
 
 void *gb_conn_state(struct gb_conn *conn)
 {

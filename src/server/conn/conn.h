@@ -1,28 +1,25 @@
 /*
- * A connection: bytes in, commands one at a time; bytes and objects out, in the order asked for.
+ * A client connection. It passes input to its session, the state machine of a protocol (struct
+ * gb_conn_ops), and sends the session's output in request order.
  *
- * The session (a protocol's state machine) is a table of functions. It is given what has arrived
- * and takes one command per call; the connection sees to turns, limits, deadlines and
- * back-pressure: it calls for no command and reads nothing while the session waits for something
- * (gb_conn_pause), while more than limits.output_bytes are unsent or limits.sends objects are
- * under way, or while the network budget has no room.
+ * Input. The session consumes one command per on_bytes call. The connection applies back-pressure:
+ * it neither reads nor calls on_bytes while the session is paused (gb_conn_pause), more than
+ * limits.output_bytes are unsent, limits.sends objects are in progress, or the network budget is
+ * exhausted. If the client closes its half of the socket, the commands that have already arrived
+ * still get their responses.
  *
- * Output is a list of owned blocks and of held chunks of the reader, sent with sendmsg. An object
- * (gb_conn_send) takes its place in the output when it is asked for; objects are read at the same
- * time and go out in order. What the socket does not take within limits.hold_ms leaves the reader's
- * buffers: a short rest is copied, anything else is dropped and read again from that byte on, when
- * the client has taken what came before, provided the object's version is still the same; else the
- * connection is closed and counted.
+ * Output. A session appends bytes (gb_conn_append), or queues a stored object, which the connection
+ * reads and sends for it (conn_send.h).
  *
- * Deadlines (limits): idle_ms between commands, request_ms for a command that has begun to arrive,
- * stall_ms for output. Each of the last two begins anew only after GB_LIMITS_PROGRESS_BYTES.
+ * Timeouts (limits.h). idle_ms applies between commands, request_ms to a command that has begun to
+ * arrive, and stall_ms to blocked output. The last two restart only after GB_LIMITS_PROGRESS_BYTES
+ * of progress.
  *
- * A pipelined end of stream is honoured: what has arrived is answered before the connection closes.
+ * A TLS connection (tls.h) behaves in the same way after its handshake. The memory of its TLS
+ * session is charged to the budget when the socket is accepted.
  *
- * Over TLS (tls.h) all of this is the same, once the handshake is done; what it costs is taken from
- * the budget when the socket is accepted.
- *
- * Units: bytes. Threads: the loop's, for everything.
+ * Units: bytes.
+ * Threads: call all functions on the thread of the connection's loop.
  */
 #ifndef GB_SERVER_CONN_H
 #define GB_SERVER_CONN_H
@@ -35,23 +32,24 @@
 #include <goblin/reader.h>
 
 #include "server/backend/backend.h"
+#include "server/conn/conn_send.h"
 #include "server/loop/loop.h"
 
 struct gb_conn;
 struct gb_tls;
 
-/* Why a connection was closed; counted by gb_metrics under these names. X(name) */
+/* The reasons for closing a connection, as X(name). gb_metrics counts them under these names. */
 #define GB_CONN_ENDS(X)                                                                            \
-    X(client)    /* the peer closed or reset it */                                                 \
-    X(session)   /* the session closed it */                                                       \
-    X(idle)      /* nothing came within idle_ms */                                                 \
-    X(request)   /* a command, or a handshake, did not arrive within request_ms */                 \
-    X(stalled)   /* output was not taken within stall_ms */                                        \
-    X(changed)   /* an object changed while its client was slow */                                 \
-    X(broken)    /* a value failed when part of it was out */                                      \
-    X(drained)   /* the server ends */                                                             \
-    X(handshake) /* TLS was not agreed on */                                                       \
-    X(evicted)   /* it was idle, and another needed its place */
+    X(client)    /* the peer closed or reset the socket */                                         \
+    X(session)   /* the session closed the connection */                                           \
+    X(idle)      /* no input arrived within idle_ms */                                             \
+    X(request)   /* a command or a handshake did not arrive within request_ms */                   \
+    X(stalled)   /* the client did not accept output within stall_ms */                            \
+    X(changed)   /* an object changed while a slow client was receiving it */                      \
+    X(broken)    /* a read failed after part of the value had been sent */                         \
+    X(drained)   /* the server is shutting down */                                                 \
+    X(handshake) /* the TLS handshake failed */                                                    \
+    X(evicted)   /* closed while idle, to admit a new connection */
 
 enum gb_conn_end {
 #define GB_X(name) GB_CONN_END_##name,
@@ -62,235 +60,193 @@ enum gb_conn_end {
 
 #define GB_CONN_CLOSE (-1)
 
-/* The progress of a session that consumes one request in many calls, and borrows no input. */
+/* The progress of a session that consumes one request in many calls and keeps no pointers into the
+ * input, as HTTP does. */
 enum gb_conn_stage {
     GB_CONN_BETWEEN,   /* no request is in progress; other sessions stay in this stage */
-    GB_CONN_RECEIVING, /* the client owes more of a request, within request_ms */
-    GB_CONN_WORKING,   /* nothing is read, and on_bytes is not called */
+    GB_CONN_RECEIVING, /* more of the request must arrive, within request_ms */
+    GB_CONN_WORKING,   /* the session is responding: no reads and no on_bytes calls */
 };
 
+/* The settings and callbacks of a session. Every callback but on_bytes may be NULL. */
 struct gb_conn_ops {
-    size_t state_bytes;     /* zeroed memory behind every connection, for gb_conn_state */
-    unsigned turn_commands; /* 0: as in the limits */
-    bool lingers;   /* output that the kernel has yet to send is protected from late input */
-    bool evictable; /* an idle connection may be closed to admit another */
+    size_t state_bytes;     /* size of the zeroed per-connection state; see gb_conn_state */
+    unsigned turn_commands; /* commands per iteration; 0: the value in the limits */
+    bool lingers;           /* delay the close so that late input cannot reset unsent output */
+    bool evictable;         /* an idle connection may be closed to admit another */
 
-    /* May append a greeting. Returns GOBLIN_OK, or a fault: the connection is closed. May be
-     * NULL. */
+    /* Starts the session, and may append a greeting. Returns GOBLIN_OK, or an error, which closes
+     * the connection. */
     int (*on_open)(struct gb_conn *conn);
 
-    /* At least one byte has arrived that was not consumed yet; `data` is all there is. Takes one
-     * command, or a part of one that can be dealt with by itself. Returns how many bytes are
-     * consumed; 0: more must come first (gb_conn_want says how many); GB_CONN_CLOSE.
-     * Bytes that were given stay where they are, consumed or not, until on_bytes is called again or
-     * gb_conn_resume returns: what waits in a pause may borrow keys and values from them. */
+    /* Processes one command, or one self-contained part of a command. `data` is all unconsumed
+     * input, at least one byte. Returns the number of bytes consumed, 0 to wait for more input (see
+     * gb_conn_want), or GB_CONN_CLOSE. The bytes, consumed or not, stay in place until the next
+     * on_bytes call or until gb_conn_resume returns, so a paused session may keep pointers to keys
+     * and values in them. */
     ptrdiff_t (*on_bytes)(struct gb_conn *conn, const unsigned char *data, size_t len);
 
-    /* Output has been sent to below half its limit, after gb_conn_full was true. May be NULL. */
+    /* Called when unsent output falls below half its limit after gb_conn_full returned true. */
     void (*on_drained)(struct gb_conn *conn);
 
-    /* The connection is about to be cut for idle, request or drained; a last word may be appended,
-     * it is sent if the socket takes it at once. May be NULL. */
+    /* Called just before gb_conn_abort closes the connection with the reason idle, request or
+     * drained. The session may append a last message, which is sent if the socket accepts it at
+     * once. */
     void (*on_cut)(struct gb_conn *conn, enum gb_conn_end why);
 
-    /* Output is about to be written, before the loop sleeps: the session may append more. See
-     * gb_conn_flush_soon. May be NULL. */
+    /* Lets the session append more before the loop writes output and sleeps. See
+     * gb_conn_flush_soon. */
     void (*on_flush)(struct gb_conn *conn);
 
-    /* Whether requests are under way although the session is not paused. If so, the connection is
-     * not idle, and a draining server waits for gb_conn_finish. May be NULL. */
+    /* Returns whether requests are in progress although the session is not paused. If so, the
+     * connection is not idle, and a draining server waits for gb_conn_finish. */
     bool (*is_busy)(const struct gb_conn *conn);
 
-    /* The peer has closed its half during GB_CONN_WORKING, and may or may not still read. Called
-     * once for each time that the stage is entered. May be NULL if it never is. */
+    /* Called when the peer closes its half during GB_CONN_WORKING; the peer may still be
+     * reading. Called at most once each time the stage is entered. Required if the session uses
+     * that stage. */
     void (*on_hangup)(struct gb_conn *conn);
 
-    /* The socket is closed. Nothing but gb_conn_resume and what only tells of the connection
-     * (gb_conn_state, gb_conn_why_closed …) may be called from here on. The state lives until
-     * pauses and references are over. May be NULL. */
+    /* Called when the connection closes. From then on the session may call only gb_conn_resume and
+     * getters such as gb_conn_state and gb_conn_why_closed. The state remains valid until all
+     * pauses and references have ended. */
     void (*on_close)(struct gb_conn *conn);
 
-    /* The memory goes now; the last call. May be NULL. */
+    /* Called last, just before the connection and its state are freed. */
     void (*on_free)(struct gb_conn *conn);
 };
 
-/* ---- life ---------------------------------------------------------------------------------- */
+/* ---- lifecycle ------------------------------------------------------------------------------ */
 
-/* Makes a connection of an accepted socket that is counted against the limits; over TLS, unless
- * `tls` is NULL. Owns: fd, also when it fails; the connection frees itself. Errors: -ENOMEM. */
+/* Creates a connection for an accepted socket that is already counted against the limits. Uses TLS
+ * unless `tls` is NULL.
+ * Owns: takes fd, also on failure. The connection frees itself.
+ * Errors: -ENOMEM. */
 int gb_conn_open(struct gb_loop *loop, const struct gb_listener *listener, int fd,
                  const struct gb_conn_ops *ops, struct gb_tls *tls);
 
-/* The same for a socket that was not admitted, so that its session can respond with a refusal. It
- * is closed after two seconds at most. False: too many are being refused; the caller keeps fd. */
+/* Like gb_conn_open, for a socket that was not admitted, so that its session can send a refusal.
+ * The connection closes within two seconds. Returns false if too many refusals are in progress; the
+ * caller then keeps fd. */
 bool gb_conn_open_refused(struct gb_loop *loop, const struct gb_listener *listener, int fd,
                           const struct gb_conn_ops *ops, struct gb_tls *tls);
 bool gb_conn_is_refused(const struct gb_conn *conn);
 
-/* From on_bytes or on_flush. A connection that finishes in GB_CONN_RECEIVING discards input for a
- * few seconds, so that a reset does not destroy its response. */
+/* Sets the stage; call from on_bytes or on_flush. A connection that finishes in GB_CONN_RECEIVING
+ * discards input for a few seconds, so that a TCP reset does not destroy its response. */
 void gb_conn_set_stage(struct gb_conn *conn, enum gb_conn_stage stage);
 
 void *gb_conn_state(struct gb_conn *conn);
 struct gb_loop *gb_conn_loop(const struct gb_conn *conn);
 const struct gb_listener *gb_conn_listener(const struct gb_conn *conn);
 bool gb_conn_is_closed(const struct gb_conn *conn);
-/* Of a connection that is closed. */
+/* Valid only once the connection is closed. */
 enum gb_conn_end gb_conn_why_closed(const struct gb_conn *conn);
 
-/* The peer as text: "127.0.0.1:51234", "unix". Lives as long as the connection. */
+/* Returns the peer's address, such as "127.0.0.1:51234" or "unix". The connection owns the text. */
 const char *gb_conn_peer(const struct gb_conn *conn);
 int gb_conn_fd(const struct gb_conn *conn);
-int64_t gb_conn_idle_ms(const struct gb_conn *conn); /* since its last command */
+int64_t gb_conn_idle_ms(const struct gb_conn *conn); /* time since the last command */
 uint64_t gb_conn_bytes_in(const struct gb_conn *conn);
 
-/* The next connection of the loop, the first for NULL: for lists of connections. */
+/* Returns the loop's connection after `conn`, or the first one if `conn` is NULL. */
 struct gb_conn *gb_conn_next(const struct gb_loop *loop, const struct gb_conn *conn);
 
-/* Takes no more commands; closes when all output is sent. If the peer has said more and has not got
- * all yet, he is given stall_ms to close first. */
+/* Stops processing commands, and closes once all output is sent. If unprocessed input remains and
+ * the peer has not yet received all output, the peer gets up to stall_ms to close first. */
 void gb_conn_finish(struct gb_conn *conn);
 bool gb_conn_is_finishing(const struct gb_conn *conn);
 
-/* From here on the client is only told things: it is not idle when it says nothing. */
+/* Marks the client as one that only receives events from now on, so its silence never times out. */
 void gb_conn_listen(struct gb_conn *conn);
 
-/* Closes at once, counting why. on_close is called before it returns. */
+/* Closes the connection at once and counts the reason. Calls on_close before it returns. */
 void gb_conn_cut(struct gb_conn *conn, enum gb_conn_end why);
 
-/* While references are held a closed connection's state stays in memory. */
+/* A reference keeps the connection and its state in memory after it has closed. */
 void gb_conn_ref(struct gb_conn *conn);
 void gb_conn_unref(struct gb_conn *conn);
 
 /* ---- input --------------------------------------------------------------------------------- */
 
-/* From within on_bytes, before it returns 0: it is not called again before `len` bytes (counted
- * from `data`) are there in one piece, or the peer has ended. Room for them is reserved whole;
- * until the budget has it the connection waits in line. `len` is at most limits.whole_bytes and 64
- * KiB for the command around it; longer things stream. */
+/* Defers the next on_bytes call until `len` contiguous bytes, counted from `data`, have arrived or
+ * the input has ended. Call from on_bytes before returning 0. The buffer is reserved whole, and the
+ * connection waits until the budget has it. `len` is at most limits.whole_bytes plus 64 KiB for the
+ * command; stream larger values. */
 void gb_conn_want(struct gb_conn *conn, size_t len);
 
-/* From within on_bytes, about a line that begins at `data`. True: its end has not arrived and there
- * is room for more of it; on_bytes must return 0 without using `data` again. False: the line is
- * whole, or is longer than `most` or than the budget can spare. */
-bool gb_conn_await_line(struct gb_conn *conn, size_t most);
+/* Waits for the end of the line that starts at `data`; call from on_bytes. Returns true if the
+ * newline is missing and the buffer has space for more; on_bytes must then return 0 without using
+ * `data` again. Returns false if the line is complete, or is longer than `max_len` or than the
+ * budget can spare. */
+bool gb_conn_await_line(struct gb_conn *conn, size_t max_len);
 
-/* From within on_bytes: the client is slow, or memory is short. A value that has not arrived whole
- * should be streamed if it can be, however short it is. */
+/* Returns true if the client is slow or memory is short; call from on_bytes. The session should
+ * then stream an incomplete value if it can, however short the value is. */
 bool gb_conn_is_cramped(const struct gb_conn *conn);
 
-/* From within on_bytes: another command was taken in this turn, just before. */
+/* Returns whether another command directly preceded this one in the same iteration; for
+ * on_bytes. */
 bool gb_conn_in_row(const struct gb_conn *conn);
 
-/* The next `len` bytes behind what on_bytes consumes are thrown away. */
+/* Discards the next `len` bytes after those that on_bytes consumes. */
 void gb_conn_swallow(struct gb_conn *conn, uint64_t len);
 
-/* The next `len` bytes behind what on_bytes consumes go into a stream that has begun, through the
- * buffers of backend/feed.h; what on_bytes was given before does not stay in place. `done` is
- * called when all have come: with GOBLIN_OK, or the fault of a write; the rest is then thrown away
- * first, so that the next command is found. It is not called when the connection closes: then the
- * stream is aborted, and freed for `stream->arg` by stream->gone. Commit is the session's. The
- * session is paused meanwhile. */
+/* Writes the next `len` bytes after those that on_bytes consumes to an open stream, and pauses the
+ * session meanwhile. Pointers into earlier input become invalid. When all bytes have arrived, calls
+ * `done` with GOBLIN_OK or a write error; the session then commits the stream. After an error the
+ * remaining bytes are discarded first, so that the next command is found. If the connection closes,
+ * `done` is not called: the stream is aborted, and stream->gone is called with the original
+ * stream->arg to free it. */
 void gb_conn_upload(struct gb_conn *conn, struct gb_stream *stream, uint64_t len,
                     void (*done)(struct gb_conn *conn, struct gb_stream *stream, int result));
 
-/* No on_bytes until gb_conn_resume, and a reference until then. Pauses nest. If on_bytes
- * pauses and returns 0, it is called with the same bytes after the pause. */
+/* Suspends on_bytes and holds a reference until gb_conn_resume. Pauses nest. If on_bytes pauses and
+ * returns 0, it gets the same bytes again after the pause. */
 void gb_conn_pause(struct gb_conn *conn);
-/* Harmless for the caller if the connection was closed meanwhile (see gb_conn_is_closed), but the
- * state may be gone when it returns. */
+/* Ends one pause. Safe if the connection has closed meanwhile (see gb_conn_is_closed), but the
+ * state may then have been freed on return. */
 void gb_conn_resume(struct gb_conn *conn);
 
 /* ---- output -------------------------------------------------------------------------------- */
 
-/* Appends behind all that was asked for so far. Nothing is lost for lack of memory: without any the
- * connection is cut and further output ignored. */
+/* Appends bytes after all earlier output and queued objects. If malloc fails, the connection is
+ * aborted and further output is ignored, so a client never sees a gap. */
 void gb_conn_append(struct gb_conn *conn, const void *data, size_t len);
 
-/* Room for up to `len` (at most GB_CONN_RESERVE_MAX) bytes to write a reply into directly;
- * gb_conn_commit says how many it became, before anything else is appended. NULL: no memory, the
- * connection was cut. */
+/* Returns space in the output for up to `len` bytes, at most GB_CONN_RESERVE_MAX. Write to it, then
+ * pass the length used to gb_conn_commit before appending anything else. Returns NULL if the
+ * connection is closed, or was aborted for lack of memory. */
 #define GB_CONN_RESERVE_MAX 8192u
 unsigned char *gb_conn_reserve(struct gb_conn *conn, size_t len);
 void gb_conn_commit(struct gb_conn *conn, size_t len);
 
-/* From on_bytes or on_flush, for sessions without gb_conn_send: writes the appended output and then
- * up to GB_CONN_WRITE_PARTS buffers, without copying them. Returns how many bytes of the buffers
- * the socket took. If that is not all, the connection is closed, or blocked until on_flush. */
+/* Writes the appended output and then up to GB_CONN_WRITE_PARTS buffers, without copying them.
+ * Returns how many bytes of the buffers the socket accepted. After a short write the connection is
+ * closed, or blocked until on_flush. Call from on_bytes or on_flush, and only in sessions that do
+ * not use gb_conn_send. */
 #define GB_CONN_WRITE_PARTS 8u
 size_t gb_conn_write(struct gb_conn *conn, const struct iovec *parts, size_t count);
-/* The same with sendfile. Not over TLS. */
+/* Like gb_conn_write, but sends part of a file with sendfile. Not for TLS connections. */
 size_t gb_conn_write_file(struct gb_conn *conn, int file, uint64_t offset, size_t len);
-/* Whether a write would take nothing. */
+/* Returns true if the socket is full or closed, so that a write would accept nothing. */
 bool gb_conn_is_blocked(const struct gb_conn *conn);
-/* Grows by the bytes that reach the peer. It costs a system call. */
+/* Returns a counter that grows by the bytes that reach the peer. Costs a system call. */
 int64_t gb_conn_delivered(const struct gb_conn *conn);
 
-/* Has on_flush called before the loop sleeps. */
+/* Schedules a call of on_flush before the loop sleeps. */
 void gb_conn_flush_soon(struct gb_conn *conn);
 
-/* After a change, before its answer: sends nothing until the store has listed it. Commands are
- * taken meanwhile, so that those of a pipeline wait together. */
+/* Suspends all output until the store has put this loop's changes on its change list
+ * (docs/adr/0031). Call after a change and before appending its response. Commands are still
+ * processed, so the changes of a pipeline share one wait. */
 void gb_conn_hold_output(struct gb_conn *conn);
 
-/* Too much is unsent: whoever produces output by himself (listings, events) stops until
- * on_drained. */
+/* Returns true if too much output is unsent. A session that produces output without further
+ * commands (listings, events) must then stop until on_drained. */
 bool gb_conn_full(struct gb_conn *conn);
 
-/* ---- objects on their way out -------------------------------------------------------------- */
-
-struct gb_send;
-
-enum gb_send_answer {
-    GB_SEND_BODY = 0,    /* the bytes follow */
-    GB_SEND_NO_BODY = 1, /* this was all; nothing is read */
-};
-
-struct gb_send_request {
-    struct goblin_slice key; /* borrowed for the call */
-    uint64_t offset;
-    uint64_t length; /* 0: to the end */
-    unsigned flags;  /* enum goblin_get_flags */
-    bool continues;  /* a reply that is of no use without this object: what has gathered of it is
-                        not sent by itself while the object is being read */
-    /* A value up to this size goes out only when all of it is read, if memory allows. If that read
-     * fails, on_head is called again, with the error. */
-    uint64_t withhold_bytes;
-
-    /* Once, first of all, perhaps during gb_conn_send: what was found. result GOBLIN_OK with `info`
-     * (and the metadata, if asked for), GOBLIN_MISS or a fault, both without. Writes what stands in
-     * front of the body, or instead of it, with gb_send_append. Not called if the connection closes
-     * first. */
-    enum gb_send_answer (*on_head)(struct gb_send *send, int result, const struct goblin_info *info,
-                                   struct goblin_slice meta);
-
-    /* The object's last byte is in the output (not: at the client), what is appended follows it.
-     * Also after a miss, a fault or GB_SEND_NO_BODY. May be NULL. Not called if the connection
-     * closes first. */
-    void (*on_body)(struct gb_send *send, bool from_ram);
-    /* After on_body, in the order of the sends: what is appended follows it. May be NULL. */
-    void (*on_sent)(struct gb_send *send);
-
-    uint64_t tag[4]; /* the session's own, for these functions: gb_send_tag */
-};
-
-/* Takes a place in the output for an object and asks for it. While fewer than limits.sends are
- * under way it always has room; on_bytes is not called when there are as many. Failing memory cuts
- * the connection. */
-void gb_conn_send(struct gb_conn *conn, const struct gb_send_request *request);
-
-/* From within on_bytes, before a command changes `key` (empty: every key). True: a send of it may
- * still have to look into the store and must not find the change; on_bytes returns 0 then, and is
- * called with the same bytes when the send is over. */
-bool gb_conn_await_sends(struct gb_conn *conn, struct goblin_slice key);
-
-struct gb_send *gb_conn_last_send(const struct gb_conn *conn); /* NULL: none is under way */
-struct gb_conn *gb_send_conn(const struct gb_send *send);
-uint64_t *gb_send_tag(struct gb_send *send);
-/* At the send's place in the output; from its functions. */
-void gb_send_append(struct gb_send *send, const void *data, size_t len);
-
-/* For gb_loop_options.conns. */
+/* The value for gb_loop_options.conns. */
 extern const struct gb_loop_conn_hooks gb_conn_hooks;
 
 #endif

@@ -1,18 +1,25 @@
-/* The timeouts of a connection: see conn.h. */
+/*
+ * The idle, request, stall and close timeouts of a connection; conn.h states the rules.
+ *
+ * Commands and writes only update timestamps and byte counts. When a deadline fires, its callback
+ * computes the real due time from these, and either arms the deadline again or aborts the
+ * connection.
+ */
 #include <linux/sockios.h>
 #include <sys/ioctl.h>
 
 #include "server/conn/conn_internal.h"
 
-#define REFUSED_MS      2000 /* for the request that is to be refused, with its handshake */
-#define LINGER_CHECK_MS 250  /* a draining server waits only until the output is sent */
-#define STALL_CHECKS    4    /* within stall_ms */
+#define REFUSED_MS      2000 /* time for a refused client's handshake and request */
+#define LINGER_CHECK_MS 250  /* lets a draining server close as soon as the output is sent */
+#define STALL_CHECKS    4    /* progress checks within one stall_ms */
 
 #define FROM_DEADLINE(deadline, member)                                                            \
     ((struct gb_conn *)(void *)((char *)(deadline)-offsetof(struct gb_conn, member)))
 
-/* The server's own doing is not held against the client. */
-static bool is_ours_to_move(const struct gb_conn *conn)
+/* Returns whether the next step is up to the server. Such time does not count against the client's
+ * idle or request timeout. */
+static bool is_waiting_for_server(const struct gb_conn *conn)
 {
     bool upload_waits = conn->upload != NULL && !gb_conn_wants_input(conn);
     return !conn->shaking &&
@@ -21,12 +28,14 @@ static bool is_ours_to_move(const struct gb_conn *conn)
             conn->stage == GB_CONN_WORKING || gb_conn_is_busy(conn));
 }
 
-static void input_fired(struct gb_deadline *deadline)
+/* Enforces request_ms if a request is incomplete, and otherwise idle_ms. */
+static void on_input_deadline(struct gb_deadline *deadline)
 {
     struct gb_conn *conn = FROM_DEADLINE(deadline, input_deadline);
     struct gb_loop *loop = conn->loop;
     const struct gb_limits_options *set = &loop->limits->set;
-    if (is_ours_to_move(conn)) {
+    /* Restart the timeout if the delay is ours, or if the request has made enough progress. */
+    if (is_waiting_for_server(conn)) {
         conn->command_ms = conn->begun_ms = loop->now_ms;
         conn->begun_bytes = conn->bytes_in;
     } else if (conn->partial && conn->bytes_in - conn->begun_bytes >= GB_LIMITS_PROGRESS_BYTES) {
@@ -37,7 +46,7 @@ static void input_fired(struct gb_deadline *deadline)
     bool limited = conn->partial ? set->request_ms > 0 : idle_ms > 0;
     int64_t due_ms = conn->partial ? conn->begun_ms + set->request_ms : conn->command_ms + idle_ms;
     if (!limited) {
-        return; /* armed anew with the next command that begins */
+        return; /* armed again when the next command begins */
     }
     if (due_ms > loop->now_ms) {
         gb_loop_arm(loop, deadline, due_ms);
@@ -46,7 +55,9 @@ static void input_fired(struct gb_deadline *deadline)
     gb_conn_cut(conn, conn->partial ? GB_CONN_END_request : GB_CONN_END_idle);
 }
 
-/* A socket with a large buffer reports room only rarely, however steadily its peer reads. */
+/* Subtracts the kernel's send queue from the bytes written. Writes alone are a poor measure of
+ * progress: a socket with a large buffer rarely becomes writable, however steadily its peer
+ * reads. */
 int64_t gb_conn_delivered(const struct gb_conn *conn)
 {
     int queued = 0;
@@ -70,12 +81,13 @@ static void arm_stall(struct gb_conn *conn)
     gb_loop_arm(loop, &conn->stall_deadline, check_ms < due_ms ? check_ms : due_ms);
 }
 
-static void stall_fired(struct gb_deadline *deadline)
+/* Aborts a blocked connection whose peer has received too little within stall_ms. */
+static void on_stall_deadline(struct gb_deadline *deadline)
 {
     struct gb_conn *conn = FROM_DEADLINE(deadline, stall_deadline);
     struct gb_loop *loop = conn->loop;
     if (!conn->blocked) {
-        return; /* armed again when the socket takes no more */
+        return; /* armed again when the socket next fills */
     }
     int64_t delivered = gb_conn_delivered(conn);
     if (delivered - conn->stall_bytes >= GB_LIMITS_PROGRESS_BYTES) {
@@ -98,7 +110,9 @@ void gb_conn_deadline_watch_output(struct gb_conn *conn)
     }
 }
 
-static void close_fired(struct gb_deadline *deadline)
+/* Replaces on_stall_deadline once the connection has a time to close, which is stored in stall_ms.
+ * Until then it checks periodically whether the connection can close earlier. */
+static void on_close_deadline(struct gb_deadline *deadline)
 {
     struct gb_conn *conn = FROM_DEADLINE(deadline, stall_deadline);
     if (conn->loop->now_ms < conn->stall_ms) {
@@ -111,8 +125,8 @@ static void close_fired(struct gb_deadline *deadline)
 
 void gb_conn_deadline_close_after(struct gb_conn *conn, int64_t ms)
 {
-    if (conn->stall_deadline.fire != close_fired) {
-        conn->stall_deadline.fire = close_fired;
+    if (conn->stall_deadline.fire != on_close_deadline) {
+        conn->stall_deadline.fire = on_close_deadline;
         conn->stall_ms = conn->loop->now_ms + ms;
         gb_loop_arm(conn->loop, &conn->stall_deadline, conn->loop->now_ms + LINGER_CHECK_MS);
     }
@@ -121,12 +135,12 @@ void gb_conn_deadline_close_after(struct gb_conn *conn, int64_t ms)
 void gb_conn_deadline_start(struct gb_conn *conn)
 {
     const struct gb_limits_options *set = &conn->loop->limits->set;
-    int64_t most_ms = conn->shaking ? set->request_ms : conn->listener->idle_ms;
-    conn->input_deadline.fire = input_fired;
-    conn->stall_deadline.fire = stall_fired;
+    int64_t timeout_ms = conn->shaking ? set->request_ms : conn->listener->idle_ms;
+    conn->input_deadline.fire = on_input_deadline;
+    conn->stall_deadline.fire = on_stall_deadline;
     conn->hold_deadline.fire = gb_conn_hold_fired;
-    if (most_ms > 0) {
-        gb_loop_arm(conn->loop, &conn->input_deadline, conn->loop->now_ms + most_ms);
+    if (timeout_ms > 0) {
+        gb_loop_arm(conn->loop, &conn->input_deadline, conn->loop->now_ms + timeout_ms);
     }
     if (conn->place == GB_CONN_PLACE_REFUSED) {
         gb_conn_deadline_close_after(conn, REFUSED_MS);

@@ -1,13 +1,22 @@
 /*
- * Input: from the socket into a buffer, from there command by command into the session.
+ * Reads a connection's input into a buffer, and dispatches it to the session one command at a time.
  *
- * A turn works in the loop's scratch buffer. What is left of it at the turn's end, part of a
- * command, is copied to a buffer of the connection's own; if somebody waits in a pause, who may
- * have borrowed from it, the connection keeps the scratch buffer itself and the loop gets another.
+ * Problem: Thousands of connections share one memory budget. Most are idle or send short commands,
+ * but a large command needs one contiguous buffer, and its client may be slow. Such clients must
+ * not lock out the others (docs/adr/0024).
  *
- * Fresh input is read in bulk only while an eighth of the network budget is free. A large buffer
- * for a command comes from what the budget can spare, and a slow client loses it if its session can
- * stream the value instead.
+ * Method: A connection without pending input has no buffer. It reads into the loop's scratch buffer
+ * and runs an iteration, which dispatches a limited number of commands. Leftover bytes, usually
+ * part of a command, are then copied to a buffer of the connection's own. If the session has
+ * paused, it may hold pointers into the input, so the connection takes over the scratch buffer and
+ * the loop allocates another. New input is read in bulk only while an eighth of the budget is free,
+ * and otherwise in short reads. A large buffer comes from the budget's spare share. If that share
+ * is exhausted or the client is slow, the session must stream the value if it can. A connection
+ * that gets no buffer waits in the loop's memory_queue.
+ *
+ * Invariants: Between iterations no open connection points into the loop's scratch buffer. Input
+ * does not move while a paused session may refer to it. A buffer that a connection owns is charged
+ * to the budget (in_charge). A connection in the memory_queue does not read.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -19,14 +28,15 @@
 #include "server/conn/conn_internal.h"
 #include "server/util/metrics.h"
 
-#define LEAST_BUFFER_BYTES 128u
-#define SHORT_READ_BYTES   512u /* a command or a few; a third of what a connection costs anyway */
+#define MIN_BUFFER_BYTES 128u
+#define SHORT_READ_BYTES 512u /* a few commands; a third of a connection's fixed cost */
 
 static bool is_scratch(const struct gb_conn *conn)
 {
     return conn->in == conn->loop->pools->scratch;
 }
 
+/* Returns whether further commands must wait for pending output or sends. */
 static bool is_full(const struct gb_conn *conn)
 {
     const struct gb_limits_options *set = &conn->loop->limits->set;
@@ -34,7 +44,8 @@ static bool is_full(const struct gb_conn *conn)
         conn->awaited != NULL) {
         return true;
     }
-    /* Output beyond one block is a convenience, which clients that do not read must not use up. */
+    /* Queueing more than a block of output only adds speed. Stop early when that share of the
+     * budget is exhausted, so that clients that do not read cannot use up the budget. */
     return conn->unsent >= GB_CONN_BLOCK_BYTES / 2 &&
            gb_limits_spare(conn->loop->limits, GB_LIMITS_FOR_SPEED) == 0;
 }
@@ -62,23 +73,23 @@ bool gb_conn_wants_input(const struct gb_conn *conn)
     return is_open_for_commands(conn) && !is_full(conn) && !conn->is_ready;
 }
 
-/* ---- waiting for bytes --------------------------------------------------------------------- */
+/* ---- waiting for memory --------------------------------------------------------------------- */
 
-static void woken(struct gb_waiter *waiter);
+static void on_memory_available(struct gb_waiter *waiter);
 
-static void wait_for_bytes(struct gb_conn *conn)
+static void wait_for_memory(struct gb_conn *conn)
 {
     if (!conn->waiting) {
         gb_metrics_add(conn->loop->metrics, GB_METRICS_waits_bytes, 1);
         gb_loop_report_limit(conn->loop, GB_LIMITS_MEMORY);
     }
     conn->waiting = true;
-    conn->waiter.wake = woken;
+    conn->waiter.wake = on_memory_available;
     gb_loop_wait(&conn->loop->bytes_line, &conn->waiter);
 }
 
-/* The loop's scratch buffer, or NULL without memory. */
-static unsigned char *take_scratch(struct gb_conn *conn)
+/* Returns the loop's scratch buffer, allocating it if necessary, or NULL if malloc fails. */
+static unsigned char *get_scratch(struct gb_conn *conn)
 {
     struct gb_conn_pools *pools = conn->loop->pools;
     if (pools->scratch == NULL) {
@@ -98,7 +109,8 @@ void gb_conn_free_input(struct gb_conn *conn)
         conn->overdrawn = false;
         atomic_store(&conn->loop->limits->overdrawn, false);
     }
-    /* A closed connection may still point to a scratch buffer that the loop no longer has. */
+    /* Decide by the charge, not by is_scratch: a closed connection may still point to a scratch
+     * buffer that the loop no longer has. */
     if (conn->in_charge > 0) {
         free(conn->in);
         gb_loop_give_bytes(conn->loop, conn->in_charge);
@@ -108,8 +120,9 @@ void gb_conn_free_input(struct gb_conn *conn)
     conn->in_capacity = conn->start = conn->len = 0;
 }
 
-/* Moves what is left to a buffer of so many bytes, which have been taken of the budget. */
-static void move_to(struct gb_conn *conn, size_t bytes)
+/* Moves the unconsumed input to a new buffer of `bytes`, which the caller has already charged to
+ * the budget. Aborts the connection if malloc fails. */
+static void move_to_new_buffer(struct gb_conn *conn, size_t bytes)
 {
     unsigned char *in = malloc(bytes);
     if (in == NULL) {
@@ -127,60 +140,71 @@ static void move_to(struct gb_conn *conn, size_t bytes)
     conn->len = len;
 }
 
-/* The session is shown the command again, and may stream its value. */
-static void cramp(struct gb_conn *conn)
+/* Schedules on_bytes again for the same command, so that the session can stream its value. */
+static void request_streaming(struct gb_conn *conn)
 {
     conn->cramped = true;
     conn->want = 0;
     gb_conn_mark_ready(conn);
 }
 
-static void watch_gathering(struct gb_conn *conn);
+static void arm_buffer_deadline(struct gb_conn *conn);
 
-static void gather_fired(struct gb_deadline *deadline)
+/* Checks a large buffer that is still filling. If too few bytes arrived within hold_ms, makes the
+ * session stream the value instead. */
+static void on_buffer_deadline(struct gb_deadline *deadline)
 {
     struct gb_conn *conn = (void *)((char *)deadline - offsetof(struct gb_conn, gather_deadline));
     if (conn->want <= conn->len + 1 || conn->cramped) {
         return;
     }
     if (conn->bytes_in - conn->gather_bytes >= GB_LIMITS_PROGRESS_BYTES) {
-        watch_gathering(conn);
+        arm_buffer_deadline(conn);
     } else {
-        cramp(conn);
+        request_streaming(conn);
     }
 }
 
-static void watch_gathering(struct gb_conn *conn)
+static void arm_buffer_deadline(struct gb_conn *conn)
 {
     struct gb_loop *loop = conn->loop;
     conn->gather_bytes = conn->bytes_in;
-    conn->gather_deadline.fire = gather_fired;
+    conn->gather_deadline.fire = on_buffer_deadline;
     gb_loop_arm(loop, &conn->gather_deadline, loop->now_ms + loop->limits->set.hold_ms);
 }
 
-/* The beginnings of values that cannot be streamed may fill the share for copies, and then all
- * would wait for each other. So one at a time takes its buffer from the rest of the budget. */
+/*
+ * Takes a buffer of `need` bytes beyond the budget's share for copies. Returns false if another
+ * connection is doing so, or the whole budget is short.
+ *
+ * Incomplete values that cannot be streamed may fill that share, and would then all wait for each
+ * other. So one connection of the server at a time may use the rest of the budget.
+ */
 static bool overdraw(struct gb_conn *conn, size_t need)
 {
     struct gb_limits *limits = conn->loop->limits;
     if (!conn->overdrawn && atomic_exchange(&limits->overdrawn, true)) {
         return false;
     }
+    /* Cleared for now, so that freeing the old buffer does not reset the server-wide flag. */
     conn->overdrawn = false;
     if (!gb_limits_take(limits, need)) {
         atomic_store(&limits->overdrawn, false);
         return false;
     }
-    move_to(conn, need);
+    move_to_new_buffer(conn, need);
     conn->overdrawn = true;
     return true;
 }
 
-/* Room for what the command needs, in one piece. False: the connection must wait for it. */
-static bool find_room(struct gb_conn *conn)
+/* Provides one contiguous buffer for the incomplete command, or else requests streaming.
+ * Returns false if the connection must wait for memory. In every case the input has left the
+ * scratch buffer, unless the connection was aborted. */
+static bool try_reserve_buffer(struct gb_conn *conn)
 {
     struct gb_limits *limits = conn->loop->limits;
-    size_t need = (size_t)gb_align_up(gb_max(conn->want, conn->len), LEAST_BUFFER_BYTES);
+    size_t need = (size_t)gb_align_up(gb_max(conn->want, conn->len), MIN_BUFFER_BYTES);
+    /* The connection's own buffer is large enough; compact it if necessary. */
     if (!is_scratch(conn) && need <= conn->in_capacity) {
         if (conn->start + need > conn->in_capacity) {
             memmove(conn->in, conn->in + conn->start, conn->len);
@@ -188,55 +212,64 @@ static bool find_room(struct gb_conn *conn)
         }
         return true;
     }
+    /* The session did not give the command's length, as with an unfinished line. */
     if (conn->want <= conn->len + 1) {
-        need = (size_t)gb_max(need, gb_min(2 * conn->len, 2048)); /* it grows by the line */
+        /* Leave space for the line to grow. */
+        need = (size_t)gb_max(need, gb_min(2 * conn->len, 2048));
     }
+    /* A large buffer of known size comes from the share for copies, others from the whole
+     * budget. */
     bool large = need > GB_LIMITS_LEAST_BYTES && conn->want > conn->len + 1;
     if (large ? gb_limits_take_spare(limits, need, GB_LIMITS_FOR_COPY)
               : gb_limits_take(limits, need)) {
         if (large) {
-            watch_gathering(conn);
+            arm_buffer_deadline(conn);
         }
-        move_to(conn, need);
+        move_to_new_buffer(conn, need);
         return true;
     }
+    /* Streaming was requested, but the session still wants the whole value. */
     if (large && conn->cramped && overdraw(conn, need)) {
         return true;
     }
+    /* No buffer is available, but the bytes received so far must leave the scratch buffer. */
     if (is_scratch(conn)) {
-        size_t least = (size_t)gb_align_up(gb_max(conn->len, 1), LEAST_BUFFER_BYTES);
-        gb_limits_take_anyway(limits, least);
-        move_to(conn, least);
+        size_t min_bytes = (size_t)gb_align_up(gb_max(conn->len, 1), MIN_BUFFER_BYTES);
+        gb_limits_take_anyway(limits, min_bytes);
+        move_to_new_buffer(conn, min_bytes);
     }
     if (large && !conn->cramped) {
-        cramp(conn);
+        request_streaming(conn);
         return true;
     }
     return conn->closed;
 }
 
-/* A connection can have a turn while it is in line. If that finds room it must leave the line: it
- * reads nothing there, and those before it may be waiting for the bytes that it now holds. */
-static void make_room(struct gb_conn *conn)
+/* Calls try_reserve_buffer, and joins or leaves the memory_queue accordingly. A queued
+ * connection can still get an iteration. If it obtains its buffer then, it must leave the queue:
+ * it would not read while queued, and connections ahead of it may be waiting for the memory that
+ * it now holds. */
+static void reserve_buffer_or_wait(struct gb_conn *conn)
 {
-    bool found = find_room(conn);
+    bool found = try_reserve_buffer(conn);
     if (found && conn->waiting) {
         gb_loop_leave(&conn->loop->bytes_line, &conn->waiter);
         conn->waiting = false;
     } else if (!found && !conn->waiting) {
-        wait_for_bytes(conn);
+        wait_for_memory(conn);
     }
 }
 
-/* At the end of a turn: nothing may stay in the scratch buffer, and room is made for the rest of a
- * command. */
-static void keep_input(struct gb_conn *conn)
+/* Saves the unconsumed input at the end of an iteration: takes it out of the loop's scratch buffer,
+ * and reserves space for the rest of the command. */
+static void save_input(struct gb_conn *conn)
 {
     if (conn->in == NULL) {
         return;
     }
+    /* A paused session may point into the input, so the bytes must not move. */
     if (conn->pauses > 0) {
-        if (is_scratch(conn)) { /* it is the connection's now, with its charge */
+        if (is_scratch(conn)) { /* take over the scratch buffer and its charge */
             conn->loop->pools->scratch = NULL;
             conn->in_charge = conn->loop->pools->scratch_bytes;
         }
@@ -248,21 +281,23 @@ static void keep_input(struct gb_conn *conn)
     if (conn->len == 0) {
         gb_conn_free_input(conn);
     } else {
-        make_room(conn);
+        reserve_buffer_or_wait(conn);
     }
 }
 
-static void woken(struct gb_waiter *waiter)
+/* Retries the allocation of a connection that was waiting in the memory_queue. */
+static void on_memory_available(struct gb_waiter *waiter)
 {
     struct gb_conn *conn =
         (struct gb_conn *)(void *)((char *)waiter - offsetof(struct gb_conn, waiter));
     conn->waiting = false;
     gb_conn_ref(conn);
     if (conn->len > 0) {
-        make_room(conn);
+        reserve_buffer_or_wait(conn);
     } else if (gb_limits_overrun(conn->loop->limits, conn->listener->number)) {
-        wait_for_bytes(conn);
+        wait_for_memory(conn);
     }
+    /* The wait does not count against the client's timeouts. */
     conn->begun_ms = conn->command_ms = conn->loop->now_ms;
     gb_conn_settle(conn);
     gb_conn_unref(conn);
@@ -270,11 +305,12 @@ static void woken(struct gb_waiter *waiter)
 
 /* ---- reading ------------------------------------------------------------------------------- */
 
-/* How many bytes came; 0: none for now, and the end of the stream is noted. */
-static size_t receive(struct gb_conn *conn, unsigned char *to, size_t room)
+/* Receives up to `space` bytes and returns their number. Returns 0 if none are available, at the
+ * end of the input (sets input_ended), or after an error (aborts the connection). */
+static size_t receive(struct gb_conn *conn, unsigned char *to, size_t space)
 {
     ssize_t n =
-        conn->tls == NULL ? recv(conn->fd, to, room, 0) : gb_tls_receive(conn->tls, to, room);
+        conn->tls == NULL ? recv(conn->fd, to, space, 0) : gb_tls_receive(conn->tls, to, space);
     if (n > 0) {
         conn->bytes_in += (uint64_t)n;
         gb_metrics_add(conn->loop->metrics, GB_METRICS_bytes_in, (uint64_t)n);
@@ -288,15 +324,16 @@ static size_t receive(struct gb_conn *conn, unsigned char *to, size_t room)
     return 0;
 }
 
-/* A buffer for new commands: the loop's, or a short one while bytes are, so that small requests are
- * served beside any crowd of large ones. False: the connection waits in line, or is closed. */
+/* Gives the connection a buffer for new input: the scratch buffer or, while memory is short, a
+ * small one, so that short requests are served however many large ones are in progress. Returns
+ * false if the connection is now waiting for memory or closed. */
 static bool begin_input(struct gb_conn *conn)
 {
     struct gb_limits *limits = conn->loop->limits;
     size_t scratch_bytes = conn->loop->pools->scratch_bytes;
     conn->start = conn->len = 0;
     if (gb_limits_may_read(limits, scratch_bytes)) {
-        conn->in = take_scratch(conn);
+        conn->in = get_scratch(conn);
         conn->in_capacity = scratch_bytes;
         if (conn->in == NULL) {
             gb_conn_cut(conn, GB_CONN_END_session);
@@ -305,9 +342,9 @@ static bool begin_input(struct gb_conn *conn)
                !gb_limits_overrun(limits, conn->listener->number)) {
         size_t bytes = conn->stage == GB_CONN_RECEIVING ? GB_LIMITS_LEAST_BYTES : SHORT_READ_BYTES;
         gb_limits_take_anyway(limits, bytes);
-        move_to(conn, bytes);
+        move_to_new_buffer(conn, bytes);
     } else {
-        wait_for_bytes(conn);
+        wait_for_memory(conn);
         gb_conn_settle(conn);
     }
     return conn->in != NULL;
@@ -315,14 +352,15 @@ static bool begin_input(struct gb_conn *conn)
 
 void gb_conn_read(struct gb_conn *conn)
 {
+    /* An upload receives directly into its own buffers. */
     if (conn->upload != NULL) {
         unsigned char *to = NULL;
-        size_t room = gb_conn_upload_room(conn->upload, &to);
-        size_t n = room > 0 ? receive(conn, to, room) : 0;
+        size_t space = gb_conn_upload_room(conn->upload, &to);
+        size_t n = space > 0 ? receive(conn, to, space) : 0;
         if (n > 0) {
             (void)gb_conn_upload_take(conn->upload, n);
         } else if (conn->ended) {
-            gb_conn_cut(conn, GB_CONN_END_client); /* the rest will never come */
+            gb_conn_cut(conn, GB_CONN_END_client); /* the rest of the value will never arrive */
         }
         gb_conn_settle(conn);
         return;
@@ -331,23 +369,24 @@ void gb_conn_read(struct gb_conn *conn)
         return;
     }
     size_t used = conn->start + conn->len;
-    if (used == conn->in_capacity) { /* whole commands, left because output had to go first */
+    if (used == conn->in_capacity) { /* full of commands that had to wait for output */
         gb_conn_turn(conn);
         return;
     }
-    size_t room = conn->in_capacity - used;
-    /* What the session cannot take yet stays with the connection. */
+    size_t space = conn->in_capacity - used;
+    /* A session that uses stages leaves input in the buffer while it works, and the connection must
+     * keep those bytes. Read less when memory is short. */
     if (conn->ops->on_hangup != NULL &&
         gb_limits_spare(conn->loop->limits, GB_LIMITS_FOR_SPEED) == 0) {
-        room = gb_min(room, GB_LIMITS_LEAST_BYTES);
+        space = gb_min(space, GB_LIMITS_LEAST_BYTES);
     }
-    conn->len += receive(conn, conn->in + used, room);
+    conn->len += receive(conn, conn->in + used, space);
     if (!conn->closed) {
         gb_conn_turn(conn);
     }
 }
 
-/* ---- turns --------------------------------------------------------------------------------- */
+/* ---- iterations ----------------------------------------------------------------------------- */
 
 static void consume(struct gb_conn *conn, size_t n)
 {
@@ -357,13 +396,14 @@ static void consume(struct gb_conn *conn, size_t n)
     conn->searched = 0;
 }
 
-/* One command. False: the turn is over. */
-static bool take_command(struct gb_conn *conn)
+/* Calls on_bytes once and acts on its result. Returns false if the iteration must end. */
+static bool dispatch_command(struct gb_conn *conn)
 {
     ptrdiff_t n = conn->ops->on_bytes(conn, conn->in + conn->start, conn->len);
     if (conn->closed) {
         return false;
     }
+    /* The session wants to close, but earlier responses are still waiting for the change list. */
     if (n < 0 && gb_conn_is_held(conn)) {
         gb_conn_finish(conn);
         return false;
@@ -374,8 +414,11 @@ static bool take_command(struct gb_conn *conn)
         return false;
     }
     if (n == 0) {
-        bool again = conn->awaited != NULL || conn->pauses > 0 || conn->stage == GB_CONN_WORKING;
-        conn->want = again ? 0 : (size_t)gb_max(conn->want, conn->len + 1);
+        /* A session that waits for a send, a pause or its own work gets the same bytes again.
+         * Otherwise it needs at least one more byte. */
+        bool retry_same_bytes =
+            conn->awaited != NULL || conn->pauses > 0 || conn->stage == GB_CONN_WORKING;
+        conn->want = retry_same_bytes ? 0 : (size_t)gb_max(conn->want, conn->len + 1);
         return false;
     }
     consume(conn, (size_t)n);
@@ -387,7 +430,9 @@ static bool take_command(struct gb_conn *conn)
     return true;
 }
 
-static void take_commands(struct gb_conn *conn)
+/* Dispatches commands until input runs out or back-pressure applies. After the maximum number per
+ * iteration, the connection joins the ready list so that other connections get to run. */
+static void dispatch_commands(struct gb_conn *conn)
 {
     unsigned left = conn->ops->turn_commands > 0 ? conn->ops->turn_commands
                                                  : conn->loop->limits->set.turn_commands;
@@ -404,7 +449,7 @@ static void take_commands(struct gb_conn *conn)
             gb_conn_mark_ready(conn);
             return;
         }
-        if (!take_command(conn)) {
+        if (!dispatch_command(conn)) {
             return;
         }
     }
@@ -426,6 +471,7 @@ void gb_conn_note_partial(struct gb_conn *conn)
     conn->partial = true;
     conn->begun_ms = loop->now_ms;
     conn->begun_bytes = conn->bytes_in;
+    /* The deadline may be armed for the idle timeout; only ever move it earlier. */
     if (request_ms > 0 && (!gb_wheel_is_armed(&conn->input_deadline) ||
                            conn->input_deadline.at_ms > loop->now_ms + request_ms)) {
         gb_loop_arm(loop, &conn->input_deadline, loop->now_ms + request_ms);
@@ -444,12 +490,12 @@ void gb_conn_turn(struct gb_conn *conn)
 {
     gb_conn_ref(conn);
     conn->in_turn = true;
-    take_commands(conn);
+    dispatch_commands(conn);
     conn->in_turn = false;
     if (!conn->closed && conn->upload != NULL) {
         gb_conn_upload_feed(conn);
     }
-    keep_input(conn);
+    save_input(conn);
     if (!conn->closed) {
         gb_conn_note_partial(conn);
         rearm_idle(conn);
@@ -459,7 +505,7 @@ void gb_conn_turn(struct gb_conn *conn)
     gb_conn_unref(conn);
 }
 
-/* ---- what sessions ask --------------------------------------------------------------------- */
+/* ---- functions for sessions ----------------------------------------------------------------- */
 
 void gb_conn_want(struct gb_conn *conn, size_t len)
 {
@@ -467,8 +513,9 @@ void gb_conn_want(struct gb_conn *conn, size_t len)
     conn->want = len;
 }
 
-/* Gives the input a buffer of its own of `bytes`. False: nothing has changed. */
-static bool enlarge(struct gb_conn *conn, size_t bytes)
+/* Gives the connection its own input buffer of `bytes`, borrowing from the store if necessary.
+ * Returns false, with nothing changed, if the memory is unavailable. */
+static bool grow_buffer(struct gb_conn *conn, size_t bytes)
 {
     bool own = !is_scratch(conn);
     size_t more = bytes - (own ? conn->in_capacity : 0);
@@ -476,7 +523,7 @@ static bool enlarge(struct gb_conn *conn, size_t bytes)
         return false;
     }
     if (!own) {
-        move_to(conn, bytes);
+        move_to_new_buffer(conn, bytes);
         return true;
     }
     unsigned char *in = realloc(conn->in, bytes);
@@ -490,21 +537,21 @@ static bool enlarge(struct gb_conn *conn, size_t bytes)
     return true;
 }
 
-bool gb_conn_await_line(struct gb_conn *conn, size_t most)
+bool gb_conn_await_line(struct gb_conn *conn, size_t max_len)
 {
     GB_ASSERT(conn->in_turn);
-    const unsigned char *fresh = conn->in + conn->start + conn->searched;
-    if (memchr(fresh, '\n', conn->len - conn->searched) != NULL || conn->len >= most) {
+    const unsigned char *unsearched = conn->in + conn->start + conn->searched;
+    if (memchr(unsearched, '\n', conn->len - conn->searched) != NULL || conn->len >= max_len) {
         return false;
     }
     conn->searched = conn->len;
-    size_t need = (size_t)gb_align_up(conn->len + 1, LEAST_BUFFER_BYTES);
+    size_t need = (size_t)gb_align_up(conn->len + 1, MIN_BUFFER_BYTES);
     if (!is_scratch(conn) && need <= conn->in_capacity) {
         return true;
     }
-    /* By a quarter, so that a line is not charged for much more than it takes. */
-    size_t wanted = (size_t)gb_min(need + gb_max(need / 4, GB_LIMITS_LEAST_BYTES), most);
-    return enlarge(conn, (size_t)gb_align_up(wanted, LEAST_BUFFER_BYTES));
+    /* Grow by a quarter, so that a line is not charged for much more than its length. */
+    size_t wanted = (size_t)gb_min(need + gb_max(need / 4, GB_LIMITS_LEAST_BYTES), max_len);
+    return grow_buffer(conn, (size_t)gb_align_up(wanted, MIN_BUFFER_BYTES));
 }
 
 bool gb_conn_is_cramped(const struct gb_conn *conn)
@@ -534,7 +581,7 @@ void gb_conn_resume(struct gb_conn *conn)
     conn->pauses--;
     if (!conn->closed && conn->pauses == 0) {
         conn->command_ms = conn->loop->now_ms;
-        gb_conn_mark_ready(conn); /* a turn, even without input: the socket is polled again */
+        gb_conn_mark_ready(conn); /* even without input, so that the socket is polled again */
     }
     gb_conn_unref(conn);
 }

@@ -1,96 +1,44 @@
 /*
- * What the parts of a connection know of each other: conn.c (life, events), conn_deadline.c,
- * conn_input.c (turns and buffers), conn_upload.c, conn_output.c (the list of what is to be sent),
- * conn_send.c (objects) and conn_tls.c.
+ * The state of a connection, and the functions that the files of this folder share. conn.c explains
+ * how a connection is scheduled, conn_input.c its buffers, conn_send.c the order of its output.
  *
- * Output. conn->main is what can be written now. Behind it stand the sends in order. The first of
- * them, the one whose turn it is, writes into main; the others gather in lists of their own. What
- * is appended behind a send waits in its `after`. When a send is complete (all of it delivered, and
- * none of it in the reader's buffers any more) its trailer and `after` move to main, and the turn
- * is the next one's. So bytes of the reader's buffers that stand in main belong to the first send
- * alone, and nothing stands behind them but more of it: they can be dropped from any byte on.
- *
- * Threads: the loop's.
+ * Threads: the thread of the connection's loop.
  */
 #ifndef GB_SERVER_CONN_INTERNAL_H
 #define GB_SERVER_CONN_INTERNAL_H
 
-#include "server/backend/feed.h"
 #include "server/conn/conn.h"
 #include "server/conn/conn_pieces.h"
 #include "server/tls/tls.h"
 
-/* Read at once, and borrowed by who waits: a 512th of the network budget within these bounds. */
+/* The bounds of a loop's scratch buffer for input, whose size is 1/512 of the network budget. */
 #define GB_CONN_SCRATCH_LEAST 16384u
 #define GB_CONN_SCRATCH_MOST  65536u
-#define GB_CONN_BLOCK_BYTES   8192u  /* of output */
-#define GB_CONN_COPY_BYTES    4096u  /* chunks up to this are copied rather than held */
-#define GB_CONN_AHEAD         3u     /* tail chunks of one send in the reader's buffers */
-#define GB_CONN_WINDOW_BYTES  65536u /* read at first for a client that was too slow */
+#define GB_CONN_BLOCK_BYTES   8192u /* size of an output block */
+#define GB_CONN_COPY_BYTES    4096u /* chunks up to this size are copied rather than held */
+#define GB_CONN_AHEAD         3u    /* tail chunks that one send may have in the reader's buffers */
+/* Size of the first reread for a slow client; then it doubles. */
+#define GB_CONN_WINDOW_BYTES  65536u
 #define GB_CONN_WINDOW_MOST   8388608u
-#define GB_CONN_GATHER_BYTES  32768u /* of one reply, before a part of it is worth a write */
+/* Partial responses below this size wait for their next object. */
+#define GB_CONN_GATHER_BYTES  32768u
 #define GB_CONN_IOV           64
-#define GB_CONN_SENDS_KEPT    256u /* free ones, for sends to come */
-/* Of the budget, for a send: with the copy of its key. */
+#define GB_CONN_SENDS_KEPT    256u /* upper limit of a loop's pool of free sends */
+/* The budget's charge for a send, including the copy of its key. */
 #define GB_CONN_SEND_CHARGE   (sizeof(struct gb_send) + 256u)
 
 _Static_assert(GB_CONN_BLOCK_BYTES >= GB_CONN_RESERVE_MAX, "a reserved reply lies in one block");
 
-/* GB_SEND_WITHHELD: its output stays in `own` even in its turn, so that it can be taken back. */
-enum gb_send_flow { GB_SEND_FLOWING, GB_SEND_WITHHELD };
+struct gb_upload;
 
-struct gb_send {
-    struct gb_send *next;
-    struct gb_conn *conn;
-    struct gb_send_request ask;
-    struct goblin_request request;
-    struct gb_waiter waiter; /* for room in the reader */
-    struct goblin_pin *pin;  /* of the value, if it may have to be read again */
-    unsigned char *key;      /* a copy, once it must outlive gb_conn_send */
-
-    uint64_t at;      /* next byte of the value to be delivered */
-    uint64_t end;     /* behind the last one; valid from the head on */
-    uint64_t version; /* of the object that the head told of */
-    uint64_t window;  /* bytes read per request; 0: all */
-
-    struct gb_pieces own; /* while it is not its turn */
-    struct gb_pieces trailer;
-    struct gb_pieces after;
-    enum gb_send_flow flow;
-    unsigned holds; /* its pieces in the reader's buffers, or in RAM pinned for them */
-
-    bool headed;   /* on_head was called */
-    bool bodied;   /* on_body was called */
-    bool released; /* the chunk that is being delivered has gone out already */
-    bool submitting;
-    bool rereading; /* its request counts among the loop's reads for slow clients */
-    bool reading;   /* the request is the reader's */
-    bool parked;    /* bytes were given up; goes on from `at` when main is empty */
-    bool done;      /* all delivered */
-    bool from_disk; /* at least in part */
-};
-
-struct gb_upload {
-    struct gb_conn *conn;
-    struct gb_stream *stream;
-    void (*done)(struct gb_conn *conn, struct gb_stream *stream, int result);
-    /* The stream's own, put back when it is over. */
-    void (*stream_done)(struct gb_stream *stream);
-    void (*stream_gone)(struct gb_stream *stream);
-    void *stream_arg;
-    uint64_t left; /* to arrive */
-    struct gb_feed feed;
-    int result;
-};
-
-/* What a connection counts as in the limits. */
+/* The kind of slot that a connection occupies in the limits; RELEASED: none any more. */
 enum gb_conn_place {
     GB_CONN_PLACE_ADMITTED,
     GB_CONN_PLACE_REFUSED,
     GB_CONN_PLACE_RELEASED,
 };
 
-/* What the socket has reported during GB_CONN_WORKING, and is therefore no longer polled for. */
+/* The event that the socket has reported during GB_CONN_WORKING, and is no longer polled for. */
 enum gb_conn_seen {
     GB_CONN_SEEN_NOTHING,
     GB_CONN_SEEN_INPUT,
@@ -101,76 +49,81 @@ struct gb_conn {
     struct gb_loop *loop;
     const struct gb_listener *listener;
     const struct gb_conn_ops *ops;
-    struct gb_conn *next; /* of the loop's */
+    struct gb_conn *next; /* in the list of all connections of the loop */
     struct gb_conn *prev;
-    struct gb_conn *next_ready; /* in the loop's list of those with more to do */
-    struct gb_conn *next_dirty; /* in the loop's list of those with output to write */
-    uint64_t charge;            /* of the fixed part */
+    struct gb_conn *next_ready; /* in the loop's ready list */
+    struct gb_conn *next_dirty; /* in the loop's dirty list */
+    uint64_t charge;            /* fixed bytes charged to the budget for the connection itself */
     uv_poll_t poll;
     int fd;
-    int events;                 /* polled for */
-    struct gb_tls_session *tls; /* NULL: in plain text */
-    size_t tls_charge;          /* for what its socket has not taken */
+    int events;                 /* the libuv events being polled for */
+    struct gb_tls_session *tls; /* NULL: plain text */
+    size_t tls_charge;          /* bytes charged for encrypted output that is still unsent */
 
-    unsigned refs; /* 1 for being open */
+    unsigned refs; /* includes one for being open and one for the poll handle */
     unsigned pauses;
     enum gb_conn_place place;
     enum gb_conn_stage stage;
     enum gb_conn_seen seen;
     struct gb_idler idler;
-    enum gb_conn_end why; /* once it is closed */
+    enum gb_conn_end why; /* valid once `closed` is set */
     bool closed;
-    bool listens;   /* all that is expected of the client: it is never idle */
-    bool finishing; /* no more commands; closes when all is sent */
-    bool lingering; /* all is sent; what the peer still says is thrown away */
-    bool ended;     /* the peer sends no more */
-    bool shaking;   /* hands, by TLS: nothing else happens before that is done */
+    bool listens;   /* see gb_conn_set_push_only */
+    bool finishing; /* no more commands; close when all output is sent */
+    bool lingering; /* our half is shut down; further input is discarded */
+    bool ended;     /* the peer has closed its half */
+    bool shaking;   /* the TLS handshake is in progress: no commands, no output */
     bool is_ready;
     bool is_dirty;
     bool in_turn;
-    bool in_row;  /* a command has been taken in this turn */
-    bool waiting; /* in the line for bytes */
-    bool full;    /* on_drained is due */
+    bool in_row;  /* a command has been processed in this iteration */
+    bool waiting; /* in the loop's memory_queue */
+    bool full;    /* gb_conn_full returned true, and on_drained is due */
     bool handle_closed;
-    bool overdrawn; /* `in` is the one buffer of gb_limits.overdrawn */
-    bool cramped;   /* the present command gets no large buffer: see gb_conn_is_cramped */
-    bool partial;   /* a command has begun to arrive */
+    bool overdrawn; /* `in` is the one buffer allowed by gb_limits.overdrawn */
+    bool cramped;   /* the current command was denied a large buffer */
+    bool partial;   /* a request has begun to arrive, so request_ms applies */
 
-    /* Input: `len` bytes from `start` in `in`, which is the loop's scratch during a turn. */
+    /* Input: the `len` bytes at `in + start` are unconsumed. `in` is NULL, a buffer that the
+     * connection owns, or, during an iteration, the loop's scratch buffer. */
     unsigned char *in;
     size_t in_capacity;
     size_t start;
     size_t len;
-    size_t want;     /* do not call before so many are there */
-    size_t searched; /* bytes from `start` that are known to hold no newline */
+    size_t want;     /* on_bytes is not called until `len` reaches this */
+    size_t searched; /* bytes from `start` that are known to contain no newline */
+    /* Bytes charged for `in`; 0: the connection does not own it. */
     uint64_t in_charge;
+    /* Input bytes still to discard. */
     uint64_t swallow;
     struct gb_upload *upload;
     struct gb_waiter waiter;
 
-    /* Output. */
+    /* Output: `main` can be written now, and the sends follow it in request order. */
     struct gb_pieces main;
     struct gb_send *sends;
     struct gb_send *sends_last;
-    struct gb_send *awaited; /* no command is taken before this one is over; may be NULL */
+    struct gb_send *awaited; /* commands wait until this send has finished; may be NULL */
     unsigned send_count;
-    size_t unsent; /* bytes in all lists */
-    bool blocked;  /* the socket took no more */
+    size_t unsent; /* total bytes in `main` and in the lists of all sends */
+    bool blocked;  /* the socket is full; wait for UV_WRITABLE */
     bool flushing;
-    struct gb_waiter listed; /* while it is in line, nothing is sent */
+    struct gb_waiter listed; /* while this is queued, no output is sent */
 
-    /* Deadlines are armed late and looked at when they fire, so that a command costs nothing. */
+    /* Deadlines are armed lazily and checked when they fire, so a command costs no timer
+     * operation. */
     struct gb_deadline input_deadline;
     struct gb_deadline stall_deadline;
     struct gb_deadline hold_deadline;
-    struct gb_deadline gather_deadline; /* of a large input buffer */
-    uint64_t gather_bytes;              /* bytes_in when it was armed */
-    int64_t command_ms;                 /* of the last command */
-    int64_t begun_ms;     /* since when the present one has made no progress worth the name */
-    uint64_t begun_bytes; /* bytes_in then */
-    int64_t stall_ms;     /* since when output has made none; or when to close */
-    int64_t stall_bytes;  /* gb_conn_delivered then */
-    uint64_t hold_bytes;  /* bytes_out when the hold deadline was armed */
+    /* Checks that a large input buffer is filling fast enough. */
+    struct gb_deadline gather_deadline;
+    uint64_t gather_bytes; /* bytes_in when buffer_deadline was armed */
+    int64_t command_ms;    /* time of the last command */
+    int64_t begun_ms;      /* when the current request last made enough progress */
+    uint64_t begun_bytes;  /* bytes_in at progress_ms */
+    int64_t stall_ms;      /* when output last made enough progress, or the time to close */
+    int64_t stall_bytes;   /* gb_conn_delivered at stall_ms */
+    uint64_t hold_bytes;   /* bytes_out when hold_deadline was armed */
 
     uint64_t bytes_in;
     uint64_t bytes_out;
@@ -178,84 +131,91 @@ struct gb_conn {
     _Alignas(max_align_t) unsigned char state[];
 };
 
-/* What connections of one loop share. */
+/* The buffers, free lists and work lists that the connections of one loop share. */
 struct gb_conn_pools {
-    unsigned char *scratch; /* NULL: somebody kept it */
+    unsigned char *scratch; /* input buffer; NULL: not allocated, or taken by a connection */
     size_t scratch_bytes;
-    struct gb_piece_out *blocks; /* free, charged */
+    struct gb_piece_out *blocks; /* free output blocks, still charged to the budget */
     unsigned block_count;
     unsigned blocks_most;
-    struct gb_piece_out *held; /* free ones without bytes */
-    struct gb_send *sends;     /* free, charged */
+    struct gb_piece_out *held; /* free pieces for held chunks; they have no `bytes` */
+    struct gb_send *sends;     /* free sends, still charged to the budget */
     unsigned send_count;
     unsigned sends_most;
+    /* Connections that need an iteration, oldest first. */
     struct gb_conn *ready;
     struct gb_conn *ready_last;
+    /* Connections that need a flush before the loop sleeps. */
     struct gb_conn *dirty;
 };
 
 /* ---- conn.c -------------------------------------------------------------------------------- */
 
+/* These add the connection to the ready or dirty list, unless it is closed or already there. */
 void gb_conn_mark_ready(struct gb_conn *conn);
 void gb_conn_mark_dirty(struct gb_conn *conn);
 
-/* Polls for what the connection now waits for, and closes it when it is through. */
+/* Closes the connection if it has finished; otherwise updates its scheduling and poll events. Call
+ * after any event that may have changed the connection's state. */
 void gb_conn_settle(struct gb_conn *conn);
 
-/* Whether the session says that requests are under way. */
+/* Returns whether the session reports requests in progress. */
 bool gb_conn_is_busy(const struct gb_conn *conn);
 
 /* ---- conn_deadline.c ----------------------------------------------------------------------- */
 
 void gb_conn_deadline_start(struct gb_conn *conn);
-/* The socket is full: output must progress within stall_ms. */
+/* Starts the stall_ms timeout, unless it is running. Call when the socket is full. */
 void gb_conn_deadline_watch_output(struct gb_conn *conn);
-/* Whether the kernel holds output that it has not sent even once. */
+/* Returns whether the kernel holds output that it has not yet transmitted even once. */
 bool gb_conn_deadline_has_unsent(const struct gb_conn *conn);
-/* Closes the connection after `ms` at the latest. */
+/* Schedules the connection to close after `ms` at the latest. Only the first call counts. */
 void gb_conn_deadline_close_after(struct gb_conn *conn, int64_t ms);
 
 /* ---- conn_input.c -------------------------------------------------------------------------- */
 
-/* Whether bytes are wanted from the socket. */
+/* Returns whether the socket should be read now. */
 bool gb_conn_wants_input(const struct gb_conn *conn);
+/* Receives once from the socket, and passes the bytes to the upload or to an iteration. */
 void gb_conn_read(struct gb_conn *conn);
+/* Runs one iteration: dispatches buffered commands, keeps leftover input, flushes output. */
 void gb_conn_turn(struct gb_conn *conn);
 void gb_conn_free_input(struct gb_conn *conn);
-/* Whether a command may be taken now. */
+/* Returns whether the buffered input may be passed to on_bytes, or discarded, now. */
 bool gb_conn_can_take(const struct gb_conn *conn);
-/* If part of a request is there, or bytes of one are still to come, request_ms counts from here
- * on. */
+/* Updates `partial`, and starts the request_ms timeout if a request has just become incomplete. */
 void gb_conn_note_partial(struct gb_conn *conn);
 
 /* ---- conn_upload.c ------------------------------------------------------------------------- */
 
 bool gb_conn_upload_wants(const struct gb_upload *upload);
-/* Where, and how many, bytes may be received; 0: none now, or the connection was cut. */
+/* Sets `*to` to the buffer for the next bytes and returns its size. Returns 0 if the upload cannot
+ * accept bytes now, or if the connection was aborted for lack of memory. */
 size_t gb_conn_upload_room(struct gb_upload *upload, unsigned char **to);
-/* False: the upload is over. */
+/* Accounts for `len` bytes stored in that buffer. Returns false if the upload ended and was
+ * freed. */
 bool gb_conn_upload_take(struct gb_upload *upload, size_t len);
-/* Feeds it what has been received already. */
+/* Moves bytes from the connection's input buffer into the upload. */
 void gb_conn_upload_feed(struct gb_conn *conn);
 void gb_conn_upload_close(struct gb_conn *conn);
 
 /* ---- conn_tls.c ---------------------------------------------------------------------------- */
 
-/* As gb_conn_open, first of all. Errors: -ENOMEM. */
+/* Creates the TLS session of a new connection. Errors: -ENOMEM. */
 int gb_conn_tls_open(struct gb_conn *conn, struct gb_tls *tls);
 void gb_conn_tls_close(struct gb_conn *conn);
-/* As gb_tls_send. */
+/* Calls gb_tls_send and updates the charge for unsent encrypted bytes. */
 ssize_t gb_conn_tls_send(struct gb_conn *conn, const struct iovec *iov, size_t count);
-/* Goes on with the handshake. */
+/* Continues the handshake. */
 void gb_conn_tls_shake(struct gb_conn *conn);
 
-/* Whether there is input of which the socket does not tell. */
+/* Returns whether the TLS layer has buffered input, which polling the socket does not reveal. */
 static inline bool gb_conn_tls_has_more(const struct gb_conn *conn)
 {
     return conn->tls != NULL && gb_tls_has_more(conn->tls);
 }
 
-/* Whether there is output that is not in `main` any more, nor with the socket. */
+/* Returns whether the TLS layer has output that has left `main` but not reached the socket. */
 static inline bool gb_conn_tls_is_unsent(const struct gb_conn *conn)
 {
     return conn->tls != NULL && gb_tls_is_unsent(conn->tls);
@@ -268,30 +228,34 @@ static inline bool gb_conn_is_held(const struct gb_conn *conn)
     return conn->listed.next != NULL;
 }
 
+/* Writes output until none can be sent or the socket is full. May close the connection. */
 void gb_conn_flush(struct gb_conn *conn);
+/* Appends a copy of the bytes to `pieces`. Aborts the connection if malloc fails. */
 void gb_conn_put(struct gb_conn *conn, struct gb_pieces *pieces, const void *data, size_t len);
-/* Appends a held chunk; NULL without memory. */
+/* Appends a chunk as a held piece, without copying it. Returns NULL if malloc fails. */
 struct gb_piece_out *gb_conn_put_held(struct gb_conn *conn, struct gb_pieces *pieces,
                                       const struct goblin_chunk *chunk);
-/* Appends a copy of a chunk of any length if the budget has room for it. */
+/* Appends a copy of a chunk of any length. Returns false if the budget cannot spare the memory. */
 bool gb_conn_put_copy(struct gb_conn *conn, struct gb_pieces *pieces,
                       const struct goblin_chunk *chunk);
+/* Moves all pieces of `from` to the end of `to`. */
 void gb_conn_splice(struct gb_pieces *to, struct gb_pieces *from);
-/* Frees pieces, giving back what they hold; returns how many bytes they had. */
+/* Frees the pieces, releases their held chunks, and returns their total length. */
 size_t gb_conn_drop_pieces(struct gb_conn *conn, struct gb_pieces *pieces);
-/* The socket is full: what it has not taken leaves the reader's buffers. */
+/* Copies or drops the held pieces if output cannot be sent, which frees the reader's buffers. */
 void gb_conn_give_up_holds(struct gb_conn *conn);
 void gb_conn_hold_fired(struct gb_deadline *deadline);
 
 /* ---- conn_send.c --------------------------------------------------------------------------- */
 
-/* A held piece of the first send has gone out, or was copied. */
+/* Records that a held piece of the first send was written or copied. */
 void gb_conn_send_unheld(struct gb_conn *conn);
-/* Bytes of the first send were dropped from `offset` on. */
+/* Stops the first send's read, to resume it later. Its output from `offset` on was dropped;
+ * UINT64_MAX means that none was. */
 void gb_conn_send_dropped(struct gb_conn *conn, uint64_t offset);
-/* Moves on: complete sends leave, a parked one whose turn it is is read again. */
+/* Removes completed sends from the front, and resumes the first send if it is parked. */
 void gb_conn_send_advance(struct gb_conn *conn);
-/* Whether what stands in main had better wait for the first send, to go out in one write. */
+/* Returns whether `main` should wait for the first send's object, so that both share one write. */
 bool gb_conn_send_gathers(const struct gb_conn *conn);
 void gb_conn_send_close(struct gb_conn *conn);
 

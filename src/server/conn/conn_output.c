@@ -1,4 +1,11 @@
-/* Output: the list of what is to be sent, and sending it. */
+/*
+ * Stores a connection's output in lists of pieces, and writes it to the socket with sendmsg.
+ *
+ * An owned piece holds copied bytes and is charged to the network budget. A held piece points into
+ * the memory of the loop's store reader, which saves a copy. The reader has few buffers, so a slow
+ * client may not keep them: after limits.hold_ms, gb_conn_release_holds copies a short remainder
+ * and drops a longer one, which conn_send.c reads again later.
+ */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,7 +18,8 @@
 #include "server/conn/conn_internal.h"
 #include "server/util/metrics.h"
 
-#define HOLD_PROGRESS_BYTES (2 * (uint64_t)65536) /* within hold_ms: the client keeps up */
+/* Bytes per hold_ms that show that a client keeps up. */
+#define HOLD_PROGRESS_BYTES (2 * (uint64_t)65536)
 
 /* ---- pieces -------------------------------------------------------------------------------- */
 
@@ -26,16 +34,19 @@ static void append_piece(struct gb_pieces *pieces, struct gb_piece_out *piece)
     pieces->last = piece;
 }
 
-static struct gb_piece_out *take_owned(struct gb_conn *conn, size_t room, bool must)
+/* Returns an empty owned piece with `space` bytes, from the pool if it is a standard block. With
+ * `required` the piece may overrun the budget; otherwise it must fit the share for copies. Returns
+ * NULL if the memory is unavailable. */
+static struct gb_piece_out *alloc_owned(struct gb_conn *conn, size_t space, bool required)
 {
     struct gb_conn_pools *pools = conn->loop->pools;
     struct gb_piece_out *piece = pools->blocks;
-    if (room == GB_CONN_BLOCK_BYTES && piece != NULL) {
+    if (space == GB_CONN_BLOCK_BYTES && piece != NULL) {
         pools->blocks = piece->next;
         pools->block_count--;
     } else {
-        uint64_t charge = sizeof(*piece) + room;
-        if (must) {
+        uint64_t charge = sizeof(*piece) + space;
+        if (required) {
             gb_limits_take_anyway(conn->loop->limits, charge);
         } else if (!gb_limits_take_spare(conn->loop->limits, charge, GB_LIMITS_FOR_COPY)) {
             return NULL;
@@ -50,16 +61,18 @@ static struct gb_piece_out *take_owned(struct gb_conn *conn, size_t room, bool m
     piece->kind = GB_PIECE_OWNED;
     piece->data = piece->bytes;
     piece->len = 0;
-    piece->room = room;
+    piece->room = space;
     return piece;
 }
 
+/* Frees an owned piece. A standard block is pooled instead, unless the pool is full or any
+ * connection is waiting for memory. */
 static void free_owned(struct gb_conn *conn, struct gb_piece_out *piece)
 {
     struct gb_conn_pools *pools = conn->loop->pools;
     bool is_block = piece->charge == sizeof(*piece) + GB_CONN_BLOCK_BYTES;
-    bool wanted = atomic_load_explicit(&conn->loop->limits->waiters, memory_order_relaxed) > 0;
-    if (is_block && pools->block_count < pools->blocks_most && !wanted) {
+    bool has_waiters = atomic_load_explicit(&conn->loop->limits->waiters, memory_order_relaxed) > 0;
+    if (is_block && pools->block_count < pools->blocks_most && !has_waiters) {
         piece->next = pools->blocks;
         pools->blocks = piece;
         pools->block_count++;
@@ -70,8 +83,9 @@ static void free_owned(struct gb_conn *conn, struct gb_piece_out *piece)
     gb_loop_give_bytes(conn->loop, charge);
 }
 
-/* The reader's bytes are not needed any more. */
-static void let_go(struct gb_conn *conn, struct gb_piece_out *piece)
+/* Returns a held piece's chunk to the reader. If the chunk's on_chunk call is still running, sets a
+ * flag instead, so that the call returns GOBLIN_CHUNK_DONE. */
+static void release_held(struct gb_conn *conn, struct gb_piece_out *piece)
 {
     struct gb_conn_pools *pools = conn->loop->pools;
     if (piece->pending) {
@@ -87,7 +101,7 @@ static void let_go(struct gb_conn *conn, struct gb_piece_out *piece)
 static void free_piece(struct gb_conn *conn, struct gb_piece_out *piece)
 {
     if (piece->kind == GB_PIECE_HELD) {
-        let_go(conn, piece);
+        release_held(conn, piece);
     } else {
         free_owned(conn, piece);
     }
@@ -123,14 +137,16 @@ void gb_conn_splice(struct gb_pieces *to, struct gb_pieces *from)
 
 /* ---- appending ----------------------------------------------------------------------------- */
 
-static struct gb_piece_out *block_with_room(struct gb_conn *conn, struct gb_pieces *pieces,
-                                            size_t least)
+/* Returns the last piece of the list if it has `min_space` free bytes, and otherwise appends a new
+ * block. Aborts the connection and returns NULL if malloc fails. */
+static struct gb_piece_out *get_block_with_space(struct gb_conn *conn, struct gb_pieces *pieces,
+                                                 size_t min_space)
 {
     struct gb_piece_out *piece = pieces->last;
-    if (piece != NULL && piece->kind == GB_PIECE_OWNED && piece->room >= least) {
+    if (piece != NULL && piece->kind == GB_PIECE_OWNED && piece->room >= min_space) {
         return piece;
     }
-    piece = take_owned(conn, GB_CONN_BLOCK_BYTES, true);
+    piece = alloc_owned(conn, GB_CONN_BLOCK_BYTES, true);
     if (piece == NULL) {
         gb_conn_cut(conn, GB_CONN_END_session);
         return NULL;
@@ -139,7 +155,8 @@ static struct gb_piece_out *block_with_room(struct gb_conn *conn, struct gb_piec
     return piece;
 }
 
-static void note_output(struct gb_conn *conn)
+/* Schedules a flush. An iteration needs none, because it flushes when it ends. */
+static void schedule_flush(struct gb_conn *conn)
 {
     if (!conn->in_turn) {
         gb_conn_mark_dirty(conn);
@@ -150,7 +167,7 @@ void gb_conn_put(struct gb_conn *conn, struct gb_pieces *pieces, const void *dat
 {
     const unsigned char *from = data;
     while (len > 0) {
-        struct gb_piece_out *piece = block_with_room(conn, pieces, 1);
+        struct gb_piece_out *piece = get_block_with_space(conn, pieces, 1);
         if (piece == NULL) {
             return;
         }
@@ -162,7 +179,7 @@ void gb_conn_put(struct gb_conn *conn, struct gb_pieces *pieces, const void *dat
         from += n;
         len -= n;
     }
-    note_output(conn);
+    schedule_flush(conn);
 }
 
 struct gb_piece_out *gb_conn_put_held(struct gb_conn *conn, struct gb_pieces *pieces,
@@ -188,14 +205,14 @@ struct gb_piece_out *gb_conn_put_held(struct gb_conn *conn, struct gb_pieces *pi
     };
     append_piece(pieces, piece);
     conn->unsent += chunk->len;
-    note_output(conn);
+    schedule_flush(conn);
     return piece;
 }
 
 bool gb_conn_put_copy(struct gb_conn *conn, struct gb_pieces *pieces,
                       const struct goblin_chunk *chunk)
 {
-    struct gb_piece_out *piece = take_owned(conn, chunk->len, false);
+    struct gb_piece_out *piece = alloc_owned(conn, chunk->len, false);
     if (piece == NULL) {
         return false;
     }
@@ -204,11 +221,12 @@ bool gb_conn_put_copy(struct gb_conn *conn, struct gb_pieces *pieces,
     piece->room = 0;
     append_piece(pieces, piece);
     conn->unsent += chunk->len;
-    note_output(conn);
+    schedule_flush(conn);
     return true;
 }
 
-static struct gb_pieces *tail_of(struct gb_conn *conn)
+/* Returns the list for newly appended output, which must follow the last send. */
+static struct gb_pieces *append_target(struct gb_conn *conn)
 {
     return conn->sends_last == NULL ? &conn->main : &conn->sends_last->after;
 }
@@ -216,7 +234,7 @@ static struct gb_pieces *tail_of(struct gb_conn *conn)
 void gb_conn_append(struct gb_conn *conn, const void *data, size_t len)
 {
     if (!conn->closed) {
-        gb_conn_put(conn, tail_of(conn), data, len);
+        gb_conn_put(conn, append_target(conn), data, len);
     }
 }
 
@@ -226,7 +244,7 @@ unsigned char *gb_conn_reserve(struct gb_conn *conn, size_t len)
     if (conn->closed) {
         return NULL;
     }
-    struct gb_piece_out *piece = block_with_room(conn, tail_of(conn), len);
+    struct gb_piece_out *piece = get_block_with_space(conn, append_target(conn), len);
     return piece == NULL ? NULL : (unsigned char *)(uintptr_t)piece->data + piece->len;
 }
 
@@ -235,12 +253,12 @@ void gb_conn_commit(struct gb_conn *conn, size_t len)
     if (conn->closed) {
         return;
     }
-    struct gb_piece_out *piece = tail_of(conn)->last;
+    struct gb_piece_out *piece = append_target(conn)->last;
     GB_ASSERT(piece != NULL && len <= piece->room);
     piece->len += len;
     piece->room -= len;
     conn->unsent += len;
-    note_output(conn);
+    schedule_flush(conn);
 }
 
 bool gb_conn_full(struct gb_conn *conn)
@@ -251,8 +269,8 @@ bool gb_conn_full(struct gb_conn *conn)
 
 /* ---- sending ------------------------------------------------------------------------------- */
 
-/* The socket has taken `n` bytes of main. */
-static void sent(struct gb_conn *conn, size_t n)
+/* Removes the `n` bytes that the socket has accepted from the front of `main`. */
+static void consume_sent(struct gb_conn *conn, size_t n)
 {
     conn->bytes_out += n;
     conn->unsent -= n;
@@ -288,7 +306,8 @@ static ssize_t write_out(struct gb_conn *conn, struct iovec *iov, size_t count, 
     return total == 0 ? 0 : sendmsg(conn->fd, &message, MSG_NOSIGNAL);
 }
 
-/* False: the socket takes no more, or the connection is closed. */
+/* Writes the first pieces of `main` in one call. Returns false if the socket is full or the
+ * connection has closed. */
 static bool send_some(struct gb_conn *conn)
 {
     struct iovec iov[GB_CONN_IOV];
@@ -308,7 +327,7 @@ static bool send_some(struct gb_conn *conn)
         return false;
     }
     if (n >= 0) {
-        sent(conn, (size_t)n);
+        consume_sent(conn, (size_t)n);
     }
     conn->blocked = n < 0 || (size_t)n < total || gb_conn_tls_is_unsent(conn);
     return !conn->blocked;
@@ -319,6 +338,7 @@ static bool has_held(const struct gb_conn *conn)
     return conn->sends != NULL && conn->sends->holds > 0;
 }
 
+/* Starts the hold_ms timeout if the output has held pieces and the timeout is not running. */
 static void arm_hold(struct gb_conn *conn)
 {
     if (has_held(conn) && !gb_wheel_is_armed(&conn->hold_deadline)) {
@@ -328,13 +348,14 @@ static void arm_hold(struct gb_conn *conn)
     }
 }
 
+/* Starts the timeouts of a connection whose socket is full. */
 static void watch_blocked(struct gb_conn *conn)
 {
     struct gb_loop *loop = conn->loop;
     gb_conn_deadline_watch_output(conn);
     arm_hold(conn);
     if (has_held(conn) && gb_loop_is_wary(loop)) {
-        gb_conn_mark_dirty(conn); /* to give them up, outside the reader's callbacks */
+        gb_conn_mark_dirty(conn); /* to release the holds outside the reader's callbacks */
     }
 }
 
@@ -347,10 +368,10 @@ void gb_conn_flush(struct gb_conn *conn)
     gb_conn_ref(conn);
     while (!conn->closed && !conn->blocked && !gb_conn_is_held(conn)) {
         if (conn->main.first == NULL) {
-            gb_conn_send_advance(conn); /* may bring more */
+            gb_conn_send_advance(conn); /* may add output to `main` */
         }
-        bool some = conn->main.first != NULL || gb_conn_tls_is_unsent(conn);
-        if (conn->closed || !some || gb_conn_send_gathers(conn) || !send_some(conn)) {
+        bool has_output = conn->main.first != NULL || gb_conn_tls_is_unsent(conn);
+        if (conn->closed || !has_output || gb_conn_send_gathers(conn) || !send_some(conn)) {
             break;
         }
     }
@@ -360,6 +381,7 @@ void gb_conn_flush(struct gb_conn *conn)
     } else if (!conn->closed && gb_conn_is_held(conn)) {
         arm_hold(conn);
     }
+    /* Let a session that stopped for gb_conn_full continue. */
     if (!conn->closed && conn->full && conn->unsent < conn->loop->limits->set.output_bytes / 2) {
         conn->full = false;
         if (conn->ops->on_drained != NULL) {
@@ -376,8 +398,8 @@ bool gb_conn_is_blocked(const struct gb_conn *conn)
     return conn->closed || conn->blocked;
 }
 
-/* Sets `part` to the appended output, after writing what does not lie in one piece. False: the
- * socket takes nothing now. */
+/* Prepares a direct write: sets `part` to the appended output, after flushing it if it has several
+ * pieces. Returns false if the socket is full or closed. */
 static bool begin_write(struct gb_conn *conn, struct iovec *part)
 {
     GB_ASSERT(conn->sends == NULL && !gb_conn_is_held(conn));
@@ -390,8 +412,8 @@ static bool begin_write(struct gb_conn *conn, struct iovec *part)
     return !gb_conn_is_blocked(conn);
 }
 
-/* Accounts for a write of `appended` bytes and `direct` more, which returned `n`. Returns how many
- * of the latter were taken. */
+/* Accounts for a write that returned `n`. The write offered `appended` bytes of `main`, followed by
+ * `direct` bytes of the caller. Returns how many of the caller's bytes were accepted. */
 static size_t end_write(struct gb_conn *conn, ssize_t n, size_t appended, size_t direct)
 {
     if (n < 0 && errno != EAGAIN && errno != EINTR) {
@@ -399,12 +421,12 @@ static size_t end_write(struct gb_conn *conn, ssize_t n, size_t appended, size_t
         return 0;
     }
     size_t taken = n < 0 ? 0 : (size_t)n;
-    size_t beyond = taken - gb_min(taken, appended);
-    sent(conn, taken - beyond);
-    conn->bytes_out += beyond;
-    gb_metrics_add(conn->loop->metrics, GB_METRICS_bytes_out, beyond);
+    size_t direct_taken = taken - gb_min(taken, appended);
+    consume_sent(conn, taken - direct_taken);
+    conn->bytes_out += direct_taken;
+    gb_metrics_add(conn->loop->metrics, GB_METRICS_bytes_out, direct_taken);
     conn->blocked = taken < appended + direct || gb_conn_tls_is_unsent(conn);
-    return beyond;
+    return direct_taken;
 }
 
 size_t gb_conn_write(struct gb_conn *conn, const struct iovec *parts, size_t count)
@@ -438,16 +460,17 @@ size_t gb_conn_write_file(struct gb_conn *conn, int file, uint64_t offset, size_
     return end_write(conn, sendfile64(conn->fd, file, &from, len), 0, len);
 }
 
-/* ---- who is too slow ----------------------------------------------------------------------- */
+/* ---- slow clients --------------------------------------------------------------------------- */
 
-/* Copies a held piece if it, with what stands before it, is short. */
-static struct gb_piece_out *copy_of(struct gb_conn *conn, const struct gb_piece_out *piece,
-                                    size_t before)
+/* Returns an owned copy of a held piece. Returns NULL if the piece and the `before` bytes that
+ * precede it are too long to keep for a slow client, or if the budget cannot spare the memory. */
+static struct gb_piece_out *copy_if_short(struct gb_conn *conn, const struct gb_piece_out *piece,
+                                          size_t before)
 {
     if (before + piece->len > gb_min(conn->loop->limits->set.output_bytes, GB_LIMITS_LEAST_BYTES)) {
         return NULL;
     }
-    struct gb_piece_out *copy = take_owned(conn, piece->len, false);
+    struct gb_piece_out *copy = alloc_owned(conn, piece->len, false);
     if (copy != NULL) {
         memcpy(copy->bytes, piece->data, piece->len);
         copy->len = piece->len;
@@ -456,6 +479,8 @@ static struct gb_piece_out *copy_of(struct gb_conn *conn, const struct gb_piece_
     return copy;
 }
 
+/* Releases the held pieces if output is still waiting and made too little progress within
+ * hold_ms. */
 void gb_conn_hold_fired(struct gb_deadline *deadline)
 {
     struct gb_conn *conn =
@@ -477,13 +502,15 @@ void gb_conn_give_up_holds(struct gb_conn *conn)
     if ((!conn->blocked && !gb_conn_is_held(conn)) || !has_held(conn)) {
         return;
     }
+    /* Rebuild `main`: keep owned pieces and replace held ones with copies, up to the first held
+     * piece that cannot be copied. */
     struct gb_pieces rest = conn->main;
     conn->main = (struct gb_pieces){0};
     size_t before = 0;
     while (rest.first != NULL) {
         struct gb_piece_out *piece = rest.first;
         struct gb_piece_out *keep = piece;
-        if (piece->kind == GB_PIECE_HELD && (keep = copy_of(conn, piece, before)) == NULL) {
+        if (piece->kind == GB_PIECE_HELD && (keep = copy_if_short(conn, piece, before)) == NULL) {
             break;
         }
         rest.first = piece->next;
@@ -495,6 +522,7 @@ void gb_conn_give_up_holds(struct gb_conn *conn)
             gb_conn_send_unheld(conn);
         }
     }
+    /* The remaining pieces are all part of the first send's value, which can be read again. */
     uint64_t offset = UINT64_MAX;
     if (rest.first != NULL) {
         offset = rest.first->offset;
@@ -504,7 +532,8 @@ void gb_conn_give_up_holds(struct gb_conn *conn)
     gb_conn_send_dropped(conn, offset);
 }
 
-static void release_output(struct gb_waiter *waiter)
+/* Sends the output that was waiting for the change list. */
+static void on_changes_listed(struct gb_waiter *waiter)
 {
     struct gb_conn *conn =
         (struct gb_conn *)(void *)((char *)waiter - offsetof(struct gb_conn, listed));
@@ -517,7 +546,7 @@ static void release_output(struct gb_waiter *waiter)
 void gb_conn_hold_output(struct gb_conn *conn)
 {
     if (!conn->closed) {
-        conn->listed.wake = release_output;
+        conn->listed.wake = on_changes_listed;
         (void)gb_loop_await_listing(conn->loop, &conn->listed);
     }
 }

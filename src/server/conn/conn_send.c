@@ -1,4 +1,24 @@
-/* Objects on their way from the reader into the output: see conn_internal.h for the order. */
+/*
+ * Reads objects from the store into a connection's output. Each object in progress is a "send".
+ *
+ * Problem: A pipeline's objects should be read concurrently and without copies, but must be sent in
+ * request order. The loop's reader has few buffers, and neither a slow client nor a send that is
+ * waiting for earlier ones may keep them.
+ *
+ * Method: conn->main holds the output that can be written now, and the sends follow it in order.
+ * Only the first send writes to `main`, where its large chunks are held instead of copied. Later
+ * sends copy their chunks into their `own` lists while memory allows, and otherwise are parked:
+ * they stop reading until they are first. Output that the session appends after a send waits in
+ * that send's `after` list. When the first send has delivered everything and holds no chunk, its
+ * `trailer` and `after` move to `main`, and the next send becomes the first. If the client is slow,
+ * the held chunks are dropped and the send is parked. Once `main` is empty it rereads from the
+ * first dropped byte, in windows that double in size. A reread uses a pin if there is one; if it
+ * finds another version, the connection is aborted.
+ *
+ * Invariants: All held pieces are in `main` and belong to the first send. Only bytes of the same
+ * value follow them, so `main` can be truncated at any held piece. on_body is called once, however
+ * often the value is reread.
+ */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,7 +39,8 @@ static bool writes_to_main(const struct gb_send *send)
     return is_first(send) && send->flow == GB_SEND_FLOWING;
 }
 
-static void stop_withholding(struct gb_send *send)
+/* Ends GB_SEND_BUFFERING, and moves the first send's collected output to `main`. */
+static void stop_buffering(struct gb_send *send)
 {
     send->flow = GB_SEND_FLOWING;
     if (is_first(send)) {
@@ -35,6 +56,7 @@ static void end_reread(struct gb_send *send)
     }
 }
 
+/* Frees or pools a send that is no longer in its connection's list, and drops its reference. */
 static void free_send(struct gb_send *send)
 {
     struct gb_conn *conn = send->conn;
@@ -70,40 +92,43 @@ static struct gb_send *new_send(struct gb_loop *loop)
     return send;
 }
 
-/* ---- asking the reader --------------------------------------------------------------------- */
+/* ---- submitting reads ----------------------------------------------------------------------- */
 
 static int on_chunk(void *arg, const struct goblin_chunk *chunk);
 static void on_done(void *arg, int result, const struct goblin_info *info);
 
+/* Builds the reader's request, for the first read or for a reread. */
 static void fill_request(struct gb_send *send)
 {
-    const struct gb_send_request *ask = &send->ask;
+    const struct gb_send_request *params = &send->params;
     send->request = (struct goblin_request){
-        .key = ask->key,
-        .offset = ask->offset,
-        .length = ask->length,
-        .flags = ask->flags | GOBLIN_GET_LATER,
-        .ahead = !send->headed && gb_loop_is_wary(send->conn->loop) ? 1 : GB_CONN_AHEAD,
+        .key = params->key,
+        .offset = params->offset,
+        .length = params->length,
+        .flags = params->flags | GOBLIN_GET_LATER,
+        .ahead = !send->head_called && gb_loop_is_wary(send->conn->loop) ? 1 : GB_CONN_AHEAD,
         .on_chunk = on_chunk,
         .on_done = on_done,
         .arg = send,
     };
-    if (send->headed) { /* in the middle */
-        uint64_t left = send->end - send->at;
-        send->request.offset = send->at;
+    if (send->head_called) { /* a reread: continue at the first missing byte */
+        uint64_t left = send->end_offset - send->next_offset;
+        send->request.offset = send->next_offset;
         send->request.length = send->window != 0 ? gb_min(send->window, left) : left;
         send->request.flags =
-            (ask->flags & ~(unsigned)GOBLIN_GET_META) | GOBLIN_GET_QUIET | GOBLIN_GET_LATER;
+            (params->flags & ~(unsigned)GOBLIN_GET_META) | GOBLIN_GET_QUIET | GOBLIN_GET_LATER;
     }
 }
 
-static void wake(struct gb_waiter *waiter);
+static void on_reader_available(struct gb_waiter *waiter);
 
-/* False: the connection is closed, and the send is gone. */
-static bool submit(struct gb_send *send)
+/* Submits the send's read, or queues the send if the reader is full or too many rereads are in
+ * progress. The reader's callbacks may run during this call. Returns false if the connection has
+ * closed; the send has then been freed. */
+static bool submit_read(struct gb_send *send)
 {
     struct gb_loop *loop = send->conn->loop;
-    send->waiter.wake = wake;
+    send->waiter.wake = on_reader_available;
     if (send->window != 0) {
         send->rereading = gb_loop_begin_reread(loop, &send->waiter);
         if (!send->rereading) {
@@ -123,46 +148,49 @@ static bool submit(struct gb_send *send)
     } else if (rc < 0) {
         on_done(send, rc, NULL);
     } else if (send->reading) {
-        gb_loop_touch_reader(loop); /* the head goes out before what follows is read */
+        gb_loop_touch_reader(loop); /* reads the tail later, after the head has been sent */
     }
     send->submitting = false;
     if (send->conn->closed) {
-        free_send(send); /* gb_conn_send_close left it to us */
+        free_send(send); /* gb_conn_send_close skips a send that is submitting */
         return false;
     }
     return true;
 }
 
-static void wake(struct gb_waiter *waiter)
+/* Retries the read of a send that was waiting in the reader_queue or reread_queue. */
+static void on_reader_available(struct gb_waiter *waiter)
 {
     struct gb_send *send =
         (struct gb_send *)(void *)((char *)waiter - offsetof(struct gb_send, waiter));
     struct gb_conn *conn = send->conn;
     gb_conn_ref(conn);
-    if (submit(send)) {
+    if (submit_read(send)) {
         gb_conn_send_advance(conn);
     }
     gb_conn_unref(conn);
 }
 
-/* The store is not asked again: what is held may be dropped and read anew. */
-static bool has_all(const struct gb_send *send)
+/* Returns whether the send will never read from the store again. `done` is not enough, because held
+ * pieces may still be dropped and reread. */
+static bool is_final(const struct gb_send *send)
 {
     return send->done && send->holds == 0;
 }
 
-static bool keep_key(struct gb_send *send)
+/* Copies the caller's key if the send may need it later. Returns false if malloc fails. */
+static bool copy_key(struct gb_send *send)
 {
-    if (has_all(send) || send->key != NULL) {
+    if (is_final(send) || send->key != NULL) {
         return true;
     }
-    size_t len = send->ask.key.len;
+    size_t len = send->params.key.len;
     send->key = malloc(len == 0 ? 1 : len);
     if (send->key == NULL) {
         return false;
     }
-    memcpy(send->key, send->ask.key.data, len);
-    send->ask.key.data = send->key;
+    memcpy(send->key, send->params.key.data, len);
+    send->params.key.data = send->key;
     return true;
 }
 
@@ -176,7 +204,8 @@ void gb_conn_send(struct gb_conn *conn, const struct gb_send_request *request)
         gb_conn_cut(conn, GB_CONN_END_session);
         return;
     }
-    *send = (struct gb_send){.conn = conn, .ask = *request};
+    /* The send holds one reference to the connection. The second one below covers this call. */
+    *send = (struct gb_send){.conn = conn, .params = *request};
     gb_conn_ref(conn);
     if (conn->sends_last == NULL) {
         conn->sends = send;
@@ -186,8 +215,8 @@ void gb_conn_send(struct gb_conn *conn, const struct gb_send_request *request)
     conn->sends_last = send;
     conn->send_count++;
     gb_conn_ref(conn);
-    if (submit(send)) {
-        if (keep_key(send)) {
+    if (submit_read(send)) {
+        if (copy_key(send)) {
             gb_conn_send_advance(conn);
         } else {
             gb_conn_cut(conn, GB_CONN_END_session);
@@ -196,34 +225,37 @@ void gb_conn_send(struct gb_conn *conn, const struct gb_send_request *request)
     gb_conn_unref(conn);
 }
 
-/* ---- what the reader brings ---------------------------------------------------------------- */
+/* ---- the reader's callbacks ----------------------------------------------------------------- */
 
-/* False: nothing of the body is wanted. */
-static bool begin(struct gb_send *send, const struct goblin_chunk *chunk)
+/* Handles the first chunk: computes the byte range, calls on_head, and pins the value if a reread
+ * may be needed. Returns false if the session wants no body. */
+static bool begin_body(struct gb_send *send, const struct goblin_chunk *chunk)
 {
     const struct goblin_info *info = chunk->info;
-    uint64_t from = gb_min(send->ask.offset, info->size);
-    uint64_t most = info->size - from;
-    send->headed = true;
+    uint64_t from = gb_min(send->params.offset, info->size);
+    uint64_t available = info->size - from;
+    send->head_called = true;
     send->version = info->version;
-    send->at = from;
-    send->end = from + (send->ask.length == 0 ? most : gb_min(send->ask.length, most));
-    if (!chunk->last && send->end - from <= send->ask.withhold_bytes) {
+    send->next_offset = from;
+    send->end_offset =
+        from + (send->params.length == 0 ? available : gb_min(send->params.length, available));
+    if (!chunk->last && send->end_offset - from <= send->params.withhold_bytes) {
         send->flow = GB_SEND_WITHHELD;
     }
-    if (send->ask.on_head(send, GOBLIN_OK, info, chunk->meta) == GB_SEND_NO_BODY) {
-        send->end = send->at;
+    if (send->params.on_head(send, GOBLIN_OK, info, chunk->meta) == GB_SEND_NO_BODY) {
+        send->end_offset = send->next_offset;
         return false;
     }
     if (!send->conn->closed && (!chunk->last || chunk->len > GB_CONN_COPY_BYTES) &&
         goblin_pin(send->conn->loop->reader, &send->request, &send->pin) < 0) {
-        send->pin = NULL; /* read again by key, which does unless the value changes */
+        send->pin = NULL; /* reread by key, which works unless the value changes */
     }
     return true;
 }
 
-/* Bytes of the reader's in the output of the send whose turn it is: written at once if the socket
- * takes them, else held. */
+/* Appends a chunk of the first send to `main` without copying it, and tries to write it. Returns
+ * the result for on_chunk: DONE if the socket accepted all of it, HOLD if not, STOP if the
+ * connection has closed. */
 static int deliver_held(struct gb_send *send, const struct goblin_chunk *chunk)
 {
     struct gb_conn *conn = send->conn;
@@ -233,9 +265,10 @@ static int deliver_held(struct gb_send *send, const struct goblin_chunk *chunk)
         return GOBLIN_CHUNK_STOP;
     }
     send->holds++;
-    send->at += chunk->len;
+    send->next_offset += chunk->len;
     send->released = false;
-    /* At its turn's end, with what others of the connection have to send. */
+    /* During a submit or an iteration, the later flush writes this chunk together with the
+     * connection's other output. */
     if (!send->submitting && !conn->in_turn) {
         gb_conn_flush(conn);
     }
@@ -249,6 +282,7 @@ static int deliver_held(struct gb_send *send, const struct goblin_chunk *chunk)
     return GOBLIN_CHUNK_HOLD;
 }
 
+/* Adds a chunk to the output by copying or holding it, or parks the send if neither is possible. */
 static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 {
     struct gb_send *send = arg;
@@ -256,8 +290,8 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
     if (conn->closed) {
         return GOBLIN_CHUNK_STOP;
     }
-    if (!send->headed) {
-        if (!begin(send, chunk) || conn->closed) {
+    if (!send->head_called) {
+        if (!begin_body(send, chunk) || conn->closed) {
             return GOBLIN_CHUNK_STOP;
         }
     } else if (chunk->info->version != send->version) {
@@ -265,54 +299,59 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
         return GOBLIN_CHUNK_STOP;
     }
     send->from_disk = send->from_disk || !chunk->resident;
+    /* Collect a buffered value until its last chunk arrives or memory runs short. */
     if (send->flow == GB_SEND_WITHHELD && is_first(send)) {
         if (!chunk->last && gb_conn_put_copy(conn, &send->own, chunk)) {
-            send->at += chunk->len;
+            send->next_offset += chunk->len;
             return GOBLIN_CHUNK_DONE;
         }
-        stop_withholding(send);
+        stop_buffering(send);
     }
     if (chunk->len <= GB_CONN_COPY_BYTES) {
         gb_conn_put(conn, is_first(send) ? &conn->main : &send->own, chunk->data, chunk->len);
-        send->at += chunk->len;
+        send->next_offset += chunk->len;
         return conn->closed ? GOBLIN_CHUNK_STOP : GOBLIN_CHUNK_DONE;
     }
     if (is_first(send)) {
         return deliver_held(send, chunk);
     }
-    /* Whoever waits for his turn holds nothing: those whose turn it is may need it. */
-    uint64_t most = gb_loop_is_wary(conn->loop) ? GB_CONN_WINDOW_BYTES : UINT64_MAX;
-    if (!conn->blocked && conn->unsent + chunk->len <= most &&
+    /* Only the first send may hold reader buffers: if waiting sends held them, the sends ahead
+     * could be left without any. Copy the chunk if that is affordable, and otherwise park. */
+    uint64_t max_unsent = gb_loop_is_wary(conn->loop) ? GB_CONN_WINDOW_BYTES : UINT64_MAX;
+    if (!conn->blocked && conn->unsent + chunk->len <= max_unsent &&
         gb_conn_put_copy(conn, &send->own, chunk)) {
-        send->at += chunk->len;
+        send->next_offset += chunk->len;
         return GOBLIN_CHUNK_DONE;
     }
     send->parked = true;
     return GOBLIN_CHUNK_STOP;
 }
 
-static void complete(struct gb_send *send)
+/* Marks the send as fully delivered, and calls on_body the first time. */
+static void complete_send(struct gb_send *send)
 {
     send->done = true;
-    stop_withholding(send);
-    if (!send->bodied) {
-        send->bodied = true;
-        if (send->ask.on_body != NULL) {
-            send->ask.on_body(send, !send->from_disk);
+    stop_buffering(send);
+    if (!send->body_called) {
+        send->body_called = true;
+        if (send->params.on_body != NULL) {
+            send->params.on_body(send, !send->from_disk);
         }
     }
 }
 
-/* A send without bytes: the session says why. */
-static void answer_without(struct gb_send *send, int result)
+/* Completes a send without a body, after reporting the miss or error to on_head. */
+static void complete_without_body(struct gb_send *send, int result)
 {
-    send->headed = true;
-    (void)send->ask.on_head(send, result, NULL, (struct goblin_slice){0});
+    send->head_called = true;
+    (void)send->params.on_head(send, result, NULL, (struct goblin_slice){0});
     if (!send->conn->closed) {
-        complete(send);
+        complete_send(send);
     }
 }
 
+/* Handles the end of one read request. Depending on how far the send has got, it completes, waits
+ * to read more, or fails. */
 static void on_done(void *arg, int result, const struct goblin_info *info)
 {
     (void)info;
@@ -322,28 +361,33 @@ static void on_done(void *arg, int result, const struct goblin_info *info)
     gb_loop_request_ended(conn->loop);
     end_reread(send);
     if (conn->closed) {
-        return; /* gb_conn_send_close, or gb_conn_send, frees it */
+        return; /* gb_conn_send_close or submit_read frees the send */
     }
     gb_conn_ref(conn);
-    if (!send->headed) {
-        answer_without(send, result);
+    if (!send->head_called) {
+        complete_without_body(send, result);
     } else if (send->parked) {
-        gb_conn_mark_dirty(conn); /* goes on when its turn comes */
-    } else if (send->at == send->end) {
-        complete(send);
-    } else if (result == GOBLIN_OK) { /* a window of it */
+        gb_conn_mark_dirty(conn); /* gb_conn_send_advance resumes it later */
+    } else if (send->next_offset == send->end_offset) {
+        complete_send(send);
+    } else if (result == GOBLIN_OK) { /* one window is complete; double the next */
         send->window = send->window >= GB_CONN_WINDOW_MOST ? 0 : send->window * 2;
         send->parked = true;
         gb_conn_mark_dirty(conn);
     } else if (result == GOBLIN_MISS) {
+        /* The object disappeared before a reread. */
         gb_conn_cut(conn, GB_CONN_END_changed);
     } else if (send->flow == GB_SEND_WITHHELD) {
+        /* The read failed before anything was sent, so an error can replace the response. */
         (void)gb_conn_drop_pieces(conn, &send->own);
-        answer_without(send, result);
+        complete_without_body(send, result);
     } else {
-        gb_suspects_add(conn->loop->context->suspects, send->ask.key, send->at);
+        /* Part of the value is already in the output. Have the next read of this key verify it
+         * first. */
+        gb_suspects_add(conn->loop->context->suspects, send->params.key, send->next_offset);
         gb_conn_cut(conn, GB_CONN_END_broken);
     }
+    /* During a submit or a flush, the caller advances the sends itself. */
     if (!conn->closed && !send->submitting && send->done && !conn->flushing) {
         gb_conn_send_advance(conn);
         if (!conn->in_turn) {
@@ -353,10 +397,10 @@ static void on_done(void *arg, int result, const struct goblin_info *info)
     gb_conn_unref(conn);
 }
 
-/* ---- the order ----------------------------------------------------------------------------- */
+/* ---- keeping request order ------------------------------------------------------------------ */
 
-/* The first send is over; the turn is the next one's. */
-static void pass_turn(struct gb_conn *conn)
+/* Removes the completed first send, and moves the output that follows it to `main`. */
+static void pop_first_send(struct gb_conn *conn)
 {
     struct gb_send *send = conn->sends;
     conn->sends = send->next;
@@ -385,19 +429,19 @@ void gb_conn_send_advance(struct gb_conn *conn)
         if (send->parked && !send->reading && conn->main.first == NULL) {
             send->parked = false;
             gb_metrics_add(conn->loop->metrics, GB_METRICS_sends_resumed, 1);
-            if (!submit(send)) {
+            if (!submit_read(send)) {
                 break;
             }
         }
-        if (!has_all(send)) {
+        if (!is_final(send)) {
             break;
         }
         gb_conn_splice(&conn->main, &send->trailer);
-        if (send->ask.on_sent != NULL) {
-            send->ask.on_sent(send);
+        if (send->params.on_sent != NULL) {
+            send->params.on_sent(send);
         }
         if (!conn->closed) {
-            pass_turn(conn);
+            pop_first_send(conn);
         }
     }
     gb_conn_unref(conn);
@@ -406,7 +450,7 @@ void gb_conn_send_advance(struct gb_conn *conn)
 bool gb_conn_send_gathers(const struct gb_conn *conn)
 {
     const struct gb_send *send = conn->sends;
-    return send != NULL && send->ask.continues && send->reading && !send->headed &&
+    return send != NULL && send->params.continues && send->reading && !send->head_called &&
            conn->unsent < GB_CONN_GATHER_BYTES && !gb_conn_tls_is_unsent(conn);
 }
 
@@ -421,10 +465,11 @@ void gb_conn_send_dropped(struct gb_conn *conn, uint64_t offset)
 {
     struct gb_send *send = conn->sends;
     if (offset != UINT64_MAX) {
-        send->at = offset;
+        send->next_offset = offset;
         send->done = false;
         send->holds = 0;
     }
+    /* Stop reading ahead for this client, unless the send is already parked or queued. */
     if (!send->done && !send->parked && send->waiter.next == NULL) {
         send->parked = true;
         send->window = GB_CONN_WINDOW_BYTES;
@@ -435,10 +480,11 @@ void gb_conn_send_dropped(struct gb_conn *conn, uint64_t offset)
     gb_conn_mark_dirty(conn);
 }
 
+/* Cancels and frees all sends of a closed connection, and drops their output. */
 void gb_conn_send_close(struct gb_conn *conn)
 {
     struct gb_send *send = conn->sends;
-    (void)gb_conn_drop_pieces(conn, &conn->main); /* counts on the first send */
+    (void)gb_conn_drop_pieces(conn, &conn->main); /* first: held pieces refer to conn->sends */
     conn->sends = conn->sends_last = conn->awaited = NULL;
     conn->send_count = 0;
     while (send != NULL) {
@@ -457,17 +503,18 @@ void gb_conn_send_close(struct gb_conn *conn)
     }
 }
 
-/* ---- what sessions ask --------------------------------------------------------------------- */
+/* ---- functions for sessions ----------------------------------------------------------------- */
 
-static bool is_of(const struct gb_send *send, struct goblin_slice key)
+static bool has_key(const struct gb_send *send, struct goblin_slice key)
 {
-    return send->ask.key.len == key.len && memcmp(send->ask.key.data, key.data, key.len) == 0;
+    return send->params.key.len == key.len && memcmp(send->params.key.data, key.data, key.len) == 0;
 }
 
+/* Sends finish in order, so it is enough to wait for the last one that matches. */
 bool gb_conn_await_sends(struct gb_conn *conn, struct goblin_slice key)
 {
     for (struct gb_send *send = conn->sends; send != NULL; send = send->next) {
-        if (!has_all(send) && (key.len == 0 || is_of(send, key))) {
+        if (!is_final(send) && (key.len == 0 || has_key(send, key))) {
             conn->awaited = send;
         }
     }
@@ -486,7 +533,7 @@ struct gb_conn *gb_send_conn(const struct gb_send *send)
 
 uint64_t *gb_send_tag(struct gb_send *send)
 {
-    return send->ask.tag;
+    return send->params.tag;
 }
 
 void gb_send_append(struct gb_send *send, const void *data, size_t len)

@@ -1,10 +1,9 @@
 /*
- * Handshakes of connections over TLS.
+ * The TLS handshake of a connection, and the accounting for its encrypted output.
  *
- * One must be done within request_ms, whatever bytes have come until then; before that no command
- * is taken and nothing is sent. Then tls.h stands between the connection and its socket, with two
- * differences to plain text: bytes that were received may wait where the socket does not tell of
- * them, and bytes that were sent may wait behind an empty output.
+ * The handshake must finish within request_ms. Until then no command is dispatched and no output is
+ * sent. Afterwards all I/O passes through tls.h, with two differences from plain text: input may be
+ * buffered although the socket is not readable, and output may be unsent although `main` is empty.
  */
 #include <errno.h>
 #include <string.h>
@@ -20,12 +19,13 @@ int gb_conn_tls_open(struct gb_conn *conn, struct gb_tls *tls)
     }
     conn->charge += GB_TLS_SESSION_BYTES;
     conn->shaking = true;
+    /* Makes the input deadline apply request_ms. */
     conn->partial = true;
     return GOBLIN_OK;
 }
 
-/* What the socket did not take is paid for while it is there. */
-static void account(struct gb_conn *conn)
+/* Adjusts the budget's charge to the encrypted bytes that the socket has not yet accepted. */
+static void update_charge(struct gb_conn *conn)
 {
     size_t now = gb_tls_unsent_bytes(conn->tls);
     size_t before = conn->tls_charge;
@@ -41,7 +41,7 @@ ssize_t gb_conn_tls_send(struct gb_conn *conn, const struct iovec *iov, size_t c
 {
     ssize_t n = gb_tls_send(conn->tls, iov, count);
     int error = errno;
-    account(conn);
+    update_charge(conn);
     errno = error;
     return n;
 }
@@ -54,7 +54,7 @@ void gb_conn_tls_close(struct gb_conn *conn)
     }
 }
 
-static void say_why(const struct gb_conn *conn, const char *why)
+static void log_handshake_error(const struct gb_conn *conn, const char *why)
 {
     const struct gb_log_field fields[] = {GB_LOG_TEXT("peer", conn->peer),
                                           GB_LOG_TEXT("error", why)};
@@ -66,7 +66,8 @@ static void begin_commands(struct gb_conn *conn)
     conn->shaking = false;
     conn->partial = false;
     conn->command_ms = conn->loop->now_ms;
-    gb_wheel_drop(&conn->loop->wheel, &conn->input_deadline); /* a turn arms it for idling */
+    /* The first iteration arms it for idle_ms. */
+    gb_wheel_drop(&conn->loop->wheel, &conn->input_deadline);
     gb_conn_mark_ready(conn);
 }
 
@@ -75,7 +76,7 @@ void gb_conn_tls_shake(struct gb_conn *conn)
     const char *why = NULL;
     int rc = gb_tls_shake(conn->tls, &why);
     if (rc == -EPROTO) {
-        say_why(conn, why);
+        log_handshake_error(conn, why);
         gb_conn_cut(conn, GB_CONN_END_handshake);
         return;
     }
@@ -83,7 +84,7 @@ void gb_conn_tls_shake(struct gb_conn *conn)
         gb_conn_cut(conn, GB_CONN_END_client);
         return;
     }
-    account(conn);
+    update_charge(conn);
     conn->blocked = gb_tls_is_unsent(conn->tls);
     if (rc == GOBLIN_OK) {
         begin_commands(conn);

@@ -1,27 +1,46 @@
 /*
- * A value on its way from the socket into a stream, through the buffers of feed.h. While one is due
- * and the other is being written, the socket is not read.
+ * Uploads: receives a large value from the socket into a stream of the store.
+ *
+ * An upload has two buffers (feed.h): one is filled from the socket while the other is written to
+ * the stream. When the first is due to be written and the second is still in use, the socket is not
+ * read. The upload pauses the session, and replaces the stream's callbacks until it ends.
  */
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "server/backend/feed.h"
 #include "server/conn/conn_internal.h"
 #include "server/util/metrics.h"
 
-static void hand_back(struct gb_upload *upload)
+/* A value being received from the socket and written to a stream. */
+struct gb_upload {
+    struct gb_conn *conn;
+    struct gb_stream *stream;
+    void (*done)(struct gb_conn *conn, struct gb_stream *stream, int result);
+    /* The stream's original callbacks and argument, restored when the upload ends. */
+    void (*stream_done)(struct gb_stream *stream);
+    void (*stream_gone)(struct gb_stream *stream);
+    void *stream_arg;
+    uint64_t left; /* bytes still to arrive */
+    struct gb_feed feed;
+    int result;
+};
+
+static void restore_stream_callbacks(struct gb_upload *upload)
 {
     upload->stream->done = upload->stream_done;
     upload->stream->gone = upload->stream_gone;
     upload->stream->arg = upload->stream_arg;
 }
 
-static void finish(struct gb_upload *upload)
+/* Reports the result to the session, frees the upload and ends its pause. */
+static void finish_upload(struct gb_upload *upload)
 {
     struct gb_conn *conn = upload->conn;
     conn->upload = NULL;
-    hand_back(upload);
+    restore_stream_callbacks(upload);
     gb_feed_fini(&upload->feed);
     gb_metrics_add(conn->loop->metrics, GB_METRICS_uploads, 1);
     upload->done(conn, upload->stream, upload->result);
@@ -29,8 +48,9 @@ static void finish(struct gb_upload *upload)
     gb_conn_resume(conn);
 }
 
-/* After a fault what comes is thrown away. False: the upload is over. */
-static bool go_on(struct gb_upload *upload)
+/* Starts the next write if a buffer is due, or finishes the upload once all bytes have arrived and
+ * been written. Returns false if the upload has finished and been freed. */
+static bool advance_upload(struct gb_upload *upload)
 {
     struct gb_feed *feed = &upload->feed;
     if (feed->writing != NULL) {
@@ -39,21 +59,23 @@ static bool go_on(struct gb_upload *upload)
     if (feed->filled > 0 && (upload->left == 0 || gb_feed_is_due(feed))) {
         gb_feed_write(feed, upload->stream);
     } else if (upload->left == 0) {
-        finish(upload);
+        finish_upload(upload);
         return false;
     }
     return true;
 }
 
-static void fell_due(struct gb_feed *feed)
+/* Called by the feed when a slow client's partly filled buffer should be written. */
+static void on_feed_due(struct gb_feed *feed)
 {
     struct gb_upload *upload = (void *)((char *)feed - offsetof(struct gb_upload, feed));
     struct gb_conn *conn = upload->conn;
-    (void)go_on(upload);
+    (void)advance_upload(upload);
     gb_conn_settle(conn);
 }
 
-static void written(struct gb_stream *stream)
+/* Called by the stream when a write has completed. */
+static void on_written(struct gb_stream *stream)
 {
     struct gb_upload *upload = stream->arg;
     struct gb_conn *conn = upload->conn;
@@ -63,9 +85,9 @@ static void written(struct gb_stream *stream)
         gb_feed_fini(&upload->feed);
     }
     gb_conn_ref(conn);
-    /* That there was no room was not the client's doing. */
+    /* Waiting for a free buffer does not count against the client's request timeout. */
     conn->begun_ms = conn->loop->now_ms;
-    if (go_on(upload)) {
+    if (advance_upload(upload)) {
         gb_conn_upload_feed(conn);
     }
     gb_conn_settle(conn);
@@ -82,24 +104,25 @@ size_t gb_conn_upload_room(struct gb_upload *upload, unsigned char **to)
     if (!gb_conn_upload_wants(upload)) {
         return 0;
     }
-    size_t room = gb_feed_room(&upload->feed, upload->left, to);
-    if (room == 0) {
+    size_t space = gb_feed_room(&upload->feed, upload->left, to);
+    if (space == 0) {
         gb_conn_cut(upload->conn, GB_CONN_END_session);
     }
-    return room;
+    return space;
 }
 
 bool gb_conn_upload_take(struct gb_upload *upload, size_t len)
 {
     upload->left -= len;
+    /* After a write error, further bytes are discarded. */
     upload->feed.filled += upload->result < 0 ? 0 : len;
-    return go_on(upload);
+    return advance_upload(upload);
 }
 
 void gb_conn_upload_feed(struct gb_conn *conn)
 {
-    bool on = conn->upload != NULL;
-    while (on && conn->len > 0) {
+    bool active = conn->upload != NULL;
+    while (active && conn->len > 0) {
         unsigned char *to = NULL;
         size_t n = (size_t)gb_min(gb_conn_upload_room(conn->upload, &to), conn->len);
         if (n == 0) {
@@ -108,10 +131,10 @@ void gb_conn_upload_feed(struct gb_conn *conn)
         memcpy(to, conn->in + conn->start, n);
         conn->start += n;
         conn->len -= n;
-        on = gb_conn_upload_take(conn->upload, n);
+        active = gb_conn_upload_take(conn->upload, n);
     }
-    if (on && !conn->in_turn) {
-        gb_conn_free_input(conn); /* it is empty, and may be large */
+    if (active && !conn->in_turn) {
+        gb_conn_free_input(conn); /* the input buffer is empty, and may be large */
     }
 }
 
@@ -135,14 +158,16 @@ void gb_conn_upload(struct gb_conn *conn, struct gb_stream *stream, uint64_t len
         .left = len,
         .feed = {.loop = conn->loop,
                  .wanted = (size_t)(conn->loop->limits->set.upload_bytes + 1) / 2,
-                 .on_due = fell_due},
+                 .on_due = on_feed_due},
         .result = GOBLIN_OK,
     };
-    stream->done = written;
+    stream->done = on_written;
     stream->arg = upload;
     conn->upload = upload;
     gb_conn_pause(conn);
-    if (!conn->in_turn) { /* else what on_bytes consumes is not known yet */
+    /* During an iteration, the start of the value is unknown until on_bytes returns, so
+     * gb_conn_run_iteration feeds the upload. */
+    if (!conn->in_turn) {
         gb_conn_upload_feed(conn);
     }
     if (!conn->in_turn && !conn->closed) {
@@ -151,11 +176,13 @@ void gb_conn_upload(struct gb_conn *conn, struct gb_stream *stream, uint64_t len
     }
 }
 
-static void gone(struct gb_stream *stream)
+/* Called when the aborted stream no longer uses the buffers. Frees the upload, then calls the
+ * stream's original `on_stream_gone`. */
+static void on_stream_gone(struct gb_stream *stream)
 {
     struct gb_upload *upload = stream->arg;
     struct gb_conn *conn = upload->conn;
-    hand_back(upload);
+    restore_stream_callbacks(upload);
     gb_feed_fini(&upload->feed);
     free(upload);
     stream->gone(stream);
@@ -170,6 +197,6 @@ void gb_conn_upload_close(struct gb_conn *conn)
     }
     conn->upload = NULL;
     gb_feed_stop(&upload->feed);
-    upload->stream->gone = gone;
+    upload->stream->gone = on_stream_gone;
     gb_backend_stream_abort(upload->stream);
 }
